@@ -122,11 +122,11 @@ var rooms = map[string]room{
 		above: "to addresses their holders are idents",
 	},
 	"internal/node/enginenets": {
-		may:   []string{"internal/node/queue", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/plugin"},
+		may:   []string{"internal/node/ports", "internal/node/queue", "internal/store", "ipam", "runtime", "runtime/plugin"},
 		above: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
 	},
 	"internal/node/endpoints": {
-		may:   []string{"internal/api", "internal/node/enginenets", "internal/store", "internal/ticker", "runtime"},
+		may:   []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime"},
 		above: "plugins ask for an interface in a network; how it is made, and who may talk to it, is for others to say",
 	},
 	"internal/node/cniplugin": {
@@ -169,7 +169,7 @@ var rooms = map[string]room{
 	},
 	"internal/node/containers": {
 		may: []string{
-			"internal/node/config", "internal/node/allocator", "internal/node/names", "internal/node/datapath", "internal/node/hook", "internal/node/enginenets", "internal/node/endpoints",
+			"internal/node/config", "internal/node/allocator", "internal/node/names", "internal/node/hook", "internal/node/enginenets", "internal/node/ports",
 			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "ipam", "policy", "peer/wire",
 			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/plugin", "runtime/proxy", "runtime/shim",
 		},
@@ -187,8 +187,8 @@ var rooms = map[string]room{
 		may:   []string{"internal/node/datapath", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun"},
 		above: "it makes interfaces for whoever is given addresses elsewhere",
 	},
-	"internal/node/segments": {
-		may:   []string{"internal/ticker", "internal/node/datapath", "internal/store", "runtime", "runtime/netlink", "stack", "tun"},
+	"internal/node/ports": {
+		may:   []string{"internal/api", "peer/wire", "internal/node/datapath", "internal/store", "runtime", "runtime/netlink", "stack", "tun"},
 		above: "which network has which number, and who has which address, is for its callers to say",
 	},
 	"internal/node/networks": {
@@ -197,7 +197,7 @@ var rooms = map[string]room{
 	},
 	"internal/node/links": {
 		may: []string{
-			"internal/ticker", "internal/node/config", "internal/node/containers", "internal/node/mesh", "internal/node/paths", "internal/node/queue",
+			"internal/ticker", "internal/node/config", "internal/node/ports", "internal/node/mesh", "internal/node/paths", "internal/node/queue",
 			"internal/store", "peer", "runtime", "runtime/netlink", "tun",
 		},
 		above: "the host's interfaces are there for containers and paths, and know nothing of names and policies",

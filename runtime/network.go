@@ -1,6 +1,12 @@
 package runtime
 
-import "net/netip"
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"strconv"
+)
 
 // Network is one that an engine knows by a name and its containers by endpoints.
 type Network struct {
@@ -20,4 +26,50 @@ type NetworkSubnet struct {
 	Prefix  netip.Prefix
 	Range   netip.Prefix // that containers get addresses of; invalid: all
 	Gateway netip.Addr   // invalid: the driver chooses
+}
+
+// NetworkOptions are the driver options of a network that concern its containers' interfaces.
+type NetworkOptions struct {
+	MTU              int // bytes; 0: weave's
+	NoMulticastRoute bool
+}
+
+// ParseNetworkOptions reads Docker's and Podman's options for the MTU, and Weave Net's for multicast. With an error it returns the valid ones.
+func ParseNetworkOptions(options map[string]string, ipv6 bool) (o NetworkOptions, err error) {
+	const multicast = "works.weave.multicast"
+	o.MTU, err = ParseMTU(cmp.Or(options["com.docker.network.driver.mtu"], options["mtu"]))
+	if ipv6 && o.MTU != 0 && o.MTU < MinIPv6MTU {
+		o.MTU, err = 0, fmt.Errorf("a network with IPv6 needs an MTU of %d or more, not %d", MinIPv6MTU, o.MTU)
+	}
+	on, invalid := strconv.ParseBool(cmp.Or(options[multicast], "true"))
+	if invalid != nil {
+		return o, fmt.Errorf("the option %s is true or false, not %q", multicast, options[multicast])
+	}
+	o.NoMulticastRoute = !on
+	return o, err
+}
+
+// The smallest MTUs of links that carry IPv4 (RFC 791) and IPv6 (RFC 8200), in bytes.
+const (
+	MinMTU     = 68
+	MinIPv6MTU = 1280
+)
+
+// ParseMTU reads an MTU. It returns 0, the default, for "" and "0".
+func ParseMTU(text string) (int, error) {
+	mtu, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 16)
+	if err != nil || mtu != 0 && mtu < MinMTU {
+		return 0, fmt.Errorf("an MTU is a number of bytes from %d to 65535, not %q", MinMTU, text)
+	}
+	return int(mtu), nil
+}
+
+// ParseMAC reads the MAC address of an interface. It returns the zero MAC for "".
+func ParseMAC(text string) (mac MAC, err error) {
+	hw, err := net.ParseMAC(text)
+	if text != "" && (err != nil || len(hw) != len(mac) || hw[0]&1 != 0) {
+		return mac, fmt.Errorf("%q is no MAC address of an interface: it looks like 02:11:22:33:44:55", text)
+	}
+	copy(mac[:], hw)
+	return mac, nil
 }

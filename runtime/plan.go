@@ -1,7 +1,6 @@
 package runtime
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -60,13 +59,12 @@ func Gone(want []Attachment, seen State) []Attachment {
 }
 
 // Plan lists the steps that make one namespace, seen as it is, what want says, on the bridge of that name. want's target
-// must be resolved. The namespace's filter and what becomes of its questions for names are the common Ethernet's to decide: other
-// segments have one subnet mostly, and engines that see to names.
+// must be resolved. The namespace's multicast filter belongs to the common Ethernet: other segments have one subnet.
 func Plan(want Attachment, bridge string, seen Seen) []Step {
 	if want.MTU == 0 {
 		want.MTU = DefaultMTU
 	}
-	p := plan{ns: want.Target.ID, host: want.Target.HostPort(), inside: cmp.Or(want.Target.Link, want.Name()), bridge: bridge, want: want, seen: seen}
+	p := plan{ns: want.Target.ID, host: want.Target.HostPort(), inside: want.Name(), bridge: bridge, want: want, seen: seen}
 	if seen.Present && seen.Interface != "" {
 		p.inside = seen.Interface
 	}
@@ -171,9 +169,7 @@ func (p *plan) inner() {
 	if w.Service && !s.Service {
 		p.add(Step{Op: AddRoute, Namespace: p.ns, Link: p.inside, Prefix: serviceRange})
 	}
-	if w.Segment == 0 {
-		p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), resolversText(w.Resolvers))
-	}
+	p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), resolversText(w.Resolvers))
 	switch { // the last route, which the wait shim looks for
 	case w.MulticastRoute && !s.MulticastRoute:
 		p.add(Step{Op: AddRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})
@@ -217,9 +213,7 @@ func valueIn(deprecated []netip.Prefix, a netip.Prefix) string {
 // remove takes the interface apart piece by piece, so that each step can be undone; the filter goes after it.
 func (p *plan) remove() {
 	s := p.seen
-	if p.want.Segment == 0 {
-		p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), "")
-	}
+	p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), "")
 	if s.Present {
 		if s.MulticastRoute {
 			p.add(Step{Op: RemoveRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})

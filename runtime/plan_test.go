@@ -287,7 +287,7 @@ func TestPlanInSegment(t *testing.T) {
 			t.Fatal("no steps")
 		}
 		for _, s := range steps {
-			if s.Op == FilterMulticast || s.Op == RedirectDNS {
+			if s.Op == FilterMulticast {
 				t.Errorf("not the segment's: %v", s)
 			}
 			if !s.Namespace.IsZero() && s.Link != name && s.Peer != name {
@@ -296,7 +296,7 @@ func TestPlanInSegment(t *testing.T) {
 		}
 	}
 	check(Plan(a, "weave", others), "ethwe12")
-	a.Interface = "eth0"
+	a.Target.Link = "eth0"
 	check(Plan(a, "weave", others), "eth0")
 	seen := others
 	seen.Present, seen.Interface, seen.Up, seen.Port.Present, seen.Addresses = true, "renamed", true, true, a.Addresses

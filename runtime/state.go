@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
@@ -34,22 +35,13 @@ type Attachment struct {
 	Guarded        bool           `json:"-"`          // it may use its own MAC and addresses only
 	Resolvers      []netip.Addr   `json:",omitempty"` // name servers for which ours answers in there
 	Segment        uint16         `json:",omitempty"` // which Ethernet it is on; 0: the common one. A namespace may be on several
-	Interface      string         `json:",omitempty"` // the name in the namespace, with a Segment; "": see InnerOf
 	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that nobody asked for: they come beside IPv4 ones
 	PortMTU        int            `json:"-"`          // of the port, if that is to be larger than the interface's: a bridge follows the smallest
 	NoHairpin      bool           `json:",omitempty"` // the bridge sends nothing back to where it came from
 }
 
 // Name is what the attachment's interface is called in the namespace.
-func (a Attachment) Name() string {
-	if a.Target.Link != "" {
-		return a.Target.Link
-	}
-	if a.Interface != "" && a.Segment != 0 {
-		return a.Interface
-	}
-	return InnerOf(a.Segment)
-}
+func (a Attachment) Name() string { return cmp.Or(a.Target.Link, InnerOf(a.Segment)) }
 
 // FitMTU is the interface's MTU in a network with that one.
 func (a Attachment) FitMTU(network int) int {

@@ -98,8 +98,6 @@ func ParseTarget(text string) (Target, error) {
 const (
 	// Inner is the name of a container's interface on the common Ethernet.
 	Inner = "ethwe"
-	// HandoverPrefix starts the names of interfaces that engines are about to move into a container.
-	HandoverPrefix = HostPrefix + "cl"
 	// HostPrefix starts the names of all host-side interfaces of ours.
 	HostPrefix = "vethwe"
 	// PortPrefix starts the names of those that lead to attached namespaces.

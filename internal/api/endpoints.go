@@ -45,14 +45,15 @@ type EndpointRequest struct {
 	Owner     string // who asks, for KeepEndpoints: "netavark", or "cni/" and the network's name
 	Namespace string // path of the network namespace
 
-	Network   string         // name or id; "" or "weave": the common Ethernet
-	Subnet    netip.Prefix   // that the interface is in, on the common Ethernet; invalid: the default one
-	Range     netip.Prefix   // the part of the network's subnet that an address is allocated from; invalid: that of the network
-	Addresses []netip.Addr   // that it is to have; without one of a family one is allocated, IPv6 where the network has it
-	Assigned  []netip.Prefix // addresses that somebody else gives out, instead of all this
-	MAC       string         // "": one of ours
-	MTU       int            // 0: the network's
-	NoHairpin bool           // the container does not get back what it sends to itself by an address of others
+	Network   string            // name or id; "" or "weave": the common Ethernet
+	Subnet    netip.Prefix      // that the interface is in, on the common Ethernet; invalid: the default one
+	Range     netip.Prefix      // the part of the network's subnet that an address is allocated from; invalid: that of the network
+	Addresses []netip.Addr      // that it is to have; without one of a family one is allocated, IPv6 where the network has it
+	Assigned  []netip.Prefix    // addresses that somebody else gives out, instead of all this
+	MAC       string            // "": one of ours
+	MTU       int               // 0: the network's
+	Options   map[string]string `json:",omitempty"` // the engine's options for the network "weave", which no catalogue has
+	NoHairpin bool              // the container does not get back what it sends to itself by an address of others
 
 	Name    string // what its engine calls it: others find it by that, policies and 'weave ps' name it so
 	Aliases []string

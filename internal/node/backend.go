@@ -21,7 +21,7 @@ import (
 // backends are what the API works with.
 func (n *node) backends() api.Backends {
 	b := api.Backends{Reporter: n, Peers: n, Members: n.mesh, Attacher: n, Lifecycle: n, Secrets: n.secrets, Inviter: n.secrets, Hooks: n.engines, Networks: n.podman, Exposer: n.exposure, Services: n.exposure.Services, Policies: n.policy, States: n, Metrics: n.metricsHandler()}
-	b.Pods = awaitPods{n.pods}
+	b.Pods, b.Endpoints = awaitPods{n.pods}, n.endpoints
 	if n.pods != nil {
 		b.Policies = bothPolicies{n.policy, n.pods}
 	}
@@ -30,9 +30,6 @@ func (n *node) backends() api.Backends {
 	}
 	if n.names != nil {
 		b.Names = nameServer{n.containers, n.names, n.exposure}
-	}
-	if n.endpoints != nil {
-		b.Endpoints = n.endpoints
 	}
 	if n.proxy != nil {
 		b.Proxies = n.proxy
@@ -104,7 +101,7 @@ func (n *node) Stop() { n.stop() }
 // state file when the daemon ends, which the server sees to.
 func (n *node) Reset(context.Context) error {
 	n.resetting.Store(true)
-	n.attachments.Resign() // also where the engine has named the interface, by which Reset finds containers
+	n.ports.Resign() // also where the engine has named the interface, by which Reset finds containers
 	return n.host.Reset()
 }
 

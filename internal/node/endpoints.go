@@ -6,25 +6,21 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/endpoints"
-	"weave.example/weave/internal/node/enginenets"
 )
 
 // openEndpoints makes what engines' plugins ask for interfaces.
-func (n *node) openEndpoints() (err error) {
-	cfg := endpoints.Config{
-		Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogueFor("plugins"), Wiring: containers.PluginPorts{Containers: n.containers},
-		Gateway: n.gateway, Dual: n.cfg.Addresses.Dual, NewMAC: containers.NewMAC, Run: n.cfg.Paths.Run, Store: n.store, Boot: containers.BootID(), Log: n.log.With("part", "endpoints"),
-	}
-	if n.bridge == nil {
-		cfg.Wiring, cfg.Gateway = userPorts{containers.PluginPorts{Containers: n.containers}, n.cfg.MTU}, nil
+func (n *node) openEndpoints() {
+	n.endpoints = &endpoints.Endpoints{
+		Subnets: n.containers.Subnets, Networks: n.containers.Catalogue.List, Ports: n.ports, Wiring: n.containers,
+		Dual: n.cfg.Addresses.Dual, MTU: func() int { return n.cfg.MTU }, Run: n.cfg.Paths.Run, Log: n.log.With("part", "endpoints"),
 	}
 	if n.ipam != nil {
-		cfg.Subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Ours: n.ipam.GivesOut, Mark: "plugin", Log: cfg.Log}
+		n.endpoints.Default = n.cfg.Addresses.DefaultSubnet
 	}
-	n.endpoints, err = endpoints.Open(cfg)
-	return err
+	if n.bridge != nil {
+		n.endpoints.MTU, n.endpoints.Gateway = n.bridge.MTU, n.gateway
+	}
 }
 
 // gateway finds the host's addresses in a subnet of the common Ethernet, and exposes it there if it has none.

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"net/netip"
-	"sync"
 
 	"weave.example/weave/internal/node/enginenets"
 	networkloop "weave.example/weave/internal/node/networks"
@@ -21,38 +20,10 @@ func (n *node) openCatalogue() (err error) {
 // engineSwarm is what networks are of that Docker's engines do not have all by themselves.
 const engineSwarm = "swarm"
 
-// catalogue is the catalogue of networks in the words of engines. Several use it: a network's containers are those of all, and the engine that
-// made it is noted.
+// catalogue is the catalogue of networks in the words of engines.
 type catalogue struct {
 	*networkloop.Loop
-	user string
-	uses *uses
-}
-
-// uses has how many containers of a network each user of the catalogue has.
-type uses struct {
-	mu  sync.Mutex
-	all map[string]map[string]int
-}
-
-func (n *node) catalogueFor(user string) catalogue { return catalogue{n.catalogue, user, &n.uses} }
-
-// SetUse implements enginenets.Catalogue.
-func (c catalogue) SetUse(id string, containers int) {
-	c.uses.mu.Lock()
-	defer c.uses.mu.Unlock()
-	if c.uses.all == nil {
-		c.uses.all = map[string]map[string]int{}
-	}
-	if c.uses.all[id] == nil {
-		c.uses.all[id] = map[string]int{}
-	}
-	c.uses.all[id][c.user] = containers
-	sum := 0
-	for _, n := range c.uses.all[id] {
-		sum += n
-	}
-	c.Loop.SetUse(id, sum)
+	engine string // recorded in the networks that it creates
 }
 
 // Create implements enginenets.Catalogue.
@@ -63,7 +34,7 @@ func (c catalogue) Create(ctx context.Context, net runtime.Network) (enginenets.
 		return enginenets.Common{}, err
 	}
 	in := networks.Create{IPv6: net.IPv6, Avoid: append(avoid, enginenets.Gateway, runtime.OutletSubnet()), Network: networks.Network{
-		Name: net.Name, Engine: c.user, Shared: enginenets.IsShared(net.Options), Internal: net.Internal, Options: net.Options, Labels: net.Labels,
+		Name: net.Name, Engine: c.engine, Shared: enginenets.IsShared(net.Options), Internal: net.Internal, Options: net.Options, Labels: net.Labels,
 	}}
 	for _, s := range net.Subnets {
 		if s.Prefix.Addr().Is6() {

@@ -16,7 +16,6 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
@@ -25,7 +24,7 @@ import (
 )
 
 // manySpaces is a wiring with any number of namespaces, named c0, c1 and so on.
-type manySpaces struct{ containers.Wiring }
+type manySpaces struct{ wiring }
 
 func (manySpaces) Reconcile(context.Context, []runtime.Attachment) ([]runtime.Attachment, error) {
 	return nil, nil
@@ -61,7 +60,7 @@ func newManyNode(tb testing.TB) *node {
 	n.mesh = &mesh.Loop{In: make(chan peer.Input, 256)}
 	n.mesh.View.Store(&peer.View{Self: peer.PeerView{}})
 	for _, open := range []func(context.Context) error{
-		n.openAttachments, func(context.Context) error { return n.openAddresses() }, n.openNames,
+		n.openPorts, func(context.Context) error { return n.openAddresses() }, n.openNames,
 		func(context.Context) error { return errors.Join(n.openContainers(), n.openPolicy()) },
 	} {
 		if err := open(tb.Context()); err != nil {

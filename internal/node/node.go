@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"log/slog"
 	mathrand "math/rand/v2"
@@ -28,19 +27,19 @@ import (
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/podmannets"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/internal/node/segments"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/resident"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 	"weave.example/weave/peer/session"
-	"weave.example/weave/peer/wire"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 	overlay "weave.example/weave/stack/host"
@@ -54,9 +53,9 @@ type node struct {
 	store  *store.Store
 	memory mesh.Memory
 
-	host      containers.Wiring
-	bridge    *netlink.Host    // the wiring, if it is that of root; else nil
-	rootless  *rootless.Wiring // if it is that of a user; else nil
+	host      wiring           // of containers on the common Ethernet
+	bridge    *netlink.Host    // that, if it is root's; else nil
+	rootless  *rootless.Wiring // that, if it is a user's; else nil
 	tap       *tun.Device      // of the bridge, else nil
 	steering  *tun.Steering    // of its TAPs; nil where the kernel refuses that
 	dp        *datapath.Dataplane
@@ -70,24 +69,22 @@ type node struct {
 
 // loops are what owns state of its own.
 type loops struct {
-	mesh        *mesh.Loop
-	sessions    *paths.SessionLoop
-	attachments *containers.Attachments
-	containers  *containers.Containers
-	engines     *containers.Engines
-	ipam        *allocator.Loop    // nil: addresses are not allocated
-	names       *names.Loop        // nil: names are not served
-	proxy       *containers.Proxy  // nil: the Docker API is not proxied
-	presence    *rootless.Presence // nil: the bridge is the host's presence
-	exposure    *expose.Exposure
-	policy      *policies.Loop
-	pods        *podpolicies.Loop // nil: there is no cluster whose network policies hold here
-	guard       *links.Guard      // of the bridge, else nil
-	segments    *segments.Segments
-	catalogue   *networks.Loop
-	podman      *podmannets.Networks
-	uses        uses
-	endpoints   *endpoints.Endpoints // nil: without a bridge
+	mesh       *mesh.Loop
+	sessions   *paths.SessionLoop
+	containers *containers.Containers
+	engines    *containers.Engines
+	ipam       *allocator.Loop    // nil: addresses are not allocated
+	names      *names.Loop        // nil: names are not served
+	proxy      *containers.Proxy  // nil: the Docker API is not proxied
+	presence   *rootless.Presence // nil: the bridge is the host's presence
+	exposure   *expose.Exposure
+	policy     *policies.Loop
+	pods       *podpolicies.Loop // nil: there is no cluster whose network policies hold here
+	guard      *links.Guard      // of the bridge, else nil
+	ports      *ports.Ports
+	catalogue  *networks.Loop
+	podman     *podmannets.Networks
+	endpoints  *endpoints.Endpoints
 }
 
 // phase is how far the daemon is.
@@ -115,7 +112,7 @@ func Run(ctx context.Context, cfg config.Config) error {
 		return err
 	}
 	if !n.resetting.Load() {
-		n.attachments.Resign()
+		n.ports.Resign()
 	}
 	mesh.End(n.store)
 	if n.restoring.Load() {
@@ -155,7 +152,7 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.openFast(); err != nil {
 		return err
 	}
-	if err := n.openAttachments(ctx); err != nil {
+	if err := n.openPorts(ctx); err != nil {
 		return err
 	}
 	if err := n.openControl(); err != nil {
@@ -260,7 +257,7 @@ func (n *node) hostService() netip.Addr {
 // openUserHost is openHost without the rights of root.
 func (n *node) openUserHost() error {
 	cfg := rootless.Config{
-		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: containers.Ident, Log: n.log.With("part", "namespaces"),
+		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: ports.Ident, Log: n.log.With("part", "namespaces"),
 	}
 	if n.cfg.Egress {
 		cfg.Egress = &overlay.EgressConfig{
@@ -277,21 +274,6 @@ func (n *node) openUserHost() error {
 	}
 	n.host, n.rootless, n.presence = wired, wired, p
 	return nil
-}
-
-// openAttachments takes over what was attached before.
-func (n *node) openAttachments(ctx context.Context) (err error) {
-	n.attachments, err = containers.OpenAttachments(ctx, containers.AttachConfig{
-		Wiring: n.host, Store: n.store, Boot: containers.BootID(), Guard: !n.cfg.AllowSpoof, Names: n.cfg.Names.ServesContainers(),
-		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "attach"),
-	})
-	if err != nil {
-		return err
-	}
-	if n.bridge != nil {
-		n.guard = &links.Guard{Bridge: n.bridge, Attachments: n.attachments, Log: n.log}
-	}
-	return n.openSegments(ctx)
 }
 
 // openControl makes the mesh and its connections.
@@ -359,7 +341,7 @@ func (n *node) openNames(ctx context.Context) (err error) {
 		return nil
 	}
 	host := names.Host{
-		Name: n.memory.Name, Boot: n.attachments.Boot, Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Tells: n.tells,
+		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Tells: n.tells,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
 			case q := <-n.dp.Questions:
@@ -379,8 +361,13 @@ func (n *node) openNames(ctx context.Context) (err error) {
 
 // openContainers makes what attaches containers, and what shows the host to them.
 func (n *node) openContainers() (err error) {
+	var subnets *enginenets.Subnets
+	if n.ipam != nil {
+		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Ours: n.ipam.GivesOut, Log: n.log.With("part", "networks")}
+	}
 	n.containers, err = containers.Open(containers.Host{
-		Cfg: n.cfg, Store: n.store, Wiring: n.host, Attachments: n.attachments, Addresses: n.ipam, Names: n.names, Segments: n.segments, Catalogue: n.catalogueFor(config.EngineDocker), SwarmCatalogue: n.catalogueFor(engineSwarm), Log: n.log,
+		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: subnets, Names: n.names,
+		Catalogue: catalogue{n.catalogue, config.EngineDocker}, SwarmCatalogue: catalogue{n.catalogue, engineSwarm}, Log: n.log,
 	})
 	if err != nil {
 		return err
@@ -390,9 +377,7 @@ func (n *node) openContainers() (err error) {
 		Cfg: n.cfg, Store: n.store, Bridge: n.bridge, Presence: n.presence, Wiring: n.rootless, Containers: n.containers,
 		Addresses: n.ipam, Names: n.names, Log: n.log,
 	})
-	if err := n.openEndpoints(); err != nil {
-		return err
-	}
+	n.openEndpoints()
 	if n.ipam != nil {
 		n.ipam.Readdress = n.exposure.Readdress
 		n.ipam.Reap = func(ctx context.Context) (bool, error) { return n.containers.Reap(ctx, "") }
@@ -411,7 +396,7 @@ func (n *node) openPolicy() (err error) {
 	if err := n.openPods(); err != nil {
 		return err
 	}
-	n.attachments.Changed = func(ident string) { n.policy.Touch(ident) }
+	n.ports.Changed = func(ident string) { n.policy.Touch(ident) }
 	if n.names != nil {
 		n.names.Changed = n.policy.Touch
 	}
@@ -431,19 +416,21 @@ func (n *node) run(ctx context.Context) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return unlessDone(ctx, n.transport.Run(ctx, n.mesh.Events)) })
-	for _, loop := range []func(context.Context) error{n.mesh.Run, n.sessions.Run, tidy, n.watchDisk, n.containers.WatchNamespaces, n.mesh.WatchTargets, n.policy.Run, n.secrets.Run, n.catalogue.Run, n.podman.Run} {
+	for _, loop := range []func(context.Context) error{n.mesh.Run, n.sessions.Run, tidy, n.watchDisk, n.containers.CleanUp, n.mesh.WatchTargets, n.policy.Run, n.secrets.Run, n.catalogue.Run, n.podman.Run} {
 		g.Go(func() error { return loop(ctx) })
 	}
 	n.follow(ctx, g)
 	if n.ipam != nil {
 		g.Go(func() error { return n.ipam.Run(ctx) })
 	}
-	g.Go(func() error { return n.segments.Run(ctx) })
+	g.Go(func() error { return n.ports.Run(ctx) })
 	if n.names != nil {
 		g.Go(func() error { return n.names.Run(ctx) })
 	}
 	if n.pods != nil {
-		n.remindPods()
+		for _, pod := range n.containers.Pods() { // the cluster may not have heard of their addresses yet
+			n.pods.Remind(pod)
+		}
 		g.Go(func() error { return n.pods.Run(ctx) })
 	}
 	n.sendLongFrames(ctx, g)
@@ -459,10 +446,7 @@ func (n *node) run(ctx context.Context) error {
 	g.Go(func() error {
 		n.takeOver(ctx)
 		n.containers.StartNetworks(ctx, g)
-		if n.endpoints != nil {
-			n.endpoints.CatchUp(ctx)
-			g.Go(func() error { return n.endpoints.Run(ctx) })
-		}
+		n.endpoints.CatchUp(ctx)
 		n.containers.StartSwarm(ctx, g)
 		g.Go(func() error {
 			defer func() {
@@ -496,29 +480,16 @@ func (n *node) follow(ctx context.Context, g *errgroup.Group) {
 		g.Go(func() error { return n.ended("interfaces", n.guard.Run(ctx)) })
 	}
 	if n.cfg.AutoMTU {
-		mtu := links.MTU{Bridge: n.bridge, Resize: n.resize, Mesh: n.mesh, Sessions: n.sessions, Store: n.store, Log: n.log}
+		mtu := links.MTU{Bridge: n.bridge, Resize: n.ports.Resize, Mesh: n.mesh, Sessions: n.sessions, Store: n.store, Log: n.log}
 		g.Go(func() error { return mtu.Run(ctx) })
 	}
 }
 
-// resize gives every interface of a container another MTU.
-func (n *node) resize(ctx context.Context, mtu int) error {
-	return errors.Join(n.attachments.Resize(ctx, mtu), n.segments.Resize(ctx, mtu))
-}
-
 // sendLongFrames has workers that start afterwards send them.
 func (n *node) sendLongFrames(ctx context.Context, g *errgroup.Group) {
-	if by, ok := n.host.(datapath.LongTaker); ok {
+	if _, ok := n.host.(datapath.LongTaker); ok {
 		n.dp.Long = datapath.NewLongFrames()
-		onCommon := n.attachments.TakesLong(by)
-		g.Go(func() error {
-			return n.dp.Long.Run(ctx, func(s datapath.Station) (bool, uint64) {
-				if s.Segment == 0 {
-					return onCommon(s)
-				}
-				return n.segments.TakesLong(s, wire.LongestPacket, n.containers.Sandbox)
-			})
-		})
+		g.Go(func() error { return n.dp.Long.Run(ctx, n.ports.TakesLong) })
 	}
 }
 
@@ -570,8 +541,8 @@ func (n *node) close() {
 		n.sessions.Machine.Close()
 		n.sessions.Fast.Close()
 	}
-	if n.segments != nil {
-		n.segments.Close()
+	if n.ports != nil {
+		n.ports.Close()
 	}
 	if n.tap != nil {
 		n.tap.Close()

@@ -3,7 +3,6 @@ package node
 import (
 	"net/netip"
 
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/podmannets"
 	"weave.example/weave/networks"
@@ -25,12 +24,3 @@ func (n *node) openPodman() (err error) {
 	})
 	return err
 }
-
-// userPorts makes interfaces at the request of an ordinary user's Podman, without a bridge.
-type userPorts struct {
-	containers.PluginPorts
-	mtu int
-}
-
-// MTU implements endpoints.Wiring.
-func (u userPorts) MTU() int { return u.mtu }

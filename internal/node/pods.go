@@ -30,18 +30,6 @@ func (n *node) openPods() (err error) {
 	return nil
 }
 
-// remindPods tells network policies of pods that have had their addresses from an earlier daemon: the cluster may not have heard of these yet.
-func (n *node) remindPods() {
-	if n.endpoints == nil {
-		return
-	}
-	for _, p := range n.endpoints.Ports() {
-		if pod, is := api.PodOf(p.Labels, p.Addresses); is {
-			n.pods.Remind(pod)
-		}
-	}
-}
-
 // awaitPods is api.Pods, with or without a cluster.
 type awaitPods struct{ *podpolicies.Loop }
 

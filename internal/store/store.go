@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -189,3 +190,22 @@ func (s *Store) apply(saves []Save) {
 
 // Path tells where the file is.
 func (s *Store) Path() string { return s.path }
+
+// Load decodes the JSON records under a prefix and passes each to use, with the rest of its key. It deletes those that are unreadable or that use
+// refuses.
+func Load[T any](s *Store, prefix string, use func(id string, v T) bool) error {
+	saves, err := s.List(prefix)
+	for _, one := range saves {
+		var v T
+		if json.Unmarshal(one.Value, &v) != nil || !use(strings.TrimPrefix(one.Key, prefix), v) {
+			s.Keep(Save{Key: one.Key})
+		}
+	}
+	return err
+}
+
+// KeepJSON is Keep for one record of plain data.
+func (s *Store) KeepJSON(key string, v any) {
+	value, _ := json.Marshal(v)
+	s.Keep(Save{Key: key, Value: value})
+}

@@ -50,7 +50,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 			a.MTU = seen.MTU
 		}
 	} else {
-		a.PortMTU = h.MTU()
+		a.MTU, a.PortMTU = a.FitMTU(h.MTU()), h.MTU()
 	}
 	fresh := runtime.Remove(a.Addresses, seen.Addresses)
 	a.Service, a.Segment = h.service.IsValid(), h.segment
@@ -85,8 +85,8 @@ func (h *Host) tolerance(a runtime.Attachment) func(runtime.Step, error) string 
 			return ""
 		}
 		switch {
-		case a.MTU < minIPv6MTU:
-			return fmt.Sprintf("address %s was not added: IPv6 needs an MTU of %d, %s has %d", s.Prefix, minIPv6MTU, a.Target, a.MTU)
+		case a.MTU < runtime.MinIPv6MTU:
+			return fmt.Sprintf("address %s was not added: IPv6 needs an MTU of %d, %s has %d", s.Prefix, runtime.MinIPv6MTU, a.Target, a.MTU)
 		case noIPv6(err):
 			return fmt.Sprintf("address %s was not added: IPv6 is switched off in %s (%v)", s.Prefix, a.Target, err)
 		}
@@ -95,9 +95,6 @@ func (h *Host) tolerance(a runtime.Attachment) func(runtime.Step, error) string 
 }
 
 func is4(p netip.Prefix) bool { return p.Addr().Is4() }
-
-// minIPv6MTU is what every link that carries IPv6 has at least (RFC 8200, section 5), in bytes.
-const minIPv6MTU = 1280
 
 // noIPv6 tells the kernel's answers where IPv6 is switched off (EACCES) or left out of the kernel.
 func noIPv6(err error) bool {
@@ -131,7 +128,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 		seen, addresses = runtime.Seen{Filter: seen.Filter, Resolvers: seen.Resolvers}, nil
 	}
 	t.ID = inside.id
-	want := runtime.Attachment{Target: t, Segment: h.segment, MTU: seen.MTU, MulticastRoute: seen.MulticastRoute, Resolvers: seen.Resolvers}
+	want := runtime.Attachment{Target: t, Segment: h.segment, MTU: seen.MTU, PortMTU: seen.Port.MTU, MulticastRoute: seen.MulticastRoute, Resolvers: seen.Resolvers}
 	if addresses != nil {
 		want.Addresses = runtime.Remove(seen.Addresses, addresses)
 		if len(want.Addresses) == len(seen.Addresses) {
@@ -157,15 +154,12 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 }
 
 // Reconcile makes the host what it should be after the daemon was away: the bridge, the uplink if it is there, and
-// every attachment; what is as it should be is not touched. Attachments whose namespace has gone are returned. An
-// attachment that cannot be repaired does not keep the others from it; the errors come joined.
+// every attachment; what is as it should be is not touched. Of interfaces that are lent, and have no namespace yet, only the guard is made anew.
+// Attachments whose namespace or interface has gone are returned. An attachment that cannot be repaired does not keep the others from it; the
+// errors come joined.
 func (h *Host) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.reconcile(ctx, wanted, nil)
-}
-
-func (h *Host) reconcile(ctx context.Context, wanted []runtime.Attachment, lent map[string]guard) (lost []runtime.Attachment, err error) {
 	if err := h.ensureBridge(ctx); err != nil {
 		return nil, fmt.Errorf("reconcile: %w", err)
 	}
@@ -175,10 +169,16 @@ func (h *Host) reconcile(ctx context.Context, wanted []runtime.Attachment, lent 
 			errs = append(errs, err)
 		}
 	}
-	if err := h.guardAll(wanted, lent); err != nil {
+	if err := h.guardAll(wanted); err != nil {
 		h.log.Warn("ports of containers are not guarded", "err", err)
 	}
 	for _, a := range wanted {
+		if a.Target.ID.IsZero() {
+			if !h.space.hasLink(a.Target.Port) {
+				lost = append(lost, a)
+			}
+			continue
+		}
 		warnings, err := h.attach(ctx, a)
 		switch {
 		case errors.Is(err, ErrNoTarget) && !h.repairPort(ctx, a):

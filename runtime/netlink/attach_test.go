@@ -209,7 +209,7 @@ func TestUndo(t *testing.T) {
 	attach(t, h, attachment(target, "10.2.1.1/24"))
 	before := inspect(t, h, target)
 	bad = attachment(target, "10.2.2.1/24", "10.2.3.1/24")
-	bad.MulticastRoute, bad.MTU = false, 70000
+	bad.MulticastRoute, bad.MTU = false, 10
 	if _, err := h.Attach(t.Context(), bad); err == nil {
 		t.Fatal("attached with an impossible MTU")
 	}

@@ -3,7 +3,6 @@ package netlink
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 
@@ -181,10 +180,9 @@ func (h *Host) guardDetached(t runtime.Target, left []netip.Prefix) {
 	}
 }
 
-// guardAll begins anew, with all that is wanted at one stroke, and the ports of what is lent.
-func (h *Host) guardAll(wanted []runtime.Attachment, lent map[string]guard) error {
+// guardAll begins anew, with all that is wanted at one stroke.
+func (h *Host) guardAll(wanted []runtime.Attachment) error {
 	h.guards = map[string]guard{}
-	maps.Copy(h.guards, lent)
 	for _, a := range wanted {
 		if a.Guarded && !a.MAC.IsZero() {
 			h.guards[a.Target.HostPort()] = guardOf(a.MAC, a.Addresses)

@@ -146,7 +146,7 @@ func (h *Host) inner(inside *space) (vnl.Link, error) {
 	if h.segment == 0 {
 		return inside.LinkByName(inside.inner)
 	}
-	port, err := h.space.LinkByName(runtime.HostVeth(inside.id))
+	port, err := h.space.LinkByName(inside.port)
 	if err != nil {
 		return nil, err
 	}

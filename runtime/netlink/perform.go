@@ -244,11 +244,14 @@ func (s *space) route(step runtime.Step, link vnl.Link) error {
 		}
 		return err
 	}
-	err := s.RouteAdd(r)
-	if errors.Is(err, unix.EEXIST) {
-		return nil // through another interface: the container's own choice
+	if step.Link == runtime.Inner {
+		if err := s.RouteAdd(r); !errors.Is(err, unix.EEXIST) {
+			return err
+		}
 	}
-	return err
+	// Each interface has the route with a metric of its own. Metric 0 is left to Docker, which fails if its route exists.
+	r.Priority = link.Attrs().Index
+	return s.RouteAdd(r)
 }
 
 // announce sends once the bridge forwards: a port does so only after the kernel has noticed both ends to be up.

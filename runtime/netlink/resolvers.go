@@ -110,10 +110,8 @@ func (s *space) redirectDNS(was, want []netip.Addr, link vnl.Link) error {
 	table, output, postrouting := namesChains()
 	f.AddTable(table) // so that there is one to delete
 	f.DelTable(table)
-	if link != nil {
-		if err := s.openLoopback(f, slices.ContainsFunc(was, netip.Addr.IsLoopback), slices.ContainsFunc(want, netip.Addr.IsLoopback), link); err != nil {
-			return err
-		}
+	if err := s.openLoopback(f, slices.ContainsFunc(was, netip.Addr.IsLoopback), slices.ContainsFunc(want, netip.Addr.IsLoopback)); err != nil {
+		return err
 	}
 	if len(want) > 0 {
 		f.AddTable(table)
@@ -137,10 +135,10 @@ func (s *space) redirectDNS(was, want []netip.Addr, link vnl.Link) error {
 	return s.routeServers(was, want, link)
 }
 
-// openLoopback lets questions for a loopback address out by an interface, or no longer. The interface is open to strangers at no time.
-func (s *space) openLoopback(f *firewall, was, want bool, link vnl.Link) error {
+// openLoopback lets questions for a loopback address out by any interface, or stops that. The namespace is open to strangers at no time.
+func (s *space) openLoopback(f *firewall, was, want bool) error {
 	table, _, _ := namesChains()
-	key := "net/ipv4/conf/" + link.Attrs().Name + "/route_localnet"
+	const key = "net/ipv4/conf/all/route_localnet"
 	if !want {
 		if !was {
 			return nil

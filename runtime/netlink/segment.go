@@ -1,7 +1,6 @@
 package netlink
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -217,72 +216,4 @@ func (h *Host) resetSegments() error {
 		errs = append(errs, h.removeSegment(number))
 	}
 	return errors.Join(errs...)
-}
-
-// Lend makes an interface in a segment, of which the free end is in the host's network namespace, down, for an engine to take. One that is
-// there already stays as it is, wherever its free end is by now.
-func (h *Host) Lend(ctx context.Context, l runtime.Loan) (name string, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	name = l.Name()
-	if h.parent == nil {
-		return "", fmt.Errorf("lend %s: only segments do", name)
-	}
-	if l.Guarded {
-		g := guardOf(l.MAC, l.Addresses)
-		if err := h.guardPort(name, &g); err != nil {
-			h.log.Warn("a container can use addresses of others: nf_tables of the kernel is needed to keep it from that", "endpoint", l.ID, "err", err)
-		}
-	}
-	if _, err := h.space.LinkByName(name); err == nil {
-		return name, nil
-	} else if !gone(err) {
-		return "", fmt.Errorf("look for %s: %w", name, err)
-	}
-	if l.MTU == 0 {
-		l.MTU = h.MTU()
-	}
-	steps := []runtime.Step{
-		{Op: runtime.CreateVeth, Link: name, Peer: name, Namespace: h.parent.space.id, MAC: l.MAC, MTU: l.MTU},
-		{Op: runtime.JoinBridge, Link: name, Value: h.cfg.Bridge},
-		{Op: runtime.SetHairpin, Link: name, Was: "off", Value: "on"},
-		{Op: runtime.SetUp, Link: name, Was: "off", Value: "on"},
-	}
-	if _, err := h.perform(ctx, steps, h.parent.space, nil); err != nil {
-		_ = h.guardPort(name, nil)
-		return "", fmt.Errorf("lend an interface: %w", err)
-	}
-	return name, nil
-}
-
-// Lent tells whether what Lend made is still there.
-func (h *Host) Lent(l runtime.Loan) bool {
-	_, err := h.space.LinkByName(l.Name())
-	return err == nil
-}
-
-// Reclaim removes what Lend made.
-func (h *Host) Reclaim(l runtime.Loan) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err := h.delete(l.Name()); err != nil {
-		return fmt.Errorf("remove %s: %w", l.Name(), err)
-	}
-	return h.guardPort(l.Name(), nil)
-}
-
-// ReconcileSegment is Reconcile for a segment with loans. Those that are not there any more are returned.
-func (h *Host) ReconcileSegment(ctx context.Context, wanted []runtime.Attachment, loans []runtime.Loan) (lost []runtime.Attachment, spent []runtime.Loan, err error) {
-	lent := map[string]guard{}
-	for _, l := range loans {
-		if !h.Lent(l) {
-			spent = append(spent, l)
-		} else if l.Guarded {
-			lent[l.Name()] = guardOf(l.MAC, l.Addresses)
-		}
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	lost, err = h.reconcile(ctx, wanted, lent)
-	return lost, spent, err
 }

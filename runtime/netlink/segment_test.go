@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 
+	vnl "github.com/vishvananda/netlink"
+
 	"weave.example/weave/runtime"
 )
 
@@ -71,7 +73,7 @@ func TestSegmentInterfaces(t *testing.T) {
 		t.Fatalf("left: %v", left)
 	}
 	two = segment(t, h, 4094)
-	lost, _, err := two.ReconcileSegment(t.Context(), []runtime.Attachment{a}, nil)
+	lost, err := two.Reconcile(t.Context(), []runtime.Attachment{a})
 	if must(t, err); len(lost) > 0 {
 		t.Errorf("lost %v", lost)
 	}
@@ -103,43 +105,84 @@ func TestSegmentInterfaces(t *testing.T) {
 	}
 }
 
-// An engine takes the free end, calls it something else, and gives it addresses; that is no reason to make another.
-func TestSegmentLends(t *testing.T) {
+// An engine takes the free end, gives it addresses and a name. It waits as long as it has not been taken, and is completed after that.
+func TestLentInterface(t *testing.T) {
+	for number := range uint16(2) {
+		h := segmentedHost(t, newNamespace(t), t.TempDir())
+		s := h
+		if number != 0 {
+			s = segment(t, h, number)
+		}
+		loan := runtime.Loan{
+			ID: "endpoint", Segment: number, MAC: runtime.MAC{2, 0, 0, 0, 0, 7}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}, Guarded: true,
+		}
+		_, port := loan.Names()
+		var link vnl.Link
+		for range 2 {
+			name, err := s.Lend(t.Context(), loan)
+			must(t, err)
+			was := link
+			link, err = h.space.LinkByName(name)
+			must(t, err)
+			if string(link.Attrs().HardwareAddr) != string(loan.MAC[:]) || len(name) > 15 || was != nil && was.Attrs().Index != link.Attrs().Index {
+				t.Errorf("%s is %+v, was %+v", name, link, was)
+			}
+		}
+		path := newNamespace(t)
+		in, target := inside(t, path), resolved(t, h, path)
+		must(t, h.space.LinkSetNsFd(link, int(in.file.Fd())))
+		link, err := in.LinkByName(link.Attrs().Name)
+		must(t, err)
+		if name, err := s.Moved(t.Context(), target, port, false); err != nil || name != "" {
+			t.Errorf("moved before it is up: %s, %v", name, err)
+		}
+		must(t, in.LinkSetName(link, "ethwe0"))
+		must(t, in.AddrAdd(link, &vnl.Addr{IPNet: ipNet(loan.Addresses[0])}))
+		must(t, in.LinkSetUp(link))
+		name, err := s.Moved(t.Context(), target, port, false)
+		if err != nil || name != "ethwe0" || !s.Lives(runtime.Target{Port: port}) {
+			t.Errorf("moved: %s, %v", name, err)
+		}
+		a := runtime.Attachment{Target: target, Segment: number, MAC: loan.MAC, Addresses: loan.Addresses, MulticastRoute: true, Guarded: true}
+		a.Target.Link, a.Target.Port = name, port
+		attach(t, s, a)
+		if seen := inspect(t, s, a.Target); !seen.Present || !seen.MulticastRoute || !seen.Service {
+			t.Errorf("completed: %+v", seen)
+		}
+		waits := runtime.Attachment{Target: runtime.Target{Port: "vethwes00000000"}}
+		lost, err := s.Reconcile(t.Context(), []runtime.Attachment{a, waits})
+		if _, guarded := s.guards[port]; err != nil || len(lost) != 1 || !guarded {
+			t.Errorf("lost %v, %v, guarded %v", lost, err, guarded)
+		}
+		for range 2 {
+			must(t, s.RemovePort(port))
+		}
+		if got := links(t, in); len(got) > 0 || s.Lives(runtime.Target{Port: port}) {
+			t.Errorf("interfaces %v are left", got)
+		}
+	}
+}
+
+// A container in several networks reaches multicast groups as long as it is in one of them.
+func TestRouteOfSeveralInterfaces(t *testing.T) {
 	h := segmentedHost(t, newNamespace(t), t.TempDir())
-	s := segment(t, h, 7)
-	loan := runtime.Loan{ID: "endpoint", MAC: runtime.MAC{2, 0, 0, 0, 0, 7}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}, Guarded: true}
-	name, err := s.Lend(t.Context(), loan)
-	must(t, err)
-	link, err := h.space.LinkByName(name)
-	must(t, err)
-	if string(link.Attrs().HardwareAddr) != string(loan.MAC[:]) || len(name) > 15 {
-		t.Errorf("%s has %v", name, link.Attrs().HardwareAddr)
+	one, two := segment(t, h, 1), segment(t, h, 2)
+	target := resolved(t, h, newNamespace(t))
+	a := attachment(target, "10.1.1.1/24")
+	a.MulticastRoute = true
+	attach(t, one, a)
+	a.Addresses = []netip.Prefix{netip.MustParsePrefix("10.2.1.1/24")}
+	attach(t, two, a)
+	for _, s := range []*Host{one, two} {
+		if seen := inspect(t, s, target); !seen.MulticastRoute || !seen.Service {
+			t.Errorf("segment %d: %+v", s.segment, seen)
+		}
 	}
-	path := newNamespace(t)
-	in := inside(t, path)
-	must(t, h.space.LinkSetNsFd(link, int(in.file.Fd())))
-	link, err = in.LinkByName(name)
-	must(t, err)
-	must(t, in.LinkSetName(link, "eth0"))
-	must(t, in.LinkSetUp(link))
-	if again, err := s.Lend(t.Context(), loan); err != nil || again != name || !s.Lent(loan) {
-		t.Errorf("%s, %v", again, err)
+	must(t, one.Detach(t.Context(), target, nil))
+	if seen := inspect(t, two, target); !seen.MulticastRoute || !seen.Service {
+		t.Errorf("after the first interface went: %+v", seen)
 	}
-	if got := links(t, in); !slices.Equal(got, []string{"eth0"}) {
-		t.Errorf("interfaces %v", got)
-	}
-	if _, guarded := s.guards[name]; !guarded {
-		t.Error("the port is not guarded")
-	}
-	lost, spent, err := s.ReconcileSegment(t.Context(), nil, []runtime.Loan{loan, {ID: "of another day"}})
-	if _, guarded := s.guards[name]; err != nil || len(lost) > 0 || len(spent) != 1 || !guarded {
-		t.Errorf("%v %v %v, guarded %v", lost, spent, err, guarded)
-	}
-	must(t, s.Reclaim(loan))
-	if got := links(t, in); len(got) > 0 || s.Lent(loan) {
-		t.Errorf("interfaces %v are left", got)
-	}
-	must(t, s.Reclaim(loan))
+	must(t, two.Detach(t.Context(), target, nil))
 }
 
 // What crosses a segment's bridge does not pass iptables, also in a segment that an earlier daemon left.

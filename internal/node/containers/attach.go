@@ -3,8 +3,11 @@ package containers
 import (
 	"context"
 	"errors"
+	"net/netip"
+	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -28,7 +31,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		return api.AttachReply{}, UserError(err)
 	}
 	if p.container != nil {
-		release, err := cs.hold(ctx, p.container.ID)
+		release, err := cs.Hold(ctx, p.container.ID)
 		if err != nil {
 			return api.AttachReply{}, err
 		}
@@ -40,7 +43,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	}
 	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: cs.Names.Foreign(req.Names)}
 	if req.WithoutDNS {
-		_, err := cs.Attachments.redirect(ctx, p.target.ID, nil)
+		_, err := cs.Ports.Answer(ctx, p.target, nil)
 		return reply, err
 	}
 	why, err := cs.redirectDNS(ctx, p)
@@ -63,7 +66,7 @@ func (cs *Containers) recordFor(p place, req api.AttachRequest) record {
 			r = was
 		}
 		r.Engine = p.container.Engine
-		if len(names) == 0 && !req.WithoutDNS && !again {
+		if len(names) == 0 && !req.WithoutDNS && len(r.Places) == 0 {
 			names = cs.ownNames(*p.container)
 		}
 		r.WithoutDNS = req.WithoutDNS
@@ -81,7 +84,7 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 	p, err := cs.locate(ctx, req.Target)
 	if errors.Is(err, netlink.ErrNoTarget) {
 		// A namespace that has gone is found by the name it was attached by.
-		if ident := cs.Attachments.identNamed(req.Target); ident != "" {
+		if ident := cs.Ports.Named(req.Target); ident != "" {
 			p.ident, p.nameIdent, err = ident, ident, nil
 		}
 	}
@@ -89,7 +92,7 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 		return api.AttachReply{}, UserError(err)
 	}
 	if p.container != nil {
-		release, err := cs.hold(ctx, p.container.ID)
+		release, err := cs.Hold(ctx, p.container.ID)
 		if err != nil {
 			return api.AttachReply{}, err
 		}
@@ -99,34 +102,29 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	if err := cs.Attachments.detach(ctx, p, cs.Cfg.Addresses.Dual(list)); err != nil {
+	if err := cs.detach(ctx, p, cs.Cfg.Addresses.Dual(list)); err != nil {
 		return api.AttachReply{}, err
 	}
-	if err := cs.forgetPlaces(p.container, list); err != nil {
-		return api.AttachReply{}, err
+	if r, ok := cs.recall(p.nameIdent); ok && p.container != nil {
+		if r.Places.Drop(list); len(r.Places) == 0 && !slices.ContainsFunc(cs.Ports.Of(p.nameIdent), func(p ports.Port) bool { return p.Endpoint.ID != "" }) {
+			cs.forget(p.nameIdent)
+		} else {
+			cs.remember(p.nameIdent, r)
+		}
 	}
 	cs.Names.UnregisterNames(ctx, p.nameIdent, cs.Cfg.Addresses.Dual(list))
 	cs.Addresses.GiveBack(ctx, p.ident, list)
 	return api.AttachReply{Addresses: list}, nil
 }
 
-// Shown lists what the kernel shows of all that is attached.
-func (cs *Containers) Shown() []api.Container {
-	out := cs.Attachments.shown()
-	for i, c := range out {
-		if r, ok := cs.recall(c.ID); ok {
-			out[i].Name = r.Name
-		}
+// detach removes addresses from what a place has on the common Ethernet.
+func (cs *Containers) detach(ctx context.Context, p place, list []netip.Prefix) error {
+	if p.target.ID.IsZero() {
+		cs.Ports.ForgetIdent(p.ident)
+		return nil
 	}
-	return append(out, cs.shownApart("")...)
-}
-
-// Show lists what the kernel shows of one that a user names; nothing if it is not attached.
-func (cs *Containers) Show(ctx context.Context, name string) []api.Container {
-	apart := cs.shownApart(name)
-	p, err := cs.locate(ctx, name)
-	if err != nil || p.target.ID.IsZero() {
-		return apart
+	if len(list) == 0 { // nil would stand for all
+		return nil
 	}
-	return append(cs.Attachments.show(nil, name, p.target), apart...)
+	return UserError(cs.Ports.Detach(ctx, p.target, 0, list))
 }

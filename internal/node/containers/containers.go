@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -12,8 +11,10 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 )
 
 // Containers gives containers and other namespaces what they are to have: addresses, an interface with them, and names. What it does
@@ -24,41 +25,27 @@ type Containers struct {
 	holds
 	engines  []*engine
 	networks atomic.Pointer[enginenets.Nets] // nil: Docker has none of ours
-	swarm    atomic.Pointer[enginenets.Swarm]
+
+	reporting sync.Mutex     // guards reported
+	reported  map[string]int // containers by network, as the catalogue has them
 }
 
 // Host is what containers have of their host.
 type Host struct {
-	Cfg         config.Config
-	Store       *store.Store
-	Wiring      Wiring
-	Attachments *Attachments
-	Addresses   *allocator.Loop // nil: addresses are not allocated
-	Names       *names.Loop     // nil: names are not served
-	Segments    Segments
-	Catalogue   enginenets.Catalogue // of engines' networks
-	Log         *slog.Logger
+	Cfg       config.Config
+	Store     *store.Store
+	Ports     *ports.Ports
+	Bridge    *netlink.Host        // nil: without root there is none
+	Addresses *allocator.Loop      // nil: addresses are not allocated
+	Subnets   *enginenets.Subnets  // nil: the same
+	Names     *names.Loop          // nil: names are not served
+	Catalogue enginenets.Catalogue // of engines' networks
+	Log       *slog.Logger
+
+	// Resolve finds the network namespace that a target names.
+	Resolve func(target string) (runtime.Target, error)
 
 	SwarmCatalogue enginenets.Catalogue // the same, for networks of a swarm
-}
-
-// Segments are the networks apart from the common Ethernet, where engines give addresses themselves.
-type Segments interface {
-	IDs() []string // of what has an interface in any
-	Addresses(id string) []netip.Prefix
-	// Attach gives a namespace an interface, Detach takes it away.
-	Attach(ctx context.Context, a runtime.Attachment) (warnings []string, err error)
-	Detach(ctx context.Context, t runtime.Target, number uint16) error
-	Attached() []runtime.Attachment
-	// In is what a namespace has in a segment, Interface what the kernel shows of that.
-	In(t runtime.Target, number uint16) (runtime.Attachment, bool)
-	Interface(t runtime.Target, number uint16) (runtime.MAC, []netip.Prefix, bool, error)
-	// Follow notes another way to a namespace, Holder tells whose it is.
-	Follow(t runtime.Target)
-	Holder(t runtime.Target) string
-	// Lend makes an interface that an engine moves into a container, Reclaim removes it.
-	Lend(ctx context.Context, l runtime.Loan) (name string, err error)
-	Reclaim(ctx context.Context, id string) error
 }
 
 // Open reads what is known of containers, and makes the edges to the engines that are wanted.
@@ -79,15 +66,24 @@ func Open(host Host) (*Containers, error) {
 		}
 		cs.engines = append(cs.engines, newEngine(e.name, e.endpoint, edge, cs.Cfg, cs.Log))
 	}
-	return cs, cs.load()
+	if err := cs.load(); err != nil {
+		return nil, err
+	}
+	for id, r := range cs.all {
+		if r.Container != "" { // the previous release had a record for each endpoint
+			cs.Ports.Assign(id, r.Container)
+		}
+		cs.forgetUnowned(id)
+	}
+	return cs, nil
 }
 
 func newContainers(host Host) *Containers {
 	return &Containers{
 		Host: host,
 		records: records{
-			store: host.Store, log: host.Log.With("part", "containers"), all: map[string]record{},
-			touch: func(id string) { host.Attachments.Changed(id) },
+			store: host.Store, all: map[string]record{},
+			touch: func(id string) { host.Ports.Changed(id) },
 		},
 		holds: holds{held: map[string]*hold{}},
 	}
@@ -115,9 +111,9 @@ type hold struct {
 	wanted int
 }
 
-// hold keeps others from changing how a container is attached until release is
+// Hold keeps others from changing how a container is attached until release is
 // called.
-func (hs *holds) hold(ctx context.Context, id string) (release func(), err error) {
+func (hs *holds) Hold(ctx context.Context, id string) (release func(), err error) {
 	hs.mu.Lock()
 	h := hs.held[id]
 	if h == nil {

@@ -4,12 +4,13 @@
 //
 //   - Containers does what users ask for: it finds what they mean (locate.go), gets addresses, an interface and names for it (join.go), and
 //     remembers that in a record, so that a container that starts again has what it had.
-//   - Attachments is what namespaces have at present, and makes the kernel agree (Wiring): by veths on the bridge, or by TAPs without root.
+//   - Interfaces belong to the registry (package ports). Drivers reach it through dockerports.go and pluginports.go, and CleanUp releases
+//     what any of them leaves behind.
 //   - Engines follows Docker and Podman. Their events, their hooks and the API proxy all end in joinContainer, which is idempotent.
 //   - Proxy is the Docker API with containers that join.
 //
-// Engines calls Containers, and Containers calls Attachments, never the other way. All may be called concurrently: one change of the
-// attachments runs at a time, and one change of a container (holds).
+// Engines calls Containers, and Containers calls the registry, never the other way. All may be called concurrently: one change of a
+// container runs at a time (holds).
 //
 // # How an attach travels
 //

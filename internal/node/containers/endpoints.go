@@ -1,49 +1,54 @@
 package containers
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/policy"
 	"weave.example/weave/runtime"
 )
 
-// Count is how much is attached.
-func (cs *Containers) Count() int { return cs.Attachments.count() }
+// Count returns how many containers and namespaces are attached.
+func (cs *Containers) Count() int { return cs.Ports.Count() }
 
 // Endpoints lists what is attached, as policies know it.
 func (cs *Containers) Endpoints() []policy.Endpoint {
+	seen := map[string]bool{}
 	var out []policy.Endpoint
-	held := cs.Attachments.held()
-	for id := range held {
-		out = append(out, cs.Endpoint(id))
-	}
-	for _, id := range cs.Segments.IDs() {
-		if _, known := held[id]; !known {
+	for _, p := range cs.Ports.All() {
+		if id := p.Ident(); !seen[id] {
+			seen[id] = true
 			out = append(out, cs.Endpoint(id))
 		}
 	}
 	return out
 }
 
-// Endpoint is one of them. It has no addresses if nothing is attached under that ident.
+// Endpoint returns one of them. It has no addresses if nothing is attached under that ident.
 func (cs *Containers) Endpoint(id string) policy.Endpoint {
-	at, ok := cs.Attachments.under(id)
-	addresses := append(cs.Segments.Addresses(id), at.Addresses...)
-	if !ok && len(addresses) == 0 {
+	list := cs.Ports.Of(id)
+	if len(list) == 0 {
 		return policy.Endpoint{ID: id}
 	}
-	r, recorded := cs.recall(id)
-	out := policy.Endpoint{ID: id, Names: cs.Names.Of(cmp.Or(r.Container, id)), Addrs: SortedAddrs(addresses)}
-	if recorded {
-		out.Names = append([]string{r.Name}, out.Names...)
-		out.Labels = r.Labels
-	} else {
-		out.Names = append([]string{textOf(at)}, out.Names...)
+	out := policy.Endpoint{ID: id, Addrs: SortedAddrs(addressesOf(list))}
+	name := textOf(list[0])
+	if r, recorded := cs.recall(id); recorded {
+		name, out.Labels = r.Name, r.Labels
 	}
-	out.Names = slices.DeleteFunc(out.Names, func(s string) bool { return s == "" })
+	if name != "" {
+		out.Names = []string{name}
+	}
+	out.Names = append(out.Names, cs.Names.Of(id)...)
+	return out
+}
+
+// addressesOf lists the addresses of ports.
+func addressesOf(list []ports.Port) (out []netip.Prefix) {
+	for _, p := range list {
+		out = runtime.Add(out, p.Addresses)
+	}
 	return out
 }
 
@@ -55,8 +60,8 @@ func SortedAddrs(list []netip.Prefix) []netip.Addr {
 }
 
 // textOf is the name by which a plain namespace was attached; "" for a path or a pid.
-func textOf(at runtime.Attachment) string {
-	if text := at.Target.Text; !runtime.IsEngineID(at.ID) && !strings.Contains(text, "/") && strings.Trim(text, "0123456789") != "" {
+func textOf(p ports.Port) string {
+	if text := p.Target.Text; !runtime.IsEngineID(p.ID) && !strings.Contains(text, "/") && strings.Trim(text, "0123456789") != "" {
 		return text
 	}
 	return ""

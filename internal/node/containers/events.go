@@ -217,7 +217,7 @@ func (es *Engines) started(ctx context.Context, l *engine, id string) error {
 
 // overNow tells whether a container that was said to run has ended.
 func (es *Engines) overNow(ctx context.Context, l *engine, c runtime.Container) bool {
-	_, err := es.cs.Wiring.Resolve(strconv.Itoa(c.PID))
+	_, err := es.cs.Resolve(strconv.Itoa(c.PID))
 	return errors.Is(err, netlink.ErrNoTarget) && stopped(ctx, l.edge, c.ID)
 }
 
@@ -306,11 +306,11 @@ func (es *Engines) died(ctx context.Context, l *engine, id string) error {
 // vanish waits for a namespace to go: engines clear up after they have told.
 func (es *Engines) vanish(ctx context.Context, ident string) error {
 	until := time.Now().Add(vanishFor)
-	for es.cs.Attachments.has(ident) {
+	for es.cs.Ports.Has(ident) {
 		if _, err := es.cs.Reap(ctx, ident); err != nil {
 			return err
 		}
-		if !es.cs.Attachments.has(ident) || time.Now().After(until) {
+		if !es.cs.Ports.Has(ident) || time.Now().After(until) {
 			return nil
 		}
 		select {
@@ -329,13 +329,11 @@ func (es *Engines) removed(ctx context.Context, id string) error {
 		return nil
 	}
 	es.cs.Names.UnregisterNames(ctx, id, nil)
-	if err := es.cs.forget(id); err != nil {
-		return err
-	}
+	es.cs.forget(id)
 	if r.Ident != id || es.cs.Addresses == nil {
 		return nil
 	}
-	if err := es.vanish(ctx, id); err != nil || es.cs.Attachments.has(id) {
+	if err := es.vanish(ctx, id); err != nil || es.cs.Ports.Has(id) {
 		return err
 	}
 	_ = es.cs.Addresses.Release(ctx, id, false) // fails only as ctx ends

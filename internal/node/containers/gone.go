@@ -2,126 +2,135 @@ package containers
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
 )
 
-// reapInterval is how often namespaces that have gone are looked for.
-const reapInterval = 5 * time.Second
+const (
+	reapInterval   = 5 * time.Second // between looks for namespaces that have gone
+	settleInterval = time.Minute     // between looks for addresses that no port has
+)
 
-// lost forgets the attachments of namespaces that have gone, and names their
-// idents, unless another namespace has that ident by now: the container has
-// started again. It looks at those of one ident, or at all: "".
-func (a *Attachments) lost(want string) []string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	list := a.find(sign{ident: want})
-	if want == "" {
-		list = a.all()
+// Reap releases the ports whose namespaces have gone, of one ident or of all (""). It reports whether there were any.
+func (cs *Containers) Reap(ctx context.Context, ident string) (found bool, err error) {
+	lost := cs.Ports.Lost(ident)
+	for _, p := range lost {
+		err = errors.Join(err, cs.released(ctx, p, true))
 	}
-	var gone []string
-	for _, at := range list {
-		if a.Wiring.Lives(at.Target) {
-			continue
-		}
-		a.Log.Info("a container is gone", "target", at.Target.Text, "ident", Ident(at))
-		a.forget(at.Target.ID)
-		gone = append(gone, Ident(at))
-	}
-	return slices.DeleteFunc(gone, a.holds)
+	return len(lost) > 0, err
 }
 
-// holds tells that a namespace has this ident.
-func (a *Attachments) holds(want string) bool { return len(a.find(sign{ident: want})) > 0 }
-
-// has is holds for everybody.
-func (a *Attachments) has(want string) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.holds(want)
+// ReleasePort implements endpoints.Wiring.
+func (cs *Containers) ReleasePort(ctx context.Context, endpoint string) error {
+	p, err := cs.Ports.Release(ctx, endpoint)
+	if err != nil || p.Endpoint.ID == "" {
+		return err
+	}
+	return cs.released(ctx, p, false)
 }
 
-// Reap tells the allocator of namespaces that have gone, of one ident or all
-// ("" for that); it tells whether there were any.
-func (cs *Containers) Reap(ctx context.Context, which string) (bool, error) {
-	gone := cs.Attachments.lost(which)
-	for _, ident := range gone {
-		if err := cs.releaseContainer(ctx, ident, true); err != nil {
-			return true, err
+// released frees the names and addresses of a port that is gone, and its container's with the last port.
+func (cs *Containers) released(ctx context.Context, p ports.Port, again bool) (err error) {
+	cs.ReportUse()
+	switch {
+	case p.Unwired:
+	case !cs.Ports.Has(p.Ident()):
+		err = cs.releaseContainer(ctx, p.Ident(), again)
+	default:
+		cs.Names.UnregisterNames(ctx, p.Ident(), runtime.Remove(p.Addresses, addressesOf(cs.Ports.Of(p.Ident()))))
+	}
+	if p.Endpoint.Leased {
+		err = errors.Join(err, cs.Subnets.Free(ctx, p.Endpoint.Addresses...))
+	}
+	return err
+}
+
+// ReportUse reports to the catalogue how many containers each network has on this host.
+func (cs *Containers) ReportUse() {
+	cs.reporting.Lock()
+	defer cs.reporting.Unlock()
+	use, ofSwarm := map[string]int{}, map[string]string{}
+	for _, c := range cs.Catalogue.List() {
+		ofSwarm[c.Name] = c.ID
+	}
+	for _, p := range cs.Ports.Endpoints() {
+		switch e, nets := p.Endpoint, cs.networks.Load(); {
+		case e.Driver == ports.Plugin:
+			use[e.Network]++
+		case e.Driver == ports.Swarm:
+			use[ofSwarm[e.Network]]++
+		case nets != nil:
+			use[nets.CommonID(e.Network)]++
 		}
 	}
-	return len(gone) > 0, nil
+	for _, ids := range []map[string]int{cs.reported, use} {
+		for id := range ids {
+			if id != "" && use[id] != cs.reported[id] {
+				cs.Catalogue.SetUse(id, use[id])
+			}
+		}
+	}
+	cs.reported = use
 }
 
 // releaseContainer takes its names from an ident whose namespace is gone, and its addresses: at once, or after a while if it may start
 // again.
 func (cs *Containers) releaseContainer(ctx context.Context, ident string, again bool) error {
 	cs.Names.UnregisterNames(ctx, ident, nil)
+	cs.forgetUnowned(ident)
 	return cs.Addresses.Release(ctx, ident, again)
 }
 
-// supplanted forgets an attachment of a namespace that has gone and whose number t
-// has got. Where the kernel does not tell, it is taken for gone if t has no interface
-// of ours, unless want is the same container's. It returns the ident that lost its namespace by that, "" if
-// none did.
-func (a *Attachments) supplanted(t runtime.Target, want string) (string, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	at, ok := a.list[t.ID]
-	if !ok || Ident(at) == want && (runtime.IsEngineID(want) || t.Cookie != 0) {
-		return "", nil
-	}
-	reused, known := at.Target.Reused(t)
-	if !known {
-		_, _, present, err := a.Wiring.Interface(like(t, at.Target))
-		if err != nil {
-			return "", err
-		}
-		reused = !present
-	}
-	if !reused {
-		return "", nil
-	}
-	a.forget(t.ID)
-	if a.holds(Ident(at)) {
-		return "", nil
-	}
-	return Ident(at), nil
-}
-
-// WatchNamespaces notices when namespaces go.
-func (cs *Containers) WatchNamespaces(ctx context.Context) error {
+// CleanUp releases what containers had whose end nobody reported, until ctx ends.
+func (cs *Containers) CleanUp(ctx context.Context) error {
+	settled := time.Now()
 	for range ticker.Every(ctx, reapInterval) {
-		if _, err := cs.Reap(ctx, ""); err != nil && ctx.Err() == nil {
-			return err
+		_, err := cs.Reap(ctx, "")
+		if time.Since(settled) >= settleInterval {
+			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))
+		}
+		if err != nil && ctx.Err() == nil {
+			cs.Log.Warn("containers that have ended may still have their addresses", "err", err)
 		}
 	}
 	return nil
 }
 
+// settle frees the addresses of networks that no port has.
+func (cs *Containers) settle(ctx context.Context) error {
+	if cs.ReportUse(); cs.Subnets == nil {
+		return nil
+	}
+	return cs.Subnets.Settle(ctx, func() (used []netip.Prefix) {
+		for _, p := range cs.Ports.Endpoints() {
+			used = append(used, p.Endpoint.Addresses...)
+		}
+		return used
+	})
+}
+
 // Adopt makes the allocator know what is attached, and free what belonged to
 // namespaces that went while no daemon ran. host holds the host's own addresses. It comes before anybody can attach.
 func (cs *Containers) Adopt(ctx context.Context, host string) error {
-	if cs.Addresses == nil {
-		return nil
-	}
-	engines, err := cs.ofNetworks(ctx)
-	if err != nil {
+	if err := cs.settle(ctx); err != nil || cs.Addresses == nil {
 		return err
 	}
 	alive := map[string]bool{}
-	for ident, list := range cs.Attachments.held() {
-		alive[ident] = true
-		for _, p := range list {
-			if engines[p.Addr()] || !p.Addr().Is4() && cs.Cfg.Addresses.V6.IsValid() && cs.Cfg.Addresses.V6.Contains(p.Addr()) {
+	for _, at := range cs.Ports.All() {
+		alive[at.Ident()] = true
+		for _, p := range at.Addresses {
+			leased := (at.Endpoint.Leased || at.Endpoint.Driver == ports.Docker) && slices.Contains(at.Endpoint.Addresses, p)
+			if at.Segment != 0 || leased || !p.Addr().Is4() && cs.Cfg.Addresses.V6.IsValid() && cs.Cfg.Addresses.V6.Contains(p.Addr()) {
 				continue
 			}
-			if err := cs.Addresses.ClaimFor(ctx, ident, p, true, true); err != nil {
-				cs.Log.Warn("an attached address cannot be claimed", "address", p, "ident", ident, "err", err)
+			if err := cs.Addresses.ClaimFor(ctx, at.Ident(), p, true, true); err != nil {
+				cs.Log.Warn("an attached address cannot be claimed", "address", p, "ident", at.Ident(), "err", err)
 			}
 		}
 	}
@@ -140,13 +149,20 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 	return nil
 }
 
-// held lists what is attached, by ident.
-func (a *Attachments) held() map[string][]netip.Prefix {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	out := map[string][]netip.Prefix{}
-	for _, at := range a.list {
-		out[Ident(at)] = slices.Clone(at.Addresses)
+// common returns the port that an ident has on the common Ethernet.
+func (cs *Containers) common(ident string) (ports.Port, bool) {
+	for _, p := range cs.Ports.Of(ident) {
+		if p.Segment == 0 && !p.Waits() {
+			return p, true
+		}
 	}
-	return out
+	return ports.Port{}, false
+}
+
+// heldBy returns what a namespace's addresses are held under; "" if it is not attached.
+func (cs *Containers) heldBy(t runtime.Target) string {
+	for _, p := range cs.Ports.In(t) {
+		return p.Ident()
+	}
+	return ""
 }

@@ -7,6 +7,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hook"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 )
@@ -24,8 +25,10 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	if !h.Container.Running {
 		return reply, es.ended(ctx, h.Container.ID, h.AutoRemove)
 	}
-	if es.cs.joinedByPlugin(h.Container) { // which has told the engine of name servers
-		es.cs.followPlugin(h.Container.PID)
+	if t, err := es.cs.Resolve(strconv.Itoa(h.Container.PID)); err == nil && es.cs.Bridge == nil && es.cs.uses(h.Container.ID, ports.Plugin) {
+		es.cs.Ports.Follow(t) // without root a namespace is known by a process in it, until now the plugin's
+	}
+	if es.cs.joinedByPlugin(h.Container) { // the plugin has given the engine our name server
 		return reply, nil
 	}
 	if err := es.joinContainer(ctx, h.Container, req.All); err != nil {
@@ -33,8 +36,8 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	}
 	_, attached := es.cs.recall(h.Container.ID)
 	if !attached && h.Joins {
-		t, err := es.cs.Wiring.Resolve(strconv.Itoa(h.Container.PID))
-		attached = err == nil && es.cs.Attachments.identOf(t.ID) != ""
+		t, err := es.cs.Resolve(strconv.Itoa(h.Container.PID))
+		attached = err == nil && es.cs.heldBy(t) != ""
 	}
 	if es.cs.Names == nil || !attached || h.Container.Labels[runtime.LabelDNS] == "false" {
 		return reply, nil
@@ -65,14 +68,12 @@ func (es *Engines) ended(ctx context.Context, id string, removed bool) error {
 	}
 	es.cs.Names.UnregisterNames(ctx, id, nil)
 	if removed {
-		if err := es.cs.forget(id); err != nil {
-			return err
-		}
+		es.cs.forget(id)
 	}
 	if r.Ident != id {
 		return nil
 	}
-	if _, err := es.cs.Reap(ctx, id); err != nil || !removed || es.cs.Addresses == nil || es.cs.Attachments.has(id) {
+	if _, err := es.cs.Reap(ctx, id); err != nil || !removed || es.cs.Addresses == nil || es.cs.Ports.Has(id) {
 		return err
 	}
 	return es.cs.Addresses.Send(ctx, ipam.Gone{Ident: id})

@@ -1,12 +1,14 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"strconv"
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 )
 
@@ -26,7 +28,7 @@ func (es *Engines) joinContainer(ctx context.Context, c runtime.Container, all b
 }
 
 func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) error {
-	release, err := es.cs.hold(ctx, c.ID)
+	release, err := es.cs.Hold(ctx, c.ID)
 	if err != nil {
 		return err
 	}
@@ -52,7 +54,7 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) e
 // joinLater attaches a container when there is an address, if it still runs then.
 // This is no work of its events, which would end it.
 func (es *Engines) joinLater(c runtime.Container) {
-	was, err := es.cs.Wiring.Resolve(strconv.Itoa(c.PID))
+	was, err := es.cs.Resolve(strconv.Itoa(c.PID))
 	if err != nil {
 		return
 	}
@@ -81,7 +83,7 @@ func (es *Engines) joinLater(c runtime.Container) {
 // runs tells whether a process is still in the namespace that it was in: its number
 // may be another's by now.
 func (es *Engines) runs(was runtime.Target) bool {
-	now, err := es.cs.Wiring.Resolve(was.Text)
+	now, err := es.cs.Resolve(was.Text)
 	if err != nil || now.ID != was.ID {
 		return false
 	}
@@ -109,15 +111,14 @@ func (cs *Containers) join(ctx context.Context, p place, r *record) ([]netip.Pre
 	fresh, err := cs.Addresses.Fill(ctx, p.ident, r.Places)
 	if err == nil {
 		cs.describe(ctx, p, *r)
-		if r.MAC.IsZero() {
-			r.MAC = NewMAC()
-		}
+		had, _ := cs.common(cs.heldBy(p.target))
+		r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
 		if p.container != nil { // before the interface is there, which its program waits for
 			cs.rewriteHosts(cs.domained(*p.container, *r), *r)
 		}
-		err = cs.Attachments.attach(ctx, placing{
-			target: p.target, ident: p.ident, mac: r.MAC, addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), noMulticastRoute: r.NoMulticastRoute,
-		})
+		err = cs.attach(ctx, ports.Port{Attachment: runtime.Attachment{
+			ID: p.ident, Target: p.target, MAC: r.MAC, MTU: r.MTU, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), MulticastRoute: !r.NoMulticastRoute,
+		}})
 	}
 	if err != nil {
 		cs.Addresses.GiveBack(ctx, p.ident, fresh)
@@ -126,11 +127,18 @@ func (cs *Containers) join(ctx context.Context, p place, r *record) ([]netip.Pre
 	got := r.Places.Addresses()
 	if p.container != nil {
 		r.Ident, r.Name, r.Labels = p.ident, p.container.Name, p.container.Labels
-		if err := cs.remember(p.container.ID, *r); err != nil {
-			return nil, err
-		}
+		cs.remember(p.container.ID, *r)
 	}
 	return got, cs.Names.Register(ctx, p.nameIdent, cs.Names.Qualify(r.Names), cs.Cfg.Addresses.Dual(got))
+}
+
+// attach gives a namespace an interface, or more of what it is to have there.
+func (cs *Containers) attach(ctx context.Context, a ports.Port) error {
+	warnings, err := cs.Ports.Attach(ctx, a)
+	for _, w := range warnings {
+		cs.Log.Warn(w, "target", a.Target.Text)
+	}
+	return UserError(err)
 }
 
 // domained is a container with the domain of its name on the network, if it has none
@@ -143,20 +151,4 @@ func (cs *Containers) domained(c runtime.Container, r record) runtime.Container 
 		}
 	}
 	return c
-}
-
-// forgetPlaces forgets addresses of a container, and the container with the last
-// of them.
-func (cs *Containers) forgetPlaces(c *runtime.Container, list []netip.Prefix) error {
-	if c == nil {
-		return nil
-	}
-	r, ok := cs.recall(c.ID)
-	if !ok {
-		return nil
-	}
-	if r.Places.Drop(list); len(r.Places) == 0 {
-		return cs.forget(c.ID)
-	}
-	return cs.remember(c.ID, r)
 }

@@ -37,8 +37,8 @@ func (cs *Containers) locate(ctx context.Context, text string) (place, error) {
 	if c != nil {
 		return cs.placeOf(ctx, *c)
 	}
-	if path := cs.pluginNamespace(text); path != "" {
-		return cs.plain(ctx, path)
+	for _, p := range cs.Ports.Of(cs.pluginContainer(text)) {
+		return cs.plain(ctx, p.Target.Path)
 	}
 	p, err := cs.plain(ctx, text)
 	if errors.Is(err, netlink.ErrNoTarget) && asked != "" {
@@ -65,13 +65,12 @@ func (cs *Containers) AddressesOf(ctx context.Context, text string) []netip.Addr
 	if err != nil {
 		return nil
 	}
-	at, _ := cs.Attachments.under(p.ident)
-	return addrsOf(at.Addresses)
+	return addrsOf(addressesOf(cs.Ports.Of(p.ident)))
 }
 
 // plain finds a namespace that no engine is asked about.
 func (cs *Containers) plain(ctx context.Context, text string) (place, error) {
-	t, err := cs.Wiring.Resolve(text)
+	t, err := cs.Resolve(text)
 	if err != nil {
 		return place{}, err
 	}
@@ -83,14 +82,14 @@ func (cs *Containers) plain(ctx context.Context, text string) (place, error) {
 // it is attached under. What another namespace had that is gone, and whose number this
 // one has got, is given up first.
 func (cs *Containers) holder(ctx context.Context, t runtime.Target, want string) (string, error) {
-	gone, err := cs.Attachments.supplanted(t, want)
+	gone, err := cs.Ports.Supplanted(t, want)
 	switch {
 	case err != nil:
 		return want, err
 	case gone != "": // nothing of it is to be kept for this one, if that has the same ident
 		err = cs.releaseContainer(ctx, gone, gone != want)
 	}
-	held := cs.Attachments.identOf(t.ID)
+	held := cs.heldBy(t)
 	if held == "" || runtime.IsEngineID(want) && !runtime.IsEngineID(held) {
 		return want, err
 	}
@@ -160,8 +159,8 @@ func (cs *Containers) attachedAs(ref string) (runtime.Container, error) {
 		if !ok || r.Name != ref && (len(ref) < shortID || !strings.HasPrefix(id, ref)) {
 			continue
 		}
-		at, attached := cs.Attachments.under(r.Ident)
-		if pid, err := strconv.Atoi(at.Target.Text); attached && err == nil {
+		at, _ := cs.common(r.Ident)
+		if pid, err := strconv.Atoi(at.Target.Text); err == nil {
 			return runtime.Container{ID: id, Name: r.Name, Engine: r.Engine, Labels: r.Labels, Running: true, PID: pid}, nil
 		}
 	}
@@ -193,7 +192,7 @@ func (cs *Containers) placeOf(ctx context.Context, c runtime.Container) (place, 
 	if !c.Running {
 		return p, nil
 	}
-	t, err := cs.Wiring.Resolve(strconv.Itoa(c.PID))
+	t, err := cs.Resolve(strconv.Itoa(c.PID))
 	if errors.Is(err, netlink.ErrNoTarget) {
 		return p, api.BadRequest(fmt.Sprintf("Container %s died", c.ID))
 	}

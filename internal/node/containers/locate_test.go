@@ -5,17 +5,17 @@ import (
 	"log/slog"
 	"net/netip"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 )
 
 // oneSpace is a wiring that knows one namespace.
 type oneSpace struct {
-	Wiring
+	ports.Wiring
 	space   runtime.Target
 	present bool // it has an interface of ours
 }
@@ -30,6 +30,14 @@ func (w *oneSpace) Attach(context.Context, runtime.Attachment) ([]string, error)
 	w.present = true
 	return nil, nil
 }
+
+func (w *oneSpace) Reconcile(context.Context, []runtime.Attachment) ([]runtime.Attachment, error) {
+	return nil, nil
+}
+
+type noSegments struct{ ports.Opener }
+
+func (noSegments) Left() ([]uint16, error) { return nil, nil }
 
 // The kernel gives the number of a namespace that is gone to another one, which is not to be taken for the old one: by
 // its cookie, and where the kernel has none, by the interface that it lacks.
@@ -58,15 +66,19 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			}
 			defer st.Close()
 			host := &oneSpace{space: runtime.Target{Text: "42", ID: number, Cookie: c.old}}
-			n := &Containers{Host: Host{Wiring: host, Attachments: newAttachments(AttachConfig{
-				Wiring: host, Store: st, Beside: func([]netip.Prefix) []netip.Prefix { return nil }, Log: slog.New(slog.DiscardHandler),
-			})}}
+			all, err := ports.Open(t.Context(), ports.Config{
+				Common: host, Segments: noSegments{}, Store: st, Beside: func([]netip.Prefix) []netip.Prefix { return nil }, Log: slog.New(slog.DiscardHandler),
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			n := &Containers{Host: Host{Resolve: host.Resolve, Ports: all}}
 			was := c.ident
 			if was == "" {
 				was = host.space.Ident()
 			}
-			one := placing{target: host.space, ident: was, mac: runtime.MAC{2, 1}, addresses: []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12")}}
-			if err := n.Attachments.attach(t.Context(), one); err != nil {
+			one := runtime.Attachment{Target: host.space, ID: was, MAC: runtime.MAC{2, 1}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12")}}
+			if err := n.attach(t.Context(), ports.Port{Attachment: one}); err != nil {
 				t.Fatal(err)
 			}
 			host.space.Cookie, host.present = c.now, c.present
@@ -78,46 +90,16 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			if !c.same {
 				want = host.space.Ident()
 			}
-			if _, kept := n.Attachments.list[number]; p.ident != want || kept != c.same {
+			if kept := len(all.All()) > 0; p.ident != want || kept != c.same {
 				t.Errorf("ident %s, want %s; attached before: %v, want %v", p.ident, want, kept, c.same)
 			}
-			again := placing{target: host.space, ident: p.ident, mac: runtime.MAC{2, 2}, addresses: one.addresses}
-			if err := n.Attachments.attach(t.Context(), again); err != nil {
+			again := runtime.Attachment{Target: host.space, ID: p.ident, MAC: runtime.MAC{2, 2}, Addresses: one.Addresses}
+			if err := n.attach(t.Context(), ports.Port{Attachment: again}); err != nil {
 				t.Fatal(err)
 			}
-			if at := n.Attachments.list[number]; (at.MAC == one.mac) != c.same || Ident(at) != want {
-				t.Errorf("attached with %s as %s, want %s", at.MAC, Ident(at), want)
+			if at := all.All()[0]; (at.MAC == one.MAC) != c.same || at.Ident() != want {
+				t.Errorf("attached with %s as %s, want %s", at.MAC, at.Ident(), want)
 			}
 		})
-	}
-}
-
-// A container that starts again may get a namespace with the number of its old one: that is entered by its own cookie, and has
-// the new interface only.
-func TestContainerRestartedInANamespaceWithTheSameNumber(t *testing.T) {
-	st, err := store.Open(filepath.Join(t.TempDir(), "state"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer st.Close()
-	a := newAttachments(AttachConfig{
-		Wiring: &oneSpace{}, Store: st, Beside: func([]netip.Prefix) []netip.Prefix { return nil }, Log: slog.New(slog.DiscardHandler),
-	})
-	container := strings.Repeat("ab", 32)
-	first := placing{
-		target: runtime.Target{Text: "41", ID: runtime.Identity{Dev: 4, Inode: 7}, Cookie: 1},
-		ident:  container, mac: runtime.MAC{2, 1}, addresses: []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12")},
-	}
-	second := first
-	second.target.Text, second.target.Cookie = "42", 2
-	second.addresses = []netip.Prefix{netip.MustParsePrefix("10.32.0.2/12")}
-	for _, p := range []placing{first, second} {
-		if err := a.attach(t.Context(), p); err != nil {
-			t.Fatal(err)
-		}
-		at, found := a.under(container)
-		if !found || at.Target != p.target || !slices.Equal(at.Addresses, p.addresses) {
-			t.Errorf("attached is %+v, want %+v", at, p)
-		}
 	}
 }

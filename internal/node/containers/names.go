@@ -18,7 +18,6 @@ import (
 // Alive tells of idents whether what their names stand for is there: an attached namespace or
 // container, or something that is neither.
 func (cs *Containers) Alive() func(ident string) bool {
-	held, apart := cs.Attachments.held(), cs.Segments.IDs()
 	return func(ident string) bool {
 		if runtime.IsEngineID(ident) {
 			if c, ok := cs.recall(ident); ok {
@@ -27,8 +26,7 @@ func (cs *Containers) Alive() func(ident string) bool {
 		} else if !strings.HasPrefix(ident, "net:[") {
 			return true
 		}
-		_, there := held[ident]
-		return there || slices.Contains(apart, ident)
+		return cs.Ports.Has(ident)
 	}
 }
 
@@ -59,13 +57,14 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	}
 	addrs := req.Addrs
 	if len(addrs) == 0 {
-		at, ok := cs.Attachments.under(p.ident)
-		if !ok {
+		list := cs.Ports.Of(p.ident)
+		if len(list) == 0 {
 			return api.BadRequest(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
 		}
-		addrs = addrsOf(at.Addresses)
-		if err := cs.rememberNames(p.container, names); err != nil {
-			return err
+		addrs = addrsOf(addressesOf(list))
+		if r, ok := cs.recall(p.nameIdent); ok && p.container != nil { // for its next start
+			r.ask(nil, names)
+			cs.remember(p.nameIdent, r)
 		}
 	}
 	var services []dns.Service
@@ -81,34 +80,6 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	return cs.Names.Add(ctx, records)
 }
 
-// rememberNames keeps names of a container for when it starts again.
-func (cs *Containers) rememberNames(c *runtime.Container, names []string) error {
-	if c == nil {
-		return nil
-	}
-	r, ok := cs.recall(c.ID)
-	if !ok {
-		return nil
-	}
-	r.ask(nil, names)
-	return cs.remember(c.ID, r)
-}
-
-// forgetNames is the opposite; without a name all go.
-func (cs *Containers) forgetNames(c *runtime.Container, name string) error {
-	if c == nil {
-		return nil
-	}
-	r, ok := cs.recall(c.ID)
-	if !ok {
-		return nil
-	}
-	r.Names = slices.DeleteFunc(r.Names, func(had string) bool {
-		return name == "" || dns.Canonical(cs.Cfg.Names.Domain.Qualify(had)) == dns.Canonical(name)
-	})
-	return cs.remember(c.ID, r)
-}
-
 // RemoveName implements api.Names.
 func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error {
 	ident, name := "", req.Name
@@ -121,10 +92,9 @@ func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error
 			return err
 		}
 		ident = p.nameIdent
-		if len(req.Addrs) == 0 {
-			if err := cs.forgetNames(p.container, name); err != nil {
-				return err
-			}
+		if r, ok := cs.recall(ident); ok && p.container != nil && len(req.Addrs) == 0 {
+			r.Names = slices.DeleteFunc(r.Names, func(had string) bool { return name == "" || cs.sameName(had, name) })
+			cs.remember(ident, r)
 		}
 	}
 	if len(req.Addrs) == 0 {
@@ -147,7 +117,7 @@ func (cs *Containers) namePlace(ctx context.Context, req api.NameRequest) (place
 	}
 	p, err := cs.locate(ctx, target)
 	if refused, ok := errors.AsType[*api.StatusError](err); errors.Is(err, netlink.ErrNoTarget) || (ok && refused.Code == http.StatusBadRequest) {
-		ident := cs.Attachments.identNamed(target)
+		ident := cs.Ports.Named(target)
 		if ident == "" {
 			ident = target
 			if saved, _ := cs.Names.Registered(target); req.Known && len(saved) == 0 {
@@ -160,4 +130,9 @@ func (cs *Containers) namePlace(ctx context.Context, req api.NameRequest) (place
 		return p, UserError(err)
 	}
 	return p, nil
+}
+
+// sameName reports whether a name, short or full, is the full name b.
+func (cs *Containers) sameName(a, b string) bool {
+	return dns.Canonical(cs.Cfg.Names.Domain.Qualify(a)) == dns.Canonical(b)
 }

@@ -159,7 +159,7 @@ func (s *Proxy) Report() *api.Proxy {
 }
 
 func (s *Proxy) installShim() (shim.Dirs, error) {
-	dirs, err := shim.Install(s.cs.Cfg.Paths.State, "/proc/self/exe", s.cs.shimRoutes())
+	dirs, err := shim.Install(s.cs.Cfg.Paths.State, "/proc/self/exe", s.cs.routes(!s.cs.Cfg.Engines.NoMulticastRoute))
 	if err != nil {
 		return dirs, err
 	}
@@ -186,10 +186,10 @@ func (cs *Containers) containerDNS() netip.Addr {
 	return at.Addr()
 }
 
-// shimRoutes are what containers wait for besides an address.
-func (cs *Containers) shimRoutes() []netip.Prefix {
+// routes lists the routes of an interface besides those of its subnets.
+func (cs *Containers) routes(multicast bool) []netip.Prefix {
 	var routes []netip.Prefix
-	if !cs.Cfg.Engines.NoMulticastRoute {
+	if multicast {
 		routes = append(routes, runtime.Multicast())
 	}
 	if at := cs.containerDNS(); at.Is4() && runtime.ServiceRange().Contains(at) {

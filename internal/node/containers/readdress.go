@@ -36,7 +36,7 @@ func (cs *Containers) describe(ctx context.Context, p place, r record) {
 
 // giveUpShared has a container that starts anew leave addresses to older ones elsewhere. fill replaces them.
 func (cs *Containers) giveUpShared(ctx context.Context, p place, r *record) {
-	if cs.Addresses == nil || cs.Attachments.identOf(p.target.ID) != "" { // it was running all the time
+	if cs.Addresses == nil || cs.heldBy(p.target) != "" { // it was running all the time
 		return
 	}
 	for i, at := range r.Places {
@@ -49,7 +49,7 @@ func (cs *Containers) giveUpShared(ctx context.Context, p place, r *record) {
 
 // Readdress gives a container that runs another address. It adds the new address before it takes the old one away: the interface stays, with its routes.
 func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
-	at, found := cs.Attachments.under(h.Ident)
+	at, found := cs.common(h.Ident)
 	if !found {
 		return netip.Prefix{}, api.BadRequest("it is not attached")
 	}
@@ -60,7 +60,7 @@ func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Pref
 	if err != nil {
 		return netip.Prefix{}, err
 	}
-	release, err := cs.hold(ctx, h.Ident)
+	release, err := cs.Hold(ctx, h.Ident)
 	if err != nil {
 		return netip.Prefix{}, err
 	}
@@ -80,5 +80,5 @@ func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Pref
 	}
 	old := cs.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR})
 	cs.Names.UnregisterNames(ctx, p.nameIdent, old)
-	return r.Places[i].Got, cs.Attachments.detach(ctx, p, old)
+	return r.Places[i].Got, cs.detach(ctx, p, old)
 }

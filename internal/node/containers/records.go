@@ -1,9 +1,9 @@
 package containers
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
-	"log/slog"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -26,8 +26,9 @@ type record struct {
 	Name             string            // what its engine calls it
 	Labels           map[string]string // what its engine says of it
 	Ident            string            // what its addresses are held under: its own id, or that of the container whose namespace it shares
-	Container        string            `json:",omitempty"` // whose interface in a network that is apart this is about; it has the names
+	Container        string            `json:",omitempty"` // in the release before the record was an endpoint's, of the container with that id
 	MAC              runtime.MAC
+	MTU              int `json:",omitempty"` // 0: the network's
 	Places           allocator.Places
 	Names            []string // for DNS
 	WithoutDNS       bool     `json:",omitempty"` // it goes on asking whom its engine has it ask
@@ -49,7 +50,6 @@ func (r *record) ask(specs []api.AddressSpec, names []string) {
 // records are what is known of engines' containers, by their ids.
 type records struct {
 	store *store.Store
-	log   *slog.Logger
 	touch func(id string) // is called when one changes
 
 	mu  sync.Mutex
@@ -58,20 +58,10 @@ type records struct {
 
 // load reads the records.
 func (rs *records) load() error {
-	saves, err := rs.store.List(recordPrefix)
-	if err != nil {
-		return err
-	}
-	for _, s := range saves {
-		var r record
-		if err := json.Unmarshal(s.Value, &r); err != nil {
-			rs.log.Warn("a container's record is unreadable and forgotten", "key", s.Key, "err", err)
-			rs.store.Keep(store.Save{Key: s.Key})
-			continue
-		}
-		rs.all[strings.TrimPrefix(s.Key, recordPrefix)] = r
-	}
-	return nil
+	return store.Load(rs.store, recordPrefix, func(id string, r record) bool {
+		rs.all[id] = r
+		return true
+	})
 }
 
 // recall is what is known of a container.
@@ -84,35 +74,27 @@ func (rs *records) recall(id string) (record, bool) {
 }
 
 // remember keeps a record. What it says of addresses is durable already.
-func (rs *records) remember(id string, r record) error {
-	value, err := json.Marshal(r)
-	if err != nil {
-		return err
+func (rs *records) remember(id string, r record) {
+	if was, ok := rs.recall(id); ok && reflect.DeepEqual(was, r) {
+		return
 	}
-	if was, ok := rs.recall(id); ok {
-		if old, err := json.Marshal(was); err == nil && string(old) == string(value) {
-			return nil
-		}
-	}
-	rs.store.Keep(store.Save{Key: recordPrefix + id, Value: value})
+	rs.store.KeepJSON(recordPrefix+id, r)
 	rs.mu.Lock()
 	rs.all[id] = r
 	rs.mu.Unlock()
 	rs.touch(id)
-	return nil
 }
 
-func (rs *records) forget(id string) error {
+func (rs *records) forget(id string) {
 	rs.mu.Lock()
 	_, ok := rs.all[id]
 	delete(rs.all, id)
 	rs.mu.Unlock()
 	if !ok {
-		return nil
+		return
 	}
 	rs.store.Keep(store.Save{Key: recordPrefix + id})
 	rs.touch(id)
-	return nil
 }
 
 // of lists the containers of an engine that there are records of.
@@ -126,6 +108,20 @@ func (rs *records) of(engine string) []string {
 		}
 	}
 	return out
+}
+
+// identify records the name and labels of a container that has a driver's port.
+func (cs *Containers) identify(c runtime.Container) {
+	r, _ := cs.recall(c.ID)
+	r.Engine, r.Name, r.Labels, r.Ident = cmp.Or(c.Engine, r.Engine), c.Name, c.Labels, c.ID
+	cs.remember(c.ID, r)
+}
+
+// forgetUnowned forgets a container without ports if no engine will report its removal.
+func (cs *Containers) forgetUnowned(id string) {
+	if r, _ := cs.recall(id); r.Engine == "" && len(r.Places) == 0 && !cs.Ports.Has(id) {
+		cs.forget(id)
+	}
 }
 
 // order is what a container that runs is to get: what it had, or what its settings ask

@@ -6,21 +6,17 @@ import (
 	"io"
 	"net/netip"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/textfile"
 	"weave.example/weave/runtime"
 )
 
 // systemdResolv has the servers of a host that runs systemd-resolved; engines copy it where the host's resolv.conf names that one only.
 const systemdResolv = "/run/systemd/resolve/resolv.conf"
-
-// resignPatience bounds what a stop takes longer for containers that are to ask others again.
-const resignPatience = 5 * time.Second
 
 // maxResolv bounds what is read of a container's resolv.conf, bytes.
 const maxResolv = 64 << 10
@@ -42,14 +38,14 @@ func (cs *Containers) redirectDNS(ctx context.Context, p place) (why string, err
 		return "", nil
 	}
 	var before []string
-	for _, a := range cs.Attachments.redirected(p.target.ID) { // the host may have moved to another network since
+	for _, a := range cs.Ports.Redirected(p.target) { // the host may have moved to another network since
 		before = append(before, "nameserver "+a.String())
 	}
 	servers, why := cs.redirectable(own, cs.onlyHere(*c), before...)
 	if len(servers) == 0 && c.Shares() { // the namespace is another's, who may ask others
 		return "", nil
 	}
-	warnings, err := cs.Attachments.redirect(ctx, p.target.ID, servers)
+	warnings, err := cs.Ports.Answer(ctx, p.target, servers)
 	if why != "" && p.container == nil {
 		return "", err
 	}
@@ -94,7 +90,7 @@ func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 	if err := es.joinContainer(ctx, c, false); err != nil {
 		return err
 	}
-	if r, attached := es.cs.recall(c.ID); !attached || r.WithoutDNS || c.Shimmed() || es.cs.named(c) || es.cs.Cfg.Engines.WithoutDNS {
+	if r, attached := es.cs.recall(c.ID); !attached || r.WithoutDNS || c.Shimmed() || es.cs.uses(c.ID, ports.Swarm) || es.cs.Cfg.Engines.WithoutDNS {
 		return nil
 	}
 	p, err := es.cs.placeOf(ctx, c)
@@ -126,43 +122,4 @@ func readResolv(pid int) (string, error) {
 	text, err := io.ReadAll(io.LimitReader(f, maxResolv))
 	decoded, _ := textfile.Decode(text)
 	return decoded, err
-}
-
-// redirected lists the name servers for which ours answers in a namespace.
-func (a *Attachments) redirected(id runtime.Identity) []netip.Addr {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.list[id].Resolvers
-}
-
-// redirect has our name server answer for these others in a namespace.
-func (a *Attachments) redirect(ctx context.Context, id runtime.Identity, servers []netip.Addr) (warnings []string, err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	at, known := a.list[id]
-	if !known || slices.Equal(at.Resolvers, servers) {
-		return nil, nil
-	}
-	at.Resolvers = servers
-	a.Store.Keep(a.save(at))
-	a.put(at)
-	return a.Wiring.Attach(ctx, a.guarded(at))
-}
-
-// Resign leaves containers to the name servers that they had, while no daemon runs. The next one asks for their questions again.
-func (a *Attachments) Resign() {
-	ctx, cancel := context.WithTimeout(context.Background(), resignPatience)
-	defer cancel()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, at := range a.list {
-		if len(at.Resolvers) == 0 {
-			continue
-		}
-		at = a.guarded(at)
-		at.Resolvers = nil
-		if _, err := a.Wiring.Attach(ctx, at); err != nil {
-			a.Log.Warn("a container goes on asking for names here while weave does not run", "target", at.Target.Text, "err", err)
-		}
-	}
 }

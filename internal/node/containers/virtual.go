@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/netlink"
@@ -32,7 +33,7 @@ const (
 type virtual struct {
 	swarm  *enginenets.Swarm
 	engine *docker.Engine
-	wiring Wiring
+	ports  *ports.Ports
 	host   *netlink.Host
 	log    *slog.Logger
 
@@ -60,7 +61,12 @@ func (v *virtual) run(ctx context.Context) error {
 
 // step looks once, and says when to look again.
 func (v *virtual) step(ctx context.Context) time.Duration {
-	sandboxes := v.swarm.Sandboxes()
+	sandboxes := map[string][]string{} // networks by the file of the namespace
+	for _, p := range v.ports.All() {
+		if e := p.Endpoint; e.Driver == ports.Swarm {
+			sandboxes[e.Sandbox] = append(sandboxes[e.Sandbox], e.Network)
+		}
+	}
 	for path := range v.led {
 		if _, there := sandboxes[path]; !there {
 			delete(v.led, path)
@@ -85,7 +91,7 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 		if slices.EqualFunc(v.led[path], want, sameService) {
 			continue
 		}
-		t, err := v.wiring.Resolve(path)
+		t, err := v.host.Resolve(path)
 		if err == nil {
 			err = v.host.LeadVirtual(t, want)
 		}
@@ -111,7 +117,7 @@ func sameService(a, b runtime.VirtualService) bool {
 func (v *virtual) ask(ctx context.Context, sandboxes map[string][]string) {
 	within := map[string]runtime.Target{} // a container of each network
 	for path, networks := range sandboxes {
-		t, err := v.wiring.Resolve(path)
+		t, err := v.host.Resolve(path)
 		for _, id := range networks {
 			if _, has := within[id]; err == nil && !has {
 				within[id] = t

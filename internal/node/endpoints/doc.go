@@ -1,12 +1,10 @@
 // Package endpoints gives containers interfaces when their engines' plugins ask for them: CNI's, and netavark's.
 //
 // The nouns: an endpoint is a container's place in one network, from JoinEndpoint to LeaveEndpoint. Its ID is the engine's id of the container
-// with the name of the interface, as engines know no other. A Port is an endpoint as the Wiring knows it. An owner is who asked for it: one
-// network of an engine's.
+// with the name of the interface, as engines know no other. An owner is the engine's network that asked for it.
 //
 // The network is the common Ethernet or one of the Catalogue, which has a segment. Addresses come from enginenets.Subnets as those of Docker's
-// networks do, so that nobody has to know which engine a network is used with. Endpoints are in the state file before anything is made,
-// and end with the boot. Whose namespace goes without a word is found by Run.
+// networks do, so that nobody has to know which engine a network is used with. The package keeps no state: it translates requests into ports.
 //
 // All methods may be called concurrently; requests about one container wait for each other.
 //

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 )
 
@@ -28,44 +28,41 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	if err != nil {
 		return api.Endpoint{}, err
 	}
-	release, err := e.cfg.Wiring.Hold(ctx, identOf(req.Container))
+	release, err := e.Wiring.Hold(ctx, identOf(req.Container))
 	if err != nil {
 		return api.Endpoint{}, err
 	}
 	defer release()
-	api.Rejoined(e.cfg.Run, req.EndpointID)
-	var target runtime.Target
-	if !req.AddressOnly {
-		if target, err = e.cfg.Wiring.Resolve(req.Namespace); err != nil {
-			return api.Endpoint{}, err
-		}
-	}
+	api.Rejoined(e.Run, req.EndpointID)
 	text, _ := json.Marshal(req) // plain data
-	now := endpoint{
-		Endpoint: api.Endpoint{EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace},
-		Assigned: len(req.Assigned) > 0, AddressOnly: req.AddressOnly, Request: sha256.Sum256(text),
-		Port: Port{
-			Ident: identOf(req.Container), Interface: req.Interface, Target: target, MAC: mac,
-			MTU: req.MTU, NoHairpin: req.NoHairpin, Name: req.Name, Aliases: req.Aliases, Labels: req.Labels, NoNames: req.NoNames,
+	p := ports.Port{
+		Attachment: runtime.Attachment{ID: identOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
+		Endpoint: ports.Endpoint{
+			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, Leased: len(req.Assigned) == 0, Request: sha256.Sum256(text),
+			Reply: api.Endpoint{EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace, Addresses: req.Assigned},
 		},
 	}
-	if was, again := e.get(req.EndpointID); again {
-		if was.Request == now.Request && was.Port.Target.ID == target.ID && was.Port.Target.Cookie == target.Cookie && e.lives(was) {
-			return was.Endpoint, nil // its plugin did not live to hear of it
-		}
-		if err := e.leave(ctx, was); err != nil {
+	if !p.Unwired {
+		if p.Target, err = e.Wiring.Namespace(req.Namespace); err != nil {
 			return api.Endpoint{}, err
 		}
+		p.Target.Link, p.Target.Port = req.Interface, p.Target.HostPort()
 	}
-	if err := e.join(ctx, req, &now); err != nil {
-		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
-		defer cancel()
-		if again := e.leave(undo, now); again != nil {
-			e.cfg.Log.Warn("what is left of a container that did not join is removed later", "container", req.Container, "err", again)
-		}
+	if was, _ := e.Ports.Endpoint(p.Endpoint.ID); was.Endpoint.Request == p.Endpoint.Request && was.Target.Ident() == p.Target.Ident() {
+		return was.Endpoint.Reply, nil // its plugin did not live to hear of it
+	}
+	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {
 		return api.Endpoint{}, err
 	}
-	return now.Endpoint, nil
+	if err = e.join(ctx, req, &p); err == nil {
+		return p.Endpoint.Reply, nil
+	}
+	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	defer cancel()
+	if _, made := e.Ports.Endpoint(p.Endpoint.ID); !made && p.Endpoint.Leased {
+		return api.Endpoint{}, errors.Join(err, e.Subnets.Free(undo, p.Endpoint.Reply.Addresses...))
+	}
+	return api.Endpoint{}, errors.Join(err, e.Wiring.ReleasePort(undo, p.Endpoint.ID))
 }
 
 // check refuses what cannot be.
@@ -83,69 +80,49 @@ func check(req api.EndpointRequest) (mac runtime.MAC, err error) {
 		return bad("the path of the container's network namespace is missing")
 	case req.AddressOnly && len(req.Assigned) > 0:
 		return bad("addresses are asked for that somebody else gives out")
-	case req.MAC == "":
-		return mac, nil
 	}
-	hw, err := net.ParseMAC(req.MAC)
-	if err != nil || len(hw) != len(mac) || hw[0]&1 != 0 {
-		return bad("%q is no MAC address of an interface: it looks like 02:11:22:33:44:55", req.MAC)
+	if mac, err = runtime.ParseMAC(req.MAC); err != nil {
+		return bad("%v", err)
 	}
-	copy(mac[:], hw)
 	return mac, nil
 }
-
-// minMTU is what every link has that carries IPv4 (RFC 791).
-const minMTU = 68
 
 // maxID is how many bytes a container's id may have.
 const maxID = 512
 
-// join finds addresses and makes the interface. What it has taken is in one when it fails.
-func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, one *endpoint) error {
+// join finds addresses and makes the port. After a failure the reply in p has the addresses that were taken.
+func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.Port) error {
 	network, err := e.network(req)
 	if err != nil {
 		return err
 	}
-	one.Network, one.NetworkID, one.Port.Segment = network.Name, network.ID, network.Segment
-	if err := e.alone(*one); err != nil {
-		return err
+	if req.MTU > e.MTU() || req.MTU != 0 && req.MTU < runtime.MinMTU {
+		return api.BadRequest(fmt.Sprintf("an interface on this network has an MTU of %d to %d bytes, not %d", runtime.MinMTU, e.MTU(), req.MTU))
 	}
-	if one.Addresses = req.Assigned; !one.Assigned {
-		if err := e.take(ctx, req, network, one); err != nil {
+	reply := &p.Endpoint.Reply
+	if p.Endpoint.Leased {
+		if err := e.take(ctx, req, network, reply); err != nil {
 			return err
 		}
 	}
-	if err := e.lead(ctx, req, network, one); err != nil {
+	if err := e.lead(ctx, req, network, reply); err != nil {
 		return err
 	}
-	one.NameServers, one.Search = e.cfg.Wiring.NameServers()
-	if one.AddressOnly {
-		return e.keep(*one)
+	reply.NameServers, reply.Search = e.Wiring.NameServers()
+	reply.Network, p.Endpoint.Network, p.Endpoint.Addresses = network.Name, network.ID, reply.Addresses
+	if !p.Unwired {
+		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets) > 1) // the previous release accepted any value
+		p.Segment, p.Addresses, p.MTU, p.MulticastRoute = network.Segment, reply.Addresses, cmp.Or(req.MTU, options.MTU), !options.NoMulticastRoute
+		if reply.MAC, reply.MTU = p.MAC.String(), p.FitMTU(e.MTU()); p.Segment == 0 { // else the port is in another namespace
+			reply.HostPort = p.Target.Port
+		}
 	}
-	p := &one.Port
-	if p.MAC.IsZero() {
-		p.MAC = e.cfg.NewMAC()
-	}
-	p.Addresses = one.Addresses
-	for _, r := range one.Routes {
-		p.Routes = append(p.Routes, runtime.NextHop(r))
-	}
-	if one.MTU = e.cfg.Wiring.MTU(); p.MTU > one.MTU || p.MTU != 0 && p.MTU < minMTU {
-		return api.BadRequest(fmt.Sprintf("an interface on this network has an MTU of %d to %d bytes, not %d", minMTU, one.MTU, p.MTU))
-	}
-	one.MTU = cmp.Or(p.MTU, one.MTU)
-	if one.MAC = p.MAC.String(); network.Segment == 0 { // else it is in another namespace
-		one.HostPort = runtime.HostVeth(p.Target.ID)
-	}
-	if err := e.keep(*one); err != nil {
-		return err
-	}
-	return e.cfg.Wiring.Join(ctx, *p)
+	return e.Wiring.JoinPort(ctx, *p, req)
 }
 
 // network finds the one that is asked for.
 func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) {
-	all := e.cfg.Catalogue.List()
+	all := e.Networks()
 	i := slices.IndexFunc(all, func(c enginenets.Common) bool {
 		return req.Network != "" && (c.Name == req.Network || c.ID == req.Network)
 	})
@@ -159,10 +136,10 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 	case req.Network != "" && req.Network != enginenets.CommonName:
 		return enginenets.Common{}, api.BadRequest(fmt.Sprintf("there is no network %s: create it with its engine first, or leave the name out for the common Ethernet", req.Network))
 	}
-	net := enginenets.Common{Network: runtime.Network{Name: enginenets.CommonName}}
+	net := enginenets.Common{Network: runtime.Network{Name: enginenets.CommonName, Options: req.Options}}
 	subnet := req.Subnet
 	if !subnet.IsValid() {
-		subnet = e.cfg.Default
+		subnet = e.Default
 	}
 	if subnet.IsValid() {
 		net.Subnets = []runtime.NetworkSubnet{{Prefix: subnet.Masked()}}
@@ -170,24 +147,10 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 	return net, nil
 }
 
-// alone refuses a second interface in the same Ethernet: the kernel would answer for either address on both.
-func (e *Endpoints) alone(one endpoint) error {
-	if one.AddressOnly {
-		return nil
-	}
-	for _, o := range e.list() {
-		if !o.AddressOnly && o.EndpointID != one.EndpointID && o.Port.Segment == one.Port.Segment && o.Port.Target.ID == one.Port.Target.ID &&
-			o.Port.Target.Cookie == one.Port.Target.Cookie {
-			return api.BadRequest(fmt.Sprintf("the container is in the network %s already, by its interface %s", one.Network, o.Interface))
-		}
-	}
-	return nil
-}
-
 // take gets an address of each subnet.
-func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *endpoint) error {
+func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *api.Endpoint) error {
 	wanted := slices.Clone(req.Addresses)
-	if e.cfg.Subnets == nil || len(network.Subnets) == 0 {
+	if !e.Default.IsValid() || len(network.Subnets) == 0 {
 		return api.BadRequest(api.NoAllocation)
 	}
 	for _, s := range network.Subnets {
@@ -205,7 +168,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 			mine = []netip.Addr{{}}
 		}
 		for _, want := range mine {
-			got, err := e.cfg.Subnets.Take(ctx, s.Prefix, part, want)
+			got, err := e.Subnets.Take(ctx, ports.Plugin, s.Prefix, part, want)
 			if err != nil {
 				return userError(err)
 			}
@@ -216,7 +179,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 		return api.BadRequest(fmt.Sprintf("the address %s is not of the network %s, which has %s", wanted[0], network.Name, network.Subnets[0].Prefix))
 	}
 	if network.Segment == 0 {
-		one.Addresses = e.cfg.Dual(one.Addresses)
+		one.Addresses = e.Dual(one.Addresses)
 	}
 	return nil
 }
@@ -235,10 +198,10 @@ func userError(err error) error {
 }
 
 // lead finds the ways that lead through the interface.
-func (e *Endpoints) lead(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *endpoint) error {
-	if req.Gateway && network.Segment == 0 && e.cfg.Gateway != nil {
+func (e *Endpoints) lead(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *api.Endpoint) error {
+	if req.Gateway && network.Segment == 0 && e.Gateway != nil {
 		for _, s := range network.Subnets {
-			list, err := e.cfg.Gateway(ctx, s.Prefix)
+			list, err := e.Gateway(ctx, s.Prefix)
 			if err != nil {
 				return fmt.Errorf("give the host an address that leads out: %w", err)
 			}
@@ -272,86 +235,4 @@ func gatewayFor(all []netip.Addr, a netip.Addr) netip.Addr {
 		}
 	}
 	return netip.Addr{}
-}
-
-// LeaveEndpoint implements api.Endpoints.
-func (e *Endpoints) LeaveEndpoint(ctx context.Context, id api.EndpointID) error {
-	return e.leaveIf(ctx, id, func(endpoint) bool { return true })
-}
-
-func (e *Endpoints) leaveIf(ctx context.Context, id api.EndpointID, still func(endpoint) bool) error {
-	release, err := e.cfg.Wiring.Hold(ctx, identOf(id.Container))
-	if err != nil {
-		return err
-	}
-	defer release()
-	one, ok := e.get(id)
-	if !ok || !still(one) {
-		return nil
-	}
-	return e.leave(ctx, one)
-}
-
-// leave takes back whatever there is of an endpoint.
-func (e *Endpoints) leave(ctx context.Context, one endpoint) error {
-	_, kept := e.get(one.EndpointID)
-	if kept && !one.AddressOnly {
-		if err := e.cfg.Wiring.Leave(ctx, one.Port); err != nil {
-			return err
-		}
-	}
-	if !one.Assigned && e.cfg.Subnets != nil {
-		for _, p := range one.Addresses {
-			if err := e.cfg.Subnets.Free(ctx, p); err != nil {
-				return err
-			}
-		}
-	}
-	if kept {
-		e.drop(one)
-	}
-	return nil
-}
-
-// CheckEndpoint implements api.Endpoints.
-func (e *Endpoints) CheckEndpoint(_ context.Context, id api.EndpointID) (api.Endpoint, error) {
-	one, ok := e.get(id)
-	if !ok {
-		return one.Endpoint, &api.StatusError{Code: http.StatusNotFound, Text: fmt.Sprintf("the container %s has no interface %s of weave's", id.Container, id.Interface)}
-	}
-	if one.AddressOnly {
-		return one.Endpoint, nil
-	}
-	mac, addresses, there, err := e.cfg.Wiring.Shown(one.Port)
-	fault := func(format string, args ...any) (api.Endpoint, error) {
-		return one.Endpoint, &api.StatusError{Code: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
-	}
-	switch {
-	case err != nil:
-		return one.Endpoint, err
-	case !there:
-		return fault("the interface %s is not there any more", id.Interface)
-	case mac != one.Port.MAC:
-		return fault("the interface %s has the MAC address %s, not %s", id.Interface, mac, one.Port.MAC)
-	}
-	for _, p := range one.Addresses {
-		if p.Addr().Is4() && !slices.Contains(addresses, p) {
-			return fault("the interface %s has not the address %s any more", id.Interface, p)
-		}
-	}
-	return one.Endpoint, nil
-}
-
-// KeepEndpoints implements api.Endpoints.
-func (e *Endpoints) KeepEndpoints(ctx context.Context, list api.EndpointList) error {
-	if list.Owner == "" {
-		return api.BadRequest("whose endpoints are to be kept is not said")
-	}
-	var errs []error
-	for _, one := range e.list() {
-		if one.Owner == list.Owner && !slices.Contains(list.Live, one.EndpointID) {
-			errs = append(errs, e.LeaveEndpoint(ctx, one.EndpointID))
-		}
-	}
-	return errors.Join(errs...)
 }

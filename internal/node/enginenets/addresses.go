@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/ipam"
 )
 
@@ -22,18 +22,16 @@ const (
 	// startTime is how long it may take from the request of an address until a container has it.
 	startTime = time.Minute
 	// undoTime is for giving back what came too late.
-	undoTime = time.Second
+	undoTime = 5 * time.Second
 	// shortageTime is what is left to say why there is no address, of the time that an answer may take.
 	shortageTime = 30 * time.Millisecond
 )
 
-// Subnets gives out addresses of any subnet, each to one holder on the whole network. Of several on a host each has a mark of its own. All
-// methods may be called concurrently.
+// Subnets gives out addresses of any subnet, each to one holder on the whole network. All methods may be called concurrently.
 type Subnets struct {
 	Range     netip.Prefix // that tickets are of
 	Addresses Addresses
 	Ours      func(netip.Addr) bool // whether this host can give an address of the range without asking others
-	Mark      string                // in the names of holders; without hyphens
 	Log       *slog.Logger
 
 	picking sync.Mutex // one choice of a ticket at a time
@@ -42,23 +40,22 @@ type Subnets struct {
 	asked map[string]time.Time // since when an address is promised, by key; not there: an earlier daemon gave it
 }
 
-// newHolder is a name for who gets an address; with a ticket it says which one, "" else. All hosts, those of earlier releases too, know by
-// its beginning that the address is in use: only what follows the # may differ.
-func (s *Subnets) newHolder(address string) string {
+// newHolder returns an ident for the allocator. With a ticket it names the address, by which hosts of all releases know that it is in use. The
+// previous release tells plugins' holders from Docker's by the mark after the #.
+func (t request) newHolder(address string) string {
 	var b [6]byte
 	_, _ = rand.Read(b[:]) // never fails, crypto/rand
-	mark := s.Mark
-	if mark != "" {
-		mark += "-"
+	if t.driver == ports.Plugin {
+		return fmt.Sprintf("%s%s#plugin-%x", holderPrefix, address, b)
 	}
-	return holderPrefix + address + "#" + mark + hex.EncodeToString(b[:])
+	return fmt.Sprintf("%s%s#%x", holderPrefix, address, b)
 }
 
-// holds tells whether an ident is of our holders.
-func (s *Subnets) holds(ident string) bool {
-	_, suffix, _ := strings.Cut(ident, "#")
-	mark, _, marked := strings.Cut(suffix, "-")
-	return Holds(ident) && (marked && mark == s.Mark || !marked && s.Mark == "")
+// request is one call of Take.
+type request struct {
+	tickets
+	driver ports.Driver
+	part   netip.Prefix
 }
 
 // called is the address that a holding is for, in the form of key.
@@ -84,34 +81,27 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	if err != nil {
 		return netip.Prefix{}, err
 	}
-	return n.subnets.take(ctx, p, want)
+	return n.cfg.Subnets.Take(ctx, ports.Docker, p.subnet, p.part, want)
 }
 
-// Take gets an address of a subnet: want, or if that is not valid one of part, which is all of the subnet if it is not valid either.
-func (s *Subnets) Take(ctx context.Context, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error) {
-	p := pool{subnet.Masked(), part.Masked()}
-	if !part.IsValid() {
-		p.part = p.subnet
-	}
-	return s.take(ctx, p, want)
-}
-
-func (s *Subnets) take(ctx context.Context, p pool, want netip.Addr) (netip.Prefix, error) {
+// Take gets an address of a subnet: want if that is valid, otherwise one of part, or of the whole subnet if part is not valid either.
+func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error) {
+	p := pool{subnet.Masked(), cmp.Or(part, subnet).Masked()}
 	if want.IsValid() && !p.subnet.Contains(want) {
 		return netip.Prefix{}, fmt.Errorf("the address %s is not within the network's subnet %s", want, p.subnet)
 	}
-	t := tickets{p.subnet, s.Range}
+	t := request{tickets{p.subnet, s.Range}, d, p.part}
 	var got netip.Addr
 	var err error
 	switch {
 	case want.IsValid():
 		got, err = want, s.claim(ctx, t, want)
 	case p.subnet.Addr().Is6():
-		got, err = s.pick6(ctx, t, p.part)
+		got, err = s.pick6(ctx, t)
 	case t.own():
-		got, err = s.allocate(ctx, p.part)
+		got, err = s.allocate(ctx, t)
 	default:
-		got, err = s.pick(ctx, t, p.part)
+		got, err = s.pick(ctx, t)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = s.shortage(err)
@@ -121,12 +111,12 @@ func (s *Subnets) take(ctx context.Context, p pool, want netip.Addr) (netip.Pref
 
 // pick6 chooses an IPv6 address, at random: none is given twice then. It has a ticket as well, so that nobody can ask for it, if this host
 // has one left.
-func (s *Subnets) pick6(ctx context.Context, t tickets, part netip.Prefix) (netip.Addr, error) {
+func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 	var a netip.Addr
 	for range 4 * tries {
-		b, random := part.Masked().Addr().As16(), [16]byte{}
+		b, random := t.part.Masked().Addr().As16(), [16]byte{}
 		_, _ = rand.Read(random[:]) // never fails, crypto/rand
-		for i := part.Bits(); i < 128; i++ {
+		for i := t.part.Bits(); i < 128; i++ {
 			b[i/8] |= random[i/8] & (0x80 >> (i % 8))
 		}
 		a = netip.AddrFrom16(b)
@@ -138,9 +128,9 @@ func (s *Subnets) pick6(ctx context.Context, t tickets, part netip.Prefix) (neti
 }
 
 // allocate has the allocator choose: the subnet is of its range.
-func (s *Subnets) allocate(ctx context.Context, part netip.Prefix) (netip.Addr, error) {
-	holder := s.newHolder("")
-	got, err := s.Addresses.AllocateFor(ctx, holder, part, false)
+func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
+	holder := t.newHolder("")
+	got, err := s.Addresses.AllocateFor(ctx, holder, t.part, false)
 	if err != nil {
 		return netip.Addr{}, err
 	}
@@ -151,10 +141,10 @@ func (s *Subnets) allocate(ctx context.Context, part netip.Prefix) (netip.Addr, 
 const tries = 8
 
 // claim takes an address that somebody chose.
-func (s *Subnets) claim(ctx context.Context, t tickets, a netip.Addr) error {
-	key, holder := t.key(a), s.newHolder("")
+func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
+	key, holder := t.key(a), t.newHolder("")
 	if !t.own() {
-		holder = s.newHolder(key)
+		holder = t.newHolder(key)
 	}
 	for after := range uint32(tries) {
 		ticket := t.try(a, after)
@@ -176,8 +166,9 @@ func (s *Subnets) claim(ctx context.Context, t tickets, a netip.Addr) error {
 // promise notes that an address is an engine's; if the engine does not wait any more it is given back.
 func (s *Subnets) promise(ctx context.Context, holder string, ticket netip.Addr, key string) error {
 	if ctx.Err() != nil {
-		s.giveBack(holder, ticket)
-		return ctx.Err()
+		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+		defer cancel()
+		return errors.Join(ctx.Err(), s.Addresses.Free(undo, holder, ticket))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,7 +181,7 @@ func (s *Subnets) promise(ctx context.Context, holder string, ticket netip.Addr,
 
 // pick chooses an address for which this host has the ticket. It begins in the middle: people choose low addresses, and so does Docker
 // where it gives them out itself.
-func (s *Subnets) pick(ctx context.Context, t tickets, part netip.Prefix) (netip.Addr, error) {
+func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
 	all, err := s.Addresses.Holdings(ctx)
@@ -206,7 +197,7 @@ func (s *Subnets) pick(ctx context.Context, t tickets, part netip.Prefix) (netip
 	for i := range last {
 		a := t.at((i+t.count()/2)%last + 1)
 		switch {
-		case a == t.at(last) || !part.Contains(a) || held[t.of(a)]:
+		case a == t.at(last) || !t.part.Contains(a) || held[t.of(a)]:
 		case s.Ours(t.of(a)):
 			return a, s.claim(ctx, t, a)
 		case len(others) < tries:
@@ -218,7 +209,7 @@ func (s *Subnets) pick(ctx context.Context, t tickets, part netip.Prefix) (netip
 			return a, err
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use", part)
+	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use", t.part)
 }
 
 // shortage says why there was no address in time.
@@ -231,38 +222,43 @@ func (s *Subnets) shortage(err error) error {
 	return err
 }
 
-func (s *Subnets) giveBack(holder string, ticket netip.Addr) {
-	ctx, cancel := context.WithTimeout(context.Background(), undoTime)
-	defer cancel()
-	if err := s.Addresses.Free(ctx, holder, ticket); err != nil {
-		s.Log.Warn("an address was not given back", "address", ticket, "err", err)
-	}
-}
-
 // ReleaseAddress implements plugin.Driver. An address that nobody has is no error: dockerd says so more than once after a crash.
 func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) error {
 	p, err := parsePool(id)
 	if err != nil || a == p.subnet.Addr() { // which is what Docker was told of the gateway that there is not
 		return err
 	}
-	return n.subnets.Free(ctx, netip.PrefixFrom(a, p.subnet.Bits()))
+	return n.cfg.Subnets.Free(ctx, netip.PrefixFrom(a, p.subnet.Bits()))
 }
 
-// Free gives an address back that Take gave. One that nobody has is no error.
-func (s *Subnets) Free(ctx context.Context, p netip.Prefix) error {
-	held, err := s.held(ctx)
-	if err != nil {
-		return err
-	}
-	key := s.key(p)
-	h, ok := held[key]
-	if !ok {
+// Free releases addresses that Take returned, even if ctx has ended. It ignores others.
+func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
+	if s == nil || len(list) == 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	defer cancel()
+	held, err := s.held(ctx)
+	for _, p := range list {
+		if h, ok := held[s.key(p)]; ok {
+			err = errors.Join(err, s.free(ctx, h))
+		}
+	}
+	return err
+}
+
+func (s *Subnets) free(ctx context.Context, h ipam.Holding) error {
 	s.mu.Lock()
-	delete(s.asked, key)
+	delete(s.asked, called(h))
 	s.mu.Unlock()
 	return s.Addresses.Free(ctx, h.Ident, h.CIDR.Addr())
+}
+
+// promised reports whether this daemon has given out an address.
+func (s *Subnets) promised(p netip.Prefix) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.asked[s.key(p)].IsZero()
 }
 
 // held lists what our holders have, by key.
@@ -273,33 +269,11 @@ func (s *Subnets) held(ctx context.Context) (map[string]ipam.Holding, error) {
 	}
 	out := map[string]ipam.Holding{}
 	for _, h := range all {
-		if s.holds(h.Ident) {
+		if Holds(h.Ident) {
 			out[called(h)] = h
 		}
 	}
 	return out, nil
-}
-
-// CatchUp forgets the containers that have gone without a word, and frees their addresses.
-func (n *Nets) CatchUp(ctx context.Context) error {
-	var errs []error
-	for id, e := range n.abandoned() {
-		errs = append(errs, n.DeleteEndpoint(ctx, e.Network, id))
-		for _, p := range e.Addresses {
-			errs = append(errs, n.subnets.Free(ctx, p))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// Settle frees the addresses that no endpoint has: their release was told while nobody listened.
-func (n *Nets) Settle(ctx context.Context) error {
-	return n.subnets.Settle(ctx, func() (used []netip.Prefix) {
-		for _, e := range n.list() {
-			used = append(used, e.Addresses...)
-		}
-		return used
-	})
 }
 
 // Settle frees the addresses that are not used, but for those that were taken a moment ago.
@@ -322,7 +296,7 @@ func (s *Subnets) Settle(ctx context.Context, inUse func() []netip.Prefix) error
 			continue
 		}
 		s.Log.Info("an address of a container that has gone is free again", "address", key)
-		if err := s.Addresses.Free(ctx, h.Ident, h.CIDR.Addr()); err != nil {
+		if err := s.free(ctx, h); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@
 //   - A ticket is the address of the allocator's range that stands for one of a network whose subnet is elsewhere. Who holds the ticket
 //     has the address, on all hosts.
 //   - A holder is what the allocator knows an engine's address by. dockerd asks for addresses before it says for whom.
-//   - An endpoint is a container's place in one network, from CreateEndpoint to DeleteEndpoint. It is in the state file.
+//   - An endpoint is a container's place in one network, from CreateEndpoint to DeleteEndpoint. The registry of ports keeps it.
 //
 // # How a network gets to all hosts
 //

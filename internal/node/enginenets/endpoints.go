@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
 )
@@ -25,6 +26,9 @@ func IsShared(options map[string]string) bool {
 // CreateNetwork implements plugin.Driver. The name is what the engine tells later, see Sync; what is wrong whatever the name is, is said
 // here.
 func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
+	if _, err := runtime.ParseNetworkOptions(net.Options, net.IPv6); err != nil && !n.making.Load() {
+		return err
+	}
 	shared := IsShared(net.Options)
 	if net.IPv6 && !slices.ContainsFunc(net.Subnets, func(s plugin.Subnet) bool { return s.Prefix.Addr().Is6() }) { // before Docker 27
 		some, err := subnet6(netip.Prefix{})
@@ -77,32 +81,22 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 	if err != nil {
 		return e.MAC, err
 	}
-	if e.MAC.IsZero() {
-		e.MAC = runtime.MACOf(cmp.Or(k.Common, e.Network), e.Addresses[0].Addr().String())
-	}
+	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Common, e.Network), e.Addresses[0].Addr().String()))
 	var claimed []netip.Prefix
 	for _, p := range e.Addresses {
-		if k.Ours || err != nil {
+		if k.Ours && (p.Addr().Is6() || n.cfg.Subnets.promised(p)) { // otherwise Docker chose it, or an earlier daemon granted it
+			continue
+		}
+		if _, err = n.cfg.Subnets.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
 			break
 		}
-		// Docker gives out addresses by itself in networks that were made without --ipam-driver.
-		if err = n.subnets.claim(ctx, tickets{p.Masked(), n.cfg.Range}, p.Addr()); err == nil {
-			claimed = append(claimed, p)
-		}
+		claimed = append(claimed, p)
 	}
-	if err == nil {
-		err = n.promise(e.ID, endpoint{Network: e.Network, MAC: e.MAC, Addresses: e.Addresses, Claimed: !k.Ours})
-	}
-	if err == nil && ctx.Err() != nil { // dockerd has given up, and does not delete it
-		n.drop(e.ID)
-		err = ctx.Err()
+	if err = cmp.Or(err, ctx.Err()); err == nil { // dockerd does not delete an endpoint that it gave up on
+		err = n.Reserve(ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, Leased: !k.Ours}, e.MAC)
 	}
 	if err != nil {
-		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
-		defer cancel()
-		for _, p := range claimed {
-			err = errors.Join(err, n.subnets.Free(undo, p))
-		}
+		err = errors.Join(err, n.cfg.Subnets.Free(ctx, claimed...))
 	}
 	return e.MAC, err
 }
@@ -112,9 +106,7 @@ func (n *Nets) await(ctx context.Context, id string) (known, error) {
 	look := time.NewTicker(awaitPoll)
 	defer look.Stop()
 	for {
-		n.mu.Lock()
-		k, ok := n.known[id]
-		n.mu.Unlock()
+		k, ok := n.lookup(id)
 		switch {
 		case ok && k.Fault != "":
 			return k, errors.New(k.Fault)
@@ -133,34 +125,8 @@ func (n *Nets) await(ctx context.Context, id string) (known, error) {
 // awaitPoll is how often await looks.
 const awaitPoll = 10 * time.Millisecond
 
-// DeleteEndpoint implements plugin.Driver.
-func (n *Nets) DeleteEndpoint(ctx context.Context, network, id string) error {
-	if err := n.Leave(ctx, network, id); err != nil {
-		return err
-	}
-	e, ok := n.endpoint(id)
-	if !ok {
-		return nil
-	}
-	n.drop(id)
-	for _, p := range e.Addresses {
-		if e.Claimed {
-			if err := n.subnets.Free(ctx, p); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // Join implements plugin.Driver.
-func (n *Nets) Join(ctx context.Context, _, id, sandbox string) (plugin.Joined, error) {
-	return n.join(ctx, id, sandbox)
-}
-
-// port is what the wiring is told of an endpoint. Here, and nowhere else, a network's segment is handed over.
-func (n *Nets) port(id string, e endpoint) Port {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return Port{Endpoint: id, Sandbox: e.Sandbox, Segment: n.known[e.Network].Segment, MAC: e.MAC, Addresses: e.Addresses}
+func (n *Nets) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {
+	k, _ := n.lookup(network)
+	return n.Lend(ctx, id, sandbox, k.Segment, k.Options)
 }

@@ -2,7 +2,6 @@ package enginenets
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"net/netip"
@@ -52,6 +51,7 @@ type known struct {
 	Name    string
 	Common  string // id
 	Segment uint16
+	Options runtime.NetworkOptions
 	Ours    bool // we give out its addresses
 	Fault   string
 	Foreign bool // another host made it, and nobody here has asked for it
@@ -180,9 +180,7 @@ func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 
 // meet finds the counterpart of one of the engine's networks, or makes it. Where it was removed elsewhere the engine loses it too.
 func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]Common) (id string, err error) {
-	n.mu.Lock()
-	k, ok := n.known[net.ID]
-	n.mu.Unlock()
+	k, ok := n.lookup(net.ID)
 	if c, there := common[k.Common]; there {
 		if w, won := winner(c, common); won && sameSubnets(w.Network, net) { // both were made while their hosts did not hear of each other
 			c = w
@@ -249,6 +247,8 @@ func sameSubnets(a, b runtime.Network) bool {
 
 // make has the engine know a network of the catalogue.
 func (n *Nets) make(ctx context.Context, c Common) (id string, err error) {
+	n.making.Store(true)
+	defer n.making.Store(false)
 	net := c.Network
 	net.Driver, net.IPAM = n.cfg.Drivers[0], n.cfg.Drivers[0]
 	if id, err = n.cfg.Engine.CreateNetwork(ctx, net); err != nil {
@@ -385,6 +385,7 @@ func (n *Nets) Left() bool {
 // note remembers what a network of the engine is.
 func (n *Nets) note(net runtime.Network, c Common) {
 	k := known{Name: net.Name, Common: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault}
+	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
 	n.mu.Lock()
 	had, ok := n.known[net.ID]
 	k.Foreign = had.Foreign
@@ -394,10 +395,9 @@ func (n *Nets) note(net runtime.Network, c Common) {
 	}
 	n.mu.Unlock()
 	if !ok || had != k {
-		value, _ := json.Marshal(k) // plain data
-		n.cfg.Store.Keep(store.Save{Key: networkPrefix + net.ID, Value: value})
+		n.cfg.Store.KeepJSON(networkPrefix+net.ID, k)
+		n.ReportUse()
 	}
-	n.tellUse(net.ID)
 }
 
 func (n *Nets) forget(id string) {
@@ -416,23 +416,5 @@ func (n *Nets) forgetBut(there []runtime.Network) {
 		if !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.ID == id }) {
 			n.forget(id)
 		}
-	}
-}
-
-// tellUse tells others how many containers are in a network here.
-func (n *Nets) tellUse(network string) {
-	n.telling.Lock() // or an older count might come last
-	defer n.telling.Unlock()
-	all := n.list()
-	n.mu.Lock()
-	k, count := n.known[network], 0
-	for _, e := range all {
-		if e.Network == network || k.Common != "" && n.known[e.Network].Common == k.Common { // which dockerd may be replacing
-			count++
-		}
-	}
-	n.mu.Unlock()
-	if k.Common != "" {
-		n.cfg.Catalogue.SetUse(k.Common, count)
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
@@ -24,29 +26,21 @@ type Addresses interface {
 	Shortage(ctx context.Context) string
 }
 
-// Wiring gives endpoints their interfaces.
+// Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
 type Wiring interface {
-	Join(ctx context.Context, p Port) (plugin.Joined, error)
-	Leave(ctx context.Context, p Port) error
-	// Lives tells whether an interface is there that Join made.
-	Lives(p Port) bool
-}
-
-// Port is an endpoint in a network namespace.
-type Port struct {
-	Endpoint  string // its id: 64 hex digits
-	Sandbox   string // the namespace's file, which need not be there yet
-	Segment   uint16 // of its network; 0 is the common Ethernet
-	MAC       runtime.MAC
-	Addresses []netip.Prefix
-	Named     bool // the engine itself knows the names in this network, of all hosts
+	Reserve(e ports.Endpoint, mac runtime.MAC) error
+	// Lend gives a reserved endpoint its interface in a segment, as the network's options describe it.
+	Lend(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (plugin.Joined, error)
+	Leave(ctx context.Context, network, id string) error
+	DeleteEndpoint(ctx context.Context, network, id string) error
+	// ReportUse reports to the catalogue how many containers each network has on this host.
+	ReportUse()
 }
 
 // Config is what Nets is made of.
 type Config struct {
 	Range, Default netip.Prefix // that addresses are of; the subnet of networks on the common Ethernet
-	Addresses      Addresses
-	Ours           func(netip.Addr) bool // whether this host can give an address of the range without asking others
+	Subnets        *Subnets
 	Wiring         Wiring
 	Catalogue      Catalogue
 	Engine         Engine   // nil: there is none, and only its driver is served
@@ -55,23 +49,20 @@ type Config struct {
 	// Overlap names a route of the host that leads into a subnet, "" if there is none.
 	Overlap func(netip.Prefix) string
 	Store   *store.Store
-	Boot    string // names this boot of the kernel: endpoints end with it
 	Log     *slog.Logger
 }
 
 // Nets implements plugin.Driver.
 type Nets struct {
-	places
+	Wiring
 	Synced chan struct{} // closed when the engine has had all networks for the first time
 
-	cfg     Config
-	poke    chan struct{} // has sync look at once
-	subnets *Subnets
+	cfg  Config
+	poke chan struct{} // has sync look at once
 
 	comparing sync.Mutex      // one change of the engine's networks at a time
+	making    atomic.Bool     // weave itself is creating a network in the engine
 	hides     map[string]bool // names of common networks that the engine has others of; comparing guards it
-
-	telling sync.Mutex // one count of a network's containers at a time
 
 	mu       sync.Mutex
 	chosen   map[netip.Prefix]bool // subnets that we chose, until their network is in the catalogue
@@ -79,33 +70,36 @@ type Nets struct {
 	removing map[string]bool       // networks that we take from the engine ourselves
 }
 
-// Prefixes in the state file.
-const (
-	endpointPrefix = "engine/endpoint/"
-	networkPrefix  = "engine/network/"
-)
+// networkPrefix begins the keys of known networks in the state file.
+const networkPrefix = "engine/network/"
 
-// Open takes up the endpoints and networks that there were.
+// Open takes up the networks that there were.
 func Open(cfg Config) (*Nets, error) {
 	n := &Nets{
-		Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
-		subnets: &Subnets{Range: cfg.Range, Addresses: cfg.Addresses, Ours: cfg.Ours, Log: cfg.Log},
-		chosen:  map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, hides: map[string]bool{},
+		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
+		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, hides: map[string]bool{},
 	}
-	n.places = places{store: cfg.Store, boot: cfg.Boot, prefix: endpointPrefix, wiring: cfg.Wiring, port: n.port, changed: n.tellUse}
-	if err := n.open(); err != nil {
-		return nil, err
-	}
-	return n, recall(cfg.Store, networkPrefix, n.known, func(known) bool { return true })
+	return n, recall(cfg.Store, networkPrefix, n.known)
 }
 
-// Ports lists the endpoints that have joined.
-func (n *Nets) Ports() []Port {
-	var out []Port
-	for id, e := range n.list() {
-		if e.Sandbox != "" {
-			out = append(out, n.port(id, e))
-		}
-	}
-	return out
+// recall reads the records under a prefix.
+func recall[T any](from *store.Store, prefix string, into map[string]T) error {
+	return store.Load(from, prefix, func(id string, v T) bool {
+		into[id] = v
+		return true
+	})
+}
+
+// lookup returns what is known of a network by the engine's id.
+func (n *Nets) lookup(id string) (known, bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	k, ok := n.known[id]
+	return k, ok
+}
+
+// CommonID returns the catalogue's id of one of the engine's networks, or "".
+func (n *Nets) CommonID(id string) string {
+	k, _ := n.lookup(id)
+	return k.Common
 }

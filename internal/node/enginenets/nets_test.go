@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
@@ -179,8 +180,8 @@ func (d *docker) RemoveNetwork(ctx context.Context, id string) error {
 }
 
 func (d *docker) NetworkUsed(_ context.Context, id string) (bool, error) {
-	for _, e := range d.driver.list() {
-		if e.Network == id {
+	for _, e := range d.driver.Wiring.(wires).ports {
+		if e.Endpoint.Network == id {
 			return true, nil
 		}
 	}
@@ -196,17 +197,26 @@ func (d *docker) network(name string) runtime.Network {
 	return runtime.Network{}
 }
 
-type wires struct{ ports map[string]Port }
+// wires stands for the registry of ports.
+type wires struct{ ports map[string]ports.Port }
 
-func (w wires) Join(_ context.Context, p Port) (plugin.Joined, error) {
-	w.ports[p.Endpoint] = p
+func (w wires) Reserve(e ports.Endpoint, mac runtime.MAC) error {
+	w.ports[e.ID] = ports.Port{Endpoint: e, Attachment: runtime.Attachment{MAC: mac, Addresses: e.Addresses}}
+	return nil
+}
+
+func (w wires) Lend(_ context.Context, id, _ string, segment uint16, o runtime.NetworkOptions) (plugin.Joined, error) {
+	p := w.ports[id]
+	p.Segment, p.MTU = segment, o.MTU
+	w.ports[id] = p
 	return plugin.Joined{Move: "veth"}, nil
 }
 
-func (w wires) Lives(p Port) bool { _, ok := w.ports[p.Endpoint]; return ok }
+func (w wires) Leave(context.Context, string, string) error { return nil }
+func (w wires) ReportUse()                                  {}
 
-func (w wires) Leave(_ context.Context, p Port) error {
-	delete(w.ports, p.Endpoint)
+func (w wires) DeleteEndpoint(_ context.Context, _, id string) error {
+	delete(w.ports, id)
 	return nil
 }
 
@@ -228,11 +238,12 @@ func hosts(t *testing.T) (one, two host) {
 		}
 		t.Cleanup(func() { _ = st.Close() })
 		mine := ringOf{r, upper}
-		h := host{docker: &docker{}, wires: wires{map[string]Port{}}}
+		h := host{docker: &docker{}, wires: wires{map[string]ports.Port{}}}
 		h.cfg = Config{
-			Range: span, Default: common, Addresses: mine, Ours: mine.has, Wiring: h.wires, Catalogue: c, Engine: h.docker,
+			Range: span, Default: common, Subnets: &Subnets{Range: span, Addresses: mine, Ours: mine.has, Log: slog.New(slog.DiscardHandler)},
+			Wiring: h.wires, Catalogue: c, Engine: h.docker,
 			Drivers: []string{"weavemesh", "weave"}, Local: "weave",
-			Overlap: func(netip.Prefix) string { return "" }, Store: st, Boot: "boot", Log: slog.New(slog.DiscardHandler),
+			Overlap: func(netip.Prefix) string { return "" }, Store: st, Log: slog.New(slog.DiscardHandler),
 		}
 		if h.Nets, err = Open(h.cfg); err != nil {
 			t.Fatal(err)
@@ -299,6 +310,7 @@ func TestSameNetworks(t *testing.T) {
 	if _, err := two.start(t, "shop", "e1", ""); err != nil {
 		t.Fatal(err)
 	}
+	two.cfg.Catalogue.SetUse(two.CommonID(there.ID), 1)
 	if got := two.wires.ports["e1"].Segment; got != 1 {
 		t.Errorf("the wiring was told of segment %d", got)
 	}
@@ -309,6 +321,7 @@ func TestSameNetworks(t *testing.T) {
 	if n := one.docker.network("shop"); n.Name == "" {
 		t.Error("a network is gone that another host has containers in")
 	}
+	two.cfg.Catalogue.SetUse(two.CommonID(there.ID), 0)
 	if err := two.DeleteEndpoint(t.Context(), there.ID, "e1"); err != nil || len(two.wires.ports) > 0 {
 		t.Error(err, two.wires.ports)
 	}
@@ -397,7 +410,7 @@ func TestRefusedNetworks(t *testing.T) {
 	}
 }
 
-// A restart of the daemon knows endpoints and networks again; what was released meanwhile is free, and a boot ends all endpoints.
+// A restart of the daemon knows the networks again, and frees the addresses that no port has.
 func TestRestart(t *testing.T) {
 	one, _ := hosts(t)
 	one.create(t, "shop", "weavemesh", "")
@@ -409,34 +422,31 @@ func TestRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	subnets := one.cfg.Subnets
+	subnets.asked = nil
 	again, err := Open(one.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p, ok := again.Port("e1"); !ok || p.Segment != 1 || p.Addresses[0].Addr() != kept {
-		t.Errorf("%+v, %v", p, ok)
+	if got := again.CommonID(one.docker.network("shop").ID); got != "common-shop" {
+		t.Errorf("the network is %q", got)
 	}
-	if err := again.Settle(t.Context()); err != nil {
+	if err := subnets.Settle(t.Context(), func() []netip.Prefix { return one.wires.ports["e1"].Addresses }); err != nil {
 		t.Fatal(err)
 	}
-	held, err := again.subnets.held(t.Context())
-	if _, still := held[lost.Addr().String()]; err != nil || still || len(held) != 1 {
+	if held, err := subnets.held(t.Context()); err != nil || len(held) != 1 || held[kept.String()+"/20"].Ident == "" {
 		t.Errorf("%v, %v", held, err)
 	}
-	delete(one.wires.ports, "e1") // its container ended while nobody listened
-	if err := again.CatchUp(t.Context()); err != nil {
+	// dockerd was still starting that container.
+	if _, err := again.CreateEndpoint(t.Context(), plugin.Endpoint{ID: "e2", Network: one.docker.network("weave").ID, Addresses: []netip.Prefix{lost}}); err != nil {
 		t.Fatal(err)
 	}
-	if held, err = again.subnets.held(t.Context()); err != nil || len(held) > 0 || len(again.all) > 0 {
-		t.Errorf("%v, %v, %v", held, again.all, err)
-	}
-	one.cfg.Boot = "another"
-	if again, err = Open(one.cfg); err != nil || len(again.all) != 0 || len(again.known) == 0 {
-		t.Errorf("%v: %v %v", err, again.all, again.known)
+	if held, err := subnets.held(t.Context()); err != nil || len(held) != 2 {
+		t.Errorf("%v, %v", held, err)
 	}
 }
 
-// What dockerd was refused leaves nothing, though part of it was done; and an endpoint whose container never came is forgotten.
+// What dockerd was refused leaves nothing, though part of it was done.
 func TestHalfEndpoints(t *testing.T) {
 	one, _ := hosts(t)
 	n := one.create(t, "shop", "default", "")
@@ -459,18 +469,6 @@ func TestHalfEndpoints(t *testing.T) {
 	}
 	if err := create("e3", 3); err != nil {
 		t.Errorf("an address stays taken that was asked for in vain: %v", err)
-	}
-	if err := one.CatchUp(t.Context()); err != nil || len(one.all) != 2 {
-		t.Errorf("%v, %v", err, one.all)
-	}
-	e := one.all["e1"]
-	e.since = e.since.Add(-startTime)
-	one.all["e1"] = e
-	if err := one.CatchUp(t.Context()); err != nil || len(one.all) != 1 {
-		t.Errorf("%v, %v", err, one.all)
-	}
-	if err := create("e4", 2); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -2,7 +2,6 @@ package enginenets
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,9 +10,9 @@ import (
 	"strconv"
 	"sync"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
 )
@@ -28,9 +27,8 @@ const (
 
 // Prefixes in the state file.
 const (
-	swarmNetworkPrefix  = "swarm/network/"
-	swarmEndpointPrefix = "swarm/endpoint/"
-	swarmFreedPrefix    = "swarm/freed/"
+	swarmNetworkPrefix = "swarm/network/"
+	swarmFreedPrefix   = "swarm/freed/"
 )
 
 // Swarm implements plugin.Swarm: networks whose subnets and addresses a swarm's managers choose. In the catalogue a network's name is its id
@@ -39,7 +37,7 @@ const (
 //	manager: AllocateNetwork ─► Catalogue.Create: a segment ─► the swarm's state ─► CreateNetwork on a node with the first task there
 //	manager: FreeNetwork ─► Catalogue.Remove                                        DeleteNetwork after the last one
 type Swarm struct {
-	places
+	Wiring
 	Joined chan struct{} // is poked when a container has got an interface
 
 	cfg  SwarmConfig
@@ -53,6 +51,7 @@ type Swarm struct {
 // swarmNetwork is a network of this node's.
 type swarmNetwork struct {
 	Segment uint16
+	Options runtime.NetworkOptions
 	Fault   string // why nothing can be in it; "" = all is well
 }
 
@@ -61,74 +60,37 @@ type SwarmConfig struct {
 	Catalogue Catalogue // whose Create marks networks as a swarm's
 	Wiring    Wiring
 	Store     *store.Store
-	Boot      string // names this boot of the kernel: endpoints end with it
 	Log       *slog.Logger
 }
 
-// OpenSwarm takes up the networks and endpoints that there were.
+// OpenSwarm takes up the networks that there were.
 func OpenSwarm(cfg SwarmConfig) (*Swarm, error) {
-	s := &Swarm{Joined: make(chan struct{}, 1), cfg: cfg, poke: make(chan struct{}, 1), networks: map[string]swarmNetwork{}, freed: map[string]bool{}}
-	s.places = places{
-		store: cfg.Store, boot: cfg.Boot, prefix: swarmEndpointPrefix, wiring: cfg.Wiring, port: s.port, changed: func(string) { queue.Wake(s.poke) },
-	}
-	if err := s.open(); err != nil {
-		return nil, err
-	}
-	if err := recall(cfg.Store, swarmFreedPrefix, s.freed, func(freed bool) bool { return freed }); err != nil {
-		return nil, err
-	}
-	return s, recall(cfg.Store, swarmNetworkPrefix, s.networks, func(swarmNetwork) bool { return true })
+	s := &Swarm{Wiring: cfg.Wiring, Joined: make(chan struct{}, 1), cfg: cfg, poke: make(chan struct{}, 1), networks: map[string]swarmNetwork{}, freed: map[string]bool{}}
+	return s, errors.Join(recall(cfg.Store, swarmFreedPrefix, s.freed), recall(cfg.Store, swarmNetworkPrefix, s.networks))
 }
 
-// Run tells other hosts which networks are used here, and removes those that are freed once nobody does.
+// Run removes freed networks from the catalogue once their last containers have gone.
 func (s *Swarm) Run(ctx context.Context) error {
-	s.catchUp(ctx)
 	changed, stop := s.cfg.Catalogue.Watch()
 	defer stop()
-	tick := ticker.New(startTime)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
 		case <-s.poke:
-		case <-tick.C:
-			s.catchUp(ctx)
 		}
 		s.look(ctx)
 	}
 }
 
-// catchUp forgets the containers that have gone without a word.
-func (s *Swarm) catchUp(ctx context.Context) {
-	for id, e := range s.abandoned() {
-		if err := s.DeleteEndpoint(ctx, e.Network, id); err != nil {
-			s.cfg.Log.Warn("the interface of a container that has ended is left", "endpoint", id, "err", err)
-		}
-	}
-}
-
 func (s *Swarm) look(ctx context.Context) {
-	all := s.list()
+	s.ReportUse() // a task may start before its network is in the catalogue
 	s.mu.Lock()
-	use := map[string]int{}
-	for id := range s.networks {
-		use[id] = 0
-	}
-	for _, e := range all {
-		use[e.Network]++
-	}
 	freed := maps.Clone(s.freed)
 	s.mu.Unlock()
 	for _, c := range s.cfg.Catalogue.List() {
-		if !c.Swarm {
-			continue
-		}
-		if n, here := use[c.Name]; here {
-			s.cfg.Catalogue.SetUse(c.ID, n)
-		}
-		if freed[c.Name] && s.cfg.Catalogue.Remove(ctx, c.ID) != nil {
+		if c.Swarm && freed[c.Name] && s.cfg.Catalogue.Remove(ctx, c.ID) != nil {
 			delete(freed, c.Name) // somebody is in it still
 		}
 	}
@@ -163,6 +125,9 @@ func (s *Swarm) AllocateNetwork(ctx context.Context, n plugin.Network) (map[stri
 func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (Common, error) {
 	if IsShared(n.Options) {
 		return Common{}, fmt.Errorf("a swarm gives out addresses itself, so that its networks cannot be on the common Ethernet: create it again without --opt %s", OptionShared)
+	}
+	if _, err := runtime.ParseNetworkOptions(n.Options, n.IPv6); err != nil {
+		return Common{}, err
 	}
 	wanted := runtime.Network{Name: n.ID}
 	for _, sub := range n.Subnets {
@@ -214,17 +179,17 @@ func (s *Swarm) FreeNetwork(_ context.Context, id string) error {
 // a network, and does not let go of one in which it cannot make an endpoint.
 func (s *Swarm) CreateNetwork(_ context.Context, n plugin.Network) error {
 	segment, _ := strconv.ParseUint(n.Options[optionSegment], 10, 16)
-	here := swarmNetwork{uint16(segment), n.Options[optionFault]}
+	options, _ := runtime.ParseNetworkOptions(n.Options, n.IPv6) // the manager has checked them
+	here := swarmNetwork{uint16(segment), options, n.Options[optionFault]}
 	for _, c := range s.cfg.Catalogue.List() {
 		if c.Swarm && c.Name == n.ID {
-			here = swarmNetwork{c.Segment, c.Fault}
+			here = swarmNetwork{c.Segment, options, c.Fault}
 		}
 	}
 	if here.Segment == 0 && here.Fault == "" {
 		here.Fault = "the swarm's managers have no segment for this network: weave's plugin must run on them, too"
 	}
-	value, _ := json.Marshal(here) // plain data
-	s.cfg.Store.Keep(store.Save{Key: swarmNetworkPrefix + n.ID, Value: value})
+	s.cfg.Store.KeepJSON(swarmNetworkPrefix+n.ID, here)
 	s.mu.Lock()
 	s.networks[n.ID] = here
 	s.mu.Unlock()
@@ -255,32 +220,19 @@ func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.
 		}
 		e.MAC = runtime.MACOf(e.Network, who)
 	}
-	s.keep(e.ID, endpoint{Network: e.Network, MAC: e.MAC, Addresses: e.Addresses})
-	return e.MAC, nil
-}
-
-// DeleteEndpoint implements plugin.Driver.
-func (s *Swarm) DeleteEndpoint(ctx context.Context, network, id string) error {
-	if err := s.Leave(ctx, network, id); err != nil {
-		return err
-	}
-	s.drop(id)
-	return nil
+	return e.MAC, s.Reserve(ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses}, e.MAC)
 }
 
 // Join implements plugin.Driver.
 func (s *Swarm) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {
 	s.mu.Lock()
-	fault := s.networks[network].Fault
+	n := s.networks[network]
 	s.mu.Unlock()
-	if fault != "" {
-		return plugin.Joined{}, errors.New(fault)
+	if n.Fault != "" {
+		return plugin.Joined{}, errors.New(n.Fault)
 	}
-	joined, err := s.join(ctx, id, sandbox)
-	if err == nil {
-		queue.Wake(s.Joined)
-	}
-	return joined, err
+	defer queue.Wake(s.Joined)
+	return s.Lend(ctx, id, sandbox, n.Segment, n.Options)
 }
 
 var errAddresses = errors.New("a swarm's managers give out addresses of its networks: leave out --ipam-driver")
@@ -300,20 +252,3 @@ func (s *Swarm) RequestAddress(context.Context, string, netip.Addr) (netip.Prefi
 
 // ReleaseAddress implements plugin.Driver.
 func (s *Swarm) ReleaseAddress(context.Context, string, netip.Addr) error { return errAddresses }
-
-// Sandboxes lists the namespaces of endpoints that have joined, with the networks that they are in.
-func (s *Swarm) Sandboxes() map[string][]string {
-	out := map[string][]string{}
-	for _, e := range s.list() {
-		if e.Sandbox != "" {
-			out[e.Sandbox] = append(out[e.Sandbox], e.Network)
-		}
-	}
-	return out
-}
-
-func (s *Swarm) port(id string, e endpoint) Port {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return Port{Endpoint: id, Sandbox: e.Sandbox, Segment: s.networks[e.Network].Segment, MAC: e.MAC, Addresses: e.Addresses, Named: true}
-}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
@@ -46,9 +47,9 @@ func newNode(t *testing.T, c Catalogue) *node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = st.Close() })
-	n := &node{wires: wires{map[string]Port{}}}
+	n := &node{wires: wires{map[string]ports.Port{}}}
 	n.cfg = SwarmConfig{
-		Catalogue: c, Wiring: n.wires, Store: st, Boot: "today", Log: slog.New(slog.DiscardHandler),
+		Catalogue: c, Wiring: n.wires, Store: st, Log: slog.New(slog.DiscardHandler),
 	}
 	n.open(t)
 	return n
@@ -86,27 +87,13 @@ func TestSwarmNetwork(t *testing.T) {
 		if _, err := n.CreateEndpoint(ctx, plugin.Endpoint{ID: "e", Network: "n1", Addresses: []netip.Prefix{address}}); err != nil {
 			t.Fatal(err)
 		}
+		n.open(t) // another daemon
 		if _, err := n.Join(ctx, "n1", "e", "/run/docker/netns/1"); err != nil {
 			t.Fatal(err)
 		}
-		if p := n.wires.ports["e"]; p.Segment != 1 || !p.Named || p.Addresses[0] != address || p.MAC.IsZero() {
+		if p := n.wires.ports["e"]; p.Segment != 1 || p.Endpoint.Driver != ports.Swarm || p.Addresses[0] != address || p.MAC.IsZero() {
 			t.Errorf("its interface: %+v", p)
 		}
-	}
-	worker.open(t)
-	if p, ours := worker.Port("e"); !ours || p.Segment != 1 || len(worker.Sandboxes()["/run/docker/netns/1"]) != 1 {
-		t.Errorf("after a restart: %+v", p)
-	}
-	worker.cfg.Boot = "tomorrow"
-	worker.open(t)
-	if _, ours := worker.Port("e"); ours {
-		t.Error("an endpoint outlived its boot")
-	}
-	delete(manager.wires.ports, "e") // its container ended while nobody listened
-	manager.open(t)
-	manager.catchUp(ctx)
-	if _, ours := manager.Port("e"); ours || len(manager.wires.ports) != 0 {
-		t.Errorf("an endpoint outlived its container: %v", manager.wires.ports)
 	}
 }
 

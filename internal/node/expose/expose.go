@@ -262,7 +262,7 @@ func (e *Exposure) show(ctx context.Context) (warnings []string, err error) {
 		return nil, err
 	}
 	e.Services.rouse() // names of imports are at these addresses
-	e.Containers.Attachments.Changed(Ident)
+	e.Containers.Ports.Changed(Ident)
 	if err := e.openHostProxy(ctx); err != nil {
 		return nil, err
 	}

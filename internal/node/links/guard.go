@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime/netlink"
@@ -63,9 +63,9 @@ func (c *contest) calm(now time.Time) bool {
 
 // Guard restores what others change of our interfaces on the host.
 type Guard struct {
-	Bridge      *netlink.Host
-	Attachments *containers.Attachments
-	Log         *slog.Logger
+	Bridge *netlink.Host
+	Ports  *ports.Ports
+	Log    *slog.Logger
 
 	interference atomic.Pointer[string]
 }
@@ -156,7 +156,7 @@ func (d *disturbances) doubt() {
 
 // restore returns only errors that end the daemon.
 func (g *Guard) restore(ctx context.Context, c *contest, changes *disturbances) error {
-	did, err := g.Attachments.Restore(ctx, g.Bridge, changes.take())
+	did, err := g.Ports.Restore(ctx, g.Bridge, changes.take())
 	switch {
 	case ctx.Err() != nil:
 		return nil

@@ -2,7 +2,6 @@ package podmannets
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -75,19 +73,10 @@ const prefix = "podman/network"
 // Open takes up the networks that there were.
 func Open(cfg Config) (*Networks, error) {
 	n := &Networks{cfg: cfg, now: time.Now, files: map[string]file{}}
-	saves, err := cfg.Store.List(prefix)
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range saves {
-		f := file{seen: true}
-		if err := json.Unmarshal(s.Value, &f); err != nil {
-			cfg.Store.Keep(store.Save{Key: s.Key})
-			continue
-		}
-		n.files[strings.TrimPrefix(s.Key, prefix)] = f
-	}
-	return n, nil
+	return n, store.Load(cfg.Store, prefix, func(path string, f file) bool {
+		n.files[path] = file{ID: f.ID, seen: true}
+		return true
+	})
 }
 
 // Run follows the files until ctx ends.
@@ -135,6 +124,9 @@ func (n *Networks) look(ctx context.Context) {
 
 // JoinNetwork implements api.Networks.
 func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api.Network, error) {
+	if _, err := runtime.ParseNetworkOptions(req.Options, req.IPv6); err != nil && req.New {
+		return api.Network{}, api.BadRequest(err.Error())
+	}
 	if req.Name == n.cfg.Common {
 		return n.common(req)
 	}
@@ -174,8 +166,7 @@ func (n *Networks) note(req api.NetworkRequest, id string) {
 	if path == "" || n.files[path].ID == id {
 		return
 	}
-	value, _ := json.Marshal(f) // plain data
-	n.cfg.Store.Keep(store.Save{Key: prefix + path, Value: value})
+	n.cfg.Store.KeepJSON(prefix+path, f)
 	n.files[path] = f
 }
 

@@ -149,7 +149,7 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		return nil, err
 	}
 	ask := api.EndpointRequest{
-		EndpointID: endpointOf(req), Owner: owner, Namespace: netns, Network: req.Network.Name, Addresses: req.Addresses,
+		EndpointID: endpointOf(req), Owner: owner, Namespace: netns, Network: req.Network.Name, Addresses: req.Addresses, Options: req.Network.Options,
 		Name: req.Name, Aliases: req.Aliases, Labels: p.Labels(ctx, req.Container), NoNames: req.Network.NoDNS,
 	}
 	if !req.MAC.IsZero() {

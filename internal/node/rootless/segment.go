@@ -49,13 +49,7 @@ func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(c
 	return s, nil
 }
 
-// Adopt implements segments.Wiring: nothing is there when a daemon starts.
-func (s *Segment) Adopt(ctx context.Context, wanted []runtime.Attachment, loans []runtime.Loan) ([]runtime.Attachment, []runtime.Loan, error) {
-	lost, err := s.Reconcile(ctx, wanted)
-	return lost, loans, err
-}
-
-// Run implements segments.Wiring.
+// Run implements ports.Segment.
 func (s *Segment) Run(ctx context.Context) error {
 	if s.presence == nil {
 		return nil
@@ -66,24 +60,10 @@ func (s *Segment) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Resize implements segments.Wiring. Without a bridge the MTU is the one that the daemon was launched with.
-func (s *Segment) Resize(context.Context, runtime.Attachment, int) error { return nil }
-
-var errNoLoans = errors.New("without the rights of root a container's interface is made in its network namespace: there is none to lend")
-
-// Lend implements segments.Wiring.
-func (s *Segment) Lend(context.Context, runtime.Loan) (string, error) { return "", errNoLoans }
-
-// Lent implements segments.Wiring.
-func (s *Segment) Lent(runtime.Loan) bool { return false }
-
-// Reclaim implements segments.Wiring.
-func (s *Segment) Reclaim(runtime.Loan) error { return nil }
-
-// Close implements segments.Wiring.
+// Close implements ports.Segment.
 func (s *Segment) Close() { _ = s.Remove() }
 
-// Remove implements segments.Wiring.
+// Remove implements ports.Segment.
 func (s *Segment) Remove() error {
 	if s.presence != nil {
 		s.dp.RemoveLocal(s.port.Port)

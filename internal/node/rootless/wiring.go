@@ -97,7 +97,7 @@ func checkUser() error {
 	return nil
 }
 
-// Resolve implements containers.Wiring.
+// Resolve implements ports.Wiring.
 func (h *Wiring) Resolve(target string) (runtime.Target, error) {
 	t, err := netlink.Resolve(target)
 	if err != nil {
@@ -122,7 +122,7 @@ func pidOf(t runtime.Target) (int, error) {
 	return 0, fmt.Errorf("%w: without the rights of root a namespace is entered by a process in it: give a pid, or a container", runtime.ErrTarget)
 }
 
-// Attach implements containers.Wiring.
+// Attach implements ports.Wiring.
 func (h *Wiring) Attach(ctx context.Context, a runtime.Attachment) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -137,9 +137,7 @@ func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, er
 	if len(a.Addresses) == 0 {
 		return nil, errors.New("no addresses to attach with")
 	}
-	if a.MTU == 0 {
-		a.MTU = h.mtu
-	}
+	a.MTU = a.FitMTU(h.mtu)
 	if tap := h.living(a.Target.ID); tap != nil {
 		warnings, _, err := h.inside(ctx, tap.watch.PID(), insideRequest{Attachment: a, Service: h.service, Gateways: h.egress})
 		if err == nil {
@@ -243,7 +241,7 @@ func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]stri
 	return reply.Warnings, files, nil
 }
 
-// Detach implements containers.Wiring.
+// Detach implements ports.Wiring.
 func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip.Prefix) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -286,7 +284,7 @@ func (h *Wiring) drop(id runtime.Identity) {
 	}
 }
 
-// Reconcile implements containers.Wiring. It is called once, when the daemon starts and nothing is there.
+// Reconcile implements ports.Wiring. It is called once, when the daemon starts and nothing is there.
 func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -298,9 +296,7 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 			lost = append(lost, a)
 			continue
 		}
-		if a.MTU == 0 {
-			a.MTU = h.mtu
-		}
+		a.MTU = a.FitMTU(h.mtu)
 		alive = append(alive, a)
 	}
 	taps, errs := make([]*containerTap, len(alive)), make([]error, len(alive))
@@ -327,7 +323,7 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 // childrenAtOnce make interfaces again when the daemon starts.
 const childrenAtOnce = 4
 
-// Interface implements containers.Wiring. Nobody but us changes a TAP that is ours to hold.
+// Interface implements ports.Wiring. Nobody but us changes a TAP that is ours to hold.
 func (h *Wiring) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -338,7 +334,7 @@ func (h *Wiring) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool,
 	return tap.at.MAC, slices.Clone(tap.at.Addresses), true, nil
 }
 
-// Lives implements containers.Wiring.
+// Lives implements ports.Wiring.
 func (h *Wiring) Lives(t runtime.Target) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -360,6 +356,22 @@ func (h *Wiring) living(id runtime.Identity) *containerTap {
 	h.drop(id)
 	return nil
 }
+
+// Resize implements ports.Wiring. Without a bridge the MTU is the one that the daemon was launched with.
+func (h *Wiring) Resize(context.Context, runtime.Attachment, int) error { return nil }
+
+var errNoLoans = errors.New("without the rights of root a container's interface is made in its network namespace: there is none to lend")
+
+// Lend implements ports.Wiring.
+func (h *Wiring) Lend(context.Context, runtime.Loan) (string, error) { return "", errNoLoans }
+
+// Moved implements ports.Wiring.
+func (h *Wiring) Moved(context.Context, runtime.Target, string, bool) (string, error) {
+	return "", errNoLoans
+}
+
+// RemovePort implements ports.Wiring: an interface goes with its descriptor.
+func (h *Wiring) RemovePort(string) error { return nil }
 
 // Stats sums the counts of all interfaces, those that went included.
 func (h *Wiring) Stats() tun.Stats {
@@ -397,7 +409,7 @@ func (h *Wiring) Has(addr netip.Addr) bool {
 	return false
 }
 
-// Reset implements containers.Wiring.
+// Reset implements ports.Wiring.
 func (h *Wiring) Reset() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	"slices"
 	"strings"
 
 	vnl "github.com/vishvananda/netlink"
@@ -16,29 +14,35 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// HandOver makes an interface for an engine that moves it into a container by itself. One that is there under these names is made anew.
-func (h *Host) HandOver(ctx context.Context, l runtime.Handover) error {
+// Lend makes an interface for an engine that moves it into a container by itself: its free end is in the host's network namespace, down and
+// without addresses. One that is there already and has not been moved stays.
+func (h *Host) Lend(ctx context.Context, l runtime.Loan) (free string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err := h.needBridge(); err != nil {
-		return err
+		return "", err
 	}
-	if err := h.delete(l.Port); err != nil {
-		return fmt.Errorf("hand over an interface: %w", err)
+	host := h.space
+	if h.parent != nil {
+		host = h.parent.space
 	}
-	if l.MTU == 0 {
-		l.MTU = h.MTU()
-	}
-	port := runtime.Attachment{Target: runtime.Target{Text: l.Port, Port: l.Port}, MAC: l.MAC, Addresses: l.Addresses, Guarded: l.Guarded}
-	warnings, restore := h.guardAttached(port, runtime.Seen{})
+	free, port := l.Names()
+	lent := runtime.Attachment{Target: runtime.Target{Text: port, Port: port}, MAC: l.MAC, Addresses: l.Addresses, Guarded: l.Guarded}
+	warnings, restore := h.guardAttached(lent, runtime.Seen{})
 	for _, w := range warnings {
-		h.log.Warn(w)
+		h.log.Warn(w, "endpoint", l.ID)
 	}
-	if _, err := h.perform(ctx, runtime.PlanHandover(l, h.cfg.Bridge, h.space.id), h.space, nil); err != nil {
+	if host.hasLink(free) && h.space.hasLink(port) {
+		return free, nil
+	}
+	if err = h.delete(port); err == nil {
+		_, err = h.perform(ctx, runtime.PlanLoan(l, h.cfg.Bridge, h.MTU(), host.id), host, nil)
+	}
+	if err != nil {
 		restore()
-		return fmt.Errorf("hand over an interface: %w", err)
+		return "", fmt.Errorf("lend an interface: %w", err)
 	}
-	return nil
+	return free, nil
 }
 
 // HasLink tells whether this process's network namespace has an interface of that name. It takes none of the kernel's locks, as netlink does:
@@ -54,31 +58,6 @@ func HasLink(name string) bool {
 	}
 	defer unix.Close(fd)
 	return unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, r) == nil
-}
-
-// AnswerIn has our name server answer for these others in a namespace where an engine has put an interface that leads to it. there is
-// false while it has not.
-func (h *Host) AnswerIn(t runtime.Target, servers []netip.Addr) (there bool, err error) {
-	inside, err := h.enter(t)
-	if err != nil {
-		return false, err
-	}
-	defer inside.close()
-	var link vnl.Link
-	if routes, err := inside.RouteGet(net.IP(runtime.ServiceAddress().AsSlice())); err == nil && len(routes) > 0 {
-		link, err = inside.LinkByIndex(routes[0].LinkIndex)
-		if err != nil || !strings.HasPrefix(link.Attrs().Name, runtime.Inner) {
-			link = nil
-		}
-	}
-	if link == nil && len(servers) > 0 {
-		return false, nil
-	}
-	was, err := inside.resolvers()
-	if err != nil || slices.Equal(was, servers) {
-		return link != nil, err
-	}
-	return true, inside.redirectDNS(was, servers, link)
 }
 
 // AnnounceIn tells the neighbours of the interface with that MAC, in another namespace, that its addresses are there.
@@ -107,8 +86,8 @@ func (h *Host) AnnounceIn(t runtime.Target, mac runtime.MAC) error {
 	return nil
 }
 
-// TakeBack removes an interface that was handed over, wherever it is by now. Not there is no error.
-func (h *Host) TakeBack(port string) error {
+// RemovePort removes an interface by the name of its end on the bridge, wherever the other end is. Not there is no error.
+func (h *Host) RemovePort(port string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	err := h.delete(port)
@@ -118,9 +97,9 @@ func (h *Host) TakeBack(port string) error {
 	return err
 }
 
-// HandedOver finds the name that an engine gave in a namespace to an interface whose port stays on the host, and sets its sysctls, which it
-// has lost on the way; "" if it is not there.
-func (h *Host) HandedOver(ctx context.Context, t runtime.Target, port string) (string, error) {
+// Moved returns the name that an engine gave in a namespace to an interface that Lend made, and sets its sysctls, which it has lost on the way;
+// "" while the engine is not done with it. routed says that the engine adds routes as well.
+func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed bool) (string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	outer, err := h.space.LinkByName(port)
@@ -142,9 +121,9 @@ func (h *Host) HandedOver(ctx context.Context, t runtime.Target, port string) (s
 	if err != nil {
 		return "", err
 	}
-	// Its engine is done with it when it has its name and the last of the routes; who comes before gets in its way.
+	// Changes before the interface has its name, is up and has the last of its routes would get in the engine's way.
 	done := strings.HasPrefix(inner.Attrs().Name, runtime.Inner) && up(inner.Attrs())
-	if done && h.service.IsValid() {
+	if done && routed && h.service.IsValid() {
 		done, err = inside.hasRoute(inner, runtime.ServiceRange())
 	}
 	if err != nil || !done {

@@ -2,35 +2,42 @@ package node
 
 import (
 	"context"
+	"net/netip"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
-	"weave.example/weave/internal/node/segments"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/tun"
 )
 
-// openSegments takes over what an earlier daemon had in networks other than the common Ethernet.
-func (n *node) openSegments(ctx context.Context) error {
-	cfg := segments.Config{
-		Store: n.store, Boot: containers.BootID(), Log: n.log.With("part", "segments"),
-		NewMAC: containers.NewMAC, Changed: func(id string) { n.policy.Touch(id) },
+// wiring is what makes containers' interfaces: bridge and veths (netlink.Host), or without root TAPs (rootless.Wiring).
+type wiring interface {
+	ports.Wiring
+	// Reset removes everything of ours.
+	Reset() error
+}
+
+// openPorts takes over the interfaces that containers have from an earlier daemon.
+func (n *node) openPorts(ctx context.Context) (err error) {
+	cfg := ports.Config{
+		Common: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(), Guard: !n.cfg.AllowSpoof, Names: n.cfg.Names.ServesContainers(),
+		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}
 	if n.bridge != nil {
-		b := &segments.Bridges{
+		cfg.Segments = &ports.Bridges{
 			Host: n.bridge, Data: n.dp, Names: n.serveSegment,
 			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend(), Steering: n.steering},
 		}
-		cfg.Open, cfg.Left, cfg.Drop = b.Open, n.bridge.SegmentsLeft, n.bridge.RemoveSegment
-	} else {
-		cfg.Open = n.openUserSegment
 	}
-	n.segments = segments.New(cfg)
-	if err := n.segments.Recall(ctx); err != nil {
-		n.log.Warn("not every network of containers could be taken over", "err", err)
+	if n.ports, err = ports.Open(ctx, cfg); err != nil {
+		return err
+	}
+	if n.bridge != nil {
+		n.guard = &links.Guard{Bridge: n.bridge, Ports: n.ports, Log: n.log}
 	}
 	return nil
 }
@@ -43,9 +50,19 @@ func (n *node) serveSegment(ctx context.Context, number uint16, segment *netlink
 	return n.names.ServeSegment(ctx, number, segment)
 }
 
-func (n *node) openUserSegment(number uint16) (segments.Wiring, error) {
+// userSegments makes segments without root. They end with the daemon.
+type userSegments struct{ *node }
+
+// Left implements ports.Opener.
+func (userSegments) Left() ([]uint16, error) { return nil, nil }
+
+// Drop implements ports.Opener.
+func (userSegments) Drop(uint16) error { return nil }
+
+// Open implements ports.Opener.
+func (n userSegments) Open(number uint16) (ports.Segment, error) {
 	cfg := rootless.Config{
-		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: containers.Ident,
+		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: ports.Ident,
 		Log: n.log.With("part", "namespaces", "segment", number),
 	}
 	return rootless.OpenSegment(n.dp, number, cfg, func(ctx context.Context, at *rootless.Presence) error {
@@ -62,14 +79,14 @@ func (n *node) attachSegment(ctx context.Context, req api.AttachRequest) (api.At
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	a := runtime.Attachment{ID: ident, Target: target, Segment: req.Network, Guarded: !n.cfg.AllowSpoof && runtime.IsEngineID(ident)}
+	a := runtime.Attachment{ID: ident, Target: target, Segment: req.Network}
 	for _, s := range req.Addresses {
 		if s.Allocate {
 			return api.AttachReply{}, api.BadRequest("addresses in a network with a number are not allocated: give some")
 		}
 		a.Addresses = append(a.Addresses, s.Prefix)
 	}
-	warnings, err := n.segments.Attach(ctx, a)
+	warnings, err := n.ports.Attach(ctx, ports.Port{Attachment: a})
 	if err != nil {
 		return api.AttachReply{}, containers.UserError(err)
 	}
@@ -82,5 +99,5 @@ func (n *node) detachSegment(ctx context.Context, req api.AttachRequest) (api.At
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	return api.AttachReply{}, n.segments.Detach(ctx, target, req.Network)
+	return api.AttachReply{}, n.ports.Detach(ctx, target, req.Network, nil)
 }

@@ -1,4 +1,4 @@
-package segments
+package ports
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 	"weave.example/weave/tun"
@@ -18,7 +17,7 @@ type Bridges struct {
 	Host  *netlink.Host
 	Data  *datapath.Dataplane
 	Tap   tun.Config                                                           // of each segment, but for where it is
-	Names func(ctx context.Context, number uint16, within *netlink.Host) error // serves names until ctx ends; nil: nobody does
+	Names func(ctx context.Context, number uint16, within *netlink.Host) error // serves names until ctx ends
 }
 
 // bridged is a segment with a bridge.
@@ -30,8 +29,14 @@ type bridged struct {
 	port   *datapath.LocalPort
 }
 
-// Open makes a segment, or adopts what is left of it.
-func (b *Bridges) Open(number uint16) (Wiring, error) {
+// Left implements Opener.
+func (b *Bridges) Left() ([]uint16, error) { return b.Host.SegmentsLeft() }
+
+// Drop implements Opener.
+func (b *Bridges) Drop(number uint16) error { return b.Host.RemoveSegment(number) }
+
+// Open implements Opener. It adopts what is left of a segment.
+func (b *Bridges) Open(number uint16) (Segment, error) {
 	left, err := b.Host.SegmentsLeft()
 	if err != nil {
 		return nil, err
@@ -77,27 +82,17 @@ func (s *bridged) lead() (err error) {
 	return nil
 }
 
-// Adopt implements Wiring.
-func (s *bridged) Adopt(ctx context.Context, wanted []runtime.Attachment, loans []runtime.Loan) ([]runtime.Attachment, []runtime.Loan, error) {
-	return s.ReconcileSegment(ctx, wanted, loans)
-}
+// Run implements Segment.
+func (s *bridged) Run(ctx context.Context) error { return s.of.Names(ctx, s.number, s.Host) }
 
-// Run implements Wiring.
-func (s *bridged) Run(ctx context.Context) error {
-	if s.of.Names == nil {
-		return nil
-	}
-	return s.of.Names(ctx, s.number, s.Host)
-}
-
-// Close implements Wiring: the TAP goes with the process, the rest stays.
+// Close implements Segment: the TAP goes with the process, the rest stays.
 func (s *bridged) Close() {
 	s.of.Data.RemoveLocal(s.port.Port)
 	_ = s.tap.Close()
 	s.of.Host.CloseSegment(s.number)
 }
 
-// Remove implements Wiring.
+// Remove implements Segment.
 func (s *bridged) Remove() error {
 	s.of.Data.RemoveLocal(s.port.Port)
 	return errors.Join(s.tap.Close(), s.of.Host.RemoveSegment(s.number))

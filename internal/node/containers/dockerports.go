@@ -1,0 +1,170 @@
+package containers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/plugin"
+)
+
+const (
+	// sandboxTime is how long dockerd may take from Join until the container has its interfaces, sandboxPoll how often that is looked at.
+	sandboxTime = time.Minute
+	sandboxPoll = 5 * time.Millisecond
+	// announceInterval is between the two announcements of an address.
+	announceInterval = 2 * time.Second
+)
+
+// dockerPorts implements enginenets.Wiring.
+type dockerPorts struct {
+	*Containers
+	ctx context.Context // of what goes on after Lend
+	g   *errgroup.Group
+}
+
+func (w dockerPorts) Reserve(e ports.Endpoint, mac runtime.MAC) error {
+	defer w.ReportUse()
+	return w.Ports.Reserve(e, e.ID, mac)
+}
+
+// Lend answers dockerd, which may ask before the namespace exists.
+func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined, err error) {
+	p, known := w.Ports.Endpoint(id)
+	if !known {
+		return j, fmt.Errorf("weave does not know the endpoint %s: start the container again, or connect it to the network again", id)
+	}
+	p.Endpoint.Sandbox, p.Segment, p.MTU, p.MulticastRoute = sandbox, segment, options.MTU, !options.NoMulticastRoute
+	if p.Addresses = p.Endpoint.Addresses; segment == 0 {
+		p.Addresses = w.Cfg.Addresses.Dual(p.Addresses)
+	}
+	// dockerd fails to add a route twice, so it adds those of a container's first interface only. Moved adds the others.
+	t, _ := w.Resolve(sandbox)
+	if w.heldBy(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
+		j.Routes = w.routes(p.MulticastRoute)
+	}
+	if j.Move, err = w.Ports.Lend(ctx, p); err != nil {
+		return j, UserError(err)
+	}
+	if ctx.Err() != nil { // dockerd has given up
+		return j, errors.Join(ctx.Err(), w.Leave(w.ctx, "", id))
+	}
+	j.Prefix = runtime.Inner
+	free, routed := j.Move, slices.Contains(j.Routes, runtime.ServiceRange())
+	w.g.Go(func() error { w.awaitSandbox(w.ctx, p, free, routed); return nil })
+	return j, nil
+}
+
+// Leave and DeleteEndpoint finish even if dockerd stops waiting: it does not ask again.
+func (w dockerPorts) Leave(_ context.Context, _, id string) error {
+	p, err := w.Ports.Reclaim(w.ctx, id)
+	if len(p.Addresses) > 0 {
+		w.Names.UnregisterNames(w.ctx, p.Ident(), p.Addresses)
+	}
+	return err
+}
+
+func (w dockerPorts) DeleteEndpoint(_ context.Context, _, id string) error {
+	return w.ReleasePort(w.ctx, id)
+}
+
+// knowEndpoints assigns Docker's ports to a running container and registers its names. Docker does not name the container earlier.
+func (cs *Containers) knowEndpoints(ctx context.Context, c runtime.Container) error {
+	for _, e := range c.Endpoints {
+		p, ours := cs.Ports.Endpoint(e.ID)
+		if !ours || p.Unwired {
+			continue
+		}
+		t, err := cs.Resolve(strconv.Itoa(c.PID))
+		if err != nil {
+			return err
+		}
+		cs.identify(c)
+		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placing{Target: t, Ident: c.ID}); err != nil {
+			return err
+		}
+		if p.Endpoint.Driver == ports.Swarm || c.Labels[runtime.LabelDNS] == "false" { // only Docker knows a swarm's names
+			if _, err := cs.Ports.Answer(ctx, t, nil); err != nil {
+				return err
+			}
+		}
+		c.Aliases = e.Aliases
+		if err := cs.Names.Register(ctx, c.ID, cs.Names.Qualify(cs.namesOf(c)), p.Addresses); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitSandbox completes a lent interface as soon as dockerd has moved it: then its program, which starts a moment later, finds names at once. The
+// container is known when that runs. free is the interface's name until then.
+func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free string, routed bool) {
+	ctx, cancel := context.WithTimeout(ctx, sandboxTime)
+	defer cancel()
+	to := ports.Placing{Routed: routed}
+	if !cs.Cfg.Engines.WithoutDNS && p.Endpoint.Driver != ports.Swarm {
+		to.Resolvers, _ = cs.redirectable("nameserver "+runtime.Embedded().String(), true)
+	}
+	look := time.NewTicker(sandboxPoll)
+	defer look.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+		}
+		if now, _ := cs.Ports.Endpoint(p.Endpoint.ID); now.Endpoint.Sandbox == "" { // the start has failed
+			return
+		}
+		if netlink.HasLink(free) { // what follows would keep dockerd from its work
+			continue
+		}
+		var err error
+		if to.Target, err = cs.Resolve(p.Endpoint.Sandbox); err != nil {
+			continue
+		}
+		there, err := cs.Ports.Moved(ctx, p.Endpoint.ID, to)
+		if err != nil {
+			cs.Log.Info("an interface of Docker's is looked at again when its container runs", "err", err)
+			return
+		}
+		if there {
+			cs.announceMoved(ctx, to.Target, p.MAC)
+			return
+		}
+	}
+}
+
+// announceMoved tells the neighbours where an interface is that an engine has moved into a container: its addresses may have been on another
+// host a moment ago. It does so twice, as RFC 5227 (section 2.3) has it.
+func (cs *Containers) announceMoved(ctx context.Context, t runtime.Target, mac runtime.MAC) {
+	for again := range 2 {
+		if again > 0 {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(announceInterval):
+			}
+		}
+		if err := cs.Bridge.AnnounceIn(t, mac); err != nil {
+			cs.Log.Debug("addresses were not announced", "target", t.Text, "err", err)
+			return
+		}
+	}
+}
+
+// onlyHere reports whether weave knows the names in all of a container's networks.
+func (cs *Containers) onlyHere(c runtime.Container) bool {
+	return len(c.Endpoints) > 0 && !slices.ContainsFunc(c.Endpoints, func(e runtime.Endpoint) bool {
+		p, _ := cs.Ports.Endpoint(e.ID)
+		return p.Endpoint.Driver != ports.Docker
+	})
+}

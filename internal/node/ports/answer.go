@@ -1,0 +1,72 @@
+package ports
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+)
+
+// resignTimeout bounds what a stop takes longer for containers that are to ask others again.
+const resignTimeout = 5 * time.Second
+
+// Answer redirects a namespace's queries for these name servers to weave's. All ports of a namespace record the same servers.
+func (ps *Ports) Answer(ctx context.Context, t runtime.Target, servers []netip.Addr) (warnings []string, err error) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, was := range ps.In(t) {
+		if now := was; !slices.Equal(was.Resolvers, servers) {
+			now.Resolvers = servers
+			ps.replace(was, now)
+			warnings, err = ps.rewire(ctx, now)
+		}
+	}
+	return warnings, err
+}
+
+// rewire makes the kernel agree with a port.
+func (ps *Ports) rewire(ctx context.Context, p Port) (warnings []string, err error) {
+	w, err := ps.enter(p.Segment)
+	if err != nil {
+		return nil, err
+	}
+	return w.Attach(ctx, ps.wired(p))
+}
+
+// answerAgain restores the redirection in a namespace that has lost one of its ports.
+func (ps *Ports) answerAgain(ctx context.Context, t runtime.Target) {
+	if left := ps.In(t); len(left) > 0 && len(left[0].Resolvers) > 0 {
+		if _, err := ps.rewire(context.WithoutCancel(ctx), left[0]); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
+			ps.Log.Info("a container asks others for names", "target", t.Text, "err", err)
+		}
+	}
+}
+
+// Redirected lists the name servers for which weave answers in a namespace.
+func (ps *Ports) Redirected(t runtime.Target) []netip.Addr {
+	for _, p := range ps.In(t) {
+		return p.Resolvers
+	}
+	return nil
+}
+
+// Resign leaves containers to the name servers that they had, while no daemon runs. The next one asks for their questions again.
+func (ps *Ports) Resign() {
+	ctx, cancel := context.WithTimeout(context.Background(), resignTimeout)
+	defer cancel()
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, p := range ps.list {
+		if len(p.Resolvers) == 0 {
+			continue
+		}
+		p.Resolvers = nil
+		if _, err := ps.rewire(ctx, p); err != nil {
+			ps.Log.Warn("a container goes on asking for names here while weave does not run", "target", p.Target.Text, "err", err)
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package ports
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+)
+
+// Reserve records an endpoint that has no interface of weave's, or none yet.
+func (ps *Ports) Reserve(e Endpoint, ident string, mac runtime.MAC) error {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	p := unwired(e, ident, mac)
+	if !p.lent() { // Lend waits for the disk later
+		if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
+			return err
+		}
+	}
+	was, _ := ps.Endpoint(e.ID)
+	ps.replace(was, p)
+	return nil
+}
+
+func unwired(e Endpoint, ident string, mac runtime.MAC) Port {
+	return Port{Attachment: runtime.Attachment{ID: ident, MAC: mac}, Endpoint: e, Unwired: true}
+}
+
+// Lend makes the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the container.
+func (ps *Ports) Lend(ctx context.Context, p Port) (free string, err error) {
+	if err := check(p.Attachment); err != nil {
+		return "", err
+	}
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	was, _ := ps.Endpoint(p.Endpoint.ID)
+	l := p.loan()
+	free, port := l.Names()
+	p.Unwired, p.Target, l.Guarded = false, runtime.Target{Text: port, Port: port}, ps.guarded(p)
+	return free, ps.commit(was, p, func(w Wiring) error {
+		_, err := w.Lend(ctx, l)
+		return err
+	})
+}
+
+// Placing is what is known of a lent port once Docker has moved it.
+type Placing struct {
+	Target    runtime.Target // the namespace
+	Ident     string         // of the container; "": not known yet
+	Routed    bool           // Docker adds routes as well
+	Resolvers []netip.Addr   // for which weave answers, if this is the namespace's first port
+}
+
+// Moved completes a lent port in its container. It reports false while Docker is still at work. Call it again when the container is known.
+func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done bool, err error) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	was, known := ps.Endpoint(endpoint)
+	w := ps.wiring(was.Segment)
+	if !known || was.Unwired || w == nil {
+		return true, nil
+	}
+	now := was
+	now.ID = cmp.Or(to.Ident, was.ID)
+	others := ps.In(to.Target)
+	if slices.ContainsFunc(others, func(p Port) bool { return p.Segment == now.Segment }) {
+		ps.replace(was, now) // complete already, or a second interface on one Ethernet, which stays as Docker made it
+		return true, nil
+	}
+	now.Target, now.Resolvers = like(to.Target, was.Target), to.Resolvers
+	if len(others) > 0 {
+		now.Resolvers = others[0].Resolvers
+	}
+	if now.Target.Link, err = w.Moved(ctx, to.Target, now.Target.Port, to.Routed); err != nil || now.Target.Link == "" {
+		return false, err
+	}
+	warnings, err := w.Attach(ctx, ps.wired(now))
+	if err != nil {
+		return false, err
+	}
+	for _, text := range warnings {
+		ps.Log.Warn(text, "target", to.Target.Text)
+	}
+	if stale, ok := ps.in(to.Target.ID, now.Segment); ok { // of a namespace that had the same number
+		ps.forget(stale)
+	}
+	ps.replace(was, now)
+	return true, nil
+}
+
+// Assign records the container of a lent port.
+func (ps *Ports) Assign(endpoint, ident string) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if was, known := ps.Endpoint(endpoint); known {
+		now := was
+		now.ID = ident
+		ps.replace(was, now)
+	}
+}
+
+// Reclaim removes an endpoint's interface and leaves the endpoint reserved. It returns the port as it was, or the zero Port if there was none.
+func (ps *Ports) Reclaim(ctx context.Context, endpoint string) (Port, error) {
+	return ps.unwire(ctx, endpoint, func(p Port) {
+		now := unwired(p.Endpoint, endpoint, p.MAC)
+		now.Endpoint.Sandbox = ""
+		ps.replace(p, now)
+	})
+}
+
+// Release is like Reclaim, but forgets the endpoint too.
+func (ps *Ports) Release(ctx context.Context, endpoint string) (Port, error) {
+	return ps.unwire(ctx, endpoint, ps.forget)
+}
+
+func (ps *Ports) unwire(ctx context.Context, endpoint string, record func(Port)) (Port, error) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	p, known := ps.Endpoint(endpoint)
+	if !known {
+		return p, nil
+	}
+	if w := ps.wiring(p.Segment); w != nil && !p.Unwired {
+		if !p.Waits() {
+			if err := w.Detach(ctx, p.Target, nil); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
+				ps.Log.Info("an interface is taken from a container without clearing up there", "target", p.Target.Text, "err", err)
+			}
+		}
+		if err := w.RemovePort(p.Target.HostPort()); err != nil { // its namespace may have no name any more
+			return p, err
+		}
+	}
+	record(p)
+	ps.answerAgain(ctx, p.Target)
+	return p, nil
+}

@@ -1,0 +1,113 @@
+package ports
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/peer/wire"
+	"weave.example/weave/runtime"
+)
+
+// Interface returns what the kernel shows of a port; false if there is no interface. Of one that an engine wires alone it is what that was given.
+func (ps *Ports) Interface(p Port) (runtime.MAC, []netip.Prefix, bool, error) {
+	if p.Waits() {
+		return p.MAC, p.Addresses, true, nil
+	}
+	ps.mu.Lock()
+	w := ps.wiring(p.Segment)
+	ps.mu.Unlock()
+	if w == nil {
+		return runtime.MAC{}, nil, false, nil
+	}
+	return w.Interface(p.Target)
+}
+
+// reserveTime is how long an engine may take from reserving a port to using it.
+const reserveTime = time.Minute
+
+// Lost forgets and returns the ports whose end nobody reported, of one ident or of all ("").
+func (ps *Ports) Lost(ident string) (lost []Port) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	list := slices.Values(ps.Of(ident))
+	if ident == "" {
+		list = maps.Values(ps.list)
+		ps.removeIdle(time.Now())
+	}
+	for p := range list {
+		if !ps.lives(p) {
+			ps.Log.Info("a container is gone", "target", p.Target.Text, "ident", p.Ident(), "segment", p.Segment)
+			ps.forget(p)
+			lost = append(lost, p)
+		}
+	}
+	return lost
+}
+
+func (ps *Ports) lives(p Port) bool {
+	switch w := ps.wiring(p.Segment); {
+	case !p.Unwired:
+		return w == nil || w.Lives(p.Target)
+	case time.Since(p.since) < reserveTime:
+		return true
+	case p.Endpoint.Sandbox == "":
+		return !p.lent()
+	}
+	_, err := ps.Common.Resolve(p.Endpoint.Sandbox)
+	return err == nil
+}
+
+// Supplanted forgets the ports of a namespace that has gone and whose number t has got. Where the kernel does not tell, it is taken for gone if t
+// has no interface of ours, unless ident is the same container's. It returns the ident that lost its namespace by that, "" if none did.
+func (ps *Ports) Supplanted(t runtime.Target, ident string) (string, error) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	gone := ""
+	for _, p := range ps.find(sign{space: t.ID}) {
+		if p.Ident() == ident && (runtime.IsEngineID(ident) || t.Cookie != 0) {
+			continue
+		}
+		reused, told := p.Target.Reused(t)
+		if w := ps.wiring(p.Segment); !told && w != nil {
+			_, _, present, err := w.Interface(like(t, p.Target))
+			if err != nil {
+				return "", err
+			}
+			reused = !present
+		}
+		if reused {
+			if ps.forget(p); !ps.Has(p.Ident()) {
+				gone = p.Ident()
+			}
+		}
+	}
+	return gone, nil
+}
+
+// TakesLong implements datapath.Judge: it finds the namespace that has a MAC and an address from us, and reports whether that takes long frames.
+func (ps *Ports) TakesLong(s datapath.Station) (takes bool, forwarded uint64) {
+	by, t, ok := ps.station(s)
+	if !ok {
+		return false, 0
+	}
+	takes, forwarded, err := by.TakesLong(t, wire.LongestPacket)
+	if err != nil {
+		ps.Log.Debug("cannot find out whether long frames are taken", "target", t.Text, "err", err)
+	}
+	return takes && err == nil, forwarded
+}
+
+func (ps *Ports) station(s datapath.Station) (by datapath.LongTaker, t runtime.Target, ok bool) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, p := range ps.find(sign{addr: netip.AddrFrom4(s.Addr)}) {
+		if p.Segment == uint16(s.Segment) && !p.Waits() && p.MAC == runtime.MAC(s.MAC) {
+			by, ok = ps.wiring(p.Segment).(datapath.LongTaker)
+			return by, p.Target, ok
+		}
+	}
+	return nil, t, false
+}

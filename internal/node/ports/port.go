@@ -1,0 +1,77 @@
+package ports
+
+import (
+	"net/netip"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
+)
+
+// Port is an interface that a container has in one network.
+type Port struct {
+	runtime.Attachment
+	Endpoint Endpoint // zero: no driver asked for it
+	Unwired  bool     // it has addresses only: Docker asks for the interface later, or another CNI plugin makes it
+
+	since time.Time // of the last change
+}
+
+// Driver is the protocol by which an engine asked for a port.
+type Driver string
+
+// The drivers. Their names begin keys of the state file.
+const (
+	Docker Driver = "engine"
+	Swarm  Driver = "swarm"
+	Plugin Driver = "plugin" // CNI and netavark
+)
+
+// Endpoint is a port as an engine knows it.
+type Endpoint struct {
+	Driver    Driver
+	ID        string         // Docker's id, or CONTAINER/INTERFACE for Plugin
+	Network   string         // Docker's id, or the catalogue's for Plugin
+	Sandbox   string         // the file of the namespace, which need not exist yet
+	Addresses []netip.Prefix // that the engine knows of
+	Leased    bool           // the addresses are freed with the port; otherwise the engine frees them
+
+	Request [32]byte     // Plugin: a hash of the request
+	Reply   api.Endpoint // Plugin: the answer, for the same request again
+}
+
+// Ident returns what a port's addresses and names are held under: the engine's id of the container, until that is known the endpoint's, or
+// the name of the namespace.
+func (p Port) Ident() string { return Ident(p.Attachment) }
+
+// Ident returns Port.Ident for an attachment.
+func Ident(a runtime.Attachment) string {
+	if runtime.IsEngineID(a.ID) {
+		return a.ID
+	}
+	return a.Target.Ident()
+}
+
+// Waits reports whether the port is not known to be in a namespace.
+func (p Port) Waits() bool { return p.Target.ID.IsZero() }
+
+// lent reports whether Docker moves the interface.
+func (p Port) lent() bool { return p.Endpoint.Driver == Docker || p.Endpoint.Driver == Swarm }
+
+// loan describes a lent port to a Wiring.
+func (p Port) loan() runtime.Loan {
+	return runtime.Loan{ID: p.Endpoint.ID, Segment: p.Segment, MAC: p.MAC, Addresses: p.Addresses, MTU: p.MTU}
+}
+
+// key names a port on this host: by its segment and its end on the bridge.
+type key struct {
+	segment uint16
+	port    string
+}
+
+func (p Port) key() key {
+	if p.Unwired {
+		return key{port: p.Endpoint.ID}
+	}
+	return key{p.Segment, p.Target.HostPort()}
+}

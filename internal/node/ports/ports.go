@@ -1,0 +1,321 @@
+package ports
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"sync"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/stack"
+)
+
+// Wiring makes interfaces in one segment.
+type Wiring interface {
+	// Resolve finds the network namespace that a target names.
+	Resolve(target string) (runtime.Target, error)
+	// Attach gives a namespace an interface, or adds what it lacks to the one it has.
+	Attach(ctx context.Context, a runtime.Attachment) (warnings []string, err error)
+	// Detach removes these addresses, or for nil all; the interface goes with the last one.
+	Detach(ctx context.Context, t runtime.Target, addresses []netip.Prefix) error
+	// Resize gives an interface another MTU.
+	Resize(ctx context.Context, a runtime.Attachment, mtu int) error
+	// Lives reports whether an interface that was made is still there.
+	Lives(t runtime.Target) bool
+	// Interface returns what the kernel shows of an interface; false if there is none.
+	Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error)
+
+	// Lend makes an interface with a free end for an engine, and returns the free end's name.
+	Lend(ctx context.Context, l runtime.Loan) (free string, err error)
+	// Moved returns the name of that end in the namespace to which the engine has moved it; "" while it is not done. routed says that the
+	// engine adds routes as well.
+	Moved(ctx context.Context, t runtime.Target, port string, routed bool) (name string, err error)
+	// RemovePort removes an interface by the name of its end on the bridge.
+	RemovePort(port string) error
+
+	// Reconcile takes over what an earlier daemon left, and returns what of it has gone.
+	Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error)
+}
+
+// Config is what Ports work with.
+type Config struct {
+	Common   Wiring
+	Segments Opener // of other segments
+	Store    *store.Store
+	Boot     string                              // the kernel's boot id
+	Guard    bool                                // containers of engines may use their own addresses only
+	Names    bool                                // our name server answers containers
+	Beside   func([]netip.Prefix) []netip.Prefix // finds the IPv6 addresses that came with IPv4 ones
+	Log      *slog.Logger
+}
+
+// Ports are the interfaces of this host's containers.
+type Ports struct {
+	Config
+	// Changed is called when a port of an ident came, went or got another one; it must not block.
+	Changed func(ident string)
+
+	mu sync.Mutex // one change at a time; guards what follows
+	table
+	segments map[uint16]*segment
+	run      context.Context // nil until Run
+}
+
+// Open takes over the ports of an earlier daemon. It logs those that it cannot restore.
+func Open(ctx context.Context, cfg Config) (*Ports, error) {
+	ps := &Ports{Config: cfg, Changed: func(string) {}, table: newTable(), segments: map[uint16]*segment{}}
+	if err := ps.load(); err != nil {
+		return nil, err
+	}
+	if err := ps.reconcile(ctx); err != nil {
+		ps.Log.Warn("not every interface of a container could be taken over", "err", err)
+	}
+	return ps, nil
+}
+
+func (ps *Ports) reconcile(ctx context.Context) error {
+	var errs []error
+	for _, p := range ps.All() {
+		// Docker returns the interface to the host when a container leaves while no daemon runs.
+		if free, _ := p.loan().Names(); p.lent() && netlink.HasLink(free) {
+			_, err := ps.enter(p.Segment)
+			if err == nil {
+				_, err = ps.Release(ctx, p.Endpoint.ID)
+			}
+			errs = append(errs, err)
+		}
+	}
+	wanted := map[uint16][]runtime.Attachment{0: nil}
+	for _, p := range ps.All() {
+		wanted[p.Segment] = append(wanted[p.Segment], ps.wired(p))
+	}
+	for number, list := range wanted {
+		w, err := ps.enter(number)
+		var lost []runtime.Attachment
+		if err == nil {
+			lost, err = w.Reconcile(ctx, list)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("segment %d: %w", number, err))
+		}
+		for _, a := range lost {
+			ps.Log.Info("a container is gone", "target", a.Target.Text, "segment", number)
+			ps.forget(ps.list[Port{Attachment: a}.key()])
+		}
+	}
+	return errors.Join(append(errs, ps.dropOthers(wanted))...)
+}
+
+// guarded reports whether a port may use its own addresses only. Plain namespaces may be anything: a machine with a bridge of its own, a router.
+func (ps *Ports) guarded(p Port) bool { return ps.Guard && runtime.IsEngineID(p.Ident()) }
+
+// wired returns a port as its Wiring is to make it.
+func (ps *Ports) wired(p Port) runtime.Attachment {
+	a := p.Attachment
+	a.Guarded, a.Beside = ps.guarded(p), ps.Beside(a.Addresses)
+	if !ps.Names {
+		a.Resolvers = nil
+	}
+	return a
+}
+
+// Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. ID is the engine's id of the container, or
+// anything else for a plain namespace. An existing interface keeps its MAC.
+func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err error) {
+	want := now.Attachment
+	if err := check(want); err != nil {
+		return nil, err
+	}
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	was, known := ps.in(want.Target.ID, want.Segment)
+	if reused, told := was.Target.Reused(want.Target); reused && told {
+		known = false // the container has started again, and its new namespace has the number of the old one
+	}
+	switch {
+	case known && now.Endpoint.ID != "":
+		return nil, api.BadRequest("the container is in this network already, by its interface " + was.Name())
+	case known:
+		now = was
+		now.Target = like(want.Target, was.Target)
+		now.Addresses = runtime.Add(was.Addresses, want.Addresses)
+		now.MulticastRoute = was.MulticastRoute || want.MulticastRoute
+	case !runtime.IsEngineID(want.ID):
+		now.ID = want.Target.Text
+	}
+	now.MAC, now.MTU, now.Resolvers = cmp.Or(now.MAC, NewMAC()), cmp.Or(want.MTU, now.MTU), ps.Redirected(want.Target)
+	if err := ps.commit(was, now, func(w Wiring) (err error) {
+		warnings, err = w.Attach(ctx, ps.wired(now))
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	for _, other := range ps.Of(now.Ident()) { // of an earlier start of the container
+		if other.Segment == now.Segment && other.Endpoint.ID == "" && other.Target.ID != now.Target.ID {
+			ps.forget(other)
+		}
+	}
+	return warnings, nil
+}
+
+// commit replaces was by now: on the disk, then in the kernel by wire, then in the table. A failure leaves all three as they were.
+func (ps *Ports) commit(was, now Port, wire func(Wiring) error) error {
+	w, err := ps.enter(now.Segment)
+	if err != nil {
+		return err
+	}
+	if err := ps.Store.Update(ps.saves(was, now)); err != nil {
+		return err
+	}
+	if err := wire(w); err != nil {
+		ps.Store.Keep(ps.saves(now, was)...)
+		return err
+	}
+	ps.publish(was, now)
+	return nil
+}
+
+// replace records a change without waiting for the disk.
+func (ps *Ports) replace(was, now Port) {
+	ps.Store.Keep(ps.saves(was, now)...)
+	ps.publish(was, now)
+}
+
+func (ps *Ports) publish(was, now Port) {
+	if ps.put(now); was.key() != now.key() {
+		ps.drop(was.key())
+	}
+	if ps.Changed(now.Ident()); was.ID != "" && was.Ident() != now.Ident() {
+		ps.Changed(was.Ident())
+	}
+}
+
+// check refuses what cannot be an interface.
+func check(a runtime.Attachment) error {
+	switch {
+	case a.Segment > uint16(stack.LastSegment):
+		return fmt.Errorf("there is no network %d: they have numbers up to %d", a.Segment, stack.LastSegment)
+	case len(a.Addresses) == 0:
+		return errors.New("an interface needs an address at least")
+	}
+	return nil
+}
+
+// like gives a namespace that was found again what is known of it.
+func like(t, was runtime.Target) runtime.Target {
+	if t.Link, t.Port = was.Link, was.Port; t.ID == was.ID {
+		t.Cookie = was.Cookie
+	}
+	return t
+}
+
+// forget records that a port has gone.
+func (ps *Ports) forget(p Port) {
+	ps.Store.Keep(ps.saves(p, Port{})...)
+	ps.drop(p.key())
+	ps.Changed(p.Ident())
+}
+
+// Detach removes addresses from what a namespace has in a segment; the interface goes with the last one, and for nil at once. What is not
+// there needs no removing.
+func (ps *Ports) Detach(ctx context.Context, t runtime.Target, segment uint16, addresses []netip.Prefix) error {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	w := ps.wiring(segment)
+	if w == nil {
+		return nil
+	}
+	p, known := ps.in(t.ID, segment)
+	if known {
+		t = like(t, p.Target)
+	}
+	if err := w.Detach(ctx, t, addresses); err != nil && w.Lives(t) {
+		return err
+	}
+	if !known {
+		return nil
+	}
+	now := p
+	if now.Addresses = runtime.Remove(p.Addresses, addresses); addresses != nil && len(now.Addresses) > 0 {
+		ps.replace(p, now)
+		return nil
+	}
+	ps.forget(p)
+	ps.answerAgain(ctx, t)
+	return nil
+}
+
+// ForgetIdent forgets what a container or namespace had that is gone.
+func (ps *Ports) ForgetIdent(ident string) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, p := range ps.find(sign{ident: ident}) {
+		if p.Endpoint.ID == "" { // its driver releases the others
+			ps.forget(p)
+		}
+	}
+}
+
+// NewMAC makes a random unicast address of the locally administered space (IEEE 802-2014, 8.4).
+func NewMAC() runtime.MAC {
+	var m runtime.MAC
+	_, _ = rand.Read(m[:]) // never fails, crypto/rand
+	m[0] = m[0]&^1 | 2
+	return m
+}
+
+// Resize gives every interface another MTU. One whose namespace has gone needs none.
+func (ps *Ports) Resize(ctx context.Context, mtu int) error {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	var errs []error
+	for _, p := range ps.list {
+		w := ps.wiring(p.Segment)
+		if w == nil || p.Waits() {
+			continue
+		}
+		if err := w.Resize(ctx, p.Attachment, p.FitMTU(mtu)); err != nil && !errors.Is(err, netlink.ErrNoTarget) && w.Lives(p.Target) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Restore makes right what others changed on the host of the common Ethernet, and what attachments need there.
+func (ps *Ports) Restore(ctx context.Context, host *netlink.Host, what netlink.Disturbed) ([]string, error) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	var wanted []runtime.Attachment
+	add := func(p Port) {
+		if p.Segment == 0 && !p.Waits() {
+			wanted = append(wanted, ps.wired(p))
+		}
+	}
+	if what.All {
+		for _, p := range ps.list {
+			add(p)
+		}
+	} else {
+		for _, port := range what.Ports {
+			add(ps.list[key{port: port}])
+		}
+	}
+	return host.Restore(ctx, wanted)
+}
+
+// Follow notes another way to a namespace: the process that it was known by may end before it.
+func (ps *Ports) Follow(t runtime.Target) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, p := range ps.In(t) {
+		p.Target.Kind, p.Target.Text, p.Target.Path = t.Kind, t.Text, t.Path
+		ps.replace(p, p)
+	}
+}

@@ -1,0 +1,399 @@
+package ports
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/peer/wire"
+	"weave.example/weave/runtime"
+	"weave.example/weave/stack"
+)
+
+// kernel stands for what outlives a daemon: which interfaces there are in which segment, by their ports.
+type kernel struct {
+	made    map[uint16]map[string]runtime.Attachment
+	refuses error
+	long    map[runtime.Identity]error // namespaces that take long frames
+}
+
+// wired is a segment in it.
+type wired struct {
+	k      *kernel
+	number uint16
+}
+
+func (k *kernel) Open(number uint16) (Segment, error) {
+	if k.made[number] == nil {
+		k.made[number] = map[string]runtime.Attachment{}
+	}
+	return &wired{k, number}, nil
+}
+
+func (k *kernel) Left() (out []uint16, err error) {
+	for number := range k.made {
+		if number != 0 {
+			out = append(out, number)
+		}
+	}
+	slices.Sort(out)
+	return out, nil
+}
+
+func (k *kernel) Drop(number uint16) error {
+	delete(k.made, number)
+	return nil
+}
+
+func (w *wired) all() map[string]runtime.Attachment { return w.k.made[w.number] }
+
+func (w *wired) Attach(_ context.Context, a runtime.Attachment) ([]string, error) {
+	if w.k.refuses == nil {
+		w.all()[a.Target.HostPort()] = a
+	}
+	return nil, w.k.refuses
+}
+
+func (w *wired) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error) {
+	a, there := w.all()[t.HostPort()]
+	return a.MAC, a.Addresses, there, nil
+}
+
+func (w *wired) Detach(_ context.Context, t runtime.Target, _ []netip.Prefix) error {
+	delete(w.all(), t.HostPort())
+	return w.k.refuses
+}
+
+func (w *wired) Resize(_ context.Context, a runtime.Attachment, mtu int) error {
+	a.MTU = mtu
+	w.all()[a.Target.HostPort()] = a
+	return nil
+}
+
+func (w *wired) Lives(t runtime.Target) bool {
+	_, ok := w.all()[t.HostPort()]
+	return ok
+}
+
+func (w *wired) Resolve(path string) (runtime.Target, error) {
+	if path != "/there" {
+		return runtime.Target{}, errors.New("no namespace")
+	}
+	return runtime.Target{Path: path}, nil
+}
+
+func (w *wired) Lend(_ context.Context, l runtime.Loan) (string, error) {
+	free, port := l.Names()
+	if w.k.refuses == nil {
+		w.all()[port] = runtime.Attachment{MAC: l.MAC, Addresses: l.Addresses}
+	}
+	return free, w.k.refuses
+}
+
+func (w *wired) Moved(_ context.Context, _ runtime.Target, port string, _ bool) (string, error) {
+	if _, ok := w.all()[port]; ok {
+		return "ethwe0", nil
+	}
+	return "", nil
+}
+
+func (w *wired) RemovePort(port string) error {
+	delete(w.all(), port)
+	return nil
+}
+
+func (w *wired) Reconcile(_ context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
+	return slices.DeleteFunc(slices.Clone(wanted), func(a runtime.Attachment) bool { return w.Lives(a.Target) }), nil
+}
+
+func (w *wired) Run(ctx context.Context) error { <-ctx.Done(); return nil }
+func (w *wired) Close()                        {}
+func (w *wired) Remove() error                 { return w.k.Drop(w.number) }
+
+func (w *wired) TakesLong(t runtime.Target, size int) (bool, uint64, error) {
+	err, ok := w.k.long[t.ID]
+	return ok && size == wire.LongestPacket, t.ID.Inode, err
+}
+
+// daemon is one life of a daemon on a kernel, with the state file of the one before.
+func daemon(t *testing.T, k *kernel, st *store.Store) *Ports {
+	t.Helper()
+	common, _ := k.Open(0)
+	ps, err := Open(t.Context(), Config{
+		Common: common, Segments: k, Store: st, Boot: "this one", Guard: true, Beside: func([]netip.Prefix) []netip.Prefix { return nil },
+		Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ps
+}
+
+func newKernel(t *testing.T) (*kernel, *store.Store) {
+	t.Helper()
+	st, err := store.Open(filepath.Join(t.TempDir(), "db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = st.Close() })
+	return &kernel{made: map[uint16]map[string]runtime.Attachment{}}, st
+}
+
+var web = strings.Repeat("ab", 32)
+
+func at(inode uint64, segment uint16, addr string) Port {
+	return Port{Attachment: runtime.Attachment{
+		ID: web, Target: runtime.Target{Text: "web", ID: runtime.Identity{Dev: 4, Inode: inode}}, Segment: segment,
+		Addresses: []netip.Prefix{netip.MustParsePrefix(addr)},
+	}}
+}
+
+// lend does what Docker's CreateEndpoint and Join do.
+func lend(t *testing.T, ps *Ports, id string, segment uint16) error {
+	t.Helper()
+	if err := ps.Reserve(Endpoint{Driver: Docker, ID: id, Addresses: at(0, 0, "10.3.1.1/24").Addresses}, id, NewMAC()); err != nil {
+		t.Fatal(err)
+	}
+	p, _ := ps.Endpoint(id)
+	p.Endpoint.Sandbox, p.Segment, p.Addresses, p.MulticastRoute = "/there", segment, p.Endpoint.Addresses, true
+	_, err := ps.Lend(t.Context(), p)
+	return err
+}
+
+// keys lists what the state file has of ports.
+func keys(t *testing.T, st *store.Store) (out []string) {
+	t.Helper()
+	for _, prefix := range []string{prefixCommon, "engine/", "plugin/", "segment/", "swarm/"} {
+		saves, err := st.List(prefix)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range saves {
+			out = append(out, s.Key)
+		}
+	}
+	return out
+}
+
+// Ports are known again after a restart, with their MAC and their guard; what went meanwhile is forgotten, and segments go when no port has been
+// in them for a while.
+func TestPortsOutliveTheDaemon(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	for _, a := range []Port{at(1, 0, "10.32.0.1/12"), at(1, 1, "10.1.1.1/24"), at(1, 2, "10.1.1.1/24"), at(2, 2, "10.1.1.2/24"), at(1, 1, "10.1.1.7/24")} {
+		if _, err := ps.Attach(t.Context(), a); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := lend(t, ps, "endpoint", 3); err != nil {
+		t.Fatal(err)
+	}
+	before, _ := ps.in(at(1, 1, "10.1.1.1/24").Target.ID, 1)
+	if len(before.Addresses) != 2 || before.MAC.IsZero() {
+		t.Errorf("attached: %+v", before)
+	}
+	ps.Close()
+
+	clear(k.made[2])
+	_, _ = k.Open(9) // somebody's who is gone
+	ps = daemon(t, k, st)
+	if left, _ := k.Left(); !slices.Equal(left, []uint16{1, 2, 3}) {
+		t.Errorf("segments %v are left", left)
+	}
+	var had []uint16
+	for _, p := range ps.Of(web) {
+		had = append(had, p.Segment)
+	}
+	if !slices.Equal(had, []uint16{0, 1}) || ps.Count() != 2 {
+		t.Errorf("web is in %v, %d are attached", had, ps.Count())
+	}
+	if got, _ := ps.in(before.Target.ID, 1); !ps.wired(got).Guarded || got.MAC != before.MAC {
+		t.Errorf("remembered: %+v", got)
+	}
+	for range 2 {
+		_, err := ps.Release(t.Context(), "endpoint")
+		if err := errors.Join(err, ps.Detach(t.Context(), before.Target, 1, nil), ps.Detach(t.Context(), before.Target, 0, nil)); err != nil {
+			t.Error(err)
+		}
+	}
+	now := time.Now()
+	ps.removeIdle(now)
+	if left, _ := k.Left(); len(left) != 3 {
+		t.Errorf("segments %v are left at once", left)
+	}
+	ps.removeIdle(now.Add(2 * linger))
+	if left, _ := k.Left(); len(left) != 0 || len(ps.All()) != 0 || ps.Count() != 0 || len(ps.index) != 0 {
+		t.Errorf("segments %v are left, with %v", left, ps.All())
+	}
+	if left := keys(t, st); len(left) > 0 {
+		t.Errorf("remembered: %v", left)
+	}
+}
+
+// A lent port is known by its endpoint until its container is, and has what others have once its engine has moved it.
+func TestLentPorts(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	space := at(1, 0, "10.32.0.1/12").Target
+	for segment := range uint16(2) {
+		endpoint := strings.Repeat(string(rune('c'+segment)), 64)
+		if err := lend(t, ps, endpoint, segment); err != nil {
+			t.Fatal(err)
+		}
+		if !ps.Has(endpoint) {
+			t.Error("not known by its endpoint")
+		}
+		for range 2 {
+			there, err := ps.Moved(t.Context(), endpoint, Placing{Target: space, Ident: web})
+			if got, ok := ps.in(space.ID, segment); err != nil || !there || !ok || got.Ident() != web || got.Name() != "ethwe0" || !got.MulticastRoute {
+				t.Errorf("moved: %v, %v, %+v", there, err, got)
+			}
+		}
+		if ps.Has(endpoint) {
+			t.Error("still known by its endpoint")
+		}
+	}
+	again := daemon(t, k, st)
+	if got := again.Of(web); len(got) != 2 || len(keys(t, st)) != 4 {
+		t.Errorf("after a restart: %+v", got)
+	}
+	second := strings.Repeat("e", 64)
+	if err := lend(t, again, second, 0); err != nil {
+		t.Fatal(err)
+	}
+	if there, err := again.Moved(t.Context(), second, Placing{Target: space, Ident: web}); err != nil || !there || len(again.Of(web)) != 3 {
+		t.Errorf("a second interface on the common Ethernet: %v, %v, %+v", there, err, again.Of(web))
+	}
+}
+
+// What fails leaves nothing behind, and what makes no sense is refused.
+func TestPortsRefuse(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	k.refuses = errors.New("no")
+	if _, err := ps.Attach(t.Context(), at(1, 1, "10.1.1.1/24")); !errors.Is(err, k.refuses) {
+		t.Error(err)
+	}
+	if err := lend(t, ps, "x", 1); !errors.Is(err, k.refuses) {
+		t.Error(err)
+	}
+	if p, err := ps.Release(t.Context(), "x"); err != nil || !p.Unwired {
+		t.Errorf("released: %+v, %v", p, err)
+	}
+	k.refuses = nil
+	if left := keys(t, st); len(left) > 0 || len(ps.All()) > 0 {
+		t.Errorf("remembered: %v, %v", left, ps.All())
+	}
+	for _, bad := range []func(*Port){
+		func(a *Port) { a.Segment = 4095 },
+		func(a *Port) { a.Addresses = nil },
+	} {
+		a := at(1, 1, "10.1.1.1/24")
+		bad(&a)
+		if _, err := ps.Attach(t.Context(), a); err == nil {
+			t.Errorf("taken: %+v", a)
+		}
+	}
+}
+
+// A container that starts again may get a namespace with the number of its old one: that is entered by its own cookie, and has
+// the new interface only.
+func TestContainerRestartedInANamespaceWithTheSameNumber(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	first := at(7, 0, "10.32.0.1/12")
+	first.Target.Cookie, first.MAC = 1, runtime.MAC{2, 1}
+	second := at(7, 0, "10.32.0.2/12")
+	second.Target.Cookie, second.MAC = 2, runtime.MAC{2, 2}
+	for _, a := range []Port{first, second} {
+		if _, err := ps.Attach(t.Context(), a); err != nil {
+			t.Fatal(err)
+		}
+		if got := ps.Of(web); len(got) != 1 || got[0].Target != a.Target || !slices.Equal(got[0].Addresses, a.Addresses) {
+			t.Errorf("attached is %+v, want %+v", got, a)
+		}
+	}
+}
+
+// Only what we attached is asked about, by the MAC and an address that it has from us.
+func TestTakesLong(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	k.long = map[runtime.Identity]error{{Inode: 1}: nil, {Inode: 2}: errors.New("gone")}
+	for i := range 3 {
+		ps.put(Port{Attachment: runtime.Attachment{
+			Target: runtime.Target{ID: runtime.Identity{Inode: uint64(i + 1)}}, MAC: runtime.MAC{2, 0, 0, 0, 0, byte(i)},
+			Addresses: []netip.Prefix{netip.MustParsePrefix("fd00::1/64"), netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 8)},
+		}})
+	}
+	for _, c := range []struct {
+		mac, addr byte
+		segment   stack.SegmentID
+		want      bool
+	}{{0, 0, 0, true}, {0, 0, 1, false}, {0, 1, 0, false}, {1, 0, 0, false}, {1, 1, 0, false}, {2, 2, 0, false}, {9, 0, 0, false}} {
+		s := datapath.Station{MAC: stack.MAC{2, 0, 0, 0, 0, c.mac}, Addr: [4]byte{10, 0, 0, c.addr}, Segment: c.segment}
+		if got, forwarded := ps.TakesLong(s); got != c.want || got && forwarded != 1 {
+			t.Errorf("%+v: %v, %d", c, got, forwarded)
+		}
+	}
+}
+
+// A port whose end nobody reports is found, whichever driver asked for it. A boot ends all ports.
+func TestLost(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	plugged := at(1, 1, "10.1.1.1/24")
+	plugged.Endpoint = Endpoint{Driver: Plugin, ID: "plugged"}
+	_, err := ps.Attach(t.Context(), plugged)
+	err = errors.Join(err, lend(t, ps, "lent", 1), lend(t, ps, "alive", 0))
+	for _, e := range []Endpoint{
+		{Driver: Swarm, ID: "never joined"},
+		{Driver: Plugin, ID: "address", Sandbox: "/there"},
+		{Driver: Plugin, ID: "address, gone", Sandbox: "/gone"},
+		{Driver: Plugin, ID: "address, no namespace"},
+	} {
+		e.Reply.Namespace = e.Sandbox
+		err = errors.Join(err, ps.Reserve(e, web, runtime.MAC{}))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	plugged.Endpoint.ID = "second"
+	if _, err := ps.Attach(t.Context(), plugged); err == nil || !strings.Contains(err.Error(), "already, by its interface ethwe1") {
+		t.Errorf("a second interface in one network: %v", err)
+	}
+	ps = daemon(t, k, st)
+	loses := func(want ...string) {
+		t.Helper()
+		var got []string
+		for _, p := range ps.Lost("") {
+			got = append(got, p.Endpoint.ID)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("lost %q, want %q", got, want)
+		}
+	}
+	loses()
+	clear(k.made[1])
+	loses("lent", "plugged")
+	for key, p := range ps.list {
+		p.since = p.since.Add(-reserveTime)
+		ps.list[key] = p
+	}
+	loses("address, gone", "never joined")
+	if left := keys(t, st); len(left) != 3 {
+		t.Errorf("%q are left", left)
+	}
+	ps.Boot = "the next one"
+	if ps, err = Open(t.Context(), ps.Config); err != nil || len(ps.list)+len(keys(t, st)) > 0 {
+		t.Errorf("after a boot: %v, %q", err, keys(t, st))
+	}
+}

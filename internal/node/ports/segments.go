@@ -1,0 +1,144 @@
+package ports
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weave.example/weave/runtime"
+)
+
+// linger is how long a segment stays in which there is no port.
+const linger = 15 * time.Second
+
+// Segment is the Wiring of a segment that is made when it is needed.
+type Segment interface {
+	Wiring
+	// Run serves names in the segment until ctx ends.
+	Run(ctx context.Context) error
+	// Close gives up what only this process has of it, Remove all of it.
+	Close()
+	Remove() error
+}
+
+// Opener makes segments.
+type Opener interface {
+	Open(number uint16) (Segment, error)
+	// Left lists the segments that an earlier daemon left, Drop removes one of them.
+	Left() ([]uint16, error)
+	Drop(number uint16) error
+}
+
+// segment is one that is open.
+type segment struct {
+	Segment
+	used    time.Time // when it was last seen with a port
+	stop    context.CancelFunc
+	stopped chan struct{}
+}
+
+// wiring returns the Wiring of a segment; nil if that is not open.
+func (ps *Ports) wiring(number uint16) Wiring {
+	if number == 0 {
+		return ps.Common
+	}
+	if s := ps.segments[number]; s != nil {
+		return s.Segment
+	}
+	return nil
+}
+
+// enter returns the Wiring of a segment, and opens it if need be.
+func (ps *Ports) enter(number uint16) (Wiring, error) {
+	if w := ps.wiring(number); w != nil {
+		return w, nil
+	}
+	opened, err := ps.Segments.Open(number)
+	if err != nil {
+		return nil, err
+	}
+	s := &segment{Segment: opened, used: time.Now()}
+	ps.segments[number] = s
+	ps.serve(s, number)
+	return opened, nil
+}
+
+// dropOthers removes the segments of an earlier daemon in which there is no port.
+func (ps *Ports) dropOthers(wanted map[uint16][]runtime.Attachment) error {
+	left, err := ps.Segments.Left()
+	errs := []error{err}
+	for _, number := range left {
+		if _, is := wanted[number]; !is && ps.segments[number] == nil {
+			errs = append(errs, ps.Segments.Drop(number))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// serve answers for names in a segment, once Run has begun.
+func (ps *Ports) serve(s *segment, number uint16) {
+	if ps.run == nil || s.stop != nil {
+		return
+	}
+	ctx, stop := context.WithCancel(ps.run)
+	s.stop, s.stopped = stop, make(chan struct{})
+	go func() {
+		defer close(s.stopped)
+		if err := s.Run(ctx); err != nil && ctx.Err() == nil {
+			ps.Log.Warn("names are not served in a network", "segment", number, "err", err)
+		}
+	}()
+}
+
+// end stops answering for names.
+func (s *segment) end() {
+	if s.stop != nil {
+		s.stop()
+		<-s.stopped
+	}
+}
+
+// Run serves names in all segments until ctx ends.
+func (ps *Ports) Run(ctx context.Context) error {
+	ps.mu.Lock()
+	ps.run = ctx
+	for number, s := range ps.segments {
+		ps.serve(s, number)
+	}
+	ps.mu.Unlock()
+	<-ctx.Done()
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, s := range ps.segments {
+		s.end()
+	}
+	return nil
+}
+
+// removeIdle removes the segments in which there has been no port for a while.
+func (ps *Ports) removeIdle(now time.Time) {
+	for number, s := range ps.segments {
+		if ps.count[number] > 0 {
+			s.used = now
+		}
+		if now.Sub(s.used) < linger {
+			continue
+		}
+		s.end()
+		delete(ps.segments, number)
+		if err := s.Remove(); err != nil {
+			ps.Log.Warn("a network that nothing is in may be left behind", "segment", number, "err", err)
+		}
+	}
+}
+
+// Close gives up what only this process has. What the kernel has stays.
+func (ps *Ports) Close() {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, s := range ps.segments {
+		s.end()
+		s.Segment.Close()
+	}
+	clear(ps.segments)
+}

@@ -1,0 +1,168 @@
+package ports
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"weave.example/weave/runtime"
+)
+
+// table has all ports, with an index of what else they are looked for by: what one of them needs costs no more with more of them.
+type table struct {
+	lookup sync.RWMutex // a change holds this and Ports.mu; either is enough to read
+	list   map[key]Port
+	index  map[sign][]key
+	idents int            // that have a port
+	count  map[uint16]int // of ports, by segment
+}
+
+// sign is something to find ports by: one of its fields.
+type sign struct {
+	ident    string
+	text     string // what the user called the target
+	addr     netip.Addr
+	space    runtime.Identity
+	endpoint string
+}
+
+func newTable() table {
+	return table{list: map[key]Port{}, index: map[sign][]key{}, count: map[uint16]int{}}
+}
+
+// signsOf lists what a port is found by. One without an interface is found by its endpoint only.
+func signsOf(p Port) []sign {
+	all := []sign{{endpoint: p.Endpoint.ID}}
+	if !p.Unwired {
+		all = append(all, sign{ident: p.Ident()}, sign{text: p.Target.Text}, sign{space: p.Target.ID})
+	}
+	for _, a := range p.Addresses {
+		all = append(all, sign{addr: a.Addr()})
+	}
+	return slices.DeleteFunc(all, func(s sign) bool { return s == sign{} })
+}
+
+// put adds a port, in place of the one with the same key.
+func (t *table) put(p Port) {
+	t.lookup.Lock()
+	defer t.lookup.Unlock()
+	k := p.key()
+	t.unindex(k)
+	p.since = time.Now()
+	t.list[k] = p
+	t.count[k.segment]++
+	for _, s := range signsOf(p) {
+		if t.index[s] = append(t.index[s], k); s.ident != "" && len(t.index[s]) == 1 {
+			t.idents++
+		}
+	}
+}
+
+func (t *table) drop(k key) {
+	t.lookup.Lock()
+	defer t.lookup.Unlock()
+	t.unindex(k)
+}
+
+func (t *table) unindex(k key) {
+	p, known := t.list[k]
+	if !known {
+		return
+	}
+	delete(t.list, k)
+	t.count[k.segment]--
+	for _, s := range signsOf(p) {
+		left := slices.DeleteFunc(t.index[s], func(had key) bool { return had == k })
+		if t.index[s] = left; len(left) > 0 {
+			continue
+		}
+		if delete(t.index, s); s.ident != "" {
+			t.idents--
+		}
+	}
+}
+
+// find lists the ports that have a sign.
+func (t *table) find(s sign) []Port {
+	t.lookup.RLock()
+	defer t.lookup.RUnlock()
+	var out []Port
+	for _, k := range t.index[s] {
+		out = append(out, t.list[k])
+	}
+	return sorted(out)
+}
+
+// in returns the port of a namespace in a segment.
+func (t *table) in(space runtime.Identity, segment uint16) (Port, bool) {
+	for _, p := range t.find(sign{space: space}) {
+		if p.Segment == segment {
+			return p, true
+		}
+	}
+	return Port{}, false
+}
+
+// sorted returns the ports in the order of their containers and networks.
+func sorted(list []Port) []Port {
+	slices.SortFunc(list, func(a, b Port) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Segment, b.Segment), cmp.Compare(a.Target.HostPort(), b.Target.HostPort()))
+	})
+	return list
+}
+
+func (t *table) filter(keep func(Port) bool) (out []Port) {
+	t.lookup.RLock()
+	defer t.lookup.RUnlock()
+	for _, p := range t.list {
+		if keep(p) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// All lists the ports that have an interface.
+func (t *table) All() []Port { return sorted(t.filter(func(p Port) bool { return !p.Unwired })) }
+
+// Endpoints lists the ports that drivers asked for, in any order.
+func (t *table) Endpoints() []Port { return t.filter(func(p Port) bool { return p.Endpoint.ID != "" }) }
+
+// Endpoint returns the port of an endpoint.
+func (t *table) Endpoint(id string) (Port, bool) {
+	for _, p := range t.find(sign{endpoint: id}) {
+		return p, true
+	}
+	return Port{}, false
+}
+
+// Of lists the ports of an ident.
+func (t *table) Of(ident string) []Port { return t.find(sign{ident: ident}) }
+
+// Has reports whether an ident has a port.
+func (t *table) Has(ident string) bool { return len(t.Of(ident)) > 0 }
+
+// In lists the ports in a namespace, without those of an earlier one with the same number.
+func (t *table) In(space runtime.Target) []Port {
+	return slices.DeleteFunc(t.find(sign{space: space.ID}), func(p Port) bool {
+		reused, told := p.Target.Reused(space)
+		return reused && told
+	})
+}
+
+// Named returns the ident of what was attached by that name, or "".
+func (t *table) Named(text string) string {
+	for _, p := range t.find(sign{text: text}) {
+		return p.Ident()
+	}
+	return ""
+}
+
+// Count returns how many idents have a port.
+func (t *table) Count() int {
+	t.lookup.RLock()
+	defer t.lookup.RUnlock()
+	return t.idents
+}
