@@ -94,7 +94,7 @@ func (b *batch) guardUsual(port string, g guard) {
 			etherType, source = unix.ETH_P_IPV6, network(offsetSource6, 16, reg(0))
 		}
 		b.rule(
-			chain, meta(unix.NFT_META_PROTOCOL, reg(0)), is(reg(0), u16(etherType)...), link(6, 6, reg(0)), is(reg(0), g.mac[:]...),
+			chain, link(12, 2, reg(0)), is(reg(0), u16(etherType)...), link(6, 6, reg(0)), is(reg(0), g.mac[:]...),
 			source, is(reg(0), a.AsSlice()...), meta(unix.NFT_META_L4PROTO, reg(0)), isNot(reg(0), unix.IPPROTO_ICMPV6), pass(),
 		)
 	}
@@ -237,11 +237,12 @@ func (h *Host) guardBatch(b *batch) {
 		return []expression{name, load, notInSet(set, reg(0)), goTo("drop")}
 	}
 	b.rule("guard", own("macs", link(6, 6, reg(4)))...)
+	b.guardTags()
 	kind := meta(unix.NFT_META_PROTOCOL, reg(0)) // behind one VLAN tag, which the kernel has taken out
 	for _, next := range []struct {
 		etherType uint16
 		chain     string
-	}{{unix.ETH_P_ARP, "arp"}, {unix.ETH_P_IP, "ip4"}, {unix.ETH_P_IPV6, "ip6"}, {unix.ETH_P_8021Q, "drop"}, {unix.ETH_P_8021AD, "drop"}} {
+	}{{unix.ETH_P_ARP, "arp"}, {unix.ETH_P_IP, "ip4"}, {unix.ETH_P_IPV6, "ip6"}} {
 		b.rule("guard", kind, is(reg(0), u16(next.etherType)...), goTo(next.chain))
 	}
 	// RFC 826: types and lengths, then the sender's MAC at 8 and address at 14.
@@ -252,6 +253,16 @@ func (h *Host) guardBatch(b *batch) {
 	b.rule("ip6", own("ip6", network(offsetSource6, 16, reg(4)))...)
 	b.guardNeighbours(name)
 	b.rule("drop", countIn("spoofed"), discard())
+}
+
+// guardTags drops frames with two VLAN tags. It reads the frame's bytes: newer kernels report the protocol behind both tags.
+func (b *batch) guardTags() {
+	tags := []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD}
+	for _, outer := range tags {
+		for _, inner := range tags {
+			b.rule("guard", link(12, 2, reg(0)), is(reg(0), u16(outer)...), link(16, 2, reg(0)), is(reg(0), u16(inner)...), goTo("drop"))
+		}
+	}
 }
 
 // guardNeighbours writes the rules of neighbour discovery (RFC 4861, section 4): the target at 8, the first option at 24.
