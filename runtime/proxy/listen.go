@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -280,7 +281,9 @@ func copyRights(path, like string) error {
 			uid, gid = int(st.Uid), int(st.Gid)
 		}
 	}
-	if err := os.Chown(path, uid, gid); err != nil {
+	if err := os.Chown(path, uid, gid); errors.Is(err, fs.ErrPermission) { // rootless Docker's socket has a subordinate group
+		mode = 0o600
+	} else if err != nil {
 		return err
 	}
 	return os.Chmod(path, mode)
