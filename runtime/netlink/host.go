@@ -63,6 +63,7 @@ type Host struct {
 	exposed  []runtime.Exposure
 
 	forwardings []runtime.Forwarding
+	forwarded   []runtime.Forwarding // as the rules have them
 	fast        fastState
 	tunnels     *Fast // nil: not open
 	ipsecHost   ipsecState

@@ -125,7 +125,11 @@ func (h *Host) changeRules(rules []runtime.Rule) (warnings []string, err error) 
 		if err := conn.Flush(); err != nil {
 			return nil, fmt.Errorf("change the nftables table inet %s: %w", h.cfg.Bridge, err)
 		}
+		if err := h.space.run(staleFlows{was: h.forwarded, now: h.forwardings}.remove); err != nil {
+			h.log.Warn("UDP clients may stay with a former target of their port", "err", err)
+		}
 	}
+	h.forwarded = h.forwardings
 	for _, i := range repair.Others {
 		c := seen.chains[i]
 		err := h.writeForeign(c, seen.ours[i], seen.Others[i].Wanted(rules))

@@ -40,6 +40,7 @@ type session struct {
 // serveUDP carries datagrams between clients of pc and the target until ctx ends.
 func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 	s := &sessions{f: f, ctx: ctx, in: pc, of: map[netip.AddrPort]*session{}}
+	f.clients.Store(s)
 	stop := context.AfterFunc(ctx, func() { _ = pc.Close() })
 	defer stop()
 	defer pc.Close()
@@ -52,6 +53,21 @@ func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 			continue
 		}
 		s.forward(from, buf[:n])
+	}
+}
+
+// Retarget ends the UDP sessions that lead to none of these targets. A client's next datagram starts a new one.
+func (f *Forward) Retarget(targets []netip.AddrPort) {
+	s := f.clients.Load()
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, one := range s.of {
+		if c := one.conn.Load(); c == nil || !slices.Contains(targets, addrPort((*c).RemoteAddr())) {
+			one.cancel()
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -50,7 +51,8 @@ type Forward struct {
 	addr    netip.AddrPort
 	target  Target
 	dial    Dialer
-	slots   chan struct{} // one for each connection
+	slots   chan struct{}            // one for each connection
+	clients atomic.Pointer[sessions] // of UDP
 	cancel  context.CancelFunc
 	done    chan struct{}
 }

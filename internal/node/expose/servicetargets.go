@@ -164,6 +164,10 @@ func (h *health) resolve(ctx context.Context, s api.PortService, text string) []
 		addrs = h.lookupHost(ctx, host)
 	default:
 		addrs = h.host.lookupInside(ctx, host)
+		reachable := func(a netip.Addr) bool { return h.host.reachable(h.host.Exposed(), a) }
+		if slices.ContainsFunc(addrs, reachable) { // its addresses in other subnets are of no use here
+			addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !reachable(a) })
+		}
 	}
 	var out []netip.AddrPort
 	for _, a := range addrs {

@@ -68,6 +68,7 @@ func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
 		key := carriedKey{f.Proto, f.At}
 		if p := u.open[key]; p != nil {
 			p.targets.Store(&f.Targets)
+			p.forward.Retarget(f.Targets)
 			continue
 		}
 		p := &carriedPort{at: key.at.Addr()}
