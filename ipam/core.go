@@ -48,6 +48,8 @@ func (c *Core) handle(in Input) {
 		c.handOver(in.ID)
 	case Repair:
 		c.repair(in.ID)
+	case Exclude:
+		c.space.excluded, c.work.woken = in.Prefixes, true
 	case Reachable:
 		c.reachable(in)
 	case Message:

@@ -205,7 +205,7 @@ func TestWaitingAndCancelling(t *testing.T) {
 	}
 	n.must(0, claimOf(2, "x", "10.9.9.9/24"), 2)
 	n.do(0, time.Millisecond, Cancel{ID: 50}, 50)
-	if r := n.hosts[0].replies[50]; r.Fault != ErrCancelled {
+	if r := n.hosts[0].replies[50]; r.Fault != ErrCancelled || !strings.Contains(r.Text, "no peer has a free address") {
 		t.Errorf("cancelled: %+v", r)
 	}
 	n.step(n.hosts[0], Allocate{ID: 51, Ident: "later", Subnet: netip.MustParsePrefix("10.32.0.0/30"), Container: true})
@@ -293,5 +293,28 @@ func TestParseInit(t *testing.T) {
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
+	}
+}
+
+// Excluded addresses are left to requests for their own subnet, whichever host owns them.
+func TestExclude(t *testing.T) {
+	n := quiet(t, 2, "10.32.0.0/28")
+	for _, h := range n.hosts {
+		n.step(h, Exclude{[]netip.Prefix{netip.MustParsePrefix("10.32.0.8/29"), netip.MustParsePrefix("10.32.0.2/32")}})
+	}
+	var got []string
+	for i := range 6 {
+		got = append(got, n.alloc(i%2, fmt.Sprint("c", i), "10.32.0.0/28"))
+	}
+	if slices.Sort(got); fmt.Sprint(got) != "[10.32.0.1/28 10.32.0.3/28 10.32.0.4/28 10.32.0.5/28 10.32.0.6/28 10.32.0.7/28]" {
+		t.Errorf("allocated %v", got)
+	}
+	if got := n.alloc(0, "inside", "10.32.0.8/29"); !strings.HasSuffix(got, "/29") {
+		t.Errorf("in the excluded subnet: %s", got)
+	}
+	n.step(n.hosts[0], Exclude{})
+	n.step(n.hosts[1], Exclude{})
+	if got := n.alloc(0, "again", "10.32.0.0/30"); got != "10.32.0.2/30" {
+		t.Errorf("with nothing excluded: %s", got)
 	}
 }

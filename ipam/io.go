@@ -96,6 +96,10 @@ type HandOver struct{ ID ReqID }
 // asks for addresses of others again; Reply.Text says what was done.
 type Repair struct{ ID ReqID }
 
+// Exclude sets prefixes aside, in place of those before. Their addresses are
+// allocated only for a subnet within the prefix; they can still be claimed.
+type Exclude struct{ Prefixes []netip.Prefix }
+
 // Reachable tells which other peers can be reached, and of how many peers the
 // first ring needs a majority, ourselves included. Give it when that changes.
 type Reachable struct {
@@ -122,6 +126,7 @@ func (Died) input()      {}
 func (Gone) input()      {}
 func (Remove) input()    {}
 func (HandOver) input()  {}
+func (Exclude) input()   {}
 func (Repair) input()    {}
 func (Reachable) input() {}
 func (Message) input()   {}
@@ -168,7 +173,7 @@ type Reply struct {
 	Holder   string         // Claim: who has the address here, if that is the fault
 	Holdings []Holding      // List
 	Counts   []uint64       // Remove
-	Text     string         // Repair, HandOver: the successor
+	Text     string         // Repair, HandOver: the successor; ErrCancelled: what it waited for
 }
 
 // Level is the weight of an Event.

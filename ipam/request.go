@@ -309,7 +309,7 @@ func (c *Core) dropRequests(which func(*request) bool, f Fault) {
 		if !which(r) {
 			return false
 		}
-		c.fail(r.id, f)
+		c.reply(Reply{ID: r.id, Fault: f, Text: r.reason})
 		c.out.stale = true
 		return true
 	})

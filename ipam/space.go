@@ -14,6 +14,8 @@ type space struct {
 	held   bitmap
 	inUse  int // of held, those in own
 	ranges span
+
+	excluded []netip.Prefix
 }
 
 // setOwn replaces what is ours.
@@ -65,7 +67,7 @@ func hosts(subnet netip.Prefix) span {
 // lowest is the lowest free address of ours in the subnet.
 func (s *space) lowest(subnet netip.Prefix) (uint32, bool) {
 	in := hosts(subnet)
-	for _, o := range s.own {
+	for _, o := range s.usable(s.own, subnet) {
 		if m, some := o.meet(in); some {
 			if a, found := s.held.next(m.first, m.last, false); found {
 				return a, true
@@ -73,6 +75,27 @@ func (s *space) lowest(subnet netip.Prefix) (uint32, bool) {
 		}
 	}
 	return 0, false
+}
+
+// usable returns spans without the excluded parts of a subnet.
+func (s *space) usable(spans []span, subnet netip.Prefix) []span {
+	for _, p := range s.excluded {
+		if p.Bits() <= subnet.Bits() || !subnet.Contains(p.Addr()) {
+			continue
+		}
+		var left []span
+		cut := spanOf(p)
+		for _, o := range spans {
+			if o.first < cut.first {
+				left = append(left, span{o.first, min(o.last, cut.first-1)})
+			}
+			if o.last > cut.last {
+				left = append(left, span{max(o.first, cut.last+1), o.last})
+			}
+		}
+		spans = left
+	}
+	return spans
 }
 
 // gaps lists the free runs of our space within s.
@@ -103,7 +126,7 @@ func (s *space) gaps(within span) []span {
 // ourselves. It contains an address that the subnet can give to somebody.
 func (s *space) spare(subnet netip.Prefix) (span, bool) {
 	useful := hosts(subnet)
-	gaps := s.gaps(spanOf(subnet))
+	gaps := s.usable(s.gaps(spanOf(subnet)), subnet)
 	var free uint64
 	for _, g := range gaps {
 		if m, some := g.meet(useful); some {
