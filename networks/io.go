@@ -46,7 +46,8 @@ type Network struct {
 	Subnet6 netip.Prefix // invalid: none
 
 	Internal        bool
-	Options, Labels map[string]string // nobody changes them
+	Options, Labels map[string]string     // nobody changes them
+	Reserved        map[string]netip.Addr // addresses that no container gets, by name
 
 	Created time.Time
 	Host    string    // that created it: its nickname
@@ -73,9 +74,10 @@ type Tick struct{}
 // Create makes a network, or joins the one that has its name if that has all that is asked for. Fields that are zero are chosen; ID,
 // Segment, Created, Host and Creator always are.
 type Create struct {
-	Network Network
-	IPv6    bool           // choose a Subnet6 if there is none
-	Avoid   []netip.Prefix // not to be chosen: where this host's routes lead
+	Network  Network
+	IPv6     bool           // choose a Subnet6 if there is none
+	MayShare bool           // a subnet within Config.Range makes the network a shared one, instead of being refused
+	Avoid    []netip.Prefix // not to be chosen: where this host's routes lead
 }
 
 // Remove takes a network away everywhere. It fails while a host has containers in it.

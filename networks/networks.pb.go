@@ -10,12 +10,11 @@
 package networks
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -43,9 +42,10 @@ type WireNetwork struct {
 	Created       int64                  `protobuf:"varint,13,opt,name=created,proto3" json:"created,omitempty"` // milliseconds since 1970
 	Host          string                 `protobuf:"bytes,14,opt,name=host,proto3" json:"host,omitempty"`        // nickname of the creator
 	Creator       []byte                 `protobuf:"bytes,15,opt,name=creator,proto3" json:"creator,omitempty"`
-	Revision      uint64                 `protobuf:"varint,16,opt,name=revision,proto3" json:"revision,omitempty"` // grows with each change
-	Removed       int64                  `protobuf:"varint,17,opt,name=removed,proto3" json:"removed,omitempty"`   // when, as above; 0: it is there
-	Remover       string                 `protobuf:"bytes,18,opt,name=remover,proto3" json:"remover,omitempty"`    // nickname
+	Revision      uint64                 `protobuf:"varint,16,opt,name=revision,proto3" json:"revision,omitempty"`                                                                          // grows with each change
+	Removed       int64                  `protobuf:"varint,17,opt,name=removed,proto3" json:"removed,omitempty"`                                                                            // when, as above; 0: it is there
+	Remover       string                 `protobuf:"bytes,18,opt,name=remover,proto3" json:"remover,omitempty"`                                                                             // nickname
+	Reserved      map[string]string      `protobuf:"bytes,19,rep,name=reserved,proto3" json:"reserved,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // addresses that no container gets, by name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +206,13 @@ func (x *WireNetwork) GetRemover() string {
 	return ""
 }
 
+func (x *WireNetwork) GetReserved() map[string]string {
+	if x != nil {
+		return x.Reserved
+	}
+	return nil
+}
+
 // WireEntry is an entry of a log: a record, or how many containers its host has
 // in a network.
 type WireEntry struct {
@@ -288,7 +295,7 @@ var File_networks_networks_proto protoreflect.FileDescriptor
 
 const file_networks_networks_proto_rawDesc = "" +
 	"\n" +
-	"\x17networks/networks.proto\x12\x11weave.networks.v1\"\x93\x05\n" +
+	"\x17networks/networks.proto\x12\x11weave.networks.v1\"\x9a\x06\n" +
 	"\vWireNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -308,11 +315,15 @@ const file_networks_networks_proto_rawDesc = "" +
 	"\acreator\x18\x0f \x01(\fR\acreator\x12\x1a\n" +
 	"\brevision\x18\x10 \x01(\x04R\brevision\x12\x18\n" +
 	"\aremoved\x18\x11 \x01(\x03R\aremoved\x12\x18\n" +
-	"\aremover\x18\x12 \x01(\tR\aremover\x1a:\n" +
+	"\aremover\x18\x12 \x01(\tR\aremover\x12H\n" +
+	"\breserved\x18\x13 \x03(\v2,.weave.networks.v1.WireNetwork.ReservedEntryR\breserved\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
+	"\rReservedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +
 	"\tWireEntry\x12\x18\n" +
@@ -336,25 +347,24 @@ func file_networks_networks_proto_rawDescGZIP() []byte {
 	return file_networks_networks_proto_rawDescData
 }
 
-var (
-	file_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
-	file_networks_networks_proto_goTypes  = []any{
-		(*WireNetwork)(nil), // 0: weave.networks.v1.WireNetwork
-		(*WireEntry)(nil),   // 1: weave.networks.v1.WireEntry
-		nil,                 // 2: weave.networks.v1.WireNetwork.OptionsEntry
-		nil,                 // 3: weave.networks.v1.WireNetwork.LabelsEntry
-	}
-)
-
+var file_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_networks_networks_proto_goTypes = []any{
+	(*WireNetwork)(nil), // 0: weave.networks.v1.WireNetwork
+	(*WireEntry)(nil),   // 1: weave.networks.v1.WireEntry
+	nil,                 // 2: weave.networks.v1.WireNetwork.OptionsEntry
+	nil,                 // 3: weave.networks.v1.WireNetwork.LabelsEntry
+	nil,                 // 4: weave.networks.v1.WireNetwork.ReservedEntry
+}
 var file_networks_networks_proto_depIdxs = []int32{
 	2, // 0: weave.networks.v1.WireNetwork.options:type_name -> weave.networks.v1.WireNetwork.OptionsEntry
 	3, // 1: weave.networks.v1.WireNetwork.labels:type_name -> weave.networks.v1.WireNetwork.LabelsEntry
-	0, // 2: weave.networks.v1.WireEntry.network:type_name -> weave.networks.v1.WireNetwork
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 2: weave.networks.v1.WireNetwork.reserved:type_name -> weave.networks.v1.WireNetwork.ReservedEntry
+	0, // 3: weave.networks.v1.WireEntry.network:type_name -> weave.networks.v1.WireNetwork
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_networks_networks_proto_init() }
@@ -368,7 +378,7 @@ func file_networks_networks_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_networks_networks_proto_rawDesc), len(file_networks_networks_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

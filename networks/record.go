@@ -75,6 +75,10 @@ func (n *Network) wire() *WireNetwork {
 	w := &WireNetwork{
 		Id: n.ID, Name: n.Name, Engine: n.Engine, Shared: n.Shared, Segment: uint32(n.Segment), Subnet: n.Subnet.String(),
 		Internal: n.Internal, Options: n.Options, Labels: n.Labels, Created: n.Created.UnixMilli(), Host: n.Host, Creator: n.Creator[:],
+		Reserved: map[string]string{},
+	}
+	for name, a := range n.Reserved {
+		w.Reserved[name] = a.String()
 	}
 	if n.Range.IsValid() {
 		w.Range = n.Range.String()
@@ -114,6 +118,12 @@ func (w *WireNetwork) record() (*record, error) {
 	if w.Gateway != "" && err == nil {
 		r.Gateway, err = netip.ParseAddr(w.Gateway)
 	}
+	for name, text := range w.Reserved {
+		if r.Reserved == nil {
+			r.Reserved = map[string]netip.Addr{}
+		}
+		r.Reserved[name], _ = netip.ParseAddr(text) // check refuses an invalid one
+	}
 	if err == nil {
 		err = r.check()
 	}
@@ -143,6 +153,11 @@ func (n *Network) check() error {
 		return fmt.Errorf("the gateway %v should be in the subnet %v", n.Gateway, n.Subnet)
 	}
 	size := 0
+	for name, a := range n.Reserved {
+		if size += len(name) + 16; !utf8.ValidString(name) || !n.Subnet.Contains(a) && !n.Subnet6.Contains(a) {
+			return fmt.Errorf("the reserved address %.64q, %v, should be in a subnet of the network", name, a)
+		}
+	}
 	for _, pairs := range []map[string]string{n.Options, n.Labels} {
 		for k, v := range pairs {
 			if size += len(k) + len(v); !utf8.ValidString(k + v) {
@@ -198,6 +213,7 @@ func (n *Network) differs(wanted *Network) string {
 	note(wanted.Gateway.IsValid() && wanted.Gateway != n.Gateway, "the gateway", n.Gateway)
 	note(wanted.Shared != n.Shared, "shared", n.Shared)
 	note(wanted.Internal != n.Internal, "internal", n.Internal)
+	note(len(wanted.Reserved) > 0 && len(n.Reserved) > 0 && !maps.Equal(wanted.Reserved, n.Reserved), "the reserved addresses", n.Reserved)
 	for k, v := range wanted.Options {
 		note(n.Options[k] != v, "the option "+k, fmt.Sprintf("%q", n.Options[k]))
 	}

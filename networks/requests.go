@@ -13,11 +13,13 @@ import (
 
 func (c *Core) create(in Create) *Reply {
 	n := in.Network
+	n.Shared = n.Shared || in.MayShare && within(n.Subnet, c.cfg.Range)
 	live := c.live()
 	for _, r := range live {
 		if r.Name != n.Name || !r.removed.IsZero() {
 			continue
 		}
+		n.Shared = n.Shared || in.MayShare && r.Shared
 		if what := r.differs(&n); what != "" {
 			return &Reply{Fault: fmt.Sprintf("the network %q exists, created on %s, and is different: it has %s. Ask for the same, or take another name", n.Name, r.Host, what)}
 		}
