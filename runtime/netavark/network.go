@@ -124,7 +124,7 @@ func (n *Network) Created(subnets []runtime.NetworkSubnet) ([]byte, error) {
 		all[i].Subnet = s.Prefix
 		six = six || s.Prefix.Addr().Is6()
 	}
-	fields["subnets"], fields["ipv6_enabled"] = all, six
+	fields["subnets"], fields["ipv6_enabled"], fields["dns_enabled"] = all, six, !n.NoDNS
 	fields["ipam_options"] = map[string]string{"driver": ipamDriver}
 	return json.Marshal(fields)
 }

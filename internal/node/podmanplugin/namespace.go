@@ -15,10 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const (
-	holdTime = time.Minute            // for a container to have a process
-	holdPoll = 100 * time.Millisecond // between looks for one
-)
+// holdPoll is the time between looks for the container's process.
+const holdPoll = 100 * time.Millisecond
 
 // hold names a namespace by a process in it, as the daemon does not see its file: by a Holder, if there is none yet.
 func (p Plugin) hold(netns string) (path string, err error) {
@@ -47,11 +45,12 @@ func pathOf(pid int) string { return fmt.Sprintf("/proc/%d/ns/net", pid) }
 // isReady is what a Holder says once it is in the namespace.
 const isReady = "ready"
 
-// Hold is the Holder: it goes into a network namespace, says so, and stays until another process is there. It must run on the main thread.
+// Hold is the Holder: it goes into a network namespace, says so, and stays until the container runs there or Podman gives the namespace up.
+// It must run on the main thread.
 func Hold(netns string, out *os.File) error {
 	file, err := os.Open(netns)
 	if err == nil {
-		err = unix.Setns(int(file.Fd()), unix.CLONE_NEWNET)
+		err = errors.Join(unix.Setns(int(file.Fd()), unix.CLONE_NEWNET), file.Close())
 	}
 	if err != nil {
 		fmt.Fprint(out, err)
@@ -61,37 +60,57 @@ func Hold(netns string, out *os.File) error {
 	if err := out.Close(); err != nil {
 		return err
 	}
-	for end := time.Now().Add(holdTime); time.Now().Before(end) && inhabitant("/proc/self/ns/net") == 0; {
+	for sameFile(netns, "/proc/self/ns/net") && inhabitant(netns) == 0 {
 		time.Sleep(holdPoll)
 	}
 	return nil
 }
 
-// inhabitant is another process in a network namespace, the one with the lowest number, which lives longest as a rule; 0 if there is none.
-// The one by which Podman leads a user's ports there ends a little later than the container.
+// inhabitant returns a container's process in a network namespace, or 0. Of several it returns the lowest, which lives longest as a rule. Only
+// children of conmon count: helpers of weave, netavark and the runtime pass through the namespace before the container runs.
 func inhabitant(netns string) (first int) {
-	var want, has unix.Stat_t
-	if unix.Stat(netns, &want) != nil {
-		return 0
-	}
 	all, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range all {
 		pid, _ := strconv.Atoi(filepath.Base(dir))
-		if pid == os.Getpid() || first != 0 && pid > first || unix.Stat(dir+"/ns/net", &has) != nil {
-			continue
-		}
-		line, _ := os.ReadFile(dir + "/cmdline")
-		if has.Ino == want.Ino && has.Dev == want.Dev && !strings.HasPrefix(string(line), "rootlessport") {
+		if (first == 0 || pid < first) && sameFile(pathOf(pid), netns) && strings.HasPrefix(status(status(filepath.Base(dir), "PPid"), "Name"), "conmon") {
 			first = pid
 		}
 	}
 	return first
 }
 
+func sameFile(a, b string) bool {
+	var x, y unix.Stat_t
+	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Ino == y.Ino && x.Dev == y.Dev
+}
+
+// status returns a field of a process's status (proc_pid_status(5)), or "".
+func status(pid, field string) string {
+	text, _ := os.ReadFile("/proc/" + pid + "/status")
+	_, rest, _ := strings.Cut("\n"+string(text), "\n"+field+":\t")
+	value, _, _ := strings.Cut(rest, "\n")
+	return value
+}
+
+// podmanProcess returns the directory in /proc of the Podman that creates a network. From Podman 6 on, netavark stands between it and the plugin.
+func podmanProcess() string {
+	pid := strconv.Itoa(os.Getppid())
+	if status(pid, "Name") == "netavark" {
+		pid = status(pid, "PPid")
+	}
+	return "/proc/" + pid
+}
+
+// byService reports whether that Podman is the API service.
+func byService() bool {
+	line, _ := os.ReadFile(podmanProcess() + "/cmdline")
+	return strings.Contains(string(line), "\x00system\x00service\x00")
+}
+
 // networkDir is where the Podman that runs us has the files of its networks. It holds a lock while it makes one: an ordinary user's is in that
 // directory, root's elsewhere.
 func networkDir() string {
-	open, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", os.Getppid()))
+	open, _ := filepath.Glob(podmanProcess() + "/fd/*")
 	for _, fd := range open {
 		path, err := os.Readlink(fd)
 		if dir := filepath.Dir(path); err == nil && filepath.Base(path) == "netavark.lock" && filepath.Base(dir) != "lock" {

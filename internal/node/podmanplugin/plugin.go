@@ -100,6 +100,7 @@ func (p Plugin) create(ctx context.Context, in io.Reader) (any, error) {
 	for _, s := range made.Subnets {
 		subnets = append(subnets, runtime.NetworkSubnet(s))
 	}
+	net.NoDNS = net.NoDNS && !byService() // the Docker API has no such option, and Podman enables names there for its bridges only
 	text, err := net.Created(subnets)
 	return json.RawMessage(text), err
 }

@@ -1,7 +1,10 @@
 package podmanplugin
 
 import (
+	"errors"
 	"net/netip"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -46,5 +49,28 @@ func TestFreeOutlet(t *testing.T) {
 	all["c"] = outlet{Address: a}
 	if a, err := all.free(subnet); err == nil {
 		t.Errorf("there is no other address, and the next one gets %v", a)
+	}
+}
+
+// The networks' directory is found by Podman's lock, whether Podman runs the plugin itself or, from version 6 on, through netavark.
+func TestNetworkDir(t *testing.T) {
+	if want := os.Getenv("WANT_NETWORK_DIR"); want != "" { // this process is the plugin
+		if got := networkDir(); got != want {
+			t.Errorf("the directory is %s, want %s", got, want)
+		}
+		return
+	}
+	dir := t.TempDir()
+	netavark := filepath.Join(dir, "netavark")
+	lock, err := os.Create(netavark + ".lock")
+	if err = errors.Join(err, os.Symlink("/bin/sh", netavark)); err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	t.Setenv("WANT_NETWORK_DIR", dir)
+	for _, script := range []string{`exec "$@"`, `"$@" || exit`} {
+		if out, err := exec.Command(netavark, "-c", script, "netavark", os.Args[0], "-test.run=^TestNetworkDir$").CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", script, err, out)
+		}
 	}
 }
