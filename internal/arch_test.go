@@ -122,7 +122,7 @@ var rooms = map[string]room{
 		above: "to addresses their holders are idents",
 	},
 	"internal/node/enginenets": {
-		may:   []string{"internal/node/ports", "internal/node/queue", "internal/store", "ipam", "runtime", "runtime/plugin"},
+		may:   []string{"internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "ipam", "runtime", "runtime/plugin"},
 		above: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
 	},
 	"internal/node/endpoints": {

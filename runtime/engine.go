@@ -12,6 +12,7 @@ type Container struct {
 	ID          string // 64 hex digits
 	Name        string // without the slash that Docker's API puts before it
 	Engine      string // the engine's Name
+	Infra       bool   // it holds the namespaces of a pod, and goes by the pod's name
 	Running     bool
 	PID         int // of its first process, in the daemon's pid namespace; 0 while it does not run
 	Hostname    string
@@ -91,8 +92,9 @@ const (
 
 // Event is a change of one container.
 type Event struct {
-	Change Change
-	ID     string
+	Change  Change
+	ID      string
+	OldName string // of Renamed, if the engine reports it
 }
 
 // ErrNoContainer is what Inspect and Kill return, wrapped, for what the engine does not know.

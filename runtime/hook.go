@@ -10,6 +10,9 @@ import (
 // AnnotationAutoRemove is set by Podman on containers that go when they end (podman-run(1), --rm).
 const AnnotationAutoRemove = "io.podman.annotations.autoremove"
 
+// annotationPod is set by Podman on the members of a pod.
+const annotationPod = "io.kubernetes.cri-o.SandboxID"
+
 // Hook is what an OCI runtime tells a hook (runtime-spec, "State" and "POSIX-platform Hooks").
 type Hook struct {
 	Container  Container // Running is false after the container ended
@@ -80,6 +83,12 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 			c.NetworkMode, c.Sandbox = "default", ns.Path
 			h.Joins = strings.HasPrefix(ns.Path, "/proc/") // it is a process's, where an engine made it before it is a file
 		}
+	}
+	if h.Joins && st.Annotations[annotationPod] != "" { // `kube play` labels a pod's members, not its infra container
+		if env, _ := c.Getenv("HOSTNAME"); c.Hostname == "" {
+			c.Hostname = env
+		}
+		c.Aliases = strings.Fields(c.Hostname)
 	}
 	h.Container = c
 	return h, nil

@@ -3,6 +3,7 @@ package runtime
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"strconv"
@@ -17,8 +18,17 @@ type Network struct {
 	Subnets  []NetworkSubnet
 	Options  map[string]string // of the driver
 	Labels   map[string]string
-	Internal bool // no way out
-	IPv6     bool // it has an IPv6 subnet too, a chosen one if Subnets has none
+	Reserved map[string]netip.Addr // addresses that no container gets, by name (--aux-address)
+	Internal bool                  // no way out
+	IPv6     bool                  // it has an IPv6 subnet too, a chosen one if Subnets has none
+}
+
+// Reserve adds to the reserved addresses.
+func (n *Network) Reserve(more map[string]netip.Addr) {
+	if n.Reserved == nil && len(more) > 0 {
+		n.Reserved = map[string]netip.Addr{}
+	}
+	maps.Copy(n.Reserved, more)
 }
 
 // NetworkSubnet is one of a network.

@@ -276,7 +276,7 @@ func fulfilled(t *rapid.T, a Attachment, s Seen) {
 	}
 }
 
-// In a segment a container has an interface of that segment's name, or of another that somebody asks for, and what a namespace has once
+// In a segment a container has an interface of that segment's name, or of another that somebody asks for, and the multicast filter
 // is left as the common Ethernet has it.
 func TestPlanInSegment(t *testing.T) {
 	a := Attachment{Target: Target{ID: Identity{Dev: 4, Inode: 7}}, Segment: 12, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}}

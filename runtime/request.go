@@ -12,6 +12,8 @@ const (
 	LabelAddresses = "weave.cidr" // the same as a label; the environment goes before it
 	LabelAttach    = "weave"      // "true" or "": attach it; "false" or "none": do not
 	LabelHostname  = "weave.name" // names for DNS with spaces between, besides the container's own
+	LabelMAC       = "weave.mac"  // the MAC address of its interface
+	LabelMTU       = "weave.mtu"  // an MTU below the network's
 )
 
 // none is the value that asks for nothing.
@@ -22,6 +24,8 @@ type Request struct {
 	Wanted    bool
 	Addresses []string // as `weave attach` takes them; none of them: one of the default subnet
 	Names     []string // for DNS, besides its own
+	MAC       MAC
+	MTU       int
 }
 
 // Allocates tells whether any of the addresses is to be chosen by the network.
@@ -64,6 +68,13 @@ func RequestOf(c Container, all bool) (Request, error) {
 	}
 	if !w.Wanted {
 		return Request{}, nil
+	}
+	var err error
+	if w.MAC, err = ParseMAC(c.Labels[LabelMAC]); err != nil {
+		return Request{}, fmt.Errorf("label %s: %w", LabelMAC, err)
+	}
+	if w.MTU, err = ParseMTU(c.Labels[LabelMTU]); err != nil {
+		return Request{}, fmt.Errorf("label %s: %w", LabelMTU, err)
 	}
 	return w, nil
 }

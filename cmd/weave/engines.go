@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"net"
 	"os"
 	"strings"
 
@@ -67,4 +69,18 @@ func attachHostFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "rewrite-hosts", Usage: "write the container's /etc/hosts"},
 		&cli.StringSliceFlag{Name: "add-host", Usage: "`name:IP` to add there"},
 	}
+}
+
+// dockerBridgeIP prints the IPv4 address of Docker's bridge. It needs no daemon.
+func (inv *invocation) dockerBridgeIP(*cli.Context) error {
+	name := cmp.Or(os.Getenv("DOCKER_BRIDGE"), "docker0")
+	if bridge, err := net.InterfaceByName(name); err == nil {
+		addresses, _ := bridge.Addrs()
+		for _, a := range addresses {
+			if p, ok := a.(*net.IPNet); ok && p.IP.To4() != nil {
+				return inv.print(p.IP.String()+"\n", nil)
+			}
+		}
+	}
+	return fmt.Errorf("there is no bridge %s with an IPv4 address: start Docker, or name its bridge in DOCKER_BRIDGE", name)
 }

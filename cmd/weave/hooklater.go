@@ -51,8 +51,15 @@ func (inv *invocation) startLater(task laterTask) error {
 	}
 	cmd := exec.Command(executable(), "oci-hook", "--stage", stageLater)
 	cmd.Dir, cmd.Stdin, cmd.SysProcAttr = "/", input, &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
+	watching, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
 		return err
+	}
+	if task.Unseen == "" { // the container starts soon after Podman has written its files
+		_, _ = io.Copy(io.Discard, watching)
 	}
 	return cmd.Process.Release()
 }
@@ -74,8 +81,8 @@ func (inv *invocation) hookLater(ctx context.Context, stdin io.Reader) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, laterNames)
 	defer cancel()
-	if err := hook.FinishFiles(ctx, h.request, task.Reply); err != nil && h.lives() {
-		inv.trouble(h, "its resolv.conf lacks what Podman would have it search: "+err.Error())
+	if err := hook.FinishFiles(ctx, h.request, task.Reply, func() { _ = os.Stdout.Close() }); err != nil && h.lives() {
+		inv.trouble(h, "its /etc/hosts or resolv.conf is incomplete: "+err.Error())
 	}
 	return nil
 }

@@ -55,6 +55,11 @@ func attachForm(c *cli.Context, target string, addrs []string) url.Values {
 	if h := c.String("h"); h != "" {
 		form.Add("name", h)
 	}
+	for _, flag := range []string{"mac", "mtu"} {
+		if c.IsSet(flag) {
+			form.Set(flag, c.String(flag))
+		}
+	}
 	form["add-host"] = c.StringSlice("add-host")
 	for _, flag := range []string{"no-multicast-route", "without-dns", "rewrite-hosts"} {
 		if c.Bool(flag) {

@@ -98,6 +98,8 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 		{
 			Name: "attach", ArgsUsage: "[<addr> ...] <target>", Usage: "connect a container to the network and print its addresses",
 			Flags: slices.Concat(attachNameFlags(), attachHostFlags(), []cli.Flag{
+				&cli.StringFlag{Name: "mac", Usage: "MAC `address` of its interface", DefaultText: "a random one"},
+				&cli.StringFlag{Name: "mtu", Usage: "MTU of its interface in `bytes`, at most the network's"},
 				&cli.BoolFlag{Name: "no-multicast-route", Usage: "give it no route for multicast"}, waitFlag(),
 			}),
 			Description: "Without <addr> weave allocates one. More addresses can be added later.", Action: inv.attach,
@@ -112,6 +114,7 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "restore", Usage: "print commands that undo this"}},
 		},
 		{Name: "config", Usage: "print the option that does the same: docker $(weave config) ps", Action: inv.config},
+		{Name: "docker-bridge-ip", Usage: "print the address of Docker's bridge", Action: inv.dockerBridgeIP},
 		{
 			Name: "setup-podman", Usage: "make Podman attach its containers, and know networks of weave", Action: inv.setupPodman,
 			Flags: []cli.Flag{
@@ -168,7 +171,7 @@ func (inv *invocation) nameVerbs() []*cli.Command {
 
 func (inv *invocation) reportVerbs() []*cli.Command {
 	return []*cli.Command{
-		{Name: "status", ArgsUsage: "[targets|connections|peers|dns|ipam]", Usage: "show a summary, or one part in detail", Action: inv.status},
+		{Name: "status", ArgsUsage: "[targets|connections|peers|dns|ipam|networks]", Usage: "show a summary, or one part in detail", Action: inv.status},
 		{
 			Name: "report", Usage: "show everything, as JSON", Action: inv.report,
 			Flags: []cli.Flag{&cli.StringFlag{Name: "f", Usage: "fill in a Go `template` instead, such as '{{.Router.Name}}'"}},
@@ -226,9 +229,16 @@ func (inv *invocation) report(c *cli.Context) error {
 	return inv.print(inv.client().Report(c.Context))
 }
 
-// ps prints nothing where nobody launched a daemon: nothing is attached then.
+// ps prints nothing where nobody launched a daemon: nothing is attached then. An unknown name fails it, after the others are shown.
 func (inv *invocation) ps(c *cli.Context) error {
 	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
+	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 1 {
+		for _, name := range c.Args().Slice() {
+			if known, err := inv.client().Containers(c.Context, []string{name}, false); err == nil {
+				_ = inv.print(known, nil)
+			}
+		}
+	}
 	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherWeave() == "" {
 		return nil
 	}

@@ -24,8 +24,8 @@ type Config struct {
 	Upstreams *Upstreams
 	// Serves tells who is answered at sockets of the host that are bound to no interface; nil: everybody.
 	Serves func(netip.Addr) bool
-	// Tells says which addresses of our names those who ask here may know; nil: all.
-	Tells func(netip.Addr) bool
+	// Tells reports whether a client may learn an address of our names; nil: all.
+	Tells func(client, a netip.Addr) bool
 	Log   *slog.Logger // nil: silent
 }
 
@@ -112,10 +112,11 @@ func (s *Server) Run(ctx context.Context, packets []net.PacketConn, streams []ne
 
 // worker is what one goroutine answers with.
 type worker struct {
-	s     *Server
-	q     query
-	out   []byte
-	order [maxAddresses]uint16
+	s      *Server
+	client netip.Addr
+	q      query
+	out    []byte
+	order  [maxAddresses]uint16
 }
 
 // respond answers one message with limit bytes at most, or as many as the client
@@ -141,7 +142,7 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		w.out = w.q.fail(w.out, rcodeRefused)
 		return w.out, false
 	}
-	a := w.s.told(w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype), w.q.qtype)
+	a := w.s.told(w.client, w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype), w.q.qtype)
 	switch {
 	case a.Verdict == dns.Forward:
 		return w.cached(limit)
@@ -225,6 +226,7 @@ func (s *Server) servePackets(ctx context.Context, g *errgroup.Group, c net.Pack
 			}
 			continue
 		}
+		w.client = from.ip()
 		out, forward := w.respond(buf[:n], 0)
 		if !forward {
 			if out != nil {

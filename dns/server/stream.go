@@ -55,7 +55,7 @@ func (s *Server) serveStream(ctx context.Context, c net.Conn) {
 	defer c.Close()
 	defer waiting.Wait()
 	from := addrOf(c.RemoteAddr())
-	w := &worker{s: s, out: make([]byte, 0, 4096)}
+	w := &worker{s: s, client: from, out: make([]byte, 0, 4096)}
 	var mu sync.Mutex
 	send := func(msg []byte) bool {
 		mu.Lock()

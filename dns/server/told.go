@@ -7,12 +7,12 @@ import (
 	"weave.example/weave/dns"
 )
 
-// told leaves out of an answer what is not for those who ask here. It allocates only if there is such a thing.
-func (s *Server) told(a dns.Answer, qtype uint16) dns.Answer {
+// told leaves out of an answer what is not for the client. It allocates only if there is such a thing.
+func (s *Server) told(client netip.Addr, a dns.Answer, qtype uint16) dns.Answer {
 	if s.cfg.Tells == nil || a.Verdict != dns.Answered {
 		return a
 	}
-	hidden := func(t dns.Target) bool { return !s.cfg.Tells(t.Addr) }
+	hidden := func(t dns.Target) bool { return !s.cfg.Tells(client, t.Addr) }
 	if slices.ContainsFunc(a.Targets, hidden) {
 		if a.Targets = slices.DeleteFunc(slices.Clone(a.Targets), hidden); len(a.Targets) == 0 {
 			return dns.Answer{Verdict: dns.Unknown}
@@ -25,7 +25,7 @@ func (s *Server) told(a dns.Answer, qtype uint16) dns.Answer {
 	var kept []byte
 	for i := 0; i+size <= len(a.Addrs); i += size {
 		one, _ := netip.AddrFromSlice(a.Addrs[i : i+size])
-		switch tells := s.cfg.Tells(one); {
+		switch tells := s.cfg.Tells(client, one); {
 		case tells && kept != nil:
 			kept = append(kept, a.Addrs[i:i+size]...)
 		case !tells && kept == nil:

@@ -33,7 +33,7 @@ func parseAttach(form url.Values) (AttachRequest, error) {
 		}
 		req.Network = uint16(number)
 	}
-	req.Names = form["name"]
+	req.Names, req.MAC, req.MTU = form["name"], form.Get("mac"), form.Get("mtu")
 	req.WithoutDNS = form.Get("without-dns") == "true"
 	req.RewriteHosts = form.Get("rewrite-hosts") == "true"
 	req.AddHosts = form["add-host"]

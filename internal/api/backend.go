@@ -82,6 +82,7 @@ type AttachRequest struct {
 	Target           string
 	Addresses        []AddressSpec // at least one
 	Network          uint16        // that has it, by number: engines' plugins and tests say one; 0 is the common Ethernet
+	MAC, MTU         string        // as the user wrote them; "": the default
 	NoMulticastRoute bool
 	Names            []string // to register; without any the container's own is
 	WithoutDNS       bool     // register none

@@ -95,7 +95,7 @@ func (c *Client) Detach(ctx context.Context, target string, addrs []string) (str
 	return c.do(ctx, http.MethodDelete, "/attach", url.Values{"target": {target}, "addr": addrs}, "")
 }
 
-// Containers fetches the text of ps, with the names of containers in place of their engines' ids if byName is set.
+// Containers fetches the text of ps, with the names of containers beside their ids if byName is set.
 func (c *Client) Containers(ctx context.Context, names []string, byName bool) (string, error) {
 	query := url.Values{"name": names}
 	if byName {

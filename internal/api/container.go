@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/netip"
 )
 
 // Hooks takes what OCI hooks tell.
@@ -32,8 +33,9 @@ type HookTrouble struct {
 
 // HookReply says what the hook is to write, which it does itself: rootless engines have mounts of their own.
 type HookReply struct {
-	NameServer string // an address for the container's resolv.conf, "" = that stays as it is
-	Domain     string // to search
+	NameServer string       // an address for the container's resolv.conf, "" = that stays as it is
+	Domain     string       // to search
+	Addresses  []netip.Addr `json:",omitempty"` // for its host name in /etc/hosts; none: that stays as it is
 }
 
 // HookRequest is what a hook knows: the runtime's state, the bundle's config.json, and what only the engine has.

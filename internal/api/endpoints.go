@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"time"
 )
 
 // Endpoints gives containers interfaces at the request of their engines' plugins, which run as root beside the daemon: for CNI, and for
@@ -64,6 +65,8 @@ type EndpointRequest struct {
 	Routes  []EndpointRoute // more ways; one to 0.0.0.0/0 takes the place of Gateway's
 
 	AddressOnly bool // no interface is made
+
+	Wait time.Duration `json:",omitempty"` // for an address; after that the answer says why there is none. 0: no limit
 }
 
 // EndpointRoute is a way through an endpoint's interface.
@@ -119,6 +122,9 @@ func endpointID(r *http.Request) EndpointID {
 
 // JoinEndpoint gives a container an interface; see Endpoints.
 func (c *Client) JoinEndpoint(ctx context.Context, req EndpointRequest) (Endpoint, error) {
+	if end, ok := ctx.Deadline(); ok {
+		req.Wait = time.Until(end) * 4 / 5
+	}
 	return readEndpoint(c.sendJSON(ctx, "/endpoint", req))
 }
 

@@ -3,8 +3,11 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/netip"
+	"strings"
+	"text/tabwriter"
 )
 
 // Networks makes networks at the request of engines' plugins. Docker's driver needs no such request.
@@ -36,6 +39,31 @@ type NetworkSubnet struct {
 type Network struct {
 	ID      string // the same on all hosts
 	Subnets []NetworkSubnet
+}
+
+// NetworkStatus is a network as reports show it.
+type NetworkStatus struct {
+	Name       string
+	Subnets    []string
+	Containers int      // on all hosts
+	Hosts      []string // those with containers, as NICKNAME(COUNT)
+	Fault      string   `json:",omitempty"` // why it cannot be used
+}
+
+// RenderNetworks makes the text of `weave status networks`.
+func RenderNetworks(r Report) string {
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NETWORK\tSUBNET\tCONTAINERS\tHOSTS")
+	for _, n := range r.Networks {
+		hosts := list(n.Hosts)
+		if n.Fault != "" {
+			hosts += " - " + n.Fault
+		}
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", n.Name, strings.Join(n.Subnets, ","), n.Containers, hosts)
+	}
+	_ = w.Flush() // a Builder does not fail
+	return b.String()
 }
 
 func (s *Server) addNetworkRoutes(mux *http.ServeMux) {

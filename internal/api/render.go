@@ -66,6 +66,12 @@ func RenderStatus(r Report) string {
 		b.WriteByte('\n')
 		renderRuntime(line, r.Runtime)
 	}
+	if r.Containers > 0 || len(r.Networks) > 0 {
+		b.WriteByte('\n')
+		line("Service", "containers")
+		line("Attached", fmt.Sprint(r.Containers))
+		line("Networks", fmt.Sprint(len(r.Networks)))
+	}
 	return b.String()
 }
 
@@ -137,12 +143,16 @@ func RenderPeers(r Report) string {
 
 // RenderContainers makes the text of `weave ps`: id, MAC and addresses, separated by single spaces. An engine's id of
 // 64 hex digits is shortened to 12 unless the caller asked for containers by name, whose names are echoed as given.
+// A Name follows in parentheses.
 func RenderContainers(containers []Container, asked bool) string {
 	var b strings.Builder
 	for _, c := range containers {
 		id := c.ID
 		if !asked && isEngineID(id) {
 			id = id[:12]
+		}
+		if c.Name != "" {
+			id += "(" + c.Name + ")"
 		}
 		b.WriteString(id + " " + c.MAC.String())
 		for _, a := range c.Addresses {

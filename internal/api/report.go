@@ -14,6 +14,8 @@ type Report struct {
 	DNS          *DNS            `json:",omitempty"` // nil: names are not served
 	Proxy        *Proxy          `json:",omitempty"` // nil: the Docker API is not proxied
 	Runtime      *Runtime        `json:",omitempty"` // nil: no container engine is there
+	Containers   int             `json:",omitempty"` // that have an interface on this host
+	Networks     []NetworkStatus `json:",omitempty"` // that engines have created
 	Services     []ServiceTarget `json:",omitempty"`
 	Policy       *PolicyStatus   `json:",omitempty"` // nil: there is none
 	DiskFault    string          `json:",omitempty"` // why changes of the state cannot be saved; "": they are

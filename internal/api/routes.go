@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -39,6 +38,7 @@ func (s *Server) addReadRoutes(mux *http.ServeMux) {
 		mux.HandleFunc("GET /status/targets", s.status(RenderTargets))
 		mux.HandleFunc("GET /status/connections", s.status(RenderConnections))
 		mux.HandleFunc("GET /status/peers", s.status(RenderPeers))
+		mux.HandleFunc("GET /status/networks", s.status(RenderNetworks))
 		if s.backends.Space != nil {
 			mux.HandleFunc("GET /status/ipam", s.status(RenderSpace))
 			mux.HandleFunc("GET /status/ipam/check", s.status(RenderSpaceCheck))
@@ -250,9 +250,9 @@ func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	if r.Form.Get("show") == "names" && len(names) == 0 {
-		for i, c := range containers {
-			containers[i].ID = cmp.Or(c.Name, c.ID)
+	if r.Form.Get("show") != "names" {
+		for i := range containers {
+			containers[i].Name = ""
 		}
 	}
 	if s.backends.Reporter != nil { // beside the list, which scripts read

@@ -77,7 +77,11 @@ func (n *node) Containers(ctx context.Context, names []string) ([]api.Container,
 			out = append(out, slices.DeleteFunc(n.exposure.Shown(), func(c api.Container) bool { return len(c.Addresses) == 0 })...)
 			continue
 		}
-		out = append(out, n.containers.Show(ctx, name)...)
+		shown, err := n.containers.Show(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, shown...)
 	}
 	return out, nil
 }

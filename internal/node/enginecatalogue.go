@@ -2,10 +2,13 @@ package node
 
 import (
 	"context"
+	"maps"
 	"net/netip"
+	"slices"
 
 	"weave.example/weave/internal/node/enginenets"
 	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/ipam"
 	"weave.example/weave/networks"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -33,8 +36,8 @@ func (c catalogue) Create(ctx context.Context, net runtime.Network) (enginenets.
 	if err != nil {
 		return enginenets.Common{}, err
 	}
-	in := networks.Create{IPv6: net.IPv6, Avoid: append(avoid, enginenets.Gateway, runtime.OutletSubnet()), Network: networks.Network{
-		Name: net.Name, Engine: c.engine, Shared: enginenets.IsShared(net.Options), Internal: net.Internal, Options: net.Options, Labels: net.Labels,
+	in := networks.Create{IPv6: net.IPv6, MayShare: c.engine != engineSwarm, Avoid: append(avoid, enginenets.Gateway, runtime.OutletSubnet()), Network: networks.Network{
+		Name: net.Name, Engine: c.engine, Shared: enginenets.IsShared(net.Options), Internal: net.Internal, Options: net.Options, Labels: net.Labels, Reserved: net.Reserved,
 	}}
 	for _, s := range net.Subnets {
 		if s.Prefix.Addr().Is6() {
@@ -60,7 +63,7 @@ func (c catalogue) List() []enginenets.Common {
 	var out []enginenets.Common
 	for _, s := range c.Loop.List() {
 		one := commonOf(s.Network)
-		one.Fault = s.Fault
+		one.Fault, one.Loses = s.Fault, s.Winner != ""
 		out = append(out, one)
 	}
 	return out
@@ -68,7 +71,7 @@ func (c catalogue) List() []enginenets.Common {
 
 func commonOf(net networks.Network) enginenets.Common {
 	out := enginenets.Common{Segment: net.Segment, Swarm: net.Engine == engineSwarm, Network: runtime.Network{
-		ID: net.ID, Name: net.Name, Options: net.Options, Labels: net.Labels, Internal: net.Internal,
+		ID: net.ID, Name: net.Name, Options: net.Options, Labels: net.Labels, Internal: net.Internal, Reserved: net.Reserved,
 	}}
 	for _, p := range []netip.Prefix{net.Subnet, net.Subnet6} {
 		if p.IsValid() {
@@ -81,17 +84,42 @@ func commonOf(net networks.Network) enginenets.Common {
 	return out
 }
 
-// tells says whether containers in a segment learn of an address from our name server: one in a network that is apart is for those in it.
-func (n *node) tells(segment uint16, a netip.Addr) bool {
-	known := false
+// tells reports whether a client that asks in a segment may learn an address: it must be in the address's network, by any of its interfaces.
+func (n *node) tells(segment uint16, client, a netip.Addr) bool {
+	known, home := segment == 0, uint16(0)
 	for _, s := range n.catalogue.List() {
-		if s.Segment == 0 || segment != 0 && s.Segment != segment {
-			continue
-		}
-		known = true
-		if s.Subnet.Contains(a) || s.Subnet6.Contains(a) {
-			return segment != 0
+		known = known || s.Segment == segment
+		if (home == 0 || s.Segment == segment) && (s.Subnet.Contains(a) || s.Subnet6.Contains(a)) {
+			home = s.Segment
 		}
 	}
-	return segment == 0 || !known
+	return !known || home == segment || n.ports.AlsoIn(client, segment, home)
+}
+
+// reserved reports whether a network keeps an address from containers.
+func (n *node) reserved(a netip.Addr) bool {
+	return slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
+}
+
+// excludeNetworks keeps the allocator out of the subnets and addresses that networks have taken from its range, until ctx ends.
+func (n *node) excludeNetworks(ctx context.Context) error {
+	changed, stop := n.catalogue.Watch()
+	defer stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+		var in ipam.Exclude
+		for _, s := range n.catalogue.List() {
+			if s.Shared && !enginenets.IsShared(s.Options) {
+				in.Prefixes = append(in.Prefixes, s.Subnet)
+			}
+			for _, a := range s.Reserved {
+				in.Prefixes = append(in.Prefixes, netip.PrefixFrom(a, a.BitLen()))
+			}
+		}
+		_ = n.ipam.Send(ctx, in) // fails only as ctx ends
+	}
 }

@@ -363,7 +363,7 @@ func (n *node) openNames(ctx context.Context) (err error) {
 func (n *node) openContainers() (err error) {
 	var subnets *enginenets.Subnets
 	if n.ipam != nil {
-		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Ours: n.ipam.GivesOut, Log: n.log.With("part", "networks")}
+		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Reserved: n.reserved, Log: n.log.With("part", "networks")}
 	}
 	n.containers, err = containers.Open(containers.Host{
 		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: subnets, Names: n.names,
@@ -422,6 +422,7 @@ func (n *node) run(ctx context.Context) error {
 	n.follow(ctx, g)
 	if n.ipam != nil {
 		g.Go(func() error { return n.ipam.Run(ctx) })
+		g.Go(func() error { return n.excludeNetworks(ctx) })
 	}
 	g.Go(func() error { return n.ports.Run(ctx) })
 	if n.names != nil {

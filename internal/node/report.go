@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -39,6 +40,7 @@ func (n *node) Report() api.Report {
 		r.Proxy = n.proxy.Report()
 	}
 	r.Runtime = n.containers.Report()
+	r.Containers, r.Networks = n.ports.Count(), n.networksReport(v)
 	r.Services = n.exposure.Services.ListServices()
 	r.Policy = n.policy.Shown.Load()
 	r.Spoofed = n.spoofed()
@@ -46,6 +48,25 @@ func (n *node) Report() api.Report {
 		r.DiskFault = err.Error()
 	}
 	return r
+}
+
+func (n *node) networksReport(v *peer.View) (out []api.NetworkStatus) {
+	for _, s := range n.catalogue.List() {
+		one := api.NetworkStatus{Name: s.Name, Fault: s.Fault}
+		for _, subnet := range commonOf(s.Network).Subnets {
+			one.Subnets = append(one.Subnets, subnet.Prefix.String())
+		}
+		for name, count := range s.Use {
+			host := name.String()
+			if i := slices.IndexFunc(v.Peers, func(p *peer.PeerView) bool { return p.Name == name }); i >= 0 {
+				host = v.Peers[i].Nickname
+			}
+			one.Containers, one.Hosts = one.Containers+count, append(one.Hosts, fmt.Sprintf("%s(%d)", host, count))
+		}
+		slices.Sort(one.Hosts)
+		out = append(out, one)
+	}
+	return out
 }
 
 func (n *node) meshReport(v *peer.View) api.Mesh {

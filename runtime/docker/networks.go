@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/network"
@@ -50,17 +54,20 @@ func (e *Engine) Network(ctx context.Context, ref string) (runtime.Network, erro
 	return n, err
 }
 
-// CreateNetwork makes a network as n says, but for its id, which it returns.
+// CreateNetwork makes a network as n says, but for its id, which it returns. It is not attachable: Docker would disconnect its containers
+// when the node leaves a swarm.
 func (e *Engine) CreateNetwork(ctx context.Context, n runtime.Network) (id string, err error) {
 	how := client.NetworkCreateOptions{
-		Driver: n.Driver, IPAM: &network.IPAM{Driver: n.IPAM}, Options: n.Options, Labels: n.Labels, Internal: n.Internal, Attachable: true,
+		Driver: n.Driver, IPAM: &network.IPAM{Driver: n.IPAM}, Options: n.Options, Labels: n.Labels, Internal: n.Internal,
 	}
 	for _, s := range n.Subnets {
 		if s.Prefix.Addr().Is6() {
 			six := true
 			how.EnableIPv6 = &six
 		}
-		how.IPAM.Config = append(how.IPAM.Config, network.IPAMConfig{Subnet: s.Prefix, IPRange: s.Range, Gateway: s.Gateway})
+		reserved := maps.Clone(n.Reserved)
+		maps.DeleteFunc(reserved, func(_ string, a netip.Addr) bool { return !s.Prefix.Contains(a) })
+		how.IPAM.Config = append(how.IPAM.Config, network.IPAMConfig{Subnet: s.Prefix, IPRange: s.Range, Gateway: s.Gateway, AuxAddress: reserved})
 	}
 	err = e.call(ctx, "create network "+n.Name, func(ctx context.Context, api *client.Client) error {
 		made, err := api.NetworkCreate(ctx, n.Name, how)
@@ -97,6 +104,31 @@ func convertNetwork(in network.Network) runtime.Network {
 	}
 	for _, c := range in.IPAM.Config {
 		n.Subnets = append(n.Subnets, runtime.NetworkSubnet{Prefix: c.Subnet, Range: c.IPRange, Gateway: c.Gateway})
+		n.Reserve(c.AuxAddress)
 	}
 	return n
+}
+
+// Stranded lists the names of containers that have a restart policy and whose last start failed with one of these texts.
+func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, err error) {
+	err = e.call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("status", "exited")})
+		for _, one := range found.Items {
+			got, err := api.ContainerInspect(ctx, one.ID, client.ContainerInspectOptions{})
+			if c := got.Container; err == nil && c.State != nil && c.HostConfig != nil && !c.HostConfig.RestartPolicy.IsNone() &&
+				slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(c.State.Error, text) }) {
+				names = append(names, strings.TrimPrefix(c.Name, "/"))
+			}
+		}
+		return err
+	})
+	return names, err
+}
+
+// Start starts a container.
+func (e *Engine) Start(ctx context.Context, ref string) error {
+	return e.call(ctx, "start "+ref, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ContainerStart(ctx, ref, client.ContainerStartOptions{})
+		return err
+	})
 }

@@ -149,5 +149,5 @@ func (s *stream) event(m events.Message) (runtime.Event, bool) {
 		}
 		s.seen[key] = true
 	}
-	return runtime.Event{Change: change, ID: id}, true
+	return runtime.Event{Change: change, ID: id, OldName: strings.TrimPrefix(m.Actor.Attributes["oldName"], "/")}, true
 }

@@ -122,7 +122,7 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 		return "", err
 	}
 	// Changes before the interface has its name, is up and has the last of its routes would get in the engine's way.
-	done := strings.HasPrefix(inner.Attrs().Name, runtime.Inner) && up(inner.Attrs())
+	done := !strings.HasPrefix(inner.Attrs().Name, runtime.HostPrefix) && up(inner.Attrs())
 	if done && routed && h.service.IsValid() {
 		done, err = inside.hasRoute(inner, runtime.ServiceRange())
 	}

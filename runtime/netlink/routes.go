@@ -1,6 +1,7 @@
 package netlink
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -44,6 +45,33 @@ func RoutesInto(p netip.Prefix) ([]netip.Prefix, error) {
 	}
 }
 
+// asideTOS is DSCP 7, which is in the pool for experiments (RFC 2474, section 6).
+const asideTOS = 0x1c
+
+// SetAside gives the bridge routes to these IPv4 subnets, in place of those before. Engines choose no subnet that the host has a route to. The
+// routes are for a type of service that nobody uses, so that the host's traffic goes where it went.
+func (h *Host) SetAside(subnets []netip.Prefix) error {
+	bridge, err := h.space.LinkByName(h.cfg.Bridge)
+	if err != nil {
+		return err
+	}
+	like := vnl.Route{LinkIndex: bridge.Attrs().Index, Tos: asideTOS, Scope: vnl.SCOPE_LINK}
+	had, err := retry(func() ([]vnl.Route, error) {
+		return h.space.RouteListFiltered(vnl.FAMILY_V4, &like, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TOS)
+	})
+	for _, r := range had {
+		if p, _ := prefix(r.Dst); !slices.Contains(subnets, p) {
+			like.Dst = r.Dst
+			err = errors.Join(err, h.space.RouteDel(&like))
+		}
+	}
+	for _, p := range subnets {
+		like.Dst = ipNet(p)
+		err = errors.Join(err, h.space.RouteReplace(&like))
+	}
+	return err
+}
+
 func (s *space) routes() ([]runtime.Route, error) { return routesOf(s.Handle) }
 
 // routesOf lists where packets may go that have no mark, whatever they come from: the main table, and those that rules of policy
@@ -59,7 +87,7 @@ func routesOf(h *vnl.Handle) ([]runtime.Route, error) {
 	var out []runtime.Route
 	for _, r := range list {
 		to, ok := prefix(r.Dst)
-		if !ok || r.Type != unix.RTN_UNICAST || to.Addr().IsLinkLocalUnicast() {
+		if !ok || r.Type != unix.RTN_UNICAST || r.Tos == asideTOS || to.Addr().IsLinkLocalUnicast() {
 			continue
 		}
 		for _, of := range tables[r.Table] {

@@ -91,7 +91,7 @@ func (s *Server) routes() http.Handler {
 	for path, h := range map[string]http.HandlerFunc{
 		"IpamDriver.RequestPool":    serve(s, Patience, s.requestPool),
 		"IpamDriver.ReleasePool":    serve(s, Patience, s.releasePool),
-		"IpamDriver.RequestAddress": serve(s, Patience, s.requestAddress),
+		"IpamDriver.RequestAddress": serve(s, startPatience, s.requestAddress),
 		"IpamDriver.ReleaseAddress": serve(s, Patience, s.releaseAddress),
 
 		"NetworkDriver.CreateNetwork":  serve(s, Patience, s.createNetwork),

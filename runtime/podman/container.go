@@ -15,6 +15,7 @@ const shortID = 12
 type inspected struct {
 	ID             string // Podman writes Id
 	Name           string
+	IsInfra        bool
 	Path           string
 	Args           []string
 	HostsPath      string
@@ -37,7 +38,7 @@ type inspected struct {
 
 func (in *inspected) convert(engine string) runtime.Container {
 	c := runtime.Container{
-		ID: in.ID, Name: in.Name, Engine: engine, HostsPath: in.HostsPath, ResolvPath: in.ResolvConfPath,
+		ID: in.ID, Name: in.Name, Engine: engine, Infra: in.IsInfra, HostsPath: in.HostsPath, ResolvPath: in.ResolvConfPath,
 		Hostname: in.Config.Hostname, Domain: in.Config.Domainname,
 		Env: in.Config.Env, Labels: in.Config.Labels, NetworkMode: in.HostConfig.NetworkMode,
 	}

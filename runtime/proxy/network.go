@@ -32,21 +32,21 @@ type networkRequest struct {
 	Options, Labels      map[string]string
 	IPAM                 struct {
 		Driver string
-		Config []struct{ Subnet, IPRange, Gateway string }
+		Config []struct {
+			Subnet, IPRange    netip.Prefix
+			Gateway            netip.Addr
+			AuxiliaryAddresses map[string]netip.Addr
+		}
 	}
 }
 
 // createNetwork answers for a network that is the same on all hosts: it may be there already, and who asks for the same gets it.
 func (p *Proxy) createNetwork(ctx context.Context, c call, body []byte) change {
 	var asked networkRequest
-	if p.cfg.CreateNetwork == nil || json.Unmarshal(body, &asked) != nil {
+	if p.cfg.CreateNetwork == nil || json.Unmarshal(body, &asked) != nil { // the engine refuses it in its own words
 		return change{body: body}
 	}
-	wanted, err := asked.network()
-	if err != nil { // which the engine refuses in its own words
-		return change{body: body}
-	}
-	id, err := p.cfg.CreateNetwork(ctx, wanted)
+	id, err := p.cfg.CreateNetwork(ctx, asked.network())
 	switch {
 	case err != nil:
 		return change{instead: failure(c, http.StatusInternalServerError, err.Error())}
@@ -57,36 +57,16 @@ func (p *Proxy) createNetwork(ctx context.Context, c call, body []byte) change {
 	return change{instead: &reply{http.StatusCreated, jsonType, append(answer, '\n')}}
 }
 
-func (r networkRequest) network() (NewNetwork, error) {
+func (r networkRequest) network() NewNetwork {
 	n := NewNetwork{Compose: r.open(), Network: runtime.Network{
 		Name: r.Name, Driver: r.Driver, IPAM: r.IPAM.Driver, Options: r.Options, Labels: r.Labels, Internal: r.Internal, IPv6: r.EnableIPv6,
 	}}
 	for _, c := range r.IPAM.Config {
-		var s runtime.NetworkSubnet
-		for _, part := range []struct {
-			text string
-			to   *netip.Prefix
-		}{{c.Subnet, &s.Prefix}, {c.IPRange, &s.Range}} {
-			if part.text == "" {
-				continue
-			}
-			p, err := netip.ParsePrefix(part.text)
-			if err != nil {
-				return n, err
-			}
-			*part.to = p.Masked()
-		}
-		if c.Gateway != "" {
-			var err error
-			if s.Gateway, err = netip.ParseAddr(c.Gateway); err != nil {
-				return n, err
-			}
-		}
-		if s.Prefix.IsValid() {
-			n.Subnets = append(n.Subnets, s)
+		if n.Reserve(c.AuxiliaryAddresses); c.Subnet.IsValid() {
+			n.Subnets = append(n.Subnets, runtime.NetworkSubnet{Prefix: c.Subnet.Masked(), Range: c.IPRange.Masked(), Gateway: c.Gateway})
 		}
 	}
-	return n, nil
+	return n
 }
 
 // open tells of a network that a compose file does not say more of than any driver can do.

@@ -3,15 +3,18 @@ package allocator
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"log/slog"
 	"maps"
 	mathrand "math/rand/v2"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/mesh"
@@ -163,6 +166,9 @@ func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (i
 	r, err := l.Ask(ctx, func(id uint64) ipam.Input { return input(ipam.ReqID(id)) })
 	if err != nil {
 		return r, err
+	}
+	if r.Fault == ipam.ErrCancelled && r.Text != "" && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return r, &api.StatusError{Code: http.StatusServiceUnavailable, Text: r.Text}
 	}
 	return r, faultOf(r)
 }

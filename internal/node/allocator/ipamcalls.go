@@ -242,11 +242,11 @@ func (l *Loop) Reasons(ident string) []string {
 	return v.Reasons(ident)
 }
 
-// GivesOut tells whether an address of the range is this host's to give.
-func (l *Loop) GivesOut(a netip.Addr) bool {
+// Owner reports whether an address of the range is this host's to give, and whether its owner is unreachable.
+func (l *Loop) Owner(a netip.Addr) (self, away bool) {
 	v, m := l.View(), l.mesh.View.Load()
 	if v == nil || m == nil || !a.Is4() {
-		return false
+		return false, false
 	}
 	i, _ := slices.BinarySearchFunc(v.Segments, a, func(s ipam.SegmentView, a netip.Addr) int {
 		if s.Start.Compare(a) <= 0 {
@@ -254,5 +254,6 @@ func (l *Loop) GivesOut(a netip.Addr) bool {
 		}
 		return 1
 	})
-	return i > 0 && v.Segments[i-1].Owner == m.Self.Name
+	self = i > 0 && v.Segments[i-1].Owner == m.Self.Name
+	return self, i > 0 && !self && !v.Segments[i-1].Near
 }

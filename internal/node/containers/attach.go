@@ -1,8 +1,10 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -23,6 +25,11 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 			return api.AttachReply{}, api.BadRequest(err.Error())
 		}
 	}
+	mac, badMAC := runtime.ParseMAC(req.MAC)
+	mtu, badMTU := runtime.ParseMTU(req.MTU)
+	if err := cmp.Or(badMAC, badMTU); err != nil {
+		return api.AttachReply{}, api.BadRequest(err.Error())
+	}
 	p, err := cs.locate(ctx, req.Target)
 	if err == nil {
 		err = p.notRunning()
@@ -37,7 +44,11 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		}
 		defer release()
 	}
+	if had, ok := cs.common(cs.heldBy(p.target)); ok && !mac.IsZero() && mac != had.MAC {
+		return api.AttachReply{}, api.BadRequest(fmt.Sprintf("%s is attached with the MAC address %s: detach it first", req.Target, had.MAC))
+	}
 	r := cs.recordFor(p, req)
+	r.MAC, r.MTU = cmp.Or(mac, r.MAC), cmp.Or(mtu, r.MTU)
 	if _, err := cs.join(ctx, p, &r); err != nil {
 		return api.AttachReply{}, err
 	}

@@ -42,6 +42,9 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	if !known {
 		return j, fmt.Errorf("weave does not know the endpoint %s: start the container again, or connect it to the network again", id)
 	}
+	if p.Endpoint.Driver == ports.Swarm && w.Cfg.Engines.NoMulticastRoute { // the managed plugin's WEAVE_MULTICAST=0
+		options.NoMulticastRoute = true
+	}
 	p.Endpoint.Sandbox, p.Segment, p.MTU, p.MulticastRoute = sandbox, segment, options.MTU, !options.NoMulticastRoute
 	if p.Addresses = p.Endpoint.Addresses; segment == 0 {
 		p.Addresses = w.Cfg.Addresses.Dual(p.Addresses)
@@ -88,7 +91,8 @@ func (cs *Containers) knowEndpoints(ctx context.Context, c runtime.Container) er
 			return err
 		}
 		cs.identify(c)
-		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placing{Target: t, Ident: c.ID}); err != nil {
+		cs.Ports.Assign(e.ID, c.ID)
+		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placing{Target: t}); err != nil {
 			return err
 		}
 		if p.Endpoint.Driver == ports.Swarm || c.Labels[runtime.LabelDNS] == "false" { // only Docker knows a swarm's names

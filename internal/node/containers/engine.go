@@ -21,7 +21,8 @@ const (
 	engineRetryMax = 5 * time.Second
 	engineSteady   = 10 * time.Second // a connection that lasted so long was a good one
 	listTimeout    = 30 * time.Second
-	lookTimeout    = 2 * time.Second // a user waits for it
+	firstTimeout   = 15 * time.Second // from the launch to an engine's first answer
+	lookTimeout    = 2 * time.Second  // a user waits for it
 )
 
 // engine is one engine, which we follow, for ever: it comes and goes as it likes.
@@ -36,7 +37,10 @@ type engine struct {
 	edge     runtime.Engine
 	log      *slog.Logger
 	state    atomic.Pointer[engineState]
+	opened   time.Time
 	first    sync.Once
+	tried    chan struct{} // closed when the first attempt to reach it has ended, well or not
+	endTry   func()
 	reached  chan struct{} // closed when it answers for the first time
 }
 
@@ -49,8 +53,9 @@ type listener interface {
 func newEngine(name, endpoint string, edge runtime.Engine, cfg config.Config, log *slog.Logger) *engine {
 	l := &engine{
 		name: name, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, edge: edge,
-		log: log.With("part", "engine", "engine", name), reached: make(chan struct{}),
+		log: log.With("part", "engine", "engine", name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
 	}
+	l.endTry = sync.OnceFunc(func() { close(l.tried) })
 	l.state.Store(&engineState{reason: "not asked yet"})
 	return l
 }
@@ -72,6 +77,7 @@ func (l *engine) run(ctx context.Context, to listener) error {
 			return nil
 		}
 		l.away(err)
+		l.endTry()
 		if time.Since(began) > engineSteady {
 			wait = engineRetryMin
 		}
@@ -167,10 +173,21 @@ func (l *engine) take(ctx context.Context, to listener, ev runtime.Event) error 
 	}
 	l.first.Do(func() { close(l.reached) })
 	l.state.Store(&engineState{connected: true, version: ev.ID})
+	l.endTry()
 	l.quiet = false
 	l.log.Info("container engine is reachable", "endpoint", l.endpoint, "version", ev.ID, "containers", len(running))
 	to.resync(ctx, l, running)
 	return nil
+}
+
+// awaitState returns the engine's state. Right after a launch it waits for the engine's first answer.
+func (l *engine) awaitState(ctx context.Context) *engineState {
+	select {
+	case <-l.tried:
+	case <-ctx.Done():
+	case <-time.After(time.Until(l.opened.Add(firstTimeout))):
+	}
+	return l.state.Load()
 }
 
 // inspect asks an engine that answers.

@@ -2,10 +2,12 @@ package containers
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -42,7 +44,7 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 	nets, err := enginenets.Open(enginenets.Config{
 		Range: cs.Cfg.Addresses.Range, Default: cs.Cfg.Addresses.DefaultSubnet, Subnets: cs.Subnets,
 		Wiring: dockerPorts{cs, ctx, g}, Catalogue: cs.Catalogue, Engine: engine, Drivers: cs.Cfg.Plugin.Drivers, Local: enginenets.CommonName,
-		Overlap: hostRoute, Store: cs.Store, Log: log,
+		Overlap: hostRoute, SetAside: cs.Bridge.SetAside, Store: cs.Store, Log: log,
 	})
 	if err != nil {
 		log.Warn("Docker's networks are left out", "err", err)
@@ -69,8 +71,25 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		case <-l.reached:
 		}
 		cs.Store.Keep(store.Save{Key: keyDockerSeen, Value: []byte{1}})
+		g.Go(func() error { cs.startStranded(ctx, engine); return nil })
 		return nets.Follow(ctx)
 	})
+}
+
+// startStranded starts the containers that Docker failed to restart because weave did not run. Docker does not try again.
+func (cs *Containers) startStranded(ctx context.Context, engine *docker.Engine) {
+	texts := []string{plugin.ErrAbsent.Error()}
+	for _, driver := range cs.Cfg.Plugin.Drivers {
+		texts = append(texts, "plugin "+strconv.Quote(driver), driver+".sock")
+	}
+	names, err := engine.Stranded(ctx, texts)
+	for _, name := range names {
+		cs.Log.Info("starting a container that Docker could not restart without weave", "container", name)
+		err = errors.Join(err, engine.Start(ctx, name))
+	}
+	if err != nil && ctx.Err() == nil {
+		cs.Log.Warn("containers with a restart policy stay down: start them with 'docker start'", "err", err)
+	}
 }
 
 // keyDockerSeen is in the state file where Docker has been reached: after a boot it looks for its driver before it answers anybody.

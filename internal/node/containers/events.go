@@ -83,10 +83,15 @@ func (es *Engines) Abandon() {
 // event begins what an event calls for.
 func (es *Engines) event(l *engine, ev runtime.Event) {
 	switch ev.Change {
-	case runtime.Started, runtime.Renamed: // joining again notes the name
-		es.begin(ev.ID, runtime.Started, func(ctx context.Context) error { return es.started(ctx, l, ev.ID) })
-	case runtime.Connected: // before it starts, too: a start must not take this for its own work
-		es.begin(ev.ID, runtime.Connected, func(ctx context.Context) error { return es.started(ctx, l, ev.ID) })
+	case runtime.Started, runtime.Connected: // the latter comes before a start too, which must not take it for its own work
+		es.begin(ev.ID, ev.Change, func(ctx context.Context) error { return es.started(ctx, l, ev.ID) })
+	case runtime.Renamed: // beside the other work, which the next event cancels: only this event has the old name
+		es.running.Go(func() {
+			if w := es.latest(ev.ID); w != nil { // it may still register the old name
+				<-w.done
+			}
+			es.cs.followRename(es.base, l, ev.ID, ev.OldName)
+		})
 	case runtime.NetworksChanged:
 		if nets := es.cs.networks.Load(); nets != nil {
 			nets.Poke()
@@ -109,7 +114,7 @@ func (es *Engines) begin(id string, change runtime.Change, do func(context.Conte
 		return over
 	}
 	before := es.work[id]
-	if before != nil && before.change == change {
+	if before != nil && before.change == change && change != runtime.Connected { // that may be about another network
 		return before
 	}
 	if before != nil {
@@ -176,7 +181,7 @@ func (es *Engines) Attach(ctx context.Context, ref string) error {
 // Interface implements proxy.Network: what an attached container has.
 func (es *Engines) Interface(_ context.Context, id string) (net.HardwareAddr, []netip.Prefix, error) {
 	r, ok := es.cs.recall(id)
-	if !ok {
+	if !ok || len(r.Places) == 0 {
 		return nil, nil, runtime.ErrNoContainer
 	}
 	return net.HardwareAddr(r.MAC[:]), r.Places.Addresses(), nil
@@ -276,7 +281,8 @@ func (es *Engines) insist(ctx context.Context, l *engine, c runtime.Container) e
 		}
 		wait = wait * 3 / 2
 		if now, err := l.edge.Inspect(ctx, c.ID); err == nil {
-			now.Engine, c = l.name, now
+			c = now
+			c.Engine = l.name
 		}
 		if !c.Running {
 			return nil
@@ -296,7 +302,7 @@ func (es *Engines) died(ctx context.Context, l *engine, id string) error {
 		c.Engine = l.name
 		return es.joinStarted(ctx, c)
 	}
-	es.cs.Names.UnregisterNames(ctx, id, nil)
+	es.cs.stopNames(ctx, id)
 	if r.Ident != id {
 		return nil // the namespace is another's
 	}

@@ -34,7 +34,10 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	if err := es.joinContainer(ctx, h.Container, req.All); err != nil {
 		return reply, err
 	}
-	_, attached := es.cs.recall(h.Container.ID)
+	r, attached := es.cs.recall(h.Container.ID)
+	if wanted, _ := hook.Wanted(req); wanted && !es.cs.Cfg.Engines.NoRewriteHosts {
+		reply.Addresses = addrsOf(es.cs.Cfg.Addresses.Dual(r.Places.Addresses()))
+	}
 	if !attached && h.Joins {
 		t, err := es.cs.Resolve(strconv.Itoa(h.Container.PID))
 		attached = err == nil && es.cs.heldBy(t) != ""
@@ -43,7 +46,7 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 		return reply, nil
 	}
 	if domain, at := es.cs.Names.NameServer(); at.IsValid() {
-		reply = api.HookReply{NameServer: at.Addr().String(), Domain: domain}
+		reply.NameServer, reply.Domain = at.Addr().String(), domain
 	}
 	return reply, nil
 }
@@ -66,7 +69,7 @@ func (es *Engines) ended(ctx context.Context, id string, removed bool) error {
 	if !ok {
 		return nil
 	}
-	es.cs.Names.UnregisterNames(ctx, id, nil)
+	es.cs.stopNames(ctx, id)
 	if removed {
 		es.cs.forget(id)
 	}

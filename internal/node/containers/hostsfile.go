@@ -2,9 +2,8 @@ package containers
 
 import (
 	"net/netip"
-	"os"
 
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/node/hook"
 	"weave.example/weave/runtime"
 )
 
@@ -15,26 +14,10 @@ func (cs *Containers) rewriteHosts(c runtime.Container, r record) {
 	if !r.RewriteHosts || c.HostsPath == "" {
 		return
 	}
-	h := runtime.Hosts{Hostname: c.Hostname, Domain: c.Domain, Extra: r.ExtraHosts}
-	for _, p := range cs.Cfg.Addresses.Dual(r.Places.Addresses()) {
-		h.Addresses = append(h.Addresses, p.Addr())
-	}
-	if err := writeHosts(c.HostsPath, h); err != nil {
+	h := runtime.Hosts{Hostname: c.Hostname, Domain: c.Domain, Addresses: addrsOf(cs.Cfg.Addresses.Dual(r.Places.Addresses())), Extra: r.ExtraHosts}
+	if err := hook.WriteHosts(c.HostsPath, h); err != nil {
 		cs.Log.Warn("a container's /etc/hosts was not written", "container", c.Name, "file", c.HostsPath, "err", err)
 	}
-}
-
-func writeHosts(path string, h runtime.Hosts) error {
-	was, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	old, _ := textfile.Decode(was) // a comment in another encoding is no reason not to write it
-	text, err := h.Merge(old)
-	if err != nil || text == string(was) {
-		return err
-	}
-	return textfile.Overwrite(path, string(was), text)
 }
 
 // addrsOf are the addresses without their subnets.

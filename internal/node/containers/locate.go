@@ -38,7 +38,8 @@ func (cs *Containers) locate(ctx context.Context, text string) (place, error) {
 		return cs.placeOf(ctx, *c)
 	}
 	for _, p := range cs.Ports.Of(cs.pluginContainer(text)) {
-		return cs.plain(ctx, p.Target.Path)
+		p.Target.Link, p.Target.Port = "", ""
+		return place{target: p.Target, ident: p.ID, nameIdent: p.ID}, nil
 	}
 	p, err := cs.plain(ctx, text)
 	if errors.Is(err, netlink.ErrNoTarget) && asked != "" {
@@ -102,7 +103,7 @@ func (cs *Containers) findContainer(ctx context.Context, ref string) (found *run
 	only, rest, named := strings.Cut(ref, ":")
 	var answers []string
 	for _, l := range cs.engines {
-		state := l.state.Load()
+		state := l.awaitState(ctx)
 		if l.quietYet(state) && !l.installed() {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -135,4 +136,12 @@ func (cs *Containers) namePlace(ctx context.Context, req api.NameRequest) (place
 // sameName reports whether a name, short or full, is the full name b.
 func (cs *Containers) sameName(a, b string) bool {
 	return dns.Canonical(cs.Cfg.Names.Domain.Qualify(a)) == dns.Canonical(b)
+}
+
+// stopNames removes the names of a container that has ended. Those from a plugin go with their ports: on a restart Podman sets up the new ports
+// before it reports the end.
+func (cs *Containers) stopNames(ctx context.Context, id string) {
+	if !cs.uses(id, ports.Plugin) {
+		cs.Names.UnregisterNames(ctx, id, nil)
+	}
 }

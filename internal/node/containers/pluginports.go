@@ -13,8 +13,11 @@ import (
 )
 
 // Namespace implements endpoints.Wiring.
-func (cs *Containers) Namespace(path string) (runtime.Target, error) {
+func (cs *Containers) Namespace(ctx context.Context, path, ident string) (runtime.Target, error) {
 	t, err := cs.Resolve(path)
+	if err == nil {
+		_, err = cs.holder(ctx, t, ident) // releases an earlier namespace with the same number
+	}
 	return t, UserError(err)
 }
 
@@ -39,9 +42,6 @@ func (cs *Containers) JoinPort(ctx context.Context, p ports.Port, req api.Endpoi
 	}
 	if len(routes) > 0 && cs.Bridge == nil {
 		return api.BadRequest("routes of a network need the rights of root: create it again without them")
-	}
-	if _, err := cs.holder(ctx, p.Target, p.ID); err != nil { // of one that has gone and had the same number
-		return err
 	}
 	c := runtime.Container{ID: p.ID, Name: req.Name, Aliases: req.Aliases, Labels: req.Labels}
 	cs.identify(c) // first: policies select by name and labels

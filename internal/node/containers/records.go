@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -31,6 +32,7 @@ type record struct {
 	MTU              int `json:",omitempty"` // 0: the network's
 	Places           allocator.Places
 	Names            []string // for DNS
+	Renamed          bool     `json:",omitempty"` // its host name stems from an earlier name
 	WithoutDNS       bool     `json:",omitempty"` // it goes on asking whom its engine has it ask
 	NoMulticastRoute bool
 	RewriteHosts     bool
@@ -127,15 +129,21 @@ func (cs *Containers) forgetUnowned(id string) {
 // order is what a container that runs is to get: what it had, or what its settings ask
 // for; false if nothing.
 func (cs *Containers) order(c runtime.Container, all bool) (record, bool, error) {
-	had, ok := cs.recall(c.ID)
-	if ok && len(had.Places) > 0 { // else it has its engine's networks only
-		return had, true, nil
-	}
 	request, err := runtime.RequestOf(c, all)
+	r, _ := cs.recall(c.ID)
+	if t, _ := cs.Resolve(strconv.Itoa(c.PID)); request.Wanted && (len(r.Places) == 0 || cs.heldBy(t) == "") { // each start follows the present options
+		r.NoMulticastRoute = cs.Cfg.Engines.NoMulticastRoute
+		if c.Shimmed() {
+			r.RewriteHosts = !cs.Cfg.Engines.NoRewriteHosts || len(r.ExtraHosts) > 0
+		}
+	}
+	if len(r.Places) > 0 { // else it has its engine's networks only
+		return r, true, nil
+	}
 	if err != nil || !request.Wanted {
 		return record{}, false, err
 	}
-	r := record{Engine: c.Engine, NoMulticastRoute: cs.Cfg.Engines.NoMulticastRoute, RewriteHosts: c.Shimmed() && !cs.Cfg.Engines.NoRewriteHosts}
+	r.Engine, r.MAC, r.MTU = c.Engine, request.MAC, request.MTU
 	specs, err := api.ParseAddresses(request.Addresses)
 	if err != nil {
 		return record{}, false, fmt.Errorf("addresses of %s: %w", c.Name, err)
@@ -161,7 +169,7 @@ func (cs *Containers) ownNames(c runtime.Container) []string {
 	}
 	domain := cs.Cfg.Names.Domain
 	names := []string{qualified(c)}
-	if names[0] == "" {
+	if r, _ := cs.recall(c.ID); names[0] == "" || r.Renamed {
 		names = nil
 		if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {
 			names = append(names, domain.Complete(name))

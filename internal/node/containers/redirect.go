@@ -84,6 +84,9 @@ func (cs *Containers) hostResolvers() []string {
 
 // joinStarted is joinContainer for a container whose engine has made all of it.
 func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
+	if r, known := es.cs.recall(c.ID); known && r.Name != c.Name { // no daemon may have seen the event
+		es.cs.followRename(ctx, es.cs.engine(c.Engine), c.ID, r.Name)
+	}
 	if err := es.cs.knowEndpoints(ctx, c); err != nil {
 		return err
 	}

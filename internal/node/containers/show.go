@@ -2,6 +2,7 @@ package containers
 
 import (
 	"context"
+	"errors"
 	"net"
 	goruntime "runtime"
 	"slices"
@@ -10,21 +11,19 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime/netlink"
 )
 
 // Shown lists what the kernel shows of all interfaces.
 func (cs *Containers) Shown() []api.Container { return cs.show(cs.Ports.All(), "") }
 
-// Show lists what the kernel shows of a container or namespace that a user names; nothing if it is not attached.
-func (cs *Containers) Show(ctx context.Context, name string) []api.Container {
-	if id := cs.pluginContainer(name); id != "" {
-		return cs.show(cs.Ports.Of(id), name)
-	}
+// Show lists what the kernel shows of a container or namespace that a user names. It fails for an unknown name, not for one that is not attached.
+func (cs *Containers) Show(ctx context.Context, name string) ([]api.Container, error) {
 	p, err := cs.locate(ctx, name)
-	if err != nil {
-		return nil
+	if errors.Is(err, netlink.ErrHostNamespace) {
+		return nil, nil
 	}
-	return cs.show(cs.Ports.In(p.target), name)
+	return cs.show(cs.Ports.Of(cs.heldBy(p.target)), name), UserError(err)
 }
 
 // show looks at ports; name takes the place of their containers' ids.

@@ -43,6 +43,7 @@ type Subnets interface {
 // Registry looks up ports: see ports.Ports.
 type Registry interface {
 	Endpoint(id string) (ports.Port, bool)
+	In(t runtime.Target) []ports.Port
 	Endpoints() []ports.Port
 	Interface(p ports.Port) (mac runtime.MAC, addresses []netip.Prefix, there bool, err error)
 }
@@ -51,8 +52,8 @@ type Registry interface {
 type Wiring interface {
 	// Hold keeps others from changing how a container is attached until release is called.
 	Hold(ctx context.Context, ident string) (release func(), err error)
-	// Namespace finds the namespace at a path.
-	Namespace(path string) (runtime.Target, error)
+	// Namespace finds a container's namespace at a path.
+	Namespace(ctx context.Context, path, ident string) (runtime.Target, error)
 	// JoinPort makes a port. After a failure the port may exist.
 	JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error
 	// ReleasePort removes an endpoint's port with its names and leased addresses, if there is one.

@@ -60,7 +60,7 @@ func (h *host) List() []enginenets.Common {
 
 func (h *host) Hold(context.Context, string) (func(), error) { return func() {}, nil }
 
-func (h *host) Namespace(path string) (runtime.Target, error) {
+func (h *host) Namespace(_ context.Context, path, _ string) (runtime.Target, error) {
 	if t, ok := h.spaces[path]; ok {
 		return t, nil
 	}
@@ -87,6 +87,10 @@ func (h *host) Endpoint(id string) (ports.Port, bool) {
 }
 
 func (h *host) Endpoints() []ports.Port { return slices.Collect(maps.Values(h.ports)) }
+
+func (h *host) In(t runtime.Target) []ports.Port {
+	return slices.DeleteFunc(h.Endpoints(), func(p ports.Port) bool { return p.Target.ID != t.ID })
+}
 
 func (h *host) Interface(p ports.Port) (runtime.MAC, []netip.Prefix, bool, error) {
 	return p.MAC, p.Addresses, true, nil
@@ -180,15 +184,16 @@ func TestRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, change := range map[string]func(*api.EndpointRequest){
-		"no network x":            func(r *api.EndpointRequest) { r.Network = "x" },
-		"another counts":          func(r *api.EndpointRequest) { r.Network = "bad" },
-		"no MAC address":          func(r *api.EndpointRequest) { r.MAC = "01:00:00:00:00:00" },
-		"cannot be called":        func(r *api.EndpointRequest) { r.Interface = "a/b" },
-		"id has up to":            func(r *api.EndpointRequest) { r.Container = "../x" },
-		"namespace is missing":    func(r *api.EndpointRequest) { r.Namespace = "" },
-		"no namespace":            func(r *api.EndpointRequest) { r.Namespace = "/x" },
-		"not of the network shop": func(r *api.EndpointRequest) { r.Addresses = []netip.Addr{netip.MustParseAddr("10.8.0.1")} },
-		"not within 10.9.0.0/24":  func(r *api.EndpointRequest) { r.Range = netip.MustParsePrefix("10.8.0.0/24") },
+		"already, by its interface eth0": func(r *api.EndpointRequest) { r.Container, r.Namespace, r.Interface = "c", "/a", "eth1" },
+		"no network x":                   func(r *api.EndpointRequest) { r.Network = "x" },
+		"another counts":                 func(r *api.EndpointRequest) { r.Network = "bad" },
+		"no MAC address":                 func(r *api.EndpointRequest) { r.MAC = "01:00:00:00:00:00" },
+		"cannot be called":               func(r *api.EndpointRequest) { r.Interface = "a/b" },
+		"id has up to":                   func(r *api.EndpointRequest) { r.Container = "../x" },
+		"namespace is missing":           func(r *api.EndpointRequest) { r.Namespace = "" },
+		"no namespace":                   func(r *api.EndpointRequest) { r.Namespace = "/x" },
+		"not of the network shop":        func(r *api.EndpointRequest) { r.Addresses = []netip.Addr{netip.MustParseAddr("10.8.0.1")} },
+		"not within 10.9.0.0/24":         func(r *api.EndpointRequest) { r.Range = netip.MustParsePrefix("10.8.0.0/24") },
 	} {
 		r := request("d", "/b", "shop")
 		change(&r)

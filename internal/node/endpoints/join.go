@@ -34,7 +34,9 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	}
 	defer release()
 	api.Rejoined(e.Run, req.EndpointID)
-	text, _ := json.Marshal(req) // plain data
+	same := req
+	same.Wait = 0
+	text, _ := json.Marshal(same) // plain data
 	p := ports.Port{
 		Attachment: runtime.Attachment{ID: identOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
 		Endpoint: ports.Endpoint{
@@ -43,7 +45,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		},
 	}
 	if !p.Unwired {
-		if p.Target, err = e.Wiring.Namespace(req.Namespace); err != nil {
+		if p.Target, err = e.Wiring.Namespace(ctx, req.Namespace, p.ID); err != nil {
 			return api.Endpoint{}, err
 		}
 		p.Target.Link, p.Target.Port = req.Interface, p.Target.HostPort()
@@ -95,6 +97,11 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 	network, err := e.network(req)
 	if err != nil {
 		return err
+	}
+	for _, had := range e.Ports.In(p.Target) {
+		if had.Segment == network.Segment { // the kernel would answer for either address on both interfaces
+			return api.BadRequest(fmt.Sprintf("the container is in the network %s already, by its interface %s", network.Name, had.Name()))
+		}
 	}
 	if req.MTU > e.MTU() || req.MTU != 0 && req.MTU < runtime.MinMTU {
 		return api.BadRequest(fmt.Sprintf("an interface on this network has an MTU of %d to %d bytes, not %d", runtime.MinMTU, e.MTU(), req.MTU))
@@ -149,6 +156,11 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 
 // take gets an address of each subnet.
 func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *api.Endpoint) error {
+	if req.Wait > 0 {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, req.Wait)
+		defer cancel()
+	}
 	wanted := slices.Clone(req.Addresses)
 	if !e.Default.IsValid() || len(network.Subnets) == 0 {
 		return api.BadRequest(api.NoAllocation)

@@ -7,11 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	mathrand "math/rand/v2"
+	"net/http"
 	"net/netip"
 	"strings"
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/ipam"
 )
@@ -23,15 +26,15 @@ const (
 	startTime = time.Minute
 	// undoTime is for giving back what came too late.
 	undoTime = 5 * time.Second
-	// shortageTime is what is left to say why there is no address, of the time that an answer may take.
-	shortageTime = 30 * time.Millisecond
+	// takeTime bounds the wait for an address, so that the reason reaches dockerd in time.
+	takeTime = 4 * time.Second
 )
 
 // Subnets gives out addresses of any subnet, each to one holder on the whole network. All methods may be called concurrently.
 type Subnets struct {
 	Range     netip.Prefix // that tickets are of
 	Addresses Addresses
-	Ours      func(netip.Addr) bool // whether this host can give an address of the range without asking others
+	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
 	Log       *slog.Logger
 
 	picking sync.Mutex // one choice of a ticket at a time
@@ -81,6 +84,11 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	if err != nil {
 		return netip.Prefix{}, err
 	}
+	if n.cfg.Subnets.Reserved(want) { // every host's dockerd asks for it when it makes the network; CreateEndpoint refuses it
+		return netip.PrefixFrom(want, p.subnet.Bits()), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, takeTime)
+	defer cancel()
 	return n.cfg.Subnets.Take(ctx, ports.Docker, p.subnet, p.part, want)
 }
 
@@ -94,6 +102,8 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	var got netip.Addr
 	var err error
 	switch {
+	case s.Reserved(want):
+		err = fmt.Errorf("the address %s is reserved in its network (--aux-address): choose another one", want)
 	case want.IsValid():
 		got, err = want, s.claim(ctx, t, want)
 	case p.subnet.Addr().Is6():
@@ -103,8 +113,13 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	default:
 		got, err = s.pick(ctx, t)
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = s.shortage(err)
+	if err != nil && ctx.Err() != nil {
+		what := "there is no address yet"
+		if want.IsValid() {
+			what = fmt.Sprintf("the address %s cannot be had now", want)
+		}
+		const remedy = "see 'weave status ipam': connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
+		err = &api.StatusError{Code: http.StatusServiceUnavailable, Text: fmt.Sprintf("%s: %v; %s", what, err, remedy)}
 	}
 	return netip.PrefixFrom(got, p.subnet.Bits()), err
 }
@@ -120,7 +135,7 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 			b[i/8] |= random[i/8] & (0x80 >> (i % 8))
 		}
 		a = netip.AddrFrom16(b)
-		if s.Ours(t.of(a)) && s.claim(ctx, t, a) == nil {
+		if self, _ := s.Addresses.Owner(t.of(a)); self && s.claim(ctx, t, a) == nil {
 			return a, nil
 		}
 	}
@@ -140,6 +155,8 @@ func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
 // tries is how many tickets of an address are asked for.
 const tries = 8
 
+var errInUse = errors.New("in use")
+
 // claim takes an address that somebody chose.
 func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	key, holder := t.key(a), t.newHolder("")
@@ -152,12 +169,14 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 		switch {
 		case err == nil:
 			return s.promise(ctx, holder, ticket, key)
-		case errors.Is(err, context.DeadlineExceeded):
+		case ctx.Err() != nil:
 			return err
 		case strings.Contains(err.Error(), holderPrefix+key+"#"): // whose ticket the error is about, which would tell a user nothing
-			return fmt.Errorf("the address %s is in use, by another container of the network", a)
+			return fmt.Errorf("the address %s is %w, by another container of the network", a, errInUse)
+		case !strings.Contains(err.Error(), "owned by") || strings.HasSuffix(err.Error(), "not reachable"): // the ticket may be free
+			return err
 		case t.own() || after == tries-1:
-			return fmt.Errorf("the address %s is in use (%w)", a, err)
+			return fmt.Errorf("the address %s is %w (%w)", a, errInUse, err)
 		}
 	}
 	return nil
@@ -179,8 +198,8 @@ func (s *Subnets) promise(ctx context.Context, holder string, ticket netip.Addr,
 	return nil
 }
 
-// pick chooses an address for which this host has the ticket. It begins in the middle: people choose low addresses, and so does Docker
-// where it gives them out itself.
+// pick chooses an address whose ticket this host owns, or else asks the other hosts for one, the reachable ones first. It goes up from the middle
+// of the subnet and then down from there: people choose low addresses, and so does Docker where it gives them out itself.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -192,34 +211,35 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	for _, h := range all {
 		held[h.CIDR.Addr()] = true
 	}
-	last := t.count() - 1 // of the subnet, which is the broadcast address, or would come again
-	var others []netip.Addr
-	for i := range last {
-		a := t.at((i+t.count()/2)%last + 1)
-		switch {
-		case a == t.at(last) || !t.part.Contains(a) || held[t.of(a)]:
-		case s.Ours(t.of(a)):
-			return a, s.claim(ctx, t, a)
-		case len(others) < tries:
+	var others, unreachable []netip.Addr
+	for i := range max(t.count(), 2) - 2 { // without the first and the broadcast address
+		a := t.at(t.count()/2 + 1 + i)
+		if i+2 >= t.count()/2 {
+			a = t.at(t.count() - 2 - i)
+		}
+		switch self, away := s.Addresses.Owner(t.of(a)); {
+		case !t.part.Contains(a):
+		case away:
+			unreachable = append(unreachable, a)
+		case !self:
 			others = append(others, a)
+		case !held[t.of(a)] && !s.Reserved(a):
+			if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
+				return a, err
+			}
 		}
 	}
-	for _, a := range others { // another host is asked
-		if err := s.claim(ctx, t, a); err == nil || ctx.Err() != nil {
+	// Each owner has given out its first addresses, so a random one is more likely to be free.
+	mathrand.Shuffle(len(others)/2, func(i, j int) { others[i], others[j] = others[j], others[i] })
+	for _, a := range append(others, unreachable...) {
+		if s.Reserved(a) {
+			continue
+		}
+		if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
 			return a, err
 		}
 	}
 	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use", t.part)
-}
-
-// shortage says why there was no address in time.
-func (s *Subnets) shortage(err error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), shortageTime)
-	defer cancel()
-	if why := s.Addresses.Shortage(ctx); why != "" {
-		return fmt.Errorf("there is no address yet: %s", why)
-	}
-	return err
 }
 
 // ReleaseAddress implements plugin.Driver. An address that nobody has is no error: dockerd says so more than once after a crash.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -26,7 +27,10 @@ func IsShared(options map[string]string) bool {
 // CreateNetwork implements plugin.Driver. The name is what the engine tells later, see Sync; what is wrong whatever the name is, is said
 // here.
 func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
-	if _, err := runtime.ParseNetworkOptions(net.Options, net.IPv6); err != nil && !n.making.Load() {
+	if own := n.making.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0].Prefix == *own { // the catalogue has accepted it
+		return nil
+	}
+	if _, err := runtime.ParseNetworkOptions(net.Options, net.IPv6); err != nil {
 		return err
 	}
 	shared := IsShared(net.Options)
@@ -41,13 +45,14 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 		switch ours := n.cfg.Range.Overlaps(s.Prefix); {
 		case shared && !ours:
 			return fmt.Errorf("a network on the common Ethernet (--opt %s) has addresses of %s: add --subnet %s, or a part of it", OptionShared, n.cfg.Range, n.cfg.Default)
-		case !shared && ours:
-			return fmt.Errorf("the subnet %s overlaps %s, which addresses on the common Ethernet are from: choose another one, or add --opt %s", s.Prefix, n.cfg.Range, OptionShared)
+		case ours && s.Prefix.Bits() < n.cfg.Range.Bits():
+			return fmt.Errorf("the subnet %s overlaps %s, which addresses on the common Ethernet are from: choose a part of that range, or one beside it", s.Prefix, n.cfg.Range)
 		}
 		for _, o := range n.cfg.Catalogue.List() {
 			for _, theirs := range o.Subnets {
-				if !shared && theirs.Prefix != s.Prefix && theirs.Prefix.Overlaps(s.Prefix) {
-					return fmt.Errorf("the subnet %s overlaps %s of the network %s", s.Prefix, theirs.Prefix, o.Name)
+				// An equal subnet may be that of the same network, unless the engine has that already.
+				if !shared && !IsShared(o.Options) && theirs.Prefix.Overlaps(s.Prefix) && (theirs.Prefix != s.Prefix || o.Swarm || n.has(o.ID)) {
+					return fmt.Errorf("the subnet %s overlaps %s of the network %s: choose another one with --subnet", s.Prefix, theirs.Prefix, o.Name)
 				}
 			}
 		}
@@ -56,10 +61,18 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 	return nil
 }
 
+// has reports whether the engine has a network of the catalogue.
+func (n *Nets) has(common string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(slices.Collect(maps.Values(n.known)), func(k known) bool { return k.Common == common })
+}
+
 // DeleteNetwork implements plugin.Driver.
 func (n *Nets) DeleteNetwork(ctx context.Context, id string) error {
 	n.mu.Lock()
 	k, ours := n.known[id], n.removing[id]
+	n.deleted[id] = true
 	n.mu.Unlock()
 	if k.Common == "" || ours {
 		return nil
@@ -84,7 +97,7 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Common, e.Network), e.Addresses[0].Addr().String()))
 	var claimed []netip.Prefix
 	for _, p := range e.Addresses {
-		if k.Ours && (p.Addr().Is6() || n.cfg.Subnets.promised(p)) { // otherwise Docker chose it, or an earlier daemon granted it
+		if k.Ours && !n.cfg.Subnets.Reserved(p.Addr()) && (p.Addr().Is6() || n.cfg.Subnets.promised(p)) { // otherwise Docker chose it, or an earlier daemon granted it
 			continue
 		}
 		if _, err = n.cfg.Subnets.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {

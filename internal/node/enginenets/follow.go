@@ -33,6 +33,7 @@ type Common struct {
 	runtime.Network
 	Segment uint16
 	Fault   string // why it is not to be used; "" = it is fine
+	Loses   bool   // the fault is an older network with its name or subnet
 	Swarm   bool   // it is a swarm's, whose nodes get it from its managers
 }
 
@@ -54,6 +55,7 @@ type known struct {
 	Options runtime.NetworkOptions
 	Ours    bool // we give out its addresses
 	Fault   string
+	Chosen  bool `json:",omitempty"` // it was created here, and its user named no subnet
 	Foreign bool // another host made it, and nobody here has asked for it
 }
 
@@ -124,18 +126,25 @@ func (n *Nets) Sync(ctx context.Context) error {
 		}
 	}
 	common := map[string]Common{}
+	var subnets []netip.Prefix
+	pool, _ := n.cfg.Catalogue.Places()
 	for _, c := range n.cfg.Catalogue.List() {
-		common[c.ID] = c
+		if common[c.ID] = c; c.Segment != 0 && !pool.Overlaps(c.Subnets[0].Prefix) {
+			subnets = append(subnets, c.Subnets[0].Prefix)
+		}
+	}
+	if err := n.cfg.SetAside(subnets); err != nil {
+		n.cfg.Log.Warn("Docker may choose subnets that other hosts use", "err", err)
 	}
 	var errs []error
-	met := map[string]bool{} // of the catalogue
+	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
 		if net.Name == n.cfg.Local {
 			n.note(net, Common{})
 			continue
 		}
-		id, err := n.meet(ctx, net, common)
-		met[id] = true
+		removed, err := n.meet(ctx, net, common)
+		has[net.Name] = has[net.Name] || !removed
 		errs = append(errs, err)
 	}
 	n.forgetBut(there)
@@ -144,8 +153,8 @@ func (n *Nets) Sync(ctx context.Context) error {
 		_, err := n.make(ctx, Common{Network: local})
 		errs = append(errs, err)
 	}
-	for _, id := range slices.Sorted(maps.Keys(common)) {
-		if c := common[id]; !met[id] && c.Fault == "" && !c.Swarm && !n.hidden(c.Name, others) {
+	for _, c := range n.cfg.Catalogue.List() {
+		if !has[c.Name] && c.Fault == "" && !c.Swarm && !n.hidden(c.Name, others) {
 			_, err := n.make(ctx, c)
 			errs = append(errs, err)
 		}
@@ -178,43 +187,66 @@ func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 	return err
 }
 
-// meet finds the counterpart of one of the engine's networks, or makes it. Where it was removed elsewhere the engine loses it too.
-func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]Common) (id string, err error) {
-	k, ok := n.lookup(net.ID)
-	if c, there := common[k.Common]; there {
-		if w, won := winner(c, common); won && sameSubnets(w.Network, net) { // both were made while their hosts did not hear of each other
-			c = w
-		}
+// meet finds the catalogue's counterpart of one of the engine's networks, or makes it. It removes the engine's network if that was removed
+// elsewhere, or has to be made anew.
+func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]Common) (removed bool, err error) {
+	k, _ := n.lookup(net.ID)
+	c, there := common[k.Common]
+	if w, won := winner(c, common); won && sameSubnets(w.Network, net) { // both were made while their hosts did not hear of each other
+		c = w
+	}
+	if n.isDeleted(net.ID) || there && !(c.Loses && k.Chosen) {
 		n.note(net, c)
-		return c.ID, nil
+		return false, nil
 	}
-	if ok && k.Common != "" {
-		used, err := n.cfg.Engine.NetworkUsed(ctx, net.ID)
-		if err != nil {
-			return "", err
-		}
-		if !used {
+	used, err := n.cfg.Engine.NetworkUsed(ctx, net.ID)
+	switch {
+	case err != nil:
+		return false, err
+	case there && (used || n.cfg.Catalogue.Remove(ctx, c.ID) != nil): // it cannot move to another subnet
+		n.note(net, c)
+		return false, nil
+	case !there && k.Common != "" && !used: // otherwise stopped containers know its id, and it comes back everywhere
+		if err = n.remove(ctx, net.ID); err == nil {
 			n.cfg.Log.Info("a network was removed on another host", "network", net.Name)
-			return "", n.remove(ctx, net.ID)
 		}
-		// Containers of this host know it by its id, though none of them runs: so it comes back everywhere.
+		return err == nil, err
 	}
-	wanted := net
-	if n.chose(net) {
-		wanted.Subnets = nil
+	return n.publish(ctx, net, used)
+}
+
+// publish enters one of the engine's networks in the catalogue. used says that it has containers, so that it cannot be replaced.
+func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (removed bool, err error) {
+	joins := n.exists(net.Name)
+	c, err := n.cfg.Catalogue.Create(ctx, net)
+	if elsewhere := net; err != nil && !used && n.chose(net) {
+		elsewhere.Subnets = nil
+		c, err = n.cfg.Catalogue.Create(ctx, elsewhere)
 	}
-	c, err := n.cfg.Catalogue.Create(ctx, wanted)
 	if err != nil {
-		n.cfg.Log.Warn("a network cannot be on all hosts", "network", net.Name, "err", err)
-		n.note(net, Common{Fault: "the network " + net.Name + " cannot be on all hosts: " + err.Error()})
-		return "", nil
+		fault := "the network " + net.Name + " cannot be on all hosts: " + err.Error()
+		if k, _ := n.lookup(net.ID); k.Fault != fault {
+			n.cfg.Log.Warn(fault)
+		}
+		n.note(net, Common{Fault: fault})
+		return false, nil
 	}
-	if !sameSubnets(c.Network, net) { // it has the name of one that is older than this host's knowledge
-		return "", n.remove(ctx, net.ID)
+	// Docker's own allocator would give out the addresses that it has given out on the first host.
+	if !sameSubnets(c.Network, net) || joins && !used && !slices.Contains(n.cfg.Drivers, net.IPAM) {
+		n.cfg.Log.Info("a network is made anew to agree with other hosts", "network", net.Name, "subnet", c.Subnets[0].Prefix)
+		err = n.remove(ctx, net.ID)
+		return err == nil, err
 	}
-	common[c.ID] = c
-	n.note(net, c)
-	return c.ID, nil
+	if n.note(net, c); n.isDeleted(net.ID) {
+		_ = n.cfg.Catalogue.Remove(ctx, c.ID) // DeleteNetwork may have done it
+	}
+	return false, nil
+}
+
+func (n *Nets) isDeleted(id string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.deleted[id]
 }
 
 // winner is the network that counts in place of one with a fault: it has the same name.
@@ -230,11 +262,20 @@ func winner(c Common, common map[string]Common) (Common, bool) {
 	return c, false
 }
 
-// chose tells whether the subnet was our choice, so that the catalogue's would do as well.
+// chose reports whether weave or Docker chose a network's subnet, so that another would do as well. Docker does not say so: its choice is one of
+// its default pools, shown with a gateway.
 func (n *Nets) chose(net runtime.Network) bool {
+	if len(net.Subnets) != 1 || len(net.Reserved) > 0 {
+		return false
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return len(net.Subnets) == 1 && n.chosen[net.Subnets[0].Prefix] && n.exists(net.Name)
+	s := net.Subnets[0]
+	of := func(pool string, bits int) bool {
+		return s.Prefix.Bits() == bits && netip.MustParsePrefix(pool).Overlaps(s.Prefix)
+	}
+	return n.known[net.ID].Chosen || n.chosen[s.Prefix] ||
+		net.IPAM == "default" && s.Gateway == s.Prefix.Addr().Next() && !s.Range.IsValid() && (of("172.16.0.0/12", 16) || of("192.168.0.0/16", 20))
 }
 
 func (n *Nets) exists(name string) bool {
@@ -247,8 +288,8 @@ func sameSubnets(a, b runtime.Network) bool {
 
 // make has the engine know a network of the catalogue.
 func (n *Nets) make(ctx context.Context, c Common) (id string, err error) {
-	n.making.Store(true)
-	defer n.making.Store(false)
+	n.making.Store(&c.Subnets[0].Prefix)
+	defer n.making.Store(nil)
 	net := c.Network
 	net.Driver, net.IPAM = n.cfg.Drivers[0], n.cfg.Drivers[0]
 	if id, err = n.cfg.Engine.CreateNetwork(ctx, net); err != nil {
@@ -262,85 +303,6 @@ func (n *Nets) make(ctx context.Context, c Common) (id string, err error) {
 	k.Foreign = c.ID != ""
 	n.known[id] = k
 	return id, nil
-}
-
-// sameTime is how long a network may take that another host has just made.
-const sameTime = time.Second
-
-// Same finds a network that another host has made, for a client that asks to create the same one. It returns the engine's id the first
-// time only: from then on the network is there like any other. It returns "" if there is none, or a different one.
-func (n *Nets) Same(ctx context.Context, name, driver string, subnets []string) string {
-	wanted := func(c Common) bool {
-		return c.Name == name && c.Fault == "" && !slices.ContainsFunc(subnets, func(text string) bool {
-			return !slices.ContainsFunc(c.Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix.String() == text })
-		})
-	}
-	if !slices.Contains(n.cfg.Drivers, driver) || !slices.ContainsFunc(n.cfg.Catalogue.List(), wanted) {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(ctx, sameTime)
-	defer cancel()
-	look := time.NewTicker(awaitPoll)
-	defer look.Stop()
-	for {
-		if id, there := n.adopt(name); there {
-			return id
-		}
-		n.Poke()
-		select {
-		case <-ctx.Done():
-			return ""
-		case <-look.C:
-		}
-	}
-}
-
-// Provide makes a network on all hosts for a client that creates it, or joins the one that has its name, and returns the engine's id. That
-// is "" where the engine has a network of that name, of which it has its own word to say.
-func (n *Nets) Provide(ctx context.Context, net runtime.Network) (id string, err error) {
-	n.comparing.Lock()
-	defer n.comparing.Unlock()
-	there, err := n.cfg.Engine.Networks(ctx, "")
-	if err != nil {
-		return "", err
-	}
-	if slices.ContainsFunc(there, func(o runtime.Network) bool { return o.Name == net.Name }) {
-		id, _ = n.adopt(net.Name)
-		return id, nil
-	}
-	joins := n.exists(net.Name)
-	c, err := n.cfg.Catalogue.Create(ctx, net)
-	if err != nil {
-		return "", err
-	}
-	if id, err = n.make(ctx, c); err != nil {
-		if !joins {
-			undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
-			defer cancel()
-			err = errors.Join(err, n.cfg.Catalogue.Remove(undo, c.ID))
-		}
-		return "", err
-	}
-	n.adopt(net.Name)
-	return id, nil
-}
-
-// adopt makes a network this host's own; the id is "" if it was already.
-func (n *Nets) adopt(name string) (id string, there bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for id, k := range n.known {
-		if k.Name != name {
-			continue
-		}
-		if !k.Foreign {
-			return "", true
-		}
-		k.Foreign = false
-		n.known[id] = k
-		return id, true
-	}
-	return "", false
 }
 
 // remove takes a network from the engine only.
@@ -384,7 +346,7 @@ func (n *Nets) Left() bool {
 
 // note remembers what a network of the engine is.
 func (n *Nets) note(net runtime.Network, c Common) {
-	k := known{Name: net.Name, Common: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault}
+	k := known{Name: net.Name, Common: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.chose(net)}
 	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
 	n.mu.Lock()
 	had, ok := n.known[net.ID]
@@ -407,13 +369,17 @@ func (n *Nets) forget(id string) {
 	n.cfg.Store.Keep(store.Save{Key: networkPrefix + id})
 }
 
-// forgetBut forgets networks that the engine does not have any more.
+// forgetBut forgets networks that the engine does not list any more.
 func (n *Nets) forgetBut(there []runtime.Network) {
+	gone := func(id string, _ bool) bool {
+		return !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.ID == id })
+	}
 	n.mu.Lock()
+	maps.DeleteFunc(n.deleted, gone)
 	all := slices.Collect(maps.Keys(n.known))
 	n.mu.Unlock()
 	for _, id := range all {
-		if !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.ID == id }) {
+		if gone(id, true) {
 			n.forget(id)
 		}
 	}

@@ -23,7 +23,7 @@ type Addresses interface {
 	ClaimFor(ctx context.Context, ident string, cidr netip.Prefix, assume, container bool) error
 	Free(ctx context.Context, ident string, a netip.Addr) error
 	Holdings(ctx context.Context) ([]ipam.Holding, error)
-	Shortage(ctx context.Context) string
+	Owner(a netip.Addr) (self, away bool)
 }
 
 // Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
@@ -48,8 +48,10 @@ type Config struct {
 	Local          string   // the network that every host has by itself, on the common Ethernet
 	// Overlap names a route of the host that leads into a subnet, "" if there is none.
 	Overlap func(netip.Prefix) string
-	Store   *store.Store
-	Log     *slog.Logger
+	// SetAside keeps the engine from choosing these subnets for networks.
+	SetAside func([]netip.Prefix) error
+	Store    *store.Store
+	Log      *slog.Logger
 }
 
 // Nets implements plugin.Driver.
@@ -60,14 +62,15 @@ type Nets struct {
 	cfg  Config
 	poke chan struct{} // has sync look at once
 
-	comparing sync.Mutex      // one change of the engine's networks at a time
-	making    atomic.Bool     // weave itself is creating a network in the engine
-	hides     map[string]bool // names of common networks that the engine has others of; comparing guards it
+	comparing sync.Mutex                   // one change of the engine's networks at a time
+	making    atomic.Pointer[netip.Prefix] // the subnet of the network that make is creating in the engine
+	hides     map[string]bool              // names of common networks that the engine has others of; comparing guards it
 
 	mu       sync.Mutex
 	chosen   map[netip.Prefix]bool // subnets that we chose, until their network is in the catalogue
 	known    map[string]known      // networks by the engine's id
 	removing map[string]bool       // networks that we take from the engine ourselves
+	deleted  map[string]bool       // networks that the engine has deleted, and may still list
 }
 
 // networkPrefix begins the keys of known networks in the state file.
@@ -77,7 +80,7 @@ const networkPrefix = "engine/network/"
 func Open(cfg Config) (*Nets, error) {
 	n := &Nets{
 		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
-		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, hides: map[string]bool{},
+		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, hides: map[string]bool{},
 	}
 	return n, recall(cfg.Store, networkPrefix, n.known)
 }

@@ -79,7 +79,7 @@ func (r ringOf) Holdings(context.Context) (out []ipam.Holding, err error) {
 	return out, nil
 }
 
-func (r ringOf) Shortage(context.Context) string { return "" }
+func (r ringOf) Owner(a netip.Addr) (self, away bool) { return r.has(a), false }
 
 // catalogue is shared by all hosts of a test, and hears of everything at once.
 type catalogue struct {
@@ -133,13 +133,19 @@ func (c *catalogue) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 // docker has networks, and asks the driver for what it needs.
 type docker struct {
-	driver *Nets
-	list   []runtime.Network
-	made   int
-	idle   string // id of a network with containers that do not run
+	driver  *Nets
+	list    []runtime.Network
+	made    int
+	idle    string // id of a network with containers that do not run
+	listed  func() // runs once, between a list of networks and its delivery
+	refuses error  // to remove a network
 }
 
 func (d *docker) Networks(_ context.Context, driver string) ([]runtime.Network, error) {
+	if d.listed != nil {
+		defer d.listed()
+		d.listed = nil
+	}
 	return slices.DeleteFunc(slices.Clone(d.list), func(n runtime.Network) bool { return driver != "" && n.Driver != driver }), nil
 }
 
@@ -175,6 +181,9 @@ func (d *docker) CreateNetwork(ctx context.Context, n runtime.Network) (string, 
 }
 
 func (d *docker) RemoveNetwork(ctx context.Context, id string) error {
+	if d.refuses != nil {
+		return d.refuses
+	}
 	d.list = slices.DeleteFunc(d.list, func(n runtime.Network) bool { return n.ID == id })
 	return d.driver.DeleteNetwork(ctx, id)
 }
@@ -240,10 +249,10 @@ func hosts(t *testing.T) (one, two host) {
 		mine := ringOf{r, upper}
 		h := host{docker: &docker{}, wires: wires{map[string]ports.Port{}}}
 		h.cfg = Config{
-			Range: span, Default: common, Subnets: &Subnets{Range: span, Addresses: mine, Ours: mine.has, Log: slog.New(slog.DiscardHandler)},
+			Range: span, Default: common, Subnets: &Subnets{Range: span, Addresses: mine, Reserved: func(netip.Addr) bool { return false }, Log: slog.New(slog.DiscardHandler)},
 			Wiring: h.wires, Catalogue: c, Engine: h.docker,
 			Drivers: []string{"weavemesh", "weave"}, Local: "weave",
-			Overlap: func(netip.Prefix) string { return "" }, Store: st, Log: slog.New(slog.DiscardHandler),
+			Overlap: func(netip.Prefix) string { return "" }, SetAside: func([]netip.Prefix) error { return nil }, Store: st, Log: slog.New(slog.DiscardHandler),
 		}
 		if h.Nets, err = Open(h.cfg); err != nil {
 			t.Fatal(err)
@@ -387,7 +396,7 @@ func TestRefusedNetworks(t *testing.T) {
 	one, _ := hosts(t)
 	one.create(t, "first", "weavemesh", "10.9.0.0/16")
 	for subnet, want := range map[string]string{
-		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.32.4.0/24": "common Ethernet", "10.1.0.0/31": "too small",
+		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "common Ethernet", "10.1.0.0/31": "too small",
 	} {
 		n := runtime.Network{Name: "n", Driver: "weavemesh", IPAM: "weavemesh", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}}
 		if _, err := one.docker.CreateNetwork(t.Context(), n); err == nil || !strings.Contains(err.Error(), want) {
@@ -535,5 +544,57 @@ func TestWithdraw(t *testing.T) {
 	one.sync(t)
 	if one.docker.network("idle").Name == "" || one.docker.network("weave").Name == "" {
 		t.Errorf("back: %+v", one.docker.list)
+	}
+}
+
+// A network stays removed although a comparison still saw it, as happens during `docker network prune`.
+func TestRemovedWhileListed(t *testing.T) {
+	one, _ := hosts(t)
+	made := one.create(t, "shop", "weavemesh", "")
+	one.docker.listed = func() { _ = one.docker.RemoveNetwork(t.Context(), made.ID) }
+	one.sync(t)
+	one.sync(t)
+	if got := one.cfg.Catalogue.List(); len(got) > 0 || one.docker.network("shop").ID != "" || len(one.deleted) > 0 {
+		t.Errorf("it is back: %+v", got)
+	}
+}
+
+// A removal is logged once, however often Docker refuses it first.
+func TestRemovalIsLoggedOnce(t *testing.T) {
+	one, two := hosts(t)
+	var log strings.Builder
+	two.Nets.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	made := one.create(t, "shop", "weavemesh", "")
+	two.sync(t)
+	_ = one.docker.RemoveNetwork(t.Context(), made.ID)
+	busy := errors.New("has active endpoints")
+	for _, two.docker.refuses = range []error{busy, busy, nil, nil} {
+		if err := two.Sync(t.Context()); !errors.Is(err, two.docker.refuses) {
+			t.Error(err)
+		}
+	}
+	if strings.Count(log.String(), "removed on another host") != 1 {
+		t.Error(log.String())
+	}
+}
+
+// latecomer is a host that owns nothing of the range.
+type latecomer struct{ Addresses }
+
+func (latecomer) Owner(netip.Addr) (self, away bool) { return false, false }
+
+// A host that owns no addresses gets every one that is free.
+func TestHostWithoutAddresses(t *testing.T) {
+	one, two := hosts(t)
+	two.cfg.Subnets.Addresses = latecomer{two.cfg.Subnets.Addresses}
+	one.create(t, "shop", "weavemesh", "10.51.16.0/26")
+	two.sync(t)
+	seen := map[netip.Addr]bool{}
+	for i := range 62 {
+		a, err := []host{one, two}[min(i/9, 1)].start(t, "shop", fmt.Sprint(i), "")
+		if last := a.AsSlice(); err != nil || seen[a] || last[3] == 0 || last[3] == 63 {
+			t.Fatalf("container %d: %v, %v", i, a, err)
+		}
+		seen[a] = true
 	}
 }

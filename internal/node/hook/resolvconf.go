@@ -26,12 +26,23 @@ const (
 )
 
 // WriteFiles does what the daemon's reply says in the mounts of the hook, which are the engine's. later tells that the engine
-// writes its resolv.conf when the hooks have run: then FinishFiles does the rest.
+// writes its files when the hooks have run: then FinishFiles does the rest.
 func WriteFiles(req api.HookRequest, reply api.HookReply) (later bool, err error) {
 	h, r, err := resolverOf(req, reply)
-	if err != nil || !r.Server.IsValid() {
-		return false, err
+	if err == nil && r.Server.IsValid() {
+		later, err = writeResolvConf(h, r)
 	}
+	path, hosts := hostsOf(h, reply)
+	if err != nil || path == "" {
+		return later, err
+	}
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
+		return true, nil
+	}
+	return later, WriteHosts(path, hosts)
+}
+
+func writeResolvConf(h runtime.Hook, r runtime.Resolver) (later bool, err error) {
 	path := h.Container.ResolvPath
 	if path == "" {
 		return false, writeInRoot(h.Root, "etc/"+resolvConf, r)
@@ -118,14 +129,23 @@ func resolverOf(req api.HookRequest, reply api.HookReply) (runtime.Hook, runtime
 	return h, r, err
 }
 
-// FinishFiles waits until the engine has written its resolv.conf, and puts into that and into ours what the container is to have.
-func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply) error {
+// FinishFiles waits until the engine has written its files, and adds what the container is to have. It calls watching once it would
+// notice a write.
+func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, watching func()) error {
 	h, r, err := resolverOf(req, reply)
 	if err != nil {
 		return err
 	}
+	if path, hosts := hostsOf(h, reply); path != "" {
+		if _, err = written(ctx, path, watching); err == nil {
+			err = WriteHosts(path, hosts)
+		}
+	}
 	engines := h.Container.ResolvPath
-	was, err := written(ctx, engines)
+	if err != nil || engines == "" || !r.Server.IsValid() {
+		return err
+	}
+	was, err := written(ctx, engines, watching)
 	if err != nil {
 		return err
 	}
@@ -142,7 +162,7 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply) 
 }
 
 // written waits until there is something in a file, and whoever writes it is done.
-func written(ctx context.Context, path string) ([]byte, error) {
+func written(ctx context.Context, path string, watching func()) ([]byte, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		return nil, os.NewSyscallError("inotify_init1", err)
@@ -159,6 +179,7 @@ func written(ctx context.Context, path string) ([]byte, error) {
 		if err != nil || strings.HasSuffix(string(text), "\n") {
 			return text, err
 		}
+		watching()
 		if _, err := events.Read(buf); err != nil {
 			return nil, errors.Join(ctx.Err(), err)
 		}

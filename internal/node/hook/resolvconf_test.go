@@ -35,7 +35,7 @@ func TestResolvConfWrittenAfterTheHooks(t *testing.T) {
 			req := api.HookRequest{State: []byte(`{"id":"a"}`), Config: fmt.Appendf(nil, `{"mounts":[{"destination":"/etc/resolv.conf","source":%q}]}`, engines)}
 			finished := make(chan error, 1)
 			go func() {
-				finished <- FinishFiles(t.Context(), req, api.HookReply{NameServer: "169.254.64.53", Domain: "weave.local."})
+				finished <- FinishFiles(t.Context(), req, api.HookReply{NameServer: "169.254.64.53", Domain: "weave.local."}, func() {})
 			}()
 			if err := os.WriteFile(engines, []byte("search a.example\nnameserver 10.88.0.1\noptions ndots:2\n"), 0o644); err != nil {
 				t.Fatal(err)

@@ -58,8 +58,8 @@ type Host struct {
 	Own    netip.Addr // where programs of the host ask
 	// Asked waits for somebody on the network to look for a service address; false as ctx ends.
 	Asked func(ctx context.Context) (address netip.Addr, by stack.MAC, ok bool)
-	// Tells says whether those in a segment, 0 being the common Ethernet, are told of an address; nil: of all.
-	Tells func(segment uint16, a netip.Addr) bool
+	// Tells reports whether a client in a segment may learn an address; nil: all may.
+	Tells func(segment uint16, client, a netip.Addr) bool
 	Log   *slog.Logger
 }
 

@@ -185,7 +185,7 @@ func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 
 // wanted puts a request into the catalogue's words.
 func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
-	out := networks.Create{IPv6: req.IPv6, Avoid: []netip.Prefix{enginenets.Gateway, runtime.OutletSubnet()}, Network: networks.Network{
+	out := networks.Create{IPv6: req.IPv6, MayShare: true, Avoid: []netip.Prefix{enginenets.Gateway, runtime.OutletSubnet()}, Network: networks.Network{
 		Name: req.Name, Engine: engine, Shared: enginenets.IsShared(req.Options), Internal: req.Internal, Options: req.Options, Labels: req.Labels,
 	}}
 	if n.cfg.Avoid != nil {

@@ -1,7 +1,6 @@
 package ports
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -50,12 +49,11 @@ func (ps *Ports) Lend(ctx context.Context, p Port) (free string, err error) {
 // Placing is what is known of a lent port once Docker has moved it.
 type Placing struct {
 	Target    runtime.Target // the namespace
-	Ident     string         // of the container; "": not known yet
 	Routed    bool           // Docker adds routes as well
 	Resolvers []netip.Addr   // for which weave answers, if this is the namespace's first port
 }
 
-// Moved completes a lent port in its container. It reports false while Docker is still at work. Call it again when the container is known.
+// Moved completes a lent port in its container. It reports false while Docker is still at work.
 func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done bool, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -65,11 +63,9 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done b
 		return true, nil
 	}
 	now := was
-	now.ID = cmp.Or(to.Ident, was.ID)
 	others := ps.In(to.Target)
 	if slices.ContainsFunc(others, func(p Port) bool { return p.Segment == now.Segment }) {
-		ps.replace(was, now) // complete already, or a second interface on one Ethernet, which stays as Docker made it
-		return true, nil
+		return true, nil // complete already, or a second interface on one Ethernet, which stays as Docker made it
 	}
 	now.Target, now.Resolvers = like(to.Target, was.Target), to.Resolvers
 	if len(others) > 0 {
@@ -96,7 +92,7 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done b
 func (ps *Ports) Assign(endpoint, ident string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if was, known := ps.Endpoint(endpoint); known {
+	if was, known := ps.Endpoint(endpoint); known && was.ID != ident {
 		now := was
 		now.ID = ident
 		ps.replace(was, now)

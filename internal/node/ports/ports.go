@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"sync"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -140,8 +139,6 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 		known = false // the container has started again, and its new namespace has the number of the old one
 	}
 	switch {
-	case known && now.Endpoint.ID != "":
-		return nil, api.BadRequest("the container is in this network already, by its interface " + was.Name())
 	case known:
 		now = was
 		now.Target = like(want.Target, was.Target)

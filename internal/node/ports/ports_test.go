@@ -171,7 +171,7 @@ func lend(t *testing.T, ps *Ports, id string, segment uint16) error {
 // keys lists what the state file has of ports.
 func keys(t *testing.T, st *store.Store) (out []string) {
 	t.Helper()
-	for _, prefix := range []string{prefixCommon, "engine/", "plugin/", "segment/", "swarm/"} {
+	for _, prefix := range []string{prefixCommon, "engine/endpoint/", "plugin/", "segment/", "swarm/endpoint/"} {
 		saves, err := st.List(prefix)
 		if err != nil {
 			t.Fatal(err)
@@ -252,7 +252,8 @@ func TestLentPorts(t *testing.T) {
 			t.Error("not known by its endpoint")
 		}
 		for range 2 {
-			there, err := ps.Moved(t.Context(), endpoint, Placing{Target: space, Ident: web})
+			ps.Assign(endpoint, web)
+			there, err := ps.Moved(t.Context(), endpoint, Placing{Target: space})
 			if got, ok := ps.in(space.ID, segment); err != nil || !there || !ok || got.Ident() != web || got.Name() != "ethwe0" || !got.MulticastRoute {
 				t.Errorf("moved: %v, %v, %+v", there, err, got)
 			}
@@ -269,7 +270,8 @@ func TestLentPorts(t *testing.T) {
 	if err := lend(t, again, second, 0); err != nil {
 		t.Fatal(err)
 	}
-	if there, err := again.Moved(t.Context(), second, Placing{Target: space, Ident: web}); err != nil || !there || len(again.Of(web)) != 3 {
+	again.Assign(second, web)
+	if there, err := again.Moved(t.Context(), second, Placing{Target: space}); err != nil || !there || len(again.Of(web)) != 3 {
 		t.Errorf("a second interface on the common Ethernet: %v, %v, %+v", there, err, again.Of(web))
 	}
 }
@@ -365,10 +367,6 @@ func TestLost(t *testing.T) {
 	}
 	if err != nil {
 		t.Fatal(err)
-	}
-	plugged.Endpoint.ID = "second"
-	if _, err := ps.Attach(t.Context(), plugged); err == nil || !strings.Contains(err.Error(), "already, by its interface ethwe1") {
-		t.Errorf("a second interface in one network: %v", err)
 	}
 	ps = daemon(t, k, st)
 	loses := func(want ...string) {

@@ -166,3 +166,11 @@ func (t *table) Count() int {
 	defer t.lookup.RUnlock()
 	return t.idents
 }
+
+// AlsoIn reports whether the container that has an address in one segment has a port in another.
+func (t *table) AlsoIn(a netip.Addr, segment, other uint16) bool {
+	return slices.ContainsFunc(t.find(sign{addr: a}), func(p Port) bool {
+		_, there := t.in(p.Target.ID, other)
+		return p.Segment == segment && there
+	})
+}
