@@ -118,3 +118,45 @@ func TestDockerNetworksOfCompose(t *testing.T) {
 		})
 	})
 }
+
+// tiersCompose has two networks, a database with a health check, and a service to scale.
+const tiersCompose = `
+services:
+  db:
+    image: busybox
+    command: nc -ll -p 5432 -e echo rows
+    healthcheck: {test: nc 127.0.0.1 5432, interval: 1s}
+    networks: [back]
+  web:
+    image: busybox
+    command: nc -ll -p 80 -e nc db 5432
+    healthcheck: {test: nc db 5432, interval: 1s}
+    depends_on: {db: {condition: service_healthy}}
+    networks: [front, back]
+  guest:
+    image: busybox
+    command: sh -c 'for a in $$(nslookup -type=a web | sed -n "s/^Address. //p"); do sleep 1 | nc $$a 80; done; timeout 2 nc db 5432 2>&- || echo no db'
+    networks: [front]
+networks:
+  front: {}
+  back: {internal: true}
+`
+
+// A compose file gives the same result with Docker's own networks on one host as with weave's on two.
+func TestDockerNetworksOfComposeTiers(t *testing.T) {
+	hosts, compose := composeHosts(t, tiersCompose)
+	writeOn(t, hosts[0], "/run/compose.yaml", tiersCompose)
+	plain := func(args ...string) lab.Result {
+		return hosts[0].Run(append(words("docker-compose -p plain -f /run/compose.yaml"), args...)...)
+	}
+	const want = "^rows\nrows\nrows\nno db$"
+	good(t, compose(hosts[0], "up", "-d", "web"))
+	good(t, compose(hosts[1], "up", "-d", "--no-deps", "--scale", "web=2", "web"))
+	for _, m := range hosts {
+		prints(t, `^\w+\n\w+$`, m.Docker, "ps", "-q", "--filter", "health=healthy")
+		prints(t, want, func(args ...string) lab.Result { return compose(m, args...) }, "run", "--rm", "guest")
+	}
+	good(t, plain("up", "-d", "--scale", "web=3", "web"))
+	prints(t, want, plain, "run", "--rm", "guest")
+	prints(t, "^bridge\nweavemesh$", hosts[0].Docker, "network", "inspect", "-f", "{{.Driver}}", "plain_front", "shop_front")
+}

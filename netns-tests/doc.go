@@ -4,7 +4,7 @@
 //
 //	go test ./netns-tests                     builds weave and runs everything
 //	WEAVE_BIN=bin/weave go test ./netns-tests -run TestTraffic -v
-//	WEAVE_RELEASE_BIN=… go test ./netns-tests does not build the earlier release that others run beside
+//	WEAVE_RELEASES=DIR go test ./netns-tests  finds earlier releases as DIR/weave-COMMIT instead of building them
 //	WEAVE_LAB_RACE=1 go test ./netns-tests    with the race detector in the daemons too
 //
 // Neither root nor a network is needed, only user namespaces and a

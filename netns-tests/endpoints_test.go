@@ -109,7 +109,7 @@ func TestPluginEndpoints(t *testing.T) {
 	if code, text := plugin(t, one, http.MethodGet, check, nil, nil); code != http.StatusNotFound {
 		t.Errorf("it is checked when it has gone: %d %s", code, text)
 	}
-	if text := run(t, one, "ps", id); text != "" {
+	if text := run(t, one, "ps"); strings.Contains(text, id[:12]) {
 		t.Errorf("left behind: %s", text)
 	}
 	if code, text := plugin(t, two, http.MethodPost, "/endpoint/keep", map[string]any{"Owner": "test"}, nil); code != http.StatusOK {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -114,3 +115,41 @@ func names(t *testing.T, m *lab.Machine, name, addr string) {
 		return nil
 	})
 }
+
+// succeeds waits until a command succeeds, and returns what it printed.
+func succeeds(t *testing.T, command func(...string) lab.Result, args ...string) string {
+	t.Helper()
+	return prints(t, "", command, args...)
+}
+
+// prints waits until a command succeeds with output that matches a regular expression, and returns the output.
+func prints(t *testing.T, want string, command func(...string) lab.Result, args ...string) (out string) {
+	t.Helper()
+	eventually(t, settle, func() error {
+		r := command(args...)
+		if out = strings.TrimSpace(r.Stdout); r.RC != 0 || !regexp.MustCompile(want).MatchString(out) {
+			return fmt.Errorf("want %q: %v", want, r)
+		}
+		return nil
+	})
+	return out
+}
+
+// post sends JSON to a machine's daemon, as plugins do.
+func post(t *testing.T, m *lab.Machine, path, body string) {
+	t.Helper()
+	good(t, posted(m, path, body))
+}
+
+func posted(m *lab.Machine, path, body string) lab.Result {
+	return m.Run("curl", "-sS", "--fail-with-body", "--unix-socket", "/run/weave/weave-api.sock", "-H", "Content-Type: application/json", "-d", body, "http://weave"+path)
+}
+
+// writeOn writes a file of a machine.
+func writeOn(t *testing.T, m *lab.Machine, path, text string) {
+	t.Helper()
+	good(t, m.RunEnv(nil, text, "sh", "-c", `mkdir -p "${1%/*}" && cat >"$1"`, "sh", path))
+}
+
+// words splits a formatted command line at its spaces.
+func words(format string, args ...any) []string { return strings.Fields(fmt.Sprintf(format, args...)) }

@@ -2,8 +2,10 @@ package netnstests
 
 import (
 	"fmt"
+	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"weave.example/weave/netns-tests/lab"
 )
@@ -90,4 +92,55 @@ func publishedPorts(t *testing.T, h, outside *lab.Host, weave func(args ...strin
 		c.Close()
 		t.Error("a published port outlived the exposure")
 	}
+}
+
+// A UDP client that keeps its port follows the target of a service when that appears and when it is replaced.
+func TestPublishedUDPFollowsItsTarget(t *testing.T) {
+	l := newLab(t, lab.Config{Hosts: 2})
+	h, outside := l.Hosts[0], l.Hosts[1]
+	follows := func(t *testing.T, weave func(...string) lab.Result, attach func(name string) *lab.NS) {
+		userRun(t, weave("expose"))
+		userRun(t, weave("service", "export", "5000/udp", "first:5001"))
+		far, err := outside.DialUDP(h.IP + ":5000")
+		must(t, err)
+		defer far.Close()
+		near, err := h.DialUDP("127.0.0.1:5000")
+		must(t, err)
+		defer near.Close()
+		for _, name := range []string{"first", "second"} {
+			_, _ = far.Write([]byte("early"))
+			in, err := attach(name).Listen("0.0.0.0:5001")
+			must(t, err)
+			defer in.Close()
+			userRun(t, weave("service", "bind", "5000/udp", name+":5001"))
+			for text, c := range map[string]net.Conn{"far": far, "near": near} {
+				eventually(t, soon, func() error {
+					_, _ = c.Write([]byte(text)) // may report an earlier refusal
+					_, err := in.Expect(text, 100*time.Millisecond)
+					return err
+				})
+			}
+		}
+		userRun(t, weave("stop"))
+	}
+	t.Run("user", func(t *testing.T) {
+		u := user(t, h)
+		follows(t, u.Weave, func(name string) *lab.NS { b, _ := box(t, u, "--name", name); return b.NS })
+	})
+	t.Run("root", func(t *testing.T) {
+		launch(t, h)
+		follows(t, h.Weave, func(name string) *lab.NS { c, _ := attached(t, h, "--name", name); return c.NS })
+	})
+}
+
+// A target's addresses in subnets that the host is not in are left out.
+func TestServiceTargetInTwoSubnets(t *testing.T) {
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	launch(t, h)
+	run(t, h, "expose", "10.2.2.9/24")
+	greets(t, resident(t, "w"), "0.0.0.0:80", "web.")
+	run(t, h, "attach", "10.2.1.1/24", "10.2.2.1/24", "w")
+	run(t, h, "service", "export", "8080", "w:80")
+	prints(t, `^export tcp 8080 w:80 10.2.2.1:80 up$`, h.Weave, "service", "list")
+	greeted(t, h.NS, h.IP+":8080", "web.")
 }

@@ -1,6 +1,8 @@
 package netnstests
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	"weave.example/weave/netns-tests/lab"
@@ -8,9 +10,11 @@ import (
 
 // Containers of Docker that joined under the earlier release keep address and name under this one: while they run, when they start
 // again, and after a step back.
-func TestEngineContainersOfEarlierRelease(t *testing.T) {
+func TestEngineContainersOfEarlierRelease(t *testing.T) { eachRelease(t, containersOfRelease) }
+
+func containersOfRelease(t *testing.T, release string) {
 	needs(t, "dockerd", "docker", "busybox")
-	earlier := releaseBinary(t)
+	earlier := releaseBinary(t, release)
 	m := machines(t, 1)[0]
 	now := m.Host.Bin
 	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
@@ -43,4 +47,81 @@ func TestEngineContainersOfEarlierRelease(t *testing.T) {
 		good(t, m.Weave("launch"))
 		check(step.when, step.ended)
 	}
+}
+
+// Containers that came by any driver of the previous release keep interface, address and name through an upgrade and a step back, beside a host
+// that stays on that release.
+func TestEngineNetworksOfPreviousRelease(t *testing.T) {
+	previous := releaseBinary(t, previousRelease)
+	dir, ms := plugins(t, 2)
+	m, peer := ms[0], ms[1]
+	now := m.Host.Bin
+	m.Host.Bin, peer.Host.Bin = previous, previous
+	good(t, m.Weave("launch"))
+	good(t, peer.Weave("launch", m.Host.IP))
+	enable(t, m, dir)
+	join(t, ms[:1])
+	good(t, m.Docker(words("network create -d weave/net:latest --attachable --subnet 10.7.0.0/24 stack")...))
+	good(t, m.Docker(words("network create -d weavemesh --subnet 10.8.0.0/24 front")...))
+	writeOn(t, m, "/etc/containers/networks/shop.json", "{}")
+	post(t, m, "/network", `{"Name":"shop","New":true,"File":"/etc/containers/networks/shop.json","Subnets":[{"Prefix":"10.9.0.0/24"}]}`)
+	for _, network := range []string{"weave", "front", "shop"} {
+		succeeds(t, peer.Docker, "network", "inspect", network)
+		good(t, peer.Docker("run", "-d", "--name", "in-"+network, "--net", network, lab.ImageName))
+	}
+	type member struct{ name, network, addr string }
+	var members []member
+	const request = `{"Container":%q,"Name":%[1]q,"Namespace":"/run/netns/%[1]s","Interface":"eth0","Owner":%q,"Network":%q,"Addresses":[%q],"AddressOnly":%v}`
+	populate := func(n int) {
+		for _, c := range []member{{"common", "weave", "10.32.1."}, {"docker", "front", "10.8.0."}, {"swarm", "stack", "10.7.0."}, {"cni", "weave", "10.32.2."}, {"netavark", "shop", "10.9.0."}} {
+			owner := c.name
+			c.name, c.addr = fmt.Sprint(c.name, n), fmt.Sprint(c.addr, n)
+			if members = append(members, c); owner != "cni" && owner != "netavark" {
+				good(t, m.Docker("run", "-d", "--name", c.name, "--net", c.network, "--ip", c.addr, lab.ImageName))
+				continue
+			}
+			good(t, m.Run("ip", "netns", "add", c.name))
+			post(t, m, "/endpoint", fmt.Sprintf(request, c.name, owner, c.network, c.addr, false))
+		}
+	}
+	check := func() {
+		t.Helper()
+		for _, c := range members {
+			if m.Host.Bin == now {
+				prints(t, " "+c.addr+"/", m.Weave, "ps", c.name)
+			}
+			if c.network == "stack" {
+				succeeds(t, m.Docker, "exec", "swarm50", "ping", "-c1", "-W1", c.addr)
+				continue
+			}
+			prints(t, "from "+c.addr, peer.Docker, "exec", "in-"+c.network, "ping", "-4", "-c1", "-W1", c.name)
+			bad(t, peer.Docker("run", "--rm", "--net", c.network, "--ip", c.addr, lab.ImageName, "true"), "in use")
+		}
+	}
+	change := func(bin string) {
+		t.Helper()
+		good(t, m.Weave("stop"))
+		m.Host.Bin = bin
+		good(t, m.Weave("launch", peer.Host.IP))
+		check()
+	}
+	populate(50)
+	if *record {
+		good(t, m.Proxied("run", "-d", "--name", "proxy", "-e", "WEAVE_CIDR=10.32.3.50/12", lab.ImageName))
+		good(t, m.Run("ip", "netns", "add", "ipam"))
+		post(t, m, "/endpoint", fmt.Sprintf(request, "ipam", "ipam", "weave", "10.32.4.50", true))
+		check()
+		must(t, m.Crash())
+		recordState(t, m.StateFile(), previousRelease, "engines.db")
+		return
+	}
+	change(now)
+	populate(60)
+	change(previous)
+	good(t, m.Docker("rm", "-f", "common60", "docker60")) // the previous release frees what this one made
+	members = slices.Delete(members, 5, 7)
+	good(t, peer.Docker("run", "--rm", "--net", "front", "--ip", "10.8.0.60", lab.ImageName, "true"))
+	change(now)
+	good(t, m.Run("sh", "-c", "docker rm -f $(docker ps -q); ip -all netns delete"))
+	prints(t, "^0 0$", m.Weave, "report", "-f", "{{.Containers}} {{.IPAM.ActiveIPs}}")
 }

@@ -17,16 +17,33 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// release is the commit of an earlier release, whose users were promised that what they have keeps working.
-const release = "29f446680a045635fe8166158a1cd4eab9094292"
+// The commits of earlier releases, whose users were promised that what they have keeps working. scripts/test.sh reads them here.
+const (
+	firstRelease    = "29f4466"
+	previousRelease = "2e03614"
+)
 
-var record = flag.Bool("record", false, "write what testdata has of a release; WEAVE_BIN is that release")
+// eachRelease runs a test for each of them.
+func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
+	for _, release := range []string{firstRelease, previousRelease} {
+		t.Run(release, func(t *testing.T) { test(t, release) })
+	}
+}
 
-// releaseBinary builds the program of the earlier release from the history, or finds it in WEAVE_RELEASE_BIN.
-func releaseBinary(t *testing.T) string {
+// recordState copies a state file into testdata.
+func recordState(t *testing.T, from, release, name string) {
 	t.Helper()
-	if bin := os.Getenv("WEAVE_RELEASE_BIN"); bin != "" {
-		return bin
+	state, err := os.ReadFile(from)
+	must(t, err, os.WriteFile(filepath.Join("testdata/release", release, name), state, 0o644))
+}
+
+var record = flag.Bool("record", false, "write what testdata has of a release; WEAVE_BIN is that release, and -run names its subtest")
+
+// releaseBinary builds the program of a release from the history, or finds it in the directory WEAVE_RELEASES.
+func releaseBinary(t *testing.T, release string) string {
+	t.Helper()
+	if dir := os.Getenv("WEAVE_RELEASES"); dir != "" {
+		return filepath.Join(dir, "weave-"+release)
 	}
 	bin := filepath.Join(t.TempDir(), "weave")
 	out, err := exec.Command("../scripts/release.sh", release, bin).CombinedOutput()
@@ -176,22 +193,19 @@ func series(t *testing.T, h *lab.Host) []string {
 	return out
 }
 
-const (
-	answersFile = "testdata/release/answers.txt"
-	seriesFile  = "testdata/release/metrics.txt"
-)
-
 // What scripts and dashboards read of the earlier release they find in today's answers: the same lines in the same order, with
 // others between, and the same series.
-func TestAnswersOfEarlierRelease(t *testing.T) {
+func TestAnswersOfEarlierRelease(t *testing.T) { eachRelease(t, answersOf) }
+
+func answersOf(t *testing.T, release string) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	inhabited(t, l)
+	answersFile, seriesFile := "testdata/release/"+release+"/answers.txt", "testdata/release/"+release+"/metrics.txt"
 	got, metrics := transcript(l.Hosts[0]), series(t, l.Hosts[0])
 	if *record {
 		must(t, os.WriteFile(answersFile, []byte(got), 0o644), os.WriteFile(seriesFile, []byte(strings.Join(metrics, "\n")+"\n"), 0o644))
 		must(t, l.Hosts[0].KillAll())
-		state, err := os.ReadFile(filepath.Join(l.Hosts[0].StateDir, "weave.db"))
-		must(t, err, os.WriteFile("testdata/release/killed.db", state, 0o644))
+		recordState(t, filepath.Join(l.Hosts[0].StateDir, "weave.db"), release, "killed.db")
 		return
 	}
 	want, err := os.ReadFile(answersFile)
@@ -233,9 +247,11 @@ func keptBy(h *lab.Host, want ...[2]string) error {
 
 // The state of a host of the earlier release, which lost its power with everything in it, opens whole on another boot. Only names for
 // addresses outside end with a boot.
-func TestStateOfEarlierRelease(t *testing.T) {
+func TestStateOfEarlierRelease(t *testing.T) { eachRelease(t, stateOf) }
+
+func stateOf(t *testing.T, release string) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
-	state, err := os.ReadFile("testdata/release/killed.db")
+	state, err := os.ReadFile("testdata/release/" + release + "/killed.db")
 	must(t, err, os.WriteFile(filepath.Join(h.StateDir, "weave.db"), state, 0o600))
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	must(t, err)
@@ -263,8 +279,10 @@ func TestStateOfEarlierRelease(t *testing.T) {
 // it has again.
 //
 //	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
-func TestReleasesShareANetwork(t *testing.T) {
-	earlier := releaseBinary(t)
+func TestReleasesShareANetwork(t *testing.T) { eachRelease(t, shareANetwork) }
+
+func shareANetwork(t *testing.T, release string) {
+	earlier := releaseBinary(t, release)
 	now, err := lab.Binary()
 	must(t, err)
 	l := newLab(t, lab.Config{Hosts: 3})
@@ -298,7 +316,7 @@ func TestReleasesShareANetwork(t *testing.T) {
 			if _, err := app.Ping(ipWeb, 56, time.Second); err != nil {
 				return fmt.Errorf("app to web: %w", err)
 			}
-			if h1.Bin == earlier { // under a policy its published ports do not work on every kernel
+			if h1.Bin == earlier && release == firstRelease { // under a policy its published ports do not work on every kernel
 				return nil
 			}
 			word, c, err := greeting(outside.NS, h1.IP+":9000")
@@ -330,7 +348,7 @@ func TestReleasesShareANetwork(t *testing.T) {
 	change(h1, now, one...)
 	check("both now, after an upgrade")
 	change(h2, earlier, two...)
-	// That release does not know namespaces by the names that later ones give them. What a later one attached is attached again;
+	// The first release does not know namespaces by the names that later ones give them. What a later one attached is attached again;
 	// containers of engines need that not.
 	if r := h2.Weave("attach", "--name=app", "app"); !strings.Contains(r.Stdout, "10.44.0.0") {
 		t.Errorf("attached again: %v", r)

@@ -220,7 +220,7 @@ func testSegments(t *testing.T, args []string) {
 	inClear(t, l, both[1], both[3], fast)
 
 	h := l.Hosts[0]
-	if n := len(strings.Fields(h.Weave("ps").Stdout)); n != 5 { // the host itself, and one container of the common Ethernet
+	if n := strings.Count(h.Weave("ps").Stdout, "\n"); n != 6 { // the host itself, and each interface
 		t.Errorf("ps shows %s", h.Weave("ps").Stdout)
 	}
 	near, err := h.NewContainer()
@@ -392,7 +392,7 @@ func TestSegmentsOfUsers(t *testing.T) {
 
 // A host of an earlier release is in the common Ethernet with all others, and gets nothing of other networks.
 func TestSegmentsBesideEarlierRelease(t *testing.T) {
-	old := releaseBinary(t)
+	old := releaseBinary(t, firstRelease)
 	l := newLab(t, lab.Config{Hosts: 3})
 	l.Hosts[2].Bin = old
 	launch(t, l.Hosts[0])

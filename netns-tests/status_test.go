@@ -221,7 +221,5 @@ func TestPs(t *testing.T) {
 	if out := run(t, h, "ps", c.Name); out != c.Name+" "+line {
 		t.Errorf("ps %s printed %q, want the name, then %q", c.Name, out, line)
 	}
-	if out := run(t, h, "ps", "nobody"); out != "" {
-		t.Errorf("ps nobody printed %q", out)
-	}
+	refused(t, h, 1, "nobody", "ps", "nobody")
 }

@@ -16,6 +16,15 @@ import (
 func plugins(t *testing.T, n int) (dir string, all []*lab.Machine) {
 	t.Helper()
 	needs(t, "dockerd", "docker", "busybox")
+	all = machines(t, n)
+	for _, m := range all {
+		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+	}
+	return pluginDir(t), all
+}
+
+func pluginDir(t *testing.T) (dir string) {
+	t.Helper()
 	bin, err := lab.Binary()
 	must(t, err)
 	dir, err = os.MkdirTemp("/var/tmp", "weave-plugin-")
@@ -26,11 +35,7 @@ func plugins(t *testing.T, n int) (dir string, all []*lab.Machine) {
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
-	all = machines(t, n)
-	for _, m := range all {
-		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
-	}
-	return dir, all
+	return dir
 }
 
 // enable gives a machine's Docker the plugin.
@@ -193,17 +198,6 @@ func TestDockerSwarm(t *testing.T) {
 		}
 		good(t, two.Docker("rm", "-f", "other"))
 	})
-	if os.Getenv("HOLD") != "" {
-		for i, m := range ms {
-			_ = os.WriteFile(fmt.Sprintf("/tmp/swarm/host%d", i+1), []byte(strings.Split(m.DockerSocket(), "/")[2]), 0o644)
-		}
-		for {
-			if _, err := os.Stat("/tmp/swarm/go"); err == nil {
-				return
-			}
-			one.Run("sleep", "1")
-		}
-	}
 	t.Run("update", func(t *testing.T) { // nobody notices
 		asked := make(chan lab.Result, 1)
 		go func() {

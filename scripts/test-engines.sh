@@ -16,7 +16,7 @@ root=${ROOT:-$cache/engines/$suite}
 if [ -z "${ROOT:-}" ]; then
   scripts/tools.sh debootstrap unshare
   scripts/debian-root.sh "$suite" "$root" docker.io docker-cli docker-compose podman runc netavark aardvark-dns uidmap slirp4netns passt \
-    fuse-overlayfs busybox-static iproute2 iptables nftables procps
+    fuse-overlayfs busybox-static iproute2 iptables nftables procps curl
 fi
 
 mkdir -p "$cache"
@@ -56,7 +56,7 @@ inside() {
     echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)" >&2
     exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$@"
 }
-flags=(-test.v=test2json -test.run='Round|DockerSwarm|DockerNetworks|PodmanNetworks')
+flags=(-test.v=test2json -test.run='Round|DockerSwarm|DockerNetworks|PodmanNetworks|PodmanLabel')
 for f in "$@"; do flags+=("${f/#-/-test.}"); done
 shown() { if [ "${JSON:-}" = yes ]; then cat; else "$tmp/testsummary" -no-skips netns-tests; fi; }
 inside "${flags[@]}" | "$GO" tool test2json -t -p "${PACKAGE:-netns-tests/$suite}" | shown

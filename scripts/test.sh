@@ -14,7 +14,7 @@ if ! scripts/tools.sh nft ip ping curl python3 zsh fish groff; then
   echo "Going on without; what needs them is skipped."
 fi
 # Container engines: their tests are root's alone.
-if [ "$(id -u)" -eq 0 ] && ! scripts/tools.sh dockerd docker docker-compose containerd portmap podman runc newuidmap slirp4netns busybox nsenter script iptables; then
+if [ "$(id -u)" -eq 0 ] && ! scripts/tools.sh dockerd docker docker-compose containerd portmap podman runc newuidmap slirp4netns rootlesskit busybox nsenter script iptables; then
   [ "${CI:-}" != true ] || exit 1
   echo "Going on without container engines; their tests are skipped."
 fi
@@ -37,13 +37,17 @@ echo "Building weave …"
 CGO_ENABLED=0 "$GO" build -o "$tmp/weave" ./cmd/weave || { echo "0 passed, 1 failed, 0 skipped"; exit 1; }
 export WEAVE_BIN=$tmp/weave
 # Built here, as the namespaces of the tests have no network to fetch modules from. Without it they say why they are skipped.
-release=$(sed -n 's/^const release = "\(.*\)"$/\1/p' netns-tests/release_test.go)
+releases() {
+  for release in $(sed -n 's/^\t[a-z]*Release *= "\(.*\)"$/\1/p' netns-tests/release_test.go); do
+    scripts/release.sh "$release" "$tmp/weave-$release" || return
+  done
+}
 left_out='^$'
-if scripts/release.sh "$release" "$tmp/weave-release"; then
-  export WEAVE_RELEASE_BIN=$tmp/weave-release
+if releases; then
+  export WEAVE_RELEASES=$tmp
 elif [ "$(git rev-parse --is-shallow-repository 2>/dev/null)" != false ]; then
   echo "There is no history here: the tests beside an earlier release are left out."
-  left_out="TestReleasesShareANetwork|TestSegmentsBesideEarlierRelease"
+  left_out="TestReleasesShareANetwork|TestSegmentsBesideEarlierRelease|TestEngine.*Release"
 fi
 
 # What runtimes do by CNI, by hand. Where there is no module proxy, tests say that they are skipped.
@@ -58,7 +62,7 @@ if [ "$(id -u)" -eq 0 ] && [ "$(printf '%s\n' 4.5 "$(podman --version 2>/dev/nul
 fi
 newer_engines() {
   [ "$newer" != '^$' ] || return 0
-  PACKAGE=$module/netns-tests/newer JSON=yes scripts/test-engines.sh -run "$newer" >"$tmp/newer.json"
+  PACKAGE=$module/netns-tests/newer JSON=yes scripts/test-engines.sh -run "$newer|OfComposeTiers" >"$tmp/newer.json"
   cat "$tmp/newer.json"
   if ! grep -q '"Action"' "$tmp/newer.json"; then # the engines could not be had
     echo "Tests of Podman's networks are left out: they need Podman 4.5, or a root file system with newer engines."
@@ -90,7 +94,7 @@ racing_daemons() {
 beside() {
   CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout 10m -json "${plain[@]}"
   CGO_ENABLED=$cgo "$GO" test -vet=off "${race[@]}" -count=1 -timeout 10m -p 1 -json "${harness[@]}"
-  netns -run "$engines" -skip "$newer" | named netns-tests/engines
+  netns -run "$engines" -skip "$newer|$left_out" | named netns-tests/engines
   newer_engines
   if [ "$cgo" = 1 ]; then racing_daemons; fi
   scripts/test-as-user.sh "$tmp"

@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/internal/cli"
 )
 
-// testdata/promises.txt lists what users of release 29f4466 got to rely on, a thing a line, as functions here listed it for that
-// release. What is in it stays; new things are promised when a release has them. Its routes are compared in package api, its
+// testdata/promises.txt lists what users of the releases 29f4466 and 2e03614 got to rely on, a thing a line, as functions here listed it for
+// them. What is in it stays; new things are promised when a release has them. Its routes are compared in package api, its
 // metrics with a running daemon in netns-tests.
 
 func TestPromises(t *testing.T) {

@@ -19,6 +19,7 @@ func TestPromisedRoutes(t *testing.T) {
 		Reporter: struct{ Reporter }{}, Peers: struct{ Peers }{}, Members: struct{ Members }{}, Attacher: struct{ Attacher }{},
 		Lifecycle: struct{ Lifecycle }{}, Secrets: struct{ Secrets }{}, Inviter: struct{ Inviter }{}, Holders: struct{ Holders }{},
 		Space: struct{ Space }{}, Names: struct{ Names }{}, Hooks: struct{ Hooks }{}, Proxies: struct{ Proxies }{},
+		Endpoints: struct{ Endpoints }{}, Networks: struct{ Networks }{}, Pods: struct{ Pods }{},
 		Exposer: struct{ Exposer }{}, Services: struct{ PortServices }{}, Policies: struct{ Policies }{}, States: struct{ States }{}, Metrics: http.NotFoundHandler(),
 	}}
 	mux := s.writeRoutes()

@@ -214,6 +214,9 @@ func (m *Machine) Log() string {
 	return string(text)
 }
 
+// StateFile is the path of the weave daemon's state, as we see it.
+func (m *Machine) StateFile() string { return filepath.Join(m.disk, "var/lib/weave/weave.db") }
+
 // StartDocker starts dockerd and waits until it answers. Without flags it has no bridge and touches no firewall.
 func (m *Machine) StartDocker(flags ...string) error {
 	if len(flags) == 0 {

@@ -12,6 +12,7 @@ import (
 // MachineUser is the ordinary user that every machine has, with users of their own for containers (subuid(5)).
 const (
 	MachineUser    = "weave-tester"
+	MachineUserRun = "/run/user/54321" // XDG_RUNTIME_DIR
 	machineUserID  = 54321
 	firstSubordine = 600000
 )
@@ -61,14 +62,32 @@ func (m *Machine) AsUser(args ...string) Result { return m.AsUserWith("", args..
 
 // AsUserWith is AsUser with input.
 func (m *Machine) AsUserWith(stdin string, args ...string) Result {
-	run := fmt.Sprintf("/run/user/%d", machineUserID)
+	return m.RunEnv(nil, stdin, m.asUser(args...)...)
+}
+
+// StartUserEngine starts the ordinary user's "docker" or "podman" service, in place of root's, and waits until it answers.
+func (m *Machine) StartUserEngine(engine string) (err error) {
+	cmd, socket := &m.podman, MachineUserRun+"/podman/podman.sock"
+	script := `mkdir -p "${0%/*}"; exec podman system service -t 0 "unix://$0"`
+	if engine == "docker" {
+		cmd, socket = &m.docker, MachineUserRun+"/docker.sock"
+		script = `exec rootlesskit --net=slirp4netns --port-driver=builtin --copy-up=/etc --copy-up=/run --propagation=rslave sh -c '
+			rm -f /run/docker /run/containerd /run/xtables.lock; exec dockerd'`
+	}
+	if *cmd, err = m.background("user.log", m.asUser("sh", "-c", script, socket)...); err != nil {
+		return err
+	}
+	return m.answers("user.log", socket)
+}
+
+func (m *Machine) asUser(args ...string) []string {
+	const run = MachineUserRun
 	made := fmt.Sprintf("mkdir -p %s; chown %d:%d %s; cd %s; exec \"$@\"", run, machineUserID, machineUserID, run, m.home())
 	id := strconv.Itoa(machineUserID)
-	all := append([]string{
+	return append([]string{
 		"sh", "-c", made, "sh", "setpriv", "--reuid=" + id, "--regid=" + id, "--init-groups", "env", "-u", "SUDO_UID",
 		"HOME=" + m.home(), "USER=" + MachineUser, "XDG_RUNTIME_DIR=" + run,
 	}, args...)
-	return m.RunEnv(nil, stdin, all...)
 }
 
 // WeaveAsUser runs a copy of the weave binary as the ordinary user.

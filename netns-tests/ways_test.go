@@ -1,0 +1,271 @@
+package netnstests
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+// way is one of the ways in which containers get into weave's networks.
+type way struct {
+	name string
+	host engineHost
+	// networks creates front, 10.9.1.0/24 with an MTU of 1300, and back, 10.9.2.0/24. Without it they are subnets of the common Ethernet.
+	networks func(t *testing.T, hosts []engineHost)
+	start    func(t *testing.T, h engineHost, c wanted)
+}
+
+// wanted describes a container.
+type wanted struct {
+	name, alias, mac string
+	front, back      string // its address in each network; "": it is not there
+	flags            string // more of the engine's
+}
+
+// opt returns a flag with its value, or nothing without a value.
+func opt(flag, value string) string {
+	if value == "" {
+		return ""
+	}
+	return " " + flag + value + " "
+}
+
+func (c wanted) cidrs() string {
+	return strings.Join(strings.Fields(c.front+" "+c.back), "/24 ") + "/24"
+}
+
+func (c wanted) create(t *testing.T, h engineHost, flags ...string) {
+	t.Helper()
+	good(t, h.client(slices.Concat(words("create --name %s --cap-add NET_RAW %s", c.name, c.flags), flags, []string{lab.ImageName})...))
+}
+
+func byAttach(t *testing.T, h engineHost, c wanted) {
+	c.create(t, h)
+	good(t, h.client("start", c.name))
+	good(t, h.weave(words("attach --mtu 1300 --name %s %s %s %[1]s", c.name, opt("--name=", c.alias)+opt("--mac=", c.mac), c.cidrs())...))
+}
+
+func byLabel(t *testing.T, h engineHost, c wanted) {
+	c.create(t, h, "-l", "weave.cidr="+c.cidrs(), "-l", "weave.name="+c.alias, "-l", "weave.mac="+c.mac, "-l", "weave.mtu=1300")
+	good(t, h.client("start", c.name))
+}
+
+func byNetwork(t *testing.T, h engineHost, c wanted) {
+	switch {
+	case c.front == "":
+		c.create(t, h, "--network", "back", "--ip", c.back)
+	case h.engine == "docker" && c.mac != "": // newer clients say this in a way that Docker 20.10 does not know
+		tellDocker(t, h.Machine, "/v1.41/containers/create?name="+c.name, fmt.Sprintf(`{"Image":%q,"MacAddress":%q,"ExposedPorts":{"80/tcp":{}},
+			"HostConfig":{"NetworkMode":"front","PortBindings":{"80/tcp":[{"HostPort":"8080"}]}},
+			"NetworkingConfig":{"EndpointsConfig":{"front":{"Aliases":[%q],"IPAMConfig":{"IPv4Address":%q}}}}}`, lab.ImageName, c.mac, c.alias, c.front))
+	default:
+		c.create(t, h, words("--network front --ip %s %s", c.front, opt("--network-alias=", c.alias)+opt("--mac-address=", c.mac))...)
+	}
+	good(t, h.client("start", c.name))
+	if c.front != "" && c.back != "" { // each restart then joins both at once
+		good(t, h.client("network", "connect", "--ip", c.back, "back", c.name))
+	}
+}
+
+func createNetworks(t *testing.T, h engineHost, driver, mtu string) {
+	good(t, h.client(words("network create -d %s --subnet 10.9.1.0/24 -o %s=1300 front", driver, mtu)...))
+	good(t, h.client(words("network create -d %s --subnet 10.9.2.0/24 back", driver)...))
+}
+
+func dockerNetworks(t *testing.T, hosts []engineHost) {
+	createNetworks(t, hosts[0], "weavemesh", "com.docker.network.driver.mtu")
+	succeeds(t, hosts[1].client, "network", "inspect", "front", "back")
+}
+
+func swarmNetworks(t *testing.T, hosts []engineHost) {
+	dir := pluginDir(t)
+	for _, h := range hosts {
+		enable(t, h.Machine, dir)
+	}
+	join(t, []*lab.Machine{hosts[0].Machine, hosts[1].Machine})
+	createNetworks(t, hosts[0], "weave/net:latest --attachable", "com.docker.network.driver.mtu")
+}
+
+func podmanNetworks(t *testing.T, hosts []engineHost) {
+	for _, h := range hosts {
+		createNetworks(t, h, "weave", "mtu")
+	}
+}
+
+// cniNetworks has front on the common Ethernet, where the host can publish its ports.
+func cniNetworks(t *testing.T, hosts []engineHost) {
+	bin := t.TempDir()
+	must(t, linkPlugins(bin))
+	const list = `{"cniVersion":"0.4.0","name":%q,"plugins":[{"type":"weave-net","capabilities":{"ips":true,"mac":true,"aliases":true},%s}]}`
+	for _, h := range hosts {
+		good(t, h.weave("setup-cni", "--bin-dir", bin))
+		good(t, h.weave("expose", fmt.Sprintf("10.9.1.%d/24", h.Host.Index)))
+		post(t, h.Machine, "/network", `{"Name":"back","Subnets":[{"Prefix":"10.9.2.0/24"}]}`)
+		writeOn(t, h.Machine, "/etc/containers/containers.conf.d/cni.conf", fmt.Sprintf("[network]\nnetwork_backend = \"cni\"\ncni_plugin_dirs = [%q]\n", bin))
+		writeOn(t, h.Machine, "/etc/cni/net.d/back.conflist", fmt.Sprintf(list, "back", `"network":"back"`))
+		writeOn(t, h.Machine, "/etc/cni/net.d/front.conflist",
+			fmt.Sprintf(list, "front", `"mtu":1300,"ipam":{"subnet":"10.9.1.0/24"}},{"type":"portmap","capabilities":{"portMappings":true}`))
+	}
+}
+
+// Every feature works for every way in. Docker's networks, a swarm's and CNI are for root only.
+func TestEngineWaysIn(t *testing.T) {
+	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns")
+	tryWays(t,
+		way{"attach", engineHost{engine: "docker"}, nil, byAttach},
+		way{"attach as user", engineHost{engine: "podman", user: true}, nil, byAttach},
+		way{"proxy", engineHost{engine: "docker", proxied: true}, nil, byLabel},
+		way{"proxy as user", engineHost{engine: "docker", proxied: true, user: true}, nil, byLabel},
+		way{"label", engineHost{engine: "podman"}, nil, byLabel},
+		way{"label as user", engineHost{engine: "podman", user: true}, nil, byLabel},
+		way{"CNI", engineHost{engine: "podman"}, cniNetworks, byNetwork},
+	)
+}
+
+func TestDockerNetworksWaysIn(t *testing.T) {
+	needs(t, "dockerd", "docker", "busybox")
+	tryWays(t, way{"network", engineHost{engine: "docker"}, dockerNetworks, byNetwork}, way{"swarm", engineHost{engine: "docker"}, swarmNetworks, byNetwork})
+}
+
+func TestPodmanNetworksWaysIn(t *testing.T) {
+	needsDrivers(t)
+	tryWays(t,
+		way{"network", engineHost{engine: "podman"}, podmanNetworks, byNetwork},
+		way{"network as user", engineHost{engine: "podman", user: true}, podmanNetworks, byNetwork},
+	)
+}
+
+func tryWays(t *testing.T, ways ...way) {
+	for _, w := range ways {
+		t.Run(w.name, w.try)
+	}
+}
+
+// try goes through the features with three containers:
+//
+//	peer: guest ── front ──┐
+//	      db ───── back ───┴── h: web
+func (w way) try(t *testing.T) {
+	hosts := []engineHost{w.host, w.host}
+	launch := func(t *testing.T, h engineHost) { good(t, h.launch(hosts[0].Host.IP)) }
+	for i, m := range machines(t, 2) {
+		hosts[i].Machine = m
+		hosts[i].startEngine(t)
+		hosts[i].importImage(t)
+		if launch(t, hosts[i]); w.host.engine == "podman" {
+			good(t, hosts[i].weave("setup-podman"))
+		}
+	}
+	if w.networks != nil {
+		w.networks(t, hosts)
+	}
+	const mac, front, back = "02:11:22:33:44:55", "10.9.1.77", "10.9.2.77"
+	peer, h, web := hosts[0], hosts[1], "web"
+	w.start(t, peer, wanted{name: "guest", front: "10.9.1.88", flags: "--sysctl net.ipv4.icmp_echo_ignore_broadcasts=0"})
+	w.start(t, peer, wanted{name: "db", back: "10.9.2.88"})
+	w.start(t, h, wanted{name: web, alias: "www", mac: mac, front: front, back: back, flags: "-p 8080:80"})
+	seen := []string{front} // what guest learns of web
+	if w.networks == nil {
+		seen = append(seen, back)
+	}
+	link := func(t *testing.T, want string) {
+		t.Helper()
+		prints(t, want, h.client, "exec", web, "sh", "-c", "ip link show $(ip -o addr | awk '/ "+front+"/ { print $2 }')")
+	}
+	intact := func(t *testing.T) {
+		link(t, "(?s)mtu 1300 .*"+mac)
+		peer.resolves(t, "guest", web, seen...)
+		peer.resolves(t, "guest", "www", seen...)
+		peer.reaches(t, "guest", front)
+		peer.reaches(t, "db", back)
+		h.reaches(t, web, "guest")
+		h.reaches(t, web, "db")
+	}
+	for _, feature := range []struct {
+		name string
+		try  func(t *testing.T)
+	}{
+		{"fixed address", func(t *testing.T) { peer.reaches(t, "guest", front) }},
+		{"fixed MAC", func(t *testing.T) { link(t, mac) }},
+		{"MTU", func(t *testing.T) { link(t, "mtu 1300 ") }},
+		{"names in several networks", intact},
+		{"multicast", func(t *testing.T) {
+			prints(t, "from 10.9.1.88", h.client, "exec", web, "ping", "-c1", "-W1", "224.0.0.1")
+		}},
+		{"published port", func(t *testing.T) {
+			prints(t, "^hello$", peer.Run, "timeout", "2", "busybox", "wget", "-qO-", "http://"+h.Host.IP+":8080")
+		}},
+		{"ps and status", func(t *testing.T) {
+			for _, want := range []string{mac + " " + front + "/24", back + "/24"} {
+				prints(t, want, h.weave, "ps")
+				prints(t, "(?m)^web .*"+want, h.weave, "ps", web)
+			}
+			r := h.weave("ps", "nobody", web)
+			if bad(t, r, "no such container"); !strings.Contains(r.Stdout, mac) {
+				t.Errorf("an unknown name hides the others: %v", r)
+			}
+			if prints(t, "Attached: 1\n", h.weave, "status"); w.networks != nil {
+				prints(t, `10.9.2.0/24 +2 +\S*host1\(1\), \S*host2\(1\)`, h.weave, "status", "networks")
+			}
+		}},
+		{"policy", func(t *testing.T) {
+			writeOn(t, h.Machine, "/run/policy", "default allow\ngroup guests name guest\ngroup shops name web\ndeny guests -> shops\n")
+			good(t, h.weave("policy", "set", "/run/policy"))
+			succeeds(t, peer.client, "exec", "guest", "sh", "-c", "! ping -c1 -W1 "+front)
+			peer.reaches(t, "db", back)
+			good(t, h.weave("policy", "clear"))
+		}},
+		{"rename", func(t *testing.T) {
+			web = "shop"
+			if w.name == "swarm" { // Docker 20.10 cannot rename a container that runs in a swarm's network
+				good(t, h.client("stop", "web"))
+			}
+			good(t, h.client("rename", "web", web))
+			succeeds(t, h.client, "start", web)
+			peer.resolves(t, "guest", web, seen...)
+			peer.resolves(t, "guest", "web")
+		}},
+		{"restart of the container", func(t *testing.T) {
+			good(t, h.client("restart", "-t", "1", web))
+			intact(t)
+			peer.resolves(t, "guest", "web")
+		}},
+		{"restart of weave", func(t *testing.T) {
+			good(t, h.weave("stop"))
+			launch(t, h)
+			intact(t)
+		}},
+		{"restart of the engine", func(t *testing.T) {
+			h.stopEngine(t)
+			h.startEngine(t)
+			succeeds(t, h.client, "start", web)
+			intact(t)
+		}},
+		{"restart of the machine", func(t *testing.T) {
+			must(t, h.Crash(), h.Boot())
+			launch(t, h)
+			h.startEngine(t)
+			succeeds(t, h.client, "start", web)
+			intact(t)
+		}},
+		{"removal", func(t *testing.T) {
+			good(t, h.client("rm", "-f", web))
+			prints(t, "^0$", h.weave, "report", "-f", "{{.Containers}}")
+			peer.resolves(t, "guest", web)
+			peer.resolves(t, "guest", "www")
+			succeeds(t, h.Run, "sh", "-c", "! ip -o link | grep -E 'vethwe(pl|cl|s)'")
+			if w.networks != nil {
+				prints(t, `10.9.2.0/24 +1 `, peer.weave, "status", "networks")
+			}
+			w.start(t, h, wanted{name: "heir", front: front, back: back})
+			peer.reaches(t, "guest", front)
+		}},
+	} {
+		if !t.Run(feature.name, feature.try) {
+			return
+		}
+	}
+}
