@@ -97,9 +97,9 @@ func (s *Server) routes() http.Handler {
 		"NetworkDriver.CreateNetwork":  serve(s, Patience, s.createNetwork),
 		"NetworkDriver.DeleteNetwork":  serve(s, Patience, s.deleteNetwork),
 		"NetworkDriver.CreateEndpoint": serve(s, startPatience, s.createEndpoint),
-		"NetworkDriver.DeleteEndpoint": serve(s, Patience, s.deleteEndpoint),
+		"NetworkDriver.DeleteEndpoint": serve(s, startPatience, s.deleteEndpoint),
 		"NetworkDriver.Join":           serve(s, startPatience, s.join),
-		"NetworkDriver.Leave":          serve(s, Patience, s.leave),
+		"NetworkDriver.Leave":          serve(s, startPatience, s.leave),
 	} {
 		mux.HandleFunc("POST /"+path, h)
 	}

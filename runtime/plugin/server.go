@@ -18,7 +18,7 @@ import (
 const (
 	// Patience is how long dockerd waits for an answer at most.
 	Patience = time.Second
-	// startPatience is for what a container's start needs: without it there is no container, and on a busy host a second is little.
+	// startPatience is for what a container's start or restart needs: without it there is no container, and on a busy host a second is little.
 	startPatience = 5 * time.Second
 	// slack is what a driver does not have of that.
 	slack = 100 * time.Millisecond

@@ -198,7 +198,7 @@ func TestRefusals(t *testing.T) {
 	hang := make(chan struct{})
 	defer close(hang)
 	f.hang, f.err = hang, nil
-	refused("NetworkDriver.Leave", `{}`, "within 1s")
+	refused("NetworkDriver.CreateNetwork", `{}`, "within 1s")
 }
 
 // What a dead daemon left is replaced; a socket where somebody answers is not, nor is a file that is none.
@@ -229,21 +229,29 @@ func TestSockets(t *testing.T) {
 	}
 }
 
-// busyDriver takes longer than Patience for a container's start.
+// busyDriver takes longer than Patience for a container's start or restart.
 type busyDriver struct{ fakeDriver }
 
-func (b *busyDriver) Join(ctx context.Context, _, _, _ string) (Joined, error) {
+func (b *busyDriver) Join(ctx context.Context, network, id, _ string) (Joined, error) {
+	return Joined{Move: "veth1", Prefix: "ethwe"}, b.Leave(ctx, network, id)
+}
+
+func (b *busyDriver) Leave(ctx context.Context, _, _ string) error {
 	select {
 	case <-ctx.Done():
-		return Joined{}, ctx.Err()
+		return ctx.Err()
 	case <-time.After(Patience * 3 / 2):
-		return Joined{Move: "veth1", Prefix: "ethwe"}, nil
+		return nil
 	}
 }
 
 // On a busy host a container starts later, not never.
 func TestBusyStart(t *testing.T) {
-	if _, reply := serving(t, &busyDriver{}).ask("NetworkDriver.Join", `{"EndpointID":"e"}`+"\n"); !strings.Contains(reply, "veth1") {
+	d := serving(t, &busyDriver{})
+	if _, reply := d.ask("NetworkDriver.Leave", `{"EndpointID":"e"}`); strings.Contains(reply, "Err") {
+		t.Errorf("a restart that takes long: %s", reply)
+	}
+	if _, reply := d.ask("NetworkDriver.Join", `{"EndpointID":"e"}`+"\n"); !strings.Contains(reply, "veth1") {
 		t.Errorf("a start that takes long: %s", reply)
 	}
 }
