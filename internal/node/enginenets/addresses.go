@@ -22,6 +22,8 @@ import (
 const (
 	// holderPrefix begins what the allocator knows the holders of engines' addresses by.
 	holderPrefix = "docker:"
+	// pluginMark distinguishes the holders of CNI and netavark from Docker's.
+	pluginMark = "#plugin-"
 	// startTime is how long it may take from the request of an address until a container has it.
 	startTime = time.Minute
 	// undoTime is for giving back what came too late.
@@ -43,13 +45,12 @@ type Subnets struct {
 	asked map[string]time.Time // since when an address is promised, by key; not there: an earlier daemon gave it
 }
 
-// newHolder returns an ident for the allocator. With a ticket it names the address, by which hosts of all releases know that it is in use. The
-// previous release tells plugins' holders from Docker's by the mark after the #.
+// newHolder returns an ident for the allocator. With a ticket it names the address, by which hosts of all releases know that it is in use.
 func (t request) newHolder(address string) string {
 	var b [6]byte
 	_, _ = rand.Read(b[:]) // never fails, crypto/rand
 	if t.driver == ports.Plugin {
-		return fmt.Sprintf("%s%s#plugin-%x", holderPrefix, address, b)
+		return fmt.Sprintf("%s%s%s%x", holderPrefix, address, pluginMark, b)
 	}
 	return fmt.Sprintf("%s%s#%x", holderPrefix, address, b)
 }
@@ -74,9 +75,6 @@ func (t tickets) key(a netip.Addr) string {
 	}
 	return netip.PrefixFrom(a, t.subnet.Bits()).String()
 }
-
-// Holds tells whether an ident of the allocator's is an engine's address here.
-func Holds(ident string) bool { return strings.HasPrefix(ident, holderPrefix) }
 
 // RequestAddress implements plugin.Driver.
 func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (netip.Prefix, error) {
@@ -248,11 +246,17 @@ func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) erro
 	if err != nil || a == p.subnet.Addr() { // which is what Docker was told of the gateway that there is not
 		return err
 	}
-	return n.cfg.Subnets.Free(ctx, netip.PrefixFrom(a, p.subnet.Bits()))
+	ofDocker := func(holder string) bool { return !strings.Contains(holder, pluginMark) } // a plugin may have it by now
+	return n.cfg.Subnets.freeIf(ctx, ofDocker, netip.PrefixFrom(a, p.subnet.Bits()))
 }
 
 // Free releases addresses that Take returned, even if ctx has ended. It ignores others.
 func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
+	return s.freeIf(ctx, func(string) bool { return true }, list...)
+}
+
+// freeIf is like Free, but only for addresses whose holder matches.
+func (s *Subnets) freeIf(ctx context.Context, match func(holder string) bool, list ...netip.Prefix) error {
 	if s == nil || len(list) == 0 {
 		return nil
 	}
@@ -260,7 +264,7 @@ func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
 	defer cancel()
 	held, err := s.held(ctx)
 	for _, p := range list {
-		if h, ok := held[s.key(p)]; ok {
+		if h, ok := held[s.key(p)]; ok && match(h.Ident) {
 			err = errors.Join(err, s.free(ctx, h))
 		}
 	}
@@ -289,7 +293,7 @@ func (s *Subnets) held(ctx context.Context) (map[string]ipam.Holding, error) {
 	}
 	out := map[string]ipam.Holding{}
 	for _, h := range all {
-		if Holds(h.Ident) {
+		if strings.HasPrefix(h.Ident, holderPrefix) {
 			out[called(h)] = h
 		}
 	}

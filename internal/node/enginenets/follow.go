@@ -191,11 +191,14 @@ func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 // elsewhere, or has to be made anew.
 func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]Common) (removed bool, err error) {
 	k, _ := n.lookup(net.ID)
+	if n.isDeleted(net.ID) {
+		return false, nil
+	}
 	c, there := common[k.Common]
 	if w, won := winner(c, common); won && sameSubnets(w.Network, net) { // both were made while their hosts did not hear of each other
 		c = w
 	}
-	if n.isDeleted(net.ID) || there && !(c.Loses && k.Chosen) {
+	if there && !(c.Loses && k.Chosen) {
 		n.note(net, c)
 		return false, nil
 	}

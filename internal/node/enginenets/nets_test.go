@@ -598,3 +598,15 @@ func TestHostWithoutAddresses(t *testing.T) {
 		seen[a] = true
 	}
 }
+
+// dockerd releases the addresses of its last boot late. One that a plugin has taken meanwhile stays taken.
+func TestLateRelease(t *testing.T) {
+	one, _ := hosts(t)
+	for _, d := range []ports.Driver{ports.Docker, ports.Plugin} {
+		p, err := one.cfg.Subnets.Take(t.Context(), d, common, common, netip.Addr{})
+		err = errors.Join(err, one.ReleaseAddress(t.Context(), pool{common, common}.String(), p.Addr()))
+		if held, _ := one.cfg.Subnets.held(t.Context()); err != nil || (len(held) == 1) != (d == ports.Plugin) {
+			t.Errorf("%s: %v, %v", d, held, err)
+		}
+	}
+}
