@@ -68,9 +68,9 @@ func TestFullDisk(t *testing.T) {
 	if err := last.WithLink("ethwe", func(*netlink.Handle, netlink.Link) error { return nil }); err == nil {
 		t.Error("what was refused is attached")
 	}
-	eventually(t, soon, func() error { // something small may still have found room
+	eventually(t, soon, func() error { // status reports the last write, and a small one may fit in the file's free pages
+		h[0].Policy(long)
 		if text := run(t, h[0], "status"); !strings.Contains(text, "DiskFault: ") {
-			h[0].Weave("attach", last.Name)
 			return fmt.Errorf("status does not tell of the disk:\n%s", text)
 		}
 		return nil

@@ -99,6 +99,7 @@ func TestPublishedUDPFollowsItsTarget(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]
 	follows := func(t *testing.T, weave func(...string) lab.Result, attach func(name string) *lab.NS) {
+		defer weave("stop")
 		userRun(t, weave("expose"))
 		userRun(t, weave("service", "export", "5000/udp", "first:5001"))
 		far, err := outside.DialUDP(h.IP + ":5000")
@@ -121,7 +122,6 @@ func TestPublishedUDPFollowsItsTarget(t *testing.T) {
 				})
 			}
 		}
-		userRun(t, weave("stop"))
 	}
 	t.Run("user", func(t *testing.T) {
 		u := user(t, h)
