@@ -2,6 +2,7 @@
 # lint.sh: all checks run, then the first failure decides the exit code.
 set -uo pipefail
 GO=${GO:-go}
+export CGO_ENABLED=0 # as weave is built, so that both share the build cache
 bad=0
 
 step() { # name, command...

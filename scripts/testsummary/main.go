@@ -3,26 +3,51 @@
 // its reason, and at the end one line "N passed, N failed, N skipped". Its
 // exit code is 1 if anything failed.
 //
+//	testsummary [-no-skips PACKAGES] [-again PROGRAM] [FILE...]
+//
+// It reads all files at the same time, so they may be pipes from tests that run
+// side by side. Without files it reads standard input.
+//
 // A test with subtests counts as its subtests, unless it failed on its own. A
-// package that failed without a failing test (it did not compile, it ran out
-// of time) counts as one failure.
+// package that did not run to its end (it did not compile, it panicked, it ran
+// out of time) counts as one failure.
+//
+// With -again each failed test runs once more, after all others have ended. If
+// it passes then, it counts as passed and is listed as flaky.
 package main
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
+	"sync"
 )
 
 func main() {
 	strict := flag.String("no-skips", "", "a skipped test in one of these packages (comma-separated) or below it counts as failed")
+	again := flag.String("again", "", "`program` that takes a package and a -run pattern, and prints the events of those tests")
 	flag.Parse()
 	s := newSummary(os.Stdout, *strict)
-	if err := read(os.Stdin, s); err != nil {
-		fmt.Fprintln(os.Stderr, "testsummary:", err)
+	if flag.NArg() == 0 {
+		s.read(os.Stdin)
+	}
+	var readers sync.WaitGroup
+	for _, path := range flag.Args() {
+		readers.Go(func() { s.readFile(path) })
+	}
+	readers.Wait()
+	if *again != "" {
+		s.retry(func(k key) io.Reader {
+			cmd := exec.Command(*again, k.Package, "^"+k.Test+"$")
+			cmd.Stderr = os.Stderr
+			events, _ := cmd.Output() // without a passed test among them, the failure stands
+			return bytes.NewReader(events)
+		})
 	}
 	if !s.finish() {
 		os.Exit(1)
@@ -40,25 +65,42 @@ type event struct {
 	Elapsed     float64
 }
 
-// read hands every event to s. Lines that are none, as a linker may write, are
-// shown as they are.
-func read(r io.Reader, s *summary) error {
+func (s *summary) readFile(path string) {
+	f, err := os.Open(path)
+	if err != nil {
+		s.unreadable(err)
+		return
+	}
+	defer f.Close()
+	s.read(f)
+}
+
+// read adds all events of r. It shows other lines, such as a linker's, as they
+// are. It may be called concurrently.
+func (s *summary) read(r io.Reader) {
 	lines := bufio.NewReader(r)
 	for {
 		line, err := lines.ReadBytes('\n')
-		if len(line) > 0 {
-			var e event
-			if json.Unmarshal(line, &e) == nil && e.Action != "" {
-				s.add(e)
-			} else {
-				_, _ = s.out.Write(line)
-			}
+		s.mu.Lock()
+		if e := (event{}); json.Unmarshal(line, &e) == nil && e.Action != "" {
+			s.add(e)
+		} else {
+			_, _ = s.out.Write(line)
 		}
+		s.mu.Unlock()
 		if err == io.EOF {
-			return nil
+			return
 		}
 		if err != nil {
-			return err
+			s.unreadable(err)
+			return
 		}
 	}
+}
+
+// unreadable counts lost events as a failure.
+func (s *summary) unreadable(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.report(key{}, fmt.Sprintf("FAIL  testsummary: %v\n", err))
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 )
@@ -14,6 +15,7 @@ func line(action, pkg, test, output string) string {
 type example struct {
 	strict string
 	in     string
+	again  string   // the events of a second run
 	want   []string // in the output
 	last   string
 	ok     bool
@@ -21,15 +23,17 @@ type example struct {
 
 func TestSummary(t *testing.T) {
 	const pkg = "weave/x"
+	ended := line("output", pkg, "", "FAIL\\n") + line("fail", pkg, "", "")
+	one, two := line("run", pkg, "TestA/one", "")+line("pass", pkg, "TestA/one", ""), line("run", pkg, "TestA/two", "")
+	fails := one + two + line("output", pkg, "TestA/two", "broken") + line("fail", pkg, "TestA/two", "") + line("fail", pkg, "TestA", "")
+	passes := one + two + line("pass", pkg, "TestA/two", "") + line("pass", pkg, "TestA", "") + line("pass", pkg, "", "")
 	for name, c := range map[string]example{
 		"passes": {
 			in:   line("run", pkg, "TestA", "") + line("pass", pkg, "TestA", "") + line("pass", pkg, "", ""),
 			last: "1 passed, 0 failed, 0 skipped", ok: true,
 		},
 		"subtests stand for their parent": {
-			in: line("run", pkg, "TestA", "") + line("run", pkg, "TestA/one", "") + line("run", pkg, "TestA/two", "") +
-				line("pass", pkg, "TestA/one", "") + line("output", pkg, "TestA/two", "broken") + line("fail", pkg, "TestA/two", "") +
-				line("fail", pkg, "TestA", "") + line("fail", pkg, "", ""),
+			in:   fails + ended,
 			want: []string{"FAIL  weave/x TestA/two", "      broken"},
 			last: "1 passed, 1 failed, 0 skipped",
 		},
@@ -55,6 +59,25 @@ func TestSummary(t *testing.T) {
 			want: []string{"panic: test timed out", "unfinished: TestA", "waiting"},
 			last: "0 passed, 1 failed, 0 skipped",
 		},
+		"events that break off": {
+			in:   line("start", pkg, "", "") + line("pass", pkg, "TestA", "") + line("output", pkg, "TestB", "waiting\\n"),
+			want: []string{"unfinished: TestB"},
+			last: "1 passed, 1 failed, 0 skipped",
+		},
+		"a flaky test": {
+			in: fails + ended, again: passes,
+			want: []string{"then passed alone):\n      FAIL  weave/x TestA/two (0.00s)\n            broken"},
+			last: "2 passed, 0 failed, 0 skipped", ok: true,
+		},
+		"a test that fails twice": {in: fails + ended, again: fails + ended, last: "1 passed, 1 failed, 0 skipped"},
+		"a test that is skipped the second time": {
+			in: fails + ended, again: strings.Replace(passes, line("pass", pkg, "TestA/two", ""), line("skip", pkg, "TestA/two", ""), 1),
+			last: "1 passed, 1 failed, 0 skipped",
+		},
+		"a panic that kept other tests from running": {
+			in: fails + line("output", pkg, "", "FAIL\\tweave/x\\t0.1s\\n") + line("fail", pkg, "", ""), again: passes,
+			last: "2 passed, 1 failed, 0 skipped",
+		},
 		"nothing": {last: "0 passed, 1 failed, 0 skipped"},
 	} {
 		t.Run(name, c.check)
@@ -64,9 +87,13 @@ func TestSummary(t *testing.T) {
 func (c example) check(t *testing.T) {
 	var out strings.Builder
 	s := newSummary(&out, c.strict)
-	if err := read(strings.NewReader(c.in), s); err != nil {
-		t.Fatal(err)
-	}
+	s.read(strings.NewReader(c.in))
+	s.retry(func(k key) io.Reader {
+		if k.Test != "TestA" {
+			t.Errorf("%v runs again", k)
+		}
+		return strings.NewReader(c.again)
+	})
 	if ok := s.finish(); ok != c.ok {
 		t.Errorf("ok = %v", ok)
 	}

@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# test-suite.sh SUITE [PATTERN]: runs one suite of make test, or those of its tests that match, and prints the events of `go test -json`.
+#
+# SUITE is a name below, or a package as the events name it. test.sh calls this script, with:
+#
+#   TEST_DIR       a directory for what is built
+#   TEST_RACE      1 to use the race detector, or 0
+#   TEST_NEWER     a pattern of the tests that need newer engines than this machine has; empty for none
+#   TEST_LEFT_OUT  a pattern of the tests that cannot run here
+set -uo pipefail
+GO=${GO:-go}
+cd "$(dirname "$0")/.."
+module=$("$GO" list -m)
+suite=${1#"$module"/} pattern=${2:-}
+
+# Tests with real engines. They measure no time.
+engines='Engine|Docker|Podman|Proxy'
+# In these packages nothing can race: no goroutine is started there.
+pure='internal/sim|ipam|policy'
+
+# make lint runs go vet, so that the tests need not.
+plain() { CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout 10m -json -run "$pattern" "$@"; }
+raced() {
+  if [ "$TEST_RACE" = 1 ]; then
+    CGO_ENABLED=1 "$GO" test -vet=off -count=1 -timeout 10m -json -run "$pattern" -race "$@"
+  else
+    plain "$@"
+  fi
+}
+# named gives the events of netns-tests the suite's name, so that the summary keeps the suites apart.
+named() { sed -u 's#"Package":"'"$module"'/netns-tests"#"Package":"'"$module/$suite"'"#'; }
+fail() { printf '{"Action":"fail","Package":"%s"}\n' "$module/$suite"; }
+
+case $suite in
+units)
+  mapfile -t packages < <("$GO" list ./... | grep -Ev "/(netns-tests|$pure)\$")
+  raced "${packages[@]}"
+  mapfile -t packages < <("$GO" list ./... | grep -E "/($pure)\$")
+  plain "${packages[@]}"
+  ;;
+netns-tests)
+  raced -timeout 35m -skip "$engines|$TEST_LEFT_OUT" ./netns-tests
+  ;;
+netns-tests/engines)
+  pattern=${pattern:-$engines}
+  raced -timeout 35m -skip "${TEST_NEWER:-^$}|$TEST_LEFT_OUT" ./netns-tests | named
+  ;;
+netns-tests/newer)
+  [ -n "$TEST_NEWER" ] || exit 0
+  PACKAGE=$module/$suite JSON=yes scripts/test-engines.sh -timeout 25m -run "${pattern:-$TEST_NEWER|OfComposeTiers}" | tee "$TEST_DIR/newer.json"
+  if ! grep -q '"Action"' "$TEST_DIR/newer.json"; then # the engines could not be had
+    echo "Tests of Podman's networks are left out: they need Podman 4.5, or a root file system with newer engines."
+    [ "${CI:-}" != true ] || fail
+  fi
+  ;;
+netns-tests-race) # the daemons themselves under the race detector, where most of their goroutines have work; its reports fail the tests
+  [ "$TEST_RACE" = 1 ] || exit 0
+  pattern=${pattern:-'^(TestTraffic|TestKilledAndLaunchedAgain|TestAttachAndDetachAddresses|TestLoss|TestOneAddressMakesAFullMesh)$'}
+  export WEAVE_BIN=$TEST_DIR/weave-race
+  if CGO_ENABLED=1 "$GO" build -race -o "$WEAVE_BIN" ./cmd/weave; then plain ./netns-tests | named; else fail; fi
+  ;;
+netns-tests-as-user)
+  scripts/test-as-user.sh "$TEST_DIR" "${pattern:-^Test(Smoke|UsersAndRoot.*|RootlessRelaunch|RootlessExpose|RootlessEgress)$}"
+  ;;
+*)
+  if [[ $suite =~ ^($pure)$ ]]; then plain "./$suite"; else raced "./$suite"; fi
+  ;;
+esac
