@@ -60,12 +60,11 @@ func (l localPorts) in(segment stack.SegmentID, p stack.Port) *LocalPort {
 func (dp *Dataplane) AddLocal(p *LocalPort) {
 	if p.Segment != 0 {
 		p.sw = dp.Segments.AddLocal(p.Segment, p.Port)
-		dp.setLocal(p.Port, p)
-		return
+	} else {
+		p.sw = dp.Switch
+		dp.Switch.AddPort(p.Port, stack.Local)
 	}
-	p.sw = dp.Switch
-	dp.setLocal(p.Port, p)
-	dp.Switch.AddPort(p.Port, stack.Local)
+	dp.setLocal(p.Port, p) // last: a worker reads waiting frames at once, and the switch drops those of an unknown port
 }
 
 // AddNext is AddLocal for a port that has no number yet; false: all are in use.

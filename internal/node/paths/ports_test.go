@@ -45,6 +45,24 @@ func TestLocalPorts(t *testing.T) {
 	passes(t, first, third, small)
 }
 
+// A container announces its addresses before its TAP becomes a port. That frame is not lost.
+func TestFrameBeforeItsPort(t *testing.T) {
+	first, tapFirst := tuntest.Pipe(64)
+	s := newSide(t, tapFirst)
+	s.run(t)
+	announcement := append(make([]byte, wire.VnetLen), frame(0xff, 2, []byte("here"))...)
+	for port := datapath.TapPort + 1; port < 200; port++ {
+		container, tap := tuntest.Pipe(64)
+		if err := container.WriteV([][]byte{announcement}); err != nil {
+			t.Fatal(err)
+		}
+		s.dp.AddLocal(&datapath.LocalPort{Port: port, Queues: []datapath.TapQueue{tap}})
+		if got := read(t, first); !bytes.Equal(got, announcement) {
+			t.Fatalf("port %d: %x", port, got)
+		}
+	}
+}
+
 // passes sends a packet into one end and takes it out of the other.
 func passes(t *testing.T, from, to *tuntest.End, packet []byte) {
 	t.Helper()
