@@ -26,6 +26,23 @@ func survivesRestarts(t *testing.T, h engineHost, flags string) {
 func TestPodmanLabelHabits(t *testing.T) {
 	eachPodman(t, func(t *testing.T, h engineHost) {
 		t.Run("restarts", func(t *testing.T) { survivesRestarts(t, h, "--label weave=true") })
+		t.Run("lingering namespace", func(t *testing.T) { // as Podman's service holds it
+			run := words("run -d --name old -l weave.cidr=10.32.9.9/12 %s", lab.ImageName)
+			hold := func() {
+				pid := good(t, h.client("inspect", "-f", "{{.State.Pid}}", "old"))
+				good(t, h.Run("ip", "netns", "attach", "held"+pid, pid))
+			}
+			good(t, h.client(run...))
+			h.reaches(t, "guest", "old")
+			hold()
+			good(t, h.client("restart", "old"))
+			h.reaches(t, "guest", "old")
+			hold()
+			good(t, h.client("rm", "-f", "old"))
+			good(t, h.client(run...))
+			h.reaches(t, "guest", "old")
+			prints(t, "^0$", h.Run, "sh", "-c", `for n in /run/netns/held*; do nsenter --net=$n ip -o link; done | grep -c ethwe; true`)
+		})
 		t.Run("own name", func(t *testing.T) {
 			run := words("run --rm --network slirp4netns -l weave.cidr=10.2.1.7/24 -h node --add-host far:192.0.2.7")
 			if got := good(t, h.client(append(run, lab.ImageName, "sh", "-c", "hostname -i; grep -c far /etc/hosts")...)); got != "10.2.1.7\n1" {

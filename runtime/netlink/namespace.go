@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	goruntime "runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -236,4 +238,19 @@ func explain(t runtime.Target, err error) error {
 		return fmt.Errorf("%w: %w; give a file such as /proc/PID/ns/net or /run/netns/NAME", ErrNoTarget, err)
 	}
 	return fmt.Errorf("open the network namespace of %s: %w", t.Text, err)
+}
+
+// Deserted reports whether a namespace that was named by a process has no process left. It may still exist: a descriptor or a closing socket
+// keeps it, with its interfaces. In doubt the answer is false.
+func Deserted(t runtime.Target) bool {
+	inhabits := func(dir string) bool {
+		var st unix.Stat_t
+		return unix.Stat(dir+"/ns/net", &st) == nil && (runtime.Identity{Dev: uint64(st.Dev), Inode: st.Ino}) == t.ID
+	}
+	if t.Kind != runtime.ByPID || inhabits("/proc/"+t.Text) {
+		return false
+	}
+	threads, _ := filepath.Glob("/proc/" + t.Text + "/task/*") // a process may outlive its first thread
+	all, _ := filepath.Glob("/proc/[0-9]*")
+	return len(all) > 0 && !slices.ContainsFunc(append(threads, all...), inhabits)
 }

@@ -13,8 +13,9 @@
 //	Attach ─────────────────────────────────────► Detach, Release
 //	Reserve ─► Lend ─► Moved ─► Reclaim ────────► Release
 //
-// A port is saved before its interface is made, and outlives the daemon. It ends with its namespace: Lost finds those that nobody reported.
-// A segment stays a few seconds longer than its last port, so that a restart of a container does not rebuild it.
+// A port is saved before its interface is made, and outlives the daemon. It ends with its namespace, or with the last process of its
+// container: Lost finds those that nobody reported. A segment stays a few seconds longer than its last port, so that a restart of a
+// container does not rebuild it.
 //
 // All methods may be called concurrently. One change is made at a time; lookups do not wait for it.
 //

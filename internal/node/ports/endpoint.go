@@ -120,17 +120,24 @@ func (ps *Ports) unwire(ctx context.Context, endpoint string, record func(Port))
 	if !known {
 		return p, nil
 	}
-	if w := ps.wiring(p.Segment); w != nil && !p.Unwired {
-		if !p.Waits() {
-			if err := w.Detach(ctx, p.Target, nil); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
-				ps.Log.Info("an interface is taken from a container without clearing up there", "target", p.Target.Text, "err", err)
-			}
-		}
-		if err := w.RemovePort(p.Target.HostPort()); err != nil { // its namespace may have no name any more
-			return p, err
-		}
+	if err := ps.removeInterface(ctx, p); err != nil {
+		return p, err
 	}
 	record(p)
 	ps.answerAgain(ctx, p.Target)
 	return p, nil
+}
+
+// removeInterface takes a port's interface from the kernel, if it has one.
+func (ps *Ports) removeInterface(ctx context.Context, p Port) error {
+	w := ps.wiring(p.Segment)
+	if w == nil || p.Unwired {
+		return nil
+	}
+	if !p.Waits() {
+		if err := w.Detach(ctx, p.Target, nil); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
+			ps.Log.Info("an interface is taken from a container without clearing up there", "target", p.Target.Text, "err", err)
+		}
+	}
+	return w.RemovePort(p.Target.HostPort()) // its namespace may have no name any more
 }

@@ -9,6 +9,7 @@ import (
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 )
 
 // Interface returns what the kernel shows of a port; false if there is no interface. Of one that an engine wires alone it is what that was given.
@@ -38,7 +39,7 @@ func (ps *Ports) Lost(ident string) (lost []Port) {
 		ps.removeIdle(time.Now())
 	}
 	for p := range list {
-		if !ps.lives(p) {
+		if !ps.lives(p) || ps.removeDeserted(p) {
 			ps.Log.Info("a container is gone", "target", p.Target.Text, "ident", p.Ident(), "segment", p.Segment)
 			ps.forget(p)
 			lost = append(lost, p)
@@ -58,6 +59,13 @@ func (ps *Ports) lives(p Port) bool {
 	}
 	_, err := ps.Common.Resolve(p.Endpoint.Sandbox)
 	return err == nil
+}
+
+// removeDeserted removes the interface of a container that has ended while its namespace lingers, and reports whether it did. Podman's service
+// may hold a namespace for minutes, and the interface would answer for the container's addresses. Drivers release their ports themselves.
+func (ps *Ports) removeDeserted(p Port) bool {
+	w := ps.wiring(p.Segment)
+	return w != nil && p.Endpoint.ID == "" && runtime.IsEngineID(p.ID) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
 }
 
 // Supplanted forgets the ports of a namespace that has gone and whose number t has got. Where the kernel does not tell, it is taken for gone if t

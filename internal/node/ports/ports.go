@@ -154,8 +154,11 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	}); err != nil {
 		return nil, err
 	}
-	for _, other := range ps.Of(now.Ident()) { // of an earlier start of the container
+	for _, other := range ps.Of(now.Ident()) { // of an earlier start of the container, whose namespace may linger
 		if other.Segment == now.Segment && other.Endpoint.ID == "" && other.Target.ID != now.Target.ID {
+			if err := ps.removeInterface(ctx, other); err != nil {
+				warnings = append(warnings, "the interface of the container's last start is still there: "+err.Error())
+			}
 			ps.forget(other)
 		}
 	}

@@ -325,6 +325,21 @@ func TestContainerRestartedInANamespaceWithTheSameNumber(t *testing.T) {
 	}
 }
 
+// The namespace of a container's last start may linger. Its interface must not.
+func TestContainerRestartedInAnotherNamespace(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	for inode := range uint64(2) {
+		p := at(7+inode, 0, "10.32.0.1/12")
+		if _, err := ps.Attach(t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+		if _, there := k.made[0][p.Target.HostPort()]; !there || len(k.made[0]) != 1 {
+			t.Errorf("start %d: the interfaces are %v", inode, k.made[0])
+		}
+	}
+}
+
 // Only what we attached is asked about, by the MAC and an address that it has from us.
 func TestTakesLong(t *testing.T) {
 	k, st := newKernel(t)
