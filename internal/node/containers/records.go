@@ -49,6 +49,11 @@ func (r *record) ask(specs []api.AddressSpec, names []string) {
 	}
 }
 
+// aliases returns a container's aliases. Docker 25 and later list its host name among them, which is left out if it stems from an earlier name.
+func (r *record) aliases(c runtime.Container) []string {
+	return slices.DeleteFunc(slices.Clone(c.Aliases), func(alias string) bool { return r.Renamed && alias == c.Hostname })
+}
+
 // records are what is known of engines' containers, by their ids.
 type records struct {
 	store *store.Store
@@ -169,13 +174,14 @@ func (cs *Containers) ownNames(c runtime.Container) []string {
 	}
 	domain := cs.Cfg.Names.Domain
 	names := []string{qualified(c)}
-	if r, _ := cs.recall(c.ID); names[0] == "" || r.Renamed {
+	r, _ := cs.recall(c.ID)
+	if names[0] == "" || r.Renamed {
 		names = nil
 		if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {
 			names = append(names, domain.Complete(name))
 		}
 	}
-	for _, alias := range c.Aliases {
+	for _, alias := range r.aliases(c) {
 		name := domain.Complete(alias)
 		if _, err := dns.ParseDomain(name); err != nil {
 			cs.Log.Info("an alias of a container cannot be a name here", "container", c.Name, "alias", alias, "err", err)

@@ -50,7 +50,7 @@ func (cs *Containers) rename(ctx context.Context, c runtime.Container, was strin
 		if slices.ContainsFunc(now, isOld) {
 			continue
 		}
-		r.Renamed = r.Renamed || c.Shimmed() && isOld(qualified(c))
+		r.Renamed = r.Renamed || c.Shimmed() && (isOld(qualified(c)) || isOld(c.Hostname))
 		if slices.ContainsFunc(r.Names, isOld) {
 			r.Names = append(slices.DeleteFunc(r.Names, isOld), now...)
 		}
@@ -60,7 +60,7 @@ func (cs *Containers) rename(ctx context.Context, c runtime.Container, was strin
 				err = cs.Names.Register(ctx, c.ID, now, []netip.Prefix{netip.PrefixFrom(had.Addr, 0)})
 			}
 		}
-		if err == nil && !slices.ContainsFunc(c.Aliases, isOld) {
+		if err == nil && !slices.ContainsFunc(r.aliases(c), isOld) {
 			err = cs.Names.Unregister(ctx, c.ID, old, netip.Addr{})
 		}
 		if err != nil {
