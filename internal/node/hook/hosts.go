@@ -2,7 +2,11 @@ package hook
 
 import (
 	"os"
+	"os/signal"
 	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/textfile"
@@ -30,4 +34,29 @@ func hostsOf(h runtime.Hook, reply api.HookReply) (path string, _ runtime.Hosts)
 		path = c.HostsPath
 	}
 	return path, runtime.Hosts{Hostname: c.Hostname, Addresses: reply.Addresses}
+}
+
+// stallLimit is how long stall keeps a writer waiting at most.
+const stallLimit = time.Second
+
+// stall makes a process that opens a file for writing wait until resume is called. It takes a lease (fcntl(2)), and does nothing where the kernel
+// grants none.
+func stall(path string) (resume func()) {
+	f, err := os.Open(path)
+	if err != nil {
+		return func() {}
+	}
+	waits := make(chan os.Signal, 1)
+	signal.Notify(waits, unix.SIGIO)
+	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	go func() {
+		if _, ok := <-waits; ok {
+			time.AfterFunc(stallLimit, func() { f.Close() })
+		}
+	}()
+	return func() {
+		signal.Stop(waits)
+		close(waits)
+		f.Close()
+	}
 }

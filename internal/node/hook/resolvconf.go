@@ -136,12 +136,14 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 	if err != nil {
 		return err
 	}
+	engines := h.Container.ResolvPath
 	if path, hosts := hostsOf(h, reply); path != "" {
+		resume := stall(engines) // Podman writes /etc/hosts, then resolv.conf, and then starts the container
 		if _, err = written(ctx, path, watching); err == nil {
 			err = WriteHosts(path, hosts)
 		}
+		resume()
 	}
-	engines := h.Container.ResolvPath
 	if err != nil || engines == "" || !r.Server.IsValid() {
 		return err
 	}
