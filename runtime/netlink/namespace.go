@@ -241,7 +241,7 @@ func explain(t runtime.Target, err error) error {
 }
 
 // Deserted reports whether a namespace that was named by a process has no process left. It may still exist: a descriptor or a closing socket
-// keeps it, with its interfaces. In doubt the answer is false.
+// keeps it, with its interfaces. Only processes that the caller may inspect count.
 func Deserted(t runtime.Target) bool {
 	inhabits := func(dir string) bool {
 		var st unix.Stat_t

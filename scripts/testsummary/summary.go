@@ -74,7 +74,7 @@ func (s *summary) add(e event) {
 	}
 }
 
-// entry returns the value for k, making it when there is none.
+// entry returns m[k], and allocates it first if it is missing.
 func entry[K comparable, V any](m map[K]*V, k K) *V {
 	if m[k] == nil {
 		m[k] = new(V)

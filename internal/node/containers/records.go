@@ -49,7 +49,7 @@ func (r *record) ask(specs []api.AddressSpec, names []string) {
 	}
 }
 
-// aliases returns a container's aliases. Docker 25 and later list its host name among them, which is left out if it stems from an earlier name.
+// aliases returns a container's aliases. Docker 26 lists its host name among them, which is left out if it stems from an earlier name.
 func (r *record) aliases(c runtime.Container) []string {
 	return slices.DeleteFunc(slices.Clone(c.Aliases), func(alias string) bool { return r.Renamed && alias == c.Hostname })
 }

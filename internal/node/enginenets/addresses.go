@@ -22,7 +22,7 @@ import (
 const (
 	// holderPrefix begins what the allocator knows the holders of engines' addresses by.
 	holderPrefix = "docker:"
-	// pluginMark distinguishes the holders of CNI and netavark from Docker's.
+	// pluginMark distinguishes the holders of CNI and netavark from Docker's. The previous release reads it too.
 	pluginMark = "#plugin-"
 	// startTime is how long it may take from the request of an address until a container has it.
 	startTime = time.Minute
