@@ -3,7 +3,6 @@ package containers
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -107,12 +106,7 @@ func (cs *Containers) settle(ctx context.Context) error {
 	if cs.ReportUse(); cs.Subnets == nil {
 		return nil
 	}
-	return cs.Subnets.Settle(ctx, func() (used []netip.Prefix) {
-		for _, p := range cs.Ports.Endpoints() {
-			used = append(used, p.Endpoint.Addresses...)
-		}
-		return used
-	})
+	return cs.Subnets.Settle(ctx)
 }
 
 // Adopt makes the allocator know what is attached, and free what belonged to

@@ -37,6 +37,7 @@ type Endpoints struct {
 // Subnets gives out addresses: see enginenets.Subnets.
 type Subnets interface {
 	Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error)
+	Unpin(list ...netip.Prefix)
 	Free(ctx context.Context, list ...netip.Prefix) error
 }
 

@@ -22,6 +22,7 @@ var common = netip.MustParsePrefix("10.32.0.0/16")
 // host stands for all that endpoints work with.
 type host struct {
 	taken  []netip.Prefix
+	pinned []netip.Prefix
 	spaces map[string]runtime.Target // namespaces by path
 	ports  map[string]ports.Port     // by endpoint
 	fails  error
@@ -37,7 +38,7 @@ func (h *host) Take(_ context.Context, _ ports.Driver, subnet, part netip.Prefix
 			p = netip.PrefixFrom(want, subnet.Bits())
 		}
 		if !slices.Contains(h.taken, p) {
-			h.taken = append(h.taken, p)
+			h.taken, h.pinned = append(h.taken, p), append(h.pinned, p)
 			return p, nil
 		}
 		if want.IsValid() {
@@ -47,8 +48,10 @@ func (h *host) Take(_ context.Context, _ ports.Driver, subnet, part netip.Prefix
 	return netip.Prefix{}, errors.New("no more")
 }
 
+func (h *host) Unpin(list ...netip.Prefix) { h.pinned = runtime.Remove(h.pinned, list) }
+
 func (h *host) Free(_ context.Context, list ...netip.Prefix) error {
-	h.taken = runtime.Remove(h.taken, list)
+	h.taken = runtime.Remove(h.taken, runtime.Remove(list, h.pinned))
 	return nil
 }
 

@@ -56,7 +56,10 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {
 		return api.Endpoint{}, err
 	}
-	if err = e.join(ctx, req, &p); err == nil {
+	if err = e.join(ctx, req, &p); p.Endpoint.Leased {
+		e.Subnets.Unpin(p.Endpoint.Reply.Addresses...)
+	}
+	if err == nil {
 		return p.Endpoint.Reply, nil
 	}
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)

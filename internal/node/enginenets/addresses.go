@@ -24,10 +24,6 @@ const (
 	holderPrefix = "docker:"
 	// pluginMark distinguishes the holders of CNI and netavark from Docker's. The previous release reads it too.
 	pluginMark = "#plugin-"
-	// startTime is how long it may take from the request of an address until a container has it.
-	startTime = time.Minute
-	// undoTime is for giving back what came too late.
-	undoTime = 5 * time.Second
 	// takeTime bounds the wait for an address, so that the reason reaches dockerd in time.
 	takeTime = 4 * time.Second
 )
@@ -37,12 +33,14 @@ type Subnets struct {
 	Range     netip.Prefix // that tickets are of
 	Addresses Addresses
 	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
+	Endpoints func() []ports.Port   // lists the ports that use such addresses
 	Log       *slog.Logger
 
 	picking sync.Mutex // one choice of a ticket at a time
+	freeing sync.Mutex // one release at a time
 
-	mu    sync.Mutex
-	asked map[string]time.Time // since when an address is promised, by key; not there: an earlier daemon gave it
+	mu   sync.Mutex
+	pins map[string]pin // by holder
 }
 
 // newHolder returns an ident for the allocator. With a ticket it names the address, by which hosts of all releases know that it is in use.
@@ -87,10 +85,15 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, takeTime)
 	defer cancel()
-	return n.cfg.Subnets.Take(ctx, ports.Docker, p.subnet, p.part, want)
+	got, err := n.cfg.Subnets.Take(ctx, ports.Docker, p.subnet, p.part, want)
+	if err == nil {
+		n.cfg.Subnets.offer(got, time.Now().Add(startTime))
+	}
+	return got, err
 }
 
 // Take gets an address of a subnet: want if that is valid, otherwise one of part, or of the whole subnet if part is not valid either.
+// The address is pinned. The caller must call Unpin once a port has it, or none will.
 func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error) {
 	p := pool{subnet.Masked(), cmp.Or(part, subnet).Masked()}
 	if want.IsValid() && !p.subnet.Contains(want) {
@@ -142,12 +145,10 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 
 // allocate has the allocator choose: the subnet is of its range.
 func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
-	holder := t.newHolder("")
-	got, err := s.Addresses.AllocateFor(ctx, holder, t.part, false)
-	if err != nil {
-		return netip.Addr{}, err
-	}
-	return got.Addr(), s.promise(ctx, holder, got.Addr(), got.Addr().String())
+	return s.pinned(ctx, t.newHolder(""), func(holder string) (netip.Addr, string, error) {
+		got, err := s.Addresses.AllocateFor(ctx, holder, t.part, false)
+		return got.Addr(), got.Addr().String(), err
+	})
 }
 
 // tries is how many tickets of an address are asked for.
@@ -158,41 +159,30 @@ var errInUse = errors.New("in use")
 // claim takes an address that somebody chose.
 func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	key, holder := t.key(a), t.newHolder("")
+	taken := fmt.Errorf("the address %s is %w, by another container of the network", a, errInUse)
 	if !t.own() {
 		holder = t.newHolder(key)
+		// The address may have a later ticket, while its first one is free again.
+		if held, err := s.held(ctx); err != nil || held[key].Ident != "" {
+			return cmp.Or(err, taken)
+		}
 	}
 	for after := range uint32(tries) {
 		ticket := t.try(a, after)
-		err := s.Addresses.ClaimFor(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()), false, false)
+		_, err := s.pinned(ctx, holder, func(holder string) (netip.Addr, string, error) {
+			return ticket, key, s.Addresses.ClaimFor(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()), false, false)
+		})
 		switch {
-		case err == nil:
-			return s.promise(ctx, holder, ticket, key)
-		case ctx.Err() != nil:
+		case err == nil || ctx.Err() != nil:
 			return err
 		case strings.Contains(err.Error(), holderPrefix+key+"#"): // whose ticket the error is about, which would tell a user nothing
-			return fmt.Errorf("the address %s is %w, by another container of the network", a, errInUse)
+			return taken
 		case !strings.Contains(err.Error(), "owned by") || strings.HasSuffix(err.Error(), "not reachable"): // the ticket may be free
 			return err
 		case t.own() || after == tries-1:
 			return fmt.Errorf("the address %s is %w (%w)", a, errInUse, err)
 		}
 	}
-	return nil
-}
-
-// promise notes that an address is an engine's; if the engine does not wait any more it is given back.
-func (s *Subnets) promise(ctx context.Context, holder string, ticket netip.Addr, key string) error {
-	if ctx.Err() != nil {
-		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
-		defer cancel()
-		return errors.Join(ctx.Err(), s.Addresses.Free(undo, holder, ticket))
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.asked == nil {
-		s.asked = map[string]time.Time{}
-	}
-	s.asked[key] = time.Now()
 	return nil
 }
 
@@ -240,94 +230,3 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use", t.part)
 }
 
-// ReleaseAddress implements plugin.Driver. An address that nobody has is no error: dockerd says so more than once after a crash.
-func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) error {
-	p, err := parsePool(id)
-	if err != nil || a == p.subnet.Addr() { // which is what Docker was told of the gateway that there is not
-		return err
-	}
-	ofDocker := func(holder string) bool { return !strings.Contains(holder, pluginMark) } // a plugin may have it by now
-	return n.cfg.Subnets.freeIf(ctx, ofDocker, netip.PrefixFrom(a, p.subnet.Bits()))
-}
-
-// Free releases addresses that Take returned, even if ctx has ended. It ignores others.
-func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
-	return s.freeIf(ctx, func(string) bool { return true }, list...)
-}
-
-// freeIf is like Free, but only for addresses whose holder matches.
-func (s *Subnets) freeIf(ctx context.Context, match func(holder string) bool, list ...netip.Prefix) error {
-	if s == nil || len(list) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
-	defer cancel()
-	held, err := s.held(ctx)
-	for _, p := range list {
-		if h, ok := held[s.key(p)]; ok && match(h.Ident) {
-			err = errors.Join(err, s.free(ctx, h))
-		}
-	}
-	return err
-}
-
-func (s *Subnets) free(ctx context.Context, h ipam.Holding) error {
-	s.mu.Lock()
-	delete(s.asked, called(h))
-	s.mu.Unlock()
-	return s.Addresses.Free(ctx, h.Ident, h.CIDR.Addr())
-}
-
-// promised reports whether this daemon has given out an address.
-func (s *Subnets) promised(p netip.Prefix) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return !s.asked[s.key(p)].IsZero()
-}
-
-// held lists what our holders have, by key.
-func (s *Subnets) held(ctx context.Context) (map[string]ipam.Holding, error) {
-	all, err := s.Addresses.Holdings(ctx)
-	if err != nil {
-		return nil, err
-	}
-	out := map[string]ipam.Holding{}
-	for _, h := range all {
-		if strings.HasPrefix(h.Ident, holderPrefix) {
-			out[called(h)] = h
-		}
-	}
-	return out, nil
-}
-
-// Settle frees the addresses that are not used, but for those that were taken a moment ago.
-func (s *Subnets) Settle(ctx context.Context, inUse func() []netip.Prefix) error {
-	held, err := s.held(ctx)
-	if err != nil {
-		return err
-	}
-	used := map[string]bool{}
-	for _, p := range inUse() { // after held: what was taken since is not there
-		used[s.key(p)] = true
-	}
-	s.mu.Lock()
-	for key, since := range s.asked {
-		used[key] = used[key] || time.Since(since) < startTime
-	}
-	s.mu.Unlock()
-	for key, h := range held {
-		if used[key] {
-			continue
-		}
-		s.Log.Info("an address of a container that has gone is free again", "address", key)
-		if err := s.free(ctx, h); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// key is that of an endpoint's address.
-func (s *Subnets) key(p netip.Prefix) string {
-	return tickets{p.Masked(), s.Range}.key(p.Addr())
-}

@@ -21,6 +21,9 @@
 // Which containers there are is the engine's to know, and it keeps that over restarts. An address is the engine's from RequestAddress to
 // ReleaseAddress. While no daemon runs nobody hears of a release, so Settle compares notes when there is one again.
 //
+// A release names an address only, and may come late or twice. So an address is freed only while no port has it and it is not pinned. A pin
+// lasts from before the allocator is asked until a port has the address.
+//
 // All methods may be called concurrently. Goroutines are started by Follow only.
 //
 // What does not belong here: the protocols (runtime/plugin), how interfaces are made (Wiring), names of containers.

@@ -95,21 +95,21 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 		return e.MAC, err
 	}
 	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Common, e.Network), e.Addresses[0].Addr().String()))
-	var claimed []netip.Prefix
+	var pinned []netip.Prefix
 	for _, p := range e.Addresses {
-		if k.Ours && !n.cfg.Subnets.Reserved(p.Addr()) && (p.Addr().Is6() || n.cfg.Subnets.promised(p)) { // otherwise Docker chose it, or an earlier daemon granted it
-			continue
+		// Without an offer Docker chose the address, or an earlier daemon granted it. An IPv6 address need not have a ticket.
+		if !k.Ours || n.cfg.Subnets.Reserved(p.Addr()) || !n.cfg.Subnets.accept(p) && p.Addr().Is4() {
+			if _, err = n.cfg.Subnets.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
+				break
+			}
 		}
-		if _, err = n.cfg.Subnets.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
-			break
-		}
-		claimed = append(claimed, p)
+		pinned = append(pinned, p)
 	}
 	if err = cmp.Or(err, ctx.Err()); err == nil { // dockerd does not delete an endpoint that it gave up on
 		err = n.Reserve(ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, Leased: !k.Ours}, e.MAC)
 	}
-	if err != nil {
-		err = errors.Join(err, n.cfg.Subnets.Free(ctx, claimed...))
+	if n.cfg.Subnets.Unpin(pinned...); err != nil {
+		err = errors.Join(err, n.cfg.Subnets.Free(ctx, pinned...))
 	}
 	return e.MAC, err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -254,6 +255,7 @@ func hosts(t *testing.T) (one, two host) {
 			Drivers: []string{"weavemesh", "weave"}, Local: "weave",
 			Overlap: func(netip.Prefix) string { return "" }, SetAside: func([]netip.Prefix) error { return nil }, Store: st, Log: slog.New(slog.DiscardHandler),
 		}
+		h.cfg.Subnets.Endpoints = func() []ports.Port { return slices.Collect(maps.Values(h.wires.ports)) }
 		if h.Nets, err = Open(h.cfg); err != nil {
 			t.Fatal(err)
 		}
@@ -432,7 +434,7 @@ func TestRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	subnets := one.cfg.Subnets
-	subnets.asked = nil
+	subnets.pins = nil
 	again, err := Open(one.cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -440,7 +442,7 @@ func TestRestart(t *testing.T) {
 	if got := again.CommonID(one.docker.network("shop").ID); got != "common-shop" {
 		t.Errorf("the network is %q", got)
 	}
-	if err := subnets.Settle(t.Context(), func() []netip.Prefix { return one.wires.ports["e1"].Addresses }); err != nil {
+	if err := subnets.Settle(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if held, err := subnets.held(t.Context()); err != nil || len(held) != 1 || held[kept.String()+"/20"].Ident == "" {
@@ -596,17 +598,5 @@ func TestHostWithoutAddresses(t *testing.T) {
 			t.Fatalf("container %d: %v, %v", i, a, err)
 		}
 		seen[a] = true
-	}
-}
-
-// dockerd releases the addresses of its last boot late. One that a plugin has taken meanwhile stays taken.
-func TestLateRelease(t *testing.T) {
-	one, _ := hosts(t)
-	for _, d := range []ports.Driver{ports.Docker, ports.Plugin} {
-		p, err := one.cfg.Subnets.Take(t.Context(), d, common, common, netip.Addr{})
-		err = errors.Join(err, one.ReleaseAddress(t.Context(), pool{common, common}.String(), p.Addr()))
-		if held, _ := one.cfg.Subnets.held(t.Context()); err != nil || (len(held) == 1) != (d == ports.Plugin) {
-			t.Errorf("%s: %v, %v", d, held, err)
-		}
 	}
 }

@@ -1,0 +1,172 @@
+package enginenets
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/ipam"
+)
+
+const (
+	// startTime is how long dockerd may take from RequestAddress to CreateEndpoint.
+	startTime = time.Minute
+	// undoTime bounds a release whose caller has given up.
+	undoTime = 5 * time.Second
+)
+
+// A pin keeps an address from being freed while it is on its way to a port.
+type pin struct {
+	key   string    // "" until the allocator has answered
+	until time.Time // the end of an offer to dockerd; zero while a call of this daemon has the pin
+}
+
+func (p pin) offered() bool { return !p.until.IsZero() }
+
+// pinned pins a holder and calls ask, which returns the holder's ticket and key. It gives the ticket back if ctx has ended meanwhile.
+func (s *Subnets) pinned(ctx context.Context, holder string, ask func(holder string) (netip.Addr, string, error)) (netip.Addr, error) {
+	s.mu.Lock()
+	if s.pins == nil {
+		s.pins = map[string]pin{}
+	}
+	s.pins[holder] = pin{}
+	s.mu.Unlock()
+	ticket, key, err := ask(holder)
+	if err == nil && ctx.Err() != nil {
+		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+		defer cancel()
+		err = errors.Join(ctx.Err(), s.Addresses.Free(undo, holder, ticket))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pins[holder] = (pin{key: key}); err != nil {
+		delete(s.pins, holder)
+	}
+	return ticket, err
+}
+
+// offer hands the pin of an address to dockerd, which may never come back for it.
+func (s *Subnets) offer(p netip.Prefix, until time.Time) { s.repin(p, false, until) }
+
+// accept takes the pin of an address back from dockerd. It reports whether there was an offer.
+func (s *Subnets) accept(p netip.Prefix) bool { return s.repin(p, true, time.Time{}) }
+
+func (s *Subnets) repin(p netip.Prefix, offered bool, until time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for holder, was := range s.pins {
+		if was.key == s.key(p) && was.offered() == offered {
+			s.pins[holder] = pin{was.key, until}
+			return true
+		}
+	}
+	return false
+}
+
+// Unpin ends the pins of addresses that Take returned. It ignores other addresses.
+func (s *Subnets) Unpin(list ...netip.Prefix) {
+	if s == nil {
+		return
+	}
+	keys := s.keys(list)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.pins, func(_ string, p pin) bool { return !p.offered() && slices.Contains(keys, p.key) })
+}
+
+// ReleaseAddress implements plugin.Driver. An address that nobody has is no error: dockerd releases it again after a crash.
+func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) error {
+	p, err := parsePool(id)
+	if err != nil || a == p.subnet.Addr() { // Docker has that address for a gateway that does not exist
+		return err
+	}
+	address := netip.PrefixFrom(a, p.subnet.Bits())
+	if n.cfg.Subnets.accept(address) {
+		n.cfg.Subnets.Unpin(address)
+	}
+	return n.cfg.Subnets.Free(ctx, address)
+}
+
+// Free releases those of the addresses that are not in use, even if ctx has ended. It ignores addresses that Take did not return.
+func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
+	if s == nil || len(list) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	defer cancel()
+	keys := s.keys(list)
+	_, err := s.release(ctx, func(key string) bool { return slices.Contains(keys, key) })
+	return err
+}
+
+// Settle releases all addresses that are not in use.
+func (s *Subnets) Settle(ctx context.Context) error {
+	freed, err := s.release(ctx, func(string) bool { return true })
+	for _, key := range freed {
+		s.Log.Info("an address of a container that has gone is free again", "address", key)
+	}
+	return err
+}
+
+// release frees the addresses that match, are not pinned and belong to no port. It returns their keys.
+// It reads holders, pins and ports in this order: an address is pinned before it is held, and has its port before it is unpinned.
+func (s *Subnets) release(ctx context.Context, match func(key string) bool) (freed []string, err error) {
+	s.freeing.Lock()
+	defer s.freeing.Unlock()
+	held, err := s.held(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	s.mu.Lock()
+	maps.DeleteFunc(s.pins, func(_ string, p pin) bool { return p.offered() && now.After(p.until) })
+	maps.DeleteFunc(held, func(key string, h ipam.Holding) bool {
+		_, pinned := s.pins[h.Ident]
+		return pinned || !match(key)
+	})
+	s.mu.Unlock()
+	for _, port := range s.Endpoints() {
+		for _, p := range port.Endpoint.Addresses {
+			delete(held, s.key(p))
+		}
+	}
+	for key, h := range held {
+		if failed := s.Addresses.Free(ctx, h.Ident, h.CIDR.Addr()); failed != nil {
+			err = errors.Join(err, failed)
+			continue
+		}
+		freed = append(freed, key)
+	}
+	return freed, err
+}
+
+// held returns the holdings of engines' addresses by key.
+func (s *Subnets) held(ctx context.Context) (map[string]ipam.Holding, error) {
+	all, err := s.Addresses.Holdings(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := map[string]ipam.Holding{}
+	for _, h := range all {
+		if strings.HasPrefix(h.Ident, holderPrefix) {
+			out[called(h)] = h
+		}
+	}
+	return out, nil
+}
+
+// key returns the key of an endpoint's address.
+func (s *Subnets) key(p netip.Prefix) string {
+	return tickets{p.Masked(), s.Range}.key(p.Addr())
+}
+
+func (s *Subnets) keys(list []netip.Prefix) (keys []string) {
+	for _, p := range list {
+		keys = append(keys, s.key(p))
+	}
+	return keys
+}

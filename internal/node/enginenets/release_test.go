@@ -1,0 +1,148 @@
+package enginenets
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/plugin"
+)
+
+// interrupted is an allocator that calls after between granting an address and answering.
+type interrupted struct {
+	Addresses
+	after func()
+}
+
+func (i interrupted) AllocateFor(ctx context.Context, ident string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
+	defer i.after()
+	return i.Addresses.AllocateFor(ctx, ident, subnet, container)
+}
+
+func (i interrupted) ClaimFor(ctx context.Context, ident string, p netip.Prefix, force, container bool) error {
+	defer i.after()
+	return i.Addresses.ClaimFor(ctx, ident, p, force, container)
+}
+
+// No address has two owners and none is lost, whenever and however often addresses are released.
+func TestReleasesInAnyOrder(t *testing.T) {
+	one, _ := hosts(t)
+	one.create(t, "shop", "weavemesh", "")
+	ctx, s := t.Context(), one.cfg.Subnets
+	allocator := s.Addresses
+	rapid.Check(t, func(t *rapid.T) {
+		network := one.docker.network(rapid.SampledFrom([]string{"weave", "shop"}).Draw(t, "network"))
+		subnet := network.Subnets[0].Prefix
+		id := pool{subnet, subnet}.String()
+		var given, taken, offered []netip.Prefix // at any time; to plugins, and to dockerd, which have no port yet
+		must := func(err error) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		pop := func(list *[]netip.Prefix) netip.Prefix {
+			if len(*list) == 0 {
+				t.Skip()
+			}
+			i := rapid.IntRange(0, len(*list)-1).Draw(t, "which")
+			defer func() { *list = slices.Delete(*list, i, i+1) }()
+			return (*list)[i]
+		}
+		release := func() {
+			if len(given) == 0 {
+				return
+			}
+			switch p := rapid.SampledFrom(given).Draw(t, "address"); rapid.IntRange(0, 3).Draw(t, "release") {
+			case 0:
+				must(s.Free(ctx, p))
+			case 1:
+				must(one.ReleaseAddress(ctx, id, p.Addr()))
+			case 2:
+				must(s.Settle(ctx))
+			case 3:
+				s.repin(p, true, time.Unix(1, 0)) // dockerd's offer has expired
+			}
+		}
+		s.Addresses = interrupted{allocator, release}
+		made := 0
+		t.Repeat(map[string]func(*rapid.T){
+			"release": func(*rapid.T) { release() },
+			"take": func(*rapid.T) {
+				p, err := s.Take(ctx, ports.Plugin, subnet, subnet, netip.Addr{})
+				must(err)
+				given, taken = append(given, p), append(taken, p)
+			},
+			"join": func(*rapid.T) {
+				p := pop(&taken)
+				made++
+				must(one.wires.Reserve(ports.Endpoint{ID: fmt.Sprint(made), Addresses: []netip.Prefix{p}}, runtime.MAC{}))
+				s.Unpin(p)
+			},
+			"request": func(*rapid.T) {
+				p, err := one.RequestAddress(ctx, id, netip.Addr{})
+				must(err)
+				given, offered = append(given, p), append(offered, p)
+			},
+			"create": func(*rapid.T) { // fails if the address was released and given out again
+				made++
+				_, _ = one.CreateEndpoint(ctx, plugin.Endpoint{ID: fmt.Sprint(made), Network: network.ID, Addresses: []netip.Prefix{pop(&offered)}})
+			},
+			"end": func(t *rapid.T) {
+				if len(one.wires.ports) == 0 {
+					t.Skip()
+				}
+				delete(one.wires.ports, rapid.SampledFrom(slices.Sorted(maps.Keys(one.wires.ports))).Draw(t, "port"))
+			},
+			"": func(t *rapid.T) {
+				owned := slices.Clone(taken)
+				for _, p := range one.wires.ports {
+					owned = append(owned, p.Endpoint.Addresses...)
+				}
+				held, err := s.held(ctx)
+				must(err)
+				for _, p := range owned {
+					if held[s.key(p)].Ident == "" {
+						t.Fatalf("%s is free, or has two owners, of %v", p, owned)
+					}
+					delete(held, s.key(p))
+				}
+			},
+		})
+		clear(one.wires.ports)
+		s.Unpin(taken...)
+		for _, p := range given {
+			must(one.ReleaseAddress(ctx, id, p.Addr()))
+		}
+		if held, err := s.held(ctx); err != nil || len(held)+len(s.pins) > 0 {
+			t.Fatalf("left: %v and %v, %v", held, s.pins, err)
+		}
+	})
+}
+
+// An address that has its second ticket is not given out again when the first one is free.
+func TestSecondTicket(t *testing.T) {
+	one, _ := hosts(t)
+	ctx, s := t.Context(), one.cfg.Subnets
+	subnet, a := netip.MustParsePrefix("172.18.0.0/24"), netip.MustParseAddr("172.18.0.2")
+	first := tickets{subnet, span}.of(a)
+	if err := s.Addresses.ClaimFor(ctx, "other", netip.PrefixFrom(first, span.Bits()), false, false); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Take(ctx, ports.Plugin, subnet, subnet, a); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Addresses.Free(ctx, "other", first); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Take(ctx, ports.Plugin, subnet, subnet, a); err == nil {
+		t.Errorf("%s was given out twice", a)
+	}
+}
