@@ -126,7 +126,7 @@ var rooms = map[string]room{
 		above: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
 	},
 	"internal/node/endpoints": {
-		may:   []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime"},
+		may:   []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
 		above: "plugins ask for an interface in a network; how it is made, and who may talk to it, is for others to say",
 	},
 	"internal/node/cniplugin": {

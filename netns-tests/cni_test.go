@@ -201,12 +201,50 @@ func TestCNICalls(t *testing.T) {
 		good(t, ran(h.call(t, "weave-net", "GC", config("1.1.0", ""))))
 		fails(3, "no interface eth0", "CHECK", config("1.1.0", ""), env...)
 	})
+	t.Run("ipam", func(t *testing.T) { // an address manager answers with its own addresses only
+		env := []string{"CNI_CONTAINERID=c2", "CNI_IFNAME=eth1", env[2]}
+		chained := config("1.0.0", `,"ipam":{"type":"weave-ipam"},"prevResult":{"interfaces":[{"name":"lo"}],"ips":[{"address":"192.0.2.1/24"}]}`)
+		if got, r := h.call(t, "weave-ipam", "ADD", chained, env...); len(got.IPs) != 1 || len(got.Interfaces) != 0 || got.address(t) == "192.0.2.1" {
+			t.Errorf("%v", r)
+		}
+		good(t, ran(h.call(t, "weave-ipam", "DEL", chained, env...)))
+	})
+	// other is an address manager that logs its commands.
+	commands := filepath.Join(t.TempDir(), "commands")
+	must(t, os.WriteFile(filepath.Join(h.bin, "other"), []byte(`#!/bin/sh
+echo $CNI_COMMAND >>`+commands+`
+[ $CNI_COMMAND != ADD ] || echo '{"ips":[{"address":"192.0.2.2/24","gateway":"192.0.2.1"},{"address":"2001:db8::2/64"}],"routes":[{"dst":"2001:db8:1::/64"},
+	{"dst":"198.51.100.0/24","mtu":1200,"advmss":1100,"priority":7,"table":9},{"dst":"203.0.113.0/24","scope":253}]}'
+`), 0o755))
+	delegated := config("1.1.0", `,"ipam":{"type":"other"},"runtimeConfig":{"aliases":["www"]}`)
+	t.Run("delegated", func(t *testing.T) {
+		got, r := h.call(t, "weave-net", "ADD", delegated, env...)
+		result, routes := good(t, r), good(t, ns.Run(t.Context(), nil, "", "ip", "route", "show", "table", "all"))
+		for _, want := range []string{`"mtu": 1200`, `"advmss": 1100`, `"priority": 7`, `"table": 9`, `"scope": 253`, `"gateway": "192.0.2.1"`, "2001:db8:1::/64"} {
+			if !strings.Contains(result, want) {
+				t.Errorf("no %s in %s", want, result)
+			}
+		}
+		for _, want := range []string{"198.51.100.0/24 via 192.0.2.1 dev eth0 table 9 metric 7 onlink mtu 1200 advmss 1100", "203.0.113.0/24 dev eth0 scope link", "2001:db8:1::/64 dev eth0"} {
+			if !strings.Contains(routes, want) {
+				t.Errorf("no %q in\n%s", want, routes)
+			}
+		}
+		if text := run(t, l.Hosts[0], "dns-lookup", "www"); !strings.Contains(text, got.address(t)) {
+			t.Errorf("the alias has the addresses %q", text)
+		}
+	})
 	t.Run("down", func(t *testing.T) { // containers end whether weave runs or not
 		good(t, ran(h.call(t, "weave-net", "ADD", config("1.0.0", ""), env...)))
 		run(t, l.Hosts[0], "stop")
 		good(t, ran(h.call(t, "weave-net", "DEL", config("1.0.0", ""), env...)))
 		if text := good(t, ns.Run(t.Context(), nil, "", "ip", "-o", "link")); strings.Contains(text, "eth0") {
 			t.Errorf("it still has %s", text)
+		}
+		good(t, ran(h.call(t, "weave-net", "DEL", delegated, env[0], env[1], "CNI_NETNS="+commands))) // a namespace that is unmounted already
+		fails(11, "weave launch", "GC", delegated)
+		if text, err := os.ReadFile(commands); err != nil || string(text) != "ADD\nDEL\nGC\n" {
+			t.Errorf("the address manager got %q, %v", text, err)
 		}
 		launch(t, l.Hosts[0])
 		eventually(t, settle, func() error {
@@ -257,6 +295,46 @@ func TestCNIWithOtherPlugins(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A MAC address that a later plugin sets is the container's own. One that the container sets is forged.
+func TestCNITunedMAC(t *testing.T) {
+	l := mesh(t, lab.Config{Hosts: 1})
+	h := withCNI(t, l.Hosts[0])
+	const tuned, checked, forged = "02:11:22:33:44:01", "02:11:22:33:44:02", "02:11:22:33:44:03"
+	chain := `{"cniVersion":"1.0.0","name":"tuned","plugins":[{"type":"weave-net"},{"type":"tuning","mac":"` + tuned + `","mtu":1300}]}`
+	must(t, os.WriteFile(filepath.Join(h.conf, "tuned.conflist"), []byte(chain), 0o644))
+	ns, err := h.NewContainer()
+	must(t, err)
+	got, r := h.tool(t, "add", "tuned", ns.Path())
+	good(t, r)
+	pings(t, ns, got.IPs[0].Gateway, settle) // containerd sends no CHECK
+	good(t, ran(h.tool(t, "check", "tuned", ns.Path())))
+	run(t, l.Hosts[0], "stop")
+	launch(t, l.Hosts[0])
+	shown := good(t, ns.Run(t.Context(), nil, "", "ip", "addr", "show", "eth0"))
+	for _, want := range []string{tuned, "mtu 1300", "fe80::11:22ff:fe33:4401/64"} {
+		if !strings.Contains(shown, want) {
+			t.Errorf("after a restart there is no %q in\n%s", want, shown)
+		}
+	}
+	pings(t, ns, got.IPs[0].Gateway, settle)
+	good(t, ran(h.tool(t, "del", "tuned", ns.Path())))
+
+	// This runtime saves no result.
+	env, config := []string{"CNI_CONTAINERID=c1", "CNI_IFNAME=eth0", "CNI_NETNS=" + ns.Path()}, `{"cniVersion":"1.0.0","name":"n","type":"weave-net"`
+	got, r = h.call(t, "weave-net", "ADD", config+"}", env...)
+	check := config + `,"prevResult":` + strings.Replace(good(t, r), got.Interfaces[0].MAC, checked, 1) + "}"
+	good(t, ns.Run(t.Context(), nil, "", "ip", "link", "set", "eth0", "address", forged))
+	if got, r := h.call(t, "weave-net", "CHECK", check, env...); got.Code != 101 || !strings.Contains(got.Msg, forged) {
+		t.Errorf("CHECK with a forged address: %v", r)
+	}
+	if r := ns.Run(t.Context(), nil, "", "ping", "-c1", "-W0.3", got.IPs[0].Gateway); r.RC != 1 {
+		t.Errorf("ping from a forged address: %v", r)
+	}
+	good(t, ns.Run(t.Context(), nil, "", "ip", "link", "set", "eth0", "address", checked))
+	good(t, ran(h.call(t, "weave-net", "CHECK", check, env...)))
+	pings(t, ns, got.IPs[0].Gateway, settle)
 }
 
 // What is there already is respected, and named.

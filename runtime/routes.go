@@ -16,6 +16,9 @@ type Route struct {
 type NextHop struct {
 	To  netip.Prefix
 	Via netip.Addr // a neighbour there; invalid: To are neighbours themselves
+
+	MTU, AdvMSS, Priority int  // 0: the kernel's default
+	Table, Scope          *int // nil: the same
 }
 
 // shortestNetwork is the length of the shortest prefix that is taken for a network. IANA assigns no larger blocks, and no private

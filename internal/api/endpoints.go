@@ -28,8 +28,9 @@ type Endpoints interface {
 	JoinEndpoint(ctx context.Context, req EndpointRequest) (Endpoint, error)
 	// LeaveEndpoint takes it away with all that belongs to it. Not there is no error.
 	LeaveEndpoint(ctx context.Context, id EndpointID) error
-	// CheckEndpoint tells what an endpoint has; an error says what of it is not as it was made.
-	CheckEndpoint(ctx context.Context, id EndpointID) (Endpoint, error)
+	// CheckEndpoint returns what an endpoint has, or an error that says what it has lost. mac is the MAC address that the runtime expects,
+	// or "". If the interface has that one, a later plugin has set it, and the endpoint adopts it.
+	CheckEndpoint(ctx context.Context, id EndpointID, mac string) (Endpoint, error)
 	// KeepEndpoints takes away what an owner has beside these.
 	KeepEndpoints(ctx context.Context, list EndpointList) error
 }
@@ -64,7 +65,8 @@ type EndpointRequest struct {
 	Gateway bool            // the way out is by the host, which gets an address there if it has none; on the common Ethernet only
 	Routes  []EndpointRoute // more ways; one to 0.0.0.0/0 takes the place of Gateway's
 
-	AddressOnly bool // no interface is made
+	AddressOnly bool   // no interface is made
+	ResultFile  string `json:",omitempty"` // where a CNI runtime saves the result of its chain of plugins
 
 	Wait time.Duration `json:",omitempty"` // for an address; after that the answer says why there is none. 0: no limit
 }
@@ -73,6 +75,15 @@ type EndpointRequest struct {
 type EndpointRoute struct {
 	To  netip.Prefix
 	Via netip.Addr // invalid: the gateway, and without one whoever is there
+
+	MTU, AdvMSS, Priority int  `json:",omitempty"` // 0: the kernel's default
+	Table, Scope          *int `json:",omitempty"` // nil: the same
+}
+
+// NeedsGateway reports whether a route names no gateway although its scope allows one.
+func (r EndpointRoute) NeedsGateway() bool {
+	const scopeLink = 253 // RT_SCOPE_LINK
+	return !r.Via.IsValid() && (r.Scope == nil || *r.Scope < scopeLink)
 }
 
 // Endpoint is what a container has in a network.
@@ -108,7 +119,7 @@ func (s *Server) addEndpointRoutes(mux *http.ServeMux) {
 		return struct{}{}, b.KeepEndpoints(ctx, list)
 	}))
 	mux.HandleFunc("GET /endpoint", func(w http.ResponseWriter, r *http.Request) {
-		reply, err := b.CheckEndpoint(r.Context(), endpointID(r))
+		reply, err := b.CheckEndpoint(r.Context(), endpointID(r), r.Form.Get("mac"))
 		answerJSON(w, reply, err)
 	})
 	mux.HandleFunc("DELETE /endpoint", func(w http.ResponseWriter, r *http.Request) {
@@ -134,9 +145,11 @@ func (c *Client) LeaveEndpoint(ctx context.Context, id EndpointID) error {
 	return err
 }
 
-// CheckEndpoint looks whether it is as it was made.
-func (c *Client) CheckEndpoint(ctx context.Context, id EndpointID) (Endpoint, error) {
-	return readEndpoint(c.do(ctx, http.MethodGet, "/endpoint", id.query(), ""))
+// CheckEndpoint returns what an endpoint has; see Endpoints.
+func (c *Client) CheckEndpoint(ctx context.Context, id EndpointID, mac string) (Endpoint, error) {
+	query := id.query()
+	query.Set("mac", mac)
+	return readEndpoint(c.do(ctx, http.MethodGet, "/endpoint", query, ""))
 }
 
 // KeepEndpoints takes away what an owner has beside these.

@@ -71,8 +71,9 @@ type Call struct {
 	Path      []string          // where plugins are
 	Config    Config
 
-	input []byte
-	env   []string
+	previous Result // decoded from Config.Previous
+	input    []byte
+	env      []string
 }
 
 // Config is the configuration that the runtime hands over, as far as it is ours.
@@ -92,9 +93,9 @@ type Config struct {
 	Socket      string `json:"socket"` // the daemon's
 
 	Runtime struct {
-		IPs     []string            `json:"ips"`
-		MAC     string              `json:"mac"`
-		Aliases map[string][]string `json:"aliases"` // by network
+		IPs     []string `json:"ips"`
+		MAC     string   `json:"mac"`
+		Aliases aliases  `json:"aliases"`
 	} `json:"runtimeConfig"`
 	Arguments struct {
 		CNI struct {
@@ -105,6 +106,24 @@ type Config struct {
 
 	Previous json.RawMessage `json:"prevResult"`
 	Valid    []Attachment    `json:"cni.dev/valid-attachments"` // GC: those that live
+}
+
+// aliases holds the capability of that name by network. CNI's conventions have a list, which is kept under "". Podman sends a map.
+type aliases map[string][]string
+
+// UnmarshalJSON reads either form.
+func (a *aliases) UnmarshalJSON(text []byte) error {
+	var list []string
+	if json.Unmarshal(text, &list) == nil {
+		*a = aliases{"": list}
+		return nil
+	}
+	return json.Unmarshal(text, (*map[string][]string)(a))
+}
+
+// Aliases returns the container's other names in this network.
+func (c Config) Aliases() []string {
+	return slices.Concat(c.Runtime.Aliases[""], c.Runtime.Aliases[c.Name])
 }
 
 // IPAM says where addresses come from.
@@ -174,6 +193,11 @@ func read(env []string, input io.Reader) (*Call, error) {
 			c.Args[name] = value
 		} else if pair != "" {
 			return c, Errorf(CodeEnvironment, "CNI_ARGS has %q, which is no NAME=VALUE", pair)
+		}
+	}
+	if len(c.Config.Previous) > 0 && c.Command != commandDel { // DEL must work whatever is left
+		if c.previous, err = decode(c.Config.Previous); err != nil {
+			return c, Errorf(CodeDecode, "prevResult: %v", err)
 		}
 	}
 	return c, c.check()

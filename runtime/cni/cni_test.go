@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -29,7 +31,7 @@ func (p *plugin) Add(ctx context.Context, c *Call) (Result, error) {
 		r, err := c.Delegate(ctx)
 		return r, errors.Join(err, p.note(c), c.Undo(ctx))
 	}
-	return p.gives, p.note(c)
+	return c.After(p.gives), p.note(c)
 }
 func (p *plugin) Del(_ context.Context, c *Call) error    { return p.note(c) }
 func (p *plugin) Check(_ context.Context, c *Call) error  { return p.note(c) }
@@ -51,7 +53,7 @@ func sample() Result {
 			{Interface: new(int), Address: netip.MustParsePrefix("10.0.0.7/24"), Gateway: &gateway},
 			{Interface: new(int), Address: netip.MustParsePrefix("fd00::7/64")},
 		},
-		Routes: []Route{{To: netip.MustParsePrefix("0.0.0.0/0"), Via: &gateway}, {To: netip.MustParsePrefix("fd01::/64")}},
+		Routes: []Route{{To: netip.MustParsePrefix("0.0.0.0/0"), Via: gateway}, {To: netip.MustParsePrefix("fd01::/64")}},
 		DNS:    DNS{NameServers: []string{"10.0.0.53"}},
 	}
 }
@@ -81,12 +83,35 @@ func TestPreviousResult(t *testing.T) {
 	if code != 0 || err != nil || len(got.Interfaces) != 4 || len(got.IPs) != 4 || *got.IPs[1].Interface != 0 || *got.IPs[3].Interface != 2 {
 		t.Errorf("%d, %v: %s", code, err, text)
 	}
-	c := &Call{Namespace: "/n", Config: Config{Previous: before}}
+	c := &Call{Namespace: "/n", Config: Config{Previous: before}, previous: sample()}
 	if err := c.Expect("eth0", []netip.Prefix{sample().IPs[0].Address}); err == nil || !strings.Contains(err.Error(), "fd00::7/64") {
 		t.Errorf("an address is missing: %v", err)
 	}
 	if err := c.Expect("eth1", nil); err != nil {
 		t.Errorf("of another interface: %v", err)
+	}
+}
+
+// Every field of prevResult is passed on.
+func TestPreviousFields(t *testing.T) {
+	const previous = `{"cniVersion":"1.1.0",
+		"interfaces":[{"name":"net1","mac":"02:00:00:00:00:09","mtu":9000,"sandbox":"/n","socketPath":"/run/vhost.sock","pciID":"0000:03:00.1"}],
+		"ips":[{"interface":0,"address":"10.1.0.2/24","gateway":"10.1.0.1"}],
+		"routes":[{"dst":"10.2.0.0/16","gw":"10.1.0.1","mtu":1400,"advmss":1360,"priority":7,"table":0,"scope":0}],
+		"dns":{"nameservers":["10.1.0.53"],"domain":"d","search":["s"],"options":["ndots:1"]}}`
+	text, _ := serve(t, &plugin{}, "ADD", `{"name":"n","cniVersion":"1.1.0","prevResult":`+previous+`}`)
+	var want, got any
+	if err := errors.Join(json.Unmarshal([]byte(previous), &want), json.Unmarshal([]byte(text), &got)); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%v: %s", err, text)
+	}
+}
+
+func TestAliases(t *testing.T) {
+	for text, want := range map[string][]string{`["a","b"]`: {"a", "b"}, `{"n":["a"],"other":["b"]}`: {"a"}, `null`: nil} {
+		var c Config
+		if err := json.Unmarshal([]byte(`{"name":"n","runtimeConfig":{"aliases":`+text+`}}`), &c); err != nil || !slices.Equal(c.Aliases(), want) {
+			t.Errorf("%s: %q, %v", text, c.Aliases(), err)
+		}
 	}
 }
 
@@ -124,6 +149,8 @@ func TestErrors(t *testing.T) {
 		{"ADD", `{"cniVersion":"1.0.0","name":"n"}`, `"code": 4`, []string{"CNI_ARGS=x"}},
 		{"ADD", `{"cniVersion":"1.0.0","name":"n"}`, `"code": 4`, []string{"CNI_NETNS="}},
 		{"ADD", `{"cniVersion":"1.0.0","name":"n"}`, `"msg": "why"`, nil},
+		{"ADD", `{"cniVersion":"1.0.0","name":"n","runtimeConfig":{"aliases":"a"}}`, `"code": 6`, nil},
+		{"ADD", `{"cniVersion":"1.0.0","name":"n","prevResult":{"ips":1}}`, `"code": 6`, nil},
 		{"DEL", `[]`, `"code": 6`, nil},
 		{"", ``, `"code": 6`, nil},
 		{"STATUS", `{"cniVersion":"7","name":"n"}`, `"code": 1`, nil},

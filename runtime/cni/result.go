@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 )
 
@@ -18,10 +20,12 @@ type Result struct {
 
 // Interface is one that was made; without a Sandbox it is on the host.
 type Interface struct {
-	Name    string `json:"name"`
-	MAC     string `json:"mac,omitempty"`
-	MTU     int    `json:"mtu,omitempty"`
-	Sandbox string `json:"sandbox,omitempty"`
+	Name       string `json:"name"`
+	MAC        string `json:"mac,omitempty"`
+	MTU        int    `json:"mtu,omitempty"`
+	Sandbox    string `json:"sandbox,omitempty"`
+	SocketPath string `json:"socketPath,omitempty"`
+	PCIID      string `json:"pciID,omitempty"`
 }
 
 // IP is an address.
@@ -32,10 +36,16 @@ type IP struct {
 	Gateway   *netip.Addr  `json:"gateway,omitempty"`
 }
 
-// Route is a way that containers have.
+// Route is a way that containers have. Its table and scope can be 0 on purpose.
 type Route struct {
 	To  netip.Prefix `json:"dst"`
-	Via *netip.Addr  `json:"gw,omitempty"`
+	Via netip.Addr   `json:"gw,omitzero"`
+
+	MTU      int  `json:"mtu,omitempty"`
+	AdvMSS   int  `json:"advmss,omitempty"`
+	Priority int  `json:"priority,omitempty"`
+	Table    *int `json:"table,omitempty"`
+	Scope    *int `json:"scope,omitempty"`
 }
 
 // DNS says whom containers ask for names.
@@ -74,13 +84,7 @@ func (r Result) encode(version string) any {
 		CNIVersion string `json:"cniVersion"`
 		Result
 	}{version, r}
-	out.Interfaces, out.IPs = nil, nil
-	for _, i := range r.Interfaces {
-		if before(version, "1.1.0") {
-			i.MTU = 0
-		}
-		out.Interfaces = append(out.Interfaces, i)
-	}
+	out.IPs = nil
 	for _, ip := range r.IPs {
 		if ip.Version = ""; before(version, "1.0.0") {
 			ip.Version = "4"
@@ -130,8 +134,14 @@ func decode(text []byte) (Result, error) {
 	return out, nil
 }
 
-// after puts what a plugin before us made first.
-func (r Result) after(previous Result) Result {
+// After returns r behind prevResult, which has what the earlier plugins of the chain made. An address manager answers without it.
+func (c *Call) After(r Result) Result {
+	previous := c.previous
+	if before(c.Config.CNIVersion, "1.1.0") {
+		for i := range r.Interfaces {
+			r.Interfaces[i].MTU = 0
+		}
+	}
 	shift := len(previous.Interfaces)
 	for i, ip := range r.IPs {
 		if ip.Interface != nil {
@@ -139,24 +149,21 @@ func (r Result) after(previous Result) Result {
 			r.IPs[i].Interface = &at
 		}
 	}
-	r.Interfaces = append(previous.Interfaces, r.Interfaces...)
-	r.IPs = append(previous.IPs, r.IPs...)
-	r.Routes = append(previous.Routes, r.Routes...)
+	r.Interfaces = slices.Concat(previous.Interfaces, r.Interfaces)
+	r.IPs = slices.Concat(previous.IPs, r.IPs)
+	r.Routes = slices.Concat(previous.Routes, r.Routes)
 	if r.DNS.IsZero() {
 		r.DNS = previous.DNS
 	}
 	return r
 }
 
-// Expect compares what an interface of ours has with what the runtime knows that we gave it.
+// Expect checks that an interface has the addresses that prevResult lists for it.
 func (c *Call) Expect(name string, addresses []netip.Prefix) error {
 	if len(c.Config.Previous) == 0 {
 		return Errorf(CodeConfig, "prevResult is missing")
 	}
-	r, err := decode(c.Config.Previous)
-	if err != nil {
-		return Errorf(CodeDecode, "prevResult: %v", err)
-	}
+	r := c.previous
 	for _, ip := range r.IPs {
 		if ip.Interface == nil || *ip.Interface < 0 || *ip.Interface >= len(r.Interfaces) {
 			continue
@@ -167,4 +174,32 @@ func (c *Call) Expect(name string, addresses []netip.Prefix) error {
 		}
 	}
 	return nil
+}
+
+// MAC returns the MAC address that prevResult lists for the call's interface, or "".
+func (c *Call) MAC() string { return c.previous.mac(c.Interface) }
+
+func (r Result) mac(name string) string {
+	for _, i := range r.Interfaces {
+		if i.Name == name && i.Sandbox != "" {
+			return i.MAC
+		}
+	}
+	return ""
+}
+
+// ResultFile returns the file in which runtimes that use libcni save the result of the whole chain.
+func (c *Call) ResultFile() string {
+	return filepath.Join("/var/lib/cni/results", c.Config.Name+"-"+c.Container+"-"+c.Interface)
+}
+
+// SavedMAC returns the MAC address that such a file lists for an interface. It returns "" if the file is missing or incomplete.
+func SavedMAC(file, name string) string {
+	var saved struct {
+		Result Result `json:"result"`
+	}
+	if text, err := os.ReadFile(file); err != nil || json.Unmarshal(text, &saved) != nil {
+		return ""
+	}
+	return saved.Result.mac(name)
 }

@@ -60,13 +60,6 @@ func answer(ctx context.Context, p Plugin, c *Call) (reply any, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(c.Config.Previous) > 0 {
-			previous, err := decode(c.Config.Previous)
-			if err != nil {
-				return nil, errors.Join(Errorf(CodeDecode, "prevResult: %v", err), p.Del(ctx, c))
-			}
-			r = r.after(previous)
-		}
 		return r.encode(c.Config.CNIVersion), nil
 	case commandDel:
 		return nil, p.Del(ctx, c)

@@ -86,6 +86,27 @@ func (h *Host) AnnounceIn(t runtime.Target, mac runtime.MAC) error {
 	return nil
 }
 
+// RenewLinkLocal replaces the link-local address that followed from an interface's old MAC address, if it has that one. The kernel keeps it,
+// and the guard passes only the one that follows from the new MAC address.
+func (h *Host) RenewLinkLocal(t runtime.Target, was, now runtime.MAC) error {
+	inside, err := h.enter(t)
+	if err != nil {
+		return err
+	}
+	defer inside.close()
+	link, err := inside.LinkByName(t.Link)
+	if err != nil {
+		return err
+	}
+	of := func(mac runtime.MAC) *vnl.Addr {
+		return &vnl.Addr{IPNet: ipNet(netip.PrefixFrom(linkLocal(mac), 64)), Flags: unix.IFA_F_NODAD}
+	}
+	if inside.AddrDel(link, of(was)) != nil {
+		return nil
+	}
+	return inside.AddrReplace(link, of(now))
+}
+
 // RemovePort removes an interface by the name of its end on the bridge, wherever the other end is. Not there is no error.
 func (h *Host) RemovePort(port string) error {
 	h.mu.Lock()

@@ -25,9 +25,15 @@ func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) 
 		return fmt.Errorf("look for %s: %w", name, err)
 	}
 	for _, r := range list {
-		route := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(r.To.Masked()), Scope: vnl.SCOPE_LINK}
+		route := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(r.To.Masked()), Scope: vnl.SCOPE_LINK, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
 		if r.Via.IsValid() {
 			route.Gw, route.Flags, route.Scope = r.Via.AsSlice(), int(vnl.FLAG_ONLINK), vnl.SCOPE_UNIVERSE
+		}
+		if r.Table != nil {
+			route.Table = *r.Table
+		}
+		if r.Scope != nil {
+			route.Scope = vnl.Scope(*r.Scope)
 		}
 		if err := inside.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("add the route to %s by %s: %w", r.To, r.Via, err)

@@ -56,7 +56,7 @@ func (p IPAM) Del(ctx context.Context, c *cni.Call) error {
 
 // Check implements cni.Plugin.
 func (p IPAM) Check(ctx context.Context, c *cni.Call) error {
-	_, err := p.client(c).CheckEndpoint(ctx, api.EndpointID{Container: c.Container, Interface: c.Interface})
+	_, err := p.client(c).CheckEndpoint(ctx, api.EndpointID{Container: c.Container, Interface: c.Interface}, "")
 	return explain(err)
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,9 +34,9 @@ func (n Net) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 		return cni.Result{}, err
 	}
 	dns := c.Config.DNS
+	var given cni.Result
 	if !c.Config.IPAM.Ours() {
-		given, err := c.Delegate(ctx)
-		if err != nil {
+		if given, err = c.Delegate(ctx); err != nil {
 			return cni.Result{}, err
 		}
 		if len(given.IPs) == 0 {
@@ -56,7 +57,11 @@ func (n Net) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 		}
 		return cni.Result{}, err
 	}
-	return result(got, dns), nil
+	out := result(got, dns)
+	for i, ip := range given.IPs { // got has them in this order
+		out.IPs[i].Gateway = cmp.Or(ip.Gateway, out.IPs[i].Gateway)
+	}
+	return c.After(out), nil
 }
 
 // request is what the configuration and the runtime ask for.
@@ -75,12 +80,9 @@ func request(c *cni.Call) (req api.EndpointRequest, err error) {
 	req = api.EndpointRequest{
 		EndpointID: api.EndpointID{Container: c.Container, Interface: c.Interface}, Owner: owner(c), Namespace: c.Namespace, Network: conf.Network,
 		MAC: cmp.Or(conf.Runtime.MAC, conf.Arguments.CNI.MAC, c.Args["MAC"]), MTU: conf.MTU, NoHairpin: conf.HairpinMode != nil && !*conf.HairpinMode,
-		Labels: map[string]string{},
+		Labels: map[string]string{}, Aliases: conf.Aliases(), ResultFile: c.ResultFile(),
 	}
 	name(c, &req)
-	for _, list := range conf.Runtime.Aliases { // of one network: this one
-		req.Aliases = append(req.Aliases, list...)
-	}
 	if conf.IPAM.Ours() {
 		err = addresses(c, &req)
 	}
@@ -150,10 +152,8 @@ func addresses(c *cni.Call, req *api.EndpointRequest) error {
 // routes are those of a configuration; a gateway without any leads everywhere.
 func routes(list []cni.Route, gateway netip.Addr) (out []api.EndpointRoute) {
 	for _, r := range list {
-		to := api.EndpointRoute{To: r.To}
-		if r.Via != nil {
-			to.Via = *r.Via
-		} else if gateway.Is4() == r.To.Addr().Is4() {
+		to := api.EndpointRoute(r)
+		if to.NeedsGateway() && gateway.Is4() == r.To.Addr().Is4() {
 			to.Via = gateway
 		}
 		out = append(out, to)
@@ -168,24 +168,21 @@ func routes(list []cni.Route, gateway netip.Addr) (out []api.EndpointRoute) {
 	return out
 }
 
-// assign has the container get what another address manager gave.
+// assign puts the result of another address manager into a request. Without a gateway in it, the way out is the host.
 func assign(req *api.EndpointRequest, given cni.Result) {
+	gateways := map[bool]netip.Addr{} // by Is4
 	for _, ip := range given.IPs {
 		req.Assigned = append(req.Assigned, ip.Address)
-		if ip.Gateway == nil {
-			continue
+		if g := ip.Gateway; g != nil && !gateways[g.Is4()].IsValid() {
+			gateways[g.Is4()] = *g
 		}
-		var mine []cni.Route
-		for _, r := range given.Routes {
-			if r.To.Addr().Is4() == ip.Gateway.Is4() {
-				mine = append(mine, r)
-			}
-		}
-		req.Routes = append(req.Routes, routes(mine, *ip.Gateway)...)
 	}
-	if req.Gateway = len(req.Routes) == 0; req.Gateway {
+	for _, v4 := range []bool{true, false} {
+		family := slices.DeleteFunc(slices.Clone(given.Routes), func(r cni.Route) bool { return r.To.Addr().Is4() != v4 })
+		req.Routes = append(req.Routes, routes(family, gateways[v4])...)
+	}
+	if req.Gateway = len(gateways) == 0; req.Gateway {
 		req.Subnet = given.IPs[0].Address.Masked()
-		req.Routes = routes(given.Routes, netip.Addr{})
 	}
 }
 
@@ -263,11 +260,7 @@ func ips(out *cni.Result, got api.Endpoint) {
 		out.IPs = append(out.IPs, ip)
 	}
 	for _, r := range got.Routes {
-		route := cni.Route{To: r.To}
-		if r.Via.IsValid() {
-			route.Via = &r.Via
-		}
-		out.Routes = append(out.Routes, route)
+		out.Routes = append(out.Routes, cni.Route(r))
 	}
 	if out.DNS.IsZero() {
 		for _, a := range got.NameServers {
@@ -279,9 +272,11 @@ func ips(out *cni.Result, got api.Endpoint) {
 
 // Del implements cni.Plugin.
 func (n Net) Del(ctx context.Context, c *cni.Call) error {
-	if err := leave(ctx, socket(n.Socket, c), c, true); err != nil {
-		return err
-	}
+	return errors.Join(leave(ctx, socket(n.Socket, c), c, true), delegate(ctx, c))
+}
+
+// delegate passes a call on to the address manager, unless that is weave.
+func delegate(ctx context.Context, c *cni.Call) error {
 	if c.Config.IPAM.Ours() {
 		return nil
 	}
@@ -312,12 +307,10 @@ func leave(ctx context.Context, socket string, c *cni.Call, wired bool) error {
 
 // Check implements cni.Plugin.
 func (n Net) Check(ctx context.Context, c *cni.Call) error {
-	if !c.Config.IPAM.Ours() {
-		if _, err := c.Delegate(ctx); err != nil {
-			return err
-		}
+	if err := delegate(ctx, c); err != nil {
+		return err
 	}
-	got, err := n.client(c).CheckEndpoint(ctx, api.EndpointID{Container: c.Container, Interface: c.Interface})
+	got, err := n.client(c).CheckEndpoint(ctx, api.EndpointID{Container: c.Container, Interface: c.Interface}, c.MAC())
 	told, refused := errors.AsType[*api.StatusError](err)
 	if refused && told.Code == http.StatusConflict {
 		return cni.Errorf(cni.CodeChanged, "%s", told.Text)
@@ -336,20 +329,12 @@ func (n Net) Status(ctx context.Context, c *cni.Call) error {
 	if _, err := n.client(c).Status(ctx, ""); err != nil {
 		return cni.Errorf(cni.CodeNotReady, "%v", explain(err))
 	}
-	if c.Config.IPAM.Ours() {
-		return nil
-	}
-	_, err := c.Delegate(ctx)
-	return err
+	return delegate(ctx, c)
 }
 
 // GC implements cni.Plugin.
 func (n Net) GC(ctx context.Context, c *cni.Call) error {
-	if err := keep(ctx, n.client(c), c, owner(c)); err != nil || c.Config.IPAM.Ours() {
-		return err
-	}
-	_, err := c.Delegate(ctx)
-	return err
+	return errors.Join(keep(ctx, n.client(c), c, owner(c)), delegate(ctx, c))
 }
 
 func keep(ctx context.Context, client *api.Client, c *cni.Call, owner string) error {

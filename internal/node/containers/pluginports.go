@@ -2,6 +2,7 @@ package containers
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -53,6 +54,14 @@ func (cs *Containers) JoinPort(ctx context.Context, p ports.Port, req api.Endpoi
 		return err
 	}
 	return cs.Names.Register(ctx, p.ID, cs.Names.Qualify(cs.namesOf(c)), p.Addresses)
+}
+
+// AdoptMAC implements endpoints.Wiring.
+func (cs *Containers) AdoptMAC(ctx context.Context, p ports.Port, mac runtime.MAC) error {
+	if err := cs.Ports.AdoptMAC(ctx, p.Endpoint.ID, mac); err != nil || cs.Bridge == nil {
+		return err
+	}
+	return errors.Join(cs.Bridge.RenewLinkLocal(p.Target, p.MAC, mac), cs.Bridge.AnnounceIn(p.Target, mac))
 }
 
 // Pods lists the pods that have an interface.

@@ -5,9 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net/http"
 	"net/netip"
 	"slices"
 	"time"
@@ -57,6 +55,8 @@ type Wiring interface {
 	Namespace(ctx context.Context, path, ident string) (runtime.Target, error)
 	// JoinPort makes a port. After a failure the port may exist.
 	JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error
+	// AdoptMAC lets a port use the MAC address that its interface has now.
+	AdoptMAC(ctx context.Context, p ports.Port, mac runtime.MAC) error
 	// ReleasePort removes an endpoint's port with its names and leased addresses, if there is one.
 	ReleasePort(ctx context.Context, id string) error
 	// NameServers are those that containers are to ask, and the domains that they search.
@@ -95,35 +95,6 @@ func (e *Endpoints) LeaveEndpoint(ctx context.Context, id api.EndpointID) error 
 	}
 	defer release()
 	return e.Wiring.ReleasePort(ctx, keyOf(id))
-}
-
-// CheckEndpoint implements api.Endpoints.
-func (e *Endpoints) CheckEndpoint(_ context.Context, id api.EndpointID) (api.Endpoint, error) {
-	one, ok := e.Ports.Endpoint(keyOf(id))
-	if !ok {
-		return one.Endpoint.Reply, &api.StatusError{Code: http.StatusNotFound, Text: fmt.Sprintf("the container %s has no interface %s of weave's", id.Container, id.Interface)}
-	}
-	if one.Unwired {
-		return one.Endpoint.Reply, nil
-	}
-	mac, addresses, there, err := e.Ports.Interface(one)
-	fault := func(format string, args ...any) (api.Endpoint, error) {
-		return one.Endpoint.Reply, &api.StatusError{Code: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
-	}
-	switch {
-	case err != nil:
-		return one.Endpoint.Reply, err
-	case !there:
-		return fault("the interface %s is not there any more", id.Interface)
-	case mac != one.MAC:
-		return fault("the interface %s has the MAC address %s, not %s", id.Interface, mac, one.MAC)
-	}
-	for _, p := range one.Endpoint.Addresses {
-		if p.Addr().Is4() && !slices.Contains(addresses, p) {
-			return fault("the interface %s has not the address %s any more", id.Interface, p)
-		}
-	}
-	return one.Endpoint.Reply, nil
 }
 
 // KeepEndpoints implements api.Endpoints.

@@ -79,6 +79,8 @@ func (h *host) JoinPort(_ context.Context, p ports.Port, _ api.EndpointRequest) 
 	return h.fails
 }
 
+func (h *host) AdoptMAC(context.Context, ports.Port, runtime.MAC) error { return errors.ErrUnsupported }
+
 func (h *host) ReleasePort(ctx context.Context, id string) error {
 	defer delete(h.ports, id)
 	return h.Free(ctx, h.ports[id].Endpoint.Addresses...)
@@ -129,7 +131,7 @@ func TestJoinAndLeave(t *testing.T) {
 		t.Fatalf("%+v, %v, %+v", shop, err, h)
 	}
 	for _, want := range []api.Endpoint{got, shop} {
-		if is, err := e.CheckEndpoint(t.Context(), want.EndpointID); err != nil || is.MAC != want.MAC || is.Addresses[0] != want.Addresses[0] {
+		if is, err := e.CheckEndpoint(t.Context(), want.EndpointID, ""); err != nil || is.MAC != want.MAC || is.Addresses[0] != want.Addresses[0] {
 			t.Errorf("%+v became %+v, %v", want, is, err)
 		}
 	}

@@ -35,7 +35,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	defer release()
 	api.Rejoined(e.Run, req.EndpointID)
 	same := req
-	same.Wait = 0
+	same.Wait, same.ResultFile = 0, ""
 	text, _ := json.Marshal(same) // plain data
 	p := ports.Port{
 		Attachment: runtime.Attachment{ID: identOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
@@ -60,6 +60,9 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		e.Subnets.Unpin(p.Endpoint.Reply.Addresses...)
 	}
 	if err == nil {
+		if req.ResultFile != "" {
+			go e.awaitChain(context.WithoutCancel(ctx), req.ResultFile, p)
+		}
 		return p.Endpoint.Reply, nil
 	}
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
@@ -224,7 +227,7 @@ func (e *Endpoints) lead(ctx context.Context, req api.EndpointRequest, network e
 		}
 	}
 	for _, r := range req.Routes {
-		if !r.Via.IsValid() {
+		if r.NeedsGateway() {
 			r.Via = gatewayFor(one.Gateways, r.To.Addr())
 		}
 		one.Routes = append(one.Routes, r)
@@ -234,7 +237,7 @@ func (e *Endpoints) lead(ctx context.Context, req api.EndpointRequest, network e
 		if g.Is6() {
 			all = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 		}
-		told := func(r api.EndpointRoute) bool { return r.To == all }
+		told := func(r api.EndpointRoute) bool { return r.To == all && r.Table == nil }
 		has := func(p netip.Prefix) bool { return p.Addr().Is4() == g.Is4() }
 		if !slices.ContainsFunc(one.Routes, told) && slices.ContainsFunc(one.Addresses, has) {
 			one.Routes = append(one.Routes, api.EndpointRoute{To: all, Via: g})
