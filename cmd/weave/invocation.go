@@ -160,7 +160,10 @@ func (inv *invocation) outcome(err error) (code int, text string) {
 		return e.code, strings.TrimSuffix(e.text, "\n")
 	}
 	if e, ok := errors.AsType[*api.StatusError](err); ok {
-		if e.Code == http.StatusNotFound {
+		switch {
+		case e.NoRoute:
+			return codeNotFound, e.Text
+		case e.Code == http.StatusNotFound:
 			return codeNotFound, ""
 		}
 		return codeFailed, e.Text

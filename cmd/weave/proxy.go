@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -130,11 +129,11 @@ func (inv *invocation) whyNoProxy(err error) string {
 	if errors.Is(err, api.ErrNotRunning) {
 		return inv.absence() + "\nRun this command again when weave runs ('weave launch')."
 	}
-	if e, ok := errors.AsType[*api.StatusError](err); ok && e.Code == http.StatusNotFound && !strings.HasPrefix(e.Text, "404 ") {
+	if e, ok := errors.AsType[*api.StatusError](err); ok && !e.NoRoute {
 		return e.Text
 	}
-	if _, text := inv.outcome(err); text != "" {
-		return text
+	if err != nil && !isAbsent(err) {
+		return err.Error()
 	}
 	return "this daemon has no proxy. Launch it with Docker and without --proxy=false."
 }

@@ -216,7 +216,7 @@ func (inv *invocation) status(c *cli.Context) error {
 		return inv.print(text, nil)
 	}
 	code, message := inv.outcome(err)
-	if code == codeNotFound && sub != "" {
+	if code == codeNotFound && sub != "" && sub != "networks" { // only an older daemon lacks networks
 		return &usageError{"Invalid 'weave status' sub-command: " + sub, synopsis(c.Command)}
 	}
 	return &exitError{codeFailed, message}

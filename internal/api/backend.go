@@ -115,8 +115,9 @@ type Container struct {
 // StatusError is an error with the HTTP status it is answered with; the text goes to the user as it is. Any other
 // error of a backend is answered with 500.
 type StatusError struct {
-	Code int
-	Text string
+	Code    int
+	Text    string
+	NoRoute bool // set by Client: the daemon does not serve this route, and Text says why
 }
 
 func (e *StatusError) Error() string { return e.Text }

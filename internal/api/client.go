@@ -302,5 +302,5 @@ func (c *Client) open(req *http.Request) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, fmt.Errorf("api: read the daemon's answer: %w", err)
 	}
-	return nil, &StatusError{Code: resp.StatusCode, Text: strings.TrimSuffix(string(body), "\n")}
+	return nil, statusError(req, resp.StatusCode, string(body))
 }

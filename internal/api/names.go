@@ -221,10 +221,11 @@ func (c *Client) HostNameServer(ctx context.Context) (address, domain string, er
 }
 
 func (c *Client) nameServer(ctx context.Context, path string) (address, domain string, err error) {
-	if address, err = c.do(ctx, http.MethodGet, path, nil, ""); err != nil {
+	// Ask for the domain first: every release has that route, so its absence means --no-dns.
+	if domain, err = c.do(ctx, http.MethodGet, "/domain", nil, ""); err != nil {
 		return "", "", err
 	}
-	domain, err = c.do(ctx, http.MethodGet, "/domain", nil, "")
+	address, err = c.do(ctx, http.MethodGet, path, nil, "")
 	return address, domain, err
 }
 
