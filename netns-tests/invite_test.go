@@ -11,7 +11,14 @@ import (
 // invited is what `weave invite` printed, as arguments of weave.
 func invited(t *testing.T, h *lab.Host, args ...string) []string {
 	t.Helper()
-	text := run(t, h, append([]string{"invite"}, args...)...)
+	first := run(t, h, "password", "list") == ""
+	r := h.Weave(append([]string{"invite"}, args...)...)
+	good(t, r)
+	noted := strings.Contains(r.Stderr, "leave the clear kernel path") && strings.Contains(r.Stderr, "weave password add")
+	if first && !noted || !first && r.Stderr != "" {
+		t.Errorf("want notes with the network's first password only (first: %v): %v", first, r)
+	}
+	text := r.Stdout
 	line, ok := strings.CutSuffix(text, "\n")
 	command, found := strings.CutPrefix(line, "weave ")
 	if !ok || !found || strings.Contains(line, "\n") {

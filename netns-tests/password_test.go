@@ -176,7 +176,9 @@ func TestPasswordRefusals(t *testing.T) {
 	if out := run(t, without, "password", "list"); out != "" {
 		t.Errorf("without a password the list is %q", out)
 	}
-	run(t, without, "password", "add", "x")
+	if r := without.Weave("password", "add", "x"); r.RC != 0 || !strings.Contains(r.Stderr, "leave the clear kernel path") {
+		t.Errorf("the first password: %v", r)
+	}
 	acceptedBy(t, without, 1, 1)
 	refused(t, with, 1, "accepted already", "password", "add", "one")
 	refused(t, with, 1, "not among those accepted", "password", "retire", "two")

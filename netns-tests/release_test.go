@@ -359,3 +359,45 @@ func shareANetwork(t *testing.T, release string) {
 	change(h2, now, two...)
 	check("earlier and now, after an upgrade")
 }
+
+// An invited host goes back to an earlier release, and keeps the network's password. The first release has no invitations: it needs
+// a password that was added before, and commands that its daemon lacks say so.
+//
+//	c1 ── host1 (now) ═══ host2 (now, earlier, now) ── c2
+func TestStepBackAfterInvitation(t *testing.T) { eachRelease(t, stepBackAfterInvitation) }
+
+func stepBackAfterInvitation(t *testing.T, release string) {
+	earlier := releaseBinary(t, release)
+	now, err := lab.Binary()
+	must(t, err)
+	l := newLab(t, lab.Config{Hosts: 2})
+	h1, h2 := l.Hosts[0], l.Hosts[1]
+	launch(t, h1)
+	good(t, h2.Weave(invited(t, h1)...))
+	waitMesh(t, h1, h2)
+	change := func(bin string, args ...string) {
+		t.Helper()
+		run(t, h2, "stop")
+		h2.Bin = bin
+		good(t, h2.Weave(append([]string{"launch", h1.IP}, args...)...))
+		h2.Bin = now
+	}
+
+	change(earlier)
+	if release == firstRelease {
+		for _, args := range [][]string{{"expel", "host1"}, {"admit", "host1"}, {"invite"}, {"dns-setup"}} {
+			refused(t, h2, 4, "older than this program", args...)
+		}
+	} else {
+		waitMesh(t, h1, h2)
+	}
+	refused(t, h2, 1, "older than this program", "status", "networks")
+	change(now)
+	waitMesh(t, h1, h2)
+	acceptedBy(t, h2, 2, 2)
+
+	run(t, h1, "password", "add", "chosen")
+	change(earlier, "--password=chosen")
+	waitMesh(t, h1, h2)
+	pings(t, joinPair(t, l).c1, "10.2.1.2", settle)
+}

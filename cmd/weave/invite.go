@@ -15,7 +15,11 @@ func inviteFlags() []cli.Flag {
 	}
 }
 
-// invite prints the command for the next host, and nothing else: it is sent on as it is.
+// stepBackNote is for a network whose password invite generated. A release without invitations needs one that can be typed.
+const stepBackNote = "Nobody knows this password. Before a host goes back to a release without 'weave invite', add one of your own\n" +
+	"('weave password add --file FILE'), and launch that release with it."
+
+// invite prints the command for the next host, and nothing else on standard output: it is sent on as it is.
 func (inv *invocation) invite(c *cli.Context) error {
 	if c.Bool("cancel") {
 		if c.NArg() > 0 || c.IsSet("for") {
@@ -23,9 +27,13 @@ func (inv *invocation) invite(c *cli.Context) error {
 		}
 		return inv.client().CancelInvitations(c.Context)
 	}
+	first := inv.lacksPassword(c.Context)
 	text, err := inv.client().Invite(c.Context, c.Args().Slice(), c.String("for"))
 	if err != nil {
 		return err
+	}
+	if first {
+		inv.say(firstPasswordNote + "\n" + stepBackNote)
 	}
 	return inv.print("weave launch --join "+quoted(strings.TrimSpace(text))+"\n", nil)
 }

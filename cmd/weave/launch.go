@@ -168,6 +168,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 			if clone, err := inv.client().Format(ctx, "{{.Router.CloneOf}}"); err == nil && strings.TrimSpace(clone) != "" {
 				inv.warn("%s", strings.TrimSpace(clone))
 			}
+			inv.notePassword(opts.node)
 			return inv.print(instance+"\n", nil)
 		}
 	}

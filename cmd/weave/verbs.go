@@ -69,7 +69,8 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 		},
 		{
 			Name: "invite", ArgsUsage: "[<address> ...]", Usage: "print the command with which another host joins", Flags: inviteFlags(),
-			Description: "<address> is where it finds this host, if not at its own. A network without a password gets one by this.",
+			Description: "<address> is where it finds this host, if not at its own. A network without a password gets one by this,\n" +
+				"and all its hosts leave the clear kernel path.",
 			Action:      inv.invite,
 		},
 		{Name: "forget", ArgsUsage: "<peer> ...", Usage: "stop dialling peers", Action: inv.forget},

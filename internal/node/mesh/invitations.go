@@ -165,11 +165,10 @@ func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config
 		learnt = learntByAll
 	}
 	invitedBy(cfg, at)
-	return st.Update([]store.Save{
-		{Key: keySecrets, Value: gift[1:]},
-		{Key: keyLearnt, Value: []byte(learnt)},
-		{Key: keyJoined, Value: []byte(mark + at)},
-	})
+	return st.Update(append(secretSaves(list),
+		store.Save{Key: keyLearnt, Value: []byte(learnt)},
+		store.Save{Key: keyJoined, Value: []byte(mark + at)},
+	))
 }
 
 // invitedBy has the host dialled that let us in.

@@ -88,6 +88,11 @@ func recallSecrets(st *store.Store, cfg config.Config, crashed bool) ([]peer.Sec
 		return nil, err
 	}
 	if learnt && len(given) == 0 {
+		if len(kept) == 0 {
+			if kept, _, err = st.Get(keySecretsCopy); err != nil {
+				return nil, err
+			}
+		}
 		return peer.UnmarshalSecrets(kept)
 	}
 	if known && cfg.KeepPasswords {
@@ -144,9 +149,15 @@ func PSKsOf(list []peer.Secret) [][32]byte {
 	return out
 }
 
+// secretSaves returns the changes that store list as the accepted passwords.
+func secretSaves(list []peer.Secret) []store.Save {
+	value := peer.MarshalSecrets(list)
+	return []store.Save{{Key: keySecrets, Value: value}, {Key: keySecretsCopy, Value: value}}
+}
+
 // change replaces the list: durable before visible, and with more that belongs to it.
 func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.Save) error {
-	if err := s.store.Update(append(more, store.Save{Key: keySecrets, Value: peer.MarshalSecrets(next)})); err != nil {
+	if err := s.store.Update(append(more, secretSaves(next)...)); err != nil {
 		return err
 	}
 	s.list = next

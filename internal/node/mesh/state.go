@@ -18,6 +18,7 @@ const (
 	keySeed          = "identity/seed"  // 32 bytes
 	keyName          = "identity/name"  // six bytes
 	keySecrets       = "secrets"        // see peer.MarshalSecrets
+	keySecretsCopy   = "secrets/copy"   // the same; the first release erases keySecrets when launched without a password
 	keyLaunchSecrets = "launch/secrets" // the IDs of the passwords that launch was given
 	keyLearnt        = "secrets/learnt" // there if the network gave this host its passwords, see learnt
 	keyInvitations   = "invitations"    // those given out, as JSON
@@ -74,6 +75,7 @@ func Recall(st *store.Store, cfg config.Config) (Memory, error) {
 	if m.Secrets, err = recallSecrets(st, cfg, m.Crashed); err != nil {
 		return m, err
 	}
+	st.Keep(secretSaves(m.Secrets)...)
 	peers, _, err := st.Get(keyLaunchPeers)
 	if len(peers) > 0 {
 		m.launched = strings.Split(string(peers), "\n")
