@@ -75,11 +75,14 @@ func tunUsable() error {
 	}
 }
 
+// peerWarnings matches launch's warnings about peers that are down, slow to answer, or left out. Tests launch hosts in any order.
+var peerWarnings = regexp.MustCompile(`(?m)^WARNING: (.* cannot be reached|this host starts without peers).*\n`)
+
 // run runs a weave command that must succeed and returns its output.
 func run(t *testing.T, h *lab.Host, args ...string) string {
 	t.Helper()
 	r := h.Weave(args...)
-	if r.RC != 0 || r.Err != nil || r.Held || r.Stderr != "" {
+	if r.RC != 0 || r.Err != nil || r.Held || peerWarnings.ReplaceAllString(r.Stderr, "") != "" {
 		t.Fatalf("on host%d: %v", h.Index, r)
 	}
 	return r.Stdout

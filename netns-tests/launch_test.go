@@ -198,3 +198,27 @@ func TestTwoDaemonsInOneNamespace(t *testing.T) {
 	}
 	pings(t, p.c1, "10.2.1.2", soon)
 }
+
+// launch warns of a peer that cannot be reached, and of peers of the last run that it was not given. Its exit code and standard
+// output stay the same.
+//
+//	host1 ─── host2, where no weave runs
+func TestLaunchWarnsOfPeers(t *testing.T) {
+	l := newLab(t, lab.Config{Hosts: 2})
+	h, down := l.Hosts[0], l.Hosts[1].IP
+	for _, c := range []struct {
+		args    []string
+		warning string
+	}{
+		{[]string{down}, down + " cannot be reached: "},
+		{[]string{"--resume"}, "'weave check " + down + "'"},
+		{nil, "'weave connect " + down + "' adds them again. 'weave launch --resume'"},
+		{nil, ""},
+	} {
+		r := h.Weave(append([]string{"launch"}, c.args...)...)
+		if r.RC != 0 || !instanceID.MatchString(r.Stdout) || !strings.Contains(r.Stderr, c.warning) || strings.Count(r.Stderr, "\n") != min(len(c.warning), 1) {
+			t.Errorf("want a daemon and the warning %q: %v", c.warning, r)
+		}
+		run(t, h, "stop")
+	}
+}

@@ -164,7 +164,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 			if word := <-verdict; word != wordWatching {
 				return inv.died(strings.TrimPrefix(word, wordDied), logStart)
 			}
-			_ = inv.client().CheckRefusals(ctx) // the daemon runs all the same
+			_ = inv.client().LaunchWarnings(ctx) // the daemon runs all the same
 			if clone, err := inv.client().Format(ctx, "{{.Router.CloneOf}}"); err == nil && strings.TrimSpace(clone) != "" {
 				inv.warn("%s", strings.TrimSpace(clone))
 			}

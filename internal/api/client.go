@@ -137,8 +137,8 @@ func (c *Client) FollowPasswords(ctx context.Context, list []string, only bool) 
 	return c.post(ctx, "/password/follow", form)
 }
 
-// CheckRefusals has the daemon warn of the hosts it dials that refuse its passwords.
-func (c *Client) CheckRefusals(ctx context.Context) error {
+// LaunchWarnings passes the daemon's warnings about its launch to c.Warn. See Secrets.LaunchWarnings.
+func (c *Client) LaunchWarnings(ctx context.Context) error {
 	_, err := c.do(ctx, http.MethodGet, "/password/refusals", nil, "")
 	return err
 }

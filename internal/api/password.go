@@ -20,8 +20,9 @@ type Secrets interface {
 	// until each has answered, but no longer than two seconds.
 	Refusals(ctx context.Context, targets []string) []string
 	Passwords() []Password
-	// Openness says, for the user, that strangers can join the network; "" if they cannot, as far as is known.
-	Openness() string
+	// LaunchWarnings returns what launch warns of: targets that refuse the passwords or cannot be reached, targets of the last run that
+	// were dropped, and a network that strangers can join. It waits as Refusals does.
+	LaunchWarnings(ctx context.Context) []string
 }
 
 // Password is what may be told of one.
@@ -48,11 +49,7 @@ func (s *Server) addPasswordRoutes(mux *http.ServeMux) {
 		writeText(w, strings.Join(waiting, "\n"))
 	})
 	mux.HandleFunc("GET /password/refusals", func(w http.ResponseWriter, r *http.Request) {
-		warnings := s.backends.Secrets.Refusals(r.Context(), nil)
-		if open := s.backends.Secrets.Openness(); open != "" {
-			warnings = append(warnings, open)
-		}
-		warn(w, warnings)
+		warn(w, s.backends.Secrets.LaunchWarnings(r.Context()))
 	})
 }
 

@@ -21,7 +21,7 @@ func strangersReach(a netip.Addr) bool {
 	return addressOfHost(a) && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// Openness implements api.Secrets.
+// Openness returns a warning if strangers can join the network, or "" if they cannot, as far as is known.
 func (s *Secrets) Openness() string {
 	if s.sessions.Sealed() {
 		return ""

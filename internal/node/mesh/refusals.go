@@ -43,16 +43,11 @@ func refusalsIn(v *peer.View, targets []string, port uint16) (list []string, wai
 		targets = v.Targets
 	}
 	for _, target := range targets {
-		addr, err := peer.ParseTarget(target, port)
-		at := slices.IndexFunc(v.Connections, func(c peer.ConnView) bool { return c.Conn == 0 && c.Address == addr })
-		if err != nil || at < 0 {
-			continue // connected
-		}
-		switch c := v.Connections[at]; {
-		case c.State == peer.StateConnecting || c.State == peer.StateRetrying:
+		attempts := attemptsAt(v, target, port)
+		if at := slices.IndexFunc(attempts, func(c peer.ConnView) bool { return c.Refused != "" && c.State == peer.StateFailed }); at >= 0 {
+			list = append(list, target+" "+refusalText(attempts[at].Refused)+". This host runs, and keeps trying")
+		} else if slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.State != peer.StateFailed }) {
 			waiting = true
-		case c.Refused != "":
-			list = append(list, target+" "+refusalText(c.Refused)+". This host runs, and keeps trying")
 		}
 	}
 	return list, waiting

@@ -30,6 +30,7 @@ type Secrets struct {
 	port      uint16 // of targets without one
 	log       *slog.Logger
 	host      HostAddresses
+	earlier   []string // the targets of the last run
 
 	look chan struct{} // capacity 1: another may need to be given a password
 	got  chan []peer.Secret
@@ -44,7 +45,7 @@ type Secrets struct {
 func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 	s := &Secrets{
 		store: l.Store, transport: l.Transport, mesh: l, sessions: l.Sessions, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
-		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), list: m.Secrets,
+		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), list: m.Secrets, earlier: m.Mesh.Targets,
 	}
 	if mark, _, err := l.Store.Get(keyLearnt); err != nil {
 		return nil, err
@@ -54,6 +55,9 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 	l.Transport.SetPSKs(PSKsOf(s.list), s.guests)
 	if open := s.Openness(); open != "" {
 		s.log.Warn(open)
+	}
+	if len(m.Targets(host.Cfg)) == 0 && len(s.earlier) > 0 {
+		s.log.Warn(droppedTargetsText(s.earlier))
 	}
 	l.Subscribe(peer.ChannelSecret, s.received)
 	l.Watchers = append(l.Watchers, func(*peer.View) {
