@@ -38,7 +38,8 @@ func TestProxyComesWithDocker(t *testing.T) {
 	unproxied(t, m.Weave("env"), "--proxy=false")
 }
 
-// An ordinary user's weave starts where root's Docker runs, whose containers it leaves alone.
+// An ordinary user's weave starts where root's Docker runs, whose containers it leaves alone. A user who may use that Docker is
+// told so, and gets the proxy of root's weave.
 func TestUserBesideRootsDocker(t *testing.T) {
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
@@ -48,6 +49,24 @@ func TestUserBesideRootsDocker(t *testing.T) {
 		unproxied(t, m.WeaveAsUser("env"), "another user's engine")
 		good(t, m.WeaveAsUser("stop"))
 	}
+
+	good(t, m.Weave("launch"))
+	unproxied(t, m.WeaveAsUser("env"), "use sudo") // Docker is closed to this user, and so is the proxy
+	good(t, m.Weave("stop"))
+
+	// The user may use Docker from here on, as a member of its group does.
+	good(t, m.Run("chgrp", lab.MachineUser, "/var/run/docker.sock"))
+	if r := m.WeaveAsUser("launch", "--port=7783"); r.RC != 0 || !strings.Contains(r.Stderr, "launch it with sudo") {
+		t.Errorf("launch does not say that it cannot use this Docker: %v", r)
+	}
+	good(t, m.Weave("launch"))
+	for _, own := range []string{"running", "stopped"} {
+		if r := m.WeaveAsUser("env"); !strings.Contains(r.Stdout, "DOCKER_HOST=unix://"+proxySocket+" ") || r.Stderr != "" {
+			t.Errorf("with the user's own weave %s, env does not name root's proxy: %v", own, r)
+		}
+		good(t, m.WeaveAsUser("stop"))
+	}
+	good(t, m.AsUser("docker", good(t, m.WeaveAsUser("config")), "version"))
 }
 
 // Where Docker is reached by TCP, the proxy is open to those who can reach Docker, and to nobody else.

@@ -24,6 +24,12 @@ type dirs struct {
 // and was not reset since.
 const stateFile = "weave.db"
 
+// Root's default directories.
+const (
+	rootState = "/var/lib/weave"
+	rootRun   = "/run/weave"
+)
+
 // findDirs chooses the directories: by environment, the system's for root, the user's own (XDG) for others.
 func findDirs() (dirs, error) {
 	state, err := findState(os.Getenv, os.Geteuid())
@@ -72,7 +78,7 @@ func findState(getenv func(string) string, uid int) (string, error) {
 		return dir, nil
 	}
 	if uid == 0 {
-		return "/var/lib/weave", nil
+		return rootState, nil
 	}
 	if base := getenv("XDG_STATE_HOME"); filepath.IsAbs(base) {
 		return filepath.Join(base, "weave"), nil
@@ -90,7 +96,7 @@ func findRun(getenv func(string) string, uid int, state string) string {
 		return dir
 	}
 	if uid == 0 {
-		return "/run/weave"
+		return rootRun
 	}
 	if base := getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(base) {
 		return filepath.Join(base, "weave")

@@ -72,6 +72,7 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err := inv.dirs.prepare(); err != nil {
 		return err
 	}
+	inv.warnRootsDocker(c.Context, opts.node.Engines.Docker)
 	if c.Bool("foreground") {
 		if c.IsSet("password") && !inv.file.has("password") {
 			inv.warn("every user of this machine can read the password on the command line (ps) while weave runs: use --password-file FILE")

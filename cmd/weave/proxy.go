@@ -121,6 +121,11 @@ func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 	if err == nil && len(all) > 0 {
 		return reachable(all[0]), true
 	}
+	if usesRootsDocker(dockerEndpoint(os.Getenv)) {
+		if address := rootsProxy(ctx); address != "" {
+			return address, true
+		}
+	}
 	inv.warn("docker does not use weave's network: %s", inv.whyNoProxy(err))
 	return "", false
 }
