@@ -20,8 +20,8 @@ type Secrets interface {
 	// until each has answered, but no longer than two seconds.
 	Refusals(ctx context.Context, targets []string) []string
 	Passwords() []Password
-	// LaunchWarnings returns what launch warns of: targets that refuse the passwords or cannot be reached, targets of the last run that
-	// were dropped, and a network that strangers can join. It waits as Refusals does.
+	// LaunchWarnings returns what launch warns of: targets that refuse the passwords or cannot be reached, targets of an earlier run if
+	// there are none now, and a network that strangers can join. It waits as Refusals does.
 	LaunchWarnings(ctx context.Context) []string
 }
 

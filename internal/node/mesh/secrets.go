@@ -30,7 +30,7 @@ type Secrets struct {
 	port      uint16 // of targets without one
 	log       *slog.Logger
 	host      HostAddresses
-	earlier   []string // the targets of the last run
+	earlier   []string // the targets of the last run that had any
 
 	look chan struct{} // capacity 1: another may need to be given a password
 	got  chan []peer.Secret
@@ -57,7 +57,7 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 		s.log.Warn(open)
 	}
 	if len(m.Targets(host.Cfg)) == 0 && len(s.earlier) > 0 {
-		s.log.Warn(droppedTargetsText(s.earlier))
+		s.log.Warn(earlierTargetsText(s.earlier))
 	}
 	l.Subscribe(peer.ChannelSecret, s.received)
 	l.Watchers = append(l.Watchers, func(*peer.View) {

@@ -19,7 +19,7 @@ func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
 	v := s.mesh.View.Load()
 	warnings = append(warnings, unreachedIn(v, s.port, s.host.Cfg.Resume)...)
 	if len(v.Targets) == 0 && len(s.earlier) > 0 {
-		warnings = append(warnings, droppedTargetsText(s.earlier))
+		warnings = append(warnings, earlierTargetsText(s.earlier))
 	}
 	if open := s.Openness(); open != "" {
 		warnings = append(warnings, open)
@@ -27,10 +27,9 @@ func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
 	return warnings
 }
 
-// droppedTargetsText names the targets of the last run to a user who launched without any. The stored list is already replaced, so
-// only connect brings them back.
-func droppedTargetsText(targets []string) string {
-	return fmt.Sprintf("this host starts without peers, unlike its last run: 'weave connect %s' adds them again. 'weave launch --resume' would have kept them",
+// earlierTargetsText names the targets of an earlier run to a user who launched without any.
+func earlierTargetsText(targets []string) string {
+	return fmt.Sprintf("this host starts without peers, but an earlier run had some: 'weave connect %s' adds them now, 'weave launch --resume' starts with them",
 		strings.Join(targets, " "))
 }
 
