@@ -1,9 +1,11 @@
 package netnstests
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -199,7 +201,7 @@ func TestTwoDaemonsInOneNamespace(t *testing.T) {
 	pings(t, p.c1, "10.2.1.2", soon)
 }
 
-// launch warns of a peer that cannot be reached, and of peers of the last run that it was not given. Its exit code and standard
+// launch warns of a peer that cannot be reached, and of peers of an earlier run that it was not given. Its exit code and standard
 // output stay the same.
 //
 //	host1 ─── host2, where no weave runs
@@ -210,15 +212,39 @@ func TestLaunchWarnsOfPeers(t *testing.T) {
 		args    []string
 		warning string
 	}{
-		{[]string{down}, down + " cannot be reached: "},
-		{[]string{"--resume"}, "'weave check " + down + "'"},
-		{nil, "'weave connect " + down + "' adds them again. 'weave launch --resume'"},
 		{nil, ""},
+		{[]string{down}, down + " cannot be reached: "},
+		{nil, "'weave connect " + down + "' adds them now, 'weave launch --resume'"},
+		{[]string{"--resume"}, "'weave check " + down + "'"},
 	} {
 		r := h.Weave(append([]string{"launch"}, c.args...)...)
 		if r.RC != 0 || !instanceID.MatchString(r.Stdout) || !strings.Contains(r.Stderr, c.warning) || strings.Count(r.Stderr, "\n") != min(len(c.warning), 1) {
 			t.Errorf("want a daemon and the warning %q: %v", c.warning, r)
 		}
 		run(t, h, "stop")
+	}
+}
+
+// launch finds a run directory where the usual one cannot be had, and asks the root of a user namespace for a state directory.
+func TestLaunchWithoutUsualDirectories(t *testing.T) {
+	needs(t, "unshare")
+	u, err := newLab(t, lab.Config{Hosts: 1}).Hosts[0].NewUser()
+	if errors.Is(err, lab.ErrNoUsers) {
+		t.Skip(err)
+	}
+	must(t, err)
+	launches := func(command ...string) lab.Result {
+		r := u.Run(slices.Concat([]string{"env", "-u", "WEAVE_RUN_DIR"}, command, []string{u.Bin(), "launch", "--runtime=none"})...)
+		good(t, u.Run("env", "-u", "WEAVE_RUN_DIR", "-u", "XDG_RUNTIME_DIR", u.Bin(), "stop"))
+		return r
+	}
+	if r := launches("XDG_RUNTIME_DIR=/nonexistent/run"); r.RC != 0 || !strings.Contains(r.Stderr, "XDG_RUNTIME_DIR names /nonexistent/run") {
+		t.Error(r)
+	}
+	if r := launches("-u", "WEAVE_STATE_DIR", "unshare", "-Urnm"); r.RC != 1 || !strings.Contains(r.Stderr, "export WEAVE_STATE_DIR=") {
+		t.Error(r)
+	}
+	if r := launches("unshare", "-Urnm"); r.RC != 0 {
+		t.Error(r)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/diskfault"
 )
@@ -58,6 +60,9 @@ func (d dirs) daemonRun(chosen bool) string {
 	if state := heldNote(d.lockPath()); chosen && state != "" && state != d.state {
 		return d.ownRun()
 	}
+	if chosen && d.run == rootRun && denied(rootRun) { // we are root of a user namespace only
+		return d.ownRun()
+	}
 	return d.run
 }
 
@@ -98,13 +103,45 @@ func findRun(getenv func(string) string, uid int, state string) string {
 	if uid == 0 {
 		return rootRun
 	}
-	if base := getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(base) {
+	if base := getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(base) && isDir(base) && !denied(base) {
 		return filepath.Join(base, "weave")
 	}
 	if base := filepath.Join("/run/user", strconv.Itoa(uid)); isDir(base) {
 		return filepath.Join(base, "weave")
 	}
 	return dirs{state: state}.ownRun()
+}
+
+// checkRoot fails for the root of a user namespace, as in unshare -Urnm, who has root's default state directory but cannot write there.
+func (d dirs) checkRoot() error {
+	if os.Geteuid() != 0 || d.state != rootState || !denied(rootState) {
+		return nil
+	}
+	return fmt.Errorf("%s: permission denied: the root of a user namespace (unshare -U) cannot write there. Name a directory of your own for all commands:\n"+
+		"export WEAVE_STATE_DIR=$HOME/.local/state/weave-unshared", rootState)
+}
+
+// warnRuntimeDir warns if findRun passed over XDG_RUNTIME_DIR.
+func (inv *invocation) warnRuntimeDir() {
+	base := os.Getenv("XDG_RUNTIME_DIR")
+	if os.Geteuid() == 0 || os.Getenv("WEAVE_RUN_DIR") != "" || !filepath.IsAbs(base) {
+		return
+	}
+	switch {
+	case !isDir(base):
+		inv.warn("XDG_RUNTIME_DIR names %s, which is not an existing directory: weave keeps its sockets in %s", base, inv.dirs.run)
+	case denied(base):
+		inv.warn("XDG_RUNTIME_DIR names %s, which this user cannot write to: weave keeps its sockets in %s", base, inv.dirs.run)
+	}
+}
+
+// denied reports whether we lack the permission to create files in dir, or to create dir.
+func denied(dir string) bool {
+	err := unix.Access(dir, unix.W_OK|unix.X_OK)
+	if errors.Is(err, unix.ENOENT) && dir != filepath.Dir(dir) {
+		return denied(filepath.Dir(dir))
+	}
+	return errors.Is(err, unix.EACCES)
 }
 
 // prepare makes both directories. Ones that exist are left as they are, unless others could put files in them.

@@ -28,11 +28,13 @@ const (
 	codeNoDaemon = 7 // nobody answers
 )
 
-// What Weave Net said when nobody answered, by why; "container" is the daemon to its users.
-const (
-	notPresent = "weave container is not present. Have you launched it?"
-	stopped    = "weave container is not running."
-	restarting = "weave container is restarting."
+// An absenceText says why no daemon answers: in our words, and in Weave Net's, for which scripts search standard error.
+type absenceText struct{ plain, legacy string }
+
+var (
+	notPresent = absenceText{"weave is not running. Have you launched it?", "weave container is not present. Have you launched it?"}
+	stopped    = absenceText{"weave is not running. 'weave launch --resume' starts it again.", "weave container is not running."}
+	restarting = absenceText{"weave is restarting. 'weave log' says why.", "weave container is restarting."}
 )
 
 // invocation is one run of the command.
@@ -179,16 +181,24 @@ func (inv *invocation) outcome(err error) (code int, text string) {
 func (inv *invocation) absence() string {
 	holders, err := inv.dirs.holders()
 	if err == nil && len(holders) > 0 {
-		return restarting
+		return inv.describe(restarting)
 	}
 	other := inv.otherWeave()
 	switch {
 	case !inv.dirs.launched():
-		return cmp.Or(other, notPresent)
+		return cmp.Or(other, inv.describe(notPresent))
 	case other != "":
-		return stopped + "\n" + other
+		return inv.describe(stopped) + "\n" + other
 	}
-	return stopped
+	return inv.describe(stopped)
+}
+
+// describe returns our words for a terminal, and adds Weave Net's for a script.
+func (inv *invocation) describe(a absenceText) string {
+	if isTerminal(inv.stderr) {
+		return a.plain
+	}
+	return a.plain + "\n(For Weave Net's scripts: " + a.legacy + ")"
 }
 
 // client makes a client for the daemon of our run directory.

@@ -44,6 +44,9 @@ func (inv *invocation) launch(c *cli.Context) error { return inv.dirs.explain(in
 func (inv *invocation) start(c *cli.Context) error {
 	role := os.Getenv(envRole)
 	if role == "" { // first: the port of a daemon that runs is not waited for
+		if err := inv.dirs.checkRoot(); err != nil {
+			return err
+		}
 		if err := inv.refuseSecond(c.Context); err != nil {
 			return err
 		}
@@ -72,6 +75,7 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err := inv.dirs.prepare(); err != nil {
 		return err
 	}
+	inv.warnRuntimeDir()
 	inv.warnRootsDocker(c.Context, opts.node.Engines.Docker)
 	if c.Bool("foreground") {
 		if c.IsSet("password") && !inv.file.has("password") {

@@ -48,7 +48,7 @@ func peerFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "name", Usage: "`MAC` address that names this peer", DefaultText: "derived from its key"},
 		&cli.StringFlag{Name: "nickname", Usage: "`name` shown beside it", DefaultText: "the host name, and the user's at another port"},
-		&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` that all peers share; takes the whole network off the clear kernel path", DefaultText: "$WEAVE_PASSWORD"},
+		&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` of all peers; ends the clear kernel path", DefaultText: "$WEAVE_PASSWORD"},
 		&cli.StringFlag{Name: "password-file", Usage: "`file` with passwords, one per line; - is standard input"},
 		&cli.StringFlag{Name: "join", Usage: "`invitation` that 'weave invite' printed", DefaultText: "$WEAVE_JOIN"},
 		&cli.IntFlag{Name: "port", Usage: "TCP and UDP `port`; UDP uses the next one, too", Value: config.DefaultPort, EnvVars: []string{"WEAVE_PORT"}},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"os"
@@ -8,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/node/config"
 )
 
 // openTerminal makes a pseudo-terminal: what is written to one end is read, as a person would see it, at the other.
@@ -58,6 +61,33 @@ func TestPrint(t *testing.T) {
 	w.Close()
 	if got, err := io.ReadAll(r); err != nil || string(got) != text {
 		t.Errorf("in a pipe: %q, %v", got, err)
+	}
+}
+
+// Some messages are for people only, and Weave Net's word "container" is for scripts only.
+func TestMessagesByReader(t *testing.T) {
+	screen, terminal := openTerminal(t)
+	var pipe strings.Builder
+	person := invocation{stderr: terminal}
+	script := invocation{stderr: &pipe}
+	for _, a := range []absenceText{notPresent, stopped, restarting} {
+		if got := person.describe(a); strings.Contains(got, "container") {
+			t.Errorf("on a terminal: %q", got)
+		}
+		if got := script.describe(a); !strings.HasPrefix(got, a.plain) || !strings.Contains(got, "weave container is ") {
+			t.Errorf("in a pipe: %q", got)
+		}
+	}
+
+	cfg := config.Config{Passwords: []string{"word"}}
+	script.notePassword(cfg)
+	if pipe.Len() > 0 {
+		t.Errorf("a script got %q", &pipe)
+	}
+	person.notePassword(cfg)
+	person.say("end")
+	if got, err := bufio.NewReader(screen).ReadString('\n'); err != nil || !strings.Contains(got, "leaves the clear kernel path") {
+		t.Errorf("a terminal got %q, %v", got, err)
 	}
 }
 

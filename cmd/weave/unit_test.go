@@ -98,7 +98,9 @@ func TestDirs(t *testing.T) {
 	env["XDG_STATE_HOME"], env["XDG_RUNTIME_DIR"] = "relative", "relative" // to be ignored, says the specification
 	check(nobody, "/home/u/.local/state/weave", "/home/u/.local/state/weave/run")
 	env["XDG_STATE_HOME"], env["XDG_RUNTIME_DIR"] = "/s", "/r"
-	check(nobody, "/s/weave", "/r/weave")
+	check(nobody, "/s/weave", "/s/weave/run") // /r does not exist
+	env["XDG_RUNTIME_DIR"] = t.TempDir()
+	check(nobody, "/s/weave", env["XDG_RUNTIME_DIR"]+"/weave")
 	env["WEAVE_STATE_DIR"], env["WEAVE_RUN_DIR"] = "/a", "/b"
 	check(0, "/a", "/b")
 	check(nobody, "/a", "/b")

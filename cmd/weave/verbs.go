@@ -37,7 +37,9 @@ func (inv *invocation) daemonVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "launch", ArgsUsage: "[<peer> ...]", Usage: "start weave on this host and connect to peers", Flags: launchFlags(),
-			Description: "Prints the daemon's id. One peer that is already in the network is enough.", Before: inv.beforeLaunch, Action: inv.launchAtPort,
+			Description: "Prints the daemon's id. One peer that is already in the network is enough.\n" +
+				"With a password the whole network leaves the clear kernel path: traffic is encrypted, which is slower.",
+			Before: inv.beforeLaunch, Action: inv.launchAtPort,
 		},
 		{
 			Name: "check", ArgsUsage: "[<peer> ...]", Usage: "find out what keeps weave from working here, and with other hosts", Flags: checkFlags(),
@@ -71,7 +73,7 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Name: "invite", ArgsUsage: "[<address> ...]", Usage: "print the command with which another host joins", Flags: inviteFlags(),
 			Description: "<address> is where it finds this host, if not at its own. A network without a password gets one by this,\n" +
 				"and all its hosts leave the clear kernel path.",
-			Action:      inv.invite,
+			Action: inv.invite,
 		},
 		{Name: "forget", ArgsUsage: "<peer> ...", Usage: "stop dialling peers", Action: inv.forget},
 		{
