@@ -11,7 +11,7 @@ type Policy struct {
 	Sides   []Side
 	Rules   []PolicyRule
 	Members [][]netip.Addr // of each side that is Living, now; PolicyChange tells of later ones
-	About   int            // of pods' policies: the side of those that it is about; packets between others pass
+	About   int            // of pods' policies: the side of those that it is about; its rules allow packets between others
 }
 
 // Side is one side of rules: everybody, subnets, or who is a member.

@@ -21,10 +21,11 @@ import (
 // What the host itself sends to its pods, and what they send to it, passes neither hook: a node always reaches its pods.
 //
 //	forward
-//	  └► about4    from a pod to itself, as by a service, or neither end is a pod that policies select: pass
-//	       └► known4, and on as in policyprogram.go
+//	  └► about4    from a pod to itself, as by a service: pass
+//	       └► known4, and on as in policyprogram.go; podpolicyolder.go has connections that are older than the table
 //
-// Each has its own memory of flows: that one of them knows a flow says nothing of the others.
+// Each has its own memory of flows: that one of them knows a flow says nothing of the others. It tracks the flows of all pods, as a later
+// policy may select any of them.
 type podTable struct {
 	suffix string // none: this is no such table
 	routed bool   // of the family inet
@@ -111,22 +112,6 @@ func (h *Host) isPodTable(table string) bool {
 	return false
 }
 
-// midway finds answers of connections that are older than the table: it is made when the first policy comes. Taken for the beginning of one,
-// such an answer would let all that follows pass, whatever the policy says of who asks. Who has a port that systems give to those who ask
-// has asked, and the other one is judged as who answers.
-func (p *program) midway(f *family, c string) {
-	const givenOut = 1 << 15 // the lowest, on Linux
-	answers := []expression{
-		transport(0, 2, f.spare()), compare(unix.NFT_CMP_LT, f.spare(), u16(givenOut)...),
-		transport(2, 2, f.spare()), compare(unix.NFT_CMP_GTE, f.spare(), u16(givenOut)...), goTo(f.set("redo")),
-	}
-	const ack = 0x10 // which the first segment has not
-	p.rule(c, then(f.tcpFlags(ack, true), answers)...)
-	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
-		p.rule(c, then(f.protoIs(proto), answers)...)
-	}
-}
-
 // selves has the pods that a policy is about as pairs of an address with itself: the kernel compares no two parts of a packet.
 func (f *family) selves() setSpec {
 	return setSpec{name: f.set("selves"), keyType: concat(f.nftType, f.nftType), keyLen: 2 * f.size}
@@ -162,6 +147,7 @@ func (p *program) podHooks() {
 				p.rule(c, then(side, goTo(f.set("known")))...)
 			}
 		}
-		p.rule(c, pass())
+		p.rule(c, then(f.nextPiece(), pass())...) // fragments of other pods may come in any order
+		p.rule(c, goTo(f.set("known")))
 	}
 }

@@ -91,6 +91,10 @@ func (p *program) known(f *family) {
 		p.rule(c, then(f.tcpFlags(5, true), key, inSet(fast, reg(0)), change(dynDelete, fast, reg(0), 0),
 			change(dynUpdate, flows, reg(0), flowClosed), pass())...)
 	}
+	p.rule(c, then(f.opens(), back, inSet(fast, reg(0)), goTo(f.set("first")))...)
+	if p.suffix != "" { // answers keep a pod's flow alive, as in the kernel's connection tracking
+		p.rule(c, then(meta(unix.NFT_META_L4PROTO, f.spare()), isNot(f.spare(), unix.IPPROTO_TCP), back, inSet(fast, reg(0)), longer(flowNew))...)
+	}
 	p.rule(c, then(back, inSet(fast, reg(0)), pass())...)
 	p.rule(c, then(f.tcpFlags(2, true), forth, inSet(fast, reg(0)), longer(flowAsked))...)
 	p.rule(c, then(forth, inSet(fast, reg(0)), longer(flowNew))...)
@@ -103,9 +107,10 @@ func (p *program) pieces(f *family) {
 	c := f.set("pieces")
 	p.rule(c, then(f.nextPiece(), f.pieceKey(), inSet(f.set("cut"), reg(0)), pass())...)
 	p.rule(c, then(f.nextPiece(), countIn(countPieces), discard())...)
-	for _, key := range [][]expression{f.key(false), f.key(true)} {
-		p.rule(c, then(key, inSet(f.set("fast"), reg(0)), f.pieceKey(), change(dynUpdate, f.set("cut"), reg(0), flowPieces), pass())...)
-	}
+	known := then(inSet(f.set("fast"), reg(0)), f.pieceKey(), change(dynUpdate, f.set("cut"), reg(0), flowPieces), pass())
+	p.rule(c, then(f.key(false), known)...)
+	p.rule(c, then(f.opens(), decide(unix.NFT_RETURN, ""))...) // it answers nothing
+	p.rule(c, then(f.key(true), known)...)
 }
 
 // first judges what may begin a flow, after what networks cannot do without.
@@ -115,6 +120,7 @@ func (p *program) first(f *family) {
 	for _, kind := range f.errorTypes() {
 		p.rule(c, then(f.icmpIs(kind), callTo(f.set("error")))...)
 	}
+	p.rule(c, then(f.opens(), goTo(f.set("rules")))...) // it answers nothing
 	flows := f.set("flows")
 	p.rule(c, then(f.icmpIs(f.echoReply), f.keyWith(true, true), inSet(flows, reg(0)), goTo(f.set("redo")))...)
 	p.rule(c, then(f.key(true), inSet(flows, reg(0)), goTo(f.set("redo")))...)
@@ -151,7 +157,8 @@ func (p *program) whole(f *family) {
 	p.rule(c, countIn(countBroken), discard())
 }
 
-// redo judges the flow of an answer again. One that is not allowed any more is forgotten.
+// redo judges the flow of an answer again. One that is not allowed any more is forgotten, unless it is TCP: a retransmission of the answer
+// would begin a flow in the other direction.
 func (p *program) redo(f *family) {
 	c := f.set("redo")
 	if p.suffix == "" {
@@ -160,6 +167,7 @@ func (p *program) redo(f *family) {
 	p.rule(c, goTo(f.set("again")))
 	c = f.set("forget")
 	forget := change(dynDelete, f.set("flows"), reg(0), 0)
+	p.rule(c, then(f.protoIs(unix.IPPROTO_TCP), discard())...)
 	p.rule(c, then(f.icmpIs(f.echoReply), f.keyWith(true, true), forget, discard())...)
 	p.rule(c, then(f.noPorts(), f.keyWith(true, false), forget, discard())...)
 	p.rule(c, then(f.key(true), forget, discard())...)
@@ -259,10 +267,15 @@ func (p *program) note(f *family, c string, back bool) {
 	if back { // it has been answered
 		once = flowNew
 	} else {
+		if p.suffix != "" {
+			p.inFlight(f, c)
+		}
+		// A new connection replaces one in the other direction between the same ports.
+		p.rule(c, then(f.opens(), f.key(true), change(dynDelete, f.set("flows"), reg(0), 0), change(dynDelete, f.set("fast"), reg(0), 0))...)
 		asks := then(f.protoIs(unix.IPPROTO_TCP), transport(13, 1, f.spare()), masked(f.spare(), 7), is(f.spare(), 2))
 		remember(asks, f.key(false), dynAdd, flowAsked, flowAsked)
 	}
-	remember(f.tcpFlags(5, false), f.key(back), dynAdd, flowNew, flowTCP)
+	remember(f.tcpFlags(5, false), f.key(back), dynAdd, flowNew, flowNew) // it may be the last segment
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
 		remember(f.protoIs(proto), f.key(back), dynUpdate, once, once)
 	}

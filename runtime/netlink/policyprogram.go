@@ -148,6 +148,11 @@ func (f *family) tcpFlags(mask byte, any bool) []expression {
 	return append(f.protoIs(unix.IPPROTO_TCP), transport(13, 1, f.spare()), masked(f.spare(), mask), test)
 }
 
+// opens matches the first segment of a TCP connection: SYN without FIN, RST or ACK.
+func (f *family) opens() []expression {
+	return append(f.protoIs(unix.IPPROTO_TCP), transport(13, 1, f.spare()), masked(f.spare(), 0x17), is(f.spare(), 2))
+}
+
 // icmpIs matches a type of ICMP.
 func (f *family) icmpIs(kind byte) []expression {
 	return append(f.protoIs(f.icmp), transport(0, 1, f.spare()), is(f.spare(), kind))
@@ -162,7 +167,7 @@ func counterName(text string) string {
 
 func (f *family) set(kind string) string { return kind + f.suffix }
 
-// dynamicSets are those that packets fill. They outlive a change of the policy.
+// dynamicSets are those that packets fill or time empties. They outlive a change of the policy.
 func (p *program) dynamicSets() {
 	for i := range families {
 		f := &families[i]
@@ -176,13 +181,17 @@ func (p *program) dynamicSets() {
 				s.keyType, s.keyLen = concat(f.nftType, f.nftType, nftTypeProto, nftTypePort), 2*f.size+8
 			case "turned":
 				s.keyType, s.keyLen = concat(f.nftType, nftTypeProto, nftTypePort), f.size+8
+			case "midway":
+				s.keyType, s.keyLen, s.timeout = nftTypeProto, 1, midwayTime
+			case "inflight":
+				s.keyType, s.keyLen, s.timeout = nftTypeProto, 1, inFlightTime
 			}
 			p.newSet(s)
 		}
 	}
 }
 
-var dynamicKinds = []string{"fast", "flows", "cut", "crowd", "turned", "led"}
+var dynamicKinds = []string{"fast", "flows", "cut", "crowd", "turned", "led", "midway", "inflight"}
 
 // isDynamic tells sets that packets fill. What others take out of them is only forgotten.
 func isDynamic(set string) bool {

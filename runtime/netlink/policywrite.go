@@ -218,6 +218,9 @@ func (p *program) anew(seen tableSeen) {
 		}
 	}
 	p.dynamicSets()
+	if p.suffix != "" {
+		p.beginTracking(seen)
+	}
 	for i := range families {
 		f := &families[i]
 		p.newSet(setSpec{name: memberSet(f), keyType: concat(nftTypeMark, f.nftType), keyLen: 4 + f.size})

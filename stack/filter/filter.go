@@ -183,6 +183,11 @@ func (f *Filter) passes(now Stamp, p *packet, size int) bool {
 	if action == Deny {
 		return false
 	}
+	if p.opens() { // it replaces a connection in the other direction between the same ports
+		if back, _ := f.flows.find(now, f.flows.tag(t.reverse())); back != nil {
+			back.state.Store(0)
+		}
+	}
 	if slot != nil { // allowed before, and again
 		f.renew(now, slot, state, p)
 		return true
@@ -238,8 +243,12 @@ func (f *Filter) fresh(now Stamp, t tuple) bool {
 	return slot != nil && uint32(state)&genMask == f.gen
 }
 
-// answer judges what answers a flow, by the flow: if that is not allowed any more, it is forgotten.
+// answer judges what answers a flow, by the flow: if that is not allowed any more, it is forgotten. A TCP connection is kept: a retransmission
+// of the answer would begin a flow in the other direction.
 func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
+	if p.opens() {
+		return false, false
+	}
 	t := p.tuple.reverse()
 	slot, state := f.flows.find(now, f.flows.tag(t))
 	if slot == nil {
@@ -249,7 +258,9 @@ func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 	if stale {
 		rule := f.decide(&t)
 		if rule == nil && f.fallback == Deny || rule != nil && rule.Action == Deny {
-			slot.state.Store(0)
+			if t.proto != protoTCP {
+				slot.state.Store(0)
+			}
 			return false, true
 		}
 	}

@@ -202,7 +202,7 @@ func TestFlows(t *testing.T) {
 	r.want(false, answer, "an answer to what is not allowed any more")
 	r.want(false, ack, "what is not allowed any more")
 	r.set(sample)
-	r.want(false, answer, "allowed again, but forgotten")
+	r.want(true, answer, "allowed again")
 	r.want(true, ack, "the same from the end that began")
 	r.want(true, answer, "its answer")
 	r.set(sample + "allow db -> web tcp 1\n")

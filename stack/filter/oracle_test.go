@@ -70,10 +70,13 @@ func (o *oracle) live(now Stamp, t tuple) *oracleFlow {
 // judge takes TCP, UDP and echo.
 func (o *oracle) judge(now Stamp, t tuple, flags byte) bool {
 	ends := t.proto == protoTCP && flags&(tcpFIN|tcpRST) != 0
+	opens := t.proto == protoTCP && flags == tcpSYN
 	f := o.live(now, t)
-	if back := o.live(now, t.reverse()); back != nil && !(f != nil && f.gen == o.gen) {
+	if back := o.live(now, t.reverse()); back != nil && !opens && !(f != nil && f.gen == o.gen) {
 		if !o.allowed(t.reverse()) {
-			delete(o.flows, t.reverse())
+			if t.proto != protoTCP {
+				delete(o.flows, t.reverse())
+			}
 			return false
 		}
 		if back.gen = o.gen; ends {
@@ -83,6 +86,9 @@ func (o *oracle) judge(now Stamp, t tuple, flags byte) bool {
 	}
 	if !o.allowed(t) {
 		return false
+	}
+	if opens {
+		delete(o.flows, t.reverse())
 	}
 	if f == nil {
 		if !ends {

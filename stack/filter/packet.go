@@ -55,7 +55,10 @@ type packet struct {
 }
 
 // Flags of TCP (RFC 9293, section 3.1).
-const tcpFIN, tcpSYN, tcpRST = 1, 2, 4
+const tcpFIN, tcpSYN, tcpRST, tcpACK = 1, 2, 4, 0x10
+
+// opens reports whether the packet is the first segment of a TCP connection.
+func (p *packet) opens() bool { return p.flags&(tcpFIN|tcpSYN|tcpRST|tcpACK) == tcpSYN }
 
 // ends tells that one end of a connection wants it to end.
 func (p *packet) ends() bool { return p.flags&(tcpFIN|tcpRST) != 0 }
