@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -27,7 +28,12 @@ const (
 type Client struct {
 	config Config
 	base   *url.URL
-	http   *http.Client
+
+	mu        sync.Mutex
+	transport *http.Transport
+	cert, key []byte       // that the transport presents
+	refusal   *StatusError // the last one that asked for a pause
+	resume    time.Time    // the end of that pause
 }
 
 // New checks a configuration; it sends nothing yet.
@@ -50,13 +56,35 @@ func New(c Config) (*Client, error) {
 		}
 		conf.Certificates = []tls.Certificate{pair}
 	}
+	proxy, err := c.proxy()
+	if err != nil {
+		return nil, err
+	}
 	// A watch may be silent for minutes. Both kinds of probes find out that the server has gone without a word.
 	dialer := &net.Dialer{Timeout: 10 * time.Second, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}}
-	return &Client{c, base, &http.Client{Transport: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, TLSClientConfig: conf, TLSHandshakeTimeout: 10 * time.Second,
+	return &Client{config: c, base: base, cert: c.Cert, key: c.Key, transport: &http.Transport{
+		Proxy: proxy, DialContext: dialer.DialContext, TLSClientConfig: conf, TLSHandshakeTimeout: 10 * time.Second,
 		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 10 * time.Second},
 		ResponseHeaderTimeout: answerLimit, IdleConnTimeout: 90 * time.Second, MaxIdleConnsPerHost: 4,
-	}}}, nil
+	}}, nil
+}
+
+// currentTransport returns the transport for a request. A renewed certificate gets a new one, as connections keep the certificate that they
+// began with. Files that are unreadable or do not match, as in the middle of a renewal, change nothing.
+func (c *Client) currentTransport() *http.Transport {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cert, key, err := c.config.certificate()
+	if err != nil || bytes.Equal(cert, c.cert) && bytes.Equal(key, c.key) {
+		return c.transport
+	}
+	if pair, err := tls.X509KeyPair(cert, key); err == nil {
+		c.transport.CloseIdleConnections()
+		c.transport, c.cert, c.key = c.transport.Clone(), cert, key
+		c.transport.TLSClientConfig.Certificates = []tls.Certificate{pair}
+		c.transport.TLSNextProto = nil // which leads to the old connections of HTTP/2
+	}
+	return c.transport
 }
 
 // Server is the address of the API server.
@@ -66,7 +94,11 @@ func (c *Client) Server() string { return c.config.Server }
 func (c *Client) Namespace() string { return c.config.Namespace }
 
 // Close ends the connections that nobody uses.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.transport.CloseIdleConnections()
+}
 
 // StatusError is a refusal as the API words it.
 // See https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/status/.
@@ -75,7 +107,7 @@ type StatusError struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 	Details struct {
-		RetryAfter int `json:"retryAfterSeconds"`
+		RetryAfter int `json:"retryAfterSeconds"` // or the header Retry-After, if that is longer
 	} `json:"details"`
 }
 
@@ -120,7 +152,20 @@ func (c *Client) Delete(ctx context.Context, path string) error {
 	return c.exchange(ctx, http.MethodDelete, path, "", nil, nil)
 }
 
+// exchange makes a request once the server's pause is over, and repeats one that the server throttles.
 func (c *Client) exchange(ctx context.Context, method, path, kind string, body, into any) error {
+	for attempt := 1; ; attempt++ {
+		if err := c.awaitPause(ctx); err != nil {
+			return fmt.Errorf("kubernetes: %s %s: %w", strings.ToLower(method), path, err)
+		}
+		err := c.attempt(ctx, method, path, kind, body, into)
+		if !Is(err, http.StatusTooManyRequests) || retryAfter(err) == 0 || attempt == maxAttempts {
+			return err
+		}
+	}
+}
+
+func (c *Client) attempt(ctx context.Context, method, path, kind string, body, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*answerLimit)
 	defer cancel()
 	answer, err := c.open(ctx, method, path, nil, kind, body)
@@ -168,7 +213,7 @@ func (c *Client) open(ctx context.Context, method, path string, query url.Values
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
-	answer, err := c.http.Do(r)
+	answer, err := (&http.Client{Transport: c.currentTransport()}).Do(r)
 	if err != nil {
 		return nil, err
 	}
@@ -181,5 +226,7 @@ func (c *Client) open(ctx context.Context, method, path string, query url.Values
 		*why = StatusError{}
 	}
 	why.Code = answer.StatusCode
+	why.Details.RetryAfter = max(why.Details.RetryAfter, parseRetryAfter(answer.Header))
+	c.beginPause(why)
 	return nil, why
 }

@@ -1,11 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -19,10 +23,15 @@ type Config struct {
 	ServerName string // in the server's certificate, if it is not the host of Server
 	CA         []byte // PEM; none: the system's
 	Insecure   bool   // any certificate will do
-	Token      string
-	TokenFile  string // read before each request, as it is replaced while we run
-	Cert, Key  []byte // PEM
+	Proxy      string // URL; none: as HTTPS_PROXY, HTTP_PROXY and NO_PROXY say
 	Namespace  string // of the service account or the context
+
+	Token     string // used if TokenFile yields none
+	TokenFile string // read before each request, as it is replaced while we run
+
+	Cert, Key         []byte // PEM
+	CertFile, KeyFile string // where these came from, if from files of their own; read before each request
+	Kubeconfig, User  string // the same for those that a user of a kubeconfig has inline
 }
 
 // ErrNoPod says that this process has no service account.
@@ -48,14 +57,44 @@ func ServiceAccount(dir string) (Config, error) {
 	return c, nil
 }
 
-// token is what a request has to say who makes it.
+// token returns the bearer token for a request.
 func (c *Config) token() (string, error) {
 	if c.TokenFile == "" {
 		return c.Token, nil
 	}
 	b, err := os.ReadFile(c.TokenFile)
-	if err != nil {
+	if err != nil && c.Token == "" {
 		return "", fmt.Errorf("the token for the API server: %w", err)
 	}
-	return strings.TrimSpace(string(b)), nil
+	return cmp.Or(strings.TrimSpace(string(b)), c.Token), nil
+}
+
+// certificate returns the client certificate and its key as their files have them now.
+func (c *Config) certificate() (cert, key []byte, err error) {
+	cert, key = c.Cert, c.Key
+	if c.Kubeconfig != "" {
+		if k, err := loadKubeconfig(c.Kubeconfig); err == nil { // it may have been removed, while the other files are renewed
+			u := k.user(c.User)
+			cert, key = u.CertData, u.KeyData
+		}
+	}
+	if c.CertFile != "" {
+		cert, err = os.ReadFile(c.CertFile)
+	}
+	if c.KeyFile != "" && err == nil {
+		key, err = os.ReadFile(c.KeyFile)
+	}
+	return cert, key, err
+}
+
+// proxy returns the function that chooses the proxy for a request.
+func (c *Config) proxy() (func(*http.Request) (*url.URL, error), error) {
+	if c.Proxy == "" {
+		return http.ProxyFromEnvironment, nil
+	}
+	u, err := url.Parse(c.Proxy)
+	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5"}, u.Scheme) { // it may have a password: do not show it
+		return nil, errors.New("invalid proxy-url, should be http://HOST:PORT, https://HOST:PORT or socks5://HOST:PORT")
+	}
+	return http.ProxyURL(u), nil
 }

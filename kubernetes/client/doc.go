@@ -10,6 +10,7 @@
 //
 //	a watch ends, or its connection is cut   the next one begins behind the last event that arrived whole
 //	the server does not answer               tried again after 0.2 s, then ever later, up to 5 s; what was told stays true
+//	the server says Retry-After              tried again after that time, up to ten minutes; single requests wait for it too
 //	the server has forgotten the version     all objects are listed anew, and what differs is told
 //
 // So whoever listens has the last known state for as long as the server is away, and never hears that everything is gone when nothing is.

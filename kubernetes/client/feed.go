@@ -66,9 +66,7 @@ func (f *Feed[T]) Run(ctx context.Context) {
 			f.trouble(err)
 		}
 		pause := wait/2 + rand.N(wait) // so that a cluster's nodes do not come back all at once
-		if s := (*StatusError)(nil); errors.As(err, &s) {
-			pause = max(pause, min(time.Duration(s.Details.RetryAfter)*time.Second, answerLimit))
-		}
+		pause = max(pause, retryAfter(err))
 		wait = min(2*wait, retryLast)
 		select {
 		case <-time.After(pause):

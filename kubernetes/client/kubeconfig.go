@@ -21,6 +21,7 @@ type kubeconfig struct {
 		Cluster struct {
 			Server     string
 			ServerName string `json:"tls-server-name"`
+			Proxy      string `json:"proxy-url"`
 			Insecure   bool   `json:"insecure-skip-tls-verify"`
 			CA         string `json:"certificate-authority"`
 			CAData     []byte `json:"certificate-authority-data"`
@@ -28,47 +29,77 @@ type kubeconfig struct {
 	}
 	Users []struct {
 		Name string
-		User struct {
-			Token     string
-			TokenFile string
-			Cert      string `json:"client-certificate"`
-			CertData  []byte `json:"client-certificate-data"`
-			Key       string `json:"client-key"`
-			KeyData   []byte `json:"client-key-data"`
-			Exec      any
-			Provider  any `json:"auth-provider"`
-		}
+		User credentials
 	}
+}
+
+// credentials are those of one user.
+type credentials struct {
+	Token     string
+	TokenFile string
+	Cert      string `json:"client-certificate"`
+	CertData  []byte `json:"client-certificate-data"`
+	Key       string `json:"client-key"`
+	KeyData   []byte `json:"client-key-data"`
+	Exec      any
+	Provider  any `json:"auth-provider"`
 }
 
 // Kubeconfig reads the current context of a file that kubectl understands, in YAML as kubectl and kubeadm write it, or in JSON.
 func Kubeconfig(file string) (Config, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return Config{}, fmt.Errorf("kubeconfig: %w", err)
-	}
-	c, err := readKubeconfig(text, filepath.Dir(file))
+	path, err := filepath.Abs(file)
 	if err != nil {
 		return Config{}, fmt.Errorf("kubeconfig %s: %w", file, err)
+	}
+	k, err := loadKubeconfig(file)
+	if err != nil {
+		return Config{}, err
+	}
+	c, err := k.config(filepath.Dir(path))
+	if err != nil {
+		return Config{}, fmt.Errorf("kubeconfig %s: %w", file, err)
+	}
+	inline := len(c.Cert) > 0 && (c.CertFile == "" || c.KeyFile == "")
+	if info, err := os.Stat(path); inline && err == nil && info.Mode().IsRegular() { // a pipe cannot be read again
+		c.Kubeconfig = path
 	}
 	return c, nil
 }
 
-func readKubeconfig(text []byte, dir string) (Config, error) {
+func loadKubeconfig(file string) (*kubeconfig, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("kubeconfig: %w", err)
+	}
+	k, err := parseKubeconfig(text)
+	if err != nil {
+		return nil, fmt.Errorf("kubeconfig %s: %w", file, err)
+	}
+	return k, nil
+}
+
+func parseKubeconfig(text []byte) (*kubeconfig, error) {
 	if !json.Valid(text) {
 		tree, err := parseYAML(string(text))
 		if err != nil {
-			return Config{}, fmt.Errorf("%w; `kubectl config view --raw --flatten -o json` writes it in a form that is understood", err)
+			return nil, fmt.Errorf("%w; `kubectl config view --raw --flatten -o json` writes it in a form that is understood", err)
 		}
 		if text, err = json.Marshal(tree); err != nil {
-			return Config{}, err
+			return nil, err
 		}
 	}
-	var k kubeconfig
-	if err := json.Unmarshal(text, &k); err != nil {
-		return Config{}, err
+	k := &kubeconfig{}
+	return k, json.Unmarshal(text, k)
+}
+
+// user returns the credentials of a user; they are empty if there is no such user.
+func (k *kubeconfig) user(name string) (u credentials) {
+	for _, x := range k.Users {
+		if x.Name == name {
+			u = x.User
+		}
 	}
-	return k.config(dir)
+	return u
 }
 
 func (k *kubeconfig) config(dir string) (Config, error) {
@@ -76,49 +107,46 @@ func (k *kubeconfig) config(dir string) (Config, error) {
 		return Config{}, errors.New("it has no current-context (`kubectl config use-context NAME` sets one)")
 	}
 	var c Config
-	cluster, user := "", ""
+	cluster := ""
 	for _, x := range k.Contexts {
 		if x.Name == k.Current {
-			cluster, user, c.Namespace = x.Context.Cluster, x.Context.User, x.Context.Namespace
+			cluster, c.User, c.Namespace = x.Context.Cluster, x.Context.User, x.Context.Namespace
 		}
+	}
+	resolve := func(name string) string {
+		if name == "" || filepath.IsAbs(name) {
+			return name
+		}
+		return filepath.Join(dir, name)
 	}
 	var errs []error
 	// Data in the file itself counts before the name of another file, as kubectl has it.
-	read := func(data []byte, name string) []byte {
+	read := func(data []byte, name string) (content []byte, file string) {
 		if len(data) > 0 || name == "" {
-			return data
+			return data, ""
 		}
-		if !filepath.IsAbs(name) {
-			name = filepath.Join(dir, name)
-		}
-		b, err := os.ReadFile(name)
+		b, err := os.ReadFile(resolve(name))
 		errs = append(errs, err)
-		return b
+		return b, resolve(name)
 	}
 	for _, x := range k.Clusters {
 		if x.Name == cluster {
-			c.Server, c.ServerName, c.Insecure = x.Cluster.Server, x.Cluster.ServerName, x.Cluster.Insecure
-			c.CA = read(x.Cluster.CAData, x.Cluster.CA)
+			c.Server, c.ServerName, c.Insecure, c.Proxy = x.Cluster.Server, x.Cluster.ServerName, x.Cluster.Insecure, x.Cluster.Proxy
+			c.CA, _ = read(x.Cluster.CAData, x.Cluster.CA)
 		}
 	}
 	if c.Server == "" {
 		return Config{}, fmt.Errorf("its current context %q leads to no cluster with a server", k.Current)
 	}
-	for _, x := range k.Users {
-		if x.Name != user {
-			continue
-		}
-		u := x.User
-		if u.Exec != nil || u.Provider != nil {
-			return Config{}, fmt.Errorf("its user %q gets credentials from another program, which is not supported; use a token or a client certificate", user)
-		}
-		c.Token, c.Cert, c.Key = u.Token, read(u.CertData, u.Cert), read(u.KeyData, u.Key)
-		if u.Token == "" && u.TokenFile != "" {
-			c.TokenFile = u.TokenFile
-			if !filepath.IsAbs(c.TokenFile) {
-				c.TokenFile = filepath.Join(dir, c.TokenFile)
-			}
-		}
+	if _, err := c.proxy(); err != nil {
+		return Config{}, err
 	}
+	u := k.user(c.User)
+	if u.Exec != nil || u.Provider != nil {
+		return Config{}, fmt.Errorf("its user %q gets credentials from another program, which is not supported; use a token or a client certificate", c.User)
+	}
+	c.Token, c.TokenFile = u.Token, resolve(u.TokenFile)
+	c.Cert, c.CertFile = read(u.CertData, u.Cert)
+	c.Key, c.KeyFile = read(u.KeyData, u.Key)
 	return c, errors.Join(errs...)
 }
