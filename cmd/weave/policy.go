@@ -57,13 +57,21 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 
 // readPolicy reads a file, or standard input for "-".
 func readPolicy(path string) (string, error) {
+	tooLarge := fmt.Errorf("the policy is too large: the limit is %d KiB (%d bytes) in UTF-8; remove comments, or combine rules with groups and lists of ports",
+		config.MaxPolicy>>10, config.MaxPolicy)
 	raw, err := readInput(path, maxPolicyFile)
+	if len(raw) > maxPolicyFile {
+		return "", tooLarge
+	}
 	if err != nil {
 		return "", err
 	}
 	text, err := textfile.Decode(raw)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	if len(text) > config.MaxPolicy {
+		return "", tooLarge
 	}
 	return text, nil
 }
