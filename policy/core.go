@@ -167,6 +167,7 @@ func (c *Core) difference(list []Endpoint) []entry {
 func trimmed(e Endpoint) Endpoint {
 	e.Names = e.Names[:min(len(e.Names), MaxNames)]
 	e.Addrs = e.Addrs[:min(len(e.Addrs), MaxAddrs)]
+	e.Links = e.Links[:min(len(e.Links), MaxAddrs)]
 	room := MaxBytes - len(e.ID)
 	var names []string
 	for _, n := range e.Names {
@@ -186,7 +187,8 @@ func trimmed(e Endpoint) Endpoint {
 }
 
 func same(a, b Endpoint) bool {
-	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs)
+	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
+		slices.Equal(a.Links, b.Links)
 }
 
 // bytes is the length of all texts.

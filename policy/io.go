@@ -32,6 +32,13 @@ type Endpoint struct {
 	Names  []string
 	Labels map[string]string
 	Addrs  []netip.Addr
+	Links  []Link `json:",omitempty"` // one for each address; none if they are not known, as from earlier releases
+}
+
+// Link tells where an address is.
+type Link struct {
+	Segment uint16 // 0: the common Ethernet
+	Bits    uint8  // length of the subnet's prefix
 }
 
 // Bounds of an endpoint, of an origin, and of a document.

@@ -265,6 +265,7 @@ type WireEndpoint struct {
 	Names         []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Addresses     [][]byte               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"` // 4 or 16 bytes each
+	Links         []*WireLink            `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`         // one for each address, or none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -334,6 +335,66 @@ func (x *WireEndpoint) GetAddresses() [][]byte {
 	return nil
 }
 
+func (x *WireEndpoint) GetLinks() []*WireLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// WireLink tells where an address is.
+type WireLink struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Segment       uint32                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"` // 0: the common Ethernet
+	Bits          uint32                 `protobuf:"varint,2,opt,name=bits,proto3" json:"bits,omitempty"`       // length of the subnet's prefix
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireLink) Reset() {
+	*x = WireLink{}
+	mi := &file_policy_policy_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireLink) ProtoMessage() {}
+
+func (x *WireLink) ProtoReflect() protoreflect.Message {
+	mi := &file_policy_policy_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireLink.ProtoReflect.Descriptor instead.
+func (*WireLink) Descriptor() ([]byte, []int) {
+	return file_policy_policy_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WireLink) GetSegment() uint32 {
+	if x != nil {
+		return x.Segment
+	}
+	return 0
+}
+
+func (x *WireLink) GetBits() uint32 {
+	if x != nil {
+		return x.Bits
+	}
+	return 0
+}
+
 // WireAsk asks the receiver for its own endpoints after a version.
 type WireAsk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -348,7 +409,7 @@ type WireAsk struct {
 
 func (x *WireAsk) Reset() {
 	*x = WireAsk{}
-	mi := &file_policy_policy_proto_msgTypes[4]
+	mi := &file_policy_policy_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +421,7 @@ func (x *WireAsk) String() string {
 func (*WireAsk) ProtoMessage() {}
 
 func (x *WireAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_policy_policy_proto_msgTypes[4]
+	mi := &file_policy_policy_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +434,7 @@ func (x *WireAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireAsk.ProtoReflect.Descriptor instead.
 func (*WireAsk) Descriptor() ([]byte, []int) {
-	return file_policy_policy_proto_rawDescGZIP(), []int{4}
+	return file_policy_policy_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WireAsk) GetIncarnation() uint64 {
@@ -424,7 +485,7 @@ type WireDigest struct {
 
 func (x *WireDigest) Reset() {
 	*x = WireDigest{}
-	mi := &file_policy_policy_proto_msgTypes[5]
+	mi := &file_policy_policy_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +497,7 @@ func (x *WireDigest) String() string {
 func (*WireDigest) ProtoMessage() {}
 
 func (x *WireDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_policy_policy_proto_msgTypes[5]
+	mi := &file_policy_policy_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +510,7 @@ func (x *WireDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireDigest.ProtoReflect.Descriptor instead.
 func (*WireDigest) Descriptor() ([]byte, []int) {
-	return file_policy_policy_proto_rawDescGZIP(), []int{5}
+	return file_policy_policy_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WireDigest) GetSum() uint64 {
@@ -491,7 +552,7 @@ type WireHeld struct {
 
 func (x *WireHeld) Reset() {
 	*x = WireHeld{}
-	mi := &file_policy_policy_proto_msgTypes[6]
+	mi := &file_policy_policy_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -503,7 +564,7 @@ func (x *WireHeld) String() string {
 func (*WireHeld) ProtoMessage() {}
 
 func (x *WireHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_policy_policy_proto_msgTypes[6]
+	mi := &file_policy_policy_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -516,7 +577,7 @@ func (x *WireHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireHeld.ProtoReflect.Descriptor instead.
 func (*WireHeld) Descriptor() ([]byte, []int) {
-	return file_policy_policy_proto_rawDescGZIP(), []int{6}
+	return file_policy_policy_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WireHeld) GetOrigin() []byte {
@@ -562,16 +623,20 @@ const file_policy_policy_proto_rawDesc = "" +
 	"\tendpoints\x18\x04 \x03(\v2\x1d.weave.policy.v1.WireEndpointR\tendpoints\x12\x14\n" +
 	"\x05whole\x18\x05 \x01(\bR\x05whole\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\x04R\x04head\x12\x14\n" +
-	"\x05floor\x18\a \x01(\x04R\x05floor\"\xe4\x01\n" +
+	"\x05floor\x18\a \x01(\x04R\x05floor\"\x95\x02\n" +
 	"\fWireEndpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12A\n" +
 	"\x06labels\x18\x04 \x03(\v2).weave.policy.v1.WireEndpoint.LabelsEntryR\x06labels\x12\x1c\n" +
-	"\taddresses\x18\x05 \x03(\fR\taddresses\x1a9\n" +
+	"\taddresses\x18\x05 \x03(\fR\taddresses\x12/\n" +
+	"\x05links\x18\x06 \x03(\v2\x19.weave.policy.v1.WireLinkR\x05links\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8f\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
+	"\bWireLink\x12\x18\n" +
+	"\asegment\x18\x01 \x01(\rR\asegment\x12\x12\n" +
+	"\x04bits\x18\x02 \x01(\rR\x04bits\"\x8f\x01\n" +
 	"\aWireAsk\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x1a\n" +
@@ -601,30 +666,32 @@ func file_policy_policy_proto_rawDescGZIP() []byte {
 	return file_policy_policy_proto_rawDescData
 }
 
-var file_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_policy_policy_proto_goTypes = []any{
 	(*WireMessage)(nil),  // 0: weave.policy.v1.WireMessage
 	(*WireDocument)(nil), // 1: weave.policy.v1.WireDocument
 	(*WireDelta)(nil),    // 2: weave.policy.v1.WireDelta
 	(*WireEndpoint)(nil), // 3: weave.policy.v1.WireEndpoint
-	(*WireAsk)(nil),      // 4: weave.policy.v1.WireAsk
-	(*WireDigest)(nil),   // 5: weave.policy.v1.WireDigest
-	(*WireHeld)(nil),     // 6: weave.policy.v1.WireHeld
-	nil,                  // 7: weave.policy.v1.WireEndpoint.LabelsEntry
+	(*WireLink)(nil),     // 4: weave.policy.v1.WireLink
+	(*WireAsk)(nil),      // 5: weave.policy.v1.WireAsk
+	(*WireDigest)(nil),   // 6: weave.policy.v1.WireDigest
+	(*WireHeld)(nil),     // 7: weave.policy.v1.WireHeld
+	nil,                  // 8: weave.policy.v1.WireEndpoint.LabelsEntry
 }
 var file_policy_policy_proto_depIdxs = []int32{
 	1, // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
 	2, // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta
-	4, // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
-	5, // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
+	5, // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
+	6, // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
 	3, // 4: weave.policy.v1.WireDelta.endpoints:type_name -> weave.policy.v1.WireEndpoint
-	7, // 5: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
-	6, // 6: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	8, // 5: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
+	4, // 6: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
+	7, // 7: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_policy_policy_proto_init() }
@@ -638,7 +705,7 @@ func file_policy_policy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_policy_policy_proto_rawDesc), len(file_policy_policy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

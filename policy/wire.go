@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"math"
 	"net/netip"
 	"time"
 
@@ -118,6 +119,9 @@ func wireEndpoint(e entry) *WireEndpoint {
 	for _, a := range e.Value.Addrs {
 		w.Addresses = append(w.Addresses, a.AsSlice())
 	}
+	for _, l := range e.Value.Links {
+		w.Links = append(w.Links, &WireLink{Segment: uint32(l.Segment), Bits: uint32(l.Bits)})
+	}
 	return w
 }
 
@@ -129,6 +133,11 @@ func (w *WireEndpoint) entry() (entry, error) {
 		a, ok := netip.AddrFromSlice(b)
 		e.Addrs = append(e.Addrs, a.Unmap())
 		bad = bad || !ok
+	}
+	bad = bad || len(w.Links) > 0 && len(w.Links) != len(e.Addrs)
+	for _, l := range w.Links {
+		e.Links = append(e.Links, Link{Segment: uint16(l.Segment), Bits: uint8(l.Bits)})
+		bad = bad || l.Segment > math.MaxUint16 || l.Bits > 128
 	}
 	if bad || w.Dead != (len(e.Addrs) == 0) {
 		return entry{}, fmt.Errorf("%w: endpoint %.64q", gossip.ErrMessage, e.ID)

@@ -63,6 +63,8 @@ type PolicyVerdict struct {
 	Line     int    // of the rule
 	Rule     string // "": the default
 	NoPolicy bool   // there is none
+	Apart    bool   `json:",omitempty"` // the ends are in networks that are apart: nothing is allowed
+	Routed   bool   `json:",omitempty"` // they are in different subnets of one network
 	Service  string
 	From, To PolicyEnd
 	Pods     []PodVerdict // what Kubernetes' network policies say; each has to allow it, too
@@ -99,6 +101,9 @@ func (v PolicyVerdict) String() string {
 	}
 	denied := slices.ContainsFunc(v.Pods, func(p PodVerdict) bool { return !p.Allowed })
 	switch {
+	case v.Apart:
+		fmt.Fprintf(&b, "%s: they are in networks that are apart, whatever a policy says; connect both to one network\n", what)
+		return b.String()
 	case denied:
 		fmt.Fprintf(&b, "%s by network policies of Kubernetes\n", what)
 	case v.NoPolicy:
@@ -110,6 +115,9 @@ func (v PolicyVerdict) String() string {
 	}
 	for _, p := range v.Pods {
 		fmt.Fprintln(&b, p)
+	}
+	if v.Allowed && v.Routed {
+		b.WriteString("they are in different subnets, and reach each other only if both have a route\n")
 	}
 	return b.String()
 }

@@ -33,6 +33,7 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 		return policy.Endpoint{ID: id}
 	}
 	out := policy.Endpoint{ID: id, Addrs: SortedAddrs(addressesOf(list))}
+	out.Links = linksOf(list, out.Addrs)
 	name := textOf(list[0])
 	if r, recorded := cs.recall(id); recorded {
 		name, out.Labels = r.Name, r.Labels
@@ -41,6 +42,24 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 		out.Names = []string{name}
 	}
 	out.Names = append(out.Names, cs.Names.Of(id)...)
+	return out
+}
+
+// linksOf returns the link of each address. It returns none if an address is on two segments.
+func linksOf(list []ports.Port, addrs []netip.Addr) []policy.Link {
+	links := map[netip.Addr]policy.Link{}
+	for _, p := range list {
+		for _, a := range p.Addresses {
+			if other, twice := links[a.Addr()]; twice && other.Segment != p.Segment {
+				return nil
+			}
+			links[a.Addr()] = policy.Link{Segment: p.Segment, Bits: uint8(a.Bits())}
+		}
+	}
+	var out []policy.Link
+	for _, a := range addrs {
+		out = append(out, links[a])
+	}
 	return out
 }
 

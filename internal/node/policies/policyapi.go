@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -187,62 +185,16 @@ func (l *Loop) test(q policyQuestion) (api.PolicyVerdict, error) {
 	if !ok {
 		return v, api.BadRequest(fmt.Sprintf("%s and %s have no addresses of the same family", q.from, q.to))
 	}
-	if l.doc == nil {
-		return api.PolicyVerdict{Allowed: true, NoPolicy: true, From: l.end(a, nil), To: l.end(b, nil), Service: q.service}, nil
+	v = api.PolicyVerdict{Allowed: true, NoPolicy: l.doc == nil, From: l.describe(a), To: l.describe(b), Service: q.service}
+	if l.doc != nil {
+		said := l.meant.Explain(a.addr, b.addr, proto, port)
+		v.Allowed, v.From.Groups, v.To.Groups = said.Action == filter.Allow, said.From, said.To
+		if said.Rule >= 0 {
+			v.Line, v.Rule = l.doc.Rules[said.Rule].Line, l.doc.RuleText(said.Rule)
+		}
 	}
-	said := l.meant.Explain(a, b, proto, port)
-	v = api.PolicyVerdict{
-		Allowed: said.Action == filter.Allow, From: l.end(a, said.From), To: l.end(b, said.To), Service: q.service,
-	}
-	if said.Rule >= 0 {
-		v.Line, v.Rule = l.doc.Rules[said.Rule].Line, l.doc.RuleText(said.Rule)
-	}
+	d := distanceOf(a, b)
+	v.Apart, v.Routed = d == apart, d == routed
+	v.Allowed = v.Allowed && !v.Apart
 	return v, nil
-}
-
-// find gives the addresses of what a user calls by an address, a name or an id.
-func (l *Loop) find(text string) ([]netip.Addr, error) {
-	if a, err := netip.ParseAddr(text); err == nil {
-		return []netip.Addr{a.Unmap().WithZone("")}, nil
-	}
-	var found []endKey
-	for k, e := range l.known {
-		if k.id == text || slices.Contains(e.Names, text) || len(text) >= 12 && strings.HasPrefix(k.id, text) {
-			found = append(found, k)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return nil, api.BadRequest(fmt.Sprintf("there is no container %q on this network: give its name or an address", text))
-	case 1:
-		return l.known[found[0]].Addrs, nil
-	}
-	return nil, api.BadRequest(fmt.Sprintf("%d containers are called %q: give an address", len(found), text))
-}
-
-// pair chooses addresses of one family, IPv4 if there are any.
-func pair(from, to []netip.Addr) (a, b netip.Addr, ok bool) {
-	for _, v4 := range []bool{true, false} {
-		of := func(list []netip.Addr) int {
-			return slices.IndexFunc(list, func(a netip.Addr) bool { return a.Is4() == v4 })
-		}
-		if i, j := of(from), of(to); i >= 0 && j >= 0 {
-			return from[i], to[j], true
-		}
-	}
-	return a, b, false
-}
-
-// end describes one end of a test.
-func (l *Loop) end(a netip.Addr, groups []string) api.PolicyEnd {
-	e := api.PolicyEnd{Address: a.String(), Groups: groups}
-	for k, known := range l.known {
-		if slices.Contains(known.Addrs, a) {
-			e.Peer = l.called(k.origin)
-			if e.Name = k.id; len(known.Names) > 0 {
-				e.Name = known.Names[0]
-			}
-		}
-	}
-	return e
 }
