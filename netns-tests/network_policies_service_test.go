@@ -3,6 +3,7 @@ package netnstests
 import (
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -77,6 +78,63 @@ func TestNetworkPoliciesBehindServices(t *testing.T) {
 		}); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// What the host routes is known by its connection tracking, whatever the ports are.
+func TestNetworkPoliciesOfRoutedPackets(t *testing.T) {
+	c := newPodCluster(t)
+	const tracking = "table ip tracking { chain forward { type filter hook forward priority 0; ct state invalid counter; }; }" // as kube-proxy turns it on
+	good(t, c.Hosts[0].Run(t.Context(), nil, tracking, "nft", "-f", "-"))
+	a, out := c.end("x/a"), c.end("out1")
+	var listener net.Listener
+	must(t, out.ns.Do(func() (err error) {
+		listener, err = net.Listen("tcp", out.Addrs[0].String()+":40000")
+		return err
+	}))
+	defer listener.Close()
+	client, err := a.ns.Dial(listener.Addr().String(), soon)
+	must(t, err)
+	defer client.Close()
+	server, err := listener.Accept()
+	must(t, err)
+	defer server.Close()
+	echo, err := a.ns.EchoUDP(a.Addrs[0].String() + ":40000")
+	must(t, err)
+	defer echo.Close()
+
+	c.allow(t, `{"podSelector":{"matchLabels":{"pod":"a"}},"policyTypes":["Ingress"]}`)
+	eventually(t, soon, func() error { return works(probe{out, a, 0, policytest.Services[0]}, false) })
+	_, err = server.Write([]byte("!"))
+	must(t, err, client.SetReadDeadline(time.Now().Add(soon)))
+	if _, err := client.Read(make([]byte, 1)); err != nil {
+		t.Errorf("the pod's older connection, on which the server speaks first: %v", err)
+	}
+	var low net.Conn
+	must(t, out.ns.Do(func() (err error) {
+		low, err = net.DialUDP("udp", &net.UDPAddr{IP: out.Addrs[0].AsSlice(), Port: 20000}, &net.UDPAddr{IP: a.Addrs[0].AsSlice(), Port: 40000})
+		return err
+	}))
+	defer low.Close()
+	_, err = low.Write([]byte("?"))
+	must(t, err, low.SetReadDeadline(time.Now().Add(400*time.Millisecond)))
+	if _, err := low.Read(make([]byte, 1)); err == nil {
+		t.Error("a closed pod answers UDP from port 20000 to port 40000")
+	}
+
+	// A question to x/b comes by node1 and over the bridge. Its answer leaves by node2.
+	if err := c.Hosts[1].Sysctl("net/bridge/bridge-nf-call-iptables", "1"); err != nil {
+		t.Skip("the kernel shows no bridged packets to iptables:", err)
+	}
+	b := c.end("x/b")
+	for i, h := range c.Hosts {
+		run(t, h, "expose", "--without-masquerade", fmt.Sprintf("10.32.0.%d/12", 201+i))
+	}
+	good(t, out.ns.Run(t.Context(), nil, "", "ip", "route", "replace", b.Addrs[0].String(), "via", c.Hosts[0].IP, "src", out.Addrs[0].String()))
+	c.allow(t, `{"podSelector":{"matchLabels":{"pod":"b"}},"policyTypes":["Egress"]}`)
+	eventually(t, soon, func() error { return works(probe{b, out, 0, policytest.Services[0]}, false) })
+	for _, protocol := range []string{"TCP", "UDP"} {
+		eventually(t, soon, func() error { return works(probe{out, b, 0, policytest.Service{Protocol: protocol, Port: 80}}, true) })
 	}
 }
 

@@ -162,6 +162,21 @@ func TestConnectionsOlderThanPodPolicies(t *testing.T) {
 	w.want(false, k, client, ack, "its client")
 }
 
+// An answer that is on its way when the first policy comes opens nothing to its client. After a second the ports say nothing any more.
+func TestDatagramsOlderThanPodPolicies(t *testing.T) {
+	w := newWire(t)
+	k, began := talk{unix.IPPROTO_UDP, [2]uint16{40000, 53}}, time.Now()
+	w.isolate("ingress", "deny * -> server")
+	for open := false; !open; open = w.passes(k, client, 0) {
+		if !w.passes(k, server, 0) || time.Since(began) > 20*time.Second {
+			t.Fatal("the server cannot begin a flow")
+		}
+	}
+	if took := time.Since(began); took < 900*time.Millisecond {
+		t.Errorf("the client passes after %v", took)
+	}
+}
+
 // Neither enforcer of the network's policy takes a TCP connection for one in the other direction.
 func TestConnectionsKeepTheirDirection(t *testing.T) {
 	w := newWire(t)
