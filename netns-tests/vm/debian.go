@@ -73,7 +73,7 @@ func (d debian) guest(ctx context.Context, o options, share string) (*exec.Cmd, 
 		"-append", "console=ttyS0 quiet panic=-1 share=" + share + " modules=" + modules, "-device", "virtio-rng-pci",
 	}
 	args = append(append(args, shared("/", "root", ",readonly=on")...), shared(share, "share", "")...)
-	return exec.CommandContext(ctx, "qemu-system-x86_64", args...), nil
+	return exec.Command("qemu-system-x86_64", args...), nil
 }
 
 // writeInitrd packs what mounts the machine's files: ourselves as the first process, see initrd.go, and modules.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -30,8 +32,6 @@ func boot(ctx context.Context, o options, kernel, share, command string) (output
 			return output, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
-	defer cancel()
 	cmd, err := kernelGuest(ctx, o, kernel, share)
 	if err != nil {
 		return output, err
@@ -45,18 +45,40 @@ func boot(ctx context.Context, o options, kernel, share, command string) (output
 	if o.verbose {
 		cmd.Stdout = io.MultiWriter(console, os.Stdout)
 	}
+	w := &watcher{out: os.Stderr, kernel: kernel, share: share, verbose: o.verbose, silence: o.silence, off: offTime}
+	if o.verbose {
+		w.out = os.Stdout
+	}
+	return output, runGuest(ctx, cmd, w, o.timeout)
+}
+
+// offTime is how long a guest may take to turn itself off.
+const offTime = 10 * time.Second
+
+// runGuest runs a guest until it is off, and kills one that hangs or takes longer than timeout.
+func runGuest(ctx context.Context, cmd *exec.Cmd, w *watcher, timeout time.Duration) error {
 	cmd.WaitDelay = 5 * time.Second
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a guest may be several processes
-	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
-	failed := cmd.Run()
-	code, err := os.ReadFile(filepath.Join(share, "code"))
-	return output, errors.Join(err, explain(failed, strings.TrimSpace(string(code)), share))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM} // a guest may be several processes
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	limit := time.AfterFunc(timeout, func() { end(fmt.Errorf("it has taken %v; -timeout allows more", timeout)) })
+	defer limit.Stop()
+	var waiting sync.WaitGroup
+	waiting.Go(func() { end(cmp.Or(cmd.Wait(), errors.New("it has turned itself off"))) })
+	end(w.watch(ctx))
+	_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // unless all have ended
+	waiting.Wait()
+	code, err := os.ReadFile(filepath.Join(w.share, "code"))
+	return errors.Join(err, explain(context.Cause(ctx), strings.TrimSpace(string(code)), w.share))
 }
 
 func kernelGuest(ctx context.Context, o options, kernel, share string) (*exec.Cmd, error) {
 	switch kernel {
 	case "uml":
-		return umlGuest(ctx, o, share)
+		return umlGuest(o, share)
 	case "debian":
 		d, err := fetchDebian(ctx, o.cache)
 		if err != nil {
@@ -80,7 +102,7 @@ func explain(failed error, code, share string) error {
 	if len(text) > 4000 {
 		text = "…" + text[len(text)-4000:]
 	}
-	return fmt.Errorf("the guest did not end its command: %w\n%s", errors.Join(failed, errors.New("no exit code")), text)
+	return fmt.Errorf("the guest did not end its command: %w\n%s", failed, text)
 }
 
 // quote makes one word of a shell of it.

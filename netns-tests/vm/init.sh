@@ -18,8 +18,8 @@ fi
 exec 2>&1
 mkdir -p /dev/pts /dev/shm /lib/modules
 mount -t devpts devpts /dev/pts
+mount --bind "$modules" /lib/modules # first: they may be in a checkout below /tmp
 for dir in /dev/shm /run /tmp; do mount -t tmpfs tmpfs "$dir"; done
-mount --bind "$modules" /lib/modules
 mkdir -p "$share"
 mount --move /media "$share"
 mount -t cgroup2 none /sys/fs/cgroup
@@ -28,8 +28,8 @@ ip link set lo up
 modprobe tun
 
 echo "guest: $(uname -r) is up after $(cut -d' ' -f1 /proc/uptime) s"
-(. "$share/command") 2>&1 </dev/null | tee "$share/output"
-echo "${PIPESTATUS[0]}" >"$share/code"
+(. "$share/command") >>"$share/output" 2>&1 </dev/null # no pipe: a process that is left behind would keep it open
+echo $? >"$share/code"
 echo "guest: ends after $(cut -d' ' -f1 /proc/uptime) s"
 sync
 echo o >/proc/sysrq-trigger

@@ -23,6 +23,7 @@ type options struct {
 	shell   string
 	memory  string
 	timeout time.Duration
+	silence time.Duration
 	verbose bool
 }
 
@@ -38,9 +39,10 @@ func main() {
 	flag.StringVar(&o.shell, "shell", "", "run this shell command in a guest, and no test")
 	flag.StringVar(&o.memory, "mem", "1G", "memory of a guest")
 	flag.DurationVar(&o.timeout, "timeout", 20*time.Minute, "how long one guest may take")
+	flag.DurationVar(&o.silence, "silence", 6*time.Minute, "how long a guest may write nothing; tests wait four minutes for new keys")
 	flag.BoolVar(&o.verbose, "v", false, "show the console of the guest as it goes, and what tests say")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM, unix.SIGHUP)
 	defer stop()
 	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "vm:", err)
@@ -92,10 +94,7 @@ const (
 
 // test builds the tests, runs them in a guest and appends what happened to the report.
 func test(ctx context.Context, o options, kernel, share string, report *os.File) error {
-	dir, err := filepath.Abs(tests)
-	if err != nil {
-		return err
-	}
+	fmt.Fprintf(os.Stderr, "vm: %s: building the tests\n", kernel)
 	binary := filepath.Join(share, "guest.test")
 	if err := build(ctx, "test", "-c", "-o", binary, tests); err != nil {
 		return err
@@ -111,8 +110,9 @@ func test(ctx context.Context, o options, kernel, share string, report *os.File)
 	case pattern == "":
 		pattern = onDebian
 	}
+	// The guest hides a checkout below /tmp, so the tests run in the shared directory. They time out first, and then say where they hang.
 	log, failed := boot(ctx, o, kernel, share, fmt.Sprintf("cd %s && WEAVE_VM=1 WEAVE_BIN=%s %s -test.v=test2json -test.timeout %s -test.run %s -test.skip %s",
-		quote(dir), weave, binary, o.timeout-10*time.Second, quote(pattern), quote(skip)))
+		quote(share), quote(weave), quote(binary), o.timeout*9/10, quote(pattern), quote(skip)))
 	code := "0"
 	if failed != nil {
 		code = "1" // whatever the tests said
