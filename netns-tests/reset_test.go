@@ -3,6 +3,7 @@ package netnstests
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -120,4 +121,68 @@ func TestResetLeavesWhatWasThere(t *testing.T) {
 		}
 		return sameAs(host, everythingOf(t, one.NS))
 	})
+}
+
+// A reset removes weave's networks from Docker and leaves no process, or names the containers that prevent it.
+func TestDockerReset(t *testing.T) {
+	m := dockers(t, 1)[0]
+	reset := func(left string, flags ...string) (warnings string) {
+		t.Helper()
+		r := m.Weave(append([]string{"reset"}, flags...)...)
+		good(t, r)
+		got := strings.Fields(good(t, m.Docker("network", "ls", "--filter", "type=custom", "--format", "{{.Name}}")))
+		if slices.Sort(got); strings.Join(got, " ") != left {
+			t.Fatalf("Docker has the networks %q, want %q: %v", got, left, r)
+		}
+		return r.Stderr
+	}
+	quiet := func(warnings string) {
+		t.Helper()
+		if sockets := good(t, m.Run("ls", "/run/docker/plugins")); warnings != "" || sockets != "" {
+			t.Errorf("reset printed %q and left the sockets %q", warnings, sockets)
+		}
+		eventually(t, settle, func() error {
+			if r := m.Run("pgrep", "-x", "weave"); r.RC == 0 {
+				return fmt.Errorf("a process is left: %v", r)
+			}
+			return nil
+		})
+	}
+	good(t, m.Docker("network", "create", "-d", "weavemesh", "idle"))
+	good(t, m.Docker("run", "-d", "--name", "web", "--net", "weave", lab.ImageName))
+	good(t, m.Docker("run", "--name", "db", "--net", "weave", lab.ImageName, "true"))
+	warnings := reset("docker_gwbridge weave")
+	for _, want := range []string{
+		"network weave, which is used by db, web\n", "network docker_gwbridge, which is used by web\n",
+		"docker rm -f db web && docker network rm docker_gwbridge weave\n",
+	} {
+		if !strings.Contains(warnings, want) {
+			t.Errorf("no %q in\n%s", want, warnings)
+		}
+	}
+	bad(t, m.Docker("start", "db"), "weave does not run on this host")
+	good(t, m.Docker("rm", "-f", "db", "web"))
+	good(t, m.Run("rm", "/var/lib/weave/docker.json")) // as earlier releases leave the host
+	quiet(reset(""))
+
+	// A killed daemon has withdrawn nothing, and its flags are not the defaults.
+	good(t, m.Weave("launch", "--no-restart", "--plugin-mesh-socket=/run/docker/plugins/other.sock"))
+	daemon := regexp.MustCompile(`weave starts.* pid=(\d+)`).FindStringSubmatch(m.Log())
+	if daemon == nil {
+		t.Fatal("the log names no daemon")
+	}
+	good(t, m.Run("sh", "-c", "kill -KILL "+daemon[1]))
+	quiet(reset("", "--force"))
+
+	// A swarm keeps its gateway, also while no task uses it.
+	good(t, m.Weave("launch"))
+	good(t, m.Docker("swarm", "init", "--advertise-addr", m.Host.IP))
+	eventually(t, settle, func() error {
+		m.RunEnv(nil, "y\n", "docker", "network", "rm", "ingress")
+		if r := m.Docker("network", "inspect", "-f", "{{len .Containers}}", "docker_gwbridge"); strings.TrimSpace(r.Stdout) != "0" || m.Docker("network", "inspect", "ingress").RC == 0 {
+			return fmt.Errorf("the ingress network is still there: %v", r)
+		}
+		return nil
+	})
+	quiet(reset("docker_gwbridge"))
 }

@@ -133,7 +133,11 @@ func (inv *invocation) reset(c *cli.Context) error {
 			return err
 		}
 	}
-	return inv.removeFiles()
+	if err := inv.removeFiles(); err != nil {
+		return err
+	}
+	inv.resetDocker(ctx)
+	return nil
 }
 
 // resetRunning has the running daemon do it, and waits for its end.

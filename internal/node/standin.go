@@ -19,22 +19,31 @@ const leftInterval = 10 * time.Second
 func StandIn(ctx context.Context, cfg config.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var sockets []net.Listener
-	for _, path := range cfg.Plugin.Sockets {
-		l, err := plugin.Listen(path)
-		if err != nil { // a daemon has started meanwhile
-			for _, l := range sockets {
-				_ = l.Close()
-			}
-			return err
-		}
-		sockets = append(sockets, l)
+	sockets, err := listenAsDriver(cfg.Plugin)
+	if err != nil { // a daemon has started meanwhile
+		return err
 	}
 	go func() {
 		defer cancel()
 		awaitNone(ctx, cfg)
 	}()
 	return plugin.StandIn(ctx, cfg.Log, sockets...)
+}
+
+// listenAsDriver opens all sockets of the driver, or none. A stand-in that has them ends.
+func listenAsDriver(cfg config.PluginConfig) ([]net.Listener, error) {
+	var sockets []net.Listener
+	for _, path := range cfg.Sockets {
+		l, err := plugin.Listen(path)
+		if err != nil {
+			for _, l := range sockets {
+				_ = l.Close()
+			}
+			return nil, err
+		}
+		sockets = append(sockets, l)
+	}
+	return sockets, nil
 }
 
 // awaitNone returns when Docker says that it has no network of our drivers.

@@ -57,3 +57,12 @@ func ParsePluginFlags(f PluginFlags, engines EngineConfig, rootless bool) (Plugi
 	c.Compose = f.Compose
 	return c, nil
 }
+
+// DockerNote records the Docker that a daemon has made networks in. It is a file beside the state file, which a reset removes first.
+type DockerNote struct {
+	Endpoint string
+	Plugin   PluginConfig
+}
+
+// DockerNote is the path of that file, which holds JSON.
+func (p Paths) DockerNote() string { return filepath.Join(p.State, "docker.json") }

@@ -2,10 +2,12 @@ package containers
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,6 +23,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/plugin"
 	"weave.example/weave/runtime/proxy"
+	"weave.example/weave/runtime/shim"
 )
 
 const (
@@ -71,9 +74,18 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		case <-l.reached:
 		}
 		cs.Store.Keep(store.Save{Key: keyDockerSeen, Value: []byte{1}})
+		if err := cs.writeDockerNote(); err != nil {
+			log.Warn("'weave reset' may not find Docker's networks", "err", err)
+		}
 		g.Go(func() error { cs.startStranded(ctx, engine); return nil })
 		return nets.Follow(ctx)
 	})
+}
+
+// writeDockerNote records where a reset finds the networks that this daemon makes.
+func (cs *Containers) writeDockerNote() error {
+	text, _ := json.Marshal(config.DockerNote{Endpoint: cs.Cfg.Engines.Docker, Plugin: cs.Cfg.Plugin}) // plain data
+	return shim.Replace(cs.Cfg.Paths.DockerNote(), func(temp string) error { return os.WriteFile(temp, text, 0o600) })
 }
 
 // startStranded starts the containers that Docker failed to restart because weave did not run. Docker does not try again.

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/docker"
+	"weave.example/weave/runtime/plugin"
+)
+
+// KeptNetwork is a network that a reset leaves in Docker because it has containers.
+type KeptNetwork struct {
+	Name       string
+	Containers []string
+	NeedsUs    bool // weave is its driver
+}
+
+// ResetDocker removes the networks of weave's drivers from Docker, and the docker_gwbridge that weave made. It ends a stand-in.
+// It does nothing while another daemon is the driver: the networks are that daemon's.
+func ResetDocker(ctx context.Context, note config.DockerNote) (kept []KeptNetwork, err error) {
+	engine, err := docker.Open(config.EngineDocker, note.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+	defer engine.Close()
+	sockets, err := listenAsDriver(note.Plugin)
+	if err != nil {
+		if slices.ContainsFunc(note.Plugin.Sockets, plugin.Answers) {
+			return nil, nil
+		}
+		return nil, err
+	}
+	// Docker asks the driver before it removes a network.
+	serving, stop := context.WithCancel(ctx)
+	ended := make(chan error)
+	go func() { ended <- plugin.StandIn(serving, slog.New(slog.DiscardHandler), sockets...) }()
+	defer func() {
+		stop()
+		<-ended
+	}()
+	return removeNetworks(ctx, engine, note.Plugin.Drivers)
+}
+
+// removeNetworks removes weave's networks that have no containers, and returns the others.
+func removeNetworks(ctx context.Context, engine *docker.Engine, drivers []string) (kept []KeptNetwork, err error) {
+	all, err := engine.LocalNetworks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var errs []error
+	for _, n := range all {
+		ours := slices.Contains(drivers, n.Driver)
+		if !ours {
+			if !isOurGateway(n) {
+				continue
+			}
+			if inSwarm, err := engine.InSwarm(ctx); inSwarm || err != nil { // a swarm needs it for its next task
+				errs = append(errs, err)
+				continue
+			}
+		}
+		users, err := engine.NetworkUsers(ctx, n.ID)
+		if len(users) > 0 {
+			kept = append(kept, KeptNetwork{Name: n.Name, Containers: users, NeedsUs: ours})
+		} else if err == nil {
+			err = engine.RemoveNetwork(ctx, n.ID)
+		}
+		errs = append(errs, err)
+	}
+	return kept, errors.Join(errs...)
+}
+
+// isOurGateway reports whether n is a docker_gwbridge that weave made. One with another subnet may be an administrator's.
+func isOurGateway(n runtime.Network) bool {
+	return n.Name == "docker_gwbridge" && len(n.Subnets) == 1 && n.Subnets[0].Prefix == enginenets.Gateway
+}
