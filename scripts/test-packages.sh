@@ -171,6 +171,25 @@ check "host1: the new daemon runs" says "$version" on host1 weave report -f '{{.
 check "the containers still reach each other" await reach host2 c2 "$c1"
 check "host1: the container has its address" test "$(address host1 c1)" = "$c1"
 
+# dpkg runs postinst with abort-remove when prerm fails. This one fails after it has stopped weave.
+abort_removal() {
+  shell host1 'prerm=/var/lib/dpkg/info/weave.prerm; cp $prerm /tmp/prerm; echo "exit 1" >>$prerm
+    if dpkg -r weave; then exit 1; fi; cp /tmp/prerm $prerm; echo weave install | dpkg --set-selections'
+}
+shell host1 'weave setup-podman --all >/dev/null'
+check "host1: a removal is aborted" abort_removal
+check "host1: weave runs again, with Podman's hook" shell host1 'systemctl is-active weave && grep -e --all /etc/containers/oci/hooks.d/weave.json'
+shell host1 'weave setup-podman --remove; systemctl disable --quiet weave'
+check "host1: a removal is aborted while the unit is not enabled" abort_removal
+check "host1: weave runs again" shell host1 'systemctl is-active weave && systemctl enable weave'
+check "host1: abort-deconfigure starts weave" shell host1 'systemctl stop weave && /var/lib/dpkg/info/weave.postinst abort-deconfigure && systemctl is-active weave'
+daemon=$(on host1 systemctl show -P MainPID weave)
+shell host1 'printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d'
+check "host1: dpkg reinstalls the package under a policy-rc.d" shell host1 'dpkg -i /packages/new/*_'"$arch"'.deb'
+check "host1: a removal is aborted under it" abort_removal
+check "host1: neither has touched the daemon" test "$(on host1 systemctl show -P MainPID weave)" = "$daemon"
+on host1 rm /usr/sbin/policy-rc.d
+
 name=$(on host1 weave report -f '{{.Router.Name}}')
 check "host1: apt removes the package" shell host1 'apt-get remove -y weave'
 check "host1: the daemon is stopped" not on host1 pgrep -x weave
@@ -179,7 +198,7 @@ check "host1: apt installs it again" shell host1 'apt-get install -y /packages/n
 check "host1: it is the same host" says "$name" on host1 weave status
 check "the containers reach each other again" await reach host2 c2 "$c1"
 check "host1: apt purges the package, and says how to free its addresses" says "weave rmpeer $name" shell host1 'apt-get purge -y weave'
-check "host1: nothing is left" shell host1 '! ls -d /etc/weave/weave.conf /var/lib/weave /run/weave /etc/systemd/system/*/weave.service 2>/dev/null && ! ip link show weave'
+check "host1: nothing is left" shell host1 '! ls -d /etc/weave/weave.conf /var/lib/weave /run/weave* /etc/systemd/system/*/weave.service 2>/dev/null && ! ip link show weave'
 
 check "host2: the .deb makes way for the .rpm" shell host2 'apt-get remove -y weave && rm -f /etc/weave/weave.conf && rpm -i --nodeps /packages/old/*.rpm'
 shell host2 'printf "%s\n" "password-file = /etc/weave/password" "log-level = debug" >/etc/weave/weave.conf'

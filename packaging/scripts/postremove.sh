@@ -1,6 +1,7 @@
 #!/bin/sh
 # After the program is gone. Debian says "purge" when nothing is to remain.
 set -e
+rm -f /run/weave.removed
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
 fi
@@ -14,5 +15,5 @@ fi
 if grep -qs '^# written by weave' /etc/NetworkManager/dnsmasq.d/weave.conf; then
   rm -f /etc/NetworkManager/dnsmasq.d/weave.conf
 fi
-rm -f $state/program-for-purge $state/name-for-purge /etc/systemd/system/multi-user.target.wants/weave.service
+rm -f $state/program-for-purge $state/name-for-purge $state/docker.json /etc/systemd/system/multi-user.target.wants/weave.service
 rmdir $state /run/weave /etc/weave 2>/dev/null || true # what is in there still is somebody's: containers' or a password

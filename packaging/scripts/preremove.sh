@@ -7,24 +7,39 @@ case "$1" in
 esac
 weave=@bindir@/weave
 [ -x "$weave" ] || exit 0
+invoke=$(command -v deb-systemd-invoke) || invoke=systemctl # the first obeys policy-rc.d
+
+# removed notes what postinstall.sh restores if the removal is aborted.
+removed() { echo "$1" >>/run/weave.removed || true; }
+unit_runs() { [ -d /run/systemd/system ] && systemctl is-active --quiet weave.service; }
 
 # Podman starts no container at all when a hook's program is missing.
-if grep -qsF "\"$weave\"" /etc/containers/oci/hooks.d/weave.json; then
+hook=/etc/containers/oci/hooks.d/weave.json
+if grep -qsF "\"$weave\"" $hook; then
+  if grep -qF '"--all"' $hook; then removed podman-all; else removed podman; fi
   "$weave" setup-podman --remove || true
   echo "Podman's containers join the network no longer. After another installation: weave setup-podman"
 fi
 
 name=$("$weave" report -f '{{.Router.Name}}' 2>/dev/null) || name=
+if unit_runs; then
+  launched=unit
+else
+  launched=${name:+by-hand}
+fi
 if [ -d /run/systemd/system ]; then
-  systemctl stop weave.service || true
+  "$invoke" stop weave.service || true
   if [ "$1" = 0 ]; then
     systemctl --no-reload disable weave.service 2>/dev/null || true
   fi
 fi
-"$weave" stop 2>/dev/null || true # one that was launched by hand
+if ! unit_runs; then # else policy-rc.d has forbidden the stop
+  "$weave" stop 2>/dev/null || true
+  [ -z "$launched" ] || removed "$launched"
+fi
 
-# A purge comes when the program is gone, and needs it.
-if [ "$1" = remove ] && [ -e /var/lib/weave/weave.db ]; then
+# A purge comes when the program is gone, and needs it: for the state, or for networks that a reset had to leave in Docker.
+if [ "$1" = remove ] && { [ -e /var/lib/weave/weave.db ] || [ -e /var/lib/weave/docker.json ]; }; then
   cp "$weave" /var/lib/weave/program-for-purge || true
   [ -z "$name" ] || echo "$name" >/var/lib/weave/name-for-purge || true
 fi
