@@ -51,7 +51,7 @@ func TestCheck(t *testing.T) {
 	checked(t, h1, 1, nil, "problem ports: TCP port 6783: another program has it", "problem addresses: this host reaches 10.40.0.0/16 by another way")
 	checked(t, h1, 0, []string{"--port=7000", "--ipalloc-range=10.64.0.0/12"}, "ok ports: TCP and UDP 7000", "ok addresses: 10.64.0.0/12")
 
-	// A firewall that drops by default, as distributions ship it, and one that lets weave in.
+	// A firewall that drops by default, as distributions ship it.
 	nft := func(rules string) {
 		t.Helper()
 		if r := h3.Run(t.Context(), nil, "flush ruleset; table inet filter { chain input { type filter hook input priority 0; policy drop;\n"+
@@ -60,19 +60,14 @@ func TestCheck(t *testing.T) {
 		}
 	}
 	nft("tcp dport 22 accept")
-	checked(t, h3, 0, nil, "warning firewall: table filter, chain input: what no rule allows is dropped, and none speaks of port 6783")
-	for _, rule := range []string{"tcp dport 6783 accept", "meta l4proto { tcp, udp } th dport { 6783, 6784 } accept", "udp dport 6000-7000 accept"} {
-		nft(rule)
-		checked(t, h3, 0, nil, "ok firewall:")
-	}
-	nft("tcp dport 22 accept")
+	checked(t, h3, 0, nil, "warning firewall: table inet filter, chain input: what no rule allows is dropped, and none allows TCP 6783")
 	checked(t, h1, 1, []string{"--port=7000", "--ipalloc-range=", h3.IP + ":6783"}, "problem 10.99.0.3:6783: no answer from TCP")
 
 	// With a daemon it is about that and the hosts it has.
 	system(t, h3.NS, "nft", "flush", "ruleset")
 	launch(t, h3, h2.IP)
 	waitMesh(t, h2, h3)
-	checked(t, h3, 0, nil, "ok ports: weave runs, and has port 6783")
+	checked(t, h3, 0, nil, "ok ports: weave runs, and has port 6783", "ok firewall:")
 	eventually(t, settle, func() error { // it takes the daemon a moment to measure the path
 		if r := h3.Weave("check"); r.RC != 0 || !strings.Contains(r.Stdout, "10.99.0.2: connected: frames go by UDP") {
 			return fmt.Errorf("%v", r)
@@ -114,4 +109,89 @@ func TestCheckNAT(t *testing.T) {
 	launch(t, one.Hosts[0])
 	at := lab.WANAddress(1)
 	checked(t, two.Hosts[0], 0, []string{at}, fmt.Sprintf("ok %s: UDP %[1]s:6783 answers, and sees this host as %s: it is behind NAT", at, lab.WANAddress(2)))
+}
+
+// weave check finds the rules that drop weave's ports, and no others.
+func TestCheckFirewall(t *testing.T) {
+	needs(t, "nft", "iptables-nft-restore", "iptables-legacy-restore")
+	h := newLab(t, lab.Config{Hosts: 1, Plain: true}).Hosts[0]
+	try := func(program, rules, want string) {
+		t.Helper()
+		if r := h.Run(t.Context(), nil, rules, "sh", "-c", program); r.RC != 0 {
+			t.Fatal(r)
+		}
+		r := h.Weave("check")
+		var got []string
+		for line := range strings.Lines(r.Stdout) {
+			if strings.Contains(line, " firewall: ") {
+				got = append(got, line)
+			}
+		}
+		level, text, _ := strings.Cut(want, " ")
+		if len(got) != 1 || !strings.HasPrefix(got[0], level) || !strings.Contains(got[0], text) || (r.RC == 1) != (level == "problem") {
+			t.Errorf("%s:\n%s\ngot %q and code %d, want %q", program, rules, got, r.RC, want)
+		}
+	}
+	const (
+		input = "type filter hook input priority 0; "
+		shut  = input + `policy drop; ct state vmap { established: accept, related: accept, invalid: drop }; iif lo accept; `
+	)
+	for _, c := range [][2]string{
+		{input + "tcp dport 22 accept; tcp dport 6783 counter drop", "problem table inet f, chain c, rule 2 (handle "},
+		{input + "udp dport 6783 reject", "warning drops UDP 6783:"},
+		{input + "iifname lo accept; meta l4proto { tcp, udp } th dport 6000-7000 drop", "problem drops TCP 6783 and UDP 6783 and UDP 6784:"},
+		{input + "tcp dport { 22, 6700-6783 } ct state new drop", "problem drops TCP 6783:"},
+		{input + "tcp dport != { 22, 80 } tcp flags syn drop", "problem drops TCP 6783:"},
+		{input + "meta l4proto . th dport { udp . 6784, tcp . 22 } drop", "warning drops UDP 6784:"},
+		{input + "tcp dport vmap { 22: accept, 6783: jump deny }", "problem chain deny, rule 1"},
+		{input + "ip saddr 192.0.2.0/24 tcp dport 6783 drop", "warning drops TCP 6783 of some hosts"},
+		{input + "meta nfproto ipv6 tcp dport 6783 drop", "warning drops TCP 6783 by IPv6:"},
+		{"type filter hook output priority 0; tcp dport 6783 drop", "problem drops TCP 6783:"},
+		{"type filter hook prerouting priority -300; tcp dport 6783 drop", "problem drops TCP 6783:"},
+		{"type filter hook forward priority 0; tcp dport 6783 drop", "ok "},
+		{input + "tcp dport 6783 accept; tcp dport 6783 drop", "ok "},
+		{input + "tcp dport { 22, 6700-6782 } drop; ip saddr 192.0.2.1 drop; ct state invalid drop; iifname lo tcp dport 6783 drop", "ok "},
+		{input + "meta l4proto tcp socket transparent 0 drop", "ok "},
+		{input + "goto deny", "warning chain deny: what no rule allows is dropped"},
+		{shut + "tcp dport 6783 accept", "warning none allows UDP 6783 and UDP 6784:"},
+		{shut + "ip saddr 10.0.0.0/8 meta l4proto { tcp, udp } th dport { 6783, 6784 } accept; meta nfproto ipv6 accept", "ok "},
+	} {
+		try("nft -f -", "flush ruleset\ntable inet f {\nchain deny { drop; }\nchain c { "+c[0]+"\n}\n}\n", c[1])
+	}
+	try("nft -f -", "flush ruleset\ntable inet f { flags dormant\nchain c { "+input+"tcp dport 6783 drop\n}\n}\n", "ok ")
+	for _, program := range []string{"iptables-nft-restore", "iptables-legacy-restore"} {
+		system(t, h.NS, "nft", "flush", "ruleset")
+		for _, c := range [][3]string{
+			{"ACCEPT", `-A INPUT -p tcp --dport 6783 -m comment --comment "no -j ACCEPT" -j DROP`, "problem filter, chain INPUT, rule 1"},
+			{"ACCEPT", "-A INPUT -i lo -j ACCEPT\n-A INPUT -m state --state ESTABLISHED -j ACCEPT\n-A INPUT -j own\n" +
+				"-A own -p tcp --syn -m multiport --dports 22,6780:6790 -j REJECT", "problem chain own, rule 1"},
+			{"ACCEPT", "-A OUTPUT -p udp --dport 6783:6784 -j DROP", "warning drops UDP 6783 and UDP 6784:"},
+			{"ACCEPT", "-A INPUT -s 192.0.2.1 -p tcp --dport 6783 -j DROP", "warning drops TCP 6783 of some hosts"},
+			{"ACCEPT", "-A INPUT -p tcp ! --dport 6783 -j DROP\n-A INPUT -p udp --dport 6783 -j LOG\n-A own -p udp --dport 6783 -j DROP", "ok "},
+			{"DROP", "-A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT\n-A INPUT -p tcp --dport 16783 -j ACCEPT", "warning none allows TCP 6783"},
+			{"DROP", "-A INPUT -p tcp --dport 6783 -m conntrack --ctstate NEW -j ACCEPT\n-A INPUT -p udp -m multiport --dports 6783,6784 -j ACCEPT", "ok "},
+		} {
+			try(program, "*filter\n:INPUT "+c[0]+" [0:0]\n:own - [0:0]\n"+c[1]+"\nCOMMIT\n", c[2])
+		}
+	}
+}
+
+// weave check finds a host that refuses the password, before and after launch.
+func TestCheckPassword(t *testing.T) {
+	l := newLab(t, lab.Config{Hosts: 3})
+	h, shut, open := l.Hosts[0], l.Hosts[1], l.Hosts[2]
+	launch(t, shut, "--password", "right")
+	launch(t, open)
+	checked(t, h, 0, []string{shut.IP}, "warning 10.99.0.2: it has a password")
+	checked(t, h, 1, []string{"--password=wrong", shut.IP}, "problem 10.99.0.2: it refuses this host's password")
+	checked(t, h, 1, []string{"--password=right", shut.IP, open.IP}, "ok 10.99.0.2: it accepts the password", "problem 10.99.0.3: it has no password")
+	checked(t, open, 1, []string{shut.IP}, "problem 10.99.0.2: it refuses this host, which has no password")
+
+	userRun(t, h.Weave("launch", "--password", "wrong", shut.IP))
+	eventually(t, settle, func() error {
+		if r := h.Weave("check"); r.RC != 1 || !strings.Contains(r.Stdout, "problem  10.99.0.2: it refuses this host's password") {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
 }

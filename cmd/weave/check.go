@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,6 +21,8 @@ func checkFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "json", Usage: "print findings as JSON"},
 		&cli.IntFlag{Name: "port", Usage: "`port` that launch is to get", Value: config.DefaultPort},
 		&cli.StringFlag{Name: "ipalloc-range", Usage: "`subnet` that launch is to get", Value: config.DefaultRange},
+		&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` to try with the peers", DefaultText: "$WEAVE_PASSWORD"},
+		&cli.StringFlag{Name: "password-file", Usage: "`file` with such passwords; - is standard input"},
 	}
 }
 
@@ -74,9 +78,14 @@ func (inv *invocation) asked(c *cli.Context) (check.Asked, error) {
 	subnet := c.String("ipalloc-range")
 	var report api.Report
 	if text, err := inv.client().Report(c.Context); err == nil && json.Unmarshal([]byte(text), &report) == nil {
-		asked.Running, asked.Port = true, report.Router.Port
+		asked.Running, asked.Port, asked.Encrypted = true, report.Router.Port, report.Router.Encryption
 		if report.IPAM != nil {
 			subnet = report.IPAM.Range
+		}
+	}
+	if !asked.Running || c.IsSet("password") || c.IsSet("password-file") { // a daemon's own passwords count, not the environment's
+		if asked.Passwords, err = launchPasswords(c); err != nil {
+			return asked, err
 		}
 	}
 	if subnet != "" {
@@ -86,7 +95,7 @@ func (inv *invocation) asked(c *cli.Context) (check.Asked, error) {
 	}
 	names := c.Args().Slice()
 	if len(names) == 0 {
-		names = report.Router.Targets
+		names = peersOf(report)
 	}
 	for _, name := range names {
 		host, port, err := api.ParseTarget(name)
@@ -97,9 +106,37 @@ func (inv *invocation) asked(c *cli.Context) (check.Asked, error) {
 		if port != "" {
 			h.Port, _ = strconv.Atoi(port) // ParseTarget has checked it
 		}
+		h.Target, h.Failure = slices.Contains(report.Router.Targets, name), failureOf(report, host, h.Port)
 		asked.Hosts = append(asked.Hosts, h)
 	}
 	return asked, nil
+}
+
+// peersOf returns the daemon's targets, and the discovered hosts that refuse its password.
+func peersOf(report api.Report) []string {
+	names := slices.Clone(report.Router.Targets)
+	for _, conn := range report.Router.Connections {
+		host, port, _ := api.ParseTarget(conn.Address)
+		named := slices.ContainsFunc(names, func(name string) bool {
+			h, p, _ := api.ParseTarget(name)
+			return h == host && cmp.Or(p, strconv.Itoa(report.Router.Port)) == port
+		})
+		if !named && check.Refused(conn.Info) {
+			names = append(names, conn.Address)
+		}
+	}
+	return names
+}
+
+// failureOf returns why the daemon's last attempt to connect to a host failed, or "".
+func failureOf(report api.Report, host string, port int) string {
+	for _, conn := range report.Router.Connections {
+		h, p, _ := api.ParseTarget(conn.Address)
+		if h == host && p == strconv.Itoa(port) && (conn.State == api.StateFailed || conn.State == api.StateRetrying) {
+			return conn.Info
+		}
+	}
+	return ""
 }
 
 // pathTo says how frames reach a host that the daemon is connected to.

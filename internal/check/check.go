@@ -29,6 +29,9 @@ type Asked struct {
 	Resolv   string            // the file that names the host's name servers
 	Engines  map[string]string // name to path of its socket
 	Hosts    []Host
+
+	Passwords []string // to try with the hosts
+	Encrypted bool     // the daemon that runs has a password
 }
 
 // Host is another host, by the user's name for it.
@@ -37,6 +40,9 @@ type Host struct {
 	Host string
 	Port int
 	Path string // how the daemon that runs reaches it now; "": it does not, or none runs
+
+	Target  bool   // that daemon was told to connect to it
+	Failure string // why its last attempt to connect failed; "": it made none
 }
 
 // Run looks at everything, and tells of each thing as soon as it is known.
@@ -47,7 +53,7 @@ func Run(ctx context.Context, asked Asked, tell func(Finding)) {
 		}
 	}
 	for _, h := range asked.Hosts {
-		for _, f := range reach(ctx, h) {
+		for _, f := range reach(ctx, asked, h) {
 			f.Topic = h.Name
 			tell(f)
 		}

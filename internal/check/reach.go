@@ -26,12 +26,12 @@ const (
 	wantMTU = 1460
 )
 
-// reach tries TCP, UDP and full-size packets to one host.
-func reach(ctx context.Context, h Host) []Finding {
-	if h.Path != "" {
+// reach tries TCP, the password, UDP and full-size packets with one host.
+func reach(ctx context.Context, asked Asked, h Host) []Finding {
+	if h.Path != "" && len(asked.Passwords) == 0 {
 		return fine("", "connected: "+h.Path)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", h.Host)
 	if err != nil || len(addrs) == 0 {
@@ -43,7 +43,7 @@ func reach(ctx context.Context, h Host) []Finding {
 	switch {
 	case err == nil:
 		conn.Close()
-		found = fine("", "TCP "+at.String()+" answers")
+		found = append(fine("", "TCP "+at.String()+" answers"), password(ctx, asked, h, at)...)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		found = problem("", "nobody listens at TCP "+at.String()+": launch weave there, or name its port (HOST:PORT)")
 	case errors.Is(err, syscall.ENETUNREACH):
