@@ -43,7 +43,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	defer file.Close()
 	lines := bufio.NewReader(file)
 	defer w.read(lines)
-	w.began, w.doing = time.Now(), "its start"
+	w.began, w.doing = time.Now(), "its boot or command"
 	w.tell("booting")
 	heard := w.began
 	look := time.NewTicker(lookEvery)
