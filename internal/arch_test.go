@@ -145,7 +145,7 @@ var rooms = map[string]room{
 		above: "a cluster's policies are about its pods, whoever attached them",
 	},
 	"internal/check": {
-		may:   []string{"internal/node/config", "internal/textfile", "peer/wire", "runtime/netlink"},
+		may:   []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink"},
 		above: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
