@@ -3,8 +3,11 @@ package netnstests
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/netns-tests/lab"
 )
@@ -143,6 +146,50 @@ func TestPartitionAndHeal(t *testing.T) {
 	t.Logf("host3 is back after %v", pings(t, c[0], "10.2.1.3", settle).Round(time.Millisecond))
 	pings(t, c[1], "10.2.1.3", settle)
 	waitMesh(t, h...)
+}
+
+// A firewall drops a control connection. Both ends notice, the idle one too, and a name that was sent into it arrives by the third host.
+// A daemon that does not run meanwhile keeps its connections:
+//
+//	c1 ── host1 ═══ ✂ ═══ host2 ── c2
+//	        ╚═══ host3 ═══╝      host4 (frozen), connected with all
+func TestControlConnectionDropped(t *testing.T) {
+	const noticed = 25 * time.Second // 15 s are promised, and the machine may be busy
+	l := mesh(t, lab.Config{Hosts: 4})
+	h := l.Hosts
+	p := joinPair(t, l)
+	frozen, err := h[3].DaemonPID()
+	must(t, err)
+	must(t, unix.Kill(frozen, unix.SIGSTOP))
+	t.Cleanup(func() { _ = unix.Kill(frozen, unix.SIGCONT) })
+	must(t, l.BlockTCPBetween(h[0], h[1]))
+	began := time.Now()
+	run(t, h[0], "dns-add", "192.0.2.1", "-h", "late.weave.local")
+	for i, x := range h[:2] {
+		eventually(t, noticed, func() error {
+			if !lostConnection(x, h[1-i]) {
+				return fmt.Errorf("host%d has not noticed", x.Index)
+			}
+			return nil
+		})
+	}
+	resolves(t, p.c2, "late.weave.local.", "192.0.2.1")
+	t.Logf("the name has arrived after %v", time.Since(began).Round(time.Millisecond))
+	for _, x := range h[:3] {
+		if lostConnection(x, h[3]) {
+			t.Errorf("host%d has given up the frozen host", x.Index)
+		}
+	}
+}
+
+// lostConnection reports whether a host has ended a connection with another for its silence.
+func lostConnection(h, with *lab.Host) bool {
+	for line := range strings.Lines(h.Log()) {
+		if strings.Contains(line, fmt.Sprintf("(host%d)]: connection deleted", with.Index)) && strings.Contains(line, "timeout") {
+			return true
+		}
+	}
+	return false
 }
 
 // A host that was unplugged and comes back:

@@ -208,6 +208,7 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 				m.ownGained()
 				m.topo.touchRemote(m.now)
 			} else {
+				m.messages.noteCut(m.now, c)
 				m.ownLost()
 				m.topo.touch(m.now, recomputeInterval)
 			}

@@ -142,4 +142,5 @@ func (m *Mesh) join(c *conn, s *Signed) {
 	m.stale = true
 	m.sendRulings(c, slices.Collect(maps.Keys(m.topo.rulings)))
 	m.compare(c)
+	m.resendAfterCut(c)
 }

@@ -179,6 +179,9 @@ func (m *Mesh) admit(s *Signed) bool {
 	m.topo.put(s)
 	m.share(m.conns.byPeer[name])
 	m.answered(s)
+	if held != nil {
+		m.resendAround(&held.Record, &s.Record)
+	}
 	m.gossip.sums.dirty = true
 	m.counters.RecordsNew++
 	return true

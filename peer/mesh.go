@@ -173,6 +173,7 @@ func (m *Mesh) handle(in Input) {
 // settle does everything that is due and computes the next deadline. The order
 // matters: each stage may make work for the later ones, never for an earlier.
 func (m *Mesh) settle() {
+	m.messages.expire(m.now)
 	m.expireGreetings()
 	m.prune()
 	if m.topo.due(m.now) {

@@ -41,8 +41,9 @@ const (
 // SendMessage passes a message of a subsystem to one peer, hop by hop over the control
 // connections, or to every reachable peer. It arrives at most once, and not at
 // all if a connection breaks at the wrong moment: the subsystem compares notes
-// with its counterparts from time to time. Data is not kept by the caller and
-// at most MaxMessage bytes long.
+// with its counterparts from time to time. Recent messages to everybody are sent
+// again then, see resend.go. Data is not kept by the caller and at most MaxMessage
+// bytes long.
 type SendMessage struct {
 	Channel Channel
 	To      Name // zero: everybody
@@ -63,6 +64,7 @@ type messages struct {
 	seq  uint64
 	seen map[Name]*window
 	hops map[Name]Name // next hop to each peer, nil: not computed since the topology changed
+	recent
 }
 
 // window remembers which of the latest numbers of a sender's run were seen.
@@ -195,6 +197,7 @@ func (m *Mesh) passToAll(t *wire.SubsystemMessage, from Name, by ConnID) {
 		origin = &s.Record
 	}
 	msg := &wire.Control{Kind: &wire.Control_SubsystemMessage{SubsystemMessage: t}}
+	m.messages.keep(passed{at: m.now, from: from, message: msg})
 	for _, c := range m.conns.joined() {
 		if c.id == by || c.peer == from || (origin != nil && origin.names(c.peer)) {
 			continue

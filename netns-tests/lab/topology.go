@@ -58,6 +58,15 @@ func (l *Lab) BlockUDPBetween(a, b *Host) error {
 	return l.Under.replaceTable("bridge", "labudp", "chain f { type filter hook forward priority 2;\n"+rules.String()+"}")
 }
 
+// BlockTCPBetween silently drops the TCP between two hosts, as a firewall does.
+func (l *Lab) BlockTCPBetween(a, b *Host) error {
+	var rules strings.Builder
+	for _, p := range [][2]*Host{{a, b}, {b, a}} {
+		fmt.Fprintf(&rules, "iifname %q oifname %q meta l4proto tcp drop;\n", p[0].port(), p[1].port())
+	}
+	return l.Under.replaceTable("bridge", "labtcp", "chain f { type filter hook forward priority 3;\n"+rules.String()+"}")
+}
+
 // Refuse drops what arrives at the host by UDP for addresses of a subnet.
 func (h *Host) Refuse(cidr string) error {
 	family := "ip"

@@ -40,6 +40,7 @@ type Limits struct {
 	Handshake time.Duration // 10 s: from connect to the end of the handshake
 	Heartbeat time.Duration // 30 s: sent after this much silence of ours
 	Idle      time.Duration // 60 s: for the next frame of the other end to arrive
+	Unheard   time.Duration // 10 s: for the other end's kernel to acknowledge anything
 	Write     time.Duration // 10 s: for the kernel to take what we write
 	Goodbye   time.Duration // 1 s: from Close to the end of the connection
 	Queue     int           // 8 MiB: waiting bytes per connection
@@ -55,6 +56,7 @@ func (l Limits) withDefaults() Limits {
 	orElse(&l.Handshake, 10*time.Second)
 	orElse(&l.Heartbeat, 30*time.Second)
 	orElse(&l.Idle, 60*time.Second)
+	orElse(&l.Unheard, 10*time.Second)
 	orElse(&l.Write, 10*time.Second)
 	orElse(&l.Goodbye, time.Second)
 	orElse(&l.Queue, 8<<20)

@@ -21,7 +21,8 @@
 // queue that is bounded and merges, a writer while something waits in it, and a
 // reader while something comes; one goroutine waits for those that are quiet. A
 // peer that does not read delays nobody, and is dropped once its socket has taken
-// nothing for Limits.Write or its queue is full.
+// nothing for Limits.Write or its queue is full. A connection that the network
+// drops silently ends after Limits.Unheard, see unheard.go.
 //
 // All events go to the one channel given to Run. The driver must keep reading
 // it: a driver that stops, stops the readers of all connections, nothing else.

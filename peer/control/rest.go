@@ -160,6 +160,10 @@ func (t *Transport) lookAround(now time.Time, every time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.state.conns {
+		if c.unheard() {
+			c.fail(errUnheard)
+			continue
+		}
 		c.remind(now, t.limits.Heartbeat-every)
 		c.mu.Lock()
 		if c.rests && now.Sub(c.quiet) >= t.limits.Idle {

@@ -272,6 +272,7 @@ func (t *Transport) serve(tcp *net.TCPConn, dialled string, s session) {
 		_ = tcp.Close()
 		return
 	}
+	keepAlive(tcp, t.limits.Unheard)
 	t.emit(Up{Conn: c})
 	if !c.rest() {
 		t.spawn(c.sit)
