@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -124,6 +125,27 @@ func TestStopLeavesInterfaces(t *testing.T) {
 	launch(t, h1)
 	flowsAgain(t, p.c1, "10.2.1.2")
 	flowsAgain(t, c3, "10.2.1.2")
+}
+
+// A daemon connects to its peers before it has looked at all containers:
+//
+//	c1 ── host1 ═══ host2 (stopped, launched) ── c2 and 20 others
+func TestPeersBeforeContainers(t *testing.T) {
+	p := newPair(t, lab.Config{}, "--no-fastdp")
+	h := p.Hosts[1]
+	for i := range 20 {
+		container(t, h, fmt.Sprintf("10.2.2.%d/16", i+1))
+	}
+	eventually(t, settle, func() error { // a busy machine may hold up the connection
+		run(t, h, "stop")
+		launch(t, h, "--no-fastdp", p.Hosts[0].IP)
+		flowsAgain(t, p.c1, "10.2.1.2")
+		log := h.Log()
+		if strings.LastIndex(log, "connection added") > strings.LastIndex(log, "containers taken over") {
+			return errors.New("the containers were taken over first")
+		}
+		return nil
+	})
 }
 
 // After a reset the host is as it was before the first launch:

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"weave.example/weave/peer/wire"
 )
 
 const (
@@ -16,6 +18,8 @@ const (
 	DefaultPort = 6783
 	retryStart  = 2 * time.Second
 	retryMax    = 6 * time.Minute
+	// retryStopped replaces retryStart for a peer that was stopped: most stops are restarts, and traffic waits for the connection.
+	retryStopped = 50 * time.Millisecond
 	// knownTries is how often a remembered address may fail before it is
 	// dropped from the address book.
 	knownTries = 3
@@ -227,7 +231,9 @@ func (k *maker) failed(m *Mesh, address string, a *attempt, reason string) {
 	if a.backoff == 0 {
 		a.backoff = retryStart
 	}
-	a.fails++
+	if a.backoff >= retryStart { // a peer that restarts is not given up for the quick attempts
+		a.fails++
+	}
 	wait := a.backoff
 	if a.refused && a.explicit {
 		wait = min(wait, refusedMax)
@@ -276,6 +282,11 @@ func (k *maker) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 	k.touch()
 	a := k.attempts[c.dialled]
 	if a == nil || a.conn != c.id || a.state != attemptConnected {
+		return
+	}
+	if c.joined && reason == wire.ShuttingDown {
+		a.backoff = retryStopped
+		k.failed(m, c.dialled, a, reason)
 		return
 	}
 	k.failed(m, c.dialled, a, reason)

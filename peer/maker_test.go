@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weave.example/weave/peer/wire"
 )
 
 func TestParseTarget(t *testing.T) {
@@ -201,5 +203,27 @@ func TestLeave(t *testing.T) {
 	b.run(time.Minute)
 	if b.dialled("192.0.2.9:6783") != 1 {
 		t.Error("dialled after leaving")
+	}
+}
+
+// A peer that is stopped is dialled again soon, and less and less often.
+func TestStoppedPeerIsDialledSoon(t *testing.T) {
+	b, r := newBench(t, testConfig(1)), newRemote(2)
+	addr := r.addr().String()
+	b.step(Connect{Targets: []string{addr}})
+	b.join(1, r, addr)
+	b.step(ConnDown{Conn: 1, Reason: wire.ShuttingDown})
+	refuse := func(d time.Duration) (dials int) {
+		before := b.dialled(addr)
+		for end := b.now.Add(d); b.now.Before(end); b.run(10 * time.Millisecond) {
+			b.step(DialFailed{Address: addr, Reason: "refused"})
+		}
+		return b.dialled(addr) - before
+	}
+	if n := refuse(500 * time.Millisecond); n < 3 {
+		t.Errorf("dialled %d times in half a second", n)
+	}
+	if n := refuse(time.Minute); n > 15 {
+		t.Errorf("dialled %d times in a minute", n)
 	}
 }

@@ -12,6 +12,8 @@
 // The mesh loop never waits for the session loop, and neither is waited for by the data plane. The loops of addresses, names and policies
 // (package coreloop) hear from the mesh and never hold it up either.
 //
+// The loops in the picture carry frames. They start before the containers are taken over, and end after ports.Ports.Resign.
+//
 // Run may be called once per state directory and network namespace. Reset is for when no daemon runs.
 //
 // Two hosts differ in what stands behind containers.Wiring: a bridge and veths (runtime/netlink), or without root TAPs that this process

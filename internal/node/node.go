@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	mathrand "math/rand/v2"
@@ -111,9 +112,6 @@ func Run(ctx context.Context, cfg config.Config) error {
 	if err := n.run(ctx); err != nil {
 		return err
 	}
-	if !n.resetting.Load() {
-		n.ports.Resign()
-	}
 	mesh.End(n.store)
 	if n.restoring.Load() {
 		return errRestored
@@ -204,7 +202,7 @@ func (n *node) openData() error {
 	n.sessions = &paths.SessionLoop{
 		DP: n.dp, Machine: machine, Self: machine.PublicKey(),
 		Out: datapath.NewOutput(n.dp, n.dp.Sockets[0], datapath.ReplyArena, datapath.NumberSessions), Log: n.log.With("part", "sessions"),
-		Wake: make(chan struct{}, 1), Book: paths.NewPeerBook(), Idle: paths.EngagedFor,
+		Wake: make(chan struct{}, 1), Book: paths.NewPeerBook(), Idle: paths.EngagedFor, Returning: len(n.memory.Mesh.Addresses) > 0,
 	}
 	n.sessions.Accept(n.memory.Secrets)
 	return nil
@@ -403,7 +401,8 @@ func (n *node) openPolicy() (err error) {
 	return nil
 }
 
-// run starts every loop and waits for all of them.
+// run starts every loop and waits for all of them. Those that carry frames start first and end last: work that grows with the number of
+// containers is done while frames flow.
 func (n *node) run(ctx context.Context) error {
 	server, err := api.Listen(api.Config{
 		Socket:   filepath.Join(n.cfg.Paths.Run, api.SocketName),
@@ -414,17 +413,53 @@ func (n *node) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	g, ctx := errgroup.WithContext(ctx)
+	n.allowLongFrames()
+	workers, err := datapath.NewWorkers(n.dp, n.cfg.Queues, n.noOffloads())
+	if err != nil {
+		return err
+	}
+	carrying, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	carriers, carrying := errgroup.WithContext(carrying)
+	n.carry(carrying, carriers, workers)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(carrying, cancel) // one of them has failed
+	err = n.serve(ctx, server)
+	if err == nil && carrying.Err() == nil && !n.resetting.Load() {
+		n.ports.Resign()
+	}
+	stop()
+	return errors.Join(carriers.Wait(), err)
+}
+
+// carry starts the loops that take frames to and from peers.
+func (n *node) carry(ctx context.Context, g *errgroup.Group, workers []*datapath.Worker) {
 	g.Go(func() error { return unlessDone(ctx, n.transport.Run(ctx, n.mesh.Events)) })
-	for _, loop := range []func(context.Context) error{n.mesh.Run, n.sessions.Run, tidy, n.watchDisk, n.containers.CleanUp, n.mesh.WatchTargets, n.policy.Run, n.secrets.Run, n.catalogue.Run, n.podman.Run} {
+	g.Go(func() error { return n.mesh.Run(ctx) })
+	g.Go(func() error { return n.sessions.Run(ctx) })
+	g.Go(func() error { return n.ended("kernel path", n.sessions.Fast.Run(ctx)) })
+	if n.dp.Long != nil {
+		g.Go(func() error { return n.dp.Long.Run(ctx, n.ports.TakesLong) })
+	}
+	datapath.MakeRoom(len(workers))
+	for _, l := range workers {
+		g.Go(func() error { return n.ended("data plane", l.Run(ctx)) })
+	}
+	g.Go(func() error { return datapath.NewStreamWorker(n.dp, n.noOffloads()).Run(ctx) })
+}
+
+// serve runs all other loops, and answers the API once the containers are taken over.
+func (n *node) serve(ctx context.Context, server *api.Server) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for _, loop := range []func(context.Context) error{tidy, n.watchDisk, n.mesh.WatchTargets, n.policy.Run, n.secrets.Run, n.catalogue.Run} {
 		g.Go(func() error { return loop(ctx) })
 	}
-	n.follow(ctx, g)
+	g.Go(func() error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
 	if n.ipam != nil {
 		g.Go(func() error { return n.ipam.Run(ctx) })
 		g.Go(func() error { return n.excludeNetworks(ctx) })
 	}
-	g.Go(func() error { return n.ports.Run(ctx) })
 	if n.names != nil {
 		g.Go(func() error { return n.names.Run(ctx) })
 	}
@@ -434,17 +469,9 @@ func (n *node) run(ctx context.Context) error {
 		}
 		g.Go(func() error { return n.pods.Run(ctx) })
 	}
-	n.sendLongFrames(ctx, g)
-	workers, err := datapath.NewWorkers(n.dp, n.cfg.Queues, n.noOffloads())
-	if err != nil {
-		return err
-	}
-	datapath.MakeRoom(len(workers))
-	for _, l := range workers {
-		g.Go(func() error { return n.ended("data plane", l.Run(ctx)) })
-	}
-	g.Go(func() error { return datapath.NewStreamWorker(n.dp, n.noOffloads()).Run(ctx) })
 	g.Go(func() error {
+		n.ports.TakeOver(ctx)
+		n.follow(ctx, g)
 		n.takeOver(ctx)
 		n.containers.StartNetworks(ctx, g)
 		n.endpoints.CatchUp(ctx)
@@ -473,10 +500,11 @@ func (n *node) run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// follow starts what follows the underlay, and what containers ask for.
+// follow starts the loops that look after containers' interfaces.
 func (n *node) follow(ctx context.Context, g *errgroup.Group) {
-	g.Go(func() error { return n.ended("kernel path", n.sessions.Fast.Run(ctx)) })
-	g.Go(func() error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
+	for _, loop := range []func(context.Context) error{n.ports.Run, n.containers.CleanUp, n.podman.Run} {
+		g.Go(func() error { return loop(ctx) })
+	}
 	if n.bridge != nil {
 		g.Go(func() error { return n.ended("interfaces", n.guard.Run(ctx)) })
 	}
@@ -486,11 +514,10 @@ func (n *node) follow(ctx context.Context, g *errgroup.Group) {
 	}
 }
 
-// sendLongFrames has workers that start afterwards send them.
-func (n *node) sendLongFrames(ctx context.Context, g *errgroup.Group) {
+// allowLongFrames has workers that are made afterwards send them.
+func (n *node) allowLongFrames() {
 	if _, ok := n.host.(datapath.LongTaker); ok {
 		n.dp.Long = datapath.NewLongFrames()
-		g.Go(func() error { return n.dp.Long.Run(ctx, n.ports.TakesLong) })
 	}
 }
 

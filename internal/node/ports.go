@@ -21,13 +21,14 @@ type wiring interface {
 	Reset() error
 }
 
-// openPorts takes over the interfaces that containers have from an earlier daemon.
+// openPorts finds the interfaces that containers have from an earlier daemon.
 func (n *node) openPorts(ctx context.Context) (err error) {
 	cfg := ports.Config{
 		Common: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(), Guard: !n.cfg.AllowSpoof, Names: n.cfg.Names.ServesContainers(),
 		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}
 	if n.bridge != nil {
+		cfg.Lasting = true
 		cfg.Segments = &ports.Bridges{
 			Host: n.bridge, Data: n.dp, Names: n.serveSegment,
 			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend(), Steering: n.steering},

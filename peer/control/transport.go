@@ -213,7 +213,7 @@ func (t *Transport) Run(ctx context.Context, events chan<- Event) error {
 		_ = l.Close()
 	}
 	for _, c := range t.stop() {
-		c.Close("peer is shutting down")
+		c.Close(wire.ShuttingDown)
 	}
 	t.group.Wait()
 	return ctx.Err()

@@ -156,43 +156,68 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 // Reconcile makes the host what it should be after the daemon was away: the bridge, the uplink if it is there, and
 // every attachment; what is as it should be is not touched. Of interfaces that are lent, and have no namespace yet, only the guard is made anew.
 // Attachments whose namespace or interface has gone are returned. An attachment that cannot be repaired does not keep the others from it; the
-// errors come joined.
+// errors come joined. Other methods get their turn between two attachments.
 func (h *Host) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err := h.ensureBridge(ctx); err != nil {
+	if err := h.reconcileBridge(ctx, wanted); err != nil {
 		return nil, fmt.Errorf("reconcile: %w", err)
 	}
-	var errs []error
-	if h.uplink != "" {
-		if err := h.addUplink(ctx); err != nil && !gone(err) {
-			errs = append(errs, err)
+	errs := []error{h.reconcileUplink(ctx)}
+	for _, a := range wanted {
+		if err := ctx.Err(); err != nil {
+			return lost, errors.Join(append(errs, err)...)
 		}
+		lives, err := h.reconcileOne(ctx, a)
+		if !lives {
+			lost = append(lost, a)
+		}
+		errs = append(errs, err)
 	}
+	return lost, errors.Join(errs...)
+}
+
+// reconcileBridge makes the bridge, and the guards of its ports.
+func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if err := h.guardAll(wanted); err != nil {
 		h.log.Warn("ports of containers are not guarded", "err", err)
 	}
-	for _, a := range wanted {
-		if a.Target.ID.IsZero() {
-			if !h.space.hasLink(a.Target.Port) {
-				lost = append(lost, a)
-			}
-			continue
-		}
-		warnings, err := h.attach(ctx, a)
-		switch {
-		case errors.Is(err, ErrNoTarget) && !h.repairPort(ctx, a):
-			lost = append(lost, a)
-		case errors.Is(err, ErrNoTarget):
-			h.log.Debug("namespace lives, its name does not", "target", a.Target)
-		case err != nil:
-			errs = append(errs, fmt.Errorf("reconcile %s: %w", a.Target, err))
-		}
-		for _, w := range warnings {
-			h.log.Warn(w, "target", a.Target)
-		}
+	return h.ensureBridge(ctx)
+}
+
+// reconcileUplink joins the uplink to the bridge, if it is there.
+func (h *Host) reconcileUplink(ctx context.Context) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.uplink == "" {
+		return nil
 	}
-	return lost, errors.Join(errs...)
+	if err := h.addUplink(ctx); !gone(err) {
+		return err
+	}
+	return nil
+}
+
+// reconcileOne repairs an attachment and reports whether it is still there.
+func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bool, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if a.Target.ID.IsZero() {
+		return h.space.hasLink(a.Target.Port), nil
+	}
+	warnings, err := h.attach(ctx, a)
+	for _, w := range warnings {
+		h.log.Warn(w, "target", a.Target)
+	}
+	switch {
+	case errors.Is(err, ErrNoTarget) && !h.repairPort(ctx, a):
+		return false, nil
+	case errors.Is(err, ErrNoTarget):
+		h.log.Debug("namespace lives, its name does not", "target", a.Target)
+	case err != nil:
+		return true, fmt.Errorf("reconcile %s: %w", a.Target, err)
+	}
+	return true, nil
 }
 
 // repairPort sees to the host's side of a namespace that cannot be entered by its name any more. It reports whether the

@@ -267,7 +267,8 @@ func (l *SessionLoop) add(n neighbour, now time.Time) *peerState {
 	}
 	r := &datapath.Remote{Name: n.name, Key: n.key, Port: l.freePort(), Keys: keys}
 	p := &peerState{Remote: r, added: now}
-	if !n.distant && slices.Compare(l.Self[:], n.key[:]) > 0 {
+	returning := l.Returning && now.Sub(l.DP.Started) < returningFor
+	if !n.distant && !returning && slices.Compare(l.Self[:], n.key[:]) > 0 {
 		p.yield = now.Add(yieldInitiation)
 	}
 	l.Book.peers[n.key], l.Book.ports[r.Port], l.Book.names[n.name] = p, p, r

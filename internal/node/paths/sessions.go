@@ -26,9 +26,11 @@ const (
 	// works is not cut for it.
 	lingering = 30 * time.Second
 	// yieldInitiation is how long the peer with the higher key leaves the first
-	// handshake to the other; behind NAT only one of them gets through. After a
-	// restart within seconds the other may not begin, and traffic waits so long.
+	// handshake to the other; behind NAT only one of them gets through.
 	yieldInitiation = 300 * time.Millisecond
+	// returningFor is how long a restarted daemon does not yield. Traffic waits, and
+	// the other's initiation may be held back or have come before its sender was known.
+	returningFor = 5 * time.Second
 	// ageInterval is short because knowledge of multicast comes into force by
 	// ageing (stack.Switch.Age).
 	ageInterval = 5 * time.Second
@@ -52,8 +54,9 @@ type SessionLoop struct {
 	roused  atomic.Bool // all candidates are to be tried at once
 	Reports shownPaths  // for users
 
-	Book peerBook
-	Idle time.Duration // see engagedFor
+	Book      peerBook
+	Idle      time.Duration // see engagedFor
+	Returning bool          // an earlier daemon had peers
 	chores
 	Fast   *Fastdp // nil in tests
 	probes *rate.Limiter

@@ -17,6 +17,8 @@
 // container: Lost finds those that nobody reported. A segment stays a few seconds longer than its last port, so that a restart of a
 // container does not rebuild it.
 //
+// A daemon starts in two steps, so that frames need not wait for hundreds of namespaces: Open does what frames need, TakeOver the rest.
+//
 // All methods may be called concurrently. One change is made at a time; lookups do not wait for it.
 //
 // What does not belong here: which network has which number, which address is free, and what containers are called.

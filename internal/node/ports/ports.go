@@ -49,6 +49,7 @@ type Config struct {
 	Segments Opener // of other segments
 	Store    *store.Store
 	Boot     string                              // the kernel's boot id
+	Lasting  bool                                // interfaces work without a daemon: Open leaves their repair to TakeOver
 	Guard    bool                                // containers of engines may use their own addresses only
 	Names    bool                                // our name server answers containers
 	Beside   func([]netip.Prefix) []netip.Prefix // finds the IPv6 addresses that came with IPv4 ones
@@ -65,51 +66,6 @@ type Ports struct {
 	table
 	segments map[uint16]*segment
 	run      context.Context // nil until Run
-}
-
-// Open takes over the ports of an earlier daemon. It logs those that it cannot restore.
-func Open(ctx context.Context, cfg Config) (*Ports, error) {
-	ps := &Ports{Config: cfg, Changed: func(string) {}, table: newTable(), segments: map[uint16]*segment{}}
-	if err := ps.load(); err != nil {
-		return nil, err
-	}
-	if err := ps.reconcile(ctx); err != nil {
-		ps.Log.Warn("not every interface of a container could be taken over", "err", err)
-	}
-	return ps, nil
-}
-
-func (ps *Ports) reconcile(ctx context.Context) error {
-	var errs []error
-	for _, p := range ps.All() {
-		// Docker returns the interface to the host when a container leaves while no daemon runs.
-		if free, _ := p.loan().Names(); p.lent() && netlink.HasLink(free) {
-			_, err := ps.enter(p.Segment)
-			if err == nil {
-				_, err = ps.Release(ctx, p.Endpoint.ID)
-			}
-			errs = append(errs, err)
-		}
-	}
-	wanted := map[uint16][]runtime.Attachment{0: nil}
-	for _, p := range ps.All() {
-		wanted[p.Segment] = append(wanted[p.Segment], ps.wired(p))
-	}
-	for number, list := range wanted {
-		w, err := ps.enter(number)
-		var lost []runtime.Attachment
-		if err == nil {
-			lost, err = w.Reconcile(ctx, list)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("segment %d: %w", number, err))
-		}
-		for _, a := range lost {
-			ps.Log.Info("a container is gone", "target", a.Target.Text, "segment", number)
-			ps.forget(ps.list[Port{Attachment: a}.key()])
-		}
-	}
-	return errors.Join(append(errs, ps.dropOthers(wanted))...)
 }
 
 // guarded reports whether a port may use its own addresses only. Plain namespaces may be anything: a machine with a bridge of its own, a router.

@@ -22,6 +22,7 @@ import (
 type kernel struct {
 	made    map[uint16]map[string]runtime.Attachment
 	refuses error
+	entered int                        // namespaces, by Reconcile
 	long    map[runtime.Identity]error // namespaces that take long frames
 }
 
@@ -111,6 +112,7 @@ func (w *wired) RemovePort(port string) error {
 }
 
 func (w *wired) Reconcile(_ context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
+	w.k.entered += len(wanted)
 	return slices.DeleteFunc(slices.Clone(wanted), func(a runtime.Attachment) bool { return w.Lives(a.Target) }), nil
 }
 
@@ -408,5 +410,30 @@ func TestLost(t *testing.T) {
 	ps.Boot = "the next one"
 	if ps, err = Open(t.Context(), ps.Config); err != nil || len(ps.list)+len(keys(t, st)) > 0 {
 		t.Errorf("after a boot: %v, %q", err, keys(t, st))
+	}
+}
+
+// Open enters no namespace of lasting interfaces, and yet knows which of them have gone.
+func TestTakeOverComesLater(t *testing.T) {
+	k, st := newKernel(t)
+	ps := daemon(t, k, st)
+	for segment := range uint16(3) {
+		if _, err := ps.Attach(t.Context(), at(1, segment, "10.32.0.1/12")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ps.Close()
+	clear(k.made[2])
+	cfg := ps.Config
+	cfg.Lasting = true
+	ps, err := Open(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if k.entered != 0 || len(ps.All()) != 2 || ps.wiring(1) == nil {
+		t.Errorf("after Open: %d namespaces entered, ports %v", k.entered, ps.All())
+	}
+	if ps.TakeOver(t.Context()); k.entered != 2 || len(ps.All()) != 2 {
+		t.Errorf("after TakeOver: %d namespaces entered, ports %v", k.entered, ps.All())
 	}
 }

@@ -1,0 +1,118 @@
+package ports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+)
+
+// Open loads the ports of an earlier daemon, forgets those that have gone, and lets frames reach the others. It logs those that it cannot restore.
+func Open(ctx context.Context, cfg Config) (*Ports, error) {
+	ps := &Ports{Config: cfg, Changed: func(string) {}, table: newTable(), segments: map[uint16]*segment{}}
+	if err := ps.load(); err != nil {
+		return nil, err
+	}
+	ps.complain(ps.releaseReturned(ctx))
+	if ps.Lasting {
+		ps.forgetGone()
+	} else {
+		ps.complain(ps.reconcile(ctx))
+	}
+	return ps, nil
+}
+
+// TakeOver repairs the Lasting interfaces that Open has found. It enters every namespace, which takes seconds with hundreds of them.
+// It must be called before the first change.
+func (ps *Ports) TakeOver(ctx context.Context) {
+	if !ps.Lasting {
+		return
+	}
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	began := time.Now()
+	err := ps.reconcile(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	ps.complain(err)
+	if n := ps.Count(); n > 0 {
+		ps.Log.Info("containers taken over", "count", n, "took", time.Since(began).Round(time.Millisecond))
+	}
+}
+
+func (ps *Ports) complain(err error) {
+	if err != nil {
+		ps.Log.Warn("not every interface of a container could be taken over", "err", err)
+	}
+}
+
+// releaseReturned releases the lent ports that Docker returned to the host, as their containers left while no daemon ran.
+func (ps *Ports) releaseReturned(ctx context.Context) error {
+	var errs []error
+	for _, p := range ps.All() {
+		if free, _ := p.loan().Names(); p.lent() && netlink.HasLink(free) {
+			_, err := ps.enter(p.Segment)
+			if err == nil {
+				_, err = ps.Release(ctx, p.Endpoint.ID)
+			}
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// forgetGone opens the segments that have ports, and forgets the ports whose interface has gone.
+func (ps *Ports) forgetGone() {
+	for number, list := range ps.bySegment() {
+		w, err := ps.enter(number)
+		if err != nil {
+			continue // reconcile tries again, and reports it
+		}
+		for _, a := range list {
+			if !w.Lives(a.Target) {
+				ps.gone(a)
+			}
+		}
+	}
+}
+
+// reconcile makes the kernel agree with all ports.
+func (ps *Ports) reconcile(ctx context.Context) error {
+	var errs []error
+	wanted := ps.bySegment()
+	for number, list := range wanted {
+		w, err := ps.enter(number)
+		var lost []runtime.Attachment
+		if err == nil {
+			lost, err = w.Reconcile(ctx, list)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("segment %d: %w", number, err))
+		}
+		for _, a := range lost {
+			ps.gone(a)
+		}
+	}
+	return errors.Join(append(errs, ps.dropOthers(wanted))...)
+}
+
+// bySegment lists the interfaces that each segment is to have. The common Ethernet and open segments are listed also without any.
+func (ps *Ports) bySegment() map[uint16][]runtime.Attachment {
+	wanted := map[uint16][]runtime.Attachment{0: nil}
+	for number := range ps.segments {
+		wanted[number] = nil
+	}
+	for _, p := range ps.All() {
+		wanted[p.Segment] = append(wanted[p.Segment], ps.wired(p))
+	}
+	return wanted
+}
+
+func (ps *Ports) gone(a runtime.Attachment) {
+	ps.Log.Info("a container is gone", "target", a.Target.Text, "segment", a.Segment)
+	ps.forget(ps.list[Port{Attachment: a}.key()])
+}
