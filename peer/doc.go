@@ -15,7 +15,7 @@
 //     accepted. Target: an address the operator gave. Attempt: the state of
 //     dialling one address, given or discovered.
 //   - Paths: by which way a peer is reached. FastPaths: which peers the
-//     kernel reaches.
+//     kernel reaches. Scope: which of them it may reach without a connection.
 //   - Mesh: the state machine that ties these together. Step takes an Input
 //     and returns Effects; Deadline says when it wants a Tick; Check verifies
 //     its invariants. View is the immutable picture it publishes.

@@ -23,6 +23,10 @@ func (f *FastPaths) know(in FastPeer) {
 		p.missed, p.fails, p.retry, p.failed = -fastGrace, 0, time.Time{}, ""
 	}
 	p.FastPeer, p.gone = in, time.Time{}
+	if in.Linked && (p.tie == nil || !p.tie.equal(in.Tie)) {
+		tie := in.Tie
+		p.tie, f.eff.Changed = &tie, p.state == wire.FastOn
+	}
 	if p.state == wire.FastOff {
 		return
 	}
@@ -56,6 +60,7 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 		if away := !p.gone.IsZero() || p.Pending; away && sealed && !p.Trusted && !p.encrypted {
 			f.leave(now, p, "encrypted")
 		}
+		f.entitle(now, p)
 		f.judge(now, p, passed)
 		open = open || p.state != wire.FastOff
 	}
@@ -91,12 +96,46 @@ func (f *FastPaths) names() []Name {
 	return slices.SortedFunc(maps.Keys(f.peers), func(a, b Name) int { return bytes.Compare(a[:], b[:]) })
 }
 
+// entitle finds out whether a peer may be on the path without a connection.
+func (f *FastPaths) entitle(now time.Time, p *fastPeer) {
+	switch {
+	case p.Linked || !p.gone.IsZero():
+		p.unlinked = time.Time{}
+	case p.unlinked.IsZero():
+		p.unlinked = now
+	}
+	barred := f.scope.bars(p.Name, p.tie)
+	if barred == "" && f.scope.Reserved && !p.unlinked.IsZero() && now.Sub(p.unlinked) > fastUnlinked {
+		barred = textUnconnected
+	}
+	if barred != p.barred && p.state == wire.FastOn {
+		f.eff.Changed = true // it is saved, or no longer
+	}
+	p.barred = barred
+}
+
+// shut reports whether a peer is barred and has no connection.
+func (p *fastPeer) shut() bool { return p.barred != "" && (!p.Linked || !p.gone.IsZero()) }
+
+// stop takes off the peers that were on only for their connection.
+func (f *FastPaths) stop(now time.Time) {
+	for _, n := range f.names() {
+		p := f.peers[n]
+		if f.entitle(now, p); p.barred != "" {
+			f.leave(now, p, p.barred)
+		}
+	}
+}
+
 // judge moves a peer on as time passes.
 func (f *FastPaths) judge(now time.Time, p *fastPeer, passed time.Duration) {
 	switch {
 	case !p.gone.IsZero() && (p.state != wire.FastOn || now.Sub(p.gone) > fastAway):
 		f.leave(now, p, "it is not part of the network any more")
 		delete(f.peers, p.Name)
+		return
+	case p.shut():
+		f.leave(now, p, p.barred)
 		return
 	case !p.gone.IsZero() || p.Pending:
 		p.alive = false
@@ -218,7 +257,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport) {
 		p.acked = f.nonces[i].at
 	}
 	switch {
-	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
+	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && !p.shut() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
 		f.open(now, p) // it tries, so that both must
 	case p.state == wire.FastOff && r.State != wire.FastOff:
 		f.report(now, p)

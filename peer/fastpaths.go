@@ -23,6 +23,7 @@ const (
 	fastGrace     = 3 * time.Second         // more than fastLost, for a peer that has just come back
 	fastSilence   = time.Second             // a session that was heard from later is alive
 	fastAway      = 10 * time.Minute
+	fastUnlinked  = 5 * time.Second // without discovery: for a peer that others reach to connect with us again
 	fastRetry     = 2 * time.Second // doubled with each failure, up to fastRetryMax
 	fastRetryMax  = time.Minute
 	fastStable    = time.Minute // a path that lasted this long starts anew with fastRetry
@@ -43,7 +44,7 @@ const (
 //
 // A daemon that dies leaves its kernel forwarding. So a peer that is on and not heard of at all, neither by the session
 // nor by a control connection, stays on: no other path to it would be better. What is on is saved, and taken up again
-// by the daemon that comes after.
+// by the daemon that comes after. Both hold only for peers that the Scope expects back. Others are on while their connection lasts.
 //
 // FastPaths is pure; it belongs to one goroutine.
 type FastPaths struct {
@@ -55,6 +56,7 @@ type FastPaths struct {
 	heartbeatAt time.Time
 	eff         FastEffects
 	saved       []byte
+	scope       Scope
 }
 
 type fastSent struct {
@@ -76,6 +78,14 @@ type fastPeer struct {
 	retry  time.Time // not probed before
 	failed string    // why it was left or not reached last; ""
 	gone   time.Time // the driver no longer knows it; zero while it does
+	fastStanding
+}
+
+// fastStanding is what entitles a peer to the path while there is no control connection.
+type fastStanding struct {
+	tie      *Tie      // nil: not known
+	barred   string    // why it is not entitled; "": it is
+	unlinked time.Time // since when the driver knows it without a connection; zero: it has one, or is gone
 }
 
 // fastProof is what is known of heartbeats to and from a peer.
@@ -100,11 +110,18 @@ type (
 		Barred    []netip.Addr // of these, those to which clear text must not go any more
 		Encrypted []netip.Addr // of these, those for which encryption is up
 		Sealed    bool         // as in FastTick
+		Scope     Scope
+		Secrets   []SecretID // that this host accepts
+		// SameTargets says that the earlier daemon had the same targets. That has to do for a peer that was saved without its Tie.
+		SameTargets bool
 	}
 	// FastTick lets time pass; give it as often as Pace says.
 	FastTick struct {
 		Sealed bool // clear text may go to trusted peers only
+		Scope  Scope
 	}
+	// FastStop is the last input of a daemon that is stopped. It leaves on only the peers that the next one may take over.
+	FastStop struct{ Scope Scope }
 	// FastPeer tells what is known of a peer. Give it before each FastTick.
 	FastPeer struct {
 		Name    Name
@@ -116,6 +133,7 @@ type (
 		Trusted bool         // clear text may go to it although there is a password
 		Encrypt bool         // it may be used only with encryption, see FastEncryption
 		Linked  bool         // there is a control connection
+		Tie     Tie          // of that connection
 		Heard   time.Time    // the last message of its session
 	}
 	// FastGone tells that the driver no longer knows a peer.
@@ -132,6 +150,7 @@ type (
 
 func (FastAdopt) fastInput()     {}
 func (FastTick) fastInput()      {}
+func (FastStop) fastInput()      {}
 func (FastPeer) fastInput()      {}
 func (FastGone) fastInput()      {}
 func (FastHeartbeat) fastInput() {}
@@ -187,7 +206,11 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 	case FastAdopt:
 		f.adopt(now, in)
 	case FastTick:
+		f.scope = in.Scope
 		f.tick(now, in.Sealed)
+	case FastStop:
+		f.scope = in.Scope
+		f.stop(now)
 	case FastPeer:
 		f.know(in)
 	case FastGone:
@@ -230,6 +253,8 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 		return p.state, ""
 	case p.Why != "":
 		return p.state, p.Why
+	case p.shut():
+		return p.state, p.barred
 	case p.failed != "":
 		return p.state, p.failed
 	}
@@ -257,8 +282,8 @@ func (f *FastPaths) list() {
 			f.eff.Allow = append(f.eff.Allow, p.at)
 		}
 		f.eff.Heartbeats = append(f.eff.Heartbeats, p.at)
-		if p.state == wire.FastOn {
-			saved = append(saved, fastSaved{Name: p.Name, At: p.at, Froms: p.froms})
+		if p.state == wire.FastOn && p.barred == "" {
+			saved = append(saved, fastSaved{Name: p.Name, At: p.at, Froms: p.froms, Tie: p.tie})
 		}
 	}
 	text, err := json.Marshal(saved)
@@ -275,22 +300,40 @@ type fastSaved struct {
 	Name  Name
 	At    netip.Addr
 	Froms []netip.Addr
+	Tie   *Tie `json:",omitempty"` // earlier releases saved none
 }
 
-// adopt takes up what an earlier daemon left: who was on and is flooded to is on. What cannot be read is as nothing.
+// refuses says why a daemon must not take over the path to a peer; "" if it may.
+func (in FastAdopt) refuses(s fastSaved) string {
+	switch {
+	case slices.Contains(in.Barred, s.At):
+		return "clear text must not go there"
+	case s.Tie == nil && in.Scope.Reserved && !in.SameTargets:
+		return textUnconnected
+	case s.Tie != nil && !inCommon(in.Secrets, s.Tie.Secrets):
+		return "no password in common"
+	}
+	return in.Scope.bars(s.Name, s.Tie)
+}
+
+// adopt takes up what an earlier daemon left: who was on, is flooded to and may be talked to is on. What cannot be read is as nothing.
 func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 	var saved []fastSaved
 	_ = json.Unmarshal(in.Saved, &saved)
 	left := slices.Clone(in.Flooded)
 	for _, s := range saved {
 		i := slices.Index(left, s.At)
-		if i < 0 || f.peers[s.Name] != nil || slices.Contains(in.Barred, s.At) {
+		if i < 0 || f.peers[s.Name] != nil {
 			continue
 		}
 		left = slices.Delete(left, i, i+1)
+		if why := in.refuses(s); why != "" {
+			f.eff.Moves = append(f.eff.Moves, FastMove{Name: s.Name, At: s.At, Froms: s.Froms, Why: why})
+			continue
+		}
 		f.peers[s.Name] = &fastPeer{
 			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
-			encrypted: slices.Contains(in.Encrypted, s.At),
+			encrypted: slices.Contains(in.Encrypted, s.At), fastStanding: fastStanding{tie: s.Tie},
 		}
 	}
 	for _, a := range left {

@@ -22,6 +22,7 @@ type fastEnd struct {
 	sealed      bool // there is a password
 	encryption  bool // and encryption
 	raised      map[netip.Addr]bool
+	scope       Scope
 	incarnation uint64
 	why         string
 	saved       []byte
@@ -128,10 +129,10 @@ func (w *fastWorld) run(d time.Duration) {
 			if !w.gone[i] {
 				w.step(i, FastPeer{
 					Name: o.name, Life: o.incarnation, At: o.addr, Froms: []netip.Addr{o.addr}, Why: e.why, Encrypt: e.encryption,
-					Pending: !o.up, Linked: o.up, Heard: e.received,
+					Pending: !o.up, Linked: o.up, Tie: Tie{Reserved: e.scope.Reserved}, Heard: e.received,
 				})
 			}
-			w.step(i, FastTick{Sealed: e.sealed})
+			w.step(i, FastTick{Sealed: e.sealed, Scope: e.scope})
 		}
 	}
 }

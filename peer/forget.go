@@ -23,6 +23,7 @@ func (m *Mesh) forgetTargets(texts []string) {
 		}
 		for _, addr := range k.addressesOf(t) {
 			k.dropFromBook(addr)
+			k.dropped[addr] = true
 		}
 	}
 	old := k.targets

@@ -129,6 +129,7 @@ func (m *Mesh) join(c *conn, s *Signed) {
 		v.joined = m.now
 	}
 	delete(m.maker.forgotten, c.peer)
+	delete(m.maker.dropped, c.dialled)
 	delete(m.topo.turned, c.peer)
 	m.maker.led(c, c.peer)
 	m.maker.remember(m, c)

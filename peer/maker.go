@@ -75,6 +75,7 @@ type maker struct {
 	reached  []string       // the same of earlier runs
 	// forgotten peers are dialled only if others have them among them.
 	forgotten map[Name]bool
+	dropped   map[string]bool // addresses of forgotten targets, until they lead to a peer again
 	dirty     bool
 	next      time.Time // when an attempt's wait ends
 }
@@ -86,7 +87,7 @@ func newMaker(cfg Config) maker {
 	}
 	k := maker{
 		port: port, attempts: make(map[string]*attempt), known: make(map[string]int), dirty: true,
-		reached: cfg.Reached, forgotten: make(map[Name]bool),
+		reached: cfg.Reached, forgotten: make(map[Name]bool), dropped: make(map[string]bool),
 	}
 	for _, a := range cfg.KnownAddresses {
 		if addr, err := ParseTarget(a, cfg.Port); err == nil && len(k.book) < maxBook && !slices.Contains(k.book, addr) {
@@ -161,7 +162,13 @@ func (m *Mesh) addTargets(in Connect) {
 		if !slices.Contains(fresh, t) {
 			fresh = append(fresh, t)
 		}
+		if len(k.forgotten) > 0 && !slices.Contains(k.targets, t) {
+			for _, n := range m.peersAt(t) {
+				delete(k.forgotten, n)
+			}
+		}
 		for _, addr := range k.addressesOf(t) {
+			delete(k.dropped, addr)
 			if a := k.attempts[addr]; a != nil {
 				a.never, a.surplus, a.backoff, a.next = false, false, retryStart, time.Time{}
 				delete(k.forgotten, a.peer)

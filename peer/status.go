@@ -18,6 +18,7 @@ func (m *Mesh) view() *View {
 		Neighbours:  m.neighbours(),
 		Sparse:      m.overlay.sparse,
 		Reserved:    m.cfg.NoDiscovery,
+		Scope:       m.scope(),
 		CloneOf:     m.cloneOf(),
 		Expelled:    m.topo.expelled,
 		Counters:    m.counters,
@@ -100,7 +101,7 @@ func (m *Mesh) neighbours() []Neighbour {
 		r := &c.record.Record
 		out = append(out, Neighbour{
 			PeerView: c.record.view, Candidates: m.udpCandidates(c, r), Conn: c.id, Remote: c.remote,
-			Outbound: c.dialled != "", Established: m.conns.path(c.peer).Up, Clear: m.trusts(c) && m.trustedBy(r),
+			Outbound: c.dialled != "", Dialled: c.dialled, Established: m.conns.path(c.peer).Up, Clear: m.trusts(c) && m.trustedBy(r),
 		})
 	}
 	return out

@@ -12,8 +12,9 @@ type View struct {
 	Connections []ConnView  // live ones sorted by address, then addresses being tried
 	Targets     []string    // as the operator typed them, in the order given
 	Neighbours  []Neighbour
-	Sparse      bool   // the network is too large for everybody to be connected with everybody
-	Reserved    bool   // we send nothing to peers that are no neighbours, see Config.NoDiscovery
+	Sparse      bool // the network is too large for everybody to be connected with everybody
+	Reserved    bool // we send nothing to peers that are no neighbours, see Config.NoDiscovery
+	Scope       Scope
 	CloneOf     string // not "": we keep out of the network as a clone of another host; names both, and the remedy
 
 	Expelled [][32]byte // X25519 keys, sorted; no data may be exchanged with them
@@ -91,6 +92,7 @@ type Neighbour struct {
 	Candidates  []netip.AddrPort // UDP addresses to try, likeliest first
 	Clear       bool             // data with it may go in clear: both ends' operators trust the other's subnet
 	Outbound    bool
+	Dialled     string // "host:port" if Outbound
 	Established bool
 	Conn        ConnID
 	Remote      netip.AddrPort // of the control connection

@@ -112,6 +112,9 @@ func Run(ctx context.Context, cfg config.Config) error {
 	if err := n.run(ctx); err != nil {
 		return err
 	}
+	if !n.resetting.Load() {
+		n.sessions.Resign()
+	}
 	mesh.End(n.store)
 	if n.restoring.Load() {
 		return errRestored

@@ -3,10 +3,12 @@ package node
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -62,7 +64,11 @@ func (n *node) openFast() error {
 	} else {
 		f.Encryption.Tunnels = paths.NoTunnels(noDevice)
 	}
-	return f.Adopt(now, n.sessions.Sealed())
+	targets := n.memory.Targets(n.cfg)
+	return f.Adopt(now, peer.FastAdopt{
+		Sealed: n.sessions.Sealed(), Secrets: peer.IDsOf(n.memory.Secrets), SameTargets: slices.Equal(targets, n.memory.Mesh.Targets),
+		Scope: peer.FirstScope(peer.Config{Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, NoDiscovery: n.cfg.NoDiscovery}, targets),
+	})
 }
 
 // openWireGuard makes the kernel's WireGuard device, or says why there is none.

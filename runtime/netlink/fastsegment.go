@@ -46,7 +46,7 @@ func (h *Host) openShared(s *Host) error {
 		}
 	}
 	s.tunnels = own
-	return errors.Join(own.follow(), own.broadcast(!f.quiet), own.power())
+	return errors.Join(own.follow(), own.forgetStrangers(), own.broadcast(!f.quiet), own.power())
 }
 
 // follow has a segment's devices flood to whom its host says. h.mu is held.
@@ -60,6 +60,24 @@ func (f *Fast) follow() error {
 	}
 	for _, a := range f.main.shared {
 		errs = append(errs, f.member(anyMAC, a, true))
+	}
+	return errors.Join(errs...)
+}
+
+// forgetStrangers drops the MACs that a segment has learnt behind addresses that are off the path: Forget has missed it while it was closed.
+// h.mu is held.
+func (f *Fast) forgetStrangers() error {
+	var errs []error
+	done := f.sends()
+	for _, t := range f.tunnels {
+		list, err := f.h.entries(t)
+		errs = append(errs, err)
+		for _, e := range list {
+			if a, ok := netip.AddrFromSlice(e.IP); ok && !slices.Contains(done, a.Unmap()) {
+				done = append(done, a.Unmap())
+				errs = append(errs, f.forget(a.Unmap()))
+			}
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -23,7 +23,8 @@
 // numbers come back over the session, prove a path. A move goes through a moment in neither set, with the TAP's queue drained
 // (fastdp.move), so that no broadcast comes twice. What the kernel and the disk are told for it takes milliseconds, so a worker
 // does it (fastQueue), in the order in which the session loop decided it; reports to the other end, which make it visible, wait for
-// that. The devices, their lists and their guard (an nftables table) outlive the daemon; the next one adopts them.
+// that. The devices, their lists and their guard (an nftables table) outlive the daemon; the next one adopts them
+// for the peers that it may talk to (peer.Scope).
 //
 // Where data must be encrypted, IPsec or WireGuard protects that path first: IPsec policies that demand ESP of VXLAN packets to and from
 // the peer's address, and states with keys that the session exports (Keypair.Export, runtime.DeriveESP). runtime.PlanShields orders

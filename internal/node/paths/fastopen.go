@@ -13,8 +13,8 @@ import (
 // NotToBeUsed is the reason that --fastdp-encryption makes.
 func NotToBeUsed(what string) string { return what + " is not to be used (--fastdp-encryption)" }
 
-// Adopt takes up what an earlier daemon left.
-func (f *Fastdp) Adopt(now time.Time, sealed bool) error {
+// Adopt takes up what an earlier daemon left. The caller fills in what in says of this daemon: Sealed, Scope, Secrets and SameTargets.
+func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	saved, _, err := f.Store.Get(keyFast)
 	if err != nil {
 		return err
@@ -26,12 +26,12 @@ func (f *Fastdp) Adopt(now time.Time, sealed bool) error {
 	if err := f.Kernel.Broadcast(true); err != nil {
 		return err
 	}
-	in := peer.FastAdopt{Saved: saved, Flooded: flooded, Sealed: sealed}
+	in.Saved, in.Flooded = saved, flooded
 	for _, a := range flooded {
 		switch {
 		case f.Encryption.has(a):
 			in.Encrypted = append(in.Encrypted, a)
-		case !f.clearAt(a, sealed):
+		case !f.clearAt(a, in.Sealed):
 			in.Barred = append(in.Barred, a)
 		}
 	}
@@ -45,6 +45,18 @@ func (f *Fastdp) Adopt(now time.Time, sealed bool) error {
 	f.perform(nil, eff)
 	f.Encryption.keep(eff.Heartbeats, now)
 	return nil
+}
+
+// Resign takes the peers off the kernel path that the next daemon must not take over. Run and Fastdp.Run must have ended.
+func (l *SessionLoop) Resign() {
+	f, now := l.Fast, time.Now()
+	if f.Core == nil {
+		return
+	}
+	eff := f.Core.Step(now, peer.FastStop{Scope: l.scope()})
+	if f.perform(nil, eff); len(eff.Lower) > 0 {
+		f.Encryption.apply(now) // WireGuard lets in whoever is its peer
+	}
 }
 
 // clearAt tells whether clear text may go to an address.

@@ -23,7 +23,7 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	for _, p := range l.Book.peers {
 		f.perform(l, f.Core.Step(now, l.fastPeer(p)))
 	}
-	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed()}))
+	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope()}))
 	l.fastEncryption(now)
 	l.fastNews(ctx)
 }
@@ -43,6 +43,7 @@ func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	in := peer.FastPeer{
 		Name: p.Name, Life: p.desired.uid, Trusted: p.desired.clear, Encrypt: l.Sealed() && !p.desired.clear, Linked: p.gone.IsZero() && p.desired.conn != 0,
 		Heard: l.DP.Started.Add(time.Duration(p.LastReceived.Load()) * time.Millisecond),
+		Tie:   peer.Tie{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
 	switch {
 	case !p.gone.IsZero():

@@ -51,7 +51,7 @@ func (w *desired) add(n *neighbour, before *desired) {
 
 func (n *neighbour) same(o *neighbour) bool {
 	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast && n.segments == o.segments && n.light == o.light && n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
-		n.clear == o.clear && n.conn == o.conn && n.distant == o.distant && n.via == o.via &&
+		n.clear == o.clear && n.conn == o.conn && n.dialled == o.dialled && n.distant == o.distant && n.via == o.via &&
 		slices.Equal(n.secrets, o.secrets) && slices.Equal(n.candidates, o.candidates)
 }
 
@@ -70,6 +70,7 @@ type neighbour struct {
 	secrets    []peer.SecretID  // it accepts
 	clear      bool             // data need not be sealed
 	conn       uint64           // the control connection with it; 0: none
+	dialled    string           // where this host dialled it; "": the peer did
 	distant    bool             // in a sparse network, without a connection: a session when needed
 	via        peer.Name        // the neighbour on the route to it, which may be itself; zero: no route
 	candidates []netip.AddrPort // of a distant one they are asked for when needed
@@ -110,6 +111,14 @@ func (p *peerState) at(w peer.Candidate) netip.AddrPort {
 		return datapath.StreamOrigin(p.desired.conn)
 	}
 	return w.Addr
+}
+
+// scope returns the Scope of the mesh's latest view.
+func (l *SessionLoop) scope() peer.Scope {
+	if w := l.Wanted.Load(); w != nil && w.view != nil {
+		return w.view.Scope
+	}
+	return peer.Scope{}
 }
 
 // engaged reports whether a session with a peer is to be kept up.

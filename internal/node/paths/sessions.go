@@ -23,7 +23,7 @@ import (
 // Times of the session loop.
 const (
 	// lingering keeps the session of a peer that the mesh lost: a data path that
-	// works is not cut for it.
+	// works is not cut for it. That of a forgotten peer ends at once.
 	lingering = 30 * time.Second
 	// yieldInitiation is how long the peer with the higher key leaves the first
 	// handshake to the other; behind NAT only one of them gets through.
@@ -212,7 +212,7 @@ func (l *SessionLoop) tick(ctx context.Context, now time.Time) {
 	}
 	l.step(now, session.Tick{}, netip.AddrPort{})
 	for _, p := range l.Book.peers {
-		if !p.gone.IsZero() && now.Sub(p.gone) > lingering {
+		if !p.gone.IsZero() && (now.Sub(p.gone) > lingering || l.scope().Shuns(p.Name)) {
 			l.remove(p, now)
 			continue
 		}

@@ -76,6 +76,8 @@ func TestSameDesiredState(t *testing.T) {
 			field.SetBool(true)
 		case reflect.Int:
 			field.SetInt(1)
+		case reflect.String:
+			field.SetString("other")
 		case reflect.Uint64:
 			field.SetUint(1)
 		default:

@@ -1,0 +1,74 @@
+package netnstests
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+// Hosts that must not talk to each other do not keep the kernel path that they had:
+//
+//	c1 ── host1 ═══ host2 ═══ host3 ── c3     a full mesh at first
+func TestFastdpOnlyWithPeers(t *testing.T) {
+	l := mesh(t, lab.Config{Hosts: 3})
+	h := l.Hosts
+	c1, c2, _ := container(t, h[0], "10.2.1.1/24"), container(t, h[1], "10.2.1.2/24"), container(t, h[2], "10.2.1.3/24")
+	onFast(t, h...)
+	pings(t, c1, "10.2.1.3", soon)
+
+	for _, x := range h {
+		run(t, x, "stop")
+	}
+	launch(t, h[0], "--no-discovery")
+	launch(t, h[2], "--no-discovery", h[1].IP)
+	must(t, floods(t, h[0], 0), floods(t, h[2], 0), unreached(c1, "10.2.1.3"))
+
+	launch(t, h[1], "--no-discovery", h[0].IP)
+	run(t, h[2], "connect", h[1].IP)
+	for i, n := range []int{1, 2, 1} {
+		eventually(t, comeBack, func() error { return overlays(h[i], "fastdp", n) })
+	}
+	pings(t, c1, "10.2.1.3", settle)
+	pings(t, c1, "10.2.1.2", soon)
+	run(t, h[1], "stop")
+	eventually(t, soon, func() error { return unreached(c1, "10.2.1.3") })
+	pings(t, c1, "10.2.1.2", soon)
+	launch(t, h[1], "--no-discovery", h[0].IP)
+	must(t, floods(t, h[1], 2)) // the same launch takes over both: the host that it dials, and the one that dials it
+	run(t, h[2], "connect", h[1].IP)
+	eventually(t, comeBack, func() error { return overlays(h[1], "fastdp", 2) })
+
+	run(t, h[1], "expel", "host3")
+	eventually(t, soon, func() error { return errors.Join(floods(t, h[1], 1), unreached(c2, "10.2.1.3")) })
+
+	run(t, h[0], "forget", h[1].IP)
+	run(t, h[1], "forget", h[0].IP)
+	pings(t, c1, "10.2.1.2", soon) // the connection stays until it drops
+	run(t, h[1], "stop")
+	must(t, floods(t, h[1], 0), unreached(c1, "10.2.1.2"))
+	eventually(t, soon, func() error { return floods(t, h[0], 0) })
+}
+
+// floods is an error unless a host's kernel floods to n peers.
+func floods(t *testing.T, h *lab.Host, n int) error {
+	r := h.Run(t.Context(), nil, "", "bridge", "fdb", "show")
+	if r.Err != nil {
+		return r.Err
+	}
+	if got := strings.Count(r.Stdout, "00:00:00:00:00:00"); got != n {
+		return fmt.Errorf("host%d floods to %d peers, want %d", h.Index, got, n)
+	}
+	return nil
+}
+
+// unreached is an error if a container reaches addr.
+func unreached(c *lab.Container, addr string) error {
+	if _, err := c.Ping(addr, 56, 200*time.Millisecond); err == nil {
+		return fmt.Errorf("%s answers", addr)
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package peer
+
+import (
+	"maps"
+	"slices"
+)
+
+// Scope says with whom the operator lets this host talk while no control connection proves it. The kernel path outlives connections and
+// daemons, and needs to know. A Scope is immutable.
+type Scope struct {
+	Reserved bool     // see Config.NoDiscovery
+	Targets  []string // where targets are dialled, "host:port"; only if Reserved
+	Dropped  []string // the same of forgotten targets
+	Shunned  []Name   // forgotten and expelled peers
+}
+
+// Tie says how the latest control connection with a peer came about.
+type Tie struct {
+	Dialled  string     `json:",omitempty"` // "host:port"; "": the peer dialled
+	Reserved bool       `json:",omitempty"` // this host ran without discovery
+	Secrets  []SecretID `json:",omitempty"` // the peer accepted them
+}
+
+func (t Tie) equal(o Tie) bool {
+	return t.Dialled == o.Dialled && t.Reserved == o.Reserved && slices.Equal(t.Secrets, o.Secrets)
+}
+
+// FirstScope returns the Scope of a Mesh that starts with these targets. It reads the ports and NoDiscovery of cfg.
+func FirstScope(cfg Config, targets []string) Scope {
+	k := newMaker(cfg)
+	return Scope{Reserved: cfg.NoDiscovery, Targets: k.dialsOnly(cfg, targets)}
+}
+
+// dialsOnly lists where a host without discovery dials.
+func (k *maker) dialsOnly(cfg Config, targets []string) (addresses []string) {
+	if !cfg.NoDiscovery {
+		return nil
+	}
+	for _, t := range targets {
+		addresses = append(addresses, k.addressesOf(t)...)
+	}
+	return addresses
+}
+
+func (m *Mesh) scope() Scope {
+	k := &m.maker
+	s := Scope{
+		Reserved: m.cfg.NoDiscovery, Targets: k.dialsOnly(m.cfg, k.targets),
+		Dropped: slices.Sorted(maps.Keys(k.dropped)), Shunned: slices.Collect(maps.Keys(k.forgotten)),
+	}
+	for _, r := range m.topo.rulings {
+		if _, reused := m.topo.pins[r.Name]; r.Refused && !reused {
+			s.Shunned = append(s.Shunned, r.Name)
+		}
+	}
+	slices.SortFunc(s.Shunned, Name.Compare)
+	return s
+}
+
+// Shuns reports whether a peer was forgotten or expelled.
+func (s Scope) Shuns(n Name) bool { return slices.Contains(s.Shunned, n) }
+
+// bars says why a peer is not expected back once its connection has ended; "" if it is. tie is nil if no connection is known.
+// A peer that dialled a host without discovery is expected: only that peer knows whether it will dial again.
+func (s Scope) bars(n Name, tie *Tie) string {
+	switch {
+	case s.Shuns(n), tie != nil && slices.Contains(s.Dropped, tie.Dialled):
+		return "it was forgotten or expelled"
+	case s.Reserved && tie != nil && (!tie.Reserved || tie.Dialled != "" && !slices.Contains(s.Targets, tie.Dialled)):
+		return textUnconnected
+	}
+	return ""
+}
+
+const textUnconnected = "no connection with it, and --no-discovery"
