@@ -3,6 +3,8 @@ package netnstests
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +41,26 @@ func TestFastdpOnlyWithPeers(t *testing.T) {
 	pings(t, c1, "10.2.1.2", soon)
 	launch(t, h[1], "--no-discovery", h[0].IP)
 	must(t, floods(t, h[1], 2)) // the same launch takes over both: the host that it dials, and the one that dials it
+
+	plug(t, h[0].RunDir, http.MethodPost, c1.Name, 7, "10.7.0.1/24")
+	plug(t, h[1].RunDir, http.MethodPost, c2.Name, 7, "10.7.0.2/24")
+	stations := func() int { // that host2's kernel knows behind host1 in that network
+		r := h[1].Run(t.Context(), nil, "", "nsenter", "--net="+filepath.Join(h[1].RunDir, "segment-7.netns"), "bridge", "fdb", "show")
+		must(t, r.Err)
+		return strings.Count(r.Stdout, "dst "+h[0].IP+" ") + strings.Count(r.Stdout, "dst "+h[0].IP6+" ")
+	}
+	eventually(t, soon, func() error {
+		if _, err := c1.Ping("10.7.0.2", 56, time.Second); err != nil || stations() < 2 { // the flood list is one
+			return fmt.Errorf("c1 is not known by the kernel path: %w", err)
+		}
+		return nil
+	})
+	run(t, h[1], "stop")
+	launch(t, h[1], "--no-discovery") // host1 is no target any more
+	if must(t, floods(t, h[1], 1)); stations() != 0 {
+		t.Error("another network still sends to host1")
+	}
+	run(t, h[1], "connect", h[0].IP)
 	run(t, h[2], "connect", h[1].IP)
 	eventually(t, comeBack, func() error { return overlays(h[1], "fastdp", 2) })
 

@@ -49,13 +49,20 @@ func TestFastPathsForgotten(t *testing.T) {
 		"we stop":         func(w *fastWorld) { w.step(0, FastStop{Scope: w.ends[0].scope}) },
 		"we have crashed": func(w *fastWorld) { w.start(0) },
 	} {
-		w := newFastWorld(t)
-		w.run(4 * time.Second)
-		w.ends[0].scope.Shunned = []Name{w.ends[1].name}
-		w.run(time.Minute)
-		w.want(true, "connected")
-		if end(w); len(w.ends[0].flooded)+len(w.ends[0].allow) > 0 {
-			t.Errorf("%s: floods to %v, lets in %v", what, w.ends[0].flooded, w.ends[0].allow)
+		for _, encrypted := range []bool{false, true} {
+			if encrypted && what == "we have crashed" {
+				continue // the driver lowers what is not adopted
+			}
+			w := newFastWorld(t)
+			e := w.ends[0]
+			e.encryption, w.ends[1].encryption = encrypted, encrypted
+			w.run(4 * time.Second)
+			e.scope.Shunned = []Name{w.ends[1].name}
+			w.run(time.Minute)
+			w.want(true, "connected")
+			if end(w); len(e.flooded)+len(e.allow)+len(e.raised) > 0 {
+				t.Errorf("%s: floods to %v, lets in %v, encrypts for %v", what, e.flooded, e.allow, e.raised)
+			}
 		}
 	}
 }
