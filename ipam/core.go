@@ -50,6 +50,9 @@ func (c *Core) handle(in Input) {
 		c.repair(in.ID)
 	case Exclude:
 		c.space.excluded, c.work.woken = in.Prefixes, true
+	case Avoid:
+		c.space.avoid(in.Addrs)
+		c.work.woken = true
 	case Reachable:
 		c.reachable(in)
 	case Message:

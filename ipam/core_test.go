@@ -318,3 +318,32 @@ func TestExclude(t *testing.T) {
 		t.Errorf("with nothing excluded: %s", got)
 	}
 }
+
+// Avoided addresses are allocated by no host. A request that finds no other waits until one is no longer avoided.
+func TestAvoid(t *testing.T) {
+	const subnet = "10.32.0.0/29"
+	n := quiet(t, 2, subnet)
+	avoid := func(list ...string) {
+		var in Avoid
+		for _, text := range list {
+			in.Addrs = append(in.Addrs, netip.MustParseAddr(text))
+		}
+		for _, h := range n.hosts {
+			n.step(h, in)
+		}
+	}
+	avoid("10.32.0.5", "10.32.0.1", "fd00::2", "10.32.0.4", "10.32.0.1", "192.0.2.1", "10.32.0.3")
+	got := []string{n.alloc(0, "a", subnet), n.alloc(0, "b", subnet)}
+	if slices.Sort(got); !slices.Equal(got, []string{"10.32.0.2/29", "10.32.0.6/29"}) {
+		t.Errorf("allocated %v", got)
+	}
+	n.must(1, claimOf(2, "c", "10.32.0.3/29"), 2)
+	if r, done := n.do(0, 5*time.Second, Allocate{ID: 3, Ident: "d", Subnet: netip.MustParsePrefix(subnet)}, 3); done {
+		t.Fatalf("with only avoided addresses left: %+v", r)
+	}
+	avoid("10.32.0.1", "10.32.0.4")
+	n.run(5 * time.Second)
+	if r := n.hosts[0].replies[3]; len(r.CIDRs) != 1 || r.CIDRs[0].String() != "10.32.0.5/29" {
+		t.Errorf("after 10.32.0.5 became free: %+v", r)
+	}
+}

@@ -100,6 +100,10 @@ type Repair struct{ ID ReqID }
 // allocated only for a subnet within the prefix; they can still be claimed.
 type Exclude struct{ Prefixes []netip.Prefix }
 
+// Avoid lists addresses that are in use whether or not an ident holds them, in
+// place of those before. They are not allocated; they can still be claimed.
+type Avoid struct{ Addrs []netip.Addr }
+
 // Reachable tells which other peers can be reached, and of how many peers the
 // first ring needs a majority, ourselves included. Give it when that changes.
 type Reachable struct {
@@ -127,6 +131,7 @@ func (Gone) input()      {}
 func (Remove) input()    {}
 func (HandOver) input()  {}
 func (Exclude) input()   {}
+func (Avoid) input()     {}
 func (Repair) input()    {}
 func (Reachable) input() {}
 func (Message) input()   {}

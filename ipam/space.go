@@ -16,6 +16,18 @@ type space struct {
 	ranges span
 
 	excluded []netip.Prefix
+	avoided  []uint32 // sorted
+}
+
+// avoid replaces the avoided addresses.
+func (s *space) avoid(list []netip.Addr) {
+	s.avoided = s.avoided[:0]
+	for _, a := range list {
+		if a.Is4() {
+			s.avoided = append(s.avoided, toUint(a))
+		}
+	}
+	slices.Sort(s.avoided)
 }
 
 // setOwn replaces what is ours.
@@ -77,7 +89,7 @@ func (s *space) lowest(subnet netip.Prefix) (uint32, bool) {
 	return 0, false
 }
 
-// usable returns spans without the excluded parts of a subnet.
+// usable returns spans without the excluded parts of a subnet and the avoided addresses.
 func (s *space) usable(spans []span, subnet netip.Prefix) []span {
 	for _, p := range s.excluded {
 		if p.Bits() <= subnet.Bits() || !subnet.Contains(p.Addr()) {
@@ -95,7 +107,28 @@ func (s *space) usable(spans []span, subnet netip.Prefix) []span {
 		}
 		spans = left
 	}
-	return spans
+	return withoutAddrs(spans, s.avoided)
+}
+
+// withoutAddrs cuts a sorted list of addresses out of spans.
+func withoutAddrs(spans []span, addrs []uint32) []span {
+	if len(addrs) == 0 {
+		return spans
+	}
+	var left []span
+	for _, o := range spans {
+		next := uint64(o.first)
+		for i, _ := slices.BinarySearch(addrs, o.first); i < len(addrs) && addrs[i] <= o.last; i++ {
+			if next < uint64(addrs[i]) {
+				left = append(left, span{uint32(next), addrs[i] - 1})
+			}
+			next = uint64(addrs[i]) + 1
+		}
+		if next <= uint64(o.last) {
+			left = append(left, span{uint32(next), o.last})
+		}
+	}
+	return left
 }
 
 // gaps lists the free runs of our space within s.

@@ -143,6 +143,7 @@ func (k *kubePod) run(ctx context.Context) error {
 	opts.node.KeepSources = true   // policies are about them
 	opts.node.KeepPasswords = true // the Secret changes, and not on all nodes at once
 	opts.node.FollowNetworkPolicies(k.api, k.cluster.Node)
+	opts.node.Pods.Only = true
 	beside, end := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	defer all.Wait()

@@ -20,6 +20,9 @@ func (n *node) openPods() (err error) {
 	}
 	if n.cfg.Pods.Node != "" {
 		n.pods, err = podpolicies.Open(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies"))
+		if err == nil && n.ipam != nil {
+			n.ipam.AvoidPods(n.pods.FollowAddresses, n.cfg.Pods.Only)
+		}
 		return err
 	}
 	for _, name := range netlink.PodPolicies {

@@ -36,6 +36,7 @@ type Loop struct {
 
 	Callbacks
 	moving sync.WaitGroup // of calls of Readdress
+	pods   podAddresses
 }
 
 // Callbacks are what the loop has others do. They are set before Run.
@@ -78,6 +79,7 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 // Run works until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	defer l.moving.Wait()
+	defer l.followPods(ctx)()
 	return l.loop.Run(ctx)
 }
 

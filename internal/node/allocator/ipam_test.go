@@ -25,7 +25,7 @@ func newIPAMLoop(tb testing.TB) *Loop {
 	return l
 }
 
-func newStoredLoop(tb testing.TB) (*Loop, *store.Store) {
+func newStoredLoop(tb testing.TB, prepare ...func(*Loop)) (*Loop, *store.Store) {
 	tb.Helper()
 	st, err := store.Open(filepath.Join(tb.TempDir(), "weave.db"))
 	if err != nil {
@@ -40,6 +40,9 @@ func newStoredLoop(tb testing.TB) (*Loop, *store.Store) {
 	l, err := Open(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, mesh, slog.New(slog.DiscardHandler))
 	if err != nil {
 		tb.Fatal(err)
+	}
+	for _, f := range prepare {
+		f(l)
 	}
 	ctx, stop := context.WithCancel(tb.Context())
 	var running sync.WaitGroup

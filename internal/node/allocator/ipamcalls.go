@@ -38,6 +38,9 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 	if err := l.ofOriginal(ctx, id, subnet.Contains); err != nil {
 		return netip.Prefix{}, err
 	}
+	if err := l.awaitPods(ctx); err != nil {
+		return netip.Prefix{}, err
+	}
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
 		return ipam.Allocate{ID: req, Ident: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous}
 	})

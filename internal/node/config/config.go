@@ -107,6 +107,7 @@ type Config struct {
 type PodConfig struct {
 	API  client.Config
 	Node string // what the cluster calls this host; none: there is no cluster
+	Only bool   // all containers are pods: no address is allocated until the cluster has listed those in use
 }
 
 // FollowNetworkPolicies has the daemon hold the pods of this host to the cluster's network policies, from its start on:
