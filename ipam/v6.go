@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"net/netip"
 )
@@ -46,4 +47,15 @@ func V6(network, v4 netip.Prefix) netip.Prefix {
 	b := v4.Addr().As4()
 	copy(a[12:], b[:])
 	return netip.PrefixFrom(netip.AddrFrom16(a), 96+v4.Bits())
+}
+
+// NodeV6 returns the IPv6 address that a node of a dual-stack cluster gives
+// beside an IPv4 address of the range r. It is node with its last bits replaced
+// by those that a has beyond r's prefix, so it is unique as long as a is.
+// node's prefix must leave room for these bits.
+func NodeV6(node, r netip.Prefix, a netip.Addr) netip.Prefix {
+	b := node.Addr().As16()
+	host := ^uint32(0) >> r.Bits()
+	binary.BigEndian.PutUint32(b[12:], binary.BigEndian.Uint32(b[12:])&^host|toUint(a)&host)
+	return netip.PrefixFrom(netip.AddrFrom16(b), node.Bits())
 }

@@ -72,6 +72,7 @@ type kubePod struct {
 	memory  addon.Memory
 
 	part      netip.Prefix // of the range, which is this node's; invalid: the cluster hands out none
+	v6        netip.Prefix // see addon.Plan.V6
 	installed bool
 	fresh     bool // there was nothing of weave's in the kernel
 	peers     int  // other nodes
@@ -144,6 +145,7 @@ func (k *kubePod) run(ctx context.Context) error {
 	opts.node.KeepPasswords = true // the Secret changes, and not on all nodes at once
 	opts.node.FollowNetworkPolicies(k.api, k.cluster.Node)
 	opts.node.Pods.Only = true
+	opts.node.Addresses.NodeV6 = k.v6
 	beside, end := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -239,6 +241,7 @@ func (k *kubePod) find() error {
 		route, _ := config.OverlappingRoute(r)
 		return route
 	}}
+	k.cluster.NoV6 = k.c.IsSet("ipalloc-range-v6") || !k.c.Bool("ipv6")
 	k.removal = &addon.Removal{Cluster: k.cluster, Pod: pod}
 	return nil
 }
@@ -288,6 +291,12 @@ func (k *kubePod) plan(ctx context.Context) error {
 // set writes a plan into the options of launch. What somebody chose stays.
 func (k *kubePod) set(plan addon.Plan) error {
 	k.part, k.peers = plan.Part, len(plan.Peers)
+	if !k.cluster.NoV6 {
+		k.v6 = plan.V6()
+		if text := plan.Warning(); text != "" {
+			k.log.Warn(text)
+		}
+	}
 	given := map[string]string{
 		"nickname": k.cluster.Node, "port": strconv.Itoa(config.DefaultPort), "runtime": "none", "plugin": "false", "proxy": "false", "no-dns": "true",
 		"status-addr": kubeStatus, "ipalloc-range": plan.Range.String(),

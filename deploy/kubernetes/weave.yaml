@@ -16,6 +16,7 @@ metadata:
   namespace: kube-system
 # data:
 #   range: 10.32.0.0/12
+#   range-v6: fd00:10:32::/56 # in a dual-stack cluster
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

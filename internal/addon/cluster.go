@@ -23,6 +23,7 @@ type Cluster struct {
 	Node   string // this one's name
 	// Routes finds a route of this node into a range; "" if it has none.
 	Routes func(netip.Prefix) string
+	NoV6   bool // pods do not get IPv6 addresses of the cluster's: the user chose others, or none
 }
 
 // Plan is what a daemon is to be told at its start.
@@ -30,6 +31,9 @@ type Plan struct {
 	Peers []string
 	Range netip.Prefix // of pods
 	Part  netip.Prefix // of the range, for this node's pods; invalid: all of it
+
+	Range6 netip.Prefix // of pods' IPv6 addresses; invalid: the cluster has none
+	Part6  netip.Prefix // this node's IPv6 podCIDR, if it has one
 }
 
 type configMap struct {
@@ -62,12 +66,21 @@ func (c *Cluster) Plan(ctx context.Context, wanted netip.Prefix) (Plan, error) {
 			p.Part = part
 		}
 	}
+	if err != nil || c.NoV6 {
+		return p, err
+	}
+	p.Part6 = facts.V6.Own
+	p.Range6, err = c.agreed6(ctx, facts, p.Range)
 	return p, err
+}
+
+func (c *Cluster) mapPath() string {
+	return "/api/v1/namespaces/" + c.Client.Namespace() + "/configmaps/" + mapName
 }
 
 // agreed is the range that all nodes have: the first of them chooses it, unless somebody did.
 func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error) {
-	path := "/api/v1/namespaces/" + c.Client.Namespace() + "/configmaps/" + mapName
+	path := c.mapPath()
 	for {
 		var m configMap
 		if err := c.Client.Get(ctx, path, &m); err != nil {
@@ -93,7 +106,7 @@ func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error)
 
 // facts collects what there is to know of ranges. Some of it is there in some clusters only.
 func (c *Cluster) facts(ctx context.Context, nodes []*kubernetes.Node) (Facts, error) {
-	f := Facts{Routes: c.Routes}
+	f := Facts{Routes: c.Routes, V6: facts6(nodes, c.Node)}
 	var parts []netip.Prefix
 	for _, n := range nodes {
 		if a, ok := address(n); ok {
@@ -124,6 +137,7 @@ func (c *Cluster) facts(ctx context.Context, nodes []*kubernetes.Node) (Facts, e
 	if p := first4(setting(text, "podSubnet")); p.IsValid() {
 		f.Pods = p
 	}
+	f.V6.Pods = first6(setting(text, "podSubnet"))
 	if a, err := netip.ParseAddr(os.Getenv("KUBERNETES_SERVICE_HOST")); err == nil && len(f.Services) == 0 {
 		f.Services = append(f.Services, netip.PrefixFrom(a, a.BitLen()))
 	}

@@ -14,6 +14,7 @@ type Facts struct {
 	Nodes    []netip.Addr
 	Routes   func(netip.Prefix) string // finds a route of this node into a range; "": it has none
 	Pods     netip.Prefix              // what the cluster expects pods to have; invalid: nothing
+	V6       Facts6
 }
 
 // Check says what a range for pods collides with.
@@ -85,15 +86,18 @@ func setting(yaml, key string) []netip.Prefix {
 	return out
 }
 
-// podRange is what the cluster gives a node for its pods, if it does.
-func podRange(n *kubernetes.Node) netip.Prefix {
+// podRange is the IPv4 range that the cluster gives a node for its pods, if it does.
+func podRange(n *kubernetes.Node) netip.Prefix { return first4(podRanges(n)) }
+
+// podRanges are those of both families.
+func podRanges(n *kubernetes.Node) []netip.Prefix {
 	var all []netip.Prefix
 	for _, text := range append([]string{n.Spec.PodCIDR}, n.Spec.PodCIDRs...) {
 		if p, err := netip.ParsePrefix(text); err == nil {
 			all = append(all, p.Masked())
 		}
 	}
-	return first4(all)
+	return all
 }
 
 // first4 is the first IPv4 range of a list.

@@ -180,7 +180,7 @@ func (l *Loop) Report() *api.IPAM {
 		PendingClaims: []api.PendingClaim{}, PendingAllocates: []string{}, Status: "idle",
 	}
 	if l.Cfg.V6.IsValid() {
-		out.RangeIPv6 = l.Cfg.V6.String()
+		out.RangeIPv6 = cmp.Or(l.Cfg.NodeV6.Masked(), l.Cfg.V6).String()
 	}
 	v := l.View()
 	if v == nil {

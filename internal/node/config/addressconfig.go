@@ -38,6 +38,7 @@ type AddressConfig struct {
 	Range         netip.Prefix
 	DefaultSubnet netip.Prefix
 	V6            netip.Prefix // /64 of the addresses beside those of the range; invalid = none
+	NodeV6        netip.Prefix // start of this node's IPv6 podCIDR, with the length of the cluster's range; invalid = none
 	Init          ipam.Init
 	ReclaimAfter  time.Duration
 }
@@ -125,18 +126,45 @@ func OverlappingRoute(r netip.Prefix) (string, error) {
 
 const BridgeName = "weave"
 
-// Dual adds the IPv6 addresses beside those of the range.
+// Dual adds the IPv6 addresses beside those of the range. On a node of a dual-stack cluster there are two: the cluster's, and the network's
+// own, which pods have that an earlier release started.
 func (c AddressConfig) Dual(list []netip.Prefix) []netip.Prefix {
 	out := slices.Clone(list)
 	for _, p := range list {
-		if c.V6.IsValid() && c.Range.Contains(p.Addr()) {
+		if c.ofCluster(p) {
+			out = append(out, ipam.NodeV6(c.NodeV6, c.Range, p.Addr()))
+		}
+		if c.hasV6(p) {
 			out = append(out, ipam.V6(c.V6, p))
 		}
 	}
 	return out
 }
 
-// Beside finds those addresses of a list that Dual has added.
+// PodDual is like Dual, but adds only the cluster's address where there is one. Kubernetes knows a pod by one address of each family.
+func (c AddressConfig) PodDual(list []netip.Prefix) []netip.Prefix {
+	out := slices.Clone(list)
+	for _, p := range list {
+		if c.ofCluster(p) {
+			out = append(out, ipam.NodeV6(c.NodeV6, c.Range, p.Addr()))
+		} else if c.hasV6(p) {
+			out = append(out, ipam.V6(c.V6, p))
+		}
+	}
+	return out
+}
+
+func (c AddressConfig) hasV6(p netip.Prefix) bool {
+	return c.V6.IsValid() && c.Range.Contains(p.Addr())
+}
+
+// ofCluster reports whether p has an IPv6 address of the cluster beside it. Other subnets than the pods' have none, so that they stay apart.
+func (c AddressConfig) ofCluster(p netip.Prefix) bool {
+	return c.NodeV6.IsValid() && c.hasV6(p) && p.Masked() == c.DefaultSubnet
+}
+
+// Beside finds those addresses of a list that Dual has added, except the cluster's: a dual-stack cluster has asked for these.
 func (c AddressConfig) Beside(list []netip.Prefix) []netip.Prefix {
+	c.NodeV6 = netip.Prefix{}
 	return slices.DeleteFunc(c.Dual(list)[len(list):], func(p netip.Prefix) bool { return !slices.Contains(list, p) })
 }
