@@ -28,9 +28,6 @@ const (
 	kubeStatus = "0.0.0.0:6782"
 	// troubleShown is how long a pod that cannot work says why, to the kubelet, before it tries again.
 	troubleShown = 30 * time.Second
-	// apiPatience is for the API server, when a node starts that was there before and can do without.
-	apiPatience = 5 * time.Second
-	apiRetry    = 2 * time.Second
 	// podsPatience is for pods that end while the add-on does; they usually get half a minute for that. The manifest gives us more.
 	podsPatience = 40 * time.Second
 	podsGone     = 2 * time.Second // after the last one, for the container runtime to finish
@@ -70,6 +67,7 @@ type kubePod struct {
 	cluster *addon.Cluster
 	removal *addon.Removal
 	memory  addon.Memory
+	planner *addon.Planner
 
 	part      netip.Prefix // of the range, which is this node's; invalid: the cluster hands out none
 	v6        netip.Prefix // see addon.Plan.V6
@@ -126,8 +124,10 @@ func (inv *invocation) kube(c *cli.Context) error {
 	return syscall.Exec(executable(), os.Args, os.Environ())
 }
 
-// run is the network of the node until ctx ends.
+// run is the network of the node until ctx ends, or until its plan turns out to be outdated.
 func (k *kubePod) run(ctx context.Context) error {
+	ctx, restart := context.WithCancel(ctx)
+	defer restart()
 	if err := addon.WritableSysctls(); err != nil {
 		return err
 	}
@@ -162,6 +162,12 @@ func (k *kubePod) run(ctx context.Context) error {
 		}
 	}
 	all.Go(func() { k.accompany(beside) })
+	all.Go(func() {
+		if k.planner.Outdated(beside) {
+			k.log.Info("the cluster has other ranges for this node than at the last start; starting again")
+			restart()
+		}
+	})
 	until, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	defer context.AfterFunc(ctx, func() {
@@ -248,44 +254,18 @@ func (k *kubePod) find() error {
 
 // plan fills in the options that the cluster decides. A node that was there before starts without an API server, too.
 func (k *kubePod) plan(ctx context.Context) error {
-	var wanted netip.Prefix
+	k.planner = &addon.Planner{Cluster: k.cluster, Memory: k.memory, Probe: k.probe, Log: k.log}
 	if k.c.IsSet("ipalloc-range") {
 		var err error
-		if wanted, err = netip.ParsePrefix(k.c.String("ipalloc-range")); err != nil {
+		if k.planner.Wanted, err = netip.ParsePrefix(k.c.String("ipalloc-range")); err != nil {
 			return fmt.Errorf("invalid --ipalloc-range %q, should look like %s", k.c.String("ipalloc-range"), config.DefaultRange)
 		}
 	}
-	last, known := k.memory.Plan()
-	asking, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if known {
-		defer time.AfterFunc(apiPatience, cancel).Stop()
+	plan, err := k.planner.First(ctx)
+	if err != nil {
+		return err
 	}
-	for {
-		plan, err := k.cluster.Plan(asking, wanted)
-		switch {
-		case err == nil:
-			k.probe.Set("api", "")
-			if err := k.memory.SavePlan(plan); err != nil {
-				k.log.Warn("without the API server this node will not start again", "err", err)
-			}
-			return k.set(plan)
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case !addon.Away(err):
-			return err
-		case asking.Err() != nil:
-			k.log.Warn("the API server is away; going on with the nodes and the range of the last start", "err", err)
-			return k.set(last)
-		}
-		if k.probe.Set("api", "waiting for the API server: "+err.Error()) {
-			k.log.Warn("waiting for the API server", "err", err)
-		}
-		select {
-		case <-asking.Done():
-		case <-time.After(apiRetry):
-		}
-	}
+	return k.set(plan)
 }
 
 // set writes a plan into the options of launch. What somebody chose stays.

@@ -3,12 +3,13 @@
 // # Nouns
 //
 //   - A Cluster is what the API server says: nodes, the ranges of services and pods.
+//   - A Planner gets a node's ranges and peers from it, or from the last start while it is away.
 //   - A Watch follows it, and tells the daemon: whom to connect to, whose addresses to take over, which passwords count.
 //   - A Probe answers the kubelet: whether this node's network works, and if not, why.
 //
 // # What happens when…
 //
-//	the cluster is new                 the first pod chooses a range and writes it into the ConfigMap weave, where the others find it
+//	the cluster is new                 the first pod chooses a range of each family and writes them into the ConfigMap weave for the others
 //	a node is there, or gone           its address becomes a target, or none; who is gone for good is removed from the ring of addresses
 //	the API server is away             everything stays as it was
 //	the Secret changes                 what is new in it is accepted; what is not in it any more is retired once all hosts accept the rest

@@ -1,0 +1,38 @@
+package addon
+
+import (
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"testing"
+)
+
+// A node that starts with its last plan is ready. It learns later whether the plan still holds.
+func TestStartWithoutAPIServer(t *testing.T) {
+	t.Parallel()
+	fake, c, _, _ := cluster(t)
+	fake.Put(c.mapPath(), map[string]any{})
+	last := Plan{Range: netip.MustParsePrefix("10.32.0.0/12")}
+	p := &Planner{Cluster: c, Memory: Memory{t.TempDir()}, Probe: &Probe{}, Log: slog.New(slog.DiscardHandler)}
+	if err := p.Memory.SavePlan(last); err != nil {
+		t.Fatal(err)
+	}
+	fake.Refuse(http.StatusServiceUnavailable)
+	if got, err := p.First(t.Context()); err != nil || got.Range != last.Range {
+		t.Fatalf("%+v, %v", got, err)
+	}
+	if got := p.Probe.say(t.Context(), "ready"); got != "ok" {
+		t.Errorf("the probe says %q", got)
+	}
+	fake.Refuse(0)
+	if p.Outdated(t.Context()) {
+		t.Error("the same ranges count as outdated")
+	}
+	fake.Put(c.mapPath(), map[string]any{"data": map[string]string{"range": "10.176.0.0/12"}})
+	if !p.Outdated(t.Context()) {
+		t.Error("another range goes unnoticed")
+	}
+	if saved, _ := p.Memory.Plan(); saved.Range.String() != "10.176.0.0/12" {
+		t.Errorf("saved is %+v", saved)
+	}
+}
