@@ -39,7 +39,7 @@ demo: build ## three hosts and six containers on this machine, under a minute
 test: ## everything, with the race detector; ends with "N passed, N failed, N skipped"
 	@GO=$(GO) scripts/test.sh
 
-test-kube: ## the network of a real Kubernetes cluster, which is built from its sources the first time (KUBE="-run TestAddon")
+test-kube: ## the network of real Kubernetes clusters: installed by micromamba, or else built from the sources once (KUBE="-run TestAddon")
 	@GO=$(GO) scripts/test-kube.sh $(KUBE)
 
 test-vm: build ## tests of encrypted fastdp, in guests with kernels that have IPsec and WireGuard (VM="-v -run Rekey")

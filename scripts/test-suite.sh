@@ -33,7 +33,7 @@ fail() { printf '{"Action":"fail","Package":"%s"}\n' "$module/$suite"; }
 
 case $suite in
 units)
-  mapfile -t packages < <("$GO" list ./... | grep -Ev "/(netns-tests|$pure)\$")
+  mapfile -t packages < <("$GO" list ./... | grep -Ev "/(netns-tests|netns-tests/kube|$pure)\$")
   raced "${packages[@]}"
   mapfile -t packages < <("$GO" list ./... | grep -E "/($pure)\$")
   plain "${packages[@]}"
@@ -51,6 +51,19 @@ netns-tests/newer)
   if ! grep -q '"Action"' "$TEST_DIR/newer.json"; then # the engines could not be had
     echo "Tests of Podman's networks are left out: they need Podman 4.5, or a root file system with newer engines."
     [ "${CI:-}" != true ] || fail
+  fi
+  ;;
+netns-tests/kube) # one cluster; make test-kube has the others
+  if [ "$(id -u)" -ne 0 ]; then
+    echo "The test of a Kubernetes cluster is left out: it needs root."
+  elif ! scripts/tools.sh containerd runc busybox nsenter iptables portmap pkill >&2; then
+    echo "The test of a Kubernetes cluster is left out: it needs containerd and its tools."
+    [ "${CI:-}" != true ] || fail
+  elif ! scripts/kubernetes.sh --no-build >/dev/null; then
+    echo "The test of a Kubernetes cluster is left out: it needs Kubernetes, which micromamba installs or make test-kube builds."
+    if [ "${CI:-}" = true ] && command -v micromamba >/dev/null; then fail; fi
+  elif ! JSON=yes scripts/test-kube.sh -timeout 15m -run "${pattern:-^TestDualStack$}" | tee "$TEST_DIR/kube.json"; then
+    grep -q '"Action":"fail"' "$TEST_DIR/kube.json" || fail
   fi
   ;;
 netns-tests-race) # the daemons themselves under the race detector, where most of their goroutines have work; its reports fail the tests

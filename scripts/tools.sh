@@ -11,7 +11,7 @@ declare -A package=(
   [linux.uml]=user-mode-linux [qemu-system-x86_64]=qemu-system-x86 [modprobe]=kmod
   [containerd]=containerd [ctr]=containerd [portmap]=containernetworking-plugins [tc]=iproute2 [bridge]=iproute2
   [curl]=curl [python3]=python3 [debootstrap]=debootstrap [qemu-aarch64-static]=qemu-user-static
-  [unshare]=util-linux [setpriv]=util-linux [zsh]=zsh [fish]=fish [groff]=groff-base [rootlesskit]=rootlesskit
+  [unshare]=util-linux [setpriv]=util-linux [zsh]=zsh [fish]=fish [groff]=groff-base [rootlesskit]=rootlesskit [pkill]=procps
 )
 missing=()
 PATH=$PATH:/usr/sbin:/sbin:/usr/lib/cni

@@ -151,3 +151,11 @@ func TestNodeLeaves(t *testing.T) {
 	c.leave(t)
 	c.comeBack(t)
 }
+
+// Without podCIDRs the nodes divide the range anew after a reinstallation, so any node may own an address of an old pod.
+func TestReinstall(t *testing.T) {
+	c := cluster(t, Config{Nodes: 2, Proxy: "iptables"})
+	c.install(t)
+	c.run(t, "old")
+	c.reinstall(t)
+}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -18,10 +17,13 @@ import (
 
 // Where the cluster's own parts are, and what it gives its services.
 const (
-	apiAddress   = "10.99.0.254"
-	apiURL       = "https://" + apiAddress + ":6443"
-	ServiceRange = "10.96.0.0/16"
-	startLimit   = 2 * time.Minute // for a part of Kubernetes, on a busy machine
+	apiAddress    = "10.99.0.254"
+	apiURL        = "https://" + apiAddress + ":6443"
+	ServiceRange  = "10.96.0.0/16"
+	serviceRange6 = "fd00:10:96::/112"
+	apiService    = "10.96.0.1" // where pods reach the API server
+	underlay6     = "fd99::254"
+	startLimit    = 2 * time.Minute // for a part of Kubernetes, on a busy machine
 )
 
 // Config describes a Cluster.
@@ -31,8 +33,18 @@ type Config struct {
 	Proxy string
 	// PodRange is what the controller manager hands out to nodes; "": nothing.
 	PodRange string
+	// PodRange6 is the same for IPv6. It needs a PodRange, and makes the cluster dual-stack.
+	PodRange6 string
 	// Images are archives that every node's containerd gets.
 	Images []string
+}
+
+// ranges returns those of pods and services, as Kubernetes' flags take them.
+func (c Config) ranges() (pods, services string) {
+	if c.PodRange6 == "" {
+		return c.PodRange, ServiceRange
+	}
+	return c.PodRange + "," + c.PodRange6, ServiceRange + "," + serviceRange6
 }
 
 // Cluster is a control plane and its nodes.
@@ -41,13 +53,36 @@ type Cluster struct {
 	Nodes []*Node
 
 	cfg   Config
-	bin   string // all of Kubernetes
 	dir   string // on a disk
 	parts []*exec.Cmd
 }
 
-// Program is the path of the program that has all of Kubernetes, "" where it was not built.
-func Program() string { return os.Getenv("WEAVE_KUBERNETES") }
+// Programs is the directory with the programs of Kubernetes, or one program that has them all; "" if there are none.
+func Programs() string { return os.Getenv("WEAVE_KUBERNETES") }
+
+// program returns the path of a part of Kubernetes, such as kubelet.
+func (c *Cluster) program(name string) string { return filepath.Join(c.dir, "bin", name) }
+
+// linkPrograms makes a link for each part. A program that has them all runs the part that it is called as.
+func (c *Cluster) linkPrograms() error {
+	from, err := filepath.Abs(Programs())
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(from)
+	if err != nil {
+		return fmt.Errorf("WEAVE_KUBERNETES: %w", err)
+	}
+	errs := []error{os.Mkdir(c.program(""), 0o755)}
+	for _, name := range []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler", "kubelet", "kubectl"} {
+		target := from
+		if info.IsDir() {
+			target = filepath.Join(from, name)
+		}
+		errs = append(errs, os.Symlink(target, c.program(name)))
+	}
+	return errors.Join(errs...)
+}
 
 // Start makes a cluster without a network: its nodes are not ready yet. Close also takes down what an error left.
 func Start(l *lab.Lab, cfg Config) (*Cluster, error) {
@@ -55,7 +90,10 @@ func Start(l *lab.Lab, cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Lab: l, cfg: cfg, bin: Program(), dir: dir}
+	c := &Cluster{Lab: l, cfg: cfg, dir: dir}
+	if err := c.linkPrograms(); err != nil {
+		return c, err
+	}
 	if err := c.control(); err != nil {
 		return c, err
 	}
@@ -109,12 +147,13 @@ func (c *Cluster) control() error {
 	if err := writeKey(key); err != nil {
 		return err
 	}
+	pods, services := c.cfg.ranges()
 	const etcd = "http://127.0.0.1:2379"
 	if err := c.part("etcd", "--data-dir", c.dir+"/etcd", "--listen-client-urls", etcd, "--advertise-client-urls", etcd, "--unsafe-no-fsync"); err != nil {
 		return err
 	}
 	err := c.part("kube-apiserver", "--etcd-servers="+etcd, "--bind-address="+apiAddress, "--advertise-address="+apiAddress, "--secure-port=6443",
-		"--cert-dir="+c.dir+"/certs", "--service-cluster-ip-range="+ServiceRange, "--token-auth-file="+c.dir+"/tokens.csv",
+		"--cert-dir="+c.dir+"/certs", "--service-cluster-ip-range="+services, "--token-auth-file="+c.dir+"/tokens.csv",
 		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+key, "--service-account-signing-key-file="+key,
 		"--authorization-mode=RBAC,Node", "--kubelet-preferred-address-types=InternalIP", "--allow-privileged=true")
 	if err != nil {
@@ -135,7 +174,7 @@ func (c *Cluster) control() error {
 		"--node-monitor-grace-period=20s",
 	}
 	if c.cfg.PodRange != "" {
-		manager = append(manager, "--allocate-node-cidrs", "--cluster-cidr="+c.cfg.PodRange, "--service-cluster-ip-range="+ServiceRange)
+		manager = append(manager, "--allocate-node-cidrs", "--cluster-cidr="+pods, "--service-cluster-ip-range="+services)
 	}
 	return c.part("kube-controller-manager", manager...)
 }
@@ -147,7 +186,7 @@ func (c *Cluster) part(name string, args ...string) error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.Command(c.bin, append([]string{name}, args...)...)
+	cmd := exec.Command(c.program(name), args...)
 	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, c.dir
 	if err := c.Lab.Under.Start(cmd); err != nil {
 		return err
@@ -163,7 +202,7 @@ func (c *Cluster) pause(on bool) error {
 		signal = syscall.SIGSTOP
 	}
 	for _, p := range c.parts {
-		if slices.Contains(p.Args, "kube-apiserver") {
+		if p.Path == c.program("kube-apiserver") {
 			return p.Process.Signal(signal)
 		}
 	}
@@ -182,7 +221,7 @@ func (c *Cluster) kubectl(args ...string) (string, error) { return c.kubectlWith
 func (c *Cluster) kubectlWith(stdin string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
 	defer cancel()
-	r := c.Lab.Under.Run(ctx, []string{"KUBECONFIG=" + c.Kubeconfig(), "HOME=" + c.dir}, stdin, c.bin, append([]string{"kubectl"}, args...)...)
+	r := c.Lab.Under.Run(ctx, []string{"KUBECONFIG=" + c.Kubeconfig(), "HOME=" + c.dir}, stdin, c.program("kubectl"), args...)
 	if r.RC != 0 || r.Err != nil {
 		return r.Stdout, fmt.Errorf("%v", r)
 	}
@@ -191,12 +230,9 @@ func (c *Cluster) kubectlWith(stdin string, args ...string) (string, error) {
 
 // Script runs lines of a shell in which kubectl leads to the cluster, in a directory of the tree.
 func (c *Cluster) Script(dir, text string) lab.Result {
-	tools := filepath.Join(c.dir, "bin")
-	_ = os.MkdirAll(tools, 0o755)
-	_ = os.Symlink(c.bin, filepath.Join(tools, "kubectl"))
 	ctx, cancel := context.WithTimeout(context.Background(), 2*startLimit)
 	defer cancel()
-	env := []string{"KUBECONFIG=" + c.Kubeconfig(), "HOME=" + c.dir, "PATH=" + tools + ":" + os.Getenv("PATH")}
+	env := []string{"KUBECONFIG=" + c.Kubeconfig(), "HOME=" + c.dir, "PATH=" + c.program("") + ":" + os.Getenv("PATH")}
 	return c.Lab.Under.Run(ctx, env, "cd "+dir+"\n"+text, "sh", "-e")
 }
 

@@ -2,8 +2,8 @@
 // each other.
 //
 // A Cluster is a control plane (etcd, API server, scheduler, controller manager) on the lab's underlay, and Nodes: machines of the lab with
-// containerd, kubelet and kube-proxy. All of Kubernetes is one program, which `make test-kube` builds once from the module in the folder
-// kubernetes. Without it (WEAVE_KUBERNETES) there is nothing to test.
+// containerd, kubelet and kube-proxy. scripts/kubernetes.sh gets these programs: from conda-forge, or built from the module in the folder
+// kubernetes. Without them (WEAVE_KUBERNETES) there is nothing to test. `make test` runs TestDualStack, `make test-kube` all tests.
 //
 //	           underlay, 10.99.0.254: etcd, API server …
 //	     |                        |

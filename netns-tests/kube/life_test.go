@@ -61,9 +61,18 @@ func (s *stream) lost(t *testing.T) int {
 	return sent - back
 }
 
+// weave runs the program on the node itself, which needs no API server.
+func (n *Node) weave(args string) (string, error) {
+	r := n.Run("bash", "-c", "export WEAVE_STATE_DIR=/var/lib/cni/weave WEAVE_RUN_DIR=/var/lib/cni/weave/run; exec -a weave /opt/cni/bin/weave-net "+args)
+	return r.Stdout, outcome(r)
+}
+
 // weave runs the program in the pod of the first node.
-func (c *Cluster) weave(args ...string) (string, error) {
-	name, err := c.kubectl("-n", "kube-system", "get", "pods", "-l", "app.kubernetes.io/name=weave", "--field-selector", "spec.nodeName="+c.Nodes[0].Name, "-o", "name")
+func (c *Cluster) weave(args ...string) (string, error) { return c.weaveOn(c.Nodes[0], args...) }
+
+// weaveOn runs the program in a node's pod.
+func (c *Cluster) weaveOn(n *Node, args ...string) (string, error) {
+	name, err := c.kubectl("-n", "kube-system", "get", "pods", "-l", "app.kubernetes.io/name=weave", "--field-selector", "spec.nodeName="+n.Name, "-o", "name")
 	if err != nil {
 		return "", err
 	}
@@ -147,7 +156,7 @@ func (c *Cluster) encrypt(t *testing.T, pods []pod) {
 	}
 }
 
-// reboot: a node that returns has its pods and its addresses again.
+// reboot: a node that returns has its pods and its addresses again, also if kube-proxy starts after weave.
 func (c *Cluster) reboot(t *testing.T, pods []pod) {
 	n := c.Nodes[1]
 	share := func() string {
@@ -160,7 +169,13 @@ func (c *Cluster) reboot(t *testing.T, pods []pod) {
 		return ""
 	}
 	before := share()
-	must(t, n.powerFails(), n.Boot(), n.start())
+	must(t, n.powerFails(), n.Boot(), n.startRuntime(), n.Kubelet())
+	eventually(t, func() error {
+		_, err := n.weave("status")
+		return err
+	})
+	must(t, n.proxy())
+	c.ready(t, n)
 	eventually(t, func() error {
 		now, err := c.kubectl("get", "pods", "-l", "app=web", "--field-selector", "spec.nodeName="+n.Name, "-o",
 			"jsonpath={range .items[*].status.containerStatuses[*]}{.ready} {.restartCount}{end}")
@@ -253,11 +268,7 @@ func (c *Cluster) module(t *testing.T) {
 // alone: a node goes on without the API server, also when weave starts again there.
 func (c *Cluster) alone(t *testing.T, pods []pod) {
 	n := c.Nodes[0]
-	weave := func(args string) (string, error) {
-		r := n.Run("bash", "-c", "export WEAVE_STATE_DIR=/var/lib/cni/weave WEAVE_RUN_DIR=/var/lib/cni/weave/run; exec -a weave /opt/cni/bin/weave-net "+args)
-		return r.Stdout, outcome(r)
-	}
-	before, err := weave("report -f '{{.Router.Name}} {{.IPAM.Range}}'")
+	before, err := n.weave("report -f '{{.Router.Name}} {{.IPAM.Range}}'")
 	must(t, err)
 	must(t, c.pause(true))
 	defer func() { must(t, c.pause(false)) }()
@@ -266,14 +277,74 @@ func (c *Cluster) alone(t *testing.T, pods []pod) {
 		t.Fatal(r)
 	}
 	eventually(t, func() error {
-		out, err := weave("status connections")
+		out, err := n.weave("status connections")
 		if err == nil && !strings.Contains(out, "established") {
 			err = fmt.Errorf("connections:\n%s", out)
 		}
 		return err
 	})
 	s.lost(t) // which took as long as the server was waited for, unless the kernel carries the frames
-	if after, err := weave("report -f '{{.Router.Name}} {{.IPAM.Range}}'"); err != nil || after != before {
+	if after, err := n.weave("report -f '{{.Router.Name}} {{.IPAM.Range}}'"); err != nil || after != before {
 		t.Errorf("it was %q and is %q: %v", before, after, err)
+	}
+}
+
+// ready waits until a node's pod of the add-on passes its readiness probe.
+func (c *Cluster) ready(t *testing.T, n *Node) {
+	t.Helper()
+	eventually(t, func() error {
+		_, err := c.weaveOn(n, "kube", "--probe=ready")
+		return err
+	})
+}
+
+// refused: a pod becomes ready although the API server refused connections when it started.
+func (c *Cluster) refused(t *testing.T) {
+	const rules = "table ip refuse { chain out { type filter hook output priority raw; ip daddr " + apiService + " tcp flags syn reject with tcp reset; }; }"
+	n := c.Nodes[0]
+	must(t, outcome(n.Run("nft", rules)), outcome(n.Run("pkill", "-9", "-x", "weave")))
+	eventually(t, func() error {
+		out, err := n.weave("policy status")
+		if err == nil && !strings.Contains(out, "connection refused") {
+			err = fmt.Errorf("no daemon runs without the API server:\n%s", out)
+		}
+		return err
+	})
+	must(t, outcome(n.Run("nft", "delete table ip refuse")))
+	c.ready(t, n)
+}
+
+// reinstall: pods that outlive the add-on keep their addresses. After a new installation no other pod and no node gets these.
+func (c *Cluster) reinstall(t *testing.T) {
+	old := c.pods(t, "app")
+	c.do(t, "delete", "-f", manifest)
+	eventually(t, func() error {
+		out, err := c.kubectl("-n", "kube-system", "get", "pods", "-o", "name")
+		if err == nil && out != "" {
+			err = fmt.Errorf("still there: %s", out)
+		}
+		return err
+	})
+	c.install(t)
+	fresh := c.run(t, "fresh")
+	owners := map[string]string{}
+	note := func(name string, ips ...string) {
+		for _, ip := range ips {
+			if other := owners[ip]; other != "" {
+				t.Errorf("%s has the address %s of %s", name, ip, other)
+			}
+			owners[ip] = name
+		}
+	}
+	for _, p := range append(old, fresh...) {
+		note(p.name, p.ips...)
+	}
+	for _, n := range c.Nodes {
+		r := n.Run("sh", "-c", "ip -o addr show dev weave scope global | awk '{ print $4 }' | cut -d/ -f1")
+		must(t, outcome(r))
+		note(n.Name, strings.Fields(r.Stdout)...)
+	}
+	if !t.Failed() {
+		c.wants(t, fresh[0], fresh[1].ips[0]+":8080", fresh[0].ips[0])
 	}
 }

@@ -16,8 +16,8 @@ import (
 const soon = 2 * time.Minute
 
 func TestMain(m *testing.M) {
-	if Program() == "" {
-		fmt.Println("these tests are for a Kubernetes that make test-kube builds")
+	if Programs() == "" {
+		fmt.Println("these tests need the programs of Kubernetes: run make test-kube")
 		return
 	}
 	os.Exit(lab.Main(m.Run))

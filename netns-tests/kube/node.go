@@ -71,6 +71,7 @@ kind: KubeProxyConfiguration
 mode: %s
 clientConnection: {kubeconfig: %s}
 hostnameOverride: %s
+clusterCIDR: "%s"
 conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
 `
 
@@ -89,7 +90,21 @@ func (c *Cluster) newNode(h *lab.Host) (*Node, error) {
 
 // start starts all that a node runs; also after Machine.Crash and Machine.Boot.
 func (n *Node) start() error {
+	if err := n.startRuntime(); err != nil {
+		return err
+	}
+	return errors.Join(n.proxy(), n.Kubelet())
+}
+
+// startRuntime configures the node and starts containerd.
+func (n *Node) startRuntime() error {
 	disk := n.Disk()
+	pods, _ := n.cluster.cfg.ranges()
+	if n.cluster.cfg.PodRange6 != "" {
+		if err := outcome(n.Run("ip", "-6", "route", "replace", "default", "via", underlay6)); err != nil {
+			return err
+		}
+	}
 	route := n.Run("ip", "route", "replace", "default", "via", apiAddress)
 	if r := n.Run("sh", "-c", nodeScript, "sh", disk); r.RC != 0 || r.Err != nil || route.RC != 0 {
 		return fmt.Errorf("%v %v", r, route)
@@ -97,7 +112,7 @@ func (n *Node) start() error {
 	for name, text := range map[string]string{
 		"containerd.toml": fmt.Sprintf(containerdConfig, disk, PauseName),
 		"kubelet.yaml":    kubeletConfig,
-		"proxy.yaml":      fmt.Sprintf(proxyConfig, n.cluster.cfg.Proxy, n.cluster.Kubeconfig(), n.Name),
+		"proxy.yaml":      fmt.Sprintf(proxyConfig, n.cluster.cfg.Proxy, n.cluster.Kubeconfig(), n.Name, pods),
 	} {
 		if err := os.WriteFile(filepath.Join(disk, name), []byte(text), 0o644); err != nil {
 			return err
@@ -114,16 +129,34 @@ func (n *Node) start() error {
 			return err
 		}
 	}
-	if err := n.serve("kube-proxy", n.cluster.bin, "kube-proxy", "--config", disk+"/proxy.yaml"); err != nil {
-		return err
-	}
-	return n.Kubelet()
+	return nil
 }
+
+// proxy starts the node's kube-proxy.
+func (n *Node) proxy() error {
+	return n.serve("kube-proxy", n.cluster.program("kube-proxy"), "--config", n.Disk()+"/proxy.yaml")
+}
+
+// ownCgroups runs a command that sees only the control group $1 in each hierarchy of cgroup v1. A kubelet reads all groups before it
+// registers its node, and gives up after half a minute. Those of other tests' containers can take longer than that.
+const ownCgroups = `set -e
+mount --make-rprivate /sys
+for h in $(findmnt -n -l -t cgroup -o TARGET | sort -u); do
+  mkdir -p "$h$1"
+  mount --bind "$h$1" "$h"
+done
+shift
+exec "$@"`
 
 // Kubelet starts the node's kubelet.
 func (n *Node) Kubelet() error {
-	return n.serve("kubelet", n.cluster.bin, "kubelet", "--config", n.Disk()+"/kubelet.yaml", "--kubeconfig", n.cluster.Kubeconfig(),
-		"--hostname-override", n.Name, "--node-ip", n.Host.IP)
+	ips := n.Host.IP
+	if n.cluster.cfg.PodRange6 != "" {
+		ips += "," + n.Host.IP6
+	}
+	return n.serve("kubelet", "unshare", "--mount", "--propagation", "unchanged", "sh", "-c", ownCgroups, "sh", n.CgroupParent(),
+		n.cluster.program("kubelet"), "--config", n.Disk()+"/kubelet.yaml", "--kubeconfig", n.cluster.Kubeconfig(),
+		"--hostname-override", n.Name, "--node-ip", ips)
 }
 
 func (n *Node) serve(name string, args ...string) error {

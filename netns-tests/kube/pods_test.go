@@ -62,6 +62,21 @@ func (c *Cluster) deploy(t *testing.T) []pod {
 	return c.pods(t, "app=web")
 }
 
+// run starts a server with the label app=name on each node, and lists them in the order of the nodes.
+func (c *Cluster) run(t *testing.T, name string) []pod {
+	t.Helper()
+	var items []any
+	for _, n := range c.Nodes {
+		items = append(items, object{"apiVersion": "v1", "kind": "Pod", "metadata": object{"name": name + "-" + n.Name, "labels": object{"app": name}}, "spec": object{
+			"nodeName": n.Name, "terminationGracePeriodSeconds": 0,
+			"containers": []object{{"name": name, "image": ImageName, "imagePullPolicy": "Never", "command": []string{"sh", "-c", server}}},
+		}})
+	}
+	must(t, c.applyAll("apply", items))
+	c.do(t, "wait", "--for=condition=Ready", "--timeout=100s", "pod", "-l", "app="+name)
+	return c.pods(t, "app="+name)
+}
+
 func (c *Cluster) pods(t *testing.T, label string) []pod {
 	t.Helper()
 	var out []pod

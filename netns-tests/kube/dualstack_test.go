@@ -1,0 +1,83 @@
+package kube
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+)
+
+// The cluster of make test: dual-stack, with policies, and with a kube-proxy that masquerades whatever is not from the pods' ranges.
+func TestDualStack(t *testing.T) {
+	c := cluster(t, Config{Nodes: 2, Proxy: "nftables", PodRange: "10.244.0.0/16", PodRange6: "fd00:10:244::/56"})
+	c.install(t)
+	friends, web := c.run(t, "friend"), c.run(t, "web")
+	t.Run("addresses", func(t *testing.T) { c.inPodCIDRs(t, append(friends, web...)) })
+	t.Run("policy", func(t *testing.T) { c.friendsOnly(t, friends, web) })
+	t.Run("refused by the API server", c.refused)
+	t.Run("reinstall", c.reinstall)
+}
+
+// inPodCIDRs checks that each pod has one address of each of its node's ranges.
+func (c *Cluster) inPodCIDRs(t *testing.T, pods []pod) {
+	for _, p := range pods {
+		parts := strings.Fields(c.do(t, "get", "node", p.node, "-o", "jsonpath={.spec.podCIDRs[*]}"))
+		ok := len(parts) == len(p.ips)
+		for i := 0; ok && i < len(parts); i++ {
+			ok = netip.MustParsePrefix(parts[i]).Contains(netip.MustParseAddr(p.ips[i]))
+		}
+		if !ok {
+			t.Errorf("%s has %v, its node %v", p.name, p.ips, parts)
+		}
+	}
+}
+
+// friendsOnly makes a service of the second node's web pod, and lets only friends reach that pod.
+const friendsOnly = `
+apiVersion: v1
+kind: Service
+metadata: {name: served}
+spec:
+  ipFamilyPolicy: RequireDualStack
+  selector: {served: "yes"}
+  ports: [{port: 8080}]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: friends}
+spec:
+  podSelector: {matchLabels: {served: "yes"}}
+  ingress: [{from: [{podSelector: {matchLabels: {app: friend}}}]}]
+`
+
+// friendsOnly: a policy holds in both families, directly and through a service, and the server sees its clients' own addresses.
+func (c *Cluster) friendsOnly(t *testing.T, friends, web []pod) {
+	stranger, served := web[0], web[1]
+	c.do(t, "label", "pod", served.name, "served=yes")
+	c.apply(t, friendsOnly)
+	service := strings.Fields(c.do(t, "get", "service", "served", "-o", "jsonpath={.spec.clusterIPs[*]}"))
+	var script strings.Builder
+	var hosts []string
+	for family := range service {
+		for _, ip := range []string{served.ips[family], service[family]} {
+			host := net.JoinHostPort(ip, "8080")
+			for _, friend := range friends {
+				c.wants(t, friend, host, friend.ips[family])
+			}
+			hosts = append(hosts, host)
+			fmt.Fprintf(&script, "timeout %d wget -qO- http://%s/cgi-bin/who 2>/dev/null &\n", probeLimit, host)
+		}
+	}
+	eventually(t, func() error {
+		out, err := c.kubectl("exec", stranger.name, "--", "sh", "-c", script.String()+"wait")
+		if err == nil && out != "" {
+			err = fmt.Errorf("%s is answered: %s", stranger.name, out)
+		}
+		return err
+	})
+	c.do(t, "delete", "networkpolicy", "friends")
+	for _, host := range hosts {
+		c.reaches(t, stranger, host)
+	}
+}
