@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,12 +12,23 @@ import (
 // The cluster of make test: dual-stack, with policies, and with a kube-proxy that masquerades whatever is not from the pods' ranges.
 func TestDualStack(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "nftables", PodRange: "10.244.0.0/16", PodRange6: "fd00:10:244::/56"})
+	old := c.leftOver(t, "10.244.0.1") // the first that would be allocated
 	c.install(t)
 	friends, web := c.run(t, "friend"), c.run(t, "web")
-	t.Run("addresses", func(t *testing.T) { c.inPodCIDRs(t, append(friends, web...)) })
+	t.Run("no address twice", func(t *testing.T) { c.distinct(t, slices.Concat([]pod{old}, friends, web)) })
+	t.Run("podCIDRs", func(t *testing.T) { c.inPodCIDRs(t, append(friends, web...)) })
 	t.Run("policy", func(t *testing.T) { c.friendsOnly(t, friends, web) })
 	t.Run("refused by the API server", c.refused)
-	t.Run("reinstall", c.reinstall)
+}
+
+// leftOver lists a pod with an address, as one that has outlived an earlier installation. No node runs it. TestReinstall has real ones.
+func (c *Cluster) leftOver(t *testing.T, ip string) pod {
+	old := object{"apiVersion": "v1", "kind": "Pod", "metadata": object{"name": "old"}, "spec": object{
+		"schedulerName": "none", "containers": []object{{"name": "old", "image": ImageName}},
+	}}
+	eventually(t, func() error { return c.applyAll("apply", []any{old}) }) // a new cluster has no service account for a moment
+	c.do(t, "patch", "pod", "old", "--subresource=status", "-p", `{"status": {"podIP": "`+ip+`", "podIPs": [{"ip": "`+ip+`"}]}}`)
+	return pod{name: "old", ips: []string{ip}}
 }
 
 // inPodCIDRs checks that each pod has one address of each of its node's ranges.

@@ -327,6 +327,14 @@ func (c *Cluster) reinstall(t *testing.T) {
 	})
 	c.install(t)
 	fresh := c.run(t, "fresh")
+	c.distinct(t, append(old, fresh...))
+	if !t.Failed() {
+		c.wants(t, fresh[0], fresh[1].ips[0]+":8080", fresh[0].ips[0])
+	}
+}
+
+// distinct checks that no two of the pods and the nodes have the same address.
+func (c *Cluster) distinct(t *testing.T, pods []pod) {
 	owners := map[string]string{}
 	note := func(name string, ips ...string) {
 		for _, ip := range ips {
@@ -336,15 +344,12 @@ func (c *Cluster) reinstall(t *testing.T) {
 			owners[ip] = name
 		}
 	}
-	for _, p := range append(old, fresh...) {
+	for _, p := range pods {
 		note(p.name, p.ips...)
 	}
 	for _, n := range c.Nodes {
 		r := n.Run("sh", "-c", "ip -o addr show dev weave scope global | awk '{ print $4 }' | cut -d/ -f1")
 		must(t, outcome(r))
 		note(n.Name, strings.Fields(r.Stdout)...)
-	}
-	if !t.Failed() {
-		c.wants(t, fresh[0], fresh[1].ips[0]+":8080", fresh[0].ips[0])
 	}
 }
