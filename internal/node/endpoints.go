@@ -13,7 +13,7 @@ import (
 func (n *node) openEndpoints() {
 	n.endpoints = &endpoints.Endpoints{
 		Subnets: n.containers.Subnets, Networks: n.containers.Catalogue.List, Ports: n.ports, Wiring: n.containers,
-		Dual: n.cfg.Addresses.Dual, MTU: func() int { return n.cfg.MTU }, Run: n.cfg.Paths.Run, Log: n.log.With("part", "endpoints"),
+		Dual: n.cfg.Addresses.PodDual, MTU: func() int { return n.cfg.MTU }, Run: n.cfg.Paths.Run, Log: n.log.With("part", "endpoints"),
 	}
 	if n.ipam != nil {
 		n.endpoints.Default = n.cfg.Addresses.DefaultSubnet
@@ -28,7 +28,7 @@ func (n *node) gateway(ctx context.Context, subnet netip.Prefix) ([]netip.Addr, 
 	find := func() (out []netip.Addr) {
 		for _, p := range n.exposure.Exposed() {
 			if subnet.Contains(p.Addr()) {
-				for _, both := range n.cfg.Addresses.Dual([]netip.Prefix{p}) {
+				for _, both := range n.cfg.Addresses.PodDual([]netip.Prefix{p}) {
 					out = append(out, both.Addr())
 				}
 				return out
