@@ -45,6 +45,23 @@ func BenchmarkResolve(b *testing.B) {
 	}
 }
 
+// One more name of a holder, for an address that the others have too, costs about the same among 500 and 5,000. Work is measured in
+// allocations, which do not depend on the machine's load: the upper-case letter makes each comparison of names allocate.
+func TestAddCostIsFlat(t *testing.T) {
+	c, n := newCore(alice, 1), 0
+	add := func() {
+		n++
+		c.Step(start, Add{Records: []Record{rec(fmt.Sprintf("Outside-%d.weave.local", n), "weave:extern", "192.0.2.7")}})
+	}
+	few := testing.AllocsPerRun(500, add)
+	for n < 5000 {
+		add()
+	}
+	if many := testing.AllocsPerRun(100, add); many > 2*few {
+		t.Errorf("a name takes %v allocations among %d, and %v among the first 500", many, n, few)
+	}
+}
+
 // A hundred thousand names take less than a hundred megabytes.
 func TestMemory(t *testing.T) {
 	var before, after goruntime.MemStats

@@ -1,12 +1,15 @@
 package dns
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/google/btree"
 
 	"weave.example/weave/gossip"
 	"weave.example/weave/peer"
@@ -37,8 +40,8 @@ type Core struct {
 	cfg        Config
 	log        *gossip.Log[key, *Record]
 	index      *Index
-	held       map[string][]*Record // ours, by ident
-	tombstones []Owned              // shown by the index, the oldest first
+	held       *btree.BTreeG[*Record] // ours, by ident
+	tombstones []Owned                // shown by the index, the oldest first
 	shown      *View
 }
 
@@ -51,13 +54,20 @@ type key struct {
 
 func (r *Record) key() key { return key{Canonical(r.Name), r.Ident, r.Addr} }
 
+func byIdent(a, b *Record) bool {
+	if a.Ident != b.Ident {
+		return a.Ident < b.Ident
+	}
+	return cmp.Or(strings.Compare(Canonical(a.Name), Canonical(b.Name)), a.Addr.Compare(b.Addr)) < 0
+}
+
 type entry = gossip.Entry[key, *Record]
 
 // New makes a Core that knows nothing.
 func New(cfg Config) *Core {
 	r := rand.New(cfg.Rand)
 	return &Core{
-		cfg: cfg, index: newIndex(r.Uint64()), held: map[string][]*Record{},
+		cfg: cfg, index: newIndex(r.Uint64()), held: btree.NewG(treeDegree, byIdent),
 		log: gossip.New[key](gossip.Config[*Record]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 1 << 8, MaxEntries: MaxEntries, MaxBytes: maxBytes,
 			Size:  func(r *Record) int { return 32 + len(r.Name) + len(r.Ident) + 16*len(r.Services) },
@@ -155,7 +165,13 @@ func (c *Core) removed(in Remove) (list []entry) {
 // unless it is about an address or everything.
 func (c *Core) candidates(in Remove, name string) (list []*Record) {
 	if name == "" && in.Ident != "" {
-		return c.held[in.Ident]
+		c.held.AscendGreaterOrEqual(&Record{Ident: in.Ident}, func(r *Record) bool {
+			if r.Ident == in.Ident {
+				list = append(list, r)
+			}
+			return r.Ident == in.Ident
+		})
+		return list
 	}
 	all := c.index.Entries
 	if name != "" {
@@ -185,12 +201,10 @@ func (c *Core) apply(now time.Time, ch gossip.Change[key, *Record]) {
 	if ch.Origin != c.cfg.Name {
 		return
 	}
-	list := slices.DeleteFunc(c.held[ch.Key.ident], func(r *Record) bool { return r.key() == ch.Key })
-	if !ch.Removed {
-		list = append(list, ch.Value)
-	}
-	if c.held[ch.Key.ident] = list; len(list) == 0 {
-		delete(c.held, ch.Key.ident)
+	if ch.Removed {
+		c.held.Delete(ch.Value)
+	} else {
+		c.held.ReplaceOrInsert(ch.Value)
 	}
 }
 
@@ -204,7 +218,7 @@ func (c *Core) forget(now time.Time) {
 
 // Check tells the first broken invariant.
 func (c *Core) Check() error {
-	alive, ours, held := 0, 0, 0
+	alive, ours, held := 0, 0, c.held.Len()
 	for _, o := range c.index.Entries() {
 		if o.Dead {
 			continue
@@ -213,12 +227,15 @@ func (c *Core) Check() error {
 		if o.Origin == c.cfg.Name {
 			ours++
 		}
-		if at, _ := c.index.addresses.get(o.Addr.AsSlice()); !slices.Contains(at, o) {
+		if at, _ := c.index.addresses.first(placed{o.Addr, o}); at.Owned != o {
 			return fmt.Errorf("dns: %v cannot be found by its address", o.Record)
 		}
+		if name, _ := c.index.suffixes.first(Canonical(o.Name)); name != Canonical(o.Name) {
+			return fmt.Errorf("dns: %v cannot be found by its end", o.Record)
+		}
 	}
-	for _, list := range c.held {
-		held += len(list)
+	if at, ends := c.index.addresses.own.Len(), c.index.suffixes.own.Len(); at != alive || ends != c.index.names.count {
+		return fmt.Errorf("dns: %d entries have %d names, but %d are kept by address and %d by their ends", alive, c.index.names.count, at, ends)
 	}
 	if alive != c.index.Len() || ours != c.log.Len() || ours != held {
 		return fmt.Errorf("dns: %d entries are alive, counted as %d; %d are ours, of %d, found as %d", alive, c.index.Len(), ours, c.log.Len(), held)

@@ -1,6 +1,8 @@
 package dns
 
 import (
+	"cmp"
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -34,14 +36,43 @@ type Set struct {
 // methods may be called by anybody at any time.
 type Index struct {
 	names     table[*Set]
-	addresses table[[]Owned] // by the 4 or 16 bytes
 	dead      table[[]Owned] // by name
+	addresses *tree[placed]  // living entries
+	suffixes  *tree[string]  // the keys of names, by their ends
 	alive     atomic.Int64
 }
 
+// placed is an entry under its address. Without an entry it sorts first there.
+type placed struct {
+	addr netip.Addr
+	Owned
+}
+
+func comparePlaced(a, b placed) int {
+	switch c := a.addr.Compare(b.addr); {
+	case c != 0 || a.Entry == b.Entry:
+		return c
+	case a.Entry == nil:
+		return -1
+	case b.Entry == nil:
+		return 1
+	}
+	return compareOwned(a.Owned, b.Owned)
+}
+
+// compareEnds orders names by their last bytes first, so that those with one suffix are adjacent.
+func compareEnds(a, b string) int {
+	for i, j := len(a)-1, len(b)-1; i >= 0 && j >= 0; i, j = i-1, j-1 {
+		if a[i] != b[j] {
+			return cmp.Compare(a[i], b[j])
+		}
+	}
+	return cmp.Compare(len(a), len(b))
+}
+
 func newIndex(seed uint64) *Index {
-	x := &Index{}
-	x.names.seed, x.addresses.seed, x.dead.seed = seed, seed, seed
+	x := &Index{addresses: newTree(comparePlaced), suffixes: newTree(compareEnds)}
+	x.names.seed, x.dead.seed = seed, seed
 	return x
 }
 
@@ -57,11 +88,30 @@ func (x *Index) Name(name []byte) *Set {
 // Pointer is the name that an address stands for: the first of several in the
 // order of name, origin, ident.
 func (x *Index) Pointer(a netip.Addr) (name string, ok bool) {
-	all, ok := x.addresses.get(a.AsSlice())
-	if !ok {
-		return "", false
+	for o := range x.At(a) {
+		return o.Name, true
 	}
-	return all[0].Name, true
+	return "", false
+}
+
+// At yields the living entries of an address in the order of name, origin, ident.
+func (x *Index) At(a netip.Addr) iter.Seq[Owned] {
+	return func(yield func(Owned) bool) {
+		x.addresses.ascend(placed{addr: a}, func(p placed) bool { return p.addr == a && yield(p.Owned) })
+	}
+}
+
+// anyIn reports whether an address of a subnet has a name.
+func (x *Index) anyIn(subnet netip.Prefix) bool {
+	p, ok := x.addresses.first(placed{addr: subnet.Addr()})
+	return ok && subnet.Contains(p.addr)
+}
+
+// anyBelow reports whether there is a name below a canonical one.
+func (x *Index) anyBelow(name []byte) bool {
+	suffix := "." + string(name)
+	next, ok := x.suffixes.first(suffix)
+	return ok && strings.HasSuffix(next, suffix)
 }
 
 // Entries lists everything, dead entries as well, by name.
@@ -103,10 +153,9 @@ func (x *Index) add(o Owned) {
 		x.dead.set(name, with(list, o))
 		return
 	}
+	x.suffixes.add(name)
 	x.names.set(name, newSet(with(x.under(name), o)))
-	at := string(o.Addr.AsSlice())
-	list, _ := x.addresses.get([]byte(at))
-	x.addresses.set(at, with(list, o))
+	x.addresses.add(placed{o.Addr, o})
 	x.alive.Add(1)
 }
 
@@ -125,10 +174,9 @@ func (x *Index) remove(o Owned) {
 		x.names.set(name, newSet(left))
 	} else {
 		x.names.remove(name)
+		x.suffixes.remove(name)
 	}
-	at := string(o.Addr.AsSlice())
-	list, _ := x.addresses.get([]byte(at))
-	change(&x.addresses, at, without(list, o))
+	x.addresses.remove(placed{o.Addr, o})
 	x.alive.Add(-1)
 }
 
@@ -155,13 +203,11 @@ func with(list []Owned, o Owned) []Owned {
 }
 
 func without(list []Owned, o Owned) []Owned {
-	out := make([]Owned, 0, max(len(list)-1, 0))
-	for _, have := range list {
-		if compareOwned(have, o) != 0 {
-			out = append(out, have)
-		}
+	i, found := slices.BinarySearchFunc(list, o, compareOwned)
+	if !found {
+		return list
 	}
-	return out
+	return slices.Concat(list[:i], list[i+1:])
 }
 
 func newSet(list []Owned) *Set {

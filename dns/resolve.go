@@ -3,6 +3,7 @@ package dns
 import (
 	"bytes"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -15,11 +16,12 @@ const (
 	TypeSRV  uint16 = 33
 )
 
-// aboutZones tells types that say how names are delegated, or prove it (RFC 1034, 4034). Resolvers that validate ask for them of each part
-// of a name, top-level domains first.
+// Types that say how names are delegated, or prove it (RFC 1034, 4034).
+const typeNS, typeSOA, typeDS, typeDNSKEY = 2, 6, 43, 48
+
+// aboutZones reports whether a type is one of these. Resolvers that validate ask for them of each part of a name, top-level domains first.
 func aboutZones(qtype uint16) bool {
-	const ns, soa, ds, dnskey = 2, 6, 43, 48
-	return qtype == ns || qtype == soa || qtype == ds || qtype == dnskey
+	return qtype == typeNS || qtype == typeSOA || qtype == typeDS || qtype == typeDNSKEY
 }
 
 // Verdict says what becomes of a query.
@@ -29,7 +31,7 @@ type Verdict uint8
 const (
 	Forward  Verdict = iota // not ours: ask other name servers
 	Unknown                 // there is no such name: NXDOMAIN
-	Nothing                 // the name is known and has nothing of this type: NOERROR
+	Nothing                 // the name, or one below it, is known, and it has nothing of this type: NOERROR
 	Answered                // see the other fields of Answer
 )
 
@@ -53,6 +55,56 @@ type Target struct {
 // delegated: they are top-level domains as well. Nothing in the domain is ever
 // forwarded. For addresses it does not allocate.
 func (x *Index) Resolve(d Domain, name []byte, qtype uint16) Answer {
+	a := x.resolve(d, name, qtype)
+	if a.Verdict == Unknown {
+		a.Verdict = x.Absent(d, name)
+	}
+	return a
+}
+
+// Absent returns the verdict on a name of ours that has no records: Nothing if there are names below it, and else Unknown.
+// NXDOMAIN denies all names below as well (RFC 8020).
+func (x *Index) Absent(d Domain, name []byte) Verdict {
+	if bytes.IndexByte(name, '.') < 0 {
+		if x.encloses(d, name) {
+			return Nothing
+		}
+		name = slices.Concat(name, []byte("."), []byte(d))
+	}
+	if x.anyBelow(name) || x.anyService(name) {
+		return Nothing
+	}
+	return Unknown
+}
+
+// Contradicts reports whether NXDOMAIN from another server, to a query that was forwarded, would deny names of ours.
+// Denials of DNSSEC's own types stand: a validator needs them as they were signed.
+func (x *Index) Contradicts(d Domain, name []byte, qtype uint16) bool {
+	return qtype != typeDS && qtype != typeDNSKEY && x.encloses(d, name)
+}
+
+// encloses reports whether a name is above the domain, or is the reverse name of a subnet or an address that has names.
+func (x *Index) encloses(d Domain, name []byte) bool {
+	if Domain(name).Holds(string(d)) {
+		return true
+	}
+	if string(name) == "arpa" {
+		return x.Len() > 0
+	}
+	subnet, ok := parseReverseZone(string(name))
+	return ok && x.anyIn(subnet)
+}
+
+// anyService reports whether a name is _proto.NAME, and NAME has a service of that protocol.
+func (x *Index) anyService(name []byte) bool {
+	label, rest, _ := bytes.Cut(name, []byte("."))
+	proto, ok := bytes.CutPrefix(label, []byte("_"))
+	return ok && slices.ContainsFunc(x.under(string(rest)), func(o Owned) bool {
+		return slices.ContainsFunc(o.Services, func(v Service) bool { return v.Proto == string(proto) })
+	})
+}
+
+func (x *Index) resolve(d Domain, name []byte, qtype uint16) Answer {
 	if len(name) == 0 {
 		return Answer{Verdict: Forward}
 	}
@@ -121,46 +173,37 @@ func (x *Index) service(name []byte, qtype uint16) Answer {
 
 // reverse answers for addresses. Those of others are for others to name.
 func (x *Index) reverse(name []byte, qtype uint16) Answer {
-	a, _ := ParseReverse(name)
-	if !a.IsValid() || aboutZones(qtype) {
+	subnet, ok := parseReverseZone(string(name))
+	if !ok || aboutZones(qtype) || !x.anyIn(subnet) {
 		return Answer{Verdict: Forward}
 	}
-	host, ok := x.Pointer(a)
-	switch {
-	case !ok:
-		return Answer{Verdict: Forward}
-	case qtype == TypePTR:
+	if host, ok := x.Pointer(subnet.Addr()); ok && subnet.IsSingleIP() && qtype == TypePTR {
 		return Answer{Verdict: Answered, Pointer: host}
 	}
 	return Answer{Verdict: Nothing}
 }
 
-// ParseReverse reads d.c.b.a.in-addr.arpa and its IPv6 counterpart (RFC 1035,
-// 3.5; RFC 3596, 2.5), in lower case. zone tells that the name is below one of
-// the two; the address is not valid if the name is not that of a whole one.
-func ParseReverse(name []byte) (a netip.Addr, zone bool) {
-	if rest, ok := bytes.CutSuffix(name, []byte(".in-addr.arpa")); ok {
-		parts := strings.Split(string(rest), ".")
-		if len(parts) != 4 {
-			return a, true
-		}
-		a, _ = netip.ParseAddr(parts[3] + "." + parts[2] + "." + parts[1] + "." + parts[0])
-		return a, true
-	}
-	rest, ok := bytes.CutSuffix(name, []byte(".ip6.arpa"))
-	if !ok || len(rest) != 63 {
-		return a, ok
+// parseReverseZone returns the subnet that a reverse name in lower case stands for: 10.32.0.0/16 for 32.10.in-addr.arpa (RFC 1035, 3.5;
+// RFC 3596, 2.5).
+func parseReverseZone(name string) (subnet netip.Prefix, ok bool) {
+	width, base, size := 8, 10, 4 // a label's bits and its digits' base; the address's bytes
+	rest, ok := strings.CutSuffix(name, "in-addr.arpa")
+	if !ok {
+		width, base, size = 4, 16, 16
+		rest, ok = strings.CutSuffix(name, "ip6.arpa")
 	}
 	var b [16]byte
-	for i := range 32 {
-		digit := strings.IndexByte("0123456789abcdef", rest[62-2*i])
-		if digit < 0 || (i < 31 && rest[61-2*i] != '.') {
-			return a, true
+	bits := 0
+	for ; ok && rest != ""; bits += width {
+		if rest, ok = strings.CutSuffix(rest, "."); !ok || bits == 8*size {
+			return subnet, false
 		}
-		b[i/2] = b[i/2]<<4 | byte(digit)
+		label := rest[strings.LastIndexByte(rest, '.')+1:]
+		rest = rest[:len(rest)-len(label)]
+		n, err := strconv.ParseUint(label, base, width)
+		ok = err == nil && strconv.FormatUint(n, base) == label
+		b[bits/8] |= byte(n) << (8 - width - bits%8)
 	}
-	if a = netip.AddrFrom16(b); a.Is4In6() {
-		return netip.Addr{}, true
-	}
-	return a, true
+	a, _ := netip.AddrFromSlice(b[:size])
+	return netip.PrefixFrom(a, bits), ok && !a.Is4In6()
 }

@@ -52,7 +52,24 @@ func TestResolve(t *testing.T) {
 		{"9.0.0.10.in-addr.arpa", TypeA, Forward, 0, ""},
 		{"10.in-addr.arpa", 43, Forward, 0, ""},
 		{"1.0.0.10.in-addr.arpa", 43, Forward, 0, ""},
-		{"0.10.in-addr.arpa", TypePTR, Forward, 0, ""},
+		{"0.10.in-addr.arpa", TypePTR, Nothing, 0, ""},
+		{"0.0.10.in-addr.arpa", TypeA, Nothing, 0, ""},
+		{"1.10.in-addr.arpa", TypePTR, Forward, 0, ""},
+		{"00.10.in-addr.arpa", TypePTR, Forward, 0, ""},
+		{"10in-addr.arpa", TypePTR, Forward, 0, ""},
+		{"1.1.0.0.10.in-addr.arpa", TypePTR, Forward, 0, ""},
+		{"0.d.f.ip6.arpa", TypeA, Nothing, 0, ""},
+		{"1.d.f.ip6.arpa", TypeA, Forward, 0, ""},
+		{"arpa", TypeA, Nothing, 0, ""},
+		{"local", TypeA, Nothing, 0, ""},
+		{"sub.weave.local", TypeA, Nothing, 0, ""},
+		{"sub.weave.local", typeNS, Nothing, 0, ""},
+		{"sub", TypeA, Nothing, 0, ""},
+		{"ub.weave.local", TypeA, Unknown, 0, ""},
+		{"x.foo.sub.weave.local", TypeA, Unknown, 0, ""},
+		{"_tcp.weave.local", TypeSRV, Nothing, 0, ""},
+		{"_tcp.web.weave.local", TypeSRV, Nothing, 0, ""},
+		{"_udp.web.weave.local", TypeSRV, Unknown, 0, ""},
 		{"1.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa", TypePTR, Answered, 0, "web.weave.local"},
 		{"example.com", TypeA, Forward, 0, ""},
 		{"xweave.local", TypeA, Forward, 0, ""},
@@ -66,6 +83,27 @@ func TestResolve(t *testing.T) {
 	a := x.Resolve(local, []byte("_http._tcp.web.weave.local"), TypeSRV)
 	if len(a.Targets) != 1 || a.Targets[0] != (Target{"Web.weave.local", netip.MustParseAddr("10.0.0.1"), 80}) {
 		t.Errorf("SRV: %+v", a.Targets)
+	}
+}
+
+// A name that exists only for those below it goes with the last of them.
+func TestEmptyNonTerminalEnds(t *testing.T) {
+	c := newCore(alice, 1)
+	c.Step(start, Add{Records: []Record{rec("a.b.Prod.weave.local", "c1", "10.0.0.1"), rec("c.prod.weave.local", "c2", "10.0.1.1")}})
+	for _, step := range []struct {
+		gone string
+		want [4]Verdict
+	}{
+		{"nobody", [4]Verdict{Nothing, Nothing, Nothing, Nothing}},
+		{"c1", [4]Verdict{Unknown, Nothing, Forward, Nothing}},
+		{"c2", [4]Verdict{Unknown, Unknown, Forward, Forward}},
+	} {
+		c.Step(start, Remove{Ident: step.gone})
+		for i, name := range []string{"b.prod.weave.local", "prod.weave.local", "0.0.10.in-addr.arpa", "0.10.in-addr.arpa"} {
+			if got := c.Index().Resolve(local, []byte(name), TypeA).Verdict; got != step.want[i] {
+				t.Errorf("without %s, %s has the verdict %d, want %d", step.gone, name, got, step.want[i])
+			}
+		}
 	}
 }
 

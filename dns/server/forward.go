@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -31,9 +32,19 @@ func (s *Server) forward(ctx context.Context, msg []byte, limit int) []byte {
 		return nil // the caller has parsed it, and did not ask us
 	}
 	if a := s.inquire(ctx, &q); a != nil {
-		return a.reply(&q, nil, time.Now(), limit)
+		return s.relay(a, &q, nil, time.Now(), limit)
 	}
 	return q.fail(nil, rcodeServFail)
+}
+
+// relay gives a client the answer of another server. That server does not know our names: where its NXDOMAIN would deny some
+// of them (RFC 8020), the client gets an empty answer. NXDOMAIN with answer records is about the target of a CNAME, and stands.
+func (s *Server) relay(f *foreign, q *query, out []byte, now time.Time, limit int) []byte {
+	denies := f.wire[3]&0x0f == rcodeNXDomain && binary.BigEndian.Uint16(f.wire[6:]) == 0
+	if denies && s.cfg.Index.Contradicts(s.cfg.Domain, q.name, q.qtype) {
+		return q.negative(out, 0, s.cfg.Domain, s.ttl)
+	}
+	return f.reply(q, out, now, limit)
 }
 
 // inquire gets the answer to a question, together with others who ask the same

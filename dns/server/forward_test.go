@@ -138,3 +138,33 @@ func TestSeveralUpstreams(t *testing.T) {
 		t.Errorf("nobody answers: %v", r)
 	}
 }
+
+// NXDOMAIN of another server does not deny names of ours below the one that was asked for, also when it comes from the cache.
+func TestForwardedDenialOfOurAncestors(t *testing.T) {
+	up := upstream(t, func(w mdns.ResponseWriter, q *mdns.Msg) {
+		r := new(mdns.Msg).SetRcode(q, mdns.RcodeNameError)
+		r.Ns = append(r.Ns, record(". 60 IN SOA a. b. 1 2 3 4 30"))
+		_ = w.WriteMsg(r)
+	})
+	at := serve(t, Config{Index: names(0), Domain: "weave.corp.internal", TTL: time.Second, Upstreams: &Upstreams{Fixed: []netip.AddrPort{up}}})
+	for _, c := range []struct {
+		name  string
+		qtype uint16
+		rcode int
+	}{
+		{"corp.internal.", mdns.TypeA, 0},
+		{"internal.", mdns.TypeNS, 0},
+		{"0.0.10.in-addr.arpa.", mdns.TypeNS, 0},
+		{"1.0.0.10.in-addr.arpa.", mdns.TypeSOA, 0},
+		{"d.f.ip6.arpa.", mdns.TypeNS, 0},
+		{"internal.", mdns.TypeDS, mdns.RcodeNameError},
+		{"orp.internal.", mdns.TypeA, mdns.RcodeNameError},
+		{"1.0.10.in-addr.arpa.", mdns.TypeNS, mdns.RcodeNameError},
+	} {
+		for _, network := range []string{"udp", "udp", "tcp"} {
+			if r := ask(t, network, at, c.name, c.qtype, 1232); r.Rcode != c.rcode || len(r.Answer) != 0 || len(r.Ns) != 1 {
+				t.Errorf("%s %s: %v", c.name, mdns.TypeToString[c.qtype], r)
+			}
+		}
+	}
+}

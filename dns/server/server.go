@@ -142,7 +142,11 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		w.out = w.q.fail(w.out, rcodeRefused)
 		return w.out, false
 	}
-	a := w.s.told(w.client, w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype), w.q.qtype)
+	all := w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype)
+	a := w.s.told(w.client, all, w.q.qtype)
+	if a.Verdict != all.Verdict { // hidden from the client, unlike perhaps the names below it
+		a.Verdict = w.s.cfg.Index.Absent(w.s.cfg.Domain, w.q.name)
+	}
 	switch {
 	case a.Verdict == dns.Forward:
 		return w.cached(limit)
@@ -178,7 +182,7 @@ func (w *worker) cached(limit int) (out []byte, forward bool) {
 		return nil, true
 	}
 	w.s.counters.cached.Add(1)
-	w.out = f.reply(&w.q, w.out, now, limit)
+	w.out = w.s.relay(f, &w.q, w.out, now, limit)
 	return w.out, false
 }
 

@@ -57,7 +57,7 @@ func (l *Loop) Registered(ident string) ([]Record, error) {
 	if l == nil {
 		return nil, nil
 	}
-	keys, err := l.saved(ident)
+	keys, err := l.saved(ident, "")
 	out := make([]Record, 0, len(keys))
 	for _, k := range keys {
 		out = append(out, Record{k.name, k.addr})
@@ -86,11 +86,14 @@ func (l *Loop) Of(ident string) []string {
 	return out
 }
 
-// saved lists the keys of an ident; "" is all.
-func (l *Loop) saved(ident string) ([]key, error) {
+// saved lists the keys with an ident and a canonical name; "" matches everything.
+func (l *Loop) saved(ident, name string) ([]key, error) {
 	prefix := namePrefix
 	if ident != "" {
-		prefix = keysOf(ident)
+		prefix = keysOf(ident) + name
+	}
+	if ident != "" && name != "" {
+		prefix += "\x00"
 	}
 	saves, err := l.Store.List(prefix)
 	if err != nil {
@@ -98,7 +101,7 @@ func (l *Loop) saved(ident string) ([]key, error) {
 	}
 	var out []key
 	for _, s := range saves {
-		if k, ok := parseKey(s.Key); ok {
+		if k, ok := parseKey(s.Key); ok && (name == "" || k.name == name) {
 			out = append(out, k)
 		}
 	}
@@ -156,14 +159,14 @@ func (l *Loop) Register(ctx context.Context, ident string, names []string, list 
 // everything.
 func (l *Loop) Unregister(ctx context.Context, ident, name string, addr netip.Addr) error {
 	name = dns.Canonical(name)
-	all, err := l.saved(ident)
+	all, err := l.saved(ident, name)
 	if err != nil {
 		return err
 	}
 	var gone []store.Save
 	var whose []string
 	for _, k := range all {
-		if (name == "" || k.name == name) && (!addr.IsValid() || k.addr == addr) {
+		if !addr.IsValid() || k.addr == addr {
 			gone, whose = append(gone, store.Save{Key: k.String()}), append(whose, k.ident)
 		}
 	}
@@ -262,8 +265,15 @@ func (l *Loop) Lookup(name string) []dns.Record {
 	if l == nil {
 		return nil
 	}
-	want := dns.Canonical(l.Cfg.Domain.Qualify(strings.TrimSuffix(name, ".")))
-	return l.living(func(r dns.Record) bool { return dns.Canonical(r.Name) == want })
+	set := l.index.Name([]byte(dns.Canonical(l.Cfg.Domain.Qualify(strings.TrimSuffix(name, ".")))))
+	if set == nil {
+		return nil
+	}
+	out := make([]dns.Record, len(set.Entries))
+	for i, e := range set.Entries {
+		out[i] = *e.Record
+	}
+	return out
 }
 
 // At lists the names that a holder has for an address.
@@ -272,19 +282,9 @@ func (l *Loop) At(ident string, a netip.Addr) []string {
 		return nil
 	}
 	var out []string
-	for _, r := range l.living(func(r dns.Record) bool { return r.Ident == ident && r.Addr == a }) {
-		if !slices.Contains(out, r.Name) {
-			out = append(out, r.Name)
-		}
-	}
-	return out
-}
-
-func (l *Loop) living(fits func(dns.Record) bool) []dns.Record {
-	var out []dns.Record
-	for _, e := range l.index.Entries() {
-		if !e.Dead && fits(*e.Record) {
-			out = append(out, *e.Record)
+	for e := range l.index.At(a) {
+		if e.Ident == ident && !slices.Contains(out, e.Name) {
+			out = append(out, e.Name)
 		}
 	}
 	return out
