@@ -37,6 +37,8 @@ const (
 	Input
 	// Raw decides what is tracked, in a chain of ours before all others.
 	Raw
+	// OfPort is the chain of one forwarded port, see PortChain.
+	OfPort
 )
 
 // Verdict is what a Rule does.
@@ -52,6 +54,8 @@ const (
 	Lead
 	// Untracked is nftables' notrack.
 	Untracked
+	// ByPort jumps to the PortChain of the packet's protocol and destination port, if there is one.
+	ByPort
 )
 
 // Rule is one line of the packet filter. What is empty matches everything.
@@ -158,7 +162,7 @@ func (r Rule) Families() (v4, v6 bool) {
 func (r Rule) String() string {
 	var parts []string
 	add := func(format string, a any) { parts = append(parts, fmt.Sprintf(format, a)) }
-	add("%s:", [...]string{"?", "postrouting", "forward", "foreign", "prerouting", "output", "foreign input", "input", "raw"}[r.Place])
+	add("%s:", [...]string{"?", "postrouting", "forward", "foreign", "prerouting", "output", "foreign input", "input", "raw", "port"}[r.Place])
 	if r.In != "" {
 		add("iifname %q", r.In)
 	}
@@ -192,7 +196,7 @@ func (r Rule) String() string {
 	if r.Led {
 		parts = append(parts, "ct status dnat")
 	}
-	add("%s", [...]string{"?", "return", "masquerade", "accept", "drop", "dnat", "notrack"}[r.Verdict])
+	add("%s", [...]string{"?", "return", "masquerade", "accept", "drop", "dnat", "notrack", "meta l4proto . th dport vmap @ports"}[r.Verdict])
 	if r.Verdict == Lead {
 		add("to %v", r.To)
 	}

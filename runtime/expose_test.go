@@ -33,8 +33,12 @@ func TestExposeRules(t *testing.T) {
 	}
 	keeping := []Exposure{{Prefix: both[0].Prefix, Masquerade: true, KeepSource: true}}
 	names := []NamePort{{ServiceRange(), 53}, {netip.MustParsePrefix("10.9.0.1/32"), 5353}}
+	forwarding := ForwardRules("weave", both, services)
+	for _, c := range PortChains(services) {
+		forwarding = append(forwarding, c.Rules()...)
+	}
 	for name, rules := range map[string][]Rule{
-		"rules-of-nothing": ExposeRules("weave", nil), "rules": ExposeRules("weave", both), "rules-that-keep-sources": ExposeRules("weave", keeping), "rules-of-services": ForwardRules("weave", both, services),
+		"rules-of-nothing": ExposeRules("weave", nil), "rules": ExposeRules("weave", both), "rules-that-keep-sources": ExposeRules("weave", keeping), "rules-of-services": forwarding,
 		"guard-of-nothing": GuardRules("weave", nil, names), "guard": GuardRules("weave", both, names), "bridged": BridgedRules("weave", nil, nil),
 		"bridged-and-led": BridgedRules("weave", nil, services),
 	} {
@@ -170,7 +174,7 @@ func TestForwardRulesShare(t *testing.T) {
 			f.Targets = append(f.Targets, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 1, byte(i)}), 80))
 		}
 		left := 1.0
-		for _, r := range f.rules(Prerouting) {
+		for _, r := range f.rules() {
 			share := left / float64(max(r.Port.OneIn, 1))
 			if share < 0.999/float64(n) || share > 1.001/float64(n) {
 				t.Fatalf("%v gets %v of %d", r.To, share, n)

@@ -1,8 +1,10 @@
 package runtime
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"net/netip"
+	"slices"
 )
 
 // Forwarding leads a port of the host to others, one of them for each connection.
@@ -12,9 +14,9 @@ type Forwarding struct {
 	Targets []netip.AddrPort
 }
 
-// ForwardRules are the rules for ports of the host, in order. Targets of another family than the port's address are left
-// out. Ports of all addresses are not led at service addresses, where containers ask for names. What a container of an exposed subnet sends to another of it by way of the host is masqueraded: the answer would
-// go past the host, and nobody would know it.
+// ForwardRules returns the rules that all forwarded ports share, in order; PortChains returns those of each port. Ports of all addresses
+// are not forwarded at service addresses, where containers ask for names. What a container of an exposed subnet sends to another of it
+// by way of the host is masqueraded: the answer would go past the host, and nobody would know it.
 func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 	if len(list) == 0 {
 		return nil
@@ -29,15 +31,70 @@ func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 	}
 	for _, place := range []Place{Prerouting, Output} {
 		rules = append(rules, Rule{Place: place, Label: "not of names", Destination: serviceRange, Verdict: Return})
-		var all []Rule // after those of one address
+		rules = append(rules, Rule{Place: place, Label: "by port", Verdict: ByPort})
+	}
+	return rules
+}
+
+// PortChain holds the forwardings of one protocol and port. Each has a chain of its own, so that neither a change of one port nor
+// a new connection has to go through the rules of the others.
+type PortChain struct {
+	Proto       string
+	Port        uint16
+	Forwardings []Forwarding // those of one address first
+}
+
+// PortChains groups forwardings by protocol and port. It leaves out targets of another family than the forwarded address.
+func PortChains(list []Forwarding) []PortChain {
+	type key struct {
+		proto string
+		port  uint16
+	}
+	var chains []PortChain
+	index := make(map[key]int, len(list))
+	for _, wildcard := range []bool{false, true} {
 		for _, f := range list {
-			if f.At.Addr().IsUnspecified() {
-				all = append(all, f.rules(place)...)
-			} else {
-				rules = append(rules, f.rules(place)...)
+			if f.At.Addr().IsUnspecified() != wildcard {
+				continue
 			}
+			f.Targets = slices.DeleteFunc(slices.Clone(f.Targets), func(t netip.AddrPort) bool { return t.Addr().Is4() != f.At.Addr().Is4() })
+			k := key{f.Proto, f.At.Port()}
+			if _, ok := index[k]; !ok {
+				index[k] = len(chains)
+				chains = append(chains, PortChain{Proto: k.proto, Port: k.port})
+			}
+			c := &chains[index[k]]
+			c.Forwardings = append(c.Forwardings, f)
 		}
-		rules = append(rules, all...)
+	}
+	return chains
+}
+
+// Name returns PROTO-PORT-HASH. The hash covers addresses and targets, so chains with the same name have the same rules.
+func (c PortChain) Name() string {
+	var text []byte
+	for _, f := range c.Forwardings {
+		text = f.At.AppendTo(append(text, ';'))
+		for _, t := range f.Targets {
+			text = t.AppendTo(append(text, ' '))
+		}
+	}
+	sum := sha256.Sum256(text)
+	return fmt.Sprintf("%s-%d-%x", c.Proto, c.Port, sum[:8])
+}
+
+// Len returns the number of the chain's rules.
+func (c PortChain) Len() (n int) {
+	for _, f := range c.Forwardings {
+		n += len(f.Targets)
+	}
+	return n
+}
+
+// Rules returns the chain's rules, in order.
+func (c PortChain) Rules() (rules []Rule) {
+	for _, f := range c.Forwardings {
+		rules = append(rules, f.rules()...)
 	}
 	return rules
 }
@@ -46,16 +103,10 @@ var loopback4 = netip.MustParsePrefix("127.0.0.0/8")
 
 // rules lead the first connection in n to the first target, of the rest one in n-1 to the second, and so on: each target
 // gets as many.
-func (f Forwarding) rules(place Place) []Rule {
-	var targets []netip.AddrPort
-	for _, t := range f.Targets {
-		if t.Addr().Is4() == f.At.Addr().Is4() {
-			targets = append(targets, t)
-		}
-	}
+func (f Forwarding) rules() []Rule {
 	var out []Rule
-	for i, t := range targets {
-		r := Rule{Place: place, Port: PortMatch{Proto: f.Proto, Port: f.At.Port(), OneIn: len(targets) - i}, To: t, Verdict: Lead}
+	for i, t := range f.Targets {
+		r := Rule{Place: OfPort, Port: PortMatch{Proto: f.Proto, Port: f.At.Port(), OneIn: len(f.Targets) - i}, To: t, Verdict: Lead}
 		switch at := f.At.Addr(); {
 		case !at.IsUnspecified():
 			r.Destination = netip.PrefixFrom(at, at.BitLen())

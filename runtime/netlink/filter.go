@@ -12,7 +12,6 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	mnl "github.com/mdlayher/netlink"
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -58,10 +57,9 @@ type firewall struct {
 }
 
 func (s *space) firewall() (*firewall, error) {
-	deadline := func(c *mnl.Conn) error { return c.SetDeadline(time.Now().Add(filterPatience)) }
-	conn, err := nftables.New(nftables.WithNetNSFd(int(s.file.Fd())), nftables.AsLasting(), nftables.WithSockOptions(deadline))
+	conn, err := libraryConn(int(s.file.Fd()))
 	if err != nil {
-		return nil, fmt.Errorf("open nf_tables: %w", err)
+		return nil, err
 	}
 	accept := nftables.ChainPolicyAccept
 	return &firewall{conn, &nftables.Chain{

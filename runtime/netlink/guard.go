@@ -221,6 +221,7 @@ func (h *Host) guardBatch(b *batch) {
 	}
 	for port, g := range h.guards {
 		b.guardUsual(port, g)
+		b.mayCut()
 	}
 	for _, s := range guardSets {
 		b.newSet(s)
@@ -228,7 +229,10 @@ func (h *Host) guardBatch(b *batch) {
 		for port, g := range h.guards {
 			all = append(all, g.elements(port, s.name)...)
 		}
-		b.elements(unix.NFT_MSG_NEWSETELEM, s.name, all)
+		for some := range slices.Chunk(all, 500) {
+			b.elements(unix.NFT_MSG_NEWSETELEM, s.name, some)
+			b.mayCut()
+		}
 	}
 	b.newBase("prerouting", 0, guardPriority)
 	name := meta(unix.NFT_META_IIFNAME, reg(0))

@@ -3,9 +3,13 @@ package netlink
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
 	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -13,10 +17,15 @@ import (
 // Thousands of rules in one transaction are written here directly: the library would have the kernel acknowledge and repeat each
 // of them. The layout is that of include/uapi/linux/netfilter/nf_tables.h; attributes are those of netlink, numbers big endian.
 const (
-	batchBuffer    = 64 << 20 // bytes: a transaction is one message to the socket
-	batchPatience  = 10 * time.Second
-	elementsAtOnce = 1000 // of a set, in one attribute of at most 64 KiB
+	batchPatience = 10 * time.Second
+	elementsBytes = 60 << 10 // of a set's elements in one message: an attribute holds less than 64 KiB
+	// batchOverhead is what a transaction takes of the send buffer beside its messages: the two marks, and 32 bytes that the kernel keeps.
+	batchOverhead = 2*(unix.NLMSG_HDRLEN+4) + 32
 )
+
+// batchBuffer is the size in bytes that socket buffers are asked to have: a transaction is one message to the socket. The kernel takes
+// memory only for what is queued. Root in a user namespace gets no more than net.core.wmem_max and rmem_max allow. Tests lower it.
+var batchBuffer = 64 << 20
 
 // attrs are netlink attributes being written.
 type attrs struct{ b []byte }
@@ -68,6 +77,33 @@ type batch struct {
 	table    string
 	family   byte // 0: bridge
 	messages []mnl.Message
+	cuts     []int // indexes of the messages before which it may be split, ascending
+	err      error // of encoding; commit returns it
+}
+
+// mayCut allows commit to end a transaction here if the socket cannot hold the whole batch. The table must work in that state.
+func (b *batch) mayCut() { b.cuts = append(b.cuts, len(b.messages)) }
+
+// split returns the fewest transactions that have at most room bytes each.
+func (b *batch) split(room int) ([][]mnl.Message, error) {
+	var parts [][]mnl.Message
+	start, from, used := 0, 0, 0 // the current part has messages[start:from]
+	for _, to := range append(b.cuts, len(b.messages)) {
+		size := batchOverhead
+		for _, m := range b.messages[from:to] {
+			size += unix.NLMSG_HDRLEN + len(m.Data)
+		}
+		if size > room {
+			return nil, fmt.Errorf("the nftables table %s takes %d bytes in one transaction, but the kernel allows %d: raise the sysctl net.core.wmem_max to %[2]d: %[4]w",
+				b.table, size, room, unix.EMSGSIZE)
+		}
+		if used+size > room {
+			parts = append(parts, b.messages[start:from])
+			start, used = from, 0
+		}
+		from, used = to, used+size-batchOverhead
+	}
+	return append(parts, b.messages[start:]), nil
 }
 
 // add puts a message on the batch.
@@ -97,6 +133,10 @@ func (b *batch) newChain(name string) {
 }
 
 func (b *batch) newBase(name string, hook uint32, priority int32) {
+	b.newBaseOfType(name, nftables.ChainTypeFilter, hook, priority)
+}
+
+func (b *batch) newBaseOfType(name string, kind nftables.ChainType, hook uint32, priority int32) {
 	b.add(unix.NFT_MSG_NEWCHAIN, mnl.Create, func(a *attrs) {
 		a.text(unix.NFTA_CHAIN_TABLE, b.table)
 		a.text(unix.NFTA_CHAIN_NAME, name)
@@ -105,7 +145,7 @@ func (b *batch) newBase(name string, hook uint32, priority int32) {
 			a.u32(unix.NFTA_HOOK_PRIORITY, uint32(priority))
 		})
 		a.u32(unix.NFTA_CHAIN_POLICY, 1) // NF_ACCEPT
-		a.text(unix.NFTA_CHAIN_TYPE, "filter")
+		a.text(unix.NFTA_CHAIN_TYPE, string(kind))
 	})
 }
 
@@ -138,6 +178,24 @@ func (b *batch) rule(chain string, exprs ...expression) {
 				})
 			}
 		})
+	})
+}
+
+// ruleOf is rule for the library's expressions, with a comment unless that is empty.
+func (b *batch) ruleOf(chain, comment string, exprs []expr.Any) {
+	b.add(unix.NFT_MSG_NEWRULE, mnl.Create|unix.NLM_F_APPEND, func(a *attrs) {
+		a.text(unix.NFTA_RULE_TABLE, b.table)
+		a.text(unix.NFTA_RULE_CHAIN, chain)
+		a.nest(unix.NFTA_RULE_EXPRESSIONS, func() {
+			for _, e := range exprs {
+				data, err := expr.Marshal(b.family, e)
+				b.err = cmp.Or(b.err, err)
+				a.bytes(unix.NFTA_LIST_ELEM|unix.NLA_F_NESTED, data)
+			}
+		})
+		if comment != "" {
+			a.bytes(unix.NFTA_RULE_USERDATA, userdata.AppendString(nil, userdata.TypeComment, comment))
+		}
 	})
 }
 
@@ -221,13 +279,12 @@ type element struct {
 // elements adds to a set, or takes away from it.
 func (b *batch) elements(kind int, set string, list []element) {
 	for len(list) > 0 {
-		now := list[:min(len(list), elementsAtOnce)]
-		list = list[len(now):]
 		b.add(kind, mnl.Create, func(a *attrs) {
 			a.text(unix.NFTA_SET_ELEM_LIST_TABLE, b.table)
 			a.text(unix.NFTA_SET_ELEM_LIST_SET, set)
 			a.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS, func() {
-				for _, e := range now {
+				for ; len(list) > 0 && len(a.b) < elementsBytes; list = list[1:] {
+					e := list[0]
 					a.nest(unix.NFTA_LIST_ELEM, func() {
 						a.nest(unix.NFTA_SET_ELEM_KEY, func() { a.bytes(unix.NFTA_DATA_VALUE, e.key) })
 						if e.end {
@@ -274,21 +331,38 @@ func (b *batch) delCounter(name string) {
 	})
 }
 
-// nftConn opens a socket for transactions of any size.
-func (h *Host) nftConn() (*mnl.Conn, error) {
-	conn, err := mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: int(h.space.file.Fd())})
+// enlarge gives a socket of nf_tables the largest buffers that the kernel grants.
+func enlarge(conn *mnl.Conn) error {
+	return errors.Join(conn.SetWriteBuffer(batchBuffer), conn.SetReadBuffer(batchBuffer))
+}
+
+// libraryConn opens the library's connection to nf_tables; namespace 0 is the calling thread's. The library has each rule acknowledged
+// and echoed, so batch is the better way for more than a hundred.
+func libraryConn(namespace int) (*nftables.Conn, error) {
+	deadline := func(c *mnl.Conn) error { return c.SetDeadline(time.Now().Add(filterPatience)) }
+	conn, err := nftables.New(nftables.WithNetNSFd(namespace), nftables.AsLasting(), nftables.WithSockOptions(deadline, enlarge))
 	if err != nil {
 		return nil, fmt.Errorf("open nf_tables: %w", err)
 	}
-	if err := conn.SetDeadline(time.Now().Add(batchPatience)); err != nil {
-		conn.Close()
-		return nil, err
-	}
-	_ = conn.SetReadBuffer(watchBuffer) // many errors at once
 	return conn, nil
 }
 
-// commit has the kernel do all of a batch, or nothing.
+// nftConn opens a socket for batches.
+func (h *Host) nftConn() (*mnl.Conn, error) { return h.space.nftConn() }
+
+func (s *space) nftConn() (*mnl.Conn, error) {
+	conn, err := mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: int(s.file.Fd())})
+	if err != nil {
+		return nil, fmt.Errorf("open nf_tables: %w", err)
+	}
+	if err := errors.Join(conn.SetDeadline(time.Now().Add(batchPatience)), enlarge(conn)); err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("open nf_tables: %w", err)
+	}
+	return conn, nil
+}
+
+// commit has the kernel do all of a batch or nothing, unless the batch has to be split: see mayCut.
 func (h *Host) commit(b *batch) error {
 	if len(b.messages) == 0 {
 		return nil
@@ -301,23 +375,55 @@ func (h *Host) commit(b *batch) error {
 	if err := cmp.Or(h.writer, h).wrote.add(conn); err != nil {
 		return fmt.Errorf("open nf_tables: %w", err)
 	}
-	size := 0
-	for i := range b.messages {
-		size += len(b.messages[i].Data) + 16
+	return b.send(conn)
+}
+
+// send commits the batch in as few transactions as the socket allows.
+func (b *batch) send(conn *mnl.Conn) error {
+	if b.err != nil {
+		return fmt.Errorf("encode the nftables table %s: %w", b.table, b.err)
 	}
-	if err := conn.SetWriteBuffer(min(2*size+64<<10, batchBuffer)); err != nil {
-		return fmt.Errorf("make room for %d bytes: %w", size, err)
-	}
-	b.messages[len(b.messages)-1].Header.Flags |= mnl.Acknowledge // errors come anyway, before it
-	sent, err := conn.SendMessages(framed(b.messages))
+	room, err := sendBuffer(conn)
 	if err != nil {
-		return fmt.Errorf("send %d bytes to nf_tables: %w", size, err)
+		return fmt.Errorf("open nf_tables: %w", err)
+	}
+	parts, err := b.split(room)
+	if err != nil {
+		return err
+	}
+	for _, part := range parts {
+		if err := transact(conn, part); err != nil {
+			return fmt.Errorf("change the nftables table %s: %w", b.table, err)
+		}
+	}
+	return nil
+}
+
+// sendBuffer returns the size of a socket's send buffer.
+func sendBuffer(conn *mnl.Conn) (size int, err error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	failed := raw.Control(func(fd uintptr) { size, err = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF) })
+	return size, errors.Join(failed, err)
+}
+
+// transact sends one transaction and waits for its result.
+func transact(conn *mnl.Conn, messages []mnl.Message) error {
+	messages[len(messages)-1].Header.Flags |= mnl.Acknowledge // errors come anyway, before it
+	sent, err := conn.SendMessages(framed(messages))
+	if err != nil {
+		return err
+	}
+	if err := conn.SetDeadline(time.Now().Add(batchPatience)); err != nil { // the kernel has done its work during the send
+		return err
 	}
 	last := sent[len(sent)-2].Header.Sequence
 	for {
 		got, err := conn.Receive()
 		if err != nil {
-			return fmt.Errorf("change the nftables table %s: %w", b.table, err)
+			return err
 		}
 		for _, m := range got {
 			if m.Header.Sequence == last {

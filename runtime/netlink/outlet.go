@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	mnl "github.com/mdlayher/netlink"
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -70,10 +68,9 @@ func ForgetApart(bridge string) error {
 
 // changeApart writes the bridge's table anew; without fill it is gone.
 func changeApart(bridge string, fill func(*nftables.Conn, *nftables.Table)) error {
-	deadline := func(c *mnl.Conn) error { return c.SetDeadline(time.Now().Add(filterPatience)) }
-	conn, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(deadline))
+	conn, err := libraryConn(0)
 	if err != nil {
-		return fmt.Errorf("open nf_tables: %w", err)
+		return err
 	}
 	defer func() { _ = conn.CloseLasting() }()
 	table := &nftables.Table{Name: bridge, Family: nftables.TableFamilyINet}

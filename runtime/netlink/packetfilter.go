@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 	"github.com/google/nftables/xt"
-	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
@@ -25,6 +23,7 @@ import (
 //		chain prerouting  { type nat hook prerouting priority dstnat; policy accept; ... }   with services
 //		chain output      { type nat hook output priority -100; policy accept; ... }
 //		chain input       { type filter hook input priority filter; policy accept; ... }
+//		...                                                                                  see serviceports.go
 //	}
 //
 // A chain that accepts does not keep another from dropping, so that rules that accept also stand at the head of every
@@ -42,6 +41,7 @@ type packetFilter struct {
 	runtime.PacketFilter
 	chains []*nftables.Chain  // those of Others
 	ours   [][]*nftables.Rule // our rules in each of them
+	ports  map[string]int     // uses of the other chains of our table, by name
 
 	warnings []string
 }
@@ -69,28 +69,23 @@ func (h *Host) label(r *nftables.Rule) (string, bool) {
 }
 
 // netfilter opens the host's nf_tables.
-func (h *Host) netfilter() (*nftables.Conn, error) {
-	deadline := func(c *mnl.Conn) error { return c.SetDeadline(time.Now().Add(filterPatience)) }
-	conn, err := nftables.New(nftables.WithNetNSFd(int(h.space.file.Fd())), nftables.AsLasting(), nftables.WithSockOptions(deadline))
-	if err != nil {
-		return nil, fmt.Errorf("open nf_tables: %w", err)
-	}
-	return conn, nil
-}
+func (h *Host) netfilter() (*nftables.Conn, error) { return libraryConn(int(h.space.file.Fd())) }
 
 // assertRules makes what is missing of the rules, our own table first, and takes away what is not wanted any more.
 // Warnings tell of chains of others that cannot be changed.
 func (h *Host) assertRules() (warnings []string, err error) {
 	var rules []runtime.Rule
+	var ports []runtime.PortChain
 	if h.exposing {
+		ports = runtime.PortChains(h.forwardings)
 		// What is led comes first: before a rule drops it, or masquerades by the subnet.
 		rules = append(runtime.ForwardRules(h.cfg.Bridge, h.exposed, h.forwardings), runtime.ExposeRules(h.cfg.Bridge, h.exposed)...)
 		rules = append(rules, runtime.GuardRules(h.cfg.Bridge, h.exposed, h.namePorts())...)
 		rules = append(rules, runtime.BridgedRules(h.cfg.Bridge, h.exposed, h.forwardings)...)
 		rules = slices.DeleteFunc(rules, h.idle)
 	}
-	for range rulePatience {
-		if warnings, err = h.changeRules(rules); err == nil {
+	for try := range rulePatience {
+		if warnings, err = h.changeRules(rules, ports, try == rulePatience-1); err == nil {
 			return warnings, h.keepReach()
 		}
 	}
@@ -108,7 +103,8 @@ func (h *Host) idle(r runtime.Rule) bool {
 
 // changeRules looks at the rules and changes them. Our table and each chain of others are transactions of their own: one
 // that is refused does not keep the others from it. It fails where others have changed what was seen meanwhile.
-func (h *Host) changeRules(rules []runtime.Rule) (warnings []string, err error) {
+// With anew, a change of our table keeps nothing of it.
+func (h *Host) changeRules(rules []runtime.Rule, ports []runtime.PortChain, anew bool) (warnings []string, err error) {
 	conn, err := h.netfilter()
 	if err != nil {
 		return nil, err
@@ -120,10 +116,10 @@ func (h *Host) changeRules(rules []runtime.Rule) (warnings []string, err error) 
 	}
 	warnings = seen.warnings
 	repair := runtime.CheckFilter(rules, seen.PacketFilter)
-	if repair.Own {
-		h.writeTable(conn, rules, seen.Own != nil)
-		if err := conn.Flush(); err != nil {
-			return nil, fmt.Errorf("change the nftables table inet %s: %w", h.cfg.Bridge, err)
+	b := h.tableChange(seen, rules, ports, repair.Own, anew)
+	if repair.Own = len(b.messages) > 0; repair.Own {
+		if err := h.commit(b); err != nil {
+			return nil, err
 		}
 		if err := h.space.run(staleFlows{was: h.forwarded, now: h.forwardings}.remove); err != nil {
 			h.log.Warn("UDP clients may stay with a former target of their port", "err", err)
@@ -157,6 +153,9 @@ func (h *Host) lookAtRules(conn *nftables.Conn) (packetFilter, error) {
 	}
 	if slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == h.cfg.Bridge }) {
 		seen.Own = map[runtime.Place][]string{}
+		if seen.ports, err = h.listPortChains(); err != nil {
+			return seen, err
+		}
 	}
 	all, err := conn.ListChains()
 	if err != nil {
@@ -167,7 +166,7 @@ func (h *Host) lookAtRules(conn *nftables.Conn) (packetFilter, error) {
 		family, counts := others[c.Table.Family]
 		own := c.Table.Name == h.cfg.Bridge && c.Table.Family == nftables.TableFamilyINet
 		place := foreignPlace(c)
-		if !own && (place == 0 || !counts) {
+		if own && placeOf(c.Name) == 0 || !own && (place == 0 || !counts) {
 			continue
 		}
 		rules, err := conn.GetRules(c.Table, c)
@@ -179,7 +178,7 @@ func (h *Host) lookAtRules(conn *nftables.Conn) (packetFilter, error) {
 			continue
 		}
 		if own {
-			seen.Own[placeOf(c)] = h.labels(rules)
+			seen.Own[placeOf(c.Name)] = h.labels(rules)
 			continue
 		}
 		watched[chainID{byte(c.Table.Family), c.Table.Name, c.Name}] = true
@@ -222,9 +221,9 @@ var hooks = map[runtime.Place]hook{
 }
 
 // placeOf tells which of our chains this is; 0 for one that is none of them.
-func placeOf(c *nftables.Chain) runtime.Place {
+func placeOf(chain string) runtime.Place {
 	for place, k := range hooks {
-		if k.name == c.Name {
+		if k.name == chain {
 			return place
 		}
 	}
@@ -277,25 +276,51 @@ func closed(c *nftables.Chain, rules []*nftables.Rule) bool {
 	return false
 }
 
-// writeTable makes our table anew, or takes it away where there are no rules.
-func (h *Host) writeTable(conn *nftables.Conn, rules []runtime.Rule, there bool) {
-	if there {
-		conn.DelTable(h.table())
+// tableChange returns the batch that gives our table these rules and ports; it is empty if the table has them. Without rules the table
+// goes. stale says that the chains at hooks are not as wanted. Chains of unchanged ports stay, unless the table is damaged or anew is set.
+func (h *Host) tableChange(seen packetFilter, rules []runtime.Rule, ports []runtime.PortChain, stale, anew bool) *batch {
+	b := &batch{table: h.cfg.Bridge, family: unix.NFPROTO_INET}
+	diff, intact := diffPorts(ports, seen.ports)
+	switch {
+	case !stale && intact && diff.none():
+		return b
+	case anew || !intact || len(ports) == 0 || len(seen.ports) == 0: // the map of ports comes and goes with the table
+		if seen.Own != nil {
+			b.delTable()
+		}
+		if len(rules) == 0 {
+			return b
+		}
+		b.newTable()
+		if len(ports) > 0 {
+			b.newSet(portsMap)
+		}
+		h.writeHooks(b, rules)
+		diff = portDiff{add: ports}
+	case stale:
+		for place := range seen.Own {
+			b.flushRules(hooks[place].name)
+			b.delChain(hooks[place].name)
+		}
+		h.writeHooks(b, rules)
 	}
-	if len(rules) == 0 {
-		return
-	}
-	table := conn.AddTable(h.table())
-	chains := map[runtime.Place]*nftables.Chain{}
+	h.writePorts(b, diff)
+	return b
+}
+
+// writeHooks adds our chains at hooks, with their rules.
+func (h *Host) writeHooks(b *batch, rules []runtime.Rule) {
+	made := map[runtime.Place]bool{}
 	for _, r := range rules {
 		k, ours := hooks[r.Place]
 		if !ours {
 			continue
 		}
-		if chains[r.Place] == nil {
-			chains[r.Place] = conn.AddChain(&nftables.Chain{Table: table, Name: k.name, Type: k.kind, Hooknum: k.num, Priority: k.priority})
+		if !made[r.Place] {
+			made[r.Place] = true
+			b.newBaseOfType(k.name, k.kind, uint32(*k.num), int32(*k.priority))
 		}
-		conn.AddRule(h.rule(chains[r.Place], r))
+		b.ruleOf(k.name, h.comment(r.Label), ruleExprs(r, true))
 	}
 }
 

@@ -61,6 +61,9 @@ func ruleExprs(r runtime.Rule, both bool) []expr.Any {
 	if r.Led {
 		out = append(out, ctBits(expr.CtKeySTATUS, ctStatusDNAT)...)
 	}
+	if r.Verdict == runtime.ByPort {
+		return append(out, byPort()...)
+	}
 	out = append(out, &expr.Counter{})
 	if r.Verdict == runtime.Lead {
 		return append(out, lead(r)...)

@@ -35,22 +35,22 @@ func (h *Host) LeadVirtual(t runtime.Target, services []runtime.VirtualService) 
 		return err
 	}
 	defer s.close()
-	f, err := s.firewall()
+	conn, err := s.nftConn()
 	if err != nil {
 		return err
 	}
-	defer f.close()
-	table := f.AddTable(&nftables.Table{Name: virtualTable, Family: nftables.TableFamilyIPv4})
-	chain := f.AddChain(&nftables.Chain{
-		Table: table, Name: "output", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityNATDest,
-	})
-	f.FlushChain(chain)
+	defer conn.Close()
+	b := &batch{table: virtualTable, family: unix.NFPROTO_IPV4}
+	b.newTable()
+	b.newBaseOfType("output", nftables.ChainTypeNAT, unix.NF_INET_LOCAL_OUT, int32(*nftables.ChainPriorityNATDest))
+	b.flushRules("output")
 	for _, v := range services {
 		for i, to := range v.Targets {
-			f.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: leadOne(v.Address, to, len(v.Targets)-i)})
+			b.ruleOf("output", "", leadOne(v.Address, to, len(v.Targets)-i))
+			b.mayCut()
 		}
 	}
-	if err := f.Flush(); err != nil {
+	if err := b.send(conn); err != nil {
 		return fmt.Errorf("lead virtual addresses: %w", err)
 	}
 	if err := s.run(func() error {
