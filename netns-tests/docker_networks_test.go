@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -43,6 +46,55 @@ func findsByName(t *testing.T, m *lab.Machine, from, to string) {
 	})
 }
 
+// listenerOf returns the process that listens at a unix socket.
+func listenerOf(t *testing.T, path string) int {
+	t.Helper()
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	must(t, err)
+	defer unix.Close(fd)
+	must(t, unix.Connect(fd, &unix.SockaddrUnix{Name: path}))
+	cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	must(t, err)
+	if cred.Pid <= 0 {
+		t.Fatalf("the process at %s is in another PID namespace", path)
+	}
+	return int(cred.Pid)
+}
+
+// findsNameBeforeDaemon stops the daemon from the moment that Docker moves a new container's interface until the container has sent its
+// first query. A busy daemon is as late.
+func findsNameBeforeDaemon(t *testing.T, m *lab.Machine, name string) {
+	pid := listenerOf(t, m.ProxySocket())
+	changes, done := make(chan netlink.LinkUpdate, 256), make(chan struct{})
+	defer close(done)
+	must(t, m.Host.Do(func() error { return netlink.LinkSubscribe(changes, done) }))
+	result := make(chan lab.Result, 1)
+	go func() {
+		result <- m.Docker("run", "--rm", "--net", "weave", lab.ImageName, "ping", "-c1", "-W20", name)
+	}()
+	for moved := false; !moved; {
+		select {
+		case c := <-changes:
+			moved = c.Header.Type == unix.RTM_DELLINK && strings.HasPrefix(c.Attrs().Name, "vethwecl")
+		case r := <-result:
+			t.Fatalf("no interface was moved: %v", r)
+		}
+	}
+	must(t, unix.Kill(pid, unix.SIGSTOP))
+	// Docker 28 starts the program without another call of the driver. Others may wait for the daemon, which shows nothing but is no fault.
+	err := lab.Eventually(soon, func() error {
+		if r := m.Run("sh", "-c", "pid=$(pgrep -x ping) && grep -q ':0035 ' /proc/$pid/net/udp"); r.RC != 0 {
+			return fmt.Errorf("the container has sent no query: %v", r)
+		}
+		return nil
+	})
+	must(t, unix.Kill(pid, unix.SIGCONT))
+	if err != nil {
+		t.Log(err)
+	}
+	good(t, <-result)
+}
+
 // Containers of `docker run --net=weave` on two hosts reach each other by name, without a flag or the proxy.
 func TestDockerNetworks(t *testing.T) {
 	ms := dockers(t, 2)
@@ -57,6 +109,7 @@ func TestDockerNetworks(t *testing.T) {
 	for _, name := range []string{"web", "shop", "web.weave.local"} { // at once, not after a while
 		good(t, two.Docker("run", "--rm", "--net", "weave", lab.ImageName, "ping", "-c1", "-W5", name))
 	}
+	t.Run("slow daemon", func(t *testing.T) { findsNameBeforeDaemon(t, two, "shop") })
 	good(t, two.Docker("run", "-d", "--name", "db", "--net", "weave", "--hostname", "store.weave.local", lab.ImageName))
 	findsByName(t, one, "web", "store.weave.local")
 	t.Run("addresses", func(t *testing.T) {

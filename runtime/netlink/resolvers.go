@@ -163,6 +163,62 @@ func (s *space) openLoopback(f *firewall, was, want bool) error {
 
 var loopbacks = netip.MustParsePrefix("127.0.0.0/8")
 
+// RedirectEarly redirects the queries of a namespace for these name servers before it has its interface. It reports false and changes
+// nothing if the namespace has another interface that is up: its programs may be using their servers.
+func (h *Host) RedirectEarly(t runtime.Target, servers []netip.Addr) (bool, error) {
+	s, err := h.enter(t)
+	if err != nil {
+		return false, err
+	}
+	defer s.close()
+	links, err := retry(s.LinkList)
+	if err != nil || slices.ContainsFunc(links, func(l vnl.Link) bool { return l.Attrs().Flags&(net.FlagUp|net.FlagLoopback) == net.FlagUp }) {
+		return false, err
+	}
+	err = s.redirectDNS(nil, servers, nil)
+	return err == nil, err
+}
+
+// UndoRedirect takes back RedirectEarly where the interface has not come.
+func (h *Host) UndoRedirect(t runtime.Target, servers []netip.Addr) error {
+	s, err := h.enter(t)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	return s.redirectDNS(servers, nil, nil)
+}
+
+// ForgetQueries deletes a namespace's tracked UDP flows to these name servers that are not redirected. The kernel translates a flow at its
+// first packet, and resolvers retry from the same port.
+func (h *Host) ForgetQueries(t runtime.Target, servers []netip.Addr) error {
+	if len(servers) == 0 {
+		return nil
+	}
+	s, err := h.enter(t)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if count, _ := s.readSysctl("net/netfilter/nf_conntrack_count"); count == "0" { // a dump walks the table of all namespaces
+		return nil
+	}
+	return s.run(func() error {
+		_, err := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, strayQueries(servers))
+		return err
+	})
+}
+
+// strayQueries matches UDP flows to these name servers that do not reach ours.
+type strayQueries []netip.Addr
+
+// MatchConntrackFlow implements vnl.CustomConntrackFilter.
+func (q strayQueries) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
+	to, _ := netip.AddrFromSlice(flow.Forward.DstIP)
+	from, _ := netip.AddrFromSlice(flow.Reverse.SrcIP)
+	return flow.Forward.Protocol == unix.IPPROTO_UDP && flow.Forward.DstPort == 53 && slices.Contains(q, to.Unmap()) && from.Unmap() != runtime.ServiceAddress()
+}
+
 func (s *space) routeServers(was, want []netip.Addr, link vnl.Link) error {
 	route := func(a netip.Addr) *vnl.Route {
 		return &vnl.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(netip.PrefixFrom(a, a.BitLen())), Scope: vnl.SCOPE_LINK}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 	"time"
@@ -62,8 +63,50 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	}
 	j.Prefix = runtime.Inner
 	free, routed := j.Move, slices.Contains(j.Routes, runtime.ServiceRange())
-	w.g.Go(func() error { w.awaitSandbox(w.ctx, p, free, routed); return nil })
+	to := ports.Placing{Routed: routed, Resolvers: w.resolversOf(p)}
+	early := routed && w.redirectEarly(t, to.Resolvers)
+	w.g.Go(func() error {
+		switch placed, ok := w.awaitSandbox(w.ctx, p, free, to); {
+		case ok:
+			if !early {
+				w.forgetQueries(placed, to.Resolvers)
+			}
+			w.announceMoved(w.ctx, placed, p.MAC)
+		case early && len(w.Ports.In(t)) == 0:
+			_ = w.Bridge.UndoRedirect(t, to.Resolvers) // the namespace is usually gone
+		}
+		return nil
+	})
 	return j, nil
+}
+
+// resolversOf returns the name servers for which weave answers in the container of a lent port, until that container is known.
+func (cs *Containers) resolversOf(p ports.Port) []netip.Addr {
+	if cs.Cfg.Engines.WithoutDNS || p.Endpoint.Driver == ports.Swarm {
+		return nil
+	}
+	servers, _ := cs.redirectable("nameserver "+runtime.Embedded().String(), true)
+	return servers
+}
+
+// redirectEarly redirects a new container's queries while dockerd still waits for Join, and reports whether it did. dockerd starts the
+// program without waiting for awaitSandbox. Before Docker 28 the namespace does not exist yet.
+func (cs *Containers) redirectEarly(t runtime.Target, servers []netip.Addr) bool {
+	if t.ID.IsZero() || len(servers) == 0 {
+		return false
+	}
+	done, err := cs.Bridge.RedirectEarly(t, servers)
+	if err != nil {
+		cs.Log.Debug("a container's first queries may go to others", "target", t.Text, "err", err)
+	}
+	return done
+}
+
+// forgetQueries lets the retry of a query that preceded the redirection reach weave.
+func (cs *Containers) forgetQueries(t runtime.Target, servers []netip.Addr) {
+	if err := cs.Bridge.ForgetQueries(t, servers); err != nil {
+		cs.Log.Debug("a container's first queries may stay with others", "target", t.Text, "err", err)
+	}
 }
 
 // Leave and DeleteEndpoint finish even if dockerd stops waiting: it does not ask again.
@@ -92,7 +135,7 @@ func (cs *Containers) knowEndpoints(ctx context.Context, c runtime.Container) er
 		}
 		cs.identify(c)
 		cs.Ports.Assign(e.ID, c.ID)
-		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placing{Target: t}); err != nil {
+		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placing{Target: t, Resolvers: cs.resolversOf(p)}); err != nil {
 			return err
 		}
 		if p.Endpoint.Driver == ports.Swarm || c.Labels[runtime.LabelDNS] == "false" { // only Docker knows a swarm's names
@@ -108,25 +151,21 @@ func (cs *Containers) knowEndpoints(ctx context.Context, c runtime.Container) er
 	return nil
 }
 
-// awaitSandbox completes a lent interface as soon as dockerd has moved it: then its program, which starts a moment later, finds names at once. The
-// container is known when that runs. free is the interface's name until then.
-func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free string, routed bool) {
+// awaitSandbox completes a lent interface as soon as dockerd has moved it, and returns its namespace. The container is known only when its
+// program runs. free is the interface's name until the move.
+func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free string, to ports.Placing) (t runtime.Target, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, sandboxTime)
 	defer cancel()
-	to := ports.Placing{Routed: routed}
-	if !cs.Cfg.Engines.WithoutDNS && p.Endpoint.Driver != ports.Swarm {
-		to.Resolvers, _ = cs.redirectable("nameserver "+runtime.Embedded().String(), true)
-	}
 	look := time.NewTicker(sandboxPoll)
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return
+			return t, false
 		case <-look.C:
 		}
 		if now, _ := cs.Ports.Endpoint(p.Endpoint.ID); now.Endpoint.Sandbox == "" { // the start has failed
-			return
+			return t, false
 		}
 		if netlink.HasLink(free) { // what follows would keep dockerd from its work
 			continue
@@ -138,11 +177,10 @@ func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free strin
 		there, err := cs.Ports.Moved(ctx, p.Endpoint.ID, to)
 		if err != nil {
 			cs.Log.Info("an interface of Docker's is looked at again when its container runs", "err", err)
-			return
+			return t, false
 		}
 		if there {
-			cs.announceMoved(ctx, to.Target, p.MAC)
-			return
+			return to.Target, true
 		}
 	}
 }
