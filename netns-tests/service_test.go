@@ -366,3 +366,28 @@ func TestServiceRefusals(t *testing.T) {
 		t.Errorf("reset left %s of %s", got, before)
 	}
 }
+
+// More services than fit a socket's default buffer work, and come back with the exposed address when the kernel has lost them.
+func TestServiceMany(t *testing.T) {
+	l := newLab(t, lab.Config{Hosts: 2})
+	one, outside := l.Hosts[0], l.Hosts[1]
+	launch(t, one)
+	c, ip := attached(t, one, "--name", "web")
+	greets(t, c.NS, ":80", "one.")
+	gateway := strings.TrimSpace(run(t, one, "expose"))
+	run(t, one, "service", "import", "db:5432", ip+":80")
+	for port := 10000; port < 10070; port++ {
+		run(t, one, "service", "export", fmt.Sprint(port), "web:80")
+	}
+	run(t, one, "stop")
+	nft(t, one, "flush", "ruleset")
+	system(t, one.NS, "ip", "address", "flush", "dev", "weave")
+	launch(t, one)
+	greeted(t, outside.NS, one.IP+":10000", "one.")
+	greeted(t, outside.NS, "["+one.IP6+"]:10069", "one.")
+	resolves(t, c, "db.weave.local.", gateway)
+	listing := nft(t, one, "-s", "list", "table", "inet", "weave")
+	if r := one.Run(t.Context(), nil, listing, "nft", "--check", "-f", "-"); r.RC != 0 {
+		t.Errorf("nft cannot read what it lists: %v", r)
+	}
+}

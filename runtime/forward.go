@@ -50,14 +50,16 @@ func PortChains(list []Forwarding) []PortChain {
 		proto string
 		port  uint16
 	}
-	var chains []PortChain
+	chains := make([]PortChain, 0, len(list))
 	index := make(map[key]int, len(list))
 	for _, wildcard := range []bool{false, true} {
 		for _, f := range list {
 			if f.At.Addr().IsUnspecified() != wildcard {
 				continue
 			}
-			f.Targets = slices.DeleteFunc(slices.Clone(f.Targets), func(t netip.AddrPort) bool { return t.Addr().Is4() != f.At.Addr().Is4() })
+			if other := func(t netip.AddrPort) bool { return t.Addr().Is4() != f.At.Addr().Is4() }; slices.ContainsFunc(f.Targets, other) {
+				f.Targets = slices.DeleteFunc(slices.Clone(f.Targets), other)
+			}
 			k := key{f.Proto, f.At.Port()}
 			if _, ok := index[k]; !ok {
 				index[k] = len(chains)
@@ -72,7 +74,7 @@ func PortChains(list []Forwarding) []PortChain {
 
 // Name returns PROTO-PORT-HASH. The hash covers addresses and targets, so chains with the same name have the same rules.
 func (c PortChain) Name() string {
-	var text []byte
+	text := make([]byte, 0, 256)
 	for _, f := range c.Forwardings {
 		text = f.At.AppendTo(append(text, ';'))
 		for _, t := range f.Targets {

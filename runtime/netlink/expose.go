@@ -50,6 +50,9 @@ func (h *Host) Forward(list []runtime.Forwarding) error {
 	if !h.exposing {
 		return nil
 	}
+	if h.switchPorts() && h.keepReach() == nil {
+		return nil
+	}
 	if _, err := h.assertRules(); err != nil {
 		return fmt.Errorf("forward: %w", err)
 	}

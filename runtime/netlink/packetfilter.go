@@ -121,9 +121,7 @@ func (h *Host) changeRules(rules []runtime.Rule, ports []runtime.PortChain, anew
 		if err := h.commit(b); err != nil {
 			return nil, err
 		}
-		if err := h.space.run(staleFlows{was: h.forwarded, now: h.forwardings}.remove); err != nil {
-			h.log.Warn("UDP clients may stay with a former target of their port", "err", err)
-		}
+		h.removeStaleFlows()
 	}
 	h.forwarded = h.forwardings
 	for _, i := range repair.Others {

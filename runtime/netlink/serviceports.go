@@ -131,6 +131,27 @@ func diffPorts(want []runtime.PortChain, seen map[string]int) (d portDiff, intac
 	return d, true
 }
 
+// switchPorts changes the chains of ports from those that were written last, without reading the table, and reports whether it did.
+// The first and the last port change other rules too.
+func (h *Host) switchPorts() bool {
+	if len(h.forwarded) == 0 || len(h.forwardings) == 0 {
+		return false
+	}
+	written := make(map[string]int, len(h.forwarded))
+	for _, c := range runtime.PortChains(h.forwarded) {
+		written[c.Name()] = c.Len() + 1
+	}
+	diff, _ := diffPorts(runtime.PortChains(h.forwardings), written)
+	b := &batch{table: h.cfg.Bridge, family: unix.NFPROTO_INET}
+	h.writePorts(b, diff)
+	if h.commit(b) != nil { // somebody has changed the table
+		return false
+	}
+	h.removeStaleFlows()
+	h.forwarded = h.forwardings
+	return true
+}
+
 // writePorts adds a diff to the batch, which may be cut anywhere but within the switch of a port.
 func (h *Host) writePorts(b *batch, d portDiff) {
 	remove := func(k portKey) {

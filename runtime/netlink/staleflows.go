@@ -15,9 +15,17 @@ import (
 // flow at its first packet, and a client that keeps sending keeps the flow alive.
 type staleFlows struct{ was, now []runtime.Forwarding }
 
+// removeStaleFlows follows a change of the rules from h.forwarded to h.forwardings.
+func (h *Host) removeStaleFlows() {
+	if err := h.space.run(staleFlows{was: h.forwarded, now: h.forwardings}.remove); err != nil {
+		h.log.Warn("UDP clients may stay with a former target of their port", "err", err)
+	}
+}
+
 // remove deletes them in the calling thread's namespace.
 func (s staleFlows) remove() error {
-	if !slices.ContainsFunc(slices.Concat(s.was, s.now), func(f runtime.Forwarding) bool { return f.Proto == "udp" }) {
+	udp := func(f runtime.Forwarding) bool { return f.Proto == "udp" }
+	if !slices.ContainsFunc(s.was, udp) && !slices.ContainsFunc(s.now, udp) {
 		return nil
 	}
 	_, err4 := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, s)

@@ -36,6 +36,13 @@ func (b *bridgePorts) Close() { b.relay.Close() }
 
 // splitLoopback tells what the kernel forwards from what it does not. A port of all addresses is both.
 func splitLoopback(list []runtime.Forwarding) (forwarded, carried []runtime.Forwarding) {
+	forwarded, carried = make([]runtime.Forwarding, 0, len(list)), make([]runtime.Forwarding, 0, len(list))
+	both := map[carriedKey][]netip.AddrPort{} // targets of both families: who connects to localhost may take either
+	for _, f := range list {
+		if f.At.Addr().IsUnspecified() {
+			both[portKey(f)] = append(both[portKey(f)], f.Targets...)
+		}
+	}
 	for _, f := range list {
 		at := f.At.Addr()
 		loop := at.IsLoopback() || slices.ContainsFunc(f.Targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() })
@@ -47,7 +54,7 @@ func splitLoopback(list []runtime.Forwarding) (forwarded, carried []runtime.Forw
 			carried = append(carried, f)
 		case at.IsUnspecified():
 			f.At = netip.AddrPortFrom(loopbackOf(at), f.At.Port())
-			f.Targets = targetsOfPort(list, f)
+			f.Targets = both[portKey(f)]
 			carried = append(carried, f)
 		}
 	}
@@ -61,13 +68,7 @@ func loopbackOf(a netip.Addr) netip.Addr {
 	return netip.IPv6Loopback()
 }
 
-// targetsOfPort are those of both families: who connects to localhost may take either.
-func targetsOfPort(list []runtime.Forwarding, port runtime.Forwarding) []netip.AddrPort {
-	var all []netip.AddrPort
-	for _, f := range list {
-		if f.Proto == port.Proto && f.At.Port() == port.At.Port() && f.At.Addr().IsUnspecified() {
-			all = append(all, f.Targets...)
-		}
-	}
-	return all
+// portKey returns a forwarding's protocol and port, without its address.
+func portKey(f runtime.Forwarding) carriedKey {
+	return carriedKey{f.Proto, netip.AddrPortFrom(netip.Addr{}, f.At.Port())}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -147,7 +146,7 @@ func (s *Services) look(ctx context.Context) error {
 	if len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0 && len(s.named) == 0 {
 		return nil
 	}
-	return s.settle(ctx, false)
+	return s.settle(ctx, scope{every: true})
 }
 
 // AddService implements api.PortServices. One that is there with the same targets stays.
@@ -194,7 +193,7 @@ func (s *Services) RemoveService(ctx context.Context, id api.ServiceID) error {
 
 // ListServices is what the last look has found.
 func (s *Services) ListServices() []api.ServiceTarget {
-	if shown := s.shown.Load(); shown != nil {
+	if shown := s.shown.Load(); shown != nil && len(*shown) > 0 {
 		return *shown
 	}
 	return nil
@@ -207,7 +206,7 @@ func (s *Services) SurveyServices(ctx context.Context) (list []api.ServiceTarget
 	if len(s.saved.List) == 0 {
 		return nil, nil
 	}
-	if err := s.settle(ctx, true); err != nil && ctx.Err() == nil {
+	if err := s.settle(ctx, scope{every: true, quiet: true}); err != nil && ctx.Err() == nil {
 		warnings = strings.Split(err.Error(), "\n")
 	}
 	return s.ListServices(), warnings
@@ -279,7 +278,7 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	var warnings []string
 	err := s.save()
 	if err == nil {
-		err = s.settle(ctx, false)
+		err = s.settle(ctx, scope{only: added})
 	}
 	for i := 0; err == nil && i < len(added); i++ {
 		var more []string
@@ -293,7 +292,7 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	if again := s.save(); again != nil {
 		s.host.Log.Warn("the services before could not be saved", "err", again)
 	}
-	if again := s.settle(ctx, false); again != nil {
+	if again := s.settle(ctx, scope{}); again != nil {
 		s.host.Log.Warn("the services before could not be restored", "err", again)
 	}
 	return nil, err
@@ -341,13 +340,11 @@ func (s *Services) save() error {
 	return s.host.Store.Update([]store.Save{{Key: keyServices, Value: text}})
 }
 
-// settle looks the targets up, tries them, and has the ports and the catalogue
-// agree. all says that every target is tried; see survey.
-func (s *Services) settle(ctx context.Context, all bool) error {
-	states := s.survey(ctx, s.saved.List, all)
-	var shown []api.ServiceTarget
-	var forwarded []runtime.Forwarding
-	var named []namedAddress
+// settle surveys the targets in scope, and has all ports and the catalogue agree with the result.
+func (s *Services) settle(ctx context.Context, sc scope) error {
+	states := s.survey(ctx, s.saved.List, sc)
+	room := 2 * len(s.saved.List) // both families
+	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]runtime.Forwarding, 0, room), make([]namedAddress, 0, room)
 	exposed := s.host.Exposed()
 	for i, service := range s.saved.List {
 		shown = append(shown, showTargets(service, states[i])...)
@@ -356,7 +353,7 @@ func (s *Services) settle(ctx context.Context, all bool) error {
 	}
 	s.shown.Store(&shown)
 	var err error
-	if !reflect.DeepEqual(forwarded, s.saved.Forwarded) {
+	if !slices.EqualFunc(forwarded, s.saved.Forwarded, sameForwarding) {
 		if err = s.forward.Forward(forwarded); err != nil {
 			forwarded = nil // whatever of it is forwarded
 		}
@@ -366,29 +363,37 @@ func (s *Services) settle(ctx context.Context, all bool) error {
 	return errors.Join(err, s.name(ctx, named))
 }
 
+func sameForwarding(a, b runtime.Forwarding) bool {
+	return a.Proto == b.Proto && a.At == b.At && slices.Equal(a.Targets, b.Targets)
+}
+
 // name makes the catalogue have these names of imports and no others.
 func (s *Services) name(ctx context.Context, want []namedAddress) error {
 	if s.host.Names == nil {
 		return nil
 	}
+	wanted, had := make(map[namedAddress]bool, len(want)), make(map[namedAddress]bool, len(s.named))
 	for i := range want {
 		want[i].name = dns.Canonical(s.host.Cfg.Names.Domain.Qualify(want[i].name))
+		wanted[want[i]] = true
 	}
-	for _, had := range s.named {
-		if !slices.Contains(want, had) {
-			if err := s.host.Names.Unregister(ctx, serviceIdent, had.name, had.addr); err != nil {
-				return err
-			}
-		}
-	}
-	for _, one := range want {
-		if slices.Contains(s.named, one) {
+	for _, one := range s.named {
+		if had[one] = true; wanted[one] {
 			continue
 		}
-		list := []netip.Prefix{netip.PrefixFrom(one.addr, one.addr.BitLen())}
-		if err := s.host.Names.Register(ctx, serviceIdent, []string{one.name}, list); err != nil {
+		if err := s.host.Names.Unregister(ctx, serviceIdent, one.name, one.addr); err != nil {
 			return err
 		}
+	}
+	var added []dns.Record
+	for _, one := range want {
+		if !had[one] {
+			had[one] = true
+			added = append(added, dns.Record{Name: one.name, Ident: serviceIdent, Addr: one.addr})
+		}
+	}
+	if err := s.host.Names.Add(ctx, added); err != nil {
+		return err
 	}
 	s.named = want
 	return nil

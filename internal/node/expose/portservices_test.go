@@ -136,3 +136,22 @@ func TestRecallPublished(t *testing.T) {
 		}
 	}
 }
+
+// A change tries the targets of the changed service, and leaves the others to the periodic survey.
+func TestSurveyScope(t *testing.T) {
+	service := func(name, target string) api.PortService {
+		return api.PortService{ServiceID: api.ServiceID{Proto: "tcp", Name: name}, Targets: []string{target}}
+	}
+	list := []api.PortService{service("a", "127.0.0.1:1"), service("b", "127.0.0.2:1")}
+	h := newHealth(&Exposure{})
+	for _, step := range []struct {
+		sc   scope
+		want [2]int // tries after the first; each fails
+	}{{scope{}, [2]int{0, 0}}, {scope{only: list[1:]}, [2]int{0, 1}}, {scope{every: true}, [2]int{1, 2}}} {
+		for i, states := range h.survey(t.Context(), list, step.sc) {
+			if got := h.failed[destination{states[0].at, true}] - failuresToDown; got != step.want[i] {
+				t.Errorf("after %+v, %s was tried again %d times, want %d", step.sc, list[i].Name, got, step.want[i])
+			}
+		}
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime"
 )
@@ -21,7 +23,8 @@ const (
 	tryPatience    = time.Second // for a connection to a target
 	lookupPatience = 2 * time.Second
 	lookupLasts    = 30 * time.Second // what a name server of the host's said
-	failuresToDown = 2                // in a row, of a target that was up
+	lookupsAtOnce  = 16
+	failuresToDown = 2 // in a row, of a target that was up
 )
 
 // targetState is a target, as the user wrote it, with one address.
@@ -36,6 +39,24 @@ type health struct {
 	host   *Exposure
 	failed map[destination]int // failures in a row; absent: never tried
 	hosts  map[string]hostLookup
+	found  map[targetText][]netip.AddrPort // by the last survey
+}
+
+// targetText is a target as the user wrote it. That of an import is looked up outside the network.
+type targetText struct {
+	text     string
+	imported bool
+}
+
+// scope says which services a survey looks up and tries anew. Targets that no survey has seen are in every scope.
+type scope struct {
+	every bool              // all services
+	only  []api.PortService // or these
+	quiet bool              // also try published ports with a single target
+}
+
+func (sc scope) has(s api.PortService) bool {
+	return sc.every || slices.ContainsFunc(sc.only, func(one api.PortService) bool { return one.ServiceID == s.ServiceID })
 }
 
 type hostLookup struct {
@@ -47,15 +68,16 @@ func newHealth(host *Exposure) health {
 	return health{host: host, failed: map[destination]int{}, hosts: map[string]hostLookup{}}
 }
 
-// survey looks up the targets of all services, and tries those of TCP at once. A published port with a single target is tried when it
-// is new and when all is true: no choice depends on it, and some programs take it amiss when somebody connects without a word
-// every few seconds.
-func (h *health) survey(ctx context.Context, list []api.PortService, all bool) [][]targetState {
+// survey looks up the targets of the services in scope, and tries those of TCP at once. It returns the targets of all services. A published
+// port with a single target is tried only when it is new or the scope says so: no choice depends on it, and some programs take it amiss
+// when somebody connects without a word every few seconds.
+func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [][]targetState {
+	h.find(ctx, list, sc)
 	out := make([][]targetState, len(list))
 	tries := map[destination]bool{} // whether to try it anew
 	for i, s := range list {
 		for _, text := range s.Targets {
-			addrs := h.resolve(ctx, s, text)
+			addrs := h.found[targetText{text, s.Imported()}]
 			if len(addrs) == 0 {
 				out[i] = append(out[i], targetState{text: text, state: stateDown})
 			}
@@ -66,7 +88,7 @@ func (h *health) survey(ctx context.Context, list []api.PortService, all bool) [
 		if s.Proto != "tcp" {
 			continue
 		}
-		often := all || !s.Published || hasChoice(out[i])
+		often := sc.has(s) && (sc.quiet || !s.Published || hasChoice(out[i]))
 		for _, t := range out[i] {
 			if to := (destination{t.at, s.Imported()}); t.at.IsValid() {
 				_, known := h.failed[to]
@@ -83,6 +105,26 @@ func (h *health) survey(ctx context.Context, list []api.PortService, all bool) [
 		}
 	}
 	return out
+}
+
+// find updates the addresses of all targets, with one lookup for each that is new or in scope.
+func (h *health) find(ctx context.Context, list []api.PortService, sc scope) {
+	was := h.found
+	h.found = make(map[targetText][]netip.AddrPort, len(was))
+	due := map[targetText]bool{}
+	for _, s := range list {
+		for _, text := range s.Targets {
+			t := targetText{text, s.Imported()}
+			addrs, known := was[t]
+			if h.found[t] = addrs; !known || sc.has(s) {
+				due[t] = true
+			}
+		}
+	}
+	h.lookupHosts(ctx, due)
+	for t := range due {
+		h.found[t] = h.resolve(ctx, t)
+	}
 }
 
 // hasChoice tells that there are several addresses of one family.
@@ -150,8 +192,8 @@ func (h *health) stateOf(to destination) string {
 
 // resolve finds the addresses of a target: of an export a container's, or of a
 // name of the network; of an import what the host itself would find.
-func (h *health) resolve(ctx context.Context, s api.PortService, text string) []netip.AddrPort {
-	host, portText, err := net.SplitHostPort(text)
+func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
+	host, portText, err := net.SplitHostPort(t.text)
 	port, numErr := strconv.ParseUint(portText, 10, 16)
 	if err != nil || numErr != nil {
 		return nil
@@ -160,8 +202,8 @@ func (h *health) resolve(ctx context.Context, s api.PortService, text string) []
 	switch a, err := netip.ParseAddr(host); {
 	case err == nil:
 		addrs = []netip.Addr{a.Unmap()}
-	case s.Imported():
-		addrs = h.lookupHost(ctx, host)
+	case t.imported:
+		addrs = h.hosts[host].addrs
 	default:
 		addrs = h.host.lookupInside(ctx, host)
 		reachable := func(a netip.Addr) bool { return h.host.reachable(h.host.Exposed(), a) }
@@ -177,13 +219,32 @@ func (h *health) resolve(ctx context.Context, s api.PortService, text string) []
 	return slices.Compact(out)
 }
 
+// lookupHosts renews the expired lookups of the host names among imported targets, side by side.
+func (h *health) lookupHosts(ctx context.Context, targets map[targetText]bool) {
+	due := map[string]*hostLookup{}
+	for t := range targets {
+		host, _, err := net.SplitHostPort(t.text)
+		if _, notAddr := netip.ParseAddr(host); err != nil || !t.imported || notAddr == nil {
+			continue
+		}
+		if was := h.hosts[host]; !time.Now().Before(was.until) {
+			due[host] = &was
+		}
+	}
+	var g errgroup.Group
+	g.SetLimit(lookupsAtOnce)
+	for host, l := range due {
+		g.Go(func() error { *l = lookupHost(ctx, host, *l); return nil })
+	}
+	_ = g.Wait() // nothing returns an error
+	for host, l := range due {
+		h.hosts[host] = *l
+	}
+}
+
 // lookupHost asks the host's resolver, and goes on with its last answer when it
 // fails.
-func (h *health) lookupHost(ctx context.Context, host string) []netip.Addr {
-	was := h.hosts[host]
-	if time.Now().Before(was.until) {
-		return was.addrs
-	}
+func lookupHost(ctx context.Context, host string, was hostLookup) hostLookup {
 	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
@@ -196,8 +257,7 @@ func (h *health) lookupHost(ctx context.Context, host string) []netip.Addr {
 	for i := range addrs {
 		addrs[i] = addrs[i].Unmap()
 	}
-	h.hosts[host] = hostLookup{addrs: addrs, until: time.Now().Add(lookupLasts)}
-	return addrs
+	return hostLookup{addrs: addrs, until: time.Now().Add(lookupLasts)}
 }
 
 // lookupInside finds a container's addresses, or those of a name of the network.

@@ -53,7 +53,7 @@ func newRelayedPorts(host *overlay.Host) *carriedPorts {
 
 // Forward implements forwarder. Of a port that cannot be had for several addresses, the first is said.
 func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
-	wanted, said := map[carriedKey]bool{}, map[carriedKey]bool{}
+	wanted, said := make(map[carriedKey]bool, len(list)), map[carriedKey]bool{}
 	for _, f := range list {
 		wanted[carriedKey{f.Proto, f.At}] = true
 	}
@@ -67,14 +67,16 @@ func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
 	for _, f := range list {
 		key := carriedKey{f.Proto, f.At}
 		if p := u.open[key]; p != nil {
-			p.targets.Store(&f.Targets)
-			p.forward.Retarget(f.Targets)
+			if !slices.Equal(*p.targets.Load(), f.Targets) {
+				p.targets.Store(new(f.Targets))
+				p.forward.Retarget(f.Targets)
+			}
 			continue
 		}
 		p := &carriedPort{at: key.at.Addr()}
-		p.targets.Store(&f.Targets)
+		p.targets.Store(new(f.Targets))
 		var err error
-		port := carriedKey{f.Proto, netip.AddrPortFrom(netip.Addr{}, f.At.Port())}
+		port := portKey(f)
 		if p.forward, err = u.listen(key, p.target); err == nil {
 			u.open[key] = p
 		} else if !lacksIPv6(key.at.Addr(), err) && !said[port] {
