@@ -208,7 +208,9 @@ func (h *Host) concerns(m mnl.Message) bool {
 	}
 	ours := []string{h.cfg.Bridge, h.cfg.Bridge + guardSuffix, h.cfg.Bridge + ipsecSuffix}
 	own := slices.Contains(ours, id.table) && id.family == unix.NFPROTO_INET
-	own = own && !h.wrote.has(m.Header.PID) // a look after each change of ours would read all chains of ports
+	if own && id.table == h.cfg.Bridge && kind != unix.NFT_MSG_DELTABLE && !hooked && placeOf(id.chain) == 0 && h.wrote.has(m.Header.PID) {
+		return false // we have switched a port; a look would read the chains of all
+	}
 	own = own || id.table == h.redirectTable().Name && id.family == unix.NFPROTO_IPV4
 	watched := h.watched.Load()
 	return own || hooked || ofRule && watched != nil && (*watched)[id]
