@@ -68,4 +68,4 @@ lane() { for suite; do scripts/test-suite.sh "$suite"; done; }
 "$tmp/testsummary" "${strict[@]}" -again scripts/test-suite.sh \
   <(lane netns-tests) \
   <(lane netns-tests/engines) \
-  <(lane units netns-tests/newer netns-tests-race netns-tests-as-user)
+  <(lane units netns-tests/kube netns-tests/newer netns-tests-race netns-tests-as-user)
