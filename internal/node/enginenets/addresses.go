@@ -229,4 +229,3 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	}
 	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use", t.part)
 }
-

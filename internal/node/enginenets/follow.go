@@ -66,6 +66,8 @@ const (
 	syncPatience = 20 * time.Second
 	// afresh is the pause after a failure.
 	afresh = 2 * time.Second
+	// deleteTime is how long dockerd may take from no longer listing a network to calling DeleteNetwork.
+	deleteTime = 10 * time.Second
 )
 
 // Poke has notes compared soon.
@@ -147,7 +149,9 @@ func (n *Nets) Sync(ctx context.Context) error {
 		has[net.Name] = has[net.Name] || !removed
 		errs = append(errs, err)
 	}
-	n.forgetBut(there)
+	for _, name := range n.forgetBut(there) {
+		has[name] = true
+	}
 	if n.cfg.Local != "" && !n.hidden(n.cfg.Local, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == n.cfg.Local }) {
 		local := runtime.Network{Name: n.cfg.Local, Subnets: []runtime.NetworkSubnet{{Prefix: n.cfg.Default}}, Options: map[string]string{OptionShared: "true"}}
 		_, err := n.make(ctx, Common{Network: local})
@@ -372,18 +376,31 @@ func (n *Nets) forget(id string) {
 	n.cfg.Store.Keep(store.Save{Key: networkPrefix + id})
 }
 
-// forgetBut forgets networks that the engine does not list any more.
-func (n *Nets) forgetBut(there []runtime.Network) {
+// forgetBut forgets networks that the engine does not list any more. It keeps those that DeleteNetwork may still come for, and returns their
+// names. n.comparing is held.
+func (n *Nets) forgetBut(there []runtime.Network) (leaving []string) {
 	gone := func(id string, _ bool) bool {
 		return !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.ID == id })
 	}
 	n.mu.Lock()
 	maps.DeleteFunc(n.deleted, gone)
-	all := slices.Collect(maps.Keys(n.known))
+	all := maps.Clone(n.known)
 	n.mu.Unlock()
-	for _, id := range all {
-		if gone(id, true) {
+	was := n.unlisted
+	n.unlisted = map[string]time.Time{}
+	for id, k := range all {
+		since, seen := was[id]
+		switch {
+		case !gone(id, true):
+			continue
+		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteTime: // at the first look it went while no daemon ran
 			n.forget(id)
+			continue
+		case !seen:
+			since = time.Now()
+			time.AfterFunc(deleteTime, n.Poke)
 		}
+		n.unlisted[id], leaving = since, append(leaving, k.Name)
 	}
+	return leaving
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
@@ -65,6 +66,7 @@ type Nets struct {
 	comparing sync.Mutex                   // one change of the engine's networks at a time
 	making    atomic.Pointer[netip.Prefix] // the subnet of the network that make is creating in the engine
 	hides     map[string]bool              // names of common networks that the engine has others of; comparing guards it
+	unlisted  map[string]time.Time         // since when the engine does not list a known network; nil until the first list; the same
 
 	mu       sync.Mutex
 	chosen   map[netip.Prefix]bool // subnets that we chose, until their network is in the catalogue

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
@@ -598,5 +599,24 @@ func TestHostWithoutAddresses(t *testing.T) {
 			t.Fatalf("container %d: %v, %v", i, a, err)
 		}
 		seen[a] = true
+	}
+}
+
+// dockerd stops listing a network before it tells the driver of the removal. A network of which it never tells comes back.
+func TestUnlistedBeforeDeleted(t *testing.T) {
+	one, _ := hosts(t)
+	removed, lost := one.create(t, "removed", "weavemesh", ""), one.create(t, "lost", "weavemesh", "")
+	one.docker.list = slices.DeleteFunc(one.docker.list, func(n runtime.Network) bool { return n.ID == removed.ID || n.ID == lost.ID })
+	one.sync(t)
+	one.sync(t)
+	if err := one.DeleteNetwork(t.Context(), removed.ID); err != nil {
+		t.Fatal(err)
+	}
+	if one.exists("removed") || one.docker.network("removed").ID != "" {
+		t.Fatalf("the network has come back: %v", one.docker.list)
+	}
+	one.unlisted[lost.ID] = time.Now().Add(-deleteTime)
+	if one.sync(t); one.docker.network("lost").ID == "" {
+		t.Errorf("the network has not come back: %v", one.docker.list)
 	}
 }
