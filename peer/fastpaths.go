@@ -261,6 +261,16 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 	return p.state, "it is being tried"
 }
 
+// Encrypts reports whether an address needs its encryption: a peer there is tried or on.
+func (f *FastPaths) Encrypts(a netip.Addr) bool {
+	for _, p := range f.peers {
+		if p.encrypted && p.at == a {
+			return true
+		}
+	}
+	return false
+}
+
 // At is the address that a peer that is probing or on has on this path; invalid for others.
 func (f *FastPaths) At(n Name) netip.Addr {
 	if p := f.peers[n]; p != nil && p.state != wire.FastOff {

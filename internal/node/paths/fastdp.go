@@ -59,8 +59,13 @@ type Fastdp struct {
 
 // fastMemory is what the session loop keeps of peers and stations.
 type fastMemory struct {
-	learnt map[fastStation]time.Time // where they are: not looked at
-	moving map[peer.Name]int         // moves under way
+	learnt   map[fastStation]time.Time // where they are: not looked at
+	moving   map[peer.Name]int         // moves under way
+	lowering map[netip.Addr]int        // jobs under way that end an address's encryption
+}
+
+func newFastMemory() fastMemory {
+	return fastMemory{map[fastStation]time.Time{}, map[peer.Name]int{}, map[netip.Addr]int{}}
 }
 
 // FastRules are what the operator says about who may be on the kernel path.
@@ -152,6 +157,7 @@ func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	}
 	for _, s := range eff.Lower {
 		j.then.lower = append(j.then.lower, s.At)
+		f.lowering[s.At]++
 	}
 	f.enqueue(l, j)
 }
@@ -208,7 +214,12 @@ func (f *Fastdp) heartbeat(l *SessionLoop, nonce wire.FastNonce, reports []peer.
 // after is what waits for a job. Without a loop there is nobody to tell.
 func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 	for _, a := range then.lower {
-		f.Encryption.lower(a, now)
+		if f.lowering[a]--; f.lowering[a] > 0 {
+			continue
+		}
+		if delete(f.lowering, a); !f.Core.Encrypts(a) { // the path may have been tried again while the job waited
+			f.Encryption.lower(a, now)
+		}
 	}
 	for _, n := range then.moved {
 		if f.moving[n]--; f.moving[n] == 0 {

@@ -243,3 +243,38 @@ func TestEncryptionEnds(t *testing.T) {
 		t.Errorf("in the end: %+v", w)
 	}
 }
+
+// A path that is left and tried again before the worker has caught up keeps its encryption, until the worker has ended the last try.
+func TestEncryptionOutlastsSlowWorker(t *testing.T) {
+	f := &Fastdp{
+		Core: peer.NewFastPaths(peer.Name{1}, rand.Reader), Encryption: newTestEncryption(t, &fakeIPsec{}, runtime.IPsecSupport{}),
+		queue: newFastQueue(), fastMemory: newFastMemory(),
+	}
+	l, now := &SessionLoop{Book: NewPeerBook()}, time.Now()
+	step := func(why string) {
+		now = now.Add(time.Minute)
+		in := peer.FastPeer{Name: peer.Name{2}, At: encryptionThere, Froms: []netip.Addr{encryptionThere}, Encrypt: true, Linked: true, Heard: now, Why: why}
+		f.perform(l, f.Core.Step(now, in))
+		f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: true}))
+	}
+	catchUp := func(jobs int, want bool) {
+		t.Helper()
+		for range jobs {
+			j, _ := f.queue.take()
+			f.after(nil, j.then, now)
+		}
+		if got := f.Encryption.has(encryptionThere); got != want {
+			t.Fatalf("the address is encrypted: %v", got)
+		}
+	}
+	step("")
+	step("left")
+	step("")
+	catchUp(len(f.queue.jobs), true)
+	step("left")
+	earlier := len(f.queue.jobs)
+	step("")
+	step("left")
+	catchUp(earlier, true)
+	catchUp(len(f.queue.jobs), false)
+}

@@ -36,7 +36,7 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 		}
 	}
 	f.Core, f.queue = peer.NewFastPaths(f.Self, rand.Reader), newFastQueue()
-	f.learnt, f.moving = map[fastStation]time.Time{}, map[peer.Name]int{}
+	f.fastMemory = newFastMemory()
 	f.heartbeats = flooded // whoever is flooded to has had heartbeats as well
 	for _, a := range flooded {
 		f.complain(f.Kernel.SetHeartbeat(a, true)) // which the kernel knows, and this daemon does not
