@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	engineStart  = 30 * time.Second // for an engine to answer
+	engineStart  = 2 * time.Minute // for an engine to answer, on a busy machine
 	commandLong  = 2 * time.Minute
 	dockerSocket = "/run/docker.sock"
 	podmanSocket = "/run/podman/podman.sock"
