@@ -364,7 +364,7 @@ func (n *node) openNames(ctx context.Context) (err error) {
 func (n *node) openContainers() (err error) {
 	var subnets *enginenets.Subnets
 	if n.ipam != nil {
-		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Reserved: n.reserved, Log: n.log.With("part", "networks")}
+		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Reserved: n.reserved, Endpoints: n.ports.Endpoints, Log: n.log.With("part", "networks")}
 	}
 	n.containers, err = containers.Open(containers.Host{
 		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: subnets, Names: n.names,

@@ -51,9 +51,6 @@ type Host struct {
 // Open reads what is known of containers, and makes the edges to the engines that are wanted.
 func Open(host Host) (*Containers, error) {
 	cs := newContainers(host)
-	if cs.Subnets != nil {
-		cs.Subnets.Endpoints = cs.Ports.Endpoints
-	}
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
 	for _, e := range []struct{ name, endpoint string }{{config.EngineDocker, cs.Cfg.Engines.Docker}, {config.EnginePodman, cs.Cfg.Engines.Podman}} {
 		if e.endpoint == "" {
