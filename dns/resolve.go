@@ -62,7 +62,7 @@ func (x *Index) Resolve(d Domain, name []byte, qtype uint16) Answer {
 	return a
 }
 
-// Absent returns the verdict on a name of ours that has no records: Nothing if there are names below it, and else Unknown.
+// Absent returns the verdict on a name in the domain that has no records: Nothing if there are names below it, otherwise Unknown.
 // NXDOMAIN denies all names below as well (RFC 8020).
 func (x *Index) Absent(d Domain, name []byte) Verdict {
 	if bytes.IndexByte(name, '.') < 0 {
@@ -77,7 +77,7 @@ func (x *Index) Absent(d Domain, name []byte) Verdict {
 	return Unknown
 }
 
-// Contradicts reports whether NXDOMAIN from another server, to a query that was forwarded, would deny names of ours.
+// Contradicts reports whether an upstream NXDOMAIN for a forwarded query would deny names that weave serves.
 // Denials of DNSSEC's own types stand: a validator needs them as they were signed.
 func (x *Index) Contradicts(d Domain, name []byte, qtype uint16) bool {
 	return qtype != typeDS && qtype != typeDNSKEY && x.encloses(d, name)

@@ -139,7 +139,7 @@ func TestSeveralUpstreams(t *testing.T) {
 	}
 }
 
-// NXDOMAIN of another server does not deny names of ours below the one that was asked for, also when it comes from the cache.
+// An upstream NXDOMAIN, fresh or cached, does not deny weave's names below the queried one.
 func TestForwardedDenialOfOurAncestors(t *testing.T) {
 	up := upstream(t, func(w mdns.ResponseWriter, q *mdns.Msg) {
 		r := new(mdns.Msg).SetRcode(q, mdns.RcodeNameError)

@@ -77,7 +77,7 @@ func (f Facts) check6(r, range4 netip.Prefix) error {
 }
 
 // choose6 returns the cluster's IPv6 range of pods, or the largest part of it around a podCIDR that check6 accepts.
-// The result is invalid if there is none.
+// It returns the zero Prefix if no part qualifies.
 func (f Facts) choose6(range4 netip.Prefix) netip.Prefix {
 	whole, parts := f.V6.Pods, f.V6.Parts
 	if !whole.IsValid() {

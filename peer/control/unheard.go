@@ -17,7 +17,7 @@ import (
 
 var errUnheard = fmt.Errorf("nothing sent to the peer is acknowledged any more: %w", os.ErrDeadlineExceeded)
 
-// keepAlive has the kernel probe a quiet connection. Probes are repeated each second, so that a lossy link lets one through.
+// keepAlive enables TCP keepalive probes. Probes are repeated each second, so that a lossy link lets one through.
 func keepAlive(tcp *net.TCPConn, unheard time.Duration) {
 	const enough = 100 // for the kernel not to give up first
 	// Without probes Limits.Idle ends the connection.

@@ -362,7 +362,7 @@ func (s *space) nftConn() (*mnl.Conn, error) {
 	return conn, nil
 }
 
-// commit has the kernel do all of a batch or nothing, unless the batch has to be split: see mayCut.
+// commit applies a batch atomically, unless it must be split: see mayCut.
 func (h *Host) commit(b *batch) error {
 	if len(b.messages) == 0 {
 		return nil

@@ -19,7 +19,7 @@
 // tells what its containers use, fetches the other ring, and makes it its own in one write. No owner gives anything out until the
 // peers in sight have told what they use, and what they use becomes theirs in the ring. ipam/doc.go has the rules and the reasons.
 //
-// On a node of a Kubernetes cluster, addresses that the cluster lists for pods are not allocated, whoever holds them: see AvoidPods.
+// On a node of a Kubernetes cluster, the allocator skips all addresses that the cluster lists for pods: see AvoidPods.
 //
 // What does not belong here: what an address is for. Holders are idents.
 package allocator

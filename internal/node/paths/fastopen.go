@@ -55,7 +55,7 @@ func (l *SessionLoop) Resign() {
 	}
 	eff := f.Core.Step(now, peer.FastStop{Scope: l.scope()})
 	if f.perform(nil, eff); len(eff.Lower) > 0 {
-		f.Encryption.apply(now) // WireGuard lets in whoever is its peer
+		f.Encryption.apply(now) // WireGuard accepts packets from a peer until it is removed
 	}
 }
 
