@@ -32,8 +32,8 @@ func readPluginFlags(c *cli.Context) config.PluginFlags {
 	}
 }
 
-// standInTime is how long a stop waits for who answers Docker from then on.
-const standInTime = time.Second
+// standInTimeout limits the wait for a stand-in to listen. A launch or reset that overtakes it would race it for the sockets.
+const standInTimeout = 5 * time.Second
 
 // leaveStandIn starts a small process that answers Docker in the place of this one: Docker has containers in networks of ours, and would
 // wait long for each answer about them.
@@ -48,9 +48,12 @@ func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 		log.Warn("Docker will wait for a driver that is gone when it stops containers in networks of weave's", "err", err)
 		return
 	}
-	_ = cmd.Process.Release()
-	limit := time.NewTimer(standInTime)
-	defer limit.Stop()
+	starting, cancel := context.WithTimeout(context.Background(), standInTimeout)
+	defer cancel()
+	go func() {
+		defer cancel()
+		_ = cmd.Wait() // it fails if a daemon has the sockets
+	}()
 	poll := time.NewTicker(gonePoll)
 	defer poll.Stop()
 	for _, path := range all.Plugin.Sockets {
@@ -59,7 +62,7 @@ func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 				break
 			}
 			select {
-			case <-limit.C:
+			case <-starting.Done():
 				return
 			case <-poll.C:
 			}

@@ -24,7 +24,9 @@ func (inv *invocation) resetDocker(ctx context.Context) {
 		inv.warn("Docker may keep networks of weave's: %v. When Docker works, repeat 'weave reset' or remove them with 'docker network rm'", err)
 	}
 	if len(kept) == 0 {
-		_ = os.Remove(path) // there may be none
+		if err == nil { // the next reset needs the note
+			_ = os.Remove(path) // there may be none
+		}
 		return
 	}
 	slices.SortFunc(kept, func(a, b node.KeptNetwork) int { return strings.Compare(a.Name, b.Name) })

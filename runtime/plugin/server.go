@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -63,11 +64,11 @@ func Listen(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// Answers tells whether somebody listens at a socket.
+// Answers reports whether a process listens at a socket.
 func Answers(path string) bool {
-	conn, err := net.DialTimeout("unix", path, Patience)
+	conn, err := net.Dial("unix", path) // never blocks
 	if err != nil {
-		return false
+		return errors.Is(err, syscall.EAGAIN) // the listener's backlog is full
 	}
 	_ = conn.Close()
 	return true

@@ -28,9 +28,15 @@ func StandIn(ctx context.Context, log *slog.Logger, sockets ...net.Listener) err
 	return s.Run(ctx, sockets...)
 }
 
-// yields has who stands in at a socket leave it; false if it is somebody else.
+const (
+	// yieldTimeout limits the wait for a stand-in to leave a socket. On a busy host that takes seconds.
+	yieldTimeout = 5 * time.Second
+	yieldPoll    = 5 * time.Millisecond
+)
+
+// yields asks the listener at path to leave, and reports whether it has left. Only a stand-in agrees.
 func yields(path string) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), yieldTimeout)
 	defer cancel()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
@@ -39,28 +45,24 @@ func yields(path string) bool {
 	if err != nil {
 		return false
 	}
-	reply, err := client.Do(req)
-	if err != nil {
-		return false
+	// A listener that is ending gives no answer, so only a refusal is final.
+	if reply, err := client.Do(req); err == nil {
+		_ = reply.Body.Close()
+		if reply.StatusCode != http.StatusAccepted {
+			return false
+		}
 	}
-	_ = reply.Body.Close()
-	if reply.StatusCode != http.StatusAccepted {
-		return false
-	}
-	look := time.NewTicker(yieldPoll)
-	defer look.Stop()
+	poll := time.NewTicker(yieldPoll)
+	defer poll.Stop()
 	for Answers(path) {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-look.C:
+		case <-poll.C:
 		}
 	}
 	return true
 }
-
-// yieldPoll is how often yields looks.
-const yieldPoll = 5 * time.Millisecond
 
 // absent is the Driver of StandIn.
 type absent struct{}

@@ -44,6 +44,7 @@ func TestStandIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer next.Close()
+	go func() { _ = New(absent{}, slog.New(slog.DiscardHandler)).Run(t.Context(), next) }() // a driver: it does not yield
 	select {
 	case err := <-ended:
 		if err != nil {
@@ -54,5 +55,42 @@ func TestStandIn(t *testing.T) {
 	}
 	if _, err := Listen(path); err == nil || !strings.Contains(err.Error(), "another network driver") {
 		t.Errorf("a driver was ousted: %v", err)
+	}
+}
+
+// A stand-in on a busy host may be slow to answer, or may end before it does.
+func TestListenWaitsForStandIn(t *testing.T) {
+	for name, holder := range map[string]func(net.Listener){
+		"slow": func(l net.Listener) {
+			time.AfterFunc(Patience*3/2, func() { _ = StandIn(t.Context(), slog.New(slog.DiscardHandler), l) })
+		},
+		"ending": func(l net.Listener) {
+			defer l.Close()
+			for {
+				conn, err := l.Accept()
+				if err != nil {
+					return
+				}
+				n, _ := conn.Read(make([]byte, 1))
+				_ = conn.Close()
+				if n > 0 {
+					return
+				}
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "weave.sock")
+			l, err := Listen(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			go holder(l)
+			next, err := Listen(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = next.Close()
+		})
 	}
 }
