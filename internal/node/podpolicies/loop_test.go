@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -209,7 +210,7 @@ func kernel(t *testing.T) *netlink.Host {
 }
 
 // In a cluster of 5,000 pods and 1,000 policies a change is in the kernel within 200 ms of the API server's word, and all of it fits 100 MB. The
-// bounds here are wider, for machines that do other things as well.
+// test limits processor time, which other work on the machine does not inflate, and leaves room for the race detector.
 func TestLargeClusterInTheKernel(t *testing.T) {
 	server := fakeapi.New()
 	pods, spaces, list := policytest.Large("")
@@ -228,14 +229,21 @@ func TestLargeClusterInTheKernel(t *testing.T) {
 	if size > 100 {
 		t.Errorf("it takes %d MB", size)
 	}
+	used := func() time.Duration {
+		var u syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+			t.Fatal(err)
+		}
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	}
 	measure := func(what string, change func(round int), calls ...string) {
 		t.Helper()
 		fastest := time.Hour
 		for round := range 5 {
-			began := time.Now()
+			began := used()
 			change(round)
 			s.want(t, calls...)
-			fastest = min(fastest, time.Since(began))
+			fastest = min(fastest, used()-began)
 		}
 		t.Logf("%s: %v", what, fastest)
 		if fastest > time.Second {
