@@ -3,6 +3,8 @@ package lab
 import (
 	"bytes"
 	"errors"
+	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 type Sniffer struct {
 	tap    *Tap
 	marker []byte
+	except []net.HardwareAddr
 	done   chan struct{}
 
 	mu     sync.Mutex
@@ -27,13 +30,13 @@ type Sniffed struct {
 	Lost          int    // frames the kernel could not hand over in time
 }
 
-// Sniff watches dev, or every link of the namespace when dev is "".
-func (n *NS) Sniff(dev, marker string) (*Sniffer, error) {
+// Sniff watches dev, or every link of the namespace when dev is "". Frames from the MACs in except never count as marked.
+func (n *NS) Sniff(dev, marker string, except ...net.HardwareAddr) (*Sniffer, error) {
 	t, err := n.OpenTap(dev)
 	if err != nil {
 		return nil, err
 	}
-	s := &Sniffer{tap: t, marker: []byte(marker), done: make(chan struct{})}
+	s := &Sniffer{tap: t, marker: []byte(marker), except: except, done: make(chan struct{})}
 	go s.run()
 	return s, nil
 }
@@ -48,7 +51,9 @@ func (s *Sniffer) run() {
 		if err != nil {
 			return
 		}
-		marked := bytes.Contains(frame, s.marker)
+		marked := bytes.Contains(frame, s.marker) && !slices.ContainsFunc(s.except, func(mac net.HardwareAddr) bool {
+			return len(frame) >= 12 && bytes.Equal(frame[6:12], mac)
+		})
 		s.mu.Lock()
 		s.counts.Frames++
 		s.counts.Bytes += len(frame)
