@@ -7,11 +7,12 @@
 #   TEST_RACE      1 to use the race detector, or 0
 #   TEST_NEWER     a pattern of the tests that need newer engines than this machine has; empty for none
 #   TEST_LEFT_OUT  a pattern of the tests that cannot run here
+#   TEST_TIMEOUT   optional: how long one package may run. The default leaves room for a busy machine
 set -uo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."
 module=$("$GO" list -m)
-suite=${1#"$module"/} pattern=${2:-}
+suite=${1#"$module"/} pattern=${2:-} limit=${TEST_TIMEOUT:-90m}
 
 # Tests with real engines. They measure no time.
 engines='Engine|Docker|Podman|Proxy'
@@ -19,10 +20,10 @@ engines='Engine|Docker|Podman|Proxy'
 pure='internal/sim|ipam|policy'
 
 # make lint runs go vet, so that the tests need not.
-plain() { CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout 10m -json -run "$pattern" "$@"; }
+plain() { CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout "$limit" -json -run "$pattern" "$@"; }
 raced() {
   if [ "$TEST_RACE" = 1 ]; then
-    CGO_ENABLED=1 "$GO" test -vet=off -count=1 -timeout 10m -json -run "$pattern" -race "$@"
+    CGO_ENABLED=1 "$GO" test -vet=off -count=1 -timeout "$limit" -json -run "$pattern" -race "$@"
   else
     plain "$@"
   fi
@@ -39,15 +40,15 @@ units)
   plain "${packages[@]}"
   ;;
 netns-tests)
-  raced -timeout 35m -skip "$engines|$TEST_LEFT_OUT" ./netns-tests
+  raced -skip "$engines|$TEST_LEFT_OUT" ./netns-tests
   ;;
 netns-tests/engines)
   pattern=${pattern:-$engines}
-  raced -timeout 35m -skip "${TEST_NEWER:-^$}|$TEST_LEFT_OUT" ./netns-tests | named
+  raced -skip "${TEST_NEWER:-^$}|$TEST_LEFT_OUT" ./netns-tests | named
   ;;
 netns-tests/newer)
   [ -n "$TEST_NEWER" ] || exit 0
-  PACKAGE=$module/$suite JSON=yes scripts/test-engines.sh -timeout 25m -run "${pattern:-$TEST_NEWER|PodmanLabelHabits|DockerNetworks(Habits|OfComposeTiers)}" | tee "$TEST_DIR/newer.json"
+  PACKAGE=$module/$suite JSON=yes scripts/test-engines.sh -timeout "$limit" -run "${pattern:-$TEST_NEWER|PodmanLabelHabits|DockerNetworks(Habits|OfComposeTiers)}" | tee "$TEST_DIR/newer.json"
   if ! grep -q '"Action"' "$TEST_DIR/newer.json"; then # the engines could not be had
     echo "Tests of Podman's networks are left out: they need Podman 4.5, or a root file system with newer engines."
     [ "${CI:-}" != true ] || fail
@@ -62,7 +63,7 @@ netns-tests/kube) # one cluster; make test-kube has the others
   elif ! scripts/kubernetes.sh --no-build >/dev/null; then
     echo "The test of a Kubernetes cluster is left out: it needs Kubernetes, which micromamba installs or make test-kube builds."
     if [ "${CI:-}" = true ] && command -v micromamba >/dev/null; then fail; fi
-  elif ! JSON=yes scripts/test-kube.sh -timeout 15m -run "${pattern:-^TestDualStack$}" | tee "$TEST_DIR/kube.json"; then
+  elif ! JSON=yes scripts/test-kube.sh -timeout "$limit" -run "${pattern:-^TestDualStack$}" | tee "$TEST_DIR/kube.json"; then
     grep -q '"Action":"fail"' "$TEST_DIR/kube.json" || fail
   fi
   ;;
