@@ -127,7 +127,10 @@ func TestChain(t *testing.T) {
 //	  ║         ║
 //	host4 ═══ host3
 func TestBroadcastInARing(t *testing.T) {
-	_, c := joined(t, lab.Config{}, 4, [][2]int{{1, 2}, {2, 3}, {3, 4}, {1, 4}})
+	l, c := joined(t, lab.Config{}, 4, [][2]int{{1, 2}, {2, 3}, {3, 4}, {1, 4}})
+	for _, h := range l.Hosts { // a broadcast may miss a peer while that moves to the kernel path
+		eventually(t, comeBack, func() error { return overlays(h, "fastdp", 2) })
+	}
 	for i := range c {
 		pings(t, c[0], fmt.Sprintf("10.2.1.%d", i+1), settle)
 	}
