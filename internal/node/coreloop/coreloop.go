@@ -150,11 +150,14 @@ func (l *Loop[In, View, Reply]) look(fx *Effects[View, Reply]) {
 
 // batch steps through what waits.
 func (l *Loop[In, View, Reply]) batch(fx *Effects[View, Reply], c call[In, Reply]) {
-	for range batch {
+	for n := 1; ; n++ {
 		if c.reply != nil {
 			l.waiting[c.id] = c.reply
 		}
 		l.step(fx, c.in)
+		if n == batch {
+			return
+		}
 		select {
 		case c = <-l.in:
 		default:
