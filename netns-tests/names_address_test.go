@@ -104,8 +104,7 @@ func TestNameServerAddressStaysOnHost(t *testing.T) {
 			old := string(netip.MustParseAddr(asked).AsSlice())
 			ping := string(netip.MustParseAddr("10.2.1.1").AsSlice())
 			// Just after its launch, host2's own bridge sends IGMP reports from the same address.
-			own, err := net.ParseMAC(strings.Fields(system(t, h2.NS, "ip", "-brief", "link", "show", "weave"))[2])
-			must(t, err)
+			own := macOf(t, h2.NS, "weave")
 			var sniffers []*lab.Sniffer
 			for _, what := range []string{marker, old, ping} {
 				s, err := h2.Sniff("", what, own)

@@ -160,7 +160,7 @@ func TestPolicyAtReceiver(t *testing.T) {
 	must(t, err)
 	defer seen.Close()
 	for port, pass := range map[uint16]bool{80: true, 81: false} {
-		frame := segment(macOf(t, web.ns), macOf(t, db.ns), web.ip, db.ip, 999, port)
+		frame := segment(macOf(t, web.ns, "ethwe"), macOf(t, db.ns, "ethwe"), web.ip, db.ip, 999, port)
 		// The TAP's other end is the daemon: what is sent to the interface is what the bridge would send.
 		must(t, tap.Send(frame))
 		_, err := seen.Expect(time.Second, func(f []byte) bool {
@@ -194,11 +194,11 @@ func tapOf(t *testing.T, h *lab.Host) string {
 	return name
 }
 
-func macOf(t *testing.T, n *lab.NS) net.HardwareAddr {
+func macOf(t *testing.T, n *lab.NS, dev string) net.HardwareAddr {
 	t.Helper()
 	var mac net.HardwareAddr
 	must(t, n.Do(func() error {
-		i, err := net.InterfaceByName("ethwe")
+		i, err := net.InterfaceByName(dev)
 		if err == nil {
 			mac = i.HardwareAddr
 		}
