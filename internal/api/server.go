@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -213,8 +214,11 @@ func listenUnix(path string) (net.Listener, error) {
 		if info.Mode().Type() != fs.ModeSocket {
 			return nil, fmt.Errorf("%s is in the way and is not a socket: remove it", path)
 		}
-		if conn, err := net.DialTimeout("unix", path, time.Second); err == nil {
+		conn, err := net.Dial("unix", path)
+		if err == nil {
 			conn.Close()
+		}
+		if err == nil || errors.Is(err, syscall.EAGAIN) { // EAGAIN: the listener's backlog is full
 			return nil, fmt.Errorf("another daemon answers on %s", path)
 		}
 		if err := os.Remove(path); err != nil {

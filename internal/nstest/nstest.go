@@ -1,4 +1,4 @@
-// Package nstest makes network namespaces for tests.
+// Package nstest makes network namespaces and sockets for tests.
 package nstest
 
 import (

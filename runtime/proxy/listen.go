@@ -251,6 +251,8 @@ func makeRoom(path string) error {
 		conn, err := net.Dial("unix", path)
 		if err == nil {
 			_ = conn.Close()
+		}
+		if err == nil || errors.Is(err, syscall.EAGAIN) { // EAGAIN: the listener's backlog is full
 			return fmt.Errorf("another process listens on %s; stop it, or choose another socket with -H", path)
 		}
 	}

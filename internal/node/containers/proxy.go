@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/plugin"
 	"weave.example/weave/runtime/proxy"
 	"weave.example/weave/runtime/shim"
 )
@@ -57,17 +57,7 @@ func OpenProxy(to *Engines) (*Proxy, error) {
 
 // listens tells whether somebody answers at a unix socket. Of an engine elsewhere
 // ("") we do not ask.
-func listens(socket string) bool {
-	if socket == "" {
-		return true
-	}
-	conn, err := net.Dial("unix", socket)
-	if err != nil {
-		return false
-	}
-	_ = conn.Close()
-	return true
-}
+func listens(socket string) bool { return socket == "" || plugin.Answers(socket) }
 
 // open begins to listen.
 func (s *Proxy) open() error {

@@ -1,0 +1,14 @@
+package plugin
+
+import (
+	"testing"
+
+	"weave.example/weave/internal/nstest"
+)
+
+func TestBusySocketIsNotStale(t *testing.T) {
+	path := nstest.BusySocket(t)
+	if !Answers(path) {
+		t.Error("a socket with a full backlog was taken for stale")
+	}
+}
