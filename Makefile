@@ -27,7 +27,7 @@ uninstall: ## stop weave and remove it; configuration and state stay, unless PUR
 packages: ## .deb, .rpm, archive and OCI image for amd64 and arm64, in dist/
 	@GO=$(GO) NFPM=$(NFPM) scripts/packages.sh
 
-image: ## OCI image for amd64 and arm64, dist/weave.oci.tar, which deploy/kubernetes/weave.yaml runs
+image: ## OCI image for amd64 and arm64, dist/weave.oci.tar, which packaging/kubernetes/weave.yaml runs
 	@GO=$(GO) scripts/image.sh
 
 plugin: ## Docker's managed plugin for a swarm, for amd64 and arm64: directories in dist/plugin

@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/btree"
 
-	"weave.example/weave/gossip"
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
 )
 
 // Limits of what one origin may tell.

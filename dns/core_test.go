@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"weave.example/weave/gossip"
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
 )
 
 // world is a few cores under one clock, with messages that get lost and late.

@@ -4,7 +4,7 @@ import (
 	"encoding/hex"
 	"testing"
 
-	"weave.example/weave/gossip"
+	"weave.example/weave/peer/gossip"
 )
 
 // golden is the message that goes out when a name is added.

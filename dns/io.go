@@ -3,8 +3,8 @@ package dns
 import (
 	"net/netip"
 
-	"weave.example/weave/gossip"
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
 )
 
 // ReqID names a request that a Reply answers; the driver gives it.

@@ -3,7 +3,7 @@ package dns
 import (
 	"sync/atomic"
 
-	"weave.example/weave/gossip"
+	"weave.example/weave/peer/gossip"
 )
 
 // Sizes of tables, as powers of two.

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"weave.example/weave/gossip"
+	"weave.example/weave/peer/gossip"
 )
 
 func writeEntry(e entry) []byte {

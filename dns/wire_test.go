@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/gossip"
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
 )
 
 var (

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/netpolicy/policytest"
 	"weave.example/weave/netns-tests/lab"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
 )
 
 // allow has one policy in force, which is in the namespace x.

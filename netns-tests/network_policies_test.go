@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/fakeapi"
-	"weave.example/weave/kubernetes/netpolicy/policytest"
 	"weave.example/weave/netns-tests/lab"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/fakeapi"
+	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
 )
 
 const podPath, policyPath = "/api/v1/namespaces/%s/pods/%s", "/apis/networking.k8s.io/v1/namespaces/%s/networkpolicies/%s"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # image.sh: one image of this commit for all architectures, as the OCI archive dist/weave.oci.tar.
 #
-# OUT is another file, ARCHES fewer architectures. Its names are localhost/weave:latest, as in deploy/kubernetes/weave.yaml, and that with the version.
+# OUT is another file, ARCHES fewer architectures. Its names are localhost/weave:latest, as in packaging/kubernetes/weave.yaml, and that with the version.
 set -euo pipefail
 export GO=${GO:-go}
 cd "$(dirname "$0")/.."

@@ -17,7 +17,7 @@ suite=${1#"$module"/} pattern=${2:-} limit=${TEST_TIMEOUT:-90m}
 # Tests with real engines. They measure no time.
 engines='Engine|Docker|Podman|Proxy'
 # In these packages nothing can race: no goroutine is started there.
-pure='internal/sim|ipam|policy'
+pure='internal/sim|ipam|stack/policy'
 
 # make lint runs go vet, so that the tests need not.
 plain() { CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout "$limit" -json -run "$pattern" "$@"; }

@@ -9,7 +9,7 @@ import (
 
 	"weave.example/weave/internal/cli"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // engineFlags are the flags of launch about container engines.

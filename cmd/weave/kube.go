@@ -20,7 +20,7 @@ import (
 	"weave.example/weave/internal/check"
 	"weave.example/weave/internal/cli"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 const (
@@ -43,7 +43,7 @@ func (inv *invocation) kubeVerb() *cli.Command {
 		&cli.StringFlag{Name: "probe", Usage: "do nothing but say whether the one that runs here is `ready` or alive"},
 	}
 	return &cli.Command{
-		Name: "kube", Usage: "be the network of a Kubernetes node; deploy/kubernetes/weave.yaml runs it", Before: inv.readConfigFile, Action: inv.kube,
+		Name: "kube", Usage: "be the network of a Kubernetes node; packaging/kubernetes/weave.yaml runs it", Before: inv.readConfigFile, Action: inv.kube,
 		Description: "Takes the options of 'weave launch', too, such as --ipalloc-range and --mtu.",
 		Flags:       append(flags, hidden(launchFlags())...),
 	}
@@ -237,7 +237,7 @@ func (k *kubePod) find() error {
 		node = os.Getenv("NODE_NAME")
 	}
 	if node == "" {
-		return errors.New("which node is this? Set NODE_NAME to the pod's spec.nodeName, as deploy/kubernetes/weave.yaml does, or use --node")
+		return errors.New("which node is this? Set NODE_NAME to the pod's spec.nodeName, as packaging/kubernetes/weave.yaml does, or use --node")
 	}
 	pod := k.c.String("pod")
 	if pod == "" {

@@ -10,8 +10,8 @@ import (
 	"os"
 	"time"
 
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // mapName is the ConfigMap with what all nodes agree on.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"weave.example/weave/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // available clears the condition NetworkUnavailable, by which some clouds keep pods off a node until its network is there.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"weave.example/weave/kubernetes"
+	"weave.example/weave/runtime/kubernetes"
 )
 
 // address is where other nodes reach a node: its first internal address, or else an external one.

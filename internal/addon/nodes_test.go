@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/kubernetes"
+	"weave.example/weave/runtime/kubernetes"
 )
 
 func node(name string, addresses ...string) *kubernetes.Node {

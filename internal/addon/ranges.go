@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"weave.example/weave/kubernetes"
+	"weave.example/weave/runtime/kubernetes"
 )
 
 // Facts are what a range for pods has to respect.

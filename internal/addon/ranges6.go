@@ -8,8 +8,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // keyRange6 is the key of the pods' IPv6 range in the ConfigMap.

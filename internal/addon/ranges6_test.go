@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/kubernetes"
+	"weave.example/weave/runtime/kubernetes"
 )
 
 func TestChoose6(t *testing.T) {

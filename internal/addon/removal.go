@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // Removal finds out whether the DaemonSet of this pod is deleted, which tells the end of the add-on from that of a pod.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 const (

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/client"
-	"weave.example/weave/kubernetes/fakeapi"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/fakeapi"
 )
 
 const patience = 30 * time.Second

@@ -9,9 +9,9 @@ import (
 	"weave.example/weave/internal/node/enginenets"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/ipam"
-	"weave.example/weave/networks"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
 )
 
 // openCatalogue takes up the networks that all hosts know.

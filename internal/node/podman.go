@@ -5,8 +5,8 @@ import (
 
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/podmannets"
-	"weave.example/weave/networks"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
 )
 
 // openPodman takes up the networks that Podman has.

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/kubernetes"
+	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
 )

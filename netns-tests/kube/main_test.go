@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 }
 
 // manifest is what users apply.
-const manifest = "../../deploy/kubernetes/weave.yaml"
+const manifest = "../../packaging/kubernetes/weave.yaml"
 
 // cluster starts one without a network.
 func cluster(t *testing.T, cfg Config) *Cluster {

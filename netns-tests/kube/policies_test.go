@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/kubernetes/netpolicy/policytest"
 	"weave.example/weave/netns-tests/lab"
+	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
 )
 
 // probeLimit is how long a connection may take that is allowed.

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/kubernetes/client"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime/kubernetes/client"
 	"weave.example/weave/stack/filter"
 )
 

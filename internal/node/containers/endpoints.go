@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/policy"
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack/policy"
 )
 
 // Count returns how many containers and namespaces are attached.

@@ -2,7 +2,7 @@ package expose
 
 import (
 	"weave.example/weave/internal/node/containers"
-	"weave.example/weave/policy"
+	"weave.example/weave/stack/policy"
 )
 
 // Count implements policies.Endpoints: how many there are, the host itself apart.

@@ -6,7 +6,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/networks"
+	"weave.example/weave/runtime/networks"
 )
 
 // Create makes a network on all hosts, or joins the one that has its name if that has all that is asked for. When ctx ends first there is

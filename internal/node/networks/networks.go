@@ -15,8 +15,8 @@ import (
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/networks"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime/networks"
 )
 
 const savePrefix = "network/" // of records in the state file

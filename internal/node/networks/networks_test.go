@@ -12,8 +12,8 @@ import (
 
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/networks"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime/networks"
 )
 
 // host is a loop on a real state file, with a mesh that only carries messages.

@@ -18,9 +18,9 @@ import (
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
-	"weave.example/weave/networks"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 const (

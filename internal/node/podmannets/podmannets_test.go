@@ -14,8 +14,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/networks"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime/networks"
 )
 
 // catalogue is the real one of a host that is alone.

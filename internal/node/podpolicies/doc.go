@@ -1,6 +1,6 @@
 // Package podpolicies holds the pods of this host to the network policies of their Kubernetes cluster.
 //
-// Loop follows pods, namespaces and policies (kubernetes/client), has a netpolicy.Core say what they mean, and the kernel enforce it
+// Loop follows pods, namespaces and policies (runtime/kubernetes/client), has a netpolicy.Core say what they mean, and the kernel enforce it
 // (runtime/netlink/podpolicy.go). Nothing is changed before all three kinds were heard of: what an earlier daemon left in the kernel holds until
 // then, and so it does while the API server is away.
 //

@@ -12,10 +12,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/client"
-	"weave.example/weave/kubernetes/netpolicy"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/netpolicy"
 	"weave.example/weave/stack/filter"
 )
 

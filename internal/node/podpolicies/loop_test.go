@@ -18,11 +18,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/nstest"
-	"weave.example/weave/kubernetes"
-	"weave.example/weave/kubernetes/client"
-	"weave.example/weave/kubernetes/fakeapi"
-	"weave.example/weave/kubernetes/netpolicy/policytest"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/fakeapi"
+	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
 	"weave.example/weave/runtime/netlink"
 )
 

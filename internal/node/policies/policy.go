@@ -18,9 +18,9 @@ import (
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
-	"weave.example/weave/policy"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/policy"
 )
 
 const (

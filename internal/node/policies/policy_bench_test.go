@@ -14,9 +14,9 @@ import (
 	"weave.example/weave/internal/nstest"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
-	"weave.example/weave/policy"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/policy"
 )
 
 // BenchmarkPolicyOfThousands is all that a host does about a new policy of a thousand rules, and about one of a thousand containers

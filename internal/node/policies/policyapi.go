@@ -12,9 +12,9 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/textfile"
 	"weave.example/weave/peer"
-	"weave.example/weave/policy"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/policy"
 )
 
 // SetPolicy implements api.Policies.

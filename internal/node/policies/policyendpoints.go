@@ -3,7 +3,7 @@ package policies
 import (
 	"sync"
 
-	"weave.example/weave/policy"
+	"weave.example/weave/stack/policy"
 )
 
 // touched are idents of which addresses, names or labels may have changed since the loop looked at them.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/policy"
+	"weave.example/weave/stack/policy"
 )
 
 // end is one end of a connection that a user asks about.

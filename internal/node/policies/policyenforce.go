@@ -5,9 +5,9 @@ import (
 	"hash/maphash"
 	"time"
 
-	"weave.example/weave/policy"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/policy"
 )
 
 // adopt makes the document of the core what is enforced.

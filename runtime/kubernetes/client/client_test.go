@@ -1,0 +1,180 @@
+package client_test
+
+import (
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/fakeapi"
+)
+
+func write(t *testing.T, dir, name, text string) string {
+	t.Helper()
+	file := filepath.Join(dir, name)
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// clusterOf is an API server with TLS that wants a token.
+func clusterOf(t *testing.T, api http.Handler, token *string) (server *httptest.Server, ca string) {
+	t.Helper()
+	server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer "+*token {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		api.ServeHTTP(w, r)
+	}))
+	server.EnableHTTP2 = true
+	server.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return server, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+}
+
+func TestServiceAccount(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("KUBERNETES_SERVICE_HOST", "")
+	if _, err := client.ServiceAccount(dir); !errors.Is(err, client.ErrNoPod) {
+		t.Errorf("outside a pod: %v", err)
+	}
+	api, token := fakeapi.New(), "one"
+	api.Put("/api/v1/nodes/n1", kubernetes.Node{Spec: kubernetes.NodeSpec{PodCIDRs: []string{"10.1.0.0/24"}}})
+	server, ca := clusterOf(t, api, &token)
+	u, _ := url.Parse(server.URL)
+	t.Setenv("KUBERNETES_SERVICE_HOST", u.Hostname())
+	t.Setenv("KUBERNETES_SERVICE_PORT", u.Port())
+	if _, err := client.ServiceAccount(dir); err == nil || !strings.Contains(err.Error(), "automountServiceAccountToken") {
+		t.Errorf("without a token: %v", err)
+	}
+	write(t, dir, "token", "one\n")
+	write(t, dir, "ca.crt", ca)
+	write(t, dir, "namespace", "kube-system")
+	config, err := client.ServiceAccount(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := client.New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	var node kubernetes.Node
+	if err := c.Get(t.Context(), "/api/v1/nodes/n1", &node); err != nil || node.Spec.PodCIDRs[0] != "10.1.0.0/24" || c.Namespace() != "kube-system" {
+		t.Fatalf("%+v, %v", node, err)
+	}
+	token = "two" // as it is replaced every hour
+	if err := c.Get(t.Context(), "/api/v1/nodes/n1", &node); !client.Is(err, http.StatusUnauthorized) {
+		t.Errorf("with an old token: %v", err)
+	}
+	write(t, dir, "token", "two")
+	if err := c.Get(t.Context(), "/api/v1/nodes/n1", &node); err != nil {
+		t.Errorf("with the new one: %v", err)
+	}
+}
+
+func TestPatchCreateDelete(t *testing.T) {
+	api := fakeapi.New()
+	server := httptest.NewServer(api)
+	defer server.Close()
+	c, err := client.New(client.Config{Server: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const secrets = "/api/v1/namespaces/kube-system/secrets"
+	made := kubernetes.Secret{Meta: kubernetes.Meta{Name: "weave"}, Data: map[string][]byte{"a": []byte("1"), "b": []byte("2")}}
+	if err := c.Create(t.Context(), secrets, made, &made); err != nil || made.ResourceVersion == "" {
+		t.Fatalf("%+v, %v", made, err)
+	}
+	if err := c.Create(t.Context(), secrets, made, nil); !client.Is(err, http.StatusConflict) {
+		t.Errorf("twice: %v", err)
+	}
+	var now kubernetes.Secret
+	change := map[string]any{"metadata": map[string]any{"resourceVersion": made.ResourceVersion}, "data": map[string]any{"a": []byte("3"), "b": nil}}
+	if err := c.Patch(t.Context(), secrets+"/weave", change, &now); err != nil || string(now.Data["a"]) != "3" || len(now.Data) != 1 {
+		t.Fatalf("%+v, %v", now, err)
+	}
+	if err := c.Patch(t.Context(), secrets+"/weave", change, nil); !client.Is(err, http.StatusConflict) {
+		t.Errorf("of an old version: %v", err)
+	}
+	if err := c.Delete(t.Context(), secrets+"/weave"); err != nil {
+		t.Error(err)
+	}
+	if err := c.Get(t.Context(), secrets+"/weave", &now); !client.Is(err, http.StatusNotFound) || !strings.Contains(err.Error(), `"weave" not found`) {
+		t.Errorf("afterwards: %v", err)
+	}
+}
+
+func TestKubeconfig(t *testing.T) {
+	api, token := fakeapi.New(), "abc: #1"
+	api.Put("/api/v1/nodes/n1", kubernetes.Node{})
+	server, ca := clusterOf(t, api, &token)
+	dir := t.TempDir()
+	write(t, dir, "ca.pem", ca)
+	file := write(t, dir, "config", `# as kubectl writes it
+apiVersion: v1
+clusters:
+- cluster:
+    certificate-authority: ca.pem
+    server: `+server.URL+`
+  name: lab
+contexts:
+- context:
+    cluster: lab
+    namespace: shop
+    user: "admin"
+  name: admin@lab
+- context: {}
+  name: other
+current-context: admin@lab
+kind: Config
+preferences: {}
+users:
+  - name: admin
+    user:
+      token: 'abc: #1'
+`)
+	config, err := client.Kubeconfig(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := client.New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.Get(t.Context(), "/api/v1/nodes/n1", &kubernetes.Node{}); err != nil || c.Namespace() != "shop" {
+		t.Errorf("namespace %q, %v", c.Namespace(), err)
+	}
+	for text, want := range map[string]string{
+		"":                                     "empty",
+		"a: &b c":                              "kubectl config view",
+		"current-context: x":                   "leads to no cluster",
+		"clusters: []":                         "kubectl config use-context",
+		`{"current-context": "x", "users": 3}`: "cannot unmarshal",
+		"a:\n   b: c\n  d: e":                  "line 3",
+		"- a\n-":                               "line 2",
+	} {
+		if _, err := client.Kubeconfig(write(t, dir, "bad", text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, should name %q", text, err, want)
+		}
+	}
+}
+
+func FuzzKubeconfig(f *testing.F) {
+	f.Add("clusters:\n- cluster: {}\n  name: a\n- - b\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		_, _ = client.Kubeconfig(write(t, t.TempDir(), "config", text)) // it may refuse, and not panic
+	})
+}

@@ -1,0 +1,242 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"weave.example/weave/runtime/kubernetes"
+)
+
+const (
+	pageSize = 500 // objects of a list in one answer
+
+	retryFirst, retryLast = 200 * time.Millisecond, 5 * time.Second
+)
+
+var errNoObject = errors.New("the answer has a null in place of an object")
+
+// Update is what has changed since the last one.
+type Update[T kubernetes.Object] struct {
+	Put  []T // new, or different from before
+	Gone []kubernetes.Key
+}
+
+// Feed follows the objects of one kind.
+type Feed[T kubernetes.Object] struct {
+	Client *Client
+	Path   string // of the collection: /api/v1/pods, /apis/networking.k8s.io/v1/networkpolicies
+	Labels string // only objects with these labels, as in kubectl get -l
+	Fields string // only objects with these fields: metadata.name=weave
+
+	// Tell hears of all objects first, even if there are none, and then of changes. What it is given is its own.
+	Tell func(Update[T])
+	// Trouble hears why the server cannot be followed, at each attempt, and nil once it can again. It may be nil.
+	Trouble func(error)
+
+	known   map[kubernetes.Key]string // the version of each object that Tell has heard of
+	version string                    // of the last event or list; none: all have to be listed
+	failed  bool                      // Trouble has heard an error last
+}
+
+// Run follows until the context ends.
+func (f *Feed[T]) Run(ctx context.Context) {
+	wait := retryFirst
+	for ctx.Err() == nil {
+		version, since := f.version, time.Now()
+		err := f.follow(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if f.version != version {
+			wait = retryFirst
+		}
+		if err == nil && time.Since(since) > retryLast {
+			continue // a watch that ended as watches do
+		}
+		if err != nil {
+			f.trouble(err)
+		}
+		pause := wait/2 + rand.N(wait) // so that a cluster's nodes do not come back all at once
+		pause = max(pause, retryAfter(err))
+		wait = min(2*wait, retryLast)
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (f *Feed[T]) trouble(err error) {
+	if f.Trouble != nil && (err != nil || f.failed) {
+		f.Trouble(err)
+	}
+	f.failed = err != nil
+}
+
+// follow lists the objects if it has to, and watches until that ends.
+func (f *Feed[T]) follow(ctx context.Context) error {
+	if f.version == "" {
+		if err := f.list(ctx); err != nil {
+			return fmt.Errorf("kubernetes: list %s: %w", f.Path, err)
+		}
+		f.trouble(nil)
+	}
+	err := f.watch(ctx)
+	if s := (*StatusError)(nil); errors.As(err, &s) {
+		switch s.Code {
+		case http.StatusGone: // as happens to who was away for some minutes
+			f.version = ""
+			return nil
+		case http.StatusBadRequest, http.StatusGatewayTimeout: // the server's history is another one, and does not reach our version
+			f.version = ""
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("kubernetes: watch %s: %w", f.Path, err)
+	}
+	return nil
+}
+
+func (f *Feed[T]) query() url.Values {
+	q := url.Values{}
+	if f.Labels != "" {
+		q.Set("labelSelector", f.Labels)
+	}
+	if f.Fields != "" {
+		q.Set("fieldSelector", f.Fields)
+	}
+	return q
+}
+
+// list fetches all objects, page by page, and tells what differs from what is known.
+func (f *Feed[T]) list(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 4*answerLimit)
+	defer cancel()
+	q := f.query()
+	q.Set("limit", strconv.Itoa(pageSize))
+	var all []T
+	for {
+		var page struct {
+			Metadata struct{ ResourceVersion, Continue string }
+			Items    []T
+		}
+		body, err := f.Client.open(ctx, http.MethodGet, f.Path, q, "", nil)
+		if Is(err, http.StatusGone) && q.Has("continue") { // changes came faster than we read pages
+			q.Del("continue")
+			q.Del("limit")
+			all = nil
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		err = json.NewDecoder(io.LimitReader(body, maxAnswer)).Decode(&page)
+		_ = body.Close()
+		if err != nil {
+			return err
+		}
+		if slices.Contains(page.Items, *new(T)) {
+			return errNoObject
+		}
+		all = append(all, page.Items...)
+		if page.Metadata.Continue == "" {
+			if page.Metadata.ResourceVersion == "" {
+				return errors.New("the answer is no list of the Kubernetes API")
+			}
+			f.replace(all)
+			f.version = page.Metadata.ResourceVersion
+			return nil
+		}
+		q.Set("continue", page.Metadata.Continue)
+	}
+}
+
+func (f *Feed[T]) replace(all []T) {
+	first := f.known == nil
+	known := make(map[kubernetes.Key]string, len(all))
+	var u Update[T]
+	for _, obj := range all {
+		m := obj.Metadata()
+		if was, there := f.known[m.Key()]; !there || was != m.ResourceVersion {
+			u.Put = append(u.Put, obj)
+		}
+		known[m.Key()] = m.ResourceVersion
+	}
+	for key := range f.known {
+		if _, there := known[key]; !there {
+			u.Gone = append(u.Gone, key)
+		}
+	}
+	f.known = known
+	if first || len(u.Put)+len(u.Gone) > 0 {
+		f.Tell(u)
+	}
+}
+
+// watch tells of events until the server ends them, or the connection does. An event counts once it has arrived whole.
+func (f *Feed[T]) watch(ctx context.Context) error {
+	q := f.query()
+	q.Set("watch", "1")
+	q.Set("allowWatchBookmarks", "true")
+	q.Set("resourceVersion", f.version)
+	q.Set("timeoutSeconds", strconv.Itoa(300+rand.N(300)))
+	body, err := f.Client.open(ctx, http.MethodGet, f.Path, q, "", nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	f.trouble(nil)
+	limited := &io.LimitedReader{R: body}
+	for dec := json.NewDecoder(limited); ; {
+		limited.N = maxAnswer
+		var event struct {
+			Type   string
+			Object json.RawMessage
+		}
+		if err := dec.Decode(&event); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if err := f.event(event.Type, event.Object); err != nil {
+			return err
+		}
+	}
+}
+
+func (f *Feed[T]) event(kind string, object json.RawMessage) error {
+	if kind == "ERROR" {
+		why := &StatusError{}
+		if err := json.Unmarshal(object, why); err != nil {
+			return err
+		}
+		return why
+	}
+	var obj T
+	if err := json.Unmarshal(object, &obj); err != nil {
+		return err
+	}
+	if obj == *new(T) {
+		return errNoObject
+	}
+	m := obj.Metadata()
+	switch kind {
+	case "ADDED", "MODIFIED":
+		f.known[m.Key()] = m.ResourceVersion
+		f.Tell(Update[T]{Put: []T{obj}})
+	case "DELETED":
+		delete(f.known, m.Key())
+		f.Tell(Update[T]{Gone: []kubernetes.Key{m.Key()}})
+	}
+	f.version = m.ResourceVersion // a bookmark has nothing else
+	return nil
+}

@@ -1,0 +1,225 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/kubernetes/fakeapi"
+)
+
+const patience = 20 * time.Second
+
+type podUpdate = client.Update[*kubernetes.Pod]
+
+// followed is a feed of pods with what it says.
+type followed struct {
+	t       *testing.T
+	api     *fakeapi.Server
+	updates chan podUpdate
+	trouble chan error
+	now     map[string]string // name to the value of the label "v", as a listener knows it
+}
+
+func follow(t *testing.T, api *fakeapi.Server) *followed {
+	t.Helper()
+	server := httptest.NewServer(api)
+	t.Cleanup(server.Close)
+	c, err := client.New(client.Config{Server: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := &followed{t, api, make(chan podUpdate, 100), make(chan error, 1000), map[string]string{}}
+	feed := client.Feed[*kubernetes.Pod]{
+		Client: c, Path: "/api/v1/pods",
+		Tell:    func(u podUpdate) { f.updates <- u },
+		Trouble: func(err error) { f.trouble <- err },
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { feed.Run(ctx); close(done) }()
+	t.Cleanup(func() { cancel(); <-done })
+	return f
+}
+
+func podPath(name string) string { return "/api/v1/namespaces/default/pods/" + name }
+
+func (f *followed) put(name, v string) {
+	f.api.Put(podPath(name), kubernetes.Pod{Meta: kubernetes.Meta{Labels: map[string]string{"v": v}}})
+}
+
+// next is the next update.
+func (f *followed) next() podUpdate {
+	f.t.Helper()
+	select {
+	case u := <-f.updates:
+		for _, p := range u.Put {
+			f.now[p.Name] = p.Labels["v"]
+		}
+		for _, k := range u.Gone {
+			delete(f.now, k.Name)
+		}
+		return u
+	case <-time.After(patience):
+		f.t.Fatal("nothing is told")
+		return podUpdate{}
+	}
+}
+
+func (f *followed) want(state string) {
+	f.t.Helper()
+	for fmt.Sprint(f.now) != state {
+		f.next()
+	}
+}
+
+func (f *followed) wantTrouble(part string) {
+	f.t.Helper()
+	for {
+		select {
+		case err := <-f.trouble:
+			if part == "" && err == nil || part != "" && err != nil && strings.Contains(err.Error(), part) {
+				return
+			}
+		case <-time.After(patience):
+			f.t.Fatalf("no trouble with %q", part)
+		}
+	}
+}
+
+func TestFeedTellsOfAllThenOfChanges(t *testing.T) {
+	f := follow(t, fakeapi.New())
+	if u := f.next(); len(u.Put)+len(u.Gone) != 0 {
+		t.Fatalf("of an empty cluster it tells %v", u)
+	}
+	f.put("a", "1")
+	f.want("map[a:1]")
+	f.put("a", "2")
+	f.put("b", "1")
+	f.want("map[a:2 b:1]")
+	f.api.Delete(podPath("a"))
+	f.want("map[b:1]")
+}
+
+func TestFeedReadsPages(t *testing.T) {
+	api := fakeapi.New()
+	for i := range 1203 {
+		api.Put(podPath(fmt.Sprint("p", i)), kubernetes.Pod{})
+	}
+	f := follow(t, api)
+	if u := f.next(); len(u.Put) != 1203 {
+		t.Fatalf("the first update has %d pods", len(u.Put))
+	}
+	asked := slices.DeleteFunc(api.Asked(), func(s string) bool { return strings.Contains(s, "watch=") })
+	if len(asked) != 3 {
+		t.Errorf("it takes %d requests: %q", len(asked), asked)
+	}
+}
+
+// A connection that is cut within an event costs nothing: neither that event nor a later one, and nothing comes twice.
+func TestFeedGoesOnAfterCut(t *testing.T) {
+	f := follow(t, fakeapi.New())
+	f.next() // what comes after the list comes by the watch
+	f.put("a", "1")
+	f.want("map[a:1]")
+	f.api.Asked()
+	f.api.Refuse(http.StatusServiceUnavailable)
+	f.api.Cut()
+	f.wantTrouble("unexpected EOF")
+	f.wantTrouble("503")
+	f.put("b", "1")
+	f.api.Delete(podPath("a"))
+	if len(f.updates) != 0 {
+		t.Fatalf("while the server is away it tells %v", <-f.updates)
+	}
+	f.api.Refuse(0)
+	f.wantTrouble("")
+	if u := f.next(); len(u.Put) != 1 || u.Put[0].Name != "b" {
+		t.Errorf("it goes on with %v", u)
+	}
+	f.want("map[b:1]")
+	for _, r := range f.api.Asked() {
+		if !strings.Contains(r, "watch=1") {
+			t.Errorf("it lists anew: %s", r)
+		}
+	}
+}
+
+// After 410 Gone only what differs is told.
+func TestFeedListsAnewWhenHistoryIsGone(t *testing.T) {
+	f := follow(t, fakeapi.New())
+	f.next()
+	for _, name := range []string{"a", "b", "c"} {
+		f.put(name, "1")
+	}
+	f.want("map[a:1 b:1 c:1]")
+	f.api.Refuse(http.StatusServiceUnavailable)
+	f.api.Cut()
+	f.wantTrouble("503")
+	f.put("b", "2")
+	f.api.Delete(podPath("c"))
+	f.api.Forget()
+	f.api.Refuse(0)
+	if u := f.next(); len(u.Put) != 1 || u.Put[0].Labels["v"] != "2" || len(u.Gone) != 1 || u.Gone[0].Name != "c" {
+		t.Errorf("it tells %v", u)
+	}
+	f.put("d", "1")
+	f.want("map[a:1 b:2 d:1]")
+}
+
+// Bookmarks move the version on, so that a quiet feed does not fall out of the history.
+func TestFeedUsesBookmarks(t *testing.T) {
+	f := follow(t, fakeapi.New())
+	f.next()
+	f.api.Put("/api/v1/namespaces/default/secrets/s", kubernetes.Secret{})
+	f.put("a", "1")
+	f.want("map[a:1]")
+	f.api.Put("/api/v1/namespaces/default/secrets/s", kubernetes.Secret{}) // the watch hears of it by a bookmark
+	f.api.Asked()
+	f.api.Cut()
+	f.wantTrouble("EOF")
+	f.put("b", "1")
+	f.want("map[a:1 b:1]")
+	for _, r := range f.api.Asked() {
+		if strings.Contains(r, "limit=") {
+			t.Errorf("it lists anew: %s", r)
+		}
+	}
+}
+
+// What is no API server is an error that comes again and again, ever more seldom.
+func TestFeedBacksOff(t *testing.T) {
+	var asked atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		asked.Add(1)
+		fmt.Fprint(w, `{"items":[null]}`)
+	}))
+	defer server.Close()
+	c, err := client.New(client.Config{Server: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
+	defer cancel()
+	var last error
+	feed := client.Feed[*kubernetes.Pod]{
+		Client: c, Path: "/api/v1/pods",
+		Tell:    func(podUpdate) { t.Error("it tells something") },
+		Trouble: func(err error) { last = err },
+	}
+	feed.Run(ctx)
+	if n := asked.Load(); n < 2 || n > 6 {
+		t.Errorf("it asks %d times in 1.5 s", n)
+	}
+	if last == nil || !strings.Contains(last.Error(), "null") {
+		t.Errorf("the trouble is %v", last)
+	}
+}

@@ -1,0 +1,311 @@
+package netpolicy
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/stack/filter"
+)
+
+// Direction is one that policies are about.
+type Direction int
+
+// Directions.
+const (
+	Ingress Direction = iota
+	Egress
+)
+
+func (d Direction) String() string { return [...]string{"ingress", "egress"}[d] }
+
+// Directions lists both.
+var Directions = []Direction{Ingress, Egress}
+
+// Input is what has changed. Objects belong to the core then.
+type Input struct {
+	Pods       []*kubernetes.Pod
+	Namespaces []*kubernetes.Namespace
+	Policies   []*kubernetes.NetworkPolicy
+
+	GonePods, GoneNamespaces, GonePolicies []kubernetes.Key
+
+	// Attached are pods of this node with the addresses that they were given just now. The cluster hears of them later. They count until the pod goes.
+	Attached map[kubernetes.Key][]netip.Addr
+}
+
+// Effects are what follows for each direction.
+type Effects [2]Effect
+
+// Effect is another document with other members, or changes of members.
+type Effect struct {
+	Anew    bool
+	Changes []filter.Change
+}
+
+// Side is the policy of one direction. Both are nil as long as no policy selects a pod of this node.
+type Side struct {
+	Document *filter.Document
+	Members  *filter.Members
+	Selected int                // the operand of the pods here that policies select
+	Reasons  [][]kubernetes.Key // of each rule the policies that ask for it; of the last, which denies, those that select pods
+
+	content string // the same for the same document
+}
+
+// Core is what one node knows. It has one user at a time.
+type Core struct {
+	node       string
+	namespaces map[string]map[string]string // labels by name
+	pods       map[kubernetes.Key]*pod
+	byNS       map[string]map[kubernetes.Key]*pod
+	policies   map[string]map[string]*kubernetes.NetworkPolicy // by namespace and name
+	attached   map[kubernetes.Key][]netip.Addr
+	numbers    map[string]map[uint16]int // of named ports, with how many pods have them
+	sides      [2]Side
+}
+
+// pod is what a policy may ask of one.
+type pod struct {
+	key    kubernetes.Key
+	uid    string
+	here   bool
+	labels map[string]string
+	ports  map[string]uint16 // by protocol and name, see portLabel
+	addrs  []netip.Addr
+	ended  bool
+}
+
+// Labels that no user's begin like.
+const (
+	labelNamespace = ":namespace"  // its name
+	labelOfSpace   = ":namespace:" // and its labels
+	labelNode      = ":node"
+	labelPort      = ":port:"
+)
+
+// annotationMirror is on what the cluster shows of a pod that a kubelet has from a file: the id by which its node knows it.
+const annotationMirror = "kubernetes.io/config.mirror"
+
+// New knows of nothing yet. node is the name of the one that this is.
+func New(node string) *Core {
+	return &Core{
+		node: node, namespaces: map[string]map[string]string{}, pods: map[kubernetes.Key]*pod{}, byNS: map[string]map[kubernetes.Key]*pod{},
+		policies: map[string]map[string]*kubernetes.NetworkPolicy{}, attached: map[kubernetes.Key][]netip.Addr{}, numbers: map[string]map[uint16]int{},
+	}
+}
+
+// Side is what holds for a direction now.
+func (c *Core) Side(d Direction) Side { return c.sides[d] }
+
+// Knows tells whether a pod is known, as the cluster has to say what its labels are. uid may be empty: any of that name.
+func (c *Core) Knows(k kubernetes.Key, uid string) bool {
+	p := c.pods[k]
+	return p != nil && (uid == "" || p.uid == uid)
+}
+
+// Step follows changes.
+func (c *Core) Step(in Input) Effects {
+	touched := map[kubernetes.Key]bool{}
+	rules := c.putPolicies(in) // whether there may be other rules
+	for _, ns := range in.Namespaces {
+		c.putNamespace(ns.Name, ns.Labels, touched)
+	}
+	for _, k := range in.GoneNamespaces {
+		c.putNamespace(k.Name, nil, touched)
+		delete(c.namespaces, k.Name)
+	}
+	for _, p := range in.Pods {
+		rules = c.putPod(p.Key(), c.read(p)) || rules
+		touched[p.Key()] = true
+	}
+	for _, k := range in.GonePods {
+		rules = c.putPod(k, nil) || rules
+		touched[k] = true
+	}
+	for k, addrs := range in.Attached {
+		c.attached[k] = addrs
+		touched[k] = true
+	}
+	var fx Effects
+	for _, d := range Directions {
+		if rules {
+			if next := c.translate(d); next.content != c.sides[d].content {
+				c.fill(&next)
+				c.sides[d], fx[d] = next, Effect{Anew: true}
+				continue
+			}
+		}
+		if m := c.sides[d].Members; m != nil {
+			for k := range touched {
+				fx[d].Changes = append(fx[d].Changes, c.tell(m, k)...)
+			}
+		}
+	}
+	return fx
+}
+
+func (c *Core) putPolicies(in Input) (changed bool) {
+	for _, p := range in.Policies {
+		if c.policies[p.Namespace] == nil {
+			c.policies[p.Namespace] = map[string]*kubernetes.NetworkPolicy{}
+		}
+		c.policies[p.Namespace][p.Name] = p
+	}
+	for _, k := range in.GonePolicies {
+		if delete(c.policies[k.Namespace], k.Name); len(c.policies[k.Namespace]) == 0 {
+			delete(c.policies, k.Namespace)
+		}
+	}
+	return len(in.Policies)+len(in.GonePolicies) > 0
+}
+
+func (c *Core) putNamespace(name string, labels map[string]string, touched map[kubernetes.Key]bool) {
+	if maps.Equal(c.namespaces[name], labels) {
+		return
+	}
+	c.namespaces[name] = labels
+	for k := range c.byNS[name] {
+		touched[k] = true
+	}
+}
+
+// read takes from a pod what counts. One in the node's own network is nobody that a policy selects.
+func (c *Core) read(p *kubernetes.Pod) *pod {
+	if p.Spec.HostNetwork {
+		return nil
+	}
+	out := &pod{key: p.Key(), uid: cmp.Or(p.Annotations[annotationMirror], p.UID), here: p.Spec.NodeName == c.node, labels: p.Labels, ports: map[string]uint16{}}
+	out.ended = p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" // others may have its addresses
+	ips := p.Status.PodIPs
+	if len(ips) == 0 && p.Status.PodIP != "" {
+		ips = []kubernetes.PodIP{{IP: p.Status.PodIP}}
+	}
+	for _, ip := range ips {
+		if a, err := netip.ParseAddr(ip.IP); err == nil {
+			out.addrs = append(out.addrs, a.Unmap())
+		}
+	}
+	containers := p.Spec.Containers
+	for _, side := range p.Spec.InitContainers {
+		if side.RestartPolicy == "Always" {
+			containers = append(slices.Clip(containers), side)
+		}
+	}
+	for _, one := range containers {
+		for _, port := range one.Ports {
+			name := portLabel(port.Protocol, port.Name)
+			if _, there := out.ports[name]; !there && port.Name != "" {
+				out.ports[name] = port.ContainerPort
+			}
+		}
+	}
+	return out
+}
+
+func portLabel(protocol, name string) string {
+	if protocol == "" {
+		protocol = "TCP"
+	}
+	return labelPort + protocol + ":" + name
+}
+
+// putPod replaces a pod, and tells whether other rules may follow: another policy may select a pod here, or a name stand for another port.
+func (c *Core) putPod(k kubernetes.Key, now *pod) (rules bool) {
+	was := c.pods[k]
+	if now == nil || was != nil && was.uid != now.uid { // of one by the same name
+		delete(c.attached, k)
+	}
+	if now == nil {
+		delete(c.pods, k)
+		if delete(c.byNS[k.Namespace], k); len(c.byNS[k.Namespace]) == 0 {
+			delete(c.byNS, k.Namespace)
+		}
+	} else {
+		c.pods[k] = now
+		if c.byNS[k.Namespace] == nil {
+			c.byNS[k.Namespace] = map[kubernetes.Key]*pod{}
+		}
+		c.byNS[k.Namespace][k] = now
+	}
+	if was != nil && now != nil && was.here == now.here && was.ended == now.ended && maps.Equal(was.labels, now.labels) && maps.Equal(was.ports, now.ports) {
+		return false
+	}
+	rules = was != nil && was.here || now != nil && now.here
+	count := func(p *pod, by int) {
+		if p == nil {
+			return
+		}
+		for name, n := range p.ports {
+			if c.numbers[name] == nil {
+				c.numbers[name] = map[uint16]int{}
+			}
+			if c.numbers[name][n] == 0 {
+				rules = true
+			}
+			if c.numbers[name][n] += by; c.numbers[name][n] == 0 {
+				delete(c.numbers[name], n)
+				rules = true
+			}
+		}
+	}
+	count(now, 1)
+	count(was, -1)
+	return rules
+}
+
+// fill makes members for a new document.
+func (c *Core) fill(s *Side) {
+	if s.Document == nil {
+		return
+	}
+	s.Members = filter.NewMembers(s.Document)
+	for k := range c.pods {
+		c.tell(s.Members, k)
+	}
+}
+
+// tell has members know a pod as it is.
+func (c *Core) tell(m *filter.Members, k kubernetes.Key) []filter.Change {
+	if e := c.endpoint(k); len(e.Addrs) > 0 {
+		return m.Put(e)
+	}
+	return m.Remove(k.String())
+}
+
+// endpoint is a pod as package filter knows it; without addresses it is none.
+func (c *Core) endpoint(k kubernetes.Key) filter.Endpoint {
+	e := filter.Endpoint{ID: k.String()}
+	p := c.pods[k]
+	if p == nil || p.ended {
+		return e
+	}
+	if e.Addrs = p.addrs; c.attached[k] != nil {
+		e.Addrs = c.attached[k]
+	}
+	if len(e.Addrs) > 0 {
+		e.Labels = c.labels(p)
+	}
+	return e
+}
+
+// labels are a pod's own, and what else a policy may ask for.
+func (c *Core) labels(p *pod) map[string]string {
+	space := c.namespaces[p.key.Namespace]
+	out := make(map[string]string, len(p.labels)+len(space)+len(p.ports)+2)
+	maps.Copy(out, p.labels)
+	for key, v := range space {
+		out[labelOfSpace+key] = v
+	}
+	for name, n := range p.ports {
+		out[name] = strconv.Itoa(int(n))
+	}
+	out[labelNamespace] = p.key.Namespace
+	if p.here {
+		out[labelNode] = c.node
+	}
+	return out
+}

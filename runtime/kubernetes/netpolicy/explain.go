@@ -1,0 +1,56 @@
+package netpolicy
+
+import (
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/stack/filter"
+)
+
+// Verdict is what policies say of one direction of a connection.
+type Verdict struct {
+	Direction Direction
+	Pod       kubernetes.Key // who sends, or receives
+	Allowed   bool
+	Policies  []kubernetes.Key // that allow it; if it is denied, those that select the pod. None: no policy selects it
+}
+
+// Explain tells what the policies of a pod on any node say of a connection.
+func (c *Core) Explain(d Direction, k kubernetes.Key, from, to netip.Addr, proto uint8, port uint16) Verdict {
+	v := Verdict{Direction: d, Pod: k, Allowed: true}
+	p := c.pods[k]
+	if p == nil || p.ended || from == to { // a pod always reaches itself
+		return v
+	}
+	t := &translator{Core: c, direction: d, only: p, operands: map[string]int{}, rules: map[string]int{}}
+	side := t.side()
+	if side.Document == nil {
+		return v
+	}
+	m := filter.NewMembers(side.Document)
+	for other := range c.pods {
+		if e := c.endpoint(other); slices.Contains(e.Addrs, from) || slices.Contains(e.Addrs, to) {
+			m.Put(e)
+		}
+	}
+	said := m.Explain(from, to, proto, port)
+	if said.Rule < 0 {
+		return v
+	}
+	v.Allowed, v.Policies = said.Action == filter.Allow, side.Reasons[said.Rule]
+	return v
+}
+
+// Holder finds the pod that has an address.
+func (c *Core) Holder(a netip.Addr) (k kubernetes.Key, ok bool) {
+	for k := range c.pods {
+		if slices.Contains(c.endpoint(k).Addrs, a) {
+			return k, true
+		}
+	}
+	return k, false
+}
+
+// Addresses are those of a pod.
+func (c *Core) Addresses(k kubernetes.Key) []netip.Addr { return c.endpoint(k).Addrs }

@@ -1,0 +1,84 @@
+package netpolicy_test
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/runtime/kubernetes/netpolicy"
+	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
+)
+
+// largeCluster is as a node knows it, which has 100 of the pods or all.
+func largeCluster(node string, all bool) *netpolicy.Core {
+	where := ""
+	if all {
+		where = node
+	}
+	c := netpolicy.New(node)
+	var in netpolicy.Input
+	in.Pods, in.Namespaces, in.Policies = policytest.Large(where)
+	c.Step(in)
+	return c
+}
+
+// changes are what happens in a cluster, each to one object.
+var changes = map[string]func(round int) netpolicy.Input{
+	"policy": func(round int) netpolicy.Input {
+		return netpolicy.Input{Policies: []*kubernetes.NetworkPolicy{policytest.LargePolicy(3, 0, 1000+round)}}
+	},
+	"pod": func(round int) netpolicy.Input {
+		p := policytest.LargePod(3, 0)
+		p.Status.PodIPs[0].IP = fmt.Sprintf("10.33.0.%d", round%250+1)
+		return netpolicy.Input{Pods: []*kubernetes.Pod{p}}
+	},
+	"namespace": func(round int) netpolicy.Input {
+		return netpolicy.Input{Namespaces: []*kubernetes.Namespace{{Meta: kubernetes.Meta{Name: "team3", Labels: map[string]string{"name": fmt.Sprint("team", round%2)}}}}}
+	},
+}
+
+// A change of one object is worked out in a fraction of the 200 ms that it may take until it holds, and all that is known of a large cluster
+// fits a small node.
+func TestLargeCluster(t *testing.T) {
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc >> 20)
+	}
+	for node, limit := range map[string]time.Duration{"node3": 200 * time.Millisecond, "all": 2 * time.Second} {
+		before := heap()
+		c := largeCluster(node, node == "all")
+		if size := heap() - before; size > 100 {
+			t.Errorf("%s: it takes %d MB", node, size)
+		} else {
+			t.Logf("%s: %d MB, %d and %d rules", node, size, len(c.Side(netpolicy.Ingress).Document.Rules), len(c.Side(netpolicy.Egress).Document.Rules))
+		}
+		for name, change := range changes {
+			fastest := time.Hour // of a machine that does other things, too
+			for round := range 5 {
+				in, began := change(round), time.Now()
+				c.Step(in)
+				fastest = min(fastest, time.Since(began))
+			}
+			t.Logf("%s: a %s takes %v", node, name, fastest)
+			if fastest > limit {
+				t.Errorf("%s: a %s takes %v", node, name, fastest)
+			}
+		}
+	}
+}
+
+func BenchmarkChange(b *testing.B) {
+	for name, change := range changes {
+		b.Run(name, func(b *testing.B) {
+			c, round := largeCluster("node3", false), 0
+			for b.Loop() {
+				c.Step(change(round))
+				round++
+			}
+		})
+	}
+}

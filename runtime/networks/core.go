@@ -1,0 +1,404 @@
+package networks
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
+)
+
+// Bounds of what is kept.
+const (
+	maxRecords  = 1 << 14             // removed ones included
+	keepRemoved = 90 * 24 * time.Hour // a host that was away for longer may bring a network back
+	maxKnown    = 3 * maxRecords      // of one origin: records and uses
+)
+
+// Times.
+const (
+	linger  = 2 * time.Minute // containers of a host that is lost from sight count
+	sweepIn = 4 * time.Second // after a change, on average
+)
+
+// Core is one host's part.
+type Core struct {
+	cfg     Config
+	rand    *rand.Rand
+	log     *gossip.Log[key, *item]
+	records map[string]*record // by id
+	peers   map[peer.Name]Peer
+
+	now     time.Time
+	sweepAt time.Time // zero: nothing has changed
+	changed bool      // the view
+	own     []entry   // for the log
+	fx      Effects
+}
+
+// key is what an entry of a log is about.
+type key struct {
+	id  string
+	use bool
+}
+
+// item is a record, or how many containers a host has in a network.
+type item struct {
+	*record
+	containers int
+}
+
+type entry = gossip.Entry[key, *item]
+
+func (i *item) equal(o *item) bool {
+	return i.containers == o.containers && (i.record == nil || i.data == o.data)
+}
+
+func (i *item) size() int {
+	if i.record == nil {
+		return 80
+	}
+	return 80 + len(i.data)
+}
+
+// New makes a Core that knows nothing. Restore comes before the first Step.
+func New(cfg Config) *Core {
+	if !cfg.Pool.IsValid() {
+		cfg.Pool = netip.MustParsePrefix(DefaultPool)
+	}
+	cfg.Nickname = strings.ToValidUTF8(cfg.Nickname[:min(len(cfg.Nickname), MaxName)], "")
+	r := rand.New(cfg.Rand)
+	return &Core{
+		cfg: cfg, rand: r, records: map[string]*record{}, changed: true,
+		log: gossip.New[key](gossip.Config[*item]{
+			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 31, Linger: linger,
+			Size: (*item).size, Equal: (*item).equal, MaxEntries: maxKnown, MaxBytes: maxRecords * MaxBytes,
+		}),
+	}
+}
+
+// Restore takes back what was saved.
+func (c *Core) Restore(value []byte) error {
+	r, err := restore(value)
+	if err == nil {
+		c.records[r.ID] = r
+	}
+	return err
+}
+
+// Step takes one input and returns what to do about it. now must not go back between calls.
+func (c *Core) Step(now time.Time, in Input) Effects {
+	c.now = now
+	var news gossip.Input[key, *item]
+	switch in := in.(type) {
+	case Tick:
+	case Create:
+		c.fx.Reply = c.create(in)
+	case Remove:
+		c.fx.Reply = c.remove(in)
+	case Use:
+		if idText.MatchString(in.ID) { // others would take nothing from us
+			c.own = append(c.own, entry{Key: key{in.ID, true}, Value: &item{containers: in.Containers}, Removed: in.Containers <= 0})
+		}
+	case Reachable:
+		c.peers = in.Peers
+		news.Reachable = make(map[peer.Name]uint64, len(in.Peers))
+		for n, p := range in.Peers {
+			news.Reachable[n] = p.Incarnation
+		}
+		c.sweepSoon()
+	case Message:
+		var err error
+		if news.Message, err = gossip.Unmarshal(in.Data, readEntry); err != nil {
+			c.log.Counters().Bad++
+		}
+		news.From = in.From
+	default:
+		panic(fmt.Sprintf("networks: unknown input %T", in))
+	}
+	c.step(news)
+	c.settle()
+	c.sweep()
+	if len(c.own) > 0 {
+		c.step(gossip.Input[key, *item]{})
+	}
+	if c.changed {
+		c.changed, c.fx.Publish = false, c.view()
+	}
+	fx := c.fx
+	c.fx = Effects{}
+	return fx
+}
+
+// step has the log take what is new, and follows it.
+func (c *Core) step(news gossip.Input[key, *item]) {
+	news.Own, c.own = c.own, nil
+	did := c.log.Step(c.now, news)
+	for _, s := range did.Send {
+		c.fx.Send = append(c.fx.Send, Send{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
+	}
+	for _, ch := range did.Changes {
+		switch {
+		case ch.Key.use:
+			c.changed = true
+		case ch.Origin == c.cfg.Name:
+		case !ch.Removed:
+			c.take(ch.Value.record)
+			fallthrough
+		default:
+			c.sweepSoon()
+		}
+	}
+}
+
+// Deadline is when the core wants a Tick at the latest; zero if never.
+func (c *Core) Deadline() time.Time {
+	at := c.log.Deadline()
+	if at.IsZero() || !c.sweepAt.IsZero() && c.sweepAt.Before(at) {
+		return c.sweepAt
+	}
+	return at
+}
+
+// take makes a record the network's if it is newer than what is there, and tells whether it is.
+func (c *Core) take(r *record) bool {
+	had := c.records[r.ID]
+	switch {
+	case had != nil && !r.newer(had), had == nil && c.expired(r):
+		return false
+	case had == nil && len(c.records) >= maxRecords:
+		c.log.Counters().Bad++
+		return false
+	}
+	c.records[r.ID] = r
+	c.fx.Save = append(c.fx.Save, Save{r.ID, r.save()})
+	c.changed = true
+	return true
+}
+
+func (c *Core) expired(r *record) bool {
+	return !r.removed.IsZero() && c.now.Sub(r.removed) > keepRemoved
+}
+
+// announce takes a record that was made here, and has all others know.
+func (c *Core) announce(r *record) {
+	if c.take(r) {
+		c.own = append(c.own, entry{Key: key{id: r.ID}, Value: &item{record: r}})
+	}
+}
+
+func (c *Core) sweepSoon() {
+	if c.sweepAt.IsZero() {
+		c.sweepAt = c.now.Add(sweepIn/2 + time.Duration(c.rand.Int64N(int64(sweepIn))))
+	}
+}
+
+// sweep sees to it that each record is in the log of one host in sight: of several that have it the one with the lowest name keeps it.
+func (c *Core) sweep() {
+	if c.sweepAt.IsZero() || c.now.Before(c.sweepAt) {
+		return
+	}
+	c.sweepAt = time.Time{}
+	keeper := map[string]peer.Name{}
+	note := func(n peer.Name) {
+		for k, v := range c.log.Entries(n) {
+			if r := c.records[k.id]; !k.use && r != nil && r.data == v.data && (keeper[k.id].IsZero() || n.Compare(keeper[k.id]) < 0) {
+				keeper[k.id] = n
+			}
+		}
+	}
+	note(c.cfg.Name)
+	for n := range c.peers {
+		note(n)
+	}
+	for id, r := range c.records {
+		if c.expired(r) {
+			delete(c.records, id)
+			c.fx.Save = append(c.fx.Save, Save{ID: id})
+		}
+	}
+	for k := range c.log.Entries(c.cfg.Name) {
+		if !k.use && (c.records[k.id] == nil || keeper[k.id] != c.cfg.Name && !keeper[k.id].IsZero()) {
+			c.own = append(c.own, entry{Key: k, Value: &item{}, Removed: true})
+		}
+	}
+	for id, r := range c.records {
+		if keeper[id].IsZero() {
+			c.own = append(c.own, entry{Key: key{id: id}, Value: &item{record: r}})
+		}
+	}
+}
+
+// uses are the hosts that have containers in each network.
+func (c *Core) uses() map[string]map[peer.Name]int {
+	out := map[string]map[peer.Name]int{}
+	for n := range c.log.Origins() {
+		for k, v := range c.log.Entries(n) {
+			if k.use {
+				if out[k.id] == nil {
+					out[k.id] = map[peer.Name]int{}
+				}
+				out[k.id][n] = v.containers
+			}
+		}
+	}
+	return out
+}
+
+// network is the oldest record of one, those of hosts that created the same before they met, and its containers by host.
+type network struct {
+	*record
+	aliases []*record
+	use     map[peer.Name]int
+}
+
+// live are the networks that are there, the older first: those not removed, and those that containers are in.
+func (c *Core) live() []*network {
+	uses := c.uses()
+	var list []*record
+	for id, r := range c.records {
+		if r.removed.IsZero() || len(uses[id]) > 0 {
+			list = append(list, r)
+		}
+	}
+	slices.SortFunc(list, older)
+	var out []*network
+	named := map[string]*network{}
+	for _, r := range list {
+		if first := named[r.Name]; first != nil && r.removed.IsZero() && first.same(&r.Network) {
+			first.aliases = append(first.aliases, r)
+			for n, containers := range uses[r.ID] {
+				first.use[n] += containers
+			}
+			continue
+		}
+		n := &network{record: r, use: map[peer.Name]int{}}
+		maps.Copy(n.use, uses[r.ID])
+		if out = append(out, n); r.removed.IsZero() && named[r.Name] == nil {
+			named[r.Name] = n
+		}
+	}
+	return out
+}
+
+// settle gives a segment to networks whose number an older one has. Every host comes to the same number as far as it knows the same
+// networks; else the records decide.
+func (c *Core) settle() {
+	if !c.changed {
+		return
+	}
+	live := c.live()
+	taken := segments(live)
+	held := map[uint16]bool{}
+	for _, r := range live {
+		if !r.Shared && held[r.Segment] {
+			segment := freeSegment(r.ID, taken)
+			if segment == 0 {
+				continue // nobody can help it
+			}
+			next := r.change(func(w *WireNetwork) { w.Segment = uint32(segment) })
+			if _, ours := c.log.Own(key{id: r.ID}); ours {
+				c.announce(next)
+			} else {
+				c.take(next)
+				c.sweepSoon()
+			}
+			r.record = next
+			taken[segment] = true
+		}
+		held[r.Segment] = true
+	}
+}
+
+// segments are the numbers that networks have, and the common one.
+func segments(live []*network) map[uint16]bool {
+	out := map[uint16]bool{0: true}
+	for _, n := range live {
+		out[n.Segment] = true
+	}
+	return out
+}
+
+// freeSegment follows from a text as far as numbers are free; 0 if none is.
+func freeSegment(text string, taken map[uint16]bool) uint16 {
+	first := gossip.Hash(31, []byte(text)) % LastSegment
+	for i := range uint64(LastSegment) {
+		if n := uint16(1 + (first+i)%LastSegment); !taken[n] {
+			return n
+		}
+	}
+	return 0
+}
+
+// view is what all readers see.
+func (c *Core) view() *View {
+	v := &View{Counters: *c.log.Counters()}
+	live := c.live()
+	for i, r := range live {
+		s := Status{Network: r.Network, Use: r.use}
+		for _, a := range r.aliases {
+			s.Aliases = append(s.Aliases, a.ID)
+		}
+		if !r.removed.IsZero() {
+			s.Fault = fmt.Sprintf("the network %q was removed on %s, and these containers are still in it: %s", r.Name, r.remover, c.where(s.Use))
+		} else {
+			s.Winner, s.Fault = c.clash(&r.Network, live[:i])
+		}
+		v.Networks = append(v.Networks, s)
+	}
+	return v
+}
+
+// clash tells which of some networks, or what else, keeps one from being used.
+func (c *Core) clash(n *Network, others []*network) (winner, why string) {
+	for _, o := range others {
+		switch {
+		case o.Name == n.Name && o.removed.IsZero():
+			return o.ID, fmt.Sprintf("there is another network %q, created earlier on %s", o.Name, o.Host)
+		case overlap(n, &o.Network):
+			return o.ID, fmt.Sprintf("the subnet %v overlaps %v of the network %q, created earlier on %s", n.Subnet, o.Subnet, o.Name, o.Host)
+		}
+	}
+	switch whole := c.cfg.Range; {
+	case !whole.IsValid():
+	case n.Shared && !within(n.Subnet, whole):
+		return "", fmt.Sprintf("the subnet %v of a shared network should be part of %v, which its containers' addresses are from", n.Subnet, whole)
+	case !n.Shared && n.Subnet.Overlaps(whole):
+		return "", fmt.Sprintf("the subnet %v overlaps %v, which addresses on the common Ethernet are from", n.Subnet, whole)
+	}
+	return "", ""
+}
+
+// overlap tells whether two networks have addresses in common that are not the same on the same Ethernet.
+func overlap(a, b *Network) bool {
+	return !(a.Shared && b.Shared) && (a.Subnet.Overlaps(b.Subnet) || a.Subnet6.IsValid() && b.Subnet6.IsValid() && a.Subnet6.Overlaps(b.Subnet6))
+}
+
+// where says which hosts have containers.
+func (c *Core) where(use map[peer.Name]int) string {
+	var out []string
+	for _, n := range slices.SortedFunc(maps.Keys(use), peer.Name.Compare) {
+		name := cmp.Or(c.peers[n].Nickname, n.String())
+		if n == c.cfg.Name {
+			name = cmp.Or(c.cfg.Nickname, name)
+		}
+		out = append(out, fmt.Sprintf("%d on %s", use[n], name))
+	}
+	return strings.Join(out, ", ")
+}
+
+// Check tells the first broken invariant.
+func (c *Core) Check() error {
+	for id, r := range c.records {
+		if r.ID != id || r.check() != nil {
+			return fmt.Errorf("networks: record %s is %+v", id, r)
+		}
+	}
+	return c.log.Check()
+}

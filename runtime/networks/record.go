@@ -1,0 +1,222 @@
+package networks
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+
+	"weave.example/weave/peer/gossip"
+)
+
+// Bounds of a network.
+const (
+	MaxName  = 128
+	MaxPairs = 64       // options, and labels
+	MaxBytes = 16 << 10 // of both together
+
+	maxRevision = 1 << 62
+)
+
+// format is the first byte of saved records.
+const format = 1
+
+var (
+	idText   = regexp.MustCompile(`^[0-9a-f]{64}$`)
+	nameText = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)
+)
+
+// record is a network as it was changed last. It is never changed itself.
+type record struct {
+	Network
+	revision uint64
+	removed  time.Time // zero: it is there
+	remover  string
+	data     string // a WireNetwork, with fields of later releases
+}
+
+// newer tells which of two records of a network counts.
+func (r *record) newer(than *record) bool {
+	if r.removed.IsZero() != than.removed.IsZero() {
+		return than.removed.IsZero()
+	}
+	return cmp.Or(cmp.Compare(r.revision, than.revision), cmp.Compare(r.data, than.data)) > 0
+}
+
+// older orders networks: of two that do not go together the first one counts.
+func older(a, b *record) int {
+	return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
+}
+
+// change is the next revision of a record.
+func (r *record) change(how func(*WireNetwork)) *record {
+	var w WireNetwork
+	if err := proto.Unmarshal([]byte(r.data), &w); err != nil {
+		panic(fmt.Sprintf("networks: own record cannot be read: %v", err))
+	}
+	w.Revision = min(w.Revision+1, maxRevision)
+	how(&w)
+	next, err := w.record()
+	if err != nil {
+		panic(fmt.Sprintf("networks: own change makes a bad record: %v", err))
+	}
+	return next
+}
+
+func (n *Network) wire() *WireNetwork {
+	w := &WireNetwork{
+		Id: n.ID, Name: n.Name, Engine: n.Engine, Shared: n.Shared, Segment: uint32(n.Segment), Subnet: n.Subnet.String(),
+		Internal: n.Internal, Options: n.Options, Labels: n.Labels, Created: n.Created.UnixMilli(), Host: n.Host, Creator: n.Creator[:],
+		Reserved: map[string]string{},
+	}
+	for name, a := range n.Reserved {
+		w.Reserved[name] = a.String()
+	}
+	if n.Range.IsValid() {
+		w.Range = n.Range.String()
+	}
+	if n.Gateway.IsValid() {
+		w.Gateway = n.Gateway.String()
+	}
+	if n.Subnet6.IsValid() {
+		w.Subnet6 = n.Subnet6.String()
+	}
+	return w
+}
+
+// record reads and checks a record.
+func (w *WireNetwork) record() (*record, error) {
+	r := &record{
+		Network: Network{
+			ID: w.Id, Name: w.Name, Engine: w.Engine, Shared: w.Shared, Segment: uint16(min(w.Segment, LastSegment+1)),
+			Internal: w.Internal, Options: w.Options, Labels: w.Labels, Created: time.UnixMilli(w.Created), Host: w.Host,
+		},
+		revision: w.Revision, remover: w.Remover, data: string(gossip.MarshalProto(w)),
+	}
+	if w.Removed != 0 {
+		r.removed = time.UnixMilli(w.Removed)
+	}
+	var err error
+	if r.Creator, err = gossip.ReadName(w.Creator); err != nil {
+		return nil, err
+	}
+	prefix := func(text string) (p netip.Prefix) {
+		if text != "" && err == nil {
+			p, err = netip.ParsePrefix(text)
+		}
+		return p
+	}
+	r.Subnet, r.Range, r.Subnet6 = prefix(w.Subnet), prefix(w.Range), prefix(w.Subnet6)
+	if w.Gateway != "" && err == nil {
+		r.Gateway, err = netip.ParseAddr(w.Gateway)
+	}
+	for name, text := range w.Reserved {
+		if r.Reserved == nil {
+			r.Reserved = map[string]netip.Addr{}
+		}
+		r.Reserved[name], _ = netip.ParseAddr(text) // check refuses an invalid one
+	}
+	if err == nil {
+		err = r.check()
+	}
+	if err == nil && (!idText.MatchString(r.ID) || r.revision > maxRevision || r.Shared != (r.Segment == 0) || r.Segment > LastSegment) {
+		err = errors.New("its id, revision or segment is none")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: network %.64q: %w", gossip.ErrMessage, w.Id, err)
+	}
+	return r, nil
+}
+
+// check refuses what no network can have. The text is for users.
+func (n *Network) check() error {
+	switch {
+	case len(n.Name) > MaxName || !nameText.MatchString(n.Name):
+		return fmt.Errorf("the name %.140q should be 1 to %d letters, digits, dots, hyphens and underscores, beginning with a letter or digit", n.Name, MaxName)
+	case len(n.Engine) > MaxName || len(n.Host) > 256 || !utf8.ValidString(n.Engine+n.Host):
+		return errors.New("the names of the engine and the host are too long, or no text")
+	case !n.Subnet.Addr().Is4() || n.Subnet != n.Subnet.Masked() || n.Subnet.Bits() < 8 || n.Subnet.Bits() > 30:
+		return fmt.Errorf("the subnet %v should be of IPv4, with 8 to 30 bits and no address within, such as 10.48.0.0/20", n.Subnet)
+	case n.Subnet6.IsValid() && (!n.Subnet6.Addr().Is6() || n.Subnet6.Addr().Is4In6() || n.Subnet6 != n.Subnet6.Masked() || n.Subnet6.Bits() < 8 || n.Subnet6.Bits() > 126):
+		return fmt.Errorf("the IPv6 subnet %v should have 8 to 126 bits and no address within, such as fd12:3456:789a::/64", n.Subnet6)
+	case n.Range.IsValid() && (n.Range != n.Range.Masked() || !within(n.Range, n.Subnet)):
+		return fmt.Errorf("the address range %v should be part of the subnet %v", n.Range, n.Subnet)
+	case n.Gateway.IsValid() && !n.Subnet.Contains(n.Gateway):
+		return fmt.Errorf("the gateway %v should be in the subnet %v", n.Gateway, n.Subnet)
+	}
+	size := 0
+	for name, a := range n.Reserved {
+		if size += len(name) + 16; !utf8.ValidString(name) || !n.Subnet.Contains(a) && !n.Subnet6.Contains(a) {
+			return fmt.Errorf("the reserved address %.64q, %v, should be in a subnet of the network", name, a)
+		}
+	}
+	for _, pairs := range []map[string]string{n.Options, n.Labels} {
+		for k, v := range pairs {
+			if size += len(k) + len(v); !utf8.ValidString(k + v) {
+				return fmt.Errorf("the option or label %q is no text", k)
+			}
+		}
+		if len(pairs) > MaxPairs {
+			size = MaxBytes + 1
+		}
+	}
+	if size > MaxBytes {
+		return fmt.Errorf("there should be at most %d options, as many labels, and %d bytes of both", MaxPairs, MaxBytes)
+	}
+	return nil
+}
+
+func within(p, whole netip.Prefix) bool { return p.Bits() >= whole.Bits() && whole.Contains(p.Addr()) }
+
+// save is how a record stands in a state file.
+func (r *record) save() []byte { return append([]byte{format}, r.data...) }
+
+// ErrFormat reports a saved record of a release to come.
+var ErrFormat = errors.New("this network was saved by a later release of weave")
+
+func restore(value []byte) (*record, error) {
+	if len(value) == 0 || value[0] != format {
+		return nil, ErrFormat
+	}
+	var w WireNetwork
+	if err := proto.Unmarshal(value[1:], &w); err != nil {
+		return nil, err
+	}
+	return w.record()
+}
+
+// same tells whether containers cannot tell two networks apart.
+func (n *Network) same(o *Network) bool {
+	return n.Name == o.Name && n.Shared == o.Shared && n.Internal == o.Internal && n.Subnet == o.Subnet && n.Subnet6 == o.Subnet6 &&
+		n.Range == o.Range && n.Gateway == o.Gateway && maps.Equal(n.Options, o.Options)
+}
+
+// differs says what of a network is not as it is asked for, "" if nothing.
+func (n *Network) differs(wanted *Network) string {
+	var out []string
+	note := func(different bool, what string, has any) {
+		if different {
+			out = append(out, fmt.Sprintf("%s %v", what, has))
+		}
+	}
+	note(wanted.Subnet.IsValid() && wanted.Subnet != n.Subnet, "the subnet", n.Subnet)
+	note(wanted.Subnet6.IsValid() && wanted.Subnet6 != n.Subnet6, "the IPv6 subnet", n.Subnet6)
+	note(wanted.Range.IsValid() && wanted.Range != n.Range, "the address range", n.Range)
+	note(wanted.Gateway.IsValid() && wanted.Gateway != n.Gateway, "the gateway", n.Gateway)
+	note(wanted.Shared != n.Shared, "shared", n.Shared)
+	note(wanted.Internal != n.Internal, "internal", n.Internal)
+	note(len(wanted.Reserved) > 0 && len(n.Reserved) > 0 && !maps.Equal(wanted.Reserved, n.Reserved), "the reserved addresses", n.Reserved)
+	for k, v := range wanted.Options {
+		note(n.Options[k] != v, "the option "+k, fmt.Sprintf("%q", n.Options[k]))
+	}
+	slices.Sort(out)
+	return strings.Join(out, ", ")
+}

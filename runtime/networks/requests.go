@@ -1,0 +1,125 @@
+package networks
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"weave.example/weave/peer/gossip"
+)
+
+func (c *Core) create(in Create) *Reply {
+	n := in.Network
+	n.Shared = n.Shared || in.MayShare && within(n.Subnet, c.cfg.Range)
+	live := c.live()
+	for _, r := range live {
+		if r.Name != n.Name || !r.removed.IsZero() {
+			continue
+		}
+		n.Shared = n.Shared || in.MayShare && r.Shared
+		if what := r.differs(&n); what != "" {
+			return &Reply{Fault: fmt.Sprintf("the network %q exists, created on %s, and is different: it has %s. Ask for the same, or take another name", n.Name, r.Host, what)}
+		}
+		return &Reply{Network: r.Network, Joined: true}
+	}
+	if fault := c.complete(&n, in, live); fault != "" {
+		return &Reply{Fault: fault}
+	}
+	r, err := n.wire().record()
+	if err != nil {
+		return &Reply{Fault: err.Error()}
+	}
+	if c.announce(r); c.records[r.ID] != r {
+		return &Reply{Fault: fmt.Sprintf("there are %d networks, removed ones included, and no room for more", len(c.records))}
+	}
+	return &Reply{Network: r.Network}
+}
+
+// complete chooses what was not asked for, or says what is wrong.
+func (c *Core) complete(n *Network, in Create, live []*network) (fault string) {
+	n.Created, n.Host, n.Creator = time.UnixMilli(c.now.UnixMilli()), c.cfg.Nickname, c.cfg.Name
+	var id [32]byte
+	for i := range 4 {
+		binary.BigEndian.PutUint64(id[8*i:], c.rand.Uint64())
+	}
+	n.ID = hex.EncodeToString(id[:])
+	if n.Segment = 0; !n.Shared {
+		if n.Segment = freeSegment(n.Name, segments(live)); n.Segment == 0 {
+			return fmt.Sprintf("there are %d networks, and no more can be apart from others; remove one", LastSegment)
+		}
+	}
+	if in.IPv6 && !n.Subnet6.IsValid() {
+		n.Subnet6 = freeSubnet6(n.Name, live)
+	}
+	if !n.Subnet.IsValid() {
+		if n.Subnet = c.freeSubnet(n, in.Avoid, live); !n.Subnet.IsValid() {
+			return "there is no free subnet to choose; ask for one with --subnet"
+		}
+	}
+	if err := n.check(); err != nil {
+		return err.Error()
+	}
+	_, fault = c.clash(n, live)
+	return fault
+}
+
+// freeSubnet follows from the name as far as subnets are free; invalid if none is.
+func (c *Core) freeSubnet(n *Network, avoid []netip.Prefix, live []*network) netip.Prefix {
+	if n.Shared {
+		return c.cfg.Shared
+	}
+	bits := max(PoolBits, c.cfg.Pool.Bits())
+	count := uint64(1) << (bits - c.cfg.Pool.Bits())
+	first := gossip.Hash(31, []byte(n.Name))
+	base := c.cfg.Pool.Masked().Addr().As4()
+next:
+	for i := range count {
+		var a [4]byte
+		binary.BigEndian.PutUint32(a[:], binary.BigEndian.Uint32(base[:])+uint32((first+i)%count)<<(32-bits))
+		try := *n
+		try.Subnet = netip.PrefixFrom(netip.AddrFrom4(a), bits)
+		for _, p := range avoid {
+			if p.Overlaps(try.Subnet) {
+				continue next
+			}
+		}
+		if _, why := c.clash(&try, live); why == "" {
+			return try.Subnet
+		}
+	}
+	return netip.Prefix{}
+}
+
+// freeSubnet6 follows from the name as well: a subnet of fd00::/8 (RFC 4193, 3.1).
+func freeSubnet6(name string, live []*network) netip.Prefix {
+	for h := gossip.Hash(31, []byte(name)) >> 8; ; h++ {
+		var a [16]byte
+		binary.BigEndian.PutUint64(a[:], 0xfd<<56|h&(1<<56-1))
+		p := netip.PrefixFrom(netip.AddrFrom16(a), 64)
+		if !slices.ContainsFunc(live, func(r *network) bool { return r.Subnet6.IsValid() && r.Subnet6.Overlaps(p) }) {
+			return p
+		}
+	}
+}
+
+func (c *Core) remove(in Remove) *Reply {
+	for _, n := range c.live() {
+		all := append(n.aliases, n.record)
+		switch {
+		case !n.removed.IsZero() || !slices.ContainsFunc(all, func(r *record) bool { return r.ID == in.ID }):
+			continue
+		case len(n.use) > 0:
+			return &Reply{Fault: fmt.Sprintf("the network %q still has containers: %s. Stop them, or disconnect them, first", n.Name, c.where(n.use))}
+		}
+		for _, r := range all {
+			c.announce(r.change(func(w *WireNetwork) {
+				w.Removed, w.Remover, w.Options, w.Labels = c.now.UnixMilli(), c.cfg.Nickname, nil, nil
+			}))
+		}
+		return &Reply{Network: n.Network}
+	}
+	return &Reply{Fault: fmt.Sprintf("there is no network with the id %.64q", in.ID)}
+}

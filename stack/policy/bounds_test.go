@@ -1,0 +1,64 @@
+package policy
+
+import (
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"weave.example/weave/peer/gossip"
+)
+
+// Nobody can take the last version there is: whoever sets a policy afterwards is heard by all.
+func TestVersionsDoNotEnd(t *testing.T) {
+	w := newWorld(t, 3)
+	one, two := peerName(1), peerName(2)
+	w.now = time.Unix(1.8e9, 0)
+	w.step(one, Set{Text: "default allow\n"})
+	w.settle(time.Minute)
+	forged := func(version uint64) {
+		d := Document{Version: version, Author: two, Text: "default deny\n", Time: w.now}
+		for n := range w.cores {
+			w.step(n, Message{From: two, Data: gossip.MarshalProto(&WireMessage{Document: d.wire()})})
+		}
+	}
+	forged(math.MaxUint64)
+	if d := w.cores[one].Document(); d.Version != 1 {
+		t.Fatalf("version %d is believed", d.Version)
+	}
+	forged(plainVersions + 1.8e9*versionsAtOne) // the highest now
+	if d := w.cores[one].Document(); d.Text != "default deny\n" {
+		t.Fatalf("the policy is %q", d.Text)
+	}
+	w.step(one, Set{Text: "default allow\n"})
+	w.deliver()
+	for n, c := range w.cores {
+		if d := c.Document(); d.Text != "default allow\n" {
+			t.Errorf("%s has %q in version %d", n, d.Text, d.Version)
+		}
+	}
+}
+
+// answerBytes is what one ask is answered with at most, roughly.
+const answerBytes = 384 << 10
+
+// A peer that has much to tell does so in parts, and is heard whole.
+func TestMuchIsToldInParts(t *testing.T) {
+	w := newWorld(t, 2)
+	one, two := peerName(1), peerName(2)
+	for i := range 1000 {
+		w.owns[one] = append(w.owns[one], endpoint(i, strings.Repeat("x", 1000)))
+	}
+	w.step(one, Own{Endpoints: w.owns[one]})
+	w.mail = nil // what it tells everybody gets lost
+	w.step(one, Message{From: two, Data: gossip.MarshalProto(&WireMessage{Ask: &WireAsk{Incarnation: w.runs[one]}})})
+	size := 0
+	for _, l := range w.mail {
+		size += len(l.data)
+	}
+	if size < answerBytes/8 || size > 2*answerBytes {
+		t.Errorf("one question has an answer of %d bytes", size)
+	}
+	w.settle(time.Minute)
+	w.agree()
+}

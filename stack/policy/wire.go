@@ -1,0 +1,146 @@
+package policy
+
+import (
+	"fmt"
+	"math"
+	"net/netip"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"weave.example/weave/peer/gossip"
+)
+
+// hashFactor is the prime of FNV-1.
+const hashFactor = 0x100000001b3
+
+func (d *Document) wire() *WireDocument {
+	return &WireDocument{Version: d.Version, Author: d.Author[:], Text: d.Text, Time: d.Time.Unix()}
+}
+
+// sum is the document's part of the sums in digests.
+func (d *Document) sum() uint64 {
+	return gossip.Mix(d.Version ^ gossip.Hash(hashFactor, d.Author[:]) ^ gossip.Hash(hashFactor, []byte(d.Text)))
+}
+
+// receive takes the document of a message, and returns what is for the log, and the document if it is due to the sender.
+func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
+	var w WireMessage
+	err := proto.Unmarshal(data, &w)
+	if err == nil {
+		m, err = w.message()
+	}
+	if err == nil && w.Document != nil {
+		err = c.hear(w.Document)
+	}
+	if err != nil {
+		c.log.Counters().Bad++
+		return nil, nil
+	}
+	if m.Digest != nil {
+		m.Digest.Sum ^= c.doc.sum()
+	}
+	theirs := Document{Version: w.GetAsk().GetDocument(), Text: c.doc.Text} // only a set by one peer twice at once could differ in the text
+	theirs.Author, _ = gossip.ReadName(w.GetAsk().GetAuthor())
+	if c.doc.Version > 0 && (m.Digest != nil || m.Ask != nil && c.doc.newer(&theirs)) {
+		due = c.doc.wire()
+	}
+	return m, due
+}
+
+// hear takes a document.
+func (c *Core) hear(w *WireDocument) error {
+	author, err := gossip.ReadName(w.Author)
+	if err != nil || !c.plausible(w.Version) || len(w.Text) > MaxText {
+		return fmt.Errorf("%w: document %d", gossip.ErrMessage, w.Version)
+	}
+	d := Document{Version: w.Version, Author: author, Text: w.Text, Time: time.Unix(w.Time, 0)}
+	if d.newer(&c.doc) {
+		c.adopt(d)
+	}
+	return nil
+}
+
+// wire writes a message of the log.
+func (c *Core) wire(m message) *WireMessage {
+	w := &WireMessage{}
+	if d := m.Delta; d != nil {
+		w.Delta = &WireDelta{Incarnation: d.Incarnation, Since: d.Since, Version: d.Version, Head: d.Head, Floor: d.Floor, Whole: d.Since == 0}
+		for _, e := range d.Entries {
+			w.Delta.Endpoints = append(w.Delta.Endpoints, wireEndpoint(e))
+		}
+	}
+	if a := m.Ask; a != nil {
+		w.Ask = &WireAsk{Incarnation: a.Incarnation, Since: a.Since, Listing: a.Listing, Document: c.doc.Version, Author: c.doc.Author[:]}
+	}
+	if d := m.Digest; d != nil {
+		w.Digest = &WireDigest{Sum: d.Sum ^ c.doc.sum(), Document: c.doc.Version, Answer: d.Answer}
+		for _, h := range d.Held {
+			w.Digest.Held = append(w.Digest.Held, &WireHeld{Origin: h.Origin[:], Incarnation: h.Incarnation, Version: h.Version})
+		}
+	}
+	return w
+}
+
+// message reads what is for the log.
+func (w *WireMessage) message() (*message, error) {
+	m := &message{}
+	if d := w.Delta; d != nil {
+		m.Delta = &gossip.Delta[string, Endpoint]{Incarnation: d.Incarnation, Since: d.Since, Version: d.Version, Head: d.Head, Floor: d.Floor}
+		for _, we := range d.Endpoints {
+			e, err := we.entry()
+			if err != nil {
+				return nil, err
+			}
+			m.Delta.Entries = append(m.Delta.Entries, e)
+		}
+	}
+	if a := w.Ask; a != nil {
+		m.Ask = &gossip.Ask{Incarnation: a.Incarnation, Since: a.Since, Listing: a.Listing}
+	}
+	if d := w.Digest; d != nil {
+		m.Digest = &gossip.Digest{Sum: d.Sum, Answer: d.Answer}
+		for _, h := range d.Held {
+			n, err := gossip.ReadName(h.Origin)
+			if err != nil {
+				return nil, err
+			}
+			m.Digest.Held = append(m.Digest.Held, gossip.Held{Origin: n, Incarnation: h.Incarnation, Version: h.Version})
+		}
+	}
+	return m, nil
+}
+
+func wireEndpoint(e entry) *WireEndpoint {
+	if e.Removed {
+		return &WireEndpoint{Id: e.Key, Dead: true}
+	}
+	w := &WireEndpoint{Id: e.Key, Names: e.Value.Names, Labels: e.Value.Labels}
+	for _, a := range e.Value.Addrs {
+		w.Addresses = append(w.Addresses, a.AsSlice())
+	}
+	for _, l := range e.Value.Links {
+		w.Links = append(w.Links, &WireLink{Segment: uint32(l.Segment), Bits: uint32(l.Bits)})
+	}
+	return w
+}
+
+// entry reads and checks what another peer says.
+func (w *WireEndpoint) entry() (entry, error) {
+	e := Endpoint{ID: w.Id, Names: w.Names, Labels: w.Labels}
+	bad := e.ID == "" || len(e.Names) > MaxNames || len(e.Labels) > MaxLabels || e.bytes() > 2*MaxBytes || len(w.Addresses) > MaxAddrs
+	for _, b := range w.Addresses {
+		a, ok := netip.AddrFromSlice(b)
+		e.Addrs = append(e.Addrs, a.Unmap())
+		bad = bad || !ok
+	}
+	bad = bad || len(w.Links) > 0 && len(w.Links) != len(e.Addrs)
+	for _, l := range w.Links {
+		e.Links = append(e.Links, Link{Segment: uint16(l.Segment), Bits: uint8(l.Bits)})
+		bad = bad || l.Segment > math.MaxUint16 || l.Bits > 128
+	}
+	if bad || w.Dead != (len(e.Addrs) == 0) {
+		return entry{}, fmt.Errorf("%w: endpoint %.64q", gossip.ErrMessage, e.ID)
+	}
+	return entry{Key: e.ID, Value: e, Removed: w.Dead}, nil
+}
