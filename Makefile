@@ -61,10 +61,10 @@ lint: ## gofumpt, go vet with and without the tag and for arm64, staticcheck
 bench: build ## weave beside other tunnels; writes docs/benchmarks.md, or takes BENCH="flags"
 	@scripts/tools.sh nft iperf3
 	-@scripts/tools.sh tincd fastd
-	CGO_ENABLED=0 $(GO) build -o bin/bench/wireguard-go ./bench/wireguard
-	CGO_ENABLED=0 $(GO) build -o bin/bench/relay ./bench/relay
+	CGO_ENABLED=0 $(GO) build -C bench -o ../bin/bench/wireguard-go ./wireguard
+	CGO_ENABLED=0 $(GO) build -C bench -o ../bin/bench/ . ./relay
 	-CGO_ENABLED=0 $(GO) build -C bench/nebula -o $(CURDIR)/bin/bench/ github.com/slackhq/nebula/cmd/nebula github.com/slackhq/nebula/cmd/nebula-cert
-	WEAVE_BIN=$(BIN) $(GO) run ./bench $(or $(BENCH),-write docs/benchmarks.md)
+	WEAVE_BIN=$(BIN) bin/bench/bench $(or $(BENCH),-write docs/benchmarks.md)
 
 sim: ## 10 to 1,000 simulated peers, some ten minutes; writes docs/simulation.md (SIM="-peers 3000": more than an hour)
 	$(GO) run ./internal/sim/report -write docs/simulation.md $(SIM)

@@ -9,10 +9,11 @@ new=${1:?which path? For example: scripts/module.sh example.org/weave}
 old=$("$GO" list -m)
 [ "$old" != "$new" ] || exit 0
 "$GO" mod edit -module "$new"
+"$GO" -C bench mod edit -module "$new/bench" -droprequire "$old" -dropreplace "$old" -require "$new@v0.0.0" -replace "$new=../"
 "$GO" -C bench/nebula mod edit -module "$new/bench/nebula"
 quoted=$(printf '%s' "$old" | sed 's/[.[\*^$|]/\\&/g')
 # An import stands alone in its line, with or without a name. Generated files import nothing of ours, and their descriptors must stay.
 find . -name '*.go' -not -name '*.pb.go' -not -path './.*' -exec \
   sed -i -E "s|^(import )?(\s*([A-Za-z_.][A-Za-z0-9_]* )?)\"$quoted(/[^\"]*)?\"\$|\1\2\"$new\4\"|" {} +
-"$GO" fmt ./... >/dev/null # the order of imports follows their names
+for dir in . bench; do "$GO" -C $dir fmt ./... >/dev/null; done # the order of imports follows their names
 "$GO" build -o /dev/null ./cmd/weave

@@ -38,6 +38,10 @@ units)
   raced "${packages[@]}"
   mapfile -t packages < <("$GO" list ./... | grep -E "/($pure)\$")
   plain "${packages[@]}"
+  (cd bench && raced ./...)
+  ;;
+bench | bench/*) # a module of its own
+  cd "$suite" && raced .
   ;;
 netns-tests)
   raced -skip "$engines|$TEST_LEFT_OUT" ./netns-tests
