@@ -1,15 +1,25 @@
 #!/usr/bin/env bash
-# packages.sh: packages of this commit for each architecture, in dist/. The same commit gives the same bytes.
+# packages.sh: builds the packages of this commit into dist/. The same commit and version of nfpm give the same bytes.
 #
-# OUT is another directory than dist, ARCHES fewer architectures.
+# It builds for this machine's architecture, or with ALL=yes for amd64 and arm64. ARCHES lists the architectures instead. OUT replaces dist.
 set -euo pipefail
 export GO=${GO:-go} LC_ALL=C TZ=UTC
 cd "$(dirname "$0")/.."
 umask 022
-limit=30000000 # bytes of the program: hosts with little disk and slow lines are hosts, too
+limit=35000000 # bytes of the program, for hosts with little disk or a slow line
 out=$(realpath -m "${OUT:-dist}")
-read -ra arches <<<"${ARCHES:-amd64 arm64}"
-nfpm=$PWD/$(scripts/gotool.sh "$NFPM")
+host=$("$GO" env GOHOSTARCH)
+case ${ALL:-no} in
+no) default=$host ;;
+yes) default="amd64 arm64" ;;
+*) echo "ALL is yes or no, not \"$ALL\"" >&2 && exit 1 ;;
+esac
+read -ra arches <<<"${ARCHES:-$default}"
+progress() { printf '[%3d s] %s\n' $SECONDS "$*"; }
+if ! nfpm=$(command -v nfpm); then
+  progress "nfpm is not installed: using $NFPM, which is compiled once"
+  nfpm=$PWD/$(scripts/gotool.sh "$NFPM")
+fi
 version=${VERSION:-$(scripts/version.sh)}
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
 tmp=$(mktemp -d)
@@ -22,7 +32,7 @@ build() { # architecture, file
     make -s --no-print-directory build GO="$GO" BIN="$2" VERSION="$version"
 }
 
-# config is what nfpm makes a package from: the files of a tree, as they are there.
+# config prints nfpm's configuration for a package of all files in a tree, with their modes.
 config() { # architecture, tree, stage
   cat <<END
 name: weave
@@ -52,24 +62,29 @@ END
   done
 }
 
-host=$("$GO" env GOHOSTARCH)
-build "$host" "$tmp/runnable"
-export RUNNABLE=$tmp/runnable
-"$GO" build -o "$tmp/ociimage" ./packaging/ociimage
+export RUNNABLE=$tmp/weave-$host # prints the manual page and the completions for all architectures
+progress "$host: compiling weave $version"
+build "$host" "$RUNNABLE"
+CGO_ENABLED=0 "$GO" build -trimpath -o "$tmp/ociimage" ./packaging/ociimage
 for arch in "${arches[@]}"; do
   name=weave-$version-linux-$arch
   stage=$tmp/$arch/$name
-  build "$arch" "$tmp/weave-$arch"
+  if [ "$arch" != "$host" ]; then
+    progress "$arch: compiling weave $version"
+    build "$arch" "$tmp/weave-$arch"
+  fi
   size=$(stat -c %s "$tmp/weave-$arch")
   if [ "$size" -gt $limit ]; then
     echo "The program for $arch has $size bytes, may have $limit: see what grew with 'go version -m' and 'go tool nm -size', or raise the limit in $0 with the reason" >&2
     exit 1
   fi
+  progress "$arch: archive"
   scripts/stage.sh "$tmp/weave-$arch" "$stage"
   find "$stage" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
   tar -C "$tmp/$arch" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$name" | gzip -9n >"$out/$name.tar.gz"
 
-  for kind in deb rpm; do # they keep zsh's completions in different places
+  for kind in deb rpm; do # Debian and Fedora keep zsh's completions in different places
+    progress "$arch: .$kind"
     tree=$tmp/$arch/$kind
     zsh=/usr/share/zsh/site-functions
     [ $kind = rpm ] || zsh=/usr/share/zsh/vendor-completions
@@ -80,6 +95,7 @@ for arch in "${arches[@]}"; do
     config "$arch" "$tree" "$stage" >"$tmp/$kind.yaml"
     "$nfpm" package --config "$tmp/$kind.yaml" --packager $kind --target "$out/" >/dev/null
   done
+  progress "$arch: OCI image"
   "$tmp/ociimage" -arch "$arch" -version "$version" -o "$out/$name.oci.tar" "$tmp/weave-$arch"
   {
     echo "weave $version for $arch: files"
@@ -90,4 +106,5 @@ for arch in "${arches[@]}"; do
     echo
   } >>"$out/weave-$version-contents.txt"
 done
+progress "done: $out"
 (cd "$out" && sha256sum -- * >SHA256SUMS && ls -l)

@@ -108,13 +108,13 @@ arch=$("$GO" env GOHOSTARCH)
 mkdir "$tmp/packages" "$tmp/again"
 echo "Making packages, twice …"
 version=$(scripts/version.sh)
-export VERSION=$version
+export VERSION=$version ALL=yes
 OUT=$tmp/packages/new scripts/packages.sh >/dev/null
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 git ls-files -z | tar --null --files-from=- -c | tar -C "$tmp/again" -x
 mkdir "$tmp/again/bin"
-cp bin/nfpm-* "$tmp/again/bin"
+command -v nfpm >/dev/null || cp bin/nfpm-* "$tmp/again/bin"
 (umask 077 && cd "$tmp/again" && TZ=Asia/Tokyo OUT=$tmp/packages/again scripts/packages.sh >/dev/null)
 check "the same commit gives the same bytes in another directory" cmp "$tmp/packages/new/SHA256SUMS" "$tmp/packages/again/SHA256SUMS"
 rm -rf "$tmp/packages/again"
