@@ -23,7 +23,7 @@ func TestMultiQueue(t *testing.T) {
 	for i, q := range d.Queues() {
 		must(t, q.WriteV([][]byte{make([]byte, HeaderLen), udpFrame([]byte{byte(i)})}))
 		got := make([]byte, 10)
-		must(t, conn.SetReadDeadline(time.Now().Add(patience)))
+		must(t, conn.SetReadDeadline(time.Now().Add(timeout)))
 		if n, err := conn.Read(got); n != 1 || err != nil || got[0] != byte(i) {
 			t.Fatal(got[:n], err)
 		}
@@ -192,7 +192,7 @@ func TestInterfaceGone(t *testing.T) {
 		if err == nil {
 			t.Error("read a packet")
 		}
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Error("Read hangs")
 	}
 	if err := q.WriteV([][]byte{make([]byte, 64)}); err == nil || errors.Is(err, os.ErrClosed) {

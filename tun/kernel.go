@@ -12,7 +12,7 @@ import (
 
 const devicePath = "/dev/net/tun"
 
-// Feature bits of TUNSETOFFLOAD (Linux include/uapi/linux/if_tun.h): what the reader of the TAP accepts unfinished.
+// Feature bits of TUNSETOFFLOAD (Linux include/uapi/linux/if_tun.h). They name the offloads that the reader of the TAP supports.
 const (
 	tcpFeatures = unix.TUN_F_CSUM | unix.TUN_F_TSO4 | unix.TUN_F_TSO6 | unix.TUN_F_TSO_ECN
 	usoFeatures = unix.TUN_F_USO4 | unix.TUN_F_USO6
@@ -38,7 +38,7 @@ func openKernel(cfg Config) (*Device, error) {
 		var flags uint16
 		if cfg.Queues > 1 {
 			flags = unix.IFF_MULTI_QUEUE
-			if i == 0 && !cfg.Persist { // else the queues would be added to those of whoever holds such a TAP
+			if i == 0 && !cfg.Persist { // or the queues would join a TAP that another process holds
 				flags |= unix.IFF_TUN_EXCL
 			}
 		}
@@ -79,8 +79,8 @@ func openTun() (int, error) {
 	return -1, fmt.Errorf("open %s: %w", devicePath, err)
 }
 
-// newFile takes fd over. A descriptor that blocks when os.NewFile sees it stays out of the runtime's poller; reads of ours
-// must not block all the same.
+// newFile takes ownership of fd and makes it non-blocking. It does so only after os.NewFile, which would add a non-blocking descriptor to
+// the runtime's poller.
 func newFile(fd int) (*os.File, error) {
 	if err := unix.SetNonblock(fd, false); err != nil {
 		unix.Close(fd)
@@ -94,7 +94,7 @@ func newFile(fd int) (*os.File, error) {
 	return f, nil
 }
 
-// attach gives fd its interface, made now unless a persistent one of this name exists.
+// attach binds fd to the named interface, and creates the interface unless a persistent one exists.
 func attach(fd int, name string, more uint16) (string, error) {
 	req, err := unix.NewIfreq(name)
 	if err != nil {
@@ -117,7 +117,7 @@ func attach(fd int, name string, more uint16) (string, error) {
 	return "", fmt.Errorf("TUNSETIFF: %w", err)
 }
 
-// enableOffloads asks for everything, then for less, and returns what was granted.
+// enableOffloads requests TCP and UDP offloads, or failing that TCP's alone. It returns the granted features.
 func enableOffloads(fd int) (uint, error) {
 	if err := unix.IoctlSetPointerInt(fd, unix.TUNSETVNETHDRSZ, HeaderLen); err != nil {
 		return 0, fmt.Errorf("TUNSETVNETHDRSZ: %w: %w", ErrRefused, err)
@@ -177,7 +177,7 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// configure sets what has nothing to do with the descriptor. It runs in the interface's namespace.
+// configure applies the interface's settings. It must run in the interface's namespace.
 func (d *Device) configure(cfg Config) error {
 	h, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inNamespace runs fn on a thread that is in the network namespace at path; "" runs it where the caller is.
-// If the thread cannot be brought back it stays locked to its goroutine and dies with it.
+// inNamespace runs fn on a thread in the network namespace at path, or in the caller's if path is empty. A thread that cannot return to its
+// own namespace stays locked to its goroutine and ends with it.
 func inNamespace(path string, fn func() error) error {
 	if path == "" {
 		return fn()
@@ -31,7 +31,7 @@ func inNamespace(path string, fn func() error) error {
 	return <-done
 }
 
-// switched reports fn's error and whether the thread is where it was before.
+// switched runs fn in the target namespace. It returns fn's error and whether the thread is back in its own namespace.
 func switched(target *os.File, fn func() error) (err error, back bool) {
 	own, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {

@@ -14,18 +14,17 @@ import (
 // maxParts is how many slices one writev takes: UIO_MAXIOV of the kernel.
 const maxParts = 1024
 
-// Queue is one descriptor of a TAP: an independent stream of packets in both directions. See the package comment for who
-// may call what.
+// Queue is one descriptor of a TAP: an independent stream of packets in both directions. The package comment has the rules for concurrent
+// use.
 //
-// The descriptor is kept out of the poller of Go's runtime, which would wake a thread at every packet only to find that
-// nobody waits there: callers wait with poll(2) themselves.
+// The descriptor stays out of the runtime's poller, which would wake a thread for every packet. Callers use poll(2) instead.
 type Queue struct {
 	file  *os.File
 	raw   syscall.RawConn
 	plain bool // frames come and go without a header: the Water backend
 	count counters
 
-	// Holding the descriptor takes functions. They are made once, and their arguments lie here, so that no call allocates.
+	// RawConn.Control takes a function. These are created once and keep their arguments here, so that calls do not allocate.
 	try struct {
 		fn  func(fd uintptr)
 		buf []byte
@@ -57,7 +56,7 @@ func newQueue(f *os.File, plain bool) (*Queue, error) {
 	return q, nil
 }
 
-// lead is how many bytes of a packet the descriptor does not carry.
+// lead returns how many leading bytes of a packet the descriptor omits.
 func (q *Queue) lead() int {
 	if q.plain {
 		return HeaderLen
@@ -73,9 +72,9 @@ func (q *Queue) Control(f func(fd uintptr)) error {
 	return nil
 }
 
-// TryRead takes a packet if there is one, writes header and frame to buf and returns their length; 0 and no error mean
-// that nothing is there. What does not fit in buf is lost: give it MaxPacket bytes. After Close it returns an error that is
-// os.ErrClosed; when the interface or its namespace has gone away it returns another one. Every error is final.
+// TryRead reads one packet, header and frame, into buf and returns its length. It returns 0 and no error if no packet is waiting. A packet
+// longer than buf is truncated, so buf should hold MaxPacket bytes. Every error is final: os.ErrClosed after Close, or another one if the
+// interface or its namespace is gone.
 func (q *Queue) TryRead(buf []byte) (int, error) {
 	lead := q.lead()
 	if len(buf) <= lead {
@@ -95,7 +94,7 @@ func (q *Queue) TryRead(buf []byte) (int, error) {
 	return q.received(buf, q.try.n), nil
 }
 
-// tryRead does not wait, and neither does writev, so that Go's scheduler need not know of these system calls: see mmsg in peer/link.
+// tryRead, like writev, never blocks, so it bypasses Go's scheduler. See mmsg in peer/link.
 func (q *Queue) tryRead(fd uintptr) {
 	for {
 		n, _, errno := unix.RawSyscall(unix.SYS_READ, fd, uintptr(unsafe.Pointer(&q.try.buf[0])), uintptr(len(q.try.buf)))
@@ -120,9 +119,9 @@ func (q *Queue) received(buf []byte, n int) int {
 	return n
 }
 
-// WriteV sends the concatenation of parts as one packet. The first part holds at least the header. The parts are not kept
-// and not changed. A packet that the kernel does not take is a counted drop (Stats), not an error; an error (os.ErrClosed
-// after Close, another when the interface has gone) is final.
+// WriteV writes the concatenation of parts as one packet. The first part must hold the whole header. WriteV neither keeps nor modifies the
+// parts. A packet that the kernel rejects is counted in Stats and is not an error. Every error is final: os.ErrClosed after Close, or
+// another one if the interface is gone.
 func (q *Queue) WriteV(parts [][]byte) error {
 	if len(parts) == 0 || len(parts[0]) < HeaderLen || len(parts) > maxParts {
 		q.count.droppedRefused.Add(1)
@@ -157,7 +156,7 @@ func (q *Queue) sendFrame(parts [][]byte) error {
 	return err
 }
 
-// send is one writev. q.mu is held.
+// send makes one writev call. The caller holds q.mu.
 func (q *Queue) send(parts [][]byte) error {
 	iov := q.write.iov[:0]
 	for _, p := range parts {
@@ -192,7 +191,7 @@ func (q *Queue) writev(fd uintptr) {
 	}
 }
 
-// sent sorts the outcome of a write into counts and the errors that are final.
+// sent counts the outcome of a write, and returns an error if the interface is gone.
 func (q *Queue) sent(n int, errno syscall.Errno) error {
 	switch errno {
 	case 0:

@@ -16,22 +16,22 @@ func (h header) csumStart() int  { return int(binary.NativeEndian.Uint16(h[6:]))
 func (h header) csumOffset() int { return int(binary.NativeEndian.Uint16(h[8:])) }
 func (h header) plain() bool     { return !h.needsCsum() && h.gsoType() == unix.VIRTIO_NET_HDR_GSO_NONE }
 
-// segmenter finishes in software what the sender left to its network card: checksums and the cutting of super-frames. Only
-// the fallback needs it, so it is simple, and copies. One goroutine at a time.
+// segmenter completes checksums and splits super-frames in software. Only the Water backend needs it, so it copies for simplicity. It is
+// not safe for concurrent use.
 type segmenter struct {
 	frame []byte    // the whole frame
 	out   []byte    // the frame to send
-	parts [1][]byte // out, as Queue.send wants it
+	parts [1][]byte // out, in the form that Queue.send takes
 	super super
 	index int // of the next segment
-	at    int // where in frame its payload starts; len(frame) when there is none
+	at    int // offset in frame of the next segment's payload; len(frame) at the end
 }
 
 func newSegmenter() *segmenter {
 	return &segmenter{frame: make([]byte, 0, MaxPacket), out: make([]byte, 0, MaxPacket)}
 }
 
-// load takes a packet. It reports false if the header does not fit the frame.
+// load starts on a packet. It reports false if the header contradicts the frame.
 func (s *segmenter) load(parts [][]byte) bool {
 	h := header(parts[0][:HeaderLen])
 	s.frame = append(s.frame[:0], parts[0][HeaderLen:]...)
@@ -54,7 +54,7 @@ func (s *segmenter) load(parts [][]byte) bool {
 	return true
 }
 
-// next is the next finished frame of the loaded packet, valid until the next call; nil if there is none.
+// next returns the next finished frame of the packet, or nil after the last. The frame is valid until the next call.
 func (s *segmenter) next() [][]byte {
 	switch {
 	case s.at >= len(s.frame):
@@ -99,7 +99,7 @@ func newSuper(h header, frame []byte) (super, bool) {
 	return g, g.payload < len(frame) && (!g.v6 || g.l4 >= g.l3+40)
 }
 
-// finish makes the copied headers those of segment i, whose payload starts skipped bytes into the super-frame's.
+// finish adjusts the copied headers for segment i, whose payload starts skipped bytes into the super-frame's.
 func (g super) finish(out []byte, i, skipped int, last bool) {
 	ip, l4 := out[g.l3:], out[g.l4:]
 	var pseudo uint32

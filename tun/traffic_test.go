@@ -110,7 +110,7 @@ func dial(t *testing.T, ns string) (client, server net.Conn) {
 		return err
 	}))
 	defer l.Close()
-	must(t, l.SetDeadline(time.Now().Add(patience)))
+	must(t, l.SetDeadline(time.Now().Add(timeout)))
 	accepted := make(chan error, 1)
 	go func() {
 		var err error
@@ -118,7 +118,7 @@ func dial(t *testing.T, ns string) (client, server net.Conn) {
 		accepted <- err
 	}()
 	must(t, inNamespace(ns, func() (err error) {
-		client, err = net.DialTimeout("tcp4", netip.AddrPortFrom(farAddr, 5000).String(), patience)
+		client, err = net.DialTimeout("tcp4", netip.AddrPortFrom(farAddr, 5000).String(), timeout)
 		return err
 	}))
 	must(t, <-accepted)
@@ -152,7 +152,7 @@ func TestStream(t *testing.T) {
 			client.Write(data)
 			client.(*net.TCPConn).CloseWrite()
 		}()
-		must(t, server.SetReadDeadline(time.Now().Add(4*patience)))
+		must(t, server.SetReadDeadline(time.Now().Add(4*timeout)))
 		got, err := io.ReadAll(server)
 		close(finished)
 		if err != nil || !bytes.Equal(got, data) {
@@ -205,12 +205,12 @@ func TestFallbackTakesSuperFrames(t *testing.T) {
 		return err
 	}))
 	defer l.Close()
-	must(t, l.SetDeadline(time.Now().Add(patience)))
+	must(t, l.SetDeadline(time.Now().Add(timeout)))
 	data := bytes.Repeat([]byte("fedcba9876543210"), 1<<16)
 	sent := make(chan error, 1)
 	go func() {
 		sent <- inNamespace(near, func() error {
-			c, err := net.DialTimeout("tcp4", netip.AddrPortFrom(farAddr, 5000).String(), patience)
+			c, err := net.DialTimeout("tcp4", netip.AddrPortFrom(farAddr, 5000).String(), timeout)
 			if err != nil {
 				return err
 			}
@@ -222,7 +222,7 @@ func TestFallbackTakesSuperFrames(t *testing.T) {
 	server, err := l.Accept()
 	must(t, err)
 	defer server.Close()
-	must(t, server.SetReadDeadline(time.Now().Add(4*patience)))
+	must(t, server.SetReadDeadline(time.Now().Add(4*timeout)))
 	got, err := io.ReadAll(server)
 	if err != nil || !bytes.Equal(got, data) {
 		t.Fatalf("%d of %d bytes came: %v", len(got), len(data), err)

@@ -11,18 +11,18 @@ import (
 const (
 	// HeaderLen is the length in bytes of the virtio-net header before every frame, in both directions.
 	HeaderLen = 10
-	// MaxPacket is the size in bytes of a buffer that holds whatever a TAP can hand out: header, Ethernet header,
-	// one VLAN tag and the largest IP packet. TryRead cuts off what does not fit.
+	// MaxPacket is the size in bytes of the largest packet that a TAP returns: header, Ethernet header, one VLAN tag and the largest IP
+	// packet. TryRead truncates a packet that does not fit its buffer.
 	MaxPacket = HeaderLen + 14 + 4 + 65535
 	// DefaultTxQueueLen is how many packets the kernel holds for a reader before it drops.
 	DefaultTxQueueLen = 1000
 )
 
-// Backend names what carries the frames.
+// Backend selects the implementation of a Device.
 type Backend uint8
 
 const (
-	// Auto takes Kernel, and Water where the kernel refuses what Kernel needs.
+	// Auto selects Kernel, and falls back to Water if the kernel refuses offloads.
 	Auto Backend = iota
 	// Kernel is a TAP with virtio-net headers and offloads.
 	Kernel
@@ -43,7 +43,7 @@ func (b Backend) String() string {
 	return fmt.Sprintf("backend(%d)", uint8(b))
 }
 
-// ParseBackend is the reverse of String; "" is Auto.
+// ParseBackend is the inverse of String. The empty string is Auto.
 func ParseBackend(s string) (Backend, error) {
 	switch s {
 	case "", "auto":
@@ -56,7 +56,7 @@ func ParseBackend(s string) (Backend, error) {
 	return Auto, fmt.Errorf("unknown tap backend %q: it is auto, kernel or water", s)
 }
 
-// Config says what TAP to open.
+// Config describes the TAP to open.
 type Config struct {
 	Name       string           // interface name, up to 15 bytes; may hold one %d; "" lets the kernel choose
 	Namespace  string           // path of the network namespace to open it in; "" is the caller's own
@@ -65,9 +65,9 @@ type Config struct {
 	MAC        net.HardwareAddr // nil leaves the kernel's choice
 	TxQueueLen int              // packets; 0 is DefaultTxQueueLen
 	Backend    Backend
-	Steering   *Steering // nil, or an old kernel: the kernel spreads frames over the queues as it does
+	Steering   *Steering // nil, or on an old kernel: the kernel chooses the queue for each frame
 	Persist    bool      // the interface outlives Close and the process
-	LeaveDown  bool      // do not set the interface up: the caller still wants to arrange things
+	LeaveDown  bool      // leave the interface down, for a caller that configures it further
 }
 
 // ErrRefused reports that the kernel has TAPs but not the virtio-net headers or offloads that Kernel needs.
@@ -83,17 +83,16 @@ type Device struct {
 	queues   []*Queue
 }
 
-// Stats are the counts of a queue or, summed up, of a device since it was opened.
+// Stats holds the counters of a queue, or their sum for a device, since it was opened.
 type Stats struct {
 	ReadPackets, ReadBytes       uint64
 	WrittenPackets, WrittenBytes uint64
-	// DroppedFull: the kernel had no room (EAGAIN, ENOBUFS, ENOMEM).
-	// DroppedDown: the interface was down (EIO, ENETDOWN).
-	// DroppedRefused: the kernel, or the fallback's segmenter, could make no sense of the packet.
+	// DroppedFull counts packets for which the kernel had no room (EAGAIN, ENOBUFS, ENOMEM). DroppedDown counts those written while the
+	// interface was down (EIO, ENETDOWN). DroppedRefused counts those that the kernel or the segmenter found malformed.
 	DroppedFull, DroppedDown, DroppedRefused uint64
 }
 
-// Open makes or attaches to the TAP that cfg describes. The error says what to do where that is known.
+// Open creates or attaches to the TAP that cfg describes. Its errors name the remedy where one is known.
 func Open(cfg Config) (*Device, error) {
 	if cfg.Queues <= 0 {
 		cfg.Queues = 1
@@ -142,25 +141,25 @@ func openBackend(cfg Config) (*Device, error) {
 	return nil, fmt.Errorf("unknown %v", cfg.Backend)
 }
 
-// Name is the interface's name as the kernel has it.
+// Name returns the name of the interface.
 func (d *Device) Name() string { return d.name }
 
-// MTU is the interface's MTU in bytes when it was opened.
+// MTU returns the MTU that the interface had when it was opened.
 func (d *Device) MTU() int { return d.mtu }
 
-// Backend is what carries the frames: Kernel or Water, never Auto.
+// Backend returns Kernel or Water, never Auto.
 func (d *Device) Backend() Backend { return d.backend }
 
-// Fallback is why Auto took Water; nil if it did not.
+// Fallback returns the error that made Auto fall back to Water, or nil.
 func (d *Device) Fallback() error { return d.fallback }
 
 // Offloads reports whether the kernel hands out and accepts super-frames and partial checksums.
 func (d *Device) Offloads() bool { return d.features != 0 }
 
-// UDPSegmentation reports whether super-frames of UDP are among them (Linux 6.2 and later).
+// UDPSegmentation reports whether the offloads include UDP super-frames (Linux 6.2 and later).
 func (d *Device) UDPSegmentation() bool { return d.features&usoFeatures != 0 }
 
-// Queues are the device's queues. The slice must not be changed.
+// Queues returns the device's queues. The caller must not modify the slice.
 func (d *Device) Queues() []*Queue { return d.queues }
 
 // Stats sums the queues' counts.
@@ -172,7 +171,7 @@ func (d *Device) Stats() Stats {
 	return sum
 }
 
-// Add sums counts.
+// Add returns the sum of s and o.
 func (s Stats) Add(o Stats) Stats {
 	s.ReadPackets += o.ReadPackets
 	s.ReadBytes += o.ReadBytes
@@ -184,8 +183,8 @@ func (s Stats) Add(o Stats) Stats {
 	return s
 }
 
-// Close closes every queue. It does not wake who waits for one with poll(2). Unless it was opened with Persist the interface goes away.
-// Closing twice returns os.ErrClosed.
+// Close closes every queue and, unless the device was opened with Persist, removes the interface. It does not wake a goroutine that is
+// blocked in poll(2). A second call returns os.ErrClosed.
 func (d *Device) Close() error {
 	var errs []error
 	for _, q := range d.queues {
@@ -194,9 +193,8 @@ func (d *Device) Close() error {
 	return errors.Join(errs...)
 }
 
-// FromFile adopts the descriptor of a TAP that someone else has opened and configured (TUNSETIFF with IFF_TAP, IFF_NO_PI
-// and IFF_VNET_HDR done, perhaps in another namespace, the descriptor passed over a unix socket). It takes ownership of fd,
-// also when it fails. The device has this one queue and is reported as Kernel; offloads are asked for again.
+// FromFile adopts the descriptor of a TAP that another process opened with IFF_TAP, IFF_NO_PI and IFF_VNET_HDR, possibly in another
+// namespace. It takes ownership of fd, even on failure. The device has one queue and the Kernel backend. Offloads are requested again.
 func FromFile(fd int) (*Device, error) {
 	d, err := adopt(fd)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// patience bounds every wait for the kernel.
-const patience = 5 * time.Second
+// timeout bounds every wait for the kernel.
+const timeout = 5 * time.Second
 
 // newNamespace makes a network namespace that lives as long as the test, and returns a path to it.
 func newNamespace(t testing.TB) string {
@@ -141,7 +141,7 @@ func must(t testing.TB, err error) {
 // readUntil reads packets until one is wanted; a reader that gets none is stopped by closing the device.
 func readUntil(t *testing.T, d *Device, q *Queue, wanted func(frame []byte) bool) []byte {
 	t.Helper()
-	timer := time.AfterFunc(patience, func() { d.Close() })
+	timer := time.AfterFunc(timeout, func() { d.Close() })
 	defer timer.Stop()
 	buf := make([]byte, MaxPacket)
 	for {
@@ -243,7 +243,7 @@ func TestConformance(t *testing.T) {
 			} {
 				must(t, q.WriteV(parts))
 				got := make([]byte, 100)
-				must(t, conn.SetReadDeadline(time.Now().Add(patience)))
+				must(t, conn.SetReadDeadline(time.Now().Add(timeout)))
 				n, err := conn.Read(got)
 				if err != nil || string(got[:n]) != "hello" {
 					t.Fatal(string(got[:n]), err)

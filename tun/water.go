@@ -11,7 +11,7 @@ import (
 
 // openWater opens a plain TAP. It must run in the namespace the TAP belongs to.
 func openWater(cfg Config) (*Device, error) {
-	probe, err := openTun() // water's errors do not say what to do
+	probe, err := openTun() // water's errors name no remedy
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,7 @@
-// Package link is the edge between weave and the host's UDP sockets.
+// Package link sends and receives batches of UDP datagrams.
 //
-// It moves batches. One recvmmsg(2) fills many slots, one sendmmsg(2) empties
-// many, and the kernel cuts and joins runs of equal datagrams on the way
-// (UDP_SEGMENT since Linux 4.18, UDP_GRO since 5.0; udp(7)). Neither direction
-// allocates in the steady state.
+// One recvmmsg(2) fills many slots and one sendmmsg(2) empties many. The kernel also splits and joins runs of equal datagrams (UDP_SEGMENT
+// since Linux 4.18, UDP_GRO since 5.0; udp(7)). Neither direction allocates in the steady state.
 //
 // # Nouns
 //
@@ -17,21 +15,17 @@
 //
 // A run of one datagram is the ordinary case and has segment == len(data).
 //
-// Sockets of a group share a port. Each has a companion, its Light, for those messages that are not to wait behind others: the kernel tells them
-// apart by a small program (bpf(2), SO_ATTACH_REUSEPORT_CBPF in socket(7)), for which nobody needs to be root.
-// They send by further sockets of the port, where nothing arrives: see openOut.
+// The sockets of a group share a port. Each has a companion, its Light, for messages that should not wait behind bulk traffic. A classic
+// BPF program, which needs no privileges, separates the two kinds (SO_ATTACH_REUSEPORT_CBPF in socket(7)). Bulk traffic leaves by further,
+// send-only sockets on the port; see openOut.
 //
 // Datagrams leave with "do not fragment" set: one that does not fit the path is
 // reported by Sender.Flush as TooBig, never cut into IP fragments.
 //
 // # Concurrency
 //
-// A Socket may be used by any number of goroutines. A Receiver and a Sender
-// belong to one goroutine each; several of both may share a Socket. Neither
-// waits to receive: callers poll(2) the descriptor that Control lends them.
+// A Socket is safe for concurrent use. A Receiver or Sender belongs to one goroutine, and several may share a Socket. Receiving never
+// blocks: callers poll(2) the descriptor that Control exposes.
 //
-// # What does not belong here
-//
-// What a datagram means, who is behind an address, which path is best: the
-// package above decides. Nothing here starts a goroutine.
+// The package does not interpret datagrams or choose paths, and starts no goroutine.
 package link

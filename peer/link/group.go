@@ -9,8 +9,8 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// ListenGroup binds n sockets to one port, alone: a port that anybody has is refused. All datagrams of one sender arrive at one of the sockets,
-// but for light ones (wire.LightBit), which arrive at its Light. Where the kernel does not tell them apart there is no Light.
+// ListenGroup binds n sockets to one port, and fails if the port is already in use. All datagrams from one sender arrive at the same
+// socket, except that light ones (wire.LightBit) arrive at its Light. If the kernel cannot separate them, the sockets have no Light.
 func ListenGroup(cfg Config, n int) ([]*Socket, error) {
 	first, err := Listen(cfg)
 	if err != nil {
@@ -44,9 +44,9 @@ func ListenGroup(cfg Config, n int) ([]*Socket, error) {
 	return group, nil
 }
 
-// openOut gives each socket one that its Senders use, where nothing arrives and nobody waits: the kernel looks for somebody to tell each time
-// that a datagram has left a socket, which costs a stream a tenth. They come after divide, which knows nothing of them. Without one a socket sends
-// itself.
+// openOut gives each socket a send-only companion for its Senders. On a socket that is being polled, the kernel runs wake-ups for each
+// datagram sent, which costs a stream a tenth of its throughput. The companions are bound last, so divide never selects them. A socket
+// without one sends by itself.
 func openOut(cfg Config, group []*Socket) {
 	cfg.RecvBuffer, cfg.Log = 0, nil
 	for _, s := range group {
@@ -64,7 +64,7 @@ func closeAll(group []*Socket) error {
 
 // openLight gives each socket its Light.
 func openLight(cfg Config, group []*Socket) error {
-	// Until all are there, and the kernel told of them, datagrams may arrive anywhere.
+	// Until the program is attached, a datagram may arrive at any socket.
 	for _, s := range group {
 		var err error
 		if s.light, err = Listen(cfg); err != nil {
@@ -80,8 +80,8 @@ func openLight(cfg Config, group []*Socket) error {
 	return nil
 }
 
-// standOut has datagrams of a socket leave with another time to live than usual. A receiver's kernel joins only those that are alike in this: a
-// light one would else arrive as the last of some others.
+// standOut gives a socket's datagrams an unusual time to live. GRO joins only datagrams with the same TTL. A light datagram could otherwise
+// be appended to a bulk run and arrive at the wrong socket.
 func (s *Socket) standOut(fd int) error {
 	level, option := unix.IPPROTO_IP, unix.IP_TTL
 	if s.v6 {
@@ -98,14 +98,14 @@ func (s *Socket) standOut(fd int) error {
 	return unix.SetsockoptInt(fd, level, option, other)
 }
 
-// netOffset is where a program finds the IP header (SKF_NET_OFF in linux/filter.h); else offsets begin behind the UDP header.
+// netOffset is the offset of the IP header for a BPF load (SKF_NET_OFF in linux/filter.h). Ordinary offsets start at the UDP payload.
 const netOffset = 1<<32 - 0x100000
 
-// divide tells the kernel which socket of a group a datagram is for, by their numbers in the order of binding: of n sockets for all senders
-// but light datagrams, and n for these, the one that is the sender's. fd is any of them.
+// divide attaches the program that selects a socket of the group by its index in bind order. Indexes 0 to n-1 take bulk datagrams and n to
+// 2n-1 light ones. A hash of the source picks among each n. fd is any socket of the group.
 func divide(fd, n int, v6 bool) error {
 	const load, jump, alu = unix.BPF_LD | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_K, unix.BPF_ALU
-	address, port := uint32(12), uint32(20) // of an IPv4 header without options, the last four bytes of the address
+	address, port := uint32(12), uint32(20) // offsets of the source address's last four bytes and of the source port, without IP options
 	if v6 {
 		address, port = 20, 40
 	}
@@ -132,7 +132,7 @@ func divide(fd, n int, v6 bool) error {
 	return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})
 }
 
-// Light is the socket for light datagrams: it receives those for s, and sends light ones to others. It may be nil. Close closes both.
+// Light returns the companion that sends and receives light datagrams, or nil.
 func (s *Socket) Light() *Socket { return s.light }
 
 func (s *Socket) closeLight() {

@@ -60,8 +60,7 @@ func (c *control) putSegment(size uint16) int {
 	return unix.CmsgSpace(2)
 }
 
-// segment finds the segment size the kernel announced in the first n bytes; 0
-// if none.
+// segment returns the GRO segment size in the first n bytes of c, or 0.
 func (c *control) segment(n int) int {
 	b := (*[controlLen]byte)(unsafe.Pointer(c))
 	return parseSegment(b[:min(n, controlLen)])
@@ -92,10 +91,8 @@ func cmsgHeader(b []byte) cmsg {
 	return cmsg{int(h.Len), int(h.Level), int(h.Type)}
 }
 
-// mmsg makes one system call on hdrs: trap is SYS_RECVMMSG or SYS_SENDMMSG. It
-// never blocks and is not interrupted by signals. So Go's scheduler is not told of
-// it: it would take the processor away from a goroutine that is in the kernel for
-// some tens of microseconds, and its monitor would wake thousands of times a second.
+// mmsg calls SYS_RECVMMSG or SYS_SENDMMSG on hdrs, without blocking, and retries on EINTR. It bypasses Go's scheduler, which would hand off
+// the processor during a call of some tens of microseconds and wake its monitor thread thousands of times a second.
 func mmsg(trap, fd uintptr, hdrs []mmsghdr) (int, unix.Errno) {
 	for {
 		n, _, errno := unix.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(hdrs))),

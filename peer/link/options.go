@@ -5,12 +5,12 @@ import (
 	"net/netip"
 	"syscall"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
-// configure sets the options of a socket that is not bound yet. Only those
-// that correctness rests on can fail; offloads and buffers are what the kernel
-// grants.
+// configure sets the options of an unbound socket. It fails only for options that correctness depends on. Offloads and buffer sizes are
+// best effort.
 func (s *Socket) configure(fd int, cfg Config) error {
 	if err := neverFragment(fd, s.v6); err != nil {
 		return err
@@ -52,9 +52,8 @@ func neverFragment(fd int, v6 bool) error {
 	return nil
 }
 
-// setBuffer asks for a buffer of want bytes, past the host's limit if we may,
-// and returns what there is. The kernel doubles the figure for its bookkeeping
-// (socket(7)); the half is what was asked for.
+// setBuffer requests a buffer of want bytes, above the host's limit if privileges allow, and returns the granted size. The kernel reports
+// twice that size, to cover its bookkeeping (socket(7)).
 func setBuffer(fd, want, option, force int) int {
 	if want > 0 && unix.SetsockoptInt(fd, unix.SOL_SOCKET, force, want) != nil {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, option, want)
@@ -66,8 +65,7 @@ func setBuffer(fd, want, option, force int) int {
 	return got / 2
 }
 
-// PathMTU is the IP-level MTU towards to, in bytes, as the kernel knows it: the
-// interface's, or less after the network said so. It costs a transient socket
+// PathMTU returns the kernel's path MTU for a destination: the interface's MTU, or less after an ICMP error. It opens a temporary socket
 // and sends nothing.
 func (s *Socket) PathMTU(to netip.AddrPort) (int, error) {
 	mtu, err := s.pathMTU(to)
@@ -119,4 +117,13 @@ func onFD(c syscall.RawConn, f func(fd int) error) error {
 		return err
 	}
 	return inner
+}
+
+// Interface returns the index of the outgoing interface for an address, or 0 if there is no route.
+func Interface(to netip.Addr) int {
+	routes, err := netlink.RouteGet(to.Unmap().AsSlice())
+	if err != nil || len(routes) == 0 {
+		return 0
+	}
+	return routes[0].LinkIndex
 }

@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slotLen is the room of one received run, in bytes: no run is longer than an
-// IP packet.
+// slotLen is the size of the buffer for one run. No run is longer than an IP packet.
 const slotLen = 1 << 16
 
 // A Receiver reads batches of runs. It owns its buffers and belongs to one
@@ -45,9 +44,8 @@ func (s *Socket) NewReceiver(slots int) *Receiver {
 	return r
 }
 
-// TryReceive takes what is there and returns how many runs that is; 0 and no
-// error mean none. What Message gave before is overwritten. After Close the
-// error wraps net.ErrClosed.
+// TryReceive receives the waiting runs and returns their number, or 0 and no error if there are none. It overwrites the data that Message
+// returned before. After Close, the error wraps net.ErrClosed.
 func (r *Receiver) TryReceive() (int, error) {
 	for {
 		if err := r.sock.Control(r.read); err != nil {
@@ -56,7 +54,7 @@ func (r *Receiver) TryReceive() (int, error) {
 		switch {
 		case r.errno == unix.EAGAIN:
 			return 0, nil
-		case soft(r.errno): // what an ICMP message left on the socket is gone once read
+		case soft(r.errno): // reading clears an error that an ICMP message left on the socket
 			r.sock.count.receiveErrors.Add(1)
 			continue
 		case r.errno != 0:
@@ -70,7 +68,7 @@ func (r *Receiver) TryReceive() (int, error) {
 	}
 }
 
-// Control lends the socket's descriptor, see Socket.Control.
+// Control calls Socket.Control.
 func (r *Receiver) Control(f func(fd uintptr)) error { return r.sock.Control(f) }
 
 // Message gives run i of the last TryReceive. data points into the Receiver and
@@ -129,7 +127,7 @@ func (r *Receiver) collect() {
 	}
 }
 
-// soft says that an error is about some datagram or moment, not the socket.
+// soft reports whether an error is transient and leaves the socket usable.
 func soft(errno unix.Errno) bool {
 	switch errno {
 	case unix.ECONNREFUSED, unix.ECONNRESET, unix.EHOSTUNREACH, unix.EHOSTDOWN, unix.ENETUNREACH,

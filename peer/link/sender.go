@@ -32,19 +32,19 @@ type Sender struct {
 	n, head int // runs added, runs done
 	result  Result
 	refused map[netip.AddrPort]time.Time // destinations without GSO, until when
-	plain   *Sender                      // sends what GSO was refused for
+	plain   *Sender                      // fallback for runs that the kernel refused to segment
 	gso     bool
 	zones   zones
-	try     func(fd uintptr) // made once, so that Flush does not allocate; so is room
+	try     func(fd uintptr) // try, room and ask are created once, so that calls do not allocate
 	room    func(fd uintptr)
 	ask     func(fd uintptr)
 	errno   unix.Errno
-	unsent  int32 // by ask
+	unsent  int32 // result of ask
 
-	patience time.Duration // of the wait in progress
+	timeout time.Duration // of the wait in progress
 }
 
-// note is what the kernel's arrays do not keep about a run.
+// note describes a queued run.
 type note struct {
 	to      netip.AddrPort
 	data    []byte
@@ -52,17 +52,17 @@ type note struct {
 	count   int // datagrams
 }
 
-// Result says what became of the datagrams added since the last Flush.
+// Result describes the outcome of the datagrams added since the last Flush.
 type Result struct {
 	Sent       int        // datagrams handed to the kernel
-	Errors     int        // datagrams given up: all that follow, and TooBig
-	Stalled    int        // of these: the send buffer stayed full
-	GSORefused int        // runs the kernel would not cut; they were sent one by one
+	Errors     int        // datagrams that were dropped, including Stalled and TooBig
+	Stalled    int        // dropped because the send buffer stayed full
+	GSORefused int        // runs that the kernel refused to segment; sent one by one
 	TooBig     []TooBig   // one per destination; valid until the next Add
-	LastError  unix.Errno // of the datagrams given up; 0: none
+	LastError  unix.Errno // the last reason for a drop, or 0
 }
 
-// TooBig is a destination that did not take a datagram for its size.
+// TooBig describes a datagram that exceeded the path MTU.
 type TooBig struct {
 	To   netip.AddrPort
 	Size int // UDP payload bytes of the datagram
@@ -81,7 +81,7 @@ func (s *Socket) NewSender(slots int) *Sender {
 func (s *Socket) newSender(n int, gso bool) *Sender {
 	x := &Sender{sock: s, gso: gso, slots: newSlots(n), notes: make([]note, n)}
 	x.try = x.tryFD
-	x.room = func(fd uintptr) { poll(int(fd), unix.POLLOUT, x.patience) }
+	x.room = func(fd uintptr) { poll(int(fd), unix.POLLOUT, x.timeout) }
 	x.ask = x.askFD
 	return x
 }
@@ -135,9 +135,8 @@ func (x *Sender) add(to netip.AddrPort, data []byte, segment, count int) {
 	x.n++
 }
 
-// Flush sends what was added. A destination's error does not keep the others
-// from being sent. If the send buffer is full it waits for room, but not longer
-// than a few tens of milliseconds, and gives up the rest.
+// Flush sends the queued runs. An error for one destination does not affect the others. If the send buffer stays full for stallLimit, Flush
+// drops the rest.
 func (x *Sender) Flush() Result {
 	x.drain()
 	r := x.result
@@ -147,7 +146,7 @@ func (x *Sender) Flush() Result {
 
 // drain sends all queued runs and forgets them.
 func (x *Sender) drain() {
-	var until time.Time // end of patience, set when the buffer is found full
+	var until time.Time // deadline, set when the buffer is first found full
 	for x.head < x.n {
 		switch err := x.sock.Control(x.try); {
 		case err != nil: // closed
@@ -165,19 +164,18 @@ func (x *Sender) drain() {
 	x.n, x.head = 0, 0
 }
 
-// await waits until the buffer has room, and gives up what is queued when
-// until has come.
+// await waits for room in the send buffer. Once until has passed, it drops the queued runs instead.
 func (x *Sender) await(until time.Time) {
-	x.patience = time.Until(until)
-	if x.patience <= 0 {
+	x.timeout = time.Until(until)
+	if x.timeout <= 0 {
 		x.abandon(unix.EAGAIN)
 		return
 	}
 	_ = x.sock.Control(x.room)
 }
 
-// Unsent is how many bytes of what the socket sent have not left the host yet. The kernel's own bookkeeping is among them, which is more than
-// small datagrams themselves.
+// Unsent returns the number of bytes in the socket's send queue. That includes the kernel's bookkeeping, which outweighs the payload of
+// small datagrams.
 func (x *Sender) Unsent() int {
 	x.unsent = 0
 	_ = x.sock.Control(x.ask) // closed: nothing is left
@@ -185,11 +183,11 @@ func (x *Sender) Unsent() int {
 }
 
 func (x *Sender) askFD(fd uintptr) {
-	_, _, _ = unix.RawSyscall(unix.SYS_IOCTL, fd, unix.TIOCOUTQ, uintptr(unsafe.Pointer(&x.unsent))) // udp(7) has it
+	_, _, _ = unix.RawSyscall(unix.SYS_IOCTL, fd, unix.TIOCOUTQ, uintptr(unsafe.Pointer(&x.unsent))) // SIOCOUTQ in udp(7)
 }
 
-// tryFD makes one sendmmsg and counts what went. The kernel stops at the first
-// run it cannot send; only when that is the first of the call is the error seen.
+// tryFD makes one sendmmsg call and counts the runs sent. The kernel stops at the first run that fails, and returns the error only if no
+// run was sent.
 func (x *Sender) tryFD(fd uintptr) {
 	var n int
 	n, x.errno = mmsg(unix.SYS_SENDMMSG, fd, x.slots.hdrs[x.head:x.n])
@@ -220,16 +218,16 @@ func (x *Sender) refuse(errno unix.Errno) {
 	}
 }
 
-// tooBig reports a run whose datagrams the path does not take.
+// tooBig reports a run whose datagrams exceed the path MTU.
 func (x *Sender) tooBig(m *note) {
 	x.fail(m.count, unix.EMSGSIZE)
 	if x.reportable(m.to) {
-		mtu, _ := x.sock.PathMTU(m.to) // 0 says unknown
+		mtu, _ := x.sock.PathMTU(m.to) // 0 if unknown
 		x.result.TooBig = append(x.result.TooBig, TooBig{To: m.to, Size: m.segment, MTU: mtu})
 	}
 }
 
-// reportable says whether the result has room for a word about to, and none yet.
+// reportable reports whether the result has room for another TooBig and none for to yet.
 func (x *Sender) reportable(to netip.AddrPort) bool {
 	for _, t := range x.result.TooBig {
 		if t.To == to {
@@ -239,9 +237,8 @@ func (x *Sender) reportable(to netip.AddrPort) bool {
 	return len(x.result.TooBig) < maxTooBig
 }
 
-// sendPlain sends a run's datagrams one by one. Old kernels answer EINVAL both
-// when they cannot cut (EIO where the device cannot make checksums) and when a
-// segment does not fit the path; which of the two it was shows here.
+// sendPlain sends a run's datagrams one by one. Old kernels return EINVAL both when they cannot segment and when a segment exceeds the path
+// MTU, and sending separately reveals which. EIO means that the device cannot compute checksums.
 func (x *Sender) sendPlain(m *note) {
 	if x.plain == nil {
 		x.plain = x.sock.newSender(maxSegments, false)
@@ -265,7 +262,7 @@ func (x *Sender) sendPlain(m *note) {
 	x.remember(m.to)
 }
 
-// remember keeps GSO off for a destination for a while.
+// remember disables GSO for a destination for gsoRetry.
 func (x *Sender) remember(to netip.AddrPort) {
 	if x.refused == nil || len(x.refused) >= maxRefusers {
 		x.refused = make(map[netip.AddrPort]time.Time)
@@ -273,7 +270,7 @@ func (x *Sender) remember(to netip.AddrPort) {
 	x.refused[to] = time.Now().Add(gsoRetry)
 }
 
-// refuses says whether to has lately refused GSO.
+// refuses reports whether GSO is disabled for a destination.
 func (x *Sender) refuses(to netip.AddrPort) bool {
 	if len(x.refused) == 0 {
 		return false
@@ -286,7 +283,7 @@ func (x *Sender) refuses(to netip.AddrPort) bool {
 	return ok
 }
 
-// abandon gives up all that is queued.
+// abandon drops all queued runs.
 func (x *Sender) abandon(errno unix.Errno) {
 	for _, m := range x.notes[x.head:x.n] {
 		x.fail(m.count, errno)
@@ -294,7 +291,7 @@ func (x *Sender) abandon(errno unix.Errno) {
 	x.head = x.n
 }
 
-// fail counts datagrams that were given up.
+// fail counts dropped datagrams.
 func (x *Sender) fail(count int, errno unix.Errno) {
 	x.result.Errors += count
 	x.result.LastError = errno
@@ -307,4 +304,12 @@ func (x *Sender) fail(count int, errno unix.Errno) {
 	default:
 		x.sock.count.sendErrors.Add(uint64(count))
 	}
+}
+
+// poll waits until fd is ready for events or has an error, or until the limit
+// has passed. A signal ends it early.
+func poll(fd int, events int16, limit time.Duration) {
+	ts := unix.NsecToTimespec(int64(limit))
+	fds := [1]unix.PollFd{{Fd: int32(fd), Events: events}}
+	_, _ = unix.Ppoll(fds[:], &ts, nil)
 }

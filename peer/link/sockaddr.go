@@ -109,7 +109,7 @@ func (z *zones) index(zone string) uint32 {
 	} else if ifi, err := net.InterfaceByName(zone); err == nil {
 		index = uint32(ifi.Index)
 	} else {
-		return 0 // not remembered: the interface may appear later
+		return 0 // not cached: the interface may appear later
 	}
 	if z.indices == nil {
 		z.indices = make(map[string]uint32)

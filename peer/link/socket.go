@@ -14,11 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrFamily says that the host has no such address family, which for IPv6 is
-// nothing out of the ordinary: the caller goes on without.
+// ErrFamily reports that the host lacks the address family. That is common for IPv6, and callers carry on without it.
 var ErrFamily = errors.New("address family not available on this host")
 
-// Config is what a Socket is made of.
+// Config describes a Socket.
 type Config struct {
 	Network    string         // "udp4" or "udp6"; "udp6" never carries IPv4
 	Bind       netip.AddrPort // zero address: all addresses of the family; port 0: any
@@ -32,11 +31,9 @@ type Config struct {
 
 // A Socket is one bound UDP socket. Its methods may be called concurrently.
 //
-// Its descriptor is kept out of the poller of Go's runtime, which would wake a
-// thread at every datagram only to find that nobody waits there: Receivers and
-// their callers wait with poll(2) themselves.
+// Its descriptor stays out of the runtime's poller, which would wake a thread for every datagram. Callers use poll(2) instead.
 type Socket struct {
-	file *os.File // not in the poller of Go's runtime: see Socket
+	file *os.File
 	raw  syscall.RawConn
 	bind netip.AddrPort // as bound, for PathMTU's probes
 	v6   bool
@@ -51,7 +48,7 @@ type Socket struct {
 // and never decrease.
 type Stats struct {
 	Received, ReceivedBytes uint64
-	ReceiveCalls            uint64 // recvmmsg calls that brought something
+	ReceiveCalls            uint64 // recvmmsg calls that returned data
 	ReceiveErrors           uint64 // soft errors the kernel reported on receive
 	Truncated               uint64 // received runs without a usable address, size or length: dropped
 	Sent, SentBytes         uint64
@@ -59,11 +56,11 @@ type Stats struct {
 	SendErrors              uint64 // not sent, for a reason other than those below
 	TooBig                  uint64 // not sent: larger than the path
 	Stalled                 uint64 // not sent: the send buffer stayed full
-	GSORefused              uint64 // runs the kernel would not cut: sent one by one
+	GSORefused              uint64 // runs that the kernel refused to segment; sent one by one
 	Granted
 }
 
-// Granted is what the kernel let a Socket have.
+// Granted holds the settings that the kernel accepted.
 type Granted struct {
 	RecvBuffer, SendBuffer int  // bytes
 	GSO, GRO               bool // offloads in use
@@ -154,7 +151,7 @@ func boundTo(fd int) (netip.AddrPort, error) {
 	return netip.AddrPort{}, fmt.Errorf("getsockname: %T", name)
 }
 
-// listenError marks the errors that mean a missing family.
+// listenError wraps ErrFamily around errors that indicate a missing address family.
 func listenError(network string, err error) error {
 	for _, errno := range []error{unix.EAFNOSUPPORT, unix.EPROTONOSUPPORT, unix.EADDRNOTAVAIL} {
 		if errors.Is(err, errno) && (errno != unix.EADDRNOTAVAIL || !haveFamily(network)) {
@@ -164,8 +161,8 @@ func listenError(network string, err error) error {
 	return fmt.Errorf("listen %s: %w", network, err)
 }
 
-// haveFamily says whether any interface has an address of the network's
-// family. With IPv6 switched off by sysctl sockets can be made but not bound.
+// haveFamily reports whether any interface has an address of the network's family. If IPv6 is disabled by sysctl, sockets can be created
+// but not bound.
 func haveFamily(network string) bool {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
@@ -179,13 +176,13 @@ func haveFamily(network string) bool {
 	return false
 }
 
-// LocalPort is the port the socket is bound to.
+// LocalPort returns the port that the socket is bound to.
 func (s *Socket) LocalPort() uint16 { return s.bind.Port() }
 
-// LocalAddr is the address and port the socket is bound to.
+// LocalAddr returns the address and port that the socket is bound to.
 func (s *Socket) LocalAddr() netip.AddrPort { return s.bind }
 
-// Close closes the socket. It does not wake who waits for it with poll(2).
+// Close closes the socket and its companions. It does not wake a goroutine that is blocked in poll(2).
 func (s *Socket) Close() error {
 	for _, more := range []*Socket{s.light, s.out} {
 		if more != nil {
@@ -195,9 +192,8 @@ func (s *Socket) Close() error {
 	return s.file.Close()
 }
 
-// Control runs f on the descriptor, which stays open meanwhile. It is for
-// poll(2): the socket is ready to read when a Receiver finds something. The
-// error says that the socket is closed.
+// Control calls f with the descriptor, for use in poll(2). The descriptor stays open until f returns. After Close, Control returns
+// net.ErrClosed.
 func (s *Socket) Control(f func(fd uintptr)) error {
 	if s.raw.Control(f) != nil {
 		return net.ErrClosed
@@ -205,7 +201,7 @@ func (s *Socket) Control(f func(fd uintptr)) error {
 	return nil
 }
 
-// Stats reads the counters, with those of its Light and of the socket that sends for it; they are not read as one instant.
+// Stats returns the counters of the socket and its companions. The snapshot is not atomic.
 func (s *Socket) Stats() Stats {
 	c := &s.count
 	sum := Stats{

@@ -6,22 +6,21 @@ import (
 )
 
 const (
-	// codelTarget is how long a packet may wait for the host's link without its flow being taken for too fast, and codelInterval how
-	// long that may go on (RFC 8289, section 4.2).
+	// CoDel starts dropping when the queueing delay has stayed above codelTarget for codelInterval (RFC 8289, section 4.2).
 	codelTarget   = 5 * time.Millisecond
 	codelInterval = 100 * time.Millisecond
 )
 
-// codel finds out from how long packets wait which of them are to go, so that a flow of TCP slows down (RFC 8289). Times are since any fixed one.
+// codel decides from the queueing delay which packets to drop, so that TCP slows down (RFC 8289). Times are relative to any fixed instant.
 type codel struct {
-	late     time.Duration // when all packets will have waited too long for an interval; 0: the last one did not
-	next     time.Duration // when the next one goes
+	late     time.Duration // when the delay will have been above target for an interval; 0 if it is below
+	next     time.Duration // time of the next drop
 	dropping bool
-	count    int // of packets that went since dropping began
-	before   int // count when it began
+	count    int // drops since dropping began
+	before   int // value of count when dropping began
 }
 
-// drops says whether a packet that waited for so long is to go. alone: no other of its flow waits behind it.
+// drops reports whether to drop a packet that waited this long. alone is set if no other packet of its flow is queued.
 func (c *codel) drops(now, waited time.Duration, alone bool) bool {
 	if waited < codelTarget || alone {
 		c.late, c.dropping = 0, false
@@ -35,7 +34,7 @@ func (c *codel) drops(now, waited time.Duration, alone bool) bool {
 		c.dropping = false
 		return false
 	case !c.dropping:
-		// A flow that was too fast a moment ago is slowed down at the rate that was right then.
+		// If dropping ended only recently, resume at the rate that it had reached.
 		recent := c.count - c.before
 		if now-c.next > 16*codelInterval {
 			recent = 0

@@ -6,8 +6,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Drop names why the data plane let a frame or datagram go. The order is that
-// of dropNames.
+// Drop is the reason why a frame or datagram was dropped. It indexes DropNames.
 type Drop uint8
 
 const (
@@ -21,21 +20,21 @@ const (
 	dropHandshakeQueue             // the handshake queue was full
 	dropSend                       // the kernel refused a datagram
 	dropTooBig                     // larger than the path's MTU; the path is measured again
-	dropTap                        // the TAP failed for good
-	DropEvicted                    // a packet that arrived in part gave way to others
-	DropStaged                     // no session came in time, or too much waited for one
-	dropRelayLink                  // to be passed on, over a link that is down or too narrow
-	dropRelayUnknown               // to be passed on to a peer that no route leads to, or badly formed
-	dropRelayHops                  // passed on too often
-	dropFlood                      // a flood that came before, or of a peer we do not know
-	DropStream                     // for lack of room in a control connection's queue, or of its reader's
+	dropTap                        // a write to the TAP failed permanently
+	DropEvicted                    // a partly received packet was evicted from reassembly
+	DropStaged                     // no session came in time, or too many frames waited for one
+	dropRelayLink                  // the link to the next hop is down or its MTU is too small
+	dropRelayUnknown               // a relayed message is malformed or has no route
+	dropRelayHops                  // a relayed message exceeded its hop limit
+	dropFlood                      // a duplicate flood, or one from an unknown peer
+	DropStream                     // a control connection's send or receive queue was full
 	dropTunnel                     // the kernel's VXLAN refused a packet
-	DropSpoofed                    // a container called itself something that it is not
+	DropSpoofed                    // a container used a source address that is not its own
 	dropPolicy                     // the policy forbids it
-	dropStranger                   // of an address that --no-discovery keeps us from answering
-	dropSegment                    // of a segment that nothing here is in, or for a peer that knows none
-	dropOutdated                   // an acknowledgement of TCP that a later one of its batch includes
-	dropQueue                      // it waited for the host's link, and its flow was too fast
+	dropStranger                   // --no-discovery forbids a reply to the source
+	dropSegment                    // the segment has no local port, or the peer does not support segments
+	dropOutdated                   // a later TCP acknowledgement in the same batch supersedes it
+	dropQueue                      // the fair queue dropped it to slow its flow down
 	DropCount
 )
 
@@ -46,8 +45,7 @@ var DropNames = [DropCount]string{
 	"spoofed", "policy", "stranger", "segment", "ack_outdated", "queue",
 }
 
-// counters is written by every goroutine of the data plane and read by
-// reports. A slot is padded to a cache line so that two queues do not share one.
+// counters is written by all workers and read for reports. Each drop counter has its own cache line.
 type counters struct {
 	Drops [DropCount]struct {
 		N atomic.Uint64
@@ -61,7 +59,7 @@ func (c *counters) Add(d Drop, n uint64) { c.Drops[d].N.Add(n) }
 
 func (c *counters) fault(f wire.Fault) { c.Faults[f].Add(1) }
 
-// Traffic is the count of one direction of one peer or port.
+// Traffic counts one direction of one peer or port.
 type Traffic struct {
 	Frames atomic.Uint64 // Ethernet frames; a super-frame is one
 	Bytes  atomic.Uint64 // bytes of Ethernet frames

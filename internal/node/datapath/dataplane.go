@@ -18,59 +18,57 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// Remote is a peer as the data plane sees it. Fields without an atomic are set
-// before the remote is published and never again.
+// Remote is the data plane's view of a peer. Its non-atomic fields are immutable once it is published.
 type Remote struct {
 	Name peer.Name
 	Key  session.PublicKey
 	Port stack.Port
 
 	Keys *session.Keys
-	Path atomic.Pointer[Path]   // the best way to it
-	Link atomic.Pointer[Path]   // the best that needs no relay; of neighbours
-	Hop  atomic.Pointer[Remote] // the neighbour on the route to it, by whose link it is reached through relays
+	Path atomic.Pointer[Path]   // the best path
+	Link atomic.Pointer[Path]   // the best path without a relay; set for neighbours
+	Hop  atomic.Pointer[Remote] // the neighbour that relays to it
 
-	Origin       atomic.Pointer[netip.AddrPort] // where its messages come from lately
-	LastReceived atomic.Uint64                  // milliseconds, see dataplane, of the last message from origin
-	told         atomic.Uint64                  // when another origin was reported last
+	Origin       atomic.Pointer[netip.AddrPort] // the current source of its messages
+	LastReceived atomic.Uint64                  // Dataplane.Millis at the last message from Origin
+	movedAt      atomic.Uint64                  // Dataplane.Millis at the last report of a new origin
 	Sent         Traffic
 	Received     Traffic
-	Passed       Traffic // messages passed on to it for others
+	Passed       Traffic // messages relayed to it for other peers
 
-	Exit  atomic.Uint32 // an exit
-	Takes atomic.Uint32 // the largest packet that its containers take, bytes; 0: not known
+	Exit  atomic.Uint32 // an Exit
+	Takes atomic.Uint32 // the MTU of its containers; 0 if unknown
 
-	Calm atomic.Bool // answers of it to heartbeats are as good a little later
+	Calm atomic.Bool // its heartbeat replies are not urgent and go to LaterReplies
 
-	Segments atomic.Bool // it knows segments: frames of those above 0 may be sent to it
-	Light    atomic.Bool // it knows light messages (wire.LightBit)
+	Segments atomic.Bool // it supports segments above 0
+	Light    atomic.Bool // it supports light messages (wire.LightBit)
 }
 
-// Exit is how frames to one station behind a peer leave, that come to us.
+// Exit selects how frames that reach user space leave for a peer.
 type Exit uint8
 
 const (
-	ExitSession Exit = iota // sealed, by the peer's path
-	ExitTunnel              // by the kernel's VXLAN: this, and the netlink.Tunnel
+	ExitSession Exit = iota // sealed, over the peer's path
+	ExitTunnel              // through the kernel's VXLAN; add the netlink.Tunnel to this value
 )
 
-// exitKinds is how many there are.
+// exitKinds is the number of Exit values.
 const exitKinds = ExitTunnel + Exit(netlink.TunnelWireGuard) + 1
 
-// KeyEntry leads from the receive index of a data message to its key and peer.
+// KeyEntry holds the key and the peer for the receiver index of a data message.
 type KeyEntry struct {
 	Pair *session.Keypair
 	From *Remote
 }
 
-// Table is what the data plane looks up. It is immutable; the session loop
-// publishes a new one when a peer or key comes or goes.
+// Table holds the peers and keys that the data plane looks up. It is immutable. The session loop publishes a new one on each change.
 type Table struct {
 	Remotes remotes
 	Names   map[peer.Name]*Remote
 	Keys    map[uint32]KeyEntry
-	Sparse  bool      // frames for everybody are flooded
-	Linked  []*Remote // the peers that we have a connection with: floods go to them
+	Sparse  bool      // broadcasts are flooded from neighbour to neighbour
+	Linked  []*Remote // the peers with a control connection; floods go to these
 	Reserve *Reserve
 }
 
@@ -82,38 +80,38 @@ type Datagram struct {
 	Bytes []byte // owned by the receiver of the message
 }
 
-// moved says that a peer's authenticated messages come from another origin.
+// moved reports that a peer's authenticated messages come from a new origin.
 type moved struct {
 	Port stack.Port
 	From netip.AddrPort
 }
 
-// staged is a frame for a peer that we have no session with yet.
+// staged is a frame for a peer that has no session yet.
 type staged struct {
 	Port stack.Port
 	Staged
 }
 
-// Staged is such a frame.
+// Staged is a frame that waits for a session.
 type Staged struct {
 	Segment stack.SegmentID
 	Packet  []byte // owned by the receiver of the message
 }
 
-// Streamed is a message that came inside a control connection.
+// Streamed is a message that arrived over a control connection.
 type Streamed struct {
-	From  netip.AddrPort // a streamOrigin
+	From  netip.AddrPort // a StreamOrigin
 	Bytes []byte         // owned by the receiver of the message
 }
 
-// HeartbeatReply is the answer to one of our heartbeats.
+// HeartbeatReply is a peer's reply to a heartbeat.
 type HeartbeatReply struct {
 	Port stack.Port
 	Seq  uint32
 	RTT  time.Duration
 }
 
-// TapQueue is a queue of a local port; *tun.Queue is one.
+// TapQueue is a queue of a local port. *tun.Queue implements it.
 type TapQueue interface {
 	pollable
 	TryRead(buf []byte) (int, error)
@@ -132,17 +130,17 @@ func (p *SocketPair) Of(v6 bool) *link.Socket {
 	return p[0]
 }
 
-// Dataplane is what transmitters, receivers and the session loop share. Everything
-// in it is immutable, atomic or a channel; no lock is taken per frame.
+// Dataplane is the state that transmitters, receivers and the session loop share. Its fields are immutable, atomic or channels, so a frame
+// takes no lock.
 type Dataplane struct {
 	Switch   *stack.Switch
-	Segments *stack.Segments // the others' switches
-	flows    maphash.Seed    // of the hash that spreads flows over the TAP's queues
-	OwnStack bool            // a TCP/IP stack of this process sends frames for a host without root, see internal/node/rootless
+	Segments *stack.Segments // the switches of segments above 0
+	flows    maphash.Seed    // seeds the hash that spreads flows over the TAP's queues
+	OwnStack bool            // the process runs a TCP/IP stack for a rootless host; see internal/node/rootless
 	Table    atomic.Pointer[Table]
 	Clock    *session.Clock
 	Started  time.Time
-	Millis   atomic.Uint64 // since started, as of the session loop's last step, or of a worker's last long sleep
+	Millis   atomic.Uint64 // milliseconds since Started, as of the last Advance
 	resting  atomic.Bool   // see Rest
 	Counters counters
 
@@ -153,69 +151,69 @@ type Dataplane struct {
 
 	Sockets []SocketPair // at least one; more share the port
 
-	Policy atomic.Pointer[filter.Filter] // nil: none, or the kernel's bridge has it
+	Policy atomic.Pointer[filter.Filter] // nil if there is no policy or the kernel's bridge enforces it
 	loads  loads
-	// Steering tells the kernel by which queues of the TAP a conversation is to come; nil: it goes by where answers enter. It is set before the
-	// workers start.
+	// Steering, if not nil, assigns conversations to the TAP's queues. Without it, the kernel uses the queue that a flow's replies were
+	// written to. It must be set before the workers start.
 	Steering interface{ Mark(hash uint32, bulk bool) }
 
-	Long *longFrames // nil: nobody takes them; set before the workers start
+	Long *longFrames // nil disables frames above 64 KB; set before the workers start
 	localSet
 
 	eventQueues
 }
 
-// localSet is the ports on this host, and who follows them.
+// localSet holds the local ports and the workers to wake when they change.
 type localSet struct {
 	Locals    atomic.Pointer[localPorts]
-	localsMu  sync.Mutex // held to change locals and waiters, never to read locals
+	localsMu  sync.Mutex // serialises writes to Locals and guards waiters
 	waiters   []*waiter
-	numbering sync.Mutex // held while AddNext looks for a number, and uses it
+	numbering sync.Mutex // held while AddNext picks and takes a number
 }
 
-// exits are what frames leave by beside the sockets. It is set before the workers start.
+// exits holds the outputs other than the UDP sockets. It is set before the workers start.
 type exits struct {
-	Stream func(conn uint64, msg []byte) // sends inside a control connection; copies, never blocks
+	Stream func(conn uint64, msg []byte) // sends over a control connection; copies msg and never blocks
 	Tunnel tunnel                        // the kernel path; nil if unused
 }
 
-// tunnel takes packets into the kernel's VXLAN; *netlink.Fast is one.
+// tunnel injects packets into the kernel's VXLAN. *netlink.Fast implements it.
 type tunnel interface {
 	Put(by netlink.Tunnel, packet []byte) error
 }
 
-// MovedStation is a station that the bridge knows behind the TAP, or not at all, although its peer is on the kernel path.
+// MovedStation is a MAC address whose frames the bridge still sends to the TAP although its peer is on the kernel path.
 type MovedStation struct {
 	Port    stack.Port
 	MAC     stack.MAC
 	Segment stack.SegmentID
 }
 
-// reported is what a peer said of the kernel path.
+// reported is a peer's message about the kernel path.
 type reported struct {
 	Port  stack.Port
 	Plain []byte // owned by the receiver of the message
 }
 
-// eventQueues lead from the workers to the session loop.
+// eventQueues carry events from the workers to the session loop.
 type eventQueues struct {
 	Handshakes       chan Datagram
-	Wants            chan stack.Port // peers that frames wait for
+	Wants            chan stack.Port // peers that need a session
 	Moves            chan moved
 	HeartbeatReplies chan HeartbeatReply
-	LaterReplies     chan HeartbeatReply // of calm peers; nobody is woken for them
+	LaterReplies     chan HeartbeatReply // from Calm peers; these do not wake the loop
 	Stirred          chan struct{}       // see Rest
 	Remeasure        chan netip.AddrPort // destinations whose path MTU shrank
 	Stagings         chan staged
 	Streams          chan Streamed
-	Gone             chan stack.Port // ports on this host that went away by themselves
-	Questions        chan question   // for service addresses
+	Gone             chan stack.Port // local ports whose device disappeared
+	Questions        chan question   // address resolution requests for service addresses
 
 	FastReports   chan reported
 	MovedStations chan MovedStation
 }
 
-// segmentMACs is how many MACs are remembered in each segment but the common one. They take 32 bytes each, used or not.
+// segmentMACs is the size of the MAC table in each segment above 0. An entry takes 32 bytes, used or not.
 const segmentMACs = 8192
 
 func NewDataplane(sw *stack.Switch, clock *session.Clock) *Dataplane {
@@ -256,24 +254,24 @@ func (dp *Dataplane) Advance(now time.Time) {
 	dp.Millis.Store(uint64(now.Sub(dp.Started) / time.Millisecond))
 }
 
-// Rest has the next frame that goes to a peer through user space wake the session loop (Stirred), which looks seldom while there are none.
+// Rest arms or disarms Stirred. The session loop runs rarely while no frame goes through user space, and the next such frame wakes it.
 func (dp *Dataplane) Rest(on bool) {
 	if dp.resting.Load() != on {
 		dp.resting.Store(on)
 	}
 }
 
-// stir is what such a frame does.
+// stir wakes the session loop if it is resting.
 func (dp *Dataplane) stir() {
 	if dp.resting.Load() && dp.resting.Swap(false) {
 		queue.Wake(dp.Stirred)
 	}
 }
 
-// Stamp is the time for the switch, in seconds.
+// Stamp returns the switch's clock, in seconds.
 func (dp *Dataplane) Stamp() stack.Stamp { return stack.Stamp(dp.Millis.Load() / 1000) }
 
-// weigh counts a frame, of which size is all, as its conversation's, and says whether that is bulk.
+// weigh accounts a frame of size bytes to its conversation, and reports whether the conversation is bulk. It needs only the headers.
 func (dp *Dataplane) weigh(frame []byte, size int) (bulk bool) {
 	hash := stack.ConversationHash(frame)
 	bulk = dp.loads.add(hash, size, loadCalm+uint32(dp.Millis.Load()))
@@ -283,8 +281,7 @@ func (dp *Dataplane) weigh(frame []byte, size int) (bulk bool) {
 	return bulk
 }
 
-// Permits holds a frame against the policy; its headers are enough, size is that
-// of all of it.
+// Permits reports whether the policy allows a frame of size bytes, and counts a drop if not. It needs only the headers.
 func (dp *Dataplane) Permits(frame []byte, size int) bool {
 	f := dp.Policy.Load()
 	if f == nil || f.Judge(filter.Stamp(dp.Stamp()), frame, size) {
@@ -294,7 +291,7 @@ func (dp *Dataplane) Permits(frame []byte, size int) bool {
 	return false
 }
 
-// CloseSockets closes what is open. Nothing may use the data plane any more.
+// CloseSockets closes all sockets. The data plane must not be used afterwards.
 func (dp *Dataplane) CloseSockets() {
 	for _, pair := range dp.Sockets {
 		for _, s := range pair {

@@ -1,12 +1,13 @@
-// Package datapath moves frames: from the host's devices to peers, and from peers to the devices.
+// Package datapath moves frames between the host's devices and its peers.
 //
-//   - Dataplane: what all its parts share, with counters for whatever is dropped.
-//   - worker: a goroutine that polls its devices itself, and runs each frame to completion. transmitter, one per queue of a device: frames
-//     to datagrams. receiver, one per UDP socket: datagrams to frames.
-//   - Output: the sealing half, which package paths uses as well, to send heartbeats.
-//   - Table: peers, keys and ways, immutable; package paths publishes a new one when something changes.
+//   - A Worker is a goroutine that polls devices and runs each frame to completion. Its Transmitter turns frames into datagrams. Its
+//     receivers, one per UDP socket, turn datagrams into frames.
+//   - An Output seals and sends messages. Package paths also uses one, for heartbeats.
+//   - A Table is an immutable snapshot of peers, keys and paths. Package paths chooses these and publishes a new Table on each change.
+//   - The Dataplane holds what all of them share.
 //
-// Here nothing is allocated, locked or logged per frame.
+// A frame causes no allocation, logging or hand-over between goroutines, and takes no lock that flows share. Every drop increments a
+// named counter (weave_dropped_total{reason}).
 //
 // # How a frame travels
 //
@@ -18,38 +19,36 @@
 //
 // Step by step:
 //
-//  1. The TAP has virtio-net headers and offloads, so the kernel hands over TCP super-frames of up to 64 KiB with partial
-//     checksums. transmitter reads one packet, then takes more only while the TAP has more.
-//  2. Switch.Decide learns the source MAC and says: drop, one port, or a set of ports. From a peer a frame only ever goes to local
-//     ports (split horizon), so that nothing loops.
-//  3. wire.Cutter cuts a super-frame at TCP's own borders: each plaintext is a small header, the frame's headers once more, one
-//     segment's payload. It writes the next headers over payload already sealed, so the only pass over the bytes is the cipher's.
-//     Small frames are bundled (wire.AppendFrame) while the TAP has more. What fits no other way is fragmented.
-//  4. session.Keypair makes each plaintext a WireGuard data message, those of a super-frame in a Row; equal messages leave by one
-//     UDP_SEGMENT send.
-//  5. The receiver finds the key by the message's index. wire.Joiner has neighbouring segments of a batch decrypted to where they
-//     follow each other, and writes them as one super-frame, up to seven of one IPv4 stream that arrive together as one packet of
-//     up to 448 KiB if the container takes such (longFrames asks its host); of TCP's acknowledgements it delivers the last of
-//     several. Nothing is kept between batches; a lost datagram is one lost TCP segment.
+//  1. The TAP has offloads, so the kernel passes TCP super-frames of up to 64 KiB with partial checksums. The transmitter reads until
+//     the TAP is empty or a burst is full.
+//  2. Switch.Decide learns the source MAC and returns a verdict: drop, one port, or a set of ports. A frame from a peer goes only to
+//     local ports (split horizon), so it cannot loop.
+//  3. wire.Cutter splits a super-frame at TCP segment boundaries. Each plaintext holds a small header, the frame's headers and one
+//     segment's payload. The cutter writes the next headers over payload that is already sealed, so only the cipher touches the payload.
+//     Small frames are bundled (wire.AppendFrame). Other packets that are too long are fragmented.
+//  4. session.Keypair seals each plaintext as a WireGuard data message. Messages of equal length leave in one UDP_SEGMENT send.
+//  5. The receiver finds the key by the message's index. wire.Joiner decrypts consecutive segments into adjacent memory and writes them
+//     as one super-frame. If the container accepts it (longFrames), up to seven super-frames of an IPv4 stream become one packet of up
+//     to 448 KiB. Of several TCP acknowledgements, only the last is delivered. A lost datagram costs one TCP segment.
 //
-// All this happens in a worker, a goroutine that polls descriptors itself: Go's own poller would wake a second thread for every
-// datagram. On up to three processors a single worker serves the TAP and the sockets, and while either has work it neither sleeps nor
-// is woken; before it sleeps it looks again for up to 100 µs, as long as that pays (spin). Of what had nothing in 32 turns it asks the kernel
-// in one of four whether it has something now, of all at once (quiet), and after each sleep. It sleeps 2 ms without Go's scheduler being told (waiter.shortPoll; without root in
-// streams only), longer otherwise. With more processors each pair of TAP queues and each pair of sockets has its
-// own. In a worker there is no hand-over, no pool, no lock shared between flows, no allocation. Peers, keys and paths reach it as one
-// immutable table behind an atomic pointer. Whatever is dropped increments a named counter (weave_dropped_total{reason}).
+// # Workers
 //
-// Where the host's own link is the narrowest part of the way, which uplink learns from how much of what was sent the kernel still has, step 4 waits:
-// frames stand in a fairQueue, flows take turns, and the kernel has so little at a time that what comes next hardly waits there (holdback).
+// Workers poll descriptors themselves, because Go's poller would wake a second thread for every datagram. With up to three processors,
+// one worker serves the TAP and the sockets. With more, each pair of TAP queues and each pair of sockets has its own. An idle worker first
+// busy-polls for up to 100 µs (spin), then blocks for up to 2 ms outside Go's scheduler (waiter.shortPoll), and then parks. Devices that
+// have been idle for a while are polled together and less often (quiet).
 //
-// A stream keeps queues full: that of the TAP where sealing is the slowest part of its way, that of the socket where opening is. So that others do
-// not wait behind it, flows that say little are apart from those that say much (loads) on the whole way. Their frames come by a queue of their own of
-// the TAP, which a program in the kernel chooses if it may be loaded (tun.Steering), leave in light messages (wire.LightBit), and these arrive at a
-// socket of their own (link.ListenGroup). Workers look there first.
+// # Latency beside bulk flows
 //
-// A local port is in one segment (LocalPort.Segment), and frames from it are the business of that segment's switch only. Those of
-// segments above 0 say to a peer which it is, and go to peers that know segments (Remote.Segments) and to nobody else.
+// A bulk flow fills the queue before the slowest step: the TAP's if that is sealing, the socket's if it is opening. Light flows (loads)
+// therefore have their own queues along the whole way, which workers serve first. They use separate TAP queues (tun.Steering), are sent
+// as light messages (wire.LightBit), and arrive at a separate socket (link.ListenGroup).
 //
-// What does not belong here: which way to a peer is best, and who is a peer (package paths).
+// If the host's own link is the bottleneck (uplink), frames wait in a fairQueue before step 4 and the kernel's queue is kept short
+// (holdback).
+//
+// # Segments
+//
+// Each local port belongs to one segment, and only that segment's switch sees its frames. Frames of segments above 0 carry the segment's
+// number, and go only to peers that support segments (Remote.Segments).
 package datapath

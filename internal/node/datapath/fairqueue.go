@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// fairFlows is how many flows are told apart; where there are more, some share a place.
+	// fairFlows is the number of flow queues. Flows whose hashes collide share one.
 	fairFlows = 256
-	// fairQuantum is what a flow may send in its turn, bytes.
+	// fairQuantum is the number of bytes that a flow may send per round.
 	fairQuantum = 1514
-	// fairLimit bounds the memory of what waits.
+	// fairLimit limits the memory of queued packets.
 	fairLimit = 4 << 20
 
-	leastParcel = 8 // bits of the smallest buffer's size
+	leastParcel = 8 // log2 of the smallest buffer size
 )
 
-// parcel is a packet that waits.
+// parcel is a queued packet.
 type parcel struct {
 	next    *parcel
 	to      *Remote
@@ -28,26 +28,26 @@ type parcel struct {
 	buf     []byte // wire.Headroom bytes, then the packet
 }
 
-// long says whether it is sent in several datagrams, perhaps not all at once.
+// long reports whether the packet is a super-frame, which may be sent in several steps.
 func (p *parcel) long() bool { return wire.IsSuper(p.buf[wire.Headroom:]) }
 
-// fairQueue has flows take turns (RFC 8290): who says little goes first and hardly waits, however much others have to send. A flow
-// that keeps the link busy for long loses a packet now and then. It belongs to one goroutine.
+// fairQueue implements FQ-CoDel (RFC 8290). Sparse flows go first, and a flow that keeps the link busy loses occasional packets. It belongs
+// to one goroutine.
 type fairQueue struct {
 	flows   [fairFlows]flow
-	fresh   flowList // flows that had nothing to send a moment ago
+	fresh   flowList // flows that just became active
 	old     flowList
 	memory  int // bytes
 	dropped uint64
-	spare   [bits.UintSize]*parcel // by the bits of their buffer's size
+	spare   [bits.UintSize]*parcel // free lists, by log2 of the buffer size
 }
 
-// flow is what one of them has to send.
+// flow is the queue of one flow.
 type flow struct {
 	codel
 	next        *flow
 	listed      bool
-	credit      int // bytes that it may send before others have their turn
+	credit      int // bytes left in this round
 	memory      int
 	first, last *parcel
 }
@@ -72,7 +72,7 @@ func (l *flowList) take() *flow {
 
 func (q *fairQueue) empty() bool { return q.memory == 0 }
 
-// add copies a packet of the flow with this hash, which lies behind wire.Headroom bytes of buf.
+// add queues a copy of the packet that follows wire.Headroom bytes in buf. hash identifies its flow.
 func (q *fairQueue) add(now time.Duration, hash uint32, to *Remote, segment stack.SegmentID, buf []byte) {
 	p := q.parcel(len(buf))
 	p.to, p.segment, p.since, p.next = to, segment, now, nil
@@ -95,7 +95,7 @@ func (q *fairQueue) add(now time.Duration, hash uint32, to *Remote, segment stac
 	}
 }
 
-// shed drops half of what the flow with most has waiting, the oldest first, as its sender notices that soonest.
+// shed drops half of the largest flow's backlog. It drops from the head, so that the sender notices sooner.
 func (q *fairQueue) shed() {
 	most := &q.flows[0]
 	for i := range q.flows {
@@ -113,7 +113,7 @@ func (q *fairQueue) drop(f *flow) {
 	q.free(q.shift(f))
 }
 
-// shift takes a flow's first packet out.
+// shift removes and returns a flow's first packet.
 func (q *fairQueue) shift(f *flow) *parcel {
 	p := f.first
 	f.first = p.next
@@ -122,7 +122,7 @@ func (q *fairQueue) shift(f *flow) *parcel {
 	return p
 }
 
-// next takes out the packet whose turn it is, nil if none waits. Whoever has sent it gives it back by free.
+// next removes and returns the next packet to send, or nil if the queue is empty. The caller must free it.
 func (q *fairQueue) next(now time.Duration) *parcel {
 	for {
 		list := &q.fresh
@@ -150,7 +150,7 @@ func (q *fairQueue) next(now time.Duration) *parcel {
 			return p
 		}
 		list.take()
-		if list == &q.fresh && q.old.first != nil { // else who sends one packet after the other would always be fresh
+		if list == &q.fresh && q.old.first != nil { // or a flow could stay fresh by sending one packet at a time
 			q.old.add(f)
 		} else {
 			f.listed = false
@@ -158,7 +158,7 @@ func (q *fairQueue) next(now time.Duration) *parcel {
 	}
 }
 
-// urgent takes out a packet that goes before the rest of a long one: of a flow that had nothing to send a moment ago, and short. nil: there is none.
+// urgent removes and returns a short packet of a fresh flow, or nil. Such a packet may overtake the rest of a super-frame.
 func (q *fairQueue) urgent() *parcel {
 	for f := q.fresh.first; f != nil; f = q.fresh.first {
 		if f.credit > 0 && f.first != nil {
@@ -175,7 +175,7 @@ func (q *fairQueue) urgent() *parcel {
 	return nil
 }
 
-// parcel finds or makes one with a buffer of n bytes.
+// parcel returns a parcel with a buffer of n bytes, from the free list if possible.
 func (q *fairQueue) parcel(n int) *parcel {
 	class := max(bits.Len(uint(n-1)), leastParcel)
 	p := q.spare[class]
@@ -188,12 +188,12 @@ func (q *fairQueue) parcel(n int) *parcel {
 	return p
 }
 
-// free takes back a parcel that nobody uses any more.
+// free puts a parcel on the free list.
 func (q *fairQueue) free(p *parcel) {
 	class := bits.Len(uint(cap(p.buf) - 1))
 	p.to, p.next = nil, q.spare[class]
 	q.spare[class] = p
 }
 
-// trim gives memory back that is not in use.
+// trim releases the free lists.
 func (q *fairQueue) trim() { clear(q.spare[:]) }

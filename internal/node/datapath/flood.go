@@ -9,25 +9,19 @@ import (
 	"weave.example/weave/stack"
 )
 
-// floodLimit is the longest plaintext of a flood, bytes: what fits every path
-// that peer.PathMTU can find, relays excepted, as floods go by links only.
+// floodLimit is the longest plaintext of a flood. It fits the smallest MTU that peer.PathMTU reports. Floods never use relays.
 const floodLimit = 576 - OverheadIPv6
 
-// In a sparse network a frame for everybody is sent once to each neighbour, and
-// whoever gets it for the first time passes it on to all of its own but the one
-// it came from. So it reaches every peer once whatever happens to the graph
-// meanwhile, for some nine copies a peer. Every peer gets it, so that it is no
-// secret from those that pass it on; each hop's session seals it all the same.
-// What is too long for that, and what is for some peers only, goes to each of
-// them by itself.
+// In a sparse network, a broadcast is flooded. The source sends it to each neighbour, and a peer that sees it for the first time forwards
+// it to its other neighbours. So every peer delivers it once, even while the topology changes, at a cost of about nine copies per peer.
+// Each hop seals it anew. Forwarding peers can read it, but they are recipients anyway. A frame that is too long, or meant for only some
+// peers, is sent to each peer separately.
 
-// floodSlots floods are remembered, at most.
+// floodSlots is the number of floods that a floodTable remembers.
 const floodSlots = 4096
 
-// floodTable remembers which floods were seen, by a hash of all that is in them.
-// So nobody can make a peer's next flood look old by numbering one of its own
-// in the peer's name; and what is forgotten in time to be taken twice takes
-// thousands of other floods meanwhile. Safe for concurrent use, without a lock.
+// floodTable detects duplicate floods. It hashes the whole content, so a forged sequence number cannot suppress another peer's next flood.
+// An entry typically survives thousands of other floods. It is lock-free and safe for concurrent use.
 type floodTable struct {
 	seed  maphash.Seed
 	slots [floodSlots]atomic.Uint64
@@ -35,7 +29,7 @@ type floodTable struct {
 
 func NewFloodTable() *floodTable { return &floodTable{seed: maphash.MakeSeed()} }
 
-// Take reports whether a flood is new, and notes it.
+// Take records a flood and reports whether it is new.
 func (t *floodTable) Take(head *wire.Flood, records []byte) bool {
 	var h maphash.Hash
 	h.SetSeed(t.seed)
@@ -46,7 +40,7 @@ func (t *floodTable) Take(head *wire.Flood, records []byte) bool {
 	return t.slots[sum%floodSlots].Swap(sum) != sum
 }
 
-// flood sends a packet to everybody; false means that it cannot go that way.
+// flood sends a packet to all peers. It reports false if the packet is too long to flood.
 func (u *Transmitter) flood(t *Table, packet []byte) bool {
 	if wire.IsSuper(packet) || wire.FloodLen+wire.RecordLen(packet) > floodLimit {
 		return false
@@ -68,8 +62,7 @@ func (u *Transmitter) flood(t *Table, packet []byte) bool {
 	return true
 }
 
-// flooded takes a flood from a neighbour, once: for our containers, and for the
-// other neighbours.
+// flooded handles a flood from a neighbour. It delivers a new flood locally and forwards it to the other neighbours.
 func (d *receiver) flooded(by *Remote, plain []byte) {
 	head, records, ok := wire.ParseFlood(plain)
 	if !ok {

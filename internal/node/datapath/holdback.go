@@ -12,35 +12,35 @@ import (
 )
 
 const (
-	// calmAfter is how long nothing must have waited before packets go straight to the kernel again.
+	// calmAfter is how long the queue must stay empty before packets go straight to the kernel again.
 	calmAfter = time.Second
-	// stuckAfter is how long the kernel may take nothing, and holdAgain when packets are held back next after that, or after they left by
-	// several links.
+	// A holdback is abandoned if the kernel has no room for stuckAfter, or if packets leave by several links. No new one starts for
+	// holdAgain.
 	stuckAfter = 200 * time.Millisecond
 	holdAgain  = 10 * time.Second
 )
 
-// holdback keeps packets from the kernel while the host's own link is the narrowest part of their way. To the kernel all datagrams are one flow
-// and stand in one line, in which a container that asks for a name would wait behind another's upload. Here flows take turns.
+// holdback queues packets fairly in user space while the host's own link is the bottleneck. The kernel sees all tunnel datagrams as one
+// flow, so one container's DNS query would wait behind another's upload.
 //
-// There is one while it is needed, and while all datagrams leave by one link: the kernel says how much it still has, and not for which link.
+// It works only while all datagrams leave by one link, because the kernel reports the queue length per socket and not per link.
 type holdback struct {
 	queue  fairQueue
 	budget budget
-	room   int           // bytes that may be sent before the kernel is asked again
-	cutter *wire.Cutter  // has the rest of cut
-	cut    *parcel       // of which some was sent; nil: there is none
-	waited time.Duration // when something last waited
+	room   int           // bytes that may be sent before the kernel's queue is sampled again
+	cutter *wire.Cutter  // holds the unsent rest of cut
+	cut    *parcel       // a partly sent super-frame, or nil
+	waited time.Duration // when the queue was last not empty
 	moved  time.Duration // when the kernel last had room
 
 	link  int                // the interface that all datagrams leave by
-	links map[netip.Addr]int // the interface by which hosts are reached
+	links map[netip.Addr]int // caches the outgoing interface by destination
 }
 
-// now is the time for what is held back.
+// now returns the holdback's clock.
 func (dp *Dataplane) now() time.Duration { return time.Since(dp.Started) }
 
-// watchLink looks now and then whether the kernel's queue stands, after so many bytes were sent.
+// watchLink records sent bytes, and starts a holdback if the kernel has a standing queue.
 func (u *Transmitter) watchLink(sent int) {
 	if !u.uplink.due(sent) {
 		return
@@ -55,7 +55,7 @@ func (u *Transmitter) watchLink(sent int) {
 	}
 }
 
-// hold keeps a packet until its turn comes, if packets to that peer are held back.
+// hold queues a packet for a peer that is reached over UDP, and reports whether it did.
 func (u *Transmitter) hold(to *Remote, buf []byte) bool {
 	p := to.Path.Load()
 	if p != nil && p.Via != nil {
@@ -72,7 +72,7 @@ func (u *Transmitter) hold(to *Remote, buf []byte) bool {
 	return true
 }
 
-// leaves says whether a host is reached by the same link as all others until now.
+// leaves reports whether to is reached by the same link as all earlier destinations.
 func (h *holdback) leaves(to netip.Addr) bool {
 	by, known := h.links[to]
 	if !known {
@@ -85,10 +85,10 @@ func (h *holdback) leaves(to netip.Addr) bool {
 	return by == h.link && by != 0
 }
 
-// pace sends what is held back as far as the link has room for it, and returns how many bytes that were.
+// pace sends queued packets as far as the budget allows, and returns the number of bytes.
 func (u *Transmitter) pace() (sent int) {
 	h, now := u.held, u.dp.now()
-	u.Out.Bulk = true // what is light had its turn here
+	u.Out.Bulk = true // the fair queue has already favoured light flows
 	for {
 		if h.room <= 0 {
 			u.Out.Flush()
@@ -119,7 +119,7 @@ func (u *Transmitter) pace() (sent int) {
 	return sent
 }
 
-// sendNext sends what has its turn, of a long packet as much as there is room for, and returns how many bytes that were.
+// sendNext sends the next packet, or as much of a super-frame as the budget allows. It returns the number of bytes.
 func (u *Transmitter) sendNext(now time.Duration) int {
 	h := u.held
 	p := h.queue.urgent()
@@ -144,7 +144,7 @@ func (u *Transmitter) sendNext(now time.Duration) int {
 	return len(p.buf)
 }
 
-// sendRest sends some bytes, or a little more, of the long packet that was begun.
+// sendRest sends about the given number of bytes of the partly sent super-frame.
 func (u *Transmitter) sendRest(bytes int) (sent int) {
 	h := u.held
 	c, ok := u.Out.route(h.cut.to)
@@ -160,12 +160,12 @@ func (u *Transmitter) sendRest(bytes int) (sent int) {
 	return max(sent, 1)
 }
 
-// waits says whether something is held back.
+// waits reports whether packets are held back.
 func (u *Transmitter) waits() bool { return u.held != nil && u.held.waits() }
 
 func (h *holdback) waits() bool { return h.cut != nil || !h.queue.empty() }
 
-// letGo gives the kernel all that is held back, and holds nothing back for a while.
+// letGo sends all queued packets and ends the holdback. No new one starts for the duration of pause.
 func (u *Transmitter) letGo(pause time.Duration) {
 	h, now := u.held, u.dp.now()
 	u.Out.Bulk = true

@@ -3,26 +3,25 @@ package datapath
 import "sync/atomic"
 
 const (
-	// loadBurst is what a flow and its answers may say at once, and loadRate what they may say each millisecond after that, before they are bulk: bytes.
+	// A conversation is bulk once it exceeds a token bucket of loadBurst bytes that refills by loadRate bytes per millisecond.
 	loadBurst = 32 << 10
 	loadRate  = 4 << 10
-	// loadCalm is how long they have to say less than that before they are light again, milliseconds. By then nothing of what they said waits
-	// anywhere, where what comes next could overtake it.
+	// loadCalm is how many milliseconds a bulk conversation must stay within that limit to become light again. By then its frames have left
+	// the bulk queues, so later frames cannot overtake them.
 	loadCalm = 200
 	loadMost = 2 * loadBurst
 )
 
-// loads tells bulk flows, which move much, from light ones. Bulk flows keep queues full: in the TAP, where frames wait for a worker, and in the
-// sockets of the other end. Frames of light flows do not wait there, as they have queues of their own. Flows share a place now and then, and
-// workers may miss each other's bytes, which does no harm.
+// loads classifies conversations as bulk or light. Bulk flows keep the TAP's queue and the receiver's socket full, so light flows get
+// queues of their own. Hash collisions and updates lost between workers are harmless.
 type loads [1024]struct {
-	level atomic.Uint32 // of a bucket that flows fill, and that leaks
-	at    atomic.Uint32 // when that was
-	bulk  atomic.Uint32 // when it was last over the brim
+	level atomic.Uint32 // bytes in the leaky bucket
+	at    atomic.Uint32 // time of the last update
+	bulk  atomic.Uint32 // time of the last overflow
 }
 
-// add takes in that the conversation with this hash (stack.ConversationHash) moves so many bytes, and says whether it is bulk. The first time is
-// loadCalm, so that nobody was bulk a moment ago.
+// add accounts bytes to the conversation with the given stack.ConversationHash, and reports whether it is bulk. millis must start at
+// loadCalm, or unused entries would look as if they had just overflowed.
 func (l *loads) add(hash uint32, bytes int, millis uint32) bool {
 	c := &l[hash%uint32(len(l))]
 	level := int(c.level.Load())

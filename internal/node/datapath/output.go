@@ -12,21 +12,19 @@ import (
 )
 
 const (
-	// bulkArena bounds the sealed bytes a transmitter holds between two flushes: a few
-	// super-frames to a few peers. replyArena is for heartbeats, handshakes and what
-	// is passed on for others.
+	// bulkArena limits the sealed bytes that a transmitter holds between flushes: a few super-frames to a few peers. ReplyArena does the
+	// same for heartbeats, handshakes and relayed messages.
 	bulkArena  = 1 << 20
 	ReplyArena = 1 << 17
 	// senderSlots is how many datagram runs one sendmmsg call takes.
 	senderSlots = 128
-	lightSlots  = 32 // of light messages
+	lightSlots  = 32 // the same for light messages
 	// relayHops and floodHops bound the peers that a message may pass.
 	relayHops = 16
 	floodHops = 32
 )
 
-// bundle is a data message that still takes small frames. Its plaintext grows
-// at its final place in the arena and is sealed there.
+// bundle is a data message that can take more small frames. Its plaintext is built in the arena and sealed in place.
 type bundle struct {
 	to      *Remote // nil: sealed already
 	segment stack.SegmentID
@@ -35,8 +33,7 @@ type bundle struct {
 	plain   []byte // arena[start+c.head():]
 }
 
-// Output seals what goes to peers and sends it in batches. It belongs to one
-// goroutine; nothing in it allocates in steady state.
+// Output seals messages for peers and sends them in batches. It belongs to one goroutine and does not allocate in the steady state.
 type Output struct {
 	dp      *Dataplane
 	arena   []byte
@@ -45,11 +42,11 @@ type Output struct {
 	slot    []uint16 // by stack.Port: 1 + the index in open, 0 where the peer has no open bundle
 	batch   gsoBatch
 	senders senders
-	light   senders // of light messages; nil where the kernel does not tell them apart
+	light   senders // for light messages; nil if the kernel cannot separate them
 	cutter  *wire.Cutter
-	Scratch []byte // a plaintext being made
+	Scratch []byte // buffer for building a plaintext
 
-	Bulk bool // what comes next is of a flow that says much: no light messages are made of it
+	Bulk bool // the next packets belong to a bulk flow and must not go in light messages
 }
 
 // senders are a worker's: IPv4, IPv6; nil where the host lacks the family.
@@ -62,8 +59,7 @@ func (s *senders) of(p *Path) *link.Sender {
 	return s[0]
 }
 
-// NewOutput makes an output that sends by a worker's sockets; number tells its
-// fragments from those of others.
+// NewOutput returns an Output that sends on socks. number must be unique among Outputs, because it is part of the IDs of fragments.
 func NewOutput(dp *Dataplane, socks SocketPair, arena int, number uint8) *Output {
 	o := &Output{dp: dp, arena: make([]byte, arena), cutter: wire.NewCutter(number, rand.Uint32())}
 	for i, s := range socks {
@@ -77,7 +73,7 @@ func NewOutput(dp *Dataplane, socks SocketPair, arena int, number uint8) *Output
 	return o
 }
 
-// route finds the keys and the path to a peer, or counts why there are none.
+// route returns the keys and the path for a peer. If either is missing, it counts a drop and returns false.
 func (o *Output) route(to *Remote) (sendContext, bool) {
 	p := to.Path.Load()
 	if p == nil {
@@ -87,7 +83,7 @@ func (o *Output) route(to *Remote) (sendContext, bool) {
 	return o.along(to, p)
 }
 
-// along is route for a certain path.
+// along is like route for a given path.
 func (o *Output) along(to *Remote, p *Path) (sendContext, bool) {
 	c := sendContext{pair: to.Keys.Sending(), path: p, hop: p, light: o.lightTo(to, p)}
 	if c.pair == nil {
@@ -113,12 +109,12 @@ func (o *Output) passable(hop *Path) bool {
 	return hop != nil && (hop.Candidate.Kind == peer.CandidateStream || o.senders.of(hop) != nil)
 }
 
-// lightTo says whether what comes next goes to a peer by light messages, which a relay must know too.
+// lightTo reports whether the next packet for a peer goes in a light message. A relay on the path must support those too.
 func (o *Output) lightTo(to *Remote, p *Path) bool {
 	return !o.Bulk && to.Light.Load() && (p.Via == nil || p.Via.Light.Load())
 }
 
-// Frame adds a packet of a segment, without segmentation, to the peer's open bundle.
+// Frame adds a packet that needs no segmentation to the peer's open bundle. It reports false if the packet does not fit one message.
 func (o *Output) Frame(to *Remote, segment stack.SegmentID, packet []byte) bool {
 	if b := o.bundleOf(to); b != nil {
 		if b.segment == segment && b.c.light == o.lightTo(to, b.c.path) {
@@ -147,7 +143,7 @@ func (o *Output) Frame(to *Remote, segment stack.SegmentID, packet []byte) bool 
 	return true
 }
 
-// bundleOf is the peer's open bundle, nil if there is none.
+// bundleOf returns the peer's open bundle, or nil.
 func (o *Output) bundleOf(to *Remote) *bundle {
 	for int(to.Port) >= len(o.slot) {
 		o.slot = append(o.slot, make([]uint16, 1+int(to.Port)-len(o.slot))...)
@@ -168,7 +164,7 @@ func (o *Output) newBundle(to *Remote, c sendContext) (bundle, bool) {
 	return bundle{to: to, c: c, start: start, plain: o.arena[at:at:o.used]}, true
 }
 
-// room makes sure that the arena has n free bytes.
+// room flushes if the arena has fewer than n free bytes. It reports whether n bytes fit at all.
 func (o *Output) room(n int) bool {
 	if o.used+n > len(o.arena) {
 		o.Flush()
@@ -191,9 +187,7 @@ func (o *Output) put(c *sendContext, plaintext []byte) bool {
 	return ok
 }
 
-// sealAt writes the message of a plaintext into the arena from start on, once
-// more sealed if it goes to a relay. The plaintext may lie where its ciphertext
-// goes.
+// sealAt seals plaintext into the arena at start, twice if the message goes through a relay. It can seal in place.
 func (o *Output) sealAt(c *sendContext, start int, plaintext []byte) (end int, ok bool) {
 	at := start + c.head() - wire.DataHeaderLen
 	msg, err := c.seal(o.arena[at:at:at+wire.DataOverhead+len(plaintext)], plaintext)
@@ -212,22 +206,21 @@ func (o *Output) sealAt(c *sendContext, start int, plaintext []byte) (end int, o
 	return end, true
 }
 
-// Plain sends one plaintext that is no frame: a keepalive.
+// Plain sends a plaintext that is not a frame, such as a keepalive.
 func (o *Output) Plain(to *Remote, plaintext []byte) {
 	if c, ok := o.route(to); ok {
 		o.put(&c, plaintext)
 	}
 }
 
-// Over sends one plaintext by a certain path.
+// Over sends a plaintext over the given path.
 func (o *Output) Over(to *Remote, p *Path, plaintext []byte) {
 	if c, ok := o.along(to, p); ok {
 		o.put(&c, plaintext)
 	}
 }
 
-// OverLink sends one plaintext to a neighbour that is to pass it on, or has to
-// have it from us.
+// OverLink sends a plaintext to a neighbour without using a relay.
 func (o *Output) OverLink(to *Remote, plaintext []byte) {
 	hop := to.Link.Load()
 	if hop == nil || len(plaintext) > hop.Limit {
@@ -237,7 +230,7 @@ func (o *Output) OverLink(to *Remote, plaintext []byte) {
 	o.Over(to, hop, plaintext)
 }
 
-// answer sends one plaintext to where a message came from.
+// answer sends a plaintext back to the origin of a message.
 func (o *Output) answer(to *Remote, from netip.AddrPort, plaintext []byte) {
 	p := to.Path.Load()
 	switch candidate := CandidateOf(from); {
@@ -256,8 +249,7 @@ func (o *Output) answer(to *Remote, from netip.AddrPort, plaintext []byte) {
 	o.Over(to, p, plaintext)
 }
 
-// Raw sends a handshake message, which is sealed already, to an address or an
-// origin.
+// Raw sends an already sealed handshake message to an address or origin.
 func (o *Output) Raw(to netip.AddrPort, msg []byte) {
 	switch candidate := CandidateOf(to); {
 	case candidate.Kind == peer.CandidateStream:
@@ -275,7 +267,7 @@ func (o *Output) Raw(to netip.AddrPort, msg []byte) {
 	}
 }
 
-// relayRaw sends a message by a relay that may lead to the peer.
+// relayRaw sends a sealed message to dst through the next hop on its route.
 func (o *Output) relayRaw(dst peer.Name, msg []byte) {
 	to := o.dp.Table.Load().Names[dst]
 	if to == nil || to.Hop.Load() == nil {
@@ -289,15 +281,15 @@ func (o *Output) relayRaw(dst peer.Name, msg []byte) {
 	o.OverLink(to.Hop.Load(), o.Scratch)
 }
 
-// Cut sends a super-frame, or a packet that does not fit one datagram, in a
-// segment. The packet lies in buf behind wire.Headroom bytes and is overwritten.
+// Cut sends a super-frame, or a packet that does not fit one datagram, in several messages. The packet follows wire.Headroom bytes in buf
+// and is overwritten.
 func (o *Output) Cut(to *Remote, segment stack.SegmentID, buf []byte) {
 	if c, ok := o.cut(o.cutter, to, segment, buf); ok {
 		o.pieces(&c, o.cutter, to, o.cutter.Left())
 	}
 }
 
-// cut has a cutter begin with a packet as the way to a peer wants it.
+// cut starts a cutter on a packet, with the size limit of the peer's path.
 func (o *Output) cut(by *wire.Cutter, to *Remote, segment stack.SegmentID, buf []byte) (sendContext, bool) {
 	if b := o.bundleOf(to); b != nil {
 		o.seal(b) // frames keep their order
@@ -313,7 +305,7 @@ func (o *Output) cut(by *wire.Cutter, to *Remote, segment stack.SegmentID, buf [
 	return c, true
 }
 
-// pieces sends the next n pieces of what a cutter has, and says whether it could.
+// pieces sends the cutter's next n pieces and reports whether it succeeded.
 func (o *Output) pieces(c *sendContext, by *wire.Cutter, to *Remote, n int) bool {
 	var err error
 	if c.batch, err = c.pair.BatchAs(c.light, n); err != nil {
@@ -332,8 +324,7 @@ func (o *Output) pieces(c *sendContext, by *wire.Cutter, to *Remote, n int) bool
 	return true
 }
 
-// gsoBatch is a row of equally long datagrams to one path; only the last may be
-// shorter, as UDP_SEGMENT asks (udp(7)).
+// gsoBatch is a run of equally long datagrams for one path. Only the last may be shorter, as UDP_SEGMENT requires (udp(7)).
 type gsoBatch struct {
 	hop        *Path
 	light      bool
@@ -342,8 +333,7 @@ type gsoBatch struct {
 	full       bool
 }
 
-// emit sends arena[start:end] as one datagram, in a batch with those before it if
-// it can be.
+// emit queues arena[start:end] as one datagram, in the current batch if possible.
 func (o *Output) emit(hop *Path, light bool, start, end int) {
 	r, n := &o.batch, end-start
 	if r.hop == hop && r.light == light && r.end == start && n <= r.stride && !r.full {
@@ -354,7 +344,7 @@ func (o *Output) emit(hop *Path, light bool, start, end int) {
 	o.batch = gsoBatch{hop: hop, light: light, start: start, end: end, stride: n}
 }
 
-// endBatch hands the batch to the kernel's queue.
+// endBatch passes the current batch to its sender.
 func (o *Output) endBatch() {
 	r := &o.batch
 	switch {
@@ -373,7 +363,7 @@ func (o *Output) endBatch() {
 	o.batch = gsoBatch{}
 }
 
-// seal finishes a bundle where it lies.
+// seal seals a bundle in place and queues it.
 func (o *Output) seal(b *bundle) {
 	if b.to == nil {
 		return
@@ -386,13 +376,13 @@ func (o *Output) seal(b *bundle) {
 		queue.Offer(o.dp.Wants, port)
 		return
 	}
-	if last { // the next message follows at once, so that equal ones leave together
+	if last { // keep messages contiguous, so that they can share a batch
 		o.used = end
 	}
 	o.emit(b.c.hop, b.c.light, b.start, end)
 }
 
-// unsent is how many bytes of what was sent have not left the host yet.
+// unsent returns the number of bytes that are still in the kernel's send queues.
 func (o *Output) unsent() (bytes int) {
 	for _, all := range [...]*senders{&o.senders, &o.light} {
 		for _, s := range all {
@@ -404,8 +394,7 @@ func (o *Output) unsent() (bytes int) {
 	return bytes
 }
 
-// Flush seals what is open and hands everything to the kernel. Afterwards the
-// arena is free.
+// Flush seals the open bundles, sends everything and empties the arena.
 func (o *Output) Flush() {
 	for i := range o.open {
 		o.seal(&o.open[i])

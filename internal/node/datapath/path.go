@@ -14,16 +14,14 @@ import (
 const (
 	OverheadIPv4 = 20 + 8 + wire.DataOverhead
 	OverheadIPv6 = 40 + 8 + wire.DataOverhead
-	// OverheadRelay is what a relay takes of its link's plaintexts: its own head,
-	// and the inner message's header and tag.
+	// OverheadRelay is what relaying adds to a plaintext: the relay header, and the inner message's header and tag.
 	OverheadRelay = wire.RelayLen + wire.DataOverhead
 )
 
 const (
-	// DefaultUnderlayMTU is assumed where the kernel does not say, bytes.
+	// DefaultUnderlayMTU is assumed when the kernel reports no MTU.
 	DefaultUnderlayMTU = 1500
-	// StreamMTU is a size like others for messages inside TCP, which would take
-	// any: larger ones would only wait longer behind each other.
+	// StreamMTU is the MTU for messages inside TCP. TCP could carry any size, but larger messages would delay each other longer.
 	StreamMTU = 1500
 )
 
@@ -31,8 +29,8 @@ const (
 // replaces it.
 type Path struct {
 	Candidate peer.Candidate
-	Via       *Remote // of a relayed one: the neighbour that passes it on
-	conn      uint64  // of a stream: the control connection
+	Via       *Remote // relayed paths: the neighbour that relays
+	conn      uint64  // stream paths: the control connection
 	V6        bool
 	MTU       int // as peer.PathMTU counts; for relays and streams as if the datagram were IPv4
 	Limit     int // largest plaintext of one data message
@@ -52,7 +50,7 @@ func NewStreamPath(conn uint64, mtu int) *Path {
 	return &Path{Candidate: peer.Candidate{Kind: peer.CandidateStream}, conn: conn, MTU: mtu, Limit: mtu - OverheadIPv4}
 }
 
-// Overhead is what a plaintext is shorter than the path's mtu.
+// Overhead returns the difference between the path's MTU and its largest plaintext.
 func (p *Path) Overhead() int {
 	if p.V6 {
 		return OverheadIPv6
@@ -60,18 +58,18 @@ func (p *Path) Overhead() int {
 	return OverheadIPv4
 }
 
-// sendContext is all that it takes to seal a plaintext for a peer and send it.
+// sendContext holds everything needed to seal a plaintext for a peer and send it.
 type sendContext struct {
 	pair  *session.Keypair
-	batch session.Batch // of pair's messages that follow each other; none unless begun
+	batch session.Batch // counters reserved for consecutive messages of pair, if begun
 	path  *Path
-	outer *session.Keypair // of our session with the relay; nil: there is none
+	outer *session.Keypair // the session with the relay, or nil
 	hop   *Path            // where the datagram goes: path itself, or the relay's link
-	light bool             // by light messages (wire.LightBit)
-	dst   peer.Name        // whom the relay passes it to
+	light bool             // send light messages (wire.LightBit)
+	dst   peer.Name        // the final destination of a relayed message
 }
 
-// head and tail are the bytes before and behind a plaintext of the course.
+// head and tail return the number of bytes that sealing adds before and after a plaintext.
 func (c *sendContext) head() int {
 	if c.outer == nil {
 		return wire.DataHeaderLen
@@ -86,7 +84,7 @@ func (c *sendContext) tail() int {
 	return 2 * wire.TagLen
 }
 
-// seal appends the message of a plaintext for the peer.
+// seal appends the sealed plaintext to dst.
 func (c *sendContext) seal(dst, plaintext []byte) ([]byte, error) {
 	if c.batch.Begun() {
 		return c.batch.Seal(dst, plaintext), nil
@@ -94,12 +92,10 @@ func (c *sendContext) seal(dst, plaintext []byte) ([]byte, error) {
 	return c.pair.SealAs(c.light, dst, plaintext)
 }
 
-// Messages that came through a relay or inside a control connection have no
-// address. So that one value says for all where a message came from and where
-// its answer goes, and the session machine can take it for an address, theirs
-// are of the discard-only prefix 100::/64 (RFC 6666), from which no datagram
-// can come: port portRelay with the name of the peer behind the relay, or
-// portStream with the connection's number.
+// An origin is the source of a message and the destination of its reply. Messages from a relay or a control connection have no source
+// address, so they get a synthetic one that the session machine treats like any other. It is in the discard-only prefix 100::/64 (RFC
+// 6666), from which no datagram can come. With portRelay, the address holds the name of the peer behind the relay. With portStream, it
+// holds the connection's number.
 const (
 	originPrefix = 0x0100_0000_0000_0000
 	portRelay    = 1
@@ -121,8 +117,7 @@ func origin(low uint64, port uint16) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom16(a), port)
 }
 
-// MadeUp reports whether an address is of the prefix that stands for relays and
-// streams.
+// MadeUp reports whether a is the synthetic origin of a relay or stream.
 func MadeUp(a netip.AddrPort) bool {
 	if !a.Addr().Is6() {
 		return false
@@ -131,7 +126,7 @@ func MadeUp(a netip.AddrPort) bool {
 	return binary.BigEndian.Uint64(b[:]) == originPrefix
 }
 
-// CandidateOf says which way a message came.
+// CandidateOf returns the candidate path that an origin stands for.
 func CandidateOf(from netip.AddrPort) peer.Candidate {
 	switch {
 	case !MadeUp(from):
@@ -142,8 +137,7 @@ func CandidateOf(from netip.AddrPort) peer.Candidate {
 	return peer.Candidate{Kind: peer.CandidateStream}
 }
 
-// NameBehind is the peer of a relayOrigin, connOf the connection of a
-// streamOrigin.
+// NameBehind returns the peer of a RelayOrigin, and ConnOf the connection of a StreamOrigin.
 func NameBehind(from netip.AddrPort) (n peer.Name) {
 	b := from.Addr().As16()
 	copy(n[:], b[10:])

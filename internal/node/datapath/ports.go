@@ -11,34 +11,31 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// Numbers of the switch's ports: those on this host come first. Where there is a
-// bridge, it is the only one, with all its containers behind the TAP.
+// Port numbers of the switch, local ports first. A host with a bridge has one local port per segment: the TAP, with all containers behind
+// it.
 const (
 	TapPort         stack.Port = 1
 	LastLocalPort   stack.Port = 1024
 	FirstRemotePort            = LastLocalPort + 1
 )
 
-// ContainerLimits are those of a port that is one container's: more than one that
-// has a bridge of its own within needs, and little enough that a hundred that
-// ask for it leave the workers and the other containers alive.
+// ContainerLimits applies to a port that belongs to a single container. The limits suffice for a container with a bridge inside. A hundred
+// containers at the limits still leave the workers time for the others.
 var ContainerLimits = stack.PortLimits{MACs: 512, Broadcasts: 2000, Multicasts: 10000}
 
-// LocalPort is a port of the switch on this host: the bridge's TAP, a
-// container's, or the host's own stack. It is immutable but for its guard.
+// LocalPort is a switch port on this host: the bridge's TAP, a container's TAP, or the host's own stack. Only Guard may change.
 type LocalPort struct {
 	Port    stack.Port
-	Segment stack.SegmentID              // that it is in; 0 is the common Ethernet
-	Queues  []TapQueue                   // one, or for each worker one for bulk flows, and then as many for light ones; see loads
-	Tunnel  tunnel                       // the segment's kernel path; nil: it has none, or is the common Ethernet
-	Vital   bool                         // without it the data plane is of no use
-	Guard   atomic.Pointer[filter.Guard] // nil: frames from it may call themselves anything
+	Segment stack.SegmentID              // 0 is the default network
+	Queues  []TapQueue                   // a single queue, or one bulk queue per worker followed by as many light ones; see loads
+	Tunnel  tunnel                       // the segment's kernel path; nil if it has none, and in segment 0
+	Vital   bool                         // a failure of this port stops the worker
+	Guard   atomic.Pointer[filter.Guard] // checks source addresses; nil allows any
 
 	sw *stack.Switch // the segment's; set by AddLocal
 }
 
-// localPorts is all of them, by number; nil where there is none. It is immutable;
-// a change makes a new one.
+// localPorts holds the local ports by number, with nil for unused numbers. It is immutable.
 type localPorts []*LocalPort
 
 func (l localPorts) Of(p stack.Port) *LocalPort {
@@ -48,7 +45,7 @@ func (l localPorts) Of(p stack.Port) *LocalPort {
 	return nil
 }
 
-// in is Of for a port that a segment's switch named. Its number may be another port's by now, in another segment.
+// in is like Of, but returns nil unless the port is in segment. The number may have been reused since the switch returned it.
 func (l localPorts) in(segment stack.SegmentID, p stack.Port) *LocalPort {
 	if to := l.Of(p); to != nil && to.Segment == segment {
 		return to
@@ -67,7 +64,7 @@ func (dp *Dataplane) AddLocal(p *LocalPort) {
 	dp.setLocal(p.Port, p) // last: a worker reads waiting frames at once, and the switch drops those of an unknown port
 }
 
-// AddNext is AddLocal for a port that has no number yet; false: all are in use.
+// AddNext gives p the first free number and calls AddLocal. It reports false if all numbers are in use.
 func (dp *Dataplane) AddNext(p *LocalPort) bool {
 	dp.numbering.Lock()
 	defer dp.numbering.Unlock()
@@ -81,8 +78,7 @@ func (dp *Dataplane) AddNext(p *LocalPort) bool {
 	return false
 }
 
-// RemoveLocal is the opposite. Workers may still be using the queues: closing them
-// makes them stop.
+// RemoveLocal removes a port. Workers may use its queues until the caller closes them.
 func (dp *Dataplane) RemoveLocal(p stack.Port) {
 	if had := dp.Locals.Load().Of(p); had != nil && had.Segment != 0 {
 		dp.Segments.RemoveLocal(had.Segment, p)
@@ -106,34 +102,32 @@ func (dp *Dataplane) setLocal(at stack.Port, p *LocalPort) {
 	}
 }
 
-// attend wakes a worker whenever ports are added or removed.
+// attend registers w to be woken whenever a port is added or removed.
 func (dp *Dataplane) attend(w *waiter) {
 	dp.localsMu.Lock()
 	defer dp.localsMu.Unlock()
 	dp.waiters = append(dp.waiters, w)
 }
 
-// Drain waits until what local ports have now is forwarded, as it mostly is at once. A worker that gets no peace is not
-// waited for long.
+// Drain waits until the frames queued at the local ports have been forwarded, but at most 20 ms.
 func (dp *Dataplane) Drain() {
-	const patience, pause = 20 * time.Millisecond, 50 * time.Microsecond
+	const timeout, pause = 20 * time.Millisecond, 50 * time.Microsecond
 	dp.localsMu.Lock()
 	waiters := slices.Clone(dp.waiters)
 	dp.localsMu.Unlock()
-	end := time.Now().Add(patience)
+	end := time.Now().Add(timeout)
 	for _, w := range waiters {
-		// The turn that is under way may have looked before now.
+		// Wait for two turns: the current one may have read the ports before this call.
 		for target := w.Emptied.Load() + 2; w.Emptied.Load() < target && time.Now().Before(end); time.Sleep(pause) {
 			w.wake()
 		}
 	}
 }
 
-// write hands a packet to a port on this host. Which of its queues a flow enters
-// by matters unless there is Steering: the kernel reads answers of the flow from the same queue
-// (tun_flow_update, drivers/net/tun.c), so this spreads both directions over the
-// workers, and keeps what light flows say out of the queues of bulk ones.
-// frame is what parts begin with, and size that of all of it.
+// write writes a packet of size bytes to a local port. frame holds its headers, which parts begin with.
+//
+// Without Steering, the kernel queues a flow's replies where the flow was written (tun_flow_update, drivers/net/tun.c). So the choice of
+// queue spreads both directions over the workers, and keeps light flows out of the bulk queues.
 func (dp *Dataplane) write(to *LocalPort, frame []byte, size int, parts [][]byte) {
 	bulk, i := dp.weigh(frame, size), 0
 	if workers := len(to.Queues) / 2; workers > 0 {
@@ -149,13 +143,13 @@ func (dp *Dataplane) write(to *LocalPort, frame []byte, size int, parts [][]byte
 	}
 }
 
-// question is a station's search for an address.
+// question is an ARP request or neighbour solicitation.
 type question struct {
 	Target netip.Addr
 	By     stack.MAC
 }
 
-// heedQuestion notes which service address a container on this host looks for.
+// heedQuestion reports a local container's request for a service address.
 func (dp *Dataplane) heedQuestion(frame []byte) {
 	if target, by, ok := stack.Frame(frame).Asked(); ok {
 		queue.Offer(dp.Questions, question{target, by})

@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"context"
 	"net/netip"
 	"time"
 
@@ -18,14 +19,14 @@ const receiveSlots = 8
 // join, decide, write, all in one worker.
 type receiver struct {
 	dp     *Dataplane
-	recv   *link.Receiver // nil: messages come another way
-	out    *Output        // answers to heartbeats
+	recv   *link.Receiver // nil in a streamWorker
+	out    *Output        // for heartbeat replies and relayed messages
 	joiner *wire.Joiner
-	reply  []byte // the answer being written
+	reply  []byte // buffer for a heartbeat reply
 
-	evicted, outdated uint64 // of the joiner's, counted already
+	evicted, outdated uint64 // the joiner's counters as last reported
 
-	index uint32 // of the key used last; a batch is mostly one peer's
+	index uint32 // caches the last key; a batch mostly comes from one peer
 	entry KeyEntry
 	table *Table
 
@@ -44,8 +45,7 @@ func newReceiver(dp *Dataplane, s *link.Socket, out *Output, plain bool) *receiv
 	return d
 }
 
-// turn forwards what the socket has now, up to one call's worth, and returns
-// how many bytes that was.
+// turn receives and forwards one batch, and returns the number of bytes.
 func (d *receiver) turn() (int, error) {
 	n, err := d.recv.TryReceive()
 	if n == 0 || err != nil {
@@ -78,7 +78,7 @@ func (d *receiver) finish() {
 	d.out.Flush()
 }
 
-// count adds what is new in one of the joiner's counts.
+// count adds the increase of one of the joiner's counters to the drop counters.
 func (d *receiver) count(why Drop, n uint64, counted *uint64) {
 	if n != *counted {
 		d.dp.Counters.Add(why, n-*counted)
@@ -86,15 +86,15 @@ func (d *receiver) count(why Drop, n uint64, counted *uint64) {
 	}
 }
 
-// setTable makes the key cache follow the published table.
+// setTable switches to t, and clears the key cache if t is new.
 func (d *receiver) setTable(t *Table) {
 	if t != d.table {
 		d.table, d.entry = t, KeyEntry{}
 	}
 }
 
-// message takes one message of a session, which stays valid until the batch
-// ends. from says whence it came, and inner that a relay's session carried it.
+// message handles one message from the origin from. msg must stay valid until the batch ends. inner is set if it arrived inside a relay's
+// session.
 func (d *receiver) message(from netip.AddrPort, msg []byte, inner bool) {
 	typ, _, ok := wire.MessageType(msg)
 	if !ok {
@@ -105,7 +105,7 @@ func (d *receiver) message(from netip.AddrPort, msg []byte, inner bool) {
 		d.data(from, msg, inner)
 		return
 	}
-	if inner && typ == wire.TypeProbe { // it asks about a path, and a relay is none
+	if inner && typ == wire.TypeProbe { // a probe tests a direct path
 		d.dp.Counters.Add(DropShort, 1)
 		return
 	}
@@ -123,7 +123,7 @@ func (d *receiver) data(from netip.AddrPort, msg []byte, inner bool) {
 		d.dp.Counters.Add(DropShort, 1)
 		return
 	}
-	d.out.Bulk = msg[wire.LightAt]&wire.LightBit == 0 // an answer is as light, and so is what is passed on
+	d.out.Bulk = msg[wire.LightAt]&wire.LightBit == 0 // replies and relayed messages keep the class of this one
 	index, _ := wire.ReceiverIndex(msg)
 	e, ok := d.lookup(index)
 	if !ok {
@@ -141,7 +141,7 @@ func (d *receiver) data(from netip.AddrPort, msg []byte, inner bool) {
 	}
 }
 
-// arrived notes where an authentic message of a peer came from.
+// arrived records the origin of an authenticated message, and reports a new one to the session loop.
 func (d *receiver) arrived(r *Remote, from netip.AddrPort) {
 	now := d.dp.Millis.Load()
 	if at := r.Origin.Load(); at != nil && *at == from {
@@ -150,8 +150,8 @@ func (d *receiver) arrived(r *Remote, from netip.AddrPort) {
 		}
 		return
 	}
-	if r.told.Load() != now && !d.table.stranger(from, r) {
-		r.told.Store(now)
+	if r.movedAt.Load() != now && !d.table.stranger(from, r) {
+		r.movedAt.Store(now)
 		queue.Offer(d.dp.Moves, moved{Port: r.Port, From: from})
 	}
 }
@@ -167,8 +167,7 @@ func (d *receiver) lookup(index uint32) (KeyEntry, bool) {
 	return e, ok
 }
 
-// deliver passes an opened plaintext to the joiner, answers heartbeats and passes
-// on what is for others.
+// deliver passes a decrypted plaintext to the joiner, then handles heartbeats, relayed messages, floods and kernel path reports.
 func (d *receiver) deliver(by *Remote, from netip.AddrPort, plain []byte, inner bool) {
 	kind, fault := d.joiner.Add(uint32(by.Port), plain)
 	if fault != wire.FaultNone {
@@ -179,7 +178,7 @@ func (d *receiver) deliver(by *Remote, from netip.AddrPort, plain []byte, inner 
 	case kind == wire.KindHeartbeat:
 		d.heartbeat(by, from, plain)
 	case inner && (kind == wire.KindRelay || kind == wire.KindFlood):
-		d.dp.Counters.Add(dropRelayUnknown, 1) // only a link's own session carries them
+		d.dp.Counters.Add(dropRelayUnknown, 1) // these must come directly from a neighbour
 	case kind == wire.KindRelay:
 		d.relayed(by, plain)
 	case kind == wire.KindFlood:
@@ -189,7 +188,7 @@ func (d *receiver) deliver(by *Remote, from netip.AddrPort, plain []byte, inner 
 	}
 }
 
-// heartbeat answers a question the way it came, and reports an answer.
+// heartbeat answers a request over the path that it came by, or reports a reply to the session loop.
 func (d *receiver) heartbeat(by *Remote, from netip.AddrPort, plain []byte) {
 	hb, ok := wire.ParseHeartbeat(plain)
 	if !ok {
@@ -208,12 +207,11 @@ func (d *receiver) heartbeat(by *Remote, from netip.AddrPort, plain []byte) {
 		return
 	}
 	hb.Reply = true
-	d.reply = wire.AppendHeartbeat(d.reply[:0], hb, 0) // small: a probe asks about its own direction only
+	d.reply = wire.AppendHeartbeat(d.reply[:0], hb, 0) // unpadded: a probe tests only its own direction
 	d.out.answer(by, from, d.reply)
 }
 
-// relayed takes a message of another session out of a neighbour's: for us, or
-// to be passed on.
+// relayed unwraps a relayed message. It handles one for this host and forwards any other to the next hop.
 func (d *receiver) relayed(by *Remote, plain []byte) {
 	head, msg, ok := wire.ParseRelay(plain)
 	if ok && head.Dst == d.dp.Self {
@@ -237,8 +235,7 @@ func (d *receiver) relayed(by *Remote, plain []byte) {
 	d.out.OverLink(hop, plain)
 }
 
-// Packet implements wire.Sink: a joined packet goes where the switch says,
-// which from a peer is never another peer.
+// Packet implements wire.Sink. It writes a reassembled packet to the local ports that the switch names, never to another peer.
 func (d *receiver) Packet(source uint32, parts [][]byte) {
 	peer, network := wire.SplitSource(source)
 	from := d.table.Remote(stack.Port(peer))
@@ -280,4 +277,45 @@ func (d *receiver) Packet(source uint32, parts [][]byte) {
 			d.dp.write(to, frame, size, parts)
 		}
 	}
+}
+
+// streamBatch limits the messages in one batch.
+const streamBatch = 64
+
+// streamWorker receives the data messages that arrive over control connections where UDP is blocked. It is a receiver without a socket.
+type streamWorker struct {
+	dp   *Dataplane
+	down *receiver
+}
+
+func NewStreamWorker(dp *Dataplane, plain bool) *streamWorker {
+	out := NewOutput(dp, dp.Sockets[0], ReplyArena, numberStreams)
+	return &streamWorker{dp: dp, down: newReceiver(dp, nil, out, plain)}
+}
+
+// Run processes messages until ctx ends.
+func (s *streamWorker) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case m := <-s.dp.Streams:
+			s.down.setTable(s.dp.Table.Load())
+			s.take(m)
+			s.down.finish()
+		}
+	}
+}
+
+// take processes m and the messages that are already queued behind it.
+func (s *streamWorker) take(m Streamed) {
+	for range streamBatch {
+		s.down.message(m.From, m.Bytes, false)
+		select {
+		case m = <-s.dp.Streams:
+		default:
+			return
+		}
+	}
+	s.down.message(m.From, m.Bytes, false)
 }

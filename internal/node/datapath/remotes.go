@@ -2,6 +2,8 @@ package datapath
 
 import (
 	"iter"
+	"net/netip"
+	"slices"
 
 	"weave.example/weave/peer"
 	"weave.example/weave/stack"
@@ -10,11 +12,11 @@ import (
 // remotePage is how many ports a page of remotes has.
 const remotePage = 64
 
-// remotes finds peers by port, and is made anew for each table. Ports are handed out in turn, so that after a while few of
-// many numbers are in use: a page without any takes no memory. It is immutable.
+// remotes is an immutable index of peers by port. Port numbers are assigned in sequence and become sparse over time, so empty pages are
+// nil.
 type remotes []*[remotePage]*Remote
 
-// NewRemotes makes remotes of what is kept for each port.
+// NewRemotes builds the index from a map by port.
 func NewRemotes[P any](ports map[stack.Port]P, remoteOf func(P) *Remote) remotes {
 	most := -1
 	for port := range ports {
@@ -32,16 +34,16 @@ func NewRemotes[P any](ports map[stack.Port]P, remoteOf func(P) *Remote) remotes
 	return all
 }
 
-// Of is the peer at a port, nil if that is not a peer's.
+// Of returns the peer at port p, or nil.
 func (r remotes) Of(p stack.Port) *Remote {
-	i := uint(p) - uint(FirstRemotePort) // a local port is beyond all
+	i := uint(p) - uint(FirstRemotePort) // a local port wraps around and is out of range
 	if page := i / remotePage; page < uint(len(r)) && r[page] != nil {
 		return r[page][i%remotePage]
 	}
 	return nil
 }
 
-// All goes through the peers in the order of their ports.
+// All iterates over the peers in port order.
 func (r remotes) All() iter.Seq[*Remote] {
 	return func(yield func(*Remote) bool) {
 		for _, page := range r {
@@ -55,4 +57,16 @@ func (r remotes) All() iter.Seq[*Remote] {
 			}
 		}
 	}
+}
+
+// Reserve restricts a host launched with --no-discovery: it sends nothing, not even a reply, to an address that no control connection leads
+// to. A nil Reserve restricts nothing. It is immutable.
+type Reserve struct {
+	Told []netip.Addr // remote addresses of control connections
+}
+
+// stranger reports whether Reserve forbids a reply to from. by is the authenticated sender, or nil if that is not known yet. A connected
+// peer may use any address, because it may have moved.
+func (t *Table) stranger(from netip.AddrPort, by *Remote) bool {
+	return t.Reserve != nil && !MadeUp(from) && !slices.Contains(t.Reserve.Told, from.Addr()) && (by == nil || !slices.Contains(t.Linked, by))
 }

@@ -3,40 +3,31 @@ package datapath
 import "time"
 
 const (
-	// spinLimit is how long a worker looks again before it sleeps. Waking a thread
-	// on a processor that sleeps takes about a third of it on a virtual machine.
+	// spinLimit is how long a worker busy-polls before it sleeps. On a virtual machine, waking a thread on an idle processor takes about a
+	// third of that.
 	spinLimit = 100 * time.Microsecond
-	// bulkBytes moved in one turn say that throughput matters, not latency: then
-	// the next turn finds enough anyhow, and spinning only costs.
+	// A turn that moves bulkBytes indicates bulk traffic. Throughput then matters more than latency, and spinning only wastes time.
 	bulkBytes = 4096
-	// shortPollLimit is how long a worker sleeps at once without Go's scheduler knowing.
-	// It is well below the 10 ms after which that would interrupt it.
+	// shortPollLimit is the longest sleep that bypasses Go's scheduler. It is well below the 10 ms after which the scheduler preempts.
 	shortPollLimit = 2 * time.Millisecond
-	// soonEnough sleeps no longer than that make the next one a short poll.
+	// soonEnough is the number of consecutive short sleeps after which the worker uses short polls.
 	soonEnough = 8
-	// spinCredit is how often in a row looking again may find nothing before it
-	// is given up; every spinProbe-th time it is tried all the same.
+	// Spinning stops after spinCredit consecutive failures. It is then retried once in spinProbe idle periods.
 	spinCredit = 4
 	spinProbe  = 32
-	// yieldEvery is how often at most a worker that looks again offers its processor,
-	// at once to begin with: the application that has the answer, or asks next, may
-	// wait for just that one, as may the one that the worker has just woken. An offer
-	// that was taken for longer than yieldLost went to somebody who has much to do;
-	// none is made for yieldPause then.
+	// A spinning worker yields its processor at once and then every yieldEvery, because the application that sends the next frame may be
+	// waiting for that processor. A yield that lasts longer than yieldLost went to a busy task, and suspends yielding for yieldPause.
 	yieldEvery = 10 * time.Microsecond
 	yieldLost  = 1500 * time.Microsecond
 	yieldPause = 300 * time.Millisecond
 )
 
-// spin decides whether a worker that found nothing to do looks again or sleeps.
-// Looking again makes a quick exchange of small frames several times faster, and
-// is done only while it pays: where answers take longer than spinLimit, it stops.
-// Each look is a few system calls, at whose end the kernel may run somebody else,
-// but need not: so now and then the worker says that it may (sched_yield(2)). Linux
-// since 6.18 takes that as giving up a whole turn of some milliseconds, if somebody
-// uses it, so it is not said where somebody does. Somebody of another scheduling
-// group (a control group, the autogroup of a session) has the processor by an offer
-// only if the turn is that group's by then.
+// spin decides whether an idle worker busy-polls or sleeps. Spinning makes a quick exchange of small frames several times faster. It stops
+// when replies take longer than spinLimit.
+//
+// The kernel need not reschedule between polls, so the worker calls sched_yield(2) now and then. Since Linux 6.18 a yield can cost a whole
+// time slice of several milliseconds, so the worker stops yielding beside a busy task. A task in another scheduling group (a cgroup or a
+// session's autogroup) gains from a yield only if its group is due.
 //
 //	          work                     nothing
 //	busy ◄───────────── spinning ──────────────────► asleep
@@ -46,15 +37,15 @@ const (
 type spin struct {
 	spinning bool
 	bulk     bool
-	loaded   bool // the last turn that found anything moved bulkBytes
-	soon     int  // sleeps in a row that were no longer than a short poll
+	loaded   bool // the last non-empty turn moved at least bulkBytes
+	soon     int  // consecutive sleeps no longer than shortPollLimit
 	since    time.Time
 	credit   int
-	empty    uint      // times nothing was found after work
-	yield    time.Time // when to offer the processor next
+	empty    uint      // number of idle periods
+	yield    time.Time // time of the next yield
 }
 
-// worked says that a turn moved bytes.
+// worked records a turn that moved bytes.
 func (s *spin) worked(bytes int) {
 	if s.spinning {
 		s.credit = min(s.credit+1, spinCredit)
@@ -63,7 +54,7 @@ func (s *spin) worked(bytes int) {
 	s.spinning, s.bulk = false, s.loaded
 }
 
-// slept says how long the worker has slept.
+// slept records the duration of a sleep.
 func (s *spin) slept(d time.Duration) {
 	s.soon++
 	if d > shortPollLimit {
@@ -71,17 +62,17 @@ func (s *spin) slept(d time.Duration) {
 	}
 }
 
-// often says that sleeps are short. A question and its answer on a silent network do not make it so: while a thread polls, Go's monitor
-// wakes every 20 µs.
+// often reports whether recent sleeps were all short. One request and its reply on an idle network must not count, because Go's monitor
+// thread wakes every 20 µs during a short poll.
 func (s *spin) often() bool { return s.soon >= soonEnough }
 
-// again says whether to look again after a turn that found nothing.
+// again reports whether to keep polling after an empty turn.
 func (s *spin) again(now time.Time) bool {
 	if s.spinning {
 		if now.Sub(s.since) < spinLimit {
 			return true
 		}
-		s.spinning, s.bulk = false, true // asleep: not again before there was work
+		s.spinning, s.bulk = false, true // do not spin again before the next work
 		s.credit = max(s.credit-1, 0)
 		return false
 	}
@@ -93,10 +84,10 @@ func (s *spin) again(now time.Time) bool {
 	return true
 }
 
-// yields says whether to offer the processor before the next look.
+// yields reports whether to yield the processor before the next poll.
 func (s *spin) yields(now time.Time) bool { return !now.Before(s.yield) }
 
-// yielded says that the processor was offered, and when it was had again.
+// yielded records the start and end of a yield.
 func (s *spin) yielded(from, to time.Time) {
 	s.yield = to.Add(yieldEvery)
 	if to.Sub(from) > yieldLost {

@@ -12,8 +12,7 @@ import (
 )
 
 const (
-	// burstBytes bounds what is read from a TAP before what it became is sent:
-	// bundling never waits for more, and never delays the first for long.
+	// burstBytes limits how much is read from a TAP before a flush, and so the delay of the first frame.
 	burstBytes   = 128 << 10
 	packetBuffer = wire.Headroom + wire.MaxPacket
 )
@@ -24,16 +23,16 @@ type Transmitter struct {
 	dp    *Dataplane
 	Out   *Output
 	Buf   []byte
-	copy  []byte    // of a packet that goes to several peers and would be cut in place
-	plain []byte    // of a flood
+	copy  []byte    // scratch copy of a packet for several peers, since cutting overwrites it
+	plain []byte    // plaintext of a flood
 	one   [1][]byte // a packet for a local port
 
-	from *LocalPort // where the packet came from that is being forwarded
+	from *LocalPort // source of the packet being forwarded
 
-	number   uint8 // of out
+	number   uint8 // Out's number
 	uplink   uplink
-	held     *holdback     // nil: packets go straight to the kernel
-	holdNext time.Duration // there is none before
+	held     *holdback     // nil while packets go straight to the kernel
+	holdNext time.Duration // earliest time for the next holdback
 }
 
 func NewTransmitter(dp *Dataplane, socks SocketPair, number uint8) *Transmitter {
@@ -43,14 +42,13 @@ func NewTransmitter(dp *Dataplane, socks SocketPair, number uint8) *Transmitter 
 	}
 }
 
-// turn forwards what a queue has now, up to a burst, and returns how many bytes
-// that was.
+// turn forwards the packets waiting in a queue, up to burstBytes, and returns the number of bytes.
 func (u *Transmitter) turn(in *inlet) (int, error) {
 	total := 0
 	for total < burstBytes {
 		n, err := in.queue.TryRead(u.Buf[wire.Headroom:])
 		if err != nil && total == 0 {
-			return 0, err // final: after a batch, the next turn meets it again
+			return 0, err // after a partial batch, the next turn gets the same error
 		}
 		if n == 0 || err != nil {
 			break
@@ -67,8 +65,7 @@ func (u *Transmitter) turn(in *inlet) (int, error) {
 	return total, nil
 }
 
-// Forward sends the packet of n bytes in buf, which came from a port, where the
-// switch says, if the port may send that and the policy lets it.
+// Forward switches the n-byte packet in Buf, which came from a local port. It drops a packet that the port's guard or the policy rejects.
 func (u *Transmitter) Forward(n int, from *LocalPort) {
 	if n < wire.VnetLen {
 		u.dp.Counters.Add(dropBadFrame, 1)
@@ -108,7 +105,7 @@ func (u *Transmitter) Forward(n int, from *LocalPort) {
 	}
 }
 
-// exit is how the packet leaves for a peer.
+// exit returns how the current packet leaves for a peer.
 func (u *Transmitter) exit(to *Remote) Exit {
 	if u.from.Segment != 0 && u.from.Tunnel == nil {
 		return ExitSession
@@ -116,7 +113,7 @@ func (u *Transmitter) exit(to *Remote) Exit {
 	return Exit(to.Exit.Load())
 }
 
-// hand gives one packet to another port on this host, as it is.
+// hand writes a packet unchanged to another local port.
 func (u *Transmitter) hand(to *LocalPort, buf []byte) {
 	u.one[0] = buf[wire.Headroom:]
 	frame := u.one[0][wire.VnetLen:]
@@ -154,8 +151,8 @@ func (u *Transmitter) replicate(t *Table, ports *stack.PortSet, buf []byte) {
 	}
 }
 
-// oversized deals with a packet that is larger than its receiver's interface takes, where it would vanish without a word: its
-// sender is told, or the packet is cut, if it may be.
+// oversized handles a packet above the MTU of the peer's containers, which would drop it silently. It sends an ICMP error back, or
+// fragments the packet if that is allowed. It reports whether it handled the packet.
 func (u *Transmitter) oversized(to *Remote, frame []byte, from *LocalPort) bool {
 	mtu := int(to.Takes.Load())
 	if mtu == 0 || len(frame) <= mtu+stack.HeaderLen {
@@ -183,7 +180,7 @@ func (u *Transmitter) oversized(to *Remote, frame []byte, from *LocalPort) bool 
 	return len(pieces) > 0
 }
 
-// put gives one packet to the kernel's VXLAN, which finds out itself behind whom its destination is, or floods.
+// put passes a packet to the kernel's VXLAN device, which finds the destination's peer or floods.
 func (u *Transmitter) put(by Exit, packet []byte) {
 	tunnel := u.dp.Tunnel
 	if u.from.Segment != 0 {
@@ -213,7 +210,7 @@ func (u *Transmitter) send(to *Remote, buf []byte) {
 	}
 }
 
-// seal gives one packet to the output; buf may be overwritten.
+// seal passes a packet to the output. buf may be overwritten.
 func (u *Transmitter) seal(to *Remote, segment stack.SegmentID, buf []byte) {
 	packet := buf[wire.Headroom:]
 	if !wire.IsSuper(packet) {
@@ -225,8 +222,8 @@ func (u *Transmitter) seal(to *Remote, segment stack.SegmentID, buf []byte) {
 	u.Out.Cut(to, segment, buf)
 }
 
-// clamp has the far end of a TCP connection send what its path takes whole, from the first packet on: else each segment would be
-// cut in two. Both ends' daemons do so, each for its own way there.
+// clamp lowers the MSS in a TCP SYN to fit the path, so that the connection's segments need no splitting. Each end's daemon clamps the SYN
+// that it sends.
 func clamp(to *Remote, packet []byte) {
 	p, frame := to.Path.Load(), stack.Frame(packet[wire.VnetLen:])
 	if p == nil || p.Candidate.Kind == peer.CandidateStream || !stack.OpensTCP(frame) || !wire.Complete(packet) {
@@ -235,8 +232,7 @@ func clamp(to *Remote, packet []byte) {
 	stack.ClampMSS(frame, p.Limit-wire.FrameOverhead)
 }
 
-// stage gives a frame for a peer without a session to the session loop, which
-// sends it when there is one. That copies, which is fine: it is once per peer.
+// stage passes a frame to the session loop, which sends it once the peer has a session. The copy is acceptable because this is rare.
 func (u *Transmitter) stage(to *Remote, packet []byte) {
 	if !queue.Offer(u.dp.Stagings, staged{to.Port, Staged{u.from.Segment, slices.Clone(packet)}}) {
 		u.dp.Counters.Add(dropNoSession, 1)

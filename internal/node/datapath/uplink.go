@@ -3,30 +3,30 @@ package datapath
 import "time"
 
 const (
-	// lookBytes and lookEvery are how much is sent, and how long, before the kernel is asked once more how much of it is still there.
+	// The kernel's send queue is sampled after at least lookBytes and lookEvery.
 	lookBytes = 64 << 10
 	lookEvery = time.Millisecond
-	// standLimit is how long the kernel's queue may stand, and standLooks how many looks in a row may find it longer.
+	// The link counts as the bottleneck once standLooks consecutive samples show a queueing delay above standLimit.
 	standLimit = 1500 * time.Microsecond
 	standLooks = 3
 )
 
-// uplink notices when the kernel has more and more of what a transmitter sent: then the host's own link is the narrowest part of the way.
+// uplink detects a standing queue in the kernel, which means that the host's own link is the bottleneck.
 type uplink struct {
-	sent   int           // bytes since the last look
-	looked time.Duration // when that was
-	queued int           // what the kernel had then, bytes
-	stands int           // looks in a row that found a standing queue
+	sent   int           // bytes since the last sample
+	looked time.Duration // time of the last sample
+	queued int           // bytes in the kernel's queue at the last sample
+	stands int           // consecutive samples that found a standing queue
 }
 
-// due takes in that so many bytes were sent, and says whether to look.
+// due records sent bytes and reports whether a sample is due.
 func (u *uplink) due(bytes int) bool {
 	u.sent += bytes
 	return u.sent >= lookBytes
 }
 
-// look takes in how many bytes the kernel has now. It returns the rate at which they leave, bytes a second, if they wait for too long there,
-// and else 0.
+// look records a sample of the kernel's queue. If the link is the bottleneck, it returns the link's rate in bytes per second, and otherwise
+// 0.
 func (u *uplink) look(now time.Duration, queued int) (rate float64) {
 	left, passed := max(u.sent+u.queued-queued, 1), now-u.looked
 	rate = float64(left) / passed.Seconds()
@@ -50,19 +50,18 @@ const (
 	mostBudget  = 4 << 20
 )
 
-// budget is how much the kernel may have at a time: so little that what comes next hardly waits there, and so much that the link is busy until
-// the worker looks again.
+// budget limits the bytes in the kernel's queue. It seeks the smallest limit that keeps the link busy until the worker's next turn.
 type budget struct {
 	bytes   int
-	waited  bool          // something has waited since the last look
+	waited  bool          // packets were held back since the last call to room
 	lowered time.Duration // when it was last lowered
 }
 
-// room takes in how much the kernel has now and says how much more it may have.
+// room adjusts the limit to the current queue length, and returns how many more bytes may be sent.
 func (b *budget) room(now time.Duration, queued int) int {
 	switch {
 	case !b.waited:
-	case queued == 0: // the link has had nothing to do
+	case queued == 0: // the link went idle
 		b.bytes = min(2*b.bytes, mostBudget)
 	case queued > b.bytes/2 && now-b.lowered >= paceEvery:
 		b.bytes, b.lowered = max(b.bytes-b.bytes/64-1, leastBudget), now

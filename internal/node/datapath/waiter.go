@@ -11,36 +11,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pollable lends its descriptor to poll(2).
+// pollable exposes its descriptor for poll(2).
 type pollable interface {
 	Control(f func(fd uintptr)) error
 }
 
-// waiter waits until one of several descriptors is readable. It belongs to one
-// goroutine, but for wake.
+// waiter waits until one of several descriptors is readable. Only wake may be called from other goroutines.
 //
-// There are two ways to wait. In a short poll the thread sleeps in the kernel and Go's scheduler takes it for busy; that is the quickest, and
-// good for little more than the time between two frames of a stream. In a long wait the goroutine is parked, and Go's own poller waits for
-// all descriptors at once by epoll(7) instances of ours: then the whole process sleeps, and something that comes wakes one thread. A thread in a
-// system call that the scheduler knows of would be in the way: the scheduler's monitor looks at it some fifty times before it counts as asleep.
+// It has two ways to wait. A short poll blocks the thread in a raw system call, so Go's scheduler considers it busy. That is fastest, but
+// only suits the gaps between the frames of a stream. A long wait parks the goroutine in Go's poller, through two nested epoll(7)
+// instances. The whole process can then sleep, and a frame wakes one thread. An ordinary blocking system call would be worse: the
+// scheduler's monitor wakes some fifty times before it considers the thread asleep.
 //
 //	descriptors ─► set ─► gate ─► Go's poller
 //
-// The gate is open during long waits only. Else each frame that comes while the worker is awake would wake a thread of Go's poller as well.
+// The gate is open only during long waits. Otherwise every frame that arrives while the worker is awake would also wake Go's poller.
 type waiter struct {
-	event *os.File // an eventfd: wake
+	event *os.File // the eventfd that wake writes to
 	fds   []unix.PollFd
 
 	set     int                 // epoll(7) of all fds
-	gate    *os.File            // epoll(7) of set; nil: a long wait is a system call
+	gate    *os.File            // epoll(7) of set; if nil, long waits use ppoll(2)
 	inGate  syscall.RawConn     // of gate
 	atGate  int                 // its descriptor
 	through unix.EpollEvent     // for letThrough
 	events  [32]unix.EpollEvent // for readable
 	ready   func(uintptr) bool
-	found   int // by ready
+	found   int // result of ready's last poll
 
-	Emptied atomic.Uint64 // turns of its worker after which no local port had more
+	Emptied atomic.Uint64 // counts the worker's turns that left all local ports empty
 }
 
 func newWaiter() (*waiter, error) {
@@ -57,15 +56,15 @@ func newWaiter() (*waiter, error) {
 	return w, nil
 }
 
-// openSet makes a set of what is waited for now, and its gate. The old one may hold descriptors that are closed here and open elsewhere, which
-// nobody can take out of it.
+// openSet replaces the epoll set and its gate. The old set cannot be reused: a descriptor that is closed here but open elsewhere cannot be
+// removed from it.
 func (w *waiter) openSet() {
 	w.closeSet()
 	gate, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return
 	}
-	_ = unix.SetNonblock(gate, true) // Go's poller takes no others
+	_ = unix.SetNonblock(gate, true) // Go's poller accepts only non-blocking descriptors
 	w.gate, w.atGate = os.NewFile(uintptr(gate), "epoll"), gate
 	if w.set, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		w.set = -1
@@ -79,15 +78,15 @@ func (w *waiter) openSet() {
 	w.enter(0)
 }
 
-// enter adds a descriptor to the set; one that epoll does not take ends the set.
+// enter adds fds[i] to the set. If epoll rejects it, the waiter falls back to ppoll(2).
 func (w *waiter) enter(i int) {
 	if w.gate != nil && unix.EpollCtl(w.set, unix.EPOLL_CTL_ADD, int(w.fds[i].Fd), &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)}) != nil {
 		w.closeSet()
 	}
 }
 
-// readable lists what is readable now, by its place in fds, which is the order of adding behind wake's; false: that cannot be told. It is one system
-// call, however many are waited for.
+// readable returns the readable descriptors in one system call. The Fd of each event is an index into fds, where 0 is the eventfd. ok is
+// false if epoll is not available.
 func (w *waiter) readable() (list []unix.EpollEvent, ok bool) {
 	if w.gate == nil {
 		return nil, false
@@ -110,31 +109,29 @@ func (w *waiter) closeSet() {
 	}
 }
 
-// letThrough opens or closes the gate, by the events that it is to tell of.
+// letThrough sets the events that the gate reports. Zero closes the gate.
 func (w *waiter) letThrough(events uint32) bool {
 	w.through.Events = events
 	_, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_CTL, uintptr(w.atGate), unix.EPOLL_CTL_MOD, uintptr(w.set), uintptr(unsafe.Pointer(&w.through)), 0, 0)
 	return errno == 0
 }
 
-// clear forgets what was added.
+// clear removes all descriptors but the eventfd.
 func (w *waiter) clear() {
 	w.fds = w.fds[:1]
 	w.openSet()
 }
 
-// add has the waiter wait for p too, which must stay open, or be taken away by a
-// clear soon after it was closed. What is closed already keeps its place in the order.
+// add adds p to the descriptors. If p is closed later, the caller must call clear soon. A p that is already closed still takes an index.
 func (w *waiter) add(p pollable) error {
-	w.fds = append(w.fds, unix.PollFd{Fd: -1, Events: unix.POLLIN}) // poll(2) passes it over
+	w.fds = append(w.fds, unix.PollFd{Fd: -1, Events: unix.POLLIN}) // poll(2) ignores a negative descriptor
 	return p.Control(func(fd uintptr) {
 		w.fds[len(w.fds)-1].Fd = int32(fd)
 		w.enter(len(w.fds) - 1)
 	})
 }
 
-// wait returns when something is readable or has an error, after wake, and now
-// and then for no reason.
+// wait blocks until a descriptor is readable or has an error, or until wake is called. It may return spuriously.
 func (w *waiter) wait() {
 	if w.gate != nil && w.letThrough(unix.EPOLLIN) {
 		err := w.inGate.Read(w.ready)
@@ -148,8 +145,7 @@ func (w *waiter) wait() {
 	w.woken(n)
 }
 
-// look tells how many descriptors are readable now, or less than nothing if that cannot be told. Like all system calls of a worker that
-// do not wait it is one that Go's scheduler is not told of; else it would wake its monitor.
+// look returns the number of readable descriptors, or -1 on error. It bypasses Go's scheduler, to avoid waking the monitor thread.
 func (w *waiter) look() int {
 	n, errno := w.poll(0)
 	if errno != 0 {
@@ -158,12 +154,9 @@ func (w *waiter) look() int {
 	return n
 }
 
-// shortPoll is wait for a limit, after which it returns false. In a stream, and while
-// small frames go back and forth, a worker sleeps for less than a tenth of a
-// millisecond, thousands of times a second. Were Go's scheduler told of it, it would
-// give the worker's place away and take it back each time, and its monitor thread would
-// wake as often, on the processor that somebody of the exchange waits for. So it is
-// not told. A signal, as when memory is to be collected, ends a short poll like any poll(2).
+// shortPoll is like wait, but returns false after limit. Under traffic, a worker sleeps thousands of times a second for less than 0.1 ms.
+// If Go's scheduler knew, it would hand off the worker's processor each time, and its monitor thread would compete with the applications.
+// So the call bypasses the scheduler. A signal, such as the garbage collector's, still ends it.
 func (w *waiter) shortPoll(limit time.Duration) bool {
 	n, errno := w.poll(limit)
 	if errno != 0 {
@@ -173,7 +166,7 @@ func (w *waiter) shortPoll(limit time.Duration) bool {
 	return n > 0
 }
 
-// poll is poll(2), without Go's scheduler.
+// poll calls ppoll(2), bypassing Go's scheduler.
 func (w *waiter) poll(limit time.Duration) (int, unix.Errno) {
 	until := unix.NsecToTimespec(int64(limit))
 	n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&w.fds[0])), uintptr(len(w.fds)),
@@ -181,7 +174,7 @@ func (w *waiter) poll(limit time.Duration) (int, unix.Errno) {
 	return int(n), errno
 }
 
-// woken takes back what wake did, if that is among the n that are readable.
+// woken resets the eventfd if it is among the n readable descriptors.
 func (w *waiter) woken(n int) {
 	if n > 0 && w.fds[0].Revents != 0 {
 		var count [8]byte
@@ -189,5 +182,5 @@ func (w *waiter) woken(n int) {
 	}
 }
 
-// wake ends the wait that is on, or the next.
+// wake ends the current wait, or else the next one.
 func (w *waiter) wake() { _, _ = w.event.Write([]byte{1, 0, 0, 0, 0, 0, 0, 0}) }

@@ -14,20 +14,17 @@ import (
 	"weave.example/weave/internal/node/queue"
 )
 
-// Outputs are told apart in the numbers of their fragments: transmitters count from
-// zero, and so do receivers from here.
+// Each Output puts its own number into the IDs of its fragments. Transmitters count from zero.
 const (
-	numberHeld      = 64 // of packets that were held back
+	numberHeld      = 64 // added to a transmitter's number for packets that were held back
 	numberReceivers = 128
 	numberStreams   = 254
 	NumberSessions  = 255
 )
 
-// Worker is one goroutine of the data plane. On a host of few processors one worker
-// serves the local ports and the sockets: while any has work nobody sleeps and
-// nobody is woken, which is most of what a frame costs there. Where there are
-// processors to spare, each queue of the TAP and each pair of sockets has a worker
-// of its own.
+// Worker is one goroutine of the data plane. On a host with few processors, one worker serves the local ports and the sockets. That avoids
+// sleeping and waking between them, which would be most of a frame's cost. With more processors, each queue of the TAP and each pair of
+// sockets has its own worker.
 type Worker struct {
 	dp     *Dataplane
 	up     *Transmitter // nil: the worker serves sockets only
@@ -35,12 +32,12 @@ type Worker struct {
 	spin   spin
 	Waiter *waiter
 
-	index, of int  // which queues it serves, see serve
+	index, of int  // its share of the queues; see serve
 	several   bool // there are other workers
 	seen      *localPorts
 	inlets    []inlet
-	turns     uint // since it slept
-	moved     int  // bytes, since it asked for quiet devices
+	turns     uint // since the last sleep
+	moved     int  // bytes since the last poll for quiet devices
 }
 
 // inlet is a queue of a local port that a worker reads.
@@ -50,9 +47,8 @@ type inlet struct {
 	quiet quiet
 }
 
-// NewWorkers makes the workers of a data plane: as many as read queues, and more for
-// the sockets if there is not just one of each. plain says that TAPs take no
-// offloads.
+// NewWorkers returns one worker per reader of the TAP and one per pair of sockets, or a single worker if there is only one of each. plain
+// is set if the TAPs have no offloads.
 func NewWorkers(dp *Dataplane, readers int, plain bool) ([]*Worker, error) {
 	var workers []*Worker
 	for i := range readers {
@@ -98,7 +94,7 @@ func MakeRoom(workers int) {
 	}
 }
 
-// serve makes the worker read its share of the local ports' queues.
+// serve assigns the worker its share of the local ports' queues.
 func (l *Worker) serve(ports *localPorts) error {
 	l.seen, l.inlets = ports, l.inlets[:0]
 	if l.up != nil {
@@ -106,7 +102,7 @@ func (l *Worker) serve(ports *localPorts) error {
 			if p == nil {
 				continue
 			}
-			for j := len(p.Queues) - 1; j >= 0; j-- { // those of light flows first
+			for j := len(p.Queues) - 1; j >= 0; j-- { // the light queues first
 				if (int(p.Port-TapPort)+j)%l.of == l.index {
 					l.inlets = append(l.inlets, inlet{port: p, queue: p.Queues[j]})
 				}
@@ -116,8 +112,7 @@ func (l *Worker) serve(ports *localPorts) error {
 	return l.watch()
 }
 
-// watch makes the waiter wait for what the worker serves. A queue that is closed
-// already is about to be taken away.
+// watch registers the worker's queues and sockets with its waiter. It ignores a closed queue, whose port is about to be removed.
 func (l *Worker) watch() error {
 	l.Waiter.clear()
 	for _, in := range l.inlets {
@@ -131,8 +126,7 @@ func (l *Worker) watch() error {
 	return nil
 }
 
-// Run forwards until the worker's context ends or a device fails. Queue and
-// sockets must stay open until it has returned.
+// Run forwards frames until ctx ends or a device fails. The queues and sockets must stay open until it returns.
 func (l *Worker) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, l.Waiter.wake)
 	defer stop()
@@ -175,17 +169,15 @@ func (l *Worker) Run(ctx context.Context) error {
 	return nil
 }
 
-// relieve has another thread wait for descriptors in place of this one. Go's scheduler has only one do so, which goes on with the goroutine that
-// something came for, and it does not see that a worker keeps its thread through short polls: the other workers would sleep on for as long.
-func relieve() { go func() {}() } // a new goroutine has the scheduler look for a thread
+// relieve makes another thread take over the runtime's network poller. Only one thread polls, and it runs the goroutine that it wakes. The
+// scheduler does not notice that a worker keeps that thread through short polls, so the other workers would not be woken.
+func relieve() { go func() {}() } // a new goroutine makes the scheduler wake a thread
 
-// shortPolls says whether the worker polls for a short while before it sleeps: while frames come that often. Where a TCP/IP stack of this
-// process may be who sends the next frame, it does so in streams only: else
-// published ports were slower in some runs, why was not found.
+// shortPolls reports whether frames arrive often enough for a short poll before sleeping. If the process runs its own TCP/IP stack, only
+// bulk traffic qualifies: otherwise published ports were slower in some runs, for an unknown reason.
 func (l *Worker) shortPolls() bool { return l.spin.often() && (l.spin.loaded || !l.dp.OwnStack) }
 
-// Turn gives every device its turn, but for quiet ones in most turns, and returns
-// how many bytes were moved.
+// Turn serves each device once and returns the number of bytes moved. It skips quiet devices unless a poll finds them readable.
 func (l *Worker) Turn() (bytes int, err error) {
 	if ports := l.dp.Locals.Load(); ports != l.seen {
 		if err := l.serve(ports); err != nil {
@@ -215,7 +207,7 @@ func (l *Worker) Turn() (bytes int, err error) {
 	return bytes, err
 }
 
-// rouse has quiet devices that have something looked at, and says whether it knows which these are.
+// rouse clears the quiet state of all readable devices. It reports false if it cannot tell which they are.
 func (l *Worker) rouse() bool {
 	list, ok := l.Waiter.readable()
 	for _, e := range list {
@@ -230,7 +222,7 @@ func (l *Worker) rouse() bool {
 	return ok
 }
 
-// takeIn is turn's part of the local ports. asked says that quiet ones which have something are none any more, and all that nobody knows which have.
+// takeIn serves the local ports for Turn. asked is set if this turn polled the quiet devices, and all if that poll failed.
 func (l *Worker) takeIn(asked, all bool) (bytes int, err error) {
 	emptied := true
 	for i := 0; i < len(l.inlets); i++ {
@@ -262,4 +254,29 @@ func (l *Worker) takeIn(asked, all bool) (bytes int, err error) {
 		l.Waiter.Emptied.Add(1)
 	}
 	return bytes, nil
+}
+
+const (
+	// QuietAfter is the number of consecutive empty turns after which a device counts as quiet.
+	QuietAfter = 32
+	// QuietEvery is the number of turns between polls for all quiet devices at once. Reading each would cost a system call per device, and
+	// a rootless host has one TAP per container. A frame on a quiet device waits at most three turns.
+	QuietEvery = 4
+	// quietBytes is the traffic after which a turn polls early, because moving that much takes longer than the poll.
+	quietBytes = 64 << 10
+)
+
+// quiet counts a device's consecutive empty turns, up to QuietAfter.
+type quiet uint8
+
+// is reports whether the device is quiet.
+func (q quiet) is() bool { return q == QuietAfter }
+
+// found records how many bytes the device had in this turn.
+func (q *quiet) found(bytes int) {
+	if bytes > 0 {
+		*q = 0
+	} else if !q.is() {
+		*q++
+	}
 }

@@ -21,22 +21,20 @@ func multiply(dst, a, b *[blockLen]byte)
 //go:noescape
 func sealWide(s *schedule, dst, src *byte, n int, nonce *[nonceLen]byte, tag *[tagLen]byte)
 
-// openWide decrypts n bytes from src to dst, which may be the same, and makes
-// the tag that their sender should have made.
+// openWide decrypts n bytes from src to dst, which may be the same, and computes the expected tag.
 //
 //go:noescape
 func openWide(s *schedule, dst, src *byte, n int, nonce *[nonceLen]byte, tag *[tagLen]byte)
 
-// sealNarrow is sealWide by vectors of 256 bits. It reads and writes the block
-// that ends where src and dst end, even if it begins before them.
+// sealNarrow is like sealWide with 256-bit vectors. It accesses the last whole block of src and dst, even if that starts before them.
 //
 //go:noescape
 func sealNarrow(s *schedule, dst, src *byte, n int, nonce *[nonceLen]byte, tag *[tagLen]byte)
 
-// openNarrow is to openWide what sealNarrow is to sealWide.
+// openNarrow is like openWide with 256-bit vectors, and accesses memory like sealNarrow.
 //
 //go:noescape
 func openNarrow(s *schedule, dst, src *byte, n int, nonce *[nonceLen]byte, tag *[tagLen]byte)
 
-// features is what CPUID says in ECX of its leaf 7, or 0.
+// features returns ECX of CPUID leaf 7, or 0.
 func features() uint32

@@ -1,19 +1,14 @@
-// Package gcm seals with AES-256-GCM (NIST SP 800-38D) by the processor's
-// vectors where it has instructions for that, and by the standard library where it
-// has not.
+// Package gcm implements AES-256-GCM (NIST SP 800-38D) with vector instructions, and falls back to the standard library on processors
+// without them.
 //
-// The standard library uses AES instructions on one block at a time. Processors
-// with VAES and VPCLMULQDQ work on two (AMD's Zen 3, Intel's for clients since Alder
-// Lake), with AVX-512 beside them on four (AMD since Zen 4, Intel's servers since
-// Ice Lake).
-// Sealing and opening are the largest cost of a frame, so that this is worth an
-// implementation of our own. It does only what data messages ask for: 256-bit
-// keys, 96-bit nonces, 128-bit tags, no additional data; anything else goes to
-// the standard library, which is also the oracle of the tests. Its running time
-// depends on lengths only, not on keys or data.
+// The standard library processes one block per AES instruction. With VAES and VPCLMULQDQ, an instruction processes two (AMD Zen 3, Intel
+// clients since Alder Lake), or four with AVX-512 (AMD since Zen 4, Intel servers since Ice Lake). Encryption is the largest cost of a
+// frame, which justifies this implementation.
 //
-// An AEAD may be used by any number of goroutines. Nothing here allocates but
-// New, and calls that go to the standard library.
+// The assembly covers what data messages need: 256-bit keys, 96-bit nonces, 128-bit tags and no additional data. Other calls go to the
+// standard library, which is also the oracle of the tests. The running time depends only on lengths, not on keys or data.
 //
-// What does not belong here: nonces, keys, suites (package session).
+// An AEAD is safe for concurrent use. Only New and the calls that go to the standard library allocate.
+//
+// Package session manages nonces, keys and cipher suites.
 package gcm

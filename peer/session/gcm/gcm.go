@@ -16,7 +16,7 @@ func NewStandard(key *[32]byte) (cipher.AEAD, error) {
 	if err != nil {
 		return nil, err
 	}
-	// GCM keeps its own copy of the key schedule; ours is not left behind.
+	// GCM copies the key schedule, so wipe the original.
 	defer wipe(block)
 	return cipher.NewGCM(block)
 }

@@ -13,8 +13,7 @@ import (
 const (
 	blockLen  = 16
 	maxLength = 1<<36 - 32 // SP 800-38D, 5.2.1.1: 2^39-256 bits
-	// stretch is how many blocks wide_amd64.s hashes before it reduces the sum. More
-	// would gain a hundredth, and each costs every key 16 bytes.
+	// stretch is how many blocks wide_amd64.s hashes between reductions. More would gain about 1%, and each costs 16 bytes per key.
 	stretch = 32
 	// narrowPowers is how many powers narrow_amd64.s uses: for sixteen blocks and the lengths.
 	narrowPowers = 17
@@ -22,31 +21,28 @@ const (
 
 var errOpen = errors.New("gcm: message authentication failed")
 
-// schedule is what the assembly reads; its layout is known there. The last
-// blocks of a message are hashed with zeros up to a whole batch, which meet
-// what lies behind the powers: the round keys, any bytes do.
+// schedule is the expanded key. The assembly depends on its layout. It pads the last blocks of a message with zeros to a whole batch, and
+// so reads past powers into rounds. Those bytes are multiplied by zero.
 type schedule struct {
-	// powers[i] is H^(stretch-i), H the hash key (SP 800-38D, 6.4), in the form that the assembly multiplies by: bytes
-	// reversed and times x. For narrow_amd64.s the first eight are sums, see fillSums
+	// powers[i] is H^(stretch-i) for the hash key H (SP 800-38D, 6.4), byte-reversed and multiplied by x. For narrow_amd64.s, the first
+	// eight entries hold sums instead; see fillSums.
 	powers [stretch][blockLen]byte
 	rounds [15][blockLen]byte
 }
 
-// The layout that wide_amd64.s counts on: a difference does not compile.
+// These fail to compile if the layout differs from what the assembly expects.
 var (
 	_ [unsafe.Offsetof(schedule{}.powers)]byte = [0]byte{}
 	_ [unsafe.Offsetof(schedule{}.rounds)]byte = [512]byte{}
 )
 
-// vectors implements cipher.AEAD by vectors of 512 bits, or of 256. It holds no
-// pointer, so that whoever zeroes it has wiped the key.
+// vectors implements cipher.AEAD with 512-bit or 256-bit vectors. It contains no pointer, so zeroing it wipes the key.
 type vectors struct {
 	s      schedule
 	narrow bool // 256 bits
 }
 
-// New makes an AEAD for key. The error is that of the standard library, nil
-// unless it refuses AES altogether.
+// New returns an AEAD for key. It fails only if the standard library refuses AES.
 func New(key *[32]byte) (cipher.AEAD, error) {
 	if Vectors() {
 		return newVectors(key, !hasWide), nil
@@ -54,19 +50,18 @@ func New(key *[32]byte) (cipher.AEAD, error) {
 	return NewStandard(key)
 }
 
-// Vectors says whether New uses vectors of our own.
+// Vectors reports whether New uses this package's assembly.
 func Vectors() bool { return hasWide || hasNarrow }
 
-// What processor and operating system know. The latter must have switched the
-// larger registers on, which package cpu asks; but of VAES and VPCLMULQDQ it
-// speaks only where there is AVX-512.
+// Package cpu checks that both the processor and the operating system support the wide registers. It reports VAES and VPCLMULQDQ only
+// together with AVX-512, so hasNarrow reads CPUID itself.
 var (
 	hasWide = cpu.X86.HasAES && cpu.X86.HasAVX2 && cpu.X86.HasBMI2 && cpu.X86.HasAVX512F && cpu.X86.HasAVX512BW &&
 		cpu.X86.HasAVX512DQ && cpu.X86.HasAVX512VL && cpu.X86.HasAVX512VAES && cpu.X86.HasAVX512VPCLMULQDQ
 	hasNarrow = cpu.X86.HasAES && cpu.X86.HasAVX2 && features()&vaesVPCLMULQDQ == vaesVPCLMULQDQ
 )
 
-const vaesVPCLMULQDQ = 1<<9 | 1<<10 // of features
+const vaesVPCLMULQDQ = 1<<9 | 1<<10 // bits in the result of features
 
 func newVectors(key *[32]byte, narrow bool) *vectors {
 	v := &vectors{narrow: narrow}
@@ -74,7 +69,7 @@ func newVectors(key *[32]byte, narrow bool) *vectors {
 	return v
 }
 
-// rekey makes v what New would make.
+// rekey reinitialises v with a new key.
 func (v *vectors) rekey(key *[32]byte) {
 	v.narrow = !hasWide
 	v.expand(key)
@@ -110,8 +105,8 @@ func (s *schedule) fillPowers(n int) {
 	}
 }
 
-// fillSums puts sums of the halves of the last sixteen powers where narrow_amd64.s
-// has no others: each block has those of two powers, as it multiplies by them.
+// fillSums stores the XOR of the halves of each of the last sixteen powers in the entries that narrow_amd64.s leaves unused. Each entry
+// holds two sums, in the order of multiplication.
 func (s *schedule) fillSums() {
 	for i := range 8 {
 		at := stretch - 16 + i/2*4 + i%2
@@ -122,7 +117,7 @@ func (s *schedule) fillSums() {
 	}
 }
 
-// around is the way by the standard library, for what messages never ask; the key is the first two round keys.
+// around returns the standard library's AEAD, for calls that the assembly does not cover. The key is the first two round keys.
 func (v *vectors) around() cipher.AEAD {
 	var key [32]byte
 	defer func() { clear(key[:]) }()
@@ -130,7 +125,7 @@ func (v *vectors) around() cipher.AEAD {
 	copy(key[blockLen:], v.s.rounds[1][:])
 	c, err := NewStandard(&key)
 	if err != nil {
-		panic(err) // it takes every key of 32 bytes
+		panic(err) // any 32-byte key is valid
 	}
 	return c
 }
@@ -178,7 +173,7 @@ func (v *vectors) Open(dst, nonce, message, additional []byte) ([]byte, error) {
 // run seals or opens n bytes from src to dst, which may be the same, and makes the
 // tag.
 func (v *vectors) run(sealing bool, dst, src *byte, n int, nonce *[nonceLen]byte, tag *[tagLen]byte) {
-	if v.narrow && n < blockLen { // which needs room for a block that ends with the message
+	if v.narrow && n < blockLen { // the narrow code accesses a whole block that ends with the message
 		var room [2 * blockLen]byte
 		message := room[blockLen:][:n]
 		copy(message, unsafe.Slice(src, n))
@@ -211,4 +206,15 @@ func grow(dst []byte, n int) (all, room []byte) {
 		copy(all, dst)
 	}
 	return all, all[len(dst):]
+}
+
+// checkOverlap panics unless out and in are disjoint or start at the same byte, as cipher.AEAD requires.
+func checkOverlap(out, in []byte) {
+	if len(out) == 0 || len(in) == 0 || &out[0] == &in[0] {
+		return
+	}
+	a, b := uintptr(unsafe.Pointer(&out[0])), uintptr(unsafe.Pointer(&in[0]))
+	if a < b+uintptr(len(in)) && b < a+uintptr(len(out)) {
+		panic("gcm: input and output overlap")
+	}
 }

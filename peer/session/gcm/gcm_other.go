@@ -4,9 +4,8 @@ package gcm
 
 import "crypto/cipher"
 
-// New makes an AEAD for key. The error is that of the standard library, nil
-// unless it refuses AES altogether.
+// New returns an AEAD for key. It fails only if the standard library refuses AES.
 func New(key *[32]byte) (cipher.AEAD, error) { return NewStandard(key) }
 
-// Vectors says whether New uses vectors of our own: only on amd64.
+// Vectors reports whether New uses this package's assembly, which exists only for amd64.
 func Vectors() bool { return false }
