@@ -81,7 +81,7 @@ func TestConcurrentWriters(t *testing.T) {
 	})
 }
 
-// A descriptor opened by someone else works as well; one that is no TAP of the right kind is refused.
+// FromFile adopts a TAP's descriptor and rejects any other.
 func TestFromFile(t *testing.T) {
 	ns := newNamespace(t)
 	open(t, Config{Backend: Kernel, Namespace: ns}).Close() // skips where TAPs cannot be opened
@@ -176,7 +176,7 @@ func TestBadConfig(t *testing.T) {
 	}
 }
 
-// The interface goes away under the reader and the writer: both are told, neither hangs.
+// When the interface is deleted, reads and writes fail and do not hang.
 func TestInterfaceGone(t *testing.T) {
 	ns := newNamespace(t)
 	d := open(t, Config{Backend: Kernel, Namespace: ns})

@@ -48,7 +48,7 @@ func reflect(p []byte) []byte {
 	return p
 }
 
-// serve answers whatever answer answers until the device is closed.
+// serve replies to packets with the result of answer until the device is closed.
 func serve(t *testing.T, q *Queue, answer func(p []byte) []byte) {
 	stopped := make(chan struct{})
 	t.Cleanup(func() { <-stopped })
@@ -252,7 +252,7 @@ func TestUDPSuperFrame(t *testing.T) {
 	if h.gsoType() != unix.VIRTIO_NET_HDR_GSO_UDP_L4 || h.gsoSize() != 1000 || len(p) != HeaderLen+14+20+8+10_000 || !h.needsCsum() {
 		t.Fatalf("%x", p[:HeaderLen])
 	}
-	// The fallback's segmenter makes of it what the kernel would have.
+	// The fallback's segmenter produces the same datagrams as the kernel.
 	s := newSegmenter()
 	if !s.load([][]byte{p[:30], p[30:]}) {
 		t.Fatal("refused")

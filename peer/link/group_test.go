@@ -99,7 +99,7 @@ func drain(t *testing.T, r *Receiver, from netip.AddrPort) (count int) {
 	}
 }
 
-// A port that another group has is refused, so that nobody takes half of its datagrams.
+// A second group cannot bind the port, where it would take half of the datagrams.
 func TestGroupIsAlone(t *testing.T) {
 	for _, network := range networks {
 		had := openGroup(t, network, 2)[0]
@@ -109,7 +109,7 @@ func TestGroupIsAlone(t *testing.T) {
 	}
 }
 
-// Who waits for a socket of a group is not told whenever a datagram has left it.
+// Sending does not wake the poller of a group's socket.
 func TestSendingTellsNobody(t *testing.T) {
 	for _, network := range networks {
 		to, from := openGroup(t, network, 1)[0], openGroup(t, network, 1)[0]

@@ -78,7 +78,7 @@ func collect(t interface{ Fatalf(string, ...any) }, r *Receiver, from netip.Addr
 
 var errNothing = errors.New("nothing comes")
 
-// await is TryReceive that waits, but not for ever.
+// await is a blocking TryReceive with a timeout.
 func (r *Receiver) await() (int, error) {
 	for until := time.Now().Add(5 * time.Second); time.Now().Before(until); {
 		if n, err := r.TryReceive(); n > 0 || err != nil {
@@ -113,8 +113,7 @@ func fill(n, seed int) []byte {
 
 const inNamespace = "LINK_TEST_NAMESPACE"
 
-// isolated runs the calling test once more, in a process with a network
-// namespace of its own, and says whether we are in it.
+// isolated reruns the calling test in a new network namespace. It reports whether the caller is that second run.
 func isolated(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(inNamespace) != "" {

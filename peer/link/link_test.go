@@ -10,8 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Whatever offloads either side uses, what arrives is what plain cutting makes
-// of the runs, in order.
+// With any combination of offloads, the same datagrams arrive in the same order.
 func TestRunsEqualPlainDatagrams(t *testing.T) {
 	for _, network := range networks {
 		for _, off := range []Config{{}, {DisableGSO: true}, {DisableGRO: true}, {DisableGSO: true, DisableGRO: true}} {
@@ -147,7 +146,7 @@ func TestErrorsStayWithTheirDestination(t *testing.T) {
 	}
 }
 
-// A datagram to a closed port brings an ICMP error back; nobody minds.
+// The ICMP error for a closed port does not affect the socket.
 func TestRefusedPortIsIgnored(t *testing.T) {
 	for _, network := range networks {
 		t.Run(network, func(t *testing.T) {

@@ -96,7 +96,7 @@ func TestFullSendBufferDoesNotBlock(t *testing.T) {
 	}
 }
 
-// With IPv6 switched off the error is one the caller can tell.
+// With IPv6 disabled, Listen returns ErrFamily.
 func TestMissingFamily(t *testing.T) {
 	if !isolated(t) {
 		return

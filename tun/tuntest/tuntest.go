@@ -1,8 +1,7 @@
-// Package tuntest provides a TAP made of channels, for tests of rooms that read and write packets without a kernel.
+// Package tuntest provides an in-memory TAP for tests.
 //
-// A Pipe is two ends. A packet (virtio-net header and Ethernet frame, as in package tun) written to one end is read at the
-// other. Unlike a real TAP it waits for room up to its depth and drops, counted, beyond. All methods of an End may be
-// called concurrently; as with a real queue, packets read by several goroutines come in no order.
+// A packet (a virtio-net header and an Ethernet frame, as in package tun) that is written to one End of a Pipe is read at the other. A full
+// pipe drops and counts packets. An End is safe for concurrent use.
 package tuntest
 
 import (
@@ -13,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HeaderLen is tun.HeaderLen, repeated so that a pure room's test need not import an edge.
+// HeaderLen repeats tun.HeaderLen, so that tests of pure packages need not import tun.
 const HeaderLen = 10
 
 // End is one end of a Pipe. It has the methods of tun.Queue, and Read.
@@ -40,7 +39,7 @@ func Pipe(depth int) (a, b *End) {
 func event() *os.File {
 	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_SEMAPHORE)
 	if err != nil {
-		panic(err) // a process without room for a descriptor: no test goes on
+		panic(err) // out of descriptors; the test cannot continue
 	}
 	return os.NewFile(uintptr(fd), "eventfd")
 }
@@ -54,7 +53,7 @@ func (e *End) Control(f func(fd uintptr)) error {
 	return raw.Control(f)
 }
 
-// took says that a packet was taken.
+// took decrements the eventfd after a packet was read.
 func (e *End) took() { _, _ = e.full.Read(make([]byte, 8)) }
 
 // Read waits for a packet and copies it to buf, cutting off what does not fit. After Close it returns os.ErrClosed.

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// packetOf makes a packet with a number in it; of super-frames the header says so.
+// packetOf returns a numbered packet, with a GSO header if super is set.
 func packetOf(number uint32, bytes int, super bool) []byte {
 	buf := make([]byte, wire.Headroom+wire.VnetLen+bytes)
 	if super {
@@ -22,7 +22,7 @@ func packetOf(number uint32, bytes int, super bool) []byte {
 
 func numberIn(p *parcel) uint32 { return binary.BigEndian.Uint32(p.buf[wire.Headroom+wire.VnetLen:]) }
 
-// Whatever comes in, packets of a flow keep their order, and each is sent or counted as dropped.
+// Packets of a flow keep their order, and each is sent or counted as dropped.
 func TestFairQueueLosesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var q fairQueue
@@ -71,7 +71,7 @@ func TestFairQueueLosesNothing(t *testing.T) {
 	})
 }
 
-// Who has little to say goes before what others have waiting, and those share the link by bytes.
+// Sparse flows overtake queued bulk flows, which share the link by bytes.
 func TestFairQueueIsFair(t *testing.T) {
 	var q fairQueue
 	for i := range uint32(40) {
@@ -111,7 +111,7 @@ func TestFairQueueIsBounded(t *testing.T) {
 	}
 }
 
-// A flow that never lets the link rest loses a packet now and then, and more the longer that goes on; one that does loses none.
+// A flow with a standing queue loses packets at an increasing rate. A flow without one loses none.
 func TestCodelSlowsDown(t *testing.T) {
 	for _, c := range []struct {
 		waited      time.Duration

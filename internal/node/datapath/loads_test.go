@@ -6,7 +6,7 @@ import (
 	"weave.example/weave/stack"
 )
 
-// Who moves much is bulk until it has been calm for a while, and nobody else is.
+// A conversation above the limit is bulk until it has been calm for loadCalm. Others stay light.
 func TestLoads(t *testing.T) {
 	var l loads
 	const stream, question = 7, 8
@@ -52,7 +52,7 @@ func (w *written) WriteV([][]byte) error {
 	return nil
 }
 
-// A flow enters by the queue from which its answers are to come: light ones by one of the second half.
+// A flow is written to the queue from which its replies should be read. Light flows use the second half of the queues.
 func TestWritesTellTheKernelWhoIsLight(t *testing.T) {
 	dp := NewDataplane(stack.NewSwitch(stack.Config{}), nil)
 	dp.Millis.Store(1000)

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A short poll ends by itself, when something is there, and when it is woken, and says which of these it was.
+// A short poll ends on timeout, on data and on wake, and reports false only on timeout.
 func TestShortPollEnds(t *testing.T) {
 	w, err := newWaiter()
 	if err != nil {
@@ -31,7 +31,7 @@ func TestShortPollEnds(t *testing.T) {
 	if !w.shortPoll(shortPollLimit) {
 		t.Error("a doze missed that it was woken before")
 	}
-	for range 20 { // what wake left is taken back, so that polls for a short while are whole again
+	for range 20 { // the wake-up is consumed, so later polls run to their timeout
 		if !w.shortPoll(shortPollLimit) {
 			return
 		}
@@ -39,8 +39,7 @@ func TestShortPollEnds(t *testing.T) {
 	t.Error("twenty dozes were each ended by one wake")
 }
 
-// A worker that polls for a short while again and again holds nobody up: memory is collected, and other goroutines have their turns, though Go
-// does not know that the worker sleeps.
+// Repeated short polls block neither the garbage collector nor other goroutines, although they bypass the scheduler.
 func TestShortPollHoldsNobodyUp(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	w, err := newWaiter()
@@ -71,7 +70,7 @@ func TestShortPollHoldsNobodyUp(t *testing.T) {
 	<-done
 }
 
-// What comes while a worker is awake is nobody else's business: it would wake a thread of Go's poller for each frame.
+// Frames that arrive while a worker is awake must not wake Go's poller.
 func TestOnlyLongWaitsTellGo(t *testing.T) {
 	w, err := newWaiter()
 	if err != nil {

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// exchange plays small frames that come gap apart and returns for how much of
-// the time the worker was looking rather than asleep.
+// exchange simulates small frames that arrive gap apart, and returns the fraction of time spent spinning.
 func exchange(s *spin, frames int, gap time.Duration, bytes int) float64 {
 	const look = 5 * time.Microsecond
 	now := time.Unix(0, 0)
@@ -22,7 +21,7 @@ func exchange(s *spin, frames int, gap time.Duration, bytes int) float64 {
 	return float64(looking) / float64(time.Duration(frames)*gap)
 }
 
-// A worker looks again as long as frames come soon, and sleeps when they do not.
+// A worker spins while frames arrive quickly, and sleeps otherwise.
 func TestSpinPays(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -48,7 +47,7 @@ func TestSpinPays(t *testing.T) {
 	}
 }
 
-// The processor is offered now and then, but not where that has cost a turn.
+// A worker yields regularly, but pauses after a yield that cost a time slice.
 func TestSpinYields(t *testing.T) {
 	var s spin
 	now := time.Unix(0, 0)
@@ -84,8 +83,7 @@ func TestSpinYields(t *testing.T) {
 	}
 }
 
-// Whether a worker had a stream is told from the last turn that found anything, not from those that found nothing since. Where
-// this process has a TCP/IP stack, the worker polls for a short while after such a turn only.
+// Only the last non-empty turn decides whether traffic is bulk. With its own TCP/IP stack, a worker uses short polls only for bulk traffic.
 func TestLoaded(t *testing.T) {
 	l, own := &Worker{dp: &Dataplane{}}, &Worker{dp: &Dataplane{OwnStack: true}}
 	l.spin.soon, own.spin.soon = soonEnough, soonEnough
@@ -107,7 +105,7 @@ func TestLoaded(t *testing.T) {
 	}
 }
 
-// Only sleeps that are short again and again make the next one a short poll.
+// Short polls start only after several consecutive short sleeps.
 func TestSleepsOften(t *testing.T) {
 	var s spin
 	for range 100 { // heartbeats of both ends, and their answers

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// wireOf is a link and the kernel's queue before it.
+// wireOf simulates a link and its queue in the kernel.
 type wireOf struct {
 	rate   float64 // bytes a second
 	queued float64
@@ -21,7 +21,7 @@ func (w *wireOf) pass(d time.Duration) {
 	}
 }
 
-// A queue that stands is noticed, whatever the link's speed; one that comes and goes, as on a machine that is slower than its link, is not.
+// A standing queue is detected at any link speed. A transient one, as on a machine that is slower than its link, is not.
 func TestUplinkNoticesAStandingQueue(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -52,7 +52,7 @@ func TestUplinkNoticesAStandingQueue(t *testing.T) {
 	}
 }
 
-// The kernel has always enough to send, and what comes next hardly waits there, although the worker wakes late now and then.
+// The budget keeps the link busy and the queue short, even if the worker sometimes wakes late.
 func TestBudgetKeepsTheLinkBusy(t *testing.T) {
 	for _, rate := range []float64{1.25e6, 25e6, 125e6, 1.25e9} {
 		w := wireOf{rate: rate}
@@ -81,7 +81,7 @@ func TestBudgetKeepsTheLinkBusy(t *testing.T) {
 	}
 }
 
-// What leaves by two links cannot be told apart in the kernel.
+// The kernel reports one queue length for all links, so a second link ends the holdback.
 func TestHoldbackIsForOneLink(t *testing.T) {
 	a, b, unknown := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("192.0.2.3")
 	h := holdback{links: map[netip.Addr]int{a: 2, b: 2, unknown: 0}}

@@ -11,8 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The vectors are as wide as two or four blocks, but nothing is read or written beyond a message: it begins where the page before,
-// or ends where the page behind may not be touched.
+// The assembly accesses nothing outside a message, which the test places next to guard pages.
 func TestStaysInBounds(t *testing.T) {
 	page := os.Getpagesize()
 	between := func() []byte {
@@ -46,9 +45,8 @@ func TestStaysInBounds(t *testing.T) {
 	})
 }
 
-// The time that a message takes depends on its length only: what is in vector registers, which is all of key and data, gets into
-// no general register, no flag and no mask, so that no branch and no address can depend on it. General registers are
-// loaded from arguments and the nonce, which is no secret.
+// The running time depends only on the length. Key and data stay in vector registers and never reach a general register, flag or mask, so
+// no branch or address depends on them. General registers hold only arguments and the nonce, which is public.
 func TestTimingDependsOnLengthsOnly(t *testing.T) {
 	files, err := filepath.Glob("*.s")
 	if err != nil || len(files) != 3 {

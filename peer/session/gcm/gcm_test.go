@@ -133,8 +133,7 @@ func refusesForgery(t *rapid.T, both maker) {
 	}
 }
 
-// Wherever the bytes lie and whatever is authenticated beside them, the result is the standard library's. Each of the 64 places
-// in a vector and each size of additional data up to four blocks is met with several lengths.
+// The result equals the standard library's at each of 64 alignments, with up to four blocks of additional data and several lengths.
 func TestEqualsAtAnyAlignment(t *testing.T) {
 	each(t, func(t *testing.T, both maker) {
 		rng := mathrand.New(mathrand.NewPCG(11, 13))
@@ -183,7 +182,7 @@ func TestEqualsForAnyInput(t *testing.T) {
 	})
 }
 
-// What the vectors do not do, the standard library does.
+// Calls with additional data go to the standard library.
 func TestAdditionalData(t *testing.T) {
 	each(t, func(t *testing.T, both maker) {
 		ours, oracle := both([32]byte{1})
