@@ -44,7 +44,7 @@ func BenchmarkFullTable(b *testing.B) {
 	}
 }
 
-// engage makes a switch of trio follow groups: a querier behind port 2, members behind ports 1 and 3. Then it is second 20.
+// engage turns on snooping in a switch from trio: a querier behind port 2, members behind ports 1 and 3. It ends at second 20.
 func engage(s *Switch, groups int) {
 	for _, six := range []bool{false, true} {
 		s.Decide(1, query(six, number(99), 10), 2)
@@ -74,7 +74,7 @@ func BenchmarkKnownGroup(b *testing.B) {
 	}
 }
 
-// BenchmarkAge is one call with a full table in which nothing is too old.
+// BenchmarkAge measures one call on a full table without expired entries.
 func BenchmarkAge(b *testing.B) {
 	s := trio(Config{Seed: 1})
 	for i := range DefaultCapacity {

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// number makes a station's address out of a number.
+// number returns a unicast MAC derived from n.
 func number(n int) MAC {
 	m := MAC{0x02}
 	binary.BigEndian.PutUint32(m[2:], uint32(n))
 	return m
 }
 
-// frameOf lays an Ethernet frame out.
+// frameOf builds an Ethernet frame.
 func frameOf(dst, src MAC, etherType uint16, payload ...byte) []byte {
 	b := append(append(make([]byte, 0, HeaderLen+len(payload)), dst[:]...), src[:]...)
 	return append(binary.BigEndian.AppendUint16(b, etherType), payload...)
@@ -57,8 +57,7 @@ func groupMAC(g groupAddr) MAC {
 	return MAC{0x33, 0x33, g[12], g[13], g[14], g[15]}
 }
 
-// ipFrame lays out a packet to a group: IPv4 from 10.0.0.9 with a Router Alert, IPv6 from fe80::9 with a Router Alert among
-// hop-by-hop options.
+// ipFrame builds a multicast packet with a Router Alert: IPv4 from 10.0.0.9, or IPv6 from fe80::9.
 func ipFrame(dst groupAddr, src MAC, proto uint8, body []byte) []byte {
 	if dst.is4() {
 		h := []byte{0x46, 0xc0, 0, 0, 0, 0, 0x40, 0, 1, proto, 0, 0, 10, 0, 0, 9, 0, 0, 0, 0, 0x94, 4, 0, 0}
@@ -75,7 +74,7 @@ func ipFrame(dst groupAddr, src MAC, proto uint8, body []byte) []byte {
 	return frameOf(groupMAC(dst), src, EtherTypeIPv6, append(h, body...)...)
 }
 
-// control lays out an IGMP or MLD message and fills its checksum in, by the family of dst.
+// control builds an IGMP or MLD message with its checksum, depending on the family of dst.
 func control(dst groupAddr, src MAC, body []byte) []byte {
 	body = append([]byte{}, body...)
 	body[2], body[3] = 0, 0
@@ -99,7 +98,7 @@ func query(six bool, src MAC, resp int) []byte {
 	return control(allNodes, src, body)
 }
 
-// report is an IGMPv2 or MLDv1 report; leave says that the member goes.
+// report builds an IGMPv2 or MLDv1 report, and leave the matching leave message.
 func report(g groupAddr, src MAC) []byte {
 	if g.is4() {
 		return control(g, src, append([]byte{igmpReportV2, 0, 0, 0}, g[12:]...))
@@ -145,7 +144,7 @@ func hello(six bool, src MAC) []byte {
 	return ipFrame(group4([]byte{224, 0, 0, 13}), src, protoPIM, []byte{0x20, 0, 0, 0})
 }
 
-// data is a packet to a group that is not about multicast itself.
+// data builds a multicast data packet.
 func data(g groupAddr, src MAC) []byte { return ipFrame(g, src, 17, make([]byte, 12)) }
 
 // unhex reads golden bytes.
@@ -158,7 +157,7 @@ func unhex(t testing.TB, s string) []byte {
 	return b
 }
 
-// fix gives an IGMP or MLD message in a frame of ours the right checksum, where there is room for one.
+// fix corrects the checksum of an IGMP or MLD message built by these helpers, if it is long enough to have one.
 func fix(f []byte) []byte {
 	p, _, ok := parsePacket(f)
 	if !ok || len(p.body) < 4 {

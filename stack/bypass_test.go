@@ -2,7 +2,7 @@ package stack
 
 import "testing"
 
-// What is bypassed gets no frame for a group, known or not, and every other frame as before.
+// A bypassed port receives no multicast, for known or unknown groups, and all other frames as before.
 func TestBypass(t *testing.T) {
 	both(t, func(t *testing.T, six bool, g func(int) groupAddr) {
 		s := trio(Config{})

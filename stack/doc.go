@@ -1,24 +1,23 @@
-// Package stack is the user-space Ethernet switch: it looks at a frame and says where the frame goes.
+// Package stack is the user-space Ethernet switch. It decides where each frame goes.
 //
-// The nouns: a Frame is a view on bytes. A Port is Local (a TAP, the host's own endpoint) or Remote (a peer). A Switch has ports,
-// a table of the MACs learnt behind them and the multicast groups joined behind them; Decide gives a Verdict, which names one
-// port or an immutable PortSet. Horizon: what comes from a peer goes to local ports only, because every peer got its own
-// copy; so the full mesh of peers has no loops, and spanning tree is neither needed nor passed on.
+// A Frame is a view of bytes. A Port is Local (a TAP device, the host's own stack) or Remote (a peer). A Switch learns the MAC addresses
+// and multicast groups behind its ports. Decide returns a Verdict, which names one port or an immutable PortSet. The switch applies split
+// horizon: a frame from a peer goes only to local ports, because every peer receives its own copy. The full mesh of peers therefore has no
+// loops, and spanning tree is neither needed nor forwarded.
 //
-// The driver owns everything else. It reads frames, calls Decide, writes them, counts what it forwarded; it numbers the ports;
-// it calls Age every few seconds; it brings the time, a Stamp in whole seconds. The package has no goroutine, clock, socket
-// or logger and imports nothing of this module.
+// The caller does everything else. It numbers the ports, reads and writes frames, counts forwarded frames, calls Age every few seconds and
+// supplies the time as a Stamp. The package has no goroutine, clock, socket or logger, and imports nothing from this module.
 //
-// All methods may be called from any goroutine at any time (but for Check). Decide takes no lock: MACs live in a table of
-// atomics, and ports and groups in a plan that is replaced as a whole, behind an atomic pointer, by whoever changes them. Only
-// queries, reports and PIM messages of a group's members and routers take the writers' mutex, and only they allocate.
+// All methods except Check are safe for concurrent use. Decide takes no lock: the MAC table consists of atomics, and ports and groups are
+// in an immutable plan that writers replace through an atomic pointer. Only multicast queries, reports and PIM messages take the writers'
+// mutex or allocate.
 //
-// The switch never fails. Bad input is a counted drop or is flooded; a full table and more groups than it follows cost
-// bandwidth, because what is not known is flooded, and a counter says so.
+// The switch never returns an error. Bad input is dropped and counted, or flooded. When the MAC table or the group table is full, frames
+// for unknown destinations are flooded and a counter records the overflow.
 //
-// Segments are several such Ethernets over the same peers: each has a Switch of its own, so that nothing of one can show in another.
+// Segments holds several isolated Ethernets over the same peers, each with its own Switch.
 //
-// One table serves all VLANs: a MAC that lives behind two ports on two VLANs is seen as moving. Groups are kept apart by VLAN.
+// All VLANs share one MAC table, so a MAC that is behind different ports on two VLANs appears to move. Groups are tracked per VLAN.
 //
-// What does not belong here: policy (stack/filter), the host's own endpoint (stack/host), tunnels, offload headers.
+// Filtering is in stack/filter and the host's own stack in stack/host. This package knows nothing of tunnels or offload headers.
 package stack

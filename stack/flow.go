@@ -5,18 +5,16 @@ import (
 	"hash/maphash"
 )
 
-// FlowHash is a number that all frames of one flow have in common, in one
-// direction, under one seed: of addresses and ports of TCP and UDP over
-// IP without extensions, else of what addresses the frame shows. It may be
-// called concurrently.
+// FlowHash returns a hash that, for one seed, is equal for all frames of a flow in one direction. It covers addresses and ports for TCP and
+// UDP without IP options or extension headers, and only addresses otherwise. It is safe for concurrent use.
 func FlowHash(seed maphash.Seed, frame []byte) uint32 {
 	key, _ := flowKey(frame)
 	return uint32(maphash.Bytes(seed, key))
 }
 
-// flowKey is the part of a frame that its flow has in common, and how many bytes of that are addresses of IP, which ports may follow: for IPv4
-// (RFC 791) bytes 12 to 20 of the header and four more of ports, for IPv6 (RFC 8200) bytes 8 to 40 and four more, else both MAC addresses. A VLAN
-// tag (IEEE 802.1Q) is passed over.
+// flowKey returns the bytes that identify a frame's flow, and how many of them are IP addresses. The key is bytes 12 to 20 of an IPv4
+// header (RFC 791) or bytes 8 to 40 of an IPv6 header (RFC 8200), followed by four bytes of ports if there are any. For other frames it is
+// both MAC addresses. One VLAN tag (IEEE 802.1Q) is skipped.
 func flowKey(frame []byte) (key []byte, addresses int) {
 	const eth, tag = 14, 4
 	if len(frame) < eth+tag+24 {
@@ -43,13 +41,13 @@ func flowKey(frame []byte) (key []byte, addresses int) {
 
 func hasPorts(protocol byte) bool { return protocol == 6 || protocol == 17 }
 
-// ConversationHash is a number that all frames of one flow and of its answers have in common. Others may have the same, and all that are not
-// IP do. A program in the kernel computes it as well: see package tun.
+// ConversationHash returns a hash that is equal for both directions of a flow. It is 0 for frames that are not IP. The steering program in
+// package tun computes the same value in the kernel.
 func ConversationHash(frame []byte) (h uint32) {
 	key, addresses := flowKey(frame)
 	mix := func(w uint32) {
 		w *= 0x9e3779b1
-		h += (w ^ w>>15) * 0x85ebca6b // a sum, so that it does not matter who is the sender
+		h += (w ^ w>>15) * 0x85ebca6b // addition makes the hash symmetric
 	}
 	if addresses == 0 {
 		return 0

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Frames of one flow share a hash; what tells flows apart changes it.
+// Frames of one flow share a hash, and every field of the flow key changes it.
 func TestFlowHash(t *testing.T) {
 	seed := maphash.MakeSeed()
 	v4 := func(src, dst, ports byte, more ...func([]byte)) []byte {

@@ -5,18 +5,18 @@ import (
 	"fmt"
 )
 
-// MAC is an Ethernet address, in the order of its bytes on the wire (IEEE 802.3 section 3.2.3).
+// MAC is an Ethernet address in wire order (IEEE 802.3 section 3.2.3).
 type MAC [6]byte
 
-// String shows the address as six pairs of hex digits with colons.
+// String formats the address as six colon-separated pairs of hex digits.
 func (m MAC) String() string {
 	return fmt.Sprintf("%02x:%02x:%02x:%02x:%02x:%02x", m[0], m[1], m[2], m[3], m[4], m[5])
 }
 
-// IsMulticast says whether the group bit is set; it is for the broadcast address too.
+// IsMulticast reports whether the group bit is set. That includes the broadcast address.
 func (m MAC) IsMulticast() bool { return m[0]&1 != 0 }
 
-// MACs travel inside the package as the low 48 bits of an integer, first byte on the wire highest.
+// Internally a MAC is the low 48 bits of an integer, with the first byte on the wire highest.
 const (
 	macBroadcast = 0xffff_ffff_ffff
 	macGroupBit  = 1 << 40
@@ -30,7 +30,7 @@ func macFromBits(v uint64) MAC {
 	return MAC{byte(v >> 40), byte(v >> 32), byte(v >> 24), byte(v >> 16), byte(v >> 8), byte(v)}
 }
 
-// EtherTypes the switch looks at (IANA "IEEE 802 Numbers").
+// EtherTypes that the switch inspects (IANA "IEEE 802 Numbers").
 const (
 	EtherTypeIPv4 = 0x0800
 	EtherTypeARP  = 0x0806
@@ -39,7 +39,7 @@ const (
 	EtherTypeQinQ = 0x88a8 // service tag, IEEE 802.1ad
 )
 
-// HeaderLen is the length of an untagged Ethernet header; the check sequence never reaches us.
+// HeaderLen is the length of an untagged Ethernet header. Frames here have no frame check sequence.
 const HeaderLen = 14
 
 const (
@@ -47,12 +47,12 @@ const (
 	maxTags = 2
 )
 
-// VLAN names the segment a frame belongs to: the identifiers of up to two tags, the outer one in the upper 12 of 24 bits.
-// Zero is untagged; a tag that only carries a priority (identifier 0) counts as untagged, as IEEE 802.1Q says.
+// VLAN holds the identifiers of up to two tags, the outer one in the upper 12 of 24 bits. Zero means untagged, which includes a
+// priority-only tag (identifier 0), as in IEEE 802.1Q.
 type VLAN uint32
 
-// Frame is a view on the bytes of one Ethernet frame. It copies nothing, owns nothing and never panics: where the bytes
-// do not reach, an accessor gives the zero value. Any number of goroutines may read one.
+// Frame is a view of the bytes of one Ethernet frame. Accessors neither copy the frame nor panic; they return the zero value if it is too
+// short. It is safe for concurrent reads.
 //
 //	0        6        12     (+4 per tag)
 //	+--------+--------+------+----------------+
@@ -60,7 +60,7 @@ type VLAN uint32
 //	+--------+--------+------+----------------+
 type Frame []byte
 
-// Valid says whether the header is there whole, tags included.
+// Valid reports whether the header, including tags, is complete.
 func (f Frame) Valid() bool {
 	if len(f) < HeaderLen {
 		return false
@@ -71,7 +71,7 @@ func (f Frame) Valid() bool {
 	return f.PayloadOffset() > 0
 }
 
-// Dst is the address the frame is for.
+// Dst returns the destination address.
 func (f Frame) Dst() MAC {
 	if len(f) < HeaderLen {
 		return MAC{}
@@ -79,7 +79,7 @@ func (f Frame) Dst() MAC {
 	return MAC(f[0:6])
 }
 
-// Src is the address the frame says it is from.
+// Src returns the source address.
 func (f Frame) Src() MAC {
 	if len(f) < HeaderLen {
 		return MAC{}
@@ -87,32 +87,32 @@ func (f Frame) Src() MAC {
 	return MAC(f[6:12])
 }
 
-// IsMulticast says whether the frame is for a group; broadcast is one.
+// IsMulticast reports whether the destination is a group or the broadcast address.
 func (f Frame) IsMulticast() bool { return len(f) >= HeaderLen && f[0]&1 != 0 }
 
-// IsBroadcast says whether the frame is for everybody.
+// IsBroadcast reports whether the destination is the broadcast address.
 func (f Frame) IsBroadcast() bool { return len(f) >= HeaderLen && f.dstBits() == macBroadcast }
 
-// EtherType is the type behind up to two VLAN tags, 0 when the header is cut short. Values up to 1500 are an IEEE 802.3
-// length, not a type. With three tags or more it is the third tag's type.
+// EtherType returns the type after up to two VLAN tags, or 0 if the header is truncated. Values up to 1500 are IEEE 802.3 lengths. With
+// three or more tags it returns the third tag's type.
 func (f Frame) EtherType() uint16 {
 	t, _, _ := f.header()
 	return t
 }
 
-// VLAN gives the identifiers of up to two tags.
+// VLAN returns the identifiers of up to two tags.
 func (f Frame) VLAN() VLAN {
 	_, v, _ := f.header()
 	return v
 }
 
-// PayloadOffset is where the payload starts, behind up to two tags; 0 when the header is cut short.
+// PayloadOffset returns the offset of the payload after up to two tags, or 0 if the header is truncated.
 func (f Frame) PayloadOffset() int {
 	_, _, n := f.header()
 	return n
 }
 
-// Payload is what follows the header, nil when the header is cut short. It shares the frame's memory.
+// Payload returns the bytes after the header, or nil if the header is truncated. The result aliases the frame.
 func (f Frame) Payload() []byte {
 	_, _, n := f.header()
 	if n == 0 {
@@ -121,7 +121,7 @@ func (f Frame) Payload() []byte {
 	return f[n:]
 }
 
-// header walks the tags. The offset is 0 when the bytes end before the header does.
+// header parses the header with its tags. offset is 0 if the header is truncated.
 func (f Frame) header() (etherType uint16, vlan VLAN, offset int) {
 	if len(f) < HeaderLen {
 		return 0, 0, 0
@@ -142,6 +142,6 @@ func (f Frame) header() (etherType uint16, vlan VLAN, offset int) {
 	return etherType, vlan, offset
 }
 
-// dstBits and srcBits need a frame of HeaderLen bytes or more.
+// dstBits and srcBits require a frame of at least HeaderLen bytes.
 func (f Frame) dstBits() uint64 { return binary.BigEndian.Uint64(f[0:8]) >> 16 }
 func (f Frame) srcBits() uint64 { return binary.BigEndian.Uint64(f[6:14]) >> 16 }

@@ -26,7 +26,7 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// tell gives a switch a frame and checks what must hold of every verdict.
+// tell passes a frame to a switch and checks the invariants of the verdict.
 func tell(t testing.TB, s *Switch, now Stamp, frame []byte, in Port) Verdict {
 	t.Helper()
 	kind := s.plan.Load().kind(in)
@@ -64,7 +64,7 @@ func FuzzDecide(f *testing.F) {
 	})
 }
 
-// fuzzMessage lets a parser loose on a message whose checksum is right, so that it gets past that.
+// fuzzMessage feeds a parser a message with a correct checksum, so that parsing gets past that check.
 func fuzzMessage(t *testing.T, dst groupAddr, body []byte) {
 	if len(body) < 4 {
 		body = append(body, make([]byte, 4)...)

@@ -125,7 +125,7 @@ func TestGoldenMessages(t *testing.T) {
 	}
 }
 
-// Every message, cut short anywhere or with any one byte of it damaged, is not trusted and does no harm.
+// A message that is truncated anywhere, or has any one byte damaged, is rejected and harmless.
 func TestGoldenDamaged(t *testing.T) {
 	for _, g := range golden {
 		frame := unhex(t, g.frame)
@@ -155,7 +155,7 @@ func TestGoldenPIM(t *testing.T) {
 	}
 }
 
-// Messages that are whole but that hosts need not answer, or that make no sense.
+// Complete messages that hosts need not answer, or that are inconsistent, do not count as general queries.
 func TestUntrustedQueries(t *testing.T) {
 	specific := control(g4(1), number(1), append([]byte{igmpQuery, 100, 0, 0}, 239, 1, 0, 1))
 	anonymous := query(false, number(1), 10)

@@ -5,22 +5,22 @@ import (
 	"net/netip"
 )
 
-// HostOnly sets the IPv4 addresses that each host has for itself: frames about them are neither sent to peers nor taken from them.
-// It is called before the first Decide.
+// HostOnly sets the IPv4 prefix that every host uses privately. Frames that involve it are neither sent to peers nor accepted from them. It
+// must be called before the first Decide.
 func (s *Switch) HostOnly(p netip.Prefix) { s.own = newHostOnly(p) }
 
-// hostOnly are the addresses that Switch.HostOnly sets.
+// hostOnly is the prefix set by Switch.HostOnly.
 type hostOnly struct{ network, mask uint32 }
 
 func newHostOnly(p netip.Prefix) hostOnly {
 	if !p.IsValid() || !p.Addr().Is4() {
-		return hostOnly{network: 1} // no address: the mask is 0
+		return hostOnly{network: 1} // matches nothing, since the mask is 0
 	}
 	a := p.Masked().Addr().As4()
 	return hostOnly{binary.BigEndian.Uint32(a[:]), ^uint32(1<<(32-p.Bits()) - 1)}
 }
 
-// concerns tells whether a frame is from or to one of the addresses, or asks for one or tells of one by ARP (RFC 826).
+// concerns reports whether an IPv4 or ARP (RFC 826) frame has a source or destination address in the prefix.
 func (h hostOnly) concerns(f Frame) bool {
 	etherType, at := binary.BigEndian.Uint16(f[12:]), HeaderLen
 	if etherType == EtherTypeVLAN || etherType == EtherTypeQinQ {
@@ -39,7 +39,7 @@ func (h hostOnly) has(address []byte) bool {
 	return binary.BigEndian.Uint32(address)&h.mask == h.network
 }
 
-// keep forwards a frame about a host-only address: from local ports to local ports.
+// forwardHostOnly decides on a frame that involves a host-only address. It forwards only between local ports.
 func (s *Switch) keep(p *plan, now Stamp, f Frame, in Port) Verdict {
 	if p.kind(in) == Remote {
 		return s.drop(DropHostOnly)
@@ -54,7 +54,7 @@ func (s *Switch) keep(p *plan, now Stamp, f Frame, in Port) Verdict {
 	return v
 }
 
-// Asked is which address a frame asks for by ARP, and the MAC that wants to know; false if it is no such question.
+// Asked returns the target address and the sender's MAC of an ARP request. ok is false for other frames.
 func (f Frame) Asked() (target netip.Addr, by MAC, ok bool) {
 	etherType, _, at := f.header()
 	if etherType != EtherTypeARP || len(f) < at+28 || binary.BigEndian.Uint16(f[at+6:]) != 1 {

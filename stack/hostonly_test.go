@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// arpAbout lays out a question about one address by another.
+// arpAbout builds an ARP request from sender for target.
 func arpAbout(sender, target string) []byte {
 	b := []byte{0, 1, 8, 0, 6, 4, 0, 1, 2, 0, 0, 0, 0, 1}
 	b = append(b, netip.MustParseAddr(sender).AsSlice()...)
@@ -19,7 +19,7 @@ func ip4(src, dst string) []byte {
 	return append(b, netip.MustParseAddr(dst).AsSlice()...)
 }
 
-// What is about a host-only address stays with the local ports; all other frames take no notice.
+// Frames that involve a host-only address stay on local ports. Other frames are not affected.
 func TestHostOnly(t *testing.T) {
 	const service, container, beside = "169.254.64.53", "10.32.0.1", "169.254.128.0"
 	s := trio(Config{})

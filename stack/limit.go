@@ -2,28 +2,28 @@ package stack
 
 import "sync/atomic"
 
-// PortLimits keep what is behind one local port from taking all there is of the table and of everybody's attention. Zero is no
-// limit. What goes to known addresses and to known members of groups is not limited.
+// PortLimits keeps one local port from filling the MAC table or flooding the network. Zero means no limit. Frames for known addresses and
+// known group members are not limited.
 type PortLimits struct {
-	MACs       int32  // MACs learnt behind the port; frames from others are forwarded, and frames to those flooded
-	Broadcasts uint32 // frames a second that are for everybody, or for a MAC that is not known
-	Multicasts uint32 // frames a second for a group of which no members are known
+	MACs       int32  // MACs learnt per port; further sources are forwarded but not learnt
+	Broadcasts uint32 // frames per second to the broadcast address or unknown MACs
+	Multicasts uint32 // frames per second to groups without known members
 }
 
-// meter counts what a port flooded in the current second.
+// meter counts the frames that a port flooded in the current second.
 type meter [2]window
 
-// What a meter tells apart.
+// Indexes into a meter.
 const (
 	broadcasts = iota
 	multicasts
 )
 
-// window counts in one second: Stamp(32) | count(32).
+// window is a counter for one second: Stamp(32) | count(32).
 type window struct{ atomic.Uint64 }
 
-// take reports whether one more is within the limit. Seconds begin with the clock's, so that up to twice the limit may come at
-// once.
+// take counts a frame and reports whether it is within the limit. Windows are fixed, so a burst across a boundary may reach twice the
+// limit.
 func (w *window) take(now Stamp, limit uint32) bool {
 	for {
 		was := w.Load()
@@ -36,7 +36,7 @@ func (w *window) take(now Stamp, limit uint32) bool {
 	}
 }
 
-// meters are those of the ports so far, with a new one for the port that changes.
+// meters returns a copy of the current meters, with a fresh one for port p.
 func (s *Switch) meters(kinds []PortKind, p Port) []*meter {
 	if s.limits.Broadcasts == 0 && s.limits.Multicasts == 0 {
 		return nil
@@ -50,7 +50,7 @@ func (s *Switch) meters(kinds []PortKind, p Port) []*meter {
 	return next
 }
 
-// flood forwards to all ports of an outlet that a frame from this one may go to, if that is within its limits.
+// flood forwards a frame to the outlet's ports, or drops it if the ingress port has exceeded its limit.
 func (s *Switch) flood(to *outlet, p *plan, now Stamp, in Port, what int) Verdict {
 	limit := s.limits.Broadcasts
 	if what == multicasts {
@@ -62,7 +62,7 @@ func (s *Switch) flood(to *outlet, p *plan, now Stamp, in Port, what int) Verdic
 	return s.spread(to.from(in, p.kind(in)), Flood, DropNoPort)
 }
 
-// macsBehind is how many MACs are learnt behind a port of this kind; 0 is any number.
+// macsBehind returns the limit of learnt MACs for a port of this kind, or 0 for no limit.
 func (s *Switch) macsBehind(kind PortKind) int32 {
 	if kind == Local {
 		return s.limits.MACs

@@ -2,25 +2,25 @@ package stack
 
 import "encoding/binary"
 
-// messageKind sorts the messages of IGMP and MLD by what they mean to a switch.
+// messageKind classifies IGMP and MLD messages by their meaning for a switch.
 type messageKind uint8
 
 const (
-	msgOther        messageKind = iota // of no concern: group-specific queries, types we do not know
-	msgGeneralQuery                    // from now on every member answers within resp seconds
-	msgReport                          // one member of one group; others that hear it hold their tongue
-	msgLeave                           // a member leaves; nobody but a router may hear that
-	msgRecords                         // IGMPv3 or MLDv2 report: many groups, heard by all
-	msgRouter                          // none of the two but PIM: there is a router
+	msgOther        messageKind = iota // ignored: group-specific queries and unknown types
+	msgGeneralQuery                    // every member answers within resp seconds
+	msgReport                          // one member of one group; other members that hear it suppress their reports
+	msgLeave                           // a member leaves; only routers may receive it
+	msgRecords                         // IGMPv3 or MLDv2 report: many groups, no suppression
+	msgRouter                          // a PIM message, which reveals a router
 )
 
-// message is one IGMP or MLD message, checked whole.
+// message is a validated IGMP or MLD message.
 type message struct {
 	kind    messageKind
-	resp    Stamp     // of a general query: seconds hosts may take to answer, rounded up
-	group   groupAddr // of a report
-	records []byte    // of msgRecords: group records, count and lengths checked
-	width   int       // of msgRecords: bytes of an address
+	resp    Stamp     // msgGeneralQuery: maximum response time in seconds, rounded up
+	group   groupAddr // msgReport: the group
+	records []byte    // msgRecords: the group records, with count and lengths validated
+	width   int       // msgRecords: address length in bytes
 }
 
 // IGMP types: RFC 1112 appendix I, RFC 2236 section 2, RFC 3376 section 4.
@@ -32,7 +32,7 @@ const (
 	igmpReportV3 = 0x22
 )
 
-// parseIGMP reads an IGMP message; false means that it must not be trusted.
+// parseIGMP parses an IGMP message. It returns false if the message is malformed.
 //
 //	v1, v2  type (1) | response time (1) | checksum (2) | group (4)
 //	v3      query: then flags (1) | interval (1) | number of sources (2) | sources, 4 each
@@ -58,8 +58,8 @@ func parseIGMP(p *packet) (message, bool) {
 	return message{}, true
 }
 
-// parseIGMPQuery tells the versions apart by length (RFC 3376 section 7.1). A general query counts only when it went to all hosts and
-// from a querier that has an address: 0.0.0.0 is a switch asking for itself (RFC 4541 section 2.1.1 point 1b).
+// parseIGMPQuery distinguishes the versions by length (RFC 3376 section 7.1). A general query counts only if it goes to all hosts and has a
+// source address: 0.0.0.0 marks a switch's own query (RFC 4541 section 2.1.1 point 1b).
 func parseIGMPQuery(p *packet) (message, bool) {
 	b := p.body
 	tenths := uint32(b[1])
@@ -77,7 +77,7 @@ func parseIGMPQuery(p *packet) (message, bool) {
 		return message{}, ok
 	}
 	if len(b) > 8 && binary.BigEndian.Uint16(b[10:]) != 0 {
-		return message{}, false // sources of no group: hosts do not answer that
+		return message{}, false // sources without a group: hosts do not answer
 	}
 	allHosts := group4([]byte{224, 0, 0, 1})
 	if p.dst != allHosts || p.src == group4(make([]byte, 4)) {
@@ -98,7 +98,7 @@ func isMLD(icmpType byte) bool {
 	return icmpType >= mldQuery && icmpType <= mldDone || icmpType == mldReportV2
 }
 
-// parseMLD reads an MLD message; false means that it must not be trusted.
+// parseMLD parses an MLD message. It returns false if the message is malformed.
 //
 //	v1  type (1) | code (1) | checksum (2) | response time, ms (2) | - (2) | group (16)
 //	v2  query: then flags (1) | interval (1) | number of sources (2) | sources, 16 each
@@ -128,8 +128,8 @@ func parseMLD(p *packet) (message, bool) {
 	return message{}, true
 }
 
-// parseMLDQuery tells the versions apart by length (RFC 3810 section 8.1). A general query counts only when hosts must answer it:
-// to all nodes, from a link-local address, hop limit 1, with a Router Alert (sections 5.1.14 and 6.2).
+// parseMLDQuery distinguishes the versions by length (RFC 3810 section 8.1). A general query counts only if hosts must answer it: to all
+// nodes, from a link-local address, with hop limit 1 and a Router Alert (sections 5.1.14 and 6.2).
 func parseMLDQuery(p *packet) (message, bool) {
 	b := p.body
 	ms := uint32(binary.BigEndian.Uint16(b[4:]))
@@ -144,7 +144,7 @@ func parseMLDQuery(p *packet) (message, bool) {
 		return message{}, ok
 	}
 	if len(b) > 24 && binary.BigEndian.Uint16(b[26:]) != 0 {
-		return message{}, false // sources of no group: hosts do not answer that
+		return message{}, false // sources without a group: hosts do not answer
 	}
 	allNodes := groupAddr{0: 0xff, 1: 0x02, 15: 1}
 	linkLocal := p.src[0] == 0xfe && p.src[1]&0xc0 == 0x80
@@ -154,8 +154,8 @@ func parseMLDQuery(p *packet) (message, bool) {
 	return message{kind: msgGeneralQuery, resp: Stamp(ms+999) / 1000}, true
 }
 
-// expandFloat gives the value of a response code: itself, or with the top bit set a float of 3 bits of exponent and some of mantissa
-// (RFC 3376 section 4.1.1, RFC 3810 section 5.1.3).
+// expandFloat decodes a maximum response code. If its top bit is set, the code is a float with a 3-bit exponent (RFC 3376 section 4.1.1,
+// RFC 3810 section 5.1.3).
 func expandFloat(code uint32, mantissaBits int) uint32 {
 	if code>>(mantissaBits+3) == 0 {
 		return code
@@ -173,7 +173,7 @@ const (
 	recordAllow     = 5
 )
 
-// recordLen is the length of the record in front, 0 when it is cut short. Addresses are 4 or 16 bytes wide.
+// recordLen returns the length of the first record in b, or 0 if it is truncated. width is the address length, 4 or 16.
 //
 //	type (1) | auxiliary length in words (1) | number of sources (2) | group (w) | sources (w each) | auxiliary
 func recordLen(b []byte, width int) int {
@@ -187,7 +187,7 @@ func recordLen(b []byte, width int) int {
 	return n
 }
 
-// cutRecords gives so many records without what lies behind them; false means that they are not all there, or not for groups.
+// cutRecords returns the first count records of b. It returns false if one is truncated or does not name a multicast group.
 func cutRecords(b []byte, count, width int) ([]byte, bool) {
 	rest := b
 	for range count {
@@ -203,7 +203,7 @@ func cutRecords(b []byte, count, width int) ([]byte, bool) {
 	return b[:len(b)-len(rest)], true
 }
 
-// joined lists the groups whose records tell of a member.
+// joined returns the groups whose records announce a member.
 func (m *message) joined() []groupAddr {
 	var out []groupAddr
 	for b := m.records; len(b) > 0; b = b[recordLen(b, m.width):] {
@@ -215,8 +215,8 @@ func (m *message) joined() []groupAddr {
 	return out
 }
 
-// joins says whether the record in front tells of a member: one that wants all but some sources, or some at all. Which sources
-// is not followed; a member gets everything sent to the group.
+// joins reports whether the first record in b announces a member: it is in exclude mode, or includes at least one source. Sources are not
+// tracked, so a member receives everything sent to the group.
 func joins(b []byte) bool {
 	switch b[0] {
 	case recordIsExclude, recordToExclude:

@@ -2,24 +2,23 @@ package stack
 
 import "encoding/binary"
 
-// Offsets and numbers of TCP's header (RFC 9293, sections 3.1 and 3.2), in bytes.
+// Offsets and values in the TCP header (RFC 9293, sections 3.1 and 3.2).
 const (
 	tcpLen       = 20
 	tcpFlags     = 13
 	tcpSYN       = 2
 	tcpSum       = 16
-	tcpEnd       = 0 // an option that ends the list
-	tcpNothing   = 1 // an option of one byte
+	tcpEnd       = 0 // End of Option List
+	tcpNothing   = 1 // No-Operation, one byte long
 	tcpMSS       = 2
 	tcpMSSLen    = 4
-	fixedHeaders = tcpLen // what the MSS does not count, beside the IP header (RFC 6691)
+	fixedHeaders = tcpLen // the MSS excludes this and the IP header (RFC 6691)
 )
 
-// OpensTCP tells whether a frame holds the first packet of a TCP connection, or the answer to it.
+// OpensTCP reports whether a frame holds a TCP SYN or SYN-ACK.
 func OpensTCP(f Frame) bool { return synOf(f) != nil }
 
-// synOf is the TCP header of a SYN with all that follows, nil of another frame. Of IPv6 packets with extension headers it
-// knows nothing.
+// synOf returns a SYN segment from its TCP header on, or nil for other frames. It does not look behind IPv6 extension headers.
 func synOf(f Frame) []byte {
 	p := f.Payload()
 	at := 0
@@ -45,8 +44,8 @@ func synOf(f Frame) []byte {
 	return p[at:]
 }
 
-// ClampMSS lowers the largest segment that the sender of a SYN says it takes to what fits packets of mtu bytes, in place, and
-// tells whether it did. TCP's checksum must be complete, and stays so.
+// ClampMSS lowers the MSS option of a SYN in place, to fit packets of mtu bytes, and reports whether it changed the frame. The TCP checksum
+// must be complete; ClampMSS updates it.
 func ClampMSS(f Frame, mtu int) bool {
 	h := synOf(f)
 	if h == nil {
@@ -74,7 +73,7 @@ func ClampMSS(f Frame, mtu int) bool {
 	return false
 }
 
-// lower replaces the 16 bits at an offset of a TCP header by a smaller value, and the checksum (RFC 1624, equation 3).
+// lower reduces the 16-bit value at an offset in a TCP header to at most to, and updates the checksum (RFC 1624, equation 3).
 func lower(h []byte, at, to int) bool {
 	was := binary.BigEndian.Uint16(h[at:])
 	if to <= 0 || int(was) <= to {
@@ -82,7 +81,7 @@ func lower(h []byte, at, to int) bool {
 	}
 	binary.BigEndian.PutUint16(h[at:], uint16(to))
 	old, fresh := was, uint16(to)
-	if at%2 == 1 { // the sum is of 16 bits from even offsets on
+	if at%2 == 1 { // the checksum adds 16-bit words at even offsets
 		old, fresh = old<<8|old>>8, fresh<<8|fresh>>8
 	}
 	sum := uint32(^binary.BigEndian.Uint16(h[tcpSum:])) + uint32(^old) + uint32(fresh)

@@ -18,7 +18,7 @@ func syn(v6 bool, options ...byte) Frame {
 	return f
 }
 
-// tcpSumOf is the checksum that a TCP packet should have, 0 if that it has is right.
+// tcpSumOf computes the checksum over a TCP packet. It returns 0 if the packet's checksum is correct.
 func tcpSumOf(f Frame, ip int) uint16 {
 	p := f.Payload()
 	addresses := p[12:20]
@@ -37,7 +37,7 @@ func TestClampMSS(t *testing.T) {
 		what    string
 		v6      bool
 		options []byte
-		at      int // of the value, in the options; 0: there is none
+		at      int // offset of the value in the options; 0 if there is none
 		mtu     int
 		want    uint16
 	}{
@@ -90,7 +90,7 @@ func TestOpensTCP(t *testing.T) {
 	}
 }
 
-// Whatever comes, the length of the frame stays, and a checksum that was right is right.
+// For any input, the frame keeps its length and a correct checksum stays correct.
 func FuzzClampMSS(f *testing.F) {
 	f.Add([]byte(syn(false, 2, 4, 5, 0xb4)), 1300)
 	f.Add([]byte(syn(true, 1, 2, 4, 5, 0xb4, 0, 0, 0)), 1300)

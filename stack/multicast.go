@@ -2,16 +2,16 @@ package stack
 
 import "maps"
 
-// route is how a frame to a group travels.
+// route says where a multicast frame goes.
 type route uint8
 
 const (
-	routeMembers route = iota // data: to the members of its group
+	routeMembers route = iota // data: to the group's members
 	routeAll                  // to every port
-	routeRouters              // to the local routers and all peers, who do the same
+	routeRouters              // to local routers, and to all peers for their routers
 )
 
-// multicast decides on a frame for a group address: to those who want it as far as that is known, else to all.
+// multicast decides on a frame for a group address. It forwards to the group's members if they are known, and floods otherwise.
 func (s *Switch) multicast(p *plan, now Stamp, f Frame, in Port) Verdict {
 	kind := p.kind(in)
 	if f.dstBits() == macBroadcast {
@@ -40,9 +40,9 @@ func (s *Switch) multicast(p *plan, now Stamp, f Frame, in Port) Verdict {
 	return s.flood(p.groups, p, now, in, multicasts)
 }
 
-// control learns from a packet that is about multicast itself and says how the packet travels. Reports of IGMPv1, IGMPv2 and MLDv1 must
-// not reach other members: they would keep silent and stay unknown (RFC 4541 section 2.1.1 point 1). Peers have to hear all of
-// them, since each knows members on its own. Version 3 and MLDv2 reports silence nobody.
+// control learns from IGMP, MLD and PIM packets and returns a packet's route. IGMPv1, IGMPv2 and MLDv1 reports must not reach other
+// members, which would suppress their own reports and stay unknown (RFC 4541 section 2.1.1 point 1). All peers must receive them, since
+// each tracks members itself. IGMPv3 and MLDv2 have no report suppression.
 func (s *Switch) control(now Stamp, key segmentKey, pkt *packet, in Port) route {
 	var m message
 	ok := true
@@ -70,8 +70,8 @@ func (s *Switch) control(now Stamp, key segmentKey, pkt *packet, in Port) route 
 	return routeAll
 }
 
-// observe takes in a message. Leaves change nothing: a member that left is forgotten when it no longer answers queries, which is
-// late but never too early, and a forged leave does no harm.
+// observe updates the snooping state from a message. It ignores leaves: a member expires when it stops answering queries. That is late but
+// never too early, and makes a forged leave harmless.
 func (s *Switch) observe(now Stamp, key segmentKey, m *message, in Port) {
 	if m.kind == msgOther || m.kind == msgLeave {
 		return
@@ -80,7 +80,7 @@ func (s *Switch) observe(now Stamp, key segmentKey, m *message, in Port) {
 	defer s.mu.Unlock()
 	p := s.plan.Load()
 	if p.kind(in) == 0 {
-		return // removed while we were on the way here
+		return // the port was removed concurrently
 	}
 	switch m.kind {
 	case msgGeneralQuery:
@@ -98,7 +98,7 @@ func (s *Switch) observe(now Stamp, key segmentKey, m *message, in Port) {
 	}
 }
 
-// join takes in that there are members behind a port. Groups of link scope are flooded anyway and take no room.
+// join records group members behind a port. It skips link-scope groups, which are always flooded.
 func (s *Switch) join(now Stamp, key segmentKey, groups []groupAddr, in Port) {
 	var news []groupAddr
 	var d *domain
@@ -129,7 +129,7 @@ func (s *Switch) join(now Stamp, key segmentKey, groups []groupAddr, in Port) {
 	}
 }
 
-// publish gives readers a domain, laid out anew; nil takes it away.
+// publish replaces a domain in the plan. A nil domain removes it.
 func (s *Switch) publish(key segmentKey, d *domain) {
 	next := *s.plan.Load()
 	next.segments = maps.Clone(next.segments)
@@ -141,7 +141,7 @@ func (s *Switch) publish(key segmentKey, d *domain) {
 	s.plan.Store(&next)
 }
 
-// publishGroup gives readers one group of a domain anew, and the rest as it was: joining is the most frequent change.
+// publishGroup replaces one group of a domain in the plan. It is cheaper than publish, and joins are the most frequent change.
 func (s *Switch) publishGroup(key segmentKey, d *domain, g groupAddr) {
 	old := s.plan.Load().segments[key]
 	if old == nil {

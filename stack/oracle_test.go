@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// oracle is the switch as one would write it with no thought of speed: maps, and every set worked out for each frame. It is told what a
-// frame means and never sees its bytes, so the parsers are checked as well.
+// oracle is a naive reference switch: it uses maps and computes every set for each frame. It receives a frame's meaning rather than its
+// bytes, so the comparison also checks the parsers.
 type oracle struct {
 	capacity, maxGroups int
 	maxAge              int
@@ -23,7 +23,7 @@ type oracle struct {
 	counted             Counters
 }
 
-// oracleFlood is what is limited: floods of one kind from a port in a second.
+// oracleFlood is the key of a flood limit: kind, port and second.
 type oracleFlood struct {
 	in        Port
 	now       int
@@ -113,7 +113,7 @@ func (o *oracle) learn(src MAC, in Port, now int) {
 	o.macs[src] = Entry{MAC: src, Port: in, Seen: Stamp(now)}
 }
 
-// reach lists the ports a frame may go to, of those that are wanted.
+// reach returns the wanted ports that a frame from port in may go to.
 func (o *oracle) reach(in Port, wanted func(Port) bool) []Port {
 	var out []Port
 	for p, kind := range o.ports {
@@ -125,7 +125,7 @@ func (o *oracle) reach(in Port, wanted func(Port) bool) []Port {
 	return out
 }
 
-// meaning is a frame as the oracle is told of it.
+// meaning describes a frame for the oracle.
 type meaning struct {
 	what   string // "unicast", "broadcast", "query", "report", "records", "leave", "pim", "bad", "data"
 	dst    MAC
@@ -248,7 +248,7 @@ func (o *oracle) join(d *oracleDomain, g groupAddr, in Port, now int) {
 	d.members[g][in] = now + 260
 }
 
-// drawFrame makes a frame and what it means.
+// drawFrame returns a random frame with its meaning.
 func drawFrame(t *rapid.T) ([]byte, meaning) {
 	station := rapid.IntRange(0, 12)
 	m := meaning{
@@ -379,7 +379,7 @@ func TestDecideEqualsOracle(t *testing.T) {
 	})
 }
 
-// agree compares what the two know.
+// agree compares the state of the switch and the oracle.
 func agree(t *rapid.T, s *Switch, o *oracle) {
 	if err := s.Check(); err != nil {
 		t.Fatal(err)

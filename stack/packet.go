@@ -6,7 +6,7 @@ import (
 	"net/netip"
 )
 
-// groupAddr is a multicast address: IPv6, or IPv4 mapped into it.
+// groupAddr is an IPv6 or IPv4-mapped multicast address.
 type groupAddr [16]byte
 
 func (g groupAddr) String() string { return netip.AddrFrom16(g).Unmap().String() }
@@ -17,10 +17,10 @@ func group4(b []byte) groupAddr {
 	return g
 }
 
-// is4 tells the families apart.
+// is4 reports whether the address is IPv4.
 func (g groupAddr) is4() bool { return g[0] == 0 }
 
-// readGroup reads an address of 4 or 16 bytes; false means that it is not multicast: 224.0.0.0/4 (RFC 1112), ff00::/8 (RFC 4291).
+// readGroup reads an address of 4 or 16 bytes. It reports whether that is multicast: 224.0.0.0/4 (RFC 1112) or ff00::/8 (RFC 4291).
 func readGroup(b []byte, width int) (groupAddr, bool) {
 	if width == 4 {
 		return group4(b), b[0]>>4 == 0xe
@@ -28,8 +28,8 @@ func readGroup(b []byte, width int) (groupAddr, bool) {
 	return groupAddr(b[:16]), b[0] == 0xff
 }
 
-// isLinkScope says whether the group is one that is always flooded, because hosts need not report it (RFC 4541 section 2.1.2 point
-// 2 and section 3): 224.0.0.0/24, and IPv6 of link scope or less, which has the solicited-node addresses in it.
+// isLinkScope reports whether the group is in 224.0.0.0/24, or is IPv6 with link scope or less, which includes solicited-node addresses.
+// Hosts need not report such groups, so they are always flooded (RFC 4541 section 2.1.2 point 2 and section 3).
 func (g groupAddr) isLinkScope() bool {
 	if g.is4() {
 		return g[12] == 224 && g[13] == 0 && g[14] == 0
@@ -37,7 +37,7 @@ func (g groupAddr) isLinkScope() bool {
 	return g[1]&0xf <= 2
 }
 
-// segmentKey is a VLAN and an address family: a querier speaks for one of these.
+// segmentKey is a VLAN and an address family, which is the scope of one querier.
 type segmentKey uint32
 
 func newSegmentKey(v VLAN, g groupAddr) segmentKey {
@@ -47,7 +47,7 @@ func newSegmentKey(v VLAN, g groupAddr) segmentKey {
 	return segmentKey(v)<<1 | 1
 }
 
-// String shows the key for people.
+// String formats the key for error messages.
 func (k segmentKey) String() string {
 	return fmt.Sprintf("vlan %d.%d ipv%d", k>>13, k>>1&0xfff, 4+2*(k&1))
 }
@@ -60,19 +60,19 @@ const (
 	protoPIM      = 103
 )
 
-// packet is what snooping needs of an IP packet to a group.
+// packet holds the fields of a multicast IP packet that snooping needs.
 type packet struct {
 	dst      groupAddr
 	src      groupAddr
 	proto    uint8
 	hopLimit uint8
-	whole    bool   // neither a fragment nor longer than the frame
+	whole    bool   // not a fragment and not truncated
 	alert    bool   // IPv6: carries the Router Alert option for MLD (RFC 2711)
-	body     []byte // behind the header and, for IPv6, the hop-by-hop options
+	body     []byte // after the header and, for IPv6, the hop-by-hop options
 }
 
-// parsePacket reads the IP header of a frame to a group. It is false for everything that is not IP for a group whose MAC the
-// frame has (RFC 1112 section 6.4, RFC 2464 section 7); such frames are flooded.
+// parsePacket parses the IP header of a multicast frame. ok is false unless the frame holds an IP packet whose group maps to the
+// destination MAC (RFC 1112 section 6.4, RFC 2464 section 7). Other frames are flooded.
 func parsePacket(f Frame) (p packet, vlan VLAN, ok bool) {
 	etherType, vlan, off := f.header()
 	if off == 0 {
@@ -88,7 +88,7 @@ func parsePacket(f Frame) (p packet, vlan VLAN, ok bool) {
 	return p, vlan, ok
 }
 
-// parse4 reads an IPv4 header (RFC 791 section 3.1) and says whether there is one, to a group.
+// parse4 parses an IPv4 header (RFC 791 section 3.1) and reports whether it is valid and addressed to a group.
 func (p *packet) parse4(b []byte) bool {
 	if len(b) < 20 || b[0]>>4 != 4 {
 		return false
@@ -110,8 +110,8 @@ func (p *packet) parse4(b []byte) bool {
 	return ok
 }
 
-// parse6 reads an IPv6 header (RFC 8200 section 3) and hop-by-hop options, and says whether there is one, to a group. Behind other
-// extension headers it does not look: MLD has none (RFC 3810 section 5).
+// parse6 parses an IPv6 header (RFC 8200 section 3) with hop-by-hop options, and reports whether it is valid and addressed to a group. It
+// does not look behind other extension headers, since MLD has none (RFC 3810 section 5).
 func (p *packet) parse6(b []byte) bool {
 	const header = 40
 	if len(b) < header || b[0]>>4 != 6 {
@@ -130,7 +130,7 @@ func (p *packet) parse6(b []byte) bool {
 	return ok
 }
 
-// hopByHop steps over the options (RFC 8200 section 4.3) and notes a Router Alert. Options that do not add up end the reading.
+// hopByHop skips the hop-by-hop options (RFC 8200 section 4.3) and records a Router Alert. Malformed options clear p.whole.
 //
 //	next header (1) | length in 8 bytes, less one (1) | options: type (1), length (1), value ...
 func (p *packet) hopByHop() {
@@ -159,8 +159,7 @@ func (p *packet) hopByHop() {
 	p.proto, p.body = b[0], b[8+8*int(b[1]):]
 }
 
-// checksum is the Internet checksum (RFC 1071) of bytes, continued from a sum. Over a message with its own checksum in it the
-// result is 0.
+// checksum returns the Internet checksum (RFC 1071) of b, starting from sum. It is 0 for a message that includes its correct checksum.
 func checksum(sum uint32, b []byte) uint16 {
 	for ; len(b) >= 2; b = b[2:] {
 		sum += uint32(binary.BigEndian.Uint16(b))
@@ -174,7 +173,7 @@ func checksum(sum uint32, b []byte) uint16 {
 	return ^uint16(sum)
 }
 
-// pseudoSum is the unfolded sum of the IPv6 pseudo-header (RFC 8200 section 8.1).
+// pseudoSum returns the unfolded sum of the IPv6 pseudo-header (RFC 8200 section 8.1).
 func (p *packet) pseudoSum(length int) uint32 {
 	sum := uint32(length)>>16 + uint32(length)&0xffff + protoICMPv6
 	for i := 0; i < 16; i += 2 {

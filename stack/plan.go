@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// PortSet is an immutable list of ports, each once, in no particular order. Local and remote ones are kept apart because what
-// follows differs: a write to a TAP, or sealing for a peer. The slices must not be written to. A nil set is empty.
+// PortSet is an immutable, unordered set of ports. It separates local from remote ports, because the caller writes to a TAP for one kind
+// and encrypts for the other. Callers must not modify the slices. A nil set is empty.
 type PortSet struct {
 	local, remote []Port
 }
 
-// Local gives the local ports.
+// Local returns the local ports.
 func (s *PortSet) Local() []Port {
 	if s == nil {
 		return nil
@@ -20,7 +20,7 @@ func (s *PortSet) Local() []Port {
 	return s.local
 }
 
-// Remote gives the ports that lead to peers.
+// Remote returns the ports that lead to peers.
 func (s *PortSet) Remote() []Port {
 	if s == nil {
 		return nil
@@ -28,7 +28,7 @@ func (s *PortSet) Remote() []Port {
 	return s.remote
 }
 
-// Len is the number of ports.
+// Len returns the number of ports.
 func (s *PortSet) Len() int {
 	if s == nil {
 		return 0
@@ -36,7 +36,7 @@ func (s *PortSet) Len() int {
 	return len(s.local) + len(s.remote)
 }
 
-// All walks the local ports, then the remote ones.
+// All iterates over the local ports, then the remote ones.
 func (s *PortSet) All() iter.Seq[Port] {
 	return func(yield func(Port) bool) {
 		for _, p := range s.Local() {
@@ -52,24 +52,24 @@ func (s *PortSet) All() iter.Seq[Port] {
 	}
 }
 
-// Contains says whether a port is in the set.
+// Contains reports whether p is in the set.
 func (s *PortSet) Contains(p Port) bool {
 	return slices.Contains(s.Local(), p) || slices.Contains(s.Remote(), p)
 }
 
-// outlet is a set of ports as seen from every port a frame may come from, made once, so that Decide only picks. The local ports
-// are laid down twice in a row; "all but the i-th" is then one stretch of that, and n sets cost the memory of two.
+// outlet precomputes a set of egress ports for every possible ingress port, so that Decide only has to select one. The local ports are
+// stored twice in a row. "All but the i-th" is then a subslice, and n sets need the memory of two.
 //
 //	locals a b c d a b c d
 //	           └─from c─┘     = d a b
 type outlet struct {
-	locals []Port    // sorted, the first half of the double row
-	inward PortSet   // from a remote port: the local ones
-	whole  PortSet   // from a local port that is not in the set: all
-	others []PortSet // from locals[i]: all but itself
+	locals []Port    // sorted; the first half of the doubled row
+	inward PortSet   // for a remote ingress port: the local ports
+	whole  PortSet   // for a local ingress port outside the set: all ports
+	others []PortSet // for ingress port locals[i]: all other ports
 }
 
-// newOutlet takes the sorted ports of either kind; it keeps remotes, which must not change any more.
+// newOutlet builds an outlet from sorted ports. It retains remotes, which the caller must not modify afterwards.
 func newOutlet(locals, remotes []Port) *outlet {
 	n := len(locals)
 	row := slices.Concat(locals, locals)
@@ -85,7 +85,7 @@ func newOutlet(locals, remotes []Port) *outlet {
 	return o
 }
 
-// from gives the ports for a frame that came in at a port of this kind.
+// from returns the egress ports for a frame that arrived on port in.
 func (o *outlet) from(in Port, kind PortKind) *PortSet {
 	if kind == Remote {
 		return &o.inward
@@ -96,22 +96,22 @@ func (o *outlet) from(in Port, kind PortKind) *PortSet {
 	return &o.whole
 }
 
-// plan is all that Decide reads besides the MAC table. It is never changed, only replaced.
+// plan is everything that Decide reads except the MAC table. It is immutable.
 type plan struct {
-	kinds    []PortKind    // by port; 0 = no such port
+	kinds    []PortKind    // by port; 0 if there is no such port
 	bypassed map[Port]bool // see Switch.Bypass
 	flood    *outlet
-	groups   *outlet  // flood without what is bypassed
+	groups   *outlet  // flood without the bypassed ports
 	nearby   *outlet  // the local ports only
-	meters   []*meter // by port; nil, or shorter, where nothing is limited
+	meters   []*meter // by port; nil or absent where there is no limit
 	segments map[segmentKey]*segment
 }
 
-// segment is what is known of multicast on one VLAN in one address family.
+// segment is the multicast state of one VLAN and address family.
 type segment struct {
-	until   Stamp                 // groups may be relied on before, not from then on
-	groups  map[groupAddr]*outlet // those that have members; what is not in here is flooded
-	reports *outlet               // where reports go; nil: no router is known, so everywhere
+	until   Stamp                 // groups is valid before this time
+	groups  map[groupAddr]*outlet // groups with members; others are flooded
+	reports *outlet               // egress for reports; nil if no router is known, and they are flooded
 }
 
 func (p *plan) kind(port Port) PortKind {
@@ -121,7 +121,7 @@ func (p *plan) kind(port Port) PortKind {
 	return p.kinds[port]
 }
 
-// newPlan lays out the ports, without segments.
+// newPlan builds a plan for these ports, without multicast state.
 func newPlan(kinds []PortKind, bypassed map[Port]bool) *plan {
 	var locals, remotes, rest []Port
 	for i, k := range kinds {
@@ -141,7 +141,7 @@ func newPlan(kinds []PortKind, bypassed map[Port]bool) *plan {
 	}
 }
 
-// pick makes an outlet of the ports for frames to groups that keep says belong in it.
+// pick returns an outlet of the ports that receive multicast and satisfy keep.
 func (p *plan) pick(keep func(Port, PortKind) bool) *outlet {
 	var locals, remotes []Port
 	for _, port := range p.flood.locals {
@@ -157,7 +157,7 @@ func (p *plan) pick(keep func(Port, PortKind) bool) *outlet {
 	return newOutlet(locals, remotes)
 }
 
-// check tells a broken invariant.
+// check verifies the plan's invariants.
 func (p *plan) check() error {
 	for port := range p.bypassed {
 		if p.kind(port) != Remote || p.groups.whole.Contains(port) {

@@ -9,42 +9,43 @@ import (
 	"sync/atomic"
 )
 
-// SegmentID numbers the Ethernets that share hosts and peers and nothing else. 0 is the common one, a Switch by itself.
+// SegmentID identifies one of the isolated Ethernets that share hosts and peers. Segment 0 is the default network; its Switch is not part
+// of Segments.
 type SegmentID uint16
 
-// LastSegment is the highest number, as of VLANs (IEEE 802.1Q, table 9-2).
+// LastSegment is the highest ID, the same as for VLANs (IEEE 802.1Q, table 9-2).
 const LastSegment SegmentID = 4094
 
-// Segments has a Switch for each segment above 0 that something on this host is in. What a segment's switch does not know, its
-// verdicts cannot name: a frame never leaves its segment, whatever its bytes say.
+// Segments holds a Switch for each segment above 0 that has a local port. A switch knows only its own segment's ports, so a frame cannot
+// leave its segment, whatever it contains.
 //
 //	local ports    in one segment each
-//	remote ports   in all of them: the peers that know segments
+//	remote ports   in all segments: the peers that support them
 //
-// All methods may be called from any goroutine at any time.
+// All methods are safe for concurrent use.
 type Segments struct {
 	cfg Config
 	own netip.Prefix
 
-	table atomic.Pointer[[]*Switch] // by number; nil where nothing is
+	table atomic.Pointer[[]*Switch] // by ID; nil for unused segments
 
-	mu      sync.Mutex // held to change what follows, and the table
+	mu      sync.Mutex // guards the fields below, and replacing table
 	members map[SegmentID]int
-	peers   map[Port]bool // and whether they are bypassed
-	past    Counters      // of switches that went
+	peers   map[Port]bool // true if bypassed
+	past    Counters      // of removed switches
 }
 
-// NewSegments has none at first. cfg is each switch's; of them are as many as there are segments in use.
+// NewSegments returns an empty set of segments. cfg configures the switch of each segment.
 func NewSegments(cfg Config) *Segments {
 	s := &Segments{cfg: cfg, members: map[SegmentID]int{}, peers: map[Port]bool{}}
 	s.table.Store(&[]*Switch{})
 	return s
 }
 
-// HostOnly is Switch.HostOnly for every segment. It is called before the first AddLocal.
+// HostOnly is Switch.HostOnly for every segment. It must be called before the first AddLocal.
 func (s *Segments) HostOnly(p netip.Prefix) { s.own = p }
 
-// Of is the switch of a segment; nil: nothing on this host is in it.
+// Of returns the switch of a segment, or nil if the segment has no local port.
 func (s *Segments) Of(id SegmentID) *Switch {
 	if t := *s.table.Load(); int(id) < len(t) {
 		return t[id]
@@ -52,14 +53,14 @@ func (s *Segments) Of(id SegmentID) *Switch {
 	return nil
 }
 
-// InUse lists the segments that something on this host is in.
+// InUse returns the segments that have local ports, sorted.
 func (s *Segments) InUse() []SegmentID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Sorted(maps.Keys(s.members))
 }
 
-// AddLocal puts a new port of this host into a segment, and returns its switch. The caller sees to it that no port is in two.
+// AddLocal adds a local port to a segment and returns the segment's switch. The caller must not add a port to two segments.
 func (s *Segments) AddLocal(id SegmentID, p Port) *Switch {
 	if id == 0 || id > LastSegment {
 		panic(fmt.Sprintf("stack: add port %d to segment %d", p, id))
@@ -81,7 +82,7 @@ func (s *Segments) AddLocal(id SegmentID, p Port) *Switch {
 	return sw
 }
 
-// RemoveLocal takes a port that AddLocal added out of its segment. With the last one goes what was known of the segment.
+// RemoveLocal removes a port that AddLocal added. Removing the last one discards the segment's switch.
 func (s *Segments) RemoveLocal(id SegmentID, p Port) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +107,7 @@ func (s *Segments) set(id SegmentID, sw *Switch) {
 	s.table.Store(&next)
 }
 
-// AddPeer makes a peer's port one of every segment, bypassed or not (Switch.Bypass). Adding one that is there changes nothing.
+// AddPeer adds a peer's port to every segment; see Switch.Bypass for bypassed. It does nothing if the port exists.
 func (s *Segments) AddPeer(p Port, bypassed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +121,7 @@ func (s *Segments) AddPeer(p Port, bypassed bool) {
 	}
 }
 
-// RemovePeer takes a peer out of every segment.
+// RemovePeer removes a peer's port from every segment.
 func (s *Segments) RemovePeer(p Port) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +153,7 @@ func (s *Segments) Age(now Stamp) {
 	}
 }
 
-// Counters sums those of all segments, of those that went as well.
+// Counters returns the sum of all segments' counters, including removed segments.
 func (s *Segments) Counters() Counters {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,8 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// oracleSegments is a network with segments as one would write it with no thought of anything but what it is to do: every segment is
-// a switch of its own, and each has all peers.
+// oracleSegments is a naive reference for Segments: every segment is a separate switch with all peers.
 type oracleSegments struct {
 	each  map[SegmentID]*oracle
 	where map[Port]SegmentID // of local ports
@@ -45,8 +44,7 @@ func (o *oracleSegments) leave(p Port) {
 	delete(o.each, id)
 }
 
-// Each segment switches as if it were alone: no frame, address or membership of one shows in another, whatever the frame says of
-// itself, VLAN tags included.
+// Each segment switches in isolation. No frame, address or membership leaks into another, whatever the frame contains, VLAN tags included.
 func TestSegmentsEqualOracle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		o := &oracleSegments{each: map[SegmentID]*oracle{}, where: map[Port]SegmentID{}, peers: map[Port]bool{}}
@@ -100,7 +98,7 @@ func TestSegmentsEqualOracle(t *testing.T) {
 					in := rapid.OneOf(drawLocal, drawPeer).Draw(t, "in")
 					id := o.where[in]
 					if in > 10 {
-						id = drawSegment.Draw(t, "segment") // a peer says which
+						id = drawSegment.Draw(t, "segment") // chosen by the peer
 					}
 					f, m := drawFrame(t)
 					sw := s.Of(id)
@@ -129,11 +127,11 @@ func TestSegmentsEqualOracle(t *testing.T) {
 	})
 }
 
-// What the frames of a segment did is counted when the segment is gone.
+// A segment's counters survive its removal.
 func TestSegmentsKeepCounters(t *testing.T) {
 	s := NewSegments(Config{})
 	sw := s.AddLocal(7, 1)
-	sw.Decide(1, frameOf(number(2), number(1), EtherTypeIPv4), 1) // to nobody
+	sw.Decide(1, frameOf(number(2), number(1), EtherTypeIPv4), 1) // dropped: there is no other port
 	s.RemoveLocal(7, 1)
 	if s.Of(7) != nil || s.Counters().Drops[DropNoPort] != 1 {
 		t.Fatalf("%v, %+v", s.Of(7), s.Counters())

@@ -5,39 +5,39 @@ import (
 	"maps"
 )
 
-// Times of IGMP and MLD with their default variables (RFC 3376 section 8, RFC 3810 section 9), in seconds.
+// Timeouts of IGMP and MLD with default settings (RFC 3376 section 8, RFC 3810 section 9), in seconds.
 const (
-	querierPresent = 255 // 2 queries of 125 s apart and half a response interval: then the querier is gone
-	memberPresent  = 260 // 2 queries of 125 s apart and a whole response interval: then the member is gone
-	routerPresent  = 255 // for a port that a query or PIM came from
+	querierPresent = 255 // two query intervals of 125 s and half a response interval
+	memberPresent  = 260 // two query intervals of 125 s and a whole response interval
+	routerPresent  = 255 // for a port on which a query or PIM arrived
 )
 
-// maxSegments bounds how many VLANs and families are followed; frames of others are flooded.
+// maxSegments limits the tracked pairs of VLAN and family. Multicast in others is flooded.
 const maxSegments = 256
 
-// snooper is what the writers know of multicast; the switch's mutex guards it. Readers have it as plan.segments.
+// snooper is the writers' multicast state, guarded by Switch.mu. Readers use the copy in plan.segments.
 type snooper struct {
 	domains   map[segmentKey]*domain
 	groups    int // in all domains
 	maxGroups int
 }
 
-// domain is one VLAN in one family. Of each port it is known, or not, who is a member behind it:
+// domain is the multicast state of one VLAN and family. A port is "sure" once all members behind it are known:
 //
 //	         general query            Age, response time over
 //	unsure ─────────────────► asked ──────────────────────────► sure
 //	   ▲                                                         │
 //	   └──── querier silent for 255 s, or the port is new ───────┘
 //
-// Ports that are not sure get every group, as router ports do. Groups without a member are flooded.
+// Ports that are not sure receive every group, like router ports. Groups without members are flooded.
 type domain struct {
-	until   Stamp                        // the querier counts as present before
-	sure    map[Port]portState           // unsure ports are not in it
-	routers map[Port]Stamp               // when they cease to be
-	groups  map[groupAddr]map[Port]Stamp // members, and when they cease to be
+	until   Stamp                        // the querier is present before this time
+	sure    map[Port]portState           // omits unsure ports
+	routers map[Port]Stamp               // expiry by router port
+	groups  map[groupAddr]map[Port]Stamp // expiry by group and member port
 }
 
-// portState is asked or, once Age has come by after sureAt, sure.
+// portState is the state of a port that was asked. The first Age at or after sureAt makes it sure.
 type portState struct {
 	sureAt Stamp
 	sure   bool
@@ -47,7 +47,7 @@ func newSnooper(maxGroups int) snooper {
 	return snooper{domains: map[segmentKey]*domain{}, maxGroups: maxGroups}
 }
 
-// domain gives the domain for a key, a new one if there is room, else nil.
+// domain returns the domain for a key, creating it if needed. It returns nil if the limit is reached.
 func (n *snooper) domain(key segmentKey) *domain {
 	d := n.domains[key]
 	if d == nil && len(n.domains) < maxSegments {
@@ -57,7 +57,7 @@ func (n *snooper) domain(key segmentKey) *domain {
 	return d
 }
 
-// forget drops all that is known of a port.
+// forget removes all state of a port.
 func (n *snooper) forget(p Port) {
 	for _, d := range n.domains {
 		delete(d.sure, p)
@@ -77,7 +77,7 @@ func (n *snooper) prune(d *domain, g groupAddr) {
 	}
 }
 
-// join notes a member. The first result tells that readers have to know, the second that there was no room.
+// join records a member. changed reports that the plan must be republished, refused that the group limit is reached.
 func (n *snooper) join(d *domain, g groupAddr, in Port, now Stamp) (changed, refused bool) {
 	members := d.groups[g]
 	if members == nil {
@@ -93,14 +93,14 @@ func (n *snooper) join(d *domain, g groupAddr, in Port, now Stamp) (changed, ref
 	return !known, false
 }
 
-// query notes a general query: it will be answered on every port. It tells whether readers have to know.
+// query records a general query, which members on every port will answer. It reports whether the plan must be republished.
 func (d *domain) query(p *plan, in Port, now, resp Stamp) bool {
 	if now >= d.until {
 		clear(d.sure)
 	}
 	for port := range p.flood.whole.All() {
 		if _, asked := d.sure[port]; !asked {
-			// The stamps are coarse: a second more, so that the time has passed for certain.
+			// Add a second, because stamps are truncated to seconds.
 			d.sure[port] = portState{sureAt: now + max(resp, 1) + 1}
 		}
 	}
@@ -110,20 +110,20 @@ func (d *domain) query(p *plan, in Port, now, resp Stamp) bool {
 	return newRouter || d.until != before
 }
 
-// router notes a port with a router behind it and tells whether readers have to know.
+// router records a router port and reports whether the plan must be republished.
 func (d *domain) router(in Port, now Stamp) bool {
 	_, known := d.routers[in]
 	d.routers[in] = max(d.routers[in], now+routerPresent)
 	return !known
 }
 
-// all says whether a port gets every group.
+// all reports whether a port receives every group.
 func (d *domain) all(p Port) bool {
 	_, router := d.routers[p]
 	return router || !d.sure[p].sure
 }
 
-// segment lays the domain out for readers.
+// segment builds the readers' copy of the domain.
 func (d *domain) segment(p *plan) *segment {
 	seg := &segment{until: d.until, groups: make(map[groupAddr]*outlet, len(d.groups))}
 	for g := range d.groups {
@@ -138,7 +138,7 @@ func (d *domain) segment(p *plan) *segment {
 	return seg
 }
 
-// outlet lays one group out: members, and the ports that get all.
+// outlet builds the egress of one group: its members, and the ports that receive every group.
 func (d *domain) outlet(p *plan, g groupAddr) *outlet {
 	members := d.groups[g]
 	return p.pick(func(port Port, _ PortKind) bool {
@@ -147,7 +147,7 @@ func (d *domain) outlet(p *plan, g groupAddr) *outlet {
 	})
 }
 
-// age ends what is over and takes ports from asked to sure. It tells whether readers have to know.
+// age removes expired entries and promotes asked ports to sure. It reports whether the plan must be republished.
 func (n *snooper) age(d *domain, now Stamp) bool {
 	changed := false
 	if now >= d.until && len(d.sure) > 0 {
@@ -173,10 +173,10 @@ func (n *snooper) age(d *domain, now Stamp) bool {
 	return changed
 }
 
-// idle says that the domain knows nothing.
+// idle reports whether the domain is empty.
 func (d *domain) idle() bool { return len(d.sure)+len(d.routers)+len(d.groups) == 0 }
 
-// check tells a broken invariant.
+// check verifies the snooper's invariants.
 func (n *snooper) check() error {
 	groups := 0
 	for key, d := range n.domains {

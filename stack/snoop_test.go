@@ -8,7 +8,7 @@ func both(t *testing.T, run func(t *testing.T, six bool, g func(int) groupAddr))
 	t.Run("ipv6", func(t *testing.T) { run(t, true, g6) })
 }
 
-// From no querier to one, to members known, to the querier gone.
+// A group's life: no querier, a querier, known members, and the querier gone.
 func TestGroupLife(t *testing.T) {
 	both(t, func(t *testing.T, six bool, g func(int) groupAddr) {
 		s := trio(Config{})
@@ -60,7 +60,7 @@ func TestMembersTimeOut(t *testing.T) {
 	})
 }
 
-// Version 3 reports go everywhere, for they silence nobody; only records that tell of a member count.
+// Version 3 reports are flooded, since they suppress nothing. Only records that announce a member count.
 func TestRecords(t *testing.T) {
 	both(t, func(t *testing.T, six bool, g func(int) groupAddr) {
 		s := trio(Config{})
@@ -81,7 +81,7 @@ func TestRecords(t *testing.T) {
 	})
 }
 
-// A port that comes later gets everything until it was asked and had the time to answer.
+// A port that is added later receives every group until it has been queried and had time to answer.
 func TestLatePort(t *testing.T) {
 	s := trio(Config{})
 	engage(s, 1)
@@ -99,7 +99,7 @@ func TestLatePort(t *testing.T) {
 	want(t, "another behind the same number", tell(t, s, 138, data(g4(0), number(1)), 1), 2, 3)
 }
 
-// Ports with a router behind them get every group and all reports; PIM makes one.
+// Router ports receive every group and all reports. A PIM message makes a port a router port.
 func TestRouterPorts(t *testing.T) {
 	both(t, func(t *testing.T, six bool, g func(int) groupAddr) {
 		s := trio(Config{})
@@ -120,7 +120,7 @@ func TestRouterPorts(t *testing.T) {
 	})
 }
 
-// What is always flooded, whatever is known.
+// Some frames are flooded whatever the snooping state.
 func TestAlwaysFlooded(t *testing.T) {
 	s := trio(Config{})
 	engage(s, 1)
@@ -150,7 +150,7 @@ func TestAlwaysFlooded(t *testing.T) {
 	}
 }
 
-// More groups and VLANs than there is room for are flooded and counted.
+// Groups and VLANs beyond the limits are flooded and counted.
 func TestGroupBounds(t *testing.T) {
 	s := trio(Config{MaxGroups: 3})
 	engage(s, 5) // two reports of each

@@ -10,24 +10,23 @@ import (
 	"time"
 )
 
-// What a Config field of zero means.
+// Defaults for zero fields of Config.
 const (
 	DefaultMaxAge    = 10 * time.Minute
 	DefaultCapacity  = 65536
 	DefaultMaxGroups = 1024
 )
 
-// Config is what a Switch is made with. The zero value is good but for Seed.
+// Config configures a Switch. Zero fields select defaults, but Seed should be set.
 type Config struct {
 	MaxAge    time.Duration // how long a silent MAC is remembered, in whole seconds
-	Capacity  int           // how many MACs are remembered
-	MaxGroups int           // how many multicast groups are followed; more are flooded
-	Seed      uint64        // any random number: keeps others from choosing MACs that collide in the table
-	PerPort   PortLimits    // of each local port
+	Capacity  int           // size of the MAC table
+	MaxGroups int           // multicast groups tracked; further ones are flooded
+	Seed      uint64        // random; keeps an attacker from choosing MACs that collide in the table
+	PerPort   PortLimits    // limits for each local port
 }
 
-// Switch is a learning Ethernet switch with a horizon: see Decide. Every method may be called from any goroutine at any time,
-// but for Check.
+// Switch is a learning Ethernet switch with split horizon; see Decide. All methods except Check are safe for concurrent use.
 type Switch struct {
 	table  macTable
 	plan   atomic.Pointer[plan]
@@ -44,7 +43,7 @@ type Switch struct {
 	cfg   Config
 }
 
-// NewSwitch makes a switch without ports.
+// NewSwitch returns a switch without ports.
 func NewSwitch(cfg Config) *Switch {
 	if cfg.MaxAge <= 0 {
 		cfg.MaxAge = DefaultMaxAge
@@ -64,11 +63,11 @@ func NewSwitch(cfg Config) *Switch {
 	return s
 }
 
-// Config is what the switch was made with, defaults filled in.
+// Config returns the switch's configuration, with defaults filled in.
 func (s *Switch) Config() Config { return s.cfg }
 
-// AddPort makes a port known. Adding one that is there changes nothing, unless the kind differs: then it is a new port. The port
-// must not be 0. Frames may go to it at once.
+// AddPort adds a port, which may receive frames at once. It does nothing if the port exists with this kind, and replaces it if the kind
+// differs. It panics if p is 0.
 func (s *Switch) AddPort(p Port, kind PortKind) {
 	if p == 0 || (kind != Local && kind != Remote) {
 		panic(fmt.Sprintf("stack: add port %d of kind %d", p, kind))
@@ -80,8 +79,7 @@ func (s *Switch) AddPort(p Port, kind PortKind) {
 	}
 }
 
-// RemovePort makes a port unknown and forgets the MACs and group members behind it. Frames already decided on may still name it,
-// as may, for one call, Decides that are running.
+// RemovePort removes a port with its MACs and group members. Earlier verdicts and concurrent calls of Decide may still name the port.
 func (s *Switch) RemovePort(p Port) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,8 +88,8 @@ func (s *Switch) RemovePort(p Port) {
 	}
 }
 
-// setPort lays out the ports anew. What an earlier port of this number left is forgotten when the number goes out of use, and
-// once more when it comes back, for a learner that was under way in between.
+// setPort publishes a plan with port p changed; kind 0 removes it. The port's MACs are flushed on removal and again when the number is
+// reused, because a concurrent Decide may have learnt one in between.
 func (s *Switch) setPort(p Port, kind PortKind) {
 	kinds := slices.Clone(s.plan.Load().kinds)
 	for len(kinds) <= int(p) {
@@ -104,7 +102,7 @@ func (s *Switch) setPort(p Port, kind PortKind) {
 	s.table.forget(p)
 }
 
-// lay publishes a plan in which a port is new or other than it was: who is a member behind it has to be found out again.
+// replan publishes a plan after port p has changed. The port's group members must be learnt again.
 func (s *Switch) lay(p Port, kinds []PortKind, bypassed map[Port]bool) {
 	next := newPlan(kinds, bypassed)
 	next.meters = s.meters(kinds, p)
@@ -115,8 +113,8 @@ func (s *Switch) lay(p Port, kinds []PortKind, bypassed map[Port]bool) {
 	s.plan.Store(next)
 }
 
-// Bypass says that frames to groups, broadcast included, reach what is behind a remote port in another way, or do so no longer.
-// All others still go to it.
+// Bypass sets whether multicast and broadcast frames skip a remote port, because they reach that peer by another path. Unicast frames are
+// not affected.
 func (s *Switch) Bypass(p Port, on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,17 +134,17 @@ func (s *Switch) Bypass(p Port, on bool) {
 	s.lay(p, at.kinds, bypassed)
 }
 
-// Decide learns where the frame's source is and says where the frame goes:
+// Decide learns the frame's source address and returns where the frame goes. A flooded frame goes to:
 //
 //	from \ to      local ports                    remote ports
 //	local          all but the one it came from   all
-//	remote         all                            none: every peer has had its own copy
+//	remote         all                            none: every peer gets its own copy
 //
-// less, for frames to groups, the ports that Bypass takes out. A learnt address narrows that to one port, a multicast group
-// with known members to theirs. Whatever is unknown, unreadable or beyond a bound is flooded, within the limits of the port it
-// came from. Frames about host-only addresses go from local ports to local ports. The frame is read, neither kept nor changed.
-// Decide takes no lock and allocates nothing, but for the rare frame that changes what is known of multicast: queries, reports,
-// PIM.
+// Multicast and broadcast skip the ports set by Bypass. A learnt destination narrows the set to one port, and a group with known members to
+// their ports. Frames that are unknown, unparsable or beyond a table's capacity are flooded, within the ingress port's limits. Frames that
+// involve host-only addresses pass only between local ports.
+//
+// Decide neither retains nor modifies the frame. It takes no lock and does not allocate, except for multicast queries, reports and PIM.
 func (s *Switch) Decide(now Stamp, frame []byte, in Port) Verdict {
 	p := s.plan.Load()
 	kind := p.kind(in)
@@ -176,7 +174,7 @@ func (s *Switch) Decide(now Stamp, frame []byte, in Port) Verdict {
 		return s.drop(DropSamePort)
 	}
 	switch outKind := p.kind(out); {
-	case outKind == 0: // not learnt, or the port went away this moment
+	case outKind == 0: // not learnt, or the port was just removed
 		return s.flood(p.flood, p, now, in, broadcasts)
 	case kind == Remote && outKind == Remote:
 		return s.drop(DropHorizon)
@@ -184,7 +182,7 @@ func (s *Switch) Decide(now Stamp, frame []byte, in Port) Verdict {
 	return Verdict{Action: Unicast, Out: out}
 }
 
-// reservedMAC is 01:80:C2:00:00:00, the first of sixteen.
+// reservedMAC is 01:80:C2:00:00:00, the first of sixteen link-local addresses.
 const reservedMAC = 0x0180_c200_0000
 
 func (s *Switch) drop(why DropReason) Verdict {
@@ -192,7 +190,7 @@ func (s *Switch) drop(why DropReason) Verdict {
 	return Verdict{Action: Drop, Reason: why}
 }
 
-// spread forwards to a set, or drops for the reason given if that is empty.
+// spread forwards to a set of ports. If the set is empty, it drops the frame for the given reason.
 func (s *Switch) spread(set *PortSet, action Action, otherwise DropReason) Verdict {
 	if set.Len() == 0 {
 		return s.drop(otherwise)
@@ -200,8 +198,8 @@ func (s *Switch) spread(set *PortSet, action Action, otherwise DropReason) Verdi
 	return Verdict{Action: action, Ports: set}
 }
 
-// Age forgets what is too old. The owner calls it every few seconds, in no case less often than once a minute: new knowledge of
-// multicast comes into force here, and slots of the MAC table become free.
+// Age expires MACs and multicast state. The caller should call it every few seconds, and at least once a minute: it also frees slots in the
+// MAC table and brings learnt group membership into force.
 func (s *Switch) Age(now Stamp) {
 	s.table.age(now)
 	s.mu.Lock()
@@ -221,10 +219,10 @@ func (s *Switch) Age(now Stamp) {
 type Entry struct {
 	MAC  MAC
 	Port Port
-	Seen Stamp // the last frame from it
+	Seen Stamp // time of the last frame from it
 }
 
-// MACs lists what is learnt, in no order. Those too old are in it until the next Age.
+// MACs returns the learnt addresses in no particular order. Expired ones are included until the next Age.
 func (s *Switch) MACs() []Entry {
 	var out []Entry
 	for i := range s.table.slots {
@@ -236,7 +234,7 @@ func (s *Switch) MACs() []Entry {
 	return out
 }
 
-// Counters gives what was counted so far.
+// Counters returns a snapshot of the counters.
 func (s *Switch) Counters() Counters {
 	c := Counters{
 		Moved:         s.table.moved.Load(),
@@ -251,7 +249,7 @@ func (s *Switch) Counters() Counters {
 	return c
 }
 
-// Check tells the first broken invariant. It is for tests: nobody else may use the switch meanwhile.
+// Check returns the first violated invariant. It is for tests and must not run concurrently with other methods.
 func (s *Switch) Check() error {
 	if err := s.table.check(); err != nil {
 		return err

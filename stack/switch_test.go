@@ -99,7 +99,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// A MAC that moves is followed with its first frame, whichever way.
+// A MAC that moves is relearnt from its first frame, in either direction.
 func TestMove(t *testing.T) {
 	s := trio(Config{})
 	for i, p := range []Port{1, 3, 4, 2, 1} {

@@ -5,17 +5,17 @@ import (
 	"sync/atomic"
 )
 
-// maxProbes bounds the walk of one lookup. At half load the longest run of a table of 131,072 slots is about a hundred.
+// maxProbes bounds the probe sequence of a lookup. At half load, the longest run in a table of 131,072 slots is about a hundred.
 const maxProbes = 256
 
-// slot is one place of the table. An entry is MAC(48) | port(16):
+// slot is one slot of the table. An entry is MAC(48) | port(16):
 //
-//	 0           never used, or given back: a walk ends here
+//	 0           free: probing stops here
 //	 MAC | port  live
-//	 MAC | 0     dead: aged out or its port removed; a walk goes on, any newcomer may take it
+//	 MAC | 0     dead: expired, or its port removed; probing continues, and any MAC may reuse it
 //
 //	      learn              Age, forget
-//	0 ───────────► MAC|port ─────────────► MAC|0 ──► 0   (the Age after, and only at the end of a run)
+//	0 ───────────► MAC|port ─────────────► MAC|0 ──► 0   (by the next Age, and only at the end of a run)
 //	                   ▲                     │
 //	                   └──── learn, any MAC ─┘
 type slot struct {
@@ -24,18 +24,17 @@ type slot struct {
 	_     uint32        // four slots to a cache line
 }
 
-// macTable maps MACs to ports: open addressing, linear probing, no locks. Any number of goroutines may call learn and lookup; age
-// and forget may run beside them, one at a time.
+// macTable is a lock-free hash table from MAC to port, with open addressing and linear probing. learn and lookup are safe for concurrent
+// use. age and forget may run concurrently with them, but only one at a time.
 //
-// Two learners of one new MAC race for the first free slot of its walk, and the loser finds the winner's entry. Only when a slot
-// earlier in the walk comes free between the two can the MAC be entered twice. The later copy is then out of reach, stops being
-// refreshed, and age removes it.
+// Two goroutines that learn the same new MAC race for the first free slot, and the loser finds the winner's entry. A MAC can be inserted
+// twice only if an earlier slot becomes free between the two. Lookups never reach the later copy, and age removes it.
 type macTable struct {
 	slots     []slot
 	mask      uint64
 	seed      uint64
 	capacity  int64
-	behind    []atomic.Int32 // how many live entries name each port; nil where nobody counts
+	behind    []atomic.Int32 // live entries per port; nil if ports have no limit
 	maxAge    Stamp
 	live      atomic.Int64
 	moved     atomic.Uint64
@@ -54,8 +53,8 @@ func (t *macTable) init(capacity int, maxAge Stamp, seed uint64) {
 	t.maxAge = maxAge
 }
 
-// home is where the walk for a MAC begins. The mixer is the 64-bit finaliser of MurmurHash3 (public domain); the seed keeps
-// a container from choosing addresses that collide.
+// home returns the start of a MAC's probe sequence. The mixer is the 64-bit finaliser of MurmurHash3 (public domain). The seed keeps a
+// container from choosing addresses that collide.
 func (t *macTable) home(mac uint64) uint64 {
 	h := mac ^ t.seed
 	h ^= h >> 33
@@ -66,7 +65,7 @@ func (t *macTable) home(mac uint64) uint64 {
 	return h
 }
 
-// lookup gives the port a MAC was last seen on, 0 when it is unknown or too old.
+// lookup returns the port on which a MAC was last seen, or 0 if it is unknown or expired.
 func (t *macTable) lookup(mac uint64, now Stamp) Port {
 	h := t.home(mac)
 	for i := range uint64(maxProbes) {
@@ -85,7 +84,7 @@ func (t *macTable) lookup(mac uint64, now Stamp) Port {
 	return 0
 }
 
-// learn notes that a MAC, not zero, was seen on a port, not zero, unless bound others were; a bound of 0 is none.
+// learn records that a MAC was seen on a port; neither may be zero. If bound is positive, the port learns at most that many MACs.
 func (t *macTable) learn(mac uint64, port Port, now Stamp, bound int32) {
 	want := mac<<16 | uint64(port)
 	h := t.home(mac)
@@ -93,7 +92,7 @@ func (t *macTable) learn(mac uint64, port Port, now Stamp, bound int32) {
 		s := &t.slots[(h+i)&t.mask]
 		e := s.entry.Load()
 		if e == want {
-			// One store a second, not one a frame: the line stays shared between cores.
+			// Store once a second rather than per frame, so that the cache line stays shared between cores.
 			if s.seen.Load() != uint32(now) {
 				s.seen.Store(uint32(now))
 			}
@@ -108,11 +107,11 @@ func (t *macTable) learn(mac uint64, port Port, now Stamp, bound int32) {
 		return
 	}
 	for !t.insert(mac, want, now) {
-		// A slot changed hands under us; somebody else got on, we look again.
+		// Another goroutine changed the slot; retry.
 	}
 }
 
-// insert enters, moves or revives a MAC; false means that it has to be tried again.
+// insert adds, moves or revives a MAC. It returns false if it lost a race and must be retried.
 func (t *macTable) insert(mac, want uint64, now Stamp) bool {
 	var free *slot
 	var was uint64
@@ -137,7 +136,7 @@ func (t *macTable) insert(mac, want uint64, now Stamp) bool {
 	return t.take(free, was, want, now)
 }
 
-// take changes a slot from what it was seen to hold. The stamp goes first, so that nobody finds the new entry with an old one.
+// take swaps a slot's entry from was to want. It stores the stamp first, so that no reader sees the new entry with an old stamp.
 func (t *macTable) take(s *slot, was, want uint64, now Stamp) bool {
 	grows := Port(was) == 0
 	if grows && t.live.Add(1) > t.capacity {
@@ -160,14 +159,14 @@ func (t *macTable) take(s *slot, was, want uint64, now Stamp) bool {
 	return false
 }
 
-// count notes that a port has an entry more, or less.
+// count adjusts the number of entries of the entry's port.
 func (t *macTable) count(entry uint64, change int32) {
 	if port := Port(entry); port != 0 && t.behind != nil {
 		t.behind[port].Add(change)
 	}
 }
 
-// kill ends a live entry, unless it changed since it was read.
+// kill marks a live entry dead, unless it has changed since it was read.
 func (t *macTable) kill(s *slot, e uint64) {
 	if s.entry.CompareAndSwap(e, e&^0xffff) {
 		t.live.Add(-1)
@@ -175,8 +174,8 @@ func (t *macTable) kill(s *slot, e uint64) {
 	}
 }
 
-// age gives back slots that were dead already, then ends what is too old or out of reach. Giving back waits for the next call
-// so that no learner is still walking past a slot it saw alive.
+// age frees slots that were already dead, then kills expired and unreachable entries. Freeing waits for the next call, so that no
+// concurrent learn is still probing past a slot that it saw alive.
 func (t *macTable) age(now Stamp) {
 	next := t.slots[0].entry.Load()
 	for i := len(t.slots) - 1; i >= 0; i-- {
@@ -199,7 +198,7 @@ func (t *macTable) age(now Stamp) {
 	}
 }
 
-// first is the slot at which the walk for a MAC finds it, nil when it does not.
+// first returns the slot in which a lookup finds a MAC, or nil.
 func (t *macTable) first(mac uint64) *slot {
 	h := t.home(mac)
 	for i := range uint64(maxProbes) {
@@ -215,7 +214,7 @@ func (t *macTable) first(mac uint64) *slot {
 	return nil
 }
 
-// forget ends every entry of a port.
+// forget kills all entries of a port.
 func (t *macTable) forget(port Port) {
 	for i := range t.slots {
 		s := &t.slots[i]
@@ -225,7 +224,7 @@ func (t *macTable) forget(port Port) {
 	}
 }
 
-// check tells a broken invariant. Nobody else may use the table meanwhile.
+// check verifies the table's invariants. It must not run concurrently with other methods.
 func (t *macTable) check() error {
 	live, behind := int64(0), map[Port]int32{}
 	for i := range t.slots {

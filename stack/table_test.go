@@ -54,7 +54,7 @@ func TestFullTable(t *testing.T) {
 	}
 }
 
-// Slots are given back in the end, so that walks for unknown addresses stay short.
+// Slots are eventually freed, so that probe sequences for unknown addresses stay short.
 func TestSlotsComeFree(t *testing.T) {
 	s := trio(Config{Capacity: 1000})
 	for n := range 1000 {
@@ -96,7 +96,7 @@ func TestAgeing(t *testing.T) {
 	}
 }
 
-// When an entry is in the table twice, as a race can leave it, Age removes the one out of reach.
+// If a race has inserted an entry twice, Age removes the unreachable copy.
 func TestAgeRemovesDoubles(t *testing.T) {
 	s := trio(Config{Capacity: 8})
 	mac := number(1).bits()
@@ -118,7 +118,7 @@ func TestAgeRemovesDoubles(t *testing.T) {
 	}
 }
 
-// Learners, lookups, ageing, ports coming and going, multicast and snapshots all at once; then everything is consistent.
+// The switch stays consistent under concurrent learning, lookups, ageing, port changes, multicast and snapshots.
 func TestConcurrent(t *testing.T) {
 	s := trio(Config{Capacity: 64, MaxAge: 2e9, MaxGroups: 8, PerPort: PortLimits{MACs: 20, Broadcasts: 50, Multicasts: 5}})
 	var wg sync.WaitGroup
@@ -156,7 +156,7 @@ func TestConcurrent(t *testing.T) {
 		}
 	})
 	wg.Wait()
-	// A walk that a race left with a hole in it is mended by the ageing.
+	// Ageing repairs a probe sequence in which a race has left a hole.
 	s.Age(100)
 	s.Age(100)
 	if err := s.Check(); err != nil {

@@ -6,17 +6,17 @@ import "encoding/binary"
 const (
 	ipv4Len, ipv6Len = 20, 40
 	icmpLen          = 8
-	quotedIPv4       = 28   // of the packet in question: its header and 8 bytes more are asked for
-	longestIPv6      = 1280 // of an ICMPv6 error
+	quotedIPv4       = 28   // bytes of the original packet to quote: its header and 8 more
+	longestIPv6      = 1280 // maximum size of an ICMPv6 error
 
 	protoTCP          = 6
-	tcpDataOffset     = 12 // where it is in TCP's header (RFC 9293)
+	tcpDataOffset     = 12 // offset in the TCP header (RFC 9293)
 	udpLen            = 8
 	protoICMP         = 1
 	icmpUnreachable   = 3
-	icmpTooBig        = 4 // a code: fragmentation needed
+	icmpTooBig        = 4 // code "fragmentation needed"
 	icmpv6TooBig      = 2
-	icmpv6Errors      = 128 // types below
+	icmpv6Errors      = 128 // lower types are errors
 	dontFragment      = 0x4000
 	moreFragments     = 0x2000
 	fragmentOffset    = 0x1fff
@@ -25,11 +25,11 @@ const (
 	smallestIPv6MTU   = 1280
 	icmpEcho          = 8
 	icmpEchoReply     = 0
-	icmpFirstQuestion = 8 // ICMP types from here on are questions and answers, but for 11, 12
+	icmpFirstQuestion = 8 // types from here on are queries and replies, except 11 and 12
 )
 
-// PacketLen is the length of the IP packet in a frame as its sender sees it, in bytes; 0 if there is none. Of a frame that is to
-// be cut in segments with so many bytes of payload it is that of a segment.
+// PacketLen returns the length in bytes of the IP packet in a frame, or 0 if there is none. For a super-frame with segment bytes of payload
+// per segment, it returns the length of one segment.
 func PacketLen(f Frame, segment int) int {
 	p := f.Payload()
 	at, proto := 0, byte(0)
@@ -56,9 +56,9 @@ func PacketLen(f Frame, segment int) int {
 	return min(at+udpLen+segment, len(p))
 }
 
-// TooBig makes the frame that tells the sender of an IP packet in f that packets of at most mtu bytes pass (RFC 1191, RFC 8201).
-// It comes from whom the packet is for, as a path's routers are not to be seen here. There is none for a packet that may
-// be cut on the way, that is itself an error, or that must not be answered with one.
+// TooBig returns an ICMP error that reports mtu to the sender of the IP packet in f (RFC 1191, RFC 8201). The error's source is the
+// packet's destination, since the overlay has no visible routers. ok is false if the packet may be fragmented, is itself an error, or must
+// not be answered with one.
 func TooBig(f Frame, mtu int) (reply []byte, ok bool) {
 	if len(f) < HeaderLen || f.IsMulticast() {
 		return nil, false
@@ -72,13 +72,13 @@ func TooBig(f Frame, mtu int) (reply []byte, ok bool) {
 	return nil, false
 }
 
-// backTo begins a frame to the sender of f.
+// backTo returns the Ethernet header of a reply to f.
 func backTo(f Frame, ethertype uint16) []byte {
 	dst, src := f.Dst(), f.Src()
 	out := make([]byte, 0, HeaderLen+longestIPv6)
 	out = append(append(out, src[:]...), dst[:]...)
 	if at := f.PayloadOffset(); at > HeaderLen {
-		return append(out, f[HeaderLen-2:at]...) // with the tags, and the type behind them
+		return append(out, f[HeaderLen-2:at]...) // copy the tags and the type after them
 	}
 	return binary.BigEndian.AppendUint16(out, ethertype)
 }
@@ -139,8 +139,8 @@ func tooBig6(f Frame, mtu int) ([]byte, bool) {
 	return out, true
 }
 
-// Cut cuts an IPv4 packet that may be cut into frames whose packets have at most mtu bytes (RFC 791, section 3.2); nil if it
-// may not, or has options. Its checksums must be complete.
+// Cut fragments an IPv4 packet into frames with packets of at most mtu bytes (RFC 791, section 3.2). It returns nil if the packet has
+// options or the DF bit. Its checksums must be complete.
 func Cut(f Frame, mtu int) [][]byte {
 	at, p := f.PayloadOffset(), f.Payload()
 	if f.EtherType() != EtherTypeIPv4 || len(p) < ipv4Len || p[0] != 0x45 || mtu < ipv4Len+fragmentUnit {

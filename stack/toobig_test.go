@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// packetFrame lays out an IP packet of n bytes with a head of a transport, tagged or not.
+// packetFrame builds a frame, tagged or not, with an IP packet of n bytes that starts with a transport header.
 func packetFrame(src, dst string, proto byte, head []byte, n int, df bool) Frame {
 	a, b := netip.MustParseAddr(src), netip.MustParseAddr(dst)
 	p := make([]byte, n)
@@ -71,7 +71,7 @@ func TestTooBig6(t *testing.T) {
 	}
 }
 
-// What must not be answered with an error is not.
+// Packets that must not be answered with an error get none.
 func TestTooBigNot(t *testing.T) {
 	f := packetFrame("10.2.1.1", "10.2.1.2", 17, nil, 1400, true)
 	broadcast := append(Frame{}, f...)
@@ -104,7 +104,7 @@ func TestTooBigNot(t *testing.T) {
 	}
 }
 
-// The pieces of a packet, and the pieces of its pieces, are the packet.
+// The fragments of a packet, also when fragmented again, reassemble to the packet.
 func TestCut(t *testing.T) {
 	whole := packetFrame("10.2.1.1", "10.2.1.2", 17, nil, 1400, false)
 	for i := range whole[HeaderLen+ipv4Len:] {

@@ -1,20 +1,19 @@
 package stack
 
-// Port is one way in and out of the switch. The driver gives the numbers: small, dense, reusable after RemovePort.
-// Zero is no port.
+// Port identifies a port of the switch. The caller assigns small, dense numbers and may reuse them after RemovePort. Zero means no port.
 type Port uint16
 
-// PortKind says on which side of the horizon a port lies.
+// PortKind distinguishes local from remote ports, for split horizon.
 type PortKind uint8
 
 const (
-	// Local ports lead to this host: a TAP, the host's own endpoint.
+	// Local ports lead to this host: a TAP device or the host's own stack.
 	Local PortKind = iota + 1
-	// Remote ports lead to a peer. Peers form a full mesh, so a frame from one is never passed on to another.
+	// Remote ports lead to a peer. Peers form a full mesh, so a frame from one is never forwarded to another.
 	Remote
 )
 
-// String names the kind.
+// String returns the name of the kind.
 func (k PortKind) String() string {
 	switch k {
 	case Local:
@@ -25,11 +24,11 @@ func (k PortKind) String() string {
 	return "none"
 }
 
-// Stamp is a coarse time: whole seconds since some start of the driver's choosing, the same for the life of a Switch.
-// It may lag or step back by a few seconds between goroutines; nothing but the ageing depends on it.
+// Stamp is a time in whole seconds since an epoch that the caller chooses, fixed for the life of a Switch. Stamps of different goroutines
+// may differ by a few seconds; only ageing depends on them.
 type Stamp uint32
 
-// since is how long ago a was at now; zero when a lies ahead, as it may when two goroutines' clocks differ.
+// since returns the time from a to now. It returns 0 if a is later, which happens when goroutines' clocks differ.
 func (now Stamp) since(a Stamp) Stamp {
 	if now < a {
 		return 0
@@ -41,17 +40,17 @@ func (now Stamp) since(a Stamp) Stamp {
 type Action uint8
 
 const (
-	// Drop means forward nowhere; Verdict.Reason says why, and it has been counted.
+	// Drop discards the frame. Verdict.Reason says why; the drop is already counted.
 	Drop Action = iota
-	// Unicast means forward to Verdict.Out.
+	// Unicast forwards to Verdict.Out.
 	Unicast
-	// Flood means forward to Verdict.Ports: broadcast, or nothing better is known.
+	// Flood forwards to Verdict.Ports, for a broadcast or an unknown destination.
 	Flood
-	// Group means forward to Verdict.Ports: those known to want this multicast frame.
+	// Group forwards to Verdict.Ports, the ports known to want this multicast frame.
 	Group
 )
 
-// String names the action.
+// String returns the name of the action.
 func (a Action) String() string {
 	switch a {
 	case Unicast:
@@ -64,47 +63,46 @@ func (a Action) String() string {
 	return "drop"
 }
 
-// Verdict is the switch's word on one frame. Ports is shared and immutable: read it, even long after; it is nil for Drop and
-// Unicast, never empty for Flood and Group, and never holds the port the frame came from.
+// Verdict is the switch's decision on one frame. Ports is shared, immutable and stays valid. It is nil for Drop and Unicast, never empty
+// for Flood and Group, and never contains the ingress port.
 type Verdict struct {
 	Ports  *PortSet
 	Out    Port
 	Action Action
 	Reason DropReason
-	// HostOnly says that the frame came from a local port and is about a host-only address.
+	// HostOnly is set if the frame came from a local port and involves a host-only address.
 	HostOnly bool
 }
 
-// DropReason says why a frame went nowhere.
+// DropReason says why a frame was dropped.
 type DropReason uint8
 
 const (
-	// DropNone is the reason of a frame that was forwarded.
+	// DropNone marks a forwarded frame.
 	DropNone DropReason = iota
-	// DropMalformed is a frame without a whole Ethernet header.
+	// DropMalformed is a frame with a truncated Ethernet header.
 	DropMalformed
-	// DropUnknownPort is a frame from a port the switch does not have (any more).
+	// DropUnknownPort is a frame from a port that does not exist, or was removed.
 	DropUnknownPort
-	// DropBadSource is a source address that no station can have: zero, or a group.
+	// DropBadSource is a frame whose source address is zero or a group.
 	DropBadSource
-	// DropReserved is a frame for 01:80:C2:00:00:00 to 0F: spanning tree, pause, LACP, LLDP. IEEE 802.1Q table 8-1 keeps
-	// them on their link.
+	// DropReserved is a frame for 01:80:C2:00:00:00 to 0F: spanning tree, pause, LACP, LLDP. IEEE 802.1Q table 8-1 forbids forwarding them.
 	DropReserved
-	// DropSamePort is a frame for an address behind the port it came from.
+	// DropSamePort is a frame whose destination is behind its ingress port.
 	DropSamePort
-	// DropHorizon is a frame from a peer for an address behind another peer: that one has its own copy or has moved.
+	// DropHorizon is a frame from a peer for an address behind another peer. That peer has its own copy, or the address has moved.
 	DropHorizon
-	// DropNoPort is a frame to flood where there is no other port.
+	// DropNoPort is a frame to be flooded when there is no other port.
 	DropNoPort
-	// DropNoMember is a multicast frame that nobody on the other ports wants.
+	// DropNoMember is a multicast frame without members on other ports.
 	DropNoMember
-	// DropNoRouter is a membership report that concerns nobody here: only routers may hear it (RFC 4541 section 2.1.1).
+	// DropNoRouter is a membership report without a router to receive it (RFC 4541 section 2.1.1).
 	DropNoRouter
-	// DropStorm is a frame to flood from a port that had its share of the second (PortLimits).
+	// DropStorm is a frame to be flooded from a port that has exceeded its PortLimits.
 	DropStorm
-	// DropHostOnly is a frame from a peer about an address that each host has for itself (Switch.HostOnly).
+	// DropHostOnly is a frame from a peer that involves a host-only address (Switch.HostOnly).
 	DropHostOnly
-	// DropReasons is how many there are, DropNone included.
+	// DropReasons is the number of reasons, including DropNone.
 	DropReasons
 )
 
@@ -123,7 +121,7 @@ var dropNames = [DropReasons]string{
 	DropHostOnly:    "host_only",
 }
 
-// String is the reason as the name of a counter: lower case, underscores.
+// String returns the reason as a metric label: lower case with underscores.
 func (r DropReason) String() string {
 	if r >= DropReasons {
 		return "unknown"
@@ -131,13 +129,12 @@ func (r DropReason) String() string {
 	return dropNames[r]
 }
 
-// Counters is a snapshot of what the switch has counted since it was made. Each number is exact and only grows; together they
-// are not of one instant.
+// Counters is a snapshot of a switch's counters. Each is exact and monotonic, but they are not read at the same instant.
 type Counters struct {
 	Drops         [DropReasons]uint64 // frames, by DropReason
 	Moved         uint64              // a known MAC was seen on another port
-	NotLearnt     uint64              // frames whose source found no room in the MAC table, or in its port's part of it
-	BadIGMP       uint64              // IGMP messages flooded unread: lengths, checksum, fragment
+	NotLearnt     uint64              // frames whose source was not learnt, because the table or the port's share was full
+	BadIGMP       uint64              // IGMP messages flooded unparsed: bad length, bad checksum, or a fragment
 	BadMLD        uint64              // the same for MLD
-	GroupsRefused uint64              // reports of groups beyond Config.MaxGroups, which stay flooded
+	GroupsRefused uint64              // reports for groups beyond Config.MaxGroups, which are flooded
 }

@@ -69,7 +69,7 @@ func tagged(kind uint16, frame []byte) []byte {
 
 func cut(frame []byte, n int) []byte { return frame[:n:n] }
 
-// fragment4 makes a frame's packet one fragment, at an offset of 8 bytes each.
+// fragment4 turns a frame's packet into a fragment. offset is in units of 8 bytes.
 func fragment4(frame []byte, offset uint16, more bool, id uint16) []byte {
 	f := append([]byte{}, frame...)
 	if more {
@@ -80,7 +80,7 @@ func fragment4(frame []byte, offset uint16, more bool, id uint16) []byte {
 	return f
 }
 
-// fragment6 does it with a header of its own.
+// fragment6 is fragment4 for IPv6, with a fragment header.
 func fragment6(frame []byte, offset uint16, more bool, id uint32) []byte {
 	h := []byte{frame[etherLen+6], 0, 0, 0, 0, 0, 0, 0}
 	if offset <<= 3; more {
@@ -91,7 +91,7 @@ func fragment6(frame []byte, offset uint16, more bool, id uint32) []byte {
 	return behind(frame, 44, h)
 }
 
-// extended puts extension headers before what a packet carries, the first of the list first.
+// extended inserts IPv6 extension headers before the payload, in the given order.
 func extended(frame []byte, kinds ...byte) []byte {
 	for i := len(kinds) - 1; i >= 0; i-- {
 		h := make([]byte, 8)

@@ -7,8 +7,9 @@ var (
 	allDHCPServers = netip.AddrFrom16([16]byte{0: 0xff, 1: 0x02, 13: 1, 15: 2}) // ff02::1:2
 )
 
-// isDHCP tells what DHCP may do whatever the policy says: ask everybody, or a host, and answer from a host's address (RFC 2131, section 4.1;
-// RFC 8415, section 7.2). A server in a container could else give others addresses and routers of its choice.
+// isDHCP reports whether a packet is DHCP that passes under any policy: a request to everyone or to a host, or a reply from a host (RFC
+// 2131, section 4.1; RFC 8415, section 7.2). Replies from containers are excluded, because a rogue server could assign addresses and
+// routers.
 func (f *Filter) isDHCP(t *tuple) bool {
 	client, server := uint16(68), uint16(67)
 	if t.src.Is6() {

@@ -1,29 +1,28 @@
-// Package filter is the policy of a network: what it says, who is meant by it, and what follows for a packet.
+// Package filter parses network policies, computes which addresses they apply to, and filters packets.
 //
-// The nouns: a Document is a policy as Parse reads it: groups, rules, a default. An Operand is one side of a rule: everybody, or
-// whoever one of its Terms is about. An Endpoint is something with addresses: a container, with names and labels, on a peer.
-// Members says which addresses each operand has, and what changes when an endpoint does. A Filter is a policy made ready for
-// packets, Judge its verdict on one. Flows remembers which flows were allowed, so that answers pass. A Guard is what one port
-// may call itself: its MAC and addresses.
+// A Document is a parsed policy: groups, rules and a default. An Operand is one side of a rule; it matches everything, or whatever one of
+// its Terms matches. An Endpoint is a container or host with addresses, names and labels. Members maps operands to addresses and reports
+// how they change with an endpoint. A Filter is a policy compiled for packets. Flows remembers allowed flows, so that replies pass. A Guard
+// restricts one port to its own MAC and IP addresses.
 //
-// A packet is judged once on each host that it passes, in this order:
+// Filter.Judge evaluates a packet once on each host that it passes, in this order:
 //
 //	tagged (VLAN)                       drop
 //	neither IP nor ARP                  the default
 //	ARP, ND, MLD, IGMP                  pass
-//	of a flow allowed before            pass, as does an ICMP error about such a flow
-//	our DNS, DHCP from and to hosts     pass
-//	the first rule that matches         as it says; a flow begins
-//	none does                           the default
+//	part of an allowed flow             pass, as does an ICMP error about such a flow
+//	weave DNS, DHCP from and to hosts   pass
+//	the first rule that matches         its action; allow starts a flow
+//	no rule matches                     the default
 //
-// Pieces of a packet have no ports: they pass if the first piece did, and not before it. The same order stands in nftables on
-// hosts with a bridge (runtime/netlink); Parse, Members and Explain serve both.
+// Later fragments have no ports, so they pass only after their first fragment has passed. Hosts with a bridge apply the same order in
+// nftables (runtime/netlink). Parse, Members and Explain serve both implementations.
 //
-// The rule is found by an index: of each part of a packet the set of rules that it could be of, and the first rule in all sets.
+// An index finds the matching rule: each field of a packet yields a set of rules, and the first rule in their intersection wins.
 //
-// Parse, Members and Explain have one caller at a time. Filter, Flows and Guard may be used by any number of goroutines; Judge and
-// Check take no lock and allocate nothing. A change of the policy (New), or of who is a member (With), makes a new Filter over the same
-// Flows: a flow that it may forbid is judged anew by the first packet that comes after.
+// Members is not safe for concurrent use. Filter, Flows and Guard are; Judge and Check take no lock and do not allocate. A change of the
+// policy (New) or of members (With) creates a new Filter that shares the old Flows. A flow that the change may forbid is evaluated again on
+// its next packet.
 //
-// What does not belong here: how a policy travels (policy), who calls Judge (internal/node), nftables (runtime/netlink).
+// Package policy distributes policies, internal/node calls Judge, and runtime/netlink writes the nftables rules.
 package filter

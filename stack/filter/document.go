@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Action is what is done with a packet.
+// Action is a rule's verdict on a packet.
 type Action uint8
 
 // Actions.
@@ -23,49 +23,49 @@ func (a Action) String() string {
 	return "deny"
 }
 
-// Document is a policy.
+// Document is a parsed policy.
 type Document struct {
 	Default  Action
 	Groups   []Group   // in the order of their first lines
-	Operands []Operand // each one once
-	Hosts    int       // the operand of the hosts' own addresses, which DHCP may answer from
-	Rules    []Rule    // the first that matches decides
+	Operands []Operand // without duplicates
+	Hosts    int       // index of the operand for hosts' own addresses, which may send DHCP replies
+	Rules    []Rule    // the first match decides
 }
 
-// Group is a name for terms: whoever one of them is about is in it.
+// Group is a named list of terms. It contains every endpoint that one of them matches.
 type Group struct {
 	Name  string
 	Terms []Term
 }
 
-// Term is one line of a group; all that it has must hold.
+// Term is one line of a group. It matches if all of its criteria do.
 type Term struct {
-	Names   []string       // globs; one of them matches one of the names
+	Names   []string       // globs; one must match one of the endpoint's names
 	Peers   []string       // globs of a peer's name or nickname
-	Labels  []Label        // each of them is there
-	Either  [][]Label      // of each list one is there; no text says so
-	Without []Label        // none of them is there; no text says so
-	Subnets []netip.Prefix // the address is in one of them
-	hosts   bool           // it is a host's own; no text says so
+	Labels  []Label        // all must be present
+	Either  [][]Label      // one of each list must be present; has no syntax in Parse
+	Without []Label        // none may be present; has no syntax in Parse
+	Subnets []netip.Prefix // one must contain the address
+	hosts   bool           // the endpoint must be a host; has no syntax in Parse
 }
 
-// Label is a label with its value, a glob; "*" also stands for no value given.
+// Label is a label key with a glob for its value. Parse uses "*" if no value is given.
 type Label struct{ Key, Value string }
 
-// OnlySubnets tells that a term is about addresses, whoever has them.
+// OnlySubnets reports whether the term matches by address alone, regardless of the endpoint.
 func (t Term) OnlySubnets() bool {
 	return len(t.Names)+len(t.Peers)+len(t.Labels)+len(t.Either)+len(t.Without) == 0 && !t.hosts
 }
 
 // Operand is one side of a rule.
 type Operand struct {
-	Text   string // as in the policy
-	Any    bool   // everybody
-	Groups []int  // of Document.Groups
-	Terms  []Term // of the groups, and the subnets that stand in the rule itself
+	Text   string // as written in the policy
+	Any    bool   // matches every address
+	Groups []int  // indexes into Document.Groups
+	Terms  []Term // the groups' terms, and the subnets written in the rule itself
 }
 
-// Nets are the subnets of which every address is meant.
+// Nets returns the subnets that the operand contains entirely.
 func (o Operand) Nets() []netip.Prefix {
 	var out []netip.Prefix
 	for _, t := range o.Terms {
@@ -76,7 +76,7 @@ func (o Operand) Nets() []netip.Prefix {
 	return out
 }
 
-// Living tells that endpoints come and go in it.
+// Living reports whether the operand's addresses depend on endpoints.
 func (o Operand) Living() bool {
 	for _, t := range o.Terms {
 		if !t.OnlySubnets() {
@@ -86,7 +86,7 @@ func (o Operand) Living() bool {
 	return false
 }
 
-// Ports is a range of ports.
+// Ports is an inclusive range of ports.
 type Ports struct{ First, Last uint16 }
 
 func (p Ports) String() string {
@@ -110,12 +110,12 @@ const (
 type Rule struct {
 	Line     int
 	Action   Action
-	From, To int     // of Document.Operands
-	Protos   []uint8 // none: every packet. 1 stands for ICMP of both families
-	Ports    []Ports // destination; none: all
+	From, To int     // indexes into Document.Operands
+	Protos   []uint8 // empty matches all; 1 stands for both ICMP and ICMPv6
+	Ports    []Ports // destination ports; empty matches all
 }
 
-// Has tells whether the rule is about a protocol, with ICMPv6 as ICMP.
+// Has reports whether the rule matches a protocol. It treats ICMPv6 as ICMP.
 func (r *Rule) Has(proto uint8) bool {
 	if len(r.Protos) == 0 {
 		return true
@@ -131,7 +131,7 @@ func (r *Rule) Has(proto uint8) bool {
 	return false
 }
 
-// HasPort tells whether the rule is about a destination port.
+// HasPort reports whether the rule matches a destination port.
 func (r *Rule) HasPort(port uint16) bool {
 	if len(r.Ports) == 0 {
 		return true
@@ -144,7 +144,7 @@ func (r *Rule) HasPort(port uint16) bool {
 	return false
 }
 
-// RuleText is a rule as people write it. Two rules with the same text do the same.
+// RuleText formats rule i in policy syntax. Rules with the same text are equivalent.
 func (d *Document) RuleText(i int) string {
 	r := &d.Rules[i]
 	var b strings.Builder
@@ -171,10 +171,10 @@ func protoName(p uint8) string {
 	return strconv.Itoa(int(p))
 }
 
-// hasPorts tells which protocols have ports, at the same place: RFC 9293, RFC 768, RFC 9260.
+// hasPorts reports whether a protocol's header starts with two ports (RFC 9293, RFC 768, RFC 9260).
 func hasPorts(p uint8) bool { return p == protoTCP || p == protoUDP || p == protoSCTP }
 
-// ParseService reads [tcp|udp|sctp/]PORT, icmp or a number of a protocol, as `policy test` is asked.
+// ParseService parses the service argument of `weave policy test`: [tcp/|udp/|sctp/]PORT or icmp.
 func ParseService(text string) (proto uint8, port uint16, err error) {
 	name, rest, given := strings.Cut(text, "/")
 	if !given {

@@ -5,14 +5,14 @@ import (
 	"net/netip"
 )
 
-// Verdict is what a policy says of a first packet from one address to another, and why.
+// Verdict is a policy's decision on the first packet of a flow, with the deciding rule and the groups of both addresses.
 type Verdict struct {
 	Action   Action
-	Rule     int // index of Document.Rules; -1: the default
+	Rule     int // index into Document.Rules; -1 for the default
 	From, To []string
 }
 
-// Explain tells what would be decided. proto 0 asks about a packet of no protocol in particular: rules with protocols do not match.
+// Explain returns the verdict for the first packet of a flow. If proto is 0, rules that name protocols do not match.
 func (m *Members) Explain(from, to netip.Addr, proto uint8, port uint16) Verdict {
 	v := Verdict{Action: m.doc.Default, Rule: -1, From: m.groupsOf(from), To: m.groupsOf(to)}
 	for i := range m.doc.Rules {
@@ -35,7 +35,7 @@ func (m *Members) inside(operand int, a netip.Addr) bool {
 	return h != nil && h.in.has(operand)
 }
 
-// groupsOf lists the groups that an address is in, whether rules name them or not.
+// groupsOf returns the groups that contain an address, including those that no rule uses.
 func (m *Members) groupsOf(a netip.Addr) []string {
 	var out []string
 	h := m.byAddr[a]
@@ -47,10 +47,10 @@ func (m *Members) groupsOf(a netip.Addr) []string {
 	return out
 }
 
-// Sizes counts the known addresses in each group.
+// Sizes returns the number of known addresses in each group.
 func (m *Members) Sizes() []int {
 	out := make([]int, len(m.doc.Groups))
-	nets := map[int][]netip.Prefix{} // of groups that have some
+	nets := map[int][]netip.Prefix{} // by group, for groups with subnets
 	for g := range out {
 		if list := m.doc.Groups[g].nets(); len(list) > 0 {
 			nets[g] = list
@@ -74,5 +74,5 @@ func (m *Members) Sizes() []int {
 	return out
 }
 
-// nets are the subnets of which every address is in the group.
+// nets returns the subnets that the group contains entirely.
 func (g *Group) nets() []netip.Prefix { return Operand{Terms: g.Terms}.Nets() }

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// Count is how often something was decided.
+// Count counts the packets and bytes of one kind of decision.
 type Count struct{ Packets, Bytes atomic.Uint64 }
 
 func (c *Count) add(bytes int) {
@@ -14,28 +14,28 @@ func (c *Count) add(bytes int) {
 	c.Bytes.Add(uint64(bytes))
 }
 
-// Names of what is counted besides rules.
+// Names of the counters that belong to no rule.
 const (
-	CountDefault = "default"   // what no rule is about
+	CountDefault = "default"   // no rule matched
 	CountOther   = "other"     // neither IP nor ARP
 	CountTagged  = "tagged"    // with a VLAN tag
-	CountBroken  = "malformed" // IP that cannot be read
-	CountPieces  = "fragments" // pieces whose first one did not pass
+	CountBroken  = "malformed" // IP that cannot be parsed
+	CountPieces  = "fragments" // fragments whose first fragment did not pass
 
-	// CountUntracked is not of packets that were judged: there were too many flows to remember these, or others had to go for them.
+	// CountUntracked counts flows that were evicted from the full flow table, or did not fit into it.
 	CountUntracked = "untracked"
 )
 
-// CountNames lists them.
+// CountNames lists the counters that belong to no rule.
 var CountNames = []string{CountDefault, CountOther, CountTagged, CountPieces, CountBroken, CountUntracked}
 
-// Counts are the counters of all policies so far: a rule that stays keeps its count. It has one user at a time.
+// Counts holds counters across policy changes, so an unchanged rule keeps its count. It is not safe for concurrent use.
 type Counts struct{ byName map[string]*Count }
 
-// NewCounts has counted nothing.
+// NewCounts returns an empty set of counters.
 func NewCounts() *Counts { return &Counts{map[string]*Count{}} }
 
-// Of gives the counter of a rule's text, or of one of the names above.
+// Of returns the counter for a rule's text or for one of CountNames, creating it if needed.
 func (c *Counts) Of(name string) *Count {
 	if c.byName[name] == nil {
 		c.byName[name] = &Count{}
@@ -43,18 +43,18 @@ func (c *Counts) Of(name string) *Count {
 	return c.byName[name]
 }
 
-// Filter is a policy that packets are held against.
+// Filter is a policy compiled for filtering packets.
 type Filter struct {
 	fallback Action
 	rules    []compiled
 	operands []side
-	index    *index // nil: there would be too much of it, and rules are tried one by one
+	index    *index // nil if it would be too large; rules are then searched linearly
 	known    map[netip.Addr]*holder
-	hosts    int // the operand of hosts' own addresses
+	hosts    int // index of the operand for hosts' own addresses
 	service  netip.Prefix
 	flows    *Flows
 	gen      uint32
-	forbids  bool // a rule, or nothing but the default, may forbid what it did not as members come
+	forbids  bool // adding a member can forbid a flow: there is a deny rule, or the default is allow
 	counts   struct{ fallback, other, tagged, broken, pieces *Count }
 }
 
@@ -64,19 +64,19 @@ type compiled struct {
 	count *Count
 }
 
-// side is an operand: addresses that are known to be in it have its bit.
+// side is the static part of an operand. Known addresses are matched by the operand's bit in holder.in.
 type side struct {
 	any  bool
 	nets []netip.Prefix
 }
 
-// holder is what a known address is in. It is not changed.
+// holder lists the operands that contain a known address. It is immutable.
 type holder struct {
 	in    bits
-	class *class // by the index
+	class *class // for the index
 }
 
-// New makes a filter. service is where this host serves names to its containers, invalid if it does not.
+// New compiles a policy. service is the range in which this host serves DNS to its containers; it is invalid if there is none.
 func New(d *Document, m *Members, service netip.Prefix, flows *Flows, counts *Counts) *Filter {
 	f := &Filter{fallback: d.Default, index: newIndex(d), hosts: d.Hosts, service: service, flows: flows, gen: flows.gen.Add(1) & genMask, forbids: d.Default == Allow}
 	for i := range d.Operands {
@@ -95,8 +95,8 @@ func New(d *Document, m *Members, service netip.Prefix, flows *Flows, counts *Co
 	return f
 }
 
-// With is the same filter after changes of its members, for the one that makes filters. Flows are judged anew unless none of the changes can
-// have forbidden one: more members of rules that allow do not.
+// With returns a copy of the filter with changed members. It must not run concurrently with New or With. Established flows are evaluated
+// again, unless the changes only add members to allow rules.
 func (f *Filter) With(m *Members, changes []Change) *Filter {
 	n := *f
 	n.known = maps.Clone(f.known)
@@ -123,7 +123,7 @@ func (f *Filter) holder(in bits) *holder {
 	return h
 }
 
-// Judge tells whether a frame may go on. Of a super-frame, or a frame in parts, the headers are enough; size is that of all of it.
+// Judge reports whether a frame may pass. frame needs to hold only the headers; size is the full length, for the counters.
 func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
 	p := parse(frame)
 	switch p.kind {
@@ -159,7 +159,7 @@ func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
 	return true
 }
 
-// passes judges a packet whose ports are known.
+// passes evaluates a packet whose ports are known.
 func (f *Filter) passes(now Stamp, p *packet, size int) bool {
 	t := &p.tuple
 	tag := f.flows.tag(*t)
@@ -183,12 +183,12 @@ func (f *Filter) passes(now Stamp, p *packet, size int) bool {
 	if action == Deny {
 		return false
 	}
-	if p.opens() { // it replaces a connection in the other direction between the same ports
+	if p.opens() { // a SYN replaces a connection in the opposite direction between the same ports
 		if back, _ := f.flows.find(now, f.flows.tag(t.reverse())); back != nil {
 			back.state.Store(0)
 		}
 	}
-	if slot != nil { // allowed before, and again
+	if slot != nil { // a known flow that is still allowed
 		f.renew(now, slot, state, p)
 		return true
 	}
@@ -198,7 +198,7 @@ func (f *Filter) passes(now Stamp, p *packet, size int) bool {
 	return true
 }
 
-// patience is how long a flow is remembered for its first packet alone.
+// initialTimeout returns how long a flow is remembered after only its first packet.
 func (p *packet) patience() Stamp {
 	switch {
 	case p.tuple.proto != protoTCP:
@@ -209,8 +209,8 @@ func (p *packet) patience() Stamp {
 	return FlowNew
 }
 
-// renew notes a packet of a known flow. It writes once a second at most, while nothing changes. A flow that has ended is judged anew by
-// what follows; of a segment in pieces nobody looks at that.
+// renew records a packet of a known flow. While nothing changes, it writes at most once a second. After FIN or RST, the flow's next packet
+// is evaluated again; these flags are ignored in a fragment.
 func (f *Filter) renew(now Stamp, slot *flowSlot, state uint64, p *packet) {
 	closing, gen := state&closingBit != 0, f.gen
 	until := now + FlowNew
@@ -237,14 +237,14 @@ func (f *Filter) renew(now Stamp, slot *flowSlot, state uint64, p *packet) {
 	}
 }
 
-// fresh tells whether a flow was allowed since the last change.
+// fresh reports whether a flow was allowed by the current generation of the filter.
 func (f *Filter) fresh(now Stamp, t tuple) bool {
 	slot, state := f.flows.find(now, f.flows.tag(t))
 	return slot != nil && uint32(state)&genMask == f.gen
 }
 
-// answer judges what answers a flow, by the flow: if that is not allowed any more, it is forgotten. A TCP connection is kept: a retransmission
-// of the answer would begin a flow in the other direction.
+// answer evaluates a packet as the reply to a flow; known is false if there is no such flow. A flow that is no longer allowed is forgotten,
+// except for TCP, where a retransmitted reply would otherwise start a flow in the opposite direction.
 func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 	if p.opens() {
 		return false, false
@@ -268,7 +268,7 @@ func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 	switch {
 	case !p.ends():
 		next = state&^genMask | uint64(f.gen)
-	case stale || !p.first: // the other end has ended it
+	case stale || !p.first: // the replying side closes the connection
 		next = flowState(min(now+FlowClosed, expiry(state)), true, 0)
 	}
 	if next != state {
@@ -277,7 +277,7 @@ func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 	return true, true
 }
 
-// isService tells a question for names, or the answer.
+// isService reports whether a packet is a query to, or a reply from, this host's name server.
 func (f *Filter) isService(t *tuple) bool {
 	if t.proto != protoUDP && t.proto != protoTCP {
 		return false
@@ -285,10 +285,10 @@ func (f *Filter) isService(t *tuple) bool {
 	return t.dport == 53 && f.service.Contains(t.dst) || t.sport == 53 && f.service.Contains(t.src)
 }
 
-// strangers are addresses that nobody is known to have.
+// unknownHolder stands for addresses without a known endpoint.
 var strangers = &holder{class: nobody}
 
-// decide finds the rule for a packet, nil if there is none.
+// decide returns the first rule that matches a packet, or nil.
 func (f *Filter) decide(t *tuple) *compiled {
 	from, to := f.known[t.src], f.known[t.dst]
 	if from == nil {
@@ -306,7 +306,7 @@ func (f *Filter) decide(t *tuple) *compiled {
 	return nil
 }
 
-// search tries rules one by one.
+// search is the linear fallback of decide.
 func (f *Filter) search(t *tuple, from, to bits) *compiled {
 	for i := range f.rules {
 		r := &f.rules[i]

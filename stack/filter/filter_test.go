@@ -134,7 +134,7 @@ func TestNecessities(t *testing.T) {
 	newRig(t, "default allow\n").want(true, ether(0x88b5, make([]byte, 40)), "another protocol, if all is allowed")
 }
 
-// What could slip round a rule that denies a port does not.
+// No packet can evade a rule that denies a port.
 func TestNothingSlipsRound(t *testing.T) {
 	r := newRig(t, "deny 10.0.0.1 -> * tcp 22\ndeny fd00::1 -> * tcp 22\ndefault allow\n")
 	ssh := tcp("10.0.0.1", "10.0.1.1", 1000, 22, tcpSYN)
@@ -186,7 +186,7 @@ func TestICMPErrors(t *testing.T) {
 	}
 }
 
-// A flow lasts as long as it should, and a change of the policy is felt at once.
+// Flows expire on time, and a change of the policy takes effect at once.
 func TestFlows(t *testing.T) {
 	r := newRig(t, sample)
 	syn, ack := tcp("10.0.0.1", "10.0.1.1", 1000, 5432, tcpSYN), tcp("10.0.0.1", "10.0.1.1", 1000, 5432, 0x10)
@@ -219,7 +219,7 @@ func TestFlows(t *testing.T) {
 	}
 }
 
-// The table of flows keeps to its size, and forgets what would go first.
+// The flow table keeps its size and evicts the flows that expire first.
 func TestFlowsFull(t *testing.T) {
 	r := newRig(t, "allow 10.0.0.1 -> *\ndefault deny\n")
 	long := tcp("10.0.0.1", "10.0.1.1", 1, 1, 0x10)
@@ -234,7 +234,7 @@ func TestFlowsFull(t *testing.T) {
 	r.want(true, tcp("10.0.1.1", "10.0.0.1", 1, 1, 0x10), "the answer of an established connection in a flood")
 }
 
-// Members are what the terms say, whatever came before: Put, Remove and their changes agree with a fresh start.
+// After any sequence of Put and Remove, the members and the reported changes agree with a fresh computation.
 func TestMembersAgreeWithOracle(t *testing.T) {
 	doc, err := Parse("group a name x*\ngroup b label k=v peer h?\ngroup c name *1 subnet 10.0.0.0/30\ngroup d subnet 10.0.0.0/8\nallow a,b -> c\nallow d -> b\nallow * -> a\ndefault deny\n")
 	if err != nil {
@@ -243,7 +243,7 @@ func TestMembersAgreeWithOracle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := NewMembers(doc)
 		now := map[string]Endpoint{}
-		told := map[Change]bool{} // what a listener knows, with Added
+		told := map[Change]bool{} // the state built from the reported changes
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			id := rapid.SampledFrom([]string{"1", "2", "3"}).Draw(t, "id")
 			var changes []Change
@@ -294,7 +294,7 @@ func TestMembersAgreeWithOracle(t *testing.T) {
 	})
 }
 
-// plainMatch is Term.matches for these terms, by other means.
+// plainMatch is an independent implementation of Term.Matches for these terms.
 func plainMatch(term Term, e Endpoint, a netip.Addr) bool {
 	text := func(patterns, list []string) bool {
 		for _, p := range patterns {

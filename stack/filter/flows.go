@@ -5,14 +5,14 @@ import (
 	"sync/atomic"
 )
 
-// Stamp is a time in whole seconds since some start of the caller's, the same for the life of Flows.
+// Stamp is a time in whole seconds since an epoch that the caller chooses, fixed for the life of a Flows.
 type Stamp uint32
 
-// How long a flow is remembered without a packet in the direction of its first one, in seconds. TCP's connections last longer
-// than its keep-alives are apart (RFC 1122, section 4.2.3.6) unless one of the ends has ended it.
+// Idle timeouts of flows, in seconds. Only packets in the direction of the first one renew a flow. An open TCP connection outlasts the
+// keep-alive interval (RFC 1122, section 4.2.3.6).
 const (
-	FlowAsked  = 30 // of TCP, until the one who asks has an answer
-	FlowOnce   = 60 // of others, until there is a second packet
+	FlowAsked  = 30 // TCP during the handshake
+	FlowOnce   = 60 // other protocols, until a second packet
 	FlowNew    = 180
 	FlowTCP    = 3 * 3600
 	FlowClosed = 60
@@ -24,8 +24,8 @@ const (
 	flowBuckets = 1 << 15 // 131,072 flows, 2 MiB
 )
 
-// flowSlot is one flow. The tag is a keyed hash of its tuple: two of one tag are one flow, which has a chance of 2^-47 in a full table, and
-// nobody outside can look for.
+// flowSlot holds one flow. tag is a keyed hash of its tuple, and flows with equal tags count as one. In a full table a collision has a
+// probability of 2^-47, and the key keeps an attacker from searching for one.
 //
 //	state   expiry (32) | closing (1) | generation (31)
 type flowSlot struct {
@@ -38,8 +38,8 @@ const (
 	genMask    = closingBit - 1
 )
 
-// Flows remembers flows that were allowed, with the generation of the filter that said so. A full bucket forgets what would be forgotten
-// first.
+// Flows is a table of allowed flows, each with the generation of the filter that allowed it. A full bucket evicts the flow that would
+// expire first.
 type Flows struct {
 	seed    maphash.Seed
 	gen     atomic.Uint32
@@ -47,15 +47,15 @@ type Flows struct {
 	buckets [][flowWays]flowSlot
 }
 
-// NewFlows remembers nothing.
+// NewFlows returns an empty table.
 func NewFlows(seed maphash.Seed) *Flows {
 	return &Flows{seed: seed, buckets: make([][flowWays]flowSlot, flowBuckets)}
 }
 
-// Evicted counts flows that were forgotten before their time.
+// Evicted returns the number of flows that were evicted before they expired.
 func (f *Flows) Evicted() uint64 { return f.evicted.Load() }
 
-// tag is never 0.
+// tag returns the hash of a tuple, which is never 0.
 func (f *Flows) tag(t tuple) uint64 {
 	var b [37]byte
 	src, dst := t.src.As16(), t.dst.As16()
@@ -65,7 +65,8 @@ func (f *Flows) tag(t tuple) uint64 {
 	return maphash.Bytes(f.seed, b[:]) | 1
 }
 
-// pieceTag is that of the fragments of one packet: RFC 791, section 3.2; RFC 8200, section 4.5, where the protocol does not count.
+// fragmentTag returns the tag that all fragments of a packet share. IPv4 includes the protocol (RFC 791, section 3.2); IPv6 does not (RFC
+// 8200, section 4.5).
 func (f *Flows) pieceTag(p *packet) uint64 {
 	var b [38]byte
 	src, dst := p.tuple.src.As16(), p.tuple.dst.As16()
@@ -82,7 +83,7 @@ func (f *Flows) bucket(tag uint64) *[flowWays]flowSlot {
 	return &f.buckets[tag>>1%flowBuckets]
 }
 
-// find gives a flow that has not expired, and its state.
+// find returns the slot and state of an unexpired flow, or nil.
 func (f *Flows) find(now Stamp, tag uint64) (*flowSlot, uint64) {
 	b := f.bucket(tag)
 	for i := range b {
@@ -91,7 +92,7 @@ func (f *Flows) find(now Stamp, tag uint64) (*flowSlot, uint64) {
 			continue
 		}
 		state := s.state.Load()
-		if s.tag.Load() == tag && expiry(state) > now { // else the slot changed hands meanwhile
+		if s.tag.Load() == tag && expiry(state) > now { // the slot may have been reused meanwhile
 			return s, state
 		}
 	}
@@ -108,7 +109,7 @@ func flowState(until Stamp, closing bool, gen uint32) uint64 {
 	return state
 }
 
-// put remembers a flow.
+// put inserts or updates a flow.
 func (f *Flows) put(now Stamp, tag, state uint64) {
 	b := f.bucket(tag)
 	worst := &b[0]

@@ -6,34 +6,34 @@ import (
 	"slices"
 )
 
-// Guard is what a port may call itself. It is not changed. Every frame of a container has its MAC as source, and in it ARP, neighbour
-// discovery, IPv4 and IPv6 have the container's addresses, none, or the link-local address that follows from the MAC.
+// Guard prevents a port from spoofing addresses. It is immutable. A frame must have the container's MAC as its source. The source in ARP,
+// neighbour discovery, IPv4 and IPv6 must be one of the container's addresses, unspecified, or the link-local address derived from the MAC.
 type Guard struct {
 	mac   [6]byte
 	addrs []netip.Addr
 }
 
-// NewGuard makes one.
+// NewGuard returns a guard for a port with this MAC and these addresses.
 func NewGuard(mac [6]byte, addrs []netip.Addr) *Guard {
 	g := &Guard{mac: mac, addrs: slices.Clone(addrs)}
 	g.addrs = append(g.addrs, LinkLocal(mac), netip.IPv4Unspecified(), netip.IPv6Unspecified())
 	return g
 }
 
-// LinkLocal is the IPv6 address of an interface that has no other (RFC 4291, appendix A).
+// LinkLocal returns the IPv6 link-local address derived from a MAC (RFC 4291, appendix A).
 func LinkLocal(mac [6]byte) netip.Addr {
 	return netip.AddrFrom16([16]byte{
 		0: 0xfe, 1: 0x80, 8: mac[0] ^ 2, 9: mac[1], 10: mac[2], 11: 0xff, 12: 0xfe, 13: mac[3], 14: mac[4], 15: mac[5],
 	})
 }
 
-// Check tells whether a frame says the truth about where it is from.
+// Check reports whether all source addresses in a frame belong to the port.
 func (g *Guard) Check(frame []byte) bool {
 	if len(frame) < etherLen || [6]byte(frame[6:12]) != g.mac {
 		return false
 	}
 	body, kind := frame[etherLen:], binary.BigEndian.Uint16(frame[12:])
-	if kind == etherVLAN || kind == etherQinQ { // one tag, as the kernel's bridge sees it
+	if kind == etherVLAN || kind == etherQinQ { // skip one tag, as the kernel's bridge does
 		if len(body) < 4 {
 			return false
 		}
@@ -41,7 +41,7 @@ func (g *Guard) Check(frame []byte) bool {
 	}
 	switch kind {
 	case etherVLAN, etherQinQ:
-		return false // what is behind a second one nobody looks at
+		return false // the payload behind a second tag is not inspected
 	case etherARP:
 		return g.arp(body)
 	case etherIPv4:
@@ -61,13 +61,13 @@ func (g *Guard) owns(a netip.Addr) bool {
 	return false
 }
 
-// arp checks the sender's addresses (RFC 826): at 8 the MAC, at 14 the IPv4 address.
+// arp checks the sender's addresses (RFC 826): the MAC at offset 8 and the IPv4 address at 14.
 func (g *Guard) arp(b []byte) bool {
 	return len(b) >= 28 && binary.BigEndian.Uint16(b[2:]) == etherIPv4 && b[4] == 6 && b[5] == 4 &&
 		[6]byte(b[8:14]) == g.mac && g.owns(netip.AddrFrom4([4]byte(b[14:18])))
 }
 
-// Types of neighbour discovery (RFC 4861, section 4).
+// Neighbour discovery message types (RFC 4861, section 4).
 const (
 	routerAdvert    = 134
 	neighbourAsk    = 135
@@ -75,8 +75,8 @@ const (
 	redirectMessage = 137
 )
 
-// neighbour checks messages of neighbour discovery: an advertisement is of an own address, MACs told are the own one, and a container
-// is no router. It finds the message as the receiver does; one in pieces is heeded by nobody (RFC 6980).
+// neighbour checks neighbour discovery. The port may advertise only its own addresses and MAC, and may not act as a router. The message is
+// located as a receiver would locate it. Fragments pass, because receivers ignore fragmented neighbour discovery (RFC 6980).
 func (g *Guard) neighbour(b []byte) bool {
 	b = upper6(b)
 	if b == nil {
@@ -93,12 +93,12 @@ func (g *Guard) neighbour(b []byte) bool {
 	return true
 }
 
-// ownMAC looks at the first option, which is the only one that Linux sends: a MAC in it has to be ours.
+// ownMAC checks the first option, the only one that Linux sends. If it holds a MAC, that must be the port's.
 func (g *Guard) ownMAC(options []byte, kind byte) bool {
 	return len(options) < 8 || options[0] != kind || [6]byte(options[2:8]) == g.mac
 }
 
-// upper6 is the ICMPv6 message of an IPv6 packet, nil if it has none.
+// upper6 returns the ICMPv6 message in an IPv6 packet, or nil.
 func upper6(b []byte) []byte {
 	next := b[6]
 	b = b[40:]

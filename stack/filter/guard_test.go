@@ -16,7 +16,7 @@ func from(mac [6]byte, frame []byte) []byte {
 	return f
 }
 
-// arp has a sender and a target.
+// arp builds an ARP frame.
 func arp(mac [6]byte, sender, target string) []byte {
 	b := []byte{0, 1, 8, 0, 6, 4, 0, 1}
 	b = append(b, mac[:]...)

@@ -7,43 +7,42 @@ import (
 	"slices"
 )
 
-// index finds the first rule that matches without trying them one by one: for each part of a packet there is the set of rules that this
-// part could be of, and the first rule in all three sets is the one (Lakshman and Stiliadis, "High-speed policy-based packet forwarding
-// using efficient multi-dimensional range matching", SIGCOMM 1998). It has one builder and is not changed then, but for classes, which only
-// the builder knows.
+// index finds the first matching rule by intersecting bit sets: one each for source, destination and service (Lakshman and Stiliadis,
+// "High-speed policy-based packet forwarding using efficient multi-dimensional range matching", SIGCOMM 1998). It is immutable once built,
+// except for classes, which only the goroutine that builds filters uses.
 type index struct {
-	words    int // of a set of rules
+	words    int // length of a set of rules
 	operands int
-	byFrom   []bits // by operand: rules that have it as one side
+	byFrom   []bits // by operand: the rules that use it on this side
 	byTo     []bits
-	services [256]portSets // by protocol, ICMP of both families as 1
-	v4, v6   []netSets     // sorted; what they say holds up to the next one
+	services [256]portSets // by protocol; ICMPv6 is under ICMP
+	v4, v6   []netSets     // sorted; each applies up to the start of the next
 	classes  map[string]*class
 }
 
-// portSets are sets of rules by destination port; starts[0] is 0.
+// portSets holds a set of rules for each range of destination ports. starts[0] is 0.
 type portSets struct {
 	starts []uint32
 	rules  []bits
 }
 
-// netSets are the rules that an address could be of by subnets, or as one of everybody.
+// netSets holds the rules that match a range of addresses by subnet or by "*".
 type netSets struct {
 	start    netip.Addr
 	from, to bits
 }
 
-// class is rules that a known address could be of as one of groups.
+// class holds the rules that match a known address by group membership.
 type class struct{ from, to bits }
 
 const (
-	// indexWords bounds an index, in words of eight bytes. A policy that needs more is looked through rule by rule.
+	// indexWords limits the size of an index, in 8-byte words. A larger policy is searched linearly.
 	indexWords = 1 << 20
-	// maxClasses are remembered, so that addresses of the same groups share one.
+	// maxClasses limits the cache by which addresses in the same groups share a class.
 	maxClasses = 4096
 )
 
-// newIndex is nil for a policy that would need too large a one.
+// newIndex builds the index of a policy. It returns nil if that would exceed indexWords.
 func newIndex(d *Document) *index {
 	x := &index{words: (len(d.Rules) + 63) / 64, operands: len(d.Operands), classes: map[string]*class{}}
 	edges, nets := 0, 0
@@ -73,14 +72,14 @@ func newIndex(d *Document) *index {
 func (b bits) set(i int)   { b[i/64] |= 1 << (i % 64) }
 func (b bits) unset(i int) { b[i/64] &^= 1 << (i % 64) }
 
-// add makes b the union with another set of no more words.
+// add sets b to its union with other, which must not be longer.
 func (b bits) add(other bits) {
 	for w, v := range other {
 		b[w] |= v
 	}
 }
 
-// portEdge is where a rule begins or ceases to be about ports.
+// portEdge is the start or the end of a rule's port range.
 type portEdge struct {
 	port  uint32
 	rule  int
@@ -88,7 +87,7 @@ type portEdge struct {
 }
 
 func (x *index) addServices(d *Document) {
-	always := make(bits, x.words) // whatever the protocol
+	always := make(bits, x.words) // rules that match every protocol
 	var edges [256][]portEdge
 	for i := range d.Rules {
 		r := &d.Rules[i]
@@ -110,7 +109,7 @@ func (x *index) addServices(d *Document) {
 	}
 }
 
-// sweep goes through the edges of a protocol by port.
+// sweep builds one protocol's port ranges from its edges.
 func sweep(edges []portEdge, always bits) portSets {
 	out := portSets{[]uint32{0}, []bits{always}}
 	slices.SortFunc(edges, func(a, b portEdge) int { return cmp.Compare(a.port, b.port) })
@@ -134,7 +133,7 @@ func sweep(edges []portEdge, always bits) portSets {
 	return out
 }
 
-// addNets makes the list of a family, from its lowest address on. Subnets are either in each other or apart.
+// addNets builds the ranges of one address family, starting at lowest. It relies on subnets being either nested or disjoint.
 func (x *index) addNets(d *Document, lowest netip.Addr) []netSets {
 	type net struct {
 		netip.Prefix
@@ -157,9 +156,9 @@ func (x *index) addNets(d *Document, lowest netip.Addr) []netSets {
 		return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()))
 	})
 	out := []netSets{base}
-	var open []net // those that the place in the list is in
+	var open []net // the subnets that contain the current address
 	mark := func(at netip.Addr) {
-		if !at.IsValid() { // behind the highest
+		if !at.IsValid() { // past the highest address
 			return
 		}
 		next := netSets{start: at, from: slices.Clone(base.from), to: slices.Clone(base.to)}
@@ -192,7 +191,7 @@ func (x *index) addNets(d *Document, lowest netip.Addr) []netSets {
 	return out
 }
 
-// highest is the last address of a subnet.
+// highest returns the last address of a subnet.
 func highest(p netip.Prefix) netip.Addr {
 	b := p.Addr().AsSlice()
 	for i := p.Bits(); i < 8*len(b); i++ {
@@ -202,7 +201,7 @@ func highest(p netip.Prefix) netip.Addr {
 	return a
 }
 
-// class is that of the operands that an address is in; nil for one that is in none.
+// class returns the class of an address that is in these operands.
 func (x *index) class(in bits) *class {
 	var key []byte
 	for _, w := range in {
@@ -217,23 +216,23 @@ func (x *index) class(in bits) *class {
 	c := &class{make(bits, x.words), make(bits, x.words)}
 	for w, set := range in {
 		for ; set != 0; set &= set - 1 {
-			if i := 64*w + mathbits.TrailingZeros64(set); i < x.operands { // groups stand behind them
+			if i := 64*w + mathbits.TrailingZeros64(set); i < x.operands { // higher bits are groups
 				c.from.add(x.byFrom[i])
 				c.to.add(x.byTo[i])
 			}
 		}
 	}
-	if len(x.classes) >= maxClasses { // of times gone by, most of them
+	if len(x.classes) >= maxClasses { // most entries are stale by now
 		clear(x.classes)
 	}
 	x.classes[string(key)] = c
 	return c
 }
 
-// nobody is the class of unknown addresses.
+// noClass is the class of unknown addresses.
 var nobody = &class{}
 
-// first gives the number of the first rule for a packet between addresses of these classes, -1 if there is none.
+// first returns the index of the first rule that matches a packet between addresses of these classes, or -1.
 func (x *index) first(t *tuple, from, to *class) int {
 	proto := t.proto
 	if proto == protoICMPv6 {
@@ -256,12 +255,12 @@ func (x *index) first(t *tuple, from, to *class) int {
 	return -1
 }
 
-// at finds the rules about a port; protocols without ports have them all at 0.
+// at returns the rules that match a port. A protocol without ports has all its rules at port 0.
 func (s *portSets) at(port uint16, has bool) bits {
 	if !has || len(s.starts) == 1 {
 		return s.rules[0]
 	}
-	low, high := 0, len(s.starts) // the last that does not begin behind the port
+	low, high := 0, len(s.starts) // find the last range that starts at or before port
 	for high-low > 1 {
 		if middle := (low + high) / 2; s.starts[middle] <= uint32(port) {
 			low = middle

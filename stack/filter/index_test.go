@@ -26,13 +26,13 @@ func drawRules(t *rapid.T) string {
 	return b.String() + "default deny\n"
 }
 
-// plainly has a filter try its rules one by one.
+// plainly makes a filter search its rules linearly.
 func plainly(f *Filter) *Filter {
 	f.index = nil
 	return f
 }
 
-// The index finds the rule that a look at one after the other finds, also after changes of members one by one.
+// The index finds the same rule as a linear search, also after incremental changes of members.
 func TestIndexAgreesWithSearch(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		doc, err := Parse(drawRules(rt))
@@ -69,7 +69,7 @@ func TestIndexAgreesWithSearch(t *testing.T) {
 	})
 }
 
-// A policy whose index would take too much is looked through.
+// A policy whose index would be too large is searched linearly.
 func TestWithoutIndex(t *testing.T) {
 	var b strings.Builder
 	for i := range 600 {
@@ -96,7 +96,7 @@ func TestWithoutIndex(t *testing.T) {
 	}
 }
 
-// More members of rules that allow leave flows as they are.
+// Adding members to allow rules does not invalidate flows.
 func TestMembersThatAllow(t *testing.T) {
 	for text, keeps := range map[string]bool{
 		"group web name web-*\nallow web -> * tcp\ndefault deny\n":                    true,

@@ -7,34 +7,34 @@ import (
 	"strings"
 )
 
-// Endpoint is something with addresses. It is not changed.
+// Endpoint is a container or host with addresses. It must not be modified after Put.
 type Endpoint struct {
 	ID       string
-	Peer     string // the name of the host's peer
-	Nickname string // of the same
+	Peer     string // peer name of its host
+	Nickname string // nickname of its host
 	Names    []string
 	Labels   map[string]string
 	Addrs    []netip.Addr
-	Host     bool // it is the host itself, with its own addresses on the network
+	Host     bool // the endpoint is the host itself
 }
 
-// Change says that an operand of the policy has one address more, or less.
+// Change is the addition of an address to an operand, or its removal.
 type Change struct {
 	Operand int
 	Addr    netip.Addr
 	Added   bool
 }
 
-// Members says which known addresses the operands of a policy have. It has one user at a time.
+// Members tracks the known addresses of a policy's operands and groups. It is not safe for concurrent use.
 type Members struct {
 	doc    *Document
 	byID   map[string]*member
 	byAddr map[netip.Addr]*holders
-	index  map[string][]termOf // by what an endpoint must have, see termKeys
-	others []termOf            // about which nothing so simple can be said
+	index  map[string][]termOf // terms by a property that they require; see termKeys
+	others []termOf            // terms without such a property
 }
 
-// termOf is a term of a side.
+// termOf is a term with the side that it belongs to.
 type termOf struct {
 	side int
 	*Term
@@ -46,18 +46,18 @@ type member struct {
 	in []bits // by index of Addrs
 }
 
-// holders is who has an address: more than one while it moves.
+// holders lists the endpoints with one address. There are several while the address moves.
 type holders struct {
 	list []*member
-	in   bits // what any of them is in
+	in   bits // the union of their sides
 }
 
-// bits is a set of sides: operands, and behind them groups. It is not changed.
+// bits is a bit set. In a set of sides, the operands come first and the groups follow; such a set is immutable once built.
 type bits []uint64
 
 func (b bits) has(i int) bool { return i/64 < len(b) && b[i/64]>>(i%64)&1 == 1 }
 
-// NewMembers knows of nobody.
+// NewMembers returns the members of a policy, with no endpoints yet.
 func NewMembers(d *Document) *Members {
 	m := &Members{doc: d, byID: map[string]*member{}, byAddr: map[netip.Addr]*holders{}, index: map[string][]termOf{}}
 	for i := range d.Operands {
@@ -69,7 +69,7 @@ func NewMembers(d *Document) *Members {
 	return m
 }
 
-// enter has terms looked at for a side: an operand, or behind those a group.
+// enter indexes the terms of a side.
 func (m *Members) enter(side int, terms []Term) {
 	for t := range terms {
 		one := termOf{side, &terms[t]}
@@ -83,10 +83,10 @@ func (m *Members) enter(side int, terms []Term) {
 	}
 }
 
-// sides is how many there are.
+// sides returns the number of operands and groups.
 func (m *Members) sides() int { return len(m.doc.Operands) + len(m.doc.Groups) }
 
-// termKeys gives texts of which whoever a term is about has one; none if that cannot be said.
+// termKeys returns index keys, of which every endpoint that matches the term has at least one. It returns nil if there are no such keys.
 func termKeys(t *Term) []string {
 	plain := func(list []string, prefix string) (out []string) {
 		for _, s := range list {
@@ -117,7 +117,7 @@ func termKeys(t *Term) []string {
 	return plain(t.Peers, "peer ")
 }
 
-// candidates are the terms that may be about an endpoint; some may come twice.
+// candidates returns the terms that may match an endpoint, possibly with duplicates.
 func (m *Members) candidates(e *Endpoint) []termOf {
 	out := slices.Clone(m.others)
 	for _, n := range e.Names {
@@ -129,7 +129,7 @@ func (m *Members) candidates(e *Endpoint) []termOf {
 	return append(append(out, m.index["peer "+e.Peer]...), m.index["peer "+e.Nickname]...)
 }
 
-// Put makes an endpoint known, or says what it is now.
+// Put adds or updates an endpoint and returns the resulting changes.
 func (m *Members) Put(e Endpoint) []Change {
 	n := &member{Endpoint: e}
 	candidates := m.candidates(&n.Endpoint)
@@ -141,14 +141,14 @@ func (m *Members) Put(e Endpoint) []Change {
 	return m.replace(was, n)
 }
 
-// Remove forgets an endpoint.
+// Remove removes an endpoint and returns the resulting changes.
 func (m *Members) Remove(id string) []Change {
 	was := m.byID[id]
 	delete(m.byID, id)
 	return m.replace(was, nil)
 }
 
-// within tells which operands an endpoint is in with one of its addresses. Subnets alone are left to Operand.Nets.
+// within returns the sides that contain an endpoint with address a. Plain subnets are left to Operand.Nets.
 func (m *Members) within(e *Endpoint, candidates []termOf, a netip.Addr) bits {
 	var b bits
 	for _, t := range candidates {
@@ -162,7 +162,7 @@ func (m *Members) within(e *Endpoint, candidates []termOf, a netip.Addr) bits {
 	return b
 }
 
-// replace puts one state of an endpoint in another's place and says what that changes.
+// replace replaces one state of an endpoint with another and returns the changes. Either may be nil.
 func (m *Members) replace(was, now *member) []Change {
 	var touched []netip.Addr
 	if was != nil {
@@ -193,7 +193,7 @@ func (m *Members) replace(was, now *member) []Change {
 	return out
 }
 
-// refresh computes anew what an address is in.
+// refresh recomputes the sides of an address and appends the changes to out.
 func (m *Members) refresh(a netip.Addr, out []Change) []Change {
 	h := m.byAddr[a]
 	if h == nil {
@@ -224,7 +224,7 @@ func (m *Members) refresh(a netip.Addr, out []Change) []Change {
 	return out
 }
 
-// Of lists the known addresses of an operand, sorted.
+// Of returns the known addresses of an operand, sorted.
 func (m *Members) Of(operand int) []netip.Addr {
 	var out []netip.Addr
 	for a, h := range m.byAddr {
@@ -236,7 +236,7 @@ func (m *Members) Of(operand int) []netip.Addr {
 	return out
 }
 
-// Matches tells whether all that a term has holds of an endpoint with an address.
+// Matches reports whether an endpoint with address a meets all criteria of the term.
 func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
 	if t.hosts && !e.Host {
 		return false
@@ -263,7 +263,7 @@ func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
 	return len(t.Subnets) == 0 || contains(t.Subnets, a)
 }
 
-// of tells whether an endpoint has a label.
+// of reports whether an endpoint has the label.
 func (l Label) of(e *Endpoint) bool {
 	v, there := e.Labels[l.Key]
 	return there && glob(l.Value, v)
@@ -289,7 +289,7 @@ func anyGlob(patterns []string, texts ...string) bool {
 	return false
 }
 
-// glob matches a text as a whole: * is any run of characters, ? is one byte. It goes back to the latest * only, which is enough.
+// glob reports whether pattern matches all of text: * matches any bytes and ? one byte. Backtracking to the latest * is sufficient.
 func glob(pattern, text string) bool {
 	p, t, star, mark := 0, 0, -1, 0
 	for t < len(text) {
@@ -313,7 +313,7 @@ func glob(pattern, text string) bool {
 	return p == len(pattern)
 }
 
-// All lists the known addresses of each operand.
+// All returns the known addresses of each operand.
 func (m *Members) All() [][]netip.Addr {
 	out := make([][]netip.Addr, len(m.doc.Operands))
 	for a, h := range m.byAddr {

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// oracle says the same as a Filter, slowly: it asks every term of every group about every packet and keeps flows in a map.
+// oracle is a slow reference for Filter. It evaluates every term of every group for every packet and keeps flows in a map.
 type oracle struct {
 	doc   *Document
 	flows map[tuple]*oracleFlow
@@ -236,7 +236,7 @@ func BenchmarkJudge(b *testing.B) {
 	}
 }
 
-// thousand is a policy of a thousand rules between as many groups of one container each, and these containers.
+// thousand returns a policy of a thousand rules between a thousand groups of one container each, and those containers.
 func thousand() (text string, list []Endpoint) {
 	var b strings.Builder
 	for i := range 1000 {

@@ -5,21 +5,21 @@ import (
 	"net/netip"
 )
 
-// kind says what of the order in doc.go a frame meets first.
+// kind classifies a frame for the order of evaluation in the package comment.
 type kind uint8
 
 const (
 	kindOther   kind = iota // neither IP nor ARP
-	kindPass                // what networks cannot do without
+	kindPass                // always passes: ARP, ND, MLD, IGMP
 	kindTagged              // with a VLAN tag
-	kindBroken              // IP whose headers cannot be read whole
-	kindPiece               // a fragment but the first
+	kindBroken              // IP with malformed or truncated headers
+	kindPiece               // a fragment other than the first
 	kindPacket              // a packet, or the first fragment of one
-	kindICMPErr             // an ICMP error; about is what it is about
+	kindICMPErr             // an ICMP error; packet.about is the flow that it quotes
 )
 
-// tuple is what tells a flow from others, in the direction of its first packet. ICMP has the identifier of an echo as source port, and
-// echoAsked or echoAnswered as the other.
+// tuple identifies a flow in the direction of its first packet. For ICMP echo, sport is the identifier and dport is echoRequest or
+// echoReply.
 type tuple struct {
 	src, dst     netip.Addr
 	proto        uint8
@@ -29,10 +29,10 @@ type tuple struct {
 const (
 	echoAsked    = 1
 	echoAnswered = 2
-	echoNever    = 3 // of what nothing answers, or is no answer
+	echoNever    = 3 // matches no flow; the reverse of anything but a reply
 )
 
-// reverse is the flow that a packet answers.
+// reverse returns the flow that a packet would be a reply to.
 func (t tuple) reverse() tuple {
 	r := tuple{src: t.dst, dst: t.src, proto: t.proto, sport: t.dport, dport: t.sport}
 	if t.proto == protoICMP || t.proto == protoICMPv6 {
@@ -44,27 +44,26 @@ func (t tuple) reverse() tuple {
 	return r
 }
 
-// packet is what a frame carries.
+// packet holds the parsed headers of a frame.
 type packet struct {
 	kind  kind
 	tuple tuple
-	about tuple // of kindICMPErr
+	about tuple // for kindICMPErr
 	first bool  // the first fragment of several
 	piece uint32
-	flags uint8 // of TCP
+	flags uint8 // TCP flags
 }
 
-// Flags of TCP (RFC 9293, section 3.1).
+// TCP flags (RFC 9293, section 3.1).
 const tcpFIN, tcpSYN, tcpRST, tcpACK = 1, 2, 4, 0x10
 
 // opens reports whether the packet is the first segment of a TCP connection.
 func (p *packet) opens() bool { return p.flags&(tcpFIN|tcpSYN|tcpRST|tcpACK) == tcpSYN }
 
-// ends tells that one end of a connection wants it to end.
+// ends reports whether the packet has FIN or RST set.
 func (p *packet) ends() bool { return p.flags&(tcpFIN|tcpRST) != 0 }
 
-// begins tells whether a packet that is allowed begins a flow: answers of no other ICMP are known, and the end of a connection that nobody
-// has seen is none.
+// begins reports whether an allowed packet starts a flow. Among ICMP messages only echo requests do, and FIN or RST never does.
 func (p *packet) begins() bool {
 	if t := &p.tuple; t.proto == protoICMP || t.proto == protoICMPv6 {
 		return t.dport == echoAsked
@@ -83,7 +82,7 @@ const (
 
 const etherLen = 14
 
-// parse reads a frame. It never panics; what it cannot read it says so.
+// parse parses a frame's headers. It never panics; malformed input yields kindBroken.
 func parse(frame []byte) packet {
 	if len(frame) < etherLen {
 		return packet{kind: kindBroken}
@@ -126,7 +125,7 @@ func parse4(b []byte) packet {
 	return p
 }
 
-// maxExtensions is more extension headers than any sane packet has.
+// maxExtensions limits the IPv6 extension headers that are parsed. No legitimate packet has as many.
 const maxExtensions = 16
 
 // parse6 reads an IPv6 header and the extension headers behind it (RFC 8200, sections 3 and 4; RFC 4302, section 2.2).
@@ -172,7 +171,7 @@ func parse6(b []byte) packet {
 	return packet{kind: kindBroken}
 }
 
-// upper reads what follows the IP headers.
+// upper parses the header after the IP headers.
 func (p *packet) upper(b []byte) {
 	t := &p.tuple
 	switch t.proto {
@@ -194,14 +193,14 @@ func (p *packet) upper(b []byte) {
 	}
 }
 
-// icmp reads a message: RFC 792, RFC 4443, RFC 4861, RFC 3810.
+// icmp parses an ICMP message (RFC 792, RFC 4443, RFC 4861, RFC 3810).
 func (p *packet) icmp(b []byte) {
 	if len(b) < 8 {
-		return // no message; a protocol like any other
+		return // truncated: treated like any other protocol
 	}
 	v6 := p.tuple.src.Is6()
 	if v6 != (p.tuple.proto == protoICMPv6) {
-		return // the other family's: a protocol like any other
+		return // the other family's ICMP: treated like any other protocol
 	}
 	kind := b[0]
 	switch {
@@ -216,8 +215,7 @@ func (p *packet) icmp(b []byte) {
 	}
 }
 
-// parseAbout reads the head of the packet that an ICMP error is about. Headers behind options or extensions are not looked for: nftables
-// does not either.
+// parseAbout parses the packet quoted in an ICMP error. Like the nftables rules, it does not skip IP options or extension headers.
 func parseAbout(b []byte, v6 bool) tuple {
 	var t tuple
 	switch {
@@ -241,5 +239,5 @@ func parseAbout(b []byte, v6 bool) tuple {
 	return t
 }
 
-// echoes tells whether a message is of this type, and has an identifier.
+// echoes reports whether an ICMP message has this type and is long enough for an identifier.
 func echoes(b []byte, kind byte) bool { return len(b) >= 6 && b[0] == kind }

@@ -9,22 +9,22 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds of a policy.
+// Limits of a policy.
 const (
-	MaxText     = 192 << 10 // bytes: it travels in one message
+	MaxText     = 192 << 10 // bytes; a policy must fit in one message
 	maxRules    = 4096
 	maxGroups   = 4096
 	maxTerms    = 16384
-	maxFaults   = 20 // that are told
-	maxPerRule  = 64 // port ranges, or protocols
+	maxFaults   = 20 // errors listed in a message
+	maxPerRule  = 64 // port ranges or protocols
 	maxPerTerm  = 64 // values of one criterion
 	maxNameSize = 64
 )
 
-// Faults is everything that is wrong with a policy, a line each.
+// Faults lists the errors in a policy. Its message has one line for each.
 type Faults []Fault
 
-// Fault is what is wrong with one line; line 0 is the whole.
+// Fault is an error in one line of a policy. Line 0 stands for the whole text.
 type Fault struct {
 	Line int
 	Text string
@@ -48,33 +48,33 @@ func (f Faults) Error() string {
 	return b.String()
 }
 
-// parser reads line by line; groups may be used before they are told.
+// parser parses a policy line by line. Rules may use groups that are defined later.
 type parser struct {
 	doc       Document
 	groups    map[string]int
 	operands  map[string]int
 	pending   []pendingRule
-	defaults  int // line of it
+	defaults  int // line of the default statement
 	noDefault bool
 	terms     int
 	line      int
 	faults    Faults
 }
 
-// pendingRule is a rule whose operands are not looked up yet.
+// pendingRule is a rule whose operands are not resolved yet.
 type pendingRule struct {
 	rule     Rule
 	from, to string
 }
 
-// Parse reads a policy:
+// Parse parses a policy:
 //
 //	# a comment
 //	group NAME  name|label|subnet|peer VALUE,... ...
 //	allow|deny FROM -> TO [PROTOCOL,... [PORT,...]]
 //	default allow|deny
 //
-// The error is Faults.
+// A non-nil error has type Faults.
 func Parse(text string) (*Document, error) {
 	p := &parser{noDefault: true, groups: map[string]int{}, operands: map[string]int{}}
 	if len(text) > MaxText {
@@ -107,7 +107,7 @@ func Parse(text string) (*Document, error) {
 	return &p.doc, nil
 }
 
-// order puts faults of the whole behind those of lines.
+// order sorts errors about the whole text after those about lines.
 func order(line int) int {
 	if line == 0 {
 		return MaxText
@@ -154,7 +154,7 @@ func (p *parser) group(words []string) {
 	if len(words) < 3 || len(words)%2 == 0 {
 		p.fault("should be 'group NAME', then pairs of name, label, subnet or peer and a value")
 		if len(words) > 0 && validName(words[0]) {
-			p.enter(words[0]) // so that rules about it are not faulted too
+			p.enter(words[0]) // so that rules that use it cause no further errors
 		}
 		return
 	}
@@ -169,7 +169,7 @@ func (p *parser) group(words []string) {
 	}
 }
 
-// enter finds a group, or makes it.
+// enter returns the index of a group, creating it if needed.
 func (p *parser) enter(name string) int {
 	i, known := p.groups[name]
 	if !known {
@@ -250,7 +250,7 @@ func (p *parser) term(words []string) (Term, bool) {
 	return t, good
 }
 
-// parseSubnet reads a subnet, or an address.
+// parseSubnet parses a subnet or a single address.
 func parseSubnet(text string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(text); err == nil && a.Zone() == "" {
 		return netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen()), nil
@@ -331,7 +331,7 @@ func (p *parser) ports(r *Rule, text string) bool {
 	return true
 }
 
-// resolve finds the operands of a rule, now that all groups are known.
+// resolve resolves the operands of a rule, once all groups are known.
 func (p *parser) resolve(one pendingRule) {
 	p.line = one.rule.Line
 	var okFrom, okTo bool

@@ -96,7 +96,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What rules look like can be read again, and means the same.
+		// Formatted rules parse again, to the same rules.
 		var again strings.Builder
 		for _, g := range d.Groups {
 			again.WriteString("group " + g.Name + " name x\n")

@@ -12,16 +12,16 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 )
 
-// maxAddresses bounds the addresses of a Host.
+// maxAddresses limits the addresses of a Host.
 const maxAddresses = 256
 
-// addressSet is what a Host answers for. It is immutable.
+// addressSet holds a Host's addresses. It is immutable.
 type addressSet struct {
-	prefixes  []netip.Prefix // address and length, as they were added
+	prefixes  []netip.Prefix // in the order of addition
 	addrs     map[netip.Addr]struct{}
 	linkLocal netip.Addr
-	gateways  []netip.Addr // of default routes, one a family
-	service   netip.Addr   // see AddService; invalid: none
+	gateways  []netip.Addr // default gateways, one per family
+	service   netip.Addr   // see AddService; invalid if there is none
 }
 
 func (s *addressSet) own(a netip.Addr) bool {
@@ -34,12 +34,12 @@ func (s *addressSet) onLink(a netip.Addr) bool {
 	return slices.ContainsFunc(s.prefixes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// neighbour reports whether a may be on the Ethernet itself, rather than behind a gateway.
+// neighbour reports whether a may be on the local Ethernet, rather than behind a gateway.
 func (s *addressSet) neighbour(a netip.Addr) bool {
 	return s.onLink(a) || s.service.IsValid()
 }
 
-// with returns the set with other prefixes.
+// with returns a copy of the set with other prefixes.
 func (s *addressSet) with(prefixes []netip.Prefix) *addressSet {
 	next := &addressSet{prefixes: prefixes, addrs: map[netip.Addr]struct{}{}, linkLocal: s.linkLocal, gateways: s.gateways, service: s.service}
 	for _, p := range prefixes {
@@ -49,14 +49,14 @@ func (s *addressSet) with(prefixes []netip.Prefix) *addressSet {
 	return next
 }
 
-// Addresses lists the addresses with the lengths of their subnets' prefixes, in the order in which they were added.
+// Addresses returns the addresses with their prefix lengths, in the order in which they were added.
 func (h *Host) Addresses() []netip.Prefix { return slices.Clone(h.addrs.Load().prefixes) }
 
-// LinkLocal is the address that the MAC implies, on which IPv6 neighbours find the Host.
+// LinkLocal returns the IPv6 link-local address derived from the MAC.
 func (h *Host) LinkLocal() netip.Addr { return h.addrs.Load().linkLocal }
 
-// AddAddress gives the Host an address in a subnet, for example 10.32.0.1/12, and announces it on the overlay. Adding one that is
-// there does nothing; with another length of the prefix it is replaced.
+// AddAddress adds an address with its subnet, for example 10.32.0.1/12, and announces it on the overlay. If the Host has the address
+// already, only a different prefix length changes anything.
 func (h *Host) AddAddress(p netip.Prefix) error {
 	if !p.IsValid() || p.Addr().Is4In6() || p.Addr().IsMulticast() || p.Addr().IsUnspecified() || p.Addr().IsLoopback() {
 		return fmt.Errorf("add address %v: it is no address that a host can have", p)
@@ -99,8 +99,8 @@ func (h *Host) addToStack(p netip.Prefix) error {
 	return nil
 }
 
-// AddService gives the Host an address at which it serves neighbours of every subnet, without being in any of them: who has a
-// route to it, or to the link-local address, is answered on the Ethernet itself. There is one; it stays until the Host ends.
+// AddService adds the service address, which neighbours in any subnet can use. The Host replies directly on the Ethernet to any neighbour
+// with a route to this or the link-local address. There is one service address, and it stays until the Host is closed.
 func (h *Host) AddService(a netip.Addr) error {
 	if err := h.AddAddress(netip.PrefixFrom(a, a.BitLen())); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (h *Host) AddService(a netip.Addr) error {
 	return nil
 }
 
-// RemoveAddress takes an address away. Connections from and to it are cut off.
+// RemoveAddress removes an address and breaks its connections.
 func (h *Host) RemoveAddress(a netip.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -138,8 +138,8 @@ func (h *Host) removeAddress(a netip.Addr) error {
 	return nil
 }
 
-// SetDefaultRoute sends what is for no subnet of the Host by way of a gateway on the overlay. There is one for each family. The zero
-// Addr removes both; an unspecified one (0.0.0.0, ::) that of its family.
+// SetDefaultRoute sets the default gateway of an address family. The zero Addr removes both gateways; 0.0.0.0 or :: removes that of its
+// family.
 func (h *Host) SetDefaultRoute(gateway netip.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -162,8 +162,8 @@ func (h *Host) SetDefaultRoute(gateway netip.Addr) error {
 	return nil
 }
 
-// setRoutes gives the stack the routes that follow from the addresses, each with the address to send from: who is asked from another
-// may have no way back. Of equal routes the first counts. h.mu is held.
+// setRoutes derives the stack's routes from the addresses. Each route names its source address, because a neighbour may have no route back
+// to another one. Among equal routes the first wins. h.mu must be held.
 func (h *Host) setRoutes() {
 	set := h.addrs.Load()
 	table := []tcpip.Route{{Destination: header.IPv6LinkLocalPrefix.Subnet(), NIC: nicID}}
@@ -177,14 +177,14 @@ func (h *Host) setRoutes() {
 		}
 		table = append(table, tcpip.Route{Destination: subnet(all), Gateway: toAddress(g), NIC: nicID})
 	}
-	if set.service.IsValid() { // last: gateways know better
+	if set.service.IsValid() { // last, so that gateways take precedence
 		table = append(table, tcpip.Route{Destination: header.IPv4EmptySubnet, NIC: nicID, SourceHint: toAddress(set.service)},
 			tcpip.Route{Destination: header.IPv6EmptySubnet, NIC: nicID})
 	}
 	h.stack.SetRouteTable(table)
 }
 
-// addLinkLocal gives the Host the address that its MAC implies (RFC 4291 appendix A), which neighbours ask from.
+// addLinkLocal adds the link-local address derived from the MAC (RFC 4291 appendix A), for neighbour discovery.
 func (h *Host) addLinkLocal() error {
 	a := fromAddress(header.LinkLocalAddr(h.link.mac))
 	if err := h.addToStack(netip.PrefixFrom(a, 64)); err != nil {
@@ -195,8 +195,7 @@ func (h *Host) addLinkLocal() error {
 	return nil
 }
 
-// announce tells everybody where an address is: an ARP announcement (RFC 5227 section 3), or an unsolicited neighbour
-// advertisement (RFC 4861 section 7.2.6).
+// announce sends an ARP announcement (RFC 5227 section 3) or an unsolicited neighbour advertisement (RFC 4861 section 7.2.6).
 func (h *Host) announce(a netip.Addr) {
 	if a.Is4() {
 		h.sendFrame(arpAnnouncement(h.link.mac, a))

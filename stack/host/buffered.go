@@ -5,13 +5,13 @@ import (
 	"io"
 )
 
-// maxHead bounds in bytes what a program may send before it is connected.
+// maxHead limits the bytes that a proxy client may send before it is connected.
 const maxHead = 64 << 10
 
-// buffered is a connection of which some has been read ahead.
+// buffered is a connection with a read buffer.
 type buffered struct {
 	stream
-	limit io.LimitedReader // of stream, under r
+	limit io.LimitedReader // between stream and r
 	r     *bufio.Reader
 }
 

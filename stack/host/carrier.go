@@ -12,16 +12,16 @@ import (
 	"syscall"
 )
 
-// carrier runs what carries connections: Forwards, Proxies, Egress. They end with it.
+// carrier runs the goroutines of Forwards, Proxies and the egress, and stops them when it ends.
 type carrier struct {
 	limits Limits
 	count  counters
 	ended  atomic.Bool
-	ctx    context.Context // of everything that runs; ends with the carrier
+	ctx    context.Context // cancelled when the carrier ends
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu sync.Mutex // guards the adding to wg, and what the carrier's owner says
+	mu sync.Mutex // guards additions to wg; the embedding type may use it too
 }
 
 func (c *carrier) init(limits Limits) {
@@ -29,7 +29,7 @@ func (c *carrier) init(limits Limits) {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 }
 
-// start runs f until it returns, which it must soon after its context has ended. It reports false, and does not, when the carrier has ended.
+// start runs f in a goroutine; f must return soon after its context ends. If the carrier has ended, start returns false without running f.
 func (c *carrier) start(f func(ctx context.Context)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,7 +40,7 @@ func (c *carrier) start(f func(ctx context.Context)) bool {
 	return true
 }
 
-// end keeps anything more from starting, and has what runs end. It reports whether this was the first call.
+// end cancels all goroutines and prevents new ones. It reports whether this was the first call.
 func (c *carrier) end() bool {
 	c.mu.Lock()
 	first := !c.ended.Swap(true)
@@ -49,7 +49,7 @@ func (c *carrier) end() bool {
 	return first
 }
 
-// publish listens on a real address of the host and has dial connect each client to a target.
+// publish listens on a kernel socket and connects each client to a target with dial.
 func (c *carrier) publish(network string, at netip.AddrPort, target Target, dial Dialer) (*Forward, error) {
 	fail := func(err error) (*Forward, error) {
 		return nil, fmt.Errorf("publish %s %v: %w", network, at, explain(err, at))
@@ -84,7 +84,7 @@ func (c *carrier) publish(network string, at netip.AddrPort, target Target, dial
 	return f, nil
 }
 
-// family makes "tcp" or "udp" mean only the family of a, so that :: does not take the IPv4 port too.
+// family restricts "tcp" or "udp" to the family of a, so that :: does not also bind the IPv4 port.
 func family(network string, a netip.Addr) string {
 	if a.Unmap().Is4() {
 		return network + "4"
@@ -92,9 +92,9 @@ func family(network string, a netip.Addr) string {
 	return network + "6"
 }
 
-// explain says what to do about a port that cannot be had.
+// explain adds a remedy to an error from binding a port.
 func explain(err error, at netip.AddrPort) error {
-	if op, ok := errors.AsType[*net.OpError](err); ok { // it repeats the address
+	if op, ok := errors.AsType[*net.OpError](err); ok { // OpError would repeat the address
 		err = op.Err
 	}
 	switch {
@@ -106,10 +106,10 @@ func explain(err error, at netip.AddrPort) error {
 	return err
 }
 
-// Relay carries connections between sockets of the host, for a host that is on the overlay by its kernel. Any goroutine may use it.
+// Relay relays connections between kernel sockets, for a host whose kernel is on the overlay. It is safe for concurrent use.
 type Relay struct{ carrier }
 
-// NewRelay makes a Relay, which the caller closes.
+// NewRelay returns a Relay. The caller must close it.
 func NewRelay(limits Limits) *Relay {
 	r := &Relay{}
 	r.init(limits)
@@ -121,7 +121,7 @@ func (r *Relay) Publish(network string, at netip.AddrPort, target Target) (*Forw
 	return r.publish(network, at, target, dialReal)
 }
 
-// Close ends all Forwards of the Relay, and waits for that.
+// Close stops all Forwards of the Relay and waits for them.
 func (r *Relay) Close() {
 	r.end()
 	r.wg.Wait()

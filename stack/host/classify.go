@@ -10,22 +10,21 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 )
 
-// target says which of our stacks a frame is for.
+// target says which stack receives a frame.
 type target uint8
 
 const (
-	toNobody target = iota // dropped, and counted
+	toNobody target = iota // dropped
 	toHost
 	toEgress
 )
 
-// classify reads a frame's addresses, as a network card and the layer above it would. Netstack itself checks neither MACs
-// nor, for the egress, addresses.
+// classify selects the stack for a frame by its addresses. Netstack does not check MACs, and the egress stack accepts any IP address.
 //
-//	to our MAC, for one of our addresses          the host
-//	to a group or everybody                       the host
-//	to our MAC, for any other address             the egress
-//	ARP requests about others, other MACs, VLANs  nobody
+//	own MAC, own IP address                       the host
+//	multicast or broadcast                        the host
+//	own MAC, any other IP address                 the egress
+//	ARP requests about others, other MACs, VLANs  dropped
 func (h *Host) classify(frame []byte) (target, tcpip.PacketType) {
 	kind := tcpip.PacketHost
 	switch dst := frame[:6]; {
@@ -60,7 +59,7 @@ func (h *Host) classify(frame []byte) (target, tcpip.PacketType) {
 	return toNobody, 0
 }
 
-// classifyIP sorts by addresses. What comes from or for a loopback has no business on a wire (RFC 1122 section 3.2.1.3).
+// classifyIP classifies by IP address. Loopback addresses are invalid on a link (RFC 1122 section 3.2.1.3).
 func (h *Host) classifyIP(src, dst netip.Addr, kind tcpip.PacketType) target {
 	switch {
 	case src.IsLoopback() || dst.IsLoopback() || src.IsMulticast():
@@ -73,7 +72,7 @@ func (h *Host) classifyIP(src, dst netip.Addr, kind tcpip.PacketType) target {
 	return toNobody
 }
 
-// classifyARP lets through what concerns our addresses, so that a storm about others costs next to nothing.
+// classifyARP passes only ARP for the Host's addresses, so that a storm about other addresses costs almost nothing.
 func (h *Host) classifyARP(body []byte) target {
 	arp := header.ARP(body)
 	if len(body) < header.ARPSize || !arp.IsValid() {
@@ -85,7 +84,7 @@ func (h *Host) classifyARP(body []byte) target {
 	own := h.addrs.Load()
 	if sender == about && !own.own(sender) && own.neighbour(sender) {
 		h.announced(sender, linkAddress(arp.HardwareAddressSender()))
-		return toNobody // no fault, and nothing more to do
+		return toNobody // handled; not counted as a drop
 	}
 	if own.own(about) {
 		return toHost
@@ -94,11 +93,11 @@ func (h *Host) classifyARP(body []byte) target {
 	return toNobody
 }
 
-// announcementsPerSecond bounds the work that announcements make.
+// announcementsPerSecond limits the ARP announcements that are processed.
 const announcementsPerSecond = 200
 
-// announced hears an ARP announcement (RFC 5227 section 3): a container was started anew, or moved. Netstack does not heed them
-// and would send to the old MAC for half a minute, so the old entry goes. Entries that are being asked for stay: somebody waits.
+// announced handles an ARP announcement (RFC 5227 section 3) from a restarted or moved container. Netstack ignores these and would use the
+// old MAC for half a minute, so the stale entry is removed. Entries under resolution stay, because packets wait for them.
 func (h *Host) announced(a netip.Addr, mac tcpip.LinkAddress) {
 	if now := time.Now().Unix(); h.heard.second.Swap(now) != now {
 		h.heard.count.Store(0)

@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// pending is how many datagrams of a client wait while its session connects.
+// pending is the number of datagrams queued while a session connects.
 const pending = 8
 
-// sessions are the UDP clients of one Forward. Each has a connection of its own to the target, so that the target's answers find
-// their client.
+// sessions holds the UDP clients of one Forward. Each has its own socket to the target, so that replies can be mapped back to it.
 type sessions struct {
 	f   *Forward
 	ctx context.Context
@@ -27,17 +26,17 @@ type sessions struct {
 
 // session is one client.
 //
-//	connecting ──► connected ──► gone: idle, failed, or displaced by a newer client
+//	connecting ──► connected ──► gone: idle, failed, or evicted
 //	 first fills    conn is set
 type session struct {
 	client net.Addr
-	last   atomic.Int64 // when a datagram went either way, in nanoseconds
+	last   atomic.Int64 // time of the last datagram in either direction, in Unix nanoseconds
 	cancel context.CancelFunc
-	first  chan []byte // until conn is there
+	first  chan []byte // queues datagrams until conn is set
 	conn   atomic.Pointer[net.Conn]
 }
 
-// serveUDP carries datagrams between clients of pc and the target until ctx ends.
+// serveUDP relays datagrams between the clients of pc and the target until ctx ends.
 func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 	s := &sessions{f: f, ctx: ctx, in: pc, of: map[netip.AddrPort]*session{}}
 	f.clients.Store(s)
@@ -48,7 +47,7 @@ func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 	buf := make([]byte, maxDatagram)
 	for ctx.Err() == nil {
 		n, from, err := pc.ReadFrom(buf)
-		if err != nil { // the socket's own end comes with ctx; others, such as a port unreachable, pass
+		if err != nil { // closing ends the loop through ctx; other errors, such as port unreachable, are transient
 			pause(ctx, 5*time.Millisecond)
 			continue
 		}
@@ -56,7 +55,7 @@ func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 	}
 }
 
-// Retarget ends the UDP sessions that lead to none of these targets. A client's next datagram starts a new one.
+// Retarget ends the UDP sessions that are not connected to one of targets. A client's next datagram starts a new session.
 func (f *Forward) Retarget(targets []netip.AddrPort) {
 	s := f.clients.Load()
 	if s == nil {
@@ -81,14 +80,14 @@ func (s *sessions) forward(from net.Addr, data []byte) {
 	}
 	select {
 	case one.first <- slices.Clone(data):
-	default: // as on a wire
+	default: // queue full: drop
 	}
 	if c := one.conn.Load(); c != nil {
-		one.drain(*c) // it has connected meanwhile, and may have looked before
+		one.drain(*c) // run connected meanwhile and may have drained before the send
 	}
 }
 
-// session finds a client's session, or makes it.
+// session returns a client's session, creating it if needed.
 func (s *sessions) session(from net.Addr) *session {
 	key := addrPort(from)
 	s.mu.Lock()
@@ -120,7 +119,7 @@ func (s *sessions) forget(key netip.AddrPort, one *session) {
 	}
 }
 
-// evict ends the session that has been silent the longest. s.mu is held.
+// evict ends the session that has been idle the longest. s.mu must be held.
 func (s *sessions) evict() {
 	var oldest netip.AddrPort
 	var at int64
@@ -134,7 +133,7 @@ func (s *sessions) evict() {
 	s.f.c.count.sessionsEvicted.Add(1)
 }
 
-// run connects a session and carries answers until it is idle.
+// run connects a session and relays replies until it is idle.
 func (s *sessions) run(ctx context.Context, key netip.AddrPort, one *session) {
 	defer s.forget(key, one)
 	c, err := s.f.connect(ctx)
@@ -148,7 +147,7 @@ func (s *sessions) run(ctx context.Context, key netip.AddrPort, one *session) {
 	defer stop()
 	one.drain(c)
 	one.conn.Store(&c)
-	one.drain(c) // what came in between
+	one.drain(c) // datagrams queued in between
 	receiveUntilIdle(c, s.f.c.limits.UDPIdle, &one.last, func(b []byte) { _, _ = s.in.WriteTo(b, one.client) })
 }
 

@@ -26,13 +26,13 @@ func newConn(wq *waiter.Queue, ep tcpip.Endpoint) *Conn {
 	return &Conn{TCPConn: gonet.NewTCPConn(wq, ep), ep: ep}
 }
 
-// Abort closes the connection with a reset, so that the other end does not take what it has for all there was.
+// Abort closes the connection with a reset, so that the other end does not mistake a truncated stream for a complete one.
 func (c *Conn) Abort() { c.ep.Abort() }
 
-// keepAlive finds out when the other end is gone though the connection is silent. The numbers are Go's for sockets.
+// keepAlive enables TCP keep-alives with Go's default settings.
 func keepAlive(ep tcpip.Endpoint) {
 	idle, interval := tcpip.KeepaliveIdleOption(15*time.Second), tcpip.KeepaliveIntervalOption(15*time.Second)
-	_ = ep.SetSockOpt(&idle) // they cannot fail for TCP
+	_ = ep.SetSockOpt(&idle) // cannot fail for TCP
 	_ = ep.SetSockOpt(&interval)
 	_ = ep.SetSockOptInt(tcpip.KeepaliveCountOption, 9)
 	ep.SocketOptions().SetKeepAlive(true)
@@ -72,8 +72,7 @@ func (h *Host) DialTCP(ctx context.Context, to netip.AddrPort) (*Conn, error) {
 	return newConn(&wq, ep), nil
 }
 
-// DialUDP makes a UDP connection to an address on the overlay. It is a net.Conn, and what comes from elsewhere is not seen. An
-// unreachable port shows as an error of a later Read or Write.
+// DialUDP returns a connected UDP socket to an address on the overlay. An unreachable port causes an error in a later Read or Write.
 func (h *Host) DialUDP(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	if err := h.usable(ctx, to); err != nil {
 		return nil, fmt.Errorf("dial udp %v: %w", to, err)
@@ -86,8 +85,8 @@ func (h *Host) DialUDP(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	return c, nil
 }
 
-// ListenTCP accepts connections at one of the Host's addresses; the unspecified address of a family stands for all of that
-// family, those of later included. Port 0 is any free one. Closing the listener leaves accepted connections alone.
+// ListenTCP listens on one of the Host's addresses. An unspecified address means all addresses of its family, including later ones. Port 0
+// selects a free port. Closing the listener does not close accepted connections.
 func (h *Host) ListenTCP(at netip.AddrPort) (net.Listener, error) {
 	if err := h.local(at); err != nil {
 		return nil, fmt.Errorf("listen tcp %v: %w", at, err)
@@ -114,7 +113,7 @@ func (h *Host) listenTCP(at netip.AddrPort) (net.Listener, error) {
 	return l, nil
 }
 
-// ListenUDP receives datagrams at one of the Host's addresses; see ListenTCP for the rest.
+// ListenUDP is like ListenTCP for datagrams.
 func (h *Host) ListenUDP(at netip.AddrPort) (net.PacketConn, error) {
 	if err := h.local(at); err != nil {
 		return nil, fmt.Errorf("listen udp %v: %w", at, err)
@@ -131,10 +130,10 @@ func (h *Host) listenUDP(at netip.AddrPort) (net.PacketConn, error) {
 	return c, nil
 }
 
-// ListenService listens by UDP and TCP at an IPv4 link-local address and then gives it to the Host: who finds the address there is
-// never refused.
+// ListenService listens for UDP and TCP on an IPv4 link-local address, then adds the address to the Host. In this order no client is ever
+// refused.
 func (h *Host) ListenService(at netip.AddrPort) (net.PacketConn, net.Listener, error) {
-	if !at.Addr().Is4() || !at.Addr().IsLinkLocalUnicast() { // netstack binds no socket to another address that it does not have yet
+	if !at.Addr().Is4() || !at.Addr().IsLinkLocalUnicast() { // netstack binds only link-local addresses before it has them
 		return nil, nil, fmt.Errorf("listen at %v: it is no IPv4 link-local address", at)
 	}
 	packets, err := h.listenUDP(at)
@@ -173,7 +172,7 @@ func (h *Host) local(at netip.AddrPort) error {
 	return nil
 }
 
-// fullAddress is an address and port as netstack has them. It takes no address for any.
+// fullAddress converts an address and port for netstack, where an empty address is the wildcard.
 func fullAddress(a netip.AddrPort) tcpip.FullAddress {
 	addr := a.Addr().Unmap()
 	full := tcpip.FullAddress{Port: a.Port()}
@@ -186,7 +185,7 @@ func fullAddress(a netip.AddrPort) tcpip.FullAddress {
 	return full
 }
 
-// asError is netstack's error as Go's callers know it from sockets.
+// asError converts a netstack error to the errno that a kernel socket would return.
 func asError(err tcpip.Error) error {
 	switch err.(type) {
 	case *tcpip.ErrTimeout:

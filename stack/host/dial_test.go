@@ -62,8 +62,8 @@ func TestTCPSurvivesLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	serve(t, l, echo)
-	// A second as a rule; but once in some hundred runs a connection stands still for good after a quarter of a megabyte, for a
-	// reason that is not known. So another one has its turn then.
+	// A transfer usually takes a second. Once in a few hundred runs a connection stalls for good after 250 KB, for an unknown reason. The
+	// test then tries another connection.
 	for tries := 1; ; tries++ {
 		c, err := a.DialTCP(testContext(t), netip.AddrPortFrom(addrB.Addr(), 80))
 		if err != nil {
@@ -202,7 +202,7 @@ func TestReachesItself(t *testing.T) {
 	}
 }
 
-// A service address is reached from a subnet that the host is not in, and makes nothing else count as its own.
+// A service address is reachable from a subnet that the host is not in. The host claims no other address because of it.
 func TestService(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	service := netip.MustParseAddr("169.254.64.1")

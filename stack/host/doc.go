@@ -1,33 +1,27 @@
-// Package host is this host's presence on the overlay where the kernel may not be asked for it: a TCP/IP stack in this
-// process (gVisor's netstack) that is one more port of the user-space switch.
+// Package host puts a host on the overlay without the kernel's help. It runs a TCP/IP stack (gVisor's netstack) in this process, as a
+// port of the user-space switch.
 //
-// # Nouns
+// # Types
 //
-//   - A Host is the stack with its addresses. It answers ARP, neighbour discovery and ping, and has Dial and Listen as the
-//     kernel would. New makes it, Run keeps it until a context ends.
-//   - Its port (Host.Port) has the shape of a TAP's queue: packets are a virtio-net header of HeaderLen bytes and an Ethernet
-//     frame, super-frames with partial checksums included, in both directions (virtio 1.2, section 5.1.6; package tun has
-//     the drawing). TryRead takes what the stack sends, WriteV gives it what is for the host.
-//   - A Forward listens on one side and connects to the other: Publish from a real socket of the host to the overlay, Import
-//     from the overlay to a real address.
-//   - Shortcuts lead to containers of this host past the switch and the stack, by sockets that are in their network namespaces. A published
-//     port connects by one where there is one, and the bytes stay in the kernel. Every portion is held against the policy as the frame would
-//     be that carried it, and what is forbidden waits as TCP would have it wait. Whatever fails is tried once more by the stack.
-//   - A Relay has Forwards between the host's own sockets, where the kernel has the host's addresses on the overlay.
-//   - Egress is a second stack that plays the whole internet to containers that have no other way out. What it accepts it
-//     passes to real sockets. It is apart so that the Host itself never answers for an address that is not its own.
-//   - A Proxy speaks SOCKS5 and HTTP to programs of the host and connects to names of the overlay.
+//   - A Host is the stack with its addresses. It answers ARP, neighbour discovery and ping, and can dial and listen.
+//   - Its Port behaves like a TAP queue. A packet is a virtio-net header of HeaderLen bytes and an Ethernet frame, which in both directions
+//     may be a super-frame with a partial checksum (virtio 1.2, section 5.1.6; see package tun). TryRead returns what the stack sends,
+//     and WriteV delivers to it.
+//   - A Forward listens on one side and connects to the other: Publish from a kernel socket to the overlay, Import the other way.
+//   - Shortcuts reach local containers through sockets in their network namespaces, bypassing the switch and the stack. A published port
+//     uses one if it can, so the bytes stay in the kernel. Each chunk is checked against the policy as if it were a frame, and forbidden
+//     data waits as TCP would. If a shortcut fails, the connection is tried again through the stack.
+//   - A Relay runs Forwards between kernel sockets, on a host whose kernel has the overlay addresses.
+//   - The egress is a second stack that accepts any destination and relays it through kernel sockets, for containers without other outbound
+//     access. It is separate so that the Host never answers for an address that is not its own.
+//   - A Proxy serves SOCKS5 and HTTP to the host's programs and connects them to names on the overlay.
 //
-// # Who may call what
+// # Concurrency
 //
-// TryRead of the port belongs to one goroutine at a time. Everything else may be called by any goroutine at any time, until Run
-// has returned; afterwards calls fail with ErrClosed. Netstack starts a few goroutines of its own in New; they and all
-// others end before Run returns, so who calls New must call Run, or Close.
+// Only one goroutine at a time may call Port.TryRead. Everything else is safe for concurrent use, and fails with ErrClosed once the Host
+// is closed. New starts netstack's goroutines, so the caller must call Run or Close; all goroutines have ended when these return.
 //
-// Every table has a bound (Limits), and what does not fit is refused or dropped, and counted (Stats). Frames that make no
-// sense are a counted drop.
+// Every table is bounded (Limits). Excess load and malformed frames are refused or dropped, and counted (Stats).
 //
-// # What does not belong here
-//
-// Which frame comes here (package stack), names and addresses to use (they are arguments), the kernel's interfaces, logging.
+// The package does not switch frames (package stack), choose names or addresses, configure the kernel's interfaces, or log.
 package host

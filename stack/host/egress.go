@@ -18,23 +18,23 @@ import (
 	"gvisor.dev/gvisor/pkg/waiter"
 )
 
-// EgressConfig says who may go out and how far. Zero numbers mean the default.
+// EgressConfig controls outbound access. Zero limits select the defaults.
 type EgressConfig struct {
-	// Owner names the container that an address and a MAC belong to; false refuses them. It is called from the port's WriteV
-	// when a source is new, so it must be quick. nil takes every address in the Host's subnets for a container.
+	// Owner returns the container that has an address and MAC; false refuses them. Port.WriteV calls it for each new source, so it must be
+	// quick. If it is nil, every address in the Host's subnets counts as one container.
 	Owner func(src netip.Addr, mac net.HardwareAddr) (owner string, ok bool)
-	// Allow, if set, has the last word on a destination. network is "tcp", "udp" or "icmp".
+	// Allow, if set, can veto a destination that the other checks permit. network is "tcp", "udp" or "icmp".
 	Allow func(owner, network string, to netip.AddrPort) bool
-	// Loopback are addresses outside the Host's subnets that stand for this machine's own 127.0.0.1 or ::1, by family. Without
-	// them its loopback cannot be reached.
+	// Loopback lists addresses outside the Host's subnets that map to this machine's 127.0.0.1 or ::1. Without them loopback is
+	// unreachable.
 	Loopback []netip.Addr
-	// DeniedPorts are ports of this machine, at any of its addresses, that cannot be reached: the daemon's.
+	// DeniedPorts lists ports that are unreachable on all of this machine's addresses, such as the daemon's.
 	DeniedPorts []uint16
 
-	Conns    int // TCP connections of an owner; 1024
-	Pending  int // those of them that are not established yet; 64
-	Sessions int // UDP sessions of an owner; 256
-	Pings    int // destinations that an owner pings at a time; 16
+	Conns    int // TCP connections per owner; default 1024
+	Pending  int // connections per owner that are not established yet; default 64
+	Sessions int // UDP sessions per owner; default 256
+	Pings    int // concurrent ping destinations per owner; default 16
 }
 
 func (c EgressConfig) withDefaults() EgressConfig {
@@ -45,7 +45,7 @@ func (c EgressConfig) withDefaults() EgressConfig {
 	return c
 }
 
-// Bounds of all owners together, and of the time that UDP sessions with name servers are kept: one answer is all there is.
+// Limits for all owners together, and idle timeouts. A DNS session expects only one reply.
 const (
 	egressConns    = 8192
 	egressPending  = 1024
@@ -55,9 +55,9 @@ const (
 	pingIdle       = 10 * time.Second
 )
 
-// egress is the way out for containers whose default route is one of the Host's addresses. It has its own netstack, which takes
-// every address for its own; TCP connections, UDP and pings that come to it are carried on by sockets of this machine. Links,
-// other containers, this machine's loopback and denied ports are out of its reach.
+// egress provides outbound access for containers whose default route leads to the Host. It has a second netstack that accepts every
+// address, and relays TCP, UDP and pings through kernel sockets. Link-local addresses, other containers, this machine's loopback and the
+// denied ports are unreachable.
 type egress struct {
 	h       *Host
 	cfg     EgressConfig
@@ -68,11 +68,11 @@ type egress struct {
 	pending *tally
 	udps    *tally
 	pings   pings
-	ctx     context.Context // of everything that it carries
+	ctx     context.Context // cancels everything that the egress relays
 	cancel  context.CancelFunc
 }
 
-// EnableEgress opens the way out. There is one; a second call is an error until DisableEgress.
+// EnableEgress enables outbound access. It fails if that is already enabled.
 func (h *Host) EnableEgress(cfg EgressConfig) error {
 	fail := func(err error) error { return fmt.Errorf("enable egress: %w", err) }
 	h.mu.Lock()
@@ -109,7 +109,7 @@ func (h *Host) EnableEgress(cfg EgressConfig) error {
 	return nil
 }
 
-// DisableEgress closes the way out and cuts off what uses it.
+// DisableEgress disables outbound access and breaks its connections.
 func (h *Host) DisableEgress() {
 	h.mu.Lock()
 	e := h.egress.Swap(nil)
@@ -120,7 +120,7 @@ func (h *Host) DisableEgress() {
 	}
 }
 
-// open makes the stack that takes every address for its own.
+// open creates the stack that accepts every address.
 func (e *egress) open() error {
 	s, err := newStack(&e.link, e.h.limits)
 	if err != nil {
@@ -143,7 +143,7 @@ func (e *egress) open() error {
 	return nil
 }
 
-// tcp carries one connection. The socket comes first, so that the container is refused what the socket was.
+// tcp relays one connection. It dials the destination before it accepts, so that the container sees a refusal as a refusal.
 func (e *egress) tcp(r *tcp.ForwarderRequest) {
 	if !e.h.start(func(context.Context) { e.carryTCP(e.ctx, r) }) {
 		r.Complete(true)
@@ -168,7 +168,7 @@ func (e *egress) carryTCP(ctx context.Context, r *tcp.ForwarderRequest) {
 	splice(ctx, near, far.(stream))
 }
 
-// establish connects to both ends; if it succeeds, owner has one more of e.conns.
+// establish connects both ends. On success the caller must release the owner's slot in e.conns.
 func (e *egress) establish(ctx context.Context, r *tcp.ForwarderRequest, owner string, to netip.AddrPort) (*Conn, net.Conn) {
 	if !e.conns.take(owner) {
 		e.h.count.connsRefused.Add(1)
@@ -191,8 +191,8 @@ func (e *egress) establish(ctx context.Context, r *tcp.ForwarderRequest, owner s
 	return nil, nil
 }
 
-// handshake answers the container. Netstack waits for the end of the handshake whatever happens, so when ctx ends the
-// connection is aborted, again and again because it might have been about to be made.
+// handshake completes the TCP handshake with the container. Netstack cannot cancel one, so all endpoints are aborted when ctx ends. That is
+// repeated, because the endpoint may not be registered yet.
 func (e *egress) handshake(ctx context.Context, r *tcp.ForwarderRequest) *Conn {
 	done := make(chan struct{})
 	defer close(done)
@@ -219,7 +219,7 @@ func (e *egress) handshake(ctx context.Context, r *tcp.ForwarderRequest) *Conn {
 	return newConn(wq, ep)
 }
 
-// udp starts a session. It runs in the port's WriteV, so that the datagrams that follow find it.
+// udp starts a session. It runs synchronously in Port.WriteV, so that the following datagrams find the session.
 func (e *egress) udp(r *udp.ForwarderRequest) bool {
 	id := r.ID()
 	owner, to, ok := e.allowed("udp", fromAddress(id.RemoteAddress), fromAddress(id.LocalAddress), id.LocalPort)
@@ -259,7 +259,7 @@ func (e *egress) carryUDP(ctx context.Context, near net.Conn, to netip.AddrPort)
 	exchangeDatagrams(ctx, near, far, idle)
 }
 
-// allowed says who asks, and where a connection to dst really goes, if it may.
+// allowed reports whether src may connect to dst. It returns the source's owner and the address to dial.
 func (e *egress) allowed(network string, src, dst netip.Addr, port uint16) (owner string, to netip.AddrPort, ok bool) {
 	owner, ok = e.sources.owner(src)
 	if !ok {
@@ -282,8 +282,8 @@ func (e *egress) allowed(network string, src, dst netip.Addr, port uint16) (owne
 	return owner, to, e.cfg.Allow == nil || e.cfg.Allow(owner, network, to)
 }
 
-// outOfReach are addresses that mean this machine or its links to whoever connects to them. 0.0.0.0/8 is "this host" (RFC 6890);
-// 169.254.0.0/16 is also where clouds keep credentials.
+// outOfReach reports whether an address refers to this machine or its links, or is reserved. 0.0.0.0/8 is "this host" (RFC 6890), and
+// clouds serve credentials in 169.254.0.0/16.
 func outOfReach(a netip.Addr) bool {
 	switch {
 	case a.IsLoopback(), a.IsUnspecified(), a.IsMulticast(), a.IsLinkLocalUnicast():
@@ -295,7 +295,7 @@ func outOfReach(a netip.Addr) bool {
 	return false
 }
 
-// ofThisMachine reports whether an interface has the address. Where that cannot be found out it is taken for so.
+// ofThisMachine reports whether a local interface has the address. It returns true if the interfaces cannot be listed.
 func ofThisMachine(a netip.Addr) bool {
 	addrs, err := net.InterfaceAddrs()
 	return err != nil || slices.ContainsFunc(addrs, func(have net.Addr) bool {

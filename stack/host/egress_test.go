@@ -17,7 +17,7 @@ var (
 	machine6 = netip.MustParseAddr("2001:db8::1")
 )
 
-// withEgress makes a host that is the way out, and a container that has no other.
+// withEgress returns a host with the egress enabled, and a container whose default routes lead to it.
 func withEgress(t testing.TB, limits Limits, cfg EgressConfig) (gateway, container *Host) {
 	t.Helper()
 	a, b, _ := pair(t, Config{Limits: limits})
@@ -80,7 +80,7 @@ func TestEgressUDP(t *testing.T) {
 	askDatagram(t, conn, []byte("and a new one"))
 }
 
-// Nothing that is this machine's own or the overlay's can be reached through it, and refusal is quick.
+// The egress refuses this machine's and the overlay's addresses, and does so quickly.
 func TestEgressRefuses(t *testing.T) {
 	open := listenReal(t, echo)
 	g, c := withEgress(t, Limits{}, EgressConfig{
@@ -115,7 +115,7 @@ func TestEgressRefuses(t *testing.T) {
 	}
 }
 
-// Clouds keep credentials at addresses of both families. Only the decision is asked: nothing is sent there.
+// Clouds serve credentials on addresses of both families. The test checks only the decision and sends nothing.
 func TestEgressKeepsFromMetadata(t *testing.T) {
 	g, _ := withEgress(t, Limits{}, EgressConfig{})
 	e := g.egress.Load()
@@ -263,7 +263,7 @@ func TestEgressEndsAmidHandshake(t *testing.T) {
 
 const pingEnv = "HOST_TEST_PING"
 
-// The kernel lets only some users ping, so the test runs in a namespace of its own where all may.
+// The kernel allows ping sockets only to some groups, so the test runs in its own namespace that allows them.
 func TestEgressPing(t *testing.T) {
 	if os.Getenv(pingEnv) == "" {
 		inside := "ip link set lo up && echo 0 0 >/proc/sys/net/ipv4/ping_group_range && exec \"$0\" -test.run '^TestEgressPing$' -test.v"
@@ -302,7 +302,7 @@ func TestEgressPing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := p.Echo(ctx, 56); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("nobody there: %v", err) // above all the gateway does not answer itself
+		t.Errorf("nobody there: %v", err) // in particular, the gateway must not answer itself
 	}
 	if s := g.Stats(); s.Sessions < 2 {
 		t.Errorf("counted %+v", s)

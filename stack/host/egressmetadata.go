@@ -7,7 +7,7 @@ import (
 
 const portDNS = 53
 
-// metadata are services outside the link-local ranges that tell whoever asks from a machine of a cloud its credentials.
+// metadata lists cloud metadata services outside the link-local ranges. They give the machine's credentials to any client.
 var metadata = []netip.Prefix{
 	netip.MustParsePrefix("fd00:ec2::/32"),          // AWS: metadata, and credentials of pods
 	netip.MustParsePrefix("fd20:ce::254/128"),       // Google Cloud
@@ -19,15 +19,15 @@ var metadata = []netip.Prefix{
 	netip.MustParsePrefix("192.0.0.192/32"),         // Oracle Cloud Classic
 }
 
-// nat64 has IPv4 addresses in its last four bytes (RFC 6052).
+// nat64 is the prefix whose addresses embed an IPv4 address in their last four bytes (RFC 6052).
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// givesCredentials tells whether a port may be that of a cloud's metadata service. Some answer questions for names at the same address.
+// givesCredentials reports whether a port may belong to a cloud's metadata service. DNS is exempt: some clouds serve it on that address.
 func givesCredentials(a netip.Addr, port uint16) bool {
 	return port != portDNS && slices.ContainsFunc(metadata, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// translated is the IPv4 address that a NAT64 gateway makes of this one, or the address itself.
+// translated returns the IPv4 address that a NAT64 gateway would map a to, or else a.
 func translated(a netip.Addr) netip.Addr {
 	if !nat64.Contains(a) {
 		return a

@@ -19,7 +19,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 )
 
-// PingAllowed reports why pings cannot go out, nil if they can: the kernel lets ordinary users ping only where it is told so.
+// PingAllowed returns an error if this process cannot open ping sockets, which the kernel permits only to configured groups.
 func PingAllowed() error {
 	c, err := icmp.ListenPacket("udp4", "0.0.0.0")
 	if errors.Is(err, fs.ErrPermission) {
@@ -31,13 +31,13 @@ func PingAllowed() error {
 	return c.Close()
 }
 
-// pingKey names who pings whom, and which of the sender's programs does.
+// pingKey identifies a ping session by its addresses and echo identifier.
 type pingKey struct {
 	src, dst netip.Addr
 	ident    uint16
 }
 
-// pings carries echo requests of containers on by sockets of their own, which the kernel gives to ordinary users (icmp(7)).
+// pings relays containers' echo requests through unprivileged ping sockets (icmp(7)).
 type pings struct {
 	e     *egress
 	tally *tally
@@ -49,12 +49,12 @@ type pings struct {
 type pingSession struct {
 	key      pingKey
 	mac      tcpip.LinkAddress
-	to       netip.Addr // dst, or this machine where dst stands for it
+	to       netip.Addr // key.dst, or the loopback address that it maps to
 	requests chan []byte
-	last     atomic.Int64 // when a message went either way, in nanoseconds
+	last     atomic.Int64 // time of the last message in either direction, in Unix nanoseconds
 }
 
-// echoRequest finds the echo request in a frame.
+// echoRequest extracts the echo request from a frame.
 func echoRequest(frame []byte) (key pingKey, msg []byte, ok bool) {
 	ip := frame[etherLen:]
 	kind := byte(header.ICMPv4Echo)
@@ -81,7 +81,7 @@ func echoRequest(frame []byte) (key pingKey, msg []byte, ok bool) {
 	return key, msg, true
 }
 
-// take carries an echo request on, or drops and counts it. It reports false if the frame has none.
+// take relays an echo request, or drops and counts it. It returns false if the frame holds none.
 func (p *pings) take(frame []byte) bool {
 	key, msg, ok := echoRequest(frame)
 	if !ok {
@@ -105,7 +105,7 @@ func (p *pings) take(frame []byte) bool {
 	}
 	select {
 	case s.requests <- slices.Clone(msg):
-	default: // as on a wire
+	default: // queue full: drop
 	}
 	return true
 }
@@ -140,7 +140,7 @@ func (p *pings) run(ctx context.Context, s *pingSession, owner string) {
 	<-done
 }
 
-// send passes requests to the socket until ctx ends or the session is idle. The kernel puts its own identifier in.
+// send writes requests to the socket until ctx ends or the session is idle. The kernel replaces the identifier.
 func (s *pingSession) send(ctx context.Context, c *icmp.PacketConn, idle <-chan struct{}) {
 	to := &net.UDPAddr{IP: s.to.AsSlice()}
 	for {
@@ -156,7 +156,7 @@ func (s *pingSession) send(ctx context.Context, c *icmp.PacketConn, idle <-chan 
 	}
 }
 
-// pingConn is a socket for pings as a net.Conn: what it receives is for its identifier only.
+// pingConn adapts a ping socket to net.Conn. The socket receives only replies with its own identifier.
 type pingConn struct{ *icmp.PacketConn }
 
 func (c pingConn) Read(b []byte) (int, error) {
@@ -167,7 +167,7 @@ func (c pingConn) Read(b []byte) (int, error) {
 func (c pingConn) Write([]byte) (int, error) { return 0, errors.ErrUnsupported }
 func (c pingConn) RemoteAddr() net.Addr      { return nil }
 
-// reply sends an echo reply that came from the socket to who asked.
+// reply sends an echo reply from the socket to the container.
 func (e *egress) reply(s *pingSession, msg []byte) {
 	v4 := s.key.dst.Is4()
 	kind, size := byte(header.ICMPv4EchoReply), header.IPv4MinimumSize

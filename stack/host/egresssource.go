@@ -11,8 +11,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 )
 
-// maxSources bounds the addresses that the egress remembers; one more displaces any other, which is learnt again by its next
-// frame.
+// maxSources limits the source addresses that the egress remembers. A new one evicts an arbitrary entry, which is learnt again from its
+// next frame.
 const maxSources = 4096
 
 // source is an address that sends to the egress.
@@ -21,8 +21,8 @@ type source struct {
 	owner string
 }
 
-// sources are the containers' addresses. Answers go to the MAC that a frame came from, so the egress neither asks by ARP nor
-// can be made to by others. Any goroutine may use it.
+// sources maps containers' addresses to their MACs and owners. Replies go to the MAC that a frame came from, so the egress never sends ARP
+// requests and cannot be provoked to. It is safe for concurrent use.
 type sources struct {
 	mu sync.RWMutex
 	of map[netip.Addr]source
@@ -52,7 +52,7 @@ func (s *sources) put(a netip.Addr, src source) {
 	s.of[a] = src
 }
 
-// resolve finds the MAC for a packet of the egress's stack.
+// resolve returns the destination MAC for a packet from the egress stack.
 func (s *sources) resolve(pkt *stack.PacketBuffer) tcpip.LinkAddress {
 	var to netip.Addr
 	switch b := pkt.NetworkHeader().Slice(); {
@@ -64,10 +64,10 @@ func (s *sources) resolve(pkt *stack.PacketBuffer) tcpip.LinkAddress {
 	if src, ok := s.get(to); ok {
 		return src.mac
 	}
-	return header.UnspecifiedEthernetAddress // nobody's: it has been displaced, and TCP tries again
+	return header.UnspecifiedEthernetAddress // evicted; TCP will retransmit
 }
 
-// accept reports whether a frame is for the egress's stack: TCP or UDP of someone who may. It takes pings itself.
+// accept reports whether the egress stack should receive a frame: TCP or UDP from a permitted source. It handles pings itself.
 func (e *egress) accept(frame []byte) bool {
 	ip := frame[etherLen:]
 	var src netip.Addr
@@ -95,7 +95,7 @@ func (e *egress) accept(frame []byte) bool {
 	return false
 }
 
-// known finds or learns who sends.
+// known reports whether a source is permitted, and learns it if it is new.
 func (e *egress) known(src netip.Addr, mac tcpip.LinkAddress) bool {
 	if have, ok := e.sources.get(src); ok && have.mac == mac {
 		return true

@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// Resolver finds the addresses of a name. It may be called by any goroutine.
+// Resolver returns the addresses of a name. It must be safe for concurrent use.
 type Resolver func(ctx context.Context, name string) ([]netip.Addr, error)
 
-// Target finds where a Forward connects to, for every connection anew; of several the first that answers is taken. It may be
-// called by any goroutine.
+// Target returns the addresses that a Forward connects to; the first that answers is used. It is called for each connection and must be
+// safe for concurrent use.
 type Target func(ctx context.Context) ([]netip.AddrPort, error)
 
-// To is the Target that is always the same.
+// To returns a Target with a fixed address.
 func To(a netip.AddrPort) Target {
 	return func(context.Context) ([]netip.AddrPort, error) { return []netip.AddrPort{a}, nil }
 }
 
-// Named is the Target with a name.
+// Named returns a Target that resolves a name.
 func Named(resolve Resolver, name string, port uint16) Target {
 	return func(ctx context.Context) ([]netip.AddrPort, error) {
 		addrs, err := resolve(ctx, name)
@@ -44,20 +44,20 @@ func Named(resolve Resolver, name string, port uint16) Target {
 // Dialer connects on one side of the Host.
 type Dialer func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
 
-// Forward listens on one side of the Host and connects to the other. Its methods may be called by any goroutine.
+// Forward listens on one side of the Host and connects to the other. It is safe for concurrent use.
 type Forward struct {
 	c       *carrier
 	network string // "tcp" or "udp"
 	addr    netip.AddrPort
 	target  Target
 	dial    Dialer
-	slots   chan struct{}            // one for each connection
-	clients atomic.Pointer[sessions] // of UDP
+	slots   chan struct{}            // semaphore that limits connections
+	clients atomic.Pointer[sessions] // UDP only
 	cancel  context.CancelFunc
 	done    chan struct{}
 }
 
-// newForward makes a Forward that serves l or pc, which becomes its own.
+// newForward creates a Forward and runs serve in a goroutine.
 func (c *carrier) newForward(network string, at net.Addr, target Target, dial Dialer, serve func(f *Forward, ctx context.Context)) (*Forward, error) {
 	f := &Forward{
 		c: c, network: network, addr: addrPort(at), target: target, dial: dial,
@@ -76,20 +76,20 @@ func (c *carrier) newForward(network string, at net.Addr, target Target, dial Di
 	return f, nil
 }
 
-// Network is "tcp" or "udp".
+// Network returns "tcp" or "udp".
 func (f *Forward) Network() string { return f.network }
 
-// Addr is where the Forward listens.
+// Addr returns the listening address.
 func (f *Forward) Addr() netip.AddrPort { return f.addr }
 
-// Close ends the Forward and the connections that it carries, and waits for that.
+// Close stops the Forward, closes its connections and waits for them.
 func (f *Forward) Close() error {
 	f.cancel()
 	<-f.done
 	return nil
 }
 
-// connect dials the target's addresses, one after the other.
+// connect dials the target's addresses in turn.
 func (f *Forward) connect(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.c.limits.DialTimeout)
 	defer cancel()
@@ -100,7 +100,7 @@ func (f *Forward) connect(ctx context.Context) (net.Conn, error) {
 	return DialFirst(ctx, f.network, addrs, f.dial)
 }
 
-// DialFirst connects to the first of several addresses that answers. None may use up the time of those after it.
+// DialFirst dials addresses in turn and returns the first connection. Each attempt gets an equal share of the remaining time.
 func DialFirst(ctx context.Context, network string, addrs []netip.AddrPort, dial Dialer) (net.Conn, error) {
 	var errs []error
 	for i, a := range addrs {
@@ -115,7 +115,7 @@ func DialFirst(ctx context.Context, network string, addrs []netip.AddrPort, dial
 	return nil, errors.Join(errs...)
 }
 
-// shareOfTime gives one of n attempts its part of what ctx has left.
+// shareOfTime returns a context with 1/n of the time that ctx has left.
 func shareOfTime(ctx context.Context, n int) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
 	if !ok || n <= 1 {
@@ -124,7 +124,7 @@ func shareOfTime(ctx context.Context, n int) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, time.Until(end)/time.Duration(n))
 }
 
-// serveTCP accepts connections and splices each with one to the target, until ctx ends; then it cuts them off.
+// serveTCP accepts connections and relays each to the target. When ctx ends, it resets them.
 func (f *Forward) serveTCP(ctx context.Context, l net.Listener) {
 	acceptUntil(ctx, l, f.slots, &f.c.count, func(in net.Conn) {
 		out, err := f.connect(ctx)
@@ -142,7 +142,7 @@ func (f *Forward) serveTCP(ctx context.Context, l net.Listener) {
 	})
 }
 
-// acceptUntil serves each connection in a goroutine until ctx ends, and waits for all. Who finds no slot is cut off.
+// acceptUntil serves each connection in a goroutine until ctx ends, then waits for them. It resets connections that find no free slot.
 func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, count *counters, serve func(c net.Conn)) {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
@@ -154,7 +154,7 @@ func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, count
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // such as no descriptors left: others will be closed
+		if err != nil { // transient, such as too many open files
 			pause(ctx, 50*time.Millisecond)
 			continue
 		}
@@ -171,7 +171,7 @@ func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, count
 	}
 }
 
-// pause waits, or less if ctx ends.
+// pause sleeps for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -181,7 +181,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// addrPort is a net.Addr of TCP or UDP as package netip has it.
+// addrPort converts a TCP or UDP address to an unmapped netip.AddrPort.
 func addrPort(a net.Addr) netip.AddrPort {
 	var ap netip.AddrPort
 	switch a := a.(type) {

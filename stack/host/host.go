@@ -19,29 +19,29 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 )
 
-// ErrClosed reports that the Host has ended.
+// ErrClosed is returned after the Host is closed.
 var ErrClosed = errors.New("the host's endpoint on the overlay is closed")
 
-// DefaultMTU is the MTU in bytes where Config has none: Weave Net's.
+// DefaultMTU is the MTU if Config sets none. It is the same as Weave Net's.
 const DefaultMTU = 1376
 
-// Config is what a Host is made with.
+// Config configures a Host.
 type Config struct {
-	MAC    net.HardwareAddr // 6 bytes, unicast; must be given
-	MTU    int              // of IP packets, in bytes; 0 is DefaultMTU
-	NoGSO  bool             // send no super-frames; only measurements want that
+	MAC    net.HardwareAddr // 6 bytes, unicast; required
+	MTU    int              // in bytes; 0 selects DefaultMTU
+	NoGSO  bool             // send no super-frames; for benchmarks
 	Limits Limits
 
-	Shortcuts Shortcuts // published ports take them where they can; nil: there are none
+	Shortcuts Shortcuts // used by published ports where possible; may be nil
 }
 
-// Limits bound what a Host holds. Zero fields mean the default.
+// Limits bounds a Host's resources. Zero fields select the defaults.
 type Limits struct {
-	Conns       int           // connections carried at a time by one Forward or Proxy; 4096
-	Sessions    int           // UDP clients remembered by one Forward; 1024. One more displaces the longest silent
-	UDPIdle     time.Duration // how long a silent UDP session is kept; 1 minute
-	DialTimeout time.Duration // of connections made for others; 10 seconds
-	TCPBuffer   int           // bytes, of each direction of an overlay connection at most; 4 MiB
+	Conns       int           // concurrent connections per Forward or Proxy; default 4096
+	Sessions    int           // UDP clients per Forward; default 1024. A new one evicts the longest idle
+	UDPIdle     time.Duration // idle timeout of a UDP session; default 1 minute
+	DialTimeout time.Duration // for relayed connections; default 10 seconds
+	TCPBuffer   int           // maximum bytes per direction of an overlay connection; default 4 MiB
 }
 
 func (l Limits) withDefaults() Limits {
@@ -59,23 +59,23 @@ func setDefault[T int | time.Duration](v *T, to T) {
 	}
 }
 
-// Host is the host's presence on the overlay. See the package comment.
+// Host is a user-space TCP/IP stack on the overlay. See the package comment.
 type Host struct {
-	carrier // its mu guards changes of addrs too
+	carrier // its mu also guards changes of addrs
 	stack   *stack.Stack
 	link    link
 	out     *queue
 	port    Port
 	addrs   atomic.Pointer[addressSet]
 	egress  atomic.Pointer[egress]
-	heard   struct{ second, count atomic.Int64 } // announcements
+	heard   struct{ second, count atomic.Int64 } // rate limit for ARP announcements
 
-	shortcuts Shortcuts // nil: there are none
+	shortcuts Shortcuts // may be nil
 	lastPort  atomic.Uint32
 	pipes     *pipes
 }
 
-// New makes a Host without addresses. Call Run or Close afterwards.
+// New returns a Host without addresses. The caller must call Run or Close.
 func New(cfg Config) (*Host, error) {
 	if len(cfg.MAC) != 6 || cfg.MAC[0]&1 != 0 {
 		return nil, fmt.Errorf("new host endpoint: MAC %q is not a unicast address of 6 bytes", cfg.MAC)
@@ -106,14 +106,14 @@ func New(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// newStack makes a netstack with one interface.
+// newStack creates a netstack with one interface.
 func newStack(l *link, limits Limits) (*stack.Stack, error) {
 	s := stack.New(stack.Options{
 		NetworkProtocols: []stack.NetworkProtocolFactory{arp.NewProtocol, ipv4.NewProtocol, ipv6.NewProtocol},
 		TransportProtocols: []stack.TransportProtocolFactory{
 			tcp.NewProtocol, udp.NewProtocol, icmp.NewProtocol4, icmp.NewProtocol6,
 		},
-		HandleLocal: l.resolve == nil, // who takes every address for its own cannot know its own packets by them
+		HandleLocal: l.resolve == nil, // not for the egress, to which every address is local
 	})
 	if err := configure(s, limits); err != nil {
 		s.Destroy()
@@ -126,9 +126,9 @@ func newStack(l *link, limits Limits) (*stack.Stack, error) {
 	return s, nil
 }
 
-// configure makes netstack's TCP what is usual: its defaults are small windows without selective acknowledgements. At the version
-// that go.mod has, its RACK stalls under loss (gvisor issue 9778; our own test of loss found it), and its cubic may overflow or
-// shrink the window without cause (tailscale pull 21303, gvisor pull 13958), so neither is used.
+// configure enables large windows and selective acknowledgements, which netstack's defaults lack. It avoids RACK and CUBIC. At the version
+// in go.mod, RACK stalls under loss (gvisor issue 9778, reproduced by this package's loss test), and CUBIC may overflow or shrink the
+// window without cause (tailscale pull 21303, gvisor pull 13958).
 func configure(s *stack.Stack, limits Limits) error {
 	initial := min(limits.TCPBuffer, 256<<10)
 	sack, moderate := tcpip.TCPSACKEnabled(true), tcpip.TCPModerateReceiveBufferOption(true)
@@ -150,16 +150,16 @@ func configure(s *stack.Stack, limits Limits) error {
 	return nil
 }
 
-// Port is the Host's port, for the switch.
+// Port returns the Host's port for the switch.
 func (h *Host) Port() *Port { return &h.port }
 
-// MAC is the Host's address on the Ethernet.
+// MAC returns the Host's Ethernet address.
 func (h *Host) MAC() net.HardwareAddr { return net.HardwareAddr(h.link.mac) }
 
-// MTU is the largest IP packet in bytes that is no super-frame.
+// MTU returns the size in bytes of the largest IP packet, not counting super-frames.
 func (h *Host) MTU() int { return int(h.link.mtu) }
 
-// Run keeps the Host until ctx ends, then ends everything that was made from it and waits for that.
+// Run blocks until ctx ends, then closes the Host.
 func (h *Host) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -169,10 +169,10 @@ func (h *Host) Run(ctx context.Context) error {
 	return nil
 }
 
-// Close is how Run ends, for who does not come to call it. Closing twice does nothing.
+// Close stops everything that was created from the Host and waits for it. Call it if Run is never called. It is idempotent.
 func (h *Host) Close() {
 	first := h.end()
-	h.DisableEgress() // before the wait: a handshake of its ends only with its stack
+	h.DisableEgress() // before the wait: a pending handshake ends only with its stack
 	h.wg.Wait()
 	if !first {
 		return
@@ -184,10 +184,10 @@ func (h *Host) Close() {
 	h.pipes.close()
 }
 
-// toAddress is addr as netstack has it.
+// toAddress converts an address for netstack.
 func toAddress(addr netip.Addr) tcpip.Address { return tcpip.AddrFromSlice(addr.AsSlice()) }
 
-// fromAddress is the reverse of toAddress.
+// fromAddress is the inverse of toAddress.
 func fromAddress(a tcpip.Address) netip.Addr {
 	addr, _ := netip.AddrFromSlice(a.AsSlice())
 	return addr

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// httpTarget says where a request wants to go. CONNECT names a host and port (RFC 9110 section 9.3.6); other methods have a whole
+// httpTarget returns a request's destination. CONNECT names a host and port (RFC 9110 section 9.3.6); other methods have an absolute
 // http:// URL (RFC 9112 section 3.2.2).
 func httpTarget(r *http.Request) (host string, port uint16, err error) {
 	target := r.Host
@@ -37,7 +37,7 @@ func httpTarget(r *http.Request) (host string, port uint16, err error) {
 	return host, uint16(n), nil
 }
 
-// serveHTTP serves one request of a program.
+// serveHTTP serves one proxy request.
 func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 	r, err := http.ReadRequest(b.r)
 	if err != nil {
@@ -74,7 +74,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 	p.carry(ctx, b, out)
 }
 
-// request passes one plain request on, and its answer back.
+// request forwards a plain HTTP request and its response.
 func (p *Proxy) request(ctx context.Context, b *buffered, r *http.Request, out *Conn) {
 	stop := context.AfterFunc(ctx, out.Abort)
 	defer stop()
@@ -85,9 +85,9 @@ func (p *Proxy) request(ctx context.Context, b *buffered, r *http.Request, out *
 	for _, name := range hopByHop(r.Header) {
 		r.Header.Del(name)
 	}
-	r.Close = true // one request for each connection: then its end is the end of the answer
+	r.Close = true // one request per connection, so EOF ends the response
 	sent := make(chan struct{})
-	go func() { // beside the answer, which may come before the body has gone
+	go func() { // concurrently, since the response may start before the body is sent
 		defer close(sent)
 		if r.Write(out) != nil {
 			out.Abort()
@@ -99,12 +99,12 @@ func (p *Proxy) request(ctx context.Context, b *buffered, r *http.Request, out *
 	} else {
 		_ = b.CloseWrite()
 	}
-	out.Abort() // whoever has answered wants no more of the body
+	out.Abort() // the server has answered and needs no more of the body
 	b.Close()
 	<-sent
 }
 
-// hopByHop lists the headers that are meant for us (RFC 9110 section 7.6.1).
+// hopByHop returns the names of the headers that a proxy must not forward (RFC 9110 section 7.6.1).
 func hopByHop(h http.Header) []string {
 	names := []string{"Connection", "Proxy-Connection", "Proxy-Authorization", "Keep-Alive", "Te", "Upgrade"}
 	for _, v := range h.Values("Connection") {
@@ -115,7 +115,7 @@ func hopByHop(h http.Header) []string {
 	return names
 }
 
-// basicAuth is http.Request.BasicAuth of the header that proxies look at.
+// basicAuth is http.Request.BasicAuth for the Proxy-Authorization header.
 func basicAuth(r *http.Request) (user, password string, ok bool) {
 	with := http.Request{Header: http.Header{"Authorization": r.Header["Proxy-Authorization"]}}
 	return with.BasicAuth()
@@ -131,7 +131,7 @@ func httpCode(err error) int {
 	return http.StatusBadGateway
 }
 
-// refuseHTTP answers a program with why it gets nothing.
+// refuseHTTP writes an error response.
 func refuseHTTP(w io.Writer, code int, why string) {
 	auth := ""
 	if code == http.StatusProxyAuthRequired {

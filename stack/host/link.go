@@ -8,18 +8,18 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 )
 
-// nicID is the number of the one interface of each of our stacks.
+// nicID identifies the only interface of each stack.
 const nicID tcpip.NICID = 1
 
-// link is one stack's way to the port: netstack's LinkEndpoint for Ethernet. Its sending half is called by any goroutine of the
-// stack. Packets are queued as they are, not copied.
+// link is netstack's LinkEndpoint for Ethernet; it connects one stack to the Port. Any goroutine of the stack may send. Packets are queued
+// without copying.
 type link struct {
 	mac     tcpip.LinkAddress
 	mtu     uint32
 	gso     bool
-	resolve func(pkt *stack.PacketBuffer) tcpip.LinkAddress // nil: netstack asks by ARP and neighbour discovery
+	resolve func(pkt *stack.PacketBuffer) tcpip.LinkAddress // if nil, netstack uses ARP and neighbour discovery
 	out     *queue
-	dropped *atomic.Uint64 // packets that found the queue full
+	dropped *atomic.Uint64 // counts packets that found the queue full
 
 	dispatcher atomic.Pointer[stack.NetworkDispatcher]
 }
@@ -39,7 +39,7 @@ func (l *link) deliver(pkt *stack.PacketBuffer, kind tcpip.PacketType) {
 	(*d).DeliverNetworkPacket(header.Ethernet(pkt.LinkHeader().Slice()).Type(), pkt)
 }
 
-// WritePackets implements stack.LinkWriter. Full is no error: the packets are counted as dropped, as on a wire.
+// WritePackets implements stack.LinkWriter. A full queue is no error: the packets are dropped and counted.
 func (l *link) WritePackets(pkts stack.PacketBufferList) (int, tcpip.Error) {
 	for _, pkt := range pkts.AsSlice() {
 		if !l.out.push(pkt) {
@@ -61,9 +61,9 @@ func (l *link) Attach(d stack.NetworkDispatcher) {
 // IsAttached implements stack.NetworkLinkEndpoint.
 func (l *link) IsAttached() bool { return l.dispatcher.Load() != nil }
 
-// Capabilities implements stack.NetworkLinkEndpoint. What arrives has been checked by a cipher or comes from this machine's own
-// memory, and its checksum may be partial, so the stack must not look at it. What leaves has a full checksum but for TCP
-// with GSO, so offload of sending is not claimed: else netstack would leave others' empty.
+// Capabilities implements stack.NetworkLinkEndpoint. The stack must not verify received checksums: they may be partial, and frames are
+// either authenticated or come from local memory. Transmit offload is not claimed, because netstack would then leave all checksums empty,
+// not only those of TCP with GSO.
 func (l *link) Capabilities() stack.LinkEndpointCapabilities {
 	c := stack.CapabilityRXChecksumOffload
 	if l.resolve == nil {
@@ -112,7 +112,7 @@ func (l *link) LinkAddress() tcpip.LinkAddress { return l.mac }
 // ARPHardwareType implements stack.NetworkLinkEndpoint.
 func (l *link) ARPHardwareType() header.ARPHardwareType { return header.ARPHardwareEther }
 
-// The rest of stack.NetworkLinkEndpoint has nothing to do here: MTU and MAC are fixed, and there are no goroutines.
+// The remaining methods of stack.NetworkLinkEndpoint do nothing: MTU and MAC are fixed, and there are no goroutines.
 
 // SetMTU implements stack.NetworkLinkEndpoint.
 func (l *link) SetMTU(uint32) {}

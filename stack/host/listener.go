@@ -12,7 +12,7 @@ import (
 // backlog is how many connections may wait for Accept.
 const backlog = 1024
 
-// listener is netstack's listening endpoint as a net.Listener. Accept and Close may be called by any goroutine.
+// listener adapts a netstack endpoint to net.Listener. It is safe for concurrent use.
 type listener struct {
 	wq   waiter.Queue
 	ep   tcpip.Endpoint

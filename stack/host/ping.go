@@ -28,18 +28,17 @@ type Reply struct {
 	RTT   time.Duration
 }
 
-// Pinger sends echo requests to one address (RFC 792, RFC 4443 section 4). Its methods may be called by any goroutine; requests
-// go one after the other.
+// Pinger sends echo requests to one address (RFC 792, RFC 4443 section 4). It is safe for concurrent use and sends one request at a time.
 type Pinger struct {
 	to   netip.Addr
-	conn *gonet.UDPConn // of ICMP in truth: netstack's endpoints for datagrams are alike
+	conn *gonet.UDPConn // wraps an ICMP endpoint, which has the same interface as a UDP one
 
 	mu  sync.Mutex
 	seq uint16
 	buf []byte
 }
 
-// NewPinger makes a Pinger, to be closed.
+// NewPinger returns a Pinger. The caller must close it.
 func (h *Host) NewPinger(to netip.Addr) (*Pinger, error) {
 	fail := func(err error) (*Pinger, error) { return nil, fmt.Errorf("ping %v: %w", to, err) }
 	if h.ended.Load() {
@@ -65,8 +64,8 @@ func (h *Host) NewPinger(to netip.Addr) (*Pinger, error) {
 	return &Pinger{to: to, conn: gonet.NewUDPConn(wq, ep)}, nil
 }
 
-// Echo sends a request with so many bytes of payload and waits for its answer until ctx ends; no answer until then is
-// context.DeadlineExceeded. The first sequence number is 1.
+// Echo sends a request with size bytes of payload and waits for the reply. If ctx ends first, the error wraps ctx.Err(). Sequence numbers
+// start at 1.
 func (p *Pinger) Echo(ctx context.Context, size int) (Reply, error) {
 	if size < 0 || size > MaxPing {
 		return Reply{}, fmt.Errorf("ping %v: payload of %d bytes is not between 0 and %d", p.to, size, MaxPing)
@@ -95,7 +94,7 @@ func (p *Pinger) Echo(ctx context.Context, size int) (Reply, error) {
 	}
 }
 
-// request lays out an echo request; netstack fills in identifier and checksum. p.mu is held.
+// request builds an echo request; netstack fills in the identifier and checksum. p.mu must be held.
 func (p *Pinger) request(size int) []byte {
 	if len(p.buf) < echoHeader+size {
 		p.buf = make([]byte, echoHeader+size)
@@ -112,5 +111,5 @@ func (p *Pinger) request(size int) []byte {
 	return msg
 }
 
-// Close frees the Pinger; a waiting Echo ends.
+// Close releases the Pinger and interrupts a waiting Echo.
 func (p *Pinger) Close() error { return p.conn.Close() }

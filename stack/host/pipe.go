@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	pipeBytes = 1 << 20 // of a pipe, if the kernel grants that
+	pipeBytes = 1 << 20 // requested pipe capacity
 	pipesKept = 8
 
-	// Who has moved so many bytes waits so many milliseconds for more by itself: a stream goes on much sooner, and to wait by
-	// Go's poller takes a second thread, which costs a third of the rate on two processors. So many do so at a time.
+	// After moving busyBytes, a mover waits up to busyWait milliseconds in poll(2), since a stream continues much sooner. Waiting in Go's
+	// poller involves a second thread, which costs a third of the throughput on two processors. At most busyWaiters wait this way.
 	busyBytes   = 32 << 10
 	busyWait    = 2
 	busyWaiters = 16
 )
 
-// pipe is one that is empty whenever nobody has it.
+// pipe is a kernel pipe. It is empty while it is in the pool.
 type pipe struct{ r, w int }
 
-// pipes are those that are ready for use. Any goroutine may use them.
+// pipes is a pool of pipes. It is safe for concurrent use.
 type pipes struct {
 	free    chan pipe
-	waiting atomic.Int32 // in await
-	none    bool         // for tests: there are none to be had
+	waiting atomic.Int32 // goroutines in await
+	none    bool         // for tests: get fails
 }
 
 func newPipes() *pipes { return &pipes{free: make(chan pipe, pipesKept)} }
@@ -46,7 +46,7 @@ func (p *pipes) get() (pipe, error) {
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC|unix.O_NONBLOCK); err != nil {
 		return pipe{}, err
 	}
-	_, _ = unix.FcntlInt(uintptr(fds[0]), unix.F_SETPIPE_SZ, pipeBytes) // a user may have so much at most; smaller ones work too
+	_, _ = unix.FcntlInt(uintptr(fds[0]), unix.F_SETPIPE_SZ, pipeBytes) // may exceed the user's limit; a smaller pipe works too
 	return pipe{fds[0], fds[1]}, nil
 }
 
@@ -58,7 +58,7 @@ func (p *pipes) put(one pipe) {
 	}
 }
 
-// await waits a little for a socket, and tells whether it is ready.
+// await polls a socket briefly and reports whether it is ready.
 func (p *pipes) await(fd int, events int16) bool {
 	defer p.waiting.Add(-1)
 	if p.waiting.Add(1) > busyWaiters {
@@ -68,7 +68,7 @@ func (p *pipes) await(fd int, events int16) bool {
 	return n > 0 && err == nil
 }
 
-// close closes those that are free.
+// close closes the pooled pipes.
 func (p *pipes) close() {
 	for {
 		select {
@@ -85,15 +85,15 @@ func (p pipe) close() {
 	unix.Close(p.w)
 }
 
-// mover carries bytes from one socket to another, by a pipe while there are some. Where none is to be had it copies them.
+// mover moves bytes from one socket to another with splice(2). It holds a pipe only while data flows, and copies if it cannot get one.
 type mover struct {
 	pipes    *pipes
 	to, from *net.TCPConn
 	out, in  syscall.RawConn
 	pipe     pipe
-	has      bool // the pipe
-	bytes    int  // in it
-	busy     bool // much was moved last
+	has      bool // pipe is valid
+	bytes    int  // in the pipe
+	busy     bool // the last move had at least busyBytes
 	copied   []byte
 	buf      []byte
 }
@@ -106,7 +106,7 @@ func newMover(p *pipes, to, from *net.TCPConn) (*mover, error) {
 	return m, errors.Join(errs[:]...)
 }
 
-// take waits until there are bytes, and tells how many it has taken; 0 is the end.
+// take waits for data, reads it and returns its length. It returns 0 at EOF.
 func (m *mover) take() (int, error) {
 	var err error
 	closed := m.in.Read(func(fd uintptr) bool {
@@ -144,7 +144,7 @@ func (m *mover) take() (int, error) {
 	return n, err
 }
 
-// give passes on what was taken.
+// give writes the data that take has read.
 func (m *mover) give() error {
 	if !m.has {
 		_, err := m.to.Write(m.copied)
@@ -168,13 +168,13 @@ func (m *mover) give() error {
 	return errors.Join(closed, err)
 }
 
-// release gives the pipe back, which is empty.
+// release returns the empty pipe to the pool.
 func (m *mover) release() {
 	m.pipes.put(m.pipe)
 	m.has = false
 }
 
-// close gives up what was taken and not given.
+// close releases the pipe and discards unwritten data.
 func (m *mover) close() {
 	switch {
 	case m.has && m.bytes == 0:
@@ -184,7 +184,7 @@ func (m *mover) close() {
 	}
 }
 
-// splicePipe moves bytes between a socket and a pipe without waiting.
+// splicePipe moves bytes between a socket and a pipe without blocking.
 func splicePipe(from, to, n int) (int, error) {
 	for {
 		moved, err := unix.Splice(from, nil, to, nil, n, unix.SPLICE_F_MOVE|unix.SPLICE_F_NONBLOCK)

@@ -10,19 +10,17 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 )
 
-// Port is the Host as the switch sees it: one queue of packets in each direction, with the methods of a TAP's queue. See the
-// package comment for who may call what.
+// Port connects the Host to the switch. It has the methods of a TAP queue. See the package comment for concurrency.
 type Port struct {
 	h *Host
 }
 
-// Control runs f on a descriptor that is readable while TryRead has something, which stays open meanwhile. It is for poll(2).
-// After the Host has ended the descriptor is readable for good, so that who polls comes to ask TryRead.
+// Control calls f with a descriptor for poll(2), which is readable while TryRead has a packet. The descriptor stays open during the call.
+// Once the Host is closed it stays readable, so that the poller calls TryRead and sees the error.
 func (p *Port) Control(f func(fd uintptr)) error { return p.h.out.control(f) }
 
-// TryRead takes a packet if there is one, writes header and frame to buf and returns their length; 0 and no error mean that
-// nothing is there. What does not fit in buf is lost: give it MaxPacket bytes. After the Host has ended it returns an error that is
-// os.ErrClosed.
+// TryRead copies the next packet, header and frame, to buf and returns its length. It returns 0 and nil if there is none. A packet that
+// does not fit is dropped, so buf should have MaxPacket bytes. After the Host is closed, the error wraps os.ErrClosed.
 func (p *Port) TryRead(buf []byte) (int, error) {
 	for {
 		pkt, ok := p.h.out.pop()
@@ -44,7 +42,7 @@ func (p *Port) TryRead(buf []byte) (int, error) {
 	}
 }
 
-// encode writes a packet of the stack to buf, and returns its length; 0 if it does not fit.
+// encode writes a packet to buf and returns its length, or 0 if it does not fit.
 func encode(buf []byte, pkt *stack.PacketBuffer) int {
 	if len(buf) < HeaderLen+pkt.Size() {
 		return 0
@@ -64,9 +62,9 @@ func encode(buf []byte, pkt *stack.PacketBuffer) int {
 	return n
 }
 
-// WriteV gives the host the concatenation of parts as one packet. The first part holds at least the header. The parts are not kept
-// and not changed. A packet that is not for the host or makes no sense is a counted drop (Stats), not an error. After the
-// Host has ended it returns os.ErrClosed.
+// WriteV delivers the concatenation of parts as one packet. The first part must hold the whole header. WriteV neither retains nor modifies
+// the parts. A malformed packet, or one for another host, is dropped and counted in Stats. After the Host is closed, the error wraps
+// os.ErrClosed.
 func (p *Port) WriteV(parts [][]byte) error {
 	h := p.h
 	if h.ended.Load() {
@@ -90,7 +88,7 @@ func (p *Port) WriteV(parts [][]byte) error {
 	return nil
 }
 
-// receive takes a whole frame, and owns view.
+// receive processes one frame. It takes ownership of view.
 func (h *Host) receive(head vnet, view *buffer.View) {
 	frame := view.AsSlice()
 	to, kind := h.classify(frame)
@@ -114,7 +112,7 @@ func (h *Host) receive(head vnet, view *buffer.View) {
 	view.Release()
 }
 
-// pass gives a frame to the one it is for, and owns view.
+// pass delivers a frame to its stack. It takes ownership of view.
 func (h *Host) pass(to target, kind tcpip.PacketType, view *buffer.View) {
 	if to == toEgress {
 		e := h.egress.Load()
@@ -134,7 +132,7 @@ func inject(l *link, kind tcpip.PacketType, view *buffer.View) {
 	pkt.DecRef()
 }
 
-// sendFrame queues a frame that we have made ourselves, complete as it is.
+// sendFrame queues a complete frame that was built outside netstack.
 func (h *Host) sendFrame(frame []byte) {
 	pkt := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: buffer.MakeWithData(frame)})
 	defer pkt.DecRef()
@@ -143,7 +141,7 @@ func (h *Host) sendFrame(frame []byte) {
 	}
 }
 
-// linkAddress is a MAC as netstack has it.
+// linkAddress converts a MAC for netstack.
 func linkAddress(mac []byte) tcpip.LinkAddress { return tcpip.LinkAddress(mac) }
 
 // etherHeader writes an Ethernet header.

@@ -129,7 +129,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// A container that was started anew has another MAC at once, without the half minute that neighbour entries live.
+// A restarted container's new MAC is used at once, not after the half minute that neighbour entries live.
 func TestHeedsAnnouncements(t *testing.T) {
 	w := &wire{}
 	var pumps sync.WaitGroup
@@ -198,7 +198,7 @@ func TestUDPSuperFrames(t *testing.T) {
 	}
 }
 
-// The header of a super-frame is what a TAP wants (virtio 1.2, section 5.1.6).
+// A super-frame has the header that a TAP device expects (virtio 1.2, section 5.1.6).
 func TestSuperFrameHeader(t *testing.T) {
 	a, b, w := pair(t, Config{MTU: 1376})
 	heads := make(chan []byte, 1)
@@ -219,8 +219,8 @@ func TestSuperFrameHeader(t *testing.T) {
 	defer c.Close()
 	exchange(t, c, randomBytes(1<<20))
 	head := <-heads
-	// flags, type, length of the headers (12 bytes of TCP options), size of a segment (netstack leaves room for 40 of them),
-	// where the checksum starts and lies
+	// flags, type, header length (with 12 bytes of TCP options), segment size (netstack reserves 40 bytes for options), checksum start and
+	// offset
 	want := []byte{1, gsoTCP4}
 	for _, v := range []uint16{14 + 20 + 32, 1376 - 20 - 20 - 40, 34, 16} {
 		want = binary.NativeEndian.AppendUint16(want, v)
@@ -325,7 +325,7 @@ func TestOnASwitch(t *testing.T) {
 	}
 }
 
-// knows is the MAC that a host has for a neighbour.
+// knows returns the MAC that a host has cached for a neighbour.
 func (h *Host) knows(a netip.Addr) tcpip.LinkAddress {
 	entries, _ := h.stack.Neighbors(nicID, protocolOf(a))
 	for _, e := range entries {

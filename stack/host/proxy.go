@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// handshakeTime bounds how long a program may take to say what it wants.
+// handshakeTimeout limits the time for a client's request.
 const handshakeTime = 10 * time.Second
 
-// ProxyConfig says for whom a Proxy works and what names mean.
+// ProxyConfig configures a Proxy.
 type ProxyConfig struct {
-	// Resolve finds the addresses of names. nil knows none: programs must give addresses.
+	// Resolve resolves names. If it is nil, clients must give addresses.
 	Resolve Resolver
-	// User and Password, if Password is not empty, must be given by programs (RFC 1929 with SOCKS5, Basic with HTTP). Without
-	// one, whoever can connect to the listener may use the Proxy: on 127.0.0.1 that is every user of the machine.
+	// If Password is not empty, clients must send User and Password (RFC 1929 for SOCKS5, Basic for HTTP). Otherwise anyone who can connect
+	// may use the Proxy, which on 127.0.0.1 is every user of the machine.
 	User, Password string
 }
 
-// Proxy lets programs of the host connect to the overlay: by SOCKS5 (RFC 1928, CONNECT only) and HTTP (CONNECT, and plain requests
-// for http:// URLs), told apart by the first byte.
+// Proxy lets the host's programs connect to the overlay. It speaks SOCKS5 (RFC 1928, CONNECT only) and HTTP (CONNECT, and plain requests
+// for http:// URLs), and distinguishes them by the first byte.
 type Proxy struct {
 	h      *Host
 	cfg    ProxyConfig
@@ -34,8 +34,8 @@ type Proxy struct {
 	done   chan struct{}
 }
 
-// Proxy serves connections of l, which becomes the Proxy's, until Close or the end of the Host. They must have CloseWrite, as those
-// of TCP and unix sockets do.
+// Proxy serves connections from l until the Proxy or the Host is closed. It takes ownership of l. The connections must have a CloseWrite
+// method, as TCP and unix sockets do.
 func (h *Host) Proxy(l net.Listener, cfg ProxyConfig) (*Proxy, error) {
 	ctx, cancel := context.WithCancel(h.ctx)
 	p := &Proxy{h: h, cfg: cfg, addr: l.Addr(), cancel: cancel, done: make(chan struct{})}
@@ -52,17 +52,17 @@ func (h *Host) Proxy(l net.Listener, cfg ProxyConfig) (*Proxy, error) {
 	return p, nil
 }
 
-// Addr is where the Proxy listens.
+// Addr returns the listening address.
 func (p *Proxy) Addr() net.Addr { return p.addr }
 
-// Close ends the Proxy and the connections that it carries, and waits for that.
+// Close stops the Proxy, closes its connections and waits for them.
 func (p *Proxy) Close() error {
 	p.cancel()
 	<-p.done
 	return nil
 }
 
-// serve speaks with one program, whose connection it closes.
+// serve serves one client and closes its connection.
 func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 	s, ok := c.(stream)
 	if !ok {
@@ -88,7 +88,7 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 	}
 }
 
-// carry joins a program with what it asked for, when the talk before that is over.
+// relay relays between a client and its destination after the handshake.
 func (p *Proxy) carry(ctx context.Context, b *buffered, out stream) {
 	_ = b.SetDeadline(time.Time{})
 	b.limit.N = 1<<63 - 1
@@ -96,7 +96,7 @@ func (p *Proxy) carry(ctx context.Context, b *buffered, out stream) {
 	splice(ctx, b, out)
 }
 
-// dial connects to a host, a name or an address, on the overlay.
+// dial connects to a name or address on the overlay.
 func (p *Proxy) dial(ctx context.Context, host string, port uint16) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.h.limits.DialTimeout)
 	defer cancel()
@@ -134,7 +134,7 @@ func (p *Proxy) resolve(ctx context.Context, host string, port uint16) ([]netip.
 	return out, nil
 }
 
-// admits compares what a program says with the password, in a time that does not tell how much of it is right.
+// admits checks a client's credentials in constant time.
 func (p *Proxy) admits(user, password string) bool {
 	same := subtle.ConstantTimeCompare([]byte(user), []byte(p.cfg.User))
 	return same&subtle.ConstantTimeCompare([]byte(password), []byte(p.cfg.Password)) == 1

@@ -111,7 +111,7 @@ func TestSOCKSRefuses(t *testing.T) {
 	}
 }
 
-// webServer serves HTTP on the overlay and tells what it was asked.
+// webServer serves HTTP on the overlay. Its responses describe the requests.
 func webServer(t testing.TB, h *Host) (port uint16) {
 	t.Helper()
 	l, err := h.ListenTCP(netip.AddrPortFrom(netip.IPv4Unspecified(), 0))
@@ -167,7 +167,7 @@ func TestHTTPConnect(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	port := listenOverlay(t, b, netip.IPv4Unspecified(), echo).Port()
 	addr := newProxy(t, a, ProxyConfig{Resolve: weaveNames})
-	// What follows the request at once is not lost, and the end goes through.
+	// Data right after the request is not lost, and the half-close is propagated.
 	got := talk(t, addr, fmt.Appendf(nil, "CONNECT web.weave.local:%d HTTP/1.1\r\nHost: x\r\n\r\nearly bird", port))
 	if want := "HTTP/1.1 200 Connection established\r\n\r\nearly bird"; string(got) != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -8,15 +8,14 @@ import (
 	"net/netip"
 )
 
-// Publish listens on a real address of the host, and connects each client to a target on the overlay. network is "tcp" or
-// "udp". An unspecified address is every address of that family; port 0 is any free one, which Forward.Addr tells. On a
-// host with several addresses a UDP answer leaves by the one that the kernel prefers, so publish UDP on a certain address there.
+// Publish listens on a kernel socket and connects each client to a target on the overlay. network is "tcp" or "udp". An unspecified address
+// means all addresses of its family. Port 0 selects a free port; see Forward.Addr. The kernel chooses the source address of UDP replies, so
+// on a host with several addresses UDP should be published on a specific one.
 func (h *Host) Publish(network string, at netip.AddrPort, target Target) (*Forward, error) {
 	return h.publish(network, at, target, h.dialPublished)
 }
 
-// Import listens on an address of the Host on the overlay, and connects each client to a target that the host reaches: itself, or
-// something in its network. network is "tcp" or "udp".
+// Import listens on an overlay address of the Host and connects each client to a target through a kernel socket. network is "tcp" or "udp".
 func (h *Host) Import(network string, at netip.AddrPort, target Target) (*Forward, error) {
 	fail := func(err error) (*Forward, error) { return nil, fmt.Errorf("import %s %v: %w", network, at, err) }
 	var f *Forward
@@ -61,19 +60,19 @@ func (c *carrier) forwardUDP(pc net.PacketConn, target Target, dial Dialer) (*Fo
 	return f, err
 }
 
-// dialOverlay is the dialer of the overlay.
+// dialOverlay is the Dialer for the overlay.
 func (h *Host) dialOverlay(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	if network == "udp" {
 		return h.DialUDP(ctx, to)
 	}
 	c, err := h.DialTCP(ctx, to)
 	if err != nil {
-		return nil, err // not a nil *Conn in an interface
+		return nil, err // avoid a nil *Conn in an interface
 	}
 	return c, nil
 }
 
-// dialReal is the dialer of the host's own sockets.
+// dialReal is the Dialer for kernel sockets.
 func dialReal(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, network, to.String())

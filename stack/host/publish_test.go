@@ -55,7 +55,7 @@ func echoDatagrams(t testing.TB, pc net.PacketConn) netip.AddrPort {
 	return addrPort(pc.LocalAddr())
 }
 
-// askDatagram wants data back from c.
+// askDatagram sends data on c and expects it back.
 func askDatagram(t testing.TB, c net.Conn, data []byte) {
 	t.Helper()
 	if _, err := c.Write(data); err != nil {
@@ -109,7 +109,7 @@ func TestImportTCP(t *testing.T) {
 	exchange(t, c, randomBytes(4<<20))
 }
 
-// A server may still talk after it has heard the end, and a client listen.
+// After the client's half-close, the server can still send and the client receive.
 func TestHalfCloseGoesThrough(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	heard := make(chan int, 1)
@@ -136,7 +136,7 @@ func TestPublishFailures(t *testing.T) {
 		t.Helper()
 		c, err := net.Dial("tcp", f.Addr().String())
 		if err != nil {
-			return // so fast that Dial meets it
+			return // the reset came so fast that Dial saw it
 		}
 		defer c.Close()
 		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
@@ -145,7 +145,7 @@ func TestPublishFailures(t *testing.T) {
 		}
 	}
 	reset(publish(t, a, "tcp", To(netip.AddrPortFrom(addrB.Addr(), 9))))    // refused
-	reset(publish(t, a, "tcp", To(netip.MustParseAddrPort("10.32.7.7:9")))) // nobody there
+	reset(publish(t, a, "tcp", To(netip.MustParseAddrPort("10.32.7.7:9")))) // no such host
 	nameless := func(context.Context, string) ([]netip.Addr, error) { return nil, errors.New("no such name") }
 	reset(publish(t, a, "tcp", Named(nameless, "nobody", 80)))
 
@@ -170,7 +170,7 @@ func TestPublishFailures(t *testing.T) {
 	}
 }
 
-// What a name means is asked at every connection, and the next address is tried.
+// A name is resolved for every connection, and the next address is tried if one fails.
 func TestPublishName(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	at := listenOverlay(t, b, addrB6.Addr(), echo)
@@ -186,7 +186,7 @@ func TestPublishName(t *testing.T) {
 	}
 }
 
-// A reset on one side is one on the other, and leaves nothing behind.
+// A reset is propagated to the other side and leaks nothing.
 func TestResetGoesThrough(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	opened := make(chan net.Conn, 1)

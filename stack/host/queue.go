@@ -10,19 +10,19 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 )
 
-// Bounds of what waits to be read from the port. A full queue drops, as a TAP's does, and TCP slows down.
+// Limits of the port's queue. A full queue drops packets like a TAP's, which slows TCP down.
 const (
 	queuePackets = 1024
 	queueBytes   = 16 << 20
 )
 
-// queue holds what the stacks send until the port's reader takes it. Its descriptor is readable while there is something; it is
-// written and read only when the queue stops or starts being empty for the reader, not for every packet.
+// queue holds outgoing packets until the port's reader takes them. Its descriptor is readable while packets wait. The descriptor is touched
+// only when the reader's view changes between empty and non-empty, not for every packet.
 type queue struct {
 	event *os.File // an eventfd, see eventfd(2)
 	raw   syscall.RawConn
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	ring   [queuePackets]*stack.PacketBuffer
 	head   int
 	count  int
@@ -44,7 +44,7 @@ func newQueue() (*queue, error) {
 	return q, nil
 }
 
-// push takes a reference to pkt if there is room, and reports whether.
+// push queues a new reference to pkt and reports whether there was room.
 func (q *queue) push(pkt *stack.PacketBuffer) bool {
 	size := pkt.Size()
 	q.mu.Lock()
@@ -62,7 +62,7 @@ func (q *queue) push(pkt *stack.PacketBuffer) bool {
 	return true
 }
 
-// pop takes the next packet, whose reference is the caller's; nil and true mean that there is none, false that the queue is
+// pop returns the next packet and passes its reference to the caller. It returns nil and true if the queue is empty, and false if it is
 // closed.
 func (q *queue) pop() (*stack.PacketBuffer, bool) {
 	q.mu.Lock()
@@ -86,7 +86,7 @@ func (q *queue) pop() (*stack.PacketBuffer, bool) {
 	return pkt, true
 }
 
-// close drops what is left and wakes who polls. The descriptor stays readable, and open until release.
+// close drops the queued packets and wakes the poller. The descriptor stays open and readable.
 func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -104,10 +104,10 @@ func (q *queue) close() {
 	}
 }
 
-// tell makes the descriptor readable. q.mu is held.
+// signal makes the descriptor readable. q.mu must be held.
 func (q *queue) tell() { _, _ = q.event.Write([]byte{1, 0, 0, 0, 0, 0, 0, 0}) }
 
-// control lends the descriptor, for poll(2).
+// control calls f with the descriptor, for poll(2).
 func (q *queue) control(f func(fd uintptr)) error {
 	if q.raw.Control(f) != nil {
 		return os.ErrClosed

@@ -127,7 +127,7 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// accepted serves one listener with f, each connection in its own goroutine, until the test ends.
+// serve serves a listener with f, each connection in its own goroutine, until the test ends.
 func serve(t testing.TB, l net.Listener, f func(c net.Conn)) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -159,7 +159,7 @@ func serve(t testing.TB, l net.Listener, f func(c net.Conn)) {
 	})
 }
 
-// echo sends back what comes, and ends when the other side has.
+// echo sends back what it receives, until the other side closes.
 func echo(c net.Conn) {
 	_, _ = io.Copy(c, c)
 	if h, ok := c.(interface{ CloseWrite() error }); ok {
@@ -167,7 +167,7 @@ func echo(c net.Conn) {
 	}
 }
 
-// exchange sends data, closes its half and wants the same back until the end.
+// exchange sends data, half-closes, and expects the same data back before EOF.
 func exchange(t testing.TB, c net.Conn, data []byte) {
 	t.Helper()
 	exchangeWithin(t, c, data, 30*time.Second)

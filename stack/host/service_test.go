@@ -24,7 +24,7 @@ func datagram(from *Host, to netip.Addr) []byte {
 	return packet(frame)
 }
 
-// Who asks at an address just when the host takes it up is not told that nobody serves there.
+// A client that sends just as the host adds the address gets no "port unreachable".
 func TestListenServiceRefusesNobody(t *testing.T) {
 	h := newHost(t, 1, Config{}, addrA)
 	p := h.Port()

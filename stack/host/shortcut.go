@@ -15,26 +15,26 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 )
 
-// Shortcuts lead to containers of this host past the switch and the stack: by sockets in their network namespaces. Any goroutine may
-// use them.
+// Shortcuts provides sockets in the network namespaces of local containers, for connections that bypass the switch and the stack.
+// Implementations must be safe for concurrent use.
 type Shortcuts interface {
-	// Socket gives an unconnected TCP socket that is where a container's address is, and may be bound to an address that is not; nil
-	// if there is none now. What it becomes is to end with the context.
+	// Socket returns an unconnected TCP socket in the namespace that has the address, or nil if none is available. The socket may be bound
+	// to a non-local address. Its connection must end when the context does.
 	Socket(at netip.Addr) (*os.File, context.Context)
-	// Permits judges a frame as the switch would; size is that of all of it.
+	// Permits applies the policy to a frame's headers, as the switch would. size is the frame's full length.
 	Permits(frame []byte, size int) bool
 }
 
-// shortcut is a connection to a container past the switch. The container sees it come from the Host's address, as if the stack had made it.
+// shortcut is a connection to a container that bypasses the switch. The container sees the Host's address as its source.
 type shortcut struct {
 	*net.TCPConn
 	h      *Host
-	until  context.Context // of the container
+	until  context.Context // ends with the container
 	held   ports.Reservation
-	to, of segments // the container; what it answers
+	to, of segments // headers to the container, and of its replies
 }
 
-// dialPublished is the dialer of published ports.
+// dialPublished is the Dialer for published ports.
 func (h *Host) dialPublished(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	if network == "tcp" && h.shortcuts != nil {
 		if s, err := h.dialShortcut(ctx, to); s != nil || err != nil {
@@ -44,8 +44,8 @@ func (h *Host) dialPublished(ctx context.Context, network string, to netip.AddrP
 	return h.dialOverlay(ctx, network, to)
 }
 
-// dialShortcut connects past the switch; it returns nil where the stack is to do it. What the policy forbids fails as it does there: when
-// ctx has ended.
+// dialShortcut connects by a shortcut. It returns nil and no error if the caller should use the stack instead. If the policy forbids the
+// connection, it fails when ctx ends, as it would through the stack.
 func (h *Host) dialShortcut(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	if h.usable(ctx, to) != nil {
 		return nil, nil
@@ -75,14 +75,14 @@ func (h *Host) dialShortcut(ctx context.Context, to netip.AddrPort) (net.Conn, e
 	return s, nil
 }
 
-// Ports that shortcuts come from are those that the kernel gives connections by default, where programs seldom listen.
+// Shortcuts use source ports from the kernel's default ephemeral range, where programs seldom listen.
 const (
 	firstPort = 32768
 	portCount = 28232
 	portTries = 8
 )
 
-// reserve finds the address, and a port of it, from which the stack would connect, and keeps the stack from using the pair meanwhile.
+// reserve returns the source address that the stack would use, with a free port. It reserves the pair in the stack.
 func (h *Host) reserve(held *ports.Reservation, to netip.AddrPort) netip.AddrPort {
 	proto := protocolOf(to.Addr())
 	route, terr := h.stack.FindRoute(nicID, tcpip.Address{}, toAddress(to.Addr()), proto, false)
@@ -103,10 +103,10 @@ func (h *Host) reserve(held *ports.Reservation, to netip.AddrPort) netip.AddrPor
 	return netip.AddrPort{}
 }
 
-// answerTime is how long a container's kernel may take to answer, which does so at once unless too many wait for its program.
+// answerTime is the timeout for a container's kernel to accept. It does so at once unless the listen backlog is full.
 const answerTime = 100 * time.Millisecond
 
-// connectFrom connects a socket from an address.
+// connectFrom binds a socket to from and connects it.
 func connectFrom(ctx context.Context, file *os.File, from, to netip.AddrPort) (*net.TCPConn, error) {
 	fd := int(file.Fd())
 	if err := errors.Join(unix.SetNonblock(fd, true), unix.Bind(fd, sockaddr(from))); err != nil {

@@ -28,7 +28,7 @@ func (g *gate) Permits([]byte, int) bool {
 	return !g.shut.Load()
 }
 
-// tcpPair is a connection of this machine's.
+// tcpPair returns both ends of a local TCP connection.
 func tcpPair(t *testing.T) (a, b *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp4", loopback.String())
@@ -66,7 +66,7 @@ func carried(t *testing.T, g *gate) (client, container *net.TCPConn, end func())
 	return client, container, end
 }
 
-// Bytes arrive whole in both directions, each of which ends by itself.
+// Bytes arrive intact in both directions, and each direction closes independently.
 func TestShortcutCarries(t *testing.T) {
 	client, container, _ := carried(t, &gate{})
 	text := bytes.Repeat([]byte("weave over and over "), 1<<18)
@@ -83,7 +83,7 @@ func TestShortcutCarries(t *testing.T) {
 	}
 }
 
-// What the policy stops goes on when it may; nothing gets lost.
+// Data that the policy blocks continues once it is allowed. Nothing is lost.
 func TestShortcutObeysPolicy(t *testing.T) {
 	var g gate
 	client, container, _ := carried(t, &g)
@@ -106,7 +106,7 @@ func TestShortcutObeysPolicy(t *testing.T) {
 	}
 }
 
-// A client whose container has gone is told by a reset, not by an end that looks like all there was.
+// When the container goes away, the client gets a reset rather than a normal EOF.
 func TestShortcutEndsWithContainer(t *testing.T) {
 	client, _, end := carried(t, &gate{})
 	end()
@@ -142,7 +142,7 @@ func TestMoverWithoutPipe(t *testing.T) {
 	}
 }
 
-// Segments are what the kernel would send, as far as a policy reads them.
+// The synthetic headers match the kernel's in all fields that a policy reads.
 func TestSegments(t *testing.T) {
 	from, to := netip.AddrPortFrom(addrA6.Addr(), 40000), netip.AddrPortFrom(addrB6.Addr(), 443)
 	frame, size := newSegments(from, to).next(tcpSYN, 7)

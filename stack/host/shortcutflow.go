@@ -13,10 +13,10 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 )
 
-// Flags of TCP (RFC 9293, section 3.1).
+// TCP flags (RFC 9293, section 3.1).
 const tcpFIN, tcpSYN, tcpRST, tcpACK = 1, 2, 4, 16
 
-// segments are frames of one direction of a connection, as far as a policy looks at them: their headers.
+// segments is a template of the frame headers for one direction of a connection. The policy inspects nothing else.
 type segments []byte
 
 func newSegments(from, to netip.AddrPort) segments {
@@ -38,14 +38,14 @@ func newSegments(from, to netip.AddrPort) segments {
 	return s[:len(s)+header.TCPMinimumSize-4]
 }
 
-// next is a frame with these flags and so many bytes of payload, and its length.
+// next returns the headers with these flags, and the length of a frame with this much payload.
 func (s segments) next(flags byte, payload int) ([]byte, int) {
 	s[len(s)-header.TCPMinimumSize+header.TCPFlagsOffset] = flags
 	return s, len(s) + payload
 }
 
-// How a connection behaves whose segments the policy drops: TCP sends them again after so long, and then twice as long, and gives up in the end
-// (RFC 6298; tcp_retries2 in Documentation/networking/ip-sysctl.rst), when it is silent after some keep-alives, as keepAlive has them.
+// Timers that mimic TCP when the policy drops segments. A sender retransmits with exponential backoff and finally gives up (RFC 6298;
+// tcp_retries2 in Documentation/networking/ip-sysctl.rst). An idle connection ends after unanswered keep-alives, as set by keepAlive.
 const (
 	firstSYN, firstAgain = time.Second, 200 * time.Millisecond
 	lastAgain            = 2 * time.Minute
@@ -69,7 +69,7 @@ func (s *shortcut) permitted(ctx context.Context, of segments, flags byte, paylo
 	return nil
 }
 
-// carry is splice for a shortcut: the bytes stay in the kernel. client is at its other end.
+// carry relays between client and the shortcut, like splice, but the bytes stay in the kernel.
 func (s *shortcut) carry(ctx context.Context, client *net.TCPConn) {
 	defer s.h.stack.ReleasePort(s.held)
 	ctx, cancel := context.WithCancel(ctx)
@@ -88,7 +88,7 @@ func (s *shortcut) carry(ctx context.Context, client *net.TCPConn) {
 	wg.Go(func() { half(s.TCPConn, client, s.to) })
 	half(client, s.TCPConn, s.of)
 	wg.Wait()
-	if !stop() { // cut off, which the policy is to know
+	if !stop() { // aborted: let the policy see a reset
 		s.h.shortcuts.Permits(s.to.next(tcpRST, 0))
 		return
 	}
@@ -96,7 +96,7 @@ func (s *shortcut) carry(ctx context.Context, client *net.TCPConn) {
 	s.TCPConn.Close()
 }
 
-// half carries one direction until it ends.
+// half relays one direction until it ends.
 func (s *shortcut) half(ctx context.Context, to, from *net.TCPConn, of segments, moved *atomic.Uint64) error {
 	m, err := newMover(s.h.pipes, to, from)
 	if err != nil {
@@ -125,13 +125,13 @@ func (s *shortcut) half(ctx context.Context, to, from *net.TCPConn, of segments,
 	}
 }
 
-// keepAlive has the policy know that a silent connection is still there, and ends it if that is forbidden for long.
+// keepAlive keeps an idle connection in the policy's flow table. It calls end if the policy has long forbidden the connection.
 func (s *shortcut) keepAlive(end func(), moved *atomic.Uint64) *time.Timer {
 	to, of := append(segments(nil), s.to...), append(segments(nil), s.of...)
 	var last uint64
 	lost := 0
 	var t *time.Timer
-	var set sync.Mutex // until t is
+	var set sync.Mutex // held until t is assigned
 	set.Lock()
 	defer set.Unlock()
 	t = time.AfterFunc(keepAliveTime, func() {

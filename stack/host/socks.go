@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// Numbers of SOCKS5: RFC 1928 sections 3, 4 and 6; RFC 1929 section 2.
+// SOCKS5 constants: RFC 1928 sections 3, 4 and 6; RFC 1929 section 2.
 const (
 	socksVersion = 5
 
@@ -35,7 +35,7 @@ const (
 	socksBadAddress      = 8
 )
 
-// socksError is a request that cannot be served, with the code that says so.
+// socksError is a rejected request with its reply code.
 type socksError struct {
 	code byte
 	why  string
@@ -59,7 +59,7 @@ func readSOCKSMethods(r io.Reader) ([]byte, error) {
 	return methods, err
 }
 
-// readSOCKSPassword reads who a program is (RFC 1929):
+// readSOCKSPassword reads a client's credentials (RFC 1929):
 //
 //	version 1 (1) | length (1) | user | length (1) | password
 func readSOCKSPassword(r io.Reader) (user, password string, err error) {
@@ -77,7 +77,7 @@ func readSOCKSPassword(r io.Reader) (user, password string, err error) {
 	return user, password, err
 }
 
-// readShort reads a string behind its length in one byte.
+// readShort reads a string with a one-byte length prefix.
 func readShort(r io.Reader) (string, error) {
 	var n [1]byte
 	if _, err := io.ReadFull(r, n[:]); err != nil {
@@ -88,7 +88,7 @@ func readShort(r io.Reader) (string, error) {
 	return string(b), err
 }
 
-// readSOCKSRequest reads where to connect to. A *socksError is to be answered with its code.
+// readSOCKSRequest reads the destination. If the error is a *socksError, the caller must reply with its code.
 //
 //	version (1) | command (1) | 0 (1) | type (1) | address: 4, 16, or length (1) and name | port (2)
 func readSOCKSRequest(r io.Reader) (host string, port uint16, err error) {
@@ -130,7 +130,7 @@ func readSOCKSRequest(r io.Reader) (host string, port uint16, err error) {
 	return host, binary.BigEndian.Uint16(p[:]), nil
 }
 
-// serveSOCKS speaks SOCKS5 with a program.
+// serveSOCKS serves one SOCKS5 client.
 func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
 	if !p.socksHello(b) {
 		p.h.count.connsRefused.Add(1)
@@ -157,7 +157,7 @@ func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
 	p.carry(ctx, b, out)
 }
 
-// socksHello agrees on how the program proves who it is, and lets it.
+// socksHello negotiates the authentication method and authenticates the client.
 func (p *Proxy) socksHello(b *buffered) bool {
 	methods, err := readSOCKSMethods(b)
 	if err != nil {
@@ -186,7 +186,7 @@ func (p *Proxy) socksHello(b *buffered) bool {
 	return err == nil
 }
 
-// socksReply lays out an answer; the address is ours of the connection, 0.0.0.0 if there is none.
+// socksReply builds a reply. bound is the connection's local address; an invalid one is sent as 0.0.0.0.
 func socksReply(code byte, bound netip.AddrPort) []byte {
 	out := []byte{socksVersion, code, 0, socksIPv4}
 	switch {
@@ -201,7 +201,7 @@ func socksReply(code byte, bound netip.AddrPort) []byte {
 	return binary.BigEndian.AppendUint16(out, bound.Port())
 }
 
-// socksCode is the code for why a connection failed.
+// socksCode returns the reply code for a dial error.
 func socksCode(err error) byte {
 	switch {
 	case errors.Is(err, errNoName), errors.Is(err, syscall.EHOSTUNREACH):

@@ -11,17 +11,17 @@ import (
 	"time"
 )
 
-// spliceBuffer is what one direction of a spliced connection holds, in bytes: about a super-frame.
+// spliceBuffer is the buffer size in bytes for one direction of a relayed connection: about one super-frame.
 const spliceBuffer = 64 << 10
 
-// stream is a connection whose ends close one by one: *Conn, *net.TCPConn.
+// stream is a connection that supports half-close, such as *Conn and *net.TCPConn.
 type stream interface {
 	net.Conn
 	CloseWrite() error
 }
 
-// splice carries bytes between two connections until both directions have ended, and closes both. One direction that ends
-// ends on the other side too, and only that; a failure, or ctx, resets both.
+// splice copies between two connections until both directions have ended, then closes both. It propagates a half-close. An error, or the
+// end of ctx, resets both connections.
 func splice(ctx context.Context, a, b stream) {
 	stop := context.AfterFunc(ctx, func() { abort(a); abort(b) })
 	var wg sync.WaitGroup
@@ -34,7 +34,7 @@ func splice(ctx context.Context, a, b stream) {
 }
 
 func spliceHalf(to, from stream) {
-	// The wrappers hide methods by which io.Copy would go other ways.
+	// The wrappers hide ReadFrom and WriteTo, which would bypass the buffer.
 	_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, spliceBuffer))
 	if err == nil {
 		err = to.CloseWrite()
@@ -45,7 +45,7 @@ func spliceHalf(to, from stream) {
 	}
 }
 
-// abort resets a connection where that is known, so that the other end does not take what it has for all there was.
+// abort resets a connection if its type allows, so that the other end does not mistake a truncated stream for a complete one.
 func abort(c net.Conn) {
 	switch c := c.(type) {
 	case *Conn:
@@ -63,8 +63,7 @@ func abort(c net.Conn) {
 // maxDatagram is the size of buffers for datagrams.
 const maxDatagram = 65535
 
-// exchangeDatagrams carries datagrams between two connections until neither has carried one for the idle time, one fails, or ctx
-// ends, and closes both.
+// exchangeDatagrams relays datagrams between two connections until both are idle, one fails or ctx ends. It closes both.
 func exchangeDatagrams(ctx context.Context, a, b net.Conn, idle time.Duration) {
 	stop := context.AfterFunc(ctx, func() { a.Close(); b.Close() })
 	var wg sync.WaitGroup
@@ -81,7 +80,7 @@ func exchangeDatagrams(ctx context.Context, a, b net.Conn, idle time.Duration) {
 	stop()
 }
 
-// receiveUntilIdle hands datagrams to f until last, which they and others move, is the idle time ago, or c fails.
+// receiveUntilIdle passes datagrams to f until c fails or last is older than idle. It updates last, as other goroutines may.
 func receiveUntilIdle(c net.Conn, idle time.Duration, last *atomic.Int64, f func([]byte)) {
 	buf := make([]byte, maxDatagram)
 	for {
@@ -97,7 +96,7 @@ func receiveUntilIdle(c net.Conn, idle time.Duration, last *atomic.Int64, f func
 	}
 }
 
-// timedOut reports whether an error is that of a deadline, of sockets' or netstack's.
+// timedOut reports whether err is an expired deadline of a kernel or netstack socket.
 func timedOut(err error) bool {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return true

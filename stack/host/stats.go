@@ -2,22 +2,22 @@ package host
 
 import "sync/atomic"
 
-// Stats are counts since the Host was made. "Received" is what the switch gave us, "sent" what we gave to it.
+// Stats holds a Host's counters. "Received" means from the switch, and "sent" means to it.
 type Stats struct {
 	ReceivedPackets, ReceivedBytes uint64
 	SentPackets, SentBytes         uint64
 
-	DroppedMalformed uint64 // frames that make no sense, or a super-frame of a kind that nobody asked for
-	DroppedOthers    uint64 // frames for other MACs or addresses, ARP about others, protocols we do not speak
+	DroppedMalformed uint64 // malformed frames, and super-frames of an unsupported kind
+	DroppedOthers    uint64 // frames for other MACs or addresses, and unsupported protocols
 	DroppedQueueFull uint64 // the switch did not read fast enough
 	DroppedTooBig    uint64 // the switch's buffer was too small
 
-	Conns           uint64 // TCP connections that Forwards, Proxies and Egress carried
+	Conns           uint64 // TCP connections relayed by Forwards, Proxies and the egress
 	ConnsRefused    uint64 // because of a limit or a rule
 	ConnsFailed     uint64 // the other end could not be reached
 	Sessions        uint64 // UDP and ping sessions
 	SessionsRefused uint64 // because of a limit or a rule
-	SessionsEvicted uint64 // displaced by newer ones
+	SessionsEvicted uint64 // evicted by newer ones
 }
 
 type counters struct {
@@ -27,7 +27,7 @@ type counters struct {
 	sessions, sessionsRefused, sessionsEvicted                       atomic.Uint64
 }
 
-// Stats returns the counts.
+// Stats returns a snapshot of the counters.
 func (h *Host) Stats() Stats {
 	c := &h.count
 	return Stats{

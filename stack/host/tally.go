@@ -2,7 +2,7 @@ package host
 
 import "sync"
 
-// tally counts what each owner holds, and all together, and refuses more than so much. Any goroutine may use it.
+// tally counts resources and enforces a limit per owner and a total limit. It is safe for concurrent use.
 type tally struct {
 	each, all int
 

@@ -10,11 +10,11 @@ import (
 const (
 	// HeaderLen is the length in bytes of the virtio-net header before every frame, as in package tun.
 	HeaderLen = 10
-	// MaxPacket is the size in bytes of a buffer that holds whatever the port hands out or takes.
+	// MaxPacket is the size in bytes of the largest packet that the port sends or accepts.
 	MaxPacket = HeaderLen + 14 + 65535
 
 	etherLen = header.EthernetMinimumSize
-	// maxSuper bounds the IP packets of super-frames that the stack sends.
+	// maxSuper limits the IP packet size of super-frames that the stack sends.
 	maxSuper = 60 << 10
 )
 
@@ -28,13 +28,13 @@ const (
 	gsoECN        = 0x80
 )
 
-// vnet is a virtio-net header, 16-bit fields in host byte order.
+// vnet is a virtio-net header. Its 16-bit fields are in host byte order.
 type vnet [HeaderLen]byte
 
 func (v *vnet) gsoType() byte { return v[1] &^ gsoECN }
 func (v *vnet) gsoSize() int  { return int(binary.NativeEndian.Uint16(v[4:])) }
 
-// put writes the header of a packet that netstack sends. Netstack leaves only checksums of TCP unfinished, and says so.
+// put writes the header for a packet from netstack. Netstack leaves only TCP checksums partial, and marks them in gso.
 func (v *vnet) put(gso stack.GSO, headers, payload int) {
 	*v = vnet{}
 	if gso.Type != stack.GSOTCPv4 && gso.Type != stack.GSOTCPv6 {
@@ -56,9 +56,8 @@ func (v *vnet) put(gso stack.GSO, headers, payload int) {
 	binary.NativeEndian.PutUint16(v[4:], gso.MSS)
 }
 
-// datagrams cuts a UDP super-frame into its datagrams, because a datagram's border means something to who reads it. (TCP's
-// do not, so those frames go in whole.) It yields nothing if the frame is not what its header says. Checksums are not made:
-// the stack does not look at them.
+// datagrams splits a UDP super-frame into datagrams, whose boundaries matter to the receiver; TCP super-frames are delivered whole. It
+// yields nothing and returns false if the frame is malformed. It computes no checksums, since the stack does not verify them.
 func datagrams(frame []byte, size int, yield func(datagram []byte)) bool {
 	l4 := udpOffset(frame)
 	if l4 == 0 || size <= 0 || len(frame) <= l4+header.UDPMinimumSize {
@@ -87,7 +86,7 @@ func datagrams(frame []byte, size int, yield func(datagram []byte)) bool {
 // maxDatagrams is how many datagrams one super-frame may hold: UDP_MAX_SEGMENTS of Linux.
 const maxDatagrams = 128
 
-// udpOffset is where the UDP header of a frame starts, 0 if there is none or something stands between it and IP's.
+// udpOffset returns the offset of a frame's UDP header, or 0 if none directly follows the IP header.
 func udpOffset(frame []byte) int {
 	if len(frame) < etherLen+header.IPv4MinimumSize {
 		return 0

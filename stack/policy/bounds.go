@@ -1,13 +1,13 @@
 package policy
 
-// What other peers say is bounded, so that one message neither ends the versions that there are nor is answered with thousands.
+// Limits on versions from other peers, so that one message cannot exhaust the version space.
 const (
-	plainVersions = 1 << 40 // believed by any clock
-	versionsAtOne = 1 << 20 // a second: more than anybody sets
+	plainVersions = 1 << 40 // accepted whatever the clock says
+	versionsAtOne = 1 << 20 // further versions accepted per second since 1970
 )
 
-// plausible tells whether a policy can have got to a version by now. The bound grows with time, and the version after ours is always one, so
-// that there is a next one whatever somebody has made up.
+// plausible reports whether a policy can have reached a version by now. The limit grows with time, and the successor of the local version
+// is always accepted, so a forged version cannot block later updates.
 func (c *Core) plausible(version uint64) bool {
 	highest := plainVersions + uint64(max(c.now.Unix(), 0))*versionsAtOne
 	return version > 0 && (version <= highest || version-1 == c.doc.Version)

@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// Nobody can take the last version there is: whoever sets a policy afterwards is heard by all.
+// A forged version cannot exhaust the version space: a policy set afterwards still reaches all peers.
 func TestVersionsDoNotEnd(t *testing.T) {
 	w := newWorld(t, 3)
 	one, two := peerName(1), peerName(2)
@@ -39,10 +39,10 @@ func TestVersionsDoNotEnd(t *testing.T) {
 	}
 }
 
-// answerBytes is what one ask is answered with at most, roughly.
+// answerBytes is the approximate maximum size of the answer to one request.
 const answerBytes = 384 << 10
 
-// A peer that has much to tell does so in parts, and is heard whole.
+// A peer with many endpoints sends them in parts, and all arrive.
 func TestMuchIsToldInParts(t *testing.T) {
 	w := newWorld(t, 2)
 	one, two := peerName(1), peerName(2)
@@ -50,7 +50,7 @@ func TestMuchIsToldInParts(t *testing.T) {
 		w.owns[one] = append(w.owns[one], endpoint(i, strings.Repeat("x", 1000)))
 	}
 	w.step(one, Own{Endpoints: w.owns[one]})
-	w.mail = nil // what it tells everybody gets lost
+	w.mail = nil // its broadcasts get lost
 	w.step(one, Message{From: two, Data: gossip.MarshalProto(&WireMessage{Ask: &WireAsk{Incarnation: w.runs[one]}})})
 	size := 0
 	for _, l := range w.mail {

@@ -13,18 +13,18 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// Config says whose core it is. It is not changed later.
+// Config identifies the local peer. It must not change after New.
 type Config struct {
 	Name        peer.Name
-	Incarnation uint64 // as the mesh tells others
+	Incarnation uint64 // as announced by the mesh
 	Rand        rand.Source
 }
 
-// Core is one peer's part.
+// Core is one peer's copy of the policy and of all endpoints.
 type Core struct {
 	cfg  Config
 	doc  Document
-	log  *gossip.Log[string, Endpoint] // endpoints by their ids
+	log  *gossip.Log[string, Endpoint] // endpoints by ID
 	now  time.Time
 	save *Document
 	send []Send
@@ -35,7 +35,7 @@ type (
 	message = gossip.Message[string, Endpoint]
 )
 
-// New makes a Core that knows nothing.
+// New returns a Core without a policy or endpoints.
 func New(cfg Config) *Core {
 	return &Core{cfg: cfg, log: gossip.New[string](gossip.Config[Endpoint]{
 		Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: rand.New(cfg.Rand), HashFactor: hashFactor, Linger: linger,
@@ -44,11 +44,11 @@ func New(cfg Config) *Core {
 	})}
 }
 
-// Step takes one input and returns what to do about it. now must not go back between calls.
+// Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
 	c.now = now
 	var news gossip.Input[string, Endpoint]
-	var reply *WireDocument // goes along with the next message to who sent one
+	var reply *WireDocument // attached to the next message for the sender
 	switch in := in.(type) {
 	case Tick:
 	case Set:
@@ -86,15 +86,15 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	return fx
 }
 
-// Document is the policy as far as this peer knows.
+// Document returns this peer's current policy.
 func (c *Core) Document() Document { return c.doc }
 
-// Next is the document that Set makes of a text, so that it can be saved before.
+// Next returns the document that Set would create, so that the caller can save it first.
 func (c *Core) Next(now time.Time, text string) Document {
 	return Document{Version: c.doc.Version + 1, Author: c.cfg.Name, Text: text, Time: now}
 }
 
-// Endpoints lists what is known of another peer.
+// Endpoints returns the known endpoints of a peer, sorted by ID.
 func (c *Core) Endpoints(of peer.Name) []Endpoint {
 	var out []Endpoint
 	for _, e := range c.log.Entries(of) {
@@ -104,13 +104,13 @@ func (c *Core) Endpoints(of peer.Name) []Endpoint {
 	return out
 }
 
-// Deadline is when the core wants a Tick at the latest; zero if never.
+// Deadline returns when the next Tick is due, or the zero time if none is.
 func (c *Core) Deadline() time.Time { return c.log.Deadline() }
 
-// Check tells the first broken invariant.
+// Check returns the first violated invariant.
 func (c *Core) Check() error { return c.log.Check() }
 
-// set makes a new version, which everybody is sent.
+// set creates a new version and broadcasts it.
 func (c *Core) set(in Set) {
 	if len(in.Text) > MaxText {
 		panic(fmt.Sprintf("policy: a text of %d bytes", len(in.Text)))
@@ -124,7 +124,7 @@ func (c *Core) adopt(d Document) {
 }
 
 func (c *Core) recall(in Recall) {
-	if !c.plausible(in.Document.Version) { // of before there was a bound: no other could be set after it
+	if !c.plausible(in.Document.Version) { // saved before versions were limited; it would block all updates
 		in.Document.Version = min(in.Document.Version, 1)
 	}
 	if in.Document.newer(&c.doc) {
@@ -139,7 +139,7 @@ func (c *Core) recall(in Recall) {
 	}
 }
 
-// entries are endpoints as they are now; those without addresses have gone.
+// entries converts endpoints to log entries. An endpoint without addresses becomes a removal.
 func entries(list []Endpoint) []entry {
 	out := make([]entry, 0, len(list))
 	for _, e := range list {
@@ -148,7 +148,7 @@ func entries(list []Endpoint) []entry {
 	return out
 }
 
-// difference is what makes this peer's endpoints those of a list.
+// difference returns the entries that replace this peer's endpoints with list.
 func (c *Core) difference(list []Endpoint) []entry {
 	there := make(map[string]bool, len(list))
 	list = slices.DeleteFunc(slices.Clone(list), func(e Endpoint) bool {
@@ -163,7 +163,7 @@ func (c *Core) difference(list []Endpoint) []entry {
 	return entries(append(gone, list...))
 }
 
-// trimmed cuts what is too much for a message.
+// trimmed truncates an endpoint to the limits of a message.
 func trimmed(e Endpoint) Endpoint {
 	e.Names = e.Names[:min(len(e.Names), MaxNames)]
 	e.Addrs = e.Addrs[:min(len(e.Addrs), MaxAddrs)]
@@ -191,7 +191,7 @@ func same(a, b Endpoint) bool {
 		slices.Equal(a.Links, b.Links)
 }
 
-// bytes is the length of all texts.
+// bytes returns the total length of the ID, names and labels.
 func (e *Endpoint) bytes() int {
 	size := len(e.ID)
 	for _, n := range e.Names {

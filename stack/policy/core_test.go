@@ -22,7 +22,7 @@ type world struct {
 	now   time.Time
 	cores map[peer.Name]*Core
 	runs  map[peer.Name]uint64
-	seen  map[peer.Name]map[peer.Name]map[string]Endpoint // what the changes told each peer
+	seen  map[peer.Name]map[peer.Name]map[string]Endpoint // each peer's state, built from its reported changes
 	saved map[peer.Name]Document
 	owns  map[peer.Name][]Endpoint
 	mail  []letter
@@ -54,7 +54,7 @@ func newWorld(t fataler, n int) *world {
 	return w
 }
 
-// start begins a run of a peer: it has what it saved.
+// start starts a peer with its saved state.
 func (w *world) start(n peer.Name) {
 	w.runs[n]++
 	w.cores[n] = New(Config{Name: n, Incarnation: w.runs[n], Rand: rand.NewPCG(uint64(n[5]), w.runs[n])})
@@ -63,7 +63,7 @@ func (w *world) start(n peer.Name) {
 	w.step(n, Own{Endpoints: w.owns[n]})
 }
 
-// meet tells everybody who is there.
+// meet gives every peer the set of reachable peers.
 func (w *world) meet() {
 	for n := range w.cores {
 		all := map[peer.Name]uint64{}
@@ -103,7 +103,7 @@ func (w *world) step(n peer.Name, in Input) {
 	}
 }
 
-// deliver passes on what is under way.
+// deliver delivers the messages in flight.
 func (w *world) deliver() {
 	for len(w.mail) > 0 {
 		l := w.mail[0]
@@ -127,7 +127,7 @@ func (w *world) settle(d time.Duration) {
 	}
 }
 
-// agree checks that all know the same document, and of everybody what that one has.
+// agree checks that all peers have the same document and every peer's actual endpoints.
 func (w *world) agree() {
 	w.t.Helper()
 	first := w.cores[peerName(1)].Document()
@@ -157,7 +157,7 @@ func endpoint(id int, names ...string) Endpoint {
 	}
 }
 
-// Whatever gets lost, whoever starts again or is cut off: in the end all know the same.
+// All peers converge despite loss, restarts and partitions.
 func TestConvergence(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(rt, 4)
@@ -199,7 +199,7 @@ func TestConvergence(t *testing.T) {
 	})
 }
 
-// gone are the endpoints of which there are none in now.
+// gone returns the endpoints of before that are missing in now.
 func gone(before, now []Endpoint) (out []Endpoint) {
 	for _, e := range before {
 		if !slices.ContainsFunc(now, func(o Endpoint) bool { return o.ID == e.ID }) {
@@ -209,7 +209,7 @@ func gone(before, now []Endpoint) (out []Endpoint) {
 	return out
 }
 
-// Two set at the same moment: all keep the same one, and what it replaces is higher yet.
+// After two concurrent sets all peers keep the same document, and the next set supersedes it.
 func TestSetAtOnce(t *testing.T) {
 	w := newWorld(t, 3)
 	w.step(peerName(1), Set{Text: "one"})
@@ -227,7 +227,7 @@ func TestSetAtOnce(t *testing.T) {
 	}
 }
 
-// One that comes late learns all at once, and one change among thousands of endpoints is one small message to each.
+// A late peer learns everything at once. One change among thousands of endpoints costs one small message per peer.
 func TestWorkIsSmall(t *testing.T) {
 	w := newWorld(t, 2)
 	var list []Endpoint
@@ -255,7 +255,7 @@ func TestWorkIsSmall(t *testing.T) {
 	_ = two
 }
 
-// Endpoints of a peer that starts again stay known meanwhile; those of one that is gone are forgotten after a while.
+// The endpoints of a restarting peer stay known. Those of a departed peer expire.
 func TestLinger(t *testing.T) {
 	w := newWorld(t, 2)
 	one, two := peerName(1), peerName(2)
@@ -269,7 +269,7 @@ func TestLinger(t *testing.T) {
 	if len(w.seen[one][two]) != 2 {
 		t.Fatalf("forgotten at once: %v", w.seen[one])
 	}
-	w.owns[two] = w.owns[two][:1] // the other went while it was away
+	w.owns[two] = w.owns[two][:1] // the other endpoint was removed while the peer was down
 	w.start(two)
 	clear(w.parts)
 	w.meet()
@@ -314,7 +314,7 @@ func TestTrimmed(t *testing.T) {
 	}
 }
 
-// talk has a core send a message of each kind.
+// talk makes a core send one message of each kind.
 func talk() (names, messages []string) {
 	c := New(Config{Name: peerName(1), Incarnation: 1, Rand: rand.NewPCG(1, 2)})
 	now := time.Unix(1, 0)

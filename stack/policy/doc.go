@@ -1,18 +1,16 @@
-// Package policy decides which policy a network has, and who is in it. It is a pure core: no socket, clock, file or goroutine.
+// Package policy replicates a network's policy and endpoints between peers. It is a pure core: no socket, clock, file or goroutine.
 //
-// The nouns: the Document is the one policy, a text with a version; it is replaced as a whole, and whichever copies meet, in any
-// order, the same one is left: the higher version, then the higher author, then the higher text. An Endpoint is something with
-// addresses on one peer, its origin, with the names and labels that a policy may be about.
+// The Document is the network's single policy, a versioned text that is replaced as a whole. The higher version wins, then the higher
+// author, then the higher text, so copies converge in any order. An Endpoint is a container or host on one peer, its origin, with the
+// addresses, names and labels that a policy can match.
 //
-// Endpoints travel as entries of their origin's log (gossip), and the document goes along with its messages to whoever lacks it.
+// Endpoints are entries in their origin's log (package gossip). The document is attached to the log's messages for peers that lack it. The
+// endpoints of an unreachable peer are kept for a while, so that their connections survive a restart of that peer.
 //
-// Endpoints of a peer that cannot be reached stay for a while, so that what is established with them is not cut while it starts again.
+// Core is not safe for concurrent use. Step takes an Input and returns Effects, which must be performed in order. Deadline says when a Tick
+// is due, and Check verifies the invariants.
 //
-// Core has one owner: nothing of it may be called concurrently. Step takes an Input and returns Effects, to be performed in their
-// order; Deadline says when it wants a Tick; Check verifies the invariants.
-//
-// What does not belong here: what a policy says and who is meant (stack/filter), how messages travel (peer), what is done about it
-// (internal/node).
+// stack/filter interprets the policy, peer transports the messages, and internal/node performs the effects.
 package policy
 
 //go:generate protoc -I ../.. --go_out=../.. --go_opt=paths=source_relative stack/policy/policy.proto

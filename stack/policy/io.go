@@ -7,15 +7,15 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Document is a policy of the network.
+// Document is one version of the network's policy.
 type Document struct {
 	Version uint64
 	Author  peer.Name
-	Text    string // "" = there is none any more
+	Text    string // "" if the policy was cleared
 	Time    time.Time
 }
 
-// newer tells which of two documents counts.
+// newer reports whether d supersedes than.
 func (d *Document) newer(than *Document) bool {
 	if d.Version != than.Version {
 		return d.Version > than.Version
@@ -26,22 +26,22 @@ func (d *Document) newer(than *Document) bool {
 	return d.Text > than.Text
 }
 
-// Endpoint is something with addresses on its origin.
+// Endpoint is a container or host with addresses.
 type Endpoint struct {
 	ID     string // unique at its origin
 	Names  []string
 	Labels map[string]string
 	Addrs  []netip.Addr
-	Links  []Link `json:",omitempty"` // one for each address; none if they are not known, as from earlier releases
+	Links  []Link `json:",omitempty"` // one per address; empty if unknown, as from earlier releases
 }
 
-// Link tells where an address is.
+// Link is the segment and subnet of an address.
 type Link struct {
-	Segment uint16 // 0: the common Ethernet
+	Segment uint16 // 0 is the default network
 	Bits    uint8  // length of the subnet's prefix
 }
 
-// Bounds of an endpoint, of an origin, and of a document.
+// Limits of an endpoint, an origin and a document.
 const (
 	MaxNames     = 32
 	MaxLabels    = 64
@@ -51,34 +51,34 @@ const (
 	MaxText      = 192 << 10
 )
 
-// Input is something that happened; Core.Step takes it.
+// Input is an event for Core.Step.
 type Input interface{ input() }
 
-// Tick lets time pass; give it when Deadline is reached, or at any time.
+// Tick advances the time. It is due at Deadline and harmless at any other time.
 type Tick struct{}
 
-// Set makes a text the policy of the network; "" takes the policy away.
+// Set replaces the network's policy. An empty text clears it.
 type Set struct{ Text string }
 
-// Recall gives back what was saved: the document, and the endpoints of others, which count until their peers are heard of.
+// Recall restores the saved document and the saved endpoints of other peers. These apply until their peers are heard from.
 type Recall struct {
 	Document Document
 	Origins  map[peer.Name][]Endpoint
 }
 
-// Own tells what endpoints this peer has: all of them.
+// Own replaces all of this peer's endpoints.
 type Own struct{ Endpoints []Endpoint }
 
-// Changed tells what some endpoints of this peer are by now, without addresses those that have gone. The others stay.
+// Changed updates some of this peer's endpoints. An endpoint without addresses is removed.
 type Changed struct{ Endpoints []Endpoint }
 
-// Reachable tells which other peers can be reached, with their incarnations. Give it when that changes.
+// Reachable lists the reachable peers with their incarnations. It must be given whenever they change.
 type Reachable struct{ Peers map[peer.Name]uint64 }
 
-// Message is a message of another peer's Core.
+// Message is a message from another peer's Core.
 type Message struct {
 	From peer.Name
-	Data []byte // not kept
+	Data []byte // not retained
 }
 
 func (Tick) input()      {}
@@ -89,24 +89,24 @@ func (Changed) input()   {}
 func (Reachable) input() {}
 func (Message) input()   {}
 
-// Effects are what the driver does after a Step, in the order of the fields.
+// Effects are the actions that the caller performs after a Step, in the order of the fields.
 type Effects struct {
-	Save    *Document // nil = unchanged
-	Changes []Change  // of endpoints, ours too
+	Save    *Document // nil if unchanged
+	Changes []Change  // includes local endpoints
 	Send    []Send
 }
 
-// Change is an endpoint as it is now; without addresses it is gone.
+// Change is the new state of an endpoint. An endpoint without addresses was removed.
 type Change struct {
 	Origin peer.Name
 	Endpoint
 }
 
-// Send passes a message to the Core of another peer; the zero Name is everybody that can be reached. It may get lost.
+// Send is a message for another peer's Core. The zero Name means all reachable peers. Delivery is not guaranteed.
 type Send struct {
 	To   peer.Name
 	Data []byte
 }
 
-// linger is how long endpoints of a peer stay that was lost from sight.
+// linger is how long the endpoints of an unreachable peer are kept.
 const linger = 2 * time.Minute

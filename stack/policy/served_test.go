@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// Many short questions at once have few answers, whatever they claim to know.
+// A burst of short requests gets few answers, whatever versions they claim.
 func TestQuestionsAreAnsweredNowAndThen(t *testing.T) {
 	w := newWorld(t, 2)
 	one, two := peerName(1), peerName(2)
@@ -39,7 +39,7 @@ func TestQuestionsAreAnsweredNowAndThen(t *testing.T) {
 	w.agree()
 }
 
-// A host that was locked by the last version there is can be given another policy.
+// A host whose saved policy has the maximum version accepts a new policy.
 func TestLockedPolicyIsOpened(t *testing.T) {
 	w := newWorld(t, 2)
 	w.now = time.Unix(1.8e9, 0)

@@ -18,12 +18,12 @@ func (d *Document) wire() *WireDocument {
 	return &WireDocument{Version: d.Version, Author: d.Author[:], Text: d.Text, Time: d.Time.Unix()}
 }
 
-// sum is the document's part of the sums in digests.
+// sum returns the document's contribution to a digest's sum.
 func (d *Document) sum() uint64 {
 	return gossip.Mix(d.Version ^ gossip.Hash(hashFactor, d.Author[:]) ^ gossip.Hash(hashFactor, []byte(d.Text)))
 }
 
-// receive takes the document of a message, and returns what is for the log, and the document if it is due to the sender.
+// receive decodes a message and merges its document. It returns the part for the log, and the local document if the sender needs it.
 func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
 	var w WireMessage
 	err := proto.Unmarshal(data, &w)
@@ -40,7 +40,7 @@ func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
 	if m.Digest != nil {
 		m.Digest.Sum ^= c.doc.sum()
 	}
-	theirs := Document{Version: w.GetAsk().GetDocument(), Text: c.doc.Text} // only a set by one peer twice at once could differ in the text
+	theirs := Document{Version: w.GetAsk().GetDocument(), Text: c.doc.Text} // texts differ only if one peer set a version twice
 	theirs.Author, _ = gossip.ReadName(w.GetAsk().GetAuthor())
 	if c.doc.Version > 0 && (m.Digest != nil || m.Ask != nil && c.doc.newer(&theirs)) {
 		due = c.doc.wire()
@@ -48,7 +48,7 @@ func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
 	return m, due
 }
 
-// hear takes a document.
+// merge validates a received document and adopts it if it is newer.
 func (c *Core) hear(w *WireDocument) error {
 	author, err := gossip.ReadName(w.Author)
 	if err != nil || !c.plausible(w.Version) || len(w.Text) > MaxText {
@@ -61,7 +61,7 @@ func (c *Core) hear(w *WireDocument) error {
 	return nil
 }
 
-// wire writes a message of the log.
+// wire encodes a message of the log.
 func (c *Core) wire(m message) *WireMessage {
 	w := &WireMessage{}
 	if d := m.Delta; d != nil {
@@ -82,7 +82,7 @@ func (c *Core) wire(m message) *WireMessage {
 	return w
 }
 
-// message reads what is for the log.
+// message decodes the part for the log.
 func (w *WireMessage) message() (*message, error) {
 	m := &message{}
 	if d := w.Delta; d != nil {
@@ -125,7 +125,7 @@ func wireEndpoint(e entry) *WireEndpoint {
 	return w
 }
 
-// entry reads and checks what another peer says.
+// entry decodes and validates an endpoint from another peer.
 func (w *WireEndpoint) entry() (entry, error) {
 	e := Endpoint{ID: w.Id, Names: w.Names, Labels: w.Labels}
 	bad := e.ID == "" || len(e.Names) > MaxNames || len(e.Labels) > MaxLabels || e.bytes() > 2*MaxBytes || len(w.Addresses) > MaxAddrs
