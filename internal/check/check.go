@@ -8,44 +8,44 @@ import (
 // Levels of a Finding.
 const (
 	Fine    = "ok"
-	Warning = "warning" // weave works, but not as well as it could, or perhaps
+	Warning = "warning" // weave works, but is degraded or may fail
 	Problem = "problem" // weave does not work, or not with that host
 )
 
-// Finding is what was found of one thing.
+// Finding is the result of one check.
 type Finding struct {
 	Level string `json:"level"`
 	Topic string `json:"topic"`
-	Text  string `json:"text"` // what is so and, unless it is fine, what to do
+	Text  string `json:"text"` // the result and, unless it is Fine, the remedy
 }
 
-// Asked is what to look at.
+// Asked describes what to check.
 type Asked struct {
 	Root     bool
-	Running  bool // a daemon runs: its ports are taken by itself
+	Running  bool // a daemon is running and holds the ports
 	Port     int
-	Loopback []string // where status is served, IP:port
+	Loopback []string // IP:port of the status listeners
 	Range    netip.Prefix
-	Resolv   string            // the file that names the host's name servers
-	Engines  map[string]string // name to path of its socket
+	Resolv   string            // path of resolv.conf
+	Engines  map[string]string // socket path by engine name
 	Hosts    []Host
 
-	Passwords []string // to try with the hosts
-	Encrypted bool     // the daemon that runs has a password
+	Passwords []string // passwords to try with Hosts
+	Encrypted bool     // the running daemon has a password
 }
 
-// Host is another host, by the user's name for it.
+// Host is a remote host to check.
 type Host struct {
 	Name string // as the user wrote it
 	Host string
 	Port int
-	Path string // how the daemon that runs reaches it now; "": it does not, or none runs
+	Path string // the running daemon's path to it; "" if there is none
 
-	Target  bool   // that daemon was told to connect to it
-	Failure string // why its last attempt to connect failed; "": it made none
+	Target  bool   // it is a target of the running daemon
+	Failure string // error of the daemon's last connection attempt, or ""
 }
 
-// Run looks at everything, and tells of each thing as soon as it is known.
+// Run runs all checks and calls report with each finding as soon as it is known.
 func Run(ctx context.Context, asked Asked, tell func(Finding)) {
 	for _, look := range []func(context.Context, Asked) []Finding{kernel, tunnels, ports, overlaps, firewall, clock, engines, names} {
 		for _, f := range look(ctx, asked) {

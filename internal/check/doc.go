@@ -1,12 +1,9 @@
-// Package check finds out whether weave can work on this host, and with others, before or after it is launched.
+// Package check diagnoses whether weave can work on this host and reach other hosts, before or after launch. Each Finding is fine, or says
+// what to do.
 //
-// Nouns: a Finding is one thing that was looked at: it is fine, or its text says what to do.
+// Checks try things out: they create devices in a temporary network namespace, open ports and send packets. The firewall check is the
+// exception: it reads the rules and simulates a packet (ruleset.go). Packets go only to the hosts in Asked. The package changes and repairs
+// nothing.
 //
-// Things are tried rather than read about: devices are made in a network namespace that is gone afterwards, ports are opened, packets
-// are sent. The firewall is the exception: its rules are read, and a packet is followed through them (ruleset.go).
-// Nothing is sent to anybody but the hosts in Asked, and nothing is changed.
-//
-// Concurrency: Run is one goroutine after the other; several may run.
-//
-// What does not belong here: mending anything.
+// Run performs its checks in sequence. Several calls may run concurrently.
 package check

@@ -11,14 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// word is four bytes of nf_tables' registers. Everything that is known of a packet fits into one.
+// word is four bytes of an nf_tables register. Every known field of a packet fits into one.
 type word struct {
-	data []byte // nil: unknown
-	port bool   // it is the destination port
-	not  []byte // what an unknown value does not equal: the loopback interface
+	data []byte // nil if unknown
+	port bool   // the value is the destination port
+	not  []byte // a value that unknown data cannot have: the loopback interface
 }
 
-// registers are numbered in two ways: four of 16 bytes, or sixteen of four bytes.
+// registers is the register file. nf_tables addresses it as four registers of 16 bytes, or sixteen of four bytes.
 type registers [16]word
 
 // from returns the words of a register and those after it.
@@ -37,8 +37,8 @@ type setReader func(name string) ([]nftables.SetElement, error)
 
 // evaluate runs the expressions of one rule. A verdict map yields a decision for each element that may match.
 //
-// The library leaves out expressions that it does not know. So registers are cleared after each test, and a load that is missing or not
-// understood leaves them unknown.
+// The nftables library omits expressions that it does not know. Registers are therefore cleared after each test, so that a missing or
+// unsupported load leaves them unknown.
 func evaluate(exprs []expr.Any, sets setReader, p packet) []decision {
 	var regs registers
 	d := decision{match: always}
@@ -59,7 +59,7 @@ func evaluate(exprs []expr.Any, sets setReader, p packet) []decision {
 		case *expr.Cmp:
 			w := regs.from(e.Register)[0]
 			d.require(compare(w, e.Op, e.Data), w.port)
-			if e.Op != expr.CmpOpGte || !isCmp(exprs[i+1:]) { // two of them test a range
+			if e.Op != expr.CmpOpGte || !isCmp(exprs[i+1:]) { // keep them for the second comparison of a range
 				regs = registers{}
 			}
 		case *expr.Range:

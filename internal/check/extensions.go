@@ -7,7 +7,7 @@ import (
 	"github.com/google/nftables/xt"
 )
 
-// matchExtension evaluates a match of iptables inside a rule of nf_tables.
+// matchExtension evaluates an iptables match inside an nf_tables rule.
 func matchExtension(e *expr.Match, p packet) (m match, byPort bool) {
 	switch info := e.Info.(type) {
 	case *xt.Comment:

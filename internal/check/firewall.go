@@ -27,7 +27,7 @@ func firewall(ctx context.Context, asked Asked) []Finding {
 	return found
 }
 
-// judge returns a finding for each place that drops any of weave's packets.
+// judge returns a finding for each rule or policy that drops any of weave's packets.
 func judge(tables []table, port uint16) []Finding {
 	var found []Finding
 	for _, t := range tables {
@@ -61,7 +61,7 @@ func packetsOf(t table, port uint16) []packet {
 	return all
 }
 
-// describe words what a block does to the packets. Only a rule that drops every connection by IPv4 is a problem.
+// describe returns the finding for a block. Only a rule that drops every IPv4 connection is a Problem.
 func describe(t table, b block, packets []packet, port uint16) Finding {
 	var kinds []string
 	for _, p := range packets {

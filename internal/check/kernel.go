@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// kernel tries what the kernel has to do for us: to root it makes interfaces, to users namespaces.
+// kernel checks that root can create the needed interface types, or that a user can create namespaces.
 func kernel(ctx context.Context, asked Asked) []Finding {
 	const topic = "kernel"
 	if !asked.Root {
@@ -36,12 +36,12 @@ func kernel(ctx context.Context, asked Asked) []Finding {
 	return problem(topic, text)
 }
 
-// missingDevices tries types of interfaces in a namespace that is gone afterwards.
+// missingDevices returns the interface types that cannot be created. It tries them in a temporary network namespace.
 func missingDevices() (missing []string, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		goruntime.LockOSThread() // and never unlocked: the thread dies, and its namespace with it
+		goruntime.LockOSThread() // never unlocked, so the thread and its namespace end with the goroutine
 		if err = unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return
 		}
@@ -63,7 +63,7 @@ func missingDevices() (missing []string, err error) {
 	return missing, err
 }
 
-// userNamespaces has a process start in namespaces of its own, as containers of users do.
+// userNamespaces starts a process in new user and network namespaces, as a rootless engine does.
 func userNamespaces(ctx context.Context) []Finding {
 	const topic = "user namespaces"
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", "version")
@@ -75,11 +75,11 @@ func userNamespaces(ctx context.Context) []Finding {
 		return problem(topic, fmt.Sprintf("users cannot have them: %v. An administrator allows it: sysctl -w user.max_user_namespaces=15000 "+
 			"and, where they exist, kernel.unprivileged_userns_clone=1 and kernel.apparmor_restrict_unprivileged_userns=0", err))
 	}
-	_ = cmd.Wait() // that it started is all we want to know
+	_ = cmd.Wait() // only the start matters
 	return fine(topic, "users can have them")
 }
 
-// tunnels opens the device by which frames reach a program, and tries what encrypts the kernel path.
+// tunnels checks /dev/net/tun and, for root, whether IPsec or WireGuard can encrypt the kernel path.
 func tunnels(_ context.Context, asked Asked) []Finding {
 	const topic, device = "TUN", "/dev/net/tun"
 	f, err := os.OpenFile(device, os.O_RDWR, 0)
@@ -111,7 +111,7 @@ func tunnels(_ context.Context, asked Asked) []Finding {
 	return append(found, Finding{Fine, "kernel path", with + " encrypts it"})
 }
 
-// clock asks the kernel whether somebody keeps the time. Hosts refuse handshakes of one whose clock was set back.
+// clock checks that the system clock is synchronised. Peers refuse handshakes from a host whose clock was set back.
 func clock(context.Context, Asked) []Finding {
 	const topic = "clock"
 	var t unix.Timex

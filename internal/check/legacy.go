@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// readLegacy reads the rules of iptables' legacy backend. The programs that save them load no module, unlike those that list them.
+// readLegacy reads the rules of the legacy iptables backend. It uses iptables-save, which unlike iptables -L loads no module.
 func readLegacy(ctx context.Context) []table {
 	var tables []table
 	for _, program := range []string{"iptables", "ip6tables"} {
@@ -29,7 +29,7 @@ func readLegacy(ctx context.Context) []table {
 // savedWord matches one word of iptables-save, which quotes comments and prefixes.
 var savedWord = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\S+`)
 
-// parseSaved reads what iptables-save or ip6tables-save printed.
+// parseSaved parses the output of iptables-save or ip6tables-save.
 func parseSaved(program, text string) []table {
 	var tables []table
 	ipv6 := strings.HasPrefix(program, "ip6")
@@ -66,7 +66,7 @@ func decideSaved(words []string, p packet) decision {
 		}
 		args := slices.Concat(words[i+1:min(i+3, len(words))], []string{"", ""})
 		switch option {
-		case "-j": // a target that is no chain, such as LOG, returns at once
+		case "-j": // a jump to a target that is not a chain, such as LOG, returns at once
 			d.verdict, d.target = cmp.Or(savedVerdicts[args[0]], jump), args[0]
 			return d
 		case "-g":
@@ -79,7 +79,7 @@ func decideSaved(words []string, p packet) decision {
 	return d
 }
 
-// matchOption evaluates one option, whose arguments are the first of args.
+// matchOption evaluates one option. args starts with its arguments.
 func matchOption(option string, args []string, p packet) (m match, byPort bool) {
 	list := strings.Split(args[0], ",")
 	switch option {
@@ -101,7 +101,7 @@ func matchOption(option string, args []string, p packet) (m match, byPort bool) 
 	return maybe, false
 }
 
-// inRange reports whether a port is "PORT", or within "FIRST:LAST".
+// inRange reports whether port matches ports, which is "PORT" or "FIRST:LAST".
 func inRange(ports string, port uint16) bool {
 	first, last, _ := strings.Cut(ports, ":")
 	from, err := strconv.Atoi(first)

@@ -20,7 +20,7 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-// ports opens those of the daemon, unless one has them.
+// ports checks that the daemon's ports are free, unless it is running.
 func ports(ctx context.Context, asked Asked) []Finding {
 	const topic = "ports"
 	if asked.Running {
@@ -59,7 +59,7 @@ func ports(ctx context.Context, asked Asked) []Finding {
 	return found
 }
 
-// overlaps compares the range of addresses with the host's routes.
+// overlaps checks the address range against the host's routes.
 func overlaps(_ context.Context, asked Asked) []Finding {
 	const topic = "addresses"
 	if !asked.Range.IsValid() {
@@ -77,10 +77,10 @@ func overlaps(_ context.Context, asked Asked) []Finding {
 
 const engineTime = 3 * time.Second
 
-// oldest are the first versions of engines that weave works with.
+// oldest holds the oldest supported version of each engine.
 var oldest = map[string][2]int{config.EngineDocker: {20, 10}, config.EnginePodman: {4, 0}}
 
-// engines asks those of this machine for their version.
+// engines checks the versions of the local container engines.
 func engines(ctx context.Context, asked Asked) []Finding {
 	var found []Finding
 	for _, name := range []string{config.EngineDocker, config.EnginePodman} {
@@ -129,7 +129,7 @@ func versionOf(ctx context.Context, path string) (string, error) {
 	return said.Version, nil
 }
 
-// older compares a version's first two numbers. One that has none is not called old.
+// older reports whether a version's major and minor numbers are below than. It returns false if it cannot parse them.
 func older(version string, than [2]int) bool {
 	parts := strings.SplitN(version, ".", 3)
 	if len(parts) < 2 {
@@ -140,7 +140,7 @@ func older(version string, than [2]int) bool {
 	return err == nil && err2 == nil && slices.Compare([]int{major, minor}, than[:]) < 0
 }
 
-// names reads whom the host asks for names. It asks nobody: name servers are other hosts.
+// names checks that resolv.conf lists a name server. It sends no query, since Run contacts only the hosts in Asked.
 func names(_ context.Context, asked Asked) []Finding {
 	const topic = "DNS"
 	raw, err := os.ReadFile(asked.Resolv)

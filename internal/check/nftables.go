@@ -13,12 +13,13 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// families names the kinds of tables that see packets between hosts.
+// families names the table families that see packets between hosts.
 var families = map[nftables.TableFamily]string{
 	nftables.TableFamilyIPv4: "ip", nftables.TableFamilyIPv6: "ip6", nftables.TableFamilyINet: "inet", nftables.TableFamilyNetdev: "netdev",
 }
 
-// readNftables reads the rules of nf_tables, including those that iptables made there. After an error it returns the other tables.
+// readNftables reads the nf_tables rules, including those created by iptables-nft. If a table is unreadable, it returns the others with the
+// error.
 func readNftables() ([]table, error) {
 	c, err := nftables.New()
 	if err != nil {
@@ -48,13 +49,13 @@ func readNftables() ([]table, error) {
 	return tables, errors.Join(errs...)
 }
 
-// ourTable reports whether a daemon made the table. Those are named after its bridge, and drop VXLAN from strangers on purpose.
+// ourTable reports whether weave created the table. Those are named after the bridge, and drop VXLAN from unknown hosts on purpose.
 func ourTable(name string) bool {
 	bridge, _, _ := strings.Cut(name, "-")
 	return strings.TrimRight(bridge, "0123456789") == config.BridgeName
 }
 
-// dormant reports whether a table is switched off. The library reads its flags in the host's byte order, and they come big endian.
+// dormant reports whether a table is disabled. The kernel sends the flags big-endian, but the library reads them in host byte order.
 func dormant(t *nftables.Table) bool {
 	return binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, t.Flags))&unix.NFT_TABLE_F_DORMANT != 0
 }
@@ -87,7 +88,7 @@ func readTable(c *nftables.Conn, t *nftables.Table, chains []*nftables.Chain) (t
 	return out, nil
 }
 
-// setsOf reads each of a table's sets when it is first needed.
+// setsOf returns a reader that loads each of a table's sets on first use.
 func setsOf(c *nftables.Conn, t *nftables.Table) setReader {
 	read := map[string][]nftables.SetElement{}
 	return func(name string) (elements []nftables.SetElement, err error) {
@@ -101,7 +102,7 @@ func setsOf(c *nftables.Conn, t *nftables.Table) setReader {
 	}
 }
 
-// filtersHost reports whether the host's own packets enter a chain by themselves.
+// filtersHost reports whether ch is a base chain that filters the host's own packets.
 func filtersHost(ch *nftables.Chain) bool {
 	return ch.Hooknum != nil && ch.Type != nftables.ChainTypeNAT && *ch.Hooknum != *nftables.ChainHookForward
 }

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/peer/control"
 )
 
-// Refused reports whether the text of a failed connection says that the passwords differ.
+// Refused reports whether the error text of a connection says that the passwords differ.
 func Refused(failure string) bool { return refusalIn(failure) != nil }
 
 func refusalIn(failure string) error {
@@ -24,7 +24,7 @@ func refusalIn(failure string) error {
 	return nil
 }
 
-// password finds out whether the host at an address accepts this host's password: from the daemon's last attempt, or by a handshake.
+// password checks whether a host accepts this host's password, from the daemon's last attempt or by a handshake.
 func password(ctx context.Context, asked Asked, h Host, at netip.AddrPort) []Finding {
 	given := len(asked.Passwords) > 0
 	err := refusalIn(h.Failure)
@@ -58,7 +58,7 @@ func password(ctx context.Context, asked Asked, h Host, at netip.AddrPort) []Fin
 	return warning("", fmt.Sprintf("cannot tell whether it accepts this host: no handshake: %v", err))
 }
 
-// handshake tries the passwords with a key that is used once, so that the other host takes it for no peer.
+// handshake tries the passwords. It uses a throwaway key, so that the other host does not take it for a peer.
 func handshake(ctx context.Context, at netip.AddrPort, passwords []string) error {
 	cfg := control.Config{Limits: control.Limits{Dial: dialTime, Handshake: dialTime}}
 	_, _ = rand.Read(cfg.Private[:]) // never fails

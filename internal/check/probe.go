@@ -13,15 +13,15 @@ import (
 
 const (
 	probeTries = 3
-	probeTime  = 400 * time.Millisecond // for each answer
+	probeTime  = 400 * time.Millisecond // timeout of each try
 )
 
-// probed is how a datagram got to another host.
+// probed is the result of a successful probe.
 type probed struct {
-	from, seen netip.AddrPort // where it left, and where it came from there
+	from, seen netip.AddrPort // the local address, and the source address that the other host saw
 }
 
-// String tells of an address that changed on the way.
+// String returns a remark about NAT, or "" if the address did not change.
 func (p probed) String() string {
 	if p.from.Addr().Unmap().WithZone("") == p.seen.Addr() {
 		return ""
@@ -29,7 +29,7 @@ func (p probed) String() string {
 	return fmt.Sprintf(", and sees this host as %s: it is behind NAT", p.seen.Addr())
 }
 
-// probe asks the daemon of another host for an answer to a datagram that makes a packet of size bytes, which must not be cut.
+// probe sends a probe to another host's daemon in an unfragmented packet of size bytes, and waits for the answer.
 func probe(ctx context.Context, at netip.AddrPort, size int) (p probed, ok bool) {
 	conn, header, err := dialWhole(ctx, at)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Only an address that changed on the way is worth a word.
+// The remark about NAT appears only if the address changed.
 func TestProbedAddress(t *testing.T) {
 	for _, c := range []struct {
 		from, seen string

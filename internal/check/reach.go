@@ -20,13 +20,13 @@ import (
 
 const (
 	dialTime   = 3 * time.Second
-	refuseTime = 400 * time.Millisecond // for somebody on the way to refuse a datagram, or say that it is too large
+	refuseTime = 400 * time.Millisecond // wait for an ICMP error: unreachable, or packet too big
 	echoTime   = time.Second
-	// wantMTU is what the containers' default of 1,376 bytes needs of a path.
+	// wantMTU is the path MTU that the default container MTU of 1,376 bytes needs.
 	wantMTU = 1460
 )
 
-// reach tries TCP, the password, UDP and full-size packets with one host.
+// reach checks TCP, the password, UDP and full-size packets with one host.
 func reach(ctx context.Context, asked Asked, h Host) []Finding {
 	if h.Path != "" && len(asked.Passwords) == 0 {
 		return fine("", "connected: "+h.Path)
@@ -56,7 +56,7 @@ func reach(ctx context.Context, asked Asked, h Host) []Finding {
 	return append(found, packets(ctx, at)...)
 }
 
-// packets sends datagrams as large as the link takes, which must not be cut, and echo requests of what the path is said to carry.
+// packets checks UDP and the path MTU. It tests sizes with probes, or with echo requests if probes are not answered.
 func packets(ctx context.Context, at netip.AddrPort) []Finding {
 	mtu, err := sendFull(ctx, at)
 	switch {
@@ -80,7 +80,7 @@ func packets(ctx context.Context, at netip.AddrPort) []Finding {
 	switch {
 	case mtu < wantMTU:
 		return append(found, Finding{Warning, "", fmt.Sprintf("the path carries packets of %d bytes: launch all hosts with --mtu auto, or --mtu %d", mtu, mtu-(wantMTU-1376))})
-	case small && !whole && !try(mtu): // once more: one may get lost
+	case small && !whole && !try(mtu): // retry, since one packet may get lost
 		return append(found, Finding{Warning, "", fmt.Sprintf("packets of %d bytes get lost on the way, small ones do not: launch all hosts with --mtu auto", mtu)})
 	case !small:
 		return append(found, Finding{Fine, "", fmt.Sprintf("packets of %d bytes are not refused; echo requests are not answered", mtu)})
@@ -88,7 +88,7 @@ func packets(ctx context.Context, at netip.AddrPort) []Finding {
 	return append(found, Finding{Fine, "", fmt.Sprintf("packets of %d bytes arrive whole", mtu)})
 }
 
-// sendFull sends datagrams that fill packets of the path's MTU, as far as that is known, until nobody objects.
+// sendFull discovers the path MTU. It sends datagrams of the known MTU until no router lowers it.
 func sendFull(ctx context.Context, at netip.AddrPort) (mtu int, err error) {
 	conn, header, err := dialWhole(ctx, at)
 	if err != nil {
@@ -109,7 +109,7 @@ func sendFull(ctx context.Context, at netip.AddrPort) (mtu int, err error) {
 		}
 		return min(mtu, 65535), err
 	}
-	for range 4 { // routers with ever smaller links
+	for range 4 { // several routers may each lower the MTU
 		if mtu, err = known(); err != nil {
 			return 0, err
 		}
@@ -128,7 +128,7 @@ func sendFull(ctx context.Context, at netip.AddrPort) (mtu int, err error) {
 	return mtu, nil
 }
 
-// dialWhole opens a UDP socket whose packets are never cut. header is what each has before its data.
+// dialUnfragmented opens a UDP socket whose packets are never fragmented. header is the length of their IP and UDP headers.
 func dialWhole(ctx context.Context, at netip.AddrPort) (c *net.UDPConn, header int, err error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "udp", at.String())
 	if err != nil {
@@ -141,7 +141,7 @@ func dialWhole(ctx context.Context, at netip.AddrPort) (c *net.UDPConn, header i
 	return conn.(*net.UDPConn), 28, nil
 }
 
-// echo tells whether an echo request of so many bytes, headers included, is answered without being cut.
+// echo reports whether an unfragmented echo request of size bytes, headers included, is answered.
 func echo(ctx context.Context, to netip.Addr, size int) bool {
 	networks, protocol, header := []string{"udp4", "ip4:icmp"}, 1, 28
 	var request, reply icmp.Type = ipv4.ICMPTypeEcho, ipv4.ICMPTypeEchoReply
@@ -149,7 +149,7 @@ func echo(ctx context.Context, to netip.Addr, size int) bool {
 		networks, protocol, header = []string{"udp6", "ip6:ipv6-icmp"}, 58, 48
 		request, reply = ipv6.ICMPTypeEchoRequest, ipv6.ICMPTypeEchoReply
 	}
-	for i, network := range networks { // not everybody may use each
+	for i, network := range networks { // the user may be allowed only one kind of socket
 		c, err := icmp.ListenPacket(network, map[bool]string{true: "::", false: "0.0.0.0"}[to.Is6()])
 		if err != nil {
 			continue
@@ -187,7 +187,7 @@ func echo(ctx context.Context, to netip.Addr, size int) bool {
 	return false
 }
 
-// whole keeps a socket's packets from being cut.
+// dontFragment disables fragmentation on a socket.
 func whole(conn any) {
 	if p, ok := conn.(*icmp.PacketConn); ok {
 		if v4 := p.IPv4PacketConn(); v4 != nil {

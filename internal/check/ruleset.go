@@ -10,18 +10,18 @@ type packet struct {
 }
 
 const (
-	tcpFlags = 0x02 // of such a packet: SYN
-	stateNew = 0x08 // its bit among the states of connection tracking
+	tcpFlags = 0x02 // the packet's TCP flags: SYN
+	stateNew = 0x08 // the packet's conntrack state bit
 )
 
 func (p packet) tcp() bool { return p.proto == unix.IPPROTO_TCP }
 
-// match says whether a rule applies to a packet. The lowest of a rule's conditions counts.
+// match says whether a rule applies to a packet. A rule's match is the minimum over its conditions.
 type match int
 
 const (
 	never match = iota
-	maybe       // it depends on something unknown
+	maybe       // depends on an unknown field
 	always
 )
 
@@ -54,7 +54,7 @@ const (
 // decision is what one rule does to one packet.
 type decision struct {
 	match   match
-	byPort  bool // it tests the destination port
+	byPort  bool // the rule tests the destination port
 	verdict verdict
 	target  string // chain of a jump or goTo
 }
@@ -66,18 +66,18 @@ func (d *decision) require(m match, byPort bool) {
 
 // rule is one rule of nftables or iptables.
 type rule struct {
-	name   string // by which the user finds it in its chain
+	name   string // identifies the rule within its chain, for the user
 	decide func(packet) []decision
 }
 
-// hook is a chain that packets enter by themselves.
+// hook is a base chain.
 type hook struct {
 	chain string
-	drops bool // its policy
+	drops bool // the chain's policy is drop
 }
 
 type table struct {
-	name       string // with its family or program
+	name       string // includes the family or program
 	ipv4, ipv6 bool
 	chains     map[string][]rule
 	hooks      []hook
@@ -86,8 +86,8 @@ type table struct {
 // block is a place where a packet is dropped.
 type block struct {
 	chain     string
-	rule      string // "": no rule allows the packet, and the chain drops all such
-	sometimes bool   // it depends on something unknown
+	rule      string // "" if no rule allows the packet and the chain drops by default
+	sometimes bool   // depends on an unknown field
 }
 
 // walk follows one packet through the chains of one hook.
@@ -95,13 +95,13 @@ type walk struct {
 	table  table
 	packet packet
 
-	passed  bool // some such packets have been accepted
-	allowed bool // by a rule for the port
+	passed  bool // a rule has accepted some such packets
+	allowed bool // a rule that tests the port has accepted them
 	blocks  []block
-	decided map[visit]bool // results of chain: large rule sets jump to one chain thousands of times
+	decided map[visit]bool // caches chain: large rule sets jump to one chain thousands of times
 }
 
-// route is how a packet came to a rule.
+// route summarises the conditions under which a packet reached a rule.
 type route struct{ sometimes, byPort bool }
 
 type visit struct {
@@ -109,7 +109,8 @@ type visit struct {
 	route
 }
 
-// blocks returns where a hook drops p. Rules that drop only some packets count only if they test the port: the others are block lists.
+// blocks returns the places where a hook drops p. A rule that drops only some packets counts only if it tests the port; other such rules
+// are block lists.
 func (t table) blocks(h hook, p packet) []block {
 	w := walk{table: t, packet: p, decided: map[visit]bool{}}
 	if !w.chain(h.chain, route{}) && h.drops && !w.allowed {
@@ -118,11 +119,11 @@ func (t table) blocks(h hook, p packet) []block {
 	return w.blocks
 }
 
-// chain follows the packet through a chain, and reports whether it never returns from there.
+// chain follows the packet through a chain, and reports whether the chain always accepts or drops it.
 func (w *walk) chain(name string, r route) bool {
 	v := visit{name, r}
 	if _, seen := w.decided[v]; !seen {
-		w.decided[v] = false // ends a loop
+		w.decided[v] = false // stops a cycle of jumps
 		w.decided[v] = w.rules(name, r)
 	}
 	return w.decided[v]

@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// backends are what the API works with.
+// backends returns the implementations of the API's interfaces.
 func (n *node) backends() api.Backends {
 	b := api.Backends{Reporter: n, Peers: n, Members: n.mesh, Attacher: n, Lifecycle: n, Secrets: n.secrets, Inviter: n.secrets, Hooks: n.engines, Networks: n.podman, Exposer: n.exposure, Services: n.exposure.Services, Policies: n.policy, States: n, Metrics: n.metricsHandler()}
 	b.Pods, b.Endpoints = awaitPods{n.pods}, n.endpoints
@@ -66,7 +66,7 @@ func (n *node) Detach(ctx context.Context, req api.AttachRequest) (api.AttachRep
 	return n.containers.Detach(ctx, req)
 }
 
-// Containers implements api.Attacher. The host itself is listed as its containers are.
+// Containers implements api.Attacher. The list includes the host's own entry.
 func (n *node) Containers(ctx context.Context, names []string) ([]api.Container, error) {
 	if len(names) == 0 {
 		return append(n.exposure.Shown(), n.containers.Shown()...), nil
@@ -88,8 +88,8 @@ func (n *node) Containers(ctx context.Context, names []string) ([]api.Container,
 
 // nameServer implements api.Names.
 type nameServer struct {
-	*containers.Containers // have names added and removed
-	*names.Loop            // says where names are served
+	*containers.Containers // adds and removes names
+	*names.Loop            // reports the name server's address
 	exposure               *expose.Exposure
 }
 
@@ -101,16 +101,16 @@ func (s nameServer) Lookup(ctx context.Context, name string) ([]netip.Addr, bool
 // Stop implements api.Lifecycle.
 func (n *node) Stop() { n.stop() }
 
-// Reset implements api.Lifecycle: what is ours on the host goes at once, the
-// state file when the daemon ends, which the server sees to.
+// Reset implements api.Lifecycle. It removes weave's interfaces and rules at once. The API server then stops the daemon, which removes the
+// state file as it exits.
 func (n *node) Reset(context.Context) error {
 	n.resetting.Store(true)
-	n.ports.Resign() // also where the engine has named the interface, by which Reset finds containers
+	n.ports.Resign() // also in containers whose engine renamed the interface, which host.Reset cannot find
 	return n.host.Reset()
 }
 
-// Reset removes what a daemon that does not run left behind: interfaces and rules, but of a user's daemon, which had none (rootless), the
-// state file, the socket. Nothing there is fine.
+// Reset removes the interfaces, rules, state file and socket of a daemon that is not running. A rootless daemon leaves no interfaces or
+// rules. It is no error if nothing is there.
 func Reset(_ context.Context, stateDir, runDir string, rootless bool) error {
 	if !rootless {
 		if err := resetHost(links.NamesOf(stateDir), config.Paths{Run: runDir}); err != nil {
@@ -132,7 +132,7 @@ func resetHost(names links.Names, paths config.Paths) error {
 	return h.Reset()
 }
 
-// removeState removes what the daemon remembers; its log stays.
+// removeState removes the state file. The log stays.
 func removeState(dir string) error {
 	return store.Remove(config.Paths{State: dir}.Store())
 }

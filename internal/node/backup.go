@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// errRestored ends a daemon so that its supervisor starts another.
+// errRestored makes the daemon exit with an error, so that its supervisor restarts it.
 var errRestored = errors.New("weave starts again, with the restored state")
 
 // Backup implements api.States.
@@ -25,12 +25,12 @@ func (n *node) Restart() error {
 	return nil
 }
 
-// Backup copies the state that a daemon which does not run left behind.
+// Backup writes a copy of the state file to w. It is for a daemon that is not running.
 func Backup(stateDir string, w io.Writer) error {
 	return store.BackupFile(config.Paths{State: stateDir}.Store(), w)
 }
 
-// Restore has the next daemon begin with the state of a backup.
+// Restore stages a backup, which replaces the state file when the daemon next starts.
 func Restore(stateDir string, backup io.Reader) error {
 	return store.Restore(config.Paths{State: stateDir}.Store(), backup)
 }

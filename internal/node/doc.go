@@ -1,7 +1,6 @@
-// Package node is the daemon: it opens the rooms below it in the order in which they need each other, runs their loops, and answers the
-// API from them.
+// Package node is the daemon. It opens the packages below it in dependency order, runs their loops and implements the API with them.
 //
-// Run makes a node, starts the loops and waits for them. What each of them owns, and how it works, stands in its package:
+// Each package documents the state that its loop owns. These loops carry frames:
 //
 //	View                          table (immutable, atomic)
 //	mesh.Loop ──────────► SessionLoop ────────────────────────► Dataplane
@@ -9,15 +8,15 @@
 //	│  └────────────────────┘  └───────────────────────────────────────┘
 //	└── control.Transport                 (bounded, never waited for)
 //
-// The mesh loop never waits for the session loop, and neither is waited for by the data plane. The loops of addresses, names and policies
-// (package coreloop) hear from the mesh and never hold it up either.
+// The mesh loop never waits for the session loop, and the data plane waits for neither. The loops for addresses, names and policies
+// (package coreloop) receive messages from the mesh and never block it.
 //
-// The loops in the picture carry frames. They start before the containers are taken over, and end after ports.Ports.Resign.
+// The loops in the picture start before existing containers are taken over, and stop after ports.Ports.Resign.
 //
-// Run may be called once per state directory and network namespace. Reset is for when no daemon runs.
+// Only one Run may use a state directory and network namespace. Reset must be called only while no daemon runs.
 //
-// Two hosts differ in what stands behind containers.Wiring: a bridge and veths (runtime/netlink), or without root TAPs that this process
-// holds (package rootless).
+// With root, containers are wired by a bridge and veth pairs (runtime/netlink). Without root, this process holds a TAP device for each
+// container (package rootless).
 //
-// What does not belong here: behaviour. A room has it, or a core (decisions), an edge (system calls), or cmd/weave (texts of commands).
+// This package only connects parts. Decisions belong in a core, system calls in an edge, and the texts of commands in cmd/weave.
 package node

@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/internal/node/endpoints"
 )
 
-// openEndpoints makes what engines' plugins ask for interfaces.
+// openEndpoints creates the service that answers interface requests from the CNI and Podman plugins.
 func (n *node) openEndpoints() {
 	n.endpoints = &endpoints.Endpoints{
 		Subnets: n.containers.Subnets, Networks: n.containers.Catalogue.List, Ports: n.ports, Wiring: n.containers,
@@ -23,7 +23,7 @@ func (n *node) openEndpoints() {
 	}
 }
 
-// gateway finds the host's addresses in a subnet of the common Ethernet, and exposes it there if it has none.
+// gateway returns the host's addresses in a subnet of the default network. It exposes the host there if it has none.
 func (n *node) gateway(ctx context.Context, subnet netip.Prefix) ([]netip.Addr, error) {
 	find := func() (out []netip.Addr) {
 		for _, p := range n.exposure.Exposed() {

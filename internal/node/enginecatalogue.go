@@ -14,16 +14,16 @@ import (
 	"weave.example/weave/runtime/networks"
 )
 
-// openCatalogue takes up the networks that all hosts know.
+// openCatalogue opens the catalogue of networks, which all hosts share.
 func (n *node) openCatalogue() (err error) {
 	n.catalogue, err = networkloop.Open(networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}, n.store, n.mesh, n.log.With("part", "networks"))
 	return err
 }
 
-// engineSwarm is what networks are of that Docker's engines do not have all by themselves.
+// engineSwarm is the engine name of swarm networks. The swarm's managers distribute those to the nodes; weave does not.
 const engineSwarm = "swarm"
 
-// catalogue is the catalogue of networks in the words of engines.
+// catalogue adapts the catalogue of networks to enginenets.Catalogue.
 type catalogue struct {
 	*networkloop.Loop
 	engine string // recorded in the networks that it creates
@@ -45,7 +45,7 @@ func (c catalogue) Create(ctx context.Context, net runtime.Network) (enginenets.
 			continue
 		}
 		in.Network.Subnet, in.Network.Range = s.Prefix, s.Range
-		if s.Gateway.IsValid() && s.Gateway != s.Prefix.Masked().Addr() { // that is what Docker shows for none
+		if s.Gateway.IsValid() && s.Gateway != s.Prefix.Masked().Addr() { // Docker shows the subnet's own address if there is no gateway
 			in.Network.Gateway = s.Gateway
 		}
 	}
@@ -84,7 +84,7 @@ func commonOf(net networks.Network) enginenets.Common {
 	return out
 }
 
-// tells reports whether a client that asks in a segment may learn an address: it must be in the address's network, by any of its interfaces.
+// mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
 func (n *node) tells(segment uint16, client, a netip.Addr) bool {
 	known, home := segment == 0, uint16(0)
 	for _, s := range n.catalogue.List() {
@@ -96,12 +96,12 @@ func (n *node) tells(segment uint16, client, a netip.Addr) bool {
 	return !known || home == segment || n.ports.AlsoIn(client, segment, home)
 }
 
-// reserved reports whether a network keeps an address from containers.
+// reserved reports whether any network reserves a, so that containers must not get it.
 func (n *node) reserved(a netip.Addr) bool {
 	return slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
 }
 
-// excludeNetworks keeps the allocator out of the subnets and addresses that networks have taken from its range, until ctx ends.
+// excludeNetworks keeps the allocator from handing out the subnets and addresses that networks have reserved. It runs until ctx ends.
 func (n *node) excludeNetworks(ctx context.Context) error {
 	changed, stop := n.catalogue.Watch()
 	defer stop()
@@ -120,6 +120,6 @@ func (n *node) excludeNetworks(ctx context.Context) error {
 				in.Prefixes = append(in.Prefixes, netip.PrefixFrom(a, a.BitLen()))
 			}
 		}
-		_ = n.ipam.Send(ctx, in) // fails only as ctx ends
+		_ = n.ipam.Send(ctx, in) // fails only when ctx ends
 	}
 }

@@ -11,11 +11,10 @@ import (
 	"weave.example/weave/peer/link"
 )
 
-// socketBuffer is asked for on each UDP socket, in bytes: two super-frames'
-// datagrams to each of some dozen peers.
+// socketBuffer is the buffer size requested for each UDP socket, in bytes. It holds two super-frames for each of a few dozen peers.
 const socketBuffer = 8 << 20
 
-// listenUDP opens a pair of sockets for each worker that receives: one per address family that the host has.
+// listenUDP opens the UDP sockets: one per receiving worker and address family.
 func (n *node) listenUDP() error {
 	n.dp.Sockets = make([]datapath.SocketPair, n.cfg.Queues)
 	for i, network := range []string{"udp4", "udp6"} {
@@ -67,20 +66,20 @@ func (n *node) listenTCP() error {
 	return nil
 }
 
-// streamed takes a message of a data session out of a control connection. It
-// never blocks: what comes too fast is dropped, as a datagram would be.
+// receiveStream queues a data message that arrived on a control connection. It never blocks: if the queue is full, the message is dropped
+// like a datagram.
 func (n *node) streamed(d control.Data) {
 	if !queue.Offer(n.dp.Streams, datapath.Streamed{From: datapath.StreamOrigin(d.Conn.ID()), Bytes: d.Message}) {
 		n.dp.Counters.Add(datapath.DropStream, 1)
 	}
 }
 
-// sendStream sends a message inside a control connection.
+// sendStream sends a data message on a control connection.
 func (n *node) sendStream(conn uint64, msg []byte) {
 	if !n.transport.SendData(conn, msg) {
 		n.dp.Counters.Add(datapath.DropStream, 1)
 	}
 }
 
-// addresses finds where others may reach this host.
+// addresses returns the source of the addresses at which peers can reach this host.
 func (n *node) addresses() mesh.HostAddresses { return mesh.HostAddresses{Cfg: n.cfg, Log: n.log} }

@@ -43,7 +43,8 @@ func (manySpaces) Interface(runtime.Target) (m runtime.MAC, a []netip.Prefix, p 
 	return
 }
 
-// newManyNode is a daemon that attaches, allocates, names and tells others of its endpoints. The loop of its policy is the caller's.
+// newManyNode returns a daemon that attaches containers, allocates addresses, registers names and announces endpoints. The caller drives
+// its policy loop.
 func newManyNode(tb testing.TB) *node {
 	tb.Helper()
 	quiet := slog.New(slog.DiscardHandler)
@@ -81,11 +82,11 @@ func newManyNode(tb testing.TB) *node {
 	if err := n.ipam.Prime(tb.Context()); err != nil {
 		tb.Fatal(err)
 	}
-	n.policy.CatchUp() // the first look is at everything
+	n.policy.CatchUp() // the first pass reads all endpoints
 	return n
 }
 
-// followPolicy does what the policy's loop does about changes.
+// followPolicy processes changed endpoints as the policy loop would.
 func (n *node) followPolicy() (looked int) { return n.policy.CatchUp() }
 
 func attachOne(tb testing.TB, n *node, i int) {
@@ -107,7 +108,7 @@ func detachOne(tb testing.TB, n *node, i int) {
 	}
 }
 
-// allocated is how many objects do makes: what looks at all containers makes some for each.
+// allocated returns the number of allocations that do makes. Code that visits all containers allocates for each.
 func allocated(do func()) uint64 {
 	var before, after goruntime.MemStats
 	goruntime.ReadMemStats(&before)
@@ -116,7 +117,7 @@ func allocated(do func()) uint64 {
 	return after.Mallocs - before.Mallocs
 }
 
-// A container costs the same however many there are: to attach it, to name it and to detach it.
+// Attaching, naming and detaching a container costs the same however many containers exist.
 func TestThousandContainers(t *testing.T) {
 	n := newManyNode(t)
 	each := func(from int, do func(testing.TB, *node, int)) func() {

@@ -32,7 +32,7 @@ var (
 		"Ethernet frames exchanged with a peer; a super-frame counts as one.", []string{"peer", "direction"}, nil)
 )
 
-// metrics shows a node to Prometheus. It reads snapshots and atomics only.
+// metrics is the node's Prometheus collector. It reads only snapshots and atomics.
 type metrics struct{ n *node }
 
 func (n *node) metricsHandler() http.Handler {
@@ -76,8 +76,8 @@ func (m metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// connections counts them by state, type and encryption; both values of
-// encryption are there for each pair, as Weave Net had it.
+// connections counts connections by state, type and encryption. As in Weave Net, each pair of state and type is reported with both values
+// of encryption.
 func (m metrics) connections(ch chan<- prometheus.Metric) {
 	v := m.n.mesh.View.Load()
 	if v == nil {
@@ -103,7 +103,7 @@ func (m metrics) connections(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descTerminations, prometheus.CounterValue, float64(v.Counters.Terminations))
 }
 
-// control counts what the control plane refused.
+// control reports the messages and connections that the control plane dropped.
 func (m metrics) control(count func(reason string, n uint64)) {
 	t := m.n.transport.Stats()
 	count("control_garbage", t.Garbage)

@@ -47,18 +47,18 @@ import (
 	"weave.example/weave/tun"
 )
 
-// node is a running daemon. Run makes one; its methods are what the API asks for.
+// node is a running daemon. Its exported methods implement the API.
 type node struct {
 	cfg    config.Config
 	log    *slog.Logger
 	store  *store.Store
 	memory mesh.Memory
 
-	host      wiring           // of containers on the common Ethernet
-	bridge    *netlink.Host    // that, if it is root's; else nil
-	rootless  *rootless.Wiring // that, if it is a user's; else nil
-	tap       *tun.Device      // of the bridge, else nil
-	steering  *tun.Steering    // of its TAPs; nil where the kernel refuses that
+	host      wiring           // wires containers to the default network
+	bridge    *netlink.Host    // host with root; else nil
+	rootless  *rootless.Wiring // host without root; else nil
+	tap       *tun.Device      // the bridge's uplink; nil without root
+	steering  *tun.Steering    // selects TAP queues; nil if the kernel refuses the program
 	dp        *datapath.Dataplane
 	transport *control.Transport
 	secrets   *mesh.Secrets
@@ -68,35 +68,35 @@ type node struct {
 	stop context.CancelFunc
 }
 
-// loops are what owns state of its own.
+// loops are the parts of the daemon that own state.
 type loops struct {
 	mesh       *mesh.Loop
 	sessions   *paths.SessionLoop
 	containers *containers.Containers
 	engines    *containers.Engines
-	ipam       *allocator.Loop    // nil: addresses are not allocated
-	names      *names.Loop        // nil: names are not served
-	proxy      *containers.Proxy  // nil: the Docker API is not proxied
-	presence   *rootless.Presence // nil: the bridge is the host's presence
+	ipam       *allocator.Loop    // nil if addresses are not allocated
+	names      *names.Loop        // nil if names are not served
+	proxy      *containers.Proxy  // nil if the Docker API is not proxied
+	presence   *rootless.Presence // the host's TCP/IP stack; nil with root
 	exposure   *expose.Exposure
 	policy     *policies.Loop
-	pods       *podpolicies.Loop // nil: there is no cluster whose network policies hold here
-	guard      *links.Guard      // of the bridge, else nil
+	pods       *podpolicies.Loop // nil unless Kubernetes network policies are enforced
+	guard      *links.Guard      // repairs the bridge; nil without root
 	ports      *ports.Ports
 	catalogue  *networks.Loop
 	podman     *podmannets.Networks
 	endpoints  *endpoints.Endpoints
 }
 
-// phase is how far the daemon is.
+// phase records where the daemon is in its life cycle.
 type phase struct {
 	ready     atomic.Bool
 	resetting atomic.Bool
 	restoring atomic.Bool
 }
 
-// Run is the daemon. It returns nil when it was asked to stop, by ctx or by
-// the API, and an error when it cannot start or go on.
+// Run runs the daemon. It returns nil after ctx or the API has stopped it, and an error if it cannot start or continue. An error of the
+// start names the step that failed and wraps its cause.
 func Run(ctx context.Context, cfg config.Config) error {
 	cfg, err := cfg.WithDefaults()
 	if err != nil {
@@ -122,7 +122,7 @@ func Run(ctx context.Context, cfg config.Config) error {
 	return nil
 }
 
-// open acquires everything in the order in which later parts need earlier ones.
+// open acquires the daemon's resources in dependency order. It stops at the first step that fails; close releases what was acquired.
 func (n *node) open(ctx context.Context) error {
 	for _, dir := range []string{n.cfg.Paths.State, n.cfg.Paths.Run} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -184,12 +184,12 @@ func (n *node) open(ctx context.Context) error {
 	return nil
 }
 
-// openData makes the switch, the sockets and the session loop.
+// openData creates the switch, the UDP sockets and the session loop.
 func (n *node) openData() error {
 	clock := session.NewClock(time.Now())
 	sw := stack.Config{Seed: mathrand.Uint64(), MaxAge: paths.Ageing}
 	if n.cfg.Rootless {
-		sw.PerPort = datapath.ContainerLimits // on a bridge there is one port, with all containers behind it
+		sw.PerPort = datapath.ContainerLimits // not with a bridge: all its containers share one port
 	}
 	n.dp = datapath.NewDataplane(stack.NewSwitch(sw), clock)
 	n.dp.Self, n.dp.OwnStack = n.memory.Name, n.cfg.Rootless
@@ -211,8 +211,8 @@ func (n *node) openData() error {
 	return nil
 }
 
-// openHost makes the TAP and the bridge. The TAP comes first: holding it, no
-// other daemon has this bridge.
+// openBridge creates the TAP device and the bridge. The TAP comes first: only one process can hold it, so it locks the bridge against other
+// daemons.
 func (n *node) openHost() (err error) {
 	if n.cfg.Rootless {
 		return n.openUserHost()
@@ -247,7 +247,7 @@ func (n *node) openHost() (err error) {
 	return names.OpenService(n.bridge, n.cfg.Names, n.hostService())
 }
 
-// hostService is where programs of the host ask for names. Without a bridge they have no way there.
+// hostService returns the name server's address for programs on the host. Without a bridge they cannot reach it.
 func (n *node) hostService() netip.Addr {
 	if n.bridge == nil {
 		return runtime.ServiceAddress()
@@ -255,7 +255,7 @@ func (n *node) hostService() netip.Addr {
 	return links.ServiceAddress(n.bridge.Name())
 }
 
-// openUserHost is openHost without the rights of root.
+// openUserHost creates the wiring and the TCP/IP stack of a daemon without root.
 func (n *node) openUserHost() error {
 	cfg := rootless.Config{
 		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: ports.Ident, Log: n.log.With("part", "namespaces"),
@@ -263,7 +263,7 @@ func (n *node) openUserHost() error {
 	if n.cfg.Egress {
 		cfg.Egress = &overlay.EgressConfig{
 			DeniedPorts: []uint16{uint16(n.cfg.Port)},
-			Allow: func(_, _ string, to netip.AddrPort) bool { // what is on the overlay is not to be looked for elsewhere
+			Allow: func(_, _ string, to netip.AddrPort) bool { // overlay addresses must not be dialled outside
 				c := n.cfg.Addresses
 				return !(c.Range.IsValid() && c.Range.Contains(to.Addr())) && !(c.V6.IsValid() && c.V6.Contains(to.Addr()))
 			},
@@ -277,7 +277,7 @@ func (n *node) openUserHost() error {
 	return nil
 }
 
-// openControl makes the mesh and its connections.
+// openControl creates the control listeners and the mesh.
 func (n *node) openControl() error {
 	if err := n.listenTCP(); err != nil {
 		return err
@@ -318,12 +318,12 @@ func (n *node) meshConfig() peer.Config {
 		cfg.KnownAddresses = n.memory.Mesh.Addresses
 	}
 	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // never fails, crypto/rand
+	_, _ = rand.Read(seed[:]) // crypto/rand never fails
 	cfg.Rand = mathrand.NewChaCha8(seed)
 	return cfg
 }
 
-// openAddresses makes the allocator, if there is a range to allocate from.
+// openAddresses opens the allocator, if a range is configured.
 func (n *node) openAddresses() (err error) {
 	if !n.cfg.Addresses.Range.IsValid() {
 		return nil
@@ -336,7 +336,7 @@ func (n *node) openAddresses() (err error) {
 	return err
 }
 
-// openNames makes the catalogue and the name server, if names are wanted.
+// openNames opens the name catalogue and the name server, if a domain is configured.
 func (n *node) openNames(ctx context.Context) (err error) {
 	if n.cfg.Names.Domain == "" {
 		return nil
@@ -360,7 +360,7 @@ func (n *node) openNames(ctx context.Context) (err error) {
 	return err
 }
 
-// openContainers makes what attaches containers, and what shows the host to them.
+// openContainers opens the parts that attach containers and expose the host to them.
 func (n *node) openContainers() (err error) {
 	var subnets *enginenets.Subnets
 	if n.ipam != nil {
@@ -386,7 +386,7 @@ func (n *node) openContainers() (err error) {
 	return nil
 }
 
-// openPolicy takes over the policy that was there before.
+// openPolicy restores the saved policy and enforces it.
 func (n *node) openPolicy() (err error) {
 	n.policy, err = policies.Open(policies.Host{
 		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostIdent: expose.Ident,
@@ -404,8 +404,8 @@ func (n *node) openPolicy() (err error) {
 	return nil
 }
 
-// run starts every loop and waits for all of them. Those that carry frames start first and end last: work that grows with the number of
-// containers is done while frames flow.
+// run starts all loops and waits for them. The loops that carry frames start first and stop last, so frames flow during work whose duration
+// grows with the number of containers.
 func (n *node) run(ctx context.Context) error {
 	server, err := api.Listen(api.Config{
 		Socket:   filepath.Join(n.cfg.Paths.Run, api.SocketName),
@@ -427,7 +427,7 @@ func (n *node) run(ctx context.Context) error {
 	n.carry(carrying, carriers, workers)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(carrying, cancel) // one of them has failed
+	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
 	err = n.serve(ctx, server)
 	if err == nil && carrying.Err() == nil && !n.resetting.Load() {
 		n.ports.Resign()
@@ -436,7 +436,7 @@ func (n *node) run(ctx context.Context) error {
 	return errors.Join(carriers.Wait(), err)
 }
 
-// carry starts the loops that take frames to and from peers.
+// startTraffic starts the loops that carry frames to and from peers.
 func (n *node) carry(ctx context.Context, g *errgroup.Group, workers []*datapath.Worker) {
 	g.Go(func() error { return unlessDone(ctx, n.transport.Run(ctx, n.mesh.Events)) })
 	g.Go(func() error { return n.mesh.Run(ctx) })
@@ -452,7 +452,7 @@ func (n *node) carry(ctx context.Context, g *errgroup.Group, workers []*datapath
 	g.Go(func() error { return datapath.NewStreamWorker(n.dp, n.noOffloads()).Run(ctx) })
 }
 
-// serve runs all other loops, and answers the API once the containers are taken over.
+// serve runs all other loops. It starts answering the API once existing containers are taken over.
 func (n *node) serve(ctx context.Context, server *api.Server) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, loop := range []func(context.Context) error{tidy, n.watchDisk, n.mesh.WatchTargets, n.policy.Run, n.secrets.Run, n.catalogue.Run} {
@@ -467,7 +467,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 		g.Go(func() error { return n.names.Run(ctx) })
 	}
 	if n.pods != nil {
-		for _, pod := range n.containers.Pods() { // the cluster may not have heard of their addresses yet
+		for _, pod := range n.containers.Pods() { // the cluster may not list their addresses yet
 			n.pods.Remind(pod)
 		}
 		g.Go(func() error { return n.pods.Run(ctx) })
@@ -495,7 +495,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 			g.Go(func() error { return n.presence.Run(ctx) })
 		}
 		n.containers.AwaitNetworks(ctx)
-		resident.GiveBack() // what the start needed
+		resident.GiveBack() // frees the memory used during the start
 		n.ready.Store(true)
 		n.log.Info("running", "name", n.memory.Name, "nickname", n.cfg.Nickname, "port", n.cfg.Port, "instance", n.cfg.Instance)
 		return server.Run(ctx)
@@ -503,7 +503,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 	return g.Wait()
 }
 
-// follow starts the loops that look after containers' interfaces.
+// watchInterfaces starts the loops that maintain containers' interfaces.
 func (n *node) follow(ctx context.Context, g *errgroup.Group) {
 	for _, loop := range []func(context.Context) error{n.ports.Run, n.containers.CleanUp, n.podman.Run} {
 		g.Go(func() error { return loop(ctx) })
@@ -517,14 +517,14 @@ func (n *node) follow(ctx context.Context, g *errgroup.Group) {
 	}
 }
 
-// allowLongFrames has workers that are made afterwards send them.
+// allowLongFrames enables frames above 64 KB if the wiring supports them. It must be called before the workers are created.
 func (n *node) allowLongFrames() {
 	if _, ok := n.host.(datapath.LongTaker); ok {
 		n.dp.Long = datapath.NewLongFrames()
 	}
 }
 
-// takeOver has again what an earlier run of the daemon had.
+// takeOver restores the addresses, services, exposure and names of the previous run. Failures are logged.
 func (n *node) takeOver(ctx context.Context) {
 	if err := n.containers.Adopt(ctx, expose.Ident); err != nil {
 		n.log.Warn("not every address could be taken over", "err", err)
@@ -540,7 +540,7 @@ func (n *node) takeOver(ctx context.Context) {
 	}
 }
 
-// noOffloads tells that what local ports get must be frames without offloads.
+// noOffloads reports whether frames for local ports must be segmented and checksummed first.
 func (n *node) noOffloads() bool { return n.tap != nil && !n.tap.Offloads() }
 
 func (n *node) tapQueues() []datapath.TapQueue {
@@ -551,7 +551,7 @@ func (n *node) tapQueues() []datapath.TapQueue {
 	return all
 }
 
-// ended judges the end of a loop: a reset takes the TAP away on purpose.
+// loopError adds a loop's name to its error. It ignores errors during a reset, which removes the TAP on purpose.
 func (n *node) ended(what string, err error) error {
 	if err == nil || n.resetting.Load() {
 		return nil
@@ -566,7 +566,7 @@ func unlessDone(ctx context.Context, err error) error {
 	return err
 }
 
-// close gives back what open took, as far as it got.
+// close releases what open acquired, also after open has failed.
 func (n *node) close() {
 	if n.sessions != nil {
 		n.sessions.Machine.Close()

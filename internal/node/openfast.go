@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// openFast makes the kernel path, if it may be and can be.
+// openFast sets up the kernel path. If that is disabled or unsupported, it records the reason and returns nil.
 func (n *node) openFast() error {
 	f := &paths.Fastdp{
 		DP: n.dp, Store: n.store, Log: n.log.With("part", paths.OverlayFast), Self: n.memory.Name,
@@ -71,7 +71,7 @@ func (n *node) openFast() error {
 	})
 }
 
-// openWireGuard makes the kernel's WireGuard device, or says why there is none.
+// openWireGuard creates the kernel's WireGuard device, or returns the reason why there is none.
 func (n *node) openWireGuard() (device *netlink.WireGuard, why string) {
 	switch {
 	case !n.sessions.Sealed():

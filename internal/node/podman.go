@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/runtime/networks"
 )
 
-// openPodman takes up the networks that Podman has.
+// openPodman restores the records of Podman's networks.
 func (n *node) openPodman() (err error) {
 	log := n.log.With("part", "networks")
 	n.podman, err = podmannets.Open(podmannets.Config{

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// openPods follows the network policies of a cluster. Where there is none, those that an earlier daemon followed go.
+// openPods sets up the enforcement of Kubernetes network policies. Outside a cluster it removes the rules of an earlier daemon.
 func (n *node) openPods() (err error) {
 	if n.bridge == nil {
 		return nil
@@ -33,7 +33,7 @@ func (n *node) openPods() (err error) {
 	return nil
 }
 
-// awaitPods is api.Pods, with or without a cluster.
+// awaitPods implements api.Pods. Its Loop is nil outside a cluster.
 type awaitPods struct{ *podpolicies.Loop }
 
 func (a awaitPods) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
@@ -43,7 +43,7 @@ func (a awaitPods) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 	return a.Loop.AwaitPod(ctx, pod)
 }
 
-// bothPolicies is api.Policies with what network policies say beside the policy of the network.
+// bothPolicies implements api.Policies. It combines weave's policy with Kubernetes network policies.
 type bothPolicies struct {
 	*policies.Loop
 	pods *podpolicies.Loop
@@ -59,7 +59,7 @@ func (b bothPolicies) PolicyStatus(ctx context.Context) (api.PolicyStatus, error
 	return s, err
 }
 
-// TestPolicy implements api.Policies. Pods may be called NAMESPACE/NAME.
+// TestPolicy implements api.Policies. It also accepts pods as NAMESPACE/NAME.
 func (b bothPolicies) TestPolicy(ctx context.Context, from, to, service string) (api.PolicyVerdict, error) {
 	ends := [2]string{b.address(from, to), b.address(to, from)}
 	v, err := b.Loop.TestPolicy(ctx, ends[0], ends[1], service)
@@ -73,7 +73,7 @@ func (b bothPolicies) TestPolicy(ctx context.Context, from, to, service string) 
 			return v, api.BadRequest(err.Error())
 		}
 	}
-	src, _ := netip.ParseAddr(v.From.Address) // as it was written a moment ago
+	src, _ := netip.ParseAddr(v.From.Address) // valid: formatted by TestPolicy above
 	dst, _ := netip.ParseAddr(v.To.Address)
 	for _, said := range b.pods.Explain(src, dst, proto, port) {
 		one := api.PodVerdict{Direction: said.Direction.String(), Pod: said.Pod.String(), Allowed: said.Allowed}
@@ -86,7 +86,7 @@ func (b bothPolicies) TestPolicy(ctx context.Context, from, to, service string) 
 	return v, nil
 }
 
-// address is what a pod has of the other end's family, if that is clear; other names stay as they are.
+// address resolves NAMESPACE/NAME to an address of the pod, preferably in the family of other. It returns other names unchanged.
 func (b bothPolicies) address(text, other string) string {
 	of := func(text string) []netip.Addr {
 		space, name, is := strings.Cut(text, "/")

@@ -18,7 +18,7 @@ var (
 	descSpoofed = prometheus.NewDesc("weave_spoofed_total", "Frames of containers dropped because they had addresses of others.", nil, nil)
 )
 
-// policyMetrics shows the policy to Prometheus.
+// policyMetrics is the Prometheus collector for policies.
 type policyMetrics struct{ n *node }
 
 // Describe implements prometheus.Collector.
@@ -28,7 +28,7 @@ func (m policyMetrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. Counters are as the loop read them last.
+// Collect implements prometheus.Collector. It reports the counters as the policy loop last read them.
 func (m policyMetrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descSpoofed, prometheus.CounterValue, float64(m.n.spoofed()))
 	if m.n.pods != nil {
@@ -39,7 +39,7 @@ func (m policyMetrics) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	ch <- prometheus.MustNewConstMetric(descPolicyVersion, prometheus.GaugeValue, float64(s.Version))
-	seen := map[string]bool{} // two rules may have the same text, and one counter
+	seen := map[string]bool{} // rules with the same text share a counter
 	show := func(text string, packets, bytes uint64) {
 		if !seen[text] {
 			seen[text] = true
@@ -55,7 +55,7 @@ func (m policyMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// collectPods shows how much network policies allow and deny; weave policy status has each rule.
+// collectPods reports the totals that network policies allowed and denied. `weave policy status` has the counts per rule.
 func collectPods(ch chan<- prometheus.Metric, s api.PodPolicyStatus) {
 	for _, direction := range netlink.PodPolicies {
 		count := map[bool]uint64{}
@@ -69,7 +69,7 @@ func collectPods(ch chan<- prometheus.Metric, s api.PodPolicyStatus) {
 	}
 }
 
-// spoofed counts frames of containers that called themselves something else.
+// spoofed returns the number of containers' frames that were dropped for a forged source address.
 func (n *node) spoofed() uint64 {
 	count := n.dp.Counters.Drops[datapath.DropSpoofed].N.Load()
 	if n.bridge != nil {

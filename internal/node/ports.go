@@ -14,14 +14,14 @@ import (
 	"weave.example/weave/tun"
 )
 
-// wiring is what makes containers' interfaces: bridge and veths (netlink.Host), or without root TAPs (rootless.Wiring).
+// wiring creates containers' interfaces: veth pairs on a bridge (netlink.Host), or TAP devices without root (rootless.Wiring).
 type wiring interface {
 	ports.Wiring
-	// Reset removes everything of ours.
+	// Reset removes all of weave's interfaces and rules.
 	Reset() error
 }
 
-// openPorts finds the interfaces that containers have from an earlier daemon.
+// openPorts opens the registry of containers' interfaces, with those that an earlier daemon recorded.
 func (n *node) openPorts(ctx context.Context) (err error) {
 	cfg := ports.Config{
 		Common: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(), Guard: !n.cfg.AllowSpoof, Names: n.cfg.Names.ServesContainers(),
@@ -43,7 +43,7 @@ func (n *node) openPorts(ctx context.Context) (err error) {
 	return nil
 }
 
-// serveSegment answers for names in a segment's network namespace.
+// serveSegment runs a name server in a segment's network namespace.
 func (n *node) serveSegment(ctx context.Context, number uint16, segment *netlink.Host) error {
 	if n.names == nil {
 		return nil
@@ -51,7 +51,7 @@ func (n *node) serveSegment(ctx context.Context, number uint16, segment *netlink
 	return n.names.ServeSegment(ctx, number, segment)
 }
 
-// userSegments makes segments without root. They end with the daemon.
+// userSegments creates segments without root. They do not outlive the daemon.
 type userSegments struct{ *node }
 
 // Left implements ports.Opener.
@@ -74,7 +74,7 @@ func (n userSegments) Open(number uint16) (ports.Segment, error) {
 	})
 }
 
-// attachSegment is Attach for a network with a number. Addresses are the caller's to choose.
+// attachSegment implements Attach for a numbered network. The caller must choose the addresses.
 func (n *node) attachSegment(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
 	target, ident, err := n.containers.Running(ctx, req.Target)
 	if err != nil {
@@ -94,7 +94,7 @@ func (n *node) attachSegment(ctx context.Context, req api.AttachRequest) (api.At
 	return api.AttachReply{Addresses: a.Addresses, Warnings: warnings}, nil
 }
 
-// detachSegment removes the interface that a namespace has in a network with a number.
+// detachSegment removes a namespace's interface in a numbered network.
 func (n *node) detachSegment(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
 	target, _, err := n.containers.Running(ctx, req.Target)
 	if err != nil {

@@ -11,8 +11,7 @@ import (
 	"weave.example/weave/tun"
 )
 
-// Report makes what `weave status` and `weave report` show, from the published
-// view: it waits for nobody.
+// Report returns the data for `weave status` and `weave report`. It reads published snapshots and waits for no loop.
 func (n *node) Report() api.Report {
 	r := api.Report{Ready: n.ready.Load(), Version: api.Version}
 	v := n.mesh.View.Load()
@@ -112,11 +111,10 @@ func (n *node) meshReport(v *peer.View) api.Mesh {
 	return m
 }
 
-// paths is what the session loop showed last.
+// paths returns the session loop's latest report.
 func (n *node) paths() paths.PathReports { return n.sessions.Reports.Read() }
 
-// maxBroadcastRoutes peers have their broadcast routes shown; each costs a tree
-// of shortest paths.
+// maxBroadcastRoutes is the largest number of peers for which broadcast routes are reported. Each needs a shortest-path tree.
 const maxBroadcastRoutes = 128
 
 func peerReport(p *peer.PeerView, nicks map[peer.Name]string) api.Peer {
@@ -189,7 +187,7 @@ func (n *node) captureStats() map[string]int {
 	return stats
 }
 
-// tapStats sums the counts of all TAPs.
+// tapStats returns the sum of all TAP devices' counters.
 func (n *node) tapStats() tun.Stats {
 	if n.tap != nil {
 		return n.tap.Stats()
@@ -197,7 +195,7 @@ func (n *node) tapStats() tun.Stats {
 	return n.rootless.Stats()
 }
 
-// macs lists what the switch has learnt, with the peer each address is behind.
+// macs lists the switch's MAC table, with the peer for each address.
 func (n *node) macs(v *peer.View) []api.MAC {
 	names := map[peer.Name]string{}
 	for _, p := range v.Peers {

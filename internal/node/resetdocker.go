@@ -17,11 +17,11 @@ import (
 type KeptNetwork struct {
 	Name       string
 	Containers []string
-	NeedsUs    bool // weave is its driver
+	NeedsUs    bool // weave is the network's driver
 }
 
-// ResetDocker removes the networks of weave's drivers from Docker, and the docker_gwbridge that weave made. It ends a stand-in.
-// It does nothing while another daemon is the driver: the networks are that daemon's.
+// ResetDocker removes the networks of weave's drivers from Docker, and docker_gwbridge if weave created it. It stops a running StandIn. It
+// does nothing while another daemon serves as the driver, because the networks belong to that daemon.
 func ResetDocker(ctx context.Context, note config.DockerNote) (kept []KeptNetwork, err error) {
 	engine, err := docker.Open(config.EngineDocker, note.Endpoint)
 	if err != nil {
@@ -75,7 +75,7 @@ func removeNetworks(ctx context.Context, engine *docker.Engine, drivers []string
 	return kept, errors.Join(errs...)
 }
 
-// isOurGateway reports whether n is a docker_gwbridge that weave made. One with another subnet may be an administrator's.
+// isOurGateway reports whether n is a docker_gwbridge that weave created. One with another subnet may be an administrator's.
 func isOurGateway(n runtime.Network) bool {
 	return n.Name == "docker_gwbridge" && len(n.Subnets) == 1 && n.Subnets[0].Prefix == enginenets.Gateway
 }

@@ -12,10 +12,11 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// leftInterval is between looks whether Docker still has networks of ours.
+// standInInterval is how often StandIn checks whether Docker still has weave networks.
 const leftInterval = 10 * time.Second
 
-// StandIn answers Docker about networks of ours while no daemon runs, until ctx ends, one runs, or Docker has none of them any more.
+// StandIn serves as Docker's network driver while no daemon runs. It returns when ctx ends, a daemon starts, or Docker has no weave
+// networks left.
 func StandIn(ctx context.Context, cfg config.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -30,7 +31,7 @@ func StandIn(ctx context.Context, cfg config.Config) error {
 	return plugin.StandIn(ctx, cfg.Log, sockets...)
 }
 
-// listenAsDriver opens all sockets of the driver, or none. A stand-in that has them ends.
+// listenAsDriver opens all of the driver's sockets, or none. A StandIn that holds them exits.
 func listenAsDriver(cfg config.PluginConfig) ([]net.Listener, error) {
 	var sockets []net.Listener
 	for _, path := range cfg.Sockets {
@@ -46,7 +47,7 @@ func listenAsDriver(cfg config.PluginConfig) ([]net.Listener, error) {
 	return sockets, nil
 }
 
-// awaitNone returns when Docker says that it has no network of our drivers.
+// awaitNoNetworks returns when Docker has no network of weave's drivers, or when ctx ends.
 func awaitNone(ctx context.Context, cfg config.Config) {
 	engine, err := docker.Open(config.EngineDocker, cfg.Engines.Docker)
 	if err != nil {

@@ -12,24 +12,22 @@ import (
 
 const (
 	tidyInterval = 2 * time.Second
-	// Bytes allocated that are worth it: in one interval, as soon as that burst is over, which is when no more than tidyQuiet were in another;
-	// and since the last time at the latest. What an idle daemon makes in a minute is less: to collect it would cost more than all else that it does.
+	// Thresholds in allocated bytes. An interval with more than tidyBurst starts a burst, and one with less than tidyQuiet ends it. Memory
+	// is released after a burst, or after tidyAtLatest if more than tidyGarbage has accumulated. An idle daemon allocates less in a minute;
+	// collecting that would cost more than all its other work.
 	tidyBurst    = 128 << 10
 	tidyQuiet    = 64 << 10
 	tidyGarbage  = 512 << 10
 	tidyAtLatest = 10 * time.Second
-	tidyAgain    = 20 * time.Second // after the last time: what a burst leads to may take so long, and what it needed of the program is in memory until then
+	tidyAgain    = 20 * time.Second // until a second release, for the work and code pages that follow a burst
 
-	// gcPercent is how much garbage there may be for each byte in use. Nearly all
-	// of these bytes are buffers of the data plane, which make no garbage and cost
-	// the collector nothing: by Go's default of 100 as many again would be touched
-	// before it ran. With fewer than 1 MB of garbage it never runs by itself.
+	// gcPercent is the GOGC setting. Most of the live heap is data plane buffers, which produce no garbage and are free to scan. Go's
+	// default of 100 would touch as much memory again before a collection. The collector never starts by itself below 1 MB of garbage.
 	gcPercent = 15
 )
 
-// tidy gives memory back to the system after a time of many allocations: a join,
-// a partition, a status. The data plane makes no garbage, so that by itself the
-// collector might not run for hours.
+// tidy returns memory to the system after bursts of allocation, such as a join, a partition or a status request. The data plane produces no
+// garbage, so the collector might otherwise not run for hours.
 func tidy(ctx context.Context) error {
 	t := tidier{sample: []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}}
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
@@ -39,13 +37,13 @@ func tidy(ctx context.Context) error {
 	return nil
 }
 
-// tidier remembers for tidy.
+// tidier holds the state of tidy between intervals.
 type tidier struct {
 	sample       []runtimemetrics.Sample
-	seen, tidied uint64 // bytes ever allocated, at the last look and when it last did something
+	seen, tidied uint64 // total bytes allocated at the last check and at the last release
 	waited       time.Duration
-	burst        bool // since then
-	once         bool // it is to be done once more, when all has settled
+	burst        bool // there was a burst since the last release
+	once         bool // a second release is pending
 }
 
 func (t *tidier) look() {

@@ -7,10 +7,10 @@ import (
 	"weave.example/weave/internal/ticker"
 )
 
-// diskInterval is how often the log hears how the disk is.
+// diskInterval is how often watchDisk checks the store.
 const diskInterval = 5 * time.Second
 
-// watchDisk logs when changes of the state can no longer be saved, and when they can again.
+// watchDisk logs when the state can no longer be saved, and when saving works again.
 func (n *node) watchDisk(ctx context.Context) error {
 	failing := false
 	for range ticker.Every(ctx, diskInterval) {

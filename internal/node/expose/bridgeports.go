@@ -9,8 +9,8 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
-// bridgePorts forwards ports where there is a bridge. The kernel does it, but not from or to loopback addresses:
-// there this process listens, or connects. That also keeps other programs from listening at a port that is forwarded.
+// bridgePorts forwards ports on a host with a bridge. The kernel cannot forward from or to loopback addresses, so this process relays
+// those. Its listeners also keep other programs from binding a forwarded port.
 type bridgePorts struct {
 	kernel  forwarder
 	relay   *overlay.Relay
@@ -31,13 +31,13 @@ func (b *bridgePorts) Forward(list []runtime.Forwarding) error {
 	return errors.Join(b.kernel.Forward(forwarded), b.carried.Forward(carried))
 }
 
-// Close ends what this process carries; the kernel goes on.
+// Close stops the relayed ports. The kernel's forwarding stays.
 func (b *bridgePorts) Close() { b.relay.Close() }
 
-// splitLoopback tells what the kernel forwards from what it does not. A port of all addresses is both.
+// splitLoopback separates the ports that the kernel forwards from those that this process relays. A wildcard port is in both lists.
 func splitLoopback(list []runtime.Forwarding) (forwarded, carried []runtime.Forwarding) {
 	forwarded, carried = make([]runtime.Forwarding, 0, len(list)), make([]runtime.Forwarding, 0, len(list))
-	both := map[carriedKey][]netip.AddrPort{} // targets of both families: who connects to localhost may take either
+	both := map[carriedKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
 	for _, f := range list {
 		if f.At.Addr().IsUnspecified() {
 			both[portKey(f)] = append(both[portKey(f)], f.Targets...)

@@ -1,14 +1,12 @@
-// Package expose has this host take part in its own network, and forwards ports in and out of it.
+// Package expose puts the host on its own network and forwards ports into and out of that network.
 //
-// The nouns:
+//   - Exposure makes the host an endpoint. It manages the host's addresses, on the bridge or without root in a user-space stack (package
+//     rootless), its names, and its programs' access to containers (proxy, dial, ping).
+//   - Services forwards ports of the host to containers, and ports of its exposed addresses to outside targets. It resolves and probes
+//     the targets every few seconds. The kernel forwards where it can; this process relays the rest.
 //
-//   - Exposure is the host as one more endpoint: its addresses on the bridge, or in the stack that stands for it without root (package
-//     rootless), its names, and the way of its programs to containers (proxy, dial, ping).
-//   - Services forward ports of the host to containers, and ports of its exposed addresses elsewhere. Their targets are
-//     looked up and tried every few seconds. A forwarder does the work: the kernel, or this process where the kernel cannot.
+// The state survives a reboot. Restore must be called before Run. All methods are safe for concurrent use. Lock order: a change of Services
+// may wait for the Exposure's lock, but Exposure never waits for Services while it holds its own.
 //
-// What was exposed outlives restarts, of the machine too: Restore comes before Run. Everything may be called concurrently. A change of the
-// services may wait for a change of the exposure; the exposure never waits for the services during its turn.
-//
-// What does not belong here: containers (package containers), and who may talk to whom (policies).
+// Containers belong to package containers, and filtering to package policies.
 package expose

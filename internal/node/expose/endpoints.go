@@ -5,10 +5,10 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// Count implements policies.Endpoints: how many there are, the host itself apart.
+// Count implements policies.Endpoints. It does not count the host itself.
 func (e *Exposure) Count() int { return e.Containers.Count() }
 
-// Endpoints implements policies.Endpoints: what this host has on the network, itself too.
+// Endpoints implements policies.Endpoints. It includes the host if that is exposed.
 func (e *Exposure) Endpoints() []policy.Endpoint {
 	out := e.Containers.Endpoints()
 	if len(e.Exposed()) > 0 {

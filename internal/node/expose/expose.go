@@ -26,30 +26,28 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
-// Ident is what addresses of the host are held under.
+// Ident is the owner ID of the host's own addresses.
 const Ident = "weave:expose"
 
-// keyExpose is where the state file has what is exposed.
+// keyExpose is the state file's key for exposed.
 const keyExpose = "expose"
 
-// exposed is what the host has on the overlay, and shows of it. It outlives
-// restarts, of the machine too.
+// exposed is the host's desired state on the overlay. It is saved as JSON and survives a reboot.
 type exposed struct {
 	Places allocator.Places
-	Plain  []netip.Prefix // those of Places that are not masqueraded
-	Shown  []netip.Prefix // what the bridge may have of ours
+	Plain  []netip.Prefix // the addresses in Places that are not masqueraded
+	Shown  []netip.Prefix // addresses that weave may have put on the bridge
 	Named  []named
-	Proxy  string // where programs of the host connect by SOCKS5 and HTTP, ip:port; "" = nowhere
+	Proxy  string // IP:port of the SOCKS5 and HTTP proxy; "" if there is none
 }
 
-// named is a name of the host for one of its addresses: containers of other subnets
-// might not reach it there.
+// named binds a name of the host to one of its addresses, which containers in other subnets may be unable to reach.
 type named struct {
 	Name string
 	At   netip.Prefix
 }
 
-// readdress notes that a place has another address now, with all that was said of the one before.
+// readdress replaces the address of place i, also in Plain and Named.
 func (x *exposed) readdress(i int, got netip.Prefix) {
 	was := x.Places[i].Got
 	x.Places[i].Got = got
@@ -65,33 +63,33 @@ func (x *exposed) readdress(i int, got netip.Prefix) {
 	}
 }
 
-// Exposure is the host on the network: its addresses there, its names, and its programs' way to containers.
-// One change runs at a time. A change may wait for the other peers, and others for it.
+// Exposure manages the host's addresses and names on the network, and its programs' access to containers. Changes run one at a time. A
+// change may wait for other peers, and blocks other changes meanwhile.
 type Exposure struct {
 	Host
 	Services *Services
 
-	turn  *semaphore.Weighted // guards what and proxy
+	turn  *semaphore.Weighted // guards state and proxy
 	what  exposed
 	proxy *overlay.Proxy
 
-	addresses atomic.Pointer[[]netip.Prefix] // that the host has on the network, for whoever must not wait
+	addresses atomic.Pointer[[]netip.Prefix] // the host's addresses, for readers that must not block
 }
 
-// Host is what the exposure has of its host.
+// Host holds the dependencies of an Exposure.
 type Host struct {
 	Cfg        config.Config
 	Store      *store.Store
-	Bridge     *netlink.Host // has the host's addresses; nil: Presence has them
+	Bridge     *netlink.Host // carries the host's addresses; if nil, Presence does
 	Presence   *rootless.Presence
-	Wiring     *rootless.Wiring // of that case
+	Wiring     *rootless.Wiring // nil with a bridge
 	Containers *containers.Containers
-	Addresses  *allocator.Loop // nil: addresses are not allocated
-	Names      *names.Loop     // nil: names are not served
+	Addresses  *allocator.Loop // nil if addresses are not allocated
+	Names      *names.Loop     // nil if names are not served
 	Log        *slog.Logger
 }
 
-// New shows nothing of the host yet: Restore has what an earlier daemon showed.
+// New returns an Exposure with nothing exposed. Call Restore to load the saved state.
 func New(host Host) *Exposure {
 	e := &Exposure{Host: host, turn: semaphore.NewWeighted(1)}
 	e.Services = newServices(e)
@@ -108,7 +106,7 @@ func (e *Exposure) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// change waits for the turn to change something; the caller calls done.
+// lock waits until no other change runs, or ctx ends. The caller must call done.
 func (e *Exposure) change(ctx context.Context) (done func(), err error) {
 	if err := e.turn.Acquire(ctx, 1); err != nil {
 		return nil, err
@@ -116,7 +114,7 @@ func (e *Exposure) change(ctx context.Context) (done func(), err error) {
 	return func() { e.turn.Release(1) }, nil
 }
 
-// Expose implements api.Exposer. Ports need an address; without them it goes again, if it is new.
+// Expose implements api.Exposer. If publishing the ports fails, it removes the addresses that this call added.
 func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
 	if err := e.Names.Check(req.Names); err != nil {
 		return api.AttachReply{}, err
@@ -138,7 +136,7 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.Attac
 	return api.AttachReply{}, err
 }
 
-// exposeAddresses gives the host addresses, and names.
+// exposeAddresses adds addresses and names to the host. It rolls back on failure.
 func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
 	done, err := e.change(ctx)
 	if err != nil {
@@ -204,7 +202,7 @@ func (e *Exposure) Hide(ctx context.Context, req api.ExposeRequest) (api.AttachR
 	return reply, err
 }
 
-// hide takes those of a list away that are exposed.
+// hide removes those addresses in list that are exposed.
 func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachReply, error) {
 	done, err := e.change(ctx)
 	if err != nil {
@@ -238,9 +236,8 @@ func (e *Exposure) saveExposed(what exposed) error {
 	return e.Store.Update([]store.Save{{Key: keyExpose, Value: text}})
 }
 
-// show makes the kernel, or our own stack, and the catalogue have what is
-// exposed; it is saved before, so that a crash leaves nothing that nobody knows
-// of. The caller has its turn.
+// apply makes the bridge or the user-space stack, and the name catalogue, match e.state. It saves the state first, so a crash leaves no
+// unrecorded address. The caller holds the lock.
 func (e *Exposure) show(ctx context.Context) (warnings []string, err error) {
 	all := e.Cfg.Addresses.Dual(e.what.Places.Addresses())
 	had := e.what.Shown
@@ -261,7 +258,7 @@ func (e *Exposure) show(ctx context.Context) (warnings []string, err error) {
 	if err := e.saveExposed(e.what); err != nil {
 		return nil, err
 	}
-	e.Services.rouse() // names of imports are at these addresses
+	e.Services.rouse() // imported services' names point to these addresses
 	e.Containers.Ports.Changed(Ident)
 	if err := e.openHostProxy(ctx); err != nil {
 		return nil, err
@@ -282,8 +279,7 @@ func (e *Exposure) nameExposed(ctx context.Context, all []named) error {
 	return nil
 }
 
-// openHostProxy opens the proxy for programs of the host, if it is wanted and not
-// open, and closes it if it is not.
+// openHostProxy starts, moves or stops the proxy for the host's programs, as e.state requires.
 func (e *Exposure) openHostProxy(ctx context.Context) error {
 	if e.proxy != nil && (e.what.Proxy == "" || e.proxy.Addr().String() != e.what.Proxy) {
 		err := e.proxy.Close()
@@ -323,10 +319,10 @@ func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
 	return at, e.saveExposed(e.what)
 }
 
-// errOnNetwork answers what only hosts without a bridge need.
+// errOnNetwork refuses the proxy on a host with a bridge, which does not need it.
 var errOnNetwork = api.BadRequest("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
 
-// lookup finds the addresses of a name in our catalogue, for programs of the host.
+// lookup resolves an address, or a name in the network's catalogue to IPv4 addresses, for the host's programs.
 func (e *Exposure) lookup(_ context.Context, name string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(name); err == nil {
 		return []netip.Addr{a}, nil
@@ -351,11 +347,11 @@ func (e *Exposure) Lookup(ctx context.Context, name string) ([]netip.Addr, bool)
 	if e.Presence == nil {
 		return nil, false
 	}
-	addrs, _ := e.lookup(ctx, name) // none is an answer too
+	addrs, _ := e.lookup(ctx, name) // an empty list is a valid answer
 	return addrs, true
 }
 
-// Shown is the first line of weave ps: a bridge has one also while nothing is exposed.
+// Shown returns the host's line of `weave ps`. With a bridge there is one even if nothing is exposed.
 func (e *Exposure) Shown() []api.Container {
 	if e.Bridge != nil {
 		mac, addresses, ok := e.Bridge.Exposed()
@@ -371,10 +367,10 @@ func (e *Exposure) Shown() []api.Container {
 	return []api.Container{{ID: Ident, MAC: e.Presence.MAC(), Addresses: addresses}}
 }
 
-// readdressPatience bounds how long one change of address may take.
+// readdressTimeout bounds one change of address.
 const readdressPatience = 30 * time.Second
 
-// Readdress gives a holder that runs another address: a container, or the host itself.
+// Readdress gives a running container, or the host itself, a new address after a conflict.
 func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
 	ctx, cancel := context.WithTimeout(ctx, readdressPatience)
 	defer cancel()
@@ -390,7 +386,7 @@ func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
 	e.Log.Info("a container has another address: an older one elsewhere has the same", "ident", h.Ident, "was", h.CIDR, "is", got)
 }
 
-// readdress is for the host's own address.
+// readdress implements Readdress for an address of the host.
 func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
 	done, err := e.change(ctx)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/internal/node/allocator"
 )
 
-// What was said of an address follows it to the one that takes its place.
+// Names and the masquerade setting follow an address to its replacement.
 func TestReaddress(t *testing.T) {
 	a, b, c := netip.MustParsePrefix("10.2.1.1/24"), netip.MustParsePrefix("10.2.2.1/24"), netip.MustParsePrefix("10.2.1.2/24")
 	x := exposed{

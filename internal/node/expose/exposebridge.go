@@ -13,14 +13,13 @@ import (
 )
 
 const (
-	// watchAgain is the pause before rules are watched anew.
+	// watchRetry is the delay before watching the rules again after an error.
 	watchAgain = time.Minute
-	// recallPatience bounds what a start waits for the network's agreement.
+	// claimTimeout bounds the wait for other peers when saved addresses are claimed at the start.
 	recallPatience = 5 * time.Second
 )
 
-// Restore takes over what was exposed before, and makes the rules that
-// keep containers of the bridge together.
+// Restore loads and applies the saved exposure. It also installs the rules that let the bridge's containers reach each other.
 func (e *Exposure) Restore(ctx context.Context) error {
 	done, err := e.change(ctx)
 	if err != nil {
@@ -46,8 +45,8 @@ func (e *Exposure) Restore(ctx context.Context) error {
 	return errors.Join(claimErr, err)
 }
 
-// claimExposed makes the allocator know what was exposed before. What cannot be
-// claimed for now stays exposed, and is said.
+// claimExposed claims the saved addresses from the allocator. An address that cannot be claimed now stays exposed and is reported in the
+// error.
 func (e *Exposure) claimExposed(ctx context.Context, what *exposed) error {
 	ctx, cancel := context.WithTimeout(ctx, recallPatience)
 	defer cancel()
@@ -66,7 +65,7 @@ func (e *Exposure) claimExposed(ctx context.Context, what *exposed) error {
 	return errors.Join(errs...)
 }
 
-// showBridge is show where there is a bridge. had is what it was given before.
+// applyBridge sets the bridge's addresses and rules. had lists the addresses that were set before.
 func (e *Exposure) showBridge(list, plain, had []netip.Prefix) ([]string, error) {
 	var want []runtime.Exposure
 	for _, p := range list {
@@ -77,7 +76,7 @@ func (e *Exposure) showBridge(list, plain, had []netip.Prefix) ([]string, error)
 	return e.Bridge.Expose(want, had)
 }
 
-// watchRules keeps the rules of the host where the kernel tells of changes.
+// watchRules restores the host's rules whenever the kernel reports a change, until ctx ends.
 func (e *Exposure) watchRules(ctx context.Context) error {
 	for {
 		err := e.Bridge.WatchRules(ctx)

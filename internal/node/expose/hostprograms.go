@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	pingSize     = 56 // that of ping(8), bytes
+	pingSize     = 56 // payload in bytes, as in ping(8)
 	dialPatience = 10 * time.Second
 )
 
-// destination is a place to connect to, on the network or outside.
+// destination is an address to connect to, on the overlay or outside it.
 type destination struct {
 	at      netip.AddrPort
 	outside bool
@@ -42,7 +42,7 @@ func (e *Exposure) connect(ctx context.Context, to destination) (net.Conn, error
 	return c, nil
 }
 
-// forPrograms finds the addresses of a host that a program of this one asks for.
+// forPrograms resolves a host name or address for a program on this host. Without a bridge it exposes the host if that is needed.
 func (e *Exposure) forPrograms(ctx context.Context, host string) ([]netip.Addr, error) {
 	if e.Bridge != nil {
 		if err := e.takePart(ctx); err != nil {
@@ -103,8 +103,7 @@ func (e *Exposure) Ping(ctx context.Context, host string) (netip.Addr, time.Dura
 	return addrs[0], reply.RTT, err
 }
 
-// pingByKernel sends one echo request (RFC 792, RFC 4443) and waits for its answer
-// until ctx ends.
+// pingByKernel sends one echo request (RFC 792, RFC 4443) from a raw socket and waits for the reply until ctx ends.
 func pingByKernel(ctx context.Context, to netip.Addr) (time.Duration, error) {
 	network, any, protocol := "ip4:icmp", "0.0.0.0", ipv4.ICMPTypeEchoReply.Protocol()
 	var request, reply icmp.Type = ipv4.ICMPTypeEcho, ipv4.ICMPTypeEchoReply

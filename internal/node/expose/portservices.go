@@ -22,31 +22,31 @@ import (
 )
 
 const (
-	// keyServices is where the state file has the services of this host.
+	// keyServices is the state file's key for savedServices.
 	keyServices = "services"
-	// serviceIdent is what names of imported services are held under.
+	// serviceOwner is the owner ID of the names of imported services.
 	serviceIdent = "weave:service"
-	// serviceInterval is how often targets are looked up and tried.
+	// serviceInterval is how often targets are resolved and probed.
 	serviceInterval = 3 * time.Second
 )
 
-// savedServices is what outlives a restart, of the machine too.
+// savedServices is the state of Services. It is saved as JSON and survives a reboot.
 type savedServices struct {
 	List      []api.PortService
-	Forwarded []runtime.Forwarding `json:"Led"` // what the kernel was told last, so that a start leaves no gap
+	Forwarded []runtime.Forwarding `json:"Led"` // last applied, so that a restart does not interrupt forwarding
 }
 
-// Services forwards ports of the host to containers, and of its exposed
-// addresses to elsewhere. One change, or look at the targets, runs at a time.
+// Services forwards ports of the host to containers (exports), and ports of its exposed addresses to outside targets (imports). Changes and
+// health checks run one at a time.
 type Services struct {
 	host    *Exposure
 	forward forwarder
-	kick    chan struct{} // what is exposed has changed
+	kick    chan struct{} // signals that the exposed addresses have changed
 	shown   atomic.Pointer[[]api.ServiceTarget]
 
 	mu    sync.Mutex
 	saved savedServices
-	named []namedAddress // names that are registered
+	named []namedAddress // registered names
 	health
 }
 
@@ -65,8 +65,7 @@ func newServices(host *Exposure) *Services {
 	return &Services{host: host, forward: forward, kick: make(chan struct{}, 1), health: newHealth(host)}
 }
 
-// Restore reads what was there before. It comes before anything is exposed, so
-// that the rules of services stay meanwhile.
+// Restore loads the saved services. It must be called before Exposure.Restore, so that their rules stay in place.
 func (s *Services) Restore() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,18 +83,17 @@ func (s *Services) Restore() error {
 	if err := s.recallPublished(); err != nil {
 		return err
 	}
-	if s.host.Bridge == nil { // nothing was forwarded while we were away
+	if s.host.Bridge == nil { // forwarding ended with the previous process
 		s.saved.Forwarded = nil
 		return nil
 	}
-	if s.forward.Forward(s.saved.Forwarded) != nil { // such as at an address that is exposed later: the first look tries again
+	if s.forward.Forward(s.saved.Forwarded) != nil { // an address may not be exposed yet; the first refresh retries
 		s.saved.Forwarded = nil
 	}
 	return nil
 }
 
-// recallNamed finds the names that are registered, so that those nobody wants any
-// more can go. It comes after the catalogue has taken its names over.
+// loadNames reads the registered names, so that obsolete ones can be removed. The name catalogue must be restored first.
 func (s *Services) recallNamed() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +104,7 @@ func (s *Services) recallNamed() error {
 	return err
 }
 
-// run looks at the targets now and then, as long as there are services.
+// run refreshes the services periodically until ctx ends.
 func (s *Services) run(ctx context.Context) error {
 	if err := s.recallNamed(); err != nil {
 		return err
@@ -135,7 +133,7 @@ func (s *Services) run(ctx context.Context) error {
 	}
 }
 
-// rouse has the targets looked at soon.
+// wake schedules a refresh.
 func (s *Services) rouse() {
 	queue.Wake(s.kick)
 }
@@ -149,11 +147,11 @@ func (s *Services) look(ctx context.Context) error {
 	return s.settle(ctx, scope{every: true})
 }
 
-// AddService implements api.PortServices. One that is there with the same targets stays.
+// AddService implements api.PortServices. Adding an existing service with the same targets is no error.
 func (s *Services) AddService(ctx context.Context, added api.PortService) ([]string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	added.Port = portOf(added) // of an import: it stays when the targets' change
+	added.Port = portOf(added) // an import keeps its port when its targets' port changes
 	if slices.ContainsFunc(s.saved.List, func(had api.PortService) bool {
 		return had.ServiceID == added.ServiceID && slices.Equal(had.Targets, added.Targets)
 	}) {
@@ -191,7 +189,7 @@ func (s *Services) RemoveService(ctx context.Context, id api.ServiceID) error {
 	return err
 }
 
-// ListServices is what the last look has found.
+// ListServices returns the result of the last refresh.
 func (s *Services) ListServices() []api.ServiceTarget {
 	if shown := s.shown.Load(); shown != nil && len(*shown) > 0 {
 		return *shown
@@ -212,7 +210,8 @@ func (s *Services) SurveyServices(ctx context.Context) (list []api.ServiceTarget
 	return s.ListServices(), warnings
 }
 
-// find also finds an import by its name alone, or its port, and a port of one address by its number, if it is the only one.
+// find returns the index of a service. If the match is unique, it also accepts an import's name or port alone, and a port without its
+// address.
 func (s *Services) find(id api.ServiceID) (int, error) {
 	for _, same := range []func(had api.ServiceID) bool{
 		func(had api.ServiceID) bool { return had == id },
@@ -241,7 +240,7 @@ func (s *Services) find(id api.ServiceID) (int, error) {
 	return 0, api.BadRequest(fmt.Sprintf("there is no service %s here: see 'weave service list'", id))
 }
 
-// refuse tells why a service cannot be added to a list.
+// checkNew returns an error if a service cannot be added to list.
 func (s *Services) refuse(ctx context.Context, list []api.PortService, id api.ServiceID) error {
 	for _, had := range list {
 		switch {
@@ -265,8 +264,7 @@ func (s *Services) refuse(ctx context.Context, list []api.PortService, id api.Se
 	return nil
 }
 
-// change makes list the services. added are those whose targets have to make
-// sense; if they do not, all is as before.
+// change replaces the list of services. It validates the targets of added, and rolls back if that or anything else fails.
 func (s *Services) change(ctx context.Context, list []api.PortService, added ...api.PortService) ([]string, error) {
 	if len(added) > 0 && s.host.Bridge == nil {
 		if err := s.host.takePart(ctx); err != nil {
@@ -298,15 +296,14 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	return nil, err
 }
 
-// judge tells who has just asked for a service why it could lead nowhere, now or
-// at all.
+// checkTargets returns an error if a new service can never reach a target, and warnings if it cannot do so now.
 func (s *Services) judge(added api.PortService) (warnings []string, err error) {
 	exposed := s.host.Exposed()
 	if len(exposed) == 0 {
 		return nil, api.BadRequest("this host has no address on the network, which services need: 'weave expose' first")
 	}
 	shown := s.ListServices()
-	answers := func(text string) bool { // at one of its addresses at least
+	answers := func(text string) bool { // at any of its addresses
 		return slices.ContainsFunc(shown, func(t api.ServiceTarget) bool { return t.Target == text && t.State == stateUp })
 	}
 	warnings = s.shared(added.Name)
@@ -340,10 +337,10 @@ func (s *Services) save() error {
 	return s.host.Store.Update([]store.Save{{Key: keyServices, Value: text}})
 }
 
-// settle surveys the targets in scope, and has all ports and the catalogue agree with the result.
+// reconcile probes the targets in scope, then updates the forwarded ports and registered names.
 func (s *Services) settle(ctx context.Context, sc scope) error {
 	states := s.survey(ctx, s.saved.List, sc)
-	room := 2 * len(s.saved.List) // both families
+	room := 2 * len(s.saved.List) // two families
 	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]runtime.Forwarding, 0, room), make([]namedAddress, 0, room)
 	exposed := s.host.Exposed()
 	for i, service := range s.saved.List {
@@ -355,7 +352,7 @@ func (s *Services) settle(ctx context.Context, sc scope) error {
 	var err error
 	if !slices.EqualFunc(forwarded, s.saved.Forwarded, sameForwarding) {
 		if err = s.forward.Forward(forwarded); err != nil {
-			forwarded = nil // whatever of it is forwarded
+			forwarded = nil // the state is unknown now
 		}
 		s.saved.Forwarded = forwarded
 		err = errors.Join(err, s.save())
@@ -367,7 +364,7 @@ func sameForwarding(a, b runtime.Forwarding) bool {
 	return a.Proto == b.Proto && a.At == b.At && slices.Equal(a.Targets, b.Targets)
 }
 
-// name makes the catalogue have these names of imports and no others.
+// setNames registers exactly these names for imported services.
 func (s *Services) name(ctx context.Context, want []namedAddress) error {
 	if s.host.Names == nil {
 		return nil
@@ -399,7 +396,7 @@ func (s *Services) name(ctx context.Context, want []namedAddress) error {
 	return nil
 }
 
-// Exposed are the host's on the network, of both families.
+// Exposed returns the host's IPv4 and IPv6 addresses on the network. It never blocks.
 func (e *Exposure) Exposed() []netip.Prefix {
 	if list := e.addresses.Load(); list != nil {
 		return *list

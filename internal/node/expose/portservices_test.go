@@ -15,7 +15,7 @@ import (
 func states(list ...string) []targetState {
 	var out []targetState
 	for i := 0; i < len(list); i += 2 {
-		at, _ := netip.ParseAddrPort(list[i]) // "-" is none
+		at, _ := netip.ParseAddrPort(list[i]) // "-" gives the invalid address
 		out = append(out, targetState{text: "t", at: at, state: list[i+1]})
 	}
 	return out
@@ -26,7 +26,7 @@ func TestUsable(t *testing.T) {
 		"[]":                        states("-", "down"),
 		"[10.0.0.1:1]":              states("10.0.0.1:1", "up", "10.0.0.2:1", "down"),
 		"[10.0.0.1:1 10.0.0.2:1]":   states("10.0.0.1:1", "unknown", "10.0.0.2:1", "up", "-", "down"),
-		"[10.0.0.1:1 [fd00::1]:1]":  states("10.0.0.1:1", "down", "[fd00::1]:1", "down"), // a wrong guess cuts nobody off
+		"[10.0.0.1:1 [fd00::1]:1]":  states("10.0.0.1:1", "down", "[fd00::1]:1", "down"), // if all are down, all are used
 		"[10.0.0.10:1 10.0.0.11:1]": states("10.0.0.10:1", "up", "10.0.0.11:1", "up"),
 	} {
 		if got := fmt.Sprint(usable(from)); got != want {
@@ -43,7 +43,7 @@ func textOf(list []namedAddress) string {
 	return fmt.Sprint(out)
 }
 
-// Which ports are forwarded, and which names there are, for what a user asked.
+// A service yields the expected forwarded ports and names.
 func TestWaysOf(t *testing.T) {
 	targets := []netip.AddrPort{netip.MustParseAddrPort("10.32.0.5:80"), netip.MustParseAddrPort("[fd00::5]:80")}
 	exposed := []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12"), netip.MustParsePrefix("fd00::1/108")}
@@ -69,7 +69,7 @@ func TestWaysOf(t *testing.T) {
 	}
 }
 
-// One failure of a target that answered is an accident, two are not; one success is enough to be back.
+// A healthy target is down after two failures, not one, and up again after one success.
 func TestHealth(t *testing.T) {
 	h := newHealth(&Exposure{})
 	at := destination{at: netip.MustParseAddrPort("127.0.0.1:1")} // refused at once
@@ -90,7 +90,7 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// The kernel forwards no loopback addresses: those are carried, for clients of either family.
+// The kernel cannot forward loopback addresses, so they are relayed, for clients of either family.
 func TestSplitLoopback(t *testing.T) {
 	at := netip.MustParseAddrPort
 	four, six := []netip.AddrPort{at("10.32.0.5:80")}, []netip.AddrPort{at("[fd00::5]:80")}
@@ -110,7 +110,7 @@ func TestSplitLoopback(t *testing.T) {
 	}
 }
 
-// Ports that an earlier daemon kept with the exposed addresses are services; a second start adds nothing.
+// Ports that an earlier release saved with the exposed addresses become services. A second start adds nothing.
 func TestRecallPublished(t *testing.T) {
 	st, err := store.Open(filepath.Join(t.TempDir(), "weave.db"))
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// publish makes services of ports that go with the host's last address. Of one port the last word counts; where it listens too, unless
-// both times a single address is given.
+// publish adds services that last until the host's last address is hidden. A port replaces an earlier published one with the same number,
+// unless both name different single addresses.
 func (s *Services) publish(ctx context.Context, ports []api.PortService) ([]string, error) {
 	if len(ports) == 0 {
 		return nil, nil
@@ -39,7 +39,7 @@ func (s *Services) publish(ctx context.Context, ports []api.PortService) ([]stri
 	return s.change(ctx, list, ports...)
 }
 
-// unpublish removes ports, one by one.
+// unpublish removes ports one by one, and stops at the first error.
 func (s *Services) unpublish(ctx context.Context, ports []api.PortService) error {
 	for _, p := range ports {
 		if err := s.RemoveService(ctx, p.ServiceID); err != nil {
@@ -49,7 +49,7 @@ func (s *Services) unpublish(ctx context.Context, ports []api.PortService) error
 	return nil
 }
 
-// withdraw removes all that was published: the host has left the network.
+// withdraw removes all published ports. It is called when the host has no address left.
 func (s *Services) withdraw(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +61,7 @@ func (s *Services) withdraw(ctx context.Context) error {
 	return err
 }
 
-// recallPublished takes over ports of a daemon that kept them with what was exposed.
+// migratePublished imports ports that an earlier release saved under keyExpose.
 func (s *Services) recallPublished() error {
 	text, ok, err := s.host.Store.Get(keyExpose)
 	if err != nil || !ok {
@@ -76,7 +76,7 @@ func (s *Services) recallPublished() error {
 			Port    uint16
 		}
 	}
-	if json.Unmarshal(text, &kept) != nil || len(kept.Publish) == 0 { // what is unreadable, Restore says
+	if json.Unmarshal(text, &kept) != nil || len(kept.Publish) == 0 { // Exposure.Restore reports an unreadable record
 		return nil
 	}
 	for _, p := range kept.Publish {
@@ -94,7 +94,7 @@ func (s *Services) recallPublished() error {
 	return s.save()
 }
 
-// refuseTaken tells that a program of the host has a port, for which the kernel would forward connections past it.
+// checkPortFree returns an error if a program on the host listens on the port. Forwarding in the kernel would take its connections away.
 func refuseTaken(ctx context.Context, id api.ServiceID) error {
 	at := id.Addr
 	if !at.IsValid() {
@@ -111,7 +111,7 @@ func refuseTaken(ctx context.Context, id api.ServiceID) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return api.BadRequest(fmt.Sprintf("port %d is in use: another program of this host listens there", id.Port))
 	}
-	if err != nil { // such as an address that the host does not have yet
+	if err != nil { // for example, the host does not have the address yet
 		return nil
 	}
 	return l.Close()

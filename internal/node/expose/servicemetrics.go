@@ -6,7 +6,7 @@ var descServiceTarget = prometheus.NewDesc("weave_service_target_up",
 	"Whether a target of a service took a connection when it was tried last; where that cannot be told there is no value.",
 	[]string{"kind", "protocol", "service", "target", "address"}, nil)
 
-// Metrics shows the health of services' targets to Prometheus.
+// Metrics is the Prometheus collector for the health of service targets.
 type Metrics struct{ Services *Services }
 
 // Describe implements prometheus.Collector.

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// shared warns that an imported service has a name that others have: who looks it up finds any of them.
+// nameConflicts warns if an imported service's name also belongs to other owners. A lookup then returns any of them.
 func (s *Services) shared(name string) []string {
 	if name == "" || s.host.Names == nil {
 		return nil

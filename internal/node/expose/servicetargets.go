@@ -20,39 +20,39 @@ const (
 	kindExport, kindImport          = "export", "import"
 	stateUp, stateDown, stateUnsure = "up", "down", "unknown"
 
-	tryPatience    = time.Second // for a connection to a target
+	tryPatience    = time.Second // for connecting to a target
 	lookupPatience = 2 * time.Second
-	lookupLasts    = 30 * time.Second // what a name server of the host's said
+	lookupLasts    = 30 * time.Second // how long an answer of the host's resolver is cached
 	lookupsAtOnce  = 16
-	failuresToDown = 2 // in a row, of a target that was up
+	failuresToDown = 2 // consecutive failures before a healthy target is down
 )
 
-// targetState is a target, as the user wrote it, with one address.
+// targetState is one address of a target, with the target as the user wrote it.
 type targetState struct {
 	text  string
-	at    netip.AddrPort // invalid: it has no address now
+	at    netip.AddrPort // invalid if the target has no address now
 	state string
 }
 
-// health is what is known of targets. It belongs to Services.
+// health holds the addresses and probe results of targets. Services.mu guards it.
 type health struct {
 	host   *Exposure
-	failed map[destination]int // failures in a row; absent: never tried
+	failed map[destination]int // consecutive failures; absent if never probed
 	hosts  map[string]hostLookup
-	found  map[targetText][]netip.AddrPort // by the last survey
+	found  map[targetText][]netip.AddrPort // addresses from the last survey
 }
 
-// targetText is a target as the user wrote it. That of an import is looked up outside the network.
+// targetText is a target as the user wrote it. An import's target is resolved outside the overlay.
 type targetText struct {
 	text     string
 	imported bool
 }
 
-// scope says which services a survey looks up and tries anew. Targets that no survey has seen are in every scope.
+// scope selects the services whose targets a survey resolves and probes again. New targets are in every scope.
 type scope struct {
 	every bool              // all services
 	only  []api.PortService // or these
-	quiet bool              // also try published ports with a single target
+	quiet bool              // also probe published ports with a single target
 }
 
 func (sc scope) has(s api.PortService) bool {
@@ -68,13 +68,14 @@ func newHealth(host *Exposure) health {
 	return health{host: host, failed: map[destination]int{}, hosts: map[string]hostLookup{}}
 }
 
-// survey looks up the targets of the services in scope, and tries those of TCP at once. It returns the targets of all services. A published
-// port with a single target is tried only when it is new or the scope says so: no choice depends on it, and some programs take it amiss
-// when somebody connects without a word every few seconds.
+// survey resolves the targets of the services in scope and probes TCP targets concurrently. It returns the targets of all services.
+//
+// A published port with a single target is probed only when it is new or sc.quiet is set. No choice depends on the result, and some
+// programs object to an empty connection every few seconds.
 func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [][]targetState {
 	h.find(ctx, list, sc)
 	out := make([][]targetState, len(list))
-	tries := map[destination]bool{} // whether to try it anew
+	tries := map[destination]bool{} // true if the target is to be probed now
 	for i, s := range list {
 		for _, text := range s.Targets {
 			addrs := h.found[targetText{text, s.Imported()}]
@@ -127,7 +128,7 @@ func (h *health) find(ctx context.Context, list []api.PortService, sc scope) {
 	}
 }
 
-// hasChoice tells that there are several addresses of one family.
+// hasChoice reports whether targets has several addresses of one family.
 func hasChoice(targets []targetState) bool {
 	var four, six int
 	for _, t := range targets {
@@ -141,7 +142,7 @@ func hasChoice(targets []targetState) bool {
 	return max(four, six) > 1
 }
 
-// try connects to those targets for which tries is true, side by side, and notes how that went.
+// probe connects concurrently to the targets that are true in tries, and records the results.
 func (h *health) try(ctx context.Context, tries map[destination]bool) {
 	var mu sync.Mutex
 	up := map[destination]bool{}
@@ -190,8 +191,7 @@ func (h *health) stateOf(to destination) string {
 	return stateUp
 }
 
-// resolve finds the addresses of a target: of an export a container's, or of a
-// name of the network; of an import what the host itself would find.
+// resolve returns the addresses of a target. An export names a container or a name on the overlay; an import uses the host's resolver.
 func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 	host, portText, err := net.SplitHostPort(t.text)
 	port, numErr := strconv.ParseUint(portText, 10, 16)
@@ -207,7 +207,7 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 	default:
 		addrs = h.host.lookupInside(ctx, host)
 		reachable := func(a netip.Addr) bool { return h.host.reachable(h.host.Exposed(), a) }
-		if slices.ContainsFunc(addrs, reachable) { // its addresses in other subnets are of no use here
+		if slices.ContainsFunc(addrs, reachable) { // drop its addresses in subnets that the host is not in
 			addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !reachable(a) })
 		}
 	}
@@ -219,7 +219,7 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 	return slices.Compact(out)
 }
 
-// lookupHosts renews the expired lookups of the host names among imported targets, side by side.
+// lookupHosts concurrently renews the expired lookups of imported targets' host names.
 func (h *health) lookupHosts(ctx context.Context, targets map[targetText]bool) {
 	due := map[string]*hostLookup{}
 	for t := range targets {
@@ -242,8 +242,7 @@ func (h *health) lookupHosts(ctx context.Context, targets map[targetText]bool) {
 	}
 }
 
-// lookupHost asks the host's resolver, and goes on with its last answer when it
-// fails.
+// lookupHost asks the host's resolver. After a temporary failure it keeps the previous answer.
 func lookupHost(ctx context.Context, host string, was hostLookup) hostLookup {
 	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
 	defer cancel()
@@ -260,7 +259,7 @@ func lookupHost(ctx context.Context, host string, was hostLookup) hostLookup {
 	return hostLookup{addrs: addrs, until: time.Now().Add(lookupLasts)}
 }
 
-// lookupInside finds a container's addresses, or those of a name of the network.
+// lookupInside returns the addresses of a container, or else of a name on the overlay.
 func (e *Exposure) lookupInside(ctx context.Context, host string) []netip.Addr {
 	out := e.Containers.AddressesOf(ctx, host)
 	if len(out) > 0 {
@@ -272,8 +271,7 @@ func (e *Exposure) lookupInside(ctx context.Context, host string) []netip.Addr {
 	return out
 }
 
-// usable are the addresses that connections are forwarded to: those that are not down,
-// or all where none is left, since a wrong guess must not cut a service off.
+// usable returns the addresses that are not down. If all are down it returns all, because a wrong probe must not cut a service off.
 func usable(states []targetState) []netip.AddrPort {
 	var up, all []netip.AddrPort
 	for _, t := range states {
@@ -291,8 +289,8 @@ func usable(states []targetState) []netip.AddrPort {
 	return up
 }
 
-// forwardingsOf says which ports are forwarded for a service, and which name it has where. cross tells that a port can have targets of the
-// other family too.
+// forwardingsOf returns the forwarded ports and the name records of a service. If cross is set, a port may have targets of the other
+// address family.
 func forwardingsOf(s api.PortService, targets []netip.AddrPort, exposed []netip.Prefix, cross bool) (forwarded []runtime.Forwarding, named []namedAddress) {
 	at := []netip.Addr{s.Addr}
 	switch {
@@ -317,8 +315,7 @@ func forwardingsOf(s api.PortService, targets []netip.AddrPort, exposed []netip.
 	return forwarded, named
 }
 
-// portOf is the port of a service: an import's is that of its targets unless it
-// has one of its own.
+// portOf returns the port of a service. An import without one uses the port of its first target.
 func portOf(s api.PortService) uint16 {
 	if s.Port != 0 || len(s.Targets) == 0 {
 		return s.Port
@@ -328,7 +325,7 @@ func portOf(s api.PortService) uint16 {
 	return uint16(port)
 }
 
-// atOf is the service as list shows it.
+// atOf formats a service as `weave service list` shows it.
 func atOf(s api.PortService) string {
 	id := s.ServiceID
 	id.Proto, id.Port = "", portOf(s)

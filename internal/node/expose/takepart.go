@@ -11,11 +11,11 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// partPatience bounds how long a program waits for the host's first address on the network.
+// exposeTimeout bounds the wait for the host's first address in ensureExposed.
 const partPatience = 3 * time.Second
 
-// takePart gives the host an address on the network if it has none. With a bridge that is the administrator's to decide, since the
-// host forwards packets from then on.
+// ensureExposed gives the host an address on the network if it has none. With a bridge it returns an error instead: exposing turns on IP
+// forwarding, which is the administrator's decision.
 func (e *Exposure) takePart(ctx context.Context) error {
 	if len(e.Exposed()) > 0 {
 		return nil
@@ -41,19 +41,18 @@ func (e *Exposure) takePart(ctx context.Context) error {
 		return err
 	case <-late.C:
 	}
-	reason := "the other peers have not answered yet" // others are asked while somebody waits
+	reason := "the other peers have not answered yet" // read before cancel: there are reasons only while the request waits
 	if all := e.Addresses.Reasons(Ident); len(all) > 0 {
 		reason = strings.Join(all, "; ")
 	}
 	cancel()
-	if <-done == nil { // at the last moment
+	if <-done == nil { // it succeeded just before the cancellation
 		return nil
 	}
 	return api.BadRequest(none + reason + "; 'weave expose' waits for that")
 }
 
-// answering leaves those of a name's addresses from which answers find back to a host without a bridge, which takes part in the
-// network for that if it must.
+// reachableAddrs returns the addresses whose replies can reach a host without a bridge. It exposes the host if some need that.
 func (e *Exposure) answering(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
 	far := func(a netip.Addr) bool { return !e.reachable(nil, a) }
 	near := slices.DeleteFunc(slices.Clone(addrs), far)
@@ -71,9 +70,9 @@ func (e *Exposure) answering(ctx context.Context, addrs []netip.Addr) ([]netip.A
 	return all, nil
 }
 
-// reachable tells that answers from an address find back to this host with its exposed addresses.
+// reachable reports whether replies from a can reach this host at one of the exposed addresses.
 func (e *Exposure) reachable(exposed []netip.Prefix, a netip.Addr) bool {
-	if e.Wiring != nil && e.Wiring.Has(a) { // it has a route to the host
+	if e.Wiring != nil && e.Wiring.Has(a) { // local containers have a route to the host
 		return true
 	}
 	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Masked().Contains(a) })

@@ -15,15 +15,13 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
-// forwarder forwards ports of the host to others; bridgePorts and carriedPorts do.
+// forwarder forwards ports. It is implemented by bridgePorts and relayedPorts.
 type forwarder interface {
-	// Forward forwards these ports and no others. What is connected stays so unless
-	// its port is forwarded no more.
+	// Forward forwards exactly these ports. Established connections survive unless their port is removed.
 	Forward(list []runtime.Forwarding) error
 }
 
-// carriedPorts forwards ports without the kernel: this process listens, and carries
-// each connection. It belongs to Services.
+// relayedPorts forwards ports in user space: this process listens and relays each connection. Services.mu guards it.
 type carriedPorts struct {
 	listen func(key carriedKey, to overlay.Target) (*overlay.Forward, error)
 	open   map[carriedKey]*carriedPort
@@ -40,18 +38,18 @@ type carriedPort struct {
 	targets atomic.Pointer[[]netip.AddrPort]
 }
 
-// newRelayedPorts forwards ports where there is no bridge.
+// newStackPorts returns the forwarder for a host without a bridge.
 func newRelayedPorts(host *overlay.Host) *carriedPorts {
 	return &carriedPorts{open: map[carriedKey]*carriedPort{}, listen: func(key carriedKey, to overlay.Target) (*overlay.Forward, error) {
 		own := func(p netip.Prefix) bool { return p.Addr() == key.at.Addr() }
-		if slices.ContainsFunc(host.Addresses(), own) { // on the network's side
+		if slices.ContainsFunc(host.Addresses(), own) { // an overlay address
 			return host.Import(key.proto, key.at, to)
 		}
 		return host.Publish(key.proto, key.at, to)
 	}}
 }
 
-// Forward implements forwarder. Of a port that cannot be had for several addresses, the first is said.
+// Forward implements forwarder. If a port fails on several addresses, only the first error is returned.
 func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
 	wanted, said := make(map[carriedKey]bool, len(list)), map[carriedKey]bool{}
 	for _, f := range list {
@@ -87,21 +85,20 @@ func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
 	return errors.Join(errs...)
 }
 
-// lacksIPv6 tells that the host has no IPv6 to listen with, where nobody asked for it.
+// lacksIPv6 reports whether listening failed because the host has no IPv6, on an address that weave adds by default.
 func lacksIPv6(at netip.Addr, err error) bool {
 	return at.Is6() && (at.IsUnspecified() || at.IsLoopback()) && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
 
-// target gives a connection its targets: one by chance, and the others in case
-// that it does not answer, those of the other family last.
+// target returns the targets for one connection in random order, with those of the other address family last.
 func (p *carriedPort) target(context.Context) ([]netip.AddrPort, error) {
-	list := slices.Clone(*p.targets.Load()) // never empty: such a port is closed
+	list := slices.Clone(*p.targets.Load()) // never empty: a port without targets is closed
 	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	slices.SortStableFunc(list, func(a, b netip.AddrPort) int { return cmp.Compare(p.strange(a), p.strange(b)) })
 	return list, nil
 }
 
-// strange is 1 for targets of another family than the port's.
+// otherFamily returns 1 if t is not in the port's address family, else 0.
 func (p *carriedPort) strange(t netip.AddrPort) int {
 	if t.Addr().Is4() == p.at.Is4() {
 		return 0

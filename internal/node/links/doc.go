@@ -1,5 +1,5 @@
-// Package links looks after weave's own interfaces on a host with a bridge: what they are called (Names), that they stay as they should be
-// when others change them (Guard), and with --mtu auto how long packets may be (MTU).
+// Package links maintains weave's own interfaces on a host with a bridge. It chooses their names (Names), repairs changes made by other
+// programs (Guard) and implements --mtu auto (MTU).
 //
-// What does not belong here: interfaces in containers (package containers), and how the kernel is told (runtime/netlink).
+// Interfaces inside containers belong to package ports, and netlink calls to runtime/netlink.
 package links

@@ -19,28 +19,28 @@ import (
 )
 
 const (
-	// settleLinks is the pause between a change of the host's interfaces and the look at them: one command makes several.
+	// settleLinks is the delay between a change of the host's interfaces and the check, since one command causes several changes.
 	settleLinks = 200 * time.Millisecond
-	// lookAtLinks is how often they are looked at although nothing was told: of most sysctls the kernel tells nothing.
+	// linkCheckInterval is how often the interfaces are checked without a notification. The kernel sends none for most sysctls.
 	lookAtLinks = time.Minute
 
-	// More than contestLimit restorations within contestSpan are somebody's doing who will not stop: they get rarer then.
+	// More than contestLimit repairs within contestSpan mean that another program keeps undoing them. Repairs then back off.
 	contestLimit = 5
 	contestSpan  = time.Minute
 	firstRetreat = 5 * time.Second
 	lastRetreat  = 2 * time.Minute
 )
 
-// contest is how often we had to restore the same host lately.
+// contest tracks recent repairs, to detect a conflict with another program.
 type contest struct {
 	times   []time.Time
-	retreat time.Duration // the pause before the next restoration; 0: nobody fights
+	retreat time.Duration // delay before the next repair; 0 without a conflict
 }
 
-// restored notes a restoration and returns the pause before the next.
+// restored records a repair and returns the delay before the next one.
 func (c *contest) restored(now time.Time) time.Duration {
 	c.times = append(c.times, now)
-	for now.Sub(c.times[0]) > contestSpan+2*c.retreat { // while it is rare, fewer fit
+	for now.Sub(c.times[0]) > contestSpan+2*c.retreat { // the window grows with the backoff
 		c.times = c.times[1:]
 	}
 	switch {
@@ -52,7 +52,7 @@ func (c *contest) restored(now time.Time) time.Duration {
 	return c.retreat
 }
 
-// calm notes that nothing had to be restored; it tells whether that ends a fight.
+// calm records a check that needed no repair, and reports whether that ends a conflict.
 func (c *contest) calm(now time.Time) bool {
 	if c.retreat == 0 || now.Sub(c.times[len(c.times)-1]) < contestSpan+c.retreat {
 		return false
@@ -61,7 +61,7 @@ func (c *contest) calm(now time.Time) bool {
 	return true
 }
 
-// Guard restores what others change of our interfaces on the host.
+// Guard repairs weave's interfaces on the host when other programs change them.
 type Guard struct {
 	Bridge *netlink.Host
 	Ports  *ports.Ports
@@ -70,7 +70,7 @@ type Guard struct {
 	interference atomic.Pointer[string]
 }
 
-// Interference is what somebody keeps doing to our interfaces; "": nobody does.
+// Interference describes an ongoing conflict with another program. It returns "" if there is none.
 func (g *Guard) Interference() string {
 	if what := g.interference.Load(); what != nil {
 		return *what
@@ -78,8 +78,8 @@ func (g *Guard) Interference() string {
 	return ""
 }
 
-// Run works until ctx ends. Where an interface is gone that we hold sockets on, it fails and so ends the
-// daemon: the next one makes it anew, and takes over what was attached.
+// Run repairs the interfaces until ctx ends. It fails if an interface is gone on which the daemon holds sockets. That ends the daemon; the
+// next one creates the interface again and takes over the attached containers.
 func (g *Guard) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -112,9 +112,9 @@ func (g *Guard) Run(ctx context.Context) error {
 	}
 }
 
-// disturbances are what the kernel told of since the last look.
+// disturbances accumulates the kernel's notifications between checks.
 type disturbances struct {
-	come chan struct{} // there are some
+	come chan struct{} // signals pending notifications
 
 	mu    sync.Mutex
 	ports map[string]bool
@@ -134,7 +134,7 @@ func (d *disturbances) add(more netlink.Disturbed) {
 	queue.Wake(d.come)
 }
 
-// take is all that has come until now.
+// take returns and clears the pending notifications.
 func (d *disturbances) take() netlink.Disturbed {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -147,14 +147,14 @@ func (d *disturbances) take() netlink.Disturbed {
 	return what
 }
 
-// doubt has the next look be at everything.
+// checkAll makes the next check cover all interfaces.
 func (d *disturbances) doubt() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.all = true
 }
 
-// restore returns only errors that end the daemon.
+// restore runs one check and repair. It returns only errors that must end the daemon.
 func (g *Guard) restore(ctx context.Context, c *contest, changes *disturbances) error {
 	did, err := g.Ports.Restore(ctx, g.Bridge, changes.take())
 	switch {

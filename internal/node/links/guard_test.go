@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Who interferes now and then is answered at once, who will not stop ever more rarely, until that is over.
+// Occasional interference is repaired at once. Persistent interference causes a backoff until it stops.
 func TestContest(t *testing.T) {
 	var c contest
 	now := time.Unix(1e9, 0)

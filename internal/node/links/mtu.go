@@ -19,30 +19,30 @@ import (
 )
 
 const (
-	mtuLook = time.Second // between two looks at the paths
-	// A smaller MTU is taken up after this many looks, a larger one when it has been right for mtuGrow.
+	mtuLook = time.Second // between checks of the paths
+	// A smaller MTU is applied after shrinkChecks consecutive checks, a larger one after it has held for growDelay.
 	mtuLooks = 2
 	mtuGrow  = 30 * time.Second
-	// guessedOverhead is what of an underlay's packet is left for others than containers, IPv6 and all: nobody can tell yet.
+	// guessedOverhead is the encapsulation overhead in bytes that is assumed before any path is measured. It allows for IPv6.
 	guessedOverhead = 102
 )
 
-// MTU has containers' MTU follow the paths, with --mtu auto: all hosts of the network take the smallest that any of
-// them can reach all its peers with, since whoever sends has to know what the receiver takes.
+// MTU implements --mtu auto. Each host announces the largest MTU that reaches all its peers, and all hosts use the smallest of these,
+// because a sender must not exceed the receiver's MTU.
 type MTU struct {
 	Bridge   *netlink.Host
-	Resize   func(ctx context.Context, mtu int) error // of containers' interfaces
+	Resize   func(ctx context.Context, mtu int) error // sets the MTU of containers' interfaces
 	Mesh     *mesh.Loop
 	Sessions *paths.SessionLoop
 	Store    *store.Store
 	Log      *slog.Logger
 
-	told    int // in our record
-	looks   int // in a row that said: smaller
+	told    int // the MTU in this peer's record
+	looks   int // consecutive checks that asked for a smaller MTU
 	growing time.Time
 }
 
-// FirstMTU is what --mtu auto begins with: what it was last, else what the underlay lets hope for.
+// FirstMTU returns the initial value for --mtu auto: the saved one, or else an estimate from the host's interfaces.
 func FirstMTU(st *store.Store) (int, error) {
 	text, ok, err := st.Get(keyMTU)
 	if err != nil {
@@ -70,7 +70,7 @@ func FirstMTU(st *store.Store) (int, error) {
 	return min(max(least-guessedOverhead, config.MinMTU), config.MaxMTU), nil
 }
 
-// Run works until ctx ends.
+// Run adjusts the MTU until ctx ends.
 func (k *MTU) Run(ctx context.Context) error {
 	for now := range ticker.Every(ctx, mtuLook) {
 		k.look(ctx, now)
@@ -78,7 +78,7 @@ func (k *MTU) Run(ctx context.Context) error {
 	return nil
 }
 
-// look tells the others what our paths carry, and follows what all of them do.
+// check announces the MTU of this host's paths and applies the network's minimum.
 func (k *MTU) look(ctx context.Context, now time.Time) {
 	v, current := k.Mesh.View.Load(), k.Bridge.MTU()
 	fit := fitOf(k.Sessions.Reports.Read())
@@ -114,12 +114,12 @@ func (k *MTU) look(ctx context.Context, now time.Time) {
 	}
 }
 
-// fitOf is the largest packet of containers that all paths carry whole; 0 while there is none, or one is being measured.
+// fitOf returns the largest container packet that all paths carry unfragmented. It returns 0 if there is no path or one is being measured.
 func fitOf(paths paths.PathReports) int {
 	fit := 0
 	for _, r := range paths {
 		switch {
-		case r.Kind == 0 || r.Kind == peer.CandidateStream: // it carries any size
+		case r.Kind == 0 || r.Kind == peer.CandidateStream: // a stream carries any size
 		case r.Fit == 0:
 			return 0
 		case fit == 0 || r.Fit < fit:
@@ -129,7 +129,7 @@ func fitOf(paths paths.PathReports) int {
 	return fit
 }
 
-// change gives this host's interfaces another MTU. What forwards never takes less than what sends.
+// change sets the MTU of this host's interfaces, in an order that never leaves the bridge with a smaller MTU than a container.
 func (k *MTU) change(ctx context.Context, was, mtu int) {
 	var err error
 	if mtu > was {
@@ -146,4 +146,4 @@ func (k *MTU) change(ctx context.Context, was, mtu int) {
 	k.Log.Info("MTU of containers changed", "was", was, "is", mtu)
 }
 
-const keyMTU = "mtu" // decimal: what --mtu auto came to
+const keyMTU = "mtu" // state file key: the last automatic MTU, in decimal

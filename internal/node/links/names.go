@@ -12,11 +12,10 @@ import (
 	"weave.example/weave/tun"
 )
 
-// Names of a daemon's interfaces. The first daemon in a network namespace has
-// these; a second one, with a state directory of its own, has them with a 2,
-// and so on. Which it is, is remembered.
+// The first daemon in a network namespace uses the plain interface names. Further daemons, each with its own state directory, append their
+// slot number, from 2 to lastSlot. The slot is saved.
 const (
-	TapName  = "vethwe-tap" // the first one
+	TapName  = "vethwe-tap" // in slot 1
 	lastSlot = 9
 )
 
@@ -33,7 +32,7 @@ func namesAt(slot int) Names {
 	return Names{Bridge: fmt.Sprintf("%s%d", config.BridgeName, slot), Tap: fmt.Sprintf("%s%d", TapName, slot)}
 }
 
-// OpenTap opens the remembered TAP, or the first that no other daemon holds.
+// OpenTap opens the TAP device of the saved slot, or else the first that no other daemon holds.
 func OpenTap(st *store.Store, c config.Config, steering *tun.Steering) (Names, *tun.Device, error) {
 	first, last := 1, lastSlot
 	if slot, ok := slotOf(st); ok {
@@ -68,7 +67,7 @@ func slotOf(st *store.Store) (int, bool) {
 	return int(v[0] - '0'), true
 }
 
-// ServiceAddress is where programs of a host ask for names, which has a bridge of that name.
+// ServiceAddress returns the name server's address for programs on a host with the given bridge.
 func ServiceAddress(bridge string) netip.Addr {
 	slot := 1
 	for slot < lastSlot && namesAt(slot).Bridge != bridge {
@@ -77,8 +76,7 @@ func ServiceAddress(bridge string) netip.Addr {
 	return runtime.HostServiceAddress(slot)
 }
 
-// NamesOf finds the names that belong to a state directory; the usual
-// ones where it does not say.
+// NamesOf returns the interface names saved in a state directory, or the default names.
 func NamesOf(stateDir string) Names {
 	st, err := store.Open(config.Paths{State: stateDir}.Store())
 	if err != nil {
@@ -89,4 +87,4 @@ func NamesOf(stateDir string) Names {
 	return namesAt(slot)
 }
 
-const keySlot = "slot" // a digit, see Names
+const keySlot = "slot" // state file key: one digit

@@ -1,31 +1,38 @@
-// Package policies has the policy of the network in force on this host.
+// Package policies enforces the network's policy on this host.
 //
-// Loop owns policy.Core, which the hosts' messages keep the same everywhere. It knows the endpoints of all hosts, works out who is meant
-// by each rule (stack/filter), and hands that to the kernel or, without root, to the data plane.
+// Loop owns policy.Core, which keeps the policy and the endpoints of all hosts in sync. Loop computes the addresses that each rule applies
+// to (stack/filter) and passes them to the kernel or, without root, to the data plane.
 //
-// # How a policy travels
+// # Distribution
 //
-// weave policy set → PUT /policy → filter.Parse says what is wrong with it, or the loop that owns policy.Core makes the text the
-// next version of the network's one document: saved, enforced here, then one message to everybody. Of two documents the higher
-// version counts, then the higher author, then the higher text, so that all copies become the same in any order; who lacks it gets
-// it with the first answer that it asks for. The core also gossips endpoints: of each attachment the names, the engine's labels and
-// the addresses, told by its origin only, in versions, one small message a change; digests find what got lost. filter.Members turns
-// endpoints into addresses of each side of a rule, and says what one change of an endpoint adds and takes away.
+// `weave policy set` sends PUT /policy. If filter.Parse accepts the text, Loop makes it the next version of the network's single document.
+// The document is saved, enforced locally and then broadcast in one message. Conflicts are resolved by the higher version, then author,
+// then text, so all copies converge in any order. A peer that lacks the document receives it with the answer to its first request.
 //
-// Two enforce it. On a bridge runtime/netlink writes a table of the family bridge: as one transaction what differs from before when
-// the text changes, single elements of one set when members change. runtime.PlanPolicy cuts the rules into chains by port and by
-// who is meant, where hashes of ports and texts fall, so that a small change is one of few chains; a chain's name is the hash of
-// what is in it. What cannot be changed so is written from the ground up. Packets themselves note their flows in sets with
-// time-outs, so that answers pass and long streams cost a lookup or two; the kernel's connection tracking for bridges is missing on
-// many machines. It stands in forward, input and output of the bridge, so that every port is covered, whatever carries frames to
-// other hosts. What is for the host itself is judged in prerouting, before the host's NAT can change its addresses
-// (runtime/netlink/policyhost.go). Without a bridge the data plane asks filter.Judge about each frame from a local port or a peer:
-// one atomic load where there is no policy, else a lookup in a table of atomics. A change of the policy or its members leaves what
-// is known of flows, but every flow is judged anew by its next packet, answers by the rules the other way round. The tests here
-// send the same frames through both and want the same verdicts.
+// The core also gossips endpoints: the names, engine labels and addresses of each attachment. Only an endpoint's origin announces it, in
+// one small versioned message per change; digests detect lost messages. filter.Members maps endpoints to the addresses on each side of a
+// rule, and reports what a change adds and removes.
 //
-// Guards against spoofing are the smaller sibling: what one port may call itself, a second table before the bridge learns, or
-// filter.Guard at the port. Engines' containers have one, plain namespaces do not.
+// # Enforcement
 //
-// What does not belong here: what the endpoints of this host are. It asks for them (Endpoints).
+// With a bridge, runtime/netlink writes an nftables table of the bridge family. A new text is applied as one transaction that holds only
+// the difference; a change of members adds or deletes set elements. runtime.PlanPolicy splits the rules into chains by port and operand, at
+// boundaries chosen by hash, so a small edit changes few chains. A chain is named after the hash of its content. If an incremental update
+// is impossible, the table is rebuilt.
+//
+// The rules record flows in sets with timeouts, because many kernels lack connection tracking for bridges. Replies therefore pass, and a
+// packet of an established flow costs one or two lookups. The table hooks into the bridge's forward, input and output, so it covers every
+// port, whichever path carries frames to other hosts. Packets for the host itself are filtered in prerouting, before NAT can change their
+// addresses.
+//
+// Without a bridge, the data plane calls filter.Filter.Judge for each frame from a local port or a peer. That costs one atomic load without
+// a policy, and a lock-free table lookup with one.
+//
+// A change of the policy or its members keeps the flow table, but each flow is evaluated again on its next packet; a reply is evaluated by
+// the rules for the opposite direction. This package's tests send the same frames through both enforcers and compare the verdicts.
+//
+// Anti-spoofing is separate. It restricts the source addresses of one port, by a second nftables table that runs before the bridge learns,
+// or by filter.Guard. It applies to engines' containers, not to plain namespaces.
+//
+// This package does not track the host's own endpoints. It gets them from the Endpoints interface.
 package policies

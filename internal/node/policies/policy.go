@@ -24,20 +24,18 @@ import (
 )
 
 const (
-	// keyPolicy is where the state file has the policy of the network, and
-	// policyOrigin what of it has the endpoints of other peers.
+	// Keys in the state file: the policy document, and the prefix for other peers' endpoints.
 	keyPolicy    = "policy/document"
 	policyOrigin = "policy/origin/"
 
-	policyRetry  = 5 * time.Second  // after it could not be enforced
-	policySaving = 2 * time.Second  // after endpoints of others have changed
-	policyCounts = 10 * time.Second // between looks at the counters
+	policyRetry  = 5 * time.Second  // delay after enforcement has failed
+	policySaving = 2 * time.Second  // delay before changed endpoints of other peers are saved
+	policyCounts = 10 * time.Second // interval for reading the counters
 
-	policyWarning = time.Minute // between warnings of the same
+	policyWarning = time.Minute // minimum interval between repeated warnings
 )
 
-// Loop owns policy.Core and what follows from it: who is meant, and what the
-// kernel or the data plane holds frames against.
+// Loop owns policy.Core and the state derived from it: the members of each rule, and the filter in the kernel or the data plane.
 type Loop struct {
 	Host
 	loop    *loop
@@ -45,51 +43,51 @@ type Loop struct {
 	log     *slog.Logger
 	Shown   atomic.Pointer[api.PolicyStatus]
 	touched touched
-	doc     *filter.Document // nil: there is no policy
+	doc     *filter.Document // nil if there is no policy
 	fault   string           // why the policy is not enforced
 	known   map[endKey]policy.Endpoint
 	nicks   map[peer.Name]string
 	told    map[peer.Name]uint64
-	dirty   map[peer.Name]bool // endpoints that are not saved yet
+	dirty   map[peer.Name]bool // peers whose endpoints are not saved yet
 	due     policyTimes
 	user    policyUser
 	meant   *filter.Members
 
-	untracked struct { // as the counter was, and when there may be a warning again
+	untracked struct { // the counter's last value, and the earliest time for the next warning
 		count uint64
 		again time.Time
 	}
 }
 
-// Host is what the loop has of its host.
+// Host holds the loop's dependencies.
 type Host struct {
 	Name      peer.Name
 	Store     *store.Store
 	Mesh      *mesh.Loop
-	Bridge    *netlink.Host       // has the kernel enforce policies; nil: the data plane does
-	Data      *datapath.Dataplane // of that case
+	Bridge    *netlink.Host       // enforces the policy in the kernel; nil without root
+	Data      *datapath.Dataplane // enforces the policy if Bridge is nil
 	Ends      Endpoints
-	HostIdent string // of the endpoint that is the host itself
+	HostIdent string // owner ID of the host's own endpoint
 }
 
-// Endpoints tells what the host has on the network.
+// Endpoints provides this host's endpoints.
 type Endpoints interface {
 	Endpoints() []policy.Endpoint
-	// Endpoint is one of them; it has no addresses if nothing is attached under that ident.
+	// Endpoint returns the endpoint with an owner ID. It has no addresses if nothing is attached under that ID.
 	Endpoint(ident string) policy.Endpoint
 	Count() int
 }
 
-// endKey names an endpoint.
+// endKey identifies an endpoint in the network.
 type endKey struct {
 	origin peer.Name
 	id     string
 }
 
-// policyTimes are when something is done again; zero: never.
+// policyTimes holds the deadlines of periodic work. A zero time means that nothing is due.
 type policyTimes struct{ save, retry, count time.Time }
 
-// policyUser enforces where there is no bridge: in the data plane.
+// policyUser is the state for enforcement in the data plane.
 type policyUser struct {
 	flows  *filter.Flows
 	counts *filter.Counts
@@ -101,14 +99,14 @@ type (
 	effects = coreloop.Effects[struct{}, policyReply]
 )
 
-// request is an input, or a question; without either it asks how the policy stands.
+// request is an input for the core or a query. With neither, it asks for the status.
 type request struct {
-	id  uint64 // of the reply; 0: nobody waits for one
+	id  uint64 // identifies the reply; 0 if none is wanted
 	in  policy.Input
 	ask *policyQuestion
 }
 
-// policyQuestion asks what a packet would meet.
+// policyQuestion holds the arguments of `weave policy test`.
 type policyQuestion struct{ from, to, service string }
 
 type policyReply struct {
@@ -117,8 +115,7 @@ type policyReply struct {
 	err     error
 }
 
-// savedPolicy is the document as the state file has it, savedOrigin another peer's
-// endpoints.
+// savedPolicy is the stored form of the document, and savedOrigin that of another peer's endpoints.
 type savedPolicy struct{ policy.Document }
 
 type savedOrigin struct {
@@ -145,21 +142,21 @@ func (l *Loop) recall() (policy.Recall, error) {
 		name, err := peer.ParseName(strings.TrimPrefix(s.Key, policyOrigin))
 		var o savedOrigin
 		if err != nil || json.Unmarshal(s.Value, &o) != nil {
-			continue // it is told again
+			continue // the peer will send them again
 		}
 		was.Origins[name], l.nicks[name] = o.Endpoints, o.Nickname
 	}
 	return was, nil
 }
 
-// Run works until ctx ends.
+// Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	defer l.save()
-	l.Touch() // the first look is at everything
+	l.Touch() // the first pass reads all endpoints
 	return l.loop.Run(ctx)
 }
 
-// deadline is when something is to be done next.
+// deadline returns the earliest time at which work is due, or the zero time.
 func (l *Loop) deadline() time.Time {
 	var first time.Time
 	for _, t := range []time.Time{l.core.Deadline(), l.due.save, l.due.retry, l.due.count} {
@@ -170,7 +167,7 @@ func (l *Loop) deadline() time.Time {
 	return first
 }
 
-// step feeds the core, does what is due, and answers.
+// step feeds a request to the core, runs due work and replies.
 func (l *Loop) step(now time.Time, r request) effects {
 	var fx effects
 	var refused error
@@ -188,7 +185,7 @@ func (l *Loop) step(now time.Time, r request) effects {
 	return fx
 }
 
-// chores are what is due by the clock.
+// runDue runs the periodic work whose deadline has passed.
 func (l *Loop) chores(now time.Time) {
 	if !l.due.save.IsZero() && now.After(l.due.save) {
 		l.save()
@@ -201,7 +198,7 @@ func (l *Loop) chores(now time.Time) {
 	}
 }
 
-// set makes a text the policy, if that can be saved: nobody hears of it before.
+// set makes a text the policy. It saves the document first; if that fails, nothing changes and no peer is notified.
 func (l *Loop) set(now time.Time, in policy.Set) (effects, error) {
 	if err := l.Store.Update([]store.Save{savePolicy(l.core.Next(now, in.Text))}); err != nil {
 		return effects{}, err
@@ -209,8 +206,8 @@ func (l *Loop) set(now time.Time, in policy.Set) (effects, error) {
 	return l.feed(now, in), nil
 }
 
-// feed gives the core an input and has this host follow what comes of it. What other hosts told can be asked for again: it does
-// without a disk.
+// feed passes an input to the core and applies the effects. It does not wait for the disk, because data from other hosts can be requested
+// again.
 func (l *Loop) feed(now time.Time, in policy.Input) effects {
 	fx := l.core.Step(now, in)
 	if fx.Save != nil {
@@ -226,12 +223,11 @@ func (l *Loop) feed(now time.Time, in policy.Input) effects {
 }
 
 func savePolicy(d policy.Document) store.Save {
-	text, _ := json.Marshal(savedPolicy{d}) // plain data
+	text, _ := json.Marshal(savedPolicy{d}) // cannot fail
 	return store.Save{Key: keyPolicy, Value: text}
 }
 
-// save writes down the endpoints of others, so that a start of this daemon cuts
-// nobody off while it has not heard of them yet.
+// save stores the endpoints of other peers, so that a restarted daemon does not block them until it hears from these peers.
 func (l *Loop) save() {
 	l.due.save = time.Time{}
 	if l.doc == nil {
@@ -241,7 +237,7 @@ func (l *Loop) save() {
 	for name := range l.dirty {
 		s := store.Save{Key: policyOrigin + name.String()}
 		if list := l.core.Endpoints(name); len(list) > 0 {
-			s.Value, _ = json.Marshal(savedOrigin{l.nicks[name], list}) // plain data
+			s.Value, _ = json.Marshal(savedOrigin{l.nicks[name], list}) // cannot fail
 		}
 		saves = append(saves, s)
 	}
@@ -249,7 +245,7 @@ func (l *Loop) save() {
 	clear(l.dirty)
 }
 
-// look follows the mesh, and what this host has on the network.
+// poll returns inputs for changes of the mesh and of this host's endpoints.
 func (l *Loop) look() []request {
 	all := l.lookAround()
 	if l.touched.some() {
@@ -258,7 +254,7 @@ func (l *Loop) look() []request {
 	return all
 }
 
-// lookAround follows the mesh: who can be reached, and who is called what.
+// pollMesh applies changed nicknames, and returns an input if the set of reachable peers has changed.
 func (l *Loop) lookAround() []request {
 	v := l.Mesh.View.Load()
 	if v == nil {
@@ -286,15 +282,14 @@ func (l *Loop) lookAround() []request {
 	return []request{{in: policy.Reachable{Peers: now}}}
 }
 
-// Open takes over the policy that was there before. It comes before frames
-// move.
+// Open restores the saved policy and enforces it. It must be called before frames are forwarded.
 func Open(host Host, log *slog.Logger) (*Loop, error) {
 	v := host.Mesh.View.Load()
 	if v == nil {
 		return nil, errors.New("policy: the mesh has no view of itself")
 	}
 	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // never fails, crypto/rand
+	_, _ = rand.Read(seed[:]) // crypto/rand never fails
 	l := &Loop{
 		Host: host, log: log,
 		core:  policy.New(policy.Config{Name: host.Name, Incarnation: v.Self.Incarnation, Rand: mathrand.NewChaCha8(seed)}),

@@ -19,8 +19,8 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// BenchmarkPolicyOfThousands is all that a host does about a new policy of a thousand rules, and about one of a thousand containers
-// that changes, the kernel's part with it.
+// BenchmarkPolicyOfThousands measures a host's work, including the kernel's, for a new policy of a thousand rules and for a change to one
+// of a thousand containers.
 func BenchmarkPolicyOfThousands(b *testing.B) {
 	h, err := netlink.Open(netlink.Config{Namespace: nstest.New(b, func() error { return nil })}, nil)
 	if err != nil {

@@ -162,7 +162,7 @@ func TestConnectionsOlderThanPodPolicies(t *testing.T) {
 	w.want(false, k, client, ack, "its client")
 }
 
-// An answer that is on its way when the first policy comes opens nothing to its client. After a second the ports say nothing any more.
+// A reply in flight when the first policy arrives opens no way to its client. After a second, ports no longer decide the direction.
 func TestDatagramsOlderThanPodPolicies(t *testing.T) {
 	w := newWire(t)
 	k, began := talk{unix.IPPROTO_UDP, [2]uint16{40000, 53}}, time.Now()

@@ -67,7 +67,7 @@ func (l *Loop) TestPolicy(ctx context.Context, from, to, service string) (api.Po
 	return r.verdict, err
 }
 
-// ask has the loop answer.
+// ask submits a request to the loop and waits for the reply.
 func (l *Loop) ask(ctx context.Context, r request) (policyReply, error) {
 	return l.loop.Ask(ctx, func(id uint64) request {
 		r.id = id
@@ -75,7 +75,7 @@ func (l *Loop) ask(ctx context.Context, r request) (policyReply, error) {
 	})
 }
 
-// answer answers a question; without one, how the policy stands. Who has changed it needs to know only whether it is enforced.
+// answer builds the reply to a request. The reply to a change says only whether the policy is enforced.
 func (l *Loop) answer(r request) policyReply {
 	switch {
 	case r.ask != nil:
@@ -87,7 +87,7 @@ func (l *Loop) answer(r request) policyReply {
 	return policyReply{status: l.Show()}
 }
 
-// Show makes what status and report show.
+// Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.
 func (l *Loop) Show() api.PolicyStatus {
 	d := l.core.Document()
 	s := api.PolicyStatus{Version: d.Version, Text: d.Text, Fault: l.fault, Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
@@ -116,7 +116,7 @@ func (l *Loop) Show() api.PolicyStatus {
 	return s
 }
 
-// crowded warns, once a minute, when there are more flows than are remembered.
+// warnUntracked warns, at most once a minute, when the flow table overflows.
 func (l *Loop) crowded(count uint64) {
 	if now := time.Now(); count > l.untracked.count && now.After(l.untracked.again) {
 		l.log.Warn("there are more connections than this host remembers for the policy: is there a flood? See 'weave policy status', untracked", "so far", count)
@@ -151,7 +151,7 @@ func (l *Loop) counts() map[string]runtime.PolicyCount {
 	return counts
 }
 
-// called is a peer as status shows it.
+// peerName formats a peer's name and nickname.
 func (l *Loop) called(n peer.Name) string {
 	if nick := l.nicks[n]; nick != "" {
 		return n.String() + "(" + nick + ")"
@@ -159,7 +159,7 @@ func (l *Loop) called(n peer.Name) string {
 	return n.String()
 }
 
-// test tells what the first packet of a flow would meet.
+// test returns the verdict for the first packet of a flow.
 func (l *Loop) test(q policyQuestion) (api.PolicyVerdict, error) {
 	var v api.PolicyVerdict
 	var proto uint8
@@ -169,7 +169,7 @@ func (l *Loop) test(q policyQuestion) (api.PolicyVerdict, error) {
 		if proto, port, err = filter.ParseService(q.service); err != nil {
 			return v, api.BadRequest(err.Error())
 		}
-		if proto == unix.IPPROTO_TCP { // which is what a port alone is about
+		if proto == unix.IPPROTO_TCP { // a bare port means TCP
 			q.service = fmt.Sprintf("tcp/%d", port)
 		}
 	}

@@ -6,15 +6,15 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// touched are idents of which addresses, names or labels may have changed since the loop looked at them.
+// touched holds the owner IDs whose addresses, names or labels may have changed since the loop last read them.
 type touched struct {
 	mu     sync.Mutex
 	idents map[string]bool
-	news   bool // somebody called Touch
-	all    bool // the loop's: it looks at all, at first and while there are more than others are told of
+	news   bool // Touch was called
+	all    bool // read all endpoints: at the start, and while there are more than MaxEndpoints; owned by the loop
 }
 
-// Touch has the loop look at what some idents have. It may be called before there is one.
+// Touch makes the loop read the endpoints with these owner IDs again. It does nothing on a nil Loop.
 func (l *Loop) Touch(idents ...string) {
 	if l == nil {
 		return
@@ -38,7 +38,7 @@ func (t *touched) some() bool {
 	return t.news
 }
 
-// CatchUp does at once what Run does about what was touched, and returns how many endpoints it looked at. It is for a loop that does not run.
+// CatchUp processes touched endpoints at once and returns how many it read. It must not be called while Run runs.
 func (l *Loop) CatchUp() int {
 	in := l.ownChanges()
 	l.loop.Feed(request{in: in})
@@ -48,8 +48,8 @@ func (l *Loop) CatchUp() int {
 	return len(in.(policy.Own).Endpoints)
 }
 
-// ownChanges is what has changed of this host's endpoints. Where there are more than others are told of, one that goes makes room for
-// another, and all are looked at.
+// ownChanges returns the changes of this host's endpoints. At policy.MaxEndpoints it reads all of them, because a removal makes room for
+// one that was not announced.
 func (l *Loop) ownChanges() policy.Input {
 	t := &l.touched
 	t.mu.Lock()

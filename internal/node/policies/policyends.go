@@ -11,11 +11,11 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// end is one end of a connection that a user asks about.
+// end is one side of the connection in `weave policy test`.
 type end struct {
 	addr   netip.Addr
-	holder endKey       // zero: no known endpoint has the address
-	link   *policy.Link // nil: it is not known
+	holder endKey       // zero if no known endpoint has the address
+	link   *policy.Link // nil if unknown
 }
 
 // ends returns one end for each address of an endpoint.
@@ -27,7 +27,7 @@ func (l *Loop) ends(k endKey) []end {
 		switch {
 		case i < len(e.Links):
 			one.link = &e.Links[i]
-		case k.id == l.HostIdent: // hosts are on the common Ethernet; with no prefix, every subnet counts as theirs
+		case k.id == l.HostIdent: // hosts are in segment 0; a zero prefix length matches every subnet
 			one.link = &policy.Link{}
 		}
 		out = append(out, one)
@@ -35,7 +35,7 @@ func (l *Loop) ends(k endKey) []end {
 	return out
 }
 
-// find returns the ends that a user means by an address, a name or an id.
+// find resolves an address, a name or an ID to ends.
 func (l *Loop) find(text string) ([]end, error) {
 	if a, err := netip.ParseAddr(text); err == nil {
 		return l.findAddress(a.Unmap().WithZone("")), nil
@@ -55,7 +55,7 @@ func (l *Loop) find(text string) ([]end, error) {
 	return nil, api.BadRequest(fmt.Sprintf("%d containers are called %q: give an address", len(found), text))
 }
 
-// findAddress returns the ends that have an address. Each segment may have one.
+// findAddress returns the ends with an address. There may be one in each segment.
 func (l *Loop) findAddress(a netip.Addr) []end {
 	var out []end
 	for k, e := range l.known {
@@ -69,11 +69,11 @@ func (l *Loop) findAddress(a netip.Addr) []end {
 	return out
 }
 
-// distance is what lies between two ends, whatever the policy says.
+// distance says how two ends are connected, regardless of the policy.
 type distance int
 
 const (
-	direct distance = iota // or not known
+	direct distance = iota // same subnet, or unknown
 	routed                 // different subnets of one segment
 	apart                  // different segments
 )
@@ -91,7 +91,7 @@ func distanceOf(a, b end) distance {
 	return direct
 }
 
-// pair chooses the two ends of one family that are closest. It prefers IPv4.
+// pair returns the closest two ends of the same family. It prefers IPv4.
 func pair(from, to []end) (a, b end, ok bool) {
 	for _, x := range from {
 		for _, y := range to {
@@ -106,7 +106,7 @@ func pair(from, to []end) (a, b end, ok bool) {
 	return a, b, ok
 }
 
-// describe names an end for a verdict.
+// describe converts an end for the API.
 func (l *Loop) describe(e end) api.PolicyEnd {
 	out := api.PolicyEnd{Address: e.addr.String()}
 	if known, ok := l.known[e.holder]; ok {

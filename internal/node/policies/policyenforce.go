@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// adopt makes the document of the core what is enforced.
+// applyDocument parses the core's document and enforces it.
 func (l *Loop) adopt() {
 	l.due.retry = time.Time{}
 	d := l.core.Document()
@@ -22,7 +22,7 @@ func (l *Loop) adopt() {
 		return
 	}
 	doc, err := filter.Parse(d.Text)
-	if err != nil { // of a host with a newer version: what was enforced before stays
+	if err != nil { // written by a newer version; the previous policy stays in force
 		l.fault = fmt.Sprintf("this host cannot read it: %v", err)
 		l.log.Warn("the policy of the network cannot be read by this version of weave; the one before stays in force", "err", err)
 		l.Show()
@@ -41,7 +41,7 @@ func (l *Loop) adopt() {
 	l.Show()
 }
 
-// enforce has the kernel, or the data plane, follow the policy as it is.
+// enforce installs the whole policy in the kernel or the data plane.
 func (l *Loop) enforce() error {
 	switch {
 	case l.Bridge != nil && l.doc == nil:
@@ -59,7 +59,7 @@ func (l *Loop) enforce() error {
 	return nil
 }
 
-// enforceChanges has it follow changes of members.
+// enforceChanges installs changes of members.
 func (l *Loop) enforceChanges(list []filter.Change) error {
 	if l.Bridge != nil {
 		return l.Bridge.ChangeMembers(KernelChanges(list))
@@ -71,7 +71,7 @@ func (l *Loop) enforceChanges(list []filter.Change) error {
 	return l.enforce()
 }
 
-// enforced notes whether that worked; if it did not, it is tried again.
+// noteResult records the result of enforcement, and schedules a retry after a failure.
 func (l *Loop) enforced(err error) {
 	if err == nil {
 		l.fault = ""
@@ -84,7 +84,7 @@ func (l *Loop) enforced(err error) {
 	l.due.retry = time.Now().Add(policyRetry)
 }
 
-// endpoint is one as the filter knows it.
+// endpoint converts an endpoint for package filter.
 func (l *Loop) endpoint(k endKey, e policy.Endpoint) filter.Endpoint {
 	return filter.Endpoint{
 		ID: k.origin.String() + "/" + k.id, Peer: k.origin.String(), Nickname: l.nicks[k.origin],
@@ -92,7 +92,7 @@ func (l *Loop) endpoint(k endKey, e policy.Endpoint) filter.Endpoint {
 	}
 }
 
-// changed follows endpoints that came, went or have changed.
+// changed applies added, removed and modified endpoints.
 func (l *Loop) changed(list []policy.Change) {
 	var all []filter.Change
 	for _, c := range list {
@@ -122,7 +122,7 @@ func (l *Loop) changed(list []policy.Change) {
 	l.enforced(l.enforceChanges(all))
 }
 
-// KernelChanges are changes as the kernel's edge takes them. What comes and goes at once, as one that moves, is no change.
+// KernelChanges converts changes for runtime/netlink. An addition and a removal of the same address cancel out, as when it moves.
 func KernelChanges(all []filter.Change) []runtime.PolicyChange {
 	net := map[filter.Change]int{}
 	for _, c := range all {
@@ -143,7 +143,7 @@ func KernelChanges(all []filter.Change) []runtime.PolicyChange {
 	return changes
 }
 
-// KernelPolicy is a policy as the kernel's edge takes it.
+// KernelPolicy converts a policy for runtime/netlink.
 func KernelPolicy(d *filter.Document, m *filter.Members) *runtime.Policy {
 	p := &runtime.Policy{Allow: d.Default == filter.Allow}
 	members := m.All()

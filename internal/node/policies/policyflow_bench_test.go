@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// BenchmarkNewFlow sends first packets of flows over a bridge, of which the last of so many rules decides; each is denied, so that nothing is remembered.
+// BenchmarkNewFlow sends first packets of flows over a bridge. The last rule matches and denies each, so no flow is remembered.
 func BenchmarkNewFlow(b *testing.B) {
 	for _, kind := range []string{"ports", "groups"} {
 		for _, rules := range []int{1, 1000} {

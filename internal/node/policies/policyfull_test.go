@@ -34,7 +34,7 @@ func ipFrame(from, to *kernelEnd, src, dst string, proto byte, body []byte) []by
 	return slices.Concat(to.mac, from.mac, []byte{8, 0}, h, body)
 }
 
-// A flood of connections takes all the room for flows. What is allowed still gets its answers, what is denied gets nowhere, and it is counted.
+// When a flood fills the flow table, allowed flows still get replies, denied ones stay blocked, and the overflow is counted.
 func TestMoreFlowsThanRoom(t *testing.T) {
 	h := openBridge(t, netlink.Config{PolicyFlows: 64})
 	web, db := openEnd(t, h, "10.0.0.1/24"), openEnd(t, h, "10.0.0.2/24")

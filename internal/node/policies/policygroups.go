@@ -8,8 +8,8 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// nobodyIn warns of groups of a policy that was set just now in which nobody is: a name or a label may be mistyped. Subnets alone are no
-// such case: they also hold for addresses that nobody has told of.
+// emptyGroupWarnings warns about groups without members in a policy that was just set, since a name or label may be mistyped. It skips
+// groups with a plain subnet, which also matches unknown addresses.
 func (l *Loop) nobodyIn(doc *filter.Document) []string {
 	shown := l.Shown.Load()
 	if shown == nil {

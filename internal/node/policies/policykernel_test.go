@@ -55,7 +55,7 @@ func visit(t testing.TB, path string, fn func() error) {
 func openEnd(t testing.TB, h *netlink.Host, addrs ...string) *kernelEnd {
 	t.Helper()
 	e := &kernelEnd{path: nstest.New(t, func() error {
-		return os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0) // nothing of its own
+		return os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0) // so that the kernel sends no frames itself
 	})}
 	target, err := h.Resolve(e.path)
 	if err != nil {
@@ -96,7 +96,7 @@ func errorsJoin(errs ...error) error {
 	return nil
 }
 
-// crosses sends a frame and after it one that always passes, and tells whether the first arrived.
+// crosses sends a frame followed by one that always passes, and reports whether the first arrived.
 func crosses(t *testing.T, from, to *kernelEnd, frame []byte, number int) bool {
 	t.Helper()
 	marker := slices.Concat(to.mac, from.mac, []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, 9}, make([]byte, 16))
@@ -119,7 +119,7 @@ func crosses(t *testing.T, from, to *kernelEnd, frame []byte, number int) bool {
 		if bytes.Equal(buf[:n], marker) {
 			return arrived
 		}
-		// The kernel takes a tag out of what it shows.
+		// The kernel strips the VLAN tag from captured frames.
 		arrived = arrived || bytes.Equal(buf[:n], frame) || n > 30 && bytes.HasSuffix(frame, buf[14:n])
 	}
 }
@@ -132,7 +132,7 @@ type forge struct {
 
 func (f *forge) pick(list ...uint16) uint16 { return list[f.rng.IntN(len(list))] }
 
-// upper is what follows the IP header.
+// upper returns a random IP payload.
 func (f *forge) upper(v6 bool) (proto byte, body []byte) {
 	switch f.rng.IntN(12) {
 	case 0, 1, 2, 3, 4:
@@ -211,7 +211,7 @@ func (f *forge) packet(v6 bool, from int, plain bool) ([]byte, uint16) {
 	return slices.Concat(h, src.AsSlice(), dst.AsSlice(), body), unix.ETH_P_IPV6
 }
 
-// frame is a packet in a frame, or something odd.
+// frame returns a packet in a frame, or an unusual frame.
 func (f *forge) frame(from, to *kernelEnd, number int) []byte {
 	packet, kind := f.packet(f.rng.IntN(2) == 1, number, false)
 	frame := binary.BigEndian.AppendUint16(slices.Concat(to.mac, from.mac), kind)
@@ -224,11 +224,11 @@ func (f *forge) frame(from, to *kernelEnd, number int) []byte {
 	return append(frame, packet...)
 }
 
-// openBridge makes a host of its own with a bridge.
+// openBridge creates an isolated host with a bridge.
 func openBridge(t *testing.T, cfg netlink.Config) *netlink.Host {
 	t.Helper()
 	cfg.Namespace = nstest.New(t, func() error {
-		for _, key := range []string{"iptables", "ip6tables"} { // else the kernel drops what is cut short before we see it
+		for _, key := range []string{"iptables", "ip6tables"} { // or the kernel drops truncated packets before the policy sees them
 			if err := unlessMissing(os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-"+key, []byte("0"), 0)); err != nil {
 				return err
 			}
@@ -246,7 +246,7 @@ func openBridge(t *testing.T, cfg netlink.Config) *netlink.Host {
 	return h
 }
 
-// manyRules is so many rules that no enforcer tries them one by one. Some are about the two ends of the test.
+// manyRules returns enough rules that no enforcer searches them linearly. Some match the two ends of the test.
 func manyRules(n int, service string) string {
 	var b strings.Builder
 	b.WriteString("group w name web\ngroup d name db,other\ngroup o name other\n")
@@ -266,10 +266,10 @@ func manyRules(n int, service string) string {
 	return b.String()
 }
 
-// The kernel's bridge and our own filter say the same of every frame, after the same frames before.
+// The nftables rules and filter.Filter give the same verdicts on the same sequence of frames.
 func TestKernelAgreesWithFilter(t *testing.T) {
-	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // none: 0
-	for _, seed := range []uint64{drawn, 1815630875619932307} {    // the second has an answer of DHCP in fragments
+	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // 0 if unset
+	for _, seed := range []uint64{drawn, 1815630875619932307} {    // the second yields a fragmented DHCP reply
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { kernelAgrees(t, seed) })
 	}
 }
@@ -292,7 +292,7 @@ func kernelAgrees(t *testing.T, seed uint64) {
 		"allow 10.0.0.0/31,10.9.0.0/16,10.11.0.0/16,10.13.0.0/16,10.15.0.0/16,fd00::/127 -> 10.0.0.2,fd00::2\ndefault deny\n",
 		"allow * -> * sctp\nallow * -> * icmp\ndeny * -> * tcp 80\ndefault allow\n",
 		manyRules(60, "") + "default deny\n",
-		"deny d -> w tcp 80\n" + manyRules(60, "") + "default deny\n", // the difference of one rule
+		"deny d -> w tcp 80\n" + manyRules(60, "") + "default deny\n", // differs by one rule
 		manyRules(60, "") + manyRules(61, " tcp") + "default allow\n",
 	} {
 		doc, err := filter.Parse(text)
@@ -309,7 +309,7 @@ func kernelAgrees(t *testing.T, seed uint64) {
 		own := filter.New(doc, members, netip.Prefix{}, flows, counts)
 		for i := range 300 {
 			number++
-			if i == 100 || i == 200 { // the database calls itself something else, and is a host, and then again what it was
+			if i == 100 || i == 200 { // the database changes its name and becomes a host, then changes back
 				e := endpoints[1]
 				e.Host = i == 100
 				e.Names = [][]string{{"other"}, e.Names}[i/100-1]

@@ -1,16 +1,16 @@
-// Package rootless puts containers on the network where the daemon has an ordinary user's rights only.
+// Package rootless attaches containers when the daemon runs without root.
 //
-// Two things stand in for the bridge, and both are ports of the switch (package datapath):
+// Two types replace the bridge. Both add ports to the switch (package datapath):
 //
-//   - Wiring has a child make a TAP in each container (Inside, which the program runs of itself in the container's namespaces) and keeps
-//     its descriptor. Frames between these ports never leave the process, and the ports go with it.
-//   - Presence is the host itself: a TCP/IP stack in this process (stack/host) with the host's addresses and its name server, and the way
-//     out for containers that have no other.
+//   - Wiring runs a child process (Inside) in each container's namespaces. The child creates a TAP device and passes the descriptor back.
+//     Frames between these ports never leave the daemon, and the devices disappear when it exits.
+//   - Presence is a TCP/IP stack in this process (stack/host). It holds the host's addresses and the name server, and provides outbound
+//     access for containers that have no other.
 //
-// From the host's published ports there are shortcuts to its containers: connections by sockets in their network namespaces (package
-// runtime/rootless), which do not pass the switch.
+// Published ports reach local containers by shortcuts: sockets created in the container's network namespace (runtime/rootless), whose
+// connections bypass the switch.
 //
-// Wiring may be called concurrently; it makes one change at a time.
+// Wiring is safe for concurrent use and makes one change at a time.
 //
-// What does not belong here: who is attached, and with which addresses (package containers).
+// Package containers decides which containers are attached, and with which addresses.
 package rootless

@@ -10,7 +10,8 @@ import (
 	"weave.example/weave/tun"
 )
 
-// Inside is the child: it makes the interface of the namespaces that it is in what the daemon's request says, or sockets.
+// Inside is the main function of the child process. As the daemon requests, it configures the interface of its namespace or creates sockets
+// there.
 func Inside() error {
 	return rootless.Serve(func(body []byte) ([]byte, []rootless.Lender, error) {
 		var req insideRequest
@@ -39,7 +40,7 @@ func Inside() error {
 	})
 }
 
-// makeShortcuts makes sockets for connections past the switch.
+// makeShortcuts creates sockets for connections that bypass the switch.
 func makeShortcuts(req insideRequest) ([]byte, []rootless.Lender, error) {
 	if err := netlink.AllowShortcuts(req.Attachment.Target.ID); err != nil {
 		return nil, nil, err

@@ -13,24 +13,23 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
-// Presence is the host on the overlay where there is no bridge to have its
-// addresses: a TCP/IP stack in this process, one more port of the switch.
+// Presence gives a host without a bridge addresses on the overlay. It is a TCP/IP stack in this process, attached as a port of the switch.
 type Presence struct {
 	*overlay.Host
-	service netip.Addr // containers of this host reach it without being in its subnet
+	service netip.Addr // reachable by local containers from any subnet
 }
 
-// Config is what a host without the rights of root is to have.
+// Config configures a host without root.
 type Config struct {
 	MAC    []byte
 	MTU    int
-	Names  bool                               // our name server answers containers
-	Egress *overlay.EgressConfig              // the way out of containers that have no other; nil: there is none. Owner is ours to set
-	Ident  func(at runtime.Attachment) string // what an attachment is held under, as others know it
+	Names  bool                               // serve names to containers
+	Egress *overlay.EgressConfig              // outbound access for containers; nil disables it. Open sets its Owner
+	Ident  func(at runtime.Attachment) string // returns the owner ID of an attachment
 	Log    *slog.Logger
 }
 
-// Open makes the wiring of containers and the host's presence, both of them ports of dp.
+// Open creates the wiring for containers and the host's stack. Both add ports to dp.
 func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
 	wired, err := newWiring(dp, cfg.MTU, cfg.Log)
 	if err != nil {
@@ -57,7 +56,7 @@ func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
 	return wired, p, nil
 }
 
-// openPresence makes the stack and its service address.
+// openPresence creates the stack with its service address.
 func openPresence(dp *datapath.Dataplane, cfg Config, shortcuts overlay.Shortcuts) (*Presence, error) {
 	h, err := overlay.New(overlay.Config{MAC: cfg.MAC, MTU: cfg.MTU, Shortcuts: shortcuts})
 	if err != nil {
@@ -77,12 +76,12 @@ func (p *Presence) ListenNames(at netip.AddrPort) (net.PacketConn, net.Listener,
 	return p.ListenService(at)
 }
 
-// Exposed are those besides service addresses.
+// Exposed returns the stack's addresses, except service addresses.
 func (p *Presence) Exposed() []netip.Prefix {
 	return slices.DeleteFunc(p.Addresses(), func(a netip.Prefix) bool { return runtime.ServiceRange().Contains(a.Addr()) })
 }
 
-// SetAddresses gives the stack these addresses and no others besides service addresses.
+// SetAddresses replaces the stack's addresses with want. Service addresses stay.
 func (p *Presence) SetAddresses(want []netip.Prefix) error {
 	for _, a := range runtime.Remove(p.Exposed(), want) {
 		if err := p.RemoveAddress(a.Addr()); err != nil {
@@ -97,7 +96,7 @@ func (p *Presence) SetAddresses(want []netip.Prefix) error {
 	return nil
 }
 
-// ServeProxy has programs of the host connect to the overlay by SOCKS5 and HTTP.
+// ServeProxy starts a SOCKS5 and HTTP proxy by which the host's programs reach the overlay.
 func (p *Presence) ServeProxy(ctx context.Context, at string, resolve overlay.Resolver) (*overlay.Proxy, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", at)

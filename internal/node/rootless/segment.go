@@ -12,15 +12,15 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
-// Segment is a network apart from the common Ethernet: TAPs in containers' namespaces, and a TCP/IP stack that serves names to them.
+// Segment is an isolated network without root: TAP devices in containers, and a TCP/IP stack that serves names to them.
 type Segment struct {
 	*Wiring
-	presence *Presence // nil: names are not served
+	presence *Presence // nil if names are not served
 	port     *datapath.LocalPort
 	serve    func(context.Context, *Presence) error
 }
 
-// OpenSegment makes one; serve answers for names on its stack until its context ends.
+// OpenSegment creates a segment. Run calls serve, which must serve names on the stack until its context ends.
 func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(context.Context, *Presence) error) (*Segment, error) {
 	h, err := newWiring(dp, cfg.MTU, cfg.Log)
 	if err != nil {

@@ -11,16 +11,16 @@ import (
 	"weave.example/weave/runtime/rootless"
 )
 
-// shortcuts lead from the host to its containers past the switch, by sockets in their network namespaces.
+// shortcuts holds pools of sockets in containers' network namespaces, by which the host connects without passing the switch.
 type shortcuts struct {
-	mu sync.RWMutex // of its own: a connection must not wait for a container that is attached
+	mu sync.RWMutex // separate from Wiring.mu, so that a connection never waits for an attach
 	to map[netip.Addr]*rootless.Pool
 }
 
-// makeSockets makes sockets in a namespace.
+// makeSockets creates sockets in a namespace.
 type makeSockets func(ctx context.Context, tap *containerTap, id runtime.Identity, n int, v6 bool) ([]*os.File, error)
 
-// follow has shortcuts to these addresses of an interface, and ends those to others.
+// follow opens shortcuts to these addresses of an interface and closes its other shortcuts.
 func (s *shortcuts) follow(tap *containerTap, addrs []netip.Addr, make makeSockets) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,10 +62,10 @@ func (h *Wiring) Socket(at netip.Addr) (*os.File, context.Context) {
 // Permits implements host.Shortcuts.
 func (h *Wiring) Permits(frame []byte, size int) bool { return h.dp.Permits(frame, size) }
 
-// makeSockets makes sockets for shortcuts, by a child. It needs no lock: follow waits for it before it ends a shortcut.
+// makeSockets runs a child that creates sockets for shortcuts. It needs no lock: follow waits for it before closing a shortcut.
 func (h *Wiring) makeSockets(ctx context.Context, tap *containerTap, id runtime.Identity, n int, v6 bool) ([]*os.File, error) {
 	req := insideRequest{Sockets: n, IPv6: v6}
-	req.Attachment.Target.ID = id // the process may have ended, and its number be another's
+	req.Attachment.Target.ID = id // the child verifies it, since the PID may have been reused
 	_, files, err := h.inside(ctx, int(tap.pid.Load()), req)
 	if err != nil && ctx.Err() == nil {
 		h.log.Debug("connections to a container's published ports pass the switch", "in", id, "why", err)

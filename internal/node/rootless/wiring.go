@@ -27,25 +27,24 @@ import (
 	"weave.example/weave/tun"
 )
 
-// InsideVerb is what the daemon runs of itself in a container's namespaces: Inside.
+// InsideVerb is the subcommand that runs Inside in a container's namespaces.
 const InsideVerb = "inside"
 
-// Wiring is the wiring of a host on which we are an ordinary user: each
-// namespace has a TAP, made by a child in it, and every TAP is a port of the
-// switch. They go with this process.
+// Wiring attaches containers without root. A child process creates a TAP device in each namespace, and each device is a port of the switch.
+// The devices disappear when this process exits.
 type Wiring struct {
 	dp      *datapath.Dataplane
-	program string // ours
+	program string // path of this executable
 	mtu     int
 	service netip.Addr   // containers get a route to it
-	egress  []netip.Addr // gateways of containers without another way out
+	egress  []netip.Addr // default gateways for containers that have none
 	ident   func(at runtime.Attachment) string
-	segment uint16 // that the interfaces are in
+	segment uint16 // of all its interfaces
 	log     *slog.Logger
 
-	mu   sync.Mutex // one change at a time; guards taps
+	mu   sync.Mutex // serialises changes; guards taps
 	taps map[runtime.Identity]*containerTap
-	past tun.Stats // of interfaces that went
+	past tun.Stats // counters of removed interfaces
 	shortcuts
 }
 
@@ -55,20 +54,20 @@ type containerTap struct {
 	device *tun.Device
 	port   *datapath.LocalPort
 	watch  *rootless.Watch
-	pid    atomic.Int64                  // in the namespace, as watch knew it last
+	pid    atomic.Int64                  // a process in the namespace, as watch last found it
 	ways   map[netip.Addr]*rootless.Pool // shortcuts to its addresses
 }
 
-// insideRequest is what the child is told.
+// insideRequest is the daemon's request to the child.
 type insideRequest struct {
 	Attachment runtime.Attachment
-	Beside     []netip.Prefix // the attachment's
+	Beside     []netip.Prefix // carries Attachment.Beside
 	MakeTap    bool
 	Service    netip.Addr
 	Gateways   []netip.Addr
 
-	Sockets int  // to make, and nothing else
-	IPv6    bool // what they are for
+	Sockets int  // if positive, only create this many sockets
+	IPv6    bool // the sockets' family
 }
 
 type insideReply struct {
@@ -83,7 +82,7 @@ func newWiring(dp *datapath.Dataplane, mtu int, log *slog.Logger) (*Wiring, erro
 	return &Wiring{dp: dp, program: program, mtu: mtu, log: log, taps: map[runtime.Identity]*containerTap{}}, checkUser()
 }
 
-// checkUser says what an ordinary user lacks here.
+// checkUser returns an error if ordinary users cannot create TAP devices or user namespaces here.
 func checkUser() error {
 	f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
 	if err != nil {
@@ -110,7 +109,7 @@ func (h *Wiring) Resolve(target string) (runtime.Target, error) {
 	return t, nil
 }
 
-// pidOf is a process in a target's namespace.
+// pidOf returns a process in a target's namespace.
 func pidOf(t runtime.Target) (int, error) {
 	text, ok := strings.CutPrefix(t.Path, "/proc/")
 	if ok {
@@ -153,7 +152,7 @@ func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, er
 	return warnings, h.take(tap)
 }
 
-// makeTap has a child make the interface of a namespace. It needs no lock.
+// makeTap runs a child that creates the interface in a namespace. It needs no lock.
 func (h *Wiring) makeTap(ctx context.Context, a runtime.Attachment) (*containerTap, []string, error) {
 	pid, err := pidOf(a.Target)
 	if err != nil {
@@ -177,7 +176,7 @@ func (h *Wiring) makeTap(ctx context.Context, a runtime.Attachment) (*containerT
 	return tap, warnings, nil
 }
 
-// take makes an interface a port of the switch, or closes it. h.mu is held.
+// add makes an interface a port of the switch, or closes it on failure. h.mu must be held.
 func (h *Wiring) take(tap *containerTap) (err error) {
 	for _, q := range tap.device.Queues() {
 		tap.port.Queues = append(tap.port.Queues, q)
@@ -193,7 +192,7 @@ func (h *Wiring) take(tap *containerTap) (err error) {
 	return nil
 }
 
-// keep has the interface's guard, and the shortcuts to it, follow its addresses.
+// sync updates the interface's anti-spoofing guard and shortcuts to match its addresses.
 func (h *Wiring) keep(t *containerTap) {
 	addrs := make([]netip.Addr, len(t.at.Addresses))
 	for i, p := range t.at.Addresses {
@@ -209,7 +208,7 @@ func (h *Wiring) keep(t *containerTap) {
 	t.port.Guard.Store(filter.NewGuard(t.at.MAC, addrs))
 }
 
-// adopt makes a device of a descriptor that a child sent.
+// adopt creates a device from the descriptor that a child sent, and closes files.
 func adopt(files []*os.File) (*tun.Device, error) {
 	defer rootless.CloseAll(files)
 	if len(files) == 0 {
@@ -222,7 +221,7 @@ func adopt(files []*os.File) (*tun.Device, error) {
 	return tun.FromFile(fd)
 }
 
-// inside has a child do something in a container's namespaces.
+// inside runs a child in the namespaces of process pid, and returns its warnings and descriptors.
 func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]string, []*os.File, error) {
 	req.Beside = req.Attachment.Beside
 	body, err := json.Marshal(req)
@@ -258,7 +257,7 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 		return nil
 	}
 	if len(left.Addresses) == 0 {
-		h.shortcuts.follow(tap, nil, nil) // it would have rules for them made again
+		h.shortcuts.follow(tap, nil, nil) // first, or a refill would install the shortcut rules again
 	}
 	_, _, err := h.inside(ctx, tap.watch.PID(), insideRequest{Attachment: left, Service: h.service})
 	if len(left.Addresses) == 0 {
@@ -272,7 +271,7 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 	return nil
 }
 
-// drop takes an interface away. h.mu is held.
+// drop removes an interface. h.mu must be held.
 func (h *Wiring) drop(id runtime.Identity) {
 	tap := h.taps[id]
 	delete(h.taps, id)
@@ -284,7 +283,7 @@ func (h *Wiring) drop(id runtime.Identity) {
 	}
 }
 
-// Reconcile implements ports.Wiring. It is called once, when the daemon starts and nothing is there.
+// Reconcile implements ports.Wiring. It is called once, when the daemon starts and no interface exists.
 func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -320,10 +319,10 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 	return lost, errors.Join(errs...)
 }
 
-// childrenAtOnce make interfaces again when the daemon starts.
+// childrenAtOnce limits the children that recreate interfaces in parallel when the daemon starts.
 const childrenAtOnce = 4
 
-// Interface implements ports.Wiring. Nobody but us changes a TAP that is ours to hold.
+// Interface implements ports.Wiring. It answers from memory, since only this process configures its TAP devices.
 func (h *Wiring) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -341,9 +340,8 @@ func (h *Wiring) Lives(t runtime.Target) bool {
 	return h.living(t.ID) != nil
 }
 
-// living is the interface of a namespace; nil if it has none. Its watch has a process
-// that is in the namespace at present: the number of one that was may be another's by
-// now. h.mu is held.
+// living returns the interface of a namespace, or nil. It drops the interface if the namespace is gone. Otherwise the interface's watch
+// names a process that is in the namespace now; an earlier PID may have been reused. h.mu must be held.
 func (h *Wiring) living(id runtime.Identity) *containerTap {
 	tap := h.taps[id]
 	if tap == nil {
@@ -357,7 +355,7 @@ func (h *Wiring) living(id runtime.Identity) *containerTap {
 	return nil
 }
 
-// Resize implements ports.Wiring. Without a bridge the MTU is the one that the daemon was launched with.
+// Resize implements ports.Wiring. It does nothing: without a bridge the MTU is fixed at launch.
 func (h *Wiring) Resize(context.Context, runtime.Attachment, int) error { return nil }
 
 var errNoLoans = errors.New("without the rights of root a container's interface is made in its network namespace: there is none to lend")
@@ -370,10 +368,10 @@ func (h *Wiring) Moved(context.Context, runtime.Target, string, bool) (string, e
 	return "", errNoLoans
 }
 
-// RemovePort implements ports.Wiring: an interface goes with its descriptor.
+// RemovePort implements ports.Wiring. It does nothing: an interface disappears when its descriptor is closed.
 func (h *Wiring) RemovePort(string) error { return nil }
 
-// Stats sums the counts of all interfaces, those that went included.
+// Stats returns the sum of all interfaces' counters, including removed ones.
 func (h *Wiring) Stats() tun.Stats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -384,7 +382,7 @@ func (h *Wiring) Stats() tun.Stats {
 	return sum
 }
 
-// owner tells whose an address and a MAC are, for the way out.
+// owner returns the owner ID of the container with this address and MAC, for the egress.
 func (h *Wiring) owner(addr netip.Addr, mac net.HardwareAddr) (string, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -397,7 +395,7 @@ func (h *Wiring) owner(addr netip.Addr, mac net.HardwareAddr) (string, bool) {
 	return "", false
 }
 
-// Has tells that a container of this host has an address.
+// Has reports whether a container on this host has the address.
 func (h *Wiring) Has(addr netip.Addr) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
