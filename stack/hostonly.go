@@ -40,7 +40,7 @@ func (h hostOnly) has(address []byte) bool {
 }
 
 // forwardHostOnly decides on a frame that involves a host-only address. It forwards only between local ports.
-func (s *Switch) keep(p *plan, now Stamp, f Frame, in Port) Verdict {
+func (s *Switch) forwardHostOnly(p *plan, now Stamp, f Frame, in Port) Verdict {
 	if p.kind(in) == Remote {
 		return s.drop(DropHostOnly)
 	}

@@ -98,12 +98,12 @@ func (s *Switch) setPort(p Port, kind PortKind) {
 	kinds[p] = kind
 	bypassed := maps.Clone(s.plan.Load().bypassed)
 	delete(bypassed, p)
-	s.lay(p, kinds, bypassed)
+	s.replan(p, kinds, bypassed)
 	s.table.forget(p)
 }
 
 // replan publishes a plan after port p has changed. The port's group members must be learnt again.
-func (s *Switch) lay(p Port, kinds []PortKind, bypassed map[Port]bool) {
+func (s *Switch) replan(p Port, kinds []PortKind, bypassed map[Port]bool) {
 	next := newPlan(kinds, bypassed)
 	next.meters = s.meters(kinds, p)
 	s.snoop.forget(p)
@@ -131,7 +131,7 @@ func (s *Switch) Bypass(p Port, on bool) {
 	} else {
 		delete(bypassed, p)
 	}
-	s.lay(p, at.kinds, bypassed)
+	s.replan(p, at.kinds, bypassed)
 }
 
 // Decide learns the frame's source address and returns where the frame goes. A flooded frame goes to:
@@ -164,7 +164,7 @@ func (s *Switch) Decide(now Stamp, frame []byte, in Port) Verdict {
 	}
 	s.table.learn(src, in, now, s.macsBehind(kind))
 	if s.own.concerns(f) {
-		return s.keep(p, now, f, in)
+		return s.forwardHostOnly(p, now, f, in)
 	}
 	if dst&macGroupBit != 0 {
 		return s.multicast(p, now, f, in)

@@ -46,16 +46,16 @@ type Host struct {
 }
 
 // Run runs all checks and calls report with each finding as soon as it is known.
-func Run(ctx context.Context, asked Asked, tell func(Finding)) {
-	for _, look := range []func(context.Context, Asked) []Finding{kernel, tunnels, ports, overlaps, firewall, clock, engines, names} {
-		for _, f := range look(ctx, asked) {
-			tell(f)
+func Run(ctx context.Context, asked Asked, report func(Finding)) {
+	for _, check := range []func(context.Context, Asked) []Finding{kernel, tunnels, ports, overlaps, firewall, clock, engines, names} {
+		for _, f := range check(ctx, asked) {
+			report(f)
 		}
 	}
 	for _, h := range asked.Hosts {
 		for _, f := range reach(ctx, asked, h) {
 			f.Topic = h.Name
-			tell(f)
+			report(f)
 		}
 	}
 }

@@ -122,11 +122,11 @@ func versionOf(ctx context.Context, path string) (string, error) {
 		return "", err
 	}
 	defer resp.Body.Close()
-	var said struct{ Version string }
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&said); err != nil || said.Version == "" {
+	var reply struct{ Version string }
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&reply); err != nil || reply.Version == "" {
 		return "", errors.Join(err, errors.New("no version"))
 	}
-	return said.Version, nil
+	return reply.Version, nil
 }
 
 // older reports whether a version's major and minor numbers are below than. It returns false if it cannot parse them.

@@ -31,7 +31,7 @@ func (p probed) String() string {
 
 // probe sends a probe to another host's daemon in an unfragmented packet of size bytes, and waits for the answer.
 func probe(ctx context.Context, at netip.AddrPort, size int) (p probed, ok bool) {
-	conn, header, err := dialWhole(ctx, at)
+	conn, header, err := dialUnfragmented(ctx, at)
 	if err != nil {
 		return p, false
 	}

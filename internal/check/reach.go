@@ -90,7 +90,7 @@ func packets(ctx context.Context, at netip.AddrPort) []Finding {
 
 // sendFull discovers the path MTU. It sends datagrams of the known MTU until no router lowers it.
 func sendFull(ctx context.Context, at netip.AddrPort) (mtu int, err error) {
-	conn, header, err := dialWhole(ctx, at)
+	conn, header, err := dialUnfragmented(ctx, at)
 	if err != nil {
 		return 0, err
 	}
@@ -129,12 +129,12 @@ func sendFull(ctx context.Context, at netip.AddrPort) (mtu int, err error) {
 }
 
 // dialUnfragmented opens a UDP socket whose packets are never fragmented. header is the length of their IP and UDP headers.
-func dialWhole(ctx context.Context, at netip.AddrPort) (c *net.UDPConn, header int, err error) {
+func dialUnfragmented(ctx context.Context, at netip.AddrPort) (c *net.UDPConn, header int, err error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "udp", at.String())
 	if err != nil {
 		return nil, 0, err
 	}
-	whole(conn)
+	dontFragment(conn)
 	if at.Addr().Is6() {
 		return conn.(*net.UDPConn), 48, nil
 	}
@@ -155,7 +155,7 @@ func echo(ctx context.Context, to netip.Addr, size int) bool {
 			continue
 		}
 		defer c.Close()
-		whole(c)
+		dontFragment(c)
 		ours := icmp.Echo{ID: os.Getpid() & 0xffff, Seq: size & 0xffff, Data: make([]byte, size-header)}
 		_, _ = rand.Read(ours.Data) // never fails
 		text, err := (&icmp.Message{Type: request, Body: &ours}).Marshal(nil)
@@ -188,7 +188,7 @@ func echo(ctx context.Context, to netip.Addr, size int) bool {
 }
 
 // dontFragment disables fragmentation on a socket.
-func whole(conn any) {
+func dontFragment(conn any) {
 	if p, ok := conn.(*icmp.PacketConn); ok {
 		if v4 := p.IPv4PacketConn(); v4 != nil {
 			conn = v4.PacketConn

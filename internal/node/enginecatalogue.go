@@ -85,7 +85,7 @@ func commonOf(net networks.Network) enginenets.Common {
 }
 
 // mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
-func (n *node) tells(segment uint16, client, a netip.Addr) bool {
+func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
 	known, home := segment == 0, uint16(0)
 	for _, s := range n.catalogue.List() {
 		known = known || s.Segment == segment

@@ -48,7 +48,7 @@ func (n *node) listenTCP() error {
 	n.transport, err = control.New(control.Config{
 		Private: n.memory.Identity.X25519Private(), PSKs: mesh.PSKsOf(n.memory.Secrets),
 		Port: uint16(n.cfg.Port), Source: n.cfg.Host, Log: n.log.With("part", "control"),
-		Data: n.streamed, Gift: func(psk, static [32]byte) []byte { return n.secrets.Gift(psk, static) },
+		Data: n.receiveStream, Gift: func(psk, static [32]byte) []byte { return n.secrets.Gift(psk, static) },
 	})
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (n *node) listenTCP() error {
 
 // receiveStream queues a data message that arrived on a control connection. It never blocks: if the queue is full, the message is dropped
 // like a datagram.
-func (n *node) streamed(d control.Data) {
+func (n *node) receiveStream(d control.Data) {
 	if !queue.Offer(n.dp.Streams, datapath.Streamed{From: datapath.StreamOrigin(d.Conn.ID()), Bytes: d.Message}) {
 		n.dp.Counters.Add(datapath.DropStream, 1)
 	}

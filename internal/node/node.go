@@ -211,7 +211,7 @@ func (n *node) openData() error {
 	return nil
 }
 
-// openBridge creates the TAP device and the bridge. The TAP comes first: only one process can hold it, so it locks the bridge against other
+// openHost creates the TAP device and the bridge. The TAP comes first: only one process can hold it, so it locks the bridge against other
 // daemons.
 func (n *node) openHost() (err error) {
 	if n.cfg.Rootless {
@@ -342,7 +342,7 @@ func (n *node) openNames(ctx context.Context) (err error) {
 		return nil
 	}
 	host := names.Host{
-		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Tells: n.tells,
+		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Tells: n.mayResolve,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
 			case q := <-n.dp.Questions:
@@ -397,7 +397,7 @@ func (n *node) openPolicy() (err error) {
 	if err := n.openPods(); err != nil {
 		return err
 	}
-	n.ports.Changed = func(ident string) { n.policy.Touch(ident) }
+	n.ports.Changed = func(ownerID string) { n.policy.Touch(ownerID) }
 	if n.names != nil {
 		n.names.Changed = n.policy.Touch
 	}
@@ -424,7 +424,7 @@ func (n *node) run(ctx context.Context) error {
 	carrying, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	carriers, carrying := errgroup.WithContext(carrying)
-	n.carry(carrying, carriers, workers)
+	n.startTraffic(carrying, carriers, workers)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
@@ -437,17 +437,17 @@ func (n *node) run(ctx context.Context) error {
 }
 
 // startTraffic starts the loops that carry frames to and from peers.
-func (n *node) carry(ctx context.Context, g *errgroup.Group, workers []*datapath.Worker) {
+func (n *node) startTraffic(ctx context.Context, g *errgroup.Group, workers []*datapath.Worker) {
 	g.Go(func() error { return unlessDone(ctx, n.transport.Run(ctx, n.mesh.Events)) })
 	g.Go(func() error { return n.mesh.Run(ctx) })
 	g.Go(func() error { return n.sessions.Run(ctx) })
-	g.Go(func() error { return n.ended("kernel path", n.sessions.Fast.Run(ctx)) })
+	g.Go(func() error { return n.loopError("kernel path", n.sessions.Fast.Run(ctx)) })
 	if n.dp.Long != nil {
 		g.Go(func() error { return n.dp.Long.Run(ctx, n.ports.TakesLong) })
 	}
 	datapath.MakeRoom(len(workers))
 	for _, l := range workers {
-		g.Go(func() error { return n.ended("data plane", l.Run(ctx)) })
+		g.Go(func() error { return n.loopError("data plane", l.Run(ctx)) })
 	}
 	g.Go(func() error { return datapath.NewStreamWorker(n.dp, n.noOffloads()).Run(ctx) })
 }
@@ -474,7 +474,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 	}
 	g.Go(func() error {
 		n.ports.TakeOver(ctx)
-		n.follow(ctx, g)
+		n.watchInterfaces(ctx, g)
 		n.takeOver(ctx)
 		n.containers.StartNetworks(ctx, g)
 		n.endpoints.CatchUp(ctx)
@@ -504,12 +504,12 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 }
 
 // watchInterfaces starts the loops that maintain containers' interfaces.
-func (n *node) follow(ctx context.Context, g *errgroup.Group) {
+func (n *node) watchInterfaces(ctx context.Context, g *errgroup.Group) {
 	for _, loop := range []func(context.Context) error{n.ports.Run, n.containers.CleanUp, n.podman.Run} {
 		g.Go(func() error { return loop(ctx) })
 	}
 	if n.bridge != nil {
-		g.Go(func() error { return n.ended("interfaces", n.guard.Run(ctx)) })
+		g.Go(func() error { return n.loopError("interfaces", n.guard.Run(ctx)) })
 	}
 	if n.cfg.AutoMTU {
 		mtu := links.MTU{Bridge: n.bridge, Resize: n.ports.Resize, Mesh: n.mesh, Sessions: n.sessions, Store: n.store, Log: n.log}
@@ -552,7 +552,7 @@ func (n *node) tapQueues() []datapath.TapQueue {
 }
 
 // loopError adds a loop's name to its error. It ignores errors during a reset, which removes the TAP on purpose.
-func (n *node) ended(what string, err error) error {
+func (n *node) loopError(what string, err error) error {
 	if err == nil || n.resetting.Load() {
 		return nil
 	}

@@ -76,11 +76,11 @@ func (n userSegments) Open(number uint16) (ports.Segment, error) {
 
 // attachSegment implements Attach for a numbered network. The caller must choose the addresses.
 func (n *node) attachSegment(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
-	target, ident, err := n.containers.Running(ctx, req.Target)
+	target, ownerID, err := n.containers.Running(ctx, req.Target)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	a := runtime.Attachment{ID: ident, Target: target, Segment: req.Network}
+	a := runtime.Attachment{ID: ownerID, Target: target, Segment: req.Network}
 	for _, s := range req.Addresses {
 		if s.Allocate {
 			return api.AttachReply{}, api.BadRequest("addresses in a network with a number are not allocated: give some")

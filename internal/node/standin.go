@@ -13,7 +13,7 @@ import (
 )
 
 // standInInterval is how often StandIn checks whether Docker still has weave networks.
-const leftInterval = 10 * time.Second
+const standInInterval = 10 * time.Second
 
 // StandIn serves as Docker's network driver while no daemon runs. It returns when ctx ends, a daemon starts, or Docker has no weave
 // networks left.
@@ -26,7 +26,7 @@ func StandIn(ctx context.Context, cfg config.Config) error {
 	}
 	go func() {
 		defer cancel()
-		awaitNone(ctx, cfg)
+		awaitNoNetworks(ctx, cfg)
 	}()
 	return plugin.StandIn(ctx, cfg.Log, sockets...)
 }
@@ -48,13 +48,13 @@ func listenAsDriver(cfg config.PluginConfig) ([]net.Listener, error) {
 }
 
 // awaitNoNetworks returns when Docker has no network of weave's drivers, or when ctx ends.
-func awaitNone(ctx context.Context, cfg config.Config) {
+func awaitNoNetworks(ctx context.Context, cfg config.Config) {
 	engine, err := docker.Open(config.EngineDocker, cfg.Engines.Docker)
 	if err != nil {
 		return
 	}
 	defer engine.Close()
-	tick := time.NewTicker(leftInterval)
+	tick := time.NewTicker(standInInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -32,7 +32,7 @@ func tidy(ctx context.Context) error {
 	t := tidier{sample: []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}}
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	for range ticker.Every(ctx, tidyInterval) {
-		t.look()
+		t.check()
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ type tidier struct {
 	once         bool // a second release is pending
 }
 
-func (t *tidier) look() {
+func (t *tidier) check() {
 	runtimemetrics.Read(t.sample)
 	now := t.sample[0].Value.Uint64()
 	t.waited += tidyInterval

@@ -55,7 +55,7 @@ type Filter struct {
 	flows    *Flows
 	gen      uint32
 	forbids  bool // adding a member can forbid a flow: there is a deny rule, or the default is allow
-	counts   struct{ fallback, other, tagged, broken, pieces *Count }
+	counts   struct{ fallback, other, tagged, broken, fragments *Count }
 }
 
 // compiled is a rule with its counter.
@@ -87,7 +87,7 @@ func New(d *Document, m *Members, service netip.Prefix, flows *Flows, counts *Co
 		f.forbids = f.forbids || d.Rules[i].Action == Deny
 	}
 	f.counts.fallback, f.counts.other = counts.Of(CountDefault), counts.Of(CountOther)
-	f.counts.tagged, f.counts.broken, f.counts.pieces = counts.Of(CountTagged), counts.Of(CountBroken), counts.Of(CountPieces)
+	f.counts.tagged, f.counts.broken, f.counts.fragments = counts.Of(CountTagged), counts.Of(CountBroken), counts.Of(CountPieces)
 	f.known = make(map[netip.Addr]*holder, len(m.byAddr))
 	for a, h := range m.byAddr {
 		f.known[a] = f.holder(h.in)
@@ -116,7 +116,7 @@ func (f *Filter) With(m *Members, changes []Change) *Filter {
 }
 
 func (f *Filter) holder(in bits) *holder {
-	h := &holder{in: in, class: nobody}
+	h := &holder{in: in, class: noClass}
 	if f.index != nil {
 		h.class = f.index.class(in)
 	}
@@ -138,11 +138,11 @@ func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
 	case kindOther:
 		f.counts.other.add(size)
 		return f.fallback == Allow
-	case kindPiece:
-		if _, state := f.flows.find(now, f.flows.pieceTag(&p)); state != 0 {
+	case kindFragment:
+		if _, state := f.flows.find(now, f.flows.fragmentTag(&p)); state != 0 {
 			return true
 		}
-		f.counts.pieces.add(size)
+		f.counts.fragments.add(size)
 		return false
 	case kindICMPErr:
 		if p.about.src == p.tuple.dst && (f.fresh(now, p.about) || f.fresh(now, p.about.reverse())) {
@@ -154,7 +154,7 @@ func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
 		return false
 	}
 	if p.first {
-		f.flows.put(now, f.flows.pieceTag(&p), flowState(now+FlowPieces, false, f.gen))
+		f.flows.put(now, f.flows.fragmentTag(&p), flowState(now+FlowPieces, false, f.gen))
 	}
 	return true
 }
@@ -193,13 +193,13 @@ func (f *Filter) passes(now Stamp, p *packet, size int) bool {
 		return true
 	}
 	if p.begins() {
-		f.flows.put(now, tag, flowState(now+p.patience(), false, f.gen))
+		f.flows.put(now, tag, flowState(now+p.initialTimeout(), false, f.gen))
 	}
 	return true
 }
 
 // initialTimeout returns how long a flow is remembered after only its first packet.
-func (p *packet) patience() Stamp {
+func (p *packet) initialTimeout() Stamp {
 	switch {
 	case p.tuple.proto != protoTCP:
 		return FlowOnce
@@ -286,16 +286,16 @@ func (f *Filter) isService(t *tuple) bool {
 }
 
 // unknownHolder stands for addresses without a known endpoint.
-var strangers = &holder{class: nobody}
+var unknownHolder = &holder{class: noClass}
 
 // decide returns the first rule that matches a packet, or nil.
 func (f *Filter) decide(t *tuple) *compiled {
 	from, to := f.known[t.src], f.known[t.dst]
 	if from == nil {
-		from = strangers
+		from = unknownHolder
 	}
 	if to == nil {
-		to = strangers
+		to = unknownHolder
 	}
 	if f.index == nil {
 		return f.search(t, from.in, to.in)

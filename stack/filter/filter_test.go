@@ -243,7 +243,7 @@ func TestMembersAgreeWithOracle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := NewMembers(doc)
 		now := map[string]Endpoint{}
-		told := map[Change]bool{} // the state built from the reported changes
+		reported := map[Change]bool{} // the state built from the reported changes
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			id := rapid.SampledFrom([]string{"1", "2", "3"}).Draw(t, "id")
 			var changes []Change
@@ -264,10 +264,10 @@ func TestMembersAgreeWithOracle(t *testing.T) {
 			}
 			for _, c := range changes {
 				k := Change{c.Operand, c.Addr, true}
-				if told[k] == c.Added {
+				if reported[k] == c.Added {
 					t.Fatalf("told twice: %v", c)
 				}
-				told[k] = c.Added
+				reported[k] = c.Added
 			}
 		}
 		for i := range doc.Operands {
@@ -286,8 +286,8 @@ func TestMembersAgreeWithOracle(t *testing.T) {
 				t.Fatalf("%s has %v, want %v", doc.Operands[i].Text, got, want)
 			}
 			for _, a := range got {
-				if !want[a] || !told[Change{i, a, true}] {
-					t.Fatalf("%s has %v, told %v", doc.Operands[i].Text, a, told)
+				if !want[a] || !reported[Change{i, a, true}] {
+					t.Fatalf("%s has %v, told %v", doc.Operands[i].Text, a, reported)
 				}
 			}
 		}

@@ -67,7 +67,7 @@ func (f *Flows) tag(t tuple) uint64 {
 
 // fragmentTag returns the tag that all fragments of a packet share. IPv4 includes the protocol (RFC 791, section 3.2); IPv6 does not (RFC
 // 8200, section 4.5).
-func (f *Flows) pieceTag(p *packet) uint64 {
+func (f *Flows) fragmentTag(p *packet) uint64 {
 	var b [38]byte
 	src, dst := p.tuple.src.As16(), p.tuple.dst.As16()
 	copy(b[:], src[:])
@@ -75,7 +75,7 @@ func (f *Flows) pieceTag(p *packet) uint64 {
 	if p.tuple.src.Is4() {
 		b[32] = p.tuple.proto
 	}
-	b[33], b[34], b[35], b[36] = byte(p.piece>>24), byte(p.piece>>16), byte(p.piece>>8), byte(p.piece)
+	b[33], b[34], b[35], b[36] = byte(p.fragmentID>>24), byte(p.fragmentID>>16), byte(p.fragmentID>>8), byte(p.fragmentID)
 	return maphash.Bytes(f.seed, b[:]) | 1
 }
 

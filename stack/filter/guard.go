@@ -69,10 +69,10 @@ func (g *Guard) arp(b []byte) bool {
 
 // Neighbour discovery message types (RFC 4861, section 4).
 const (
-	routerAdvert    = 134
-	neighbourAsk    = 135
-	neighbourAdvert = 136
-	redirectMessage = 137
+	routerAdvert     = 134
+	neighbourSolicit = 135
+	neighbourAdvert  = 136
+	redirectMessage  = 137
 )
 
 // neighbour checks neighbour discovery. The port may advertise only its own addresses and MAC, and may not act as a router. The message is
@@ -85,7 +85,7 @@ func (g *Guard) neighbour(b []byte) bool {
 	switch b[0] {
 	case routerAdvert, redirectMessage:
 		return false
-	case neighbourAsk:
+	case neighbourSolicit:
 		return len(b) < 24 || g.ownMAC(b[24:], 1)
 	case neighbourAdvert:
 		return len(b) >= 24 && g.owns(netip.AddrFrom16([16]byte(b[8:24]))) && g.ownMAC(b[24:], 2)

@@ -230,7 +230,7 @@ func (x *index) class(in bits) *class {
 }
 
 // noClass is the class of unknown addresses.
-var nobody = &class{}
+var noClass = &class{}
 
 // first returns the index of the first rule that matches a packet between addresses of these classes, or -1.
 func (x *index) first(t *tuple, from, to *class) int {

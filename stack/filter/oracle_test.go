@@ -163,12 +163,12 @@ func TestFilterAgreesWithOracle(t *testing.T) {
 				tup.proto, frame = protoUDP, udp(src, dst, sport, dport)
 			default:
 				reply := rapid.Bool().Draw(rt, "reply")
-				tup.proto, frame, tup.dport = protoICMP, echo(src, dst, sport, reply), echoAsked
+				tup.proto, frame, tup.dport = protoICMP, echo(src, dst, sport, reply), echoRequest
 				if tup.src.Is6() {
 					tup.proto = protoICMPv6
 				}
 				if reply {
-					tup.dport = echoAnswered
+					tup.dport = echoReply
 				}
 			}
 			want := o.judge(r.now, tup, flags)

@@ -9,13 +9,13 @@ import (
 type kind uint8
 
 const (
-	kindOther   kind = iota // neither IP nor ARP
-	kindPass                // always passes: ARP, ND, MLD, IGMP
-	kindTagged              // with a VLAN tag
-	kindBroken              // IP with malformed or truncated headers
-	kindPiece               // a fragment other than the first
-	kindPacket              // a packet, or the first fragment of one
-	kindICMPErr             // an ICMP error; packet.about is the flow that it quotes
+	kindOther    kind = iota // neither IP nor ARP
+	kindPass                 // always passes: ARP, ND, MLD, IGMP
+	kindTagged               // with a VLAN tag
+	kindBroken               // IP with malformed or truncated headers
+	kindFragment             // a fragment other than the first
+	kindPacket               // a packet, or the first fragment of one
+	kindICMPErr              // an ICMP error; packet.about is the flow that it quotes
 )
 
 // tuple identifies a flow in the direction of its first packet. For ICMP echo, sport is the identifier and dport is echoRequest or
@@ -27,9 +27,9 @@ type tuple struct {
 }
 
 const (
-	echoAsked    = 1
-	echoAnswered = 2
-	echoNever    = 3 // matches no flow; the reverse of anything but a reply
+	echoRequest = 1
+	echoReply   = 2
+	echoNever   = 3 // matches no flow; the reverse of anything but a reply
 )
 
 // reverse returns the flow that a packet would be a reply to.
@@ -37,8 +37,8 @@ func (t tuple) reverse() tuple {
 	r := tuple{src: t.dst, dst: t.src, proto: t.proto, sport: t.dport, dport: t.sport}
 	if t.proto == protoICMP || t.proto == protoICMPv6 {
 		r.sport, r.dport = t.sport, echoNever
-		if t.dport == echoAnswered {
-			r.dport = echoAsked
+		if t.dport == echoReply {
+			r.dport = echoRequest
 		}
 	}
 	return r
@@ -46,12 +46,12 @@ func (t tuple) reverse() tuple {
 
 // packet holds the parsed headers of a frame.
 type packet struct {
-	kind  kind
-	tuple tuple
-	about tuple // for kindICMPErr
-	first bool  // the first fragment of several
-	piece uint32
-	flags uint8 // TCP flags
+	kind       kind
+	tuple      tuple
+	about      tuple // for kindICMPErr
+	first      bool  // the first fragment of several
+	fragmentID uint32
+	flags      uint8 // TCP flags
 }
 
 // TCP flags (RFC 9293, section 3.1).
@@ -66,7 +66,7 @@ func (p *packet) ends() bool { return p.flags&(tcpFIN|tcpRST) != 0 }
 // begins reports whether an allowed packet starts a flow. Among ICMP messages only echo requests do, and FIN or RST never does.
 func (p *packet) begins() bool {
 	if t := &p.tuple; t.proto == protoICMP || t.proto == protoICMPv6 {
-		return t.dport == echoAsked
+		return t.dport == echoRequest
 	}
 	return !p.ends()
 }
@@ -115,9 +115,9 @@ func parse4(b []byte) packet {
 	}}
 	const moreFragments, offset = 0x2000, 0x1fff
 	cut := binary.BigEndian.Uint16(b[6:])
-	p.piece = uint32(binary.BigEndian.Uint16(b[4:]))
+	p.fragmentID = uint32(binary.BigEndian.Uint16(b[4:]))
 	if cut&offset != 0 {
-		p.kind = kindPiece
+		p.kind = kindFragment
 		return p
 	}
 	p.first = cut&moreFragments != 0
@@ -151,10 +151,10 @@ func parse6(b []byte) packet {
 			if len(b) >= 8 {
 				size = 8
 				cut := binary.BigEndian.Uint16(b[2:])
-				p.piece = binary.BigEndian.Uint32(b[4:])
+				p.fragmentID = binary.BigEndian.Uint32(b[4:])
 				p.first = cut&1 != 0
 				if cut&0xfff8 != 0 {
-					p.kind, p.tuple.proto = kindPiece, b[0]
+					p.kind, p.tuple.proto = kindFragment, b[0]
 					return p
 				}
 			}
@@ -205,9 +205,9 @@ func (p *packet) icmp(b []byte) {
 	kind := b[0]
 	switch {
 	case !v6 && kind == 8, v6 && kind == 128:
-		p.tuple.sport, p.tuple.dport = binary.BigEndian.Uint16(b[4:]), echoAsked
+		p.tuple.sport, p.tuple.dport = binary.BigEndian.Uint16(b[4:]), echoRequest
 	case !v6 && kind == 0, v6 && kind == 129:
-		p.tuple.sport, p.tuple.dport = binary.BigEndian.Uint16(b[4:]), echoAnswered
+		p.tuple.sport, p.tuple.dport = binary.BigEndian.Uint16(b[4:]), echoReply
 	case !v6 && (kind == 3 || kind == 11 || kind == 12), v6 && kind >= 1 && kind <= 4:
 		p.kind, p.about = kindICMPErr, parseAbout(b[8:], v6)
 	case v6 && (kind >= 130 && kind <= 137 || kind == 143):
@@ -232,9 +232,9 @@ func parseAbout(b []byte, v6 bool) tuple {
 	case hasPorts(t.proto) && len(b) >= 4:
 		t.sport, t.dport = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
 	case t.proto == protoICMP && echoes(b, 8), t.proto == protoICMPv6 && echoes(b, 128):
-		t.sport, t.dport = binary.BigEndian.Uint16(b[4:]), echoAsked
+		t.sport, t.dport = binary.BigEndian.Uint16(b[4:]), echoRequest
 	case t.proto == protoICMP && echoes(b, 0), t.proto == protoICMPv6 && echoes(b, 129):
-		t.sport, t.dport = binary.BigEndian.Uint16(b[4:]), echoAnswered
+		t.sport, t.dport = binary.BigEndian.Uint16(b[4:]), echoReply
 	}
 	return t
 }

@@ -34,7 +34,7 @@ func PingAllowed() error {
 // pingKey identifies a ping session by its addresses and echo identifier.
 type pingKey struct {
 	src, dst netip.Addr
-	ident    uint16
+	id       uint16
 }
 
 // pings relays containers' echo requests through unprivileged ping sockets (icmp(7)).
@@ -77,7 +77,7 @@ func echoRequest(frame []byte) (key pingKey, msg []byte, ok bool) {
 	if len(msg) < echoHeader || msg[0] != kind || msg[1] != 0 {
 		return key, nil, false
 	}
-	key.ident = binary.BigEndian.Uint16(msg[4:])
+	key.id = binary.BigEndian.Uint16(msg[4:])
 	return key, msg, true
 }
 
@@ -119,11 +119,11 @@ func (p *pings) run(ctx context.Context, s *pingSession, owner string) {
 			delete(p.of, s.key)
 		}
 	}()
-	network, any := "udp4", "0.0.0.0"
+	network, wildcard := "udp4", "0.0.0.0"
 	if s.to.Is6() {
-		network, any = "udp6", "::"
+		network, wildcard = "udp6", "::"
 	}
-	c, err := icmp.ListenPacket(network, any)
+	c, err := icmp.ListenPacket(network, wildcard)
 	if err != nil {
 		p.e.h.count.sessionsRefused.Add(1)
 		return
@@ -185,7 +185,7 @@ func (e *egress) reply(s *pingSession, msg []byte) {
 	etherHeader(frame, s.mac, e.link.mac, protocolOf(s.key.dst))
 	ip, out := frame[etherLen:], frame[etherLen+size:]
 	copy(out, msg)
-	binary.BigEndian.PutUint16(out[4:], s.key.ident)
+	binary.BigEndian.PutUint16(out[4:], s.key.id)
 	binary.BigEndian.PutUint16(out[2:], 0)
 	from, to := toAddress(s.key.dst), toAddress(s.key.src)
 	if v4 {

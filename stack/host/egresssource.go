@@ -44,8 +44,8 @@ func (s *sources) put(a netip.Addr, src source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.of[a]; !known && len(s.of) >= maxSources {
-		for any := range s.of {
-			delete(s.of, any)
+		for victim := range s.of {
+			delete(s.of, victim)
 			break
 		}
 	}

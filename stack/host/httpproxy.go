@@ -71,7 +71,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 		out.Abort()
 		return
 	}
-	p.carry(ctx, b, out)
+	p.relay(ctx, b, out)
 }
 
 // request forwards a plain HTTP request and its response.

@@ -13,7 +13,7 @@ import (
 )
 
 // handshakeTimeout limits the time for a client's request.
-const handshakeTime = 10 * time.Second
+const handshakeTimeout = 10 * time.Second
 
 // ProxyConfig configures a Proxy.
 type ProxyConfig struct {
@@ -72,7 +72,7 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 	stop := context.AfterFunc(ctx, func() { abort(c) })
 	defer stop()
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(handshakeTime))
+	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	b := &buffered{stream: s}
 	b.limit.R, b.limit.N = s, maxHead
 	b.r = bufio.NewReader(&b.limit)
@@ -89,7 +89,7 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 }
 
 // relay relays between a client and its destination after the handshake.
-func (p *Proxy) carry(ctx context.Context, b *buffered, out stream) {
+func (p *Proxy) relay(ctx context.Context, b *buffered, out stream) {
 	_ = b.SetDeadline(time.Time{})
 	b.limit.N = 1<<63 - 1
 	p.h.count.conns.Add(1)

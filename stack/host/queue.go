@@ -22,13 +22,13 @@ type queue struct {
 	event *os.File // an eventfd, see eventfd(2)
 	raw   syscall.RawConn
 
-	mu     sync.Mutex // guards the fields below
-	ring   [queuePackets]*stack.PacketBuffer
-	head   int
-	count  int
-	bytes  int
-	told   bool // event is readable
-	closed bool
+	mu        sync.Mutex // guards the fields below
+	ring      [queuePackets]*stack.PacketBuffer
+	head      int
+	count     int
+	bytes     int
+	signalled bool // event is readable
+	closed    bool
 }
 
 func newQueue() (*queue, error) {
@@ -55,9 +55,9 @@ func (q *queue) push(pkt *stack.PacketBuffer) bool {
 	q.ring[(q.head+q.count)%queuePackets] = pkt.IncRef()
 	q.count++
 	q.bytes += size
-	if !q.told {
-		q.told = true
-		q.tell()
+	if !q.signalled {
+		q.signalled = true
+		q.signal()
 	}
 	return true
 }
@@ -71,8 +71,8 @@ func (q *queue) pop() (*stack.PacketBuffer, bool) {
 		return nil, false
 	}
 	if q.count == 0 {
-		if q.told {
-			q.told = false
+		if q.signalled {
+			q.signalled = false
 			var b [8]byte
 			_, _ = q.event.Read(b[:])
 		}
@@ -99,13 +99,13 @@ func (q *queue) close() {
 		q.ring[q.head] = nil
 		q.head = (q.head + 1) % queuePackets
 	}
-	if !q.told {
-		q.tell()
+	if !q.signalled {
+		q.signal()
 	}
 }
 
 // signal makes the descriptor readable. q.mu must be held.
-func (q *queue) tell() { _, _ = q.event.Write([]byte{1, 0, 0, 0, 0, 0, 0, 0}) }
+func (q *queue) signal() { _, _ = q.event.Write([]byte{1, 0, 0, 0, 0, 0, 0, 0}) }
 
 // control calls f with the descriptor, for poll(2).
 func (q *queue) control(f func(fd uintptr)) error {

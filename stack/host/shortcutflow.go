@@ -49,7 +49,7 @@ func (s segments) next(flags byte, payload int) ([]byte, int) {
 const (
 	firstSYN, firstAgain = time.Second, 200 * time.Millisecond
 	lastAgain            = 2 * time.Minute
-	patienceSending      = 15 * time.Minute
+	sendTimeout          = 15 * time.Minute
 	keepAliveTime        = 15 * time.Second
 	keepAlivesLost       = 9
 )
@@ -57,7 +57,7 @@ const (
 // permitted waits until the policy lets a segment pass.
 func (s *shortcut) permitted(ctx context.Context, of segments, flags byte, payload int, again time.Duration) error {
 	for waited := time.Duration(0); !s.h.shortcuts.Permits(of.next(flags, payload)); again = min(2*again, lastAgain) {
-		if waited >= patienceSending {
+		if waited >= sendTimeout {
 			return os.ErrDeadlineExceeded
 		}
 		pause(ctx, again)

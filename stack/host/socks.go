@@ -154,7 +154,7 @@ func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
 		out.Abort()
 		return
 	}
-	p.carry(ctx, b, out)
+	p.relay(ctx, b, out)
 }
 
 // socksHello negotiates the authentication method and authenticates the client.

@@ -26,7 +26,7 @@ func TestVersionsDoNotEnd(t *testing.T) {
 	if d := w.cores[one].Document(); d.Version != 1 {
 		t.Fatalf("version %d is believed", d.Version)
 	}
-	forged(plainVersions + 1.8e9*versionsAtOne) // the highest now
+	forged(plainVersions + 1.8e9*versionsPerSecond) // the highest now
 	if d := w.cores[one].Document(); d.Text != "default deny\n" {
 		t.Fatalf("the policy is %q", d.Text)
 	}

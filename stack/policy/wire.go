@@ -31,7 +31,7 @@ func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
 		m, err = w.message()
 	}
 	if err == nil && w.Document != nil {
-		err = c.hear(w.Document)
+		err = c.merge(w.Document)
 	}
 	if err != nil {
 		c.log.Counters().Bad++
@@ -49,7 +49,7 @@ func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
 }
 
 // merge validates a received document and adopts it if it is newer.
-func (c *Core) hear(w *WireDocument) error {
+func (c *Core) merge(w *WireDocument) error {
 	author, err := gossip.ReadName(w.Author)
 	if err != nil || !c.plausible(w.Version) || len(w.Text) > MaxText {
 		return fmt.Errorf("%w: document %d", gossip.ErrMessage, w.Version)

@@ -14,12 +14,12 @@ import (
 type bridgePorts struct {
 	kernel  forwarder
 	relay   *overlay.Relay
-	carried *carriedPorts
+	relayed *relayedPorts
 }
 
 func newBridgePorts(kernel forwarder) *bridgePorts {
 	b := &bridgePorts{kernel: kernel, relay: overlay.NewRelay(overlay.Limits{})}
-	b.carried = &carriedPorts{open: map[carriedKey]*carriedPort{}, listen: func(key carriedKey, to overlay.Target) (*overlay.Forward, error) {
+	b.relayed = &relayedPorts{open: map[relayKey]*relayedPort{}, listen: func(key relayKey, to overlay.Target) (*overlay.Forward, error) {
 		return b.relay.Publish(key.proto, key.at, to)
 	}}
 	return b
@@ -27,17 +27,17 @@ func newBridgePorts(kernel forwarder) *bridgePorts {
 
 // Forward implements forwarder.
 func (b *bridgePorts) Forward(list []runtime.Forwarding) error {
-	forwarded, carried := splitLoopback(list)
-	return errors.Join(b.kernel.Forward(forwarded), b.carried.Forward(carried))
+	forwarded, relayed := splitLoopback(list)
+	return errors.Join(b.kernel.Forward(forwarded), b.relayed.Forward(relayed))
 }
 
 // Close stops the relayed ports. The kernel's forwarding stays.
 func (b *bridgePorts) Close() { b.relay.Close() }
 
 // splitLoopback separates the ports that the kernel forwards from those that this process relays. A wildcard port is in both lists.
-func splitLoopback(list []runtime.Forwarding) (forwarded, carried []runtime.Forwarding) {
-	forwarded, carried = make([]runtime.Forwarding, 0, len(list)), make([]runtime.Forwarding, 0, len(list))
-	both := map[carriedKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
+func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forwarding) {
+	forwarded, relayed = make([]runtime.Forwarding, 0, len(list)), make([]runtime.Forwarding, 0, len(list))
+	both := map[relayKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
 	for _, f := range list {
 		if f.At.Addr().IsUnspecified() {
 			both[portKey(f)] = append(both[portKey(f)], f.Targets...)
@@ -51,14 +51,14 @@ func splitLoopback(list []runtime.Forwarding) (forwarded, carried []runtime.Forw
 		}
 		switch {
 		case loop:
-			carried = append(carried, f)
+			relayed = append(relayed, f)
 		case at.IsUnspecified():
 			f.At = netip.AddrPortFrom(loopbackOf(at), f.At.Port())
 			f.Targets = both[portKey(f)]
-			carried = append(carried, f)
+			relayed = append(relayed, f)
 		}
 	}
-	return forwarded, carried
+	return forwarded, relayed
 }
 
 func loopbackOf(a netip.Addr) netip.Addr {
@@ -69,6 +69,6 @@ func loopbackOf(a netip.Addr) netip.Addr {
 }
 
 // portKey returns a forwarding's protocol and port, without its address.
-func portKey(f runtime.Forwarding) carriedKey {
-	return carriedKey{f.Proto, netip.AddrPortFrom(netip.Addr{}, f.At.Port())}
+func portKey(f runtime.Forwarding) relayKey {
+	return relayKey{f.Proto, netip.AddrPortFrom(netip.Addr{}, f.At.Port())}
 }

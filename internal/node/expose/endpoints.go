@@ -18,9 +18,9 @@ func (e *Exposure) Endpoints() []policy.Endpoint {
 }
 
 // Endpoint implements policies.Endpoints.
-func (e *Exposure) Endpoint(ident string) policy.Endpoint {
-	if ident != Ident {
-		return e.Containers.Endpoint(ident)
+func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
+	if ownerID != Ident {
+		return e.Containers.Endpoint(ownerID)
 	}
-	return policy.Endpoint{ID: ident, Names: e.Names.Of(ident), Addrs: containers.SortedAddrs(e.Exposed())}
+	return policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Addrs: containers.SortedAddrs(e.Exposed())}
 }

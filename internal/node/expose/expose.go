@@ -69,8 +69,8 @@ type Exposure struct {
 	Host
 	Services *Services
 
-	turn  *semaphore.Weighted // guards state and proxy
-	what  exposed
+	sem   *semaphore.Weighted // guards state and proxy
+	state exposed
 	proxy *overlay.Proxy
 
 	addresses atomic.Pointer[[]netip.Prefix] // the host's addresses, for readers that must not block
@@ -91,7 +91,7 @@ type Host struct {
 
 // New returns an Exposure with nothing exposed. Call Restore to load the saved state.
 func New(host Host) *Exposure {
-	e := &Exposure{Host: host, turn: semaphore.NewWeighted(1)}
+	e := &Exposure{Host: host, sem: semaphore.NewWeighted(1)}
 	e.Services = newServices(e)
 	return e
 }
@@ -107,11 +107,11 @@ func (e *Exposure) Run(ctx context.Context) error {
 }
 
 // lock waits until no other change runs, or ctx ends. The caller must call done.
-func (e *Exposure) change(ctx context.Context) (done func(), err error) {
-	if err := e.turn.Acquire(ctx, 1); err != nil {
+func (e *Exposure) lock(ctx context.Context) (done func(), err error) {
+	if err := e.sem.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	return func() { e.turn.Release(1) }, nil
+	return func() { e.sem.Release(1) }, nil
 }
 
 // Expose implements api.Exposer. If publishing the ports fails, it removes the addresses that this call added.
@@ -138,38 +138,38 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.Attac
 
 // exposeAddresses adds addresses and names to the host. It rolls back on failure.
 func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
-	done, err := e.change(ctx)
+	done, err := e.lock(ctx)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
 	defer done()
-	before := e.what
+	before := e.state
 	places := slices.Clone(before.Places)
 	places.Ask(req.Addresses)
 	fresh, err := e.Addresses.Fill(ctx, Ident, places)
 	var warnings []string
 	if err == nil {
-		e.what = exposed{
+		e.state = exposed{
 			Places: places, Named: slices.Clone(before.Named), Plain: slices.Clone(before.Plain),
 			Shown: slices.Clone(before.Shown), Proxy: before.Proxy,
 		}
 		got := places.Given(req.Addresses)
-		e.what.Plain = slices.DeleteFunc(e.what.Plain, func(p netip.Prefix) bool { return slices.Contains(got, p) })
+		e.state.Plain = slices.DeleteFunc(e.state.Plain, func(p netip.Prefix) bool { return slices.Contains(got, p) })
 		if req.WithoutMasquerade {
-			e.what.Plain = append(e.what.Plain, got...)
+			e.state.Plain = append(e.state.Plain, got...)
 		}
 		for _, at := range got {
 			for _, name := range req.Names {
-				e.what.Named = addMissing(e.what.Named, []named{{name, at}})
+				e.state.Named = addMissing(e.state.Named, []named{{name, at}})
 			}
 		}
-		warnings, err = e.show(ctx)
+		warnings, err = e.apply(ctx)
 	}
 	if err != nil {
-		before.Shown = e.what.Shown
-		e.what = before
+		before.Shown = e.state.Shown
+		e.state = before
 		e.Addresses.GiveBack(ctx, Ident, fresh)
-		if _, again := e.show(ctx); again != nil {
+		if _, again := e.apply(ctx); again != nil {
 			e.Log.Warn("what was exposed before could not be restored", "err", again)
 		}
 		return api.AttachReply{}, containers.UserError(err)
@@ -204,20 +204,20 @@ func (e *Exposure) Hide(ctx context.Context, req api.ExposeRequest) (api.AttachR
 
 // hide removes those addresses in list that are exposed.
 func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachReply, error) {
-	done, err := e.change(ctx)
+	done, err := e.lock(ctx)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
 	defer done()
 	list = slices.DeleteFunc(list, func(p netip.Prefix) bool {
-		return !slices.ContainsFunc(e.what.Places, func(had allocator.Place) bool { return had.Got == p })
+		return !slices.ContainsFunc(e.state.Places, func(had allocator.Place) bool { return had.Got == p })
 	})
-	e.what.Places = slices.Clone(e.what.Places)
-	e.what.Places.Drop(list)
-	e.what.Plain = slices.DeleteFunc(slices.Clone(e.what.Plain), func(p netip.Prefix) bool { return slices.Contains(list, p) })
+	e.state.Places = slices.Clone(e.state.Places)
+	e.state.Places.Drop(list)
+	e.state.Plain = slices.DeleteFunc(slices.Clone(e.state.Plain), func(p netip.Prefix) bool { return slices.Contains(list, p) })
 	e.Names.UnregisterNames(ctx, Ident, e.Cfg.Addresses.Dual(list))
-	e.what.Named = slices.DeleteFunc(slices.Clone(e.what.Named), func(x named) bool { return slices.Contains(list, x.At) })
-	warnings, err := e.show(ctx)
+	e.state.Named = slices.DeleteFunc(slices.Clone(e.state.Named), func(x named) bool { return slices.Contains(list, x.At) })
+	warnings, err := e.apply(ctx)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
@@ -225,11 +225,11 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 	return api.AttachReply{Addresses: list, Warnings: warnings}, nil
 }
 
-func (e *Exposure) saveExposed(what exposed) error {
-	if len(what.Places) == 0 && len(what.Shown) == 0 && what.Proxy == "" {
+func (e *Exposure) saveExposed(state exposed) error {
+	if len(state.Places) == 0 && len(state.Shown) == 0 && state.Proxy == "" {
 		return e.Store.Delete(keyExpose)
 	}
-	text, err := json.Marshal(what)
+	text, err := json.Marshal(state)
 	if err != nil {
 		return err
 	}
@@ -238,32 +238,32 @@ func (e *Exposure) saveExposed(what exposed) error {
 
 // apply makes the bridge or the user-space stack, and the name catalogue, match e.state. It saves the state first, so a crash leaves no
 // unrecorded address. The caller holds the lock.
-func (e *Exposure) show(ctx context.Context) (warnings []string, err error) {
-	all := e.Cfg.Addresses.Dual(e.what.Places.Addresses())
-	had := e.what.Shown
-	e.what.Shown = runtime.Add(had, all)
-	if err := e.saveExposed(e.what); err != nil {
+func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
+	all := e.Cfg.Addresses.Dual(e.state.Places.Addresses())
+	had := e.state.Shown
+	e.state.Shown = runtime.Add(had, all)
+	if err := e.saveExposed(e.state); err != nil {
 		return nil, err
 	}
 	if e.Bridge != nil {
-		warnings, err = e.showBridge(e.what.Places.Addresses(), e.what.Plain, had)
+		warnings, err = e.applyBridge(e.state.Places.Addresses(), e.state.Plain, had)
 	} else {
 		err = e.Presence.SetAddresses(all)
 	}
 	if err != nil {
 		return nil, err
 	}
-	e.what.Shown = all
+	e.state.Shown = all
 	e.addresses.Store(&all)
-	if err := e.saveExposed(e.what); err != nil {
+	if err := e.saveExposed(e.state); err != nil {
 		return nil, err
 	}
-	e.Services.rouse() // imported services' names point to these addresses
+	e.Services.wake() // imported services' names point to these addresses
 	e.Containers.Ports.Changed(Ident)
 	if err := e.openHostProxy(ctx); err != nil {
 		return nil, err
 	}
-	return warnings, e.nameExposed(ctx, e.what.Named)
+	return warnings, e.nameExposed(ctx, e.state.Named)
 }
 
 // nameExposed registers the host's names.
@@ -281,17 +281,17 @@ func (e *Exposure) nameExposed(ctx context.Context, all []named) error {
 
 // openHostProxy starts, moves or stops the proxy for the host's programs, as e.state requires.
 func (e *Exposure) openHostProxy(ctx context.Context) error {
-	if e.proxy != nil && (e.what.Proxy == "" || e.proxy.Addr().String() != e.what.Proxy) {
+	if e.proxy != nil && (e.state.Proxy == "" || e.proxy.Addr().String() != e.state.Proxy) {
 		err := e.proxy.Close()
 		if e.proxy = nil; err != nil {
 			return err
 		}
 	}
-	if e.proxy != nil || e.what.Proxy == "" {
+	if e.proxy != nil || e.state.Proxy == "" {
 		return nil
 	}
 	var err error
-	e.proxy, err = e.Presence.ServeProxy(ctx, e.what.Proxy, e.forPrograms)
+	e.proxy, err = e.Presence.ServeProxy(ctx, e.state.Proxy, e.forPrograms)
 	return err
 }
 
@@ -301,22 +301,22 @@ func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
 		return "", errOnNetwork
 	}
 	if at != "" {
-		if err := e.takePart(ctx); err != nil {
+		if err := e.ensureExposed(ctx); err != nil {
 			return "", err
 		}
 	}
-	done, err := e.change(ctx)
+	done, err := e.lock(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer done()
-	before := e.what.Proxy
-	e.what.Proxy = at
+	before := e.state.Proxy
+	e.state.Proxy = at
 	if err := e.openHostProxy(ctx); err != nil {
-		e.what.Proxy = before
+		e.state.Proxy = before
 		return "", api.BadRequest(err.Error())
 	}
-	return at, e.saveExposed(e.what)
+	return at, e.saveExposed(e.state)
 }
 
 // errOnNetwork refuses the proxy on a host with a bridge, which does not need it.
@@ -368,11 +368,11 @@ func (e *Exposure) Shown() []api.Container {
 }
 
 // readdressTimeout bounds one change of address.
-const readdressPatience = 30 * time.Second
+const readdressTimeout = 30 * time.Second
 
 // Readdress gives a running container, or the host itself, a new address after a conflict.
 func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
-	ctx, cancel := context.WithTimeout(ctx, readdressPatience)
+	ctx, cancel := context.WithTimeout(ctx, readdressTimeout)
 	defer cancel()
 	change := e.Containers.Readdress
 	if h.Ident == Ident {
@@ -388,12 +388,12 @@ func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
 
 // readdress implements Readdress for an address of the host.
 func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
-	done, err := e.change(ctx)
+	done, err := e.lock(ctx)
 	if err != nil {
 		return netip.Prefix{}, err
 	}
 	defer done()
-	i := slices.IndexFunc(e.what.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
+	i := slices.IndexFunc(e.state.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
 	if i < 0 || !e.Addresses.Yields(ctx, h.Ident, h.CIDR) {
 		return h.CIDR, nil
 	}
@@ -402,8 +402,8 @@ func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix,
 		return netip.Prefix{}, err
 	}
 	e.Names.UnregisterNames(ctx, Ident, e.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR}))
-	e.what.readdress(i, got)
-	warnings, err := e.show(ctx)
+	e.state.readdress(i, got)
+	warnings, err := e.apply(ctx)
 	for _, w := range warnings {
 		e.Log.Warn(w, "part", "expose")
 	}

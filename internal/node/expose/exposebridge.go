@@ -14,14 +14,14 @@ import (
 
 const (
 	// watchRetry is the delay before watching the rules again after an error.
-	watchAgain = time.Minute
+	watchRetry = time.Minute
 	// claimTimeout bounds the wait for other peers when saved addresses are claimed at the start.
-	recallPatience = 5 * time.Second
+	claimTimeout = 5 * time.Second
 )
 
 // Restore loads and applies the saved exposure. It also installs the rules that let the bridge's containers reach each other.
 func (e *Exposure) Restore(ctx context.Context) error {
-	done, err := e.change(ctx)
+	done, err := e.lock(ctx)
 	if err != nil {
 		return err
 	}
@@ -30,15 +30,15 @@ func (e *Exposure) Restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if ok && json.Unmarshal(text, &e.what) != nil {
+	if ok && json.Unmarshal(text, &e.state) != nil {
 		e.Log.Warn("what was exposed is unreadable and forgotten")
-		e.what = exposed{}
+		e.state = exposed{}
 		if err := e.Store.Delete(keyExpose); err != nil {
 			return err
 		}
 	}
-	claimErr := e.claimExposed(ctx, &e.what)
-	warnings, err := e.show(ctx)
+	claimErr := e.claimExposed(ctx, &e.state)
+	warnings, err := e.apply(ctx)
 	for _, w := range warnings {
 		e.Log.Warn(w, "part", "expose")
 	}
@@ -47,11 +47,11 @@ func (e *Exposure) Restore(ctx context.Context) error {
 
 // claimExposed claims the saved addresses from the allocator. An address that cannot be claimed now stays exposed and is reported in the
 // error.
-func (e *Exposure) claimExposed(ctx context.Context, what *exposed) error {
-	ctx, cancel := context.WithTimeout(ctx, recallPatience)
+func (e *Exposure) claimExposed(ctx context.Context, state *exposed) error {
+	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	var errs []error
-	for i, p := range what.Places {
+	for i, p := range state.Places {
 		if e.Addresses != nil && e.Addresses.ClaimFor(ctx, Ident, p.Got, true, true) == nil {
 			continue
 		}
@@ -60,13 +60,13 @@ func (e *Exposure) claimExposed(ctx context.Context, what *exposed) error {
 			errs = append(errs, fmt.Errorf("claim %s: %w", p.Got, err))
 			continue
 		}
-		what.readdress(i, got)
+		state.readdress(i, got)
 	}
 	return errors.Join(errs...)
 }
 
 // applyBridge sets the bridge's addresses and rules. had lists the addresses that were set before.
-func (e *Exposure) showBridge(list, plain, had []netip.Prefix) ([]string, error) {
+func (e *Exposure) applyBridge(list, plain, had []netip.Prefix) ([]string, error) {
 	var want []runtime.Exposure
 	for _, p := range list {
 		for _, one := range e.Cfg.Addresses.Dual([]netip.Prefix{p}) {
@@ -87,7 +87,7 @@ func (e *Exposure) watchRules(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(watchAgain):
+		case <-time.After(watchRetry):
 		}
 	}
 }

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	pingSize     = 56 // payload in bytes, as in ping(8)
-	dialPatience = 10 * time.Second
+	pingSize    = 56 // payload in bytes, as in ping(8)
+	dialTimeout = 10 * time.Second
 )
 
 // destination is an address to connect to, on the overlay or outside it.
@@ -45,7 +45,7 @@ func (e *Exposure) connect(ctx context.Context, to destination) (net.Conn, error
 // forPrograms resolves a host name or address for a program on this host. Without a bridge it exposes the host if that is needed.
 func (e *Exposure) forPrograms(ctx context.Context, host string) ([]netip.Addr, error) {
 	if e.Bridge != nil {
-		if err := e.takePart(ctx); err != nil {
+		if err := e.ensureExposed(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -56,7 +56,7 @@ func (e *Exposure) forPrograms(ctx context.Context, host string) ([]netip.Addr, 
 	if e.Bridge != nil {
 		return addrs, nil
 	}
-	return e.answering(ctx, addrs)
+	return e.reachableAddrs(ctx, addrs)
 }
 
 // Dial implements api.HostPrograms.
@@ -69,7 +69,7 @@ func (e *Exposure) Dial(ctx context.Context, host string, port uint16) (net.Conn
 	for _, a := range addrs {
 		to = append(to, netip.AddrPortFrom(a, port))
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialPatience)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	c, err := overlay.DialFirst(ctx, "tcp", to, func(ctx context.Context, _ string, at netip.AddrPort) (net.Conn, error) {
 		c, err := e.connect(ctx, destination{at: at})
@@ -105,13 +105,13 @@ func (e *Exposure) Ping(ctx context.Context, host string) (netip.Addr, time.Dura
 
 // pingByKernel sends one echo request (RFC 792, RFC 4443) from a raw socket and waits for the reply until ctx ends.
 func pingByKernel(ctx context.Context, to netip.Addr) (time.Duration, error) {
-	network, any, protocol := "ip4:icmp", "0.0.0.0", ipv4.ICMPTypeEchoReply.Protocol()
+	network, wildcard, protocol := "ip4:icmp", "0.0.0.0", ipv4.ICMPTypeEchoReply.Protocol()
 	var request, reply icmp.Type = ipv4.ICMPTypeEcho, ipv4.ICMPTypeEchoReply
 	if to.Is6() {
-		network, any, protocol = "ip6:ipv6-icmp", "::", ipv6.ICMPTypeEchoReply.Protocol()
+		network, wildcard, protocol = "ip6:ipv6-icmp", "::", ipv6.ICMPTypeEchoReply.Protocol()
 		request, reply = ipv6.ICMPTypeEchoRequest, ipv6.ICMPTypeEchoReply
 	}
-	c, err := icmp.ListenPacket(network, any)
+	c, err := icmp.ListenPacket(network, wildcard)
 	if err != nil {
 		return 0, err
 	}

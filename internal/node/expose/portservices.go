@@ -25,7 +25,7 @@ const (
 	// keyServices is the state file's key for savedServices.
 	keyServices = "services"
 	// serviceOwner is the owner ID of the names of imported services.
-	serviceIdent = "weave:service"
+	serviceOwner = "weave:service"
 	// serviceInterval is how often targets are resolved and probed.
 	serviceInterval = 3 * time.Second
 )
@@ -60,7 +60,7 @@ func newServices(host *Exposure) *Services {
 	if host.Bridge != nil {
 		forward = newBridgePorts(host.Bridge)
 	} else if host.Presence != nil {
-		forward = newRelayedPorts(host.Presence.Host)
+		forward = newStackPorts(host.Presence.Host)
 	}
 	return &Services{host: host, forward: forward, kick: make(chan struct{}, 1), health: newHealth(host)}
 }
@@ -80,7 +80,7 @@ func (s *Services) Restore() error {
 			return err
 		}
 	}
-	if err := s.recallPublished(); err != nil {
+	if err := s.migratePublished(); err != nil {
 		return err
 	}
 	if s.host.Bridge == nil { // forwarding ended with the previous process
@@ -94,10 +94,10 @@ func (s *Services) Restore() error {
 }
 
 // loadNames reads the registered names, so that obsolete ones can be removed. The name catalogue must be restored first.
-func (s *Services) recallNamed() error {
+func (s *Services) loadNames() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, err := s.host.Names.Registered(serviceIdent)
+	all, err := s.host.Names.Registered(serviceOwner)
 	for _, r := range all {
 		s.named = append(s.named, namedAddress{r.Name, r.Addr})
 	}
@@ -106,7 +106,7 @@ func (s *Services) recallNamed() error {
 
 // run refreshes the services periodically until ctx ends.
 func (s *Services) run(ctx context.Context) error {
-	if err := s.recallNamed(); err != nil {
+	if err := s.loadNames(); err != nil {
 		return err
 	}
 	if b, ok := s.forward.(*bridgePorts); ok {
@@ -114,16 +114,16 @@ func (s *Services) run(ctx context.Context) error {
 	}
 	tick := ticker.New(serviceInterval)
 	defer tick.Stop()
-	said := ""
+	reported := ""
 	for {
 		text := ""
-		if err := s.look(ctx); err != nil {
+		if err := s.refresh(ctx); err != nil {
 			text = err.Error()
 		}
-		if text != "" && text != said && ctx.Err() == nil {
+		if text != "" && text != reported && ctx.Err() == nil {
 			s.host.Log.Warn("services could not be brought up to date", "err", text)
 		}
-		said = text
+		reported = text
 		select {
 		case <-ctx.Done():
 			return nil
@@ -134,17 +134,17 @@ func (s *Services) run(ctx context.Context) error {
 }
 
 // wake schedules a refresh.
-func (s *Services) rouse() {
+func (s *Services) wake() {
 	queue.Wake(s.kick)
 }
 
-func (s *Services) look(ctx context.Context) error {
+func (s *Services) refresh(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0 && len(s.named) == 0 {
 		return nil
 	}
-	return s.settle(ctx, scope{every: true})
+	return s.reconcile(ctx, scope{every: true})
 }
 
 // AddService implements api.PortServices. Adding an existing service with the same targets is no error.
@@ -157,7 +157,7 @@ func (s *Services) AddService(ctx context.Context, added api.PortService) ([]str
 	}) {
 		return s.change(ctx, slices.Clone(s.saved.List), added)
 	}
-	if err := s.refuse(ctx, s.saved.List, added.ServiceID); err != nil {
+	if err := s.checkNew(ctx, s.saved.List, added.ServiceID); err != nil {
 		return nil, err
 	}
 	return s.change(ctx, append(slices.Clone(s.saved.List), added), added)
@@ -204,7 +204,7 @@ func (s *Services) SurveyServices(ctx context.Context) (list []api.ServiceTarget
 	if len(s.saved.List) == 0 {
 		return nil, nil
 	}
-	if err := s.settle(ctx, scope{every: true, quiet: true}); err != nil && ctx.Err() == nil {
+	if err := s.reconcile(ctx, scope{every: true, quiet: true}); err != nil && ctx.Err() == nil {
 		warnings = strings.Split(err.Error(), "\n")
 	}
 	return s.ListServices(), warnings
@@ -241,7 +241,7 @@ func (s *Services) find(id api.ServiceID) (int, error) {
 }
 
 // checkNew returns an error if a service cannot be added to list.
-func (s *Services) refuse(ctx context.Context, list []api.PortService, id api.ServiceID) error {
+func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.ServiceID) error {
 	for _, had := range list {
 		switch {
 		case had.ServiceID == id:
@@ -259,7 +259,7 @@ func (s *Services) refuse(ctx context.Context, list []api.PortService, id api.Se
 	case !id.Import && int(id.Port) == s.host.Cfg.Port:
 		return api.BadRequest(fmt.Sprintf("port %d is that of weave itself", id.Port))
 	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f runtime.Forwarding) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
-		return refuseTaken(ctx, id)
+		return checkPortFree(ctx, id)
 	}
 	return nil
 }
@@ -267,7 +267,7 @@ func (s *Services) refuse(ctx context.Context, list []api.PortService, id api.Se
 // change replaces the list of services. It validates the targets of added, and rolls back if that or anything else fails.
 func (s *Services) change(ctx context.Context, list []api.PortService, added ...api.PortService) ([]string, error) {
 	if len(added) > 0 && s.host.Bridge == nil {
-		if err := s.host.takePart(ctx); err != nil {
+		if err := s.host.ensureExposed(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -276,11 +276,11 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	var warnings []string
 	err := s.save()
 	if err == nil {
-		err = s.settle(ctx, scope{only: added})
+		err = s.reconcile(ctx, scope{only: added})
 	}
 	for i := 0; err == nil && i < len(added); i++ {
 		var more []string
-		more, err = s.judge(added[i])
+		more, err = s.checkTargets(added[i])
 		warnings = append(warnings, more...)
 	}
 	if err == nil {
@@ -290,14 +290,14 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	if again := s.save(); again != nil {
 		s.host.Log.Warn("the services before could not be saved", "err", again)
 	}
-	if again := s.settle(ctx, scope{}); again != nil {
+	if again := s.reconcile(ctx, scope{}); again != nil {
 		s.host.Log.Warn("the services before could not be restored", "err", again)
 	}
 	return nil, err
 }
 
 // checkTargets returns an error if a new service can never reach a target, and warnings if it cannot do so now.
-func (s *Services) judge(added api.PortService) (warnings []string, err error) {
+func (s *Services) checkTargets(added api.PortService) (warnings []string, err error) {
 	exposed := s.host.Exposed()
 	if len(exposed) == 0 {
 		return nil, api.BadRequest("this host has no address on the network, which services need: 'weave expose' first")
@@ -306,7 +306,7 @@ func (s *Services) judge(added api.PortService) (warnings []string, err error) {
 	answers := func(text string) bool { // at any of its addresses
 		return slices.ContainsFunc(shown, func(t api.ServiceTarget) bool { return t.Target == text && t.State == stateUp })
 	}
-	warnings = s.shared(added.Name)
+	warnings = s.nameConflicts(added.Name)
 	silent := ""
 	for _, t := range shown {
 		if (t.Kind == kindImport) != added.Imported() || t.At != atOf(added) || t.Proto != added.Proto {
@@ -338,7 +338,7 @@ func (s *Services) save() error {
 }
 
 // reconcile probes the targets in scope, then updates the forwarded ports and registered names.
-func (s *Services) settle(ctx context.Context, sc scope) error {
+func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	states := s.survey(ctx, s.saved.List, sc)
 	room := 2 * len(s.saved.List) // two families
 	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]runtime.Forwarding, 0, room), make([]namedAddress, 0, room)
@@ -357,7 +357,7 @@ func (s *Services) settle(ctx context.Context, sc scope) error {
 		s.saved.Forwarded = forwarded
 		err = errors.Join(err, s.save())
 	}
-	return errors.Join(err, s.name(ctx, named))
+	return errors.Join(err, s.setNames(ctx, named))
 }
 
 func sameForwarding(a, b runtime.Forwarding) bool {
@@ -365,7 +365,7 @@ func sameForwarding(a, b runtime.Forwarding) bool {
 }
 
 // setNames registers exactly these names for imported services.
-func (s *Services) name(ctx context.Context, want []namedAddress) error {
+func (s *Services) setNames(ctx context.Context, want []namedAddress) error {
 	if s.host.Names == nil {
 		return nil
 	}
@@ -378,7 +378,7 @@ func (s *Services) name(ctx context.Context, want []namedAddress) error {
 		if had[one] = true; wanted[one] {
 			continue
 		}
-		if err := s.host.Names.Unregister(ctx, serviceIdent, one.name, one.addr); err != nil {
+		if err := s.host.Names.Unregister(ctx, serviceOwner, one.name, one.addr); err != nil {
 			return err
 		}
 	}
@@ -386,7 +386,7 @@ func (s *Services) name(ctx context.Context, want []namedAddress) error {
 	for _, one := range want {
 		if !had[one] {
 			had[one] = true
-			added = append(added, dns.Record{Name: one.name, Ident: serviceIdent, Addr: one.addr})
+			added = append(added, dns.Record{Name: one.name, Ident: serviceOwner, Addr: one.addr})
 		}
 	}
 	if err := s.host.Names.Add(ctx, added); err != nil {

@@ -44,7 +44,7 @@ func textOf(list []namedAddress) string {
 }
 
 // A service yields the expected forwarded ports and names.
-func TestWaysOf(t *testing.T) {
+func TestForwardingsOf(t *testing.T) {
 	targets := []netip.AddrPort{netip.MustParseAddrPort("10.32.0.5:80"), netip.MustParseAddrPort("[fd00::5]:80")}
 	exposed := []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12"), netip.MustParsePrefix("fd00::1/108")}
 	for _, c := range []struct{ service, forwarded, named string }{
@@ -73,18 +73,18 @@ func TestWaysOf(t *testing.T) {
 func TestHealth(t *testing.T) {
 	h := newHealth(&Exposure{})
 	at := destination{at: netip.MustParseAddrPort("127.0.0.1:1")} // refused at once
-	h.try(t.Context(), map[destination]bool{at: true})
+	h.probe(t.Context(), map[destination]bool{at: true})
 	if h.stateOf(at) != stateDown {
 		t.Error("never seen, and not down")
 	}
 	h.failed[at] = 0 // it answered
 	for i, want := range []string{stateUp, stateDown, stateDown} {
-		h.try(t.Context(), map[destination]bool{at: true})
+		h.probe(t.Context(), map[destination]bool{at: true})
 		if got := h.stateOf(at); got != want {
 			t.Errorf("after %d failures it is %s", i+1, got)
 		}
 	}
-	h.try(t.Context(), nil)
+	h.probe(t.Context(), nil)
 	if len(h.failed) != 0 {
 		t.Error("targets that nobody wants are remembered")
 	}
@@ -94,7 +94,7 @@ func TestHealth(t *testing.T) {
 func TestSplitLoopback(t *testing.T) {
 	at := netip.MustParseAddrPort
 	four, six := []netip.AddrPort{at("10.32.0.5:80")}, []netip.AddrPort{at("[fd00::5]:80")}
-	forwarded, carried := splitLoopback([]runtime.Forwarding{
+	forwarded, relayed := splitLoopback([]runtime.Forwarding{
 		{Proto: "tcp", At: at("0.0.0.0:8080"), Targets: four},
 		{Proto: "tcp", At: at("[::]:8080"), Targets: six},
 		{Proto: "tcp", At: at("192.168.1.1:8081"), Targets: four},
@@ -104,14 +104,14 @@ func TestSplitLoopback(t *testing.T) {
 	if got, want := fmt.Sprint(forwarded), "[{tcp 0.0.0.0:8080 [10.32.0.5:80]} {tcp [::]:8080 [[fd00::5]:80]} {tcp 192.168.1.1:8081 [10.32.0.5:80]}]"; got != want {
 		t.Errorf("the kernel forwards %s, want %s", got, want)
 	}
-	if got, want := fmt.Sprint(carried), "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::1]:8080 [10.32.0.5:80 [fd00::5]:80]}"+
+	if got, want := fmt.Sprint(relayed), "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::1]:8080 [10.32.0.5:80 [fd00::5]:80]}"+
 		" {tcp 127.0.0.1:8082 [10.32.0.5:80]} {tcp 10.32.0.1:5432 [127.0.0.1:5432]}]"; got != want {
 		t.Errorf("carried are %s, want %s", got, want)
 	}
 }
 
 // Ports that an earlier release saved with the exposed addresses become services. A second start adds nothing.
-func TestRecallPublished(t *testing.T) {
+func TestMigratePublished(t *testing.T) {
 	st, err := store.Open(filepath.Join(t.TempDir(), "weave.db"))
 	if err != nil {
 		t.Fatal(err)

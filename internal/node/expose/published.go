@@ -31,7 +31,7 @@ func (s *Services) publish(ctx context.Context, ports []api.PortService) ([]stri
 		list = slices.DeleteFunc(list, func(had api.PortService) bool {
 			return had.Published && had.Import == p.Import && had.Proto == p.Proto && had.Port == p.Port && (!had.Addr.IsValid() || !p.Addr.IsValid())
 		})
-		if err := s.refuse(ctx, list, p.ServiceID); err != nil {
+		if err := s.checkNew(ctx, list, p.ServiceID); err != nil {
 			return nil, err
 		}
 		list = append(list, p)
@@ -62,7 +62,7 @@ func (s *Services) withdraw(ctx context.Context) error {
 }
 
 // migratePublished imports ports that an earlier release saved under keyExpose.
-func (s *Services) recallPublished() error {
+func (s *Services) migratePublished() error {
 	text, ok, err := s.host.Store.Get(keyExpose)
 	if err != nil || !ok {
 		return err
@@ -95,7 +95,7 @@ func (s *Services) recallPublished() error {
 }
 
 // checkPortFree returns an error if a program on the host listens on the port. Forwarding in the kernel would take its connections away.
-func refuseTaken(ctx context.Context, id api.ServiceID) error {
+func checkPortFree(ctx context.Context, id api.ServiceID) error {
 	at := id.Addr
 	if !at.IsValid() {
 		at = netip.IPv4Unspecified()

@@ -7,14 +7,14 @@ import (
 )
 
 // nameConflicts warns if an imported service's name also belongs to other owners. A lookup then returns any of them.
-func (s *Services) shared(name string) []string {
+func (s *Services) nameConflicts(name string) []string {
 	if name == "" || s.host.Names == nil {
 		return nil
 	}
 	var v4, v6 []string
 	for _, r := range s.host.Names.Lookup(name) {
 		switch {
-		case r.Ident == serviceIdent:
+		case r.Ident == serviceOwner:
 		case r.Addr.Is4():
 			v4 = append(v4, r.Addr.String())
 		default:

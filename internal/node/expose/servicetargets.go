@@ -20,9 +20,9 @@ const (
 	kindExport, kindImport          = "export", "import"
 	stateUp, stateDown, stateUnsure = "up", "down", "unknown"
 
-	tryPatience    = time.Second // for connecting to a target
-	lookupPatience = 2 * time.Second
-	lookupLasts    = 30 * time.Second // how long an answer of the host's resolver is cached
+	probeTimeout   = time.Second // for connecting to a target
+	lookupTimeout  = 2 * time.Second
+	lookupTTL      = 30 * time.Second // how long an answer of the host's resolver is cached
 	lookupsAtOnce  = 16
 	failuresToDown = 2 // consecutive failures before a healthy target is down
 )
@@ -97,7 +97,7 @@ func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [
 			}
 		}
 	}
-	h.try(ctx, tries)
+	h.probe(ctx, tries)
 	for i, s := range list {
 		for j := range out[i] {
 			if t := &out[i][j]; s.Proto == "tcp" && t.at.IsValid() {
@@ -143,7 +143,7 @@ func hasChoice(targets []targetState) bool {
 }
 
 // probe connects concurrently to the targets that are true in tries, and records the results.
-func (h *health) try(ctx context.Context, tries map[destination]bool) {
+func (h *health) probe(ctx context.Context, tries map[destination]bool) {
 	var mu sync.Mutex
 	up := map[destination]bool{}
 	var all sync.WaitGroup
@@ -152,9 +152,9 @@ func (h *health) try(ctx context.Context, tries map[destination]bool) {
 			continue
 		}
 		all.Go(func() {
-			patient, cancel := context.WithTimeout(ctx, tryPatience)
+			probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			c, err := h.host.connect(patient, to)
+			c, err := h.host.connect(probeCtx, to)
 			if err == nil {
 				err = c.Close()
 			}
@@ -244,7 +244,7 @@ func (h *health) lookupHosts(ctx context.Context, targets map[targetText]bool) {
 
 // lookupHost asks the host's resolver. After a temporary failure it keeps the previous answer.
 func lookupHost(ctx context.Context, host string, was hostLookup) hostLookup {
-	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
@@ -256,7 +256,7 @@ func lookupHost(ctx context.Context, host string, was hostLookup) hostLookup {
 	for i := range addrs {
 		addrs[i] = addrs[i].Unmap()
 	}
-	return hostLookup{addrs: addrs, until: time.Now().Add(lookupLasts)}
+	return hostLookup{addrs: addrs, until: time.Now().Add(lookupTTL)}
 }
 
 // lookupInside returns the addresses of a container, or else of a name on the overlay.

@@ -12,11 +12,11 @@ import (
 )
 
 // exposeTimeout bounds the wait for the host's first address in ensureExposed.
-const partPatience = 3 * time.Second
+const exposeTimeout = 3 * time.Second
 
 // ensureExposed gives the host an address on the network if it has none. With a bridge it returns an error instead: exposing turns on IP
 // forwarding, which is the administrator's decision.
-func (e *Exposure) takePart(ctx context.Context) error {
+func (e *Exposure) ensureExposed(ctx context.Context) error {
 	if len(e.Exposed()) > 0 {
 		return nil
 	}
@@ -34,7 +34,7 @@ func (e *Exposure) takePart(ctx context.Context) error {
 		_, err := e.Expose(ctx, api.ExposeRequest{Addresses: []api.AddressSpec{{Allocate: true}}})
 		done <- err
 	}()
-	late := time.NewTimer(partPatience)
+	late := time.NewTimer(exposeTimeout)
 	defer late.Stop()
 	select {
 	case err := <-done:
@@ -53,13 +53,13 @@ func (e *Exposure) takePart(ctx context.Context) error {
 }
 
 // reachableAddrs returns the addresses whose replies can reach a host without a bridge. It exposes the host if some need that.
-func (e *Exposure) answering(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
+func (e *Exposure) reachableAddrs(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
 	far := func(a netip.Addr) bool { return !e.reachable(nil, a) }
 	near := slices.DeleteFunc(slices.Clone(addrs), far)
 	if len(near) == len(addrs) {
 		return near, nil
 	}
-	if err := e.takePart(ctx); err != nil && len(near) == 0 {
+	if err := e.ensureExposed(ctx); err != nil && len(near) == 0 {
 		return nil, err
 	}
 	exposed := e.Exposed()

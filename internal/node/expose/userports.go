@@ -22,25 +22,25 @@ type forwarder interface {
 }
 
 // relayedPorts forwards ports in user space: this process listens and relays each connection. Services.mu guards it.
-type carriedPorts struct {
-	listen func(key carriedKey, to overlay.Target) (*overlay.Forward, error)
-	open   map[carriedKey]*carriedPort
+type relayedPorts struct {
+	listen func(key relayKey, to overlay.Target) (*overlay.Forward, error)
+	open   map[relayKey]*relayedPort
 }
 
-type carriedKey struct {
+type relayKey struct {
 	proto string
 	at    netip.AddrPort
 }
 
-type carriedPort struct {
+type relayedPort struct {
 	forward *overlay.Forward
 	at      netip.Addr
 	targets atomic.Pointer[[]netip.AddrPort]
 }
 
 // newStackPorts returns the forwarder for a host without a bridge.
-func newRelayedPorts(host *overlay.Host) *carriedPorts {
-	return &carriedPorts{open: map[carriedKey]*carriedPort{}, listen: func(key carriedKey, to overlay.Target) (*overlay.Forward, error) {
+func newStackPorts(host *overlay.Host) *relayedPorts {
+	return &relayedPorts{open: map[relayKey]*relayedPort{}, listen: func(key relayKey, to overlay.Target) (*overlay.Forward, error) {
 		own := func(p netip.Prefix) bool { return p.Addr() == key.at.Addr() }
 		if slices.ContainsFunc(host.Addresses(), own) { // an overlay address
 			return host.Import(key.proto, key.at, to)
@@ -50,10 +50,10 @@ func newRelayedPorts(host *overlay.Host) *carriedPorts {
 }
 
 // Forward implements forwarder. If a port fails on several addresses, only the first error is returned.
-func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
-	wanted, said := make(map[carriedKey]bool, len(list)), map[carriedKey]bool{}
+func (u *relayedPorts) Forward(list []runtime.Forwarding) error {
+	wanted, reported := make(map[relayKey]bool, len(list)), map[relayKey]bool{}
 	for _, f := range list {
-		wanted[carriedKey{f.Proto, f.At}] = true
+		wanted[relayKey{f.Proto, f.At}] = true
 	}
 	var errs []error
 	for key, p := range u.open {
@@ -63,7 +63,7 @@ func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
 		}
 	}
 	for _, f := range list {
-		key := carriedKey{f.Proto, f.At}
+		key := relayKey{f.Proto, f.At}
 		if p := u.open[key]; p != nil {
 			if !slices.Equal(*p.targets.Load(), f.Targets) {
 				p.targets.Store(new(f.Targets))
@@ -71,14 +71,14 @@ func (u *carriedPorts) Forward(list []runtime.Forwarding) error {
 			}
 			continue
 		}
-		p := &carriedPort{at: key.at.Addr()}
+		p := &relayedPort{at: key.at.Addr()}
 		p.targets.Store(new(f.Targets))
 		var err error
 		port := portKey(f)
 		if p.forward, err = u.listen(key, p.target); err == nil {
 			u.open[key] = p
-		} else if !lacksIPv6(key.at.Addr(), err) && !said[port] {
-			said[port] = true
+		} else if !lacksIPv6(key.at.Addr(), err) && !reported[port] {
+			reported[port] = true
 			errs = append(errs, api.BadRequest(err.Error()))
 		}
 	}
@@ -91,15 +91,15 @@ func lacksIPv6(at netip.Addr, err error) bool {
 }
 
 // target returns the targets for one connection in random order, with those of the other address family last.
-func (p *carriedPort) target(context.Context) ([]netip.AddrPort, error) {
+func (p *relayedPort) target(context.Context) ([]netip.AddrPort, error) {
 	list := slices.Clone(*p.targets.Load()) // never empty: a port without targets is closed
 	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
-	slices.SortStableFunc(list, func(a, b netip.AddrPort) int { return cmp.Compare(p.strange(a), p.strange(b)) })
+	slices.SortStableFunc(list, func(a, b netip.AddrPort) int { return cmp.Compare(p.otherFamily(a), p.otherFamily(b)) })
 	return list, nil
 }
 
 // otherFamily returns 1 if t is not in the port's address family, else 0.
-func (p *carriedPort) strange(t netip.AddrPort) int {
+func (p *relayedPort) otherFamily(t netip.AddrPort) int {
 	if t.Addr().Is4() == p.at.Is4() {
 		return 0
 	}

@@ -22,39 +22,39 @@ const (
 	// settleLinks is the delay between a change of the host's interfaces and the check, since one command causes several changes.
 	settleLinks = 200 * time.Millisecond
 	// linkCheckInterval is how often the interfaces are checked without a notification. The kernel sends none for most sysctls.
-	lookAtLinks = time.Minute
+	linkCheckInterval = time.Minute
 
 	// More than contestLimit repairs within contestSpan mean that another program keeps undoing them. Repairs then back off.
 	contestLimit = 5
 	contestSpan  = time.Minute
-	firstRetreat = 5 * time.Second
-	lastRetreat  = 2 * time.Minute
+	minBackoff   = 5 * time.Second
+	maxBackoff   = 2 * time.Minute
 )
 
 // contest tracks recent repairs, to detect a conflict with another program.
 type contest struct {
 	times   []time.Time
-	retreat time.Duration // delay before the next repair; 0 without a conflict
+	backoff time.Duration // delay before the next repair; 0 without a conflict
 }
 
 // restored records a repair and returns the delay before the next one.
 func (c *contest) restored(now time.Time) time.Duration {
 	c.times = append(c.times, now)
-	for now.Sub(c.times[0]) > contestSpan+2*c.retreat { // the window grows with the backoff
+	for now.Sub(c.times[0]) > contestSpan+2*c.backoff { // the window grows with the backoff
 		c.times = c.times[1:]
 	}
 	switch {
-	case c.retreat > 0:
-		c.retreat = min(2*c.retreat, lastRetreat)
+	case c.backoff > 0:
+		c.backoff = min(2*c.backoff, maxBackoff)
 	case len(c.times) > contestLimit:
-		c.retreat = firstRetreat
+		c.backoff = minBackoff
 	}
-	return c.retreat
+	return c.backoff
 }
 
 // calm records a check that needed no repair, and reports whether that ends a conflict.
 func (c *contest) calm(now time.Time) bool {
-	if c.retreat == 0 || now.Sub(c.times[len(c.times)-1]) < contestSpan+c.retreat {
+	if c.backoff == 0 || now.Sub(c.times[len(c.times)-1]) < contestSpan+c.backoff {
 		return false
 	}
 	*c = contest{}
@@ -83,7 +83,7 @@ func (g *Guard) Interference() string {
 func (g *Guard) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	changes := disturbances{come: make(chan struct{}, 1)}
+	changes := disturbances{pending: make(chan struct{}, 1)}
 	go func() {
 		if err := g.Bridge.WatchLinks(ctx, changes.add); err != nil && ctx.Err() == nil {
 			g.Log.Warn("changes of the host's interfaces are noticed late", "err", err)
@@ -91,20 +91,20 @@ func (g *Guard) Run(ctx context.Context) error {
 		}
 	}()
 	var c contest
-	look := ticker.New(lookAtLinks)
-	defer look.Stop()
+	check := ticker.New(linkCheckInterval)
+	defer check.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
+		case <-check.C:
 			changes.add(netlink.Disturbed{All: true})
-		case <-changes.come:
+		case <-changes.pending:
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(max(settleLinks, c.retreat)):
+		case <-time.After(max(settleLinks, c.backoff)):
 		}
 		if err := g.restore(ctx, &c, &changes); err != nil {
 			return err
@@ -114,7 +114,7 @@ func (g *Guard) Run(ctx context.Context) error {
 
 // disturbances accumulates the kernel's notifications between checks.
 type disturbances struct {
-	come chan struct{} // signals pending notifications
+	pending chan struct{} // signals pending notifications
 
 	mu    sync.Mutex
 	ports map[string]bool
@@ -131,7 +131,7 @@ func (d *disturbances) add(more netlink.Disturbed) {
 		d.ports[p] = true
 	}
 	d.all = d.all || more.All
-	queue.Wake(d.come)
+	queue.Wake(d.pending)
 }
 
 // take returns and clears the pending notifications.
@@ -141,14 +141,14 @@ func (d *disturbances) take() netlink.Disturbed {
 	what := netlink.Disturbed{Ports: slices.Collect(maps.Keys(d.ports)), All: d.all}
 	d.ports, d.all = nil, false
 	select {
-	case <-d.come:
+	case <-d.pending:
 	default:
 	}
 	return what
 }
 
 // checkAll makes the next check cover all interfaces.
-func (d *disturbances) doubt() {
+func (d *disturbances) checkAll() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.all = true
@@ -164,7 +164,7 @@ func (g *Guard) restore(ctx context.Context, c *contest, changes *disturbances) 
 		return err
 	case err != nil:
 		g.Log.Warn("the host's interfaces are not as they should be", "err", err)
-		changes.doubt()
+		changes.checkAll()
 	}
 	if len(did) == 0 {
 		if c.calm(time.Now()) {

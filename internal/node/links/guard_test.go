@@ -19,17 +19,17 @@ func TestContest(t *testing.T) {
 	for i := range 15 {
 		now = now.Add(time.Second + last)
 		pause := c.restored(now)
-		if pause < last || pause > lastRetreat || i > contestLimit && pause == 0 {
+		if pause < last || pause > maxBackoff || i > contestLimit && pause == 0 {
 			t.Fatalf("restoration %d: a pause of %v after one of %v", i, pause, last)
 		}
 		if last = pause; c.calm(now) {
 			t.Fatal("a fight ended at once")
 		}
 	}
-	if last != lastRetreat {
+	if last != maxBackoff {
 		t.Errorf("the last pause was %v", last)
 	}
-	if !c.calm(now.Add(contestSpan+lastRetreat)) || c.calm(now.Add(time.Hour)) || c.restored(now.Add(time.Hour)) != 0 {
+	if !c.calm(now.Add(contestSpan+maxBackoff)) || c.calm(now.Add(time.Hour)) || c.restored(now.Add(time.Hour)) != 0 {
 		t.Errorf("the fight does not end once: %+v", c)
 	}
 }

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	mtuLook = time.Second // between checks of the paths
+	mtuInterval = time.Second // between checks of the paths
 	// A smaller MTU is applied after shrinkChecks consecutive checks, a larger one after it has held for growDelay.
-	mtuLooks = 2
-	mtuGrow  = 30 * time.Second
+	shrinkChecks = 2
+	growDelay    = 30 * time.Second
 	// guessedOverhead is the encapsulation overhead in bytes that is assumed before any path is measured. It allows for IPv6.
 	guessedOverhead = 102
 )
@@ -37,9 +37,9 @@ type MTU struct {
 	Store    *store.Store
 	Log      *slog.Logger
 
-	told    int // the MTU in this peer's record
-	looks   int // consecutive checks that asked for a smaller MTU
-	growing time.Time
+	reported int // the MTU in this peer's record
+	checks   int // consecutive checks that asked for a smaller MTU
+	growing  time.Time
 }
 
 // FirstMTU returns the initial value for --mtu auto: the saved one, or else an estimate from the host's interfaces.
@@ -72,22 +72,22 @@ func FirstMTU(st *store.Store) (int, error) {
 
 // Run adjusts the MTU until ctx ends.
 func (k *MTU) Run(ctx context.Context) error {
-	for now := range ticker.Every(ctx, mtuLook) {
-		k.look(ctx, now)
+	for now := range ticker.Every(ctx, mtuInterval) {
+		k.check(ctx, now)
 	}
 	return nil
 }
 
 // check announces the MTU of this host's paths and applies the network's minimum.
-func (k *MTU) look(ctx context.Context, now time.Time) {
+func (k *MTU) check(ctx context.Context, now time.Time) {
 	v, current := k.Mesh.View.Load(), k.Bridge.MTU()
 	fit := fitOf(k.Sessions.Reports.Read())
 	if v == nil || fit == 0 {
 		return
 	}
 	fit = min(max(fit, config.MinMTU), config.MaxMTU)
-	if fit != k.told && k.Mesh.Submit(ctx, peer.MTU{MTU: uint16(fit)}) == nil {
-		k.told = fit
+	if fit != k.reported && k.Mesh.Submit(ctx, peer.MTU{MTU: uint16(fit)}) == nil {
+		k.reported = fit
 	}
 	want := fit
 	for _, p := range v.Peers {
@@ -97,9 +97,9 @@ func (k *MTU) look(ctx context.Context, now time.Time) {
 	}
 	switch {
 	case want >= current:
-		k.looks = 0
-	case k.looks+1 < mtuLooks:
-		k.looks++
+		k.checks = 0
+	case k.checks+1 < shrinkChecks:
+		k.checks++
 		return
 	}
 	switch {
@@ -108,8 +108,8 @@ func (k *MTU) look(ctx context.Context, now time.Time) {
 	case k.growing.IsZero():
 		k.growing = now
 	}
-	if want < current || want > current && now.Sub(k.growing) >= mtuGrow {
-		k.growing, k.looks = time.Time{}, 0
+	if want < current || want > current && now.Sub(k.growing) >= growDelay {
+		k.growing, k.checks = time.Time{}, 0
 		k.change(ctx, current, want)
 	}
 }

@@ -38,20 +38,20 @@ const (
 // Loop owns policy.Core and the state derived from it: the members of each rule, and the filter in the kernel or the data plane.
 type Loop struct {
 	Host
-	loop    *loop
-	core    *policy.Core
-	log     *slog.Logger
-	Shown   atomic.Pointer[api.PolicyStatus]
-	touched touched
-	doc     *filter.Document // nil if there is no policy
-	fault   string           // why the policy is not enforced
-	known   map[endKey]policy.Endpoint
-	nicks   map[peer.Name]string
-	told    map[peer.Name]uint64
-	dirty   map[peer.Name]bool // peers whose endpoints are not saved yet
-	due     policyTimes
-	user    policyUser
-	meant   *filter.Members
+	loop      *loop
+	core      *policy.Core
+	log       *slog.Logger
+	Shown     atomic.Pointer[api.PolicyStatus]
+	touched   touched
+	doc       *filter.Document // nil if there is no policy
+	fault     string           // why the policy is not enforced
+	known     map[endKey]policy.Endpoint
+	nicknames map[peer.Name]string
+	reported  map[peer.Name]uint64
+	dirty     map[peer.Name]bool // peers whose endpoints are not saved yet
+	due       policyTimes
+	user      policyUser
+	members   *filter.Members
 
 	untracked struct { // the counter's last value, and the earliest time for the next warning
 		count uint64
@@ -74,7 +74,7 @@ type Host struct {
 type Endpoints interface {
 	Endpoints() []policy.Endpoint
 	// Endpoint returns the endpoint with an owner ID. It has no addresses if nothing is attached under that ID.
-	Endpoint(ident string) policy.Endpoint
+	Endpoint(ownerID string) policy.Endpoint
 	Count() int
 }
 
@@ -123,7 +123,7 @@ type savedOrigin struct {
 	Endpoints []policy.Endpoint
 }
 
-func (l *Loop) recall() (policy.Recall, error) {
+func (l *Loop) load() (policy.Recall, error) {
 	was := policy.Recall{Origins: map[peer.Name][]policy.Endpoint{}}
 	text, ok, err := l.Store.Get(keyPolicy)
 	if err != nil {
@@ -144,7 +144,7 @@ func (l *Loop) recall() (policy.Recall, error) {
 		if err != nil || json.Unmarshal(s.Value, &o) != nil {
 			continue // the peer will send them again
 		}
-		was.Origins[name], l.nicks[name] = o.Endpoints, o.Nickname
+		was.Origins[name], l.nicknames[name] = o.Endpoints, o.Nickname
 	}
 	return was, nil
 }
@@ -176,7 +176,7 @@ func (l *Loop) step(now time.Time, r request) effects {
 	} else if r.in != nil {
 		fx = l.feed(now, r.in)
 	}
-	l.chores(now)
+	l.runDue(now)
 	if r.id != 0 {
 		reply := l.answer(r)
 		reply.err = errors.Join(refused, reply.err)
@@ -186,12 +186,12 @@ func (l *Loop) step(now time.Time, r request) effects {
 }
 
 // runDue runs the periodic work whose deadline has passed.
-func (l *Loop) chores(now time.Time) {
+func (l *Loop) runDue(now time.Time) {
 	if !l.due.save.IsZero() && now.After(l.due.save) {
 		l.save()
 	}
 	if !l.due.retry.IsZero() && now.After(l.due.retry) {
-		l.adopt()
+		l.applyDocument()
 	}
 	if l.doc != nil && now.After(l.due.count) {
 		l.Show()
@@ -212,7 +212,7 @@ func (l *Loop) feed(now time.Time, in policy.Input) effects {
 	fx := l.core.Step(now, in)
 	if fx.Save != nil {
 		l.Store.Keep(savePolicy(*fx.Save))
-		l.adopt()
+		l.applyDocument()
 	}
 	l.changed(fx.Changes)
 	var out effects
@@ -237,7 +237,7 @@ func (l *Loop) save() {
 	for name := range l.dirty {
 		s := store.Save{Key: policyOrigin + name.String()}
 		if list := l.core.Endpoints(name); len(list) > 0 {
-			s.Value, _ = json.Marshal(savedOrigin{l.nicks[name], list}) // cannot fail
+			s.Value, _ = json.Marshal(savedOrigin{l.nicknames[name], list}) // cannot fail
 		}
 		saves = append(saves, s)
 	}
@@ -246,8 +246,8 @@ func (l *Loop) save() {
 }
 
 // poll returns inputs for changes of the mesh and of this host's endpoints.
-func (l *Loop) look() []request {
-	all := l.lookAround()
+func (l *Loop) poll() []request {
+	all := l.pollMesh()
 	if l.touched.some() {
 		all = append(all, request{in: l.ownChanges()})
 	}
@@ -255,7 +255,7 @@ func (l *Loop) look() []request {
 }
 
 // pollMesh applies changed nicknames, and returns an input if the set of reachable peers has changed.
-func (l *Loop) lookAround() []request {
+func (l *Loop) pollMesh() []request {
 	v := l.Mesh.View.Load()
 	if v == nil {
 		return nil
@@ -264,10 +264,10 @@ func (l *Loop) lookAround() []request {
 	var renamed []policy.Change
 	for _, p := range v.Peers {
 		now[p.Name] = p.Incarnation
-		if l.nicks[p.Name] == p.Nickname {
+		if l.nicknames[p.Name] == p.Nickname {
 			continue
 		}
-		l.nicks[p.Name] = p.Nickname
+		l.nicknames[p.Name] = p.Nickname
 		for k, e := range l.known {
 			if k.origin == p.Name {
 				renamed = append(renamed, policy.Change{Origin: k.origin, Endpoint: e})
@@ -275,10 +275,10 @@ func (l *Loop) lookAround() []request {
 		}
 	}
 	l.changed(renamed)
-	if maps.Equal(now, l.told) {
+	if maps.Equal(now, l.reported) {
 		return nil
 	}
-	l.told = now
+	l.reported = now
 	return []request{{in: policy.Reachable{Peers: now}}}
 }
 
@@ -292,24 +292,24 @@ func Open(host Host, log *slog.Logger) (*Loop, error) {
 	_, _ = rand.Read(seed[:]) // crypto/rand never fails
 	l := &Loop{
 		Host: host, log: log,
-		core:  policy.New(policy.Config{Name: host.Name, Incarnation: v.Self.Incarnation, Rand: mathrand.NewChaCha8(seed)}),
-		known: map[endKey]policy.Endpoint{},
-		nicks: map[peer.Name]string{},
-		dirty: map[peer.Name]bool{},
-		user:  policyUser{counts: filter.NewCounts()},
+		core:      policy.New(policy.Config{Name: host.Name, Incarnation: v.Self.Incarnation, Rand: mathrand.NewChaCha8(seed)}),
+		known:     map[endKey]policy.Endpoint{},
+		nicknames: map[peer.Name]string{},
+		dirty:     map[peer.Name]bool{},
+		user:      policyUser{counts: filter.NewCounts()},
 	}
 	l.touched.all = true
-	was, err := l.recall()
+	was, err := l.load()
 	if err != nil {
 		return nil, err
 	}
 	l.loop = coreloop.New(driver{
-		Step: l.step, Deadline: l.deadline, Look: l.look, Tick: request{in: policy.Tick{}},
+		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: request{in: policy.Tick{}},
 		Message: func(from peer.Name, data []byte) request { return request{in: policy.Message{From: from, Data: data}} },
 	}, l.Mesh, peer.ChannelPolicy, l.Store)
-	for _, r := range append(l.lookAround(), request{in: policy.Own{Endpoints: l.Ends.Endpoints()}}, request{in: was}) {
+	for _, r := range append(l.pollMesh(), request{in: policy.Own{Endpoints: l.Ends.Endpoints()}}, request{in: was}) {
 		l.loop.Feed(r)
 	}
-	l.adopt()
+	l.applyDocument()
 	return l, nil
 }

@@ -38,7 +38,7 @@ func BenchmarkPolicyOfThousands(b *testing.B) {
 	self := peer.Name{1}
 	l := &Loop{
 		Host: Host{Bridge: h, Store: st, Name: self, Mesh: &mesh.Loop{In: make(chan peer.Input, 1)}}, log: slog.New(slog.DiscardHandler), core: policy.New(policy.Config{Name: self, Rand: rand.NewPCG(1, 2)}),
-		known: map[endKey]policy.Endpoint{}, nicks: map[peer.Name]string{}, dirty: map[peer.Name]bool{}, user: policyUser{counts: filter.NewCounts()},
+		known: map[endKey]policy.Endpoint{}, nicknames: map[peer.Name]string{}, dirty: map[peer.Name]bool{}, user: policyUser{counts: filter.NewCounts()},
 	}
 	var list []policy.Endpoint
 	for i := range 1000 {

@@ -33,7 +33,7 @@ func (l *Loop) SetPolicy(ctx context.Context, text string) (warnings []string, e
 	if warnings, err = l.setText(ctx, text); err != nil {
 		return nil, err
 	}
-	return append(warnings, l.nobodyIn(doc)...), nil
+	return append(warnings, l.emptyGroupWarnings(doc)...), nil
 }
 
 // ClearPolicy implements api.Policies.
@@ -92,14 +92,14 @@ func (l *Loop) Show() api.PolicyStatus {
 	d := l.core.Document()
 	s := api.PolicyStatus{Version: d.Version, Text: d.Text, Fault: l.fault, Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
 	if d.Version > 0 {
-		s.Author, s.SetAt = l.called(d.Author), d.Time
+		s.Author, s.SetAt = l.peerName(d.Author), d.Time
 	}
 	if l.doc == nil {
 		return s
 	}
 	l.due.count = time.Now().Add(policyCounts)
 	s.Default = l.doc.Default.String()
-	for g, n := range l.meant.Sizes() {
+	for g, n := range l.members.Sizes() {
 		s.Groups = append(s.Groups, api.PolicyGroup{Name: l.doc.Groups[g].Name, Addresses: n})
 	}
 	counts := l.counts()
@@ -111,13 +111,13 @@ func (l *Loop) Show() api.PolicyStatus {
 	for _, name := range filter.CountNames {
 		s.Other = append(s.Other, api.PolicyCount{Text: name, Packets: counts[name].Packets, Bytes: counts[name].Bytes})
 	}
-	l.crowded(counts[filter.CountUntracked].Packets)
+	l.warnUntracked(counts[filter.CountUntracked].Packets)
 	l.Shown.Store(&s)
 	return s
 }
 
 // warnUntracked warns, at most once a minute, when the flow table overflows.
-func (l *Loop) crowded(count uint64) {
+func (l *Loop) warnUntracked(count uint64) {
 	if now := time.Now(); count > l.untracked.count && now.After(l.untracked.again) {
 		l.log.Warn("there are more connections than this host remembers for the policy: is there a flood? See 'weave policy status', untracked", "so far", count)
 		l.untracked.again = now.Add(policyWarning)
@@ -152,8 +152,8 @@ func (l *Loop) counts() map[string]runtime.PolicyCount {
 }
 
 // peerName formats a peer's name and nickname.
-func (l *Loop) called(n peer.Name) string {
-	if nick := l.nicks[n]; nick != "" {
+func (l *Loop) peerName(n peer.Name) string {
+	if nick := l.nicknames[n]; nick != "" {
 		return n.String() + "(" + nick + ")"
 	}
 	return n.String()
@@ -187,10 +187,10 @@ func (l *Loop) test(q policyQuestion) (api.PolicyVerdict, error) {
 	}
 	v = api.PolicyVerdict{Allowed: true, NoPolicy: l.doc == nil, From: l.describe(a), To: l.describe(b), Service: q.service}
 	if l.doc != nil {
-		said := l.meant.Explain(a.addr, b.addr, proto, port)
-		v.Allowed, v.From.Groups, v.To.Groups = said.Action == filter.Allow, said.From, said.To
-		if said.Rule >= 0 {
-			v.Line, v.Rule = l.doc.Rules[said.Rule].Line, l.doc.RuleText(said.Rule)
+		verdict := l.members.Explain(a.addr, b.addr, proto, port)
+		v.Allowed, v.From.Groups, v.To.Groups = verdict.Action == filter.Allow, verdict.From, verdict.To
+		if verdict.Rule >= 0 {
+			v.Line, v.Rule = l.doc.Rules[verdict.Rule].Line, l.doc.RuleText(verdict.Rule)
 		}
 	}
 	d := distanceOf(a, b)

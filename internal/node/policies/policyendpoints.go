@@ -8,25 +8,25 @@ import (
 
 // touched holds the owner IDs whose addresses, names or labels may have changed since the loop last read them.
 type touched struct {
-	mu     sync.Mutex
-	idents map[string]bool
-	news   bool // Touch was called
-	all    bool // read all endpoints: at the start, and while there are more than MaxEndpoints; owned by the loop
+	mu      sync.Mutex
+	owners  map[string]bool
+	pending bool // Touch was called
+	all     bool // read all endpoints: at the start, and while there are more than MaxEndpoints; owned by the loop
 }
 
 // Touch makes the loop read the endpoints with these owner IDs again. It does nothing on a nil Loop.
-func (l *Loop) Touch(idents ...string) {
+func (l *Loop) Touch(owners ...string) {
 	if l == nil {
 		return
 	}
 	t := &l.touched
 	t.mu.Lock()
-	t.news = true
-	if t.idents == nil {
-		t.idents = map[string]bool{}
+	t.pending = true
+	if t.owners == nil {
+		t.owners = map[string]bool{}
 	}
-	for _, id := range idents {
-		t.idents[id] = true
+	for _, id := range owners {
+		t.owners[id] = true
 	}
 	t.mu.Unlock()
 	l.loop.Wake()
@@ -35,7 +35,7 @@ func (l *Loop) Touch(idents ...string) {
 func (t *touched) some() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.news
+	return t.pending
 }
 
 // CatchUp processes touched endpoints at once and returns how many it read. It must not be called while Run runs.
@@ -53,8 +53,8 @@ func (l *Loop) CatchUp() int {
 func (l *Loop) ownChanges() policy.Input {
 	t := &l.touched
 	t.mu.Lock()
-	idents := t.idents
-	t.idents, t.news = nil, false
+	owners := t.owners
+	t.owners, t.pending = nil, false
 	t.mu.Unlock()
 	if t.all || l.Ends.Count() >= policy.MaxEndpoints {
 		all := l.Ends.Endpoints()
@@ -62,7 +62,7 @@ func (l *Loop) ownChanges() policy.Input {
 		return policy.Own{Endpoints: all}
 	}
 	var in policy.Changed
-	for id := range idents {
+	for id := range owners {
 		in.Endpoints = append(in.Endpoints, l.Ends.Endpoint(id))
 	}
 	return in

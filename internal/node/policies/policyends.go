@@ -110,7 +110,7 @@ func pair(from, to []end) (a, b end, ok bool) {
 func (l *Loop) describe(e end) api.PolicyEnd {
 	out := api.PolicyEnd{Address: e.addr.String()}
 	if known, ok := l.known[e.holder]; ok {
-		out.Peer, out.Name = l.called(e.holder.origin), e.holder.id
+		out.Peer, out.Name = l.peerName(e.holder.origin), e.holder.id
 		if len(known.Names) > 0 {
 			out.Name = known.Names[0]
 		}

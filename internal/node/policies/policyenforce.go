@@ -11,13 +11,13 @@ import (
 )
 
 // applyDocument parses the core's document and enforces it.
-func (l *Loop) adopt() {
+func (l *Loop) applyDocument() {
 	l.due.retry = time.Time{}
 	d := l.core.Document()
 	if d.Text == "" {
-		l.doc, l.meant, l.fault = nil, nil, ""
+		l.doc, l.members, l.fault = nil, nil, ""
 		l.due.count = time.Time{}
-		l.enforced(l.enforce())
+		l.noteResult(l.enforce())
 		l.Shown.Store(nil)
 		return
 	}
@@ -28,15 +28,15 @@ func (l *Loop) adopt() {
 		l.Show()
 		return
 	}
-	l.doc, l.meant = doc, filter.NewMembers(doc)
+	l.doc, l.members = doc, filter.NewMembers(doc)
 	for k, e := range l.known {
-		l.meant.Put(l.endpoint(k, e))
+		l.members.Put(l.endpoint(k, e))
 		if k.origin != l.Name {
 			l.dirty[k.origin] = true
 		}
 	}
 	l.due.save = time.Now().Add(policySaving)
-	l.enforced(l.enforce())
+	l.noteResult(l.enforce())
 	l.log.Info("policy", "version", d.Version, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups))
 	l.Show()
 }
@@ -47,7 +47,7 @@ func (l *Loop) enforce() error {
 	case l.Bridge != nil && l.doc == nil:
 		return l.Bridge.SetPolicy(nil)
 	case l.Bridge != nil:
-		return l.Bridge.SetPolicy(KernelPolicy(l.doc, l.meant))
+		return l.Bridge.SetPolicy(KernelPolicy(l.doc, l.members))
 	case l.doc == nil:
 		l.Data.Policy.Store(nil)
 		return nil
@@ -55,7 +55,7 @@ func (l *Loop) enforce() error {
 	if l.user.flows == nil {
 		l.user.flows = filter.NewFlows(maphash.MakeSeed())
 	}
-	l.Data.Policy.Store(filter.New(l.doc, l.meant, runtime.ServiceRange(), l.user.flows, l.user.counts))
+	l.Data.Policy.Store(filter.New(l.doc, l.members, runtime.ServiceRange(), l.user.flows, l.user.counts))
 	return nil
 }
 
@@ -65,14 +65,14 @@ func (l *Loop) enforceChanges(list []filter.Change) error {
 		return l.Bridge.ChangeMembers(KernelChanges(list))
 	}
 	if f := l.Data.Policy.Load(); f != nil {
-		l.Data.Policy.Store(f.With(l.meant, list))
+		l.Data.Policy.Store(f.With(l.members, list))
 		return nil
 	}
 	return l.enforce()
 }
 
 // noteResult records the result of enforcement, and schedules a retry after a failure.
-func (l *Loop) enforced(err error) {
+func (l *Loop) noteResult(err error) {
 	if err == nil {
 		l.fault = ""
 		return
@@ -87,7 +87,7 @@ func (l *Loop) enforced(err error) {
 // endpoint converts an endpoint for package filter.
 func (l *Loop) endpoint(k endKey, e policy.Endpoint) filter.Endpoint {
 	return filter.Endpoint{
-		ID: k.origin.String() + "/" + k.id, Peer: k.origin.String(), Nickname: l.nicks[k.origin],
+		ID: k.origin.String() + "/" + k.id, Peer: k.origin.String(), Nickname: l.nicknames[k.origin],
 		Names: e.Names, Labels: e.Labels, Addrs: e.Addrs, Host: k.id == l.HostIdent,
 	}
 }
@@ -100,14 +100,14 @@ func (l *Loop) changed(list []policy.Change) {
 		if l.known[k] = c.Endpoint; len(c.Addrs) == 0 {
 			delete(l.known, k)
 		}
-		if l.meant == nil {
+		if l.members == nil {
 			continue
 		}
 		e := l.endpoint(k, c.Endpoint)
 		if len(c.Addrs) == 0 {
-			all = append(all, l.meant.Remove(e.ID)...)
+			all = append(all, l.members.Remove(e.ID)...)
 		} else {
-			all = append(all, l.meant.Put(e)...)
+			all = append(all, l.members.Put(e)...)
 		}
 		if c.Origin != l.Name {
 			l.dirty[c.Origin] = true
@@ -119,7 +119,7 @@ func (l *Loop) changed(list []policy.Change) {
 	if len(all) == 0 {
 		return
 	}
-	l.enforced(l.enforceChanges(all))
+	l.noteResult(l.enforceChanges(all))
 }
 
 // KernelChanges converts changes for runtime/netlink. An addition and a removal of the same address cancel out, as when it moves.

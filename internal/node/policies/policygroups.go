@@ -10,16 +10,16 @@ import (
 
 // emptyGroupWarnings warns about groups without members in a policy that was just set, since a name or label may be mistyped. It skips
 // groups with a plain subnet, which also matches unknown addresses.
-func (l *Loop) nobodyIn(doc *filter.Document) []string {
+func (l *Loop) emptyGroupWarnings(doc *filter.Document) []string {
 	shown := l.Shown.Load()
 	if shown == nil {
 		return nil
 	}
 	var empty []string
 	for _, g := range doc.Groups {
-		told := slices.ContainsFunc(g.Terms, filter.Term.OnlySubnets)
+		bySubnet := slices.ContainsFunc(g.Terms, filter.Term.OnlySubnets)
 		for _, now := range shown.Groups {
-			if now.Name == g.Name && now.Addresses == 0 && !told {
+			if now.Name == g.Name && now.Addresses == 0 && !bySubnet {
 				empty = append(empty, g.Name)
 			}
 		}

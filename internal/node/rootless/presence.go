@@ -35,7 +35,7 @@ func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	wired.ident = cfg.Ident
+	wired.ownerID = cfg.Ident
 	p, err := openPresence(dp, cfg, wired)
 	if err != nil {
 		return nil, nil, err

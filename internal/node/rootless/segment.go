@@ -26,7 +26,7 @@ func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(c
 	if err != nil {
 		return nil, err
 	}
-	h.segment, h.ident = number, cfg.Ident
+	h.segment, h.ownerID = number, cfg.Ident
 	s := &Segment{Wiring: h, serve: serve}
 	if !cfg.Names {
 		return s, nil

@@ -38,7 +38,7 @@ type Wiring struct {
 	mtu     int
 	service netip.Addr   // containers get a route to it
 	egress  []netip.Addr // default gateways for containers that have none
-	ident   func(at runtime.Attachment) string
+	ownerID func(at runtime.Attachment) string
 	segment uint16 // of all its interfaces
 	log     *slog.Logger
 
@@ -141,7 +141,7 @@ func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, er
 		warnings, _, err := h.inside(ctx, tap.watch.PID(), insideRequest{Attachment: a, Service: h.service, Gateways: h.egress})
 		if err == nil {
 			tap.at = a
-			h.keep(tap)
+			h.syncAddresses(tap)
 		}
 		return warnings, err
 	}
@@ -149,7 +149,7 @@ func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, er
 	if err != nil {
 		return nil, err
 	}
-	return warnings, h.take(tap)
+	return warnings, h.add(tap)
 }
 
 // makeTap runs a child that creates the interface in a namespace. It needs no lock.
@@ -177,11 +177,11 @@ func (h *Wiring) makeTap(ctx context.Context, a runtime.Attachment) (*containerT
 }
 
 // add makes an interface a port of the switch, or closes it on failure. h.mu must be held.
-func (h *Wiring) take(tap *containerTap) (err error) {
+func (h *Wiring) add(tap *containerTap) (err error) {
 	for _, q := range tap.device.Queues() {
 		tap.port.Queues = append(tap.port.Queues, q)
 	}
-	h.keep(tap)
+	h.syncAddresses(tap)
 	tap.port.Segment = stack.SegmentID(h.segment)
 	if !h.dp.AddNext(tap.port) {
 		err = fmt.Errorf("this daemon has %d interfaces already, which is all it can have", datapath.LastLocalPort)
@@ -192,8 +192,8 @@ func (h *Wiring) take(tap *containerTap) (err error) {
 	return nil
 }
 
-// sync updates the interface's anti-spoofing guard and shortcuts to match its addresses.
-func (h *Wiring) keep(t *containerTap) {
+// syncAddresses updates the interface's anti-spoofing guard and shortcuts to match its addresses.
+func (h *Wiring) syncAddresses(t *containerTap) {
 	addrs := make([]netip.Addr, len(t.at.Addresses))
 	for i, p := range t.at.Addresses {
 		addrs[i] = p.Addr()
@@ -267,7 +267,7 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 		return fmt.Errorf("detach %s: %w", t, err)
 	}
 	tap.at = left
-	h.keep(tap)
+	h.syncAddresses(tap)
 	return nil
 }
 
@@ -290,8 +290,8 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 	var alive []runtime.Attachment
 	for _, a := range wanted {
 		t, err := netlink.Resolve(a.Target.Path)
-		reused, told := a.Target.Reused(t)
-		if errors.Is(err, netlink.ErrNoTarget) || err == nil && (t.ID != a.Target.ID || reused && told) {
+		reused, known := a.Target.Reused(t)
+		if errors.Is(err, netlink.ErrNoTarget) || err == nil && (t.ID != a.Target.ID || reused && known) {
 			lost = append(lost, a)
 			continue
 		}
@@ -310,7 +310,7 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 	_ = children.Wait()
 	for i, tap := range taps {
 		if errs[i] == nil {
-			errs[i] = h.take(tap)
+			errs[i] = h.add(tap)
 		}
 		if errs[i] != nil {
 			errs[i] = fmt.Errorf("reconcile %s: %w", alive[i].Target, errs[i])
@@ -358,14 +358,14 @@ func (h *Wiring) living(id runtime.Identity) *containerTap {
 // Resize implements ports.Wiring. It does nothing: without a bridge the MTU is fixed at launch.
 func (h *Wiring) Resize(context.Context, runtime.Attachment, int) error { return nil }
 
-var errNoLoans = errors.New("without the rights of root a container's interface is made in its network namespace: there is none to lend")
+var errNoLease = errors.New("without the rights of root a container's interface is made in its network namespace: there is none to lend")
 
 // Lend implements ports.Wiring.
-func (h *Wiring) Lend(context.Context, runtime.Loan) (string, error) { return "", errNoLoans }
+func (h *Wiring) Lend(context.Context, runtime.Loan) (string, error) { return "", errNoLease }
 
 // Moved implements ports.Wiring.
 func (h *Wiring) Moved(context.Context, runtime.Target, string, bool) (string, error) {
-	return "", errNoLoans
+	return "", errNoLease
 }
 
 // RemovePort implements ports.Wiring. It does nothing: an interface disappears when its descriptor is closed.
@@ -389,7 +389,7 @@ func (h *Wiring) owner(addr netip.Addr, mac net.HardwareAddr) (string, bool) {
 	for _, tap := range h.taps {
 		has := func(p netip.Prefix) bool { return p.Addr() == addr }
 		if string(tap.at.MAC[:]) == string(mac) && slices.ContainsFunc(tap.at.Addresses, has) {
-			return h.ident(tap.at), true
+			return h.ownerID(tap.at), true
 		}
 	}
 	return "", false
