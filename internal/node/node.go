@@ -122,66 +122,53 @@ func Run(ctx context.Context, cfg config.Config) error {
 	return nil
 }
 
-// open acquires the daemon's resources in dependency order. It stops at the first step that fails; close releases what was acquired.
+// open acquires the daemon's resources in dependency order. It stops at the first step that fails and names it in the error; close releases
+// what was acquired.
 func (n *node) open(ctx context.Context) error {
-	for _, dir := range []string{n.cfg.Paths.State, n.cfg.Paths.Run} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return err
+	for _, step := range []struct {
+		name string
+		run  func() error
+	}{
+		{"create the directories", n.makeDirs},
+		{"open the state file", func() (err error) { n.store, err = store.OpenAs(n.cfg.Paths.Store(), api.Version); return err }},
+		{"load the saved state", func() (err error) { n.memory, err = mesh.Recall(n.store, n.cfg); return err }},
+		{"use the invitation", func() error { return n.memory.Redeem(ctx, n.store, &n.cfg) }},
+		{"choose the MTU", n.chooseMTU},
+		{"open the data plane", n.openData},
+		{"set up the host's interfaces", n.openHost},
+		{"open the kernel path", n.openFast},
+		{"load containers' interfaces", func() error { return n.openPorts(ctx) }},
+		{"open the control plane", n.openControl},
+		{"open the address allocator", n.openAddresses},
+		{"load the networks", n.openCatalogue},
+		{"load Podman's networks", n.openPodman},
+		{"open the name server", func() error { return n.openNames(ctx) }},
+		{"load the containers", n.openContainers},
+		{"load the policy", n.openPolicy},
+		{"follow Kubernetes network policies", n.openPods},
+		{"open the Docker proxy", func() (err error) { n.proxy, err = containers.OpenProxy(n.engines); return err }},
+	} {
+		if err := step.run(); err != nil {
+			return fmt.Errorf("%s: %w", step.name, err)
 		}
-	}
-	var err error
-	if n.store, err = store.OpenAs(n.cfg.Paths.Store(), api.Version); err != nil {
-		return err
-	}
-	if n.memory, err = mesh.Recall(n.store, n.cfg); err != nil {
-		return err
-	}
-	if err := n.memory.Redeem(ctx, n.store, &n.cfg); err != nil {
-		return err
-	}
-	if n.cfg.AutoMTU {
-		if n.cfg.MTU, err = links.FirstMTU(n.store); err != nil {
-			return err
-		}
-	}
-	if err := n.openData(); err != nil {
-		return err
-	}
-	if err := n.openHost(); err != nil {
-		return err
-	}
-	if err := n.openFast(); err != nil {
-		return err
-	}
-	if err := n.openPorts(ctx); err != nil {
-		return err
-	}
-	if err := n.openControl(); err != nil {
-		return err
-	}
-	if err := n.openAddresses(); err != nil {
-		return err
-	}
-	if err := n.openCatalogue(); err != nil {
-		return err
-	}
-	if err := n.openPodman(); err != nil {
-		return err
-	}
-	if err := n.openNames(ctx); err != nil {
-		return err
-	}
-	if err := n.openContainers(); err != nil {
-		return err
-	}
-	if err := n.openPolicy(); err != nil {
-		return err
-	}
-	if n.proxy, err = containers.OpenProxy(n.engines); err != nil {
-		return err
 	}
 	mesh.Begin(n.store, n.cfg)
 	return nil
+}
+
+func (n *node) makeDirs() error {
+	if err := os.MkdirAll(n.cfg.Paths.State, 0o700); err != nil {
+		return err
+	}
+	return os.MkdirAll(n.cfg.Paths.Run, 0o700)
+}
+
+// chooseMTU sets the initial MTU for --mtu auto.
+func (n *node) chooseMTU() (err error) {
+	if n.cfg.AutoMTU {
+		n.cfg.MTU, err = links.FirstMTU(n.store)
+	}
+	return err
 }
 
 // openData creates the switch, the UDP sockets and the session loop.
@@ -211,8 +198,8 @@ func (n *node) openData() error {
 	return nil
 }
 
-// openHost creates the TAP device and the bridge. The TAP comes first: only one process can hold it, so it locks the bridge against other
-// daemons.
+// openHost creates the TAP device and the bridge, or their replacements without root. The TAP comes first: only one process can hold it, so
+// it locks the bridge against other daemons.
 func (n *node) openHost() (err error) {
 	if n.cfg.Rootless {
 		return n.openUserHost()
@@ -394,9 +381,6 @@ func (n *node) openPolicy() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := n.openPods(); err != nil {
-		return err
-	}
 	n.ports.Changed = func(ownerID string) { n.policy.Touch(ownerID) }
 	if n.names != nil {
 		n.names.Changed = n.policy.Touch
@@ -414,12 +398,12 @@ func (n *node) run(ctx context.Context) error {
 		Instance: n.cfg.Instance, Log: n.log.With("part", "api"),
 	}, n.backends())
 	if err != nil {
-		return err
+		return fmt.Errorf("open the API socket: %w", err)
 	}
 	n.allowLongFrames()
 	workers, err := datapath.NewWorkers(n.dp, n.cfg.Queues, n.noOffloads())
 	if err != nil {
-		return err
+		return fmt.Errorf("create the workers: %w", err)
 	}
 	carrying, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -438,9 +422,9 @@ func (n *node) run(ctx context.Context) error {
 
 // startTraffic starts the loops that carry frames to and from peers.
 func (n *node) startTraffic(ctx context.Context, g *errgroup.Group, workers []*datapath.Worker) {
-	g.Go(func() error { return unlessDone(ctx, n.transport.Run(ctx, n.mesh.Events)) })
-	g.Go(func() error { return n.mesh.Run(ctx) })
-	g.Go(func() error { return n.sessions.Run(ctx) })
+	spawn(ctx, g, "serve control connections", func(ctx context.Context) error { return unlessDone(ctx, n.transport.Run(ctx, n.mesh.Events)) })
+	spawn(ctx, g, "run the mesh", n.mesh.Run)
+	spawn(ctx, g, "maintain sessions", n.sessions.Run)
 	g.Go(func() error { return n.loopError("kernel path", n.sessions.Fast.Run(ctx)) })
 	if n.dp.Long != nil {
 		g.Go(func() error { return n.dp.Long.Run(ctx, n.ports.TakesLong) })
@@ -455,22 +439,25 @@ func (n *node) startTraffic(ctx context.Context, g *errgroup.Group, workers []*d
 // serve runs all other loops. It starts answering the API once existing containers are taken over.
 func (n *node) serve(ctx context.Context, server *api.Server) error {
 	g, ctx := errgroup.WithContext(ctx)
-	for _, loop := range []func(context.Context) error{tidy, n.watchDisk, n.mesh.WatchTargets, n.policy.Run, n.secrets.Run, n.catalogue.Run} {
-		g.Go(func() error { return loop(ctx) })
-	}
-	g.Go(func() error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
+	spawn(ctx, g, "release memory", tidy)
+	spawn(ctx, g, "watch the disk", n.watchDisk)
+	spawn(ctx, g, "resolve the peers' host names", n.mesh.WatchTargets)
+	spawn(ctx, g, "enforce the policy", n.policy.Run)
+	spawn(ctx, g, "manage passwords", n.secrets.Run)
+	spawn(ctx, g, "manage networks", n.catalogue.Run)
+	spawn(ctx, g, "watch the host's addresses", func(ctx context.Context) error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
 	if n.ipam != nil {
-		g.Go(func() error { return n.ipam.Run(ctx) })
-		g.Go(func() error { return n.excludeNetworks(ctx) })
+		spawn(ctx, g, "allocate addresses", n.ipam.Run)
+		spawn(ctx, g, "reserve networks' addresses", n.excludeNetworks)
 	}
 	if n.names != nil {
-		g.Go(func() error { return n.names.Run(ctx) })
+		spawn(ctx, g, "serve names", n.names.Run)
 	}
 	if n.pods != nil {
 		for _, pod := range n.containers.Pods() { // the cluster may not list their addresses yet
 			n.pods.Remind(pod)
 		}
-		g.Go(func() error { return n.pods.Run(ctx) })
+		spawn(ctx, g, "follow Kubernetes network policies", n.pods.Run)
 	}
 	g.Go(func() error {
 		n.ports.TakeOver(ctx)
@@ -479,7 +466,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 		n.containers.StartNetworks(ctx, g)
 		n.endpoints.CatchUp(ctx)
 		n.containers.StartSwarm(ctx, g)
-		g.Go(func() error {
+		spawn(ctx, g, "follow the container engines", func(ctx context.Context) error {
 			defer func() {
 				if n.resetting.Load() {
 					n.engines.Abandon()
@@ -488,32 +475,33 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 			return n.engines.Run(ctx)
 		})
 		if n.proxy != nil {
-			g.Go(func() error { return n.proxy.Run(ctx) })
+			spawn(ctx, g, "serve the Docker proxy", n.proxy.Run)
 		}
-		g.Go(func() error { return n.exposure.Run(ctx) })
+		spawn(ctx, g, "maintain services", n.exposure.Run)
 		if n.presence != nil {
-			g.Go(func() error { return n.presence.Run(ctx) })
+			spawn(ctx, g, "run the host's stack", n.presence.Run)
 		}
 		n.containers.AwaitNetworks(ctx)
 		resident.GiveBack() // frees the memory used during the start
 		n.ready.Store(true)
 		n.log.Info("running", "name", n.memory.Name, "nickname", n.cfg.Nickname, "port", n.cfg.Port, "instance", n.cfg.Instance)
-		return server.Run(ctx)
+		spawn(ctx, g, "serve the API", server.Run)
+		return nil
 	})
 	return g.Wait()
 }
 
 // watchInterfaces starts the loops that maintain containers' interfaces.
 func (n *node) watchInterfaces(ctx context.Context, g *errgroup.Group) {
-	for _, loop := range []func(context.Context) error{n.ports.Run, n.containers.CleanUp, n.podman.Run} {
-		g.Go(func() error { return loop(ctx) })
-	}
+	spawn(ctx, g, "maintain containers' interfaces", n.ports.Run)
+	spawn(ctx, g, "clean up after containers", n.containers.CleanUp)
+	spawn(ctx, g, "maintain Podman's networks", n.podman.Run)
 	if n.bridge != nil {
 		g.Go(func() error { return n.loopError("interfaces", n.guard.Run(ctx)) })
 	}
 	if n.cfg.AutoMTU {
 		mtu := links.MTU{Bridge: n.bridge, Resize: n.ports.Resize, Mesh: n.mesh, Sessions: n.sessions, Store: n.store, Log: n.log}
-		g.Go(func() error { return mtu.Run(ctx) })
+		spawn(ctx, g, "adjust the MTU", mtu.Run)
 	}
 }
 
@@ -549,6 +537,16 @@ func (n *node) tapQueues() []datapath.TapQueue {
 		all = append(all, q)
 	}
 	return all
+}
+
+// spawn runs a loop in g. If the loop fails, the error names its job.
+func spawn(ctx context.Context, g *errgroup.Group, job string, loop func(context.Context) error) {
+	g.Go(func() error {
+		if err := loop(ctx); err != nil {
+			return fmt.Errorf("%s: %w", job, err)
+		}
+		return nil
+	})
 }
 
 // loopError adds a loop's name to its error. It ignores errors during a reset, which removes the TAP on purpose.
