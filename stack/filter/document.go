@@ -59,10 +59,9 @@ func (t Term) OnlySubnets() bool {
 
 // Operand is one side of a rule.
 type Operand struct {
-	Text   string // as written in the policy
-	Any    bool   // matches every address
-	Groups []int  // indexes into Document.Groups
-	Terms  []Term // the groups' terms, and the subnets written in the rule itself
+	Text  string // as written in the policy
+	Any   bool   // matches every address
+	Terms []Term // the groups' terms, and the subnets written in the rule itself
 }
 
 // Nets returns the subnets that the operand contains entirely.

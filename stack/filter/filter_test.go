@@ -281,7 +281,7 @@ func TestMembersAgreeWithOracle(t *testing.T) {
 					}
 				}
 			}
-			got := m.Of(i)
+			got := slices.SortedFunc(slices.Values(m.All()[i]), netip.Addr.Compare)
 			if len(got) != len(want) {
 				t.Fatalf("%s has %v, want %v", doc.Operands[i].Text, got, want)
 			}

@@ -224,18 +224,6 @@ func (m *Members) refresh(a netip.Addr, out []Change) []Change {
 	return out
 }
 
-// Of returns the known addresses of an operand, sorted.
-func (m *Members) Of(operand int) []netip.Addr {
-	var out []netip.Addr
-	for a, h := range m.byAddr {
-		if h.in.has(operand) {
-			out = append(out, a)
-		}
-	}
-	slices.SortFunc(out, netip.Addr.Compare)
-	return out
-}
-
 // Matches reports whether an endpoint with address a meets all criteria of the term.
 func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
 	if t.hosts && !e.Host {

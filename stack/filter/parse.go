@@ -354,7 +354,6 @@ func (p *parser) operand(text string) (int, bool) {
 		switch {
 		case o.Any:
 		case known:
-			o.Groups = append(o.Groups, g)
 			o.Terms = append(o.Terms, p.doc.Groups[g].Terms...)
 		case err == nil:
 			o.Terms = append(o.Terms, Term{Subnets: []netip.Prefix{s}})

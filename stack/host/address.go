@@ -20,8 +20,7 @@ type addressSet struct {
 	prefixes  []netip.Prefix // in the order of addition
 	addrs     map[netip.Addr]struct{}
 	linkLocal netip.Addr
-	gateways  []netip.Addr // default gateways, one per family
-	service   netip.Addr   // see AddService; invalid if there is none
+	service   netip.Addr // see AddService; invalid if there is none
 }
 
 func (s *addressSet) own(a netip.Addr) bool {
@@ -41,7 +40,7 @@ func (s *addressSet) neighbour(a netip.Addr) bool {
 
 // with returns a copy of the set with other prefixes.
 func (s *addressSet) with(prefixes []netip.Prefix) *addressSet {
-	next := &addressSet{prefixes: prefixes, addrs: map[netip.Addr]struct{}{}, linkLocal: s.linkLocal, gateways: s.gateways, service: s.service}
+	next := &addressSet{prefixes: prefixes, addrs: map[netip.Addr]struct{}{}, linkLocal: s.linkLocal, service: s.service}
 	for _, p := range prefixes {
 		next.addrs[p.Addr()] = struct{}{}
 	}
@@ -138,30 +137,6 @@ func (h *Host) removeAddress(a netip.Addr) error {
 	return nil
 }
 
-// SetDefaultRoute sets the default gateway of an address family. The zero Addr removes both gateways; 0.0.0.0 or :: removes that of its
-// family.
-func (h *Host) SetDefaultRoute(gateway netip.Addr) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.ended.Load() {
-		return ErrClosed
-	}
-	old := h.addrs.Load()
-	if gateway.IsValid() && !gateway.IsUnspecified() && !gateway.IsLinkLocalUnicast() && !old.onLink(gateway) {
-		return fmt.Errorf("set default route: gateway %v is in no subnet of the host's addresses", gateway)
-	}
-	next := *old
-	next.gateways = slices.DeleteFunc(slices.Clone(old.gateways), func(g netip.Addr) bool {
-		return !gateway.IsValid() || g.Is4() == gateway.Is4()
-	})
-	if gateway.IsValid() && !gateway.IsUnspecified() {
-		next.gateways = append(next.gateways, gateway)
-	}
-	h.addrs.Store(&next)
-	h.setRoutes()
-	return nil
-}
-
 // setRoutes derives the stack's routes from the addresses. Each route names its source address, because a neighbour may have no route back
 // to another one. Among equal routes the first wins. h.mu must be held.
 func (h *Host) setRoutes() {
@@ -170,14 +145,7 @@ func (h *Host) setRoutes() {
 	for _, p := range set.prefixes {
 		table = append(table, tcpip.Route{Destination: subnet(p), NIC: nicID, SourceHint: toAddress(p.Addr())})
 	}
-	for _, g := range set.gateways {
-		all := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-		if g.Is6() {
-			all = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
-		}
-		table = append(table, tcpip.Route{Destination: subnet(all), Gateway: toAddress(g), NIC: nicID})
-	}
-	if set.service.IsValid() { // last, so that gateways take precedence
+	if set.service.IsValid() { // last, so that subnets take precedence
 		table = append(table, tcpip.Route{Destination: header.IPv4EmptySubnet, NIC: nicID, SourceHint: toAddress(set.service)},
 			tcpip.Route{Destination: header.IPv6EmptySubnet, NIC: nicID})
 	}

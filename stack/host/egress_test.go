@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"gvisor.dev/gvisor/pkg/tcpip"
 )
 
 var (
@@ -25,12 +27,14 @@ func withEgress(t testing.TB, limits Limits, cfg EgressConfig) (gateway, contain
 	if err := a.EnableEgress(cfg); err != nil {
 		t.Fatal(err)
 	}
-	for _, g := range []netip.Addr{addrA.Addr(), addrA6.Addr()} {
-		if err := b.SetDefaultRoute(g); err != nil {
-			t.Fatal(err)
-		}
-	}
+	routeVia(b, addrA.Addr())
+	routeVia(b, addrA6.Addr())
 	return a, b
+}
+
+// routeVia gives a host that plays a container a default route.
+func routeVia(h *Host, gateway netip.Addr) {
+	h.stack.AddRoute(tcpip.Route{Destination: subnet(netip.PrefixFrom(gateway, 0)), Gateway: toAddress(gateway), NIC: nicID})
 }
 
 func at(a netip.Addr, port uint16) netip.AddrPort { return netip.AddrPortFrom(a, port) }
@@ -245,9 +249,7 @@ func TestEgressEndsAmidHandshake(t *testing.T) {
 	if err := a.EnableEgress(EgressConfig{Loopback: []netip.Addr{machine}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.SetDefaultRoute(addrA.Addr()); err != nil {
-		t.Fatal(err)
-	}
+	routeVia(b, addrA.Addr())
 	w.setHook(func(p []byte) bool { // the answer to SYN is lost
 		f := p[HeaderLen:]
 		return len(f) < 48 || f[23] != 6 || f[47]&0x12 != 0x12
@@ -279,9 +281,6 @@ func TestEgressPing(t *testing.T) {
 		return
 	}
 	g, c := withEgress(t, Limits{}, EgressConfig{Pings: 2})
-	if err := PingAllowed(); err != nil {
-		t.Fatal(err)
-	}
 	for _, a := range []netip.Addr{machine, machine6} {
 		p, err := c.NewPinger(a)
 		if err != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"io/fs"
 	"net"
 	"net/netip"
 	"slices"
@@ -18,18 +16,6 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/checksum"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 )
-
-// PingAllowed returns an error if this process cannot open ping sockets, which the kernel permits only to configured groups.
-func PingAllowed() error {
-	c, err := icmp.ListenPacket("udp4", "0.0.0.0")
-	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("open a socket for pings: %w (root may allow it: sysctl -w net.ipv4.ping_group_range='0 2147483647')", err)
-	}
-	if err != nil {
-		return fmt.Errorf("open a socket for pings: %w", err)
-	}
-	return c.Close()
-}
 
 // pingKey identifies a ping session by its addresses and echo identifier.
 type pingKey struct {

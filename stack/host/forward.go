@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"sync"
@@ -17,29 +16,6 @@ type Resolver func(ctx context.Context, name string) ([]netip.Addr, error)
 // Target returns the addresses that a Forward connects to; the first that answers is used. It is called for each connection and must be
 // safe for concurrent use.
 type Target func(ctx context.Context) ([]netip.AddrPort, error)
-
-// To returns a Target with a fixed address.
-func To(a netip.AddrPort) Target {
-	return func(context.Context) ([]netip.AddrPort, error) { return []netip.AddrPort{a}, nil }
-}
-
-// Named returns a Target that resolves a name.
-func Named(resolve Resolver, name string, port uint16) Target {
-	return func(ctx context.Context) ([]netip.AddrPort, error) {
-		addrs, err := resolve(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		if len(addrs) == 0 {
-			return nil, fmt.Errorf("%s has no address", name)
-		}
-		var out []netip.AddrPort
-		for _, a := range addrs {
-			out = append(out, netip.AddrPortFrom(a, port))
-		}
-		return out, nil
-	}
-}
 
 // Dialer connects on one side of the Host.
 type Dialer func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
@@ -75,9 +51,6 @@ func (c *carrier) newForward(network string, at net.Addr, target Target, dial Di
 	}
 	return f, nil
 }
-
-// Network returns "tcp" or "udp".
-func (f *Forward) Network() string { return f.network }
 
 // Addr returns the listening address.
 func (f *Forward) Addr() netip.AddrPort { return f.addr }

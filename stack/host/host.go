@@ -156,9 +156,6 @@ func (h *Host) Port() *Port { return &h.port }
 // MAC returns the Host's Ethernet address.
 func (h *Host) MAC() net.HardwareAddr { return net.HardwareAddr(h.link.mac) }
 
-// MTU returns the size in bytes of the largest IP packet, not counting super-frames.
-func (h *Host) MTU() int { return int(h.link.mtu) }
-
 // Run blocks until ctx ends, then closes the Host.
 func (h *Host) Run(ctx context.Context) error {
 	select {

@@ -117,9 +117,6 @@ func TestAddresses(t *testing.T) {
 	if err := h.RemoveAddress(addrB.Addr()); err == nil {
 		t.Error("removing what is not there: no error")
 	}
-	if err := h.SetDefaultRoute(netip.MustParseAddr("192.0.2.1")); err == nil {
-		t.Error("a gateway that is nowhere: no error")
-	}
 	wider := netip.MustParsePrefix("10.32.0.1/8")
 	if err := h.AddAddress(wider); err != nil {
 		t.Fatal(err)

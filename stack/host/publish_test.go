@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -308,5 +309,28 @@ func TestUDPSessionsAreBounded(t *testing.T) {
 	}
 	if got := a.Stats().SessionsEvicted; got != 3 {
 		t.Errorf("%d sessions evicted, want 3", got)
+	}
+}
+
+// To returns a Target with a fixed address.
+func To(a netip.AddrPort) Target {
+	return func(context.Context) ([]netip.AddrPort, error) { return []netip.AddrPort{a}, nil }
+}
+
+// Named returns a Target that resolves a name.
+func Named(resolve Resolver, name string, port uint16) Target {
+	return func(ctx context.Context) ([]netip.AddrPort, error) {
+		addrs, err := resolve(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if len(addrs) == 0 {
+			return nil, fmt.Errorf("%s has no address", name)
+		}
+		var out []netip.AddrPort
+		for _, a := range addrs {
+			out = append(out, netip.AddrPortFrom(a, port))
+		}
+		return out, nil
 	}
 }
