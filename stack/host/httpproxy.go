@@ -52,12 +52,6 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 		refuseHTTP(b, http.StatusBadRequest, err.Error())
 		return
 	}
-	user, password, _ := basicAuth(r)
-	if p.cfg.Password != "" && !p.admits(user, password) {
-		p.h.count.connsRefused.Add(1)
-		refuseHTTP(b, http.StatusProxyAuthRequired, "user and password are needed, or wrong")
-		return
-	}
 	out, err := p.dial(ctx, host, port)
 	if err != nil {
 		refuseHTTP(b, httpCode(err), err.Error())
@@ -115,12 +109,6 @@ func hopByHop(h http.Header) []string {
 	return names
 }
 
-// basicAuth is http.Request.BasicAuth for the Proxy-Authorization header.
-func basicAuth(r *http.Request) (user, password string, ok bool) {
-	with := http.Request{Header: http.Header{"Authorization": r.Header["Proxy-Authorization"]}}
-	return with.BasicAuth()
-}
-
 func httpCode(err error) int {
 	switch {
 	case errors.Is(err, errNoName):
@@ -133,11 +121,7 @@ func httpCode(err error) int {
 
 // refuseHTTP writes an error response.
 func refuseHTTP(w io.Writer, code int, why string) {
-	auth := ""
-	if code == http.StatusProxyAuthRequired {
-		auth = "Proxy-Authenticate: Basic realm=\"weave\"\r\n"
-	}
 	why = "weave proxy: " + why + "\n"
-	_, _ = fmt.Fprintf(w, "HTTP/1.1 %d %s\r\n%sContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
-		code, http.StatusText(code), auth, len(why), why)
+	_, _ = fmt.Fprintf(w, "HTTP/1.1 %d %s\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
+		code, http.StatusText(code), len(why), why)
 }

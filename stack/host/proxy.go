@@ -3,7 +3,6 @@ package host
 import (
 	"bufio"
 	"context"
-	"crypto/subtle"
 	"errors"
 	"fmt"
 	"net"
@@ -15,20 +14,13 @@ import (
 // handshakeTimeout limits the time for a client's request.
 const handshakeTimeout = 10 * time.Second
 
-// ProxyConfig configures a Proxy.
-type ProxyConfig struct {
-	// Resolve resolves names. If it is nil, clients must give addresses.
-	Resolve Resolver
-	// If Password is not empty, clients must send User and Password (RFC 1929 for SOCKS5, Basic for HTTP). Otherwise anyone who can connect
-	// may use the Proxy, which on 127.0.0.1 is every user of the machine.
-	User, Password string
-}
-
 // Proxy lets the host's programs connect to the overlay. It speaks SOCKS5 (RFC 1928, CONNECT only) and HTTP (CONNECT, and plain requests
 // for http:// URLs), and distinguishes them by the first byte.
+//
+// It does not authenticate clients. Anyone who can connect may use it, which on 127.0.0.1 is every user of the machine.
 type Proxy struct {
 	h      *Host
-	cfg    ProxyConfig
+	lookup Resolver // if nil, clients must give addresses
 	addr   net.Addr
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -36,9 +28,9 @@ type Proxy struct {
 
 // Proxy serves connections from l until the Proxy or the Host is closed. It takes ownership of l. The connections must have a CloseWrite
 // method, as TCP and unix sockets do.
-func (h *Host) Proxy(l net.Listener, cfg ProxyConfig) (*Proxy, error) {
+func (h *Host) Proxy(l net.Listener, lookup Resolver) (*Proxy, error) {
 	ctx, cancel := context.WithCancel(h.ctx)
-	p := &Proxy{h: h, cfg: cfg, addr: l.Addr(), cancel: cancel, done: make(chan struct{})}
+	p := &Proxy{h: h, lookup: lookup, addr: l.Addr(), cancel: cancel, done: make(chan struct{})}
 	slots := make(chan struct{}, h.limits.Conns)
 	if !h.start(func(context.Context) {
 		defer close(p.done)
@@ -117,10 +109,10 @@ func (p *Proxy) resolve(ctx context.Context, host string, port uint16) ([]netip.
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(a.Unmap(), port)}, nil
 	}
-	if p.cfg.Resolve == nil {
+	if p.lookup == nil {
 		return nil, fmt.Errorf("%q: %w", host, errNoName)
 	}
-	addrs, err := p.cfg.Resolve(ctx, strings.TrimSuffix(host, "."))
+	addrs, err := p.lookup(ctx, strings.TrimSuffix(host, "."))
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w: %w", host, errNoName, err)
 	}
@@ -132,10 +124,4 @@ func (p *Proxy) resolve(ctx context.Context, host string, port uint16) ([]netip.
 		out = append(out, netip.AddrPortFrom(a, port))
 	}
 	return out, nil
-}
-
-// admits checks a client's credentials in constant time.
-func (p *Proxy) admits(user, password string) bool {
-	same := subtle.ConstantTimeCompare([]byte(user), []byte(p.cfg.User))
-	return same&subtle.ConstantTimeCompare([]byte(password), []byte(p.cfg.Password)) == 1
 }

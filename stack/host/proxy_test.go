@@ -27,13 +27,13 @@ func weaveNames(_ context.Context, name string) ([]netip.Addr, error) {
 	return []netip.Addr{addrB.Addr(), addrB6.Addr()}, nil
 }
 
-func newProxy(t testing.TB, h *Host, cfg ProxyConfig) string {
+func newProxy(t testing.TB, h *Host, lookup Resolver) string {
 	t.Helper()
 	l, err := net.Listen("tcp4", loopback.String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := h.Proxy(l, cfg)
+	p, err := h.Proxy(l, lookup)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,13 +43,9 @@ func newProxy(t testing.TB, h *Host, cfg ProxyConfig) string {
 func TestSOCKS(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	port := listenOverlay(t, b, netip.IPv4Unspecified(), echo).Port()
-	for name, auth := range map[string]*proxy.Auth{"open": nil, "password": {User: "me", Password: "secret"}} {
+	for name, auth := range map[string]*proxy.Auth{"plain": nil, "client also offers a password": {User: "me", Password: "secret"}} {
 		t.Run(name, func(t *testing.T) {
-			cfg := ProxyConfig{Resolve: weaveNames}
-			if auth != nil {
-				cfg.User, cfg.Password = auth.User, auth.Password
-			}
-			d, err := proxy.SOCKS5("tcp", newProxy(t, a, cfg), auth, nil)
+			d, err := proxy.SOCKS5("tcp", newProxy(t, a, weaveNames), auth, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -90,22 +86,19 @@ func talk(t testing.TB, addr string, send []byte) []byte {
 
 func TestSOCKSRefuses(t *testing.T) {
 	a, _, _ := pair(t, Config{})
-	open := newProxy(t, a, ProxyConfig{})
-	locked := newProxy(t, a, ProxyConfig{User: "me", Password: "secret"})
+	open := newProxy(t, a, nil)
 	for name, c := range map[string]struct {
-		to         string
 		send, want []byte
 	}{
-		"udp associate":  {open, []byte{5, 1, 0, 5, 3, 0, 1, 0, 0, 0, 0, 0, 0}, []byte{5, 0, 5, 7, 0, 1, 0, 0, 0, 0, 0, 0}},
-		"bind":           {open, []byte{5, 1, 0, 5, 2, 0, 1, 0, 0, 0, 0, 0, 0}, []byte{5, 0, 5, 7, 0, 1, 0, 0, 0, 0, 0, 0}},
-		"address type":   {open, []byte{5, 1, 0, 5, 1, 0, 9, 0, 0, 0, 0, 0, 0}, []byte{5, 0, 5, 8, 0, 1, 0, 0, 0, 0, 0, 0}},
-		"no method":      {open, []byte{5, 1, 1}, []byte{5, 0xff}},
-		"no password":    {locked, []byte{5, 1, 0}, []byte{5, 0xff}},
-		"wrong password": {locked, []byte{5, 1, 2, 1, 2, 'm', 'e', 1, 'x'}, []byte{5, 2, 1, 1}},
-		"SOCKS4":         {open, []byte{4, 1, 0, 80, 10, 32, 0, 2, 0}, []byte{0, 0x5b, 0, 0, 0, 0, 0, 0}},
-		"cut short":      {open, []byte{5, 1, 0, 5, 1, 0, 1, 10}, []byte{5, 0}},
+		"udp associate": {[]byte{5, 1, 0, 5, 3, 0, 1, 0, 0, 0, 0, 0, 0}, []byte{5, 0, 5, 7, 0, 1, 0, 0, 0, 0, 0, 0}},
+		"bind":          {[]byte{5, 1, 0, 5, 2, 0, 1, 0, 0, 0, 0, 0, 0}, []byte{5, 0, 5, 7, 0, 1, 0, 0, 0, 0, 0, 0}},
+		"address type":  {[]byte{5, 1, 0, 5, 1, 0, 9, 0, 0, 0, 0, 0, 0}, []byte{5, 0, 5, 8, 0, 1, 0, 0, 0, 0, 0, 0}},
+		"no method":     {[]byte{5, 1, 1}, []byte{5, 0xff}},
+		"password only": {[]byte{5, 1, 2}, []byte{5, 0xff}},
+		"SOCKS4":        {[]byte{4, 1, 0, 80, 10, 32, 0, 2, 0}, []byte{0, 0x5b, 0, 0, 0, 0, 0, 0}},
+		"cut short":     {[]byte{5, 1, 0, 5, 1, 0, 1, 10}, []byte{5, 0}},
 	} {
-		if got := talk(t, c.to, c.send); !bytes.Equal(got, c.want) {
+		if got := talk(t, open, c.send); !bytes.Equal(got, c.want) {
 			t.Errorf("%s: got % x, want % x", name, got, c.want)
 		}
 	}
@@ -132,7 +125,7 @@ func webServer(t testing.TB, h *Host) (port uint16) {
 func TestHTTPProxy(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	port := webServer(t, b)
-	through := &url.URL{Scheme: "http", Host: newProxy(t, a, ProxyConfig{Resolve: weaveNames, User: "me", Password: "secret"}), User: url.UserPassword("me", "secret")}
+	through := &url.URL{Scheme: "http", Host: newProxy(t, a, weaveNames), User: url.UserPassword("me", "secret")}
 	tr := &http.Transport{Proxy: http.ProxyURL(through)}
 	defer tr.CloseIdleConnections()
 	client := &http.Client{Transport: tr}
@@ -166,13 +159,12 @@ func TestHTTPProxy(t *testing.T) {
 func TestHTTPConnect(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	port := listenOverlay(t, b, netip.IPv4Unspecified(), echo).Port()
-	addr := newProxy(t, a, ProxyConfig{Resolve: weaveNames})
+	addr := newProxy(t, a, weaveNames)
 	// Data right after the request is not lost, and the half-close is propagated.
 	got := talk(t, addr, fmt.Appendf(nil, "CONNECT web.weave.local:%d HTTP/1.1\r\nHost: x\r\n\r\nearly bird", port))
 	if want := "HTTP/1.1 200 Connection established\r\n\r\nearly bird"; string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	locked := newProxy(t, a, ProxyConfig{User: "me", Password: "secret"})
 	for send, want := range map[string]string{
 		"CONNECT web.weave.local HTTP/1.1\r\nHost: x\r\n\r\n":                                     "HTTP/1.1 400 ",
 		"CONNECT web.weave.local:0 HTTP/1.1\r\nHost: x\r\n\r\n":                                   "HTTP/1.1 400 ",
@@ -184,9 +176,6 @@ func TestHTTPConnect(t *testing.T) {
 		if got := talk(t, addr, []byte(send)); !strings.HasPrefix(string(got), want) {
 			t.Errorf("%.40q: got %.60q, want %q", send, got, want)
 		}
-	}
-	if got := talk(t, locked, []byte("CONNECT web.weave.local:80 HTTP/1.1\r\nHost: x\r\n\r\n")); !strings.HasPrefix(string(got), "HTTP/1.1 407 ") {
-		t.Errorf("without a password: %.60q", got)
 	}
 }
 
@@ -203,7 +192,6 @@ func FuzzSOCKS(f *testing.F) {
 		if err == nil && host == "" {
 			t.Error("a request without a host")
 		}
-		_, _, _ = readSOCKSPassword(bytes.NewReader(data))
 	})
 }
 

@@ -11,13 +11,12 @@ import (
 	"syscall"
 )
 
-// SOCKS5 constants: RFC 1928 sections 3, 4 and 6; RFC 1929 section 2.
+// SOCKS5 constants: RFC 1928 sections 3, 4 and 6.
 const (
 	socksVersion = 5
 
-	socksNoAuth     = 0
-	socksPassword   = 2
-	socksNoneOfThem = 0xff
+	socksNoAuth   = 0
+	socksNoMethod = 0xff
 
 	socksConnect = 1
 
@@ -57,24 +56,6 @@ func readSOCKSMethods(r io.Reader) ([]byte, error) {
 	methods := make([]byte, head[1])
 	_, err := io.ReadFull(r, methods)
 	return methods, err
-}
-
-// readSOCKSPassword reads a client's credentials (RFC 1929):
-//
-//	version 1 (1) | length (1) | user | length (1) | password
-func readSOCKSPassword(r io.Reader) (user, password string, err error) {
-	var version [1]byte
-	if _, err = io.ReadFull(r, version[:]); err != nil {
-		return "", "", err
-	}
-	if version[0] != 1 {
-		return "", "", fmt.Errorf("version %d of the password, want 1", version[0])
-	}
-	if user, err = readShort(r); err != nil {
-		return "", "", err
-	}
-	password, err = readShort(r)
-	return user, password, err
 }
 
 // readShort reads a string with a one-byte length prefix.
@@ -132,7 +113,7 @@ func readSOCKSRequest(r io.Reader) (host string, port uint16, err error) {
 
 // serveSOCKS serves one SOCKS5 client.
 func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
-	if !p.socksHello(b) {
+	if !socksHello(b) {
 		p.h.count.connsRefused.Add(1)
 		return
 	}
@@ -157,32 +138,17 @@ func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
 	p.relay(ctx, b, out)
 }
 
-// socksHello negotiates the authentication method and authenticates the client.
-func (p *Proxy) socksHello(b *buffered) bool {
+// socksHello negotiates the method "no authentication" and reports whether the client offers it.
+func socksHello(b *buffered) bool {
 	methods, err := readSOCKSMethods(b)
 	if err != nil {
 		return false
 	}
-	want := byte(socksNoAuth)
-	if p.cfg.Password != "" {
-		want = socksPassword
-	}
-	if bytes.IndexByte(methods, want) < 0 {
-		_, _ = b.Write([]byte{socksVersion, socksNoneOfThem})
+	if bytes.IndexByte(methods, socksNoAuth) < 0 {
+		_, _ = b.Write([]byte{socksVersion, socksNoMethod})
 		return false
 	}
-	if _, err := b.Write([]byte{socksVersion, want}); err != nil || want == socksNoAuth {
-		return err == nil
-	}
-	user, password, err := readSOCKSPassword(b)
-	if err != nil {
-		return false
-	}
-	if !p.admits(user, password) {
-		_, _ = b.Write([]byte{1, 1})
-		return false
-	}
-	_, err = b.Write([]byte{1, 0})
+	_, err = b.Write([]byte{socksVersion, socksNoAuth})
 	return err == nil
 }
 

@@ -103,5 +103,5 @@ func (p *Presence) ServeProxy(ctx context.Context, at string, resolve overlay.Re
 	if err != nil {
 		return nil, fmt.Errorf("serve the proxy for programs: %w", err)
 	}
-	return p.Proxy(l, overlay.ProxyConfig{Resolve: resolve})
+	return p.Proxy(l, resolve)
 }
