@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/netip"
@@ -40,6 +41,35 @@ func (c *carrier) start(f func(ctx context.Context)) bool {
 	return true
 }
 
+// task is a goroutine of a carrier that can also be stopped on its own.
+type task struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+// startTask runs serve as t. If the carrier has ended, it closes socket and returns ErrClosed.
+func (c *carrier) startTask(t *task, socket io.Closer, serve func(ctx context.Context)) error {
+	ctx, cancel := context.WithCancel(c.ctx)
+	t.cancel, t.done = cancel, make(chan struct{})
+	if !c.start(func(context.Context) {
+		defer close(t.done)
+		defer cancel()
+		serve(ctx)
+	}) {
+		cancel()
+		socket.Close()
+		return ErrClosed
+	}
+	return nil
+}
+
+// Close stops serving, closes the connections and waits for them.
+func (t *task) Close() error {
+	t.cancel()
+	<-t.done
+	return nil
+}
+
 // end cancels all goroutines and prevents new ones. It reports whether this was the first call.
 func (c *carrier) end() bool {
 	c.mu.Lock()
@@ -60,28 +90,19 @@ func (c *carrier) publish(network string, at netip.AddrPort, target Target, dial
 	case !at.IsValid():
 		return fail(errors.New("address is missing"))
 	}
-	var f *Forward
-	var err error
-	switch network {
-	case "tcp":
-		var l net.Listener
-		if l, err = net.Listen(family(network, at.Addr()), at.String()); err != nil {
-			return fail(err)
-		}
-		f, err = c.forwardTCP(l, target, dial)
-	case "udp":
-		var pc net.PacketConn
-		if pc, err = net.ListenPacket(family(network, at.Addr()), at.String()); err != nil {
-			return fail(err)
-		}
-		f, err = c.forwardUDP(pc, target, dial)
-	default:
-		err = errNetwork
-	}
+	f, err := c.forward(network, at, target, dial, listenRealTCP, listenRealUDP)
 	if err != nil {
 		return fail(err)
 	}
 	return f, nil
+}
+
+func listenRealTCP(at netip.AddrPort) (net.Listener, error) {
+	return net.Listen(family("tcp", at.Addr()), at.String())
+}
+
+func listenRealUDP(at netip.AddrPort) (net.PacketConn, error) {
+	return net.ListenPacket(family("udp", at.Addr()), at.String())
 }
 
 // family restricts "tcp" or "udp" to the family of a, so that :: does not also bind the IPv4 port.

@@ -22,6 +22,7 @@ type Dialer func(ctx context.Context, network string, to netip.AddrPort) (net.Co
 
 // Forward listens on one side of the Host and connects to the other. It is safe for concurrent use.
 type Forward struct {
+	task
 	c       *carrier
 	network string // "tcp" or "udp"
 	addr    netip.AddrPort
@@ -29,38 +30,34 @@ type Forward struct {
 	dial    Dialer
 	slots   chan struct{}            // semaphore that limits connections
 	clients atomic.Pointer[sessions] // UDP only
-	cancel  context.CancelFunc
-	done    chan struct{}
 }
 
-// newForward creates a Forward and runs serve in a goroutine.
-func (c *carrier) newForward(network string, at net.Addr, target Target, dial Dialer, serve func(f *Forward, ctx context.Context)) (*Forward, error) {
-	f := &Forward{
-		c: c, network: network, addr: addrPort(at), target: target, dial: dial,
-		slots: make(chan struct{}, c.limits.Conns), done: make(chan struct{}),
+// forward starts a Forward. It opens the socket with listenTCP or listenUDP, depending on network.
+func (c *carrier) forward(network string, at netip.AddrPort, target Target, dial Dialer,
+	listenTCP func(netip.AddrPort) (net.Listener, error), listenUDP func(netip.AddrPort) (net.PacketConn, error),
+) (*Forward, error) {
+	f := &Forward{c: c, network: network, target: target, dial: dial, slots: make(chan struct{}, c.limits.Conns)}
+	switch network {
+	case "tcp":
+		l, err := listenTCP(at)
+		if err != nil {
+			return nil, err
+		}
+		f.addr = addrPort(l.Addr())
+		return f, c.startTask(&f.task, l, func(ctx context.Context) { f.serveTCP(ctx, l) })
+	case "udp":
+		pc, err := listenUDP(at)
+		if err != nil {
+			return nil, err
+		}
+		f.addr = addrPort(pc.LocalAddr())
+		return f, c.startTask(&f.task, pc, func(ctx context.Context) { f.serveUDP(ctx, pc) })
 	}
-	ctx, cancel := context.WithCancel(c.ctx)
-	f.cancel = cancel
-	if !c.start(func(context.Context) {
-		defer close(f.done)
-		defer cancel()
-		serve(f, ctx)
-	}) {
-		cancel()
-		return nil, ErrClosed
-	}
-	return f, nil
+	return nil, errors.New("the protocol must be tcp or udp")
 }
 
 // Addr returns the listening address.
 func (f *Forward) Addr() netip.AddrPort { return f.addr }
-
-// Close stops the Forward, closes its connections and waits for them.
-func (f *Forward) Close() error {
-	f.cancel()
-	<-f.done
-	return nil
-}
 
 // connect dials the target's addresses in turn.
 func (f *Forward) connect(ctx context.Context) (net.Conn, error) {

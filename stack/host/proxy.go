@@ -19,40 +19,28 @@ const handshakeTimeout = 10 * time.Second
 //
 // It does not authenticate clients. Anyone who can connect may use it, which on 127.0.0.1 is every user of the machine.
 type Proxy struct {
+	task
 	h      *Host
 	lookup Resolver // if nil, clients must give addresses
 	addr   net.Addr
-	cancel context.CancelFunc
-	done   chan struct{}
 }
 
 // Proxy serves connections from l until the Proxy or the Host is closed. It takes ownership of l. The connections must have a CloseWrite
 // method, as TCP and unix sockets do.
 func (h *Host) Proxy(l net.Listener, lookup Resolver) (*Proxy, error) {
-	ctx, cancel := context.WithCancel(h.ctx)
-	p := &Proxy{h: h, lookup: lookup, addr: l.Addr(), cancel: cancel, done: make(chan struct{})}
+	p := &Proxy{h: h, lookup: lookup, addr: l.Addr()}
 	slots := make(chan struct{}, h.limits.Conns)
-	if !h.start(func(context.Context) {
-		defer close(p.done)
-		defer cancel()
+	err := h.startTask(&p.task, l, func(ctx context.Context) {
 		acceptUntil(ctx, l, slots, &h.count, func(c net.Conn) { p.serve(ctx, c) })
-	}) {
-		cancel()
-		l.Close()
-		return nil, fmt.Errorf("serve proxy: %w", ErrClosed)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("serve proxy: %w", err)
 	}
 	return p, nil
 }
 
 // Addr returns the listening address.
 func (p *Proxy) Addr() net.Addr { return p.addr }
-
-// Close stops the Proxy, closes its connections and waits for them.
-func (p *Proxy) Close() error {
-	p.cancel()
-	<-p.done
-	return nil
-}
 
 // serve serves one client and closes its connection.
 func (p *Proxy) serve(ctx context.Context, c net.Conn) {

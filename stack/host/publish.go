@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -17,47 +16,11 @@ func (h *Host) Publish(network string, at netip.AddrPort, target Target) (*Forwa
 
 // Import listens on an overlay address of the Host and connects each client to a target through a kernel socket. network is "tcp" or "udp".
 func (h *Host) Import(network string, at netip.AddrPort, target Target) (*Forward, error) {
-	fail := func(err error) (*Forward, error) { return nil, fmt.Errorf("import %s %v: %w", network, at, err) }
-	var f *Forward
-	switch network {
-	case "tcp":
-		l, err := h.ListenTCP(at)
-		if err != nil {
-			return fail(err)
-		}
-		if f, err = h.forwardTCP(l, target, dialReal); err != nil {
-			return fail(err)
-		}
-	case "udp":
-		pc, err := h.ListenUDP(at)
-		if err != nil {
-			return fail(err)
-		}
-		if f, err = h.forwardUDP(pc, target, dialReal); err != nil {
-			return fail(err)
-		}
-	default:
-		return fail(errNetwork)
+	f, err := h.forward(network, at, target, dialReal, h.ListenTCP, h.ListenUDP)
+	if err != nil {
+		return nil, fmt.Errorf("import %s %v: %w", network, at, err)
 	}
 	return f, nil
-}
-
-var errNetwork = errors.New("the protocol must be tcp or udp")
-
-func (c *carrier) forwardTCP(l net.Listener, target Target, dial Dialer) (*Forward, error) {
-	f, err := c.newForward("tcp", l.Addr(), target, dial, func(f *Forward, ctx context.Context) { f.serveTCP(ctx, l) })
-	if err != nil {
-		l.Close()
-	}
-	return f, err
-}
-
-func (c *carrier) forwardUDP(pc net.PacketConn, target Target, dial Dialer) (*Forward, error) {
-	f, err := c.newForward("udp", pc.LocalAddr(), target, dial, func(f *Forward, ctx context.Context) { f.serveUDP(ctx, pc) })
-	if err != nil {
-		pc.Close()
-	}
-	return f, err
 }
 
 // dialOverlay is the Dialer for the overlay.

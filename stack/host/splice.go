@@ -98,9 +98,6 @@ func receiveUntilIdle(c net.Conn, idle time.Duration, last *atomic.Int64, f func
 
 // timedOut reports whether err is an expired deadline of a kernel or netstack socket.
 func timedOut(err error) bool {
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return true
-	}
-	var ne net.Error
-	return errors.As(err, &ne) && ne.Timeout()
+	ne, ok := errors.AsType[net.Error](err)
+	return ok && ne.Timeout() || errors.Is(err, os.ErrDeadlineExceeded)
 }
