@@ -122,10 +122,8 @@ func (s *Switch) Bypass(p Port, on bool) {
 	if at.kind(p) != Remote || at.bypassed[p] == on {
 		return
 	}
-	bypassed := maps.Clone(at.bypassed)
-	if on && bypassed == nil {
-		bypassed = map[Port]bool{}
-	}
+	bypassed := map[Port]bool{}
+	maps.Copy(bypassed, at.bypassed)
 	if on {
 		bypassed[p] = true
 	} else {

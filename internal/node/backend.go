@@ -120,7 +120,10 @@ func Reset(_ context.Context, stateDir, runDir string, rootless bool) error {
 	if err := removeState(stateDir); err != nil {
 		return err
 	}
-	return ignoreMissing(os.Remove(filepath.Join(runDir, api.SocketName)))
+	if err := os.Remove(filepath.Join(runDir, api.SocketName)); !os.IsNotExist(err) {
+		return err
+	}
+	return nil
 }
 
 func resetHost(names links.Names, paths config.Paths) error {
@@ -135,11 +138,4 @@ func resetHost(names links.Names, paths config.Paths) error {
 // removeState removes the state file. The log stays.
 func removeState(dir string) error {
 	return store.Remove(config.Paths{State: dir}.Store())
-}
-
-func ignoreMissing(err error) error {
-	if os.IsNotExist(err) {
-		return nil
-	}
-	return err
 }

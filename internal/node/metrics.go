@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -86,10 +87,7 @@ func (m metrics) connections(ch chan<- prometheus.Metric) {
 	type key struct{ state, typ, encryption string }
 	counts := map[key]float64{}
 	for _, c := range v.Connections {
-		k := key{state: string(c.State), typ: c.Attrs.Name}
-		if k.typ == "" {
-			k.typ = "unknown"
-		}
+		k := key{state: string(c.State), typ: cmp.Or(c.Attrs.Name, "unknown")}
 		counts[key{k.state, k.typ, ""}] += 0
 		counts[key{k.state, k.typ, "yes"}] += 0
 		if m.n.sessions.Sealed() && c.Attrs.Encrypted {

@@ -242,11 +242,15 @@ func (n *node) hostService() netip.Addr {
 	return links.ServiceAddress(n.bridge.Name())
 }
 
-// openUserHost creates the wiring and the TCP/IP stack of a daemon without root.
-func (n *node) openUserHost() error {
-	cfg := rootless.Config{
+func (n *node) rootlessConfig() rootless.Config {
+	return rootless.Config{
 		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: ports.Ident, Log: n.log.With("part", "namespaces"),
 	}
+}
+
+// openUserHost creates the wiring and the TCP/IP stack of a daemon without root.
+func (n *node) openUserHost() error {
+	cfg := n.rootlessConfig()
 	if n.cfg.Egress {
 		cfg.Egress = &overlay.EgressConfig{
 			DeniedPorts: []uint16{uint16(n.cfg.Port)},

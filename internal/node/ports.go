@@ -62,10 +62,8 @@ func (userSegments) Drop(uint16) error { return nil }
 
 // Open implements ports.Opener.
 func (n userSegments) Open(number uint16) (ports.Segment, error) {
-	cfg := rootless.Config{
-		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: ports.Ident,
-		Log: n.log.With("part", "namespaces", "segment", number),
-	}
+	cfg := n.rootlessConfig()
+	cfg.Log = cfg.Log.With("segment", number)
 	return rootless.OpenSegment(n.dp, number, cfg, func(ctx context.Context, at *rootless.Presence) error {
 		if n.names == nil {
 			return nil

@@ -1,12 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/peer"
 	"weave.example/weave/tun"
 )
@@ -18,13 +18,17 @@ func (n *node) Report() api.Report {
 	if v == nil {
 		return r
 	}
-	r.Router.Mesh = n.meshReport(v)
+	nicks := make(map[peer.Name]string, len(v.Peers))
+	for _, p := range v.Peers {
+		nicks[p.Name] = p.Nickname
+	}
+	r.Router.Mesh = n.meshReport(v, nicks)
 	r.Router.Interface = n.interfaceText()
 	if n.guard != nil {
 		r.Router.Interference = n.guard.Interference()
 	}
 	r.Router.CaptureStats = n.captureStats()
-	r.Router.MACs = n.macs(v)
+	r.Router.MACs = n.macs(v, nicks)
 	r.Router.TrustedSubnets = []string{}
 	for _, p := range n.cfg.TrustedSubnets {
 		r.Router.TrustedSubnets = append(r.Router.TrustedSubnets, p.String())
@@ -39,7 +43,7 @@ func (n *node) Report() api.Report {
 		r.Proxy = n.proxy.Report()
 	}
 	r.Runtime = n.containers.Report()
-	r.Containers, r.Networks = n.ports.Count(), n.networksReport(v)
+	r.Containers, r.Networks = n.ports.Count(), n.networksReport(nicks)
 	r.Services = n.exposure.Services.ListServices()
 	r.Policy = n.policy.Shown.Load()
 	r.Spoofed = n.spoofed()
@@ -49,16 +53,16 @@ func (n *node) Report() api.Report {
 	return r
 }
 
-func (n *node) networksReport(v *peer.View) (out []api.NetworkStatus) {
+func (n *node) networksReport(nicks map[peer.Name]string) (out []api.NetworkStatus) {
 	for _, s := range n.catalogue.List() {
 		one := api.NetworkStatus{Name: s.Name, Fault: s.Fault}
 		for _, subnet := range commonOf(s.Network).Subnets {
 			one.Subnets = append(one.Subnets, subnet.Prefix.String())
 		}
 		for name, count := range s.Use {
-			host := name.String()
-			if i := slices.IndexFunc(v.Peers, func(p *peer.PeerView) bool { return p.Name == name }); i >= 0 {
-				host = v.Peers[i].Nickname
+			host, known := nicks[name]
+			if !known {
+				host = name.String()
 			}
 			one.Containers, one.Hosts = one.Containers+count, append(one.Hosts, fmt.Sprintf("%s(%d)", host, count))
 		}
@@ -68,16 +72,12 @@ func (n *node) networksReport(v *peer.View) (out []api.NetworkStatus) {
 	return out
 }
 
-func (n *node) meshReport(v *peer.View) api.Mesh {
+func (n *node) meshReport(v *peer.View, nicks map[peer.Name]string) api.Mesh {
 	m := api.Mesh{
 		Protocol: "weave", ProtocolMinVersion: peer.MinProtocol, ProtocolMaxVersion: peer.MaxProtocol,
 		Encryption: n.sessions.Sealed(), Cipher: n.cfg.Cipher, PeerDiscovery: !n.cfg.NoDiscovery,
 		Name: v.Self.Name.String(), NickName: v.Self.Nickname, Port: n.cfg.Port,
 		TerminationCount: int(v.Counters.Terminations), CloneOf: v.CloneOf, Targets: append([]string{}, v.Targets...),
-	}
-	nicks := make(map[peer.Name]string, len(v.Peers))
-	for _, p := range v.Peers {
-		nicks[p.Name] = p.Nickname
 	}
 	routes := v.Routes()
 	for _, p := range v.Peers {
@@ -92,7 +92,7 @@ func (n *node) meshReport(v *peer.View) api.Mesh {
 			m.BroadcastRoutes = append(m.BroadcastRoutes, broadcastReport(p.Name, to))
 		}
 	}
-	paths := n.paths()
+	paths := n.sessions.Reports.Read()
 	linked := map[peer.Name]bool{}
 	for _, c := range v.Connections {
 		out := connReport(c, n.sessions.Sealed())
@@ -110,9 +110,6 @@ func (n *node) meshReport(v *peer.View) api.Mesh {
 	}
 	return m
 }
-
-// paths returns the session loop's latest report.
-func (n *node) paths() paths.PathReports { return n.sessions.Reports.Read() }
 
 // maxBroadcastRoutes is the largest number of peers for which broadcast routes are reported. Each needs a shortest-path tree.
 const maxBroadcastRoutes = 128
@@ -144,12 +141,9 @@ func connReport(c peer.ConnView, password bool) api.Connection {
 	if c.Peer.IsZero() {
 		return out
 	}
-	overlay := c.Attrs.Name
-	if overlay == "" {
-		overlay = "none"
-	}
-	who := fmt.Sprintf("%s(%s)", c.Peer, c.Nickname)
-	out.Info = api.ConnectionInfo(password, c.Attrs.Encrypted, overlay, who)
+	overlay := cmp.Or(c.Attrs.Name, "none")
+	remote := fmt.Sprintf("%s(%s)", c.Peer, c.Nickname)
+	out.Info = api.ConnectionInfo(password, c.Attrs.Encrypted, overlay, remote)
 	out.Attrs = map[string]any{"name": overlay}
 	if c.Attrs.MTU != 0 {
 		out.Attrs["mtu"] = c.Attrs.MTU
@@ -196,11 +190,7 @@ func (n *node) tapStats() tun.Stats {
 }
 
 // macs lists the switch's MAC table, with the peer for each address.
-func (n *node) macs(v *peer.View) []api.MAC {
-	names := map[peer.Name]string{}
-	for _, p := range v.Peers {
-		names[p.Name] = p.Nickname
-	}
+func (n *node) macs(v *peer.View, nicks map[peer.Name]string) []api.MAC {
 	t := n.dp.Table.Load()
 	var out []api.MAC
 	for _, e := range n.dp.Switch.MACs() {
@@ -209,7 +199,7 @@ func (n *node) macs(v *peer.View) []api.MAC {
 			at = r.Name
 		}
 		out = append(out, api.MAC{
-			Mac: e.MAC.String(), Name: at.String(), NickName: names[at],
+			Mac: e.MAC.String(), Name: at.String(), NickName: nicks[at],
 			LastSeen: n.dp.Started.Add(time.Duration(e.Seen) * time.Second).Round(time.Second),
 		})
 	}

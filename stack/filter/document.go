@@ -3,6 +3,7 @@ package filter
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -77,12 +78,7 @@ func (o Operand) Nets() []netip.Prefix {
 
 // Living reports whether the operand's addresses depend on endpoints.
 func (o Operand) Living() bool {
-	for _, t := range o.Terms {
-		if !t.OnlySubnets() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(o.Terms, func(t Term) bool { return !t.OnlySubnets() })
 }
 
 // Ports is an inclusive range of ports.
@@ -175,15 +171,12 @@ func hasPorts(p uint8) bool { return p == protoTCP || p == protoUDP || p == prot
 
 // ParseService parses the service argument of `weave policy test`: [tcp/|udp/|sctp/]PORT or icmp.
 func ParseService(text string) (proto uint8, port uint16, err error) {
+	if text == "icmp" {
+		return protoICMP, 0, nil
+	}
 	name, rest, given := strings.Cut(text, "/")
 	if !given {
-		if n, err := strconv.ParseUint(text, 10, 16); err == nil && n > 0 {
-			return protoTCP, uint16(n), nil
-		}
-		if name == "icmp" {
-			return protoICMP, 0, nil
-		}
-		return 0, 0, fmt.Errorf("invalid %q, should be PORT, tcp/PORT, udp/PORT, sctp/PORT or icmp", text)
+		name, rest = "tcp", text
 	}
 	proto = protoNames[name]
 	n, err := strconv.ParseUint(rest, 10, 16)

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"cmp"
+	"encoding/binary"
 	mathbits "math/bits"
 	"net/netip"
 	"slices"
@@ -205,10 +206,7 @@ func highest(p netip.Prefix) netip.Addr {
 func (x *index) class(in bits) *class {
 	var key []byte
 	for _, w := range in {
-		for range 8 {
-			key = append(key, byte(w))
-			w >>= 8
-		}
+		key = binary.LittleEndian.AppendUint64(key, w)
 	}
 	if c, ok := x.classes[string(key)]; ok {
 		return c

@@ -90,7 +90,6 @@ func Parse(text string) (*Document, error) {
 			p.statement(words)
 		}
 	}
-	p.line = 0
 	for _, one := range p.pending {
 		p.resolve(one)
 	}

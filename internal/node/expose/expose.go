@@ -160,7 +160,9 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 		}
 		for _, at := range got {
 			for _, name := range req.Names {
-				e.state.Named = addMissing(e.state.Named, []named{{name, at}})
+				if one := (named{name, at}); !slices.Contains(e.state.Named, one) {
+					e.state.Named = append(e.state.Named, one)
+				}
 			}
 		}
 		warnings, err = e.apply(ctx)
@@ -175,15 +177,6 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 		return api.AttachReply{}, containers.UserError(err)
 	}
 	return api.AttachReply{Addresses: places.Given(req.Addresses), Warnings: warnings}, nil
-}
-
-func addMissing[T comparable](list, more []T) []T {
-	for _, m := range more {
-		if !slices.Contains(list, m) {
-			list = append(list, m)
-		}
-	}
-	return list
 }
 
 // Hide implements api.Exposer.
@@ -226,14 +219,19 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 }
 
 func (e *Exposure) saveExposed(state exposed) error {
-	if len(state.Places) == 0 && len(state.Shown) == 0 && state.Proxy == "" {
-		return e.Store.Delete(keyExpose)
+	return saveJSON(e.Store, keyExpose, state, len(state.Places) == 0 && len(state.Shown) == 0 && state.Proxy == "")
+}
+
+// saveJSON stores v under key, or deletes the key if v is empty.
+func saveJSON(st *store.Store, key string, v any, empty bool) error {
+	if empty {
+		return st.Delete(key)
 	}
-	text, err := json.Marshal(state)
+	text, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	return e.Store.Update([]store.Save{{Key: keyExpose, Value: text}})
+	return st.Update([]store.Save{{Key: key, Value: text}})
 }
 
 // apply makes the bridge or the user-space stack, and the name catalogue, match e.state. It saves the state first, so a crash leaves no
@@ -408,4 +406,12 @@ func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix,
 		e.Log.Warn(w, "part", "expose")
 	}
 	return got, err
+}
+
+// Exposed returns the host's IPv4 and IPv6 addresses on the network. It never blocks.
+func (e *Exposure) Exposed() []netip.Prefix {
+	if list := e.addresses.Load(); list != nil {
+		return *list
+	}
+	return nil
 }

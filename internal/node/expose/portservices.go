@@ -16,7 +16,6 @@ import (
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
 )
@@ -327,14 +326,7 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 }
 
 func (s *Services) save() error {
-	if len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0 {
-		return s.host.Store.Delete(keyServices)
-	}
-	text, err := json.Marshal(s.saved)
-	if err != nil {
-		return err
-	}
-	return s.host.Store.Update([]store.Save{{Key: keyServices, Value: text}})
+	return saveJSON(s.host.Store, keyServices, s.saved, len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0)
 }
 
 // reconcile probes the targets in scope, then updates the forwarded ports and registered names.
@@ -393,13 +385,5 @@ func (s *Services) setNames(ctx context.Context, want []namedAddress) error {
 		return err
 	}
 	s.named = want
-	return nil
-}
-
-// Exposed returns the host's IPv4 and IPv6 addresses on the network. It never blocks.
-func (e *Exposure) Exposed() []netip.Prefix {
-	if list := e.addresses.Load(); list != nil {
-		return *list
-	}
 	return nil
 }

@@ -31,15 +31,15 @@ type Config struct {
 
 // Open creates the wiring for containers and the host's stack. Both add ports to dp.
 func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
-	wired, err := newWiring(dp, cfg.MTU, cfg.Log)
+	wired, err := newWiring(dp, cfg)
 	if err != nil {
 		return nil, nil, err
 	}
-	wired.ownerID = cfg.Ident
-	p, err := openPresence(dp, cfg, wired)
+	p, err := openPresence(cfg, wired)
 	if err != nil {
 		return nil, nil, err
 	}
+	dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{p.Port()}, Vital: true})
 	if cfg.Names || cfg.Egress != nil {
 		wired.service = p.service
 	}
@@ -57,7 +57,7 @@ func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
 }
 
 // openPresence creates the stack with its service address.
-func openPresence(dp *datapath.Dataplane, cfg Config, shortcuts overlay.Shortcuts) (*Presence, error) {
+func openPresence(cfg Config, shortcuts overlay.Shortcuts) (*Presence, error) {
 	h, err := overlay.New(overlay.Config{MAC: cfg.MAC, MTU: cfg.MTU, Shortcuts: shortcuts})
 	if err != nil {
 		return nil, fmt.Errorf("the host's presence: %w", err)
@@ -67,7 +67,6 @@ func openPresence(dp *datapath.Dataplane, cfg Config, shortcuts overlay.Shortcut
 		h.Close()
 		return nil, err
 	}
-	dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{h.Port()}, Vital: true})
 	return p, nil
 }
 

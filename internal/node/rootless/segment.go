@@ -7,9 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/runtime"
 	"weave.example/weave/stack"
-	overlay "weave.example/weave/stack/host"
 )
 
 // Segment is an isolated network without root: TAP devices in containers, and a TCP/IP stack that serves names to them.
@@ -22,27 +20,21 @@ type Segment struct {
 
 // OpenSegment creates a segment. Run calls serve, which must serve names on the stack until its context ends.
 func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(context.Context, *Presence) error) (*Segment, error) {
-	h, err := newWiring(dp, cfg.MTU, cfg.Log)
+	h, err := newWiring(dp, cfg)
 	if err != nil {
 		return nil, err
 	}
-	h.segment, h.ownerID = number, cfg.Ident
+	h.segment = number
 	s := &Segment{Wiring: h, serve: serve}
 	if !cfg.Names {
 		return s, nil
 	}
-	at, err := overlay.New(overlay.Config{MAC: cfg.MAC, MTU: cfg.MTU})
-	if err != nil {
+	if s.presence, err = openPresence(cfg, nil); err != nil {
 		return nil, err
 	}
-	s.presence = &Presence{Host: at, service: runtime.ServiceAddress()}
-	s.port = &datapath.LocalPort{Segment: stack.SegmentID(number), Queues: []datapath.TapQueue{at.Port()}}
-	if err := at.AddService(s.presence.service); err != nil {
-		at.Close()
-		return nil, err
-	}
+	s.port = &datapath.LocalPort{Segment: stack.SegmentID(number), Queues: []datapath.TapQueue{s.presence.Port()}}
 	if !dp.AddNext(s.port) {
-		at.Close()
+		s.presence.Close()
 		return nil, errors.New("no room for one more network")
 	}
 	h.service = s.presence.service

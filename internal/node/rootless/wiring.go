@@ -74,12 +74,13 @@ type insideReply struct {
 	Warnings []string
 }
 
-func newWiring(dp *datapath.Dataplane, mtu int, log *slog.Logger) (*Wiring, error) {
+func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	return &Wiring{dp: dp, program: program, mtu: mtu, log: log, taps: map[runtime.Identity]*containerTap{}}, checkUser()
+	h := &Wiring{dp: dp, program: program, mtu: cfg.MTU, ownerID: cfg.Ident, log: cfg.Log, taps: map[runtime.Identity]*containerTap{}}
+	return h, checkUser()
 }
 
 // checkUser returns an error if ordinary users cannot create TAP devices or user namespaces here.
