@@ -13,7 +13,6 @@ import (
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 )
@@ -133,9 +132,4 @@ func resetHost(names links.Names, paths config.Paths) error {
 	}
 	defer h.Close()
 	return h.Reset()
-}
-
-// removeState removes the state file. The log stays.
-func removeState(dir string) error {
-	return store.Remove(config.Paths{State: dir}.Store())
 }

@@ -8,6 +8,7 @@ import (
 
 	"weave.example/weave/internal/node/enginenets"
 	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/internal/node/podmannets"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -122,4 +123,20 @@ func (n *node) excludeNetworks(ctx context.Context) error {
 		}
 		_ = n.ipam.Send(ctx, in) // fails only when ctx ends
 	}
+}
+
+// openPodman restores the records of Podman's networks.
+func (n *node) openPodman() (err error) {
+	log := n.log.With("part", "networks")
+	n.podman, err = podmannets.Open(podmannets.Config{
+		Self: n.memory.Name, Common: enginenets.CommonName, Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogue, Store: n.store, Log: log,
+		Avoid: func() []netip.Prefix {
+			list, err := netlink.RoutesInto(netip.MustParsePrefix(networks.DefaultPool))
+			if err != nil {
+				log.Info("a network's subnet may be where this host's routes lead", "err", err)
+			}
+			return list
+		},
+	})
+	return err
 }

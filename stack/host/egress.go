@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"time"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
@@ -257,53 +256,4 @@ func (e *egress) carryUDP(ctx context.Context, near net.Conn, to netip.AddrPort)
 		idle = min(idle, dnsIdle)
 	}
 	exchangeDatagrams(ctx, near, far, idle)
-}
-
-// allowed reports whether src may connect to dst. It returns the source's owner and the address to dial.
-func (e *egress) allowed(network string, src, dst netip.Addr, port uint16) (owner string, to netip.AddrPort, ok bool) {
-	owner, ok = e.sources.owner(src)
-	if !ok {
-		return "", to, false
-	}
-	dst = dst.Unmap()
-	mine := slices.Contains(e.cfg.Loopback, dst)
-	if meant := translated(dst); !mine && (outOfReach(meant) || givesCredentials(meant, port) || e.h.addrs.Load().onLink(dst)) {
-		return "", to, false
-	}
-	if mine && dst.Is4() {
-		dst = netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	} else if mine {
-		dst = netip.IPv6Loopback()
-	}
-	to = netip.AddrPortFrom(dst, port)
-	if network != "icmp" && slices.Contains(e.cfg.DeniedPorts, port) && (mine || ofThisMachine(dst)) {
-		return "", to, false
-	}
-	return owner, to, e.cfg.Allow == nil || e.cfg.Allow(owner, network, to)
-}
-
-// outOfReach reports whether an address refers to this machine or its links, or is reserved. 0.0.0.0/8 is "this host" (RFC 6890), and
-// clouds serve credentials in 169.254.0.0/16.
-func outOfReach(a netip.Addr) bool {
-	switch {
-	case a.IsLoopback(), a.IsUnspecified(), a.IsMulticast(), a.IsLinkLocalUnicast():
-		return true
-	case a.Is4():
-		first := a.As4()[0]
-		return first == 0 || first >= 240
-	}
-	return false
-}
-
-// ofThisMachine reports whether a local interface has the address. It returns true if the interfaces cannot be listed.
-func ofThisMachine(a netip.Addr) bool {
-	addrs, err := net.InterfaceAddrs()
-	return err != nil || slices.ContainsFunc(addrs, func(have net.Addr) bool {
-		n, ok := have.(*net.IPNet)
-		if !ok {
-			return false
-		}
-		ip, ok := netip.AddrFromSlice(n.IP)
-		return ok && ip.Unmap() == a
-	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"strings"
@@ -113,3 +114,16 @@ func (p *Proxy) resolve(ctx context.Context, host string, port uint16) ([]netip.
 	}
 	return out, nil
 }
+
+// maxHead limits the bytes that a proxy client may send before it is connected.
+const maxHead = 64 << 10
+
+// buffered is a connection with a read buffer.
+type buffered struct {
+	stream
+	limit io.LimitedReader // between stream and r
+	r     *bufio.Reader
+}
+
+// Read implements io.Reader.
+func (b *buffered) Read(p []byte) (int, error) { return b.r.Read(p) }

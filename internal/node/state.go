@@ -1,12 +1,15 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"io"
+	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/ticker"
 )
 
 // errRestored makes the daemon exit with an error, so that its supervisor restarts it.
@@ -33,4 +36,28 @@ func Backup(stateDir string, w io.Writer) error {
 // Restore stages a backup, which replaces the state file when the daemon next starts.
 func Restore(stateDir string, backup io.Reader) error {
 	return store.Restore(config.Paths{State: stateDir}.Store(), backup)
+}
+
+// diskInterval is how often watchDisk checks the store.
+const diskInterval = 5 * time.Second
+
+// watchDisk logs when the state can no longer be saved, and when saving works again.
+func (n *node) watchDisk(ctx context.Context) error {
+	failing := false
+	for range ticker.Every(ctx, diskInterval) {
+		switch err := n.store.Fault(); {
+		case err != nil && !failing:
+			n.log.Warn("the state cannot be saved; containers stay connected, but requests that change something fail", "err", err)
+			failing = true
+		case err == nil && failing:
+			n.log.Info("the state is saved again")
+			failing = false
+		}
+	}
+	return nil
+}
+
+// removeState removes the state file. The log stays.
+func removeState(dir string) error {
+	return store.Remove(config.Paths{State: dir}.Store())
 }
