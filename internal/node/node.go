@@ -244,7 +244,7 @@ func (n *node) hostService() netip.Addr {
 
 func (n *node) rootlessConfig() rootless.Config {
 	return rootless.Config{
-		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", Ident: ports.Ident, Log: n.log.With("part", "namespaces"),
+		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", OwnerID: ports.Ident, Log: n.log.With("part", "namespaces"),
 	}
 }
 
@@ -380,7 +380,7 @@ func (n *node) openContainers() (err error) {
 // openPolicy restores the saved policy and enforces it.
 func (n *node) openPolicy() (err error) {
 	n.policy, err = policies.Open(policies.Host{
-		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostIdent: expose.Ident,
+		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.Ident,
 	}, n.log.With("part", "policy"))
 	if err != nil {
 		return err

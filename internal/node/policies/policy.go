@@ -61,13 +61,13 @@ type Loop struct {
 
 // Host holds the loop's dependencies.
 type Host struct {
-	Name      peer.Name
-	Store     *store.Store
-	Mesh      *mesh.Loop
-	Bridge    *netlink.Host       // enforces the policy in the kernel; nil without root
-	Data      *datapath.Dataplane // enforces the policy if Bridge is nil
-	Ends      Endpoints
-	HostIdent string // owner ID of the host's own endpoint
+	Name        peer.Name
+	Store       *store.Store
+	Mesh        *mesh.Loop
+	Bridge      *netlink.Host       // enforces the policy in the kernel; nil without root
+	Data        *datapath.Dataplane // enforces the policy if Bridge is nil
+	Ends        Endpoints
+	HostOwnerID string // owner ID of the host's own endpoint
 }
 
 // Endpoints provides this host's endpoints.

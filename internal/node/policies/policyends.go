@@ -27,7 +27,7 @@ func (l *Loop) ends(k endKey) []end {
 		switch {
 		case i < len(e.Links):
 			one.link = &e.Links[i]
-		case k.id == l.HostIdent: // hosts are in segment 0; a zero prefix length matches every subnet
+		case k.id == l.HostOwnerID: // hosts are in segment 0; a zero prefix length matches every subnet
 			one.link = &policy.Link{}
 		}
 		out = append(out, one)

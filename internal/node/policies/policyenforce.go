@@ -88,7 +88,7 @@ func (l *Loop) noteResult(err error) {
 func (l *Loop) endpoint(k endKey, e policy.Endpoint) filter.Endpoint {
 	return filter.Endpoint{
 		ID: k.origin.String() + "/" + k.id, Peer: k.origin.String(), Nickname: l.nicknames[k.origin],
-		Names: e.Names, Labels: e.Labels, Addrs: e.Addrs, Host: k.id == l.HostIdent,
+		Names: e.Names, Labels: e.Labels, Addrs: e.Addrs, Host: k.id == l.HostOwnerID,
 	}
 }
 

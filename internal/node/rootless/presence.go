@@ -21,12 +21,12 @@ type Presence struct {
 
 // Config configures a host without root.
 type Config struct {
-	MAC    []byte
-	MTU    int
-	Names  bool                               // serve names to containers
-	Egress *overlay.EgressConfig              // outbound access for containers; nil disables it. Open sets its Owner
-	Ident  func(at runtime.Attachment) string // returns the owner ID of an attachment
-	Log    *slog.Logger
+	MAC     []byte
+	MTU     int
+	Names   bool                               // serve names to containers
+	Egress  *overlay.EgressConfig              // outbound access for containers; nil disables it. Open sets its Owner
+	OwnerID func(at runtime.Attachment) string // returns the owner ID of an attachment
+	Log     *slog.Logger
 }
 
 // Open creates the wiring for containers and the host's stack. Both add ports to dp.

@@ -79,7 +79,7 @@ func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Wiring{dp: dp, program: program, mtu: cfg.MTU, ownerID: cfg.Ident, log: cfg.Log, taps: map[runtime.Identity]*containerTap{}}
+	h := &Wiring{dp: dp, program: program, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log, taps: map[runtime.Identity]*containerTap{}}
 	return h, checkUser()
 }
 
@@ -408,7 +408,7 @@ func (h *Wiring) Has(addr netip.Addr) bool {
 	return false
 }
 
-// Reset implements ports.Wiring.
+// Reset removes all interfaces.
 func (h *Wiring) Reset() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
