@@ -2,11 +2,11 @@ package peer
 
 import "math/bits"
 
-// Ample is a capacity for lists of n elements that are made anew whenever something
-// changes in the network: the next power of two, and for long ones the next thousand.
-// While a network forms, n takes every value. Each size class that was ever in use costs
-// Go's runtime some 15 KB for good, however few objects there were: it keeps sets of
-// pages by class, whose blocks are never given back (runtime/mspanset.go).
+// Ample returns a capacity for a slice of n elements that is reallocated whenever the network changes: the next power of two, or above 1024
+// the next multiple of 1024.
+//
+// While a network forms, n takes every value. Each size class that was ever used costs the Go runtime about 15 KB permanently, however few
+// objects it held, because the runtime never frees the blocks of its per-class span sets (runtime/mspanset.go).
 func Ample(n int) int {
 	const long = 1024
 	switch {

@@ -5,8 +5,7 @@ import (
 	"fmt"
 )
 
-// Check verifies the invariants of the Mesh; an error is a bug of this
-// package, whatever the input was.
+// Check verifies the invariants of the Mesh. An error is a bug in this package, whatever the input was.
 func (m *Mesh) Check() error {
 	return errors.Join(m.checkRecords(), m.checkConns(), m.checkAttempts(), m.checkOverlay())
 }

@@ -12,51 +12,44 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// A clone is a machine that runs with a copy of another's state: with its key, its
-// name and the addresses that it may give out. Restarts look alike, so the older run
-// has to show that it is still there, by a record that names the other run as its
-// rival. That is proof, as only the key's owner can sign it and only somebody who runs
-// now can know the Incarnation:
+// A clone is a machine that runs with a copy of another machine's state: its key, its name and the addresses that it may allocate. To other
+// peers a clone looks like a restart of the original. The original therefore proves that it is still running, with a record that names the
+// new incarnation as its rival. Only the key's owner can sign that record, and only a running peer can know the new Incarnation:
 //
 //	original                    neighbour                        clone
 //	   │◄────── connected ──────►│                                │
 //	   │                         │◄── a connection with that key ─┤
 //	   │◄── the clone's record ──┤    (held back: our Hello)      │
 //	   ├── record, rival: clone ►│                                │
-//	   │                         ├── that record, Goodbye ───────►│ keeps out
+//	   │                         ├── that record, Goodbye ───────►│ leaves
 //
-// Where the two reach the network by different neighbours, or one of an earlier
-// release, they learn of each other by gossip. Either way the clone leaves by itself,
-// and remembers that it is one.
+// If the two join through different neighbours, or through a neighbour of an earlier release, they learn of each other by gossip. In both
+// cases the clone leaves the network by itself and saves that it is a clone.
 const (
-	// contestTime is how long a peer has to answer when another run of it comes. A
-	// peer of an earlier release names no rival; it counts as there if it is heard in
-	// the second half of that time.
+	// contestTime is how long a connected peer has to answer when another incarnation of it connects. A peer of an earlier release names no
+	// rival; it counts as running if any message of it arrives in the second half of that time.
 	contestTime = 2 * time.Second
-	// quietTime is how long our Hello waits for that of a peer whose key is connected
-	// already.
+	// helloDelay is how long our Hello waits for the other end's if that end's key is already connected.
 	quietTime = time.Second
-	// takenOver is after what time a machine that a state was moved to is no clone any
-	// more if the first one comes back, in seconds.
+	// takeoverSeconds is how long a machine must have had a moved state to remain the original when the old machine returns.
 	takenOver = 24 * 60 * 60
-	// A run of an earlier release lives if it has outbid us so many times, over so long.
-	// One that has ended leaves a few records at most, which all come soon.
+	// A rival of an earlier release counts as running once it has outbid our record rivalBids times over rivalFor. An incarnation that has
+	// ended leaves at most a few records, and they all arrive soon.
 	rivalBids = 3
 	rivalFor  = 5 * time.Second
-	// firstContact is how soon after we join we hear of runs that were there before us.
+	// firstContact is how soon after joining we learn of incarnations that were in the network before us.
 	firstContact = 10 * time.Second
 )
 
-// contest is the time in which it is found out whether a peer that is connected lives,
-// as another run of it has come.
+// contest determines whether a connected peer is still running after another incarnation of it has connected.
 type contest struct {
-	record *Signed // of the one that has come
+	record *Signed // of the new incarnation
 	half   time.Time
 	end    time.Time
 	next   time.Time // half or end
 }
 
-// contested begins a contest if a connection's peer is connected in another run.
+// contested starts a contest if another incarnation of c's peer is connected, and reports whether it did.
 func (m *Mesh) contested(c *conn, s *Signed) bool {
 	old := m.conns.byPeer[s.Record.Name]
 	if old == nil || old.uid == s.Record.Incarnation {
@@ -69,17 +62,17 @@ func (m *Mesh) contested(c *conn, s *Signed) bool {
 	return true
 }
 
-// recordOf is a message with one record.
+// recordOf returns a message that carries one record.
 func recordOf(s *Signed) *wire.Control {
 	return &wire.Control{Kind: &wire.Control_Records{Records: &wire.Records{Records: []*wire.SignedRecord{s.Wire()}}}}
 }
 
-// probe has a peer say something.
+// probe sends c's peer a request that it must answer.
 func (m *Mesh) probe(c *conn) {
 	m.send(c.id, &wire.Control{Kind: &wire.Control_Want{Want: &wire.Want{Names: [][]byte{c.peer[:]}}}})
 }
 
-// pursue goes on with a contest whose time has come.
+// continueContest advances a contest whose timer has expired.
 func (m *Mesh) pursue(c *conn) {
 	t, old := c.contest, m.conns.byPeer[c.contest.record.Record.Name]
 	switch {
@@ -90,13 +83,13 @@ func (m *Mesh) pursue(c *conn) {
 		t.next = t.end
 		m.probe(old)
 	case old.heardAt.Before(t.half):
-		m.closeConn(old, textRestarted(old.peer, old.record.Record.Nickname)) // see unopposed
+		m.closeConn(old, textRestarted(old.peer, old.record.Record.Nickname)) // see endContests
 	default:
 		m.decide(c, old)
 	}
 }
 
-// answered ends the contest in which a connected peer has named its rival.
+// rivalNamed decides the contest in which a connected peer has named its rival in the record s.
 func (m *Mesh) answered(s *Signed) {
 	old := m.conns.byPeer[s.Record.Name]
 	if s.Record.Tenure.Rival == 0 || old == nil || old.uid != s.Record.Incarnation || len(m.conns.byID) == len(m.conns.byPeer) {
@@ -109,18 +102,18 @@ func (m *Mesh) answered(s *Signed) {
 	}
 }
 
-// decide ends a contest between two that live: the clone has to go.
+// decideContest ends a contest between two running incarnations by disconnecting the clone.
 func (m *Mesh) decide(c, old *conn) {
 	came, there := &c.contest.record.Record, &old.record.Record
 	if told(came, there) && older(came, there) {
-		m.closeConn(old, cloneText(there, came)) // see unopposed
+		m.closeConn(old, cloneText(there, came)) // see endContests
 		return
 	}
 	c.contest, c.original = nil, old.record
 	m.welcome(c, nil, verdict{refuse: cloneText(came, there)})
 }
 
-// unopposed ends contests with a peer to which the connection has ended.
+// endContests ends the contests against the peer n, whose connection has closed.
 func (m *Mesh) unopposed(n Name) {
 	if n.IsZero() || len(m.conns.byID) == len(m.conns.byPeer) {
 		return
@@ -132,19 +125,19 @@ func (m *Mesh) unopposed(n Name) {
 	}
 }
 
-// Tenure is what tells the original from its clone.
+// Tenure holds the fields of a record that distinguish an original from its clone.
 type Tenure struct {
-	Settled uint64 // when the peer's state came to the machine that it is on, Unix time in seconds; 0 = not told
-	Started uint64 // when the peer started, the same
-	Rival   uint64 // Incarnation of another run with the same key that the peer has heard of last; 0 = of none
+	Settled uint64 // when the peer's state arrived on its current machine, Unix time in seconds; 0 = not reported
+	Started uint64 // when the peer started, in the same unit
+	Rival   uint64 // the latest other Incarnation with the same key that the peer has seen; 0 = none
 }
 
-// older reports whether a is the original and b the clone. Everybody decides alike.
+// older reports whether a is the original and b the clone. All peers reach the same result.
 func older(a, b *Record) bool {
 	switch x, y := a.Tenure, b.Tenure; {
 	case x.Settled > y.Settled:
 		return !older(b, a)
-	case x.Settled < y.Settled: // unless b had taken a's place for long when a came back
+	case x.Settled < y.Settled: // a is the original unless it returned long after b had replaced it
 		return x.Started < y.Settled+takenOver
 	case x.Started != y.Started:
 		return x.Started < y.Started
@@ -152,31 +145,29 @@ func older(a, b *Record) bool {
 	return a.Incarnation < b.Incarnation
 }
 
-// told reports whether both records say what older goes by; those of earlier releases
-// do not.
+// haveTenure reports whether both records have a Tenure. Records of earlier releases have none.
 func told(a, b *Record) bool { return a.Tenure.Settled != 0 && b.Tenure.Settled != 0 }
 
-// rivalry is what we know of another run with our key.
+// rivalry is what we know of another incarnation with our key.
 type rivalry struct {
 	uid    uint64
-	since  time.Time // when we heard of it first
-	bids   int       // its records that were newer than ours
+	since  time.Time // when we first saw it
+	bids   int       // how many of its records were newer than ours
 	lives  bool
-	joined time.Time // when we were connected first; not of the rival
+	joined time.Time // when we, not the rival, first joined a connection
 }
 
-// sameSelf reports whether a record is of our key and name, and of another run.
+// sameSelf reports whether a record has our key and name but another incarnation.
 func (m *Mesh) sameSelf(r *Record) bool {
 	return r.Key == m.cfg.Identity.PublicKey() && r.Name == m.cfg.Name && r.Incarnation != m.cfg.Incarnation
 }
 
-// meet deals with a record for which sameSelf holds. lives says that its peer is at the
-// other end of a connection.
+// meetRival handles a record for which sameSelf holds. lives is set if the record came from its own peer over a connection.
 func (m *Mesh) meet(s *Signed, lives bool) {
 	r, v := &s.Record, &m.own.rivalry
 	if r.Incarnation != v.uid {
 		*v = rivalry{uid: r.Incarnation, since: earlier(m.own.displaced, m.now), joined: v.joined}
-		m.own.touch(m.now, 0) // it is to hear that we are here
+		m.own.touch(m.now, 0) // let the rival know that we are running
 	}
 	if r.Version >= m.own.version {
 		v.bids++
@@ -195,23 +186,24 @@ func (m *Mesh) meet(s *Signed, lives bool) {
 	m.event(LevelWarn, cloneText(r, &m.own.signed.Record))
 }
 
-// textRestarted is the reason for which a connection gives way to one of a newer run.
+// textRestarted returns the reason for closing a connection in favour of one from a newer incarnation.
 func textRestarted(n Name, nickname string) string {
 	return "peer " + Label(n, nickname) + " restarted"
 }
 
-// displacedBy looks at the reason of a Goodbye. Neighbours of earlier releases take a
-// clone for a restart of its original, and the other way round, and throw the two out in
-// turn. We did not restart, so another runs. While we are out we publish nothing, so that
-// its record is newer than ours when we are back, and we get to see it.
+// displacedBy detects a clone from the reason in a Goodbye.
+//
+// Neighbours of earlier releases take a clone for a restart of its original and vice versa, so they disconnect the two in turn. If such a
+// neighbour says that we restarted, another incarnation is running. We publish nothing while disconnected, so that the rival's record is
+// newer than ours when we reconnect and is sent to us.
 func (m *Mesh) displacedBy(reason string) {
 	if m.own.displaced.IsZero() && strings.HasPrefix(reason, "peer "+m.cfg.Name.String()) && strings.HasSuffix(reason, " restarted") {
 		m.own.displaced = m.now
 	}
 }
 
-// yields reports whether another run with our key is the original. With one that does
-// not tell, it is who was in the network first, unless our state is at home here.
+// yields reports whether the rival with record r is the original. Without a Tenure on both sides, the rival wins only if our state may be a
+// copy and the rival was in the network first.
 func (m *Mesh) yields(r *Record) bool {
 	if own := &m.own.signed.Record; told(r, own) {
 		return older(r, own)
@@ -220,20 +212,19 @@ func (m *Mesh) yields(r *Record) bool {
 	return m.cfg.Brought && (v.joined.IsZero() || v.since.Before(v.joined.Add(firstContact)))
 }
 
-// meetClone deals with a connection to a run that has our key, and says why it cannot
-// be.
+// meetClone handles a connection to another incarnation with our key, and returns the reason for refusing it.
 func (m *Mesh) meetClone(c *conn, s *Signed) string {
 	m.meet(s, true)
 	if m.own.original != nil {
 		return m.cloneOf()
 	}
-	m.publishOwn() // which names the other
+	m.publishOwn() // the new record names the rival
 	own := m.own.signed
 	c.original = &own
 	return cloneText(&s.Record, &own.Record)
 }
 
-// keepOut makes us the clone of a peer: depart does the rest.
+// becomeClone records that we are a clone of original. leaveAsClone then leaves the network.
 func (m *Mesh) keepOut(original *Signed) {
 	m.own.original = original
 	raw, err := proto.Marshal(original.Wire())
@@ -243,18 +234,17 @@ func (m *Mesh) keepOut(original *Signed) {
 	m.save(keyOriginal, raw)
 }
 
-// depart has a clone leave.
+// leaveAsClone leaves the network if we are a clone.
 func (m *Mesh) depart() {
 	if m.own.original != nil && !m.left {
 		m.event(LevelWarn, m.cloneOf())
 		m.leave(m.cloneOf())
-		m.own.floor = 0 // nobody hears us any more
+		m.own.floor = 0 // there is no point in outbidding while disconnected
 		m.stale = true
 	}
 }
 
-// rejoin lets a clone try to take its original's place. If that is there, we are told
-// again.
+// rejoin lets a clone try to replace its original. If the original is still running, we become its clone again.
 func (m *Mesh) rejoin() {
 	if m.own.original == nil {
 		return
@@ -266,7 +256,7 @@ func (m *Mesh) rejoin() {
 	m.stale = true
 }
 
-// recallOriginal is keepOut for what an earlier run has saved.
+// recallOriginal restores what becomeClone saved in an earlier run.
 func (m *Mesh) recallOriginal(raw []byte) {
 	var w wire.SignedRecord
 	if len(raw) == 0 || proto.Unmarshal(raw, &w) != nil {
@@ -277,8 +267,8 @@ func (m *Mesh) recallOriginal(raw []byte) {
 	}
 }
 
-// shown looks at the record that is the first message on a connection, instead of a
-// Hello: that of our original, if we are a clone.
+// originalReceived handles a record that arrives in place of a Hello. A neighbour that takes us for a clone sends the original's record
+// this way.
 func (m *Mesh) shown(w *wire.SignedRecord) {
 	s, err := m.cfg.Opened.parse(w)
 	if err == nil {
@@ -292,12 +282,12 @@ func (m *Mesh) shown(w *wire.SignedRecord) {
 		return
 	}
 	if v := &m.own.rivalry; s.Record.Tenure.Settled == 0 && v.joined.IsZero() && v.uid == s.Record.Incarnation {
-		v.bids++ // it names no rival: we have the word of whoever refuses us, and nobody takes us in
+		v.bids++ // the record names no rival, but neighbours keep refusing us because of it
 	}
 	m.meet(s, false)
 }
 
-// cloneOf says for users that we are a clone; "" if we are none.
+// cloneOf returns the message for users that says we are a clone, or "" if we are not.
 func (m *Mesh) cloneOf() string {
 	if m.own.original == nil {
 		return ""
@@ -305,15 +295,14 @@ func (m *Mesh) cloneOf() string {
 	return cloneText(&m.own.signed.Record, &m.own.original.Record)
 }
 
-// cloneText names the remedy that is safe on every release: without a daemon, reset
-// hands no addresses over, which are the original's.
+// cloneText returns the message about a clone. Its remedy is safe on every release: with the daemon stopped, reset does not hand over the
+// address ranges, which belong to the original.
 func cloneText(clone, original *Record) string {
 	return fmt.Sprintf("%s is a clone of %s and is kept out of the network: on the clone run 'weave stop' and 'weave reset --force', then launch it again",
 		hostText(clone, original), hostText(original, clone))
 }
 
-// hostText names a host by what tells it from its clone or original, which often has
-// the same host name: by an address that the other has not.
+// hostText names a host by its nickname and an address that other lacks, because a clone often has its original's host name.
 func hostText(r, other *Record) string {
 	for _, a := range r.Addresses {
 		if ap, err := netip.ParseAddrPort(a); err == nil && !slices.Contains(other.Addresses, a) {

@@ -10,7 +10,7 @@ import (
 
 const cloneDay = 24 * 60 * 60
 
-// The machine that had the state first is the original, unless another had taken its place for long when it came back.
+// The machine that had the state first is the original, unless it returns long after another has replaced it.
 func TestWhoIsTheOriginal(t *testing.T) {
 	run := func(settled, started, uid uint64) *Record {
 		return &Record{Incarnation: uid, Tenure: Tenure{Settled: settled, Started: started}}
@@ -29,7 +29,7 @@ func TestWhoIsTheOriginal(t *testing.T) {
 	}
 }
 
-// cloned is a bench with a peer that is connected, and a clone of that.
+// cloned is a bench with a connected peer and a clone of that peer.
 func cloned(t *testing.T) (b *bench, original, clone *remote) {
 	b = newBench(t, testConfig(1))
 	original, clone = newRemote(2), newRemote(2)
@@ -40,7 +40,7 @@ func cloned(t *testing.T) (b *bench, original, clone *remote) {
 	return b, original, clone
 }
 
-// shownTo is the record that is sent to who has not joined.
+// shownTo returns the record that was sent on a connection that has not joined.
 func (b *bench) shownTo(c ConnID) *wire.Control {
 	for _, s := range b.all.Send {
 		if s.Message.GetRecords() != nil && s.Conn == c {
@@ -59,7 +59,7 @@ func (b *bench) saidHello(c ConnID) bool {
 	return false
 }
 
-// A peer that is connected and lives is not thrown out by its clone, which learns nothing of us but that it is one.
+// A connected, running peer is not replaced by its clone. The clone learns nothing from us except that it is a clone.
 func TestCloneIsKeptOut(t *testing.T) {
 	b, original, clone := cloned(t)
 	b.join(2, clone, "")
@@ -75,7 +75,7 @@ func TestCloneIsKeptOut(t *testing.T) {
 	if why := b.closed(2); shown == nil || !strings.Contains(why, "host2 (192.0.2.9) is a clone of host2") {
 		t.Fatalf("%v, %q", shown, why)
 	}
-	// That record makes the clone know itself.
+	// That record tells the clone that it is one.
 	cfg := testConfig(2)
 	cfg.Incarnation, cfg.Settled = clone.record.Incarnation, time.Unix(9000, 0)
 	c := newBench(t, cfg)
@@ -86,7 +86,7 @@ func TestCloneIsKeptOut(t *testing.T) {
 	}
 }
 
-// One of an earlier release names no rival; that it says something is enough. One that says nothing has restarted.
+// A peer of an earlier release names no rival, so any message shows that it is running. A silent peer has restarted.
 func TestCloneOfAnEarlierRelease(t *testing.T) {
 	for _, lives := range []bool{true, false} {
 		b, original, clone := cloned(t)
@@ -108,7 +108,7 @@ func TestCloneOfAnEarlierRelease(t *testing.T) {
 	}
 }
 
-// A peer that hears of a newer run with its key keeps out, stays out after a restart, and comes back if it is told to.
+// A peer that finds itself to be a clone leaves, stays out after a restart, and returns on Rejoin.
 func TestCloneRemembersItself(t *testing.T) {
 	cfg := testConfig(2)
 	cfg.Settled = time.Unix(9000, 0)
@@ -147,7 +147,7 @@ func TestCloneRemembersItself(t *testing.T) {
 	}
 }
 
-// Neighbours of earlier releases throw original and clone out in turn. The one that came second yields.
+// Neighbours of earlier releases disconnect original and clone in turn. The one that joined second yields.
 func TestCloneAmongEarlierReleases(t *testing.T) {
 	for _, second := range []bool{true, false} {
 		cfg := testConfig(2)

@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Neighbours compare what they hold when they meet and every digestInterval.
-// While there are few records each sends the list of all. With many:
+// Neighbours compare their records when they connect and every digestInterval. With few records, each sends a list of all versions. With
+// many:
 //
 //	A ──Summary, one sum of all──────────────► B   equal: done
 //	A ◄─Summary, with a sum for each bucket─── B
@@ -22,14 +22,13 @@ const (
 	digestInterval = 30 * time.Second
 	fewRecords     = 64
 	buckets        = 64
-	// sumsEvery is how seldom one neighbour is sent our sums by bucket, and
-	// askAgain how long others are not asked for what one neighbour was.
+	// sumsEvery is the minimum time between two answers to the summaries of one neighbour.
+	// askAgain is how long a record requested from one neighbour is not requested from others.
 	sumsEvery = 2 * time.Second
 	askAgain  = 2 * time.Second
 )
 
-// sums are the sums of the hashes of all records that are compared, by bucket
-// of names; computed when asked for.
+// sums holds the sums of the hashes of all compared records, by bucket of names. It is computed on demand.
 type sums struct {
 	dirty   bool
 	count   int
@@ -39,14 +38,13 @@ type sums struct {
 
 func bucketOf(n Name) int { return int(mix(n.number()) % buckets) }
 
-// comparable reports whether a peer's record takes part in comparisons. The
-// unreachable ones do not, so that neighbours do not hand the dead back and
-// forth.
+// comparable reports whether a peer's record takes part in comparisons. Records of unreachable peers do not, so that neighbours do not keep
+// handing dead peers back to each other.
 func (m *Mesh) comparable(n Name) bool {
 	return m.present(n) || n == m.cfg.Name
 }
 
-// present says whether a peer is in the network. One that has joined just now may be in nobody's record yet.
+// present reports whether a peer is in the network. A neighbour that has just joined may not be in any record yet.
 func (m *Mesh) present(n Name) bool { return m.topo.crdt.reaches(n) || m.conns.byPeer[n] != nil }
 
 func (m *Mesh) sums() *sums {
@@ -79,7 +77,7 @@ func (m *Mesh) summary(detailed bool) *wire.Control {
 	return &wire.Control{Kind: &wire.Control_Summary{Summary: out}}
 }
 
-// compare begins a comparison with a neighbour that was met just now.
+// compare starts a comparison with a neighbour that has just joined.
 func (m *Mesh) compare(c *conn) {
 	m.gossip.sums.dirty = true
 	if m.topo.crdt.Len() <= fewRecords {
@@ -89,8 +87,7 @@ func (m *Mesh) compare(c *conn) {
 	m.send(c.id, m.summary(true))
 }
 
-// compareInTurn compares notes with some neighbours in turn: all of a few,
-// 2·log2 of many, so that the cost of a large mesh stays near-linear.
+// compareInTurn starts a comparison with the next max(8, 2·log2 n) of n neighbours, which keeps the cost of a large mesh near linear.
 func (m *Mesh) compareInTurn() {
 	for n, until := range m.gossip.asked {
 		if m.now.After(until) {
@@ -122,12 +119,12 @@ func entryOf(s *Signed) *wire.Digest_Entry {
 	return &wire.Digest_Entry{Name: s.Record.Name[:], Uid: s.Record.Incarnation, Version: s.Record.Version}
 }
 
-// digest lists what we hold of the peers we can reach.
+// digest returns a message that lists the record versions of all reachable peers.
 func (m *Mesh) digest() *wire.Control {
 	return &wire.Control{Kind: &wire.Control_Digest{Digest: &wire.Digest{Entries: m.entries(^uint64(0))}}}
 }
 
-// entries lists what we hold in some buckets.
+// entries lists the record versions in the buckets that mask selects.
 func (m *Mesh) entries(mask uint64) []*wire.Digest_Entry {
 	var out []*wire.Digest_Entry
 	for _, n := range sortedNames(m.topo.crdt.records) {
@@ -175,8 +172,8 @@ func (m *Mesh) partReceived(c *conn, p *wire.Part) {
 	}
 }
 
-// newer reads an entry of a list and reports whether it is newer than what we
-// hold. The name is zero if the entry is malformed.
+// newer returns the name in a digest entry and reports whether the entry is newer than our record. The name is zero if the entry is
+// malformed.
 func (m *Mesh) newer(c *conn, e *wire.Digest_Entry) (n Name, newer bool) {
 	n, ok := nameFromBytes(e.GetName())
 	if !ok {
@@ -191,8 +188,7 @@ func (m *Mesh) newer(c *conn, e *wire.Digest_Entry) (n Name, newer bool) {
 	return n, cmp.Or(cmp.Compare(e.GetVersion(), r.Version), cmp.Compare(e.GetUid(), r.Incarnation)) > 0
 }
 
-// wantNewer asks for what the neighbour holds and we lack. What it lacks it
-// finds in what we list.
+// wantNewer requests the listed records that are newer than ours. The neighbour does the same with our list.
 func (m *Mesh) wantNewer(c *conn, entries []*wire.Digest_Entry) {
 	var names []Name
 	for _, e := range entries {
@@ -206,7 +202,7 @@ func (m *Mesh) wantNewer(c *conn, entries []*wire.Digest_Entry) {
 	}
 }
 
-// ask notes that the names are asked for now, and returns them as sent.
+// ask marks the names as requested and returns them in wire form.
 func (m *Mesh) ask(names []Name) [][]byte {
 	g := &m.gossip
 	if g.asked == nil {

@@ -9,15 +9,14 @@ import (
 )
 
 const (
-	// greetingTimeout is how long a new connection may take to say Hello.
+	// greetingTimeout is how long a new connection may take to send its Hello.
 	greetingTimeout = 10 * time.Second
-	// maxGreeting bounds accepted connections that said nothing yet.
+	// maxGreeting limits the accepted connections that have not joined yet.
 	maxGreeting = 256
-	// replaceAge: two connections between the same peers that are both younger
-	// come from both dialling at once, and the tie-break decides. If the first
-	// is older, the other end has lost it and the new one replaces it.
+	// replaceAge decides between two connections to the same peer. If the first is younger, both ends dialled at once and the tie-break
+	// decides. If it is older, the other end has lost it and the new connection replaces it.
 	replaceAge = 15 * time.Second
-	// lastingAge: a connection that held this long is dialled again at once.
+	// lastingAge is how long a connection must have lasted to be redialled without delay.
 	lastingAge = time.Minute
 )
 
@@ -28,36 +27,36 @@ type conn struct {
 	remote   netip.AddrPort
 	static   [32]byte
 	upAt     time.Time
-	tiebreak uint64 // ours, told in our Hello
+	tiebreak uint64 // ours, sent in our Hello
 
-	// Known from the other end's Hello on:
+	// The following fields are set from the other end's Hello.
 	joined   bool
 	joinedAt time.Time
 	peer     Name
 	uid      uint64
-	sum      uint64  // both ends' tiebreaks, wrapping
-	record   *Signed // as shown in Hello, or the newest of that run
-	said     string  // reason of the other end's Goodbye
+	sum      uint64  // of both ends' tiebreaks, wrapping
+	record   *Signed // from the Hello, or a newer one of the same incarnation
+	said     string  // from the other end's Goodbye
 	heardAt  time.Time
 	standing standing
 	flow     flow
 
-	quiet    bool     // our Hello waits for theirs: their key is connected already
-	contest  *contest // nil: nobody says to be this peer in a newer run, or it is decided
-	original *Signed  // to be shown to a clone before our Goodbye
+	quiet    bool     // our Hello waits for theirs, because their key is already connected
+	contest  *contest // nil unless this connection contests one of another incarnation
+	original *Signed  // sent to a clone before our Goodbye
 }
 
-// connTable holds the live connections. byPeer has exactly the joined ones.
+// connTable holds the open connections. byPeer holds exactly the joined ones.
 type connTable struct {
 	byID   map[ConnID]*conn
 	byPeer map[Name]*conn
 	paths  map[Name]path
 }
 
-// path is the last PathChanged of a peer, with RTT quantised.
+// path is the latest PathChanged of a peer, with a quantised RTT.
 type path struct {
 	PathChanged
-	uid uint64 // of the peer's run it belongs to; 0 = reported before it joined
+	uid uint64 // of the peer when the path was reported; 0 = reported before it joined
 }
 
 func newConnTable() connTable {
@@ -70,8 +69,8 @@ func (t *connTable) sorted() []*conn {
 	return slices.SortedFunc(maps.Values(t.byID), func(a, b *conn) int { return cmp.Compare(a.id, b.id) })
 }
 
-// path returns the state of the data path with a peer; the zero value (down)
-// if nothing was reported for its present run.
+// path returns the state of the data path to a peer. It returns the zero value (down) if nothing was reported for the peer's current
+// incarnation.
 func (t *connTable) path(n Name) path {
 	p := t.paths[n]
 	if c := t.byPeer[n]; c != nil && p.uid != c.uid {
@@ -80,7 +79,7 @@ func (t *connTable) path(n Name) path {
 	return p
 }
 
-// joined lists the joined connections by peer name.
+// joined returns the joined connections, sorted by peer name.
 func (t *connTable) joined() []*conn {
 	out := make([]*conn, 0, Ample(len(t.byPeer)))
 	for _, n := range sortedNames(t.byPeer) {
@@ -89,7 +88,7 @@ func (t *connTable) joined() []*conn {
 	return out
 }
 
-// fromHost reports whether a joined connection's other end has this address.
+// fromHost reports whether a joined connection has the remote address a.
 func (t *connTable) fromHost(a netip.Addr) bool {
 	for _, c := range t.byPeer {
 		if c.remote.Addr() == a {
@@ -112,7 +111,7 @@ func (t *connTable) greetingDeadline() time.Time {
 	return at
 }
 
-// patience is when something is to be done about a connection that has not joined.
+// deadline returns when the next timer of a connection that has not joined expires.
 func (c *conn) patience() time.Time {
 	switch {
 	case c.contest != nil:
@@ -158,7 +157,7 @@ func (t *connTable) hasKey(static [32]byte) bool {
 	return false
 }
 
-// speak sends the Hello that was held back.
+// sendDelayedHello sends our Hello if it was held back.
 func (m *Mesh) speak(c *conn) {
 	if c.quiet {
 		c.quiet = false
@@ -178,7 +177,7 @@ func (m *Mesh) connDown(in ConnDown) {
 	m.removeConn(c, reason)
 }
 
-// closeConn ends a connection from our side and tells the other why.
+// closeConn sends a Goodbye with the reason and closes the connection.
 func (m *Mesh) closeConn(c *conn, reason string) {
 	if c.original != nil {
 		m.send(c.id, recordOf(c.original))
@@ -188,7 +187,7 @@ func (m *Mesh) closeConn(c *conn, reason string) {
 	m.removeConn(c, reason)
 }
 
-// removeConn forgets a connection and all that hangs on it.
+// removeConn forgets a connection and updates all state that depends on it.
 func (m *Mesh) removeConn(c *conn, reason string) {
 	delete(m.conns.byID, c.id)
 	lasted := time.Duration(0)
@@ -238,7 +237,7 @@ func (m *Mesh) expireGreetings() {
 	}
 }
 
-// label names a connection in events, as Weave Net's log did.
+// label names a connection in events, in the format of Weave Net's log.
 func (c *conn) label() string {
 	if !c.joined {
 		return "->[" + c.remote.String() + "]"
@@ -261,7 +260,7 @@ func (m *Mesh) pathChanged(in PathChanged) {
 		delete(m.conns.paths, in.Peer)
 		return
 	} else {
-		return // a peer we know nothing of; it will be reported again
+		return // the peer is unknown; the driver will report the path again
 	}
 	next.RTT = quantise(old.RTT, in.RTT)
 	if !in.Up {
@@ -291,9 +290,8 @@ func (m *Mesh) pathChanged(in PathChanged) {
 
 const rttStep = 100 * time.Microsecond
 
-// quantise returns the round-trip time to publish when old is published and
-// rtt was measured: old unless rtt is off by more than a quarter and by more
-// than a hop's cost, so that jitter makes no new versions.
+// quantise returns the round-trip time to publish, given the published one and a new measurement. It keeps old unless rtt differs by more
+// than a quarter and by more than hopCost, so that jitter creates no new record versions.
 func quantise(old, rtt time.Duration) time.Duration {
 	if rtt <= 0 {
 		return old

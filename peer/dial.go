@@ -9,19 +9,16 @@ import (
 )
 
 const (
-	// Both ends of a missing link learn of it at about the same time. The one
-	// with the lower name dials at once, the other after politeDelay, so that
-	// usually one connection is made and yet one open direction is enough.
+	// politeDelay is how long the peer with the higher name waits before it dials a missing link. Both ends learn of the link at about the
+	// same time. The delay usually avoids a second connection, yet one open direction is still enough.
 	politeDelay = time.Second
-	// A peer's further addresses are tried one after another this far apart
-	// (compare RFC 8305, "happy eyeballs").
+	// staggerDelay separates the attempts at a peer's addresses (compare RFC 8305, "Happy Eyeballs").
 	staggerDelay = 250 * time.Millisecond
-	// maxCandidates addresses of one peer are dialled at most.
+	// maxCandidates limits how many addresses of one peer are dialled.
 	maxCandidates = 8
 )
 
-// reviewAttempts brings the attempts in line with the targets and the
-// topology, and dials those whose time has come.
+// reviewAttempts updates the attempts from the targets and the topology, and dials those that are due.
 func (m *Mesh) reviewAttempts() {
 	k := &m.maker
 	k.dirty = false
@@ -72,7 +69,7 @@ func (m *Mesh) reviewAttempts() {
 	}
 }
 
-// room returns how many more connections may be dialled; negative = no limit.
+// freeSlots returns how many more connections may be dialled, or -1 if there is no limit.
 func (m *Mesh) room() int {
 	if m.cfg.ConnLimit <= 0 {
 		return -1
@@ -91,8 +88,8 @@ func (t *connTable) joinedConn(id ConnID) bool {
 	return c != nil && c.joined
 }
 
-// served reports whether dialling the address would give nothing new: whom it
-// led to is connected, or it has no port and its host is connected.
+// served reports whether dialling addr is pointless: the peer that it led to is connected, or it was given without a port and its host is
+// connected.
 func (m *Mesh) served(addr string, a *attempt) bool {
 	if !a.peer.IsZero() && m.conns.byPeer[a.peer] != nil {
 		return true
@@ -112,7 +109,7 @@ func (m *Mesh) served(addr string, a *attempt) bool {
 	return false
 }
 
-// want marks an address as one to dial, making an attempt if there is none.
+// want marks an address as wanted. A new attempt is not dialled before first.
 func (k *maker) want(addr string, first time.Time) *attempt {
 	a := k.attempts[addr]
 	if a == nil {
@@ -123,13 +120,11 @@ func (k *maker) want(addr string, first time.Time) *attempt {
 	return a
 }
 
-// settled reports whether the other end closed the connection as of no need and
-// the network still reaches it.
+// settled reports whether the other end closed the connection as unneeded and is still reachable through the network.
 func (m *Mesh) settled(a *attempt) bool { return a.surplus && m.topo.crdt.reaches(a.peer) }
 
-// wantPeers adds the addresses of peers that we have no connection with: of all
-// peers of a small network, of those chosen in a sparse one. Those that became
-// unreachable lately are among them.
+// wantPeers marks the addresses of unconnected peers as wanted: of all peers in a small network, of the chosen ones in a sparse network.
+// This includes peers that recently became unreachable.
 func (m *Mesh) wantPeers() {
 	missing := make(map[Name]tie)
 	if m.overlay.sparse {
@@ -152,7 +147,7 @@ func (m *Mesh) wantPeers() {
 	observed := m.observedAddresses(missing)
 	for _, n := range sortedNames(missing) {
 		delay := time.Duration(m.rng.Int64N(int64(staggerDelay)))
-		if missing[n] == tieRing && m.cfg.Name.Compare(n) > 0 { // the other end wants it as well
+		if missing[n] == tieRing && m.cfg.Name.Compare(n) > 0 { // the other end dials too
 			delay += politeDelay
 		}
 		if m.maker.forgotten[n] {
@@ -165,8 +160,8 @@ func (m *Mesh) wantPeers() {
 	}
 }
 
-// observedAddresses collects from all records where other peers reached the
-// missing ones; until the next look at the membership it remembers the answer.
+// observedAddresses collects from all records the addresses at which other peers reach the missing ones. The result is cached until the
+// next reviewOverlay.
 func (m *Mesh) observedAddresses(missing map[Name]tie) map[Name][]string {
 	out := m.overlay.observed
 	unknown := false
@@ -194,8 +189,8 @@ func (m *Mesh) observedAddresses(missing map[Name]tie) map[Name][]string {
 	return out
 }
 
-// seenAt returns the addresses, "ip:port", at which the tellers reached a peer,
-// or would if it connected to them. At most maxCandidates are returned.
+// seenAt returns up to maxCandidates addresses ("ip:port") at which the reporters reach n. For a connection that n dialled, it uses the
+// port in n's record.
 func (t *Topology) seenAt(n Name, tellers []Name) []string {
 	s := t.records[n]
 	if s == nil {
@@ -220,9 +215,8 @@ func (t *Topology) seenAt(n Name, tellers []Name) []string {
 	return out
 }
 
-// candidates lists the addresses at which to dial a peer: those others reached
-// it at first, then those it tells. Our own addresses are left out: every host
-// has the likes of 172.17.0.1.
+// candidates returns the addresses at which to dial a peer: first those observed by other peers, then those in its record. It omits our own
+// addresses, because many hosts share one such as 172.17.0.1.
 func (m *Mesh) candidates(n Name, observed []string) []string {
 	out := slices.Clone(observed)
 	for _, a := range m.topo.crdt.records[n].Record.Addresses {
@@ -239,7 +233,7 @@ func (m *Mesh) candidates(n Name, observed []string) []string {
 	return out[:min(len(out), maxCandidates)]
 }
 
-// undiallable refuses addresses no peer can be at.
+// undiallable reports whether no peer can have the address.
 func undiallable(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -1,32 +1,27 @@
-// Package peer decides who belongs to the network, how its members are joined
-// and which way frames travel between them. It is a pure core: it opens no
-// socket, reads no clock, starts no goroutine and writes no file.
+// Package peer decides which hosts belong to the network, how they are connected and which path frames take between them. It is a pure
+// core: it opens no socket, reads no clock, starts no goroutine and writes no file. The code that feeds it inputs and performs its effects
+// is called the driver.
 //
-// The nouns:
+// Terms:
+//   - Identity: a peer's Ed25519 key, and the X25519 key derived from it for Noise and WireGuard.
+//   - Name: six bytes, derived from the key unless the operator chose them. A name is pinned to the first key seen with it.
+//   - Incarnation: one run of a peer's daemon, identified by a random number.
+//   - Ruling: an operator's decision to expel or readmit a key. It applies to the whole network.
+//   - Record: a peer's versioned description of itself and its links, signed by that peer (Signed). Other peers forward the signed bytes
+//     unchanged.
+//   - Topology: the newest record of every peer, as a CRDT.
+//   - Connection: a control connection (TCP, Noise) that the driver opened or accepted. It is joined once its Hello is accepted; the peer
+//     at its other end is then a neighbour.
+//   - Target: an address that the operator asked to connect to. Attempt: the dialling state of one address, a target or a discovered one.
+//   - Sparse network: one that is too large for a full mesh of connections; see overlay.go.
+//   - Paths chooses the data path to one peer. FastPaths chooses the peers that use the kernel path. Scope says which of them may use it
+//     without a connection.
+//   - Mesh: the state machine of the control plane. Step takes an Input and returns Effects, Deadline returns when the next Tick is due,
+//     and Check verifies the invariants. View is the immutable snapshot that it publishes.
 //
-//   - Identity: the Ed25519 key of a peer, and the X25519 key derived from it
-//     that Noise and WireGuard use. Name: six bytes, derived from the key
-//     unless the operator chose one, pinned to the key on first sight.
-//   - Ruling: what an operator decided about a key, for the whole network.
-//   - Record: what a peer tells the network about itself, versioned and signed
-//     by it (Signed). Relays pass on the signed bytes unchanged.
-//   - Topology: the newest record of every peer; a CRDT (Merge, Snapshot).
-//   - Connection: a control connection (TCP, Noise) that the driver opened or
-//     accepted. Target: an address the operator gave. Attempt: the state of
-//     dialling one address, given or discovered.
-//   - Paths: by which way a peer is reached. FastPaths: which peers the
-//     kernel reaches. Scope: which of them it may reach without a connection.
-//   - Mesh: the state machine that ties these together. Step takes an Input
-//     and returns Effects; Deadline says when it wants a Tick; Check verifies
-//     its invariants. View is the immutable picture it publishes.
+// The methods of a Mesh must not be called concurrently. A published View and everything it points to is immutable, so any number of
+// goroutines may read it. The package's functions are safe for concurrent use; the methods that change a Topology are not.
 //
-// A Mesh has one owner: Step, Deadline, Check and Counters must not be called
-// concurrently. A published View and everything it points to is never written
-// again, so any number of goroutines may read it. All other functions of the
-// package are safe for concurrent use, except the methods that change a
-// Topology.
-//
-// What does not belong here: frames and sessions (stack, peer/session),
-// sockets (peer/control, peer/link), address management and names of
-// containers (ipam, dns).
+// Frames and sessions belong in stack and peer/session, sockets in peer/control and peer/link, and the addresses and names of containers in
+// ipam and dns.
 package peer

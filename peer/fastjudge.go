@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// know takes in what the driver knows. What follows from it is for the next tick.
+// update stores what the driver knows about a peer. The next tick acts on it.
 func (f *FastPaths) know(in FastPeer) {
 	p := f.peers[in.Name]
 	if p == nil {
@@ -30,7 +30,7 @@ func (f *FastPaths) know(in FastPeer) {
 	if p.state == wire.FastOff {
 		return
 	}
-	for _, a := range in.Froms { // an address that has only just been found to work
+	for _, a := range in.Froms { // allow source addresses that were discovered after probing began
 		if !slices.Contains(p.froms, a) && !f.taken(p, a) && !p.encrypted {
 			p.froms = append(slices.Clip(p.froms), a)
 			f.eff.Changed = true
@@ -38,7 +38,7 @@ func (f *FastPaths) know(in FastPeer) {
 	}
 }
 
-// taken tells whether an address is another peer's.
+// taken reports whether a peer other than p uses the address.
 func (f *FastPaths) taken(p *fastPeer, a netip.Addr) bool {
 	for _, o := range f.peers {
 		if o != p && o.state != wire.FastOff && (o.at == a || slices.Contains(o.froms, a)) {
@@ -49,7 +49,7 @@ func (f *FastPaths) taken(p *fastPeer, a netip.Addr) bool {
 }
 
 func (f *FastPaths) tick(now time.Time, sealed bool) {
-	passed := min(now.Sub(f.ticked), PaceWaiting) // after a longer pause it was this daemon that missed what came
+	passed := min(now.Sub(f.ticked), PaceWaiting) // during a longer pause this daemon was stalled, so the peer is not to blame
 	if f.ticked.IsZero() || passed < 0 {
 		passed = 0
 	}
@@ -86,17 +86,18 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 	}
 }
 
-// reads tells whether a peer is sure to get a report that a heartbeat carries: both ends' heartbeats arrive, and its own carry reports.
+// reads reports whether the peer is sure to receive a report inside a heartbeat: heartbeats arrive in both directions, and the peer's own
+// heartbeats carry reports.
 func (p *fastPeer) reads(now time.Time) bool {
 	return p.state == wire.FastOn && p.Linked && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
 }
 
-// names are the peers in an order that is always the same.
+// names returns the names of the peers, sorted.
 func (f *FastPaths) names() []Name {
 	return slices.SortedFunc(maps.Keys(f.peers), func(a, b Name) int { return bytes.Compare(a[:], b[:]) })
 }
 
-// entitle finds out whether a peer may be on the path without a connection.
+// updateBarred decides whether a peer may use the kernel path without a control connection.
 func (f *FastPaths) entitle(now time.Time, p *fastPeer) {
 	switch {
 	case p.Linked || !p.gone.IsZero():
@@ -109,15 +110,15 @@ func (f *FastPaths) entitle(now time.Time, p *fastPeer) {
 		barred = textUnconnected
 	}
 	if barred != p.barred && p.state == wire.FastOn {
-		f.eff.Changed = true // it is saved, or no longer
+		f.eff.Changed = true // whether the peer is saved changes
 	}
 	p.barred = barred
 }
 
-// shut reports whether a peer is barred and has no connection.
+// excluded reports whether a peer is barred and has no connection.
 func (p *fastPeer) shut() bool { return p.barred != "" && (!p.Linked || !p.gone.IsZero()) }
 
-// stop takes off the peers that were on only for their connection.
+// stop removes the peers that may use the kernel path only while they are connected.
 func (f *FastPaths) stop(now time.Time) {
 	for _, n := range f.names() {
 		p := f.peers[n]
@@ -127,7 +128,7 @@ func (f *FastPaths) stop(now time.Time) {
 	}
 }
 
-// judge moves a peer on as time passes.
+// advance updates the state of a peer after some time has passed.
 func (f *FastPaths) judge(now time.Time, p *fastPeer, passed time.Duration) {
 	switch {
 	case !p.gone.IsZero() && (p.state != wire.FastOn || now.Sub(p.gone) > fastAway):
@@ -166,7 +167,7 @@ func (f *FastPaths) judge(now time.Time, p *fastPeer, passed time.Duration) {
 	}
 }
 
-// unreached says what is known of a path that was not proven.
+// unreached describes which direction of a failed probe did not work.
 func (p *fastPeer) unreached(now time.Time) string {
 	switch here, there := now.Sub(p.received) < fastTrial, now.Sub(p.acked) < fastTrial; {
 	case here && !there:
@@ -177,7 +178,7 @@ func (p *fastPeer) unreached(now time.Time) string {
 	return fmt.Sprintf("no full-size VXLAN packets pass between here and %s", p.at)
 }
 
-// watch leaves a path that is not proven any more. Time counts only while the peer's daemon lives.
+// watch leaves a path that is no longer proven. Time without proof counts only while the peer's daemon is running.
 func (f *FastPaths) watch(now time.Time, p *fastPeer, passed time.Duration) {
 	switch alive := p.Linked || now.Sub(p.Heard) < fastSilence; {
 	case p.Encrypt != p.encrypted:
@@ -213,7 +214,7 @@ func (f *FastPaths) open(now time.Time, p *fastPeer) {
 	f.heartbeatAt = now
 }
 
-// fail leaves with a back-off.
+// fail leaves the path and schedules the next probe with exponential back-off.
 func (f *FastPaths) fail(now time.Time, p *fastPeer, why string) {
 	if p.state == wire.FastOn && now.Sub(p.since) > fastStable {
 		p.fails = 0
@@ -224,7 +225,7 @@ func (f *FastPaths) fail(now time.Time, p *fastPeer, why string) {
 	f.leave(now, p, why)
 }
 
-// leave is nothing where nothing is to be left.
+// leave takes a peer off the kernel path or stops probing it. It does nothing if the peer is off.
 func (f *FastPaths) leave(now time.Time, p *fastPeer, why string) {
 	if p.state == wire.FastOff {
 		return
@@ -238,7 +239,7 @@ func (f *FastPaths) leave(now time.Time, p *fastPeer, why string) {
 		p.encrypted = false
 	}
 	f.eff.Changed = true
-	f.report(now, p) // the other end should not have to find out
+	f.report(now, p) // so that the other end need not wait for a timeout
 }
 
 func (f *FastPaths) enter(now time.Time, p *fastPeer) {
@@ -248,8 +249,8 @@ func (f *FastPaths) enter(now time.Time, p *fastPeer) {
 	f.report(now, p)
 }
 
-// reported takes in a report. With a nonce of ours that is fresh it is no older than that, so that it proves the
-// direction there, and is to be believed about the other.
+// reported handles a peer's report. A report that echoes one of our fresh nonces is no older than that nonce. It proves the outbound
+// direction, and its statement about the inbound direction is current.
 func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport) {
 	i := slices.IndexFunc(f.nonces, func(s fastSent) bool { return s.nonce == r.Nonce && now.Sub(s.at) <= fastFresh })
 	proven := i >= 0 && r.Proven
@@ -258,7 +259,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport) {
 	}
 	switch {
 	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && !p.shut() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
-		f.open(now, p) // it tries, so that both must
+		f.open(now, p) // probing succeeds only if both ends probe
 	case p.state == wire.FastOff && r.State != wire.FastOff:
 		f.report(now, p)
 	case p.state == wire.FastOn && r.State == wire.FastOff:

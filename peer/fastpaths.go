@@ -12,46 +12,45 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Times of FastPaths.
+// Timing of FastPaths.
 const (
 	fastHeartbeat = 500 * time.Millisecond // between heartbeats, and between reports
-	fastFresh     = 2 * time.Second        // for how long after a heartbeat its nonce proves something
-	fastProofs    = 2                      // proofs before a path is used
-	fastTrial     = 5 * time.Second        // a path is tried for at a time
+	fastFresh     = 2 * time.Second        // how long after a heartbeat its nonce counts as proof
+	fastProofs    = 2                      // proofs needed before a path is used
+	fastTrial     = 5 * time.Second        // duration of one round of probing
 	fastLost      = 2250 * time.Millisecond
-	fastProven    = 1250 * time.Millisecond // for how long after a heartbeat that arrived we say that ours do
-	fastGrace     = 3 * time.Second         // more than fastLost, for a peer that has just come back
-	fastSilence   = time.Second             // a session that was heard from later is alive
+	fastProven    = 1250 * time.Millisecond // how long after an acknowledged heartbeat we report that ours arrive
+	fastGrace     = 3 * time.Second         // added to fastLost for a peer that has just returned
+	fastSilence   = time.Second             // a session silent for this long no longer shows that the peer's daemon runs
 	fastAway      = 10 * time.Minute
-	fastUnlinked  = 5 * time.Second // without discovery: for a peer that others reach to connect with us again
+	fastUnlinked  = 5 * time.Second // without discovery: how long a peer reachable through others has to reconnect
 	fastRetry     = 2 * time.Second // doubled with each failure, up to fastRetryMax
 	fastRetryMax  = time.Minute
-	fastStable    = time.Minute // a path that lasted this long starts anew with fastRetry
+	fastStable    = time.Minute // after this long on the path, the back-off restarts at fastRetry
 )
 
-// FastPaths decides which peers are on the kernel path: VXLAN, in clear, made and received by the kernel. A peer is on it
-// or not, at each end for what that end sends; a driver that moves it from one set to the other in the order of the
-// effects never sends a frame for everybody twice.
+// FastPaths decides which peers are on the kernel path, where the kernels exchange frames over VXLAN. Each end decides for the frames that
+// it sends. A driver that performs the effects in order never sends a broadcast frame to a peer twice.
 //
 //	        may be used       heartbeats arrive both ways            nothing proven for fastLost, or may not be used,
 //	off ───────────────► probing ─────────────────────► on      or the other end has left
 //	 ▲  after a back-off   │  fastTrial over             │
 //	 └─────────────────────┴────────────────────────────┘
 //
-// A heartbeat is a frame of full size with a new random number, sent by VXLAN to all that are probing or on. Who gets it tells
-// its sender that number over the session, authenticated: only that proves that it arrived. The report also says whether
-// the reporter's own heartbeats are known to arrive, so that both ends know of both directions.
+// A heartbeat is a full-size frame with a new random nonce, sent over VXLAN to all peers that are probing or on. The receiver reports the
+// nonce over the authenticated session; only this proves that the heartbeat arrived. The report also says whether the reporter's own
+// heartbeats arrive, so both ends know the state of both directions.
 //
-// A daemon that dies leaves its kernel forwarding. So a peer that is on and not heard of at all, neither by the session
-// nor by a control connection, stays on: no other path to it would be better. What is on is saved, and taken up again
-// by the daemon that comes after. Both hold only for peers that the Scope expects back. Others are on while their connection lasts.
+// The kernel keeps forwarding when a daemon dies. A peer that is silent on both its session and its control connection therefore stays on,
+// as no other path to it would work. The peers that are on are saved, and the next daemon adopts them. Both rules apply only to peers that
+// the Scope expects back; other peers are on only while they are connected.
 //
-// FastPaths is pure; it belongs to one goroutine.
+// FastPaths is pure and not safe for concurrent use.
 type FastPaths struct {
 	self        Name
 	rand        io.Reader
 	peers       map[Name]*fastPeer
-	nonces      []fastSent // of the last heartbeats, oldest first
+	nonces      []fastSent // of the recent heartbeats, oldest first
 	ticked      time.Time
 	heartbeatAt time.Time
 	eff         FastEffects
@@ -64,87 +63,87 @@ type fastSent struct {
 	at    time.Time
 }
 
-// fastPeer is one peer. While it is probing or on, at and froms stay as they were when that began.
+// fastPeer is the state of one peer. While it is probing or on, at is fixed and froms only grows.
 type fastPeer struct {
 	FastPeer
 	at    netip.Addr
 	froms []netip.Addr
 
-	encrypted bool // as long as it is probing or on
+	encrypted bool // encryption is up; false while off
 	state     wire.FastState
 	since     time.Time // when the state began
 	fastProof
 	fails  int
 	retry  time.Time // not probed before
-	failed string    // why it was left or not reached last; ""
-	gone   time.Time // the driver no longer knows it; zero while it does
+	failed string    // why the path was last left or its probe failed
+	gone   time.Time // when the driver forgot the peer; zero while it knows it
 	fastStanding
 }
 
-// fastStanding is what entitles a peer to the path while there is no control connection.
+// fastEligibility decides whether a peer may use the path without a control connection.
 type fastStanding struct {
-	tie      *Tie      // nil: not known
-	barred   string    // why it is not entitled; "": it is
-	unlinked time.Time // since when the driver knows it without a connection; zero: it has one, or is gone
+	tie      *Tie      // nil: unknown
+	barred   string    // why it may not; "" if it may
+	unlinked time.Time // since when the peer has no connection; zero if it has one or is gone
 }
 
-// fastProof is what is known of heartbeats to and from a peer.
+// fastProof tracks the heartbeats to and from a peer.
 type fastProof struct {
-	acked    time.Time      // when the latest heartbeat of ours that is known to arrive was sent
-	proofs   int            // in this state
-	carried  time.Time      // when a report of it came with a heartbeat
-	missed   time.Duration  // time without a proof, while the peer's daemon lives
-	alive    bool           // it does
-	nonce    wire.FastNonce // of its latest heartbeat
-	received time.Time      // when that came
+	acked    time.Time      // send time of our latest heartbeat that is known to have arrived
+	proofs   int            // received in the current state
+	carried  time.Time      // when one of the peer's heartbeats last carried a report
+	missed   time.Duration  // time without proof while the peer's daemon was running
+	alive    bool           // the peer's daemon is running
+	nonce    wire.FastNonce // of the peer's latest heartbeat
+	received time.Time      // when that heartbeat arrived
 }
 
-// FastInput is what happens to FastPaths.
+// FastInput is an input to FastPaths.Step.
 type FastInput interface{ fastInput() }
 
 type (
-	// FastAdopt is the first input: what was saved, and whom the kernel floods to.
+	// FastAdopt is the first input. It holds the saved state and the addresses that the kernel floods to.
 	FastAdopt struct {
 		Saved     []byte
 		Flooded   []netip.Addr
-		Barred    []netip.Addr // of these, those to which clear text must not go any more
-		Encrypted []netip.Addr // of these, those for which encryption is up
+		Barred    []netip.Addr // the flooded addresses that must no longer get clear text
+		Encrypted []netip.Addr // the flooded addresses whose encryption is up
 		Sealed    bool         // as in FastTick
 		Scope     Scope
-		Secrets   []SecretID // that this host accepts
-		// SameTargets says that the earlier daemon had the same targets. That has to do for a peer that was saved without its Tie.
+		Secrets   []SecretID // the passwords that this host accepts
+		// SameTargets is set if the previous daemon had the same targets. It is the only evidence for a peer saved without a Tie.
 		SameTargets bool
 	}
-	// FastTick lets time pass; give it as often as Pace says.
+	// FastTick advances time. Send it at the interval that Pace returns.
 	FastTick struct {
 		Sealed bool // clear text may go to trusted peers only
 		Scope  Scope
 	}
-	// FastStop is the last input of a daemon that is stopped. It leaves on only the peers that the next one may take over.
+	// FastStop is the last input before the daemon stops. Only peers that the next daemon may adopt stay on.
 	FastStop struct{ Scope Scope }
-	// FastPeer tells what is known of a peer. Give it before each FastTick.
+	// FastPeer describes a peer. Send it before each FastTick.
 	FastPeer struct {
 		Name    Name
-		Life    uint64       // another value: its daemon was restarted
-		At      netip.Addr   // its underlay address for this path; invalid: none
-		Froms   []netip.Addr // those that its datagrams may come from
-		Why     string       // it may not be used; "" it may
-		Pending bool         // neither is known yet
+		Life    uint64       // changes when the peer's daemon restarts
+		At      netip.Addr   // its underlay address for this path; invalid if it has none
+		Froms   []netip.Addr // the possible source addresses of its datagrams
+		Why     string       // why the path must not be used; "" if it may
+		Pending bool         // At and Why are not known yet
 		Trusted bool         // clear text may go to it although there is a password
-		Encrypt bool         // it may be used only with encryption, see FastEncryption
+		Encrypt bool         // the path must be encrypted, see FastEncryption
 		Linked  bool         // there is a control connection
 		Tie     Tie          // of that connection
-		Heard   time.Time    // the last message of its session
+		Heard   time.Time    // when the last message of its session arrived
 	}
-	// FastGone tells that the driver no longer knows a peer.
+	// FastGone reports that the driver no longer knows a peer.
 	FastGone struct{ Name Name }
-	// FastHeartbeat is a heartbeat that came. Name is what it says, and proves nothing.
+	// FastHeartbeat is a received heartbeat. The name in it is not authenticated.
 	FastHeartbeat struct{ Heartbeat wire.FastHeartbeat }
-	// FastReported is an authentic report of a peer.
+	// FastReported is an authenticated report from a peer.
 	FastReported struct {
 		Name    Name
 		Report  wire.FastReport
-		Carried bool // it came with a heartbeat
+		Carried bool // it arrived inside a heartbeat
 	}
 )
 
@@ -156,50 +155,50 @@ func (FastGone) fastInput()      {}
 func (FastHeartbeat) fastInput() {}
 func (FastReported) fastInput()  {}
 
-// FastEffects are what the driver does after a step, in the order of the fields.
+// FastEffects are the actions that the driver performs after a step, in field order.
 type FastEffects struct {
-	Save       []byte // what a FastAdopt will be given; nil: as before
+	Save       []byte // state for the next FastAdopt; nil: unchanged
 	Raise      []FastEncryption
-	Changed    bool // Allow and Heartbeats are new
+	Changed    bool // Allow and Heartbeats are set
 	Allow      []netip.Addr
-	Heartbeats []netip.Addr // to all of these go heartbeats
+	Heartbeats []netip.Addr // the destinations of heartbeats
 	Moves      []FastMove
 	Lower      []FastEncryption
 	Heartbeat  *wire.FastNonce // to be sent now; nil: none
 	Reports    []FastSend
 }
 
-// FastEncryption is what protects the kernel path to a peer, where clear text must not go: it is up before anything is sent
-// there or let in, and down when nothing is any more.
+// FastEncryption describes the encryption of the kernel path to a peer. It is set up before any frame is sent or accepted, and removed
+// after the last one.
 type FastEncryption struct {
 	Name  Name
 	At    netip.Addr
 	Froms []netip.Addr
 }
 
-// FastMove puts a peer on the kernel path, or takes it off.
+// FastMove puts a peer on the kernel path or takes it off.
 type FastMove struct {
-	Name  Name // zero: nobody's, what an earlier daemon left
+	Name  Name // zero for a leftover of an earlier daemon that belongs to no peer
 	On    bool
-	At    netip.Addr   // what is flooded to
-	Froms []netip.Addr // behind which MACs may have been learnt
-	Why   string       // it was taken off
+	At    netip.Addr   // the address to flood to
+	Froms []netip.Addr // the addresses behind which MACs may have been learnt
+	Why   string       // why the peer was taken off
 }
 
-// FastSend is a report to be sent with the heartbeat of the same step, if there is one, and by the session.
+// FastSend is a report to send over the session, and inside the heartbeat of the same step if there is one.
 type FastSend struct {
 	To     Name
 	Report wire.FastReport
-	// Carried says that the heartbeat is enough. So an idle peer is woken by nobody: heartbeats wait until it looks.
+	// Carried is set if the copy in the heartbeat is enough. This avoids waking an idle peer, where heartbeats queue until it polls.
 	Carried bool
 }
 
-// NewFastPaths makes one that knows nobody. random is read for nonces; it must not fail.
+// NewFastPaths returns a FastPaths without peers. It reads nonces from random, which must not fail.
 func NewFastPaths(self Name, random io.Reader) *FastPaths {
 	return &FastPaths{self: self, rand: random, peers: map[Name]*fastPeer{}}
 }
 
-// Step takes an input and says what to do.
+// Step handles one input and returns the effects.
 func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 	f.eff = FastEffects{}
 	switch in := in.(type) {
@@ -235,7 +234,7 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 	return f.eff
 }
 
-// Deadline is when FastPaths wants a FastTick at the latest; zero: at no time.
+// Deadline returns the latest time for the next FastTick, or zero if none is needed.
 func (f *FastPaths) Deadline() time.Time {
 	if len(f.peers) == 0 {
 		return time.Time{}
@@ -243,7 +242,7 @@ func (f *FastPaths) Deadline() time.Time {
 	return f.heartbeatAt
 }
 
-// State tells how far a peer is, and why it is not on.
+// State returns the state of a peer and, unless it is on, the reason.
 func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 	p := f.peers[n]
 	switch {
@@ -261,7 +260,7 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 	return p.state, "it is being tried"
 }
 
-// Encrypts reports whether an address needs its encryption: a peer there is tried or on.
+// Encrypts reports whether a peer that is probing or on needs encryption to the address.
 func (f *FastPaths) Encrypts(a netip.Addr) bool {
 	for _, p := range f.peers {
 		if p.encrypted && p.at == a {
@@ -271,7 +270,7 @@ func (f *FastPaths) Encrypts(a netip.Addr) bool {
 	return false
 }
 
-// At is the address that a peer that is probing or on has on this path; invalid for others.
+// At returns the address of a peer that is probing or on, and an invalid address for other peers.
 func (f *FastPaths) At(n Name) netip.Addr {
 	if p := f.peers[n]; p != nil && p.state != wire.FastOff {
 		return p.at
@@ -279,7 +278,7 @@ func (f *FastPaths) At(n Name) netip.Addr {
 	return netip.Addr{}
 }
 
-// list makes the lists that go with the states.
+// list fills in the effects Allow, Heartbeats and Save from the peers' states.
 func (f *FastPaths) list() {
 	var saved []fastSaved
 	for _, n := range f.names() {
@@ -298,14 +297,14 @@ func (f *FastPaths) list() {
 	}
 	text, err := json.Marshal(saved)
 	if err != nil {
-		panic(fmt.Sprintf("peer: save kernel paths: %v", err)) // names and addresses always can be
+		panic(fmt.Sprintf("peer: save kernel paths: %v", err)) // names and addresses always marshal
 	}
 	if !bytes.Equal(text, f.saved) {
 		f.saved, f.eff.Save = text, text
 	}
 }
 
-// fastSaved is a peer that was on.
+// fastSaved is the stored form of a peer that is on.
 type fastSaved struct {
 	Name  Name
 	At    netip.Addr
@@ -313,7 +312,7 @@ type fastSaved struct {
 	Tie   *Tie `json:",omitempty"` // earlier releases saved none
 }
 
-// refuses says why a daemon must not take over the path to a peer; "" if it may.
+// refuses returns why the path to a saved peer must not be adopted, or "" if it may.
 func (in FastAdopt) refuses(s fastSaved) string {
 	switch {
 	case slices.Contains(in.Barred, s.At):
@@ -326,7 +325,8 @@ func (in FastAdopt) refuses(s fastSaved) string {
 	return in.Scope.bars(s.Name, s.Tie)
 }
 
-// adopt takes up what an earlier daemon left: who was on, is flooded to and may be talked to is on. What cannot be read is as nothing.
+// adopt takes over from the previous daemon. A saved peer stays on if the kernel still floods to it and it is still allowed. Unreadable
+// state counts as empty.
 func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 	var saved []fastSaved
 	_ = json.Unmarshal(in.Saved, &saved)
@@ -352,7 +352,7 @@ func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 	f.eff.Changed = true
 }
 
-// Check tells the first broken invariant.
+// Check returns the first violated invariant.
 func (f *FastPaths) Check() error {
 	held := map[netip.Addr]Name{}
 	for n, p := range f.peers {

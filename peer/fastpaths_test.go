@@ -33,14 +33,14 @@ type fastEnd struct {
 	received    time.Time
 }
 
-// fastWorld is two ends, what carries VXLAN between them and what carries their session.
+// fastWorld is two ends with the links for their VXLAN traffic and their session.
 type fastWorld struct {
 	t       rapid.TB
 	now     time.Time
 	ends    [2]*fastEnd
 	vxlan   [2]bool // from ends[i]
 	session bool
-	gone    [2]bool // the mesh no longer tells ends[i] of the other
+	gone    [2]bool // the mesh no longer reports the other end to ends[i]
 }
 
 func newFastWorld(t rapid.TB) *fastWorld {
@@ -52,7 +52,7 @@ func newFastWorld(t rapid.TB) *fastWorld {
 	return w
 }
 
-// start starts a daemon, after a first life as one that adopts what the kernel has.
+// start starts a daemon. After a restart it adopts the kernel's state.
 func (w *fastWorld) start(i int) {
 	e := w.ends[i]
 	e.f = NewFastPaths(e.name, rand.NewChaCha8([32]byte{byte(i), byte(e.incarnation)}))
@@ -113,7 +113,7 @@ func (w *fastWorld) step(i int, in FastInput) {
 	}
 }
 
-// run lets time pass in ticks of 250 ms, the ends one after the other.
+// run advances time in ticks of 250 ms, stepping the ends in turn.
 func (w *fastWorld) run(d time.Duration) {
 	const half = 125 * time.Millisecond
 	for end := w.now.Add(d); w.now.Before(end); {
@@ -176,7 +176,7 @@ func TestFastPathsUpAndLeft(t *testing.T) {
 	}
 }
 
-// A daemon that goes away takes nothing with it, and the one that comes back takes up what is there.
+// The kernel path survives a daemon's exit, and the next daemon adopts it.
 func TestFastPathsOutliveDaemon(t *testing.T) {
 	for what, away := range map[string]time.Duration{"at once": 0, "soon": 5 * time.Second, "late": 5 * time.Minute} {
 		t.Run(what, func(t *testing.T) {
@@ -204,7 +204,7 @@ func TestFastPathsOutliveDaemon(t *testing.T) {
 	}
 }
 
-// What is flooded to by the kernel and nobody knows of is taken away; a peer that never comes back is not kept for ever.
+// Flood destinations of unknown peers are removed. A peer that never returns is eventually removed too.
 func TestFastPathsStrangers(t *testing.T) {
 	w := newFastWorld(t)
 	stray := netip.MustParseAddr("192.0.2.77")
@@ -234,8 +234,8 @@ func TestFastPathsStrangers(t *testing.T) {
 	}
 }
 
-// With a password nobody stays on the path while away, but who is trusted; and one that may be used only with encryption
-// has it as long as anything is sent there or let in.
+// With a password, only trusted peers stay on the path while absent. A peer that needs encryption has it for as long as any frame is sent
+// or accepted.
 func TestFastPathsSealed(t *testing.T) {
 	w := newFastWorld(t)
 	w.run(4 * time.Second)
@@ -262,7 +262,7 @@ func TestFastPathsSealed(t *testing.T) {
 		t.Error("a shield is left")
 	}
 
-	// A daemon that comes back with a password takes up nothing that it must not.
+	// A daemon that restarts with a password adopts no path that is now forbidden.
 	w = newFastWorld(t)
 	w.run(4 * time.Second)
 	e := w.ends[0]
@@ -273,7 +273,7 @@ func TestFastPathsSealed(t *testing.T) {
 	}
 }
 
-// Heartbeats that only look like a peer's prove nothing.
+// Forged heartbeats prove nothing.
 func TestFastPathsForgedHeartbeats(t *testing.T) {
 	w := newFastWorld(t)
 	w.vxlan = [2]bool{}
@@ -296,8 +296,8 @@ func TestFastPathsForgedHeartbeats(t *testing.T) {
 	}
 }
 
-// Whatever happens, the two are off within 3 s of a path that fails while their session lives, and on within some time
-// when nothing is wrong any more.
+// Whatever happens, both ends are off within 3 s after the path fails while their session works, and on again some time after all faults
+// have ended.
 func TestFastPathsProperty(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newFastWorld(t)
@@ -322,7 +322,7 @@ func TestFastPathsProperty(t *testing.T) {
 			w.run(time.Duration(rapid.IntRange(0, 40).Draw(t, "ticks")) * 250 * time.Millisecond)
 		}
 		if w.session && w.ends[0].up && w.ends[1].up && !(w.vxlan[0] && w.vxlan[1]) {
-			w.run(fastGrace + 3*time.Second) // the one may just have come back
+			w.run(fastGrace + 3*time.Second) // one end may have just restarted
 			w.want(false, fmt.Sprint("VXLAN passes ", w.vxlan))
 		}
 		w.vxlan, w.session = [2]bool{true, true}, true
@@ -337,7 +337,7 @@ func TestFastPathsProperty(t *testing.T) {
 	})
 }
 
-// An address of a peer that is found to work later is let in as well, unless another peer has it.
+// A peer's address that is discovered later is allowed too, unless another peer has it.
 func TestFastPathsLaterAddress(t *testing.T) {
 	w := newFastWorld(t)
 	w.run(4 * time.Second)

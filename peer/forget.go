@@ -7,13 +7,12 @@ import (
 	"time"
 )
 
-// forgottenWait is how long others must have had a forgotten peer among them before we
-// dial it: what they tell of one that is ending is out of date for a moment.
+// forgottenWait delays dialling a forgotten peer that other peers still list. Their records are briefly out of date when that peer shuts
+// down.
 const forgottenWait = 3 * time.Second
 
-// forgetTargets stops dialling targets, and the peers that they led to. Such a peer is
-// dialled again when it is a target again, when it has connected with us, or when
-// others that we are connected with have it among them.
+// forgetTargets stops dialling the targets and the peers that they led to. Such a peer is dialled again once it becomes a target again,
+// connects to us, or is reachable through our neighbours.
 func (m *Mesh) forgetTargets(texts []string) {
 	k := &m.maker
 	for _, t := range texts {
@@ -32,8 +31,7 @@ func (m *Mesh) forgetTargets(texts []string) {
 	m.targetsChanged(old)
 }
 
-// peersAt finds the peers that an operator means: those that the target led to, else
-// those at its address or of its name.
+// peersAt returns the peers that a target led to or, if there are none, the peers with its address or nickname.
 func (m *Mesh) peersAt(target string) []Name {
 	var out []Name
 	for _, addr := range m.maker.addressesOf(target) {
@@ -58,7 +56,7 @@ func (m *Mesh) peersAt(target string) []Name {
 	return out
 }
 
-// dropFromBook removes the addresses of a peer from what the next start may dial.
+// dropFromBook removes a peer's addresses from the address book, so that the next start does not dial them.
 func (m *Mesh) dropFromBook(n Name) {
 	k := &m.maker
 	for addr, a := range k.attempts {

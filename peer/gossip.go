@@ -10,47 +10,44 @@ import (
 )
 
 const (
-	// flushInterval is the least time between two deliveries of news to the
-	// neighbours; news arriving meanwhile goes out together.
+	// flushInterval is the minimum time between two batches of records to the neighbours.
 	flushInterval       = 20 * time.Millisecond
 	flushIntervalSparse = 50 * time.Millisecond
-	// maxRecordsBytes is about how much one Records message may carry.
+	// maxRecordsBytes is the approximate size limit of one Records message.
 	maxRecordsBytes = 256 << 10
-	// maxListed bounds the entries of one received list of peers.
+	// maxListed limits the entries in one received list of peers.
 	maxListed = 2 * maxPeers
 	maxReason = 256 // bytes of a Goodbye's reason that are kept
 )
 
-// flow is the gossip with one neighbour.
+// flow is the gossip state of one neighbour.
 type flow struct {
-	pending map[Name]bool // what it has not got from us yet
-	// lazy: it gets announcements only, as the news reach it faster by another
-	// neighbour. In a sparse network the connections that are not lazy come to
-	// form a spanning tree, because whoever gets a record twice asks the slower
-	// sender to be lazy (epidemic broadcast trees: Leitao, Pereira, Rodrigues,
-	// SRDS 2007).
+	pending map[Name]bool // records that it has not been sent yet
+	// lazy is set if the neighbour gets only announcements, because records reach it faster through another peer. A peer that receives
+	// records twice asks the slower sender to be lazy. In a sparse network the other connections thus form a spanning tree ("Epidemic
+	// Broadcast Trees": Leitao, Pereira, Rodrigues, SRDS 2007).
 	lazy    bool
-	late    int    // records that came twice, less those that were news
-	work    bucket // what it may still make us do
+	late    int    // duplicate records received, minus new ones
+	work    bucket // its remaining work budget, see limits.go
 	sumsAt  time.Time
-	trouble string // what it does wrong, for users
+	trouble string // how it misbehaves, for users
 }
 
 func newFlow(now time.Time) flow {
 	return flow{pending: make(map[Name]bool), work: bucket{level: workBurst, at: now}}
 }
 
-// gossip is when to tell the neighbours what. What to tell each is in its
-// flow's pending set; a name pending twice is sent once, in its newest version.
+// gossip schedules the sending of records. Each neighbour's queue is flow.pending; a record queued twice is sent once, in its newest
+// version.
 type gossip struct {
-	waiting    bool // some flow that is not lazy has something pending
+	waiting    bool // a flow that is not lazy has pending records
 	flushedAt  time.Time
-	announceAt time.Time // zero: no lazy flow has
+	announceAt time.Time // zero if no lazy flow has pending records
 	digestAt   time.Time
-	turn       int                // where the next digest round starts among the neighbours
-	missing    map[Name]absent    // announced, not received
-	graftAt    time.Time          // zero: nothing is missing
-	asked      map[Name]time.Time // asked for, and until when nobody else is
+	turn       int                // index of the neighbour at which the next comparison round starts
+	missing    map[Name]absent    // announced but not received
+	graftAt    time.Time          // zero if nothing is missing
+	asked      map[Name]time.Time // requested records, and until when they are not requested again
 	sums       sums
 }
 
@@ -69,10 +66,9 @@ func (m *Mesh) flushEvery() time.Duration {
 	return flushInterval
 }
 
-// spread queues a record for the neighbours that will not get it otherwise:
-// not the one it came from, not its own peer in the same run, and not those to which its peer
-// says it is connected itself, as it sends to them. What that misses when a
-// connection breaks at the wrong time, the next comparison finds.
+// spread queues a record for the neighbours that would not get it otherwise. It skips the connection that the record came from, the
+// record's own incarnation, and the peers that the record lists as links, which get it directly. If one of those links has just broken, the
+// next comparison repairs the gap.
 func (g *gossip) spread(m *Mesh, s *Signed, from ConnID) {
 	name := s.Record.Name
 	for _, c := range m.conns.byPeer {
@@ -84,7 +80,7 @@ func (g *gossip) spread(m *Mesh, s *Signed, from ConnID) {
 	}
 }
 
-// queue sees that what a flow has pending leaves in time.
+// queue schedules the sending of c's pending records.
 func (g *gossip) queue(m *Mesh, c *conn) {
 	switch {
 	case !c.flow.lazy:
@@ -94,7 +90,7 @@ func (g *gossip) queue(m *Mesh, c *conn) {
 	}
 }
 
-// runGossip does what is due.
+// runGossip sends the comparisons, grafts, records and announcements that are due.
 func (m *Mesh) runGossip() {
 	g := &m.gossip
 	if g.digestAt.IsZero() {
@@ -131,8 +127,7 @@ func (m *Mesh) runGossip() {
 	}
 }
 
-// sendRecords sends the records held for the names, in as many messages as
-// their size asks for.
+// sendRecords sends the records of the named peers, split into messages of about maxRecordsBytes.
 func (m *Mesh) sendRecords(c *conn, names []Name) {
 	var batch []*wire.SignedRecord
 	size := 0
@@ -156,12 +151,11 @@ func (m *Mesh) sendRecords(c *conn, names []Name) {
 	flush()
 }
 
-// received handles one message. Nothing in it ever cuts the connection, except
-// a first message that is no acceptable Hello.
+// received handles one message. A bad message never closes the connection, except for an unacceptable Hello.
 func (m *Mesh) received(in Received) {
 	c := m.conns.byID[in.Conn]
 	if c == nil {
-		return // closed meanwhile
+		return // already closed
 	}
 	c.heardAt = m.now
 	if g, ok := in.Message.GetKind().(*wire.Control_Goodbye); ok {
@@ -216,7 +210,7 @@ func (m *Mesh) received(in Received) {
 	}
 }
 
-// unknownMessage tells a newer protocol from nonsense.
+// unknownMessage counts a message of unknown kind as either from a newer protocol or malformed.
 func (m *Mesh) unknownMessage(c *conn, msg *wire.Control) {
 	if msg != nil && len(msg.ProtoReflect().GetUnknown()) > 0 {
 		m.counters.UnknownKinds++
@@ -256,7 +250,7 @@ func (m *Mesh) recordsReceived(c *conn, rs *wire.Records) {
 		} else if m.counters.Throttled != throttled && name == c.peer {
 			m.trouble(c, "publishes its record too often")
 		}
-		// The neighbour has this version now, no need to send it back.
+		// The neighbour has this version, so do not send it back.
 		if held := m.topo.crdt.get(name); held != nil {
 			order := s.compare(held)
 			if order >= 0 {
@@ -284,8 +278,7 @@ func (m *Mesh) countBad(err error) {
 	}
 }
 
-// printable makes text from the network fit for a terminal: valid UTF-8 of at
-// most limit bytes without control characters.
+// printable makes text from the network safe for a terminal: valid UTF-8, no control characters, at most limit bytes.
 func printable(s string, limit int) string {
 	out := make([]byte, 0, min(len(s), limit))
 	for _, r := range s {
@@ -300,7 +293,7 @@ func printable(s string, limit int) string {
 	return string(out)
 }
 
-// earlier returns the first of two times of which the zero one means never.
+// earlier returns the earlier of two times. The zero time means never.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b

@@ -143,7 +143,7 @@ func FuzzStep(f *testing.F) {
 	})
 }
 
-// TestRandomInputs is FuzzStep's game with a fixed set of seeds.
+// TestRandomInputs runs FuzzStep's scenario with a fixed set of seeds.
 func TestRandomInputs(t *testing.T) {
 	for seed := range uint64(60) {
 		play(t, seed, newRemote(byte(seed%5)).publish(byte(seed%7+1)))

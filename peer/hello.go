@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Texts users know.
+// Reasons for refusing a connection, shown to users.
 const (
 	textOurself = "cannot connect to ourself"
 	textNoKey   = "the record in its hello is not of the key its connection was made with"
@@ -25,13 +25,13 @@ func goodbye(reason string) *wire.Control {
 	return &wire.Control{Kind: &wire.Control_Goodbye{Goodbye: &wire.Goodbye{Reason: reason}}}
 }
 
-// verdict is what a Hello leads to.
+// verdict is the result of checking a Hello.
 type verdict struct {
 	refuse string // "" = accepted
-	never  bool   // do not dial this address again by itself
+	never  bool   // do not redial the address automatically
 }
 
-// greet handles the first message on a connection.
+// helloReceived handles the first message on a connection.
 func (m *Mesh) greet(c *conn, h *wire.Hello) {
 	s, v := m.judge(c, h)
 	if v.refuse == "" && m.contested(c, s) {
@@ -40,7 +40,8 @@ func (m *Mesh) greet(c *conn, h *wire.Hello) {
 	m.welcome(c, s, v)
 }
 
-// welcome lets a peer in that judge has nothing against, unless other connections are.
+// finishHello joins or refuses a connection. It also refuses a peer that passed checkHello if the connection is a duplicate or exceeds the
+// limit.
 func (m *Mesh) welcome(c *conn, s *Signed, v verdict) {
 	if v.refuse == "" {
 		m.speak(c)
@@ -61,7 +62,7 @@ func (m *Mesh) welcome(c *conn, s *Signed, v verdict) {
 	m.join(c, s)
 }
 
-// judge verifies a Hello by itself, without looking at other connections.
+// checkHello verifies a Hello without regard to other connections.
 func (m *Mesh) judge(c *conn, h *wire.Hello) (*Signed, verdict) {
 	if h.GetMinVersion() > MaxProtocol || h.GetMaxVersion() < MinProtocol {
 		return nil, verdict{refuse: fmt.Sprintf("incompatible protocol versions (ours %d..%d, theirs %d..%d)",
@@ -102,8 +103,7 @@ func (m *Mesh) judge(c *conn, h *wire.Hello) (*Signed, verdict) {
 	return s, verdict{}
 }
 
-// settleDuplicate decides which connection survives when there is one with
-// this peer already. Both ends come to the same decision.
+// settleDuplicate decides which connection survives if the peer is already connected. Both ends reach the same decision.
 func (m *Mesh) settleDuplicate(c *conn, s *Signed) verdict {
 	old := m.conns.byPeer[s.Record.Name]
 	if old == nil {

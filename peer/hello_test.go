@@ -151,7 +151,7 @@ func TestDuplicates(t *testing.T) {
 				r.record.Incarnation++
 			}
 			b.greetWithSum(2, r, tc.sum)
-			if tc.restarted { // the old run does not say that it lives
+			if tc.restarted { // the old incarnation does not answer
 				b.run(contestTime + time.Second)
 			}
 			if n := b.view.Neighbours; len(n) != 1 || n[0].Conn != tc.survivor {

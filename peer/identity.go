@@ -18,13 +18,11 @@ const KeyLen = 32
 // PublicKey is a peer's Ed25519 public key (RFC 8032).
 type PublicKey [KeyLen]byte
 
-// ErrBadKey is returned for bytes that are no usable public key.
+// ErrBadKey is returned for bytes that are not a usable public key.
 var ErrBadKey = errors.New("not a usable ed25519 public key")
 
-// X25519 returns the X25519 public key (RFC 7748) that belongs to the same
-// private scalar: the u-coordinate of the birational map of RFC 7748 section
-// 4.1. Points of small order, for which every shared secret would be zero, are
-// refused with ErrBadKey.
+// X25519 returns the X25519 public key with the same private scalar: the u-coordinate under the birational map of RFC 7748, section 4.1. It
+// returns ErrBadKey for points of small order, whose shared secrets would all be zero.
 func (k PublicKey) X25519() ([32]byte, error) {
 	p, err := new(edwards25519.Point).SetBytes(k[:])
 	if err != nil {
@@ -45,14 +43,13 @@ func (k PublicKey) verifies(msg, sig []byte) bool {
 // String returns the key in hexadecimal.
 func (k PublicKey) String() string { return hex.EncodeToString(k[:]) }
 
-// Identity is the secret a peer is known by. It is made once and kept. The
-// zero Identity is not usable.
+// Identity is a peer's private key. It is created once and stored. The zero Identity is not usable.
 type Identity struct {
 	private ed25519.PrivateKey
 	x25519  [32]byte // X25519 public key, computed once
 }
 
-// NewIdentity makes an identity from 32 bytes of randomness.
+// NewIdentity creates an identity from 32 bytes read from random.
 func NewIdentity(random io.Reader) (Identity, error) {
 	var seed [KeyLen]byte
 	if _, err := io.ReadFull(random, seed[:]); err != nil {
@@ -61,7 +58,7 @@ func NewIdentity(random io.Reader) (Identity, error) {
 	return IdentityFromSeed(seed), nil
 }
 
-// IdentityFromSeed returns the identity that was saved as this seed.
+// IdentityFromSeed returns the identity with the given seed.
 func IdentityFromSeed(seed [KeyLen]byte) Identity {
 	id := Identity{private: ed25519.NewKeyFromSeed(seed[:])}
 	x, err := id.PublicKey().X25519()
@@ -75,7 +72,7 @@ func IdentityFromSeed(seed [KeyLen]byte) Identity {
 // IsZero reports whether the identity is the unusable zero value.
 func (id Identity) IsZero() bool { return id.private == nil }
 
-// Seed returns the 32 secret bytes to keep.
+// Seed returns the 32 secret bytes from which the identity can be restored.
 func (id Identity) Seed() [KeyLen]byte { return [KeyLen]byte(id.private.Seed()) }
 
 // PublicKey returns the Ed25519 public key.
@@ -98,9 +95,8 @@ func (id Identity) X25519Public() [32]byte { return id.x25519 }
 // Sign returns the 64-byte Ed25519 signature over msg.
 func (id Identity) Sign(msg []byte) []byte { return ed25519.Sign(id.private, msg) }
 
-// Argon2id parameters of PSK (RFC 9106): two passes over 19 MiB in one lane,
-// some 30 ms and a short-lived 19 MiB on a small machine. They are part of the
-// protocol: all peers of a network must use the same.
+// Argon2id parameters of PSK (RFC 9106): two passes over 19 MiB in one lane, which take about 30 ms on a small machine. They are part of
+// the protocol, so all peers of a network must use the same values.
 const (
 	pskPasses  = 2
 	pskMemory  = 19 * 1024 // KiB
@@ -108,10 +104,9 @@ const (
 	pskSalt    = "weave control psk v1"
 )
 
-// PSK derives the pre-shared key of the control connections from the network's
-// password. No password gives the zero key: encrypted all the same, but
-// membership is not authenticated. The salt is the protocol's name because
-// strangers must arrive at the same key from the password alone.
+// PSK derives the pre-shared key of control connections from the network's password. The empty password gives the zero key: connections are
+// still encrypted, but membership is not authenticated. The salt is a constant because new peers must derive the same key from the password
+// alone.
 func PSK(password string) [32]byte {
 	if password == "" {
 		return [32]byte{}

@@ -9,20 +9,20 @@ import (
 	"strings"
 )
 
-// An Invitation lets hosts in that do not know the network's password. Its text is SECRET@ADDRESS[,ADDRESS...].
+// An Invitation admits hosts that do not know the network's password. Its text form is SECRET@ADDRESS[,ADDRESS...].
 type Invitation struct {
-	Secret    string   // 26 digits of RFC 4648's base32, in lower case
-	Addresses []string // host[:port] of whoever gave it out
+	Secret    string   // 26 base32 digits (RFC 4648), in lower case
+	Addresses []string // host[:port] of the inviting host
 }
 
 const invitationBytes = 16
 
-// ErrInvitation is returned for text that is no invitation.
+// ErrInvitation is returned for text that is not an invitation.
 var ErrInvitation = errors.New("this is no invitation: 'weave invite', on a host of the network, prints the whole command")
 
 var invitationDigits = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// NewInvitation makes one of 16 bytes of randomness.
+// NewInvitation creates an invitation from 16 bytes read from random.
 func NewInvitation(random io.Reader, addresses []string) (Invitation, error) {
 	var secret [invitationBytes]byte
 	if _, err := io.ReadFull(random, secret[:]); err != nil {
@@ -31,7 +31,7 @@ func NewInvitation(random io.Reader, addresses []string) (Invitation, error) {
 	return Invitation{Secret: strings.ToLower(invitationDigits.EncodeToString(secret[:])), Addresses: addresses}, nil
 }
 
-// ParseInvitation reads what String writes, in any case and with spaces at its ends.
+// ParseInvitation parses the output of String. It ignores the case of the secret and surrounding spaces.
 func ParseInvitation(text string) (Invitation, error) {
 	secret, addresses, _ := strings.Cut(strings.TrimSpace(text), "@")
 	secret = strings.ToLower(secret)
@@ -50,7 +50,7 @@ func ParseInvitation(text string) (Invitation, error) {
 
 func (i Invitation) String() string { return i.Secret + "@" + strings.Join(i.Addresses, ",") }
 
-// PSK is what the handshake with whoever gave the invitation out is made with. The secret needs no stretching: nobody guesses it.
+// PSK returns the pre-shared key for the handshake with the inviting host. The secret has 128 random bits and needs no key stretching.
 func (i Invitation) PSK() [32]byte {
 	return sha256.Sum256([]byte("weave invitation v1\x00" + i.Secret))
 }

@@ -29,7 +29,7 @@ func TestInvitationText(t *testing.T) {
 	}
 }
 
-// While a network is given its first password, two peers always find a secret, whichever of them knows it already.
+// While a network gets its first password, two peers always find a common secret, whichever of them already has it.
 func TestSecretsWhileTheFirstComes(t *testing.T) {
 	first := SecretOf("first")
 	stages := [][]Secret{nil, {first, NoPassword}, {first}}

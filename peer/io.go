@@ -7,58 +7,51 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// ConnID names a control connection; the driver gives it, unique for the life
-// of the process.
+// ConnID identifies a control connection. The driver assigns it, and it is unique for the life of the process.
 type ConnID uint64
 
-// Input is something that happened; Mesh.Step takes it. The concrete types are
-// the ones below, all plain data. The Mesh keeps messages it is given and
-// never writes to them.
+// Input is an event for Mesh.Step. All its concrete types are plain data. The Mesh may retain the messages that it is given, but never
+// modifies them.
 type Input interface{ input() }
 
-// Tick lets time pass; give it when Deadline is reached, or at any time.
+// Tick advances time. Send it when Deadline is reached, or at any other time.
 type Tick struct{}
 
-// Connect adds targets the operator gave, or resets the back-off of those
-// already known. With Replace the list becomes exactly Targets. The driver
-// checks texts with ParseTarget first; malformed ones are ignored with an
-// event.
+// Connect adds targets, and resets the back-off of those that are already known. With Replace the list becomes exactly Targets. The driver
+// should check them with ParseTarget first; a malformed target is ignored with an event.
 type Connect struct {
 	Targets []string
 	Replace bool
 }
 
-// Forget removes targets by the text they were given with, and stops dialling the peers
-// that they led to; connections stay. See Mesh.forgetTargets for when that ends.
+// Forget removes targets, spelled as they were given, and stops dialling the peers that they led to. Open connections stay.
+// Mesh.forgetTargets describes when such a peer is dialled again.
 type Forget struct{ Targets []string }
 
-// Expel has the network refuse the key of a peer, given by name or nickname.
+// Expel bans the key of a peer from the network. Peer is a name or a nickname.
 type Expel struct{ Peer string }
 
-// Admit lets an expelled peer in again, or one that was reinstalled under its old name.
+// Admit readmits an expelled peer, or a peer that was reinstalled with a new key under its old name.
 type Admit struct{ Peer string }
 
-// Resolved tells that the host name of a target, as typed, means these addresses, and
-// meant others, or none, before. Dials resolve names by themselves.
+// Resolved reports that the host name of a target now resolves to different addresses. Dial effects resolve names independently.
 type Resolved struct {
 	Target    string
 	Addresses []netip.Addr
 }
 
-// Rejoin has a clone try to be in the network again, in the place of its original,
-// which must have gone for good. Others ignore it.
+// Rejoin makes a clone try to replace its original, which must be gone for good. A Mesh that is not a clone ignores it.
 type Rejoin struct{}
 
-// Leave says goodbye on every connection and closes it. Nothing is dialled
-// afterwards.
+// Leave closes every connection with a Goodbye. Nothing is dialled afterwards.
 type Leave struct{ Reason string }
 
-// DialFailed reports that a Dial effect gave no connection: resolution, TCP or
-// the Noise handshake failed. Address is the Dial's, Reason is shown to users.
+// DialFailed reports that a Dial effect failed in name resolution, TCP or the Noise handshake. Address is that of the Dial; Reason is shown
+// to users.
 type DialFailed struct {
 	Address string
 	Reason  string
-	Refused bool // for the password: ours is not the other end's, or only one has any
+	Refused bool // the passwords differ, or only one end has a password
 }
 
 // ConnUp reports a control connection whose Noise handshake is done.
@@ -69,30 +62,28 @@ type ConnUp struct {
 	Static  [32]byte // the other end's X25519 key, proven by Noise
 }
 
-// ConnDown reports the end of a connection, whoever ended it. It is not an
-// error to report the end of one the Mesh closed.
+// ConnDown reports that a connection has ended. It may also be sent for a connection that the Mesh closed.
 type ConnDown struct {
 	Conn   ConnID
 	Reason string
 }
 
-// Received is a message that came over a connection.
+// Received is a message that arrived on a connection.
 type Received struct {
 	Conn    ConnID
 	Message *wire.Control
 }
 
-// PathChanged tells the state of the data session with a peer. Give it when the
-// state changes and again with each answered heartbeat (it is idempotent), and
-// anew after a peer appeared in View.Neighbours with another Incarnation: a restarted
-// peer counts as not established until then.
+// PathChanged reports the state of the data session with a peer. It is idempotent: send it on every change and for each answered heartbeat.
+// Send it again when a peer appears in View.Neighbours with a new Incarnation, because a restarted peer counts as not established until
+// then.
 type PathChanged struct {
 	Peer    Name
 	Up      bool
 	RTT     time.Duration  // 0 = not measured
 	Overlay string         // "sleeve", "fastdp": shown to users
-	MTU     int            // of the overlay, bytes; 0 = not known
-	Address netip.AddrPort // where the peer is reached; zero = at no address
+	MTU     int            // of the overlay, in bytes; 0 = unknown
+	Address netip.AddrPort // where the peer is reached; zero if the path has no address
 	Stream  bool           // inside the control connection
 	Clear   bool           // not encrypted
 }
@@ -100,12 +91,10 @@ type PathChanged struct {
 // LocalAddresses replaces the candidate addresses ("ip:port") of our record.
 type LocalAddresses struct{ Addresses []string }
 
-// Secrets replaces the IDs of the passwords that our record tells of, sorted. Whoever
-// refused those before is dialled at once.
+// Secrets replaces the sorted password IDs in our record. Addresses that refused our previous passwords are redialled at once.
 type Secrets struct{ IDs []SecretID }
 
-// MTU replaces the largest packet of which our record says that our containers
-// take it, bytes.
+// MTU replaces the MTU in our record: the largest packet that our containers accept, in bytes.
 type MTU struct{ MTU uint16 }
 
 func (Tick) input()           {}
@@ -125,9 +114,8 @@ func (LocalAddresses) input() {}
 func (Secrets) input()        {}
 func (MTU) input()            {}
 
-// Effects are what the driver does after a Step, in the order of the fields:
-// durable before visible. All of it is plain data that the Mesh does not touch
-// again; messages are shared between connections and must not be changed.
+// Effects are the actions that the driver performs after a Step, in field order, so that state is saved before it becomes visible. The Mesh
+// does not touch them again. Messages are shared between connections and must not be modified.
 type Effects struct {
 	Save     []Save
 	Publish  *View // nil = unchanged
@@ -136,39 +124,38 @@ type Effects struct {
 	Close    []Close
 	Received []ReceivedMessage
 	Events   []Event
-	Ruled    Ruled // what came of Expel or Admit
+	Ruled    Ruled // the result of Expel or Admit
 }
 
-// Ruled is the answer to an operator who decided about a peer.
+// Ruled is the result of an Expel or Admit input.
 type Ruled struct {
 	Peer  Name
-	Fault string // why nothing was done; "" = it was
+	Fault string // why nothing was done; "" on success
 }
 
-// Save asks to keep Value under Key; a nil Value deletes the key. See Restore.
+// Save stores Value under Key; a nil Value deletes the key. See Saved.Restore.
 type Save struct {
 	Key   string
 	Value []byte
 }
 
-// Send queues a message on a connection. Sends on one connection keep their
-// order.
+// Send queues a message on a connection. Messages on one connection keep their order.
 type Send struct {
 	Conn    ConnID
 	Message *wire.Control
 }
 
-// Dial asks for a connection to Address, "host:port"; a host name is resolved
-// anew each time. Exactly one ConnUp or DialFailed answers it.
+// Dial requests a connection to Address, "host:port". A host name is resolved again for each Dial. The driver answers with exactly one
+// ConnUp or DialFailed.
 type Dial struct{ Address string }
 
-// Close ends a connection after what was sent on it is flushed.
+// Close closes a connection after flushing the messages sent on it.
 type Close struct {
 	Conn   ConnID
 	Reason string
 }
 
-// Level is the weight of an Event.
+// Level is the severity of an Event.
 type Level uint8
 
 // Levels of events.
@@ -178,7 +165,7 @@ const (
 	LevelWarn
 )
 
-// Event is something worth a line in the log.
+// Event is a log entry.
 type Event struct {
 	Level Level
 	Text  string
@@ -188,24 +175,24 @@ type Event struct {
 // Attr is one key and value of an Event.
 type Attr struct{ Key, Value string }
 
-// Counters count what never cuts anybody but should be seen. They only grow.
+// Counters count events for diagnosis. They never decrease.
 type Counters struct {
-	BadMessages   uint64 // no kind we know, or in the wrong place
+	BadMessages   uint64 // of an unknown kind, or out of sequence
 	BadRecords    uint64 // malformed
 	BadSignatures uint64
 	BadKeys       uint64
-	KeyConflicts  uint64 // a name shown with another key than its pin
-	Expelled      uint64 // records and connections of peers that were expelled
-	TooMany       uint64 // records beyond the limit of peers
-	Refused       uint64 // connections closed for what their Hello said
-	Terminations  uint64 // connections that were joined and ended
+	KeyConflicts  uint64 // names seen with a key other than the pinned one
+	Expelled      uint64 // records and connections of expelled peers
+	TooMany       uint64 // records and lists beyond a limit
+	Refused       uint64 // connections closed because of their Hello
+	Terminations  uint64 // joined connections that ended
 	UnknownKinds  uint64 // messages of a newer protocol
-	Throttled     uint64 // messages and records of peers that send too much
-	Asked         uint64 // records asked for, after a comparison or an announcement
-	LinksUntold   uint64 // links that had no room in our record, per version
-	Verified      uint64 // signatures looked at
+	Throttled     uint64 // messages and records dropped by a rate limit
+	Asked         uint64 // records requested after a comparison or an announcement
+	LinksUntold   uint64 // versions of our record that lacked room for all links
+	Verified      uint64 // signatures checked
 	RecordsNew    uint64
-	RecordsKnown  uint64 // received but already held or older
-	MessagesStale uint64 // of peers, or runs of them, that are not known (any more)
-	MessagesLost  uint64 // to peers that no connection leads to
+	RecordsKnown  uint64 // records received that were not newer than ours
+	MessagesStale uint64 // from an unknown peer or incarnation
+	MessagesLost  uint64 // for a peer that no connection leads to
 }

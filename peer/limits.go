@@ -6,11 +6,9 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// What one neighbour may make us do is counted in units of about ten
-// microseconds; a signature costs five. A neighbour that spends more is not
-// heard until it has saved again: the message is dropped and counted, and what
-// was lost with it comes by the next comparison. Records that we asked for are
-// free, so that a newcomer can be told of a large network at once.
+// Each neighbour has a budget for the work that it causes, in units of about ten microseconds; checking a signature costs five. Messages
+// beyond the budget are dropped and counted, and the next comparison recovers their content. Records that we requested are free, so that a
+// new peer can learn a large network at once.
 const (
 	workRate  = 2000 // per second
 	workBurst = 40000
@@ -18,11 +16,11 @@ const (
 	costMessage = 1
 	costRecord  = 5
 	costBad     = 50
-	costPart    = 50 // a Part or Summary makes us list our records
-	perListed   = 4  // names read, or a record looked up and sent, for one unit
+	costPart    = 50 // answering a Part or Summary lists our records
+	perListed   = 4  // names read, or records looked up and sent, per unit
 
-	// versionRate is how many versions of one peer's record are looked at, each
-	// second. An honest peer publishes at most four in a sparse network.
+	// versionRate limits the versions of one peer's record that are processed per second. An honest peer publishes at most four in a sparse
+	// network.
 	versionRate  = 5
 	versionBurst = 40
 )
@@ -33,8 +31,7 @@ type bucket struct {
 	at    time.Time
 }
 
-// take spends n if that much is left. The level grows by rate per second up to
-// burst.
+// take spends n tokens and reports whether that many were left. The bucket refills at rate per second, up to burst.
 func (b *bucket) take(now time.Time, n, rate, burst float64) bool {
 	if now.After(b.at) {
 		b.level = min(burst, b.level+rate*now.Sub(b.at).Seconds())
@@ -47,8 +44,7 @@ func (b *bucket) take(now time.Time, n, rate, burst float64) bool {
 	return true
 }
 
-// charge makes a neighbour pay for work; false means that the work must not be
-// done.
+// charge deducts cost from a neighbour's budget. If it returns false, the work must not be done.
 func (m *Mesh) charge(c *conn, cost float64) bool {
 	if c.flow.work.take(m.now, cost, workRate, workBurst) {
 		return true
@@ -58,7 +54,7 @@ func (m *Mesh) charge(c *conn, cost float64) bool {
 	return false
 }
 
-// affordable charges for a message by what is known of it before it is read.
+// affordable charges for a message by its kind and size, and reports whether it may be processed.
 func (m *Mesh) affordable(c *conn, msg *wire.Control) bool {
 	cost, listed := costMessage, 0
 	switch k := msg.GetKind().(type) {
@@ -99,7 +95,7 @@ func (m *Mesh) badRecord(c *conn, err error) {
 	m.trouble(c, "sends records that are not accepted")
 }
 
-// trouble notes for users what a neighbour does wrong.
+// trouble logs how a neighbour misbehaves and shows it in the View.
 func (m *Mesh) trouble(c *conn, what string) {
 	if c.flow.trouble == what {
 		return
@@ -109,7 +105,7 @@ func (m *Mesh) trouble(c *conn, what string) {
 	m.stale = true
 }
 
-// refusals counts the records that were not accepted for what they are.
+// refusals returns the number of records rejected for a reason other than the rate limit.
 func (c *Counters) refusals() uint64 {
 	return c.BadRecords + c.BadSignatures + c.BadKeys + c.KeyConflicts + c.TooMany
 }

@@ -35,7 +35,7 @@ func TestFloodIsThrottled(t *testing.T) {
 	if held := b.m.topo.crdt.get(good.record.Name); held.Record.Version != good.record.Version {
 		t.Error("another peer was not heard")
 	}
-	b.run(10 * time.Second) // and the flooder is heard again when it is quiet
+	b.run(10 * time.Second) // the flooder's messages are accepted again after it slows down
 	b.step(Received{Conn: 1, Message: bad.publish(1, 3)})
 	if held := b.m.topo.crdt.get(bad.record.Name); held.Record.Version != bad.record.Version {
 		t.Error("not heard after the flood")
@@ -118,8 +118,7 @@ func TestInventedPeersAreBounded(t *testing.T) {
 	}
 }
 
-// TestNewerProtocolPasses: unknown kinds are counted, cost no more than any
-// message and are no reproach; unknown fields of a record are passed on.
+// Unknown kinds are counted, cost no more than other messages and are not reported as trouble. Unknown fields of a record are forwarded.
 func TestNewerProtocolPasses(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	r := newRemote(2)
@@ -147,9 +146,8 @@ func TestNewerProtocolPasses(t *testing.T) {
 	}
 }
 
-// TestRecordsSayNothingOfTime: a peer whose clock is wrong by years is as good
-// as any, because nothing that is exchanged has a time in it. What could be one
-// is its version, and that may be any number.
+// A peer whose clock is wrong by years works like any other, because records are ordered by version, not by time. A version may be any
+// number.
 func TestRecordsSayNothingOfTime(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	r := newRemote(2)

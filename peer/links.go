@@ -9,23 +9,23 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Link is one connection of the peer in whose record it stands.
+// Link is one connection listed in a peer's record.
 type Link struct {
 	Peer        Name
 	Outbound    bool          // the record's peer dialled
 	Established bool          // the data path answers
 	RTT         time.Duration // of the data path, quantised; 0 = not measured
 	Address     string        // remote address of the control connection, "ip:port"
-	Observed    string        // where the data path reaches the peer, "ip:port", if the peer does not tell it itself
+	Observed    string        // where the data path reaches Peer, "ip:port", unless Peer's record lists that address
 	Stream      bool          // the data path runs inside the control connection
-	Trusted     bool          // the record's peer would send data there in clear
+	Trusted     bool          // the record's peer is willing to send unencrypted data to Peer
 }
 
-// Links are the links of a record. It is immutable. Everybody holds the records of everybody, and each names all of its
-// peer's links, so that these are most of what a network takes in memory: hence a third of what a slice of Link takes.
+// Links is the immutable list of links in a record. Every peer holds every record, so links dominate the memory that a network needs. This
+// packed form takes a third of the space of a []Link.
 type Links struct {
 	rows []linkRow
-	text string // what addresses are parts of: the record's bytes, if it came from the network
+	text string // backs the addresses; the record's bytes if it came from the network
 }
 
 // linkRow is a Link without pointers.
@@ -36,7 +36,7 @@ type linkRow struct {
 	flags             uint8
 }
 
-// textSpan is a part of the text, which is no longer than a record may be: maxRecordBytes.
+// textSpan is a substring of Links.text, which is at most maxRecordBytes long.
 type textSpan struct{ from, length uint16 }
 
 // The flags of a linkRow.
@@ -47,8 +47,8 @@ const (
 	linkTrusted
 )
 
-// MakeLinks makes Links of a list. Times are cut to whole microseconds, and to what a record can tell. Addresses of more than 64 KiB
-// in all would not fit a record; those that go beyond are left out.
+// MakeLinks packs a list of links. Round-trip times are truncated to whole microseconds that fit in 32 bits. Addresses beyond a total of 64
+// KiB are omitted, as they would not fit in a record.
 func MakeLinks(list ...Link) Links {
 	var text strings.Builder
 	span := func(s string) textSpan {
@@ -73,10 +73,10 @@ func MakeLinks(list ...Link) Links {
 	return Links{rows, text.String()}
 }
 
-// Len returns how many there are.
+// Len returns the number of links.
 func (l Links) Len() int { return len(l.rows) }
 
-// At returns link i. Its strings are parts of the record's bytes, see Signed.
+// At returns link i. Its strings share the record's memory; see Signed.
 func (l Links) At(i int) Link {
 	r := &l.rows[i]
 	return Link{
@@ -85,10 +85,10 @@ func (l Links) At(i int) Link {
 	}
 }
 
-// Peer returns whom link i leads to.
+// Peer returns the peer at the other end of link i.
 func (l Links) Peer(i int) Name { return l.rows[i].peer }
 
-// All goes through the links.
+// All returns an iterator over the links.
 func (l Links) All() iter.Seq[Link] {
 	return func(yield func(Link) bool) {
 		for i := range l.rows {
@@ -99,12 +99,12 @@ func (l Links) All() iter.Seq[Link] {
 	}
 }
 
-// Equal says whether two records name the same links in the same order.
+// Equal reports whether both lists have the same links in the same order.
 func (l Links) Equal(o Links) bool {
 	return l.equal(o, func(x, y uint32) bool { return x == y })
 }
 
-// equalButTimes is Equal for all but the round-trip times of links that were measured before.
+// equalButTimes is like Equal but ignores differences between two measured round-trip times.
 func (l Links) equalButTimes(o Links) bool {
 	return l.equal(o, func(x, y uint32) bool { return x == y || x != 0 && y != 0 })
 }
@@ -134,8 +134,7 @@ func (r *linkRow) set(flag uint8, on bool) {
 	}
 }
 
-// parse takes a marshalled Link apart, which is a part of the text; without a name of the right length the peer stays zero,
-// which no peer's name is.
+// parse decodes a marshalled Link. raw must be part of text. A name of the wrong length leaves r.peer zero, which is not a valid name.
 func (r *linkRow) parse(raw []byte, text string) error {
 	return eachField(raw, func(f field) error {
 		switch {

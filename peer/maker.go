@@ -14,22 +14,21 @@ import (
 )
 
 const (
-	// DefaultPort is where peers listen unless they are told otherwise.
+	// DefaultPort is the default TCP and UDP port of a peer.
 	DefaultPort = 6783
 	retryStart  = 2 * time.Second
 	retryMax    = 6 * time.Minute
-	// retryStopped replaces retryStart for a peer that was stopped: most stops are restarts, and traffic waits for the connection.
+	// retryStopped replaces retryStart for a peer that shut down. Most stops are restarts, and traffic waits for the connection.
 	retryStopped = 50 * time.Millisecond
-	// knownTries is how often a remembered address may fail before it is
-	// dropped from the address book.
+	// knownTries is the number of failures after which an address is dropped from the address book.
 	knownTries = 3
 	maxBook    = 256
-	// refusedMax is the longest mean wait for a target that refuses our password:
-	// it answers, and somebody is about to correct one of the two passwords.
+	// refusedMax caps the mean back-off for a target that refuses our password. The target is up, and an operator is likely to correct one
+	// of the passwords soon.
 	refusedMax = 3 * time.Second
 )
 
-// attemptState is where an attempt stands.
+// attemptState is the state of an attempt.
 //
 //	waiting ──Dial──► dialling ──ConnUp──► connected
 //	   ▲                 │ DialFailed          │ connection ends
@@ -42,42 +41,42 @@ const (
 	attemptConnected
 )
 
-// attempt is the dialling of one address, "host:port".
+// attempt is the dialling state of one address, "host:port".
 type attempt struct {
 	state   attemptState
 	conn    ConnID        // while connected
-	peer    Name          // whom this address led to last
+	peer    Name          // the peer that this address last led to
 	backoff time.Duration // mean wait after the next failure
 	next    time.Time     // not dialled before
 	never   bool          // not dialled again unless the operator asks
 	reason  string        // of the last failure; "" = none yet
-	refused bool          // that was our password
-	fails   int           // since it was last connected
-	surplus bool          // the other end closed for want of need: not dialled while it is reachable
-	// Why the address is dialled, set by each review:
+	refused bool          // the last failure was a password mismatch
+	fails   int           // failures since the last connection
+	surplus bool          // the connection was closed as unneeded; not redialled while the peer is reachable
+	// Each reviewAttempts sets the following fields, which say why the address is dialled.
 	wanted   bool
-	to       Name // a peer that tells this address; zero: an address alone
-	explicit bool // a target
-	portless bool // a target given without a port
-	// Of a target without a port, where ours is not DefaultPort: the same host at the
-	// other one. That at DefaultPort is second.
+	to       Name // the peer expected at this address; zero if unknown
+	explicit bool // the address is a target
+	portless bool // the target was given without a port
+	// If our port is not DefaultPort, a target without a port has two attempts, one at each port. sibling is the address of the other one,
+	// and second marks the one at DefaultPort.
 	sibling string
 	second  bool
 }
 
-// maker decides which addresses to dial and when.
+// dialler decides which addresses to dial and when.
 type maker struct {
-	port     uint16   // of targets without one
+	port     uint16   // for targets without a port
 	targets  []string // as typed
 	attempts map[string]*attempt
-	known    map[string]int // remembered addresses: failures so far
-	book     []string       // addresses of peers we were connected with, newest last
-	reached  []string       // the same of earlier runs
-	// forgotten peers are dialled only if others have them among them.
+	known    map[string]int // failure counts of addresses restored from the address book
+	book     []string       // the address book: where peers were connected, newest last
+	reached  []string       // the address book of earlier runs
+	// forgotten peers are dialled only while they are reachable through other peers.
 	forgotten map[Name]bool
 	dropped   map[string]bool // addresses of forgotten targets, until they lead to a peer again
 	dirty     bool
-	next      time.Time // when an attempt's wait ends
+	next      time.Time // when the next attempt is due
 }
 
 func newMaker(cfg Config) maker {
@@ -98,8 +97,7 @@ func newMaker(cfg Config) maker {
 	return k
 }
 
-// ParseTarget completes a target, host[:port], to "host:port". An IPv6 address
-// needs brackets only when a port follows.
+// ParseTarget completes a target, host[:port], to "host:port". An IPv6 address needs brackets only if a port follows.
 func ParseTarget(s string, defaultPort uint16) (string, error) {
 	bad := fmt.Errorf("invalid peer name %q, should be host[:port]", s)
 	if s == "" || len(s) > maxAddressLen || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
@@ -208,11 +206,11 @@ func (m *Mesh) dialFailed(in DialFailed) {
 	m.maker.failed(m, in.Address, a, in.Reason)
 	m.maker.trySecond(a, m.now)
 	if a.fails == givenUp && m.overlay.sparse && !a.to.IsZero() {
-		m.topo.touch(m.now, recomputeInterval) // choose another beside it
+		m.topo.touch(m.now, recomputeInterval) // choose an additional peer
 	}
 }
 
-// retryRefused has whoever refused our passwords dialled at once: we have others now.
+// retryRefused redials at once the addresses that refused our previous passwords.
 func (k *maker) retryRefused() {
 	for _, a := range k.attempts {
 		if a.refused {
@@ -222,7 +220,7 @@ func (k *maker) retryRefused() {
 	k.touch()
 }
 
-// retryAll tries again at once what waits.
+// retryAll resets the back-off of all waiting attempts.
 func (k *maker) retryAll() {
 	for _, a := range k.attempts {
 		if a.state == attemptWaiting {
@@ -232,13 +230,13 @@ func (k *maker) retryAll() {
 	k.touch()
 }
 
-// failed notes a failure and when to try again.
+// failed records a failure and schedules the next try.
 func (k *maker) failed(m *Mesh, address string, a *attempt, reason string) {
 	a.state, a.conn, a.reason = attemptWaiting, 0, reason
 	if a.backoff == 0 {
 		a.backoff = retryStart
 	}
-	if a.backoff >= retryStart { // a peer that restarts is not given up for the quick attempts
+	if a.backoff >= retryStart { // the quick retries for a restarting peer do not count as failures
 		a.fails++
 	}
 	wait := a.backoff
@@ -260,7 +258,7 @@ func (k *maker) failed(m *Mesh, address string, a *attempt, reason string) {
 	m.stale = true
 }
 
-// up notes that a dialled address gave a connection.
+// up records that a dial produced a connection.
 func (k *maker) up(c *conn) {
 	if a := k.attempts[c.dialled]; a != nil && c.dialled != "" {
 		a.state, a.conn, a.fails, a.surplus, a.refused = attemptConnected, c.id, 0, false, false
@@ -268,7 +266,7 @@ func (k *maker) up(c *conn) {
 	k.touch()
 }
 
-// led notes whom a dialled address led to.
+// notePeer records which peer a dialled address led to.
 func (k *maker) led(c *conn, n Name) {
 	if a := k.attempts[c.dialled]; a != nil {
 		a.peer = n
@@ -284,7 +282,7 @@ func (k *maker) never(c *conn) {
 	}
 }
 
-// down notes the end of a connection.
+// down records the end of a connection and schedules the next dial.
 func (k *maker) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 	k.touch()
 	a := k.attempts[c.dialled]
@@ -306,8 +304,7 @@ func (k *maker) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 	}
 }
 
-// remember puts the address at which a joined peer can be dialled into the
-// address book, for the next start.
+// remember adds the address of a joined peer to the address book, which is saved for the next start.
 func (k *maker) remember(m *Mesh, c *conn) {
 	addr := c.bookAddress()
 	delete(k.known, addr)
@@ -321,7 +318,7 @@ func (k *maker) remember(m *Mesh, c *conn) {
 	m.save(keyAddresses, joinLines(k.book))
 }
 
-// bookAddress is where a joined peer can be dialled; "" if it cannot.
+// bookAddress returns the address at which a joined peer can be dialled, or "" if there is none.
 func (c *conn) bookAddress() string {
 	switch port := c.record.Record.Port; {
 	case c.dialled != "":

@@ -206,7 +206,7 @@ func TestLeave(t *testing.T) {
 	}
 }
 
-// A peer that is stopped is dialled again soon, and less and less often.
+// A peer that shut down is redialled quickly, then with back-off.
 func TestStoppedPeerIsDialledSoon(t *testing.T) {
 	b, r := newBench(t, testConfig(1)), newRemote(2)
 	addr := r.addr().String()

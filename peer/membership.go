@@ -7,39 +7,35 @@ import (
 )
 
 const (
-	// recomputeInterval is the least time between two computations of what
-	// follows from the topology: reachability, routes, who to dial.
+	// recomputeInterval is the minimum time between two computations of reachability, routes and the peers to dial.
 	recomputeInterval = 100 * time.Millisecond
 	recomputeMax      = time.Second
-	// waverInterval is recomputeInterval for round-trip times, which waver all the time on busy hosts. Each peer tells of its
-	// own as rarely (rttInterval).
+	// rttRecomputeInterval replaces recomputeInterval if only round-trip times changed, as they constantly do on busy hosts. Peers publish
+	// their own times no more often (rttInterval).
 	waverInterval = 10 * time.Second
-	peersPerStep  = 100 // so many peers stretch it once more, for changes far away
-	// peerGrace is how long the record of an unreachable peer is kept. Long
-	// enough to dial it again after a break, short enough to forget the dead.
+	peersPerStep  = 100 // for remote changes, each this many peers add one recomputeInterval
+	// peerGrace is how long the record of an unreachable peer is kept: long enough to redial it after an outage.
 	peerGrace = time.Minute
-	// maxPeers bounds records held, and maxPins names pinned, against a member
-	// that invents peers.
+	// maxPeers limits the records and maxPins the pinned names, in case a member invents peers.
 	maxPeers = 16384
 	maxPins  = 65536
-	// maxHeld bounds the bytes of all records held.
+	// maxHeld limits the total size of all records, in bytes.
 	maxHeld = 64 << 20
 )
 
-// membership is the topology with what this peer adds to it: whom it trusts, and who is
-// reachable at present.
+// membership is the topology plus this peer's local state about it: which keys it trusts and which peers are reachable.
 type membership struct {
 	trust
 	crdt      Topology
-	lostAt    map[Name]time.Time // unreachable since
+	lostAt    map[Name]time.Time // when each unreachable peer became so
 	routes    *routeCache
 	peers     []*PeerView
-	pace      map[Name]bucket // of new versions
+	pace      map[Name]bucket // rate limit on new record versions
 	changedAt time.Time
-	wait      time.Duration // since lastAt, before the change is looked at
+	wait      time.Duration // minimum time from lastAt until the change is processed
 	lastAt    time.Time
 	gcAt      time.Time
-	signed    []byte // scratch of Mesh.verify
+	signed    []byte // scratch buffer of Mesh.verify
 }
 
 func newMembership(cfg Config) membership {
@@ -53,14 +49,12 @@ func (t *membership) touch(now time.Time, wait time.Duration) {
 	t.wait = min(t.wait, wait)
 }
 
-// touchRemote notes a change elsewhere in the network: the larger that is, the
-// more of them are looked at together.
+// touchRemote schedules a recompute for a change elsewhere in the network. Larger networks wait longer, to batch more changes.
 func (t *membership) touchRemote(now time.Time) {
 	t.touch(now, min(recomputeInterval*time.Duration(1+t.crdt.reached/peersPerStep), recomputeMax))
 }
 
-// touchFor notes that a record takes the place of another of the same peer; nil: of none. It reports whether more than round-trip
-// times is new.
+// touchFor schedules a recompute because next replaces held, which may be nil. It reports whether anything but round-trip times changed.
 func (t *membership) touchFor(now time.Time, held, next *Signed) bool {
 	if held != nil && sameButTimes(&held.Record, &next.Record) {
 		t.touch(now, waverInterval)
@@ -86,8 +80,7 @@ func (t *membership) due(now time.Time) bool {
 	return !at.IsZero() && !now.Before(at)
 }
 
-// recompute derives reachability, routes and the list of peers from the
-// records, and forgets peers that have been unreachable for long.
+// recompute derives reachability, routes and the peer list from the records, and forgets peers that have been unreachable for peerGrace.
 func (m *Mesh) recompute() {
 	t := &m.topo
 	t.changedAt, t.lastAt, t.gcAt = time.Time{}, m.now, t.partAt
@@ -125,7 +118,7 @@ func (m *Mesh) recompute() {
 	m.stale = true
 }
 
-// list makes peers the reachable ones, sorted.
+// list sets t.peers to the reachable peers, sorted by name.
 func (t *membership) list() {
 	out := make([]*PeerView, 0, Ample(t.crdt.reached))
 	for _, e := range t.crdt.records {
@@ -144,11 +137,10 @@ func (t *membership) forget(n Name) {
 	delete(t.strangers, n)
 }
 
-// put takes over a verified record and reports whether it was news.
+// put stores a verified record and reports whether it was new.
 func (t *membership) put(s *Signed) bool { return t.crdt.put(s) }
 
-// admit decides whether a record from the network may enter the topology, and
-// merges it. It reports whether the record was news.
+// admit checks a record from the network and merges it into the topology. It reports whether the record was accepted as new.
 func (m *Mesh) admit(s *Signed) bool {
 	name := s.Record.Name
 	held := m.topo.crdt.get(name)
@@ -187,8 +179,8 @@ func (m *Mesh) admit(s *Signed) bool {
 	return true
 }
 
-// share has a connection know its peer by the record held, if that is of the run
-// the connection is with: the one shown in Hello would take as much memory again.
+// share points a connection at the topology's record of its peer, if that is of the same incarnation. Keeping the record from the Hello as
+// well would double the memory.
 func (m *Mesh) share(c *conn) {
 	if c == nil {
 		return
@@ -198,7 +190,7 @@ func (m *Mesh) share(c *conn) {
 	}
 }
 
-// verify checks the signature of a record that was only parsed so far.
+// verify checks the signature of a parsed record.
 func (m *Mesh) verify(s *Signed) error {
 	m.counters.Verified++
 	var err error
@@ -206,8 +198,7 @@ func (m *Mesh) verify(s *Signed) error {
 	return err
 }
 
-// inPace reports whether another version of a peer's record may be looked at
-// now. A peer that publishes faster is heard now and then.
+// inPace reports whether the rate limit allows another version of a peer's record to be processed now.
 func (m *Mesh) inPace(n Name) bool {
 	b, ok := m.topo.pace[n]
 	if !ok {
@@ -218,8 +209,8 @@ func (m *Mesh) inPace(n Name) bool {
 	return ok
 }
 
-// receivedOfSelf answers a record of ourselves that we have not published: of another run
-// with our key, or of this one before the machine was set back to an earlier moment.
+// receivedOfSelf handles a record with our name that we did not publish. It comes from another incarnation with our key, or from this one
+// before the machine was rolled back to a snapshot.
 func (m *Mesh) receivedOfSelf(s *Signed) {
 	if s.Record.Incarnation != m.cfg.Incarnation {
 		m.meet(s, false)

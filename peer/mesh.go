@@ -9,41 +9,40 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Protocol versions this package speaks.
+// The range of protocol versions that this package supports.
 const (
 	MinProtocol = 1
 	MaxProtocol = 2
 )
 
-// Config is what a Mesh is made of. Identity, Name, Incarnation, Port and Rand are
-// required.
+// Config configures a Mesh. Identity, Name, Incarnation, Port and Rand are required.
 type Config struct {
 	Identity       Identity
 	Name           Name
 	Nickname       string
 	Incarnation    uint64 // random per start of the daemon
 	Port           uint16 // TCP and UDP
-	PortFound      bool   // nobody chose it: targets without a port are at DefaultPort
+	PortFound      bool   // Port was picked automatically, so targets without a port use DefaultPort
 	Addresses      []string
 	Capabilities   Capability
 	MTU            uint16 // see Record
 	TunnelKey      TunnelKey
-	NoDiscovery    bool           // dial nothing but targets, and send nothing to peers that are not connected
-	ConnLimit      int            // connections made and accepted; 0 = no limit
+	NoDiscovery    bool           // dial only targets, and send nothing to peers that are not connected
+	ConnLimit      int            // limit on inbound plus outbound connections; 0 = none
 	Password       bool           // shown to users as "encrypted"
-	TrustedSubnets []netip.Prefix // data goes in clear to peers there that trust us as well
-	Secrets        []SecretID     // of the passwords accepted, sorted
+	TrustedSubnets []netip.Prefix // peers in these subnets exchange unencrypted data with us if they trust us too
+	Secrets        []SecretID     // of the accepted passwords, sorted
 	Rand           rand.Source
 	Opened         *Opened              // shared by the meshes of a simulation; nil = none
-	Pins           map[Name]PublicKey   // as saved, see Restore
+	Pins           map[Name]PublicKey   // as saved, see Saved.Restore
 	PinsUsed       map[Name]time.Time   // as saved
 	Rulings        map[PublicKey]Ruling // as saved
-	Version        uint64               // as saved, see Restore
+	Version        uint64               // as saved
 	KnownAddresses []string             // as saved; dialled like discovered ones
-	Reached        []string             // as saved, whether they are to be dialled or not
-	Settled        time.Time            // when the state came to this machine, see Tenure
-	Brought        bool                 // it may be a copy: this is its first run here, and the key was there before
-	Original       []byte               // as saved: we were found to be a clone of this peer
+	Reached        []string             // the saved addresses, including those that are not to be dialled
+	Settled        time.Time            // when the state arrived on this machine, see Tenure
+	Brought        bool                 // the state may be a copy: the key existed before this first run on this machine
+	Original       []byte               // as saved: the record of the peer whose clone we are
 }
 
 // Mesh is the state machine of the control plane; see the package comment.
@@ -62,12 +61,11 @@ type Mesh struct {
 	fx       Effects
 	now      time.Time
 	deadline time.Time
-	stale    bool // what View shows has changed
+	stale    bool // the published View is out of date
 	left     bool
 }
 
-// NewMesh makes a mesh of one. It panics when a required field of cfg is
-// missing. The first Step may come with any Input.
+// NewMesh returns a mesh that knows only itself. It panics if Identity, Name or Rand is missing. The first Step may have any Input.
 func NewMesh(cfg Config) *Mesh {
 	if cfg.Identity.IsZero() || cfg.Name.IsZero() || cfg.Rand == nil {
 		panic("peer: NewMesh needs Identity, Name and Rand")
@@ -85,8 +83,7 @@ func NewMesh(cfg Config) *Mesh {
 	return m
 }
 
-// Step takes one input and returns what to do about it. now must not go back
-// between calls.
+// Step handles one input and returns the effects. now must not decrease between calls.
 func (m *Mesh) Step(now time.Time, in Input) Effects {
 	m.now = now
 	m.fx = Effects{}
@@ -100,14 +97,13 @@ func (m *Mesh) Step(now time.Time, in Input) Effects {
 	return fx
 }
 
-// Deadline returns when the Mesh wants its next Step, at the latest.
+// Deadline returns the latest time for the next Step.
 func (m *Mesh) Deadline() time.Time { return m.deadline }
 
 // Counters returns the current counters, which may be ahead of the View's.
 func (m *Mesh) Counters() Counters { return m.counters }
 
-// Holds returns of which run and version the record held for a name is; zero
-// if there is none.
+// Holds returns the incarnation and version of the record held for a name, or zeros if there is none.
 func (m *Mesh) Holds(n Name) (uid, version uint64) {
 	if s := m.topo.crdt.get(n); s != nil {
 		return s.Record.Incarnation, s.Record.Version
@@ -115,8 +111,7 @@ func (m *Mesh) Holds(n Name) (uid, version uint64) {
 	return 0, 0
 }
 
-// Sum returns how many records of reachable peers are held, a sum that two
-// meshes share if they hold the same, and about how many bytes all records take.
+// Sum returns the number of reachable peers' records, a checksum of those records, and the approximate size of all records in bytes.
 func (m *Mesh) Sum() (count int, sum uint64, bytes int) {
 	s := m.sums()
 	return s.count, s.root, m.topo.crdt.bytes
@@ -162,7 +157,7 @@ func (m *Mesh) handle(in Input) {
 		m.ownGained()
 	case Secrets:
 		m.cfg.Secrets, m.cfg.Password = in.IDs, !Passwordless(in.IDs)
-		m.ownLost() // at once: sessions are made by it
+		m.ownLost() // publish at once: data sessions are keyed by these passwords
 		m.topo.touch(m.now, 0)
 		m.maker.retryRefused()
 	default:
@@ -170,8 +165,8 @@ func (m *Mesh) handle(in Input) {
 	}
 }
 
-// settle does everything that is due and computes the next deadline. The order
-// matters: each stage may make work for the later ones, never for an earlier.
+// settle does all work that is due and computes the next deadline. The order matters: a stage may create work for later stages, never for
+// earlier ones.
 func (m *Mesh) settle() {
 	m.messages.expire(m.now)
 	m.expireGreetings()
@@ -221,7 +216,7 @@ func (m *Mesh) event(l Level, text string, attrs ...Attr) {
 	m.fx.Events = append(m.fx.Events, Event{Level: l, Text: text, Attrs: attrs})
 }
 
-// leave says goodbye to everybody and stops dialling.
+// leave closes all connections with a Goodbye and stops dialling.
 func (m *Mesh) leave(reason string) {
 	m.left = true
 	for _, c := range m.conns.sorted() {

@@ -14,8 +14,7 @@ import (
 
 var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// bench is one Mesh under test with a hand-driven clock. Everything around it
-// is played by the test.
+// bench is one Mesh under test, with a manual clock. The test plays everything around it.
 type bench struct {
 	t    *testing.T
 	m    *Mesh
@@ -59,7 +58,7 @@ func (b *bench) step(in Input) Effects {
 	return b.fx
 }
 
-// run lets time pass, stepping at each deadline.
+// run advances time, stepping at each deadline.
 func (b *bench) run(d time.Duration) {
 	b.t.Helper()
 	end := b.now.Add(d)
@@ -112,13 +111,13 @@ func records(all ...Signed) *wire.Control {
 	return &wire.Control{Kind: &wire.Control_Records{Records: &out}}
 }
 
-// up brings a connection as far as Noise does.
+// up opens a connection whose Noise handshake is done.
 func (b *bench) up(c ConnID, r *remote, dialled string) {
 	b.t.Helper()
 	b.step(ConnUp{Conn: c, Dialled: dialled, Remote: r.addr(), Static: r.id.X25519Public()})
 }
 
-// join brings a connection to joined.
+// join opens a connection and completes its Hello.
 func (b *bench) join(c ConnID, r *remote, dialled string) {
 	b.t.Helper()
 	b.up(c, r, dialled)
@@ -245,7 +244,7 @@ func TestPublishesAboveWhatTheNetworkHolds(t *testing.T) {
 	if v := b.view.Self.Version; v <= 5000 || b.view.Self.Incarnation != 101 {
 		t.Errorf("version %d", v)
 	}
-	// A second process with our key outbids us each time: we slow down.
+	// If a second process with our key keeps outbidding us, we back off.
 	before := b.m.own.version
 	for range 600 {
 		old.record.Version = b.m.own.version + 1
@@ -281,7 +280,7 @@ func TestVersionsOutliveARestart(t *testing.T) {
 	}
 }
 
-// Round-trip times that others tell of are looked at together, and now and then; whatever else they tell at once.
+// Changes of other peers' round-trip times are processed in occasional batches, all other changes at once.
 func TestWaveringTimesWait(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	far := newRemote(3)

@@ -8,8 +8,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Channel says which subsystem a SendMessage is for. Peers pass on messages of channels
-// they do not know.
+// Channel identifies the subsystem that a SendMessage is for. Peers also forward messages of channels that they do not know.
 type Channel uint32
 
 // Channels in use.
@@ -23,56 +22,51 @@ const (
 
 // Limits of messages.
 const (
-	// MaxMessage is the most bytes a SendMessage may carry; control connections carry a
-	// little more in one message.
+	// MaxMessage is the maximum size of SendMessage.Data in bytes. Control connections carry larger messages than that.
 	MaxMessage = 256 << 10
-	// tellHops is how many connections a message may pass, many more than the
-	// diameter of any sensible network.
+	// maxHops limits how many connections a message may cross. It is far above the diameter of any realistic network.
 	tellHops = 32
-	// tellWindow messages of one sender may come out of order.
+	// messageWindow is how many messages of one sender may arrive out of order.
 	tellWindow = 64
-	// costSubsystem is charged besides a unit for each perBytes bytes.
+	// A message costs costSubsystem work units, plus one for every perBytes bytes.
 	costSubsystem = 5
 	perBytes      = 1024
 
-	tellPrefix = "weave tell v1\x00" // before what is signed, as recordPrefix
+	tellPrefix = "weave tell v1\x00" // prepended to the signed bytes, like recordPrefix
 )
 
-// SendMessage passes a message of a subsystem to one peer, hop by hop over the control
-// connections, or to every reachable peer. It arrives at most once, and not at
-// all if a connection breaks at the wrong moment: the subsystem compares notes
-// with its counterparts from time to time. Recent messages to everybody are sent
-// again then, see resend.go. Data is not kept by the caller and at most MaxMessage
-// bytes long.
+// SendMessage sends a subsystem's message to one peer or to all reachable peers, hop by hop over the control connections. Delivery is at
+// most once. A message is lost if a connection breaks at the wrong moment, so subsystems must reconcile their state periodically. Recent
+// broadcasts are resent after such a break; see resend.go. The caller must not reuse Data, which is at most MaxMessage bytes long.
 type SendMessage struct {
 	Channel Channel
-	To      Name // zero: everybody
+	To      Name // zero: all peers
 	Data    []byte
 }
 
 func (SendMessage) input() {}
 
-// Received is a message that came for a subsystem of this peer.
+// ReceivedMessage is a message for a subsystem of this peer.
 type ReceivedMessage struct {
 	Channel Channel
 	From    Name
-	Data    []byte // shared, must not be changed
+	Data    []byte // shared; must not be modified
 }
 
-// messages is what is remembered of messages sent and seen.
+// messages is the state for sending, forwarding and deduplicating subsystem messages.
 type messages struct {
 	seq  uint64
 	seen map[Name]*window
-	hops map[Name]Name // next hop to each peer, nil: not computed since the topology changed
+	hops map[Name]Name // next hop to each peer; nil if not computed since the topology changed
 	recent
 }
 
-// window remembers which of the latest numbers of a sender's run were seen.
+// window records which of the latest sequence numbers of a sender's incarnation were seen.
 type window struct {
 	uid, last, bits uint64
 }
 
-// has reports whether a number was seen, or is too old to tell.
+// has reports whether a sequence number was seen or is older than the window.
 func (w *window) has(uid, seq uint64) bool {
 	if uid != w.uid || seq > w.last {
 		return false
@@ -80,7 +74,7 @@ func (w *window) has(uid, seq uint64) bool {
 	return w.last-seq >= tellWindow || w.bits>>(w.last-seq)&1 == 1
 }
 
-// note notes a number that was not seen.
+// note marks a new sequence number as seen.
 func (w *window) note(uid, seq uint64) {
 	if uid != w.uid {
 		*w = window{uid: uid}
@@ -92,7 +86,7 @@ func (w *window) note(uid, seq uint64) {
 	w.bits |= 1 << (w.last - seq)
 }
 
-// tell signs a message of ours and sends it on its way.
+// sendMessage signs and sends a message of a local subsystem.
 func (m *Mesh) tell(in SendMessage) {
 	if len(in.Data) > MaxMessage {
 		m.event(LevelWarn, fmt.Sprintf("a message of %d bytes for other peers is too long", len(in.Data)))
@@ -117,7 +111,7 @@ func (m *Mesh) tell(in SendMessage) {
 	m.passTo(out, in.To)
 }
 
-// tellReceived takes a message: it is for us, for others, or for all.
+// messageReceived verifies a subsystem message, then delivers it, forwards it, or both.
 func (m *Mesh) tellReceived(c *conn, t *wire.SubsystemMessage) {
 	var l wire.Content
 	from, to, ok := readMessage(t, &l)
@@ -127,7 +121,7 @@ func (m *Mesh) tellReceived(c *conn, t *wire.SubsystemMessage) {
 	}
 	s := m.topo.crdt.get(from)
 	if from == m.cfg.Name || s == nil || s.Record.Incarnation != l.GetUid() {
-		m.counters.MessagesStale++ // of a peer, or of a run of it, that we have not heard of yet or any more
+		m.counters.MessagesStale++ // from a peer or incarnation that we do not know yet, or no longer know
 		return
 	}
 	w := m.messages.seen[from]
@@ -145,7 +139,7 @@ func (m *Mesh) tellReceived(c *conn, t *wire.SubsystemMessage) {
 		return
 	}
 	w.note(l.GetUid(), l.GetSeq())
-	if (to.IsZero() || to == m.cfg.Name) && !m.estranged(from) { // others may have a password in common with it
+	if (to.IsZero() || to == m.cfg.Name) && !m.estranged(from) { // still forward it: others may share a password with the sender
 		m.fx.Received = append(m.fx.Received, ReceivedMessage{Channel: Channel(l.GetChannel()), From: from, Data: l.GetData()})
 	}
 	if to == m.cfg.Name || t.GetHops() <= 1 {
@@ -159,8 +153,7 @@ func (m *Mesh) tellReceived(c *conn, t *wire.SubsystemMessage) {
 	m.passTo(next, to)
 }
 
-// readMessage parses a message without looking at its signature; to is zero for
-// one to everybody.
+// readMessage parses a message without checking its signature. to is zero for a broadcast.
 func readMessage(t *wire.SubsystemMessage, l *wire.Content) (from, to Name, ok bool) {
 	if len(t.GetContent()) > MaxMessage+1024 || proto.Unmarshal(t.GetContent(), l) != nil {
 		return from, to, false
@@ -174,7 +167,7 @@ func readMessage(t *wire.SubsystemMessage, l *wire.Content) (from, to Name, ok b
 	return from, to, ok
 }
 
-// passTo sends a message to the neighbour that is nearest to its receiver.
+// passTo sends a message to the next hop towards its destination.
 func (m *Mesh) passTo(t *wire.SubsystemMessage, to Name) {
 	c := m.conns.byPeer[to]
 	if c == nil {
@@ -187,10 +180,9 @@ func (m *Mesh) passTo(t *wire.SubsystemMessage, to Name) {
 	m.send(c.id, &wire.Control{Kind: &wire.Control_SubsystemMessage{SubsystemMessage: t}})
 }
 
-// passToAll sends a message to the neighbours that will not get it otherwise: in
-// a small network not to those that its sender is connected with, as it sends to
-// them. In a sparse one each neighbour gets it, some nine copies in all; messages
-// are few, and the window stops them.
+// passToAll sends a broadcast to the neighbours that would not get it otherwise. In a small network it skips the sender's own neighbours,
+// which get it directly. In a sparse network it goes to every neighbour, so each peer gets about nine copies; broadcasts are rare, and the
+// window drops duplicates.
 func (m *Mesh) passToAll(t *wire.SubsystemMessage, from Name, by ConnID) {
 	var origin *Record
 	if s := m.topo.crdt.get(from); s != nil && from != m.cfg.Name && !m.overlay.sparse {
@@ -206,8 +198,8 @@ func (m *Mesh) passToAll(t *wire.SubsystemMessage, from Name, by ConnID) {
 	}
 }
 
-// nextHop is the neighbour over which the fewest control connections lead to a
-// peer; zero if none does. Data paths need not be up for that.
+// nextHop returns the neighbour on the shortest route of control connections to a peer, or zero if there is none. Data paths need not be
+// up.
 func (m *Mesh) nextHop(to Name) Name {
 	if m.messages.hops == nil {
 		m.messages.hops = m.topo.crdt.firstHops(sortedNames(m.conns.byPeer), m.cfg.Name)
@@ -215,8 +207,7 @@ func (m *Mesh) nextHop(to Name) Name {
 	return m.messages.hops[to]
 }
 
-// firstHops walks the links that records tell of, breadth first, and notes by
-// which root each peer was found first.
+// firstHops searches the records' links breadth first, and maps each peer to the root through which it was first found.
 func (t *Topology) firstHops(roots []Name, self Name) map[Name]Name {
 	out := map[Name]Name{self: {}}
 	queue := make([]Name, 0, len(t.records))

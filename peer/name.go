@@ -12,16 +12,14 @@ import (
 // NameLen is the length of a Name in bytes.
 const NameLen = 6
 
-// Name identifies a peer to users and in routes. It has the form of a unicast
-// MAC address because the host's bridge takes it as its own. The zero Name
-// means "no peer".
+// Name identifies a peer to users and in routes. It has the form of a unicast MAC address because the host's bridge uses it as its MAC. The
+// zero Name means "no peer".
 type Name [NameLen]byte
 
 var errName = errors.New("should be six hexadecimal bytes such as 8a:3e:3e:3e:3e:3e, or short such as ::1")
 
-// ParseName reads a name in MAC notation. As in IPv6 notation one "::" stands
-// for as many zero bytes as are missing: "::1" is 00:00:00:00:00:01. The zero
-// name and names with the multicast bit set are refused.
+// ParseName parses a name in MAC notation. As in IPv6, one "::" stands for the missing zero bytes: "::1" is 00:00:00:00:00:01. It rejects
+// the zero name and names with the multicast bit set.
 func ParseName(s string) (Name, error) {
 	head, tail, short := strings.Cut(s, "::")
 	front, err := parseOctets(head)
@@ -66,8 +64,8 @@ func parseOctets(s string) ([]byte, error) {
 	return out, nil
 }
 
-// NameFromKey derives the name of a peer that was given none: the first six
-// bytes of SHA-256 over the key, made a locally administered unicast address.
+// NameFromKey derives the default name of a peer: the first six bytes of a SHA-256 hash of the key, as a locally administered unicast
+// address.
 func NameFromKey(k PublicKey) Name {
 	h := sha256.New()
 	h.Write([]byte("weave peer name v1\x00"))
@@ -78,8 +76,7 @@ func NameFromKey(k PublicKey) Name {
 	return n
 }
 
-// nameFromBytes accepts the wire form; ok is false for a wrong length or the
-// zero name.
+// nameFromBytes converts the wire form of a name. ok is false for a wrong length or the zero name.
 func nameFromBytes(b []byte) (n Name, ok bool) {
 	if len(b) != NameLen {
 		return Name{}, false
@@ -107,10 +104,10 @@ func (n Name) IsZero() bool { return n == Name{} }
 // Compare orders names by their bytes.
 func (n Name) Compare(o Name) int { return bytes.Compare(n[:], o[:]) }
 
-// MarshalText returns what String returns.
+// MarshalText returns the same text as String.
 func (n Name) MarshalText() ([]byte, error) { return []byte(n.String()), nil }
 
-// UnmarshalText reads what MarshalText wrote, the zero name included.
+// UnmarshalText parses the output of MarshalText, including the zero name.
 func (n *Name) UnmarshalText(b []byte) error {
 	if string(b) == (Name{}).String() {
 		*n = Name{}
@@ -124,5 +121,5 @@ func (n *Name) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// Label returns the name as users see a peer: mac(nickname).
+// Label formats a peer for users, as mac(nickname).
 func Label(n Name, nickname string) string { return n.String() + "(" + nickname + ")" }

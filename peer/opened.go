@@ -7,21 +7,19 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Opened remembers records that were parsed and verified, so that many Meshes
-// of one process (a simulation) hold one copy of each and check each signature
-// once. It belongs to one goroutine. A nil *Opened remembers nothing.
+// RecordCache caches parsed and verified records, so that the many Meshes of a simulation share one copy of each and check each signature
+// once. It is not safe for concurrent use. A nil *RecordCache caches nothing.
 type Opened struct {
 	young, old map[[ed25519.SignatureSize]byte]*Signed
 	limit      int
 }
 
-// NewOpened makes a memory of limit to 2·limit records.
+// NewRecordCache returns a cache that holds between limit and 2·limit records.
 func NewOpened(limit int) *Opened {
 	return &Opened{limit: limit, young: make(map[[ed25519.SignatureSize]byte]*Signed)}
 }
 
-// parse is parseSigned, from memory when the very same bytes were seen. The
-// record may be verified already.
+// parse is like parseSigned but returns the cached record for identical bytes. That record may already be verified.
 func (o *Opened) parse(w *wire.SignedRecord) (*Signed, error) {
 	if o == nil || len(w.GetSignature()) != ed25519.SignatureSize {
 		s, err := parseSigned(w)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// called tells whether an operator means a peer by a text: its name or its nickname.
+// matchesPeer reports whether text is the given name or nickname.
 func called(text string, n Name, nickname string) bool {
 	if nickname != "" && text == nickname {
 		return true
@@ -16,7 +16,7 @@ func called(text string, n Name, nickname string) bool {
 	return err == nil && meant == n
 }
 
-// knownAs finds the one member that an operator means, with the key known for it.
+// knownAs returns the one pinned peer whose name or nickname is text, with its key.
 func (m *Mesh) knownAs(text string) (found decision, fault string) {
 	var all []decision
 	for n, k := range m.topo.pins {
@@ -31,7 +31,7 @@ func (m *Mesh) knownAs(text string) (found decision, fault string) {
 	return only(text, all)
 }
 
-// only returns the one of several that were found; the zero decision if there is none.
+// only returns the single peer in all, or the zero decision if all is empty. It returns a fault if several peers match.
 func only(text string, all []decision) (found decision, fault string) {
 	slices.SortStableFunc(all, func(a, b decision) int { return cmp.Compare(a.Name.number(), b.Name.number()) })
 	all = slices.CompactFunc(all, func(a, b decision) bool { return a.Name == b.Name })
@@ -56,7 +56,7 @@ func labels(all []decision) string {
 	return strings.Join(out, ", ")
 }
 
-// expel refuses the key of a member, everywhere.
+// expel bans the key of a peer from the whole network.
 func (m *Mesh) expel(text string) Ruled {
 	found, fault := m.knownAs(text)
 	switch {
@@ -64,7 +64,7 @@ func (m *Mesh) expel(text string) Ruled {
 		return Ruled{Fault: fault}
 	case found.Name.IsZero():
 		if gone, _ := only(text, m.refused(text)); !gone.Name.IsZero() {
-			return Ruled{Peer: gone.Name} // again: what follows may not have been done
+			return Ruled{Peer: gone.Name} // already expelled; succeed so that the caller can repeat its follow-up steps
 		}
 		return Ruled{Fault: fmt.Sprintf("no host is known here as %s: 'weave status peers' and 'weave status ipam' show the names", text)}
 	case found.Name == m.cfg.Name:
@@ -73,8 +73,7 @@ func (m *Mesh) expel(text string) Ruled {
 	return m.settleOn(found.Name, m.verdictOn(found, true))
 }
 
-// refused lists the keys that may not be in the network, of the peers that an operator means, the latest ruling of each
-// first; "" means all.
+// refused returns the banned keys of the peers that match text, newest ruling first. "" matches all peers.
 func (m *Mesh) refused(text string) (all []decision) {
 	for k, r := range m.topo.rulings {
 		if r.Refused && (text == "" || called(text, r.Name, r.Nickname)) {
@@ -87,7 +86,7 @@ func (m *Mesh) refused(text string) (all []decision) {
 	return all
 }
 
-// admitAgain lets in the key that a peer showed last, in place of the one known for its name.
+// admitAgain admits the key that a peer last presented, in place of the key pinned to its name.
 func (m *Mesh) admitAgain(text string) Ruled {
 	var asked []decision
 	for n, t := range m.topo.turned {
@@ -120,7 +119,7 @@ func (m *Mesh) admitAgain(text string) Ruled {
 	if t, ok := m.topo.turned[next.Name]; ok {
 		next.key = t.key
 	} else if !known.Name.IsZero() {
-		next.key = PublicKey{} // it has not asked here; what was refused before is another key
+		next.key = PublicKey{} // the peer has not tried to connect here; an earlier ban is of another key
 	}
 	if m.topo.rulings[next.key].Refused {
 		all = append(all, m.verdictOn(next, false))
@@ -137,13 +136,13 @@ func (m *Mesh) nobodyRefused(text string) string {
 	return fmt.Sprintf("no host known as %s is refused here; these are: %s", text, labels(all))
 }
 
-// verdictOn makes a ruling that replaces the one held.
+// newRuling returns a ruling that supersedes the stored one for the same key.
 func (m *Mesh) verdictOn(d decision, refused bool) decision {
 	d.Refused, d.At = refused, max(uint64(max(m.now.UnixMilli(), 0)), m.topo.rulings[d.key].At+1)
 	return d
 }
 
-// settleOn has the network follow an operator.
+// issue applies and spreads an operator's rulings about the peer n.
 func (m *Mesh) settleOn(n Name, all ...decision) Ruled {
 	m.follow(0, all...)
 	for _, d := range all {

@@ -8,40 +8,34 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Up to sparseAbove reachable peers everybody keeps a connection with everybody.
-// In a larger network each peer chooses, from the names it knows:
+// With up to sparseAbove reachable peers, the network is a full mesh of connections. In a larger network each peer chooses from the names
+// that it knows:
+//   - its ringSide successors and predecessors on the ring of hashed names, which keep the graph connected as peers join and die;
+//   - shortcuts more peers by rendezvous hashing of the pair of names, which make the diameter logarithmic and change little with
+//     membership.
 //
-//   - its ringSide successors and predecessors on the ring of hashed names,
-//     which keep the graph connected whoever joins or dies;
-//   - shortcuts peers drawn by rendezvous hashing of the pair of names, which
-//     make its diameter logarithmic and change little when membership does.
-//
-// The choice depends on names only, so peers that know the same names agree on
-// it without talking. A connection that neither end needs is closed after a
-// while, those with the longest round trip first; with degreeKeep connections
-// or fewer nothing is closed.
+// The choice depends only on names, so peers that know the same names agree without coordination. A connection that neither end needs is
+// closed after a while, the slowest first. A peer with at most degreeKeep connections closes none.
 const (
 	sparseAbove = 32
 	sparseBelow = 24
 	ringSide    = 2
 	shortcuts   = 3
 	degreeKeep  = 10
-	// Above degreeMax connections those go too that only the other end's
-	// operator asked for, and sooner.
+	// With more than degreeMax connections, a peer closes them sooner, including those that are only a target of the other end.
 	degreeMax = 20
-	spareFor  = 5 * time.Second // how long a connection must have been of no need
+	spareFor  = 5 * time.Second // how long a connection must have been unneeded
 	excessFor = 2 * time.Second
-	// pruneEvery is the least time between two that are closed.
+	// pruneEvery is the minimum time between closing two connections.
 	pruneEvery  = time.Second
 	excessEvery = 50 * time.Millisecond
-	// givenUp failures make a chosen peer count as out of our reach: another is
-	// chosen beside it.
+	// After maxFailures failed dials a chosen peer counts as undiallable, and another is chosen in addition.
 	givenUp = 3
 
 	textSurplus = "not needed: the network holds without this connection"
 )
 
-// tie says why a peer was chosen; tieNone that it was not.
+// choice says whether and why a peer was chosen.
 type tie uint8
 
 const (
@@ -50,30 +44,29 @@ const (
 	tieShortcut
 )
 
-// overlay is whom this peer wants connections with, in a sparse network.
+// overlay holds the peers that this peer wants connections to in a sparse network.
 type overlay struct {
 	sparse  bool
-	chosen  map[Name]tie // among the reachable
-	dial    map[Name]tie // also lost ones and those that do not answer
-	pruneAt time.Time    // zero: nothing is of no need
+	chosen  map[Name]tie // chosen among the reachable peers
+	dial    map[Name]tie // also includes choices among lost and undiallable peers
+	pruneAt time.Time    // zero if there is no connection to close
 
-	observed map[Name][]string // addresses of missing peers, since the last review
+	observed map[Name][]string // addresses of missing peers, cached since the last review
 }
 
-// need says what a connection means to one end.
+// need says why one end needs a connection.
 type need struct{ overlay, target bool }
 
-// standing is what a connection is needed for.
+// usage says why the two ends need a connection.
 type standing struct {
 	told, theirs need
-	spareSince   time.Time // zero while somebody needs it
-	surplus      bool      // the other end closes it as of no need
+	spareSince   time.Time // zero while either end needs it
+	surplus      bool      // one end is closing it as unneeded
 }
 
 func newStanding() standing { return standing{told: need{overlay: true}, theirs: need{overlay: true}} }
 
-// mix is a permutation of 64 bits in which every bit depends on all (the
-// finaliser of splitmix64).
+// mix is the finaliser of splitmix64: a permutation of 64 bits in which every output bit depends on all input bits.
 func mix(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -89,10 +82,10 @@ func (n Name) number() uint64 {
 	return x
 }
 
-// pairHash is the same for (a, b) and (b, a).
+// pairHash hashes an unordered pair.
 func pairHash(a, b uint64) uint64 { return mix(mix(min(a, b)) + max(a, b)) }
 
-// ranked is a list of the few names with the lowest keys.
+// ranked keeps the limit names with the lowest keys.
 type ranked struct {
 	limit int
 	keys  []uint64
@@ -110,7 +103,7 @@ func (r *ranked) offer(key uint64, n Name) {
 	r.keys, r.names = slices.Insert(r.keys, at, key), slices.Insert(r.names, at, n)
 }
 
-// choose picks the peers that self needs in a sparse network of these names.
+// choose returns the peers that self needs in a sparse network of these names.
 func choose(self Name, names iter.Seq[Name]) map[Name]tie {
 	after, before, far := ranked{limit: ringSide}, ranked{limit: ringSide}, ranked{limit: shortcuts}
 	me := self.number()
@@ -135,8 +128,7 @@ func choose(self Name, names iter.Seq[Name]) map[Name]tie {
 	return out
 }
 
-// reviewOverlay follows the membership: it chooses anew and tells the
-// neighbours what they are to us.
+// reviewOverlay chooses peers again after the membership changed, and reports changed needs to the neighbours.
 func (m *Mesh) reviewOverlay() {
 	o := &m.overlay
 	size := m.topo.crdt.reached
@@ -167,7 +159,7 @@ func (m *Mesh) reviewOverlay() {
 	m.reviewSpare()
 }
 
-// deaf returns the peers all of whose addresses failed several times.
+// undiallablePeers returns the unconnected peers whose addresses have all failed maxFailures times.
 func (k *maker) deaf(m *Mesh) map[Name]bool {
 	out := make(map[Name]bool)
 	for _, a := range k.attempts {
@@ -183,7 +175,7 @@ func (k *maker) deaf(m *Mesh) map[Name]bool {
 	return out
 }
 
-// needs says what we need a connection for.
+// needs returns why we need a connection.
 func (m *Mesh) needs(c *conn) need {
 	n := need{overlay: !m.overlay.sparse || m.cfg.NoDiscovery || m.overlay.chosen[c.peer] != tieNone}
 	for _, a := range m.maker.attempts {
@@ -194,7 +186,7 @@ func (m *Mesh) needs(c *conn) need {
 	return n
 }
 
-// tellNeeds tells each neighbour when our need of it has changed.
+// reportNeeds sends a Need to each neighbour for which our need has changed.
 func (m *Mesh) tellNeeds() {
 	for _, c := range m.conns.joined() {
 		n := m.needs(c)
@@ -214,7 +206,7 @@ func (m *Mesh) needReceived(c *conn, n *wire.Need) {
 	m.reviewSpare()
 }
 
-// maxDegree is how many connections are kept that others need only as targets.
+// maxDegree returns the number of connections above which being the other end's target no longer keeps a connection open.
 func (m *Mesh) maxDegree() int {
 	if m.cfg.ConnLimit > 0 {
 		return min(m.cfg.ConnLimit, degreeMax)
@@ -222,7 +214,7 @@ func (m *Mesh) maxDegree() int {
 	return degreeMax
 }
 
-// reviewSpare notes which connections are of no need, and since when.
+// reviewSpare records which connections are unneeded, and since when.
 func (m *Mesh) reviewSpare() {
 	o := &m.overlay
 	if !o.sparse || m.left || m.cfg.NoDiscovery {
@@ -253,8 +245,7 @@ func (m *Mesh) reviewSpare() {
 	}
 }
 
-// prune closes one connection that nobody needs, if there is one and the rest
-// of the graph is known to hold without it.
+// prune closes one unneeded connection if the graph is known to stay connected without it.
 func (m *Mesh) prune() {
 	o := &m.overlay
 	if o.pruneAt.IsZero() || m.now.Before(o.pruneAt) {
@@ -287,8 +278,7 @@ func (m *Mesh) ringHolds() bool {
 	return true
 }
 
-// sparest returns the slowest connection that has been of no need for long
-// enough and is no bridge.
+// slowestSpare returns the slowest connection that has been unneeded for wait and is not a bridge of the graph.
 func (m *Mesh) sparest(wait time.Duration) *conn {
 	var worst *conn
 	var worstRTT time.Duration
@@ -309,8 +299,8 @@ func (m *Mesh) sparest(wait time.Duration) *conn {
 	return worst
 }
 
-// isBridge reports whether no other way is known to the peer of c: a walk from
-// it, over links that both ends tell of, finds none of our other neighbours.
+// isBridge reports whether c is the only known route to its peer. It searches from that peer for another of our neighbours, over links that
+// both ends list.
 func (m *Mesh) isBridge(c *conn) bool {
 	seen := map[Name]bool{c.peer: true, m.cfg.Name: true}
 	queue := []Name{c.peer}

@@ -21,8 +21,7 @@ func drawNames(t *rapid.T, low, high int) []Name {
 	}), low, high, rapid.ID[Name]).Draw(t, "names")
 }
 
-// TestChoiceMakesAGoodGraph: whatever the names, those who choose alike are
-// connected, by few links, also after any one of them died.
+// For any names, the chosen connections form a connected graph with few links, which stays connected if any one peer dies.
 func TestChoiceMakesAGoodGraph(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := drawNames(t, 6, 80)
@@ -68,7 +67,7 @@ func TestChoiceMakesAGoodGraph(t *testing.T) {
 	})
 }
 
-// TestChoiceChangesLittle: one more peer changes few choices, and each by few.
+// Adding a peer changes the choices of few peers, and each only slightly.
 func TestChoiceChangesLittle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := drawNames(t, 40, 60)
@@ -88,8 +87,7 @@ func TestChoiceChangesLittle(t *testing.T) {
 	})
 }
 
-// crowdOf makes a peer with n neighbours in a network of a few more, in which
-// every other is linked with the next and with itself's neighbours.
+// crowdOf returns a peer with n neighbours, which are also linked with each other in a ring.
 func crowdOf(t *testing.T, n byte) (*bench, []*remote) {
 	t.Helper()
 	b := newBench(t, testConfig(1))
@@ -135,7 +133,7 @@ func TestSpareConnectionsAreClosedGently(t *testing.T) {
 			t.Errorf("closed the connection with %s, which we chose", n)
 		}
 	}
-	for i, r := range all { // those that want us as a target stay while there is room
+	for i, r := range all { // peers that have us as a target stay while there is room
 		if b.m.conns.byPeer[r.record.Name] == nil && b.closed(ConnID(i)+1) != textSurplus {
 			t.Errorf("closed for %q", b.closed(ConnID(i)+1))
 		}
@@ -153,7 +151,7 @@ func TestSpareConnectionsAreClosedGently(t *testing.T) {
 
 func TestBridgeIsNeverClosed(t *testing.T) {
 	b, all := crowdOf(t, 40)
-	for i, r := range all { // nobody tells of any other way
+	for i, r := range all { // no record lists any other link
 		b.step(Received{Conn: ConnID(i) + 1, Message: r.publish(1)})
 		b.step(Received{Conn: ConnID(i) + 1, Message: needMessage(false, false)})
 	}
@@ -192,7 +190,7 @@ func TestOwnTargetIsNeverClosed(t *testing.T) {
 	}
 }
 
-// TestSurplusIsNotDialledAgain until the peer is out of reach.
+// A connection closed as unneeded is not redialled until its peer is unreachable.
 func TestSurplusIsNotDialledAgain(t *testing.T) {
 	b, all := crowdOf(t, 40)
 	hub := newRemote(200)
@@ -212,7 +210,7 @@ func TestSurplusIsNotDialledAgain(t *testing.T) {
 	if c := b.conn(addr); c.Info != textSurplus+", retry: when no other way leads there" && !chosen {
 		t.Errorf("%+v", c)
 	}
-	b.step(Received{Conn: 1, Message: all[0].publish(1)}) // now nobody knows it
+	b.step(Received{Conn: 1, Message: all[0].publish(1)}) // now no record lists it
 	b.run(10 * time.Second)
 	if b.dialled(addr) == before {
 		t.Error("not dialled when it was out of reach")

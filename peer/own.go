@@ -9,55 +9,50 @@ import (
 )
 
 const (
-	// ownInterval is the least time between two versions of our record: the
-	// first change is published at once, those that follow together.
+	// ownInterval is the minimum time between two versions of our record. The first change is published at once, and later ones are
+	// batched.
 	ownInterval = 100 * time.Millisecond
-	// crowd links stretch the interval for good news by once ownInterval, up to
-	// ownIntervalMax: while a large mesh forms, each peer gains links all the
-	// time and every version goes to every other peer. Losses do not wait.
+	// Every crowd links add one ownInterval to the delay for new links, up to ownIntervalMax. While a large mesh forms, each peer gains
+	// links constantly and every version goes to every other peer. Lost links get no extra delay.
 	crowd          = 8
 	ownIntervalMax = time.Second
-	gainedPerPeer  = time.Millisecond // longer in a sparse network
+	gainedPerPeer  = time.Millisecond // extra delay in a sparse network
 	gainedMax      = 3 * time.Second
-	// In a sparse network the first change waits too, for those that usually
-	// follow: a connection is made, then its data path answers.
+	// In a sparse network the first change waits too, because another usually follows: a connection is made, then its data path answers.
 	ownIntervalSparse = 250 * time.Millisecond
-	// Round-trip times alone are published this seldom, the less often the more
-	// peers have to hear of it.
+	// A change of round-trip times alone is published after rttInterval, plus rttPerPeer for each reachable peer.
 	rttInterval    = 10 * time.Second
 	rttPerPeer     = 50 * time.Millisecond
 	rttIntervalMax = 2 * time.Minute
-	// versionBlock versions are reserved on disk at a time, so that not every
-	// change of a link costs a write.
+	// versionBlock is how many versions are reserved on disk at a time, so that not every link change costs a write.
 	versionBlock = 1024
-	// Two processes with one key would outbid each other for ever; each
-	// further bid for the same reason waits twice as long.
+	// Two processes with the same key would outbid each other's versions forever, so the delay doubles with each further bid.
 	contestStart = time.Second
 	contestMax   = time.Minute
 )
 
-// ownRecord is our record and when to sign the next one.
+// ownRecord holds our record and schedules the signing of the next version.
 type ownRecord struct {
 	signed    Signed
 	version   uint64 // of signed
-	reserved  uint64 // versions up to here are ours on disk
+	reserved  uint64 // the highest version reserved on disk
 	floor     uint64 // a version seen in the network that we must exceed
 	changedAt time.Time
-	wait      time.Duration // since lastAt, before the change is published
+	wait      time.Duration // minimum time from lastAt until the change is published
 	lastAt    time.Time     // of the last signing
 	contestAt time.Time     // no outbidding before this
 	contest   time.Duration
 	started   time.Time
 	rivalry   rivalry
-	displaced time.Time // when a neighbour first took another run for ours, see displacedBy
-	original  *Signed   // whose clone we are; nil: nobody's
+	displaced time.Time // when a neighbour first replaced us with another incarnation, see displacedBy
+	original  *Signed   // the peer whose clone we are; nil if we are not a clone
 }
 
 func newOwnRecord(cfg Config) ownRecord {
 	return ownRecord{version: cfg.Version, reserved: cfg.Version}
 }
 
-// touch notes that the record may have changed.
+// touch schedules a new version because the record may have changed.
 func (o *ownRecord) touch(now time.Time, wait time.Duration) {
 	if o.changedAt.IsZero() {
 		o.changedAt, o.wait = now, wait
@@ -65,8 +60,8 @@ func (o *ownRecord) touch(now time.Time, wait time.Duration) {
 	o.wait = min(o.wait, wait)
 }
 
-// ownLost notes a change for the worse in our record, ownGained any other, and
-// ownWavered that only a round-trip time is another.
+// ownLost, ownGained and ownRTTChanged schedule a new version of our record, with increasing delays: for a lost link, for any other change,
+// and for a changed round-trip time.
 func (m *Mesh) ownLost() {
 	wait := ownInterval
 	if m.overlay.sparse {
@@ -106,9 +101,8 @@ func (o *ownRecord) due(now time.Time) bool {
 	return !at.IsZero() && !now.Before(at)
 }
 
-// outbid notes a record of ourselves that is newer than the one we publish:
-// from an earlier run whose state was lost, or from another process that has
-// our key.
+// outbid schedules a version above one of our record that was seen in the network. That record comes from an earlier incarnation whose
+// state was lost, or from another process with our key.
 func (o *ownRecord) outbid(now time.Time, version uint64) {
 	if version <= o.floor {
 		return
@@ -123,8 +117,7 @@ func (o *ownRecord) outbid(now time.Time, version uint64) {
 	o.contest = min(o.contest*2, contestMax)
 }
 
-// publishOwn signs a new version of our record if it differs from the last and
-// hands it to gossip.
+// publishOwn signs and gossips a new version of our record, if the record changed or must outbid another.
 func (m *Mesh) publishOwn() {
 	o := &m.own
 	o.changedAt = time.Time{}
@@ -145,7 +138,7 @@ func (m *Mesh) publishOwn() {
 		next = o.floor
 	}
 	if next == math.MaxUint64 {
-		return // somebody burnt all versions of our key; nothing newer can be said
+		return // the versions of our key are exhausted
 	}
 	o.version = next + 1
 	if o.version > o.reserved {
@@ -189,12 +182,12 @@ func (m *Mesh) buildRecord() Record {
 	return r
 }
 
-// trusts reports whether the operator lets data go to a neighbour in clear.
+// trusts reports whether a neighbour is in a trusted subnet, so that data may go to it unencrypted.
 func (m *Mesh) trusts(c *conn) bool {
 	return slices.ContainsFunc(m.cfg.TrustedSubnets, func(p netip.Prefix) bool { return p.Contains(c.remote.Addr()) })
 }
 
-// trustedBy reports whether a record's peer says the same of us.
+// trustedBy reports whether the peer with record r trusts us.
 func (m *Mesh) trustedBy(r *Record) bool {
 	for l := range r.Links.All() {
 		if l.Peer == m.cfg.Name && l.Trusted {
@@ -204,8 +197,8 @@ func (m *Mesh) trustedBy(r *Record) bool {
 	return false
 }
 
-// observed is where we reach a peer, if it cannot know that itself: others may
-// reach it there as well, through its NAT.
+// observed returns the address at which we reach a peer, unless the peer's record lists it. Other peers may be able to use the same address
+// through its NAT.
 func (m *Mesh) observed(n Name, p path) string {
 	s := m.topo.crdt.get(n)
 	if !p.Up || !p.Address.IsValid() || s == nil {
@@ -218,7 +211,7 @@ func (m *Mesh) observed(n Name, p path) string {
 	return at
 }
 
-// ownAddresses keeps of the driver's addresses what a record may hold.
+// ownAddresses returns the valid addresses, as many as a record may hold.
 func ownAddresses(all []string) []string {
 	var out []string
 	for _, a := range all {
@@ -229,20 +222,20 @@ func ownAddresses(all []string) []string {
 	return out
 }
 
-// sameRecord compares everything but the version.
+// sameRecord reports whether two records differ at most in their version.
 func sameRecord(a, b *Record) bool { return sameHost(a, b) && a.Links.Equal(b.Links) }
 
-// sameButTimes is sameRecord for all but the round-trip times of links that were measured before.
+// sameButTimes is like sameRecord but ignores differences between two measured round-trip times.
 func sameButTimes(a, b *Record) bool { return sameHost(a, b) && a.Links.equalButTimes(b.Links) }
 
-// sameHost says whether two records differ in nothing but their version and their links.
+// sameHost reports whether two records differ at most in their version and links.
 func sameHost(a, b *Record) bool {
 	return a.Name == b.Name && a.Nickname == b.Nickname && a.Key == b.Key && a.Incarnation == b.Incarnation &&
 		a.Capabilities == b.Capabilities && a.Port == b.Port && a.MTU == b.MTU && a.TunnelKey == b.TunnelKey && a.Tenure == b.Tenure &&
 		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Secrets, b.Secrets)
 }
 
-// unixTime is for records: seconds, and 0 for no time.
+// unixTime returns t as a record stores it: in seconds, and 0 for the zero time.
 func unixTime(t time.Time) uint64 {
 	if t.IsZero() {
 		return 0

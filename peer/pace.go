@@ -6,16 +6,16 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// How often a driver lets time pass (Paths.Tick, FastTick).
+// Intervals at which the driver calls Paths.Tick and sends FastTick.
 const (
-	PaceBusy    = 250 * time.Millisecond // frames are exchanged, or something is looked for or missing
-	PaceWaiting = 500 * time.Millisecond // heartbeats are on their way
+	PaceBusy    = 250 * time.Millisecond // frames are flowing, or a path is being probed or is overdue
+	PaceWaiting = 500 * time.Millisecond // heartbeats are in flight
 	PaceIdle    = time.Second
-	// tickSlack is how much earlier than due something is done: the next tick would be too late.
+	// tickSlack is how early a tick performs work that is almost due, because the next tick would be too late.
 	tickSlack = 50 * time.Millisecond
 )
 
-// Pace is how soon the next Tick is due.
+// Pace returns the time until the next Tick is due.
 func (p *Paths) Pace() time.Duration {
 	pace := PaceIdle
 	link := p.Link()
@@ -31,7 +31,7 @@ func (p *Paths) Pace() time.Duration {
 	return pace
 }
 
-// Pace is how soon the next FastTick is due.
+// Pace returns the time until the next FastTick is due.
 func (f *FastPaths) Pace(now time.Time) time.Duration {
 	pace := PaceIdle
 	for _, p := range f.peers {
@@ -40,7 +40,7 @@ func (f *FastPaths) Pace(now time.Time) time.Duration {
 		case p.state == wire.FastProbing, p.alive && now.Sub(p.acked) > fastProven:
 			return PaceBusy
 		default:
-			pace = PaceWaiting // which is that of heartbeats
+			pace = PaceWaiting // the heartbeat interval
 		}
 	}
 	return pace

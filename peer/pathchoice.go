@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// interval is how long a candidate's next heartbeat waits after its last.
+// interval returns the time between two heartbeats on a candidate.
 func (s *candidateState) interval(used, active bool) time.Duration {
 	switch {
 	case !s.up && s.unanswered <= fastTries:
@@ -21,7 +21,7 @@ func (s *candidateState) interval(used, active bool) time.Duration {
 	return heartbeatSpare
 }
 
-// lost reports whether a candidate that worked does no longer.
+// lost reports whether a working candidate has stopped answering.
 func (s *candidateState) lost(now time.Time) bool {
 	silence := now.Sub(s.answered)
 	wait := max(lostAfter, 4*s.rtt)
@@ -31,7 +31,7 @@ func (s *candidateState) lost(now time.Time) bool {
 	return s.unanswered >= s.patience() && silence >= wait
 }
 
-// patience is how many heartbeats may go without an answer.
+// lossThreshold returns the number of unanswered heartbeats at which the candidate is down. It grows with the measured loss.
 func (s *candidateState) patience() int {
 	if s.loss < 0.01 {
 		return lostHeartbeats
@@ -40,8 +40,8 @@ func (s *candidateState) patience() int {
 	return max(lostHeartbeats, min(int(n), lostHeartbeatsMax))
 }
 
-// score orders candidates that are up: less is better. It is the least of the last while: what traffic itself adds, on the candidate that
-// takes it, is no reason to take another, which would be as busy then.
+// score ranks working candidates; lower is better. It is the recent minimum round-trip time, which ignores the queueing delay that traffic
+// adds to the candidate in use. Any other candidate would suffer the same delay.
 func (s *candidateState) score() time.Duration {
 	if s.rtt == 0 {
 		return unmeasured
@@ -49,8 +49,7 @@ func (s *candidateState) score() time.Duration {
 	return s.least.get()
 }
 
-// settleBest chooses the candidate that traffic takes. While nothing works it stays
-// with the one that worked last: nothing is lost by trying.
+// settleBest chooses the candidate that carries the traffic. While none works it keeps the last one, as trying costs nothing.
 func (p *Paths) settleBest() {
 	held, at := p.get(p.best), slices.Index(p.candidates, p.get(p.best))
 	if held == nil {
@@ -67,8 +66,8 @@ func (p *Paths) settleBest() {
 	}
 }
 
-// heartbeats reports whether s is to be preferred to o, which became known earlier, if
-// neither is in use. The mesh names the likeliest address first.
+// preferredTo reports whether s is better than o, which became known earlier. Near ties go to o, because the mesh lists the likeliest
+// address first.
 func (s *candidateState) heartbeats(o *candidateState) bool {
 	if (s.candidate.Kind == CandidateStream) != (o.candidate.Kind == CandidateStream) {
 		return o.candidate.Kind == CandidateStream
@@ -83,9 +82,8 @@ func (s *candidateState) heartbeats(o *candidateState) bool {
 	return a+slack(b) < b
 }
 
-// clearly reports whether s is so much better than o, which is in use, that
-// changing is worth it. Of two addresses the one that was named first is returned
-// to when it is hardly slower.
+// worthSwitching reports whether s is enough of an improvement to replace o, which is in use. first is set if s became known earlier; of
+// two direct addresses the earlier one wins unless it is clearly slower.
 func (s *candidateState) clearly(o *candidateState, first bool) bool {
 	if s.candidate.Kind == CandidateDirect && o.candidate.Kind == CandidateDirect && first {
 		return s.rtt > 0 && s.score() <= o.score()+slack(s.score())/2

@@ -4,59 +4,53 @@ import "time"
 
 // MTUs are IP-level sizes in bytes, without the underlay's link header.
 const (
-	// MinMTU is what every IPv4 path carries after fragmentation rules (RFC 791,
-	// section 3.1); no search goes below it.
+	// MinMTU is the datagram size that every IPv4 host must accept (RFC 791, section 3.1). No search goes below it.
 	MinMTU = 576
 
-	mtuRounds = 3                // rounds a search or a suspicion lasts
+	mtuRounds = 3                // rounds that a search lasts, and failed rounds that start one
 	mtuRaise  = 10 * time.Minute // PMTU_RAISE_TIMER of RFC 8899, section 5.1.1
 )
 
-// plateaus are sizes that paths are known to have: Ethernet, PPPoE, tunnels of
-// various kinds, IPv6's minimum, and some below.
+// plateaus are common path MTUs: those of PPPoE and various tunnels, IPv6's minimum, and some below.
 var plateaus = [...]int{1492, 1480, 1472, 1460, 1440, 1420, 1400, 1380, 1340, 1280, 1200, 1024, 768, MinMTU}
 
-// PathMTU finds how large a datagram a path carries, and notices when it
-// carries less: datagram packetization-layer path MTU discovery (RFC 8899) with
-// all sizes probed at once, because a round trip costs more than a few
-// datagrams. Probes ride beside heartbeats; a round is what is sent between two.
+// PathMTU finds the MTU of a path and notices when it shrinks. It implements datagram packetization-layer path MTU discovery (RFC 8899),
+// but probes all sizes at once, because a round trip costs more than a few datagrams. Each round of probes is sent with one heartbeat.
 //
 //	          largest answered, or 3 rounds over
 //	search ─────────────────────────────────────► steady
 //	  ▲         3 rounds without an answer to        │
 //	  └──────── the current size, or 10 min ─────────┘
 //
-// A round counts only if its heartbeat was answered: a dead path has no MTU.
-// PathMTU is pure; its methods belong to one goroutine.
+// A round counts only if its heartbeat was answered, as a dead path has no MTU. PathMTU is pure and not safe for concurrent use.
 type PathMTU struct {
-	ceiling  int // what the kernel says
-	floor    int // no search goes below
+	ceiling  int // the MTU of the first hop, from the kernel
+	floor    int // lower bound of the search
 	current  int
 	search   bool
-	rounds   int  // of this search, or of this suspicion
-	best     int  // largest answered in this search or round
+	rounds   int  // of this search, or consecutive failed ones while steady
+	best     int  // largest size answered in this search or round
 	alive    bool // the round's heartbeat was answered
 	begun    bool
 	searched time.Time
 }
 
-// Begin starts over for a path whose first hop takes ceiling bytes. Until
-// something else is known, that is taken for the path's MTU. A ceiling below
-// MinMTU, as relays have on the smallest paths, is all there is to find.
+// Begin restarts the search for a path whose first hop has the MTU ceiling. That value is used until the search ends. If ceiling is below
+// MinMTU, as for a relay on the smallest paths, it is the only size probed.
 func (m *PathMTU) Begin(ceiling int) {
 	*m = PathMTU{ceiling: ceiling, floor: min(ceiling, MinMTU), current: ceiling, search: true}
 }
 
-// Ceiling is what Begin was given last.
+// Ceiling returns the argument of the last Begin.
 func (m *PathMTU) Ceiling() int { return m.ceiling }
 
-// Current is the MTU to use now, in bytes.
+// Current returns the MTU to use, in bytes.
 func (m *PathMTU) Current() int { return m.current }
 
-// Settled tells whether rounds may follow each other slowly.
+// Settled reports whether the MTU is confirmed, so that rounds may be infrequent.
 func (m *PathMTU) Settled() bool { return !m.search && m.rounds == 0 }
 
-// Round judges the last round and says which sizes to probe in the next.
+// Round evaluates the last round and returns the sizes to probe in the next.
 func (m *PathMTU) Round(now time.Time) []int {
 	if m.begun && m.alive {
 		m.judge(now)
@@ -92,10 +86,10 @@ func (m *PathMTU) judge(now time.Time) {
 	}
 }
 
-// Received notes that the round's heartbeat was answered.
+// Heard records that the round's heartbeat was answered.
 func (m *PathMTU) Heard() { m.alive = true }
 
-// Answered notes that a probe of size bytes arrived.
+// Answered records that a probe of size bytes arrived.
 func (m *PathMTU) Answered(size int) {
 	m.alive = true
 	m.best = max(m.best, size)

@@ -7,8 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// rounds runs rounds over a path that carries up to carried bytes and loses
-// everything for which lost says so.
+// rounds runs rounds over a path that carries up to carried bytes and drops the probes for which lost returns true.
 func rounds(m *PathMTU, now time.Time, count, carried int, lost func() bool) time.Time {
 	for range count {
 		sizes := m.Round(now)
@@ -75,7 +74,7 @@ func TestPathMTUOfADeadPathStays(t *testing.T) {
 	}
 }
 
-// With loss the result may be smaller than the path carries, lossless larger once settled, and never below the minimum.
+// With loss the result may be too small, but it is never too large once settled, and never below the minimum.
 func TestPathMTUUnderLoss(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var m PathMTU

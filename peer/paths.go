@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// CandidateKind is how messages of a data session reach a peer.
+// CandidateKind says how the messages of a data session reach a peer.
 type CandidateKind uint8
 
 // Kinds of candidates, best first.
 const (
 	CandidateDirect CandidateKind = iota + 1 // UDP to an address of the peer
-	CandidateRelay                           // sealed once more, to a neighbour that passes them on
-	CandidateStream                          // inside the control connection, where UDP does not pass
+	CandidateRelay                           // encrypted again for a neighbour that forwards them
+	CandidateStream                          // inside the control connection, where UDP is blocked
 )
 
-// String names the kind for users.
+// String returns the name of the kind for users.
 func (k CandidateKind) String() string {
 	switch k {
 	case CandidateDirect:
@@ -30,89 +30,79 @@ func (k CandidateKind) String() string {
 	return "none"
 }
 
-// Candidate is a path to a peer that may work. The zero value is none.
+// Candidate is a possible path to a peer. The zero value means no path.
 type Candidate struct {
 	Kind CandidateKind
-	Addr netip.AddrPort // of a direct one
+	Addr netip.AddrPort // for CandidateDirect
 }
 
-// IsZero reports whether w is no candidate at all.
+// IsZero reports whether w is the zero value.
 func (w Candidate) IsZero() bool { return w.Kind == 0 }
 
-// Times of Paths.
+// Timing and limits of Paths.
 const (
-	// heartbeatFast is the interval of heartbeats on a candidate that is looked for, that
-	// owes us an answer, or that carries traffic; heartbeatIdle on one that is in use
-	// and quiet, heartbeatSpare on one that works and is not used.
+	// heartbeatFast is the heartbeat interval of a candidate that is being probed, has an unanswered heartbeat or carries traffic.
+	// heartbeatIdle applies to one that is in use but idle, and heartbeatSpare to one that works but is not in use.
 	heartbeatFast  = 500 * time.Millisecond
 	heartbeatIdle  = 5 * time.Second
 	heartbeatSpare = 15 * time.Second
-	// A way that answered nothing to this many heartbeats in a row, and at least
-	// for lostAfter, is down. Where loss was measured it may take more of them.
+	// A candidate is down after lostHeartbeats unanswered heartbeats and lostAfter without an answer. On a lossy path it takes up to
+	// lostHeartbeatsMax.
 	lostHeartbeats    = 3
 	lostHeartbeatsMax = 12
 	lostAfter         = 1400 * time.Millisecond
-	// lostReceived is that time while the peer's own messages still come on this candidate:
-	// under load answers are late.
+	// lostReceived replaces lostAfter while the peer's own messages still arrive on the candidate, because answers are late under load.
 	lostReceived = 4 * time.Second
-	// roamAfter is how long the candidate in use must be silent before an address that
-	// the peer is heard from takes its place unmeasured.
+	// roamAfter is how long the candidate in use must be silent before an unmeasured address that the peer sends from replaces it.
 	roamAfter = time.Second
-	// fastTries heartbeats on a candidate that never answered are fast; from then on
-	// each wait is twice the last, up to retryCandidate.
+	// The first fastTries heartbeats on a candidate that is down are fast. Then the interval doubles, up to retryCandidate.
 	fastTries      = 6
 	retryCandidate = 30 * time.Second
-	// maxPathCandidates bounds the candidate paths to one peer that are remembered.
+	// maxPathCandidates limits the candidates per peer.
 	maxPathCandidates = 24
-	// tooRare is the chance of losing every heartbeat of a candidate that is fine at
-	// which it counts as down.
+	// falseDownChance is the accepted probability that random loss alone makes a candidate count as down.
 	tooRare = 1e-4
-	// unmeasured stands for the round-trip time of a candidate that was seen to work
-	// and not measured yet.
+	// unmeasured is the assumed round-trip time of a working candidate that has not been measured yet.
 	unmeasured = time.Second
-	// A relay must save this much of a direct candidate's time to be preferred, and so
-	// must any way that takes the place of another while that works: a tenth of it,
-	// or a millisecond.
+	// To replace a working candidate, or as a relay to beat a direct one, a candidate must be faster by switchSlack and by 1/switchSlackPer
+	// of the round-trip time.
 	switchSlack    = time.Millisecond
 	switchSlackPer = 10
-	// leastWindow is how far back the least round-trip time may be: one that has grown is told after half of it to all of it.
+	// leastWindow is the window of the minimum round-trip time. An increase shows after 30 to 60 seconds.
 	leastWindow = time.Minute
 )
 
-// Paths decides by which candidate a peer is reached. All that is known are tried,
-// those that answer are measured, and the best carries the traffic:
+// Paths chooses the path to one peer. It probes all known candidates, measures those that answer, and selects the best for traffic:
 //
 //	          answer, or seen                     no answer: lostHeartbeats, lostAfter
 //	trying ────────────────────► up (RTT, loss) ──────────────────────────────────► trying
 //	   │  tried often: slower                                                         ▲
 //	   └──────────────────────────────────────────────────────────────────────────────┘
 //
-// A direct candidate is better than a relay unless the relay saves time; a stream is
-// used where nothing else answers. Paths is pure; it belongs to one goroutine.
-// The zero value knows no candidate.
+// A direct candidate beats a relay unless the relay is faster. A stream is used only if nothing else answers. Paths is pure and not safe
+// for concurrent use. The zero value has no candidates.
 type Paths struct {
 	candidates []*candidateState // in the order they became known
 	best       Candidate
 	active     bool
 }
 
-// candidateState is what is known of one candidate.
+// candidateState is the state of one candidate.
 type candidateState struct {
 	candidate    Candidate
 	up           bool
-	offered      bool          // the mesh tells of it
+	offered      bool          // the mesh currently lists it
 	rtt          time.Duration // smoothed; 0 = not measured
 	least        least
-	loss         float64   // smoothed share of heartbeats without an answer
+	loss         float64   // smoothed fraction of unanswered heartbeats
 	sent         time.Time // last heartbeat
 	answered     time.Time // last answer, or when it was seen to work
-	lastReceived time.Time // last message of the peer that came on this candidate
+	lastReceived time.Time // last message from the peer on this candidate
 	unanswered   int       // heartbeats since the last answer
 	MTU          PathMTU
 }
 
-// Offer says which candidates the mesh knows now. An address that is not among them any
-// more is kept while it answers.
+// Offer sets the candidates that the mesh currently knows. A direct candidate that is no longer offered is kept while it answers.
 func (p *Paths) Offer(candidates []Candidate) {
 	for _, s := range p.candidates {
 		s.offered = slices.Contains(candidates, s.candidate)
@@ -135,8 +125,7 @@ func (p *Paths) get(w Candidate) *candidateState {
 	return nil
 }
 
-// add makes a candidate known; if there are too many, the one that helps least gives
-// way.
+// add adds a candidate. At the limit it evicts the least useful one.
 func (p *Paths) add(w Candidate) *candidateState {
 	if len(p.candidates) >= maxPathCandidates {
 		least := slices.MinFunc(p.candidates, func(a, b *candidateState) int {
@@ -149,7 +138,7 @@ func (p *Paths) add(w Candidate) *candidateState {
 	return s
 }
 
-// order puts false before true.
+// order compares two booleans, false before true.
 func order(a, b bool) int {
 	switch {
 	case a == b:
@@ -160,16 +149,14 @@ func order(a, b bool) int {
 	return 1
 }
 
-// Again forgets how often candidates were tried, for a peer that may have moved or
-// restarted. What is up stays so until it proves otherwise.
+// Again resets the back-off of all candidates, for a peer that may have moved or restarted. Working candidates stay up.
 func (p *Paths) Again() {
 	for _, s := range p.candidates {
 		s.unanswered, s.sent = 0, time.Time{}
 	}
 }
 
-// Proven notes that a handshake was answered on this candidate: it works, whatever its
-// round-trip time is.
+// Proven marks a candidate as up because a handshake was answered on it. Its round-trip time may still be unknown.
 func (p *Paths) Proven(now time.Time, w Candidate) {
 	s := p.get(w)
 	if s == nil {
@@ -182,8 +169,8 @@ func (p *Paths) Proven(now time.Time, w Candidate) {
 	p.settleBest()
 }
 
-// Seen notes that an authentic message of the peer came on this candidate. A way that
-// was not known is tried from now on, and used if there is no other.
+// Seen records that an authenticated message arrived on a candidate. An unknown candidate is probed from now on, and used at once if there
+// is no other.
 func (p *Paths) Seen(now time.Time, w Candidate) {
 	if s := p.get(w); s != nil && s.up {
 		s.lastReceived = now
@@ -199,19 +186,19 @@ func (p *Paths) Seen(now time.Time, w Candidate) {
 	}
 	s.lastReceived = now
 	if b := p.get(p.best); w.Kind == CandidateDirect && b.candidate.Kind == CandidateDirect && now.Sub(b.lastReceived) > roamAfter {
-		p.Proven(now, w) // it moved: what was good is silent, and this speaks
+		p.Proven(now, w) // the peer has moved: the old address is silent and this one is active
 		p.best = w
 	}
 }
 
-// Received notes when an authentic message came last by a candidate.
+// Heard records when the latest authenticated message arrived on a candidate.
 func (p *Paths) Heard(w Candidate, at time.Time) {
 	if s := p.get(w); s != nil && at.After(s.lastReceived) {
 		s.lastReceived = at
 	}
 }
 
-// Answered notes the answer to a heartbeat.
+// Answered records the answer to a heartbeat.
 func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 	s := p.get(w)
 	if s == nil || rtt < 0 {
@@ -220,10 +207,10 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 	if s.rtt == 0 || !s.up {
 		s.rtt, s.least = rtt, least{}
 	}
-	s.rtt += (rtt - s.rtt) / 8 // smoothed as RFC 6298 does
+	s.rtt += (rtt - s.rtt) / 8 // smoothed as in RFC 6298
 	s.rtt = max(s.rtt, time.Microsecond)
 	s.least.add(now, max(rtt, time.Microsecond))
-	for range s.unanswered - 1 { // those before were lost
+	for range s.unanswered - 1 { // the earlier heartbeats were lost
 		s.loss += (1 - s.loss) / 16
 	}
 	s.loss -= s.loss / 16
@@ -231,7 +218,7 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 	p.settleBest()
 }
 
-// Sent notes a heartbeat on a candidate.
+// Sent records that a heartbeat was sent on a candidate.
 func (p *Paths) Sent(now time.Time, w Candidate) {
 	s := p.get(w)
 	if s == nil {
@@ -241,8 +228,8 @@ func (p *Paths) Sent(now time.Time, w Candidate) {
 	s.unanswered++
 }
 
-// Tick judges the candidates, and returns those on which a heartbeat is due. active
-// says that frames are exchanged with the peer, or passed on by it.
+// Tick updates the candidates and returns those that are due for a heartbeat. active is set if frames are being exchanged with the peer or
+// relayed by it.
 func (p *Paths) Tick(now time.Time, active bool) []Candidate {
 	p.active = active
 	for _, s := range p.candidates {
@@ -264,11 +251,11 @@ func (p *Paths) Tick(now time.Time, active bool) []Candidate {
 	return due
 }
 
-// Best is the candidate that traffic takes; zero if none ever worked.
+// Best returns the candidate that carries the traffic, or zero if none has ever worked.
 func (p *Paths) Best() Candidate { return p.best }
 
-// Link is the best candidate that needs no relay; zero if none works. Messages that a
-// neighbour is to pass on take it, and the mesh calls it a link.
+// Link returns the best working candidate that needs no relay, or zero if there is none. It carries the messages that the peer relays for
+// us, and the mesh publishes it as a link.
 func (p *Paths) Link() Candidate {
 	if s := p.get(p.best); s != nil && s.up && s.candidate.Kind == CandidateDirect {
 		return p.best
@@ -285,10 +272,10 @@ func (p *Paths) Link() Candidate {
 	return pick.candidate
 }
 
-// least is the least round-trip time of the last while, which is the network's alone: what a busy host adds comes and goes.
+// least tracks the minimum round-trip time over leastWindow. The minimum reflects the network alone, as the delay of a busy host varies.
 type least struct {
-	now, before time.Duration // of this half of the window and the one before; 0 = none
-	since       time.Time     // when this half began
+	now, before time.Duration // minimum of the current and the previous half window; 0 = none
+	since       time.Time     // start of the current half window
 }
 
 func (l *least) add(now time.Time, rtt time.Duration) {
@@ -306,16 +293,16 @@ func (l *least) get() time.Duration {
 	return min(l.now, l.before)
 }
 
-// CandidateReport is one candidate as users see it.
+// CandidateReport describes one candidate for users.
 type CandidateReport struct {
 	Candidate Candidate
 	Up        bool
 	RTT       time.Duration // smoothed; 0 = not measured
-	Least     time.Duration // the least of the last half minute or minute; 0 = not measured
-	Loss      float64       // 0 to 1, of heartbeats
+	Least     time.Duration // minimum over the last 30 to 60 seconds; 0 = not measured
+	Loss      float64       // fraction of lost heartbeats, 0 to 1
 }
 
-// Report describes a candidate; false if it is not known.
+// Report describes a candidate. It returns false if the candidate is unknown.
 func (p *Paths) Report(w Candidate) (CandidateReport, bool) {
 	s := p.get(w)
 	if s == nil {
@@ -324,7 +311,7 @@ func (p *Paths) Report(w Candidate) (CandidateReport, bool) {
 	return CandidateReport{Candidate: w, Up: s.up, RTT: s.rtt, Least: s.least.get(), Loss: s.loss}, true
 }
 
-// Tried counts the direct candidates, and those of them that answer.
+// Tried returns the number of direct candidates and how many of them are up.
 func (p *Paths) Tried() (known, up int) {
 	for _, s := range p.candidates {
 		if s.candidate.Kind == CandidateDirect {
@@ -337,8 +324,8 @@ func (p *Paths) Tried() (known, up int) {
 	return known, up
 }
 
-// MTU is the search for the size of datagrams that a candidate carries; nil if the candidate
-// is not known. It is valid until the next call of Offer, Proven, Seen or Tick.
+// MTU returns the path MTU search of a candidate, or nil if the candidate is unknown. The pointer is valid until the next call of Offer,
+// Proven, Seen or Tick.
 func (p *Paths) MTU(w Candidate) *PathMTU {
 	if s := p.get(w); s != nil {
 		return &s.MTU
@@ -346,13 +333,13 @@ func (p *Paths) MTU(w Candidate) *PathMTU {
 	return nil
 }
 
-// Len is how many candidates are known.
+// Len returns the number of candidates.
 func (p *Paths) Len() int { return len(p.candidates) }
 
-// At is one of the candidates that are known, by its place in the order of All.
+// At returns candidate i, in the order of All.
 func (p *Paths) At(i int) Candidate { return p.candidates[i].candidate }
 
-// All lists the candidates that are known, in the order they became so.
+// All returns the candidates in the order in which they became known.
 func (p *Paths) All() []Candidate {
 	out := make([]Candidate, len(p.candidates))
 	for i, s := range p.candidates {

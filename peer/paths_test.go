@@ -19,7 +19,7 @@ var (
 	stream = Candidate{Kind: CandidateStream}
 )
 
-// world plays the candidate paths to a peer: each answers after its round trip, or not.
+// world simulates the candidate paths to a peer. Each answers after its round-trip time, or never.
 type world struct {
 	p          Paths
 	now        time.Time
@@ -41,7 +41,7 @@ func newWorld(candidates ...Candidate) *world {
 	return w
 }
 
-// run lets time pass in ticks of 250 ms, as the driver does.
+// run advances time in ticks of 250 ms, as the driver does.
 func (w *world) run(d time.Duration) {
 	const tick = 250 * time.Millisecond
 	for end := w.now.Add(d); w.now.Before(end); {
@@ -88,7 +88,7 @@ func TestPathsChoice(t *testing.T) {
 	}
 }
 
-// What a busy host adds to round trips does not show in the least of them; what the network adds does, some time later.
+// The delay of a busy host does not affect the minimum round-trip time. A slower network does, after a while.
 func TestLeastRoundTrip(t *testing.T) {
 	const candidate, network = 5 * time.Millisecond, 80 * time.Millisecond
 	w := newWorld(direct(1))
@@ -117,7 +117,7 @@ func TestLeastRoundTrip(t *testing.T) {
 	}
 }
 
-// The traffic that a candidate takes makes it slower, and would do so with any other. A network that became slower is left.
+// Delay caused by a candidate's own traffic does not trigger a switch. A slower network does.
 func TestLoadIsNoReasonToChangePath(t *testing.T) {
 	w := newWorld(direct(1), direct(2))
 	w.rtts = map[Candidate]time.Duration{direct(1): time.Millisecond, direct(2): time.Millisecond}
@@ -159,7 +159,7 @@ func TestPathsFailOverAndReturn(t *testing.T) {
 	}
 }
 
-// Heartbeats are few where nothing happens and nothing answers.
+// Idle and dead candidates get few heartbeats.
 func TestPathsAreFrugal(t *testing.T) {
 	w := newWorld(direct(1), direct(2), direct(3))
 	w.rtts = map[Candidate]time.Duration{direct(1): time.Millisecond, direct(2): time.Millisecond}
@@ -190,8 +190,7 @@ func TestPathsFollowAPeerThatMoves(t *testing.T) {
 	}
 }
 
-// A way that loses a fifth of what goes there, and of what comes back, is not
-// given up for it once its loss is known.
+// A path that loses a fifth of the packets in each direction stays up once its loss has been measured.
 func TestPathsUnderLoss(t *testing.T) {
 	downs := 0
 	for seed := range uint64(50) {
@@ -221,7 +220,7 @@ func TestPathsUnderLoss(t *testing.T) {
 	}
 }
 
-// Whatever happens, what is chosen is known and the books are bounded.
+// Whatever happens, the chosen candidate is a known one and the number of candidates stays bounded.
 func TestPathsInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var p Paths

@@ -9,14 +9,14 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// pinLife is how long after its last use a name stays tied to its key.
+	// pinLife is how long a name stays pinned to its key after its last use.
 	pinLife = 180 * day
-	// firstSweep is when unused names are looked for after the start: peers have come back by then.
+	// firstSweep is the time from the start to the first sweep of unused pins. Peers have reconnected by then.
 	firstSweep = time.Hour
 )
 
-// pin ties a name to the key it is first seen with. It returns why a record with another key, or one that may not be in the
-// network, is refused; "" if it is not.
+// pin pins a name to the first key seen with it. It returns the reason for refusing a record whose key is different or expelled, or "" if
+// the record is acceptable.
 func (m *Mesh) pin(r *Record) string {
 	if m.expelled(r.Key) {
 		m.counters.Expelled++
@@ -50,7 +50,7 @@ func pinText(r *Record) string {
 		" if it was reinstalled, 'weave admit " + r.Name.String() + "' on any other host lets it in"
 }
 
-// usePin notes that the peer of a name is there; on disk only once a day.
+// usePin records that the peer with this name is present. It writes to disk at most once a day.
 func (m *Mesh) usePin(n Name) {
 	if m.now.Sub(m.topo.used[n]) < day {
 		return
@@ -66,7 +66,7 @@ func (m *Mesh) dropPin(n Name) {
 	m.save(usedKey(n), nil)
 }
 
-// sweepPins forgets names that nobody has used for long, once a day.
+// sweepPins drops pins that have been unused for pinLife. It runs once a day.
 func (m *Mesh) sweepPins() {
 	t := &m.topo
 	if t.sweptAt.IsZero() {
@@ -77,7 +77,7 @@ func (m *Mesh) sweepPins() {
 	}
 	t.sweptAt = m.now
 	for n := range t.pins {
-		_, noted := t.used[n] // earlier releases did not
+		_, noted := t.used[n] // earlier releases did not record use
 		switch {
 		case n == m.cfg.Name:
 		case t.crdt.get(n) != nil || !noted:

@@ -22,23 +22,22 @@ type Capability uint64
 
 // Capabilities a peer can announce.
 const (
-	// CapAES says that the peer has AES instructions and speaks the AES-256-GCM
-	// suite of the data sessions.
+	// CapAES means that the peer has AES instructions and supports the AES-256-GCM suite for data sessions.
 	CapAES Capability = 1 << iota
-	// CapFast says that the peer can use the kernel path, see FastPaths.
+	// CapFast means that the peer can use the kernel path; see FastPaths.
 	CapFast
-	// CapESP4 and CapESP6 say that the peer's kernel can encrypt it, over either family.
+	// CapESP4 and CapESP6 mean that the peer's kernel can encrypt the kernel path with ESP over IPv4 and IPv6.
 	CapESP4
 	CapESP6
-	// CapNewPassword says that a peer without a password can be given one while it runs.
+	// CapNewPassword means that the peer can be given its first password while it runs.
 	CapNewPassword
-	// CapSegments says that the peer keeps networks apart (wire.KindNetwork).
+	// CapSegments means that the peer supports separate networks (wire.KindNetwork).
 	CapSegments
-	// CapLight says that the peer takes light data messages (wire.LightBit).
+	// CapLight means that the peer accepts light data messages (wire.LightBit).
 	CapLight
 )
 
-// Limits of a record. A record beyond them is refused as a whole.
+// Limits of a record. A record that exceeds one is rejected as a whole.
 const (
 	maxRecordBytes = 64 << 10
 	maxAddresses   = 64
@@ -47,8 +46,7 @@ const (
 	maxLinks       = 1024
 )
 
-// recordPrefix stands before the record's bytes in what is signed, so that a
-// signature made for another purpose can never pass for a record's.
+// recordPrefix is prepended to a record's bytes for signing, so that a signature made for another purpose is never valid for a record.
 const recordPrefix = "weave record v1\x00"
 
 // Errors of OpenRecord; all mean that the record must not be used.
@@ -57,7 +55,7 @@ var (
 	ErrBadSignature = errors.New("record's signature does not match its key")
 )
 
-// Record is what a peer tells the network about itself.
+// Record is a peer's description of itself, which is spread to the whole network.
 type Record struct {
 	Name         Name
 	Nickname     string
@@ -69,22 +67,20 @@ type Record struct {
 	Capabilities Capability
 	Port         uint16     // TCP and UDP
 	Secrets      []SecretID // of the passwords it accepts, sorted
-	MTU          uint16     // the largest packet that may be sent to its containers, bytes; 0 = not told
+	MTU          uint16     // the largest packet that its containers accept, in bytes; 0 = not reported
 	TunnelKey    TunnelKey
 	Tenure       Tenure
 }
 
-// TunnelKey is the public key of a peer's WireGuard device, by which its kernel encrypts the kernel path; zero: it has none.
-// It is another key than the peer's own, which never leaves the daemon.
+// TunnelKey is the public key of the WireGuard device that encrypts a peer's kernel path, or zero if it has none. It differs from the
+// peer's identity, whose private key never leaves the daemon.
 type TunnelKey [32]byte
 
-// IsZero tells that there is none.
+// IsZero reports whether the key is unset.
 func (k TunnelKey) IsZero() bool { return k == TunnelKey{} }
 
-// Signed is a record together with the exact bytes its peer signed. It is
-// immutable: nothing in Record may be changed. The strings of a record that came
-// from the network are parts of those bytes: whoever keeps one longer than the
-// record keeps all of them, unless it clones it.
+// Signed is a record together with the exact bytes that its peer signed. It is immutable, including Record. The strings of a record from
+// the network point into those bytes: clone a string to keep it without retaining the whole record.
 type Signed struct {
 	Record Record
 
@@ -95,18 +91,16 @@ type Signed struct {
 	view      *PeerView // of Record; set once verified
 }
 
-// seal notes what follows from the record of a peer whose signature is good.
+// seal marks the record as verified and sets the derived fields.
 func (s *Signed) seal(x25519 [32]byte) {
 	s.x25519, s.verified = x25519, true
 	s.view = peerView(s)
 }
 
-// hash identifies the record in sums over many. A signature is as good as
-// random.
+// hash returns the record's contribution to checksums. It uses the signature, which is effectively random.
 func (s *Signed) hash() uint64 { return binary.LittleEndian.Uint64(s.signature) }
 
-// SignRecord returns the record signed by its peer. The record's key must be
-// the identity's.
+// SignRecord signs a record. The record's key must be the identity's.
 func (id Identity) SignRecord(r Record) Signed {
 	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(r.wire())
 	if err != nil {
@@ -130,8 +124,7 @@ func OpenRecord(w *wire.SignedRecord) (Signed, error) {
 	return s, nil
 }
 
-// Wire returns the message that carries the record, in the bytes that were
-// signed. The caller must not change it.
+// Wire returns the message that carries the signed bytes. The caller must not modify it.
 func (s Signed) Wire() *wire.SignedRecord {
 	return &wire.SignedRecord{Record: s.bytes, Signature: s.signature}
 }
@@ -149,8 +142,8 @@ func (s *Signed) compare(o *Signed) int {
 	)
 }
 
-// parseSigned parses and validates without looking at the signature, which is
-// the costly part and often not needed for a record already held.
+// parseSigned parses and validates a record without checking the signature. That check is expensive, and unnecessary for a record that is
+// already held.
 func parseSigned(w *wire.SignedRecord) (Signed, error) {
 	raw := w.GetRecord()
 	if len(raw) == 0 || len(raw) > maxRecordBytes || len(w.GetSignature()) != ed25519.SignatureSize {
@@ -163,8 +156,7 @@ func parseSigned(w *wire.SignedRecord) (Signed, error) {
 	return Signed{Record: r, bytes: raw, signature: w.GetSignature()}, nil
 }
 
-// verify checks the signature, once. It puts what is signed together in scratch, and
-// returns that for the next time.
+// verify checks the signature unless it is already verified. It builds the signed bytes in scratch and returns the buffer for reuse.
 func (s *Signed) verify(scratch []byte) ([]byte, error) {
 	if s.verified {
 		return scratch, nil
@@ -181,7 +173,7 @@ func (s *Signed) verify(scratch []byte) ([]byte, error) {
 	return scratch, nil
 }
 
-// appendSigned appends what the signature of a record is over.
+// appendSigned appends the bytes that a record's signature covers.
 func appendSigned(out, raw []byte) []byte {
 	return append(append(slices.Grow(out, Ample(len(recordPrefix)+len(raw))), recordPrefix...), raw...)
 }
@@ -220,7 +212,7 @@ func (r *Record) wire() *wire.Record {
 	return m
 }
 
-// badAddress refuses what could not be an address and would harm a terminal.
+// badAddress reports whether a is too long for an address or contains control characters.
 func badAddress(a string) bool {
 	return len(a) > maxAddressLen || strings.ContainsFunc(a, unicode.IsControl)
 }

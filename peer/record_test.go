@@ -85,8 +85,7 @@ func TestOpenRecordRefuses(t *testing.T) {
 	}
 }
 
-// A record says the key of the peer's WireGuard, or that it has none; what is no such key is as none, and the peer is one all
-// the same.
+// A record carries the peer's WireGuard key, if any. A malformed key counts as none and does not invalidate the record.
 func TestTunnelKeyOfRecord(t *testing.T) {
 	id := testIdentity(1)
 	for _, n := range []int{0, 1, 31, 32, 33, 500} {

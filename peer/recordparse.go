@@ -10,16 +10,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Records are by far most of what peers tell each other: each tells anew when one
-// of its links changes, and names all of them. Package proto would make an object
-// for each link, with strings of their own, only to have them copied from; so records
-// are taken apart here, by the rules of its wire format (protobuf.dev, "Encoding"):
-// of a field that stands there twice the last counts, one of an unexpected type is
-// passed over like an unknown one, and strings must be UTF-8.
+// Records make up most of the control traffic: a peer republishes all its links whenever one changes. Package proto would allocate an
+// object and strings for each link, only for them to be copied. This file therefore parses records directly, by the rules of the wire
+// format (protobuf.dev, "Encoding"): the last occurrence of a field wins, a field of an unexpected type is skipped like an unknown one, and
+// strings must be UTF-8.
 
 var errEncoding = errors.New("invalid protobuf")
 
-// field is one field of a message. Of value and bytes the one that kind says is set.
+// field is one field of a message. kind says whether value or bytes is set.
 type field struct {
 	number protowire.Number
 	kind   protowire.Type
@@ -27,7 +25,7 @@ type field struct {
 	bytes  []byte // of BytesType
 }
 
-// eachField shows take the fields of a message, until one is refused.
+// eachField calls take for each field of a message, and stops at the first error.
 func eachField(b []byte, take func(f field) error) error {
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeTag(b)
@@ -57,12 +55,12 @@ func eachField(b []byte, take func(f field) error) error {
 	return nil
 }
 
-// is reports whether the field is a certain one in the type that it should have.
+// is reports whether the field has the given number and wire type.
 func (f *field) is(number protowire.Number, kind protowire.Type) bool {
 	return f.number == number && f.kind == kind
 }
 
-// text is a field's string, which shares the message's memory.
+// text stores the field as a string that shares the message's memory.
 func (f *field) text(into *string) error {
 	if !utf8.Valid(f.bytes) {
 		return errEncoding
@@ -71,7 +69,7 @@ func (f *field) text(into *string) error {
 	return nil
 }
 
-// span is text as a part of the whole message.
+// span stores the position of the field's string within whole.
 func (f *field) span(into *textSpan, whole string) error {
 	var s string
 	if err := f.text(&s); err != nil || s == "" {
@@ -83,8 +81,8 @@ func (f *field) span(into *textSpan, whole string) error {
 	return nil
 }
 
-// parseRecord takes a marshalled Record of at most maxRecordBytes apart and checks it. The record's strings
-// share raw's memory, which must not be changed any more.
+// parseRecord parses and validates a marshalled Record of at most maxRecordBytes. The record's strings share memory with raw, which must
+// not be modified afterwards.
 func parseRecord(raw []byte) (Record, error) {
 	p := recordParser{text: unsafe.String(unsafe.SliceData(raw), len(raw))}
 	if err := eachField(raw, p.count); err != nil {
@@ -103,16 +101,16 @@ func parseRecord(raw []byte) (Record, error) {
 	return p.record, p.check()
 }
 
-// recordParser is a record as far as it was read.
+// recordParser holds a partly parsed record.
 type recordParser struct {
 	record                    Record
-	text                      string // all of it
+	text                      string // the whole marshalled record
 	addresses, links, secrets int
 	name, key                 []byte
 	port, mtu                 uint32
 }
 
-// count finds how long the record's lists are.
+// count is the first pass: it counts the elements of the record's lists.
 func (p *recordParser) count(f field) error {
 	switch {
 	case f.is(6, protowire.BytesType):
@@ -130,7 +128,7 @@ func (p *recordParser) count(f field) error {
 	return nil
 }
 
-// reserve makes room for the lists.
+// reserve allocates the lists.
 func (p *recordParser) reserve() {
 	if p.addresses > 0 {
 		p.record.Addresses = make([]string, 0, p.addresses)
@@ -143,7 +141,7 @@ func (p *recordParser) reserve() {
 	}
 }
 
-// take takes one field over.
+// take is the second pass: it stores one field.
 func (p *recordParser) take(f field) error {
 	switch f.kind {
 	case protowire.BytesType:
@@ -198,14 +196,14 @@ func (p *recordParser) takeBytes(f field) error {
 		}
 	case 12:
 		r.TunnelKey = TunnelKey{}
-		if len(f.bytes) == len(r.TunnelKey) { // what we cannot use costs the kernel path, not the peer
+		if len(f.bytes) == len(r.TunnelKey) { // an unusable key disables the kernel path but does not reject the peer
 			copy(r.TunnelKey[:], f.bytes)
 		}
 	}
 	return nil
 }
 
-// check looks at what was read as a whole.
+// check validates the parsed fields and completes the record.
 func (p *recordParser) check() error {
 	r := &p.record
 	var ok bool

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// plainRecord is parseRecord's oracle: package proto takes the record apart.
+// plainRecord is the oracle for parseRecord. It decodes with package proto.
 func plainRecord(raw []byte) (Record, error) {
 	var m wire.Record
 	if err := proto.Unmarshal(raw, &m); err != nil {
@@ -23,7 +23,7 @@ func plainRecord(raw []byte) (Record, error) {
 	return recordFromWire(&m)
 }
 
-// recordFromWire makes a record of the objects that package proto made.
+// recordFromWire converts a record that package proto decoded.
 func recordFromWire(m *wire.Record) (Record, error) {
 	r := Record{
 		Nickname: printable(m.GetNickname(), maxNickname), Incarnation: m.GetUid(), Version: m.GetVersion(),
@@ -41,7 +41,7 @@ func recordFromWire(m *wire.Record) (Record, error) {
 		return Record{}, fmt.Errorf("%w: port or nickname", ErrBadRecord)
 	}
 	r.Port, r.MTU = uint16(m.GetPort()), uint16(min(m.GetMtu(), math.MaxUint16))
-	if k := m.GetTunnelKey(); len(k) == len(r.TunnelKey) { // what we cannot use costs the kernel path, not the peer
+	if k := m.GetTunnelKey(); len(k) == len(r.TunnelKey) { // an unusable key disables the kernel path but does not reject the peer
 		copy(r.TunnelKey[:], k)
 	}
 	if len(r.Addresses) > maxAddresses || len(m.GetLinks()) > maxLinks {
@@ -74,7 +74,7 @@ func recordFromWire(m *wire.Record) (Record, error) {
 	return r, nil
 }
 
-// sameAsPlain compares what parseRecord makes of some bytes with its oracle.
+// sameAsPlain compares parseRecord with its oracle on some bytes.
 func sameAsPlain(t *testing.T, raw []byte) {
 	t.Helper()
 	got, err := parseRecord(raw)
@@ -118,8 +118,8 @@ func marshalled(t testing.TB, r Record) []byte {
 	return raw
 }
 
-// TestParseRecordLikeProto holds the parser to the wire format where it is easily
-// got wrong, in each byte of a good record, and where that ends early.
+// TestParseRecordLikeProto compares the parser with package proto on corner cases of the wire format, and on a valid record with each byte
+// changed or truncated.
 func TestParseRecordLikeProto(t *testing.T) {
 	good := marshalled(t, linkedRecord(5))
 	for _, tail := range []string{
@@ -150,8 +150,8 @@ func FuzzParseRecord(f *testing.F) {
 	f.Fuzz(sameAsPlain)
 }
 
-// A record of each neighbour comes every few seconds for as long as round-trip
-// times waver; an object for each of its links would be most of an idle daemon's garbage.
+// While round-trip times fluctuate, each neighbour sends a record every few seconds. An allocation per link would be most of an idle
+// daemon's garbage.
 func TestParseRecordAllocations(t *testing.T) {
 	few, many := marshalled(t, linkedRecord(2)), marshalled(t, linkedRecord(200))
 	count := func(raw []byte) float64 {

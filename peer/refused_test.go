@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Whoever refuses our password is asked often, because somebody is about to correct it, and at once after we got another one.
+// A target that refuses our password is redialled often, as a correction is likely, and at once when our passwords change.
 func TestRefusedPassword(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	const addr = "seed:6783"

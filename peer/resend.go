@@ -8,27 +8,26 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// A connection that a firewall drops swallows messages until its ends notice. So each peer keeps the latest messages to everybody, and
-// sends them to a neighbour that may have missed them:
+// A connection that a firewall drops loses messages until its ends notice. Each peer therefore keeps the latest broadcasts, and resends
+// them to a neighbour that may have missed them:
+//   - our connection to it was lost and is back, or
+//   - it has lost its connection to the sender, which passToAll had relied on.
 //
-//   - the connection with it was lost, and is back;
-//   - it has lost its connection with their sender, which passToAll had relied on.
-//
-// The receiver's window drops those that it has.
+// The receiver's window drops duplicates.
 const (
-	resendFor   = 20 * time.Second // longer than it takes to notice and to connect again
+	resendFor   = 20 * time.Second // longer than it takes to notice the loss and reconnect
 	resendCount = tellWindow
 	resendBytes = 1 << 20
 )
 
-// recent is what may have to be sent again.
+// recent holds the broadcasts that may have to be resent.
 type recent struct {
 	passed []passed // oldest first
-	bytes  int      // of their contents
+	bytes  int      // total size of their contents
 	cut    map[Name]cut
 }
 
-// passed is a message to everybody as it was sent on.
+// passed is a broadcast as it was forwarded.
 type passed struct {
 	at      time.Time
 	from    Name
@@ -37,7 +36,7 @@ type passed struct {
 
 func (p passed) size() int { return len(p.message.GetSubsystemMessage().GetContent()) }
 
-// cut is the end of a connection with one run of a peer.
+// cut records the loss of the connection to one incarnation of a peer.
 type cut struct {
 	at          time.Time
 	incarnation uint64
@@ -47,7 +46,7 @@ func (r *recent) keep(p passed) {
 	r.passed, r.bytes = append(r.passed, p), r.bytes+p.size()
 }
 
-// expire drops what is too old or too much.
+// expire drops the entries that exceed the limits on age, count and size.
 func (r *recent) expire(now time.Time) {
 	for len(r.passed) > 0 && (len(r.passed) > resendCount || r.bytes > resendBytes || now.Sub(r.passed[0].at) > resendFor) {
 		r.bytes -= r.passed[0].size()
@@ -59,7 +58,7 @@ func (r *recent) expire(now time.Time) {
 	maps.DeleteFunc(r.cut, func(_ Name, c cut) bool { return now.Sub(c.at) > resendFor })
 }
 
-// noteCut remembers that a joined connection has ended.
+// noteCut records that a joined connection has ended.
 func (r *recent) noteCut(now time.Time, c *conn) {
 	if r.cut == nil {
 		r.cut = make(map[Name]cut)
@@ -67,7 +66,7 @@ func (r *recent) noteCut(now time.Time, c *conn) {
 	r.cut[c.peer] = cut{now, c.uid}
 }
 
-// resendAfterCut sends the recent messages on a connection that replaces a lost one.
+// resendAfterCut resends the recent broadcasts on a connection that replaces a lost one.
 func (m *Mesh) resendAfterCut(c *conn) {
 	if was, ok := m.messages.cut[c.peer]; !ok || was.incarnation != c.uid {
 		return
@@ -80,7 +79,8 @@ func (m *Mesh) resendAfterCut(c *conn) {
 	}
 }
 
-// resendAround sends a peer's recent messages to the neighbours that its record no longer names. In a sparse network they have got them.
+// resendAround resends a peer's recent broadcasts to the neighbours that its record no longer lists. In a sparse network passToAll has
+// already sent them there.
 func (m *Mesh) resendAround(was, now *Record) {
 	fromIt := func(p passed) bool { return p.from == now.Name }
 	if m.overlay.sparse || was.Incarnation != now.Incarnation || !slices.ContainsFunc(m.messages.passed, fromIt) {

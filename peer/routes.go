@@ -8,12 +8,11 @@ import (
 	"time"
 )
 
-// hopCost is added to each link's round-trip time: a relay must save at least
-// this much over a direct link to be worth its work, and links that were not
-// measured yet are compared by hops.
+// hopCost is added to each link's round-trip time. A relay must save at least this much over a direct link, and unmeasured links are
+// compared by hop count.
 const hopCost = time.Millisecond
 
-// streamCost is added for a link inside TCP: relays that have UDP are better.
+// streamCost is added for a link inside TCP, so that relays over UDP are preferred.
 const streamCost = 20 * time.Millisecond
 
 // edge is a link that both ends confirm as established.
@@ -30,16 +29,14 @@ type graph struct {
 	edges [][]edge // by peer, sorted
 }
 
-// half is a link as one end tells of it.
+// half is a link as one end reports it.
 type half struct {
 	to  int
 	rtt time.Duration
 }
 
-// dataGraph keeps the links that the records of both ends call established.
-// A link's weight is the mean of both ends' round-trip times plus hopCost, so
-// that all peers holding the same records compute the same weights. The peers
-// must be sorted by name.
+// dataGraph builds the graph of the links that both ends report as established. A link's weight is the mean of both ends' round-trip times
+// plus hopCost, so all peers with the same records compute the same weights. peers must be sorted by name.
 func dataGraph(peers []*PeerView) *graph {
 	g := &graph{
 		names: make([]Name, len(peers), Ample(len(peers))), index: make(map[Name]int, len(peers)),
@@ -69,8 +66,7 @@ func dataGraph(peers []*PeerView) *graph {
 	return g
 }
 
-// halves appends to the empty slice out the established links of peer i, sorted
-// and each end once.
+// halves appends the established links of peer i to the empty slice out, sorted by their other end and without duplicates.
 func (g *graph) halves(out []half, i int, p *PeerView) []half {
 	for l := range p.Connections.All() {
 		if to, ok := g.index[l.Peer]; ok && l.Established && to != i {
@@ -143,9 +139,8 @@ func (h *hops) pop() hop {
 	return top
 }
 
-// shortest is Dijkstra's algorithm. Of several shortest paths the one with the
-// lowest parent name wins, so that every peer computes the same tree: weights
-// are positive, hence all possible parents of a peer are settled before it.
+// shortest runs Dijkstra's algorithm. Among equally short paths the parent with the lowest name wins, so every peer computes the same tree.
+// This works because weights are positive: all possible parents of a peer are settled before it.
 func (g *graph) shortest(source int) tree {
 	n := len(g.names)
 	t := tree{parent: make([]int, n, Ample(n)), dist: make([]time.Duration, n, Ample(n)), order: make([]int, 0, Ample(n))}
@@ -188,7 +183,7 @@ func (g *graph) children(t tree, at int) []Name {
 	return out
 }
 
-// depths returns how many links the tree has from its source to each peer.
+// depths returns the number of links from the source to each peer.
 func (t *tree) depths() []int {
 	out := make([]int, len(t.parent), Ample(len(t.parent)))
 	for _, i := range t.order[1:] {
@@ -197,24 +192,22 @@ func (t *tree) depths() []int {
 	return out
 }
 
-// Route says how data reaches a peer that we have no direct path to.
+// Route describes how data reaches a peer.
 type Route struct {
-	Via  Name          // the neighbour to pass it to; zero for ourselves
-	Hops int           // links on the way; 1 for a neighbour
+	Via  Name          // the next hop; zero for ourselves
+	Hops int           // number of links; 1 for a neighbour
 	RTT  time.Duration // sum of the links' round-trip times
 }
 
-// A route that is a little longer than the best one is kept: changing costs
-// reordered packets, and round-trip times waver.
+// A route that is only slightly longer than the best one is kept, because switching reorders packets and round-trip times fluctuate.
 const (
 	routeSlack    = time.Millisecond
 	routeSlackPer = 10 // or a tenth
 )
 
-// routesFrom computes the routes of one peer. With old, a route stays with its
-// neighbour while that is strictly nearer to the destination and the way hardly
-// longer than the best. As every hop comes strictly nearer, peers with equal
-// records never form a loop, whatever their old routes were.
+// routesFrom computes the routes of one peer. A route keeps its next hop from old while that hop is strictly nearer to the destination and
+// the route is within the slack of the best. As every hop gets strictly nearer, peers with equal records never form a loop, whatever their
+// old routes were.
 func (g *graph) routesFrom(self Name, old map[Name]Route) map[Name]Route {
 	at, ok := g.index[self]
 	if !ok {
@@ -242,18 +235,18 @@ func (g *graph) routesFrom(self Name, old map[Name]Route) map[Name]Route {
 	return out
 }
 
-// nextHopKeeper answers whether an old next hop is still good enough.
+// nextHopKeeper decides whether an old next hop is still good enough.
 type nextHopKeeper struct {
 	g     *graph
 	self  int
 	own   tree
-	trees map[Name]keptTree // of old next hops, computed when asked for
+	trees map[Name]keptTree // of old next hops, computed on demand
 }
 
 type keptTree struct {
 	tree
 	depths []int
-	weight time.Duration // of the link to it; 0 = there is none
+	weight time.Duration // of our link to the next hop; 0 = no link
 }
 
 func (k *nextHopKeeper) via(name Name, dest int) (Route, bool) {
@@ -288,8 +281,7 @@ func (k *nextHopKeeper) look(name Name) keptTree {
 	return keptTree{}
 }
 
-// broadcast returns to whom self passes on what source sends to everybody; ok
-// is false if that cannot reach self.
+// broadcast returns the peers to which self forwards a broadcast from source. ok is false if the broadcast cannot reach self.
 func (g *graph) broadcast(self, source Name) (to []Name, ok bool) {
 	at, here := g.index[self]
 	from, known := g.index[source]
@@ -303,7 +295,7 @@ func (g *graph) broadcast(self, source Name) (to []Name, ok bool) {
 	return g.children(t, at), true
 }
 
-// candidates are the routes of one View, computed when first asked for.
+// routeCache holds the routes of one View and computes them on first use.
 type routeCache struct {
 	self  Name
 	peers []*PeerView
@@ -314,7 +306,7 @@ type routeCache struct {
 	routes atomic.Pointer[map[Name]Route]
 }
 
-// waysAfter makes the ways that follow old, which may be nil.
+// newRouteCache returns a cache whose routes prefer the next hops of old, which may be nil.
 func waysAfter(old *routeCache, self Name, peers []*PeerView) *routeCache {
 	w := &routeCache{self: self, peers: peers}
 	if old == nil {
@@ -335,24 +327,22 @@ func (w *routeCache) compute() {
 	})
 }
 
-// Routes maps each peer that data can reach, ourselves included, to the way
-// there. The first call computes them, in some 2 ms for 1,000 peers; all calls
-// return the same map, which must not be changed.
+// Routes returns the route to each peer that data can reach, including ourselves. The first call computes them, in about 2 ms for 1,000
+// peers. All calls return the same map, which must not be modified.
 func (v *View) Routes() map[Name]Route {
 	v.routes.compute()
 	return *v.routes.routes.Load()
 }
 
-// Again returns the same View with its routes not computed yet, for measuring.
+// WithoutRoutes returns a copy of the View whose routes are not computed yet, for measurements.
 func (v *View) Again() *View {
 	out := *v
 	out.routes = waysAfter(v.routes, v.routes.self, v.routes.peers)
 	return &out
 }
 
-// Broadcast returns the neighbours, sorted, that get from us what source sends
-// to everybody, along the tree of shortest paths from it; ok is false if that
-// cannot reach us. It is computed anew by each call.
+// Broadcast returns the sorted neighbours to which we forward a broadcast from source, along its shortest-path tree. ok is false if the
+// broadcast cannot reach us. The result is not cached.
 func (v *View) Broadcast(source Name) (to []Name, ok bool) {
 	v.routes.compute()
 	return v.routes.graph.broadcast(v.routes.self, source)

@@ -12,26 +12,25 @@ import (
 )
 
 const (
-	// maxRulings bounds the keys that were ever ruled about; those that may be in the network are forgotten first.
+	// maxRulings limits the stored rulings. Readmissions are evicted first.
 	maxRulings = 512
-	// maxTurned bounds the peers remembered for Admit.
+	// maxRejected limits the rejected peers that are remembered for Admit.
 	maxTurned = 256
-	// maxRuledAt is beyond any clock, and far from an overflow.
+	// maxRuledAt limits Ruling.At. It is beyond any real clock and far from overflow.
 	maxRuledAt       = 1 << 62
 	maxRuledNickname = 64
 
 	textExpelled = " was expelled from the network: 'weave admit' on one of its hosts lets it in again"
 )
 
-// Ruling is what an operator decided about a key. All peers come to hold the same: of two about one key the later one, and
-// of two of the same time the refusal.
+// Ruling is an operator's decision about a key. All peers converge on the same ruling: the later one wins, and on a tie the refusal.
 //
 //	Expel ──► refused ──Admit──► may be in the network ──Expel──► refused …
 type Ruling struct {
 	Name     Name // of the peer that has the key
 	Nickname string
 	Refused  bool
-	At       uint64 // Unix time in milliseconds, and above that of the ruling it replaced
+	At       uint64 // Unix time in milliseconds; greater than that of the ruling it replaced
 }
 
 func (r Ruling) replaces(o Ruling) bool {
@@ -51,20 +50,20 @@ func readRuling(w *wire.Ruling) (k PublicKey, r Ruling, ok bool) {
 	return PublicKey(w.GetKey()), r, ok
 }
 
-// turned is a peer that asked to join and was refused for its key.
+// rejected is a peer that tried to join and was refused because of its key.
 type turned struct {
 	key      PublicKey
 	nickname string
 }
 
-// turnAway remembers whom an operator may mean by Admit.
+// noteRejected remembers a refused peer, so that Admit can find its key.
 func (m *Mesh) turnAway(r *Record) {
 	if _, ok := m.topo.turned[r.Name]; ok || len(m.topo.turned) < maxTurned {
 		m.topo.turned[r.Name] = turned{r.Key, strings.Clone(r.Nickname)}
 	}
 }
 
-// expelled reports whether a key may not be in the network. Our own may always, here.
+// expelled reports whether a key is banned from the network. Our own key is never banned locally.
 func (m *Mesh) expelled(k PublicKey) bool {
 	return m.topo.rulings[k].Refused && k != m.cfg.Identity.PublicKey()
 }
@@ -75,8 +74,8 @@ type decision struct {
 	Ruling
 }
 
-// follow takes over rulings, tells the neighbours of those that are news, but for the one they came from, and does what they
-// say. A peer that is expelled is told first: it may be the only way to others.
+// applyRulings stores the new rulings, sends them to all neighbours except from, and enforces them. An expelled neighbour gets the ruling
+// before it is disconnected, as it may be the only route to other peers.
 func (m *Mesh) follow(from ConnID, all ...decision) {
 	var news []PublicKey
 	for _, d := range all {
@@ -89,7 +88,7 @@ func (m *Mesh) follow(from ConnID, all ...decision) {
 	}
 	m.topo.listExpelled()
 	m.stale = true
-	m.maker.retryAll() // who was refused may be let in
+	m.maker.retryAll() // a dial that was refused may succeed now
 	for _, c := range m.conns.joined() {
 		if c.id != from {
 			m.sendRulings(c, news)
@@ -109,7 +108,7 @@ func (m *Mesh) follow(from ConnID, all ...decision) {
 	}
 }
 
-// rule keeps a ruling and reports whether it was news.
+// storeRuling stores a ruling and reports whether it was new.
 func (m *Mesh) rule(d decision) bool {
 	held, known := m.topo.rulings[d.key]
 	if known && !d.replaces(held) || !known && !m.roomForRuling() {
@@ -124,7 +123,7 @@ func (m *Mesh) rule(d decision) bool {
 	return true
 }
 
-// listExpelled makes the list that views show; earlier views keep theirs.
+// listExpelled rebuilds the list of expelled keys. It allocates a new slice because published views share the old one.
 func (t *trust) listExpelled() {
 	t.expelled = nil
 	for k, r := range t.rulings {
@@ -135,7 +134,7 @@ func (t *trust) listExpelled() {
 	slices.SortFunc(t.expelled, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
 }
 
-// roomForRuling forgets the oldest ruling that refuses nobody, if there are too many.
+// roomForRuling reports whether another ruling fits. At the limit it evicts the oldest readmission.
 func (m *Mesh) roomForRuling() bool {
 	if len(m.topo.rulings) < maxRulings {
 		return true
@@ -156,7 +155,7 @@ func (m *Mesh) roomForRuling() bool {
 	return true
 }
 
-// dismiss removes the peers that have a key, and frees their names for others.
+// removeKey disconnects and forgets the peers with the key k, and unpins their names.
 func (m *Mesh) dismiss(k PublicKey) {
 	for n, pinned := range m.topo.pins {
 		if pinned != k {
@@ -173,7 +172,7 @@ func (m *Mesh) dismiss(k PublicKey) {
 	m.topo.touch(m.now, 0)
 }
 
-// rulingsReceived takes what a neighbour holds. Nobody lets itself in again.
+// rulingsReceived applies a neighbour's rulings. A neighbour cannot readmit its own key.
 func (m *Mesh) rulingsReceived(c *conn, in *wire.Rulings) {
 	all := make([]decision, 0, Ample(len(in.GetRulings())))
 	for _, w := range in.GetRulings() {
@@ -189,7 +188,7 @@ func (m *Mesh) rulingsReceived(c *conn, in *wire.Rulings) {
 	m.follow(c.id, all...)
 }
 
-// rulingsMessage carries the rulings about some keys; nil if there are none.
+// rulingsMessage returns a message with the rulings about the keys, or nil if keys is empty.
 func (m *Mesh) rulingsMessage(keys []PublicKey) *wire.Control {
 	if len(keys) == 0 {
 		return nil

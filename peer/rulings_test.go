@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// restarted is a bench with what another one has saved.
+// restarted returns a bench with the state that another one saved.
 func restarted(t *testing.T, b *bench, cfg Config) *bench {
 	t.Helper()
 	kept := map[string][]byte{}
@@ -51,7 +51,7 @@ func TestExpelledKeyIsRefused(t *testing.T) {
 			t.Errorf("connection %d is not told", c+1)
 		}
 	}
-	b.step(Received{Conn: 1, Message: bad.publish(2)}) // by a host that does not know of rulings
+	b.step(Received{Conn: 1, Message: bad.publish(2)}) // through a host that does not support rulings
 	b.join(3, bad, "")
 	if _, version := b.m.Holds(bad.record.Name); version != 0 || !strings.Contains(b.closed(3), "was expelled") {
 		t.Errorf("holds version %d; closed: %q", version, b.closed(3))
@@ -110,7 +110,7 @@ func TestRulingsOfOthers(t *testing.T) {
 	}
 }
 
-// A host that is reinstalled again and again has a new key each time; only the last may use its name.
+// A host that is reinstalled repeatedly has a new key each time. Only the latest may use its name.
 func TestReinstalledPeer(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	r := newRemote(2)
@@ -121,7 +121,7 @@ func TestReinstalledPeer(t *testing.T) {
 		b.run(time.Second)
 		r.id = testIdentity(byte(10 + i))
 		r.record.Key, r.record.Incarnation = r.id.PublicKey(), uint64(1000+i)
-		if i%2 == 0 { // else it has not asked here
+		if i%2 == 0 { // otherwise it has not tried to connect here
 			b.join(100+i, r, "")
 			if !strings.Contains(b.closed(100+i), "shows another key") {
 				t.Fatalf("closed: %q", b.closed(100+i))
@@ -164,7 +164,7 @@ func TestOperatorsAreTold(t *testing.T) {
 	}
 }
 
-// A second "admit", typed a moment after the host is back, does not turn it out again.
+// A second "admit" just after the host has returned does not expel it again.
 func TestAdmittedTwice(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	r := newRemote(2)
@@ -192,7 +192,7 @@ func TestRulingsAreBounded(t *testing.T) {
 	}
 }
 
-// A name that nobody has used for long is free for another key; one in use is not.
+// A name that has long been unused is free for another key. A name in use is not.
 func TestUnusedNamesExpire(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	lives, gone := newRemote(2), newRemote(3)

@@ -19,23 +19,22 @@ const (
 	keyAddresses = "addresses"
 	keyOriginal  = "original"
 	keyPinPrefix = "pin/"
-	keyUsed      = "used/" // beside a pin: Unix time, in seconds
+	keyUsed      = "used/" // last use of a pin, Unix time in seconds
 	keyRuling    = "ruling/"
 )
 
-// Saved is what Save effects kept, for the next start.
+// Saved is the state that Save effects stored for the next start.
 type Saved struct {
 	Pins      map[Name]PublicKey
 	PinsUsed  map[Name]time.Time
 	Rulings   map[PublicKey]Ruling
 	Version   uint64
-	Targets   []string // give them to Connect when the start is a resumption
+	Targets   []string // for Connect, when the daemon resumes
 	Addresses []string // for Config.KnownAddresses after a crash
 	Original  []byte   // for Config.Original
 }
 
-// Restore reads back one saved pair. Keys it does not know are ignored; values
-// it cannot read are reported and leave s unchanged.
+// Restore loads one saved key and value. It ignores unknown keys. For an unreadable value it returns an error and leaves s unchanged.
 func (s *Saved) Restore(key string, value []byte) error {
 	switch {
 	case key == keyVersion:

@@ -5,33 +5,33 @@ import (
 	"slices"
 )
 
-// Scope says with whom the operator lets this host talk while no control connection proves it. The kernel path outlives connections and
-// daemons, and needs to know. A Scope is immutable.
+// Scope says which peers this host may exchange data with while it has no control connection to them. The kernel path needs it, because
+// that path outlives connections and daemons. A Scope is immutable.
 type Scope struct {
 	Reserved bool     // see Config.NoDiscovery
-	Targets  []string // where targets are dialled, "host:port"; only if Reserved
-	Dropped  []string // the same of forgotten targets
+	Targets  []string // the addresses of the targets, "host:port"; set only without discovery
+	Dropped  []string // the addresses of forgotten targets
 	Shunned  []Name   // forgotten and expelled peers
 }
 
-// Tie says how the latest control connection with a peer came about.
+// Tie describes how the latest control connection with a peer was established.
 type Tie struct {
-	Dialled  string     `json:",omitempty"` // "host:port"; "": the peer dialled
+	Dialled  string     `json:",omitempty"` // "host:port"; "" if the peer dialled
 	Reserved bool       `json:",omitempty"` // this host ran without discovery
-	Secrets  []SecretID `json:",omitempty"` // the peer accepted them
+	Secrets  []SecretID `json:",omitempty"` // the passwords that the peer accepted
 }
 
 func (t Tie) equal(o Tie) bool {
 	return t.Dialled == o.Dialled && t.Reserved == o.Reserved && slices.Equal(t.Secrets, o.Secrets)
 }
 
-// FirstScope returns the Scope of a Mesh that starts with these targets. It reads the ports and NoDiscovery of cfg.
+// FirstScope returns the Scope of a Mesh that starts with these targets. It uses only the ports and NoDiscovery of cfg.
 func FirstScope(cfg Config, targets []string) Scope {
 	k := newMaker(cfg)
 	return Scope{Reserved: cfg.NoDiscovery, Targets: k.dialsOnly(cfg, targets)}
 }
 
-// dialsOnly lists where a host without discovery dials.
+// dialsOnly returns the addresses that a host without discovery dials, or nil with discovery.
 func (k *maker) dialsOnly(cfg Config, targets []string) (addresses []string) {
 	if !cfg.NoDiscovery {
 		return nil
@@ -60,8 +60,8 @@ func (m *Mesh) scope() Scope {
 // Shuns reports whether a peer was forgotten or expelled.
 func (s Scope) Shuns(n Name) bool { return slices.Contains(s.Shunned, n) }
 
-// bars says why a peer is not expected back once its connection has ended; "" if it is. tie is nil if no connection is known.
-// A peer that dialled a host without discovery is expected: only that peer knows whether it will dial again.
+// bars returns why a peer is not expected back after its connection has ended, or "" if it is. tie is nil if no connection is known. A peer
+// that dialled a host without discovery is expected back, because only that peer knows whether it will dial again.
 func (s Scope) bars(n Name, tie *Tie) string {
 	switch {
 	case s.Shuns(n), tie != nil && slices.Contains(s.Dropped, tie.Dialled):

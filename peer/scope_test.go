@@ -51,7 +51,7 @@ func TestFastPathsForgotten(t *testing.T) {
 	} {
 		for _, encrypted := range []bool{false, true} {
 			if encrypted && what == "we have crashed" {
-				continue // the driver lowers what is not adopted
+				continue // the driver removes the encryption of peers that are not adopted
 			}
 			w := newFastWorld(t)
 			e := w.ends[0]
@@ -67,7 +67,7 @@ func TestFastPathsForgotten(t *testing.T) {
 	}
 }
 
-// Without discovery a peer that others reach has a moment to connect. One that nobody reaches may be restarting.
+// Without discovery, a peer that is reachable through others has a short time to connect. An unreachable one may be restarting.
 func TestFastPathsReserved(t *testing.T) {
 	w := newFastWorld(t)
 	w.ends[0].scope.Reserved = true

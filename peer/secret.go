@@ -12,44 +12,43 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxSecrets bounds the passwords that a peer accepts at a time.
+// maxSecrets limits the passwords that a peer accepts at a time.
 const maxSecrets = 8
 
-// SecretID names a password to those who know it. It is told to members only,
-// and finding the password by it takes as much work as by trying to connect.
+// SecretID identifies a password. It is sent only to members of the network. Guessing the password from it costs as much as guessing by
+// connecting.
 type SecretID uint64
 
 // String returns the ID in 16 hexadecimal digits.
 func (id SecretID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 
-// Secret is what a password becomes.
+// Secret is the key material derived from a password.
 type Secret struct {
 	ID  SecretID
 	PSK [32]byte // of control connections and data sessions
 }
 
-// NoPassword stands among secrets while a network that had no password is given one: peers without one are still let in.
-// A list without any secret means the same as one with only this.
+// NoPassword is the secret that admits peers without a password. It is in the list while an open network is being given its first password.
+// An empty list means the same as a list with only NoPassword.
 var NoPassword = secretFrom([32]byte{})
 
-// Passwordless tells whether whoever accepts these secrets lets peers in that have no password.
+// Passwordless reports whether a peer with these secrets admits peers that have no password.
 func Passwordless(ids []SecretID) bool { return len(ids) == 0 || slices.Contains(ids, NoPassword.ID) }
 
-// inCommon tells whether two peers accept a secret of each other.
+// inCommon reports whether two peers accept a common secret.
 func inCommon(ours, theirs []SecretID) bool {
 	return Passwordless(ours) && Passwordless(theirs) ||
 		slices.ContainsFunc(ours, func(id SecretID) bool { return slices.Contains(theirs, id) })
 }
 
-// SecretOf derives the secret of a password, which takes some 30 ms.
+// SecretOf derives the secret of a password, which takes about 30 ms.
 func SecretOf(password string) Secret { return secretFrom(PSK(password)) }
 
-// Spellings lists the texts that a password is accepted in, nearly always one; none
-// if it is blank. The first is the same however people type or save the password:
-// composed, with plain spaces (as OpaqueString of RFC 8265), and with none at its
-// ends, where nobody sees them. Earlier releases took a password as it stood, or,
-// from a flag, without its ends: these follow if they differ, so that their hosts
-// can join.
+// Spellings returns the forms in which a password is accepted: nearly always one, and none if it is blank.
+//
+// The first form does not depend on how the password was typed or saved. It is in NFC, has plain spaces (as OpaqueString in RFC 8265), and
+// has no leading or trailing space. Earlier releases used a password verbatim, or only trimmed if it came from a flag. Those forms follow
+// if they differ, so that hosts of those releases can join.
 func Spellings(password string) []string {
 	plain := password
 	if utf8.ValidString(password) {
@@ -67,7 +66,7 @@ func Spellings(password string) []string {
 	return out
 }
 
-// plainSpace makes one space of all kinds, and nothing of a byte order mark.
+// plainSpace maps every kind of space to U+0020 and drops byte order marks.
 func plainSpace(r rune) rune {
 	switch {
 	case r == '\ufeff':
@@ -83,10 +82,8 @@ func secretFrom(psk [32]byte) Secret {
 	return Secret{ID: SecretID(binary.BigEndian.Uint64(sum[:])), PSK: psk}
 }
 
-// CommonSecret picks the secret of a data session: of those that both ends
-// accept, the one with the lowest ID, so that both pick the same. Neither needing
-// any is fine: the zero PSK stands for no password. ok is false if they have none
-// in common.
+// CommonSecret returns the pre-shared key for a data session: of the secrets that both ends accept, the one with the lowest ID, so that
+// both ends agree. If both ends admit peers without a password, it falls back to the zero key. ok is false if they have nothing in common.
 func CommonSecret(ours []Secret, theirs []SecretID) (psk [32]byte, ok bool) {
 	best := SecretID(0)
 	for _, s := range ours {
@@ -97,7 +94,7 @@ func CommonSecret(ours []Secret, theirs []SecretID) (psk [32]byte, ok bool) {
 	return psk, ok || Passwordless(IDsOf(ours)) && Passwordless(theirs)
 }
 
-// IDsOf lists the IDs of secrets, sorted.
+// IDsOf returns the sorted IDs of the secrets.
 func IDsOf(secrets []Secret) []SecretID {
 	out := make([]SecretID, 0, len(secrets))
 	for _, s := range secrets {
@@ -107,8 +104,7 @@ func IDsOf(secrets []Secret) []SecretID {
 	return slices.Compact(out)
 }
 
-// MarshalSecrets makes of secrets what UnmarshalSecrets reads, for a file that
-// nobody else may.
+// MarshalSecrets encodes secrets for UnmarshalSecrets. The result contains the keys in clear and must be kept private.
 func MarshalSecrets(secrets []Secret) []byte {
 	var out []byte
 	for _, s := range secrets {
@@ -117,7 +113,7 @@ func MarshalSecrets(secrets []Secret) []byte {
 	return out
 }
 
-// UnmarshalSecrets is an error for bytes that MarshalSecrets did not write.
+// UnmarshalSecrets decodes the output of MarshalSecrets.
 func UnmarshalSecrets(b []byte) ([]Secret, error) {
 	if len(b)%32 != 0 || len(b) > 32*maxSecrets {
 		return nil, fmt.Errorf("restore passwords: %d bytes", len(b))
@@ -129,8 +125,7 @@ func UnmarshalSecrets(b []byte) ([]Secret, error) {
 	return out, nil
 }
 
-// AddSecret returns the list with one more secret behind the others. Errors: it
-// is there already, or there are too many.
+// AddSecret returns the list with s appended. It returns an error if s is already present or the list is full.
 func AddSecret(list []Secret, s Secret) ([]Secret, error) {
 	if slices.Contains(list, s) {
 		return list, fmt.Errorf("password %s is accepted already", s.ID)
@@ -141,13 +136,12 @@ func AddSecret(list []Secret, s Secret) ([]Secret, error) {
 	return append(slices.Clip(list), s), nil
 }
 
-// WithNone returns the list with NoPassword behind the others; the last of a full one makes room.
+// WithNone returns the list with NoPassword appended. In a full list it replaces the last secret.
 func WithNone(list []Secret) []Secret {
 	return append(slices.Clip(list[:min(len(list), maxSecrets-1)]), NoPassword)
 }
 
-// RetireSecret returns the list without one. Errors: it is not there, or it is
-// the last.
+// RetireSecret returns the list without the given secret. It returns an error if that secret is absent or the only one.
 func RetireSecret(list []Secret, id SecretID) ([]Secret, error) {
 	at := slices.IndexFunc(list, func(s Secret) bool { return s.ID == id })
 	switch {

@@ -11,7 +11,7 @@ import (
 
 func fakeSecret(n byte) Secret { return secretFrom([32]byte{n}) }
 
-// Whatever two ends accept, both pick the same secret, one that both have.
+// Whatever two ends accept, both pick the same common secret.
 func TestCommonSecretIsTheSameOnBothEnds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(what string) (out []Secret) {
@@ -35,7 +35,7 @@ func TestCommonSecretIsTheSameOnBothEnds(t *testing.T) {
 	})
 }
 
-// People cannot see how a password was typed or saved, so it is the same; what earlier releases made of it is accepted too.
+// Invisible differences in how a password was typed or saved do not matter. The forms that earlier releases used are accepted too.
 func TestSpellings(t *testing.T) {
 	for typed, want := range map[string][]string{
 		"one two":         {"one two"},
@@ -94,8 +94,7 @@ func TestSecretLists(t *testing.T) {
 	}
 }
 
-// A record tells which passwords are accepted, where others are reached that cannot know it, and which links are slow
-// for want of UDP.
+// A record lists the accepted passwords, the observed addresses of peers behind NAT, and the links that run over TCP.
 func TestRecordTellsOfLinks(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	r := newRemote(2)
@@ -126,7 +125,7 @@ func TestRecordTellsOfLinks(t *testing.T) {
 	}
 }
 
-// Peers that no connection leads to are looked for where others see them, first of all.
+// The first candidates for an unconnected peer are the addresses at which others reach it.
 func TestCandidatesThroughANAT(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	middle, far := newRemote(2), newRemote(3)

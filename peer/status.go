@@ -7,8 +7,7 @@ import (
 	"strings"
 )
 
-// view builds what users and the data plane see. Peers and routes come from
-// the last recompute; they are shared, as nothing writes to them.
+// view builds the snapshot for users and the data plane. It shares the immutable peers and routes of the last recompute.
 func (m *Mesh) view() *View {
 	v := &View{
 		Self:        *m.own.signed.view,
@@ -68,8 +67,8 @@ func (m *Mesh) liveView(c *conn) ConnView {
 	return v
 }
 
-// attemptView shows an address that is being tried. Discovered addresses that
-// turned out to be ourselves are nobody's concern.
+// attemptView describes an address that is being dialled, and reports whether to show it. For example, it hides discovered addresses that
+// turned out to be our own.
 func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 	v := ConnView{Address: addr, Outbound: true, State: StateConnecting}
 	if a.refused {
@@ -107,9 +106,8 @@ func (m *Mesh) neighbours() []Neighbour {
 	return out
 }
 
-// udpCandidates lists where a neighbour's UDP port may be: the host its control
-// connection comes from, the address dialled, and the addresses it tells, unless we
-// keep to what we were told: some of these may be other hosts here.
+// udpCandidates returns the possible UDP addresses of a neighbour: the address dialled, the remote host of its control connection, and the
+// addresses in its record. Without discovery it omits the last group, because those addresses may belong to other hosts here.
 func (m *Mesh) udpCandidates(c *conn, r *Record) []netip.AddrPort {
 	var out []netip.AddrPort
 	add := func(ap netip.AddrPort) {
@@ -132,10 +130,8 @@ func (m *Mesh) udpCandidates(c *conn, r *Record) []netip.AddrPort {
 	return out
 }
 
-// Candidates lists where a peer's UDP port may be, likeliest first: where other
-// peers reach it and are connected with it, and the addresses it tells. It is for data
-// sessions with peers that are no Neighbours, of which there are none if we are
-// Reserved; it looks through all connections.
+// Candidates returns the possible UDP addresses of a peer that is not a neighbour, likeliest first: where other peers reach it, then the
+// addresses in its record. It returns nil without discovery. It scans the links of all peers.
 func (v *View) Candidates(n Name) []netip.AddrPort {
 	var out []netip.AddrPort
 	add := func(ap netip.AddrPort) {

@@ -2,20 +2,20 @@ package peer
 
 import "time"
 
-// strangerGrace is how long two peers may have no password in common before they part. Passwords are changed host by host, and
-// the news of it takes its time.
+// mismatchGrace is how long two peers stay connected without a common password. Passwords are changed host by host, and the new records
+// take time to spread.
 const strangerGrace = 2 * time.Minute
 
-// strange tells that a peer accepts none of our passwords.
+// mismatched reports whether a peer accepts none of our passwords.
 func (m *Mesh) strange(r *Record) bool { return !inCommon(m.cfg.Secrets, r.Secrets) }
 
-// estranged tells that a peer has been strange for longer than the grace.
+// mismatchExpired reports whether a peer has had no password in common with us for mismatchGrace.
 func (m *Mesh) estranged(n Name) bool {
 	since, ok := m.topo.strangers[n]
 	return ok && m.now.Sub(since) >= strangerGrace
 }
 
-// partStrangers closes the connections with peers that could not make them any more.
+// closeMismatched tracks the peers without a common password, and disconnects them after mismatchGrace.
 func (m *Mesh) partStrangers() {
 	t := &m.topo
 	t.partAt = time.Time{}

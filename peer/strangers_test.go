@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Who accepts retired passwords only is parted from, after a while; who learns the new one in time is not.
+// A peer that accepts only retired passwords is disconnected after a while, unless it learns the new one in time.
 func TestStrangersPart(t *testing.T) {
 	cfg := testConfig(1)
 	cfg.Secrets = []SecretID{1, 2}

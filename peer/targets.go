@@ -7,17 +7,16 @@ import (
 )
 
 const (
-	// A target without a port is dialled at our own port, and at DefaultPort where that
-	// is another: in some networks all peers have the same unusual port, in others one
-	// peer has. The second is tried when the first has failed, or not answered for
-	// secondPort; later if the first has led to a peer before, which may only be starting.
+	// A target without a port is dialled at our own port and, if that differs, at DefaultPort: in some networks all peers use the same
+	// unusual port, in others only one does. DefaultPort is dialled when the first port has failed or has not answered for secondPort. If
+	// the first port has led to a peer before, the wait is secondPortLater, as that peer may be starting.
 	secondPort      = 2 * time.Second
 	secondPortLater = 30 * time.Second
 
 	textSecondDaemon = "the network there has another daemon of this machine: give the port if this one is to join it too"
 )
 
-// addressesOf lists where a target is dialled, "host:port"; nothing if it is malformed.
+// addressesOf returns the addresses, "host:port", at which a target is dialled, or nil if it is malformed.
 func (k *maker) addressesOf(target string) []string {
 	first, err := ParseTarget(target, k.port)
 	if err != nil {
@@ -51,8 +50,7 @@ func (m *Mesh) wantTargets() {
 	}
 }
 
-// trySecond dials a target's other port at once, after the first has failed for the
-// first time.
+// trySecond dials a target's second port at once, after the first failure of its first port.
 func (k *maker) trySecond(a *attempt, now time.Time) {
 	b := k.attempts[a.sibling]
 	if b != nil && b.second && b.state == attemptWaiting && b.fails == 0 && !slices.Contains(k.reached, b.sibling) {
@@ -60,16 +58,14 @@ func (k *maker) trySecond(a *attempt, now time.Time) {
 	}
 }
 
-// siblingServes reports whether a target's other port is all that is needed: it has led
-// to a peer that is connected, or to ourselves.
+// siblingServes reports whether a target's other port makes this attempt unnecessary: it led to a connected peer or to ourselves.
 func (m *Mesh) siblingServes(a *attempt) bool {
 	b := m.maker.attempts[a.sibling]
 	return b != nil && (a.second && b.never || b.state == attemptConnected || !b.peer.IsZero() && m.conns.byPeer[b.peer] != nil)
 }
 
-// isSecondDaemon reports whether we are about to join a network by a port that nobody
-// named, while another daemon of this machine is in it: then that machine is in two
-// networks, each with its own port, and the target is not up yet in ours.
+// isSecondDaemon reports whether c reached, through the fallback to DefaultPort, a network that another daemon on this machine is in. The
+// machine then runs two networks on different ports, and the target's daemon for our network is not up yet.
 func (m *Mesh) isSecondDaemon(c *conn, r *Record) bool {
 	a := m.maker.attempts[c.dialled]
 	if a == nil || !a.second {
@@ -92,8 +88,7 @@ func (m *Mesh) isSecondDaemon(c *conn, r *Record) bool {
 	return false
 }
 
-// resolved deals with a target's name that means other addresses than before. Unless a
-// peer at one of them is connected, they are dialled at once.
+// resolved handles a target whose host name has new addresses. It redials the target at once unless a peer at one of them is connected.
 func (m *Mesh) resolved(in Resolved) {
 	if slices.ContainsFunc(in.Addresses, m.conns.fromHost) {
 		return
@@ -103,7 +98,7 @@ func (m *Mesh) resolved(in Resolved) {
 		if a == nil || a.state == attemptDialling {
 			continue
 		}
-		if c := m.conns.byID[a.conn]; c != nil { // it stays, under the address that it has
+		if c := m.conns.byID[a.conn]; c != nil { // keep the old connection, detached from the target
 			c.dialled = c.remote.String()
 		}
 		a.state, a.conn, a.peer = attemptWaiting, 0, Name{}

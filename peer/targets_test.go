@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Where our port is an unusual one, a target without a port may be at ours or at the usual one.
+// If our port is not the default, a target without a port is dialled at both ports.
 func TestTargetsWithoutPort(t *testing.T) {
 	cfg := testConfig(1)
 	cfg.Port, cfg.Addresses = 7783, []string{"192.0.2.1:7783"}
@@ -64,7 +64,7 @@ func TestTargetsWithoutPort(t *testing.T) {
 	}
 }
 
-// Two daemons on each machine are two networks, each with its port. A machine that has only the first one yet must not make them one.
+// Two daemons per machine form two networks, each on its own port. A machine that runs only the first daemon so far must not merge them.
 func TestSecondDaemonJoinsNoOtherNetwork(t *testing.T) {
 	cfg := testConfig(1)
 	cfg.Port, cfg.Addresses = 7783, []string{"192.0.2.1:7783"}
@@ -89,7 +89,7 @@ func TestSecondDaemonJoinsNoOtherNetwork(t *testing.T) {
 	}
 }
 
-// A name that comes to mean another host leads there, at once.
+// A target whose name resolves to another host is redialled at once.
 func TestNameMeansAnotherHost(t *testing.T) {
 	const addr = "seed:6783"
 	b := newBench(t, testConfig(1))
@@ -114,7 +114,7 @@ func TestNameMeansAnotherHost(t *testing.T) {
 	}
 }
 
-// A peer that the operator forgot is dialled again when others have it among them, or when it was a target or connected with us since.
+// A forgotten peer is dialled again once it is reachable through others, becomes a target, or connects to us.
 func TestForgottenPeerStaysAway(t *testing.T) {
 	const addr = "192.0.2.2:6783"
 	for what, again := range map[string]func(b *bench, r *remote) bool{

@@ -6,27 +6,23 @@ import (
 	"slices"
 )
 
-// Topology is the newest record of each peer: a CRDT whose merge takes, name
-// by name, the greater record in the order of Signed.Compare. The zero value
-// is empty and ready for use.
+// Topology holds the newest record of each peer. It is a CRDT whose merge keeps, for each name, the greater record in the order of
+// Signed.Compare. The zero value is empty and ready for use.
 type Topology struct {
 	records map[Name]*entry
-	bytes   int // about what they take
+	bytes   int // approximate memory size of the records
 	walked  uint32
-	reached int // how many the last walk found
+	reached int // number of peers that the last walk found
 }
 
-// entry is a record held. The record may be shared with other Topologies, the
-// mark is not.
+// entry is a stored record. The record may be shared with other Topologies; the mark is not.
 type entry struct {
 	*Signed
 	mark uint32 // the last walk that found it
 }
 
-// Merge takes over the records of delta that are newer than those held and
-// returns them. Records whose signature nobody verified are left out and
-// reported in err; the others are merged all the same. Merging is commutative,
-// associative and idempotent.
+// Merge stores and returns the records in delta that are newer than those held. It skips unverified records and reports them in err, but
+// still merges the others. Merging is commutative, associative and idempotent.
 func (t *Topology) Merge(delta []Signed) (news []Signed, err error) {
 	var errs []error
 	for i := range delta {
@@ -42,8 +38,7 @@ func (t *Topology) Merge(delta []Signed) (news []Signed, err error) {
 	return news, errors.Join(errs...)
 }
 
-// put takes over one verified record, which must not be changed any more, and
-// reports whether it is newer than the one held.
+// put stores a verified record if it is newer than the one held, and reports whether it was. The record must not be modified afterwards.
 func (t *Topology) put(s *Signed) bool {
 	held := t.records[s.Record.Name]
 	switch {
@@ -62,7 +57,7 @@ func (t *Topology) put(s *Signed) bool {
 	return true
 }
 
-// weight is about what a record takes in memory, bytes.
+// weight returns the approximate memory size of a record in bytes.
 func (s *Signed) weight() int { return len(s.bytes) + 20*s.Record.Links.Len() + 512 }
 
 // Snapshot returns all records, sorted by name. Merging a snapshot into another
@@ -83,7 +78,7 @@ func (t *Topology) Get(n Name) (Signed, bool) {
 	return Signed{}, false
 }
 
-// get is Get without a copy; nil when there is none.
+// get is like Get but does not copy. It returns nil if there is no record.
 func (t *Topology) get(n Name) *Signed {
 	if e := t.records[n]; e != nil {
 		return e.Signed
@@ -101,9 +96,8 @@ func (t *Topology) drop(n Name) {
 	}
 }
 
-// walk finds the peers that can be reached from the roots, following every link
-// a visited peer's record names. A peer that died is in nobody's record any
-// more, so its own old record does not keep it alive. reaches tells the result.
+// walk marks the peers that are reachable from the roots over the links in the visited records; reaches returns the result. No record links
+// to a dead peer, so its own old record does not keep it reachable.
 func (t *Topology) walk(roots []Name) {
 	t.walked++
 	queue := make([]*entry, 0, Ample(len(t.records)))
@@ -133,7 +127,7 @@ func (t *Topology) reaches(n Name) bool {
 
 func (e *entry) found(t *Topology) bool { return e.mark == t.walked && t.walked > 0 }
 
-// linked reports whether the records of both name each other.
+// linked reports whether the records of a and b list each other.
 func (t *Topology) linked(a, b Name) bool {
 	x, y := t.records[a], t.records[b]
 	return x != nil && y != nil && x.Record.names(b) && y.Record.names(a)

@@ -9,8 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// recordPool signs a few competing records of a few peers once, because
-// signing is what costs.
+// recordPool signs a few competing records of a few peers once, because signing is slow.
 func recordPool() []Signed {
 	var pool []Signed
 	for p := range byte(4) {
@@ -60,7 +59,7 @@ func TestMergeLaws(t *testing.T) {
 		if err != nil || len(news) != 0 || !equalTopologies(once, merged(x, x)) {
 			t.Fatalf("not idempotent: %d news, %v", len(news), err)
 		}
-		// News are exactly what changed.
+		// Merge returns exactly the records that changed.
 		news, _ = once.Merge(y)
 		if !equalTopologies(once, merged(before, news)) {
 			t.Fatal("news do not carry the whole change")
@@ -200,7 +199,7 @@ func checkUnicast(t *rapid.T, records []Signed, all []map[Name]Route, want [][]t
 	}
 }
 
-// checkBroadcast floods from one peer: all it can reach get it once.
+// checkBroadcast floods from one peer and checks that every reachable peer gets the broadcast once.
 func checkBroadcast(t *rapid.T, records []Signed, g *graph, want [][]time.Duration, from int) {
 	got := make([]int, len(records))
 	queue := []int{from}
@@ -238,15 +237,14 @@ func TestReachableFollowsWhoIsListed(t *testing.T) {
 	add(1, 2)
 	add(2, 1, 3)
 	add(3, 9) // 9 has no record
-	add(4, 1) // lists us, nobody lists it: dead
+	add(4, 1) // lists us, but no record lists it: dead
 	topo.walk([]Name{{2, 5: 1}})
 	if topo.reached != 3 || topo.reaches(Name{2, 5: 4}) || topo.reaches(Name{2, 5: 9}) || !topo.reaches(Name{2, 5: 3}) {
 		t.Errorf("%d reachable", topo.reached)
 	}
 }
 
-// TestRoutesDoNotFlap: a route stays where it is while another is only a little
-// better, and moves when that is clearly better or its own way is gone.
+// A route is kept while another is only slightly better. It changes when the other is clearly better or its own path is gone.
 func TestRoutesDoNotFlap(t *testing.T) {
 	name := func(i byte) Name { return Name{2, 5: i} }
 	link := func(to byte, rtt time.Duration) Link { return Link{Peer: name(to), Established: true, RTT: rtt} }

@@ -8,20 +8,19 @@ import (
 )
 
 const (
-	// announceDelay is how long announcements wait: mostly, the neighbour has the
-	// news by then and tells us so, and there is nothing left to announce.
+	// announceDelay is how long announcements wait. By then the neighbour has usually announced the record itself, and nothing is left to
+	// send.
 	announceDelay = 500 * time.Millisecond
-	// graftDelay is how long announced news may take to come by itself.
+	// graftDelay is how long an announced record may take to arrive before it is requested.
 	graftDelay = 400 * time.Millisecond
-	// lateLimit records more that came twice than were news make a neighbour
-	// lazy.
+	// A neighbour becomes lazy once it has sent lateLimit more duplicate records than new ones.
 	lateLimit = 3
 )
 
-// absent is news that was announced and has not come.
+// absent is a record that was announced but has not arrived.
 type absent struct {
 	from ConnID
-	at   time.Time // when to ask
+	at   time.Time // when to request it
 }
 
 func (m *Mesh) announce(c *conn) {
@@ -34,8 +33,7 @@ func (m *Mesh) announce(c *conn) {
 	m.send(c.id, &wire.Control{Kind: &wire.Control_Announce{Announce: &a}})
 }
 
-// becomeLazy tells a neighbour whose news came after another's to announce them
-// only, unless it is the last one that does not.
+// becomeLazy asks a neighbour whose records arrive late to send only announcements, unless it is the last one that sends full records.
 func (m *Mesh) becomeLazy(c *conn) {
 	if !m.overlay.sparse || c.flow.lazy {
 		return
@@ -50,8 +48,7 @@ func (m *Mesh) becomeLazy(c *conn) {
 	}
 }
 
-// lost notes that a connection ended. If it was the last to bring news in full,
-// all others do until it is clear which is the fastest.
+// lost handles the end of a connection. If only lazy flows remain, they all send full records again until the fastest has emerged.
 func (g *gossip) lost(m *Mesh, gone *conn) {
 	for _, c := range m.conns.byPeer {
 		if !c.flow.lazy {
@@ -64,13 +61,13 @@ func (g *gossip) lost(m *Mesh, gone *conn) {
 	}
 }
 
-// arrived notes that we hold the news of a peer.
+// arrived records that a peer's new record has arrived.
 func (g *gossip) arrived(n Name) {
 	delete(g.missing, n)
 	delete(g.asked, n)
 }
 
-// announceReceived notes what should come by another neighbour soon.
+// announceReceived records the announced versions that we lack. They should soon arrive through another neighbour.
 func (m *Mesh) announceReceived(c *conn, entries []*wire.Digest_Entry) {
 	g := &m.gossip
 	for _, e := range entries {
@@ -96,7 +93,7 @@ func (m *Mesh) announceReceived(c *conn, entries []*wire.Digest_Entry) {
 	}
 }
 
-// graft asks for announced news that did not come, where they were announced.
+// graft requests overdue records from the neighbours that announced them.
 func (m *Mesh) graft() {
 	g := &m.gossip
 	g.graftAt = time.Time{}

@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// trust is what decides which peers we have to do with.
+// trust holds the state that decides which peers are accepted.
 type trust struct {
 	pins    map[Name]PublicKey
-	used    map[Name]time.Time // when a pin was last of use, to the day
-	sweptAt time.Time          // when pins were last looked through
-	warned  Name               // whose key conflict was logged last; repeats are only counted
+	used    map[Name]time.Time // last use of each pin, accurate to a day
+	sweptAt time.Time          // time of the last sweep of pins
+	warned  Name               // the peer whose key conflict was logged last; repeats are only counted
 
 	rulings  map[PublicKey]Ruling
-	expelled [][32]byte // X25519 keys, by rulings, for views
+	expelled [][32]byte // X25519 keys of the refusing rulings, for views
 	turned   map[Name]turned
 
-	strangers map[Name]time.Time // since when they have no password in common with us
-	partAt    time.Time          // when to look at them again; zero: when something changes
+	strangers map[Name]time.Time // since when each peer has had no password in common with us
+	partAt    time.Time          // when the next mismatchGrace ends; zero if none is running
 }
 
 func newTrust(cfg Config) trust {

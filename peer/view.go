@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// View is the published picture of the mesh. It is immutable.
+// View is an immutable snapshot of the mesh.
 type View struct {
 	Self        PeerView
 	Peers       []*PeerView // reachable peers and ourselves, sorted by name
-	Connections []ConnView  // live ones sorted by address, then addresses being tried
+	Connections []ConnView  // open connections sorted by address, then addresses being dialled
 	Targets     []string    // as the operator typed them, in the order given
 	Neighbours  []Neighbour
-	Sparse      bool // the network is too large for everybody to be connected with everybody
-	Reserved    bool // we send nothing to peers that are no neighbours, see Config.NoDiscovery
+	Sparse      bool // the network is too large for a full mesh
+	Reserved    bool // nothing is sent to peers other than neighbours, see Config.NoDiscovery
 	Scope       Scope
-	CloneOf     string // not "": we keep out of the network as a clone of another host; names both, and the remedy
+	CloneOf     string // if set, we are a clone and stay out of the network; names both hosts and the remedy
 
 	Expelled [][32]byte // X25519 keys, sorted; no data may be exchanged with them
 
@@ -36,14 +36,14 @@ type PeerView struct {
 	Addresses    []string
 	Capabilities Capability
 	Secrets      []SecretID
-	MTU          uint16 // the largest packet that its containers take, bytes; 0 = not told
+	MTU          uint16 // the largest packet that its containers accept, in bytes; 0 = not reported
 	TunnelKey    TunnelKey
 	Connections  Links
 
-	number uint64 // the name's, which orders as the names do
+	number uint64 // Name as an integer, which sorts in the same order
 }
 
-// ConnState is the state of a connection as users see it.
+// ConnState is the state of a connection as shown to users.
 type ConnState string
 
 // The states of a connection.
@@ -62,8 +62,8 @@ const (
 
 // ConnView is one line of "status connections".
 type ConnView struct {
-	Conn     ConnID // 0 unless live
-	Peer     Name   // zero unless live
+	Conn     ConnID // 0 unless joined
+	Peer     Name   // zero unless joined
 	Nickname string
 	Address  string // "host:port"
 	Outbound bool
@@ -71,26 +71,24 @@ type ConnView struct {
 	Info     string // the text after the state, without the attributes
 	Attrs    ConnAttrs
 	RTT      time.Duration
-	Since    time.Time // of the state's connection; zero unless live
-	Trouble  string    // what the other end does wrong; "" = nothing
-	Retry    time.Time // next attempt of a failed one; zero = never
-	Refused  string    // why the other end refuses our password; "" = it does not, or did not answer
+	Since    time.Time // when the connection joined; zero unless joined
+	Trouble  string    // how the other end misbehaves, if it does
+	Retry    time.Time // next attempt after a failure; zero = never
+	Refused  string    // why the other end refused our password, if it did
 }
 
-// ConnAttrs are the attributes users see on a live connection; Name == "" for
-// others.
+// ConnAttrs are the attributes shown for a joined connection. Name is empty for other connections.
 type ConnAttrs struct {
 	Name      string // overlay, see PathChanged
 	MTU       int
 	Encrypted bool
 }
 
-// Neighbour is a peer with a live control connection: a data session with it
-// is wanted.
+// Neighbour is a peer with a joined control connection. The driver should keep a data session with it.
 type Neighbour struct {
 	*PeerView                    // as its newest record describes it
 	Candidates  []netip.AddrPort // UDP addresses to try, likeliest first
-	Clear       bool             // data with it may go in clear: both ends' operators trust the other's subnet
+	Clear       bool             // data may go unencrypted: each end is in a trusted subnet of the other
 	Outbound    bool
 	Dialled     string // "host:port" if Outbound
 	Established bool

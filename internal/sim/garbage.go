@@ -9,8 +9,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Garble returns the message with some bytes changed, if the result is still a
-// message; else an empty one.
+// Garble returns the message with some bytes changed, or an empty message if the result does not parse.
 func Garble(rng *rand.Rand, c *wire.Control) *wire.Control {
 	raw, err := proto.Marshal(c)
 	if err != nil || len(raw) == 0 {
@@ -24,31 +23,30 @@ func Garble(rng *rand.Rand, c *wire.Control) *wire.Control {
 		return &wire.Control{}
 	}
 	if out.GetGoodbye() != nil {
-		return &wire.Control{} // a goodbye is no garbage
+		return &wire.Control{} // a Goodbye would legitimately close the connection
 	}
 	return &out
 }
 
-// Garbage makes a message no honest peer sends: forged records, invented
-// digests, wrong sizes, kinds in the wrong place.
+// Garbage returns a message that no honest peer sends: a forged record, an invented digest, wrong sizes, or a kind out of sequence.
 func Garbage(rng *rand.Rand, nodes []*Node) *wire.Control {
 	victim := nodes[rng.IntN(len(nodes))]
 	name := victim.Name
 	liar := nodes[rng.IntN(len(nodes))].identity
 	switch rng.IntN(6) {
-	case 0: // another's name over a key of one's own
+	case 0: // another peer's name with the liar's key
 		s := liar.SignRecord(peer.Record{Name: name, Key: liar.PublicKey(), Incarnation: rng.Uint64(), Version: rng.Uint64()})
 		if liar.PublicKey() == victim.identity.PublicKey() {
 			return &wire.Control{}
 		}
 		return &wire.Control{Kind: &wire.Control_Records{Records: &wire.Records{Records: []*wire.SignedRecord{s.Wire()}}}}
-	case 1: // another's name and key, signature of somebody else
+	case 1: // another peer's name and key with an invalid signature
 		s := liar.SignRecord(peer.Record{Name: name, Key: victim.identity.PublicKey(), Version: rng.Uint64() >> 1})
 		w := s.Wire()
 		return &wire.Control{Kind: &wire.Control_Records{Records: &wire.Records{Records: []*wire.SignedRecord{
 			{Record: w.Record, Signature: make([]byte, len(w.Signature))},
 		}}}}
-	case 2: // news that does not exist
+	case 2: // versions that do not exist
 		var d wire.Digest
 		for range rng.IntN(50) {
 			d.Entries = append(d.Entries, &wire.Digest_Entry{Name: randomBytes(rng, 4+rng.IntN(4)), Uid: rng.Uint64(), Version: rng.Uint64()})
@@ -73,7 +71,7 @@ func randomBytes(rng *rand.Rand, n int) []byte {
 	return b
 }
 
-// Shout sends a message on all connections of the node, past its Mesh.
+// Shout sends a message on all connections of the node, bypassing its Mesh.
 func (n *Node) Shout(c *wire.Control) {
 	tamper := n.Tamper
 	n.Tamper = nil

@@ -15,7 +15,7 @@ type link struct {
 	w                 *Network
 	dialler, acceptor *Node
 	ids               [2]peer.ConnID // of dialler, acceptor
-	free              [2]time.Time   // when the last byte sent by each arrives
+	free              [2]time.Time   // arrival time of the last byte that each end sent
 	dead              bool           // nothing more arrives
 }
 
@@ -59,7 +59,7 @@ func (n *Node) dial(address string) {
 	}
 }
 
-// connect makes the connection: the dialler's handshake ends first.
+// connect establishes the connection. The dialler's handshake finishes first.
 func (w *Network) connect(from, to *Node, address string) {
 	w.nextID += 2
 	l := &link{w: w, dialler: from, acceptor: to, ids: [2]peer.ConnID{w.nextID - 1, w.nextID}}
@@ -127,7 +127,7 @@ func (w *Network) sizeOf(msg *wire.Control) int {
 	return w.shared.bytes
 }
 
-// arrive does something at the other end, in order with what else n sent.
+// arrive runs do at the other end, in order with everything else that n sent.
 func (l *link) arrive(n *Node, do func()) {
 	w, to := l.w, l.other(n)
 	at := w.now.Add(w.delay(n, to))
@@ -142,7 +142,7 @@ func (l *link) arrive(n *Node, do func()) {
 	})
 }
 
-// close performs a Close effect: what was sent before still arrives.
+// close performs a Close effect. Messages sent earlier still arrive.
 func (n *Node) close(c peer.Close) {
 	l := n.links[c.Conn]
 	if l == nil {
@@ -156,8 +156,7 @@ func (n *Node) close(c peer.Close) {
 	})
 }
 
-// breakLink breaks a connection: from now nothing arrives, and each end sees it
-// within a few seconds.
+// breakLink breaks a connection. Nothing arrives any more, and each end notices within a few seconds.
 func (w *Network) breakLink(l *link) {
 	if l.dead {
 		return
@@ -168,7 +167,7 @@ func (w *Network) breakLink(l *link) {
 	}
 }
 
-// down tells one end that the connection is over.
+// down reports the end of the connection to n after a delay.
 func (l *link) down(n *Node, after time.Duration, reason string) {
 	n.later(after, func() {
 		id := l.idOf(n)

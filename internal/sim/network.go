@@ -11,36 +11,33 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Port is what every simulated peer listens on.
+// Port is the port that every simulated peer listens on.
 const Port = 6783
 
-// Config describes the weather.
+// Config describes the network conditions.
 type Config struct {
 	Seed      uint64
-	Latency   time.Duration // least one-way delay; the default is 2 ms
-	Spread    time.Duration // how much more some pairs have
-	DialLoss  float64       // part of the dials that fail for no reason
+	Latency   time.Duration // minimum one-way delay; the default is 2 ms
+	Spread    time.Duration // maximum additional delay of a pair
+	DialLoss  float64       // fraction of dials that fail at random
 	ConnLimit int
 	Isolated  bool // no discovery: targets only
-	// Fast is for thousands of peers: messages are handed over as they are and
-	// counted by the size of their encoding, peers share the memory of equal
-	// records and the checks of their signatures, and Check runs now and then,
-	// unless CheckAll asks for it after every step.
+	// Fast is for thousands of peers. Messages are passed without encoding but counted at their encoded size, and peers share equal records
+	// and their signature checks. Check runs only occasionally unless CheckAll is set.
 	Fast     bool
 	CheckAll bool
 }
 
-// checkSeldom is how many steps a Fast network makes between two Checks.
+// checkSeldom is the number of steps between two Checks in a Fast network.
 const checkSeldom = 997
 
-// Stats count what the peers sent. Bytes are those of messages and of their
-// frames (length, flags, tag: frameBytes), without TCP and IP.
+// Stats counts what the peers sent. Bytes includes the framing (frameBytes) but not TCP and IP.
 type Stats struct {
 	Messages, Bytes, Dials, Steps uint64
-	Verified                      uint64 // signatures checked by peers that have ended
+	Verified                      uint64 // signatures checked by peers that have stopped
 }
 
-// frameBytes is what peer/control adds to a message of up to 64 KiB.
+// frameBytes is what peer/control adds to each part of a message: length, flags and tag.
 const (
 	frameBytes = 2 + 1 + 16
 	framePart  = 65518
@@ -48,7 +45,7 @@ const (
 
 func framed(size int) uint64 { return uint64(size + frameBytes*(1+size/framePart)) }
 
-// Network is the world the nodes live in.
+// Network is a simulated network of nodes.
 type Network struct {
 	Nodes []*Node
 	Stats Stats
@@ -58,32 +55,31 @@ type Network struct {
 	now    time.Time
 	events queue
 	seq    uint64
-	groups []int // partition group by node; all zero = whole
+	groups []int // partition of each node; all zero without a partition
 	nextID peer.ConnID
 	errs   []error
 	named  map[peer.Name]*Node
 	listen map[string]*Node
 	shared shared
 	pairs  map[[2]int]pair // by index, lower first
-	walls  map[[2]int]bool // who cannot dial whom
+	walls  map[[2]int]bool // blocked dials, by index of dialler and target
 }
 
-// pair is what is special about the way between two nodes.
+// pair holds the settings of the path between two nodes.
 type pair struct {
-	latency time.Duration // one way; 0 = as everywhere
+	latency time.Duration // one way; 0 = the network's default
 	cut     bool          // nothing passes
 }
 
-// shared is what the nodes of a Fast network have in common.
+// shared holds what the nodes of a Fast network share.
 type shared struct {
 	opened *peer.Opened // nil unless Fast
-	// The message whose size was computed last: the same one often goes to several
-	// neighbours.
+	// message caches the size of the last message, which often goes to several neighbours.
 	message *wire.Control
 	bytes   int
 }
 
-// New makes an empty network.
+// New returns an empty network.
 func New(cfg Config) *Network {
 	if cfg.Latency == 0 {
 		cfg.Latency = 2 * time.Millisecond
@@ -107,8 +103,7 @@ func (w *Network) Now() time.Time { return w.now }
 // Rand returns the network's source of randomness.
 func (w *Network) Rand() *rand.Rand { return w.rng }
 
-// Err returns what went wrong so far: failed Checks and misuse of the driver's
-// side of the contract.
+// Err returns the errors so far: failed Checks and violations of the contract between Mesh and driver.
 func (w *Network) Err() error { return errors.Join(w.errs...) }
 
 func (w *Network) fail(format string, args ...any) {
@@ -117,13 +112,12 @@ func (w *Network) fail(format string, args ...any) {
 	}
 }
 
-// Address returns where node i listens.
+// Address returns the address that node i listens on.
 func Address(i int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), Port)
 }
 
-// Partition splits the network: nodes of different groups cannot talk. Their
-// connections break within some seconds.
+// Partition splits the network into groups that cannot reach each other. Connections between groups break within a few seconds.
 func (w *Network) Partition(group func(i int) int) {
 	for i := range w.groups {
 		w.groups[i] = group(i)
@@ -144,7 +138,7 @@ func (w *Network) Heal() {
 	}
 }
 
-// BreakConnections breaks a part of all connections.
+// BreakConnections breaks the given fraction of all connections.
 func (w *Network) BreakConnections(part float64) {
 	for _, n := range w.Nodes {
 		for _, l := range n.sortedLinks() {
@@ -159,7 +153,7 @@ func (w *Network) open(a, b *Node) bool {
 	return a.up && b.up && w.joined(a, b)
 }
 
-// joined reports whether there is a way between two nodes, up or not.
+// joined reports whether the path between two nodes is open, whether or not they are running.
 func (w *Network) joined(a, b *Node) bool {
 	return w.groups[a.index] == w.groups[b.index] && !w.pairs[pairOf(a, b)].cut
 }
@@ -173,8 +167,7 @@ func (w *Network) Latency(a, b *Node, d time.Duration) {
 	w.pairs[pairOf(a, b)] = p
 }
 
-// Cut lets nothing pass between two nodes; their connections break within some
-// seconds. Mend undoes it.
+// Cut blocks all traffic between two nodes. Their connections break within a few seconds.
 func (w *Network) Cut(a, b *Node) {
 	p := w.pairs[pairOf(a, b)]
 	p.cut = true
@@ -193,11 +186,10 @@ func (w *Network) Mend(a, b *Node) {
 	w.pairs[pairOf(a, b)] = p
 }
 
-// Wall lets from reach to no more by dialling; connections to's dials make work
-// both ways, as through a firewall.
+// Wall blocks dials from one node to another, like a firewall. Connections dialled in the other direction still work.
 func (w *Network) Wall(from, to *Node) { w.walls[[2]int{from.index, to.index}] = true }
 
-// delay is the one-way delay between two nodes, the same in both directions.
+// delay returns the one-way delay between two nodes, which is the same in both directions.
 func (w *Network) delay(a, b *Node) time.Duration {
 	if p := w.pairs[pairOf(a, b)]; p.latency > 0 {
 		return p.latency
@@ -210,7 +202,7 @@ func (w *Network) delay(a, b *Node) time.Duration {
 	return w.cfg.Latency + time.Duration(h*float64(w.cfg.Spread))
 }
 
-// Run lets time pass.
+// Run advances the simulation by d.
 func (w *Network) Run(d time.Duration) error {
 	end := w.now.Add(d)
 	for len(w.events) > 0 && w.events[0].at <= end.UnixNano() && len(w.errs) == 0 {
@@ -220,8 +212,7 @@ func (w *Network) Run(d time.Duration) error {
 	return w.Err()
 }
 
-// RunUntil lets time pass until done holds, looking every tenth of a second,
-// and returns how long it took.
+// RunUntil advances the simulation until done returns nil, checking every 100 ms up to limit. It returns the simulated time taken.
 func (w *Network) RunUntil(limit time.Duration, done func() error) (time.Duration, error) {
 	return w.runUntil(100*time.Millisecond, limit, done)
 }
@@ -239,7 +230,7 @@ func (w *Network) runUntil(step, limit time.Duration, done func() error) (time.D
 	}
 }
 
-// event is something that happens at a time; do is called with the clock set.
+// event is a scheduled action. The clock is set to at before do is called.
 type event struct {
 	at  int64 // nanoseconds
 	seq uint64

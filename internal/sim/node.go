@@ -11,20 +11,20 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Node is one simulated host: what survives a restart, and the running peer.
+// Node is one simulated host: its persistent state and its running peer.
 type Node struct {
 	Name     peer.Name
 	Nick     string
 	Mesh     *peer.Mesh // nil while down
 	View     *peer.View
 	Log      []peer.Event
-	Received []peer.ReceivedMessage // messages that came, of all runs
+	Received []peer.ReceivedMessage // across all incarnations
 
 	w        *Network
 	index    int
 	identity peer.Identity
 	saved    map[string][]byte
-	settled  time.Time // when its state came to its machine
+	settled  time.Time // when its state arrived on its machine
 	incarnation
 	links  map[peer.ConnID]*link
 	paths  map[peer.Name]*session
@@ -32,15 +32,15 @@ type Node struct {
 	Sent   Stats                             // of this node
 }
 
-// incarnation is the present run of a node.
+// incarnation is the current run of a node.
 type incarnation struct {
-	run    int // counts starts; events of an earlier run are void
+	run    int // changes on start and stop, which cancels the events of earlier runs
 	up     bool
 	uid    uint64
 	tickAt time.Time
 }
 
-// Add makes a node that is not running yet.
+// Add adds a node that is not running yet.
 func (w *Network) Add() *Node {
 	i := len(w.Nodes)
 	var seed [32]byte
@@ -61,20 +61,20 @@ func (w *Network) Add() *Node {
 	return n
 }
 
-// Up reports whether the node runs.
+// Up reports whether the node is running.
 func (n *Node) Up() bool { return n.up }
 
 // Identity returns the node's key.
 func (n *Node) Identity() peer.Identity { return n.identity }
 
-// Clone makes a node with a copy of n's state that is not running yet.
+// Clone adds a node with a copy of n's state. It is not running yet.
 func (n *Node) Clone() *Node {
 	c := n.w.Add()
 	c.identity, c.Name, c.saved = n.identity, n.Name, maps.Clone(n.saved)
 	return c
 }
 
-// Forget loses the node's saved state, as a reinstallation that kept the key.
+// Forget erases the node's saved state, like a reinstallation that keeps the key.
 func (n *Node) Forget() { clear(n.saved) }
 
 // Start runs the node with these targets.
@@ -103,8 +103,7 @@ func (n *Node) Start(targets ...string) {
 	n.Step(peer.Connect{Targets: targets})
 }
 
-// Kill ends the node at once, as kill -9: nothing is said; the other ends see
-// their connections reset.
+// Kill stops the node at once, like kill -9. The other ends see their connections reset.
 func (n *Node) Kill() {
 	n.end()
 	for _, l := range n.sortedLinks() {
@@ -114,7 +113,7 @@ func (n *Node) Kill() {
 	}
 }
 
-// Leave ends the node in an orderly way.
+// Leave stops the node gracefully.
 func (n *Node) Leave() {
 	n.Step(peer.Leave{Reason: "stopping"})
 	n.end()
@@ -208,8 +207,7 @@ const (
 	probeSlow = 2 * time.Second
 )
 
-// watchNeighbours starts a data session with each neighbour that is new, or
-// new under its UID.
+// watchNeighbours starts a data session with each neighbour that is new or has a new incarnation.
 func (n *Node) watchNeighbours() {
 	want := make(map[peer.Name]bool)
 	for _, nb := range n.View.Neighbours {
@@ -223,7 +221,7 @@ func (n *Node) watchNeighbours() {
 	maps.DeleteFunc(n.paths, func(name peer.Name, _ *session) bool { return !want[name] })
 }
 
-// probe sees whether the data path answers and reports it, again and again.
+// probe periodically checks whether the data path answers and reports the result.
 func (n *Node) probe(name peer.Name, s *session) {
 	if n.paths[name] != s {
 		return

@@ -7,11 +7,11 @@ import (
 	"weave.example/weave/peer"
 )
 
-// joinEvery is how long peers that join from one seed come apart: as fast as
-// one peer accepts connections (peer/control, Limits.Interval).
+// joinEvery is the interval between peers that join through one seed. It matches the handshake rate limit in peer/control
+// (Limits.Interval).
 const joinEvery = 50 * time.Millisecond
 
-// Grow adds n nodes that know the address of node 0 only, one after another.
+// Grow adds and starts n nodes, one after another. Each has only node 0 as its target.
 func (w *Network) Grow(n int) error {
 	for range n {
 		node := w.Add()
@@ -27,8 +27,7 @@ func (w *Network) Grow(n int) error {
 	return nil
 }
 
-// Settled reports whether the nodes hold the same records of exactly these
-// nodes, and the first reaches all of them over established links.
+// Settled returns nil if all nodes hold the same records of exactly these nodes, and the first reaches all of them over established links.
 func Settled(nodes []*Node) error {
 	if len(nodes) == 0 {
 		return nil
@@ -49,8 +48,7 @@ func Settled(nodes []*Node) error {
 	return nil
 }
 
-// Flap breaks one connection of node n, of which both ends learn at once, and
-// returns how long it takes until all others have heard so from both.
+// Flap resets one connection of n, and returns the time until all nodes hold new records of both its ends.
 func (w *Network) Flap(n *Node, limit time.Duration) (time.Duration, error) {
 	links := n.sortedLinks()
 	if len(links) == 0 {
@@ -113,7 +111,7 @@ func ShapeOf(nodes []*Node) Shape {
 	return s
 }
 
-// eccentricity is the distance to the farthest node, -1 if one is not reached.
+// eccentricity returns the distance to the farthest node, or -1 if a node is unreachable.
 func eccentricity(edges [][]int, from int) int {
 	dist := make([]int, len(edges))
 	dist[from] = 1

@@ -9,8 +9,8 @@ import (
 	"weave.example/weave/peer"
 )
 
-// TestScale holds the network to what is promised at 1,000 peers, at sizes an
-// ordinary test can afford. All times are simulated. `make sim` measures more.
+// TestScale checks the limits promised for 1,000 peers, at sizes that an ordinary test can afford. All times are simulated. `make sim`
+// measures larger networks.
 func TestScale(t *testing.T) {
 	idle := make(map[int]float64)
 	for _, n := range []int{100, 300} {
@@ -61,8 +61,7 @@ func scale(t *testing.T, n int) float64 {
 	return bytes
 }
 
-// TestSparseChurn does random harm to a network that is large enough to be
-// sparse, with Check after every step, then lets it calm down.
+// TestSparseChurn injects random faults into a sparse network, with Check after every step, and then lets it settle.
 func TestSparseChurn(t *testing.T) {
 	for seed := range uint64(2) {
 		if seed > 0 && testing.Short() {

@@ -10,10 +10,8 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Play runs a script and returns it with the lines it printed, each after "> ",
-// in place of those that were there; equal texts mean that all is as expected.
-// The error is for scripts that cannot be understood. See the package comment
-// for the language.
+// Play runs a script and returns it with its "> " lines replaced by the actual output. The script passes if the result equals the input.
+// Play returns an error for an invalid script or a failed simulation. The package comment describes the language.
 func Play(text string) (string, error) {
 	s := &script{cfg: Config{Seed: 1}, nodes: make(map[string]*Node)}
 	var out strings.Builder
@@ -41,16 +39,16 @@ func Play(text string) (string, error) {
 	return out.String(), nil
 }
 
-// script is the state of a script that is played.
+// script is the state of a running script.
 type script struct {
 	cfg   Config
-	w     *Network // made by the first command that needs it
+	w     *Network // created by the first command that needs it
 	begun time.Time
 	order []*Node
 	nodes map[string]*Node
 }
 
-// command is one line; args are the words after the verb.
+// command runs one line. args are the words after the verb.
 func (s *script) command(verb string, args []string) ([]string, error) {
 	switch verb {
 	case "seed", "latency", "isolated", "limit":
@@ -120,8 +118,7 @@ func (s *script) addNodes(names []string) error {
 	return nil
 }
 
-// copied makes a node with the name of another: a twin with a key of its own, or a clone
-// with a copy of the other's state.
+// copied adds a node with the name of another: a twin with its own key, or a clone with a copy of the other's state.
 func (s *script) copied(verb string, args []string) error {
 	if len(args) != 2 {
 		return fmt.Errorf("want: %s NEW OLD", verb)
@@ -190,7 +187,7 @@ func (s *script) grow(args []string) error {
 	return nil
 }
 
-// partition reads groups of names between bars.
+// partition splits the network into the groups of names separated by "|".
 func (s *script) partition(args []string) error {
 	group := make(map[int]int)
 	at := 1
@@ -209,7 +206,7 @@ func (s *script) partition(args []string) error {
 	return nil
 }
 
-// act does something to one node, or to the way between two.
+// act runs a command on one node or on the path between two.
 func (s *script) act(verb string, args []string) error {
 	if len(args) == 0 {
 		return fmt.Errorf("want a node")
@@ -271,8 +268,7 @@ func (s *script) between(verb string, nodes []*Node, args []string) error {
 	return nil
 }
 
-// misbehave lets a node send, past its core, N messages to all its neighbours:
-// nonsense, or versions of its record as fast as it can sign.
+// misbehave makes a node send N messages to all its neighbours, bypassing its Mesh: garbage, or a flood of new versions of its record.
 func (s *script) misbehave(verb string, n *Node, args []string) error {
 	if len(args) != 1 {
 		return fmt.Errorf("want: %s NODE N", verb)

@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the scripts with what they print")
 
-// TestScripts plays testdata/*.txt; a new bug report is one more file.
+// TestScripts plays testdata/*.txt. To reproduce a bug, add a file.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {

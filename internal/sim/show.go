@@ -10,8 +10,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// wait lets time pass until a condition holds; it prints a line if that does
-// not happen in time.
+// wait runs the simulation until a condition holds. It prints a line on timeout.
 func (s *script) wait(args []string) ([]string, error) {
 	if len(args) < 2 {
 		return nil, fmt.Errorf("want: wait LIMIT CONDITION")
@@ -30,7 +29,7 @@ func (s *script) wait(args []string) ([]string, error) {
 	return nil, nil
 }
 
-// condition makes a check of its words; it returns nil when it holds.
+// condition parses a condition into a function that returns nil when it holds.
 func (s *script) condition(what string, args []string) (func() error, error) {
 	want := map[string]int{"converged": 0, "settled": 0, "peers": 2, "connections": 2, "route": 3, "state": 3}
 	n, ok := want[what]
@@ -70,7 +69,7 @@ func (s *script) condition(what string, args []string) (func() error, error) {
 	}, nil
 }
 
-// via names the next hop from a node to another, "none" without a route.
+// via returns the next hop from one node to another, or "none" if there is no route.
 func (s *script) via(n *Node, to string) string {
 	dest, err := s.node(to)
 	if err != nil {
@@ -167,7 +166,7 @@ func (s *script) connections(n *Node) []string {
 		}
 		line := to + " " + string(c.State)
 		if c.State == peer.StateFailed {
-			why, _, _ := strings.Cut(c.Info, ", retry: 2") // a time
+			why, _, _ := strings.Cut(c.Info, ", retry: 2") // strip the retry time
 			line += ": " + why
 		}
 		out = append(out, line)
@@ -176,7 +175,7 @@ func (s *script) connections(n *Node) []string {
 	return out
 }
 
-// trouble lists what the node says of others, and the kinds of what it refused.
+// trouble lists the node's complaints about other peers and the kinds of input that it refused.
 func (s *script) trouble(n *Node) []string {
 	var out []string
 	if n.View.CloneOf != "" {

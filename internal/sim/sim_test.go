@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// start makes n nodes that all know node 0 only.
+// start starts n nodes whose only target is node 0.
 func start(t *testing.T, cfg sim.Config, n int) *sim.Network {
 	t.Helper()
 	w := sim.New(cfg)
@@ -143,7 +143,7 @@ func TestGoodbyeIsSeenAtOnce(t *testing.T) {
 	t.Logf("gone in %s", took)
 }
 
-// TestGarbageHarmsNobody lets one node send what no peer would.
+// TestGarbageHarmsNobody makes one node send invalid messages.
 func TestGarbageHarmsNobody(t *testing.T) {
 	w := start(t, sim.Config{Seed: 6}, 6)
 	mustReach(t, w, time.Minute, converged(w))
@@ -181,8 +181,7 @@ func TestGarbageHarmsNobody(t *testing.T) {
 	}
 }
 
-// TestSparse forms networks that are no full mesh: all must agree and reach
-// one another over relays.
+// TestSparse forms networks that are not a full mesh. All nodes must agree and reach one another over relays.
 func TestSparse(t *testing.T) {
 	for what, target := range map[string]func(i int) int{
 		"chain": func(i int) int { return i - 1 },
@@ -218,8 +217,7 @@ func TestConnLimitHolds(t *testing.T) {
 	}
 }
 
-// TestChurn does random harm, then lets the network calm down: all must end
-// with the same picture, whatever happened, and no pin may have changed.
+// TestChurn injects random faults and then lets the network settle. All nodes must end with the same view, and no pin may have changed.
 func TestChurn(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(2, 7).Draw(t, "nodes")

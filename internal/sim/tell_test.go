@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// chainOf starts n nodes of which each knows the next only.
+// chainOf starts n nodes, each connected only to its neighbours in the chain.
 func chainOf(t *testing.T, n int) *Network {
 	t.Helper()
 	w := New(Config{Seed: 7, Isolated: true})

@@ -10,13 +10,12 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Running returns the nodes that run.
+// Running returns the running nodes.
 func (w *Network) Running() []*Node {
 	return slices.DeleteFunc(slices.Clone(w.Nodes), func(n *Node) bool { return !n.up })
 }
 
-// FullMesh reports whether each of the nodes has an established connection
-// with every other, and knows no more peers than these.
+// FullMesh returns nil if every node has an established connection to every other and knows no other peers.
 func FullMesh(nodes []*Node) error {
 	for _, n := range nodes {
 		if n.View == nil || len(n.View.Peers) != len(nodes) {
@@ -42,8 +41,7 @@ func (n *Node) known() int {
 	return len(n.View.Peers)
 }
 
-// Agree reports whether the nodes see the same peers in the same versions,
-// can reach one another, and route without loops.
+// Agree returns nil if the nodes hold the same records, can reach one another, and route without loops.
 func Agree(nodes []*Node) error {
 	if len(nodes) == 0 {
 		return nil
@@ -63,7 +61,7 @@ func Agree(nodes []*Node) error {
 	return LoopFree(nodes)
 }
 
-// reached returns the signed bytes of the peers in a node's view.
+// reached returns the signed records of the peers in a node's view.
 func reached(n *Node) map[peer.Name][]byte {
 	out := make(map[peer.Name][]byte)
 	if n.View == nil {
@@ -82,9 +80,8 @@ func reached(n *Node) map[peer.Name][]byte {
 	return out
 }
 
-// LoopFree follows the unicast routes between all pairs, and the broadcast
-// routes from each node, and reports the first that does not arrive at
-// everybody exactly once.
+// LoopFree follows the unicast routes between all pairs and the broadcast routes from each node. It returns an error for the first that
+// does not reach each destination exactly once.
 func LoopFree(nodes []*Node) error {
 	byName := make(map[peer.Name]*Node, len(nodes))
 	for _, n := range nodes {

@@ -7,48 +7,48 @@ import (
 	"time"
 )
 
-// DefaultPort is the control port where none is given.
+// DefaultPort is the default control port.
 const DefaultPort = 6783
 
-// Config is what a Transport is made of.
+// Config configures a Transport.
 type Config struct {
 	Private [32]byte   // X25519 private key, the peer's identity
-	PSKs    [][32]byte // from the passwords, see Transport.SetPSKs; none: the zero PSK, no password
-	// Gift is what whoever comes with an invitation gets, named by its key and theirs; nil: nothing. It may block for a moment.
+	PSKs    [][32]byte // derived from the passwords, see Transport.SetPSKs; empty means no password
+	// Grant returns the credentials for a host that presents an invitation, or nil to refuse it. psk is the invitation's key and static the
+	// host's. It may block briefly. A nil Grant refuses all hosts.
 	Gift     func(psk, static [32]byte) []byte
-	Port     uint16     // dialled where a target names none; 0: DefaultPort
+	Port     uint16     // for targets without a port; 0: DefaultPort
 	Source   netip.Addr // local address of outgoing connections; zero: the kernel's choice
 	Resolver Resolver   // nil: net.DefaultResolver
 	Log      *slog.Logger
-	// Data takes the messages of data sessions, on the goroutine that reads the
-	// connection: it must not block. nil: they are dropped.
+	// Data receives the messages of data sessions. It runs on the connection's reading goroutine and must not block. If it is nil, the
+	// messages are dropped.
 	Data func(Data)
 
 	MinVersion, MaxVersion uint8 // protocol versions offered; 0: ProtocolMin, ProtocolMax
 	Limits                 Limits
 }
 
-// Resolver looks host names up; *net.Resolver is one.
+// Resolver looks up host names. *net.Resolver implements it.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// Limits are the times and sizes of a Transport; a zero field means the default
-// written beside it.
+// Limits holds the timeouts and size limits of a Transport. A zero field selects the default given beside it.
 type Limits struct {
-	Dial      time.Duration // 10 s: looking a name up, and connecting to each of its addresses
+	Dial      time.Duration // 10 s: for a name lookup, and for connecting to each address
 	Handshake time.Duration // 10 s: from connect to the end of the handshake
-	Heartbeat time.Duration // 30 s: sent after this much silence of ours
-	Idle      time.Duration // 60 s: for the next frame of the other end to arrive
+	Heartbeat time.Duration // 30 s: a heartbeat is sent after this long without a message
+	Idle      time.Duration // 60 s: for the next frame to arrive
 	Unheard   time.Duration // 10 s: for the other end's kernel to acknowledge anything
-	Write     time.Duration // 10 s: for the kernel to take what we write
+	Write     time.Duration // 10 s: for the kernel to accept a write
 	Goodbye   time.Duration // 1 s: from Close to the end of the connection
-	Queue     int           // 8 MiB: waiting bytes per connection
-	Data      int           // 256 KiB: of these, messages of data sessions; more are dropped
-	HalfOpen  int           // 64: incoming handshakes at a time
-	Burst     int           // 20: incoming handshakes of one source at once
-	Interval  time.Duration // 50 ms: between two of them after that
-	Rekey     uint64        // 65536: messages between rekeys; the same on all peers
+	Queue     int           // 8 MiB: queued bytes per connection
+	Data      int           // 256 KiB: queued bytes of data sessions; the excess is dropped
+	HalfOpen  int           // 64: concurrent incoming handshakes
+	Burst     int           // 20: burst of incoming handshakes per source
+	Interval  time.Duration // 50 ms: between handshakes of one source after the burst
+	Rekey     uint64        // 65536: messages between rekeys; must be equal on all peers
 }
 
 func (l Limits) withDefaults() Limits {

@@ -33,44 +33,43 @@ type Conn struct {
 
 	tr     *Transport
 	tcp    *net.TCPConn
-	in     half          // the reader's
-	ahead  *bufio.Reader // nil while it rests
-	armed  bool          // known to Transport.shared.resting
-	data   time.Time     // when a message of a data session came last
-	follow int           // how many of them followed each other
-	out    half          // the writer's
+	in     half          // owned by the reader
+	ahead  *bufio.Reader // nil while parked
+	armed  bool          // registered with Transport.shared.poller
+	data   time.Time     // when the last message of a data session arrived
+	follow int           // how many of those arrived in quick succession
+	out    half          // owned by the writer
 	writer sync.WaitGroup
 
-	mu      sync.Mutex // for what follows
+	mu      sync.Mutex // guards the following fields
 	pending pending
 	spoke   time.Time // when the last message was written
-	writing bool      // a writer runs, or has said goodbye
+	writing bool      // a writer is running, or has sent the Goodbye
 	closing bool
 	ended   bool      // nothing can be written any more
-	rests   bool      // no goroutine reads
+	rests   bool      // no goroutine is reading
 	quiet   time.Time // since when it rests
-	cause   error     // why closing or closed
+	cause   error     // why the connection is closing or closed
 }
 
-// ID is unique within the Transport and never 0.
+// ID returns the connection's ID, which is unique within the Transport and never 0.
 func (c *Conn) ID() uint64 { return c.id }
 
-// Dialled is the target as given to Dial; "" for an incoming connection.
+// Dialled returns the target passed to Dial, or "" for an incoming connection.
 func (c *Conn) Dialled() string { return c.dialled }
 
-// Remote is the address of the other end.
+// Remote returns the address of the other end.
 func (c *Conn) Remote() netip.AddrPort { return c.remote }
 
-// Static is the X25519 public key the other end proved to hold.
+// Static returns the X25519 public key that the other end authenticated with.
 func (c *Conn) Static() [32]byte { return c.static }
 
-// Version is the protocol version both ends agreed on.
+// Version returns the negotiated protocol version.
 func (c *Conn) Version() uint8 { return c.version }
 
-// Send queues m, which must not change any more; several connections may be
-// given the same m. What waits is merged, see pending. When more than
-// Limits.Queue bytes wait, the connection is closed. After Close, m is dropped.
-// A Goodbye is the same as Close with its reason.
+// Send queues m, which must not be modified afterwards; the same m may be sent on several connections. Queued messages are merged, see
+// pending. The connection is closed if more than Limits.Queue bytes are queued. After Close, m is dropped. Sending a Goodbye is the same as
+// calling Close with its reason.
 func (c *Conn) Send(m *wire.Control) {
 	if bye := m.GetGoodbye(); bye != nil {
 		c.Close(bye.GetReason())
@@ -93,7 +92,7 @@ func (c *Conn) Send(m *wire.Control) {
 	c.startWriter()
 }
 
-// sendData queues a message of a data session, unless too much of these wait.
+// sendData queues a message of a data session. It returns false if the message was dropped.
 func (c *Conn) sendData(message []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,8 +103,7 @@ func (c *Conn) sendData(message []byte) bool {
 	return true
 }
 
-// Close sends what waits and a Goodbye, then closes; it takes at most
-// Limits.Goodbye. Only the first reason counts.
+// Close sends the queued messages and a Goodbye, then closes the connection within Limits.Goodbye. Only the first call's reason is used.
 func (c *Conn) Close(reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,14 +113,14 @@ func (c *Conn) Close(reason string) {
 	c.startWriter()
 }
 
-// beginClose goes from open to closing; the caller holds mu.
+// beginClose moves from open to closing. The caller holds mu.
 func (c *Conn) beginClose(cause error) {
 	c.closing, c.cause = true, cause
-	_ = c.tcp.SetDeadline(time.Now().Add(c.tr.limits.Goodbye)) // ends a read or write that is already waiting
+	_ = c.tcp.SetDeadline(time.Now().Add(c.tr.limits.Goodbye)) // also applies to a blocked read or write
 	c.wake()
 }
 
-// fail goes to closed at once.
+// fail moves to closed at once.
 func (c *Conn) fail(err error) {
 	c.mu.Lock()
 	c.closing, c.ended = true, true
@@ -136,31 +134,29 @@ func (c *Conn) fail(err error) {
 
 var errSilent = fmt.Errorf("peer has been silent for too long: %w", os.ErrDeadlineExceeded)
 
-// sit reads until nothing is left, and then rests or ends the connection. To take a
-// message apart stretches a goroutine's stack, and the runtime does not take that
-// back; so who has done that does not wait for the next one.
+// runReader reads the available messages, then parks or ends the connection. It does not wait for the next message, because parsing grows
+// the goroutine's stack and the runtime does not shrink it again.
 func (c *Conn) sit() {
 	err := c.read()
 	switch {
 	case err != nil:
-		c.end(err) // after a goodbye: the other end closed, or the deadline passed
+		c.end(err) // after a Goodbye: the other end closed, or the deadline passed
 	case !c.rest():
 		c.tr.spawn(c.sit)
 	}
 }
 
-// end ends the connection, which must neither rest nor read.
+// end closes the connection and reports Down. The connection must not be parked or have another reader.
 func (c *Conn) end(err error) {
 	c.fail(err)
 	c.writer.Wait()
 	c.tr.ended(c)
 }
 
-// read delivers messages until none is left at the moment; an error is the end
-// of the stream.
+// read delivers messages until no more are available. An error ends the stream.
 func (c *Conn) read() error {
 	c.ahead = c.tr.shared.spare.reader(c.tcp)
-	defer func() { // idle connections hold nothing
+	defer func() { // idle connections hold no buffers
 		c.tr.shared.spare.giveReader(c.ahead)
 		c.ahead = nil
 		c.in.give()
@@ -180,7 +176,8 @@ func (c *Conn) read() error {
 	}
 }
 
-// often tells whether messages of data sessions follow each other: heartbeats of both ends and their answers do not count.
+// streaming counts a message of a data session and reports whether they arrive in a steady stream. The heartbeats of both ends and their
+// answers alone stay below the threshold.
 func (c *Conn) often() bool {
 	now := time.Now()
 	c.follow++
@@ -191,7 +188,7 @@ func (c *Conn) often() bool {
 	return c.follow >= 4
 }
 
-// more waits for the next message of a data session.
+// more waits up to lingerData for the next message and reports whether one arrived.
 func (c *Conn) more() bool {
 	c.in.give()
 	c.deadline(c.tcp.SetReadDeadline, min(lingerData, c.tr.limits.Idle))
@@ -199,8 +196,7 @@ func (c *Conn) more() bool {
 	return err == nil
 }
 
-// take delivers a message, and reports whether it was one of a data session; an
-// error is the end of the stream.
+// take delivers a message and reports whether it belongs to a data session. An error ends the stream.
 func (c *Conn) take(b []byte) (data bool, err error) {
 	m := new(wire.Control) // copies out of b
 	if err := proto.Unmarshal(b, m); err != nil {
@@ -223,7 +219,7 @@ func (c *Conn) take(b []byte) (data bool, err error) {
 	return false, nil
 }
 
-// readMessage joins the parts of one message.
+// readMessage reads the parts of one message and joins them.
 func (c *Conn) readMessage(r io.Reader) ([]byte, error) {
 	var msg []byte
 	for {
@@ -245,8 +241,7 @@ func (c *Conn) readMessage(r io.Reader) ([]byte, error) {
 	}
 }
 
-// deadline sets a deadline d from now, unless the connection is closing and has
-// its last one.
+// deadline sets a deadline d from now. A closing connection keeps its final deadline.
 func (c *Conn) deadline(set func(time.Time) error, d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

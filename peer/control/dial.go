@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// ParseTarget splits what users give as a peer: host, host:port, an IPv6
-// address with or without brackets. port is used where none is given.
+// ParseTarget splits a peer address as users write it: host, host:port, or an IPv6 address with or without brackets. port is the default
+// port.
 func ParseTarget(target string, port uint16) (host string, _ uint16, _ error) {
 	malformed := fmt.Errorf("invalid peer name %q, should be host[:port]", target)
 	if target == "" || strings.ContainsAny(target, " \t\r\n/") {
@@ -62,7 +62,7 @@ func (t *Transport) dial(ctx context.Context, target string) {
 	t.emit(DialFailed{Target: target, Err: failed})
 }
 
-// resolve looks a target up, anew each time: names move.
+// resolve looks up a target. It does not cache, because addresses change.
 func (t *Transport) resolve(ctx context.Context, target string) ([]netip.AddrPort, error) {
 	host, port, err := ParseTarget(target, t.cfg.Port)
 	if err != nil {
@@ -91,7 +91,8 @@ func (t *Transport) resolve(ctx context.Context, target string) ([]netip.AddrPor
 	return addrs, nil
 }
 
-// connectAny connects with the first of our PSKs that the other end holds. Where none is, the first refusal tells most.
+// connectAny tries our PSKs in order until the other end accepts one. If all fail it returns the first refusal, which is the most
+// informative.
 func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort) (tcp *net.TCPConn, s session, err error) {
 	ring := t.ring.Load()
 	var refusal error
@@ -109,18 +110,18 @@ func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort) (tcp *n
 	return nil, session{}, refusal
 }
 
-// RefusesPassword tells whether a connection failed for the passwords: no later one fares better until somebody changes them.
+// RefusesPassword reports whether err is a password mismatch. Retrying is futile until a password changes.
 func RefusesPassword(err error) bool {
 	return errors.Is(err, ErrPassword) || errors.Is(err, ErrPeerHasPassword) || errors.Is(err, ErrPeerHasNoPassword)
 }
 
-// connect makes a TCP connection and shakes hands.
+// connect opens a TCP connection and performs the handshake.
 func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, ours preface, psk [32]byte) (*net.TCPConn, session, error) {
 	network := "tcp4"
 	if addr.Addr().Is6() {
 		network = "tcp6"
 	}
-	local := &net.TCPAddr{} // named even if unset: error texts show ":0->", as users know them
+	local := &net.TCPAddr{} // set even without a source, so that errors show the familiar ":0->"
 	if from := t.cfg.Source; from.IsValid() && from.Unmap().Is4() == addr.Addr().Is4() {
 		local = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from.Unmap(), 0))
 	}

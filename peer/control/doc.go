@@ -1,34 +1,28 @@
-// Package control is the edge between weave and the TCP connections on which
-// peers talk about themselves: who they are, whom they see.
+// Package control implements the TCP connections over which peers exchange control messages.
 //
-// # Nouns
+// # Terms
 //
-// A Transport listens and dials. A Conn is one connection whose handshake is
-// complete: both ends hold the same password (or none), and each has proved the
-// X25519 key that is its identity. An Event tells the driver what happened.
+// A Transport listens and dials. A Conn is a connection whose handshake is complete: both ends have the same password (or none), and each
+// has proved that it owns its X25519 identity key. An Event reports what happened to the driver, which is the code that runs the Transport.
 //
 // # On the wire
 //
 //	preface ──► Noise XXpsk3 handshake ──► frames: encrypted parts of protobuf messages
 //
-// preface.go, handshake.go and frame.go draw the layouts. What the messages say
-// is peer/wire's business.
+// preface.go, handshake.go and frame.go show the layouts. Package peer/wire defines the messages.
 //
 // # Concurrency
 //
-// All methods may be called by any goroutine and, Run excepted, never block. All
-// goroutines are started inside Run, which waits for them. Each connection has a
-// queue that is bounded and merges, a writer while something waits in it, and a
-// reader while something comes; one goroutine waits for those that are quiet. A
-// peer that does not read delays nobody, and is dropped once its socket has taken
-// nothing for Limits.Write or its queue is full. A connection that the network
-// drops silently ends after Limits.Unheard, see unheard.go.
+// All methods are safe for concurrent use, and only Run, Try and Redeem block. Run starts all background goroutines and waits for them.
+// Each connection has a bounded queue that merges messages. It has a writer only while messages are queued and a reader only while data
+// arrives; one goroutine waits for all idle connections.
 //
-// All events go to the one channel given to Run. The driver must keep reading
-// it: a driver that stops, stops the readers of all connections, nothing else.
+// A peer that does not read delays no other peer. It is disconnected when its socket has accepted nothing for Limits.Write or its queue is
+// full. A connection that the network drops silently ends after Limits.Unacked; see keepalive.go.
 //
-// # What does not belong here
+// All events go to the channel passed to Run. The driver must keep reading it, or the readers of all connections block.
 //
-// Which peers to dial and when to try again, what a message means, whether a key
-// may bear a name: package peer decides.
+// # Out of scope
+//
+// Package peer decides which peers to dial and when, what a message means, and whether a key may use a name.
 package control

@@ -11,40 +11,39 @@ import (
 // connection there is one Up, then its Messages, then one Down.
 type Event interface{ isEvent() }
 
-// Up is a connection whose handshake is complete.
+// Up reports a connection whose handshake is complete.
 type Up struct {
 	Conn *Conn
 }
 
-// Message is a message of the other end. Goodbye is among them (Down follows),
-// and kinds this program does not know (Kind is nil); Heartbeat is not.
+// Message is a message from the other end. This includes Goodbye, which is followed by Down, and unknown kinds, whose Kind is nil.
+// Heartbeats are not reported.
 type Message struct {
 	Conn    *Conn
-	Message *wire.Control // the receiver's to keep
+	Message *wire.Control // owned by the receiver
 }
 
-// Data is a message of a data session that came inside a connection. It is not
-// an Event: Config.Data takes it.
+// Data is a message of a data session that arrived on a connection. It is passed to Config.Data instead of being an Event.
 type Data struct {
 	Conn    *Conn
-	Message []byte // the receiver's to keep
+	Message []byte // owned by the receiver
 }
 
-// Down is the end of a connection. Err is never nil: a *ClosedError after our
-// own Close, a *GoodbyeError after the other's, else what broke.
+// Down reports the end of a connection. Err is never nil: it is a *ClosedError after our Close, a *GoodbyeError if the other end closed,
+// and otherwise the failure.
 type Down struct {
 	Conn *Conn
 	Err  error
 }
 
-// DialFailed says that a Dial came to nothing. Err's text is for users.
+// DialFailed reports a failed Dial. The text of Err is meant for users.
 type DialFailed struct {
 	Target string // as given to Dial
 	Err    error
 }
 
-// Refused is an incoming connection of a weave peer whose handshake failed. What
-// does not even speak the protocol is only counted.
+// Refused reports an incoming connection from a weave peer whose handshake failed. Connections that speak another protocol are only
+// counted.
 type Refused struct {
 	Remote netip.AddrPort
 	Err    error
@@ -56,14 +55,14 @@ func (Down) isEvent()       {}
 func (DialFailed) isEvent() {}
 func (Refused) isEvent()    {}
 
-// A ClosedError is the end of a connection that we closed.
+// A ClosedError reports that we closed a connection.
 type ClosedError struct {
 	Reason string // as given to Close
 }
 
 func (e *ClosedError) Error() string { return e.Reason }
 
-// A GoodbyeError is the end of a connection that the other end closed.
+// A GoodbyeError reports that the other end closed a connection.
 type GoodbyeError struct {
 	Reason string // the other end's text, made printable
 }
@@ -75,12 +74,12 @@ func (e *GoodbyeError) Error() string {
 	return "peer closed the connection: " + e.Reason
 }
 
-// DialError collects what the addresses of one target answered.
+// DialError collects the errors from all addresses of one target.
 type DialError struct {
 	Errs []error // one per address tried, in order
 }
 
-// Error names each different reason once, on one line.
+// Error lists each distinct reason once, on one line.
 func (e *DialError) Error() string {
 	var texts []string
 	seen := make(map[string]bool)
@@ -93,10 +92,10 @@ func (e *DialError) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-// Unwrap gives the single errors.
+// Unwrap returns the individual errors.
 func (e *DialError) Unwrap() []error { return e.Errs }
 
-// printable makes a text of the other end fit for a line of ours.
+// printable turns text from the other end into one short line that is safe to print.
 func printable(s string) string {
 	const limit = 256
 	s = strings.ToValidUTF8(s, "?")

@@ -9,7 +9,7 @@ import (
 	"github.com/flynn/noise"
 )
 
-// After the handshake the stream is frames, each one Noise transport message:
+// After the handshake the stream consists of frames, each holding one Noise transport message:
 //
 //	 0        2                              2+length
 //	+--------+------------------------- - - -+
@@ -22,17 +22,16 @@ import (
 //	         | flags | part of a message    |
 //	         +-------+---------------- - - -+
 //
-// length is big endian. flags bit 0: more parts follow. A message is the parts
-// joined, a protobuf Control. Nonces count from 0 in each direction (the
-// listener's 0 was spent on accept); after every rekeyEvery messages both ends
-// rekey that direction (Noise, section 11.3), so the order is the only state.
+// length is big endian. Bit 0 of flags means that more parts follow. The joined parts form one protobuf Control message. Nonces count from
+// 0 in each direction; the listener's nonce 0 is used by the accept packet. Both ends rekey a direction after every rekeyEvery transport
+// messages (Noise, section 11.3), so the position in the stream is the only state.
 const (
 	tagLen     = 16
 	flagMore   = 1 << 0
 	maxPart    = noise.MaxMsgLen - tagLen - 1
 	rekeyEvery = 1 << 16
 
-	// MaxMessage is the longest protobuf message, in bytes, in either direction.
+	// MaxMessage is the maximum size of a protobuf message in bytes, in either direction.
 	MaxMessage = 10 << 20
 )
 
@@ -47,24 +46,24 @@ var (
 type half struct {
 	cs    *noise.CipherState
 	rekey uint64 // messages between rekeys
-	buf   []byte // one frame's plaintext or ciphertext; borrowed
-	spare *spare // where buf is from; nil: made anew
+	buf   []byte // one frame's plaintext or ciphertext, borrowed from pool
+	spare *spare // nil: buffers are allocated
 }
 
-// turn rekeys when it is time. Both ends count alike.
+// rekeyIfDue rekeys after every h.rekey messages. Both ends count the same way.
 func (h *half) turn() {
 	if h.cs.Nonce()%h.rekey == 0 {
 		h.cs.Rekey()
 	}
 }
 
-// give returns the buffer; what open returned last is not valid any more.
+// release returns the buffer to the pool. This invalidates the last result of open.
 func (h *half) give() {
 	h.spare.give(h.buf)
 	h.buf = nil
 }
 
-// framesLen is how many bytes of frames a message of n bytes makes.
+// framesLen returns the total size of the frames for a message of n bytes.
 func framesLen(n int) int { return n + max(1, (n+maxPart-1)/maxPart)*(2+1+tagLen) }
 
 // seal appends msg to out as frames.
@@ -124,7 +123,7 @@ func (h *half) open(r io.Reader) (part []byte, more bool, err error) {
 	h.turn()
 	more = plain[0]&flagMore != 0
 	if more && len(plain) == 1 {
-		return nil, false, errFrame // would let a message go on for ever
+		return nil, false, errFrame // empty parts would allow an endless message
 	}
 	return plain[1:], more, nil
 }

@@ -29,19 +29,18 @@ import (
 //	  | message: s, se, psk ------->  |
 //	  | <-------------------- accept  |   or reject, in clear, and the end
 //
-// accept carries the listener's first transport message, which is empty: the
-// dialler knows by it that the listener holds the password. reject carries one
-// byte, the reason; it is not authenticated and changes nothing but a text.
+// accept carries the listener's first transport message, which is empty and proves to the dialler that the listener has the password.
+// reject carries a one-byte reason. It is not authenticated, and only affects how the failure is reported.
 const (
 	kindMessage = 1
 	kindAccept  = 2
 	kindReject  = 3
-	kindGift    = 4 // what an invited dialler gets, see Transport.Redeem
+	kindGift    = 4 // the credentials for an invited dialler, see Transport.Redeem
 
 	rejectHandshake = 1 // a message did not authenticate
 	rejectPassword  = 2 // the last message did not authenticate: the PSKs differ
 
-	maxHandshake = 1024 // length of a handshake packet, bytes
+	maxHandshake = 1024 // maximum length of a handshake packet, in bytes
 	prologue     = "weave control\x00"
 )
 
@@ -50,11 +49,11 @@ var (
 	errPacket   = errors.New("malformed handshake packet")
 )
 
-// session is what a handshake yields.
+// session is the result of a handshake.
 type session struct {
 	static     [32]byte
-	psk        [32]byte // that both ends hold
-	invited    bool     // the dialler came with an invitation, whose key this is
+	psk        [32]byte // the key that both ends hold
+	invited    bool     // the dialler used an invitation, and psk is its key
 	version    uint8
 	send, recv *noise.CipherState
 }
@@ -63,15 +62,15 @@ type session struct {
 type handshake struct {
 	rw   io.ReadWriter
 	key  noise.DHKey
-	psks [][32]byte // the dialler's one, or all that the listener takes
+	psks [][32]byte // the dialler's key, or all keys that the listener accepts
 	ours preface
 	hs   *noise.HandshakeState
 
 	config noise.Config // of hs
-	seed   [32]byte     // of our ephemeral key, all that is random in it
+	seed   [32]byte     // the randomness for our ephemeral key
 	first  []byte       // the dialler's first message
-	admit  func() error // asked by the listener before it computes anything; nil: it need not ask
-	ring   *keyring     // of the listener, which chooses from it by what the dialler says; nil: psks are what it accepts
+	admit  func() error // if set, the listener calls it before any expensive work
+	ring   *keyring     // if set, the listener selects psks from it by the dialler's preface
 }
 
 // dial runs the dialling end.
@@ -104,8 +103,7 @@ func (h *handshake) dial() (session, error) {
 	return h.session(version, send, recv), nil
 }
 
-// listen runs the listening end. It tells the other end why it refuses, if a
-// word of ours can help; the caller then closes gently.
+// listen runs the listening end. On failure it sends the reason if that helps the dialler, so the caller should use closeGently.
 func (h *handshake) listen() (session, error) {
 	theirs, err := readPreface(h.rw)
 	if err != nil {
@@ -154,8 +152,7 @@ func (h *handshake) listen() (session, error) {
 	return h.session(version, send, recv), nil
 }
 
-// begin compares the prefaces, given in the order they were sent, and starts
-// the Noise handshake.
+// begin checks the two prefaces, given in the order they were sent, and starts the Noise handshake.
 func (h *handshake) begin(dialler bool, first, second []byte) (uint8, error) {
 	other := first
 	if dialler {
@@ -170,7 +167,7 @@ func (h *handshake) begin(dialler bool, first, second []byte) (uint8, error) {
 		return 0, err
 	}
 	pro := append(append([]byte(prologue), first...), second...)
-	_, _ = rand.Read(h.seed[:]) // never fails, crypto/rand
+	_, _ = rand.Read(h.seed[:]) // crypto/rand never fails
 	h.config = noise.Config{
 		CipherSuite: suite(), Pattern: noise.HandshakeXX, Initiator: dialler, Prologue: pro,
 		PresharedKey: h.psks[0][:], PresharedKeyPlacement: 3, StaticKeypair: h.key, Random: bytes.NewReader(h.seed[:]),
@@ -181,8 +178,7 @@ func (h *handshake) begin(dialler bool, first, second []byte) (uint8, error) {
 	return version, nil
 }
 
-// readLast takes the dialler's last message, which is the first to depend on the
-// PSK, with each PSK in turn.
+// readLast reads the dialler's last message, trying each PSK in turn. It is the first message that depends on the PSK.
 func (h *handshake) readLast() (cs1, cs2 *noise.CipherState, err error) {
 	payload, err := h.message()
 	if err != nil {
@@ -199,9 +195,8 @@ func (h *handshake) readLast() (cs1, cs2 *noise.CipherState, err error) {
 	return nil, nil, errTampered
 }
 
-// again brings a new state, with another PSK, to where the last message failed.
-// With the same ephemeral key it writes the same message, which is with the
-// dialler already. What worked once cannot fail; if it did, reading will.
+// restart replays the first two messages into a new Noise state with another PSK. With the same ephemeral key it produces the message that
+// the dialler already has. Errors are ignored: these steps have succeeded before, and a broken state fails the next read.
 func (h *handshake) again(psk [32]byte) {
 	h.config.PresharedKey, h.config.Random = psk[:], bytes.NewReader(h.seed[:])
 	hs, err := noise.NewHandshakeState(h.config)
@@ -242,7 +237,7 @@ func (h *handshake) message() ([]byte, error) {
 	return payload, err
 }
 
-// read takes the next Noise message.
+// read receives and processes the next Noise message.
 func (h *handshake) read() (cs1, cs2 *noise.CipherState, err error) {
 	payload, err := h.message()
 	if err != nil {
@@ -272,7 +267,7 @@ func (h *handshake) awaitAccept(recv *noise.CipherState) error {
 	return nil
 }
 
-// reject sends the reason, and returns err.
+// reject sends the reason for an authentication failure to the dialler, and returns err.
 func (h *handshake) reject(code byte, err error) error {
 	if code == rejectPassword || errors.Is(err, errTampered) {
 		_ = h.send(kindReject, []byte{code}) // best effort: the connection ends in any case
@@ -280,7 +275,7 @@ func (h *handshake) reject(code byte, err error) error {
 	return err
 }
 
-// meant is what a refusal means to a dialler without a password.
+// explain turns ErrPassword into the right error for a dialler that has no password.
 func (h *handshake) meant(err error) error {
 	switch {
 	case !errors.Is(err, ErrPassword) || h.ours.password:
@@ -298,7 +293,7 @@ func (h *handshake) send(kind byte, payload []byte) error {
 	return err
 }
 
-// receive takes one packet; a reject comes back as an error.
+// receive reads one packet. It returns a reject packet as an error.
 func (h *handshake) receive() (kind byte, payload []byte, err error) {
 	var head [2]byte
 	if _, err := io.ReadFull(h.rw, head[:]); err != nil {

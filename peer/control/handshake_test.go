@@ -70,8 +70,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// Who alters a preface on the way gets neither end to connect: not even a byte
-// that means nothing, nor a version that both could speak.
+// Altering a preface in transit makes the handshake fail at both ends, even for a reserved byte or a version that both support.
 func TestTamperedPreface(t *testing.T) {
 	for _, place := range []int{9, 15} {
 		a := start(t, Config{Private: key("a"), MaxVersion: 3, PSKs: [][32]byte{key("psk")}})
@@ -106,7 +105,7 @@ func TestTamperedPreface(t *testing.T) {
 	}
 }
 
-// Garbage costs only the connection it comes on.
+// Garbage ends only the connection that it arrives on.
 func TestGarbageOnTheListener(t *testing.T) {
 	b := start(t, Config{Private: key("b")})
 	a := start(t, Config{Private: key("a")})
@@ -156,7 +155,7 @@ func TestGarbageInTheHandshake(t *testing.T) {
 	}
 }
 
-// Ports where something else listens are told apart, with a reason.
+// Ports with other protocols are recognised and reported with a reason.
 func TestDialForeignPorts(t *testing.T) {
 	a := start(t, Config{Private: key("a")})
 	hasty := start(t, Config{Private: key("h"), Limits: Limits{Handshake: 100 * time.Millisecond}})
@@ -179,7 +178,7 @@ func TestDialForeignPorts(t *testing.T) {
 			from.Dial(serveTCP(t, c.serve))
 			e := await[DialFailed](from)
 			if c.name == "hangs up" && strings.Contains(e.Err.Error(), "reset by peer") {
-				return // it hung up on bytes it had not read
+				return // the other end closed with unread bytes
 			}
 			if !strings.Contains(e.Err.Error(), c.want) {
 				t.Errorf("got %q, want %q in it", e.Err, c.want)
@@ -188,7 +187,7 @@ func TestDialForeignPorts(t *testing.T) {
 	}
 }
 
-// Who opens connections and says nothing, or little, is closed in time.
+// Connections that send nothing, or too little, time out.
 func TestSlowLoris(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Handshake: 100 * time.Millisecond}})
 	mute, slow := tcpDial(t, b), tcpDial(t, b)
@@ -200,7 +199,7 @@ func TestSlowLoris(t *testing.T) {
 	ended(t, slow)
 }
 
-// Too many open handshakes: the oldest make room and a real peer gets in.
+// With too many open handshakes, the oldest are evicted and a real peer can connect.
 func TestHalfOpenLimit(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{HalfOpen: 3, Burst: 100}})
 	first := tcpDial(t, b)
@@ -215,8 +214,7 @@ func TestHalfOpenLimit(t *testing.T) {
 	}
 }
 
-// A peer that dials itself gets two connections that both name its own key; it
-// is for the mesh to notice.
+// A peer that dials itself gets two connections that both show its own key. Detecting that is the job of the mesh.
 func TestDialOurself(t *testing.T) {
 	a := start(t, Config{Private: key("a")})
 	a.Dial(a.addr.String())
@@ -264,14 +262,13 @@ func FuzzPreface(f *testing.F) {
 	})
 }
 
-// stream is a connection whose other end has said everything already.
+// stream is a connection whose input is all available in advance.
 type stream struct {
 	io.Reader
 	io.Writer
 }
 
-// Whatever a stranger says, the listening end neither fails otherwise than by
-// an error nor says more than its half of a handshake.
+// For any input, the listening end fails only with an error and sends no more than its half of a handshake.
 func FuzzListeningHandshake(f *testing.F) {
 	head := preface{min: 1, max: 1}.append(nil)
 	f.Add(append(bytes.Clone(head), append([]byte{0, 49, kindMessage}, make([]byte, 48)...)...))
@@ -310,8 +307,7 @@ func FuzzDiallingHandshake(f *testing.F) {
 	})
 }
 
-// A listener accepts whoever holds any of its passwords; a dialler tries its own
-// in turn; what both retire is refused.
+// A listener accepts any of its passwords, and a dialler tries its own in turn. A retired password is refused.
 func TestSeveralPasswords(t *testing.T) {
 	psks := func(names ...string) (out [][32]byte) {
 		for _, n := range names {

@@ -23,10 +23,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds what should happen at once.
+// testTimeout limits the wait for what should happen at once.
 const patience = 10 * time.Second
 
-// node is a running Transport and what it reported.
+// node is a running Transport and its events.
 type node struct {
 	*Transport
 	t      testing.TB
@@ -35,7 +35,7 @@ type node struct {
 	stop   func()
 }
 
-// start runs a Transport on a loopback port for the time of the test.
+// start runs a Transport on a loopback port for the duration of the test.
 func start(t testing.TB, cfg Config) *node {
 	t.Helper()
 	tr, err := New(cfg)
@@ -86,13 +86,13 @@ func join(a, b *node) (ca, cb *Conn) {
 	return await[Up](a).Conn, await[Up](b).Conn
 }
 
-// rawPeer is a peer whose every byte the test decides.
+// rawPeer is a peer whose bytes the test controls.
 type rawPeer struct {
 	net.Conn
 	in, out half
 }
 
-// rawDial connects to n and shakes hands, as a peer called name.
+// rawDial connects to n and performs the handshake as the peer called name.
 func rawDial(t testing.TB, n *node, name string) *rawPeer {
 	t.Helper()
 	conn := tcpDial(t, n)
@@ -122,7 +122,7 @@ func (p *rawPeer) say(t testing.TB, msg []byte) {
 	}
 }
 
-// tcpDial connects to n and says nothing.
+// tcpDial connects to n without sending anything.
 func tcpDial(t testing.TB, n *node) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.addr.String())
@@ -134,7 +134,7 @@ func tcpDial(t testing.TB, n *node) net.Conn {
 	return conn
 }
 
-// ended reads until the other end has closed, and returns what it said.
+// ended reads until the other end closes and returns the bytes.
 func ended(t testing.TB, conn net.Conn) []byte {
 	t.Helper()
 	b, err := io.ReadAll(conn)
@@ -144,7 +144,7 @@ func ended(t testing.TB, conn net.Conn) []byte {
 	return b
 }
 
-// serveTCP runs a server that is no weave peer, and returns its address.
+// serveTCP runs a server that is not a weave peer and returns its address.
 func serveTCP(t testing.TB, handle func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	maxSources = 4096            // with a bucket of their own
-	maxQueued  = 5 * time.Second // a handshake waits for its turn, at most
+	maxSources = 4096            // that have their own bucket
+	maxQueued  = 5 * time.Second // longest wait of a handshake for its turn
 )
 
 var errBusySource = errors.New("too many handshakes from this address at a time")
 
-// sourceLimiter bounds the handshakes of each source, so that one that dials without end delays only itself. A source
-// is an IPv4 address or an IPv6 network of 64 bits.
+// sourceLimiter limits the rate of handshakes per source, so that a source that dials constantly delays only itself. A source is an IPv4
+// address or an IPv6 /64.
 type sourceLimiter struct {
 	every time.Duration
 	burst int
@@ -38,7 +38,7 @@ func newSourceLimiter(burst int, every time.Duration) *sourceLimiter {
 
 func (l *sourceLimiter) bucket() *rate.Limiter { return rate.NewLimiter(rate.Every(l.every), l.burst) }
 
-// take returns how long a handshake from addr has to wait, or an error if too many wait already.
+// take returns how long a handshake from addr must wait, or an error if the wait would exceed maxQueued.
 func (l *sourceLimiter) take(now time.Time, addr netip.Addr) (time.Duration, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,7 +54,7 @@ func (l *sourceLimiter) of(now time.Time, source netip.Prefix) *rate.Limiter {
 	if b := l.buckets[source]; b != nil {
 		return b
 	}
-	if len(l.buckets) >= maxSources { // full buckets are as good as new ones
+	if len(l.buckets) >= maxSources { // a full bucket is equivalent to a new one
 		maps.DeleteFunc(l.buckets, func(_ netip.Prefix, b *rate.Limiter) bool { return b.TokensAt(now) >= float64(l.burst) })
 	}
 	if len(l.buckets) >= maxSources {
@@ -71,13 +71,12 @@ func sourceOf(addr netip.Addr) netip.Prefix {
 	if addr.Is6() {
 		bits = 64
 	}
-	p, _ := addr.Prefix(bits) // fails for a length out of range only
+	p, _ := addr.Prefix(bits) // fails only for a length out of range
 	return p
 }
 
-// halfOpen holds the incoming connections whose handshake is not complete. When there are too many, the oldest of the
-// source with the most goes: an honest handshake takes a few round trips and is young, one that only occupies a place
-// grows old.
+// halfOpen holds the incoming connections whose handshake is not complete. At the limit it evicts the oldest connection of the source that
+// has the most. An honest handshake takes only a few round trips, so an old one is probably just occupying a slot.
 type halfOpen struct {
 	mu    sync.Mutex
 	limit int
@@ -89,7 +88,7 @@ type halfOpenConn struct {
 	source netip.Prefix
 }
 
-// add takes c in and returns the connection to close for it, if any.
+// add adds c and returns the connection to evict, if any.
 func (h *halfOpen) add(c net.Conn, from netip.Addr) net.Conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -21,7 +21,7 @@ func TestSourceLimiter(t *testing.T) {
 	if d, err := l.take(now, busy); err == nil {
 		t.Fatalf("one too many: wait %v", d)
 	}
-	if d, err := l.take(now.Add(time.Second), busy); err != nil { // what was refused took no turn
+	if d, err := l.take(now.Add(time.Second), busy); err != nil { // refused handshakes used no tokens
 		t.Fatalf("a second later: wait %v, %v", d, err)
 	}
 	if d, err := l.take(now, other); d != 0 || err != nil {
@@ -49,7 +49,7 @@ func TestSources(t *testing.T) {
 	}
 }
 
-// A table full of sources that come once makes room for new ones, and is bounded while it cannot.
+// A table full of one-time sources makes room for new ones, and stays bounded while it cannot.
 func TestSourceTableIsBounded(t *testing.T) {
 	l := newSourceLimiter(2, time.Second)
 	now := time.Unix(1000, 0)
@@ -82,7 +82,7 @@ func TestHalfOpenMakesRoomAtTheBusiestSource(t *testing.T) {
 	}
 }
 
-// Whoever connects and goes, a hundred times, takes nobody's turn: a health check is such a one.
+// Connections that close without sending, like health checks, do not use up the rate limit.
 func TestHealthChecksDelayNobody(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Burst: 1, Interval: time.Hour}})
 	for range 100 {
@@ -96,7 +96,7 @@ func TestHealthChecksDelayNobody(t *testing.T) {
 	}
 }
 
-// A source that begins too many handshakes is refused, others are served.
+// A source that starts too many handshakes is refused while others are served.
 func TestBusySource(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Burst: 1, Interval: time.Hour}})
 	join(start(t, Config{Private: key("a")}), b)

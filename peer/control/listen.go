@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// acceptFrom takes connections in until l is closed. What limits them is how many handshakes are open and, by source,
-// how many begin: a connection that is closed without a word, as a health check does, costs nobody a turn.
+// acceptFrom accepts connections until l is closed. Only open handshakes and the rate of new handshakes per source are limited, so a
+// connection that closes without sending anything, such as a health check, uses up no turn.
 func (t *Transport) acceptFrom(ctx context.Context, l *net.TCPListener) {
 	for {
 		tcp, err := l.AcceptTCP()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // out of descriptors, most likely: others may be closed meanwhile
+		if err != nil { // probably out of file descriptors; some may be freed soon
 			t.count.acceptErrors.Add(1)
 			if !sleep(ctx, t.limits.Interval) {
 				return
@@ -28,7 +28,7 @@ func (t *Transport) acceptFrom(ctx context.Context, l *net.TCPListener) {
 	}
 }
 
-// admit makes a handshake wait for the turn of its source.
+// admit waits until the rate limit of the source allows another handshake.
 func (t *Transport) admit(ctx context.Context, from netip.Addr) error {
 	wait, err := t.sources.take(time.Now(), from)
 	if err == nil && !sleep(ctx, wait) {
@@ -37,7 +37,7 @@ func (t *Transport) admit(ctx context.Context, from netip.Addr) error {
 	return err
 }
 
-// sleep waits; false if ctx ended first.
+// sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
@@ -52,7 +52,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// incoming shakes hands with whoever dialled us, and serves the connection.
+// incoming performs the handshake on an accepted connection and serves it.
 func (t *Transport) incoming(ctx context.Context, tcp *net.TCPConn) {
 	remote := remoteOf(tcp)
 	if old := t.half.add(tcp, remote.Addr()); old != nil {
@@ -85,7 +85,7 @@ func (t *Transport) incoming(ctx context.Context, tcp *net.TCPConn) {
 	_ = tcp.Close()
 }
 
-// isPeer says whether a failed handshake was with one of our kind.
+// isPeer reports whether a failed handshake was with a weave peer.
 func isPeer(err error) bool {
 	var op *net.OpError // includes time-outs and resets
 	var foreign *ForeignError

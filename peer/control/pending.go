@@ -9,41 +9,39 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// pending is what waits to be sent on one connection. Gossip merges while it
-// waits, so that a slow peer gets the latest state and not a backlog:
+// pending is the send queue of one connection. It merges queued gossip, so that a slow peer gets the latest state instead of a backlog:
 //
-//	Hello, unknown kinds   kept, in order, first to leave
+//	Hello, unknown kinds   kept, in order, sent first
 //	Records                one per peer and key: the highest version
 //	Want                   the union of names
-//	Digest                 the last
+//	Digest                 the latest
 //	Heartbeat              one
-//	Data                   up to Limits.Data bytes, in order, last to leave
+//	Data                   up to Limits.Data bytes, in order, sent last
 //
-// They leave in this order, which no receiver depends on: each kind says what
-// holds whatever came before. pending is plain data; its owner holds a lock.
+// Messages are sent in this order. No receiver depends on it, because each kind is valid regardless of what came before. The owner of a
+// pending provides the locking.
 type pending struct {
 	ordered   []*wire.Control
 	records   recordQueue
 	wants     map[string]struct{}
-	names     [][]byte // of wants, oldest first
+	names     [][]byte // the keys of wants, oldest first
 	digest    *wire.Control
 	heartbeat bool
 	data      [][]byte // messages of data sessions, oldest first
-	waiting   int      // bytes of data
-	bytes     int      // about what it will take on the wire
-	merged    int      // messages and records that were replaced, not sent
+	waiting   int      // size of data in bytes
+	bytes     int      // approximate wire size of everything but data
+	merged    int      // messages and records that were replaced while queued
 }
 
-// recordKey says whose record it is: two peers that claim one name are kept
-// apart by their keys.
+// recordKey identifies the peer of a record. The key distinguishes two peers that claim the same name.
 type recordKey struct{ name, key string }
 
 const (
-	recordsChunk = 256 << 10 // bytes of records put into one message, unless one alone is longer
-	overhead     = 16        // bytes of framing and tags we count per item
+	recordsChunk = 256 << 10 // bytes of records per message; a single record may exceed it
+	overhead     = 16        // estimated bytes of framing and tags per item
 )
 
-// add takes m, which must not change any more.
+// add queues m, which must not be modified afterwards.
 func (p *pending) add(m *wire.Control) {
 	if len(m.ProtoReflect().GetUnknown()) > 0 {
 		p.keep(m)
@@ -80,7 +78,7 @@ func (p *pending) add(m *wire.Control) {
 	}
 }
 
-// addData takes a copy of a message of a data session if the room is enough.
+// addData queues a copy of a data session's message, unless the queued data would exceed room bytes.
 func (p *pending) addData(message []byte, room int) bool {
 	if p.waiting+len(message)+overhead > room {
 		return false
@@ -90,7 +88,7 @@ func (p *pending) addData(message []byte, room int) bool {
 	return true
 }
 
-// nextData takes the oldest message of a data session.
+// nextData dequeues the oldest message of a data session.
 func (p *pending) nextData() *wire.Control {
 	message := p.data[0]
 	p.data[0] = nil
@@ -109,7 +107,7 @@ func (p *pending) keep(m *wire.Control) {
 
 func (p *pending) addRecord(r *wire.SignedRecord) {
 	key, version, ok := identify(r.GetRecord())
-	if !ok { // not ours to judge: the other end counts it
+	if !ok { // send it anyway: the receiver validates and counts it
 		p.keep(recordsOf([]*wire.SignedRecord{r}))
 		return
 	}
@@ -140,7 +138,7 @@ func (p *pending) addWant(name []byte) {
 	p.bytes += len(name) + overhead
 }
 
-// next takes the next message; nil: nothing waits.
+// next dequeues the next message, or returns nil if the queue is empty.
 func (p *pending) next() *wire.Control {
 	switch {
 	case len(p.ordered) > 0:
@@ -187,8 +185,8 @@ func (p *pending) nextRecords() *wire.Control {
 	return recordsOf(out)
 }
 
-// identify finds name, key and version in a marshalled Record without decoding
-// the rest. Of a field that stands there twice the last counts, as in proto3.
+// identify extracts name, key and version from a marshalled Record without decoding the rest. As in proto3, the last occurrence of a field
+// wins.
 func identify(record []byte) (key recordKey, version uint64, ok bool) {
 	for len(record) > 0 {
 		field, kind, n := protowire.ConsumeTag(record)

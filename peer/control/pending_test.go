@@ -14,8 +14,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// told is what a receiver knows after a sequence of messages: the oracle.
-// Merging must lead the receiver to the same knowledge as sending everything.
+// knowledge is the oracle: what a receiver knows after a sequence of messages. Merging must give the same result as sending everything.
 type told struct {
 	hellos     []uint64
 	records    map[string]uint64 // name → highest version
@@ -133,7 +132,7 @@ func drawMessage(t *rapid.T, version uint64) *wire.Control {
 	return heartbeat()
 }
 
-// Two peers that claim one name are not merged, nor is what cannot be read.
+// Records of two peers that claim one name are not merged, nor are unreadable records.
 func TestPendingKeepsApart(t *testing.T) {
 	var p pending
 	one, other := &wire.Record{Name: []byte("n"), Key: []byte("1"), Version: 5}, &wire.Record{Name: []byte("n"), Key: []byte("2"), Version: 3}
@@ -155,7 +154,7 @@ func TestPendingKeepsApart(t *testing.T) {
 	}
 }
 
-// Fields and kinds that this version does not know are sent on as they are.
+// Unknown fields and kinds are sent unchanged.
 func TestPendingPassesUnknownFields(t *testing.T) {
 	unknown := []byte{0xfa, 0x06, 1, 'x'}
 	m := recordsOf([]*wire.SignedRecord{record(t, "a", 1, 1)})

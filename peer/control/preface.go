@@ -6,25 +6,25 @@ import (
 	"io"
 )
 
-// Protocol versions this program speaks.
+// The range of protocol versions that this package supports.
 const (
 	ProtocolMin = 1
 	ProtocolMax = 1
 )
 
-// The preface is what each end says first, in clear text:
+// Each end first sends a preface, in clear text:
 //
 //	 0                8     9     10      11            16
 //	+----------------+-----+-----+-------+-------------+
 //	| "weave\0ct"    | min | max | flags | reserved    |
 //	+----------------+-----+-----+-------+-------------+
 //
-// min and max bound the protocol versions the sender speaks, 1 ≤ min ≤ max.
-// flags: bit 0 is set if the sender has a password, bit 1 if the dialler comes
-// with an invitation and the listener has given some out; the others, and the
-// reserved bytes, are zero and ignored. The dialling end speaks first, so that a
-// port scan learns nothing. All sixteen bytes of both prefaces are part of the
-// Noise prologue: who alters them on the way makes the handshake fail.
+// min and max are the range of protocol versions that the sender supports, 1 ≤ min ≤ max. Bit 0 of flags is set if the sender has a
+// password. Bit 1 is set by a dialler with an invitation, and in reply by a listener that has open invitations. The other bits and the
+// reserved bytes are zero and ignored.
+//
+// The dialler sends first, so that a port scan learns nothing. Both prefaces are part of the Noise prologue, so altering one in transit
+// makes the handshake fail.
 const (
 	prefaceLen   = 16
 	magic        = "weave\x00ct"
@@ -38,21 +38,21 @@ type preface struct {
 	invited  bool
 }
 
-// ErrPassword says that both ends have a password, and not the same.
+// ErrPassword means that the two ends have different passwords.
 var ErrPassword = errors.New("password mismatch: this peer and the other were given different passwords")
 
-// ErrInvitation says that the other end does not know an invitation.
+// ErrInvitation means that the other end does not know the invitation.
 var ErrInvitation = errors.New("the invitation is not known there: it has expired, was withdrawn or is another host's; 'weave invite' makes a new one")
 
-// Texts that users of Weave Net know, spelling included.
+// These texts are Weave Net's, including the misspelling.
 var (
 	ErrPeerHasNoPassword = errors.New("password specified, but peer requested an unencrypted connection")
 	ErrPeerHasPassword   = errors.New("no password specificed, but peer requested an encrypted connection")
 )
 
-// A ForeignError says that the other end speaks something else.
+// A ForeignError means that the other end speaks another protocol.
 type ForeignError struct {
-	Got []byte // what it said first; empty: nothing
+	Got []byte // the first bytes that it sent, if any
 }
 
 func (e *ForeignError) Error() string {
@@ -77,7 +77,7 @@ func (p preface) append(b []byte) []byte {
 	return append(b, p.min, p.max, flags, 0, 0, 0, 0, 0)
 }
 
-// parsePreface reads the sixteen bytes of b.
+// parsePreface parses the sixteen bytes of a preface.
 func parsePreface(b []byte) (preface, error) {
 	if len(b) != prefaceLen {
 		return preface{}, fmt.Errorf("preface of %d bytes", len(b))
@@ -92,14 +92,14 @@ func parsePreface(b []byte) (preface, error) {
 	return p, nil
 }
 
-// couldBeMagic says whether b begins as a preface does, as far as it goes.
+// couldBeMagic reports whether b could be the start of a preface.
 func couldBeMagic(b []byte) bool {
 	n := min(len(b), len(magic))
 	return string(b[:n]) == magic[:n]
 }
 
-// readPreface reads one preface, and gives up at the first byte that cannot
-// belong to one: a server with a greeting of its own is told apart at once.
+// readPreface reads one preface. It fails at the first byte that cannot belong to one, so that a server with a different greeting is
+// recognised at once.
 func readPreface(r io.Reader) ([]byte, error) {
 	b := make([]byte, 0, prefaceLen)
 	for len(b) < prefaceLen {
@@ -118,7 +118,7 @@ func readPreface(r io.Reader) ([]byte, error) {
 	return b, nil
 }
 
-// agree compares two prefaces and returns the highest common version.
+// agree checks that two prefaces are compatible and returns the highest common version.
 func agree(ours, theirs preface) (uint8, error) {
 	version := min(ours.max, theirs.max)
 	switch {

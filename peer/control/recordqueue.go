@@ -2,18 +2,16 @@ package control
 
 import "weave.example/weave/peer/wire"
 
-// recordQueue is the records that wait on one connection: one of each peer and key, in the order in which the first of each
-// came. Mostly one or two wait, for which a map, five hundred bytes each time, would be most of what the message takes. The
-// zero value is empty.
-//
-//	few: looked through        many: found by index
+// recordQueue holds the records queued on one connection: one per peer and key, in order of first arrival. It usually holds only one or
+// two, for which a map of about 500 bytes would dominate the cost. It therefore searches linearly and builds an index only above
+// fewRecords. The zero value is empty.
 type recordQueue struct {
 	items []waiting
-	first int               // how many left before items[0] did
-	index map[recordKey]int // which of all it was that came; nil while there are few
+	first int               // number of records dequeued before items[0]
+	index map[recordKey]int // position in items, plus first; nil while there are few
 }
 
-// waiting is one record.
+// waiting is one queued record.
 type waiting struct {
 	key     recordKey
 	record  *wire.SignedRecord
@@ -21,10 +19,10 @@ type waiting struct {
 	bytes   int
 }
 
-// fewRecords is how many are looked through.
+// fewRecords is the longest queue that is searched linearly.
 const fewRecords = 16
 
-// find is the record that waits under a key, nil if none does. It is valid until the queue changes.
+// find returns the queued record with the key, or nil. The pointer is valid until the queue changes.
 func (q *recordQueue) find(key recordKey) *waiting {
 	if q.index != nil {
 		if at, ok := q.index[key]; ok {
@@ -40,7 +38,7 @@ func (q *recordQueue) find(key recordKey) *waiting {
 	return nil
 }
 
-// add appends a record under a key for which none waits.
+// add appends a record whose key is not in the queue.
 func (q *recordQueue) add(w waiting) {
 	q.items = append(q.items, w)
 	switch {
@@ -54,7 +52,7 @@ func (q *recordQueue) add(w waiting) {
 	}
 }
 
-// drop takes the oldest n away.
+// drop removes the oldest n records.
 func (q *recordQueue) drop(n int) {
 	if n == len(q.items) {
 		*q = recordQueue{}

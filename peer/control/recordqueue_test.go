@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A queue of any length is a list in the order of first arrival, in which each key finds its own.
+// At any length, the queue keeps the order of first arrival and finds each record by its key.
 func TestRecordQueueIsAList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var q recordQueue

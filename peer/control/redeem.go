@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// After the handshake of an invited dialler comes one packet more, of kindGift: what the listener's Config.Gift says, as its
-// second transport message. Then both ends close.
+// The handshake of an invited dialler is followed by one packet of kindGrant. It carries the result of the listener's Config.Grant as the
+// listener's second transport message. Then both ends close.
 
-// errNoGift says that the invitation was another's.
+// errNoGrant means that another host has already used the invitation.
 var errNoGift = errors.New("the invitation was for one host and has let another one in: 'weave invite' makes a new one")
 
-// give hands the gift to an invited dialler, and closes the connection.
+// sendGrant sends the credentials to an invited dialler and closes the connection.
 func (t *Transport) give(tcp *net.TCPConn, s session) {
 	var gift []byte
 	if t.cfg.Gift != nil {
@@ -28,8 +28,8 @@ func (t *Transport) give(tcp *net.TCPConn, s session) {
 	t.closeGently(tcp)
 }
 
-// Redeem goes to all targets at a time with an invitation, whose key psk is, and returns the first gift and whose it is. It
-// needs no Run.
+// Redeem presents the invitation with the key psk to all targets in parallel. It returns the credentials of the first target that grants
+// them, and that target. It does not need Run.
 func (t *Transport) Redeem(ctx context.Context, targets []string, psk [32]byte) (from string, gift []byte, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -46,7 +46,7 @@ func (t *Transport) Redeem(ctx context.Context, targets []string, psk [32]byte) 
 	if i := slices.IndexFunc(gifts, func(g []byte) bool { return g != nil }); i >= 0 {
 		return targets[i], gifts[i], nil
 	}
-	for _, err := range errs { // who answers knows best
+	for _, err := range errs { // a refusal is more informative than a network error
 		if errors.Is(err, ErrInvitation) || errors.Is(err, errNoGift) {
 			return "", nil, err
 		}
@@ -73,7 +73,7 @@ func (t *Transport) redeemAt(ctx context.Context, target string, psk [32]byte) (
 	return nil, errors.Join(errs...)
 }
 
-// accept reads the gift.
+// readGrant reads the credentials and closes the connection.
 func (t *Transport) accept(tcp *net.TCPConn, s session) ([]byte, error) {
 	defer tcp.Close()
 	_ = tcp.SetDeadline(time.Now().Add(t.limits.Handshake))

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Whoever comes with an invitation gets what it is for, and nothing else; others are let in or refused as before.
+// A host with an invitation gets the credentials and nothing else. Other hosts are accepted or refused as before.
 func TestInvitation(t *testing.T) {
 	gift := []byte("a gift")
 	var guest [32]byte
@@ -49,7 +49,7 @@ func TestInvitation(t *testing.T) {
 	}
 }
 
-// Beside a password, only guests get in without one, whoever of the two dials.
+// If there is a password, only guests may connect without it, whichever end dials.
 func TestGuestsWithoutAPassword(t *testing.T) {
 	a := start(t, Config{Private: key("a"), PSKs: [][32]byte{key("psk")}})
 	guest := start(t, Config{Private: key("guest")})

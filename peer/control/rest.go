@@ -14,24 +14,22 @@ import (
 	"weave.example/weave/internal/ticker"
 )
 
-// A goroutine that waits for a message takes 8 KB, the stack of all the calls between
-// it and the system, and a connection says something twice a minute. So connections
-// that are quiet rest: one goroutine waits for all of them (epoll(7)), and starts one
-// that reads where something came.
+// A goroutine that is blocked in a read needs an 8 KB stack, yet a connection may carry only two messages a minute. Idle connections are
+// therefore parked: one goroutine waits for all of them with epoll(7), and starts a reader for each that becomes readable.
 //
 //	         nothing left to read
-//	reading ──────────────────────► resting
+//	reading ──────────────────────► parked
 //	   ▲    readable, closing, silent  │
 //	   └───────────────────────────────┘
 
 const (
-	// lingerData is how long who read a message of a data session stays for the next.
+	// lingerData is how long a reader waits for the next message of a data session before it parks the connection.
 	lingerData = time.Second
-	// readyAtOnce connections are taken from the kernel by one call.
+	// readyAtOnce is the number of events fetched by one epoll call.
 	readyAtOnce = 32
 )
 
-// resting is the connections that one goroutine waits for.
+// poller is the epoll instance that holds the parked connections.
 type resting struct {
 	epoll *os.File
 	fd    syscall.RawConn // of epoll
@@ -42,7 +40,7 @@ func newResting() (resting, error) {
 	if err != nil {
 		return resting{}, fmt.Errorf("control: wait for connections: %w", os.NewSyscallError("epoll_create1", err))
 	}
-	if err := unix.SetNonblock(fd, true); err != nil { // for the runtime's poller to wait for it
+	if err := unix.SetNonblock(fd, true); err != nil { // lets the runtime's poller wait for it
 		_ = unix.Close(fd)
 		return resting{}, fmt.Errorf("control: wait for connections: %w", err)
 	}
@@ -55,16 +53,15 @@ func newResting() (resting, error) {
 	return resting{epoll: f, fd: raw}, nil
 }
 
-// watch wakes connections on which something came until ctx ends; it has those that
-// said nothing for a while send a heartbeat, and ends those on which nothing came for
-// too long. The times are right to an eighth.
+// watch wakes parked connections that become readable, until ctx ends. It also starts the timer that sends heartbeats and ends idle
+// connections, which is accurate to an eighth of those intervals.
 func (t *Transport) watch(ctx context.Context) {
 	defer t.noRest()
 	stop := context.AfterFunc(ctx, func() { _ = t.shared.resting.epoll.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	every := min(t.limits.Idle, t.limits.Heartbeat) / 8
 	if every > time.Second {
-		every = every.Truncate(time.Second) // so that it falls together with what else is periodic
+		every = every.Truncate(time.Second) // to coincide with the daemon's other periodic work
 	}
 	t.spawn(func() { t.remindAll(ctx, every) })
 	for ctx.Err() == nil {
@@ -76,14 +73,14 @@ func (t *Transport) watch(ctx context.Context) {
 	}
 }
 
-// remindAll sees to the times of connections until ctx ends.
+// runTimers checks the timers of all connections periodically until ctx ends.
 func (t *Transport) remindAll(ctx context.Context, every time.Duration) {
 	for now := range ticker.Every(ctx, every) {
 		t.lookAround(now, every)
 	}
 }
 
-// noRest has each connection read by a goroutine of its own from now on.
+// stopParking gives every connection its own reading goroutine from now on.
 func (t *Transport) noRest() {
 	_ = t.shared.resting.epoll.Close()
 	for _, c := range t.all() {
@@ -91,12 +88,12 @@ func (t *Transport) noRest() {
 	}
 }
 
-// wait waits for connections that can be read, and names them.
+// wait waits for readable connections and calls ready with the ID of each.
 func (r *resting) wait(ready func(id uint64)) error {
 	var failed error
 	err := r.fd.Read(func(fd uintptr) bool {
 		var events [readyAtOnce]unix.EpollEvent
-		// It does not wait, so Go's scheduler is not told of it, see package ticker.
+		// The call does not block, so it bypasses the scheduler; see package ticker.
 		n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, fd, uintptr(unsafe.Pointer(&events[0])), readyAtOnce, 0, 0, 0)
 		if errno == unix.EINTR {
 			return true
@@ -116,7 +113,7 @@ func (r *resting) wait(ready func(id uint64)) error {
 	return err
 }
 
-// arm has wait name a connection once, as soon as it can be read.
+// arm makes wait report the connection once, as soon as it is readable.
 func (r *resting) arm(c *Conn) error {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {
@@ -146,7 +143,7 @@ func (r *resting) control(op, of int, e *unix.EpollEvent) error {
 	return err
 }
 
-// rouse has a resting connection read.
+// wakeConn starts a reader for the connection if it is parked.
 func (t *Transport) rouse(id uint64) {
 	if c := t.conn(id); c != nil {
 		c.mu.Lock()
@@ -155,7 +152,7 @@ func (t *Transport) rouse(id uint64) {
 	}
 }
 
-// lookAround sees to the times of all connections.
+// checkTimers sends due heartbeats and ends connections that have timed out.
 func (t *Transport) lookAround(now time.Time, every time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -174,7 +171,7 @@ func (t *Transport) lookAround(now time.Time, every time.Duration) {
 	}
 }
 
-// rest leaves the waiting to watch; false if the connection must go on reading.
+// park hands the connection to the poller. If it returns false, the caller must keep reading.
 func (c *Conn) rest() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -182,13 +179,13 @@ func (c *Conn) rest() bool {
 		return false
 	}
 	c.rests, c.quiet = true, time.Now()
-	if c.tr.shared.resting.arm(c) != nil { // closed, or watch has ended
+	if c.tr.shared.resting.arm(c) != nil { // the socket is closed, or watch has ended
 		c.rests = false
 	}
 	return c.rests
 }
 
-// wake has a connection that rests read again; the caller holds mu.
+// wake starts a reader if the connection is parked. The caller holds mu.
 func (c *Conn) wake() {
 	if c.rests {
 		c.rests = false

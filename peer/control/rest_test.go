@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// awaitRest waits until a connection rests.
+// awaitParked waits until a connection is parked.
 func awaitRest(t *testing.T, c *Conn) {
 	t.Helper()
 	rests := func() bool {
@@ -30,15 +30,15 @@ func awaitRest(t *testing.T, c *Conn) {
 	}
 }
 
-// readers are the goroutines that wait for bytes of some connection.
+// readers returns the goroutines that are reading from a connection.
 func readers() int {
 	var b bytes.Buffer
 	_ = pprof.Lookup("goroutine").WriteTo(&b, 2)
 	return strings.Count(b.String(), "(*Conn).read(")
 }
 
-// A quiet connection has no goroutine and no buffers, and all that may happen to one
-// that has not: a message, another after it, a part of one, the end.
+// An idle connection has no goroutine and no buffers, yet handles everything that an active one does: a message, a second one, a partial
+// one, and the end of the stream.
 func TestQuietConnectionsRest(t *testing.T) {
 	a, b := start(t, Config{Private: key("a")}), start(t, Config{Private: key("b")})
 	ca, cb := join(a, b)
@@ -76,8 +76,8 @@ func TestQuietConnectionsRest(t *testing.T) {
 	}
 }
 
-// A frame of which a part is there is waited for; the end of the stream ends the
-// connection, as does silence after part of a frame or none.
+// The reader waits for the rest of a partial frame. The end of the stream ends the connection, and so does silence, with or without a
+// partial frame.
 func TestRestEnds(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Heartbeat: time.Hour, Idle: 500 * time.Millisecond}})
 	p := rawDial(t, b, "slow")
@@ -135,8 +135,7 @@ func TestRestAndData(t *testing.T) {
 	awaitRest(t, cb)
 }
 
-// Where the kernel does not let us wait for all together, each connection has a
-// goroutine, and heartbeats go on.
+// If epoll fails, each connection gets its own goroutine and heartbeats continue.
 func TestRestNotToBeHad(t *testing.T) {
 	limits := Limits{Heartbeat: 50 * time.Millisecond, Idle: 500 * time.Millisecond}
 	a, b := start(t, Config{Private: key("a"), Limits: limits}), start(t, Config{Private: key("b"), Limits: limits})

@@ -8,21 +8,20 @@ import (
 )
 
 const (
-	leastSpare = 2 << 10  // bytes: the record of a peer with some 30 links
-	readAhead  = 2 << 10  // bytes: some frames; longer ones are read to where they are opened
-	mostSpare  = 64 << 10 // bytes; larger ones are left to the collector, as they are rare
+	leastSpare = 2 << 10  // bytes; fits the record of a peer with about 30 links
+	readAhead  = 2 << 10  // bytes; longer frames are read directly into their own buffer
+	mostSpare  = 64 << 10 // bytes; larger buffers are rare and not pooled
 )
 
-// spare lends buffers to whoever reads or writes at the moment. Connections are
-// quiet most of the time and hold no buffers then, while a change in the network
-// makes one message go to all of them. What nobody borrows goes with the second
-// collection. Its methods may be called concurrently; a nil spare lends new buffers.
+// bufferPool lends buffers to active readers and writers. Connections are idle most of the time and then hold no buffers, but a change in
+// the network sends a message on all of them. Unused buffers are freed by the second garbage collection. A bufferPool is safe for
+// concurrent use. On a nil *bufferPool, get allocates and put does nothing.
 type spare struct {
 	pool    sync.Pool
 	readers sync.Pool
 }
 
-// reader lends what reads ahead of from.
+// getReader returns a buffered reader for from.
 func (s *spare) reader(from io.Reader) *bufio.Reader {
 	r, _ := s.readers.Get().(*bufio.Reader)
 	if r == nil {
@@ -32,13 +31,13 @@ func (s *spare) reader(from io.Reader) *bufio.Reader {
 	return r
 }
 
-// giveReader takes a reader back; what it has read ahead is lost.
+// putReader returns a reader to the pool and discards its buffered data.
 func (s *spare) giveReader(r *bufio.Reader) {
 	r.Reset(nil)
 	s.readers.Put(r)
 }
 
-// take lends an empty buffer with room for n bytes. It may be grown.
+// get returns an empty buffer with capacity for n bytes. The caller may grow it.
 func (s *spare) take(n int) []byte {
 	if s != nil && n <= mostSpare {
 		if b, _ := s.pool.Get().(*[]byte); b != nil && cap(*b) >= n {
@@ -46,12 +45,12 @@ func (s *spare) take(n int) []byte {
 		}
 	}
 	if n = max(n, leastSpare); n <= mostSpare {
-		n = 1 << bits.Len(uint(n-1)) // few sizes serve all
+		n = 1 << bits.Len(uint(n-1)) // few sizes make reuse likely
 	}
 	return make([]byte, 0, n)
 }
 
-// give takes a buffer back that nobody uses any more.
+// put returns a buffer that is no longer used.
 func (s *spare) give(b []byte) {
 	if s != nil && cap(b) >= leastSpare && cap(b) <= mostSpare {
 		s.pool.Put(&b)

@@ -2,8 +2,7 @@ package control
 
 import "testing"
 
-// A buffer lent has the room asked for and nothing in it, whatever was given back
-// before; a nil spare lends as well.
+// A pooled buffer is empty and has the requested capacity, whatever was returned before. A nil pool works too.
 func TestSpareLends(t *testing.T) {
 	for _, s := range []*spare{nil, new(spare)} {
 		for _, n := range []int{1, leastSpare, 3 * leastSpare, mostSpare, mostSpare + 1, 10} {

@@ -2,9 +2,9 @@ package control
 
 // spawn runs f in a goroutine that Run waits for.
 //
-// Go keeps the stacks of goroutines that ended, for those to come: up to 64 for each processor, of 4 KB mostly, but only
-// stacks as long as new ones are (gfput in runtime/proc.go). When many peers join at once, or answer at once, there are
-// as many goroutines for a moment, and as many stacks for good. So ours have theirs grow before they end.
+// The runtime caches the stacks of finished goroutines, up to 64 per processor and mostly 4 KB each, but only stacks of the initial size
+// (gfput in runtime/proc.go). A burst of goroutines, as when many peers join at once, would fill that cache permanently. Growing the stack
+// before the goroutine ends makes the runtime free it.
 func (t *Transport) spawn(f func()) {
 	t.group.Go(func() {
 		f()
@@ -12,7 +12,7 @@ func (t *Transport) spawn(f func()) {
 	})
 }
 
-// longerStack is more bytes than goroutines begin with.
+// longerStack exceeds the initial stack size of a goroutine.
 const longerStack = 8 << 10
 
 //go:noinline

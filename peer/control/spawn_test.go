@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// Of many goroutines at once no stacks are left over. (Of those that do not give theirs back, mostly 100 to 230 KB were.)
+// A burst of goroutines leaves no cached stacks. Without growStack, 100 to 230 KB usually remained.
 func TestStacksAreGivenBack(t *testing.T) {
-	const many = 60 // of which the runtime keeps all
+	const many = 60 // few enough for the runtime to cache all their stacks
 	for range 5 {
 		var before, after runtime.MemStats
 		runtime.GC()

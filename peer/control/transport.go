@@ -21,13 +21,10 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// ErrFamily says that the host has no such address family, which for IPv6 is
-// nothing out of the ordinary: the caller goes on without.
+// ErrFamily means that the host lacks the address family. That is normal for IPv6, and the caller continues without it.
 var ErrFamily = errors.New("address family not available on this host")
 
-// A Transport listens, dials and owns all control connections. Its methods may
-// be called concurrently and, Run excepted, do not block. All goroutines are
-// Run's.
+// A Transport listens, dials and owns all control connections. See the package comment for its concurrency rules.
 type Transport struct {
 	cfg     Config
 	limits  Limits
@@ -36,24 +33,24 @@ type Transport struct {
 	sources *sourceLimiter
 	count   counters
 	shared  shared
-	wake    chan struct{} // capacity 1: Run should look at dials
+	wake    chan struct{} // capacity 1; signals Run that state.dials has entries
 	group   sync.WaitGroup
 	ring    atomic.Pointer[keyring]
 	events  chan<- Event // set by Run
 	done    <-chan struct{}
 
-	mu    sync.Mutex // for what follows
+	mu    sync.Mutex // guards state
 	state state
 }
 
-// shared is what spares each connection goroutines and buffers of its own.
+// shared holds the goroutines and buffers that all connections share.
 type shared struct {
 	spare   spare
 	writers writers
 	resting resting // set by Run
 }
 
-// state is what a Transport's callers and goroutines share.
+// state is the part of a Transport that mu guards.
 type state struct {
 	listeners []*net.TCPListener
 	dials     []string
@@ -63,17 +60,17 @@ type state struct {
 	stopped   bool
 }
 
-// Stats is a snapshot; counts never decrease.
+// Stats is a snapshot of counters that never decrease.
 type Stats struct {
 	Accepted      uint64 // incoming TCP connections
-	Garbage       uint64 // of these: did not speak the protocol
-	Refused       uint64 // of these: spoke it, but the handshake failed
-	Evicted       uint64 // of these: made room, with too many handshakes open
-	Limited       uint64 // of these: closed, as their source began too many handshakes
-	AcceptErrors  uint64 // accept(2) failed, such as for lack of descriptors
-	Malformed     uint64 // authentic messages that are no protobuf: skipped
-	Merged        uint64 // messages and records replaced by newer ones while waiting
-	Overflows     uint64 // connections closed because too much waited
+	Garbage       uint64 // of those: spoke another protocol
+	Refused       uint64 // of those: from a peer, but the handshake failed
+	Evicted       uint64 // of those: closed because too many handshakes were open
+	Limited       uint64 // of those: closed by the rate limit of their source
+	AcceptErrors  uint64 // accept(2) failed, for example for lack of file descriptors
+	Malformed     uint64 // authenticated messages skipped as invalid protobuf
+	Merged        uint64 // queued messages and records replaced by newer ones
+	Overflows     uint64 // connections closed because their queue was full
 	WriteTimeouts uint64 // connections closed because the other end did not read
 }
 
@@ -82,7 +79,7 @@ type counters struct {
 	malformed, merged, overflows, writeTimeouts                atomic.Uint64
 }
 
-// New checks the configuration.
+// New returns a Transport for the configuration.
 func New(cfg Config) (*Transport, error) {
 	private, err := ecdh.X25519().NewPrivateKey(cfg.Private[:])
 	if err != nil {
@@ -109,9 +106,8 @@ func New(cfg Config) (*Transport, error) {
 	return t, nil
 }
 
-// Listen binds an address and returns it with the port in use. Connections are
-// accepted once Run runs; Listen must be called before. An IPv6 address never
-// takes IPv4. The error wraps ErrFamily when the host lacks the family.
+// Listen binds an address and returns it with the actual port. It must be called before Run, which accepts the connections. An IPv6
+// listener never accepts IPv4. The error wraps ErrFamily if the host lacks the address family.
 func (t *Transport) Listen(addr netip.AddrPort) (netip.AddrPort, error) {
 	network := "tcp4"
 	if addr.Addr().Unmap().Is6() {
@@ -134,8 +130,7 @@ func (t *Transport) Listen(addr netip.AddrPort) (netip.AddrPort, error) {
 	return l.Addr().(*net.TCPAddr).AddrPort(), nil
 }
 
-// Dial asks for a connection to target, host or host:port. The outcome is an
-// Up whose Conn names the target, or a DialFailed.
+// Dial requests a connection to target, host or host:port. The result is an Up event whose Conn names the target, or a DialFailed event.
 func (t *Transport) Dial(target string) {
 	t.mu.Lock()
 	t.state.dials = append(t.state.dials, target)
@@ -153,9 +148,8 @@ func (t *Transport) Send(id uint64, m *wire.Control) {
 	}
 }
 
-// SendData queues a message of a data session on a connection, and copies it.
-// false: there is no such connection, or too many wait; the message is dropped,
-// as a datagram may be.
+// SendData queues a copy of a data session's message on a connection. If the connection is unknown or its queue is full, it drops the
+// message like a datagram and returns false.
 func (t *Transport) SendData(id uint64, message []byte) bool {
 	c := t.conn(id)
 	return c != nil && c.sendData(message)
@@ -174,7 +168,7 @@ func (t *Transport) conn(id uint64) *Conn {
 	return t.state.conns[id]
 }
 
-// Stats reads the counters; they are not read as one instant.
+// Stats returns the counters. They are not read atomically as a group.
 func (t *Transport) Stats() Stats {
 	c := &t.count
 	return Stats{
@@ -184,9 +178,8 @@ func (t *Transport) Stats() Stats {
 	}
 }
 
-// Run serves until ctx ends, then says goodbye on all connections and returns
-// once every goroutine has. events may be slow but must be read; once ctx has
-// ended nothing more is sent to it. Run may be called once.
+// Run serves connections until ctx ends. It then sends a Goodbye on each and returns once all goroutines have finished. The caller must
+// read events, however slowly, until ctx ends. Run may be called only once.
 func (t *Transport) Run(ctx context.Context, events chan<- Event) error {
 	t.mu.Lock()
 	if t.state.started {
@@ -219,7 +212,7 @@ func (t *Transport) Run(ctx context.Context, events chan<- Event) error {
 	return ctx.Err()
 }
 
-// stop lets no more connections in and returns those there are.
+// stop rejects new connections from now on and returns the existing ones.
 func (t *Transport) stop() []*Conn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -227,7 +220,7 @@ func (t *Transport) stop() []*Conn {
 	return slices.Collect(maps.Values(t.state.conns))
 }
 
-// all lists the connections there are.
+// all returns the open connections.
 func (t *Transport) all() []*Conn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -252,7 +245,7 @@ func (t *Transport) serveDials(ctx context.Context) {
 	}
 }
 
-// emit hands an event to the driver, unless Run is ending.
+// emit passes an event to the driver, unless Run is ending.
 func (t *Transport) emit(e Event) {
 	select {
 	case t.events <- e:
@@ -260,7 +253,7 @@ func (t *Transport) emit(e Event) {
 	}
 }
 
-// serve begins a connection whose handshake has ended.
+// serve starts serving a connection whose handshake is complete.
 func (t *Transport) serve(tcp *net.TCPConn, dialled string, s session) {
 	c := &Conn{
 		dialled: dialled, remote: remoteOf(tcp), static: s.static, version: s.version,
@@ -279,7 +272,7 @@ func (t *Transport) serve(tcp *net.TCPConn, dialled string, s session) {
 	}
 }
 
-// ended forgets a connection of which both directions have ended.
+// ended forgets a connection whose reader and writer have finished, and reports Down.
 func (t *Transport) ended(c *Conn) {
 	t.mu.Lock()
 	delete(t.state.conns, c.id)
@@ -291,7 +284,7 @@ func (t *Transport) ended(c *Conn) {
 	t.emit(Down{Conn: c, Err: err})
 }
 
-// register gives a connection its id; false when Run is ending.
+// register assigns a connection its ID. It returns false if Run is ending.
 func (t *Transport) register(c *Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -304,8 +297,8 @@ func (t *Transport) register(c *Conn) bool {
 	return true
 }
 
-// shake runs one end of the handshake within its time. The dialling end has one PSK; the listening end, for which ring is,
-// knows by which the other came.
+// runHandshake runs one end of the handshake within Limits.Handshake. A dialler passes its psk and a nil ring; a listener passes the ring
+// of accepted keys.
 func (t *Transport) shake(ctx context.Context, tcp *net.TCPConn, ours preface, psk [32]byte, ring *keyring) (session, error) {
 	stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
 	defer stop()
@@ -328,8 +321,8 @@ func (t *Transport) shake(ctx context.Context, tcp *net.TCPConn, ours preface, p
 	return s, err
 }
 
-// closeGently lets the other end read our last bytes before the connection is
-// reset: it closes our direction and waits for the other's end, for a while.
+// closeGently lets the other end read our last bytes before the connection is reset. It closes our direction and waits up to Limits.Goodbye
+// for the other end to close.
 func (t *Transport) closeGently(tcp *net.TCPConn) {
 	_ = tcp.SetDeadline(time.Now().Add(t.limits.Goodbye))
 	if tcp.CloseWrite() == nil {

@@ -176,14 +176,13 @@ func TestMessageTooLong(t *testing.T) {
 	}
 }
 
-// What this version does not know, and even what is no protobuf, does not cut
-// a connection.
+// Unknown messages, and even invalid protobuf, do not close a connection.
 func TestUnknownPasses(t *testing.T) {
 	b := start(t, Config{Private: key("b")})
 	p := rawDial(t, b, "a")
 	await[Up](b)
 	p.say(t, []byte{0xfa, 0x06, 3, 'n', 'e', 'w'})       // field 111, unknown kind
-	p.say(t, []byte{0xff, 0xff, 0xff})                   // no protobuf
+	p.say(t, []byte{0xff, 0xff, 0xff})                   // not protobuf
 	p.say(t, nil)                                        // an empty message
 	p.say(t, []byte{0x0a, 4, 0x08, 1, 0xf8, 0x7f, 0x32}) // broken inside
 	known, err := proto.Marshal(hello(5))
@@ -205,7 +204,7 @@ func TestUnknownPasses(t *testing.T) {
 	}
 }
 
-// Heartbeats keep an idle connection; one without is dropped.
+// Heartbeats keep an idle connection open. Without them it is dropped.
 func TestHeartbeatAndSilence(t *testing.T) {
 	limits := Limits{Heartbeat: 20 * time.Millisecond, Idle: time.Second}
 	a := start(t, Config{Private: key("a"), Limits: limits})
@@ -222,7 +221,7 @@ func TestHeartbeatAndSilence(t *testing.T) {
 	}
 }
 
-// A peer that stops reading is dropped, and delays nobody meanwhile.
+// A peer that stops reading is dropped, and delays no other peer meanwhile.
 func TestStuckReader(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Write: 300 * time.Millisecond, Queue: 1 << 30}})
 	c := start(t, Config{Private: key("c")})

@@ -5,7 +5,8 @@ import (
 	"net/netip"
 )
 
-// Try shakes hands with addr and hangs up. It returns nil if the other end accepts one of the PSKs. It needs no Run.
+// Try performs a handshake with addr and closes the connection. It returns nil if the other end accepts one of our PSKs. It does not need
+// Run.
 func (t *Transport) Try(ctx context.Context, addr netip.AddrPort) error {
 	tcp, _, err := t.connectAny(ctx, addr)
 	if err != nil {

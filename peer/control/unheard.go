@@ -10,21 +10,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A firewall that drops a connection tells neither end. The kernels find out: keepalive probes have a quiet connection acknowledged every
-// few seconds, and wake no daemon. lookAround ends a connection on which nothing was acknowledged for Limits.Unheard.
+// A firewall that drops a connection notifies neither end. TCP keepalive probes detect this: they get an idle connection acknowledged every
+// few seconds without waking either daemon. checkTimers ends a connection on which nothing was acknowledged for Limits.Unacked.
 //
-// A kernel acknowledges also for a daemon that is busy or does not run. TCP_USER_TIMEOUT would end such a connection once its window is full.
+// A kernel also acknowledges for a daemon that is busy or suspended. TCP_USER_TIMEOUT is not used, because it would end such a connection
+// once its window is full.
 
 var errUnheard = fmt.Errorf("nothing sent to the peer is acknowledged any more: %w", os.ErrDeadlineExceeded)
 
 // keepAlive enables TCP keepalive probes. Probes are repeated each second, so that a lossy link lets one through.
 func keepAlive(tcp *net.TCPConn, unheard time.Duration) {
-	const enough = 100 // for the kernel not to give up first
-	// Without probes Limits.Idle ends the connection.
+	const enough = 100 // so that the kernel does not give up first
+	// If this fails, Limits.Idle ends a dead connection.
 	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: max(unheard*3/10, time.Second), Interval: time.Second, Count: enough})
 }
 
-// unheard reports whether the kernel has repeated data or probes, and has got no acknowledgement for Limits.Unheard.
+// unacked reports whether the kernel is retransmitting data or probes and has had no acknowledgement for Limits.Unacked.
 func (c *Conn) unheard() bool {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {
@@ -33,13 +34,14 @@ func (c *Conn) unheard() bool {
 	var info unix.TCPInfo // stays zero if the call fails
 	_ = raw.Control(func(fd uintptr) {
 		size := uint32(unix.SizeofTCPInfo)
-		// It does not wait, so Go's scheduler is not told of it, see package ticker.
+		// The call does not block, so it bypasses the scheduler; see package ticker.
 		_, _, _ = unix.RawSyscall6(unix.SYS_GETSOCKOPT, fd, unix.IPPROTO_TCP, unix.TCP_INFO, uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
 	})
 	return unanswered(&info, c.tr.limits.Unheard)
 }
 
-// unanswered is unheard for the kernel's counters. Probes of a full window become rare, but each is answered: one alone may be on its way.
+// unanswered implements unacked on the kernel's counters. A single outstanding probe does not count: probes of a full window become rare,
+// and the answer may be in flight.
 func unanswered(info *unix.TCPInfo, limit time.Duration) bool {
 	heard := time.Duration(min(info.Last_ack_recv, info.Last_data_recv)) * time.Millisecond
 	return heard >= limit && (info.Retransmits > 0 || info.Probes > 1)

@@ -12,20 +12,19 @@ import (
 )
 
 const (
-	writeChunk = 64 << 10 // bytes of frames gathered before they are written
+	writeChunk = 64 << 10 // bytes of frames collected before a write
 )
 
-// outbox gathers frames.
+// outbox collects the frames for the next write.
 type outbox struct {
 	frames, plain []byte
-	wrote         bool // some were written
-	bye           bool // they end with a goodbye
-	patient       bool // who writes may wait
+	wrote         bool // a non-blocking write has been tried
+	bye           bool // the frames end with a Goodbye
+	patient       bool // the writer is dedicated to this connection
 }
 
-// startWriter has what waits written, unless that is under way. Writers come and
-// go, so that a connection on which nothing is said costs no goroutine for it.
-// The caller holds mu.
+// startWriter schedules a writer unless one is running. Writers end when the queue is empty, so an idle connection needs no goroutine. The
+// caller holds mu.
 func (c *Conn) startWriter() {
 	if c.writing || c.ended {
 		return
@@ -35,7 +34,7 @@ func (c *Conn) startWriter() {
 	c.tr.write(c)
 }
 
-// remind sends a heartbeat if nothing else was sent for a while.
+// sendHeartbeat queues a heartbeat if nothing was written for the given time.
 func (c *Conn) remind(now time.Time, while time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -45,9 +44,8 @@ func (c *Conn) remind(now time.Time, while time.Duration) {
 	}
 }
 
-// writeAll sends all that waits, and if the connection is closing, the goodbye:
-// the other end is told then, and will close. errWait asks to be called again with
-// the same box, patient now.
+// writeAll writes all queued messages. On a closing connection it then sends the Goodbye, which makes the other end close. If it returns
+// errWait, call it again with the same box and mayBlock set.
 func (c *Conn) writeAll(box *outbox) error {
 	for {
 		if !box.full() {
@@ -77,11 +75,11 @@ func (c *Conn) writeAll(box *outbox) error {
 	}
 }
 
-// full tells that the frames gathered must be written first.
+// full reports whether the collected frames must be written before more are added.
 func (b *outbox) full() bool { return len(b.frames) >= writeChunk || b.bye }
 
-// next takes the next message. nil with done says that the writer has nothing
-// left to do; another one may start then, unless the connection is closing.
+// next dequeues the next message. If there is none and done is set, the writer is finished and another may start, unless the connection is
+// closing.
 func (c *Conn) next(done bool) (m *wire.Control, closing bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +90,7 @@ func (c *Conn) next(done bool) (m *wire.Control, closing bool) {
 	return m, c.closing
 }
 
-// sealGoodbye puts the last message into the empty box.
+// sealGoodbye puts the final Goodbye into the empty box.
 func (c *Conn) sealGoodbye(box *outbox) error {
 	c.mu.Lock()
 	reason := c.cause.Error()
@@ -101,7 +99,7 @@ func (c *Conn) sealGoodbye(box *outbox) error {
 	return c.seal(box, goodbye(reason))
 }
 
-// seal adds m to the box.
+// seal encrypts m and adds it to the box.
 func (c *Conn) seal(box *outbox, m *wire.Control) error {
 	var err error
 	if n := proto.Size(m); cap(box.plain) < n {
@@ -122,9 +120,8 @@ func (c *Conn) seal(box *outbox, m *wire.Control) error {
 	return nil
 }
 
-// write empties the box, a chunk at a time so that a slow peer is given
-// Limits.Write for each chunk and not for the whole. One that is not patient takes
-// no more than one chunk, and no second box.
+// write writes the frames in the box. Limits.Write applies to each chunk rather than to the whole, for the sake of slow peers. Without
+// mayBlock it makes one non-blocking write of at most one chunk per box, and returns errWait for the rest.
 func (c *Conn) write(box *outbox) error {
 	b := box.frames
 	for len(b) > 0 {
@@ -146,7 +143,7 @@ func (c *Conn) write(box *outbox) error {
 		}
 		b = b[n:]
 	}
-	c.tr.shared.spare.give(box.frames) // idle connections hold nothing
+	c.tr.shared.spare.give(box.frames) // idle connections hold no buffers
 	c.tr.shared.spare.give(box.plain)
 	box.frames, box.plain = nil, nil
 	c.out.give()

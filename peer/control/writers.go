@@ -8,21 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errWait says that who writes for all would have to wait for one connection.
+// errWait means that a shared writer would have to block on one connection.
 var errWait = errors.New("write would wait")
 
-// writers write for all connections what their sockets take at once. A message to
-// everybody would start a goroutine for each connection else, all at the same time, and
-// the runtime keeps the stacks of as many as there ever were. A connection whose socket
-// is full, or that has much to say, is left to a goroutine of its own.
+// writers is a pool of goroutines that make non-blocking writes for all connections. Without it a broadcast would start one goroutine per
+// connection at once, and the runtime would keep all their stacks. A connection with a full socket or a long queue gets its own goroutine.
 type writers struct {
-	mu      sync.Mutex // for what follows
+	mu      sync.Mutex // guards the following fields
 	queue   []*Conn    // oldest first
 	running int
 }
 
-// write has a connection's messages written. The caller has set Conn.writing, and
-// added to Conn.writer.
+// write queues a connection for the shared writers. The caller has set Conn.writing and added to Conn.writer.
 func (t *Transport) write(c *Conn) {
 	w := &t.shared.writers
 	w.mu.Lock()
@@ -34,7 +31,7 @@ func (t *Transport) write(c *Conn) {
 	}
 }
 
-// serveWriters writes until nobody has anything to say.
+// serveWriters writes for the queued connections until none is left.
 func (t *Transport) serveWriters() {
 	for {
 		c := t.shared.writers.next()
@@ -51,7 +48,7 @@ func (t *Transport) serveWriters() {
 	}
 }
 
-// next is whose turn it is; nil ends the goroutine that asks.
+// next dequeues a connection. If it returns nil, the calling goroutine must end.
 func (w *writers) next() *Conn {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -66,7 +63,7 @@ func (w *writers) next() *Conn {
 	return c
 }
 
-// wrote ends what write began.
+// wrote finishes the write that Transport.write scheduled.
 func (c *Conn) wrote(err error) {
 	if err != nil {
 		c.fail(err)
@@ -74,8 +71,7 @@ func (c *Conn) wrote(err error) {
 	c.writer.Done()
 }
 
-// writeNow writes what the socket takes without waiting; why it does not take all
-// a write that waits will tell.
+// writeNow writes as much as the socket accepts without blocking. It ignores errors, which the following blocking write reports.
 func (c *Conn) writeNow(b []byte) (n int) {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {

@@ -13,8 +13,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Who writes for all writes on for nobody: with more connections than there are
-// such goroutines, all stuck, everybody else gets his messages.
+// Shared writers never block: with more stuck connections than shared writers, all other connections still get their messages.
 func TestManyStuck(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Queue: 1 << 30}})
 	c := start(t, Config{Private: key("c")})
@@ -34,7 +33,7 @@ func TestManyStuck(t *testing.T) {
 	}
 }
 
-// What a full socket did not take follows in order and once, the goodbye as the last.
+// Data that a full socket did not accept follows in order and exactly once, with the Goodbye last.
 func TestWriteInPieces(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Queue: 1 << 30, Goodbye: patience}})
 	p := rawDial(t, b, "slow")

@@ -2,7 +2,7 @@ package gossip
 
 import "fmt"
 
-// Check tells the first broken invariant.
+// Check returns the first violated invariant.
 func (l *Log[K, V]) Check() error {
 	tombstones, logged, last := 0, 0, uint64(0)
 	for k, e := range l.own.entries {

@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// WireMessage is one of its fields.
+// WireMessage has exactly one field set.
 type WireMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Delta         *WireDelta             `protobuf:"bytes,1,opt,name=delta,proto3" json:"delta,omitempty"`
@@ -85,16 +85,15 @@ func (x *WireMessage) GetDigest() *WireDigest {
 	return nil
 }
 
-// WireDelta tells what of the sender's own log changed in the versions after
-// since, up to version.
+// WireDelta holds the changes to the sender's own log in the versions (since, version].
 type WireDelta struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation   uint64                 `protobuf:"fixed64,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of the sender
 	Since         uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
 	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	Head          uint64                 `protobuf:"varint,4,opt,name=head,proto3" json:"head,omitempty"`      // the sender's newest version
-	Entries       [][]byte               `protobuf:"bytes,5,rep,name=entries,proto3" json:"entries,omitempty"` // messages of the log's user, ascending versions
-	Floor         uint64                 `protobuf:"varint,6,opt,name=floor,proto3" json:"floor,omitempty"`    // removals up to this version are left out
+	Entries       [][]byte               `protobuf:"bytes,5,rep,name=entries,proto3" json:"entries,omitempty"` // encoded by the log's user, in ascending versions
+	Floor         uint64                 `protobuf:"varint,6,opt,name=floor,proto3" json:"floor,omitempty"`    // removals up to this version are omitted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -176,7 +175,7 @@ type WireAsk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation   uint64                 `protobuf:"fixed64,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of the receiver
 	Since         uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
-	Listing       uint64                 `protobuf:"varint,3,opt,name=listing,proto3" json:"listing,omitempty"` // head of the listing that this goes on with
+	Listing       uint64                 `protobuf:"varint,3,opt,name=listing,proto3" json:"listing,omitempty"` // head of the listing that this request continues
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,12 +231,12 @@ func (x *WireAsk) GetListing() uint64 {
 	return 0
 }
 
-// WireDigest compares what sender and receiver hold.
+// WireDigest compares the versions that sender and receiver hold.
 type WireDigest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sum           uint64                 `protobuf:"fixed64,1,opt,name=sum,proto3" json:"sum,omitempty"`      // over everything that the sender holds
-	Answer        bool                   `protobuf:"varint,2,opt,name=answer,proto3" json:"answer,omitempty"` // wants no digest back
-	Held          []*WireHeld            `protobuf:"bytes,3,rep,name=held,proto3" json:"held,omitempty"`      // nothing in the first of an exchange
+	Sum           uint64                 `protobuf:"fixed64,1,opt,name=sum,proto3" json:"sum,omitempty"`      // checksum of all versions that the sender holds
+	Answer        bool                   `protobuf:"varint,2,opt,name=answer,proto3" json:"answer,omitempty"` // the receiver must not reply
+	Held          []*WireHeld            `protobuf:"bytes,3,rep,name=held,proto3" json:"held,omitempty"`      // empty in the first digest of an exchange
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -7,25 +7,25 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Config says whose log it is and what is in it. It is not changed later.
+// Config configures a Log. It must not be changed after New.
 type Config[V any] struct {
 	Name        peer.Name
-	Incarnation uint64 // as the mesh tells others
+	Incarnation uint64 // as published by the mesh
 	Rand        *rand.Rand
 
-	Size       func(V) int // bytes in a message, roughly
+	Size       func(V) int // approximate size of a value in a message, in bytes
 	Equal      func(a, b V) bool
-	MaxEntries int // of one origin
-	MaxBytes   int // of the same, by Size
+	MaxEntries int // per origin
+	MaxBytes   int // per origin, measured by Size
 
-	// Linger is how long entries stay whose origin cannot be reached. With 0 they also go when it starts again, otherwise when it
-	// has listed its new ones.
+	// Linger is how long the entries of an unreachable origin are kept. If it is 0, an origin's entries are also dropped when it restarts;
+	// otherwise they stay until it has listed its new ones.
 	Linger time.Duration
-	// HashFactor is part of the sums in digests: each kind of log has had its own.
+	// HashFactor enters the checksums in digests. Each kind of log keeps its own value for compatibility.
 	HashFactor uint64
 }
 
-// Entry is a key with its value as the origin last changed it.
+// Entry is a key and its value as of the origin's last change.
 type Entry[K comparable, V any] struct {
 	Key     K
 	Value   V
@@ -33,63 +33,63 @@ type Entry[K comparable, V any] struct {
 	Removed bool
 }
 
-// Input is what has happened; the zero Input lets time pass.
+// Input is an event for Step. The zero Input only advances time.
 type Input[K comparable, V any] struct {
-	Own       []Entry[K, V]        // changes of this peer's entries; versions are given to them
-	Reachable map[peer.Name]uint64 // peers and their incarnations, if that has changed
-	From      peer.Name            // sent Message
+	Own       []Entry[K, V]        // changes to this peer's entries; Step assigns the versions
+	Reachable map[peer.Name]uint64 // all reachable peers with their incarnations; nil if unchanged
+	From      peer.Name            // the sender of Message
 	Message   *Message[K, V]
 }
 
-// Effects are what the user does after a Step.
+// Effects are the results of a Step.
 type Effects[K comparable, V any] struct {
-	Changes []Change[K, V] // ours too
+	Changes []Change[K, V] // including changes to this peer's entries
 	Send    []Send[K, V]
 }
 
-// Change is an entry that is different now. It has no version if its origin did not say so itself: it is forgotten.
+// Change is an entry that has changed. A removal has version 0 if the entry was dropped locally rather than removed by its origin.
 type Change[K comparable, V any] struct {
 	Origin peer.Name
 	Entry[K, V]
 }
 
-// Send passes a message to the log of another peer; the zero Name is everybody that can be reached. It may get lost.
+// Send is a message for another peer's log, or for all reachable peers if To is zero. It may be lost.
 type Send[K comparable, V any] struct {
 	To peer.Name
 	Message[K, V]
 }
 
-// Message has one of its fields.
+// Message has exactly one field set.
 type Message[K comparable, V any] struct {
 	Delta  *Delta[K, V]
 	Ask    *Ask
 	Digest *Digest
 }
 
-// Delta has every entry of the sender whose last change is in the versions (Since, Version].
+// Delta holds every entry of the sender whose last change is in the versions (Since, Version].
 type Delta[K comparable, V any] struct {
 	Incarnation    uint64
 	Since, Version uint64
 	Head           uint64 // the sender's newest version
-	Floor          uint64 // tombstones up to this version are left out
+	Floor          uint64 // tombstones up to this version are omitted
 	Entries        []Entry[K, V]
 }
 
-// Ask asks the receiver for its entries after a version.
+// Ask requests the receiver's entries after a version.
 type Ask struct {
 	Incarnation uint64
 	Since       uint64
-	Listing     uint64 // Head of the listing that this goes on with; 0: of none
+	Listing     uint64 // Head of the listing that this request continues; 0 if none
 }
 
-// Digest compares what two peers hold. The first of an exchange has only a sum.
+// Digest compares the versions that two peers hold. The first digest of an exchange has only Sum.
 type Digest struct {
 	Sum    uint64
 	Answer bool // ends the exchange
 	Held   []Held
 }
 
-// Held is up to which version somebody has everything of an origin.
+// Held is the version up to which a peer has all changes of an origin.
 type Held struct {
 	Origin      peer.Name
 	Incarnation uint64
@@ -98,27 +98,27 @@ type Held struct {
 
 // Counters count messages.
 type Counters struct {
-	Bad      uint64 // malformed, or more than a peer may have
-	Stale    uint64 // of another incarnation, of a peer that cannot be reached, or overtaken by a later one
-	Asked    uint64 // by us
-	Answered uint64 // asks of others
-	Limited  uint64 // asks and digests without an answer, as they came too soon after another
+	Bad      uint64 // malformed, or beyond an origin's limits
+	Stale    uint64 // from another incarnation or an unreachable peer, or superseded
+	Asked    uint64 // asks sent
+	Answered uint64 // asks answered
+	Limited  uint64 // asks and digests left unanswered by the rate limit
 }
 
-// Times.
+// Intervals.
 const (
 	digestEvery  = 30 * time.Second
-	compareEvery = 5 * time.Second        // the same peer is sent a list of versions
-	askAgain     = 500 * time.Millisecond // doubled until askSlow
+	compareEvery = 5 * time.Second        // minimum between two version lists to the same peer
+	askAgain     = 500 * time.Millisecond // doubles up to askSlow
 	askSlow      = 30 * time.Second
-	answerEvery  = 250 * time.Millisecond // the same ask of the same peer
+	answerEvery  = 250 * time.Millisecond // minimum between answers to a repeated ask
 	pace         = 50 * time.Millisecond  // between bursts of asks
 )
 
 // Sizes.
 const (
-	burst         = 32       // asks at once: when a network forms, everybody is new to everybody
-	deltaBytes    = 48 << 10 // of a delta's entries, roughly
+	burst         = 32       // asks sent at once; while a network forms, every origin is new
+	deltaBytes    = 48 << 10 // approximate size limit of a delta's entries
 	deltasAtOnce  = 8        // in answer to one ask
 	maxTombstones = 4096
 )

@@ -9,11 +9,11 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Log is what one peer holds of all logs.
+// Log holds this peer's log and its replicas of all other peers' logs.
 type Log[K comparable, V any] struct {
 	cfg     Config[V]
 	own     own[K, V]
-	origins map[peer.Name]*origin[K, V] // the others
+	origins map[peer.Name]*origin[K, V] // the other peers
 
 	now      time.Time
 	digestAt time.Time
@@ -22,31 +22,31 @@ type Log[K comparable, V any] struct {
 	fx       Effects[K, V]
 }
 
-// origin is what is held of another peer.
+// origin is the replica of another peer's log.
 type origin[K comparable, V any] struct {
 	incarnation uint64
-	entries     map[K]V // no tombstones
+	entries     map[K]V // without tombstones
 	bytes       int
 
-	known   uint64     // all changes up to this version
-	head    uint64     // the newest version that anybody has told of
-	said    uint64     // the newest one by its own word
-	heard   uint64     // the same when it sent what was taken last
-	listing uint64     // the same when it began to list everything
-	listed  map[K]bool // what it has listed by now; nil: the listing is complete
+	known   uint64     // all changes up to this version are applied
+	head    uint64     // the newest version that any peer has reported
+	said    uint64     // the newest version that the origin itself has reported
+	heard   uint64     // Head of the last delta that was applied
+	listing uint64     // Head of the delta that started the latest listing
+	listed  map[K]bool // the keys listed so far; nil once the listing is complete
 
-	next      time.Time // when it is asked; zero: nothing is missing
+	next      time.Time // when to ask the origin; zero if nothing is missing
 	wait      time.Duration
-	lostSince time.Time // zero: it can be reached
+	lostSince time.Time // zero while it is reachable
 	served    served
 }
 
-// New makes a log that knows nothing.
+// New returns an empty log.
 func New[K comparable, V any](cfg Config[V]) *Log[K, V] {
 	return &Log[K, V]{cfg: cfg, own: own[K, V]{entries: map[K]*Entry[K, V]{}}, origins: map[peer.Name]*origin[K, V]{}}
 }
 
-// Step takes what has happened and returns what to do about it. now must not go back between calls.
+// Step handles an input and returns the effects. now must not decrease between calls.
 func (l *Log[K, V]) Step(now time.Time, in Input[K, V]) Effects[K, V] {
 	l.now = now
 	l.change(in.Own)
@@ -65,7 +65,7 @@ func (l *Log[K, V]) Step(now time.Time, in Input[K, V]) Effects[K, V] {
 	return fx
 }
 
-// Recall gives back entries of another peer that were saved. They count like those of one that has just been lost from sight.
+// Recall restores saved entries of another peer. They are treated as if that peer had just become unreachable.
 func (l *Log[K, V]) Recall(now time.Time, n peer.Name, entries map[K]V) {
 	if n != l.cfg.Name && l.origins[n] == nil {
 		o := l.meet(n, now)
@@ -75,7 +75,7 @@ func (l *Log[K, V]) Recall(now time.Time, n peer.Name, entries map[K]V) {
 	}
 }
 
-// Entries are those of a peer that are not removed, in any order.
+// Entries iterates over the live entries of a peer, in no particular order.
 func (l *Log[K, V]) Entries(of peer.Name) iter.Seq2[K, V] {
 	if o := l.origins[of]; o != nil {
 		return maps.All(o.entries)
@@ -89,7 +89,7 @@ func (l *Log[K, V]) Entries(of peer.Name) iter.Seq2[K, V] {
 	}
 }
 
-// Origins are this peer and all others of which entries may be held, in any order.
+// Origins iterates over this peer and all peers that it holds a replica of, in no particular order.
 func (l *Log[K, V]) Origins() iter.Seq[peer.Name] {
 	return func(yield func(peer.Name) bool) {
 		if yield(l.cfg.Name) {
@@ -98,7 +98,7 @@ func (l *Log[K, V]) Origins() iter.Seq[peer.Name] {
 	}
 }
 
-// Own is an entry of this peer.
+// Own returns the value of one of this peer's entries.
 func (l *Log[K, V]) Own(k K) (v V, ok bool) {
 	if e := l.own.entries[k]; e != nil && !e.Removed {
 		return e.Value, true
@@ -106,13 +106,13 @@ func (l *Log[K, V]) Own(k K) (v V, ok bool) {
 	return v, false
 }
 
-// Len is how many entries this peer has.
+// Len returns the number of this peer's live entries.
 func (l *Log[K, V]) Len() int { return len(l.own.entries) - l.own.tombstones }
 
-// Counters counts messages.
+// Counters returns the message counters.
 func (l *Log[K, V]) Counters() *Counters { return &l.counters }
 
-// Deadline is when the log wants a Step at the latest; zero if never.
+// Deadline returns the latest time for the next Step, or zero if none is needed.
 func (l *Log[K, V]) Deadline() time.Time {
 	at := l.digestAt
 	sooner := func(t time.Time) {
@@ -129,14 +129,14 @@ func (l *Log[K, V]) Deadline() time.Time {
 	return at
 }
 
-// meet makes an origin that has listed nothing yet.
+// addOrigin adds an empty replica that awaits its first listing.
 func (l *Log[K, V]) meet(n peer.Name, now time.Time) *origin[K, V] {
 	o := &origin[K, V]{entries: map[K]V{}, listed: map[K]bool{}, lostSince: now}
 	l.origins[n] = o
 	return o
 }
 
-// reachable follows the network's view.
+// reachable updates the origins from the set of reachable peers.
 func (l *Log[K, V]) reachable(peers map[peer.Name]uint64) {
 	for n, o := range l.origins {
 		if incarnation, there := peers[n]; o.lostSince.IsZero() && (!there || incarnation != o.incarnation) {
@@ -157,7 +157,7 @@ func (l *Log[K, V]) reachable(peers map[peer.Name]uint64) {
 		if o.incarnation != incarnation {
 			*o = origin[K, V]{incarnation: incarnation, entries: o.entries, bytes: o.bytes, listed: map[K]bool{}, lostSince: o.lostSince}
 		}
-		if !o.lostSince.IsZero() { // what it sent meanwhile got lost
+		if !o.lostSince.IsZero() { // its messages in the meantime were lost
 			o.lostSince, o.next, o.wait = time.Time{}, l.now, askAgain
 		}
 	}
@@ -167,7 +167,7 @@ func (l *Log[K, V]) reachable(peers map[peer.Name]uint64) {
 	}
 }
 
-// forget drops origins that were lost from sight long ago.
+// forget drops the origins that have been unreachable for Config.Linger.
 func (l *Log[K, V]) forget() {
 	for n, o := range l.origins {
 		if !o.lostSince.IsZero() && l.now.Sub(o.lostSince) >= l.cfg.Linger {
@@ -178,7 +178,7 @@ func (l *Log[K, V]) forget() {
 	}
 }
 
-// jitter is between half of d and one and a half.
+// jitter returns a random duration between d/2 and 3d/2.
 func (l *Log[K, V]) jitter(d time.Duration) time.Duration {
 	return d/2 + time.Duration(l.cfg.Rand.Int64N(int64(d)))
 }

@@ -23,7 +23,7 @@ type world struct {
 	logs        []*Log[int, string]
 	incarnation []uint64
 	truth       []map[int]string          // what each peer has
-	seen        []map[peer.Name]sightings // what changes told each peer
+	seen        []map[peer.Name]sightings // what each peer learnt from its Changes
 	part        []int                     // peers of different parts do not reach each other
 	loss        float64
 	late        time.Duration // at most
@@ -53,7 +53,7 @@ func newWorld(t *testing.T, n int, seed uint64, linger time.Duration) *world {
 	return w
 }
 
-// start begins an incarnation of a peer, which knows nothing.
+// start starts a new incarnation of a peer, with an empty log.
 func (w *world) start(i int) {
 	w.incarnation[i]++
 	w.truth[i], w.seen[i] = map[int]string{}, map[peer.Name]sightings{}
@@ -65,7 +65,7 @@ func (w *world) start(i int) {
 	})
 }
 
-// meet shows every peer whom it can reach.
+// meet gives every peer the set of peers that it can reach.
 func (w *world) meet() {
 	for i := range w.logs {
 		in := Input[int, string]{Reachable: map[peer.Name]uint64{}}
@@ -112,7 +112,7 @@ func readEntry(b []byte) (Entry[int, string], error) {
 	return Entry[int, string]{Key: int(b[0]), Removed: b[1] == 1, Version: binary.BigEndian.Uint64(b[2:]), Value: string(b[10:])}, nil
 }
 
-// pass lets time pass.
+// pass advances time.
 func (w *world) pass(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(50 * time.Millisecond) {
 		list := w.mail
@@ -154,7 +154,7 @@ func (w *world) change(i int) {
 	w.step(i, in)
 }
 
-// agree has every peer know exactly what those have that it can reach.
+// agree checks that every peer holds exactly the entries of the peers that it can reach.
 func (w *world) agree(when string) {
 	w.t.Helper()
 	for i, l := range w.logs {
@@ -170,9 +170,9 @@ func (w *world) agree(when string) {
 	}
 }
 
-// Loss, reordering, repetition, new incarnations, partitions and forgotten tombstones: once it is quiet, all agree.
+// All logs converge after loss, reordering, duplication, restarts, partitions and forgotten tombstones.
 func TestLogsConverge(t *testing.T) {
-	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // none: 0
+	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // 0 if unset
 	for seed := range uint64(30) {
 		w := newWorld(t, 4, drawn+seed, time.Duration(seed%2)*time.Minute)
 		for range 40 {
@@ -199,7 +199,7 @@ func TestLogsConverge(t *testing.T) {
 	}
 }
 
-// A listing longer than one answer goes on although tombstones from before it are forgotten.
+// A listing longer than one answer continues even if older tombstones have been forgotten.
 func TestLongListing(t *testing.T) {
 	w := newWorld(t, 2, 1, 0)
 	w.loss, w.late = 0, 1
@@ -218,7 +218,7 @@ func TestLongListing(t *testing.T) {
 	w.agree("after 10 s")
 }
 
-// A change among thousands of entries is one small message, and many tombstones do not stay.
+// One change among thousands of entries is one small message, and the number of tombstones stays bounded.
 func TestWorkIsSmall(t *testing.T) {
 	l := New[int](Config[string]{
 		Name: name(0), Rand: rand.New(rand.NewPCG(1, 1)), Size: func(s string) int { return len(s) + 8 }, MaxEntries: 1 << 20,
@@ -237,7 +237,7 @@ func TestWorkIsSmall(t *testing.T) {
 	}
 }
 
-// Golden messages hold the format on the wire.
+// Golden messages pin the wire format.
 func TestGoldenMessages(t *testing.T) {
 	for want, m := range map[string]Message[int, string]{
 		"0a20" + "090100000000000000" + "1002" + "1803" + "2004" + "2a0f" + "0500" + "0000000000000003" + "68656c6c6f": {

@@ -7,20 +7,20 @@ import (
 	"weave.example/weave/peer"
 )
 
-// own is what this peer has and sends.
+// own is this peer's log.
 type own[K comparable, V any] struct {
 	version    uint64 // of the last change
-	sent       uint64 // everybody was sent all up to this one
+	sent       uint64 // all changes up to this version were broadcast
 	floor      uint64 // tombstones up to this version are forgotten
 	entries    map[K]*Entry[K, V]
 	tombstones int
-	log        []*Entry[K, V] // by ascending version; those that a later one replaced may stay for a while
+	log        []*Entry[K, V] // by ascending version; superseded entries are removed lazily
 }
 
-// current tells that nothing came after an entry.
+// current reports whether e is the latest version of its key.
 func (o *own[K, V]) current(e *Entry[K, V]) bool { return o.entries[e.Key] == e }
 
-// change makes new versions of entries that are different from before.
+// change assigns new versions to the entries that differ from the current ones.
 func (l *Log[K, V]) change(list []Entry[K, V]) {
 	o := &l.own
 	for _, e := range list {
@@ -47,7 +47,7 @@ func (l *Log[K, V]) change(list []Entry[K, V]) {
 	}
 }
 
-// forget drops the oldest tombstones: whoever lacks them is sent a listing.
+// forget drops the oldest n tombstones. A peer that missed them is sent a listing instead.
 func (o *own[K, V]) forget(n int) {
 	for _, e := range o.log {
 		if n > 0 && e.Removed && o.current(e) {
@@ -59,7 +59,7 @@ func (o *own[K, V]) forget(n int) {
 	}
 }
 
-// announce sends everybody what has changed, unless that is more than a message: then they will ask.
+// announce broadcasts the new changes, as many as fit in one delta. Peers ask for the rest.
 func (l *Log[K, V]) announce() {
 	if l.own.sent == l.own.version {
 		return
@@ -72,7 +72,7 @@ func (l *Log[K, V]) announce() {
 	l.send(peer.Name{}, Message[K, V]{Delta: l.delta(since)})
 }
 
-// delta is what changed after a version, as much as goes into one message. Its cost does not depend on how many entries there are.
+// delta returns the changes after a version, as many as fit in one message. Its cost does not depend on the size of the log.
 func (l *Log[K, V]) delta(since uint64) *Delta[K, V] {
 	o := &l.own
 	d := &Delta[K, V]{Incarnation: l.cfg.Incarnation, Since: since, Version: o.version, Head: o.version, Floor: o.floor}

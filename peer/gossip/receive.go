@@ -22,10 +22,10 @@ func (l *Log[K, V]) receive(from peer.Name, m *Message[K, V]) {
 	}
 }
 
-// learn takes what an origin says of its own entries. A gap makes it be asked.
+// learn applies a delta from its origin, or schedules an ask if there is a gap.
 //
-// Deltas are taken in the order of their Head, which is that in which they were made. So the last one that covers an entry's last change
-// shows it, and nothing older comes after it.
+// Deltas are applied in the order of their Head, which is the order in which they were made. So the last delta that covers an entry's last
+// change contains that change, and no older value can follow it.
 func (l *Log[K, V]) learn(from peer.Name, o *origin[K, V], d *Delta[K, V]) {
 	switch {
 	case d.Incarnation != o.incarnation || d.Head < o.heard:
@@ -36,7 +36,7 @@ func (l *Log[K, V]) learn(from peer.Name, o *origin[K, V], d *Delta[K, V]) {
 		return
 	}
 	o.said = max(o.said, d.Head)
-	o.head = o.said // whatever others have told of it
+	o.head = o.said // the origin overrides what other peers have reported
 	if anew := o.listed == nil && d.Head > o.known || d.Head > o.heard; d.Since == 0 && anew {
 		o.known, o.listing, o.listed = 0, d.Head, map[K]bool{}
 	}
@@ -52,7 +52,7 @@ func (l *Log[K, V]) learn(from peer.Name, o *origin[K, V], d *Delta[K, V]) {
 		l.dropUnlisted(from, o)
 		o.listed = nil
 	}
-	if l.wake(o); !o.next.IsZero() { // more may be on its way: ask when it does not come
+	if l.wake(o); !o.next.IsZero() { // more deltas may be in flight; ask only if they do not arrive
 		o.wait, o.next = askAgain, l.now.Add(answerEvery)
 	}
 }
@@ -84,7 +84,7 @@ func (l *Log[K, V]) put(from peer.Name, o *origin[K, V], e Entry[K, V]) {
 	l.fx.Changes = append(l.fx.Changes, Change[K, V]{from, e})
 }
 
-// dropUnlisted forgets what an origin did not list.
+// dropUnlisted removes the entries that the origin's listing lacked.
 func (l *Log[K, V]) dropUnlisted(from peer.Name, o *origin[K, V]) {
 	for k, v := range o.entries {
 		if !o.listed[k] {
@@ -93,7 +93,7 @@ func (l *Log[K, V]) dropUnlisted(from peer.Name, o *origin[K, V]) {
 	}
 }
 
-// wake has an origin asked if something of it is missing, or else no more.
+// wake schedules an ask if versions of the origin are missing, and cancels it otherwise.
 func (l *Log[K, V]) wake(o *origin[K, V]) {
 	switch {
 	case o.listed == nil && o.known >= o.head:
@@ -103,7 +103,7 @@ func (l *Log[K, V]) wake(o *origin[K, V]) {
 	}
 }
 
-// ask asks those whose turn it is, a few at a time.
+// ask sends the asks that are due, at most burst at a time.
 func (l *Log[K, V]) ask() {
 	var due []peer.Name
 	for n, o := range l.origins {
@@ -129,13 +129,13 @@ func (l *Log[K, V]) ask() {
 	}
 }
 
-// served is what a peer was sent last.
+// served records what was last sent to a peer, for rate limiting.
 type served struct {
 	at, compared time.Time
-	since, upTo  uint64 // of our versions
+	since, upTo  uint64 // the range of our versions in the last answer
 }
 
-// answer sends a peer what it lacks of our entries: at once if it goes on where the last answer ended, otherwise now and then.
+// answer sends a peer the entries that it asked for. An ask that continues the last answer is always served; others are rate limited.
 func (l *Log[K, V]) answer(to peer.Name, o *origin[K, V], ask *Ask) {
 	if ask.Incarnation != l.cfg.Incarnation {
 		l.counters.Stale++
@@ -160,7 +160,7 @@ func (l *Log[K, V]) answer(to peer.Name, o *origin[K, V], ask *Ask) {
 	}
 }
 
-// compare sends somebody the sum of what this peer holds, from time to time.
+// compare periodically sends a random peer the checksum of the versions that we hold.
 func (l *Log[K, V]) compare() {
 	if l.digestAt.IsZero() || l.now.Before(l.digestAt) {
 		return
@@ -171,7 +171,7 @@ func (l *Log[K, V]) compare() {
 	}
 }
 
-// digest compares notes. The first of an exchange has only a sum; if it is not ours, the lists of both go over.
+// digest handles a digest. The first of an exchange has only a checksum; if that differs from ours, both peers send their version lists.
 func (l *Log[K, V]) digest(from peer.Name, o *origin[K, V], d *Digest) {
 	for _, h := range d.Held {
 		if o := l.origins[h.Origin]; o != nil && o.lostSince.IsZero() && o.incarnation == h.Incarnation && h.Version > o.known {
@@ -191,7 +191,7 @@ func (l *Log[K, V]) digest(from peer.Name, o *origin[K, V], d *Digest) {
 	}
 }
 
-// held lists which versions are held of whom; peers without entries do not count.
+// held lists the version that we hold of each reachable origin, omitting those at version 0.
 func (l *Log[K, V]) held() []Held {
 	held := []Held{{l.cfg.Name, l.cfg.Incarnation, l.own.version}}
 	for n, o := range l.origins {
@@ -211,7 +211,7 @@ func (l *Log[K, V]) sum(held []Held) (sum uint64) {
 	return sum
 }
 
-// Hash is over bytes, with a factor for the one before each.
+// Hash hashes b, multiplying by factor before each byte.
 func Hash(factor uint64, b []byte) uint64 {
 	var h uint64
 	for _, x := range b {
@@ -220,7 +220,7 @@ func Hash(factor uint64, b []byte) uint64 {
 	return Mix(h)
 }
 
-// Mix is the finalizer of MurmurHash3: each bit of h matters for all of the result.
+// Mix is the finalizer of MurmurHash3: every bit of h affects all bits of the result.
 func Mix(h uint64) uint64 {
 	h ^= h >> 33
 	h *= 0xff51afd7ed558ccd

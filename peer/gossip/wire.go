@@ -9,10 +9,10 @@ import (
 	"weave.example/weave/peer"
 )
 
-// ErrMessage reports bytes that are no message.
+// ErrMessage is returned for bytes that are not a valid message.
 var ErrMessage = errors.New("malformed message")
 
-// MarshalProto writes a message of this peer. That never fails: what is in it was checked.
+// MarshalProto encodes a message of this peer. It panics on failure, because the content has already been validated.
 func MarshalProto(m proto.Message) []byte {
 	out, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
@@ -21,7 +21,7 @@ func MarshalProto(m proto.Message) []byte {
 	return out
 }
 
-// Marshal writes a message; entry writes one entry.
+// Marshal encodes a message, using entry to encode each entry.
 func Marshal[K comparable, V any](m Message[K, V], entry func(Entry[K, V]) []byte) []byte {
 	w := &WireMessage{}
 	if d := m.Delta; d != nil {
@@ -42,7 +42,7 @@ func Marshal[K comparable, V any](m Message[K, V], entry func(Entry[K, V]) []byt
 	return MarshalProto(w)
 }
 
-// Unmarshal reads a message; entry reads one entry.
+// Unmarshal decodes a message, using entry to decode each entry.
 func Unmarshal[K comparable, V any](data []byte, entry func([]byte) (Entry[K, V], error)) (*Message[K, V], error) {
 	var w WireMessage
 	if err := proto.Unmarshal(data, &w); err != nil {
@@ -75,7 +75,7 @@ func Unmarshal[K comparable, V any](data []byte, entry func([]byte) (Entry[K, V]
 	return m, nil
 }
 
-// ReadName reads the name of a peer.
+// ReadName decodes the name of a peer.
 func ReadName(b []byte) (peer.Name, error) {
 	if len(b) != peer.NameLen || peer.Name(b).IsZero() {
 		return peer.Name{}, fmt.Errorf("%w: a name of %d bytes", ErrMessage, len(b))

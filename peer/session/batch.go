@@ -1,25 +1,24 @@
 package session
 
-// Batch seals messages that follow each other, as the pieces of one packet do. What Seal does for each message is done
-// once for all of them: looking whether the keypair may be used, taking numbers, and holding the key. It belongs to one
-// goroutine. The zero value is no batch.
+// Batch seals consecutive messages, such as the pieces of one packet. It checks the keypair, reserves counters and holds the key once for
+// all of them, instead of once per message. It is not safe for concurrent use. The zero value is a batch that has not begun.
 //
 //	      Keypair.Batch              Seal, n times at most                End
 //	(none) ───────────► (the key is held) ──────────────► (the same) ─────────► (none)
 type Batch struct {
 	pair             *Keypair
-	first, next, end uint64 // numbers
+	first, next, end uint64 // counter values
 	now              stamp
-	data             bool // a message had a plaintext
+	data             bool // a message was not a keepalive
 }
 
-// Batch begins a batch of at most n messages, n ≥ 1. End must follow soon, as a keypair that is zeroed meanwhile is wiped
-// only then. Numbers that are not used are left out, which receivers take for loss.
+// Batch begins a batch of at most n messages, n ≥ 1. Call End soon, because it delays the wiping of a keypair that is zeroed meanwhile.
+// Unused counter values are skipped, which looks like loss to the receiver.
 //
-// Errors: ErrExpired, ErrExhausted (also if fewer than n may be sealed yet: those are given up), ErrUnconfirmed.
+// It returns ErrExpired, ErrUnconfirmed or ErrExhausted. The last also applies if fewer than n counter values remain; those are then lost.
 func (k *Keypair) Batch(n int) (Batch, error) { return k.BatchAs(false, n) }
 
-// BatchAs is Batch for messages that are all light or all not, see SealAs.
+// BatchAs is like Batch, and marks all messages as light if light is set; see SealAs.
 func (k *Keypair) BatchAs(light bool, n int) (Batch, error) {
 	now := k.keys.clock.stamp()
 	if !k.sealing.enter() {
@@ -34,10 +33,10 @@ func (k *Keypair) BatchAs(light bool, n int) (Batch, error) {
 	return Batch{pair: k, first: first, next: first, end: first + uint64(n), now: now}, nil
 }
 
-// Begun tells a batch from none.
+// Begun reports whether the batch has begun and not yet ended.
 func (r *Batch) Begun() bool { return r.pair != nil }
 
-// Seal is Keypair.Seal for the next message. It panics after n messages: there is no number for another.
+// Seal seals the next message like Keypair.Seal. It panics if called more than n times.
 func (r *Batch) Seal(dst, plaintext []byte) []byte {
 	if r.next == r.end {
 		panic("session: row is over")
@@ -47,7 +46,7 @@ func (r *Batch) Seal(dst, plaintext []byte) []byte {
 	return r.pair.seal(dst, plaintext, r.next-1)
 }
 
-// End lets go of the key.
+// End releases the key.
 func (r *Batch) End() {
 	if r.next > r.first {
 		r.pair.keys.sent(r.now, r.data)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The messages of a batch are those that Seal would make, in turn with it, and open at the other end.
+// A batch produces the same messages as Seal, shares its counter, and the other end opens them.
 func TestBatchSealsAsSealDoes(t *testing.T) {
 	eachSuite(t, func(t *testing.T, suite Suite) {
 		k, other := newTestKeypairs(t, suite)
@@ -19,7 +19,7 @@ func TestBatchSealsAsSealDoes(t *testing.T) {
 			t.Fatal(err)
 		}
 		var messages [][]byte
-		for _, text := range []string{"first", "second"} { // the third number is never used
+		for _, text := range []string{"first", "second"} { // the third counter value is never used
 			messages = append(messages, batch.Seal(nil, []byte(text)))
 		}
 		batch.End()
@@ -46,7 +46,7 @@ func TestBatchSealsAsSealDoes(t *testing.T) {
 	})
 }
 
-// A batch that may not be leaves nobody in the key, and nothing told; one that asks for more than there are takes the rest with it.
+// A refused batch does not hold the key and records no activity. A batch larger than the remaining counter range uses it up.
 func TestBatchRefusals(t *testing.T) {
 	k, responder := newTestKeypairs(t, SuiteAESGCM)
 	if _, err := responder.Batch(1); !errors.Is(err, ErrUnconfirmed) {
@@ -81,7 +81,7 @@ func TestBatchRefusals(t *testing.T) {
 	}
 }
 
-// A key that is zeroed under a batch is wiped when the batch ends, and the batch's messages are good.
+// A key that is zeroed during a batch is wiped when the batch ends, and the batch's messages are valid.
 func TestBatchHoldsKey(t *testing.T) {
 	k, other := newTestKeypairs(t, SuiteAESGCM)
 	batch, err := k.Batch(2)

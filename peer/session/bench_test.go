@@ -18,7 +18,7 @@ func BenchmarkSeal(b *testing.B) {
 	})
 }
 
-// BenchmarkBatch is BenchmarkSeal for messages that follow each other, as many as a super-frame has.
+// BenchmarkBatch is BenchmarkSeal for a batch with as many messages as a super-frame has.
 func BenchmarkBatch(b *testing.B) {
 	const messages = 46
 	benchmark(b, func(b *testing.B, k, _ *Keypair, plain []byte) {
@@ -37,7 +37,7 @@ func BenchmarkBatch(b *testing.B) {
 	})
 }
 
-// BenchmarkSealAndOpen subtract BenchmarkSeal to have the cost of opening: a message can be opened only once.
+// BenchmarkSealAndOpen measures both, because a message can be opened only once. Subtract BenchmarkSeal to get the cost of opening.
 func BenchmarkSealAndOpen(b *testing.B) {
 	benchmark(b, func(b *testing.B, k, other *Keypair, plain []byte) {
 		buf := make([]byte, 0, len(plain)+Overhead)

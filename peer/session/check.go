@@ -2,8 +2,7 @@ package session
 
 import "fmt"
 
-// Check reports the first invariant that does not hold; for tests and simulation. No data message may be sealed or
-// opened meanwhile.
+// Check returns the first violated invariant. It is meant for tests and simulation, and must not run concurrently with Seal or Open.
 func (m *Machine) Check() error {
 	if m.closed {
 		return m.checkClosed()

@@ -15,7 +15,7 @@ const (
 	labelCookie = "cookie--"
 )
 
-// macKeys are derived from the public key of whoever receives a message: proof that its sender knows whom it talks to.
+// macKeys are derived from the public key of a message's receiver. A valid MAC proves that the sender knows that key.
 type macKeys struct {
 	mac1   [32]byte
 	cookie [32]byte
@@ -29,7 +29,7 @@ func hash(label string, data []byte) [32]byte {
 	return blake2s.Sum256(append([]byte(label), data...))
 }
 
-// mac is BLAKE2s keyed, with 16 bytes of output.
+// mac returns the 16-byte keyed BLAKE2s hash of data.
 func mac(key, data []byte) (out [macLen]byte) {
 	h, err := blake2s.New128(key)
 	if err != nil { // only if the key is longer than 32 bytes
@@ -40,7 +40,7 @@ func mac(key, data []byte) (out [macLen]byte) {
 	return out
 }
 
-// The two macs are the last 32 bytes of messages 1 and 2; mac2 also covers mac1.
+// mac1Part splits message 1 or 2 into mac1 and the bytes that it covers. The MACs are the last 32 bytes; mac2 also covers mac1.
 func mac1Part(msg []byte) (covered, value []byte) {
 	at := len(msg) - 2*macLen
 	return msg[:at], msg[at : at+macLen]
@@ -57,16 +57,16 @@ func (k *macKeys) validMAC1(msg []byte) bool {
 	return subtle.ConstantTimeCompare(want[:], value) == 1
 }
 
-// macSender adds the macs to messages for one peer, and remembers the cookie the peer gave us.
+// macSender adds the MACs to the messages for one peer, and stores the cookie from that peer.
 type macSender struct {
 	keys     macKeys
-	last     [macLen]byte // mac1 of the message a cookie reply would answer
+	last     [macLen]byte // mac1 of our last message, which a cookie reply must answer
 	sent     bool
 	cookie   [macLen]byte
 	cookieAt stamp
 }
 
-// seal appends both macs to a message; mac2 stays zero while we hold no fresh cookie.
+// seal appends both MACs to a message. mac2 is zero unless we hold a fresh cookie.
 func (s *macSender) seal(msg []byte, now stamp, cookieLife int64) []byte {
 	s.last, s.sent = mac(s.keys.mac1[:], msg), true
 	msg = append(msg, s.last[:]...)
@@ -77,7 +77,7 @@ func (s *macSender) seal(msg []byte, now stamp, cookieLife int64) []byte {
 	return append(msg, mac2[:]...)
 }
 
-// accept takes the cookie out of a reply; false when it is not an answer to our last message.
+// accept stores the cookie of a reply. It returns false if the reply does not answer our last message.
 func (s *macSender) accept(r cookieReply, now stamp) bool {
 	if !s.sent {
 		return false
@@ -95,8 +95,8 @@ func (s *macSender) accept(r cookieReply, now stamp) bool {
 	return true
 }
 
-// cookieJar gives and checks cookies: a cookie is the mac of a source address under a secret that changes every two
-// minutes, so nothing is remembered per source.
+// cookieJar issues and checks cookies. A cookie is the MAC of a source address under a secret that changes every two minutes, so no state
+// is kept per source.
 type cookieJar struct {
 	secret [32]byte
 	setAt  stamp
@@ -112,7 +112,7 @@ func (j *cookieJar) valid(msg []byte, from netip.AddrPort, now stamp, life int64
 	return subtle.ConstantTimeCompare(want[:], value) == 1
 }
 
-// reply makes message 3 for a message 1 or 2 whose sender calls itself by index sender.
+// reply builds the cookie reply to msg, an initiation or response with the given sender index.
 func (j *cookieJar) reply(keys *macKeys, rand io.Reader, msg []byte, sender uint32, from netip.AddrPort, now stamp, life int64) ([]byte, error) {
 	if j.setAt == 0 || now-j.setAt >= life {
 		if _, err := io.ReadFull(rand, j.secret[:]); err != nil {

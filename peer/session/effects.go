@@ -2,14 +2,14 @@ package session
 
 import "net/netip"
 
-// Input is what can happen to a Machine: AddPeer, RemovePeer, Datagram, Want, Tick.
+// Input is an event for Machine.Step: AddPeer, RemovePeer, Datagram, Want or Tick.
 type Input interface{ input() }
 
-// AddPeer makes a peer known, or changes the pre-shared key and suite of one that is; a change holds from the next
-// handshake message on, keypairs in use stay.
+// AddPeer adds a peer, or changes the pre-shared key and suite of a known one. A change applies from the next handshake message; existing
+// keypairs stay.
 type AddPeer struct {
 	Key   PublicKey
-	PSK   [32]byte // zero: none, which is what WireGuard does then
+	PSK   [32]byte // zero means none, as in WireGuard
 	Suite Suite    // used when we are the initiator
 	Clear bool     // the peer may choose SuiteClear
 }
@@ -17,17 +17,17 @@ type AddPeer struct {
 // RemovePeer forgets a peer, zeroes its keys and retires their indexes.
 type RemovePeer struct{ Key PublicKey }
 
-// Datagram is a message of type 1, 2 or 3 as it came. Bytes are not kept and not changed.
+// Datagram is a received message of type 1, 2 or 3. Step neither retains nor modifies Bytes.
 type Datagram struct {
 	From      netip.AddrPort
 	Bytes     []byte
-	UnderLoad bool // handshake messages queue up: ask for a cookie before doing public-key work
+	UnderLoad bool // handshake messages are queueing up: require a cookie before public-key work
 }
 
-// Want asks for a handshake: data waits and Keys.Sending is nil, or an operator asks. Nothing happens when one runs.
+// Want requests a handshake, typically because data is waiting and Keys.Sending is nil. It has no effect while one is in progress.
 type Want struct{ Key PublicKey }
 
-// Tick lets time pass. Any other input does the same, so a Tick is needed only when Deadline has come.
+// Tick advances time. Every other input does too, so a Tick is needed only when Deadline is reached.
 type Tick struct{}
 
 func (AddPeer) input()    {}
@@ -36,62 +36,63 @@ func (Datagram) input()   {}
 func (Want) input()       {}
 func (Tick) input()       {}
 
-// Effects are what a Step asks the driver to do, in this order: Install, Send, Keepalive, Retire; the rest is news.
+// Effects are the results of a Step. The driver performs Install, Send, Keepalive and Retire in this order; the other fields are
+// informational.
 type Effects struct {
 	Install   []Install
 	Send      []Send
-	Keepalive []PublicKey // seal an empty plaintext with Keys.Sending and send it, unless data is about to go anyway
+	Keepalive []PublicKey // send an empty plaintext sealed with Keys.Sending, unless data is about to be sent
 	Retire    []Retire
-	Failed    []PublicKey // gave up a handshake after Limits.RekeyAttemptTime; what waits for it can be dropped
+	Failed    []PublicKey // handshakes abandoned after Limits.RekeyAttemptTime; waiting data can be dropped
 	Dropped   []Drop
 }
 
-// Send is a handshake message to send. The bytes are the driver's.
+// Send is a handshake message to send. The driver owns Bytes.
 type Send struct {
 	Peer  PublicKey      // zero for a cookie reply
-	To    netip.AddrPort // zero: wherever the peer is reached at present
+	To    netip.AddrPort // zero: use the peer's current path
 	Bytes []byte
 }
 
-// Install says that a keypair exists: data messages with its LocalIndex are for it. Its peer's Keys know it already.
+// Install announces a new keypair, which opens the data messages with its LocalIndex. The peer's Keys already contain it.
 type Install struct {
 	Peer    PublicKey
 	Keypair *Keypair
 }
 
-// Retire says that no message for this receiver index can be opened any more; the keypair is zeroed.
+// Retire announces that the keypair with this receiver index is zeroed and opens no more messages.
 type Retire struct {
 	Peer  PublicKey
 	Index uint32
 }
 
-// Drop is an input that was refused.
+// Drop reports a rejected input.
 type Drop struct {
 	From   netip.AddrPort
 	Reason DropReason
 }
 
-// DropReason says why an input was refused; drivers count them.
+// DropReason says why an input was rejected. Drivers count them.
 type DropReason uint8
 
-// The reasons to refuse an input.
+// The reasons for rejecting an input.
 const (
-	DropMalformed    DropReason = iota // no message of type 1 to 3
-	DropSuite                          // a suite we do not know or cannot do, or not the one of our initiation
+	DropMalformed    DropReason = iota // not a message of type 1 to 3
+	DropSuite                          // an unknown or unsupported suite, or not the one of our initiation
 	DropMAC1                           // the sender does not know our public key
-	DropCookie                         // under load without a cookie; one was sent
-	DropRateLimited                    // under load, with a cookie, but too often
-	DropForged                         // does not decrypt: another pre-shared key, damage, an attack
-	DropUnknownPeer                    // an initiation from a key, or a request about one, that is not configured
+	DropCookie                         // under load and without a cookie; a cookie reply was sent
+	DropRateLimited                    // under load and with a cookie, but too frequent
+	DropForged                         // does not decrypt: wrong pre-shared key, corruption or attack
+	DropUnknownPeer                    // an initiation from, or a Want for, a key that is not configured
 	DropReplay                         // an initiation not newer than the last one of its sender
 	DropFlood                          // an initiation too soon after the last one of its sender
-	DropUnknownIndex                   // a response or cookie for a handshake we do not have (any more)
+	DropUnknownIndex                   // a response or cookie for an unknown or finished handshake
 	DropBadPeer                        // AddPeer with our own or an invalid public key
 	DropNoRandom                       // the source of randomness failed
 	dropReasons
 )
 
-// String is the reason as part of a counter's name.
+// String returns the reason as part of a counter's name.
 func (r DropReason) String() string {
 	names := [dropReasons]string{
 		"malformed", "suite", "mac1", "cookie", "rate_limited", "forged", "unknown_peer", "replay", "flood",

@@ -8,14 +8,14 @@ import (
 	"golang.org/x/crypto/blake2s"
 )
 
-// exportSalt sets what is exported apart from everything else that is derived with HKDF here.
+// exportSalt separates exported keys from all other uses of HKDF in this package.
 const exportSalt = "weave v1 exported keying material"
 
-// Export fills out with keying material of this session for another use: the same at both ends, another for each label
-// and each handshake (the idea of RFC 5705). Nobody learns from it what seals and opens here, nor from one label's
-// material that of another. It is as secret as the handshake was, whatever the suite: SuiteClear has it too.
+// Export fills out with keying material for another use, in the manner of RFC 5705. The material is the same at both ends, and differs for
+// each label and each handshake. It reveals neither the transport keys nor the material of other labels. It is as secret as the handshake
+// in every suite, including SuiteClear.
 //
-// Errors: ErrExpired once the keypair was zeroed; more than 8160 bytes.
+// Export returns ErrExpired once the keypair is zeroed, and an error if out is longer than 8160 bytes.
 func (k *Keypair) Export(label string, out []byte) error {
 	defer k.leaveSealing()
 	if !k.sealing.enter() {
@@ -46,10 +46,10 @@ func newExporter(initiator bool, send, receive *[32]byte) (out [32]byte, err err
 	return out, nil
 }
 
-// newBLAKE2s is the hash of the handshake, as HKDF takes it.
+// newBLAKE2s returns the handshake's hash function in the form that HKDF takes.
 func newBLAKE2s() stdhash.Hash {
 	h, err := blake2s.New256(nil)
-	if err != nil { // it refuses keys that are too long, and there is none
+	if err != nil { // fails only for a key that is too long, and there is no key
 		panic("session: " + err.Error())
 	}
 	return h

@@ -17,7 +17,7 @@ func exported(t *testing.T, k *Keypair, label string) []byte {
 	return out
 }
 
-// Both ends of a handshake export the same, and what they export is no key of theirs.
+// Both ends of a handshake export the same material, and it differs from their transport keys.
 func TestExportAgrees(t *testing.T) {
 	for _, suite := range []Suite{SuiteWireGuard, SuiteAESGCM, SuiteClear} {
 		a, b := newEnds(t, suite, Config{})
@@ -63,7 +63,7 @@ func TestExportGolden(t *testing.T) {
 	}
 }
 
-// A zeroed keypair exports nothing, and has nothing left to export.
+// A zeroed keypair exports nothing, and its exporter secret is wiped.
 func TestExportEndsWithTheKeypair(t *testing.T) {
 	k, _ := newTestKeypairs(t, SuiteAESGCM)
 	if err := k.Export("x", make([]byte, 8161)); err == nil || errors.Is(err, ErrExpired) {

@@ -30,7 +30,7 @@ func goldenMessages(f *testing.F) [][]byte {
 	return out
 }
 
-// FuzzParse holds the parsers against the layout functions: what is parsed and laid out again is the same.
+// FuzzParse checks that parsing a message and building it again gives the same bytes.
 func FuzzParse(f *testing.F) {
 	for _, m := range goldenMessages(f) {
 		f.Add(m)
@@ -58,9 +58,9 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// FuzzDatagram gives a machine with a handshake under way and a keypair in use any datagram, twice, with a valid mac1
-// if wished and with our index where one belongs: no panic, invariants hold, state stays bounded, and afterwards the
-// handshake under way still succeeds.
+// FuzzDatagram feeds an arbitrary datagram twice to a machine with a pending handshake and an active keypair, optionally with a valid mac1
+// and our index. The machine must not panic, its invariants must hold, its state must stay bounded, and the pending handshake must still
+// succeed.
 func FuzzDatagram(f *testing.F) {
 	for _, m := range goldenMessages(f) {
 		f.Add(m, true, true, false)
@@ -98,7 +98,7 @@ func FuzzDatagram(f *testing.F) {
 	})
 }
 
-// FuzzOpen: only what was sealed is opened.
+// FuzzOpen checks that only sealed messages open.
 func FuzzOpen(f *testing.F) {
 	k, _ := newTestKeypairs(f, SuiteWireGuard)
 	for _, m := range goldenMessages(f) {

@@ -5,16 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// guard lets many goroutines use a key and one end it: the key is wiped by whoever is last to leave, so never under
-// the hands of a goroutine that still works with it, and nobody enters once it is closed.
+// guard lets many goroutines use a key while another may close it. No goroutine enters after close, and the last one to leave wipes the
+// key, so it is never wiped while in use.
 //
-// The count of users is below zero (math.MinInt64 + users) from close on.
+// After close, users holds math.MinInt64 plus the number of users, and is thus negative.
 type guard struct {
 	users atomic.Int64
 	wiped atomic.Bool
 }
 
-// enter reports whether the key may be used. Whatever it answers, leave follows.
+// enter reports whether the key may be used. The caller must call leave in either case.
 func (g *guard) enter() bool { return g.users.Add(1) > 0 }
 
 // leave reports whether the caller must wipe the key: it is closed and this was its last user.
@@ -22,7 +22,7 @@ func (g *guard) leave() bool {
 	return g.users.Add(-1) == math.MinInt64 && g.wiped.CompareAndSwap(false, true)
 }
 
-// close forbids entering, and reports whether the caller must wipe the key. May be called more than once.
+// close prevents further entering and reports whether the caller must wipe the key. It may be called more than once.
 func (g *guard) close() bool {
 	for {
 		n := g.users.Load()

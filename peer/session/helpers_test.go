@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// epoch is when every test with a clock of its own begins.
+// epoch is the start time of every test with a simulated clock.
 var epoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 var (
@@ -23,7 +23,7 @@ type tb interface {
 	Errorf(string, ...any)
 }
 
-// end is a Machine with what a driver would hold: the receive indexes.
+// end is a Machine with the driver's table of receiver indexes.
 type end struct {
 	t        tb
 	m        *Machine
@@ -57,7 +57,7 @@ func newEnd(t tb, seed byte, addr netip.AddrPort, cfg Config) *end {
 	return &end{t: t, m: m, addr: addr, now: epoch, clock: cfg.Clock, receive: map[uint32]*Keypair{}}
 }
 
-// newEnds are two ends that know each other.
+// newEnds returns two ends that know each other.
 func newEnds(t tb, suite Suite, cfg Config) (a, b *end) {
 	t.Helper()
 	a, b = newEnd(t, 1, addrA, cfg), newEnd(t, 101, addrB, cfg)
@@ -67,7 +67,7 @@ func newEnds(t tb, suite Suite, cfg Config) (a, b *end) {
 	return a, b
 }
 
-// step does what a driver does with effects, except sending.
+// step performs the effects as a driver does, except for sending.
 func (x *end) step(in Input) Effects {
 	x.t.Helper()
 	e := x.m.Step(x.now, in)
@@ -157,7 +157,7 @@ func advance(d time.Duration, ends ...*end) {
 	}
 }
 
-// connect lets a make a keypair with b, up to and with the confirming keepalive.
+// connect runs a handshake from a to b, including the confirming keepalive.
 func connect(a, b *end) (*Keypair, *Keypair) {
 	a.t.Helper()
 	a.step(Want{Key: b.m.PublicKey()})

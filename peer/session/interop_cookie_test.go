@@ -35,7 +35,7 @@ func TestWeObeyTheDevicesCookie(t *testing.T) {
 		p.push(Want{Key: p.peer})
 		p.push(Tick{})
 		p.push(Datagram{From: addrB, Bytes: p.nextMessage()})
-		if p.cookies == 0 { // it was not loaded enough and answered: begin anew
+		if p.cookies == 0 { // it was not under load and answered: start over
 			p.skew += 200 * time.Second
 		} else if p.cookies > before {
 			p.skew += 6 * time.Second // until our next try
@@ -47,8 +47,8 @@ func TestWeObeyTheDevicesCookie(t *testing.T) {
 	p.toDevice()
 }
 
-// floodDevice returns a function that makes the device busy: initiations that cost it a Diffie-Hellman each, from an
-// address of which we never see the replies.
+// floodDevice returns a function that puts the device under load. It sends initiations that each cost a Diffie-Hellman, from an address
+// whose replies we never see.
 func (p *pair) floodDevice() func() {
 	stranger, keys := addrB, newMACKeys(p.peer)
 	msg := newInitiation(SuiteWireGuard, 1)

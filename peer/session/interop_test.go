@@ -20,8 +20,8 @@ import (
 //
 //	test goroutine ── Machine + Keypairs ◄──► memoryBind ◄──► device ◄──► ChannelTUN ── test goroutine
 //
-// The device runs on real time. Our clock is real time plus a skew that a test may enlarge. Nobody sleeps: whoever
-// waits does so on a channel, for patience at most.
+// The device runs on real time. Our clock is real time plus a skew that a test may increase. Tests never sleep; they wait on channels, for
+// at most testTimeout.
 const patience = 20 * time.Second
 
 var (
@@ -47,7 +47,7 @@ type packet struct {
 // memoryBind is a conn.Bind whose network is two channels.
 type memoryBind struct {
 	in   chan packet // to the device
-	out  chan []byte // from the device to us; what it sends elsewhere vanishes
+	out  chan []byte // from the device to us; packets to other addresses are dropped
 	once sync.Once
 	done chan struct{}
 }
@@ -144,7 +144,7 @@ func (p *pair) tick() {
 	p.clock.Advance(p.now)
 }
 
-// push does one step and sends what comes of it to the device.
+// push runs one step and sends the resulting messages to the device.
 func (p *pair) push(in Input) {
 	p.t.Helper()
 	p.tick()
@@ -169,8 +169,8 @@ func (p *pair) inject(msg []byte) {
 	p.bind.in <- packet{endpoint(addrA), bytes.Clone(msg)}
 }
 
-// nextData handles messages from the device until a data message with a payload comes, and returns both as it came and
-// opened. A nil keypair for it is fatal.
+// nextData handles messages from the device until a data message with a payload arrives, and returns it both sealed and opened. It fails
+// the test if there is no keypair for it.
 func (p *pair) nextData() (raw, plaintext []byte) {
 	p.t.Helper()
 	for {
@@ -220,7 +220,7 @@ func (p *pair) until(done func() bool) {
 	}
 }
 
-// fromDevice lets a packet come out of the device's TUN towards us.
+// fromDevice injects a packet for us into the device's TUN.
 func (p *pair) fromDevice() (raw []byte) {
 	p.t.Helper()
 	want := tuntest.Ping(ourIP, deviceIP)
@@ -344,7 +344,7 @@ func TestDeviceRefusesOurReplays(t *testing.T) {
 		}
 		sealed = append(sealed, msg)
 	}
-	// Out of order is fine, twice is not: of these five, three arrive, then the marker.
+	// Reordering is accepted but duplicates are not: three of these five arrive, then the marker.
 	for _, i := range []int{2, 0, 0, 1, 2} {
 		p.inject(sealed[i])
 	}

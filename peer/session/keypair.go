@@ -9,24 +9,24 @@ import (
 	"sync/atomic"
 )
 
-// What Seal and Open answer when they refuse. They allocate nothing, so a caller can count each kind.
+// Errors of Seal and Open. They are preallocated, so a caller can count each kind.
 var (
-	// ErrExpired: the keypair is older than Limits.RejectAfterTime, or was zeroed.
+	// ErrExpired means that the keypair is older than Limits.RejectAfterTime or was zeroed.
 	ErrExpired = errors.New("session: keypair has expired")
-	// ErrExhausted: the keypair has sealed Limits.RejectAfterMessages messages.
+	// ErrExhausted means that the keypair has sealed Limits.RejectAfterMessages messages.
 	ErrExhausted = errors.New("session: keypair has sealed as many messages as it may")
-	// ErrUnconfirmed: the initiator has not proven yet that it holds this keypair, so a responder must not send.
+	// ErrUnconfirmed means that a responder must not send yet, because the initiator has not proved that it holds the keypair.
 	ErrUnconfirmed = errors.New("session: keypair is not confirmed by its initiator yet")
-	// ErrMalformed: too short, another type of message, or another receiver index.
+	// ErrMalformed means that the message is too short, of another type, or for another receiver index.
 	ErrMalformed = errors.New("session: not a data message for this keypair")
-	// ErrForged: the authentication tag is wrong.
+	// ErrForged means that the authentication tag is wrong.
 	ErrForged = errors.New("session: data message is not authentic")
-	// ErrReplayed: authentic, but seen before, or too old to tell.
+	// ErrReplayed means that the message is authentic, but was seen before or is older than the replay window.
 	ErrReplayed = errors.New("session: data message was seen before")
 )
 
-// Keypair is one agreed pair of transport keys: one seals, the other opens. Everything is safe for concurrent use by
-// many goroutines; Seal and Open allocate nothing.
+// Keypair is a pair of transport keys from one handshake: one seals, the other opens. It is safe for concurrent use. Seal and Open do not
+// allocate.
 type Keypair struct {
 	id      keypairID
 	limits  *Limits
@@ -34,27 +34,27 @@ type Keypair struct {
 	created stamp
 
 	confirmed atomic.Bool
-	exporter  [32]byte // goes with the key that seals
+	exporter  [32]byte // wiped together with the sending key
 
-	_       [64]byte // what senders write, what receivers write and what all read are on cache lines of their own
+	_       [64]byte // keeps senders' fields, receivers' fields and read-only fields on separate cache lines
 	sealing guard
-	counter atomic.Uint64 // of the next message sealed
-	light   atomic.Uint64 // of the next light one
+	counter atomic.Uint64 // of the next ordinary message
+	light   atomic.Uint64 // of the next light message
 	send    cipher.AEAD
 
 	_         [64]byte
 	opening   guard
 	receive   cipher.AEAD
-	mu        sync.Mutex // guards seen and seenLight, nothing else
+	mu        sync.Mutex // guards only seen and seenLight
 	seen      window
 	seenLight window
 }
 
-// lightFrom is the first number of light messages: those that may overtake others on their way (SealAs). They are counted apart, with a window
-// of their own, so that however many they overtake, none of these is taken for too old.
+// lightFrom is the first counter value of light messages, which may overtake others in transit (SealAs). They have their own counter and
+// replay window, so the messages that they overtake are never rejected as too old.
 const lightFrom = 1 << 63
 
-// keypairID is what never changes about a keypair.
+// keypairID is the immutable part of a keypair.
 type keypairID struct {
 	peer      PublicKey
 	local     uint32
@@ -63,7 +63,7 @@ type keypairID struct {
 	initiator bool
 }
 
-// newKeypair takes the two transport keys and wipes them.
+// newKeypair builds a keypair from the two transport keys and wipes the arguments.
 func newKeypair(id keypairID, keys *Keys, limits *Limits, send, receive *[32]byte) (*Keypair, error) {
 	defer clear(send[:])
 	defer clear(receive[:])
@@ -82,45 +82,45 @@ func newKeypair(id keypairID, keys *Keys, limits *Limits, send, receive *[32]byt
 	return k, nil
 }
 
-// LocalIndex is the receiver index of data messages for us.
+// LocalIndex returns the receiver index of incoming data messages.
 func (k *Keypair) LocalIndex() uint32 { return k.id.local }
 
-// RemoteIndex is the receiver index of data messages for the peer.
+// RemoteIndex returns the receiver index of outgoing data messages.
 func (k *Keypair) RemoteIndex() uint32 { return k.id.remote }
 
-// Suite is how messages are sealed.
+// Suite returns the keypair's cipher suite.
 func (k *Keypair) Suite() Suite { return k.id.suite }
 
-// Initiator reports whether we began the handshake this keypair came from.
+// Initiator reports whether we initiated the keypair's handshake.
 func (k *Keypair) Initiator() bool { return k.id.initiator }
 
-// Peer is who holds the other half.
+// Peer returns the public key of the other end.
 func (k *Keypair) Peer() PublicKey { return k.id.peer }
 
-// Confirmed reports whether both ends are known to hold the keypair: at once for the initiator, for the responder
-// when the first data message was opened.
+// Confirmed reports whether both ends are known to hold the keypair. That is true at once for the initiator, and for the responder after it
+// has opened a data message.
 func (k *Keypair) Confirmed() bool { return k.confirmed.Load() }
 
-// usable reports whether Seal would seal.
+// usable reports whether the keypair is within its limits of age and message count.
 func (k *Keypair) usable() bool {
 	return k.keys.clock.stamp()-k.created < int64(k.limits.RejectAfterTime) &&
 		k.sealed() < k.limits.reject(k.id.suite)
 }
 
-// sealed is how many messages the keypair has sealed, of both kinds.
+// sealed returns the number of messages sealed, including light ones.
 func (k *Keypair) sealed() uint64 { return k.counter.Load() + k.light.Load() }
 
-// Seal appends a whole data message (header, ciphertext, tag: Overhead bytes more than the plaintext) to dst and
-// returns the longer slice, as append does. An empty plaintext is a keepalive. The plaintext either shares no memory
-// with dst's free space or lies exactly where its ciphertext goes, dst[len(dst)+HeaderLen:]. On an error the header's
-// place behind dst may have been written. Nothing is padded; WireGuard's receivers do not ask for it.
+// Seal appends a data message (header, ciphertext and tag: Overhead bytes more than the plaintext) to dst and returns the extended slice.
+// An empty plaintext is a keepalive. The plaintext must either not overlap the free space of dst, or lie exactly where its ciphertext goes,
+// at dst[len(dst)+HeaderLen:]. Seal does not pad; WireGuard's receivers do not require it.
 //
-// Errors: ErrExpired, ErrExhausted, ErrUnconfirmed.
+// It returns ErrExpired, ErrExhausted or ErrUnconfirmed. After an error, the header's place behind dst may have been overwritten.
 func (k *Keypair) Seal(dst, plaintext []byte) ([]byte, error) {
 	return k.SealAs(false, dst, plaintext)
 }
 
-// SealAs is Seal for a message that is light or not. A light one may overtake others, however many; the peer must know of such messages.
+// SealAs is like Seal, and marks the message as light if light is set. A light message may overtake any number of others. The peer must
+// support light messages.
 func (k *Keypair) SealAs(light bool, dst, plaintext []byte) ([]byte, error) {
 	r, err := k.BatchAs(light, 1)
 	if err != nil {
@@ -131,7 +131,7 @@ func (k *Keypair) SealAs(light bool, dst, plaintext []byte) ([]byte, error) {
 	return out, nil
 }
 
-// Open is OpenTo in place: the plaintext lies inside msg.
+// Open is like OpenTo but decrypts in place, so the plaintext is a slice of msg.
 func (k *Keypair) Open(msg []byte) ([]byte, error) {
 	if len(msg) < Overhead {
 		return nil, ErrMalformed
@@ -139,13 +139,11 @@ func (k *Keypair) Open(msg []byte) ([]byte, error) {
 	return k.OpenTo(msg[HeaderLen:HeaderLen], msg)
 }
 
-// OpenTo authenticates and decrypts a data message and appends the plaintext to dst, whose free space either shares no
-// memory with msg or begins where the ciphertext does, msg[HeaderLen:]. Only then does it look whether the message was seen
-// before, so that forgeries cannot move the window. The first message opened confirms a responder's keypair and makes it
-// the peer's sending one.
+// OpenTo authenticates and decrypts a data message and appends the plaintext to dst. The free space of dst must either not overlap msg, or
+// start exactly at its ciphertext, msg[HeaderLen:]. The replay check comes after authentication, so forgeries cannot move the window. The
+// first message opened confirms a responder's keypair and makes it the one to send with.
 //
-// After an error the place of the plaintext may have been written, but not after ErrMalformed and ErrExpired.
-// Errors: ErrMalformed, ErrExpired, ErrForged, ErrReplayed.
+// It returns ErrMalformed, ErrExpired, ErrForged or ErrReplayed. After the last two, the plaintext's place may have been overwritten.
 func (k *Keypair) OpenTo(dst, msg []byte) ([]byte, error) {
 	if len(msg) < Overhead || binary.LittleEndian.Uint32(msg) != typeData ||
 		binary.LittleEndian.Uint32(msg[4:]) != k.id.local {
@@ -166,7 +164,7 @@ func (k *Keypair) open(dst, msg []byte) ([]byte, error) {
 		return nil, ErrExpired
 	}
 	counter := binary.LittleEndian.Uint64(msg[8:])
-	binary.LittleEndian.PutUint32(msg[4:], 0) // the nonce, in place as in seal
+	binary.LittleEndian.PutUint32(msg[4:], 0) // builds the nonce in place, as in seal
 	plaintext, err := k.receive.Open(dst, msg[4:HeaderLen], msg[HeaderLen:], nil)
 	binary.LittleEndian.PutUint32(msg[4:], k.id.local)
 	if err != nil {
@@ -189,8 +187,8 @@ func (k *Keypair) open(dst, msg []byte) ([]byte, error) {
 	return plaintext, nil
 }
 
-// Zero ends the keypair: Seal and Open refuse from now on, and each key is wiped as soon as no goroutine is inside.
-// May be called more than once.
+// Zero invalidates the keypair. Seal and Open fail from now on, and each key is wiped as soon as no goroutine is using it. Zero may be
+// called more than once.
 func (k *Keypair) Zero() {
 	if k.sealing.close() {
 		k.wipeSealing()
@@ -200,7 +198,7 @@ func (k *Keypair) Zero() {
 	}
 }
 
-// reserve takes the numbers of n messages, or says why none may be sealed.
+// reserve reserves the counter values for n messages and returns the first.
 func (k *Keypair) reserve(n uint64, light bool, now stamp) (first uint64, err error) {
 	limit := min(k.limits.reject(k.id.suite), lightFrom)
 	if now-k.created >= int64(k.limits.RejectAfterTime) {
@@ -209,14 +207,14 @@ func (k *Keypair) reserve(n uint64, light bool, now stamp) (first uint64, err er
 	if !k.confirmed.Load() {
 		return 0, ErrUnconfirmed
 	}
-	if k.sealed() >= limit { // looked at first, so that refused calls never wrap the counters around
+	if k.sealed() >= limit { // checked first, so that failed calls never wrap the counters around
 		return 0, ErrExhausted
 	}
 	numbers, others, from := &k.counter, &k.light, uint64(0)
 	if light {
 		numbers, others, from = &k.light, &k.counter, lightFrom
 	}
-	// Those who come too late have added, too. They must not count against who took the last number.
+	// Losing callers also add to the counter. Check the value that our Add returned, so that they cannot fail the last valid caller.
 	next := numbers.Add(n)
 	if next+others.Load() > limit {
 		return 0, ErrExhausted
@@ -224,13 +222,13 @@ func (k *Keypair) reserve(n uint64, light bool, now stamp) (first uint64, err er
 	return from + next - n, nil
 }
 
-// seal is Batch.Seal for a message that has a number.
+// seal seals one message with a reserved counter value.
 func (k *Keypair) seal(dst, plaintext []byte, number uint64) []byte {
 	at := len(dst)
 	out := slices.Grow(dst, Overhead+len(plaintext))[:at+HeaderLen]
 	header := out[at:]
-	// The nonce is made inside the header, where the receiver index is still zero: a nonce on the stack would be
-	// moved to the heap on its way through the AEAD interface.
+	// Build the nonce inside the header while the receiver index is zero. A nonce on the stack would escape to the heap through the AEAD
+	// interface.
 	binary.LittleEndian.PutUint32(header, typeData)
 	binary.LittleEndian.PutUint32(header[4:], 0)
 	binary.LittleEndian.PutUint64(header[8:], number)

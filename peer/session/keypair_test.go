@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/peer/session/gcm"
 )
 
-// newTestKeypairs are the two halves of a session without a handshake.
+// newTestKeypairs returns both ends of a session, without a handshake.
 func newTestKeypairs(t testing.TB, suite Suite) (initiator, responder *Keypair) {
 	t.Helper()
 	limits := Limits{}.withDefaults()
@@ -81,7 +81,7 @@ func TestSealInPlaceEqualsOutOfPlace(t *testing.T) {
 	})
 }
 
-// TestDataMessageLayout holds the bytes against the ciphers used plainly.
+// TestDataMessageLayout compares data messages with the output of the plain ciphers.
 func TestDataMessageLayout(t *testing.T) {
 	eachSuite(t, func(t *testing.T, suite Suite) {
 		k, _ := newTestKeypairs(t, suite)
@@ -159,8 +159,7 @@ func TestOpenRefusals(t *testing.T) {
 	})
 }
 
-// TestReplayWindow: out of order within the window is fine, behind it or twice is not; a forged counter far ahead
-// does not move it.
+// Reordering within the window is accepted; older messages and duplicates are not. A forged counter far ahead does not move the window.
 func TestReplayWindow(t *testing.T) {
 	const window = 8128 // of golang.zx2c4.com/wireguard/replay
 	a, b := newTestKeypairs(t, SuiteAESGCM)
@@ -278,7 +277,7 @@ func TestConcurrentUse(t *testing.T) {
 	})
 }
 
-// TestLimitUnderConcurrency: goroutines that reach the message limit together do not pass it.
+// Goroutines that reach the message limit together do not exceed it.
 func TestLimitUnderConcurrency(t *testing.T) {
 	for range 500 {
 		k, _ := newTestKeypairs(t, SuiteAESGCM)
@@ -302,7 +301,7 @@ func TestLimitUnderConcurrency(t *testing.T) {
 	}
 }
 
-// TestHandshakeIsWiped looks at the memory the noise library kept its secrets in.
+// TestHandshakeIsWiped inspects the memory in which the noise library kept its secrets.
 func TestHandshakeIsWiped(t *testing.T) {
 	a, b := newEnds(t, SuiteWireGuard, Config{})
 	a.step(Want{Key: b.m.PublicKey()})
@@ -367,7 +366,7 @@ func TestSealAndOpenDoNotAllocate(t *testing.T) {
 	})
 }
 
-// Light messages may overtake any number of others, and neither kind can be had twice.
+// Light messages may overtake any number of others, and neither kind can be replayed.
 func TestLightMessages(t *testing.T) {
 	eachSuite(t, func(t *testing.T, suite Suite) {
 		a, b := newTestKeypairs(t, suite)
@@ -398,7 +397,7 @@ func TestLightMessages(t *testing.T) {
 	})
 }
 
-// Both kinds count for how many messages a key may seal.
+// Both kinds count towards a key's message limit.
 func TestLightMessagesWearTheKey(t *testing.T) {
 	a, _ := newTestKeypairs(t, SuiteAESGCM)
 	limit := a.limits.reject(SuiteAESGCM)

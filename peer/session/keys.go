@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// Keys is what the data plane sees of one peer: its keypairs and when they were last used. The Machine that made it
-// keeps it up to date; the data plane only reads (Sending) and, by opening a message, confirms. Reading takes no lock.
+// Keys is the data plane's view of one peer: its keypairs and when they were last used. Its Machine keeps it up to date. The data plane
+// only reads it, without a lock, and confirms a keypair by opening a message.
 //
 //	           we finish a handshake as initiator
 //	    ┌───────────────────────────────────────────────┐
@@ -18,7 +18,7 @@ import (
 //	    ▲
 //	    └ we answer a handshake as responder
 //
-// We seal with current only; a message may be opened with any of the three.
+// Only current seals; any of the three may open a message.
 type Keys struct {
 	clock   *Clock
 	stdAES  bool // see Config
@@ -26,20 +26,19 @@ type Keys struct {
 	prior   atomic.Pointer[Keypair]
 	next    atomic.Pointer[Keypair]
 
-	mu      sync.Mutex // for changing the three and for retired
-	retired []*Keypair // pushed out, for the Machine to forget and zero: bounded, it looks before it installs another
+	mu      sync.Mutex // guards retired and changes to the three keypairs
+	retired []*Keypair // replaced keypairs for the Machine to zero; bounded, as it collects them after each install
 
 	_        [64]byte // written when sending
 	lastSent atomic.Int64
-	awaiting atomic.Int64 // since when data was sent and nothing came back
+	awaiting atomic.Int64 // since when sent data has had no reply
 
 	_            [64]byte // written when receiving
 	lastReceived atomic.Int64
-	owed         atomic.Int64 // since when data was received and nothing was sent back
+	owed         atomic.Int64 // since when received data has had no reply
 }
 
-// Sending is the keypair to seal with now; nil when there is none that may be used, which is when to put a Want into
-// the Machine.
+// Sending returns the keypair to seal with. If it returns nil, there is no usable one and the caller should send the Machine a Want.
 func (s *Keys) Sending() *Keypair {
 	if k := s.current.Load(); k != nil && k.usable() {
 		return k
@@ -47,16 +46,16 @@ func (s *Keys) Sending() *Keypair {
 	return nil
 }
 
-// Current, Previous and Next are for display and tests; any may be nil.
+// Current returns the current keypair, or nil. Like Previous and Next, it is meant for display and tests.
 func (s *Keys) Current() *Keypair { return s.current.Load() }
 
-// Previous is the keypair that was current before; messages still under way are opened with it.
+// Previous returns the previous keypair, which opens messages that are still in flight, or nil.
 func (s *Keys) Previous() *Keypair { return s.prior.Load() }
 
-// Next is a responder's keypair that waits to be confirmed.
+// Next returns the responder's keypair that awaits confirmation, or nil.
 func (s *Keys) Next() *Keypair { return s.next.Load() }
 
-// sent notes that an authentic message went out; data says that it was not a keepalive.
+// sent records that an authenticated message was sent. data is false for keepalives and handshakes.
 func (s *Keys) sent(now stamp, data bool) {
 	if s.lastSent.Load() != now {
 		s.lastSent.Store(now)
@@ -69,7 +68,7 @@ func (s *Keys) sent(now stamp, data bool) {
 	}
 }
 
-// received notes that an authentic message came in.
+// received records that an authenticated message arrived.
 func (s *Keys) received(now stamp, data bool) {
 	if s.lastReceived.Load() != now {
 		s.lastReceived.Store(now)
@@ -82,8 +81,8 @@ func (s *Keys) received(now stamp, data bool) {
 	}
 }
 
-// promote makes a responder's keypair current. Several goroutines may open first messages at once: one wins, the
-// others return when it is done, so that each of them may answer with the new keypair.
+// promote makes a responder's keypair current. Several goroutines may call it at once. All return only after the promotion, so each of them
+// can reply with the new keypair.
 func (s *Keys) promote(k *Keypair) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +96,7 @@ func (s *Keys) promote(k *Keypair) {
 	k.confirmed.Store(true)
 }
 
-// install puts in a new keypair: an initiator's is current at once, a responder's waits as next.
+// install adds a new keypair. An initiator's becomes current at once; a responder's waits as next.
 func (s *Keys) install(k *Keypair) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +109,7 @@ func (s *Keys) install(k *Keypair) {
 	s.retire(s.prior.Load())
 	if next == nil {
 		s.prior.Store(s.current.Load())
-	} else { // both ends began at once: what the peer will send with is the unconfirmed one
+	} else { // both ends initiated at once, and the peer will send with the unconfirmed keypair
 		s.retire(s.current.Load())
 		s.prior.Store(next)
 		s.next.Store(nil)
@@ -118,7 +117,7 @@ func (s *Keys) install(k *Keypair) {
 	s.current.Store(k)
 }
 
-// collect takes out the keypairs for which dead holds and returns them with all that were pushed out before.
+// collect removes the keypairs for which dead returns true, and returns them with those that were replaced earlier.
 func (s *Keys) collect(dead func(*Keypair) bool) []*Keypair {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// limiter is a token bucket per source address: 20 handshake messages a second, 5 at once, as wireguard's ratelimiter
-// has it. That package reads the wall clock and starts a goroutine, which a pure core must not; hence this one. It is
-// asked only under load and only about sources that have shown a cookie.
+// limiter is a token bucket per source address: 20 handshake messages a second with a burst of 5, as in wireguard-go's ratelimiter. That
+// package reads the wall clock and starts a goroutine, which a pure core must not. The limiter applies only under load, and only to sources
+// with a valid cookie.
 type limiter struct {
 	buckets map[netip.Addr]bucket
 }
@@ -20,7 +20,7 @@ type bucket struct {
 const (
 	limiterCost  = int64(time.Second) / 20
 	limiterFull  = 5 * limiterCost
-	limiterBound = 4096 // sources remembered; beyond it new ones are refused until old ones are forgotten
+	limiterBound = 4096 // tracked sources; new ones are rejected while the table is full
 	hostBitsIPv6 = 64   // one IPv6 customer can use a whole /64
 )
 
@@ -51,7 +51,7 @@ func (l *limiter) allow(a netip.Addr, now stamp) bool {
 	return allowed
 }
 
-// sweep forgets sources whose bucket is full again, and reports whether that made room.
+// sweep forgets the sources whose bucket is full again, and reports whether the table has room.
 func (l *limiter) sweep(now stamp) bool {
 	for a, b := range l.buckets {
 		if b.tokens+now-b.at >= limiterFull {

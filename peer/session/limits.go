@@ -8,18 +8,18 @@ type Limits struct {
 	RekeyAfterMessages  uint64        // 2^60; 2^26 under AES-GCM
 	RejectAfterMessages uint64        // 2^64 - 2^13 - 1; 2^32 under AES-GCM
 	RekeyAfterTime      time.Duration // 120 s: the initiator renews a keypair that is in use
-	RejectAfterTime     time.Duration // 180 s: nothing is sealed or opened any more
-	RekeyAttemptTime    time.Duration // 90 s: a handshake without an answer is given up
-	RekeyTimeout        time.Duration // 5 s, plus up to a third: an initiation is repeated
-	KeepaliveTimeout    time.Duration // 10 s: data came, nothing went back
+	RejectAfterTime     time.Duration // 180 s: a keypair no longer seals or opens
+	RekeyAttemptTime    time.Duration // 90 s: an unanswered handshake is abandoned
+	RekeyTimeout        time.Duration // 5 s, plus up to a third of a second: an initiation is repeated
+	KeepaliveTimeout    time.Duration // 10 s: received data without a reply triggers a keepalive
 	CookieLifetime      time.Duration // 120 s
-	InitiationGap       time.Duration // 20 ms: the least between two initiations of one peer
-	Poll                time.Duration // 1 s: how often the activity of live keypairs is looked at; not in the paper
+	InitiationGap       time.Duration // 20 ms: minimum between two initiations from one peer
+	Poll                time.Duration // 1 s: how often the timers of live keypairs are checked; not in the paper
 }
 
-// GCM loses security with the square of the number of blocks under one key (RFC 8446, section 5.5; RFC 9001, section
-// 6.6 and appendix B): 2^26 messages of 1,400 bytes are 2^32.5 blocks, an advantage below 2^-60; 2^32 of them 2^-50.
-// The paper's 2^60 would not do. At a million messages a second that is one handshake more per minute.
+// An attacker's advantage against GCM grows with the square of the number of blocks under one key (RFC 8446, section 5.5; RFC 9001, section
+// 6.6 and appendix B). 2^26 messages of 1,400 bytes are 2^32.5 blocks, for an advantage below 2^-60; 2^32 messages give 2^-50. The paper's
+// limit of 2^60 would be unsafe. At a million messages a second, the lower limit costs one more handshake per minute.
 const (
 	gcmRekeyAfterMessages  = 1 << 26
 	gcmRejectAfterMessages = 1 << 32

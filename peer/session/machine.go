@@ -11,20 +11,20 @@ import (
 	"golang.org/x/crypto/curve25519"
 )
 
-// Config is what a Machine needs to know.
+// Config configures a Machine.
 type Config struct {
 	Private [32]byte  // our X25519 private key
-	Rand    io.Reader // crypto/rand.Reader; a test may give anything
-	Clock   *Clock    // read by Seal and Open; nil: the first Step makes one and only Step advances it
-	NoAES   bool      // refuse SuiteAESGCM: this processor has no instructions for it
-	StdAES  bool      // AES-256-GCM is the standard library's
+	Rand    io.Reader // crypto/rand.Reader, except in tests
+	Clock   *Clock    // read by Seal and Open; if nil, the first Step creates one that only Step advances
+	NoAES   bool      // reject SuiteAESGCM, because the processor lacks AES instructions
+	StdAES  bool      // use the standard library's AES-256-GCM
 	Limits  Limits
 }
 
-// Machine is the WireGuard protocol for one identity and all its peers. It is not safe for concurrent use; the Keys and
-// Keypairs it hands out are.
+// Machine runs the WireGuard protocol for one identity and all its peers. It is not safe for concurrent use; the Keys and Keypairs that it
+// returns are.
 //
-// For each peer two things go on, independent of each other. Our own attempt to get a keypair:
+// Two independent processes run for each peer. One is our own attempt to get a keypair:
 //
 //	           Want, in use for 120 s, 15 s of silence, many messages
 //	┌────────┐ ─────────────────────────────────────────────────────► ┌───────────────────┐ ──┐ 5 s: send
@@ -35,13 +35,13 @@ type Config struct {
 //	            90 s: Failed                                            └───────┘
 //	                                                                     message 3: keep the cookie for the next one
 //
-// and answering the peer's, which leaves no state but the keypair:
+// The other answers the peer's attempts, and keeps no state except the keypair:
 //
 //	message 1 ──► mac1? ──► under load: cookie? rate? ──► decrypts? ──► known, newer, not too soon? ──► message 2,
 //	                │ no              │ no: message 3         │ no                  │ no               Install as next
 //	                └─────────────────┴─────── Dropped ───────┴─────────────────────┘
 //
-// What becomes of keypairs is drawn above Keys.
+// The comment on Keys shows the life cycle of keypairs.
 type Machine struct {
 	noise   noiseSide
 	public  PublicKey
@@ -53,13 +53,13 @@ type Machine struct {
 	jar     cookieJar
 	limiter limiter
 	peers   map[PublicKey]*peer
-	order   []*peer // as they were added, so that effects do not depend on the order of a map
+	order   []*peer // in the order they were added, to keep effects deterministic
 	indexes map[uint32]*peer
-	next    stamp // no peer has anything to do before; 0: none ever
+	next    stamp // no peer has a timer before this; 0: no timers
 	closed  bool
 }
 
-// New makes a Machine without peers. Errors: no source of randomness, or the private key is not one.
+// New returns a Machine without peers. It returns an error if Rand is nil or the private key is invalid.
 func New(cfg Config) (*Machine, error) {
 	if cfg.Rand == nil {
 		return nil, errors.New("session: no source of randomness")
@@ -77,11 +77,10 @@ func New(cfg Config) (*Machine, error) {
 	return m, nil
 }
 
-// PublicKey is who we are.
+// PublicKey returns our public key.
 func (m *Machine) PublicKey() PublicKey { return m.public }
 
-// Keys are the keypairs of a configured peer, for the data plane; nil for others. They stay the same until the peer is
-// removed.
+// Keys returns the keypairs of a peer for the data plane, or nil for an unknown peer. The pointer stays the same until the peer is removed.
 func (m *Machine) Keys(key PublicKey) *Keys {
 	if p := m.peers[key]; p != nil {
 		return p.keys
@@ -89,8 +88,7 @@ func (m *Machine) Keys(key PublicKey) *Keys {
 	return nil
 }
 
-// Step takes one input at a moment and says what is to be done. Whatever the input, timers that are due by then run
-// first.
+// Step runs the timers that are due at now, then handles the input, and returns the effects.
 func (m *Machine) Step(now time.Time, in Input) Effects {
 	var e Effects
 	if m.closed {
@@ -120,7 +118,7 @@ func (m *Machine) Step(now time.Time, in Input) Effects {
 	return e
 }
 
-// Deadline is when a Step is due even if nothing happens; zero when nothing is pending. It may be early, never late.
+// Deadline returns when the next Step is due, or zero if no timer is pending. It may be early but never late.
 func (m *Machine) Deadline() time.Time {
 	if m.next == 0 || m.closed {
 		return time.Time{}
@@ -128,7 +126,7 @@ func (m *Machine) Deadline() time.Time {
 	return m.clock.time(m.next)
 }
 
-// Close zeroes every key, ours included. Later Steps do nothing.
+// Close zeroes all keys, including our private key. Later Steps do nothing.
 func (m *Machine) Close() {
 	if m.closed {
 		return
@@ -142,7 +140,7 @@ func (m *Machine) Close() {
 	m.macs, m.jar, m.limiter = macKeys{}, cookieJar{}, limiter{}
 }
 
-// addPeer also refuses keys of low order here, so that a Diffie-Hellman with the key can never fail later.
+// addPeer adds or updates a peer. It rejects keys of low order, so that a later Diffie-Hellman with the key cannot fail.
 func (t turn) addPeer(in AddPeer) {
 	shared, err := curve25519.X25519(t.m.noise.static.Private, in.Key[:])
 	clear(shared)
@@ -170,7 +168,7 @@ func (t turn) removePeer(p *peer) {
 	*p = peer{}
 }
 
-// newIndex draws an index nobody uses and gives it to the peer.
+// newIndex draws an unused random index and assigns it to the peer.
 func (m *Machine) newIndex(p *peer) (uint32, error) {
 	var b [4]byte
 	for {

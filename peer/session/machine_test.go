@@ -40,7 +40,7 @@ func (f *failing) Read(p []byte) (int, error) {
 	return f.from.Read(p)
 }
 
-// TestRandomnessFails lets the source fail at each place it is asked at; later everything works again.
+// TestRandomnessFails makes each read of randomness fail in turn. Afterwards everything works again.
 func TestRandomnessFails(t *testing.T) {
 	for works := range 8 {
 		source := &failing{left: 1000}
@@ -70,7 +70,7 @@ func TestRandomnessFails(t *testing.T) {
 	}
 }
 
-// TestManyPeers: each has its own timers, effects come in the order the peers were added.
+// Each peer has its own timers, and effects come in the order in which the peers were added.
 func TestManyPeers(t *testing.T) {
 	a := newEnd(t, 1, addrA, Config{})
 	var keys []PublicKey

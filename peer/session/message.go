@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// The four messages of the WireGuard whitepaper, section 5.4; integers are little endian. Byte 1 of messages 1 and 2
-// is the Suite here and zero there, so for suite 0 the two are the same.
+// The four messages of the WireGuard whitepaper, section 5.4. Integers are little endian. Byte 1 of messages 1 and 2 is zero in WireGuard
+// and holds the Suite here, so suite 0 is identical to WireGuard.
 //
 //	1 handshake initiation, 148 bytes
 //	 0     1       2    4        8           40                88           116     132     148
@@ -58,7 +58,7 @@ var (
 	errSuite  = errors.New("unknown suite")
 )
 
-// initiation is message 1 as it lies in a datagram.
+// initiation is a parsed message 1. Its slices point into the datagram.
 type initiation struct {
 	raw    []byte
 	suite  Suite
@@ -118,7 +118,7 @@ func parseType(b []byte, kind byte, length int) (Suite, error) {
 	return 0, errSuite
 }
 
-// newInitiation lays out message 1 up to where the Noise message is appended.
+// newInitiation returns the start of message 1, to which the Noise message is appended.
 func newInitiation(suite Suite, sender uint32) []byte {
 	b := make([]byte, 8, initiationLen)
 	b[0], b[1] = typeInitiation, byte(suite)
@@ -126,7 +126,7 @@ func newInitiation(suite Suite, sender uint32) []byte {
 	return b
 }
 
-// newResponse lays out message 2 up to where the Noise message is appended.
+// newResponse returns the start of message 2, to which the Noise message is appended.
 func newResponse(suite Suite, sender, receiver uint32) []byte {
 	b := make([]byte, 12, responseLen)
 	b[0], b[1] = typeResponse, byte(suite)
@@ -135,7 +135,7 @@ func newResponse(suite Suite, sender, receiver uint32) []byte {
 	return b
 }
 
-// newCookieReply lays out message 3 with room for the nonce, up to where the sealed cookie is appended.
+// newCookieReply returns the start of message 3 with space for the nonce. The sealed cookie is appended to it.
 func newCookieReply(receiver uint32) []byte {
 	b := make([]byte, 32, cookieLen)
 	b[0] = typeCookie

@@ -16,7 +16,7 @@ const pskPlacement = 2
 
 var errHandshake = errors.New("handshake message is not authentic")
 
-// transport are the keys a finished handshake yields.
+// transport holds the keys that a finished handshake yields.
 type transport struct {
 	send, receive [32]byte
 }
@@ -28,7 +28,7 @@ type handshake struct {
 	residue *residue
 }
 
-// noiseSide is what both sides of a handshake need.
+// noiseSide holds what all our handshakes share.
 type noiseSide struct {
 	static noise.DHKey
 	rand   io.Reader
@@ -42,7 +42,7 @@ func newNoiseSide(private [32]byte, rand io.Reader) (noiseSide, error) {
 	return noiseSide{static: noise.DHKey{Private: append([]byte(nil), private[:]...), Public: public}, rand: rand}, nil
 }
 
-// begin prepares either side. An initiator knows the peer and the pre-shared key, a responder will learn them.
+// begin starts a handshake. An initiator passes the peer and the pre-shared key; a responder passes nil and learns them later.
 func (n noiseSide) begin(suite Suite, prologue []byte, peer *PublicKey, psk *[32]byte) (*handshake, error) {
 	left := &residue{}
 	cfg := noise.Config{
@@ -61,13 +61,13 @@ func (n noiseSide) begin(suite Suite, prologue []byte, peer *PublicKey, psk *[32
 	return &handshake{state: state, suite: suite, residue: left}, nil
 }
 
-// initiate appends the Noise part of message 1 to a message.
+// initiate appends the Noise part of message 1 to msg.
 func (h *handshake) initiate(msg []byte, at tai64n.Timestamp) ([]byte, error) {
 	out, _, _, err := h.state.WriteMessage(msg, at[:])
 	return out, err
 }
 
-// accept reads the Noise part of message 1: who sends it, and its timestamp.
+// accept reads the Noise part of message 1 and returns its sender and timestamp.
 func (h *handshake) accept(msg []byte) (peer PublicKey, at tai64n.Timestamp, err error) {
 	payload, _, _, err := h.state.ReadMessage(nil, msg)
 	if err != nil || len(payload) != len(at) {
@@ -78,7 +78,7 @@ func (h *handshake) accept(msg []byte) (peer PublicKey, at tai64n.Timestamp, err
 	return peer, at, nil
 }
 
-// respond appends the Noise part of message 2 to a message, and yields the keys.
+// respond appends the Noise part of message 2 to msg and returns the transport keys.
 func (h *handshake) respond(msg []byte, psk *[32]byte) ([]byte, *transport, error) {
 	if err := h.state.SetPresharedKey(psk[:]); err != nil {
 		return nil, nil, err
@@ -90,11 +90,11 @@ func (h *handshake) respond(msg []byte, psk *[32]byte) ([]byte, *transport, erro
 	return out, takeKeys(fromResponder, fromInitiator), nil
 }
 
-// finish reads the Noise part of message 2. After an error the handshake still waits for the true one: whoever sees
-// our index on the wire can send a response, and must not be able to break anything with it.
+// finish reads the Noise part of message 2. After an error the handshake can still accept the real response, because an eavesdropper that
+// sees our index can forge one and must not be able to break the handshake.
 func (h *handshake) finish(msg []byte) (*transport, error) {
-	// The library does not roll back when a Diffie-Hellman fails, which a low-order ephemeral key brings about
-	// (RFC 7748, section 6.1). Such keys fail with every private key, so try it before the state is touched.
+	// The library does not roll back after a failed Diffie-Hellman, which a low-order ephemeral key causes (RFC 7748, section 6.1). Such a
+	// key fails with every private key, so test it before touching the state.
 	kept := *h.residue
 	if _, err := h.residue.DH(h.state.LocalEphemeral().Private, msg[:32]); err != nil {
 		h.residue.wipeBack(kept)
@@ -110,13 +110,13 @@ func (h *handshake) finish(msg []byte) (*transport, error) {
 
 func takeKeys(send, receive *noise.CipherState) *transport {
 	t := &transport{send: send.UnsafeKey(), receive: receive.UnsafeKey()}
-	*send, *receive = noise.CipherState{}, noise.CipherState{} // their ciphers are in the residue
+	*send, *receive = noise.CipherState{}, noise.CipherState{} // the residue wipes their ciphers
 	return t
 }
 
-// wipe zeroes what the handshake knows. The library has no call for it and keeps its chaining key and the pre-shared
-// key in unexported fields; the static key is the Machine's and stays. Copies that hash functions left on the heap are
-// beyond reach.
+// wipe zeroes the handshake's secrets. It uses reflection, because the library keeps the chaining key and the pre-shared key in unexported
+// fields and cannot wipe them. The static key belongs to the Machine and stays. Copies that hash functions left on the heap are out of
+// reach.
 func (h *handshake) wipe() {
 	if h == nil || h.state == nil {
 		return

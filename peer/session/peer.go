@@ -9,10 +9,10 @@ import (
 	"golang.zx2c4.com/wireguard/tai64n"
 )
 
-// noAddress stands for "no datagram" in a Drop and for "wherever the peer is" in a Send.
+// noAddress is the address of a Drop that no datagram caused.
 var noAddress netip.AddrPort
 
-// peer is what the Machine knows of one configured peer.
+// peer is the Machine's state for one peer.
 type peer struct {
 	key   PublicKey
 	psk   [32]byte
@@ -24,22 +24,22 @@ type peer struct {
 	attempt  attempt
 	lastSent stamp // when we last sent message 1 or 2
 
-	newest   tai64n.Timestamp // of the initiations taken from this peer
-	accepted stamp            // when the last was taken
-	stamped  time.Time        // of our last initiation
-	next     stamp            // when timers are to be looked at again; 0: nothing pending
+	newest   tai64n.Timestamp // of the initiations accepted from this peer
+	accepted stamp            // when the last initiation was accepted
+	stamped  time.Time        // the timestamp of our last initiation
+	next     stamp            // when to check the timers again; 0: none pending
 }
 
-// attempt is our endeavour to get a keypair as initiator: several initiations until one is answered.
+// attempt is our attempt to get a keypair as initiator. It repeats initiations until one is answered.
 type attempt struct {
-	began stamp // 0: none is under way
+	began stamp // 0: no attempt is in progress
 	retry stamp // when to send the next initiation
 	had   *Keypair
 	shake *handshake // of the last initiation; nil before the first
 	index uint32     // its sender index
 }
 
-// turn is one Step while it lasts.
+// step holds the context of one call of Step.
 type turn struct {
 	m    *Machine
 	e    *Effects
@@ -47,7 +47,7 @@ type turn struct {
 	now  stamp
 }
 
-// want begins an attempt, unless one runs. Two handshake messages to one peer are at least RekeyTimeout apart.
+// want starts an attempt unless one is in progress. Its first initiation waits until RekeyTimeout after our last handshake message.
 func (t turn) want(p *peer) {
 	if p.attempt.began != 0 {
 		return
@@ -59,7 +59,7 @@ func (t turn) want(p *peer) {
 	t.look(p)
 }
 
-// timers looks after every peer whose time has come.
+// timers services every peer whose timer is due.
 func (t turn) timers() {
 	if t.m.next == 0 || t.now < t.m.next {
 		return
@@ -74,7 +74,7 @@ func (t turn) timers() {
 	}
 }
 
-// look does all that is due for a peer and says when to look again.
+// service does everything that is due for a peer and schedules its next check.
 func (t turn) look(p *peer) {
 	t.forget(p, func(k *Keypair) bool { return t.now-k.created >= int64(t.m.limits.RejectAfterTime) })
 	t.activity(p)
@@ -83,7 +83,7 @@ func (t turn) look(p *peer) {
 	t.m.schedule(p.next)
 }
 
-// forget retires and zeroes the keypairs that are dead, or were pushed out by newer ones.
+// forget retires and zeroes the keypairs that are dead or were replaced.
 func (t turn) forget(p *peer, dead func(*Keypair) bool) {
 	for _, k := range p.keys.collect(dead) {
 		k.Zero()
@@ -92,7 +92,7 @@ func (t turn) forget(p *peer, dead func(*Keypair) bool) {
 	}
 }
 
-// activity looks at what Seal and Open noted: keepalives that are owed, silence, keypairs that grow old in use.
+// activity acts on the traffic that Seal and Open recorded: it sends due keepalives, and rekeys after silence or when a keypair is old.
 func (t turn) activity(p *peer) {
 	l, k := t.m.limits, p.keys.current.Load()
 	if k == nil {
@@ -113,8 +113,8 @@ func (t turn) activity(p *peer) {
 	}
 }
 
-// aged reports whether a keypair we began is due for renewal: it was sent with after RekeyAfterTime, or received with
-// so late that a keepalive and a handshake just fit before RejectAfterTime.
+// aged reports whether a keypair that we initiated must be renewed: it sealed a message after RekeyAfterTime, or opened one so late that a
+// keepalive and a handshake only just fit before RejectAfterTime.
 func (t turn) aged(p *peer, k *Keypair) bool {
 	l := t.m.limits
 	sent, received := p.keys.lastSent.Load(), p.keys.lastReceived.Load()
@@ -140,7 +140,7 @@ func (t turn) retry(p *peer) {
 	t.initiate(p)
 }
 
-// initiate sends message 1, with a new ephemeral key and index each time.
+// initiate sends message 1, each time with a new ephemeral key and index.
 func (t turn) initiate(p *peer) {
 	a := &p.attempt
 	t.dropShake(p)
@@ -169,7 +169,7 @@ func (t turn) initiate(p *peer) {
 	t.e.Send = append(t.e.Send, Send{Peer: p.key, Bytes: msg})
 }
 
-// abandon ends an attempt and wipes what is left of it.
+// abandon ends an attempt and wipes its state.
 func (t turn) abandon(p *peer) {
 	t.dropShake(p)
 	p.attempt = attempt{}
@@ -183,8 +183,8 @@ func (t turn) dropShake(p *peer) {
 	}
 }
 
-// jitter is up to a third of a second, in proportion to RekeyTimeout: two peers that began at the same moment drift
-// apart.
+// jitter returns a random delay of up to RekeyTimeout/15, a third of a second by default. It desynchronises two peers that started at the
+// same moment.
 func (t turn) jitter() int64 {
 	var b [2]byte
 	if _, err := io.ReadFull(t.m.noise.rand, b[:]); err != nil {
@@ -193,8 +193,8 @@ func (t turn) jitter() int64 {
 	return int64(t.m.limits.RekeyTimeout) / 15 * int64(binary.LittleEndian.Uint16(b[:])) >> 16
 }
 
-// nextLook is the earliest moment at which look could have something to do. What the data plane does meanwhile cannot
-// be foreseen, so while there are keypairs it is looked at every Poll.
+// nextService returns the earliest time at which service could have work. The data plane's activity is unpredictable, so a peer with
+// keypairs is checked every Limits.Poll.
 func (t turn) nextLook(p *peer) stamp {
 	next := stamp(0)
 	if p.attempt.began != 0 {
@@ -211,7 +211,7 @@ func (t turn) nextLook(p *peer) stamp {
 
 func (m *Machine) schedule(at stamp) { m.next = earlier(m.next, at) }
 
-// earlier of two moments, where 0 is never.
+// earlier returns the earlier of two stamps. 0 means never.
 func earlier(a, b stamp) stamp {
 	if a == 0 || (b != 0 && b < a) {
 		return b

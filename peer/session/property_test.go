@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// network is two ends and the messages between them, which rapid loses, doubles, delays and reorders.
+// network is two ends and the messages between them, which rapid drops, duplicates, delays and reorders.
 //
 //	a ──► wire[0] ──► b
 //	a ◄── wire[1] ◄── b
@@ -51,7 +51,7 @@ func (n *network) step(i int, in Input) {
 	}
 	for _, d := range e.Dropped {
 		switch d.Reason {
-		case DropReplay, DropFlood, DropUnknownIndex, DropForged: // what doubled and late messages meet
+		case DropReplay, DropFlood, DropUnknownIndex, DropForged: // expected for duplicated and late messages
 		default:
 			n.t.Fatalf("dropped for %v", d.Reason)
 		}
@@ -80,7 +80,7 @@ func (n *network) send(i int, plaintext []byte) {
 	n.wire[i] = append(n.wire[i], msg)
 }
 
-// withinTime fails when a keypair was used past its limits, seen from outside.
+// withinTime fails if a keypair was used beyond its limits.
 func (n *network) withinTime(x *end, k *Keypair) {
 	if age := x.now.Sub(x.clock.time(k.created)); age >= n.limits.RejectAfterTime {
 		n.t.Fatalf("a keypair is used after %v", age)
@@ -122,7 +122,7 @@ func (n *network) pass(d time.Duration) {
 	}
 }
 
-// pick draws a message on the wire, and takes it off unless it is to be doubled.
+// pick draws a message in flight, and removes it unless it is to be duplicated.
 func (n *network) pick(t *rapid.T, keep bool) (int, []byte) {
 	i := rapid.IntRange(0, 1).Draw(t, "direction")
 	if len(n.wire[i]) == 0 {
@@ -139,7 +139,7 @@ func (n *network) pick(t *rapid.T, keep bool) (int, []byte) {
 	return i, msg
 }
 
-// settle lets everything arrive in order until both ends can reach each other, for at most some time.
+// settle delivers everything in order until both ends can reach each other, within a time limit.
 func (n *network) settle() {
 	for range 60 {
 		for i := range n.wire {
@@ -162,7 +162,7 @@ func (n *network) settle() {
 	n.t.Fatal("no common keypair 30 s after the loss stopped")
 }
 
-// common reports whether what each end sends with, the other can open.
+// common reports whether each end can open what the other seals.
 func (n *network) common() bool {
 	for i, x := range n.ends {
 		y := n.ends[1-i]

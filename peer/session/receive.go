@@ -2,7 +2,7 @@ package session
 
 import "net/netip"
 
-// datagram sorts the handshake messages. What is cheap to check is checked first.
+// datagram dispatches a handshake message. The handlers run the cheap checks first.
 func (t turn) datagram(in Datagram) {
 	if len(in.Bytes) == 0 {
 		t.e.drop(in.From, DropMalformed)
@@ -22,7 +22,7 @@ func (t turn) datagram(in Datagram) {
 	}
 }
 
-// admit is what messages 1 and 2 must pass before public-key work is done for them.
+// admit runs the checks that messages 1 and 2 must pass before any public-key work.
 func (t turn) admit(in Datagram, suite Suite, sender uint32) (DropReason, bool) {
 	if suite == SuiteAESGCM && t.m.noAES {
 		return DropSuite, false
@@ -85,7 +85,7 @@ func (t turn) initiation(in Datagram) (DropReason, bool) {
 	return t.respond(p, shake, msg.sender, in.From)
 }
 
-// respond sends message 2; its keypair waits for the initiator's first data message.
+// respond sends message 2. The new keypair is not used for sending until the initiator's first data message arrives.
 func (t turn) respond(p *peer, shake *handshake, remote uint32, to netip.AddrPort) (DropReason, bool) {
 	index, err := t.m.newIndex(p)
 	if err != nil {
@@ -105,7 +105,7 @@ func (t turn) respond(p *peer, shake *handshake, remote uint32, to netip.AddrPor
 	return 0, true
 }
 
-// response takes message 2 and with it ends our attempt. The index passes from the handshake to the keypair.
+// response handles message 2, which completes our attempt. The keypair inherits the handshake's index.
 func (t turn) response(in Datagram) (DropReason, bool) {
 	msg, err := parseResponse(in.Bytes)
 	if err != nil {
@@ -138,7 +138,7 @@ func (t turn) response(in Datagram) (DropReason, bool) {
 
 func (t turn) install(p *peer, id keypairID, keys *transport) {
 	k, err := newKeypair(id, p.keys, t.m.limits, &keys.send, &keys.receive)
-	if err != nil { // a cipher of this suite cannot be made: not the network's doing
+	if err != nil { // creating the cipher does not depend on input from the network
 		panic("session: " + err.Error())
 	}
 	p.keys.install(k)
@@ -146,7 +146,7 @@ func (t turn) install(p *peer, id keypairID, keys *transport) {
 	t.look(p)
 }
 
-// cookie takes message 3: a mac2 is added from the next repetition on.
+// cookie handles message 3. Later handshake messages then carry a mac2.
 func (t turn) cookie(in Datagram) (DropReason, bool) {
 	msg, err := parseCookie(in.Bytes)
 	if err != nil {

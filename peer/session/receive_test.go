@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// wantDrops compares and forgets what an end dropped so far.
+// wantDrops checks and resets the drops of an end.
 func (x *end) wantDrops(want ...DropReason) {
 	x.t.Helper()
 	if diff := cmp.Diff(want, x.dropped); diff != "" {
@@ -21,7 +21,7 @@ func (x *end) wantDrops(want ...DropReason) {
 	x.dropped = nil
 }
 
-// reMAC puts a valid mac1 under a message for an end that was tampered with.
+// reMAC gives a tampered message a valid mac1 for the receiving end.
 func reMAC(msg []byte, to *end) []byte {
 	msg = bytes.Clone(msg)
 	covered, value := mac1Part(msg)
@@ -45,7 +45,7 @@ func TestReplayedInitiation(t *testing.T) {
 	a.step(Tick{})
 	b.step(Datagram{From: a.addr, Bytes: a.takeOne()})
 	b.wantDrops()
-	b.step(AddPeer{Key: a.m.PublicKey()}) // being configured again must not open the door
+	b.step(AddPeer{Key: a.m.PublicKey()}) // adding the peer again must not reset replay protection
 	b.step(Datagram{From: a.addr, Bytes: first})
 	b.wantDrops(DropReplay)
 }
@@ -123,8 +123,7 @@ func TestWrongPSK(t *testing.T) {
 	a.wantDrops(DropForged)
 }
 
-// TestForgedResponses: whoever saw our initiation can send a response with our index and a valid mac1. None may keep
-// the true one from being accepted.
+// An eavesdropper can send responses with our index and a valid mac1. They must not prevent the real response from being accepted.
 func TestForgedResponses(t *testing.T) {
 	a, b := newEnds(t, SuiteWireGuard, Config{})
 	a.step(Want{Key: b.m.PublicKey()})
@@ -151,8 +150,8 @@ func TestForgedResponses(t *testing.T) {
 	a.wantDrops(DropUnknownIndex)
 }
 
-// TestReaddressedResponse: the handshake does not cover the receiver index, so a true response may be sent on with the
-// index of a keypair in use, which it must not take over.
+// The handshake does not cover the receiver index, so a real response can be resent with the index of an active keypair. It must not
+// replace that keypair.
 func TestReaddressedResponse(t *testing.T) {
 	a, b := newEnds(t, SuiteWireGuard, Config{})
 	k, _ := connect(a, b)
@@ -173,7 +172,7 @@ func TestNoAES(t *testing.T) {
 	a.step(Want{Key: b.m.PublicKey()})
 	b.step(Datagram{Bytes: a.takeOne()})
 	b.wantDrops(DropSuite)
-	// Told so by other means, the initiator tries the other suite.
+	// Once reconfigured, the initiator tries the other suite.
 	a.step(AddPeer{Key: b.m.PublicKey(), PSK: [32]byte{7}, Suite: SuiteWireGuard})
 	advance(6*time.Second, a, b)
 	a.step(Tick{})

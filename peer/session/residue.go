@@ -9,8 +9,8 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// residue is the Diffie-Hellman and cipher function of one handshake. It does what the library's own do and keeps hold
-// of every secret they make on the way (ephemeral key, shared secrets, a cipher per step), so that all can be wiped.
+// residue implements the Diffie-Hellman and cipher functions for one handshake. It behaves like the library's own, but tracks every secret
+// that they create (ephemeral key, shared secrets, one cipher per step), so that all can be wiped.
 type residue struct {
 	secrets [][]byte
 	ciphers []cipher.AEAD
@@ -18,8 +18,8 @@ type residue struct {
 
 func (r *residue) wipe() { r.wipeBack(residue{}) }
 
-// wipeBack wipes what came after an earlier state, so that forged messages do not pile up secrets. The library makes
-// a new cipher before it uses one in the next message.
+// wipeBack wipes the secrets created since the state kept, so that forged messages do not accumulate them. That is safe because the library
+// creates a new cipher for the next message.
 func (r *residue) wipeBack(kept residue) {
 	for _, s := range r.secrets[len(kept.secrets):] {
 		clear(s)
@@ -53,7 +53,7 @@ func (r *residue) DHName() string { return noise.DH25519.DHName() }
 // Cipher implements noise.CipherFunc.
 func (r *residue) Cipher(key [32]byte) noise.Cipher {
 	aead, err := chacha20poly1305.New(key[:])
-	if err != nil { // the key has the right length; only a FIPS 140 mode refuses, and then nothing here can work
+	if err != nil { // the key length is right, so only FIPS 140 mode fails, and then nothing here works
 		panic("session: " + err.Error())
 	}
 	r.ciphers = append(r.ciphers, aead)

@@ -9,33 +9,33 @@ import (
 	"weave.example/weave/peer/session/gcm"
 )
 
-// PublicKey is an X25519 public key: who a peer is.
+// PublicKey is the X25519 public key that identifies a peer.
 type PublicKey = [32]byte
 
-// Suite says how the data messages of a session are sealed and which prologue its handshake is bound to. The
-// initiator chooses; it is byte 1 of messages 1 and 2.
+// Suite selects the cipher of a session's data messages and the prologue of its handshake. The initiator chooses it and sends it as byte 1
+// of messages 1 and 2.
 type Suite uint8
 
 const (
-	// SuiteWireGuard is WireGuard to the letter: ChaCha20-Poly1305 (RFC 8439).
+	// SuiteWireGuard is unmodified WireGuard, with ChaCha20-Poly1305 (RFC 8439).
 	SuiteWireGuard Suite = 0
-	// SuiteAESGCM is the same handshake under a prologue of its own, with AES-256-GCM (NIST SP 800-38D) for data.
-	// Faster where the processor has AES instructions, slow and not constant in time where it has not.
+	// SuiteAESGCM is the same handshake with its own prologue, and AES-256-GCM (NIST SP 800-38D) for data. It is faster on processors with
+	// AES instructions; without them it is slow and not constant-time.
 	SuiteAESGCM Suite = 1
-	// SuiteClear is the same handshake under a third prologue, and data in clear: who
-	// can read the wire can read and change it. Both ends must have asked for it.
+	// SuiteClear is the same handshake with a third prologue, and unprotected data that anyone on the path can read and modify. Both ends
+	// must have asked for it.
 	SuiteClear Suite = 2
 )
 
-// The prologue is hashed into the handshake before its first byte: two peers that disagree about it can never agree
-// on a key. WireGuard's is fixed by the whitepaper, section 5.4.
+// The prologue is hashed into the handshake first, so two peers with different prologues never agree on a key. The whitepaper defines
+// WireGuard's in section 5.4.
 const (
 	prologueWireGuard = "WireGuard v1 zx2c4 Jason@zx2c4.com"
 	prologueAESGCM    = "weave v1 WireGuard with AES-256-GCM"
 	prologueClear     = "weave v1 WireGuard with data in clear"
 )
 
-// String names the suite as a status page would.
+// String returns the name of the suite for status output.
 func (s Suite) String() string {
 	switch s {
 	case SuiteWireGuard:
@@ -60,8 +60,8 @@ func (s Suite) prologue() []byte {
 	return []byte(prologueWireGuard)
 }
 
-// aead makes the suite's cipher for one direction. Both take the nonce of data messages: four zero bytes and the
-// counter, little endian (for GCM too: one layout, and the counter never repeats, which is all GCM asks).
+// aead returns the suite's cipher for one direction. All suites use the same nonce: four zero bytes and the little-endian counter. The
+// counter never repeats, which is all that GCM requires.
 func (s Suite) aead(key *[32]byte, standard bool) (cipher.AEAD, error) {
 	switch s {
 	case SuiteAESGCM:
@@ -75,8 +75,7 @@ func (s Suite) aead(key *[32]byte, standard bool) (cipher.AEAD, error) {
 	return chacha20poly1305.New(key[:])
 }
 
-// clearText has the form of a cipher and is none: the tag is zeros, and nobody
-// looks at it.
+// clearText is a cipher.AEAD that does not protect anything. Its tag is all zeros and is not checked.
 type clearText struct{ _ byte }
 
 func (*clearText) NonceSize() int { return 12 }
@@ -94,8 +93,7 @@ func (*clearText) Open(dst, _, sealed, _ []byte) ([]byte, error) {
 	return append(dst, sealed[:len(sealed)-TagLen]...), nil
 }
 
-// wipeObject wipes a cipher's key: as it offers, or by zeroing the struct behind it, which is where the key is. The caller makes
-// sure that nobody uses it.
+// wipeObject wipes a cipher's key, with its Wipe method or else by zeroing the struct that it points to. The cipher must not be in use.
 func wipeObject(c any) {
 	if w, ok := c.(interface{ Wipe() }); ok {
 		w.Wipe()

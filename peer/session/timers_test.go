@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// counts of what a step asked for.
+// counts holds the number of effects of each kind in a step.
 func (x *end) sentInitiation() bool {
 	for _, m := range x.take() {
 		if m[0] == typeInitiation {
@@ -152,7 +152,7 @@ func TestSilenceBeginsHandshake(t *testing.T) {
 
 func TestRetryAndGiveUp(t *testing.T) {
 	a, b := newEnds(t, SuiteWireGuard, Config{})
-	for range 2 { // and a second time: a later Want begins anew
+	for range 2 { // twice: a later Want starts a new attempt
 		began, last, sent := a.now, time.Time{}, 0
 		a.step(Want{Key: b.m.PublicKey()})
 		for a.failed == 0 {

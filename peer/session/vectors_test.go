@@ -185,7 +185,7 @@ func TestMAC(t *testing.T) {
 	}
 }
 
-// TestCookiesAgainstDevice holds both halves of our cookies against wireguard-go's.
+// TestCookiesAgainstDevice checks our cookie sender and receiver against wireguard-go's.
 func TestCookiesAgainstDevice(t *testing.T) {
 	key := PublicKey{1, 2, 3}
 	var theirs device.CookieChecker
@@ -266,8 +266,7 @@ func (c *counting) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestGoldenMessages holds one message of each type and suite against testdata, so that the wire cannot change
-// unnoticed.
+// TestGoldenMessages compares one message of each type and suite with testdata, so that the wire format cannot change unnoticed.
 func TestGoldenMessages(t *testing.T) {
 	var out strings.Builder
 	for _, suite := range []Suite{SuiteWireGuard, SuiteAESGCM} {

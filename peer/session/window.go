@@ -2,18 +2,17 @@ package session
 
 import "golang.zx2c4.com/wireguard/replay"
 
-// earlyMessages are those that a window remembers by itself.
+// earlyMessages is the number of counter values that a window tracks without a replay.Filter.
 const earlyMessages = 1024
 
-// window tells which messages were seen before, as replay.Filter does, but takes the kilobyte of one only when a message
-// comes that is not among the first earlyMessages. Most keypairs of a large network never see one. The zero value is an
-// empty window; it is not safe for concurrent use.
+// window detects replayed messages like replay.Filter, but allocates the filter's kilobyte only when a counter reaches earlyMessages. Most
+// keypairs in a large network never get that far. The zero value is an empty window. It is not safe for concurrent use.
 type window struct {
-	early [earlyMessages / 64]uint64 // a bit for each that was seen
+	early [earlyMessages / 64]uint64 // one bit per counter value seen
 	full  *replay.Filter
 }
 
-// fresh reports whether the message with a counter was not seen, is not too old to tell and below the limit, and notes it.
+// fresh reports whether a counter is new, inside the window and below limit, and marks it as seen.
 func (w *window) fresh(counter, limit uint64) bool {
 	if w.full != nil {
 		return w.full.ValidateCounter(counter, limit)
@@ -31,7 +30,7 @@ func (w *window) fresh(counter, limit uint64) bool {
 	return !seen
 }
 
-// grow has the window go on as a filter.
+// grow switches the window to a replay.Filter.
 func (w *window) grow(limit uint64) {
 	w.full = new(replay.Filter)
 	for i := range uint64(earlyMessages) {

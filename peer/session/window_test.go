@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A window answers as the filter that it puts off, whatever comes when.
+// A window gives the same answers as a replay.Filter for any sequence of counters.
 func TestWindowIsAFilter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var w window

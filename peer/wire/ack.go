@@ -5,26 +5,26 @@ import "encoding/binary"
 const (
 	tcpAckAt, tcpUrgent = 8, 18 // offsets in the TCP header (RFC 9293)
 	tcpACK              = 0x10
-	// tcpStamps is how timestamps stand alone among TCP's options: two NOPs, kind 8, ten bytes (RFC 7323, appendix A).
+	// tcpStamps starts TCP options that hold only timestamps: two NOPs, kind 8, length 10 (RFC 7323, appendix A).
 	tcpStamps    = 0x0101080a
 	tcpStampsLen = 12
-	maxAck       = EthernetLen + 40 + 20 + tcpStampsLen // the longest frame that isAck takes, in bytes
+	maxAck       = EthernetLen + 40 + 20 + tcpStampsLen // the longest frame that isAck accepts, in bytes
 )
 
-// acknowledgement is the last frame that came, kept for the moment because it only acknowledges TCP data: if the next one
-// of the batch is the same with more acknowledged, it need not be delivered (RFC 3449, section 5.2.1). A receiver in bulk is
-// sent thousands of them a second, and each costs a write and a way through the container's stack.
+// acknowledgement holds back the latest frame if it is a pure TCP ACK. If the next frame of the batch acknowledges more of the same stream,
+// the held one is dropped (RFC 3449, section 5.2.1). A bulk transfer produces thousands of ACKs a second, and each costs a write and a pass
+// through the container's stack.
 type acknowledgement struct {
 	source uint32
 	v      vnet
-	size   int // 0: none is kept
+	size   int // 0: no frame is held
 	bytes  [maxAck]byte
 }
 
 func (a *acknowledgement) frame() []byte { return a.bytes[:a.size] }
 
-// tcpOf is where the TCP header of a frame begins that is as simple as acknowledgements are: no tags, no IP options or
-// extension headers, not fragmented, nothing behind the packet. 0: it is not.
+// tcpOf returns the offset of the TCP header in a frame, or 0 unless the frame is simple: no VLAN tags, IP options, extension headers,
+// fragmentation or padding.
 func tcpOf(frame []byte) int {
 	if len(frame) < EthernetLen+40 {
 		return 0
@@ -43,8 +43,8 @@ func tcpOf(frame []byte) int {
 	return 0
 }
 
-// isAck tells whether a frame does nothing but acknowledge TCP data: no payload, no flag but ACK, no option but timestamps.
-// Selective acknowledgements and echoes of congestion are others.
+// isAck reports whether a frame is a pure TCP ACK: no payload, no flag but ACK, and no option but timestamps. That excludes selective
+// acknowledgements and ECN echoes.
 func isAck(frame []byte) bool {
 	if len(frame) > maxAck {
 		return false
@@ -60,8 +60,8 @@ func isAck(frame []byte) bool {
 	return len(h) == 20 || len(h) == 20+tcpStampsLen && binary.BigEndian.Uint32(h[20:]) == tcpStamps
 }
 
-// outdates tells whether next, which isAck, says all that this one does, and acknowledges more. One that acknowledges
-// the same says that something else arrived: those are counted (RFC 5681), and none may be missing.
+// outdates reports whether the pure ACK next supersedes a: it is of the same stream and acknowledges more. Duplicate ACKs never supersede
+// each other, because the sender counts them (RFC 5681).
 func (a *acknowledgement) outdates(source uint32, next []byte) bool {
 	last := a.frame()
 	if a.source != source || len(last) != len(next) {
@@ -74,8 +74,7 @@ func (a *acknowledgement) outdates(source uint32, next []byte) bool {
 		int32(binary.BigEndian.Uint32(y[tcpAckAt:])-binary.BigEndian.Uint32(x[tcpAckAt:])) > 0
 }
 
-// sameAddresses holds Ethernet and IP headers of one length against each other: all but IPv4's identification and checksum
-// must be the same.
+// sameAddresses reports whether two Ethernet and IP headers of the same length are equal, apart from the IPv4 identification and checksum.
 func sameAddresses(x, y []byte) bool {
 	const ip = EthernetLen
 	if string(x[:ip+4]) != string(y[:ip+4]) {
@@ -87,7 +86,7 @@ func sameAddresses(x, y []byte) bool {
 	return string(x[ip+6:ip+10]) == string(y[ip+6:ip+10]) && string(x[ip+12:]) == string(y[ip+12:])
 }
 
-// keep puts a frame that only acknowledges aside, in place of one that it outdates. It tells whether it did.
+// keep holds back a pure ACK, replacing a held one that it supersedes. It reports whether the frame was such an ACK.
 func (j *Joiner) keep(source uint32, v *vnet, frame []byte) bool {
 	if !isAck(frame) {
 		return false
@@ -102,7 +101,7 @@ func (j *Joiner) keep(source uint32, v *vnet, frame []byte) bool {
 	return true
 }
 
-// release delivers the frame that was put aside.
+// release delivers the held ACK, if any.
 func (j *Joiner) release() {
 	if j.ack.size > 0 {
 		n := j.ack.size
@@ -111,5 +110,5 @@ func (j *Joiner) release() {
 	}
 }
 
-// Outdated is how many acknowledgements of TCP were not delivered because a later one of their batch said the same and more.
+// Outdated returns the number of TCP ACKs that were dropped because a later one in their batch superseded them.
 func (j *Joiner) Outdated() uint64 { return j.outdated }

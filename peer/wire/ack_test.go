@@ -28,8 +28,7 @@ func ackFrame(v6, stamps bool, number uint32) []byte {
 	return slices.Concat(frame, ip, tcp)
 }
 
-// ackSpoils are changes of an acknowledgement, by offset in its TCP or IP header, after which no other may stand for it, nor it
-// for others.
+// ackSpoils are changes to an ACK, by offset in its TCP or IP header, after which it neither supersedes nor is superseded by another.
 var ackSpoils = map[string]func(frame, ip, tcp []byte){
 	"another MAC":               func(f, _, _ []byte) { f[5]++ },
 	"another address":           func(_, ip, _ []byte) { ip[19]++ },
@@ -113,7 +112,7 @@ func TestOtherFramesAreNoAcknowledgements(t *testing.T) {
 	}
 }
 
-// Whatever comes between, the order stays, and only what a later one of the same batch says is left out.
+// Frames keep their order, and only ACKs that a later one in the same batch supersedes are dropped.
 func TestAcknowledgementsKeepTheirPlace(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var got frames

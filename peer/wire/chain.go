@@ -2,39 +2,37 @@ package wire
 
 import "encoding/binary"
 
-// A super-frame is as long as the length field of IPv4 can say, and of a stream in bulk the next one is often in the same
-// batch. Linux takes longer TCP packets than that from a device: their length field is zero ("BIG TCP", since Linux 6.3:
-// iph_totlen in include/linux/ip.h). Super-frames that follow each other go to the sink as one such packet, a chain, where
-// the receiver takes it: that saves a write, a way through the bridge and the container's stack, and an acknowledgement for
-// each but the first.
+// The IPv4 length field limits a super-frame to 64 KB, and in a bulk transfer the next super-frame is often in the same batch. Linux
+// accepts longer TCP packets from a device if their length field is zero ("BIG TCP", since Linux 6.3: iph_totlen in include/linux/ip.h). If
+// the receiver supports that, consecutive super-frames go to the sink as one such packet, called a chain. Each super-frame after the first
+// then saves a write, a pass through the bridge and the container's stack, and an ACK.
 
 const (
-	// maxChain is how many super-frames one packet holds at most: Linux takes no longer ones
-	// (GSO_MAX_SIZE of include/linux/netdevice.h, 8 · 65,535 bytes).
+	// maxChain is the maximum number of super-frames in a chain. Linux accepts no longer packets (GSO_MAX_SIZE in
+	// include/linux/netdevice.h, 8 · 65,535 bytes).
 	maxChain = 7
-	// LongestPacket is the most bytes of a packet for the sink that is a chain.
+	// LongestPacket is the maximum size in bytes of a chain passed to the sink.
 	LongestPacket = VnetLen + MaxFrame + (maxChain-1)*maxIP
 )
 
-// Chain has super-frames of TCP over IPv4 that follow each other joined further, to packets longer than 64 KB, where takes says
-// that the receiver of a frame in a network, of which it is given the headers at least, takes them. It must be called before the first batch.
-// The function must not call the Joiner.
+// Chain enables joining consecutive super-frames of TCP over IPv4 into packets longer than 64 KB. takes reports whether the receiver of a
+// frame accepts such packets; it is given at least the frame's headers and must not call the Joiner. Chain must be called before the first
+// batch.
 func (j *Joiner) Chain(takes func(network uint16, frame []byte) bool) {
 	if !j.plain {
 		j.takes = takes
 	}
 }
 
-// mayChain tells whether a run that is complete is worth keeping until the super-frame that comes next has begun.
+// mayChain reports whether a complete run should be kept pending, because the next super-frame could extend it.
 func (j *Joiner) mayChain(r *run) bool {
 	h := &r.head
 	return j.takes != nil && h.gsoType == gsoTCPv4 && h.ip == EthernetLen && r.chained+1 < maxChain &&
 		r.size()%h.gsoSize == 0 && r.buf[segmentLen+h.l4+tcpFlags]&^tcpPSH == tcpACK && j.takes(uint16(r.source>>16), r.buf[segmentLen:r.lead])
 }
 
-// follows tells whether b, the first segment of a super-frame, continues the stream of a run that awaits one, so that the
-// segments of both are those of one longer super-frame. All headers are the same but for what counts up, and PSH, which
-// stays on the last segment if any had it.
+// follows reports whether b, the first segment of a super-frame, continues the stream of an awaiting run, so that both form one longer
+// super-frame. The headers must be equal except for the counting fields and PSH. The last segment gets PSH if any segment had it.
 func (r *run) follows(s *segment, h *shape, b []byte) bool {
 	if !r.awaiting || s.index != 0 || h.gsoType != gsoTCPv4 || h.headers != r.head.headers || h.gsoSize != r.head.gsoSize {
 		return false
@@ -44,11 +42,11 @@ func (r *run) follows(s *segment, h *shape, b []byte) bool {
 		binary.BigEndian.Uint32(x[h.l4+tcpSeq:])+uint32(r.segments()*h.gsoSize) == binary.BigEndian.Uint32(y[h.l4+tcpSeq:])
 }
 
-// segments is how many there are from the one on that the headers of the run, as they came, are for.
+// segments returns the number of segments from the start of the run's first super-frame to the end of the run.
 func (r *run) segments() int { return r.origin + r.size()/r.head.gsoSize }
 
-// sameStream holds the headers of two super-frames against each other, which are at the same places in both: all but lengths,
-// IPv4 identification and checksum, TCP sequence number and PSH. The partial checksums may differ by the lengths only.
+// sameStream reports whether the headers of two super-frames with the same layout are equal, apart from lengths, IPv4 identification and
+// checksum, TCP sequence number and PSH. The partial checksums may differ only by the lengths.
 func (h *headers) sameStream(x, y []byte) bool {
 	if string(x[:h.ip+2]) != string(y[:h.ip+2]) || string(x[h.ip+6:h.ip+10]) != string(y[h.ip+6:h.ip+10]) ||
 		string(x[h.ip+12:h.l4+tcpSeq]) != string(y[h.ip+12:h.l4+tcpSeq]) {
@@ -65,7 +63,7 @@ func (h *headers) sameStream(x, y []byte) bool {
 	return partial(u, h.ipLength(x)) == partial(v, h.ipLength(y))
 }
 
-// chain appends the first segment of a super-frame that follows.
+// chain appends the first segment of the next super-frame.
 func (r *run) chain(h shape, b []byte) {
 	if len(r.buf) < chainBuffer {
 		long := make([]byte, chainBuffer)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// stream is super-frames that follow each other, each with that much payload, in segments of size bytes.
+// stream returns consecutive super-frames with the given payload sizes, in segments of size bytes.
 func stream(size int, payloads ...int) (packets [][]byte) {
 	p := traffic{proto: "tcp4", super: true, gsoSize: size, tcpFlags: 0x18, tcpExtra: 12, payload: payloads[0], seed: 7}.build()
 	for _, n := range payloads[1:] {
@@ -17,10 +17,10 @@ func stream(size int, payloads ...int) (packets [][]byte) {
 	return append(packets, p)
 }
 
-// all take long frames.
+// all accepts chains for every receiver.
 func all(uint16, []byte) bool { return true }
 
-// feed has a joiner take packets that arrive whole, but for the plaintexts that lost names by their number.
+// feed passes packets to a joiner, except for the plaintexts whose numbers are in lost.
 func feed(j *Joiner, limit int, packets [][]byte, lost ...int) {
 	c, n := NewCutter(0, 0), 0
 	for _, p := range packets {
@@ -115,7 +115,7 @@ type packetsOf [][]byte
 
 func (p *packetsOf) Packet(_ uint32, parts [][]byte) { *p = append(*p, slices.Concat(parts...)) }
 
-// A chain says of itself what one super-frame would: the segments that a kernel makes of it are those of its parts that arrived.
+// A chain looks like one super-frame: the kernel cuts it into exactly the segments that arrived.
 func TestChainSaysWhatItsPartsDo(t *testing.T) {
 	for _, c := range []struct{ payloads, lost []int }{
 		{payloads: []int{60000, 60000}},
@@ -163,7 +163,7 @@ func TestChainSaysWhatItsPartsDo(t *testing.T) {
 	}
 }
 
-// PSH of any of the parts is on the chain.
+// A chain has PSH if any of its parts had.
 func TestChainKeepsPush(t *testing.T) {
 	packets := stream(1000, 5000, 5000)
 	packets[0][VnetLen+34+tcpFlags] |= tcpPSH
@@ -178,7 +178,7 @@ func TestChainKeepsPush(t *testing.T) {
 	}
 }
 
-// Who does not take long frames, and a TAP without offloads, gets none; and nothing is kept back for one that may not come.
+// Receivers that do not accept chains, and TAPs without offloads, get none, and no run is held back for them.
 func TestNoChains(t *testing.T) {
 	for name, prepare := range map[string]func(*Joiner){
 		"nobody asked": func(*Joiner) {},
@@ -200,7 +200,7 @@ func TestNoChains(t *testing.T) {
 	got.want(t, "1:1066", "1:1066", "1:1066", "1:1066")
 }
 
-// Frames that come between two super-frames, and other streams, keep their places.
+// Frames between two super-frames, and other streams, keep their order.
 func TestChainsKeepOrder(t *testing.T) {
 	var got story
 	j := NewJoiner(&got, false)

@@ -5,8 +5,8 @@ import (
 	"math/bits"
 )
 
-// sum adds b to a one's complement sum (RFC 1071) that fold makes 16 bits of. b begins at an even offset of what is
-// summed; an odd last byte counts as if a zero followed.
+// sum adds b to the one's complement sum s (RFC 1071), which fold reduces to 16 bits. b must start at an even offset of the summed data. An
+// odd last byte is padded with zero.
 func sum(b []byte, s uint64) uint64 {
 	var carry uint64
 	for len(b) >= 32 {
@@ -32,7 +32,7 @@ func sum(b []byte, s uint64) uint64 {
 	return s
 }
 
-// fold makes a 16-bit one's complement sum of a longer one.
+// fold reduces a one's complement sum to 16 bits.
 func fold(s uint64) uint16 {
 	s = s>>32 + s&0xffffffff
 	s = s>>32 + s&0xffffffff
@@ -41,8 +41,8 @@ func fold(s uint64) uint16 {
 	return uint16(s>>16 + s&0xffff)
 }
 
-// complete is the checksum field for a sum over everything, the partial checksum included. Zero, which UDP reads as
-// "none" (RFC 768), becomes its other representation, with TCP too, as in the kernel (skb_checksum_help).
+// complete returns the checksum field for a sum that includes the partial checksum. Zero means "no checksum" in UDP (RFC 768), so it
+// becomes 0xffff, for TCP too, as in the kernel (skb_checksum_help).
 func complete(s uint64) uint16 {
 	if c := ^fold(s); c != 0 {
 		return c

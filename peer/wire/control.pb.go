@@ -318,10 +318,10 @@ func (*Control_Rulings) isControl_Kind() {}
 // Hello is the first message in each direction.
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	MinVersion    uint32                 `protobuf:"varint,1,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"` // lowest protocol version the sender speaks
-	MaxVersion    uint32                 `protobuf:"varint,2,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"` // highest protocol version the sender speaks
+	MinVersion    uint32                 `protobuf:"varint,1,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"` // lowest protocol version the sender supports
+	MaxVersion    uint32                 `protobuf:"varint,2,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"` // highest protocol version the sender supports
 	Record        *SignedRecord          `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`                            // the sender's own record
-	Tiebreak      uint64                 `protobuf:"fixed64,4,opt,name=tiebreak,proto3" json:"tiebreak,omitempty"`                      // random; of two connections between the same peers the one with the lower sum survives
+	Tiebreak      uint64                 `protobuf:"fixed64,4,opt,name=tiebreak,proto3" json:"tiebreak,omitempty"`                      // random; of two connections between two peers, the one with the lower sum survives
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,8 +384,7 @@ func (x *Hello) GetTiebreak() uint64 {
 	return 0
 }
 
-// SignedRecord carries a Record in the exact bytes its peer signed, so that a
-// relay of an older version passes on fields it does not know.
+// SignedRecord carries a Record as the exact bytes that its peer signed, so that older peers forward fields that they do not know.
 type SignedRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        []byte                 `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`       // a marshalled Record
@@ -438,24 +437,24 @@ func (x *SignedRecord) GetSignature() []byte {
 	return nil
 }
 
-// Record is what a peer tells the network about itself.
+// Record is a peer's description of itself.
 type Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // six bytes, shown as a MAC address
 	Nickname      string                 `protobuf:"bytes,2,opt,name=nickname,proto3" json:"nickname,omitempty"`
 	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                               // Ed25519 public key, 32 bytes; the WireGuard key is its Montgomery form
-	Uid           uint64                 `protobuf:"fixed64,4,opt,name=uid,proto3" json:"uid,omitempty"`                             // random per start of the daemon
+	Uid           uint64                 `protobuf:"fixed64,4,opt,name=uid,proto3" json:"uid,omitempty"`                             // the incarnation: random per start of the daemon
 	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`                      // higher replaces lower
 	Addresses     []string               `protobuf:"bytes,6,rep,name=addresses,proto3" json:"addresses,omitempty"`                   // candidate underlay addresses, "ip:port"
 	Links         []*Link                `protobuf:"bytes,7,rep,name=links,proto3" json:"links,omitempty"`                           // the peer's connections
 	Capabilities  uint64                 `protobuf:"varint,8,opt,name=capabilities,proto3" json:"capabilities,omitempty"`            // bit set, see peer.Capability
 	Port          uint32                 `protobuf:"varint,9,opt,name=port,proto3" json:"port,omitempty"`                            // port of the TCP and UDP listeners
 	Secrets       []uint64               `protobuf:"fixed64,10,rep,packed,name=secrets,proto3" json:"secrets,omitempty"`             // IDs of the passwords the peer accepts, see peer.SecretID
-	Mtu           uint32                 `protobuf:"varint,11,opt,name=mtu,proto3" json:"mtu,omitempty"`                             // the largest packet that may be sent to the peer's containers, bytes; 0 = not told
-	TunnelKey     []byte                 `protobuf:"bytes,12,opt,name=tunnel_key,json=tunnelKey,proto3" json:"tunnel_key,omitempty"` // public key of the peer's kernel WireGuard, 32 bytes; none = it has none
-	Settled       uint64                 `protobuf:"varint,13,opt,name=settled,proto3" json:"settled,omitempty"`                     // when the peer's state came to the machine that it is on, Unix time in seconds; 0 = not told
+	Mtu           uint32                 `protobuf:"varint,11,opt,name=mtu,proto3" json:"mtu,omitempty"`                             // the largest packet that the peer's containers accept, in bytes; 0 = not reported
+	TunnelKey     []byte                 `protobuf:"bytes,12,opt,name=tunnel_key,json=tunnelKey,proto3" json:"tunnel_key,omitempty"` // public key of the peer's kernel WireGuard device, 32 bytes; empty if it has none
+	Settled       uint64                 `protobuf:"varint,13,opt,name=settled,proto3" json:"settled,omitempty"`                     // when the peer's state arrived on its current machine, Unix time in seconds; 0 = not reported
 	Started       uint64                 `protobuf:"varint,14,opt,name=started,proto3" json:"started,omitempty"`                     // when the peer started, Unix time in seconds
-	Rival         uint64                 `protobuf:"fixed64,15,opt,name=rival,proto3" json:"rival,omitempty"`                        // uid of another run with the same key that the peer has heard of last; 0 = of none
+	Rival         uint64                 `protobuf:"fixed64,15,opt,name=rival,proto3" json:"rival,omitempty"`                        // uid of the latest other incarnation with the same key that the peer has seen; 0 = none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -595,17 +594,17 @@ func (x *Record) GetRival() uint64 {
 	return 0
 }
 
-// Link is one connection of the peer whose record it stands in.
+// Link is one connection listed in a peer's record.
 type Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peer          []byte                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`                             // name of the other end
 	Outbound      bool                   `protobuf:"varint,2,opt,name=outbound,proto3" json:"outbound,omitempty"`                    // the record's peer dialled
-	Established   bool                   `protobuf:"varint,3,opt,name=established,proto3" json:"established,omitempty"`              // data heartbeats answered
+	Established   bool                   `protobuf:"varint,3,opt,name=established,proto3" json:"established,omitempty"`              // data heartbeats are answered
 	RttMicros     uint32                 `protobuf:"varint,4,opt,name=rtt_micros,json=rttMicros,proto3" json:"rtt_micros,omitempty"` // round-trip time of the data path, microseconds
 	Address       string                 `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`                       // remote address of the control connection, "ip:port"
-	Observed      string                 `protobuf:"bytes,6,opt,name=observed,proto3" json:"observed,omitempty"`                     // where the data path reaches the peer, "ip:port", if that is none of the addresses it tells
+	Observed      string                 `protobuf:"bytes,6,opt,name=observed,proto3" json:"observed,omitempty"`                     // where the data path reaches the other end, "ip:port", unless its record lists that address
 	Stream        bool                   `protobuf:"varint,7,opt,name=stream,proto3" json:"stream,omitempty"`                        // the data path runs inside the control connection
-	Trusted       bool                   `protobuf:"varint,8,opt,name=trusted,proto3" json:"trusted,omitempty"`                      // the peer's address is in a subnet that the record's peer would send data to in clear
+	Trusted       bool                   `protobuf:"varint,8,opt,name=trusted,proto3" json:"trusted,omitempty"`                      // the other end is in a subnet that the record's peer trusts with unencrypted data
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -786,7 +785,7 @@ func (x *Digest) GetEntries() []*Digest_Entry {
 	return nil
 }
 
-// Want asks for the records of these peers.
+// Want requests the records of these peers.
 type Want struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         [][]byte               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
@@ -913,13 +912,12 @@ func (*Heartbeat) Descriptor() ([]byte, []int) {
 	return file_peer_wire_control_proto_rawDescGZIP(), []int{9}
 }
 
-// Summary says in a few bytes what the sender holds, so that two peers that
-// hold the same need not compare in detail.
+// Summary is a checksum of the sender's records. It saves a detailed comparison between two peers that hold the same.
 type Summary struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`       // records
+	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`       // number of records
 	Root          uint64                 `protobuf:"fixed64,2,opt,name=root,proto3" json:"root,omitempty"`        // sum of all records' hashes
-	Sums          []uint32               `protobuf:"fixed32,3,rep,packed,name=sums,proto3" json:"sums,omitempty"` // the same by bucket, 64 of them; or none
+	Sums          []uint32               `protobuf:"fixed32,3,rep,packed,name=sums,proto3" json:"sums,omitempty"` // the same for each of the 64 buckets; may be empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -975,12 +973,12 @@ func (x *Summary) GetSums() []uint32 {
 	return nil
 }
 
-// Part is a digest of some buckets only: all that the sender holds in them.
+// Part is a digest of the sender's records in some buckets.
 type Part struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Buckets       uint64                 `protobuf:"fixed64,1,opt,name=buckets,proto3" json:"buckets,omitempty"` // bit set
 	Entries       []*Digest_Entry        `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	Answer        bool                   `protobuf:"varint,3,opt,name=answer,proto3" json:"answer,omitempty"` // asks for the receiver's Part of the same buckets
+	Answer        bool                   `protobuf:"varint,3,opt,name=answer,proto3" json:"answer,omitempty"` // requests the receiver's Part of the same buckets
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1036,7 +1034,7 @@ func (x *Part) GetAnswer() bool {
 	return false
 }
 
-// Announce tells of news without sending it; who does not get it otherwise asks.
+// Announce lists new record versions without sending them. The receiver requests those that do not arrive otherwise.
 type Announce struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entries       []*Digest_Entry        `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -1081,7 +1079,7 @@ func (x *Announce) GetEntries() []*Digest_Entry {
 	return nil
 }
 
-// Graft asks for announced records, and for news in full from now on.
+// Graft requests announced records, and full records instead of announcements from now on.
 type Graft struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         [][]byte               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
@@ -1126,8 +1124,7 @@ func (x *Graft) GetNames() [][]byte {
 	return nil
 }
 
-// Prune asks for announcements instead of news in full: another connection is
-// faster.
+// Prune requests announcements instead of full records, because another connection is faster.
 type Prune struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1164,13 +1161,12 @@ func (*Prune) Descriptor() ([]byte, []int) {
 	return file_peer_wire_control_proto_rawDescGZIP(), []int{14}
 }
 
-// Need says what the connection means to the sender. A peer that never says it
-// needs the connection.
+// Need says why the sender needs the connection. A peer that never sends it is assumed to need the connection.
 type Need struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Overlay       bool                   `protobuf:"varint,1,opt,name=overlay,proto3" json:"overlay,omitempty"` // one of those that keep the control graph whole
-	Target        bool                   `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`   // its operator asked for it
-	Surplus       bool                   `protobuf:"varint,3,opt,name=surplus,proto3" json:"surplus,omitempty"` // a goodbye follows, as the graph holds without it: do not dial again while it does
+	Overlay       bool                   `protobuf:"varint,1,opt,name=overlay,proto3" json:"overlay,omitempty"` // it keeps the control graph connected
+	Target        bool                   `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`   // the sender's operator asked for it
+	Surplus       bool                   `protobuf:"varint,3,opt,name=surplus,proto3" json:"surplus,omitempty"` // it is unneeded and a Goodbye follows: do not redial while the sender is reachable
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1226,12 +1222,12 @@ func (x *Need) GetSurplus() bool {
 	return false
 }
 
-// SubsystemMessage carries a message of a subsystem to one peer, hop by hop, or to everybody.
+// SubsystemMessage carries a subsystem's message hop by hop, to one peer or to all.
 type SubsystemMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Content       []byte                 `protobuf:"bytes,1,opt,name=content,proto3" json:"content,omitempty"`     // a marshalled Content, as its peer signed it
 	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"` // Ed25519 over "weave tell v1\x00" followed by content
-	Hops          uint32                 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`          // how many more connections it may pass
+	Hops          uint32                 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`          // how many more connections it may cross
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1287,14 +1283,14 @@ func (x *SubsystemMessage) GetHops() uint32 {
 	return 0
 }
 
-// Content is what a peer says to others, however many relays lie between.
+// Content is the end-to-end part of a SubsystemMessage.
 type Content struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Channel       uint32                 `protobuf:"varint,1,opt,name=channel,proto3" json:"channel,omitempty"` // whose it is, see peer.Channel
+	Channel       uint32                 `protobuf:"varint,1,opt,name=channel,proto3" json:"channel,omitempty"` // the subsystem, see peer.Channel
 	From          []byte                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`        // name
-	Uid           uint64                 `protobuf:"fixed64,3,opt,name=uid,proto3" json:"uid,omitempty"`        // of the sender's run
-	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`         // counts the messages of that run
-	To            []byte                 `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`            // name; empty: everybody
+	Uid           uint64                 `protobuf:"fixed64,3,opt,name=uid,proto3" json:"uid,omitempty"`        // the sender's incarnation
+	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`         // counts the messages of that incarnation
+	To            []byte                 `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`            // name; empty: all peers
 	Data          []byte                 `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1372,8 +1368,7 @@ func (x *Content) GetData() []byte {
 	return nil
 }
 
-// Data is a message of a data session between the two ends, for want of UDP. It
-// is handed over as a datagram would be: it may be dropped at either end.
+// Data carries a message of the data session between the two ends where UDP is blocked. Like a datagram, it may be dropped at either end.
 type Data struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Message       []byte                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
@@ -1418,7 +1413,7 @@ func (x *Data) GetMessage() []byte {
 	return nil
 }
 
-// Rulings say which keys may be in the network, as operators decided. Each peer keeps them and passes on what is new.
+// Rulings are operators' decisions on which keys may be in the network. Each peer stores them and forwards new ones.
 type Rulings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"`
@@ -1463,14 +1458,14 @@ func (x *Rulings) GetRulings() []*Ruling {
 	return nil
 }
 
-// Ruling is about one key; a later one replaces it.
+// Ruling is a decision about one key. A later ruling replaces it.
 type Ruling struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`   // Ed25519 public key, 32 bytes
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the peer that has the key
 	Nickname      string                 `protobuf:"bytes,3,opt,name=nickname,proto3" json:"nickname,omitempty"`
-	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // the key may not be in the network; else it may again
-	At            uint64                 `protobuf:"fixed64,5,opt,name=at,proto3" json:"at,omitempty"`          // Unix time in milliseconds, and above that of the ruling that this one replaces
+	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // true: the key is expelled; false: it is readmitted
+	At            uint64                 `protobuf:"fixed64,5,opt,name=at,proto3" json:"at,omitempty"`          // Unix time in milliseconds; greater than that of the ruling it replaces
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

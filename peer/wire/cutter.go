@@ -1,49 +1,51 @@
 package wire
 
-// Headroom is how many bytes a caller keeps free in front of a packet it gives to a Cutter.
+// Headroom is the number of free bytes that a Cutter needs in front of a packet.
 const Headroom = 32
 
-// maxLimit is more than any packet needs, in bytes; a larger limit means nothing.
+// maxLimit is a limit in bytes that any packet fits in. Larger limits are reduced to it.
 const maxLimit = MaxPacket + segmentLen
 
-// Cutter turns packets into plaintexts of data messages without copying payload. One goroutine, one packet at a time:
+// Cutter splits packets into the plaintexts of data messages without copying payload. It handles one packet at a time and is not safe for
+// concurrent use:
 //
 //	            Start                Next: true               Next: false
 //	(nothing) ---------> (cutting) ------------+  -------------------------> (nothing)
 //	                         ^                 |
 //	                         +-----------------+
 //
-// Each plaintext lies in the packet's own buffer, and the next one's headers are written over the end of its payload:
-// seal it (for all receivers, if there are several) before asking for the next.
+// Each plaintext is a slice of the packet's own buffer, and the headers of the next one overwrite the end of its payload. Seal it, for
+// every receiver, before calling Next again.
 type Cutter struct {
-	buf   []byte // the packet's buffer, from its start
-	at    int    // first byte not handed out yet
-	end   int    // first byte behind the packet
+	buf   []byte // the packet's buffer, including the headroom
+	at    int    // offset of the first byte not yet returned
+	end   int    // offset of the end of the packet
 	step  int    // bytes of payload per plaintext
-	first int    // where the payload begins; what fragments count from
+	first int    // offset of the payload; fragment offsets are relative to it
 	kind  Kind
 
 	index   uint16 // of the next SEGMENT
 	frame   uint16 // number of the last super-frame
 	packet  uint32 // number of the last packet sent as fragments; the upper byte is the queue
 	headLen int
-	head    [NetworkLen + segmentLen + maxHeaders]byte // what every plaintext begins with
-	before  int                                        // bytes of that for a NETWORK
+	head    [NetworkLen + segmentLen + maxHeaders]byte // the prefix of every plaintext
+	before  int                                        // bytes of head taken by a NETWORK header
 }
 
-// NewCutter makes a Cutter. queue tells it from the others of this process, whose plaintexts the same peers receive, and
-// random makes it unlikely that the numbers of its fragments continue those from before a restart.
+// NewCutter returns a Cutter. queue distinguishes it from the process's other Cutters, which send to the same peers. random makes it
+// unlikely that its fragment numbers collide with those from before a restart.
 func NewCutter(queue uint8, random uint32) *Cutter {
 	return &Cutter{packet: uint32(queue)<<24 | random&0xffffff, frame: uint16(random >> 16)}
 }
 
-// Start begins to cut the packet that lies in buf[Headroom:]; buf belongs to the Cutter until the last Next. limit is the
-// length of the largest plaintext in bytes. Super-frames become SEGMENTs; one of TCP is cut smaller than the kernel asked
-// where the limit demands it. A frame that fits becomes one FRAME record, everything else FRAGMENTs. After a fault there
-// is nothing to cut.
+// Start begins to cut the packet in buf[Headroom:]. The Cutter owns buf until the last Next. limit is the maximum length of a plaintext in
+// bytes.
+//
+// A super-frame becomes SEGMENTs; TCP is cut smaller than the kernel asked if the limit requires it. A frame that fits becomes one FRAME
+// record, and anything else becomes FRAGMENTs. After a fault, Next returns nothing.
 func (c *Cutter) Start(buf []byte, limit int) Fault { return c.StartIn(0, buf, limit) }
 
-// StartIn is Start for a packet of a network; 0 is the common one.
+// StartIn is like Start for a packet of the given network. Network 0 is the default network.
 func (c *Cutter) StartIn(network uint16, buf []byte, limit int) Fault {
 	c.before = len(AppendNetwork(c.head[:0], network))
 	limit -= c.before
@@ -69,7 +71,7 @@ func (c *Cutter) StartIn(network uint16, buf []byte, limit int) Fault {
 	return FaultNone
 }
 
-// Left is how many plaintexts Next has yet.
+// Left returns the number of plaintexts that Next has yet to return.
 func (c *Cutter) Left() int {
 	if c.at >= c.end {
 		return 0
@@ -77,8 +79,7 @@ func (c *Cutter) Left() int {
 	return (c.end - c.at + c.step - 1) / c.step
 }
 
-// Next returns the next plaintext, and false when there is none. It is valid, and what it overlaps with is not yet
-// overwritten, until the following call of Next or Start.
+// Next returns the next plaintext, or false if there is none. The plaintext is valid until the next call of Next or Start.
 func (c *Cutter) Next() (plaintext []byte, ok bool) {
 	if c.at >= c.end {
 		return nil, false
@@ -97,7 +98,7 @@ func (c *Cutter) Next() (plaintext []byte, ok bool) {
 	return c.buf[start:c.at], true
 }
 
-// begin cuts buf[first:] into pieces of step bytes, each behind headLen bytes of head.
+// begin prepares to cut buf[first:] into pieces of step bytes, each preceded by headLen bytes of head.
 func (c *Cutter) begin(kind Kind, headLen, first, step int) {
 	c.kind, c.headLen, c.step, c.index = kind, c.before+headLen, step, 0
 	c.first, c.at, c.end = first, first, len(c.buf)
@@ -130,8 +131,8 @@ func (c *Cutter) startSuper(packet []byte, limit int) Fault {
 	return FaultNone
 }
 
-// checkSuper finds the headers of a whole super-frame. It refuses what could not be put together again: without payload,
-// without the partial checksum the kernel always leaves, or with lengths that are not the frame's.
+// checkSuper finds the headers of a whole super-frame. It rejects one that could not be reassembled: without payload, without the partial
+// checksum that the kernel always leaves, or with wrong length fields.
 func checkSuper(frame []byte, v *vnet) (headers, Fault) {
 	h, ok := parseHeaders(frame, v.gsoType, v.csumStart, v.csumOffset)
 	if !ok || v.gsoSize == 0 || v.flags&vnetNeedsCsum == 0 {

@@ -6,18 +6,18 @@ import (
 	"crypto/sha256"
 )
 
-// FastNonce is what a heartbeat is known by: 16 random bytes, new in each.
+// FastNonce identifies a heartbeat. It is 16 random bytes, new for each one.
 type FastNonce [16]byte
 
-// FastHeartbeat is what a heartbeat of the kernel path says. Its frame travels in clear, so that nothing it says is believed: the
-// one named is told the nonce over the session, and knows whether it is its own.
+// FastHeartbeat is the content of a heartbeat on the kernel path. Its frame is not authenticated, so the receiver trusts none of it. The
+// receiver only echoes the nonce over its session with the named peer, which recognises its own nonces.
 //
 //	 0..3      4..9   10..25
 //	+---------+------+-------+- - - - -+- - - - - - -
 //	| "wvf1"  | name | nonce | reports | zero padding
 //	+---------+------+-------+- - - - -+- - - - - - -
 //
-// Each report is the name of the peer that it is for, and a FAST plaintext. Older versions neither write nor read them.
+// Each report is the name of its receiver, followed by a FAST plaintext. Older releases neither write nor read reports.
 type FastHeartbeat struct {
 	Name  [6]byte // of the sender
 	Nonce FastNonce
@@ -34,7 +34,7 @@ func AppendFastHeartbeat(dst []byte, b FastHeartbeat) []byte {
 	return append(dst, b.Nonce[:]...)
 }
 
-// ParseFastHeartbeat reads what follows the Ethernet header of a heartbeat's frame.
+// ParseFastHeartbeat parses what follows the Ethernet header in a heartbeat's frame.
 func ParseFastHeartbeat(payload []byte) (b FastHeartbeat, ok bool) {
 	if len(payload) < fastHeartbeatLen || !bytes.Equal(payload[:4], fastMagic) {
 		return b, false
@@ -44,15 +44,15 @@ func ParseFastHeartbeat(payload []byte) (b FastHeartbeat, ok bool) {
 	return b, true
 }
 
-// AppendCarriedReport adds a report for a peer to a heartbeat.
+// AppendCarriedReport appends a report for one peer to a heartbeat.
 func AppendCarriedReport(dst []byte, r FastReport, key *[32]byte, from, to [6]byte) []byte {
 	return AppendFastReport(append(dst, to[:]...), r, key, from, to)
 }
 
-// CarriedReportLen is how much longer that makes it.
+// CarriedReportLen is the number of bytes that AppendCarriedReport appends.
 const CarriedReportLen = 6 + fastLen
 
-// CarriedReport finds the plaintext for a peer in what ParseFastHeartbeat took; nil if there is none.
+// CarriedReport returns the FAST plaintext for the peer to in a heartbeat's payload, or nil if there is none.
 func CarriedReport(payload []byte, to [6]byte) []byte {
 	for rest := payload[min(fastHeartbeatLen, len(payload)):]; len(rest) >= CarriedReportLen; rest = rest[CarriedReportLen:] {
 		if Kind(rest[6]) != KindFast { // the padding
@@ -65,7 +65,7 @@ func CarriedReport(payload []byte, to [6]byte) []byte {
 	return nil
 }
 
-// FastState is how far an end is with the kernel path.
+// FastState is the state of the kernel path at one end.
 type FastState uint8
 
 // States of a FastReport.
@@ -75,8 +75,8 @@ const (
 	FastOn
 )
 
-// FastReport tells a peer how the kernel path looks from here. It has a tag of its own, as where clear text is allowed
-// the session itself may be in clear.
+// FastReport tells a peer the state of the kernel path at the sender. It has its own authentication tag, because between trusted hosts the
+// session itself may be unprotected.
 //
 //	FAST        alone in its plaintext
 //	 0      1       2..17   18..33
@@ -84,11 +84,11 @@ const (
 //	| 7    | flags | nonce | tag   |
 //	+------+-------+-------+-------+
 //	flags: bits 0 and 1 the state, bit 2 proven
-//	tag: the first half of HMAC-SHA-256 over the names of sender and receiver and bytes 0 to 17, under the key of the two
+//	tag: the first half of HMAC-SHA-256 over the names of sender and receiver and bytes 0 to 17, keyed by FastKey
 type FastReport struct {
 	State  FastState
-	Proven bool      // heartbeats of the sender are known to arrive
-	Nonce  FastNonce // of the latest heartbeat of the receiver that arrived; zero: none
+	Proven bool      // the sender's heartbeats are known to arrive
+	Nonce  FastNonce // of the latest heartbeat that the sender got from the receiver; zero if none
 }
 
 const (
@@ -110,7 +110,8 @@ func AppendFastReport(dst []byte, r FastReport, key *[32]byte, from, to [6]byte)
 	return append(dst, fastTag(dst[start:], key, from, to)...)
 }
 
-// ParseFastReport reads a plaintext for which Joiner.Add returned KindFast; false if it was not made by from for to.
+// ParseFastReport parses a plaintext for which Joiner.Add returned KindFast. ok is false unless the tag proves that the peer from sent it
+// to the peer to.
 func ParseFastReport(plaintext []byte, key *[32]byte, from, to [6]byte) (r FastReport, ok bool) {
 	if len(plaintext) < fastLen || Kind(plaintext[0]) != KindFast {
 		return r, false
@@ -131,7 +132,7 @@ func fastTag(signed []byte, key *[32]byte, from, to [6]byte) []byte {
 	return m.Sum(nil)[:fastLen-fastSigned]
 }
 
-// FastKey makes the key of two peers' reports from what their long-term keys have in common (X25519).
+// FastKey derives the key for two peers' reports from the X25519 shared secret of their long-term keys.
 func FastKey(shared []byte) (key [32]byte) {
 	m := hmac.New(sha256.New, []byte("weave kernel path v1"))
 	m.Write(shared)

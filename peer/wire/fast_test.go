@@ -32,7 +32,7 @@ func TestGoldenFast(t *testing.T) {
 // goldenFastTag was worked out with Python's hmac.
 const goldenFastTag = "378e9e9eb3d7bbf6a908e3a63ee97e16"
 
-// Whatever is changed about a report, it is none.
+// Any change to a report invalidates it.
 func TestFastReportForged(t *testing.T) {
 	key, other := FastKey([]byte("shared")), FastKey([]byte("other"))
 	from, to := [6]byte{1}, [6]byte{2}

@@ -62,7 +62,7 @@ func FuzzCutterStart(f *testing.F) {
 			kind, fault = j.Add(0, append([]byte(nil), b...))
 		}
 		j.Flush()
-		// A frame too long for the path travels unseen; the joiner is the first to look at its offload fields.
+		// A frame that is too long for the path is fragmented unchecked, so the joiner is the first to check its offload fields.
 		if fault != FaultNone && (kind != KindFragment || fault != FaultOffload) || fault == FaultNone && s.packets == 0 {
 			t.Fatalf("%v, %d packets", fault, s.packets)
 		}

@@ -23,7 +23,7 @@ func wantBytes(t *testing.T, what string, got []byte, want string) {
 	}
 }
 
-// text is a sink that notes each packet as hex.
+// text is a sink that records each packet as hex.
 type text []string
 
 func (s *text) Packet(_ uint32, parts [][]byte) {

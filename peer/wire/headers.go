@@ -2,7 +2,7 @@ package wire
 
 import "encoding/binary"
 
-// headers says where the headers of a super-frame lie, in bytes from the start of the frame.
+// headers holds the positions of a super-frame's headers, as byte offsets from the start of the frame.
 type headers struct {
 	ip  int // first byte of the IP header
 	l4  int // first byte of the TCP or UDP header
@@ -20,11 +20,11 @@ const (
 	protoTCP = 6
 	protoUDP = 17
 
-	// Extension headers (RFC 8200 section 4.1) that can stand before a segmented TCP or UDP header.
+	// Extension headers (RFC 8200 section 4.1) that may precede a segmented TCP or UDP header.
 	extHopByHop = 0
 	extRouting  = 43
 	extOptions  = 60
-	maxExt      = 8 // more of them is an attack
+	maxExt      = 8 // more than that is taken for an attack
 
 	tcpSeq, tcpDataOffset, tcpFlags, tcpCsum = 4, 12, 13, 16
 	udpLength, udpCsum                       = 4, 6
@@ -32,9 +32,8 @@ const (
 	tcpFIN, tcpPSH, tcpCWR = 0x01, 0x08, 0x80
 )
 
-// parseHeaders finds the headers of a super-frame and holds them against its offload fields. frame may end with its
-// headers. ok means that everything up to headers.end lies inside frame and that addresses, lengths and checksum can be
-// rewritten there.
+// parseHeaders finds the headers of a super-frame and checks them against its offload fields. frame may end after its headers. ok means
+// that everything up to headers.end is inside frame, so that addresses, lengths and checksum can be rewritten there.
 func parseHeaders(frame []byte, gsoType uint8, csumStart, csumOffset uint16) (h headers, ok bool) {
 	ether, ip := networkHeader(frame)
 	h.ip, h.l4 = ip, int(csumStart)
@@ -62,7 +61,7 @@ func parseHeaders(frame []byte, gsoType uint8, csumStart, csumOffset uint16) (h 
 	return h, h.transport(frame, proto, csumOffset)
 }
 
-// transport checks the TCP or UDP header and sets where it ends.
+// transport checks the TCP or UDP header and sets h.end.
 func (h *headers) transport(frame []byte, proto uint8, csumOffset uint16) bool {
 	if h.tcp {
 		if proto != protoTCP || csumOffset != tcpCsum || h.l4+20 > len(frame) {
@@ -76,7 +75,8 @@ func (h *headers) transport(frame []byte, proto uint8, csumOffset uint16) bool {
 	return proto == protoUDP && csumOffset == udpCsum && h.end <= len(frame)
 }
 
-// networkHeader looks behind VLAN tags. The ethertype is zero when the frame ends before it does.
+// networkHeader returns the ethertype and the offset of the network header, skipping VLAN tags. The ethertype is zero if the frame is
+// truncated or has too many tags.
 func networkHeader(frame []byte) (ether uint16, ip int) {
 	at := EthernetLen - 2
 	for range maxTags + 1 {
@@ -92,7 +92,7 @@ func networkHeader(frame []byte) (ether uint16, ip int) {
 	return 0, 0
 }
 
-// readIPv4 (RFC 791) refuses fragments of IP packets, which nobody segments.
+// readIPv4 parses an IPv4 header (RFC 791). It rejects IP fragments, which are never segmented.
 func readIPv4(frame []byte, ip int) (proto uint8, l4 int, ok bool) {
 	if ip+20 > len(frame) || frame[ip]>>4 != 4 {
 		return 0, 0, false
@@ -104,7 +104,7 @@ func readIPv4(frame []byte, ip int) (proto uint8, l4 int, ok bool) {
 	return frame[ip+9], ip + size, true
 }
 
-// walkIPv6 (RFC 8200) follows the extension headers as far as want.
+// walkIPv6 follows the IPv6 extension headers (RFC 8200), at most up to the offset want.
 func walkIPv6(frame []byte, ip, want int) (proto uint8, l4 int, ok bool) {
 	if ip+40 > len(frame) || frame[ip]>>4 != 6 {
 		return 0, 0, false
@@ -125,7 +125,7 @@ func walkIPv6(frame []byte, ip, want int) (proto uint8, l4 int, ok bool) {
 	return 0, 0, false
 }
 
-// ipLength is the length the IP header gives, counted from headers.ip.
+// ipLength returns the packet length according to the IP header, counted from headers.ip.
 func (h *headers) ipLength(frame []byte) int {
 	if h.v6 {
 		return 40 + int(binary.BigEndian.Uint16(frame[h.ip+4:]))
@@ -133,7 +133,7 @@ func (h *headers) ipLength(frame []byte) int {
 	return int(binary.BigEndian.Uint16(frame[h.ip+2:]))
 }
 
-// maxPayload is what the IP length field leaves for payload behind these headers.
+// maxPayload returns the largest payload that the IP length field allows behind these headers.
 func (h *headers) maxPayload() int {
 	n := maxIP - (h.end - h.ip)
 	if h.v6 {
@@ -142,19 +142,20 @@ func (h *headers) maxPayload() int {
 	return n
 }
 
-// A stretch is a part of a super-frame: consecutive segments, the first of them number first.
+// A stretch is a range of consecutive segments of a super-frame.
 type stretch struct {
 	first   int  // index of its first segment
-	last    bool // holds the super-frame's last segment
-	gsoSize int  // bytes of payload in each segment, the last one's may be fewer
-	payload int  // bytes of payload in all
+	last    bool // it includes the super-frame's last segment
+	gsoSize int  // bytes of payload per segment; the last may have fewer
+	payload int  // total bytes of payload
 }
 
-// rewrite turns b, the headers of a whole super-frame, into those of a stretch of it, as the kernel's segmentation would
-// (net/ipv4/tcp_offload.c, udp_offload.c): lengths, IPv4 identification and header checksum, TCP sequence number and
-// flags. The transport checksum stays a partial one, over the pseudo-header with the new length; so the old length
-// is taken out instead of summing the addresses anew, which is right with IPv6 routing headers too. A length beyond what IPv4
-// can say is written as zero, see chain.go.
+// rewrite turns b, the headers of a whole super-frame, into those of a stretch of it. It updates what the kernel's segmentation would
+// (net/ipv4/tcp_offload.c, udp_offload.c): lengths, IPv4 identification and header checksum, TCP sequence number and flags.
+//
+// The transport checksum stays partial, covering the pseudo-header with the new length. rewrite subtracts the old length instead of summing
+// the addresses again, which is also correct with IPv6 routing headers. A length that exceeds the IPv4 field is written as zero; see
+// chain.go.
 func (h *headers) rewrite(b []byte, s stretch) {
 	old := h.ipLength(b) - (h.l4 - h.ip)
 	size := h.end - h.l4 + s.payload

@@ -4,31 +4,31 @@ import (
 	"encoding/binary"
 )
 
-// Sink takes the packets a Joiner puts together.
+// Sink receives the packets that a Joiner assembles.
 type Sink interface {
-	// Packet is given one packet in one or two parts, to be written with one writev. parts[0] begins with the virtio-net
-	// header, and holds the whole frame if that is a super-frame, a chain of some, or no longer than 2 KB, else at least the first 256 bytes
-	// or all headers. The parts are valid only during the call, and the Joiner must not be called from it.
+	// Packet receives one packet in one or two parts, suitable for one writev. parts[0] starts with the virtio-net header. It holds the
+	// whole frame if that is a super-frame, a chain or at most 2 KB long; otherwise it holds at least the first 256 bytes or all headers.
+	// The parts are valid only during the call. Packet must not call the Joiner.
 	Packet(source uint32, parts [][]byte)
 }
 
 const (
-	maxRuns = 8    // stretches of super-frames that can be pending
+	maxRuns = 8    // limit on pending runs
 	scratch = 2048 // bytes; frames up to this size reach the sink in one part
 	eager   = 256  // bytes of longer frames that are copied to the first part
 )
 
-// Opener decrypts the data messages of a session; *session.Keypair is one.
+// Opener decrypts the data messages of a session. *session.Keypair implements it.
 type Opener interface {
-	// OpenTo authenticates a data message and appends its plaintext to dst, whose free space shares no memory with the
-	// message, or begins where the message's ciphertext does.
+	// OpenTo authenticates a data message and appends its plaintext to dst. The free space of dst either does not overlap the message or
+	// starts exactly at its ciphertext.
 	OpenTo(dst, msg []byte) ([]byte, error)
 }
 
-// Joiner turns plaintexts back into packets, one batch of datagrams at a time. It belongs to one goroutine.
+// Joiner turns plaintexts back into packets, one batch of datagrams at a time. It is not safe for concurrent use.
 //
-// FRAMEs go to the sink at once, but for acknowledgements of TCP, of which the last of several is enough. SEGMENTs that
-// continue each other become one run, which goes to the sink as one packet:
+// FRAMEs go to the sink at once, except for pure TCP ACKs, of which only the last of a series is delivered. Consecutive SEGMENTs form a
+// run, which goes to the sink as one packet:
 //
 //	            first SEGMENT           next index, same headers; first of the next super-frame, see Chain
 //	(free) ----------------> (pending) -------------+
@@ -36,16 +36,16 @@ type Opener interface {
 //	   |                      |   +-----------------+
 //	   +----------------------+ last index arrived, a FRAME or whole packet of this source, room needed, Flush
 //
-// Runs of one source leave in the order in which they began. Nothing of a run outlives the batch; only FRAGMENTs do,
-// in a reassembler with bounds.
+// The runs of one source are emitted in the order in which they began. No run outlives the batch. Only FRAGMENTs do, in a bounded
+// reassembler.
 type Joiner struct {
 	sink  Sink
 	plain bool
-	takes func(network uint16, frame []byte) bool // see Chain; nil: nobody does
+	takes func(network uint16, frame []byte) bool // see Chain; nil disables chains
 
 	runs  [maxRuns]run
-	order [maxRuns]*run // the pending ones, oldest first, then the free ones
-	used  int           // how many are pending
+	order [maxRuns]*run // pending runs, oldest first, then the free ones
+	used  int           // number of pending runs
 
 	pieces reassembler
 
@@ -53,11 +53,11 @@ type Joiner struct {
 	outdated uint64
 	parts    [2][]byte
 	room     [VnetLen + scratch]byte
-	saved    [NetworkLen + segmentLen + maxHeaders]byte // what a segment covers while it is opened
+	saved    [NetworkLen + segmentLen + maxHeaders]byte // the bytes that Open temporarily overwrites
 }
 
-// NewJoiner makes a Joiner for a sink. plain is for a TAP without offloads: every packet is then one frame with all its
-// checksums, at most as long as the sender's MTU, and its virtio-net header is zero.
+// NewJoiner returns a Joiner that feeds sink. Set plain for a TAP without offloads: every packet is then one frame with complete checksums,
+// no longer than the sender's MTU, with a zero virtio-net header.
 func NewJoiner(sink Sink, plain bool) *Joiner {
 	j := &Joiner{sink: sink, plain: plain}
 	for i := range j.runs {
@@ -66,9 +66,9 @@ func NewJoiner(sink Sink, plain bool) *Joiner {
 	return j
 }
 
-// Open opens a data message of a peer, of at least DataOverhead bytes. The SEGMENT that comes next is decrypted to where
-// its payload continues the packet that is being joined, so that it need not be copied, and is done with: joined is true.
-// All other plaintexts lie in the message then, for Add. An error is the opener's.
+// Open decrypts a peer's data message of at least DataOverhead bytes. If it is the next SEGMENT of the latest run, Open decrypts it
+// directly to its place in that packet, which avoids a copy, and returns joined = true. Any other plaintext is left inside msg, to be
+// passed to Add. Errors come from the Opener.
 func (j *Joiner) Open(source uint32, by Opener, msg []byte) (plaintext []byte, joined bool, err error) {
 	home := msg[DataHeaderLen : len(msg)-TagLen]
 	var r *run
@@ -100,10 +100,11 @@ func (j *Joiner) Open(source uint32, by Opener, msg []byte) (plaintext []byte, j
 	return plaintext, joined, err
 }
 
-// Add takes one opened plaintext from a peer, whose frames of other networks are those of other sources: see SourceIn. In plain mode it may be written to; it is not kept.
+// Add handles one decrypted plaintext from a peer. Frames of other networks are attributed to other sources; see SourceIn. Add does not
+// retain the plaintext, but may modify it in plain mode.
 //
-// It returns the plaintext's (first) kind. KindHeartbeat, KindRelay, KindFlood and KindFast are the caller's to handle, KindEnd is a
-// keepalive, all others have been dealt with. With a fault the plaintext, or in a bundle the rest of it, is dropped.
+// It returns the kind of the plaintext, or of its first record. The caller must handle KindHeartbeat, KindRelay, KindFlood and KindFast.
+// KindEnd is a keepalive, and all other kinds have been handled. A fault drops the plaintext, or the rest of a bundle.
 func (j *Joiner) Add(source uint32, plaintext []byte) (Kind, Fault) {
 	if len(plaintext) == 0 {
 		return KindEnd, FaultNone
@@ -124,7 +125,7 @@ func (j *Joiner) Add(source uint32, plaintext []byte) (Kind, Fault) {
 	return kind, FaultKind
 }
 
-// Flush ends a batch: all that is pending goes to the sink.
+// Flush ends a batch and emits everything that is pending.
 func (j *Joiner) Flush() {
 	for j.used > 0 {
 		j.emit(0)
@@ -132,10 +133,10 @@ func (j *Joiner) Flush() {
 	j.release()
 }
 
-// Evicted is how many packets that had arrived in part were given up to make room for others.
+// Evicted returns the number of partly received packets that were dropped to make room for others.
 func (j *Joiner) Evicted() uint64 { return j.pieces.evicted }
 
-// Forget drops what is kept of a source, which is gone.
+// Forget drops the fragments of a source that is gone.
 func (j *Joiner) Forget(source uint32) { j.pieces.forget(source) }
 
 func (j *Joiner) addFrames(source uint32, b []byte) Fault {
@@ -168,7 +169,7 @@ func (j *Joiner) addFrames(source uint32, b []byte) Fault {
 	return FaultNone
 }
 
-// frame checks a frame that is no super-frame, and emits it.
+// frame checks and emits a frame that is not a super-frame.
 func (j *Joiner) frame(source uint32, v *vnet, frame []byte) Fault {
 	if v.flags&vnetNeedsCsum != 0 {
 		if !csumFits(v.csumStart, v.csumOffset, len(frame)) {
@@ -189,7 +190,7 @@ func (j *Joiner) frame(source uint32, v *vnet, frame []byte) Fault {
 	return FaultNone
 }
 
-// give hands a frame that is no super-frame to the sink.
+// give passes a frame that is not a super-frame to the sink.
 func (j *Joiner) give(source uint32, v *vnet, frame []byte) {
 	v.put(j.room[:])
 	n := len(frame)
@@ -206,7 +207,7 @@ func (j *Joiner) give(source uint32, v *vnet, frame []byte) {
 	j.parts = [2][]byte{}
 }
 
-// addSegment puts a segment at the end of the run it continues, or begins one.
+// addSegment appends a segment to the run that it continues, or starts a new run.
 func (j *Joiner) addSegment(source uint32, b []byte) Fault {
 	if len(b) < segmentLen {
 		return FaultShort
@@ -238,7 +239,7 @@ func (j *Joiner) addSegment(source uint32, b []byte) Fault {
 	return FaultNone
 }
 
-// latest is the run of a source that began last, nil if none is pending.
+// latest returns the newest pending run of a source, or nil.
 func (j *Joiner) latest(source uint32) *run {
 	for i := j.used - 1; i >= 0; i-- {
 		if j.order[i].source == source {
@@ -248,7 +249,7 @@ func (j *Joiner) latest(source uint32) *run {
 	return nil
 }
 
-// grown emits what can be when a segment was added to a run.
+// grown is called after a segment was added to r. It emits the runs that are now finished.
 func (j *Joiner) grown(r *run) {
 	if !r.complete() {
 		return
@@ -258,7 +259,7 @@ func (j *Joiner) grown(r *run) {
 	}
 }
 
-// flushSource emits all runs of a source, before something else of it.
+// flushSource emits all runs of a source, so that its next packet does not overtake them.
 func (j *Joiner) flushSource(source uint32) {
 	for i := 0; i < j.used; {
 		if j.order[i].source == source {
@@ -269,7 +270,7 @@ func (j *Joiner) flushSource(source uint32) {
 	}
 }
 
-// flushComplete emits the runs of a source that are complete, up to the first that is not: its rest may yet come.
+// flushComplete emits the complete runs of a source, up to the first incomplete one, whose rest may still arrive.
 func (j *Joiner) flushComplete(source uint32) {
 	for i := 0; i < j.used; {
 		switch r := j.order[i]; {
@@ -283,7 +284,7 @@ func (j *Joiner) flushComplete(source uint32) {
 	}
 }
 
-// emit gives the run at order[i] to the sink and frees it.
+// emit passes the run at order[i] to the sink and frees it.
 func (j *Joiner) emit(i int) {
 	r := j.order[i]
 	j.release()
@@ -300,7 +301,7 @@ func (j *Joiner) emit(i int) {
 	j.order[j.used] = r
 }
 
-// plainSegment emits segment number index of a super-frame as a frame of its own with all checksums.
+// plainSegment emits segment number index of a super-frame as a separate frame with complete checksums.
 func (j *Joiner) plainSegment(source uint32, s *shape, head []byte, index int, payload []byte) {
 	v := vnet{}
 	v.put(j.room[:])
@@ -319,7 +320,7 @@ func (j *Joiner) plainSegment(source uint32, s *shape, head []byte, index int, p
 	j.parts = [2][]byte{}
 }
 
-// addFragment emits the packet that a fragment completes.
+// addFragment stores a fragment, and emits its packet if that is now complete.
 func (j *Joiner) addFragment(source uint32, b []byte) Fault {
 	packet, fault := j.pieces.add(source, b)
 	if packet == nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// story is a sink that notes how long each frame is, and whose it is.
+// story is a sink that records the length and source of each frame.
 type story []string
 
 func (s *story) Packet(source uint32, parts [][]byte) {
@@ -128,7 +128,7 @@ func TestLongFrames(t *testing.T) {
 	}
 }
 
-// firsts is a sink that notes how long each packet's first part is.
+// firsts is a sink that records the length of each packet's first part.
 type firsts []int
 
 func (f *firsts) Packet(_ uint32, parts [][]byte) { *f = append(*f, len(parts[0])) }
@@ -197,7 +197,7 @@ func TestReassemblerRefusesContradictions(t *testing.T) {
 	}
 }
 
-// A packet that travelled as fragments is no more trusted than one that did not.
+// A packet that travelled as fragments is validated like any other.
 func TestFragmentsHideNothing(t *testing.T) {
 	good := traffic{proto: "udp4", super: true, gsoSize: 1400, payload: 4000}.build()
 	for what, spoil := range map[string]func(b []byte){

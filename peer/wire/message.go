@@ -2,8 +2,8 @@ package wire
 
 import "encoding/binary"
 
-// The four messages of WireGuard, as its paper (section 5.4) lays them out. Everything is little endian. Byte 1 of the
-// first two messages, which WireGuard keeps zero, says which suite the handshake is for; see Suite below.
+// The four messages of WireGuard, as laid out in section 5.4 of its paper. All integers are little endian. Byte 1 of the first two messages
+// is zero in WireGuard; here it selects the suite of the handshake.
 //
 //	Initiation, 148 bytes                            Response, 92 bytes
 //	 0      1      2..3   4..7                        0      1      2..3   4..7     8..11
@@ -36,24 +36,24 @@ const (
 	CookieLen     = 64  // bytes
 
 	DataHeaderLen = 16                     // bytes before the sealed plaintext of a data message
-	TagLen        = 16                     // bytes of the authentication tag behind it, with either suite
-	DataOverhead  = DataHeaderLen + TagLen // bytes a data message is longer than its plaintext
+	TagLen        = 16                     // bytes of the authentication tag after it, in every suite
+	DataOverhead  = DataHeaderLen + TagLen // bytes that a data message adds to its plaintext
 
-	// LightBit of byte LightAt, the counter's highest bit, says that a data message is a light one: it is of a flow that says little, and may
-	// overtake others. Only peers that know of them (peer.CapLight) are sent any.
+	// LightBit in byte LightAt is the highest bit of the counter. It marks a light data message: one of a low-volume flow, which may
+	// overtake other messages. Light messages are sent only to peers with peer.CapLight.
 	LightAt  = 15
 	LightBit = 0x80
 )
 
-// The suites a handshake can be for, as byte 1 of initiation and response.
+// The suites of a handshake, as byte 1 of the initiation and the response.
 const (
 	SuiteWireGuard = 0 // ChaCha20-Poly1305, exactly WireGuard's
-	SuiteAESGCM    = 1 // AES-256-GCM under a Noise prologue of its own, between two weave peers
-	SuiteClear     = 2 // no sealing of data, under a prologue of its own, where both ends' operators allow it
+	SuiteAESGCM    = 1 // AES-256-GCM with its own Noise prologue, between two weave peers
+	SuiteClear     = 2 // unprotected data, with its own prologue; both ends must allow it
 )
 
-// MessageType tells what a datagram claims to be. ok is false when it is none of the four messages, and no probe's question: unknown type or
-// suite, reserved bytes set, or a length the type cannot have.
+// MessageType returns the type and suite that a datagram claims. ok is false unless it is one of the four messages or a probe request, with
+// a known suite, zero reserved bytes and a valid length.
 func MessageType(b []byte) (typ, suite uint8, ok bool) {
 	if len(b) < 4 || b[2]|b[3] != 0 {
 		return 0, 0, false
@@ -74,8 +74,8 @@ func MessageType(b []byte) (typ, suite uint8, ok bool) {
 	return typ, suite, ok
 }
 
-// ReceiverIndex is the index by which a response, cookie reply or data message names its receiver's handshake or key.
-// ok is false for everything else; an initiation has none.
+// ReceiverIndex returns the index by which a response, cookie reply or data message identifies the receiver's handshake or key. ok is false
+// for anything else, including an initiation.
 func ReceiverIndex(b []byte) (index uint32, ok bool) {
 	typ, _, ok := MessageType(b)
 	if !ok {

@@ -2,18 +2,18 @@ package wire
 
 import "encoding/binary"
 
-// NetworkLen is the bytes of a NETWORK before what it says the network of.
+// NetworkLen is the size of a NETWORK header in bytes.
 const NetworkLen = 4
 
-// SourceIn is the source of plaintexts that a peer, a source below 1<<16, sends in a network; 0 is the one that needs no NETWORK.
+// SourceIn returns the source for the plaintexts of a peer in a network. peer must be below 1<<16. Network 0 needs no NETWORK header.
 func SourceIn(peer uint32, network uint16) uint32 { return peer | uint32(network)<<16 }
 
-// SplitSource is the reverse of SourceIn.
+// SplitSource is the inverse of SourceIn.
 func SplitSource(source uint32) (peer uint32, network uint16) {
 	return source & 0xffff, uint16(source >> 16)
 }
 
-// AppendNetwork begins a plaintext for frames of a network; of network 0 there is nothing to say.
+// AppendNetwork appends the NETWORK header of a network. It appends nothing for network 0.
 func AppendNetwork(dst []byte, network uint16) []byte {
 	if network == 0 {
 		return dst
@@ -21,8 +21,8 @@ func AppendNetwork(dst []byte, network uint16) []byte {
 	return binary.BigEndian.AppendUint16(append(dst, byte(KindNetwork), 0), network)
 }
 
-// CutNetwork tells the network of a plaintext or of a FLOOD's records, and what follows. ok is false for a NETWORK without a number, or
-// with nothing behind.
+// CutNetwork splits a plaintext, or the records of a FLOOD, into its network and the rest. ok is false for a NETWORK header that names
+// network 0 or has nothing after it.
 func CutNetwork(plaintext []byte) (network uint16, rest []byte, ok bool) {
 	if len(plaintext) == 0 || Kind(plaintext[0]) != KindNetwork {
 		return 0, plaintext, true
@@ -34,14 +34,14 @@ func CutNetwork(plaintext []byte) (network uint16, rest []byte, ok bool) {
 	return network, plaintext[NetworkLen:], network != 0
 }
 
-// addNetwork takes frames of a network from a peer.
+// addNetwork handles a plaintext that starts with a NETWORK header.
 func (j *Joiner) addNetwork(source uint32, plaintext []byte) (Kind, Fault) {
 	network, rest, ok := CutNetwork(plaintext)
 	if !ok {
 		return KindNetwork, FaultShort
 	}
 	if source = SourceIn(source, network); source>>16 != uint32(network) {
-		return KindNetwork, FaultKind // one in another
+		return KindNetwork, FaultKind // the source is already in another network
 	}
 	switch Kind(rest[0]) {
 	case KindFrame:
@@ -54,7 +54,7 @@ func (j *Joiner) addNetwork(source uint32, plaintext []byte) (Kind, Fault) {
 	return KindNetwork, FaultKind
 }
 
-// skipped is how many bytes come before a run's segments in their plaintexts, if source is the peer that they are from.
+// skipped returns the size of the NETWORK header before the run's segments, or 0 if they have none or source is not their peer.
 func (r *run) skipped(source uint32) int {
 	if peer, network := SplitSource(r.source); network == 0 || peer != source || r.size() < NetworkLen {
 		return 0
@@ -62,7 +62,7 @@ func (r *run) skipped(source uint32) int {
 	return NetworkLen
 }
 
-// within tells whether a plaintext that begins with a NETWORK is of the run's.
+// within reports whether a plaintext that starts with a NETWORK header belongs to the run's network.
 func (r *run) within(plaintext []byte) bool {
 	network, _, ok := CutNetwork(plaintext)
 	return ok && uint32(network) == r.source>>16

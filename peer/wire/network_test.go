@@ -31,7 +31,7 @@ func TestGoldenNetwork(t *testing.T) {
 	wantBytes(t, "fragment", b, "08 00 0001 03 00001b 03000000 00000000"+strings.ReplaceAll(goldenRaw, " ", "")[:16])
 }
 
-// The same bytes from one peer are other frames in another network: nothing is joined across, wherever it is decrypted to.
+// Equal segments from one peer in different networks are never joined, wherever they are decrypted to.
 func TestNetworksAreNotJoined(t *testing.T) {
 	in := func(network uint16) (out [][]byte) {
 		c := NewCutter(0, 0)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// unsealed opens messages that were not encrypted, or finds that they were forged, when it has decrypted them already.
+// unsealed opens unencrypted messages. It can also report a forgery after it has written the plaintext.
 type unsealed struct{ forged bool }
 
 var errForged = errors.New("forged")
@@ -20,12 +20,12 @@ func (u unsealed) OpenTo(dst, msg []byte) ([]byte, error) {
 	return out, nil
 }
 
-// sealed is the message of a plaintext, for unsealed.
+// sealed wraps a plaintext in a message for unsealed.
 func sealed(plaintext []byte) []byte {
 	return slices.Concat(make([]byte, DataHeaderLen), plaintext, make([]byte, TagLen))
 }
 
-// arrive has a joiner open and take a message.
+// arrive passes a message through a joiner's Open and Add.
 func arrive(j *Joiner, source uint32, plaintext []byte, by Opener) Fault {
 	plaintext, joined, err := j.Open(source, by, sealed(plaintext))
 	if joined || err != nil {

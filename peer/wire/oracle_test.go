@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The oracle is what a kernel without offloads would put on the wire for a packet: copies, byte by byte, with addresses
-// summed anew for each segment. It shares no code with the package except the constants of packet formats.
+// The oracle computes what a kernel without offloads would send for a packet. It copies byte by byte and recomputes each segment's checksum
+// from the addresses. It shares no code with the package except the constants of packet formats.
 
 // oracle segments a packet into whole frames with all checksums. gsoSize replaces the packet's, unless it is zero.
 func oracle(packet []byte, gsoSize int) ([][]byte, error) {
@@ -84,7 +84,7 @@ func oracleSegments(frame []byte, start, end, offset, gsoSize int, udp bool) (ou
 	return out
 }
 
-// checkPartial holds the partial checksum against the pseudo-header, and lengths against the frame.
+// checkPartial checks the partial checksum against the pseudo-header, and the lengths against the frame.
 func checkPartial(frame []byte, start, offset int) error {
 	got := binary.BigEndian.Uint16(frame[start+offset:])
 	if want := pseudoSum(frame, start); got != want && uint32(got)%0xffff != uint32(want)%0xffff {
@@ -274,8 +274,8 @@ func (d traffic) finish(frame []byte, start int) []byte {
 	return append(v, frame...)
 }
 
-// follow is a super-frame of TCP over IPv4 that continues the stream of another one with as much payload, or nil where that is
-// something else. PSH goes from the other to this one.
+// follow returns a super-frame of TCP over IPv4 that continues the given one with the same payload size, or nil if the given one is of
+// another kind. PSH moves to the new one.
 func follow(packet []byte, payload int) []byte {
 	if packet[1] != 1 || packet[10+12] != 8 {
 		return nil
@@ -298,7 +298,7 @@ func follow(packet []byte, payload int) []byte {
 	return append(bytes.Clone(packet[:10]), next...)
 }
 
-// draw makes some packet.
+// draw returns a random packet.
 func draw(t *rapid.T) []byte {
 	d := traffic{
 		proto: rapid.SampledFrom([]string{"tcp4", "tcp4", "tcp6", "udp4", "udp6", "raw"}).Draw(t, "proto"),

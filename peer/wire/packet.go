@@ -7,20 +7,20 @@ const (
 	VnetLen     = 10                      // the virtio-net header in front of every frame
 	EthernetLen = 14                      // destination, source, ethertype
 	MaxFrame    = EthernetLen + 4 + 65535 // one VLAN tag and the largest IP packet
-	MaxPacket   = VnetLen + MaxFrame      // what a buffer for packets must hold
+	MaxPacket   = VnetLen + MaxFrame      // the size of a packet buffer
 
-	// FrameOverhead is how many bytes more than its IP packet a frame without a VLAN tag takes in a plaintext.
+	// FrameOverhead is the number of bytes that an untagged frame in a plaintext adds to its IP packet.
 	FrameOverhead = frameLen + EthernetLen
 	maxHeaders    = 512                   // headers repeated in each SEGMENT; longer ones travel as fragments
-	minPacket     = VnetLen + EthernetLen // less is no packet
-	maxIP         = 65535                 // an IPv4 packet; an IPv6 packet behind its fixed header
-	maxTags       = 2                     // VLAN tags we look behind
-	minRecut      = 64                    // payload below which cutting TCP smaller is worse than fragments
+	minPacket     = VnetLen + EthernetLen // anything shorter is not a packet
+	maxIP         = 65535                 // an IPv4 packet, or an IPv6 packet without its fixed header
+	maxTags       = 2                     // VLAN tags that are skipped
+	minRecut      = 64                    // below this payload, fragments are better than smaller TCP segments
 )
 
 // Values of the virtio-net header (linux/virtio_net.h, struct virtio_net_hdr; VIRTIO 1.2 section 5.1.6).
 const (
-	vnetNeedsCsum = 1 // flags: checksum from csum_start on is to be completed at csum_start+csum_offset
+	vnetNeedsCsum = 1 // flags: the checksum from csum_start on must be stored at csum_start+csum_offset
 	vnetDataValid = 2 // flags: checksums have been verified
 
 	gsoNone  = 0
@@ -30,14 +30,14 @@ const (
 	gsoECN   = 0x80 // added to a TCP type: only the first segment keeps CWR
 )
 
-// vnet is the virtio-net header of a packet, little endian on every platform whose TAP we open:
+// vnet is the virtio-net header of a packet. It is little endian on all supported platforms:
 //
 //	 0       1          2..3      4..5       6..7         8..9
 //	+-------+----------+---------+----------+------------+-------------+
 //	| flags | gso_type | hdr_len | gso_size | csum_start | csum_offset |
 //	+-------+----------+---------+----------+------------+-------------+
 //
-// hdr_len is only a hint: what the kernel writes there is how much of its buffer is linear.
+// hdr_len is only a hint: the kernel sets it to the size of the linear part of its buffer.
 type vnet struct {
 	flags      uint8
 	gsoType    uint8
@@ -66,11 +66,11 @@ func (v *vnet) put(b []byte) {
 	binary.LittleEndian.PutUint16(b[8:], v.csumOffset)
 }
 
-// IsSuper tells whether a packet holds a super-frame, which only a Cutter can send.
+// IsSuper reports whether a packet holds a super-frame, which only a Cutter can send.
 func IsSuper(packet []byte) bool { return len(packet) >= VnetLen && packet[1] != gsoNone }
 
-// Complete fills in a checksum that the packet's sender left to be completed, as whoever cuts it up has to. It reports whether
-// there was room for one where the header says.
+// Complete fills in a checksum that the packet's sender offloaded. It returns false if the packet is too short for the position that its
+// header gives.
 func Complete(packet []byte) bool {
 	if len(packet) < VnetLen {
 		return false
@@ -91,7 +91,7 @@ func Complete(packet []byte) bool {
 	return true
 }
 
-// SegmentLen is how many bytes of payload the segments of a super-frame have; 0 of other packets.
+// SegmentLen returns the payload size of a super-frame's segments in bytes, or 0 for other packets.
 func SegmentLen(packet []byte) int {
 	if !IsSuper(packet) {
 		return 0
@@ -99,12 +99,11 @@ func SegmentLen(packet []byte) int {
 	return int(binary.LittleEndian.Uint16(packet[4:]))
 }
 
-// RecordLen is how many bytes of a plaintext a packet without super-frame takes as a FRAME record.
+// RecordLen returns the size of the FRAME record for a packet that is not a super-frame.
 func RecordLen(packet []byte) int { return len(packet) - VnetLen + frameLen }
 
-// AppendFrame adds a packet to a bundle: dst is the plaintext so far, limit how long it may become, in bytes. false
-// means that it does not fit, or is a super-frame or no packet at all (Cutter.Start tells which), and that dst is
-// unchanged. It allocates only when dst has less capacity than limit.
+// AppendFrame appends a packet to the bundle dst, which may grow to limit bytes. It returns dst unchanged and false if the packet does not
+// fit, is a super-frame or is invalid; Cutter.Start handles those cases. It allocates only if the capacity of dst is below limit.
 func AppendFrame(dst, packet []byte, limit int) ([]byte, bool) {
 	if len(dst)+RecordLen(packet) > limit {
 		return dst, false
@@ -118,7 +117,7 @@ func AppendFrame(dst, packet []byte, limit int) ([]byte, bool) {
 	return dst, true
 }
 
-// putFrame writes the FRAME record header for a packet that is no super-frame.
+// putFrame writes the FRAME record header for a packet that is not a super-frame.
 func putFrame(head, packet []byte) Fault {
 	if len(packet) < minPacket {
 		return FaultShort
@@ -150,7 +149,7 @@ func putFrame(head, packet []byte) Fault {
 	return FaultNone
 }
 
-// csumFits tells whether a checksum that is to be completed lies behind the Ethernet header and inside the frame.
+// csumFits reports whether an offloaded checksum lies after the Ethernet header and inside the frame.
 func csumFits(start, offset uint16, frame int) bool {
 	return int(start) >= EthernetLen && int(start)+int(offset)+2 <= frame
 }

@@ -18,7 +18,7 @@ type Kind uint8
 //	+------+-------+------+------------+-------------+-----------------+
 //	| 1    | flags | len  | csum_start | csum_offset | frame, len bytes|
 //	+------+-------+------+------------+-------------+-----------------+
-//	flags: bit 0 the checksum at csum_start+csum_offset is to be completed from csum_start on,
+//	flags: bit 0 the checksum at csum_start+csum_offset must be completed from csum_start on,
 //	       bit 1 the checksums have been verified
 //
 //	SEGMENT     alone in its plaintext
@@ -26,14 +26,14 @@ type Kind uint8
 //	+------+----------+---------+----------+------------+-------------+--------+-------+-------+---------+---------+
 //	| 2    | gso_type | hdr_len | gso_size | csum_start | csum_offset | frame  | index | count | headers | payload |
 //	+------+----------+---------+----------+------------+-------------+--------+-------+-------+---------+---------+
-//	headers: the super-frame's, hdr_len bytes as they were; payload: gso_size bytes, the last segment's may be shorter
+//	headers: the super-frame's, hdr_len bytes, unchanged; payload: gso_size bytes, the last segment's may be shorter
 //
 //	FRAGMENT    alone in its plaintext
 //	 0      1..3     4..7    8..11    12..
 //	+------+--------+-------+--------+-------------------------+
 //	| 3    | total  | packet| offset | bytes of the packet     |
 //	+------+--------+-------+--------+-------------------------+
-//	a piece of a whole packet of total bytes, virtio-net header (little endian, as a TAP has it) included;
+//	a piece of a packet of total bytes, which include the virtio-net header (little endian, as on a TAP);
 //	offset is a multiple of 8, and so is the length of all pieces but the last
 //
 //	HEARTBEAT   alone in its plaintext
@@ -41,14 +41,14 @@ type Kind uint8
 //	+------+-------+------+-----------+- - - - - - -
 //	| 4    | flags | seq  | timestamp | zero padding
 //	+------+-------+------+-----------+- - - - - - -
-//	flags: bit 0 this answers a heartbeat; seq and timestamp are then those of the question
+//	flags: bit 0 this answers a heartbeat; seq and timestamp are then those of the request
 //
 //	RELAY       alone in its plaintext
 //	 0      1      2..7          8..13    14..
 //	+------+------+-------------+--------+----------------------------------------+
 //	| 5    | hops | destination | source | a message of their session, type 1 to 4|
 //	+------+------+-------------+--------+----------------------------------------+
-//	names of peers; hops: how many more may pass it on
+//	destination and source are peer names; hops: how many more peers may forward it
 //
 //	FLOOD       alone in its plaintext
 //	 0      1      2..7     8..11   12..
@@ -61,7 +61,7 @@ type Kind uint8
 //	+------+------+---------+- - - - - - -
 //	| 8    | 0    | number  | all of one network
 //	+------+------+---------+- - - - - - -
-//	frames without it are of the common Ethernet; peers of before do not know it, and drop what it begins
+//	frames without it belong to network 0; earlier releases drop plaintexts that start with it
 const (
 	KindEnd Kind = iota
 	KindFrame
@@ -90,14 +90,14 @@ const (
 	heartbeatReply = 1 << 0
 )
 
-// DataHeartbeat asks a peer for a sign of life, or is that sign. Padded to a size it also proves that the path carries it.
+// DataHeartbeat is a heartbeat request or its reply. Padded to a size, it also proves that the path carries that size.
 type DataHeartbeat struct {
 	Reply     bool
 	Seq       uint32
-	Timestamp int64 // means something only to the one who asked; echoed unchanged
+	Timestamp int64 // opaque to the receiver, which echoes it
 }
 
-// AppendHeartbeat appends the plaintext of h, padded with zeros to size bytes, if size is larger than HeartbeatLen.
+// AppendHeartbeat appends the plaintext of h, padded with zeros to size bytes if that exceeds HeartbeatLen.
 func AppendHeartbeat(dst []byte, h DataHeartbeat, size int) []byte {
 	var flags byte
 	if h.Reply {
@@ -112,8 +112,8 @@ func AppendHeartbeat(dst []byte, h DataHeartbeat, size int) []byte {
 	return dst
 }
 
-// ParseHeartbeat reads a plaintext for which Joiner.Add returned KindHeartbeat. The length of the plaintext is the size
-// that came through. Flags a later version may add are ignored.
+// ParseHeartbeat parses a plaintext for which Joiner.Add returned KindHeartbeat. The plaintext's length is the size that the path carried.
+// Unknown flags are ignored.
 func ParseHeartbeat(plaintext []byte) (DataHeartbeat, bool) {
 	if len(plaintext) < HeartbeatLen || Kind(plaintext[0]) != KindHeartbeat {
 		return DataHeartbeat{}, false

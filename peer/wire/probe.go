@@ -5,16 +5,16 @@ import (
 	"net/netip"
 )
 
-// A probe asks whether datagrams of its size get to a port of weave's. Who checks a host before it is in a network has no key, so
-// neither question nor answer has one; the answer is shorter than any question.
+// A probe tests whether datagrams of its size reach a weave port. A host may be checked before it has joined a network, so probes are not
+// authenticated. The answer is shorter than any request.
 //
-//	Question, 64 bytes or more              Answer, 38 bytes
+//	Request, 64 bytes or more               Answer, 38 bytes
 //	 0      1      2..3   4..19    20..      0      1      2..3   4..19    20..35    36..37
 //	+------+------+------+-------+------+   +------+------+------+-------+---------+------+
 //	| 5    | 0    | 0  0 | token | zero |   | 5    | 1    | 0  0 | token | address | port |
 //	+------+------+------+-------+------+   +------+------+------+-------+---------+------+
 //
-// Address (IPv4 as IPv6 has it) and port, the high byte first, are whence the question came. Earlier releases do not answer.
+// address and port are the source of the request, big endian, with IPv4 mapped to IPv6. Earlier releases do not answer.
 const (
 	TypeProbe = 5
 
@@ -22,16 +22,16 @@ const (
 	answerLen   = 38 // bytes
 )
 
-// ProbeToken tells the answer to one question from others.
+// ProbeToken matches an answer to its request.
 type ProbeToken [16]byte
 
-// AppendProbe appends a question of size bytes, but MinProbeLen at least.
+// AppendProbe appends a request of size bytes, but at least MinProbeLen.
 func AppendProbe(dst []byte, token ProbeToken, size int) []byte {
 	dst = append(append(dst, TypeProbe, 0, 0, 0), token[:]...)
 	return append(dst, make([]byte, max(size, MinProbeLen)-4-len(token))...)
 }
 
-// AppendProbeAnswer appends the answer to a question that came from an address. ok is false if it is none.
+// AppendProbeAnswer appends the answer to a request that came from the given address. ok is false if question is not a probe request.
 func AppendProbeAnswer(dst, question []byte, from netip.AddrPort) (answer []byte, ok bool) {
 	if typ, _, ok := MessageType(question); !ok || typ != TypeProbe {
 		return dst, false
@@ -41,7 +41,7 @@ func AppendProbeAnswer(dst, question []byte, from netip.AddrPort) (answer []byte
 	return binary.BigEndian.AppendUint16(append(dst, a[:]...), from.Port()), true
 }
 
-// ParseProbeAnswer reads an answer.
+// ParseProbeAnswer parses an answer.
 func ParseProbeAnswer(b []byte) (token ProbeToken, from netip.AddrPort, ok bool) {
 	if len(b) != answerLen || b[0] != TypeProbe || b[1] != 1 || b[2]|b[3] != 0 {
 		return token, from, false

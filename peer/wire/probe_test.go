@@ -19,7 +19,7 @@ func TestProbe(t *testing.T) {
 		t.Errorf("%v %v %v", got, at, valid)
 	}
 	for _, b := range [][]byte{nil, a, q[:MinProbeLen-1], append([]byte{4}, q[1:]...), append([]byte{5, 0, 1}, q[3:]...)} {
-		if _, ok := AppendProbeAnswer(nil, b, from); ok { // an answer to an answer would go on for ever
+		if _, ok := AppendProbeAnswer(nil, b, from); ok { // answering an answer would loop forever
 			t.Errorf("% x is answered", b)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// sent is a plaintext on its way, with the frames its arrival alone is enough to deliver.
+// sent is a plaintext in flight, with the frames that it delivers on its own.
 type sent struct {
 	source    uint32
 	plaintext []byte
@@ -84,7 +84,7 @@ func cutOne(t *rapid.T, c *Cutter, source uint32, packet []byte, limit int) (out
 	return out
 }
 
-// wanted is what the oracle makes of a packet, with TCP cut to the limit where that is possible.
+// wanted returns the oracle's frames for a packet, with TCP cut to the limit where possible.
 func wanted(t *rapid.T, packet []byte, limit int) [][]byte {
 	gso := int(binary.LittleEndian.Uint16(packet[4:]))
 	if typ := packet[1] &^ 0x80; typ == 1 || typ == 4 {
@@ -101,7 +101,7 @@ func wanted(t *rapid.T, packet []byte, limit int) [][]byte {
 	return frames
 }
 
-// collector is a sink that segments with the oracle what it gets.
+// collector is a sink that segments its packets with the oracle.
 type collector struct {
 	t      *rapid.T
 	plain  bool
@@ -151,7 +151,7 @@ func receive(t *rapid.T, in []sent, plain bool) *collector {
 	return c
 }
 
-// takingLong draws how often the receiver says that it takes long frames.
+// takingLong draws how often the receiver accepts chains.
 func takingLong(t *rapid.T, j *Joiner) {
 	if never := rapid.IntRange(0, 3).Draw(t, "takes long"); never < 3 {
 		n := 0
@@ -255,7 +255,7 @@ func TestLossDeliversSubset(t *testing.T) {
 	})
 }
 
-// Whatever bytes of a plaintext change, the joiner neither panics nor gives out a packet a TAP must not see.
+// For any corruption of a plaintext, the joiner neither panics nor emits a packet that is invalid for a TAP.
 func TestDamagedPlaintexts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &checkingSink{t: t}
@@ -275,7 +275,7 @@ func TestDamagedPlaintexts(t *testing.T) {
 
 type failer interface{ Fatalf(string, ...any) }
 
-// checkingSink holds packets against what a kernel demands of a writer.
+// checkingSink checks packets against the kernel's requirements for TAP writes.
 type checkingSink struct {
 	t       failer
 	packets int

@@ -1,44 +1,44 @@
 package wire
 
-// Bounds of a reassembler. A source that does not keep to them hurts only itself; when there are too many sources, the
-// one not heard for longest loses what it began.
+// Limits of a reassembler. A source that exceeds them loses only its own packets. With too many sources, the one that has been silent
+// longest loses its incomplete packets.
 const (
 	maxSources   = 64
-	maxInFlight  = 8          // packets begun, per source
+	maxInFlight  = 8          // incomplete packets per source
 	maxHeld      = 512 * 1024 // bytes of buffers, per source
 	smallestHold = 2048       // bytes; buffers grow by doubling from here
 
 	bitmapWords = (MaxPacket/fragmentUnit + 64) / 64
 )
 
-// reassembler puts packets together from FRAGMENTs, which may arrive in any order and over several batches. It keeps no
-// time: what stays incomplete is given up when the room is needed. Buffers are kept for the packets that follow.
+// reassembler assembles packets from FRAGMENTs, which may arrive in any order and across batches. It has no timers: an incomplete packet is
+// dropped when its space is needed. Buffers are reused for later packets.
 type reassembler struct {
 	sources []*origin
-	clock   uint64 // counts fragments; what is used least recently goes first
+	clock   uint64 // counts fragments, for least-recently-used eviction
 	evicted uint64
 }
 
-// origin is what one source has in flight.
+// origin holds the incomplete packets of one source.
 type origin struct {
 	source uint32
-	used   uint64 // clock
+	used   uint64 // clock at the last fragment
 	held   int    // bytes in the buffers of holds
 	holds  [maxInFlight]hold
 }
 
-// hold is a packet of which some pieces have arrived. It is free when total is zero.
+// hold is a partly received packet. It is free if total is zero.
 type hold struct {
 	packet  uint32
 	total   int
 	arrived int    // bytes
-	used    uint64 // clock
+	used    uint64 // clock at the last fragment
 	buf     []byte
 	seen    [bitmapWords]uint64 // one bit for each fragmentUnit bytes
 }
 
-// add takes a FRAGMENT. The packet is not nil when it is now whole; it is valid until the next call, and may be written
-// to.
+// add stores a FRAGMENT and returns its packet if that is now complete. The packet is valid until the next call, and the caller may modify
+// it.
 func (a *reassembler) add(source uint32, b []byte) (packet []byte, fault Fault) {
 	if len(b) < fragmentLen {
 		return nil, FaultShort
@@ -88,7 +88,7 @@ func (a *reassembler) forget(source uint32) {
 	}
 }
 
-// origin finds what a source has in flight; a new one takes the place of the one silent for longest if there are too many.
+// origin returns the state of a source. At maxSources, a new source replaces the one that has been silent longest.
 func (a *reassembler) origin(source uint32) *origin {
 	var oldest *origin
 	for _, o := range a.sources {
@@ -114,7 +114,7 @@ func (a *reassembler) origin(source uint32) *origin {
 	return oldest
 }
 
-// find returns the packet with that number, if it has been begun.
+// find returns the incomplete packet with that number, or nil.
 func (o *origin) find(packet uint32) *hold {
 	for i := range o.holds {
 		if h := &o.holds[i]; h.total != 0 && h.packet == packet {
@@ -124,7 +124,7 @@ func (o *origin) find(packet uint32) *hold {
 	return nil
 }
 
-// start returns a free hold with a buffer of at least total bytes, and gives up the oldest packets until there is one.
+// start returns a free hold with a buffer of at least total bytes. It evicts the oldest packets until there is one.
 func (a *reassembler) start(o *origin, total int) *hold {
 	for {
 		free, roomy, oldest := o.survey(total)
@@ -139,7 +139,8 @@ func (a *reassembler) start(o *origin, total int) *hold {
 	}
 }
 
-// survey finds a free hold, a free one whose buffer is large enough, and the packet in flight not heard of for longest.
+// survey returns a free hold whose buffer is too small, a free hold whose buffer is large enough, and the least recently used hold in use.
+// Any of them may be nil.
 func (o *origin) survey(total int) (free, roomy, oldest *hold) {
 	for i := range o.holds {
 		h := &o.holds[i]
@@ -159,7 +160,8 @@ func (o *origin) survey(total int) (free, roomy, oldest *hold) {
 	return free, roomy, oldest
 }
 
-// grow gives a free hold a buffer of at least total bytes, if need be in exchange for the buffers of the other free ones.
+// grow gives a free hold a buffer of at least total bytes, releasing the buffers of other free holds if necessary. It returns false if that
+// would exceed maxHeld.
 func (o *origin) grow(h *hold, total int) bool {
 	size := smallestHold
 	for size < total && size < MaxPacket {
@@ -182,7 +184,7 @@ func (o *origin) grow(h *hold, total int) bool {
 	return true
 }
 
-// mark notes that the units [from, to) have arrived, unless one of them already had.
+// mark marks the units [from, to) as received. It returns false and marks nothing if one of them already was.
 func (h *hold) mark(from, to int) bool {
 	for pass := range 2 {
 		for at := from; at < to; {

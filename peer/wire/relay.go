@@ -2,22 +2,21 @@ package wire
 
 import "encoding/binary"
 
-// RelayLen and FloodLen are the bytes of a RELAY before its message and of a FLOOD before its records; NameLen those of
-// a peer's name.
+// Sizes in bytes of a peer's name, of the RELAY header and of the FLOOD header.
 const (
 	NameLen  = 6
 	RelayLen = 2 + 2*NameLen
 	FloodLen = 2 + NameLen + 4
 )
 
-// Relay is the head of a RELAY: a message of one peer's session with another on its way through a third, which seals it
-// for the next but cannot open it.
+// Relay is the header of a RELAY, which carries a message between two peers through a third. The third peer encrypts it again for the next
+// hop but cannot decrypt it.
 type Relay struct {
-	Hops     uint8 // how many more peers may pass it on
+	Hops     uint8 // how many more peers may forward it
 	Dst, Src [NameLen]byte
 }
 
-// Put writes the head into the first RelayLen bytes of b.
+// Put writes the header into the first RelayLen bytes of b.
 func (r *Relay) Put(b []byte) {
 	_ = b[RelayLen-1]
 	b[0], b[1] = byte(KindRelay), r.Hops
@@ -25,7 +24,7 @@ func (r *Relay) Put(b []byte) {
 	copy(b[2+NameLen:], r.Src[:])
 }
 
-// ParseRelay reads a plaintext whose kind is KindRelay. The message is part of it.
+// ParseRelay parses a plaintext of KindRelay. message is a slice of plaintext.
 func ParseRelay(plaintext []byte) (r Relay, message []byte, ok bool) {
 	if len(plaintext) < RelayLen || Kind(plaintext[0]) != KindRelay {
 		return r, nil, false
@@ -36,14 +35,14 @@ func ParseRelay(plaintext []byte) (r Relay, message []byte, ok bool) {
 	return r, plaintext[RelayLen:], true
 }
 
-// Flood is the head of a FLOOD: frames for everybody, which each peer takes once and passes on to its other neighbours.
+// Flood is the header of a FLOOD, which carries broadcast frames. Each peer accepts it once and forwards it to its other neighbours.
 type Flood struct {
-	Hops   uint8 // how many more peers may pass it on
+	Hops   uint8 // how many more peers may forward it
 	Source [NameLen]byte
-	Seq    uint32 // counts the source's floods, so that they are taken once
+	Seq    uint32 // counts the source's floods, to detect duplicates
 }
 
-// Put writes the head into the first FloodLen bytes of b.
+// Put writes the header into the first FloodLen bytes of b.
 func (f *Flood) Put(b []byte) {
 	_ = b[FloodLen-1]
 	b[0], b[1] = byte(KindFlood), f.Hops
@@ -51,7 +50,7 @@ func (f *Flood) Put(b []byte) {
 	binary.BigEndian.PutUint32(b[2+NameLen:], f.Seq)
 }
 
-// ParseFlood reads a plaintext whose kind is KindFlood. The records are a plaintext of their own, with FRAMEs only, of one network.
+// ParseFlood parses a plaintext of KindFlood. records is itself a plaintext, with only FRAMEs of one network.
 func ParseFlood(plaintext []byte) (f Flood, records []byte, ok bool) {
 	if len(plaintext) <= FloodLen || Kind(plaintext[0]) != KindFlood {
 		return f, nil, false

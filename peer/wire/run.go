@@ -10,7 +10,7 @@ type shape struct {
 	count   int // segments
 }
 
-// fits tells whether segment number index may carry that many bytes of payload.
+// fits reports whether payload is a valid payload size for segment number index.
 func (s *shape) fits(index, payload int) bool {
 	if index == s.count-1 {
 		return payload > 0 && payload <= s.gsoSize && index*s.gsoSize+payload <= s.maxPayload()
@@ -18,38 +18,38 @@ func (s *shape) fits(index, payload int) bool {
 	return payload == s.gsoSize
 }
 
-// run is a stretch of consecutive segments of one super-frame. It grows as the packet that it will be:
+// run is a stretch of consecutive segments of one super-frame. Its buffer has the layout of the final packet:
 //
 //	 0            6           16            lead           end
 //	+------------+-----------+-------------+--------------+
 //	| unused     | virtio    | headers     | payload  ... | buf
 //	+------------+-----------+-------------+--------------+
 //
-// Until it is assembled the first sixteen bytes are those of the first SEGMENT.
+// Until assemble is called, the first sixteen bytes are those of the first SEGMENT.
 type run struct {
 	source  uint32
-	first   int // index of the first segment, of the last super-frame of a chain
-	count   int // segments of that so far
+	first   int // index of the first segment; in a chain, within the last super-frame
+	count   int // segments of that super-frame so far
 	head    shape
 	csum    uint16                        // offset of the checksum from headers.l4
-	lead    int                           // bytes of a segment up to its payload
-	same    [segmentLen + maxHeaders]byte // what the first segment of the last super-frame had there
-	buf     []byte                        // made when it is needed first, for a chain made anew, and kept
+	lead    int                           // offset of the payload in a SEGMENT
+	same    [segmentLen + maxHeaders]byte // the first lead bytes of the last super-frame's first segment
+	buf     []byte                        // allocated on first use, enlarged for a chain, and reused
 	end     int
-	origin  int // index of the first segment of all
+	origin  int // index of the run's very first segment
 	chained int // super-frames before the last
 
-	awaiting bool // complete, and the next super-frame may be added
+	awaiting bool // complete, but the next super-frame may be chained
 }
 
 const (
-	// runBuffer holds the longest super-frames that checkSegment lets pass, and what a SEGMENT has before it.
+	// runBuffer fits the longest super-frame that checkSegment accepts, plus a SEGMENT header.
 	runBuffer = segmentLen + EthernetLen + 4*maxTags + 40 + maxIP
-	// chainBuffer holds the longest chain. Many runs at once are those of many streams, which are seldom chains.
+	// chainBuffer fits the longest chain. Few runs need it: many simultaneous runs mean many streams, which rarely form chains.
 	chainBuffer = runBuffer + (maxChain-1)*maxIP
 )
 
-// checkSegment reads a SEGMENT of at least segmentLen bytes that does not continue a run.
+// checkSegment parses and validates a SEGMENT of at least segmentLen bytes that does not continue a run.
 func checkSegment(b []byte) (s segment, h shape, fault Fault) {
 	s.get(b)
 	if int(s.hdrLen) > maxHeaders || s.index >= s.count || s.gsoSize == 0 {
@@ -70,7 +70,7 @@ func checkSegment(b []byte) (s segment, h shape, fault Fault) {
 	return s, h, FaultNone
 }
 
-// begin starts the run with a segment that checkSegment found good.
+// begin starts the run with a segment that passed checkSegment.
 func (r *run) begin(source uint32, s *segment, h shape, b []byte) {
 	if r.buf == nil {
 		r.buf = make([]byte, runBuffer)
@@ -88,42 +88,42 @@ func (r *run) add(b []byte) {
 	r.extend(len(b))
 }
 
-// extend says that the payload of a segment, a plaintext of size bytes, is where add puts it.
+// extend accounts for a SEGMENT of size bytes whose payload is already at the end of the buffer.
 func (r *run) extend(size int) {
 	r.end += size - r.lead
 	r.count++
 }
 
-// size is how many bytes of payload there are.
+// size returns the bytes of payload so far.
 func (r *run) size() int { return r.end - r.lead }
 
-// payload is that of segment number i of the run, which is no chain.
+// payload returns the payload of the run's segment i. The run must not be a chain.
 func (r *run) payload(i int) []byte {
 	from := r.lead + i*r.head.gsoSize
 	return r.buf[from:min(from+r.head.gsoSize, r.end)]
 }
 
-// complete tells whether the last segment is there; nothing can continue the run then.
+// complete reports whether the super-frame's last segment has arrived.
 func (r *run) complete() bool { return r.first+r.count == r.head.count }
 
-// expects tells whether the segment that comes next may be a plaintext of size bytes.
+// expects reports whether a plaintext of size bytes from source could be the run's next segment.
 func (r *run) expects(source uint32, size int) bool {
 	return r.source == source && !r.complete() && size > r.lead && r.head.fits(r.first+r.count, size-r.lead)
 }
 
-// continues tells whether b is the segment that comes next.
+// continues reports whether b is the run's next segment.
 func (r *run) continues(source uint32, b []byte) bool {
 	return r.expects(source, len(b)) && r.matches(b)
 }
 
-// matches tells whether b, which is as long as the run expects, is the segment that comes next. The headers were checked with
-// the first segment, so it is enough that they are the same bytes.
+// matches reports whether b, which has the expected length, is the run's next segment. The first segment's headers were validated, so
+// comparing the bytes is enough.
 func (r *run) matches(b []byte) bool {
 	n := r.lead
 	return int(getIndex(b)) == r.first+r.count && bytes.Equal(b[:12], r.same[:12]) && bytes.Equal(b[14:n], r.same[14:n])
 }
 
-// assemble makes the run the packet that it is.
+// assemble finalises the headers and returns the run as a packet.
 func (r *run) assemble() []byte {
 	h, packet := &r.head, r.buf[segmentLen-VnetLen:r.end]
 	v := vnet{flags: vnetNeedsCsum, csumStart: uint16(h.l4), csumOffset: r.csum}

@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Where a list of passwords is kept elsewhere, as in a Secret of Kubernetes, hosts hear of a change at different times, and may start again
-// meanwhile. So they go on accepting what they did, config.Config.KeepPasswords, until FollowPasswords is told to end that.
+// If the passwords are managed elsewhere, as in a Kubernetes Secret, hosts learn of a change at different times and may restart meanwhile.
+// With config.Config.KeepPasswords they therefore keep accepting the old passwords until FollowPasswords is called with only set.
 
 // FollowPasswords implements api.Secrets.
 func (s *Secrets) FollowPasswords(ctx context.Context, passwords []string, only bool) (waiting []string, err error) {
@@ -30,11 +30,11 @@ func (s *Secrets) FollowPasswords(ctx context.Context, passwords []string, only 
 	next, more := addSpellings(slices.Clone(wanted), realSecrets(s.list)), []store.Save(nil)
 	waiting = s.strangers(wanted)
 	switch {
-	case !paths.Sealed(s.list): // it is being given its first password
+	case !paths.Sealed(s.list): // the network is getting its first password
 		next, waiting = peer.WithNone(next), []string{"the network"}
 	case only && len(waiting) == 0:
 		next, more = wanted, s.learntAlone()
-		s.guests = nil // they would be told the new ones
+		s.guests = nil // or they would be sent the new passwords
 	}
 	if slices.Equal(peer.IDsOf(next), peer.IDsOf(s.list)) {
 		return waiting, nil
@@ -43,7 +43,8 @@ func (s *Secrets) FollowPasswords(ctx context.Context, passwords []string, only 
 	return waiting, s.change(ctx, next, more...)
 }
 
-// resumeSecrets has those of the last run accepted beside the given ones. A network that had none is given its first: hosts without it are told.
+// resumeSecrets accepts the last run's passwords in addition to the given ones. If the network had none, it gets its first password, which
+// is then sent to the hosts that lack it.
 func resumeSecrets(st *store.Store, given, before []peer.Secret) ([]peer.Secret, error) {
 	list, mark := addSpellings(slices.Clone(given), realSecrets(before)), store.Save{Key: keyLearnt}
 	if len(list) > 0 && !paths.Sealed(before) {
@@ -52,7 +53,7 @@ func resumeSecrets(st *store.Store, given, before []peer.Secret) ([]peer.Secret,
 	return list, rememberSecrets(st, given, list, mark)
 }
 
-// rememberSecrets notes what launch was given, and what is accepted.
+// rememberSecrets stores the passwords given to launch and the accepted ones.
 func rememberSecrets(st *store.Store, given, accepted []peer.Secret, learnt store.Save) error {
 	return st.Update([]store.Save{
 		{Key: keySecrets, Value: peer.MarshalSecrets(accepted)}, {Key: keyLaunchSecrets, Value: marshalIDs(given)}, learnt,

@@ -10,7 +10,8 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Who follows a list of passwords goes on accepting those of before, as other hosts may not know the new ones yet, and never goes back to none.
+// A host that follows a password list keeps accepting the old passwords, as other hosts may not know the new ones yet. It never returns to
+// having none.
 func TestKeepPasswords(t *testing.T) {
 	secrets := func(passwords ...string) []peer.Secret {
 		t.Helper()

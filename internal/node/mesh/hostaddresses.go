@@ -18,18 +18,18 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// HostAddresses finds where others may reach this host.
+// HostAddresses finds the addresses at which other hosts may reach this one.
 type HostAddresses struct {
 	Cfg config.Config
 	Log *slog.Logger
 }
 
-// Candidates are the addresses at which others may reach us.
+// Candidates returns the advertised addresses, followed by the host's own.
 func (h HostAddresses) Candidates() []string {
 	return append(slices.Clone(h.Cfg.Advertise), h.own()...)
 }
 
-// own are the host's.
+// own returns the configured host address, or else the addresses of all interfaces that are up.
 func (h HostAddresses) own() []string {
 	if h.Cfg.Host.IsValid() {
 		return []string{netip.AddrPortFrom(h.Cfg.Host.Unmap(), uint16(h.Cfg.Port)).String()}
@@ -52,7 +52,7 @@ func (h HostAddresses) own() []string {
 	return slices.Compact(out)
 }
 
-// AddressesOf are those of an interface that other hosts may reach; none if it is one of ours.
+// AddressesOf returns the addresses of an interface that other hosts may reach. It returns nil for weave's own interfaces.
 func AddressesOf(i net.Interface) []netip.Addr {
 	if strings.HasPrefix(i.Name, config.BridgeName) || strings.HasPrefix(i.Name, runtime.HostPrefix) {
 		return nil
@@ -70,10 +70,10 @@ func AddressesOf(i net.Interface) []netip.Addr {
 	return out
 }
 
-// WatchAddresses tells the mesh when the host's addresses change, and has peers
-// hear from the new ones.
+// WatchAddresses reports changes of the host's addresses to the mesh, and wakes the data sessions so that peers see traffic from the new
+// addresses.
 func (l *Loop) WatchAddresses(ctx context.Context, host HostAddresses) error {
-	changes := netlink.WatchHost() // before the first look, so that nothing is missed
+	changes := netlink.WatchHost() // before the first listing, so that no change is missed
 	defer changes.Close()
 	last := host.Candidates()
 	for at := range ticker.Every(ctx, addressInterval) {
@@ -93,15 +93,15 @@ func (l *Loop) WatchAddresses(ctx context.Context, host HostAddresses) error {
 	return nil
 }
 
-// addressOfHost tells whether other hosts may reach an address.
+// addressOfHost reports whether other hosts may be able to reach an address.
 func addressOfHost(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsLoopback() && !a.IsLinkLocalUnicast()
 }
 
-// addressInterval is how often the host's addresses are looked at.
+// addressInterval is how often the host's addresses are checked.
 const addressInterval = 3 * time.Second
 
-// inviting are the addresses of this host that an invitation names, likeliest first.
+// inviting returns the addresses of this host to put in an invitation, likeliest first.
 func (h HostAddresses) inviting() []string {
 	var found []netip.Addr
 	if h.Cfg.Host.IsValid() {
@@ -127,7 +127,7 @@ func (h HostAddresses) inviting() []string {
 	return out[:min(len(out), maxInvitedAt)]
 }
 
-// enginePrefixes begin the names of bridges that engines make for containers of one host.
+// enginePrefixes are the name prefixes of the host-local bridges that container engines create.
 var enginePrefixes = []string{"docker", "br-", "podman", "cni", "virbr", "lxcbr", "lxdbr"}
 
-const maxInvitedAt = 4 // addresses in one
+const maxInvitedAt = 4 // addresses per invitation

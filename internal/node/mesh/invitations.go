@@ -24,12 +24,12 @@ const (
 	invitationExpiry = 24 * time.Hour
 )
 
-// invitation lets hosts in that do not know the password.
+// invitation is the stored form of an open invitation, which admits hosts that do not know the password.
 type invitation struct {
 	PSK   [32]byte
 	Until time.Time
-	Many  bool      // any number of hosts
-	Guest *[32]byte // the key of the one that used it; it may ask again, if our answer got lost
+	Many  bool      // valid for any number of hosts
+	Guest *[32]byte // the key of the host that used it, which may retry if our answer was lost
 }
 
 // Invite implements api.Inviter.
@@ -66,7 +66,7 @@ func (s *Secrets) CancelInvitations() error {
 	return s.keepInvitations(nil)
 }
 
-// keepInvitations replaces the list. s.mu is held.
+// keepInvitations stores and activates a new list of invitations. The caller holds s.mu.
 func (s *Secrets) keepInvitations(next []invitation) error {
 	value, err := json.Marshal(next)
 	if err != nil {
@@ -80,7 +80,7 @@ func (s *Secrets) keepInvitations(next []invitation) error {
 	return nil
 }
 
-// honour tells the transport which invitations there are.
+// publishInvitations passes the keys of the invitations to the transport.
 func (s *Secrets) honour() {
 	var psks [][32]byte
 	for _, i := range s.invitations {
@@ -101,8 +101,8 @@ func (s *Secrets) recallInvitations() error {
 	return nil
 }
 
-// Gift is what whoever comes with an invitation is given if that is still good: a byte that is 1 where hosts tell each other their
-// passwords, see newpassword.go, and the passwords.
+// Gift returns the credentials for a host that presents a valid invitation, or nil. The first byte is 1 if hosts share their passwords with
+// each other (see newpassword.go); the passwords follow.
 func (s *Secrets) Gift(psk, static [32]byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,7 +126,8 @@ func (s *Secrets) Gift(psk, static [32]byte) []byte {
 	return append([]byte{shared}, peer.MarshalSecrets(realSecrets(s.list))...)
 }
 
-// Redeem gets the passwords by the invitation that launch was given, once: a host that is started again with it has them.
+// Redeem fetches the passwords with the invitation given to launch. A host that is restarted with the same invitation uses its stored
+// passwords.
 func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config) error {
 	if cfg.Invitation == "" {
 		return nil
@@ -171,7 +172,7 @@ func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config
 	))
 }
 
-// invitedBy has the host dialled that let us in.
+// invitedBy adds the inviting host to the targets.
 func invitedBy(cfg *config.Config, target string) {
 	if !slices.Contains(cfg.Peers, target) {
 		cfg.Peers = append(slices.Clip(cfg.Peers), target)

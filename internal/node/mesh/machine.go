@@ -13,20 +13,20 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// keyMachine is where the state file says which machine it is on, and since when.
+// keyMachine is the key under which the state file records its machine, and since when it has been there.
 const keyMachine = "machine"
 
-// machine is what a clone of a machine has not in common with its original: as a rule
-// the system's id, always the hardware addresses that others see.
+// machine holds what distinguishes a cloned machine from its original: usually the system ID, and always the externally visible MAC
+// addresses.
 type machine struct {
-	Settled time.Time // when the state came here
-	System  string    // a hash of what the system and its board are called
+	Settled time.Time // when the state arrived on this machine
+	System  string    // a hash of the machine ID and the hardware UUIDs
 	MACs    []string  // of interfaces with addresses that other hosts may reach
 }
 
-// settle notes on which machine the state file is, and returns since when. brought says
-// that this is its first run there. A state that has come to another machine is younger there than where it was, whatever the clocks
-// say, so that of two copies the original is known (peer.Tenure).
+// settle records which machine the state file is on, and returns since when. brought is set on the first run on this machine. A state that
+// has moved always gets a later time than it had before, whatever the clocks say, so that the original of two copies can be identified
+// (peer.Tenure).
 func settle(st *store.Store, now machine) (since time.Time, brought bool, _ error) {
 	raw, _, err := st.Get(keyMachine)
 	if err != nil {
@@ -54,8 +54,8 @@ func settle(st *store.Store, now machine) (since time.Time, brought bool, _ erro
 	return now.Settled, brought, st.Put(keyMachine, value)
 }
 
-// same reports whether two descriptions are of one machine. A single interface that is
-// still there is enough, and none at all: at boot there may be none yet.
+// same reports whether two descriptions are of the same machine. One common MAC address is enough. So is an empty list, because interfaces
+// may not be configured yet at boot.
 func (m machine) same(o machine) bool {
 	if m.System != o.System {
 		return false
@@ -63,12 +63,12 @@ func (m machine) same(o machine) bool {
 	return len(m.MACs) == 0 || len(o.MACs) == 0 || slices.ContainsFunc(m.MACs, func(mac string) bool { return slices.Contains(o.MACs, mac) })
 }
 
-// thisMachine describes the one that we are on.
+// thisMachine describes the local machine.
 func thisMachine() machine {
 	m := machine{Settled: time.Now().Truncate(time.Second)}
 	var names []string
 	for _, path := range []string{"/etc/machine-id", "/sys/class/dmi/id/product_uuid", "/sys/hypervisor/uuid"} {
-		text, _ := os.ReadFile(path) // users may not read all of them, and some systems have none
+		text, _ := os.ReadFile(path) // some files need root, and some systems lack them
 		names = append(names, strings.TrimSpace(string(text)))
 	}
 	sum := sha256.Sum256([]byte("weave machine\x00" + strings.Join(names, "\x00")))

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// A state file knows since when it is on its machine; a copy is younger, whatever the clock of its machine says.
+// A state file records when it arrived on its machine. A copy is always younger, whatever its machine's clock says.
 func TestSettle(t *testing.T) {
 	st, err := store.Open(filepath.Join(t.TempDir(), "state"))
 	if err != nil {

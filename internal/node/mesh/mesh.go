@@ -15,8 +15,7 @@ import (
 // IdleTick bounds the wait of the mesh loop when the mesh has no deadline.
 const IdleTick = time.Minute
 
-// Loop owns peer.Mesh: it feeds it what happens and performs its effects.
-// Everybody else reads the published view.
+// Loop owns peer.Mesh: it feeds it inputs and performs its effects. All other code reads the published view.
 type Loop struct {
 	Mesh      *peer.Mesh
 	Transport *control.Transport
@@ -24,8 +23,8 @@ type Loop struct {
 	Sessions  *paths.SessionLoop
 	Log       *slog.Logger
 
-	received map[peer.Channel]func(from peer.Name, data []byte) // subsystems; they must not block
-	Watchers []func(*peer.View)                                 // are shown each new view; they must not block
+	received map[peer.Channel]func(from peer.Name, data []byte) // the subsystems' handlers; they must not block
+	Watchers []func(*peer.View)                                 // called with each new view; they must not block
 
 	In      chan peer.Input
 	Events  chan control.Event
@@ -33,7 +32,7 @@ type Loop struct {
 	View    atomic.Pointer[peer.View]
 }
 
-// Run works until ctx ends.
+// Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -66,7 +65,7 @@ func (l *Loop) Run(ctx context.Context) error {
 	}
 }
 
-// Submit hands the mesh an input; it waits while the loop is behind.
+// Submit queues an input for the mesh. It blocks while the queue is full.
 func (l *Loop) Submit(ctx context.Context, in peer.Input) error {
 	select {
 	case l.In <- in:
@@ -76,20 +75,20 @@ func (l *Loop) Submit(ctx context.Context, in peer.Input) error {
 	}
 }
 
-// awaited is an input of which the sender waits for the published effects.
+// awaited is an input whose sender waits until its effects are performed.
 type awaited struct {
 	peer.Input
 	ruled *peer.Ruled
 	done  chan struct{}
 }
 
-// Apply is submit, and waits until the view shows what came of it.
+// Apply is like Submit but waits until the view reflects the input.
 func (l *Loop) Apply(ctx context.Context, in peer.Input) error {
 	_, err := l.decide(ctx, in)
 	return err
 }
 
-// decide is apply for what an operator decides about a peer.
+// decide is like Apply and also returns the result of an Expel or Admit.
 func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.Ruled, error) {
 	call := awaited{Input: in, ruled: &peer.Ruled{}, done: make(chan struct{})}
 	if err := l.Submit(ctx, call); err != nil {
@@ -103,7 +102,7 @@ func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.Ruled, error) {
 	}
 }
 
-// translate makes an input of what the control edge reports.
+// translate converts a transport event to an input. It returns nil if the mesh need not see the event.
 func (l *Loop) translate(ev control.Event) peer.Input {
 	switch ev := ev.(type) {
 	case control.Up:
@@ -125,7 +124,7 @@ func (l *Loop) translate(ev control.Event) peer.Input {
 	return nil
 }
 
-// Step feeds the mesh and performs its effects. What it saves can be learned again, so that it does without a disk.
+// Step feeds the mesh one input and performs the effects. The saved state can be relearnt, so Step does not wait for the disk.
 func (l *Loop) Step(in peer.Input) peer.Effects {
 	eff := l.Mesh.Step(time.Now(), in)
 	if len(eff.Save) > 0 {
@@ -178,7 +177,7 @@ func (l *Loop) logEvent(e peer.Event) {
 	l.Log.LogAttrs(context.Background(), level, e.Text, attrs...)
 }
 
-// Subscribe has messages of a channel handed to take, which must not block.
+// Subscribe registers take for the messages of a channel. take must not block.
 func (l *Loop) Subscribe(c peer.Channel, take func(from peer.Name, data []byte)) {
 	if l.received == nil {
 		l.received = map[peer.Channel]func(peer.Name, []byte){}

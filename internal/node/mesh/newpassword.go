@@ -15,33 +15,33 @@ import (
 	"weave.example/weave/peer"
 )
 
-// A network without a password gets one while it works: the host where somebody asks for it accepts peers with the new password
-// and without, and tells its neighbours the password, which do the same. Who sees that all reachable peers accept it, lets
-// nobody in without it any more, but for hosts that were away: they are known by their keys, and told when they return. Two parts of
-// a network that each got one while they were apart tell each other in the same way.
+// A running network can be given its first password. The host where it is set accepts peers both with and without it, and sends it to its
+// neighbours, which do the same. Once a host sees that all reachable peers accept the password, it requires it. The exception is hosts that
+// were away: they are recognised by their keys and sent the password when they return. Two partitions that each got a password exchange
+// them in the same way.
 
-// What keyLearnt says of the passwords of a host that was launched without any.
+// Values of keyLearnt: how a host that was launched without a password got its passwords.
 const (
-	learntByAll   = "all"   // the network was given one while it worked
-	learntByGuest = "guest" // by an invitation, or changed since
+	learntByAll   = "all"   // the running network was given one
+	learntByGuest = "guest" // by an invitation, or they were changed since
 )
 
-// A neighbour has a while to accept a password that it was told, longer each time: one where it was retired never does.
+// A password is resent to a neighbour that does not accept it, with exponential back-off. A neighbour that retired it never will.
 const (
 	tellAgain = 2 * time.Second
 	tellLast  = 10 * time.Minute
 )
 
-// telling is when a neighbour was told last, and how long it has time.
+// resend records when a neighbour was last sent the passwords, and how long to wait before the next time.
 type telling struct {
 	at   time.Time
 	wait time.Duration
 }
 
-// shared tells that hosts tell each other their passwords: no operator has chosen which of them has which.
+// shared reports whether hosts send each other their passwords. They stop once an operator retires one.
 func (s *Secrets) shared() bool { return s.guests != nil || !paths.Sealed(s.list) }
 
-// introduce gives the network its first password. s.mu is held.
+// introduce gives the network its first password. The caller holds s.mu.
 func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
 	var old []string
 	for _, p := range s.mesh.View.Load().Peers {
@@ -56,7 +56,7 @@ func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
 	return s.learn(ctx, []peer.Secret{first})
 }
 
-// learn accepts passwords beside none. s.mu is held.
+// learn adds passwords to the accepted ones and spreads them. An open network stays open for now. The caller holds s.mu.
 func (s *Secrets) learn(ctx context.Context, news []peer.Secret) error {
 	next := addSpellings(realSecrets(s.list), news)
 	if len(next) == len(realSecrets(s.list)) {
@@ -71,7 +71,7 @@ func (s *Secrets) learn(ctx context.Context, news []peer.Secret) error {
 	return s.spread(ctx, map[peer.Name]telling{})
 }
 
-// learntAlone notes that hosts without a password are not to be told it any more.
+// learntAlone returns the change that stops this host from sending its passwords to hosts without one.
 func (s *Secrets) learntAlone() []store.Save {
 	if _, learnt, err := s.store.Get(keyLearnt); err != nil || !learnt {
 		return nil
@@ -79,16 +79,16 @@ func (s *Secrets) learntAlone() []store.Save {
 	return []store.Save{{Key: keyLearnt, Value: []byte(learntByGuest)}}
 }
 
-// received takes passwords that a peer tells us.
+// received queues the passwords that a peer sent.
 func (s *Secrets) received(_ peer.Name, data []byte) {
 	list, err := peer.UnmarshalSecrets(data)
 	if err != nil || len(list) == 0 || slices.Contains(list, peer.NoPassword) {
 		return
 	}
-	queue.Offer(s.got, list) // it tells us again
+	queue.Offer(s.got, list) // if this drops them, the peer resends
 }
 
-// Run follows the network while it is given a password.
+// Run learns and spreads passwords until ctx ends.
 func (s *Secrets) Run(ctx context.Context) error {
 	told := map[peer.Name]telling{}
 	again := time.NewTimer(0)
@@ -127,8 +127,8 @@ func (s *Secrets) Run(ctx context.Context) error {
 	}
 }
 
-// spread tells our passwords to neighbours that need them, and lets nobody in without once all peers have them. told says whom
-// we told when. s.mu is held.
+// spread sends our passwords to the neighbours that lack them, and starts to require a password once all peers have them. sent holds the
+// back-off of each neighbour. The caller holds s.mu.
 func (s *Secrets) spread(ctx context.Context, told map[peer.Name]telling) error {
 	v, own := s.mesh.View.Load(), realSecrets(s.list)
 	if len(own) == 0 || !s.shared() || v == nil {
@@ -166,7 +166,7 @@ func (s *Secrets) spread(ctx context.Context, told map[peer.Name]telling) error 
 	return s.change(ctx, own)
 }
 
-// known are the keys of all hosts that have been in the network, as the state file has them.
+// known returns the keys of all hosts that have been in the network, according to the state file.
 func (s *Secrets) known() (map[[32]byte]bool, error) {
 	saves, err := s.store.List(meshPrefix)
 	if err != nil {
@@ -174,12 +174,12 @@ func (s *Secrets) known() (map[[32]byte]bool, error) {
 	}
 	var mesh peer.Saved
 	for _, save := range saves {
-		_ = mesh.Restore(strings.TrimPrefix(save.Key, meshPrefix), save.Value) // what is unreadable was reported at the start
+		_ = mesh.Restore(strings.TrimPrefix(save.Key, meshPrefix), save.Value) // unreadable entries were logged at start
 	}
 	return keysOf(mesh.Pins), nil
 }
 
-// keysOf are the static keys of peers, as control connections show them.
+// keysOf returns the X25519 keys with which the pinned peers authenticate on control connections.
 func keysOf(pins map[peer.Name]peer.PublicKey) map[[32]byte]bool {
 	out := make(map[[32]byte]bool, len(pins))
 	for _, k := range pins {

@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// sharedRanges are addresses that the internet does not lead to, beside those that netip.Addr.IsPrivate knows.
+// sharedRanges are the ranges that are not routed on the internet, besides those of netip.Addr.IsPrivate.
 var sharedRanges = []netip.Prefix{
-	netip.MustParsePrefix("100.64.0.0/10"), // of providers, for their customers (RFC 6598)
-	netip.MustParsePrefix("198.18.0.0/15"), // of benchmarks (RFC 2544)
-	netip.MustParsePrefix("192.0.2.0/24"),  // of documentation, as the others (RFC 5737, RFC 3849)
+	netip.MustParsePrefix("100.64.0.0/10"), // carrier-grade NAT (RFC 6598)
+	netip.MustParsePrefix("198.18.0.0/15"), // benchmarking (RFC 2544)
+	netip.MustParsePrefix("192.0.2.0/24"),  // documentation, like the following (RFC 5737, RFC 3849)
 	netip.MustParsePrefix("198.51.100.0/24"),
 	netip.MustParsePrefix("203.0.113.0/24"),
 	netip.MustParsePrefix("2001:db8::/32"),
 }
 
-// strangersReach tells whether anybody on the internet may come to an address.
+// isPublic reports whether an address may be reachable from the internet.
 func strangersReach(a netip.Addr) bool {
 	return addressOfHost(a) && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
 }

@@ -13,9 +13,9 @@ import (
 
 const (
 	refusalsTime = 2 * time.Second       // for all targets to answer; most do at once
-	refusalsLook = 20 * time.Millisecond // between two looks at the published view
-	refusedAgain = 10 * time.Minute      // between log lines about one host that we refuse
-	refusedHosts = 256                   // that are remembered for that
+	refusalsLook = 20 * time.Millisecond // between two polls of the published view
+	refusedAgain = 10 * time.Minute      // between log lines about the same refused host
+	refusedHosts = 256                   // hosts tracked for refusedAgain
 )
 
 // Refusals implements api.Secrets.
@@ -37,7 +37,7 @@ func (s *Secrets) Refusals(ctx context.Context, targets []string) []string {
 	}
 }
 
-// refusalsIn says which targets refuse our passwords, and whether others are yet to answer.
+// refusalsIn returns a warning for each target that refuses our passwords, and reports whether other targets have yet to answer.
 func refusalsIn(v *peer.View, targets []string, port uint16) (list []string, waiting bool) {
 	if len(targets) == 0 {
 		targets = v.Targets
@@ -53,7 +53,7 @@ func refusalsIn(v *peer.View, targets []string, port uint16) (list []string, wai
 	return list, waiting
 }
 
-// refusalText is what a refusal means to the user of this host, and what to do.
+// refusalText explains a refusal to the user and says what to do.
 func refusalText(reason string) string {
 	switch {
 	case strings.Contains(reason, control.ErrPeerHasPassword.Error()):
@@ -64,10 +64,10 @@ func refusalText(reason string) string {
 	return "does not accept this host's password: 'weave password add' the right one here, or this one there"
 }
 
-// RefusedLog keeps a host that tries again and again with a wrong password from filling the log.
+// RefusedLog keeps a host that retries with a wrong password from filling the log.
 type RefusedLog map[netip.Addr]time.Time
 
-// worth tells whether a refusal of a host is to be logged.
+// shouldLog reports whether a refusal of the host should be logged now.
 func (l RefusedLog) worth(host netip.Addr, now time.Time) bool {
 	if last, ok := l[host]; ok && now.Sub(last) < refusedAgain {
 		return false

@@ -19,29 +19,28 @@ import (
 	"weave.example/weave/peer/control"
 )
 
-// Secrets are the passwords this peer accepts, for everybody who needs them: the
-// control edge, the session loop, the mesh. Changing them cuts nothing: they are
-// for handshakes to come.
+// Secrets holds the passwords that this peer accepts, and passes them to the control transport, the session loop and the mesh. A change
+// applies to future handshakes and does not itself close any connection.
 type Secrets struct {
 	store     *store.Store
 	transport *control.Transport
 	mesh      *Loop
 	sessions  *paths.SessionLoop
-	port      uint16 // of targets without one
+	port      uint16 // for targets without a port
 	log       *slog.Logger
 	host      HostAddresses
 	earlier   []string // the targets of the last run that had any
 
-	look chan struct{} // capacity 1: another may need to be given a password
+	look chan struct{} // capacity 1; signals a new view, in which a peer may need a password
 	got  chan []peer.Secret
 
 	mu          sync.Mutex
 	list        []peer.Secret     // peer.NoPassword comes last
-	guests      map[[32]byte]bool // keys of hosts that may come without a password, see learnt
+	guests      map[[32]byte]bool // keys of hosts that may connect without a password, see newpassword.go
 	invitations []invitation
 }
 
-// OpenSecrets takes up those of the last run.
+// OpenSecrets returns the Secrets for the passwords in m and the stored invitations.
 func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 	s := &Secrets{
 		store: l.Store, transport: l.Transport, mesh: l, sessions: l.Sessions, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
@@ -66,14 +65,14 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 	return s, s.recallInvitations()
 }
 
-// realSecrets are those that are made of passwords.
+// realSecrets returns the list without peer.NoPassword.
 func realSecrets(list []peer.Secret) []peer.Secret {
 	return slices.DeleteFunc(slices.Clone(list), func(s peer.Secret) bool { return s == peer.NoPassword })
 }
 
-// recallSecrets takes the passwords of the configuration. Those that the last run
-// had come to accept go on where it goes on: after a crash, if this launch was
-// given the same as that one, and with --resume, if it was given none.
+// recallSecrets returns the passwords to accept at start, normally those in the configuration. It uses the last run's passwords instead
+// after a crash, if launch was given the same passwords as then. It also does so if launch was given none, and either --resume is set or
+// the passwords were learnt from the network.
 func recallSecrets(st *store.Store, cfg config.Config, crashed bool) ([]peer.Secret, error) {
 	given, err := secretsOf(cfg.Passwords)
 	if err != nil {
@@ -106,15 +105,14 @@ func recallSecrets(st *store.Store, cfg config.Config, crashed bool) ([]peer.Sec
 		}
 		return resumeSecrets(st, given, last)
 	}
-	same := !known || bytes.Equal(before, marshalIDs(given)) // earlier releases did not note it
+	same := !known || bytes.Equal(before, marshalIDs(given)) // earlier releases did not store it
 	if len(kept) > 0 && (crashed && len(given) > 0 && same || cfg.Resume && len(given) == 0) {
 		return peer.UnmarshalSecrets(kept)
 	}
 	return given, rememberSecrets(st, given, given, store.Save{Key: keyLearnt})
 }
 
-// secretsOf derives those of several passwords. The second spellings of all come
-// last: they take the room that is left.
+// secretsOf derives the secrets of several passwords. Alternative spellings come last, as far as there is room.
 func secretsOf(passwords []string) (list []peer.Secret, err error) {
 	var more []peer.Secret
 	for _, p := range passwords {
@@ -133,7 +131,7 @@ func secretsOf(passwords []string) (list []peer.Secret, err error) {
 	return addSpellings(list, more), nil
 }
 
-// addSpellings adds what is new, as long as there is room.
+// addSpellings appends the secrets in more that are new, as far as there is room.
 func addSpellings(list, more []peer.Secret) []peer.Secret {
 	for _, s := range more {
 		if next, err := peer.AddSecret(list, s); err == nil {
@@ -159,7 +157,7 @@ func secretSaves(list []peer.Secret) []store.Save {
 	return []store.Save{{Key: keySecrets, Value: value}, {Key: keySecretsCopy, Value: value}}
 }
 
-// change replaces the list: durable before visible, and with more that belongs to it.
+// change replaces the accepted passwords. It stores them, together with more, before it uses them.
 func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.Save) error {
 	if err := s.store.Update(append(more, secretSaves(next)...)); err != nil {
 		return err
@@ -211,7 +209,7 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 	next := s.list
 	for i, id := range ids {
 		if i > 0 && !slices.Contains(peer.IDsOf(next), id) {
-			continue // no host needed this spelling
+			continue // this spelling was never added
 		}
 		if next, err = peer.RetireSecret(next, id); err != nil {
 			return nil, api.BadRequest(err.Error())
@@ -221,11 +219,11 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 		warnings = append(warnings, fmt.Sprintf("%s accepts none of the passwords left here, so traffic with it ends within two minutes:"+
 			" add one of them there, or the retired one here again, by 'weave password add'", listed(lost)))
 	}
-	s.guests = nil // they would be told the new one
+	s.guests = nil // or they would be sent the new password
 	return warnings, s.change(ctx, next, s.learntAlone()...)
 }
 
-// strangers are the nicknames of the reachable peers that accept none of the secrets.
+// strangers returns the nicknames of the reachable peers that accept none of the secrets.
 func (s *Secrets) strangers(list []peer.Secret) (names []string) {
 	v := s.mesh.View.Load()
 	if v == nil {
@@ -239,7 +237,7 @@ func (s *Secrets) strangers(list []peer.Secret) (names []string) {
 	return names
 }
 
-// listed names some and counts the others.
+// listed joins the first few names and counts the rest.
 func listed(names []string) string {
 	const most = 5
 	if more := len(names) - most; more > 0 {
@@ -248,7 +246,7 @@ func listed(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// find takes a password, or an ID as Passwords shows it.
+// find returns the IDs that which stands for. which is a password, or an ID as Passwords shows it.
 func (s *Secrets) find(which string) (ids []peer.SecretID) {
 	if n, err := strconv.ParseUint(which, 16, 64); err == nil && len(which) == 16 {
 		for _, have := range s.list {

@@ -13,37 +13,37 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Keys of the state file. What the mesh asks to save stands under meshPrefix.
+// Keys of the state file. The Save effects of the mesh are stored under meshPrefix.
 const (
 	keySeed          = "identity/seed"  // 32 bytes
 	keyName          = "identity/name"  // six bytes
 	keySecrets       = "secrets"        // see peer.MarshalSecrets
 	keySecretsCopy   = "secrets/copy"   // the same; the first release erases keySecrets when launched without a password
 	keyLaunchSecrets = "launch/secrets" // the IDs of the passwords that launch was given
-	keyLearnt        = "secrets/learnt" // there if the network gave this host its passwords, see learnt
-	keyInvitations   = "invitations"    // those given out, as JSON
-	keyJoined        = "joined"         // by which invitation, see redeem
-	keyRunning       = "running"        // there while the daemon runs: found at a start, the last one crashed
-	keyLaunchPeers   = "launch/peers"   // the peers that launch was given, one a line
+	keyLearnt        = "secrets/learnt" // present if the passwords came from the network, see learntByAll
+	keyInvitations   = "invitations"    // the open invitations, as JSON
+	keyJoined        = "joined"         // the invitation that this host joined with, see Memory.Redeem
+	keyRunning       = "running"        // present while the daemon runs; at start it indicates a crash
+	keyLaunchPeers   = "launch/peers"   // the peers that launch was given, one per line
 	meshPrefix       = "mesh/"
 )
 
-// Memory is what the state file said at start.
+// Memory is the content of the state file at start.
 type Memory struct {
 	Identity peer.Identity
 	Name     peer.Name
 	Mesh     peer.Saved
 	Crashed  bool
 	launched []string  // the peers of the last launch
-	Settled  time.Time // when the state came to this machine
-	Brought  bool      // it was not made here, and this is its first run here
+	Settled  time.Time // when the state arrived on this machine
+	Brought  bool      // the state was created elsewhere, and this is its first run here
 	Secrets  []peer.Secret
 }
 
-// Password reports whether the network has one.
+// Password reports whether the network has a password.
 func (m *Memory) Password() bool { return paths.Sealed(m.Secrets) }
 
-// Recall reads the state file, and makes the identity where there is none.
+// Recall reads the state file, and creates the identity if there is none.
 func Recall(st *store.Store, cfg config.Config) (Memory, error) {
 	var m Memory
 	_, old, err := st.Get(keySeed)
@@ -102,7 +102,7 @@ func identity(st *store.Store) (peer.Identity, error) {
 	return id, st.Put(keySeed, made[:])
 }
 
-// name is the given one, else the one of last time, else the key's own.
+// name returns the given name, else the stored one, else the one derived from the key.
 func name(st *store.Store, given string, id peer.Identity) (peer.Name, error) {
 	kept, ok, err := st.Get(keyName)
 	if err != nil {
@@ -122,8 +122,8 @@ func name(st *store.Store, given string, id peer.Identity) (peer.Name, error) {
 	return n, st.Put(keyName, n[:])
 }
 
-// Targets decides what to dial at first: what launch was given, but after a
-// crash the list as it was last changed.
+// Targets returns the initial targets: those given to launch, or the saved list with --resume or after a crash of a launch with the same
+// targets.
 func (m Memory) Targets(cfg config.Config) []string {
 	switch {
 	case cfg.Resume:
@@ -134,7 +134,7 @@ func (m Memory) Targets(cfg config.Config) []string {
 	return cfg.Peers
 }
 
-// Begin notes that the daemon runs.
+// Begin records that the daemon is running.
 func Begin(st *store.Store, cfg config.Config) {
 	st.Keep(
 		store.Save{Key: keyRunning, Value: []byte(cfg.Instance)},
@@ -142,5 +142,5 @@ func Begin(st *store.Store, cfg config.Config) {
 	)
 }
 
-// End notes that it ended in order, not by a crash or a fatal error.
+// End records an orderly shutdown, as opposed to a crash or a fatal error.
 func End(st *store.Store) { st.Keep(store.Save{Key: keyRunning}) }

@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// namesInterval is how often the names of targets are looked up, beside the look-ups
-	// that dialling makes: these become rare for a host that was away for long.
+	// namesInterval is how often the host names of targets are resolved. Dialling resolves them too, but its back-off grows long for a host
+	// that stays away.
 	namesInterval = 15 * time.Second
 	lookupTimeout = 5 * time.Second
 )
 
-// targetNames remembers what the names of targets meant last.
+// targetNames remembers the latest addresses of the targets' host names.
 type targetNames struct {
 	resolver api.Resolver
 	known    map[string][]netip.Addr // by target, as typed
 }
 
-// WatchTargets tells the mesh when the name of a target has got an address, or others.
+// WatchTargets notifies the mesh when the host name of a target gets its first or different addresses.
 func (l *Loop) WatchTargets(ctx context.Context) error {
 	names := targetNames{resolver: net.DefaultResolver, known: map[string][]netip.Addr{}}
 	tick := ticker.New(namesInterval)
@@ -46,9 +46,8 @@ func (l *Loop) WatchTargets(ctx context.Context) error {
 	}
 }
 
-// look looks the names up and returns what has changed since it did so last. A name that
-// has no address now keeps the ones that it had: name servers fail more often than hosts
-// move.
+// look resolves the names and returns those that changed since the last call. A name that fails to resolve keeps its addresses, because
+// name servers fail more often than hosts move.
 func (t *targetNames) look(ctx context.Context, targets []string) []peer.Resolved {
 	var changed []peer.Resolved
 	for _, target := range targets {

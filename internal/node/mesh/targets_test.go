@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// nameServer knows addresses.
+// nameServer is a fake resolver.
 type nameServer map[string][]netip.Addr
 
 func (n nameServer) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
@@ -17,7 +17,7 @@ func (n nameServer) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr
 	return nil, errors.New("no such host")
 }
 
-// The mesh hears of a name that gets an address or others, not of one that cannot be looked up for a while.
+// The mesh is notified when a name gets its first or different addresses, but not when a lookup fails temporarily.
 func TestNamesOfTargets(t *testing.T) {
 	one, two := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
 	server := nameServer{"b": {one, two}}

@@ -57,7 +57,7 @@ func TestManyUnreached(t *testing.T) {
 	}
 }
 
-// A daemon that found a port of its own dials targets at the default port.
+// A daemon that picked its own port dials targets at the default port.
 func TestRefusalAtTheDefaultPort(t *testing.T) {
 	c := failedAt("192.0.2.1:6783", "password mismatch")
 	c.Refused = "password mismatch"

@@ -12,22 +12,22 @@ import (
 	"weave.example/weave/peer"
 )
 
-// cost is what a part of a run took, per peer.
+// cost is the cost of one phase of a run, per peer.
 type cost struct {
 	took     time.Duration // simulated, until the goal was reached
-	ran      time.Duration // simulated, all
+	ran      time.Duration // simulated, in total
 	messages float64
 	bytes    float64
-	cpu      float64 // seconds of a processor, signatures included
+	cpu      float64 // processor seconds, including signature checks
 }
 
-// column is all that was measured at one size.
+// column holds all measurements at one network size.
 type column struct {
 	peers      int
 	shape      sim.Shape
 	join, idle cost
 	flap, die  cost
-	split      cost // into halves
+	split      cost // a partition into halves
 	heal       cost
 	seedBytes  uint64  // sent by the seed while all joined
 	heap       float64 // bytes per peer, equal records shared
@@ -36,14 +36,14 @@ type column struct {
 	wall       time.Duration
 }
 
-// lab is a network with what is counted beside it.
+// lab is a network under measurement.
 type lab struct {
 	w         *sim.Network
 	peers     int
-	signature time.Duration // what checking one costs
+	signature time.Duration // the time to check one signature
 }
 
-// limit is when a scenario is given up, simulated.
+// limit is the simulated time after which a scenario fails.
 const limit = 5 * time.Minute
 
 func measure(n int, seed uint64) (column, error) {
@@ -79,8 +79,7 @@ func measure(n int, seed uint64) (column, error) {
 	return c, nil
 }
 
-// cost does something and lets time pass until a goal is reached, and at least
-// for a time.
+// cost calls do, runs the simulation until goal returns nil and for at least atLeast, and returns the cost.
 func (l *lab) cost(atLeast time.Duration, do func() error, goal func() error) (cost, error) {
 	stats, cpu, verified, from := l.w.Stats, processor(), l.verified(), l.w.Now()
 	if do != nil {
@@ -111,7 +110,7 @@ func (l *lab) join() error { return l.w.Grow(l.peers) }
 
 func (l *lab) settled() error { return sim.Settled(l.w.Running()) }
 
-// flap breaks one connection, five times over, and keeps the slowest.
+// flap breaks a connection five times and returns the worst result.
 func (l *lab) flap() (cost, error) {
 	var worst cost
 	for i := range 5 {
@@ -129,7 +128,7 @@ func (l *lab) flap() (cost, error) {
 	return worst, nil
 }
 
-// decimate kills a tenth of the peers, the seed not among them.
+// decimate kills a tenth of the peers, but not the seed.
 func (l *lab) decimate() error {
 	for _, i := range l.w.Rand().Perm(l.peers - 1)[:l.peers/10] {
 		l.w.Nodes[i+1].Kill()
@@ -160,7 +159,7 @@ func (l *lab) reunite() error {
 	return nil
 }
 
-// verified counts the signatures that the peers looked at.
+// verified returns the number of signatures that the peers have checked.
 func (l *lab) verified() uint64 {
 	sum := l.w.Stats.Verified
 	for _, n := range l.w.Nodes {
@@ -171,7 +170,7 @@ func (l *lab) verified() uint64 {
 	return sum
 }
 
-// processor is the processor time that this process has used.
+// processor returns the processor time that this process has used.
 func processor() time.Duration {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
@@ -188,7 +187,7 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// signatureCost measures the check of one record.
+// signatureCost measures the time to verify one record.
 func signatureCost() time.Duration {
 	id := peer.IdentityFromSeed([peer.KeyLen]byte{1})
 	r := peer.Record{Name: peer.NameFromKey(id.PublicKey()), Key: id.PublicKey(), Version: 1}
@@ -208,7 +207,7 @@ func signatureCost() time.Duration {
 	return (processor() - begun) / rounds
 }
 
-// routeCost measures one computation of all routes of a view like v.
+// routeCost measures the time to compute all routes of v.
 func routeCost(v *peer.View) time.Duration {
 	fresh := v.Again()
 	begun := time.Now()

@@ -13,7 +13,7 @@ const (
 	endMark   = "<!-- sim:end -->"
 )
 
-// heading says when and how was measured.
+// heading returns the line that says when and how the table was measured.
 func heading(sizes string, seed uint64) string {
 	return fmt.Sprintf("%s, `make sim` (`go run ./internal/sim/report -peers %s -seed %d`), %s, %d processors.\n\n",
 		time.Now().UTC().Format("2006-01-02"), sizes, seed, goruntime.Version(), goruntime.NumCPU())
@@ -29,7 +29,7 @@ func seconds(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) }
 
 func kilo(b float64) string { return fmt.Sprintf("%.1f", b/1000) }
 
-// ofCore is processor time as a share of one core, in percent.
+// ofCore returns the processor time as a percentage of one core.
 func (c cost) ofCore() string {
 	if c.ran == 0 {
 		return "–"
