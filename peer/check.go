@@ -48,7 +48,7 @@ func (m *Mesh) checkConns() error {
 		if c.peer == m.cfg.Name || c.static != c.record.x25519 {
 			return fmt.Errorf("connection %d joined under a wrong name or key", id)
 		}
-		if held := m.topo.crdt.get(c.peer); held != nil && held.Record.Incarnation == c.uid && held.x25519 == c.static && held != c.record {
+		if held := m.topo.crdt.get(c.peer); held != nil && held.Record.Incarnation == c.incarnation && held.x25519 == c.static && held != c.record {
 			return fmt.Errorf("connection %d keeps a record beside the one held", id)
 		}
 	}
@@ -62,7 +62,7 @@ func (m *Mesh) checkConns() error {
 }
 
 func (m *Mesh) checkAttempts() error {
-	for addr, a := range m.maker.attempts {
+	for addr, a := range m.dialler.attempts {
 		c := m.conns.byID[a.conn]
 		switch {
 		case a.state == attemptConnected && (c == nil || c.dialled != addr):

@@ -30,9 +30,9 @@ const (
 	// rival; it counts as running if any message of it arrives in the second half of that time.
 	contestTime = 2 * time.Second
 	// helloDelay is how long our Hello waits for the other end's if that end's key is already connected.
-	quietTime = time.Second
+	helloDelay = time.Second
 	// takeoverSeconds is how long a machine must have had a moved state to remain the original when the old machine returns.
-	takenOver = 24 * 60 * 60
+	takeoverSeconds = 24 * 60 * 60
 	// A rival of an earlier release counts as running once it has outbid our record rivalBids times over rivalFor. An incarnation that has
 	// ended leaves at most a few records, and they all arrive soon.
 	rivalBids = 3
@@ -52,7 +52,7 @@ type contest struct {
 // contested starts a contest if another incarnation of c's peer is connected, and reports whether it did.
 func (m *Mesh) contested(c *conn, s *Signed) bool {
 	old := m.conns.byPeer[s.Record.Name]
-	if old == nil || old.uid == s.Record.Incarnation {
+	if old == nil || old.incarnation == s.Record.Incarnation {
 		return false
 	}
 	half := m.now.Add(contestTime / 2)
@@ -73,48 +73,48 @@ func (m *Mesh) probe(c *conn) {
 }
 
 // continueContest advances a contest whose timer has expired.
-func (m *Mesh) pursue(c *conn) {
+func (m *Mesh) continueContest(c *conn) {
 	t, old := c.contest, m.conns.byPeer[c.contest.record.Record.Name]
 	switch {
 	case old == nil:
 		c.contest = nil
-		m.welcome(c, t.record, verdict{})
+		m.finishHello(c, t.record, verdict{})
 	case m.now.Before(t.end):
 		t.next = t.end
 		m.probe(old)
 	case old.heardAt.Before(t.half):
 		m.closeConn(old, textRestarted(old.peer, old.record.Record.Nickname)) // see endContests
 	default:
-		m.decide(c, old)
+		m.decideContest(c, old)
 	}
 }
 
 // rivalNamed decides the contest in which a connected peer has named its rival in the record s.
-func (m *Mesh) answered(s *Signed) {
+func (m *Mesh) rivalNamed(s *Signed) {
 	old := m.conns.byPeer[s.Record.Name]
-	if s.Record.Tenure.Rival == 0 || old == nil || old.uid != s.Record.Incarnation || len(m.conns.byID) == len(m.conns.byPeer) {
+	if s.Record.Tenure.Rival == 0 || old == nil || old.incarnation != s.Record.Incarnation || len(m.conns.byID) == len(m.conns.byPeer) {
 		return
 	}
 	for _, c := range m.conns.sorted() {
 		if c.contest != nil && c.contest.record.Record.Incarnation == s.Record.Tenure.Rival {
-			m.decide(c, old)
+			m.decideContest(c, old)
 		}
 	}
 }
 
 // decideContest ends a contest between two running incarnations by disconnecting the clone.
-func (m *Mesh) decide(c, old *conn) {
+func (m *Mesh) decideContest(c, old *conn) {
 	came, there := &c.contest.record.Record, &old.record.Record
-	if told(came, there) && older(came, there) {
+	if haveTenure(came, there) && older(came, there) {
 		m.closeConn(old, cloneText(there, came)) // see endContests
 		return
 	}
 	c.contest, c.original = nil, old.record
-	m.welcome(c, nil, verdict{refuse: cloneText(came, there)})
+	m.finishHello(c, nil, verdict{refuse: cloneText(came, there)})
 }
 
 // endContests ends the contests against the peer n, whose connection has closed.
-func (m *Mesh) unopposed(n Name) {
+func (m *Mesh) endContests(n Name) {
 	if n.IsZero() || len(m.conns.byID) == len(m.conns.byPeer) {
 		return
 	}
@@ -138,7 +138,7 @@ func older(a, b *Record) bool {
 	case x.Settled > y.Settled:
 		return !older(b, a)
 	case x.Settled < y.Settled: // a is the original unless it returned long after b had replaced it
-		return x.Started < y.Settled+takenOver
+		return x.Started < y.Settled+takeoverSeconds
 	case x.Started != y.Started:
 		return x.Started < y.Started
 	}
@@ -146,15 +146,15 @@ func older(a, b *Record) bool {
 }
 
 // haveTenure reports whether both records have a Tenure. Records of earlier releases have none.
-func told(a, b *Record) bool { return a.Tenure.Settled != 0 && b.Tenure.Settled != 0 }
+func haveTenure(a, b *Record) bool { return a.Tenure.Settled != 0 && b.Tenure.Settled != 0 }
 
 // rivalry is what we know of another incarnation with our key.
 type rivalry struct {
-	uid    uint64
-	since  time.Time // when we first saw it
-	bids   int       // how many of its records were newer than ours
-	lives  bool
-	joined time.Time // when we, not the rival, first joined a connection
+	incarnation uint64
+	since       time.Time // when we first saw it
+	bids        int       // how many of its records were newer than ours
+	lives       bool
+	joined      time.Time // when we, not the rival, first joined a connection
 }
 
 // sameSelf reports whether a record has our key and name but another incarnation.
@@ -163,10 +163,10 @@ func (m *Mesh) sameSelf(r *Record) bool {
 }
 
 // meetRival handles a record for which sameSelf holds. lives is set if the record came from its own peer over a connection.
-func (m *Mesh) meet(s *Signed, lives bool) {
+func (m *Mesh) meetRival(s *Signed, lives bool) {
 	r, v := &s.Record, &m.own.rivalry
-	if r.Incarnation != v.uid {
-		*v = rivalry{uid: r.Incarnation, since: earlier(m.own.displaced, m.now), joined: v.joined}
+	if r.Incarnation != v.incarnation {
+		*v = rivalry{incarnation: r.Incarnation, since: earlier(m.own.displaced, m.now), joined: v.joined}
 		m.own.touch(m.now, 0) // let the rival know that we are running
 	}
 	if r.Version >= m.own.version {
@@ -180,7 +180,7 @@ func (m *Mesh) meet(s *Signed, lives bool) {
 	}
 	v.lives = true
 	if m.yields(r) {
-		m.keepOut(s)
+		m.becomeClone(s)
 		return
 	}
 	m.event(LevelWarn, cloneText(r, &m.own.signed.Record))
@@ -205,7 +205,7 @@ func (m *Mesh) displacedBy(reason string) {
 // yields reports whether the rival with record r is the original. Without a Tenure on both sides, the rival wins only if our state may be a
 // copy and the rival was in the network first.
 func (m *Mesh) yields(r *Record) bool {
-	if own := &m.own.signed.Record; told(r, own) {
+	if own := &m.own.signed.Record; haveTenure(r, own) {
 		return older(r, own)
 	}
 	v := &m.own.rivalry
@@ -214,7 +214,7 @@ func (m *Mesh) yields(r *Record) bool {
 
 // meetClone handles a connection to another incarnation with our key, and returns the reason for refusing it.
 func (m *Mesh) meetClone(c *conn, s *Signed) string {
-	m.meet(s, true)
+	m.meetRival(s, true)
 	if m.own.original != nil {
 		return m.cloneOf()
 	}
@@ -225,7 +225,7 @@ func (m *Mesh) meetClone(c *conn, s *Signed) string {
 }
 
 // becomeClone records that we are a clone of original. leaveAsClone then leaves the network.
-func (m *Mesh) keepOut(original *Signed) {
+func (m *Mesh) becomeClone(original *Signed) {
 	m.own.original = original
 	raw, err := proto.Marshal(original.Wire())
 	if err != nil {
@@ -235,7 +235,7 @@ func (m *Mesh) keepOut(original *Signed) {
 }
 
 // leaveAsClone leaves the network if we are a clone.
-func (m *Mesh) depart() {
+func (m *Mesh) leaveAsClone() {
 	if m.own.original != nil && !m.left {
 		m.event(LevelWarn, m.cloneOf())
 		m.leave(m.cloneOf())
@@ -252,7 +252,7 @@ func (m *Mesh) rejoin() {
 	m.own.original, m.left = nil, false
 	m.own.rivalry, m.own.displaced = rivalry{}, time.Time{}
 	m.save(keyOriginal, nil)
-	m.maker.touch()
+	m.dialler.touch()
 	m.stale = true
 }
 
@@ -269,8 +269,8 @@ func (m *Mesh) recallOriginal(raw []byte) {
 
 // originalReceived handles a record that arrives in place of a Hello. A neighbour that takes us for a clone sends the original's record
 // this way.
-func (m *Mesh) shown(w *wire.SignedRecord) {
-	s, err := m.cfg.Opened.parse(w)
+func (m *Mesh) originalReceived(w *wire.SignedRecord) {
+	s, err := m.cfg.Records.parse(w)
 	if err == nil {
 		err = m.verify(s)
 	}
@@ -281,10 +281,10 @@ func (m *Mesh) shown(w *wire.SignedRecord) {
 	if !m.sameSelf(&s.Record) {
 		return
 	}
-	if v := &m.own.rivalry; s.Record.Tenure.Settled == 0 && v.joined.IsZero() && v.uid == s.Record.Incarnation {
+	if v := &m.own.rivalry; s.Record.Tenure.Settled == 0 && v.joined.IsZero() && v.incarnation == s.Record.Incarnation {
 		v.bids++ // the record names no rival, but neighbours keep refusing us because of it
 	}
-	m.meet(s, false)
+	m.meetRival(s, false)
 }
 
 // cloneOf returns the message for users that says we are a clone, or "" if we are not.

@@ -12,8 +12,8 @@ const cloneDay = 24 * 60 * 60
 
 // The machine that had the state first is the original, unless it returns long after another has replaced it.
 func TestWhoIsTheOriginal(t *testing.T) {
-	run := func(settled, started, uid uint64) *Record {
-		return &Record{Incarnation: uid, Tenure: Tenure{Settled: settled, Started: started}}
+	run := func(settled, started, incarnation uint64) *Record {
+		return &Record{Incarnation: incarnation, Tenure: Tenure{Settled: settled, Started: started}}
 	}
 	for what, c := range map[string]struct{ original, clone *Record }{
 		"copied while it ran":              {run(1000, 5000, 2), run(9000, 9000, 1)},
@@ -158,15 +158,15 @@ func TestCloneAmongEarlierReleases(t *testing.T) {
 			b.run(time.Hour)
 		}
 		b.run(3 * time.Second)
-		_, told := b.m.Holds(Name{2, 5: 2})
+		_, reported := b.m.Holds(Name{2, 5: 2})
 		b.step(Received{Conn: 1, Message: goodbye(textRestarted(Name{2, 5: 2}, "host2"))})
 		b.run(10 * time.Second)
-		if _, version := b.m.Holds(Name{2, 5: 2}); version != told {
-			t.Errorf("published version %d while nobody could hear it, after %d", version, told)
+		if _, version := b.m.Holds(Name{2, 5: 2}); version != reported {
+			t.Errorf("published version %d while nobody could hear it, after %d", version, reported)
 		}
 		b.join(2, newRemote(1), "")
 		other := newRemote(2)
-		other.record.Incarnation, other.record.Version = 999, told+1
+		other.record.Incarnation, other.record.Version = 999, reported+1
 		b.step(Received{Conn: 2, Message: records(other.id.SignRecord(other.record))})
 		if (b.view.CloneOf != "") != second {
 			t.Errorf("second %v: %q", second, b.view.CloneOf)

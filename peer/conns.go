@@ -30,20 +30,20 @@ type conn struct {
 	tiebreak uint64 // ours, sent in our Hello
 
 	// The following fields are set from the other end's Hello.
-	joined   bool
-	joinedAt time.Time
-	peer     Name
-	uid      uint64
-	sum      uint64  // of both ends' tiebreaks, wrapping
-	record   *Signed // from the Hello, or a newer one of the same incarnation
-	said     string  // from the other end's Goodbye
-	heardAt  time.Time
-	standing standing
-	flow     flow
+	joined        bool
+	joinedAt      time.Time
+	peer          Name
+	incarnation   uint64
+	sum           uint64  // of both ends' tiebreaks, wrapping
+	record        *Signed // from the Hello, or a newer one of the same incarnation
+	goodbyeReason string  // from the other end's Goodbye
+	heardAt       time.Time
+	usage         usage
+	flow          flow
 
-	quiet    bool     // our Hello waits for theirs, because their key is already connected
-	contest  *contest // nil unless this connection contests one of another incarnation
-	original *Signed  // sent to a clone before our Goodbye
+	helloDelayed bool     // our Hello waits for theirs, because their key is already connected
+	contest      *contest // nil unless this connection contests one of another incarnation
+	original     *Signed  // sent to a clone before our Goodbye
 }
 
 // connTable holds the open connections. byPeer holds exactly the joined ones.
@@ -56,7 +56,7 @@ type connTable struct {
 // path is the latest PathChanged of a peer, with a quantised RTT.
 type path struct {
 	PathChanged
-	uid uint64 // of the peer when the path was reported; 0 = reported before it joined
+	incarnation uint64 // of the peer when the path was reported; 0 = reported before it joined
 }
 
 func newConnTable() connTable {
@@ -73,7 +73,7 @@ func (t *connTable) sorted() []*conn {
 // incarnation.
 func (t *connTable) path(n Name) path {
 	p := t.paths[n]
-	if c := t.byPeer[n]; c != nil && p.uid != c.uid {
+	if c := t.byPeer[n]; c != nil && p.incarnation != c.incarnation {
 		return path{}
 	}
 	return p
@@ -104,7 +104,7 @@ func (t *connTable) greetingDeadline() time.Time {
 		return at
 	}
 	for _, c := range t.byID {
-		if end := c.patience(); !c.joined && (at.IsZero() || end.Before(at)) {
+		if end := c.deadline(); !c.joined && (at.IsZero() || end.Before(at)) {
 			at = end
 		}
 	}
@@ -112,12 +112,12 @@ func (t *connTable) greetingDeadline() time.Time {
 }
 
 // deadline returns when the next timer of a connection that has not joined expires.
-func (c *conn) patience() time.Time {
+func (c *conn) deadline() time.Time {
 	switch {
 	case c.contest != nil:
 		return c.contest.next
-	case c.quiet:
-		return c.upAt.Add(quietTime)
+	case c.helloDelayed:
+		return c.upAt.Add(helloDelay)
 	}
 	return c.upAt.Add(greetingTimeout)
 }
@@ -139,10 +139,10 @@ func (m *Mesh) connUp(in ConnUp) {
 		m.closeConn(c, "too many connections that have not said hello")
 		return
 	}
-	m.maker.up(c)
+	m.dialler.up(c)
 	m.stale = true
-	c.quiet = m.conns.hasKey(c.static)
-	if !c.quiet {
+	c.helloDelayed = m.conns.hasKey(c.static)
+	if !c.helloDelayed {
 		m.send(c.id, m.hello(c))
 	}
 }
@@ -158,9 +158,9 @@ func (t *connTable) hasKey(static [32]byte) bool {
 }
 
 // sendDelayedHello sends our Hello if it was held back.
-func (m *Mesh) speak(c *conn) {
-	if c.quiet {
-		c.quiet = false
+func (m *Mesh) sendDelayedHello(c *conn) {
+	if c.helloDelayed {
+		c.helloDelayed = false
 		m.send(c.id, m.hello(c))
 	}
 }
@@ -171,8 +171,8 @@ func (m *Mesh) connDown(in ConnDown) {
 		return
 	}
 	reason := in.Reason
-	if c.said != "" {
-		reason = c.said
+	if c.goodbyeReason != "" {
+		reason = c.goodbyeReason
 	}
 	m.removeConn(c, reason)
 }
@@ -195,7 +195,7 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 		lasted = m.now.Sub(c.joinedAt)
 		m.counters.Terminations++
 		level := LevelInfo
-		if c.standing.surplus {
+		if c.usage.surplus {
 			level = LevelDebug
 		}
 		m.event(level, c.label()+": connection deleted", Attr{"reason", reason})
@@ -203,7 +203,7 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 			delete(m.conns.byPeer, c.peer)
 			m.messages.hops = nil
 			m.gossip.lost(m, c)
-			if c.standing.surplus {
+			if c.usage.surplus {
 				m.ownGained()
 				m.topo.touchRemote(m.now)
 			} else {
@@ -213,24 +213,24 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 			}
 		}
 	}
-	m.maker.down(m, c, reason, lasted)
+	m.dialler.down(m, c, reason, lasted)
 	m.reviewSpare()
 	m.stale = true
-	m.unopposed(c.peer)
+	m.endContests(c.peer)
 }
 
 func (m *Mesh) expireGreetings() {
-	m.depart()
+	m.leaveAsClone()
 	if at := m.conns.greetingDeadline(); at.IsZero() || m.now.Before(at) {
 		return
 	}
 	for _, c := range m.conns.sorted() {
 		switch {
-		case c.joined || m.now.Before(c.patience()):
+		case c.joined || m.now.Before(c.deadline()):
 		case c.contest != nil:
-			m.pursue(c)
-		case c.quiet:
-			m.speak(c)
+			m.continueContest(c)
+		case c.helloDelayed:
+			m.sendDelayedHello(c)
 		default:
 			m.closeConn(c, "no hello within "+greetingTimeout.String())
 		}
@@ -253,9 +253,9 @@ func (m *Mesh) pathChanged(in PathChanged) {
 	old := m.conns.path(in.Peer)
 	next := path{PathChanged: in}
 	if c != nil {
-		next.uid = c.uid
+		next.incarnation = c.incarnation
 	} else if s := m.topo.crdt.get(in.Peer); s != nil {
-		next.uid = s.Record.Incarnation
+		next.incarnation = s.Record.Incarnation
 	} else if !in.Up {
 		delete(m.conns.paths, in.Peer)
 		return
@@ -277,9 +277,9 @@ func (m *Mesh) pathChanged(in PathChanged) {
 	case old.Up && !next.Up:
 		m.ownLost()
 	case old.Up && old.Overlay == next.Overlay && old.MTU == next.MTU && old.Address == next.Address && old.Stream == next.Stream:
-		m.ownWavered()
+		m.ownRTTChanged()
 		if old.RTT != 0 {
-			m.topo.touch(m.now, waverInterval)
+			m.topo.touch(m.now, rttRecomputeInterval)
 			return
 		}
 	default:

@@ -20,7 +20,7 @@ const (
 
 // reviewAttempts updates the attempts from the targets and the topology, and dials those that are due.
 func (m *Mesh) reviewAttempts() {
-	k := &m.maker
+	k := &m.dialler
 	k.dirty = false
 	k.next = time.Time{}
 	for _, a := range k.attempts {
@@ -33,7 +33,7 @@ func (m *Mesh) reviewAttempts() {
 			m.wantKnown()
 		}
 	}
-	room := m.room()
+	room := m.freeSlots()
 	for _, addr := range k.sortedAddresses() {
 		a := k.attempts[addr]
 		if a.state != attemptWaiting {
@@ -70,12 +70,12 @@ func (m *Mesh) reviewAttempts() {
 }
 
 // freeSlots returns how many more connections may be dialled, or -1 if there is no limit.
-func (m *Mesh) room() int {
+func (m *Mesh) freeSlots() int {
 	if m.cfg.ConnLimit <= 0 {
 		return -1
 	}
 	busy := len(m.conns.byPeer)
-	for _, a := range m.maker.attempts {
+	for _, a := range m.dialler.attempts {
 		if a.state == attemptDialling || (a.state == attemptConnected && !m.conns.joinedConn(a.conn)) {
 			busy++
 		}
@@ -110,7 +110,7 @@ func (m *Mesh) served(addr string, a *attempt) bool {
 }
 
 // want marks an address as wanted. A new attempt is not dialled before first.
-func (k *maker) want(addr string, first time.Time) *attempt {
+func (k *dialler) want(addr string, first time.Time) *attempt {
 	a := k.attempts[addr]
 	if a == nil {
 		a = &attempt{backoff: retryStart, next: first}
@@ -126,18 +126,18 @@ func (m *Mesh) settled(a *attempt) bool { return a.surplus && m.topo.crdt.reache
 // wantPeers marks the addresses of unconnected peers as wanted: of all peers in a small network, of the chosen ones in a sparse network.
 // This includes peers that recently became unreachable.
 func (m *Mesh) wantPeers() {
-	missing := make(map[Name]tie)
+	missing := make(map[Name]choice)
 	if m.overlay.sparse {
 		for n, t := range m.overlay.dial {
 			missing[n] = t
 		}
 	} else {
 		for n := range m.topo.crdt.records {
-			missing[n] = tieRing
+			missing[n] = chosenRing
 		}
 	}
 	for n := range missing {
-		if n == m.cfg.Name || m.conns.byPeer[n] != nil || m.maker.forgotten[n] && !m.topo.crdt.reaches(n) {
+		if n == m.cfg.Name || m.conns.byPeer[n] != nil || m.dialler.forgotten[n] && !m.topo.crdt.reaches(n) {
 			delete(missing, n)
 		}
 	}
@@ -147,14 +147,14 @@ func (m *Mesh) wantPeers() {
 	observed := m.observedAddresses(missing)
 	for _, n := range sortedNames(missing) {
 		delay := time.Duration(m.rng.Int64N(int64(staggerDelay)))
-		if missing[n] == tieRing && m.cfg.Name.Compare(n) > 0 { // the other end dials too
+		if missing[n] == chosenRing && m.cfg.Name.Compare(n) > 0 { // the other end dials too
 			delay += politeDelay
 		}
-		if m.maker.forgotten[n] {
+		if m.dialler.forgotten[n] {
 			delay += forgottenWait
 		}
 		for i, addr := range m.candidates(n, observed[n]) {
-			a := m.maker.want(addr, m.now.Add(delay+time.Duration(i)*staggerDelay))
+			a := m.dialler.want(addr, m.now.Add(delay+time.Duration(i)*staggerDelay))
 			a.to, a.surplus = n, false
 		}
 	}
@@ -162,7 +162,7 @@ func (m *Mesh) wantPeers() {
 
 // observedAddresses collects from all records the addresses at which other peers reach the missing ones. The result is cached until the
 // next reviewOverlay.
-func (m *Mesh) observedAddresses(missing map[Name]tie) map[Name][]string {
+func (m *Mesh) observedAddresses(missing map[Name]choice) map[Name][]string {
 	out := m.overlay.observed
 	unknown := false
 	for n := range missing {
@@ -174,15 +174,15 @@ func (m *Mesh) observedAddresses(missing map[Name]tie) map[Name][]string {
 	if !unknown {
 		return out
 	}
-	tellers := make(map[Name][]Name)
+	reporters := make(map[Name][]Name)
 	for from, s := range m.topo.crdt.records {
 		for i := range s.Record.Links.Len() {
-			if n := s.Record.Links.Peer(i); missing[n] != tieNone {
-				tellers[n] = append(tellers[n], from)
+			if n := s.Record.Links.Peer(i); missing[n] != notChosen {
+				reporters[n] = append(reporters[n], from)
 			}
 		}
 	}
-	for n, from := range tellers {
+	for n, from := range reporters {
 		slices.SortFunc(from, Name.Compare)
 		out[n] = m.topo.crdt.seenAt(n, from)
 	}
@@ -191,13 +191,13 @@ func (m *Mesh) observedAddresses(missing map[Name]tie) map[Name][]string {
 
 // seenAt returns up to maxCandidates addresses ("ip:port") at which the reporters reach n. For a connection that n dialled, it uses the
 // port in n's record.
-func (t *Topology) seenAt(n Name, tellers []Name) []string {
+func (t *Topology) seenAt(n Name, reporters []Name) []string {
 	s := t.records[n]
 	if s == nil {
 		return nil
 	}
 	var out []string
-	for _, from := range tellers {
+	for _, from := range reporters {
 		links := t.records[from].Record.Links
 		for l := range links.All() {
 			ap, err := netip.ParseAddrPort(l.Address)
@@ -244,7 +244,7 @@ func undiallable(addr string) bool {
 }
 
 func (m *Mesh) wantKnown() {
-	for addr := range m.maker.known {
-		m.maker.want(addr, m.now)
+	for addr := range m.dialler.known {
+		m.dialler.want(addr, m.now)
 	}
 }

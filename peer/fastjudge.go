@@ -13,7 +13,7 @@ import (
 )
 
 // update stores what the driver knows about a peer. The next tick acts on it.
-func (f *FastPaths) know(in FastPeer) {
+func (f *FastPaths) update(in FastPeer) {
 	p := f.peers[in.Name]
 	if p == nil {
 		p = &fastPeer{}
@@ -60,8 +60,8 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 		if away := !p.gone.IsZero() || p.Pending; away && sealed && !p.Trusted && !p.encrypted {
 			f.leave(now, p, "encrypted")
 		}
-		f.entitle(now, p)
-		f.judge(now, p, passed)
+		f.updateBarred(now, p)
+		f.advance(now, p, passed)
 		open = open || p.state != wire.FastOff
 	}
 	if now.Add(tickSlack).Before(f.heartbeatAt) {
@@ -98,7 +98,7 @@ func (f *FastPaths) names() []Name {
 }
 
 // updateBarred decides whether a peer may use the kernel path without a control connection.
-func (f *FastPaths) entitle(now time.Time, p *fastPeer) {
+func (f *FastPaths) updateBarred(now time.Time, p *fastPeer) {
 	switch {
 	case p.Linked || !p.gone.IsZero():
 		p.unlinked = time.Time{}
@@ -116,26 +116,26 @@ func (f *FastPaths) entitle(now time.Time, p *fastPeer) {
 }
 
 // excluded reports whether a peer is barred and has no connection.
-func (p *fastPeer) shut() bool { return p.barred != "" && (!p.Linked || !p.gone.IsZero()) }
+func (p *fastPeer) excluded() bool { return p.barred != "" && (!p.Linked || !p.gone.IsZero()) }
 
 // stop removes the peers that may use the kernel path only while they are connected.
 func (f *FastPaths) stop(now time.Time) {
 	for _, n := range f.names() {
 		p := f.peers[n]
-		if f.entitle(now, p); p.barred != "" {
+		if f.updateBarred(now, p); p.barred != "" {
 			f.leave(now, p, p.barred)
 		}
 	}
 }
 
 // advance updates the state of a peer after some time has passed.
-func (f *FastPaths) judge(now time.Time, p *fastPeer, passed time.Duration) {
+func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 	switch {
 	case !p.gone.IsZero() && (p.state != wire.FastOn || now.Sub(p.gone) > fastAway):
 		f.leave(now, p, "it is not part of the network any more")
 		delete(f.peers, p.Name)
 		return
-	case p.shut():
+	case p.excluded():
 		f.leave(now, p, p.barred)
 		return
 	case !p.gone.IsZero() || p.Pending:
@@ -258,7 +258,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport) {
 		p.acked = f.nonces[i].at
 	}
 	switch {
-	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && !p.shut() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
+	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && !p.excluded() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
 		f.open(now, p) // probing succeeds only if both ends probe
 	case p.state == wire.FastOff && r.State != wire.FastOff:
 		f.report(now, p)

@@ -77,11 +77,11 @@ type fastPeer struct {
 	retry  time.Time // not probed before
 	failed string    // why the path was last left or its probe failed
 	gone   time.Time // when the driver forgot the peer; zero while it knows it
-	fastStanding
+	fastEligibility
 }
 
 // fastEligibility decides whether a peer may use the path without a control connection.
-type fastStanding struct {
+type fastEligibility struct {
 	tie      *Tie      // nil: unknown
 	barred   string    // why it may not; "" if it may
 	unlinked time.Time // since when the peer has no connection; zero if it has one or is gone
@@ -211,7 +211,7 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 		f.scope = in.Scope
 		f.stop(now)
 	case FastPeer:
-		f.know(in)
+		f.update(in)
 	case FastGone:
 		if p := f.peers[in.Name]; p != nil && p.gone.IsZero() {
 			p.gone = now
@@ -252,7 +252,7 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 		return p.state, ""
 	case p.Why != "":
 		return p.state, p.Why
-	case p.shut():
+	case p.excluded():
 		return p.state, p.barred
 	case p.failed != "":
 		return p.state, p.failed
@@ -343,7 +343,7 @@ func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 		}
 		f.peers[s.Name] = &fastPeer{
 			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
-			encrypted: slices.Contains(in.Encrypted, s.At), fastStanding: fastStanding{tie: s.Tie},
+			encrypted: slices.Contains(in.Encrypted, s.At), fastEligibility: fastEligibility{tie: s.Tie},
 		}
 	}
 	for _, a := range left {

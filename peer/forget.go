@@ -14,7 +14,7 @@ const forgottenWait = 3 * time.Second
 // forgetTargets stops dialling the targets and the peers that they led to. Such a peer is dialled again once it becomes a target again,
 // connects to us, or is reachable through our neighbours.
 func (m *Mesh) forgetTargets(texts []string) {
-	k := &m.maker
+	k := &m.dialler
 	for _, t := range texts {
 		for _, n := range m.peersAt(t) {
 			k.forgotten[n] = true
@@ -34,8 +34,8 @@ func (m *Mesh) forgetTargets(texts []string) {
 // peersAt returns the peers that a target led to or, if there are none, the peers with its address or nickname.
 func (m *Mesh) peersAt(target string) []Name {
 	var out []Name
-	for _, addr := range m.maker.addressesOf(target) {
-		if a := m.maker.attempts[addr]; a != nil && !a.peer.IsZero() {
+	for _, addr := range m.dialler.addressesOf(target) {
+		if a := m.dialler.attempts[addr]; a != nil && !a.peer.IsZero() {
 			out = append(out, a.peer)
 		}
 	}
@@ -58,7 +58,7 @@ func (m *Mesh) peersAt(target string) []Name {
 
 // dropFromBook removes a peer's addresses from the address book, so that the next start does not dial them.
 func (m *Mesh) dropFromBook(n Name) {
-	k := &m.maker
+	k := &m.dialler
 	for addr, a := range k.attempts {
 		if a.peer == n || a.to == n {
 			k.dropFromBook(addr)
@@ -74,7 +74,7 @@ func (m *Mesh) dropFromBook(n Name) {
 	}
 }
 
-func (k *maker) dropFromBook(addr string) {
+func (k *dialler) dropFromBook(addr string) {
 	delete(k.known, addr)
 	k.book = slices.DeleteFunc(slices.Clone(k.book), func(s string) bool { return s == addr })
 }

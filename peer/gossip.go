@@ -72,7 +72,7 @@ func (m *Mesh) flushEvery() time.Duration {
 func (g *gossip) spread(m *Mesh, s *Signed, from ConnID) {
 	name := s.Record.Name
 	for _, c := range m.conns.byPeer {
-		if c.id == from || (c.peer == name && c.uid == s.Record.Incarnation) || (name != m.cfg.Name && s.Record.names(c.peer)) {
+		if c.id == from || (c.peer == name && c.incarnation == s.Record.Incarnation) || (name != m.cfg.Name && s.Record.names(c.peer)) {
 			continue
 		}
 		c.flow.pending[name] = true
@@ -165,11 +165,11 @@ func (m *Mesh) received(in Received) {
 	if !c.joined && c.contest == nil {
 		if h, ok := in.Message.GetKind().(*wire.Control_Hello); ok && h.Hello != nil {
 			c.sum = c.tiebreak + h.Hello.GetTiebreak()
-			m.greet(c, h.Hello)
+			m.helloReceived(c, h.Hello)
 			return
 		}
 		if r, ok := in.Message.GetKind().(*wire.Control_Records); ok && len(r.Records.GetRecords()) == 1 {
-			m.shown(r.Records.GetRecords()[0])
+			m.originalReceived(r.Records.GetRecords()[0])
 			return
 		}
 		m.counters.BadMessages++
@@ -201,7 +201,7 @@ func (m *Mesh) received(in Received) {
 	case *wire.Control_Need:
 		m.needReceived(c, k.Need)
 	case *wire.Control_SubsystemMessage:
-		m.tellReceived(c, k.SubsystemMessage)
+		m.messageReceived(c, k.SubsystemMessage)
 	case *wire.Control_Rulings:
 		m.rulingsReceived(c, k.Rulings)
 	case *wire.Control_Heartbeat:
@@ -220,16 +220,16 @@ func (m *Mesh) unknownMessage(c *conn, msg *wire.Control) {
 }
 
 func (m *Mesh) goodbyeReceived(c *conn, reason string) {
-	c.said = printable(reason, maxReason)
-	m.displacedBy(c.said)
-	m.fx.Close = append(m.fx.Close, Close{Conn: c.id, Reason: c.said})
-	m.removeConn(c, c.said)
+	c.goodbyeReason = printable(reason, maxReason)
+	m.displacedBy(c.goodbyeReason)
+	m.fx.Close = append(m.fx.Close, Close{Conn: c.id, Reason: c.goodbyeReason})
+	m.removeConn(c, c.goodbyeReason)
 }
 
 func (m *Mesh) recordsReceived(c *conn, rs *wire.Records) {
 	news, twice := 0, 0
 	for _, w := range rs.GetRecords() {
-		s, err := m.cfg.Opened.parse(w)
+		s, err := m.cfg.Records.parse(w)
 		if err != nil {
 			m.badRecord(c, err)
 			continue

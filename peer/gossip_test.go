@@ -42,9 +42,9 @@ func TestHelloThenDigest(t *testing.T) {
 func TestDigestAsksForWhatIsMissing(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	b.join(1, newRemote(2), "")
-	entry := func(n byte, uid, version uint64) *wire.Digest_Entry {
+	entry := func(n byte, incarnation, version uint64) *wire.Digest_Entry {
 		name := Name{2, 5: n}
-		return &wire.Digest_Entry{Name: name[:], Uid: uid, Version: version}
+		return &wire.Digest_Entry{Name: name[:], Uid: incarnation, Version: version}
 	}
 	b.step(Received{Conn: 1, Message: &wire.Control{Kind: &wire.Control_Digest{Digest: &wire.Digest{Entries: []*wire.Digest_Entry{
 		entry(2, 102, 1), entry(2, 102, 0), entry(3, 1, 1), entry(2, 103, 1), {Name: []byte{1}},

@@ -32,19 +32,19 @@ type verdict struct {
 }
 
 // helloReceived handles the first message on a connection.
-func (m *Mesh) greet(c *conn, h *wire.Hello) {
-	s, v := m.judge(c, h)
+func (m *Mesh) helloReceived(c *conn, h *wire.Hello) {
+	s, v := m.checkHello(c, h)
 	if v.refuse == "" && m.contested(c, s) {
 		return
 	}
-	m.welcome(c, s, v)
+	m.finishHello(c, s, v)
 }
 
 // finishHello joins or refuses a connection. It also refuses a peer that passed checkHello if the connection is a duplicate or exceeds the
 // limit.
-func (m *Mesh) welcome(c *conn, s *Signed, v verdict) {
+func (m *Mesh) finishHello(c *conn, s *Signed, v verdict) {
 	if v.refuse == "" {
-		m.speak(c)
+		m.sendDelayedHello(c)
 		v = m.settleDuplicate(c, s)
 	}
 	if v.refuse == "" && m.cfg.ConnLimit > 0 && len(m.conns.byPeer) >= m.cfg.ConnLimit {
@@ -53,7 +53,7 @@ func (m *Mesh) welcome(c *conn, s *Signed, v verdict) {
 	if v.refuse != "" {
 		m.counters.Refused++
 		if v.never {
-			m.maker.never(c)
+			m.dialler.never(c)
 		}
 		m.event(LevelInfo, c.label()+": connection shutting down due to error: "+v.refuse)
 		m.closeConn(c, v.refuse)
@@ -63,12 +63,12 @@ func (m *Mesh) welcome(c *conn, s *Signed, v verdict) {
 }
 
 // checkHello verifies a Hello without regard to other connections.
-func (m *Mesh) judge(c *conn, h *wire.Hello) (*Signed, verdict) {
+func (m *Mesh) checkHello(c *conn, h *wire.Hello) (*Signed, verdict) {
 	if h.GetMinVersion() > MaxProtocol || h.GetMaxVersion() < MinProtocol {
 		return nil, verdict{refuse: fmt.Sprintf("incompatible protocol versions (ours %d..%d, theirs %d..%d)",
 			MinProtocol, MaxProtocol, h.GetMinVersion(), h.GetMaxVersion())}
 	}
-	s, err := m.cfg.Opened.parse(h.GetRecord())
+	s, err := m.cfg.Records.parse(h.GetRecord())
 	if err == nil {
 		err = m.verify(s)
 	}
@@ -97,7 +97,7 @@ func (m *Mesh) judge(c *conn, h *wire.Hello) (*Signed, verdict) {
 		return s, verdict{refuse: textSecondDaemon}
 	}
 	if text := m.pin(r); text != "" {
-		m.turnAway(r)
+		m.noteRejected(r)
 		return s, verdict{refuse: text}
 	}
 	return s, verdict{}
@@ -115,24 +115,24 @@ func (m *Mesh) settleDuplicate(c *conn, s *Signed) verdict {
 		m.closeConn(old, text)
 		return verdict{}
 	}
-	m.maker.led(c, s.Record.Name)
+	m.dialler.notePeer(c, s.Record.Name)
 	return verdict{refuse: text}
 }
 
 // join makes the connection part of the mesh.
 func (m *Mesh) join(c *conn, s *Signed) {
 	c.joined, c.joinedAt = true, m.now
-	c.peer, c.uid, c.record = s.Record.Name, s.Record.Incarnation, s
-	c.standing, c.flow = newStanding(), newFlow(m.now)
+	c.peer, c.incarnation, c.record = s.Record.Name, s.Record.Incarnation, s
+	c.usage, c.flow = newUsage(), newFlow(m.now)
 	m.conns.byPeer[c.peer] = c
 	if v := &m.own.rivalry; v.joined.IsZero() {
 		v.joined = m.now
 	}
-	delete(m.maker.forgotten, c.peer)
-	delete(m.maker.dropped, c.dialled)
-	delete(m.topo.turned, c.peer)
-	m.maker.led(c, c.peer)
-	m.maker.remember(m, c)
+	delete(m.dialler.forgotten, c.peer)
+	delete(m.dialler.dropped, c.dialled)
+	delete(m.topo.rejected, c.peer)
+	m.dialler.notePeer(c, c.peer)
+	m.dialler.remember(m, c)
 	m.event(LevelInfo, c.label()+": connection added")
 	if m.admit(s) {
 		m.gossip.spread(m, s, c.id)

@@ -65,7 +65,7 @@ type attempt struct {
 }
 
 // dialler decides which addresses to dial and when.
-type maker struct {
+type dialler struct {
 	port     uint16   // for targets without a port
 	targets  []string // as typed
 	attempts map[string]*attempt
@@ -79,12 +79,12 @@ type maker struct {
 	next      time.Time // when the next attempt is due
 }
 
-func newMaker(cfg Config) maker {
+func newDialler(cfg Config) dialler {
 	port := cfg.Port
 	if cfg.PortFound {
 		port = DefaultPort
 	}
-	k := maker{
+	k := dialler{
 		port: port, attempts: make(map[string]*attempt), known: make(map[string]int), dirty: true,
 		reached: cfg.Reached, forgotten: make(map[Name]bool), dropped: make(map[string]bool),
 	}
@@ -136,13 +136,13 @@ func unbracket(s string) string {
 	return s
 }
 
-func (k *maker) touch() { k.dirty = true }
+func (k *dialler) touch() { k.dirty = true }
 
-func (k *maker) due(now time.Time) bool {
+func (k *dialler) due(now time.Time) bool {
 	return k.dirty || (!k.next.IsZero() && !now.Before(k.next))
 }
 
-func (k *maker) dueAt(now time.Time) time.Time {
+func (k *dialler) dueAt(now time.Time) time.Time {
 	if k.dirty {
 		return now
 	}
@@ -150,7 +150,7 @@ func (k *maker) dueAt(now time.Time) time.Time {
 }
 
 func (m *Mesh) addTargets(in Connect) {
-	k := &m.maker
+	k := &m.dialler
 	var fresh []string
 	for _, t := range in.Targets {
 		if _, err := ParseTarget(t, k.port); err != nil {
@@ -187,15 +187,15 @@ func (m *Mesh) addTargets(in Connect) {
 }
 
 func (m *Mesh) targetsChanged(old []string) {
-	if !slices.Equal(old, m.maker.targets) {
-		m.save(keyTargets, joinLines(m.maker.targets))
+	if !slices.Equal(old, m.dialler.targets) {
+		m.save(keyTargets, joinLines(m.dialler.targets))
 	}
-	m.maker.touch()
+	m.dialler.touch()
 	m.stale = true
 }
 
 func (m *Mesh) dialFailed(in DialFailed) {
-	a := m.maker.attempts[in.Address]
+	a := m.dialler.attempts[in.Address]
 	if a == nil || a.state != attemptDialling {
 		return
 	}
@@ -203,15 +203,15 @@ func (m *Mesh) dialFailed(in DialFailed) {
 		m.event(LevelWarn, "our password is refused", Attr{"by", in.Address}, Attr{"reason", in.Reason})
 	}
 	a.refused = in.Refused
-	m.maker.failed(m, in.Address, a, in.Reason)
-	m.maker.trySecond(a, m.now)
-	if a.fails == givenUp && m.overlay.sparse && !a.to.IsZero() {
+	m.dialler.failed(m, in.Address, a, in.Reason)
+	m.dialler.trySecond(a, m.now)
+	if a.fails == maxFailures && m.overlay.sparse && !a.to.IsZero() {
 		m.topo.touch(m.now, recomputeInterval) // choose an additional peer
 	}
 }
 
 // retryRefused redials at once the addresses that refused our previous passwords.
-func (k *maker) retryRefused() {
+func (k *dialler) retryRefused() {
 	for _, a := range k.attempts {
 		if a.refused {
 			a.backoff, a.next = retryStart, time.Time{}
@@ -221,7 +221,7 @@ func (k *maker) retryRefused() {
 }
 
 // retryAll resets the back-off of all waiting attempts.
-func (k *maker) retryAll() {
+func (k *dialler) retryAll() {
 	for _, a := range k.attempts {
 		if a.state == attemptWaiting {
 			a.backoff, a.next = retryStart, time.Time{}
@@ -231,7 +231,7 @@ func (k *maker) retryAll() {
 }
 
 // failed records a failure and schedules the next try.
-func (k *maker) failed(m *Mesh, address string, a *attempt, reason string) {
+func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
 	a.state, a.conn, a.reason = attemptWaiting, 0, reason
 	if a.backoff == 0 {
 		a.backoff = retryStart
@@ -259,7 +259,7 @@ func (k *maker) failed(m *Mesh, address string, a *attempt, reason string) {
 }
 
 // up records that a dial produced a connection.
-func (k *maker) up(c *conn) {
+func (k *dialler) up(c *conn) {
 	if a := k.attempts[c.dialled]; a != nil && c.dialled != "" {
 		a.state, a.conn, a.fails, a.surplus, a.refused = attemptConnected, c.id, 0, false, false
 	}
@@ -267,7 +267,7 @@ func (k *maker) up(c *conn) {
 }
 
 // notePeer records which peer a dialled address led to.
-func (k *maker) led(c *conn, n Name) {
+func (k *dialler) notePeer(c *conn, n Name) {
 	if a := k.attempts[c.dialled]; a != nil {
 		a.peer = n
 	}
@@ -275,7 +275,7 @@ func (k *maker) led(c *conn, n Name) {
 }
 
 // never stops dialling the address of c.
-func (k *maker) never(c *conn) {
+func (k *dialler) never(c *conn) {
 	if a := k.attempts[c.dialled]; a != nil {
 		a.never = true
 		delete(k.known, c.dialled)
@@ -283,7 +283,7 @@ func (k *maker) never(c *conn) {
 }
 
 // down records the end of a connection and schedules the next dial.
-func (k *maker) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
+func (k *dialler) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 	k.touch()
 	a := k.attempts[c.dialled]
 	if a == nil || a.conn != c.id || a.state != attemptConnected {
@@ -295,7 +295,7 @@ func (k *maker) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 		return
 	}
 	k.failed(m, c.dialled, a, reason)
-	if a.surplus = c.standing.surplus; a.surplus {
+	if a.surplus = c.usage.surplus; a.surplus {
 		a.backoff = retryStart
 		return
 	}
@@ -305,7 +305,7 @@ func (k *maker) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 }
 
 // remember adds the address of a joined peer to the address book, which is saved for the next start.
-func (k *maker) remember(m *Mesh, c *conn) {
+func (k *dialler) remember(m *Mesh, c *conn) {
 	addr := c.bookAddress()
 	delete(k.known, addr)
 	if addr == "" || slices.Contains(k.book, addr) {
@@ -329,4 +329,4 @@ func (c *conn) bookAddress() string {
 	return ""
 }
 
-func (k *maker) sortedAddresses() []string { return slices.Sorted(maps.Keys(k.attempts)) }
+func (k *dialler) sortedAddresses() []string { return slices.Sorted(maps.Keys(k.attempts)) }

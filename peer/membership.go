@@ -12,8 +12,8 @@ const (
 	recomputeMax      = time.Second
 	// rttRecomputeInterval replaces recomputeInterval if only round-trip times changed, as they constantly do on busy hosts. Peers publish
 	// their own times no more often (rttInterval).
-	waverInterval = 10 * time.Second
-	peersPerStep  = 100 // for remote changes, each this many peers add one recomputeInterval
+	rttRecomputeInterval = 10 * time.Second
+	peersPerStep         = 100 // for remote changes, each this many peers add one recomputeInterval
 	// peerGrace is how long the record of an unreachable peer is kept: long enough to redial it after an outage.
 	peerGrace = time.Minute
 	// maxPeers limits the records and maxPins the pinned names, in case a member invents peers.
@@ -57,7 +57,7 @@ func (t *membership) touchRemote(now time.Time) {
 // touchFor schedules a recompute because next replaces held, which may be nil. It reports whether anything but round-trip times changed.
 func (t *membership) touchFor(now time.Time, held, next *Signed) bool {
 	if held != nil && sameButTimes(&held.Record, &next.Record) {
-		t.touch(now, waverInterval)
+		t.touch(now, rttRecomputeInterval)
 		return false
 	}
 	t.touchRemote(now)
@@ -83,7 +83,7 @@ func (t *membership) due(now time.Time) bool {
 // recompute derives reachability, routes and the peer list from the records, and forgets peers that have been unreachable for peerGrace.
 func (m *Mesh) recompute() {
 	t := &m.topo
-	t.changedAt, t.lastAt, t.gcAt = time.Time{}, m.now, t.partAt
+	t.changedAt, t.lastAt, t.gcAt = time.Time{}, m.now, t.mismatchAt
 	roots := append([]Name{m.cfg.Name}, sortedNames(m.conns.byPeer)...)
 	t.crdt.walk(roots)
 	for n, e := range t.crdt.records {
@@ -110,11 +110,11 @@ func (m *Mesh) recompute() {
 		}
 	}
 	t.list()
-	t.routes = waysAfter(t.routes, m.cfg.Name, t.peers)
+	t.routes = newRouteCache(t.routes, m.cfg.Name, t.peers)
 	m.gossip.sums.dirty = true
 	m.messages.hops = nil
 	m.reviewOverlay()
-	m.maker.touch()
+	m.dialler.touch()
 	m.stale = true
 }
 
@@ -134,7 +134,7 @@ func (t *membership) forget(n Name) {
 	t.crdt.drop(n)
 	delete(t.lostAt, n)
 	delete(t.pace, n)
-	delete(t.strangers, n)
+	delete(t.mismatchedSince, n)
 }
 
 // put stores a verified record and reports whether it was new.
@@ -170,7 +170,7 @@ func (m *Mesh) admit(s *Signed) bool {
 	m.topo.touchFor(m.now, held, s)
 	m.topo.put(s)
 	m.share(m.conns.byPeer[name])
-	m.answered(s)
+	m.rivalNamed(s)
 	if held != nil {
 		m.resendAround(&held.Record, &s.Record)
 	}
@@ -185,7 +185,7 @@ func (m *Mesh) share(c *conn) {
 	if c == nil {
 		return
 	}
-	if held := m.topo.crdt.get(c.peer); held != nil && held.Record.Incarnation == c.uid && held.x25519 == c.static {
+	if held := m.topo.crdt.get(c.peer); held != nil && held.Record.Incarnation == c.incarnation && held.x25519 == c.static {
 		c.record = held
 	}
 }
@@ -213,7 +213,7 @@ func (m *Mesh) inPace(n Name) bool {
 // before the machine was rolled back to a snapshot.
 func (m *Mesh) receivedOfSelf(s *Signed) {
 	if s.Record.Incarnation != m.cfg.Incarnation {
-		m.meet(s, false)
+		m.meetRival(s, false)
 	} else if s.Record.Version >= m.own.version {
 		m.event(LevelInfo, "the network holds a newer record of ourselves; publishing above it")
 		m.own.outbid(m.now, s.Record.Version)

@@ -33,7 +33,7 @@ type Config struct {
 	TrustedSubnets []netip.Prefix // peers in these subnets exchange unencrypted data with us if they trust us too
 	Secrets        []SecretID     // of the accepted passwords, sorted
 	Rand           rand.Source
-	Opened         *Opened              // shared by the meshes of a simulation; nil = none
+	Records        *RecordCache         // shared by the meshes of a simulation; nil = none
 	Pins           map[Name]PublicKey   // as saved, see Saved.Restore
 	PinsUsed       map[Name]time.Time   // as saved
 	Rulings        map[PublicKey]Ruling // as saved
@@ -47,12 +47,12 @@ type Config struct {
 
 // Mesh is the state machine of the control plane; see the package comment.
 type Mesh struct {
-	cfg   Config
-	rng   *rand.Rand
-	own   ownRecord
-	topo  membership
-	conns connTable
-	maker maker
+	cfg     Config
+	rng     *rand.Rand
+	own     ownRecord
+	topo    membership
+	conns   connTable
+	dialler dialler
 
 	overlay  overlay
 	gossip   gossip
@@ -78,7 +78,7 @@ func NewMesh(cfg Config) *Mesh {
 	m.conns = newConnTable()
 	m.overlay.observed = make(map[Name][]string)
 	m.messages.seen = make(map[Name]*window)
-	m.maker = newMaker(cfg)
+	m.dialler = newDialler(cfg)
 	m.recallOriginal(cfg.Original)
 	return m
 }
@@ -104,7 +104,7 @@ func (m *Mesh) Deadline() time.Time { return m.deadline }
 func (m *Mesh) Counters() Counters { return m.counters }
 
 // Holds returns the incarnation and version of the record held for a name, or zeros if there is none.
-func (m *Mesh) Holds(n Name) (uid, version uint64) {
+func (m *Mesh) Holds(n Name) (incarnation, version uint64) {
 	if s := m.topo.crdt.get(n); s != nil {
 		return s.Record.Incarnation, s.Record.Version
 	}
@@ -146,7 +146,7 @@ func (m *Mesh) handle(in Input) {
 	case Received:
 		m.received(in)
 	case SendMessage:
-		m.tell(in)
+		m.sendMessage(in)
 	case PathChanged:
 		m.pathChanged(in)
 	case LocalAddresses:
@@ -159,7 +159,7 @@ func (m *Mesh) handle(in Input) {
 		m.cfg.Secrets, m.cfg.Password = in.IDs, !Passwordless(in.IDs)
 		m.ownLost() // publish at once: data sessions are keyed by these passwords
 		m.topo.touch(m.now, 0)
-		m.maker.retryRefused()
+		m.dialler.retryRefused()
 	default:
 		panic(fmt.Sprintf("peer: unknown input %T", in))
 	}
@@ -172,7 +172,7 @@ func (m *Mesh) settle() {
 	m.expireGreetings()
 	m.prune()
 	if m.topo.due(m.now) {
-		m.partStrangers()
+		m.closeMismatched()
 	}
 	if m.own.due(m.now) {
 		m.publishOwn()
@@ -181,7 +181,7 @@ func (m *Mesh) settle() {
 	if m.topo.due(m.now) {
 		m.recompute()
 	}
-	if m.maker.due(m.now) {
+	if m.dialler.due(m.now) {
 		m.reviewAttempts()
 	}
 	m.runGossip()
@@ -195,7 +195,7 @@ func (m *Mesh) settle() {
 func (m *Mesh) nextDeadline() time.Time {
 	var next time.Time
 	for _, t := range []time.Time{
-		m.own.dueAt(), m.topo.dueAt(), m.maker.dueAt(m.now), m.gossip.dueAt(m.flushEvery()), m.overlay.pruneAt, m.conns.greetingDeadline(),
+		m.own.dueAt(), m.topo.dueAt(), m.dialler.dueAt(m.now), m.gossip.dueAt(m.flushEvery()), m.overlay.pruneAt, m.conns.greetingDeadline(),
 	} {
 		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
 			next = t
@@ -222,5 +222,5 @@ func (m *Mesh) leave(reason string) {
 	for _, c := range m.conns.sorted() {
 		m.closeConn(c, reason)
 	}
-	m.maker.touch()
+	m.dialler.touch()
 }

@@ -293,7 +293,7 @@ func TestWaveringTimesWait(t *testing.T) {
 	}
 	b.step(Received{Conn: 1, Message: near.publish(1, 3)})
 	tell(time.Millisecond, true)
-	b.run(waverInterval + time.Second)
+	b.run(rttRecomputeInterval + time.Second)
 	seen := func() Link { return b.view.Peers[2].Connections.At(0) }
 	for i := range 5 {
 		tell(time.Duration(10*(i+1))*time.Millisecond, true)
@@ -303,7 +303,7 @@ func TestWaveringTimesWait(t *testing.T) {
 		t.Errorf("%v, and the first of five was to be seen", seen().RTT)
 	}
 	looked := b.m.topo.lastAt
-	b.run(waverInterval)
+	b.run(rttRecomputeInterval)
 	if b.m.topo.lastAt == looked || seen().RTT != 50*time.Millisecond {
 		t.Errorf("%v in the end", seen().RTT)
 	}

@@ -25,14 +25,14 @@ const (
 	// MaxMessage is the maximum size of SendMessage.Data in bytes. Control connections carry larger messages than that.
 	MaxMessage = 256 << 10
 	// maxHops limits how many connections a message may cross. It is far above the diameter of any realistic network.
-	tellHops = 32
+	maxHops = 32
 	// messageWindow is how many messages of one sender may arrive out of order.
-	tellWindow = 64
+	messageWindow = 64
 	// A message costs costSubsystem work units, plus one for every perBytes bytes.
 	costSubsystem = 5
 	perBytes      = 1024
 
-	tellPrefix = "weave tell v1\x00" // prepended to the signed bytes, like recordPrefix
+	messagePrefix = "weave tell v1\x00" // prepended to the signed bytes, like recordPrefix
 )
 
 // SendMessage sends a subsystem's message to one peer or to all reachable peers, hop by hop over the control connections. Delivery is at
@@ -63,31 +63,31 @@ type messages struct {
 
 // window records which of the latest sequence numbers of a sender's incarnation were seen.
 type window struct {
-	uid, last, bits uint64
+	incarnation, last, bits uint64
 }
 
 // has reports whether a sequence number was seen or is older than the window.
-func (w *window) has(uid, seq uint64) bool {
-	if uid != w.uid || seq > w.last {
+func (w *window) has(incarnation, seq uint64) bool {
+	if incarnation != w.incarnation || seq > w.last {
 		return false
 	}
-	return w.last-seq >= tellWindow || w.bits>>(w.last-seq)&1 == 1
+	return w.last-seq >= messageWindow || w.bits>>(w.last-seq)&1 == 1
 }
 
 // note marks a new sequence number as seen.
-func (w *window) note(uid, seq uint64) {
-	if uid != w.uid {
-		*w = window{uid: uid}
+func (w *window) note(incarnation, seq uint64) {
+	if incarnation != w.incarnation {
+		*w = window{incarnation: incarnation}
 	}
 	if seq > w.last {
-		w.bits <<= min(seq-w.last, tellWindow)
+		w.bits <<= min(seq-w.last, messageWindow)
 		w.last = seq
 	}
 	w.bits |= 1 << (w.last - seq)
 }
 
 // sendMessage signs and sends a message of a local subsystem.
-func (m *Mesh) tell(in SendMessage) {
+func (m *Mesh) sendMessage(in SendMessage) {
 	if len(in.Data) > MaxMessage {
 		m.event(LevelWarn, fmt.Sprintf("a message of %d bytes for other peers is too long", len(in.Data)))
 		return
@@ -103,7 +103,7 @@ func (m *Mesh) tell(in SendMessage) {
 	if err != nil {
 		panic(fmt.Sprintf("peer: own letter cannot be marshalled: %v", err))
 	}
-	out := &wire.SubsystemMessage{Content: raw, Signature: m.cfg.Identity.Sign(append([]byte(tellPrefix), raw...)), Hops: tellHops}
+	out := &wire.SubsystemMessage{Content: raw, Signature: m.cfg.Identity.Sign(append([]byte(messagePrefix), raw...)), Hops: maxHops}
 	if in.To.IsZero() {
 		m.passToAll(out, m.cfg.Name, 0)
 		return
@@ -112,7 +112,7 @@ func (m *Mesh) tell(in SendMessage) {
 }
 
 // messageReceived verifies a subsystem message, then delivers it, forwards it, or both.
-func (m *Mesh) tellReceived(c *conn, t *wire.SubsystemMessage) {
+func (m *Mesh) messageReceived(c *conn, t *wire.SubsystemMessage) {
 	var l wire.Content
 	from, to, ok := readMessage(t, &l)
 	if !ok {
@@ -132,20 +132,20 @@ func (m *Mesh) tellReceived(c *conn, t *wire.SubsystemMessage) {
 	if w.has(l.GetUid(), l.GetSeq()) {
 		return
 	}
-	if !s.Record.Key.verifies(append([]byte(tellPrefix), t.GetContent()...), t.GetSignature()) {
+	if !s.Record.Key.verifies(append([]byte(messagePrefix), t.GetContent()...), t.GetSignature()) {
 		m.counters.BadSignatures++
 		m.charge(c, costBad)
 		m.trouble(c, "passes on letters that are not signed by their sender")
 		return
 	}
 	w.note(l.GetUid(), l.GetSeq())
-	if (to.IsZero() || to == m.cfg.Name) && !m.estranged(from) { // still forward it: others may share a password with the sender
+	if (to.IsZero() || to == m.cfg.Name) && !m.mismatchExpired(from) { // still forward it: others may share a password with the sender
 		m.fx.Received = append(m.fx.Received, ReceivedMessage{Channel: Channel(l.GetChannel()), From: from, Data: l.GetData()})
 	}
 	if to == m.cfg.Name || t.GetHops() <= 1 {
 		return
 	}
-	next := &wire.SubsystemMessage{Content: t.GetContent(), Signature: t.GetSignature(), Hops: min(t.GetHops(), tellHops) - 1}
+	next := &wire.SubsystemMessage{Content: t.GetContent(), Signature: t.GetSignature(), Hops: min(t.GetHops(), maxHops) - 1}
 	if to.IsZero() {
 		m.passToAll(next, from, c.id)
 		return

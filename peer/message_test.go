@@ -19,7 +19,7 @@ func (r *remote) message(seq uint64, to Name, data string) *wire.Control {
 		panic(err)
 	}
 	return &wire.Control{Kind: &wire.Control_SubsystemMessage{SubsystemMessage: &wire.SubsystemMessage{
-		Content: raw, Signature: r.id.Sign(append([]byte(tellPrefix), raw...)), Hops: 2,
+		Content: raw, Signature: r.id.Sign(append([]byte(messagePrefix), raw...)), Hops: 2,
 	}}}
 }
 

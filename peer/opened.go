@@ -9,18 +9,18 @@ import (
 
 // RecordCache caches parsed and verified records, so that the many Meshes of a simulation share one copy of each and check each signature
 // once. It is not safe for concurrent use. A nil *RecordCache caches nothing.
-type Opened struct {
+type RecordCache struct {
 	young, old map[[ed25519.SignatureSize]byte]*Signed
 	limit      int
 }
 
 // NewRecordCache returns a cache that holds between limit and 2·limit records.
-func NewOpened(limit int) *Opened {
-	return &Opened{limit: limit, young: make(map[[ed25519.SignatureSize]byte]*Signed)}
+func NewRecordCache(limit int) *RecordCache {
+	return &RecordCache{limit: limit, young: make(map[[ed25519.SignatureSize]byte]*Signed)}
 }
 
 // parse is like parseSigned but returns the cached record for identical bytes. That record may already be verified.
-func (o *Opened) parse(w *wire.SignedRecord) (*Signed, error) {
+func (o *RecordCache) parse(w *wire.SignedRecord) (*Signed, error) {
 	if o == nil || len(w.GetSignature()) != ed25519.SignatureSize {
 		s, err := parseSigned(w)
 		return &s, err
@@ -42,7 +42,7 @@ func (o *Opened) parse(w *wire.SignedRecord) (*Signed, error) {
 	return &parsed, nil
 }
 
-func (o *Opened) keep(key [ed25519.SignatureSize]byte, s *Signed) {
+func (o *RecordCache) keep(key [ed25519.SignatureSize]byte, s *Signed) {
 	if o.young[key] == s {
 		return
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // matchesPeer reports whether text is the given name or nickname.
-func called(text string, n Name, nickname string) bool {
+func matchesPeer(text string, n Name, nickname string) bool {
 	if nickname != "" && text == nickname {
 		return true
 	}
@@ -24,7 +24,7 @@ func (m *Mesh) knownAs(text string) (found decision, fault string) {
 		if s := m.topo.crdt.get(n); s != nil {
 			nickname = s.Record.Nickname
 		}
-		if called(text, n, nickname) {
+		if matchesPeer(text, n, nickname) {
 			all = append(all, decision{k, Ruling{Name: n, Nickname: printable(nickname, maxRuledNickname)}})
 		}
 	}
@@ -70,13 +70,13 @@ func (m *Mesh) expel(text string) Ruled {
 	case found.Name == m.cfg.Name:
 		return Ruled{Fault: "this is the host itself: expel it on another one, or run 'weave reset' here to leave the network"}
 	}
-	return m.settleOn(found.Name, m.verdictOn(found, true))
+	return m.issue(found.Name, m.newRuling(found, true))
 }
 
 // refused returns the banned keys of the peers that match text, newest ruling first. "" matches all peers.
 func (m *Mesh) refused(text string) (all []decision) {
 	for k, r := range m.topo.rulings {
-		if r.Refused && (text == "" || called(text, r.Name, r.Nickname)) {
+		if r.Refused && (text == "" || matchesPeer(text, r.Name, r.Nickname)) {
 			all = append(all, decision{k, r})
 		}
 	}
@@ -89,8 +89,8 @@ func (m *Mesh) refused(text string) (all []decision) {
 // admitAgain admits the key that a peer last presented, in place of the key pinned to its name.
 func (m *Mesh) admitAgain(text string) Ruled {
 	var asked []decision
-	for n, t := range m.topo.turned {
-		if called(text, n, t.nickname) {
+	for n, t := range m.topo.rejected {
+		if matchesPeer(text, n, t.nickname) {
 			asked = append(asked, decision{t.key, Ruling{Name: n, Nickname: printable(t.nickname, maxRuledNickname)}})
 		}
 	}
@@ -107,28 +107,28 @@ func (m *Mesh) admitAgain(text string) Ruled {
 	}
 	switch {
 	case next.Name.IsZero():
-		return Ruled{Fault: m.nobodyRefused(text)}
+		return Ruled{Fault: m.noneRefusedText(text)}
 	case next.Name == m.cfg.Name || !known.Name.IsZero() && m.present(known.Name):
 		return Ruled{Fault: fmt.Sprintf("%s is in the network, with the key known for it: if it was just reinstalled, try again in a minute;"+
 			" if two hosts have this name, launch one with another", Label(next.Name, next.Nickname))}
 	}
 	var all []decision
 	if !known.Name.IsZero() {
-		all = append(all, m.verdictOn(known, true))
+		all = append(all, m.newRuling(known, true))
 	}
-	if t, ok := m.topo.turned[next.Name]; ok {
+	if t, ok := m.topo.rejected[next.Name]; ok {
 		next.key = t.key
 	} else if !known.Name.IsZero() {
 		next.key = PublicKey{} // the peer has not tried to connect here; an earlier ban is of another key
 	}
 	if m.topo.rulings[next.key].Refused {
-		all = append(all, m.verdictOn(next, false))
+		all = append(all, m.newRuling(next, false))
 	}
-	delete(m.topo.turned, next.Name)
-	return m.settleOn(next.Name, all...)
+	delete(m.topo.rejected, next.Name)
+	return m.issue(next.Name, all...)
 }
 
-func (m *Mesh) nobodyRefused(text string) string {
+func (m *Mesh) noneRefusedText(text string) string {
 	all := m.refused("")
 	if len(all) == 0 {
 		return fmt.Sprintf("no host known as %s is refused here", text)
@@ -137,14 +137,14 @@ func (m *Mesh) nobodyRefused(text string) string {
 }
 
 // newRuling returns a ruling that supersedes the stored one for the same key.
-func (m *Mesh) verdictOn(d decision, refused bool) decision {
+func (m *Mesh) newRuling(d decision, refused bool) decision {
 	d.Refused, d.At = refused, max(uint64(max(m.now.UnixMilli(), 0)), m.topo.rulings[d.key].At+1)
 	return d
 }
 
 // issue applies and spreads an operator's rulings about the peer n.
-func (m *Mesh) settleOn(n Name, all ...decision) Ruled {
-	m.follow(0, all...)
+func (m *Mesh) issue(n Name, all ...decision) Ruled {
+	m.applyRulings(0, all...)
 	for _, d := range all {
 		if m.topo.rulings[d.key] != d.Ruling {
 			return Ruled{Fault: fmt.Sprintf("%d hosts are expelled, which is the most: change the password instead", maxRulings)}

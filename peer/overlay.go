@@ -30,26 +30,26 @@ const (
 	pruneEvery  = time.Second
 	excessEvery = 50 * time.Millisecond
 	// After maxFailures failed dials a chosen peer counts as undiallable, and another is chosen in addition.
-	givenUp = 3
+	maxFailures = 3
 
 	textSurplus = "not needed: the network holds without this connection"
 )
 
 // choice says whether and why a peer was chosen.
-type tie uint8
+type choice uint8
 
 const (
-	tieNone tie = iota
-	tieRing
-	tieShortcut
+	notChosen choice = iota
+	chosenRing
+	chosenShortcut
 )
 
 // overlay holds the peers that this peer wants connections to in a sparse network.
 type overlay struct {
 	sparse  bool
-	chosen  map[Name]tie // chosen among the reachable peers
-	dial    map[Name]tie // also includes choices among lost and undiallable peers
-	pruneAt time.Time    // zero if there is no connection to close
+	chosen  map[Name]choice // chosen among the reachable peers
+	dial    map[Name]choice // also includes choices among lost and undiallable peers
+	pruneAt time.Time       // zero if there is no connection to close
 
 	observed map[Name][]string // addresses of missing peers, cached since the last review
 }
@@ -58,13 +58,13 @@ type overlay struct {
 type need struct{ overlay, target bool }
 
 // usage says why the two ends need a connection.
-type standing struct {
-	told, theirs need
-	spareSince   time.Time // zero while either end needs it
-	surplus      bool      // one end is closing it as unneeded
+type usage struct {
+	reported, theirs need
+	spareSince       time.Time // zero while either end needs it
+	surplus          bool      // one end is closing it as unneeded
 }
 
-func newStanding() standing { return standing{told: need{overlay: true}, theirs: need{overlay: true}} }
+func newUsage() usage { return usage{reported: need{overlay: true}, theirs: need{overlay: true}} }
 
 // mix is the finaliser of splitmix64: a permutation of 64 bits in which every output bit depends on all input bits.
 func mix(x uint64) uint64 {
@@ -104,7 +104,7 @@ func (r *ranked) offer(key uint64, n Name) {
 }
 
 // choose returns the peers that self needs in a sparse network of these names.
-func choose(self Name, names iter.Seq[Name]) map[Name]tie {
+func choose(self Name, names iter.Seq[Name]) map[Name]choice {
 	after, before, far := ranked{limit: ringSide}, ranked{limit: ringSide}, ranked{limit: shortcuts}
 	me := self.number()
 	at := mix(me)
@@ -118,12 +118,12 @@ func choose(self Name, names iter.Seq[Name]) map[Name]tie {
 		before.offer(-ahead, n)
 		far.offer(pairHash(me, x), n)
 	}
-	out := make(map[Name]tie, 2*ringSide+shortcuts)
+	out := make(map[Name]choice, 2*ringSide+shortcuts)
 	for _, n := range far.names {
-		out[n] = tieShortcut
+		out[n] = chosenShortcut
 	}
 	for _, n := range slices.Concat(after.names, before.names) {
-		out[n] = tieRing
+		out[n] = chosenRing
 	}
 	return out
 }
@@ -136,10 +136,10 @@ func (m *Mesh) reviewOverlay() {
 	o.chosen, o.dial = nil, nil
 	o.observed = make(map[Name][]string)
 	if o.sparse {
-		deaf := m.maker.deaf(m)
+		failing := m.dialler.undiallablePeers(m)
 		o.chosen = choose(m.cfg.Name, func(yield func(Name) bool) {
 			for _, p := range m.topo.peers {
-				if !deaf[p.Name] && !yield(p.Name) {
+				if !failing[p.Name] && !yield(p.Name) {
 					return
 				}
 			}
@@ -155,20 +155,20 @@ func (m *Mesh) reviewOverlay() {
 			o.dial[n] = t
 		}
 	}
-	m.tellNeeds()
+	m.reportNeeds()
 	m.reviewSpare()
 }
 
 // undiallablePeers returns the unconnected peers whose addresses have all failed maxFailures times.
-func (k *maker) deaf(m *Mesh) map[Name]bool {
+func (k *dialler) undiallablePeers(m *Mesh) map[Name]bool {
 	out := make(map[Name]bool)
 	for _, a := range k.attempts {
-		if !a.to.IsZero() && a.fails >= givenUp && m.conns.byPeer[a.to] == nil {
+		if !a.to.IsZero() && a.fails >= maxFailures && m.conns.byPeer[a.to] == nil {
 			out[a.to] = true
 		}
 	}
 	for _, a := range k.attempts {
-		if a.fails < givenUp {
+		if a.fails < maxFailures {
 			delete(out, a.to)
 		}
 	}
@@ -177,8 +177,8 @@ func (k *maker) deaf(m *Mesh) map[Name]bool {
 
 // needs returns why we need a connection.
 func (m *Mesh) needs(c *conn) need {
-	n := need{overlay: !m.overlay.sparse || m.cfg.NoDiscovery || m.overlay.chosen[c.peer] != tieNone}
-	for _, a := range m.maker.attempts {
+	n := need{overlay: !m.overlay.sparse || m.cfg.NoDiscovery || m.overlay.chosen[c.peer] != notChosen}
+	for _, a := range m.dialler.attempts {
 		if a.explicit && (a.peer == c.peer || a.conn == c.id) {
 			n.target = true
 		}
@@ -187,21 +187,21 @@ func (m *Mesh) needs(c *conn) need {
 }
 
 // reportNeeds sends a Need to each neighbour for which our need has changed.
-func (m *Mesh) tellNeeds() {
+func (m *Mesh) reportNeeds() {
 	for _, c := range m.conns.joined() {
 		n := m.needs(c)
-		if n == c.standing.told {
+		if n == c.usage.reported {
 			continue
 		}
-		c.standing.told = n
+		c.usage.reported = n
 		m.send(c.id, &wire.Control{Kind: &wire.Control_Need{Need: &wire.Need{Overlay: n.overlay, Target: n.target}}})
 	}
 }
 
 func (m *Mesh) needReceived(c *conn, n *wire.Need) {
-	c.standing.theirs = need{n.GetOverlay(), n.GetTarget()}
+	c.usage.theirs = need{n.GetOverlay(), n.GetTarget()}
 	if n.GetSurplus() {
-		c.standing.surplus = true
+		c.usage.surplus = true
 	}
 	m.reviewSpare()
 }
@@ -220,15 +220,15 @@ func (m *Mesh) reviewSpare() {
 	if !o.sparse || m.left || m.cfg.NoDiscovery {
 		o.pruneAt = time.Time{}
 		for _, c := range m.conns.byPeer {
-			c.standing.spareSince = time.Time{}
+			c.usage.spareSince = time.Time{}
 		}
 		return
 	}
 	crowded := len(m.conns.byPeer) > m.maxDegree()
 	any := false
 	for _, c := range m.conns.byPeer {
-		s := &c.standing
-		if s.told != (need{}) || s.theirs.overlay || (s.theirs.target && !crowded) {
+		s := &c.usage
+		if s.reported != (need{}) || s.theirs.overlay || (s.theirs.target && !crowded) {
 			s.spareSince = time.Time{}
 			continue
 		}
@@ -260,9 +260,9 @@ func (m *Mesh) prune() {
 		o.pruneAt = m.now.Add(pruneEvery)
 		return
 	}
-	if c := m.sparest(wait); c != nil {
+	if c := m.slowestSpare(wait); c != nil {
 		m.send(c.id, &wire.Control{Kind: &wire.Control_Need{Need: &wire.Need{Surplus: true}}})
-		c.standing.surplus = true
+		c.usage.surplus = true
 		m.closeConn(c, textSurplus)
 	}
 	m.reviewSpare()
@@ -271,7 +271,7 @@ func (m *Mesh) prune() {
 // ringHolds reports whether all our neighbours on the ring are connected.
 func (m *Mesh) ringHolds() bool {
 	for n, t := range m.overlay.chosen {
-		if t == tieRing && m.conns.byPeer[n] == nil {
+		if t == chosenRing && m.conns.byPeer[n] == nil {
 			return false
 		}
 	}
@@ -279,11 +279,11 @@ func (m *Mesh) ringHolds() bool {
 }
 
 // slowestSpare returns the slowest connection that has been unneeded for wait and is not a bridge of the graph.
-func (m *Mesh) sparest(wait time.Duration) *conn {
+func (m *Mesh) slowestSpare(wait time.Duration) *conn {
 	var worst *conn
 	var worstRTT time.Duration
 	for _, c := range m.conns.joined() {
-		s := &c.standing
+		s := &c.usage
 		if s.spareSince.IsZero() || m.now.Before(s.spareSince.Add(wait)) {
 			continue
 		}

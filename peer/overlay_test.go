@@ -34,13 +34,13 @@ func TestChoiceMakesAGoodGraph(t *testing.T) {
 		}
 		for _, n := range names {
 			chosen := choose(n, slices.Values(names))
-			if len(chosen) > 2*ringSide+shortcuts || chosen[n] != tieNone {
+			if len(chosen) > 2*ringSide+shortcuts || chosen[n] != notChosen {
 				t.Fatalf("%d chosen", len(chosen))
 			}
 			for o, why := range chosen {
 				link(n, o)
 				link(o, n)
-				if back := choose(o, slices.Values(names)); why == tieRing && back[n] != tieRing {
+				if back := choose(o, slices.Values(names)); why == chosenRing && back[n] != chosenRing {
 					t.Fatal("the ring is not mutual")
 				}
 			}
@@ -76,7 +76,7 @@ func TestChoiceChangesLittle(t *testing.T) {
 			before := choose(n, slices.Values(names[1:]))
 			after := choose(n, slices.Values(names))
 			for o := range before {
-				if after[o] == tieNone {
+				if after[o] == notChosen {
 					changed++
 				}
 			}
@@ -165,7 +165,7 @@ func TestOwnTargetIsNeverClosed(t *testing.T) {
 	b, all := crowdOf(t, 40)
 	var targets []string
 	for i, r := range all {
-		if b.m.overlay.chosen[r.record.Name] == tieNone {
+		if b.m.overlay.chosen[r.record.Name] == notChosen {
 			targets = append(targets, r.addr().String())
 			b.step(ConnDown{Conn: ConnID(i) + 1, Reason: "x"})
 			if len(targets) == 25 {
@@ -201,7 +201,7 @@ func TestSurplusIsNotDialledAgain(t *testing.T) {
 	b.run(2 * time.Minute)
 	b.step(Received{Conn: 500, Message: &wire.Control{Kind: &wire.Control_Need{Need: &wire.Need{Surplus: true}}}})
 	b.step(Received{Conn: 500, Message: goodbye(textSurplus)})
-	chosen := b.m.overlay.dial[hub.record.Name] != tieNone
+	chosen := b.m.overlay.dial[hub.record.Name] != notChosen
 	before := b.dialled(addr)
 	b.run(10 * time.Minute)
 	if again := b.dialled(addr) - before; again > 0 && !chosen {

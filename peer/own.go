@@ -78,7 +78,7 @@ func (m *Mesh) ownGained() {
 	m.own.touch(m.now, wait)
 }
 
-func (m *Mesh) ownWavered() {
+func (m *Mesh) ownRTTChanged() {
 	m.own.touch(m.now, min(rttInterval+time.Duration(m.topo.crdt.reached)*rttPerPeer, rttIntervalMax))
 }
 
@@ -162,7 +162,7 @@ func (m *Mesh) buildRecord() Record {
 		Name: m.cfg.Name, Nickname: m.cfg.Nickname, Key: m.cfg.Identity.PublicKey(), Incarnation: m.cfg.Incarnation,
 		Addresses: m.cfg.Addresses, Capabilities: m.cfg.Capabilities, Port: m.cfg.Port,
 		Secrets: m.cfg.Secrets, MTU: m.cfg.MTU, TunnelKey: m.cfg.TunnelKey,
-		Tenure: Tenure{Settled: unixTime(m.cfg.Settled), Started: unixTime(m.own.started), Rival: m.own.rivalry.uid},
+		Tenure: Tenure{Settled: unixTime(m.cfg.Settled), Started: unixTime(m.own.started), Rival: m.own.rivalry.incarnation},
 	}
 	names := sortedNames(m.conns.byPeer)
 	links := make([]Link, 0, Ample(len(names)))

@@ -28,15 +28,15 @@ func (s *candidateState) lost(now time.Time) bool {
 	if !s.lastReceived.IsZero() && now.Sub(s.lastReceived) < time.Second {
 		wait = lostReceived
 	}
-	return s.unanswered >= s.patience() && silence >= wait
+	return s.unanswered >= s.lossThreshold() && silence >= wait
 }
 
 // lossThreshold returns the number of unanswered heartbeats at which the candidate is down. It grows with the measured loss.
-func (s *candidateState) patience() int {
+func (s *candidateState) lossThreshold() int {
 	if s.loss < 0.01 {
 		return lostHeartbeats
 	}
-	n := math.Ceil(math.Log(tooRare) / math.Log(min(s.loss, 0.9)))
+	n := math.Ceil(math.Log(falseDownChance) / math.Log(min(s.loss, 0.9)))
 	return max(lostHeartbeats, min(int(n), lostHeartbeatsMax))
 }
 
@@ -57,7 +57,7 @@ func (p *Paths) settleBest() {
 	}
 	var pick *candidateState
 	for i, s := range p.candidates {
-		if s.up && s != held && (held == nil || !held.up || s.clearly(held, i < at)) && (pick == nil || s.heartbeats(pick)) {
+		if s.up && s != held && (held == nil || !held.up || s.worthSwitching(held, i < at)) && (pick == nil || s.preferredTo(pick)) {
 			pick = s
 		}
 	}
@@ -68,7 +68,7 @@ func (p *Paths) settleBest() {
 
 // preferredTo reports whether s is better than o, which became known earlier. Near ties go to o, because the mesh lists the likeliest
 // address first.
-func (s *candidateState) heartbeats(o *candidateState) bool {
+func (s *candidateState) preferredTo(o *candidateState) bool {
 	if (s.candidate.Kind == CandidateStream) != (o.candidate.Kind == CandidateStream) {
 		return o.candidate.Kind == CandidateStream
 	}
@@ -84,11 +84,11 @@ func (s *candidateState) heartbeats(o *candidateState) bool {
 
 // worthSwitching reports whether s is enough of an improvement to replace o, which is in use. first is set if s became known earlier; of
 // two direct addresses the earlier one wins unless it is clearly slower.
-func (s *candidateState) clearly(o *candidateState, first bool) bool {
+func (s *candidateState) worthSwitching(o *candidateState, first bool) bool {
 	if s.candidate.Kind == CandidateDirect && o.candidate.Kind == CandidateDirect && first {
 		return s.rtt > 0 && s.score() <= o.score()+slack(s.score())/2
 	}
-	return s.heartbeats(o)
+	return s.preferredTo(o)
 }
 
 func slack(rtt time.Duration) time.Duration { return max(switchSlack, rtt/switchSlackPer) }

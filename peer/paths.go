@@ -61,7 +61,7 @@ const (
 	// maxPathCandidates limits the candidates per peer.
 	maxPathCandidates = 24
 	// falseDownChance is the accepted probability that random loss alone makes a candidate count as down.
-	tooRare = 1e-4
+	falseDownChance = 1e-4
 	// unmeasured is the assumed round-trip time of a working candidate that has not been measured yet.
 	unmeasured = time.Second
 	// To replace a working candidate, or as a relay to beat a direct one, a candidate must be faster by switchSlack and by 1/switchSlackPer
@@ -262,7 +262,7 @@ func (p *Paths) Link() Candidate {
 	}
 	var pick *candidateState
 	for _, s := range p.candidates {
-		if s.up && s.candidate.Kind != CandidateRelay && (pick == nil || s.heartbeats(pick)) {
+		if s.up && s.candidate.Kind != CandidateRelay && (pick == nil || s.preferredTo(pick)) {
 			pick = s
 		}
 	}

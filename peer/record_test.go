@@ -107,8 +107,8 @@ func TestTunnelKeyOfRecord(t *testing.T) {
 		if s.Record.TunnelKey != want || s.Record.TunnelKey.IsZero() != (n != len(want)) {
 			t.Errorf("%d bytes: %x", n, s.Record.TunnelKey)
 		}
-		told := id.SignRecord(s.Record)
-		again, err := OpenRecord(told.Wire())
+		reported := id.SignRecord(s.Record)
+		again, err := OpenRecord(reported.Wire())
 		if err != nil || again.Record.TunnelKey != want {
 			t.Errorf("told on: %x, %v", again.Record.TunnelKey, err)
 		}

@@ -18,14 +18,14 @@ func TestRefusedPassword(t *testing.T) {
 		}
 		b.run(2 * refusedMax)
 	}
-	told := 0
+	reported := 0
 	for _, e := range b.all.Events {
 		if e.Text == "our password is refused" {
-			told++
+			reported++
 		}
 	}
-	if told != 1 {
-		t.Errorf("logged %d times", told)
+	if reported != 1 {
+		t.Errorf("logged %d times", reported)
 	}
 
 	b.step(DialFailed{Address: addr, Reason: "password mismatch", Refused: true})

@@ -16,7 +16,7 @@ import (
 // The receiver's window drops duplicates.
 const (
 	resendFor   = 20 * time.Second // longer than it takes to notice the loss and reconnect
-	resendCount = tellWindow
+	resendCount = messageWindow
 	resendBytes = 1 << 20
 )
 
@@ -63,12 +63,12 @@ func (r *recent) noteCut(now time.Time, c *conn) {
 	if r.cut == nil {
 		r.cut = make(map[Name]cut)
 	}
-	r.cut[c.peer] = cut{now, c.uid}
+	r.cut[c.peer] = cut{now, c.incarnation}
 }
 
 // resendAfterCut resends the recent broadcasts on a connection that replaces a lost one.
 func (m *Mesh) resendAfterCut(c *conn) {
-	if was, ok := m.messages.cut[c.peer]; !ok || was.incarnation != c.uid {
+	if was, ok := m.messages.cut[c.peer]; !ok || was.incarnation != c.incarnation {
 		return
 	}
 	delete(m.messages.cut, c.peer)

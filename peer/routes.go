@@ -48,16 +48,16 @@ func dataGraph(peers []*PeerView) *graph {
 		g.index[p.Name] = i
 		links += p.Connections.Len()
 	}
-	told := make([][]half, len(peers), Ample(len(peers)))
+	reported := make([][]half, len(peers), Ample(len(peers)))
 	all := make([]half, 0, Ample(links))
 	for i, p := range peers {
 		all = g.halves(all, i, p)
-		told[i], all = all, all[len(all):]
+		reported[i], all = all, all[len(all):]
 	}
 	room := make([]edge, 0, Ample(links))
-	for i := range told {
-		for _, h := range told[i] {
-			if back, ok := find(told[h.to], i); ok {
+	for i := range reported {
+		for _, h := range reported[i] {
+			if back, ok := find(reported[h.to], i); ok {
 				room = append(room, edge{h.to, (h.rtt+back)/2 + hopCost})
 			}
 		}
@@ -84,12 +84,12 @@ func (g *graph) halves(out []half, i int, p *PeerView) []half {
 	return slices.CompactFunc(out, func(a, b half) bool { return a.to == b.to })
 }
 
-func find(told []half, to int) (time.Duration, bool) {
-	i, ok := slices.BinarySearchFunc(told, to, func(h half, to int) int { return cmp.Compare(h.to, to) })
+func find(reported []half, to int) (time.Duration, bool) {
+	i, ok := slices.BinarySearchFunc(reported, to, func(h half, to int) int { return cmp.Compare(h.to, to) })
 	if !ok {
 		return 0, false
 	}
-	return told[i].rtt, true
+	return reported[i].rtt, true
 }
 
 // tree is a shortest-path tree: each reached peer's parent and distance. The
@@ -307,7 +307,7 @@ type routeCache struct {
 }
 
 // newRouteCache returns a cache whose routes prefer the next hops of old, which may be nil.
-func waysAfter(old *routeCache, self Name, peers []*PeerView) *routeCache {
+func newRouteCache(old *routeCache, self Name, peers []*PeerView) *routeCache {
 	w := &routeCache{self: self, peers: peers}
 	if old == nil {
 		return w
@@ -335,9 +335,9 @@ func (v *View) Routes() map[Name]Route {
 }
 
 // WithoutRoutes returns a copy of the View whose routes are not computed yet, for measurements.
-func (v *View) Again() *View {
+func (v *View) WithoutRoutes() *View {
 	out := *v
-	out.routes = waysAfter(v.routes, v.routes.self, v.routes.peers)
+	out.routes = newRouteCache(v.routes, v.routes.self, v.routes.peers)
 	return &out
 }
 

@@ -15,7 +15,7 @@ const (
 	// maxRulings limits the stored rulings. Readmissions are evicted first.
 	maxRulings = 512
 	// maxRejected limits the rejected peers that are remembered for Admit.
-	maxTurned = 256
+	maxRejected = 256
 	// maxRuledAt limits Ruling.At. It is beyond any real clock and far from overflow.
 	maxRuledAt       = 1 << 62
 	maxRuledNickname = 64
@@ -51,15 +51,15 @@ func readRuling(w *wire.Ruling) (k PublicKey, r Ruling, ok bool) {
 }
 
 // rejected is a peer that tried to join and was refused because of its key.
-type turned struct {
+type rejected struct {
 	key      PublicKey
 	nickname string
 }
 
 // noteRejected remembers a refused peer, so that Admit can find its key.
-func (m *Mesh) turnAway(r *Record) {
-	if _, ok := m.topo.turned[r.Name]; ok || len(m.topo.turned) < maxTurned {
-		m.topo.turned[r.Name] = turned{r.Key, strings.Clone(r.Nickname)}
+func (m *Mesh) noteRejected(r *Record) {
+	if _, ok := m.topo.rejected[r.Name]; ok || len(m.topo.rejected) < maxRejected {
+		m.topo.rejected[r.Name] = rejected{r.Key, strings.Clone(r.Nickname)}
 	}
 }
 
@@ -76,10 +76,10 @@ type decision struct {
 
 // applyRulings stores the new rulings, sends them to all neighbours except from, and enforces them. An expelled neighbour gets the ruling
 // before it is disconnected, as it may be the only route to other peers.
-func (m *Mesh) follow(from ConnID, all ...decision) {
+func (m *Mesh) applyRulings(from ConnID, all ...decision) {
 	var news []PublicKey
 	for _, d := range all {
-		if m.rule(d) {
+		if m.storeRuling(d) {
 			news = append(news, d.key)
 		}
 	}
@@ -88,7 +88,7 @@ func (m *Mesh) follow(from ConnID, all ...decision) {
 	}
 	m.topo.listExpelled()
 	m.stale = true
-	m.maker.retryAll() // a dial that was refused may succeed now
+	m.dialler.retryAll() // a dial that was refused may succeed now
 	for _, c := range m.conns.joined() {
 		if c.id != from {
 			m.sendRulings(c, news)
@@ -103,13 +103,13 @@ func (m *Mesh) follow(from ConnID, all ...decision) {
 			m.event(LevelWarn, "this host"+textExpelled)
 		default:
 			m.event(LevelWarn, "peer "+Label(r.Name, r.Nickname)+textExpelled)
-			m.dismiss(k)
+			m.removeKey(k)
 		}
 	}
 }
 
 // storeRuling stores a ruling and reports whether it was new.
-func (m *Mesh) rule(d decision) bool {
+func (m *Mesh) storeRuling(d decision) bool {
 	held, known := m.topo.rulings[d.key]
 	if known && !d.replaces(held) || !known && !m.roomForRuling() {
 		return false
@@ -156,7 +156,7 @@ func (m *Mesh) roomForRuling() bool {
 }
 
 // removeKey disconnects and forgets the peers with the key k, and unpins their names.
-func (m *Mesh) dismiss(k PublicKey) {
+func (m *Mesh) removeKey(k PublicKey) {
 	for n, pinned := range m.topo.pins {
 		if pinned != k {
 			continue
@@ -185,7 +185,7 @@ func (m *Mesh) rulingsReceived(c *conn, in *wire.Rulings) {
 			all = append(all, decision{k, r})
 		}
 	}
-	m.follow(c.id, all...)
+	m.applyRulings(c.id, all...)
 }
 
 // rulingsMessage returns a message with the rulings about the keys, or nil if keys is empty.

@@ -63,16 +63,16 @@ func TestExpelledKeyIsRefused(t *testing.T) {
 		t.Error("let in after a restart")
 	}
 	b.join(2, good, "")
-	told := sent[*wire.Control_Rulings](b.all, 2)
-	if len(told) != 1 || len(told[0].Rulings.GetRulings()) != 1 {
-		t.Fatalf("whoever joins is told %v", told)
+	reported := sent[*wire.Control_Rulings](b.all, 2)
+	if len(reported) != 1 || len(reported[0].Rulings.GetRulings()) != 1 {
+		t.Fatalf("whoever joins is told %v", reported)
 	}
 	b.step(Admit{Peer: bad.record.Name.String()})
 	b.join(3, bad, "")
 	if b.fx.Ruled.Fault != "" || b.closed(3) != "" {
 		t.Errorf("%+v; closed: %q", b.fx.Ruled, b.closed(3))
 	}
-	b.step(Received{Conn: 2, Message: rulings(told[0].Rulings.GetRulings()...)}) // out of date
+	b.step(Received{Conn: 2, Message: rulings(reported[0].Rulings.GetRulings()...)}) // out of date
 	if b.closed(3) != "" {
 		t.Error("an old ruling replaced a later one")
 	}

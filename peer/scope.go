@@ -27,12 +27,12 @@ func (t Tie) equal(o Tie) bool {
 
 // FirstScope returns the Scope of a Mesh that starts with these targets. It uses only the ports and NoDiscovery of cfg.
 func FirstScope(cfg Config, targets []string) Scope {
-	k := newMaker(cfg)
+	k := newDialler(cfg)
 	return Scope{Reserved: cfg.NoDiscovery, Targets: k.dialsOnly(cfg, targets)}
 }
 
 // dialsOnly returns the addresses that a host without discovery dials, or nil with discovery.
-func (k *maker) dialsOnly(cfg Config, targets []string) (addresses []string) {
+func (k *dialler) dialsOnly(cfg Config, targets []string) (addresses []string) {
 	if !cfg.NoDiscovery {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (k *maker) dialsOnly(cfg Config, targets []string) (addresses []string) {
 }
 
 func (m *Mesh) scope() Scope {
-	k := &m.maker
+	k := &m.dialler
 	s := Scope{
 		Reserved: m.cfg.NoDiscovery, Targets: k.dialsOnly(m.cfg, k.targets),
 		Dropped: slices.Sorted(maps.Keys(k.dropped)), Shunned: slices.Collect(maps.Keys(k.forgotten)),

@@ -13,7 +13,7 @@ func (m *Mesh) view() *View {
 		Self:        *m.own.signed.view,
 		Peers:       m.topo.peers,
 		Connections: m.connViews(),
-		Targets:     m.maker.targets,
+		Targets:     m.dialler.targets,
 		Neighbours:  m.neighbours(),
 		Sparse:      m.overlay.sparse,
 		Reserved:    m.cfg.NoDiscovery,
@@ -35,8 +35,8 @@ func (m *Mesh) connViews() []ConnView {
 	}
 	byAddress := func(a, b ConnView) int { return strings.Compare(a.Address, b.Address) }
 	slices.SortFunc(out, byAddress)
-	for _, addr := range m.maker.sortedAddresses() {
-		if v, ok := m.attemptView(addr, m.maker.attempts[addr]); ok {
+	for _, addr := range m.dialler.sortedAddresses() {
+		if v, ok := m.attemptView(addr, m.dialler.attempts[addr]); ok {
 			out = append(out, v)
 		}
 	}

@@ -15,9 +15,9 @@ func TestStrangersPart(t *testing.T) {
 	late.record.Secrets, never.record.Secrets = []SecretID{1}, []SecretID{1}
 	b.join(1, late, "")
 	b.join(2, never, "")
-	b.run(2 * strangerGrace)
+	b.run(2 * mismatchGrace)
 	b.step(Secrets{IDs: []SecretID{2}})
-	b.run(strangerGrace - time.Second)
+	b.run(mismatchGrace - time.Second)
 	if b.closed(1)+b.closed(2) != "" {
 		t.Fatal("cut at once")
 	}
@@ -27,7 +27,7 @@ func TestStrangersPart(t *testing.T) {
 	if b.closed(1) != "" || !strings.HasPrefix(b.closed(2), "no password in common") {
 		t.Fatalf("closed %q, %q", b.closed(1), b.closed(2))
 	}
-	if !b.m.estranged(never.record.Name) || b.m.estranged(late.record.Name) {
+	if !b.m.mismatchExpired(never.record.Name) || b.m.mismatchExpired(late.record.Name) {
 		t.Error("letters of the wrong one are taken")
 	}
 }

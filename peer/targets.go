@@ -17,7 +17,7 @@ const (
 )
 
 // addressesOf returns the addresses, "host:port", at which a target is dialled, or nil if it is malformed.
-func (k *maker) addressesOf(target string) []string {
+func (k *dialler) addressesOf(target string) []string {
 	first, err := ParseTarget(target, k.port)
 	if err != nil {
 		return nil
@@ -30,7 +30,7 @@ func (k *maker) addressesOf(target string) []string {
 }
 
 func (m *Mesh) wantTargets() {
-	k := &m.maker
+	k := &m.dialler
 	for _, t := range k.targets {
 		all := k.addressesOf(t)
 		for i, addr := range all {
@@ -51,7 +51,7 @@ func (m *Mesh) wantTargets() {
 }
 
 // trySecond dials a target's second port at once, after the first failure of its first port.
-func (k *maker) trySecond(a *attempt, now time.Time) {
+func (k *dialler) trySecond(a *attempt, now time.Time) {
 	b := k.attempts[a.sibling]
 	if b != nil && b.second && b.state == attemptWaiting && b.fails == 0 && !slices.Contains(k.reached, b.sibling) {
 		b.next = now
@@ -60,14 +60,14 @@ func (k *maker) trySecond(a *attempt, now time.Time) {
 
 // siblingServes reports whether a target's other port makes this attempt unnecessary: it led to a connected peer or to ourselves.
 func (m *Mesh) siblingServes(a *attempt) bool {
-	b := m.maker.attempts[a.sibling]
+	b := m.dialler.attempts[a.sibling]
 	return b != nil && (a.second && b.never || b.state == attemptConnected || !b.peer.IsZero() && m.conns.byPeer[b.peer] != nil)
 }
 
 // isSecondDaemon reports whether c reached, through the fallback to DefaultPort, a network that another daemon on this machine is in. The
 // machine then runs two networks on different ports, and the target's daemon for our network is not up yet.
 func (m *Mesh) isSecondDaemon(c *conn, r *Record) bool {
-	a := m.maker.attempts[c.dialled]
+	a := m.dialler.attempts[c.dialled]
 	if a == nil || !a.second {
 		return false
 	}
@@ -93,8 +93,8 @@ func (m *Mesh) resolved(in Resolved) {
 	if slices.ContainsFunc(in.Addresses, m.conns.fromHost) {
 		return
 	}
-	for _, addr := range m.maker.addressesOf(in.Target) {
-		a := m.maker.attempts[addr]
+	for _, addr := range m.dialler.addressesOf(in.Target) {
+		a := m.dialler.attempts[addr]
 		if a == nil || a.state == attemptDialling {
 			continue
 		}
@@ -104,5 +104,5 @@ func (m *Mesh) resolved(in Resolved) {
 		a.state, a.conn, a.peer = attemptWaiting, 0, Name{}
 		a.never, a.surplus, a.backoff, a.next = false, false, retryStart, time.Time{}
 	}
-	m.maker.touch()
+	m.dialler.touch()
 }

@@ -14,11 +14,11 @@ func recordPool() []Signed {
 	var pool []Signed
 	for p := range byte(4) {
 		for _, version := range []uint64{1, 2} {
-			for _, uid := range []uint64{1, 2} {
+			for _, incarnation := range []uint64{1, 2} {
 				for _, nick := range []string{"a", "b"} {
 					id := testIdentity(p)
 					pool = append(pool, id.SignRecord(Record{
-						Name: Name{2, 0, 0, 0, 0, p}, Key: id.PublicKey(), Version: version, Incarnation: uid, Nickname: nick,
+						Name: Name{2, 0, 0, 0, 0, p}, Key: id.PublicKey(), Version: version, Incarnation: incarnation, Nickname: nick,
 					}))
 				}
 			}

@@ -14,17 +14,17 @@ type trust struct {
 
 	rulings  map[PublicKey]Ruling
 	expelled [][32]byte // X25519 keys of the refusing rulings, for views
-	turned   map[Name]turned
+	rejected map[Name]rejected
 
-	strangers map[Name]time.Time // since when each peer has had no password in common with us
-	partAt    time.Time          // when the next mismatchGrace ends; zero if none is running
+	mismatchedSince map[Name]time.Time // since when each peer has had no password in common with us
+	mismatchAt      time.Time          // when the next mismatchGrace ends; zero if none is running
 }
 
 func newTrust(cfg Config) trust {
 	t := trust{
 		pins: make(map[Name]PublicKey, len(cfg.Pins)), used: make(map[Name]time.Time, len(cfg.PinsUsed)),
-		rulings: make(map[PublicKey]Ruling, len(cfg.Rulings)), turned: make(map[Name]turned),
-		strangers: make(map[Name]time.Time),
+		rulings: make(map[PublicKey]Ruling, len(cfg.Rulings)), rejected: make(map[Name]rejected),
+		mismatchedSince: make(map[Name]time.Time),
 	}
 	maps.Copy(t.pins, cfg.Pins)
 	maps.Copy(t.used, cfg.PinsUsed)

@@ -73,7 +73,7 @@ type pair struct {
 
 // shared holds what the nodes of a Fast network share.
 type shared struct {
-	opened *peer.Opened // nil unless Fast
+	records *peer.RecordCache // nil unless Fast
 	// message caches the size of the last message, which often goes to several neighbours.
 	message *wire.Control
 	bytes   int
@@ -92,7 +92,7 @@ func New(cfg Config) *Network {
 		pairs: make(map[[2]int]pair), walls: make(map[[2]int]bool),
 	}
 	if cfg.Fast {
-		w.shared.opened = peer.NewOpened(1 << 16)
+		w.shared.records = peer.NewRecordCache(1 << 16)
 	}
 	return w
 }

@@ -34,10 +34,10 @@ type Node struct {
 
 // incarnation is the current run of a node.
 type incarnation struct {
-	run    int // changes on start and stop, which cancels the events of earlier runs
-	up     bool
-	uid    uint64
-	tickAt time.Time
+	run           int // changes on start and stop, which cancels the events of earlier runs
+	up            bool
+	incarnationID uint64
+	tickAt        time.Time
 }
 
 // Add adds a node that is not running yet.
@@ -90,14 +90,14 @@ func (n *Node) Start(targets ...string) {
 	}
 	n.run++
 	n.up = true
-	n.uid = n.w.rng.Uint64()
+	n.incarnationID = n.w.rng.Uint64()
 	n.tickAt = time.Time{}
 	n.paths = make(map[peer.Name]*session)
 	n.Mesh = peer.NewMesh(peer.Config{
 		Identity: n.identity, Name: n.Name, Nickname: n.Nick,
-		Incarnation: n.uid, Port: Port, Addresses: []string{Address(n.index).String()},
+		Incarnation: n.incarnationID, Port: Port, Addresses: []string{Address(n.index).String()},
 		NoDiscovery: n.w.cfg.Isolated, ConnLimit: n.w.cfg.ConnLimit,
-		Rand: rand.NewPCG(n.w.rng.Uint64(), 7), Opened: n.w.shared.opened,
+		Rand: rand.NewPCG(n.w.rng.Uint64(), 7), Records: n.w.shared.records,
 		Pins: s.Pins, PinsUsed: s.PinsUsed, Rulings: s.Rulings, Version: s.Version, KnownAddresses: s.Addresses, Settled: n.settled, Original: s.Original,
 	})
 	n.Step(peer.Connect{Targets: targets})
@@ -198,8 +198,8 @@ func (n *Node) arm() {
 
 // session is the simulated data path with one neighbour.
 type session struct {
-	uid uint64
-	up  bool
+	incarnationID uint64
+	up            bool
 }
 
 const (
@@ -212,8 +212,8 @@ func (n *Node) watchNeighbours() {
 	want := make(map[peer.Name]bool)
 	for _, nb := range n.View.Neighbours {
 		want[nb.Name] = true
-		if s := n.paths[nb.Name]; s == nil || s.uid != nb.Incarnation {
-			s := &session{uid: nb.Incarnation}
+		if s := n.paths[nb.Name]; s == nil || s.incarnationID != nb.Incarnation {
+			s := &session{incarnationID: nb.Incarnation}
 			n.paths[nb.Name] = s
 			n.later(n.w.cfg.Latency, func() { n.probe(nb.Name, s) })
 		}
@@ -227,7 +227,7 @@ func (n *Node) probe(name peer.Name, s *session) {
 		return
 	}
 	o := n.w.find(name)
-	if o == nil || !n.w.open(n, o) || o.uid != s.uid || o.paths[n.Name] == nil || o.paths[n.Name].uid != n.uid {
+	if o == nil || !n.w.open(n, o) || o.incarnationID != s.incarnationID || o.paths[n.Name] == nil || o.paths[n.Name].incarnationID != n.incarnationID {
 		if s.up {
 			s.up = false
 			n.Step(peer.PathChanged{Peer: name, Overlay: "sleeve"})

@@ -284,7 +284,7 @@ func (s *script) misbehave(verb string, n *Node, args []string) error {
 			continue
 		}
 		r := n.identity.SignRecord(peer.Record{
-			Name: n.Name, Nickname: n.Nick, Key: n.identity.PublicKey(), Incarnation: n.uid, Version: version + uint64(i) + 1, Port: Port,
+			Name: n.Name, Nickname: n.Nick, Key: n.identity.PublicKey(), Incarnation: n.incarnationID, Version: version + uint64(i) + 1, Port: Port,
 		})
 		n.Shout(&wire.Control{Kind: &wire.Control_Records{Records: &wire.Records{Records: []*wire.SignedRecord{r.Wire()}}}})
 	}

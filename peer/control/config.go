@@ -40,7 +40,7 @@ type Limits struct {
 	Handshake time.Duration // 10 s: from connect to the end of the handshake
 	Heartbeat time.Duration // 30 s: a heartbeat is sent after this long without a message
 	Idle      time.Duration // 60 s: for the next frame to arrive
-	Unheard   time.Duration // 10 s: for the other end's kernel to acknowledge anything
+	Unacked   time.Duration // 10 s: for the other end's kernel to acknowledge anything
 	Write     time.Duration // 10 s: for the kernel to accept a write
 	Goodbye   time.Duration // 1 s: from Close to the end of the connection
 	Queue     int           // 8 MiB: queued bytes per connection
@@ -56,7 +56,7 @@ func (l Limits) withDefaults() Limits {
 	orElse(&l.Handshake, 10*time.Second)
 	orElse(&l.Heartbeat, 30*time.Second)
 	orElse(&l.Idle, 60*time.Second)
-	orElse(&l.Unheard, 10*time.Second)
+	orElse(&l.Unacked, 10*time.Second)
 	orElse(&l.Write, 10*time.Second)
 	orElse(&l.Goodbye, time.Second)
 	orElse(&l.Queue, 8<<20)

@@ -31,25 +31,25 @@ type Conn struct {
 	static  [32]byte
 	version uint8
 
-	tr     *Transport
-	tcp    *net.TCPConn
-	in     half          // owned by the reader
-	ahead  *bufio.Reader // nil while parked
-	armed  bool          // registered with Transport.shared.poller
-	data   time.Time     // when the last message of a data session arrived
-	follow int           // how many of those arrived in quick succession
-	out    half          // owned by the writer
-	writer sync.WaitGroup
+	tr         *Transport
+	tcp        *net.TCPConn
+	in         half          // owned by the reader
+	ahead      *bufio.Reader // nil while parked
+	armed      bool          // registered with Transport.shared.poller
+	lastData   time.Time     // when the last message of a data session arrived
+	dataStreak int           // how many of those arrived in quick succession
+	out        half          // owned by the writer
+	writer     sync.WaitGroup
 
-	mu      sync.Mutex // guards the following fields
-	pending pending
-	spoke   time.Time // when the last message was written
-	writing bool      // a writer is running, or has sent the Goodbye
-	closing bool
-	ended   bool      // nothing can be written any more
-	rests   bool      // no goroutine is reading
-	quiet   time.Time // since when it rests
-	cause   error     // why the connection is closing or closed
+	mu        sync.Mutex // guards the following fields
+	pending   pending
+	lastWrite time.Time // when the last message was written
+	writing   bool      // a writer is running, or has sent the Goodbye
+	closing   bool
+	ended     bool      // nothing can be written any more
+	parked    bool      // no goroutine is reading
+	parkedAt  time.Time // since when it rests
+	cause     error     // why the connection is closing or closed
 }
 
 // ID returns the connection's ID, which is unique within the Transport and never 0.
@@ -136,13 +136,13 @@ var errSilent = fmt.Errorf("peer has been silent for too long: %w", os.ErrDeadli
 
 // runReader reads the available messages, then parks or ends the connection. It does not wait for the next message, because parsing grows
 // the goroutine's stack and the runtime does not shrink it again.
-func (c *Conn) sit() {
+func (c *Conn) runReader() {
 	err := c.read()
 	switch {
 	case err != nil:
 		c.end(err) // after a Goodbye: the other end closed, or the deadline passed
-	case !c.rest():
-		c.tr.spawn(c.sit)
+	case !c.park():
+		c.tr.spawn(c.runReader)
 	}
 }
 
@@ -155,11 +155,11 @@ func (c *Conn) end(err error) {
 
 // read delivers messages until no more are available. An error ends the stream.
 func (c *Conn) read() error {
-	c.ahead = c.tr.shared.spare.reader(c.tcp)
+	c.ahead = c.tr.shared.pool.getReader(c.tcp)
 	defer func() { // idle connections hold no buffers
-		c.tr.shared.spare.giveReader(c.ahead)
+		c.tr.shared.pool.putReader(c.ahead)
 		c.ahead = nil
-		c.in.give()
+		c.in.release()
 	}()
 	for {
 		b, err := c.readMessage(c.ahead)
@@ -170,7 +170,7 @@ func (c *Conn) read() error {
 		if err != nil {
 			return err
 		}
-		if c.ahead.Buffered() == 0 && !(data && c.often() && c.more()) {
+		if c.ahead.Buffered() == 0 && !(data && c.streaming() && c.more()) {
 			return nil
 		}
 	}
@@ -178,19 +178,19 @@ func (c *Conn) read() error {
 
 // streaming counts a message of a data session and reports whether they arrive in a steady stream. The heartbeats of both ends and their
 // answers alone stay below the threshold.
-func (c *Conn) often() bool {
+func (c *Conn) streaming() bool {
 	now := time.Now()
-	c.follow++
-	if now.Sub(c.data) >= lingerData {
-		c.follow = 0
+	c.dataStreak++
+	if now.Sub(c.lastData) >= lingerData {
+		c.dataStreak = 0
 	}
-	c.data = now
-	return c.follow >= 4
+	c.lastData = now
+	return c.dataStreak >= 4
 }
 
 // more waits up to lingerData for the next message and reports whether one arrived.
 func (c *Conn) more() bool {
-	c.in.give()
+	c.in.release()
 	c.deadline(c.tcp.SetReadDeadline, min(lingerData, c.tr.limits.Idle))
 	_, err := c.ahead.Peek(1)
 	return err == nil

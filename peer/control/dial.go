@@ -98,7 +98,7 @@ func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort) (tcp *n
 	var refusal error
 	for _, psk := range ring.dialled() {
 		tcp, s, err = t.connect(ctx, addr, preface{password: psk != [32]byte{}}, psk)
-		if err == nil && !ring.welcomes(psk, s.static) {
+		if err == nil && !ring.allows(psk, s.static) {
 			_ = tcp.Close()
 			err = ErrPeerHasNoPassword
 		}
@@ -131,7 +131,7 @@ func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, ours prefa
 		return nil, session{}, err
 	}
 	tcp := conn.(*net.TCPConn)
-	s, err := t.shake(ctx, tcp, ours, psk, nil)
+	s, err := t.runHandshake(ctx, tcp, ours, psk, nil)
 	if err != nil {
 		_ = tcp.Close()
 		return nil, session{}, err

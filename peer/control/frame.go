@@ -45,21 +45,21 @@ var (
 // half is one direction of a connection.
 type half struct {
 	cs    *noise.CipherState
-	rekey uint64 // messages between rekeys
-	buf   []byte // one frame's plaintext or ciphertext, borrowed from pool
-	spare *spare // nil: buffers are allocated
+	rekey uint64      // messages between rekeys
+	buf   []byte      // one frame's plaintext or ciphertext, borrowed from pool
+	pool  *bufferPool // nil: buffers are allocated
 }
 
 // rekeyIfDue rekeys after every h.rekey messages. Both ends count the same way.
-func (h *half) turn() {
+func (h *half) rekeyIfDue() {
 	if h.cs.Nonce()%h.rekey == 0 {
 		h.cs.Rekey()
 	}
 }
 
 // release returns the buffer to the pool. This invalidates the last result of open.
-func (h *half) give() {
-	h.spare.give(h.buf)
+func (h *half) release() {
+	h.pool.put(h.buf)
 	h.buf = nil
 }
 
@@ -79,8 +79,8 @@ func (h *half) seal(out, msg []byte) ([]byte, error) {
 			flags |= flagMore
 		}
 		if cap(h.buf) <= len(part) {
-			h.give()
-			h.buf = h.spare.take(1 + len(part))
+			h.release()
+			h.buf = h.pool.get(1 + len(part))
 		}
 		h.buf = append(append(h.buf[:0], flags), part...)
 		out = binary.BigEndian.AppendUint16(out, uint16(len(h.buf)+tagLen))
@@ -88,7 +88,7 @@ func (h *half) seal(out, msg []byte) ([]byte, error) {
 		if out, err = h.cs.Encrypt(out, nil, h.buf); err != nil {
 			return out, errNoNonces
 		}
-		h.turn()
+		h.rekeyIfDue()
 		if len(msg) == 0 {
 			return out, nil
 		}
@@ -106,8 +106,8 @@ func (h *half) open(r io.Reader) (part []byte, more bool, err error) {
 		return nil, false, errFrame
 	}
 	if cap(h.buf) < n {
-		h.give()
-		h.buf = h.spare.take(n)
+		h.release()
+		h.buf = h.pool.get(n)
 	}
 	b := h.buf[:n]
 	if _, err := io.ReadFull(r, b); err != nil {
@@ -120,7 +120,7 @@ func (h *half) open(r io.Reader) (part []byte, more bool, err error) {
 	if err != nil {
 		return nil, false, errNotAuth
 	}
-	h.turn()
+	h.rekeyIfDue()
 	more = plain[0]&flagMore != 0
 	if more && len(plain) == 1 {
 		return nil, false, errFrame // empty parts would allow an endless message

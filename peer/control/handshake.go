@@ -35,7 +35,7 @@ const (
 	kindMessage = 1
 	kindAccept  = 2
 	kindReject  = 3
-	kindGift    = 4 // the credentials for an invited dialler, see Transport.Redeem
+	kindGrant   = 4 // the credentials for an invited dialler, see Transport.Redeem
 
 	rejectHandshake = 1 // a message did not authenticate
 	rejectPassword  = 2 // the last message did not authenticate: the PSKs differ
@@ -98,7 +98,7 @@ func (h *handshake) dial() (session, error) {
 		return session{}, err
 	}
 	if err := h.awaitAccept(recv); err != nil {
-		return session{}, h.meant(err)
+		return session{}, h.explain(err)
 	}
 	return h.session(version, send, recv), nil
 }
@@ -139,7 +139,7 @@ func (h *handshake) listen() (session, error) {
 		return session{}, h.reject(rejectPassword, ErrPassword)
 	case err != nil:
 		return session{}, h.reject(rejectHandshake, err)
-	case h.ring != nil && !h.ring.welcomes([32]byte(h.config.PresharedKey), [32]byte(h.hs.PeerStatic())):
+	case h.ring != nil && !h.ring.allows([32]byte(h.config.PresharedKey), [32]byte(h.hs.PeerStatic())):
 		return session{}, h.reject(rejectPassword, ErrPeerHasNoPassword)
 	}
 	accept, err := send.Encrypt(nil, nil, nil)
@@ -186,7 +186,7 @@ func (h *handshake) readLast() (cs1, cs2 *noise.CipherState, err error) {
 	}
 	for i := range h.psks {
 		if i > 0 {
-			h.again(h.psks[i])
+			h.restart(h.psks[i])
 		}
 		if _, cs1, cs2, err = h.hs.ReadMessage(nil, payload); err == nil {
 			return cs1, cs2, nil
@@ -197,7 +197,7 @@ func (h *handshake) readLast() (cs1, cs2 *noise.CipherState, err error) {
 
 // restart replays the first two messages into a new Noise state with another PSK. With the same ephemeral key it produces the message that
 // the dialler already has. Errors are ignored: these steps have succeeded before, and a broken state fails the next read.
-func (h *handshake) again(psk [32]byte) {
+func (h *handshake) restart(psk [32]byte) {
 	h.config.PresharedKey, h.config.Random = psk[:], bytes.NewReader(h.seed[:])
 	hs, err := noise.NewHandshakeState(h.config)
 	if err != nil {
@@ -276,7 +276,7 @@ func (h *handshake) reject(code byte, err error) error {
 }
 
 // explain turns ErrPassword into the right error for a dialler that has no password.
-func (h *handshake) meant(err error) error {
+func (h *handshake) explain(err error) error {
 	switch {
 	case !errors.Is(err, ErrPassword) || h.ours.password:
 		return err

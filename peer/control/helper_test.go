@@ -24,7 +24,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // testTimeout limits the wait for what should happen at once.
-const patience = 10 * time.Second
+const testTimeout = 10 * time.Second
 
 // node is a running Transport and its events.
 type node struct {
@@ -64,7 +64,7 @@ func key(word string) [32]byte { return sha256.Sum256([]byte(word)) }
 // await returns the next event of type E, dropping others.
 func await[E Event](n *node) E {
 	n.t.Helper()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(testTimeout)
 	defer timer.Stop()
 	for {
 		select {
@@ -74,7 +74,7 @@ func await[E Event](n *node) E {
 			}
 		case <-timer.C:
 			var want E
-			n.t.Fatalf("no %T within %v", want, patience)
+			n.t.Fatalf("no %T within %v", want, testTimeout)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func tcpDial(t testing.TB, n *node) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(testTimeout))
 	return conn
 }
 
@@ -160,7 +160,7 @@ func serveTCP(t testing.TB, handle func(net.Conn)) string {
 			}
 			group.Go(func() {
 				defer func() { _ = conn.Close() }()
-				_ = conn.SetDeadline(time.Now().Add(patience))
+				_ = conn.SetDeadline(time.Now().Add(testTimeout))
 				handle(conn)
 			})
 		}

@@ -63,7 +63,7 @@ func (k *keyring) answer(theirs []byte, ours *preface) [][32]byte {
 }
 
 // allows reports whether the peer with this static key may connect with psk.
-func (k *keyring) welcomes(psk, static [32]byte) bool {
+func (k *keyring) allows(psk, static [32]byte) bool {
 	return psk != [32]byte{} || k.open() || k.guests[static]
 }
 

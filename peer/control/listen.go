@@ -59,10 +59,10 @@ func (t *Transport) incoming(ctx context.Context, tcp *net.TCPConn) {
 		t.count.evicted.Add(1)
 		_ = old.Close()
 	}
-	s, err := t.shake(ctx, tcp, preface{}, [32]byte{}, t.ring.Load())
+	s, err := t.runHandshake(ctx, tcp, preface{}, [32]byte{}, t.ring.Load())
 	t.half.remove(tcp)
 	if err == nil && s.invited {
-		t.give(tcp, s)
+		t.sendGrant(tcp, s)
 		return
 	}
 	if err == nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // knowledge is the oracle: what a receiver knows after a sequence of messages. Merging must give the same result as sending everything.
-type told struct {
+type knowledge struct {
 	hellos     []uint64
 	records    map[string]uint64 // name → highest version
 	wants      map[string]bool
@@ -23,7 +23,7 @@ type told struct {
 	heartbeats bool
 }
 
-func (k *told) hear(t *rapid.T, m *wire.Control) {
+func (k *knowledge) hear(t *rapid.T, m *wire.Control) {
 	if k.records == nil {
 		k.records, k.wants = make(map[string]uint64), make(map[string]bool)
 	}
@@ -48,7 +48,7 @@ func (k *told) hear(t *rapid.T, m *wire.Control) {
 	}
 }
 
-func (k *told) equal(o *told) bool {
+func (k *knowledge) equal(o *knowledge) bool {
 	if len(k.hellos) != len(o.hellos) || len(k.records) != len(o.records) || len(k.wants) != len(o.wants) {
 		return false
 	}
@@ -73,7 +73,7 @@ func (k *told) equal(o *told) bool {
 func TestPendingTellsAll(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var p pending
-		var said, heard told
+		var said, heard knowledge
 		version := uint64(0)
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			if rapid.IntRange(0, 3).Draw(t, "take") == 0 {

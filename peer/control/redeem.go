@@ -14,40 +14,40 @@ import (
 // listener's second transport message. Then both ends close.
 
 // errNoGrant means that another host has already used the invitation.
-var errNoGift = errors.New("the invitation was for one host and has let another one in: 'weave invite' makes a new one")
+var errNoGrant = errors.New("the invitation was for one host and has let another one in: 'weave invite' makes a new one")
 
 // sendGrant sends the credentials to an invited dialler and closes the connection.
-func (t *Transport) give(tcp *net.TCPConn, s session) {
-	var gift []byte
+func (t *Transport) sendGrant(tcp *net.TCPConn, s session) {
+	var grant []byte
 	if t.cfg.Gift != nil {
-		gift = t.cfg.Gift(s.psk, s.static)
+		grant = t.cfg.Gift(s.psk, s.static)
 	}
-	if sealed, err := s.send.Encrypt(nil, nil, gift); err == nil {
-		_ = (&handshake{rw: tcp}).send(kindGift, sealed)
+	if sealed, err := s.send.Encrypt(nil, nil, grant); err == nil {
+		_ = (&handshake{rw: tcp}).send(kindGrant, sealed)
 	}
 	t.closeGently(tcp)
 }
 
 // Redeem presents the invitation with the key psk to all targets in parallel. It returns the credentials of the first target that grants
 // them, and that target. It does not need Run.
-func (t *Transport) Redeem(ctx context.Context, targets []string, psk [32]byte) (from string, gift []byte, err error) {
+func (t *Transport) Redeem(ctx context.Context, targets []string, psk [32]byte) (from string, grant []byte, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	gifts, errs := make([][]byte, len(targets)), make([]error, len(targets))
+	grants, errs := make([][]byte, len(targets)), make([]error, len(targets))
 	var tries sync.WaitGroup
 	for i, target := range targets {
 		tries.Go(func() {
-			if gifts[i], errs[i] = t.redeemAt(ctx, target, psk); errs[i] == nil {
+			if grants[i], errs[i] = t.redeemAt(ctx, target, psk); errs[i] == nil {
 				cancel()
 			}
 		})
 	}
 	tries.Wait()
-	if i := slices.IndexFunc(gifts, func(g []byte) bool { return g != nil }); i >= 0 {
-		return targets[i], gifts[i], nil
+	if i := slices.IndexFunc(grants, func(g []byte) bool { return g != nil }); i >= 0 {
+		return targets[i], grants[i], nil
 	}
 	for _, err := range errs { // a refusal is more informative than a network error
-		if errors.Is(err, ErrInvitation) || errors.Is(err, errNoGift) {
+		if errors.Is(err, ErrInvitation) || errors.Is(err, errNoGrant) {
 			return "", nil, err
 		}
 	}
@@ -63,9 +63,9 @@ func (t *Transport) redeemAt(ctx context.Context, target string, psk [32]byte) (
 	for _, addr := range addrs {
 		tcp, s, err := t.connect(ctx, addr, preface{invited: true}, psk)
 		if err == nil {
-			var gift []byte
-			if gift, err = t.accept(tcp, s); err == nil {
-				return gift, nil
+			var grant []byte
+			if grant, err = t.readGrant(tcp, s); err == nil {
+				return grant, nil
 			}
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
@@ -74,22 +74,22 @@ func (t *Transport) redeemAt(ctx context.Context, target string, psk [32]byte) (
 }
 
 // readGrant reads the credentials and closes the connection.
-func (t *Transport) accept(tcp *net.TCPConn, s session) ([]byte, error) {
+func (t *Transport) readGrant(tcp *net.TCPConn, s session) ([]byte, error) {
 	defer tcp.Close()
 	_ = tcp.SetDeadline(time.Now().Add(t.limits.Handshake))
 	kind, sealed, err := (&handshake{rw: tcp}).receive()
 	if err != nil {
 		return nil, err
 	}
-	if kind != kindGift {
+	if kind != kindGrant {
 		return nil, errPacket
 	}
-	gift, err := s.recv.Decrypt(nil, nil, sealed)
+	grant, err := s.recv.Decrypt(nil, nil, sealed)
 	if err != nil {
 		return nil, errTampered
 	}
-	if len(gift) == 0 {
-		return nil, errNoGift
+	if len(grant) == 0 {
+		return nil, errNoGrant
 	}
-	return gift, nil
+	return grant, nil
 }

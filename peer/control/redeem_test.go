@@ -11,14 +11,14 @@ import (
 
 // A host with an invitation gets the credentials and nothing else. Other hosts are accepted or refused as before.
 func TestInvitation(t *testing.T) {
-	gift := []byte("a gift")
+	grant := []byte("a gift")
 	var guest [32]byte
 	b := start(t, Config{Private: key("b"), PSKs: [][32]byte{key("psk")}, Gift: func(psk, static [32]byte) []byte {
 		if psk == key("used") {
 			return nil
 		}
 		guest = static
-		return gift
+		return grant
 	}})
 	a, err := New(Config{Private: key("a"), Limits: Limits{Dial: time.Second}})
 	if err != nil {
@@ -31,10 +31,10 @@ func TestInvitation(t *testing.T) {
 	}
 	b.SetInvitations([][32]byte{key("used"), key("good")})
 	from, got, err := a.Redeem(t.Context(), targets, key("good"))
-	if err != nil || from != targets[1] || !slices.Equal(got, gift) || guest != public(t, key("a")) {
+	if err != nil || from != targets[1] || !slices.Equal(got, grant) || guest != public(t, key("a")) {
 		t.Errorf("got %q from %s, %v", got, from, err)
 	}
-	for psk, want := range map[string]error{"used": errNoGift, "other": ErrInvitation, "psk": ErrInvitation} {
+	for psk, want := range map[string]error{"used": errNoGrant, "other": ErrInvitation, "psk": ErrInvitation} {
 		if _, _, err := a.Redeem(t.Context(), targets, key(psk)); !errors.Is(err, want) {
 			t.Errorf("with the key %s: %v", psk, err)
 		}

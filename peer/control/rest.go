@@ -30,66 +30,66 @@ const (
 )
 
 // poller is the epoll instance that holds the parked connections.
-type resting struct {
+type poller struct {
 	epoll *os.File
 	fd    syscall.RawConn // of epoll
 }
 
-func newResting() (resting, error) {
+func newPoller() (poller, error) {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
-		return resting{}, fmt.Errorf("control: wait for connections: %w", os.NewSyscallError("epoll_create1", err))
+		return poller{}, fmt.Errorf("control: wait for connections: %w", os.NewSyscallError("epoll_create1", err))
 	}
 	if err := unix.SetNonblock(fd, true); err != nil { // lets the runtime's poller wait for it
 		_ = unix.Close(fd)
-		return resting{}, fmt.Errorf("control: wait for connections: %w", err)
+		return poller{}, fmt.Errorf("control: wait for connections: %w", err)
 	}
 	f := os.NewFile(uintptr(fd), "epoll")
 	raw, err := f.SyscallConn()
 	if err != nil {
 		_ = f.Close()
-		return resting{}, fmt.Errorf("control: wait for connections: %w", err)
+		return poller{}, fmt.Errorf("control: wait for connections: %w", err)
 	}
-	return resting{epoll: f, fd: raw}, nil
+	return poller{epoll: f, fd: raw}, nil
 }
 
 // watch wakes parked connections that become readable, until ctx ends. It also starts the timer that sends heartbeats and ends idle
 // connections, which is accurate to an eighth of those intervals.
 func (t *Transport) watch(ctx context.Context) {
-	defer t.noRest()
-	stop := context.AfterFunc(ctx, func() { _ = t.shared.resting.epoll.SetReadDeadline(time.Unix(1, 0)) })
+	defer t.stopParking()
+	stop := context.AfterFunc(ctx, func() { _ = t.shared.poller.epoll.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	every := min(t.limits.Idle, t.limits.Heartbeat) / 8
 	if every > time.Second {
 		every = every.Truncate(time.Second) // to coincide with the daemon's other periodic work
 	}
-	t.spawn(func() { t.remindAll(ctx, every) })
+	t.spawn(func() { t.runTimers(ctx, every) })
 	for ctx.Err() == nil {
-		if err := t.shared.resting.wait(t.rouse); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		if err := t.shared.poller.wait(t.wakeConn); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.cfg.Log.Error("cannot wait for all control connections together", "err", err)
-			t.noRest()
+			t.stopParking()
 			return
 		}
 	}
 }
 
 // runTimers checks the timers of all connections periodically until ctx ends.
-func (t *Transport) remindAll(ctx context.Context, every time.Duration) {
+func (t *Transport) runTimers(ctx context.Context, every time.Duration) {
 	for now := range ticker.Every(ctx, every) {
-		t.lookAround(now, every)
+		t.checkTimers(now, every)
 	}
 }
 
 // stopParking gives every connection its own reading goroutine from now on.
-func (t *Transport) noRest() {
-	_ = t.shared.resting.epoll.Close()
+func (t *Transport) stopParking() {
+	_ = t.shared.poller.epoll.Close()
 	for _, c := range t.all() {
-		t.rouse(c.id)
+		t.wakeConn(c.id)
 	}
 }
 
 // wait waits for readable connections and calls ready with the ID of each.
-func (r *resting) wait(ready func(id uint64)) error {
+func (r *poller) wait(ready func(id uint64)) error {
 	var failed error
 	err := r.fd.Read(func(fd uintptr) bool {
 		var events [readyAtOnce]unix.EpollEvent
@@ -114,7 +114,7 @@ func (r *resting) wait(ready func(id uint64)) error {
 }
 
 // arm makes wait report the connection once, as soon as it is readable.
-func (r *resting) arm(c *Conn) error {
+func (r *poller) arm(c *Conn) error {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func (r *resting) arm(c *Conn) error {
 	return err
 }
 
-func (r *resting) control(op, of int, e *unix.EpollEvent) error {
+func (r *poller) control(op, of int, e *unix.EpollEvent) error {
 	var failed error
 	err := r.fd.Control(func(fd uintptr) { failed = unix.EpollCtl(int(fd), op, of, e) })
 	if err == nil {
@@ -144,7 +144,7 @@ func (r *resting) control(op, of int, e *unix.EpollEvent) error {
 }
 
 // wakeConn starts a reader for the connection if it is parked.
-func (t *Transport) rouse(id uint64) {
+func (t *Transport) wakeConn(id uint64) {
 	if c := t.conn(id); c != nil {
 		c.mu.Lock()
 		c.wake()
@@ -153,18 +153,18 @@ func (t *Transport) rouse(id uint64) {
 }
 
 // checkTimers sends due heartbeats and ends connections that have timed out.
-func (t *Transport) lookAround(now time.Time, every time.Duration) {
+func (t *Transport) checkTimers(now time.Time, every time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.state.conns {
-		if c.unheard() {
-			c.fail(errUnheard)
+		if c.unacked() {
+			c.fail(errUnacked)
 			continue
 		}
-		c.remind(now, t.limits.Heartbeat-every)
+		c.sendHeartbeat(now, t.limits.Heartbeat-every)
 		c.mu.Lock()
-		if c.rests && now.Sub(c.quiet) >= t.limits.Idle {
-			c.rests = false
+		if c.parked && now.Sub(c.parkedAt) >= t.limits.Idle {
+			c.parked = false
 			t.spawn(func() { c.end(errSilent) })
 		}
 		c.mu.Unlock()
@@ -172,23 +172,23 @@ func (t *Transport) lookAround(now time.Time, every time.Duration) {
 }
 
 // park hands the connection to the poller. If it returns false, the caller must keep reading.
-func (c *Conn) rest() bool {
+func (c *Conn) park() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closing || c.ended {
 		return false
 	}
-	c.rests, c.quiet = true, time.Now()
-	if c.tr.shared.resting.arm(c) != nil { // the socket is closed, or watch has ended
-		c.rests = false
+	c.parked, c.parkedAt = true, time.Now()
+	if c.tr.shared.poller.arm(c) != nil { // the socket is closed, or watch has ended
+		c.parked = false
 	}
-	return c.rests
+	return c.parked
 }
 
 // wake starts a reader if the connection is parked. The caller holds mu.
 func (c *Conn) wake() {
-	if c.rests {
-		c.rests = false
-		c.tr.spawn(c.sit)
+	if c.parked {
+		c.parked = false
+		c.tr.spawn(c.runReader)
 	}
 }

@@ -16,16 +16,16 @@ import (
 )
 
 // awaitParked waits until a connection is parked.
-func awaitRest(t *testing.T, c *Conn) {
+func awaitParked(t *testing.T, c *Conn) {
 	t.Helper()
 	rests := func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return c.rests
+		return c.parked
 	}
-	for until := time.Now().Add(patience); !rests(); runtime.Gosched() {
+	for until := time.Now().Add(testTimeout); !rests(); runtime.Gosched() {
 		if time.Now().After(until) {
-			t.Fatalf("a quiet connection does not rest within %v", patience)
+			t.Fatalf("a quiet connection does not rest within %v", testTimeout)
 		}
 	}
 }
@@ -43,16 +43,16 @@ func TestQuietConnectionsRest(t *testing.T) {
 	a, b := start(t, Config{Private: key("a")}), start(t, Config{Private: key("b")})
 	ca, cb := join(a, b)
 	for i := range uint64(3) {
-		awaitRest(t, ca)
-		awaitRest(t, cb)
-		for until := time.Now().Add(patience); readers() > 0; runtime.Gosched() {
+		awaitParked(t, ca)
+		awaitParked(t, cb)
+		for until := time.Now().Add(testTimeout); readers() > 0; runtime.Gosched() {
 			if time.Now().After(until) {
 				t.Fatalf("%d goroutines wait for connections that rest", readers())
 			}
 		}
 		for _, c := range []*Conn{ca, cb} {
 			c.mu.Lock()
-			if c.rests && (c.ahead != nil || c.in.buf != nil) {
+			if c.parked && (c.ahead != nil || c.in.buf != nil) {
 				t.Error("a connection that rests holds a buffer")
 			}
 			c.mu.Unlock()
@@ -65,8 +65,8 @@ func TestQuietConnectionsRest(t *testing.T) {
 			}
 		}
 	}
-	awaitRest(t, ca)
-	awaitRest(t, cb)
+	awaitParked(t, ca)
+	awaitParked(t, cb)
 	ca.Close("enough")
 	if d := await[Down](b); d.Conn != cb || !strings.Contains(d.Err.Error(), "enough") {
 		t.Errorf("down: %v", d.Err)
@@ -82,7 +82,7 @@ func TestRestEnds(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Heartbeat: time.Hour, Idle: 500 * time.Millisecond}})
 	p := rawDial(t, b, "slow")
 	c := await[Up](b).Conn
-	awaitRest(t, c)
+	awaitParked(t, c)
 	known, err := proto.Marshal(hello(7))
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestRestEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _ = p.Write(frame[:1])
-	for until := time.Now().Add(patience); readers() == 0; runtime.Gosched() {
+	for until := time.Now().Add(testTimeout); readers() == 0; runtime.Gosched() {
 		if time.Now().After(until) {
 			t.Fatal("nobody reads the rest of a frame")
 		}
@@ -120,7 +120,7 @@ func TestRestAndData(t *testing.T) {
 	a := start(t, Config{Private: key("a")})
 	b := start(t, Config{Private: key("b"), Data: func(d Data) { got <- d.Message }})
 	ca, cb := join(a, b)
-	awaitRest(t, cb)
+	awaitParked(t, cb)
 	for i := range byte(50) {
 		if !a.SendData(ca.ID(), []byte{i}) {
 			t.Fatal("not sent")
@@ -132,7 +132,7 @@ func TestRestAndData(t *testing.T) {
 			t.Fatalf("message %d came as %v", i, m)
 		}
 	}
-	awaitRest(t, cb)
+	awaitParked(t, cb)
 }
 
 // If epoll fails, each connection gets its own goroutine and heartbeats continue.
@@ -140,10 +140,10 @@ func TestRestNotToBeHad(t *testing.T) {
 	limits := Limits{Heartbeat: 50 * time.Millisecond, Idle: 500 * time.Millisecond}
 	a, b := start(t, Config{Private: key("a"), Limits: limits}), start(t, Config{Private: key("b"), Limits: limits})
 	ca, cb := join(a, b)
-	awaitRest(t, ca)
-	awaitRest(t, cb)
-	_ = a.shared.resting.epoll.Close()
-	for until := time.Now().Add(patience); readers() == 0; runtime.Gosched() {
+	awaitParked(t, ca)
+	awaitParked(t, cb)
+	_ = a.shared.poller.epoll.Close()
+	for until := time.Now().Add(testTimeout); readers() == 0; runtime.Gosched() {
 		if time.Now().After(until) {
 			t.Fatal("nobody reads")
 		}

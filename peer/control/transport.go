@@ -45,9 +45,9 @@ type Transport struct {
 
 // shared holds the goroutines and buffers that all connections share.
 type shared struct {
-	spare   spare
+	pool    bufferPool
 	writers writers
-	resting resting // set by Run
+	poller  poller // set by Run
 }
 
 // state is the part of a Transport that mu guards.
@@ -191,7 +191,7 @@ func (t *Transport) Run(ctx context.Context, events chan<- Event) error {
 	listeners := t.state.listeners
 	t.mu.Unlock()
 	var err error
-	if t.shared.resting, err = newResting(); err != nil {
+	if t.shared.poller, err = newPoller(); err != nil {
 		for _, l := range listeners {
 			_ = l.Close()
 		}
@@ -257,18 +257,18 @@ func (t *Transport) emit(e Event) {
 func (t *Transport) serve(tcp *net.TCPConn, dialled string, s session) {
 	c := &Conn{
 		dialled: dialled, remote: remoteOf(tcp), static: s.static, version: s.version,
-		tr: t, tcp: tcp, spoke: time.Now(),
-		in:  half{cs: s.recv, rekey: t.limits.Rekey, spare: &t.shared.spare},
-		out: half{cs: s.send, rekey: t.limits.Rekey, spare: &t.shared.spare},
+		tr: t, tcp: tcp, lastWrite: time.Now(),
+		in:  half{cs: s.recv, rekey: t.limits.Rekey, pool: &t.shared.pool},
+		out: half{cs: s.send, rekey: t.limits.Rekey, pool: &t.shared.pool},
 	}
 	if !t.register(c) {
 		_ = tcp.Close()
 		return
 	}
-	keepAlive(tcp, t.limits.Unheard)
+	keepAlive(tcp, t.limits.Unacked)
 	t.emit(Up{Conn: c})
-	if !c.rest() {
-		t.spawn(c.sit)
+	if !c.park() {
+		t.spawn(c.runReader)
 	}
 }
 
@@ -299,7 +299,7 @@ func (t *Transport) register(c *Conn) bool {
 
 // runHandshake runs one end of the handshake within Limits.Handshake. A dialler passes its psk and a nil ring; a listener passes the ring
 // of accepted keys.
-func (t *Transport) shake(ctx context.Context, tcp *net.TCPConn, ours preface, psk [32]byte, ring *keyring) (session, error) {
+func (t *Transport) runHandshake(ctx context.Context, tcp *net.TCPConn, ours preface, psk [32]byte, ring *keyring) (session, error) {
 	stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
 	defer stop()
 	_ = tcp.SetLinger(0) // a dead connection must not linger in the kernel

@@ -166,7 +166,7 @@ func TestMessageTooLong(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.out.turn()
+		p.out.rekeyIfDue()
 		if _, err := p.Write(frame); err != nil {
 			break // closed while we were writing
 		}

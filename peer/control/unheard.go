@@ -16,17 +16,17 @@ import (
 // A kernel also acknowledges for a daemon that is busy or suspended. TCP_USER_TIMEOUT is not used, because it would end such a connection
 // once its window is full.
 
-var errUnheard = fmt.Errorf("nothing sent to the peer is acknowledged any more: %w", os.ErrDeadlineExceeded)
+var errUnacked = fmt.Errorf("nothing sent to the peer is acknowledged any more: %w", os.ErrDeadlineExceeded)
 
 // keepAlive enables TCP keepalive probes. Probes are repeated each second, so that a lossy link lets one through.
-func keepAlive(tcp *net.TCPConn, unheard time.Duration) {
+func keepAlive(tcp *net.TCPConn, unacked time.Duration) {
 	const enough = 100 // so that the kernel does not give up first
 	// If this fails, Limits.Idle ends a dead connection.
-	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: max(unheard*3/10, time.Second), Interval: time.Second, Count: enough})
+	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: max(unacked*3/10, time.Second), Interval: time.Second, Count: enough})
 }
 
 // unacked reports whether the kernel is retransmitting data or probes and has had no acknowledgement for Limits.Unacked.
-func (c *Conn) unheard() bool {
+func (c *Conn) unacked() bool {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {
 		return false
@@ -37,7 +37,7 @@ func (c *Conn) unheard() bool {
 		// The call does not block, so it bypasses the scheduler; see package ticker.
 		_, _, _ = unix.RawSyscall6(unix.SYS_GETSOCKOPT, fd, unix.IPPROTO_TCP, unix.TCP_INFO, uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
 	})
-	return unanswered(&info, c.tr.limits.Unheard)
+	return unanswered(&info, c.tr.limits.Unacked)
 }
 
 // unanswered implements unacked on the kernel's counters. A single outstanding probe does not count: probes of a full window become rare,

@@ -20,7 +20,7 @@ type outbox struct {
 	frames, plain []byte
 	wrote         bool // a non-blocking write has been tried
 	bye           bool // the frames end with a Goodbye
-	patient       bool // the writer is dedicated to this connection
+	mayBlock      bool // the writer is dedicated to this connection
 }
 
 // startWriter schedules a writer unless one is running. Writers end when the queue is empty, so an idle connection needs no goroutine. The
@@ -35,11 +35,11 @@ func (c *Conn) startWriter() {
 }
 
 // sendHeartbeat queues a heartbeat if nothing was written for the given time.
-func (c *Conn) remind(now time.Time, while time.Duration) {
+func (c *Conn) sendHeartbeat(now time.Time, while time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.closing && now.Sub(c.spoke) >= while {
-		c.spoke, c.pending.heartbeat = now, true
+	if !c.closing && now.Sub(c.lastWrite) >= while {
+		c.lastWrite, c.pending.heartbeat = now, true
 		c.startWriter()
 	}
 }
@@ -103,15 +103,15 @@ func (c *Conn) sealGoodbye(box *outbox) error {
 func (c *Conn) seal(box *outbox, m *wire.Control) error {
 	var err error
 	if n := proto.Size(m); cap(box.plain) < n {
-		c.tr.shared.spare.give(box.plain)
-		box.plain = c.tr.shared.spare.take(n)
+		c.tr.shared.pool.put(box.plain)
+		box.plain = c.tr.shared.pool.get(n)
 	}
 	if box.plain, err = (proto.MarshalOptions{}).MarshalAppend(box.plain[:0], m); err != nil {
 		return fmt.Errorf("encode message: %w", err)
 	}
 	if n := len(box.frames) + framesLen(len(box.plain)); cap(box.frames) < n {
-		longer := append(c.tr.shared.spare.take(n), box.frames...)
-		c.tr.shared.spare.give(box.frames)
+		longer := append(c.tr.shared.pool.get(n), box.frames...)
+		c.tr.shared.pool.put(box.frames)
 		box.frames = longer
 	}
 	if box.frames, err = c.out.seal(box.frames, box.plain); err != nil {
@@ -126,7 +126,7 @@ func (c *Conn) write(box *outbox) error {
 	b := box.frames
 	for len(b) > 0 {
 		chunk := b[:min(len(b), writeChunk)]
-		if !box.patient {
+		if !box.mayBlock {
 			if !box.wrote {
 				b = b[c.writeNow(chunk):]
 			}
@@ -143,12 +143,12 @@ func (c *Conn) write(box *outbox) error {
 		}
 		b = b[n:]
 	}
-	c.tr.shared.spare.give(box.frames) // idle connections hold no buffers
-	c.tr.shared.spare.give(box.plain)
+	c.tr.shared.pool.put(box.frames) // idle connections hold no buffers
+	c.tr.shared.pool.put(box.plain)
 	box.frames, box.plain = nil, nil
-	c.out.give()
+	c.out.release()
 	c.mu.Lock()
-	c.spoke = time.Now()
+	c.lastWrite = time.Now()
 	c.mu.Unlock()
 	return nil
 }

@@ -43,7 +43,7 @@ func (t *Transport) serveWriters() {
 			c.wrote(err)
 			continue
 		}
-		box.patient = true
+		box.mayBlock = true
 		t.spawn(func() { c.wrote(c.writeAll(box)) })
 	}
 }

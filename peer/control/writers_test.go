@@ -35,7 +35,7 @@ func TestManyStuck(t *testing.T) {
 
 // Data that a full socket did not accept follows in order and exactly once, with the Goodbye last.
 func TestWriteInPieces(t *testing.T) {
-	b := start(t, Config{Private: key("b"), Limits: Limits{Queue: 1 << 30, Goodbye: patience}})
+	b := start(t, Config{Private: key("b"), Limits: Limits{Queue: 1 << 30, Goodbye: testTimeout}})
 	p := rawDial(t, b, "slow")
 	c := await[Up](b).Conn
 	const messages = 40

@@ -32,7 +32,7 @@ func (l *Log[K, V]) Check() error {
 		for _, v := range o.entries {
 			bytes += l.cfg.Size(v)
 		}
-		if n == l.cfg.Name || o.known > o.head || o.heard > o.said || bytes != o.bytes {
+		if n == l.cfg.Name || o.known > o.head || o.applied > o.announced || bytes != o.bytes {
 			return fmt.Errorf("gossip: origin %s is known up to %d of %d, with %d bytes counted as %d", n, o.known, o.head, bytes, o.bytes)
 		}
 	}

@@ -28,12 +28,12 @@ type origin[K comparable, V any] struct {
 	entries     map[K]V // without tombstones
 	bytes       int
 
-	known   uint64     // all changes up to this version are applied
-	head    uint64     // the newest version that any peer has reported
-	said    uint64     // the newest version that the origin itself has reported
-	heard   uint64     // Head of the last delta that was applied
-	listing uint64     // Head of the delta that started the latest listing
-	listed  map[K]bool // the keys listed so far; nil once the listing is complete
+	known     uint64     // all changes up to this version are applied
+	head      uint64     // the newest version that any peer has reported
+	announced uint64     // the newest version that the origin itself has reported
+	applied   uint64     // Head of the last delta that was applied
+	listing   uint64     // Head of the delta that started the latest listing
+	listed    map[K]bool // the keys listed so far; nil once the listing is complete
 
 	next      time.Time // when to ask the origin; zero if nothing is missing
 	wait      time.Duration
@@ -68,7 +68,7 @@ func (l *Log[K, V]) Step(now time.Time, in Input[K, V]) Effects[K, V] {
 // Recall restores saved entries of another peer. They are treated as if that peer had just become unreachable.
 func (l *Log[K, V]) Recall(now time.Time, n peer.Name, entries map[K]V) {
 	if n != l.cfg.Name && l.origins[n] == nil {
-		o := l.meet(n, now)
+		o := l.addOrigin(n, now)
 		for k, v := range entries {
 			l.put(n, o, Entry[K, V]{Key: k, Value: v})
 		}
@@ -130,7 +130,7 @@ func (l *Log[K, V]) Deadline() time.Time {
 }
 
 // addOrigin adds an empty replica that awaits its first listing.
-func (l *Log[K, V]) meet(n peer.Name, now time.Time) *origin[K, V] {
+func (l *Log[K, V]) addOrigin(n peer.Name, now time.Time) *origin[K, V] {
 	o := &origin[K, V]{entries: map[K]V{}, listed: map[K]bool{}, lostSince: now}
 	l.origins[n] = o
 	return o
@@ -152,7 +152,7 @@ func (l *Log[K, V]) reachable(peers map[peer.Name]uint64) {
 		l.others = append(l.others, n)
 		o := l.origins[n]
 		if o == nil {
-			o = l.meet(n, l.now)
+			o = l.addOrigin(n, l.now)
 		}
 		if o.incarnation != incarnation {
 			*o = origin[K, V]{incarnation: incarnation, entries: o.entries, bytes: o.bytes, listed: map[K]bool{}, lostSince: o.lostSince}

@@ -28,16 +28,16 @@ func (l *Log[K, V]) receive(from peer.Name, m *Message[K, V]) {
 // change contains that change, and no older value can follow it.
 func (l *Log[K, V]) learn(from peer.Name, o *origin[K, V], d *Delta[K, V]) {
 	switch {
-	case d.Incarnation != o.incarnation || d.Head < o.heard:
+	case d.Incarnation != o.incarnation || d.Head < o.applied:
 		l.counters.Stale++
 		return
 	case d.Since > d.Version || d.Version > d.Head:
 		l.counters.Bad++
 		return
 	}
-	o.said = max(o.said, d.Head)
-	o.head = o.said // the origin overrides what other peers have reported
-	if anew := o.listed == nil && d.Head > o.known || d.Head > o.heard; d.Since == 0 && anew {
+	o.announced = max(o.announced, d.Head)
+	o.head = o.announced // the origin overrides what other peers have reported
+	if anew := o.listed == nil && d.Head > o.known || d.Head > o.applied; d.Since == 0 && anew {
 		o.known, o.listing, o.listed = 0, d.Head, map[K]bool{}
 	}
 	if d.Since > o.known || d.Version < o.known || d.Since > 0 && max(o.known, o.listing) < d.Floor {
@@ -47,7 +47,7 @@ func (l *Log[K, V]) learn(from peer.Name, o *origin[K, V], d *Delta[K, V]) {
 	for _, e := range d.Entries {
 		l.put(from, o, e)
 	}
-	o.known, o.heard = d.Version, d.Head
+	o.known, o.applied = d.Version, d.Head
 	if o.listed != nil && o.known == d.Head {
 		l.dropUnlisted(from, o)
 		o.listed = nil

@@ -44,10 +44,10 @@ func (m *Machine) checkPeer(p *peer) (int, error) {
 	if m.peers[p.key] != p {
 		return 0, fmt.Errorf("is not the one by its key")
 	}
-	if (a.began == 0) != (a.retry == 0) || (a.shake != nil && a.began == 0) {
-		return 0, fmt.Errorf("attempt began %d, retries %d, has handshake %t", a.began, a.retry, a.shake != nil)
+	if (a.began == 0) != (a.retry == 0) || (a.handshake != nil && a.began == 0) {
+		return 0, fmt.Errorf("attempt began %d, retries %d, has handshake %t", a.began, a.retry, a.handshake != nil)
 	}
-	if a.shake != nil {
+	if a.handshake != nil {
 		used++
 		if m.indexes[a.index] != p {
 			return 0, fmt.Errorf("handshake index %08x is not its own", a.index)

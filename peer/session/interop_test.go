@@ -22,7 +22,7 @@ import (
 //
 // The device runs on real time. Our clock is real time plus a skew that a test may increase. Tests never sleep; they wait on channels, for
 // at most testTimeout.
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 var (
 	deviceIP = netip.MustParseAddr("10.0.0.2")
@@ -198,7 +198,7 @@ func (p *pair) nextMessage() []byte {
 			p.cookies++
 		}
 		return raw
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		p.t.Fatalf("the device sends nothing; drops so far: %v", p.dropped)
 		return nil
 	}
@@ -226,7 +226,7 @@ func (p *pair) fromDevice() (raw []byte) {
 	want := tuntest.Ping(ourIP, deviceIP)
 	select {
 	case p.tun.Outbound <- want:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		p.t.Fatal("the device does not read its TUN")
 	}
 	raw, got := p.nextData()
@@ -261,7 +261,7 @@ func (p *pair) arrives(want []byte) {
 		if !bytes.Equal(got, want) {
 			p.t.Fatalf("the device wrote %x, we sent %x", got, want)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		p.t.Fatal("the device writes nothing to its TUN")
 	}
 }

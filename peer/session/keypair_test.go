@@ -305,22 +305,22 @@ func TestLimitUnderConcurrency(t *testing.T) {
 func TestHandshakeIsWiped(t *testing.T) {
 	a, b := newEnds(t, SuiteWireGuard, Config{})
 	a.step(Want{Key: b.m.PublicKey()})
-	shake := a.m.peers[b.m.PublicKey()].attempt.shake
-	state := reflect.ValueOf(shake.state).Elem()
-	secrets := map[string][]byte{"ephemeral": shake.state.LocalEphemeral().Private}
+	hs := a.m.peers[b.m.PublicKey()].attempt.handshake
+	state := reflect.ValueOf(hs.state).Elem()
+	secrets := map[string][]byte{"ephemeral": hs.state.LocalEphemeral().Private}
 	for name, v := range map[string]reflect.Value{
 		"psk": state.FieldByName("psk"), "ck": state.FieldByName("ss").FieldByName("ck"), "h": state.FieldByName("ss").FieldByName("h"),
 	} {
 		secrets[name] = unsafe.Slice((*byte)(v.UnsafePointer()), v.Len())
 	}
-	for i, s := range shake.residue.secrets {
+	for i, s := range hs.residue.secrets {
 		secrets[fmt.Sprint("shared secret ", i)] = s
 	}
-	for i, c := range shake.residue.ciphers {
+	for i, c := range hs.residue.ciphers {
 		v := reflect.ValueOf(c)
 		secrets[fmt.Sprint("cipher ", i)] = unsafe.Slice((*byte)(v.UnsafePointer()), v.Elem().Type().Size())
 	}
-	secrets["state"] = unsafe.Slice((*byte)(unsafe.Pointer(shake.state)), unsafe.Sizeof(noise.HandshakeState{}))
+	secrets["state"] = unsafe.Slice((*byte)(unsafe.Pointer(hs.state)), unsafe.Sizeof(noise.HandshakeState{}))
 	if len(secrets) < 9 {
 		t.Fatalf("looking at %d secrets only", len(secrets))
 	}

@@ -98,7 +98,7 @@ func (m *Machine) Step(now time.Time, in Input) Effects {
 		m.clock = NewClock(now)
 	}
 	m.clock.Advance(now)
-	t := turn{m: m, e: &e, wall: now, now: m.clock.stamp()}
+	t := step{m: m, e: &e, wall: now, now: m.clock.stamp()}
 	t.timers()
 	switch in := in.(type) {
 	case AddPeer:
@@ -132,7 +132,7 @@ func (m *Machine) Close() {
 		return
 	}
 	m.closed = true
-	t := turn{m: m, e: &Effects{}}
+	t := step{m: m, e: &Effects{}}
 	for _, p := range slices.Clone(m.order) {
 		t.removePeer(p)
 	}
@@ -141,7 +141,7 @@ func (m *Machine) Close() {
 }
 
 // addPeer adds or updates a peer. It rejects keys of low order, so that a later Diffie-Hellman with the key cannot fail.
-func (t turn) addPeer(in AddPeer) {
+func (t step) addPeer(in AddPeer) {
 	shared, err := curve25519.X25519(t.m.noise.static.Private, in.Key[:])
 	clear(shared)
 	if err != nil || in.Key == t.m.public || !in.Suite.known() {
@@ -157,7 +157,7 @@ func (t turn) addPeer(in AddPeer) {
 	p.psk, p.suite, p.clear = in.PSK, in.Suite, in.Clear
 }
 
-func (t turn) removePeer(p *peer) {
+func (t step) removePeer(p *peer) {
 	if p == nil {
 		return
 	}

@@ -32,15 +32,15 @@ type peer struct {
 
 // attempt is our attempt to get a keypair as initiator. It repeats initiations until one is answered.
 type attempt struct {
-	began stamp // 0: no attempt is in progress
-	retry stamp // when to send the next initiation
-	had   *Keypair
-	shake *handshake // of the last initiation; nil before the first
-	index uint32     // its sender index
+	began     stamp // 0: no attempt is in progress
+	retry     stamp // when to send the next initiation
+	had       *Keypair
+	handshake *handshake // of the last initiation; nil before the first
+	index     uint32     // its sender index
 }
 
 // step holds the context of one call of Step.
-type turn struct {
+type step struct {
 	m    *Machine
 	e    *Effects
 	wall time.Time
@@ -48,7 +48,7 @@ type turn struct {
 }
 
 // want starts an attempt unless one is in progress. Its first initiation waits until RekeyTimeout after our last handshake message.
-func (t turn) want(p *peer) {
+func (t step) want(p *peer) {
 	if p.attempt.began != 0 {
 		return
 	}
@@ -56,18 +56,18 @@ func (t turn) want(p *peer) {
 	if p.lastSent != 0 {
 		p.attempt.retry = max(t.now, p.lastSent+int64(t.m.limits.RekeyTimeout))
 	}
-	t.look(p)
+	t.service(p)
 }
 
 // timers services every peer whose timer is due.
-func (t turn) timers() {
+func (t step) timers() {
 	if t.m.next == 0 || t.now < t.m.next {
 		return
 	}
 	t.m.next = 0
 	for _, p := range t.m.order {
 		if p.next != 0 && t.now >= p.next {
-			t.look(p)
+			t.service(p)
 		} else {
 			t.m.schedule(p.next)
 		}
@@ -75,16 +75,16 @@ func (t turn) timers() {
 }
 
 // service does everything that is due for a peer and schedules its next check.
-func (t turn) look(p *peer) {
+func (t step) service(p *peer) {
 	t.forget(p, func(k *Keypair) bool { return t.now-k.created >= int64(t.m.limits.RejectAfterTime) })
 	t.activity(p)
 	t.retry(p)
-	p.next = t.nextLook(p)
+	p.next = t.nextService(p)
 	t.m.schedule(p.next)
 }
 
 // forget retires and zeroes the keypairs that are dead or were replaced.
-func (t turn) forget(p *peer, dead func(*Keypair) bool) {
+func (t step) forget(p *peer, dead func(*Keypair) bool) {
 	for _, k := range p.keys.collect(dead) {
 		k.Zero()
 		delete(t.m.indexes, k.id.local)
@@ -93,7 +93,7 @@ func (t turn) forget(p *peer, dead func(*Keypair) bool) {
 }
 
 // activity acts on the traffic that Seal and Open recorded: it sends due keepalives, and rekeys after silence or when a keypair is old.
-func (t turn) activity(p *peer) {
+func (t step) activity(p *peer) {
 	l, k := t.m.limits, p.keys.current.Load()
 	if k == nil {
 		return
@@ -115,7 +115,7 @@ func (t turn) activity(p *peer) {
 
 // aged reports whether a keypair that we initiated must be renewed: it sealed a message after RekeyAfterTime, or opened one so late that a
 // keepalive and a handshake only just fit before RejectAfterTime.
-func (t turn) aged(p *peer, k *Keypair) bool {
+func (t step) aged(p *peer, k *Keypair) bool {
 	l := t.m.limits
 	sent, received := p.keys.lastSent.Load(), p.keys.lastReceived.Load()
 	lastCall := l.RejectAfterTime - l.KeepaliveTimeout - l.RekeyTimeout
@@ -123,7 +123,7 @@ func (t turn) aged(p *peer, k *Keypair) bool {
 }
 
 // retry sends the next initiation of an attempt, or ends the attempt.
-func (t turn) retry(p *peer) {
+func (t step) retry(p *peer) {
 	a := &p.attempt
 	if a.began == 0 || t.now < a.retry {
 		return
@@ -141,26 +141,26 @@ func (t turn) retry(p *peer) {
 }
 
 // initiate sends message 1, each time with a new ephemeral key and index.
-func (t turn) initiate(p *peer) {
+func (t step) initiate(p *peer) {
 	a := &p.attempt
-	t.dropShake(p)
+	t.dropHandshake(p)
 	a.retry = t.now + int64(t.m.limits.RekeyTimeout) + t.jitter()
 	p.lastSent = t.now
-	shake, err := t.m.noise.begin(p.suite, p.suite.prologue(), &p.key, &p.psk)
+	hs, err := t.m.noise.begin(p.suite, p.suite.prologue(), &p.key, &p.psk)
 	if err != nil {
 		t.e.drop(noAddress, DropNoRandom)
 		return
 	}
 	index, err := t.m.newIndex(p)
 	if err != nil {
-		shake.wipe()
+		hs.wipe()
 		t.e.drop(noAddress, DropNoRandom)
 		return
 	}
-	a.shake, a.index = shake, index
-	msg, err := shake.initiate(newInitiation(p.suite, index), p.timestamp(t.wall))
+	a.handshake, a.index = hs, index
+	msg, err := hs.initiate(newInitiation(p.suite, index), p.timestamp(t.wall))
 	if err != nil {
-		t.dropShake(p)
+		t.dropHandshake(p)
 		t.e.drop(noAddress, DropNoRandom)
 		return
 	}
@@ -170,22 +170,22 @@ func (t turn) initiate(p *peer) {
 }
 
 // abandon ends an attempt and wipes its state.
-func (t turn) abandon(p *peer) {
-	t.dropShake(p)
+func (t step) abandon(p *peer) {
+	t.dropHandshake(p)
 	p.attempt = attempt{}
 }
 
-func (t turn) dropShake(p *peer) {
-	if p.attempt.shake != nil {
-		p.attempt.shake.wipe()
-		p.attempt.shake = nil
+func (t step) dropHandshake(p *peer) {
+	if p.attempt.handshake != nil {
+		p.attempt.handshake.wipe()
+		p.attempt.handshake = nil
 		delete(t.m.indexes, p.attempt.index)
 	}
 }
 
 // jitter returns a random delay of up to RekeyTimeout/15, a third of a second by default. It desynchronises two peers that started at the
 // same moment.
-func (t turn) jitter() int64 {
+func (t step) jitter() int64 {
 	var b [2]byte
 	if _, err := io.ReadFull(t.m.noise.rand, b[:]); err != nil {
 		return 0
@@ -195,7 +195,7 @@ func (t turn) jitter() int64 {
 
 // nextService returns the earliest time at which service could have work. The data plane's activity is unpredictable, so a peer with
 // keypairs is checked every Limits.Poll.
-func (t turn) nextLook(p *peer) stamp {
+func (t step) nextService(p *peer) stamp {
 	next := stamp(0)
 	if p.attempt.began != 0 {
 		next = p.attempt.retry

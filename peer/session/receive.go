@@ -3,7 +3,7 @@ package session
 import "net/netip"
 
 // datagram dispatches a handshake message. The handlers run the cheap checks first.
-func (t turn) datagram(in Datagram) {
+func (t step) datagram(in Datagram) {
 	if len(in.Bytes) == 0 {
 		t.e.drop(in.From, DropMalformed)
 		return
@@ -23,7 +23,7 @@ func (t turn) datagram(in Datagram) {
 }
 
 // admit runs the checks that messages 1 and 2 must pass before any public-key work.
-func (t turn) admit(in Datagram, suite Suite, sender uint32) (DropReason, bool) {
+func (t step) admit(in Datagram, suite Suite, sender uint32) (DropReason, bool) {
 	if suite == SuiteAESGCM && t.m.noAES {
 		return DropSuite, false
 	}
@@ -53,7 +53,7 @@ func layoutReason(err error) DropReason {
 }
 
 // initiation answers message 1.
-func (t turn) initiation(in Datagram) (DropReason, bool) {
+func (t step) initiation(in Datagram) (DropReason, bool) {
 	msg, err := parseInitiation(in.Bytes)
 	if err != nil {
 		return layoutReason(err), false
@@ -61,12 +61,12 @@ func (t turn) initiation(in Datagram) (DropReason, bool) {
 	if reason, ok := t.admit(in, msg.suite, msg.sender); !ok {
 		return reason, false
 	}
-	shake, err := t.m.noise.begin(msg.suite, msg.suite.prologue(), nil, nil)
+	hs, err := t.m.noise.begin(msg.suite, msg.suite.prologue(), nil, nil)
 	if err != nil {
 		return DropForged, false
 	}
-	defer shake.wipe()
-	key, at, err := shake.accept(msg.noise)
+	defer hs.wipe()
+	key, at, err := hs.accept(msg.noise)
 	if err != nil {
 		return DropForged, false
 	}
@@ -82,22 +82,22 @@ func (t turn) initiation(in Datagram) (DropReason, bool) {
 		return DropFlood, false
 	}
 	p.newest, p.accepted = at, t.now
-	return t.respond(p, shake, msg.sender, in.From)
+	return t.respond(p, hs, msg.sender, in.From)
 }
 
 // respond sends message 2. The new keypair is not used for sending until the initiator's first data message arrives.
-func (t turn) respond(p *peer, shake *handshake, remote uint32, to netip.AddrPort) (DropReason, bool) {
+func (t step) respond(p *peer, hs *handshake, remote uint32, to netip.AddrPort) (DropReason, bool) {
 	index, err := t.m.newIndex(p)
 	if err != nil {
 		return DropNoRandom, false
 	}
-	msg, keys, err := shake.respond(newResponse(shake.suite, index, remote), &p.psk)
+	msg, keys, err := hs.respond(newResponse(hs.suite, index, remote), &p.psk)
 	if err != nil {
 		delete(t.m.indexes, index)
 		return DropNoRandom, false
 	}
 	p.keys.received(t.now, false)
-	t.install(p, keypairID{peer: p.key, local: index, remote: remote, suite: shake.suite}, keys)
+	t.install(p, keypairID{peer: p.key, local: index, remote: remote, suite: hs.suite}, keys)
 	p.lastSent = t.now
 	p.keys.sent(t.now, false)
 	msg = p.macs.seal(msg, t.now, int64(t.m.limits.CookieLifetime))
@@ -106,7 +106,7 @@ func (t turn) respond(p *peer, shake *handshake, remote uint32, to netip.AddrPor
 }
 
 // response handles message 2, which completes our attempt. The keypair inherits the handshake's index.
-func (t turn) response(in Datagram) (DropReason, bool) {
+func (t step) response(in Datagram) (DropReason, bool) {
 	msg, err := parseResponse(in.Bytes)
 	if err != nil {
 		return layoutReason(err), false
@@ -115,18 +115,18 @@ func (t turn) response(in Datagram) (DropReason, bool) {
 		return reason, false
 	}
 	p := t.m.indexes[msg.receiver]
-	if p == nil || p.attempt.shake == nil || p.attempt.index != msg.receiver {
+	if p == nil || p.attempt.handshake == nil || p.attempt.index != msg.receiver {
 		return DropUnknownIndex, false
 	}
-	shake := p.attempt.shake
-	if shake.suite != msg.suite {
+	hs := p.attempt.handshake
+	if hs.suite != msg.suite {
 		return DropSuite, false
 	}
-	keys, err := shake.finish(msg.noise)
+	keys, err := hs.finish(msg.noise)
 	if err != nil {
 		return DropForged, false
 	}
-	shake.wipe()
+	hs.wipe()
 	p.attempt = attempt{}
 	p.keys.received(t.now, false)
 	t.install(p, keypairID{
@@ -136,18 +136,18 @@ func (t turn) response(in Datagram) (DropReason, bool) {
 	return 0, true
 }
 
-func (t turn) install(p *peer, id keypairID, keys *transport) {
+func (t step) install(p *peer, id keypairID, keys *transport) {
 	k, err := newKeypair(id, p.keys, t.m.limits, &keys.send, &keys.receive)
 	if err != nil { // creating the cipher does not depend on input from the network
 		panic("session: " + err.Error())
 	}
 	p.keys.install(k)
 	t.e.Install = append(t.e.Install, Install{Peer: p.key, Keypair: k})
-	t.look(p)
+	t.service(p)
 }
 
 // cookie handles message 3. Later handshake messages then carry a mac2.
-func (t turn) cookie(in Datagram) (DropReason, bool) {
+func (t step) cookie(in Datagram) (DropReason, bool) {
 	msg, err := parseCookie(in.Bytes)
 	if err != nil {
 		return DropMalformed, false

@@ -140,7 +140,7 @@ func TestForgedResponses(t *testing.T) {
 		a.step(Datagram{Bytes: reMAC(bad, a)})
 	}
 	a.wantDrops(DropForged, DropForged, DropSuite, DropForged)
-	if n := len(a.m.peers[b.m.PublicKey()].attempt.shake.residue.secrets); n != 3 {
+	if n := len(a.m.peers[b.m.PublicKey()].attempt.handshake.residue.secrets); n != 3 {
 		t.Errorf("%d secrets are kept, want the ephemeral key and two shared ones", n)
 	}
 	a.step(Datagram{Bytes: good})
@@ -231,14 +231,14 @@ func TestRemovePeerAndClose(t *testing.T) {
 	a.step(Want{Key: b.m.PublicKey()})
 	advance(6*time.Second, a, b)
 	a.step(Tick{})
-	shake := a.m.peers[b.m.PublicKey()].attempt.shake
-	if shake == nil {
+	hs := a.m.peers[b.m.PublicKey()].attempt.handshake
+	if hs == nil {
 		t.Fatal("no handshake under way")
 	}
 	if e := a.step(RemovePeer{Key: b.m.PublicKey()}); len(e.Retire) != 1 || e.Retire[0].Index != ka.LocalIndex() {
 		t.Errorf("removing: %+v", e)
 	}
-	if shake.state != nil || !zeroed(ka.send) || !zeroed(ka.receive) || keys.Sending() != nil {
+	if hs.state != nil || !zeroed(ka.send) || !zeroed(ka.receive) || keys.Sending() != nil {
 		t.Error("a removed peer's keys are still there")
 	}
 	if len(a.m.indexes) != 0 || a.m.Keys(b.m.PublicKey()) != nil {

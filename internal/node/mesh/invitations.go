@@ -76,12 +76,12 @@ func (s *Secrets) keepInvitations(next []invitation) error {
 		return err
 	}
 	s.invitations = next
-	s.honour()
+	s.publishInvitations()
 	return nil
 }
 
 // publishInvitations passes the keys of the invitations to the transport.
-func (s *Secrets) honour() {
+func (s *Secrets) publishInvitations() {
 	var psks [][32]byte
 	for _, i := range s.invitations {
 		psks = append(psks, i.PSK)
@@ -97,7 +97,7 @@ func (s *Secrets) recallInvitations() error {
 	if err := json.Unmarshal(value, &s.invitations); err != nil {
 		s.log.Warn("the invitations given out are unreadable and ignored", "err", err)
 	}
-	s.honour()
+	s.publishInvitations()
 	return nil
 }
 

@@ -117,7 +117,7 @@ func (l *Loop) translate(ev control.Event) peer.Input {
 	case control.DialFailed:
 		return peer.DialFailed{Address: ev.Target, Reason: ev.Err.Error(), Refused: control.RefusesPassword(ev.Err)}
 	case control.Refused:
-		if l.Refused.worth(ev.Remote.Addr(), time.Now()) {
+		if l.Refused.shouldLog(ev.Remote.Addr(), time.Now()) {
 			l.Log.Warn("connection refused", "remote", ev.Remote, "err", ev.Err)
 		}
 	}

@@ -28,12 +28,12 @@ const (
 
 // A password is resent to a neighbour that does not accept it, with exponential back-off. A neighbour that retired it never will.
 const (
-	tellAgain = 2 * time.Second
-	tellLast  = 10 * time.Minute
+	resendMin = 2 * time.Second
+	resendMax = 10 * time.Minute
 )
 
 // resend records when a neighbour was last sent the passwords, and how long to wait before the next time.
-type telling struct {
+type resend struct {
 	at   time.Time
 	wait time.Duration
 }
@@ -68,7 +68,7 @@ func (s *Secrets) learn(ctx context.Context, news []peer.Secret) error {
 	if err := s.change(ctx, next, store.Save{Key: keyLearnt, Value: []byte(learntByAll)}); err != nil {
 		return err
 	}
-	return s.spread(ctx, map[peer.Name]telling{})
+	return s.spread(ctx, map[peer.Name]resend{})
 }
 
 // learntAlone returns the change that stops this host from sending its passwords to hosts without one.
@@ -90,7 +90,7 @@ func (s *Secrets) received(_ peer.Name, data []byte) {
 
 // Run learns and spreads passwords until ctx ends.
 func (s *Secrets) Run(ctx context.Context) error {
-	told := map[peer.Name]telling{}
+	sent := map[peer.Name]resend{}
 	again := time.NewTimer(0)
 	defer again.Stop()
 	for {
@@ -108,20 +108,20 @@ func (s *Secrets) Run(ctx context.Context) error {
 			err = s.learn(ctx, news)
 		}
 		if err == nil {
-			err = s.spread(ctx, told)
+			err = s.spread(ctx, sent)
 		}
 		s.mu.Unlock()
 		if err != nil && ctx.Err() == nil {
 			s.log.Warn("the password that the network was given cannot be taken over yet", "err", err)
 		}
-		wait := tellLast
-		for _, t := range told {
+		wait := resendMax
+		for _, t := range sent {
 			wait = min(wait, time.Until(t.at.Add(t.wait)))
 		}
 		switch {
 		case err != nil:
-			again.Reset(tellAgain)
-		case len(told) > 0:
+			again.Reset(resendMin)
+		case len(sent) > 0:
 			again.Reset(max(wait, 0))
 		}
 	}
@@ -129,10 +129,10 @@ func (s *Secrets) Run(ctx context.Context) error {
 
 // spread sends our passwords to the neighbours that lack them, and starts to require a password once all peers have them. sent holds the
 // back-off of each neighbour. The caller holds s.mu.
-func (s *Secrets) spread(ctx context.Context, told map[peer.Name]telling) error {
+func (s *Secrets) spread(ctx context.Context, sent map[peer.Name]resend) error {
 	v, own := s.mesh.View.Load(), realSecrets(s.list)
 	if len(own) == 0 || !s.shared() || v == nil {
-		clear(told)
+		clear(sent)
 		return nil
 	}
 	lack := func(p *peer.PeerView) bool {
@@ -144,16 +144,16 @@ func (s *Secrets) spread(ctx context.Context, told map[peer.Name]telling) error 
 			continue
 		}
 		lacking = append(lacking, n.Name)
-		last := told[n.Name]
+		last := sent[n.Name]
 		if time.Since(last.at) < last.wait {
 			continue
 		}
-		told[n.Name] = telling{time.Now(), min(max(tellAgain, 2*last.wait), tellLast)}
+		sent[n.Name] = resend{time.Now(), min(max(resendMin, 2*last.wait), resendMax)}
 		if err := s.mesh.Submit(ctx, peer.SendMessage{Channel: peer.ChannelSecret, To: n.Name, Data: peer.MarshalSecrets(own)}); err != nil {
 			return err
 		}
 	}
-	maps.DeleteFunc(told, func(n peer.Name, _ telling) bool { return !slices.Contains(lacking, n) })
+	maps.DeleteFunc(sent, func(n peer.Name, _ resend) bool { return !slices.Contains(lacking, n) })
 	if paths.Sealed(s.list) || slices.ContainsFunc(v.Peers, lack) {
 		return nil
 	}

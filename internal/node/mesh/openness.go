@@ -17,7 +17,7 @@ var sharedRanges = []netip.Prefix{
 }
 
 // isPublic reports whether an address may be reachable from the internet.
-func strangersReach(a netip.Addr) bool {
+func isPublic(a netip.Addr) bool {
 	return addressOfHost(a) && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
@@ -27,7 +27,7 @@ func (s *Secrets) Openness() string {
 		return ""
 	}
 	for _, text := range s.host.Candidates() {
-		if at, err := netip.ParseAddrPort(text); err == nil && strangersReach(at.Addr()) {
+		if at, err := netip.ParseAddrPort(text); err == nil && isPublic(at.Addr()) {
 			return fmt.Sprintf("this network has no password: whoever reaches %s can join it. 'weave invite' gives it one", at)
 		}
 	}

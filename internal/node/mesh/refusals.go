@@ -68,7 +68,7 @@ func refusalText(reason string) string {
 type RefusedLog map[netip.Addr]time.Time
 
 // shouldLog reports whether a refusal of the host should be logged now.
-func (l RefusedLog) worth(host netip.Addr, now time.Time) bool {
+func (l RefusedLog) shouldLog(host netip.Addr, now time.Time) bool {
 	if last, ok := l[host]; ok && now.Sub(last) < refusedAgain {
 		return false
 	}

@@ -209,7 +209,7 @@ func signatureCost() time.Duration {
 
 // routeCost measures the time to compute all routes of v.
 func routeCost(v *peer.View) time.Duration {
-	fresh := v.Again()
+	fresh := v.WithoutRoutes()
 	begun := time.Now()
 	fresh.Routes()
 	return time.Since(begun)
