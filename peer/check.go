@@ -11,8 +11,8 @@ func (m *Mesh) Check() error {
 }
 
 func (m *Mesh) checkRecords() error {
-	own, ok := m.topo.crdt.Get(m.cfg.Name)
-	if m.own.signed.bytes != nil && (!ok || own.Compare(m.own.signed) != 0) {
+	own := m.topo.crdt.get(m.cfg.Name)
+	if m.own.signed.bytes != nil && (own == nil || own.Compare(m.own.signed) != 0) {
 		return errors.New("own record in the topology is not the one published")
 	}
 	if m.own.version > m.own.reserved {
@@ -43,13 +43,13 @@ func (m *Mesh) checkConns() error {
 		}
 		joined++
 		if m.conns.byPeer[c.peer] != c {
-			return fmt.Errorf("joined connection %d is not its peer's", id)
+			return fmt.Errorf("joined connection %d is not indexed under its peer", id)
 		}
 		if c.peer == m.cfg.Name || c.static != c.record.x25519 {
 			return fmt.Errorf("connection %d joined under a wrong name or key", id)
 		}
 		if held := m.topo.crdt.get(c.peer); held != nil && held.Record.Incarnation == c.incarnation && held.x25519 == c.static && held != c.record {
-			return fmt.Errorf("connection %d keeps a record beside the one held", id)
+			return fmt.Errorf("connection %d does not share the topology's record", id)
 		}
 	}
 	if joined != len(m.conns.byPeer) {
@@ -66,7 +66,7 @@ func (m *Mesh) checkAttempts() error {
 		c := m.conns.byID[a.conn]
 		switch {
 		case a.state == attemptConnected && (c == nil || c.dialled != addr):
-			return fmt.Errorf("attempt at %s claims a connection that is not its own", addr)
+			return fmt.Errorf("attempt at %s refers to a connection dialled elsewhere", addr)
 		case a.state != attemptConnected && a.conn != 0:
 			return fmt.Errorf("attempt at %s keeps a connection", addr)
 		}
@@ -82,21 +82,19 @@ func (m *Mesh) checkOverlay() error {
 	if !o.sparse && len(o.chosen) > 0 {
 		return errors.New("peers chosen in a small network")
 	}
-	for n := range o.chosen {
-		if n == m.cfg.Name {
-			return errors.New("chose ourselves")
-		}
+	if o.chosen[m.cfg.Name] != notChosen {
+		return errors.New("we are among the chosen peers")
 	}
 	for _, c := range m.conns.byPeer {
 		if c.flow.work.level > workBurst {
-			return fmt.Errorf("%s may make us work for %f", c.peer, c.flow.work.level)
+			return fmt.Errorf("work budget of %s is %f, above the burst", c.peer, c.flow.work.level)
 		}
 		if len(c.flow.pending) > 0 && !c.flow.lazy && !m.gossip.waiting || len(c.flow.pending) > 0 && c.flow.lazy && m.gossip.announceAt.IsZero() {
-			return fmt.Errorf("news for %s that nobody will send", c.peer)
+			return fmt.Errorf("records for %s are pending but not scheduled", c.peer)
 		}
 	}
 	if len(m.gossip.missing) > maxListed || len(m.gossip.asked) > maxListed {
-		return errors.New("more is missing than may be")
+		return errors.New("too many missing or requested records")
 	}
 	return nil
 }

@@ -270,15 +270,8 @@ func (m *Mesh) recallOriginal(raw []byte) {
 // originalReceived handles a record that arrives in place of a Hello. A neighbour that takes us for a clone sends the original's record
 // this way.
 func (m *Mesh) originalReceived(w *wire.SignedRecord) {
-	s, err := m.cfg.Records.parse(w)
-	if err == nil {
-		err = m.verify(s)
-	}
-	if err != nil {
-		m.countBad(err)
-		return
-	}
-	if !m.sameSelf(&s.Record) {
+	s, err := m.open(w)
+	if err != nil || !m.sameSelf(&s.Record) {
 		return
 	}
 	if v := &m.own.rivalry; s.Record.Tenure.Settled == 0 && v.joined.IsZero() && v.incarnation == s.Record.Incarnation {

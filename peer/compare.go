@@ -89,11 +89,7 @@ func (m *Mesh) compare(c *conn) {
 
 // compareInTurn starts a comparison with the next max(8, 2·log2 n) of n neighbours, which keeps the cost of a large mesh near linear.
 func (m *Mesh) compareInTurn() {
-	for n, until := range m.gossip.asked {
-		if m.now.After(until) {
-			delete(m.gossip.asked, n)
-		}
-	}
+	maps.DeleteFunc(m.gossip.asked, func(_ Name, until time.Time) bool { return m.now.After(until) })
 	all := m.conns.joined()
 	if len(all) == 0 {
 		return

@@ -104,8 +104,8 @@ func (t *connTable) greetingDeadline() time.Time {
 		return at
 	}
 	for _, c := range t.byID {
-		if end := c.deadline(); !c.joined && (at.IsZero() || end.Before(at)) {
-			at = end
+		if !c.joined {
+			at = earlier(at, c.deadline())
 		}
 	}
 	return at
@@ -221,7 +221,7 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 
 func (m *Mesh) expireGreetings() {
 	m.leaveAsClone()
-	if at := m.conns.greetingDeadline(); at.IsZero() || m.now.Before(at) {
+	if !m.due(m.conns.greetingDeadline()) {
 		return
 	}
 	for _, c := range m.conns.sorted() {

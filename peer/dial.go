@@ -2,7 +2,7 @@ package peer
 
 import (
 	"fmt"
-	"net"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -48,9 +48,7 @@ func (m *Mesh) reviewAttempts() {
 			continue
 		}
 		if m.now.Before(a.next) {
-			if k.next.IsZero() || a.next.Before(k.next) {
-				k.next = a.next
-			}
+			k.next = earlier(k.next, a.next)
 			continue
 		}
 		m.stale = true
@@ -58,9 +56,7 @@ func (m *Mesh) reviewAttempts() {
 			a.refused = false
 			k.failed(m, addr, a, fmt.Sprintf("Connection limit reached (%d)", m.cfg.ConnLimit))
 			k.dirty = false
-			if k.next.IsZero() || a.next.Before(k.next) {
-				k.next = a.next
-			}
+			k.next = earlier(k.next, a.next)
 			continue
 		}
 		room--
@@ -128,9 +124,7 @@ func (m *Mesh) settled(a *attempt) bool { return a.surplus && m.topo.crdt.reache
 func (m *Mesh) wantPeers() {
 	missing := make(map[Name]choice)
 	if m.overlay.sparse {
-		for n, t := range m.overlay.dial {
-			missing[n] = t
-		}
+		maps.Copy(missing, m.overlay.dial)
 	} else {
 		for n := range m.topo.crdt.records {
 			missing[n] = chosenRing
@@ -235,12 +229,8 @@ func (m *Mesh) candidates(n Name, observed []string) []string {
 
 // undiallable reports whether no peer can have the address.
 func undiallable(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return true
-	}
-	ip, err := netip.ParseAddr(host)
-	return err != nil || ip.IsUnspecified() || ip.IsMulticast()
+	ap, err := netip.ParseAddrPort(addr)
+	return err != nil || ap.Addr().IsUnspecified() || ap.Addr().IsMulticast()
 }
 
 func (m *Mesh) wantKnown() {

@@ -1,10 +1,8 @@
 package peer
 
 import (
-	"bytes"
 	"fmt"
 	"io"
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -55,7 +53,7 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 	}
 	f.ticked = now
 	open := false
-	for _, n := range f.names() {
+	for _, n := range sortedNames(f.peers) {
 		p := f.peers[n]
 		if away := !p.gone.IsZero() || p.Pending; away && sealed && !p.Trusted && !p.encrypted {
 			f.leave(now, p, "encrypted")
@@ -74,11 +72,11 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 	}
 	var nonce wire.FastNonce
 	if _, err := io.ReadFull(f.rand, nonce[:]); err != nil {
-		panic(fmt.Sprintf("peer: no randomness for beats: %v", err))
+		panic(fmt.Sprintf("peer: no randomness for heartbeats: %v", err))
 	}
 	f.nonces = append(f.nonces, fastSent{nonce, now})
 	f.eff.Heartbeat = &nonce
-	for _, n := range f.names() {
+	for _, n := range sortedNames(f.peers) {
 		if p := f.peers[n]; p.state != wire.FastOff {
 			f.report(now, p)
 			f.eff.Reports[len(f.eff.Reports)-1].Carried = p.reads(now)
@@ -90,11 +88,6 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 // heartbeats carry reports.
 func (p *fastPeer) reads(now time.Time) bool {
 	return p.state == wire.FastOn && p.Linked && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
-}
-
-// names returns the names of the peers, sorted.
-func (f *FastPaths) names() []Name {
-	return slices.SortedFunc(maps.Keys(f.peers), func(a, b Name) int { return bytes.Compare(a[:], b[:]) })
 }
 
 // updateBarred decides whether a peer may use the kernel path without a control connection.
@@ -120,7 +113,7 @@ func (p *fastPeer) excluded() bool { return p.barred != "" && (!p.Linked || !p.g
 
 // stop removes the peers that may use the kernel path only while they are connected.
 func (f *FastPaths) stop(now time.Time) {
-	for _, n := range f.names() {
+	for _, n := range sortedNames(f.peers) {
 		p := f.peers[n]
 		if f.updateBarred(now, p); p.barred != "" {
 			f.leave(now, p, p.barred)

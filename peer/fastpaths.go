@@ -281,7 +281,7 @@ func (f *FastPaths) At(n Name) netip.Addr {
 // list fills in the effects Allow, Heartbeats and Save from the peers' states.
 func (f *FastPaths) list() {
 	var saved []fastSaved
-	for _, n := range f.names() {
+	for _, n := range sortedNames(f.peers) {
 		p := f.peers[n]
 		if p.state == wire.FastOff {
 			continue

@@ -100,11 +100,11 @@ func (m *Mesh) runGossip() {
 		g.digestAt = m.now.Add(digestInterval)
 		m.compareInTurn()
 	}
-	if !g.graftAt.IsZero() && !m.now.Before(g.graftAt) {
+	if m.due(g.graftAt) {
 		m.graft()
 	}
 	flush := g.waiting && !m.now.Before(g.flushedAt.Add(m.flushEvery()))
-	announce := !g.announceAt.IsZero() && !m.now.Before(g.announceAt)
+	announce := m.due(g.announceAt)
 	if !flush && !announce {
 		return
 	}
@@ -291,12 +291,4 @@ func printable(s string, limit int) string {
 		out = utf8.AppendRune(out, r)
 	}
 	return string(out)
-}
-
-// earlier returns the earlier of two times. The zero time means never.
-func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
-		return b
-	}
-	return a
 }

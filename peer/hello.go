@@ -68,12 +68,8 @@ func (m *Mesh) checkHello(c *conn, h *wire.Hello) (*Signed, verdict) {
 		return nil, verdict{refuse: fmt.Sprintf("incompatible protocol versions (ours %d..%d, theirs %d..%d)",
 			MinProtocol, MaxProtocol, h.GetMinVersion(), h.GetMaxVersion())}
 	}
-	s, err := m.cfg.Records.parse(h.GetRecord())
-	if err == nil {
-		err = m.verify(s)
-	}
+	s, err := m.open(h.GetRecord())
 	if err != nil {
-		m.countBad(err)
 		return s, verdict{refuse: "hello: " + err.Error()}
 	}
 	if s.x25519 != c.static {

@@ -249,8 +249,7 @@ func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
 	if fails, ok := k.known[address]; ok {
 		k.known[address] = fails + 1
 		if fails+1 >= knownTries {
-			delete(k.known, address)
-			k.book = slices.DeleteFunc(slices.Clone(k.book), func(s string) bool { return s == address })
+			k.dropFromBook(address)
 			m.save(keyAddresses, joinLines(k.book))
 		}
 	}

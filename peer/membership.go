@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"weave.example/weave/peer/wire"
 )
 
 const (
@@ -26,27 +28,18 @@ const (
 // membership is the topology plus this peer's local state about it: which keys it trusts and which peers are reachable.
 type membership struct {
 	trust
-	crdt      Topology
-	lostAt    map[Name]time.Time // when each unreachable peer became so
-	routes    *routeCache
-	peers     []*PeerView
-	pace      map[Name]bucket // rate limit on new record versions
-	changedAt time.Time
-	wait      time.Duration // minimum time from lastAt until the change is processed
-	lastAt    time.Time
-	gcAt      time.Time
-	signed    []byte // scratch buffer of Mesh.verify
+	debounce // of recompute
+	crdt     Topology
+	lostAt   map[Name]time.Time // when each unreachable peer became so
+	routes   *routeCache
+	peers    []*PeerView
+	pace     map[Name]bucket // rate limit on new record versions
+	gcAt     time.Time
+	signed   []byte // scratch buffer of Mesh.verify
 }
 
 func newMembership(cfg Config) membership {
 	return membership{trust: newTrust(cfg), lostAt: make(map[Name]time.Time), pace: make(map[Name]bucket)}
-}
-
-func (t *membership) touch(now time.Time, wait time.Duration) {
-	if t.changedAt.IsZero() {
-		t.changedAt, t.wait = now, wait
-	}
-	t.wait = min(t.wait, wait)
 }
 
 // touchRemote schedules a recompute for a change elsewhere in the network. Larger networks wait longer, to batch more changes.
@@ -64,21 +57,7 @@ func (t *membership) touchFor(now time.Time, held, next *Signed) bool {
 	return true
 }
 
-func (t *membership) dueAt() time.Time {
-	at := t.gcAt
-	if !t.changedAt.IsZero() {
-		change := later(t.changedAt, t.lastAt.Add(t.wait))
-		if at.IsZero() || change.Before(at) {
-			at = change
-		}
-	}
-	return at
-}
-
-func (t *membership) due(now time.Time) bool {
-	at := t.dueAt()
-	return !at.IsZero() && !now.Before(at)
-}
+func (t *membership) dueAt() time.Time { return earlier(t.gcAt, t.changeDue()) }
 
 // recompute derives reachability, routes and the peer list from the records, and forgets peers that have been unreachable for peerGrace.
 func (m *Mesh) recompute() {
@@ -105,9 +84,7 @@ func (m *Mesh) recompute() {
 			delete(m.messages.seen, n)
 			continue
 		}
-		if t.gcAt.IsZero() || gone.Before(t.gcAt) {
-			t.gcAt = gone
-		}
+		t.gcAt = earlier(t.gcAt, gone)
 	}
 	t.list()
 	t.routes = newRouteCache(t.routes, m.cfg.Name, t.peers)
@@ -137,9 +114,6 @@ func (t *membership) forget(n Name) {
 	delete(t.mismatchedSince, n)
 }
 
-// put stores a verified record and reports whether it was new.
-func (t *membership) put(s *Signed) bool { return t.crdt.put(s) }
-
 // admit checks a record from the network and merges it into the topology. It reports whether the record was accepted as new.
 func (m *Mesh) admit(s *Signed) bool {
 	name := s.Record.Name
@@ -168,7 +142,7 @@ func (m *Mesh) admit(s *Signed) bool {
 		return false
 	}
 	m.topo.touchFor(m.now, held, s)
-	m.topo.put(s)
+	m.topo.crdt.put(s)
 	m.share(m.conns.byPeer[name])
 	m.rivalNamed(s)
 	if held != nil {
@@ -188,6 +162,18 @@ func (m *Mesh) share(c *conn) {
 	if held := m.topo.crdt.get(c.peer); held != nil && held.Record.Incarnation == c.incarnation && held.x25519 == c.static {
 		c.record = held
 	}
+}
+
+// open parses and verifies a record, and counts a failure.
+func (m *Mesh) open(w *wire.SignedRecord) (*Signed, error) {
+	s, err := m.cfg.Records.parse(w)
+	if err == nil {
+		err = m.verify(s)
+	}
+	if err != nil {
+		m.countBad(err)
+	}
+	return s, err
 }
 
 // verify checks the signature of a parsed record.

@@ -171,14 +171,14 @@ func (m *Mesh) settle() {
 	m.messages.expire(m.now)
 	m.expireGreetings()
 	m.prune()
-	if m.topo.due(m.now) {
+	if m.due(m.topo.dueAt()) {
 		m.closeMismatched()
 	}
-	if m.own.due(m.now) {
+	if m.due(m.own.dueAt()) {
 		m.publishOwn()
 	}
 	m.sweepPins()
-	if m.topo.due(m.now) {
+	if m.due(m.topo.dueAt()) {
 		m.recompute()
 	}
 	if m.dialler.due(m.now) {
@@ -192,14 +192,15 @@ func (m *Mesh) settle() {
 	m.deadline = m.nextDeadline()
 }
 
+// due reports whether the deadline at has been reached. The zero time means never.
+func (m *Mesh) due(at time.Time) bool { return !at.IsZero() && !m.now.Before(at) }
+
 func (m *Mesh) nextDeadline() time.Time {
 	var next time.Time
 	for _, t := range []time.Time{
 		m.own.dueAt(), m.topo.dueAt(), m.dialler.dueAt(m.now), m.gossip.dueAt(m.flushEvery()), m.overlay.pruneAt, m.conns.greetingDeadline(),
 	} {
-		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
-			next = t
-		}
+		next = earlier(next, t)
 	}
 	return next
 }

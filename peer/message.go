@@ -101,7 +101,7 @@ func (m *Mesh) sendMessage(in SendMessage) {
 	}
 	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(l)
 	if err != nil {
-		panic(fmt.Sprintf("peer: own letter cannot be marshalled: %v", err))
+		panic(fmt.Sprintf("peer: own message cannot be marshalled: %v", err))
 	}
 	out := &wire.SubsystemMessage{Content: raw, Signature: m.cfg.Identity.Sign(append([]byte(messagePrefix), raw...)), Hops: maxHops}
 	if in.To.IsZero() {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 )
@@ -22,16 +23,10 @@ var errName = errors.New("should be six hexadecimal bytes such as 8a:3e:3e:3e:3e
 // the zero name and names with the multicast bit set.
 func ParseName(s string) (Name, error) {
 	head, tail, short := strings.Cut(s, "::")
-	front, err := parseOctets(head)
-	if err != nil {
-		return Name{}, fmt.Errorf("parse peer name %q: %w", s, err)
-	}
-	back, err := parseOctets(tail)
-	if err != nil {
-		return Name{}, fmt.Errorf("parse peer name %q: %w", s, err)
-	}
+	front, okFront := parseOctets(head)
+	back, okBack := parseOctets(tail)
 	have := len(front) + len(back)
-	if have > NameLen || (short && have == NameLen) || (!short && have != NameLen) {
+	if !okFront || !okBack || have > NameLen || (short && have == NameLen) || (!short && have != NameLen) {
 		return Name{}, fmt.Errorf("parse peer name %q: %w", s, errName)
 	}
 	var n Name
@@ -46,22 +41,18 @@ func ParseName(s string) (Name, error) {
 	return n, nil
 }
 
-func parseOctets(s string) ([]byte, error) {
+func parseOctets(s string) (out []byte, ok bool) {
 	if s == "" {
-		return nil, nil
+		return nil, true
 	}
-	var out []byte
-	for _, part := range strings.Split(s, ":") {
-		if len(part) == 0 || len(part) > 2 || len(out) == NameLen {
-			return nil, errName
-		}
+	for part := range strings.SplitSeq(s, ":") {
 		v, err := strconv.ParseUint(part, 16, 8)
-		if err != nil {
-			return nil, errName
+		if err != nil || len(part) > 2 || len(out) == NameLen {
+			return nil, false
 		}
 		out = append(out, byte(v))
 	}
-	return out, nil
+	return out, true
 }
 
 // NameFromKey derives the default name of a peer: the first six bytes of a SHA-256 hash of the key, as a locally administered unicast
@@ -86,17 +77,7 @@ func nameFromBytes(b []byte) (n Name, ok bool) {
 }
 
 // String returns the name in MAC notation.
-func (n Name) String() string {
-	const digits = "0123456789abcdef"
-	var out [NameLen*3 - 1]byte
-	for i, b := range n {
-		if i > 0 {
-			out[i*3-1] = ':'
-		}
-		out[i*3], out[i*3+1] = digits[b>>4], digits[b&15]
-	}
-	return string(out[:])
-}
+func (n Name) String() string { return net.HardwareAddr(n[:]).String() }
 
 // IsZero reports whether n is the zero name, which no peer has.
 func (n Name) IsZero() bool { return n == Name{} }

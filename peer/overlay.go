@@ -2,6 +2,7 @@ package peer
 
 import (
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -144,16 +145,8 @@ func (m *Mesh) reviewOverlay() {
 				}
 			}
 		})
-		o.dial = choose(m.cfg.Name, func(yield func(Name) bool) {
-			for n := range m.topo.crdt.records {
-				if !yield(n) {
-					return
-				}
-			}
-		})
-		for n, t := range o.chosen {
-			o.dial[n] = t
-		}
+		o.dial = choose(m.cfg.Name, maps.Keys(m.topo.crdt.records))
+		maps.Copy(o.dial, o.chosen)
 	}
 	m.reportNeeds()
 	m.reviewSpare()
@@ -225,20 +218,20 @@ func (m *Mesh) reviewSpare() {
 		return
 	}
 	crowded := len(m.conns.byPeer) > m.maxDegree()
-	any := false
+	spare := false
 	for _, c := range m.conns.byPeer {
 		s := &c.usage
 		if s.reported != (need{}) || s.theirs.overlay || (s.theirs.target && !crowded) {
 			s.spareSince = time.Time{}
 			continue
 		}
-		any = true
+		spare = true
 		if s.spareSince.IsZero() {
 			s.spareSince = m.now
 		}
 	}
 	switch {
-	case !any || len(m.conns.byPeer) <= degreeKeep:
+	case !spare || len(m.conns.byPeer) <= degreeKeep:
 		o.pruneAt = time.Time{}
 	case o.pruneAt.IsZero():
 		o.pruneAt = m.now.Add(excessFor)
@@ -248,7 +241,7 @@ func (m *Mesh) reviewSpare() {
 // prune closes one unneeded connection if the graph is known to stay connected without it.
 func (m *Mesh) prune() {
 	o := &m.overlay
-	if o.pruneAt.IsZero() || m.now.Before(o.pruneAt) {
+	if !m.due(o.pruneAt) {
 		return
 	}
 	wait, every := spareFor, pruneEvery

@@ -33,14 +33,12 @@ const (
 
 // ownRecord holds our record and schedules the signing of the next version.
 type ownRecord struct {
+	debounce  // of publishOwn
 	signed    Signed
-	version   uint64 // of signed
-	reserved  uint64 // the highest version reserved on disk
-	floor     uint64 // a version seen in the network that we must exceed
-	changedAt time.Time
-	wait      time.Duration // minimum time from lastAt until the change is published
-	lastAt    time.Time     // of the last signing
-	contestAt time.Time     // no outbidding before this
+	version   uint64    // of signed
+	reserved  uint64    // the highest version reserved on disk
+	floor     uint64    // a version seen in the network that we must exceed
+	contestAt time.Time // no outbidding before this
 	contest   time.Duration
 	started   time.Time
 	rivalry   rivalry
@@ -50,14 +48,6 @@ type ownRecord struct {
 
 func newOwnRecord(cfg Config) ownRecord {
 	return ownRecord{version: cfg.Version, reserved: cfg.Version}
-}
-
-// touch schedules a new version because the record may have changed.
-func (o *ownRecord) touch(now time.Time, wait time.Duration) {
-	if o.changedAt.IsZero() {
-		o.changedAt, o.wait = now, wait
-	}
-	o.wait = min(o.wait, wait)
 }
 
 // ownLost, ownGained and ownRTTChanged schedule a new version of our record, with increasing delays: for a lost link, for any other change,
@@ -83,22 +73,14 @@ func (m *Mesh) ownRTTChanged() {
 }
 
 func (o *ownRecord) dueAt() time.Time {
-	var at time.Time
-	if !o.changedAt.IsZero() {
-		at = later(o.changedAt, o.lastAt.Add(o.wait))
-		if o.wait > ownIntervalSparse {
-			at = later(at, o.changedAt.Add(ownIntervalSparse))
-		}
+	at := o.changeDue()
+	if !at.IsZero() && o.wait > ownIntervalSparse {
+		at = later(at, o.changedAt.Add(ownIntervalSparse))
 	}
-	if o.floor >= o.version && o.floor > 0 && !o.contestAt.IsZero() && (at.IsZero() || o.contestAt.Before(at)) {
-		at = o.contestAt
+	if o.floor >= o.version && o.floor > 0 {
+		at = earlier(at, o.contestAt)
 	}
 	return at
-}
-
-func (o *ownRecord) due(now time.Time) bool {
-	at := o.dueAt()
-	return !at.IsZero() && !now.Before(at)
 }
 
 // outbid schedules a version above one of our record that was seen in the network. That record comes from an earlier incarnation whose
@@ -149,7 +131,7 @@ func (m *Mesh) publishOwn() {
 	o.lastAt = m.now
 	held := m.topo.crdt.get(m.cfg.Name)
 	o.signed = m.cfg.Identity.SignRecord(r)
-	if own := o.signed; m.topo.put(&own) {
+	if own := o.signed; m.topo.crdt.put(&own) {
 		m.gossip.spread(m, &own, 0)
 	}
 	if m.topo.touchFor(m.now, held, &o.signed) {
@@ -241,11 +223,4 @@ func unixTime(t time.Time) uint64 {
 		return 0
 	}
 	return uint64(max(t.Unix(), 1))
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }

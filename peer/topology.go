@@ -1,8 +1,6 @@
 package peer
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 )
 
@@ -19,23 +17,6 @@ type Topology struct {
 type entry struct {
 	*Signed
 	mark uint32 // the last walk that found it
-}
-
-// Merge stores and returns the records in delta that are newer than those held. It skips unverified records and reports them in err, but
-// still merges the others. Merging is commutative, associative and idempotent.
-func (t *Topology) Merge(delta []Signed) (news []Signed, err error) {
-	var errs []error
-	for i := range delta {
-		s := &delta[i]
-		if !s.verified {
-			errs = append(errs, fmt.Errorf("merge record of %s: not verified", s.Record.Name))
-			continue
-		}
-		if t.put(s) {
-			news = append(news, *s)
-		}
-	}
-	return news, errors.Join(errs...)
 }
 
 // put stores a verified record if it is newer than the one held, and reports whether it was. The record must not be modified afterwards.
@@ -60,7 +41,7 @@ func (t *Topology) put(s *Signed) bool {
 // weight returns the approximate memory size of a record in bytes.
 func (s *Signed) weight() int { return len(s.bytes) + 20*s.Record.Links.Len() + 512 }
 
-// Snapshot returns all records, sorted by name. Merging a snapshot into another
+// Snapshot returns all records, sorted by name.
 // Topology brings it up to date.
 func (t *Topology) Snapshot() []Signed {
 	out := make([]Signed, 0, len(t.records))
@@ -70,15 +51,7 @@ func (t *Topology) Snapshot() []Signed {
 	return out
 }
 
-// Get returns the record held for a name.
-func (t *Topology) Get(n Name) (Signed, bool) {
-	if s := t.records[n]; s != nil {
-		return *s.Signed, true
-	}
-	return Signed{}, false
-}
-
-// get is like Get but does not copy. It returns nil if there is no record.
+// get returns the record held for a name, or nil.
 func (t *Topology) get(n Name) *Signed {
 	if e := t.records[n]; e != nil {
 		return e.Signed

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/netip"
@@ -52,25 +53,18 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	orElse(&l.Dial, 10*time.Second)
-	orElse(&l.Handshake, 10*time.Second)
-	orElse(&l.Heartbeat, 30*time.Second)
-	orElse(&l.Idle, 60*time.Second)
-	orElse(&l.Unacked, 10*time.Second)
-	orElse(&l.Write, 10*time.Second)
-	orElse(&l.Goodbye, time.Second)
-	orElse(&l.Queue, 8<<20)
-	orElse(&l.Data, 256<<10)
-	orElse(&l.HalfOpen, 64)
-	orElse(&l.Burst, 20)
-	orElse(&l.Interval, 50*time.Millisecond)
-	orElse(&l.Rekey, rekeyEvery)
+	l.Dial = cmp.Or(l.Dial, 10*time.Second)
+	l.Handshake = cmp.Or(l.Handshake, 10*time.Second)
+	l.Heartbeat = cmp.Or(l.Heartbeat, 30*time.Second)
+	l.Idle = cmp.Or(l.Idle, 60*time.Second)
+	l.Unacked = cmp.Or(l.Unacked, 10*time.Second)
+	l.Write = cmp.Or(l.Write, 10*time.Second)
+	l.Goodbye = cmp.Or(l.Goodbye, time.Second)
+	l.Queue = cmp.Or(l.Queue, 8<<20)
+	l.Data = cmp.Or(l.Data, 256<<10)
+	l.HalfOpen = cmp.Or(l.HalfOpen, 64)
+	l.Burst = cmp.Or(l.Burst, 20)
+	l.Interval = cmp.Or(l.Interval, 50*time.Millisecond)
+	l.Rekey = cmp.Or(l.Rekey, rekeyEvery)
 	return l
-}
-
-func orElse[T comparable](v *T, fallback T) {
-	var zero T
-	if *v == zero {
-		*v = fallback
-	}
 }

@@ -2,6 +2,7 @@ package control
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 
 	"weave.example/weave/peer/wire"
@@ -82,10 +83,8 @@ type DialError struct {
 // Error lists each distinct reason once, on one line.
 func (e *DialError) Error() string {
 	var texts []string
-	seen := make(map[string]bool)
 	for _, err := range e.Errs {
-		if t := err.Error(); !seen[t] {
-			seen[t] = true
+		if t := err.Error(); !slices.Contains(texts, t) {
 			texts = append(texts, t)
 		}
 	}

@@ -111,7 +111,5 @@ func (h *halfOpen) add(c net.Conn, from netip.Addr) net.Conn {
 func (h *halfOpen) remove(c net.Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if i := slices.IndexFunc(h.conns, func(o halfOpenConn) bool { return o.Conn == c }); i >= 0 {
-		h.conns = slices.Delete(h.conns, i, i+1)
-	}
+	h.conns = slices.DeleteFunc(h.conns, func(o halfOpenConn) bool { return o.Conn == c })
 }

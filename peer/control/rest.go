@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,10 +108,7 @@ func (r *poller) wait(ready func(id uint64)) error {
 		}
 		return n != 0
 	})
-	if err == nil {
-		err = failed
-	}
-	return err
+	return cmp.Or(err, failed)
 }
 
 // arm makes wait report the connection once, as soon as it is readable.
@@ -128,19 +126,13 @@ func (r *poller) arm(c *Conn) error {
 		}
 		failed = r.control(op, int(fd), &e)
 	})
-	if err == nil {
-		err = failed
-	}
-	return err
+	return cmp.Or(err, failed)
 }
 
 func (r *poller) control(op, of int, e *unix.EpollEvent) error {
 	var failed error
 	err := r.fd.Control(func(fd uintptr) { failed = unix.EpollCtl(int(fd), op, of, e) })
-	if err == nil {
-		err = os.NewSyscallError("epoll_ctl", failed)
-	}
-	return err
+	return cmp.Or(err, os.NewSyscallError("epoll_ctl", failed))
 }
 
 // wakeConn starts a reader for the connection if it is parked.

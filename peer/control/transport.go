@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdh"
 	"errors"
@@ -85,9 +86,9 @@ func New(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("control: private key: %w", err)
 	}
-	orElse(&cfg.Port, DefaultPort)
-	orElse(&cfg.MinVersion, ProtocolMin)
-	orElse(&cfg.MaxVersion, ProtocolMax)
+	cfg.Port = cmp.Or(cfg.Port, DefaultPort)
+	cfg.MinVersion = cmp.Or(cfg.MinVersion, ProtocolMin)
+	cfg.MaxVersion = cmp.Or(cfg.MaxVersion, ProtocolMax)
 	if cfg.Resolver == nil {
 		cfg.Resolver = net.DefaultResolver
 	}

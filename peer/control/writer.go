@@ -11,9 +11,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-const (
-	writeChunk = 64 << 10 // bytes of frames collected before a write
-)
+const writeChunk = 64 << 10 // bytes of frames collected before a write
 
 // outbox collects the frames for the next write.
 type outbox struct {

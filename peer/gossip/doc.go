@@ -14,9 +14,9 @@
 // missing versions, with exponential back-off. If the last message is lost, no gap shows; digests find such losses, as each peer
 // periodically exchanges them with a random other peer.
 //
-//	    new origin ──► listing ──► complete ──(a gap; a digest has a newer version)──► asked ──► complete
-//	                      ▲            │
-//	                      └────────────┴── tombstones that it needs are forgotten, or a new incarnation
+//	new origin ──► listing ──► complete ──(a gap; a digest has a newer version)──► asked ──► complete
+//	                  ▲            │
+//	                  └────────────┴── tombstones that it needs are forgotten, or a new incarnation
 //
 // A Log is not safe for concurrent use. Other cores embed it: they pass events to Step and get back the changes and the messages to send.
 // They choose the wire format; Marshal and Unmarshal provide a default.

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"slices"
 	"time"
 
@@ -200,7 +199,7 @@ func (l *Log[K, V]) held() []Held {
 		}
 	}
 	held = slices.DeleteFunc(held, func(h Held) bool { return h.Version == 0 })
-	slices.SortFunc(held, func(a, b Held) int { return bytes.Compare(a.Origin[:], b.Origin[:]) })
+	slices.SortFunc(held, func(a, b Held) int { return a.Origin.Compare(b.Origin) })
 	return held
 }
 

@@ -39,7 +39,7 @@ func (r *Batch) Begun() bool { return r.pair != nil }
 // Seal seals the next message like Keypair.Seal. It panics if called more than n times.
 func (r *Batch) Seal(dst, plaintext []byte) []byte {
 	if r.next == r.end {
-		panic("session: row is over")
+		panic("session: Seal called beyond the end of the batch")
 	}
 	r.next++
 	r.data = r.data || len(plaintext) > 0

@@ -42,7 +42,7 @@ func (m *Machine) checkClosed() error {
 func (m *Machine) checkPeer(p *peer) (int, error) {
 	used, a := 0, &p.attempt
 	if m.peers[p.key] != p {
-		return 0, fmt.Errorf("is not the one by its key")
+		return 0, fmt.Errorf("is not indexed under its key")
 	}
 	if (a.began == 0) != (a.retry == 0) || (a.handshake != nil && a.began == 0) {
 		return 0, fmt.Errorf("attempt began %d, retries %d, has handshake %t", a.began, a.retry, a.handshake != nil)
@@ -50,7 +50,7 @@ func (m *Machine) checkPeer(p *peer) (int, error) {
 	if a.handshake != nil {
 		used++
 		if m.indexes[a.index] != p {
-			return 0, fmt.Errorf("handshake index %08x is not its own", a.index)
+			return 0, fmt.Errorf("handshake index %08x belongs to another peer", a.index)
 		}
 	}
 	p.keys.mu.Lock()
@@ -72,7 +72,7 @@ func (m *Machine) checkPeer(p *peer) (int, error) {
 		}
 	}
 	if used > 0 && (p.next == 0 || m.next == 0 || m.next > p.next) {
-		return 0, fmt.Errorf("has %d indexes, is looked at %d, machine %d", used, p.next, m.next)
+		return 0, fmt.Errorf("has %d indexes, next timer at %d, machine's at %d", used, p.next, m.next)
 	}
 	return used, nil
 }
@@ -80,13 +80,13 @@ func (m *Machine) checkPeer(p *peer) (int, error) {
 func (m *Machine) checkKeypair(p *peer, k *Keypair) error {
 	switch {
 	case m.indexes[k.id.local] != p:
-		return fmt.Errorf("index is not its own")
+		return fmt.Errorf("index belongs to another peer")
 	case k.id.peer != p.key:
-		return fmt.Errorf("is another peer's")
+		return fmt.Errorf("belongs to another peer")
 	case k.sealing.users.Load() < 0:
 		return fmt.Errorf("is installed but zeroed")
 	case p.next > k.created+int64(m.limits.RejectAfterTime):
-		return fmt.Errorf("outlives its time")
+		return fmt.Errorf("has no timer before it expires")
 	}
 	return nil
 }

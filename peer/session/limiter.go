@@ -1,6 +1,7 @@
 package session
 
 import (
+	"maps"
 	"net/netip"
 	"time"
 )
@@ -53,10 +54,6 @@ func (l *limiter) allow(a netip.Addr, now stamp) bool {
 
 // sweep forgets the sources whose bucket is full again, and reports whether the table has room.
 func (l *limiter) sweep(now stamp) bool {
-	for a, b := range l.buckets {
-		if b.tokens+now-b.at >= limiterFull {
-			delete(l.buckets, a)
-		}
-	}
+	maps.DeleteFunc(l.buckets, func(_ netip.Addr, b bucket) bool { return b.tokens+now-b.at >= limiterFull })
 	return len(l.buckets) < limiterBound
 }

@@ -1,5 +1,7 @@
 package wire
 
+import "slices"
+
 // Limits of a reassembler. A source that exceeds them loses only its own packets. With too many sources, the one that has been silent
 // longest loses its incomplete packets.
 const (
@@ -77,15 +79,7 @@ func (a *reassembler) add(source uint32, b []byte) (packet []byte, fault Fault) 
 }
 
 func (a *reassembler) forget(source uint32) {
-	for i, o := range a.sources {
-		if o.source == source {
-			last := len(a.sources) - 1
-			a.sources[i] = a.sources[last]
-			a.sources[last] = nil
-			a.sources = a.sources[:last]
-			return
-		}
-	}
+	a.sources = slices.DeleteFunc(a.sources, func(o *origin) bool { return o.source == source })
 }
 
 // origin returns the state of a source. At maxSources, a new source replaces the one that has been silent longest.

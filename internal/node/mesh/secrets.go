@@ -59,9 +59,7 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 		s.log.Warn(earlierTargetsText(s.earlier))
 	}
 	l.Subscribe(peer.ChannelSecret, s.received)
-	l.Watchers = append(l.Watchers, func(*peer.View) {
-		queue.Wake(s.look)
-	})
+	l.Watchers = append(l.Watchers, func(*peer.View) { queue.Wake(s.look) })
 	return s, s.recallInvitations()
 }
 
@@ -143,6 +141,7 @@ func addSpellings(list, more []peer.Secret) []peer.Secret {
 
 func marshalIDs(list []peer.Secret) []byte { return fmt.Append(nil, peer.IDsOf(list)) }
 
+// PSKsOf returns the pre-shared keys of the secrets, in the same order.
 func PSKsOf(list []peer.Secret) [][32]byte {
 	var out [][32]byte
 	for _, s := range list {

@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"context"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -74,10 +75,6 @@ func (t *targetNames) look(ctx context.Context, targets []string) []peer.Resolve
 			changed = append(changed, peer.Resolved{Target: target, Addresses: found})
 		}
 	}
-	for target := range t.known {
-		if !slices.Contains(targets, target) {
-			delete(t.known, target)
-		}
-	}
+	maps.DeleteFunc(t.known, func(target string, _ []netip.Addr) bool { return !slices.Contains(targets, target) })
 	return changed
 }
