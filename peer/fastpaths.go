@@ -242,6 +242,21 @@ func (f *FastPaths) Deadline() time.Time {
 	return f.heartbeatAt
 }
 
+// Pace returns the time until the next FastTick is due.
+func (f *FastPaths) Pace(now time.Time) time.Duration {
+	pace := PaceIdle
+	for _, p := range f.peers {
+		switch {
+		case p.state == wire.FastOff:
+		case p.state == wire.FastProbing, p.alive && now.Sub(p.acked) > fastProven:
+			return PaceBusy
+		default:
+			pace = PaceWaiting // the heartbeat interval
+		}
+	}
+	return pace
+}
+
 // State returns the state of a peer and, unless it is on, the reason.
 func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 	p := f.peers[n]

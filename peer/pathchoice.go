@@ -92,3 +92,19 @@ func (s *candidateState) worthSwitching(o *candidateState, first bool) bool {
 }
 
 func slack(rtt time.Duration) time.Duration { return max(switchSlack, rtt/switchSlackPer) }
+
+// Pace returns the time until the next Tick is due.
+func (p *Paths) Pace() time.Duration {
+	pace := PaceIdle
+	link := p.Link()
+	for _, s := range p.candidates {
+		switch every := s.interval(s.candidate == p.best || s.candidate == link, p.active); {
+		case every > heartbeatFast:
+		case s.up && s.unanswered == 1 && !p.active && s.MTU.Settled():
+			pace = min(pace, PaceWaiting)
+		default:
+			return PaceBusy
+		}
+	}
+	return pace
+}

@@ -39,3 +39,12 @@ func later(a, b time.Time) time.Time {
 	}
 	return b
 }
+
+// Intervals at which the driver calls Paths.Tick and sends FastTick.
+const (
+	PaceBusy    = 250 * time.Millisecond // frames are flowing, or a path is being probed or is overdue
+	PaceWaiting = 500 * time.Millisecond // heartbeats are in flight
+	PaceIdle    = time.Second
+	// tickSlack is how early a tick performs work that is almost due, because the next tick would be too late.
+	tickSlack = 50 * time.Millisecond
+)

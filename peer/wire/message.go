@@ -1,6 +1,8 @@
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+)
 
 // The four messages of WireGuard, as laid out in section 5.4 of its paper. All integers are little endian. Byte 1 of the first two messages
 // is zero in WireGuard; here it selects the suite of the handshake.
@@ -89,3 +91,6 @@ func ReceiverIndex(b []byte) (index uint32, ok bool) {
 	}
 	return 0, false
 }
+
+// ShuttingDown is the Goodbye reason of a daemon that is stopping. Its peers expect it back soon.
+const ShuttingDown = "peer is shutting down"

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
@@ -183,4 +184,25 @@ func (l *Loop) Subscribe(c peer.Channel, take func(from peer.Name, data []byte))
 		l.received = map[peer.Channel]func(peer.Name, []byte){}
 	}
 	l.received[c] = take
+}
+
+// Expel implements api.Members.
+func (l *Loop) Expel(ctx context.Context, who string) (string, error) {
+	return l.decideOn(ctx, peer.Expel{Peer: who})
+}
+
+// Admit implements api.Members.
+func (l *Loop) Admit(ctx context.Context, who string) (string, error) {
+	return l.decideOn(ctx, peer.Admit{Peer: who})
+}
+
+func (l *Loop) decideOn(ctx context.Context, in peer.Input) (string, error) {
+	ruled, err := l.decide(ctx, in)
+	if err != nil {
+		return "", err
+	}
+	if ruled.Fault != "" {
+		return "", api.BadRequest(ruled.Fault)
+	}
+	return ruled.Peer.String(), nil
 }

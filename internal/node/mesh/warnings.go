@@ -1,0 +1,196 @@
+package mesh
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/control"
+)
+
+// maxUnreached is how many unreachable targets get a warning of their own.
+const maxUnreached = 5
+
+// LaunchWarnings implements api.Secrets.
+func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
+	warnings := s.Refusals(ctx, nil)
+	v := s.mesh.View.Load()
+	warnings = append(warnings, unreachedIn(v, s.port, s.host.Cfg.Resume)...)
+	if len(v.Targets) == 0 && len(s.earlier) > 0 {
+		warnings = append(warnings, earlierTargetsText(s.earlier))
+	}
+	if open := s.Openness(); open != "" {
+		warnings = append(warnings, open)
+	}
+	return warnings
+}
+
+// earlierTargetsText names the targets of an earlier run to a user who launched without any.
+func earlierTargetsText(targets []string) string {
+	return fmt.Sprintf("this host starts without peers, but an earlier run had some: 'weave connect %s' adds them now, 'weave launch --resume' starts with them",
+		strings.Join(targets, " "))
+}
+
+// unreachedIn returns warnings about the targets that have not answered. It leaves out those that refuse the password, which refusalsIn
+// reports. It leaves out names without an address unless resumed is set: launch looks up the names that it is given.
+func unreachedIn(v *peer.View, port uint16, resumed bool) (warnings []string) {
+	var others []string
+	for _, target := range v.Targets {
+		reason := whyUnreached(v, target, port)
+		switch {
+		case reason == "" || !resumed && strings.HasPrefix(reason, "cannot resolve"):
+		case len(warnings) == maxUnreached:
+			others = append(others, target)
+		default:
+			warnings = append(warnings, fmt.Sprintf("%s cannot be reached: %s. This host runs, and keeps trying; 'weave check %[1]s' looks for the cause", target, reason))
+		}
+	}
+	if len(others) > 0 {
+		warnings = append(warnings, listed(others)+" cannot be reached either: see 'weave status connections'")
+	}
+	return warnings
+}
+
+// whyUnreached returns why there is no connection with a target, or "" if there is nothing to report.
+func whyUnreached(v *peer.View, target string, port uint16) string {
+	attempts := attemptsAt(v, target, port)
+	if len(attempts) == 0 || slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.Refused != "" }) {
+		return ""
+	}
+	switch c := attempts[0]; {
+	case c.State == peer.StateConnecting:
+		return "no answer yet"
+	case c.State == peer.StateFailed && c.Retry.IsZero(): // this host itself, or a peer that is reached another way
+		return ""
+	default:
+		reason, _, _ := strings.Cut(c.Info, ", retry: ")
+		return reason
+	}
+}
+
+// attemptsAt returns the failed and pending attempts to dial a target, or none if it is connected. A target without a port is dialled
+// at port, at the default port, or at both.
+func attemptsAt(v *peer.View, target string, port uint16) (attempts []peer.ConnView) {
+	for _, p := range slices.Compact([]uint16{port, peer.DefaultPort}) {
+		addr, err := peer.ParseTarget(target, p)
+		if err != nil {
+			return nil
+		}
+		for _, c := range v.Connections {
+			switch {
+			case c.Conn == 0 && c.Address == addr:
+				attempts = append(attempts, c)
+			case c.Conn != 0 && (c.Address == addr || !c.Outbound && sameHost(c.Address, addr)):
+				return nil
+			}
+		}
+	}
+	return attempts
+}
+
+// sameHost reports whether two addresses of the form IP:port have the same IP.
+func sameHost(a, b string) bool {
+	x, errX := netip.ParseAddrPort(a)
+	y, errY := netip.ParseAddrPort(b)
+	return errX == nil && errY == nil && x.Addr() == y.Addr()
+}
+
+const (
+	refusalsTime = 2 * time.Second       // for all targets to answer; most do at once
+	refusalsLook = 20 * time.Millisecond // between two polls of the published view
+	refusedAgain = 10 * time.Minute      // between log lines about the same refused host
+	refusedHosts = 256                   // hosts tracked for refusedAgain
+)
+
+// Refusals implements api.Secrets.
+func (s *Secrets) Refusals(ctx context.Context, targets []string) []string {
+	ctx, cancel := context.WithTimeout(ctx, refusalsTime)
+	defer cancel()
+	look := time.NewTicker(refusalsLook)
+	defer look.Stop()
+	for {
+		list, waiting := refusalsIn(s.mesh.View.Load(), targets, s.port)
+		if !waiting {
+			return list
+		}
+		select {
+		case <-look.C:
+		case <-ctx.Done():
+			return list
+		}
+	}
+}
+
+// refusalsIn returns a warning for each target that refuses our passwords, and reports whether other targets have yet to answer.
+func refusalsIn(v *peer.View, targets []string, port uint16) (list []string, waiting bool) {
+	if len(targets) == 0 {
+		targets = v.Targets
+	}
+	for _, target := range targets {
+		attempts := attemptsAt(v, target, port)
+		if at := slices.IndexFunc(attempts, func(c peer.ConnView) bool { return c.Refused != "" && c.State == peer.StateFailed }); at >= 0 {
+			list = append(list, target+" "+refusalText(attempts[at].Refused)+". This host runs, and keeps trying")
+		} else if slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.State != peer.StateFailed }) {
+			waiting = true
+		}
+	}
+	return list, waiting
+}
+
+// refusalText explains a refusal to the user and says what to do.
+func refusalText(reason string) string {
+	switch {
+	case strings.Contains(reason, control.ErrPeerHasPassword.Error()):
+		return "has a password and this host has none: 'weave invite' there prints the command for this one, or 'weave stop' and launch it with the same"
+	case strings.Contains(reason, control.ErrPeerHasNoPassword.Error()):
+		return "was launched without a password and this host with one: launch both with the same, or both without"
+	}
+	return "does not accept this host's password: 'weave password add' the right one here, or this one there"
+}
+
+// RefusedLog keeps a host that retries with a wrong password from filling the log.
+type RefusedLog map[netip.Addr]time.Time
+
+// shouldLog reports whether a refusal of the host should be logged now.
+func (l RefusedLog) shouldLog(host netip.Addr, now time.Time) bool {
+	if last, ok := l[host]; ok && now.Sub(last) < refusedAgain {
+		return false
+	}
+	if len(l) >= refusedHosts {
+		clear(l)
+	}
+	l[host] = now
+	return true
+}
+
+// sharedRanges are the ranges that are not routed on the internet, besides those of netip.Addr.IsPrivate.
+var sharedRanges = []netip.Prefix{
+	netip.MustParsePrefix("100.64.0.0/10"), // carrier-grade NAT (RFC 6598)
+	netip.MustParsePrefix("198.18.0.0/15"), // benchmarking (RFC 2544)
+	netip.MustParsePrefix("192.0.2.0/24"),  // documentation, like the following (RFC 5737, RFC 3849)
+	netip.MustParsePrefix("198.51.100.0/24"),
+	netip.MustParsePrefix("203.0.113.0/24"),
+	netip.MustParsePrefix("2001:db8::/32"),
+}
+
+// isPublic reports whether an address may be reachable from the internet.
+func isPublic(a netip.Addr) bool {
+	return addressOfHost(a) && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
+}
+
+// Openness returns a warning if strangers can join the network, or "" if they cannot, as far as is known.
+func (s *Secrets) Openness() string {
+	if s.sessions.Sealed() {
+		return ""
+	}
+	for _, text := range s.host.Candidates() {
+		if at, err := netip.ParseAddrPort(text); err == nil && isPublic(at.Addr()) {
+			return fmt.Sprintf("this network has no password: whoever reaches %s can join it. 'weave invite' gives it one", at)
+		}
+	}
+	return ""
+}
