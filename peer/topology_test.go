@@ -226,9 +226,7 @@ func TestReachableFollowsWhoIsListed(t *testing.T) {
 			list[i].Peer = Name{2, 5: l}
 		}
 		r := Record{Name: Name{2, 5: n}, Key: id.PublicKey(), Version: 1, Links: MakeLinks(list...)}
-		if _, err := topo.Merge([]Signed{id.SignRecord(r)}); err != nil {
-			t.Fatal(err)
-		}
+		merge(&topo, []Signed{id.SignRecord(r)})
 	}
 	add(1, 2)
 	add(2, 1, 3)
