@@ -54,7 +54,7 @@ func (p *Proxy) impossible(ctx context.Context, c call) *reply {
 // attached waits until the container that was started is on the network. If it cannot be, it is killed, unless it ran
 // before, and the client gets the reply. One that has to wait longer, for an address, is attached when there is one, whether
 // its client waits or not; its program is held back until then and the shim says why.
-func (p *Proxy) attached(ctx context.Context, c call, status int) *reply {
+func (p *Proxy) awaitAttach(ctx context.Context, c call, status int) *reply {
 	if status != http.StatusNotModified {
 		if refusal := p.impossible(ctx, c); refusal != nil {
 			return refusal
@@ -85,7 +85,7 @@ func (p *Proxy) attached(ctx context.Context, c call, status int) *reply {
 var errAttachLimit = errors.New("time limit")
 
 // warned adds a warning to the answer to a container's creation; docker's client prints it.
-func warned(body []byte, warning string) []byte {
+func addWarning(body []byte, warning string) []byte {
 	created, err := parseObject(body)
 	if err != nil {
 		return body

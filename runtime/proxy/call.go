@@ -18,6 +18,7 @@ const (
 	execInspect             // holds an inspection, in old versions of the API
 	newNetwork              // is created: another host may have made it
 	commit                  // of a container to an image, which is to start without the shim
+	stream                  // attaches to a container or starts an exec: the connection may become a raw stream
 )
 
 // call is a request as the engine understands it.
@@ -26,14 +27,14 @@ type call struct {
 	prefix string // "/v1.41", or "" where the client names no version
 	id     string // what the client calls the container, or the exec
 	query  url.Values
-
-	warning string // of ours, for the answer
 }
 
 var (
 	version = regexp.MustCompile(`^/v[0-9][0-9.]*`)
 	// path leaves slashes in ids: once there were names such as a/b, of links.
 	path = regexp.MustCompile(`^/(containers|exec)/(.+)$`)
+	// streamPath also matches the routes of Podman's own API.
+	streamPath = regexp.MustCompile(`^(/libpod)?/(containers/.+/attach|exec/.+/start)$`)
 )
 
 // callOf reads a request's first line.
@@ -51,6 +52,10 @@ func callOf(method, target string) call {
 	}
 	if method == "POST" && route == "/networks/create" {
 		c.kind = newNetwork
+		return c
+	}
+	if method == "POST" && streamPath.MatchString(route) {
+		c.kind = stream
 		return c
 	}
 	m := path.FindStringSubmatch(route)

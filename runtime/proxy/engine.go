@@ -18,14 +18,13 @@ import (
 )
 
 const (
-	dialTimeout  = 10 * time.Second
-	askTimeout   = 30 * time.Second // for a question of ours to the engine
-	maxInspect   = 64 << 20         // bytes of what the engine answers to an inspection
-	maxRequest   = 16 << 20         // bytes of a request that we change
-	contentType  = "Content-Type"
-	jsonType     = "application/json"
-	notReachable = "Could not connect to target"
-	noImage      = "No such image: "
+	dialTimeout    = 10 * time.Second
+	requestTimeout = 30 * time.Second // for a question of ours to the engine
+	maxInspect     = 64 << 20         // bytes of what the engine answers to an inspection
+	maxRequest     = 16 << 20         // bytes of a request that we change
+	contentType    = "Content-Type"
+	jsonType       = "application/json"
+	noImage        = "No such image: "
 )
 
 // engine is the upstream.
@@ -61,11 +60,13 @@ func (e *engine) dial(ctx context.Context) (net.Conn, error) {
 	return d.DialContext(ctx, e.network, e.address)
 }
 
-// reply is a whole response that we give, or were given.
-type reply struct {
-	status int
-	kind   string // its content type
-	body   []byte
+// connect dials the engine. The connection is closed when ctx ends.
+func (e *engine) connect(ctx context.Context) (net.Conn, error) {
+	conn, err := e.dial(ctx)
+	if err == nil {
+		context.AfterFunc(ctx, func() { _ = conn.Close() })
+	}
+	return conn, err
 }
 
 // failure is an error as the engine words them.
@@ -75,6 +76,17 @@ func failure(c call, status int, text string) *reply {
 	}
 	body, _ := json.Marshal(map[string]string{"message": text}) // strings always are JSON
 	return &reply{status, jsonType, append(body, '\n')}
+}
+
+// notConnected returns the reply for a request that the engine did not answer.
+func notConnected(c call, err error) *reply {
+	return failure(c, http.StatusInternalServerError, "Could not connect to target: "+err.Error())
+}
+
+// unreachable logs err and returns the reply of notConnected.
+func (p *Proxy) unreachable(c call, err error) *reply {
+	p.cfg.Log.Warn("cannot reach the engine", "engine", p.cfg.Upstream, "err", err)
+	return notConnected(c, err)
 }
 
 // message is the text of an engine's error; what is given if it has none.
@@ -88,7 +100,7 @@ func (r *reply) message(otherwise string) string {
 
 // ask has the engine answer a question of ours.
 func (e *engine) ask(ctx context.Context, method, path string) (*reply, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://docker"+path, nil)
 	if err != nil {
@@ -124,7 +136,7 @@ func (e *engine) image(ctx context.Context, c call, name string) (image, *reply)
 	r, err := e.ask(ctx, http.MethodGet, path)
 	switch {
 	case err != nil:
-		return image{}, failure(c, http.StatusInternalServerError, notReachable+": "+err.Error())
+		return image{}, notConnected(c, err)
 	case r.status == http.StatusNotFound:
 		text := r.message(noImage + name)
 		if i := strings.LastIndex(text, noImage); i > 0 { // Docker 20.10 says it twice to this question, and once to clients
@@ -195,7 +207,7 @@ func (e *engine) container(ctx context.Context, c call) (container, bool) {
 
 // stat looks at a file of a container, whether that runs or not. What a link leads to is not looked at.
 func (e *engine) stat(ctx context.Context, c call, name string) (mode uint32, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	target := "http://docker" + c.prefix + "/containers/" + escapeName(c.id) + "/archive?path=" + url.QueryEscape(name)
 	req, err := http.NewRequestWithContext(ctx, http.MethodHead, target, nil)

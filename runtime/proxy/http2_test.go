@@ -18,7 +18,7 @@ func speaker(t *testing.T, socket string) *http.Client {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
 	}}
 	t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr, Timeout: patience}
+	return &http.Client{Transport: tr, Timeout: timeout}
 }
 
 // engineOf2 serves a handler as Docker does from 29.2 on, by HTTP/1 and HTTP/2.
@@ -164,7 +164,7 @@ func TestHTTP2ByTLS(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- p.Run(ctx, l.Listeners()) }()
-		client := &http.Client{Transport: &http.Transport{TLSClientConfig: clientTLS(t, a, "", a), ForceAttemptHTTP2: true}, Timeout: patience}
+		client := &http.Client{Transport: &http.Transport{TLSClientConfig: clientTLS(t, a, "", a), ForceAttemptHTTP2: true}, Timeout: timeout}
 		for _, target := range []string{"/info", "/containers/mine/json"} {
 			resp, err := client.Get("https://" + strings.TrimPrefix(l.Addresses()[0], "tcp://") + target)
 			if err != nil {

@@ -269,7 +269,7 @@ func secure(t *testing.T, own *authority, name string, trusted *authority, addre
 	t.Helper()
 	tr := &http.Transport{TLSClientConfig: clientTLS(t, own, name, trusted), ForceAttemptHTTP2: true}
 	defer tr.CloseIdleConnections()
-	resp, err := (&http.Client{Transport: tr, Timeout: patience}).Get("https://" + address + "/_ping")
+	resp, err := (&http.Client{Transport: tr, Timeout: timeout}).Get("https://" + address + "/_ping")
 	if err != nil {
 		return err.Error()
 	}
@@ -285,7 +285,7 @@ func secureStream(t *testing.T, a *authority, address string) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(timeout))
 	say(t, c, "POST /attach HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
 	expect(t, c, "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
 	say(t, c, "hello")

@@ -84,10 +84,7 @@ func New(cfg Config) (*Proxy, error) {
 	return &Proxy{cfg: cfg, engine: e}, nil
 }
 
-const (
-	acceptPause      = 50 * time.Millisecond // when the process has no descriptor left
-	handshakeTimeout = 10 * time.Second
-)
+const acceptPause = 50 * time.Millisecond // when the process has no descriptor left
 
 // Run serves until ctx ends, closes the listeners and every connection, and returns when all of them are done. An error
 // of a listener ends all.
@@ -136,26 +133,4 @@ func (p *Proxy) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup)
 			all.Go(func() { p.serve(ctx, conn) })
 		}
 	}
-}
-
-// serve has one client's connection.
-func (p *Proxy) serve(ctx context.Context, conn net.Conn) {
-	defer func() {
-		if r := recover(); r != nil { // one bad client must not end the daemon
-			p.cfg.Log.Error("a session panicked", "panic", r)
-			_ = conn.Close()
-		}
-	}()
-	if c, ok := conn.(interface{ HandshakeContext(context.Context) error }); ok {
-		limited, cancel := context.WithTimeout(ctx, handshakeTimeout)
-		err := c.HandshakeContext(limited)
-		cancel()
-		if err != nil {
-			p.cfg.Log.Debug("a client's TLS handshake failed", "client", conn.RemoteAddr(), "err", err)
-			_ = conn.Close()
-			return
-		}
-	}
-	s := &session{p: p}
-	s.run(ctx, conn)
 }

@@ -6,6 +6,26 @@ import (
 	"net/netip"
 )
 
+// rewriter returns the function that rewrites the body of a call, or nil if the body passes unchanged.
+func (p *Proxy) rewriter(c call) func(context.Context, call, []byte) change {
+	var body func(context.Context, call, []byte) []byte
+	switch {
+	case c.kind == create:
+		return p.create
+	case c.kind == newNetwork:
+		return p.createNetwork
+	case c.kind == exec:
+		body = p.exec
+	case c.kind == commit:
+		body = p.commit
+	case c.kind == start && c.before(1, 24):
+		body = p.startOld
+	default:
+		return nil
+	}
+	return func(ctx context.Context, c call, b []byte) change { return change{body: body(ctx, c, b)} }
+}
+
 // execMark tells the shim that it is executed in a container, so that it waits no longer than the container's own process
 // does (runtime/shim, EnvExec).
 const execMark = "WEAVE_EXEC=1"
@@ -51,7 +71,7 @@ func orSame(body []byte, o object) []byte {
 // replaces that of the container's creation.
 func (p *Proxy) startOld(ctx context.Context, c call, body []byte) []byte {
 	host, err := parseObject(body)
-	if err != nil || !c.before(1, 24) {
+	if err != nil {
 		return body
 	}
 	shown, ok := p.engine.container(ctx, c)

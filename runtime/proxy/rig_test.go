@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-const patience = 10 * time.Second
+const timeout = 10 * time.Second
 
 // network is a Network whose containers are attached when the test says so.
 type network struct {
@@ -79,7 +79,7 @@ func run(t *testing.T, cfg Config, upstream net.Listener) string {
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(patience):
+		case <-time.After(timeout):
 			t.Error("the proxy does not end")
 		}
 	})
@@ -115,7 +115,7 @@ func dial(t *testing.T, socket string) *net.UnixConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(timeout))
 	return c.(*net.UnixConn)
 }
 
@@ -155,7 +155,7 @@ func pair(t *testing.T, cfg Config) (client *net.UnixConn, accept func() *net.Un
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(timeout))
 		return c.(*net.UnixConn)
 	}
 }

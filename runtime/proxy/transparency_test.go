@@ -1,7 +1,7 @@
 package proxy
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,69 +11,126 @@ import (
 	"testing"
 )
 
-// TestBytes has odd messages pass unchanged, one after the other on one connection.
-func TestBytes(t *testing.T) {
+// TestMessages sends unusual messages over one client connection. The proxy may reformat a header, but adds and drops no field.
+func TestMessages(t *testing.T) {
 	client, accept := pair(t, settings(t))
-	var engine *net.UnixConn
-	for _, m := range []struct{ request, response string }{
-		{"GET /_ping HTTP/1.1\r\nHost: \r\n\r\n", "HTTP/1.1 200 OK\r\ncontent-length:  2\r\nX-Odd:a\r\n\r\nOK"},
-		{"GET /version HTTP/1.1\r\nhOsT: [::1%25eth0]:80\r\nX: 1\r\n folded\r\nX: 2\r\n\r\n", "HTTP/1.1 404 Not Found\r\nTransfer-Encoding: chunked\r\n\r\n3;x=\"y\"\r\nabc\r\n1\r\nd\r\n0\r\nX-Trailer: z\r\n\r\n"},
-		{"HEAD /containers/a/archive?path=/x HTTP/1.1\r\nHost: d\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 17\r\nX-Docker-Container-Path-Stat: eyJ\r\n\r\n"},
-		{"POST /images/load HTTP/1.1\r\nHost: d\r\nTransfer-Encoding: chunked\r\nTrailer: T\r\n\r\n00a\r\n0123456789\r\n1\r\nx\r\n0\r\nT: 1\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"},
-		{"PUT /x HTTP/1.1\nHost: d\nContent-Length: 3\n\nabc", "HTTP/1.1 204 No Content\n\n"},
-		{"DELETE /v1.41/containers/x?force=1 HTTP/1.1\r\nHost: d\r\n\r\n", "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n"},
-		{"GET http://docker/v1.41/info HTTP/1.1\r\nHost: d\r\n\r\n", "HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nx"},
-		{"POST /v1.41/containers/create HTTP/1.1\r\nHost: d\r\nContent-Length: 0\r\n\r\n", "HTTP/1.1 400 Bad Request\r\nContent-Length: 1\r\n\r\nx"},
-		{"GET /v1.41/containers/json HTTP/1.1\r\nHost: d\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]"},
-		{"GET /v1.41/containers/aa11/json HTTP/1.1\r\nHost: d\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n{ }"},
+	for _, m := range []struct{ request, engineGets, response, clientGets string }{
+		{
+			"GET /_ping HTTP/1.1\r\nHost: \r\n\r\n", "GET /_ping HTTP/1.1\r\nHost: docker\r\n\r\n",
+			"HTTP/1.1 200 OK\r\ncontent-length:  2\r\nX-Odd:a\r\n\r\nOK", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Odd: a\r\n\r\nOK",
+		},
+		{
+			"GET /version HTTP/1.1\r\nhOsT: [::1]:80\r\nX: 1\r\n folded\r\nX: 2\r\n\r\n", "GET /version HTTP/1.1\r\nHost: [::1]:80\r\nX: 1 folded\r\nX: 2\r\n\r\n",
+			"HTTP/1.1 404 Not Found\r\nTransfer-Encoding: chunked\r\n\r\n3;x=\"y\"\r\nabc\r\n0\r\nX-Trailer: z\r\n\r\n",
+			"HTTP/1.1 404 Not Found\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX-Trailer: z\r\n\r\n",
+		},
+		{
+			request:  "GET //a/../b%2Fc?a;b=%zz&c HTTP/1.1\r\nHost: d\r\nUser-Agent: u\r\nAccept-Encoding: br\r\nX-Forwarded-For: f\r\n\r\n",
+			response: "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Type: t\r\nDate: d\r\n\r\nx",
+		},
+		{
+			request:  "HEAD /containers/a/archive?path=/x HTTP/1.1\r\nHost: d\r\n\r\n",
+			response: "HTTP/1.1 200 OK\r\nContent-Length: 17\r\nX-Docker-Container-Path-Stat: eyJ\r\n\r\n",
+		},
+		{
+			request:  "POST /images/load HTTP/1.1\r\nHost: d\r\nTransfer-Encoding: chunked\r\nTrailer: T\r\n\r\na\r\n0123456789\r\n0\r\nT: 1\r\n\r\n",
+			response: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
+		},
+		{
+			"PUT /x HTTP/1.1\nHost: d\nContent-Length: 3\n\nabc", "PUT /x HTTP/1.1\r\nHost: d\r\nContent-Length: 3\r\n\r\nabc",
+			"HTTP/1.1 204 No Content\n\n", noContent,
+		},
+		{
+			"DELETE /v1.41/containers/x?force=1 HTTP/1.1\r\nHost: d\r\n\r\n", "",
+			"HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n", "HTTP/1.1 304 Not Modified\r\n\r\n",
+		},
+		{
+			"GET http://docker/v1.41/info HTTP/1.1\r\nHost: d\r\n\r\n", "GET /v1.41/info HTTP/1.1\r\nHost: docker\r\n\r\n",
+			"HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\n" + noContent, noContent,
+		},
+		{
+			request:  "POST /v1.41/containers/create HTTP/1.1\r\nHost: d\r\nContent-Length: 0\r\n\r\n",
+			response: "HTTP/1.1 400 Bad Request\r\nContent-Length: 1\r\n\r\nx",
+		},
+		{request: "GET /v1.41/containers/json HTTP/1.1\r\nHost: d\r\n\r\n", response: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]"},
+		{request: "GET /v1.41/containers/aa11/json HTTP/1.1\r\nHost: d\r\n\r\n", response: "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n{ }"},
 	} {
 		say(t, client, m.request)
-		if engine == nil {
-			engine = accept()
-		}
-		expect(t, engine, m.request)
+		engine := accept()
+		expect(t, engine, cmp.Or(m.engineGets, m.request))
 		say(t, engine, m.response)
-		expect(t, client, m.response)
+		expect(t, client, cmp.Or(m.clientGets, m.response))
+		expectEnd(t, engine)
 	}
-	// a host that the engine would refuse
-	say(t, client, "GET /_ping HTTP/1.1\r\nA: b\r\nHost: /var/run/docker.sock\r\nC: d\r\n\r\n")
-	expect(t, engine, "GET /_ping HTTP/1.1\r\nHost: docker\r\nA: b\r\nC: d\r\n\r\n")
-	say(t, engine, "HTTP/1.1 204 No Content\r\n\r\n")
-	expect(t, client, "HTTP/1.1 204 No Content\r\n\r\n")
-	// pipelined
-	say(t, client, "GET /a HTTP/1.1\r\n\r\nGET /b HTTP/1.1\r\n\r\n")
-	expect(t, engine, "GET /a HTTP/1.1\r\n\r\n")
-	say(t, engine, "HTTP/1.1 204 No Content\r\n\r\n")
-	expect(t, engine, "GET /b HTTP/1.1\r\n\r\n")
-	say(t, engine, "HTTP/1.1 204 No Content\r\n\r\n")
-	expect(t, client, "HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n")
-	// the client goes
+	pipelined := []string{"GET /a HTTP/1.1\r\nHost: d\r\n\r\n", "GET /b HTTP/1.1\r\nHost: d\r\n\r\n"}
+	say(t, client, strings.Join(pipelined, ""))
+	for _, request := range pipelined {
+		engine := accept()
+		expect(t, engine, request)
+		say(t, engine, noContent)
+	}
+	expect(t, client, noContent+noContent)
 	_ = client.CloseWrite()
-	expectEnd(t, engine)
 	expectEnd(t, client)
 }
 
-// TestFlush has every chunk arrive before the next is written, both ways.
+const noContent = "HTTP/1.1 204 No Content\r\n\r\n"
+
+// TestMalformedHost sends a Host that the engine would refuse.
+func TestMalformedHost(t *testing.T) {
+	client, accept := pair(t, settings(t))
+	say(t, client, "GET /_ping HTTP/1.1\r\nA: b\r\nHost: /var/run/docker.sock\r\nC: d\r\n\r\n")
+	engine := accept()
+	expect(t, engine, "GET /_ping HTTP/1.1\r\nHost: docker\r\nA: b\r\nC: d\r\n\r\n")
+	say(t, engine, noContent)
+	expect(t, client, "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+	expectEnd(t, client)
+}
+
+// TestHalfClose checks that a client still gets its response if it half-closes after the request, as nc does.
+func TestHalfClose(t *testing.T) {
+	client, accept := pair(t, settings(t))
+	say(t, client, "GET /version HTTP/1.0\r\n\r\n")
+	_ = client.CloseWrite()
+	engine := accept()
+	expect(t, engine, "GET /version HTTP/1.1\r\nHost: docker\r\n\r\n")
+	expectEnd(t, engine)
+	say(t, engine, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n")
+	expect(t, client, "HTTP/1.0 200 OK\r\n\r\n{}")
+	expectEnd(t, client)
+
+	d := &fakeDocker{}
+	client = dial(t, run(t, settings(t), engineOf(t, d)))
+	body := `{"Image":"reg.example:5000/a/web:1"}`
+	say(t, client, fmt.Sprintf("POST /containers/create HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s", len(body), body))
+	_ = client.CloseWrite()
+	expect(t, client, "HTTP/1.0 201 ")
+	if !strings.Contains(d.created[0], shimPath) {
+		t.Errorf("created %s", d.created[0])
+	}
+}
+
+// TestFlush checks that every chunk arrives before the next one is written, in both directions.
 func TestFlush(t *testing.T) {
 	client, accept := pair(t, settings(t))
-	say(t, client, "POST /build HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n")
+	const request = "POST /build HTTP/1.1\r\nHost: d\r\nTransfer-Encoding: chunked\r\n\r\n"
+	say(t, client, request)
 	engine := accept()
-	expect(t, engine, "POST /build HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n")
+	expect(t, engine, request)
 	say(t, engine, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n") // before the request ends
-	expect(t, client, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
-	for _, chunk := range []string{"1\r\nx\r\n", "1", "0\r\n0123456789abcdef", "\r", "\n", "0\r\n\r\n"} {
+	expect(t, client, "HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n")
+	for _, chunk := range []string{"1\r\nx\r\n", "10\r\n0123456789abcdef\r\n", "0\r\n\r\n"} {
 		say(t, client, chunk)
 		expect(t, engine, chunk)
 		say(t, engine, chunk)
 		expect(t, client, chunk)
 	}
-	say(t, client, "GET /x HTTP/1.1\r\n\r\n")
-	expect(t, engine, "GET /x HTTP/1.1\r\n\r\n")
+	expectEnd(t, client)
 }
 
 func TestContinue(t *testing.T) {
 	client, accept := pair(t, settings(t))
-	head := "POST /images/load HTTP/1.1\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n"
+	head := "POST /images/load HTTP/1.1\r\nHost: d\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n"
 	say(t, client, head)
 	engine := accept()
 	expect(t, engine, head)
@@ -81,33 +138,50 @@ func TestContinue(t *testing.T) {
 	expect(t, client, "HTTP/1.1 100 Continue\r\n\r\n")
 	say(t, client, "abc")
 	expect(t, engine, "abc")
-	say(t, engine, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-	expect(t, client, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-	// where the body is changed, we ask for it
-	say(t, client, "POST /containers/create HTTP/1.1\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
+	say(t, engine, noContent)
+	expect(t, client, noContent)
+	// The proxy itself asks for a body that it rewrites.
+	say(t, client, "POST /containers/create HTTP/1.1\r\nHost: d\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
 	expect(t, client, "HTTP/1.1 100 Continue\r\n\r\n")
 	say(t, client, "{}")
-	expect(t, engine, "POST /containers/create HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}")
-	say(t, engine, "HTTP/1.1 417 Expectation Failed\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
-	expect(t, client, "HTTP/1.1 417 Expectation Failed\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+	engine = accept()
+	expect(t, engine, "POST /containers/create HTTP/1.1\r\nHost: d\r\nContent-Length: 2\r\n\r\n{}")
+	say(t, engine, noContent)
+	expect(t, client, noContent)
+	// The client is not asked for a body that the engine refuses.
+	say(t, client, head)
+	engine = accept()
+	expect(t, engine, head)
+	const refusal = "HTTP/1.1 417 Expectation Failed\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
+	say(t, engine, refusal)
+	expect(t, client, refusal)
+	_ = client.CloseWrite()
 	expectEnd(t, client)
 }
 
 // TestTunnel has streams that Docker makes of connections pass both ways, and either way end first.
 func TestTunnel(t *testing.T) {
-	for name, m := range map[string]struct{ request, response string }{
-		"old attach": {"POST /v1.18/containers/x/attach?stream=1 HTTP/1.1\r\nContent-Type: text/plain\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.raw-stream\r\n\r\n"},
-		"upgrade":    {"POST /v1.41/containers/x/attach?stream=1 HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n", "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"},
-		"exec":       {"POST /v1.41/exec/x/start HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: 2\r\n\r\n{}", "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"},
-		"websocket":  {"GET /containers/x/attach/ws HTTP/1.1\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Key: a\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"},
-		"session":    {"POST /session HTTP/1.1\r\nUpgrade: h2c\r\nConnection: Upgrade\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: h2c\r\n\r\n"},
+	const (
+		upgrade  = "Connection: Upgrade\r\nUpgrade: tcp\r\n"
+		upgraded = "HTTP/1.1 101 UPGRADED\r\n" + upgrade + "\r\n"
+		raw      = "HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.raw-stream\r\n\r\n"
+	)
+	for name, m := range map[string]struct{ target, connection, fields, body, response string }{
+		"old attach": {"POST /v1.18/containers/x/attach?stream=1", "", "Content-Type: text/plain\r\n", "", raw},
+		"old exec":   {"POST /exec/x/start", "", "Transfer-Encoding: chunked\r\n", "2\r\n{}\r\n", raw},
+		"podman":     {"POST /v4.0.0/libpod/containers/x/attach", "", "", "", raw},
+		"upgrade":    {"POST /v1.41/containers/x/attach?stream=1", "Connection: Upgrade\r\n", "Upgrade: tcp\r\n", "", upgraded},
+		"exec":       {"POST /v1.41/exec/x/start", "Connection: Upgrade\r\n", "Content-Length: 2\r\nUpgrade: tcp\r\n", "{}", upgraded},
+		"websocket":  {"GET /containers/x/attach/ws", "Connection: Upgrade\r\n", "Sec-Websocket-Key: a\r\nUpgrade: websocket\r\n", "", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"},
+		"session":    {"POST /session", "Connection: Upgrade\r\n", "Upgrade: h2c\r\n", "", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: h2c\r\n\r\n"},
 	} {
 		for _, clientFirst := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, clientFirst), func(t *testing.T) {
 				client, accept := pair(t, settings(t))
-				say(t, client, m.request)
+				first, rest := m.target+" HTTP/1.1\r\nHost: d\r\n"+m.connection, m.fields+"\r\n"+m.body+"sent before the response"
+				say(t, client, first+rest)
 				engine := accept()
-				expect(t, engine, m.request)
+				expect(t, engine, first+"Connection: close\r\n"+rest)
 				say(t, engine, m.response+"early")
 				expect(t, client, m.response+"early")
 				for range 3 {
@@ -130,6 +204,18 @@ func TestTunnel(t *testing.T) {
 				expectEnd(t, one)
 			})
 		}
+	}
+}
+
+// TestTunnelRefused checks that no request bypasses the proxy on a connection that did not become a stream.
+func TestTunnelRefused(t *testing.T) {
+	d := &fakeDocker{}
+	client := dial(t, run(t, settings(t), engineOf(t, d)))
+	say(t, client, "POST /containers/none/attach HTTP/1.1\r\nHost: d\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"+
+		"POST /containers/create HTTP/1.1\r\nHost: d\r\nContent-Length: 2\r\n\r\n{}")
+	got, _ := io.ReadAll(client)
+	if !strings.HasPrefix(string(got), "HTTP/1.1 404 ") || !strings.Contains(string(got), "Connection: close") || len(d.created) > 0 {
+		t.Errorf("got %q, created %q", got, d.created)
 	}
 }
 
@@ -172,7 +258,7 @@ func clientOf(socket string) *http.Client {
 // TestEarly has a response reach a client that has not sent its whole request, and a client that goes reach the engine.
 func TestEarly(t *testing.T) {
 	client, accept := pair(t, settings(t))
-	head := "POST /images/load HTTP/1.1\r\nContent-Length: 100000000\r\n\r\n"
+	head := "POST /images/load HTTP/1.1\r\nHost: d\r\nContent-Length: 100000000\r\n\r\n"
 	say(t, client, head)
 	engine := accept()
 	expect(t, engine, head)
@@ -185,9 +271,9 @@ func TestEarly(t *testing.T) {
 
 func TestClientGoes(t *testing.T) {
 	client, accept := pair(t, settings(t))
-	say(t, client, "GET /events HTTP/1.1\r\n\r\n")
+	say(t, client, "GET /events HTTP/1.1\r\nHost: d\r\n\r\n")
 	engine := accept()
-	expect(t, engine, "GET /events HTTP/1.1\r\n\r\n")
+	expect(t, engine, "GET /events HTTP/1.1\r\nHost: d\r\n\r\n")
 	say(t, engine, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 	expect(t, client, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 	client.Close()
@@ -198,9 +284,9 @@ func TestClientGoes(t *testing.T) {
 func TestEngineReturns(t *testing.T) {
 	client, accept := pair(t, settings(t))
 	for range 3 {
-		say(t, client, "GET /x HTTP/1.1\r\n\r\n")
+		say(t, client, "GET /x HTTP/1.1\r\nHost: d\r\n\r\n")
 		engine := accept()
-		expect(t, engine, "GET /x HTTP/1.1\r\n\r\n")
+		expect(t, engine, "GET /x HTTP/1.1\r\nHost: d\r\n\r\n")
 		say(t, engine, "HTTP/1.1 204 No Content\r\n\r\n")
 		expect(t, client, "HTTP/1.1 204 No Content\r\n\r\n")
 		engine.Close()
@@ -227,51 +313,41 @@ func TestEngineAbsent(t *testing.T) {
 }
 
 func TestMalformed(t *testing.T) {
-	for _, request := range []string{
-		"hello\r\n\r\n", "\r\n", "GET / HTTP/2.0\r\n\r\n", "POST /x HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
-		"POST /x HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", "POST /x HTTP/1.1\r\nTransfer-Encoding: gzip\r\n\r\n",
-		"GET /x HTTP/1.1\r\nX: " + strings.Repeat("x", maxHead) + "\r\n\r\n",
-		"POST /containers/create HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
+	const post = "POST /x HTTP/1.1\r\nHost: d\r\n"
+	for request, status := range map[string]string{
+		"hello\r\n\r\n": "400", "\r\n": "400", "GET / HTTP/2.0\r\n\r\n": "505", "GET / HTTP/1.1\r\n\r\n": "400",
+		post + "Content-Length: -1\r\n\r\n":                                                       "400",
+		post + "Content-Length: 1\r\nContent-Length: 2\r\n\r\n":                                   "400",
+		post + "Transfer-Encoding: gzip\r\n\r\n":                                                  "501",
+		post + "X: " + strings.Repeat("x", 2*http.DefaultMaxHeaderBytes) + "\r\n\r\n":             "431",
+		"POST /containers/create HTTP/1.1\r\nHost: d\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n": "400",
 	} {
 		client, _ := pair(t, settings(t))
 		go func() { _, _ = io.WriteString(client, request) }()
-		expect(t, client, "HTTP/1.1 400 Bad Request\r\n")
+		expect(t, client, "HTTP/1.1 "+status)
 	}
 	client, _ := pair(t, settings(t))
-	say(t, client, fmt.Sprintf("POST /containers/create HTTP/1.1\r\nContent-Length: %d\r\n\r\n", maxRequest+1))
+	say(t, client, fmt.Sprintf("POST /containers/create HTTP/1.1\r\nHost: d\r\nContent-Length: %d\r\n\r\n", maxRequest+1))
 	go func() { _, _ = io.Copy(client, io.LimitReader(endless{}, maxRequest+1)) }()
 	expect(t, client, "HTTP/1.1 413 Request Entity Too Large\r\n")
 }
 
-// FuzzChunked has the scanner agree with net/http on where bodies in chunks end, and never take a byte more.
-func FuzzChunked(f *testing.F) {
-	for _, seed := range []string{"0\r\n\r\n", "3\r\nabc\r\n0\r\n\r\nrest", "a;x=1\r\n0123456789\r\n0\r\nT: 1\r\n\r\n", "3\nabc\n0\n\n", "ffffffffffffffff\r\n", "\r\n", "3\r\nabcd\r\n"} {
-		f.Add(seed, 3)
+// FuzzFirstHeader checks that readFirstHeader loses no byte and changes nothing but a Host line.
+func FuzzFirstHeader(f *testing.F) {
+	for _, seed := range []string{"GET / HTTP/1.1\r\nA: b\r\n\r\nbody", "GET / HTTP/1.1\nhost: /a\n\nHost: /b\n", prefaceHead + prefaceRest, "x"} {
+		f.Add(seed)
 	}
-	f.Fuzz(func(t *testing.T, text string, step int) {
-		step = 1 + max(step, -step-1)%64
-		c, used := &chunked{}, 0
-		for used < len(text) {
-			b := text[used:min(len(text), used+step)]
-			n, done, err := c.scan([]byte(b))
-			if n < 0 || n > len(b) || err == nil && !done && n != len(b) {
-				t.Fatalf("%d of %d bytes, %v, %v", n, len(b), done, err)
-			}
-			used += n
-			if err != nil {
-				return
-			}
-			if !done {
-				continue
-			}
-			req, err := http.ReadRequest(bufio.NewReader(strings.NewReader("POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + text[:used])))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := io.ReadAll(req.Body); err == io.ErrUnexpectedEOF {
-				t.Fatalf("%q is cut short", text[:used])
-			}
-			return
+	f.Fuzz(func(t *testing.T, text string) {
+		near, far := net.Pipe()
+		go func() {
+			_, _ = io.WriteString(far, text)
+			far.Close()
+		}()
+		read, _ := readFirstHeader(near)
+		rest, _ := io.ReadAll(near)
+		got := read + string(rest)
+		if got != text && (!strings.Contains(strings.ToLower(text), "host:") || !strings.Contains(got, "Host: docker\r\n")) {
+			t.Fatalf("%q became %q", text, got)
 		}
 	})
 }
