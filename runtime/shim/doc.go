@@ -1,22 +1,21 @@
-// Package shim holds a container's program back until its interface is there.
+// Package shim delays a container's program until its network interface is ready.
 //
-// The proxy has containers start as `/w/w PROGRAM ARGUMENT…`: the weave binary under the name w, mounted read-only, with
-// nothing needed of the container but its kernel and /proc. It waits for the interface to be up and to have an address, and
-// becomes the program. The network being there when a program starts is what a container's author expects.
+// The proxy starts containers as `/w/w PROGRAM ARGUMENT…`. The file /w/w is the weave binary, mounted read-only; it needs nothing in the
+// container but /proc. It waits until the interface is up and has an address, and then executes the program. Programs in containers expect
+// the network to work when they start.
 //
 // # Nouns
 //
-//   - The shim is the process before it becomes the program.
-//   - The directory that a container has at /w holds the binary. Files beside it say what else to wait for, that there is nothing
-//     to wait for, and which containers weave is attaching (Pending). Files there are seen by nobody else, unlike environment
-//     variables or arguments.
+//   - The shim is the process until it executes the program.
+//   - The directory that is mounted at /w holds the binary and a few files. They list routes to wait for, turn the wait off, and mark the
+//     containers that weave is attaching (Pending). Unlike variables or arguments, files do not show in the container's configuration.
 //
 // # Who may call what
 //
-// Main is a process's only occupation. Install is called by the node before the proxy runs, by one goroutine.
+// Main runs alone in its process. The node calls Install from one goroutine, before the proxy runs.
 //
 // # What does not belong here
 //
-// Attaching (internal/node), making containers use the shim (runtime/proxy), and anything that would make starting slow: a
-// hundred containers may start at once.
+// Attaching (internal/node), making containers use the shim (runtime/proxy), and anything that slows the start: a hundred containers may
+// start at once.
 package shim

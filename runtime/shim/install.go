@@ -14,10 +14,9 @@ import (
 )
 
 const (
-	// RoutesFile stands beside the shim and lists, one a line, the IPv4 prefixes that have to have a route through the
-	// interface too.
+	// RoutesFile, in the shim's directory, lists IPv4 prefixes, one per line. The shim also waits for their routes.
 	RoutesFile = "routes"
-	// noWaitFile stands beside the shim where there is nothing to wait for. Releases before this one know it too.
+	// noWaitFile, in the shim's directory, tells the shim not to wait. Earlier releases read it too.
 	noWaitFile = "nowait"
 )
 
@@ -27,9 +26,10 @@ type Dirs struct {
 	NoWait string // its shim does not wait
 }
 
-// Install puts program, usually /proc/self/exe, and what to wait for into directories below dir, which has to outlive
-// reboots: engines start containers before weave runs. A new version takes the place of the old one at once, also in
-// containers that exist; those that wait go on with the old one. It takes back what Release did.
+// Install copies program, usually /proc/self/exe, into directories below dir, with the routes to wait for. It undoes Release.
+//
+// The directory must survive reboots, because engines start containers before weave runs. A new version replaces the old one atomically,
+// also in existing containers; shims that are already waiting keep running the old one.
 func Install(dir, program string, routes []netip.Prefix) (Dirs, error) {
 	d := Dirs{filepath.Join(dir, waitDir), filepath.Join(dir, "w-noop")}
 	var list strings.Builder
@@ -62,14 +62,14 @@ func Install(dir, program string, routes []netip.Prefix) (Dirs, error) {
 	return d, nil
 }
 
-// Installed tells whether containers may have a shim of Install's.
+// Installed reports whether Install was called for dir, so that containers may use its shim.
 func Installed(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, waitDir))
 	return err == nil
 }
 
-// Release has containers start without the network, those that wait included: nobody will attach them. Their engine
-// cannot start them without the shim, so it stays.
+// Release lets containers start without the network, including those that are waiting. It is for hosts where nothing will attach them. The
+// shim stays, because the engine cannot start these containers without it.
 func Release(dir string) error {
 	if !Installed(dir) {
 		return nil
@@ -80,19 +80,19 @@ func Release(dir string) error {
 	return nil
 }
 
-// released tells that there is nothing to wait for, from the directory that the container has.
+// released reports whether the shim in dir has nothing to wait for.
 func released(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, noWaitFile))
 	return err == nil
 }
 
-// waitDir is the one of Dirs.Wait.
+// waitDir is the base name of Dirs.Wait.
 const waitDir = "w"
 
 // shimName is the name of the binary in its directories.
 var shimName = filepath.Base(runtime.ShimPath)
 
-// fill makes a directory with a file and a shim. Whatever the umask: containers' users are others to us.
+// populate creates a directory with one text file and a shim. It overrides the umask, because containers run as other users.
 func fill(dir, name, text string, program func() error) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -100,7 +100,7 @@ func fill(dir, name, text string, program func() error) error {
 	return errors.Join(os.Chmod(dir, 0o755), put(filepath.Join(dir, name), text), program())
 }
 
-// put writes a file that containers' users may read.
+// writeFile replaces a file and makes it readable by all users.
 func put(file, text string) error {
 	return Replace(file, func(temp string) error {
 		return errors.Join(os.WriteFile(temp, []byte(text), 0o644), os.Chmod(temp, 0o644))
@@ -114,7 +114,7 @@ func remove(file string) error {
 	return nil
 }
 
-// Replace makes a file anew and puts it in its place at once.
+// Replace replaces a file atomically with the temporary file that create writes.
 func Replace(file string, make func(temp string) error) error {
 	temp := file + ".new"
 	if err := remove(temp); err != nil {
@@ -124,11 +124,11 @@ func Replace(file string, make func(temp string) error) error {
 	if err == nil {
 		err = os.Rename(temp, file)
 	}
-	_ = os.Remove(temp) // half of it, or all: renaming a file to a link to itself leaves both
+	_ = os.Remove(temp) // a partial file; rename also keeps temp if both are hard links to one inode
 	return err
 }
 
-// Copy copies a program.
+// Copy copies an executable to a new file and syncs it.
 func Copy(to, from string) error {
 	in, err := os.Open(from)
 	if err != nil {
@@ -143,7 +143,7 @@ func Copy(to, from string) error {
 	return errors.Join(err, out.Chmod(0o755), out.Sync(), out.Close())
 }
 
-// sameFile compares contents; a file that is not there is another.
+// sameFile reports whether two files have the same content. It returns false if a does not exist.
 func sameFile(a, b string) (bool, error) {
 	fa, err := os.Open(a)
 	if errors.Is(err, os.ErrNotExist) {

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pendingFile stands beside the shim. In it the daemon locks one byte for each container that it is attaching: the one
-// whose offset is the inode of the container's network namespace. The kernel drops the locks when the daemon ends, however
-// it ends, and containers have the file read-only, so that they can only look.
+// pendingFile is in the shim's directory. The daemon locks one byte of it for each container that it is attaching. The offset is the inode
+// number of the container's network namespace. The kernel drops the locks however the daemon exits. Containers mount the file read-only, so
+// they can only test the locks.
 const pendingFile = "pending"
 
 // Pending tells shims that weave is attaching their containers, which may have to wait for an address.
@@ -33,17 +33,17 @@ func OpenPending(d Dirs) (*Pending, error) {
 // Close drops all locks.
 func (p *Pending) Close() error { return p.file.Close() }
 
-// Begin says that the container with this network namespace is being attached, until End.
+// Begin marks the container with this network namespace as being attached.
 func (p *Pending) Begin(inode uint64) error { return p.lock(inode, unix.F_WRLCK) }
 
-// End takes back what Begin said.
+// End removes the mark that Begin set.
 func (p *Pending) End(inode uint64) error { return p.lock(inode, unix.F_UNLCK) }
 
 func (p *Pending) lock(inode uint64, kind int16) error {
 	return unix.FcntlFlock(p.file.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Start: int64(inode), Len: 1})
 }
 
-// isPending tells whether the daemon is attaching the container that we are in. dir is where the shim is.
+// isPending reports whether the daemon is attaching the calling process's container. dir is the shim's directory.
 func isPending(dir string) bool {
 	var ns unix.Stat_t
 	if err := unix.Stat("/proc/self/ns/net", &ns); err != nil {

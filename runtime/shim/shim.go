@@ -17,22 +17,21 @@ import (
 )
 
 const (
-	// EnvPatience names the variable by which a container makes the network a condition: how long to wait for it before
-	// giving up, as time.ParseDuration reads it; 0 is for ever.
+	// EnvTimeout names the variable that makes the network a requirement for a container. Its value is how long to wait before failing, in
+	// the format of time.ParseDuration; 0 means no limit.
 	EnvPatience = "WEAVE_WAIT"
-	// EnvExec names the variable by which the proxy marks what is executed in a running container. The program does not
-	// see it.
+	// EnvExec names the variable with which the proxy marks a command that is executed in a running container. The shim removes it.
 	EnvExec = "WEAVE_EXEC"
 
-	// patience is how long a container without that variable waits before its program starts without the network.
+	// defaultTimeout is how long a container without EnvTimeout waits before its program starts without the network.
 	patience    = 2 * time.Minute
-	defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" // Docker's, where a container has none
+	defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" // Docker's default
 
-	// Exit codes are a shell's (POSIX, Shell Command Language, 2.8.2), and those of docker run.
+	// Exit codes are those of a shell (POSIX, Shell Command Language, 2.8.2) and of docker run.
 	codeFailed, codeNoExec, codeNotFound, codeSignal = 1, 126, 127, 128
 )
 
-// Main waits and then becomes the command that follows its own path in args. It returns an exit code if it cannot.
+// Main waits for the network and then executes args[1:]. It returns only on failure, with an exit code.
 func Main(args, environ []string, stderr io.Writer) int {
 	return run(args, environ, stderr, patience)
 }
@@ -42,7 +41,7 @@ func run(args, environ []string, stderr io.Writer, patience time.Duration) int {
 		fmt.Fprintln(stderr, "weave: there is no command to run")
 		return codeFailed
 	}
-	// The first process of a container is deaf to signals that it does not ask for (pid_namespaces(7)).
+	// The first process of a container ignores signals for which it has no handler (pid_namespaces(7)).
 	dieOf(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
 	self := args[0]
 	dir := filepath.Dir(self)
@@ -75,13 +74,13 @@ func run(args, environ []string, stderr io.Writer, patience time.Duration) int {
 			"'weave launch' on this host attaches it.\n", limit, args[1])
 	}
 	code, err := become(args[1:], slices.DeleteFunc(slices.Clone(environ), isExecMark))
-	fmt.Fprintf(stderr, "exec: %q: %v\n", args[1], err) // as Docker words it
+	fmt.Fprintf(stderr, "exec: %q: %v\n", args[1], err) // Docker's wording
 	return code
 }
 
 func isExecMark(v string) bool { return strings.HasPrefix(v, EnvExec+"=") }
 
-// dieOf has these signals end us until exec, which gives them back to the program.
+// exitOn makes the process exit on these signals. The handlers end with exec.
 func dieOf(signals ...os.Signal) {
 	got := make(chan os.Signal, 1)
 	signal.Notify(got, signals...)
@@ -92,7 +91,7 @@ func dieOf(signals ...os.Signal) {
 	}()
 }
 
-// limitOf is how long the container says that it waits, 0 = for ever; false if it says nothing.
+// limitOf returns the value of EnvTimeout, where 0 means no limit. It returns false if the variable is unset or invalid.
 func limitOf(environ []string, stderr io.Writer) (time.Duration, bool) {
 	text := lookup(environ, EnvPatience)
 	if text == "" {
@@ -115,7 +114,7 @@ func lookup(environ []string, name string) string {
 	return ""
 }
 
-// become executes a command, found as Docker finds it. It returns only errors, with what a shell would exit with.
+// execute looks up a command as Docker does and executes it. It returns only on failure, with a shell's exit code.
 func become(args, environ []string) (int, error) {
 	if strings.Contains(args[0], "/") {
 		if _, err := os.Stat(args[0]); err != nil {

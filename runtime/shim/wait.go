@@ -16,29 +16,29 @@ import (
 )
 
 const (
-	// pollAlways is how often we look although nothing was told; pollBlind how often where nothing can be told.
+	// pollInterval applies between netlink notifications, pollFallback if they are not available.
 	pollAlways = 250 * time.Millisecond
 	pollBlind  = 5 * time.Millisecond
 )
 
-// routeGrace is for what is to follow an address: a program can live without.
+// routeGrace limits the wait for routes once the address is there. A program can run without them.
 const routeGrace = 2 * time.Second
 
-// quiet is how long a wait is nobody's business.
+// noticeDelay is how long the shim waits before it prints why.
 const quiet = 5 * time.Second
 
-// want is what is waited for.
+// want describes what the shim waits for.
 type want struct {
 	link     string
-	routes   []string           // through it, as keysOf writes them
+	routes   []string           // through link, in the format of keysOf
 	limit    time.Duration      // 0 = none
-	insists  bool               // the limit is for the network; else for weave, which then takes as long as it takes
-	needless func() bool        // tells that there is nothing more to wait for
-	pending  func() bool        // tells that weave is attaching the container
-	say      func(pending bool) // is called when it takes long, once for each
+	insists  bool               // limit also runs while weave is attaching the container
+	needless func() bool        // reports whether the wait can end without the network
+	pending  func() bool        // reports whether weave is attaching the container
+	say      func(pending bool) // called after noticeDelay, once for each value of pending
 }
 
-// wait returns true when everything is there, false after the limit.
+// wait returns true when the program may start, and false when the limit has passed.
 func (w want) wait() bool {
 	if done, _ := w.look(); done || w.needless() {
 		return true
@@ -46,8 +46,8 @@ func (w want) wait() bool {
 	news := subscribe()
 	defer news.close()
 	start := time.Now()
-	alone := start          // since when nobody attaches us
-	var addressed time.Time // when the address was seen
+	alone := start          // the limit counts from here
+	var addressed time.Time // when the address was first seen
 	said := map[bool]bool{}
 	for {
 		done, address := w.look()
@@ -72,7 +72,7 @@ func (w want) wait() bool {
 	}
 }
 
-// look tells whether everything is there, and whether at least the address is.
+// check reports whether the address and all routes are present, and whether the address is.
 func (w want) look() (done, address bool) {
 	if !hasAddress(w.link) {
 		return false, false
@@ -90,15 +90,15 @@ func hasAddress(link string) bool {
 		return false
 	}
 	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok && !n.IP.IsLinkLocalUnicast() { // every interface has an fe80:: one
+		if n, ok := a.(*net.IPNet); ok && !n.IP.IsLinkLocalUnicast() { // every interface has an fe80:: address
 			return true
 		}
 	}
 	return false
 }
 
-// keysOf reads a list of IPv4 prefixes, one a line, and writes each as the kernel's table has it: network and mask in
-// hexadecimal, in the byte order of the machine (net/ipv4/fib_trie.c, fib_route_seq_show).
+// keysOf converts a list of IPv4 prefixes, one per line, to the format of /proc/net/route: network and mask in hexadecimal, in native byte
+// order (net/ipv4/fib_trie.c, fib_route_seq_show).
 func keysOf(list string) []string {
 	var keys []string
 	for line := range strings.FieldsSeq(list) {
@@ -113,7 +113,7 @@ func keysOf(list string) []string {
 	return keys
 }
 
-// hasRoutes reads the kernel's table. Where there is none to read, nothing is waited for.
+// hasRoutes reports whether the routing table has all keys through link. It returns true if the table cannot be read.
 func hasRoutes(table, link string, keys []string) bool {
 	text, err := os.ReadFile(table)
 	if err != nil {
@@ -133,8 +133,8 @@ func hasRoutes(table, link string, keys []string) bool {
 	return true
 }
 
-// mainWaits tells whether the container's own process still is the shim: process 1, or the child of an init (--init). What
-// an engine executes in a container has no parent there. self is the path of the shim, pid our own.
+// mainWaits reports whether the container's main process is still the shim. That is process 1, or the child of an init (--init). A process
+// that the engine executes in the container has parent 0 there. self is the shim's path and pid the caller's process ID.
 func mainWaits(proc, self string, pid int) bool {
 	entries, err := os.ReadDir(proc)
 	if err != nil {
@@ -156,7 +156,8 @@ func mainWaits(proc, self string, pid int) bool {
 	return false
 }
 
-// parent reads the fourth field of a stat file (proc_pid_stat(5)); the second may hold anything but ends in a parenthesis.
+// parent returns the parent's process ID, the fourth field of a stat file (proc_pid_stat(5)). The second field may contain any character,
+// but ends with a parenthesis.
 func parent(file string) int {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -170,7 +171,7 @@ func parent(file string) int {
 	return n
 }
 
-// news is a socket on which the kernel tells of links, addresses and routes (rtnetlink(7)); -1 where it does not.
+// monitor is a socket that receives changes of links, addresses and routes (rtnetlink(7)), or -1 if there is none.
 type news int
 
 const groups = 1<<(unix.RTNLGRP_LINK-1) | 1<<(unix.RTNLGRP_IPV4_IFADDR-1) | 1<<(unix.RTNLGRP_IPV4_ROUTE-1) | 1<<(unix.RTNLGRP_IPV6_IFADDR-1)
@@ -193,7 +194,7 @@ func (n news) close() {
 	}
 }
 
-// await returns when there may be something new to see.
+// await blocks until the network may have changed.
 func (n news) await() {
 	if n < 0 {
 		time.Sleep(pollBlind)
@@ -207,7 +208,7 @@ func (n news) await() {
 	var message [8192]byte
 	for {
 		if _, _, err := unix.Recvfrom(int(n), message[:], 0); err != nil {
-			return // nothing more, or news were lost: we look in any case
+			return // drained, or messages were lost: the caller checks in either case
 		}
 	}
 }
