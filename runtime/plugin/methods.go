@@ -11,10 +11,10 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// space is our one address space, by which dockerd tells whose a subnet is.
+// addressSpace is the driver's only address space. It identifies the subnets that this driver allocated.
 const space = "weavemesh"
 
-// Keys that libnetwork gives meaning to (moby/moby, libnetwork/netlabel).
+// Option keys of libnetwork (moby/moby, libnetwork/netlabel).
 const (
 	labelGeneric  = "com.docker.network.generic"
 	labelInternal = "com.docker.network.internal"
@@ -23,7 +23,7 @@ const (
 	requestType   = "RequestAddressType"
 )
 
-// directly is libnetwork's route type for a subnet that is reached without a gateway.
+// routeConnected is libnetwork's route type for a subnet that is reached without a gateway.
 const directly = 1
 
 type (
@@ -121,7 +121,8 @@ func (s *Server) requestPool(ctx context.Context, r poolRequest) (reply poolRepl
 	if err != nil {
 		return reply, err
 	}
-	// Docker insists on a gateway. There is none: the way out is Docker's own. So it gets an address that nobody can have.
+	// Docker insists on a gateway, but outbound traffic uses Docker's own bridge. The subnet's address serves, since no container can have
+	// it.
 	return poolReply{PoolID: p.ID, Pool: p.Subnet.String(), Data: map[string]string{labelGateway: p.Subnet.String()}}, nil
 }
 
@@ -134,7 +135,7 @@ func (s *Server) requestAddress(ctx context.Context, r addressRequest) (addressR
 	if err != nil {
 		return addressReply{}, fmt.Errorf("invalid address %q: %w", r.Address, err)
 	}
-	if r.Options[requestType] == labelGateway && want.IsValid() { // --gateway: nobody will be there
+	if r.Options[requestType] == labelGateway && want.IsValid() { // --gateway: nothing will use the address
 		return addressReply{netip.PrefixFrom(want, want.BitLen()).String()}, nil
 	}
 	got, err := s.driver.RequestAddress(ctx, r.PoolID, want.Unmap())
@@ -194,7 +195,7 @@ func (s *Server) createEndpoint(ctx context.Context, r endpointRequest) (endpoin
 		e.MAC = runtime.MAC(mac)
 	}
 	mac, err := s.driver.CreateEndpoint(ctx, e)
-	if err != nil || !e.MAC.IsZero() { // what dockerd has chosen must not be repeated
+	if err != nil || !e.MAC.IsZero() { // dockerd rejects a reply that repeats its own MAC address
 		return endpointReply{}, err
 	}
 	return endpointReply{&interfaceData{MacAddress: mac.String()}}, nil
@@ -220,7 +221,7 @@ func (s *Server) leave(ctx context.Context, r endpointRequest) (none, error) {
 	return none{}, s.driver.Leave(ctx, r.NetworkID, r.EndpointID)
 }
 
-// optional parses what may be left out.
+// optional parses text, or returns the zero value if text is empty.
 func optional[T any](text string, parse func(string) (T, error)) (T, error) {
 	if text == "" {
 		var nothing T

@@ -15,23 +15,23 @@ import (
 // startPoll is how often a Relay tries to reach a daemon that is about to start.
 const startPoll = 50 * time.Millisecond
 
-// idle are the methods that succeed without a daemon. A swarm's networks are on a node, and containers go, whether there is one or not; and only
-// if Join is what fails, dockerd tells the swarm that a container is not in its network after all.
+// offlineOK lists the methods that succeed without a daemon. A swarm creates and deletes networks and removes containers whether the daemon
+// runs or not. CreateEndpoint succeeds because dockerd tells the swarm of a failed attachment only if Join is the call that fails.
 var idle = map[string]bool{
 	"/NetworkDriver.CreateNetwork": true, "/NetworkDriver.DeleteNetwork": true, "/NetworkDriver.CreateEndpoint": true,
 	"/NetworkDriver.Leave": true, "/NetworkDriver.DeleteEndpoint": true,
 }
 
-// errNoDaemon is what is said of the others.
+// errNoDaemon is the error of all other methods.
 var errNoDaemon = errors.New("weave does not run on this host: start it with 'weave launch', or disable and enable its plugin")
 
-// Relay is a managed plugin's end of the protocol. What dockerd asks once and remembers it answers itself, all else a daemon that may come
-// and go: dockerd always has somebody who answers.
+// Relay serves the protocol in a managed plugin, so that dockerd always gets an answer. It answers the calls whose results dockerd caches,
+// and forwards all others to a daemon that may stop and start.
 type Relay struct {
-	Fault    error       // why no daemon can be asked; nil: one can
-	Daemon   string      // the socket where its Swarm is served
-	Starting func() bool // tells that a daemon is about to listen there: requests wait for it
-	Changed  func()      // is called when the swarm may have got other nodes; it must not block
+	Fault    error       // why no daemon can be asked, or nil
+	Daemon   string      // the socket on which the daemon serves its Swarm
+	Starting func() bool // reports whether a daemon is about to listen; requests then wait for it
+	Changed  func()      // called when the swarm's nodes may have changed; must not block
 	Log      *slog.Logger
 }
 
@@ -82,7 +82,7 @@ func (r *Relay) routes() http.Handler {
 	return mux
 }
 
-// dial reaches the daemon, after a while if it is starting.
+// dial connects to the daemon. It retries while the daemon is starting.
 func (r *Relay) dial(ctx context.Context) (net.Conn, error) {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, "unix", r.Daemon)
@@ -97,7 +97,7 @@ func (r *Relay) dial(ctx context.Context) (net.Conn, error) {
 	}
 }
 
-// pass has the daemon answer a request.
+// forward passes a request to the daemon and copies the response to w.
 func pass(client *http.Client, w http.ResponseWriter, from *http.Request) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, from.Body, maxRequest))
 	if err != nil {
@@ -117,6 +117,6 @@ func pass(client *http.Client, w http.ResponseWriter, from *http.Request) error 
 	defer reply.Body.Close()
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(reply.StatusCode)
-	_, _ = io.Copy(w, reply.Body) // who asked has gone
+	_, _ = io.Copy(w, reply.Body) // fails only if the client has gone
 	return nil
 }

@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	// Patience is how long dockerd waits for an answer at most.
+	// Timeout is the longest that dockerd waits for the answer to most calls.
 	Patience = time.Second
-	// startPatience is for what a container's start or restart needs: without it there is no container, and on a busy host a second is little.
+	// startTimeout applies to the calls that start or restart a container. If they fail the container does not run, and one second is short
+	// on a busy host.
 	startPatience = 5 * time.Second
-	// slack is what a driver does not have of that.
+	// margin is the part of a timeout that is reserved for sending the answer.
 	slack = 100 * time.Millisecond
 
 	maxRequest  = 1 << 20 // bytes
@@ -32,17 +33,17 @@ const (
 type Server struct {
 	driver Driver
 	log    *slog.Logger
-	yield  func() // has it end, as there is a driver again; nil: it is the driver
+	yield  func() // stops a stand-in because the driver is back; nil in the driver itself
 	calls  sync.WaitGroup
 }
 
-// New makes a Server; it does nothing until Run.
+// New returns a Server, which does nothing until Run.
 func New(d Driver, log *slog.Logger) *Server {
 	return &Server{driver: d, log: log}
 }
 
-// Listen opens a socket where dockerd looks for a driver. One that a daemon left behind is replaced, one at which somebody answers is not, unless that is
-// StandIn.
+// Listen opens a socket at which dockerd looks for a driver. It replaces a stale socket or that of StandIn, and fails if any other process
+// listens there.
 func Listen(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
@@ -74,7 +75,7 @@ func Answers(path string) bool {
 	return true
 }
 
-// RemoveStale removes a socket at which nobody listens: dockerd would wait there.
+// RemoveStale removes a socket on which no process listens, because dockerd would wait for it.
 func RemoveStale(path string) error {
 	info, err := os.Lstat(path)
 	switch {
@@ -93,7 +94,7 @@ func RemoveStale(path string) error {
 	return nil
 }
 
-// Run serves the sockets until ctx ends, and removes them. It returns once no call is under way.
+// Run serves the sockets until ctx ends, and removes them. It returns when all calls have finished.
 func (s *Server) Run(ctx context.Context, sockets ...net.Listener) error {
 	srv := &http.Server{
 		Handler: s.routes(), ReadHeaderTimeout: Patience, ReadTimeout: Patience,
@@ -109,7 +110,7 @@ func (s *Server) Run(ctx context.Context, sockets ...net.Listener) error {
 	case err = <-ended:
 		ended <- err
 	}
-	_ = srv.Close() // which closes the sockets, and so removes them
+	_ = srv.Close() // closing the sockets removes them
 	for range sockets {
 		<-ended
 	}
@@ -120,7 +121,7 @@ func (s *Server) Run(ctx context.Context, sockets ...net.Listener) error {
 	return err
 }
 
-// serve makes a handler of a method. dockerd gets an answer in time even if the method does not end.
+// serve returns the handler for a method. It answers within the timeout even if the method does not return.
 func serve[Request, Reply any](s *Server, patience time.Duration, do func(context.Context, Request) (Reply, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var req Request
@@ -163,10 +164,10 @@ func serve[Request, Reply any](s *Server, patience time.Duration, do func(contex
 
 func answer(w http.ResponseWriter, reply any) {
 	w.Header().Set("Content-Type", contentType)
-	_ = json.NewEncoder(w).Encode(reply) // who asked has gone
+	_ = json.NewEncoder(w).Encode(reply) // fails only if the client has gone
 }
 
-// refuse gives the reason under both of the names that dockerd knows: network drivers say Err, IPAM drivers Error.
+// refuse sends an error under both keys that dockerd reads: Err for network drivers and Error for IPAM drivers.
 func refuse(w http.ResponseWriter, err error) {
 	answer(w, map[string]string{"Err": err.Error(), "Error": err.Error()})
 }

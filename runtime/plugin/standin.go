@@ -12,14 +12,14 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// yieldPath is where who stands in is told that there is a driver again. dockerd never asks for it.
+// yieldPath is the route that tells a stand-in that the driver is back. dockerd never calls it.
 const yieldPath = "/weave/yield"
 
-// ErrAbsent is what dockerd is told of requests that need the driver.
+// ErrAbsent is the stand-in's answer to requests that need the driver.
 var ErrAbsent = errors.New("weave does not run on this host; start it with 'weave launch'")
 
-// StandIn answers for a driver that is away, until ctx ends or there is one again. dockerd, which would wait for each answer, can let go of
-// containers and networks at once; the driver learns of that when it is back. Everything else is refused.
+// StandIn answers in place of a stopped driver, until ctx ends or the driver returns. It lets dockerd remove containers and networks
+// without waiting, and refuses all other requests. The driver finds out about the removals when it returns.
 func StandIn(ctx context.Context, log *slog.Logger, sockets ...net.Listener) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()

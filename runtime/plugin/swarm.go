@@ -7,12 +7,12 @@ import (
 	"net/netip"
 )
 
-// Swarm is a Driver of networks that belong to a swarm. Its managers choose subnets and addresses (moby/swarmkit, manager/allocator), and a
-// node has a network only while a task there is in it.
+// Swarm is a Driver for the networks of a swarm. The swarm's managers choose subnets and addresses (moby/swarmkit, manager/allocator). A
+// node has a network only while one of its tasks uses it.
 type Swarm interface {
 	Driver
-	// AllocateNetwork is asked on one manager, before any node has the network, which then comes with the options that it returns;
-	// FreeNetwork when the network is removed.
+	// AllocateNetwork is called on one manager, before any node has the network. Nodes then get the options that it returns. FreeNetwork is
+	// called when the network is removed.
 	AllocateNetwork(ctx context.Context, n Network) (options map[string]string, err error)
 	FreeNetwork(ctx context.Context, id string) error
 }
@@ -26,7 +26,7 @@ type (
 	allocateReply struct{ Options map[string]string }
 )
 
-// allocation are the routes that only a Swarm has.
+// addSwarmRoutes registers the methods that only a Swarm has.
 func (s *Server) allocation(mux *http.ServeMux, d Swarm) {
 	mux.HandleFunc("POST /NetworkDriver.AllocateNetwork", serve(s, Patience, func(ctx context.Context, r allocateRequest) (allocateReply, error) {
 		all, err := subnets(r.IPv4Data, r.IPv6Data)
@@ -41,7 +41,7 @@ func (s *Server) allocation(mux *http.ServeMux, d Swarm) {
 	}))
 }
 
-// subnets are those of a network, both families.
+// subnets parses a network's IPv4 and IPv6 subnets.
 func subnets(lists ...[]ipamData) ([]Subnet, error) {
 	var out []Subnet
 	for _, list := range lists {
