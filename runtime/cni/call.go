@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Commands, as the runtime says them.
+// Values of CNI_COMMAND.
 const (
 	commandAdd     = "ADD"
 	commandDel     = "DEL"
@@ -21,22 +21,22 @@ const (
 	commandVersion = "VERSION"
 )
 
-// Versions that are spoken, the oldest first.
+// Versions returns the supported CNI versions, the oldest first.
 func Versions() []string {
 	return []string{"0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"}
 }
 
-// withoutVersion is that of a configuration that names none.
+// withoutVersion is the version of a configuration that names none.
 const withoutVersion = "0.1.0"
 
-// before compares versions, which have parts of one digit.
+// before reports whether version is older than other. Comparing strings works because each part has one digit.
 func before(version, other string) bool { return version < other }
 
-// Codes of errors. Those from 100 on are ours.
+// Error codes. Those from 100 on are specific to this plugin.
 const (
 	CodeVersion     = 1
 	CodeUnsupported = 2
-	CodeUnknown     = 3 // the container is not there
+	CodeUnknown     = 3 // the container does not exist
 	CodeEnvironment = 4
 	CodeIO          = 5
 	CodeDecode      = 6
@@ -44,10 +44,10 @@ const (
 	CodeLater       = 11 // try again
 	CodeNotReady    = 50 // STATUS: containers cannot be added
 	CodeFailed      = 100
-	CodeChanged     = 101 // CHECK: it is not as it was made
+	CodeChanged     = 101 // CHECK: the interface has changed
 )
 
-// Error is what a runtime is told.
+// Error is an error in the format that runtimes read.
 type Error struct {
 	Code    int    `json:"code"`
 	Msg     string `json:"msg"`
@@ -56,19 +56,19 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Msg }
 
-// Errorf makes one.
+// Errorf returns an Error with a formatted message.
 func Errorf(code int, format string, args ...any) *Error {
 	return &Error{Code: code, Msg: fmt.Sprintf(format, args...)}
 }
 
-// Call is a request.
+// Call is one request from a runtime.
 type Call struct {
 	Command   string
 	Container string
 	Namespace string // path of the network namespace; "" if it has gone
 	Interface string
-	Args      map[string]string // of CNI_ARGS, which say who the container is
-	Path      []string          // where plugins are
+	Args      map[string]string // CNI_ARGS, which identify the container
+	Path      []string          // directories with plugins
 	Config    Config
 
 	previous Result // decoded from Config.Previous
@@ -76,21 +76,21 @@ type Call struct {
 	env      []string
 }
 
-// Config is the configuration that the runtime hands over, as far as it is ours.
+// Config holds the fields of the network configuration that this plugin reads.
 type Config struct {
 	CNIVersion string `json:"cniVersion"`
-	Name       string `json:"name"` // the network's, for the runtime
+	Name       string `json:"name"` // the runtime's name of the network
 	Type       string `json:"type"`
 
-	Network     string `json:"network"` // ours; "" is the common Ethernet
+	Network     string `json:"network"` // weave's name of the network; "" is the common Ethernet
 	Bridge      string `json:"bridge"`
 	MTU         int    `json:"mtu"`
 	HairpinMode *bool  `json:"hairpinMode"`
 	IsGateway   bool   `json:"isGateway"`
 	IPMasq      bool   `json:"ipMasq"`
-	IPAM        IPAM   `json:"ipam"` // of another address manager: its Type alone
+	IPAM        IPAM   `json:"ipam"` // only Type is set for another IPAM plugin
 	DNS         DNS    `json:"dns"`
-	Socket      string `json:"socket"` // the daemon's
+	Socket      string `json:"socket"` // of the daemon's API
 
 	Runtime struct {
 		IPs     []string `json:"ips"`
@@ -105,7 +105,7 @@ type Config struct {
 	} `json:"args"`
 
 	Previous json.RawMessage `json:"prevResult"`
-	Valid    []Attachment    `json:"cni.dev/valid-attachments"` // GC: those that live
+	Valid    []Attachment    `json:"cni.dev/valid-attachments"` // GC: the attachments to keep
 }
 
 // aliases holds the capability of that name by network. CNI's conventions have a list, which is kept under "". Podman sends a map.
@@ -136,13 +136,13 @@ type IPAM struct {
 	IPv6    bool       `json:"ipv6"`
 }
 
-// OurIPAM is the name of our address manager; one without a name is ours as well.
+// OurIPAM is the type of weave's IPAM plugin.
 const OurIPAM = "weave-ipam"
 
-// Ours tells whether addresses are ours to give.
+// Ours reports whether weave allocates the addresses, which is the default.
 func (i IPAM) Ours() bool { return i.Type == "" || i.Type == OurIPAM }
 
-// UnmarshalJSON leaves the settings of other address managers alone, which may be called the same and be something else.
+// UnmarshalJSON ignores the settings of other IPAM plugins, where the same keys may have other types.
 func (i *IPAM) UnmarshalJSON(text []byte) error {
 	type plain IPAM
 	var named struct {
@@ -157,16 +157,16 @@ func (i *IPAM) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(i))
 }
 
-// Attachment is a container's interface.
+// Attachment identifies a container's interface.
 type Attachment struct {
 	Container string `json:"containerID"`
 	Interface string `json:"ifname"`
 }
 
-// maxInput is how much of a configuration is read, bytes.
+// maxInput limits the size of a configuration, in bytes.
 const maxInput = 4 << 20
 
-// read takes a request from the environment and the input.
+// read parses a request from the environment and standard input.
 func read(env []string, input io.Reader) (*Call, error) {
 	get := func(name string) (value string) {
 		for _, line := range env {
@@ -195,7 +195,7 @@ func read(env []string, input io.Reader) (*Call, error) {
 			return c, Errorf(CodeEnvironment, "CNI_ARGS has %q, which is no NAME=VALUE", pair)
 		}
 	}
-	if len(c.Config.Previous) > 0 && c.Command != commandDel { // DEL must work whatever is left
+	if len(c.Config.Previous) > 0 && c.Command != commandDel { // DEL must work even with a damaged result
 		if c.previous, err = decode(c.Config.Previous); err != nil {
 			return c, Errorf(CodeDecode, "prevResult: %v", err)
 		}
@@ -203,10 +203,10 @@ func read(env []string, input io.Reader) (*Call, error) {
 	return c, c.check()
 }
 
-// check refuses requests that lack something.
+// check returns an error if the version is not supported or a required value is missing.
 func (c *Call) check() error {
 	if !slices.Contains(Versions(), c.Config.CNIVersion) {
-		if c.Command == commandVersion { // it asks which there are
+		if c.Command == commandVersion { // VERSION asks which versions are supported
 			return nil
 		}
 		return Errorf(CodeVersion, "the configuration has CNI version %s, this program speaks %s", c.Config.CNIVersion, strings.Join(Versions(), ", "))
@@ -215,7 +215,7 @@ func (c *Call) check() error {
 	switch c.Command {
 	case commandAdd, commandCheck:
 		needs = []string{"CNI_CONTAINERID", c.Container, "CNI_NETNS", c.Namespace, "CNI_IFNAME", c.Interface}
-	case commandDel: // its namespace may have gone
+	case commandDel: // the namespace may have gone
 		needs = []string{"CNI_CONTAINERID", c.Container, "CNI_IFNAME", c.Interface}
 	case commandStatus, commandGC, commandVersion:
 	case "":

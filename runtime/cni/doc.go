@@ -1,12 +1,12 @@
-// Package cni is the edge to container runtimes that ask by the Container Network Interface, version 0.1.0 to 1.1.0: they run a program with
-// the request in its environment and on its standard input, and read what comes of it from its standard output.
+// Package cni implements the plugin side of the Container Network Interface, versions 0.1.0 to 1.1.0. A runtime runs the plugin with a
+// request in its environment and on its standard input, and reads the result from its standard output.
 //
-// The nouns: a Call is one request, a Plugin what answers it, a Result what a container got. An address manager (IPAM) is another plugin, which
-// ours runs if its configuration names one.
+// A Call is one request, a Plugin answers it, and a Result describes what the container got. If the configuration names another IPAM
+// plugin, Call.Delegate runs it.
 //
-// Results have one form here, that of the latest version; they are written in that of the caller's. Errors have the specification's codes.
+// A Result has the form of the latest version, and is encoded in the caller's version. Errors have the specification's codes.
 //
-// Nothing here is called concurrently: the process has one Call.
+// A process handles one Call, so nothing here is called concurrently.
 //
-// What does not belong here: where addresses and interfaces come from.
+// What does not belong here: allocating addresses and creating interfaces.
 package cni

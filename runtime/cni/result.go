@@ -10,7 +10,7 @@ import (
 	"slices"
 )
 
-// Result is what a container got, in the form of version 1.1.0.
+// Result describes what a container got, in the form of version 1.1.0.
 type Result struct {
 	Interfaces []Interface `json:"interfaces,omitempty"`
 	IPs        []IP        `json:"ips,omitempty"`
@@ -18,7 +18,7 @@ type Result struct {
 	DNS        DNS         `json:"dns"`
 }
 
-// Interface is one that was made; without a Sandbox it is on the host.
+// Interface is an interface that a plugin created. It is on the host if Sandbox is empty.
 type Interface struct {
 	Name       string `json:"name"`
 	MAC        string `json:"mac,omitempty"`
@@ -36,7 +36,7 @@ type IP struct {
 	Gateway   *netip.Addr  `json:"gateway,omitempty"`
 }
 
-// Route is a way that containers have. Its table and scope can be 0 on purpose.
+// Route is a route in the container. Table and Scope are pointers because 0 is a valid value.
 type Route struct {
 	To  netip.Prefix `json:"dst"`
 	Via netip.Addr   `json:"gw,omitzero"`
@@ -48,7 +48,7 @@ type Route struct {
 	Scope    *int `json:"scope,omitempty"`
 }
 
-// DNS says whom containers ask for names.
+// DNS is a container's resolver configuration.
 type DNS struct {
 	NameServers []string `json:"nameservers,omitempty"`
 	Domain      string   `json:"domain,omitempty"`
@@ -56,7 +56,7 @@ type DNS struct {
 	Options     []string `json:"options,omitempty"`
 }
 
-// IsZero tells that nothing is said.
+// IsZero reports whether all fields are empty.
 func (d DNS) IsZero() bool {
 	return len(d.NameServers)+len(d.Domain)+len(d.Search)+len(d.Options) == 0
 }
@@ -75,7 +75,7 @@ type oldIP struct {
 	Routes  []Route      `json:"routes,omitempty"`
 }
 
-// encode writes a result in the form of a version.
+// encode returns the result in the form of a version, ready for JSON.
 func (r Result) encode(version string) any {
 	if before(version, "0.3.0") {
 		return r.old(version)
@@ -97,7 +97,7 @@ func (r Result) encode(version string) any {
 	return out
 }
 
-// old has the first address of each family, with its routes.
+// old converts the result to an oldResult, which holds only the first address of each family and its routes.
 func (r Result) old(version string) oldResult {
 	out := oldResult{CNIVersion: version, DNS: r.DNS}
 	for _, ip := range r.IPs {
@@ -134,7 +134,7 @@ func decode(text []byte) (Result, error) {
 	return out, nil
 }
 
-// After returns r behind prevResult, which has what the earlier plugins of the chain made. An address manager answers without it.
+// After appends r to prevResult, the result of the earlier plugins of the chain. An IPAM plugin does not call it.
 func (c *Call) After(r Result) Result {
 	previous := c.previous
 	if before(c.Config.CNIVersion, "1.1.0") {
@@ -193,7 +193,7 @@ func (c *Call) ResultFile() string {
 	return filepath.Join("/var/lib/cni/results", c.Config.Name+"-"+c.Container+"-"+c.Interface)
 }
 
-// SavedMAC returns the MAC address that such a file lists for an interface. It returns "" if the file is missing or incomplete.
+// SavedMAC returns the MAC address that a ResultFile lists for an interface. It returns "" if the file is missing or incomplete.
 func SavedMAC(file, name string) string {
 	var saved struct {
 		Result Result `json:"result"`

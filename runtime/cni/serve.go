@@ -13,17 +13,17 @@ import (
 	"strings"
 )
 
-// Plugin answers calls. Errors that are no *Error get CodeFailed.
+// Plugin answers calls. An error that is not an *Error gets CodeFailed.
 type Plugin interface {
 	Add(ctx context.Context, c *Call) (Result, error)
-	// Del takes back what Add gave. It comes more than once, and when nothing is left.
+	// Del undoes Add. It may be called repeatedly, and when nothing is left to remove.
 	Del(ctx context.Context, c *Call) error
 	Check(ctx context.Context, c *Call) error
 	Status(ctx context.Context, c *Call) error
 	GC(ctx context.Context, c *Call) error
 }
 
-// Serve answers the one call that this process is for, and returns its exit code.
+// Serve answers the process's one call and returns the exit code.
 func Serve(ctx context.Context, p Plugin, env []string, in io.Reader, out io.Writer) int {
 	c, err := read(env, in)
 	var reply any
@@ -44,7 +44,7 @@ func Serve(ctx context.Context, p Plugin, env []string, in io.Reader, out io.Wri
 		return 0
 	}
 	text, encodeErr := json.MarshalIndent(reply, "", "    ")
-	if encodeErr != nil { // plain data
+	if encodeErr != nil { // cannot happen with these types
 		return 1
 	}
 	if _, writeErr := out.Write(append(text, '\n')); err != nil || writeErr != nil {
@@ -76,7 +76,7 @@ func answer(ctx context.Context, p Plugin, c *Call) (reply any, err error) {
 	}{c.Config.CNIVersion, Versions()}, nil
 }
 
-// Delegate has the address manager of the configuration do what we are asked to do.
+// Delegate runs the configuration's IPAM plugin with the same request.
 func (c *Call) Delegate(ctx context.Context) (Result, error) {
 	name := c.Config.IPAM.Type
 	var path string
@@ -106,7 +106,7 @@ func (c *Call) Delegate(ctx context.Context) (Result, error) {
 	return decode(out)
 }
 
-// Undo has it take back what it gave for a call that failed.
+// Undo sends DEL to the IPAM plugin, to release the addresses of a failed ADD.
 func (c *Call) Undo(ctx context.Context) error {
 	again := *c
 	again.Command, again.env = commandDel, append(slices.Clone(c.env), "CNI_COMMAND="+commandDel)
