@@ -9,18 +9,18 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// ipamDriver is who gives out the addresses of our networks. Podman gives out those of networks that name nobody, or host-local.
+// ipamDriver is the IPAM driver of weave's networks. With no driver, or with host-local, Podman would allocate the addresses itself.
 const ipamDriver = "weave"
 
-// Network is a network as Podman has it. What we do not know of it is handed back as it came.
+// Network is Podman's configuration of a network. Unknown fields are returned unchanged by Created.
 type Network struct {
 	runtime.Network
-	IPv6   bool // a subnet of IPv6 is wanted
+	IPv6   bool // an IPv6 subnet is requested
 	NoDNS  bool // --disable-dns
 	fields map[string]json.RawMessage
 }
 
-// wireNetwork has the fields of a network that we read.
+// wireNetwork holds the JSON fields of a network that this package reads.
 type wireNetwork struct {
 	Name        string            `json:"name"`
 	ID          string            `json:"id"`
@@ -43,7 +43,7 @@ type wireSubnet struct {
 	LeaseRange *leaseRange  `json:"lease_range,omitempty"`
 }
 
-// leaseRange is the part of a subnet that containers get addresses of; either end may be left out.
+// leaseRange is the part of a subnet from which containers get addresses. Either end may be missing.
 type leaseRange struct {
 	Start *netip.Addr `json:"start_ip,omitempty"`
 	End   *netip.Addr `json:"end_ip,omitempty"`
@@ -84,7 +84,7 @@ func (n *Network) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, &n.fields)
 }
 
-// prefix is the range as a subnet: Podman makes it of one (--ip-range), without the network's address and, for IPv4, the last one.
+// prefix converts the range back to the prefix of --ip-range. Podman leaves out its first address and, for IPv4, its last.
 func (r leaseRange) prefix(subnet netip.Prefix) (netip.Prefix, error) {
 	if r.Start == nil || r.End == nil {
 		return netip.Prefix{}, errors.New("a range of addresses has a first and a last one")
@@ -103,7 +103,7 @@ func (r leaseRange) prefix(subnet netip.Prefix) (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("the range from %s to %s is no subnet: write it as one, --ip-range ADDRESS/LENGTH", first, last)
 }
 
-// Created is the configuration that Podman keeps: as it came, with what was chosen.
+// Created returns the configuration for Podman to store: the original with the chosen subnets.
 func (n *Network) Created(subnets []runtime.NetworkSubnet) ([]byte, error) {
 	fields := map[string]any{}
 	for name, value := range n.fields {

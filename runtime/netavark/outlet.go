@@ -18,31 +18,32 @@ import (
 )
 
 const (
-	// outletNetwork is the name of the bridge network by which containers get out, and what is published gets in. Podman has no file of
-	// it: `podman network ls` does not show it.
+	// outletNetwork is the name of the bridge network for outbound traffic and published ports. Podman has no file for it, so `podman
+	// network ls` does not show it.
 	outletNetwork = "weave-outlet"
-	// OutletInterface is its interface in a container.
+	// OutletInterface is the name of that network's interface in a container.
 	OutletInterface = "ethout"
-	// outletID is any number that no network of Podman's has.
+	// outletID is an arbitrary ID that none of Podman's networks has.
 	outletID = "77656176652d6f75746c6574000000000000000000000000000000000000beef"
-	// outletMetric has the way out by a network of Podman's own come first.
+	// outletMetric gives priority to the default route of Podman's own networks.
 	outletMetric = "200"
 )
 
-// Caller is the netavark that runs us.
+// Caller is the netavark process that runs this plugin.
 type Caller struct {
 	program string
 	flags   []string
 	Outlets Outlets
 }
 
-// Outlets is where a caller's containers get out.
+// Outlets is the bridge through which a caller's containers reach the outside.
 type Outlets struct {
-	Bridge string       // on the host, or in a user's stead for it
+	Bridge string       // on the host, or in rootless Podman's network namespace
 	Subnet netip.Prefix // the first address is the bridge's
 }
 
-// outletsOf has users' bridges differ from root's: where a host has no default route, a user's stand-in for it (pasta) may be like root's bridge.
+// outletsOf returns different bridges for root and for users. On a host without a default route, pasta may copy root's bridge into the
+// user's namespace.
 func outletsOf(rootless bool) Outlets {
 	all := runtime.OutletSubnet()
 	half := netip.PrefixFrom(all.Addr(), all.Bits()+1)
@@ -54,7 +55,7 @@ func outletsOf(rootless bool) Outlets {
 	return Outlets{"weaveuserout", netip.PrefixFrom(netip.AddrFrom4(a), half.Bits())}
 }
 
-// FindCaller finds it: it is our parent, as netavark waits for us.
+// FindCaller returns the parent process, which must be netavark.
 func FindCaller() (Caller, error) {
 	at := "/proc/" + strconv.Itoa(os.Getppid())
 	program, err := os.Readlink(at + "/exe")
@@ -68,7 +69,7 @@ func FindCaller() (Caller, error) {
 	return callerOf(program, strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00"))
 }
 
-// callerOf takes what comes before the command: where its state is, whether it is rootless, which firewall it works with.
+// callerOf keeps the flags before netavark's command. They select its state directory, rootless mode and firewall driver.
 func callerOf(program string, args []string) (Caller, error) {
 	command := slices.IndexFunc(args, func(arg string) bool { return arg == "setup" || arg == "teardown" })
 	if command < 1 || filepath.Base(program) != "netavark" {
@@ -78,7 +79,7 @@ func callerOf(program string, args []string) (Caller, error) {
 	return Caller{program, flags, outletsOf(slices.Contains(flags, "--rootless=true"))}, nil
 }
 
-// StateDir is where it keeps what goes with the boot.
+// StateDir returns the directory for netavark's state, which does not survive a reboot.
 func (c Caller) StateDir() string {
 	for i, flag := range c.flags {
 		if dir, ok := strings.CutPrefix(flag, "--config="); ok {
@@ -106,7 +107,7 @@ type (
 	}
 )
 
-// request is what netavark is asked. Until version 2 it takes the networks by name, then as a list.
+// request returns the input for netavark. Before version 2 it takes the networks as a map, from then on as a list.
 func (o Outlets) request(r Request, address netip.Addr, list bool) ([]byte, error) {
 	place := outletPlace{Interface: OutletInterface, Addresses: []netip.Addr{address}}
 	out := outletRequest{ContainerID: r.Container, ContainerName: r.Name, Ports: r.Ports, Networks: map[string]outletPlace{outletNetwork: place}}
@@ -123,12 +124,12 @@ func (o Outlets) request(r Request, address netip.Addr, list bool) ([]byte, erro
 	return json.Marshal(out)
 }
 
-// Open gives a container its way out, with an address of its Outlets that nobody else on the host has.
+// Open connects a container to the outlet. The address must be in c.Outlets.Subnet and unused on this host.
 func (c Caller) Open(ctx context.Context, r Request, netns string, address netip.Addr) error {
 	return c.run(ctx, "setup", r, netns, address)
 }
 
-// Close takes it away.
+// Close undoes Open.
 func (c Caller) Close(ctx context.Context, r Request, netns string, address netip.Addr) error {
 	return c.run(ctx, "teardown", r, netns, address)
 }

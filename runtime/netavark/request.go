@@ -13,22 +13,22 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Version is that of the protocol.
+// Version is the version of the plugin protocol.
 const Version = "1.0.0"
 
-// maxInput bounds what is read: a network has some kilobytes of labels, a container some of ports.
+// maxInput limits the input, in bytes. Labels and port mappings take a few kilobytes.
 const maxInput = 1 << 20
 
-// Request is a container's place in a network.
+// Request describes a container's membership in a network.
 type Request struct {
-	Container string // its id
-	Name      string // the container's, or its pod's
+	Container string // ID
+	Name      string // of the container or its pod
 	Network   Network
-	Interface string // its name in the container
+	Interface string // name in the container
 	Addresses []netip.Addr
 	MAC       runtime.MAC // zero: any
 	Aliases   []string
-	Ports     json.RawMessage // published ones, as Podman writes them
+	Ports     json.RawMessage // published ports, in Podman's format
 }
 
 type wireRequest struct {
@@ -74,7 +74,7 @@ func ReadRequest(r io.Reader) (Request, error) {
 		}
 		req.MAC = runtime.MAC(mac)
 	}
-	// Podman adds the beginning of the container's id.
+	// Podman adds the container's short ID as an alias.
 	req.Aliases = slices.DeleteFunc(req.Aliases, func(a string) bool { return strings.HasPrefix(req.Container, a) })
 	return req, nil
 }
@@ -87,7 +87,7 @@ func read[T any](r io.Reader) (T, error) {
 	return v, nil
 }
 
-// Status is what a container got.
+// Status describes what a container got.
 type Status struct {
 	Interface   string
 	MAC         string
@@ -111,7 +111,7 @@ type (
 	}
 )
 
-// MarshalJSON writes the answer to setup.
+// MarshalJSON encodes the answer to the setup command.
 func (s Status) MarshalJSON() ([]byte, error) {
 	in := wireInterface{MAC: s.MAC, Subnets: []wireAddress{}}
 	for _, a := range s.Addresses {
@@ -122,10 +122,10 @@ func (s Status) MarshalJSON() ([]byte, error) {
 	})
 }
 
-// Info is the answer to info.
+// Info returns the answer to the info command.
 func Info(version string) any {
 	return map[string]string{"version": version, "api_version": Version}
 }
 
-// Refusal is how netavark and Podman are told why something failed.
+// Refusal returns err in the format that netavark and Podman read.
 func Refusal(err error) any { return map[string]string{"error": err.Error()} }
