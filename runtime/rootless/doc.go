@@ -1,14 +1,12 @@
-// Package rootless is the edge to namespaces of containers that belong to an ordinary user: no process of the host may
-// enter them as a thread, so a child does, through nsenter(1), with the rights that the user has there.
+// Package rootless works in the namespaces of an ordinary user's containers. A multithreaded process cannot enter a user namespace, so a
+// child process enters them through nsenter(1), with the rights that the user has there.
 //
 // # Nouns
 //
-//   - A Request says where a child goes and what it is told; its reply comes with the files that it sends. Serve is the
-//     child's side.
-//   - A Pool has Sockets ready that a child made: each stays in the child's network namespace, whoever connects it. It has none before
-//     the first is asked for, and few after two minutes without a question. They hold the namespace too, so the Pool is closed when that ends.
-//   - A Watch tells whether a namespace still has processes. Somebody who holds a TAP holds the namespace too, so that
-//     its end cannot be seen by the TAP.
+//   - A Request names the namespaces and the child's input. The reply may carry file descriptors. Serve is the child's side.
+//   - A Pool keeps Sockets ready that a child created in its network namespace. They keep the namespace alive, so the Pool must be closed
+//     when the container ends.
+//   - A Watch detects whether a namespace still has processes. An open TAP keeps its namespace alive, so the TAP cannot show that.
 //
 // # Who may call what
 //
@@ -16,5 +14,5 @@
 //
 // # What does not belong here
 //
-// What the child does (runtime/netlink.Inside, tun): internal/node joins them.
+// The child's work (runtime/netlink.Inside, tun). internal/node connects the two.
 package rootless

@@ -10,27 +10,27 @@ import (
 
 const (
 	poolSize  = 64                     // sockets at most
-	poolIdle  = 2 * time.Minute        // without a Take, after which most sockets go
-	poolKept  = 4                      // that stay
-	poolPause = time.Minute            // after a failure to make some
-	poolWait  = 100 * time.Millisecond // for sockets that are being made, which takes half of that
+	poolIdle  = 2 * time.Minute        // without a Take, before most sockets are closed
+	poolKept  = 4                      // sockets that stay after poolIdle
+	poolPause = time.Minute            // after a failed refill
+	poolWait  = 100 * time.Millisecond // for a refill, which takes about half as long
 )
 
-// Pool has sockets of a network namespace ready for use, since to make one takes a child. It has none before somebody asks for the first,
-// and few after nobody did for a while. Any goroutine may use it.
+// Pool keeps sockets of a network namespace ready, because creating them takes a child process. It is empty until the first Take, and
+// shrinks when it is idle. It is safe for concurrent use.
 type Pool struct {
 	fill func(ctx context.Context, n int) ([]*os.File, error)
-	ctx  context.Context // until Close
+	ctx  context.Context // ends with Close
 	end  context.CancelFunc
 
 	mu      sync.Mutex
 	free    []*os.File
-	filling chan struct{} // closed when sockets have been made; nil: none are being made
-	failed  time.Time     // when there were none to be had
+	filling chan struct{} // closed when the running refill ends; nil if none runs
+	failed  time.Time     // when the last refill failed; zero if it succeeded
 	idle    *time.Timer
 }
 
-// NewPool makes a Pool. fill makes n sockets, in the background.
+// NewPool returns an empty Pool. It calls fill in the background to create n sockets.
 func NewPool(fill func(ctx context.Context, n int) ([]*os.File, error)) *Pool {
 	p := &Pool{fill: fill}
 	p.ctx, p.end = context.WithCancel(context.Background())
@@ -50,7 +50,7 @@ func (p *Pool) Take() (*os.File, context.Context) {
 	return f, p.ctx
 }
 
-// take returns a socket if there is one. Where it is worth while to wait for more it tells until when.
+// take returns a socket if there is one. If a refill is worth waiting for, it also returns a channel that is closed when the refill ends.
 func (p *Pool) take() (f *os.File, filling chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,7 +70,7 @@ func (p *Pool) take() (f *os.File, filling chan struct{}) {
 		p.idle.Reset(poolIdle)
 	}
 	if !p.failed.IsZero() {
-		return f, nil // it may well fail again
+		return f, nil // the refill will probably fail again
 	}
 	return f, p.filling
 }
@@ -92,7 +92,7 @@ func (p *Pool) refill(n int, done chan struct{}) {
 	p.free = append(p.free, more...)
 }
 
-// shrink closes what nobody has taken, but for some.
+// shrink closes free sockets until at most left remain.
 func (p *Pool) shrink(left int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,7 +101,7 @@ func (p *Pool) shrink(left int) {
 	p.free = slices.Clone(p.free[:left])
 }
 
-// Close closes the sockets that nobody has taken, and ends the context of the others. Then no child is at work any more.
+// Close closes the free sockets, cancels the context of those that were taken, and waits for a running refill.
 func (p *Pool) Close() {
 	p.end()
 	p.shrink(0)

@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	childFD    = 3                // the child's end of the socket pair
-	replyLimit = 1 << 20          // bytes
-	maxFiles   = 253              // SCM_MAX_FD, see unix(7)
-	patience   = 20 * time.Second // for the child
+	childFD    = 3       // the child's end of the socket pair
+	replyLimit = 1 << 20 // bytes
+	maxFiles   = 253     // SCM_MAX_FD, see unix(7)
+	patience   = 20 * time.Second
 )
 
 // Request is work for a child in a container's user and network namespaces.
 type Request struct {
-	PID  int      // a process in them
-	Args []string // of the child, with the program's path as the first
-	Body []byte   // what it reads
+	PID  int      // a process in these namespaces
+	Args []string // the child's command line, beginning with the program's path
+	Body []byte   // the child's input
 }
 
-// Run starts a child that does a request. It returns the reply and the files that came with it, which the caller closes. An
-// error says what the child wrote to stderr.
+// Run starts a child for a request. It returns the reply and the files that came with it, which the caller must close. An error contains
+// what the child wrote to stderr.
 func Run(ctx context.Context, r Request) (reply []byte, files []*os.File, err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -74,7 +74,7 @@ func CloseAll(files []*os.File) {
 	}
 }
 
-// failed says why a child gave no good reply.
+// failed returns the most helpful error for a child that gave no reply.
 func failed(ctx context.Context, said string, errs ...error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -85,9 +85,9 @@ func failed(ctx context.Context, said string, errs ...error) error {
 	return fmt.Errorf("enter the container: %w", errors.Join(errs...))
 }
 
-// credentials are the flags by which a child has rights in the namespaces of a process: where we are root there, our own
-// credentials will do, and setting groups is often forbidden (user_namespaces(7)); else it has to become root there, or
-// it would lose its rights when it is executed.
+// credentials returns the nsenter flags that give a child rights in the namespaces of a process. If the user is root there, the child keeps
+// its credentials, because setting groups is often forbidden (user_namespaces(7)). Otherwise it must become root there, or it would lose
+// its capabilities at exec.
 func credentials(pid int) ([]string, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/uid_map", pid))
 	if err != nil {
@@ -99,7 +99,7 @@ func credentials(pid int) ([]string, error) {
 	return []string{"-S", "0", "-G", "0"}, nil
 }
 
-// receive takes one message and the descriptors that came with it.
+// receive reads one message and the descriptors that came with it.
 func receive(fd int) ([]byte, []*os.File, error) {
 	body, oob := make([]byte, replyLimit), make([]byte, unix.CmsgSpace(4*maxFiles))
 	n, oobn, _, _, err := unix.Recvmsg(fd, body, oob, unix.MSG_CMSG_CLOEXEC)
@@ -126,13 +126,13 @@ func receive(fd int) ([]byte, []*os.File, error) {
 	return body[:n], files, nil
 }
 
-// Lender lends its descriptor to f, and keeps it open meanwhile.
+// Lender gives access to a file descriptor, which stays open while f runs.
 type Lender interface {
 	Control(f func(fd uintptr)) error
 }
 
-// Serve is the child's side: it hands the request's body to do, and sends what that returns, with the lenders' descriptors. The lenders
-// stay the caller's.
+// Serve is the child's side of Run. It passes the request's body to do, and sends the reply and descriptors that do returns. It does not
+// close them.
 func Serve(do func(body []byte) (reply []byte, files []Lender, err error)) error {
 	body := make([]byte, replyLimit)
 	n, err := unix.Read(childFD, body)
@@ -146,7 +146,7 @@ func Serve(do func(body []byte) (reply []byte, files []Lender, err error)) error
 	return answer(reply, files, nil)
 }
 
-// answer sends the child's reply with these descriptors and those of files, all of which are open meanwhile.
+// answer sends the reply with fds and the descriptors of files. It recurses so that all of them stay open until they are sent.
 func answer(reply []byte, files []Lender, fds []int) error {
 	if len(files) > 0 {
 		var sent error

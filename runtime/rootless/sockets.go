@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Socket is a TCP socket that is not connected. It belongs to the network namespace that it was made in, whoever has it.
+// Socket is an unconnected TCP socket. It stays in the network namespace where it was created, whichever process holds it.
 type Socket int
 
 // Control implements Lender.
@@ -15,8 +15,8 @@ func (s Socket) Control(f func(fd uintptr)) error {
 	return nil
 }
 
-// MakeSockets makes n sockets in the network namespace that this process is in. They may be bound to addresses that are not there, and
-// what they send has a mark. The child has them until it ends.
+// MakeSockets creates n sockets in the caller's network namespace. They can bind to foreign addresses, and their packets carry mark. They
+// stay open until the process exits.
 func MakeSockets(n int, v6 bool, mark uint32) ([]Lender, error) {
 	family, level, transparent := unix.AF_INET, unix.SOL_IP, unix.IP_TRANSPARENT
 	if v6 {
@@ -34,7 +34,7 @@ func MakeSockets(n int, v6 bool, mark uint32) ([]Lender, error) {
 				return nil, fmt.Errorf("set option %d of a socket: %w", option[1], err)
 			}
 		}
-		// A machine's own choice may pace what it sends, which is for links.
+		// The host's default congestion control may pace packets, which only helps on real links.
 		if err := unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno"); err != nil {
 			return nil, fmt.Errorf("set a socket's congestion control: %w", err)
 		}

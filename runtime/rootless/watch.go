@@ -10,14 +10,14 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Watch tells whether a network namespace still has processes.
+// Watch detects whether a network namespace still has processes.
 type Watch struct {
 	id    runtime.Identity
 	pid   int
 	pidfd *os.File
 }
 
-// NewWatch watches a namespace that a process is in.
+// NewWatch watches the namespace id, in which the process pid runs.
 func NewWatch(id runtime.Identity, pid int) (*Watch, error) {
 	w := &Watch{id: id}
 	return w, w.follow(pid)
@@ -35,10 +35,10 @@ func (w *Watch) follow(pid int) error {
 	return nil
 }
 
-// PID is a process that was in the namespace when it was looked at last.
+// PID returns a process that was in the namespace at the last check.
 func (w *Watch) PID() int { return w.pid }
 
-// Lives looks whether the process is still there, and if not, for another one in the same namespace.
+// Lives reports whether the namespace has a process. If the watched process has left, it searches for another.
 func (w *Watch) Lives() bool {
 	if !w.ended() && identity(w.pid) == w.id {
 		return true
@@ -65,10 +65,10 @@ func (w *Watch) ended() bool {
 	return err != nil || n > 0
 }
 
-// Close gives up the watch.
+// Close releases the Watch.
 func (w *Watch) Close() error { return w.pidfd.Close() }
 
-// identity is the network namespace of a process, zero if it cannot be seen.
+// identity returns the network namespace of a process, or zero if it cannot be read.
 func identity(pid int) runtime.Identity {
 	var st unix.Stat_t
 	if unix.Stat(fmt.Sprintf("/proc/%d/ns/net", pid), &st) != nil {
