@@ -14,41 +14,41 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// Bounds of what is kept.
+// Limits of the stored state.
 const (
 	maxRecords  = 1 << 14             // removed ones included
-	keepRemoved = 90 * 24 * time.Hour // a host that was away for longer may bring a network back
-	maxKnown    = 3 * maxRecords      // of one origin: records and uses
+	keepRemoved = 90 * 24 * time.Hour // a host that was away for longer may restore a removed network
+	maxKnown    = 3 * maxRecords      // records and uses of one origin
 )
 
 // Times.
 const (
-	linger  = 2 * time.Minute // containers of a host that is lost from sight count
-	sweepIn = 4 * time.Second // after a change, on average
+	linger  = 2 * time.Minute // how long the containers of an unreachable host still count
+	sweepIn = 4 * time.Second // average delay after a change
 )
 
-// Core is one host's part.
+// Core is one host's copy of the catalogue.
 type Core struct {
 	cfg     Config
 	rand    *rand.Rand
 	log     *gossip.Log[key, *item]
-	records map[string]*record // by id
+	records map[string]*record // by ID
 	peers   map[peer.Name]Peer
 
 	now     time.Time
 	sweepAt time.Time // zero: nothing has changed
-	changed bool      // the view
-	own     []entry   // for the log
+	changed bool      // the view must be published again
+	own     []entry   // to be added to this host's log
 	fx      Effects
 }
 
-// key is what an entry of a log is about.
+// key identifies a log entry: a network's record, or a host's use of the network.
 type key struct {
 	id  string
 	use bool
 }
 
-// item is a record, or how many containers a host has in a network.
+// item is the value of a log entry: a record, or the number of containers that a host has in a network.
 type item struct {
 	*record
 	containers int
@@ -67,7 +67,7 @@ func (i *item) size() int {
 	return 80 + len(i.data)
 }
 
-// New makes a Core that knows nothing. Restore comes before the first Step.
+// New returns an empty Core. Calls of Restore must precede the first Step.
 func New(cfg Config) *Core {
 	if !cfg.Pool.IsValid() {
 		cfg.Pool = netip.MustParsePrefix(DefaultPool)
@@ -83,7 +83,7 @@ func New(cfg Config) *Core {
 	}
 }
 
-// Restore takes back what was saved.
+// Restore loads the Value of a Save.
 func (c *Core) Restore(value []byte) error {
 	r, err := restore(value)
 	if err == nil {
@@ -92,7 +92,7 @@ func (c *Core) Restore(value []byte) error {
 	return err
 }
 
-// Step takes one input and returns what to do about it. now must not go back between calls.
+// Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
 	c.now = now
 	var news gossip.Input[key, *item]
@@ -103,7 +103,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Remove:
 		c.fx.Reply = c.remove(in)
 	case Use:
-		if idText.MatchString(in.ID) { // others would take nothing from us
+		if idText.MatchString(in.ID) { // an invalid ID would make peers reject this host's messages
 			c.own = append(c.own, entry{Key: key{in.ID, true}, Value: &item{containers: in.Containers}, Removed: in.Containers <= 0})
 		}
 	case Reachable:
@@ -136,7 +136,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	return fx
 }
 
-// step has the log take what is new, and follows it.
+// step passes an input and this host's new entries to the log, and applies the resulting changes.
 func (c *Core) step(news gossip.Input[key, *item]) {
 	news.Own, c.own = c.own, nil
 	did := c.log.Step(c.now, news)
@@ -157,7 +157,7 @@ func (c *Core) step(news gossip.Input[key, *item]) {
 	}
 }
 
-// Deadline is when the core wants a Tick at the latest; zero if never.
+// Deadline returns the time by which the core needs a Tick, or zero if it needs none.
 func (c *Core) Deadline() time.Time {
 	at := c.log.Deadline()
 	if at.IsZero() || !c.sweepAt.IsZero() && c.sweepAt.Before(at) {
@@ -166,7 +166,7 @@ func (c *Core) Deadline() time.Time {
 	return at
 }
 
-// take makes a record the network's if it is newer than what is there, and tells whether it is.
+// merge stores a record if it is newer than the known one, and reports whether it did.
 func (c *Core) take(r *record) bool {
 	had := c.records[r.ID]
 	switch {
@@ -186,7 +186,7 @@ func (c *Core) expired(r *record) bool {
 	return !r.removed.IsZero() && c.now.Sub(r.removed) > keepRemoved
 }
 
-// announce takes a record that was made here, and has all others know.
+// announce merges a record that this host created or changed, and adds it to the log.
 func (c *Core) announce(r *record) {
 	if c.take(r) {
 		c.own = append(c.own, entry{Key: key{id: r.ID}, Value: &item{record: r}})
@@ -199,7 +199,8 @@ func (c *Core) sweepSoon() {
 	}
 }
 
-// sweep sees to it that each record is in the log of one host in sight: of several that have it the one with the lowest name keeps it.
+// sweep drops expired records and ensures that each other record is in the log of one reachable host. If several hosts have it, the one
+// with the lowest name keeps it.
 func (c *Core) sweep() {
 	if c.sweepAt.IsZero() || c.now.Before(c.sweepAt) {
 		return
@@ -235,7 +236,7 @@ func (c *Core) sweep() {
 	}
 }
 
-// uses are the hosts that have containers in each network.
+// uses returns the number of containers by network ID and host.
 func (c *Core) uses() map[string]map[peer.Name]int {
 	out := map[string]map[peer.Name]int{}
 	for n := range c.log.Origins() {
@@ -251,14 +252,14 @@ func (c *Core) uses() map[string]map[peer.Name]int {
 	return out
 }
 
-// network is the oldest record of one, those of hosts that created the same before they met, and its containers by host.
+// network is a live network. It has the oldest record, the aliases that hosts created before they met, and the containers by host.
 type network struct {
 	*record
 	aliases []*record
 	use     map[peer.Name]int
 }
 
-// live are the networks that are there, the older first: those not removed, and those that containers are in.
+// live returns the networks that are not removed or still have containers, the oldest first.
 func (c *Core) live() []*network {
 	uses := c.uses()
 	var list []*record
@@ -287,8 +288,8 @@ func (c *Core) live() []*network {
 	return out
 }
 
-// settle gives a segment to networks whose number an older one has. Every host comes to the same number as far as it knows the same
-// networks; else the records decide.
+// resolveSegments renumbers each network whose segment belongs to an older one. Hosts that know the same networks choose the same number.
+// Otherwise the newer record wins.
 func (c *Core) settle() {
 	if !c.changed {
 		return
@@ -300,7 +301,7 @@ func (c *Core) settle() {
 		if !r.Shared && held[r.Segment] {
 			segment := freeSegment(r.ID, taken)
 			if segment == 0 {
-				continue // nobody can help it
+				continue // all segments are taken
 			}
 			next := r.change(func(w *WireNetwork) { w.Segment = uint32(segment) })
 			if _, ours := c.log.Own(key{id: r.ID}); ours {
@@ -316,7 +317,7 @@ func (c *Core) settle() {
 	}
 }
 
-// segments are the numbers that networks have, and the common one.
+// segments returns the segment numbers in use, including 0 for the common Ethernet.
 func segments(live []*network) map[uint16]bool {
 	out := map[uint16]bool{0: true}
 	for _, n := range live {
@@ -325,7 +326,7 @@ func segments(live []*network) map[uint16]bool {
 	return out
 }
 
-// freeSegment follows from a text as far as numbers are free; 0 if none is.
+// freeSegment returns the first free segment from a position that is derived from text, or 0 if none is free.
 func freeSegment(text string, taken map[uint16]bool) uint16 {
 	first := gossip.Hash(31, []byte(text)) % LastSegment
 	for i := range uint64(LastSegment) {
@@ -336,7 +337,7 @@ func freeSegment(text string, taken map[uint16]bool) uint16 {
 	return 0
 }
 
-// view is what all readers see.
+// view builds the View to publish.
 func (c *Core) view() *View {
 	v := &View{Counters: *c.log.Counters()}
 	live := c.live()
@@ -355,7 +356,7 @@ func (c *Core) view() *View {
 	return v
 }
 
-// clash tells which of some networks, or what else, keeps one from being used.
+// conflict returns why n cannot be used, or "". If the reason is one of others, winner is that network's ID.
 func (c *Core) clash(n *Network, others []*network) (winner, why string) {
 	for _, o := range others {
 		switch {
@@ -375,12 +376,12 @@ func (c *Core) clash(n *Network, others []*network) (winner, why string) {
 	return "", ""
 }
 
-// overlap tells whether two networks have addresses in common that are not the same on the same Ethernet.
+// overlap reports whether the subnets of two networks overlap. Two shared networks may overlap, since they are on one Ethernet.
 func overlap(a, b *Network) bool {
 	return !(a.Shared && b.Shared) && (a.Subnet.Overlaps(b.Subnet) || a.Subnet6.IsValid() && b.Subnet6.IsValid() && a.Subnet6.Overlaps(b.Subnet6))
 }
 
-// where says which hosts have containers.
+// describeUse lists the number of containers on each host, for error messages.
 func (c *Core) where(use map[peer.Name]int) string {
 	var out []string
 	for _, n := range slices.SortedFunc(maps.Keys(use), peer.Name.Compare) {
@@ -393,7 +394,7 @@ func (c *Core) where(use map[peer.Name]int) string {
 	return strings.Join(out, ", ")
 }
 
-// Check tells the first broken invariant.
+// Check returns an error for the first broken invariant.
 func (c *Core) Check() error {
 	for id, r := range c.records {
 		if r.ID != id || r.check() != nil {

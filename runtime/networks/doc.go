@@ -1,35 +1,35 @@
-// Package networks is the catalogue of engines' networks that all hosts agree on, without a store outside of them. It is a pure core: no
-// socket, clock, file or goroutine.
+// Package networks is the catalogue of container engines' networks. All hosts agree on it without an external store. It is a pure core: it
+// has no socket, clock, file or goroutine.
 //
 // The nouns:
 //
-//   - Network: what `docker network create` makes. It has a name, an id that never changes, subnets, and a segment: the number of the
-//     Ethernet that its containers are on. Shared networks are on the common one, 0.
-//   - Record: a network as it was changed last, or that it was removed. Every host saves all records.
-//   - Use: how many containers a host has in a network.
+//   - Network: what `docker network create` creates. It has a name, a fixed ID, subnets, and a segment, which is the number of the Ethernet
+//     that its containers are on. Shared networks are on the common Ethernet, segment 0.
+//   - Record: the latest revision of a network, or its removal. Every host saves all records.
+//   - Use: the number of containers that a host has in a network.
 //
 // # How hosts agree
 //
-// Records and uses travel in the hosts' logs (gossip). Of two records of one network a removal counts, then the later revision, so that
-// copies become the same in any order. A host has in its log what it has changed, and what no other log has any more because its host
-// left: so a network does not depend on who created it, and each record is in one log as a rule.
+// Records and uses travel in the hosts' logs (package gossip). Of two records of one network, a removal wins, and then the higher revision,
+// so copies converge in any order. A host's log holds the records that the host changed, and those that no other log has because their host
+// left. A network thus outlives its creator, and each record is normally in one log.
 //
-// Hosts that do not hear of each other may create networks that do not go together. The older one counts, by time and then by id; with
-// the same records everybody comes to the same end, and nobody has to be asked. If the younger one is the same but for its id, as after
-// the same compose file on both hosts, the two are one from then on, and either id stands for it. Otherwise it stays, as it may have
-// containers, and its Status says what is wrong:
+// Partitioned hosts may create conflicting networks. The older network wins, by creation time and then by ID, so all hosts with the same
+// records decide alike without coordination. If the younger one differs only in its ID, as after the same compose file ran on both hosts,
+// the two merge and either ID refers to the network. Otherwise the younger one stays, since it may have containers, and its Status reports
+// the conflict:
 //
-//   - It has the name of another that is different, or its subnet: it is for users to remove.
-//   - It has the segment of another: it gets a free one, and its containers keep their addresses.
-//   - It was removed where containers of hosts out of reach were not known: it is there until the last of them has gone.
+//   - If it has the name or subnet of a different network, a user must remove it.
+//   - If it has the segment of another network, it gets a free one. Its containers keep their addresses.
+//   - If it was removed while unreachable hosts had containers in it, it stays until the last of them has gone.
 //
-// A subnet and a segment that nobody asked for follow from the name, as far as they are free. So two hosts that create the same network
-// at once choose the same, and two different ones hardly ever.
+// A subnet or segment that the user did not choose is derived from the network's name, if it is free. Two hosts that create the same
+// network at once therefore choose the same, and two different networks rarely collide.
 //
-// Core has one owner: nothing of it may be called concurrently. Step takes an Input and returns Effects, to be performed in their
-// order; Deadline says when it wants a Tick; Check verifies the invariants. Views never change: everybody may read them.
+// Core is not safe for concurrent use. Step takes an Input and returns Effects, which must be performed in order. Deadline says when the
+// next Tick is due, and Check verifies the invariants. A View is immutable and may be read by any goroutine.
 //
-// What does not belong here: engines and their interfaces, addresses of single containers (ipam), how messages travel (peer).
+// What does not belong here: engines and their interfaces, addresses of single containers (ipam), message transport (peer).
 package networks
 
 //go:generate protoc -I ../.. --go_out=../.. --go_opt=paths=source_relative runtime/networks/networks.proto

@@ -9,99 +9,99 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// DefaultPool is where subnets are taken from that nobody asked for, PoolBits long each: 256 networks of 4,094 addresses. It follows the
-// default range for containers' addresses, 10.32.0.0/12, so that 10.32.0.0/11 is all that a site has to keep free, and it is none of
-// Docker's own pools.
+// DefaultPool is the range for subnets that the user does not choose. Each has the prefix length PoolBits, which gives 256 networks of
+// 4,094 addresses. The pool follows the default range of containers' addresses, 10.32.0.0/12, so a site has to keep only 10.32.0.0/11 free.
+// It does not overlap Docker's own pools.
 const (
 	DefaultPool = "10.48.0.0/12"
 	PoolBits    = 20
 )
 
-// LastSegment is the highest number of a segment.
+// LastSegment is the highest segment number.
 const LastSegment = 4094
 
-// Config says whose core it is. It is not changed later.
+// Config describes the host that a Core runs on. It never changes.
 type Config struct {
 	Name        peer.Name
 	Nickname    string
-	Incarnation uint64 // as the mesh tells others
+	Incarnation uint64 // as announced by the mesh
 	Rand        rand.Source
 
-	Range  netip.Prefix // that containers' addresses are allocated from: of shared networks only
-	Shared netip.Prefix // subnet of shared networks that name none
-	Pool   netip.Prefix // subnets of other networks that name none; invalid: DefaultPool
+	Range  netip.Prefix // the allocator's range; only shared networks may be in it
+	Shared netip.Prefix // default subnet of shared networks
+	Pool   netip.Prefix // range for the default subnets of other networks; invalid: DefaultPool
 }
 
 // Network is a network of an engine, the same on all hosts.
 type Network struct {
 	ID     string // 64 hexadecimal digits
-	Name   string // unique, whichever engine it is of
-	Engine string // that it was created with: "docker" or "podman"
+	Name   string // unique across all engines
+	Engine string // that created it: "docker" or "podman"
 
 	Shared  bool         // on the common Ethernet: Segment is 0
-	Segment uint16       // 1 to LastSegment. It changes if it turns out that an older network has it.
+	Segment uint16       // 1 to LastSegment; changes if an older network turns out to have it
 	Subnet  netip.Prefix // IPv4
 	Range   netip.Prefix // the part of Subnet that containers get addresses from; invalid: all
 	Gateway netip.Addr   // invalid: none
 	Subnet6 netip.Prefix // invalid: none
 
 	Internal        bool
-	Options, Labels map[string]string     // nobody changes them
+	Options, Labels map[string]string     // read-only
 	Reserved        map[string]netip.Addr // addresses that no container gets, by name
 
 	Created time.Time
-	Host    string    // that created it: its nickname
-	Creator peer.Name // the same
+	Host    string    // nickname of the host that created it
+	Creator peer.Name // name of that host
 }
 
-// Status is a network with what is known of it now.
+// Status is a network with its current state.
 type Status struct {
 	Network
-	Aliases []string          // ids of the same network by hosts that created it before they met; they stand for it
-	Use     map[peer.Name]int // containers by host; hosts without any are left out
-	// Fault is a text for users if the network should not be used, "" otherwise: another one counts, or it has been removed while
-	// containers were in it.
+	Aliases []string          // IDs under which other hosts created the same network before they met
+	Use     map[peer.Name]int // containers by host; hosts without any are omitted
+	// Fault tells users why the network should not be used: it conflicts with another, or it was removed while it had containers. It is
+	// empty otherwise.
 	Fault  string
-	Winner string // id of the network that counts instead, if Fault is about one
+	Winner string // ID of the conflicting network, if there is one
 }
 
-// Input is something that happened; Core.Step takes it.
+// Input is an event for Core.Step.
 type Input interface{ input() }
 
-// Tick lets time pass; give it when Deadline is reached, or at any time.
+// Tick advances the time. It is due at Deadline, and allowed at any time.
 type Tick struct{}
 
-// Create makes a network, or joins the one that has its name if that has all that is asked for. Fields that are zero are chosen; ID,
-// Segment, Created, Host and Creator always are.
+// Create creates a network, or joins the one with the same name if that has all requested properties. The core chooses the fields that are
+// zero, and always ID, Segment, Created, Host and Creator.
 type Create struct {
 	Network  Network
 	IPv6     bool           // choose a Subnet6 if there is none
-	MayShare bool           // a subnet within Config.Range makes the network a shared one, instead of being refused
-	Avoid    []netip.Prefix // not to be chosen: where this host's routes lead
+	MayShare bool           // a subnet within Config.Range makes the network shared instead of being refused
+	Avoid    []netip.Prefix // subnets not to choose: the destinations of this host's routes
 }
 
-// Remove takes a network away everywhere. It fails while a host has containers in it.
+// Remove removes a network on all hosts. It fails while any host has containers in it.
 type Remove struct{ ID string }
 
-// Use says how many containers this host has in a network.
+// Use sets the number of containers that this host has in a network.
 type Use struct {
 	ID         string
 	Containers int
 }
 
-// Reachable tells which other peers can be reached. Give it when that changes.
+// Reachable lists the other peers that can be reached. It must be passed whenever they change.
 type Reachable struct{ Peers map[peer.Name]Peer }
 
-// Peer is a host in sight.
+// Peer is a reachable host.
 type Peer struct {
 	Incarnation uint64
 	Nickname    string
 }
 
-// Message is a message of another peer's Core.
+// Message is a message from another peer's Core.
 type Message struct {
 	From peer.Name
-	Data []byte // not kept
+	Data []byte // not retained
 }
 
 func (Tick) input()      {}
@@ -111,7 +111,7 @@ func (Use) input()       {}
 func (Reachable) input() {}
 func (Message) input()   {}
 
-// Effects are what the driver does after a Step, in the order of the fields: what is visible is durable.
+// Effects are what the caller does after a Step. It follows the order of the fields, so that state is durable before it is visible.
 type Effects struct {
 	Save    []Save
 	Publish *View // nil = unchanged
@@ -119,13 +119,13 @@ type Effects struct {
 	Reply   *Reply // to Create and Remove
 }
 
-// Save keeps a record; Restore takes it back. Value is nil for one that is forgotten.
+// Save stores a record for Restore. A nil Value deletes it.
 type Save struct {
 	ID    string
 	Value []byte
 }
 
-// Send passes a message to the Core of another peer; the zero Name is everybody that can be reached. It may get lost.
+// Send is a message for the Core of another peer, or of all reachable peers if To is zero. Delivery is not guaranteed.
 type Send struct {
 	To   peer.Name
 	Data []byte
@@ -134,12 +134,12 @@ type Send struct {
 // Reply answers a request.
 type Reply struct {
 	Network Network
-	Joined  bool   // it was there before
-	Fault   string // a text for users; "" if all is well
+	Joined  bool   // the network already existed
+	Fault   string // error text for users; "" on success
 }
 
-// View is all that is known. Nobody changes it.
+// View is an immutable snapshot of the catalogue.
 type View struct {
-	Networks []Status // the older first
+	Networks []Status // the oldest first
 	Counters gossip.Counters
 }

@@ -17,11 +17,11 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// Bounds of a network.
+// Limits of a network.
 const (
 	MaxName  = 128
-	MaxPairs = 64       // options, and labels
-	MaxBytes = 16 << 10 // of both together
+	MaxPairs = 64       // number of options, and of labels
+	MaxBytes = 16 << 10 // size of options and labels together
 
 	maxRevision = 1 << 62
 )
@@ -34,16 +34,16 @@ var (
 	nameText = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)
 )
 
-// record is a network as it was changed last. It is never changed itself.
+// record is the latest known revision of a network. It is immutable.
 type record struct {
 	Network
 	revision uint64
-	removed  time.Time // zero: it is there
+	removed  time.Time // zero if not removed
 	remover  string
-	data     string // a WireNetwork, with fields of later releases
+	data     string // the encoded WireNetwork, including fields of later releases
 }
 
-// newer tells which of two records of a network counts.
+// newer reports whether r replaces another record of the same network.
 func (r *record) newer(than *record) bool {
 	if r.removed.IsZero() != than.removed.IsZero() {
 		return than.removed.IsZero()
@@ -51,12 +51,12 @@ func (r *record) newer(than *record) bool {
 	return cmp.Or(cmp.Compare(r.revision, than.revision), cmp.Compare(r.data, than.data)) > 0
 }
 
-// older orders networks: of two that do not go together the first one counts.
+// older orders networks by age. Of two conflicting networks, the older one wins.
 func older(a, b *record) int {
 	return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
 }
 
-// change is the next revision of a record.
+// change returns the next revision of the record, modified by how.
 func (r *record) change(how func(*WireNetwork)) *record {
 	var w WireNetwork
 	if err := proto.Unmarshal([]byte(r.data), &w); err != nil {
@@ -92,7 +92,7 @@ func (n *Network) wire() *WireNetwork {
 	return w
 }
 
-// record reads and checks a record.
+// record converts and validates a record.
 func (w *WireNetwork) record() (*record, error) {
 	r := &record{
 		Network: Network{
@@ -136,7 +136,7 @@ func (w *WireNetwork) record() (*record, error) {
 	return r, nil
 }
 
-// check refuses what no network can have. The text is for users.
+// check validates a network. Its errors are for users.
 func (n *Network) check() error {
 	switch {
 	case len(n.Name) > MaxName || !nameText.MatchString(n.Name):
@@ -176,10 +176,10 @@ func (n *Network) check() error {
 
 func within(p, whole netip.Prefix) bool { return p.Bits() >= whole.Bits() && whole.Contains(p.Addr()) }
 
-// save is how a record stands in a state file.
+// save encodes the record for the state file.
 func (r *record) save() []byte { return append([]byte{format}, r.data...) }
 
-// ErrFormat reports a saved record of a release to come.
+// ErrFormat reports a record that a later release saved.
 var ErrFormat = errors.New("this network was saved by a later release of weave")
 
 func restore(value []byte) (*record, error) {
@@ -193,13 +193,13 @@ func restore(value []byte) (*record, error) {
 	return w.record()
 }
 
-// same tells whether containers cannot tell two networks apart.
+// same reports whether two networks are equivalent for containers.
 func (n *Network) same(o *Network) bool {
 	return n.Name == o.Name && n.Shared == o.Shared && n.Internal == o.Internal && n.Subnet == o.Subnet && n.Subnet6 == o.Subnet6 &&
 		n.Range == o.Range && n.Gateway == o.Gateway && maps.Equal(n.Options, o.Options)
 }
 
-// differs says what of a network is not as it is asked for, "" if nothing.
+// differs lists the properties of n that do not match the request. It returns "" if all match.
 func (n *Network) differs(wanted *Network) string {
 	var out []string
 	note := func(different bool, what string, has any) {

@@ -38,7 +38,7 @@ func (c *Core) create(in Create) *Reply {
 	return &Reply{Network: r.Network}
 }
 
-// complete chooses what was not asked for, or says what is wrong.
+// complete fills in the fields that the request left open, and validates the network. It returns an error text for users, or "".
 func (c *Core) complete(n *Network, in Create, live []*network) (fault string) {
 	n.Created, n.Host, n.Creator = time.UnixMilli(c.now.UnixMilli()), c.cfg.Nickname, c.cfg.Name
 	var id [32]byte
@@ -66,7 +66,7 @@ func (c *Core) complete(n *Network, in Create, live []*network) (fault string) {
 	return fault
 }
 
-// freeSubnet follows from the name as far as subnets are free; invalid if none is.
+// freeSubnet returns the first free subnet from a position that is derived from the name, or an invalid prefix if none is free.
 func (c *Core) freeSubnet(n *Network, avoid []netip.Prefix, live []*network) netip.Prefix {
 	if n.Shared {
 		return c.cfg.Shared
@@ -93,7 +93,7 @@ next:
 	return netip.Prefix{}
 }
 
-// freeSubnet6 follows from the name as well: a subnet of fd00::/8 (RFC 4193, 3.1).
+// freeSubnet6 derives a free subnet of fd00::/8 (RFC 4193, 3.1) from the name.
 func freeSubnet6(name string, live []*network) netip.Prefix {
 	for h := gossip.Hash(31, []byte(name)) >> 8; ; h++ {
 		var a [16]byte

@@ -2,7 +2,7 @@ package networks
 
 import "slices"
 
-// Get finds a network by its id, or the one that counts by its name; nil if there is none.
+// Get returns the network with this ID, or else the usable network with this name. It returns nil if there is none.
 func (v *View) Get(which string) *Status {
 	for i := range v.Networks {
 		if s := &v.Networks[i]; s.ID == which || slices.Contains(s.Aliases, which) {

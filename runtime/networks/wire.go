@@ -21,7 +21,7 @@ func writeEntry(e entry) []byte {
 	return gossip.MarshalProto(w)
 }
 
-// readEntry reads and checks what another peer says.
+// readEntry decodes and validates a log entry from another peer.
 func readEntry(data []byte) (entry, error) {
 	var w WireEntry
 	err := proto.Unmarshal(data, &w)
