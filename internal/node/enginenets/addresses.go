@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	// holderPrefix begins what the allocator knows the holders of engines' addresses by.
+	// holderPrefix begins the owner IDs under which the allocator records engines' addresses.
 	holderPrefix = "docker:"
 	// pluginMark distinguishes the holders of CNI and netavark from Docker's. The previous release reads it too.
 	pluginMark = "#plugin-"
-	// takeTime bounds the wait for an address, so that the reason reaches dockerd in time.
+	// takeTimeout limits the wait for an address, so that the error reaches dockerd in time.
 	takeTime = 4 * time.Second
 )
 
-// Subnets gives out addresses of any subnet, each to one holder on the whole network. All methods may be called concurrently.
+// Subnets allocates addresses of any subnet, each to one holder across all hosts. All methods may be called concurrently.
 type Subnets struct {
-	Range     netip.Prefix // that tickets are of
+	Range     netip.Prefix // the allocator's range, from which tickets come
 	Addresses Addresses
 	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
 	Endpoints func() []ports.Port   // lists the ports that use such addresses
@@ -43,10 +43,11 @@ type Subnets struct {
 	pins map[string]pin // by holder
 }
 
-// newHolder returns an ident for the allocator. With a ticket it names the address, by which hosts of all releases know that it is in use.
+// newHolder returns a new owner ID for the allocator. The holder of a ticket contains the address, which tells hosts of all releases that
+// the address is in use.
 func (t request) newHolder(address string) string {
 	var b [6]byte
-	_, _ = rand.Read(b[:]) // never fails, crypto/rand
+	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	if t.driver == ports.Plugin {
 		return fmt.Sprintf("%s%s%s%x", holderPrefix, address, pluginMark, b)
 	}
@@ -60,13 +61,13 @@ type request struct {
 	part   netip.Prefix
 }
 
-// called is the address that a holding is for, in the form of key.
+// keyOf returns the address that a holding stands for, in the format of tickets.key.
 func called(h ipam.Holding) string {
 	address, _, _ := strings.Cut(strings.TrimPrefix(h.Ident, holderPrefix), "#")
 	return cmp.Or(address, h.CIDR.Addr().String())
 }
 
-// key names an address among all subnets.
+// key returns a name for an address that is unique across subnets.
 func (t tickets) key(a netip.Addr) string {
 	if t.own() {
 		return a.String()
@@ -80,7 +81,7 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	if err != nil {
 		return netip.Prefix{}, err
 	}
-	if n.cfg.Subnets.Reserved(want) { // every host's dockerd asks for it when it makes the network; CreateEndpoint refuses it
+	if n.cfg.Subnets.Reserved(want) { // dockerd requests it on every host when it creates the network; CreateEndpoint refuses it
 		return netip.PrefixFrom(want, p.subnet.Bits()), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, takeTime)
@@ -92,8 +93,8 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	return got, err
 }
 
-// Take gets an address of a subnet: want if that is valid, otherwise one of part, or of the whole subnet if part is not valid either.
-// The address is pinned. The caller must call Unpin once a port has it, or none will.
+// Take allocates an address of a subnet. That is want if it is valid, otherwise one of part, or of the whole subnet if part is invalid too.
+// The address is pinned: the caller must call Unpin once a port has the address, or none will get it.
 func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error) {
 	p := pool{subnet.Masked(), cmp.Or(part, subnet).Masked()}
 	if want.IsValid() && !p.subnet.Contains(want) {
@@ -125,13 +126,13 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	return netip.PrefixFrom(got, p.subnet.Bits()), err
 }
 
-// pick6 chooses an IPv6 address, at random: none is given twice then. It has a ticket as well, so that nobody can ask for it, if this host
-// has one left.
+// pick6 chooses a random IPv6 address, which makes it unique. If this host has a free ticket for it, pick6 claims the ticket too, so that
+// no container can request the same address.
 func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 	var a netip.Addr
 	for range 4 * tries {
 		b, random := t.part.Masked().Addr().As16(), [16]byte{}
-		_, _ = rand.Read(random[:]) // never fails, crypto/rand
+		_, _ = rand.Read(random[:]) // crypto/rand never fails
 		for i := t.part.Bits(); i < 128; i++ {
 			b[i/8] |= random[i/8] & (0x80 >> (i % 8))
 		}
@@ -143,7 +144,7 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 	return a, ctx.Err()
 }
 
-// allocate has the allocator choose: the subnet is of its range.
+// allocate lets the allocator choose an address of a subnet within its range.
 func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
 	return s.pinned(ctx, t.newHolder(""), func(holder string) (netip.Addr, string, error) {
 		got, err := s.Addresses.AllocateFor(ctx, holder, t.part, false)
@@ -151,18 +152,18 @@ func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
 	})
 }
 
-// tries is how many tickets of an address are asked for.
+// tries is the number of alternative tickets for one address.
 const tries = 8
 
 var errInUse = errors.New("in use")
 
-// claim takes an address that somebody chose.
+// claim allocates a specific address.
 func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	key, holder := t.key(a), t.newHolder("")
 	taken := fmt.Errorf("the address %s is %w, by another container of the network", a, errInUse)
 	if !t.own() {
 		holder = t.newHolder(key)
-		// The address may have a later ticket, while its first one is free again.
+		// The address may be held by a later ticket even though its first ticket is free again.
 		if held, err := s.held(ctx); err != nil || held[key].Ident != "" {
 			return cmp.Or(err, taken)
 		}
@@ -175,7 +176,7 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return err
-		case strings.Contains(err.Error(), holderPrefix+key+"#"): // whose ticket the error is about, which would tell a user nothing
+		case strings.Contains(err.Error(), holderPrefix+key+"#"): // the address itself is held; an error about its ticket would confuse users
 			return taken
 		case !strings.Contains(err.Error(), "owned by") || strings.HasSuffix(err.Error(), "not reachable"): // the ticket may be free
 			return err
@@ -186,8 +187,8 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	return nil
 }
 
-// pick chooses an address whose ticket this host owns, or else asks the other hosts for one, the reachable ones first. It goes up from the middle
-// of the subnet and then down from there: people choose low addresses, and so does Docker where it gives them out itself.
+// pick chooses an address whose ticket this host owns. If there is none it asks other hosts, the reachable ones first. It searches upwards
+// from the middle of the subnet and then downwards, because users and Docker's own allocator prefer low addresses.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -217,7 +218,7 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 			}
 		}
 	}
-	// Each owner has given out its first addresses, so a random one is more likely to be free.
+	// Each owner has allocated its first addresses, so a random one is more likely to be free.
 	mathrand.Shuffle(len(others)/2, func(i, j int) { others[i], others[j] = others[j], others[i] })
 	for _, a := range append(others, unreachable...) {
 		if s.Reserved(a) {

@@ -15,17 +15,16 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// OptionShared has a network on the common Ethernet.
+// OptionShared is the driver option that puts a network on the common Ethernet.
 const OptionShared = "works.weave.shared"
 
-// IsShared reads that option: it need not have a value.
+// IsShared reports whether OptionShared is set. The option needs no value.
 func IsShared(options map[string]string) bool {
 	value, ok := options[OptionShared]
 	return ok && value != "false"
 }
 
-// CreateNetwork implements plugin.Driver. The name is what the engine tells later, see Sync; what is wrong whatever the name is, is said
-// here.
+// CreateNetwork implements plugin.Driver. It makes the checks that do not depend on the network's name, which only Sync learns.
 func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 	if own := n.making.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0].Prefix == *own { // the catalogue has accepted it
 		return nil
@@ -50,7 +49,7 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 		}
 		for _, o := range n.cfg.Catalogue.List() {
 			for _, theirs := range o.Subnets {
-				// An equal subnet may be that of the same network, unless the engine has that already.
+				// An equal subnet may belong to the same network, unless the engine already has that network.
 				if !shared && !IsShared(o.Options) && theirs.Prefix.Overlaps(s.Prefix) && (theirs.Prefix != s.Prefix || o.Swarm || n.has(o.ID)) {
 					return fmt.Errorf("the subnet %s overlaps %s of the network %s: choose another one with --subnet", s.Prefix, theirs.Prefix, o.Name)
 				}
@@ -61,7 +60,7 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 	return nil
 }
 
-// has reports whether the engine has a network of the catalogue.
+// has reports whether the engine has the network with this catalogue ID.
 func (n *Nets) has(common string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -78,7 +77,7 @@ func (n *Nets) DeleteNetwork(ctx context.Context, id string) error {
 		return nil
 	}
 	n.forget(id)
-	if err := n.cfg.Catalogue.Remove(ctx, k.Common); err != nil { // dockerd removes it whatever we say, and gets it again
+	if err := n.cfg.Catalogue.Remove(ctx, k.Common); err != nil { // dockerd removes it regardless, and Sync restores it
 		n.cfg.Log.Warn("a network stays: others use it", "network", k.Name, "why", err)
 	}
 	n.Poke()
@@ -114,7 +113,7 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 	return e.MAC, err
 }
 
-// await waits until a network is in the catalogue: it may have been made a moment ago.
+// await waits until a network is in the catalogue. It may have been created a moment ago.
 func (n *Nets) await(ctx context.Context, id string) (known, error) {
 	look := time.NewTicker(awaitPoll)
 	defer look.Stop()
@@ -135,7 +134,7 @@ func (n *Nets) await(ctx context.Context, id string) (known, error) {
 	}
 }
 
-// awaitPoll is how often await looks.
+// awaitPoll is the polling interval of await and Same.
 const awaitPoll = 10 * time.Millisecond
 
 // Join implements plugin.Driver.

@@ -14,66 +14,66 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Catalogue is what all hosts agree on about networks.
+// Catalogue is the list of networks that all hosts agree on.
 type Catalogue interface {
-	// Create makes a network everywhere, or joins the one that has its name. What n leaves out is chosen.
+	// Create creates a network on all hosts, or joins the one with the same name. It chooses the fields that n leaves empty.
 	Create(ctx context.Context, n runtime.Network) (Common, error)
 	Remove(ctx context.Context, id string) error
 	List() []Common
-	// SetUse says how many containers this host has in a network.
+	// SetUse sets the number of containers that this host has in a network.
 	SetUse(id string, containers int)
-	// Places is where subnets are taken from that nobody asked for, and how long their prefixes are.
+	// Places returns the range and prefix length for subnets that users do not choose.
 	Places() (pool netip.Prefix, bits int)
-	// Watch returns a channel that is poked when List has changed.
+	// Watch returns a channel that is signalled when List changes.
 	Watch() (changed <-chan struct{}, stop func())
 }
 
-// Common is a network that is the same on all hosts. Its ID is the catalogue's.
+// Common is a network of the catalogue. Its ID is the catalogue's, not the engine's.
 type Common struct {
 	runtime.Network
 	Segment uint16
-	Fault   string // why it is not to be used; "" = it is fine
-	Loses   bool   // the fault is an older network with its name or subnet
-	Swarm   bool   // it is a swarm's, whose nodes get it from its managers
+	Fault   string // why it must not be used, or ""
+	Loses   bool   // the fault is a conflict with an older network's name or subnet
+	Swarm   bool   // it belongs to a swarm, whose managers create it on the nodes
 }
 
-// Engine is who has networks of its own.
+// Engine manages the networks of a container engine.
 type Engine interface {
-	// Networks lists those of a driver, or for "" of all.
+	// Networks lists the networks of a driver, or all networks if driver is "".
 	Networks(ctx context.Context, driver string) ([]runtime.Network, error)
 	CreateNetwork(ctx context.Context, n runtime.Network) (id string, err error)
 	RemoveNetwork(ctx context.Context, id string) error
-	// NetworkUsed tells whether a container is in a network, or will be when it starts.
+	// NetworkUsed reports whether any container, running or stopped, is in a network.
 	NetworkUsed(ctx context.Context, id string) (bool, error)
 }
 
-// known is one of the engine's networks with its counterpart in the catalogue.
+// known links one of the engine's networks to its counterpart in the catalogue. It is saved as JSON.
 type known struct {
 	Name    string
-	Common  string // id
+	Common  string // catalogue ID
 	Segment uint16
 	Options runtime.NetworkOptions
-	Ours    bool // we give out its addresses
+	Ours    bool // weave allocates its addresses
 	Fault   string
-	Chosen  bool `json:",omitempty"` // it was created here, and its user named no subnet
-	Foreign bool // another host made it, and nobody here has asked for it
+	Chosen  bool `json:",omitempty"` // it was created on this host without a subnet
+	Foreign bool // another host created it, and no client on this host has asked for it
 }
 
 const (
-	// syncInterval is how often notes are compared although nothing was told.
+	// syncInterval is the time between syncs if nothing triggers one.
 	syncInterval = time.Minute
-	// syncPatience bounds one comparison.
+	// syncTimeout limits one sync.
 	syncPatience = 20 * time.Second
-	// afresh is the pause after a failure.
+	// retryDelay is the pause after a failed sync.
 	afresh = 2 * time.Second
-	// deleteTime is how long dockerd may take from no longer listing a network to calling DeleteNetwork.
+	// deleteGrace is how long dockerd may take to call DeleteNetwork after it stops listing a network.
 	deleteTime = 10 * time.Second
 )
 
-// Poke has notes compared soon.
+// Poke triggers a sync.
 func (n *Nets) Poke() { queue.Wake(n.poke) }
 
-// Follow keeps the engine's networks and the catalogue alike until ctx ends.
+// Follow keeps the engine's networks and the catalogue in sync until ctx ends.
 func (n *Nets) Follow(ctx context.Context) error {
 	changed, stop := n.cfg.Catalogue.Watch()
 	defer stop()
@@ -105,7 +105,7 @@ func (n *Nets) Follow(ctx context.Context) error {
 	}
 }
 
-// Sync compares notes once.
+// Sync reconciles the engine's networks with the catalogue once.
 func (n *Nets) Sync(ctx context.Context) error {
 	n.comparing.Lock()
 	defer n.comparing.Unlock()
@@ -115,11 +115,11 @@ func (n *Nets) Sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := n.makeGateway(ctx, all); err != nil { // Docker makes one that will do as a rule
+	if err := n.makeGateway(ctx, all); err != nil { // Docker's own choice usually works
 		n.cfg.Log.Info("Docker chooses the subnet of its gateway for containers", "err", err)
 	}
 	var there []runtime.Network
-	others := map[string]string{} // drivers of networks that are not ours, by name
+	others := map[string]string{} // the drivers of all other networks, by network name
 	for _, net := range all {
 		if slices.Contains(n.cfg.Drivers, net.Driver) {
 			there = append(there, net)
@@ -166,7 +166,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// hidden tells of a network that this host cannot have, as the engine has another one of that name. n.comparing is held.
+// shadowed reports whether the engine has a network of another driver with this name, and warns once. The caller holds n.syncing.
 func (n *Nets) hidden(name string, others map[string]string) bool {
 	driver, yes := others[name]
 	if yes && !n.hides[name] {
@@ -177,7 +177,7 @@ func (n *Nets) hidden(name string, others map[string]string) bool {
 	return yes
 }
 
-// makeGateway makes docker_gwbridge as Docker would (moby/moby, libnetwork), with another subnet.
+// makeGateway creates docker_gwbridge as Docker would (moby/moby, libnetwork), but with the subnet Gateway.
 func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 	const name = "docker_gwbridge"
 	const bridge = "com.docker.network.bridge."
@@ -191,15 +191,15 @@ func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 	return err
 }
 
-// meet finds the catalogue's counterpart of one of the engine's networks, or makes it. It removes the engine's network if that was removed
-// elsewhere, or has to be made anew.
+// reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if another host
+// removed it, or if it must be recreated.
 func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]Common) (removed bool, err error) {
 	k, _ := n.lookup(net.ID)
 	if n.isDeleted(net.ID) {
 		return false, nil
 	}
 	c, there := common[k.Common]
-	if w, won := winner(c, common); won && sameSubnets(w.Network, net) { // both were made while their hosts did not hear of each other
+	if w, won := winner(c, common); won && sameSubnets(w.Network, net) { // both were created during a partition
 		c = w
 	}
 	if there && !(c.Loses && k.Chosen) {
@@ -213,7 +213,7 @@ func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]
 	case there && (used || n.cfg.Catalogue.Remove(ctx, c.ID) != nil): // it cannot move to another subnet
 		n.note(net, c)
 		return false, nil
-	case !there && k.Common != "" && !used: // otherwise stopped containers know its id, and it comes back everywhere
+	case !there && k.Common != "" && !used: // a network with stopped containers is published again, since they refer to its ID
 		if err = n.remove(ctx, net.ID); err == nil {
 			n.cfg.Log.Info("a network was removed on another host", "network", net.Name)
 		}
@@ -222,7 +222,7 @@ func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]
 	return n.publish(ctx, net, used)
 }
 
-// publish enters one of the engine's networks in the catalogue. used says that it has containers, so that it cannot be replaced.
+// publish adds one of the engine's networks to the catalogue. If used is set, the network has containers and cannot be replaced.
 func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (removed bool, err error) {
 	joins := n.exists(net.Name)
 	c, err := n.cfg.Catalogue.Create(ctx, net)
@@ -238,7 +238,7 @@ func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (rem
 		n.note(net, Common{Fault: fault})
 		return false, nil
 	}
-	// Docker's own allocator would give out the addresses that it has given out on the first host.
+	// Docker's own allocator would repeat the addresses that it allocated on the first host.
 	if !sameSubnets(c.Network, net) || joins && !used && !slices.Contains(n.cfg.Drivers, net.IPAM) {
 		n.cfg.Log.Info("a network is made anew to agree with other hosts", "network", net.Name, "subnet", c.Subnets[0].Prefix)
 		err = n.remove(ctx, net.ID)
@@ -256,7 +256,7 @@ func (n *Nets) isDeleted(id string) bool {
 	return n.deleted[id]
 }
 
-// winner is the network that counts in place of one with a fault: it has the same name.
+// winner returns the usable network with the same name as c, if c has a fault.
 func winner(c Common, common map[string]Common) (Common, bool) {
 	if c.Fault == "" {
 		return c, false
@@ -269,8 +269,8 @@ func winner(c Common, common map[string]Common) (Common, bool) {
 	return c, false
 }
 
-// chose reports whether weave or Docker chose a network's subnet, so that another would do as well. Docker does not say so: its choice is one of
-// its default pools, shown with a gateway.
+// autoSubnet reports whether weave or Docker chose a network's subnet, so that another subnet would do as well. Docker does not report
+// that; its choice is recognised as a subnet of its default pools that has a gateway.
 func (n *Nets) chose(net runtime.Network) bool {
 	if len(net.Subnets) != 1 || len(net.Reserved) > 0 {
 		return false
@@ -293,7 +293,7 @@ func sameSubnets(a, b runtime.Network) bool {
 	return slices.EqualFunc(a.Subnets, b.Subnets, func(x, y runtime.NetworkSubnet) bool { return x.Prefix == y.Prefix })
 }
 
-// make has the engine know a network of the catalogue.
+// createInEngine creates a network of the catalogue in the engine.
 func (n *Nets) make(ctx context.Context, c Common) (id string, err error) {
 	n.making.Store(&c.Subnets[0].Prefix)
 	defer n.making.Store(nil)
@@ -312,7 +312,7 @@ func (n *Nets) make(ctx context.Context, c Common) (id string, err error) {
 	return id, nil
 }
 
-// remove takes a network from the engine only.
+// remove removes a network from the engine, but not from the catalogue.
 func (n *Nets) remove(ctx context.Context, id string) error {
 	n.mu.Lock()
 	n.removing[id] = true
@@ -327,8 +327,8 @@ func (n *Nets) remove(ctx context.Context, id string) error {
 	return err
 }
 
-// Withdraw takes from the engine what nobody uses there: it waits long for a driver that is not there. The next daemon brings it back,
-// with another id; containers that do not run know theirs, so that these count.
+// Withdraw removes unused networks from the engine, which would otherwise wait long for the stopped driver. The next daemon recreates them
+// with new IDs. Stopped containers refer to a network's ID, so they count as users.
 func (n *Nets) Withdraw(ctx context.Context) {
 	n.mu.Lock()
 	all := maps.Clone(n.known)
@@ -344,14 +344,14 @@ func (n *Nets) Withdraw(ctx context.Context) {
 	}
 }
 
-// Left tells whether the engine has networks of ours, as after Withdraw.
+// Left reports whether the engine still has networks of this driver, for example after Withdraw.
 func (n *Nets) Left() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.known) > 0
 }
 
-// note remembers what a network of the engine is.
+// record saves the link between one of the engine's networks and its counterpart c.
 func (n *Nets) note(net runtime.Network, c Common) {
 	k := known{Name: net.Name, Common: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.chose(net)}
 	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
@@ -376,8 +376,8 @@ func (n *Nets) forget(id string) {
 	n.cfg.Store.Keep(store.Save{Key: networkPrefix + id})
 }
 
-// forgetBut forgets networks that the engine does not list any more. It keeps those that DeleteNetwork may still come for, and returns their
-// names. n.comparing is held.
+// forgetUnlisted forgets the networks that the engine no longer lists. It keeps those for which DeleteNetwork may still be called, and
+// returns their names. The caller holds n.syncing.
 func (n *Nets) forgetBut(there []runtime.Network) (leaving []string) {
 	gone := func(id string, _ bool) bool {
 		return !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.ID == id })
@@ -393,7 +393,7 @@ func (n *Nets) forgetBut(there []runtime.Network) (leaving []string) {
 		switch {
 		case !gone(id, true):
 			continue
-		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteTime: // at the first look it went while no daemon ran
+		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteTime: // in the first sync: it was removed while no daemon ran
 			n.forget(id)
 			continue
 		case !seen:

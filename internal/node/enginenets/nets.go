@@ -15,10 +15,10 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// CommonName is the network that engines have on every host without anybody making it, on the common Ethernet.
+// CommonName is the network on the common Ethernet that every host's engine has by default.
 const CommonName = "weave"
 
-// Addresses gives out addresses that nobody else on the network has.
+// Addresses allocates addresses that are unique across all hosts.
 type Addresses interface {
 	AllocateFor(ctx context.Context, ident string, subnet netip.Prefix, container bool) (netip.Prefix, error)
 	ClaimFor(ctx context.Context, ident string, cidr netip.Prefix, assume, container bool) error
@@ -34,20 +34,20 @@ type Wiring interface {
 	Lend(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (plugin.Joined, error)
 	Leave(ctx context.Context, network, id string) error
 	DeleteEndpoint(ctx context.Context, network, id string) error
-	// ReportUse reports to the catalogue how many containers each network has on this host.
+	// ReportUse tells the catalogue how many containers each network has on this host.
 	ReportUse()
 }
 
-// Config is what Nets is made of.
+// Config holds the dependencies of Nets.
 type Config struct {
-	Range, Default netip.Prefix // that addresses are of; the subnet of networks on the common Ethernet
+	Range, Default netip.Prefix // the allocator's range, and the default subnet on the common Ethernet
 	Subnets        *Subnets
 	Wiring         Wiring
 	Catalogue      Catalogue
-	Engine         Engine   // nil: there is none, and only its driver is served
-	Drivers        []string // what the engine knows us by, the usual one first
-	Local          string   // the network that every host has by itself, on the common Ethernet
-	// Overlap names a route of the host that leads into a subnet, "" if there is none.
+	Engine         Engine   // nil: only the driver is served
+	Drivers        []string // the names of this driver in the engine, the usual one first
+	Local          string   // the network on the common Ethernet that each host creates for itself
+	// Overlap returns a route of the host that overlaps a subnet, or "".
 	Overlap func(netip.Prefix) string
 	// SetAside keeps the engine from choosing these subnets for networks.
 	SetAside func([]netip.Prefix) error
@@ -58,27 +58,27 @@ type Config struct {
 // Nets implements plugin.Driver.
 type Nets struct {
 	Wiring
-	Synced chan struct{} // closed when the engine has had all networks for the first time
+	Synced chan struct{} // closed after the first successful sync
 
 	cfg  Config
-	poke chan struct{} // has sync look at once
+	poke chan struct{} // triggers a sync
 
-	comparing sync.Mutex                   // one change of the engine's networks at a time
-	making    atomic.Pointer[netip.Prefix] // the subnet of the network that make is creating in the engine
-	hides     map[string]bool              // names of common networks that the engine has others of; comparing guards it
-	unlisted  map[string]time.Time         // since when the engine does not list a known network; nil until the first list; the same
+	comparing sync.Mutex                   // serialises changes of the engine's networks
+	making    atomic.Pointer[netip.Prefix] // the subnet of the network that createInEngine is creating
+	hides     map[string]bool              // names for which shadowed has warned; guarded by syncing
+	unlisted  map[string]time.Time         // since when a known network is unlisted; nil before the first sync; guarded by syncing
 
 	mu       sync.Mutex
-	chosen   map[netip.Prefix]bool // subnets that we chose, until their network is in the catalogue
-	known    map[string]known      // networks by the engine's id
-	removing map[string]bool       // networks that we take from the engine ourselves
-	deleted  map[string]bool       // networks that the engine has deleted, and may still list
+	chosen   map[netip.Prefix]bool // subnets from choose, until their network is in the catalogue
+	known    map[string]known      // by the engine's ID
+	removing map[string]bool       // networks that remove is removing from the engine
+	deleted  map[string]bool       // networks that the engine has deleted but may still list
 }
 
 // networkPrefix begins the keys of known networks in the state file.
 const networkPrefix = "engine/network/"
 
-// Open takes up the networks that there were.
+// Open loads the saved networks and returns the driver.
 func Open(cfg Config) (*Nets, error) {
 	n := &Nets{
 		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
@@ -87,7 +87,7 @@ func Open(cfg Config) (*Nets, error) {
 	return n, recall(cfg.Store, networkPrefix, n.known)
 }
 
-// recall reads the records under a prefix.
+// load reads the records under a prefix into a map.
 func recall[T any](from *store.Store, prefix string, into map[string]T) error {
 	return store.Load(from, prefix, func(id string, v T) bool {
 		into[id] = v
@@ -95,7 +95,7 @@ func recall[T any](from *store.Store, prefix string, into map[string]T) error {
 	})
 }
 
-// lookup returns what is known of a network by the engine's id.
+// lookup returns a network by the engine's ID.
 func (n *Nets) lookup(id string) (known, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -103,7 +103,7 @@ func (n *Nets) lookup(id string) (known, bool) {
 	return k, ok
 }
 
-// CommonID returns the catalogue's id of one of the engine's networks, or "".
+// CommonID returns the catalogue ID of one of the engine's networks, or "".
 func (n *Nets) CommonID(id string) string {
 	k, _ := n.lookup(id)
 	return k.Common

@@ -13,14 +13,14 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// Gateway is the subnet of Docker's own way out for containers, the network docker_gwbridge. Left to itself Docker takes one of its pools,
-// which on another host may be that of a network of ours. It is the last of the subnets that the catalogue chooses among.
+// Gateway is the subnet for docker_gwbridge, which carries containers' outbound traffic. By default Docker would take one of its pools,
+// which another host may use for a weave network. Gateway is the last subnet of the catalogue's default pool.
 var Gateway = netip.MustParsePrefix("10.63.240.0/20")
 
-// pool is the subnet of a network, and the part of it that containers get addresses of.
+// pool is the subnet of a network, and the part of it from which containers get addresses.
 type pool struct{ subnet, part netip.Prefix }
 
-// String is the pool's id.
+// String returns the pool's ID.
 func (p pool) String() string { return p.subnet.String() + "," + p.part.String() }
 
 func parsePool(id string) (p pool, err error) {
@@ -58,8 +58,8 @@ func (n *Nets) RequestPool(_ context.Context, r plugin.PoolRequest) (plugin.Pool
 	return plugin.Pool{ID: p.String(), Subnet: p.subnet}, nil
 }
 
-// choose finds a subnet for a network that has none. Docker goes on asking for another one, for ever, where a route of the host leads into
-// the one that it gets.
+// choose picks a random free subnet for a network. It avoids the host's routes, because Docker keeps requesting another subnet as long as
+// the one it gets overlaps a route.
 func (n *Nets) choose() (netip.Prefix, error) {
 	taken := n.cfg.Catalogue.List()
 	n.mu.Lock()
@@ -82,7 +82,7 @@ func (n *Nets) choose() (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("all of %s is in use, by networks and routes of this host: choose a subnet with --subnet", places)
 }
 
-// subnet6 checks an IPv6 subnet, or makes one (RFC 4193).
+// subnet6 validates an IPv6 subnet, or generates one (RFC 4193) if p is invalid.
 func subnet6(p netip.Prefix) (netip.Prefix, error) {
 	if p.IsValid() {
 		if p.Bits() > 64 {
@@ -91,7 +91,7 @@ func subnet6(p netip.Prefix) (netip.Prefix, error) {
 		return p, nil
 	}
 	b := [16]byte{0xfd}
-	_, _ = rand.Read(b[1:8]) // never fails, crypto/rand
+	_, _ = rand.Read(b[1:8]) // crypto/rand never fails
 	return netip.PrefixFrom(netip.AddrFrom16(b), 64), nil
 }
 

@@ -9,11 +9,11 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// sameTime is how long a network may take that another host has just made.
+// sameTimeout limits the wait for a network that another host has just created to appear in the engine.
 const sameTime = time.Second
 
-// Same finds a network that another host has made, for a client that asks to create the same one. It returns the engine's id the first
-// time only: from then on the network is there like any other. It returns "" if there is none, or a different one.
+// Same finds a matching network that another host created, for a client that wants to create it. It returns the engine's ID only the first
+// time; after that the network counts as existing, like any other. It returns "" if no network matches.
 func (n *Nets) Same(ctx context.Context, name, driver string, subnets []string) string {
 	wanted := func(c Common) bool {
 		return c.Name == name && c.Fault == "" && !slices.ContainsFunc(subnets, func(text string) bool {
@@ -40,8 +40,8 @@ func (n *Nets) Same(ctx context.Context, name, driver string, subnets []string) 
 	}
 }
 
-// Provide makes a network on all hosts for a client that creates it, or joins the one that has its name, and returns the engine's id. That
-// is "" where the engine has a network of that name, of which it has its own word to say.
+// Provide creates a network on all hosts, or joins the one with the same name, and returns the engine's ID. It returns "" if a client has
+// already created a network of that name in this engine, so that the engine can report the conflict.
 func (n *Nets) Provide(ctx context.Context, net runtime.Network) (id string, err error) {
 	n.comparing.Lock()
 	defer n.comparing.Unlock()
@@ -70,7 +70,7 @@ func (n *Nets) Provide(ctx context.Context, net runtime.Network) (id string, err
 	return id, nil
 }
 
-// adopt makes a network this host's own; the id is "" if it was already.
+// adopt marks a network that another host created as requested on this host. The ID is "" if the network was not foreign.
 func (n *Nets) adopt(name string) (id string, there bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

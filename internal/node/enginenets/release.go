@@ -13,21 +13,21 @@ import (
 )
 
 const (
-	// startTime is how long dockerd may take from RequestAddress to CreateEndpoint.
+	// offerTimeout is how long dockerd may take from RequestAddress to CreateEndpoint.
 	startTime = time.Minute
-	// undoTime bounds a release whose caller has given up.
+	// undoTimeout limits a release whose caller has given up.
 	undoTime = 5 * time.Second
 )
 
-// A pin keeps an address from being freed while it is on its way to a port.
+// A pin keeps an address from being freed before a port has it.
 type pin struct {
 	key   string    // "" until the allocator has answered
-	until time.Time // the end of an offer to dockerd; zero while a call of this daemon has the pin
+	until time.Time // when the offer to dockerd expires; zero while a call in this daemon holds the pin
 }
 
 func (p pin) offered() bool { return !p.until.IsZero() }
 
-// pinned pins a holder and calls ask, which returns the holder's ticket and key. It gives the ticket back if ctx has ended meanwhile.
+// pinned pins a holder and calls ask, which returns the holder's ticket and key. It frees the ticket if ctx has ended meanwhile.
 func (s *Subnets) pinned(ctx context.Context, holder string, ask func(holder string) (netip.Addr, string, error)) (netip.Addr, error) {
 	s.mu.Lock()
 	if s.pins == nil {
@@ -49,7 +49,7 @@ func (s *Subnets) pinned(ctx context.Context, holder string, ask func(holder str
 	return ticket, err
 }
 
-// offer hands the pin of an address to dockerd, which may never come back for it.
+// offer passes the pin of an address to dockerd. It expires, because dockerd may never use the address.
 func (s *Subnets) offer(p netip.Prefix, until time.Time) { s.repin(p, false, until) }
 
 // accept takes the pin of an address back from dockerd. It reports whether there was an offer.
@@ -67,7 +67,7 @@ func (s *Subnets) repin(p netip.Prefix, offered bool, until time.Time) bool {
 	return false
 }
 
-// Unpin ends the pins of addresses that Take returned. It ignores other addresses.
+// Unpin removes the pins of addresses that Take returned. It ignores other addresses.
 func (s *Subnets) Unpin(list ...netip.Prefix) {
 	if s == nil {
 		return
@@ -78,10 +78,10 @@ func (s *Subnets) Unpin(list ...netip.Prefix) {
 	maps.DeleteFunc(s.pins, func(_ string, p pin) bool { return !p.offered() && slices.Contains(keys, p.key) })
 }
 
-// ReleaseAddress implements plugin.Driver. An address that nobody has is no error: dockerd releases it again after a crash.
+// ReleaseAddress implements plugin.Driver. Releasing a free address is not an error: dockerd repeats releases after a crash.
 func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) error {
 	p, err := parsePool(id)
-	if err != nil || a == p.subnet.Addr() { // Docker has that address for a gateway that does not exist
+	if err != nil || a == p.subnet.Addr() { // the placeholder for the gateway, which was never allocated
 		return err
 	}
 	address := netip.PrefixFrom(a, p.subnet.Bits())

@@ -17,53 +17,54 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// optionSegment tells nodes which segment the manager got for a network: a node may have to start tasks before it has heard of the network
-// from other hosts.
 const (
+	// optionSegment tells nodes which segment the manager got for a network. A node may have to start tasks before the catalogue has
+	// reached it.
 	optionSegment = "works.weave.segment"
-	// optionFault tells nodes why a network cannot be used. Docker has no way to tell who creates it; who starts tasks in it learns it.
+	// optionFault tells nodes why a network cannot be used. Docker cannot return that error to the network's creator, so it is reported
+	// when a task starts.
 	optionFault = "works.weave.fault"
 )
 
-// Prefixes in the state file.
+// Key prefixes in the state file.
 const (
 	swarmNetworkPrefix = "swarm/network/"
 	swarmFreedPrefix   = "swarm/freed/"
 )
 
-// Swarm implements plugin.Swarm: networks whose subnets and addresses a swarm's managers choose. In the catalogue a network's name is its id
-// in the swarm, which is the same on all nodes.
+// Swarm implements plugin.Swarm, for networks whose subnets and addresses a swarm's managers choose. A network's name in the catalogue is
+// its ID in the swarm, which is the same on all nodes.
 //
 //	manager: AllocateNetwork ─► Catalogue.Create: a segment ─► the swarm's state ─► CreateNetwork on a node with the first task there
 //	manager: FreeNetwork ─► Catalogue.Remove                                        DeleteNetwork after the last one
 type Swarm struct {
 	Wiring
-	Joined chan struct{} // is poked when a container has got an interface
+	Joined chan struct{} // signalled when a container gets an interface
 
 	cfg  SwarmConfig
-	poke chan struct{} // has Run look at once
+	poke chan struct{} // wakes Run
 
 	mu       sync.Mutex
 	networks map[string]swarmNetwork // on this node
-	freed    map[string]bool         // by managers, and still in the catalogue
+	freed    map[string]bool         // freed by a manager, but still in the catalogue
 }
 
-// swarmNetwork is a network of this node's.
+// swarmNetwork is a network on this node. It is saved as JSON.
 type swarmNetwork struct {
 	Segment uint16
 	Options runtime.NetworkOptions
-	Fault   string // why nothing can be in it; "" = all is well
+	Fault   string // why it cannot be used, or ""
 }
 
-// SwarmConfig is what Swarm is made of.
+// SwarmConfig holds the dependencies of Swarm.
 type SwarmConfig struct {
-	Catalogue Catalogue // whose Create marks networks as a swarm's
+	Catalogue Catalogue // its Create must mark networks as a swarm's
 	Wiring    Wiring
 	Store     *store.Store
 	Log       *slog.Logger
 }
 
-// OpenSwarm takes up the networks that there were.
+// OpenSwarm loads the saved networks and returns the driver.
 func OpenSwarm(cfg SwarmConfig) (*Swarm, error) {
 	s := &Swarm{Wiring: cfg.Wiring, Joined: make(chan struct{}, 1), cfg: cfg, poke: make(chan struct{}, 1), networks: map[string]swarmNetwork{}, freed: map[string]bool{}}
 	return s, errors.Join(recall(cfg.Store, swarmFreedPrefix, s.freed), recall(cfg.Store, swarmNetworkPrefix, s.networks))
@@ -91,7 +92,7 @@ func (s *Swarm) look(ctx context.Context) {
 	s.mu.Unlock()
 	for _, c := range s.cfg.Catalogue.List() {
 		if c.Swarm && freed[c.Name] && s.cfg.Catalogue.Remove(ctx, c.ID) != nil {
-			delete(freed, c.Name) // somebody is in it still
+			delete(freed, c.Name) // it still has containers
 		}
 	}
 	for id := range freed {
@@ -110,7 +111,7 @@ func (s *Swarm) AllocateNetwork(ctx context.Context, n plugin.Network) (map[stri
 	}
 	delete(out, optionFault)
 	c, err := s.allocate(ctx, n)
-	if ctx.Err() != nil { // the swarm tries it again
+	if ctx.Err() != nil { // the swarm retries
 		return nil, ctx.Err()
 	}
 	if err != nil {
@@ -143,8 +144,8 @@ func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (Common, error) 
 	return c, nil
 }
 
-// clear removes swarm networks of which nobody heard that they are freed: a swarm does not give out a subnet twice. One that has containers
-// stays.
+// clear removes swarm networks that overlap wanted, and reports whether it removed any. A swarm never allocates a subnet twice, so their
+// FreeNetwork call was missed. Networks with containers stay.
 func (s *Swarm) clear(ctx context.Context, wanted runtime.Network) (cleared bool) {
 	for _, c := range s.cfg.Catalogue.List() {
 		if c.Swarm && c.Name != wanted.Name && overlapping(c.Network, wanted) && s.cfg.Catalogue.Remove(ctx, c.ID) == nil {
@@ -165,7 +166,7 @@ func overlapping(a, b runtime.Network) bool {
 	return false
 }
 
-// FreeNetwork implements plugin.Swarm. Containers may still be on their way out.
+// FreeNetwork implements plugin.Swarm. The network may still have containers that are stopping.
 func (s *Swarm) FreeNetwork(_ context.Context, id string) error {
 	s.cfg.Store.Keep(store.Save{Key: swarmFreedPrefix + id, Value: []byte("true")})
 	s.mu.Lock()
@@ -175,8 +176,8 @@ func (s *Swarm) FreeNetwork(_ context.Context, id string) error {
 	return nil
 }
 
-// CreateNetwork implements plugin.Driver: a task comes to this node. What is wrong is said by Join: Docker tells nobody why a node does not get
-// a network, and does not let go of one in which it cannot make an endpoint.
+// CreateNetwork implements plugin.Driver. It is called when the first task comes to this node. Faults are reported later, by Join: Docker
+// hides the errors of CreateNetwork, and never releases a network in which CreateEndpoint failed.
 func (s *Swarm) CreateNetwork(_ context.Context, n plugin.Network) error {
 	segment, _ := strconv.ParseUint(n.Options[optionSegment], 10, 16)
 	options, _ := runtime.ParseNetworkOptions(n.Options, n.IPv6) // the manager has checked them
@@ -196,7 +197,7 @@ func (s *Swarm) CreateNetwork(_ context.Context, n plugin.Network) error {
 	return nil
 }
 
-// DeleteNetwork implements plugin.Driver: the last task has left this node.
+// DeleteNetwork implements plugin.Driver. It is called when the last task has left this node.
 func (s *Swarm) DeleteNetwork(_ context.Context, id string) error {
 	s.cfg.Store.Keep(store.Save{Key: swarmNetworkPrefix + id})
 	s.mu.Lock()
@@ -210,7 +211,7 @@ func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.
 	s.mu.Lock()
 	_, known := s.networks[e.Network]
 	s.mu.Unlock()
-	if !known { // no daemon ran when it came, or all that was known is lost
+	if !known { // it was created while no daemon ran, or the state was lost
 		_ = s.CreateNetwork(ctx, plugin.Network{ID: e.Network})
 	}
 	if e.MAC.IsZero() {
@@ -237,7 +238,7 @@ func (s *Swarm) Join(ctx context.Context, network, id, sandbox string) (plugin.J
 
 var errAddresses = errors.New("a swarm's managers give out addresses of its networks: leave out --ipam-driver")
 
-// RequestPool implements plugin.Driver, as do the next three: nobody asks for addresses here.
+// RequestPool implements plugin.Driver. It fails, like the other IPAM methods, because the managers allocate addresses.
 func (s *Swarm) RequestPool(context.Context, plugin.PoolRequest) (plugin.Pool, error) {
 	return plugin.Pool{}, errAddresses
 }

@@ -6,24 +6,24 @@ import (
 	"net/netip"
 )
 
-// tickets translates between the addresses of a subnet and those of the allocator's range that stand for them. They are spread evenly
-// over the range, of which each host owns parts: so every host has some of every subnet, whoever else can be reached.
+// tickets maps the addresses of a subnet to the addresses of the allocator's range that stand for them. The tickets are spread evenly over
+// the range, of which each host owns parts. Every host can thus allocate in every subnet without reaching other hosts.
 //
 //	subnet of 4 addresses   0       1       2       3
-//	range of 16             .x...x...x...x..      x: by the subnet, so that two of them rarely share tickets
+//	range of 16             .x...x...x...x..      the offset of x depends on the subnet, so that two subnets rarely collide
 //
-// Where two subnets do, the address that comes second has the next of its tickets. A subnet of the range needs none: its addresses are the
-// allocator's own. An IPv6 address has any ticket, by its hash.
+// If two subnets collide, the second address takes its next ticket. A subnet within the range needs no tickets, since the allocator manages
+// its addresses directly. The ticket of an IPv6 address is derived from its hash.
 type tickets struct {
 	subnet, span netip.Prefix
 }
 
 func (t tickets) own() bool { return t.span.Overlaps(t.subnet) }
 
-// count is how many addresses the subnet has that can be given out at once.
+// count returns how many addresses of the subnet can be allocated at once.
 func (t tickets) count() uint32 { return 1 << min(32-t.subnet.Bits(), 32-t.span.Bits()) }
 
-// stride is the distance between the tickets of neighbours.
+// stride returns the distance between the tickets of adjacent addresses.
 func (t tickets) stride() uint32 { return 1 << (32 - t.span.Bits()) / t.count() }
 
 func (t tickets) offset() uint32 {
@@ -33,15 +33,15 @@ func (t tickets) offset() uint32 {
 	return h.Sum32() % t.stride()
 }
 
-// of is the first ticket for an address of the subnet.
+// of returns the first ticket of an address.
 func (t tickets) of(a netip.Addr) netip.Addr { return t.try(a, 0) }
 
-// try is the ticket that comes after so many others.
+// try returns the ticket of an address after that many collisions.
 func (t tickets) try(a netip.Addr, after uint32) netip.Addr {
 	if t.own() {
 		return a
 	}
-	const leap = 0x9e3779b1 // odd, so that all tickets have their turn
+	const leap = 0x9e3779b1 // odd, so that the sequence reaches all tickets
 	if a.Is6() {
 		h := fnv.New32a()
 		b := a.As16()
@@ -53,7 +53,7 @@ func (t tickets) try(a netip.Addr, after uint32) netip.Addr {
 	return toAddr(toUint(t.span.Masked().Addr()) + place)
 }
 
-// at is the address with that index in the subnet.
+// at returns the address with this index in the subnet.
 func (t tickets) at(index uint32) netip.Addr { return toAddr(toUint(t.subnet.Masked().Addr()) + index) }
 
 func toUint(a netip.Addr) uint32 {
