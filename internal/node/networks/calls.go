@@ -9,11 +9,11 @@ import (
 	"weave.example/weave/runtime/networks"
 )
 
-// Create makes a network on all hosts, or joins the one that has its name if that has all that is asked for. When ctx ends first there is
-// none in the end.
+// Create creates a network on all hosts, or joins the one with the same name if that has all requested properties. If ctx ends first, a
+// network that was just created is removed again.
 func (l *Loop) Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error) {
 	r, err := l.ask(ctx, c)
-	if err == nil && r.creates && ctx.Err() != nil { // nobody waits for it any more
+	if err == nil && r.creates && ctx.Err() != nil { // the caller has given up
 		err = errors.Join(ctx.Err(), l.Remove(context.WithoutCancel(ctx), r.Network.ID))
 	}
 	if err != nil {
@@ -22,19 +22,19 @@ func (l *Loop) Create(ctx context.Context, c networks.Create) (n networks.Networ
 	return r.Network, r.Joined, nil
 }
 
-// Remove takes a network away on all hosts, unless one of them has containers in it.
+// Remove removes a network on all hosts. It fails while any host has containers in it.
 func (l *Loop) Remove(ctx context.Context, id string) error {
 	_, err := l.ask(ctx, networks.Remove{ID: id})
 	return err
 }
 
-// List has all networks, the older first.
+// List returns all networks, the oldest first.
 func (l *Loop) List() []networks.Status { return l.View().Networks }
 
-// Get finds a network by its id or name; nil if there is none.
+// Get returns the network with this ID or name, or nil.
 func (l *Loop) Get(which string) *networks.Status { return l.View().Get(which) }
 
-// Watch returns a channel with room for one poke, which comes when List has changed, and once at the beginning. stop ends that.
+// Watch returns a channel that is signalled once at the start and whenever List changes. Signals are coalesced. stop ends them.
 func (l *Loop) Watch() (changed <-chan struct{}, stop func()) {
 	ch := make(chan struct{}, 1)
 	queue.Wake(ch)
@@ -48,7 +48,7 @@ func (l *Loop) Watch() (changed <-chan struct{}, stop func()) {
 	}
 }
 
-// SetUse says how many containers this host has in a network. Until it says so after a start, there are none.
+// SetUse sets the number of containers that this host has in a network. After a start the number is zero.
 func (l *Loop) SetUse(id string, containers int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,7 +56,7 @@ func (l *Loop) SetUse(id string, containers int) {
 	l.Wake()
 }
 
-// ask has the core do something and waits for its reply.
+// ask passes a request to the core and waits for the reply.
 func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 	r, err := l.Ask(ctx, func(id uint64) input { return input{in, id} })
 	if err == nil && r.Fault != "" {

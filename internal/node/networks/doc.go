@@ -1,9 +1,9 @@
-// Package networks has the engines' networks of this host and all others in one catalogue.
+// Package networks runs this host's copy of the catalogue of container engines' networks.
 //
-// Loop owns networks.Core, which the hosts' messages keep the same everywhere. What a user creates is on the disk before anybody hears of
-// it; what the disk does not take is removed again.
+// Loop owns a networks.Core, and exchanges its messages with other hosts. A new network is saved before it is announced. If it cannot be
+// saved, it is removed again.
 //
-// All methods of Loop but Run may be called concurrently. List and Get never wait.
+// All methods of Loop except Run may be called concurrently. List and Get never block.
 //
-// What does not belong here: which engine shows which network, and what its containers get (Watch tells when to look).
+// What does not belong here: creating the networks in an engine, and attaching containers. Code that does so uses Watch.
 package networks

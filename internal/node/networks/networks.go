@@ -28,11 +28,11 @@ type Loop struct {
 	mesh   *mesh.Loop
 	log    *slog.Logger
 	told   map[peer.Name]networks.Peer
-	faults map[string]string // that are in the log, by network
-	undo   []string          // networks that the disk did not take
+	faults map[string]string // already logged, by network ID
+	undo   []string          // IDs of new networks that could not be saved
 
 	mu       sync.Mutex
-	uses     map[string]int // that the core has not been told
+	uses     map[string]int // not yet passed to the core
 	watchers map[chan struct{}]bool
 }
 
@@ -42,19 +42,19 @@ type (
 	effects = coreloop.Effects[networks.View, reply]
 )
 
-// input is one of the core's, with the id of the request if it is one.
+// input is an input of the core, with its request ID if it is a request.
 type input struct {
 	networks.Input
 	id uint64
 }
 
-// reply is the core's, and whether it promises a new network.
+// reply is a reply of the core. creates is set if it confirms a new network.
 type reply struct {
 	networks.Reply
 	creates bool
 }
 
-// Open takes up the networks that were there. cfg says what this host allocates; who it is comes from the mesh.
+// Open loads the saved networks and returns the Loop. It takes the host's identity from the mesh, and only the ranges from cfg.
 func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) (*Loop, error) {
 	v := m.View.Load()
 	if v == nil {
@@ -62,7 +62,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 	}
 	cfg.Name, cfg.Nickname, cfg.Incarnation = v.Self.Name, v.Self.Nickname, v.Self.Incarnation
 	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // never fails, crypto/rand
+	_, _ = rand.Read(seed[:]) // crypto/rand never fails
 	cfg.Rand = mathrand.NewChaCha8(seed)
 	l := &Loop{
 		core: networks.New(cfg), mesh: m, log: log,
@@ -81,7 +81,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.core.Deadline, Look: l.look, Tick: tick, Refuse: l.refuse,
 		Message: func(from peer.Name, data []byte) input { return input{Input: networks.Message{From: from, Data: data}} },
-		Cancel:  func(uint64) input { return tick }, // the reply is there by then; Create looks after it
+		Cancel:  func(uint64) input { return tick }, // the core has replied by then; Create undoes the request
 	}, m, peer.ChannelNetworks, st)
 	l.Feed(tick)
 	return l, nil
@@ -107,7 +107,7 @@ func (l *Loop) step(now time.Time, in input) effects {
 	return out
 }
 
-// refuse has no network created that the disk does not take.
+// refuse handles a failed save: it turns the reply for a new network into an error and schedules the network's removal.
 func (l *Loop) refuse(r reply, err error) reply {
 	if !r.creates {
 		return r
@@ -117,7 +117,7 @@ func (l *Loop) refuse(r reply, err error) reply {
 	return reply{Reply: networks.Reply{Fault: fmt.Sprint("the network was not created: ", err)}}
 }
 
-// look tells the core what has changed: who can be reached, and how many containers there are.
+// poll returns inputs for what has changed: reachable peers, networks to remove, and numbers of containers.
 func (l *Loop) look() (out []input) {
 	now := map[peer.Name]networks.Peer{}
 	for _, p := range l.mesh.View.Load().Peers {
@@ -140,7 +140,7 @@ func (l *Loop) look() (out []input) {
 	return out
 }
 
-// published says in the log what users should know, and wakes those who watch.
+// published logs new faults and wakes the watchers.
 func (l *Loop) published(v *networks.View) {
 	faults := map[string]string{}
 	for _, s := range v.Networks {
