@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/runtime/cni"
 )
 
-// CheckEndpoint implements api.Endpoints. The reply includes addresses that others have added to the interface.
+// CheckEndpoint implements api.Endpoints. The reply includes addresses that other programs have added to the interface.
 func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expected string) (api.Endpoint, error) {
 	fault := func(code int, format string, args ...any) (api.Endpoint, error) {
 		return api.Endpoint{}, &api.StatusError{Code: code, Text: fmt.Sprintf(format, args...)}
@@ -58,9 +58,9 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 }
 
 const (
-	// chainTime is how long the later plugins of a chain may take.
+	// chainTimeout is how long the later plugins of a chain may take.
 	chainTime = 30 * time.Second
-	// chainPoll is the first pause between looks for their result. Each pause is a quarter longer than the last.
+	// chainPoll is the first interval of polling for their result. Each interval is a quarter longer than the last.
 	chainPoll = 10 * time.Millisecond
 )
 
@@ -80,7 +80,7 @@ func (e *Endpoints) awaitChain(ctx context.Context, file string, made ports.Port
 			return
 		}
 		if mac != "" {
-			if _, err := e.CheckEndpoint(ctx, id, mac); err != nil { // the file may be an earlier start's
+			if _, err := e.CheckEndpoint(ctx, id, mac); err != nil { // the file may be from an earlier start
 				e.Log.Debug("a saved result does not match its interface", "file", file, "err", err)
 			}
 		}

@@ -1,15 +1,15 @@
-// Package endpoints gives containers interfaces when their engines' plugins ask for them: CNI's, and netavark's.
+// Package endpoints gives containers interfaces at the request of the CNI and netavark plugins.
 //
-// The nouns: an endpoint is a container's place in one network, from JoinEndpoint to LeaveEndpoint. Its ID is the engine's id of the container
-// with the name of the interface, as engines know no other. An owner is the engine's network that asked for it.
+// An endpoint is a container's membership in one network, from JoinEndpoint to LeaveEndpoint. Its ID consists of the container's ID and the
+// interface's name, since engines know no other. Its Owner is the engine's network that requested it.
 //
-// The network is the common Ethernet or one of the Catalogue, which has a segment. Addresses come from enginenets.Subnets as those of Docker's
-// networks do, so that nobody has to know which engine a network is used with. The package keeps no state: it translates requests into ports.
+// The network is the common Ethernet, or a network of the catalogue with its own segment. Addresses come from enginenets.Subnets, as for
+// Docker's networks, so a network works with any engine. The package keeps no state: it translates requests into ports.
 //
-// Later plugins of a CNI chain may give an interface another MAC address. The endpoint adopts it on the runtime's word only: by CHECK, or by
-// the result that the runtime saves. A container that changes its own address stays cut off.
+// Later plugins of a CNI chain may change an interface's MAC address. The endpoint adopts the new address only if the runtime confirms it,
+// by CHECK or in its saved result. A container that changes its own MAC address stays cut off.
 //
-// All methods may be called concurrently; requests about one container wait for each other.
+// All methods may be called concurrently. Requests for one container are serialised.
 //
-// What does not belong here: the protocols (cmd/weave), interfaces and names (Wiring), which networks there are.
+// What does not belong here: the protocols (runtime/cni, runtime/netavark), interfaces and names (Wiring), the list of networks.
 package endpoints

@@ -18,21 +18,21 @@ import (
 
 // Endpoints implements api.Endpoints.
 type Endpoints struct {
-	Default  netip.Prefix // the subnet on the common Ethernet where nobody asks for another; invalid: no addresses are allocated
+	Default  netip.Prefix // the default subnet on the common Ethernet; invalid if allocation is off
 	Subnets  Subnets
 	Networks func() []enginenets.Common // lists the catalogue
 	Ports    Registry
 	Wiring   Wiring
-	// Gateway returns the host's addresses in a subnet of the common Ethernet, and exposes it there if need be.
+	// Gateway returns the host's addresses in a subnet of the common Ethernet. It exposes the host there if necessary.
 	Gateway func(ctx context.Context, subnet netip.Prefix) ([]netip.Addr, error)
-	// Dual adds the IPv6 addresses that go with those of the common Ethernet.
+	// Dual adds the IPv6 addresses that correspond to IPv4 addresses on the common Ethernet.
 	Dual func([]netip.Prefix) []netip.Prefix
 	MTU  func() int // of interfaces on this network
-	Run  string     // the daemon's run directory, which has notes of containers that left while none ran
+	Run  string     // the run directory, where plugins note the containers that left while no daemon ran
 	Log  *slog.Logger
 }
 
-// Subnets gives out addresses: see enginenets.Subnets.
+// Subnets allocates addresses: see enginenets.Subnets.
 type Subnets interface {
 	Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error)
 	Unpin(list ...netip.Prefix)
@@ -47,26 +47,26 @@ type Registry interface {
 	Interface(p ports.Port) (mac runtime.MAC, addresses []netip.Prefix, there bool, err error)
 }
 
-// Wiring makes ports, with their containers' names and labels.
+// Wiring creates ports and registers their containers' names and labels.
 type Wiring interface {
-	// Hold keeps others from changing how a container is attached until release is called.
+	// Hold locks a container's attachments until release is called.
 	Hold(ctx context.Context, ident string) (release func(), err error)
 	// Namespace finds a container's namespace at a path.
 	Namespace(ctx context.Context, path, ident string) (runtime.Target, error)
-	// JoinPort makes a port. After a failure the port may exist.
+	// JoinPort creates a port. The port may exist after a failure.
 	JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error
 	// AdoptMAC lets a port use the MAC address that its interface has now.
 	AdoptMAC(ctx context.Context, p ports.Port, mac runtime.MAC) error
 	// ReleasePort removes an endpoint's port with its names and leased addresses, if there is one.
 	ReleasePort(ctx context.Context, id string) error
-	// NameServers are those that containers are to ask, and the domains that they search.
+	// NameServers returns the name servers and search domains for containers.
 	NameServers() (servers []netip.Addr, search []string)
 }
 
-// keyOf returns an endpoint's id in the registry.
+// keyOf returns an endpoint's ID in the registry.
 func keyOf(id api.EndpointID) string { return id.Container + "/" + id.Interface }
 
-// identOf is what the daemon knows a container by: an engine's id is that already.
+// ownerIDOf returns the owner ID of a container: its ID if that has the format of an engine's, otherwise a hash of it.
 func identOf(container string) string {
 	if runtime.IsEngineID(container) {
 		return container
@@ -75,10 +75,11 @@ func identOf(container string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// catchUpTime bounds what a start does about containers that left before it.
+// catchUpTimeout limits CatchUp, which delays the daemon's start.
 const catchUpTime = 5 * time.Second
 
-// CatchUp takes away what containers had that left while no daemon ran. It comes before anybody can ask for a new endpoint with the same id.
+// CatchUp removes the endpoints of containers that left while no daemon ran. It must be called before requests are served, since a new
+// endpoint may have the same ID.
 func (e *Endpoints) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()

@@ -19,7 +19,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// undoTime is for taking back what failed halfway.
+// undoTimeout limits the cleanup after a failed join.
 const undoTime = 5 * time.Second
 
 // JoinEndpoint implements api.Endpoints.
@@ -36,7 +36,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	api.Rejoined(e.Run, req.EndpointID)
 	same := req
 	same.Wait, same.ResultFile = 0, ""
-	text, _ := json.Marshal(same) // plain data
+	text, _ := json.Marshal(same) // cannot fail with these types
 	p := ports.Port{
 		Attachment: runtime.Attachment{ID: identOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
 		Endpoint: ports.Endpoint{
@@ -51,7 +51,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		p.Target.Link, p.Target.Port = req.Interface, p.Target.HostPort()
 	}
 	if was, _ := e.Ports.Endpoint(p.Endpoint.ID); was.Endpoint.Request == p.Endpoint.Request && was.Target.Ident() == p.Target.Ident() {
-		return was.Endpoint.Reply, nil // its plugin did not live to hear of it
+		return was.Endpoint.Reply, nil // a retry: the plugin died before it got the reply
 	}
 	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {
 		return api.Endpoint{}, err
@@ -73,7 +73,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	return api.Endpoint{}, errors.Join(err, e.Wiring.ReleasePort(undo, p.Endpoint.ID))
 }
 
-// check refuses what cannot be.
+// check validates a request and returns its MAC address.
 func check(req api.EndpointRequest) (mac runtime.MAC, err error) {
 	bad := func(format string, args ...any) (runtime.MAC, error) {
 		return mac, api.BadRequest(fmt.Sprintf(format, args...))
@@ -95,10 +95,10 @@ func check(req api.EndpointRequest) (mac runtime.MAC, err error) {
 	return mac, nil
 }
 
-// maxID is how many bytes a container's id may have.
+// maxID limits the length of a container's ID, in bytes.
 const maxID = 512
 
-// join finds addresses and makes the port. After a failure the reply in p has the addresses that were taken.
+// join allocates addresses and creates the port. After a failure, the reply in p lists the addresses that were allocated.
 func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.Port) error {
 	network, err := e.network(req)
 	if err != nil {
@@ -126,14 +126,14 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 	if !p.Unwired {
 		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets) > 1) // the previous release accepted any value
 		p.Segment, p.Addresses, p.MTU, p.MulticastRoute = network.Segment, reply.Addresses, cmp.Or(req.MTU, options.MTU), !options.NoMulticastRoute
-		if reply.MAC, reply.MTU = p.MAC.String(), p.FitMTU(e.MTU()); p.Segment == 0 { // else the port is in another namespace
+		if reply.MAC, reply.MTU = p.MAC.String(), p.FitMTU(e.MTU()); p.Segment == 0 { // otherwise the port is in another namespace
 			reply.HostPort = p.Target.Port
 		}
 	}
 	return e.Wiring.JoinPort(ctx, *p, req)
 }
 
-// network finds the one that is asked for.
+// network returns the requested network.
 func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) {
 	all := e.Networks()
 	i := slices.IndexFunc(all, func(c enginenets.Common) bool {
@@ -160,7 +160,7 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 	return net, nil
 }
 
-// take gets an address of each subnet.
+// take allocates the requested addresses, and at least one in each subnet of the network.
 func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *api.Endpoint) error {
 	if req.Wait > 0 {
 		var cancel func()
@@ -202,7 +202,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 	return nil
 }
 
-// userError has what only the user can mend answered as such. That there is no address yet is none of it.
+// userError gives an allocation error its HTTP status: 503 if no address is available yet, and 409 if the user must act.
 func userError(err error) error {
 	var told *api.StatusError
 	if errors.As(err, &told) || errors.Is(err, context.Canceled) {
@@ -215,7 +215,7 @@ func userError(err error) error {
 	return &api.StatusError{Code: code, Text: err.Error()}
 }
 
-// lead finds the ways that lead through the interface.
+// addRoutes adds the gateways and routes of the interface to the reply.
 func (e *Endpoints) lead(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *api.Endpoint) error {
 	if req.Gateway && network.Segment == 0 && e.Gateway != nil {
 		for _, s := range network.Subnets {
