@@ -1,7 +1,7 @@
-// Package cniplugin is what weave-net and weave-ipam do: it has the daemon give containers what runtimes ask for by CNI. It runs beside the
-// daemon, in a process for each call.
+// Package cniplugin implements the CNI plugins weave-net and weave-ipam. Each call runs in its own process and passes the runtime's request
+// to the daemon.
 //
-// A container ends whether the daemon runs or not: what it had is noted then, and the next daemon takes it back.
+// A container can be removed while no daemon runs. The plugin then leaves a note, and the next daemon releases the container's resources.
 //
-// What does not belong here: the protocol (runtime/cni), how an interface is made (the daemon).
+// What does not belong here: the protocol (runtime/cni), creating interfaces (the daemon).
 package cniplugin

@@ -9,14 +9,14 @@ import (
 	"weave.example/weave/runtime/cni"
 )
 
-// IPAM is weave-ipam: it gives other plugins addresses that nobody else on the network has.
+// IPAM is the plugin weave-ipam. It gives other plugins addresses that are unique across all hosts.
 type IPAM struct {
-	Socket string // the daemon's, unless the configuration says another
+	Socket string // of the daemon's API, unless the configuration names another
 }
 
 func (p IPAM) client(c *cni.Call) *api.Client { return api.NewClient(socket(p.Socket, c)) }
 
-// ipamOwner tells these addresses from the interfaces of a network that has the same name.
+// ipamOwner returns the owner of these addresses. It differs from the owner of interfaces in a network with the same name.
 func ipamOwner(c *cni.Call) string { return "cni-ipam/" + c.Config.Name }
 
 // Add implements cni.Plugin.
@@ -30,7 +30,7 @@ func (p IPAM) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 	if err := addresses(c, &req); err != nil {
 		return cni.Result{}, err
 	}
-	req.Gateway = false // how they leave their network is the other plugin's to say
+	req.Gateway = false // the calling plugin decides how traffic leaves its network
 	got, err := join(ctx, p.client(c), req)
 	if err != nil {
 		return cni.Result{}, err
@@ -39,7 +39,7 @@ func (p IPAM) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 		got.Addresses = slices.DeleteFunc(got.Addresses, func(a netip.Prefix) bool { return a.Addr().Is6() })
 	}
 	out := cni.Result{DNS: c.Config.DNS}
-	got.NameServers, got.Search = nil, nil // only containers on weave's network reach it
+	got.NameServers, got.Search = nil, nil // only containers on weave's network can reach the name server
 	ips(&out, got)
 	for i := range out.IPs {
 		if g := c.Config.IPAM.Gateway; g.IsValid() && g.Is4() == out.IPs[i].Address.Addr().Is4() {

@@ -15,12 +15,12 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Patience is how long a container waits for its address, or for the daemon.
+// Timeout is how long a call waits for an address, or for the daemon.
 const Patience = 40 * time.Second
 
-// Net is weave-net: it gives containers interfaces.
+// Net is the plugin weave-net. It gives containers interfaces.
 type Net struct {
-	Socket string // the daemon's, unless the configuration says another
+	Socket string // of the daemon's API, unless the configuration names another
 }
 
 func (n Net) client(c *cni.Call) *api.Client { return api.NewClient(socket(n.Socket, c)) }
@@ -64,7 +64,7 @@ func (n Net) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 	return c.After(out), nil
 }
 
-// request is what the configuration and the runtime ask for.
+// request translates a call into a request for the daemon.
 func request(c *cni.Call) (req api.EndpointRequest, err error) {
 	conf := c.Config
 	switch {
@@ -92,10 +92,10 @@ func request(c *cni.Call) (req api.EndpointRequest, err error) {
 // bridgeName begins the names of weave's bridges.
 const bridgeName = "weave"
 
-// owner is the runtime's network: its list of containers that live is about that one.
+// owner returns the owner of a call's endpoints: the runtime's network. GC lists the live containers of one network.
 func owner(c *cni.Call) string { return "cni/" + c.Config.Name }
 
-// name tells who the container is.
+// name sets the container's name and pod labels in req.
 func name(c *cni.Call, req *api.EndpointRequest) {
 	pod, space := c.Args["K8S_POD_NAME"], c.Args["K8S_POD_NAMESPACE"]
 	for label, value := range map[string]string{api.LabelPodNamespace: space, api.LabelPodName: pod, api.LabelPodUID: c.Args["K8S_POD_UID"]} {
@@ -104,7 +104,7 @@ func name(c *cni.Call, req *api.EndpointRequest) {
 		}
 	}
 	switch {
-	case pod != "" && space != "": // others have pods of that name
+	case pod != "" && space != "": // pod names are unique only within a namespace
 		req.Name = pod + "." + space
 	case pod != "":
 		req.Name = pod
@@ -113,7 +113,7 @@ func name(c *cni.Call, req *api.EndpointRequest) {
 	}
 }
 
-// addresses says which ones the container is to have.
+// addresses sets the requested subnet, addresses and routes in req.
 func addresses(c *cni.Call, req *api.EndpointRequest) error {
 	i := c.Config.IPAM
 	for _, p := range []struct {
@@ -137,7 +137,7 @@ func addresses(c *cni.Call, req *api.EndpointRequest) error {
 		wanted = strings.Split(c.Args["IP"], ",")
 	}
 	for _, text := range wanted {
-		address, _, _ := strings.Cut(text, "/") // the length is the subnet's
+		address, _, _ := strings.Cut(text, "/") // the subnet determines the prefix length
 		a, err := netip.ParseAddr(address)
 		if err != nil {
 			return cni.Errorf(cni.CodeConfig, "the runtime asks for the address %q, which is none", text)
@@ -149,7 +149,7 @@ func addresses(c *cni.Call, req *api.EndpointRequest) error {
 	return nil
 }
 
-// routes are those of a configuration; a gateway without any leads everywhere.
+// routes converts the routes of a configuration. A gateway without routes becomes the default route.
 func routes(list []cni.Route, gateway netip.Addr) (out []api.EndpointRoute) {
 	for _, r := range list {
 		to := api.EndpointRoute(r)
@@ -168,7 +168,7 @@ func routes(list []cni.Route, gateway netip.Addr) (out []api.EndpointRoute) {
 	return out
 }
 
-// assign puts the result of another address manager into a request. Without a gateway in it, the way out is the host.
+// assign copies the result of another IPAM plugin into req. If the result has no gateway, the host is the gateway.
 func assign(req *api.EndpointRequest, given cni.Result) {
 	gateways := map[bool]netip.Addr{} // by Is4
 	for _, ip := range given.IPs {
@@ -186,7 +186,7 @@ func assign(req *api.EndpointRequest, given cni.Result) {
 	}
 }
 
-// join has the daemon do it.
+// join sends the request to the daemon. After a timeout, the error says why no address is available.
 func join(ctx context.Context, client *api.Client, req api.EndpointRequest) (api.Endpoint, error) {
 	ctx, cancel := context.WithTimeout(ctx, Patience)
 	defer cancel()
@@ -203,8 +203,8 @@ func join(ctx context.Context, client *api.Client, req api.EndpointRequest) (api
 	return got, explain(err)
 }
 
-// awaitPolicies returns once the network policies of a pod are in force, as its processes start behind it. If they cannot be, the pod has to try again,
-// and has nothing until then.
+// awaitPolicies waits until a pod's network policies are enforced, because its processes start when ADD returns. On failure it removes the
+// endpoint, and the runtime must try again.
 func awaitPolicies(ctx context.Context, client *api.Client, req api.EndpointRequest, got api.Endpoint) error {
 	pod, is := api.PodOf(req.Labels, got.Addresses)
 	if !is {
@@ -217,7 +217,7 @@ func awaitPolicies(ctx context.Context, client *api.Client, req api.EndpointRequ
 	return errors.Join(explain(err), client.LeaveEndpoint(context.WithoutCancel(ctx), req.EndpointID))
 }
 
-// explain gives the daemon's answers the codes of CNI.
+// cniError converts an error of the daemon to a CNI error.
 func explain(err error) error {
 	told, refused := errors.AsType[*api.StatusError](err)
 	switch {
@@ -235,7 +235,7 @@ func explain(err error) error {
 	return cni.Errorf(cni.CodeFailed, "%v", err)
 }
 
-// result tells the runtime.
+// result converts an endpoint to a CNI result.
 func result(got api.Endpoint, dns cni.DNS) cni.Result {
 	out := cni.Result{DNS: dns, Interfaces: []cni.Interface{{Name: got.Interface, MAC: got.MAC, MTU: got.MTU, Sandbox: got.Namespace}}}
 	if got.HostPort != "" {
@@ -248,7 +248,7 @@ func result(got api.Endpoint, dns cni.DNS) cni.Result {
 	return out
 }
 
-// ips fills in addresses, routes, and who answers for names unless the configuration says that.
+// ips adds an endpoint's addresses and routes to a result, and its name servers unless the result has DNS settings.
 func ips(out *cni.Result, got api.Endpoint) {
 	for _, p := range got.Addresses {
 		ip := cni.IP{Address: p}
@@ -284,7 +284,7 @@ func delegate(ctx context.Context, c *cni.Call) error {
 	return err
 }
 
-// leave gives back what a container had. While no daemon runs nobody needs to wait for one: the next is told.
+// leave releases a container's endpoint. If no daemon runs, it leaves a note for the next one instead of waiting.
 func leave(ctx context.Context, socket string, c *cni.Call, wired bool) error {
 	ctx, cancel := context.WithTimeout(ctx, Patience)
 	defer cancel()
