@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// resignTimeout bounds what a stop takes longer for containers that are to ask others again.
+// resignTimeout limits Resign, which delays the daemon's stop.
 const resignTimeout = 5 * time.Second
 
 // Answer redirects a namespace's queries for these name servers to weave's. All ports of a namespace record the same servers.
@@ -28,7 +28,7 @@ func (ps *Ports) Answer(ctx context.Context, t runtime.Target, servers []netip.A
 	return warnings, err
 }
 
-// rewire makes the kernel agree with a port.
+// rewire applies a port's desired state to the kernel.
 func (ps *Ports) rewire(ctx context.Context, p Port) (warnings []string, err error) {
 	w, err := ps.enter(p.Segment)
 	if err != nil {
@@ -37,7 +37,7 @@ func (ps *Ports) rewire(ctx context.Context, p Port) (warnings []string, err err
 	return w.Attach(ctx, ps.wired(p))
 }
 
-// answerAgain restores the redirection in a namespace that has lost one of its ports.
+// restoreRedirect restores the DNS redirection in a namespace that has lost one of its ports.
 func (ps *Ports) answerAgain(ctx context.Context, t runtime.Target) {
 	if left := ps.In(t); len(left) > 0 && len(left[0].Resolvers) > 0 {
 		if _, err := ps.rewire(context.WithoutCancel(ctx), left[0]); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
@@ -46,7 +46,7 @@ func (ps *Ports) answerAgain(ctx context.Context, t runtime.Target) {
 	}
 }
 
-// Redirected lists the name servers for which weave answers in a namespace.
+// Redirected returns the name servers whose queries are redirected in a namespace.
 func (ps *Ports) Redirected(t runtime.Target) []netip.Addr {
 	for _, p := range ps.In(t) {
 		return p.Resolvers
@@ -54,7 +54,8 @@ func (ps *Ports) Redirected(t runtime.Target) []netip.Addr {
 	return nil
 }
 
-// Resign leaves containers to the name servers that they had, while no daemon runs. The next one asks for their questions again.
+// Resign removes the DNS redirections, so that containers use their own name servers while no daemon runs. The records stay, and the next
+// daemon restores the redirections.
 func (ps *Ports) Resign() {
 	ctx, cancel := context.WithTimeout(context.Background(), resignTimeout)
 	defer cancel()

@@ -12,11 +12,11 @@ import (
 	"weave.example/weave/tun"
 )
 
-// Bridges makes segments where we have root.
+// Bridges is the Opener for a daemon that runs as root. Each segment is a bridge in its own namespace.
 type Bridges struct {
 	Host  *netlink.Host
 	Data  *datapath.Dataplane
-	Tap   tun.Config                                                           // of each segment, but for where it is
+	Tap   tun.Config                                                           // template for each segment's TAP
 	Names func(ctx context.Context, number uint16, within *netlink.Host) error // serves names until ctx ends
 }
 
@@ -35,7 +35,7 @@ func (b *Bridges) Left() ([]uint16, error) { return b.Host.SegmentsLeft() }
 // Drop implements Opener.
 func (b *Bridges) Drop(number uint16) error { return b.Host.RemoveSegment(number) }
 
-// Open implements Opener. It adopts what is left of a segment.
+// Open implements Opener. It adopts what an earlier daemon left of the segment.
 func (b *Bridges) Open(number uint16) (Segment, error) {
 	left, err := b.Host.SegmentsLeft()
 	if err != nil {
@@ -50,7 +50,7 @@ func (b *Bridges) Open(number uint16) (Segment, error) {
 		if s.tap != nil {
 			err = errors.Join(err, s.tap.Close())
 		}
-		if slices.Contains(left, number) { // containers are in it
+		if slices.Contains(left, number) { // it may have containers
 			b.Host.CloseSegment(number)
 			return nil, err
 		}
@@ -59,7 +59,7 @@ func (b *Bridges) Open(number uint16) (Segment, error) {
 	return s, nil
 }
 
-// lead makes the TAP by which the segment's frames go to other hosts.
+// openUplink creates the TAP that carries the segment's frames to and from other hosts.
 func (s *bridged) lead() (err error) {
 	cfg := s.of.Tap
 	cfg.Namespace, cfg.MTU, cfg.LeaveDown = s.Namespace(), s.MTU(), true
@@ -85,7 +85,7 @@ func (s *bridged) lead() (err error) {
 // Run implements Segment.
 func (s *bridged) Run(ctx context.Context) error { return s.of.Names(ctx, s.number, s.Host) }
 
-// Close implements Segment: the TAP goes with the process, the rest stays.
+// Close implements Segment. It closes the TAP and leaves the bridge.
 func (s *bridged) Close() {
 	s.of.Data.RemoveLocal(s.port.Port)
 	_ = s.tap.Close()

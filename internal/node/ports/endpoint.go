@@ -10,12 +10,12 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Reserve records an endpoint that has no interface of weave's, or none yet.
+// Reserve records an endpoint for which weave has not created an interface, or not yet.
 func (ps *Ports) Reserve(e Endpoint, ident string, mac runtime.MAC) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	p := unwired(e, ident, mac)
-	if !p.lent() { // Lend waits for the disk later
+	if !p.lent() { // Lend saves a lent port synchronously later
 		if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
 			return err
 		}
@@ -29,7 +29,8 @@ func unwired(e Endpoint, ident string, mac runtime.MAC) Port {
 	return Port{Attachment: runtime.Attachment{ID: ident, MAC: mac}, Endpoint: e, Unwired: true}
 }
 
-// Lend makes the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the container.
+// Lend creates the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the
+// container.
 func (ps *Ports) Lend(ctx context.Context, p Port) (free string, err error) {
 	if err := check(p.Attachment); err != nil {
 		return "", err
@@ -46,14 +47,14 @@ func (ps *Ports) Lend(ctx context.Context, p Port) (free string, err error) {
 	})
 }
 
-// Placing is what is known of a lent port once Docker has moved it.
+// Placing describes where Docker has moved a lent port.
 type Placing struct {
 	Target    runtime.Target // the namespace
 	Routed    bool           // Docker adds routes as well
-	Resolvers []netip.Addr   // for which weave answers, if this is the namespace's first port
+	Resolvers []netip.Addr   // name servers to redirect, if this is the namespace's first port
 }
 
-// Moved completes a lent port in its container. It reports false while Docker is still at work.
+// Moved completes a lent port in its container. It returns false while Docker is still configuring the interface.
 func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done bool, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -65,7 +66,7 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done b
 	now := was
 	others := ps.In(to.Target)
 	if slices.ContainsFunc(others, func(p Port) bool { return p.Segment == now.Segment }) {
-		return true, nil // complete already, or a second interface on one Ethernet, which stays as Docker made it
+		return true, nil // already complete, or a second interface in one segment, which is left as Docker made it
 	}
 	now.Target, now.Resolvers = like(to.Target, was.Target), to.Resolvers
 	if len(others) > 0 {
@@ -81,7 +82,7 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done b
 	for _, text := range warnings {
 		ps.Log.Warn(text, "target", to.Target.Text)
 	}
-	if stale, ok := ps.in(to.Target.ID, now.Segment); ok { // of a namespace that had the same number
+	if stale, ok := ps.in(to.Target.ID, now.Segment); ok { // of an earlier namespace with the same inode
 		ps.forget(stale)
 	}
 	ps.replace(was, now)
@@ -128,7 +129,7 @@ func (ps *Ports) unwire(ctx context.Context, endpoint string, record func(Port))
 	return p, nil
 }
 
-// removeInterface takes a port's interface from the kernel, if it has one.
+// removeInterface removes a port's interface from the kernel, if it has one.
 func (ps *Ports) removeInterface(ctx context.Context, p Port) error {
 	w := ps.wiring(p.Segment)
 	if w == nil || p.Unwired {
@@ -139,5 +140,5 @@ func (ps *Ports) removeInterface(ctx context.Context, p Port) error {
 			ps.Log.Info("an interface is taken from a container without clearing up there", "target", p.Target.Text, "err", err)
 		}
 	}
-	return w.RemovePort(p.Target.HostPort()) // its namespace may have no name any more
+	return w.RemovePort(p.Target.HostPort()) // works even if the namespace has no path any more
 }

@@ -12,7 +12,8 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Interface returns what the kernel shows of a port; false if there is no interface. Of one that an engine wires alone it is what that was given.
+// Interface returns a port's MAC address and IP addresses from the kernel, or false if it has no interface. For a port whose namespace is
+// not known it returns the recorded values.
 func (ps *Ports) Interface(p Port) (runtime.MAC, []netip.Prefix, bool, error) {
 	if p.Waits() {
 		return p.MAC, p.Addresses, true, nil
@@ -26,10 +27,10 @@ func (ps *Ports) Interface(p Port) (runtime.MAC, []netip.Prefix, bool, error) {
 	return w.Interface(p.Target)
 }
 
-// reserveTime is how long an engine may take from reserving a port to using it.
+// reserveTimeout is how long an engine may take from reserving a port to using it.
 const reserveTime = time.Minute
 
-// Lost forgets and returns the ports whose end nobody reported, of one ident or of all ("").
+// Lost forgets and returns the ports that have gone without notice. It checks the ports of one owner, or all if ownerID is "".
 func (ps *Ports) Lost(ident string) (lost []Port) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -61,15 +62,16 @@ func (ps *Ports) lives(p Port) bool {
 	return err == nil
 }
 
-// removeDeserted removes the interface of a container that has ended while its namespace lingers, and reports whether it did. Podman's service
-// may hold a namespace for minutes, and the interface would answer for the container's addresses. Drivers release their ports themselves.
+// removeDeserted removes the interface of a container that has ended while its namespace lingers, and reports whether it did. Podman's
+// service may hold a namespace for minutes, and the interface would answer for the container's addresses. Drivers release their ports
+// themselves.
 func (ps *Ports) removeDeserted(p Port) bool {
 	w := ps.wiring(p.Segment)
 	return w != nil && p.Endpoint.ID == "" && runtime.IsEngineID(p.ID) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
 }
 
-// Supplanted forgets the ports of a namespace that has gone and whose number t has got. Where the kernel does not tell, it is taken for gone if t
-// has no interface of ours, unless ident is the same container's. It returns the ident that lost its namespace by that, "" if none did.
+// Supplanted forgets the ports of a dead namespace whose inode t has reused. Without namespace cookies, it assumes reuse if t lacks the
+// port's interface, unless the port belongs to the container ownerID. It returns the owner that has no port left as a result, or "".
 func (ps *Ports) Supplanted(t runtime.Target, ident string) (string, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

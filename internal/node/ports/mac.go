@@ -6,7 +6,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// AdoptMAC records that an endpoint's interface has another MAC address, and lets that pass the guard.
+// AdoptMAC records the new MAC address of an endpoint's interface, and updates the anti-spoofing guard.
 func (ps *Ports) AdoptMAC(ctx context.Context, endpoint string, mac runtime.MAC) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Open loads the ports of an earlier daemon, forgets those that have gone, and lets frames reach the others. It logs those that it cannot restore.
+// Open loads the saved ports, forgets those that have gone, and restores forwarding for the others. It logs the ports that it cannot
+// restore.
 func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	ps := &Ports{Config: cfg, Changed: func(string) {}, table: newTable(), segments: map[uint16]*segment{}}
 	if err := ps.load(); err != nil {
@@ -25,8 +26,8 @@ func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	return ps, nil
 }
 
-// TakeOver repairs the Lasting interfaces that Open has found. It enters every namespace, which takes seconds with hundreds of them.
-// It must be called before the first change.
+// TakeOver repairs the interfaces that Open found, if they are Lasting. It enters every namespace, which takes seconds with hundreds of
+// them. It must be called before the first change.
 func (ps *Ports) TakeOver(ctx context.Context) {
 	if !ps.Lasting {
 		return
@@ -50,7 +51,7 @@ func (ps *Ports) complain(err error) {
 	}
 }
 
-// releaseReturned releases the lent ports that Docker returned to the host, as their containers left while no daemon ran.
+// releaseReturned releases the lent ports that Docker moved back to the host because their containers left while no daemon ran.
 func (ps *Ports) releaseReturned(ctx context.Context) error {
 	var errs []error
 	for _, p := range ps.All() {
@@ -80,7 +81,7 @@ func (ps *Ports) forgetGone() {
 	}
 }
 
-// reconcile makes the kernel agree with all ports.
+// reconcile applies the desired state of all ports to the kernel.
 func (ps *Ports) reconcile(ctx context.Context) error {
 	var errs []error
 	wanted := ps.bySegment()
@@ -100,7 +101,7 @@ func (ps *Ports) reconcile(ctx context.Context) error {
 	return errors.Join(append(errs, ps.dropOthers(wanted))...)
 }
 
-// bySegment lists the interfaces that each segment is to have. The common Ethernet and open segments are listed also without any.
+// bySegment returns the desired interfaces of each segment. The common Ethernet and open segments are listed even if they have none.
 func (ps *Ports) bySegment() map[uint16][]runtime.Attachment {
 	wanted := map[uint16][]runtime.Attachment{0: nil}
 	for number := range ps.segments {

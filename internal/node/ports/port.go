@@ -12,7 +12,7 @@ import (
 type Port struct {
 	runtime.Attachment
 	Endpoint Endpoint // zero: no driver asked for it
-	Unwired  bool     // it has addresses only: Docker asks for the interface later, or another CNI plugin makes it
+	Unwired  bool     // it has only addresses: Docker asks for the interface later, or another CNI plugin creates it
 
 	since time.Time // of the last change
 }
@@ -30,18 +30,18 @@ const (
 // Endpoint is a port as an engine knows it.
 type Endpoint struct {
 	Driver    Driver
-	ID        string         // Docker's id, or CONTAINER/INTERFACE for Plugin
-	Network   string         // Docker's id, or the catalogue's for Plugin
-	Sandbox   string         // the file of the namespace, which need not exist yet
-	Addresses []netip.Prefix // that the engine knows of
+	ID        string         // Docker's ID, or CONTAINER/INTERFACE for Plugin
+	Network   string         // Docker's ID, or the catalogue's for Plugin
+	Sandbox   string         // the path of the namespace, which need not exist yet
+	Addresses []netip.Prefix // as known to the engine
 	Leased    bool           // the addresses are freed with the port; otherwise the engine frees them
 
 	Request [32]byte     // Plugin: a hash of the request
-	Reply   api.Endpoint // Plugin: the answer, for the same request again
+	Reply   api.Endpoint // Plugin: the reply, for repeated requests
 }
 
-// Ident returns what a port's addresses and names are held under: the engine's id of the container, until that is known the endpoint's, or
-// the name of the namespace.
+// Ident returns the owner ID of a port's addresses and names. That is the container's ID, or the endpoint's ID until the container is
+// known, or else the name of the namespace.
 func (p Port) Ident() string { return Ident(p.Attachment) }
 
 // Ident returns Port.Ident for an attachment.
@@ -52,18 +52,18 @@ func Ident(a runtime.Attachment) string {
 	return a.Target.Ident()
 }
 
-// Waits reports whether the port is not known to be in a namespace.
+// Waits reports whether the port's namespace is not known yet.
 func (p Port) Waits() bool { return p.Target.ID.IsZero() }
 
 // lent reports whether Docker moves the interface.
 func (p Port) lent() bool { return p.Endpoint.Driver == Docker || p.Endpoint.Driver == Swarm }
 
-// loan describes a lent port to a Wiring.
+// lease describes a lent port to a Wiring.
 func (p Port) loan() runtime.Loan {
 	return runtime.Loan{ID: p.Endpoint.ID, Segment: p.Segment, MAC: p.MAC, Addresses: p.Addresses, MTU: p.MTU}
 }
 
-// key names a port on this host: by its segment and its end on the bridge.
+// key identifies a port on this host by its segment and the name of its end on the bridge.
 type key struct {
 	segment uint16
 	port    string

@@ -16,62 +16,62 @@ import (
 	"weave.example/weave/stack"
 )
 
-// Wiring makes interfaces in one segment.
+// Wiring creates interfaces in one segment.
 type Wiring interface {
 	// Resolve finds the network namespace that a target names.
 	Resolve(target string) (runtime.Target, error)
-	// Attach gives a namespace an interface, or adds what it lacks to the one it has.
+	// Attach creates an interface in a namespace, or completes an existing one.
 	Attach(ctx context.Context, a runtime.Attachment) (warnings []string, err error)
-	// Detach removes these addresses, or for nil all; the interface goes with the last one.
+	// Detach removes these addresses, or all if addresses is nil. The interface is removed with its last address.
 	Detach(ctx context.Context, t runtime.Target, addresses []netip.Prefix) error
-	// Resize gives an interface another MTU.
+	// Resize sets an interface's MTU.
 	Resize(ctx context.Context, a runtime.Attachment, mtu int) error
-	// Lives reports whether an interface that was made is still there.
+	// Lives reports whether an interface still exists.
 	Lives(t runtime.Target) bool
-	// Interface returns what the kernel shows of an interface; false if there is none.
+	// Interface returns an interface's MAC address and IP addresses from the kernel, or false if it does not exist.
 	Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error)
 
-	// Lend makes an interface with a free end for an engine, and returns the free end's name.
+	// Lend creates an interface with a free end for an engine, and returns the free end's name.
 	Lend(ctx context.Context, l runtime.Loan) (free string, err error)
-	// Moved returns the name of that end in the namespace to which the engine has moved it; "" while it is not done. routed says that the
-	// engine adds routes as well.
+	// Moved returns the name of that end in the namespace to which the engine has moved it, or "" until the engine is done. If routed is
+	// set, the engine also adds routes.
 	Moved(ctx context.Context, t runtime.Target, port string, routed bool) (name string, err error)
 	// RemovePort removes an interface by the name of its end on the bridge.
 	RemovePort(port string) error
 
-	// Reconcile takes over what an earlier daemon left, and returns what of it has gone.
+	// Reconcile takes over the interfaces of an earlier daemon, and returns those that have gone.
 	Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error)
 }
 
-// Config is what Ports work with.
+// Config holds the dependencies of Ports.
 type Config struct {
 	Common   Wiring
-	Segments Opener // of other segments
+	Segments Opener // opens all other segments
 	Store    *store.Store
-	Boot     string                              // the kernel's boot id
+	Boot     string                              // the kernel's boot ID
 	Lasting  bool                                // interfaces work without a daemon: Open leaves their repair to TakeOver
-	Guard    bool                                // containers of engines may use their own addresses only
-	Names    bool                                // our name server answers containers
-	Beside   func([]netip.Prefix) []netip.Prefix // finds the IPv6 addresses that came with IPv4 ones
+	Guard    bool                                // containers of engines may use only their own addresses
+	Names    bool                                // weave's name server answers containers
+	Beside   func([]netip.Prefix) []netip.Prefix // returns the IPv6 addresses that were added for IPv4 ones
 	Log      *slog.Logger
 }
 
 // Ports are the interfaces of this host's containers.
 type Ports struct {
 	Config
-	// Changed is called when a port of an ident came, went or got another one; it must not block.
+	// Changed is called when an owner's port is added, changed or removed. It must not block.
 	Changed func(ident string)
 
-	mu sync.Mutex // one change at a time; guards what follows
+	mu sync.Mutex // serialises changes and guards the fields below
 	table
 	segments map[uint16]*segment
 	run      context.Context // nil until Run
 }
 
-// guarded reports whether a port may use its own addresses only. Plain namespaces may be anything: a machine with a bridge of its own, a router.
+// guarded reports whether a port may use only its own addresses. Plain namespaces are exempt, since they may be bridges or routers.
 func (ps *Ports) guarded(p Port) bool { return ps.Guard && runtime.IsEngineID(p.Ident()) }
 
-// wired returns a port as its Wiring is to make it.
+// desired returns a port's desired state, for its Wiring.
 func (ps *Ports) wired(p Port) runtime.Attachment {
 	a := p.Attachment
 	a.Guarded, a.Beside = ps.guarded(p), ps.Beside(a.Addresses)
@@ -81,8 +81,8 @@ func (ps *Ports) wired(p Port) runtime.Attachment {
 	return a
 }
 
-// Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. ID is the engine's id of the container, or
-// anything else for a plain namespace. An existing interface keeps its MAC.
+// Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. now.ID is the container's ID, or any
+// other text for a plain namespace. An existing interface keeps its MAC address.
 func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err error) {
 	want := now.Attachment
 	if err := check(want); err != nil {
@@ -92,7 +92,7 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	defer ps.mu.Unlock()
 	was, known := ps.in(want.Target.ID, want.Segment)
 	if reused, told := was.Target.Reused(want.Target); reused && told {
-		known = false // the container has started again, and its new namespace has the number of the old one
+		known = false // the container has restarted, and its new namespace reuses the inode
 	}
 	switch {
 	case known:
@@ -110,7 +110,7 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	}); err != nil {
 		return nil, err
 	}
-	for _, other := range ps.Of(now.Ident()) { // of an earlier start of the container, whose namespace may linger
+	for _, other := range ps.Of(now.Ident()) { // from an earlier start of the container, whose namespace may linger
 		if other.Segment == now.Segment && other.Endpoint.ID == "" && other.Target.ID != now.Target.ID {
 			if err := ps.removeInterface(ctx, other); err != nil {
 				warnings = append(warnings, "the interface of the container's last start is still there: "+err.Error())
@@ -121,7 +121,7 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	return warnings, nil
 }
 
-// commit replaces was by now: on the disk, then in the kernel by wire, then in the table. A failure leaves all three as they were.
+// commit replaces was by now: on disk, then in the kernel by calling wire, then in the table. A failure leaves all three unchanged.
 func (ps *Ports) commit(was, now Port, wire func(Wiring) error) error {
 	w, err := ps.enter(now.Segment)
 	if err != nil {
@@ -153,7 +153,7 @@ func (ps *Ports) publish(was, now Port) {
 	}
 }
 
-// check refuses what cannot be an interface.
+// check validates an attachment.
 func check(a runtime.Attachment) error {
 	switch {
 	case a.Segment > uint16(stack.LastSegment):
@@ -164,7 +164,7 @@ func check(a runtime.Attachment) error {
 	return nil
 }
 
-// like gives a namespace that was found again what is known of it.
+// inherit returns t with the interface names of was, and with its cookie if both have the same inode.
 func like(t, was runtime.Target) runtime.Target {
 	if t.Link, t.Port = was.Link, was.Port; t.ID == was.ID {
 		t.Cookie = was.Cookie
@@ -179,8 +179,8 @@ func (ps *Ports) forget(p Port) {
 	ps.Changed(p.Ident())
 }
 
-// Detach removes addresses from what a namespace has in a segment; the interface goes with the last one, and for nil at once. What is not
-// there needs no removing.
+// Detach removes addresses from a namespace's interface in a segment. It removes the interface with its last address, or if addresses is
+// nil. A missing interface or address is not an error.
 func (ps *Ports) Detach(ctx context.Context, t runtime.Target, segment uint16, addresses []netip.Prefix) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -208,26 +208,26 @@ func (ps *Ports) Detach(ctx context.Context, t runtime.Target, segment uint16, a
 	return nil
 }
 
-// ForgetIdent forgets what a container or namespace had that is gone.
+// ForgetIdent forgets the ports of a container or namespace that has gone.
 func (ps *Ports) ForgetIdent(ident string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, p := range ps.find(sign{ident: ident}) {
-		if p.Endpoint.ID == "" { // its driver releases the others
+		if p.Endpoint.ID == "" { // drivers release their own ports
 			ps.forget(p)
 		}
 	}
 }
 
-// NewMAC makes a random unicast address of the locally administered space (IEEE 802-2014, 8.4).
+// NewMAC returns a random, locally administered unicast address (IEEE 802-2014, 8.4).
 func NewMAC() runtime.MAC {
 	var m runtime.MAC
-	_, _ = rand.Read(m[:]) // never fails, crypto/rand
+	_, _ = rand.Read(m[:]) // crypto/rand never fails
 	m[0] = m[0]&^1 | 2
 	return m
 }
 
-// Resize gives every interface another MTU. One whose namespace has gone needs none.
+// Resize sets the MTU of all interfaces. It skips those whose namespace has gone.
 func (ps *Ports) Resize(ctx context.Context, mtu int) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -244,7 +244,7 @@ func (ps *Ports) Resize(ctx context.Context, mtu int) error {
 	return errors.Join(errs...)
 }
 
-// Restore makes right what others changed on the host of the common Ethernet, and what attachments need there.
+// Restore repairs what other programs have changed on the host's side of the common Ethernet, including the disturbed ports.
 func (ps *Ports) Restore(ctx context.Context, host *netlink.Host, what netlink.Disturbed) ([]string, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -266,7 +266,7 @@ func (ps *Ports) Restore(ctx context.Context, host *netlink.Host, what netlink.D
 	return host.Restore(ctx, wanted)
 }
 
-// Follow notes another way to a namespace: the process that it was known by may end before it.
+// Follow records another path to a namespace, because the process that identified it may exit first.
 func (ps *Ports) Follow(t runtime.Target) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -8,28 +8,28 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// linger is how long a segment stays in which there is no port.
+// linger is how long a segment stays after its last port.
 const linger = 15 * time.Second
 
-// Segment is the Wiring of a segment that is made when it is needed.
+// Segment is the Wiring of a segment that is created on demand.
 type Segment interface {
 	Wiring
 	// Run serves names in the segment until ctx ends.
 	Run(ctx context.Context) error
-	// Close gives up what only this process has of it, Remove all of it.
+	// Close releases this process's resources and leaves the segment in the kernel. Remove removes it from the kernel too.
 	Close()
 	Remove() error
 }
 
-// Opener makes segments.
+// Opener opens segments.
 type Opener interface {
 	Open(number uint16) (Segment, error)
-	// Left lists the segments that an earlier daemon left, Drop removes one of them.
+	// Left lists the segments that an earlier daemon left. Drop removes one of them.
 	Left() ([]uint16, error)
 	Drop(number uint16) error
 }
 
-// segment is one that is open.
+// segment is an open segment.
 type segment struct {
 	Segment
 	used    time.Time // when it was last seen with a port
@@ -37,7 +37,7 @@ type segment struct {
 	stopped chan struct{}
 }
 
-// wiring returns the Wiring of a segment; nil if that is not open.
+// wiring returns the Wiring of a segment, or nil if the segment is not open.
 func (ps *Ports) wiring(number uint16) Wiring {
 	if number == 0 {
 		return ps.Common
@@ -48,7 +48,7 @@ func (ps *Ports) wiring(number uint16) Wiring {
 	return nil
 }
 
-// enter returns the Wiring of a segment, and opens it if need be.
+// openSegment returns the Wiring of a segment, which it opens if necessary.
 func (ps *Ports) enter(number uint16) (Wiring, error) {
 	if w := ps.wiring(number); w != nil {
 		return w, nil
@@ -63,7 +63,7 @@ func (ps *Ports) enter(number uint16) (Wiring, error) {
 	return opened, nil
 }
 
-// dropOthers removes the segments of an earlier daemon in which there is no port.
+// dropOthers removes the segments of an earlier daemon that have no port.
 func (ps *Ports) dropOthers(wanted map[uint16][]runtime.Attachment) error {
 	left, err := ps.Segments.Left()
 	errs := []error{err}
@@ -75,7 +75,7 @@ func (ps *Ports) dropOthers(wanted map[uint16][]runtime.Attachment) error {
 	return errors.Join(errs...)
 }
 
-// serve answers for names in a segment, once Run has begun.
+// serve starts a segment's name server. It does nothing before Run.
 func (ps *Ports) serve(s *segment, number uint16) {
 	if ps.run == nil || s.stop != nil {
 		return
@@ -90,7 +90,7 @@ func (ps *Ports) serve(s *segment, number uint16) {
 	}()
 }
 
-// end stops answering for names.
+// end stops the segment's name server and waits for it.
 func (s *segment) end() {
 	if s.stop != nil {
 		s.stop()
@@ -115,7 +115,7 @@ func (ps *Ports) Run(ctx context.Context) error {
 	return nil
 }
 
-// removeIdle removes the segments in which there has been no port for a while.
+// removeIdle removes the segments that have had no port for the time linger.
 func (ps *Ports) removeIdle(now time.Time) {
 	for number, s := range ps.segments {
 		if ps.count[number] > 0 {
@@ -132,7 +132,7 @@ func (ps *Ports) removeIdle(now time.Time) {
 	}
 }
 
-// Close gives up what only this process has. What the kernel has stays.
+// Close releases this process's resources. The interfaces stay in the kernel.
 func (ps *Ports) Close() {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

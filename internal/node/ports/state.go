@@ -12,8 +12,9 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// State format 1 has a port's interface and its endpoint under separate keys. Both are written in one transaction, and joined when they are read.
-// The layout stays because a host may go back to the previous release, which would free the addresses of endpoints that it does not find.
+// State format 1 has a port's interface and its endpoint under separate keys. Both are written in one transaction, and joined when they are
+// read. The layout stays because a host may go back to the previous release, which would free the addresses of endpoints that it does not
+// find.
 const (
 	prefixCommon   = "attachment/"       // DEV-INODE
 	prefixAttached = "segment/attached/" // NUMBER/DEV-INODE
@@ -86,7 +87,7 @@ func (ps *Ports) saves(was, now Port) (out []store.Save) {
 		}
 	}
 	for key, v := range records {
-		value, _ := json.Marshal(v) // plain data
+		value, _ := json.Marshal(v) // cannot fail with these types
 		out = append(out, store.Save{Key: key, Value: value})
 	}
 	return out

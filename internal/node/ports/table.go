@@ -10,19 +10,19 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// table has all ports, with an index of what else they are looked for by: what one of them needs costs no more with more of them.
+// table holds all ports with an index, so that the cost of a lookup does not grow with the number of ports.
 type table struct {
 	lookup sync.RWMutex // a change holds this and Ports.mu; either is enough to read
 	list   map[key]Port
 	index  map[sign][]key
-	idents int            // that have a port
+	idents int            // number of owners that have a port
 	count  map[uint16]int // of ports, by segment
 }
 
-// sign is something to find ports by: one of its fields.
+// indexKey is a key of the index. Exactly one field is set.
 type sign struct {
 	ident    string
-	text     string // what the user called the target
+	text     string // the user's name for the target
 	addr     netip.Addr
 	space    runtime.Identity
 	endpoint string
@@ -32,7 +32,7 @@ func newTable() table {
 	return table{list: map[key]Port{}, index: map[sign][]key{}, count: map[uint16]int{}}
 }
 
-// signsOf lists what a port is found by. One without an interface is found by its endpoint only.
+// indexKeysOf returns the keys under which a port is indexed. An unwired port has no owner, text or namespace key.
 func signsOf(p Port) []sign {
 	all := []sign{{endpoint: p.Endpoint.ID}}
 	if !p.Unwired {
@@ -44,7 +44,7 @@ func signsOf(p Port) []sign {
 	return slices.DeleteFunc(all, func(s sign) bool { return s == sign{} })
 }
 
-// put adds a port, in place of the one with the same key.
+// put adds a port, or replaces the one with the same key.
 func (t *table) put(p Port) {
 	t.lookup.Lock()
 	defer t.lookup.Unlock()
@@ -84,7 +84,7 @@ func (t *table) unindex(k key) {
 	}
 }
 
-// find lists the ports that have a sign.
+// find returns the ports with an index key, sorted.
 func (t *table) find(s sign) []Port {
 	t.lookup.RLock()
 	defer t.lookup.RUnlock()
@@ -105,7 +105,7 @@ func (t *table) in(space runtime.Identity, segment uint16) (Port, bool) {
 	return Port{}, false
 }
 
-// sorted returns the ports in the order of their containers and networks.
+// sorted sorts ports by container and segment.
 func sorted(list []Port) []Port {
 	slices.SortFunc(list, func(a, b Port) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Segment, b.Segment), cmp.Compare(a.Target.HostPort(), b.Target.HostPort()))
@@ -138,13 +138,13 @@ func (t *table) Endpoint(id string) (Port, bool) {
 	return Port{}, false
 }
 
-// Of lists the ports of an ident.
+// Of lists the ports of an owner.
 func (t *table) Of(ident string) []Port { return t.find(sign{ident: ident}) }
 
-// Has reports whether an ident has a port.
+// Has reports whether an owner has a port.
 func (t *table) Has(ident string) bool { return len(t.Of(ident)) > 0 }
 
-// In lists the ports in a namespace, without those of an earlier one with the same number.
+// In lists the ports in a namespace, without those of an earlier namespace with the same inode.
 func (t *table) In(space runtime.Target) []Port {
 	return slices.DeleteFunc(t.find(sign{space: space.ID}), func(p Port) bool {
 		reused, told := p.Target.Reused(space)
@@ -152,7 +152,7 @@ func (t *table) In(space runtime.Target) []Port {
 	})
 }
 
-// Named returns the ident of what was attached by that name, or "".
+// Named returns the owner ID of the target that was attached under this name, or "".
 func (t *table) Named(text string) string {
 	for _, p := range t.find(sign{text: text}) {
 		return p.Ident()
@@ -160,7 +160,7 @@ func (t *table) Named(text string) string {
 	return ""
 }
 
-// Count returns how many idents have a port.
+// Count returns the number of owners that have a port.
 func (t *table) Count() int {
 	t.lookup.RLock()
 	defer t.lookup.RUnlock()
