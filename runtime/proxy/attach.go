@@ -10,34 +10,34 @@ import (
 
 const (
 	killTimeout = 20 * time.Second // for ending a container that could not be attached
-	endTime     = time.Second      // for an engine to hear of the end of a container
-	endPoll     = 5 * time.Millisecond
+	exitTimeout = time.Second      // for an engine to hear of the end of a container
+	exitPoll    = 5 * time.Millisecond
 
 	codeNoExec, codeNotFound = 126, 127 // what the shim ends with where its command cannot run
 )
 
 // impossible ends a container that was started with a command which cannot run, and tells the client as Docker would have: to
 // Docker it is the shim that starts.
-func (p *Proxy) impossible(ctx context.Context, c call) *reply {
-	shown, ok := p.engine.container(ctx, c)
-	if !ok || !shown.waits() {
+func (p *Proxy) checkCommand(ctx context.Context, c call) *reply {
+	info, ok := p.engine.container(ctx, c)
+	if !ok || !info.waits() {
 		return nil
 	}
-	main := processOf(shown.State.Pid)
+	main := processOf(info.State.Pid)
 	why := main.missing()
 	// It may have been attached and ended already. The engine hears of that a moment later.
-	for began := time.Now(); why == "" && main.ended(); time.Sleep(endPoll) {
-		if shown, ok = p.engine.container(ctx, c); !ok || time.Since(began) > endTime {
+	for began := time.Now(); why == "" && main.ended(); time.Sleep(exitPoll) {
+		if info, ok = p.engine.container(ctx, c); !ok || time.Since(began) > exitTimeout {
 			return nil
 		}
-		if shown.State.Running {
+		if info.State.Running {
 			continue
 		}
-		if code := shown.State.ExitCode; code != codeNoExec && code != codeNotFound {
+		if code := info.State.ExitCode; code != codeNoExec && code != codeNotFound {
 			return nil
 		}
-		command := append(shown.Config.Entrypoint[1:], shown.Config.Cmd...)
-		why = missing(command, shown.Config.Env, func(name string) (uint32, error) { return p.engine.stat(ctx, c, name) })
+		command := append(info.Config.Entrypoint[1:], info.Config.Cmd...)
+		why = missing(command, info.Config.Env, func(name string) (uint32, error) { return p.engine.stat(ctx, c, name) })
 		break
 	}
 	if why == "" {
@@ -56,7 +56,7 @@ func (p *Proxy) impossible(ctx context.Context, c call) *reply {
 // its client waits or not; its program is held back until then and the shim says why.
 func (p *Proxy) awaitAttach(ctx context.Context, c call, status int) *reply {
 	if status != http.StatusNotModified {
-		if refusal := p.impossible(ctx, c); refusal != nil {
+		if refusal := p.checkCommand(ctx, c); refusal != nil {
 			return refusal
 		}
 	}
@@ -95,5 +95,5 @@ func addWarning(body []byte, warning string) []byte {
 		return body
 	}
 	created.set("Warnings", append(warnings, warning))
-	return orSame(body, created)
+	return encodeOr(body, created)
 }

@@ -85,6 +85,11 @@ func callOf(method, target string) call {
 	return c
 }
 
+// containerPath returns the path of an operation on the call's container, in the client's API version.
+func (c call) containerPath(operation string) string {
+	return c.prefix + "/containers/" + escapeName(c.id) + "/" + operation
+}
+
 // before tells whether the client speaks an older version than major.minor; no version is the newest.
 func (c call) before(major, minor int) bool {
 	if c.prefix == "" {

@@ -21,7 +21,7 @@ type process string
 func processOf(pid int) process { return process(fmt.Sprintf("/proc/%d", pid)) }
 
 // An engine says that a container has started when runc is about to become its command: "runc init".
-const becomeTime, becomePoll = 100 * time.Millisecond, time.Millisecond
+const execTimeout, execPoll = 100 * time.Millisecond, time.Millisecond
 
 // words are those of a file in which each ends with a zero byte.
 func (p process) words(file string) []string {
@@ -35,8 +35,8 @@ func (p process) words(file string) []string {
 // waiting returns what the container will run; nothing if it does so already. Below an init (--init) it is its only child that waits.
 func (p process) waiting() (command []string, known bool) {
 	all := p.words("cmdline")
-	for began := time.Now(); len(all) == 2 && all[1] == "init" && time.Since(began) < becomeTime; all = p.words("cmdline") {
-		time.Sleep(becomePoll)
+	for began := time.Now(); len(all) == 2 && all[1] == "init" && time.Since(began) < execTimeout; all = p.words("cmdline") {
+		time.Sleep(execPoll)
 	}
 	for i, w := range all {
 		if w != shimPath {
@@ -109,7 +109,7 @@ func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is
 func (p process) stat(name string) (mode uint32, err error) {
 	root, err := unix.Open(filepath.Join(string(p), "root"), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return 0, errUnseen
+		return 0, errNoRoot
 	}
 	defer unix.Close(root)
 	fd, err := unix.Openat2(root, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
@@ -122,4 +122,4 @@ func (p process) stat(name string) (mode uint32, err error) {
 	return st.Mode, err
 }
 
-var errUnseen = errors.New("it cannot be seen")
+var errNoRoot = errors.New("cannot open the container's root")

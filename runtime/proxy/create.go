@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -16,7 +17,7 @@ const (
 )
 
 // ourModes are the networks with which a container is ours without asking; in those that users made it has to ask.
-var ourModes = map[string]bool{"": true, "default": true, "bridge": true, "none": true}
+var defaultModes = map[string]bool{"": true, "default": true, "bridge": true, "none": true}
 
 // change is what becomes of a request.
 type change struct {
@@ -99,15 +100,11 @@ func (cr *creation) read() (wanted runtime.Container, imageName string, err erro
 
 // request is what a container wants of our network: the request's words go before the image's.
 func (p *Proxy) request(c runtime.Container, img image) runtime.Request {
-	c.Env = append(append([]string(nil), img.Env...), c.Env...)
 	labels := map[string]string{}
-	for _, from := range []map[string]string{img.Labels, c.Labels} {
-		for k, v := range from {
-			labels[k] = v
-		}
-	}
-	c.Labels = labels
-	request, err := runtime.RequestOf(c, !p.cfg.NoDefaultAllocation && ourModes[c.NetworkMode])
+	maps.Copy(labels, img.Labels)
+	maps.Copy(labels, c.Labels)
+	c.Env, c.Labels = slices.Concat(img.Env, c.Env), labels
+	request, err := runtime.RequestOf(c, !p.cfg.NoDefaultAllocation && defaultModes[c.NetworkMode])
 	if err != nil {
 		p.cfg.Log.Warn("a container is left alone", "name", c.Name, "err", err)
 		return runtime.Request{}
@@ -141,7 +138,7 @@ func (cr *creation) rewrite(cfg Config, wanted runtime.Container, img image) ([]
 	if len(cmd.Entrypoint) == 0 && len(cmd.Cmd) == 0 {
 		return nil, errNoCommand
 	}
-	if len(cmd.Entrypoint) == 0 || cmd.Entrypoint[0] != shimPath { // else from an image that was committed
+	if !cmd.Entrypoint.shimmed() { // else from an image that was committed
 		cmd.Entrypoint = append(words{shimPath}, cmd.Entrypoint...)
 	}
 	cr.config.set("Entrypoint", cmd.Entrypoint)
@@ -158,50 +155,6 @@ func (cr *creation) rewrite(cfg Config, wanted runtime.Container, img image) ([]
 	}
 	cr.config.set("HostConfig", cr.host)
 	return cr.config.text()
-}
-
-// names gives the container a name, and our name server.
-func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error {
-	var uts string
-	if err := cr.host.read("UTSMode", &uts); err != nil {
-		return err
-	}
-	if wanted.Hostname == "" && uts == "" { // one that has the host's name cannot have its own
-		labels := wanted.Labels
-		if _, given := labels[cfg.Naming.FromLabel]; !given {
-			labels = img.Labels
-		}
-		derived, ok := cfg.Naming.Hostname(cr.name, labels)
-		if ok {
-			wanted.Hostname = derived
-			cr.config.set("Hostname", derived)
-			if wanted.Domain == "" {
-				wanted.Domain = strings.TrimSuffix(cfg.Naming.Domain, ".")
-				if !cr.noDomain {
-					cr.config.set("Domainname", wanted.Domain)
-				}
-			}
-		} else if derived != "" {
-			cfg.Log.Warn("the container's name is too long for a host name", "name", derived, "limit", runtime.MaxHostname)
-		}
-	}
-	return cfg.resolve(cr.host, wanted.Hostname+"."+wanted.Domain)
-}
-
-// resolve adds our name server, and where a container of that name looks for short names.
-func (cfg Config) resolve(host object, name string) error {
-	var servers, given []string
-	if err := host.read("Dns", &servers); err != nil {
-		return err
-	}
-	if err := host.read("DnsSearch", &given); err != nil {
-		return err
-	}
-	host.set("Dns", append(servers, cfg.DNS.String()))
-	if len(given) == 0 {
-		host.set("DnsSearch", search(name, cfg.Naming.Domain, cfg.ResolvConf))
-	}
-	return nil
 }
 
 // bind mounts the shim, in place of whatever the request has there.

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	goruntime "runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -72,10 +73,14 @@ func (e *engine) connect(ctx context.Context) (net.Conn, error) {
 // failure is an error as the engine words them.
 func failure(c call, status int, text string) *reply {
 	if c.before(1, 24) { // Docker's errors were plain text then
-		return &reply{status, "text/plain; charset=utf-8", []byte(text + "\n")}
+		return &reply{status, http.Header{contentType: {"text/plain; charset=utf-8"}}, []byte(text + "\n")}
 	}
-	body, _ := json.Marshal(map[string]string{"message": text}) // strings always are JSON
-	return &reply{status, jsonType, append(body, '\n')}
+	return jsonReply(status, map[string]string{"message": text})
+}
+
+func jsonReply(status int, fields map[string]string) *reply {
+	body, _ := json.Marshal(fields) // cannot fail for strings
+	return &reply{status, http.Header{contentType: {jsonType}}, append(body, '\n')}
 }
 
 // notConnected returns the reply for a request that the engine did not answer.
@@ -90,12 +95,12 @@ func (p *Proxy) unreachable(c call, err error) *reply {
 }
 
 // message is the text of an engine's error; what is given if it has none.
-func (r *reply) message(otherwise string) string {
-	var said struct{ Message string }
-	if json.Unmarshal(r.body, &said) != nil || said.Message == "" {
-		return otherwise
+func (r *reply) message(fallback string) string {
+	var body struct{ Message string }
+	if json.Unmarshal(r.body, &body) != nil || body.Message == "" {
+		return fallback
 	}
-	return said.Message
+	return body.Message
 }
 
 // ask has the engine answer a question of ours.
@@ -115,7 +120,7 @@ func (e *engine) ask(ctx context.Context, method, path string) (*reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &reply{resp.StatusCode, resp.Header.Get(contentType), body}, nil
+	return &reply{resp.StatusCode, resp.Header, body}, nil
 }
 
 // image is what an image gives containers that do not say otherwise.
@@ -146,11 +151,11 @@ func (e *engine) image(ctx context.Context, c call, name string) (image, *reply)
 	case r.status != http.StatusOK:
 		return image{}, r
 	}
-	var shown struct{ Config image }
-	if err := json.Unmarshal(r.body, &shown); err != nil {
+	var info struct{ Config image }
+	if err := json.Unmarshal(r.body, &info); err != nil {
 		return image{}, failure(c, http.StatusInternalServerError, "cannot read the engine's answer about image "+name+": "+err.Error())
 	}
-	return shown.Config, nil
+	return info.Config, nil
 }
 
 // escapeName makes an image's name part of a path, whose slashes stay: registry/name:tag.
@@ -182,7 +187,7 @@ type container struct {
 
 // waits tells that it was made to start with the shim, and has it.
 func (c container) waits() bool {
-	if len(c.Config.Entrypoint) == 0 || c.Config.Entrypoint[0] != shimPath {
+	if !c.Config.Entrypoint.shimmed() {
 		return false
 	}
 	_, has := c.Volumes[shimDir]
@@ -194,41 +199,33 @@ func (c container) waits() bool {
 
 // container asks for one; false if the engine will have its own word to say about the request that asked.
 func (e *engine) container(ctx context.Context, c call) (container, bool) {
-	r, err := e.ask(ctx, http.MethodGet, c.prefix+"/containers/"+escapeName(c.id)+"/json")
+	r, err := e.ask(ctx, http.MethodGet, c.containerPath("json"))
 	if err != nil || r.status != http.StatusOK {
 		return container{}, false
 	}
-	var shown container
-	if err := json.Unmarshal(r.body, &shown); err != nil {
+	var info container
+	if err := json.Unmarshal(r.body, &info); err != nil {
 		return container{}, false
 	}
-	return shown, true
+	return info, true
 }
 
 // stat looks at a file of a container, whether that runs or not. What a link leads to is not looked at.
 func (e *engine) stat(ctx context.Context, c call, name string) (mode uint32, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	target := "http://docker" + c.prefix + "/containers/" + escapeName(c.id) + "/archive?path=" + url.QueryEscape(name)
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, target, nil)
+	r, err := e.ask(ctx, http.MethodHead, c.containerPath("archive?path="+url.QueryEscape(name)))
 	if err != nil {
 		return 0, err
 	}
-	resp, err := e.http.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	_ = resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound {
+	if r.status == http.StatusNotFound {
 		return 0, syscall.ENOENT
 	}
-	text, err := base64.StdEncoding.DecodeString(resp.Header.Get("X-Docker-Container-Path-Stat"))
-	var shown struct{ Mode fs.FileMode }
-	if err := errors.Join(err, json.Unmarshal(text, &shown)); err != nil {
+	text, err := base64.StdEncoding.DecodeString(r.header.Get("X-Docker-Container-Path-Stat"))
+	var info struct{ Mode fs.FileMode }
+	if err := errors.Join(err, json.Unmarshal(text, &info)); err != nil {
 		return 0, err
 	}
-	mode = uint32(shown.Mode.Perm())
-	if shown.Mode.IsDir() {
+	mode = uint32(info.Mode.Perm())
+	if info.Mode.IsDir() {
 		mode |= syscall.S_IFDIR
 	}
 	return mode, nil
@@ -236,7 +233,7 @@ func (e *engine) stat(ctx context.Context, c call, name string) (mode uint32, er
 
 // stop ends a container, and returns when it has ended.
 func (e *engine) stop(ctx context.Context, c call) error {
-	r, err := e.ask(ctx, http.MethodPost, c.prefix+"/containers/"+escapeName(c.id)+"/stop?t=1")
+	r, err := e.ask(ctx, http.MethodPost, c.containerPath("stop?t=1"))
 	if err == nil && r.status >= 400 && r.status != http.StatusNotFound {
 		err = fmt.Errorf("stop: status %d: %s", r.status, bytes.TrimSpace(r.body))
 	}
@@ -245,7 +242,7 @@ func (e *engine) stop(ctx context.Context, c call) error {
 
 // kill ends a container; one that has ended is fine.
 func (e *engine) kill(ctx context.Context, c call) error {
-	r, err := e.ask(ctx, http.MethodPost, c.prefix+"/containers/"+escapeName(c.id)+"/kill")
+	r, err := e.ask(ctx, http.MethodPost, c.containerPath("kill"))
 	if err != nil {
 		return err
 	}
@@ -253,4 +250,34 @@ func (e *engine) kill(ctx context.Context, c call) error {
 		return fmt.Errorf("kill: status %d: %s", r.status, bytes.TrimSpace(r.body))
 	}
 	return nil
+}
+
+// platform is what the API calls an OCI platform.
+type platform struct {
+	OS           string `json:"os"`
+	Architecture string `json:"architecture"`
+	Variant      string `json:"variant,omitempty"`
+}
+
+// platformOf reads what a request to create a container says: OS/ARCHITECTURE[/VARIANT], or one of the first two alone, for which the
+// other is the host's. The engine knows other spellings of architectures itself. false: there is none.
+func platformOf(text string) (platform, bool) {
+	parts := strings.Split(strings.ToLower(text), "/")
+	switch {
+	case text == "" || len(parts) > 3:
+		return platform{}, false
+	case len(parts) == 3:
+		return platform{parts[0], parts[1], parts[2]}, true
+	case len(parts) == 2:
+		return platform{parts[0], parts[1], ""}, true
+	case parts[0] == goruntime.GOOS:
+		return platform{parts[0], goruntime.GOARCH, ""}, true
+	}
+	return platform{goruntime.GOOS, parts[0], ""}, true
+}
+
+// query is the platform as the inspection of an image takes it.
+func (p platform) query() string {
+	text, _ := json.Marshal(p) // strings always are JSON
+	return string(text)
 }

@@ -53,12 +53,11 @@ func (p *Proxy) createNetwork(ctx context.Context, c call, body []byte) change {
 	case id == "":
 		return change{body: body}
 	}
-	answer, _ := json.Marshal(map[string]string{"Id": id, "Warning": ""}) // plain data
-	return change{instead: &reply{http.StatusCreated, jsonType, append(answer, '\n')}}
+	return change{instead: jsonReply(http.StatusCreated, map[string]string{"Id": id, "Warning": ""})}
 }
 
 func (r networkRequest) network() NewNetwork {
-	n := NewNetwork{Compose: r.open(), Network: runtime.Network{
+	n := NewNetwork{Compose: r.portable(), Network: runtime.Network{
 		Name: r.Name, Driver: r.Driver, IPAM: r.IPAM.Driver, Options: r.Options, Labels: r.Labels, Internal: r.Internal, IPv6: r.EnableIPv6,
 	}}
 	for _, c := range r.IPAM.Config {
@@ -70,7 +69,7 @@ func (r networkRequest) network() NewNetwork {
 }
 
 // open tells of a network that a compose file does not say more of than any driver can do.
-func (r networkRequest) open() bool {
+func (r networkRequest) portable() bool {
 	if _, composed := r.Labels[composeLabel]; !composed || r.Driver != "" || r.IPAM.Driver != "" && r.IPAM.Driver != "default" {
 		return false
 	}

@@ -56,7 +56,7 @@ func (o object) read(name string, into any) error {
 func (o object) set(name string, value any) {
 	text, err := marshal(value)
 	if err != nil {
-		panic("proxy: a value of ours is no JSON: " + err.Error())
+		panic("proxy: cannot encode a value as JSON: " + err.Error())
 	}
 	o[o.key(name)] = text
 }
@@ -84,6 +84,9 @@ func marshal(value any) ([]byte, error) {
 
 // words is a list of strings, which clients may also write as one string (Docker's strslice).
 type words []string
+
+// shimmed reports whether the command starts with the shim.
+func (w words) shimmed() bool { return len(w) > 0 && w[0] == shimPath }
 
 func (w *words) UnmarshalJSON(text []byte) error {
 	if string(text) == "null" { // which would be read as an empty string, too

@@ -122,7 +122,7 @@ func (p *Proxy) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup)
 			}
 			return nil
 		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.ECONNABORTED):
-			p.cfg.Log.Warn("cannot take a client's connection", "err", err)
+			p.cfg.Log.Warn("cannot accept a client's connection", "err", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(acceptPause):

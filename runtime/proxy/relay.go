@@ -244,20 +244,20 @@ func (u *upload) Read(b []byte) (int, error) {
 
 // reply is a complete response, from the proxy or from the engine.
 type reply struct {
-	status      int
-	contentType string
-	body        []byte
+	status int
+	header http.Header // only Content-Type is passed to clients
+	body   []byte
 }
 
 func (r *reply) send(w http.ResponseWriter) {
-	w.Header().Set(contentType, r.contentType)
+	w.Header().Set(contentType, r.header.Get(contentType))
 	w.WriteHeader(r.status)
 	_, _ = w.Write(r.body)
 }
 
 func (r *reply) response() *http.Response {
 	return &http.Response{
-		ProtoMajor: 1, ProtoMinor: 1, StatusCode: r.status, Header: http.Header{contentType: {r.contentType}},
+		ProtoMajor: 1, ProtoMinor: 1, StatusCode: r.status, Header: http.Header{contentType: r.header[contentType]},
 		Body: io.NopCloser(bytes.NewReader(r.body)), ContentLength: int64(len(r.body)),
 	}
 }

@@ -3,7 +3,9 @@ package proxy
 import (
 	"context"
 	"net"
+	"net/http"
 	"net/netip"
+	"slices"
 )
 
 // rewriter returns the function that rewrites the body of a call, or nil if the body passes unchanged.
@@ -40,11 +42,11 @@ func (p *Proxy) exec(ctx context.Context, c call, body []byte) []byte {
 	if err := config.read("Cmd", &cmd); err != nil || len(cmd) == 0 || cmd[0] == shimPath {
 		return body
 	}
-	shown, ok := p.engine.container(ctx, c)
-	if !ok || !shown.waits() {
+	info, ok := p.engine.container(ctx, c)
+	if !ok || !info.waits() {
 		return body
 	}
-	if will, known := processOf(shown.State.Pid).waiting(); known && len(will) == 0 {
+	if command, known := processOf(info.State.Pid).waiting(); known && len(command) == 0 {
 		return body
 	}
 	config.set("Cmd", append(words{shimPath}, cmd...))
@@ -55,11 +57,11 @@ func (p *Proxy) exec(ctx context.Context, c call, body []byte) []byte {
 		}
 		config.set("Env", append(env, execMark))
 	}
-	return orSame(body, config)
+	return encodeOr(body, config)
 }
 
 // orSame is the object's text, which cannot fail for one that was read.
-func orSame(body []byte, o object) []byte {
+func encodeOr(body []byte, o object) []byte {
 	text, err := o.text()
 	if err != nil {
 		return body
@@ -74,8 +76,8 @@ func (p *Proxy) startOld(ctx context.Context, c call, body []byte) []byte {
 	if err != nil {
 		return body
 	}
-	shown, ok := p.engine.container(ctx, c)
-	if !ok || len(shown.Config.Entrypoint) == 0 || shown.Config.Entrypoint[0] != shimPath {
+	info, ok := p.engine.container(ctx, c)
+	if !ok || !info.Config.Entrypoint.shimmed() {
 		return body
 	}
 	var mode string
@@ -83,89 +85,116 @@ func (p *Proxy) startOld(ctx context.Context, c call, body []byte) []byte {
 		return body
 	}
 	dir := p.cfg.Shim.Dir
-	if !ourModes[mode] { // it has the shim in its entrypoint, but nothing to wait for
+	if !defaultModes[mode] { // it has the shim in its entrypoint, but nothing to wait for
 		dir = p.cfg.Shim.NoWait
 	}
 	if bind(host, dir, p.cfg.Shim.Relabel) != nil {
 		return body
 	}
-	if p.cfg.DNS.IsValid() && ourModes[mode] && p.cfg.resolve(host, shown.Config.Hostname+"."+shown.Config.Domainname) != nil {
+	if p.cfg.DNS.IsValid() && defaultModes[mode] && p.cfg.resolve(host, info.Config.Hostname+"."+info.Config.Domainname) != nil {
 		return body
 	}
-	return orSame(body, host)
+	return encodeOr(body, host)
 }
 
 // inspect puts the container's address on our network in place of the engine's, if it has one.
 func (p *Proxy) inspect(ctx context.Context, body []byte) []byte {
-	shown, err := parseObject(body)
-	if err != nil || !p.address(ctx, shown) {
+	info, err := parseObject(body)
+	if err != nil || !p.replaceAddresses(ctx, info) {
 		return body
 	}
-	return orSame(body, shown)
+	return encodeOr(body, info)
 }
 
 // execInspect does it for the container that old versions of the API show within an exec.
 func (p *Proxy) execInspect(ctx context.Context, body []byte) []byte {
-	shown, err := parseObject(body)
-	if err != nil || !shown.present("Container") {
+	info, err := parseObject(body)
+	if err != nil || !info.present("Container") {
 		return body
 	}
-	inner, err := shown.object("Container")
-	if err != nil || !p.address(ctx, inner) {
+	inner, err := info.object("Container")
+	if err != nil || !p.replaceAddresses(ctx, inner) {
 		return body
 	}
-	shown.set("Container", inner)
-	return orSame(body, shown)
+	info.set("Container", inner)
+	return encodeOr(body, info)
 }
 
 // address changes an inspection. It tells whether it did.
-func (p *Proxy) address(ctx context.Context, shown object) bool {
+func (p *Proxy) replaceAddresses(ctx context.Context, info object) bool {
 	var id string
-	if shown.read("Id", &id) != nil || id == "" {
+	if info.read("Id", &id) != nil || id == "" {
 		return false
 	}
 	mac, addresses, err := p.cfg.Network.Interface(ctx, id)
 	if err != nil || len(addresses) == 0 {
 		return false
 	}
-	settings, err := shown.object("NetworkSettings")
+	settings, err := info.object("NetworkSettings")
 	if err != nil {
 		return false
 	}
-	show(settings, mac, addresses)
+	setAddresses(settings, mac, addresses)
 	networks, err := settings.object("Networks")
 	if err != nil {
 		return false
 	}
 	for name := range networks { // from version 1.52 of the API on the address is only there
-		if own, err := networks.object(name); err == nil && ourModes[name] {
-			show(own, mac, addresses)
+		if own, err := networks.object(name); err == nil && defaultModes[name] {
+			setAddresses(own, mac, addresses)
 			networks.set(name, own)
 			settings.set("Networks", networks)
 		}
 	}
-	shown.set("NetworkSettings", settings)
+	info.set("NetworkSettings", settings)
 	return true
 }
 
 // show puts addresses where an inspection has the engine's.
-func show(in object, mac net.HardwareAddr, addresses []netip.Prefix) {
+func setAddresses(in object, mac net.HardwareAddr, addresses []netip.Prefix) {
 	in.set("MacAddress", mac.String())
-	if a, ok := first(addresses, netip.Addr.Is4); ok {
-		in.set("IPAddress", a.Addr().String())
-		in.set("IPPrefixLen", a.Bits())
-	}
-	if a, ok := first(addresses, netip.Addr.Is6); ok {
-		in.set("GlobalIPv6Address", a.Addr().String())
-		in.set("GlobalIPv6PrefixLen", a.Bits())
+	for _, a := range slices.Backward(addresses) { // the first of each family wins
+		address, length := "IPAddress", "IPPrefixLen"
+		if a.Addr().Is6() {
+			address, length = "GlobalIPv6Address", "GlobalIPv6PrefixLen"
+		}
+		in.set(address, a.Addr().String())
+		in.set(length, a.Bits())
 	}
 }
 
-func first(all []netip.Prefix, is func(netip.Addr) bool) (netip.Prefix, bool) {
-	for _, a := range all {
-		if is(a.Addr()) {
-			return a, true
-		}
+// commit has the engine make an image of a container with the entrypoint that it had before the shim was put in front: the
+// image is to start without us as well. The body of a commit is a container's configuration, by default the container's own.
+func (p *Proxy) commit(ctx context.Context, c call, body []byte) []byte {
+	r, err := p.engine.ask(ctx, http.MethodGet, c.containerPath("json"))
+	if err != nil || r.status != http.StatusOK {
+		return body // the engine has its own word to say
 	}
-	return netip.Prefix{}, false
+	info, err := parseObject(r.body)
+	if err != nil {
+		return body
+	}
+	own, err := info.object("Config")
+	if err != nil {
+		return body
+	}
+	var entrypoint words
+	if own.read("Entrypoint", &entrypoint) != nil || !entrypoint.shimmed() {
+		return body
+	}
+	config := own
+	if asked, err := parseObject(body); err == nil {
+		var other words
+		if asked.read("Entrypoint", &other) != nil || len(other) > 0 && other[0] != shimPath {
+			return body
+		}
+		config = asked
+	}
+	// An empty list, not null, for which the engine would take the container's; and with an entrypoint it no longer takes the
+	// container's command.
+	config.set("Entrypoint", append(words{}, entrypoint[1:]...))
+	if !config.present("Cmd") && own.present("Cmd") {
+		config.set("Cmd", own.raw("Cmd"))
+	}
+	return encodeOr(body, config)
 }
