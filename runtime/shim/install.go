@@ -37,7 +37,7 @@ func Install(dir, program string, routes []netip.Prefix) (Dirs, error) {
 		fmt.Fprintln(&list, r)
 	}
 	shared := filepath.Join(d.Wait, shimName)
-	err := fill(d.Wait, RoutesFile, list.String(), func() error {
+	err := populate(d.Wait, RoutesFile, list.String(), func() error {
 		if same, err := sameFile(shared, program); same || err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func Install(dir, program string, routes []netip.Prefix) (Dirs, error) {
 		err = remove(filepath.Join(d.Wait, noWaitFile))
 	}
 	if err == nil {
-		err = fill(d.NoWait, noWaitFile, "", func() error {
+		err = populate(d.NoWait, noWaitFile, "", func() error {
 			return Replace(filepath.Join(d.NoWait, shimName), func(temp string) error {
 				if os.Link(shared, temp) == nil {
 					return nil
@@ -74,7 +74,7 @@ func Release(dir string) error {
 	if !Installed(dir) {
 		return nil
 	}
-	if err := put(filepath.Join(dir, waitDir, noWaitFile), ""); err != nil {
+	if err := writeFile(filepath.Join(dir, waitDir, noWaitFile), ""); err != nil {
 		return fmt.Errorf("let containers start without the network: %w", err)
 	}
 	return nil
@@ -93,15 +93,15 @@ const waitDir = "w"
 var shimName = filepath.Base(runtime.ShimPath)
 
 // populate creates a directory with one text file and a shim. It overrides the umask, because containers run as other users.
-func fill(dir, name, text string, program func() error) error {
+func populate(dir, name, text string, program func() error) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return errors.Join(os.Chmod(dir, 0o755), put(filepath.Join(dir, name), text), program())
+	return errors.Join(os.Chmod(dir, 0o755), writeFile(filepath.Join(dir, name), text), program())
 }
 
 // writeFile replaces a file and makes it readable by all users.
-func put(file, text string) error {
+func writeFile(file, text string) error {
 	return Replace(file, func(temp string) error {
 		return errors.Join(os.WriteFile(temp, []byte(text), 0o644), os.Chmod(temp, 0o644))
 	})
@@ -115,12 +115,12 @@ func remove(file string) error {
 }
 
 // Replace replaces a file atomically with the temporary file that create writes.
-func Replace(file string, make func(temp string) error) error {
+func Replace(file string, create func(temp string) error) error {
 	temp := file + ".new"
 	if err := remove(temp); err != nil {
 		return err
 	}
-	err := make(temp)
+	err := create(temp)
 	if err == nil {
 		err = os.Rename(temp, file)
 	}

@@ -20,12 +20,13 @@ type Pending struct{ file *os.File }
 func OpenPending(d Dirs) (*Pending, error) {
 	name := filepath.Join(d.Wait, pendingFile)
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return nil, fmt.Errorf("tell containers that they are being attached: %w", err)
+	if err == nil {
+		if err = f.Chmod(0o644); err != nil {
+			_ = f.Close()
+		}
 	}
-	if err := f.Chmod(0o644); err != nil {
-		_ = f.Close()
-		return nil, fmt.Errorf("tell containers that they are being attached: %w", err)
+	if err != nil {
+		return nil, fmt.Errorf("open the wait shim's lock file: %w", err)
 	}
 	return &Pending{f}, nil
 }
@@ -54,6 +55,6 @@ func isPending(dir string) bool {
 		return false
 	}
 	defer f.Close()
-	look := unix.Flock_t{Type: unix.F_RDLCK, Start: int64(ns.Ino), Len: 1}
-	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &look) == nil && look.Type != unix.F_UNLCK
+	probe := unix.Flock_t{Type: unix.F_RDLCK, Start: int64(ns.Ino), Len: 1}
+	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &probe) == nil && probe.Type != unix.F_UNLCK
 }

@@ -1,6 +1,7 @@
 package shim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -19,13 +20,13 @@ import (
 const (
 	// EnvTimeout names the variable that makes the network a requirement for a container. Its value is how long to wait before failing, in
 	// the format of time.ParseDuration; 0 means no limit.
-	EnvPatience = "WEAVE_WAIT"
+	EnvTimeout = "WEAVE_WAIT"
 	// EnvExec names the variable with which the proxy marks a command that is executed in a running container. The shim removes it.
 	EnvExec = "WEAVE_EXEC"
 
 	// defaultTimeout is how long a container without EnvTimeout waits before its program starts without the network.
-	patience    = 2 * time.Minute
-	defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" // Docker's default
+	defaultTimeout = 2 * time.Minute
+	defaultPath    = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" // Docker's default
 
 	// Exit codes are those of a shell (POSIX, Shell Command Language, 2.8.2) and of docker run.
 	codeFailed, codeNoExec, codeNotFound, codeSignal = 1, 126, 127, 128
@@ -33,47 +34,47 @@ const (
 
 // Main waits for the network and then executes args[1:]. It returns only on failure, with an exit code.
 func Main(args, environ []string, stderr io.Writer) int {
-	return run(args, environ, stderr, patience)
+	return run(args, environ, stderr, defaultTimeout)
 }
 
-func run(args, environ []string, stderr io.Writer, patience time.Duration) int {
+func run(args, environ []string, stderr io.Writer, timeout time.Duration) int {
 	if len(args) < 2 {
 		fmt.Fprintln(stderr, "weave: there is no command to run")
 		return codeFailed
 	}
 	// The first process of a container ignores signals for which it has no handler (pid_namespaces(7)).
-	dieOf(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
+	exitOn(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
 	self := args[0]
 	dir := filepath.Dir(self)
-	limit, must := limitOf(environ, stderr)
-	if !must {
-		limit = patience
+	limit, required := limitOf(environ, stderr)
+	if !required {
+		limit = timeout
 	}
-	w := want{link: runtime.Inner, limit: limit, insists: must}
+	w := want{link: runtime.Inner, limit: limit, required: required}
 	if routes, err := os.ReadFile(filepath.Join(dir, RoutesFile)); err == nil {
 		w.routes = keysOf(string(routes))
 	}
 	executed := slices.ContainsFunc(environ, isExecMark)
-	w.needless = func() bool { return released(dir) || executed && !mainWaits("/proc", self, os.Getpid()) }
+	w.canSkip = func() bool { return released(dir) || executed && !mainWaits("/proc", self, os.Getpid()) }
 	w.pending = func() bool { return isPending(dir) }
-	w.say = func(pending bool) {
+	w.notify = func(pending bool) {
 		if pending {
 			fmt.Fprintln(stderr, "weave: this container waits for an address. 'weave status' on its host says why there is none yet.")
 		} else {
 			fmt.Fprintln(stderr, "weave: this container waits for weave to attach it. 'weave status' on its host tells whether weave runs.")
 		}
 	}
-	switch there := w.wait(); {
-	case there:
-	case must:
+	switch ready := w.wait(); {
+	case ready:
+	case required:
 		fmt.Fprintf(stderr, "weave: waited %v for weave to attach this container to its network. Is weave running on this host?\n"+
-			"See 'weave status' and its log there; 'weave launch' starts it. %s=10m waits longer.\n", limit, EnvPatience)
+			"See 'weave status' and its log there; 'weave launch' starts it. %s=10m waits longer.\n", limit, EnvTimeout)
 		return codeFailed
 	default:
 		fmt.Fprintf(stderr, "weave: waited %v for weave to attach this container to its network; %s starts without it.\n"+
 			"'weave launch' on this host attaches it.\n", limit, args[1])
 	}
-	code, err := become(args[1:], slices.DeleteFunc(slices.Clone(environ), isExecMark))
+	code, err := execute(args[1:], slices.DeleteFunc(slices.Clone(environ), isExecMark))
 	fmt.Fprintf(stderr, "exec: %q: %v\n", args[1], err) // Docker's wording
 	return code
 }
@@ -81,7 +82,7 @@ func run(args, environ []string, stderr io.Writer, patience time.Duration) int {
 func isExecMark(v string) bool { return strings.HasPrefix(v, EnvExec+"=") }
 
 // exitOn makes the process exit on these signals. The handlers end with exec.
-func dieOf(signals ...os.Signal) {
+func exitOn(signals ...os.Signal) {
 	got := make(chan os.Signal, 1)
 	signal.Notify(got, signals...)
 	go func() {
@@ -93,13 +94,13 @@ func dieOf(signals ...os.Signal) {
 
 // limitOf returns the value of EnvTimeout, where 0 means no limit. It returns false if the variable is unset or invalid.
 func limitOf(environ []string, stderr io.Writer) (time.Duration, bool) {
-	text := lookup(environ, EnvPatience)
+	text := lookup(environ, EnvTimeout)
 	if text == "" {
 		return 0, false
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 {
-		fmt.Fprintf(stderr, "weave: %s=%q is no duration such as 30s and is ignored\n", EnvPatience, text)
+		fmt.Fprintf(stderr, "weave: %s=%q is no duration such as 30s and is ignored\n", EnvTimeout, text)
 		return 0, false
 	}
 	return d, true
@@ -115,33 +116,26 @@ func lookup(environ []string, name string) string {
 }
 
 // execute looks up a command as Docker does and executes it. It returns only on failure, with a shell's exit code.
-func become(args, environ []string) (int, error) {
+func execute(args, environ []string) (int, error) {
 	if strings.Contains(args[0], "/") {
 		if _, err := os.Stat(args[0]); err != nil {
-			return judged(err)
+			return exitCode(err)
 		}
-		return judged(syscall.Exec(args[0], args, environ))
+		return exitCode(syscall.Exec(args[0], args, environ))
 	}
-	path := lookup(environ, "PATH")
-	if path == "" {
-		path = defaultPath
-	}
-	for dir := range strings.SplitSeq(path, ":") {
-		if dir == "" {
-			dir = "."
-		}
-		file := dir + "/" + args[0]
+	for dir := range strings.SplitSeq(cmp.Or(lookup(environ, "PATH"), defaultPath), ":") {
+		file := cmp.Or(dir, ".") + "/" + args[0]
 		if info, err := os.Stat(file); err != nil || info.IsDir() {
 			continue
 		}
 		if err := syscall.Exec(file, args, environ); !errors.Is(err, fs.ErrPermission) {
-			return judged(err)
+			return exitCode(err)
 		}
 	}
 	return codeNotFound, errors.New("executable file not found in $PATH")
 }
 
-func judged(err error) (int, error) {
+func exitCode(err error) (int, error) {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return codeNotFound, err
 	}

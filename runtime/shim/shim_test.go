@@ -21,17 +21,17 @@ import (
 
 const (
 	testPatience = 10 * time.Second
-	envPatience  = "SHIM_TEST_PATIENCE" // in place of two minutes
+	envTimeout   = "SHIM_TEST_TIMEOUT" // in place of two minutes
 )
 
 // TestMain lets the test binary be the shim under its name.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == shimName {
-		patience, err := time.ParseDuration(os.Getenv(envPatience))
+		timeout, err := time.ParseDuration(os.Getenv(envTimeout))
 		if err != nil {
-			patience = time.Hour
+			timeout = time.Hour
 		}
-		os.Exit(run(os.Args, os.Environ(), os.Stderr, patience))
+		os.Exit(run(os.Args, os.Environ(), os.Stderr, timeout))
 	}
 	os.Exit(m.Run())
 }
@@ -192,11 +192,11 @@ func TestNothingToWaitFor(t *testing.T) {
 }
 
 func TestLimit(t *testing.T) {
-	w := start(t, installed(t).Wait, []string{EnvPatience + "=30ms"}, "true")
+	w := start(t, installed(t).Wait, []string{EnvTimeout + "=30ms"}, "true")
 	if code, out := w.end(t); code != 1 || !strings.Contains(out, "waited 30ms for weave") || !strings.Contains(out, "Is weave running on this host?") {
 		t.Errorf("code %d, %q", code, out)
 	}
-	w = start(t, installed(t).Wait, []string{EnvPatience + "=soon"}, "true")
+	w = start(t, installed(t).Wait, []string{EnvTimeout + "=soon"}, "true")
 	w.address(t, w.wire(t), "10.32.0.1/12")
 	if code, out := w.end(t); code != 0 || !strings.Contains(out, `WEAVE_WAIT="soon" is no duration`) {
 		t.Errorf("code %d, %q", code, out)
@@ -204,8 +204,8 @@ func TestLimit(t *testing.T) {
 }
 
 // TestPatience: a container that does not insist on the network starts without it in the end.
-func TestPatience(t *testing.T) {
-	w := start(t, installed(t).Wait, []string{envPatience + "=30ms"}, "sh", "-c", "echo started; exit 7")
+func TestTimeout(t *testing.T) {
+	w := start(t, installed(t).Wait, []string{envTimeout + "=30ms"}, "sh", "-c", "echo started; exit 7")
 	if code, out := w.end(t); code != 7 || !strings.HasPrefix(out, "weave: waited 30ms for weave to attach") || !strings.HasSuffix(out, "\nstarted\n") {
 		t.Errorf("code %d, %q", code, out)
 	}
@@ -217,15 +217,15 @@ func TestPending(t *testing.T) {
 	p, err := OpenPending(d)
 	must(t, err)
 	defer p.Close()
-	w := start(t, d.Wait, []string{envPatience + "=1s"}, "true")
+	w := start(t, d.Wait, []string{envTimeout + "=1s"}, "true")
 	var ns syscall.Stat_t
 	must(t, syscall.Stat(fmt.Sprintf("/proc/%d/ns/net", w.Process.Pid), &ns))
 	must(t, p.Begin(ns.Ino))
-	other := start(t, d.Wait, []string{envPatience + "=1s"}, "true")
+	other := start(t, d.Wait, []string{envTimeout + "=1s"}, "true")
 	if code, out := other.end(t); code != 0 || !strings.Contains(out, "true starts without it") {
 		t.Errorf("one that nobody attaches: code %d, %q", code, out)
 	}
-	strict := start(t, d.Wait, []string{EnvPatience + "=30ms"}, "true")
+	strict := start(t, d.Wait, []string{EnvTimeout + "=30ms"}, "true")
 	must(t, syscall.Stat(fmt.Sprintf("/proc/%d/ns/net", strict.Process.Pid), &ns))
 	must(t, p.Begin(ns.Ino))
 	if code, out := strict.end(t); code != 1 {
@@ -249,17 +249,17 @@ func TestRelease(t *testing.T) {
 	}
 	d, err := Install(dir, "/proc/self/exe", nil)
 	must(t, err)
-	waiting := start(t, d.Wait, []string{EnvPatience + "=0"}, "true")
+	waiting := start(t, d.Wait, []string{EnvTimeout + "=0"}, "true")
 	waiting.listens(t)
 	must(t, Release(dir))
-	for _, w := range []*held{waiting, start(t, d.Wait, []string{EnvPatience + "=0"}, "true")} {
+	for _, w := range []*held{waiting, start(t, d.Wait, []string{EnvTimeout + "=0"}, "true")} {
 		if code, out := w.end(t); code != 0 || out != "" {
 			t.Errorf("code %d, %q", code, out)
 		}
 	}
 	_, err = Install(dir, "/proc/self/exe", nil)
 	must(t, err)
-	w := start(t, d.Wait, []string{EnvPatience + "=30ms"}, "true")
+	w := start(t, d.Wait, []string{EnvTimeout + "=30ms"}, "true")
 	if code, out := w.end(t); code != 1 {
 		t.Errorf("installed again: code %d, %q", code, out)
 	}

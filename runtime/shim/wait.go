@@ -17,63 +17,63 @@ import (
 
 const (
 	// pollInterval applies between netlink notifications, pollFallback if they are not available.
-	pollAlways = 250 * time.Millisecond
-	pollBlind  = 5 * time.Millisecond
+	pollInterval = 250 * time.Millisecond
+	pollFallback = 5 * time.Millisecond
 )
 
 // routeGrace limits the wait for routes once the address is there. A program can run without them.
 const routeGrace = 2 * time.Second
 
 // noticeDelay is how long the shim waits before it prints why.
-const quiet = 5 * time.Second
+const noticeDelay = 5 * time.Second
 
 // want describes what the shim waits for.
 type want struct {
 	link     string
 	routes   []string           // through link, in the format of keysOf
 	limit    time.Duration      // 0 = none
-	insists  bool               // limit also runs while weave is attaching the container
-	needless func() bool        // reports whether the wait can end without the network
+	required bool               // limit also runs while weave is attaching the container
+	canSkip  func() bool        // reports whether the wait can end without the network
 	pending  func() bool        // reports whether weave is attaching the container
-	say      func(pending bool) // called after noticeDelay, once for each value of pending
+	notify   func(pending bool) // called after noticeDelay, once for each value of pending
 }
 
 // wait returns true when the program may start, and false when the limit has passed.
 func (w want) wait() bool {
-	if done, _ := w.look(); done || w.needless() {
+	if done, _ := w.check(); done || w.canSkip() {
 		return true
 	}
-	news := subscribe()
-	defer news.close()
+	changes := subscribe()
+	defer changes.close()
 	start := time.Now()
-	alone := start          // the limit counts from here
+	since := start          // the limit counts from here
 	var addressed time.Time // when the address was first seen
-	said := map[bool]bool{}
+	notified := map[bool]bool{}
 	for {
-		done, address := w.look()
+		done, address := w.check()
 		pending := w.pending()
-		if pending && !w.insists {
-			alone = time.Now()
+		if pending && !w.required {
+			since = time.Now()
 		}
 		switch {
-		case done, w.needless():
+		case done, w.canSkip():
 			return true
 		case address && addressed.IsZero():
 			addressed = time.Now()
 		case address && time.Since(addressed) > routeGrace:
 			return true
-		case w.limit > 0 && time.Since(alone) > w.limit:
+		case w.limit > 0 && time.Since(since) > w.limit:
 			return false
-		case time.Since(start) > quiet && !said[pending]:
-			said[pending] = true
-			w.say(pending)
+		case time.Since(start) > noticeDelay && !notified[pending]:
+			notified[pending] = true
+			w.notify(pending)
 		}
-		news.await()
+		changes.await()
 	}
 }
 
 // check reports whether the address and all routes are present, and whether the address is.
-func (w want) look() (done, address bool) {
+func (w want) check() (done, address bool) {
 	if !hasAddress(w.link) {
 		return false, false
 	}
@@ -172,11 +172,11 @@ func parent(file string) int {
 }
 
 // monitor is a socket that receives changes of links, addresses and routes (rtnetlink(7)), or -1 if there is none.
-type news int
+type monitor int
 
 const groups = 1<<(unix.RTNLGRP_LINK-1) | 1<<(unix.RTNLGRP_IPV4_IFADDR-1) | 1<<(unix.RTNLGRP_IPV4_ROUTE-1) | 1<<(unix.RTNLGRP_IPV6_IFADDR-1)
 
-func subscribe() news {
+func subscribe() monitor {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
 		return -1
@@ -185,24 +185,24 @@ func subscribe() news {
 		_ = unix.Close(fd)
 		return -1
 	}
-	return news(fd)
+	return monitor(fd)
 }
 
-func (n news) close() {
+func (n monitor) close() {
 	if n >= 0 {
 		_ = unix.Close(int(n))
 	}
 }
 
 // await blocks until the network may have changed.
-func (n news) await() {
+func (n monitor) await() {
 	if n < 0 {
-		time.Sleep(pollBlind)
+		time.Sleep(pollFallback)
 		return
 	}
 	polled := []unix.PollFd{{Fd: int32(n), Events: unix.POLLIN}}
-	if _, err := unix.Poll(polled, int(pollAlways.Milliseconds())); err != nil && err != unix.EINTR {
-		time.Sleep(pollBlind)
+	if _, err := unix.Poll(polled, int(pollInterval.Milliseconds())); err != nil && err != unix.EINTR {
+		time.Sleep(pollFallback)
 		return
 	}
 	var message [8192]byte
