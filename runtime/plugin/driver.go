@@ -28,6 +28,16 @@ type Driver interface {
 	Leave(ctx context.Context, network, id string) error
 }
 
+// Swarm is a Driver for the networks of a swarm. The swarm's managers choose subnets and addresses (moby/swarmkit, manager/allocator). A
+// node has a network only while one of its tasks uses it.
+type Swarm interface {
+	Driver
+	// AllocateNetwork is called on one manager, before any node has the network. Nodes then get the options that it returns. FreeNetwork is
+	// called when the network is removed.
+	AllocateNetwork(ctx context.Context, n Network) (options map[string]string, err error)
+	FreeNetwork(ctx context.Context, id string) error
+}
+
 // PoolRequest is the subnet that a user asks for.
 type PoolRequest struct {
 	Subnet netip.Prefix // invalid: any

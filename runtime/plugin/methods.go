@@ -12,7 +12,7 @@ import (
 )
 
 // addressSpace is the driver's only address space. It identifies the subnets that this driver allocated.
-const space = "weavemesh"
+const addressSpace = "weavemesh"
 
 // Option keys of libnetwork (moby/moby, libnetwork/netlabel).
 const (
@@ -24,7 +24,7 @@ const (
 )
 
 // routeConnected is libnetwork's route type for a subnet that is reached without a gateway.
-const directly = 1
+const routeConnected = 1
 
 type (
 	none struct{}
@@ -50,6 +50,13 @@ type (
 		Options            map[string]any
 		IPv4Data, IPv6Data []ipamData
 	}
+	allocateRequest struct {
+		NetworkID          string
+		Options            map[string]string
+		IPv4Data, IPv6Data []ipamData
+	}
+	allocateReply struct{ Options map[string]string }
+
 	interfaceData   struct{ Address, AddressIPv6, MacAddress string }
 	endpointRequest struct {
 		NetworkID, EndpointID, SandboxKey string
@@ -77,7 +84,7 @@ func (s *Server) routes() http.Handler {
 	fixed("Plugin.Activate", map[string][]string{"Implements": {"NetworkDriver", "IpamDriver"}})
 	fixed("NetworkDriver.GetCapabilities", map[string]string{"Scope": "local", "ConnectivityScope": "global"})
 	fixed("IpamDriver.GetCapabilities", none{})
-	fixed("IpamDriver.GetDefaultAddressSpaces", map[string]string{"LocalDefaultAddressSpace": space, "GlobalDefaultAddressSpace": space})
+	fixed("IpamDriver.GetDefaultAddressSpaces", map[string]string{"LocalDefaultAddressSpace": addressSpace, "GlobalDefaultAddressSpace": addressSpace})
 	for _, path := range []string{"EndpointOperInfo", "DiscoverNew", "DiscoverDelete", "ProgramExternalConnectivity", "RevokeExternalConnectivity"} {
 		fixed("NetworkDriver."+path, none{})
 	}
@@ -89,22 +96,22 @@ func (s *Server) routes() http.Handler {
 		})
 	}
 	for path, h := range map[string]http.HandlerFunc{
-		"IpamDriver.RequestPool":    serve(s, Patience, s.requestPool),
-		"IpamDriver.ReleasePool":    serve(s, Patience, s.releasePool),
-		"IpamDriver.RequestAddress": serve(s, startPatience, s.requestAddress),
-		"IpamDriver.ReleaseAddress": serve(s, Patience, s.releaseAddress),
+		"IpamDriver.RequestPool":    serve(s, Timeout, s.requestPool),
+		"IpamDriver.ReleasePool":    serve(s, Timeout, s.releasePool),
+		"IpamDriver.RequestAddress": serve(s, startTimeout, s.requestAddress),
+		"IpamDriver.ReleaseAddress": serve(s, Timeout, s.releaseAddress),
 
-		"NetworkDriver.CreateNetwork":  serve(s, Patience, s.createNetwork),
-		"NetworkDriver.DeleteNetwork":  serve(s, Patience, s.deleteNetwork),
-		"NetworkDriver.CreateEndpoint": serve(s, startPatience, s.createEndpoint),
-		"NetworkDriver.DeleteEndpoint": serve(s, startPatience, s.deleteEndpoint),
-		"NetworkDriver.Join":           serve(s, startPatience, s.join),
-		"NetworkDriver.Leave":          serve(s, startPatience, s.leave),
+		"NetworkDriver.CreateNetwork":  serve(s, Timeout, s.createNetwork),
+		"NetworkDriver.DeleteNetwork":  serve(s, Timeout, s.deleteNetwork),
+		"NetworkDriver.CreateEndpoint": serve(s, startTimeout, s.createEndpoint),
+		"NetworkDriver.DeleteEndpoint": serve(s, startTimeout, s.deleteEndpoint),
+		"NetworkDriver.Join":           serve(s, startTimeout, s.join),
+		"NetworkDriver.Leave":          serve(s, startTimeout, s.leave),
 	} {
 		mux.HandleFunc("POST /"+path, h)
 	}
 	if d, ok := s.driver.(Swarm); ok {
-		s.allocation(mux, d)
+		s.addSwarmRoutes(mux, d)
 	}
 	return mux
 }
@@ -212,7 +219,7 @@ func (s *Server) join(ctx context.Context, r endpointRequest) (joinReply, error)
 	}
 	reply := joinReply{InterfaceName: &interfaceName{SrcName: j.Move, DstPrefix: j.Prefix}}
 	for _, p := range j.Routes {
-		reply.StaticRoutes = append(reply.StaticRoutes, staticRoute{Destination: p.String(), RouteType: directly})
+		reply.StaticRoutes = append(reply.StaticRoutes, staticRoute{Destination: p.String(), RouteType: routeConnected})
 	}
 	return reply, nil
 }
@@ -228,4 +235,34 @@ func optional[T any](text string, parse func(string) (T, error)) (T, error) {
 		return nothing, nil
 	}
 	return parse(text)
+}
+
+// addSwarmRoutes registers the methods that only a Swarm has.
+func (s *Server) addSwarmRoutes(mux *http.ServeMux, d Swarm) {
+	mux.HandleFunc("POST /NetworkDriver.AllocateNetwork", serve(s, Timeout, func(ctx context.Context, r allocateRequest) (allocateReply, error) {
+		all, err := subnets(r.IPv4Data, r.IPv6Data)
+		if err != nil {
+			return allocateReply{}, err
+		}
+		options, err := d.AllocateNetwork(ctx, Network{ID: r.NetworkID, Options: r.Options, Subnets: all})
+		return allocateReply{options}, err
+	}))
+	mux.HandleFunc("POST /NetworkDriver.FreeNetwork", serve(s, Timeout, func(ctx context.Context, r networkRequest) (none, error) {
+		return none{}, d.FreeNetwork(ctx, r.NetworkID)
+	}))
+}
+
+// subnets parses a network's IPv4 and IPv6 subnets.
+func subnets(lists ...[]ipamData) ([]Subnet, error) {
+	var out []Subnet
+	for _, list := range lists {
+		for _, d := range list {
+			p, err := netip.ParsePrefix(d.Pool)
+			if err != nil {
+				return nil, fmt.Errorf("invalid subnet %q: %w", d.Pool, err)
+			}
+			out = append(out, Subnet{Prefix: p, Ours: d.AddressSpace == addressSpace})
+		}
+	}
+	return out, nil
 }

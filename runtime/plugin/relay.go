@@ -17,7 +17,7 @@ const startPoll = 50 * time.Millisecond
 
 // offlineOK lists the methods that succeed without a daemon. A swarm creates and deletes networks and removes containers whether the daemon
 // runs or not. CreateEndpoint succeeds because dockerd tells the swarm of a failed attachment only if Join is the call that fails.
-var idle = map[string]bool{
+var offlineOK = map[string]bool{
 	"/NetworkDriver.CreateNetwork": true, "/NetworkDriver.DeleteNetwork": true, "/NetworkDriver.CreateEndpoint": true,
 	"/NetworkDriver.Leave": true, "/NetworkDriver.DeleteEndpoint": true,
 }
@@ -38,7 +38,7 @@ type Relay struct {
 // Run answers until ctx ends.
 func (r *Relay) Run(ctx context.Context, l net.Listener) error {
 	srv := &http.Server{
-		Handler: r.routes(), ReadHeaderTimeout: Patience,
+		Handler: r.routes(), ReadHeaderTimeout: Timeout,
 		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: slog.NewLogLogger(r.Log.Handler(), slog.LevelDebug),
 	}
 	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
@@ -63,19 +63,19 @@ func (r *Relay) routes() http.Handler {
 		})
 	}
 	client := &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return r.dial(ctx) }, ResponseHeaderTimeout: 2 * Patience,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return r.dial(ctx) }, ResponseHeaderTimeout: 2 * Timeout,
 	}}
 	mux.HandleFunc("POST /", func(w http.ResponseWriter, req *http.Request) {
 		err := r.Fault
 		if err == nil {
-			err = pass(client, w, req)
+			err = forward(client, w, req)
 		}
 		switch {
 		case err == nil:
-		case idle[req.URL.Path] && (r.Fault != nil || errors.Is(err, errNoDaemon)):
+		case offlineOK[req.URL.Path] && (r.Fault != nil || errors.Is(err, errNoDaemon)):
 			answer(w, none{})
 		default:
-			r.Log.Warn("dockerd is refused something", "what", req.URL.Path, "err", err)
+			r.Log.Warn("refused a request of dockerd", "what", req.URL.Path, "err", err)
 			refuse(w, err)
 		}
 	})
@@ -98,7 +98,7 @@ func (r *Relay) dial(ctx context.Context) (net.Conn, error) {
 }
 
 // forward passes a request to the daemon and copies the response to w.
-func pass(client *http.Client, w http.ResponseWriter, from *http.Request) error {
+func forward(client *http.Client, w http.ResponseWriter, from *http.Request) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, from.Body, maxRequest))
 	if err != nil {
 		return fmt.Errorf("unreadable request: %w", err)

@@ -18,12 +18,12 @@ import (
 
 const (
 	// Timeout is the longest that dockerd waits for the answer to most calls.
-	Patience = time.Second
+	Timeout = time.Second
 	// startTimeout applies to the calls that start or restart a container. If they fail the container does not run, and one second is short
 	// on a busy host.
-	startPatience = 5 * time.Second
+	startTimeout = 5 * time.Second
 	// margin is the part of a timeout that is reserved for sending the answer.
-	slack = 100 * time.Millisecond
+	margin = 100 * time.Millisecond
 
 	maxRequest  = 1 << 20 // bytes
 	contentType = "application/vnd.docker.plugins.v1.2+json"
@@ -97,7 +97,7 @@ func RemoveStale(path string) error {
 // Run serves the sockets until ctx ends, and removes them. It returns when all calls have finished.
 func (s *Server) Run(ctx context.Context, sockets ...net.Listener) error {
 	srv := &http.Server{
-		Handler: s.routes(), ReadHeaderTimeout: Patience, ReadTimeout: Patience,
+		Handler: s.routes(), ReadHeaderTimeout: Timeout, ReadTimeout: Timeout,
 		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
 	ended := make(chan error, len(sockets))
@@ -122,14 +122,14 @@ func (s *Server) Run(ctx context.Context, sockets ...net.Listener) error {
 }
 
 // serve returns the handler for a method. It answers within the timeout even if the method does not return.
-func serve[Request, Reply any](s *Server, patience time.Duration, do func(context.Context, Request) (Reply, error)) http.HandlerFunc {
+func serve[Request, Reply any](s *Server, timeout time.Duration, do func(context.Context, Request) (Reply, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var req Request
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&req); err != nil && r.ContentLength != 0 {
 			refuse(w, fmt.Errorf("unreadable request: %w", err))
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), patience-slack)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout-margin)
 		stop := context.AfterFunc(r.Context(), cancel)
 		type result struct {
 			reply Reply
@@ -147,14 +147,14 @@ func serve[Request, Reply any](s *Server, patience time.Duration, do func(contex
 		defer func() { s.log.Debug("dockerd asked", "what", r.URL.Path, "took", time.Since(began)) }()
 		select {
 		case got = <-done:
-		case <-time.After(patience - slack/2):
+		case <-time.After(timeout - margin/2):
 			got.err = context.DeadlineExceeded
 		}
 		if errors.Is(got.err, context.DeadlineExceeded) || errors.Is(got.err, context.Canceled) {
-			got.err = fmt.Errorf("weave could not do it within %v; try again, and see 'weave status' (%w)", patience, got.err)
+			got.err = fmt.Errorf("weave could not do it within %v; try again, and see 'weave status' (%w)", timeout, got.err)
 		}
 		if got.err != nil {
-			s.log.Info("dockerd is refused something", "what", r.URL.Path, "err", got.err)
+			s.log.Info("refused a request of dockerd", "what", r.URL.Path, "err", got.err)
 			refuse(w, got.err)
 			return
 		}

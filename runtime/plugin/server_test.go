@@ -185,7 +185,7 @@ func TestRefusals(t *testing.T) {
 		if err := json.Unmarshal([]byte(text), &reply); err != nil || !strings.Contains(reply.Err, why) || reply.Error != reply.Err {
 			t.Errorf("%s %s: %s", method, body, text)
 		}
-		if took := time.Since(began); took > Patience {
+		if took := time.Since(began); took > Timeout {
 			t.Errorf("%s: answered after %v", method, took)
 		}
 	}
@@ -240,7 +240,7 @@ func (b *busyDriver) Leave(ctx context.Context, _, _ string) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(Patience * 3 / 2):
+	case <-time.After(Timeout * 3 / 2):
 		return nil
 	}
 }
