@@ -31,14 +31,14 @@ func Serve(ctx context.Context, p Plugin, env []string, in io.Reader, out io.Wri
 		reply, err = answer(ctx, p, c)
 	}
 	if err != nil {
-		told, ok := errors.AsType[*Error](err)
+		failure, ok := errors.AsType[*Error](err)
 		if !ok {
-			told = Errorf(CodeFailed, "%v", err)
+			failure = Errorf(CodeFailed, "%v", err)
 		}
 		reply = struct {
 			CNIVersion string `json:"cniVersion"`
 			*Error
-		}{c.Config.CNIVersion, told}
+		}{c.Config.CNIVersion, failure}
 	}
 	if reply == nil {
 		return 0
@@ -93,10 +93,10 @@ func (c *Call) Delegate(ctx context.Context) (Result, error) {
 	cmd.Env, cmd.Stdin, cmd.Stderr = c.env, bytes.NewReader(c.input), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
-		told := &Error{}
-		if json.Unmarshal(out, told) == nil && told.Msg != "" {
-			told.Msg = name + ": " + told.Msg
-			return Result{}, told
+		failure := &Error{}
+		if json.Unmarshal(out, failure) == nil && failure.Msg != "" {
+			failure.Msg = name + ": " + failure.Msg
+			return Result{}, failure
 		}
 		return Result{}, Errorf(CodeFailed, "%s: %v", name, err)
 	}
