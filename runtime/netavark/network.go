@@ -110,21 +110,21 @@ func (n *Network) Created(subnets []runtime.NetworkSubnet) ([]byte, error) {
 		fields[name] = value
 	}
 	old := map[netip.Prefix]wireSubnet{}
-	var w wireNetwork
-	if err := json.Unmarshal(n.fields["subnets"], &w.Subnets); err != nil && n.fields["subnets"] != nil {
+	var given []wireSubnet
+	if err := json.Unmarshal(n.fields["subnets"], &given); err != nil && n.fields["subnets"] != nil {
 		return nil, err
 	}
-	for _, s := range w.Subnets {
+	for _, s := range given {
 		old[s.Subnet.Masked()] = s
 	}
 	all := make([]wireSubnet, len(subnets))
-	six := false
+	hasIPv6 := false
 	for i, s := range subnets {
 		all[i] = old[s.Prefix]
 		all[i].Subnet = s.Prefix
-		six = six || s.Prefix.Addr().Is6()
+		hasIPv6 = hasIPv6 || s.Prefix.Addr().Is6()
 	}
-	fields["subnets"], fields["ipv6_enabled"], fields["dns_enabled"] = all, six, !n.NoDNS
+	fields["subnets"], fields["ipv6_enabled"], fields["dns_enabled"] = all, hasIPv6, !n.NoDNS
 	fields["ipam_options"] = map[string]string{"driver": ipamDriver}
 	return json.Marshal(fields)
 }

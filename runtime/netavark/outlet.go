@@ -100,7 +100,7 @@ type (
 		Networks      any             `json:"networks"`
 		Info          any             `json:"network_info"`
 	}
-	outletPlace struct {
+	outletMember struct {
 		Name      string       `json:"name,omitempty"`
 		Interface string       `json:"interface_name"`
 		Addresses []netip.Addr `json:"static_ips"`
@@ -109,11 +109,11 @@ type (
 
 // request returns the input for netavark. Before version 2 it takes the networks as a map, from then on as a list.
 func (o Outlets) request(r Request, address netip.Addr, list bool) ([]byte, error) {
-	place := outletPlace{Interface: OutletInterface, Addresses: []netip.Addr{address}}
-	out := outletRequest{ContainerID: r.Container, ContainerName: r.Name, Ports: r.Ports, Networks: map[string]outletPlace{outletNetwork: place}}
+	member := outletMember{Interface: OutletInterface, Addresses: []netip.Addr{address}}
+	out := outletRequest{ContainerID: r.Container, ContainerName: r.Name, Ports: r.Ports, Networks: map[string]outletMember{outletNetwork: member}}
 	if list {
-		place.Name = outletNetwork
-		out.Networks = []outletPlace{place}
+		member.Name = outletNetwork
+		out.Networks = []outletMember{member}
 	}
 	gateway := o.Subnet.Addr().Next()
 	out.Info = map[string]any{outletNetwork: map[string]any{
@@ -153,11 +153,11 @@ func (c Caller) once(ctx context.Context, command string, r Request, netns strin
 	if err == nil {
 		return nil
 	}
-	var said struct {
+	var reply struct {
 		Error string `json:"error"`
 	}
-	if json.Unmarshal(out, &said) == nil && said.Error != "" {
-		err = errors.New(said.Error)
+	if json.Unmarshal(out, &reply) == nil && reply.Error != "" {
+		err = errors.New(reply.Error)
 	}
 	return fmt.Errorf("the container's way out: netavark %s: %w", command, err)
 }
