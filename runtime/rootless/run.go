@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	childFD    = 3       // the child's end of the socket pair
-	replyLimit = 1 << 20 // bytes
-	maxFiles   = 253     // SCM_MAX_FD, see unix(7)
-	patience   = 20 * time.Second
+	childFD      = 3       // the child's end of the socket pair
+	replyLimit   = 1 << 20 // bytes
+	maxFiles     = 253     // SCM_MAX_FD, see unix(7)
+	childTimeout = 20 * time.Second
 )
 
 // Request is work for a child in a container's user and network namespaces.
@@ -32,25 +32,25 @@ type Request struct {
 // Run starts a child for a request. It returns the reply and the files that came with it, which the caller must close. An error contains
 // what the child wrote to stderr.
 func Run(ctx context.Context, r Request) (reply []byte, files []*os.File, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, childTimeout)
 	defer cancel()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("socketpair: %w", err)
 	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), "child"), os.NewFile(uintptr(pair[1]), "parent")
-	defer ours.Close()
+	parentEnd, childEnd := os.NewFile(uintptr(pair[0]), "child"), os.NewFile(uintptr(pair[1]), "parent")
+	defer parentEnd.Close()
 	flags, err := credentials(r.PID)
 	if err != nil {
-		theirs.Close()
+		childEnd.Close()
 		return nil, nil, err
 	}
 	args := append([]string{"-t", strconv.Itoa(r.PID), "-U", "-n"}, flags...)
 	cmd := exec.CommandContext(ctx, "nsenter", append(append(args, "--"), r.Args...)...)
 	var stderr bytes.Buffer
-	cmd.Stderr, cmd.ExtraFiles = &stderr, []*os.File{theirs}
+	cmd.Stderr, cmd.ExtraFiles = &stderr, []*os.File{childEnd}
 	err = cmd.Start()
-	theirs.Close()
+	childEnd.Close()
 	if errors.Is(err, exec.ErrNotFound) {
 		return nil, nil, fmt.Errorf("%w: install util-linux, which has nsenter", err)
 	}
@@ -75,12 +75,12 @@ func CloseAll(files []*os.File) {
 }
 
 // failed returns the most helpful error for a child that gave no reply.
-func failed(ctx context.Context, said string, errs ...error) error {
+func failed(ctx context.Context, stderr string, errs ...error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if said = strings.TrimSpace(said); said != "" {
-		return errors.New(said)
+	if stderr = strings.TrimSpace(stderr); stderr != "" {
+		return errors.New(stderr)
 	}
 	return fmt.Errorf("enter the container: %w", errors.Join(errs...))
 }
@@ -91,7 +91,7 @@ func failed(ctx context.Context, said string, errs ...error) error {
 func credentials(pid int) ([]string, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/uid_map", pid))
 	if err != nil {
-		return nil, fmt.Errorf("look at the container's users: %w", err)
+		return nil, fmt.Errorf("read the container's user mapping: %w", err)
 	}
 	if f := strings.Fields(string(text)); len(f) >= 3 && f[0] == "0" && f[1] == strconv.Itoa(os.Getuid()) {
 		return []string{"--preserve-credentials"}, nil
@@ -137,7 +137,7 @@ func Serve(do func(body []byte) (reply []byte, files []Lender, err error)) error
 	body := make([]byte, replyLimit)
 	n, err := unix.Read(childFD, body)
 	if err != nil {
-		return fmt.Errorf("read the request: %w (this is what weave runs by itself)", err)
+		return fmt.Errorf("read the request: %w (this command is internal to weave)", err)
 	}
 	reply, files, err := do(body[:n])
 	if err != nil {
