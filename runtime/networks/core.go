@@ -23,8 +23,8 @@ const (
 
 // Times.
 const (
-	linger  = 2 * time.Minute // how long the containers of an unreachable host still count
-	sweepIn = 4 * time.Second // average delay after a change
+	linger     = 2 * time.Minute // how long the containers of an unreachable host still count
+	sweepDelay = 4 * time.Second // average delay after a change
 )
 
 // Core is one host's copy of the catalogue.
@@ -95,7 +95,7 @@ func (c *Core) Restore(value []byte) error {
 // Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
 	c.now = now
-	var news gossip.Input[key, *item]
+	var update gossip.Input[key, *item]
 	switch in := in.(type) {
 	case Tick:
 	case Create:
@@ -108,22 +108,22 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		}
 	case Reachable:
 		c.peers = in.Peers
-		news.Reachable = make(map[peer.Name]uint64, len(in.Peers))
+		update.Reachable = make(map[peer.Name]uint64, len(in.Peers))
 		for n, p := range in.Peers {
-			news.Reachable[n] = p.Incarnation
+			update.Reachable[n] = p.Incarnation
 		}
 		c.sweepSoon()
 	case Message:
 		var err error
-		if news.Message, err = gossip.Unmarshal(in.Data, readEntry); err != nil {
+		if update.Message, err = gossip.Unmarshal(in.Data, readEntry); err != nil {
 			c.log.Counters().Bad++
 		}
-		news.From = in.From
+		update.From = in.From
 	default:
 		panic(fmt.Sprintf("networks: unknown input %T", in))
 	}
-	c.step(news)
-	c.settle()
+	c.step(update)
+	c.resolveSegments()
 	c.sweep()
 	if len(c.own) > 0 {
 		c.step(gossip.Input[key, *item]{})
@@ -137,19 +137,19 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 }
 
 // step passes an input and this host's new entries to the log, and applies the resulting changes.
-func (c *Core) step(news gossip.Input[key, *item]) {
-	news.Own, c.own = c.own, nil
-	did := c.log.Step(c.now, news)
-	for _, s := range did.Send {
+func (c *Core) step(update gossip.Input[key, *item]) {
+	update.Own, c.own = c.own, nil
+	out := c.log.Step(c.now, update)
+	for _, s := range out.Send {
 		c.fx.Send = append(c.fx.Send, Send{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
 	}
-	for _, ch := range did.Changes {
+	for _, ch := range out.Changes {
 		switch {
 		case ch.Key.use:
 			c.changed = true
 		case ch.Origin == c.cfg.Name:
 		case !ch.Removed:
-			c.take(ch.Value.record)
+			c.merge(ch.Value.record)
 			fallthrough
 		default:
 			c.sweepSoon()
@@ -167,7 +167,7 @@ func (c *Core) Deadline() time.Time {
 }
 
 // merge stores a record if it is newer than the known one, and reports whether it did.
-func (c *Core) take(r *record) bool {
+func (c *Core) merge(r *record) bool {
 	had := c.records[r.ID]
 	switch {
 	case had != nil && !r.newer(had), had == nil && c.expired(r):
@@ -188,14 +188,14 @@ func (c *Core) expired(r *record) bool {
 
 // announce merges a record that this host created or changed, and adds it to the log.
 func (c *Core) announce(r *record) {
-	if c.take(r) {
+	if c.merge(r) {
 		c.own = append(c.own, entry{Key: key{id: r.ID}, Value: &item{record: r}})
 	}
 }
 
 func (c *Core) sweepSoon() {
 	if c.sweepAt.IsZero() {
-		c.sweepAt = c.now.Add(sweepIn/2 + time.Duration(c.rand.Int64N(int64(sweepIn))))
+		c.sweepAt = c.now.Add(sweepDelay/2 + time.Duration(c.rand.Int64N(int64(sweepDelay))))
 	}
 }
 
@@ -206,11 +206,11 @@ func (c *Core) sweep() {
 		return
 	}
 	c.sweepAt = time.Time{}
-	keeper := map[string]peer.Name{}
+	publisher := map[string]peer.Name{}
 	note := func(n peer.Name) {
 		for k, v := range c.log.Entries(n) {
-			if r := c.records[k.id]; !k.use && r != nil && r.data == v.data && (keeper[k.id].IsZero() || n.Compare(keeper[k.id]) < 0) {
-				keeper[k.id] = n
+			if r := c.records[k.id]; !k.use && r != nil && r.data == v.data && (publisher[k.id].IsZero() || n.Compare(publisher[k.id]) < 0) {
+				publisher[k.id] = n
 			}
 		}
 	}
@@ -225,12 +225,12 @@ func (c *Core) sweep() {
 		}
 	}
 	for k := range c.log.Entries(c.cfg.Name) {
-		if !k.use && (c.records[k.id] == nil || keeper[k.id] != c.cfg.Name && !keeper[k.id].IsZero()) {
+		if !k.use && (c.records[k.id] == nil || publisher[k.id] != c.cfg.Name && !publisher[k.id].IsZero()) {
 			c.own = append(c.own, entry{Key: k, Value: &item{}, Removed: true})
 		}
 	}
 	for id, r := range c.records {
-		if keeper[id].IsZero() {
+		if publisher[id].IsZero() {
 			c.own = append(c.own, entry{Key: key{id: id}, Value: &item{record: r}})
 		}
 	}
@@ -290,7 +290,7 @@ func (c *Core) live() []*network {
 
 // resolveSegments renumbers each network whose segment belongs to an older one. Hosts that know the same networks choose the same number.
 // Otherwise the newer record wins.
-func (c *Core) settle() {
+func (c *Core) resolveSegments() {
 	if !c.changed {
 		return
 	}
@@ -307,7 +307,7 @@ func (c *Core) settle() {
 			if _, ours := c.log.Own(key{id: r.ID}); ours {
 				c.announce(next)
 			} else {
-				c.take(next)
+				c.merge(next)
 				c.sweepSoon()
 			}
 			r.record = next
@@ -347,9 +347,9 @@ func (c *Core) view() *View {
 			s.Aliases = append(s.Aliases, a.ID)
 		}
 		if !r.removed.IsZero() {
-			s.Fault = fmt.Sprintf("the network %q was removed on %s, and these containers are still in it: %s", r.Name, r.remover, c.where(s.Use))
+			s.Fault = fmt.Sprintf("the network %q was removed on %s, and these containers are still in it: %s", r.Name, r.remover, c.describeUse(s.Use))
 		} else {
-			s.Winner, s.Fault = c.clash(&r.Network, live[:i])
+			s.Winner, s.Fault = c.conflict(&r.Network, live[:i])
 		}
 		v.Networks = append(v.Networks, s)
 	}
@@ -357,7 +357,7 @@ func (c *Core) view() *View {
 }
 
 // conflict returns why n cannot be used, or "". If the reason is one of others, winner is that network's ID.
-func (c *Core) clash(n *Network, others []*network) (winner, why string) {
+func (c *Core) conflict(n *Network, others []*network) (winner, why string) {
 	for _, o := range others {
 		switch {
 		case o.Name == n.Name && o.removed.IsZero():
@@ -382,7 +382,7 @@ func overlap(a, b *Network) bool {
 }
 
 // describeUse lists the number of containers on each host, for error messages.
-func (c *Core) where(use map[peer.Name]int) string {
+func (c *Core) describeUse(use map[peer.Name]int) string {
 	var out []string
 	for _, n := range slices.SortedFunc(maps.Keys(use), peer.Name.Compare) {
 		name := cmp.Or(c.peers[n].Nickname, n.String())

@@ -62,7 +62,7 @@ func (c *Core) complete(n *Network, in Create, live []*network) (fault string) {
 	if err := n.check(); err != nil {
 		return err.Error()
 	}
-	_, fault = c.clash(n, live)
+	_, fault = c.conflict(n, live)
 	return fault
 }
 
@@ -75,18 +75,15 @@ func (c *Core) freeSubnet(n *Network, avoid []netip.Prefix, live []*network) net
 	count := uint64(1) << (bits - c.cfg.Pool.Bits())
 	first := gossip.Hash(31, []byte(n.Name))
 	base := c.cfg.Pool.Masked().Addr().As4()
-next:
 	for i := range count {
 		var a [4]byte
 		binary.BigEndian.PutUint32(a[:], binary.BigEndian.Uint32(base[:])+uint32((first+i)%count)<<(32-bits))
 		try := *n
 		try.Subnet = netip.PrefixFrom(netip.AddrFrom4(a), bits)
-		for _, p := range avoid {
-			if p.Overlaps(try.Subnet) {
-				continue next
-			}
+		if slices.ContainsFunc(avoid, try.Subnet.Overlaps) {
+			continue
 		}
-		if _, why := c.clash(&try, live); why == "" {
+		if _, why := c.conflict(&try, live); why == "" {
 			return try.Subnet
 		}
 	}
@@ -112,7 +109,7 @@ func (c *Core) remove(in Remove) *Reply {
 		case !n.removed.IsZero() || !slices.ContainsFunc(all, func(r *record) bool { return r.ID == in.ID }):
 			continue
 		case len(n.use) > 0:
-			return &Reply{Fault: fmt.Sprintf("the network %q still has containers: %s. Stop them, or disconnect them, first", n.Name, c.where(n.use))}
+			return &Reply{Fault: fmt.Sprintf("the network %q still has containers: %s. Stop them, or disconnect them, first", n.Name, c.describeUse(n.use))}
 		}
 		for _, r := range all {
 			c.announce(r.change(func(w *WireNetwork) {
