@@ -25,7 +25,7 @@ const (
 	// pluginMark distinguishes the holders of CNI and netavark from Docker's. The previous release reads it too.
 	pluginMark = "#plugin-"
 	// takeTimeout limits the wait for an address, so that the error reaches dockerd in time.
-	takeTime = 4 * time.Second
+	takeTimeout = 4 * time.Second
 )
 
 // Subnets allocates addresses of any subnet, each to one holder across all hosts. All methods may be called concurrently.
@@ -62,7 +62,7 @@ type request struct {
 }
 
 // keyOf returns the address that a holding stands for, in the format of tickets.key.
-func called(h ipam.Holding) string {
+func keyOf(h ipam.Holding) string {
 	address, _, _ := strings.Cut(strings.TrimPrefix(h.Ident, holderPrefix), "#")
 	return cmp.Or(address, h.CIDR.Addr().String())
 }
@@ -84,11 +84,11 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	if n.cfg.Subnets.Reserved(want) { // dockerd requests it on every host when it creates the network; CreateEndpoint refuses it
 		return netip.PrefixFrom(want, p.subnet.Bits()), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, takeTime)
+	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
 	got, err := n.cfg.Subnets.Take(ctx, ports.Docker, p.subnet, p.part, want)
 	if err == nil {
-		n.cfg.Subnets.offer(got, time.Now().Add(startTime))
+		n.cfg.Subnets.offer(got, time.Now().Add(offerTimeout))
 	}
 	return got, err
 }

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"time"
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
@@ -26,7 +25,7 @@ func IsShared(options map[string]string) bool {
 
 // CreateNetwork implements plugin.Driver. It makes the checks that do not depend on the network's name, which only Sync learns.
 func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
-	if own := n.making.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0].Prefix == *own { // the catalogue has accepted it
+	if own := n.creating.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0].Prefix == *own { // the catalogue has accepted it
 		return nil
 	}
 	if _, err := runtime.ParseNetworkOptions(net.Options, net.IPv6); err != nil {
@@ -114,28 +113,19 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 }
 
 // await waits until a network is in the catalogue. It may have been created a moment ago.
-func (n *Nets) await(ctx context.Context, id string) (known, error) {
-	look := time.NewTicker(awaitPoll)
-	defer look.Stop()
-	for {
-		k, ok := n.lookup(id)
-		switch {
-		case ok && k.Fault != "":
-			return k, errors.New(k.Fault)
-		case ok:
-			return k, nil
-		}
-		n.Poke()
-		select {
-		case <-ctx.Done():
-			return k, fmt.Errorf("the hosts have not agreed on this network yet: %w", ctx.Err())
-		case <-look.C:
-		}
+func (n *Nets) await(ctx context.Context, id string) (k known, err error) {
+	err = n.syncUntil(ctx, func() (ok bool) {
+		k, ok = n.lookup(id)
+		return ok
+	})
+	switch {
+	case err != nil:
+		return k, fmt.Errorf("the hosts have not agreed on this network yet: %w", err)
+	case k.Fault != "":
+		return k, errors.New(k.Fault)
 	}
+	return k, nil
 }
-
-// awaitPoll is the polling interval of await and Same.
-const awaitPoll = 10 * time.Millisecond
 
 // Join implements plugin.Driver.
 func (n *Nets) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {

@@ -63,15 +63,30 @@ const (
 	// syncInterval is the time between syncs if nothing triggers one.
 	syncInterval = time.Minute
 	// syncTimeout limits one sync.
-	syncPatience = 20 * time.Second
+	syncTimeout = 20 * time.Second
+	// syncPoll is the polling interval of syncUntil.
+	syncPoll = 10 * time.Millisecond
 	// retryDelay is the pause after a failed sync.
-	afresh = 2 * time.Second
+	retryDelay = 2 * time.Second
 	// deleteGrace is how long dockerd may take to call DeleteNetwork after it stops listing a network.
-	deleteTime = 10 * time.Second
+	deleteGrace = 10 * time.Second
 )
 
 // Poke triggers a sync.
 func (n *Nets) Poke() { queue.Wake(n.poke) }
+
+// syncUntil triggers syncs until done returns true or ctx ends.
+func (n *Nets) syncUntil(ctx context.Context, done func() bool) error {
+	for !done() {
+		n.Poke()
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(syncPoll):
+		}
+	}
+	return nil
+}
 
 // Follow keeps the engine's networks and the catalogue in sync until ctx ends.
 func (n *Nets) Follow(ctx context.Context) error {
@@ -97,9 +112,9 @@ func (n *Nets) Follow(ctx context.Context) error {
 			next.Reset(syncInterval)
 		default:
 			if !failing {
-				n.cfg.Log.Warn("Docker's networks and those of other hosts may differ; trying again and again", "err", err)
+				n.cfg.Log.Warn("Docker's networks and those of other hosts may differ; retrying", "err", err)
 			}
-			next.Reset(afresh)
+			next.Reset(retryDelay)
 		}
 		failing = err != nil
 	}
@@ -107,9 +122,9 @@ func (n *Nets) Follow(ctx context.Context) error {
 
 // Sync reconciles the engine's networks with the catalogue once.
 func (n *Nets) Sync(ctx context.Context) error {
-	n.comparing.Lock()
-	defer n.comparing.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, syncPatience)
+	n.syncing.Lock()
+	defer n.syncing.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	all, err := n.cfg.Engine.Networks(ctx, "")
 	if err != nil {
@@ -142,24 +157,24 @@ func (n *Nets) Sync(ctx context.Context) error {
 	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
 		if net.Name == n.cfg.Local {
-			n.note(net, Common{})
+			n.record(net, Common{})
 			continue
 		}
-		removed, err := n.meet(ctx, net, common)
+		removed, err := n.reconcile(ctx, net, common)
 		has[net.Name] = has[net.Name] || !removed
 		errs = append(errs, err)
 	}
-	for _, name := range n.forgetBut(there) {
+	for _, name := range n.forgetUnlisted(there) {
 		has[name] = true
 	}
-	if n.cfg.Local != "" && !n.hidden(n.cfg.Local, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == n.cfg.Local }) {
+	if n.cfg.Local != "" && !n.shadowed(n.cfg.Local, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == n.cfg.Local }) {
 		local := runtime.Network{Name: n.cfg.Local, Subnets: []runtime.NetworkSubnet{{Prefix: n.cfg.Default}}, Options: map[string]string{OptionShared: "true"}}
-		_, err := n.make(ctx, Common{Network: local})
+		_, err := n.createInEngine(ctx, Common{Network: local})
 		errs = append(errs, err)
 	}
 	for _, c := range n.cfg.Catalogue.List() {
-		if !has[c.Name] && c.Fault == "" && !c.Swarm && !n.hidden(c.Name, others) {
-			_, err := n.make(ctx, c)
+		if !has[c.Name] && c.Fault == "" && !c.Swarm && !n.shadowed(c.Name, others) {
+			_, err := n.createInEngine(ctx, c)
 			errs = append(errs, err)
 		}
 	}
@@ -167,13 +182,13 @@ func (n *Nets) Sync(ctx context.Context) error {
 }
 
 // shadowed reports whether the engine has a network of another driver with this name, and warns once. The caller holds n.syncing.
-func (n *Nets) hidden(name string, others map[string]string) bool {
+func (n *Nets) shadowed(name string, others map[string]string) bool {
 	driver, yes := others[name]
-	if yes && !n.hides[name] {
+	if yes && !n.shadows[name] {
 		n.cfg.Log.Warn("containers of this host cannot be in a network of others: Docker has its own one of that name; remove that to have the common one",
 			"network", name, "driver", driver)
 	}
-	n.hides[name] = yes
+	n.shadows[name] = yes
 	return yes
 }
 
@@ -193,7 +208,7 @@ func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 
 // reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if another host
 // removed it, or if it must be recreated.
-func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]Common) (removed bool, err error) {
+func (n *Nets) reconcile(ctx context.Context, net runtime.Network, common map[string]Common) (removed bool, err error) {
 	k, _ := n.lookup(net.ID)
 	if n.isDeleted(net.ID) {
 		return false, nil
@@ -203,7 +218,7 @@ func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]
 		c = w
 	}
 	if there && !(c.Loses && k.Chosen) {
-		n.note(net, c)
+		n.record(net, c)
 		return false, nil
 	}
 	used, err := n.cfg.Engine.NetworkUsed(ctx, net.ID)
@@ -211,7 +226,7 @@ func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]
 	case err != nil:
 		return false, err
 	case there && (used || n.cfg.Catalogue.Remove(ctx, c.ID) != nil): // it cannot move to another subnet
-		n.note(net, c)
+		n.record(net, c)
 		return false, nil
 	case !there && k.Common != "" && !used: // a network with stopped containers is published again, since they refer to its ID
 		if err = n.remove(ctx, net.ID); err == nil {
@@ -226,7 +241,7 @@ func (n *Nets) meet(ctx context.Context, net runtime.Network, common map[string]
 func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (removed bool, err error) {
 	joins := n.exists(net.Name)
 	c, err := n.cfg.Catalogue.Create(ctx, net)
-	if elsewhere := net; err != nil && !used && n.chose(net) {
+	if elsewhere := net; err != nil && !used && n.autoSubnet(net) {
 		elsewhere.Subnets = nil
 		c, err = n.cfg.Catalogue.Create(ctx, elsewhere)
 	}
@@ -235,16 +250,16 @@ func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (rem
 		if k, _ := n.lookup(net.ID); k.Fault != fault {
 			n.cfg.Log.Warn(fault)
 		}
-		n.note(net, Common{Fault: fault})
+		n.record(net, Common{Fault: fault})
 		return false, nil
 	}
 	// Docker's own allocator would repeat the addresses that it allocated on the first host.
 	if !sameSubnets(c.Network, net) || joins && !used && !slices.Contains(n.cfg.Drivers, net.IPAM) {
-		n.cfg.Log.Info("a network is made anew to agree with other hosts", "network", net.Name, "subnet", c.Subnets[0].Prefix)
+		n.cfg.Log.Info("a network is recreated to match other hosts", "network", net.Name, "subnet", c.Subnets[0].Prefix)
 		err = n.remove(ctx, net.ID)
 		return err == nil, err
 	}
-	if n.note(net, c); n.isDeleted(net.ID) {
+	if n.record(net, c); n.isDeleted(net.ID) {
 		_ = n.cfg.Catalogue.Remove(ctx, c.ID) // DeleteNetwork may have done it
 	}
 	return false, nil
@@ -271,7 +286,7 @@ func winner(c Common, common map[string]Common) (Common, bool) {
 
 // autoSubnet reports whether weave or Docker chose a network's subnet, so that another subnet would do as well. Docker does not report
 // that; its choice is recognised as a subnet of its default pools that has a gateway.
-func (n *Nets) chose(net runtime.Network) bool {
+func (n *Nets) autoSubnet(net runtime.Network) bool {
 	if len(net.Subnets) != 1 || len(net.Reserved) > 0 {
 		return false
 	}
@@ -294,16 +309,16 @@ func sameSubnets(a, b runtime.Network) bool {
 }
 
 // createInEngine creates a network of the catalogue in the engine.
-func (n *Nets) make(ctx context.Context, c Common) (id string, err error) {
-	n.making.Store(&c.Subnets[0].Prefix)
-	defer n.making.Store(nil)
+func (n *Nets) createInEngine(ctx context.Context, c Common) (id string, err error) {
+	n.creating.Store(&c.Subnets[0].Prefix)
+	defer n.creating.Store(nil)
 	net := c.Network
 	net.Driver, net.IPAM = n.cfg.Drivers[0], n.cfg.Drivers[0]
 	if id, err = n.cfg.Engine.CreateNetwork(ctx, net); err != nil {
 		return "", err
 	}
 	net.ID = id
-	n.note(net, c)
+	n.record(net, c)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	k := n.known[id]
@@ -352,8 +367,8 @@ func (n *Nets) Left() bool {
 }
 
 // record saves the link between one of the engine's networks and its counterpart c.
-func (n *Nets) note(net runtime.Network, c Common) {
-	k := known{Name: net.Name, Common: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.chose(net)}
+func (n *Nets) record(net runtime.Network, c Common) {
+	k := known{Name: net.Name, Common: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.autoSubnet(net)}
 	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
 	n.mu.Lock()
 	had, ok := n.known[net.ID]
@@ -378,7 +393,7 @@ func (n *Nets) forget(id string) {
 
 // forgetUnlisted forgets the networks that the engine no longer lists. It keeps those for which DeleteNetwork may still be called, and
 // returns their names. The caller holds n.syncing.
-func (n *Nets) forgetBut(there []runtime.Network) (leaving []string) {
+func (n *Nets) forgetUnlisted(there []runtime.Network) (leaving []string) {
 	gone := func(id string, _ bool) bool {
 		return !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.ID == id })
 	}
@@ -393,12 +408,12 @@ func (n *Nets) forgetBut(there []runtime.Network) (leaving []string) {
 		switch {
 		case !gone(id, true):
 			continue
-		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteTime: // in the first sync: it was removed while no daemon ran
+		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteGrace: // in the first sync: it was removed while no daemon ran
 			n.forget(id)
 			continue
 		case !seen:
 			since = time.Now()
-			time.AfterFunc(deleteTime, n.Poke)
+			time.AfterFunc(deleteGrace, n.Poke)
 		}
 		n.unlisted[id], leaving = since, append(leaving, k.Name)
 	}

@@ -20,9 +20,9 @@ const CommonName = "weave"
 
 // Addresses allocates addresses that are unique across all hosts.
 type Addresses interface {
-	AllocateFor(ctx context.Context, ident string, subnet netip.Prefix, container bool) (netip.Prefix, error)
-	ClaimFor(ctx context.Context, ident string, cidr netip.Prefix, assume, container bool) error
-	Free(ctx context.Context, ident string, a netip.Addr) error
+	AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error)
+	ClaimFor(ctx context.Context, ownerID string, cidr netip.Prefix, assume, container bool) error
+	Free(ctx context.Context, ownerID string, a netip.Addr) error
 	Holdings(ctx context.Context) ([]ipam.Holding, error)
 	Owner(a netip.Addr) (self, away bool)
 }
@@ -63,10 +63,10 @@ type Nets struct {
 	cfg  Config
 	poke chan struct{} // triggers a sync
 
-	comparing sync.Mutex                   // serialises changes of the engine's networks
-	making    atomic.Pointer[netip.Prefix] // the subnet of the network that createInEngine is creating
-	hides     map[string]bool              // names for which shadowed has warned; guarded by syncing
-	unlisted  map[string]time.Time         // since when a known network is unlisted; nil before the first sync; guarded by syncing
+	syncing  sync.Mutex                   // serialises changes of the engine's networks
+	creating atomic.Pointer[netip.Prefix] // the subnet of the network that createInEngine is creating
+	shadows  map[string]bool              // names for which shadowed has warned; guarded by syncing
+	unlisted map[string]time.Time         // since when a known network is unlisted; nil before the first sync; guarded by syncing
 
 	mu       sync.Mutex
 	chosen   map[netip.Prefix]bool // subnets from choose, until their network is in the catalogue
@@ -82,13 +82,13 @@ const networkPrefix = "engine/network/"
 func Open(cfg Config) (*Nets, error) {
 	n := &Nets{
 		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
-		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, hides: map[string]bool{},
+		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
 	}
-	return n, recall(cfg.Store, networkPrefix, n.known)
+	return n, load(cfg.Store, networkPrefix, n.known)
 }
 
 // load reads the records under a prefix into a map.
-func recall[T any](from *store.Store, prefix string, into map[string]T) error {
+func load[T any](from *store.Store, prefix string, into map[string]T) error {
 	return store.Load(from, prefix, func(id string, v T) bool {
 		into[id] = v
 		return true

@@ -40,31 +40,31 @@ type ringOf struct {
 
 func (r ringOf) has(a netip.Addr) bool { return a.As4()[2] >= 128 == r.upper }
 
-func (r ringOf) AllocateFor(ctx context.Context, ident string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
+func (r ringOf) AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
 	for a := subnet.Addr().Next(); subnet.Contains(a); a = a.Next() {
 		p := netip.PrefixFrom(a, subnet.Bits())
-		if r.has(a) && r.ClaimFor(ctx, ident, p, false, container) == nil {
+		if r.has(a) && r.ClaimFor(ctx, ownerID, p, false, container) == nil {
 			return p, nil
 		}
 	}
 	return netip.Prefix{}, errors.New("no more")
 }
 
-func (r ringOf) ClaimFor(ctx context.Context, ident string, p netip.Prefix, _, _ bool) error {
+func (r ringOf) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, _, _ bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h, taken := r.held[p.Addr()]; taken {
 		return fmt.Errorf("already owned by %s", h.Ident)
 	}
-	r.held[p.Addr()] = ipam.Holding{Ident: ident, CIDR: p}
+	r.held[p.Addr()] = ipam.Holding{Ident: ownerID, CIDR: p}
 	return ctx.Err()
 }
 
-func (r ringOf) Free(_ context.Context, ident string, a netip.Addr) error {
+func (r ringOf) Free(_ context.Context, ownerID string, a netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.held[a].Ident != ident {
-		return fmt.Errorf("%s has not %s", ident, a)
+	if r.held[a].Ident != ownerID {
+		return fmt.Errorf("%s has not %s", ownerID, a)
 	}
 	delete(r.held, a)
 	return nil
@@ -414,7 +414,7 @@ func TestRefusedNetworks(t *testing.T) {
 	if _, err := one.docker.CreateNetwork(t.Context(), shared); err == nil || !strings.Contains(err.Error(), "add --subnet 10.32.0.0/17") {
 		t.Error(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*awaitPoll)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*syncPoll)
 	defer cancel()
 	e := plugin.Endpoint{ID: "e", Network: "unheard of", Addresses: []netip.Prefix{common}}
 	if _, err := one.CreateEndpoint(ctx, e); err == nil || !strings.Contains(err.Error(), "not agreed") {
@@ -615,7 +615,7 @@ func TestUnlistedBeforeDeleted(t *testing.T) {
 	if one.exists("removed") || one.docker.network("removed").ID != "" {
 		t.Fatalf("the network has come back: %v", one.docker.list)
 	}
-	one.unlisted[lost.ID] = time.Now().Add(-deleteTime)
+	one.unlisted[lost.ID] = time.Now().Add(-deleteGrace)
 	if one.sync(t); one.docker.network("lost").ID == "" {
 		t.Errorf("the network has not come back: %v", one.docker.list)
 	}

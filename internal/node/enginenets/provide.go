@@ -10,11 +10,11 @@ import (
 )
 
 // sameTimeout limits the wait for a network that another host has just created to appear in the engine.
-const sameTime = time.Second
+const sameTimeout = time.Second
 
 // Same finds a matching network that another host created, for a client that wants to create it. It returns the engine's ID only the first
 // time; after that the network counts as existing, like any other. It returns "" if no network matches.
-func (n *Nets) Same(ctx context.Context, name, driver string, subnets []string) string {
+func (n *Nets) Same(ctx context.Context, name, driver string, subnets []string) (id string) {
 	wanted := func(c Common) bool {
 		return c.Name == name && c.Fault == "" && !slices.ContainsFunc(subnets, func(text string) bool {
 			return !slices.ContainsFunc(c.Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix.String() == text })
@@ -23,28 +23,20 @@ func (n *Nets) Same(ctx context.Context, name, driver string, subnets []string) 
 	if !slices.Contains(n.cfg.Drivers, driver) || !slices.ContainsFunc(n.cfg.Catalogue.List(), wanted) {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, sameTime)
+	ctx, cancel := context.WithTimeout(ctx, sameTimeout)
 	defer cancel()
-	look := time.NewTicker(awaitPoll)
-	defer look.Stop()
-	for {
-		if id, there := n.adopt(name); there {
-			return id
-		}
-		n.Poke()
-		select {
-		case <-ctx.Done():
-			return ""
-		case <-look.C:
-		}
-	}
+	_ = n.syncUntil(ctx, func() (there bool) { // after a timeout id is ""
+		id, there = n.adopt(name)
+		return there
+	})
+	return id
 }
 
 // Provide creates a network on all hosts, or joins the one with the same name, and returns the engine's ID. It returns "" if a client has
 // already created a network of that name in this engine, so that the engine can report the conflict.
 func (n *Nets) Provide(ctx context.Context, net runtime.Network) (id string, err error) {
-	n.comparing.Lock()
-	defer n.comparing.Unlock()
+	n.syncing.Lock()
+	defer n.syncing.Unlock()
 	there, err := n.cfg.Engine.Networks(ctx, "")
 	if err != nil {
 		return "", err
@@ -58,9 +50,9 @@ func (n *Nets) Provide(ctx context.Context, net runtime.Network) (id string, err
 	if err != nil {
 		return "", err
 	}
-	if id, err = n.make(ctx, c); err != nil {
+	if id, err = n.createInEngine(ctx, c); err != nil {
 		if !joins {
-			undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+			undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 			defer cancel()
 			err = errors.Join(err, n.cfg.Catalogue.Remove(undo, c.ID))
 		}

@@ -14,9 +14,9 @@ import (
 
 const (
 	// offerTimeout is how long dockerd may take from RequestAddress to CreateEndpoint.
-	startTime = time.Minute
+	offerTimeout = time.Minute
 	// undoTimeout limits a release whose caller has given up.
-	undoTime = 5 * time.Second
+	undoTimeout = 5 * time.Second
 )
 
 // A pin keeps an address from being freed before a port has it.
@@ -37,7 +37,7 @@ func (s *Subnets) pinned(ctx context.Context, holder string, ask func(holder str
 	s.mu.Unlock()
 	ticket, key, err := ask(holder)
 	if err == nil && ctx.Err() != nil {
-		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		defer cancel()
 		err = errors.Join(ctx.Err(), s.Addresses.Free(undo, holder, ticket))
 	}
@@ -96,7 +96,7 @@ func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
 	if s == nil || len(list) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	keys := s.keys(list)
 	_, err := s.release(ctx, func(key string) bool { return slices.Contains(keys, key) })
@@ -153,7 +153,7 @@ func (s *Subnets) held(ctx context.Context) (map[string]ipam.Holding, error) {
 	out := map[string]ipam.Holding{}
 	for _, h := range all {
 		if strings.HasPrefix(h.Ident, holderPrefix) {
-			out[called(h)] = h
+			out[keyOf(h)] = h
 		}
 	}
 	return out, nil

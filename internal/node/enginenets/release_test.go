@@ -22,14 +22,14 @@ type interrupted struct {
 	after func()
 }
 
-func (i interrupted) AllocateFor(ctx context.Context, ident string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
+func (i interrupted) AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
 	defer i.after()
-	return i.Addresses.AllocateFor(ctx, ident, subnet, container)
+	return i.Addresses.AllocateFor(ctx, ownerID, subnet, container)
 }
 
-func (i interrupted) ClaimFor(ctx context.Context, ident string, p netip.Prefix, force, container bool) error {
+func (i interrupted) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, force, container bool) error {
 	defer i.after()
-	return i.Addresses.ClaimFor(ctx, ident, p, force, container)
+	return i.Addresses.ClaimFor(ctx, ownerID, p, force, container)
 }
 
 // No address has two owners and none is lost, whenever and however often addresses are released.

@@ -67,7 +67,7 @@ type SwarmConfig struct {
 // OpenSwarm loads the saved networks and returns the driver.
 func OpenSwarm(cfg SwarmConfig) (*Swarm, error) {
 	s := &Swarm{Wiring: cfg.Wiring, Joined: make(chan struct{}, 1), cfg: cfg, poke: make(chan struct{}, 1), networks: map[string]swarmNetwork{}, freed: map[string]bool{}}
-	return s, errors.Join(recall(cfg.Store, swarmFreedPrefix, s.freed), recall(cfg.Store, swarmNetworkPrefix, s.networks))
+	return s, errors.Join(load(cfg.Store, swarmFreedPrefix, s.freed), load(cfg.Store, swarmNetworkPrefix, s.networks))
 }
 
 // Run removes freed networks from the catalogue once their last containers have gone.
@@ -81,11 +81,11 @@ func (s *Swarm) Run(ctx context.Context) error {
 		case <-changed:
 		case <-s.poke:
 		}
-		s.look(ctx)
+		s.removeFreed(ctx)
 	}
 }
 
-func (s *Swarm) look(ctx context.Context) {
+func (s *Swarm) removeFreed(ctx context.Context) {
 	s.ReportUse() // a task may start before its network is in the catalogue
 	s.mu.Lock()
 	freed := maps.Clone(s.freed)
@@ -215,11 +215,11 @@ func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.
 		_ = s.CreateNetwork(ctx, plugin.Network{ID: e.Network})
 	}
 	if e.MAC.IsZero() {
-		who := e.ID
+		seed := e.ID
 		if len(e.Addresses) > 0 {
-			who = e.Addresses[0].Addr().String()
+			seed = e.Addresses[0].Addr().String()
 		}
-		e.MAC = runtime.MACOf(e.Network, who)
+		e.MAC = runtime.MACOf(e.Network, seed)
 	}
 	return e.MAC, s.Reserve(ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses}, e.MAC)
 }
