@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/queue"
@@ -24,12 +25,12 @@ const savePrefix = "network/" // of records in the state file
 // Loop owns networks.Core.
 type Loop struct {
 	*loop
-	core   *networks.Core
-	mesh   *mesh.Loop
-	log    *slog.Logger
-	told   map[peer.Name]networks.Peer
-	faults map[string]string // already logged, by network ID
-	undo   []string          // IDs of new networks that could not be saved
+	core     *networks.Core
+	mesh     *mesh.Loop
+	log      *slog.Logger
+	reported map[peer.Name]networks.Peer
+	faults   map[string]string // already logged, by network ID
+	undo     []string          // IDs of new networks that could not be saved
 
 	mu       sync.Mutex
 	uses     map[string]int // not yet passed to the core
@@ -79,7 +80,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 	}
 	tick := input{Input: networks.Tick{}}
 	l.loop = coreloop.New(driver{
-		Step: l.step, Deadline: l.core.Deadline, Look: l.look, Tick: tick, Refuse: l.refuse,
+		Step: l.step, Deadline: l.core.Deadline, Look: l.poll, Tick: tick, Refuse: l.refuse,
 		Message: func(from peer.Name, data []byte) input { return input{Input: networks.Message{From: from, Data: data}} },
 		Cancel:  func(uint64) input { return tick }, // the core has replied by then; Create undoes the request
 	}, m, peer.ChannelNetworks, st)
@@ -118,13 +119,13 @@ func (l *Loop) refuse(r reply, err error) reply {
 }
 
 // poll returns inputs for what has changed: reachable peers, networks to remove, and numbers of containers.
-func (l *Loop) look() (out []input) {
+func (l *Loop) poll() (out []input) {
 	now := map[peer.Name]networks.Peer{}
 	for _, p := range l.mesh.View.Load().Peers {
 		now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
 	}
-	if !maps.Equal(now, l.told) {
-		l.told = now
+	if !maps.Equal(now, l.reported) {
+		l.reported = now
 		out = append(out, input{Input: networks.Reachable{Peers: now}})
 	}
 	for _, id := range l.undo {
@@ -157,4 +158,60 @@ func (l *Loop) published(v *networks.View) {
 	for ch := range l.watchers {
 		queue.Wake(ch)
 	}
+}
+
+// Create creates a network on all hosts, or joins the one with the same name if that has all requested properties. If ctx ends first, a
+// network that was just created is removed again.
+func (l *Loop) Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error) {
+	r, err := l.ask(ctx, c)
+	if err == nil && r.creates && ctx.Err() != nil { // the caller has given up
+		err = errors.Join(ctx.Err(), l.Remove(context.WithoutCancel(ctx), r.Network.ID))
+	}
+	if err != nil {
+		return n, false, err
+	}
+	return r.Network, r.Joined, nil
+}
+
+// Remove removes a network on all hosts. It fails while any host has containers in it.
+func (l *Loop) Remove(ctx context.Context, id string) error {
+	_, err := l.ask(ctx, networks.Remove{ID: id})
+	return err
+}
+
+// List returns all networks, the oldest first.
+func (l *Loop) List() []networks.Status { return l.View().Networks }
+
+// Get returns the network with this ID or name, or nil.
+func (l *Loop) Get(which string) *networks.Status { return l.View().Get(which) }
+
+// Watch returns a channel that is signalled once at the start and whenever List changes. Signals are coalesced. stop ends them.
+func (l *Loop) Watch() (changed <-chan struct{}, stop func()) {
+	ch := make(chan struct{}, 1)
+	queue.Wake(ch)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.watchers[ch] = true
+	return ch, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.watchers, ch)
+	}
+}
+
+// SetUse sets the number of containers that this host has in a network. After a start the number is zero.
+func (l *Loop) SetUse(id string, containers int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.uses[id] = containers
+	l.Wake()
+}
+
+// ask passes a request to the core and waits for the reply.
+func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
+	r, err := l.Ask(ctx, func(id uint64) input { return input{in, id} })
+	if err == nil && r.Fault != "" {
+		err = api.BadRequest(r.Fault)
+	}
+	return r, err
 }
