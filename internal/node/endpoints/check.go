@@ -23,7 +23,7 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 	if err != nil {
 		return fault(http.StatusBadRequest, "%v", err)
 	}
-	release, err := e.Wiring.Hold(ctx, identOf(id.Container))
+	release, err := e.Wiring.Hold(ctx, ownerIDOf(id.Container))
 	if err != nil {
 		return api.Endpoint{}, err
 	}
@@ -59,14 +59,14 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 
 const (
 	// chainTimeout is how long the later plugins of a chain may take.
-	chainTime = 30 * time.Second
+	chainTimeout = 30 * time.Second
 	// chainPoll is the first interval of polling for their result. Each interval is a quarter longer than the last.
 	chainPoll = 10 * time.Millisecond
 )
 
 // awaitChain waits for the runtime to save the result of its chain, and adopts the MAC address in it. Not every runtime sends CHECK.
 func (e *Endpoints) awaitChain(ctx context.Context, file string, made ports.Port) {
-	ctx, cancel := context.WithTimeout(ctx, chainTime)
+	ctx, cancel := context.WithTimeout(ctx, chainTimeout)
 	defer cancel()
 	id := made.Endpoint.Reply.EndpointID
 	for pause := chainPoll; ; pause += pause / 4 {

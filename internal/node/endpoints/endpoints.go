@@ -50,9 +50,9 @@ type Registry interface {
 // Wiring creates ports and registers their containers' names and labels.
 type Wiring interface {
 	// Hold locks a container's attachments until release is called.
-	Hold(ctx context.Context, ident string) (release func(), err error)
+	Hold(ctx context.Context, ownerID string) (release func(), err error)
 	// Namespace finds a container's namespace at a path.
-	Namespace(ctx context.Context, path, ident string) (runtime.Target, error)
+	Namespace(ctx context.Context, path, ownerID string) (runtime.Target, error)
 	// JoinPort creates a port. The port may exist after a failure.
 	JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error
 	// AdoptMAC lets a port use the MAC address that its interface has now.
@@ -67,7 +67,7 @@ type Wiring interface {
 func keyOf(id api.EndpointID) string { return id.Container + "/" + id.Interface }
 
 // ownerIDOf returns the owner ID of a container: its ID if that has the format of an engine's, otherwise a hash of it.
-func identOf(container string) string {
+func ownerIDOf(container string) string {
 	if runtime.IsEngineID(container) {
 		return container
 	}
@@ -76,21 +76,21 @@ func identOf(container string) string {
 }
 
 // catchUpTimeout limits CatchUp, which delays the daemon's start.
-const catchUpTime = 5 * time.Second
+const catchUpTimeout = 5 * time.Second
 
 // CatchUp removes the endpoints of containers that left while no daemon ran. It must be called before requests are served, since a new
 // endpoint may have the same ID.
 func (e *Endpoints) CatchUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	if err := api.LeftMeanwhile(e.Run, func(id api.EndpointID) error { return e.LeaveEndpoint(ctx, id) }); err != nil {
-		e.Log.Warn("containers that ended while weave did not run are found a little later", "err", err)
+		e.Log.Warn("cannot yet remove the endpoints of containers that ended while weave was stopped", "err", err)
 	}
 }
 
 // LeaveEndpoint implements api.Endpoints.
 func (e *Endpoints) LeaveEndpoint(ctx context.Context, id api.EndpointID) error {
-	release, err := e.Wiring.Hold(ctx, identOf(id.Container))
+	release, err := e.Wiring.Hold(ctx, ownerIDOf(id.Container))
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (e *Endpoints) LeaveEndpoint(ctx context.Context, id api.EndpointID) error 
 // KeepEndpoints implements api.Endpoints.
 func (e *Endpoints) KeepEndpoints(ctx context.Context, list api.EndpointList) error {
 	if list.Owner == "" {
-		return api.BadRequest("whose endpoints are to be kept is not said")
+		return api.BadRequest("the list of endpoints to keep has no owner")
 	}
 	var errs []error
 	for _, p := range e.Ports.Endpoints() {

@@ -20,7 +20,7 @@ import (
 )
 
 // undoTimeout limits the cleanup after a failed join.
-const undoTime = 5 * time.Second
+const undoTimeout = 5 * time.Second
 
 // JoinEndpoint implements api.Endpoints.
 func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (api.Endpoint, error) {
@@ -28,7 +28,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	if err != nil {
 		return api.Endpoint{}, err
 	}
-	release, err := e.Wiring.Hold(ctx, identOf(req.Container))
+	release, err := e.Wiring.Hold(ctx, ownerIDOf(req.Container))
 	if err != nil {
 		return api.Endpoint{}, err
 	}
@@ -38,7 +38,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	same.Wait, same.ResultFile = 0, ""
 	text, _ := json.Marshal(same) // cannot fail with these types
 	p := ports.Port{
-		Attachment: runtime.Attachment{ID: identOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
+		Attachment: runtime.Attachment{ID: ownerIDOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
 		Endpoint: ports.Endpoint{
 			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, Leased: len(req.Assigned) == 0, Request: sha256.Sum256(text),
 			Reply: api.Endpoint{EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace, Addresses: req.Assigned},
@@ -65,7 +65,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		}
 		return p.Endpoint.Reply, nil
 	}
-	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	if _, made := e.Ports.Endpoint(p.Endpoint.ID); !made && p.Endpoint.Leased {
 		return api.Endpoint{}, errors.Join(err, e.Subnets.Free(undo, p.Endpoint.Reply.Addresses...))
@@ -87,7 +87,7 @@ func check(req api.EndpointRequest) (mac runtime.MAC, err error) {
 	case req.Namespace == "" && !req.AddressOnly:
 		return bad("the path of the container's network namespace is missing")
 	case req.AddressOnly && len(req.Assigned) > 0:
-		return bad("addresses are asked for that somebody else gives out")
+		return bad("a request for addresses only cannot include assigned addresses")
 	}
 	if mac, err = runtime.ParseMAC(req.MAC); err != nil {
 		return bad("%v", err)
@@ -118,7 +118,7 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 			return err
 		}
 	}
-	if err := e.lead(ctx, req, network, reply); err != nil {
+	if err := e.addRoutes(ctx, req, network, reply); err != nil {
 		return err
 	}
 	reply.NameServers, reply.Search = e.Wiring.NameServers()
@@ -150,18 +150,14 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 		return enginenets.Common{}, api.BadRequest(fmt.Sprintf("there is no network %s: create it with its engine first, or leave the name out for the common Ethernet", req.Network))
 	}
 	net := enginenets.Common{Network: runtime.Network{Name: enginenets.CommonName, Options: req.Options}}
-	subnet := req.Subnet
-	if !subnet.IsValid() {
-		subnet = e.Default
-	}
-	if subnet.IsValid() {
+	if subnet := cmp.Or(req.Subnet, e.Default); subnet.IsValid() {
 		net.Subnets = []runtime.NetworkSubnet{{Prefix: subnet.Masked()}}
 	}
 	return net, nil
 }
 
 // take allocates the requested addresses, and at least one in each subnet of the network.
-func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *api.Endpoint) error {
+func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network enginenets.Common, reply *api.Endpoint) error {
 	if req.Wait > 0 {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, req.Wait)
@@ -190,22 +186,21 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 			if err != nil {
 				return userError(err)
 			}
-			one.Addresses = append(one.Addresses, got)
+			reply.Addresses = append(reply.Addresses, got)
 		}
 	}
 	if len(wanted) > 0 {
 		return api.BadRequest(fmt.Sprintf("the address %s is not of the network %s, which has %s", wanted[0], network.Name, network.Subnets[0].Prefix))
 	}
 	if network.Segment == 0 {
-		one.Addresses = e.Dual(one.Addresses)
+		reply.Addresses = e.Dual(reply.Addresses)
 	}
 	return nil
 }
 
 // userError gives an allocation error its HTTP status: 503 if no address is available yet, and 409 if the user must act.
 func userError(err error) error {
-	var told *api.StatusError
-	if errors.As(err, &told) || errors.Is(err, context.Canceled) {
+	if _, ok := errors.AsType[*api.StatusError](err); ok || errors.Is(err, context.Canceled) {
 		return err
 	}
 	code := http.StatusConflict
@@ -216,31 +211,31 @@ func userError(err error) error {
 }
 
 // addRoutes adds the gateways and routes of the interface to the reply.
-func (e *Endpoints) lead(ctx context.Context, req api.EndpointRequest, network enginenets.Common, one *api.Endpoint) error {
+func (e *Endpoints) addRoutes(ctx context.Context, req api.EndpointRequest, network enginenets.Common, reply *api.Endpoint) error {
 	if req.Gateway && network.Segment == 0 && e.Gateway != nil {
 		for _, s := range network.Subnets {
 			list, err := e.Gateway(ctx, s.Prefix)
 			if err != nil {
 				return fmt.Errorf("give the host an address that leads out: %w", err)
 			}
-			one.Gateways = append(one.Gateways, list...)
+			reply.Gateways = append(reply.Gateways, list...)
 		}
 	}
 	for _, r := range req.Routes {
 		if r.NeedsGateway() {
-			r.Via = gatewayFor(one.Gateways, r.To.Addr())
+			r.Via = gatewayFor(reply.Gateways, r.To.Addr())
 		}
-		one.Routes = append(one.Routes, r)
+		reply.Routes = append(reply.Routes, r)
 	}
-	for _, g := range one.Gateways {
+	for _, g := range reply.Gateways {
 		all := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 		if g.Is6() {
 			all = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 		}
-		told := func(r api.EndpointRoute) bool { return r.To == all && r.Table == nil }
+		isDefault := func(r api.EndpointRoute) bool { return r.To == all && r.Table == nil }
 		has := func(p netip.Prefix) bool { return p.Addr().Is4() == g.Is4() }
-		if !slices.ContainsFunc(one.Routes, told) && slices.ContainsFunc(one.Addresses, has) {
-			one.Routes = append(one.Routes, api.EndpointRoute{To: all, Via: g})
+		if !slices.ContainsFunc(reply.Routes, isDefault) && slices.ContainsFunc(reply.Addresses, has) {
+			reply.Routes = append(reply.Routes, api.EndpointRoute{To: all, Via: g})
 		}
 	}
 	return nil
