@@ -25,7 +25,7 @@ func (p IPAM) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 		return cni.Result{}, cni.Errorf(cni.CodeConfig, "the addresses are %q's to give: \"ipam\" names the plugin that runs", c.Config.IPAM.Type)
 	}
 	req := api.EndpointRequest{
-		EndpointID: api.EndpointID{Container: c.Container, Interface: c.Interface}, Owner: ipamOwner(c), Namespace: c.Namespace, AddressOnly: true,
+		EndpointID: endpointID(c), Owner: ipamOwner(c), Namespace: c.Namespace, AddressOnly: true,
 	}
 	if err := addresses(c, &req); err != nil {
 		return cni.Result{}, err
@@ -56,8 +56,8 @@ func (p IPAM) Del(ctx context.Context, c *cni.Call) error {
 
 // Check implements cni.Plugin.
 func (p IPAM) Check(ctx context.Context, c *cni.Call) error {
-	_, err := p.client(c).CheckEndpoint(ctx, api.EndpointID{Container: c.Container, Interface: c.Interface}, "")
-	return explain(err)
+	_, err := p.client(c).CheckEndpoint(ctx, endpointID(c), "")
+	return cniError(err)
 }
 
 // Status implements cni.Plugin.

@@ -16,7 +16,7 @@ import (
 )
 
 // Timeout is how long a call waits for an address, or for the daemon.
-const Patience = 40 * time.Second
+const Timeout = 40 * time.Second
 
 // Net is the plugin weave-net. It gives containers interfaces.
 type Net struct {
@@ -25,7 +25,11 @@ type Net struct {
 
 func (n Net) client(c *cni.Call) *api.Client { return api.NewClient(socket(n.Socket, c)) }
 
-func socket(usual string, c *cni.Call) string { return cmp.Or(c.Config.Socket, usual) }
+func socket(fallback string, c *cni.Call) string { return cmp.Or(c.Config.Socket, fallback) }
+
+func endpointID(c *cni.Call) api.EndpointID {
+	return api.EndpointID{Container: c.Container, Interface: c.Interface}
+}
 
 // Add implements cni.Plugin.
 func (n Net) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
@@ -78,7 +82,7 @@ func request(c *cni.Call) (req api.EndpointRequest, err error) {
 		return req, cni.Errorf(cni.CodeConfig, "an interface cannot have an MTU of %d", conf.MTU)
 	}
 	req = api.EndpointRequest{
-		EndpointID: api.EndpointID{Container: c.Container, Interface: c.Interface}, Owner: owner(c), Namespace: c.Namespace, Network: conf.Network,
+		EndpointID: endpointID(c), Owner: owner(c), Namespace: c.Namespace, Network: conf.Network,
 		MAC: cmp.Or(conf.Runtime.MAC, conf.Arguments.CNI.MAC, c.Args["MAC"]), MTU: conf.MTU, NoHairpin: conf.HairpinMode != nil && !*conf.HairpinMode,
 		Labels: map[string]string{}, Aliases: conf.Aliases(), ResultFile: c.ResultFile(),
 	}
@@ -188,7 +192,7 @@ func assign(req *api.EndpointRequest, given cni.Result) {
 
 // join sends the request to the daemon. After a timeout, the error says why no address is available.
 func join(ctx context.Context, client *api.Client, req api.EndpointRequest) (api.Endpoint, error) {
-	ctx, cancel := context.WithTimeout(ctx, Patience)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	got, err := client.JoinEndpoint(ctx, req)
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -198,9 +202,9 @@ func join(ctx context.Context, client *api.Client, req api.EndpointRequest) (api
 		if why = strings.ReplaceAll(strings.TrimSpace(why), "\n", "; "); why != "" {
 			why = ": " + why
 		}
-		return got, cni.Errorf(cni.CodeLater, "unable to allocate IP address: there was none in %v%s", Patience, why)
+		return got, cni.Errorf(cni.CodeLater, "unable to allocate IP address: there was none in %v%s", Timeout, why)
 	}
-	return got, explain(err)
+	return got, cniError(err)
 }
 
 // awaitPolicies waits until a pod's network policies are enforced, because its processes start when ADD returns. On failure it removes the
@@ -214,23 +218,23 @@ func awaitPolicies(ctx context.Context, client *api.Client, req api.EndpointRequ
 	if err == nil {
 		return nil
 	}
-	return errors.Join(explain(err), client.LeaveEndpoint(context.WithoutCancel(ctx), req.EndpointID))
+	return errors.Join(cniError(err), client.LeaveEndpoint(context.WithoutCancel(ctx), req.EndpointID))
 }
 
 // cniError converts an error of the daemon to a CNI error.
-func explain(err error) error {
-	told, refused := errors.AsType[*api.StatusError](err)
+func cniError(err error) error {
+	status, refused := errors.AsType[*api.StatusError](err)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, api.ErrNotRunning):
 		return cni.Errorf(cni.CodeLater, "weave is not running on this host: start it with 'weave launch'")
-	case refused && told.Code == http.StatusServiceUnavailable:
-		return cni.Errorf(cni.CodeLater, "%s", told.Text)
-	case refused && told.Code == http.StatusNotFound:
-		return cni.Errorf(cni.CodeUnknown, "%s", told.Text)
-	case refused && told.Code == http.StatusBadRequest:
-		return cni.Errorf(cni.CodeConfig, "%s", told.Text)
+	case refused && status.Code == http.StatusServiceUnavailable:
+		return cni.Errorf(cni.CodeLater, "%s", status.Text)
+	case refused && status.Code == http.StatusNotFound:
+		return cni.Errorf(cni.CodeUnknown, "%s", status.Text)
+	case refused && status.Code == http.StatusBadRequest:
+		return cni.Errorf(cni.CodeConfig, "%s", status.Text)
 	}
 	return cni.Errorf(cni.CodeFailed, "%v", err)
 }
@@ -286,12 +290,12 @@ func delegate(ctx context.Context, c *cni.Call) error {
 
 // leave releases a container's endpoint. If no daemon runs, it leaves a note for the next one instead of waiting.
 func leave(ctx context.Context, socket string, c *cni.Call, wired bool) error {
-	ctx, cancel := context.WithTimeout(ctx, Patience)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	id := api.EndpointID{Container: c.Container, Interface: c.Interface}
+	id := endpointID(c)
 	err := api.NewClient(socket).LeaveEndpoint(ctx, id)
 	if !errors.Is(err, api.ErrNotRunning) {
-		return explain(err)
+		return cniError(err)
 	}
 	if err := api.LeaveLater(socket, id); err != nil {
 		return cni.Errorf(cni.CodeLater, "weave is not running on this host, and cannot be told later that the container has gone: %v", err)
@@ -310,13 +314,13 @@ func (n Net) Check(ctx context.Context, c *cni.Call) error {
 	if err := delegate(ctx, c); err != nil {
 		return err
 	}
-	got, err := n.client(c).CheckEndpoint(ctx, api.EndpointID{Container: c.Container, Interface: c.Interface}, c.MAC())
-	told, refused := errors.AsType[*api.StatusError](err)
-	if refused && told.Code == http.StatusConflict {
-		return cni.Errorf(cni.CodeChanged, "%s", told.Text)
+	got, err := n.client(c).CheckEndpoint(ctx, endpointID(c), c.MAC())
+	status, refused := errors.AsType[*api.StatusError](err)
+	if refused && status.Code == http.StatusConflict {
+		return cni.Errorf(cni.CodeChanged, "%s", status.Text)
 	}
 	if err != nil {
-		return explain(err)
+		return cniError(err)
 	}
 	if got.Namespace != c.Namespace {
 		return cni.Errorf(cni.CodeChanged, "the interface %s is in %s, not in %s", c.Interface, got.Namespace, c.Namespace)
@@ -327,7 +331,7 @@ func (n Net) Check(ctx context.Context, c *cni.Call) error {
 // Status implements cni.Plugin.
 func (n Net) Status(ctx context.Context, c *cni.Call) error {
 	if _, err := n.client(c).Status(ctx, ""); err != nil {
-		return cni.Errorf(cni.CodeNotReady, "%v", explain(err))
+		return cni.Errorf(cni.CodeNotReady, "%v", cniError(err))
 	}
 	return delegate(ctx, c)
 }
@@ -342,5 +346,5 @@ func keep(ctx context.Context, client *api.Client, c *cni.Call, owner string) er
 	for _, a := range c.Config.Valid {
 		list.Live = append(list.Live, api.EndpointID{Container: a.Container, Interface: a.Interface})
 	}
-	return explain(client.KeepEndpoints(ctx, list))
+	return cniError(client.KeepEndpoints(ctx, list))
 }
