@@ -30,18 +30,18 @@ func (ps *Ports) Answer(ctx context.Context, t runtime.Target, servers []netip.A
 
 // rewire applies a port's desired state to the kernel.
 func (ps *Ports) rewire(ctx context.Context, p Port) (warnings []string, err error) {
-	w, err := ps.enter(p.Segment)
+	w, err := ps.openSegment(p.Segment)
 	if err != nil {
 		return nil, err
 	}
-	return w.Attach(ctx, ps.wired(p))
+	return w.Attach(ctx, ps.desired(p))
 }
 
 // restoreRedirect restores the DNS redirection in a namespace that has lost one of its ports.
-func (ps *Ports) answerAgain(ctx context.Context, t runtime.Target) {
+func (ps *Ports) restoreRedirect(ctx context.Context, t runtime.Target) {
 	if left := ps.In(t); len(left) > 0 && len(left[0].Resolvers) > 0 {
 		if _, err := ps.rewire(context.WithoutCancel(ctx), left[0]); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
-			ps.Log.Info("a container asks others for names", "target", t.Text, "err", err)
+			ps.Log.Info("cannot restore the DNS redirection of a container", "target", t.Text, "err", err)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func (ps *Ports) Resign() {
 		}
 		p.Resolvers = nil
 		if _, err := ps.rewire(ctx, p); err != nil {
-			ps.Log.Warn("a container goes on asking for names here while weave does not run", "target", p.Target.Text, "err", err)
+			ps.Log.Warn("cannot remove the DNS redirection of a container", "target", p.Target.Text, "err", err)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func (b *Bridges) Open(number uint16) (Segment, error) {
 		return nil, err
 	}
 	s := &bridged{Host: host, of: b, number: number}
-	if err := s.lead(); err != nil {
+	if err := s.openUplink(); err != nil {
 		if s.tap != nil {
 			err = errors.Join(err, s.tap.Close())
 		}
@@ -60,7 +60,7 @@ func (b *Bridges) Open(number uint16) (Segment, error) {
 }
 
 // openUplink creates the TAP that carries the segment's frames to and from other hosts.
-func (s *bridged) lead() (err error) {
+func (s *bridged) openUplink() (err error) {
 	cfg := s.of.Tap
 	cfg.Namespace, cfg.MTU, cfg.LeaveDown = s.Namespace(), s.MTU(), true
 	if s.tap, err = tun.Open(cfg); err != nil {

@@ -11,10 +11,10 @@ import (
 )
 
 // Reserve records an endpoint for which weave has not created an interface, or not yet.
-func (ps *Ports) Reserve(e Endpoint, ident string, mac runtime.MAC) error {
+func (ps *Ports) Reserve(e Endpoint, ownerID string, mac runtime.MAC) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p := unwired(e, ident, mac)
+	p := unwired(e, ownerID, mac)
 	if !p.lent() { // Lend saves a lent port synchronously later
 		if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
 			return err
@@ -25,8 +25,8 @@ func (ps *Ports) Reserve(e Endpoint, ident string, mac runtime.MAC) error {
 	return nil
 }
 
-func unwired(e Endpoint, ident string, mac runtime.MAC) Port {
-	return Port{Attachment: runtime.Attachment{ID: ident, MAC: mac}, Endpoint: e, Unwired: true}
+func unwired(e Endpoint, ownerID string, mac runtime.MAC) Port {
+	return Port{Attachment: runtime.Attachment{ID: ownerID, MAC: mac}, Endpoint: e, Unwired: true}
 }
 
 // Lend creates the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the
@@ -38,7 +38,7 @@ func (ps *Ports) Lend(ctx context.Context, p Port) (free string, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	was, _ := ps.Endpoint(p.Endpoint.ID)
-	l := p.loan()
+	l := p.lease()
 	free, port := l.Names()
 	p.Unwired, p.Target, l.Guarded = false, runtime.Target{Text: port, Port: port}, ps.guarded(p)
 	return free, ps.commit(was, p, func(w Wiring) error {
@@ -68,14 +68,14 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done b
 	if slices.ContainsFunc(others, func(p Port) bool { return p.Segment == now.Segment }) {
 		return true, nil // already complete, or a second interface in one segment, which is left as Docker made it
 	}
-	now.Target, now.Resolvers = like(to.Target, was.Target), to.Resolvers
+	now.Target, now.Resolvers = inherit(to.Target, was.Target), to.Resolvers
 	if len(others) > 0 {
 		now.Resolvers = others[0].Resolvers
 	}
 	if now.Target.Link, err = w.Moved(ctx, to.Target, now.Target.Port, to.Routed); err != nil || now.Target.Link == "" {
 		return false, err
 	}
-	warnings, err := w.Attach(ctx, ps.wired(now))
+	warnings, err := w.Attach(ctx, ps.desired(now))
 	if err != nil {
 		return false, err
 	}
@@ -90,12 +90,12 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done b
 }
 
 // Assign records the container of a lent port.
-func (ps *Ports) Assign(endpoint, ident string) {
+func (ps *Ports) Assign(endpoint, ownerID string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if was, known := ps.Endpoint(endpoint); known && was.ID != ident {
+	if was, known := ps.Endpoint(endpoint); known && was.ID != ownerID {
 		now := was
-		now.ID = ident
+		now.ID = ownerID
 		ps.replace(was, now)
 	}
 }
@@ -125,7 +125,7 @@ func (ps *Ports) unwire(ctx context.Context, endpoint string, record func(Port))
 		return p, err
 	}
 	record(p)
-	ps.answerAgain(ctx, p.Target)
+	ps.restoreRedirect(ctx, p.Target)
 	return p, nil
 }
 
@@ -137,8 +137,24 @@ func (ps *Ports) removeInterface(ctx context.Context, p Port) error {
 	}
 	if !p.Waits() {
 		if err := w.Detach(ctx, p.Target, nil); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
-			ps.Log.Info("an interface is taken from a container without clearing up there", "target", p.Target.Text, "err", err)
+			ps.Log.Info("cannot clean up in a container before its interface is removed", "target", p.Target.Text, "err", err)
 		}
 	}
 	return w.RemovePort(p.Target.HostPort()) // works even if the namespace has no path any more
+}
+
+// AdoptMAC records the new MAC address of an endpoint's interface, and updates the anti-spoofing guard.
+func (ps *Ports) AdoptMAC(ctx context.Context, endpoint string, mac runtime.MAC) error {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	was, known := ps.Endpoint(endpoint)
+	if !known {
+		return nil
+	}
+	now := was
+	now.MAC, now.Endpoint.Reply.MAC = mac, mac.String()
+	return ps.commit(was, now, func(w Wiring) error {
+		_, err := w.Attach(ctx, ps.desired(now))
+		return err
+	})
 }

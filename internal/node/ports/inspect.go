@@ -28,14 +28,14 @@ func (ps *Ports) Interface(p Port) (runtime.MAC, []netip.Prefix, bool, error) {
 }
 
 // reserveTimeout is how long an engine may take from reserving a port to using it.
-const reserveTime = time.Minute
+const reserveTimeout = time.Minute
 
 // Lost forgets and returns the ports that have gone without notice. It checks the ports of one owner, or all if ownerID is "".
-func (ps *Ports) Lost(ident string) (lost []Port) {
+func (ps *Ports) Lost(ownerID string) (lost []Port) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	list := slices.Values(ps.Of(ident))
-	if ident == "" {
+	list := slices.Values(ps.Of(ownerID))
+	if ownerID == "" {
 		list = maps.Values(ps.list)
 		ps.removeIdle(time.Now())
 	}
@@ -53,7 +53,7 @@ func (ps *Ports) lives(p Port) bool {
 	switch w := ps.wiring(p.Segment); {
 	case !p.Unwired:
 		return w == nil || w.Lives(p.Target)
-	case time.Since(p.since) < reserveTime:
+	case time.Since(p.since) < reserveTimeout:
 		return true
 	case p.Endpoint.Sandbox == "":
 		return !p.lent()
@@ -72,17 +72,17 @@ func (ps *Ports) removeDeserted(p Port) bool {
 
 // Supplanted forgets the ports of a dead namespace whose inode t has reused. Without namespace cookies, it assumes reuse if t lacks the
 // port's interface, unless the port belongs to the container ownerID. It returns the owner that has no port left as a result, or "".
-func (ps *Ports) Supplanted(t runtime.Target, ident string) (string, error) {
+func (ps *Ports) Supplanted(t runtime.Target, ownerID string) (string, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	gone := ""
-	for _, p := range ps.find(sign{space: t.ID}) {
-		if p.Ident() == ident && (runtime.IsEngineID(ident) || t.Cookie != 0) {
+	for _, p := range ps.find(indexKey{space: t.ID}) {
+		if p.Ident() == ownerID && (runtime.IsEngineID(ownerID) || t.Cookie != 0) {
 			continue
 		}
-		reused, told := p.Target.Reused(t)
-		if w := ps.wiring(p.Segment); !told && w != nil {
-			_, _, present, err := w.Interface(like(t, p.Target))
+		reused, certain := p.Target.Reused(t)
+		if w := ps.wiring(p.Segment); !certain && w != nil {
+			_, _, present, err := w.Interface(inherit(t, p.Target))
 			if err != nil {
 				return "", err
 			}
@@ -113,7 +113,7 @@ func (ps *Ports) TakesLong(s datapath.Station) (takes bool, forwarded uint64) {
 func (ps *Ports) station(s datapath.Station) (by datapath.LongTaker, t runtime.Target, ok bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	for _, p := range ps.find(sign{addr: netip.AddrFrom4(s.Addr)}) {
+	for _, p := range ps.find(indexKey{addr: netip.AddrFrom4(s.Addr)}) {
 		if p.Segment == uint16(s.Segment) && !p.Waits() && p.MAC == runtime.MAC(s.MAC) {
 			by, ok = ps.wiring(p.Segment).(datapath.LongTaker)
 			return by, p.Target, ok

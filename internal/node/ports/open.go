@@ -17,11 +17,11 @@ func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	if err := ps.load(); err != nil {
 		return nil, err
 	}
-	ps.complain(ps.releaseReturned(ctx))
+	ps.warnTakeOver(ps.releaseReturned(ctx))
 	if ps.Lasting {
 		ps.forgetGone()
 	} else {
-		ps.complain(ps.reconcile(ctx))
+		ps.warnTakeOver(ps.reconcile(ctx))
 	}
 	return ps, nil
 }
@@ -39,13 +39,13 @@ func (ps *Ports) TakeOver(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	ps.complain(err)
+	ps.warnTakeOver(err)
 	if n := ps.Count(); n > 0 {
 		ps.Log.Info("containers taken over", "count", n, "took", time.Since(began).Round(time.Millisecond))
 	}
 }
 
-func (ps *Ports) complain(err error) {
+func (ps *Ports) warnTakeOver(err error) {
 	if err != nil {
 		ps.Log.Warn("not every interface of a container could be taken over", "err", err)
 	}
@@ -55,8 +55,8 @@ func (ps *Ports) complain(err error) {
 func (ps *Ports) releaseReturned(ctx context.Context) error {
 	var errs []error
 	for _, p := range ps.All() {
-		if free, _ := p.loan().Names(); p.lent() && netlink.HasLink(free) {
-			_, err := ps.enter(p.Segment)
+		if free, _ := p.lease().Names(); p.lent() && netlink.HasLink(free) {
+			_, err := ps.openSegment(p.Segment)
 			if err == nil {
 				_, err = ps.Release(ctx, p.Endpoint.ID)
 			}
@@ -69,7 +69,7 @@ func (ps *Ports) releaseReturned(ctx context.Context) error {
 // forgetGone opens the segments that have ports, and forgets the ports whose interface has gone.
 func (ps *Ports) forgetGone() {
 	for number, list := range ps.bySegment() {
-		w, err := ps.enter(number)
+		w, err := ps.openSegment(number)
 		if err != nil {
 			continue // reconcile tries again, and reports it
 		}
@@ -86,7 +86,7 @@ func (ps *Ports) reconcile(ctx context.Context) error {
 	var errs []error
 	wanted := ps.bySegment()
 	for number, list := range wanted {
-		w, err := ps.enter(number)
+		w, err := ps.openSegment(number)
 		var lost []runtime.Attachment
 		if err == nil {
 			lost, err = w.Reconcile(ctx, list)
@@ -108,7 +108,7 @@ func (ps *Ports) bySegment() map[uint16][]runtime.Attachment {
 		wanted[number] = nil
 	}
 	for _, p := range ps.All() {
-		wanted[p.Segment] = append(wanted[p.Segment], ps.wired(p))
+		wanted[p.Segment] = append(wanted[p.Segment], ps.desired(p))
 	}
 	return wanted
 }

@@ -59,7 +59,7 @@ func (p Port) Waits() bool { return p.Target.ID.IsZero() }
 func (p Port) lent() bool { return p.Endpoint.Driver == Docker || p.Endpoint.Driver == Swarm }
 
 // lease describes a lent port to a Wiring.
-func (p Port) loan() runtime.Loan {
+func (p Port) lease() runtime.Loan {
 	return runtime.Loan{ID: p.Endpoint.ID, Segment: p.Segment, MAC: p.MAC, Addresses: p.Addresses, MTU: p.MTU}
 }
 

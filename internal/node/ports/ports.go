@@ -60,7 +60,7 @@ type Config struct {
 type Ports struct {
 	Config
 	// Changed is called when an owner's port is added, changed or removed. It must not block.
-	Changed func(ident string)
+	Changed func(ownerID string)
 
 	mu sync.Mutex // serialises changes and guards the fields below
 	table
@@ -72,7 +72,7 @@ type Ports struct {
 func (ps *Ports) guarded(p Port) bool { return ps.Guard && runtime.IsEngineID(p.Ident()) }
 
 // desired returns a port's desired state, for its Wiring.
-func (ps *Ports) wired(p Port) runtime.Attachment {
+func (ps *Ports) desired(p Port) runtime.Attachment {
 	a := p.Attachment
 	a.Guarded, a.Beside = ps.guarded(p), ps.Beside(a.Addresses)
 	if !ps.Names {
@@ -91,13 +91,13 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	was, known := ps.in(want.Target.ID, want.Segment)
-	if reused, told := was.Target.Reused(want.Target); reused && told {
+	if reused, certain := was.Target.Reused(want.Target); reused && certain {
 		known = false // the container has restarted, and its new namespace reuses the inode
 	}
 	switch {
 	case known:
 		now = was
-		now.Target = like(want.Target, was.Target)
+		now.Target = inherit(want.Target, was.Target)
 		now.Addresses = runtime.Add(was.Addresses, want.Addresses)
 		now.MulticastRoute = was.MulticastRoute || want.MulticastRoute
 	case !runtime.IsEngineID(want.ID):
@@ -105,7 +105,7 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	}
 	now.MAC, now.MTU, now.Resolvers = cmp.Or(now.MAC, NewMAC()), cmp.Or(want.MTU, now.MTU), ps.Redirected(want.Target)
 	if err := ps.commit(was, now, func(w Wiring) (err error) {
-		warnings, err = w.Attach(ctx, ps.wired(now))
+		warnings, err = w.Attach(ctx, ps.desired(now))
 		return err
 	}); err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 
 // commit replaces was by now: on disk, then in the kernel by calling wire, then in the table. A failure leaves all three unchanged.
 func (ps *Ports) commit(was, now Port, wire func(Wiring) error) error {
-	w, err := ps.enter(now.Segment)
+	w, err := ps.openSegment(now.Segment)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func check(a runtime.Attachment) error {
 }
 
 // inherit returns t with the interface names of was, and with its cookie if both have the same inode.
-func like(t, was runtime.Target) runtime.Target {
+func inherit(t, was runtime.Target) runtime.Target {
 	if t.Link, t.Port = was.Link, was.Port; t.ID == was.ID {
 		t.Cookie = was.Cookie
 	}
@@ -190,7 +190,7 @@ func (ps *Ports) Detach(ctx context.Context, t runtime.Target, segment uint16, a
 	}
 	p, known := ps.in(t.ID, segment)
 	if known {
-		t = like(t, p.Target)
+		t = inherit(t, p.Target)
 	}
 	if err := w.Detach(ctx, t, addresses); err != nil && w.Lives(t) {
 		return err
@@ -204,15 +204,15 @@ func (ps *Ports) Detach(ctx context.Context, t runtime.Target, segment uint16, a
 		return nil
 	}
 	ps.forget(p)
-	ps.answerAgain(ctx, t)
+	ps.restoreRedirect(ctx, t)
 	return nil
 }
 
 // ForgetIdent forgets the ports of a container or namespace that has gone.
-func (ps *Ports) ForgetIdent(ident string) {
+func (ps *Ports) ForgetIdent(ownerID string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	for _, p := range ps.find(sign{ident: ident}) {
+	for _, p := range ps.find(indexKey{ownerID: ownerID}) {
 		if p.Endpoint.ID == "" { // drivers release their own ports
 			ps.forget(p)
 		}
@@ -251,7 +251,7 @@ func (ps *Ports) Restore(ctx context.Context, host *netlink.Host, what netlink.D
 	var wanted []runtime.Attachment
 	add := func(p Port) {
 		if p.Segment == 0 && !p.Waits() {
-			wanted = append(wanted, ps.wired(p))
+			wanted = append(wanted, ps.desired(p))
 		}
 	}
 	if what.All {

@@ -217,7 +217,7 @@ func TestPortsOutliveTheDaemon(t *testing.T) {
 	if !slices.Equal(had, []uint16{0, 1}) || ps.Count() != 2 {
 		t.Errorf("web is in %v, %d are attached", had, ps.Count())
 	}
-	if got, _ := ps.in(before.Target.ID, 1); !ps.wired(got).Guarded || got.MAC != before.MAC {
+	if got, _ := ps.in(before.Target.ID, 1); !ps.desired(got).Guarded || got.MAC != before.MAC {
 		t.Errorf("remembered: %+v", got)
 	}
 	for range 2 {
@@ -400,7 +400,7 @@ func TestLost(t *testing.T) {
 	clear(k.made[1])
 	loses("lent", "plugged")
 	for key, p := range ps.list {
-		p.since = p.since.Add(-reserveTime)
+		p.since = p.since.Add(-reserveTimeout)
 		ps.list[key] = p
 	}
 	loses("address, gone", "never joined")

@@ -49,7 +49,7 @@ func (ps *Ports) wiring(number uint16) Wiring {
 }
 
 // openSegment returns the Wiring of a segment, which it opens if necessary.
-func (ps *Ports) enter(number uint16) (Wiring, error) {
+func (ps *Ports) openSegment(number uint16) (Wiring, error) {
 	if w := ps.wiring(number); w != nil {
 		return w, nil
 	}
@@ -127,7 +127,7 @@ func (ps *Ports) removeIdle(now time.Time) {
 		s.end()
 		delete(ps.segments, number)
 		if err := s.Remove(); err != nil {
-			ps.Log.Warn("a network that nothing is in may be left behind", "segment", number, "err", err)
+			ps.Log.Warn("cannot remove an unused segment", "segment", number, "err", err)
 		}
 	}
 }

@@ -107,7 +107,7 @@ func (ps *Ports) load() error {
 			}
 			if prefix == prefixLent {
 				p.ID, p.Endpoint = cmp.Or(v.Container, id), Endpoint{Driver: Docker, ID: id}
-				_, p.Target.Port = p.loan().Names()
+				_, p.Target.Port = p.lease().Names()
 			}
 			ps.put(p)
 			return true

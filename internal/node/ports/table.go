@@ -14,14 +14,14 @@ import (
 type table struct {
 	lookup sync.RWMutex // a change holds this and Ports.mu; either is enough to read
 	list   map[key]Port
-	index  map[sign][]key
-	idents int            // number of owners that have a port
+	index  map[indexKey][]key
+	owners int            // number of owners that have a port
 	count  map[uint16]int // of ports, by segment
 }
 
 // indexKey is a key of the index. Exactly one field is set.
-type sign struct {
-	ident    string
+type indexKey struct {
+	ownerID  string
 	text     string // the user's name for the target
 	addr     netip.Addr
 	space    runtime.Identity
@@ -29,19 +29,19 @@ type sign struct {
 }
 
 func newTable() table {
-	return table{list: map[key]Port{}, index: map[sign][]key{}, count: map[uint16]int{}}
+	return table{list: map[key]Port{}, index: map[indexKey][]key{}, count: map[uint16]int{}}
 }
 
 // indexKeysOf returns the keys under which a port is indexed. An unwired port has no owner, text or namespace key.
-func signsOf(p Port) []sign {
-	all := []sign{{endpoint: p.Endpoint.ID}}
+func indexKeysOf(p Port) []indexKey {
+	all := []indexKey{{endpoint: p.Endpoint.ID}}
 	if !p.Unwired {
-		all = append(all, sign{ident: p.Ident()}, sign{text: p.Target.Text}, sign{space: p.Target.ID})
+		all = append(all, indexKey{ownerID: p.Ident()}, indexKey{text: p.Target.Text}, indexKey{space: p.Target.ID})
 	}
 	for _, a := range p.Addresses {
-		all = append(all, sign{addr: a.Addr()})
+		all = append(all, indexKey{addr: a.Addr()})
 	}
-	return slices.DeleteFunc(all, func(s sign) bool { return s == sign{} })
+	return slices.DeleteFunc(all, func(s indexKey) bool { return s == indexKey{} })
 }
 
 // put adds a port, or replaces the one with the same key.
@@ -53,9 +53,9 @@ func (t *table) put(p Port) {
 	p.since = time.Now()
 	t.list[k] = p
 	t.count[k.segment]++
-	for _, s := range signsOf(p) {
-		if t.index[s] = append(t.index[s], k); s.ident != "" && len(t.index[s]) == 1 {
-			t.idents++
+	for _, s := range indexKeysOf(p) {
+		if t.index[s] = append(t.index[s], k); s.ownerID != "" && len(t.index[s]) == 1 {
+			t.owners++
 		}
 	}
 }
@@ -73,19 +73,19 @@ func (t *table) unindex(k key) {
 	}
 	delete(t.list, k)
 	t.count[k.segment]--
-	for _, s := range signsOf(p) {
+	for _, s := range indexKeysOf(p) {
 		left := slices.DeleteFunc(t.index[s], func(had key) bool { return had == k })
 		if t.index[s] = left; len(left) > 0 {
 			continue
 		}
-		if delete(t.index, s); s.ident != "" {
-			t.idents--
+		if delete(t.index, s); s.ownerID != "" {
+			t.owners--
 		}
 	}
 }
 
 // find returns the ports with an index key, sorted.
-func (t *table) find(s sign) []Port {
+func (t *table) find(s indexKey) []Port {
 	t.lookup.RLock()
 	defer t.lookup.RUnlock()
 	var out []Port
@@ -97,7 +97,7 @@ func (t *table) find(s sign) []Port {
 
 // in returns the port of a namespace in a segment.
 func (t *table) in(space runtime.Identity, segment uint16) (Port, bool) {
-	for _, p := range t.find(sign{space: space}) {
+	for _, p := range t.find(indexKey{space: space}) {
 		if p.Segment == segment {
 			return p, true
 		}
@@ -132,29 +132,29 @@ func (t *table) Endpoints() []Port { return t.filter(func(p Port) bool { return 
 
 // Endpoint returns the port of an endpoint.
 func (t *table) Endpoint(id string) (Port, bool) {
-	for _, p := range t.find(sign{endpoint: id}) {
+	for _, p := range t.find(indexKey{endpoint: id}) {
 		return p, true
 	}
 	return Port{}, false
 }
 
 // Of lists the ports of an owner.
-func (t *table) Of(ident string) []Port { return t.find(sign{ident: ident}) }
+func (t *table) Of(ownerID string) []Port { return t.find(indexKey{ownerID: ownerID}) }
 
 // Has reports whether an owner has a port.
-func (t *table) Has(ident string) bool { return len(t.Of(ident)) > 0 }
+func (t *table) Has(ownerID string) bool { return len(t.Of(ownerID)) > 0 }
 
 // In lists the ports in a namespace, without those of an earlier namespace with the same inode.
 func (t *table) In(space runtime.Target) []Port {
-	return slices.DeleteFunc(t.find(sign{space: space.ID}), func(p Port) bool {
-		reused, told := p.Target.Reused(space)
-		return reused && told
+	return slices.DeleteFunc(t.find(indexKey{space: space.ID}), func(p Port) bool {
+		reused, certain := p.Target.Reused(space)
+		return reused && certain
 	})
 }
 
 // Named returns the owner ID of the target that was attached under this name, or "".
 func (t *table) Named(text string) string {
-	for _, p := range t.find(sign{text: text}) {
+	for _, p := range t.find(indexKey{text: text}) {
 		return p.Ident()
 	}
 	return ""
@@ -164,12 +164,12 @@ func (t *table) Named(text string) string {
 func (t *table) Count() int {
 	t.lookup.RLock()
 	defer t.lookup.RUnlock()
-	return t.idents
+	return t.owners
 }
 
 // AlsoIn reports whether the container that has an address in one segment has a port in another.
 func (t *table) AlsoIn(a netip.Addr, segment, other uint16) bool {
-	return slices.ContainsFunc(t.find(sign{addr: a}), func(p Port) bool {
+	return slices.ContainsFunc(t.find(indexKey{addr: a}), func(p Port) bool {
 		_, there := t.in(p.Target.ID, other)
 		return p.Segment == segment && there
 	})
