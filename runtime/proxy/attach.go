@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	killTimeout = 20 * time.Second // for ending a container that could not be attached
-	exitTimeout = time.Second      // for an engine to hear of the end of a container
+	killTimeout = 20 * time.Second // for ending a container that cannot run or be attached
+	exitTimeout = time.Second      // for the engine to notice that a container has exited
 	exitPoll    = 5 * time.Millisecond
 
-	codeNoExec, codeNotFound = 126, 127 // what the shim ends with where its command cannot run
+	codeNoExec, codeNotFound = 126, 127 // the shim's exit codes if its command cannot run
 )
 
-// impossible ends a container that was started with a command which cannot run, and tells the client as Docker would have: to
-// Docker it is the shim that starts.
+// checkCommand stops a started container whose command cannot run, and returns the error that Docker would give. Docker cannot detect that
+// itself, because it only starts the shim.
 func (p *Proxy) checkCommand(ctx context.Context, c call) *reply {
 	info, ok := p.engine.container(ctx, c)
 	if !ok || !info.waits() {
@@ -25,7 +25,7 @@ func (p *Proxy) checkCommand(ctx context.Context, c call) *reply {
 	}
 	main := processOf(info.State.Pid)
 	why := main.missing()
-	// It may have been attached and ended already. The engine hears of that a moment later.
+	// The container may already have been attached and have exited. The engine notices that a moment later.
 	for began := time.Now(); why == "" && main.ended(); time.Sleep(exitPoll) {
 		if info, ok = p.engine.container(ctx, c); !ok || time.Since(began) > exitTimeout {
 			return nil
@@ -51,9 +51,9 @@ func (p *Proxy) checkCommand(ctx context.Context, c call) *reply {
 	return failure(c, http.StatusBadRequest, "unable to start container process: "+why)
 }
 
-// attached waits until the container that was started is on the network. If it cannot be, it is killed, unless it ran
-// before, and the client gets the reply. One that has to wait longer, for an address, is attached when there is one, whether
-// its client waits or not; its program is held back until then and the shim says why.
+// awaitAttach waits until a started container is attached. If attaching fails, it kills the container, unless that was already running, and
+// returns an error for the client. After AttachLimit it lets the client go. The container is then attached as soon as an address is
+// available; until then the shim delays its program and says why.
 func (p *Proxy) awaitAttach(ctx context.Context, c call, status int) *reply {
 	if status != http.StatusNotModified {
 		if refusal := p.checkCommand(ctx, c); refusal != nil {
@@ -84,7 +84,7 @@ func (p *Proxy) awaitAttach(ctx context.Context, c call, status int) *reply {
 
 var errAttachLimit = errors.New("time limit")
 
-// warned adds a warning to the answer to a container's creation; docker's client prints it.
+// addWarning adds a warning to the response to a create. docker prints it.
 func addWarning(body []byte, warning string) []byte {
 	created, err := parseObject(body)
 	if err != nil {

@@ -6,44 +6,44 @@ import (
 	"strings"
 )
 
-// kind says what a call is to us.
+// kind classifies a request by what the proxy does with it.
 type kind uint8
 
 const (
-	other       kind = iota // passes as it is
-	create                  // of a container: it is to start with the wait shim
-	start                   // or restart: the client waits until it is attached
-	inspect                 // of a container: shows its address on our network, if that is asked for
-	exec                    // made in a container: it waits as well
-	execInspect             // holds an inspection, in old versions of the API
-	newNetwork              // is created: another host may have made it
-	commit                  // of a container to an image, which is to start without the shim
+	other       kind = iota // passes unchanged
+	create                  // creates a container, which is changed to start with the shim
+	start                   // starts or restarts a container; the response waits until it is attached
+	inspect                 // inspects a container; may be changed to show its weave addresses
+	exec                    // creates an exec, which is changed to wait like its container
+	execInspect             // inspects an exec, which includes its container in old API versions
+	newNetwork              // creates a network, which another host may have created already
+	commit                  // commits a container to an image, which must start without the shim
 	stream                  // attaches to a container or starts an exec: the connection may become a raw stream
 )
 
-// call is a request as the engine understands it.
+// call is a request's method and target, parsed as the engine parses them.
 type call struct {
 	kind   kind
-	prefix string // "/v1.41", or "" where the client names no version
-	id     string // what the client calls the container, or the exec
+	prefix string // "/v1.41", or "" if the client names no API version
+	id     string // the client's name or ID for the container or exec
 	query  url.Values
 }
 
 var (
 	version = regexp.MustCompile(`^/v[0-9][0-9.]*`)
-	// path leaves slashes in ids: once there were names such as a/b, of links.
+	// path allows slashes in IDs, because linked containers once had names such as a/b.
 	path = regexp.MustCompile(`^/(containers|exec)/(.+)$`)
 	// streamPath also matches the routes of Podman's own API.
 	streamPath = regexp.MustCompile(`^(/libpod)?/(containers/.+/attach|exec/.+/start)$`)
 )
 
-// callOf reads a request's first line.
+// callOf classifies a request.
 func callOf(method, target string) call {
 	u, err := url.ParseRequestURI(target)
 	if err != nil {
 		return call{}
 	}
-	// The engine matches what was escaped as well, slashes in names included.
+	// The engine routes by the unescaped path, also for slashes in names.
 	c := call{prefix: version.FindString(u.Path), query: u.Query()}
 	route := u.Path[len(c.prefix):]
 	if method == "POST" && route == "/commit" {
@@ -90,7 +90,7 @@ func (c call) containerPath(operation string) string {
 	return c.prefix + "/containers/" + escapeName(c.id) + "/" + operation
 }
 
-// before tells whether the client speaks an older version than major.minor; no version is the newest.
+// before reports whether the client's API version is older than major.minor. No version means the newest.
 func (c call) before(major, minor int) bool {
 	if c.prefix == "" {
 		return false

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// fakeDocker answers what the proxy asks of an engine, and keeps what it was asked for.
+// fakeDocker answers the proxy's requests to an engine, and records them.
 type fakeDocker struct {
 	mu       sync.Mutex
 	created  []string // bodies
@@ -175,7 +175,7 @@ func TestPlatform(t *testing.T) {
 	}
 }
 
-// TestShortage: who makes a container that will wait for an address is told so.
+// TestShortage checks the warning for a container that will have to wait for an address.
 func TestShortage(t *testing.T) {
 	cfg := settings(t)
 	cfg.Network = &network{shortage: "all are in use"}
@@ -212,7 +212,7 @@ func TestStartWaits(t *testing.T) {
 			code, _ := post(t, socket, verb, "")
 			answered <- code
 		}()
-		release <- nil // somebody waits
+		release <- nil // blocks until the proxy waits
 		if code := <-answered; code != 204 {
 			t.Errorf("%s: %d", verb, code)
 		}
@@ -235,7 +235,7 @@ func TestStartWaits(t *testing.T) {
 			t.Errorf("killed: %q", d.killed)
 		}
 	}
-	// no wait for what did not start
+	// The proxy does not wait for a container that did not start.
 	if code, text := post(t, socket, "/v1.41/containers/none/start", ""); code != 404 || !strings.Contains(text, "No such container: none") {
 		t.Errorf("%d %s", code, text)
 	}
@@ -253,7 +253,7 @@ func TestStartLimit(t *testing.T) {
 	}
 }
 
-// TestStartAbandoned: a client that goes while it waits ends the wait, and its container lives on.
+// TestStartAbandoned checks that a client's disconnect ends the wait and leaves the container running.
 func TestStartAbandoned(t *testing.T) {
 	d, n := &fakeDocker{}, &network{}
 	cfg := settings(t)
@@ -277,7 +277,7 @@ func TestStartAbandoned(t *testing.T) {
 	}
 }
 
-// TestUserNamespaces: containers in one cannot have a domain name, and do not start with one.
+// TestUserNamespaces checks that containers in a user namespace get no domain name, with which they would not start.
 func TestUserNamespaces(t *testing.T) {
 	for security, want := range map[string]string{``: "weave.local", `,"name=userns"`: "", `,"name=rootless"`: ""} {
 		d := &fakeDocker{security: security}
@@ -290,7 +290,7 @@ func TestUserNamespaces(t *testing.T) {
 	}
 }
 
-// TestCommitCall: an image has the entrypoint that its container would have without us.
+// TestCommitCall checks that an image gets its container's entrypoint without the shim.
 func TestCommitCall(t *testing.T) {
 	d := &fakeDocker{}
 	socket := run(t, settings(t), engineOf(t, d))

@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// process is the main one of a container, by the directory that it has in /proc. What cannot be seen of it is not known, which is never
-// an error: the container's own words come later then, from the shim.
+// process is the /proc directory of a container's main process. Failing to read it is never an error: the shim then reports a bad command
+// itself, later.
 type process string
 
 func processOf(pid int) process { return process(fmt.Sprintf("/proc/%d", pid)) }
 
-// An engine says that a container has started when runc is about to become its command: "runc init".
+// An engine reports a container as started while its process is still "runc init". These times govern the wait for the exec.
 const execTimeout, execPoll = 100 * time.Millisecond, time.Millisecond
 
-// words are those of a file in which each ends with a zero byte.
+// words returns the NUL-terminated strings of one of the process's files.
 func (p process) words(file string) []string {
 	text, err := os.ReadFile(filepath.Join(string(p), file))
 	if err != nil || len(text) == 0 {
@@ -32,7 +32,8 @@ func (p process) words(file string) []string {
 	return strings.Split(string(bytes.TrimSuffix(text, []byte{0})), "\x00")
 }
 
-// waiting returns what the container will run; nothing if it does so already. Below an init (--init) it is its only child that waits.
+// waiting returns the command that the shim is waiting to run, or nil if that already runs. Under an init (--init), the shim is the only
+// child.
 func (p process) waiting() (command []string, known bool) {
 	all := p.words("cmdline")
 	for began := time.Now(); len(all) == 2 && all[1] == "init" && time.Since(began) < execTimeout; all = p.words("cmdline") {
@@ -54,16 +55,16 @@ func (p process) waiting() (command []string, known bool) {
 	return nil, len(all) > 0
 }
 
-// ended tells that there is no such process any more.
+// ended reports whether the process has exited.
 func (p process) ended() bool { return len(p.words("cmdline")) == 0 }
 
-// missing is missing for a container that waits.
+// missing returns why the command of a waiting container cannot run, or "".
 func (p process) missing() string {
 	command, _ := p.waiting()
 	return missing(command, p.words("environ"), p.stat)
 }
 
-// missing says in Docker's words why a command cannot run; "" if it can, as far as can be seen.
+// missing returns Docker's error text for a command that cannot run. It returns "" if the command can run, or if that is unknown.
 func missing(command, environ []string, stat func(string) (mode uint32, err error)) string {
 	if len(command) == 0 {
 		return ""
@@ -105,7 +106,7 @@ func missing(command, environ []string, stat func(string) (mode uint32, err erro
 
 func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }
 
-// stat looks at a file as the container sees it, whose links lead nowhere else.
+// stat returns the mode of a file in the container. Symbolic links are resolved within the container's root.
 func (p process) stat(name string) (mode uint32, err error) {
 	root, err := unix.Open(filepath.Join(string(p), "root"), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {

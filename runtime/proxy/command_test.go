@@ -48,7 +48,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestMissing has a command that cannot run refused as Docker refuses it.
+// TestMissing checks that a command that cannot run gets Docker's error text.
 func TestMissing(t *testing.T) {
 	dir := t.TempDir()
 	plain := filepath.Join(dir, "plain")
@@ -69,7 +69,8 @@ func TestMissing(t *testing.T) {
 	}
 }
 
-// TestStartMissing has a client told, and the container ended. What is executed where nobody waits stays as it is.
+// TestStartMissing checks that the client gets the error and the container is stopped. An exec in a container that does not wait is
+// unchanged.
 func TestStartMissing(t *testing.T) {
 	var asked []string
 	pid := sleeper(t, shimPath, "nosuch")
@@ -98,7 +99,8 @@ func TestStartMissing(t *testing.T) {
 	}
 }
 
-// TestStartMissed: the same for a container that ended before anybody could look. One whose own program ended so did start.
+// TestStartMissed checks the same for a container that exited before the proxy looked. If its own program exited with that code, the start
+// succeeded.
 func TestStartMissed(t *testing.T) {
 	looked := 0
 	socket := run(t, settings(t), engineOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

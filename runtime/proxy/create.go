@@ -16,14 +16,14 @@ const (
 	shimPath = runtime.ShimPath
 )
 
-// ourModes are the networks with which a container is ours without asking; in those that users made it has to ask.
+// defaultModes are the network modes in which containers are attached by default. In user-defined networks they must ask for it.
 var defaultModes = map[string]bool{"": true, "default": true, "bridge": true, "none": true}
 
-// change is what becomes of a request.
+// change is the result of rewriting a request.
 type change struct {
 	body    []byte
-	instead *reply // the client gets it, and the engine is not asked
-	warning string // for the client, with the engine's answer
+	instead *reply // if set, the client gets it and the engine is not asked
+	warning string // added to the engine's response
 }
 
 // creation is a request to create a container.
@@ -31,17 +31,17 @@ type creation struct {
 	config, host object
 	name         string
 	command      command
-	noDomain     bool // it cannot have a domain name
+	noDomain     bool // the container cannot have a domain name
 }
 
 // command is what a container runs.
 type command struct {
 	Entrypoint, Cmd words
-	own             bool // the request itself has an entrypoint, though it may be empty
+	own             bool // the request has an entrypoint, possibly an empty one
 }
 
-// create changes a request so that the container starts with the shim. What is not ours, or no such request at all, stays
-// as it is: the engine has its own word to say about it.
+// create rewrites a request so that the container starts with the shim. It leaves the request unchanged if the container is not to be
+// attached, or if the request is invalid, so that the engine reports the error.
 func (p *Proxy) create(ctx context.Context, c call, body []byte) change {
 	config, err := parseObject(body)
 	if err != nil {
@@ -53,7 +53,7 @@ func (p *Proxy) create(ctx context.Context, c call, body []byte) change {
 		return change{body: body}
 	}
 	if address, given := asked.Getenv(runtime.EnvAddresses); given && strings.TrimSpace(address) == "none" {
-		return change{body: body} // without asking for the image
+		return change{body: body} // without inspecting the image
 	}
 	img, instead := p.engine.image(ctx, c, imageName)
 	if instead != nil {
@@ -67,7 +67,7 @@ func (p *Proxy) create(ctx context.Context, c call, body []byte) change {
 	out := change{}
 	out.body, err = cr.rewrite(p.cfg, asked, img)
 	if errors.Is(err, errNoCommand) {
-		return change{body: body} // which the engine refuses in its own words
+		return change{body: body} // the engine reports the error
 	}
 	if err != nil {
 		return change{instead: failure(c, http.StatusInternalServerError, err.Error())}
@@ -80,7 +80,7 @@ func (p *Proxy) create(ctx context.Context, c call, body []byte) change {
 	return out
 }
 
-// read reads what we need to know.
+// read extracts the fields that decide how the request is rewritten.
 func (cr *creation) read() (wanted runtime.Container, imageName string, err error) {
 	wanted.Name = cr.name
 	cr.command.own = cr.config.present("Entrypoint")
@@ -98,7 +98,7 @@ func (cr *creation) read() (wanted runtime.Container, imageName string, err erro
 	return wanted, imageName, cr.host.read("NetworkMode", &wanted.NetworkMode)
 }
 
-// request is what a container wants of our network: the request's words go before the image's.
+// request returns what a container asks of weave. The container's variables and labels override the image's.
 func (p *Proxy) request(c runtime.Container, img image) runtime.Request {
 	labels := map[string]string{}
 	maps.Copy(labels, img.Labels)
@@ -112,11 +112,11 @@ func (p *Proxy) request(c runtime.Container, img image) runtime.Request {
 	return request
 }
 
-// errNoCommand tells of a container that has nothing to run.
+// errNoCommand reports a container with neither entrypoint nor command.
 var errNoCommand = errors.New("no command")
 
-// merge adds what the image gives, as Docker does (daemon/commit.go, daemon/create.go): its command only for its own
-// entrypoint, or for one that was reset by an empty list; an entrypoint of one empty word is none.
+// merge applies the image's defaults as Docker does (daemon/commit.go, daemon/create.go). The image's command applies only if the request's
+// entrypoint is missing or an empty list. An entrypoint of one empty string means none.
 func (c command) merge(img image) command {
 	if len(c.Entrypoint) == 0 {
 		if len(c.Cmd) == 0 {
@@ -132,13 +132,13 @@ func (c command) merge(img image) command {
 	return c
 }
 
-// rewrite makes the request ours.
+// rewrite returns the request with the shim, its mount and the DNS settings.
 func (cr *creation) rewrite(cfg Config, wanted runtime.Container, img image) ([]byte, error) {
 	cmd := cr.command.merge(img)
 	if len(cmd.Entrypoint) == 0 && len(cmd.Cmd) == 0 {
 		return nil, errNoCommand
 	}
-	if !cmd.Entrypoint.shimmed() { // else from an image that was committed
+	if !cmd.Entrypoint.shimmed() { // a committed image may have it already
 		cmd.Entrypoint = append(words{shimPath}, cmd.Entrypoint...)
 	}
 	cr.config.set("Entrypoint", cmd.Entrypoint)
@@ -157,7 +157,7 @@ func (cr *creation) rewrite(cfg Config, wanted runtime.Container, img image) ([]
 	return cr.config.text()
 }
 
-// bind mounts the shim, in place of whatever the request has there.
+// bind mounts the shim's directory, replacing any other mount at that place.
 func bind(host object, dir string, relabel bool) error {
 	var binds []string
 	if err := host.read("Binds", &binds); err != nil {
@@ -177,7 +177,7 @@ func bind(host object, dir string, relabel bool) error {
 
 func isShimDir(path string) bool { return strings.TrimRight(path, "/") == shimDir }
 
-// unmount drops what else would be mounted where the shim is: two mounts in one place are refused.
+// unmount removes other mounts at the shim's directory, because the engine refuses duplicates.
 func unmount(host object) error {
 	var mounts []object
 	if err := host.read("Mounts", &mounts); err != nil {

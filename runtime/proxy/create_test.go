@@ -17,8 +17,8 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// TestCreate runs the transcripts of testdata/create: a request, an image, and what becomes of the request, or the error.
-// The first lines say the container's name and what the proxy was told.
+// TestCreate runs the transcripts in testdata/create. Each has a request, an image, and the rewritten request or the error. The first lines
+// give the container's name and the proxy's settings.
 func TestCreate(t *testing.T) {
 	files, err := filepath.Glob("testdata/create/*.txt")
 	if err != nil || len(files) == 0 {
@@ -116,8 +116,7 @@ func indented(t *testing.T, text []byte) string {
 	return string(out)
 }
 
-// FuzzCreate has a changed request keep every value that is none of ours, start with the shim, and be left alone when it
-// comes back.
+// FuzzCreate checks that a rewritten request keeps all unrelated values, starts with the shim, and is not rewritten twice.
 func FuzzCreate(f *testing.F) {
 	for _, seed := range []string{
 		`{"Image":"x","Cmd":"a"}`, `{"Entrypoint":["a"],"HostConfig":{"Binds":["/x:/w"],"Memory":9007199254740993}}`,
@@ -172,7 +171,7 @@ func has(list []string, name string) bool {
 	return false
 }
 
-// sameJSON compares values but for white space.
+// sameJSON compares values, ignoring white space.
 func sameJSON(a, b []byte) bool {
 	var x, y bytes.Buffer
 	return json.Compact(&x, a) == nil && json.Compact(&y, b) == nil && x.String() == y.String()

@@ -20,21 +20,21 @@ import (
 
 const (
 	dialTimeout    = 10 * time.Second
-	requestTimeout = 30 * time.Second // for a question of ours to the engine
-	maxInspect     = 64 << 20         // bytes of what the engine answers to an inspection
-	maxRequest     = 16 << 20         // bytes of a request that we change
+	requestTimeout = 30 * time.Second // for the proxy's own requests to the engine
+	maxInspect     = 64 << 20         // bytes of a response that the proxy reads whole
+	maxRequest     = 16 << 20         // bytes of a request that the proxy rewrites
 	contentType    = "Content-Type"
 	jsonType       = "application/json"
 	noImage        = "No such image: "
 )
 
-// engine is the upstream.
+// engine is the Docker engine behind the proxy.
 type engine struct {
 	network, address string
-	http             *http.Client // for our own questions
+	http             *http.Client // for the proxy's own requests
 }
 
-// newEngine reads unix:///PATH or tcp://HOST:PORT.
+// newEngine parses unix:///PATH or tcp://HOST:PORT.
 func newEngine(upstream string) (*engine, error) {
 	e := &engine{}
 	scheme, rest, _ := strings.Cut(upstream, "://")
@@ -70,9 +70,9 @@ func (e *engine) connect(ctx context.Context) (net.Conn, error) {
 	return conn, err
 }
 
-// failure is an error as the engine words them.
+// failure returns an error in the engine's format.
 func failure(c call, status int, text string) *reply {
-	if c.before(1, 24) { // Docker's errors were plain text then
+	if c.before(1, 24) { // errors were plain text before API 1.24
 		return &reply{status, http.Header{contentType: {"text/plain; charset=utf-8"}}, []byte(text + "\n")}
 	}
 	return jsonReply(status, map[string]string{"message": text})
@@ -94,7 +94,7 @@ func (p *Proxy) unreachable(c call, err error) *reply {
 	return notConnected(c, err)
 }
 
-// message is the text of an engine's error; what is given if it has none.
+// message returns the text of an engine's error, or fallback if it has none.
 func (r *reply) message(fallback string) string {
 	var body struct{ Message string }
 	if json.Unmarshal(r.body, &body) != nil || body.Message == "" {
@@ -103,7 +103,7 @@ func (r *reply) message(fallback string) string {
 	return body.Message
 }
 
-// ask has the engine answer a question of ours.
+// ask sends a request without a body to the engine and reads the whole response.
 func (e *engine) ask(ctx context.Context, method, path string) (*reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -123,19 +123,19 @@ func (e *engine) ask(ctx context.Context, method, path string) (*reply, error) {
 	return &reply{resp.StatusCode, resp.Header, body}, nil
 }
 
-// image is what an image gives containers that do not say otherwise.
+// image holds an image's defaults for containers.
 type image struct {
 	Entrypoint, Cmd words
 	Env             []string
 	Labels          map[string]string
 }
 
-// image asks for one. The reply, if there is one, is for the client in place of what it asked for.
+// image inspects an image. On failure it returns the reply for the client.
 func (e *engine) image(ctx context.Context, c call, name string) (image, *reply) {
 	path := c.prefix + "/images/" + escapeName(name) + "/json"
 	if wanted, ok := platformOf(c.query.Get("platform")); ok {
-		// An image may hold several. Only version 1.49 of the API tells them apart, which the client may not speak: without
-		// a version the engine takes its newest. Older engines ignore the question.
+		// An image may hold several platforms. Only API 1.49 and later can select one, so the path omits the client's version and the
+		// engine uses its newest. Older engines ignore the parameter.
 		path = "/images/" + escapeName(name) + "/json?platform=" + url.QueryEscape(wanted.query())
 	}
 	r, err := e.ask(ctx, http.MethodGet, path)
@@ -144,7 +144,7 @@ func (e *engine) image(ctx context.Context, c call, name string) (image, *reply)
 		return image{}, notConnected(c, err)
 	case r.status == http.StatusNotFound:
 		text := r.message(noImage + name)
-		if i := strings.LastIndex(text, noImage); i > 0 { // Docker 20.10 says it twice to this question, and once to clients
+		if i := strings.LastIndex(text, noImage); i > 0 { // Docker 20.10 repeats the prefix here, but not for a create
 			text = text[i:]
 		}
 		return image{}, failure(c, http.StatusNotFound, text)
@@ -158,7 +158,7 @@ func (e *engine) image(ctx context.Context, c call, name string) (image, *reply)
 	return info.Config, nil
 }
 
-// escapeName makes an image's name part of a path, whose slashes stay: registry/name:tag.
+// escapeName escapes a name for a URL path, but keeps its slashes: registry/name:tag.
 func escapeName(name string) string {
 	parts := strings.Split(name, "/")
 	for i := range parts {
@@ -167,7 +167,7 @@ func escapeName(name string) string {
 	return strings.Join(parts, "/")
 }
 
-// container is what we need to know of one.
+// container holds the fields of a container's inspection that the proxy reads.
 type container struct {
 	ID     string
 	Config struct {
@@ -176,7 +176,7 @@ type container struct {
 		Hostname, Domainname string
 	}
 	Mounts []struct{ Destination string }
-	// Volumes is in place of Mounts before version 1.20 of the API.
+	// Volumes replaces Mounts before API 1.20.
 	Volumes    map[string]string
 	HostConfig struct{ NetworkMode string }
 	State      struct {
@@ -185,7 +185,7 @@ type container struct {
 	}
 }
 
-// waits tells that it was made to start with the shim, and has it.
+// waits reports whether the container starts with the shim and has it mounted.
 func (c container) waits() bool {
 	if !c.Config.Entrypoint.shimmed() {
 		return false
@@ -197,7 +197,7 @@ func (c container) waits() bool {
 	return has
 }
 
-// container asks for one; false if the engine will have its own word to say about the request that asked.
+// container inspects the call's container. If it returns false, the caller passes the request on and the engine reports the error.
 func (e *engine) container(ctx context.Context, c call) (container, bool) {
 	r, err := e.ask(ctx, http.MethodGet, c.containerPath("json"))
 	if err != nil || r.status != http.StatusOK {
@@ -210,7 +210,7 @@ func (e *engine) container(ctx context.Context, c call) (container, bool) {
 	return info, true
 }
 
-// stat looks at a file of a container, whether that runs or not. What a link leads to is not looked at.
+// stat returns the mode of a file in a running or stopped container. It does not follow a symbolic link.
 func (e *engine) stat(ctx context.Context, c call, name string) (mode uint32, err error) {
 	r, err := e.ask(ctx, http.MethodHead, c.containerPath("archive?path="+url.QueryEscape(name)))
 	if err != nil {
@@ -231,7 +231,7 @@ func (e *engine) stat(ctx context.Context, c call, name string) (mode uint32, er
 	return mode, nil
 }
 
-// stop ends a container, and returns when it has ended.
+// stop stops a container and waits until it has exited.
 func (e *engine) stop(ctx context.Context, c call) error {
 	r, err := e.ask(ctx, http.MethodPost, c.containerPath("stop?t=1"))
 	if err == nil && r.status >= 400 && r.status != http.StatusNotFound {
@@ -240,7 +240,7 @@ func (e *engine) stop(ctx context.Context, c call) error {
 	return err
 }
 
-// kill ends a container; one that has ended is fine.
+// kill kills a container. It succeeds if the container has already exited.
 func (e *engine) kill(ctx context.Context, c call) error {
 	r, err := e.ask(ctx, http.MethodPost, c.containerPath("kill"))
 	if err != nil {
@@ -252,15 +252,15 @@ func (e *engine) kill(ctx context.Context, c call) error {
 	return nil
 }
 
-// platform is what the API calls an OCI platform.
+// platform is an OCI platform, as the API encodes it.
 type platform struct {
 	OS           string `json:"os"`
 	Architecture string `json:"architecture"`
 	Variant      string `json:"variant,omitempty"`
 }
 
-// platformOf reads what a request to create a container says: OS/ARCHITECTURE[/VARIANT], or one of the first two alone, for which the
-// other is the host's. The engine knows other spellings of architectures itself. false: there is none.
+// platformOf parses the platform parameter of a create: OS/ARCHITECTURE[/VARIANT], or one of the first two, with the host's value for the
+// other. The engine normalises architecture names itself. It returns false if text is empty or invalid.
 func platformOf(text string) (platform, bool) {
 	parts := strings.Split(strings.ToLower(text), "/")
 	switch {
@@ -276,8 +276,8 @@ func platformOf(text string) (platform, bool) {
 	return platform{goruntime.GOOS, parts[0], ""}, true
 }
 
-// query is the platform as the inspection of an image takes it.
+// query encodes the platform for an image inspection.
 func (p platform) query() string {
-	text, _ := json.Marshal(p) // strings always are JSON
+	text, _ := json.Marshal(p) // cannot fail for strings
 	return string(text)
 }

@@ -31,7 +31,7 @@ func engineOf2(t *testing.T, h http.Handler) net.Listener {
 	return l
 }
 
-// TestHTTP2 has an engine see what it would see without us, but for what we change.
+// TestHTTP2 checks that the proxy makes its usual changes over HTTP/2, and no others.
 func TestHTTP2(t *testing.T) {
 	d, n := &fakeDocker{}, &network{}
 	cfg := settings(t)
@@ -80,7 +80,7 @@ func TestHTTP2(t *testing.T) {
 	talk(t, client)
 }
 
-// echo answers as a gRPC method does that both sides stream to.
+// echo behaves like a bidirectional streaming gRPC method.
 func echo(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Trailer", "Grpc-Status")
 	w.Header().Set(contentType, r.Header.Get(contentType))
@@ -123,7 +123,7 @@ func talk(t *testing.T, client *http.Client) {
 	}
 }
 
-// TestNoHTTP2 has clients hear from an engine that does not speak HTTP/2 what they would hear without us.
+// TestNoHTTP2 checks that clients get the engine's own refusal of HTTP/2.
 func TestNoHTTP2(t *testing.T) {
 	l := engineOf(t, http.NotFoundHandler())
 	var answers [2]bytes.Buffer
@@ -142,14 +142,14 @@ func TestNoHTTP2(t *testing.T) {
 	}
 }
 
-// TestUpgradeToHTTP2 has a client that asks to go on in HTTP/2 stay where we see what it does.
+// TestUpgradeToHTTP2 checks that an upgrade to HTTP/2 is ignored, so that later requests cannot bypass the proxy.
 func TestUpgradeToHTTP2(t *testing.T) {
 	client, accept := pair(t, settings(t))
 	say(t, client, "GET /_ping HTTP/1.1\r\nHost: d\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQCAAAAAAIAAAAA\r\n\r\n")
 	expect(t, accept(), "GET /_ping HTTP/1.1\r\nHost: d\r\n\r\n")
 }
 
-// TestHTTP2ByTLS has TLS clients offered HTTP/2 where the engine speaks it.
+// TestHTTP2ByTLS checks that TLS clients are offered HTTP/2 only if the engine speaks it.
 func TestHTTP2ByTLS(t *testing.T) {
 	a := newAuthority(t)
 	a.issue(t, "server", &x509.Certificate{})

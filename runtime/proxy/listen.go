@@ -17,39 +17,39 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-// TLS says how TCP listeners encrypt. Files are in PEM.
+// TLS configures the encryption of TCP listeners. The files are in PEM format.
 type TLS struct {
 	On        bool
-	Verify    bool // clients need a certificate of CA; implies On
+	Verify    bool // clients need a certificate from CA; implies On
 	CA        string
 	Cert, Key string
 }
 
-// Endpoints say where to listen.
+// Endpoints lists where to listen.
 type Endpoints struct {
-	// Socket is the one unix socket that is listened on; other unix paths are symbolic links to it.
+	// Socket is the only real unix socket. Other unix paths are symbolic links to it.
 	Socket string
-	// List is what the user asked for: [tcp://][HOST]:PORT or [unix://]/PATH. Socket is listened on if any is unix.
+	// List has the user's endpoints: [tcp://][HOST]:PORT or [unix://]/PATH. Socket is opened if any of them is a unix path.
 	List []string
-	// Like is a unix socket whose mode and owner Socket gets, if it is there: the engine's.
+	// Like is the engine's socket. If it exists, Socket gets its mode and owner.
 	Like string
 	TLS  TLS
-	// HTTP2 tells whether TLS clients are to be offered HTTP/2, as they ask for it; nil: they are not.
+	// HTTP2 reports whether to accept HTTP/2 from TLS clients that offer it. Nil means no.
 	HTTP2 func(context.Context) bool `json:"-"`
 }
 
-// Listeners are what Run serves.
+// Listeners are the open endpoints, for Run.
 type Listeners struct {
 	all   []net.Listener
-	tcp   []string // as clients are told
+	tcp   []string // addresses for clients
 	links []string
-	main  string // "" = not listened on
+	main  string // Endpoints.Socket, or "" if it is not open
 }
 
 //lint:ignore ST1005 scripts look for it, as Weave Net wrote it
 var errRelative = errors.New("When launching the proxy, unix sockets must be specified as an absolute path.")
 
-// ParseEndpoint reads one endpoint: network "unix" or "tcp", and its address.
+// ParseEndpoint returns an endpoint's network, "unix" or "tcp", and its address.
 func ParseEndpoint(text string) (network, address string, err error) {
 	scheme, rest, has := strings.Cut(text, "://")
 	if !has {
@@ -77,8 +77,8 @@ func ParseEndpoint(text string) (network, address string, err error) {
 	return "", "", fmt.Errorf("invalid endpoint %q, should be [tcp://][IP]:PORT or [unix://]/PATH", text)
 }
 
-// Open lists the endpoints at which everybody who reaches this host can use the engine, and so is root here. TLS alone
-// keeps nobody out: clients need certificates for that.
+// Open lists the endpoints that give control of the engine, and thus root, to anyone who can reach this host. TLS without client
+// certificates does not prevent that.
 func (e Endpoints) Open() []string {
 	var open []string
 	for _, text := range e.List {
@@ -86,7 +86,7 @@ func (e Endpoints) Open() []string {
 		if err != nil || network != "tcp" || e.TLS.Verify {
 			continue
 		}
-		host, _, _ := net.SplitHostPort(address) // it was put together by ParseEndpoint
+		host, _, _ := net.SplitHostPort(address) // ParseEndpoint has validated it
 		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 			open = append(open, "tcp://"+address)
 		}
@@ -94,7 +94,7 @@ func (e Endpoints) Open() []string {
 	return open
 }
 
-// Listen opens the endpoints. The caller hands Listeners to Run, which closes them, and calls Close in the end.
+// Listen opens the endpoints. The caller passes the listeners to Run, which closes them, and finally calls Close.
 func Listen(e Endpoints) (_ *Listeners, err error) {
 	l := &Listeners{}
 	defer func() {
@@ -123,7 +123,7 @@ func Listen(e Endpoints) (_ *Listeners, err error) {
 // Listeners returns the sockets.
 func (l *Listeners) Listeners() []net.Listener { return l.all }
 
-// Addresses lists the endpoints as clients are told: TCP, then the links, then the socket.
+// Addresses lists the endpoints for clients: TCP addresses, then links, then the socket.
 func (l *Listeners) Addresses() []string {
 	out := slices.Clone(l.tcp)
 	for _, path := range l.links {
@@ -153,7 +153,7 @@ func (l *Listeners) listenTCP(address string, e Endpoints) error {
 		return err
 	}
 	l.all = append(l.all, s)
-	host, _, _ := net.SplitHostPort(address) // it was put together by us
+	host, _, _ := net.SplitHostPort(address) // ParseEndpoint has validated it
 	_, port, _ := net.SplitHostPort(s.Addr().String())
 	l.tcp = append(l.tcp, "tcp://"+net.JoinHostPort(host, port))
 	if !e.TLS.On && !e.TLS.Verify {
@@ -175,14 +175,14 @@ func (l *Listeners) listenTCP(address string, e Endpoints) error {
 	return nil
 }
 
-const protoHTTP2 = "h2" // RFC 7301's name of it
+const protoHTTP2 = "h2" // the ALPN identifier (RFC 7301)
 
 func (t TLS) config() (*tls.Config, error) {
 	cert, err := textfile.KeyPair(t.Cert, t.Key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the TLS certificate %s with key %s: %w", t.Cert, t.Key, err)
 	}
-	// Switching protocols is HTTP/1.1's.
+	// Attach and exec need HTTP/1.1 to switch protocols.
 	cfg := &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
 	if !t.Verify {
 		return cfg, nil
@@ -198,7 +198,7 @@ func (t TLS) config() (*tls.Config, error) {
 	return cfg, nil
 }
 
-// unix listens on the socket once, and links path to it.
+// unix opens the socket if it is not open yet, and makes path a link to it.
 func (l *Listeners) unix(e Endpoints, path string) error {
 	if l.main == "" {
 		s, err := listenUnix(e.Socket, e.Like)
@@ -221,7 +221,7 @@ func (l *Listeners) unix(e Endpoints, path string) error {
 	return nil
 }
 
-// same tells whether two paths lead to one file, as /run and /var/run do.
+// same reports whether two paths name the same directory entry, as they can through /run and /var/run.
 func same(a, b string) bool {
 	if a == b {
 		return true
@@ -231,7 +231,7 @@ func same(a, b string) bool {
 	return errA == nil && errB == nil && filepath.Base(a) == filepath.Base(b) && os.SameFile(infoA, infoB)
 }
 
-// makeRoom makes the directory of a socket and removes a socket or link that is left over.
+// makeRoom creates a socket's directory and removes a stale socket or link at path.
 func makeRoom(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -274,7 +274,7 @@ func listenUnix(path, like string) (net.Listener, error) {
 	return s, nil
 }
 
-// copyRights lets those use the socket who may use the engine's; without that its owner only.
+// copyRights gives a socket the owner and mode of the engine's. If that is not possible, only the socket's owner may use it.
 func copyRights(path, like string) error {
 	mode, uid, gid := os.FileMode(0o600), os.Geteuid(), os.Getegid()
 	if info, err := os.Stat(like); err == nil && like != "" {

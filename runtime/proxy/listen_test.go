@@ -49,7 +49,8 @@ func open(t *testing.T, e Endpoints) *Listeners {
 	return l
 }
 
-// TestSockets: one socket, with the engine's rights; links to it; what was left over makes room.
+// TestSockets checks that there is one socket with the engine's permissions, that other paths link to it, and that stale files are
+// replaced.
 func TestSockets(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -183,7 +184,7 @@ func (a *authority) write(t *testing.T, name, kind string, der []byte) {
 
 func (a *authority) file(name string) string { return filepath.Join(a.dir, name) }
 
-// TestTLS: a certificate of the server only, or of both; the streams of attach as ever; sockets stay clear.
+// TestTLS checks TLS with and without client certificates, including attach streams. Unix sockets stay unencrypted.
 func TestTLS(t *testing.T) {
 	a := newAuthority(t)
 	a.issue(t, "server", &x509.Certificate{})
@@ -202,7 +203,7 @@ func TestTLS(t *testing.T) {
 			}
 			defer conn.Close()
 			_, _ = io.WriteString(conn, "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
-			_, _ = io.Copy(conn, buf) // ends with the client's half
+			_, _ = io.Copy(conn, buf) // ends when the client half-closes
 			_, _ = io.WriteString(conn, "bye")
 		}))
 		l := open(t, Endpoints{
@@ -264,7 +265,7 @@ func clientTLS(t *testing.T, own *authority, name string, trusted *authority) *t
 	return cfg
 }
 
-// secure says what a ping is answered with, or the error.
+// secure returns the response to a ping over TLS, or the error.
 func secure(t *testing.T, own *authority, name string, trusted *authority, address string) string {
 	t.Helper()
 	tr := &http.Transport{TLSClientConfig: clientTLS(t, own, name, trusted), ForceAttemptHTTP2: true}

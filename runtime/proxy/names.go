@@ -14,13 +14,13 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// names gives the container a name, and our name server.
+// names sets the container's host name, domain and name server.
 func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error {
 	var uts string
 	if err := cr.host.read("UTSMode", &uts); err != nil {
 		return err
 	}
-	if wanted.Hostname == "" && uts == "" { // one that has the host's name cannot have its own
+	if wanted.Hostname == "" && uts == "" { // a container in the host's UTS namespace cannot have its own name
 		labels := wanted.Labels
 		if _, given := labels[cfg.Naming.FromLabel]; !given {
 			labels = img.Labels
@@ -42,7 +42,7 @@ func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error
 	return cfg.resolve(cr.host, wanted.Hostname+"."+wanted.Domain)
 }
 
-// resolve adds our name server, and where a container of that name looks for short names.
+// resolve adds weave's name server and, unless the request has its own, the search domains for a container with this name.
 func (cfg Config) resolve(host object, name string) error {
 	var servers, given []string
 	if err := host.read("Dns", &servers); err != nil {
@@ -60,8 +60,8 @@ func (cfg Config) resolve(host object, name string) error {
 
 const maxResolvConf = 64 << 10
 
-// search is where a container looks for short names: in the domain of its own host name, in that of our names, and where its host
-// looks. The last would come from Docker if we said nothing.
+// search returns a container's search domains: the domain of its host name, weave's domain, and the host's search domains. Docker adds the
+// last only if the request has none.
 func search(host, domain, resolvConf string) []string {
 	var all []string
 	add := func(name string) {
@@ -78,11 +78,11 @@ func search(host, domain, resolvConf string) []string {
 	return all
 }
 
-// searched reads the domains of a resolv.conf(5), in which the last line of these counts.
+// searchDomains returns the search domains of a resolv.conf(5). The last search or domain line wins.
 func searchDomains(path string) []string {
 	raw, err := os.ReadFile(path)
 	if err != nil || len(raw) > maxResolvConf {
-		return nil // as a host's own programs do without
+		return nil // the host's resolver has none either
 	}
 	text, err := textfile.Decode(raw)
 	if err != nil {
@@ -97,12 +97,12 @@ func searchDomains(path string) []string {
 	return domains
 }
 
-// infoAge is how long an engine's answer holds: it may be started again with other settings.
+// infoTTL is how long the engine's settings are cached. They can change when it restarts.
 const infoTTL = time.Minute
 
-// domains tells whether the engine's containers can have a domain name. The kernel lets only its first user namespace write
-// that (/proc/sys/kernel/domainname), so that a container in another one does not start (--userns-remap, rootless Docker,
-// Docker within an unprivileged LXC container).
+// domains caches whether the engine's containers can have a domain name. Only the initial user namespace may write
+// /proc/sys/kernel/domainname, so a container with a domain name fails to start in any other (--userns-remap, rootless Docker, Docker in an
+// unprivileged LXC container).
 type domains struct {
 	mu    sync.Mutex
 	asked time.Time
@@ -118,7 +118,7 @@ func (d *domains) possible(ctx context.Context, e *engine) bool {
 	return d.can
 }
 
-// remaps tells whether the engine gives containers user namespaces of their own, or is in one.
+// remaps reports whether the engine puts containers in user namespaces, or runs in one.
 func (e *engine) remaps(ctx context.Context) bool {
 	r, err := e.ask(ctx, http.MethodGet, "/info")
 	if err != nil || r.status != http.StatusOK {

@@ -13,17 +13,17 @@ import (
 // NewNetwork is a network that a client creates.
 type NewNetwork struct {
 	runtime.Network
-	// Compose tells that it is of a compose file that leaves the driver open.
+	// Compose is set if the network comes from a compose file that any driver can satisfy.
 	Compose bool
 }
 
-// composeLabel is on the networks that compose makes, in all its releases.
+// composeLabel marks the networks that any release of compose creates.
 const composeLabel = "com.docker.compose.network"
 
-// bridgeOptions begin options that only Docker's own driver has a meaning for.
+// bridgeOptions is the prefix of options that only Docker's bridge driver understands.
 const bridgeOptions = "com.docker.network.bridge."
 
-// networkRequest is what a client says of a network.
+// networkRequest is the body of a request to create a network.
 type networkRequest struct {
 	Name, Driver, Scope  string
 	Internal, EnableIPv6 bool
@@ -40,10 +40,10 @@ type networkRequest struct {
 	}
 }
 
-// createNetwork answers for a network that is the same on all hosts: it may be there already, and who asks for the same gets it.
+// createNetwork answers in place of the engine if Config.CreateNetwork provides the network. Another host may have created it already.
 func (p *Proxy) createNetwork(ctx context.Context, c call, body []byte) change {
 	var asked networkRequest
-	if p.cfg.CreateNetwork == nil || json.Unmarshal(body, &asked) != nil { // the engine refuses it in its own words
+	if p.cfg.CreateNetwork == nil || json.Unmarshal(body, &asked) != nil { // the engine reports an invalid request
 		return change{body: body}
 	}
 	id, err := p.cfg.CreateNetwork(ctx, asked.network())
@@ -68,7 +68,7 @@ func (r networkRequest) network() NewNetwork {
 	return n
 }
 
-// open tells of a network that a compose file does not say more of than any driver can do.
+// portable reports whether the request comes from compose and needs no particular driver.
 func (r networkRequest) portable() bool {
 	if _, composed := r.Labels[composeLabel]; !composed || r.Driver != "" || r.IPAM.Driver != "" && r.IPAM.Driver != "default" {
 		return false

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// object is a JSON object of which we know only some keys. The other values stay the bytes they are, so that numbers
-// keep their precision and unknown keys their meaning.
+// object is a JSON object of which the proxy knows only some keys. Values stay raw, so that numbers keep their precision and unknown keys
+// survive.
 type object map[string]json.RawMessage
 
 var errNoObject = errors.New("not a JSON object")
@@ -24,7 +24,7 @@ func parseObject(text []byte) (object, error) {
 	return o, nil
 }
 
-// key is how the object spells a key: the engine, being Go, takes any case.
+// key returns the object's spelling of a key. The engine matches keys in any case, as encoding/json does.
 func (o object) key(name string) string {
 	if _, ok := o[name]; ok {
 		return name
@@ -39,13 +39,13 @@ func (o object) key(name string) string {
 
 func (o object) raw(name string) json.RawMessage { return o[o.key(name)] }
 
-// present tells that the key is there with a value other than null.
+// present reports whether the key has a value other than null.
 func (o object) present(name string) bool {
 	raw := bytes.TrimSpace(o.raw(name))
 	return len(raw) > 0 && !bytes.Equal(raw, []byte("null"))
 }
 
-// read unmarshals a value; what is absent or null leaves it as it is.
+// read unmarshals a value. It leaves into unchanged if the key is missing or null.
 func (o object) read(name string, into any) error {
 	if !o.present(name) {
 		return nil
@@ -61,7 +61,7 @@ func (o object) set(name string, value any) {
 	o[o.key(name)] = text
 }
 
-// object is the value of a key as an object, an empty one where there is none.
+// object returns the value of a key as an object, which is empty if the key is missing or null.
 func (o object) object(name string) (object, error) {
 	if !o.present(name) {
 		return object{}, nil
@@ -71,7 +71,7 @@ func (o object) object(name string) (object, error) {
 
 func (o object) text() ([]byte, error) { return marshal(o) }
 
-// marshal leaves <, > and & as they are.
+// marshal is like json.Marshal, but does not escape <, > and &.
 func marshal(value any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -89,7 +89,7 @@ type words []string
 func (w words) shimmed() bool { return len(w) > 0 && w[0] == shimPath }
 
 func (w *words) UnmarshalJSON(text []byte) error {
-	if string(text) == "null" { // which would be read as an empty string, too
+	if string(text) == "null" { // null would unmarshal as an empty string below
 		return nil
 	}
 	var one string

@@ -14,43 +14,43 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// DefaultAttachLimit is how long a client waits for its container to be attached. What takes longer waits for an address.
+// DefaultAttachLimit is how long a client waits for its container to be attached. Only a wait for an address takes longer.
 const DefaultAttachLimit = 10 * time.Second
 
 // Network attaches the containers that the proxy starts.
 type Network interface {
-	// Attach returns when the running container is attached, or tells why it cannot be; nil for one that is not ours.
-	// ref is its id, the beginning of one, or its name.
+	// Attach waits until a running container is attached, or returns why it cannot be. It returns nil for a container that is not to be
+	// attached. ref is an ID, an ID prefix or a name.
 	Attach(ctx context.Context, ref string) error
-	// Shortage tells why a container that starts would have to wait for an address; "" if it probably would not.
+	// Shortage returns why a starting container would have to wait for an address, or "" if it probably would not.
 	Shortage(ctx context.Context) string
-	// Interface tells what a container has on our network; no addresses if it is not attached.
+	// Interface returns a container's addresses on weave's network. There are none if it is not attached.
 	Interface(ctx context.Context, id string) (mac net.HardwareAddr, addresses []netip.Prefix, err error)
 }
 
-// Shim says where on the host the wait shim is: directories that hold one file, which are mounted in containers.
+// Shim names the host directories with the wait shim, which are mounted in containers.
 type Shim struct {
 	Dir     string
-	NoWait  string // the one for containers that have nothing to wait for
-	Relabel bool   // the host has SELinux, which keeps containers from files that are not labelled for them
+	NoWait  string // for containers that have nothing to wait for
+	Relabel bool   // the host has SELinux, so the mount must be relabelled for containers
 }
 
-// Config says how a proxy behaves. It is only read.
+// Config configures a Proxy, which does not modify it.
 type Config struct {
 	Upstream string // the engine, unix:///PATH or tcp://HOST:PORT
 	Network  Network
 	Shim     Shim
-	Naming   runtime.Naming // its domain is the one names are served in
-	DNS      netip.Addr     // the name server told to containers; invalid: they get neither that nor names
+	Naming   runtime.Naming // its Domain is the one that weave serves
+	DNS      netip.Addr     // the name server for containers; if invalid, they get no DNS settings or host names
 
-	ResolvConf string // the host's resolv.conf, whose search domains containers have as well; "": none
+	ResolvConf string // the host's resolv.conf, whose search domains containers inherit; "": none
 
-	// CreateNetwork gives the engine's id of a network that is there for a client that creates it, or was made for it; "" if the engine is to
-	// make it. nil: it always is.
+	// CreateNetwork finds or creates a network for a client and returns the engine's ID. If it is nil or returns "", the request goes to
+	// the engine.
 	CreateNetwork func(ctx context.Context, n NewNetwork) (id string, err error)
 
-	UserNamespace       bool // the host is in one: containers cannot have a domain name
-	NoDefaultAllocation bool // only containers that ask for addresses are ours
+	UserNamespace       bool // the host is in a user namespace, so containers cannot have a domain name
+	NoDefaultAllocation bool // attach only containers that ask for addresses
 	RewriteInspect      bool
 	AttachLimit         time.Duration // 0: DefaultAttachLimit
 	Log                 *slog.Logger  // nil: none
@@ -63,7 +63,7 @@ type Proxy struct {
 	domains
 }
 
-// New makes a proxy. The engine need not be there yet.
+// New returns a Proxy. The engine need not be running yet.
 func New(cfg Config) (*Proxy, error) {
 	e, err := newEngine(cfg.Upstream)
 	if err != nil {
@@ -84,10 +84,9 @@ func New(cfg Config) (*Proxy, error) {
 	return &Proxy{cfg: cfg, engine: e}, nil
 }
 
-const acceptPause = 50 * time.Millisecond // when the process has no descriptor left
+const acceptPause = 50 * time.Millisecond // after running out of file descriptors
 
-// Run serves until ctx ends, closes the listeners and every connection, and returns when all of them are done. An error
-// of a listener ends all.
+// Run serves until ctx ends or a listener fails. It then closes the listeners and all connections, and waits for their requests.
 func (p *Proxy) Run(ctx context.Context, listeners []net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -28,11 +28,10 @@ func (p *Proxy) rewriter(c call) func(context.Context, call, []byte) change {
 	return func(ctx context.Context, c call, b []byte) change { return change{body: body(ctx, c, b)} }
 }
 
-// execMark tells the shim that it is executed in a container, so that it waits no longer than the container's own process
-// does (runtime/shim, EnvExec).
+// execMark tells the shim that it runs as an exec, so that it waits no longer than the container's main process (runtime/shim, EnvExec).
 const execMark = "WEAVE_EXEC=1"
 
-// exec makes a command wait like its container. In one that does not wait, or was not made to, it stays as it is.
+// exec prefixes an exec's command with the shim, unless the container has no shim or has stopped waiting.
 func (p *Proxy) exec(ctx context.Context, c call, body []byte) []byte {
 	config, err := parseObject(body)
 	if err != nil {
@@ -50,7 +49,7 @@ func (p *Proxy) exec(ctx context.Context, c call, body []byte) []byte {
 		return body
 	}
 	config.set("Cmd", append(words{shimPath}, cmd...))
-	if !c.before(1, 25) { // older versions know no environment of an exec
+	if !c.before(1, 25) { // older versions have no Env for an exec
 		var env []string
 		if config.read("Env", &env) != nil {
 			return body
@@ -60,7 +59,7 @@ func (p *Proxy) exec(ctx context.Context, c call, body []byte) []byte {
 	return encodeOr(body, config)
 }
 
-// orSame is the object's text, which cannot fail for one that was read.
+// encodeOr returns the JSON of o, or body if encoding fails. It cannot fail for an object that was parsed.
 func encodeOr(body []byte, o object) []byte {
 	text, err := o.text()
 	if err != nil {
@@ -69,8 +68,8 @@ func encodeOr(body []byte, o object) []byte {
 	return text
 }
 
-// startOld changes the host configuration that clients before version 1.24 of the API may send with a start, and which
-// replaces that of the container's creation.
+// startOld rewrites the host configuration that clients before API 1.24 may send with a start. That configuration replaces the one from the
+// create.
 func (p *Proxy) startOld(ctx context.Context, c call, body []byte) []byte {
 	host, err := parseObject(body)
 	if err != nil {
@@ -85,7 +84,7 @@ func (p *Proxy) startOld(ctx context.Context, c call, body []byte) []byte {
 		return body
 	}
 	dir := p.cfg.Shim.Dir
-	if !defaultModes[mode] { // it has the shim in its entrypoint, but nothing to wait for
+	if !defaultModes[mode] { // the entrypoint needs the shim, but there is nothing to wait for
 		dir = p.cfg.Shim.NoWait
 	}
 	if bind(host, dir, p.cfg.Shim.Relabel) != nil {
@@ -97,7 +96,7 @@ func (p *Proxy) startOld(ctx context.Context, c call, body []byte) []byte {
 	return encodeOr(body, host)
 }
 
-// inspect puts the container's address on our network in place of the engine's, if it has one.
+// inspect replaces the engine's addresses in an inspection with the container's weave addresses, if it has any.
 func (p *Proxy) inspect(ctx context.Context, body []byte) []byte {
 	info, err := parseObject(body)
 	if err != nil || !p.replaceAddresses(ctx, info) {
@@ -106,7 +105,7 @@ func (p *Proxy) inspect(ctx context.Context, body []byte) []byte {
 	return encodeOr(body, info)
 }
 
-// execInspect does it for the container that old versions of the API show within an exec.
+// execInspect is like inspect for the container that old API versions include in an exec.
 func (p *Proxy) execInspect(ctx context.Context, body []byte) []byte {
 	info, err := parseObject(body)
 	if err != nil || !info.present("Container") {
@@ -120,7 +119,7 @@ func (p *Proxy) execInspect(ctx context.Context, body []byte) []byte {
 	return encodeOr(body, info)
 }
 
-// address changes an inspection. It tells whether it did.
+// replaceAddresses rewrites the inspection of a container, and reports whether it did.
 func (p *Proxy) replaceAddresses(ctx context.Context, info object) bool {
 	var id string
 	if info.read("Id", &id) != nil || id == "" {
@@ -139,7 +138,7 @@ func (p *Proxy) replaceAddresses(ctx context.Context, info object) bool {
 	if err != nil {
 		return false
 	}
-	for name := range networks { // from version 1.52 of the API on the address is only there
+	for name := range networks { // from API 1.52 on, addresses are listed only here
 		if own, err := networks.object(name); err == nil && defaultModes[name] {
 			setAddresses(own, mac, addresses)
 			networks.set(name, own)
@@ -150,7 +149,7 @@ func (p *Proxy) replaceAddresses(ctx context.Context, info object) bool {
 	return true
 }
 
-// show puts addresses where an inspection has the engine's.
+// setAddresses sets the address fields of an inspection's network settings.
 func setAddresses(in object, mac net.HardwareAddr, addresses []netip.Prefix) {
 	in.set("MacAddress", mac.String())
 	for _, a := range slices.Backward(addresses) { // the first of each family wins
@@ -163,12 +162,12 @@ func setAddresses(in object, mac net.HardwareAddr, addresses []netip.Prefix) {
 	}
 }
 
-// commit has the engine make an image of a container with the entrypoint that it had before the shim was put in front: the
-// image is to start without us as well. The body of a commit is a container's configuration, by default the container's own.
+// commit removes the shim from the entrypoint of a new image, so that the image also starts without weave. The body of a commit is a
+// container configuration, by default the container's own.
 func (p *Proxy) commit(ctx context.Context, c call, body []byte) []byte {
 	r, err := p.engine.ask(ctx, http.MethodGet, c.containerPath("json"))
 	if err != nil || r.status != http.StatusOK {
-		return body // the engine has its own word to say
+		return body // the engine reports the error
 	}
 	info, err := parseObject(r.body)
 	if err != nil {
@@ -190,8 +189,8 @@ func (p *Proxy) commit(ctx context.Context, c call, body []byte) []byte {
 		}
 		config = asked
 	}
-	// An empty list, not null, for which the engine would take the container's; and with an entrypoint it no longer takes the
-	// container's command.
+	// The entrypoint must be an empty list, not null, or the engine uses the container's. With an entrypoint the engine no longer inherits
+	// the container's command.
 	config.set("Entrypoint", append(words{}, entrypoint[1:]...))
 	if !config.present("Cmd") && own.present("Cmd") {
 		config.set("Cmd", own.raw("Cmd"))

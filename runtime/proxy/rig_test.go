@@ -56,7 +56,7 @@ func settings(t testing.TB) Config {
 	}
 }
 
-// run serves a proxy before an upstream and returns its address. The proxy has to end within the test.
+// run serves a proxy in front of upstream and returns its socket. The proxy must stop when the test ends.
 func run(t *testing.T, cfg Config, upstream net.Listener) string {
 	t.Helper()
 	cfg.Upstream = "unix://" + upstream.Addr().String()
@@ -143,7 +143,7 @@ func expectEnd(t *testing.T, r io.Reader) {
 	}
 }
 
-// pair connects a client through the proxy; the engine's end is accepted with the first request.
+// pair connects a client to a proxy. accept returns the engine's end of the next connection.
 func pair(t *testing.T, cfg Config) (client *net.UnixConn, accept func() *net.UnixConn) {
 	t.Helper()
 	l := listen(t)

@@ -159,7 +159,7 @@ func TestContinue(t *testing.T) {
 	expectEnd(t, client)
 }
 
-// TestTunnel has streams that Docker makes of connections pass both ways, and either way end first.
+// TestTunnel checks that raw streams pass in both directions, whichever side half-closes first.
 func TestTunnel(t *testing.T) {
 	const (
 		upgrade  = "Connection: Upgrade\r\nUpgrade: tcp\r\n"
@@ -219,7 +219,7 @@ func TestTunnelRefused(t *testing.T) {
 	}
 }
 
-// TestLarge has bodies pass that nobody may hold in memory, and at the same time both ways.
+// TestLarge streams large bodies in both directions at once.
 func TestLarge(t *testing.T) {
 	const size = 64 << 20
 	socket := run(t, settings(t), engineOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -255,7 +255,7 @@ func clientOf(socket string) *http.Client {
 	}}}
 }
 
-// TestEarly has a response reach a client that has not sent its whole request, and a client that goes reach the engine.
+// TestEarly checks that a response reaches a client that is still sending its request.
 func TestEarly(t *testing.T) {
 	client, accept := pair(t, settings(t))
 	head := "POST /images/load HTTP/1.1\r\nHost: d\r\nContent-Length: 100000000\r\n\r\n"
@@ -280,7 +280,7 @@ func TestClientGoes(t *testing.T) {
 	expectEnd(t, engine)
 }
 
-// TestEngineReturns has a client's connection outlive the engine's.
+// TestEngineReturns checks that a client's connection outlives the engine's.
 func TestEngineReturns(t *testing.T) {
 	client, accept := pair(t, settings(t))
 	for range 3 {
