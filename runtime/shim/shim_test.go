@@ -21,7 +21,7 @@ import (
 
 const (
 	testPatience = 10 * time.Second
-	envTimeout   = "SHIM_TEST_TIMEOUT" // in place of two minutes
+	envTimeout   = "SHIM_TEST_TIMEOUT" // replaces defaultTimeout
 )
 
 // TestMain lets the test binary be the shim under its name.
@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// installed has the shim in directories, as containers have it.
+// installed installs the shim in directories, as for containers.
 func installed(t *testing.T, routes ...netip.Prefix) Dirs {
 	t.Helper()
 	dir := t.TempDir()
@@ -47,7 +47,7 @@ func installed(t *testing.T, routes ...netip.Prefix) Dirs {
 	return d
 }
 
-// held is a shim that runs as process 1 of namespaces of its own.
+// held is a shim that runs as process 1 in its own namespaces.
 type held struct {
 	*exec.Cmd
 	out  bytes.Buffer
@@ -95,7 +95,7 @@ func (w *held) end(t *testing.T) (int, string) {
 	}
 }
 
-// shimmed tells whether the process still is the shim.
+// shimmed reports whether the process is still the shim.
 func (w *held) shimmed(t *testing.T) bool {
 	t.Helper()
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", w.Process.Pid))
@@ -175,7 +175,7 @@ func TestWaitsNotForTheRoute(t *testing.T) {
 	}
 }
 
-// TestRouteThatNeverComes is not waited for much longer than the address.
+// TestRouteThatNeverComes checks that the shim waits only briefly for a route once it has the address.
 func TestRouteThatNeverComes(t *testing.T) {
 	w := start(t, installed(t, runtime.Multicast()).Wait, nil, "true")
 	w.address(t, w.wire(t), "10.32.0.1/12")
@@ -203,7 +203,7 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// TestPatience: a container that does not insist on the network starts without it in the end.
+// TestTimeout checks that a container that does not require the network eventually starts without it.
 func TestTimeout(t *testing.T) {
 	w := start(t, installed(t).Wait, []string{envTimeout + "=30ms"}, "sh", "-c", "echo started; exit 7")
 	if code, out := w.end(t); code != 7 || !strings.HasPrefix(out, "weave: waited 30ms for weave to attach") || !strings.HasSuffix(out, "\nstarted\n") {
@@ -211,7 +211,7 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// TestPending: while weave attaches a container, its program is held back however long that takes.
+// TestPending checks that the shim waits without limit while weave is attaching its container.
 func TestPending(t *testing.T) {
 	d := installed(t)
 	p, err := OpenPending(d)
@@ -240,7 +240,7 @@ func TestPending(t *testing.T) {
 	}
 }
 
-// TestRelease: once weave has gone for good, neither those that wait nor those that start later wait any more, until it is back.
+// TestRelease checks that after Release neither waiting nor new containers wait, until the next Install.
 func TestRelease(t *testing.T) {
 	dir := t.TempDir()
 	must(t, Release(dir))
@@ -265,12 +265,12 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// TestSignals end the shim, although it is process 1; what follows it has them as ever.
+// TestSignals checks that signals end the shim although it is process 1, and that the program gets them as usual.
 func TestSignals(t *testing.T) {
 	d := installed(t)
 	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		w := start(t, d.Wait, nil, "true")
-		w.listens(t) // that is after it took care of signals
+		w.listens(t) // it has set up its signal handlers by then
 		must(t, w.Process.Signal(s))
 		if code, out := w.end(t); code != 128+int(s) {
 			t.Errorf("code %d, %q", code, out)
@@ -347,8 +347,8 @@ func TestMainWaits(t *testing.T) {
 			t.Errorf("got %v", got)
 		}
 	}
-	put("40", "/w/w ls ", 0) // we
-	put("41", "/w/w ls ", 0) // executed like us
+	put("40", "/w/w ls ", 0) // the caller
+	put("41", "/w/w ls ", 0) // another exec
 	put("1", "/w/w nginx ", 0)
 	waits(true)
 	put("1", "nginx ", 0)
