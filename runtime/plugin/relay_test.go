@@ -26,7 +26,7 @@ func (f fakeSwarm) FreeNetwork(ctx context.Context, id string) error {
 	return f.hear(ctx, "free %s", id)
 }
 
-// A managed plugin answers although no daemon runs, has requests wait for one that starts, and passes them on.
+// A managed plugin answers without a daemon, delays requests for one that is starting, and forwards them.
 func TestRelay(t *testing.T) {
 	dir := t.TempDir()
 	front, back := filepath.Join(dir, "front.sock"), filepath.Join(dir, "back.sock")
@@ -88,7 +88,7 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// A plugin that cannot work is there all the same, and says why.
+// A plugin that cannot work still answers, and says why.
 func TestRelayWithoutHost(t *testing.T) {
 	relay := Relay{Fault: errors.New("it does not see the host"), Log: slog.New(slog.DiscardHandler)}
 	for method, reply := range map[string]string{"Plugin.Activate": "Implements", "NetworkDriver.Join": "it does not see the host"} {

@@ -22,13 +22,13 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// fakeDriver notes what it is asked.
+// fakeDriver records its calls.
 type fakeDriver struct {
 	Driver
 	mu    sync.Mutex
 	heard []string
 	err   error
-	hang  chan struct{} // until it is closed, whatever ctx says; nil: it answers at once
+	hang  chan struct{} // calls block until it is closed, ignoring ctx; nil: they return at once
 }
 
 func (f *fakeDriver) hear(ctx context.Context, format string, args ...any) error {
@@ -70,7 +70,7 @@ func (f *fakeDriver) Leave(ctx context.Context, network, id string) error {
 	return f.hear(ctx, "leave %s %s", network, id)
 }
 
-// dockerd asks at a socket as the engine does.
+// dockerd calls a socket as the engine does.
 type dockerd struct {
 	t    *testing.T
 	http http.Client
@@ -115,7 +115,7 @@ func (d dockerd) ask(method, body string) (status int, reply string) {
 	return r.StatusCode, strings.TrimSpace(string(text))
 }
 
-// One container's way, in the words of dockerd 20.10.
+// The calls for one container, as dockerd 20.10 sends them.
 func TestProtocol(t *testing.T) {
 	f := &fakeDriver{}
 	d := serving(t, f)
@@ -173,7 +173,7 @@ func TestProtocol(t *testing.T) {
 	}
 }
 
-// dockerd shows the reason of a refusal, and gets one in time although a driver does not heed its deadline.
+// dockerd gets the reason for a refusal, and gets it in time even if the driver ignores its deadline.
 func TestRefusals(t *testing.T) {
 	f := &fakeDriver{err: errors.New("no more addresses")}
 	d := serving(t, f)
@@ -201,7 +201,7 @@ func TestRefusals(t *testing.T) {
 	refused("NetworkDriver.CreateNetwork", `{}`, "within 1s")
 }
 
-// What a dead daemon left is replaced; a socket where somebody answers is not, nor is a file that is none.
+// A stale socket is replaced. A live socket and a file of another type are not.
 func TestSockets(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weavemesh.sock")
 	dead, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
@@ -229,7 +229,7 @@ func TestSockets(t *testing.T) {
 	}
 }
 
-// busyDriver takes longer than Patience for a container's start or restart.
+// busyDriver takes longer than Timeout for a container's start or restart.
 type busyDriver struct{ fakeDriver }
 
 func (b *busyDriver) Join(ctx context.Context, network, id, _ string) (Joined, error) {
@@ -245,7 +245,7 @@ func (b *busyDriver) Leave(ctx context.Context, _, _ string) error {
 	}
 }
 
-// On a busy host a container starts later, not never.
+// On a busy host a container starts late instead of failing.
 func TestBusyStart(t *testing.T) {
 	d := serving(t, &busyDriver{})
 	if _, reply := d.ask("NetworkDriver.Leave", `{"EndpointID":"e"}`); strings.Contains(reply, "Err") {

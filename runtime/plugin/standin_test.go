@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Who stands in lets dockerd release what it has, refuses the rest, and leaves the socket to a driver.
+// A stand-in lets dockerd release resources, refuses all other requests, and yields the socket to a driver.
 func TestStandIn(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weavemesh.sock")
 	l, err := Listen(path)
