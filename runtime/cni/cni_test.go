@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// plugin answers with what it has, and notes what it was asked.
+// plugin returns a fixed answer and records its calls.
 type plugin struct {
 	gives Result
 	err   error
@@ -58,7 +58,7 @@ func sample() Result {
 	}
 }
 
-// What is written in the form of any version is read again as it was, as far as that version can say it.
+// A result survives encoding and decoding in every version, as far as that version can express it.
 func TestResults(t *testing.T) {
 	for _, version := range Versions() {
 		text, code := serve(t, &plugin{gives: sample()}, "ADD", `{"name":"n","cniVersion":"`+version+`"}`)
@@ -75,7 +75,7 @@ func TestResults(t *testing.T) {
 	}
 }
 
-// A plugin in the middle of a list adds to what there is.
+// A plugin in the middle of a chain appends to the previous result.
 func TestPreviousResult(t *testing.T) {
 	before, _ := json.Marshal(sample().encode("1.0.0"))
 	text, code := serve(t, &plugin{gives: sample()}, "ADD", `{"name":"n","cniVersion":"1.0.0","prevResult":`+string(before)+`}`)
@@ -115,7 +115,7 @@ func TestAliases(t *testing.T) {
 	}
 }
 
-// Another address manager is run with the same request, and once more where its addresses are of no use.
+// Another IPAM plugin is run with the same request, and again to release addresses that cannot be used.
 func TestDelegate(t *testing.T) {
 	dir := t.TempDir()
 	log := filepath.Join(dir, "log")
@@ -139,7 +139,7 @@ func TestDelegate(t *testing.T) {
 	}
 }
 
-// What is wrong has the specification's code, whatever fails.
+// Every failure has the specification's error code.
 func TestErrors(t *testing.T) {
 	for _, c := range []struct {
 		command, config, want string
