@@ -23,7 +23,7 @@ func open(t *testing.T, name string) *os.File {
 	return f
 }
 
-// text is JSON in one form, whatever the order of its fields.
+// text returns JSON in a canonical form.
 func text(t *testing.T, v any) string {
 	t.Helper()
 	b, err := json.Marshal(v)
@@ -70,7 +70,7 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// Podman gives out the addresses itself of a network that has subnets and names nobody who does.
+// Podman would allocate the addresses itself if a network had subnets but no IPAM driver.
 func TestCreatePlain(t *testing.T) {
 	n, err := ReadNetwork(open(t, "create-plain.json"))
 	if err != nil {
@@ -171,7 +171,7 @@ func TestOutlet(t *testing.T) {
 	}
 }
 
-// What comes from Podman is read or refused, whatever it is.
+// Any input is either parsed or refused.
 func FuzzRequest(f *testing.F) {
 	for _, name := range []string{"setup.json", "setup-plain.json", "create.json", "create-plain.json"} {
 		text, err := os.ReadFile("testdata/" + name)
