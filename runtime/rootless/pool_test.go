@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// filled is a Pool whose sockets are files, and counts how often some were made.
+// filled is a Pool whose sockets are files. It counts its refills.
 func filled(t *testing.T, fail *bool) (*Pool, *int) {
 	t.Helper()
 	made := 0
@@ -31,7 +31,7 @@ func filled(t *testing.T, fail *bool) (*Pool, *int) {
 	}), &made
 }
 
-// A Pool has sockets for the first who asks, refills when half is gone, and lets most go when nobody asks.
+// A Pool fills at the first Take, refills when half is gone, and shrinks when it is idle.
 func TestPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fail bool
@@ -72,12 +72,12 @@ func TestPool(t *testing.T) {
 		}
 		fail = false
 		time.Sleep(poolPause + time.Second)
-		take(false) // nobody waits after a failure
+		take(false) // Take does not wait after a failure
 		take(true)
 	})
 }
 
-// Who asks for a socket while a child hangs has none soon.
+// Take soon returns nil while a child hangs.
 func TestPoolWaitsNotForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPool(func(ctx context.Context, _ int) ([]*os.File, error) {
@@ -92,7 +92,7 @@ func TestPoolWaitsNotForLong(t *testing.T) {
 	})
 }
 
-// The end of a Pool is that of what was made of its sockets, also of those that come late.
+// Closing a Pool cancels the context of its sockets, and closes those of a late refill.
 func TestPoolClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fail bool
