@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// world is a few hosts under one clock. Messages get lost and late, and hosts crash.
+// world simulates a few hosts under one clock. Messages are lost or delayed, and hosts crash.
 type world struct {
 	t     testing.TB
 	now   time.Time
@@ -71,7 +71,7 @@ func (w *world) start(i int) {
 	}
 }
 
-// meet shows every host whom it can reach.
+// meet tells every host which peers it can reach.
 func (w *world) meet() {
 	for i, h := range w.hosts {
 		in := Reachable{Peers: map[peer.Name]Peer{}}
@@ -84,7 +84,7 @@ func (w *world) meet() {
 	}
 }
 
-// step returns the reply to a request, if the host lives to give it.
+// step returns the reply to a request, unless the host crashes first.
 func (w *world) step(i int, in Input) *Reply {
 	h := w.hosts[i]
 	fx := h.core.Step(w.now, in)
@@ -137,7 +137,7 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// agree checks that all hosts show the same, and that it makes sense.
+// agree checks that all hosts have the same consistent view.
 func (w *world) agree(when string) []Status {
 	w.t.Helper()
 	all := w.hosts[0].view.Networks
@@ -351,7 +351,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A network that is removed while a host with containers is out of reach is there for as long as they are.
+// A network that is removed while an unreachable host has containers in it stays as long as they do.
 func TestRemovedInUse(t *testing.T) {
 	w := newWorld(t, 2, 1)
 	web := create(t, w, 0, Create{Network: Network{Name: "web"}})
@@ -380,7 +380,7 @@ func TestRemovedInUse(t *testing.T) {
 	}
 }
 
-// Networks outlive the host that created them, also for hosts that come later, and removed ones are forgotten some day.
+// Networks outlive the host that created them, also for hosts that join later. Removed ones are eventually forgotten.
 func TestHostsComeAndGo(t *testing.T) {
 	w := newWorld(t, 4, 1)
 	late := w.hosts[3]

@@ -25,7 +25,7 @@ func example() *record {
 	return r
 }
 
-// golden is what state files and messages have of the example. It has to be readable for ever.
+// golden is the encoding of the example in state files and messages. It must stay readable for ever.
 const golden = "0a40" + "30613061306130613061306130613061306130613061306130613061306130613061306130613061306130613061306130613061306130613061306130613061" +
 	"1203776562" + "1a06646f636b6572" + "2807" + "320c31302e34382e302e302f3230" + "3a0c31302e34382e312e302f3234" + "420931302e34382e302e31" +
 	"4a09666430303a3a2f3634" + "5001" + "5a060a016f120131" + "62060a016c120132" + "6880a0f1c2b134" + "7205686f737430" + "7a06020000000001"
@@ -45,7 +45,7 @@ func TestGoldenRecord(t *testing.T) {
 	}
 }
 
-// What later releases add survives a change, and a removal counts whatever else was changed meanwhile.
+// Fields of later releases survive a change, and a removal wins over any concurrent change.
 func TestRecordsChange(t *testing.T) {
 	w := example().wire()
 	w.ProtoReflect().SetUnknown([]byte("\xfa\x07\x05later")) // field 127
