@@ -176,7 +176,7 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return err
-		case strings.Contains(err.Error(), holderPrefix+key+"#"): // the address itself is held; an error about its ticket would confuse users
+		case strings.Contains(err.Error(), holderPrefix+key+"#"): // an error about the ticket would confuse users
 			return taken
 		case !strings.Contains(err.Error(), "owned by") || strings.HasSuffix(err.Error(), "not reachable"): // the ticket may be free
 			return err

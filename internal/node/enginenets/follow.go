@@ -408,7 +408,7 @@ func (n *Nets) forgetUnlisted(there []runtime.Network) (leaving []string) {
 		switch {
 		case !gone(id, true):
 			continue
-		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteGrace: // in the first sync: it was removed while no daemon ran
+		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteGrace: // first sync: removed while no daemon ran
 			n.forget(id)
 			continue
 		case !seen:

@@ -83,7 +83,7 @@ func (r ringOf) Holdings(context.Context) (out []ipam.Holding, err error) {
 
 func (r ringOf) Owner(a netip.Addr) (self, away bool) { return r.has(a), false }
 
-// catalogue is shared by all hosts of a test, and hears of everything at once.
+// catalogue is shared by all hosts of a test, so changes reach them at once.
 type catalogue struct {
 	mu   sync.Mutex
 	list []Common
@@ -133,14 +133,14 @@ func (c *catalogue) Places() (netip.Prefix, int) { return freeOnes, 20 }
 
 func (c *catalogue) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
-// docker has networks, and asks the driver for what it needs.
+// docker is a fake engine that calls the driver as dockerd does.
 type docker struct {
 	driver  *Nets
 	list    []runtime.Network
 	made    int
-	idle    string // id of a network with containers that do not run
+	idle    string // ID of a network with stopped containers
 	listed  func() // runs once, between a list of networks and its delivery
-	refuses error  // to remove a network
+	refuses error  // returned when a network is removed
 }
 
 func (d *docker) Networks(_ context.Context, driver string) ([]runtime.Network, error) {
@@ -306,7 +306,7 @@ func (h host) start(t *testing.T, network, id, ip string) (netip.Addr, error) {
 	return got.Addr(), err
 }
 
-// A network made on one host is there on the other, with what belongs to it, and goes with the last who uses it.
+// A network created on one host appears on the other with its settings, and is removed once no host uses it.
 func TestSameNetworks(t *testing.T) {
 	one, two := hosts(t)
 	one.sync(t)
@@ -326,7 +326,7 @@ func TestSameNetworks(t *testing.T) {
 	if got := two.wires.ports["e1"].Segment; got != 1 {
 		t.Errorf("the wiring was told of segment %d", got)
 	}
-	if err := one.docker.RemoveNetwork(t.Context(), made.ID); err != nil { // which dockerd does whatever we say
+	if err := one.docker.RemoveNetwork(t.Context(), made.ID); err != nil { // dockerd removes it whatever the driver says
 		t.Fatal(err)
 	}
 	one.sync(t)
@@ -347,7 +347,7 @@ func TestSameNetworks(t *testing.T) {
 	}
 }
 
-// No address is given twice, whoever chooses it: us on two hosts, a user, or Docker.
+// No address is allocated twice, whether weave on two hosts, a user or Docker chooses it.
 func TestAddressesAreUnique(t *testing.T) {
 	one, two := hosts(t)
 	for name, c := range map[string]struct{ ipam, subnet string }{
@@ -394,7 +394,7 @@ func TestAddressesAreUnique(t *testing.T) {
 	t.Error("a small subnet has no end")
 }
 
-// Subnets that cannot be are refused while the user looks on.
+// Invalid subnets are refused when the network is created.
 func TestRefusedNetworks(t *testing.T) {
 	one, _ := hosts(t)
 	one.create(t, "first", "weavemesh", "10.9.0.0/16")
@@ -458,7 +458,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// What dockerd was refused leaves nothing, though part of it was done.
+// A refused request leaves nothing behind, even if part of it was done.
 func TestHalfEndpoints(t *testing.T) {
 	one, _ := hosts(t)
 	n := one.create(t, "shop", "default", "")
@@ -484,7 +484,7 @@ func TestHalfEndpoints(t *testing.T) {
 	}
 }
 
-// A client that creates a network through the proxy gets it on all hosts, whoever is first, unless its engine has the name already.
+// A network created through the proxy appears on all hosts, whichever host is first, unless the engine already has the name.
 func TestProvide(t *testing.T) {
 	one, two := hosts(t)
 	wanted := runtime.Network{Name: "shop_default", Labels: map[string]string{"of": "shop"}, Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/24")}}}
@@ -516,7 +516,7 @@ func TestProvide(t *testing.T) {
 	}
 }
 
-// A network comes back that was removed on another host while this one has containers that do not run.
+// A network that another host removed comes back if this host has stopped containers in it.
 func TestIdleContainersKeepTheirNetwork(t *testing.T) {
 	one, two := hosts(t)
 	made := one.create(t, "shop", "weavemesh", "")
@@ -532,7 +532,7 @@ func TestIdleContainersKeepTheirNetwork(t *testing.T) {
 	}
 }
 
-// What nobody uses is taken from an engine whose driver ends, and comes back.
+// Unused networks are removed from the engine when the driver stops, and come back with it.
 func TestWithdraw(t *testing.T) {
 	one, _ := hosts(t)
 	one.create(t, "idle", "weavemesh", "")
@@ -550,7 +550,7 @@ func TestWithdraw(t *testing.T) {
 	}
 }
 
-// A network stays removed although a comparison still saw it, as happens during `docker network prune`.
+// A network stays removed although a sync still saw it, as happens during `docker network prune`.
 func TestRemovedWhileListed(t *testing.T) {
 	one, _ := hosts(t)
 	made := one.create(t, "shop", "weavemesh", "")
@@ -602,7 +602,7 @@ func TestHostWithoutAddresses(t *testing.T) {
 	}
 }
 
-// dockerd stops listing a network before it tells the driver of the removal. A network of which it never tells comes back.
+// dockerd stops listing a network before it calls DeleteNetwork. The network comes back if that call never comes.
 func TestUnlistedBeforeDeleted(t *testing.T) {
 	one, _ := hosts(t)
 	removed, lost := one.create(t, "removed", "weavemesh", ""), one.create(t, "lost", "weavemesh", "")

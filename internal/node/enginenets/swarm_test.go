@@ -33,7 +33,7 @@ func (c ofSwarm) Create(ctx context.Context, n runtime.Network) (Common, error) 
 	return made, err
 }
 
-// node is one of a swarm: its driver can be opened again.
+// node is a swarm node whose driver can be reopened.
 type node struct {
 	*Swarm
 	cfg   SwarmConfig
@@ -67,11 +67,11 @@ func network(id, subnet string, options map[string]string) plugin.Network {
 	return plugin.Network{ID: id, Subnets: []plugin.Subnet{{Prefix: netip.MustParsePrefix(subnet)}}, Options: options}
 }
 
-// A manager gets a segment for a network, and each node gives it to the tasks that come there, heard of or not.
+// A manager gets a segment for a network. Each node uses it for its tasks, even before the catalogue has reached the node.
 func TestSwarmNetwork(t *testing.T) {
 	ctx := t.Context()
 	shared := &catalogue{use: map[string]int{}}
-	manager, worker := newNode(t, ofSwarm{shared}), newNode(t, ofSwarm{&catalogue{use: map[string]int{}}}) // who has not heard of it yet
+	manager, worker := newNode(t, ofSwarm{shared}), newNode(t, ofSwarm{&catalogue{use: map[string]int{}}}) // the worker's is still empty
 	options, err := manager.AllocateNetwork(ctx, network("n1", "10.0.1.0/24", nil))
 	if err != nil || options[optionSegment] != "1" {
 		t.Fatalf("%v, %v", options, err)
@@ -97,7 +97,7 @@ func TestSwarmNetwork(t *testing.T) {
 	}
 }
 
-// What is wrong with a network is said where tasks start in it: nobody else is there to hear it.
+// A network's fault is reported when a task starts, since Docker shows it nowhere else.
 func TestSwarmRefuses(t *testing.T) {
 	ctx := t.Context()
 	shared := &catalogue{use: map[string]int{}}
@@ -137,7 +137,7 @@ func TestSwarmRefuses(t *testing.T) {
 	}
 }
 
-// A network that is removed goes when its last containers have, and if nobody heard that it is removed, when its subnet is wanted again.
+// A freed network is removed with its last container. If FreeNetwork was missed, it is removed when its subnet is needed again.
 func TestSwarmFrees(t *testing.T) {
 	ctx := t.Context()
 	shared := &catalogue{use: map[string]int{}}
