@@ -75,7 +75,7 @@ func connect(t *testing.T, a, b *host) {
 	}
 }
 
-// until waits for a change after which a network is as it should be.
+// until waits for a change that brings a network into the expected state.
 func until(t *testing.T, l *host, name string, good func(*networks.Status) bool) {
 	t.Helper()
 	changed, stop := l.Watch()
@@ -116,7 +116,7 @@ func TestTwoHosts(t *testing.T) {
 	}
 }
 
-// Whoever gives up, or has no disk, creates nothing.
+// A request that is cancelled, or cannot be saved, creates nothing.
 func TestNothingIsLeft(t *testing.T) {
 	l := newHost(t, 0, t.TempDir())
 	gone, cancel := context.WithCancel(t.Context())
