@@ -19,7 +19,7 @@ import (
 
 var common = netip.MustParsePrefix("10.32.0.0/16")
 
-// host stands for all that endpoints work with.
+// host fakes all dependencies of Endpoints.
 type host struct {
 	taken  []netip.Prefix
 	pinned []netip.Prefix
@@ -119,7 +119,7 @@ func request(container, path, network string) api.EndpointRequest {
 	return api.EndpointRequest{EndpointID: api.EndpointID{Container: container, Interface: "eth0"}, Namespace: path, Network: network, Owner: "o", Gateway: true}
 }
 
-// The same request gets the same answer, and nothing is left in the end, however often one leaves.
+// A repeated request gets the same reply, and leaving, even repeatedly, leaves nothing behind.
 func TestJoinAndLeave(t *testing.T) {
 	e, h := open(t)
 	got, err := e.JoinEndpoint(t.Context(), request("c", "/a", ""))
@@ -151,7 +151,7 @@ func TestJoinAndLeave(t *testing.T) {
 	}
 }
 
-// The next daemon hears of who left while none ran, unless that came back.
+// The next daemon removes the endpoints that left while none ran, unless they have joined again.
 func TestLeftMeanwhile(t *testing.T) {
 	e, h := open(t)
 	leaves := func(container string) {
@@ -177,7 +177,7 @@ func TestLeftMeanwhile(t *testing.T) {
 	}
 }
 
-// What fails leaves nothing; what is wrong is said.
+// A failed request leaves nothing behind and returns the reason.
 func TestRefusals(t *testing.T) {
 	e, h := open(t)
 	h.fails = errors.New("no room")
