@@ -100,7 +100,8 @@ func (ps *Ports) Assign(endpoint, ownerID string) {
 	}
 }
 
-// Reclaim removes an endpoint's interface and leaves the endpoint reserved. It returns the port as it was, or the zero Port if there was none.
+// Reclaim removes an endpoint's interface and leaves the endpoint reserved. It returns the port as it was, or the zero Port if there was
+// none.
 func (ps *Ports) Reclaim(ctx context.Context, endpoint string) (Port, error) {
 	return ps.unwire(ctx, endpoint, func(p Port) {
 		now := unwired(p.Endpoint, endpoint, p.MAC)

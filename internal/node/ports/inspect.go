@@ -97,7 +97,8 @@ func (ps *Ports) Supplanted(t runtime.Target, ownerID string) (string, error) {
 	return gone, nil
 }
 
-// TakesLong implements datapath.Judge: it finds the namespace that has a MAC and an address from us, and reports whether that takes long frames.
+// TakesLong implements datapath.Judge. It finds the port with the station's MAC and IP address, and reports whether its namespace accepts
+// long frames.
 func (ps *Ports) TakesLong(s datapath.Station) (takes bool, forwarded uint64) {
 	by, t, ok := ps.station(s)
 	if !ok {

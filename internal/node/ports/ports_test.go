@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/stack"
 )
 
-// kernel stands for what outlives a daemon: which interfaces there are in which segment, by their ports.
+// kernel fakes the state that outlives a daemon: the interfaces of each segment, by port name.
 type kernel struct {
 	made    map[uint16]map[string]runtime.Attachment
 	refuses error
@@ -26,7 +26,7 @@ type kernel struct {
 	long    map[runtime.Identity]error // namespaces that take long frames
 }
 
-// wired is a segment in it.
+// wired is a segment of a kernel.
 type wired struct {
 	k      *kernel
 	number uint16
@@ -125,7 +125,7 @@ func (w *wired) TakesLong(t runtime.Target, size int) (bool, uint64, error) {
 	return ok && size == wire.LongestPacket, t.ID.Inode, err
 }
 
-// daemon is one life of a daemon on a kernel, with the state file of the one before.
+// daemon is one run of a daemon on a kernel, with the state file of the previous run.
 func daemon(t *testing.T, k *kernel, st *store.Store) *Ports {
 	t.Helper()
 	common, _ := k.Open(0)
@@ -170,7 +170,7 @@ func lend(t *testing.T, ps *Ports, id string, segment uint16) error {
 	return err
 }
 
-// keys lists what the state file has of ports.
+// keys lists the keys of ports in the state file.
 func keys(t *testing.T, st *store.Store) (out []string) {
 	t.Helper()
 	for _, prefix := range []string{prefixCommon, "engine/endpoint/", "plugin/", "segment/", "swarm/endpoint/"} {
@@ -185,8 +185,7 @@ func keys(t *testing.T, st *store.Store) (out []string) {
 	return out
 }
 
-// Ports are known again after a restart, with their MAC and their guard; what went meanwhile is forgotten, and segments go when no port has been
-// in them for a while.
+// Ports survive a restart with their MAC address and guard. Those that went meanwhile are forgotten, and idle segments are removed.
 func TestPortsOutliveTheDaemon(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)
@@ -205,7 +204,7 @@ func TestPortsOutliveTheDaemon(t *testing.T) {
 	ps.Close()
 
 	clear(k.made[2])
-	_, _ = k.Open(9) // somebody's who is gone
+	_, _ = k.Open(9) // left by a container that has gone
 	ps = daemon(t, k, st)
 	if left, _ := k.Left(); !slices.Equal(left, []uint16{1, 2, 3}) {
 		t.Errorf("segments %v are left", left)
@@ -240,7 +239,7 @@ func TestPortsOutliveTheDaemon(t *testing.T) {
 	}
 }
 
-// A lent port is known by its endpoint until its container is, and has what others have once its engine has moved it.
+// A lent port belongs to its endpoint until its container is known. Once moved, it is configured like any other port.
 func TestLentPorts(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)
@@ -278,7 +277,7 @@ func TestLentPorts(t *testing.T) {
 	}
 }
 
-// What fails leaves nothing behind, and what makes no sense is refused.
+// A failure leaves nothing behind, and invalid ports are refused.
 func TestPortsRefuse(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)
@@ -308,8 +307,7 @@ func TestPortsRefuse(t *testing.T) {
 	}
 }
 
-// A container that starts again may get a namespace with the number of its old one: that is entered by its own cookie, and has
-// the new interface only.
+// A restarted container's namespace may reuse the old inode. It is entered by its own cookie, and has only the new interface.
 func TestContainerRestartedInANamespaceWithTheSameNumber(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)
@@ -342,7 +340,7 @@ func TestContainerRestartedInAnotherNamespace(t *testing.T) {
 	}
 }
 
-// Only what we attached is asked about, by the MAC and an address that it has from us.
+// Only attached ports are checked, and they are found by their recorded MAC address and IP address.
 func TestTakesLong(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)
@@ -365,7 +363,7 @@ func TestTakesLong(t *testing.T) {
 	}
 }
 
-// A port whose end nobody reports is found, whichever driver asked for it. A boot ends all ports.
+// A port that has gone without notice is found, whichever driver asked for it. A reboot ends all ports.
 func TestLost(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)

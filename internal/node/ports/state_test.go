@@ -15,8 +15,8 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// The state of release 2e03614, with a container of each driver, becomes one port for each interface. These are written back under the same keys,
-// with all that this release needs after a step back.
+// The state of release 2e03614, with a container of each driver, loads as one port per interface. The ports are written back under the same
+// keys, with all that release needs after a downgrade.
 func TestStateOfPreviousRelease(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	state, err := os.ReadFile("../../../netns-tests/testdata/release/2e03614/engines.db")
