@@ -149,13 +149,13 @@ func TestSwarmFrees(t *testing.T) {
 	}
 	shared.SetUse("common-n1", 1)
 	_ = n.FreeNetwork(ctx, "n1")
-	n.look(ctx)
+	n.removeFreed(ctx)
 	if len(shared.List()) != 2 {
 		t.Errorf("a network with containers is gone: %v", shared.List())
 	}
 	n.open(t) // another daemon
 	shared.SetUse("common-n1", 0)
-	n.look(ctx)
+	n.removeFreed(ctx)
 	if got := shared.List(); len(got) != 1 || got[0].Name != "n2" {
 		t.Errorf("left: %v", got)
 	}
