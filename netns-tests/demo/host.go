@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// host is a host on which root uses weave, or, where the demo has no rights, an ordinary user.
+// host is a lab host. It runs weave as root, or as an ordinary user if the demo is unprivileged.
 type host struct {
 	*lab.Host
 	user *lab.User
@@ -42,7 +42,7 @@ func (h host) weave(args ...string) lab.Result {
 	return h.user.Weave(args...)
 }
 
-// address is where other hosts reach this one's daemon.
+// address returns the address at which other hosts reach this host's daemon.
 func (h host) address() string {
 	if h.user != nil {
 		return h.user.Address()
@@ -57,11 +57,11 @@ func (h host) log() string {
 	return h.Log()
 }
 
-// container is a namespace of a host's.
+// container is a network namespace on a host.
 type container struct {
 	*lab.NS
 	on     host
-	target string // what `weave attach` calls it
+	target string // the argument for `weave attach`
 }
 
 func (h host) container() (container, error) {

@@ -1,7 +1,5 @@
-// Command demo shows weave at work on one machine: three hosts and six
-// containers as network namespaces, one Ethernet between them. It changes
-// nothing outside its own namespaces and needs no root, only user namespaces
-// and a /dev/net/tun that may be opened.
+// Command demo shows weave on one machine: three hosts and six containers, all network namespaces, share one Ethernet. It changes nothing
+// outside its own namespaces. It needs user namespaces and access to /dev/net/tun, but not root.
 package main
 
 import (
@@ -35,7 +33,7 @@ func run() int {
 	return 0
 }
 
-// possible says what is missing, and how to get it.
+// possible checks the demo's prerequisites. Its error says what is missing and how to get it.
 func possible() error {
 	if err := lab.Available(); err != nil {
 		return err

@@ -18,7 +18,7 @@ const (
 	marker = "the-secret-that-nobody-on-the-wire-may-read"
 )
 
-// demo plays one scene after the other.
+// demo runs its steps in order on this network:
 //
 //	c1  c2        c3  c4        c5  c6      10.32.0.1 … 10.32.0.6
 //	 |   |         |   |         |   |
@@ -33,12 +33,12 @@ type demo struct {
 	conts []container
 }
 
-// say shows progress, with the seconds since the start.
+// say prints a progress line with the seconds since the start.
 func (d *demo) say(format string, args ...any) {
 	fmt.Fprintf(d.out, "[%5.1fs] %s\n", time.Since(d.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// show prints a command and what it said.
+// show prints a command and its output.
 func (d *demo) show(h host, r lab.Result) {
 	fmt.Fprintf(d.out, "         host%d$ %s\n", h.Index, strings.Join(append([]string{"weave"}, r.Args[1:]...), " "))
 	for line := range strings.Lines(r.Stdout) {
@@ -144,7 +144,7 @@ func (d *demo) ping() error {
 		}); err != nil {
 			return err
 		}
-		// once more: the first had to ask for the address first
+		// Ping again: the first round trip included address resolution.
 		if again, err := d.conts[0].Ping(ip(i), 56, time.Second); err == nil {
 			took = again
 		}
@@ -170,7 +170,7 @@ func (d *demo) names() error {
 	return nil
 }
 
-// status shows what the first host knows.
+// status prints the first host's status.
 func (d *demo) status() error {
 	d.say("what host1 says of itself")
 	return d.weave(d.hosts[0], "status")
@@ -212,8 +212,8 @@ func (d *demo) transfer() error {
 	return nil
 }
 
-// secrecy sends a marker and looks for it on every link of the underlay, and,
-// to show that it would have been found, in the receiving container.
+// secrecy sends a marker and checks that it appears on no underlay link. As a control, it also captures in the receiving container, where
+// the marker must appear.
 func (d *demo) secrecy() error {
 	d.say("what the wire shows: c1 sends c5 a marker, sniffers listen on the underlay and in c5")
 	wire, err := d.lab.Under.Sniff("", marker)

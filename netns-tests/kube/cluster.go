@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Where the cluster's own parts are, and what it gives its services.
+// Addresses of the control plane, and the ranges for services.
 const (
 	apiAddress    = "10.99.0.254"
 	apiURL        = "https://" + apiAddress + ":6443"
@@ -23,7 +23,7 @@ const (
 	serviceRange6 = "fd00:10:96::/112"
 	apiService    = "10.96.0.1" // where pods reach the API server
 	underlay6     = "fd99::254"
-	startLimit    = 2 * time.Minute // for a part of Kubernetes, on a busy machine
+	startLimit    = 2 * time.Minute // for one component to start on a busy machine
 )
 
 // Config describes a Cluster.
@@ -31,15 +31,15 @@ type Config struct {
 	Nodes int
 	// Proxy is the mode of kube-proxy: iptables or nftables.
 	Proxy string
-	// PodRange is what the controller manager hands out to nodes; "": nothing.
+	// PodRange is the range that the controller manager divides among the nodes. If it is empty, nodes get no pod CIDR.
 	PodRange string
 	// PodRange6 is the same for IPv6. It needs a PodRange, and makes the cluster dual-stack.
 	PodRange6 string
-	// Images are archives that every node's containerd gets.
+	// Images are the archives to import into every node's containerd.
 	Images []string
 }
 
-// ranges returns those of pods and services, as Kubernetes' flags take them.
+// ranges returns the pod and service ranges in the syntax of Kubernetes' flags.
 func (c Config) ranges() (pods, services string) {
 	if c.PodRange6 == "" {
 		return c.PodRange, ServiceRange
@@ -53,17 +53,18 @@ type Cluster struct {
 	Nodes []*Node
 
 	cfg   Config
-	dir   string // on a disk
+	dir   string // on a disk, not a tmpfs
 	parts []*exec.Cmd
 }
 
-// Programs is the directory with the programs of Kubernetes, or one program that has them all; "" if there are none.
+// Programs returns the directory of the Kubernetes binaries, or the path of one binary that contains them all. It returns "" if
+// WEAVE_KUBERNETES is unset.
 func Programs() string { return os.Getenv("WEAVE_KUBERNETES") }
 
-// program returns the path of a part of Kubernetes, such as kubelet.
+// program returns the path of a Kubernetes component, such as kubelet.
 func (c *Cluster) program(name string) string { return filepath.Join(c.dir, "bin", name) }
 
-// linkPrograms makes a link for each part. A program that has them all runs the part that it is called as.
+// linkPrograms creates a symlink for each component. An all-in-one binary picks the component by the name of the link.
 func (c *Cluster) linkPrograms() error {
 	from, err := filepath.Abs(Programs())
 	if err != nil {
@@ -84,7 +85,8 @@ func (c *Cluster) linkPrograms() error {
 	return errors.Join(errs...)
 }
 
-// Start makes a cluster without a network: its nodes are not ready yet. Close also takes down what an error left.
+// Start starts a cluster without a network plugin, so its nodes are not ready yet. If Start fails with a non-nil Cluster, the caller must
+// still close it.
 func Start(l *lab.Lab, cfg Config) (*Cluster, error) {
 	dir, err := os.MkdirTemp("/var/tmp", "weave-kube-")
 	if err != nil {
@@ -112,7 +114,7 @@ func Start(l *lab.Lab, cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// Close ends everything.
+// Close stops the nodes and the control plane, and removes their files.
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, n := range c.Nodes {
@@ -125,7 +127,7 @@ func (c *Cluster) Close() error {
 	return errors.Join(append(errs, os.RemoveAll(c.dir))...)
 }
 
-// Kubeconfig is an administrator's.
+// Kubeconfig returns the path of an administrator's kubeconfig.
 func (c *Cluster) Kubeconfig() string { return filepath.Join(c.dir, "kubeconfig") }
 
 const kubeconfig = `apiVersion: v1
@@ -136,7 +138,7 @@ contexts: [{name: lab, context: {cluster: lab, user: admin}}]
 current-context: lab
 `
 
-// control starts the control plane. Its API server makes a certificate by itself, which is its own authority.
+// control starts the control plane. The API server generates a self-signed certificate, which also serves as the CA.
 func (c *Cluster) control() error {
 	for name, text := range map[string]string{"kubeconfig": kubeconfig, "tokens.csv": "admin,admin,admin,system:masters\n"} {
 		if err := os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600); err != nil {
@@ -179,7 +181,7 @@ func (c *Cluster) control() error {
 	return c.part("kube-controller-manager", manager...)
 }
 
-// part starts a part of the control plane on the underlay.
+// part starts a control plane component on the underlay.
 func (c *Cluster) part(name string, args ...string) error {
 	log, err := os.Create(filepath.Join(c.dir, name+".log"))
 	if err != nil {
@@ -195,7 +197,7 @@ func (c *Cluster) part(name string, args ...string) error {
 	return nil
 }
 
-// pause stops the API server in its tracks, or lets it go on.
+// pause suspends or resumes the API server.
 func (c *Cluster) pause(on bool) error {
 	signal := syscall.SIGCONT
 	if on {
@@ -209,7 +211,7 @@ func (c *Cluster) pause(on bool) error {
 	return errors.New("there is no API server")
 }
 
-// log is the end of what a part wrote.
+// log returns the end of a component's log.
 func (c *Cluster) log(name string) string {
 	text, _ := os.ReadFile(filepath.Join(c.dir, name+".log"))
 	return string(text[max(0, len(text)-3000):])
@@ -228,7 +230,7 @@ func (c *Cluster) kubectlWith(stdin string, args ...string) (string, error) {
 	return strings.TrimSpace(r.Stdout), nil
 }
 
-// Script runs lines of a shell in which kubectl leads to the cluster, in a directory of the tree.
+// Script runs a shell script in dir, with kubectl configured for the cluster.
 func (c *Cluster) Script(dir, text string) lab.Result {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*startLimit)
 	defer cancel()
@@ -236,7 +238,7 @@ func (c *Cluster) Script(dir, text string) lab.Result {
 	return c.Lab.Under.Run(ctx, env, "cd "+dir+"\n"+text, "sh", "-e")
 }
 
-// tail keeps the end of a text.
+// tail returns the end of a text.
 func tail(text []byte) string {
 	const most = 4000
 	return string(bytes.TrimSpace(text[max(0, len(text)-most):]))

@@ -1,9 +1,9 @@
-// Package kube tries weave as the network of a real Kubernetes cluster, as its users would: with kubectl, a manifest, and what pods see of
-// each other.
+// Package kube tests weave as the network of a real Kubernetes cluster. Like a user, the tests run kubectl, apply a manifest and check
+// which pods reach each other.
 //
-// A Cluster is a control plane (etcd, API server, scheduler, controller manager) on the lab's underlay, and Nodes: machines of the lab with
-// containerd, kubelet and kube-proxy. scripts/kubernetes.sh gets these programs: from conda-forge, or built from the module in the folder
-// kubernetes. Without them (WEAVE_KUBERNETES) there is nothing to test. `make test` runs TestDualStack, `make test-kube` all tests.
+// A Cluster is a control plane (etcd, API server, scheduler, controller manager) on the lab's underlay, plus Nodes. A Node is a lab machine
+// with containerd, kubelet and kube-proxy. scripts/kubernetes.sh installs these programs from conda-forge, or builds them from the module
+// in the folder kubernetes. The tests need WEAVE_KUBERNETES to name them. `make test` runs TestDualStack, `make test-kube` all tests.
 //
 //	           underlay, 10.99.0.254: etcd, API server …
 //	     |                        |
@@ -11,5 +11,5 @@
 //	kubelet, kube-proxy      kubelet, kube-proxy
 //	  pods …                   pods …
 //
-// What does not belong here: tests that need no cluster.
+// Tests that need no cluster do not belong here.
 package kube

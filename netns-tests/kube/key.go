@@ -9,7 +9,7 @@ import (
 	"os"
 )
 
-// writeKey writes a new key, with which the control plane signs tokens of service accounts.
+// writeKey generates the key that signs service account tokens and writes it to file.
 func writeKey(file string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

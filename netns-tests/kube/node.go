@@ -18,7 +18,8 @@ type Node struct {
 	serving []*lab.Service
 }
 
-// The machine's own places are on its disk, so that nothing is left of it, and programs of mounts among them: kubelet wants shared ones.
+// nodeScript binds the node's directories to its own disk, so that it leaves no files behind, and installs the CNI plugins. It makes all
+// mounts shared, as kubelet requires.
 const nodeScript = `
 set -e
 for d in opt var/log var/lib/kubelet var/lib/cni; do
@@ -43,7 +44,7 @@ state = "/run/containerd"
     conf_dir = "/etc/cni/net.d"
 `
 
-// Errors in setting sysctls and limits are not fatal to a kubelet in a user namespace, which this one is told it is.
+// kubeletConfig claims that kubelet runs in a user namespace. Kubelet then tolerates errors in setting sysctls and limits.
 const kubeletConfig = `apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
@@ -88,7 +89,7 @@ func (c *Cluster) newNode(h *lab.Host) (*Node, error) {
 	return n, n.start()
 }
 
-// start starts all that a node runs; also after Machine.Crash and Machine.Boot.
+// start starts the node's programs. It also works after Machine.Crash and Machine.Boot.
 func (n *Node) start() error {
 	if err := n.startRuntime(); err != nil {
 		return err
@@ -137,8 +138,8 @@ func (n *Node) proxy() error {
 	return n.serve("kube-proxy", n.cluster.program("kube-proxy"), "--config", n.Disk()+"/proxy.yaml")
 }
 
-// ownCgroups runs a command that sees only the control group $1 in each hierarchy of cgroup v1. A kubelet reads all groups before it
-// registers its node, and gives up after half a minute. Those of other tests' containers can take longer than that.
+// ownCgroups runs a command that sees only the cgroup $1 in each cgroup v1 hierarchy. Kubelet reads all cgroups before it registers its
+// node, and gives up after 30 seconds. Reading the cgroups of other tests' containers can take longer than that.
 const ownCgroups = `set -e
 mount --make-rprivate /sys
 for h in $(findmnt -n -l -t cgroup -o TARGET | sort -u); do
@@ -167,7 +168,7 @@ func (n *Node) serve(name string, args ...string) error {
 	return err
 }
 
-// registered waits until the cluster knows the node.
+// registered waits until the node has registered with the API server.
 func (n *Node) registered() error {
 	err := lab.Eventually(startLimit, func() error {
 		_, err := n.cluster.kubectl("get", "node", n.Name)
@@ -184,20 +185,21 @@ func (n *Node) logOf(name string) string {
 	return tail(text)
 }
 
-// forget takes from a node's network namespace, which outlives its machine here, what a kernel does not have after a power failure.
+// forget removes the links and nftables rules that a power failure would clear. In the lab, a node's network namespace outlives its
+// machine.
 const forget = `for l in $(ip -o link | cut -d: -f2 | cut -d@ -f1); do
   case $l in lo | eth0) ;; *) ip link del $l 2>/dev/null ;; esac
 done
 nft flush ruleset`
 
-// powerFails ends everything on the node, of which only the disk is left.
+// powerFails simulates a power failure. Only the node's disk survives.
 func (n *Node) powerFails() error {
 	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
 	defer cancel()
 	return errors.Join(n.Crash(), outcome(n.Host.Run(ctx, nil, "", "sh", "-c", forget)))
 }
 
-// close ends the node. Its containers' control groups outlive it.
+// close stops the node. Its containers' cgroups remain.
 func (n *Node) close() error {
 	err := n.Crash()
 	for _, s := range n.serving {
@@ -206,7 +208,7 @@ func (n *Node) close() error {
 	return err
 }
 
-// outcome is a command's error.
+// outcome returns an error if the command failed.
 func outcome(r lab.Result) error {
 	if r.RC != 0 || r.Err != nil {
 		return errors.New(r.String())

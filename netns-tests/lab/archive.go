@@ -10,7 +10,7 @@ import (
 	goruntime "runtime"
 )
 
-// Archive is Image under several names, as `docker save` writes it. commands has what each runs.
+// Archive returns Image under several names, in the format of `docker save`. commands maps each name to the image's command.
 func Archive(commands map[string][]string) ([]byte, error) {
 	layer, err := Image()
 	if err != nil {
@@ -27,7 +27,7 @@ func Archive(commands map[string][]string) ([]byte, error) {
 	add("layer.tar", layer)
 	var manifest []map[string]any
 	for name, command := range commands {
-		config, _ := json.Marshal(map[string]any{ // plain data
+		config, _ := json.Marshal(map[string]any{ // plain data cannot fail to marshal
 			"architecture": goruntime.GOARCH, "os": "linux", "config": map[string]any{"Cmd": command, "Env": []string{"PATH=/bin"}},
 			"rootfs": map[string]any{"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(layer))}},
 		})

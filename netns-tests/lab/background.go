@@ -11,35 +11,35 @@ import (
 
 // Service is a program that runs on a machine, or on the underlay, until it is stopped or the machine crashes.
 type Service struct {
-	Log string // the file that it writes to
+	Log string // path of its log file
 	cmd *exec.Cmd
 }
 
-// Serve starts a program on the machine. What it prints goes to NAME.log on the machine's disk.
+// Serve starts a program on the machine. Its output goes to NAME.log on the machine's disk.
 func (m *Machine) Serve(name string, args ...string) (*Service, error) {
 	cmd, err := m.background(name+".log", args...)
 	return &Service{filepath.Join(m.disk, name+".log"), cmd}, err
 }
 
-// Stop kills the program and waits for its end.
+// Stop kills the program and waits for it to exit.
 func (s *Service) Stop() {
 	if s == nil || s.cmd == nil || s.cmd.Process == nil || s.cmd.ProcessState != nil {
 		return
 	}
-	for _, pid := range childrenOf(s.cmd.Process.Pid) { // of nsenter
+	for _, pid := range childrenOf(s.cmd.Process.Pid) { // the process itself is nsenter
 		_ = unix.Kill(pid, unix.SIGKILL)
 	}
 	_ = s.cmd.Process.Kill()
 	_ = s.cmd.Wait()
 }
 
-// Command makes a command that runs on the machine; the caller starts it.
+// Command returns a command that runs on the machine. The caller starts it.
 func (m *Machine) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return m.command(ctx, args...)
 }
 
-// Disk is the directory that survives a crash.
+// Disk returns the directory that survives a crash.
 func (m *Machine) Disk() string { return m.disk }
 
-// Path is a file of the machine as we see it, who are not on it.
+// Path returns the path of a machine's file as seen from outside the machine.
 func (m *Machine) Path(file string) string { return fmt.Sprintf("/proc/%d/root%s", m.pid, file) }

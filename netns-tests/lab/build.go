@@ -11,16 +11,15 @@ import (
 )
 
 const (
-	// binaryVar names the weave binary to use; unset, one is built.
+	// binaryVar names the weave binary to use. If it is unset, the lab builds one.
 	binaryVar    = "WEAVE_BIN"
 	binaryErrVar = "WEAVE_LAB_BIN_ERROR"
-	// raceVar set to 1 builds that binary with the race detector (needs a C
-	// compiler); its reports land in the daemon's log, where Lab.Complaints
-	// looks for them.
+	// raceVar, if set to 1, builds that binary with the race detector, which needs a C compiler. Race reports go to the daemon's log, where
+	// Host.Complaints finds them.
 	raceVar = "WEAVE_LAB_RACE"
 )
 
-// Binary is the path of the weave binary under test.
+// Binary returns the path of the weave binary under test.
 func Binary() (string, error) {
 	if why := os.Getenv(binaryErrVar); why != "" {
 		return "", errors.New(why)
@@ -31,8 +30,8 @@ func Binary() (string, error) {
 	return "", fmt.Errorf("no weave binary: %s is not set", binaryVar)
 }
 
-// ensureBinary builds weave unless the caller brought one. It runs before the
-// namespaces are entered: in there is no network to fetch modules from.
+// ensureBinary builds weave unless WEAVE_BIN is set. It must run before the lab enters its namespaces, which have no network to fetch
+// modules from.
 func ensureBinary() (cleanup func(), err error) {
 	nothing := func() {}
 	if p := os.Getenv(binaryVar); p != "" {

@@ -9,7 +9,7 @@ import (
 
 const containerdSocket = "/run/containerd/containerd.sock"
 
-// StartContainerd starts containerd as a kubelet uses it, with plugins for CNI from that directory, and gives it the image.
+// StartContainerd starts containerd as configured for a kubelet, and imports the test image. plugins is the directory of the CNI plugins.
 func (m *Machine) StartContainerd(plugins string) error {
 	config := fmt.Sprintf(`version = 2
 root = %q
@@ -51,10 +51,10 @@ state = "/run/containerd"
 	return nil
 }
 
-// ContainerdSocket is the path of containerd's socket for us.
+// ContainerdSocket returns the path of containerd's socket as seen from outside the machine.
 func (m *Machine) ContainerdSocket() string {
 	return fmt.Sprintf("/proc/%d/root%s", m.pid, containerdSocket)
 }
 
-// CgroupParent is where the containers of a machine are to be.
+// CgroupParent returns the parent cgroup for the machine's containers.
 func (m *Machine) CgroupParent() string { return "/" + m.cgroup() }

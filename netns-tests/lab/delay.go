@@ -12,12 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// delayedFrames are held at most; more are dropped, as a full router would.
+// delayedFrames is the capacity of the delay queue. Further frames are dropped, as by a congested router.
 const delayedFrames = 4096
 
-// Delay puts a wire between the host and the underlay bridge that holds each
-// frame for a while, in each direction, until the lab is closed. It is for tests
-// of what latency does, not for measuring: bench/relay carries much more.
+// Delay delays each frame between the host and the underlay bridge by d, in each direction, until the lab is closed. It is meant for
+// functional tests. For measurements use bench/relay, which has much higher throughput.
 //
 //	eth0 ═══ hN ── wire ── dN ═══ eN (a port of the bridge)
 func (h *Host) Delay(d time.Duration) error {
@@ -49,7 +48,7 @@ func (h *Host) Delay(d time.Duration) error {
 	return nil
 }
 
-// packetSocket opens a socket that sees what arrives at a link, and sends there.
+// packetSocket opens a packet socket that receives a link's incoming frames and sends on that link.
 func packetSocket(dev string) (*os.File, error) {
 	ifi, err := net.InterfaceByName(dev)
 	if err != nil {
@@ -68,7 +67,7 @@ func packetSocket(dev string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), dev), err
 }
 
-// hold carries frames in one direction until a socket is closed.
+// hold forwards frames in one direction with a delay of d, until a socket is closed.
 func hold(from, to *os.File, d time.Duration) {
 	type frame struct {
 		due   time.Time
@@ -78,7 +77,7 @@ func hold(from, to *os.File, d time.Duration) {
 	go func() {
 		for f := range queue {
 			time.Sleep(time.Until(f.due))
-			_, _ = to.Write(f.bytes) // one the kernel refuses is lost
+			_, _ = to.Write(f.bytes) // a frame that the kernel refuses is lost
 		}
 	}()
 	defer close(queue)

@@ -1,11 +1,8 @@
-// Package lab builds small networks out of Linux namespaces for tests, for the
-// demonstration and for measurements: hosts on a common underlay, containers
-// on hosts, faults between them, and traffic to send through all of it.
+// Package lab builds small networks from Linux namespaces for tests, the demo and benchmarks. It provides hosts on a common underlay,
+// containers on those hosts, fault injection and traffic generators.
 //
-// Nouns: a Lab is one underlay with its hosts; a Host is a network namespace
-// with a link to the underlay and directories of its own for a weave daemon; a
-// Container is a network namespace that belongs to a host and starts with
-// nothing but lo; an NS is the namespace below both.
+// A Lab is one underlay with its hosts. A Host is a network namespace with a link to the underlay and its own directories for a weave
+// daemon. A Container is a network namespace that belongs to a host and starts with only lo. Both embed an NS.
 //
 //	         underlay namespace: bridge br0 10.99.0.254/24, fd99::254/64
 //	    h1 |             h2 |             h3 |              (bridge ports)
@@ -18,14 +15,10 @@
 //	+------------+   +------------+   +------------+
 //	  c1   c2            c3                c4               (containers)
 //
-// Everything lives in mount, network and PID namespaces of our own, which Main
-// enters by executing the program once more: nothing of the machine is
-// touched, and all of it, daemons included, vanishes with the process. Root is
-// not needed where the kernel allows user namespaces.
+// Main re-executes the program in new mount, network and PID namespaces. The lab therefore changes nothing on the machine, and everything
+// in it, including daemons, ends with the process. Root is not needed if the kernel allows user namespaces.
 //
-// Concurrency: a Lab and its parts are built by one goroutine. NS.Do, the
-// traffic functions and Host.Weave may be called by many at once.
+// One goroutine must build a Lab and its parts. NS.Do, the traffic functions and Host.Weave are safe for concurrent use.
 //
-// What does not belong here: assertions about weave (the tests in the parent
-// folder hold them) and anything that a plain `testing` helper already does.
+// Assertions about weave belong in the tests of the parent folder. This package does not duplicate helpers of package testing.
 package lab

@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// EchoUDP answers every datagram sent to addr ("IP:port" or "[IP]:port") with
-// itself until the returned closer is closed.
+// EchoUDP echoes every datagram sent to addr ("IP:port" or "[IP]:port") until the returned closer is closed.
 func (n *NS) EchoUDP(addr string) (io.Closer, error) {
 	var pc net.PacketConn
 	err := n.Do(func() (err error) {
@@ -55,7 +54,7 @@ func (n *NS) EchoTCP(addr string) (io.Closer, error) {
 	return l, nil
 }
 
-// Serve gives each connection to serve, and closes it afterwards, until the listener is closed.
+// Serve calls serve for each connection and then closes the connection. It runs in the background until the listener is closed.
 func Serve(l net.Listener, serve func(net.Conn)) {
 	go func() {
 		for {
@@ -110,7 +109,7 @@ func (n *NS) ask(network, addr string, payload []byte, limit time.Duration) erro
 	return nil
 }
 
-// DialUDP makes a UDP socket inside the namespace that talks with addr.
+// DialUDP opens a UDP socket in the namespace, connected to addr.
 func (n *NS) DialUDP(addr string) (conn net.Conn, err error) {
 	failed := n.Do(func() error {
 		conn, err = net.Dial("udp", addr)

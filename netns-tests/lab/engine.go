@@ -22,13 +22,13 @@ const (
 	podmanSocket = "/run/podman/podman.sock"
 )
 
-// Machine is a host with processes, mounts and a name of its own, as a computer has: engines run in it at their usual
-// paths. Its disk outlives a crash.
+// Machine is a host with its own processes, mounts and host name, so container engines can run on it at their usual paths. Its disk
+// survives a crash.
 type Machine struct {
 	Host   *Host
 	disk   string
 	init   *exec.Cmd
-	pid    int // of its first process, as we see it
+	pid    int // of its init process, in the lab's PID namespace
 	docker *exec.Cmd
 	podman *exec.Cmd
 	flags  []string // of dockerd
@@ -37,8 +37,8 @@ type Machine struct {
 // ErrNoEngines is returned where the lab cannot run container engines.
 var ErrNoEngines = errors.New("container engines need root of the machine")
 
-// bootScript makes the mounts of a machine; $1 is its disk, $2 its name. The first process reaps orphans: a shell that
-// waits for one child takes all that end.
+// bootScript sets up a machine's mounts; $1 is its disk, $2 its host name. The shell stays as the init process and reaps orphans: while it
+// waits for one child, it collects every child that exits.
 const bootScript = `
 set -e
 mount -t proc proc /proc
@@ -62,7 +62,7 @@ mount --bind /run/resolv.conf /etc/resolv.conf
 echo up >"$1/up"
 while sleep 1000000; do :; done`
 
-// NewMachine makes a machine of a host; nothing runs on it yet. disk is a directory that is not on a tmpfs.
+// NewMachine boots an empty machine on the host. disk is a directory that must not be on a tmpfs.
 func (h *Host) NewMachine(disk string) (*Machine, error) {
 	if Ordinary() {
 		return nil, ErrNoEngines
@@ -78,7 +78,8 @@ func (h *Host) NewMachine(disk string) (*Machine, error) {
 	return m, m.Boot()
 }
 
-// configure writes what Podman needs where it cannot raise limits, which it tries as root, and where there is no systemd.
+// configure writes Podman's configuration for a machine without systemd. It also sets ulimits, because Podman as root tries to raise them
+// and may not be allowed to.
 func (m *Machine) configure() error {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
@@ -88,7 +89,7 @@ func (m *Machine) configure() error {
 	if err := unix.Getrlimit(unix.RLIMIT_NPROC, &tasks); err != nil {
 		return err
 	}
-	n := min(tasks.Max, 32768) // Podman lowers its own limit to kernel.pid_max, which is no less
+	n := min(tasks.Max, 32768) // Podman lowers its own limit to kernel.pid_max, which is at least this
 	files := map[string]string{
 		"containers.conf": fmt.Sprintf("[containers]\ndefault_ulimits = [\"nofile=%d:%d\", \"nproc=%d:%d\"]\n"+
 			"[engine]\ncgroup_manager = \"cgroupfs\"\nevents_logger = \"file\"\nruntime = \"runc\"\n[network]\nnetwork_backend = \"netavark\"\n",
@@ -142,12 +143,12 @@ func (m *Machine) Boot() error {
 	return nil
 }
 
-// Crash ends everything on the machine at once, as a power failure would. The disk stays.
+// Crash kills all processes on the machine at once, as a power failure would. The disk survives.
 func (m *Machine) Crash() error {
 	if m.init == nil {
 		return nil
 	}
-	_ = m.init.Process.Kill() // which kills its child, the first process
+	_ = m.init.Process.Kill() // this kills its child, the machine's init process
 	_ = unix.Kill(m.pid, unix.SIGKILL)
 	_ = m.init.Wait()
 	for _, c := range []*exec.Cmd{m.docker, m.podman} {
@@ -159,7 +160,7 @@ func (m *Machine) Crash() error {
 	return nil
 }
 
-// command makes a command that runs on the machine.
+// command returns a command that runs on the machine.
 func (m *Machine) command(ctx context.Context, args ...string) *exec.Cmd {
 	at := []string{"-t", strconv.Itoa(m.pid), "-m", "-u", "-n", "-p", "-r", "-w", "--"}
 	cmd := exec.CommandContext(ctx, "nsenter", append(at, args...)...)
@@ -167,10 +168,10 @@ func (m *Machine) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// Run runs a command on the machine to its end.
+// Run runs a command on the machine and waits for it.
 func (m *Machine) Run(args ...string) Result { return m.RunEnv(nil, "", args...) }
 
-// RunEnv is Run with more in the environment, and input.
+// RunEnv is like Run, with extra environment variables and standard input.
 func (m *Machine) RunEnv(env []string, stdin string, args ...string) Result {
 	ctx, cancel := context.WithTimeout(context.Background(), commandLong)
 	defer cancel()
@@ -197,24 +198,24 @@ func (m *Machine) Policy(text string) Result {
 	return m.RunEnv(nil, text, bin, "policy", "set", "-")
 }
 
-// Docker and Podman run the engines' clients.
+// Docker runs the docker client.
 func (m *Machine) Docker(args ...string) Result { return m.Run(append([]string{"docker"}, args...)...) }
 
 // Podman runs podman.
 func (m *Machine) Podman(args ...string) Result { return m.Run(append([]string{"podman"}, args...)...) }
 
-// Proxied runs docker's client against weave's proxy.
+// Proxied runs the docker client against weave's proxy.
 func (m *Machine) Proxied(args ...string) Result {
 	return m.Docker(append([]string{"-H", "unix:///run/weave/weave.sock"}, args...)...)
 }
 
-// Log is what the weave daemon has written.
+// Log returns the weave daemon's log.
 func (m *Machine) Log() string {
 	text, _ := os.ReadFile(filepath.Join(m.disk, "var/lib/weave/weave.log"))
 	return string(text)
 }
 
-// StateFile is the path of the weave daemon's state, as we see it.
+// StateFile returns the path of the weave daemon's state file as seen from outside the machine.
 func (m *Machine) StateFile() string { return filepath.Join(m.disk, "var/lib/weave/weave.db") }
 
 // StartDocker starts dockerd and waits until it answers. Without flags it has no bridge and touches no firewall.
@@ -258,7 +259,7 @@ func (m *Machine) background(log string, args ...string) (*exec.Cmd, error) {
 	return cmd, cmd.Start()
 }
 
-// answers waits until somebody answers pings at a socket of the machine.
+// answers waits until an engine answers pings at a socket of the machine.
 func (m *Machine) answers(log, socket string) error {
 	path := fmt.Sprintf("/proc/%d/root%s", m.pid, socket)
 	err := Eventually(engineStart, func() error { return pingEngine(path) })
@@ -269,38 +270,38 @@ func (m *Machine) answers(log, socket string) error {
 	return nil
 }
 
-// KillDocker ends dockerd without warning; its containers live on only if it was started with --live-restore.
+// KillDocker kills dockerd. Its containers keep running only if it was started with --live-restore.
 func (m *Machine) KillDocker() error { return m.end(&m.docker, syscall.SIGKILL, "/run/docker.pid") }
 
-// StopDocker ends dockerd in order.
+// StopDocker shuts dockerd down gracefully.
 func (m *Machine) StopDocker() error { return m.end(&m.docker, syscall.SIGTERM, "/run/docker.pid") }
 
-// KillPodman ends Podman's service; its containers live on.
+// KillPodman kills Podman's service. Its containers keep running.
 func (m *Machine) KillPodman() error { return m.end(&m.podman, syscall.SIGKILL, "") }
 
-// StopPodman ends Podman's service in order; its containers live on.
+// StopPodman shuts Podman's service down gracefully. Its containers keep running.
 func (m *Machine) StopPodman() error { return m.end(&m.podman, syscall.SIGTERM, "") }
 
-// DockerSocket and PodmanSocket are paths of the engines' sockets for us, who are not on the machine.
+// DockerSocket returns the path of Docker's socket as seen from outside the machine.
 func (m *Machine) DockerSocket() string { return fmt.Sprintf("/proc/%d/root%s", m.pid, dockerSocket) }
 
-// PodmanSocket is the path of Podman's socket for us.
+// PodmanSocket returns the path of Podman's socket as seen from outside the machine.
 func (m *Machine) PodmanSocket() string { return fmt.Sprintf("/proc/%d/root%s", m.pid, podmanSocket) }
 
-// ProxySocket is the path of weave's proxy's socket, as we see it.
+// ProxySocket returns the path of the weave proxy's socket as seen from outside the machine.
 func (m *Machine) ProxySocket() string {
 	return fmt.Sprintf("/proc/%d/root/run/weave/weave.sock", m.pid)
 }
 
-// PauseDocker stops dockerd in its tracks, or lets it go on.
+// PauseDocker suspends or resumes dockerd.
 func (m *Machine) PauseDocker(on bool) error { return pause(m.docker, on) }
 
-// PausePodman stops Podman's service in its tracks, or lets it go on.
+// PausePodman suspends or resumes Podman's service.
 func (m *Machine) PausePodman(on bool) error { return pause(m.podman, on) }
 
-// pause works on what background started. nsenter, which waits for the engine, stops itself when it sees the engine
-// stopped, and then nobody would wake it: so it is stopped first and woken last. A stopping process runs on until one of
-// its threads has taken the signal.
+// pause suspends or resumes a command that background started. nsenter, the engine's parent, stops itself when it sees the engine stop, and
+// nothing would resume it. So nsenter is stopped first and resumed last. pause waits for each stop, because a process keeps running until
+// one of its threads has handled the signal.
 func pause(c *exec.Cmd, on bool) error {
 	if c == nil {
 		return errors.New("pause: the engine does not run")
@@ -320,7 +321,7 @@ func pause(c *exec.Cmd, on bool) error {
 	return nil
 }
 
-// stopped is nil once no thread of a process runs.
+// stopped returns nil if all threads of the process are stopped.
 func stopped(pid int) error {
 	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil || len(tasks) == 0 {
@@ -346,25 +347,25 @@ func signalAll(s syscall.Signal, pids []int) error {
 	return errors.Join(errs...)
 }
 
-// end ends what background started: nsenter, and the process that it became or waits for.
+// end signals the child of an nsenter that background started, and waits for nsenter to exit.
 func (m *Machine) end(cmd **exec.Cmd, signal syscall.Signal, pidfile string) error {
 	c := *cmd
 	if c == nil {
 		return nil
 	}
 	*cmd = nil
-	_ = signalAll(signal, childrenOf(c.Process.Pid)) // which may have ended by itself
+	_ = signalAll(signal, childrenOf(c.Process.Pid)) // the child may have exited already
 	err := c.Wait()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		err = nil
 	}
 	if pidfile != "" {
-		_ = os.Remove(fmt.Sprintf("/proc/%d/root%s", m.pid, pidfile)) // which a killed one leaves
+		_ = os.Remove(fmt.Sprintf("/proc/%d/root%s", m.pid, pidfile)) // a killed engine leaves it behind
 	}
 	return err
 }
 
-// close ends the machine and what it leaves outside of it.
+// close stops the machine and removes its cgroups.
 func (m *Machine) close() error {
 	err := m.Crash()
 	dirs, _ := filepath.Glob("/sys/fs/cgroup/*/" + m.cgroup())

@@ -9,7 +9,7 @@ import (
 	"strconv"
 )
 
-// MachineUser is the ordinary user that every machine has, with users of their own for containers (subuid(5)).
+// MachineUser is the ordinary user that every machine has. It has subordinate IDs for containers; see subuid(5).
 const (
 	MachineUser    = "weave-tester"
 	MachineUserRun = "/run/user/54321" // XDG_RUNTIME_DIR
@@ -17,7 +17,7 @@ const (
 	firstSubordine = 600000
 )
 
-// accounts writes the machine's account files: this one's, and the ordinary user.
+// accounts writes the machine's account files: copies of the real system's files, plus MachineUser.
 func (m *Machine) accounts() error {
 	dir := filepath.Join(m.disk, "accounts")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -57,10 +57,10 @@ func (m *Machine) accounts() error {
 
 func (m *Machine) home() string { return filepath.Join(m.disk, "home") }
 
-// AsUser runs a command on the machine as its ordinary user, with what a login session has.
+// AsUser runs a command on the machine as its ordinary user, in the environment of a login session.
 func (m *Machine) AsUser(args ...string) Result { return m.AsUserWith("", args...) }
 
-// AsUserWith is AsUser with input.
+// AsUserWith is like AsUser, with standard input.
 func (m *Machine) AsUserWith(stdin string, args ...string) Result {
 	return m.RunEnv(nil, stdin, m.asUser(args...)...)
 }
@@ -105,7 +105,7 @@ func (m *Machine) WeaveAsUser(args ...string) Result {
 	return m.AsUser(append([]string{bin}, args...)...)
 }
 
-// copyFile copies a program.
+// copyFile copies a file and makes the copy executable.
 func copyFile(to, from string) error {
 	text, err := os.ReadFile(from)
 	if err != nil {

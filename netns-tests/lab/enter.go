@@ -12,8 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The program runs up to three times. Each run hands the next its stage by the
-// environment:
+// The program runs as up to three processes. An environment variable tells each one its stage:
 //
 //	outer ── clone(mount, net, pid, uts [, user]) ──► init ── fork ──► run
 //	  waits, gives back the exit code      mounts, reaps     the caller's own code
@@ -24,14 +23,12 @@ const (
 	unavailableVar = "WEAVE_LAB_UNAVAILABLE"
 )
 
-// exitNoProc is the exit code by which the init stage says that a fresh /proc
-// was refused (as inside many containers), so no PID namespace can be used.
+// exitNoProc is the exit code of the init stage if it may not mount a fresh /proc, as in many containers. A PID namespace cannot be used
+// then.
 const exitNoProc = 97
 
-// Main calls run inside namespaces of its own and returns its exit code. It
-// belongs at the top of main or TestMain, before anything else is started.
-// Where namespaces cannot be had, run is called all the same and Available
-// tells why.
+// Main calls run inside new namespaces and returns its exit code. Call it first in main or TestMain, before anything else starts. If
+// namespaces are unavailable, Main still calls run, and Available returns the reason.
 func Main(run func() int) int {
 	switch os.Getenv(stageVar) {
 	case stageRun:
@@ -52,8 +49,7 @@ func Main(run func() int) int {
 	return run()
 }
 
-// Available is nil inside the lab's namespaces and otherwise says why they
-// could not be had, and what to do about it.
+// Available returns nil inside the lab's namespaces. Otherwise its error says why they are unavailable and how to fix that.
 func Available() error {
 	if os.Getenv(stageVar) == stageRun {
 		return nil
@@ -64,7 +60,7 @@ func Available() error {
 	return errors.New("not inside the lab: the program must be started by lab.Main")
 }
 
-// enter tries the ways into private namespaces, the least demanding last.
+// enter tries sets of clone flags until one works, the least demanding last. It returns the exit code of the init stage.
 func enter() (int, error) {
 	const flags = unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWUTS
 	ways := []uintptr{flags | unix.CLONE_NEWUSER | unix.CLONE_NEWPID, flags | unix.CLONE_NEWUSER}
@@ -84,7 +80,7 @@ func enter() (int, error) {
 
 // spawn runs the init stage in new namespaces and waits for it.
 func spawn(flags uintptr) (int, error) {
-	// the death signal is tied to the thread that forks
+	// The parent-death signal is tied to the thread that forks.
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
@@ -104,8 +100,7 @@ func spawn(flags uintptr) (int, error) {
 	return 0, err
 }
 
-// initStage prepares the mounts, then runs the last stage and reaps whatever
-// daemons leave behind until that ends.
+// initStage prepares the mounts and starts the run stage. It reaps orphaned daemons until that stage exits.
 func initStage() int {
 	if err := mounts(); err != nil {
 		fmt.Fprintln(os.Stderr, "lab:", err)
@@ -129,8 +124,7 @@ func initStage() int {
 	return code
 }
 
-// mounts gives us a /proc that shows our processes and an empty /run, both
-// invisible to the rest of the machine.
+// mounts mounts a /proc for the lab's PID namespace and an empty /run. The rest of the machine sees neither.
 func mounts() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
@@ -146,7 +140,7 @@ func mounts() error {
 	return os.MkdirAll(netnsDir, 0o755)
 }
 
-// reapUntil collects every child that ends and returns the exit code of pid.
+// reapUntil reaps children until pid exits, and returns its exit code.
 func reapUntil(pid int) int {
 	for {
 		var status unix.WaitStatus
@@ -163,8 +157,7 @@ func reapUntil(pid int) int {
 	}
 }
 
-// killChildren ends what daemons left to a subreaper; in a PID namespace the
-// kernel does the same.
+// killChildren kills the orphans that this process adopted as a subreaper. In a PID namespace the kernel does that instead.
 func killChildren() {
 	for {
 		for _, pid := range childrenOf(os.Getpid()) {

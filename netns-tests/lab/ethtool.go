@@ -21,12 +21,11 @@ const (
 	ethtoolSFeatures  = 0x3b
 	ethSSFeatures     = 4  // the string set that names the features
 	ethGStringLen     = 32 // bytes per name
-	featureBlockBytes = 8  // two u32 per 32 features: which are meant, which of them are wanted
+	featureBlockBytes = 8  // two u32 per 32 features: the mask, and the requested values
 )
 
-// PlainNIC makes dev behave like a network card without segmentation offloads:
-// what leaves it is cut to the MTU first, and what arrives is joined again by
-// the kernel's receive offload.
+// PlainNIC makes dev behave like a network card without segmentation offloads. Outgoing packets are segmented to the MTU, and GRO coalesces
+// incoming ones.
 func PlainNIC(n *NS, dev string) error {
 	return SetFeatures(n, dev, map[string]bool{
 		"tx-tcp-segmentation": false, "tx-tcp6-segmentation": false, "tx-tcp-ecn-segmentation": false,
@@ -35,11 +34,10 @@ func PlainNIC(n *NS, dev string) error {
 	})
 }
 
-// Coalesce makes a link collect arriving frames for a moment, as a network card
-// does, so that the kernel's receive offload has several to join.
+// Coalesce makes a link batch incoming frames for span, as a network card does, so that GRO has several frames to merge.
 func Coalesce(n *NS, dev string, span time.Duration) error {
 	return n.Do(func() error {
-		// /sys shows the network namespace it was mounted in; this mount is the thread's own
+		// /sys shows the network namespace that it was mounted in. This mount is private to the thread.
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 			return fmt.Errorf("unshare: %w", err)
 		}
@@ -53,8 +51,8 @@ func Coalesce(n *NS, dev string, span time.Duration) error {
 	})
 }
 
-// SetFeatures switches named features of a link (the names `ethtool -k`
-// shows in its long form); names the kernel does not know are ignored.
+// SetFeatures turns features of a link on or off. The names are the long ones of `ethtool -k`. Names that the kernel does not know are
+// ignored.
 func SetFeatures(n *NS, dev string, want map[string]bool) error {
 	return n.Do(func() error {
 		s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -110,7 +108,7 @@ func featureNames(s int, dev string) ([]string, error) {
 	return names, nil
 }
 
-// ethtool hands one request to the kernel, which answers in place.
+// ethtool sends one request to the kernel, which writes its reply into req.
 func ethtool(s int, dev string, req []byte) error {
 	var ifr struct {
 		name [unix.IFNAMSIZ]byte

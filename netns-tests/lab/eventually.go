@@ -5,11 +5,10 @@ import (
 	"time"
 )
 
-// pollEvery is the pause between two looks at a condition.
+// pollEvery is the interval between two checks of a condition.
 const pollEvery = 20 * time.Millisecond
 
-// Eventually looks again and again until check returns nil, at most for limit;
-// then it returns what check said last.
+// Eventually polls check until it returns nil. After limit it gives up and returns the last error.
 func Eventually(limit time.Duration, check func() error) error {
 	deadline := time.Now().Add(limit)
 	tick := time.NewTicker(pollEvery)
@@ -26,8 +25,7 @@ func Eventually(limit time.Duration, check func() error) error {
 	}
 }
 
-// Steadily looks again and again for the whole of span and returns the first
-// error check gives: for things that must not happen.
+// Steadily polls check for the whole span and returns the first error. Use it to assert that something does not happen.
 func Steadily(span time.Duration, check func() error) error {
 	deadline := time.Now().Add(span)
 	tick := time.NewTicker(pollEvery)

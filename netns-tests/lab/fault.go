@@ -25,8 +25,7 @@ func (n *NS) nft(rules string) error {
 	return nil
 }
 
-// replaceTable puts a table in place of an earlier one of the same name; an
-// empty body only removes it.
+// replaceTable creates or replaces an nftables table. An empty body removes the table.
 func (n *NS) replaceTable(family, name, body string) error {
 	rules := fmt.Sprintf("table %s %s {}\ndelete table %s %s\n", family, name, family, name)
 	if body != "" {
@@ -35,8 +34,8 @@ func (n *NS) replaceTable(family, name, body string) error {
 	return n.nft(rules)
 }
 
-// Loss drops this percentage of the packets that arrive at the host; 0 ends it.
-// It acts at ingress: at egress the sender would notice and try again.
+// Loss drops a percentage of the packets that arrive at the host; 0 turns it off. It drops at ingress, because at egress the sender would
+// notice and retry.
 func (h *Host) Loss(percent float64) error {
 	body := ""
 	if percent > 0 {
@@ -49,9 +48,8 @@ func (h *Host) Loss(percent float64) error {
 	return h.replaceTable("netdev", "labloss", body)
 }
 
-// Loss drops this percentage of the frames that cross the underlay bridge, in
-// either direction and each by its own; 0 ends it. The bridge joins no packets
-// meanwhile: one roll of the dice would drop several.
+// Loss drops a percentage of the frames that cross the underlay bridge, independently and in both directions; 0 turns it off. GRO is off on
+// the bridge's ports meanwhile, or one drop would lose several packets.
 func (l *Lab) Loss(percent float64) error {
 	for _, h := range l.Hosts {
 		if err := SetFeatures(l.Under, h.port(), map[string]bool{"rx-gro": percent == 0}); err != nil {
@@ -65,10 +63,8 @@ func (l *Lab) Loss(percent float64) error {
 	return l.Under.replaceTable("bridge", "labloss", body)
 }
 
-// BlackHole silently drops arriving packets longer than size bytes (from the
-// network header on); 0 ends it. This is a path with a small MTU and no ICMP.
-// Meanwhile the host joins no packets on arrival: the rule would take several
-// that were joined for a long one.
+// BlackHole simulates a path with a small MTU and no ICMP. It silently drops incoming packets longer than size bytes, counted from the
+// network header; 0 turns it off. GRO is off meanwhile, or the rule would mistake merged packets for one long packet.
 func (h *Host) BlackHole(size int) error {
 	if err := SetFeatures(h.NS, "eth0", map[string]bool{"rx-gro": size == 0}); err != nil {
 		return err
@@ -89,7 +85,7 @@ func (h *Host) BlockUDP(block bool) error {
 	return h.replaceTable("inet", "labudp", body)
 }
 
-// BlockUDPPort drops the UDP that arrives at the host for one port; 0 ends it.
+// BlockUDPPort drops incoming UDP for one port of the host; 0 turns it off.
 func (h *Host) BlockUDPPort(port int) error {
 	body := ""
 	if port > 0 {
@@ -98,7 +94,7 @@ func (h *Host) BlockUDPPort(port int) error {
 	return h.replaceTable("inet", "labudpport", body)
 }
 
-// Rate has an interface send no more than so many bits a second. What waits longer than queue is dropped, as by a modem.
+// Rate limits an interface's egress to bits per second. Packets that would wait longer than queue are dropped, as by a modem.
 func (n *NS) Rate(dev string, bits uint64, queue time.Duration) error {
 	const burst = 32 << 10
 	bytes := bits / 8
@@ -122,7 +118,7 @@ func (n *NS) SetLinkMTU(dev string, mtu int) error {
 	return n.WithLink(dev, func(nl *netlink.Handle, l netlink.Link) error { return nl.LinkSetMTU(l, mtu) })
 }
 
-// Cut pulls the host's cable out of the underlay bridge, or puts it back.
+// Cut disconnects the host from the underlay bridge, or reconnects it.
 func (h *Host) Cut(cut bool) error {
 	return h.lab.Under.WithLink(h.port(), func(nl *netlink.Handle, l netlink.Link) error {
 		if cut {
@@ -132,8 +128,8 @@ func (h *Host) Cut(cut bool) error {
 	})
 }
 
-// Partition stops all traffic between the groups of hosts; hosts of one group
-// still reach each other. No groups heal the underlay.
+// Partition drops all traffic between the groups of hosts. Hosts within a group still reach each other. A call without groups heals the
+// partition.
 func (l *Lab) Partition(groups ...[]*Host) error {
 	var rules strings.Builder
 	for i, a := range groups {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// commandLimit ends a weave command that hangs.
+// commandLimit is the timeout for a weave command.
 const commandLimit = 45 * time.Second
 
 // Host is a namespace on the underlay with directories for one weave daemon.
@@ -24,7 +24,7 @@ type Host struct {
 	StateDir string
 	RunDir   string
 	Env      []string // added for every weave command on this host
-	Bin      string   // the weave binary of this host; "": what Binary says
+	Bin      string   // this host's weave binary; if empty, Binary()
 	lab      *Lab
 	next     int // number of the next container
 	users    []*User
@@ -49,7 +49,7 @@ func newHost(l *Lab, index int) (*Host, error) {
 	return h, nil
 }
 
-// port is the name of this host's port on the underlay bridge.
+// port returns the name of this host's port on the underlay bridge.
 func (h *Host) port() string { return fmt.Sprintf("h%d", h.Index) }
 
 func (h *Host) address() error {
@@ -61,7 +61,7 @@ func (h *Host) address() error {
 	return errors.Join(h.AddAddr("eth0", h.IP+"/24"), h.AddAddr("eth0", h.IP6+"/64"))
 }
 
-// dirs is the environment that keeps this host's daemon apart from others.
+// dirs returns the environment variables that give this host's daemon its own directories.
 func (h *Host) dirs() []string {
 	return []string{"WEAVE_STATE_DIR=" + h.StateDir, "WEAVE_RUN_DIR=" + h.RunDir}
 }
@@ -69,7 +69,7 @@ func (h *Host) dirs() []string {
 // Weave runs the weave binary on this host.
 func (h *Host) Weave(args ...string) Result { return h.WeaveEnv(nil, args...) }
 
-// WeaveEnv is Weave with more in the environment.
+// WeaveEnv is like Weave, with extra environment variables.
 func (h *Host) WeaveEnv(env []string, args ...string) Result {
 	bin, err := h.binary()
 	if err != nil {
@@ -88,8 +88,7 @@ func (h *Host) binary() (string, error) {
 	return Binary()
 }
 
-// Log is what the daemon has written so far, an earlier file that was moved
-// aside included.
+// Log returns the daemon's log so far, including rotated files.
 func (h *Host) Log() string {
 	files, _ := filepath.Glob(filepath.Join(h.StateDir, "weave.log*"))
 	var all []byte
@@ -100,7 +99,7 @@ func (h *Host) Log() string {
 	return string(all)
 }
 
-// Complaints are the lines of the log that no run of a daemon may write.
+// Complaints returns the log lines that report a data race, a panic or a fatal error.
 func (h *Host) Complaints() []string {
 	var out []string
 	for line := range strings.Lines(h.Log()) {
@@ -113,9 +112,8 @@ func (h *Host) Complaints() []string {
 	return out
 }
 
-// DaemonPID finds the process that serves peers: the one of this host that
-// listens on the control port. It looks more than once: /proc is no snapshot,
-// and what changes while it is read may be missing.
+// DaemonPID returns the host's weave process that listens on the control port. It retries, because a scan of /proc is not atomic and can
+// miss entries that change meanwhile.
 func (h *Host) DaemonPID() (pid int, err error) {
 	err = Eventually(time.Second, func() error {
 		for _, pid = range h.PIDs() {
@@ -129,7 +127,7 @@ func (h *Host) DaemonPID() (pid int, err error) {
 	return pid, err
 }
 
-// PIDs are the processes of this host's weave: daemon, supervisor, commands.
+// PIDs returns this host's weave processes: daemon, supervisor and commands.
 func (h *Host) PIDs() []int {
 	bin, err := h.binary()
 	if err != nil {
@@ -155,8 +153,7 @@ func (h *Host) KillAll() error {
 	})
 }
 
-// Container is a namespace without any interface but lo, kept alive by a
-// process, as a container engine would leave it with --network none.
+// Container is a network namespace with only lo, kept alive by a process. It resembles a container started with --network none.
 type Container struct {
 	*NS
 	Host *Host
@@ -182,7 +179,7 @@ func (h *Host) NewContainer() (*Container, error) {
 	return c, nil
 }
 
-// Close ends the container; a second time it does nothing.
+// Close stops the container. Further calls do nothing.
 func (c *Container) Close() error {
 	if c.proc.ProcessState != nil {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// Image is the root of a container image, as a tar file: busybox with all its names.
+// Image returns the root file system of a container image as a tar file. It contains busybox and a link for each applet.
 func Image() ([]byte, error) {
 	bin, err := exec.LookPath("busybox")
 	if err != nil {
@@ -53,10 +53,10 @@ func Image() ([]byte, error) {
 	return b.Bytes(), errors.Join(errs...)
 }
 
-// ImageName is what Import calls the image.
+// ImageName is the default name of the test image.
 const ImageName = "weave-test"
 
-// Import gives an engine, "docker" or "podman", the image; changes are as its import takes them: 'CMD ["sh"]'.
+// Import imports Image into an engine, "docker" or "podman", under name. Each change is an argument for --change, such as 'CMD ["sh"]'.
 func (m *Machine) Import(engine, name string, changes ...string) error {
 	image, err := Image()
 	if err != nil {
@@ -73,7 +73,7 @@ func (m *Machine) Import(engine, name string, changes ...string) error {
 	return nil
 }
 
-// pingEngine asks an engine's socket whether it is there, as both APIs have it.
+// pingEngine sends GET /_ping to an engine's socket. Docker and Podman both support it.
 func pingEngine(socket string) error {
 	client := http.Client{Timeout: time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,

@@ -14,21 +14,19 @@ import (
 type Config struct {
 	Hosts int // how many hosts, numbered from 1
 	MTU   int // of the underlay; 0 = 1500
-	// Direct joins two hosts by one cable, without the bridge between.
+	// Direct connects two hosts by one veth pair, without a bridge.
 	Direct bool
-	// Routed joins each host to a router instead of all to a bridge, by IPv4 only;
-	// Loss, Partition, Join and Cut are for a bridge.
+	// Routed connects each host to a router instead of a bridge, with IPv4 only. Loss, Partition, Join and Cut need the bridge.
 	Routed bool
-	// Plain switches segmentation offloads off on every underlay link, so that
-	// no packet on the wire is larger than the MTU, as with a simple network
-	// card. Without it veth passes super-frames of 64 KB uncut.
+	// Plain turns segmentation offloads off on every underlay link. No packet on the wire then exceeds the MTU, as with a simple network
+	// card. Otherwise veth passes GSO packets of 64 KB unsegmented.
 	Plain bool
 }
 
 // Lab is one underlay with its hosts.
 type Lab struct {
 	ID    string
-	Dir   string // on tmpfs, with a short path: unix socket names have 108 bytes
+	Dir   string // on tmpfs; short, because a unix socket path has at most 108 bytes
 	Hosts []*Host
 	Under *NS // nil when Direct
 	cfg   Config
@@ -36,7 +34,7 @@ type Lab struct {
 	boxes []*Box
 
 	machines []*Machine
-	wires    []*os.File // of Host.Delay
+	wires    []*os.File // sockets opened by Host.Delay
 }
 
 // New builds the underlay and its hosts; nothing runs in them yet.
@@ -78,7 +76,7 @@ func (l *Lab) build() error {
 	return l.bridge()
 }
 
-// cable joins exactly two hosts back to back.
+// cable connects exactly two hosts back to back.
 func (l *Lab) cable() error {
 	if len(l.Hosts) != 2 {
 		return fmt.Errorf("a direct cable joins 2 hosts, not %d", len(l.Hosts))
@@ -94,7 +92,7 @@ func (l *Lab) cable() error {
 	return nil
 }
 
-// bridge joins all hosts by a bridge in a namespace of its own.
+// bridge connects all hosts to a bridge in a separate namespace.
 func (l *Lab) bridge() error {
 	var err error
 	if l.Under, err = NewNS(l.ID+"-u", "underlay"); err != nil {
@@ -150,7 +148,7 @@ func (l *Lab) Close() error {
 			u.close()
 		}
 		errs = append(errs, h.NS.Close())
-		kept, _ := filepath.Glob(filepath.Join(h.RunDir, "*.netns")) // namespaces that a daemon left which was killed
+		kept, _ := filepath.Glob(filepath.Join(h.RunDir, "*.netns")) // namespaces left behind by a killed daemon
 		for _, path := range kept {
 			if err := unix.Unmount(path, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
 				errs = append(errs, fmt.Errorf("unmount %s: %w", path, err))
@@ -163,7 +161,7 @@ func (l *Lab) Close() error {
 	return errors.Join(append(errs, os.RemoveAll(l.Dir))...)
 }
 
-// Veth joins two namespaces by a cable and sets both ends up.
+// Veth connects two namespaces by a veth pair and sets both ends up.
 func Veth(a *NS, aDev string, b *NS, bDev string, mtu int) error {
 	h, err := a.Links()
 	if err != nil {

@@ -14,8 +14,7 @@ func noContext() context.Context { return context.Background() }
 // Inbox receives datagrams.
 type Inbox struct{ pc net.PacketConn }
 
-// Join makes a socket in the namespace that is a member of a multicast group
-// on dev; group is "IP:port" or "[IP]:port".
+// Join opens a socket in the namespace and joins a multicast group on dev. group is "IP:port" or "[IP]:port".
 func (n *NS) Join(dev, group string) (*Inbox, error) {
 	var in *Inbox
 	err := n.Do(func() error {
@@ -66,8 +65,7 @@ func (in *Inbox) Expect(text string, limit time.Duration) (net.Addr, error) {
 // Close leaves the group.
 func (in *Inbox) Close() error { return in.pc.Close() }
 
-// Send sends one datagram from the namespace to addr; to a multicast group it
-// leaves by dev, which may be "" otherwise.
+// Send sends one datagram from the namespace to addr. dev is the outgoing interface for multicast, and may be "" otherwise.
 func (n *NS) Send(dev, addr, text string) error {
 	return n.Do(func() error {
 		to, err := net.ResolveUDPAddr("udp", addr)
@@ -93,7 +91,7 @@ func (n *NS) Send(dev, addr, text string) error {
 	})
 }
 
-// leaveBy names the interface by which a socket's multicast leaves.
+// leaveBy sets a socket's outgoing interface for multicast.
 func leaveBy(c *net.UDPConn, dev string, v4 bool) error {
 	ifi, err := net.InterfaceByName(dev)
 	if err != nil {

@@ -20,15 +20,15 @@ import (
 // netnsDir is where iproute2, and weave, look for namespaces by name.
 const netnsDir = "/run/netns"
 
-// NS is a named network namespace together with a host name of its own.
+// NS is a named network namespace together with its own UTS namespace.
 type NS struct {
 	Name string
-	// Processors are where programs that are started here run; nil: anywhere.
+	// Processors is the CPU affinity of programs started in the namespace. Nil allows all processors.
 	Processors *unix.CPUSet
 
 	net *os.File
 	uts *os.File
-	of  bool // a process, not named here
+	of  bool // opened from a process by NSOf; has no name in netnsDir
 }
 
 // NewNS makes a namespace that `ip netns` and `weave attach` can find by name,
@@ -62,7 +62,7 @@ func NewNS(name, hostname string) (*NS, error) {
 	return n, n.Up("lo")
 }
 
-// NSOf has the namespaces of a process, as an engine made them. dir is the process's directory in a /proc.
+// NSOf opens the namespaces of an existing process, such as an engine's container. dir is the process's directory in a /proc.
 func NSOf(dir string) (*NS, error) {
 	n := &NS{Name: dir, of: true}
 	var err error
@@ -73,11 +73,10 @@ func NSOf(dir string) (*NS, error) {
 	return n, err
 }
 
-// Path is the file that stands for the namespace.
+// Path returns the file on which the network namespace is mounted.
 func (n *NS) Path() string { return filepath.Join(netnsDir, n.Name) }
 
-// Close forgets the name. The namespace itself lives on while processes or
-// sockets use it.
+// Close removes the namespace's name. The namespace itself exists as long as processes or sockets use it.
 func (n *NS) Close() error {
 	_ = n.net.Close()
 	_ = n.uts.Close()
@@ -87,8 +86,7 @@ func (n *NS) Close() error {
 	return errors.Join(unix.Unmount(n.Path(), unix.MNT_DETACH), os.Remove(n.Path()))
 }
 
-// onOwnThread runs f on a thread that ends with it, so that f may change the
-// thread's namespaces freely.
+// onOwnThread runs f on a thread that exits afterwards, so f may change the thread's namespaces freely.
 func onOwnThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -98,8 +96,7 @@ func onOwnThread(f func() error) error {
 	return <-done
 }
 
-// Do runs f with the calling thread inside the namespace: sockets it opens
-// belong there for ever. f must not start goroutines that expect the same.
+// Do runs f on a thread inside the network namespace. Sockets that f opens stay in the namespace. Goroutines that f starts run outside it.
 func (n *NS) Do(f func() error) error {
 	return onOwnThread(func() error {
 		if err := unix.Setns(int(n.net.Fd()), unix.CLONE_NEWNET); err != nil {
@@ -126,37 +123,36 @@ func (n *NS) Start(cmd *exec.Cmd) error {
 	})
 }
 
-// Result is what a command left behind.
+// Result is the outcome of a command.
 type Result struct {
 	Args           []string
 	Stdout, Stderr string
 	RC             int
-	// Held: the command ended, but something it started kept its standard
-	// output or error open, so that $(command) in a shell would hang.
+	// Held is set if the command exited but a process that it started kept its standard output or error open. In a shell, $(command) would
+	// hang.
 	Held bool
-	// Err: the command could not be run or ran into the time limit.
+	// Err is set if the command could not be run or timed out.
 	Err  error
 	Took time.Duration
 }
 
-// String shows a result the way a reader would have typed it.
+// String formats the result with its command line.
 func (r Result) String() string {
 	return fmt.Sprintf("$ %s\nrc=%d err=%v held=%v took=%v\nstdout: %q\nstderr: %q",
 		strings.Join(r.Args, " "), r.RC, r.Err, r.Held, r.Took.Round(time.Millisecond), r.Stdout, r.Stderr)
 }
 
-// outputGrace is how long after its end a command's output may stay open.
+// outputGrace is how long a command's output may stay open after it exits.
 const outputGrace = time.Second
 
-// Run runs a command inside the namespace to its end, with env added to the
-// environment and stdin as its input.
+// Run runs a command inside the namespace and waits for it. env is added to the environment, and stdin is the command's input.
 func (n *NS) Run(ctx context.Context, env []string, stdin, name string, args ...string) Result {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(withoutStage(os.Environ()), env...)
 	return finish(ctx, cmd, func() error { return n.Start(cmd) }, stdin, append([]string{filepath.Base(name)}, args...))
 }
 
-// finish starts a command and waits for its end. args are what the result shows.
+// finish starts a command and waits for it. args become Result.Args.
 func finish(ctx context.Context, cmd *exec.Cmd, start func() error, stdin string, args []string) Result {
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &errs
@@ -188,7 +184,7 @@ func (n *NS) Links() (*netlink.Handle, error) {
 	return netlink.NewHandleAt(netns.NsHandle(n.net.Fd()))
 }
 
-// WithLink hands f the handle of the namespace and one of its links.
+// WithLink calls f with a netlink handle for the namespace and the link named dev.
 func (n *NS) WithLink(dev string, f func(*netlink.Handle, netlink.Link) error) error {
 	h, err := n.Links()
 	if err != nil {
@@ -207,7 +203,7 @@ func (n *NS) Up(dev string) error {
 	return n.WithLink(dev, func(h *netlink.Handle, l netlink.Link) error { return h.LinkSetUp(l) })
 }
 
-// AddAddr gives dev an address "IP/LEN"; IPv6 ones are usable at once.
+// AddAddr adds an address "IP/LEN" to dev. IPv6 addresses skip duplicate address detection, so they are usable at once.
 func (n *NS) AddAddr(dev, cidr string) error {
 	a, err := netlink.ParseAddr(cidr)
 	if err != nil {

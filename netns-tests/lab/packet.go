@@ -12,8 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Tap sees and sends whole Ethernet frames on one link, or sees those of all
-// links of a namespace.
+// Tap captures and sends Ethernet frames on one link, or captures on all links of a namespace.
 type Tap struct {
 	fd  int
 	f   *os.File
@@ -65,14 +64,13 @@ func htons(v uint16) uint16 {
 	return binary.NativeEndian.Uint16(b[:])
 }
 
-// Send puts one frame, from destination address to end of payload, on the link.
+// Send sends one complete Ethernet frame, without checksum, on the link.
 func (t *Tap) Send(frame []byte) error {
 	_, err := t.f.Write(frame)
 	return err
 }
 
-// Next returns the next frame the link sent or received. Where the kernel has
-// taken a VLAN tag out of the frame, it is put back.
+// Next returns the next frame that the link sent or received. It restores a VLAN tag that the kernel has stripped.
 func (t *Tap) Next(deadline time.Time) ([]byte, error) {
 	if err := t.f.SetReadDeadline(deadline); err != nil {
 		return nil, err
@@ -94,7 +92,7 @@ func (t *Tap) Next(deadline time.Time) ([]byte, error) {
 	return retag(buf[:size], oob[:oobSize]), nil
 }
 
-// retag puts a VLAN tag that the kernel keeps beside the frame back into it.
+// retag reinserts the VLAN tag that the kernel reports in the control message oob.
 func retag(frame, oob []byte) []byte {
 	msgs, err := unix.ParseSocketControlMessage(oob)
 	if err != nil || len(frame) < 12 {
@@ -129,22 +127,20 @@ func (t *Tap) Expect(limit time.Duration, match func(frame []byte) bool) ([]byte
 	}
 }
 
-// Close ends it.
+// Close closes the packet socket.
 func (t *Tap) Close() error { return t.f.Close() }
 
-// Frame lays out an Ethernet frame: destination, source, then ethertype and
-// payload as they come.
+// Frame builds an Ethernet frame from its header fields and payload.
 func Frame(dst, src net.HardwareAddr, ethertype uint16, payload []byte) []byte {
 	f := append(append([]byte{}, dst...), src...)
 	f = binary.BigEndian.AppendUint16(f, ethertype)
 	return append(f, payload...)
 }
 
-// Broadcast is the Ethernet broadcast address.
+// Broadcast returns the Ethernet broadcast address.
 func Broadcast() net.HardwareAddr { return net.HardwareAddr{255, 255, 255, 255, 255, 255} }
 
-// GratuitousARP is the request by which a station announces that ip is at mac
-// (RFC 826, RFC 5227).
+// GratuitousARP returns the ARP request that announces that ip is at mac (RFC 826, RFC 5227).
 func GratuitousARP(mac net.HardwareAddr, ip net.IP) []byte {
 	body := []byte{0, 1, 8, 0, 6, 4, 0, 1} // Ethernet, IPv4, lengths, request
 	body = append(append(body, mac...), ip.To4()...)

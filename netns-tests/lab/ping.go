@@ -63,9 +63,8 @@ func (n *NS) ping(addr string, size int, limit time.Duration, control func(strin
 	}
 }
 
-// echoRequest lays out an ICMP echo: type, code, checksum, identifier,
-// sequence number, payload (RFC 792, RFC 4443). The kernel fills in the
-// checksum of ICMPv6.
+// echoRequest builds an ICMP echo request: type, code, checksum, identifier, sequence number, payload (RFC 792, RFC 4443). For ICMPv6 the
+// kernel fills in the checksum.
 func echoRequest(kind byte, size int) []byte {
 	msg := make([]byte, 8+size)
 	msg[0] = kind
@@ -92,8 +91,7 @@ func internetChecksum(b []byte) uint16 {
 	return ^uint16(sum)
 }
 
-// dontFragment sets the don't-fragment bit on an IPv4 socket and its like on
-// an IPv6 one.
+// dontFragment forbids fragmentation on an IPv4 or IPv6 socket.
 func dontFragment(_, _ string, c syscall.RawConn) error {
 	var err error
 	ctl := c.Control(func(fd uintptr) {

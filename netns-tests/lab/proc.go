@@ -21,8 +21,7 @@ func allPIDs() []int {
 	return pids
 }
 
-// pidsWithEnv finds the processes of a program started with this "KEY=value".
-// Zombies have no environment and so do not count.
+// pidsWithEnv returns the processes of bin whose environment contains pair, "KEY=value". Zombies have no environment and so do not count.
 func pidsWithEnv(bin, pair string) []int {
 	var found []int
 	for _, pid := range allPIDs() {
@@ -46,7 +45,7 @@ func childrenOf(pid int) []int {
 		if err != nil {
 			continue
 		}
-		// "PID (NAME) STATE PPID ...": the name may hold anything, so cut after it
+		// The format is "PID (NAME) STATE PPID ...". NAME may contain any character, so cut after it.
 		_, rest, ok := strings.Cut(string(stat[bytes.LastIndexByte(stat, ')'):]), " ")
 		if f := strings.Fields(rest); ok && len(f) > 1 && f[1] == strconv.Itoa(pid) {
 			kids = append(kids, p)
@@ -55,7 +54,7 @@ func childrenOf(pid int) []int {
 	return kids
 }
 
-// Listening tells whether the process holds a listening TCP socket on the port.
+// Listening reports whether the process has a listening TCP socket on the port.
 func Listening(pid, port int) bool {
 	held := map[string]bool{}
 	fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))

@@ -22,12 +22,12 @@ type Sniffer struct {
 	counts Sniffed
 }
 
-// Sniffed is what a Sniffer saw.
+// Sniffed holds a Sniffer's counts.
 type Sniffed struct {
 	Frames, Bytes int
 	Marked        int    // frames that contain the marker
 	Sample        []byte // the first of them
-	Lost          int    // frames the kernel could not hand over in time
+	Lost          int    // frames that the kernel dropped before they were read
 }
 
 // Sniff watches dev, or every link of the namespace when dev is "". Frames from the MACs in except never count as marked.
@@ -46,7 +46,7 @@ func (s *Sniffer) run() {
 	for {
 		frame, err := s.tap.Next(time.Time{})
 		if errors.Is(err, unix.ENETDOWN) || errors.Is(err, unix.EINTR) {
-			continue // a link went down; others, or the same one later, go on
+			continue // a link went down; keep capturing on the others, and on this one when it is back
 		}
 		if err != nil {
 			return
@@ -67,14 +67,14 @@ func (s *Sniffer) run() {
 	}
 }
 
-// Seen is what was seen until now.
+// Seen returns the counts so far.
 func (s *Sniffer) Seen() Sniffed {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.counts
 }
 
-// Stop ends the watch and returns what was seen.
+// Stop ends the capture and returns the final counts.
 func (s *Sniffer) Stop() Sniffed {
 	lost := 0
 	if stats, err := unix.GetsockoptTpacketStats(s.tap.fd, unix.SOL_PACKET, unix.PACKET_STATISTICS); err == nil {

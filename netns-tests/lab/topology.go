@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Join lets only these pairs of hosts talk to each other; no pairs let all.
+// Join lets only the given pairs of hosts talk to each other. A call without pairs lifts the restriction.
 func (l *Lab) Join(pairs ...[2]int) error {
 	if len(pairs) == 0 {
 		return l.Under.replaceTable("bridge", "labjoin", "")
@@ -19,14 +19,13 @@ func (l *Lab) Join(pairs ...[2]int) error {
 		a, b := l.Hosts[p[0]-1].port(), l.Hosts[p[1]-1].port()
 		fmt.Fprintf(&rules, "iifname %q oifname %q accept;\niifname %q oifname %q accept;\n", a, b, b, a)
 	}
-	// Neighbour solicitations of others must not be answered for by the bridge, so all else is dropped.
+	// Drop everything else, so that other hosts' neighbour solicitations get no answer either.
 	body := "chain f { type filter hook forward priority 1;\n" + rules.String() + "drop;\n}"
 	return l.Under.replaceTable("bridge", "labjoin", body)
 }
 
-// NAT puts the host behind a port-restricted cone NAT (RFC 3489 section 5):
-// its UDP port appears as another one, the same to everybody, and whoever the
-// host has not sent to does not get in, by TCP or UDP. 0 ends it.
+// NAT puts the host behind a port-restricted cone NAT (RFC 3489 section 5); 0 turns it off. UDP port 6783 is mapped to port for all
+// destinations. Incoming TCP and UDP are dropped unless the host has sent to their source first.
 func (h *Host) NAT(port int) error {
 	body := ""
 	if port > 0 {
@@ -40,7 +39,7 @@ chain in { type filter hook input priority 0;
 	return h.replaceTable("inet", "labnat", body)
 }
 
-// Readdress gives the host's link another address in place of the one it has.
+// Readdress replaces the host's IPv4 underlay address.
 func (h *Host) Readdress(ip string) error {
 	if err := h.DelAddr("eth0", h.IP+"/24"); err != nil {
 		return err
@@ -67,7 +66,7 @@ func (l *Lab) BlockTCPBetween(a, b *Host) error {
 	return l.Under.replaceTable("bridge", "labtcp", "chain f { type filter hook forward priority 3;\n"+rules.String()+"}")
 }
 
-// Refuse drops what arrives at the host by UDP for addresses of a subnet.
+// Refuse drops incoming UDP whose destination is in cidr.
 func (h *Host) Refuse(cidr string) error {
 	family := "ip"
 	if strings.Contains(cidr, ":") {
@@ -80,9 +79,8 @@ func (h *Host) Refuse(cidr string) error {
 // gateway is the router's address on every host's link of a routed underlay.
 const gateway = "10.99.254.1"
 
-// route joins each host to a router by a link of its own. A hundred hosts on one
-// bridge would overflow the kernel's neighbour table, which is one for the
-// machine; here each knows its router only.
+// route connects each host to a router by its own link, so each host has only one neighbour. A hundred hosts on one bridge would overflow
+// the kernel's neighbour table, which all namespaces share.
 func (l *Lab) route() error {
 	var err error
 	if l.Under, err = NewNS(l.ID+"-u", "underlay"); err != nil {
@@ -109,7 +107,7 @@ func (l *Lab) route() error {
 	return nil
 }
 
-// addRoute adds a route by a link: on it, or over a gateway.
+// addRoute adds a route on dev, through the gateway via unless that is empty.
 func (n *NS) addRoute(dev, cidr, via string) error {
 	_, dst, err := net.ParseCIDR(cidr)
 	if err != nil {

@@ -19,7 +19,7 @@ type Transferred struct {
 	Took  time.Duration
 }
 
-// Gbps is the rate in gigabits per second.
+// Gbps returns the rate in gigabits per second.
 func (t Transferred) Gbps() float64 { return float64(t.Bytes) * 8 / t.Took.Seconds() / 1e9 }
 
 // Transfer sends `size` random bytes over one TCP connection to a server it
@@ -98,8 +98,7 @@ func (n *NS) pour(ctx context.Context, addr string, size int64) (sum [sha256.Siz
 	return [sha256.Size]byte(hash.Sum(nil)), err
 }
 
-// cubic asks for the congestion control most machines use, so that results
-// compare; a kernel without it keeps its own.
+// cubic selects the most common congestion control, so that results are comparable. A kernel without CUBIC keeps its default.
 func cubic(_, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) {
 		_ = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "cubic")

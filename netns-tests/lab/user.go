@@ -14,23 +14,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FirstUID is the user that NewUser makes up first on every host. No account is needed.
+// FirstUID is the UID of the first user that NewUser creates on each host. It needs no account.
 const FirstUID = 54321
 
-// User is an ordinary user of a host, with directories for a weave daemon of their own.
+// User is an ordinary user of a host, with separate directories for a weave daemon.
 //
-// Where the lab is root of the machine, each is another one. Where an ordinary user runs it, all are that one: in a user
-// namespace of their own, so that what they run has no rights in the lab's.
+// If the lab runs as real root, each User has a different real UID. Otherwise all Users map to the UID that started the lab. Each then gets
+// its own user namespace, so that its programs have no privileges in the lab's namespaces.
 type User struct {
 	Host *Host
 	UID  int
 	Home string // has the state and run directories
 	bin  string
 	port int
-	self *exec.Cmd // holds the user namespace; nil where they are truly somebody else
+	self *exec.Cmd // keeps the user namespace alive; nil if the user has a real UID
 }
 
-// ErrNoUsers is returned where the lab has none.
+// ErrNoUsers is returned if the lab cannot provide ordinary users.
 var ErrNoUsers = errors.New("the lab has no users")
 
 // Ordinary reports whether the lab was started by an ordinary user, so that it is root in its own namespaces only.
@@ -40,8 +40,8 @@ func Ordinary() bool {
 	return err == nil && len(f) >= 3 && f[2] == "1"
 }
 
-// NewUser makes up an ordinary user on the host. Users may open /dev/net/tun in the lab, as on most machines, whatever
-// the machine says.
+// NewUser creates an ordinary user on the host. Inside the lab, users may open /dev/net/tun as on most machines, regardless of the real
+// device's mode.
 func (h *Host) NewUser() (*User, error) {
 	if err := openTUN(); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (h *Host) NewUser() (*User, error) {
 	return u, nil
 }
 
-// become makes the user somebody.
+// become sets up the user's identity: ownership of Home under real root, a user namespace otherwise.
 func (u *User) become() error {
 	if !Ordinary() {
 		return os.Chown(u.Home, u.UID, u.UID)
@@ -83,7 +83,7 @@ func (u *User) become() error {
 	return nil
 }
 
-// Command is a command of the user's, to be started in the host's namespaces (NS.Start).
+// Command returns a command that runs as the user. Start it in the host's namespaces with NS.Start.
 func (u *User) Command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	if u.self != nil {
@@ -97,7 +97,7 @@ func (u *User) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// close ends what the user is.
+// close releases the user namespace, if any.
 func (u *User) close() {
 	if u.self != nil {
 		_ = u.self.Process.Kill()
@@ -105,7 +105,7 @@ func (u *User) close() {
 	}
 }
 
-// install gives the user a copy of the binary: the machine's may lie where only root can look.
+// install gives the user a copy of the binary, because the original may be readable by root only.
 func (u *User) install() error {
 	bin, err := u.Host.binary()
 	if err != nil {
@@ -115,7 +115,7 @@ func (u *User) install() error {
 	return copyFile(u.bin, bin)
 }
 
-// openTUN puts a device that everybody may open in place of the machine's, in the lab's mounts only.
+// openTUN makes /dev/net/tun accessible to all users. If necessary, it replaces the device node in the lab's mount namespace.
 func openTUN() error {
 	const device = "/dev/net/tun"
 	info, err := os.Stat(device)
@@ -131,7 +131,7 @@ func openTUN() error {
 	return os.Chmod(device, 0o666) // whatever the umask is
 }
 
-// CloseTUN lets nobody but root open TAP devices in the lab until reopen is called.
+// CloseTUN restricts /dev/net/tun in the lab to root until reopen is called.
 func CloseTUN() (reopen func() error, err error) {
 	if err := unix.Mount("tmpfs", "/dev/net", "tmpfs", 0, "mode=755"); err != nil {
 		return nil, fmt.Errorf("mount over /dev/net: %w", err)
@@ -143,13 +143,13 @@ func CloseTUN() (reopen func() error, err error) {
 	return reopen, nil
 }
 
-// StateDir and RunDir are the daemon's.
+// StateDir returns the state directory of the user's daemon.
 func (u *User) StateDir() string { return filepath.Join(u.Home, "state") }
 
-// RunDir is the daemon's.
+// RunDir returns the run directory of the user's daemon.
 func (u *User) RunDir() string { return filepath.Join(u.Home, "run") }
 
-// Env is the environment of the user's commands.
+// Env returns the environment of the user's commands.
 func (u *User) Env() []string {
 	return []string{
 		"HOME=" + u.Home, "XDG_RUNTIME_DIR=" + u.Home, "WEAVE_STATE_DIR=" + u.StateDir(), "WEAVE_RUN_DIR=" + u.RunDir(),
@@ -171,29 +171,29 @@ func (u *User) Weave(args ...string) Result {
 	return u.Run(append([]string{u.bin}, args...)...)
 }
 
-// Bin is the user's weave binary.
+// Bin returns the path of the user's weave binary.
 func (u *User) Bin() string { return u.bin }
 
-// Launch launches the user's daemon at a port of their own.
+// Launch launches the user's daemon on the user's own port.
 func (u *User) Launch(args ...string) Result {
 	return u.Weave(append([]string{"launch", "--port", strconv.Itoa(u.port), "--http-addr", "", "--status-addr", ""}, args...)...)
 }
 
-// Address is where others reach the user's daemon.
+// Address returns the address at which peers reach the user's daemon.
 func (u *User) Address() string { return fmt.Sprintf("%s:%d", u.Host.IP, u.port) }
 
-// Log is what the user's daemon has written.
+// Log returns the log of the user's daemon.
 func (u *User) Log() string {
 	text, _ := os.ReadFile(filepath.Join(u.StateDir(), "weave.log"))
 	return string(text)
 }
 
-// Daemons are the processes of the user's weave.
+// Daemons returns the user's weave processes.
 func (u *User) Daemons() []int {
 	return pidsWithEnv(u.bin, "WEAVE_RUN_DIR="+u.RunDir())
 }
 
-// Box is a container without an engine: a process in a user and network namespace of a user's, as unshare -Urn makes it.
+// Box is a rootless container without an engine: a process that a User started with unshare -Urn.
 type Box struct {
 	*NS
 	User *User
@@ -201,15 +201,15 @@ type Box struct {
 	proc *exec.Cmd
 }
 
-// within are the words before a command that is to run in a box, as its root.
+// within returns the command prefix that runs a command as root in the box.
 func (b *Box) within() []string {
 	return []string{"nsenter", "-t", strconv.Itoa(b.PID), "-U", "--preserve-credentials", "-n", "--"}
 }
 
-// NewBox makes one.
+// NewBox creates a Box that belongs to the user.
 func (u *User) NewBox() (*Box, error) { return u.newBox(nil) }
 
-// Nest makes a box in a box, as a container's own containers are.
+// Nest creates a box inside b, like a nested container.
 func (b *Box) Nest() (*Box, error) { return b.User.newBox(b.within()) }
 
 func (u *User) newBox(within []string) (*Box, error) {
@@ -249,7 +249,7 @@ func (b *Box) RunInside(args ...string) Result {
 	return b.User.Run(append(b.within(), args...)...)
 }
 
-// Close ends the box; a second time it does nothing.
+// Close stops the box. Further calls do nothing.
 func (b *Box) Close() error {
 	if b.proc.ProcessState != nil {
 		return nil

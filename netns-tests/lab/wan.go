@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 )
 
-// WAN is a wide-area network that hosts of several labs have in common, beside what each lab has within:
+// WAN is a wide-area network shared by hosts of several labs, in addition to each lab's underlay:
 //
 //	host ── eth1 198.51.100.1 ─────────────────────────── br0
 //	host ── eth1 192.168.1.2 ── NAT ── 198.51.100.2 ───── br0
@@ -15,7 +15,7 @@ type WAN struct {
 	nats []*NS
 }
 
-// NewWAN makes one. l gives it its name; whoever made it closes it.
+// NewWAN creates a WAN that is named after l. The caller must close it.
 func NewWAN(l *Lab) (*WAN, error) {
 	n, err := NewNS(l.ID+"-wan", "wan")
 	if err != nil {
@@ -32,14 +32,14 @@ func (w *WAN) plug(n *NS, dev string, number int) error {
 		n.AddAddr(dev, WANAddress(number)+"/24"))
 }
 
-// WANAddress is the public address with a number.
+// WANAddress returns the public address with the given host number.
 func WANAddress(number int) string { return fmt.Sprintf("198.51.100.%d", number) }
 
 // Connect gives a host a public address.
 func (w *WAN) Connect(h *Host, number int) error { return w.plug(h.NS, "eth1", number) }
 
-// ConnectNAT puts a host behind a router with a public address, which lets nothing in that was not asked for; ports become
-// others, by chance.
+// ConnectNAT puts a host behind a NAT router that has a public address. The router randomises source ports and drops unsolicited incoming
+// traffic.
 func (w *WAN) ConnectNAT(h *Host, number int) error {
 	nat, err := NewNS(fmt.Sprintf("%s-nat%d", filepath.Base(w.Path()), number), "nat")
 	if err != nil {
@@ -58,7 +58,7 @@ chain post { type nat hook postrouting priority 100; oifname "out" masquerade ra
 chain through { type filter hook forward priority 0; policy drop; iifname "in" accept; ct state established,related accept; }`))
 }
 
-// Close takes it down.
+// Close removes the WAN and its routers.
 func (w *WAN) Close() error {
 	errs := []error{w.NS.Close()}
 	for _, n := range w.nats {

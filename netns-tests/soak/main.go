@@ -1,7 +1,6 @@
-// Command soak troubles a network for a long time and says how it took it:
-// hosts die, are cut off, parted, starved of UDP and of large packets, change
-// their addresses and lose frames; after each trouble every container must reach
-// every other again. It changes nothing outside its own namespaces.
+// Command soak injects faults into a network for a long time and reports how it recovered. The faults are killed daemons, disconnected
+// hosts, partitions, blocked UDP, MTU black holes, address changes and packet loss. After each fault, every container must reach every
+// other again. The command changes nothing outside its own namespaces.
 //
 //	soak [-for 10m] [-hosts 6] [-seed N] [-report FILE]
 package main
@@ -48,7 +47,7 @@ func run() int {
 	return 0
 }
 
-// soak is one run.
+// soak is the state of one run.
 type soak struct {
 	began  time.Time
 	length time.Duration
@@ -59,10 +58,10 @@ type soak struct {
 	conts  []*lab.Container
 	ips    []string // of the containers
 
-	took   map[string][]time.Duration // until all was well again, by trouble
+	took   map[string][]time.Duration // recovery times, by name of the fault
 	faults []string
-	moved  int    // hosts readdressed
-	memory [2]int // of the largest daemon, KB: at first, at the end
+	moved  int    // number of address changes so far
+	memory [2]int // resident KB of the largest daemon, at the start and at the end
 }
 
 func (s *soak) build(n int) error {
@@ -91,7 +90,7 @@ func (s *soak) build(n int) error {
 	return nil
 }
 
-// play makes trouble after trouble until the time is over.
+// play injects one fault after another until the time is up.
 func (s *soak) play() error {
 	if err := s.allWell(time.Minute); err != nil {
 		return fmt.Errorf("before any trouble: %w", err)
@@ -126,7 +125,7 @@ func (s *soak) play() error {
 	return nil
 }
 
-// during lets a trouble last, with traffic that may fail.
+// during sends pings for the duration of a fault. They are allowed to fail.
 func (s *soak) during(d time.Duration) {
 	for until := time.Now().Add(d); time.Now().Before(until); {
 		a, b := s.rng.IntN(len(s.conts)), s.rng.IntN(len(s.conts))
@@ -134,8 +133,7 @@ func (s *soak) during(d time.Duration) {
 	}
 }
 
-// allWell waits until every container reaches every other, with small packets
-// and with the largest.
+// allWell waits until every container reaches every other, with small and with full-size packets.
 func (s *soak) allWell(limit time.Duration) error {
 	for _, size := range []int{56, 1348} {
 		for i, from := range s.conts {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// summary tells what happened and how long each trouble was felt after its end.
+// summary prints the injected faults and their recovery times.
 func (s *soak) summary(w io.Writer) {
 	total := 0
 	for _, all := range s.took {
@@ -39,7 +39,7 @@ func (s *soak) write(path string) error {
 	return f.Close()
 }
 
-// largest is the resident memory of the largest daemon, in KB.
+// largest returns the resident memory of the largest daemon, in KB.
 func (s *soak) largest() int {
 	most := 0
 	for _, h := range s.lab.Hosts {

@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// trouble is something that happens to a host and is over again.
+// trouble is a temporary fault on a host.
 type trouble struct {
 	name  string
 	lasts time.Duration
@@ -17,7 +17,7 @@ type trouble struct {
 	end   func(*soak, *lab.Host) error
 }
 
-// troubles are drawn from at random.
+// troubles lists the faults that play picks from at random.
 var troubles = []trouble{
 	{"daemon killed", 0, kill, nothing}, // its supervisor starts it again
 	{"daemon stopped and launched", time.Second, stop, launch},
@@ -44,7 +44,7 @@ func kill(_ *soak, h *lab.Host) error {
 
 func stop(_ *soak, h *lab.Host) error { return command(h, "stop") }
 
-// launch starts a host again, with the address that one of the others has now.
+// launch relaunches a host with the current address of another host as its target.
 func launch(s *soak, h *lab.Host) error {
 	other := s.lab.Hosts[h.Index%len(s.lab.Hosts)]
 	return command(h, "launch", "--password", "soak", other.IP)
@@ -74,7 +74,7 @@ func chain(s *soak, _ *lab.Host) error {
 	return s.lab.Join(pairs...)
 }
 
-// readdress moves a host to an address that nobody had.
+// readdress moves a host to an unused address.
 func readdress(s *soak, h *lab.Host) error {
 	s.moved++
 	return h.Readdress(fmt.Sprintf("10.99.0.%d", 100+s.moved%150))

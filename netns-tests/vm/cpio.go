@@ -5,8 +5,8 @@ import (
 	"io"
 )
 
-// cpio writes an archive as the kernel unpacks it (Documentation/driver-api/early-userspace/buffer-format.rst): per file a
-// header of "070701" and thirteen numbers of eight hexadecimal digits, its name, its content, each padded to four bytes.
+// cpio writes an initramfs archive (Documentation/driver-api/early-userspace/buffer-format.rst). Each file has a header, a name and its
+// content, padded to four bytes. The header is "070701" and thirteen numbers of eight hexadecimal digits.
 type cpio struct {
 	out  io.Writer
 	next int

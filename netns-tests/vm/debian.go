@@ -12,14 +12,14 @@ import (
 	"strings"
 )
 
-// wanted are the parts of Debian's package that a guest may need; all of it is 400 MB.
+// wanted lists the parts of Debian's kernel package that a guest may need. The whole package has 400 MB.
 var wanted = []string{
 	"boot/vmlinuz-*", "lib/modules/*/modules.*", "lib/modules/*/kernel/net", "lib/modules/*/kernel/crypto", "lib/modules/*/kernel/lib",
 	"lib/modules/*/kernel/fs", "lib/modules/*/kernel/arch", "lib/modules/*/kernel/drivers/net", "lib/modules/*/kernel/drivers/virtio",
 	"lib/modules/*/kernel/drivers/char", "lib/modules/*/kernel/virt",
 }
 
-// debian is a kernel of Debian's, unpacked and not installed.
+// debian is a Debian kernel that is unpacked but not installed.
 type debian struct{ dir, version string }
 
 // fetchDebian finds the kernel below dir, or downloads it there.
@@ -53,7 +53,7 @@ func fetchDebian(ctx context.Context, dir string) (debian, error) {
 	return debian{dir, version}, nil
 }
 
-// guest is the command that boots the kernel in qemu, which emulates the processor: it is slow, and needs nothing.
+// guest returns the command that boots the kernel in qemu. qemu emulates the processor, which is slow but needs no hardware support.
 func (d debian) guest(ctx context.Context, o options, share string) (*exec.Cmd, error) {
 	dir, err := filepath.Abs(d.dir)
 	if err != nil {
@@ -76,7 +76,7 @@ func (d debian) guest(ctx context.Context, o options, share string) (*exec.Cmd, 
 	return exec.Command("qemu-system-x86_64", args...), nil
 }
 
-// writeInitrd packs what mounts the machine's files: ourselves as the first process, see initrd.go, and modules.
+// writeInitrd writes the initramfs that mounts the machine's files. It contains this program as init (see initrd.go) and kernel modules.
 func (d debian) writeInitrd(ctx context.Context, path, share string) error {
 	self := filepath.Join(share, "vm")
 	if err := build(ctx, "build", "-o", self, "./netns-tests/vm"); err != nil {
@@ -111,7 +111,7 @@ func (d debian) writeInitrd(ctx context.Context, path, share string) error {
 	return os.WriteFile(path, packed.Bytes(), 0o644)
 }
 
-// needed lists the files of modules with those that they depend on, in the order to load them.
+// needed returns the files of the named modules and their dependencies, in load order.
 func (d debian) needed(names ...string) ([]string, error) {
 	base := filepath.Join(d.dir, "lib/modules", d.version)
 	text, err := os.ReadFile(filepath.Join(base, "modules.dep"))
@@ -127,7 +127,7 @@ func (d debian) needed(names ...string) ([]string, error) {
 				continue
 			}
 			all := append([]string{file}, strings.Fields(on)...)
-			for i := len(all) - 1; i >= 0; i-- { // what others depend on is last
+			for i := len(all) - 1; i >= 0; i-- { // modules.dep lists the deepest dependency last
 				if !seen[all[i]] {
 					out = append(out, filepath.Join(base, all[i]))
 				}

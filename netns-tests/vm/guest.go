@@ -22,9 +22,8 @@ import (
 //go:embed init.sh
 var initScript []byte
 
-// boot starts a guest, has it run a shell command as root and waits until it is off. What the command writes is in the
-// file that is returned; an exit code other than 0 is an error. The shared directory is the one place of the machine that
-// the guest can write to.
+// boot starts a guest, runs a shell command in it as root and waits until it powers off. It returns the path of the file with the command's
+// output. A non-zero exit code is an error. share is the only directory of the machine that the guest can write to.
 func boot(ctx context.Context, o options, kernel, share, command string) (output string, err error) {
 	output = filepath.Join(share, "output")
 	for name, text := range map[string]string{"init": string(initScript), "command": command + "\n", "output": "", "code": ""} {
@@ -52,10 +51,10 @@ func boot(ctx context.Context, o options, kernel, share, command string) (output
 	return output, runGuest(ctx, cmd, w, o.timeout)
 }
 
-// offTime is how long a guest may take to turn itself off.
+// offTime is how long a guest may take to power off.
 const offTime = 10 * time.Second
 
-// runGuest runs a guest until it is off, and kills one that hangs or takes longer than timeout.
+// runGuest runs a guest until it powers off. It kills a guest that hangs or exceeds timeout.
 func runGuest(ctx context.Context, cmd *exec.Cmd, w *watcher, timeout time.Duration) error {
 	cmd.WaitDelay = 5 * time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM} // a guest may be several processes
@@ -69,7 +68,7 @@ func runGuest(ctx context.Context, cmd *exec.Cmd, w *watcher, timeout time.Durat
 	var waiting sync.WaitGroup
 	waiting.Go(func() { end(cmp.Or(cmd.Wait(), errors.New("it has turned itself off"))) })
 	end(w.watch(ctx))
-	_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // unless all have ended
+	_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // fails if all have exited
 	waiting.Wait()
 	code, err := os.ReadFile(filepath.Join(w.share, "code"))
 	return errors.Join(err, explain(context.Cause(ctx), strings.TrimSpace(string(code)), w.share))
@@ -89,7 +88,7 @@ func kernelGuest(ctx context.Context, o options, kernel, share string) (*exec.Cm
 	return nil, fmt.Errorf("no kernel %q: uml or debian", kernel)
 }
 
-// explain says how a guest ended; nil if its command succeeded.
+// explain returns an error that describes how a guest ended, or nil if its command succeeded.
 func explain(failed error, code, share string) error {
 	if n, err := strconv.Atoi(code); err == nil {
 		if n == 0 {
@@ -105,5 +104,5 @@ func explain(failed error, code, share string) error {
 	return fmt.Errorf("the guest did not end its command: %w\n%s", failed, text)
 }
 
-// quote makes one word of a shell of it.
+// quote quotes s as one shell word.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

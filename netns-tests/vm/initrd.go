@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bootRamdisk is the first process of a guest with a ramdisk: it loads the modules there, mounts the machine's files under
-// an overlay in memory, and goes on with init.sh in them. It returns only if it failed.
+// bootRamdisk is the init process of a guest with an initramfs. It loads the modules, mounts the machine's files under an overlay in
+// memory, and executes init.sh there. It returns only on failure.
 func bootRamdisk() error {
 	mount := func(source, target, kind string, flags uintptr, data string) error {
 		if err := unix.Mount(source, target, kind, flags, data); err != nil {
@@ -45,7 +45,7 @@ func bootRamdisk() error {
 	if err != nil {
 		return err
 	}
-	if err := mount("share", "/media", "9p", 0, how); err != nil { // below /tmp it would be hidden
+	if err := mount("share", "/media", "9p", 0, how); err != nil { // a mount below /tmp would be hidden
 		return err
 	}
 	env := []string{"share=" + share, "modules=" + modules, "TERM=dumb"}
@@ -69,7 +69,7 @@ func loadModules() error {
 	return nil
 }
 
-// argument is what the kernel's command line says for a name.
+// argument returns the value of a parameter on the kernel command line.
 func argument(name string) string {
 	line, _ := os.ReadFile("/proc/cmdline")
 	for _, word := range strings.Fields(string(line)) {

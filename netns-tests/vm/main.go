@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// options are what the command line says.
+// options holds the command-line flags.
 type options struct {
 	kernels string
 	cache   string
@@ -78,7 +78,7 @@ func run(ctx context.Context, o options) error {
 	if _, err := report.Seek(0, 0); err != nil {
 		return err
 	}
-	// A skipped test would have had all it needs: the guest is there for it.
+	// Skips count as failures: the guest provides everything that the tests need.
 	cmd := exec.CommandContext(ctx, summary, "-no-skips", "weave")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = report, os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
@@ -89,17 +89,17 @@ func run(ctx context.Context, o options) error {
 
 const (
 	tests    = "./netns-tests/vm/guest"
-	onDebian = "^TestDebian" // tests that need more than User Mode Linux has
+	onDebian = "^TestDebian" // tests that need features which User Mode Linux lacks
 )
 
-// test builds the tests, runs them in a guest and appends what happened to the report.
+// test builds the tests, runs them in a guest and appends the results to report.
 func test(ctx context.Context, o options, kernel, share string, report *os.File) error {
 	fmt.Fprintf(os.Stderr, "vm: %s: building the tests\n", kernel)
 	binary := filepath.Join(share, "guest.test")
 	if err := build(ctx, "test", "-c", "-o", binary, tests); err != nil {
 		return err
 	}
-	weave := filepath.Join(share, "weave") // the guest may not see where it is
+	weave := filepath.Join(share, "weave") // the guest may not see the original path
 	if out, err := exec.CommandContext(ctx, "cp", os.Getenv("WEAVE_BIN"), weave).CombinedOutput(); err != nil {
 		return fmt.Errorf("copy the weave binary, WEAVE_BIN: %w: %s", err, out)
 	}
@@ -110,12 +110,13 @@ func test(ctx context.Context, o options, kernel, share string, report *os.File)
 	case pattern == "":
 		pattern = onDebian
 	}
-	// The guest hides a checkout below /tmp, so the tests run in the shared directory. They time out first, and then say where they hang.
+	// The guest hides a checkout below /tmp, so the tests run in the shared directory. Their timeout is shorter than the guest's, so that a
+	// hanging test prints its stacks.
 	log, failed := boot(ctx, o, kernel, share, fmt.Sprintf("cd %s && WEAVE_VM=1 WEAVE_BIN=%s %s -test.v=test2json -test.timeout %s -test.run %s -test.skip %s",
 		quote(share), quote(weave), quote(binary), o.timeout*9/10, quote(pattern), quote(skip)))
 	code := "0"
 	if failed != nil {
-		code = "1" // whatever the tests said
+		code = "1" // even if the tests passed
 		fmt.Fprintf(os.Stderr, "vm: %s: %v\n", kernel, failed)
 	}
 	convert := exec.CommandContext(ctx, "go", "tool", "test2json", "-t", "-p", "netns-tests/vm/guest/"+kernel,
@@ -130,7 +131,7 @@ func test(ctx context.Context, o options, kernel, share string, report *os.File)
 
 func build(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // static, so that it does not matter what the guest has
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // static, so independent of the guest's libraries
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("go %v: %w", args, err)

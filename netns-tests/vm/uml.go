@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 )
 
-// umlModules is where Debian's package keeps the modules of its kernels, one directory a version.
+// umlModules is where Debian's package installs kernel modules, in one directory per version.
 const umlModules = "/usr/lib/uml/modules"
 
-// umlGuest is the command that boots User Mode Linux. The kernel takes the machine's root as its own, and init.sh from the
-// shared directory as its first process.
+// umlGuest returns the command that boots User Mode Linux. The kernel uses the machine's root file system, and runs init.sh from the shared
+// directory as init.
 func umlGuest(o options, share string) (*exec.Cmd, error) {
 	kernel, err := exec.LookPath("linux.uml")
 	if err != nil {
@@ -23,5 +23,5 @@ func umlGuest(o options, share string) (*exec.Cmd, error) {
 	}
 	return exec.Command(kernel, "mem="+o.memory, "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
 		"init="+filepath.Join(share, "init"), "share="+share, "modules="+umlModules, "overlay="+overlay[len(overlay)-1],
-		"quiet", "con=null", "con0=null,fd:1", "con1=null", "panic=-1"), nil // a panic ends it
+		"quiet", "con=null", "con0=null,fd:1", "con1=null", "panic=-1"), nil // a kernel panic ends the guest
 }

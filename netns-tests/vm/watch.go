@@ -14,10 +14,10 @@ import (
 
 const (
 	lookEvery = 200 * time.Millisecond
-	tellEvery = 30 * time.Second // while no test ends
+	tellEvery = 30 * time.Second // interval of progress lines while no test ends
 )
 
-// errDone ends a guest whose command has ended.
+// errDone is the reason for killing a guest that keeps running after its command has exited.
 var errDone = errors.New("the guest has not turned itself off")
 
 // watcher follows what a guest writes to the shared directory, and reports progress.
@@ -31,10 +31,10 @@ type watcher struct {
 
 	began, told time.Time
 	doing       string // the test that runs
-	partial     string // of a line
+	partial     string // an incomplete line
 }
 
-// watch returns when ctx ends, or with the reason why the guest has to be ended.
+// watch returns nil when ctx is done, or the reason why the guest must be killed.
 func (w *watcher) watch(ctx context.Context) error {
 	file, err := os.Open(filepath.Join(w.share, "output"))
 	if err != nil {
@@ -69,7 +69,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	}
 }
 
-// read reports the new lines, and whether there was any output.
+// read processes new output lines and reports whether there was any output.
 func (w *watcher) read(lines *bufio.Reader) (heard bool) {
 	for {
 		text, err := lines.ReadString('\n')

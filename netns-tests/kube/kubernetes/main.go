@@ -1,5 +1,5 @@
-// Command kubernetes is a whole Kubernetes in one program, for tests: its first argument names the part to run, as in
-// "kubernetes kubelet --config …". It is a module of its own, so that weave's stays free of what it needs.
+// Command kubernetes contains all Kubernetes components in one binary, for tests. Its first argument names the component to run, as in
+// "kubernetes kubelet --config …". It is a separate module to keep its dependencies out of weave's.
 package main
 
 import (
@@ -32,7 +32,7 @@ var parts = map[string]func() *cobra.Command{
 }
 
 func main() {
-	// A link with a part's name runs that part, too.
+	// A link named after a component also runs that component.
 	if name := filepath.Base(os.Args[0]); name != "kubectl" && name != "etcd" && parts[name] == nil {
 		if len(os.Args) < 2 {
 			fmt.Fprintln(os.Stderr, "which part of Kubernetes? etcd, kube-apiserver, kube-controller-manager, kube-proxy, kube-scheduler, kubelet or kubectl")
