@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-const streamRamp = 400 * time.Millisecond // for the stream to fill whatever queue it fills
+const streamRamp = 400 * time.Millisecond // time for the stream to fill the queues on its path
 
-// besideStream measures round trips as roundTrips does, while one TCP stream goes the same way: how long everybody else waits behind it.
+// besideStream measures latency under load: round trips as in roundTrips, while one TCP stream runs in the same direction.
 func besideStream(c *contender, _ options, m *meter) (figures, error) {
 	const seconds = 2
 	streamed := make(chan error, 1)

@@ -17,9 +17,8 @@ const (
 	connectThreads = 4 // each has one connection at a time
 )
 
-// connections counts connections per second: connect, one byte there, one
-// back, close. The server closes first, so that the client's ports are free
-// again at once.
+// connections measures connections per second. Each one connects, exchanges one byte each way and closes. The server closes first, so the
+// client's ports are free again at once.
 func connections(c *contender, _ options, _ *meter) (figures, error) {
 	var l int
 	if err := c.to.Do(func() (err error) { l, err = listenTCP(connectPort); return err }); err != nil {
@@ -77,8 +76,7 @@ func connectOnce(addr string) error {
 	return nil
 }
 
-// together runs f on several threads inside a namespace; the function it
-// returns waits for all.
+// together runs f on connectThreads threads inside a namespace. The returned function waits for all of them.
 func together(n *lab.NS, f func() error) (wait func() error) {
 	ended := make(chan error, connectThreads)
 	for range connectThreads {

@@ -18,21 +18,21 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// entry is a contender that can be had.
+// entry describes a contender and how to set it up.
 type entry struct {
 	name, title string
-	needs       []string // programs
-	hint        string   // how to have them
+	needs       []string // required programs
+	hint        string   // how to install them
 	peer        bool     // encrypts in user space, as weave does
-	asked       bool     // measured only if it is named: a default run is to take about an hour
+	asked       bool     // measured only if named, to keep a default run at about an hour
 	join        func(*contender) error
 	joinAlone   func(*contender) error // both containers on one host; nil: not measured
-	joinUser    func(*contender) error // into a user's container on one host, from the host or another one
+	joinUser    func(*contender) error // connects the host or another container to a rootless container on the same host
 }
 
 const debian = "as root: apt-get install --no-install-recommends "
 
-// entries lists all contenders; also holds further weave binaries by label.
+// entries lists all contenders. also maps labels to additional weave binaries.
 func entries(also map[string]string) []entry {
 	all := []entry{
 		{name: "veth", title: "raw veth", join: bareCable, joinAlone: bareBridge},
@@ -60,7 +60,7 @@ func entries(also map[string]string) []entry {
 
 func (e entry) key() string { return e.name }
 
-// lacks names the first program that is not there.
+// lacks returns the first required program that is missing, or "".
 func (e entry) lacks(programs string) string {
 	for _, name := range e.needs {
 		if _, err := find(programs, name); err != nil {
@@ -70,7 +70,7 @@ func (e entry) lacks(programs string) string {
 	return ""
 }
 
-// find looks for a program where the bench builds them, then on the path.
+// find looks for a program in the directory programs, then in PATH.
 func find(programs, name string) (string, error) {
 	if path, err := filepath.Abs(filepath.Join(programs, name)); err == nil {
 		if _, err := os.Stat(path); err == nil {
@@ -80,7 +80,7 @@ func find(programs, name string) (string, error) {
 	return exec.LookPath(name)
 }
 
-// figures are the numbers of one measurement by name.
+// figures holds the results of one measurement, by name.
 type figures map[string]float64
 
 func (f figures) String() string {
@@ -91,7 +91,7 @@ func (f figures) String() string {
 	return strings.Join(parts, " ")
 }
 
-// contender is one way to join two containers, standing on its own hosts.
+// contender is one way to connect two containers, set up in its own lab.
 type contender struct {
 	entry
 	lab      *lab.Lab
@@ -99,10 +99,10 @@ type contender struct {
 	mtu      int         // of the underlay
 	from, to *lab.NS     // the containers
 	addr     string      // of `to`, as seen by `from`
-	dev      string      // by which; "" where a container is not at that end
+	dev      string      // the containers' interface; "" if it is unknown or one end is the host
 	pids     []int       // its daemons
-	procs    []*exec.Cmd // beside the lab's own
-	opened   []*lab.NS   // of containers that an engine made
+	procs    []*exec.Cmd // processes that the lab does not manage
+	opened   []*lab.NS   // namespaces of containers that an engine created
 	disks    []string    // of engines
 	failed   map[string]int
 	figures  map[string][]float64
@@ -124,12 +124,12 @@ func newContender(e entry, u underlay, programs string, m *meter) (*contender, e
 	return c, err
 }
 
-// plainBridges keeps bridged frames from iptables' rules and connection tracking, as on hosts without br_netfilter, where
-// this kernel has it built in: who has rules of any kind would pay for it, and who has none would not.
+// plainBridges keeps bridged frames away from iptables and connection tracking, as on hosts without br_netfilter. On a kernel with
+// br_netfilter built in, only contenders that install rules would otherwise pay for it.
 func (c *contender) plainBridges() {
 	for _, h := range c.lab.Hosts {
 		for _, family := range []string{"iptables", "ip6tables", "arptables"} {
-			_ = h.Sysctl("net/bridge/bridge-nf-call-"+family, "0") // where it is not there nothing is to be done
+			_ = h.Sysctl("net/bridge/bridge-nf-call-"+family, "0") // fails harmlessly without br_netfilter
 		}
 	}
 }
@@ -139,8 +139,8 @@ func (c *contender) reaches() error {
 	return err
 }
 
-// reachesInFull asks the same with the largest packet that the containers'
-// MTU allows. A path that is still being measured may take a few tries.
+// reachesInFull is like reaches, with the largest packet that the containers' MTU allows. It retries, because the path's MTU may still be
+// being probed.
 func (c *contender) reachesInFull() error {
 	if c.dev == "" {
 		return nil
@@ -157,7 +157,7 @@ func (c *contender) reachesInFull() error {
 	})
 }
 
-// fragments is how many packets the hosts had to cut in pieces.
+// fragments returns the number of packets that the hosts fragmented.
 func (c *contender) fragments() (n int) {
 	for _, h := range c.lab.Hosts {
 		_ = h.Do(func() error {
@@ -169,8 +169,7 @@ func (c *contender) fragments() (n int) {
 	return n
 }
 
-// fragmented reads FragOKs from the two lines "Ip:" of /proc/net/snmp, names
-// and values.
+// fragmented returns the counter FragOKs from /proc/net/snmp. The file has two "Ip:" lines: names, then values.
 func fragmented(snmp string) int {
 	var names []string
 	for line := range strings.Lines(snmp) {
@@ -188,8 +187,7 @@ func fragmented(snmp string) int {
 	return 0
 }
 
-// start starts a program that runs as long as the contender; what it says is
-// kept in a file.
+// start starts a program that runs until the contender is closed. Its output goes to a log file.
 func (c *contender) start(n *lab.NS, cmd *exec.Cmd) error {
 	log, err := os.Create(filepath.Join(c.lab.Dir, fmt.Sprintf("%s-%d.log", filepath.Base(cmd.Path), len(c.procs))))
 	if err != nil {
@@ -207,7 +205,7 @@ func (c *contender) start(n *lab.NS, cmd *exec.Cmd) error {
 	return nil
 }
 
-// daemon is start for what carries the contender's traffic.
+// daemon is like start, for a program that carries the contender's traffic and whose memory is measured.
 func (c *contender) daemon(n *lab.NS, cmd *exec.Cmd) error {
 	if err := c.start(n, cmd); err != nil {
 		return err
@@ -216,7 +214,7 @@ func (c *contender) daemon(n *lab.NS, cmd *exec.Cmd) error {
 	return nil
 }
 
-// logs is the last words of every program, for a note.
+// logs returns the last line of each program's log, for a note in the report.
 func (c *contender) logs() string {
 	if c.lab == nil {
 		return ""
@@ -233,7 +231,7 @@ func (c *contender) logs() string {
 	return all.String()
 }
 
-// remember notes the memory of the larger daemon.
+// remember records the resident memory of the largest daemon as the figure named when.
 func (c *contender) remember(when string) {
 	for i, pid := range c.pids {
 		mb, err := rss(pid)
@@ -265,11 +263,11 @@ func (c *contender) close() {
 	}
 }
 
-// unpaced has the TCP connections of a namespace begin with Reno, which every namespace may have. iperf3 asks for cubic once it is
-// connected. Had the connection begun with BBR, as some machines prefer, the kernel would go on to pace it: a timer's interrupt for
-// each super-frame, which halves what some contenders carry (net/ipv4/tcp_bbr.c, bbr_init).
+// unpaced makes the TCP connections of a namespace start with Reno, which every namespace may use. iperf3 selects CUBIC only after it has
+// connected. If the connection had started with BBR, the default on some machines, the kernel would keep pacing it (net/ipv4/tcp_bbr.c,
+// bbr_init). That costs a timer interrupt per super-frame and halves the throughput of some contenders.
 func unpaced(n *lab.NS) {
-	_ = n.Sysctl("net/ipv4/tcp_congestion_control", "reno") // a kernel without it has none that paces either
+	_ = n.Sysctl("net/ipv4/tcp_congestion_control", "reno") // a kernel without this setting has no pacing algorithm either
 }
 
 func (c *contender) ends(i int, n *lab.NS) {
@@ -281,8 +279,7 @@ func (c *contender) ends(i int, n *lab.NS) {
 	}
 }
 
-// bridged makes a container on each host a port of a bridge, beside the
-// contender's own:
+// bridged creates a container on each host and bridges it to the contender's interface dev:
 //
 //	c1 ── br ── dev ═══ dev ── br ── c2
 func (c *contender) bridged(dev string, mtu int) error {
@@ -308,8 +305,7 @@ func (c *contender) bridged(dev string, mtu int) error {
 	return nil
 }
 
-// routed makes each host the router between its container and the contender's
-// own interface:
+// routed creates a container on each host. The host routes between it and the contender's interface dev:
 //
 //	c1 10.31.1.2 ── 10.31.1.1 host1 dev ═══ dev host2 10.31.2.1 ── 10.31.2.2 c2
 func (c *contender) routed(dev string, mtu int) error {
@@ -337,7 +333,7 @@ func (c *contender) routed(dev string, mtu int) error {
 	return nil
 }
 
-// route sends dst out of dev, in place of a route the contender made itself.
+// route routes dst through dev. It replaces a route that the contender added itself.
 func route(n *lab.NS, dev, dst, via string) error {
 	return n.WithLink(dev, func(h *netlink.Handle, l netlink.Link) error {
 		_, to, err := net.ParseCIDR(dst)
@@ -352,7 +348,7 @@ func setMTU(n *lab.NS, dev string, mtu int) error {
 	return n.WithLink(dev, func(h *netlink.Handle, l netlink.Link) error { return h.LinkSetMTU(l, mtu) })
 }
 
-// appears waits for an interface that a daemon makes.
+// appears waits until a daemon has created the interface dev.
 func appears(n *lab.NS, dev string) error {
 	return lab.Eventually(10*time.Second, func() error {
 		return n.WithLink(dev, func(*netlink.Handle, netlink.Link) error { return nil })

@@ -12,13 +12,12 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// meter tells how much processor time this program and all it started have
-// used. A control group of our own counts exactly, softirqs that run inside
-// our processes included; what the kernel hands to ksoftirqd is missed.
-// Without the right to make one, the processes' own times are added up.
+// meter measures the CPU time of this program and all its descendants. It prefers a dedicated cgroup, which counts exactly and includes
+// softirqs that run in these processes, but misses work deferred to ksoftirqd. Without permission to create a cgroup, it adds up the
+// processes' own times.
 type meter struct {
-	dir  string // of the control group, "" without
-	file string // its counter
+	dir  string // of the cgroup; "" if there is none
+	file string // path of the cgroup's usage counter
 	how  string
 }
 
@@ -27,7 +26,7 @@ func newMeter() *meter {
 		{"/sys/fs/cgroup/cpuacct", "cpuacct.usage", "own cpuacct control group"},
 		{"/sys/fs/cgroup", "cpu.stat", "own control group (v2)"},
 	} {
-		dir, err := os.MkdirTemp(try.root, "weave-bench-") // process ids repeat: we have a PID namespace of our own
+		dir, err := os.MkdirTemp(try.root, "weave-bench-") // a PID would not be unique: each run has its own PID namespace
 		if err != nil {
 			continue
 		}
@@ -44,7 +43,7 @@ func newMeter() *meter {
 	return &meter{how: "sum of the processes' times"}
 }
 
-// seconds is the processor time used since some moment in the past.
+// seconds returns the CPU time used so far. Only differences are meaningful.
 func (m *meter) seconds() float64 {
 	if m.dir == "" {
 		return processSeconds()
@@ -59,8 +58,7 @@ func (m *meter) seconds() float64 {
 	return n / 1e9
 }
 
-// exclude takes a process out of the sum, into a control group beside ours.
-// Where there are no groups, its time stays in.
+// exclude stops counting a process by moving it to a sibling cgroup. Without cgroups it does nothing.
 func (m *meter) exclude(pid int) error {
 	if m.dir == "" {
 		return nil
@@ -72,8 +70,7 @@ func (m *meter) exclude(pid int) error {
 	return os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o644)
 }
 
-// close leaves the control group for its parent and removes it, as soon as
-// the daemons in it are gone.
+// close moves this process to the parent cgroup. It removes the meter's cgroup once the daemons in it have exited.
 func (m *meter) close() {
 	if m.dir == "" {
 		return
@@ -83,8 +80,7 @@ func (m *meter) close() {
 	_ = os.Remove(m.dir + "-wire")
 }
 
-// processSeconds adds up user and system time of every process we can see,
-// and of those they have waited for.
+// processSeconds returns the total user and system time of all visible processes and their reaped children.
 func processSeconds() float64 {
 	const ticksPerSecond = 100 // USER_HZ, the same on every Linux platform Go runs on
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
@@ -103,11 +99,11 @@ func processSeconds() float64 {
 	return ticks / ticksPerSecond
 }
 
-// rss is the resident memory of a process, in megabytes.
+// rss returns the resident memory of a process, in megabytes.
 func rss(pid int) (float64, error) { return memory(pid, "VmRSS:") }
 
-// anonymous is that of it which is not pages of files: those of a program come and
-// go with what it does, and whoever else runs it shares them.
+// anonymous returns the resident memory that is not backed by files, in megabytes. File pages vary with what the program does, and are
+// shared with other processes that run it.
 func anonymous(pid int) (float64, error) { return memory(pid, "RssAnon:") }
 
 // memory reads a line of /proc/PID/status (proc_pid_status(5)), in megabytes.

@@ -11,8 +11,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// dockers are contenders with containers of real engines, for whom bridged packets pass iptables, as most hosts with Docker have it. Docker
-// names the network that joins the containers.
+// dockers returns the contenders that use real Docker containers. Their bridged packets pass iptables, as on most Docker hosts. The
+// containers are connected by a Docker network.
 func dockers() []entry {
 	needs := []string{"dockerd", "docker", "busybox"}
 	hint := debian + "docker.io busybox-static"
@@ -35,11 +35,11 @@ func dockers() []entry {
 	}
 }
 
-// dockered starts an engine on each host, has a network made, and runs a container in it at each end.
+// dockered starts dockerd on each host, calls network to create the named network, and runs a container in it at each end.
 func (c *contender) dockered(network func([]*lab.Machine) error, name string) error {
 	var all []*lab.Machine
 	for _, h := range c.lab.Hosts {
-		disk, err := os.MkdirTemp("/var/tmp", "weave-bench-") // layers of images are no good on the lab's tmpfs
+		disk, err := os.MkdirTemp("/var/tmp", "weave-bench-") // image layers do not work on the lab's tmpfs
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (c *contender) dockered(network func([]*lab.Machine) error, name string) er
 	if err := network(all); err != nil {
 		return err
 	}
-	c.dev = "" // each engine calls it otherwise
+	c.dev = "" // the interface's name differs between networks
 	for i := range 2 {
 		if err := c.run(all[i%len(all)], name, i); err != nil {
 			return err
@@ -92,7 +92,7 @@ func (c *contender) run(m *lab.Machine, network string, i int) error {
 	return nil
 }
 
-// overlay makes Docker's own network for several hosts, which a swarm has.
+// overlay forms a swarm and creates a Docker overlay network in it.
 func overlay(all []*lab.Machine) error {
 	if _, err := output(all[0].Docker("swarm", "init", "--advertise-addr", all[0].Host.IP)); err != nil {
 		return err
@@ -110,7 +110,7 @@ func overlay(all []*lab.Machine) error {
 	return err
 }
 
-// weaveNetwork launches weave, which gives each engine the network weave.
+// weaveNetwork launches weave, which creates the network "weave" in each engine.
 func (c *contender) weaveNetwork(all []*lab.Machine) error {
 	for i, m := range all {
 		args := []string{"launch"}
@@ -135,7 +135,7 @@ func (c *contender) weaveNetwork(all []*lab.Machine) error {
 	})
 }
 
-// output is what a command printed, if it worked.
+// output returns a command's standard output, or an error if it failed.
 func output(r lab.Result) (string, error) {
 	if r.RC != 0 || r.Err != nil {
 		return "", fmt.Errorf("%v", r)

@@ -53,7 +53,7 @@ func fastd(c *contender) error {
 	return c.bridged("tap0", mtu)
 }
 
-// fastdKeys reads what --generate-key prints.
+// fastdKeys parses the output of --generate-key.
 func fastdKeys(text string) (secret, public string) {
 	for line := range strings.Lines(text) {
 		if rest, ok := strings.CutPrefix(line, "Secret: "); ok {

@@ -10,19 +10,17 @@ import (
 
 const (
 	fewPeers      = 12
-	allPeers      = 32 // the most that keep connections with all
+	allPeers      = 32 // the largest network that is still a full mesh
 	settleFor     = 8 * time.Second
 	idlePeersTime = 120 * time.Second
-	// Daemons are idle when they take no longer a fifth less processor time than in the window before.
+	// Daemons count as idle once their CPU time falls by less than a fifth from one window to the next.
 	settleWindow  = 10 * time.Second
 	settleWindows = 18
 )
 
-// idlePeers measures what a further connected peer costs in memory, through user space: the
-// anonymous resident memory of two daemons that are alone, of twelve, and of the
-// same twelve among thirty-two, all connected with all. What a further one costs is told
-// from the latter two: the first few make the daemon touch code, and the runtime
-// make tables, that all others share. One daemon's memory goes up and down by 0.2 MB.
+// idlePeers measures the memory cost of one more connected peer on the user-space path. It reads the anonymous resident memory of 2
+// daemons, of 12, and of the same 12 among 32, always in a full mesh. The cost per peer comes from the last two readings, because the first
+// few peers also touch code and allocate runtime tables that all peers share. One daemon's memory fluctuates by 0.2 MB.
 func idlePeers(p *plan) (figures, error) {
 	l, err := lab.New(lab.Config{Hosts: allPeers})
 	if err != nil {
@@ -42,8 +40,8 @@ func idlePeers(p *plan) (figures, error) {
 	return got, nil
 }
 
-// joinAndWeigh launches weave where it does not run yet, waits until all are
-// connected and idle, and weighs: the mean of the watched daemons, in megabytes.
+// joinAndWeigh launches weave on the hosts that do not run it yet, and waits until all are connected and idle. It returns the mean
+// anonymous memory of the watched daemons, in megabytes.
 func joinAndWeigh(hosts, watched []*lab.Host) (float64, error) {
 	for _, h := range hosts {
 		if len(h.PIDs()) > 0 {
@@ -87,7 +85,7 @@ func joinAndWeigh(hosts, watched []*lab.Host) (float64, error) {
 	return sum / float64(len(watched)), nil
 }
 
-// settle waits until the hosts' daemons have done what a change made them do.
+// settle waits until the hosts' daemons are idle again after a change.
 func settle(hosts []*lab.Host) error {
 	before, err := cpuOf(hosts)
 	if err != nil {

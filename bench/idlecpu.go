@@ -12,13 +12,13 @@ import (
 
 const (
 	crowd       = 20
-	untilOn     = 150 * time.Second // until all are on the path: on a busy machine beats come late, and trying again waits longer each time
+	untilOn     = 150 * time.Second // for all peers to reach the path; on a busy machine heartbeats are late and retries back off
 	watchFor    = 10 * time.Second
 	idleCPUTime = 90 * time.Second
 )
 
-// idleCPU measures the processor time of daemons that have nothing to carry, in milliseconds a second for each: two and
-// twenty, on the kernel path and not. What the kernel does for the packets that arrive is in none.
+// idleCPU measures the CPU time of idle daemons, in milliseconds per second and daemon. It covers networks of 2 and 20 hosts, with and
+// without the kernel path. The kernel's work for incoming packets is not counted.
 func idleCPU(*plan) (figures, error) {
 	got := figures{}
 	for _, n := range []int{2, crowd} {
@@ -34,7 +34,7 @@ func idleCPU(*plan) (figures, error) {
 	return got, nil
 }
 
-// restless launches n daemons, waits until each has all others on a path, and watches them.
+// restless launches n daemons, waits until all their connections use path, and measures their CPU time.
 func restless(n int, path string, env []string) (float64, error) {
 	l, err := lab.New(lab.Config{Hosts: n})
 	if err != nil {
@@ -69,7 +69,7 @@ func restless(n int, path string, env []string) (float64, error) {
 	return float64((after - before).Microseconds()) / 1000 / took.Seconds() / float64(n), err
 }
 
-// firstOf is whom a host connects to.
+// firstOf returns the launch targets of host i.
 func firstOf(l *lab.Lab, i int) []string {
 	if i == 0 {
 		return nil
@@ -77,18 +77,18 @@ func firstOf(l *lab.Lab, i int) []string {
 	return []string{l.Hosts[0].IP}
 }
 
-// cpuOf is the time that the hosts' daemons were on a processor: the first field of schedstat (Documentation/scheduler/sched-stats.rst).
+// cpuOf returns the total CPU time of the hosts' daemons, from the first field of schedstat (Documentation/scheduler/sched-stats.rst).
 func cpuOf(hosts []*lab.Host) (sum time.Duration, err error) {
 	for _, h := range hosts {
 		pid := 0
-		err := lab.Eventually(untilOn, func() (err error) { // it looks through /proc, where others come and go
+		err := lab.Eventually(untilOn, func() (err error) { // DaemonPID scans /proc, which changes meanwhile
 			pid, err = h.DaemonPID()
 			return err
 		})
 		if err != nil {
 			return 0, err
 		}
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // the pattern is right
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // the pattern is valid
 		for _, t := range threads {
 			text, err := os.ReadFile(t)
 			if err != nil {

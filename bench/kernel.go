@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// bareCable has the cable itself as a port of the bridges: nothing is faster.
+// bareCable bridges the underlay link itself. It is the upper bound for all contenders.
 func bareCable(c *contender) error { return c.bridged("eth0", c.mtu) }
 
 // bareBridge is a bridge with two containers on one host.
@@ -50,7 +50,7 @@ func kernelVXLAN(c *contender) error {
 			attrs.Name = "vxlan"
 			return nl.LinkAdd(&netlink.Vxlan{
 				LinkAttrs: attrs, VxlanId: 42, VtepDevIndex: l.Attrs().Index,
-				Group: other, Port: 4789, Learning: true, UDPCSum: true, // as `ip link add` has it
+				Group: other, Port: 4789, Learning: true, UDPCSum: true, // the defaults of `ip link add`
 			})
 		})
 		if err != nil {

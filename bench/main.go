@@ -1,15 +1,11 @@
-// Command bench measures weave beside other ways to join containers, on one
-// machine, and prints tables in Markdown.
+// Command bench compares weave with other ways to connect containers, on one machine, and prints the results as Markdown tables.
 //
-// Nouns: a contender joins two containers (contender.go, and a file each); an
-// underlay is what lies between the two hosts (underlay.go); a work is one kind
-// of measurement (works.go); a figure is one number of it. All contenders stand
-// at the same time and take turns at each work, several rounds, so that what
-// the machine does meanwhile hits them alike; tables hold medians.
+// A contender connects two containers (contender.go, and one file each). An underlay is the network between the two hosts (underlay.go). A
+// work is one kind of measurement (works.go), and a figure is one of its results. All contenders are set up at the same time and take turns
+// at each work for several rounds, so background load affects them alike. The tables show medians.
 //
-// Both ends, both applications and the wire share the machine's processors, so
-// gigabits per second say what these can push through both ends at once;
-// CPU-seconds per gigabyte is the number to compare between machines.
+// Both hosts, both applications and the underlay share the machine's processors. Gigabits per second therefore show what these processors
+// can push through both ends at once. To compare machines, use CPU-seconds per gigabyte.
 package main
 
 import (
@@ -24,7 +20,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// options is what is measured, how long and how often.
+// options holds the command-line flags.
 type options struct {
 	rounds     int
 	seconds    int
@@ -34,13 +30,12 @@ type options struct {
 	works      string
 	programs   string
 	write      string
-	flags      string            // as they were given, but for where files are
-	also       map[string]string // label of a further weave → path of its binary
+	flags      string            // the flags as given, except -write and -programs
+	also       map[string]string // paths of additional weave binaries, by label
 }
 
-// threads is how many threads of this program may run at once: more than block
-// in system calls, so that one whose call is over need not wait until Go's
-// scheduler takes a place from one that blocks.
+// threads is this program's GOMAXPROCS. It exceeds the number of threads that block in system calls, so a thread whose call returns need
+// not wait for Go's scheduler to take a P from a blocked one.
 const threads = 16
 
 func main() { os.Exit(lab.Main(run)) }
@@ -110,7 +105,7 @@ func bench(o options) error {
 	if err := lab.Available(); err != nil {
 		return err
 	}
-	// Debian puts daemons where a user's search path does not lead
+	// Debian installs daemons outside an ordinary user's PATH.
 	if err := os.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin"); err != nil {
 		return err
 	}

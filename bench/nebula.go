@@ -11,9 +11,8 @@ import (
 // nebulaOverhead: IPv4 20, UDP 8, nebula's header 16, the AEAD's tag 16.
 const nebulaOverhead = 60
 
-// nebulaConfig is one host's: everything is allowed, each knows where the
-// other is, and the other's container is an "unsafe" route. The cipher is
-// nebula's default, AES-256-GCM.
+// nebulaConfig is the configuration of one host. It allows all traffic, names the other host statically, and reaches the other container by
+// an "unsafe" route. The cipher is nebula's default, AES-256-GCM.
 const nebulaConfig = `
 pki: {ca: %[1]s/ca.crt, cert: %[1]s/h%[2]d.crt, key: %[1]s/h%[2]d.key}
 static_host_map: {"10.30.0.%[3]d": ["%[4]s:4242"]}
@@ -66,7 +65,7 @@ func nebula(c *contender) error {
 	return c.routed("nebula", mtu)
 }
 
-// said runs a command and turns its words into an error if it fails.
+// said runs a command. If the command fails, the error includes its output.
 func said(cmd *exec.Cmd) error {
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", filepath.Base(cmd.Path), err, text)

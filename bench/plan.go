@@ -15,10 +15,10 @@ type plan struct {
 	options
 	entries   []entry
 	underlays []underlay
-	missing   []string // contenders left out, and how to have them
+	missing   []string // contenders left out, with installation hints
 }
 
-// named is what a flag can choose.
+// named is an item that a flag can select by name.
 type named interface{ key() string }
 
 func names[T named](all []T) string {
@@ -29,7 +29,7 @@ func names[T named](all []T) string {
 	return strings.Join(keys, ",")
 }
 
-// choose picks what a flag lists, in the order of all; nothing listed is all.
+// choose returns the items named in the comma-separated list, in the order of all. An empty list selects all items.
 func choose[T named](what, list string, all []T) ([]T, error) {
 	if list == "" || list == "all" {
 		return all, nil
@@ -75,9 +75,10 @@ func newPlan(o options) (*plan, error) {
 	return p, nil
 }
 
-// worksFor are those an underlay is there for, of the works asked for; all of these if it is there for none of them.
+// worksFor returns the requested works that are among the underlay's defaults. If there are none, it returns all requested works. Without
+// -work it returns the defaults.
 func (p *plan) worksFor(u underlay) []work {
-	chosen, _ := choose("work", u.works, works()) // both lists are known to be good
+	chosen, _ := choose("work", u.works, works()) // both lists are known to be valid
 	if p.works == "" {
 		return chosen
 	}
@@ -91,14 +92,14 @@ func (p *plan) worksFor(u underlay) []work {
 	return both
 }
 
-// joinersFor are the contenders that can do something with an underlay.
+// joinersFor returns the contenders that support an underlay.
 func (p *plan) joinersFor(u underlay) []entry {
 	return slices.DeleteFunc(slices.Clone(p.entries), func(e entry) bool { return u.join(e) == nil })
 }
 
 const setUpTime = 1500 * time.Millisecond // of one contender, roughly
 
-// duration is how long the plan is going to take, roughly.
+// duration estimates how long the plan takes.
 func (p *plan) duration() time.Duration {
 	var sum time.Duration
 	for _, u := range p.underlays {
@@ -119,15 +120,15 @@ func (p *plan) String() string {
 	return fmt.Sprintf("%s over %s, %d rounds, %d s per TCP measurement", names(p.entries), names(p.underlays), p.rounds, p.seconds)
 }
 
-// result is what was measured over one underlay.
+// result holds the measurements over one underlay.
 type result struct {
 	underlay   underlay
 	contenders []*contender
 	notes      []string
-	special    figures // of an underlay that measures something of its own
+	special    figures // results of underlay.special
 }
 
-// measure takes all contenders through all works over one underlay.
+// measure runs all works for all contenders over one underlay.
 func (p *plan) measure(u underlay, m *meter) result {
 	r := result{underlay: u}
 	if u.special != nil {
@@ -159,8 +160,8 @@ func (p *plan) measure(u underlay, m *meter) result {
 	return r
 }
 
-// rotated begins with another one each time: whoever comes after the heaviest
-// finds the machine busy.
+// rotated returns all, rotated left by the given count. The order changes each round, because the contender after the heaviest one finds
+// the machine busy.
 func rotated[T any](all []T, by int) []T {
 	if len(all) == 0 {
 		return nil
@@ -169,7 +170,7 @@ func rotated[T any](all []T, by int) []T {
 	return slices.Concat(all[by:], all[:by])
 }
 
-// setUp builds a network for each contender and waits until it carries.
+// setUp builds a network for each contender and waits until it carries traffic.
 func (p *plan) setUp(u underlay, m *meter, r *result) {
 	var began []*contender
 	for _, e := range p.joinersFor(u) {
@@ -200,8 +201,8 @@ func (p *plan) setUp(u underlay, m *meter, r *result) {
 	}
 }
 
-// turn lets one contender do one work once. One that failed twice running is
-// not asked again: it would only hold up the others.
+// turn runs one work once for one contender. After two failures in a row the contender skips that work, so that it does not delay the
+// others.
 func (p *plan) turn(r *result, round int, w work, c *contender, m *meter) {
 	const enough = 2
 	if c.failed[w.name] >= enough {

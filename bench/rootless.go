@@ -12,10 +12,10 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// portOfIperf is where iperf3 listens, in containers, and where a published port leads there.
+// portOfIperf is iperf3's port in the containers, and also the port published on the host.
 const portOfIperf = 5201
 
-// weaveUser is the product as an ordinary user has it, on one host or two.
+// weaveUser sets up rootless weave, with one container on each host.
 func weaveUser(c *contender) error {
 	at := ""
 	for i, h := range c.lab.Hosts {
@@ -31,7 +31,7 @@ func weaveUser(c *contender) error {
 	return nil
 }
 
-// weaveUserAlone joins two containers of one user by the user's daemon.
+// weaveUserAlone connects two containers of one user through that user's daemon.
 func weaveUserAlone(c *contender) error {
 	u, err := c.launchUser(c.lab.Hosts[0], "--mtu", fmt.Sprint(c.mtu), "")
 	if err != nil {
@@ -45,7 +45,7 @@ func weaveUserAlone(c *contender) error {
 	return nil
 }
 
-// weavePublished leads a port of the host into a container.
+// weavePublished publishes a container's port on the host with rootless weave.
 func weavePublished(c *contender) error {
 	u, err := c.launchUser(c.lab.Hosts[0], "--mtu", fmt.Sprint(c.mtu), "")
 	if err != nil {
@@ -97,12 +97,12 @@ func (c *contender) attachUser(u *lab.User, i int) (*lab.Box, error) {
 	return b, nil
 }
 
-// fromHost has the host itself connect, to a port of its own that leads into the container.
+// fromHost makes the host the client. It connects to a local port that is forwarded to the container.
 func (c *contender) fromHost() {
 	c.from, c.addr, c.dev = c.lab.Hosts[0].NS, "127.0.0.1", ""
 }
 
-// userBox is a container of an ordinary user's that has no network yet.
+// userBox creates an ordinary user and a rootless container without a network.
 func (c *contender) userBox() (*lab.User, *lab.Box, error) {
 	u, err := c.lab.Hosts[0].NewUser()
 	if err != nil {
@@ -134,7 +134,7 @@ func slirp(c *contender) error {
 	})
 }
 
-// forwardBySlirp asks by slirp4netns's API (slirp4netns(1), API socket); 10.0.2.100 is the container's address by default.
+// forwardBySlirp adds the port forwarding through the API socket of slirp4netns(1). 10.0.2.100 is the container's default address.
 func forwardBySlirp(socket string) error {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
@@ -167,7 +167,7 @@ func pasta(c *contender) error {
 	if err != nil {
 		return err
 	}
-	if err := route(u.Host.NS, "eth0", "0.0.0.0/0", "10.99.0.254"); err != nil { // it wants an interface to imitate
+	if err := route(u.Host.NS, "eth0", "0.0.0.0/0", "10.99.0.254"); err != nil { // pasta needs a host interface whose configuration it can copy
 		return err
 	}
 	cmd := u.Command(context.Background(), "pasta", "-4", "--config-net", "--foreground", "--quiet",

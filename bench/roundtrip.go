@@ -17,10 +17,10 @@ const (
 	pingPongs    = 10_000
 	pingPongFor  = 3 * time.Second // at most
 	warmUp       = 50 * time.Millisecond
-	fewest       = 1000 // round trips for a 99.9th percentile
+	fewest       = 1000 // minimum of round trips for a 99.9th percentile
 )
 
-// roundTrips measures request and answer of 64 bytes over TCP, one at a time.
+// roundTrips measures the latency of 64-byte requests and responses over TCP, one at a time.
 func roundTrips(c *contender, _ options, _ *meter) (figures, error) {
 	return roundTripsFor(c, pingPongFor)
 }
@@ -75,7 +75,7 @@ func pingPong(s int, atMost time.Duration) ([]time.Duration, error) {
 
 func micro(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
-// quantile of sorted values: the smallest that is not below a share q of them.
+// quantile returns the q-quantile of sorted values.
 func quantile[T any](sorted []T, q float64) T {
 	i := int(q * float64(len(sorted)))
 	return sorted[min(i, len(sorted)-1)]
@@ -93,7 +93,7 @@ func answer(n *lab.NS, ready chan<- error) {
 		ready <- nil
 		s, err := accept(l)
 		if err != nil {
-			return nil // the other side says what is wrong
+			return nil // the client reports the error
 		}
 		defer unix.Close(s)
 		_ = unix.SetsockoptInt(s, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)

@@ -6,25 +6,23 @@ const (
 	firstRate = 40_000.0 // datagrams per second
 	slowest   = 1_000.0
 	fastest   = 640_000.0
-	closeness = 1.08 // of the rates between which the search ends
-	patienceN = 2    // attempts before a rate counts as too fast: the machine may have been busy elsewhere
+	closeness = 1.08 // the search ends when its bounds are within this ratio
+	patienceN = 2    // attempts before a rate counts as too fast, as the machine may have been busy
 )
 
-// attempt is what became of datagrams sent at one rate.
+// attempt is the result of sending datagrams at one rate.
 type attempt struct {
 	rate, delivered float64 // per second
-	lost            float64 // share
+	lost            float64 // fraction of those sent
 }
 
-// search looks for highest rates and remembers what it tried: a later search
-// with another limit begins there.
+// search finds the highest rate that stays within a loss limit. It keeps its attempts, so a later search with another limit reuses them.
 type search struct {
 	try   func(rate float64) attempt
 	tried []attempt
 }
 
-// highest is the best rate delivered with at most a share of limit lost, 0
-// if there is none.
+// highest returns the highest delivered rate whose loss is at most limit, or 0 if there is none.
 func (s *search) highest(limit float64) float64 {
 	for {
 		rate, again := s.next(limit)
@@ -42,8 +40,7 @@ func (s *search) highest(limit float64) float64 {
 	return best
 }
 
-// next is the rate to try now: doubling or halving until there is one that
-// holds below one that does not, then between the two.
+// next returns the next rate to try. It doubles or halves the rate until it has a passing rate below a failing one, and then bisects.
 func (s *search) next(limit float64) (rate float64, again bool) {
 	low, high, retry := s.bracket(limit)
 	switch {
@@ -60,8 +57,8 @@ func (s *search) next(limit float64) (rate float64, again bool) {
 	}
 }
 
-// bracket finds the highest rate that held and the lowest above it that did
-// not. A rate with too few attempts to tell is to be tried again.
+// bracket returns the highest rate that passed and the lowest rate above it that failed. If the failed rate has had too few attempts, it is
+// also returned as retry.
 func (s *search) bracket(limit float64) (low, high, retry float64) {
 	for _, a := range s.tried {
 		if a.lost <= limit {
@@ -84,7 +81,7 @@ func (s *search) bracket(limit float64) (low, high, retry float64) {
 	return low, high, retry
 }
 
-// senderEnds tells that the sender itself was not faster.
+// senderEnds reports whether the sender could not keep up with rate.
 func (s *search) senderEnds(rate float64) bool {
 	for _, a := range s.tried {
 		if a.rate == rate && a.delivered < rate*0.95 {

@@ -7,9 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Plain blocking sockets, used on threads of their own: the scheduler of Go
-// has no part in what is measured with them. No call blocks for longer than
-// patience, so that a contender that breaks cannot hold up the others.
+// This file uses plain blocking sockets on dedicated threads, so that Go's scheduler does not affect the measurements. Every call has a
+// timeout, so a broken contender cannot stall the others.
 const patience = 5 // seconds
 
 func listenTCP(port int) (int, error) {
@@ -46,8 +45,7 @@ func dialTCP(addr string, port int) (int, error) {
 	return s, nil
 }
 
-// connected waits for a connect that a signal interrupted; the kernel goes on
-// with it all the same.
+// connected waits for a connect that a signal interrupted. The kernel continues it in the background.
 func connected(s int) error {
 	n, err := restart(func() (int, error) {
 		return unix.Poll([]unix.PollFd{{Fd: int32(s), Events: unix.POLLOUT}}, patience*1000)
@@ -65,8 +63,7 @@ func connected(s int) error {
 	return err
 }
 
-// restart repeats a system call as long as signals interrupt it. The kernel
-// does not by itself where a socket has a time limit.
+// restart retries a system call on EINTR. The kernel does not restart calls on a socket that has a timeout.
 func restart(call func() (int, error)) (int, error) {
 	for {
 		if n, err := call(); err != unix.EINTR {
@@ -93,7 +90,7 @@ func tcpSocket() (int, error) {
 		return -1, err
 	}
 	limit := unix.Timeval{Sec: patience}
-	for _, opt := range []int{unix.SO_RCVTIMEO, unix.SO_SNDTIMEO} { // accept and connect heed them too
+	for _, opt := range []int{unix.SO_RCVTIMEO, unix.SO_SNDTIMEO} { // these also apply to accept and connect
 		if err := unix.SetsockoptTimeval(s, unix.SOL_SOCKET, opt, &limit); err != nil {
 			_ = unix.Close(s)
 			return -1, err

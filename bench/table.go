@@ -20,7 +20,7 @@ const (
 	nothing   = "–" // a cell without a figure
 )
 
-// heading says when, where and how was measured.
+// heading describes the run: command, duration, machine and versions.
 func heading(p *plan, m *meter, took time.Duration) string {
 	var u unix.Utsname
 	_ = unix.Uname(&u)
@@ -58,7 +58,7 @@ func firstLine(name string, args ...string) string {
 	return strings.TrimSpace(line)
 }
 
-// moduleVersion reads from a program which version of a module is in it.
+// moduleVersion returns the version of a module that a Go program was built with.
 func moduleVersion(programs, name, module string) string {
 	path, err := find(programs, name)
 	if err != nil {
@@ -79,7 +79,7 @@ func moduleVersion(programs, name, module string) string {
 // column is one figure of a table.
 type column struct {
 	figure, title, format string
-	spread                bool // with least and most
+	spread                bool // also show minimum and maximum
 }
 
 func columns() []column {
@@ -130,7 +130,7 @@ func renderIdlePeers(f figures) string {
 		f["rss2"], f["rssFew"], fewPeers, f["rssAll"], allPeers, f["perPeer"])
 }
 
-// render makes one table. Its ratios are of one TCP stream.
+// render returns the table for one underlay. Its ratios compare the throughput of one TCP stream.
 func render(p *plan, r result) string {
 	cols := slices.DeleteFunc(columns(), func(col column) bool {
 		return !slices.ContainsFunc(r.contenders, func(c *contender) bool { return len(c.figures[col.figure]) > 0 })
@@ -163,7 +163,7 @@ func render(p *plan, r result) string {
 		}
 		rows = append(rows, row)
 	}
-	for _, label := range slices.Sorted(maps.Keys(p.also)) { // two builds of the product, figure by figure
+	for _, label := range slices.Sorted(maps.Keys(p.also)) { // compare two weave builds in every column
 		if a, b := r.find(label), r.find("weave"); a != nil && b != nil {
 			row := []string{label + " ÷ weave"}
 			for _, col := range cols {
@@ -175,7 +175,7 @@ func render(p *plan, r result) string {
 	return markdown(rows)
 }
 
-// markdown lays rows out as a table, numbers to the right.
+// markdown formats rows as a table with right-aligned numbers.
 func markdown(rows [][]string) string {
 	var b strings.Builder
 	for i, row := range rows {
@@ -207,7 +207,7 @@ func ratio(a, b *contender, figure string) string {
 	return fmt.Sprintf("%.2f", q)
 }
 
-// quotient of two contenders' medians.
+// quotient returns the ratio of two contenders' medians for a figure.
 func quotient(a, b *contender, figure string) (float64, bool) {
 	over, under := a.figures[figure], b.figures[figure]
 	if len(over) == 0 || len(under) == 0 || median(under) == 0 {
@@ -233,8 +233,7 @@ func median(values []float64) float64 {
 	return v[len(v)/2]
 }
 
-// replaceBetweenMarks puts text between the marks of a file, which gets a
-// heading and marks if it is new.
+// replaceBetweenMarks replaces the text between beginMark and endMark in a file. A missing file is created with a heading and the marks.
 func replaceBetweenMarks(path, text string) error {
 	old, err := os.ReadFile(path)
 	if os.IsNotExist(err) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// target is one line of what weave is to reach.
+// target is one performance goal.
 type target struct {
 	what     string
 	underlay string
@@ -13,7 +13,7 @@ type target struct {
 	atMost   bool // else at least
 	factor   float64
 	against  string // a contender, bestPeer, or a unit for an absolute figure
-	who      string // what is to reach it; "weave" if empty
+	who      string // the contender that must reach it; "weave" if empty
 }
 
 const bestPeer = "best peer"
@@ -67,7 +67,7 @@ func targets() []target {
 	return append(all, target{"each further idle peer", "idlepeers", "perPeer", true, 40, "KB", ""})
 }
 
-// renderTargets holds against the targets what was measured of them.
+// renderTargets returns a table that compares the results with the targets.
 func renderTargets(results []result) string {
 	rows := [][]string{{"target", "underlay", "wanted", "measured", "reached"}}
 	for _, t := range targets() {
@@ -95,7 +95,7 @@ func renderTargets(results []result) string {
 	return "### Targets\n\nRatios of medians within this run.\n\n" + markdown(rows)
 }
 
-// measured is what the result says of the target, and against what.
+// measured returns the target's measured value and the label of its baseline or unit.
 func (t target) measured(r result) (got float64, against string, ok bool) {
 	if r.special != nil {
 		got, ok = r.special[t.figure]
@@ -121,7 +121,7 @@ func (t target) measured(r result) (got float64, against string, ok bool) {
 	return got, against + " " + other.title, ok
 }
 
-// best is the peer with the highest figure, or the lowest.
+// best returns the user-space competitor (entry.peer) with the highest median for figure, or with the lowest.
 func (r *result) best(figure string, lowest bool) *contender {
 	var best *contender
 	for _, c := range r.contenders {

@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// tcp measures bulk transfer from one container to the other: gigabits per
-// second, and CPU-seconds of the whole machine's share in it per gigabyte.
+// tcp measures a bulk transfer between the containers. It returns gigabits per second, and the CPU-seconds per gigabyte that all processes
+// involved used.
 func tcp(c *contender, streams, seconds int, m *meter, more ...string) (gbps, cpuPerGB float64, err error) {
 	if _, err := exec.LookPath("iperf3"); err != nil {
 		return 0, 0, fmt.Errorf("iperf3 is missing; %siperf3", debian)
@@ -31,7 +31,7 @@ func tcp(c *contender, streams, seconds int, m *meter, more ...string) (gbps, cp
 	}); err != nil {
 		return 0, 0, err
 	}
-	// cubic everywhere, whatever the machine prefers
+	// Use CUBIC regardless of the machine's default.
 	args := append([]string{"-c", c.addr, "-t", fmt.Sprint(seconds), "-C", "cubic", "-P", fmt.Sprint(streams), "-J", "--connect-timeout", "5000"}, more...)
 	before := m.seconds()
 	r := c.from.Run(ctx, nil, "", "iperf3", args...)
@@ -46,7 +46,7 @@ func tcp(c *contender, streams, seconds int, m *meter, more ...string) (gbps, cp
 	return bits / 1e9, spent / (bytes / 1e9), nil
 }
 
-// parseIperf reads what arrived, in both directions, from iperf3's report.
+// parseIperf returns the received totals of both directions from iperf3's JSON report.
 func parseIperf(text []byte) (bitsPerSecond, bytes float64, err error) {
 	type sum struct {
 		Bytes         float64

@@ -12,12 +12,10 @@ import (
 	"path/filepath"
 )
 
-// tincOverhead: IPv4 20, UDP 8, sequence number 4, the inner Ethernet header
-// 14, what fills the cipher's last block up to 16, MAC 4.
+// tincOverhead: IPv4 20, UDP 8, sequence number 4, the inner Ethernet header 14, cipher padding up to 16, MAC 4.
 const tincOverhead = 66
 
-// tincLargest is the most a tinc built without --enable-jumbograms carries, and
-// Debian builds it so.
+// tincLargest is the largest MTU of a tinc built without --enable-jumbograms, such as Debian's.
 const tincLargest = 1500
 
 // tinc bridges tinc in switch mode with its default ciphers, AES-256-CBC and

@@ -11,13 +11,12 @@ import (
 const (
 	udpPort  = 5002
 	burst    = 32    // datagrams per system call at most
-	noLoss   = 0.001 // share lost that still counts as "without loss"
+	noLoss   = 0.001 // fraction lost that still counts as "without loss"
 	someLoss = 0.01
 	trial    = 400 * time.Millisecond
 )
 
-// datagrams finds the highest rates, in thousands per second, at which next to
-// none and at most 1 % of the datagrams are lost.
+// datagrams returns a work that finds the highest rates with at most 0.1 % and 1 % loss, in thousands of datagrams per second.
 func datagrams(name string, size int) func(*contender, options, *meter) (figures, error) {
 	return func(c *contender, _ options, _ *meter) (figures, error) {
 		sink, err := newSink(c, size)
@@ -89,8 +88,7 @@ func batch(n, size int) []ipv4.Message {
 	return msgs
 }
 
-// try sends at a rate for a while and tells how many arrived per second, and
-// which share was lost. What the sending kernel refuses is lost as well.
+// try sends at rate for one trial and returns the delivered rate and the loss. Datagrams that the sending kernel refuses count as lost.
 func (s *sink) try(out net.PacketConn, to net.Addr, rate float64) attempt {
 	s.trial.Add(1)
 	s.count.Store(0)
@@ -122,7 +120,7 @@ func (s *sink) try(out net.PacketConn, to net.Addr, rate float64) attempt {
 	return attempt{rate: rate, delivered: got / took, lost: 1 - got/float64(max(sent, 1))}
 }
 
-// drain waits until all have arrived or nothing has for a while.
+// drain waits until all datagrams have arrived, or none has arrived for a while.
 func (s *sink) drain(sent int) {
 	const quiet = 60 * time.Millisecond
 	tick := time.NewTicker(quiet)

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// underlay is what lies between the two hosts.
+// underlay describes the network between the two hosts.
 type underlay struct {
 	name  string
 	about string
@@ -21,15 +21,15 @@ type underlay struct {
 	plain bool          // no segmentation offloads on the link
 	loss  float64       // per cent of the frames, each way
 	delay time.Duration // each way
-	slow  uint64        // bits per second, with a queue of slowQueue before
-	apart bool          // each host has one processor, and no other
+	slow  uint64        // rate limit in bits per second, with a queue of slowQueue
+	apart bool          // each host is pinned to its own processor
 	alone bool          // no underlay at all: both containers are on one host
-	user  bool          // alone, into a container of an ordinary user's
-	works string        // what is measured unless the user says otherwise
+	user  bool          // like alone, with a rootless container as the receiver
+	works string        // the default works
 
-	special func(*plan) (figures, error) // measures something else altogether
-	takes   time.Duration                // as long as that takes
-	show    func(figures) string         // its figures, in Markdown
+	special func(*plan) (figures, error) // if set, runs instead of the contenders and works
+	takes   time.Duration                // estimated duration of special
+	show    func(figures) string         // formats special's figures as Markdown
 	asked   bool                         // measured only if it is named
 }
 
@@ -59,7 +59,7 @@ func underlays() []underlay {
 
 func (u underlay) key() string { return u.name }
 
-// join is how a contender joins two containers here, nil if it cannot.
+// join returns the function that sets up a contender on this underlay, or nil if the contender does not support it.
 func (u underlay) join(e entry) func(*contender) error {
 	switch {
 	case u.user:
@@ -70,7 +70,7 @@ func (u underlay) join(e entry) func(*contender) error {
 	return e.join
 }
 
-// build makes the hosts and what lies between them.
+// build creates the hosts and the network between them.
 func (u underlay) build() (*lab.Lab, error) {
 	cfg := lab.Config{Hosts: 2, MTU: u.mtu, Plain: u.plain, Direct: u.loss == 0 && u.delay == 0}
 	if u.alone || u.user {
@@ -97,18 +97,16 @@ func (u underlay) build() (*lab.Lab, error) {
 	return l, err
 }
 
-// relayCoalesce is how long a host's card collects what the relay sends one
-// frame at a time; without it each frame would be a turn of its own for the
-// kernel, and the relay would carry half as much.
+// relayCoalesce is how long a host's interface batches the frames that the relay sends one at a time. Without batching, the kernel would
+// process each frame separately and the relay's throughput would halve.
 const relayCoalesce = 50 * time.Microsecond
 
-// startRelay puts a program in the place of the bridge between the hosts:
+// startRelay replaces the bridge between the hosts with the relay program:
 //
 //	eth0 ═══ h1 ── relay ── h2 ═══ eth0
 //
-// What reaches a packet socket must be whole and carry its checksum, so the
-// links lose every offload. The relay is part of the wire: its processor time
-// is not the contender's.
+// A packet socket needs complete frames with checksums, so all offloads are turned off. The relay is part of the underlay, so its CPU time
+// is not charged to the contender.
 func startRelay(c *contender, u underlay, m *meter) error {
 	program, err := find(c.programs, "relay")
 	if err != nil {

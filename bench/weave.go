@@ -8,13 +8,12 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// weaveOverhead: IPv4 20, UDP 8, the data message's header and tag 32, weave's
-// header of a segment 16, the inner Ethernet header 14. With less, super-frames
-// would be cut smaller than their sender wanted.
+// weaveOverhead: IPv4 20, UDP 8, the data message's header and tag 32, weave's segment header 16, the inner Ethernet header 14. With a
+// smaller value, weave would cut super-frames into smaller segments than their sender asked for.
 const weaveOverhead = 90
 
-// weaveEntry is the product through user space, without a password (its traffic
-// is encrypted all the same); binary "" is the one under test. options are launch's.
+// weaveEntry returns weave on the user-space path. It has no password, but its traffic is still encrypted. An empty binary means the one
+// under test. options are passed to launch.
 func weaveEntry(label, binary string, options ...string) entry {
 	return entry{
 		name: label, title: label,
@@ -50,14 +49,14 @@ func weaveEntry(label, binary string, options ...string) entry {
 	}
 }
 
-// weaveQueues is the product with so many workers for each direction, whatever processors there are.
+// weaveQueues returns weave with n workers per direction, regardless of the number of processors.
 func weaveQueues(n int) entry {
 	e := weaveEntry(fmt.Sprintf("weave-queues%d", n), "", "--queues", fmt.Sprint(n))
 	e.asked = true
 	return e
 }
 
-// weaveFast is the product in clear, where the kernel carries the frames.
+// weaveFast returns weave on the unencrypted kernel path.
 func weaveFast() entry {
 	return entry{
 		name: "weave-fastdp", title: "weave fastdp (clear)", asked: true,
@@ -79,7 +78,7 @@ func weaveFast() entry {
 	}
 }
 
-// onFastdp is an error unless both hosts say that the kernel carries the frames.
+// onFastdp returns an error unless both hosts report the kernel path.
 func (c *contender) onFastdp() error {
 	for _, h := range c.lab.Hosts {
 		if r := h.Weave("status", "connections"); !strings.Contains(r.Stdout, " fastdp ") {
@@ -89,7 +88,7 @@ func (c *contender) onFastdp() error {
 	return nil
 }
 
-// userSpace is what has weave do without the kernel path, and means nothing to builds that have none.
+// userSpace is the environment that disables the kernel path. Builds without a kernel path ignore it.
 var userSpace = []string{"WEAVE_NO_FASTDP=1"}
 
 func (c *contender) launchWeave(h *lab.Host, env []string, args ...string) error {

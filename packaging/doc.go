@@ -1,6 +1,6 @@
-// Package packaging has what packages bring beside the program: systemd's units, a configuration file, what runs when a package comes and
-// goes, and install.sh, which does the same without a package manager.
+// Package packaging holds the files that packages install beside the program: systemd units, a configuration file and the install and
+// removal scripts. install.sh installs the same files without a package manager.
 //
-// scripts/stage.sh puts these and the program into one directory, scripts/packages.sh makes packages of that. The package has no code; its
-// test installs into a directory and looks at it.
+// scripts/stage.sh collects these files and the program in one directory, and scripts/packages.sh builds packages from it. The package has
+// no Go code. Its tests install into a temporary directory and check the result.
 package packaging

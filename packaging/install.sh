@@ -1,8 +1,8 @@
 #!/bin/sh
-# install.sh [install|uninstall|purge]: what packages do, without a package manager.
+# install.sh [install|uninstall|purge]: installs or removes weave as the packages do, without a package manager.
 #
-# PREFIX is where the program goes: /usr/local, for an ordinary user ~/.local. DESTDIR is another root file system to write to: nothing is
-# started or stopped then. uninstall keeps the configuration and the state, purge removes them too.
+# PREFIX is the installation prefix: /usr/local, or ~/.local for an ordinary user. DESTDIR is another root file system to write to; nothing
+# is started or stopped then. uninstall keeps the configuration and the state, purge removes them too.
 set -eu
 cd "$(dirname "$0")"
 destdir=${DESTDIR:-}
@@ -28,7 +28,7 @@ else
   etc=/etc/weave
 fi
 
-# What goes where: mode, file here, place.
+# files lists what is installed: mode, source, destination.
 files() {
   cat <<END
 755 weave $bindir/weave
@@ -57,7 +57,7 @@ install_all() {
       *) cp "$from" "$destdir$to.new" ;;
     esac
     chmod "$mode" "$destdir$to.new"
-    mv -f "$destdir$to.new" "$destdir$to" # at once: a daemon may run, and others start the program
+    mv -f "$destdir$to.new" "$destdir$to" # atomically: a daemon may be running, and others may start the program
   done
   if [ ! -e "$destdir$etc/weave.conf" ]; then
     mkdir -p "$destdir$etc"

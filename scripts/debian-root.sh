@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# debian-root.sh SUITE DIR PACKAGE…: the root file system of a Debian release with these packages, made once.
-# Packages come from where this machine's apt has them.
+# debian-root.sh SUITE DIR PACKAGE…: creates the root file system of a Debian release with these packages, unless DIR already has it.
+# Packages come from the mirror that this machine's apt uses.
 set -euo pipefail
 suite=$1 dir=$2
 shift 2
@@ -27,7 +27,7 @@ recipe=$scripts/$suite
 [ -e "$recipe" ] || recipe=$scripts/sid # a release that is newer than this debootstrap
 debootstrap --variant=minbase --include=ca-certificates "$suite" "$dir.new" "$mirror" "$recipe" >"$log" 2>&1
 
-# What this machine's apt knows of ways to the mirror, and no service that starts.
+# Copy apt's proxy and network settings, and keep packages from starting services.
 apt-config dump --no-empty --format '%F "%v";%n' | grep -E '^Acquire::(http|https|Retries|Check-Valid-Until|ForceIPv)' >"$dir.new/etc/apt/apt.conf.d/80machine" || true
 printf '#!/bin/sh\nexit 101\n' >"$dir.new/usr/sbin/policy-rc.d"
 chmod 755 "$dir.new/usr/sbin/policy-rc.d"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# fuzz.sh TIME: run the property tests with a new seed, then give every fuzz target that much time.
+# fuzz.sh TIME: runs the property tests with a new seed, then each fuzz target for TIME.
 set -euo pipefail
 GO=${GO:-go}
 export RAPID_SEED=${RAPID_SEED:-$(od -An -N7 -tu8 /dev/urandom | tr -d ' ')}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# gotool.sh PATH@VERSION: have that program in bin/, and print where.
+# gotool.sh PATH@VERSION: installs a Go program into bin/ if it is missing, and prints its path.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."

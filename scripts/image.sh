@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# image.sh: one image of this commit for all architectures, as the OCI archive dist/weave.oci.tar.
+# image.sh: builds a multi-architecture image of this commit, as the OCI archive dist/weave.oci.tar.
 #
-# OUT is another file, ARCHES fewer architectures. Its names are localhost/weave:latest, as in packaging/kubernetes/weave.yaml, and that with the version.
+# OUT overrides the file, ARCHES the architectures. The image is named localhost/weave:VERSION and localhost/weave:latest, which
+# packaging/kubernetes/weave.yaml uses.
 set -euo pipefail
 export GO=${GO:-go}
 cd "$(dirname "$0")/.."

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# kubernetes.sh [--no-build]: prints where the programs of Kubernetes are, for the tests in netns-tests/kube.
+# kubernetes.sh [--no-build]: prints the path of the Kubernetes binaries for the tests in netns-tests/kube.
 #
-# That is WEAVE_KUBERNETES if it is set: a directory with etcd, kubelet and the others, or one program that has them all. Otherwise they are put
-# into the cache once: from conda-forge if micromamba is installed, or else built from their Go modules. With --no-build the script fails instead
-# of building them.
+# WEAVE_KUBERNETES is used if it is set: a directory with etcd, kubelet and the others, or one binary that contains them all. Otherwise the
+# binaries are installed into the cache once: from conda-forge if micromamba is installed, or else built from their Go modules. With
+# --no-build the script fails instead of building them.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# lint.sh: all checks run, then the first failure decides the exit code.
+# lint.sh: runs all checks, and fails at the end if any of them failed.
 set -uo pipefail
 GO=${GO:-go}
 export CGO_ENABLED=0 # as weave is built, so that both share the build cache
@@ -11,7 +11,7 @@ step() { # name, command...
   local out
   local code=0
   out=$("$@" 2>&1) || code=$?
-  out=$(grep -v '^go: downloading ' <<<"$out") # no finding: a fresh machine has to
+  out=$(grep -v '^go: downloading ' <<<"$out") # not a finding: a fresh machine must download modules
   if [ "$code" -eq 0 ] && [ -z "$out" ]; then
     echo "ok    $name"
   else

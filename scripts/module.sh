@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# module.sh PATH: give the module another path, in go.mod and in every import.
+# module.sh PATH: changes the module path, in go.mod and in every import.
 #
-# go.mod is the only place that says it; scripts and tests ask for it there.
+# go.mod is the only source of the path; scripts and tests read it from there.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."
@@ -12,8 +12,9 @@ old=$("$GO" list -m)
 "$GO" -C bench mod edit -module "$new/bench" -droprequire "$old" -dropreplace "$old" -require "$new@v0.0.0" -replace "$new=../"
 "$GO" -C bench/nebula mod edit -module "$new/bench/nebula"
 quoted=$(printf '%s' "$old" | sed 's/[.[\*^$|]/\\&/g')
-# An import stands alone in its line, with or without a name. Generated files import nothing of ours, and their descriptors must stay.
+# Each import has its own line, with or without a name. Generated files are skipped: they import no package of this module, and their
+# descriptors must not change.
 find . -name '*.go' -not -name '*.pb.go' -not -path './.*' -exec \
   sed -i -E "s|^(import )?(\s*([A-Za-z_.][A-Za-z0-9_]* )?)\"$quoted(/[^\"]*)?\"\$|\1\2\"$new\4\"|" {} +
-for dir in . bench; do "$GO" -C $dir fmt ./... >/dev/null; done # the order of imports follows their names
+for dir in . bench; do "$GO" -C $dir fmt ./... >/dev/null; done # imports are sorted by path
 "$GO" build -o /dev/null ./cmd/weave

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# plugin.sh: Docker's managed plugin of this commit for each architecture, as directories in dist/plugin that 'docker plugin create' takes.
-# No Docker is needed. The same commit gives the same bytes.
+# plugin.sh: builds this commit as a Docker managed plugin, one directory per architecture in dist/plugin, for 'docker plugin create'. It
+# needs no Docker. The output is reproducible.
 #
-# OUT is another directory than dist/plugin, ARCHES fewer architectures. PROGRAM is a program to take for the one of ARCHES, instead of a new one.
+# OUT overrides the directory, ARCHES the architectures. PROGRAM is an existing binary to use instead of building one; ARCHES must then
+# name only its architecture.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# release.sh COMMIT OUT: builds weave as it was at a commit of the history, for tests that have it share a network with today's.
+# release.sh COMMIT OUT: builds weave at an earlier commit, for the tests that run it in one network with the current version.
 set -euo pipefail
 commit=$1
 out=$2
@@ -11,5 +11,5 @@ fi
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 git archive "$commit" | tar -x -C "$tree"
-# With -buildvcs Go would look for the history of a tree that has none.
+# The extracted tree has no git history for -buildvcs to read.
 CGO_ENABLED=0 ${GO:-go} build -C "$tree" -buildvcs=false -tags remote -o "$out" ./cmd/weave

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# test-arm64.sh: the program for arm64, on this machine by QEMU's emulation of a processor.
+# test-arm64.sh: tests the arm64 build on this machine, under QEMU's user-mode emulation.
 #
-# Unit tests where the processor matters: ciphers, bytes on the wire, frames, files in memory. Then a host with the program for arm64 and one
-# with this machine's join by an encrypted connection, and one pings the other through the network. They are an ordinary user's hosts, because
-# the emulation lacks system calls that root's need.
+# It first runs the unit tests that depend on the processor: ciphers, wire formats, frames and memory-mapped files. Then an arm64 host and
+# a native host form an encrypted connection, and one pings the other through the network. Both hosts are rootless, because the emulation
+# lacks system calls that weave needs as root.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."

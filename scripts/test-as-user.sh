@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# test-as-user.sh DIR PATTERN: run the namespace tests that match as an ordinary
-# user, and print what `go test -json` would. Needs root; a user has run the
-# tests as a user already. Nothing of the machine is changed: a TAP device that
-# users may open is made in a mount namespace of its own.
+# test-as-user.sh DIR PATTERN: runs the matching namespace tests as an ordinary user, and prints events as `go test -json` does.
+# Without root it does nothing, as the tests have then run as a user already. It does not change the machine: the /dev/net/tun that users
+# may open exists only in a private mount namespace.
 set -uo pipefail
 GO=${GO:-go}
 dir=$1
@@ -27,7 +26,7 @@ tool=$("$GO" tool -n test2json 2>/dev/null) || skip "go tool test2json is missin
 chmod -R a+rX "$dir"
 install -d -m 700 -o $user -g $user "$dir/home" "$dir/dev"
 
-# In there: a TAP device for everybody, then no privileges any more.
+# Inside the mount namespace: make /dev/net/tun accessible to all users, then drop privileges.
 inside='
 set -e
 mount -t tmpfs -o mode=755 tmpfs "$1/dev"

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# test-engines.sh [FLAG…]: Docker's and Podman's commands with and without weave, and the networks of both, with the engines of another Debian.
+# test-engines.sh [FLAG…]: tests with the Docker and Podman of another Debian release. It compares their commands with and without weave,
+# and tests the networks of both.
 #
-# SUITE is its name (trixie). ROOT is a root file system with engines that is there already, instead of one made in the cache.
-# Flags are those of a test program: -run Podman, -v. WEAVE_BIN is the binary to test. JSON=yes prints events for testsummary instead of one.
+# SUITE names the release (default trixie). ROOT is an existing root file system with engines, used instead of building one in the cache.
+# Flags go to the test binary: -run Podman, -v. WEAVE_BIN is the binary to test. JSON=yes prints events instead of a summary.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."
@@ -20,7 +21,7 @@ if [ -z "${ROOT:-}" ]; then
 fi
 
 mkdir -p "$cache"
-tmp=$(mktemp -d "$cache/run.XXXXXX") # on a disk, which storage of engines needs
+tmp=$(mktemp -d "$cache/run.XXXXXX") # on a disk, as the engines' storage requires
 trap 'rm -rf --one-file-system "$tmp"' EXIT
 mkdir "$tmp/root" "$tmp/disk"
 chmod 755 "$tmp"
@@ -29,7 +30,7 @@ chmod 1777 "$tmp/disk"
 CGO_ENABLED=0 "$GO" test -c -vet=off -o "$tmp/tests" ./netns-tests
 cp "$WEAVE_BIN" "$tmp/weave"
 
-# The tests' whole world is that root file system; what they write there goes to memory.
+# The tests see only that root file system. Their writes to it go to an overlay in memory.
 inside() {
   # shellcheck disable=SC2016 # for the inner shell
   unshare --mount --propagation private bash -ec '

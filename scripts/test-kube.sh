@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# test-kube.sh [FLAG…]: weave as the network of a real Kubernetes cluster, whose nodes are namespaces of this machine.
+# test-kube.sh [FLAG…]: tests weave as the network of a real Kubernetes cluster, whose nodes are namespaces on this machine.
 #
-# The tests take two processors about twelve minutes. kubernetes.sh gets Kubernetes. Flags are those of a test program: -run TestAddon.
-# WEAVE_IMAGE is an image to test, or WEAVE_BIN a static program to make one of. With JSON=yes the output is that of `go test -json`.
+# The tests take about twelve minutes on two processors. kubernetes.sh gets Kubernetes. Flags go to the test binary: -run TestAddon.
+# WEAVE_IMAGE is an image to test, or WEAVE_BIN a static binary to build one from. With JSON=yes the output is that of `go test -json`.
 set -euo pipefail
 export GO=${GO:-go}
 cd "$(dirname "$0")/.."
@@ -25,7 +25,7 @@ if [ -z "${WEAVE_IMAGE:-}" ]; then
     OUT=$WEAVE_IMAGE ARCHES=$arch scripts/image.sh >&2
   fi
 fi
-export WEAVE_IMAGE WEAVE_BIN=/bin/true # what runs is in the image
+export WEAVE_IMAGE WEAVE_BIN=/bin/true # the tests run the binary in the image
 CGO_ENABLED=0 "$GO" test -c -vet=off -o "$tmp/tests" ./netns-tests/kube
 flags=(-test.v=test2json -test.timeout=40m)
 for f in "$@"; do flags+=("${f/#-/-test.}"); done

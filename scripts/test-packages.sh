@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# test-packages.sh: packages on hosts as people have them: Debian 13, booted by systemd, in namespaces of this machine.
+# test-packages.sh: tests the packages on realistic hosts: Debian 13, booted by systemd, in namespaces on this machine.
 #
-# Two hosts install a .deb of an earlier version, join, and a container of each reaches the other's. Then one is upgraded, loses the package,
-# gets it again and purges it. The other changes to the .rpm, then to the archive. ROOT is a root file system that is there already.
+# Two hosts install the .deb of an earlier version and connect, and their containers reach each other. Then one host upgrades, removes,
+# reinstalls and purges the package. The other switches to the .rpm, then to the archive. ROOT is an existing root file system to use.
 set -euo pipefail
 export GO=${GO:-go} SYSTEMD_COLORS=0
 cd "$(dirname "$0")/.."
@@ -28,7 +28,7 @@ cleanup() {
 trap cleanup EXIT
 
 passed=0 failed=0
-check() { # what is to be so, command…
+check() { # description, command…
   local what=$1 out
   shift
   if out=$("$@" 2>&1); then
@@ -41,7 +41,7 @@ check() { # what is to be so, command…
   fi
 }
 not() { ! "$@"; }
-await() { # command…: a minute for it to succeed
+await() { # command…: retries it for up to a minute
   local n
   for n in {1..120}; do
     if "$@" >/dev/null 2>&1; then return 0; fi
@@ -50,7 +50,7 @@ await() { # command…: a minute for it to succeed
   "$@"
 }
 
-boot() { # name: a host with its own systemd, files in memory and network
+boot() { # name: boots a host with its own systemd, network and in-memory file system
   local name=$1
   mkdir "$tmp/$name"
   # shellcheck disable=SC2016 # for the inner shell
@@ -86,7 +86,7 @@ boot() { # name: a host with its own systemd, files in memory and network
     exec env -i container=weave-test PATH=/usr/sbin:/usr/bin /lib/systemd/systemd --unit=multi-user.target' \
     bash "$root" "$tmp/$name" "$name" "$tmp/packages" </dev/null >"$tmp/$name.log" 2>&1 &
   starter[$name]=$!
-  disown # its end is no news
+  disown # so that bash does not report its death
   await pgrep -P "$!"
   init[$name]=$(pgrep -P "$!")
   await on "$name" systemctl is-active --quiet multi-user.target
@@ -98,7 +98,7 @@ on() { # name, command…
   nsenter -t "${init[$name]}" -a env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive LC_ALL=C "$@"
 }
 shell() { on "$1" bash -ec "$2"; }
-says() { # text, command…: it is in what the command prints
+says() { # text, command…: succeeds if the command's output contains text
   local text=$1
   shift
   "$@" 2>&1 | tee /dev/stderr | grep -F -- "$text" >/dev/null
@@ -141,7 +141,7 @@ for h in host1 host2; do
 done
 check "the hosts join" await says "established" on host2 weave status connections
 
-# An ordinary user's host, beside root's.
+# A rootless daemon, beside root's.
 anna() { shell host2 "runuser -u anna -- env HOME=/home/anna XDG_RUNTIME_DIR=/run/user/\$(id -u anna) bash -ec '$1'"; }
 shell host2 'useradd -m anna && loginctl enable-linger anna'
 await anna 'systemctl --user is-active default.target'
@@ -151,7 +151,7 @@ check "host2: a user's unit starts" anna 'mkdir -p ~/.config/weave; echo "peer =
 check "host2: a user's container joins" anna 'unshare -Urn sleep 1000 >/dev/null 2>&1 & sleep 1; weave attach $!; weave status connections'
 anna 'systemctl --user disable --now weave'
 
-container() { # host, name: one of Podman's, with nothing but busybox
+container() { # host, name: starts and attaches a Podman container that has only busybox
   shell "$1" "mkdir -p /srv/$2/bin && cp /bin/busybox /srv/$2/bin && cd / &&
     podman run -d --name $2 --cgroups=disabled --network=none --rootfs /srv/$2 /bin/busybox sleep 100000 && weave attach $2"
 }
@@ -212,7 +212,7 @@ check "host2: the archive installs itself" shell host2 'tar -C /tmp -xf /package
 check "host2: and removes itself" shell host2 '/tmp/weave-*/install.sh purge && ! pgrep -x weave && ! ls -d /usr/local/bin/weave /var/lib/weave/weave.db 2>/dev/null'
 check "host2: Podman runs the image" says "weave $version" shell host2 'podman load -q -i /packages/new/*-linux-'"$arch"'.oci.tar &&
   podman run --rm --cgroups=disabled --network=host "$(podman images -q localhost/weave)" version'
-# This machine may have no controller for the number of processes.
+# --pids-limit=0, because this machine may lack the pids cgroup controller.
 check "host2: a daemon in a container attaches another one" shell host2 'mkdir -p /var/lib/weave; podman run -d --name weave --pids-limit=0 --privileged --network host --pid host \
     -v /var/lib/weave:/var/lib/weave -v /run:/run "$(podman images -q localhost/weave)"
   for n in {1..60}; do podman exec weave weave status >/dev/null 2>&1 && break; sleep 0.5; done

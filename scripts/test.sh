@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test.sh: every test of the project. The last line is "N passed, N failed, N skipped".
+# test.sh: runs all tests. The last line is "N passed, N failed, N skipped".
 #
 # As root the namespace tests run as root, and a smoke test runs once more as
 # an ordinary user in a user namespace. As a user they run in a user namespace.
@@ -9,13 +9,13 @@ set -uo pipefail
 export GO=${GO:-go}
 cd "$(dirname "$0")/.."
 export PATH=$PATH:/usr/sbin:/sbin
-export RAPID_SEED=1 # of property tests: a run fails by what was changed, not by chance; make fuzz draws new ones
+export RAPID_SEED=1 # a fixed seed, so that property tests fail because of a change and not by chance; make fuzz picks new seeds
 
 if ! scripts/tools.sh nft ip ping curl python3 zsh fish groff; then
   [ "$(id -u)" -ne 0 ] || exit 1
   echo "Going on without; what needs them is skipped."
 fi
-# Container engines: their tests are root's alone.
+# Only root can run the tests with container engines.
 if [ "$(id -u)" -eq 0 ] && ! scripts/tools.sh dockerd docker docker-compose containerd portmap podman runc newuidmap slirp4netns rootlesskit busybox nsenter script iptables; then
   [ "${CI:-}" != true ] || exit 1
   echo "Going on without container engines; their tests are skipped."
@@ -36,7 +36,7 @@ fi
 echo "Building weave …"
 CGO_ENABLED=0 "$GO" build -o "$tmp/weave" ./cmd/weave || { echo "0 passed, 1 failed, 0 skipped"; exit 1; }
 export WEAVE_BIN=$tmp/weave
-# Built here, as the namespaces of the tests have no network to fetch modules from. Without it they say why they are skipped.
+# Build earlier releases here, as the tests' namespaces have no network to fetch modules from. Without them their tests are skipped.
 releases() {
   for release in $(sed -n 's/^\t[a-z]*Release *= "\(.*\)"$/\1/p' netns-tests/release_test.go); do
     scripts/release.sh "$release" "$tmp/weave-$release" || return
@@ -49,12 +49,12 @@ elif [ "$(git rev-parse --is-shallow-repository 2>/dev/null)" != false ]; then
   TEST_LEFT_OUT="TestReleasesShareANetwork|TestSegmentsBesideEarlierRelease|TestEngine.*Release"
 fi
 
-# What runtimes do by CNI, by hand. Where there is no module proxy, tests say that they are skipped.
+# cnitool calls CNI plugins as a runtime does. If it cannot be installed, its tests are skipped.
 if GOBIN=$tmp "$GO" install "$(sed -n 's/^const cnitool = "\(.*\)"$/\1/p' netns-tests/cni_test.go)"; then
   export CNITOOL=$tmp/cnitool
 fi
 
-# Podman has networks of others from 4.5 on. Where it is older, their tests run with the engines of Debian's next release.
+# Podman supports network plugins from 4.5 on. With an older Podman, those tests run with the engines of Debian's next release.
 if [ "$(id -u)" -eq 0 ] && [ "$(printf '%s\n' 4.5 "$(podman --version 2>/dev/null | awk '{ print $3 }')" | sort -V | head -1)" != 4.5 ]; then
   TEST_NEWER='^TestPodmanNetworks'
 fi

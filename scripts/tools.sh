@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# tools.sh TOOL…: make sure that these programs are there.
-# As root the missing ones are installed; as a user they are named.
+# tools.sh TOOL…: makes sure that these programs are installed.
+# As root it installs the missing ones. As a user it lists them and fails.
 set -euo pipefail
 
-# Podman prefers crun where it is installed, which some machines' control groups do not suit: runc is named with it.
+# Podman is installed with runc. It prefers crun, which does not work with the cgroups of some machines.
 declare -A package=(
   [nft]=nftables [ip]=iproute2 [iperf3]=iperf3 [tincd]=tinc [fastd]=fastd [dockerd]="docker.io" [docker]="docker.io" [runc]=runc
   [podman]="podman runc netavark aardvark-dns uidmap slirp4netns fuse-overlayfs" [busybox]=busybox-static [nsenter]=util-linux [script]=bsdutils

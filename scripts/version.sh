@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# version.sh: the version that packages have, from git. A later commit has a higher one, to dpkg and to rpm.
+# version.sh: prints the package version, derived from git. Both dpkg and rpm sort the version of a later commit higher.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 described=$(git describe --tags --match 'v[0-9]*' --dirty=+dirty 2>/dev/null || true)

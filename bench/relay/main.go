@@ -1,12 +1,10 @@
-// Command relay is a wire between two network interfaces that holds every
-// frame for a while, and may lose some: what netem does where there is one.
+// Command relay forwards frames between two network interfaces with a delay and optional loss. It stands in for netem on kernels without
+// it.
 //
 //	relay [-delay 10ms] [-loss 0.1] [-seed 1] DEVICE DEVICE
 //
-// The kernel puts arriving frames into a ring shared with us, with the time of
-// their arrival. That ring is the queue as well: a frame stays in it until it
-// is due, then goes out from there, so there is no copy of our own. A full
-// ring drops what arrives, as a full switch would.
+// The kernel writes incoming frames and their arrival times to a shared ring. The ring is also the delay queue: a frame stays there until
+// it is due and is sent from there, without a copy. A full ring drops incoming frames, like a congested switch.
 package main
 
 import (
@@ -29,7 +27,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: relay [-delay D] [-loss PERCENT] [-seed N] DEVICE DEVICE")
 		os.Exit(2)
 	}
-	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, -10) // a wire does not wait for a processor; as a user it may have to
+	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, -10) // a real wire never waits for a processor; needs root
 	ports, err := open(flag.Arg(0), flag.Arg(1))
 	if err == nil {
 		err = run(ports, *delay, *loss, *seed)
@@ -47,7 +45,7 @@ func open(names ...string) (ports [2]*port, err error) {
 	return ports, nil
 }
 
-// run relays both ways until one fails.
+// run relays in both directions until one fails.
 func run(ports [2]*port, delay time.Duration, loss float64, seed uint64) error {
 	failed := make(chan error, 2)
 	for i := range ports {
@@ -63,7 +61,7 @@ func run(ports [2]*port, delay time.Duration, loss float64, seed uint64) error {
 	return <-failed
 }
 
-// dice says of each frame whether it is lost.
+// dice returns a function that decides whether to drop the next frame.
 func dice(percent float64, r *rand.Rand) func() bool {
 	if percent <= 0 {
 		return func() bool { return false }
@@ -80,7 +78,7 @@ type oneWay struct {
 
 const (
 	batchSize = 64
-	slack     = 100 * time.Microsecond // frames due so soon go along: fewer wake-ups
+	slack     = 100 * time.Microsecond // frames due this soon are sent early, to save wake-ups
 )
 
 func (w *oneWay) run() error {
@@ -101,7 +99,7 @@ func (w *oneWay) run() error {
 	}
 }
 
-// forward sends what arrived before a moment, at most one batch.
+// forward sends up to one batch of the frames that arrived before the given time.
 func (w *oneWay) forward(before time.Time) error {
 	taken, out := 0, make([][]byte, 0, batchSize)
 	for taken < batchSize {

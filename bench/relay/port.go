@@ -12,8 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The ring: slots of one frame each. 128 MB hold 10 ms of 50 Gb/s of full
-// frames, or of 6 million small ones per second.
+// The ring has one slot per frame. Its 128 MB hold 10 ms of traffic: full frames at 50 Gb/s, or 6 million small frames per second.
 const (
 	slotSize  = 2048 // a frame of 1,518 bytes behind the kernel's header
 	blockSize = 1 << 20
@@ -37,7 +36,7 @@ type mmsghdr struct {
 	_   [4]byte
 }
 
-// frame is one that arrived; its bytes are the ring's.
+// frame is a received frame. Its bytes point into the ring.
 type frame struct {
 	arrived time.Time
 	bytes   []byte
@@ -75,7 +74,7 @@ func (p *port) slot(i int) *unix.Tpacket2Hdr {
 	return (*unix.Tpacket2Hdr)(unsafe.Pointer(&p.ring[(p.head+i)%slots*slotSize]))
 }
 
-// peek looks at the frame that comes i after the oldest.
+// peek returns the frame i slots after the oldest, if there is one.
 func (p *port) peek(i int) (frame, bool) {
 	h := p.slot(i)
 	if atomic.LoadUint32(&h.Status)&unix.TP_STATUS_USER == 0 {
@@ -105,8 +104,7 @@ func (p *port) wait() error {
 	return err
 }
 
-// send sends frames in one system call or several; one the kernel refuses is
-// lost.
+// send sends frames with sendmmsg. A frame that the kernel refuses is dropped.
 func (p *port) send(frames [][]byte) error {
 	for i, f := range frames {
 		p.iovs[i] = unix.Iovec{Base: &f[0], Len: uint64(len(f))}

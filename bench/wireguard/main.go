@@ -1,9 +1,9 @@
-// Command wireguard is a contender of the bench: wireguard-go's own device on
-// its own TUN interface, as wireguard-go runs it, configured once.
+// Command wireguard is a contender for the bench. It runs wireguard-go's device on a TUN interface, as wireguard-go does, with a fixed
+// configuration.
 //
 //	wireguard IFNAME MTU < configuration     (lines of the UAPI "set" operation)
 //
-// It prints "ready" when the interface is there and runs until it is killed.
+// It prints "ready" when the interface is up and runs until it is killed.
 package main
 
 import (

@@ -1,7 +1,7 @@
 #!/bin/bash
-# The first process of a guest: makes the root writable in memory, runs the command, keeps its output and exit code, and turns
-# the guest off. In its environment are share, the shared directory; modules, where the kernel's modules are; overlay, the one
-# that the root needs. A guest with a ramdisk comes in halfway, with the shared directory on /media.
+# The init process of a guest. It puts a writable overlay in memory over the root, runs the command, saves its output and exit code, and
+# powers off. Its environment has share (the shared directory), modules (the kernel's module directory) and overlay (the overlayfs module).
+# A guest with an initramfs skips the first block and has the shared directory on /media.
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 if [ "${1:-}" != inside ]; then
   mount -t proc proc /proc
@@ -11,8 +11,8 @@ if [ "${1:-}" != inside ]; then
   mkdir /mnt/upper /mnt/work /mnt/root
   mount -t overlay -o lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work overlay /mnt/root
   mount -t devtmpfs dev /mnt/root/dev
-  mount -t hostfs -o "$share" none /mnt/root/media # below /tmp it would be hidden
-  exec switch_root /mnt/root /media/init inside 2>/dev/null # which takes /proc and /sys along
+  mount -t hostfs -o "$share" none /mnt/root/media # a mount below /tmp would be hidden
+  exec switch_root /mnt/root /media/init inside 2>/dev/null # this also moves /proc and /sys
 fi
 
 exec 2>&1

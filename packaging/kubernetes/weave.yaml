@@ -1,14 +1,14 @@
-# weave as the network of a Kubernetes cluster: docs/kubernetes.md.
+# Runs weave as the network of a Kubernetes cluster. See docs/kubernetes.md.
 #
 #   kubectl apply -f weave.yaml
-#   kubectl delete -f weave.yaml       # takes it away from all nodes
+#   kubectl delete -f weave.yaml       # removes it from all nodes
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: weave
   namespace: kube-system
 ---
-# What all nodes agree on. The first one chooses the range of pods, unless it is written here.
+# Settings shared by all nodes. The first node chooses the pod range, unless it is set here.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -32,7 +32,7 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [list]
-  # network policies, and whom they are about
+  # network policies, and the pods and namespaces that they select
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [list, watch]
@@ -99,7 +99,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: weave
-  # The next pod starts beside the present one, waits for its end, and takes over.
+  # The new pod starts beside the old one, waits for it to exit, and takes over.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -120,7 +120,7 @@ spec:
         kubernetes.io/os: linux
       tolerations:
         - operator: Exists
-      terminationGracePeriodSeconds: 60 # with the add-on deleted, it waits for pods that end at the same time
+      terminationGracePeriodSeconds: 60 # when the add-on is deleted, weave waits for pods that are terminating too
       containers:
         - name: weave
           image: localhost/weave:latest
@@ -132,7 +132,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # In a directory that every node has, so that nothing is left in the end.
+            # Inside a directory that every node has, so that removing weave leaves no directory behind.
             - {name: WEAVE_STATE_DIR, value: /var/lib/cni/weave}
             - {name: WEAVE_RUN_DIR, value: /var/lib/cni/weave/run}
           readinessProbe:
@@ -150,9 +150,10 @@ spec:
           securityContext:
             capabilities:
               drop: [ALL]
-              # Interfaces, routes and the packet filter; packets of its own; pods' network namespaces and sysctls.
+              # NET_ADMIN for interfaces, routes and the packet filter; NET_RAW to send raw packets; SYS_ADMIN for pods' network namespaces
+              # and sysctls.
               add: [NET_ADMIN, NET_RAW, SYS_ADMIN]
-            appArmorProfile: {type: Unconfined} # others forbid mounts, without which sysctls are read-only
+            appArmorProfile: {type: Unconfined} # other profiles forbid the mount that makes sysctls writable
             seLinuxOptions: {type: spc_t}
           volumeMounts:
             - {name: state, mountPath: /var/lib/cni}

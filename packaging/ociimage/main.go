@@ -1,10 +1,10 @@
-// Command ociimage writes an image with nothing but the program, as a file that podman, docker, skopeo and containerd load.
+// Command ociimage writes an image that contains only the program, as an archive that podman, docker, skopeo and containerd can load.
 //
 //	ociimage -arch amd64 weave                        an image for one architecture
 //	ociimage -name localhost/weave:latest amd64=weave arm64=weave-arm64     one image for several
 //
-// It is an OCI image layout (image-spec, image-layout.md). An image for one architecture has a manifest.json beside it for Docker before 25. The
-// same program gives the same bytes; SOURCE_DATE_EPOCH is its time.
+// The archive is an OCI image layout (image-spec, image-layout.md). An image for one architecture also has a manifest.json, for Docker
+// before 25. The output is reproducible; its timestamps come from SOURCE_DATE_EPOCH.
 package main
 
 import (
@@ -99,11 +99,11 @@ func archive(entries []entry, at time.Time) ([]byte, error) {
 			return nil, err
 		}
 	}
-	err := w.Close() // which completes it
+	err := w.Close() // writes the trailer, so it must precede b.Bytes
 	return b.Bytes(), err
 }
 
-// descriptor says where a blob is (image-spec, descriptor.md).
+// descriptor refers to a blob (image-spec, descriptor.md).
 type descriptor struct {
 	MediaType   string            `json:"mediaType"`
 	Digest      string            `json:"digest"`
@@ -119,7 +119,7 @@ func digest(data []byte) string {
 
 type object map[string]any
 
-// image is what there is of it so far.
+// image is an image under construction.
 type image struct {
 	version string
 	names   []string
@@ -127,10 +127,10 @@ type image struct {
 
 	blobs     []entry
 	manifests []descriptor // one for each architecture
-	docker    object       // what manifest.json says of the last of them
+	docker    object       // the manifest.json entry of the last architecture
 }
 
-// blob adds bytes, or an object as JSON.
+// blob adds content as a blob. A []byte is stored as is, anything else as JSON.
 func (i *image) blob(mediaType string, content any) (descriptor, error) {
 	data, raw := content.([]byte)
 	if !raw {
@@ -187,7 +187,7 @@ func (i *image) add(binary []byte, arch string) error {
 	return err
 }
 
-// archive is all of it as a file.
+// archive returns the image as a tar file.
 func (i *image) archive() ([]byte, error) {
 	top := i.manifests[0]
 	if len(i.manifests) > 1 {

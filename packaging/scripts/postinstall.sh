@@ -1,5 +1,5 @@
 #!/bin/sh
-# After an installation or upgrade, and after one that dpkg has rolled back. Debian says what happened, rpm how many versions there are.
+# Runs after an installation or upgrade, and after a rollback by dpkg. dpkg passes the action, rpm the number of installed versions.
 set -e
 case "$1" in
   configure | 1 | 2) action=try-restart ;;

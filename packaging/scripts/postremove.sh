@@ -1,5 +1,5 @@
 #!/bin/sh
-# After the program is gone. Debian says "purge" when nothing is to remain.
+# Runs after the program has been removed. dpkg passes "purge" if configuration and state must go too.
 set -e
 rm -f /run/weave.removed
 if [ -d /run/systemd/system ]; then
@@ -16,4 +16,4 @@ if grep -qs '^# written by weave' /etc/NetworkManager/dnsmasq.d/weave.conf; then
   rm -f /etc/NetworkManager/dnsmasq.d/weave.conf
 fi
 rm -f $state/program-for-purge $state/name-for-purge $state/docker.json /etc/systemd/system/multi-user.target.wants/weave.service
-rmdir $state /run/weave /etc/weave 2>/dev/null || true # what is in there still is somebody's: containers' or a password
+rmdir $state /run/weave /etc/weave 2>/dev/null || true # remaining files are not the package's: container data or a password

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Before the program goes. Debian says "remove", rpm that no version is left; an upgrade leaves the daemon to postinstall.sh.
+# Runs before the program is removed: dpkg passes "remove", rpm 0 remaining versions. On an upgrade, postinstall.sh restarts the daemon.
 set -e
 case "$1" in
   remove | 0) ;;
@@ -38,7 +38,7 @@ if ! unit_runs; then # else policy-rc.d has forbidden the stop
   [ -z "$launched" ] || removed "$launched"
 fi
 
-# A purge comes when the program is gone, and needs it: for the state, or for networks that a reset had to leave in Docker.
+# A purge runs after the program is gone, but needs it to reset the state, or to remove networks that a reset had to leave in Docker.
 if [ "$1" = remove ] && { [ -e /var/lib/weave/weave.db ] || [ -e /var/lib/weave/docker.json ]; }; then
   cp "$weave" /var/lib/weave/program-for-purge || true
   [ -z "$name" ] || echo "$name" >/var/lib/weave/name-for-purge || true

@@ -1,16 +1,13 @@
-// Command testsummary reads the output of `go test -json` and prints what a
-// reader wants to know: each failure with what it said, each skipped test with
-// its reason, and at the end one line "N passed, N failed, N skipped". Its
-// exit code is 1 if anything failed.
+// Command testsummary summarises the output of `go test -json`. It prints each failure with its output, each skipped test with its reason,
+// and a last line "N passed, N failed, N skipped". Its exit code is 1 if anything failed.
 //
 //	testsummary [-no-skips PACKAGES] [-again PROGRAM] [FILE...]
 //
 // It reads all files at the same time, so they may be pipes from tests that run
 // side by side. Without files it reads standard input.
 //
-// A test with subtests counts as its subtests, unless it failed on its own. A
-// package that did not run to its end (it did not compile, it panicked, it ran
-// out of time) counts as one failure.
+// A test with subtests counts as its subtests, unless it failed on its own. A package that did not finish (build failure, panic, timeout)
+// counts as one failure.
 //
 // With -again each failed test runs once more, after all others have ended. If
 // it passes then, it counts as passed and is listed as flaky.
@@ -45,7 +42,7 @@ func main() {
 		s.retry(func(k key) io.Reader {
 			cmd := exec.Command(*again, k.Package, "^"+k.Test+"$")
 			cmd.Stderr = os.Stderr
-			events, _ := cmd.Output() // without a passed test among them, the failure stands
+			events, _ := cmd.Output() // the failure stands unless the events show a pass
 			return bytes.NewReader(events)
 		})
 	}
@@ -75,8 +72,7 @@ func (s *summary) readFile(path string) {
 	s.read(f)
 }
 
-// read adds all events of r. It shows other lines, such as a linker's, as they
-// are. It may be called concurrently.
+// read adds all events of r. It prints other lines, such as a linker's, unchanged. It may be called concurrently.
 func (s *summary) read(r io.Reader) {
 	lines := bufio.NewReader(r)
 	for {

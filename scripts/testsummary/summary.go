@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// maxRetries is how many tests may have failed for them to run again. More are no accident, and would take too long.
+// maxRetries is the largest number of failed tests that are run again. More failures are unlikely to be flaky, and would take too long.
 const maxRetries = 10
 
 // key names a test; Test is empty for the package itself.
@@ -34,16 +34,16 @@ type result struct {
 	flaky    []string // the failures of the first run, if the second one passed
 }
 
-// summary gathers events into the three numbers.
+// summary counts passed, failed and skipped tests from their events.
 type summary struct {
 	out    io.Writer
 	strict string
 
-	mu      sync.Mutex               // guards all while events are read
+	mu      sync.Mutex               // guards the fields below while events are read
 	output  map[key]*strings.Builder // of tests and packages that have not ended
 	builds  map[string]*strings.Builder
 	parent  map[key]bool // has subtests
-	failed  map[key]bool // a test or one below it
+	failed  map[key]bool // the test or one of its subtests failed
 	results map[key]*result
 }
 
@@ -136,8 +136,7 @@ func (s *summary) endPackage(k key, e event) {
 	}
 }
 
-// unfinished returns what tests said that were cut off, as by a panic or the
-// time limit.
+// unfinished returns the output of a package's tests that were cut off, for example by a panic or a timeout.
 func (s *summary) unfinished(pkg string) (text string) {
 	for k, b := range s.output {
 		if k.Package == pkg && k.Test != "" {
@@ -147,7 +146,7 @@ func (s *summary) unfinished(pkg string) (text string) {
 	return text
 }
 
-// total fails the packages whose events broke off, and adds up all results.
+// total fails the packages whose events ended early, and adds up all results.
 func (s *summary) total() (all result) {
 	for k := range s.output {
 		if k.Test == "" {
@@ -161,7 +160,7 @@ func (s *summary) total() (all result) {
 	return all
 }
 
-// retry runs each failed top-level test once more. The result of one that passes replaces its first one.
+// retry runs each failed top-level test once more. If it passes, the new result replaces the first.
 func (s *summary) retry(run func(key) (events io.Reader)) {
 	failed := slices.DeleteFunc(slices.SortedFunc(maps.Keys(s.results), key.compare), func(k key) bool {
 		return k.Test == "" || len(s.results[k].failures) == 0
@@ -173,7 +172,7 @@ func (s *summary) retry(run func(key) (events io.Reader)) {
 		fmt.Fprintf(s.out, "\nOnce more, alone: %s %s\n", k.Package, k.Test)
 		second, first := newSummary(s.out, s.strict), s.results[k]
 		second.read(run(k))
-		// A skip in place of the failure is no pass.
+		// A skip instead of the failure does not count as a pass.
 		if r := second.total(); r.passed > first.passed && len(r.failures) == 0 && len(r.skips) <= len(first.skips) {
 			r.flaky = first.failures
 			s.results[k] = &r
@@ -209,7 +208,7 @@ func within(pkg, roots string) bool {
 	return false
 }
 
-// reason picks what a skipped test said out of its output.
+// reason extracts the skip message from a test's output.
 func reason(output string) string {
 	var said []string
 	for line := range strings.Lines(output) {
