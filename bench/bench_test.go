@@ -30,8 +30,7 @@ func TestSearchFindsTheCapacity(t *testing.T) {
 	}
 }
 
-// A path that loses something now and then, whatever the rate, must neither
-// make the search run for ever nor end at nothing.
+// Random loss that does not depend on the rate must not make the search run forever or return 0.
 func TestSearchEndsOnANoisyPath(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
@@ -168,7 +167,7 @@ func TestDefaultsTakeAboutAnHour(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.entries = slices.DeleteFunc(entries(nil), func(e entry) bool { return e.asked }) // whatever is installed here
+	p.entries = slices.DeleteFunc(entries(nil), func(e entry) bool { return e.asked }) // regardless of what is installed here
 	if d := p.duration(); d > 65*time.Minute {
 		t.Errorf("the default run takes %v", d)
 	}

@@ -167,7 +167,7 @@ func pasta(c *contender) error {
 	if err != nil {
 		return err
 	}
-	if err := route(u.Host.NS, "eth0", "0.0.0.0/0", "10.99.0.254"); err != nil { // pasta needs a host interface whose configuration it can copy
+	if err := route(u.Host.NS, "eth0", "0.0.0.0/0", "10.99.0.254"); err != nil { // pasta copies an interface that has a route
 		return err
 	}
 	cmd := u.Command(context.Background(), "pasta", "-4", "--config-net", "--foreground", "--quiet",

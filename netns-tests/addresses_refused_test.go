@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Without a range nothing is allocated, and given addresses work as before.
+// Without a range, no addresses are allocated, but explicit addresses still work.
 //
 //	c1 ── host1
 func TestNoRange(t *testing.T) {
@@ -29,7 +29,7 @@ func TestNoRange(t *testing.T) {
 	refused(t, h, 1, "addresses are not allocated here", "ipam", "check")
 }
 
-// Whatever is wrong is said in Weave Net's words, and changes nothing.
+// Invalid address options fail with Weave Net's error texts and change nothing.
 //
 //	c1 ── host1
 func TestWrongAddresses(t *testing.T) {
@@ -69,14 +69,14 @@ func TestWrongAddresses(t *testing.T) {
 	if out := containersOf(run(t, h, "ps")); out != "" {
 		t.Errorf("ps prints %q", out)
 	}
-	// A failure gives back what was allocated before it.
+	// A failed attach releases the addresses that it had already allocated.
 	refused(t, h, 1, "out of bounds", "attach", "net:default", "net:10.64.0.0/24", c.Name)
 	if _, ip := attached(t, h); ip != "10.32.0.1" {
 		t.Errorf("the failure kept an address: %q", ip)
 	}
 }
 
-// A range that the host's routes lead into is refused, if nobody asked for it.
+// A range that overlaps a route of the host is refused if it is the default. An explicit range only causes a warning.
 func TestOverlappingRange(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, h.AddAddr("eth0", "10.40.0.1/16"))
@@ -89,14 +89,14 @@ func TestOverlappingRange(t *testing.T) {
 	}
 }
 
-// A VPN that takes all traffic has no network that the range could overlap with: neither by two halves of everything, as OpenVPN has
-// it, nor by a routing table of its own, as wg-quick does. A network behind the VPN is one, also if only that table knows it.
+// A VPN's catch-all routes do not count as overlapping the range: neither two /1 routes (OpenVPN) nor a default route in a separate table
+// (wg-quick). A specific network behind the VPN does count, even if it is only in that table.
 func TestLaunchBesideVPN(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	for _, command := range []string{
 		"tuntap add tun0 mode tun", "address add 10.8.0.2/24 dev tun0", "link set tun0 up", "route add 0.0.0.0/1 dev tun0", "route add 128.0.0.0/1 dev tun0",
 		"rule add not fwmark 51820 lookup 51820", "route add default dev tun0 table 51820",
-		"rule add from 10.8.0.2 lookup 99", "route add 10.0.0.0/8 dev tun0 table 99", // only what has the VPN's address goes there
+		"rule add from 10.8.0.2 lookup 99", "route add 10.0.0.0/8 dev tun0 table 99", // applies only to packets from the VPN's address
 	} {
 		system(t, h.NS, append([]string{"ip"}, strings.Fields(command)...)...)
 	}
@@ -109,7 +109,7 @@ func TestLaunchBesideVPN(t *testing.T) {
 	refused(t, h, 1, "Network 10.32.0.0/12 overlaps with existing route 10.32.0.0/16 on host.", "launch")
 }
 
-// Who has to wait says what for, and gives up when told to.
+// A command that has to wait says what it waits for, and gives up after --wait.
 //
 //	host1 (of three, of which two do not exist)
 func TestWaitingSaysWhy(t *testing.T) {
@@ -131,7 +131,7 @@ func TestWaitingSaysWhy(t *testing.T) {
 	if out := run(t, h, "status"); !strings.Contains(out, "Status: awaiting consensus (quorum: 2, known: 1)\n") {
 		t.Errorf("status:\n%s", out)
 	}
-	if out := run(t, h, "detach", c.Name); out != "\n" { // never waits
+	if out := run(t, h, "detach", c.Name); out != "\n" { // detach never waits
 		t.Errorf("detach printed %q", out)
 	}
 }

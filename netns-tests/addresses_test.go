@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// attached makes a container, has it attached and returns the address printed.
+// attached creates and attaches a container, and returns it with the printed address.
 func attached(t *testing.T, h *lab.Host, args ...string) (*lab.Container, string) {
 	t.Helper()
 	c, err := h.NewContainer()
@@ -21,7 +21,7 @@ func attached(t *testing.T, h *lab.Host, args ...string) (*lab.Container, string
 	return c, attachTo(t, h, c, args...)
 }
 
-// attachTo is attach, which may have to wait for other hosts and say so.
+// attachTo attaches a container and returns the printed address. It tolerates messages about waiting for other hosts.
 func attachTo(t *testing.T, h *lab.Host, c *lab.Container, args ...string) string {
 	t.Helper()
 	r := h.Weave(append(append([]string{"attach"}, args...), c.Name)...)
@@ -31,7 +31,7 @@ func attachTo(t *testing.T, h *lab.Host, c *lab.Container, args ...string) strin
 	return strings.TrimSpace(r.Stdout)
 }
 
-// Three hosts give out addresses: none twice, each container reaches each.
+// Three hosts allocate addresses without duplicates, and the containers reach each other.
 //
 //	c, c ── host1 ═══ host2 ── c, c        (host3 as well)
 func TestAddressesOnThreeHosts(t *testing.T) {
@@ -103,8 +103,8 @@ func checkShares(t *testing.T, hosts []*lab.Host) {
 	})
 }
 
-// The same container keeps its address; a detached one is free again; several
-// ways at once; both families work.
+// Attaching again keeps a container's address, and detaching frees it. One attach may combine several kinds of address argument. IPv4 and
+// IPv6 both work.
 //
 //	c1, c2 ── host1
 func TestAddressLife(t *testing.T) {
@@ -147,7 +147,7 @@ func TestAddressLife(t *testing.T) {
 	}
 }
 
-// v6Of finds the IPv6 address that ends in the IPv4 address.
+// v6Of returns the container's IPv6 address whose last four bytes are the IPv4 address ip.
 func v6Of(t *testing.T, c *lab.Container, ip string) string {
 	t.Helper()
 	r := c.Run(t.Context(), nil, "", "ip", "-6", "-o", "addr", "show", "dev", "ethwe", "scope", "global")
@@ -165,8 +165,8 @@ func v6Of(t *testing.T, c *lab.Container, ip string) string {
 	return ""
 }
 
-// A namespace that ends gives its addresses back, after a while in which they
-// may be claimed but are not given to others.
+// The addresses of a namespace that has ended are released after a grace period. During it they can be claimed explicitly, but are not
+// allocated to others.
 //
 //	c1 † ── host1
 func TestAddressOfDeadContainer(t *testing.T) {
@@ -176,7 +176,7 @@ func TestAddressOfDeadContainer(t *testing.T) {
 	must(t, h.Start(proc))
 	pid := strconv.Itoa(proc.Process.Pid)
 	var ip string
-	eventually(t, soon, func() error { // until it is in a namespace of its own
+	eventually(t, soon, func() error { // until the process is in its own namespace
 		r := h.Weave("attach", pid)
 		ip = strings.TrimSpace(r.Stdout)
 		if r.RC != 0 {
@@ -199,7 +199,7 @@ func TestAddressOfDeadContainer(t *testing.T) {
 	})
 }
 
-// Restarts, kills and upgrades change no address and give none out twice.
+// Addresses survive a stop or a kill of the daemon, and none is allocated twice.
 //
 //	c1 ── host1 (stopped, killed, launched) ═══ host2 ── c2
 func TestAddressesSurviveRestart(t *testing.T) {
@@ -234,8 +234,7 @@ func TestAddressesSurviveRestart(t *testing.T) {
 	pings(t, c2, ip1, soon)
 }
 
-// A dead host's addresses go to whoever is told to take them; a host that was
-// removed while it was away comes back as a new one.
+// rmpeer transfers a dead host's addresses to the host that runs it. If the removed host returns, it joins as a new peer.
 //
 //	c1 ── host1 ═══ host2 ═══ host3 (†, back) ── c3
 func TestRmpeer(t *testing.T) {
@@ -284,7 +283,7 @@ func TestRmpeer(t *testing.T) {
 	}
 }
 
-// Both sides of a partition go on with what they have, and are one again.
+// Both sides of a partition keep allocating from their own ranges, and agree again after it heals.
 //
 //	host1 ═══ host2 ╳ host3
 func TestAddressesInPartition(t *testing.T) {
@@ -309,7 +308,7 @@ func TestAddressesInPartition(t *testing.T) {
 	checkShares(t, l.Hosts)
 }
 
-// A reset hands the addresses over.
+// A reset hands the host's address ranges to another host.
 //
 //	host1 (reset) ═══ host2
 func TestResetHandsOver(t *testing.T) {
@@ -327,7 +326,7 @@ func TestResetHandsOver(t *testing.T) {
 	})
 }
 
-// Seeds need nobody, observers wait for others; without IPv6 there is none.
+// Seed peers allocate without contacting others, while an observer waits for them. --ipv6=false disables IPv6 addresses.
 //
 //	host1 (seed)   host2 (seed)   host3 (observer)
 func TestSeedsAndObserver(t *testing.T) {

@@ -39,7 +39,7 @@ func TestAttachTargets(t *testing.T) {
 	}
 }
 
-// Several addresses, given at once or later, and taken away again:
+// Several addresses can be attached, together or one by one, and detached again:
 //
 //	host1 ── c1
 func TestAttachAndDetachAddresses(t *testing.T) {
@@ -70,14 +70,14 @@ func TestAttachAndDetachAddresses(t *testing.T) {
 			t.Errorf("weave %v made another interface: %+v, before %+v", args, after, before)
 		}
 	}
-	run(t, h, "detach", "10.2.3.1/24", c.Name) // once more is no error
+	run(t, h, "detach", "10.2.3.1/24", c.Name) // detaching twice is not an error
 	run(t, h, "attach", "10.2.1.1/24", "--no-multicast-route", c.Name)
 	if multicastRoute(t, c) {
 		t.Error("--no-multicast-route made a route for multicast")
 	}
 }
 
-// What cannot be attached is said in one line, and nothing is left behind:
+// A refused attach prints one line and leaves nothing behind:
 //
 //	host1 ── c1
 func TestAttachRefusals(t *testing.T) {
@@ -98,12 +98,12 @@ func TestAttachRefusals(t *testing.T) {
 	}
 }
 
-// A new address is announced, so that nobody keeps an old neighbour entry:
+// A new address is announced, so that other containers update their neighbour entries:
 //
 //	c1 10.2.1.1 ── host1 ═══ host2 ── c2 gets 10.2.1.2
 func TestAttachAnnouncesItself(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2})
-	onFast(t, l.Hosts...) // an announcement may miss a peer that is just being moved to that path
+	onFast(t, l.Hosts...) // an announcement may miss a peer that is just switching to the kernel path
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
 	tap, err := c1.OpenTap("ethwe")
 	must(t, err)
@@ -116,14 +116,14 @@ func TestAttachAnnouncesItself(t *testing.T) {
 	must(t, err)
 }
 
-// gratuitous matches ARP that names the same address as sender and target.
+// gratuitous matches an ARP packet that has ip as both sender and target.
 func gratuitous(ip ...byte) func([]byte) bool {
 	return func(f []byte) bool {
 		return len(f) >= 42 && f[12] == 8 && f[13] == 6 && bytes.Equal(f[28:32], ip) && bytes.Equal(f[38:42], ip)
 	}
 }
 
-// Subnets keep apart, until somebody is in both:
+// Containers in different subnets are isolated, until one gets an address in both:
 //
 //	c1 10.2.1.1/24 ── host1 ═══ host2 ── c2 10.2.2.1/24
 func TestSubnetsAreIsolated(t *testing.T) {
@@ -165,7 +165,7 @@ func TestMulticastStaysInItsSubnet(t *testing.T) {
 	}
 }
 
-// Linux lets a bridge have so many ports; who attaches one more is told.
+// Linux limits the number of ports on a bridge. Attaching one more container fails with a clear error.
 func TestFullBridge(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

@@ -10,15 +10,15 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Packets that only cross a host's bridge are not tracked as connections, though Docker has the kernel show them to iptables, until the host may be
-// the way of some.
+// Packets that only cross the host's bridge bypass connection tracking, even though Docker enables bridge-nf-call-iptables. They are
+// tracked once the host is exposed and may route them.
 func TestBridgedPacketsAreNotTracked(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2})
 	one := l.Hosts[0]
 	if err := one.Sysctl("net/bridge/bridge-nf-call-iptables", "1"); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("this kernel has no br_netfilter")
 	}
-	system(t, one.NS, "nft", "add table ip others; add chain ip others c { type nat hook postrouting priority 100; }; add rule ip others c oifname nowhere masquerade") // whose NAT needs tracking
+	system(t, one.NS, "nft", "add table ip others; add chain ip others c { type nat hook postrouting priority 100; }; add rule ip others c oifname nowhere masquerade") // NAT enables tracking
 	c1 := container(t, one, "10.2.1.1/24")
 	container(t, l.Hosts[1], "10.2.1.2/24")
 	tracked := func() (n int) {
@@ -33,7 +33,7 @@ func TestBridgedPacketsAreNotTracked(t *testing.T) {
 		}))
 		return n
 	}
-	eventually(t, comeBack, func() error { // the host has to see that connections are tracked, and those of before to end
+	eventually(t, comeBack, func() error { // wait until the daemon has noticed that connections are tracked
 		if rules := system(t, one.NS, "nft", "list", "ruleset"); !strings.Contains(rules, "notrack") {
 			return errors.New("the host has no rule for it")
 		}

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// checked runs weave check, which must end with a code, and wants a line for each text.
+// checked runs weave check and expects the exit code. Each want is "LEVEL TEXT" and must match a line of the output.
 func checked(t *testing.T, h *lab.Host, code int, args []string, want ...string) {
 	t.Helper()
 	r := h.Weave(append([]string{"check"}, args...)...)
@@ -26,7 +26,7 @@ func checked(t *testing.T, h *lab.Host, code int, args []string, want ...string)
 	}
 }
 
-// weave check says what is wrong, here and on the way to others, before and after launch.
+// weave check reports problems on this host and on the path to others, before and after launch.
 //
 //	host1 (not launched) ═══ host2        host3: behind a firewall, nothing runs
 func TestCheck(t *testing.T) {
@@ -63,7 +63,7 @@ func TestCheck(t *testing.T) {
 	checked(t, h3, 0, nil, "warning firewall: table inet filter, chain input: what no rule allows is dropped, and none allows TCP 6783")
 	checked(t, h1, 1, []string{"--port=7000", "--ipalloc-range=", h3.IP + ":6783"}, "problem 10.99.0.3:6783: no answer from TCP")
 
-	// With a daemon it is about that and the hosts it has.
+	// With a running daemon, check examines that daemon and its peers.
 	system(t, h3.NS, "nft", "flush", "ruleset")
 	launch(t, h3, h2.IP)
 	waitMesh(t, h2, h3)
@@ -84,7 +84,7 @@ func TestCheck(t *testing.T) {
 	refused(t, h1, 1, "invalid --ipalloc-range", "check", "--ipalloc-range=x")
 }
 
-// A path that carries less than others is found by packets: where somebody says so, and where they just get lost.
+// Probe packets find a small path MTU, both when it is reported and when large packets are silently dropped.
 func TestCheckPath(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2, MTU: 1400})
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -98,7 +98,7 @@ func TestCheckPath(t *testing.T) {
 	checked(t, h1, 0, []string{h2.IP}, "warning 10.99.0.2: packets of 1500 bytes get lost on the way, small ones do not")
 }
 
-// A host behind NAT learns so before it is launched.
+// weave check detects NAT before launch.
 func TestCheckNAT(t *testing.T) {
 	one, two := newLab(t, lab.Config{Hosts: 1}), newLab(t, lab.Config{Hosts: 1})
 	wan, err := lab.NewWAN(one)

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// cloneState puts a copy of a host's state on another one, as a clone of its disk has it.
+// cloneState copies a host's state file to another host, as cloning its disk would.
 func cloneState(t *testing.T, from, to *lab.Host) {
 	t.Helper()
 	state, err := os.ReadFile(filepath.Join(from.StateDir, "weave.db"))
@@ -20,7 +20,7 @@ func cloneState(t *testing.T, from, to *lab.Host) {
 	must(t, os.WriteFile(filepath.Join(to.StateDir, "weave.db"), state, 0o600))
 }
 
-// isClone waits until a host says that it is another's clone, naming both and what to do.
+// isClone waits until the clone's status warns that it is a clone. The warning must name both hosts and the remedy.
 func isClone(t *testing.T, clone, original *lab.Host) {
 	t.Helper()
 	want := regexp.MustCompile(fmt.Sprintf(`(?m)^ +Warning: host%d \(%s\) is a clone of host%d \(%s\) .*'weave stop' and 'weave reset --force'`,
@@ -33,7 +33,7 @@ func isClone(t *testing.T, clone, original *lab.Host) {
 	})
 }
 
-// A machine with a copy of another's state disturbs nobody, says what it is and what to do; that done, it is a host like others.
+// A host with a copy of another's state does not disturb the network, and reports that it is a clone. After a reset it joins normally.
 //
 //	c1 ── host1 ═══ host2 ── c2        host3: a clone of host1
 func TestClonedHostKeepsOut(t *testing.T) {
@@ -43,11 +43,11 @@ func TestClonedHostKeepsOut(t *testing.T) {
 	launch(t, h[0], h[1].IP)
 	waitMesh(t, h[:2]...)
 	run(t, h[0], "prime")
-	cloneState(t, h[0], h[2]) // without containers: in the lab they would be there for both
+	cloneState(t, h[0], h[2]) // before attaching: in the lab, both hosts would see the same containers
 	c1, ip1 := attached(t, h[0])
 	c2, _ := attached(t, h[1])
 	pings(t, c2, ip1, soon)
-	for _, x := range h[:2] { // a move to the kernel path is another test's
+	for _, x := range h[:2] { // wait out the switch to the kernel path, which is tested elsewhere
 		eventually(t, settle, func() error {
 			if r := x.Weave("status", "connections"); !strings.Contains(r.Stdout, "fastdp") {
 				return fmt.Errorf("%v", r)
@@ -71,7 +71,7 @@ func TestClonedHostKeepsOut(t *testing.T) {
 			}
 		}
 	}()
-	if r := h[2].Weave("launch", h[1].IP, h[0].IP); r.RC != 0 { // it may know already, and say so
+	if r := h[2].Weave("launch", h[1].IP, h[0].IP); r.RC != 0 { // it may already warn that it is a clone
 		t.Fatal(r)
 	}
 	isClone(t, h[2], h[0])
@@ -86,11 +86,11 @@ func TestClonedHostKeepsOut(t *testing.T) {
 	}))
 	close(stop)
 	<-done
-	if len(lost) > 1 { // one may get lost soon after a move to the kernel path, whatever host3 does
+	if len(lost) > 1 { // one ping may be lost soon after a switch to the kernel path, regardless of host3
 		t.Errorf("packets were lost: %q", lost)
 	}
 
-	run(t, h[2], "stop") // it knows at once when it starts again
+	run(t, h[2], "stop") // after a restart it knows at once
 	if r := h[2].Weave("launch", h[1].IP); r.RC != 0 || !strings.Contains(r.Stderr, "is a clone of host1") {
 		t.Errorf("launch does not say that it starts a clone: %v", r)
 	}
@@ -108,7 +108,7 @@ func TestClonedHostKeepsOut(t *testing.T) {
 	pings(t, c1, strings.TrimSpace(run(t, h[1], "attach", c2.Name)), soon)
 }
 
-// Neither is a clone: a host whose state is set back to an earlier moment, and one that comes back with another address.
+// A host is not taken for a clone if its state is rolled back, or if it returns with another address.
 //
 //	host1 ═══ host2
 func TestRestoredHostIsNoClone(t *testing.T) {
@@ -136,8 +136,8 @@ func TestRestoredHostIsNoClone(t *testing.T) {
 	}
 }
 
-// A clone that is told to connect takes the place of an original that has gone, and is sent away by one that has not. Its reset
-// hands none of the original's addresses over.
+// After `weave connect`, a clone replaces an original that is gone, but is rejected while the original runs. Resetting the clone does not
+// hand over the original's addresses.
 //
 //	host1 ═══ host2        host3: a clone of host1
 func TestCloneIsToldToConnect(t *testing.T) {
@@ -176,8 +176,8 @@ func TestCloneIsToldToConnect(t *testing.T) {
 	}
 }
 
-// A backup taken and restored while daemons run: the host has again what it had, another machine takes its place once it is gone,
-// and is refused while it lives.
+// Backup and restore work while daemons run, and the host gets its earlier state back. Another machine that restores the backup is refused
+// while the original runs, and replaces it once it is gone.
 //
 //	host1 ═══ host2        host3: gets a backup of host1
 func TestBackupAndRestore(t *testing.T) {

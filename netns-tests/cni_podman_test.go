@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Podman with its CNI backend has the network by name: addresses that users choose, aliases, published ports.
+// Podman's CNI backend can use the network "weave", with static addresses, aliases and published ports.
 func TestPodmanWithCNI(t *testing.T) {
 	needs(t, "podman", "runc", "busybox", "iptables")
 	ms := machines(t, 2)

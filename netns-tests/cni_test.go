@@ -12,10 +12,10 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// cnitool is the program that CNITOOL names.
+// cnitool is the package and version of the program at $CNITOOL.
 const cnitool = "github.com/containernetworking/cni/cnitool@v1.3.0"
 
-// cniResult is what CNI's plugins print, as far as tests look at it.
+// cniResult holds the fields of a CNI plugin's output that tests check.
 type cniResult struct {
 	CNIVersion string
 	Interfaces []struct{ Name, MAC, Sandbox string }
@@ -37,13 +37,13 @@ func (r cniResult) address(t *testing.T) string {
 	return a
 }
 
-// cniHost is a host with our plugins for CNI, and those that come with it.
+// cniHost is a host with weave's CNI plugins and the standard ones.
 type cniHost struct {
 	*lab.Host
 	bin, conf string
 }
 
-// withCNI installs them.
+// withCNI installs the CNI plugins on a host.
 func withCNI(t *testing.T, h *lab.Host) cniHost {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,7 +56,7 @@ func withCNI(t *testing.T, h *lab.Host) cniHost {
 	return c
 }
 
-// tool runs cnitool, which is to runtimes what curl is to browsers.
+// tool runs cnitool, which calls CNI plugins as a runtime would.
 func (c cniHost) tool(t *testing.T, command, network, namespace string, env ...string) (cniResult, lab.Result) {
 	t.Helper()
 	path := os.Getenv("CNITOOL")
@@ -71,7 +71,7 @@ func (c cniHost) tool(t *testing.T, command, network, namespace string, env ...s
 	return out, r
 }
 
-// call runs one of our plugins as a runtime does.
+// call runs one of weave's plugins directly, as a runtime does.
 func (c cniHost) call(t *testing.T, plugin, command, config string, env ...string) (cniResult, lab.Result) {
 	t.Helper()
 	r := c.Run(context.Background(), append(env, "CNI_COMMAND="+command, "CNI_PATH="+c.bin, "WEAVE_RUN_DIR="+c.RunDir, "WEAVE_STATE_DIR="+c.StateDir), config, filepath.Join(c.bin, plugin))
@@ -82,7 +82,7 @@ func (c cniHost) call(t *testing.T, plugin, command, config string, env ...strin
 	return out, r
 }
 
-// A runtime's containers on two hosts are on the network, with the way out by their hosts.
+// CNI containers on two hosts reach each other, and reach the outside through their hosts.
 func TestCNI(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := withCNI(t, l.Hosts[0]), withCNI(t, l.Hosts[1])
@@ -96,7 +96,7 @@ func TestCNI(t *testing.T) {
 	good(t, r)
 	pings(t, a, second.address(t), settle)
 	pings(t, b, first.address(t), settle)
-	pings(t, a, two.IP, settle) // by its own host
+	pings(t, a, two.IP, settle) // routed through its own host
 	if len(first.Interfaces) != 2 || first.Interfaces[0].Sandbox != a.Path() || first.IPs[0].Interface == nil || len(first.IPs) != 2 {
 		t.Errorf("the result is %+v", first)
 	}
@@ -113,10 +113,10 @@ func TestCNI(t *testing.T) {
 	}
 }
 
-// ran leaves the result out.
+// ran drops the parsed result.
 func ran(_ cniResult, r lab.Result) lab.Result { return r }
 
-// linkAll has a directory with links to files.
+// linkAll creates a symlink in dir for each file.
 func linkAll(dir string, files []string) error {
 	for _, path := range files {
 		if err := os.Symlink(path, filepath.Join(dir, filepath.Base(path))); err != nil {
@@ -126,7 +126,7 @@ func linkAll(dir string, files []string) error {
 	return nil
 }
 
-// Every version of CNI gets the form that it knows, whatever a runtime does gets an answer, and what is wrong has a code.
+// Each CNI version gets results in its own format. Every call gets an answer, and every error has a CNI error code.
 func TestCNICalls(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
@@ -175,7 +175,7 @@ func TestCNICalls(t *testing.T) {
 		t.Errorf("left behind: %s", text)
 	}
 
-	t.Run("options", func(t *testing.T) { // those that Weave Net's plugin had, and what runtimes ask for
+	t.Run("options", func(t *testing.T) { // the options of Weave Net's plugin, and those that runtimes pass
 		options := `,"hairpinMode":false,"mtu":1300,"ipam":{"subnet":"10.40.1.0/24","gateway":"10.40.1.200","routes":[{"dst":"10.99.0.0/24"}]},"dns":{"nameservers":["10.0.0.10"]},
 			"runtimeConfig":{"ips":["10.40.1.7/24"],"mac":"02:11:22:33:44:55"}`
 		got, r := h.call(t, "weave-net", "ADD", config("1.0.0", options), env...)
@@ -197,11 +197,11 @@ func TestCNICalls(t *testing.T) {
 	t.Run("gc", func(t *testing.T) {
 		valid := `,"cni.dev/valid-attachments":[{"containerID":"c1","ifname":"eth0"}]`
 		good(t, ran(h.call(t, "weave-net", "GC", config("1.1.0", valid))))
-		fails(101, "", "CHECK", config("1.1.0", ""), env...) // it is there still
+		fails(101, "", "CHECK", config("1.1.0", ""), env...) // the interface still exists
 		good(t, ran(h.call(t, "weave-net", "GC", config("1.1.0", ""))))
 		fails(3, "no interface eth0", "CHECK", config("1.1.0", ""), env...)
 	})
-	t.Run("ipam", func(t *testing.T) { // an address manager answers with its own addresses only
+	t.Run("ipam", func(t *testing.T) { // an IPAM plugin returns only its own addresses
 		env := []string{"CNI_CONTAINERID=c2", "CNI_IFNAME=eth1", env[2]}
 		chained := config("1.0.0", `,"ipam":{"type":"weave-ipam"},"prevResult":{"interfaces":[{"name":"lo"}],"ips":[{"address":"192.0.2.1/24"}]}`)
 		if got, r := h.call(t, "weave-ipam", "ADD", chained, env...); len(got.IPs) != 1 || len(got.Interfaces) != 0 || got.address(t) == "192.0.2.1" {
@@ -209,7 +209,7 @@ func TestCNICalls(t *testing.T) {
 		}
 		good(t, ran(h.call(t, "weave-ipam", "DEL", chained, env...)))
 	})
-	// other is an address manager that logs its commands.
+	// other is an IPAM plugin that logs its commands.
 	commands := filepath.Join(t.TempDir(), "commands")
 	must(t, os.WriteFile(filepath.Join(h.bin, "other"), []byte(`#!/bin/sh
 echo $CNI_COMMAND >>`+commands+`
@@ -234,7 +234,7 @@ echo $CNI_COMMAND >>`+commands+`
 			t.Errorf("the alias has the addresses %q", text)
 		}
 	})
-	t.Run("down", func(t *testing.T) { // containers end whether weave runs or not
+	t.Run("down", func(t *testing.T) { // DEL must work while weave is stopped
 		good(t, ran(h.call(t, "weave-net", "ADD", config("1.0.0", ""), env...)))
 		run(t, l.Hosts[0], "stop")
 		good(t, ran(h.call(t, "weave-net", "DEL", config("1.0.0", ""), env...)))
@@ -256,7 +256,7 @@ echo $CNI_COMMAND >>`+commands+`
 	})
 }
 
-// Other plugins get addresses from weave-ipam, weave-net gets them from other address managers, and others work on what weave-net made.
+// Other plugins can use weave-ipam, weave-net can use other IPAM plugins, and chained plugins work on weave-net's interface.
 func TestCNIWithOtherPlugins(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
@@ -297,7 +297,7 @@ func TestCNIWithOtherPlugins(t *testing.T) {
 	}
 }
 
-// A MAC address that a later plugin sets is the container's own. One that the container sets is forged.
+// A MAC address set by a chained plugin is accepted. One set by the container itself counts as forged.
 func TestCNITunedMAC(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
@@ -337,7 +337,7 @@ func TestCNITunedMAC(t *testing.T) {
 	pings(t, ns, got.IPs[0].Gateway, settle)
 }
 
-// What is there already is respected, and named.
+// setup-cni keeps existing configuration files and mentions them.
 func TestSetupCNI(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])

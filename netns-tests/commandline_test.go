@@ -8,12 +8,12 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Whoever forgets sudo, or gives too much of it, is told whose daemon runs.
+// A command run with or without sudo by mistake says which user's daemon is running.
 func TestForgottenSudo(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	u := user(t, h)
 	root, other := "root's weave runs here", fmt.Sprintf("user %d's weave runs here", u.UID)
-	if lab.Ordinary() { // the two are not users of one namespace: neither can tell who the other is
+	if lab.Ordinary() { // the two are in different user namespaces and cannot identify each other
 		root, other = "Have you launched it?", "Have you launched it?"
 	}
 	refused(t, h, 7, other, "report")
@@ -31,7 +31,7 @@ func TestForgottenSudo(t *testing.T) {
 	}
 }
 
-// A command about a container that nobody knows says so.
+// A command fails with a clear error if the container is unknown.
 func TestUnknownContainer(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -45,7 +45,7 @@ func TestUnknownContainer(t *testing.T) {
 	}
 	c, err := h.NewContainer()
 	must(t, err)
-	if out := run(t, h, "detach", c.Name); out != "\n" { // one that is there and has nothing is no mistake
+	if out := run(t, h, "detach", c.Name); out != "\n" { // detaching an existing container without addresses is not an error
 		t.Errorf("detach printed %q", out)
 	}
 }

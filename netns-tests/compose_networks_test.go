@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// plainCompose says nothing about weave.
+// plainCompose is a compose file that does not mention weave.
 const plainCompose = `
 services:
   db:
@@ -39,14 +39,14 @@ networks:
   own: {driver: bridge}
 `
 
-// composeHosts are two hosts whose weave was launched with --compose, and the command that runs a compose file there.
+// composeHosts returns two hosts launched with --compose, and a function that runs docker-compose with file on either.
 func composeHosts(t *testing.T, file string) (hosts []*lab.Machine, compose func(*lab.Machine, ...string) lab.Result) {
 	t.Helper()
 	needs(t, "docker-compose")
 	dir := filepath.Join(t.TempDir(), "shop")
 	must(t, os.Mkdir(dir, 0o755))
 	must(t, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(file), 0o644))
-	hosts = dockers(t, 2, "--ip-masq") // with a bridge, as compose can make others
+	hosts = dockers(t, 2, "--ip-masq") // with bridges enabled, because compose may create some
 	for i, m := range hosts {
 		must(t, m.Import("docker", "busybox"))
 		good(t, m.Weave("stop"))
@@ -58,7 +58,7 @@ func composeHosts(t *testing.T, file string) (hosts []*lab.Machine, compose func
 	}
 }
 
-// A compose file without a word about weave works on two hosts: its default network is the same on both.
+// A compose file that does not mention weave works across two hosts, which share its default network.
 func TestDockerNetworksOfCompose(t *testing.T) {
 	hosts, compose := composeHosts(t, plainCompose)
 	one, two := hosts[0], hosts[1]
@@ -69,7 +69,7 @@ func TestDockerNetworksOfCompose(t *testing.T) {
 	if got := driver(one, "shop_default"); got != "weavemesh 10.77.0.0/24" {
 		t.Errorf("the project's network is %q", got)
 	}
-	for range 3 { // each time another one of three
+	for range 3 { // each run may reach a different one of the three replicas
 		if got := good(t, compose(two, "run", "--rm", "office")); got != "rows" {
 			t.Errorf("the other host gets %q", got)
 		}
@@ -104,7 +104,7 @@ func TestDockerNetworksOfCompose(t *testing.T) {
 		kept := strings.Fields(good(t, compose(two, "ps", "-q", "web")))[0]
 		good(t, compose(one, "down", "-t", "0"))
 		good(t, two.Docker("exec", kept, "ping", "-c1", "-W2", addressIn(t, two, "shop_default", kept)))
-		good(t, compose(one, "up", "-d", "db")) // in the network that is still there
+		good(t, compose(one, "up", "-d", "db")) // joins the network that still exists
 		findsByName(t, two, kept, "store")
 		downs := []lab.Result{compose(one, "down", "-t", "0"), compose(two, "down", "-t", "0")}
 		eventually(t, settle, func() error {

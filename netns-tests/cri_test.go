@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// cri asks a runtime as a kubelet does (Kubernetes' CRI, runtime.v1). What tests need of gRPC is one message each way.
+// cri is a client of Kubernetes' CRI (runtime.v1), like a kubelet. It implements only unary gRPC calls.
 type cri struct {
 	t      *testing.T
 	client http.Client
@@ -65,7 +65,7 @@ func number(b []byte, field protowire.Number, value uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), value)
 }
 
-// field finds the first value of one that is a text or a message.
+// field returns the first value of a protobuf string or message field.
 func field(b []byte, want protowire.Number) []byte {
 	for len(b) > 0 {
 		num, kind, n := protowire.ConsumeTag(b)
@@ -85,7 +85,7 @@ func field(b []byte, want protowire.Number) []byte {
 	return nil
 }
 
-// run starts a pod, of which a port of the host leads to port 80.
+// run starts a pod. A non-zero hostPort is forwarded to the pod's port 80.
 func (c cri) run(m *lab.Machine, name string, hostPort uint64) (id, ip string, err error) {
 	metadata := text(text(text(nil, 1, name), 2, "uid-"+name), 3, "shop")
 	config := text(text(nil, 1, string(metadata)), 3, "/tmp")
@@ -111,8 +111,8 @@ func (c cri) end(id string) {
 	}
 }
 
-// Pods of a kubelet's runtime on two hosts reach each other, have names and labels, and ports of the host lead to them. They end also while
-// weave does not run.
+// Pods started through CRI on two hosts reach each other, and have names, labels and host ports. They can be stopped while weave is not
+// running.
 func TestEnginePods(t *testing.T) {
 	needs(t, "containerd", "ctr", "runc", "busybox", "iptables", "curl")
 	ms := machines(t, 2)
@@ -169,7 +169,7 @@ func TestEnginePods(t *testing.T) {
 	}
 }
 
-// linkPlugins has a directory with the plugins that come with CNI.
+// linkPlugins links the standard CNI plugins into dir.
 func linkPlugins(dir string) error {
 	plugins, err := filepath.Glob("/usr/lib/cni/*")
 	if err != nil || len(plugins) == 0 {

@@ -12,11 +12,11 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// crowd is how many daemons run at once: more than the 32 of a network in which everybody is connected with everybody.
+// crowd is the number of daemons. It exceeds 32, the largest network that is a full mesh.
 const crowd = 36
 
-// Many daemons find each other from one address. Each keeps some connections only; sessions come when they are
-// needed, and what is for everybody reaches everybody once:
+// Many daemons find each other from one address. Each keeps only some connections and sets up sessions on demand. A broadcast reaches every
+// host exactly once:
 //
 //	host1 … host36, each on its own link to one router; containers on every fifth
 func TestCrowd(t *testing.T) {
@@ -43,7 +43,7 @@ func TestCrowd(t *testing.T) {
 			pings(t, cs[0], fmt.Sprintf("10.2.1.%d", 5*i+1), settle)
 		}
 	}
-	// The kernel carries what neighbours send each other, but for what is for everybody.
+	// The kernel path carries the traffic between neighbours, except for broadcasts.
 	for _, h := range []*lab.Host{l.Hosts[0], l.Hosts[crowd-1]} {
 		shows(t, h, 2*settle, "established", " fastdp ")
 	}
@@ -66,7 +66,7 @@ func TestCrowd(t *testing.T) {
 	t.Logf("transfer between two of them: %.2f Gb/s", done.Gbps())
 }
 
-// launchAll launches several at a time; all but the first know the first.
+// launchAll launches the hosts, four at a time, with the first host as their target.
 func launchAll(t *testing.T, hosts []*lab.Host) {
 	t.Helper()
 	launch(t, hosts[0])
@@ -97,7 +97,7 @@ func knows(t *testing.T, h *lab.Host, n int) {
 	})
 }
 
-// degrees is an error while a host has too few connections for the graph to hold, or more than a sparse one has.
+// degrees returns an error if a host has too few connections for a robust graph, or too many for a sparse one.
 func degrees(t *testing.T, hosts []*lab.Host) error {
 	t.Helper()
 	var errs []error

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// smallDisk gives a host a state directory of its own, on a disk of 1 MiB.
+// smallDisk mounts a tmpfs of 1 MiB on a host's state directory. The returned function fills it.
 func smallDisk(t *testing.T, h *lab.Host) (fill func()) {
 	t.Helper()
 	if err := syscall.Mount("tmpfs", h.StateDir, "tmpfs", 0, "size=1m,mode=700"); err != nil {
@@ -35,7 +35,7 @@ func smallDisk(t *testing.T, h *lab.Host) (fill func()) {
 	}
 }
 
-// A full disk costs a host nothing but changes: requests say why they fail, and frames, a new start and the other hosts need none.
+// A full disk blocks only changes, and those requests say why they fail. Frames, restarts and other hosts are unaffected.
 //
 //	c1 ── host1 (its disk is full) ═══ host2 ── c2
 func TestFullDisk(t *testing.T) {
@@ -94,7 +94,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// A daemon that ran before starts on a read-only disk, with all that it had, and saves again when that is writable:
+// A daemon starts from its saved state on a read-only disk, and saves again once the disk is writable:
 //
 //	c1 ── host1 (read-only) ═══ host2 ── c2
 func TestReadOnlyDisk(t *testing.T) {

@@ -16,7 +16,7 @@ func subnetOf(t *testing.T, m *lab.Machine, network string) string {
 	return succeeds(t, m.Docker, "network", "inspect", "-f", "{{(index .IPAM.Config 0).Subnet}}", network)
 }
 
-// Networks whose users name no subnet get different ones, and the same on all hosts.
+// Networks created without a subnet get distinct subnets, the same on all hosts.
 func TestDockerNetworksChooseSubnets(t *testing.T) {
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -35,7 +35,7 @@ func TestDockerNetworksChooseSubnets(t *testing.T) {
 		t.Errorf("the host's traffic for that subnet is diverted: %v", r)
 	}
 
-	// While the hosts do not hear of each other, both Dockers choose the same subnets in the same order.
+	// While the hosts are disconnected, both Dockers choose the same subnets in the same order.
 	good(t, two.Weave("stop"))
 	good(t, two.Weave("launch", "--no-discovery", "--port", "7000"))
 	for _, flags := range []string{"left", "both", "--ipam-driver weavemesh ours"} {
@@ -73,7 +73,7 @@ func TestDockerNetworksHabits(t *testing.T) {
 		}
 		subnetOf(t, two, "n7")
 		good(t, one.Docker("network", "prune", "-f"))
-		good(t, create("later")) // both hosts have compared their networks again once they have this one
+		good(t, create("later")) // once both hosts have this network, they have also processed the prune
 		for _, m := range ms {
 			prints(t, "^later\nweave$", m.Docker, "network", "ls", "--filter", "driver=weavemesh", "--format", "{{.Name}}")
 		}
@@ -164,7 +164,7 @@ func TestDockerNetworksHabits(t *testing.T) {
 	})
 }
 
-// A start that waits for other hosts says so.
+// A container that cannot start without other hosts fails with an error that says so.
 func TestDockerNetworksWithoutPeers(t *testing.T) {
 	needs(t, "dockerd", "docker", "busybox")
 	ms := machines(t, 2)
@@ -172,7 +172,7 @@ func TestDockerNetworksWithoutPeers(t *testing.T) {
 	must(t, m.StartDocker(), m.Import("docker", lab.ImageName))
 	good(t, m.Weave("launch", ms[1].Host.IP))
 	bad(t, m.Docker("run", "--rm", "--net", "weave", lab.ImageName, "true"), "there is no address yet: the peers have to agree")
-	const request = `{"Container":"c","Interface":"eth0","AddressOnly":true,"Wait":1000000000}` // of CNI's and Podman's plugins
+	const request = `{"Container":"c","Interface":"eth0","AddressOnly":true,"Wait":1000000000}` // as the CNI and Podman plugins send it
 	if r := posted(m, "/endpoint", request); !strings.Contains(r.Stdout, "there is no address yet: the peers have to agree") {
 		t.Error(r)
 	}
@@ -185,7 +185,7 @@ func TestDockerNetworksBeforeWeave(t *testing.T) {
 	good(t, m.Docker(words("run -d --restart unless-stopped --name idle --net weave %s", lab.ImageName)...))
 	good(t, m.Docker("stop", "-t", "0", "idle"))
 	must(t, m.Crash(), m.Boot())
-	_ = m.StartDocker() // it waits longer for the driver than the lab waits for it
+	_ = m.StartDocker() // dockerd waits longer for the driver than the lab waits for dockerd
 	eventually(t, 5*time.Minute, func() error { return m.Docker("version").Err })
 	prints(t, "^exited$", m.Docker, "inspect", "-f", "{{.State.Status}}", "web")
 	good(t, m.Weave("launch"))

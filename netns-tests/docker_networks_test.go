@@ -14,13 +14,13 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// addressIn is what Docker says that a container has in a network.
+// addressIn returns a container's address in a network, as Docker reports it.
 func addressIn(t *testing.T, m *lab.Machine, network, name string) string {
 	t.Helper()
 	return good(t, m.Docker("inspect", "-f", fmt.Sprintf("{{(index .NetworkSettings.Networks %q).IPAddress}}", network), name))
 }
 
-// tellDocker sends a request to dockerd itself, for what its client says in a newer way.
+// tellDocker sends a request directly to dockerd, for cases where the client would use a newer API.
 func tellDocker(t *testing.T, m *lab.Machine, path, body string) {
 	t.Helper()
 	c := clientOf(m.DockerSocket())
@@ -35,7 +35,7 @@ func tellDocker(t *testing.T, m *lab.Machine, path, body string) {
 	}
 }
 
-// findsByName asks a container for another by name.
+// findsByName waits until one container can ping another by name.
 func findsByName(t *testing.T, m *lab.Machine, from, to string) {
 	t.Helper()
 	eventually(t, settle, func() error {
@@ -61,8 +61,8 @@ func listenerOf(t *testing.T, path string) int {
 	return int(cred.Pid)
 }
 
-// findsNameBeforeDaemon stops the daemon from the moment that Docker moves a new container's interface until the container has sent its
-// first query. A busy daemon is as late.
+// findsNameBeforeDaemon checks that a new container's first query succeeds even if the daemon is slow. It suspends the daemon from the
+// moment Docker moves the container's interface until the container has sent that query.
 func findsNameBeforeDaemon(t *testing.T, m *lab.Machine, name string) {
 	pid := listenerOf(t, m.ProxySocket())
 	changes, done := make(chan netlink.LinkUpdate, 256), make(chan struct{})
@@ -81,7 +81,8 @@ func findsNameBeforeDaemon(t *testing.T, m *lab.Machine, name string) {
 		}
 	}
 	must(t, unix.Kill(pid, unix.SIGSTOP))
-	// Docker 28 starts the program without another call of the driver. Others may wait for the daemon, which shows nothing but is no fault.
+	// Docker 28 starts the program without calling the driver again. Other versions may wait for the daemon; the test then proves nothing,
+	// but does not fail.
 	err := lab.Eventually(soon, func() error {
 		if r := m.Run("sh", "-c", "pid=$(pgrep -x ping) && grep -q ':0035 ' /proc/$pid/net/udp"); r.RC != 0 {
 			return fmt.Errorf("the container has sent no query: %v", r)
@@ -106,7 +107,7 @@ func TestDockerNetworks(t *testing.T) {
 	}
 	names(t, two, "web", addr)
 	names(t, two, "shop", addr)
-	for _, name := range []string{"web", "shop", "web.weave.local"} { // at once, not after a while
+	for _, name := range []string{"web", "shop", "web.weave.local"} { // must work at the first attempt
 		good(t, two.Docker("run", "--rm", "--net", "weave", lab.ImageName, "ping", "-c1", "-W5", name))
 	}
 	t.Run("slow daemon", func(t *testing.T) { findsNameBeforeDaemon(t, two, "shop") })
@@ -124,7 +125,7 @@ func TestDockerNetworks(t *testing.T) {
 		good(t, two.Docker("rm", "-f", "fixed"))
 		good(t, two.Docker("run", "--rm", "--net", "weave", "--ip", "10.32.7.7", lab.ImageName, "true"))
 	})
-	t.Run("mac", func(t *testing.T) { // which newer clients say in a way that this engine does not know
+	t.Run("mac", func(t *testing.T) { // newer clients send the MAC in a field that this engine does not know
 		const body = `{"Image":"` + lab.ImageName + `","MacAddress":"02:11:22:33:44:55","HostConfig":{"NetworkMode":"weave"}}`
 		tellDocker(t, two, "/v1.41/containers/create?name=mac", body)
 		good(t, two.Docker("start", "mac"))
@@ -176,8 +177,8 @@ func TestDockerNetworks(t *testing.T) {
 	})
 }
 
-// Docker waits long for each network whose driver is gone. So a stop takes those away that no container knows, and a start brings them
-// back; the others stay, for containers that start later.
+// Docker waits a long time for each network whose driver is gone. So `weave stop` removes the networks that no container uses, and launch
+// restores them. The other networks stay, for containers that start later.
 func TestDockerNetworksWithoutDaemon(t *testing.T) {
 	m := dockers(t, 1)[0]
 	good(t, m.Docker("network", "create", "-d", "weavemesh", "--label", "of=shop", "idle"))
@@ -186,7 +187,7 @@ func TestDockerNetworksWithoutDaemon(t *testing.T) {
 	good(t, m.Docker("run", "-d", "--name", "web", "--net", "weave", lab.ImageName))
 	freed := addressIn(t, m, "weave", "web")
 	good(t, m.Weave("stop"))
-	// Docker waits 15 seconds for each answer where nobody gives one.
+	// Docker would wait 15 seconds for each unanswered call to the driver.
 	began := time.Now()
 	good(t, m.Docker("rm", "-f", "web"))
 	bad(t, m.Docker("start", "db"), "weave does not run on this host")
@@ -228,7 +229,7 @@ func TestDockerNetworksWithoutDaemon(t *testing.T) {
 	})
 }
 
-// A network that one host makes is there on the other, with its subnet and labels, however its addresses are given out.
+// A network created on one host appears on the other with its subnet and labels, with or without an explicit subnet.
 func TestDockerNetworksEverywhere(t *testing.T) {
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -247,7 +248,7 @@ func TestDockerNetworksEverywhere(t *testing.T) {
 	good(t, one.Docker("network", "create", "-d", "weavemesh", "back"))
 	there("back", good(t, one.Docker("network", "inspect", "-f", "{{(index .IPAM.Config 0).Subnet}}", "back"))+" <no value> weavemesh")
 	bad(t, two.Docker("network", "create", "-d", "weavemesh", "back"), "already exists")
-	good(t, two.Proxied("network", "create", "-d", "weavemesh", "back")) // whose client wants it to be there
+	good(t, two.Proxied("network", "create", "-d", "weavemesh", "back")) // succeeds once: this client only wants the network to exist
 	bad(t, two.Proxied("network", "create", "-d", "weavemesh", "back"), "already exists")
 	for _, network := range []string{"front", "back"} {
 		t.Run(network, func(t *testing.T) {
@@ -298,7 +299,7 @@ func TestDockerNetworksApart(t *testing.T) {
 	start(two, "weave", "common")
 	findsByName(t, one, "web", "web2")
 	findsByName(t, two, "db2", "db")
-	// With an address of the other network on its interface, a container still does not get there.
+	// A container cannot reach another network even with an address from that network's subnet.
 	good(t, one.Docker("exec", "web", "sh", "-c", "ip addr add 10.10.0.200/24 dev $(ip -o link | grep -o 'ethwe[0-9]*' | head -1)"))
 	for _, c := range []struct {
 		m    *lab.Machine
@@ -312,10 +313,10 @@ func TestDockerNetworksApart(t *testing.T) {
 			t.Errorf("web learns of %s: %v", c.name, r)
 		}
 	}
-	names(t, one, "common", addressIn(t, two, "weave", "common")) // whom the host knows
+	names(t, one, "common", addressIn(t, two, "weave", "common")) // the host can resolve it
 }
 
-// Networks with IPv6 addresses are like the others: on both hosts, by name, apart, on the kernel path and in user space.
+// IPv6 networks work like IPv4 ones: they span hosts, resolve names and are isolated, on the kernel path and in user space.
 func TestDockerNetworksIPv6(t *testing.T) {
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -373,7 +374,7 @@ func TestDockerNetworksIPv6(t *testing.T) {
 	}
 }
 
-// A policy holds for containers of Docker's networks by name, alias, label and address, on the common Ethernet and apart.
+// A policy selects containers of Docker networks by name, alias, label and address, on the common Ethernet and in separate networks.
 func TestDockerNetworksPolicy(t *testing.T) {
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -430,12 +431,13 @@ func TestDockerNetworksPolicy(t *testing.T) {
 	}
 }
 
-// Who knows a container's address from before reaches it at once after it was restarted, or started on another host.
+// A container with a static address is reachable again at once after it restarts or moves to another host, despite cached neighbour
+// entries.
 func TestDockerNetworksFindRestartedContainers(t *testing.T) {
 	ms := dockers(t, 2, "--bridge=none", "--iptables=false")
 	good(t, ms[0].Docker("network", "create", "-d", "weavemesh", "--subnet", "10.9.0.0/24", "front"))
 	for _, m := range ms {
-		eventually(t, settle, func() error { // host2 hears of the network
+		eventually(t, settle, func() error { // until host2 has learned of the network
 			if r := m.Docker("run", "-d", "--net", "front", "--name", "asks", lab.ImageName); r.RC != 0 {
 				m.Docker("rm", "-f", "asks")
 				return fmt.Errorf("%v", r)
@@ -444,7 +446,7 @@ func TestDockerNetworksFindRestartedContainers(t *testing.T) {
 		})
 	}
 	start := func(m *lab.Machine) {
-		eventually(t, soon, func() error { // the address is free once the hosts have told each other
+		eventually(t, soon, func() error { // until both hosts know that the address is free
 			if r := m.Docker("run", "-d", "--name", "db", "--net", "front", "--ip", "10.9.0.77", lab.ImageName); r.RC != 0 {
 				m.Docker("rm", "-f", "db")
 				return fmt.Errorf("%v", r)
@@ -478,7 +480,7 @@ func TestDockerNetworksFindRestartedContainers(t *testing.T) {
 	}
 }
 
-// After restarts of dockerd and of the host containers have the addresses that they were given, and their names lead there.
+// Containers keep their static addresses and their names across restarts of dockerd and of the host.
 func TestDockerNetworksOfRestartedHost(t *testing.T) {
 	ms := dockers(t, 2, "--live-restore", "--bridge=none", "--iptables=false")
 	one, two := ms[0], ms[1]

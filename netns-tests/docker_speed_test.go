@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// dockerRounds is how often each measurement is taken. The machine should have nothing else to do: WEAVE_ROUNDS=15.
+// dockerRounds returns the number of rounds per measurement, from WEAVE_ROUNDS (such as 15). The machine should otherwise be idle.
 func dockerRounds(t *testing.T) int {
 	t.Helper()
 	rounds, err := strconv.Atoi(os.Getenv("WEAVE_ROUNDS"))
@@ -26,7 +26,8 @@ func dockerRounds(t *testing.T) int {
 	return rounds
 }
 
-// besideBridge are hosts whose Docker has its bridge and two networks of ours: weave, on the common Ethernet, and front, which is apart.
+// besideBridge returns hosts whose Docker has its default bridge and two weave networks: "weave" on the common Ethernet, and the separate
+// network "front".
 func besideBridge(t *testing.T, hosts int, flags ...string) []*lab.Machine {
 	t.Helper()
 	ms := dockers(t, hosts, "--ip-masq")
@@ -51,8 +52,8 @@ func middle(list []float64) float64 {
 	return sorted[len(sorted)/2]
 }
 
-// What `docker run` takes longer in networks of ours than in Docker's own: the one that it has by itself, and one that a user made, which
-// has a name server of Docker's. In turn, so many rounds.
+// Measures how much longer `docker run` takes in weave's networks than in Docker's default bridge and in a user-defined bridge, which has
+// Docker's name server. The networks take turns in each round.
 func TestDockerNetworksStart(t *testing.T) {
 	m := besideBridge(t, 1)[0]
 	good(t, m.Docker("network", "create", "own"))
@@ -107,7 +108,7 @@ func TestDockerNetworksCrowd(t *testing.T) {
 	}
 }
 
-// What a TCP stream reaches in networks of ours, as a ratio: on one host to Docker's bridge, between two to the network weave.
+// Measures TCP throughput in weave's networks: on one host relative to Docker's bridge, between two hosts relative to the network "weave".
 func TestDockerNetworksThroughput(t *testing.T) {
 	needs(t, "iperf3", "nsenter")
 	compare := func(t *testing.T, from, to *lab.Machine, networks ...string) {

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Through the proxy containers of two hosts reach each other by name at once, and everything else is as without it.
+// Containers started through the proxy on two hosts reach each other by name at once. Other Docker commands work as without the proxy.
 func TestDockerProxy(t *testing.T) {
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -52,7 +52,7 @@ func TestDockerProxy(t *testing.T) {
 		if got := good(t, one.Proxied("export", "talker")); len(got) < 1<<20 {
 			t.Errorf("export gave %d bytes", len(got))
 		}
-		eventually(t, soon, func() error { // Docker tells only of whole seconds that are over
+		eventually(t, soon, func() error { // Docker reports only the events of completed seconds
 			if got := good(t, one.Proxied("events", "--since", "1h", "--until", "0s", "--filter", "event=die")); !strings.Contains(got, "name=talker") {
 				return fmt.Errorf("events: %q", got)
 			}
@@ -77,7 +77,7 @@ func TestDockerProxy(t *testing.T) {
 		}
 		good(t, one.Proxied("commit", "web", "committed"))
 		good(t, one.Proxied("run", "--rm", "committed", "true"))
-		good(t, one.Docker("run", "--rm", "committed", "true")) // whose image knows nothing of the shim
+		good(t, one.Docker("run", "--rm", "committed", "true")) // the committed image does not depend on the shim
 	})
 	t.Run("refused", func(t *testing.T) { proxyRefusals(t, one) })
 	t.Run("stopped", func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestDockerProxy(t *testing.T) {
 	})
 }
 
-// proxyRefusals: what cannot be, and what is none of weave's.
+// proxyRefusals checks invalid requests, and containers that weave must leave alone.
 func proxyRefusals(t *testing.T, m *lab.Machine) {
 	bad(t, m.Proxied("run", "--rm", "-e", "WEAVE_CIDR=10.2.1.1/33", lab.ImageName, "true"), "invalid address")
 	if got := good(t, m.Proxied("run", "--rm", "-e", "WEAVE_CIDR=none", lab.ImageName, "ip", "-o", "link")); strings.Contains(got, "ethwe") {
@@ -114,8 +114,8 @@ func proxyRefusals(t *testing.T, m *lab.Machine) {
 	bad(t, m.Weave("attach", "--add-host", "x:y", "web"), "invalid host")
 }
 
-// A container that starts again has its addresses and names again, however it was attached and whoever started it, also
-// when weave or the engine was down meanwhile.
+// A restarted container gets its addresses and names back, regardless of how it was attached and restarted. This also holds if weave or the
+// engine was down meanwhile.
 func TestDockerRestarts(t *testing.T) {
 	m := dockers(t, 1)[0]
 	good(t, m.Proxied("run", "-d", "--name", "proxied", "--restart", "always", lab.ImageName))
@@ -147,7 +147,7 @@ func TestDockerRestarts(t *testing.T) {
 	same("nothing")
 	good(t, m.Docker(append([]string{"restart", "-t", "0"}, all...)...))
 	same("docker restart")
-	for _, c := range all { // Docker does not start again what it was told to kill
+	for _, c := range all { // Docker would not restart a container after `docker kill`
 		pid := good(t, m.Docker("inspect", "-f", "{{.State.Pid}}", c))
 		good(t, m.Run("kill", "-9", pid))
 	}
@@ -187,7 +187,7 @@ func TestDockerShortLives(t *testing.T) {
 	})
 }
 
-// Engines may come after weave, go and come back: weave says so, and misses nothing.
+// An engine may start after weave, stop and return. weave reports its state and misses no container.
 func TestEnginesComeAndGo(t *testing.T) {
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]

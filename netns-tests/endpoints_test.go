@@ -15,21 +15,21 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// endpoint is what a plugin gets for a container.
+// endpoint is the daemon's reply to a plugin's request for a container interface.
 type endpoint struct {
 	Container, Interface, MAC, HostPort string
 	Addresses, Gateways, NameServers    []string
 	Routes                              []struct{ To, Via string }
 }
 
-// clientOf is a client of whoever serves HTTP at a socket.
+// clientOf returns an HTTP client for a unix socket.
 func clientOf(socket string) *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
 	}}}
 }
 
-// plugin asks a host's daemon as engines' plugins do.
+// plugin sends a request to a host's daemon, as engines' plugins do.
 func plugin(t *testing.T, h *lab.Host, method, path string, body, reply any) (code int, text string) {
 	t.Helper()
 	client := clientOf(filepath.Join(h.RunDir, "weave-api.sock"))
@@ -49,7 +49,7 @@ func plugin(t *testing.T, h *lab.Host, method, path string, body, reply any) (co
 	return answer.StatusCode, strings.TrimSpace(string(all))
 }
 
-// joins has a daemon give a container an interface.
+// joins asks a host's daemon to create a container interface.
 func joins(t *testing.T, h *lab.Host, request map[string]any) (got endpoint) {
 	t.Helper()
 	if code, text := plugin(t, h, http.MethodPost, "/endpoint", request, &got); code != http.StatusOK {
@@ -65,7 +65,7 @@ func leaves(t *testing.T, h *lab.Host, id, dev string) {
 	}
 }
 
-// A plugin gives containers on two hosts interfaces on the common Ethernet, by which they reach each other, their hosts and names.
+// Containers that a plugin attaches to the common Ethernet reach each other across hosts, reach their gateway, and have names.
 func TestPluginEndpoints(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -115,10 +115,10 @@ func TestPluginEndpoints(t *testing.T) {
 	if code, text := plugin(t, two, http.MethodPost, "/endpoint/keep", map[string]any{"Owner": "test"}, nil); code != http.StatusOK {
 		t.Error(code, text)
 	}
-	pings(t, db, strings.Split(other.Addresses[0], "/")[0], settle) // another owner's
+	pings(t, db, strings.Split(other.Addresses[0], "/")[0], settle) // belongs to another owner, so it was kept
 }
 
-// A plugin's containers are in the same networks as Docker's, with addresses that nobody else has, and may be in several.
+// A plugin's containers share networks with Docker's containers, get unique addresses, and may be in several networks.
 func TestPluginEndpointsInNetworks(t *testing.T) {
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]

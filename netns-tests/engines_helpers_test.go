@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// machines makes hosts that run engines; n of them.
+// machines returns n hosts that can run container engines.
 func machines(t *testing.T, n int) []*lab.Machine {
 	t.Helper()
 	l := newLab(t, lab.Config{Hosts: n})
@@ -39,7 +39,7 @@ func machines(t *testing.T, n int) []*lab.Machine {
 	return all
 }
 
-// needs skips the test where a program is missing, which make test installs for root.
+// needs skips the test if a program is missing. As root, make test installs them all.
 func needs(t *testing.T, programs ...string) {
 	t.Helper()
 	for _, p := range programs {
@@ -49,7 +49,7 @@ func needs(t *testing.T, programs ...string) {
 	}
 }
 
-// good takes what a command printed, which must have succeeded.
+// good returns the output of a command that must have succeeded.
 func good(t *testing.T, r lab.Result) string {
 	t.Helper()
 	if r.RC != 0 || r.Err != nil {
@@ -58,7 +58,7 @@ func good(t *testing.T, r lab.Result) string {
 	return strings.TrimSpace(r.Stdout)
 }
 
-// bad is for commands that must fail, saying why.
+// bad checks that a command failed with why in its standard error.
 func bad(t *testing.T, r lab.Result, why string) {
 	t.Helper()
 	if r.RC == 0 || r.Err != nil || !strings.Contains(r.Stderr, why) {
@@ -66,7 +66,7 @@ func bad(t *testing.T, r lab.Result, why string) {
 	}
 }
 
-// dockers makes machines with Docker and weave, joined.
+// dockers returns n machines that run Docker and weave, in one network.
 func dockers(t *testing.T, n int, flags ...string) []*lab.Machine {
 	t.Helper()
 	needs(t, "dockerd", "docker", "busybox")
@@ -82,7 +82,7 @@ func dockers(t *testing.T, n int, flags ...string) []*lab.Machine {
 	return all
 }
 
-// shown waits until weave ps shows a container, and gives its line without the name.
+// shown waits until weave ps shows a container, and returns its line without the name.
 func shown(t *testing.T, m *lab.Machine, name string) string {
 	t.Helper()
 	var line string
@@ -96,7 +96,7 @@ func shown(t *testing.T, m *lab.Machine, name string) string {
 	return strings.TrimPrefix(line, name+" ")
 }
 
-// address is the first of a container's.
+// address returns a container's first address.
 func address(t *testing.T, m *lab.Machine, name string) string {
 	t.Helper()
 	f := strings.Fields(shown(t, m, name))
@@ -104,7 +104,7 @@ func address(t *testing.T, m *lab.Machine, name string) string {
 	return addr
 }
 
-// names waits until a name has an address, seen from a machine.
+// names waits until name resolves to addr on a machine.
 func names(t *testing.T, m *lab.Machine, name, addr string) {
 	t.Helper()
 	eventually(t, settle, func() error {
@@ -145,7 +145,7 @@ func posted(m *lab.Machine, path, body string) lab.Result {
 	return m.Run("curl", "-sS", "--fail-with-body", "--unix-socket", "/run/weave/weave-api.sock", "-H", "Content-Type: application/json", "-d", body, "http://weave"+path)
 }
 
-// writeOn writes a file of a machine.
+// writeOn writes a file on a machine.
 func writeOn(t *testing.T, m *lab.Machine, path, text string) {
 	t.Helper()
 	good(t, m.RunEnv(nil, text, "sh", "-c", `mkdir -p "${1%/*}" && cat >"$1"`, "sh", path))

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/runtime/podman"
 )
 
-// TestEngines tests the edges to engines on real ones, without weave's daemon.
+// TestEngines tests the engine clients against real engines, without weave's daemon.
 func TestEngines(t *testing.T) {
 	t.Run("docker", func(t *testing.T) {
 		needs(t, "dockerd", "docker", "busybox")
@@ -60,7 +60,7 @@ func engineRig(m *lab.Machine, command string, crowd int) enginetest.Rig {
 	}
 }
 
-// podmanRig lacks only how to open the engine.
+// podmanRig returns a rig for Podman. The caller must set Open and Close.
 func podmanRig(t *testing.T, crowd int) (enginetest.Rig, *lab.Machine) {
 	t.Helper()
 	needs(t, "podman", "runc", "busybox")
@@ -72,7 +72,7 @@ func podmanRig(t *testing.T, crowd int) (enginetest.Rig, *lab.Machine) {
 	return rig, m
 }
 
-// throughDocker opens the engine by Docker's edge.
+// throughDocker makes the rig use the Docker client.
 func throughDocker(rig *enginetest.Rig, socket func() string) {
 	name := rig.Command
 	rig.Open = func() (runtime.Engine, error) { return docker.Open(name, "unix://"+socket()) }

@@ -7,8 +7,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// docker28Rules are what dockerd makes from version 28 on, for a container at docker0 with `-p 8080:80`. It drops in the raw table what
-// comes to a container's own address by another interface, where no rule of the filter table can let it pass.
+// docker28Rules installs the rules that dockerd 28 and later create for a container on docker0 with `-p 8080:80`. They drop packets that
+// reach the container's address through another interface. The drop is in the raw table, so no filter rule can override it.
 func docker28Rules(t *testing.T, h *lab.Host) *lab.Container {
 	t.Helper()
 	for _, rule := range []string{
@@ -27,7 +27,7 @@ func docker28Rules(t *testing.T, h *lab.Host) *lab.Container {
 	return dockerContainer(t, h)
 }
 
-// From Docker 28 on our containers reach those of docker0 by published ports only, or where Docker is told to allow more.
+// From Docker 28 on, weave's containers reach those on docker0 only through published ports, unless Docker allows direct routing.
 func TestExposeBesideDocker28(t *testing.T) {
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	d := docker28Rules(t, one)

@@ -16,10 +16,10 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// dockerBridge is the bridge that Docker makes.
+// dockerBridge is the name of Docker's default bridge.
 const dockerBridge = "docker0"
 
-// system runs a program of the system in a namespace; it must succeed.
+// system runs a program in a namespace and returns its output. The program must succeed; if it is missing, the test is skipped.
 func system(t *testing.T, n *lab.NS, words ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath(words[0]); errors.Is(err, exec.ErrNotFound) {
@@ -43,7 +43,7 @@ func reaches(t *testing.T, from *lab.NS, addr string) {
 	})
 }
 
-// cutOff checks that nothing comes back.
+// cutOff checks that addr does not answer pings.
 func cutOff(t *testing.T, from *lab.NS, addr string) {
 	t.Helper()
 	for range 3 {
@@ -54,7 +54,7 @@ func cutOff(t *testing.T, from *lab.NS, addr string) {
 	}
 }
 
-// serves listens and tells where the next connection comes from.
+// serves listens on addr and reports the source address of each connection.
 func serves(t *testing.T, n *lab.NS, addr string) <-chan string {
 	t.Helper()
 	l := listens(t, n, addr)
@@ -73,7 +73,7 @@ func serves(t *testing.T, n *lab.NS, addr string) <-chan string {
 	return from
 }
 
-// comesFrom dials and checks where the connection is seen to come from.
+// comesFrom dials addr and checks the source address that the server sees.
 func comesFrom(t *testing.T, n *lab.NS, addr string, seen <-chan string, want string) {
 	t.Helper()
 	c, err := n.Dial(addr, soon)
@@ -84,7 +84,7 @@ func comesFrom(t *testing.T, n *lab.NS, addr string, seen <-chan string, want st
 	}
 }
 
-// dockerRules are what dockerd 20.10 makes, for a container at its bridge.
+// dockerRules installs the rules that dockerd 20.10 creates, and returns a container on its bridge.
 func dockerRules(t *testing.T, h *lab.Host) *lab.Container {
 	t.Helper()
 	for _, rule := range []string{
@@ -95,7 +95,7 @@ func dockerRules(t *testing.T, h *lab.Host) *lab.Container {
 		"-A FORWARD -i docker0 ! -o docker0 -j ACCEPT", "-A FORWARD -i docker0 -o docker0 -j ACCEPT",
 		"-A DOCKER-ISOLATION-STAGE-1 -i docker0 ! -o docker0 -j DOCKER-ISOLATION-STAGE-2", "-A DOCKER-ISOLATION-STAGE-1 -j RETURN",
 		"-A DOCKER-ISOLATION-STAGE-2 -o docker0 -j DROP", "-A DOCKER-ISOLATION-STAGE-2 -j RETURN", "-A DOCKER-USER -j RETURN",
-		"-A DOCKER -d 172.17.0.2/32 ! -i docker0 -o docker0 -j ACCEPT", // a published port, more or less
+		"-A DOCKER -d 172.17.0.2/32 ! -i docker0 -o docker0 -j ACCEPT", // roughly a published port
 	} {
 		system(t, h.NS, append([]string{"iptables"}, strings.Fields(rule)...)...)
 	}
@@ -113,7 +113,7 @@ func dockerContainer(t *testing.T, h *lab.Host) *lab.Container {
 	return c
 }
 
-// Docker's rules drop what they do not know, also what the bridge carries, where the kernel shows it to them.
+// Exposing works beside Docker's rules, which drop unknown forwarded packets. With br_netfilter that includes bridged packets.
 //
 //	outside ── host1 ── c1, c2, docker's d
 func TestExposeBesideDocker(t *testing.T) {
@@ -138,10 +138,10 @@ func TestExposeBesideDocker(t *testing.T) {
 	system(t, outside.NS, "ip", "route", "add", "10.2.1.0/24", "via", one.IP)
 	reaches(t, outside.NS, "10.2.1.1")
 	cutOff(t, d.NS, "10.2.1.1")
-	reaches(t, c1.NS, "172.17.0.2") // and answers come back
+	reaches(t, c1.NS, "172.17.0.2") // and replies pass
 	inside := serves(t, c1.NS, "10.2.1.1:80")
 	run(t, one, "service", "export", "8080", "10.2.1.1:80")
-	for len(inside) > 0 { // what tried the target
+	for len(inside) > 0 { // discard the connections that probed the target
 		<-inside
 	}
 	comesFrom(t, d.NS, "172.17.0.1:8080", inside, "10.2.1.10")
@@ -171,7 +171,7 @@ func TestExposeBesideDocker(t *testing.T) {
 		reaches(t, c1.NS, "10.2.1.2")
 		ctx, cancel := context.WithTimeout(t.Context(), soon)
 		defer cancel()
-		if r := one.Run(ctx, nil, before, "iptables-restore"); r.RC != 0 { // dockerd starts again
+		if r := one.Run(ctx, nil, before, "iptables-restore"); r.RC != 0 { // as after a restart of dockerd
 			t.Fatal(r)
 		}
 		reaches(t, outside.NS, "10.2.1.1")
@@ -189,7 +189,7 @@ func TestExposeBesideDocker(t *testing.T) {
 	}
 }
 
-// firewalldRules are the parts of a table of firewalld that matter: policies accept, and the last rule rejects.
+// firewalldRules is the relevant part of firewalld's table: the chain's policy accepts, but its last rule rejects.
 const firewalldRules = `table inet firewalld {
 	chain filter_FORWARD {
 		type filter hook forward priority filter + 10; policy accept;
@@ -204,7 +204,7 @@ const firewalldRules = `table inet firewalld {
 	chain filter_FWD_public { meta l4proto { icmp, ipv6-icmp } accept; }
 }`
 
-// firewalld rejects by a last rule, and makes its table anew when it is reloaded.
+// Exposing works beside firewalld, which rejects in a final rule and recreates its table on reload.
 func TestExposeBesideFirewalld(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, outside := l.Hosts[0], l.Hosts[1]
@@ -229,8 +229,7 @@ func TestExposeBesideFirewalld(t *testing.T) {
 	}
 }
 
-// Where what is for the host is dropped unless somebody allowed it, as by ufw and firewalld, containers reach its name server
-// all the same, and nothing else of it.
+// If the host's firewall drops input by default, as ufw and firewalld do, containers still reach its name server but no other port.
 func TestNamesWhereInputIsClosed(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	one := l.Hosts[0]
@@ -271,7 +270,7 @@ func TestNamesWhereInputIsClosed(t *testing.T) {
 	}
 }
 
-// The other options of expose: IPv6, without masquerade, a subnet of its own, both ways on its own and on another host.
+// Exposing works for IPv4 and IPv6, with and without masquerading, in both directions, for containers on this host and on another.
 //
 //	outside (host3) ── host1 ── c1
 //	                   host2 ── c2
@@ -304,12 +303,12 @@ func TestExposeFamiliesAndMasquerade(t *testing.T) {
 	comesFrom(t, c1.NS, outside.IP+":7777", seen, one.IP)
 	comesFrom(t, c2.NS, outside.IP+":7777", seen, one.IP)
 	comesFrom(t, c1.NS, "["+outside.IP6+"]:7777", seen, one.IP6)
-	run(t, one, "expose", "--without-masquerade") // the same address: the last word counts
+	run(t, one, "expose", "--without-masquerade") // the same address: the latest options apply
 	system(t, outside.NS, "ip", "route", "add", "10.32.0.0/12", "via", one.IP)
 	comesFrom(t, c1.NS, outside.IP+":7777", seen, ip1)
 	again := nft(t, one, "-s", "list", "table", "inet", "weave")
 	run(t, one, "stop")
-	reaches(t, one.NS, ip1) // as containers' interfaces do, address and rules stay
+	reaches(t, one.NS, ip1) // the address and rules stay, like the containers' interfaces
 	if got := nft(t, one, "-s", "list", "table", "inet", "weave"); got != again {
 		t.Errorf("after a stop the rules are\n%s", got)
 	}
@@ -332,7 +331,7 @@ func TestExposeFamiliesAndMasquerade(t *testing.T) {
 	}
 }
 
-// What cannot be exposed is said, and nothing is left of it.
+// An invalid expose fails with a clear error and leaves nothing behind.
 func TestExposeRefusals(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

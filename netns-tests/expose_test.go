@@ -17,8 +17,8 @@ func nft(t *testing.T, h *lab.Host, args ...string) string {
 	return system(t, h.NS, append([]string{"nft"}, args...)...)
 }
 
-// An exposed host talks to containers of every host and they to it, by name too, until it is hidden; that outlives the
-// daemon with its options, and reset leaves others' rules as they were.
+// An exposed host and the containers of all hosts reach each other, also by name, until the host is hidden. The exposure and its options
+// survive a daemon crash. Reset leaves other programs' rules as they were.
 func TestExpose(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -50,7 +50,7 @@ func TestExpose(t *testing.T) {
 	}
 	run(t, one, "expose", "10.2.2.10/24", "--without-masquerade")
 	run(t, one, "expose", "10.2.1.10/24", "-h", "also.weave.local")
-	for _, name := range []string{"host1", "also"} { // names are of the addresses they were given for
+	for _, name := range []string{"host1", "also"} { // a name belongs only to the address that it was given with
 		if got := run(t, one, "dns-lookup", name); got != "10.2.1.10\n" {
 			t.Errorf("with two addresses %s is %q", name, got)
 		}
@@ -105,7 +105,7 @@ func TestExpose(t *testing.T) {
 	}
 }
 
-// What containers send through an exposed host to elsewhere has the host's address there.
+// Traffic that leaves the network through an exposed host is masqueraded to the host's address.
 func TestExposeMasquerades(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -142,7 +142,7 @@ func TestExposeMasquerades(t *testing.T) {
 	}
 }
 
-// Programs of a host with a bridge ask in the same words.
+// ping, dial and nc also work on a host with root, once it is exposed.
 func TestHostPrograms(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -176,7 +176,7 @@ func TestHostPrograms(t *testing.T) {
 	refused(t, one, 1, "Usage", "dial", "far")
 }
 
-// The same verbs without root, and ports that lead from the host to containers and back.
+// expose works without root, including ports forwarded from the host to containers and back.
 func TestRootlessExpose(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
@@ -226,8 +226,8 @@ func TestRootlessExpose(t *testing.T) {
 	}
 }
 
-// Containers without another network go out by way of the user's daemon, but not to it or the host's loopback; programs of
-// the host reach containers through it.
+// With --egress, containers reach the outside through the user's daemon, but reach neither the daemon itself nor the host's loopback.
+// Programs on the host reach containers through the daemon.
 func TestRootlessEgress(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0], "--egress")
@@ -244,7 +244,7 @@ func TestRootlessEgress(t *testing.T) {
 	must(t, err)
 	defer six.Close()
 	must(t, a.AskTCP("[fd99::2]:7000", []byte("from within"), soon))
-	groups := "0 2147483647" // who may ping
+	groups := "0 2147483647" // the groups that may open ping sockets
 	if lab.Ordinary() {
 		groups = "0 0"
 	}
@@ -296,7 +296,7 @@ func TestRootlessEgress(t *testing.T) {
 	}
 }
 
-// connectThrough asks an HTTP proxy for a connection and returns the first line of what it says.
+// connectThrough sends CONNECT to an HTTP proxy and returns the status line of the response.
 func connectThrough(t *testing.T, h *lab.Host, proxy, to string) string {
 	t.Helper()
 	conn, err := h.Dial(proxy, soon)

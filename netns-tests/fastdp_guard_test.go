@@ -15,14 +15,14 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// vni is that of weave's VXLAN.
+// vni is weave's VXLAN network identifier.
 const vni = 0x776561
 
-// vxlan sends a frame in VXLAN from a namespace to a host, as whoever knows the protocol can.
+// vxlan sends a frame in VXLAN from a namespace to a host, as any machine on the underlay could.
 func vxlan(t *testing.T, from *lab.NS, to string, frame []byte) {
 	t.Helper()
 	head := make([]byte, 8)
-	head[0] = 8 // there is a VNI (RFC 7348, section 5)
+	head[0] = 8 // the flag for a valid VNI (RFC 7348, section 5)
 	binary.BigEndian.PutUint32(head[4:], vni<<8)
 	must(t, from.Do(func() error {
 		c, err := net.Dial("udp", net.JoinHostPort(to, fmt.Sprint(vxlanPort)))
@@ -35,8 +35,8 @@ func vxlan(t *testing.T, from *lab.NS, to string, frame []byte) {
 	}))
 }
 
-// Nothing gets into the overlay by VXLAN but from the peers that are on the kernel path; from these the same frame does,
-// which shows that it is well made. A network with a password lets nobody in:
+// VXLAN packets enter the overlay only from peers on the kernel path. As a control, the same frame from such a peer does arrive. A network
+// with a password accepts no unencrypted VXLAN at all:
 //
 //	c1 ── host1 ═══ host2
 //	         ╚═ ✗ ═ host3, which runs no weave
@@ -65,7 +65,7 @@ func TestFastdpSpoofed(t *testing.T) {
 				vxlan(t, h[2].NS, to, frame("from a stranger "))
 			}
 			if c.fast {
-				eventually(t, soon, func() error { // the peer's other address may be let in a moment later
+				eventually(t, soon, func() error { // the peer's other address may be allowed a moment later
 					vxlan(t, h[1].NS, h[0].IP, frame("from a peer     "))
 					if got.of("from a peer     ") == 0 {
 						return errors.New("the frame of a peer on the path did not come")
@@ -106,7 +106,7 @@ func TestFastdpSpoofed(t *testing.T) {
 	}
 }
 
-// encryptsInKernel tells whether a host's kernel has what the encrypted kernel path takes.
+// encryptsInKernel reports whether a host's kernel supports the encrypted kernel path, by IPsec or WireGuard.
 func encryptsInKernel(h *lab.Host) bool {
 	state := func(what string, more ...string) lab.Result {
 		args := []string{"xfrm", "state", what, "src", "192.0.2.1", "dst", "192.0.2.2", "proto", "esp", "spi", "0x1000"}
@@ -120,8 +120,8 @@ func encryptsInKernel(h *lab.Host) bool {
 	return ok || link("add", "type", "wireguard") && link("delete")
 }
 
-// With a password the kernel path is in clear for hosts that trust each other's subnets, both of them; for others it is
-// there only where the kernel encrypts it (netns-tests/vm/guest looks at that):
+// With a password, the kernel path is unencrypted only if both hosts trust each other's subnets. Otherwise it is used only if the kernel
+// can encrypt it, which netns-tests/vm/guest tests:
 //
 //	host1 ═══ host2
 func TestFastdpPassword(t *testing.T) {
@@ -179,7 +179,7 @@ func TestFastdpOutlivesDaemon(t *testing.T) {
 	p := joinPair(t, l)
 	tcp := hold(t, p.c1.NS, p.c2.NS, "10.2.1.2:7")
 	tcp.asks(t, soon)
-	eventually(t, soon, func() error { // the bridges know both containers by the kernel path
+	eventually(t, soon, func() error { // until both bridges have learned the remote container on the kernel path
 		return errors.Join(knownByKernel(t, p.Hosts[0], ethwe(t, p.c2).MAC), knownByKernel(t, p.Hosts[1], ethwe(t, p.c1).MAC))
 	})
 	stop, done := make(chan struct{}), make(chan struct{})
@@ -209,7 +209,7 @@ func TestFastdpOutlivesDaemon(t *testing.T) {
 			return nil
 		})
 		from := sent.Load()
-		eventually(t, soon, func() error { // long enough for the other end to miss it
+		eventually(t, soon, func() error { // long enough for the other end to notice
 			if n := sent.Load() - from; n < 500 {
 				return fmt.Errorf("%d pings yet", n)
 			}
@@ -240,7 +240,7 @@ func TestFastdpOutlivesDaemon(t *testing.T) {
 	}
 }
 
-// knownByKernel is an error unless a host's bridge knows a MAC behind VXLAN.
+// knownByKernel returns an error unless the host's bridge has learned the MAC on a VXLAN port.
 func knownByKernel(t *testing.T, h *lab.Host, mac string) error {
 	var all string
 	for _, dev := range []string{"weave-vx4", "weave-vx6"} { // the path may be of either family
@@ -258,8 +258,8 @@ func knownByKernel(t *testing.T, h *lab.Host, mac string) error {
 	return fmt.Errorf("host%d does not know %s behind VXLAN:\n%s", h.Index, mac, all)
 }
 
-// A host on which somebody else has the port goes without, and says so once; so does one that was told to, which also
-// takes away what an earlier launch had made:
+// A host whose VXLAN port is taken runs without the kernel path and warns once. A host with fastdp disabled also runs without it, and
+// removes the devices and rules of an earlier launch:
 //
 //	host1 ═══ host2
 func TestFastdpRefused(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// sniffed is what of a marker is on the wire while something is done.
+// sniffed runs do and returns what a sniffer for marker saw on the underlay meanwhile.
 func sniffed(t *testing.T, l *lab.Lab, marker string, do func()) lab.Sniffed {
 	t.Helper()
 	wire, err := l.Under.Sniff("", marker)
@@ -17,8 +17,8 @@ func sniffed(t *testing.T, l *lab.Lab, marker string, do func()) lab.Sniffed {
 	return wire.Stop()
 }
 
-// A kernel path in clear, as a daemon without a password leaves it, is taken away by one that comes after and has a password,
-// before it knows anybody:
+// A daemon with a password removes the unencrypted kernel path that an earlier daemon without one left behind, even before it has any
+// peers:
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdpPasswordLater(t *testing.T) {
@@ -29,7 +29,7 @@ func TestFastdpPasswordLater(t *testing.T) {
 	must(t, err)
 	defer in.Close()
 	says := func() { must(t, p.c1.Send("", "10.2.1.2:7003", marker)) }
-	eventually(t, soon, func() error { // the first frames may still go where the bridge had learnt their receiver before
+	eventually(t, soon, func() error { // the first frames may still take the path that the bridge had learned earlier
 		control := sniffed(t, p.Lab, marker, func() {
 			says()
 			_, err := in.Expect(marker, soon)
@@ -41,7 +41,7 @@ func TestFastdpPasswordLater(t *testing.T) {
 		return nil
 	})
 	run(t, p.Hosts[0], "stop")
-	run(t, p.Hosts[1], "stop") // the kernels go on
+	run(t, p.Hosts[1], "stop") // the kernels keep forwarding
 	sniffed(t, p.Lab, marker, func() {
 		says()
 		_, err := in.Expect(marker, soon)

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Hosts that must not talk to each other do not keep the kernel path that they had:
+// Hosts that may no longer talk to each other lose their kernel path:
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ── c3     a full mesh at first
 func TestFastdpOnlyWithPeers(t *testing.T) {
@@ -40,23 +40,23 @@ func TestFastdpOnlyWithPeers(t *testing.T) {
 	eventually(t, soon, func() error { return unreached(c1, "10.2.1.3") })
 	pings(t, c1, "10.2.1.2", soon)
 	launch(t, h[1], "--no-discovery", h[0].IP)
-	must(t, floods(t, h[1], 2)) // the same launch takes over both: the host that it dials, and the one that dials it
+	must(t, floods(t, h[1], 2)) // the same options keep both peers: the one that host2 dials, and the one that dials it
 
 	plug(t, h[0].RunDir, http.MethodPost, c1.Name, 7, "10.7.0.1/24")
 	plug(t, h[1].RunDir, http.MethodPost, c2.Name, 7, "10.7.0.2/24")
-	stations := func() int { // that host2's kernel knows behind host1 in that network
+	stations := func() int { // forwarding entries of that network on host2 that point to host1
 		r := h[1].Run(t.Context(), nil, "", "nsenter", "--net="+filepath.Join(h[1].RunDir, "segment-7.netns"), "bridge", "fdb", "show")
 		must(t, r.Err)
 		return strings.Count(r.Stdout, "dst "+h[0].IP+" ") + strings.Count(r.Stdout, "dst "+h[0].IP6+" ")
 	}
 	eventually(t, soon, func() error {
-		if _, err := c1.Ping("10.7.0.2", 56, time.Second); err != nil || stations() < 2 { // the flood list is one
+		if _, err := c1.Ping("10.7.0.2", 56, time.Second); err != nil || stations() < 2 { // one entry is for flooding
 			return fmt.Errorf("c1 is not known by the kernel path: %w", err)
 		}
 		return nil
 	})
 	run(t, h[1], "stop")
-	launch(t, h[1], "--no-discovery") // host1 is no target any more
+	launch(t, h[1], "--no-discovery") // host1 is no longer a target
 	if must(t, floods(t, h[1], 1)); stations() != 0 {
 		t.Error("another network still sends to host1")
 	}
@@ -75,7 +75,7 @@ func TestFastdpOnlyWithPeers(t *testing.T) {
 	eventually(t, soon, func() error { return floods(t, h[0], 0) })
 }
 
-// floods is an error unless a host's kernel floods to n peers.
+// floods returns an error unless a host's kernel floods to n peers.
 func floods(t *testing.T, h *lab.Host, n int) error {
 	r := h.Run(t.Context(), nil, "", "bridge", "fdb", "show")
 	if r.Err != nil {
@@ -87,7 +87,7 @@ func floods(t *testing.T, h *lab.Host, n int) error {
 	return nil
 }
 
-// unreached is an error if a container reaches addr.
+// unreached returns an error if a container reaches addr.
 func unreached(c *lab.Container, addr string) error {
 	if _, err := c.Ping(addr, 56, 200*time.Millisecond); err == nil {
 		return fmt.Errorf("%s answers", addr)

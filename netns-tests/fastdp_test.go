@@ -14,9 +14,9 @@ import (
 
 const (
 	vxlanPort = 6784
-	// fallBack is how soon a path that does not carry any more must be left: 3 s are promised, and the machine may be busy.
+	// fallBack is the time allowed for leaving a broken kernel path. The promise is 3 s, but the machine may be busy.
 	fallBack = 6 * time.Second
-	// comeBack is how soon it is used again: after a back-off.
+	// comeBack is the time allowed for returning to the kernel path, including a back-off.
 	comeBack = 90 * time.Second
 )
 
@@ -28,7 +28,7 @@ func onFast(t *testing.T, hosts ...*lab.Host) {
 	}
 }
 
-// onSleeve waits until none is.
+// onSleeve waits until all connections of the hosts are on the user-space path.
 func onSleeve(t *testing.T, limit time.Duration, hosts ...*lab.Host) {
 	t.Helper()
 	for _, h := range hosts {
@@ -36,7 +36,7 @@ func onSleeve(t *testing.T, limit time.Duration, hosts ...*lab.Host) {
 	}
 }
 
-// overlays is an error unless the host has n established connections of this overlay.
+// overlays returns an error unless the host has n established connections on this overlay.
 func overlays(h *lab.Host, overlay string, n int) error {
 	r, got := h.Weave("status", "connections"), 0
 	for line := range strings.Lines(r.Stdout) {
@@ -50,7 +50,7 @@ func overlays(h *lab.Host, overlay string, n int) error {
 	return nil
 }
 
-// The kernel path comes up by itself, over either family, and carries everything; the wire shows that it does:
+// The kernel path comes up by itself over IPv4 and IPv6, and carries all kinds of traffic. A sniffer confirms that it is used:
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdp(t *testing.T) {
@@ -95,8 +95,7 @@ func TestFastdp(t *testing.T) {
 	}
 }
 
-// A path that carries no more is left, for a reason that is told, with the TCP connections that use it alive, and is
-// taken again when it carries again:
+// Hosts leave a broken kernel path and report why. TCP connections survive, and the hosts return to the path once it works again:
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdpFallsBack(t *testing.T) {
@@ -151,7 +150,7 @@ func TestFastdpFallsBack(t *testing.T) {
 	}
 }
 
-// copies counts numbered broadcasts, and how often each came.
+// copies counts how often each numbered broadcast arrived.
 type copies struct {
 	mu  sync.Mutex
 	got map[string]int
@@ -159,7 +158,7 @@ type copies struct {
 
 const countedType = 0x88b6
 
-// count counts what comes to a container until the test ends.
+// count counts the numbered frames that a container receives until the test ends.
 func count(t *testing.T, c *lab.Container) *copies {
 	t.Helper()
 	tap, err := c.OpenTap("ethwe")
@@ -190,7 +189,7 @@ func (k *copies) of(text string) int {
 	return k.got[text]
 }
 
-// lost counts those between two numbers that did not come.
+// lost counts the frames numbered in [from, to) that did not arrive.
 func (k *copies) lost(by *chatter, from, to int) (n int) {
 	for i := from; i < to; i++ {
 		if k.of(by.text(i)) == 0 {
@@ -200,7 +199,7 @@ func (k *copies) lost(by *chatter, from, to int) (n int) {
 	return n
 }
 
-// twice counts those that came more than once.
+// twice counts the frames that arrived more than once.
 func (k *copies) twice(by *chatter, sent int) (n int) {
 	for i := range sent {
 		if k.of(by.text(i)) > 1 {
@@ -255,7 +254,7 @@ func chat(t *testing.T, c *lab.Container, name string) *chatter {
 
 func (c *chatter) text(n int) string { return fmt.Sprintf("%-4s%012d", c.name, n) }
 
-// at is the number of the next broadcast.
+// at returns the number of the next frame.
 func (c *chatter) at() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -268,9 +267,8 @@ func (c *chatter) end() int {
 	return c.at()
 }
 
-// Broadcasts and multicasts reach everybody once, whichever paths their hosts are on and while they change: hosts 1 and 2 go back and
-// forth between the kernel's path and ours, host 3 has no kernel path. None ever comes twice, and between two changes
-// none is lost:
+// Broadcasts and multicasts reach every container once, on any path and while paths change. Hosts 1 and 2 switch back and forth between the
+// kernel path and user space; host 3 has no kernel path. No frame arrives twice, and few or none are lost while both paths work:
 //
 //	c1 ── host1 ═══ host2 ── c2
 //	         ╚══════ ╩═════ host3 ── c3
@@ -281,7 +279,7 @@ func TestFastdpFlapping(t *testing.T) {
 	launch(t, h[1], h[0].IP)
 	launch(t, h[2], h[0].IP, "--no-fastdp")
 	waitMesh(t, h...)
-	fast := func(want string) { // of hosts 1 and 2; host 3 is never on the kernel's path
+	fast := func(want string) { // the path between hosts 1 and 2; host 3 is never on the kernel path
 		t.Helper()
 		for i := range 2 {
 			if want == "sleeve" {
@@ -307,7 +305,7 @@ func TestFastdpFlapping(t *testing.T) {
 		counts = append(counts, count(t, c[i]))
 		talk = append(talk, chat(t, c[i], fmt.Sprint(i)))
 	}
-	type span struct{ from, to [3]int } // numbers sent while nothing but the paths changed
+	type span struct{ from, to [3]int } // frame numbers sent while the paths changed without a fault
 	here := func() (at [3]int) {
 		for i := range talk {
 			at[i] = talk[i].at()
@@ -317,7 +315,7 @@ func TestFastdpFlapping(t *testing.T) {
 	var calm []span
 	for range 3 {
 		from := here()
-		fast("fastdp") // from user space to the kernel: nothing is wrong with either
+		fast("fastdp") // from user space to the kernel, while both paths work
 		calm = append(calm, span{from, here()})
 		must(t, h[0].BlockUDPPort(vxlanPort), h[1].BlockUDPPort(vxlanPort))
 		fast("sleeve")

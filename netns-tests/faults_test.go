@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Every twentieth packet is lost, both ways; what TCP carries arrives whole:
+// With 5 % packet loss in both directions, a TCP transfer arrives intact:
 //
 //	c1 ── host1 ══5%══ host2 ── c2
 func TestLoss(t *testing.T) {
@@ -25,7 +25,7 @@ func TestLoss(t *testing.T) {
 	t.Logf("transfer at 5 %% loss: %.1f Mb/s", done.Gbps()*1000)
 }
 
-// Every fifth packet is lost, both ways: slow, and no reason to give a path up:
+// With 20 % packet loss in both directions, traffic is slow but the hosts keep the path:
 //
 //	c1 ── host1 ══20%══ host2 ── c2
 func TestHeavyLoss(t *testing.T) {
@@ -40,7 +40,7 @@ func TestHeavyLoss(t *testing.T) {
 	shows(t, p.Hosts[0], settle, "(host2)", "direct", "loss=")
 }
 
-// Two hosts on different continents, 200 ms there and back:
+// Two hosts with a round-trip time of 200 ms, as between continents:
 //
 //	c1 ── host1 ══100 ms══ host2 ── c2
 func TestLatency(t *testing.T) {
@@ -67,8 +67,7 @@ func TestLatency(t *testing.T) {
 	t.Logf("transfer at 200 ms: %.3f Gb/s", done.Gbps())
 }
 
-// The underlay carries 1,400 bytes, weave's own overhead included; containers
-// have 1,376 all the same:
+// The underlay's MTU is 1,400 bytes, which must include weave's overhead. Containers can still use their MTU of 1,376:
 //
 //	c1 ── host1 ══1400══ host2 ── c2
 func TestSmallUnderlay(t *testing.T) {
@@ -102,7 +101,7 @@ func TestSmallUnderlay(t *testing.T) {
 	}
 }
 
-// fullSize wants packets as long as ethwe's MTU to pass, and TCP to flow.
+// fullSize checks that packets of ethwe's full MTU pass and that TCP transfers work.
 func fullSize(t *testing.T, p pair) {
 	t.Helper()
 	for i, d := range p.both() {
@@ -122,7 +121,7 @@ func fullSize(t *testing.T, p pair) {
 	}
 }
 
-// The network falls in two and comes together again:
+// The network is partitioned and heals:
 //
 //	c1 ── host1 ═══ host2 ── c2   |   host3 ── c3
 func TestPartitionAndHeal(t *testing.T) {
@@ -148,8 +147,8 @@ func TestPartitionAndHeal(t *testing.T) {
 	waitMesh(t, h...)
 }
 
-// A firewall drops a control connection. Both ends notice, the idle one too, and a name that was sent into it arrives by the third host.
-// A daemon that does not run meanwhile keeps its connections:
+// A firewall drops a control connection. Both ends notice, including the idle one, and a name sent on that connection arrives through the
+// third host. A daemon that is suspended meanwhile keeps its connections:
 //
 //	c1 ── host1 ═══ ✂ ═══ host2 ── c2
 //	        ╚═══ host3 ═══╝      host4 (frozen), connected with all
@@ -182,7 +181,7 @@ func TestControlConnectionDropped(t *testing.T) {
 	}
 }
 
-// lostConnection reports whether a host has ended a connection with another for its silence.
+// lostConnection reports whether h has logged a timeout of its connection with another host.
 func lostConnection(h, with *lab.Host) bool {
 	for line := range strings.Lines(h.Log()) {
 		if strings.Contains(line, fmt.Sprintf("(host%d)]: connection deleted", with.Index)) && strings.Contains(line, "timeout") {

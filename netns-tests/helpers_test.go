@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// soon is for things that take milliseconds, on a busy machine.
+	// soon is the timeout for things that take milliseconds, allowing for a busy machine.
 	soon = 10 * time.Second
-	// settle is for things that involve a retry or a time-out of weave's.
+	// settle is the timeout for things that involve one of weave's retries or timeouts.
 	settle = 40 * time.Second
-	// overlayMTU is the MTU of ethwe unless launch says otherwise.
+	// overlayMTU is the default MTU of ethwe.
 	overlayMTU = 1376
 )
 
@@ -88,8 +88,7 @@ func run(t *testing.T, h *lab.Host, args ...string) string {
 	return r.Stdout
 }
 
-// refused runs a weave command that must end with rc and a text that contains
-// what on standard error, and nothing on standard output.
+// refused runs a weave command that must exit with rc, print what on standard error, and print nothing on standard output.
 func refused(t *testing.T, h *lab.Host, rc int, what string, args ...string) {
 	t.Helper()
 	r := h.Weave(args...)
@@ -116,7 +115,7 @@ func eventually(t *testing.T, limit time.Duration, check func() error) {
 	}
 }
 
-// established counts the host's connections of which data heartbeats are answered.
+// established returns the number of the host's established connections, and the status output.
 func established(h *lab.Host) (int, string) {
 	r := h.Weave("status", "connections")
 	n := 0
@@ -147,8 +146,7 @@ func waitMesh(t *testing.T, hosts ...*lab.Host) {
 	}
 }
 
-// mesh launches weave on every host, host 1 being the one address the others
-// know, and waits for the full mesh.
+// mesh launches weave on every host, with host 1 as the only target, and waits for the full mesh.
 func mesh(t *testing.T, cfg lab.Config, args ...string) *lab.Lab {
 	t.Helper()
 	l := newLab(t, cfg)
@@ -185,7 +183,7 @@ func pings(t *testing.T, c *lab.Container, addr string, limit time.Duration) tim
 	return time.Since(began)
 }
 
-// must fails the test on an error, or skips it where a tool is missing, which an ordinary user cannot install.
+// must fails the test on an error. It skips the test if a tool is missing, because an ordinary user cannot install it.
 func must(t *testing.T, errs ...error) {
 	t.Helper()
 	err := errors.Join(errs...)
@@ -197,7 +195,7 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// link is what is seen of an interface.
+// link describes a network interface.
 type link struct {
 	Index int
 	MTU   int
@@ -206,8 +204,7 @@ type link struct {
 	Addrs []string // IPv4, "IP/LEN"
 }
 
-// kill ends a process as a power failure would.
-// kill kills one process. To the kernel 0 would be all of ours.
+// kill sends SIGKILL to one process. It refuses PID 0, which would kill the test's whole process group.
 func kill(pid int) error {
 	if pid <= 1 {
 		return fmt.Errorf("no process %d to kill", pid)
@@ -215,7 +212,7 @@ func kill(pid int) error {
 	return unix.Kill(pid, unix.SIGKILL)
 }
 
-// listens opens a TCP listener in a namespace, which is closed with the test.
+// listens opens a TCP listener in a namespace and closes it when the test ends.
 func listens(t *testing.T, n *lab.NS, addr string) net.Listener {
 	t.Helper()
 	var l net.Listener

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A container whose hook does not wait for an address any more gets one when there is one.
+// A container whose hook has stopped waiting for an address still gets one when an address becomes free.
 func TestHookWithoutAddress(t *testing.T) {
 	m := machines(t, 1)[0]
 	good(t, m.Weave("launch", "--ipalloc-range", "10.32.0.0/30"))
@@ -14,7 +14,7 @@ func TestHookWithoutAddress(t *testing.T) {
 		good(t, m.Run("ip", "netns", "add", name))
 		good(t, m.Weave("attach", name))
 	}
-	// What an OCI runtime does, with a container that is a process in a namespace. Podman, which is not found, knows no labels of it.
+	// Act as an OCI runtime whose container is a process in a namespace. Podman is not in PATH, so the hook finds no labels.
 	state := fmt.Sprintf(`{"ociVersion":"1.0.2","id":"%s","status":"creating","pid":'$pid',"bundle":"/run/bundle"}`, strings.Repeat("ab", 32))
 	pid := good(t, m.Run("sh", "-c", `mkdir /run/bundle && echo '{"linux":{"namespaces":[{"type":"network"}]}}' >/run/bundle/config.json
 		ip netns add container; ip netns exec container sleep 1000 >/dev/null 2>&1 & pid=$!

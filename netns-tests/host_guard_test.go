@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// linkLocal is the IPv6 link-local address of an interface.
+// linkLocal returns the IPv6 link-local address of an interface.
 func linkLocal(t *testing.T, n *lab.NS, dev string) string {
 	t.Helper()
 	fields := strings.Fields(system(t, n, "ip", "-o", "-6", "address", "show", "dev", dev, "scope", "link"))
@@ -25,7 +25,7 @@ func linkLocal(t *testing.T, n *lab.NS, dev string) string {
 	return ""
 }
 
-// closed checks that a port cannot be reached: nobody even refuses.
+// closed checks that a connection to addr times out, without even a refusal.
 func closed(t *testing.T, from *lab.NS, addr string) {
 	t.Helper()
 	c, err := from.Dial(addr, 300*time.Millisecond)
@@ -48,8 +48,8 @@ func open(t *testing.T, from *lab.NS, addr string) {
 	})
 }
 
-// Containers of any host reach nothing of a host but its name server until it is exposed, by whatever address of the bridge, also where
-// the host checks sources loosely or forwards packets. After that they reach it at its address on the network only.
+// Until a host is exposed, containers reach only its name server. This holds for every address of the bridge, also with loose reverse-path
+// filtering or forwarding enabled. Once the host is exposed, they reach it only at its exposed address.
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestHostIsClosedUntilExposed(t *testing.T) {
@@ -92,7 +92,7 @@ func TestHostIsClosedUntilExposed(t *testing.T) {
 				for _, c := range []*lab.Container{c1, c2} {
 					eventually(t, soon, func() error {
 						if got := system(t, c.NS, "ip", "-6", "neighbour", "show", "dev", "ethwe"); !strings.Contains(got, strings.TrimSuffix(at6, "%ethwe")+" lladdr ") {
-							closed(t, c.NS, "["+at6+"]:9999") // asks again
+							closed(t, c.NS, "["+at6+"]:9999") // triggers neighbour discovery again
 							return fmt.Errorf("%s does not see the host at all: %s", c.Name, got)
 						}
 						return nil
@@ -104,7 +104,7 @@ func TestHostIsClosedUntilExposed(t *testing.T) {
 				resolves(t, c1, "db.weave.local.", "10.2.1.2")
 			}
 			check(t)
-			open(t, h1.NS, "["+linkLocal(t, c1.NS, "ethwe")+"%weave]:"+portOf(t, c1)) // the host itself reaches what it did
+			open(t, h1.NS, "["+linkLocal(t, c1.NS, "ethwe")+"%weave]:"+portOf(t, c1)) // the host itself can still reach containers
 			outside, err := h2.Listen("10.99.0.2:7777")
 			must(t, err)
 			defer outside.Close()
@@ -138,7 +138,7 @@ func TestHostIsClosedUntilExposed(t *testing.T) {
 	}
 }
 
-// portOf starts a server in a container and tells its port.
+// portOf starts a server in a container and returns its port.
 func portOf(t *testing.T, c *lab.Container) string {
 	t.Helper()
 	l, err := c.EchoTCP(":9998")

@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	idleFor = 15 * time.Second // watched
-	// idleWakeups is what a daemon and its supervisor may do in a minute with one peer and nothing to carry. They do a third of it; a loop that
-	// polls, or a thread that waits where Go's scheduler does not see it, makes thousands.
+	idleFor = 15 * time.Second // length of the measurement
+	// idleWakeups is the limit on wake-ups per minute for an idle daemon with one peer, plus its supervisor. They use about a third of it.
+	// A polling loop, or a thread that blocks without Go's scheduler knowing, causes thousands.
 	idleWakeups = 2000
-	// idleMemory is how much they may have in memory that is theirs alone, bytes: pages of the program come and go. They have 13 MB.
+	// idleMemory limits their anonymous memory, in bytes; they use 13 MB. Pages of the program file vary and are not counted.
 	idleMemory = 20 << 20
 )
 
-// A host with nothing to carry sleeps, whichever way its frames would go, and keeps little in memory. Context switches are counted, not
-// time, so that a busy machine makes no difference.
+// An idle host rarely wakes up and uses little memory, on either path. The test counts context switches instead of time, so a busy machine
+// does not affect it.
 func TestIdleHostsSleep(t *testing.T) {
 	for _, path := range []string{"sleeve", "fastdp"} {
 		t.Run(path, func(t *testing.T) {
@@ -40,14 +40,14 @@ func TestIdleHostsSleep(t *testing.T) {
 			}
 			pings(t, ends[0], "10.2.1.2", settle)
 			h := l.Hosts[0]
-			eventually(t, time.Minute, func() error { // what a start, a frame and a question of ours bring about is over after a while
+			eventually(t, time.Minute, func() error { // until the activity caused by the launch, the ping and the status queries has ended
 				return errors.Join(sleeps(h, idleFor, idleWakeups), keepsLittle(h, idleMemory))
 			})
 		})
 	}
 }
 
-// sleeps is an error if a host's processes are woken more often than perMinute.
+// sleeps returns an error if a host's processes wake up more than perMinute times a minute.
 func sleeps(h *lab.Host, span time.Duration, perMinute int) error {
 	before, began := wakeups(h), time.Now()
 	<-time.After(span)
@@ -61,13 +61,13 @@ func sleeps(h *lab.Host, span time.Duration, perMinute int) error {
 	return nil
 }
 
-// wakeups is how often each thread of a host's processes has gone to sleep (proc_pid_status(5)).
+// wakeups returns the voluntary context switches of each thread of a host's processes (proc_pid_status(5)).
 func wakeups(h *lab.Host) map[string]int {
 	all := map[string]int{}
 	for _, pid := range h.PIDs() {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // the pattern is right
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // the pattern is valid
 		for _, thread := range threads {
-			text, _ := os.ReadFile(thread) // nothing of one that has ended
+			text, _ := os.ReadFile(thread) // empty if the thread has exited
 			for line := range strings.Lines(string(text)) {
 				var n int
 				if _, err := fmt.Sscanf(line, "voluntary_ctxt_switches: %d", &n); err == nil {
@@ -79,7 +79,7 @@ func wakeups(h *lab.Host) map[string]int {
 	return all
 }
 
-// keepsLittle is an error if a host's processes have more in memory than limit.
+// keepsLittle returns an error if a host's processes use more than limit bytes of anonymous memory.
 func keepsLittle(h *lab.Host, limit int) error {
 	sum := 0
 	for _, pid := range h.PIDs() {

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// invited is what `weave invite` printed, as arguments of weave.
+// invited runs `weave invite` and returns the printed command as arguments for weave.
 func invited(t *testing.T, h *lab.Host, args ...string) []string {
 	t.Helper()
 	first := run(t, h, "password", "list") == ""
@@ -27,7 +27,7 @@ func invited(t *testing.T, h *lab.Host, args ...string) []string {
 	return strings.Fields(command)
 }
 
-// A network that began without a password lets strangers in no more once it has invited somebody, and nobody is cut off:
+// The first invitation closes a network without a password to strangers, and does not cut off any member:
 //
 //	host1 ═══ host2 ═══ host3   host3 is away meanwhile; host4 is a stranger, and then invited
 func TestInvitationClosesANetwork(t *testing.T) {
@@ -50,11 +50,11 @@ func TestInvitationClosesANetwork(t *testing.T) {
 	good(t, h[3].Weave(command...))
 	waitMesh(t, h[0], h[1], h[3])
 
-	launch(t, h[2], h[1].IP) // as ever
+	launch(t, h[2], h[1].IP) // with its usual arguments
 	waitMesh(t, h...)
 	acceptedBy(t, h[2], 4, 4)
 	run(t, h[1], "stop")
-	launch(t, h[1], h[3].IP) // without a password, which it keeps
+	launch(t, h[1], h[3].IP) // no password argument: it has saved the password
 	waitMesh(t, h...)
 	pings(t, p.c1, "10.2.1.2", settle)
 	run(t, h[3], "stop")
@@ -74,7 +74,7 @@ func TestInvitationClosesANetwork(t *testing.T) {
 	refusedInvitation(t, h[2], open, "was withdrawn")
 }
 
-// Two halves of a network that were given passwords while they were apart are one network again when they meet:
+// Two halves of a network that each got a password while they were apart merge again when they meet:
 //
 //	host1 ═══ host2   never both up when one invites
 func TestPasswordsOfTwoHalves(t *testing.T) {
@@ -97,7 +97,7 @@ func TestPasswordsOfTwoHalves(t *testing.T) {
 	pings(t, joinPair(t, l).c1, "10.2.1.2", soon)
 }
 
-// refusedInvitation launches a daemon that does not start, as its invitation is of no use.
+// refusedInvitation checks that launching with an unusable invitation fails and says why.
 func refusedInvitation(t *testing.T, h *lab.Host, command []string, why string) {
 	t.Helper()
 	if r := h.Weave(command...); r.RC != 1 || !strings.Contains(r.Stderr, "cannot join the network: ") || !strings.Contains(r.Stderr, why) {
@@ -105,11 +105,11 @@ func refusedInvitation(t *testing.T, h *lab.Host, command []string, why string) 
 	}
 }
 
-// Whoever listens where strangers come by is told so, until there is a password.
+// launch warns if it listens on a public address without a password.
 func TestLaunchWarnsOfAnOpenNetwork(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
-	// of a range that had a use once (RFC 7526): nobody's host is there
+	// A public address from a deprecated range (RFC 7526), so that it belongs to no real host.
 	warning := "whoever reaches 192.88.99.7:6783 can join it"
 	for _, c := range []struct {
 		address string

@@ -148,7 +148,7 @@ func TestVersion(t *testing.T) {
 
 func TestLogIsBounded(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
-	// a log that an earlier version let grow
+	// An oversized log, as an earlier version could leave it.
 	old := filepath.Join(h.StateDir, "weave.log")
 	must(t, os.WriteFile(old, nil, 0o600), os.Truncate(old, 200<<20))
 	launch(t, h, "--log-level", "debug")
@@ -172,7 +172,7 @@ func TestUnwritableStateDirectorySaysSo(t *testing.T) {
 	}
 }
 
-// Two daemons in one network namespace get in nobody's way, with directories and a port of their own:
+// Two daemons can share a network namespace if each has its own directories and port:
 //
 //	c1 ── host1, port 6783 ═══ host2 ── c2
 //	c3 ── host1, port 7783 ══════╯
@@ -225,7 +225,7 @@ func TestLaunchWarnsOfPeers(t *testing.T) {
 	}
 }
 
-// launch finds a run directory where the usual one cannot be had, and asks the root of a user namespace for a state directory.
+// launch falls back to another run directory if the usual one is unavailable. As root of a user namespace, it requires WEAVE_STATE_DIR.
 func TestLaunchWithoutUsualDirectories(t *testing.T) {
 	needs(t, "unshare")
 	u, err := newLab(t, lab.Config{Hosts: 1}).Hosts[0].NewUser()

@@ -13,7 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// look describes one interface; ok is false when there is none of that name.
+// look describes one interface. ok is false if it does not exist.
 func look(t *testing.T, n *lab.NS, dev string) (l link, ok bool) {
 	t.Helper()
 	h, err := n.Links()
@@ -62,7 +62,7 @@ func linkNames(t *testing.T, n *lab.NS) []string {
 	return out
 }
 
-// multicastRoute tells whether 224.0.0.0/4 goes out by ethwe.
+// multicastRoute reports whether 224.0.0.0/4 is routed through ethwe.
 func multicastRoute(t *testing.T, c *lab.Container) bool {
 	t.Helper()
 	h, err := c.Links()
@@ -77,7 +77,7 @@ func multicastRoute(t *testing.T, c *lab.Container) bool {
 	})
 }
 
-// Hosts with several queues, each with threads and sockets of its own, beside one with a single one:
+// A host with several queues, each with its own threads and sockets, works with a host that has one:
 //
 //	c1 ── host1 (3 queues) ═══ host2 (1 queue) ── c2
 func TestQueues(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A stream arrives in packets longer than 64 KB where the kernel knows such, but not while somebody in the container looks at
-// packets; and whole either way:
+// A TCP stream arrives in packets longer than 64 KB if the kernel supports BIG TCP, except while a packet socket is open in the container.
+// The data arrives intact in both cases:
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestLongFrames(t *testing.T) {
@@ -59,7 +59,7 @@ func TestLongFrames(t *testing.T) {
 	must(t, p.c1.AskTCP("10.2.1.2:7", bytes.Repeat([]byte("0123456789abcdef"), 1<<16), soon))
 }
 
-// bigTCP tells whether this is Linux 6.3 or later.
+// bigTCP reports whether the kernel is Linux 6.3 or later.
 func bigTCP(t *testing.T) bool {
 	var name unix.Utsname
 	must(t, unix.Uname(&name))

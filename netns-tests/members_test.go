@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// An operator decides who is in the network, once and for all hosts:
+// expel and admit, run on one host, take effect on all hosts:
 //
 //	host1 ═══ host2 ═══ host3   host3 is expelled, let in again, then reinstalled with the same --name
 func TestExpelledAndReinstalledHost(t *testing.T) {
@@ -25,7 +25,7 @@ func TestExpelledAndReinstalledHost(t *testing.T) {
 	pings(t, c1, "10.2.1.3", soon)
 
 	run(t, h[0], "expel", name)
-	eventually(t, 10*time.Second, func() error { // sooner than a data session ends by itself
+	eventually(t, 10*time.Second, func() error { // sooner than a data session would expire
 		if _, err := c3.Ping("10.2.1.1", 56, 200*time.Millisecond); err == nil {
 			return errors.New("its containers still reach others")
 		}
@@ -49,9 +49,9 @@ func TestExpelledAndReinstalledHost(t *testing.T) {
 	launch(t, h[1], h[0].IP)
 	waitMesh(t, h[:2]...)
 	run(t, h[2], "connect", h[1].IP)
-	refused("was expelled") // also by the one that was started again
+	refused("was expelled") // also by the restarted host
 
-	run(t, h[1], "admit", name) // not where it was expelled
+	run(t, h[1], "admit", name) // on another host than the one that expelled it
 	run(t, h[2], "connect", h[0].IP, h[1].IP)
 	waitMesh(t, h...)
 	pings(t, c1, "10.2.1.3", settle)
@@ -71,7 +71,7 @@ func TestExpelledAndReinstalledHost(t *testing.T) {
 	}
 }
 
-// hasPeer fails unless a host sees a peer, or does not.
+// hasPeer returns an error unless the presence of name among the host's peers equals want.
 func hasPeer(h *lab.Host, name string, want bool) error {
 	if text := h.Weave("status", "peers").Stdout; strings.Contains(text, name) != want {
 		return fmt.Errorf("host%d sees %q", h.Index, text)

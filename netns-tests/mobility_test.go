@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// answersAs serves UDP on an address by a word.
+// answersAs replies with word to every UDP datagram sent to addr.
 func answersAs(t *testing.T, n *lab.NS, addr, word string) {
 	t.Helper()
 	var pc net.PacketConn
@@ -31,8 +31,8 @@ func answersAs(t *testing.T, n *lab.NS, addr, word string) {
 	}()
 }
 
-// A container's address moves from host to host and back, while somebody keeps asking it: with the container that has it, the
-// address, its IPv6 twin and its name are there at once, for those who knew where they had been.
+// An address moves back and forth between containers on two hosts. After each move the address, its IPv6 counterpart and its name lead to
+// the new container at once, even for clients that knew the old one.
 //
 //	asker (host3), neighbour (host1) ── 10.32.0.99 on host1, host2, host1, …
 func TestAddressMoves(t *testing.T) {

@@ -26,7 +26,7 @@ func hasMTU(t *testing.T, limit time.Duration, mtu int, containers ...*lab.Conta
 	}
 }
 
-// passesWhole wants packets of a size to pass, both ways, with the don't-fragment bit.
+// passesWhole checks that packets of size mtu pass in both directions with the don't-fragment bit set.
 func passesWhole(t *testing.T, p pair, mtu int) {
 	t.Helper()
 	for i, d := range p.both() {
@@ -37,8 +37,8 @@ func passesWhole(t *testing.T, p pair, mtu int) {
 	}
 }
 
-// With --mtu auto all hosts take the largest MTU that all of their paths carry, and another one when that changes; the
-// TCP connections of containers live through it. Both ways to carry frames do:
+// With --mtu auto, all hosts use the largest MTU that all their paths carry, and follow changes. Containers' TCP connections survive a
+// change. This holds on the kernel path and in user space:
 //
 //	c1 ── host1 ══1500, then 1400, then 1500══ host2 ── c2
 func TestMTUAuto(t *testing.T) {
@@ -46,7 +46,7 @@ func TestMTUAuto(t *testing.T) {
 		t.Run(fmt.Sprint(args[1:]), func(t *testing.T) {
 			l := mesh(t, lab.Config{Hosts: 2, Plain: true}, args...)
 			p := joinPair(t, l)
-			// IPv6, which may be the faster, 40, UDP 8, the data message 32, a frame's record 8, Ethernet 14
+			// The overhead is 102: IPv6 40 (it may be the faster path), UDP 8, data message 32, frame record 8, Ethernet 14.
 			hasMTU(t, comeBack, 1500-102, p.c1, p.c2)
 			if len(args) == 2 {
 				onFast(t, l.Hosts...)
@@ -69,7 +69,7 @@ func TestMTUAuto(t *testing.T) {
 	}
 }
 
-// A jumbo underlay is made use of, and a host with a plain one that joins has all others follow:
+// --mtu auto uses jumbo frames, and all hosts lower their MTU when a host with a smaller one joins:
 //
 //	c1 ── host1 ══9000══ host2 ── c2,   host3 ══1500══
 func TestMTUAutoJumbo(t *testing.T) {
@@ -90,12 +90,12 @@ func TestMTUAutoJumbo(t *testing.T) {
 	})
 	pings(t, c3, "10.2.1.1", soon)
 	run(t, l.Hosts[2], "reset")
-	hasMTU(t, comeBack, 9000-102, p.c1, p.c2) // and when it has gone they grow again
+	hasMTU(t, comeBack, 9000-102, p.c1, p.c2) // the MTU grows again after that host has left
 	passesWhole(t, p, 9000-102)
 }
 
-// Hosts with MTUs of their own: who sends more than the receiver takes is told so, IPv4 and IPv6, and sends less then. The
-// kernel's path would let it vanish, and is not used towards the smaller:
+// With different MTUs on two hosts, the sender of an oversized packet gets an ICMP error, for IPv4 and IPv6, and lowers its path MTU. The
+// kernel path would drop the packet silently, so it is not used towards the host with the smaller MTU:
 //
 //	c1 1376 ── host1 ═══ host2 ── 1280 c2
 func TestMTUTold(t *testing.T) {
@@ -111,7 +111,7 @@ func TestMTUTold(t *testing.T) {
 			if err == nil {
 				return errors.New("a packet passed that is larger than its receiver's MTU")
 			}
-			if !errors.Is(err, unix.EMSGSIZE) { // only once the kernel of c1 was told
+			if !errors.Is(err, unix.EMSGSIZE) { // only after c1's kernel has received the ICMP error
 				return err
 			}
 			return nil
@@ -120,7 +120,7 @@ func TestMTUTold(t *testing.T) {
 			t.Errorf("to %s: %v", addr, err)
 		}
 	}
-	raw := func(df string) (string, error) { // a datagram of 1376 bytes, whatever its kernel has heard
+	raw := func(df string) (string, error) { // a packet of 1376 bytes, regardless of the cached path MTU
 		r := p.c1.Run(t.Context(), nil, "", "ping", "-c", "1", "-W", "1", "-M", df, "-s", "1348", "10.2.1.2")
 		return r.Stdout, r.Err
 	}
@@ -138,8 +138,8 @@ func TestMTUTold(t *testing.T) {
 	must(t, p.c1.AskTCP("10.2.1.2:7", bytes.Repeat([]byte("0123456789abcdef"), 1<<14), soon))
 }
 
-// Somebody gives both containers' interfaces an MTU that nothing between them has. TCP does not stall, IPv4 and IPv6, on the kernel's
-// path, through user space, and there also when the path falls below what containers are told:
+// Both containers raise their MTU above what the network carries. TCP over IPv4 and IPv6 must not stall, neither on the kernel path nor in
+// user space after the underlay's MTU has dropped below the overlay's:
 //
 //	c1 (1500) ── host1 ══1500, then 1300══ host2 ── (1500) c2
 func TestMTURaisedInside(t *testing.T) {
@@ -159,7 +159,7 @@ func TestMTURaisedInside(t *testing.T) {
 		bulk := bytes.Repeat([]byte("0123456789abcdef"), 1<<14)
 		for i, d := range p.both() {
 			for _, addr := range []string{fmt.Sprintf("10.2.1.%d:7", 2-i), fmt.Sprintf("[fd02::%d]:7", 2-i)} {
-				for _, size := range []int{1400, len(bulk)} { // the first is a packet by itself if it is not cut, which the kernel drops
+				for _, size := range []int{1400, len(bulk)} { // unsegmented, 1400 bytes are one packet that the kernel drops
 					if err := d[0].AskTCP(addr, bulk[:size], soon); err != nil {
 						t.Errorf("%s: %d bytes to %s: %v", where, size, addr, err)
 					}

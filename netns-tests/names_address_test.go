@@ -14,10 +14,10 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// asked is an address that containers of an earlier release may have: one of the range, made of their host's name of then.
+// asked is a name server address that containers of an earlier release may still use. That release derived it from the host's name.
 const asked = "169.254.102.99"
 
-// nameAt asks a name server once, by UDP and TCP.
+// nameAt queries a name server once by UDP and once by TCP, and expects the addresses want.
 func nameAt(t *testing.T, n *lab.NS, server, name string, want ...string) {
 	t.Helper()
 	for _, network := range []string{"udp", "tcp"} {
@@ -28,8 +28,8 @@ func nameAt(t *testing.T, n *lab.NS, server, name string, want ...string) {
 	}
 }
 
-// A container's resolv.conf stays right, whatever becomes of its host's name, and on another host; also one that was written by an
-// earlier release:
+// A container's resolv.conf stays valid when its host's peer name changes or the host is reset. This includes a file written by an earlier
+// release:
 //
 //	c ── host1
 func TestNameServerAddressStays(t *testing.T) {
@@ -49,7 +49,7 @@ func TestNameServerAddressStays(t *testing.T) {
 	}
 	both()
 	run(t, h, "stop")
-	launch(t, h, "--name", "02:00:00:00:00:77") // the bridge has another MAC
+	launch(t, h, "--name", "02:00:00:00:00:77") // this changes the bridge's MAC
 	both()
 	run(t, h, "reset")
 	launch(t, h)
@@ -58,7 +58,7 @@ func TestNameServerAddressStays(t *testing.T) {
 	if now := nameServer(t, h); now != at {
 		t.Errorf("the name server was at %s and is at %s", at, now)
 	}
-	must(t, c.Do(func() error { // a scan takes up few of the addresses
+	must(t, c.Do(func() error { // a scan of the range must add only a few addresses to the bridge
 		for i := range 100 {
 			s, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: net.IPv4(169, 254, 90, byte(i)), Port: 53})
 			if err != nil {
@@ -75,7 +75,7 @@ func TestNameServerAddressStays(t *testing.T) {
 	}
 }
 
-// Without root it is the same.
+// The name server's addresses also work without root.
 func TestNameServerAddressOfUsers(t *testing.T) {
 	u := user(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	b, _ := box(t, u, "10.2.1.1/24", "--name", "web")
@@ -87,7 +87,7 @@ func TestNameServerAddressOfUsers(t *testing.T) {
 	}
 }
 
-// All hosts have the same address for names, and nothing about it leaves a host: not on the kernel path, nor through user space.
+// All hosts use the same name server address. No frame with that address leaves a host, on the kernel path or in user space.
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestNameServerAddressStaysOnHost(t *testing.T) {
@@ -111,13 +111,13 @@ func TestNameServerAddressStaysOnHost(t *testing.T) {
 				must(t, err)
 				sniffers = append(sniffers, s)
 			}
-			for range 3 { // each side asks by ARP where the other is
+			for range 3 { // make both sides send ARP requests
 				system(t, c1.NS, "ip", "neighbour", "flush", "dev", "ethwe")
 				system(t, h1.NS, "ip", "neighbour", "flush", "dev", "weave")
 				nameAt(t, c1.NS, at, "web.weave.local.", "10.2.1.1")
 				nameAt(t, c1.NS, asked, "web.weave.local.", "10.2.1.1")
 			}
-			pings(t, c1, "10.2.1.2", soon) // what was sent before has come by then
+			pings(t, c1, "10.2.1.2", soon) // earlier frames have arrived once this is answered
 			for _, s := range sniffers {
 				eventually(t, soon, func() error {
 					if s.Seen().Frames < sniffers[2].Seen().Frames || sniffers[2].Seen().Marked == 0 {
@@ -136,12 +136,12 @@ func TestNameServerAddressStaysOnHost(t *testing.T) {
 	}
 }
 
-// Two daemons on one host have the same address for their containers, and each its own for programs of the host.
+// Two daemons on one host serve their containers at the same name server address. Each has a separate address for the host's programs.
 //
 //	a ── one, host1, two ── b
 func TestNameServersOfTwoDaemons(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
-	system(t, h.NS, "sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1") // takes routes back to both
+	system(t, h.NS, "sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1") // strict mode needs a return route to each daemon's containers
 	second := []string{"WEAVE_STATE_DIR=" + t.TempDir(), "WEAVE_RUN_DIR=" + t.TempDir()}
 	two := func(args ...string) string {
 		t.Helper()

@@ -12,9 +12,9 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Containers that Docker made without weave find the network's names once they are attached, by whatever Docker has them ask: the host's
-// server, or Docker's own on a network that somebody made, which goes on telling the names there. All other names come from where
-// they came from.
+// Containers that Docker created without weave resolve the network's names once they are attached. They keep the name server that Docker
+// configured: the host's, or Docker's embedded one on a user-defined network, which still resolves that network's names. All other names
+// resolve as before.
 //
 //	plain, lonely (--net=none) ┐
 //	member, db (network app) ──┴─ host1, with a name server
@@ -31,7 +31,7 @@ func TestNamesOfDockersContainers(t *testing.T) {
 		start += fmt.Sprintf("docker run -d --name %s %s %s & ", name, flags, lab.ImageName)
 	}
 	good(t, m.Run("sh", "-c", start+"wait"))
-	// asked has containers look names up, all of them at once, until each has its address.
+	// asked waits until every name in want resolves to its address in each of the containers.
 	asked := func(want map[string]string, in ...string) {
 		t.Helper()
 		script := ""
@@ -66,7 +66,7 @@ func TestNamesOfDockersContainers(t *testing.T) {
 	asked(map[string]string{"store": "172."}, "member")
 	good(t, m.Weave("stop"))
 	asked(outside, "plain", "member")
-	good(t, m.Run("sh", "-c", "echo nameserver 10.99.0.77 >/etc/resolv.conf")) // another network's, as containers do not notice
+	good(t, m.Run("sh", "-c", "echo nameserver 10.99.0.77 >/etc/resolv.conf")) // as on another network; containers do not notice
 	good(t, m.Weave("launch"))
 	asked(map[string]string{"member.weave.local": names["member.weave.local"]}, "plain")
 	good(t, m.Run("sh", "-c", "echo nameserver "+m.Host.IP+" >/etc/resolv.conf"))
@@ -88,7 +88,7 @@ func TestNamesOfDockersContainers(t *testing.T) {
 	}
 }
 
-// answers has a name server on a host give every name of example.com an address, and know no others.
+// answers runs a name server on a host. It resolves every name under example.com to addr, and no other names.
 func answers(t *testing.T, h *lab.Host, addr string) {
 	t.Helper()
 	var up net.PacketConn
@@ -111,7 +111,7 @@ func answers(t *testing.T, h *lab.Host, addr string) {
 	t.Cleanup(func() { _ = server.Shutdown() })
 }
 
-// A process in a namespace of its own asks whom its host asks, and finds names there, also where weave is an ordinary user's.
+// A process in its own network namespace resolves the network's names through the host's resolv.conf, also with rootless weave.
 func TestNamesOfUsersProcesses(t *testing.T) {
 	needs(t, "busybox")
 	m := machines(t, 1)[0]
@@ -119,7 +119,7 @@ func TestNamesOfUsersProcesses(t *testing.T) {
 	good(t, m.Run("sh", "-c", "echo nameserver "+m.Host.IP+" >/etc/resolv.conf"))
 	good(t, m.WeaveAsUser("launch", "--http-addr", "", "--status-addr", ""))
 	pid := good(t, m.AsUser("sh", "-c", "unshare -Urn sleep 1000 >/dev/null 2>&1 & echo $!"))
-	eventually(t, soon, func() error { // it has the host's namespace at first
+	eventually(t, soon, func() error { // the process starts in the host's namespace
 		if r := m.WeaveAsUser("attach", "--name", "web", pid); r.RC != 0 {
 			return fmt.Errorf("attach: %v", r)
 		}

@@ -11,8 +11,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A daemon that answers at all addresses, whose host asks it for names: other
-// names are not asked of itself, at whichever address of the host.
+// A daemon that listens on all addresses must not forward queries to itself, whichever of the host's addresses resolv.conf names.
 func TestNamesAtAllAddresses(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
@@ -37,7 +36,7 @@ func TestNamesAtAllAddresses(t *testing.T) {
 			}
 		}
 	}
-	// Docker's containers ask at the host's address on their bridge, or at any other.
+	// Docker's containers may query the host's address on their bridge, or any other address of the host.
 	docker := dockerRules(t, h)
 	for _, at := range []string{"172.17.0.1", h.IP} {
 		eventually(t, soon, func() error {
@@ -48,7 +47,7 @@ func TestNamesAtAllAddresses(t *testing.T) {
 			return nil
 		})
 	}
-	// Other machines are refused, for names of the network and for others.
+	// Other machines are refused, for names inside and outside the network.
 	other := l.Hosts[1].NS
 	for _, name := range []string{"web.weave.local.", "www.example.com."} {
 		if m, err := query(other, "udp", h.IP, name, mdns.TypeA); err != nil || m.Rcode != mdns.RcodeRefused || len(m.Answer) > 0 {
@@ -60,7 +59,7 @@ func TestNamesAtAllAddresses(t *testing.T) {
 	}
 }
 
-// Who names one address of the host serves everybody who reaches it.
+// With a specific listen address, the name server answers every machine that reaches it.
 func TestNamesForOtherMachines(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]

@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// nameServer is where a host's containers ask for names.
+// nameServer returns the name server address for a host's containers.
 func nameServer(t *testing.T, h *lab.Host) string {
 	t.Helper()
 	args := run(t, h, "dns-args")
@@ -42,7 +42,7 @@ func query(n *lab.NS, network, server, name string, qtype uint16) (m *mdns.Msg, 
 	return m, err
 }
 
-// addresses are those of an answer, sorted.
+// addresses returns the sorted addresses in an answer.
 func addresses(m *mdns.Msg) (out []string) {
 	for _, rr := range m.Answer {
 		switch rr := rr.(type) {
@@ -56,8 +56,7 @@ func addresses(m *mdns.Msg) (out []string) {
 	return out
 }
 
-// resolves waits until a name has exactly these IPv4 addresses where a container
-// is.
+// resolves waits until name resolves to exactly these IPv4 addresses in a container.
 func resolves(t *testing.T, c *lab.Container, name string, want ...string) {
 	t.Helper()
 	server := nameServer(t, c.Host)
@@ -76,7 +75,7 @@ func resolves(t *testing.T, c *lab.Container, name string, want ...string) {
 	})
 }
 
-// named makes a container with a name.
+// named creates a container and attaches it with flags, such as --name.
 func named(t *testing.T, h *lab.Host, cidr string, flags ...string) *lab.Container {
 	t.Helper()
 	c, err := h.NewContainer()
@@ -131,14 +130,14 @@ func TestNamesAcrossHosts(t *testing.T) {
 	if len(first) != 2 {
 		t.Errorf("of two addresses only %v comes first", first)
 	}
-	// a name goes with its address, and with its host
+	// A name disappears when its address is detached, and when its host dies.
 	run(t, h2, "detach", "10.2.1.2/24", c2.Name)
 	resolves(t, c3, "web.weave.local.", "10.2.1.1")
 	must(t, h1.KillAll())
 	resolves(t, c3, "web.weave.local.")
 }
 
-// A restart, and a crash, keep the names; a container takes its along:
+// Names survive a restart and a crash of the daemon. They disappear with their container:
 //
 //	web ── host1 (restarted) ═══ host2 ── c2
 func TestNamesOverRestarts(t *testing.T) {
@@ -176,7 +175,7 @@ func TestNamesOverRestarts(t *testing.T) {
 	})
 }
 
-// One name, first for one container, then for another; and without containers:
+// A name moves from one container to another. Names can also exist without a container:
 //
 //	c1, c2 ── host1
 func TestHotSwap(t *testing.T) {
@@ -199,7 +198,7 @@ func TestHotSwap(t *testing.T) {
 	resolves(t, c1, "foo.sub.weave.local.", "10.2.1.9")
 	run(t, h, "dns-remove", "10.2.1.9", "-h", "foo.sub.weave.local")
 	resolves(t, c1, "foo.sub.weave.local.")
-	run(t, h, "dns-add", "10.2.1.9", "-h", "elsewhere.example.com") // left out without a word
+	run(t, h, "dns-add", "10.2.1.9", "-h", "elsewhere.example.com") // silently ignored
 	if out := run(t, h, "status", "dns"); out != "" {
 		t.Errorf("status dns prints %q", out)
 	}
@@ -213,8 +212,8 @@ func TestHotSwap(t *testing.T) {
 	refused(t, h, 1, "cannot find the container", "dns-add", "nobody", "-h", "x.weave.local")
 }
 
-// Fifty records do not fit into a datagram of 512 bytes; over TCP all come. What
-// resolvers send side by side is answered side by side, at once:
+// Fifty records are truncated in a datagram of 512 bytes, and all arrive over TCP. Parallel queries, as resolvers send them, are all
+// answered at once:
 //
 //	c1 ── host1, dual-stack
 func TestNamesAsResolversAsk(t *testing.T) {
@@ -243,12 +242,11 @@ func TestNamesAsResolversAsk(t *testing.T) {
 		t.Errorf("no AAAA: %v, %v", m, err)
 	}
 	must(t, c.Do(func() error { return sideBySide(server, 1) })) // glibc: A and AAAA on one socket
-	must(t, c.Do(func() error { return sideBySide(server, 3) })) // musl: each to every server of resolv.conf
+	must(t, c.Do(func() error { return sideBySide(server, 3) })) // musl: both to every server in resolv.conf
 	getent(t, h, c)
 }
 
-// sideBySide sends A and AAAA at once, several times, and wants an answer to
-// each within a second.
+// sideBySide sends times copies of an A and an AAAA query at once, and expects all answers within a second.
 func sideBySide(server string, times int) error {
 	s, err := net.ListenPacket("udp4", ":0")
 	if err != nil {
@@ -286,7 +284,7 @@ func sideBySide(server string, times int) error {
 	return nil
 }
 
-// getent has the C library look a name up by a resolv.conf that attach wrote.
+// getent resolves a name through the C library, with a resolv.conf that attach wrote.
 func getent(t *testing.T, h *lab.Host, c *lab.Container) {
 	t.Helper()
 	dir := filepath.Join("/etc/netns", c.Name)
@@ -309,7 +307,7 @@ func getent(t *testing.T, h *lab.Host, c *lab.Container) {
 	refused(t, h, 1, "not ours", "attach", "--resolv-conf", c.Name)
 }
 
-// Names of others come from the host's name servers, and from a cache:
+// External names are resolved by the host's name servers, and cached:
 //
 //	upstream 10.99.0.254:53 ── host1 ── c1
 func TestUpstreamAndNeighbours(t *testing.T) {
@@ -353,7 +351,7 @@ func TestUpstreamAndNeighbours(t *testing.T) {
 	if m, err := query(c.NS, "udp", at, "other.example.com.", mdns.TypeA); err != nil || len(m.Answer) != 1 {
 		t.Errorf("with a dead server before: %v, %v", m, err)
 	}
-	must(t, os.WriteFile(file, []byte("search example.com\n"), 0o644)) // names none: that is 127.0.0.1
+	must(t, os.WriteFile(file, []byte("search example.com\n"), 0o644)) // no nameserver line means 127.0.0.1
 	matches(t, h, nil, `(?s)Upstream: 127\.0\.0\.1\n`)
 	found := regexp.MustCompile(`169\.254\.\d+\.\d+`).FindString(run(t, h, "dns-setup"))
 	if m, err := query(h.NS, "udp", found, "web.weave.local.", mdns.TypeA); err != nil || len(m.Answer) != 1 {
@@ -365,9 +363,9 @@ func TestUpstreamAndNeighbours(t *testing.T) {
 	}
 }
 
-// Another server has port 53 of all addresses, as dnsmasq has by default:
+// Another server listens on port 53 of all addresses, as dnsmasq does by default:
 //
-//	c1 ── host1 (somebody at *:53)
+//	c1 ── host1 (another server at *:53)
 func TestBesideAnotherNameServer(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, h.Do(func() error {
@@ -397,7 +395,7 @@ func TestBesideAnotherNameServer(t *testing.T) {
 	}
 }
 
-// Without names nothing of them is there.
+// With --no-dns, all name features are off.
 func TestNoNames(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--no-dns")

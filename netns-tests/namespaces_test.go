@@ -20,7 +20,7 @@ type space struct {
 	end   func()
 }
 
-// newSpace makes one and waits until the process is in it.
+// newSpace starts a process in a new network namespace, and waits until it has entered it.
 func newSpace(t *testing.T, h *lab.Host) space {
 	t.Helper()
 	proc := exec.Command("unshare", "-n", "sleep", "infinity")
@@ -39,8 +39,8 @@ func newSpace(t *testing.T, h *lab.Host) space {
 	return s
 }
 
-// The kernel gives the number of a namespace that is gone to a new one, which must not be taken for the old one: it gets a MAC
-// and an address of its own.
+// The kernel reuses the inode number of a deleted namespace. weave must not mistake the new namespace for the old one, so it gets its own
+// MAC and address.
 //
 //	c1 † ── host1 ── c2, with c1's number
 func TestNumberOfANamespaceUsedAgain(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
 )
 
-// allow has one policy in force, which is in the namespace x.
+// allow sets the cluster's only network policy, in namespace x.
 func (c *podCluster) allow(t *testing.T, spec string) {
 	t.Helper()
 	p := kubernetes.NetworkPolicy{Meta: kubernetes.Meta{Namespace: "x", Name: "p"}}
@@ -24,8 +24,8 @@ func (c *podCluster) allow(t *testing.T, spec string) {
 	c.api.Put(fmt.Sprintf(policyPath, "x", "p"), p)
 }
 
-// What pods ask for by a service is judged by who answers, and who asks for a pod by its node is judged as who it is: behind and before the
-// NAT that kube-proxy has the host do.
+// Policies see through kube-proxy's NAT. A connection to a service is judged by the pod that answers it. A connection through a node port
+// is judged by its original source.
 //
 //	x/a ── 10.96.0.1:80 ► y/a:81    10.96.0.2:80 ► out1:80    10.96.0.3:80 ► x/a:80
 //	out1, out2 ── node1:3080 ► x/a:80
@@ -57,7 +57,7 @@ func TestNetworkPoliciesBehindServices(t *testing.T) {
 	ways := []probe{{a, by("10.96.0.1"), 0, http80}, {a, by("10.96.0.2"), 0, http80}, {a, by("10.96.0.3"), 0, http80}, {out1, by(c.Hosts[0].IP), 0, node}, {out2, by(c.Hosts[0].IP), 0, node}}
 	for _, step := range []struct {
 		policy string
-		open   []int // of ways
+		open   []int // indexes into ways
 	}{
 		{"", []int{0, 1, 2, 3, 4}},
 		{`{"podSelector":{"matchLabels":{"pod":"a"}},"policyTypes":["Egress"],"egress":[{"to":[{"namespaceSelector":{"matchLabels":{"ns":"y"}}}],"ports":[{"port":81}]}]}`, []int{0, 2, 3, 4}},
@@ -81,7 +81,7 @@ func TestNetworkPoliciesBehindServices(t *testing.T) {
 	}
 }
 
-// What the host routes is known by its connection tracking, whatever the ports are.
+// For packets that the host routes, connection tracking identifies replies, regardless of port numbers.
 func TestNetworkPoliciesOfRoutedPackets(t *testing.T) {
 	c := newPodCluster(t)
 	const tracking = "table ip tracking { chain forward { type filter hook forward priority 0; ct state invalid counter; }; }" // as kube-proxy turns it on
@@ -122,7 +122,7 @@ func TestNetworkPoliciesOfRoutedPackets(t *testing.T) {
 		t.Error("a closed pod answers UDP from port 20000 to port 40000")
 	}
 
-	// A question to x/b comes by node1 and over the bridge. Its answer leaves by node2.
+	// A request to x/b arrives through node1 and the bridge. Its reply leaves through node2.
 	if err := c.Hosts[1].Sysctl("net/bridge/bridge-nf-call-iptables", "1"); err != nil {
 		t.Skip("the kernel shows no bridged packets to iptables:", err)
 	}
@@ -138,7 +138,7 @@ func TestNetworkPoliciesOfRoutedPackets(t *testing.T) {
 	}
 }
 
-// A pod that a runtime starts by CNI is closed, and held to what it may send, from the moment on in which its processes start.
+// Ingress and egress policies apply to a pod started through CNI before its first process runs.
 func TestPodsAreClosedFromTheStart(t *testing.T) {
 	c := newPodCluster(t)
 	c.allow(t, `{"podSelector":{"matchLabels":{"pod":"new"}},"policyTypes":["Ingress","Egress"],"ingress":[{"from":[{"podSelector":{}}]}]}`)

@@ -70,14 +70,14 @@ func newPodCluster(t *testing.T, flags ...string) *podCluster {
 	return c
 }
 
-// enter makes an end real: with an address, a way to all others, and servers.
+// enter creates an endpoint of the test cluster, with its address, routes and servers.
 func (c *podCluster) enter(t *testing.T, e policytest.End) *podEnd {
 	t.Helper()
 	p := &podEnd{End: e}
 	v4 := e.Addrs[0].String()
 	host := c.Hosts[max(0, slices.Index(policytest.Nodes, e.Node))]
 	switch {
-	case e.Name == "x/h": // which is the node to others
+	case e.Name == "x/h": // a host-network pod, which others see as the node
 		c.api.Put(fmt.Sprintf(podPath, "x", "h"), e.Pod)
 		return nil
 	case e.Node == "":
@@ -98,7 +98,7 @@ func (c *podCluster) enter(t *testing.T, e policytest.End) *podEnd {
 		for _, port := range []string{"80", "81"} {
 			at := net.JoinHostPort(a.String(), port)
 			var tcp, udp interface{ Close() error }
-			eventually(t, soon, func() (err error) { // an IPv6 address takes a moment
+			eventually(t, soon, func() (err error) { // an IPv6 address is tentative at first
 				if tcp == nil {
 					if l, err := p.ns.EchoTCP(at); err != nil {
 						return err
@@ -116,7 +116,7 @@ func (c *podCluster) enter(t *testing.T, e policytest.End) *podEnd {
 	return p
 }
 
-// outside makes a machine beside the nodes, which knows by which of them each pod is reached.
+// outside creates a machine outside the cluster, with a route to each pod through that pod's node.
 func (c *podCluster) outside(t *testing.T, name, v4 string) *lab.NS {
 	t.Helper()
 	ns, err := lab.NewNS(c.ID+"-"+name, name)
@@ -137,7 +137,7 @@ func (c *podCluster) outside(t *testing.T, name, v4 string) *lab.NS {
 	return ns
 }
 
-// probe is a connection that is tried.
+// probe is a connection to try.
 type probe struct {
 	from, to *podEnd
 	family   int
@@ -157,7 +157,7 @@ func (p probe) works() bool {
 	return ask(at, []byte("?"), 400*time.Millisecond) == nil
 }
 
-// probes are connections from and to the pod that most cases are about, and some others.
+// probes returns the connections from and to x/a, which most cases select, and a sample of the others.
 func (c *podCluster) probes() []probe {
 	var out []probe
 	for i, from := range c.ends {
@@ -177,7 +177,7 @@ func (c *podCluster) probes() []probe {
 	return out
 }
 
-// differ tries connections and names those that are not as they should be.
+// differ runs the probes and returns those whose result differs from want.
 func differ(list []probe, want func(probe) bool) (bad []probe) {
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -197,7 +197,7 @@ func differ(list []probe, want func(probe) bool) (bad []probe) {
 	return bad
 }
 
-// holds waits until a case holds, and tells how long the first look after the change took to find nothing wrong.
+// holds applies a case's policies, waits until all probes match it, and deletes the policies again.
 func (c *podCluster) holds(t *testing.T, test *policytest.Case) {
 	t.Helper()
 	for _, p := range test.Policies {
@@ -219,7 +219,7 @@ func (c *podCluster) holds(t *testing.T, test *policytest.Case) {
 	}
 }
 
-// What the table of cases says of network policies is so for real traffic, whichever way it takes between hosts.
+// The cases of package policytest hold for real traffic, on the kernel path and in user space.
 func TestNetworkPolicies(t *testing.T) {
 	t.Run("kernel", func(t *testing.T) {
 		c := newPodCluster(t)
@@ -241,7 +241,7 @@ func (c *podCluster) end(name string) *podEnd {
 	return c.ends[slices.IndexFunc(c.ends, func(e *podEnd) bool { return e.Name == name })]
 }
 
-// awaitPod asks a host's daemon as a CNI plugin does.
+// awaitPod asks a host's daemon to wait for a pod's policies, as the CNI plugin does.
 func awaitPod(h *lab.Host, namespace, name string, a netip.Addr) error {
 	client := clientOf(filepath.Join(h.RunDir, "weave-api.sock"))
 	r, err := client.PostForm("http://weave/pod", url.Values{"namespace": {namespace}, "name": {name}, "address": {a.String()}})
@@ -255,8 +255,8 @@ func awaitPod(h *lab.Host, namespace, name string, a netip.Addr) error {
 	return nil
 }
 
-// A change holds within a second, a new pod is closed from its first packet on, and an API server that is away changes nothing, whatever
-// becomes of the daemon.
+// A policy change takes effect within a second, and a new pod is isolated from its first packet. Policies stay in force without the API
+// server, even if the daemon stops or restarts.
 func TestNetworkPoliciesThroughLife(t *testing.T) {
 	c := newPodCluster(t)
 	closed := &policytest.Case{Name: "x is closed but for b"}
@@ -270,7 +270,7 @@ func TestNetworkPoliciesThroughLife(t *testing.T) {
 	allowed := probe{c.end("x/b"), c.end("x/a"), 0, policytest.Services[0]}
 	eventually(t, soon, func() error { return works(denied, true) })
 	began := c.endures(t, denied, func() { c.api.Put(path, closed.Policies[0]) })
-	if took := time.Since(began); took > 2*time.Second { // 100 ms of them are this test's
+	if took := time.Since(began); took > 2*time.Second { // includes the probe's timeout of 100 ms
 		t.Errorf("a policy holds after %v", took)
 	} else {
 		t.Logf("a policy holds after %v", took)
@@ -284,12 +284,12 @@ func TestNetworkPoliciesThroughLife(t *testing.T) {
 		}
 	}
 	still("with the policy")
-	good(t, c.Hosts[0].Policy("deny 10.32.0.2 -> 10.32.0.1\ndefault allow\n")) // the network's own goes on to count
+	good(t, c.Hosts[0].Policy("deny 10.32.0.2 -> 10.32.0.1\ndefault allow\n")) // the network's own policy still applies
 	eventually(t, soon, func() error { return works(allowed, false) })
 	run(t, c.Hosts[0], "policy", "clear")
 	eventually(t, soon, func() error { return works(allowed, true) })
 
-	// A second pod a, by another name.
+	// A second pod with the labels of a.
 	fresh := policytest.End{Name: "x/new", Node: "node1", Addrs: [2]netip.Addr{netip.MustParseAddr("10.32.0.99"), netip.MustParseAddr("fd00:32::a20:63")}}
 	fresh.Pod = &kubernetes.Pod{
 		Meta: kubernetes.Meta{Namespace: "x", Name: "new", Labels: map[string]string{"pod": "a"}}, Spec: kubernetes.PodSpec{NodeName: "node1"},
@@ -338,10 +338,11 @@ func TestNetworkPoliciesThroughLife(t *testing.T) {
 	run(t, c.Hosts[0], "stop")
 	launch(t, c.Hosts[0], "--ipalloc-range-v6", policytest.RangeV6.String(), c.Hosts[1].IP)
 	waitMesh(t, c.Hosts...)
-	eventually(t, soon, func() error { return works(denied, true) }) // this host is no node any more
+	eventually(t, soon, func() error { return works(denied, true) }) // this host is no longer a cluster node
 }
 
-// endures tells when a change was made that ends connections. There are several, as it may come before a question or before an answer.
+// endures opens connections, calls change and waits until they all stall. It returns the time of the change. It uses several connections,
+// because the change may come before a request or before a reply.
 func (c *podCluster) endures(t *testing.T, p probe, change func()) (began time.Time) {
 	t.Helper()
 	say := func(conn net.Conn, limit time.Duration) error {
@@ -369,7 +370,7 @@ func (c *podCluster) endures(t *testing.T, p probe, change func()) (began time.T
 	return began
 }
 
-// enterQuietly is enter for a pod that the cluster knows already.
+// enterQuietly is like enter, for a pod that the API server already knows.
 func (c *podCluster) enterQuietly(t *testing.T, e policytest.End) *podEnd {
 	t.Helper()
 	pod := &podEnd{End: e, ns: container(t, c.Hosts[slices.Index(policytest.Nodes, e.Node)], e.Addrs[0].String()+"/12").NS}

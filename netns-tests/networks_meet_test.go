@@ -8,8 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Two hosts begin alone, as many do, and are connected later: both go on with one
-// ring, and say which address both had given out.
+// Two hosts start alone and are connected later. They merge their address rings, and report the address that both had allocated.
 //
 //	a ── host1     host2 ── b     then host1 ═══ host2
 func TestNetworksThatMeetBecomeOne(t *testing.T) {
@@ -34,7 +33,7 @@ func TestNetworksThatMeetBecomeOne(t *testing.T) {
 	for _, h := range l.Hosts {
 		for _, verb := range []string{"status", "ps"} {
 			eventually(t, settle, func() error {
-				r := h.Weave(verb) // ps warns beside its list, which scripts read
+				r := h.Weave(verb) // ps warns on standard error, because scripts parse its list
 				out := r.Stdout
 				if verb == "ps" {
 					out = r.Stderr

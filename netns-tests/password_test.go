@@ -13,7 +13,7 @@ import (
 
 var passwordLine = regexp.MustCompile(`^([0-9a-f]{16}) accepted by (\d+) of (\d+) peers\n`)
 
-// acceptedBy waits until a host's list of passwords looks so: for each password how many of the peers accept it.
+// acceptedBy waits until a host's password list shows, for each password, that counts[i] of peers accept it. It returns the passwords' IDs.
 func acceptedBy(t *testing.T, h *lab.Host, peers int, counts ...int) (ids []string) {
 	t.Helper()
 	eventually(t, soon, func() error {
@@ -34,7 +34,7 @@ func acceptedBy(t *testing.T, h *lab.Host, peers int, counts ...int) (ids []stri
 	return ids
 }
 
-// The password of a network that works is changed, host by host, and nothing that runs is cut:
+// The password of a running network is changed host by host, without breaking connections:
 //
 //	c1 ── host1 ═══ host2 ── c2,  host3 joins with the new one; host4 knows only the old one
 func TestRollingPassword(t *testing.T) {
@@ -67,7 +67,7 @@ func TestRollingPassword(t *testing.T) {
 	if text := run(t, h[3], "status", "connections"); !strings.Contains(text, "password mismatch") {
 		t.Errorf("host4 says %q", text)
 	}
-	// the new password is good for new connections and sessions, and after a crash
+	// The new password works for new connections and sessions, also after a crash.
 	pid, err := h[1].DaemonPID()
 	must(t, err, kill(pid))
 	waitMesh(t, h[:3]...)
@@ -76,7 +76,7 @@ func TestRollingPassword(t *testing.T) {
 	acceptedBy(t, h[1], 3, 3)
 }
 
-// Hosts that follow a list of passwords get from one to another in any order, and without a moment in which they have none in common.
+// Hosts that follow a list of passwords can switch to a new password in any order, and always have one in common.
 func TestFollowedPasswords(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
@@ -111,7 +111,7 @@ func TestFollowedPasswords(t *testing.T) {
 	}
 }
 
-// launchRefused launches a daemon that runs, although those it was told of refuse its password, which is said.
+// launchRefused launches a daemon whose targets refuse its password. The launch must succeed and print the warning.
 func launchRefused(t *testing.T, h *lab.Host, warning string, args ...string) {
 	t.Helper()
 	r := h.Weave(append([]string{"launch"}, args...)...)
@@ -120,7 +120,7 @@ func launchRefused(t *testing.T, h *lab.Host, warning string, args ...string) {
 	}
 }
 
-// A wrong password is told where it is typed, and a right one helps at once, on either side:
+// The command that was given a wrong password reports it. Adding the right password on either side takes effect at once:
 //
 //	host1 (one) ◄── host2 (two), host3 (none), host4 (three)
 func TestWrongPassword(t *testing.T) {
@@ -135,7 +135,7 @@ func TestWrongPassword(t *testing.T) {
 		t.Errorf("connect: %v", r)
 	}
 
-	run(t, h[1], "password", "add", "one") // without the space that nobody sees
+	run(t, h[1], "password", "add", "one") // trailing white space is ignored
 	run(t, h[0], "password", "add", "three")
 	for _, other := range []*lab.Host{h[1], h[3]} {
 		eventually(t, soon, func() error {
@@ -150,7 +150,7 @@ func TestWrongPassword(t *testing.T) {
 		t.Errorf("retire: %v", r)
 	}
 
-	// What a host had come to accept goes on with --resume, and a new password counts also after a crash of the host.
+	// --resume keeps the passwords that were added. A new --password replaces them, even after a crash of the host.
 	run(t, h[1], "stop")
 	eventually(t, soon, func() error { return gone(h[1]) })
 	launch(t, h[1], "--resume")

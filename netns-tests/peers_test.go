@@ -13,8 +13,8 @@ import (
 
 // One known address is enough:
 //
-//	host2 ──► host1 ◄── host3       what they are told
-//	host1 ═ host2 ═ host3 ═ host1   what becomes of it
+//	host2 ──► host1 ◄── host3       their targets
+//	host1 ═ host2 ═ host3 ═ host1   the resulting connections
 func TestOneAddressMakesAFullMesh(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 3})
 	for _, h := range l.Hosts {
@@ -22,9 +22,9 @@ func TestOneAddressMakesAFullMesh(t *testing.T) {
 	}
 }
 
-// connect adds, forget stops dialling, --replace puts a new list in place:
+// connect adds a target, forget stops dialling it, and --replace replaces all targets:
 //
-//	host1   host2   host3      nobody is told of anybody; no discovery
+//	host1   host2   host3      no targets, no discovery
 func TestConnectForgetReplace(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -62,8 +62,7 @@ func TestConnectForgetReplace(t *testing.T) {
 	})
 }
 
-// Names that cannot be resolved or parsed are refused, the rest of the same
-// command is done all the same.
+// Targets that cannot be resolved or parsed are refused. The other targets of the same command are still added.
 //
 //	host1 ──► host2, nonsense
 func TestBadPeerNames(t *testing.T) {
@@ -76,7 +75,7 @@ func TestBadPeerNames(t *testing.T) {
 	refused(t, h[0], 1, `invalid peer name "a:b:c", should be host[:port]`, "connect", "a:b:c")
 }
 
-// A stranger does not get in and does not disturb:
+// A host without the password can neither join nor disturb the network:
 //
 //	host1 ═══ host2        password "right"
 //	  ▲
@@ -84,7 +83,7 @@ func TestBadPeerNames(t *testing.T) {
 func TestStrangersStayOutside(t *testing.T) {
 	for what, c := range map[string]struct {
 		password []string
-		text     string // on one of the two sides
+		text     string // expected on one of the two sides
 	}{
 		"wrong password": {[]string{"--password", "wrong"}, ``},
 		"no password": {nil, `password specified, but peer requested an unencrypted connection|` +
@@ -97,7 +96,7 @@ func TestStrangersStayOutside(t *testing.T) {
 			launch(t, h[1], "--password", "right", h[0].IP)
 			waitMesh(t, h[0], h[1])
 			launchRefused(t, h[2], h[0].IP, append(c.password, h[0].IP)...)
-			// it must be told why, in `status connections` too
+			// The stranger must learn why, also in `status connections`.
 			matches(t, h[2], []string{"connections"}, `(?m)^-> 10\.99\.0\.1:6783 +(failed|retrying) +\S.*retry: `)
 			eventually(t, soon, func() error {
 				seen := h[2].Weave("status", "connections").Stdout + h[2].Log() + h[0].Log()
@@ -134,7 +133,7 @@ func TestOwnAddressAmongThePeers(t *testing.T) {
 	}
 }
 
-// Two hosts of one name never connect; the third is not disturbed:
+// Two hosts with the same peer name never connect, and a third host is unaffected:
 //
 //	host1 (::1) ──X── host2 (::1)
 //	      ╚═══ host3
@@ -153,7 +152,7 @@ func TestNameCollision(t *testing.T) {
 	waitMesh(t, h[0], h[2])
 }
 
-// The peer's key and name are made once:
+// A peer's key and name are generated once and then kept:
 //
 //	host1, launched three times
 func TestNameSurvives(t *testing.T) {
@@ -175,7 +174,7 @@ func TestNameSurvives(t *testing.T) {
 	}
 }
 
-// Without discovery only what is asked for is connected, and the one in the middle passes on:
+// Without discovery, hosts connect only to their targets, and the host in the middle relays:
 //
 //	c1 ── host1 ═══ host3 ═══ host2 ── c2
 func TestNoDiscovery(t *testing.T) {
@@ -195,13 +194,13 @@ func TestNoDiscovery(t *testing.T) {
 	matches(t, h[0], nil, `PeerDiscovery: disabled\n`)
 }
 
-// Such hosts send each other nothing, no probe either.
+// Without discovery, hosts that are not connected send each other nothing, not even probes.
 //
 //	c1 ── host1 ═══ host3 ═══ host2 ── c2
 func TestNoDiscoveryIsSilent(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
-	addresses := func(from, to *lab.Host) string { // as they follow each other in an IPv4 header
+	addresses := func(from, to *lab.Host) string { // source and destination, as they appear in an IPv4 header
 		a, b := netip.MustParseAddr(from.IP).As4(), netip.MustParseAddr(to.IP).As4()
 		return string(a[:]) + string(b[:])
 	}
@@ -225,7 +224,7 @@ func TestNoDiscoveryIsSilent(t *testing.T) {
 	}
 }
 
-// A limit of connections is kept, and who finds it reached is reached through others:
+// --conn-limit is enforced. A host that is refused is still reachable through other hosts:
 //
 //	host1 ═══ host2 ═══ host3     host1: one connection at most
 func TestConnLimit(t *testing.T) {
@@ -242,7 +241,7 @@ func TestConnLimit(t *testing.T) {
 	waitConnected(t, h[0], 1)
 }
 
-// What was connected by hand is remembered for launch --resume, and only for that:
+// Targets added by connect are restored by launch --resume, and only then:
 //
 //	host1   host2
 func TestResume(t *testing.T) {

@@ -85,7 +85,7 @@ func TestPodmanNetworksHabits(t *testing.T) {
 		t.Run("restarts", func(t *testing.T) { survivesRestarts(t, h, "--network inner") })
 		t.Run("internal multicast", func(t *testing.T) { prints(t, "dev eth0", h.client, words("exec web ip route get 239.1.1.1")...) })
 		t.Run("slow runtime", func(t *testing.T) {
-			// A process passes through the namespace, and then the runtime takes longer than the daemon between two looks.
+			// A process enters and leaves the namespace. Then the runtime pauses for longer than the interval of the daemon's checks.
 			writeOn(t, h.Machine, "/run/slow/runc", `#!/bin/sh
 for a; do
 	[ "$last" != --bundle ] || { nsenter --net="$(grep -o '/run[^"]*/netns-[^"]*' "$a/config.json")" sleep 0.5 && sleep 6; } || exit 1

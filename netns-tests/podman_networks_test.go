@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// needsDrivers skips the test where Podman asks no other program for networks, as before version 4.5.
+// needsDrivers skips the test if Podman is older than 4.5 and so has no network plugins.
 func needsDrivers(t *testing.T) {
 	t.Helper()
 	needs(t, "podman", "runc", "busybox")
@@ -29,12 +29,12 @@ func needsDrivers(t *testing.T) {
 	}
 }
 
-// podmanServes is a container's program that answers every request with a word.
+// podmanServes returns the image and command of a container that answers every HTTP request with word.
 func podmanServes(word string) []string {
 	return []string{lab.ImageName, "sh", "-c", "echo " + word + " >/index.html; exec httpd -f -h /"}
 }
 
-// podmanAsks is a container's program that prints what somebody answers, as soon as names have arrived.
+// podmanAsks returns the image and command of a container that prints the page at url. It retries until names have propagated.
 func podmanAsks(url string) []string {
 	return []string{lab.ImageName, "sh", "-c", "for i in 1 2 3 4 5 6 7 8 9 10; do wget -T 5 -qO- " + url + " && exit; sleep 0.2; done; exit 1"}
 }
@@ -44,7 +44,7 @@ func podmanAddress(t *testing.T, m *lab.Machine, name, network string) string {
 	return good(t, m.Podman("inspect", name, "--format", "{{(index .NetworkSettings.Networks \""+network+"\").IPAddress}}"))
 }
 
-// A network that Podman makes on one host is the same on the other: addresses, names, and what is refused.
+// A network that Podman creates on one host has the same addresses, names and restrictions on the other.
 func TestPodmanNetworks(t *testing.T) {
 	needsDrivers(t)
 	ms := podmans(t, 2)
@@ -53,7 +53,7 @@ func TestPodmanNetworks(t *testing.T) {
 		return good(t, m.Podman("network", "inspect", "shop", "--format", "{{(index .Subnets 0).Subnet}}"))
 	}
 	good(t, one.Podman("network", "create", "-d", "weave", "shop"))
-	eventually(t, settle, func() error { // the hosts hear of each other
+	eventually(t, settle, func() error { // until the second host has learned of the network
 		r := two.Podman("network", "create", "-d", "weave", "--subnet", "10.60.0.0/24", "shop")
 		if r.RC == 0 {
 			good(t, two.Podman("network", "rm", "shop"))
@@ -71,7 +71,7 @@ func TestPodmanNetworks(t *testing.T) {
 		return m.Podman(append([]string{"run", "--rm", "--network"}, args...)...)
 	}
 	good(t, one.Podman(append([]string{"run", "-d", "--name", "web", "--network", "shop", "--network-alias", "www", "-p", "8080:80"}, podmanServes("hello")...)...))
-	for _, url := range []string{"http://web", "http://www", "http://web.weave.local", "http://" + one.Host.IP + ":8080"} { // the last one by the way out
+	for _, url := range []string{"http://web", "http://www", "http://web.weave.local", "http://" + one.Host.IP + ":8080"} { // the last through ethout
 		if got := good(t, run(two, append([]string{"shop"}, podmanAsks(url)...)...)); got != "hello" {
 			t.Errorf("%s answers %q", url, got)
 		}
@@ -104,7 +104,7 @@ func TestPodmanNetworks(t *testing.T) {
 		if strings.Contains(out, "default") {
 			t.Errorf("an internal network has a way out:\n%s", out)
 		}
-		// By their ways out containers do not reach each other either.
+		// Containers of different networks cannot reach each other through their egress interfaces either.
 		good(t, one.Podman("network", "create", "-d", "weave", "near"))
 		f := strings.Fields(good(t, one.Podman("exec", "web", "ip", "-4", "-o", "addr", "show", "ethout")))
 		out, _, _ = strings.Cut(f[3], "/")
@@ -116,7 +116,7 @@ func TestPodmanNetworks(t *testing.T) {
 			}
 		}
 	})
-	t.Run("restarted", func(t *testing.T) { // whoever knows its address from before reaches it at once
+	t.Run("restarted", func(t *testing.T) { // clients with a cached neighbour entry reach it at once
 		prefix := netip.MustParsePrefix(subnet(one))
 		fixed := prefix.Addr().Next()
 		for range 199 {
@@ -140,7 +140,7 @@ func TestPodmanNetworks(t *testing.T) {
 			good(t, one.Podman("restart", "-t", "0", "db"))
 		}
 	})
-	t.Run("one interface", func(t *testing.T) { // not one more by the hook
+	t.Run("one interface", func(t *testing.T) { // the hook must not add a second one
 		for _, ask := range []string{"--annotation", "--label"} {
 			out := good(t, run(one, "shop", ask, "weave=true", lab.ImageName, "ip", "-o", "link"))
 			if strings.Contains(out, "ethwe") || !strings.Contains(out, "eth0") {
@@ -150,7 +150,7 @@ func TestPodmanNetworks(t *testing.T) {
 	})
 }
 
-// What changes while containers run: networks come and go, and so does weave.
+// Networks are connected and disconnected, and weave stops and starts, while containers run.
 func TestPodmanNetworksChange(t *testing.T) {
 	needsDrivers(t)
 	ms := podmans(t, 2)
@@ -187,7 +187,7 @@ func TestPodmanNetworksChange(t *testing.T) {
 
 	good(t, one.Podman("run", "-d", "--name", "left", "--network", "shop", "--network", "podman", lab.ImageName))
 
-	// Without weave nothing hangs, and what runs goes on.
+	// While weave is stopped, no command hangs and running containers keep working.
 	good(t, one.Weave("stop"))
 	begin := time.Now()
 	bad(t, one.Podman("run", "--rm", "--network", "shop", lab.ImageName, "true"), "weave is not running")
@@ -215,7 +215,7 @@ func TestPodmanNetworksChange(t *testing.T) {
 	}
 }
 
-// Docker on another host has the network too, and the other way round.
+// A network that Podman creates also appears in Docker on another host, and the containers of both reach each other.
 func TestPodmanNetworksDocker(t *testing.T) {
 	needsDrivers(t)
 	needs(t, "dockerd", "docker")
@@ -239,7 +239,7 @@ func TestPodmanNetworksDocker(t *testing.T) {
 	}
 }
 
-// Quadlets and pods say the same in files.
+// Quadlet files and `podman kube play` can use weave's networks.
 func TestPodmanNetworksFiles(t *testing.T) {
 	needsDrivers(t)
 	m := podmans(t, 1)[0]
@@ -249,7 +249,7 @@ func TestPodmanNetworksFiles(t *testing.T) {
 	write("/run/q/web.container", "[Container]\nImage="+lab.ImageName+"\nContainerName=web\nNetwork=shop.network\nNetworkAlias=www\n"+
 		"Exec=sh -c 'echo quadlet >/index.html; exec httpd -f -h /'\n")
 	generated := good(t, m.RunEnv([]string{"QUADLET_UNIT_DIRS=/run/q"}, "", "/usr/libexec/podman/quadlet", "--dryrun"))
-	for line := range strings.Lines(generated) { // systemd's own part is left out
+	for line := range strings.Lines(generated) { // run the generated commands without systemd
 		if command, ok := strings.CutPrefix(strings.TrimSpace(line), "ExecStart="); ok {
 			command = strings.NewReplacer("%t", "/run", "%N", "web", "--sdnotify=conmon", "", "--cgroups=split", "").Replace(command)
 			good(t, m.Run("sh", "-c", command))
@@ -269,7 +269,7 @@ func TestPodmanNetworksFiles(t *testing.T) {
 	}
 }
 
-// An ordinary user's Podman and daemon, with another user's host that has no part in that.
+// Rootless Podman and a rootless daemon share a network with root's Podman on another host.
 func TestPodmanNetworksOfUser(t *testing.T) {
 	needsDrivers(t)
 	needs(t, "newuidmap")

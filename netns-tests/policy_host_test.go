@@ -15,7 +15,7 @@ import (
 // webToDB lets web containers reach databases at port 80, and nothing else.
 const webToDB = "group web name web*\ngroup db name db*\nallow web -> db tcp 80\ndefault deny\n"
 
-// What is established, and what is denied, stays so while a daemon is killed or launched again, and when somebody flushes all rules.
+// Established connections survive and denied ones stay denied when a daemon is killed or relaunched, or the nftables rules are flushed.
 func TestPolicySurvives(t *testing.T) {
 	s, hosts := rootScene(t)
 	one, two := hosts[0], hosts[1]
@@ -82,7 +82,7 @@ func TestPolicySurvives(t *testing.T) {
 	}
 }
 
-// Several set a policy at once, and one comes late: all end up with the same.
+// Several hosts set a policy at once, and another host joins late. All end up with the same policy.
 func TestPolicyTravels(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 4})
 	first, late := l.Hosts[:3], l.Hosts[3]
@@ -125,7 +125,7 @@ func TestPolicyTravels(t *testing.T) {
 	}
 	pings(t, c, ip2, soon)
 	cutOff(t, d.NS, ip)
-	// One whose name changes is in another group at once.
+	// A container's group membership follows a change of its name at once.
 	run(t, late, "dns-remove", c.Name, "-h", "web1.weave.local")
 	eventually(t, soon, func() error {
 		if _, err := c.Ping(ip2, 56, 200*time.Millisecond); err == nil {
@@ -147,7 +147,7 @@ func TestPolicyTravels(t *testing.T) {
 	}
 }
 
-// A frame that its sender's host lets pass is dropped by the receiver's. It is sent by the TAP, behind the bridge's rules.
+// The receiver's host enforces the policy too. The test injects a frame at the sender's TAP, bypassing that host's bridge rules.
 func TestPolicyAtReceiver(t *testing.T) {
 	s, hosts := rootScene(t)
 	s.policy(t, 1, webToDB)
@@ -160,8 +160,8 @@ func TestPolicyAtReceiver(t *testing.T) {
 	must(t, err)
 	defer seen.Close()
 	for port, pass := range map[uint16]bool{80: true, 81: false} {
-		frame := segment(macOf(t, web.ns, "ethwe"), macOf(t, db.ns, "ethwe"), web.ip, db.ip, 999, port)
-		// The TAP's other end is the daemon: what is sent to the interface is what the bridge would send.
+		frame := segment(macOf(t, web.ns), macOf(t, db.ns), web.ip, db.ip, 999, port)
+		// The daemon reads the TAP, so it takes this frame as coming from the bridge.
 		must(t, tap.Send(frame))
 		_, err := seen.Expect(time.Second, func(f []byte) bool {
 			return len(f) >= 38 && f[23] == 6 && binary.BigEndian.Uint16(f[34:]) == 999 && binary.BigEndian.Uint16(f[36:]) == port
@@ -171,10 +171,10 @@ func TestPolicyAtReceiver(t *testing.T) {
 		}
 	}
 	counted(t, s, 2, "default deny")
-	// What hosts say to each other on the kernel path is no container's, and goes on.
+	// The policy does not block the hosts' own probes on the kernel path.
 	eventually(t, settle, func() error { return overlays(hosts[0], "fastdp", 2) })
 	must(t, lab.Steadily(3*time.Second, func() error { return overlays(hosts[0], "fastdp", 2) }))
-	// Others see the same: what the loop read last.
+	// Metrics and the report show the same counters, as last read by the policy loop.
 	eventually(t, settle, func() error {
 		version, _ := metric(t, hosts[1], "weave_policy_version")
 		packets, _ := metric(t, hosts[1], `weave_policy_packets_total{rule="default"}`)
@@ -187,7 +187,7 @@ func TestPolicyAtReceiver(t *testing.T) {
 	})
 }
 
-// tapOf is the name of a host's uplink.
+// tapOf returns the name of a host's TAP device.
 func tapOf(t *testing.T, h *lab.Host) string {
 	t.Helper()
 	name, _, _ := strings.Cut(run(t, h, "report", "-f", "{{.Router.Interface}}"), " ")
@@ -207,7 +207,7 @@ func macOf(t *testing.T, n *lab.NS, dev string) net.HardwareAddr {
 	return mac
 }
 
-// segment is a TCP SYN in a frame.
+// segment builds a frame with a TCP SYN.
 func segment(from, to net.HardwareAddr, src, dst string, sport, dport uint16) []byte {
 	tcp := make([]byte, 20)
 	binary.BigEndian.PutUint16(tcp, sport)
@@ -216,7 +216,7 @@ func segment(from, to net.HardwareAddr, src, dst string, sport, dport uint16) []
 	return ipv4(from, to, src, dst, 6, tcp)
 }
 
-// ipv4 is a packet in a frame.
+// ipv4 builds a frame with an IPv4 packet.
 func ipv4(from, to net.HardwareAddr, src, dst string, proto byte, body []byte) []byte {
 	h := []byte{0x45, 0, 0, 0, 0, 0, 0, 0, 64, proto, 0, 0}
 	binary.BigEndian.PutUint16(h[2:], uint16(20+len(body)))
@@ -232,7 +232,7 @@ func ipv4(from, to net.HardwareAddr, src, dst string, proto byte, body []byte) [
 	return lab.Frame(to, from, 0x0800, append(h, body...))
 }
 
-// The host's own addresses are ends like any other, and names are served whatever the policy says.
+// A policy applies to the host's exposed addresses like any others. The name server is reachable under every policy.
 func TestPolicyOfTheHost(t *testing.T) {
 	s, hosts := rootScene(t)
 	one := hosts[0]

@@ -15,8 +15,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A thousand containers, a thousand rules. It takes minutes and the machine for itself, and is built with the tag scale only: WEAVE_SCALE=1000. docs/benchmarks.md has its
-// figures, and the limits are those of issue 10, with room for a busy machine.
+// Measures policy changes with a thousand containers and a thousand rules. The test takes minutes, needs an otherwise idle machine, and is
+// built only with the tag scale: WEAVE_SCALE=1000. docs/benchmarks.md has its figures. The limits leave room for a busy machine.
 func TestPolicyOfThousands(t *testing.T) {
 	count, err := strconv.Atoi(os.Getenv("WEAVE_SCALE"))
 	if err != nil || count < 4 {

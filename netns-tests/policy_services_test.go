@@ -21,7 +21,7 @@ func bridged(t *testing.T, h *lab.Host, on bool) {
 	}
 }
 
-// shop is a network with services, and who asks for them:
+// shop is a network with services and their clients:
 //
 //	outside (host3) ── host1 :8080 ── web, near, stranger
 //	                   host2 ──────── far, db
@@ -70,7 +70,7 @@ func answersBoth(t *testing.T, n *lab.NS, addr string) {
 	t.Cleanup(func() { echo.Close() })
 }
 
-// asks tries a port of host1 from a client, by TCP and UDP, IPv4 and IPv6, and says which of these are answered.
+// asks tries a port of host1 from a client by TCP and UDP over IPv4 and IPv6. It returns the combinations that were answered.
 func (s *shop) asks(client, port string, limit time.Duration) string {
 	at := []string{s.gateway, s.gateway6}
 	if strings.HasPrefix(client, "host") || client == "outside" {
@@ -99,7 +99,7 @@ func (s *shop) asks(client, port string, limit time.Duration) string {
 	return strings.TrimSpace(strings.Join(answered, ""))
 }
 
-// are checks who of all clients has answers from a port of host1.
+// are checks that the allowed clients get answers from a port of host1, and the denied ones do not.
 func (s *shop) are(t *testing.T, port string, allowed string, denied string) {
 	t.Helper()
 	var all sync.WaitGroup
@@ -125,7 +125,7 @@ func (s *shop) are(t *testing.T, port string, allowed string, denied string) {
 	all.Wait()
 }
 
-// routed has the web server answer by host1, and what is outside find the network there, as it takes without masquerading.
+// routed adds the routes that are needed without masquerading: from outside to the network, and from the web server through host1.
 func (s *shop) routed(t *testing.T) {
 	t.Helper()
 	for _, way := range [][]string{{"-4", "10.32.0.0/12", "10.99.0.1", s.gateway}, {"-6", s.gateway6 + "/108", "fd99::1", s.gateway6}} {
@@ -134,7 +134,7 @@ func (s *shop) routed(t *testing.T) {
 	}
 }
 
-// Published ports and imported services are as a policy has them, whether or not the host shows bridged packets to iptables.
+// Policies apply to published ports and imported services, with or without bridge-nf-call-iptables.
 func TestPolicyOfServices(t *testing.T) {
 	s, hosts := openShop(t)
 	one := hosts[0]
@@ -169,7 +169,7 @@ func TestPolicyOfServices(t *testing.T) {
 	}
 }
 
-// What other bridges of the host carry is no business of a policy.
+// A policy does not affect traffic on the host's other bridges.
 func TestPolicyLeavesOtherBridges(t *testing.T) {
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, one)

@@ -42,7 +42,7 @@ func (s *scene) enter(t *testing.T, name string, ns *lab.NS, ip string) {
 	}
 }
 
-// rootScene is one on hosts with a bridge.
+// rootScene returns a scene whose daemons run as root and use a bridge.
 func rootScene(t *testing.T) (*scene, []*lab.Host) {
 	t.Helper()
 	hosts := mesh(t, lab.Config{Hosts: 3}, "--ipalloc-range", "10.40.0.0/16").Hosts
@@ -59,7 +59,7 @@ func rootScene(t *testing.T) (*scene, []*lab.Host) {
 	return s, hosts
 }
 
-// userScene is one of ordinary users, whose daemons hold frames against the policy themselves.
+// userScene returns a scene with rootless daemons, which enforce the policy in user space.
 func userScene(t *testing.T) *scene {
 	t.Helper()
 	l := newLab(t, lab.Config{Hosts: 2})
@@ -79,8 +79,7 @@ func userScene(t *testing.T) *scene {
 	return s
 }
 
-// known waits until every host knows the names of all parties: a policy that
-// is set before that gets a warning of empty groups.
+// known waits until every host knows the names of all parties. Setting a policy earlier would warn about empty groups.
 func (s *scene) known(t *testing.T, hosts int) {
 	t.Helper()
 	for h := 1; h <= hosts; h++ {
@@ -95,7 +94,7 @@ func (s *scene) known(t *testing.T, hosts int) {
 	}
 }
 
-// policy sets one and waits until both hosts have it.
+// policy sets a policy and waits until both hosts have it.
 func (s *scene) policy(t *testing.T, host int, text string) {
 	t.Helper()
 	if r := s.set(host, text); r.RC != 0 || r.Stderr != "" {
@@ -111,7 +110,7 @@ func (s *scene) policy(t *testing.T, host int, text string) {
 	}
 }
 
-// try connects, with TCP or as it says: udp, icmp, big (a ping in fragments).
+// try makes one connection. service is a TCP port, "udp", "icmp", or "big" and "bigudp" for a fragmented ping or datagram.
 func (s *scene) try(from, to, service string, v6 bool) error {
 	a, b := s.parties[from], s.parties[to]
 	ip := b.ip
@@ -140,7 +139,7 @@ func (s *scene) try(from, to, service string, v6 bool) error {
 	return err
 }
 
-// allows and denies check one connection, by both families. What was just set may take a moment.
+// allows and denies check one connection over IPv4 and IPv6. allows retries, because a new policy may take a moment to apply.
 func (s *scene) allows(t *testing.T, from, to, service string) {
 	t.Helper()
 	for _, v6 := range []bool{false, true} {
@@ -166,7 +165,7 @@ func (s *scene) denies(t *testing.T, from, to, service string) {
 	both.Wait()
 }
 
-// matrix is what a policy must do: "web1 db1 80" is allowed, with a ! before it denied.
+// matrix is a policy with its expected results: "web1 db1 80" must be allowed, and with a leading ! denied.
 type matrix struct {
 	name, text string
 	cases      []string
@@ -203,7 +202,7 @@ func matrices(s *scene) []matrix {
 
 func subnetsOf(p party) string { return p.ip + "/32," + netip.MustParseAddr(p.ip6).String() + "/128" }
 
-// plays checks all that holds on both kinds of host.
+// plays runs the checks that apply both with and without root.
 func plays(t *testing.T, s *scene) {
 	for _, m := range matrices(s) {
 		t.Run(m.name, func(t *testing.T) {
@@ -271,7 +270,7 @@ func counted(t *testing.T, s *scene, host int, text string) {
 	t.Errorf("%q has counted nothing: %v", text, r)
 }
 
-// talk sends a word by a connection that is open and waits for it to come back.
+// talk sends a word on an open connection and waits for its echo.
 func talk(c net.Conn, limit time.Duration) error {
 	_ = c.SetDeadline(time.Now().Add(limit))
 	if _, err := io.WriteString(c, "ping"); err != nil {
@@ -281,7 +280,8 @@ func talk(c net.Conn, limit time.Duration) error {
 	return err
 }
 
-// changesUnderTraffic sets policies while a connection is open: one that allows it goes on, one that does not stops it.
+// changesUnderTraffic changes the policy while a connection is open. The connection must survive while it is allowed, and stall once it is
+// denied.
 func changesUnderTraffic(t *testing.T, s *scene) {
 	const groups = "group web name web*\ngroup db name db*\n"
 	s.policy(t, 1, groups+"allow web -> db tcp 80\ndefault deny\n")
@@ -290,7 +290,7 @@ func changesUnderTraffic(t *testing.T, s *scene) {
 	must(t, err)
 	defer c.Close()
 	must(t, talk(c, soon))
-	// The other end speaks first after a change, and is heard.
+	// After a change, data must also pass if the server sends first.
 	late := speaksLater(t, s.parties["db1"].ns, s.parties["db1"].ip+":82")
 	s.policy(t, 1, groups+"allow web -> db tcp 80-82\ndefault deny\n")
 	w, err := s.parties["web1"].ns.Dial(net.JoinHostPort(s.parties["db1"].ip, "82"), soon)
@@ -313,7 +313,7 @@ func changesUnderTraffic(t *testing.T, s *scene) {
 	s.allows(t, "web2", "db1", "80")
 }
 
-// speaksLater accepts one connection and says what it is given.
+// speaksLater accepts one connection and writes to it whatever is sent on the returned channel.
 func speaksLater(t *testing.T, n *lab.NS, addr string) chan<- string {
 	t.Helper()
 	l := listens(t, n, addr)
@@ -331,7 +331,7 @@ func speaksLater(t *testing.T, n *lab.NS, addr string) chan<- string {
 	return words
 }
 
-// Hosts with a bridge hold frames against the policy in the kernel.
+// With root, the kernel enforces the policy.
 func TestPolicy(t *testing.T) {
 	s, hosts := rootScene(t)
 	plays(t, s)
@@ -342,5 +342,5 @@ func TestPolicy(t *testing.T) {
 	})
 }
 
-// Ordinary users' daemons hold frames against the policy themselves.
+// Without root, the daemon enforces the policy.
 func TestPolicyOfUsers(t *testing.T) { plays(t, userScene(t)) }

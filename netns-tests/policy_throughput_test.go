@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// ends are two containers on two hosts, and who sets their policy.
+// ends holds two containers on two hosts, and functions to run commands there.
 type ends struct {
 	ip         string
 	set        func(text string) lab.Result
@@ -23,8 +23,8 @@ type ends struct {
 	serve, ask func(args ...string) lab.Result
 }
 
-// What a policy of a thousand rules costs a TCP stream: with it and without in turn, so many rounds, on the kernel path, on the user-space path and without root.
-// It prints medians of ratios for docs/benchmarks.md. The machine should have nothing else to do: WEAVE_ROUNDS=7.
+// Measures the cost of a thousand rules for a TCP stream, on the kernel path, on the user-space path and without root. Each round runs with
+// and without the policy. The test prints the median ratios for docs/benchmarks.md. The machine should otherwise be idle: WEAVE_ROUNDS=7.
 func TestPolicyThroughput(t *testing.T) {
 	rounds, err := strconv.Atoi(os.Getenv("WEAVE_ROUNDS"))
 	if err != nil || rounds < 1 {
@@ -89,7 +89,7 @@ func policyEnds(t *testing.T, kind string) ends {
 	return ends{"10.2.1.2", l.Hosts[0].Policy, [2]func(...string) lab.Result{l.Hosts[0].Weave, l.Hosts[1].Weave}, in(c), in(a)}
 }
 
-// policySet sets a policy, or takes it away, and waits for the other host.
+// policySet sets a policy, or clears it if text is empty, and waits until the other host agrees.
 func policySet(t *testing.T, e ends, text string) {
 	t.Helper()
 	r := lab.Result{}

@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The second weave of a machine finds ports of its own and says which, keeps them, and is told apart by its name.
+// A second weave on one machine picks free ports, reports them and keeps them. Its nickname distinguishes it from the first.
 func TestSecondLaunchFindsPorts(t *testing.T) {
 	if lab.Ordinary() {
 		t.Skip("it takes root to be two users")

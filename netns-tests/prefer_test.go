@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// globalIPv6 is the IPv6 address of a container's interface, and whether programs choose it last.
+// globalIPv6 returns the IPv6 address of a container's interface, and whether it is deprecated, which makes programs choose it last.
 func globalIPv6(t *testing.T, n *lab.NS) (addr string, deprecated bool) {
 	t.Helper()
 	must(t, n.WithLink("ethwe", func(h *netlink.Handle, l netlink.Link) error {
@@ -29,8 +29,8 @@ func globalIPv6(t *testing.T, n *lab.NS) (addr string, deprecated bool) {
 	return addr, deprecated
 }
 
-// Programs choose the IPv4 address of a container first, as what listens there may know no other. IPv6 works nevertheless, also
-// beside another network that has it; and who asks for an IPv6 address gets one like others:
+// Programs prefer a container's IPv4 address, because its servers may listen on IPv4 only. IPv6 still works, also beside another IPv6
+// network. A container that requests an IPv6 address gets one that is not deprecated:
 //
 //	c1 ── host1 ── c2 ── another network
 //	        └───── c3, fd99::3

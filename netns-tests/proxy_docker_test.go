@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// unproxied wants `weave env` to leave scripts alone and to tell users why docker stays outside.
+// unproxied checks that `weave env` succeeds, prints nothing for scripts, and explains on standard error why there is no proxy.
 func unproxied(t *testing.T, r lab.Result, why string) {
 	t.Helper()
 	if r.RC != 0 || r.Err != nil || r.Stdout != "" || !strings.Contains(r.Stderr, why) {
@@ -16,7 +16,7 @@ func unproxied(t *testing.T, r lab.Result, why string) {
 	}
 }
 
-// The proxy is there when Docker is, whichever of the two came first.
+// The proxy starts once Docker is available, even if weave was launched first.
 func TestProxyComesWithDocker(t *testing.T) {
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
@@ -38,8 +38,8 @@ func TestProxyComesWithDocker(t *testing.T) {
 	unproxied(t, m.Weave("env"), "--proxy=false")
 }
 
-// An ordinary user's weave starts where root's Docker runs, whose containers it leaves alone. A user who may use that Docker is
-// told so, and gets the proxy of root's weave.
+// A rootless weave starts beside root's Docker and leaves its containers alone. A user with access to that Docker gets a warning, and
+// `weave env` points to the proxy of root's weave.
 func TestUserBesideRootsDocker(t *testing.T) {
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
@@ -51,10 +51,10 @@ func TestUserBesideRootsDocker(t *testing.T) {
 	}
 
 	good(t, m.Weave("launch"))
-	unproxied(t, m.WeaveAsUser("env"), "use sudo") // Docker is closed to this user, and so is the proxy
+	unproxied(t, m.WeaveAsUser("env"), "use sudo") // this user has no access to Docker, and so none to the proxy
 	good(t, m.Weave("stop"))
 
-	// The user may use Docker from here on, as a member of its group does.
+	// Give the user access to Docker, as membership in its group would.
 	good(t, m.Run("chgrp", lab.MachineUser, "/var/run/docker.sock"))
 	if r := m.WeaveAsUser("launch", "--port=7783"); r.RC != 0 || !strings.Contains(r.Stderr, "launch it with sudo") {
 		t.Errorf("launch does not say that it cannot use this Docker: %v", r)
@@ -69,7 +69,7 @@ func TestUserBesideRootsDocker(t *testing.T) {
 	good(t, m.AsUser("docker", good(t, m.WeaveAsUser("config")), "version"))
 }
 
-// Where Docker is reached by TCP, the proxy is open to those who can reach Docker, and to nobody else.
+// If Docker is reached by TCP, the proxy listens only on Docker's address and on loopback.
 func TestProxyBesideEngine(t *testing.T) {
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]

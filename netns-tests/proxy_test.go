@@ -26,7 +26,7 @@ func proxyDial(t *testing.T, m *lab.Machine) net.Conn {
 	return c
 }
 
-// upgraded asks for a connection to become a stream, and reads the head of the answer.
+// upgraded sends an upgrade request to the proxy, reads the 101 response and returns the connection.
 func upgraded(t *testing.T, m *lab.Machine, request string) net.Conn {
 	t.Helper()
 	c := proxyDial(t, m)
@@ -45,7 +45,7 @@ func upgraded(t *testing.T, m *lab.Machine, request string) net.Conn {
 	return c
 }
 
-// Every kind of stream that docker's API knows passes, in time and to its end.
+// Every kind of stream in Docker's API passes the proxy promptly and completely.
 func TestProxyStreams(t *testing.T) {
 	m := dockers(t, 1)[0]
 	good(t, m.Proxied("run", "-d", "-i", "--name", "echo", lab.ImageName, "cat"))
@@ -109,13 +109,13 @@ func TestProxyStreams(t *testing.T) {
 	})
 }
 
-// proxyFollows: what happens is shown when it happens, and the engine hears when nobody listens any more.
+// proxyFollows checks that events and followed logs are relayed as they occur, and then closes both streams.
 func proxyFollows(t *testing.T, m *lab.Machine) {
 	c := proxyDial(t, m)
 	_, err := io.WriteString(c, "GET /v1.41/events HTTP/1.1\r\nHost: docker\r\n\r\n")
 	must(t, err)
 	head := make([]byte, 15)
-	_, err = io.ReadFull(c, head) // before there is any event
+	_, err = io.ReadFull(c, head) // the header arrives before any event
 	must(t, err)
 	if string(head) != "HTTP/1.1 200 OK" {
 		t.Fatalf("got %q", head)
@@ -142,7 +142,7 @@ func proxyFollows(t *testing.T, m *lab.Machine) {
 	good(t, m.Proxied("rm", "-f", "ticks"))
 }
 
-// What the proxy changes, as its flags say.
+// The proxy's flags control what it rewrites.
 func TestProxyFlags(t *testing.T) {
 	m := dockers(t, 1)[0]
 	good(t, m.Weave("stop"))
@@ -170,7 +170,7 @@ func TestProxyFlags(t *testing.T) {
 		t.Errorf("the mark is seen:\n%s", got)
 	}
 	good(t, m.Weave("detach", "10.2.1.9/24", "asks"))
-	good(t, m.Proxied("exec", "asks", "true")) // which does not wait for what will not come
+	good(t, m.Proxied("exec", "asks", "true")) // must not wait for an interface that will never come
 	good(t, m.Weave("attach", "10.2.1.9/24", "asks"))
 	good(t, m.Proxied("restart", "-t", "0", "asks"))
 	if got := shown(t, m, "asks"); !strings.HasSuffix(got, " 10.2.1.9/24") {
@@ -181,7 +181,7 @@ func TestProxyFlags(t *testing.T) {
 	}
 }
 
-// weaveCommand is what Machine.Weave runs.
+// weaveCommand returns the command that Machine.Weave runs.
 func weaveCommand(t *testing.T, m *lab.Machine) []string {
 	t.Helper()
 	return m.Weave("version").Args[:1]
@@ -207,12 +207,12 @@ func TestProxyCrowd(t *testing.T) {
 		}
 		addresses[f[3]] = true
 	}
-	if len(addresses) < 2 { // they are free again as soon as a container ends
+	if len(addresses) < 2 { // not all distinct: an address is reused once its container exits
 		t.Errorf("addresses %v", addresses)
 	}
 }
 
-// docker-compose works as ever; services that say so are on the network.
+// docker-compose works through the proxy. Its services are attached unless they opt out.
 func TestProxyCompose(t *testing.T) {
 	needs(t, "docker-compose")
 	m := dockers(t, 2)
@@ -257,7 +257,7 @@ services:
 	compose(m[0], "down", "-t", "0")
 }
 
-// Podman's own socket behind the proxy serves docker's client.
+// The proxy works between the docker client and Podman's Docker-compatible socket.
 func TestProxyPodman(t *testing.T) {
 	needs(t, "podman", "runc", "busybox", "docker")
 	m := machines(t, 1)[0]

@@ -2,7 +2,7 @@ package netnstests
 
 import "strings"
 
-// containersOf leaves the host's own line out of what ps printed.
+// containersOf removes the host's own line from the output of ps.
 func containersOf(ps string) string {
 	if strings.HasPrefix(ps, "weave:expose ") {
 		_, ps, _ = strings.Cut(ps, "\n")

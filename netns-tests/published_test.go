@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A published port is listened at as Podman's -p does it, and can be listed, changed and removed by itself: on a user's host and on
-// one with a bridge by the same words.
+// A published port listens on the same addresses as with Podman's -p. It can be listed, changed and removed individually, by the same
+// commands with and without root.
 func TestPublishedPorts(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]
@@ -30,9 +30,9 @@ func TestPublishedPorts(t *testing.T) {
 	})
 }
 
-// publishedPorts has weave publish ports of h that lead to the containers web and other.
+// publishedPorts publishes ports of h for the containers web and other, and checks them.
 func publishedPorts(t *testing.T, h, outside *lab.Host, weave func(args ...string) lab.Result, web, other *lab.NS) {
-	greets(t, web, "0.0.0.0:80", "web.") // as many programs listen: not by IPv6
+	greets(t, web, "0.0.0.0:80", "web.") // IPv4 only, like many programs
 	greets(t, other, "0.0.0.0:80", "two.")
 	address := strings.TrimSpace(userRun(t, weave("expose", "--publish", "8080:web:80")))
 	everywhere := func(word string) {
@@ -94,7 +94,7 @@ func publishedPorts(t *testing.T, h, outside *lab.Host, weave func(args ...strin
 	}
 }
 
-// A UDP client that keeps its port follows the target of a service when that appears and when it is replaced.
+// A UDP client with a fixed source port reaches a service's target when it appears, and the new target after a change.
 func TestPublishedUDPFollowsItsTarget(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]

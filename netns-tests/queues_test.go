@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// With a worker for each direction, as on hosts with four processors and more, none sleeps on while another keeps the thread that would wake it.
-// It tells on a machine that has nothing else to do.
+// With one worker per direction, as on hosts with four or more processors, a busy worker must not hold the thread that would wake another.
+// The result is meaningful only on an otherwise idle machine.
 func TestWorkersWakeEachOther(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2}, "--queues=2", "--no-fastdp")
 	c := container(t, l.Hosts[0], "10.2.1.1/24")
@@ -27,7 +27,7 @@ func TestWorkersWakeEachOther(t *testing.T) {
 			go func() { _, _ = io.Copy(s, s); _ = s.Close() }()
 		}
 	}()
-	var middles []time.Duration // of connections, which have different workers
+	var middles []time.Duration // median per connection; connections use different workers
 	for range 8 {
 		var s net.Conn
 		eventually(t, soon, func() error {

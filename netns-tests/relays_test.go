@@ -13,8 +13,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// joined launches a host for each of n, joined as the pairs say; each host's
-// peers are those of its pairs with a lower number. Containers are 10.2.1.N.
+// joined launches n hosts that can reach each other only in the given pairs. In each pair, the second host dials the first. Host N gets a
+// container with the address 10.2.1.N.
 func joined(t *testing.T, cfg lab.Config, n int, pairs [][2]int, args ...string) (*lab.Lab, []*lab.Container) {
 	t.Helper()
 	cfg.Hosts = n
@@ -42,8 +42,7 @@ func joined(t *testing.T, cfg lab.Config, n int, pairs [][2]int, args ...string)
 	return l, cs
 }
 
-// shows waits until the host's status of connections has a line with all of the
-// words.
+// shows waits until the host's `status connections` has a line that contains all the words.
 func shows(t *testing.T, h *lab.Host, limit time.Duration, words ...string) {
 	t.Helper()
 	eventually(t, limit, func() error {
@@ -63,7 +62,7 @@ func shows(t *testing.T, h *lab.Host, limit time.Duration, words ...string) {
 	})
 }
 
-// held is a TCP connection that must live through what a test does.
+// held is a TCP connection that must survive the test's faults.
 type held struct{ net.Conn }
 
 func hold(t *testing.T, from, to *lab.NS, addr string) held {
@@ -77,7 +76,7 @@ func hold(t *testing.T, from, to *lab.NS, addr string) held {
 	return held{c}
 }
 
-// asks sends something on the held connection and wants it back.
+// asks sends data on the held connection and expects its echo.
 func (h held) asks(t *testing.T, limit time.Duration) {
 	t.Helper()
 	text := bytes.Repeat([]byte("weave"), 1000)
@@ -89,8 +88,7 @@ func (h held) asks(t *testing.T, limit time.Duration) {
 	}
 }
 
-// Four hosts in a row; everybody reaches everybody, and those between cannot
-// read what they pass on:
+// Four hosts form a chain. Every container reaches every other through relays, which cannot read what they forward:
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ═══ host4 ── c4
 func TestChain(t *testing.T) {
@@ -103,12 +101,12 @@ func TestChain(t *testing.T) {
 		}
 	}
 	shows(t, l.Hosts[0], soon, "no connection", "(host4)", "relayed via", "(host2)")
-	eventually(t, settle, func() error { // as long as ethwe allows, once the MTU of the ways is known
+	eventually(t, settle, func() error { // a full-size packet passes once the paths' MTUs are known
 		_, err := c[0].Ping("10.2.1.4", overlayMTU-28, time.Second)
 		return err
 	})
 	const unknown = `weave_dropped_total{reason="relay_unknown"}`
-	before, _ := metric(t, l.Hosts[1], unknown) // a route may come after the first message for it
+	before, _ := metric(t, l.Hosts[1], unknown) // a message may have arrived before its route
 	done, err := lab.Transfer(c[0].NS, c[3].NS, "10.2.1.4:5001", 32<<20, time.Minute)
 	must(t, err)
 	t.Logf("transfer over two relays: %.2f Gb/s", done.Gbps())
@@ -120,8 +118,7 @@ func TestChain(t *testing.T) {
 	}
 }
 
-// What is sent to everybody arrives at each host once, however many ways lead
-// there:
+// A broadcast reaches each host exactly once, even if several paths lead there:
 //
 //	host1 ═══ host2
 //	  ║         ║
@@ -155,7 +152,7 @@ func TestBroadcastInARing(t *testing.T) {
 	}
 }
 
-// When a relay dies, or says goodbye, traffic takes the other one:
+// When a relay dies or shuts down, traffic moves to the other relay:
 //
 //	          host2
 //	c1 ── host1   host4 ── c4
@@ -187,7 +184,7 @@ func TestRelayDies(t *testing.T) {
 	}
 }
 
-// pathTo is the line of a host's status about a peer.
+// pathTo returns the line about a peer in a host's `status connections`.
 func pathTo(t *testing.T, h *lab.Host, peer string) string {
 	t.Helper()
 	for line := range strings.Lines(run(t, h, "status", "connections")) {
@@ -198,7 +195,7 @@ func pathTo(t *testing.T, h *lab.Host, peer string) string {
 	return ""
 }
 
-// Where UDP does not pass, frames travel inside TCP, and leave it when they can:
+// If UDP is blocked, frames travel over TCP, and return to UDP once it works:
 //
 //	c1 ── host1 ✂udp═══ host2 ── c2
 func TestUDPBlocked(t *testing.T) {
@@ -215,14 +212,14 @@ func TestUDPBlocked(t *testing.T) {
 	tcp := hold(t, p.c1.NS, p.c2.NS, "10.2.1.2:7")
 	tcp.asks(t, soon)
 	must(t, l.Hosts[0].BlockUDP(false))
-	shows(t, l.Hosts[1], settle, "(host1)", " direct ", ":6783 rtt=") // whichever family has the better round trips
+	shows(t, l.Hosts[1], settle, "(host1)", " direct ", ":6783 rtt=") // over whichever IP family has the lower round-trip time
 	tcp.asks(t, soon)
 	must(t, l.Hosts[0].BlockUDP(true))
 	t.Logf("back inside TCP after %v", pings(t, p.c1, "10.2.1.2", settle).Round(time.Millisecond))
 	tcp.asks(t, settle)
 }
 
-// A path that loses its UDP, with a relay that has it:
+// If UDP between two hosts is blocked, a relay over UDP is preferred to direct TCP:
 //
 //	c1 ── host1 ✂udp═══ host2 ── c2,   host3 with both
 func TestRelayIsBetterThanTCP(t *testing.T) {
@@ -233,14 +230,13 @@ func TestRelayIsBetterThanTCP(t *testing.T) {
 	pings(t, p.c1, "10.2.1.2", soon)
 }
 
-// Two hosts behind NATs of their own that only a third can be dialled by find
-// the holes that each other's messages leave:
+// Two hosts behind separate NATs can dial only a third host. They find a direct path by UDP hole punching:
 //
 //	c1 ── host1 ═ NAT ═══ host3 ═══ NAT ═ host2 ── c2
 func TestTwoNATs(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
-	for _, x := range h { // an IPv6 address needs no hole: the NATs' filter lets the first packet out and its like in
+	for _, x := range h { // IPv6 would bypass the NATs and need no hole punching
 		must(t, x.Sysctl("net/ipv6/conf/all/disable_ipv6", "1"))
 	}
 	must(t, h[0].NAT(40001), h[1].NAT(40002))
@@ -258,12 +254,12 @@ func TestTwoNATs(t *testing.T) {
 	tcp.asks(t, settle)
 }
 
-// A host's address becomes another one:
+// Connections survive a change of a host's underlay address:
 //
 //	c1 ── host1 ═══ host2 ── c2     host2: 10.99.0.2, then 10.99.0.77
 func TestAddressChanges(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
-	for _, x := range l.Hosts { // whose addresses stay
+	for _, x := range l.Hosts { // the IPv6 addresses would not change
 		must(t, x.Sysctl("net/ipv6/conf/all/disable_ipv6", "1"))
 	}
 	launch(t, l.Hosts[0])
@@ -278,7 +274,7 @@ func TestAddressChanges(t *testing.T) {
 	shows(t, p.Hosts[0], settle, "(host2)", "direct 10.99.0.77:6783")
 }
 
-// All datagrams of more than 700 bytes vanish without a word:
+// Large packets still pass if the underlay silently drops datagrams of more than 700 bytes:
 //
 //	c1 ── host1 ══700══ host2 ── c2
 func TestBlackHoleOf700Bytes(t *testing.T) {
@@ -291,7 +287,7 @@ func TestBlackHoleOf700Bytes(t *testing.T) {
 	t.Logf("a ping of 10 kB passes after %v", time.Since(began).Round(time.Millisecond))
 }
 
-// metric reads one number of a host's metrics; 0 if it is not there.
+// metric returns the value and the line of one of a host's metrics, or 0 and "" if it is missing.
 func metric(t *testing.T, h *lab.Host, name string) (n int, text string) {
 	t.Helper()
 	var body string
@@ -317,7 +313,7 @@ func metric(t *testing.T, h *lab.Host, name string) (n int, text string) {
 	return 0, ""
 }
 
-// A host with an address of its own that others cannot use tells one that they can, such as a forwarded port's:
+// A host whose own address is unreachable advertises a reachable one, such as a forwarded port:
 //
 //	c1 ── host1 ═══ host2 ── c2,  host3 knows host1's address from host2's gossip only
 func TestAdvertiseAddress(t *testing.T) {
@@ -330,7 +326,7 @@ func TestAdvertiseAddress(t *testing.T) {
 	shows(t, l.Hosts[1], settle, "(host1)", "direct 192.0.2.7:6783")
 }
 
-// A host that hands out no addresses itself passes on what the others say about theirs:
+// A host that allocates no addresses itself still relays the other hosts' allocation messages:
 //
 //	c1 ── host1 ═══ host2 (--ipalloc-range "") ═══ host3 ── c3
 func TestRelayWithoutAddresses(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Containers of Docker that joined under the earlier release keep address and name under this one: while they run, when they start
-// again, and after a step back.
+// Docker containers that were attached by an earlier release keep their addresses and names: across an upgrade, a container restart and a
+// downgrade.
 func TestEngineContainersOfEarlierRelease(t *testing.T) { eachRelease(t, containersOfRelease) }
 
 func containersOfRelease(t *testing.T, release string) {
@@ -49,8 +49,8 @@ func containersOfRelease(t *testing.T, release string) {
 	}
 }
 
-// Containers that came by any driver of the previous release keep interface, address and name through an upgrade and a step back, beside a host
-// that stays on that release.
+// Containers attached through any driver of the previous release keep their interfaces, addresses and names across an upgrade and a
+// downgrade. Another host stays on that release throughout.
 func TestEngineNetworksOfPreviousRelease(t *testing.T) {
 	previous := releaseBinary(t, previousRelease)
 	dir, ms := plugins(t, 2)
@@ -118,7 +118,7 @@ func TestEngineNetworksOfPreviousRelease(t *testing.T) {
 	change(now)
 	populate(60)
 	change(previous)
-	good(t, m.Docker("rm", "-f", "common60", "docker60")) // the previous release frees what this one made
+	good(t, m.Docker("rm", "-f", "common60", "docker60")) // the previous release frees what this one allocated
 	members = slices.Delete(members, 5, 7)
 	good(t, peer.Docker("run", "--rm", "--net", "front", "--ip", "10.8.0.60", lab.ImageName, "true"))
 	change(now)

@@ -17,13 +17,13 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commits of earlier releases, whose users were promised that what they have keeps working. scripts/test.sh reads them here.
+// The commits of the earlier releases with which this version must stay compatible. scripts/test.sh parses these constants.
 const (
 	firstRelease    = "29f4466"
 	previousRelease = "2e03614"
 )
 
-// eachRelease runs a test for each of them.
+// eachRelease runs a test for each earlier release.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
 	for _, release := range []string{firstRelease, previousRelease} {
 		t.Run(release, func(t *testing.T) { test(t, release) })
@@ -57,7 +57,7 @@ func releaseBinary(t *testing.T, release string) string {
 	return ""
 }
 
-// resident is a namespace with a name of its own choice, so that what is recorded of it can be compared.
+// resident creates a namespace with a fixed name, so that output which mentions it can be compared with recordings.
 func resident(t *testing.T, name string) *lab.NS {
 	t.Helper()
 	n, err := lab.NewNS(name, name)
@@ -66,7 +66,7 @@ func resident(t *testing.T, name string) *lab.NS {
 	return n
 }
 
-// inhabited are two hosts with everything on the first that its state can hold:
+// inhabited sets up two hosts, so that the first one's state has every kind of record:
 //
 //	web, db ── host1 ═══ host2 ── app
 func inhabited(t *testing.T, l *lab.Lab) (web, db, app *lab.NS) {
@@ -96,7 +96,7 @@ func inhabited(t *testing.T, l *lab.Lab) (web, db, app *lab.NS) {
 	return web, db, app
 }
 
-// heardOf waits until a host has heard of a name.
+// heardOf waits until a host can resolve a name.
 func heardOf(t *testing.T, h *lab.Host, name string) {
 	t.Helper()
 	eventually(t, soon, func() error {
@@ -117,7 +117,7 @@ allow shops -> data
 allow * -> clients
 `
 
-// recorded are commands whose answers scripts read.
+// recorded lists the commands whose output scripts parse.
 var recorded = [][]string{
 	{"status"},
 	{"status", "targets"},
@@ -143,12 +143,12 @@ var recorded = [][]string{
 	{"report", "-f", "{{.Router.NickName}} {{.Router.Encryption}} {{len .Router.Peers}}"},
 }
 
-// varying are the parts of answers that differ from run to run, and from machine to machine.
+// varying matches the parts of the output that differ between runs and between machines.
 var varying = []struct{ what, by string }{
-	{`(?m)^( *Upstream:).*`, "$1"}, // the machine's own
-	{`\(no fastdp: .*`, ""},        // what its kernel lacks
+	{`(?m)^( *Upstream:).*`, "$1"}, // depends on the machine's resolv.conf
+	{`\(no fastdp: .*`, ""},        // depends on the machine's kernel
 	{`[0-9a-f]{2}(:[0-9a-f]{2}){5} `, "MAC "},
-	{`169\.254\.\d+\.\d+`, "SERVER"}, // another since, with the old one beside it
+	{`169\.254\.\d+\.\d+`, "SERVER"}, // has changed since; the old address still works
 	{`net:\[\d+`, "net:["},
 	{`(?m)^-> 10\.99\.0\.77:.*`, "UNREACHABLE"},
 	{`, 1 (connecting|retrying|failed|pending)`, ", 1 UNREACHABLE"},
@@ -177,7 +177,7 @@ func transcript(h *lab.Host) string {
 	return text
 }
 
-// series lists what Prometheus gets, without values and without what Go says of itself.
+// series returns the names and labels of weave's Prometheus series, without values or Go runtime metrics.
 func series(t *testing.T, h *lab.Host) []string {
 	t.Helper()
 	r := h.Run(t.Context(), nil, "", "curl", "-sS", "http://127.0.0.1:6782/metrics")
@@ -185,7 +185,7 @@ func series(t *testing.T, h *lab.Host) []string {
 	var out []string
 	for line := range strings.Lines(r.Stdout) {
 		name := line[:max(0, strings.LastIndexByte(line, ' '))]
-		if strings.HasPrefix(name, "weave_") && !strings.Contains(name, `type="unknown"`) && !strings.Contains(name, `"handshake_re`) { // those come and go
+		if strings.HasPrefix(name, "weave_") && !strings.Contains(name, `type="unknown"`) && !strings.Contains(name, `"handshake_re`) { // these series come and go
 			out = append(out, name)
 		}
 	}
@@ -193,8 +193,8 @@ func series(t *testing.T, h *lab.Host) []string {
 	return out
 }
 
-// What scripts and dashboards read of the earlier release they find in today's answers: the same lines in the same order, with
-// others between, and the same series.
+// The current output contains all lines of an earlier release's output, in the same order; new lines may appear between them. All of that
+// release's metric series still exist.
 func TestAnswersOfEarlierRelease(t *testing.T) { eachRelease(t, answersOf) }
 
 func answersOf(t *testing.T, release string) {
@@ -232,7 +232,7 @@ func answersOf(t *testing.T, release string) {
 	}
 }
 
-// keptBy says what is missing of what a host had; where are the containers that stayed.
+// keptBy returns an error if a host's output lacks an expected line. Each want is a command and the lines that it must print.
 func keptBy(h *lab.Host, want ...[2]string) error {
 	for _, w := range want {
 		r := h.Weave(strings.Fields(w[0])...)
@@ -245,8 +245,8 @@ func keptBy(h *lab.Host, want ...[2]string) error {
 	return nil
 }
 
-// The state of a host of the earlier release, which lost its power with everything in it, opens whole on another boot. Only names for
-// addresses outside end with a boot.
+// A state file that an earlier release left at a power failure loads completely after a reboot. Only names for external addresses expire
+// with the boot.
 func TestStateOfEarlierRelease(t *testing.T) { eachRelease(t, stateOf) }
 
 func stateOf(t *testing.T, release string) {
@@ -256,7 +256,7 @@ func stateOf(t *testing.T, release string) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	must(t, err)
 	names := "gate         10.32.0.3"
-	if bytes.Contains(state, bytes.TrimSpace(boot)) { // where virtual machines begin with the memory of another one
+	if bytes.Contains(state, bytes.TrimSpace(boot)) { // virtual machines cloned from one memory snapshot share a boot ID
 		names += "\noutside      192.0.2.7"
 	}
 	listens(t, h.NS, "0.0.0.0:7")
@@ -275,8 +275,7 @@ func stateOf(t *testing.T, release string) {
 	})
 }
 
-// Hosts of the earlier release and of this one share a network, and a host may change from one to the other and back: what it had
-// it has again.
+// Hosts of an earlier release and of this one share a network. A host can be upgraded and downgraded without losing state.
 //
 //	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
 func TestReleasesShareANetwork(t *testing.T) { eachRelease(t, shareANetwork) }
@@ -316,7 +315,7 @@ func shareANetwork(t *testing.T, release string) {
 			if _, err := app.Ping(ipWeb, 56, time.Second); err != nil {
 				return fmt.Errorf("app to web: %w", err)
 			}
-			if h1.Bin == earlier && release == firstRelease { // under a policy its published ports do not work on every kernel
+			if h1.Bin == earlier && release == firstRelease { // under a policy, that release's published ports do not work on every kernel
 				return nil
 			}
 			word, c, err := greeting(outside.NS, h1.IP+":9000")
@@ -348,8 +347,8 @@ func shareANetwork(t *testing.T, release string) {
 	change(h1, now, one...)
 	check("both now, after an upgrade")
 	change(h2, earlier, two...)
-	// The first release does not know namespaces by the names that later ones give them. What a later one attached is attached again;
-	// containers of engines need that not.
+	// The first release does not recognise the namespace IDs that later releases record, so plain namespaces must be attached again.
+	// Containers of engines do not need that.
 	if r := h2.Weave("attach", "--name=app", "app"); !strings.Contains(r.Stdout, "10.44.0.0") {
 		t.Errorf("attached again: %v", r)
 	}
@@ -360,8 +359,8 @@ func shareANetwork(t *testing.T, release string) {
 	check("earlier and now, after an upgrade")
 }
 
-// An invited host goes back to an earlier release, and keeps the network's password. The first release has no invitations: it needs
-// a password that was added before, and commands that its daemon lacks say so.
+// An invited host keeps the network's password when it is downgraded. The first release has no invitations, so it needs a password that was
+// added beforehand. Commands that the older daemon lacks fail with a clear error.
 //
 //	c1 ── host1 (now) ═══ host2 (now, earlier, now) ── c2
 func TestStepBackAfterInvitation(t *testing.T) { eachRelease(t, stepBackAfterInvitation) }

@@ -10,13 +10,13 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Numbers of interfaces that come and go, and times.
+// These patterns match what varies between listings: interface indexes and timers.
 var (
 	linkNumber = regexp.MustCompile(`(?m)^\d+: `)
 	lifetime   = regexp.MustCompile(`(valid_lft|preferred_lft) \S+|expires \d+sec|timer +[\d.]+`)
 )
 
-// everythingOf is what the kernel has in a namespace that weave could have changed.
+// everythingOf lists all kernel state in a namespace that weave could change.
 func everythingOf(t *testing.T, n *lab.NS) string {
 	t.Helper()
 	var all strings.Builder
@@ -34,7 +34,7 @@ func everythingOf(t *testing.T, n *lab.NS) string {
 	} {
 		all.WriteString("# " + strings.Join(words, " ") + "\n")
 		for line := range strings.Lines(system(t, n, words...)) {
-			if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, ":") { // comments with times, chains with counters
+			if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, ":") { // these lines have times and counters
 				all.WriteString(lifetime.ReplaceAllString(linkNumber.ReplaceAllString(line, ""), ""))
 			}
 		}
@@ -42,7 +42,7 @@ func everythingOf(t *testing.T, n *lab.NS) string {
 	return all.String()
 }
 
-// differing are the lines that only one of two texts has.
+// differing returns the lines of a that b lacks.
 func differing(a, b string) string {
 	has := map[string]bool{}
 	for line := range strings.Lines(b) {
@@ -57,7 +57,7 @@ func differing(a, b string) string {
 	return out.String()
 }
 
-// sameAs tells how two texts differ.
+// sameAs returns an error that shows the differences, if the texts differ.
 func sameAs(before, after string) error {
 	if before == after {
 		return nil
@@ -65,8 +65,8 @@ func sameAs(before, after string) error {
 	return fmt.Errorf("gone:\n%sleft:\n%s", differing(before, after), differing(after, before))
 }
 
-// A reset takes away every device, address, route, rule and set of ours, on the host and in its containers, and nothing else:
-// neither Docker's rules nor a stranger's.
+// A reset removes all of weave's devices, addresses, routes, rules and sets, on the host and in its containers. It leaves those of Docker
+// and other programs alone.
 func TestResetLeavesWhatWasThere(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -78,7 +78,7 @@ func TestResetLeavesWhatWasThere(t *testing.T) {
 	c, err := one.NewContainer()
 	must(t, err)
 	system(t, c.NS, "nft", "add table inet stranger")
-	// Forwarding stays on: others may need it by now (docs/exposing.md).
+	// A reset leaves forwarding on, because other programs may rely on it by then.
 	must(t, one.Sysctl("net/ipv4/ip_forward", "1"), one.Sysctl("net/ipv6/conf/all/forwarding", "1"))
 	eventually(t, soon, func() error {
 		if text := system(t, one.NS, "ip", "addr"); strings.Contains(text, "tentative") {
@@ -112,7 +112,7 @@ func TestResetLeavesWhatWasThere(t *testing.T) {
 	run(t, one, "reset")
 	eventually(t, soon, func() error { return sameAs(host, everythingOf(t, one.NS)) })
 	eventually(t, soon, func() error { return sameAs(inside, everythingOf(t, c.NS)) })
-	launch(t, one) // and once more, from nothing, killed and without a daemon
+	launch(t, one) // again from scratch, but reset after the daemon was killed
 	run(t, one, "expose")
 	must(t, one.KillAll())
 	eventually(t, soon, func() error {
@@ -165,7 +165,7 @@ func TestDockerReset(t *testing.T) {
 	good(t, m.Run("rm", "/var/lib/weave/docker.json")) // as earlier releases leave the host
 	quiet(reset(""))
 
-	// A killed daemon has withdrawn nothing, and its flags are not the defaults.
+	// A killed daemon has cleaned up nothing. This one also used non-default flags.
 	good(t, m.Weave("launch", "--no-restart", "--plugin-mesh-socket=/run/docker/plugins/other.sock"))
 	daemon := regexp.MustCompile(`weave starts.* pid=(\d+)`).FindStringSubmatch(m.Log())
 	if daemon == nil {

@@ -11,8 +11,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// back is how soon after a daemon answers again traffic should flow. Beyond
-// tooLate a test fails; in between it only says so, since the machine may be busy.
+// back is how soon traffic should flow once a restarted daemon answers. A longer delay is only logged, as the machine may be busy. A delay
+// beyond tooLate fails the test.
 const (
 	back    = 2 * time.Second
 	tooLate = 10 * time.Second
@@ -27,7 +27,7 @@ func flowsAgain(t *testing.T, c *lab.Container, addr string) {
 	}
 }
 
-// A daemon is killed and launched again; its containers notice nothing:
+// A daemon is killed and launched again. Its containers keep their interfaces:
 //
 //	c1 ── host1 ═══ host2 ── c2
 //	       †
@@ -91,7 +91,7 @@ func TestSupervisorStartsAgain(t *testing.T) {
 	if now := ethwe(t, p.c2); !equal(now, first) {
 		t.Errorf("ethwe: %+v, before %+v", now, first)
 	}
-	// stop means stop
+	// After a stop, the supervisor must not restart the daemon.
 	run(t, h2, "stop")
 	if left := h2.PIDs(); len(left) > 0 {
 		t.Errorf("processes %v run after stop", left)
@@ -136,7 +136,7 @@ func TestPeersBeforeContainers(t *testing.T) {
 	for i := range 20 {
 		container(t, h, fmt.Sprintf("10.2.2.%d/16", i+1))
 	}
-	eventually(t, settle, func() error { // a busy machine may hold up the connection
+	eventually(t, settle, func() error { // a busy machine may delay the connection
 		run(t, h, "stop")
 		launch(t, h, "--no-fastdp", p.Hosts[0].IP)
 		flowsAgain(t, p.c1, "10.2.1.2")
@@ -179,7 +179,7 @@ func TestResetRemovesEverything(t *testing.T) {
 	if left := h1.PIDs(); len(left) > 0 {
 		t.Errorf("processes %v run after reset", left)
 	}
-	run(t, h1, "reset") // nothing to do is no error
+	run(t, h1, "reset") // a second reset is not an error
 	launch(t, h1, h2.IP)
 	waitMesh(t, h1, h2)
 	if again := name(t, h1); again == me {

@@ -14,9 +14,10 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Whatever others do to our interfaces on the host, containers reach each other and the name server again, and the host them:
+// weave repairs its interfaces after other programs change them. Containers then reach each other and the name server again, and the host
+// reaches them:
 //
-//	c1 ── host1 (somebody interferes) ═══ host2 ── c2
+//	c1 ── host1 (another program interferes) ═══ host2 ── c2
 func TestInterfacesAreRestored(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
@@ -47,14 +48,14 @@ func TestInterfacesAreRestored(t *testing.T) {
 		eventually(t, settle, works)
 		t.Logf("%v after %s", time.Since(began).Round(time.Millisecond), what)
 	}
-	for _, log := range []string{"restored", "is started again"} { // the bridge needs a new daemon
+	for _, log := range []string{"restored", "is started again"} { // a deleted bridge needs a restart of the daemon
 		if !strings.Contains(h.Log(), log) {
 			t.Errorf("the log does not say %q", log)
 		}
 	}
 }
 
-// Who does not stop is told of, and not fought for ever.
+// If another program keeps changing the interfaces, weave reports that instead of repairing them forever.
 func TestInterfacesAreFoughtFor(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

@@ -9,7 +9,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The end of a user's last session removes their run directory: the daemon and its containers go on, and are found.
+// The end of a user's last login session removes the run directory. The daemon and its containers keep running, and commands still find
+// them.
 func TestRootlessLogout(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	u := user(t, l.Hosts[0])

@@ -22,7 +22,7 @@ const (
 	portContainer = "10.7.1.1"
 )
 
-// published has a container with a server, and port 8080 of its host lead there. The container has its lo, as engines give it.
+// published creates the container that the published port leads to. Its lo is up, as with real engines.
 func published(t *testing.T, u *lab.User) *lab.Box {
 	t.Helper()
 	b, _ := box(t, u, portContainer+"/24")
@@ -30,8 +30,8 @@ func published(t *testing.T, u *lab.User) *lab.Box {
 	return b
 }
 
-// tellsSource starts a server in a container. It says who connects, and sends back what comes: at once if that begins with a dot, else when it
-// has ended.
+// tellsSource starts a server in a container. The server sends the client's address and then echoes the input: at once if the input starts
+// with a dot, otherwise after EOF.
 func tellsSource(t *testing.T, b *lab.Box) net.Listener {
 	t.Helper()
 	l := listens(t, b.NS, ":80")
@@ -70,7 +70,7 @@ func shortcuts(t *testing.T, b *lab.Box) int {
 	return count
 }
 
-// connectPort opens a connection to the published port and reads who the container says it is from.
+// connectPort connects to the published port and checks the source address that the container sees.
 func connectPort(t *testing.T, h *lab.Host) held {
 	t.Helper()
 	c, err := h.Dial("127.0.0.1:8080", soon)
@@ -84,7 +84,7 @@ func connectPort(t *testing.T, h *lab.Host) held {
 	return held{c}
 }
 
-// shortcutPort connects until a connection goes past the switch.
+// shortcutPort reconnects until a connection bypasses the switch.
 func shortcutPort(t *testing.T, h *lab.Host, b *lab.Box) held {
 	t.Helper()
 	var c held
@@ -101,8 +101,8 @@ func shortcutPort(t *testing.T, h *lab.Host, b *lab.Box) held {
 	return c
 }
 
-// A published port of a user's host goes past the switch into containers of that host, and nobody notices: whole bytes, half-closed
-// connections, the source.
+// Without root, a published port bypasses the switch for containers on the same host. This shortcut preserves the data, half-closed
+// connections and the source address.
 func TestRootlessPortShortcut(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
@@ -125,7 +125,7 @@ func TestRootlessPortShortcut(t *testing.T) {
 		t.Errorf("%d bytes came back of %d", len(got), len(text))
 	}
 
-	var many []held // more than there are sockets ready for
+	var many []held // more than the pool of prepared sockets
 	for range 150 {
 		c := connectPort(t, h)
 		_, err := c.Write([]byte("."))
@@ -154,7 +154,8 @@ func TestRootlessPortShortcut(t *testing.T) {
 	}
 }
 
-// A policy holds for connections past the switch as for others: none begins that it forbids, and one that it stops goes on when it may.
+// A policy also applies to connections that bypass the switch. Forbidden ones cannot start, and a stalled one resumes when it is allowed
+// again.
 func TestRootlessPortPolicy(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
@@ -193,7 +194,7 @@ func TestRootlessPortPolicy(t *testing.T) {
 	shortcutPort(t, h, b).asks(t, soon)
 }
 
-// Sockets that are ready for connections do not keep a container's network namespace, and the next container with its address has its own.
+// Prepared sockets do not keep a container's network namespace alive. The next container with the same address gets its own.
 func TestRootlessPortRestart(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
@@ -205,7 +206,7 @@ func TestRootlessPortRestart(t *testing.T) {
 		if r := h.Run(t.Context(), nil, "", "ip", "link", "add", "probe", "type", "veth", "peer", "name", "probe", "netns", strconv.Itoa(b.PID)); r.RC != 0 {
 			t.Fatal(r)
 		}
-		eventually(t, settle, func() error { // the host may still ask where the one before was
+		eventually(t, settle, func() error { // the host may still try the previous container
 			c, err := h.Dial("127.0.0.1:8080", soon)
 			if err != nil {
 				return err
@@ -219,7 +220,7 @@ func TestRootlessPortRestart(t *testing.T) {
 		c.asks(t, soon)
 		server.Close()
 		must(t, b.Close())
-		eventually(t, settle, func() error { // it goes with the namespace
+		eventually(t, settle, func() error { // the veth disappears with the namespace
 			if r := h.Run(t.Context(), nil, "", "ip", "link", "show", "probe"); r.RC == 0 {
 				return errors.New("the container's network namespace is still there")
 			}
@@ -254,7 +255,7 @@ func TestRootlessPortIPv6(t *testing.T) {
 	eventually(t, settle, func() error {
 		c, err := h.Dial("127.0.0.1:8080", soon)
 		if err != nil {
-			return err // the address may be new
+			return err // the address may still be tentative
 		}
 		defer c.Close()
 		_ = c.SetDeadline(time.Now().Add(soon))
@@ -272,7 +273,7 @@ func TestRootlessPortIPv6(t *testing.T) {
 	})
 }
 
-// A container with a firewall sees connections where it always did: one that trusts lo would let them past.
+// A container with a firewall gets no shortcut. Its connections would arrive on lo, which a firewall may trust.
 func TestRootlessPortFirewall(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h, "--log-level=debug")

@@ -17,8 +17,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Containers of one user, and of another on another host, are on one Ethernet: broadcast and multicast reach those of the
-// subnet and the group, on both hosts, and a container in a container is one more.
+// Containers of two users on two hosts share one Ethernet. Broadcasts and multicasts reach the subnet's or group's members on both hosts. A
+// nested container is a member like any other.
 //
 //	a 10.2.1.1, b 10.2.1.2, n 10.2.1.4 in a        c 10.2.1.3, other 10.2.9.3
 //	 └──────────── host1, one ════════════ host2, two ──────────┘
@@ -67,7 +67,7 @@ func TestRootlessSwitch(t *testing.T) {
 	}
 }
 
-// Connections between containers, of one host and of two, live on over a relaunch of the daemon.
+// Connections between containers, on one host and across two, survive a relaunch of the daemon.
 func TestRootlessRelaunchKeepsConnections(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
@@ -126,8 +126,8 @@ func pester(t *testing.T, n *lab.NS, next func(i uint32) []byte) (stop func() in
 	}
 }
 
-// A container that sends frames from ever new addresses, or asks everybody, or both, as fast as it can, has its share of
-// the table and of floods; the others go on, on this host and on others, and new ones come.
+// A container floods the switch with new source MACs, ARP requests or multicast groups. It is limited to its share of the MAC table and of
+// flooding. Other containers on all hosts keep working, and new ones can join.
 func TestRootlessFloods(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0], "--status-addr", "127.0.0.1:6782")
@@ -176,7 +176,7 @@ func TestRootlessFloods(t *testing.T) {
 	}
 }
 
-// Three users of one machine, two of them in one network: that of the third is another.
+// Of three users on one machine, two share a network and the third has a separate one.
 func TestUsersOfOneMachine(t *testing.T) {
 	if lab.Ordinary() {
 		t.Skip("it takes root to be three users")
@@ -189,7 +189,7 @@ func TestUsersOfOneMachine(t *testing.T) {
 	a, _ := box(t, one, "10.2.1.1/24")
 	b, _ := box(t, two, "10.2.1.2/24")
 	c, _ := box(t, three, "10.2.1.3/24")
-	same, _ := box(t, three, "10.2.1.2/24") // addresses of one network are not another's
+	same, _ := box(t, three, "10.2.1.2/24") // separate networks may use the same address
 	boxPings(t, a, "10.2.1.2")
 	boxPings(t, b, "10.2.1.1")
 	boxPings(t, c, "10.2.1.2")

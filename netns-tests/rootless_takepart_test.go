@@ -8,8 +8,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A user's host has no address on the network until something needs one: a program that asks for a container elsewhere gets
-// its answer, or is told at once why there is none.
+// A rootless host gets an address on the network only when it needs one. A request for a remote container either succeeds or fails at once
+// with the reason.
 func TestRootlessTakesPart(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
@@ -59,7 +59,7 @@ func TestRootlessTakesPart(t *testing.T) {
 	}
 }
 
-// Where the peers have not agreed on addresses yet, a program is told so.
+// If the peers have not yet agreed on addresses, ping fails and says so.
 func TestRootlessTakesPartLater(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	one := user(t, l.Hosts[0], "10.99.0.77", "10.99.0.78")

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// user makes up an ordinary user of a host with a daemon.
+// user creates an ordinary user on a host and launches that user's daemon.
 func user(t *testing.T, h *lab.Host, args ...string) *lab.User {
 	t.Helper()
 	u, err := h.NewUser()
@@ -31,7 +31,7 @@ func user(t *testing.T, h *lab.Host, args ...string) *lab.User {
 	return u
 }
 
-// userRun takes the output of a command that must succeed.
+// userRun returns the output of a command that must succeed.
 func userRun(t *testing.T, r lab.Result) string {
 	t.Helper()
 	if r.RC != 0 || r.Err != nil || r.Held {
@@ -40,7 +40,7 @@ func userRun(t *testing.T, r lab.Result) string {
 	return r.Stdout
 }
 
-// box makes a container of a user's and attaches it.
+// box creates a rootless container and attaches it.
 func box(t *testing.T, u *lab.User, addrs ...string) (*lab.Box, string) {
 	t.Helper()
 	b, err := u.NewBox()
@@ -58,7 +58,7 @@ func boxPings(t *testing.T, b *lab.Box, addr string) {
 	})
 }
 
-// capabilities is the line of a process's status with its effective capabilities.
+// capabilities returns the effective capabilities of a process, in hexadecimal.
 func capabilities(t *testing.T, pid int) string {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -106,8 +106,7 @@ func TestUsersAndRootInOneNetwork(t *testing.T) {
 	}
 }
 
-// What one user's daemon attached is there again when it is launched again, with its addresses, and a connection between
-// containers lives on.
+// A rootless daemon restores its containers' interfaces and addresses after a stop or a kill, and they reach each other again.
 func TestRootlessRelaunch(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	u := user(t, l.Hosts[0])
@@ -134,7 +133,7 @@ func TestRootlessRelaunch(t *testing.T) {
 		return nil
 	})
 	boxPings(t, b, addrA)
-	// One that ends is forgotten, and detaching takes the interface away.
+	// A container that exits is forgotten, and detaching removes the interface.
 	must(t, b.Close())
 	eventually(t, settle, func() error {
 		if got := userRun(t, u.Weave("ps")); strings.Count(got, "\n") != 1 {
@@ -147,13 +146,13 @@ func TestRootlessRelaunch(t *testing.T) {
 		t.Errorf("an interface outlived its last address: %v", r)
 	}
 	userRun(t, u.Weave("stop"))
-	userRun(t, u.Weave("reset", "--force")) // without a daemon, and without rights
+	userRun(t, u.Weave("reset", "--force")) // without a daemon and without privileges
 	if left, err := filepath.Glob(u.StateDir() + "/*"); err != nil || len(left) > 0 {
 		t.Errorf("reset left %v, %v", left, err)
 	}
 }
 
-// Where users may have no interfaces, launch says so, and what would change it.
+// If users may not open /dev/net/tun, launch says so and how to fix it.
 func TestUsersWithoutTUN(t *testing.T) {
 	if lab.Ordinary() {
 		t.Skip("it takes root to close a device")
@@ -171,7 +170,7 @@ func TestUsersWithoutTUN(t *testing.T) {
 	userRun(t, u.Launch())
 }
 
-// Users on one machine do not get into each other's things; what a user cannot have is refused with a reason.
+// Users of one machine cannot access each other's containers, sockets or state. Each refusal gives a reason.
 func TestUsersAreKeptApart(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	if lab.Ordinary() {

@@ -2,16 +2,16 @@ package netnstests
 
 import "regexp"
 
-// exchange is a few commands as a user types them, one a line. Each is run on a host with the engine alone and on one with
-// weave, and must end and print the same. A line that begins with "! " must fail, one with "? " may, as not every machine can
-// do it, and every other must succeed.
+// exchange is a short sequence of commands, one per line. It runs on a host with only the engine and on one with weave, and must give the
+// same exit codes and output on both. A line that starts with "! " must fail. One with "? " may fail, because not every machine supports
+// it. All other lines must succeed.
 //
-// Names are the exchange's own, as others run beside it. The images are those of roundImages; `says NAME WORD` waits until a
-// container has written a word, `becomes NAME FORMAT WORD` until an inspection shows it, and `direct` leaves weave out.
+// Exchanges run concurrently, so each must use its own names. The images are those of roundImages. `says NAME WORD` waits until a container
+// has logged a word, `becomes NAME FORMAT WORD` waits until inspect shows it, and `direct` bypasses weave.
 type exchange struct {
 	name  string
-	on    string // the engines, with spaces between; "" = all that a round knows
-	core  bool   // of those that make test tries with Podman as well; make test-engines tries all
+	on    string // the engines, separated by spaces; "" means all
+	core  bool   // make test also runs it with Podman; make test-engines runs all
 	lines string
 	file  string // the text of ./file
 	known []gap
@@ -20,20 +20,20 @@ type exchange struct {
 // The engines of a round.
 const (
 	byDocker = "docker" // through weave's proxy
-	bySocket = "socket" // Podman's for Docker's client, through the proxy as well
-	byPodman = "podman" // its own command, with weave's hook for all containers
+	bySocket = "socket" // the docker client on Podman's socket, also through the proxy
+	byPodman = "podman" // the podman command, with weave's hook for all containers
 	proxied  = byDocker + " " + bySocket
 
-	notBySocket = byDocker + " " + byPodman // as Podman 4 does not do it for Docker's client
+	notBySocket = byDocker + " " + byPodman // for what Podman 4 does not support through the docker client
 )
 
-// gap is a difference that is meant to be: what the engine alone answers, what is answered with weave, and why.
+// gap is an intended difference: the engine's own output, the output with weave, and the reason.
 type gap struct {
 	on    string
-	plain *regexp.Regexp // of an answer's text
+	plain *regexp.Regexp // matches in answer.text
 	weave string
 	why   string
-	both  bool // what weave answers is changed as well: it is one or the other
+	both  bool // also rewrite weave's output, as either form may appear
 }
 
 func known(on, plain, weave, why string) gap {
@@ -50,7 +50,7 @@ var (
 	hostName = known(proxied, `SHORT-ID\n`, "called\n", "a container's host name is the name by which others find it")
 )
 
-// roundImages are the images of a round, with what is changed of an empty configuration.
+// roundImages maps each image of a round to the changes applied to its empty configuration.
 var roundImages = map[string][]string{
 	"localhost/sleeps": {`CMD ["sh","-c","trap 'exit 0' TERM; echo ready; while sleep 0.1; do :; done"]`},
 	"localhost/bare":   nil,

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// roundHelpers are what the lines of an exchange may use besides the machine's commands.
+// roundHelpers defines the shell functions that the lines of an exchange may call.
 const roundHelpers = `
 direct() { DOCKER_HOST=$ENGINE docker "$@"; }
 says() { for _ in $(seq 600); do docker logs "$1" 2>&1 | grep -q "$2" && return; sleep 0.05; done; return 1; }
@@ -27,14 +27,14 @@ type side struct {
 	helpers string
 }
 
-// answer is what a line of an exchange came to: how it ended, its output, and after "2> " what it said on standard error.
+// answer is the result of one line of an exchange: its exit code, its output, and its standard error with the prefix "2> ".
 type answer struct {
 	line string
 	ends string
 	text string
 }
 
-// same compares a round of commands on two hosts that are alike but for weave, some exchanges at once.
+// same runs the exchanges on two hosts, one without and one with weave, and compares the results. Three exchanges run at a time.
 func same(t *testing.T, plain, woven side) {
 	t.Helper()
 	turns := make(chan exchange)
@@ -138,12 +138,12 @@ var roundNoise = []struct {
 	{regexp.MustCompile(`\d{4}-\d\d-\d\dT[0-9:.]+Z`), "TIME"},
 	{regexp.MustCompile(`(Less than a|About a|\d+) (second|minute)s?`), "DURATION"},
 	{regexp.MustCompile(`\r`), `\r`},
-	{regexp.MustCompile(`in state (stopped|exited)`), "in state ENDED"}, // Podman cleans up in a while of its own
-	{regexp.MustCompile(`\^@`), ""},                                     // the end of input, as a terminal shows it some time
+	{regexp.MustCompile(`in state (stopped|exited)`), "in state ENDED"}, // Podman cleans up asynchronously
+	{regexp.MustCompile(`\^@`), ""},                                     // EOF, as a terminal sometimes echoes it
 	{regexp.MustCompile(`\b(172\.1[7-9]|10\.8\d)\.\d+\.\d+\b`), "ADDRESS"},
 }
 
-// normal takes out what is never the same twice: ids, times and the engine's addresses.
+// normal replaces the parts of the output that vary: IDs, times and the engine's addresses.
 func normal(text string) string {
 	for _, n := range roundNoise {
 		text = n.is.ReplaceAllString(text, n.name)
@@ -151,13 +151,13 @@ func normal(text string) string {
 	return text
 }
 
-// twins makes two hosts that are alike, each in a network of its own.
+// twins returns two identical machines, each in its own lab.
 func twins(t *testing.T) (plain, woven *lab.Machine) {
 	t.Helper()
 	return machines(t, 1)[0], machines(t, 1)[0]
 }
 
-// prepared gives an engine of a machine the images of a round.
+// prepared imports the images of a round into the engine of each machine.
 func prepared(t *testing.T, engine string, all ...*lab.Machine) {
 	t.Helper()
 	for _, m := range all {
@@ -167,12 +167,12 @@ func prepared(t *testing.T, engine string, all ...*lab.Machine) {
 	}
 }
 
-// Docker's commands end and print the same through weave as without it.
+// Docker's commands give the same exit codes and output through weave as without it.
 func TestDockerRound(t *testing.T) {
 	needs(t, "dockerd", "docker", "docker-compose", "busybox", "script", "iptables")
 	plain, woven := twins(t)
 	for _, m := range []*lab.Machine{plain, woven} {
-		must(t, m.StartDocker("--dns", m.Host.IP)) // where nobody answers
+		must(t, m.StartDocker("--dns", m.Host.IP)) // no name server answers there
 	}
 	prepared(t, "docker", plain, woven)
 	good(t, woven.Weave("launch"))
@@ -183,7 +183,7 @@ func TestDockerRound(t *testing.T) {
 	same(t, side{plain, byDocker, env(engine), roundHelpers}, side{woven, byDocker, env("unix://" + proxySocket), roundHelpers})
 }
 
-// podmanRound is podman's part of a round: the hosts, with its service.
+// podmanRound returns the two hosts of a round, with Podman's service and the images.
 func podmanRound(t *testing.T) (plain, woven *lab.Machine) {
 	t.Helper()
 	needs(t, "podman", "runc", "docker", "busybox", "script")
@@ -193,7 +193,7 @@ func podmanRound(t *testing.T) (plain, woven *lab.Machine) {
 	return plain, woven
 }
 
-// So do they with Podman behind its Docker-compatible socket.
+// Docker's commands give the same results with and without weave on Podman's Docker-compatible socket.
 func TestPodmanSocketRound(t *testing.T) {
 	plain, woven := podmanRound(t)
 	const engine = "unix:///run/podman/podman.sock"

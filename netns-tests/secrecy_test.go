@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// What containers say to each other is never on the wire in clear, with a
-// password, or without one and with no kernel path; the control shows that the sniffer would have found it:
+// Container traffic never appears on the wire in clear, either with a password, or without one if the kernel path is off. A control capture
+// shows that the sniffer would have found it:
 //
 //	c1 ── host1 ═══ host2 ── c2
 //	            ▲            ▲
@@ -44,7 +44,7 @@ func TestNothingInClear(t *testing.T) {
 				}
 				return nil
 			})
-			// the wire comes before the container, so the wire's sniffer had its chance
+			// Frames cross the wire before they reach the container, so the wire's sniffer has seen them too.
 			in, out := control.Stop(), wire.Stop()
 			if out.Marked > 0 || out.Frames < 40 || out.Lost > 0 {
 				t.Errorf("on the wire: %d frames, %d with the marker, %d not seen; first: %q", out.Frames, out.Marked, out.Lost, out.Sample)
@@ -54,7 +54,7 @@ func TestNothingInClear(t *testing.T) {
 	}
 }
 
-// Keys and passwords on disk are nobody else's business:
+// Keys and passwords on disk are readable only by their owner:
 //
 //	host1
 func TestStateIsPrivate(t *testing.T) {
@@ -63,8 +63,7 @@ func TestStateIsPrivate(t *testing.T) {
 	must(t, privateFiles(h.StateDir))
 }
 
-// privateFiles is an error if others may read a file below dir; the log may be
-// read by whoever may enter the directory.
+// privateFiles returns an error if a file below dir is accessible to other users. The log is exempt.
 func privateFiles(dir string) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -82,7 +81,7 @@ func privateFiles(dir string) error {
 	})
 }
 
-// All users of a machine may read command lines: what launch was told in confidence stands on none while the daemon runs.
+// All users of a machine can read command lines, so passwords and invitations must not appear in those of the daemon's processes.
 func TestSecretsAreOnNoCommandLine(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--password", "in confidence")
@@ -117,7 +116,7 @@ func TestTrustedSubnets(t *testing.T) {
 			h := l.Hosts
 			launch(t, h[0], "--no-fastdp", "--password", "word", "--trusted-subnets", c.trusts)
 			launch(t, h[1], h[0].IP, "--no-fastdp", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
-			for _, x := range h { // by IPv4 only, which is what the subnets are of
+			for _, x := range h { // IPv4 only, as the trusted subnets are IPv4
 				must(t, x.Sysctl("net/ipv6/conf/all/disable_ipv6", "1"))
 			}
 			waitMesh(t, h...)
@@ -143,7 +142,7 @@ func TestTrustedSubnets(t *testing.T) {
 	refused(t, l.Hosts[0], 1, "invalid --advertise-address", "launch", "--advertise-address", "0.0.0.0")
 }
 
-// Two hosts use the cipher that both take, whatever each prefers:
+// Two hosts use a cipher that both accept, regardless of their preferences:
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestCiphers(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// plug attaches a namespace to a network by its number, or detaches it, as engines' plugins have the daemon do.
+// plug attaches a namespace to a numbered network, or detaches it, through the daemon's API as engines' plugins do.
 func plug(t *testing.T, runDir, method, target string, network int, addrs ...string) {
 	t.Helper()
 	if code, text := ask(t, runDir, method, target, network, addrs...); code != http.StatusOK {
@@ -42,7 +42,7 @@ func ask(t *testing.T, runDir, method, target string, network int, addrs ...stri
 	return reply.StatusCode, string(text)
 }
 
-// plugged is an interface in a network, with the addresses of its host there.
+// plugged is a container's interface in a network.
 type plugged struct {
 	*lab.NS
 	what    string
@@ -55,7 +55,7 @@ type plugged struct {
 	pid     string // of a user's container
 }
 
-// stationOn is one that listens to everything.
+// stationOn returns a container's interface in a network, with a packet socket that captures everything.
 func stationOn(t *testing.T, n *lab.NS, host, network int, addr string) *plugged {
 	t.Helper()
 	p := &plugged{NS: n, what: fmt.Sprintf("host %d, network %d", host, network), host: host, network: network, dev: "ethwe", addr: addr}
@@ -76,7 +76,7 @@ func stationOn(t *testing.T, n *lab.NS, host, network int, addr string) *plugged
 	return p
 }
 
-// reachAll checks that each reaches the others of its network, and nobody else: all networks have the same addresses.
+// reachAll checks that each station reaches the others of its network. All networks use the same addresses.
 func reachAll(t *testing.T, all []*plugged) {
 	t.Helper()
 	for _, from := range all {
@@ -93,11 +93,12 @@ func reachAll(t *testing.T, all []*plugged) {
 	}
 }
 
-// shouted marks frames that stations of this test send; the number of their network follows.
+// shouted marks the frames that shout sends. The number of the sender's network follows it.
 const shouted = "to whom it may concern: "
 
-// shout has every station send what might get into other networks: to everybody, to groups, to every address that there is, of all kinds,
-// in its own name and in others', with tags that say other networks. Each must get frames of its network, from all hosts, and no others.
+// shout makes every station send frames that might leak into other networks: broadcast, multicast and unicast to every known MAC, with
+// various EtherTypes, forged sources and VLAN tags of other networks. Each station must receive frames of its own network from all hosts,
+// and no others.
 func shout(t *testing.T, all []*plugged) {
 	t.Helper()
 	targets := []net.HardwareAddr{lab.Broadcast(), {1, 0, 0x5e, 1, 2, 3}, {0x33, 0x33, 0, 0, 0, 1}, {2, 0x77, 0, 0, 0, 1}}
@@ -135,7 +136,7 @@ func shout(t *testing.T, all []*plugged) {
 	listeners.Wait()
 }
 
-// listen checks what a station gets, until it is quiet.
+// listen checks the frames that a station receives, until none has arrived for a second.
 func (p *plugged) listen(t *testing.T, all []*plugged) {
 	heard := map[*plugged]bool{}
 	for {
@@ -169,8 +170,8 @@ func (p *plugged) listen(t *testing.T, all []*plugged) {
 	}
 }
 
-// Networks are apart, on two hosts with root, whatever their containers send; they may have the same addresses, and a container may be in
-// several. That outlives the daemon, and ends with reset.
+// Networks on two hosts with root are isolated, whatever their containers send. They may use the same addresses, and a container may be in
+// several. The networks outlive the daemon, and reset removes them.
 //
 //	network 0   10.2.1.1 ═══ 10.2.1.2
 //	network 1   10.2.1.1 ═══ 10.2.1.2
@@ -262,7 +263,7 @@ func testSegments(t *testing.T, args []string) {
 	}
 }
 
-// inClear checks whether packets of a network go by the kernel path: without a password the wire shows them.
+// inClear checks whether a network's packets use the kernel path. Without a password they are then visible on the wire.
 func inClear(t *testing.T, l *lab.Lab, from, to *plugged, fast bool) {
 	t.Helper()
 	const marker = "MARKER-in-a-network"
@@ -272,7 +273,7 @@ func inClear(t *testing.T, l *lab.Lab, from, to *plugged, fast bool) {
 	must(t, err)
 	eventually(t, soon, func() error {
 		before := wire.Seen().Marked
-		for _, addr := range []string{to.addr, strings.TrimSuffix(to.addr, "2") + "255"} { // to one, and to all
+		for _, addr := range []string{to.addr, strings.TrimSuffix(to.addr, "2") + "255"} { // unicast and broadcast
 			must(t, from.Send("", addr+":7002", marker))
 			_, err = in.Expect(marker, soon)
 			must(t, err)
@@ -293,7 +294,7 @@ func inClear(t *testing.T, l *lab.Lab, from, to *plugged, fast bool) {
 	}
 }
 
-// The host has nothing in a network: no address of it answers there, it forwards nothing, but its name server does answer.
+// The host is unreachable from a separate network: none of its addresses answers and it forwards nothing. Only its name server answers.
 func TestSegmentsHideTheHost(t *testing.T) {
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
 	run(t, h, "expose", "10.2.1.100/24")
@@ -317,7 +318,7 @@ func TestSegmentsHideTheHost(t *testing.T) {
 		t.Error("the host answers in a network")
 	}
 	resolves(t, c, "there.weave.local.", "10.9.1.1")
-	pings(t, other, "10.2.1.100", soon) // it does so on the common Ethernet
+	pings(t, other, "10.2.1.100", soon) // on the common Ethernet the host does answer
 }
 
 // A policy holds in every network, on the bridge and between hosts.
@@ -351,7 +352,7 @@ func TestSegmentsHavePolicy(t *testing.T) {
 	both(true)
 }
 
-// Ordinary users' hosts are in the same networks as those with root, and keep them apart as well.
+// Rootless hosts share networks with hosts that run as root, and isolate them too.
 func TestSegmentsOfUsers(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 3})
 	launch(t, l.Hosts[0])
@@ -390,7 +391,7 @@ func TestSegmentsOfUsers(t *testing.T) {
 	}
 }
 
-// A host of an earlier release is in the common Ethernet with all others, and gets nothing of other networks.
+// A host of an earlier release shares the common Ethernet with all others, and receives no frames of other networks.
 func TestSegmentsBesideEarlierRelease(t *testing.T) {
 	old := releaseBinary(t, firstRelease)
 	l := newLab(t, lab.Config{Hosts: 3})
@@ -412,7 +413,7 @@ func TestSegmentsBesideEarlierRelease(t *testing.T) {
 		all = append(all, stationOn(t, c.NS, i+1, 1, addr))
 	}
 	reachAll(t, all)
-	onFast(t, l.Hosts...) // where the wire shows what is sent
+	onFast(t, l.Hosts...) // on the kernel path, frames are readable on the wire
 	own, err := l.Hosts[2].Sniff("eth0", shouted+"0")
 	must(t, err)
 	others, err := l.Hosts[2].Sniff("eth0", shouted+"1")

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// greets serves connections by saying a word and then sending back what comes.
+// greets starts a TCP server that sends word and then echoes its input.
 func greets(t *testing.T, n *lab.NS, addr, word string) net.Listener {
 	t.Helper()
 	l := listens(t, n, addr)
@@ -24,7 +24,7 @@ func greets(t *testing.T, n *lab.NS, addr, word string) net.Listener {
 	return l
 }
 
-// greeting dials and returns the word, of four letters, and the open connection.
+// greeting dials addr and returns the server's four-letter greeting and the open connection.
 func greeting(n *lab.NS, addr string) (string, net.Conn, error) {
 	c, err := n.Dial(addr, 500*time.Millisecond)
 	if err != nil {
@@ -39,7 +39,7 @@ func greeting(n *lab.NS, addr string) (string, net.Conn, error) {
 	return string(word), c, nil
 }
 
-// greeted waits until as many as twenty connections in a row are answered by exactly these.
+// greeted waits until twenty consecutive connections get exactly the greetings in want.
 func greeted(t *testing.T, n *lab.NS, addr string, want ...string) {
 	t.Helper()
 	eventually(t, settle, func() error {
@@ -72,7 +72,7 @@ func lists(t *testing.T, h *lab.Host, want ...string) {
 	})
 }
 
-// serviceShown checks what metrics and report say of two targets at port 80 of an export at 8080: the first is down, the second is called second and up.
+// serviceShown checks the metrics and the report of the export at 8080. Its target ip1 must be down, and ip2, named "second", must be up.
 func serviceShown(t *testing.T, one *lab.Host, ip1, ip2 string) {
 	t.Helper()
 	for target, up := range map[string]int{ip1: 0, ip2: 1} {
@@ -87,7 +87,7 @@ func serviceShown(t *testing.T, one *lab.Host, ip1, ip2 string) {
 	}
 }
 
-// A port of a host leads to containers of two hosts, whatever drops what it does not know there.
+// An exported port leads to containers on two hosts, even if the host's FORWARD policy is DROP.
 //
 //	outside (host3) ── host1 :8080 ── c1
 //	                   host2 ──────── c2
@@ -114,7 +114,7 @@ func TestServiceExport(t *testing.T) {
 	lists(t, one, "export tcp 8080 "+ip1+":80 "+ip1+":80 up", "export tcp 8080 second:80 "+ip2+":80 up", "export tcp 8080 second:80 ["+v62+"]:80 up")
 	greeted(t, outside.NS, at, "one.", "two.")
 	greeted(t, one.NS, at, "one.", "two.")
-	greeted(t, c1.NS, gateway+":8080", "one.", "two.") // there and back by the host
+	greeted(t, c1.NS, gateway+":8080", "one.", "two.") // through the host and back
 	greeted(t, outside.NS, "["+one.IP6+"]:8080", "two.")
 	t.Run("health", func(t *testing.T) {
 		first.Close()
@@ -173,8 +173,7 @@ func TestServiceExport(t *testing.T) {
 	}
 }
 
-// Two networks that know nothing of each other, with the same addresses, have a port in common by an export here and an
-// import there.
+// Two independent networks with the same addresses share one port, through an export in one and an import in the other.
 //
 //	c1 ── host1 :8080 ·· host2 ── c2
 func TestServiceJoinsNetworks(t *testing.T) {
@@ -196,7 +195,7 @@ func TestServiceJoinsNetworks(t *testing.T) {
 	greeted(t, c2.NS, gateway+":80", "one.")
 }
 
-// What is outside has a name in the network.
+// An imported service gives an external server a name in the network.
 //
 //	outside ── host1 ── c1
 func TestServiceImport(t *testing.T) {
@@ -210,7 +209,7 @@ func TestServiceImport(t *testing.T) {
 	run(t, one, "service", "import", "db", outside.IP+":5432")
 	lists(t, one, "import tcp db:5432 "+outside.IP+":5432 "+outside.IP+":5432 up")
 	resolves(t, c, "db.weave.local.", gateway)
-	for len(seen) > 0 { // what tried the target
+	for len(seen) > 0 { // discard the connections that probed the target
 		<-seen
 	}
 	conn, err := c.Dial(gateway+":5432", soon)
@@ -221,7 +220,7 @@ func TestServiceImport(t *testing.T) {
 	}
 	run(t, one, "service", "bind", "db", outside.IP+":5433")
 	greeted(t, c.NS, gateway+":5432", "two.")
-	run(t, one, "expose", "10.7.7.7/24") // one more address to have the name
+	run(t, one, "expose", "10.7.7.7/24") // the name now has a second address
 	eventually(t, settle, func() error {
 		if got := strings.Fields(run(t, one, "dns-lookup", "db")); len(got) != 2 {
 			return fmt.Errorf("db is %v", got)
@@ -243,7 +242,7 @@ func TestServiceImport(t *testing.T) {
 	})
 }
 
-// Who imports a service by the name of a container is told so; of other imports of that name there is nothing to say.
+// Importing a service under a container's name prints a warning. Sharing the name with another import does not.
 func TestServiceSharesAName(t *testing.T) {
 	hosts := mesh(t, lab.Config{Hosts: 2}).Hosts
 	one, two := hosts[0], hosts[1]
@@ -264,7 +263,7 @@ func TestServiceSharesAName(t *testing.T) {
 	run(t, two, "service", "import", "sql:5433", two.IP+":5432")
 }
 
-// The same without root: the daemon carries the connections.
+// Services also work without root, where the daemon proxies the connections.
 //
 //	outside (host2) ── host1, one ── a, b
 func TestRootlessService(t *testing.T) {
@@ -275,7 +274,7 @@ func TestRootlessService(t *testing.T) {
 	b, addrB := box(t, one)
 	first := greets(t, a.NS, ":80", "one.")
 	greets(t, b.NS, ":80", "two.")
-	userRun(t, one.Weave("service", "export", "8080", addrA+":80", addrB+":80")) // the host exposes itself for it
+	userRun(t, one.Weave("service", "export", "8080", addrA+":80", addrB+":80")) // this exposes the host implicitly
 	gateway := strings.TrimSpace(userRun(t, one.Weave("expose")))
 	at := h.IP + ":8080"
 	greeted(t, outside.NS, at, "one.", "two.")
@@ -294,7 +293,7 @@ func TestRootlessService(t *testing.T) {
 	greets(t, a.NS, ":80", "one.")
 	userRun(t, one.Weave("service", "bind", "8080", addrA+":80"))
 	greeted(t, outside.NS, at, "one.")
-	held{open}.asks(t, soon) // bound elsewhere, what is connected goes on
+	held{open}.asks(t, soon) // existing connections survive the rebind
 	greets(t, outside.NS, ":5432", "out.")
 	userRun(t, one.Weave("service", "import", "db", outside.IP+":5432"))
 	greeted(t, a.NS, gateway+":5432", "out.")
@@ -323,7 +322,7 @@ func TestRootlessService(t *testing.T) {
 	})
 }
 
-// What cannot be led is said.
+// Invalid services are refused with a reason.
 func TestServiceRefusals(t *testing.T) {
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, one)
@@ -367,7 +366,8 @@ func TestServiceRefusals(t *testing.T) {
 	}
 }
 
-// More services than fit a socket's default buffer work, and come back with the exposed address when the kernel has lost them.
+// Services work even if their rules exceed a socket's default buffer. They and the exposed address are restored after the kernel has lost
+// them.
 func TestServiceMany(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, outside := l.Hosts[0], l.Hosts[1]

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A host that is in two networks with the same addresses, by a daemon for each, joins what it is told to.
+// A host with one daemon in each of two networks with the same addresses can forward chosen services between them.
 //
 //	a 10.32.0.x ── host1, one │ host1, two ── b 10.32.0.x
 func TestServiceOfACommonHost(t *testing.T) {
@@ -29,7 +29,8 @@ func TestServiceOfACommonHost(t *testing.T) {
 	}
 }
 
-// The same where one of the two networks has root's daemon. A second one of root is told that this is the way.
+// Forwarding between two networks also works if one daemon runs as root. A second root daemon cannot expose, and its error suggests this
+// setup.
 //
 //	a 10.32.0.x ── host1, root │ host1, a user ── b 10.32.0.x
 func TestServiceOfACommonHostWithRoot(t *testing.T) {

@@ -19,16 +19,16 @@ func runsProgram(t *testing.T, m *lab.Machine, name string) {
 	})
 }
 
-// firstProcess is the command line of a container's first process, "" if it does not run.
+// firstProcess returns the command line of a container's first process, or "" if the container is not running.
 func firstProcess(m *lab.Machine, name string) string {
 	return m.Run("sh", "-c", `cat "/proc/$(docker inspect -f '{{.State.Pid}}' `+name+`)/cmdline"`).Stdout
 }
 
-// Containers that the proxy made start whatever has become of weave: at once where nobody will attach them, after a wait
-// for weave where it may come back.
+// Containers created through the proxy start in any state of weave. They start at once if they will not be attached, and wait if weave may
+// come back.
 func TestProxiedWithoutWeave(t *testing.T) {
 	m := dockers(t, 1)[0]
-	// With this a container that waits for weave in vain never runs its program.
+	// With no timeout, a container that wrongly waits for weave never runs its program.
 	const patient = "WEAVE_WAIT=0"
 	good(t, m.Proxied("run", "-d", "--name", "web", "-e", patient, lab.ImageName))
 	good(t, m.Proxied("create", "--name", "once", "-e", patient, lab.ImageName, "echo", "done"))
@@ -41,7 +41,7 @@ func TestProxiedWithoutWeave(t *testing.T) {
 	runsProgram(t, m, "web")
 	good(t, m.Weave("stop"))
 	good(t, m.Docker("restart", "-t", "0", "web"))
-	good(t, m.Weave("reset", "--force")) // while it waits
+	good(t, m.Weave("reset", "--force")) // while the container waits
 	runsProgram(t, m, "web")
 	if got := good(t, m.Docker("start", "-a", "once")); got != "done" {
 		t.Errorf("after a reset a container printed %q", got)
@@ -50,7 +50,7 @@ func TestProxiedWithoutWeave(t *testing.T) {
 	shown(t, m, "web")
 	good(t, m.Docker("restart", "-t", "0", "web"))
 	shown(t, m, "web")
-	good(t, m.Weave("reset")) // by a daemon that runs
+	good(t, m.Weave("reset")) // with a running daemon
 	good(t, m.Docker("restart", "-t", "0", "web"))
 	runsProgram(t, m, "web")
 	good(t, m.Weave("launch", "--runtime=none"))
@@ -58,8 +58,8 @@ func TestProxiedWithoutWeave(t *testing.T) {
 	runsProgram(t, m, "web")
 }
 
-// A container that starts while there is no address is attached when there is one, though nobody waits for it any more, and
-// whoever made it was told.
+// Creating a container while no address is free prints a warning. The container is attached once an address is free, even if the client has
+// stopped waiting.
 func TestProxiedWithoutAddress(t *testing.T) {
 	m := dockers(t, 1)[0]
 	good(t, m.Weave("reset"))

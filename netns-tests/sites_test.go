@@ -9,9 +9,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Three clouds with the same private addresses, each with a host that nobody outside can see and one that has a way out: the
-// first by a public address, the others by NATs. Everybody reaches everybody, by address and by name; what is between reads
-// nothing.
+// Three sites use the same private addresses. Each has an inner host and a gateway host; the first gateway has a public address, the others
+// are behind NAT. All containers reach each other by address and by name, and nothing is readable on the WAN.
 //
 //	c2 ── 10.99.0.2 ═ 10.99.0.1 ── c1     site 1: public
 //	                     ║
@@ -72,7 +71,7 @@ func TestSites(t *testing.T) {
 		t.Errorf("%d frames between the clouds, %d with the secret", seen.Frames, seen.Marked)
 	}
 	tcp.asks(t, soon)
-	// The one that all the others dialled goes away for a while; its cloud comes back by itself.
+	// The host that the other sites dialled restarts. Its site reconnects by itself.
 	run(t, labs[0].Hosts[0], "stop")
 	launch(t, labs[0].Hosts[0], "--password", "clouds", "--nickname", "site1-gate")
 	tcp.asks(t, 2*settle)

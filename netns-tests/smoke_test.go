@@ -7,8 +7,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// TestSmoke is the shortest way through everything; it is also what runs as an
-// ordinary user when the rest has run as root.
+// TestSmoke is the shortest end-to-end test. When the other tests run as root, it runs once more as an ordinary user.
 //
 //	c1 10.2.1.1            c2 10.2.1.2
 //	 |                      |

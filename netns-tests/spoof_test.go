@@ -8,14 +8,14 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// impostor is a container that may change its network, and what it tries.
+// impostor is a container that may change its own network configuration and tries to spoof addresses.
 type impostor struct {
 	exec   func(script string) lab.Result // in the container
 	own    string
-	victim string // the address of another one, which answers
+	victim string // the address of another container, which answers pings
 }
 
-// pingsAs tells whether the victim answers when the container calls itself so.
+// pingsAs runs setup and reports whether the victim answers a ping with the source address from.
 func (i impostor) pingsAs(t *testing.T, setup, undo, from string) bool {
 	t.Helper()
 	if r := i.exec(setup); r.RC != 0 {
@@ -29,7 +29,7 @@ func (i impostor) pingsAs(t *testing.T, setup, undo, from string) bool {
 	return i.exec("ping -c1 -W1 -I "+from+" "+i.victim).RC == 0
 }
 
-// tries checks what a guard has to keep a container from; without a guard it can.
+// tries spoofs an IP address and a MAC. Both must fail if guarded is set, and succeed otherwise.
 func (i impostor) tries(t *testing.T, guarded bool) {
 	t.Helper()
 	eventually(t, settle, func() error {
@@ -48,7 +48,7 @@ func (i impostor) tries(t *testing.T, guarded bool) {
 	if got := i.pingsAs(t, "ip link set ethwe address 02:11:22:33:44:55", "ip link set ethwe address "+mac, i.own); got == guarded {
 		t.Errorf("as another MAC: %v", got)
 	}
-	eventually(t, settle, func() error { // itself again
+	eventually(t, settle, func() error { // its own addresses work again
 		if r := i.exec("ping -c1 -W1 " + i.victim); r.RC != 0 {
 			return fmt.Errorf("%v", r)
 		}
@@ -56,7 +56,8 @@ func (i impostor) tries(t *testing.T, guarded bool) {
 	})
 }
 
-// Engines' containers use their own addresses only, unless launch allows it; the guard follows addresses, restarts, flushes and reset.
+// Containers of engines may use only their own addresses, unless weave has --allow-spoof. The guard follows address changes, survives
+// restarts and flushes, and is removed by reset.
 func TestSpoofDocker(t *testing.T) {
 	m := dockers(t, 1)[0]
 	start := func(name string, args ...string) string {
@@ -71,7 +72,7 @@ func TestSpoofDocker(t *testing.T) {
 	if n := good(t, m.Weave("report", "-f", "{{.Spoofed}}")); n == "0" {
 		t.Error("nothing was counted")
 	}
-	// More addresses, and less.
+	// Add an address, then remove it.
 	const more = "10.77.1.9"
 	good(t, m.Weave("attach", more+"/24", "evil"))
 	good(t, m.Weave("attach", "10.77.1.8/24", "victim"))
@@ -107,7 +108,7 @@ func TestSpoofDocker(t *testing.T) {
 	}
 }
 
-// policyByLabel has groups by labels of Docker's.
+// policyByLabel checks policy groups that select by Docker labels.
 func policyByLabel(t *testing.T, m *lab.Machine, start func(string, ...string) string) {
 	front, data := start("front", "--label", "tier=front"), start("data", "--label", "tier=data")
 	good(t, m.Policy("group f label tier=front\ngroup d label tier=data\nallow f -> d icmp\ndefault deny\n"))
@@ -149,7 +150,7 @@ func addressOnly(cidr string) string {
 	return ip
 }
 
-// Ordinary users' Podman: the daemon itself keeps containers to their addresses.
+// With rootless Podman, the daemon itself prevents spoofing.
 func TestSpoofPodmanOfUser(t *testing.T) {
 	needs(t, "podman", "runc", "busybox", "newuidmap")
 	m := machines(t, 1)[0]

@@ -46,12 +46,12 @@ func TestStatusTexts(t *testing.T) {
 				`        Service: ipam\n         Status: idle\n          Range: 10\.32\.0\.0/12\n  DefaultSubnet: 10\.32\.0\.0/12\n\n`+
 				`        Service: dns\n         Domain: weave\.local\.\n       Upstream: .*\n            TTL: 1\n        Entries: 0\n`+
 				`        Address: 169\.254\.\d+\.\d+:53\n\n$`)
-			way := `(10\.99\.0\.\d|\[fd99::\d\]):6783` // whichever family had the better round trips
+			way := `(10\.99\.0\.\d|\[fd99::\d\]):6783` // whichever IP family had the lower round-trip time
 			matches(t, h2, []string{"connections"}, `^-> 10\.99\.0\.1:6783        established `+c.info+`(fastdp|sleeve) `+
 				regexp.QuoteMeta(n1)+` `+c.attrs+`mtu=\d+ direct `+way+` rtt=\S+ms loss=0% mtu=\d+`+c.why+`\n$`)
 			matches(t, h1, []string{"connections"}, `^<- 10\.99\.0\.2:\d+ +established `+c.info+`(fastdp|sleeve) `+
 				regexp.QuoteMeta(n2)+` `+c.attrs+`mtu=\d+ direct `+way+` rtt=\S+ms loss=0% mtu=\d+`+c.why+`\n$`)
-			// each peer with its connections; both see both
+			// Each host lists both peers with their connections.
 			one := regexp.QuoteMeta(n1) + `\n   <- 10\.99\.0\.2:\d+ +` + regexp.QuoteMeta(fmt.Sprintf("%-37s", n2)) + ` established\n`
 			two := regexp.QuoteMeta(n2) + `\n   -> 10\.99\.0\.1:6783        ` + regexp.QuoteMeta(fmt.Sprintf("%-37s", n1)) + ` established\n`
 			for _, h := range l.Hosts {
@@ -61,8 +61,7 @@ func TestStatusTexts(t *testing.T) {
 	}
 }
 
-// matches waits until `weave status WHAT` prints what the pattern describes:
-// the peers' views of each other need a moment to agree.
+// matches waits until the output of `weave status WHAT` matches pattern. The peers' views of each other need a moment to agree.
 func matches(t *testing.T, h *lab.Host, what []string, pattern string) {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
@@ -84,11 +83,11 @@ func TestTargetsAsTyped(t *testing.T) {
 	if want := []string{"10.99.0.8:6783", "10.99.0.9"}; !slices.Equal(lines, want) {
 		t.Errorf("targets %q, want %q", lines, want)
 	}
-	// nobody is there: the lines say so, with a reason and the next attempt
+	// Nothing listens there, so the line shows a reason and the next attempt.
 	matches(t, h, []string{"connections"}, `(?m)^-> 10\.99\.0\.8:6783        (failed|retrying) +\S.*, retry: \d{4}-\d\d-\d\d .*$`)
 }
 
-// reportJSON names what scripts read from `weave report`.
+// reportJSON holds the fields that scripts read from `weave report`.
 type reportJSON struct {
 	Ready   bool
 	Version string
@@ -124,7 +123,7 @@ func TestReport(t *testing.T) {
 	h := l.Hosts[0]
 	var text string
 	var report reportJSON
-	eventually(t, soon, func() error { // routes need both ends' word
+	eventually(t, soon, func() error { // routes need the records of both ends
 		text = run(t, h, "report")
 		report = reportJSON{}
 		must(t, json.Unmarshal([]byte(text), &report))
@@ -191,7 +190,7 @@ func TestHTTPListeners(t *testing.T) {
 	}
 }
 
-// httpIn is a client whose connections start in the namespace.
+// httpIn returns an HTTP client that dials from the namespace.
 func httpIn(n *lab.NS) *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,

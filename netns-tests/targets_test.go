@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hostsFile puts a file of the test's in the place of /etc/hosts, for the daemons of the lab only: they share its mounts.
+// hostsFile mounts a file over /etc/hosts and returns a function that writes it. Only processes in the lab's mount namespace see it.
 func hostsFile(t *testing.T, l *lab.Lab) (write func(text string)) {
 	t.Helper()
 	path := filepath.Join(l.Dir, "hosts")
@@ -23,10 +23,10 @@ func hostsFile(t *testing.T, l *lab.Lab) (write func(text string)) {
 	return func(text string) { must(t, os.WriteFile(path, []byte(text), 0o644)) }
 }
 
-// A name that has no address yet, as at boot, keeps nobody from starting; once it has one it is dialled, and again when it
-// has another.
+// A target name that does not resolve yet, as at boot, does not prevent launch. It is dialled once it resolves, and again when its address
+// changes.
 //
-//	host1 ──► seed.example: nobody, then host2, then host3
+//	host1 ──► seed.example: no address, then host2, then host3
 func TestNameThatGetsAnAddressLater(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 3})
 	h, write := l.Hosts, hostsFile(t, l)
@@ -42,7 +42,7 @@ func TestNameThatGetsAnAddressLater(t *testing.T) {
 	waitConnected(t, h[2], 1)
 }
 
-// A host that was forgotten stays away after its restart, until somebody names it.
+// A forgotten host is not dialled again after it restarts, until it is added as a target.
 //
 //	host1 ──► host2
 func TestForgottenHostStaysAway(t *testing.T) {
@@ -65,7 +65,7 @@ func TestForgottenHostStaysAway(t *testing.T) {
 	waitMesh(t, h...)
 }
 
-// A target without a port is at our own unusual port, or at the usual one.
+// A target without a port is tried at this host's own non-default port and at the default port.
 //
 //	host1:7783 ──► host2:7783      host1:7783 ──► host3:6783
 func TestTargetsWithoutPort(t *testing.T) {
@@ -77,7 +77,7 @@ func TestTargetsWithoutPort(t *testing.T) {
 	matches(t, h[0], []string{"connections"}, `(?m)\A-> 10\.99\.0\.2:7783 +established .*\n-> 10\.99\.0\.3:6783 +established .*\n\z`)
 }
 
-// A second user's weave has another port than the first one's, which nobody chose: it joins the same network by the same words.
+// A second user's weave picks another port automatically, and still joins the network with the same command.
 //
 //	host1: two users ──► host2
 func TestSecondUserJoinsTheSameNetwork(t *testing.T) {

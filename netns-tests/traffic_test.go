@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// pair is what most tests of traffic need:
+// pair is the topology of most traffic tests:
 //
 //	c1 10.2.1.1, fd02::1       c2 10.2.1.2, fd02::2
 //	 |                          |
@@ -40,14 +40,14 @@ func (p pair) both() [][2]*lab.Container {
 	return [][2]*lab.Container{{p.c1, p.c2}, {p.c2, p.c1}}
 }
 
-// What TestFastdp wants of the kernel path, of the one through user space.
+// TestTraffic runs the traffic checks of TestFastdp on the user-space path.
 func TestTraffic(t *testing.T) {
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	testKinds(t, p)
 	t.Run("spanning tree stays", func(t *testing.T) { testSpanningTree(t, p) })
 }
 
-// testKinds sends all kinds of traffic, by whichever path.
+// testKinds sends all kinds of traffic over the current path.
 func testKinds(t *testing.T, p pair) {
 	t.Run("unicast", func(t *testing.T) { testUnicast(t, p) })
 	t.Run("broadcast", func(t *testing.T) { testBroadcast(t, p) })
@@ -115,8 +115,7 @@ func testMulticast(t *testing.T, p pair) {
 	}
 }
 
-// testARP: a question for an address nobody has crosses, as does the answer
-// to one somebody has.
+// testARP checks that an ARP request for an unused address crosses the network, and that one for a used address is answered.
 func testARP(t *testing.T, p pair) {
 	tap, err := p.c2.OpenTap("ethwe")
 	must(t, err)
@@ -131,7 +130,7 @@ func testARP(t *testing.T, p pair) {
 	pings(t, p.c1, "10.2.1.2", soon)
 }
 
-// testNDP: IPv6 finds its neighbours by ICMPv6 to a solicited-node group.
+// testNDP checks IPv6 neighbour discovery, which uses ICMPv6 to a solicited-node group.
 func testNDP(t *testing.T, p pair) {
 	tap, err := p.c2.OpenTap("ethwe")
 	must(t, err)
@@ -183,8 +182,7 @@ func testEthertypes(t *testing.T, p pair) {
 	}
 }
 
-// testSizes: everything up to the interface's MTU passes whole, larger
-// datagrams pass as the sender's IP fragments.
+// testSizes checks that packets up to the interface's MTU pass whole, and larger datagrams pass as the sender's IP fragments.
 func testSizes(t *testing.T, p pair) {
 	u, err := p.c2.EchoUDP("10.2.1.2:8")
 	must(t, err)
@@ -213,7 +211,7 @@ func testSizes(t *testing.T, p pair) {
 	}
 }
 
-// testSpanningTree: link-local control frames stay on their host.
+// testSpanningTree checks that link-local control frames do not leave their host.
 func testSpanningTree(t *testing.T, p pair) {
 	from, err := p.c1.OpenTap("ethwe")
 	must(t, err)
@@ -253,7 +251,7 @@ func testBulk(t *testing.T, p pair) {
 	}
 }
 
-// A station that moves and says so is found at its new place at once, by either path:
+// A MAC that moves and announces itself is found at its new host at once, on either path:
 //
 //	c1 ── host1 ═══ host2 ── c2: 02:…:99 is here first
 //	         ╚═════ host3 ── c3: then here
@@ -261,7 +259,7 @@ func TestMovingMAC(t *testing.T) {
 	t.Run("sleeve", func(t *testing.T) { testMovingMAC(t, mesh(t, lab.Config{Hosts: 3}, "--no-fastdp")) })
 	t.Run("fastdp", func(t *testing.T) {
 		l := mesh(t, lab.Config{Hosts: 3})
-		onFast(t, l.Hosts...) // before that, a frame for everybody may miss a peer that is just being moved
+		onFast(t, l.Hosts...) // earlier, a broadcast may miss a peer that is just switching paths
 		testMovingMAC(t, l)
 	})
 }

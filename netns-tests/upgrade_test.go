@@ -9,8 +9,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// outage pings every few milliseconds while something happens, and returns the longest time without an answer and how many pings
-// were lost: had none within the limit.
+// outage pings every few milliseconds while during runs. It returns the longest time without an answer, and the number of pings not
+// answered within limit.
 func outage(t *testing.T, c *lab.Container, addr string, limit time.Duration, during func()) (longest time.Duration, lost int) {
 	t.Helper()
 	const every = 5 * time.Millisecond
@@ -38,7 +38,7 @@ func outage(t *testing.T, c *lab.Container, addr string, limit time.Duration, du
 	return longest, lost
 }
 
-// A new program takes the place of the old one: containers on the kernel path lose no packet. Others wait half a
+// The daemon is stopped and relaunched, as in an upgrade. On the kernel path no packet is lost. In user space traffic pauses for half a
 // second, or longer on a busy machine.
 //
 //	c1 ── host1 (stopped and launched) ═══ host2 ── c2
@@ -47,7 +47,7 @@ func TestUpgradeOutage(t *testing.T) {
 		name   string
 		flags  []string
 		limit  time.Duration
-		answer time.Duration // a ping without one by then is lost
+		answer time.Duration // timeout for one ping
 	}{{"fastdp", nil, 0, time.Second}, {"sleeve", []string{"--no-fastdp"}, 1500 * time.Millisecond, 50 * time.Millisecond}} {
 		t.Run(path.name, func(t *testing.T) {
 			p := newPair(t, lab.Config{}, path.flags...)
@@ -69,7 +69,7 @@ func TestUpgradeOutage(t *testing.T) {
 					launch(t, h1, append([]string{h2.IP}, path.flags...)...)
 					t.Logf("launched after %v at %v", time.Since(began), time.Now().UTC().Format("05.000"))
 					if path.limit == 0 {
-						time.Sleep(7 * time.Second) // a path that is not proven to the new daemon is left after six
+						time.Sleep(7 * time.Second) // the new daemon leaves an unconfirmed kernel path after 6 s
 					}
 				})
 				t.Logf("%s: %d pings lost, %v without an answer at most", path.name, lost, longest)

@@ -8,8 +8,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// While a container sends as much as its host's link carries, what others have to say hardly waits: not for as long as the queue before the
-// link is, in which a stream stands else.
+// While one container saturates its host's uplink, other containers' packets see little delay. It stays well below the length of the link's
+// queue, which the stream would otherwise fill.
 //
 //	c1, other ── host1 ══ 100 Mbit/s ══ host2 ── c2
 func TestUploadLeavesOthersRoom(t *testing.T) {
@@ -30,7 +30,7 @@ func TestUploadLeavesOthersRoom(t *testing.T) {
 		t.Logf("the stream has %.3f Gbit/s", got.Gbps())
 		uploaded <- err
 	}()
-	time.Sleep(500 * time.Millisecond) // for the stream to fill what it can
+	time.Sleep(500 * time.Millisecond) // for the stream to fill the queues
 	var trips []time.Duration
 	for over := false; !over; {
 		rtt, err := other.Ping("10.2.1.2", 56, soon)

@@ -94,7 +94,7 @@ func eachPodman(t *testing.T, test func(t *testing.T, h engineHost)) {
 	}
 }
 
-// reaches waits until a container gets the page of another by name or address.
+// reaches waits until a container can fetch another's page by name or address.
 func (h engineHost) reaches(t *testing.T, from, to string) {
 	t.Helper()
 	prints(t, "^hello$", h.client, "exec", from, "timeout", "2", "wget", "-qO-", "http://"+to)

@@ -9,11 +9,11 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// way is one of the ways in which containers get into weave's networks.
+// way is one method of attaching containers to weave's networks.
 type way struct {
 	name string
 	host engineHost
-	// networks creates front, 10.9.1.0/24 with an MTU of 1300, and back, 10.9.2.0/24. Without it they are subnets of the common Ethernet.
+	// networks creates front (10.9.1.0/24, MTU 1300) and back (10.9.2.0/24). If it is nil, they are subnets of the common Ethernet.
 	networks func(t *testing.T, hosts []engineHost)
 	start    func(t *testing.T, h engineHost, c wanted)
 }
@@ -21,8 +21,8 @@ type way struct {
 // wanted describes a container.
 type wanted struct {
 	name, alias, mac string
-	front, back      string // its address in each network; "": it is not there
-	flags            string // more of the engine's
+	front, back      string // its address in each network; "" if it is not a member
+	flags            string // extra flags for the engine
 }
 
 // opt returns a flag with its value, or nothing without a value.
@@ -57,7 +57,7 @@ func byNetwork(t *testing.T, h engineHost, c wanted) {
 	switch {
 	case c.front == "":
 		c.create(t, h, "--network", "back", "--ip", c.back)
-	case h.engine == "docker" && c.mac != "": // newer clients say this in a way that Docker 20.10 does not know
+	case h.engine == "docker" && c.mac != "": // newer clients send the MAC in a field that Docker 20.10 does not know
 		tellDocker(t, h.Machine, "/v1.41/containers/create?name="+c.name, fmt.Sprintf(`{"Image":%q,"MacAddress":%q,"ExposedPorts":{"80/tcp":{}},
 			"HostConfig":{"NetworkMode":"front","PortBindings":{"80/tcp":[{"HostPort":"8080"}]}},
 			"NetworkingConfig":{"EndpointsConfig":{"front":{"Aliases":[%q],"IPAMConfig":{"IPv4Address":%q}}}}}`, lab.ImageName, c.mac, c.alias, c.front))
@@ -95,7 +95,7 @@ func podmanNetworks(t *testing.T, hosts []engineHost) {
 	}
 }
 
-// cniNetworks has front on the common Ethernet, where the host can publish its ports.
+// cniNetworks puts front on the common Ethernet, where the host can publish its ports.
 func cniNetworks(t *testing.T, hosts []engineHost) {
 	bin := t.TempDir()
 	must(t, linkPlugins(bin))
@@ -111,7 +111,7 @@ func cniNetworks(t *testing.T, hosts []engineHost) {
 	}
 }
 
-// Every feature works for every way in. Docker's networks, a swarm's and CNI are for root only.
+// Every feature works with every method of attaching. Docker networks, swarm networks and CNI need root.
 func TestEngineWaysIn(t *testing.T) {
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns")
 	tryWays(t,
@@ -144,7 +144,7 @@ func tryWays(t *testing.T, ways ...way) {
 	}
 }
 
-// try goes through the features with three containers:
+// try tests each feature with three containers:
 //
 //	peer: guest ── front ──┐
 //	      db ───── back ───┴── h: web
@@ -167,7 +167,7 @@ func (w way) try(t *testing.T) {
 	w.start(t, peer, wanted{name: "guest", front: "10.9.1.88", flags: "--sysctl net.ipv4.icmp_echo_ignore_broadcasts=0"})
 	w.start(t, peer, wanted{name: "db", back: "10.9.2.88"})
 	w.start(t, h, wanted{name: web, alias: "www", mac: mac, front: front, back: back, flags: "-p 8080:80"})
-	seen := []string{front} // what guest learns of web
+	seen := []string{front} // the addresses of web that guest resolves
 	if w.networks == nil {
 		seen = append(seen, back)
 	}

@@ -23,7 +23,7 @@ func run(t *testing.T, env []string, name string, args ...string) string {
 	return string(out)
 }
 
-// stage makes the directory that installs weave.
+// stage builds the directory from which install.sh installs weave.
 func stage(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -36,7 +36,7 @@ func stage(t *testing.T) string {
 	return filepath.Join(dir, "stage")
 }
 
-// files lists those of a root file system with their modes.
+// files lists the files below root with their modes.
 func files(t *testing.T, root string) []string {
 	t.Helper()
 	var out []string
@@ -115,7 +115,8 @@ func TestInstallAndUninstall(t *testing.T) {
 	}
 }
 
-// verify has systemd look at a unit, where there is one. The program has to be where the unit says.
+// verify checks a unit with systemd-analyze, if that is installed. The unit is rewritten to name program, because its executable must
+// exist.
 func verify(t *testing.T, kind, unit, program string) {
 	t.Helper()
 	analyze, err := exec.LookPath("systemd-analyze")
@@ -143,7 +144,7 @@ func verify(t *testing.T, kind, unit, program string) {
 	}
 }
 
-// The configuration that packages bring is one that launch takes, with its examples as well.
+// launch accepts the packaged configuration file, also with its examples uncommented.
 func TestConfigurationIsValid(t *testing.T) {
 	text, err := os.ReadFile("weave.conf")
 	if err != nil {
@@ -166,7 +167,7 @@ func TestConfigurationIsValid(t *testing.T) {
 	}
 }
 
-// Shells read the scripts, which run on any distribution.
+// The scripts must be valid for plain sh, because they run on any distribution.
 func TestScriptsAreShell(t *testing.T) {
 	scripts, err := filepath.Glob("scripts/*.sh")
 	if err != nil || len(scripts) != 3 {

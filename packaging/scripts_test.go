@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// fakes are the programs that the maintainer scripts call. Files in $ROOT say what runs, and calls that change something are logged.
+// fakes replaces the programs that the maintainer scripts call. Files in $ROOT hold the state, and calls that change it are logged.
 var fakes = map[string]string{
 	"weave": `case $1 in
   status | report) [ -e "$ROOT/active" -o -e "$ROOT/by-hand" ] && echo name ;;
@@ -57,7 +57,7 @@ func TestMaintainerScripts(t *testing.T) {
 					write("bin/"+name, "#!/bin/sh\n"+text+"\n")
 				}
 			}
-			for _, name := range []string{"cat", "grep", "rm"} { // PATH has nothing else of the host's
+			for _, name := range []string{"cat", "grep", "rm"} { // the only real programs in PATH
 				path, err := exec.LookPath(name)
 				if err := errors.Join(err, os.Symlink(path, filepath.Join(root, "bin", name))); err != nil {
 					t.Fatal(err)

@@ -12,11 +12,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = os.Setenv("WEAVE_BIN", "/bin/false") // the lab need not build what is not tested here
+	_ = os.Setenv("WEAVE_BIN", "/bin/false") // these tests do not need weave, so skip building it
 	os.Exit(lab.Main(m.Run))
 }
 
-// relayed joins two namespaces by a relay in a third.
+// relayed connects two namespaces through a relay in a third.
 func relayed(t *testing.T, delay time.Duration, loss float64) (from, to *lab.NS) {
 	t.Helper()
 	if err := lab.Available(); err != nil {

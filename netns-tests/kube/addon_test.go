@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A cluster gets its network by one command, and loses it by another.
+// One command installs the add-on in a cluster, and another removes it.
 func TestAddon(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "iptables"})
 	before := c.traces(t)
@@ -36,7 +36,8 @@ func TestAddon(t *testing.T) {
 	})
 }
 
-// traffic: pods reach pods, services, nodes and what is outside, and are reached, with the addresses that policies know.
+// traffic checks that pods reach pods, services, nodes and the outside, and can be reached. Source addresses must be those that policies
+// expect.
 func (c *Cluster) traffic(t *testing.T, pods []pod) {
 	one, two := pods[0], pods[1]
 	for i, ip := range two.ips {
@@ -64,7 +65,7 @@ func (c *Cluster) traffic(t *testing.T, pods []pod) {
 		}
 		return nil
 	})
-	// a port of the other node leads to its pod, seen from a pod and from outside
+	// The other node's hostPort leads to its pod, from a pod and from outside.
 	c.reaches(t, one, c.Nodes[1].Host.IP+":8081")
 	for _, port := range []string{":8081", ":30080"} { // hostPort, and a service that keeps source addresses
 		eventually(t, func() error {
@@ -76,19 +77,19 @@ func (c *Cluster) traffic(t *testing.T, pods []pod) {
 			return err
 		})
 	}
-	// a node reaches pods of all nodes, and services
+	// A node reaches services and the pods of all nodes.
 	for _, host := range []string{one.ips[0] + ":8080", two.ips[0] + ":8080", service} {
 		eventually(t, func() error {
 			return outcome(c.Nodes[0].Run("timeout", "5", "busybox", "wget", "-qO-", "http://"+host+"/cgi-bin/who"))
 		})
 	}
-	// what is outside sees the node
+	// Pods reach the outside with their node's address.
 	if _, err := c.kubectl("exec", one.name, "--", "ping", "-c1", "-W5", apiAddress); err != nil {
 		t.Error(err)
 	}
 }
 
-// outside fetches a page as somebody beside the cluster.
+// outside fetches a page from the underlay, outside the cluster.
 func (c *Cluster) outside(url string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -96,7 +97,7 @@ func (c *Cluster) outside(url string) (string, error) {
 	return strings.TrimSpace(r.Stdout), outcome(r)
 }
 
-// operators find what they look at: metrics of each node, and what weave says of itself.
+// operators checks each node's metrics, `weave status` and `weave check`.
 func (c *Cluster) operators(t *testing.T) {
 	for _, n := range c.Nodes {
 		if text, err := c.outside("http://" + n.Host.IP + ":6782/metrics"); err != nil || !strings.Contains(text, "\nweave_connections") {
@@ -119,7 +120,7 @@ func (c *Cluster) reaches(t *testing.T, p pod, host string) {
 	})
 }
 
-// same tells what nodes have more or less than before.
+// same returns an error if the nodes' traces differ from before.
 func (c *Cluster) same(t *testing.T, before string) error {
 	t.Helper()
 	if now := c.traces(t); now != before {
@@ -128,7 +129,7 @@ func (c *Cluster) same(t *testing.T, before string) error {
 	return nil
 }
 
-// traces is what the add-on could leave on nodes: interfaces, rules, files.
+// traces lists what the add-on could leave behind on the nodes: interfaces, rules and files.
 func (c *Cluster) traces(t *testing.T) string {
 	t.Helper()
 	var all strings.Builder
@@ -143,7 +144,7 @@ func (c *Cluster) traces(t *testing.T) string {
 	return all.String()
 }
 
-// What a node had that is deleted is the others'. It may return, with another address.
+// The addresses of a deleted node go to the other nodes. The node may return with another IP address.
 func TestNodeLeaves(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "nftables"})
 	c.install(t)

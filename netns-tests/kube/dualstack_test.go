@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// The cluster of make test: dual-stack, with policies, and with a kube-proxy that masquerades whatever is not from the pods' ranges.
+// This is the cluster that make test runs: dual-stack, with policies, and with a kube-proxy that masquerades sources outside the pod
+// ranges.
 func TestDualStack(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "nftables", PodRange: "10.244.0.0/16", PodRange6: "fd00:10:244::/56"})
 	old := c.leftOver(t, "10.244.0.1") // the first that would be allocated
@@ -21,7 +22,7 @@ func TestDualStack(t *testing.T) {
 	t.Run("refused by the API server", c.refused)
 }
 
-// leftOver lists a pod with an address, as one that has outlived an earlier installation. No node runs it. TestReinstall has real ones.
+// leftOver registers a pod that holds ip, as if it had outlived an earlier installation. No node runs it; TestReinstall uses real pods.
 func (c *Cluster) leftOver(t *testing.T, ip string) pod {
 	old := object{"apiVersion": "v1", "kind": "Pod", "metadata": object{"name": "old"}, "spec": object{
 		"schedulerName": "none", "containers": []object{{"name": "old", "image": ImageName}},
@@ -45,7 +46,7 @@ func (c *Cluster) inPodCIDRs(t *testing.T, pods []pod) {
 	}
 }
 
-// friendsOnly makes a service of the second node's web pod, and lets only friends reach that pod.
+// friendsOnly defines a service for the second node's web pod, and a policy that lets only friends reach that pod.
 const friendsOnly = `
 apiVersion: v1
 kind: Service
@@ -63,7 +64,7 @@ spec:
   ingress: [{from: [{podSelector: {matchLabels: {app: friend}}}]}]
 `
 
-// friendsOnly: a policy holds in both families, directly and through a service, and the server sees its clients' own addresses.
+// friendsOnly checks that a policy holds for IPv4 and IPv6, directly and through a service. The server must see its clients' own addresses.
 func (c *Cluster) friendsOnly(t *testing.T, friends, web []pod) {
 	stranger, served := web[0], web[1]
 	c.do(t, "label", "pod", served.name, "served=yes")

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// stream is pings from a pod to another.
+// stream is a continuous ping from one pod to another.
 type stream struct {
 	every time.Duration
 	done  chan string
 	stop  func()
 }
 
-// space is the network namespace of the pod with an address.
+// space returns the path of the network namespace of the pod with address ip.
 func (n *Node) space(t *testing.T, ip string) string {
 	t.Helper()
 	find := n.Run("sh", "-c", `for n in /run/netns/*; do nsenter --net=$n ip -o addr | grep -qF ' `+ip+`/' && echo $n; done; true`)
@@ -46,7 +46,7 @@ func (n *Node) stream(t *testing.T, from pod, to string) *stream {
 
 var counted = regexp.MustCompile(`(\d+) packets transmitted, (\d+) received`)
 
-// lost ends it, and tells how many packets got no answer.
+// lost stops the stream and returns the number of unanswered pings.
 func (s *stream) lost(t *testing.T) int {
 	t.Helper()
 	s.stop()
@@ -76,11 +76,11 @@ func (c *Cluster) weaveOn(n *Node, args ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name, _, _ = strings.Cut(name, "\n") // while one follows another there are two
+	name, _, _ = strings.Cut(name, "\n") // there are two during an update
 	return c.kubectl(append([]string{"-n", "kube-system", "exec", name, "--", "weave"}, args...)...)
 }
 
-// path tells how the first node reaches the others: fastdp or sleeve.
+// path waits until the first node reaches the others by the path want: fastdp or sleeve.
 func (c *Cluster) path(t *testing.T, want string) {
 	t.Helper()
 	eventually(t, func() error {
@@ -97,7 +97,7 @@ func (c *Cluster) restart(t *testing.T) {
 	t.Helper()
 	c.do(t, "-n", "kube-system", "rollout", "restart", "daemonset/weave")
 	c.do(t, "-n", "kube-system", "rollout", "status", "daemonset/weave", "--timeout=110s")
-	eventually(t, func() error { // the pods before have ended, too
+	eventually(t, func() error { // until the old pods are gone too
 		out, err := c.kubectl("-n", "kube-system", "get", "pods", "-l", "app.kubernetes.io/name=weave", "-o", "name")
 		if n := strings.Count(out, "pod/"); err == nil && n != len(c.Nodes) {
 			err = fmt.Errorf("%d pods of weave", n)
@@ -106,7 +106,7 @@ func (c *Cluster) restart(t *testing.T) {
 	})
 }
 
-// update: an update of the DaemonSet is not felt on the kernel path, and for less than a second elsewhere.
+// update checks that a rolling update of the DaemonSet loses no pings on the kernel path, and under a second's worth otherwise.
 func (c *Cluster) update(t *testing.T, pods []pod, most int) {
 	s := c.Nodes[0].stream(t, pods[0], pods[1].ips[0])
 	c.restart(t)
@@ -115,7 +115,7 @@ func (c *Cluster) update(t *testing.T, pods []pod, most int) {
 	}
 }
 
-// heal: whatever of the add-on is killed comes back by itself.
+// heal checks that the add-on recovers by itself when its processes or pods are killed.
 func (c *Cluster) heal(t *testing.T, pods []pod) {
 	had := c.do(t, "-n", "kube-system", "get", "pods", "-l", "app.kubernetes.io/name=weave", "-o", "name")
 	if r := c.Nodes[0].Run("pkill", "-9", "-x", "weave"); r.RC != 0 {
@@ -124,13 +124,13 @@ func (c *Cluster) heal(t *testing.T, pods []pod) {
 	c.do(t, "-n", "kube-system", "delete", "--wait=false", "--grace-period=0", "--force", had[strings.LastIndex(had, "pod/"):])
 	c.do(t, "-n", "kube-system", "rollout", "status", "daemonset/weave", "--timeout=110s")
 	c.wants(t, pods[0], pods[1].ips[0]+":8080", pods[0].ips[0])
-	c.do(t, "delete", "pod", pods[0].name, "--wait") // a new one gets its network
+	c.do(t, "delete", "pod", pods[0].name, "--wait") // its replacement must get a network
 	c.do(t, "rollout", "status", "daemonset/web", "--timeout=100s")
 	now := c.pods(t, "app=web")
 	c.wants(t, now[0], now[1].ips[0]+":8080", now[0].ips[0])
 }
 
-// encrypt: a password comes with a Secret, and changes with it, while pods talk.
+// encrypt sets a password through a Secret, and changes it while pods exchange traffic.
 func (c *Cluster) encrypt(t *testing.T, pods []pod) {
 	secret := func(word string) {
 		c.apply(t, "apiVersion: v1\nkind: Secret\nmetadata: {name: weave-password, namespace: kube-system}\nstringData: {password: "+word+"}\n")
@@ -156,7 +156,7 @@ func (c *Cluster) encrypt(t *testing.T, pods []pod) {
 	}
 }
 
-// reboot: a node that returns has its pods and its addresses again, also if kube-proxy starts after weave.
+// reboot checks that a rebooted node gets its pods and addresses back, even if kube-proxy starts after weave.
 func (c *Cluster) reboot(t *testing.T, pods []pod) {
 	n := c.Nodes[1]
 	share := func() string {
@@ -179,7 +179,7 @@ func (c *Cluster) reboot(t *testing.T, pods []pod) {
 	eventually(t, func() error {
 		now, err := c.kubectl("get", "pods", "-l", "app=web", "--field-selector", "spec.nodeName="+n.Name, "-o",
 			"jsonpath={range .items[*].status.containerStatuses[*]}{.ready} {.restartCount}{end}")
-		if err == nil && (!strings.HasPrefix(now, "true ") || strings.HasSuffix(now, " 0")) { // who was ready before is so until its kubelet says more
+		if err == nil && (!strings.HasPrefix(now, "true ") || strings.HasSuffix(now, " 0")) { // stale until kubelet reports again
 			err = fmt.Errorf("its pod is ready, and was restarted: %q", now)
 		}
 		return err
@@ -191,7 +191,7 @@ func (c *Cluster) reboot(t *testing.T, pods []pod) {
 	}
 }
 
-// leave: the addresses of a node that is deleted are the others'.
+// leave checks that the addresses of a deleted node go to the other nodes.
 func (c *Cluster) leave(t *testing.T) {
 	n := c.Nodes[len(c.Nodes)-1]
 	c.do(t, "delete", "node", n.Name)
@@ -205,13 +205,13 @@ func (c *Cluster) leave(t *testing.T) {
 	})
 }
 
-// comeBack: a node that was deleted joins again, with another address.
+// comeBack checks that a deleted node can rejoin with another IP address.
 func (c *Cluster) comeBack(t *testing.T) {
 	n := c.Nodes[len(c.Nodes)-1]
 	must(t, n.Host.DelAddr("eth0", n.Host.IP+"/24"))
 	n.Host.IP = "10.99.0.99"
 	must(t, n.Host.AddAddr("eth0", n.Host.IP+"/24"), n.Boot(), n.start(), n.registered())
-	eventually(t, func() error { // until its kubelet says more the cluster has its pod's old address
+	eventually(t, func() error { // the cluster lists the pod's old address until its kubelet reports again
 		pods := c.pods(t, "app=web")
 		if len(pods) != 2 {
 			return fmt.Errorf("pods %v", pods)
@@ -224,7 +224,7 @@ func (c *Cluster) comeBack(t *testing.T) {
 	}
 }
 
-// event waits until the cluster says something about a pod of the add-on.
+// event waits for an event in kube-system that has this reason and contains what.
 func (c *Cluster) event(t *testing.T, reason, what string) {
 	t.Helper()
 	eventually(t, func() error {
@@ -236,7 +236,7 @@ func (c *Cluster) event(t *testing.T, reason, what string) {
 	})
 }
 
-// complaints: what is wrong is said where people look.
+// complaints checks that configuration problems appear in events and in the pods' logs.
 func (c *Cluster) complaints(t *testing.T) {
 	says := func(what string) {
 		t.Helper()
@@ -255,7 +255,7 @@ func (c *Cluster) complaints(t *testing.T) {
 	c.do(t, "-n", "kube-system", "rollout", "status", "daemonset/weave", "--timeout=110s")
 }
 
-// module: a node whose kernel has not what weave needs says so, and works once it has.
+// module checks that a node without /dev/net/tun reports that, and works once the device exists.
 func (c *Cluster) module(t *testing.T) {
 	n := c.Nodes[0]
 	must(t, outcome(n.Run("mount", "-t", "tmpfs", "tmpfs", "/dev/net")))
@@ -265,7 +265,7 @@ func (c *Cluster) module(t *testing.T) {
 	c.do(t, "-n", "kube-system", "rollout", "status", "daemonset/weave", "--timeout=110s")
 }
 
-// alone: a node goes on without the API server, also when weave starts again there.
+// alone checks that a node keeps working without the API server, even across a restart of weave.
 func (c *Cluster) alone(t *testing.T, pods []pod) {
 	n := c.Nodes[0]
 	before, err := n.weave("report -f '{{.Router.Name}} {{.IPAM.Range}}'")
@@ -283,7 +283,7 @@ func (c *Cluster) alone(t *testing.T, pods []pod) {
 		}
 		return err
 	})
-	s.lost(t) // which took as long as the server was waited for, unless the kernel carries the frames
+	s.lost(t) // only logged: off the kernel path, pings are lost while weave waits for the API server
 	if after, err := n.weave("report -f '{{.Router.Name}} {{.IPAM.Range}}'"); err != nil || after != before {
 		t.Errorf("it was %q and is %q: %v", before, after, err)
 	}
@@ -298,7 +298,7 @@ func (c *Cluster) ready(t *testing.T, n *Node) {
 	})
 }
 
-// refused: a pod becomes ready although the API server refused connections when it started.
+// refused checks that the add-on's pod becomes ready even if the API server refused connections at its start.
 func (c *Cluster) refused(t *testing.T) {
 	const rules = "table ip refuse { chain out { type filter hook output priority raw; ip daddr " + apiService + " tcp flags syn reject with tcp reset; }; }"
 	n := c.Nodes[0]
@@ -314,7 +314,7 @@ func (c *Cluster) refused(t *testing.T) {
 	c.ready(t, n)
 }
 
-// reinstall: pods that outlive the add-on keep their addresses. After a new installation no other pod and no node gets these.
+// reinstall checks that pods which outlive the add-on keep their addresses. After a new installation, no other pod or node may get them.
 func (c *Cluster) reinstall(t *testing.T) {
 	old := c.pods(t, "app")
 	c.do(t, "delete", "-f", manifest)

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// soon is for what a cluster does within seconds, on a busy machine.
+// soon is the timeout for things that take a cluster seconds, allowing for a busy machine.
 const soon = 2 * time.Minute
 
 func TestMain(m *testing.M) {
@@ -23,10 +23,10 @@ func TestMain(m *testing.M) {
 	os.Exit(lab.Main(m.Run))
 }
 
-// manifest is what users apply.
+// manifest is the file that users apply.
 const manifest = "../../packaging/kubernetes/weave.yaml"
 
-// cluster starts one without a network.
+// cluster starts a cluster without a network plugin.
 func cluster(t *testing.T, cfg Config) *Cluster {
 	t.Helper()
 	if err := lab.Available(); err != nil {
@@ -51,7 +51,7 @@ func cluster(t *testing.T, cfg Config) *Cluster {
 	return c
 }
 
-// explain shows what there is to see after a failure.
+// explain logs the cluster's objects, events and weave's logs after a failure.
 func (c *Cluster) explain(t *testing.T) {
 	for _, args := range [][]string{
 		{"get", "nodes,pods,services", "-A", "-o", "wide"},
@@ -92,7 +92,7 @@ func (c *Cluster) do(t *testing.T, args ...string) string {
 	return out
 }
 
-// apply gives the cluster objects, in YAML.
+// apply applies objects given in YAML.
 func (c *Cluster) apply(t *testing.T, yaml string) {
 	t.Helper()
 	_, err := c.kubectlWith(yaml, "apply", "-f", "-")

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// server answers by HTTP with the address that it is asked from, its own name after that.
+// server is an HTTP server that replies with the client's address and its own host name.
 const server = `mkdir -p /www/cgi-bin; printf '#!/bin/sh\necho; echo $REMOTE_ADDR $(hostname)\n' >/www/cgi-bin/who; chmod +x /www/cgi-bin/who; exec httpd -f -p 8080 -h /www`
 
-// workload runs a server on every node, with a port of the node for each.
+// workload runs a server with a hostPort on every node.
 const workload = `
 apiVersion: apps/v1
 kind: DaemonSet
@@ -48,7 +48,7 @@ spec:
   ports: [{port: 80, targetPort: 8080, nodePort: 30080}]
 `
 
-// pod is one of the workload.
+// pod is a pod of the workload.
 type pod struct {
 	name, node string
 	ips        []string // of both families
@@ -90,7 +90,7 @@ func (c *Cluster) pods(t *testing.T, label string) []pod {
 	return out
 }
 
-// static: a pod that a kubelet has from a file gets its network, too.
+// static checks that a static pod, which kubelet reads from a file, also gets a network.
 func (c *Cluster) static(t *testing.T) {
 	const file = "/var/lib/kubelet/static/still.yaml"
 	spec := "apiVersion: v1\nkind: Pod\nmetadata: {name: still}\nspec: {terminationGracePeriodSeconds: 0, containers: [{name: still, image: " + ImageName +
@@ -106,14 +106,14 @@ func (c *Cluster) static(t *testing.T) {
 	must(t, outcome(c.Nodes[0].Run("rm", file)))
 }
 
-// asks fetches a page of the server from within a pod, and returns from which address it was asked and who answered.
+// asks fetches the server's page from within a pod. It returns the client address that the server saw, and the server's name.
 func (c *Cluster) asks(p pod, host string) (from, by string, err error) {
 	out, err := c.kubectl("exec", p.name, "--", "timeout", "5", "wget", "-qO-", "http://"+host+"/cgi-bin/who")
 	from, by, _ = strings.Cut(out, " ")
 	return from, by, err
 }
 
-// wants asks until the answer comes from an address that is expected.
+// wants retries asks until the server sees the client address from.
 func (c *Cluster) wants(t *testing.T, p pod, host, from string) {
 	t.Helper()
 	began := time.Now()

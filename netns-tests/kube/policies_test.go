@@ -16,11 +16,10 @@ import (
 	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
 )
 
-// probeLimit is how long a connection may take that is allowed.
+// probeLimit is the timeout for a connection that should be allowed.
 const probeLimit = 2 // seconds
 
-// Network policies of the table hold for pods that Kubernetes runs. Those about blocks of addresses are left out: here nobody knows before which
-// ones pods get.
+// The cases of package policytest hold for real pods. Cases with ipBlock are skipped, because the pods' addresses are not known in advance.
 func TestNetworkPolicies(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "iptables"})
 	c.install(t)
@@ -36,17 +35,17 @@ func TestNetworkPolicies(t *testing.T) {
 	}
 }
 
-// place is a pod of the table with the address that it has.
+// place is a policytest pod with its actual address.
 type place struct {
 	policytest.End
 	ip    string
 	node  *Node
-	space string // its network namespace there
+	space string // its network namespace on that node
 }
 
 type object map[string]any
 
-// places runs the pods of the table, which serve two ports by TCP.
+// places runs the pods of package policytest. Each serves two TCP ports.
 func (c *Cluster) places(t *testing.T) []place {
 	t.Helper()
 	var items []any
@@ -85,7 +84,7 @@ func (c *Cluster) applyAll(verb string, items []any) error {
 	return err
 }
 
-// holds gives the cluster a case's policies, and looks who reaches whom then.
+// holds applies a case's policies and checks which pods reach each other.
 func (c *Cluster) holds(t *testing.T, test *policytest.Case, all []place) {
 	var items []any
 	for i, p := range test.Policies {
@@ -104,7 +103,7 @@ func (c *Cluster) holds(t *testing.T, test *policytest.Case, all []place) {
 	}
 }
 
-// soonClosed measures how long a pod is reached after the cluster has taken a policy that forbids it.
+// soonClosed measures how long a pod stays reachable after the cluster has accepted a policy that isolates it.
 func (c *Cluster) soonClosed(t *testing.T, all []place) {
 	find := func(name string) place {
 		return all[slices.IndexFunc(all, func(p place) bool { return p.Name == name })]
@@ -126,7 +125,7 @@ func (c *Cluster) soonClosed(t *testing.T, all []place) {
 	for answers.Scan() {
 		last = answers.Text()
 	}
-	_ = cmd.Wait() // it ends with the first question that has no answer
+	_ = cmd.Wait() // it exits at the first unanswered request
 	if at, _ := strconv.ParseInt(last, 10, 64); at > 0 {
 		took := time.Unix(0, at).Sub(taken)
 		t.Logf("the last answer came %v after the policy", took)
@@ -136,7 +135,7 @@ func (c *Cluster) soonClosed(t *testing.T, all []place) {
 	}
 }
 
-// compare has all pods ask all others at once.
+// compare probes from every pod to every pod at once, and compares the results with the case.
 func (c *Cluster) compare(test *policytest.Case, all []place) error {
 	errs := make([]error, len(all))
 	var asking sync.WaitGroup
@@ -154,7 +153,7 @@ func ask(test *policytest.Case, from place, all []place) error {
 			fmt.Fprintf(&script, "(timeout %d busybox wget -qO- http://%s:%d/ >/dev/null 2>&1 && echo '+%s/%d+') &\n", probeLimit, to.ip, port, to.Name, port)
 		}
 	}
-	r := from.node.Run("nsenter", "--net="+from.space, "sh", "-c", script.String()+"wait") // kubectl would take longer than the answers do
+	r := from.node.Run("nsenter", "--net="+from.space, "sh", "-c", script.String()+"wait") // kubectl would be slower than the probes
 	out, errs := r.Stdout, []error{outcome(r)}
 	for _, to := range all {
 		for _, port := range []uint16{80, 81} {

@@ -15,7 +15,7 @@ import (
 // The program runs as up to three processes. An environment variable tells each one its stage:
 //
 //	outer ── clone(mount, net, pid, uts [, user]) ──► init ── fork ──► run
-//	  waits, gives back the exit code      mounts, reaps     the caller's own code
+//	  waits, returns the exit code         mounts, reaps     the caller's own code
 const (
 	stageVar       = "WEAVE_LAB_STAGE"
 	stageInit      = "init"

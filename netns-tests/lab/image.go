@@ -53,7 +53,7 @@ func Image() ([]byte, error) {
 	return b.Bytes(), errors.Join(errs...)
 }
 
-// ImageName is the default name of the test image.
+// ImageName is the name under which tests import Image.
 const ImageName = "weave-test"
 
 // Import imports Image into an engine, "docker" or "podman", under name. Each change is an argument for --change, such as 'CMD ["sh"]'.

@@ -16,7 +16,7 @@ import (
 const limit = 5 * time.Second
 
 func TestMain(m *testing.M) {
-	// the harness is tested without the product
+	// These tests do not need weave, so skip building it.
 	if os.Getenv("WEAVE_BIN") == "" {
 		_ = os.Setenv("WEAVE_BIN", "/bin/false")
 	}
@@ -40,8 +40,8 @@ func newLab(t *testing.T, cfg lab.Config) *lab.Lab {
 	return l
 }
 
-// plain gives every host one container whose ethwe is simply a port of the
-// underlay bridge: the same switch the product promises, without the product.
+// plain gives every host one container whose ethwe is a port of the underlay bridge. This is the Ethernet that weave provides, built
+// without weave.
 //
 //	c1(ethwe 10.2.0.1) ──┐             ┌── c2(ethwe 10.2.0.2)
 //	          host1 ─────┴─── br0 ─────┴───── host2
@@ -240,7 +240,7 @@ func TestPlainLinksCarryNothingLongerThanTheirMTU(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer tap.Close()
-		// receive offload would join segments before the packet socket sees them
+		// GRO would merge segments before the packet socket sees them.
 		if err := lab.SetFeatures(l.Hosts[1].NS, "eth0", map[string]bool{"rx-gro": false}); err != nil {
 			t.Fatal(err)
 		}

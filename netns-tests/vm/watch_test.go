@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A guest that hangs is ended, whether in a test or after its command, and its progress is shown.
+// A guest that hangs is killed, whether in a test or after its command, and its progress is shown.
 func TestGuestEndsInTime(t *testing.T) {
 	const output = "\x16=== RUN   TestA\n\x16--- PASS: TestA (0.10s)\n\x16=== RUN   TestB\n"
 	for _, c := range []struct {

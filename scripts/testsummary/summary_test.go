@@ -11,7 +11,7 @@ func line(action, pkg, test, output string) string {
 	return `{"Action":"` + action + `","Package":"` + pkg + `","Test":"` + test + `","Output":"` + output + `"}` + "\n"
 }
 
-// example is a run of go test and what must be said of it.
+// example is a run of go test with its expected summary.
 type example struct {
 	strict string
 	in     string
