@@ -20,8 +20,7 @@ func filled(n int) *Core {
 	return c
 }
 
-// An addition and a removal at their origin, with the messages that tell of them,
-// in catalogues of two sizes.
+// Measures an addition and a removal at their origin, including their messages, in catalogues of two sizes.
 func BenchmarkChange(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -45,8 +44,8 @@ func BenchmarkResolve(b *testing.B) {
 	}
 }
 
-// One more name of a holder, for an address that the others have too, costs about the same among 500 and 5,000. Work is measured in
-// allocations, which do not depend on the machine's load: the upper-case letter makes each comparison of names allocate.
+// Adding a name for a shared holder and address costs about the same among 500 and 5,000 names. Work is measured in allocations, which do
+// not depend on the machine's load: the upper-case letter makes each comparison of names allocate.
 func TestAddCostIsFlat(t *testing.T) {
 	c, n := newCore(alice, 1), 0
 	add := func() {

@@ -15,37 +15,37 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// Limits of what one origin may tell.
+// Limits on the records of one origin.
 const (
 	MaxEntries = 1 << 17
-	maxBytes   = 64 << 20 // of names and idents
+	maxBytes   = 64 << 20 // total size of names and owner IDs
 )
 
-// Removed entries are shown for a while, as in Weave Net, unless there are many.
+// As in Weave Net, removed entries stay listed for a while, unless there are too many.
 const (
 	tombstoneTime = 30 * time.Minute
 	maxTombstones = 1 << 14
 )
 
-// Config says whose core it is. It is not changed later.
+// Config configures a Core.
 type Config struct {
 	Name        peer.Name
-	Incarnation uint64 // as the mesh tells others
+	Incarnation uint64 // the incarnation that the mesh announces
 	Domain      Domain
 	Rand        rand.Source
 }
 
-// Core is one peer's part in the catalogue.
+// Core is one peer's replica of the catalogue.
 type Core struct {
 	cfg        Config
 	log        *gossip.Log[key, *Record]
 	index      *Index
-	held       *btree.BTreeG[*Record] // ours, by ident
-	tombstones []Owned                // shown by the index, the oldest first
+	held       *btree.BTreeG[*Record] // local records, by owner ID
+	tombstones []Owned                // removed entries still in the index, oldest first
 	shown      *View
 }
 
-// key is what makes a record: there is one entry for each.
+// key identifies a record.
 type key struct {
 	name  string // canonical
 	ident string
@@ -63,7 +63,7 @@ func byIdent(a, b *Record) bool {
 
 type entry = gossip.Entry[key, *Record]
 
-// New makes a Core that knows nothing.
+// New returns a Core with an empty catalogue.
 func New(cfg Config) *Core {
 	r := rand.New(cfg.Rand)
 	return &Core{
@@ -76,11 +76,10 @@ func New(cfg Config) *Core {
 	}
 }
 
-// Index is where everybody may look names up.
+// Index returns the index for lookups, which is safe for concurrent use.
 func (c *Core) Index() *Index { return c.index }
 
-// Step takes one input and returns what to do about it. now must not go back
-// between calls.
+// Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
 	var news gossip.Input[key, *Record]
 	var reply *Reply
@@ -122,7 +121,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	return fx
 }
 
-// Deadline is when the core wants a Tick at the latest; zero if never.
+// Deadline returns the latest time for the next Tick, or the zero time if none is needed.
 func (c *Core) Deadline() time.Time {
 	at := c.log.Deadline()
 	if len(c.tombstones) > 0 {
@@ -133,7 +132,7 @@ func (c *Core) Deadline() time.Time {
 	return at
 }
 
-// added are the entries of an Add, or a text for users that says why there are none.
+// added returns the log entries for an Add, or an error text for the user.
 func (c *Core) added(in Add) (list []entry, fault string) {
 	for _, r := range in.Records {
 		r.Name = strings.TrimSuffix(r.Name, ".")
@@ -161,8 +160,8 @@ func (c *Core) removed(in Remove) (list []entry) {
 	return list
 }
 
-// candidates are records of ours among which are all that a Remove is about: few
-// unless it is about an address or everything.
+// candidates returns a superset of the local records that a Remove matches. It scans the whole index only if the Remove has neither a name
+// nor an owner ID.
 func (c *Core) candidates(in Remove, name string) (list []*Record) {
 	if name == "" && in.Ident != "" {
 		c.held.AscendGreaterOrEqual(&Record{Ident: in.Ident}, func(r *Record) bool {
@@ -185,7 +184,7 @@ func (c *Core) candidates(in Remove, name string) (list []*Record) {
 	return list
 }
 
-// apply has the index show a change.
+// apply applies a change of a log to the index.
 func (c *Core) apply(now time.Time, ch gossip.Change[key, *Record]) {
 	o := Owned{ch.Origin, &Entry{Record: ch.Value, Version: ch.Version, Dead: ch.Removed}}
 	switch {
@@ -208,7 +207,7 @@ func (c *Core) apply(now time.Time, ch gossip.Change[key, *Record]) {
 	}
 }
 
-// forget has the index show tombstones no more that are old, or too many.
+// forget drops tombstones from the index that have expired or exceed maxTombstones.
 func (c *Core) forget(now time.Time) {
 	for len(c.tombstones) > 0 && (len(c.tombstones) > maxTombstones || now.Sub(c.tombstones[0].Died) >= tombstoneTime) {
 		c.index.forget(c.tombstones[0])
@@ -216,7 +215,7 @@ func (c *Core) forget(now time.Time) {
 	}
 }
 
-// Check tells the first broken invariant.
+// Check verifies the invariants and returns the first violation.
 func (c *Core) Check() error {
 	alive, ours, held := 0, 0, c.held.Len()
 	for _, o := range c.index.Entries() {

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// world is a few cores under one clock, with messages that get lost and late.
+// world simulates a few cores under one clock, with lost and delayed messages.
 type world struct {
 	t     testing.TB
 	now   time.Time
@@ -79,7 +79,7 @@ func (w *world) step(n peer.Name, in Input) Effects {
 	return fx
 }
 
-// look shows every core whom it can reach.
+// look sends every core its reachable peers.
 func (w *world) look() {
 	for n := range w.cores {
 		in := Reachable{Peers: map[peer.Name]uint64{}}
@@ -92,7 +92,7 @@ func (w *world) look() {
 	}
 }
 
-// pass lets time pass.
+// pass advances the time.
 func (w *world) pass(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(20 * time.Millisecond) {
 		mail := w.mail
@@ -113,7 +113,7 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// verify has everybody know exactly what those know who are reachable from it.
+// verify checks that every core has exactly the records of the peers that it can reach.
 func (w *world) verify(what string) {
 	w.t.Helper()
 	for n, c := range w.cores {
@@ -144,7 +144,7 @@ func (w *world) anybody() peer.Name {
 	return peer.Name{2, 0, 0, 0, 0, byte(1 + w.rand.IntN(len(w.cores)))}
 }
 
-// trouble is a minute of changes, restarts and partitions.
+// trouble simulates a minute of changes, restarts and partitions.
 func (w *world) trouble() {
 	for range 60 {
 		n := w.anybody()
@@ -165,12 +165,12 @@ func (w *world) trouble() {
 	}
 }
 
-// Loss, late messages, restarts and partitions: once it is quiet, all agree.
+// After lost and late messages, restarts and partitions, all cores converge.
 func TestCataloguesConverge(t *testing.T) {
 	for seed := range uint64(8) {
 		w := newWorld(t, 5, seed)
 		w.trouble()
-		w.pass(3 * time.Minute) // a digest or two of each, and lost ones
+		w.pass(3 * time.Minute) // enough for a digest or two from each, despite losses
 		w.verify(fmt.Sprintf("seed %d, apart", seed))
 		w.apart = map[peer.Name]bool{}
 		w.look()
@@ -179,7 +179,7 @@ func TestCataloguesConverge(t *testing.T) {
 	}
 }
 
-// A catalogue larger than one answer comes in parts, also when some get lost.
+// A catalogue larger than one message is transferred in parts, even if some are lost.
 func TestLargeCatalogueArrives(t *testing.T) {
 	w := newWorld(t, 2, 1)
 	w.cores[bob] = nil
@@ -198,7 +198,7 @@ func TestLargeCatalogueArrives(t *testing.T) {
 	w.verify("after a start")
 }
 
-// Whatever a peer says that it has, it is told all of ours once in a while.
+// Whatever a peer claims to have, it is sent the whole local log only once in a while.
 func TestQuestionsAreAnsweredNowAndThen(t *testing.T) {
 	w := newWorld(t, 2, 1)
 	for i := range 100 {
@@ -218,7 +218,7 @@ func TestQuestionsAreAnsweredNowAndThen(t *testing.T) {
 	}
 }
 
-// A peer that leaves takes its names along at once, and a new run starts empty.
+// A departing peer's names disappear at once, and its next run starts empty.
 func TestNamesGoWithTheirPeer(t *testing.T) {
 	w := newWorld(t, 2, 1)
 	w.loss = 0

@@ -1,23 +1,21 @@
-// Package dns decides which names there are and what they stand for. It is a
-// pure core: no socket, clock, file or goroutine.
+// Package dns keeps the network's catalogue of names and resolves queries against it. It is a pure core: it uses no socket, clock, file
+// or goroutine.
 //
-// The nouns:
+// # Terms
 //
-//   - Record: a name, what holds it (ident, mostly a container's id), an address,
-//     perhaps services. Entry: a record with the version of its last change.
-//   - Origin: the peer that a record was registered at. Its names go with it.
-//   - Index: all records by name and by address.
+//   - Record: a name, the owner ID of its holder (usually a container ID), an address, and optional services.
+//   - Entry: a record with the version of its last change.
+//   - Origin: the peer at which a record was registered. When a peer leaves, its records disappear.
+//   - Index: all records, by name and by address.
 //
-// Each peer's records are a log of its own, which package gossip keeps the same
-// everywhere. Core checks what comes in, and has the Index follow the logs. Step
-// takes an Input and returns Effects, to be performed in their order; Deadline
-// says when it wants a Tick; Check verifies the invariants.
+// Each peer's records form a log, which package gossip replicates to all peers. Core validates incoming records and keeps the Index in
+// step with the logs. Step takes an Input and returns Effects, which the caller performs in order. Deadline returns the time of the next
+// Tick, and Check verifies the invariants.
 //
-// Core has one owner: nothing of it may be called concurrently. An Index may be
-// read by anybody at any time; each answer is of one moment.
+// Core is not safe for concurrent use. Any goroutine may read an Index at any time, and each lookup sees a consistent state.
 //
-// What does not belong here: sockets, caches and other name servers
-// (dns/server), how messages travel (internal/node, peer), addresses (ipam).
+// Other packages handle sockets, caching and upstream servers (dns/server), carry the messages (internal/node, peer) and allocate
+// addresses (ipam).
 package dns
 
 //go:generate protoc -I .. --go_out=.. --go_opt=paths=source_relative dns/dns.proto

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// formed is what it took a network to form.
+// formed holds the cost of forming a network.
 type formed struct {
-	pairs, names  int // of different peers, and of names that came to one from another
+	pairs, names  int // pairs of peers, and names transferred between peers
 	steps         int // inputs of all cores
 	letters       int
 	bytes         int
-	took          time.Duration // of the simulation's clock
-	worst         int           // steps of one core at most
+	took          time.Duration // simulated time
+	worst         int           // maximum steps of one core
 	perNamesBytes float64
 	perPairSteps  float64
 }
 
-// form has peers that have names already meet all at once, in a network without
-// loss that takes up to 300 ms, and waits until everybody knows every name.
+// form connects peers that already have names, all at once, with no loss and up to 300 ms of delay. It waits until every peer knows every
+// name.
 func form(t testing.TB, peers, names int) formed {
 	t.Helper()
 	w := newWorld(t, 0, 1)
@@ -34,7 +34,7 @@ func form(t testing.TB, peers, names int) formed {
 		}
 		w.step(nth(i), in)
 	}
-	w.mail, w.steps, w.letters, w.bytes = nil, nil, 0, 0 // nobody could be reached yet
+	w.mail, w.steps, w.letters, w.bytes = nil, nil, 0, 0 // no peer was reachable yet
 	w.look()
 	began := w.now
 	for w.known() < peers*peers*names {
@@ -54,7 +54,7 @@ func form(t testing.TB, peers, names int) formed {
 	return f
 }
 
-// known is how many names all know together.
+// known returns the sum of the names that each peer knows.
 func (w *world) known() int {
 	n := 0
 	for _, c := range w.cores {
@@ -63,9 +63,8 @@ func (w *world) known() int {
 	return n
 }
 
-// Everybody has to be told every name once. What that takes grows as the number
-// of names that each receives, and no faster: messages with the peers, bytes with
-// the names.
+// Every peer must receive every name once, and the cost must grow no faster than that: messages with the number of peers, bytes with the
+// number of names.
 func TestFormingIsLinear(t *testing.T) {
 	small := form(t, 10, 40)
 	for _, c := range []struct{ peers, names int }{{40, 40}, {10, 400}, {80, 10}} {
@@ -83,8 +82,7 @@ func TestFormingIsLinear(t *testing.T) {
 	}
 }
 
-// A network forms: -bench Forming -benchtime 1x. The largest keeps 20 million
-// entries in memory, 200 catalogues of 100,000 names.
+// Run with -bench Forming -benchtime 1x. The largest case keeps 20 million entries in memory: 200 catalogues of 100,000 names.
 func BenchmarkForming(b *testing.B) {
 	for _, peers := range []int{25, 50, 100, 200} {
 		b.Run(fmt.Sprintf("%dx500", peers), func(b *testing.B) {

@@ -10,7 +10,7 @@ import (
 // golden is the message that goes out when a name is added.
 const golden = "0a3b" + // delta
 	"090100000000000000" + "1801" + "2001" + // run, version, head
-	"2a2c" + "0a0f7765622e77656176652e6c6f63616c" + "12026331" + "1a040a000001" + "2001" + // name, ident, address, version
+	"2a2c" + "0a0f7765622e77656176652e6c6f63616c" + "12026331" + "1a040a000001" + "2001" + // name, owner ID, address, version
 	"320d" + "0a0468747470" + "1203746370" + "1850" // service: http, tcp, 80
 
 func goldenDelta() gossip.Message[key, *Record] {
@@ -48,7 +48,7 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// FuzzResolve asks for anything.
+// FuzzResolve resolves arbitrary queries.
 func FuzzResolve(f *testing.F) {
 	for _, name := range []string{"web", "_http._tcp.web.weave.local", "1.0.0.10.in-addr.arpa", "f.ip6.arpa", "..", "weave.local"} {
 		f.Add([]byte(name), uint16(33))

@@ -12,37 +12,36 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Entry is a record as its origin last changed it.
+// Entry is the latest version of a record.
 type Entry struct {
 	*Record
 	Version uint64
 	Dead    bool      // removed
-	Died    time.Time // when we learnt of that, by our clock
+	Died    time.Time // local time at which the removal was seen
 }
 
 // Owned is an entry with its origin.
 type Owned struct {
 	Origin peer.Name
-	*Entry // never written again
+	*Entry // immutable
 }
 
-// Set is everything under one name, living entries only. It never changes.
+// Set holds the live entries of one name. It is immutable.
 type Set struct {
-	V4, V6  []byte  // addresses, 4 and 16 bytes each, none twice
-	Entries []Owned // in the order of origin, ident, address
+	V4, V6  []byte  // distinct addresses of 4 and 16 bytes, concatenated
+	Entries []Owned // sorted by origin, owner ID and address
 }
 
-// Index is all entries by name and address. The Core writes it; all other
-// methods may be called by anybody at any time.
+// Index holds all entries by name and by address. Only the Core writes it. Its exported methods are safe for concurrent use.
 type Index struct {
 	names     table[*Set]
 	dead      table[[]Owned] // by name
-	addresses *tree[placed]  // living entries
-	suffixes  *tree[string]  // the keys of names, by their ends
+	addresses *tree[placed]  // live entries
+	suffixes  *tree[string]  // the keys of names, ordered by suffix
 	alive     atomic.Int64
 }
 
-// placed is an entry under its address. Without an entry it sorts first there.
+// placed is an entry keyed by its address. With a nil Entry it sorts before all entries of that address.
 type placed struct {
 	addr netip.Addr
 	Owned
@@ -76,17 +75,16 @@ func newIndex(seed uint64) *Index {
 	return x
 }
 
-// Len is how many entries are alive.
+// Len returns the number of live entries.
 func (x *Index) Len() int { return int(x.alive.Load()) }
 
-// Name finds a canonical name; nil if there is none.
+// Name returns the entries of a canonical name, or nil if it has none.
 func (x *Index) Name(name []byte) *Set {
 	s, _ := x.names.get(name)
 	return s
 }
 
-// Pointer is the name that an address stands for: the first of several in the
-// order of name, origin, ident.
+// Pointer returns the name of an address for a PTR query. If there are several, it returns the first in the order of At.
 func (x *Index) Pointer(a netip.Addr) (name string, ok bool) {
 	for o := range x.At(a) {
 		return o.Name, true
@@ -94,27 +92,27 @@ func (x *Index) Pointer(a netip.Addr) (name string, ok bool) {
 	return "", false
 }
 
-// At yields the living entries of an address in the order of name, origin, ident.
+// At yields the live entries of an address, sorted by name, origin and owner ID.
 func (x *Index) At(a netip.Addr) iter.Seq[Owned] {
 	return func(yield func(Owned) bool) {
 		x.addresses.ascend(placed{addr: a}, func(p placed) bool { return p.addr == a && yield(p.Owned) })
 	}
 }
 
-// anyIn reports whether an address of a subnet has a name.
+// anyIn reports whether any address in the subnet has a name.
 func (x *Index) anyIn(subnet netip.Prefix) bool {
 	p, ok := x.addresses.first(placed{addr: subnet.Addr()})
 	return ok && subnet.Contains(p.addr)
 }
 
-// anyBelow reports whether there is a name below a canonical one.
+// anyBelow reports whether any name is a subdomain of the given canonical name.
 func (x *Index) anyBelow(name []byte) bool {
 	suffix := "." + string(name)
 	next, ok := x.suffixes.first(suffix)
 	return ok && strings.HasSuffix(next, suffix)
 }
 
-// Entries lists everything, dead entries as well, by name.
+// Entries returns all entries, including tombstones, sorted by name.
 func (x *Index) Entries() []Owned {
 	out := make([]Owned, 0, x.Len())
 	x.names.each(func(s *Set) { out = append(out, s.Entries...) })
@@ -136,7 +134,7 @@ func compareOwned(a, b Owned) int {
 	return a.Addr.Compare(b.Addr)
 }
 
-// under is everything under a canonical name.
+// under returns the live entries of a canonical name.
 func (x *Index) under(name string) []Owned {
 	if s := x.Name([]byte(name)); s != nil {
 		return s.Entries
@@ -144,7 +142,7 @@ func (x *Index) under(name string) []Owned {
 	return nil
 }
 
-// add shows an entry, in place of an earlier one of the same record.
+// add inserts an entry and replaces any earlier entry of the same record.
 func (x *Index) add(o Owned) {
 	x.remove(o)
 	name := Canonical(o.Name)
@@ -159,7 +157,7 @@ func (x *Index) add(o Owned) {
 	x.alive.Add(1)
 }
 
-// remove takes away what there is of a record, dead or alive.
+// remove deletes the entry of a record, whether live or dead.
 func (x *Index) remove(o Owned) {
 	name := Canonical(o.Name)
 	if list, ok := x.dead.get([]byte(name)); ok {
@@ -180,14 +178,14 @@ func (x *Index) remove(o Owned) {
 	x.alive.Add(-1)
 }
 
-// forget takes a dead entry away, unless something came after it.
+// forget deletes a tombstone, unless a later entry has replaced it.
 func (x *Index) forget(o Owned) {
 	if list, _ := x.dead.get([]byte(Canonical(o.Name))); slices.Contains(list, o) {
 		x.remove(o)
 	}
 }
 
-// change has a key stand for what is left under it.
+// change stores left under key, or deletes the key if left is empty.
 func change(t *table[[]Owned], key string, left []Owned) {
 	if len(left) > 0 {
 		t.set(key, left)

@@ -7,23 +7,22 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// ReqID names a request that a Reply answers; the driver gives it.
+// ReqID matches a Reply to its request. The driver chooses it.
 type ReqID uint64
 
-// Input is something that happened; Core.Step takes it.
+// Input is an event or request for Core.Step.
 type Input interface{ input() }
 
-// Tick lets time pass; give it when Deadline is reached, or at any time.
+// Tick advances the time. Send it when Deadline is reached; extra ticks are harmless.
 type Tick struct{}
 
-// Add registers records here, all or none. Those outside the domain are left out
-// without a word, as they always were.
+// Add registers local records atomically. As in Weave Net, records outside the domain are silently skipped.
 type Add struct {
 	ID      ReqID
 	Records []Record
 }
 
-// Remove takes records of ours away: all that match what is given.
+// Remove removes the local records that match all given fields.
 type Remove struct {
 	ID    ReqID
 	Ident string     // "" = any
@@ -31,14 +30,13 @@ type Remove struct {
 	Name  string     // "" = any
 }
 
-// Reachable tells which other peers can be reached, with their
-// incarnations. Give it when that changes.
+// Reachable lists the other reachable peers with their incarnations. Send it whenever that changes.
 type Reachable struct{ Peers map[peer.Name]uint64 }
 
-// Message is a message of another peer's Core.
+// Message is a message from another peer's Core.
 type Message struct {
 	From peer.Name
-	Data []byte // not kept
+	Data []byte // not retained
 }
 
 func (Tick) input()      {}
@@ -47,31 +45,29 @@ func (Remove) input()    {}
 func (Reachable) input() {}
 func (Message) input()   {}
 
-// Effects are what the driver does after a Step, in the order of the fields.
-// There is nothing to save: who registered names registers them again. The
-// Index has changed already.
+// Effects are the results of a Step, which the driver performs in field order. The Index is already updated. Nothing is saved: after a
+// restart, the driver registers its names again.
 type Effects struct {
 	Publish *View // nil = unchanged
 	Send    []Send
 	Replies []Reply
 }
 
-// Send passes a message to the Core of another peer; the zero Name is everybody
-// that can be reached. It may get lost.
+// Send is a message for another peer's Core, or for all reachable peers if To is zero. It may get lost.
 type Send struct {
 	To   peer.Name
 	Data []byte
 }
 
-// Reply answers a request; Fault is a text for users, "" if all is well.
+// Reply answers a request. Fault is an error text for the user, and empty on success.
 type Reply struct {
 	ID    ReqID
 	Fault string
 	Count int // records added or removed
 }
 
-// View is what the core shows of itself.
+// View holds the core's statistics.
 type View struct {
-	Own      int // living entries of this peer
+	Own      int // live entries of this peer
 	Counters gossip.Counters
 }

@@ -9,23 +9,22 @@ import (
 
 // Limits of names and records (RFC 1035, 2.3.4, in text form).
 const (
-	MaxName     = 253 // bytes, without the dot at the end
+	MaxName     = 253 // bytes, without the trailing dot
 	MaxLabel    = 63
 	MaxIdent    = 128 // bytes
-	MaxServices = 64  // of one record
+	MaxServices = 64  // per record
 )
 
-// ErrRecord reports a record that cannot be.
+// ErrRecord is wrapped by all errors about invalid records.
 var ErrRecord = errors.New("invalid record")
 
-// Canonical is a name in lower case without the dot at its end.
+// Canonical returns name in lower case without the trailing dot.
 func Canonical(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
-// Domain is the part of the name space that belongs to the network, such as
-// "weave.local", canonical.
+// Domain is the network's DNS domain in canonical form, such as "weave.local".
 type Domain string
 
-// ParseDomain reads a domain, with or without a dot at its end.
+// ParseDomain parses a domain, with or without a trailing dot.
 func ParseDomain(text string) (Domain, error) {
 	d := Canonical(text)
 	if err := checkName(d); err != nil {
@@ -34,17 +33,16 @@ func ParseDomain(text string) (Domain, error) {
 	return Domain(d), nil
 }
 
-// String is the domain with the dot at its end, as users see it.
+// String returns the domain with a trailing dot, as users see it.
 func (d Domain) String() string { return string(d) + "." }
 
-// Holds reports whether a canonical name is below the domain; the domain itself
-// is not.
+// Holds reports whether a canonical name is below the domain. The domain itself is not.
 func (d Domain) Holds(name string) bool {
 	cut := len(name) - len(d)
 	return cut > 1 && name[cut-1] == '.' && name[cut:] == string(d)
 }
 
-// Qualify completes a name that has no dot with the domain, as resolvers do.
+// Qualify appends the domain to a single-label name, as resolvers do. It strips a trailing dot.
 func (d Domain) Qualify(name string) string {
 	if bare := strings.TrimSuffix(name, "."); !strings.Contains(bare, ".") && bare != "" {
 		return bare + "." + string(d)
@@ -52,7 +50,7 @@ func (d Domain) Qualify(name string) string {
 	return strings.TrimSuffix(name, ".")
 }
 
-// Complete has a name end with the domain, also one that has dots.
+// Complete appends the domain to any name that is not already below it. It strips a trailing dot.
 func (d Domain) Complete(name string) string {
 	if bare := strings.TrimSuffix(name, "."); !d.Holds(Canonical(bare)) {
 		return bare + "." + string(d)
@@ -60,8 +58,7 @@ func (d Domain) Complete(name string) string {
 	return strings.TrimSuffix(name, ".")
 }
 
-// checkName refuses what cannot be asked for in the text form: letters, digits,
-// hyphens and underscores in labels.
+// checkName checks the length of a name and its labels. Labels consist of letters, digits, hyphens and underscores.
 func checkName(name string) error {
 	if len(name) == 0 || len(name) > MaxName {
 		return fmt.Errorf("%w: a name has 1 to %d characters", ErrRecord, MaxName)
@@ -89,8 +86,7 @@ func checkName(name string) error {
 	return nil
 }
 
-// Service is a port that a record's holder serves; SRV queries for
-// _name._proto.NAME and _port._proto.NAME find it.
+// Service is a port that a record's holder serves. It answers SRV queries for _name._proto.NAME and _port._proto.NAME.
 type Service struct {
 	Name  string // "http"; may be empty
 	Proto string // "tcp", "udp" or "sctp"
@@ -99,8 +95,8 @@ type Service struct {
 
 // Record is a name with one address.
 type Record struct {
-	Name     string // without the dot at its end, in the case it was given
-	Ident    string // what holds it
+	Name     string // without the trailing dot, in its original case
+	Ident    string // the holder's owner ID
 	Addr     netip.Addr
 	Services []Service
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Types of queries that names are answered for (RFC 1035, 3596, 2782).
+// Query types that the index answers (RFC 1035, 3596, 2782).
 const (
 	TypeA    uint16 = 1
 	TypePTR  uint16 = 12
@@ -16,44 +16,43 @@ const (
 	TypeSRV  uint16 = 33
 )
 
-// Types that say how names are delegated, or prove it (RFC 1034, 4034).
+// Record types for delegation and DNSSEC (RFC 1034, 4034).
 const typeNS, typeSOA, typeDS, typeDNSKEY = 2, 6, 43, 48
 
-// aboutZones reports whether a type is one of these. Resolvers that validate ask for them of each part of a name, top-level domains first.
+// aboutZones reports whether qtype is one of these types. Validating resolvers query them for every ancestor of a name, starting with the
+// top-level domain.
 func aboutZones(qtype uint16) bool {
 	return qtype == typeNS || qtype == typeSOA || qtype == typeDS || qtype == typeDNSKEY
 }
 
-// Verdict says what becomes of a query.
+// Verdict is the outcome of resolving a query.
 type Verdict uint8
 
 // Verdicts.
 const (
-	Forward  Verdict = iota // not ours: ask other name servers
-	Unknown                 // there is no such name: NXDOMAIN
-	Nothing                 // the name, or one below it, is known, and it has nothing of this type: NOERROR
+	Forward  Verdict = iota // not in the domain: ask upstream servers
+	Unknown                 // no such name: NXDOMAIN
+	Nothing                 // the name or a subdomain exists, but has no record of this type: NOERROR
 	Answered                // see the other fields of Answer
 )
 
-// Answer is what is known about a query.
+// Answer is the result of Resolve.
 type Answer struct {
 	Verdict Verdict
 	Addrs   []byte // TypeA and TypeAAAA: 4 or 16 bytes each
-	Pointer string // TypePTR, without the dot at its end
+	Pointer string // TypePTR, without the trailing dot
 	Targets []Target
 }
 
-// Target is where a service is served.
+// Target is one endpoint of a service.
 type Target struct {
-	Name string // without the dot at its end
+	Name string // without the trailing dot
 	Addr netip.Addr
 	Port uint16
 }
 
-// Resolve answers a query for a name, in lower case and without the dot at its
-// end. Names of one label are taken to be in the domain, but for how they are
-// delegated: they are top-level domains as well. Nothing in the domain is ever
-// forwarded. For addresses it does not allocate.
+// Resolve answers a query for a canonical name. A single-label name is looked up in the domain, except for delegation types, where it means
+// a top-level domain. Names in the domain are never forwarded. Resolve does not allocate when it finds addresses.
 func (x *Index) Resolve(d Domain, name []byte, qtype uint16) Answer {
 	a := x.resolve(d, name, qtype)
 	if a.Verdict == Unknown {
@@ -62,8 +61,8 @@ func (x *Index) Resolve(d Domain, name []byte, qtype uint16) Answer {
 	return a
 }
 
-// Absent returns the verdict on a name in the domain that has no records: Nothing if there are names below it, otherwise Unknown.
-// NXDOMAIN denies all names below as well (RFC 8020).
+// Absent returns the verdict on a name in the domain that has no records: Nothing if there are names below it, otherwise Unknown. The
+// difference matters because NXDOMAIN also denies all names below (RFC 8020).
 func (x *Index) Absent(d Domain, name []byte) Verdict {
 	if bytes.IndexByte(name, '.') < 0 {
 		if x.encloses(d, name) {
@@ -77,8 +76,8 @@ func (x *Index) Absent(d Domain, name []byte) Verdict {
 	return Unknown
 }
 
-// Contradicts reports whether an upstream NXDOMAIN for a forwarded query would deny names that weave serves.
-// Denials of DNSSEC's own types stand: a validator needs them as they were signed.
+// Contradicts reports whether an upstream NXDOMAIN for a forwarded query would deny names that weave serves. It returns false for DNSSEC
+// types, because a validator needs those denials as they were signed.
 func (x *Index) Contradicts(d Domain, name []byte, qtype uint16) bool {
 	return qtype != typeDS && qtype != typeDNSKEY && x.encloses(d, name)
 }
@@ -143,7 +142,7 @@ func (x *Index) ours(name []byte, qtype uint16) Answer {
 	return Answer{Verdict: Nothing}
 }
 
-// service answers for _service._proto.NAME (RFC 2782).
+// service resolves _service._proto.NAME (RFC 2782).
 func (x *Index) service(name []byte, qtype uint16) Answer {
 	parts := strings.SplitN(string(name), ".", 3)
 	if len(parts) < 3 || !strings.HasPrefix(parts[0], "_") || !strings.HasPrefix(parts[1], "_") {
@@ -171,7 +170,7 @@ func (x *Index) service(name []byte, qtype uint16) Answer {
 	return Answer{Verdict: Answered, Targets: targets}
 }
 
-// reverse answers for addresses. Those of others are for others to name.
+// reverse resolves a reverse name. It forwards queries for addresses without a name in the index, and for all other names.
 func (x *Index) reverse(name []byte, qtype uint16) Answer {
 	subnet, ok := parseReverseZone(string(name))
 	if !ok || aboutZones(qtype) || !x.anyIn(subnet) {
@@ -186,7 +185,7 @@ func (x *Index) reverse(name []byte, qtype uint16) Answer {
 // parseReverseZone returns the subnet that a reverse name in lower case stands for: 10.32.0.0/16 for 32.10.in-addr.arpa (RFC 1035, 3.5;
 // RFC 3596, 2.5).
 func parseReverseZone(name string) (subnet netip.Prefix, ok bool) {
-	width, base, size := 8, 10, 4 // a label's bits and its digits' base; the address's bytes
+	width, base, size := 8, 10, 4 // bits per label, base of its digits, bytes per address
 	rest, ok := strings.CutSuffix(name, "in-addr.arpa")
 	if !ok {
 		width, base, size = 4, 16, 16

@@ -86,7 +86,7 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// A name that exists only for those below it goes with the last of them.
+// An empty non-terminal name disappears with the last name below it.
 func TestEmptyNonTerminalEnds(t *testing.T) {
 	c := newCore(alice, 1)
 	c.Step(start, Add{Records: []Record{rec("a.b.Prod.weave.local", "c1", "10.0.0.1"), rec("c.prod.weave.local", "c2", "10.0.1.1")}})

@@ -10,27 +10,25 @@ import (
 const (
 	leastBits = 6
 	mostBits  = 24
-	chain     = 2 // keys of a bucket at most, on average
+	chain     = 2 // maximum average number of keys per bucket
 )
 
-// table maps text to values that never change. One goroutine writes; everybody
-// may read meanwhile. A change costs the same however many keys there are, but
-// for the doubling of the table now and then.
+// table is a hash map from strings to immutable values, for one writer and any number of concurrent readers. A change takes amortized
+// constant time.
 //
 //	buckets ─► [ head │ head │ nil │ head │ … ]
 //	               │      └─► link{key, value, next} ─► link ─► nil
 //	               └─► link ─► nil
 //
-// Links are never written again: a change puts new ones in place of those before
-// it in the chain.
+// Links are immutable. A change copies the links that precede it in the chain.
 type table[V any] struct {
 	seed  uint64
 	now   atomic.Pointer[buckets[V]]
-	count int // the writer's
+	count int // used only by the writer
 }
 
 type buckets[V any] struct {
-	shift uint // of a hash, to have a bucket's place
+	shift uint // right shift that turns a hash into a bucket index
 	heads []atomic.Pointer[link[V]]
 }
 
@@ -44,8 +42,7 @@ func newBuckets[V any](bits uint) *buckets[V] {
 	return &buckets[V]{shift: 64 - bits, heads: make([]atomic.Pointer[link[V]], 1<<bits)}
 }
 
-// hash spreads keys by FNV-1a, with a seed that nobody knows. Mix has each byte,
-// the last ones as well, matter for the upper bits.
+// hash is FNV-1a with a secret seed. The final mix lets every byte, including the last, affect the upper bits.
 func hash[T string | []byte](seed uint64, key T) uint64 {
 	h := seed ^ 14695981039346656037
 	for i := range len(key) {
@@ -54,7 +51,7 @@ func hash[T string | []byte](seed uint64, key T) uint64 {
 	return gossip.Mix(h)
 }
 
-// get looks up without allocating.
+// get looks up a key without allocating.
 func (t *table[V]) get(key []byte) (v V, ok bool) {
 	b := t.now.Load()
 	if b == nil {
@@ -68,7 +65,7 @@ func (t *table[V]) get(key []byte) (v V, ok bool) {
 	return v, false
 }
 
-// set has a key stand for a value.
+// set stores v under key.
 func (t *table[V]) set(key string, v V) {
 	at := t.bucket(key)
 	rest, was := cut(at.Load(), key)
@@ -99,7 +96,7 @@ func (t *table[V]) bucket(key string) *atomic.Pointer[link[V]] {
 	return &b.heads[hash(t.seed, key)>>b.shift]
 }
 
-// cut is a chain without a key, and whether that was in it.
+// cut returns the chain l without key, and reports whether key was in it.
 func cut[V any](l *link[V], key string) (rest *link[V], was bool) {
 	switch {
 	case l == nil:
@@ -114,7 +111,7 @@ func cut[V any](l *link[V], key string) (rest *link[V], was bool) {
 	return &link[V]{l.key, l.value, next}, true
 }
 
-// grow doubles the table, in which nobody reads before it is complete.
+// grow doubles the table. Readers see the new buckets only when they are complete.
 func (t *table[V]) grow() {
 	old := t.now.Load()
 	if old.shift <= 64-mostBits {

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A table is a map.
+// A table behaves like a map.
 func TestTableEqualsAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x, want := table[int]{seed: rapid.Uint64().Draw(t, "seed")}, map[string]int{}
@@ -39,8 +39,7 @@ func TestTableEqualsAMap(t *testing.T) {
 	})
 }
 
-// Chains stay short, also of keys that differ in their last bytes only, as
-// addresses of one subnet and numbered names do.
+// Chains stay short even for keys that differ only in their last bytes, such as numbered names.
 func TestTableSpreads(t *testing.T) {
 	for what, key := range map[string]func(i int) string{
 		"addresses": func(i int) string { return string([]byte{10, 32, byte(i >> 8), byte(i)}) },
@@ -66,8 +65,7 @@ func TestTableSpreads(t *testing.T) {
 	}
 }
 
-// Who reads while somebody writes finds each key that stays, with a value that
-// it had.
+// During writes, a reader finds every key that is not removed, with a value that the key has had.
 func TestTableIsReadMeanwhile(t *testing.T) {
 	var x table[int]
 	x.set("stays", 0)

@@ -9,9 +9,9 @@ import (
 // treeDegree is small because each change of a tree copies the nodes on its path.
 const treeDegree = 8
 
-// tree is an ordered set. One goroutine writes; everybody may read meanwhile, from a copy-on-write snapshot.
+// tree is an ordered set for one writer and any number of concurrent readers, which use a copy-on-write snapshot.
 type tree[T any] struct {
-	own   *btree.BTreeG[T] // the writer's
+	own   *btree.BTreeG[T] // used only by the writer
 	shown atomic.Pointer[btree.BTreeG[T]]
 }
 

@@ -18,16 +18,16 @@ func writeEntry(e entry) []byte {
 	return gossip.MarshalProto(w)
 }
 
-// readEntry reads and checks what another peer says.
+// readEntry decodes and validates an entry from another peer.
 func (c *Core) readEntry(data []byte) (entry, error) {
 	var w WireEntry
 	if err := proto.Unmarshal(data, &w); err != nil {
 		return entry{}, fmt.Errorf("%w: %w", gossip.ErrMessage, err)
 	}
 	r := &Record{Name: w.Name, Ident: w.Ident}
-	r.Addr, _ = netip.AddrFromSlice(w.Address) // check refuses one that is not valid
+	r.Addr, _ = netip.AddrFromSlice(w.Address) // check rejects an invalid address
 	for _, s := range w.Services {
-		r.Services = append(r.Services, Service{Name: s.Name, Proto: s.Proto, Port: uint16(min(s.Port, 65536))}) // too high a port is 0, which check refuses
+		r.Services = append(r.Services, Service{Name: s.Name, Proto: s.Proto, Port: uint16(min(s.Port, 65536))}) // a port above 65535 becomes 0, which check rejects
 	}
 	if !c.cfg.Domain.Holds(Canonical(r.Name)) {
 		return entry{}, fmt.Errorf("%w: %q is not in %s", ErrRecord, r.Name, c.cfg.Domain)

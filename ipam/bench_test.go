@@ -16,8 +16,7 @@ func benchCore(r string) *Core {
 	return c
 }
 
-// BenchmarkAllocate gives out one address after the other, from none to a
-// million, each to another container.
+// BenchmarkAllocate allocates up to a million addresses in sequence, each to another container.
 func BenchmarkAllocate(b *testing.B) {
 	r := netip.MustParsePrefix("10.32.0.0/12")
 	now := time.Unix(1e9, 0)
@@ -38,14 +37,13 @@ func BenchmarkAllocate(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "allocations/s")
 }
 
-// heldMemory is what a core takes whose million addresses are all in use, each
-// by another container.
+// heldMemory returns the memory of a core with a million addresses in use, each by another container.
 func heldMemory(n int) uint64 {
 	var before, after goruntime.MemStats
 	goruntime.GC()
 	goruntime.ReadMemStats(&before)
 	c := benchCore("10.32.0.0/12")
-	for i := range n { // as Allocate does, without what it saves and says
+	for i := range n { // like Allocate, but without effects
 		a, _ := c.space.lowest(c.cfg.Range)
 		c.hold(Holding{Ident: fmt.Sprintf("c%09d", i), CIDR: netip.PrefixFrom(toAddr(a), 12)})
 		c.out.Effects = Effects{}
@@ -56,7 +54,7 @@ func heldMemory(n int) uint64 {
 	return after.HeapAlloc - before.HeapAlloc
 }
 
-// The bound: a million addresses in 50 MB.
+// A million addresses must fit in 50 MB.
 func TestMillionAddressesFit(t *testing.T) {
 	const n = 1000000
 	got := heldMemory(n)

@@ -2,8 +2,7 @@ package ipam
 
 import "math/bits"
 
-// bitmap is a set of addresses. It has memory only where there are some, in
-// chunks of 65,536 addresses (8 KiB).
+// bitmap is a sparse set of addresses, stored in chunks of 65,536 addresses (8 KiB). Empty chunks take no memory.
 type bitmap struct {
 	chunks map[uint32]*chunk
 	n      int
@@ -50,15 +49,14 @@ func (b *bitmap) remove(a uint32) {
 	}
 }
 
-// next finds the first address from a to last, both included, that is in the
-// set, or the first that is not.
+// next returns the first address in [a, last] that is in the set, or, if in is false, the first that is not.
 func (b *bitmap) next(a, last uint32, in bool) (uint32, bool) {
 	for a <= last {
-		end := min(last, a|(1<<16-1)) // of what the chunk knows
+		end := min(last, a|(1<<16-1)) // last address to search in this chunk
 		switch c := b.chunks[a>>16]; {
 		case c == nil && !in:
 			return a, true
-		case c == nil || !in && c.n == 1<<16: // nothing to find here
+		case c == nil || !in && c.n == 1<<16: // no match in this chunk
 		default:
 			if found, ok := c.next(a, end, in); ok {
 				return found, true
@@ -72,7 +70,7 @@ func (b *bitmap) next(a, last uint32, in bool) (uint32, bool) {
 	return 0, false
 }
 
-// next is bitmap's, for addresses of the chunk.
+// next is like bitmap.next, for a and last within the chunk.
 func (c *chunk) next(a, last uint32, in bool) (uint32, bool) {
 	for {
 		w := c.word[a>>6&1023]
@@ -90,7 +88,7 @@ func (c *chunk) next(a, last uint32, in bool) (uint32, bool) {
 	}
 }
 
-// count tells how many addresses of s are in the set.
+// count returns the number of addresses of s that are in the set.
 func (b *bitmap) count(s span) int {
 	n := 0
 	for a := s.first; ; {
@@ -110,7 +108,7 @@ func (b *bitmap) count(s span) int {
 	}
 }
 
-// count counts from a to last, which lie in the chunk.
+// count is like bitmap.count, for a and last within the chunk.
 func (c *chunk) count(a, last uint32) int {
 	n := 0
 	for {

@@ -6,9 +6,8 @@ import (
 	"slices"
 )
 
-// Check verifies the invariants of the Core; an error is a bug of this
-// package, whatever the input was. It costs time in proportion to the ring and
-// to what is held.
+// Check verifies the Core's invariants. An error means a bug in this package, whatever the input was. The cost is linear in the size of the
+// ring and the number of holdings.
 func (c *Core) Check() error {
 	return errors.Join(c.checkHoldings(), c.checkRing(), c.checkWork())
 }
@@ -68,7 +67,7 @@ func (c *Core) checkRing() error {
 	return c.ring.check()
 }
 
-// check verifies that the ring is in order, and its sum the one of its content.
+// check verifies that the entries are sorted and that the checksum matches the content.
 func (r *Ring) check() error {
 	other := emptyRing(r.genesis)
 	var last uint64

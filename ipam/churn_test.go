@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// churner does at random what users and misfortune do.
+// churner generates random user actions and faults.
 type churner struct {
 	*network
 	next   ReqID
@@ -27,7 +27,7 @@ func (n *churner) ident(h *simHost) string {
 	return fmt.Sprintf("c%d-%d", h.name[5], n.rng.IntN(n.idents))
 }
 
-// holder is somebody who has an address.
+// holder picks a holder of an address.
 func (n *churner) holder(h *simHost) string {
 	if h.core != nil {
 		if all := h.core.held.all(); len(all) > 0 {
@@ -37,7 +37,7 @@ func (n *churner) holder(h *simHost) string {
 	return n.ident(h)
 }
 
-// subnet is the range, or one of its parts.
+// subnet picks the range or a part of it.
 func (n *churner) subnet() netip.Prefix {
 	r := netip.MustParsePrefix(n.cfg.rng)
 	s := spanOf(r)
@@ -81,12 +81,12 @@ func (n *churner) act() {
 		n.crash(h, n.input(h))
 	case 1, 2:
 		n.restart(h)
-	case 3: // a cut
+	case 3: // partition
 		for _, o := range n.hosts {
 			o.group = n.rng.IntN(2)
 		}
 		n.announce()
-	case 4, 5: // mended
+	case 4, 5: // heal
 		for _, o := range n.hosts {
 			o.group = 0
 		}
@@ -107,8 +107,8 @@ func (n *churner) act() {
 	}
 }
 
-// remove has a host die for good and two others remove it at once. A careful
-// operator does so when all others can be reached.
+// remove kills a host for good, and two others remove it concurrently. A careful operator does that only when all other hosts are
+// reachable.
 func (n *churner) bury(h *simHost) {
 	if n.spare == 0 || h.dead || n.someLackRing() {
 		return
@@ -132,10 +132,9 @@ func (n *churner) bury(h *simHost) {
 	h.removed = true
 }
 
-// leave hands a host's space over and begins it anew under another name.
+// leave hands a host's space over and restarts the host under another name.
 func (n *churner) leave(h *simHost) {
-	// Before everybody has the ring, a host that comes back as another would
-	// have two votes on it.
+	// Until all hosts have the ring, a host that returns under another name would vote twice.
 	if h.core == nil || n.someLackRing() || !slices.ContainsFunc(n.hosts, func(o *simHost) bool { return o != h && !o.dead }) {
 		return
 	}
@@ -168,8 +167,7 @@ func (n *churner) churn(steps int) {
 	n.calm()
 }
 
-// simFactor multiplies the number of simulations: IPAM_SIM=20 looks for what
-// is rare.
+// simFactor multiplies the number of simulations. Set IPAM_SIM=20 to look for rare failures.
 func simFactor() uint64 {
 	n, _ := strconv.ParseUint(os.Getenv("IPAM_SIM"), 10, 16)
 	return max(1, n)
@@ -189,8 +187,7 @@ func TestChurn(t *testing.T) {
 	}
 }
 
-// report says what the hosts have seen, so that nobody is content with a
-// simulation in which nothing happens.
+// report logs what happened on the hosts, so that an uneventful simulation is noticed.
 func (n *churner) report(t *testing.T) {
 	t.Helper()
 	sum := n.total
@@ -209,8 +206,7 @@ func (n *churner) report(t *testing.T) {
 	}
 }
 
-// Elections under every misfortune: in the end there is one ring, and never
-// were there two.
+// Under any faults, an election ends with one ring and never produces two.
 func TestElections(t *testing.T) {
 	for seed := uint64(1); seed <= 60*simFactor(); seed++ {
 		n := newNetwork(t, simConfig{seed: seed, hosts: 2 + int(seed%5), rng: "10.32.0.0/26", loss: 0.3 * float64(seed%3) / 2, careful: true})

@@ -12,27 +12,27 @@ import (
 	"weave.example/weave/peer"
 )
 
-// InitMode is how the first ring comes to be.
+// InitMode selects how the first ring is created.
 type InitMode uint8
 
 const (
-	// InitConsensus: a majority of the peers agrees on it.
+	// InitConsensus lets a majority of the peers agree on the ring.
 	InitConsensus InitMode = iota
-	// InitSeeds: every peer is told the same list, and makes the same ring of it.
+	// InitSeeds derives the ring from a list of peers, which must be the same on every peer.
 	InitSeeds
-	// InitObserver: the others make it.
+	// InitObserver waits for other peers to create the ring.
 	InitObserver
 )
 
-// Init says how the first ring comes to be.
+// Init configures how the first ring is created.
 type Init struct {
 	Mode  InitMode
-	Count int         // InitConsensus: of how many peers a majority is needed; 0: as Reachable says
+	Count int         // InitConsensus: the number of electors; 0 means Reachable.Electors
 	Seeds []peer.Name // InitSeeds
 }
 
-// ParseInit reads what --ipalloc-init says: consensus[=N], seed=NAME,NAME… or
-// observer; "" is consensus. The errors' texts are Weave Net's.
+// ParseInit parses the value of --ipalloc-init: consensus[=N], seed=NAME,NAME… or observer. The empty string means consensus. The error
+// texts follow Weave Net's.
 func ParseInit(text string) (Init, error) {
 	mode, parameter, has := strings.Cut(text, "=")
 	switch mode {
@@ -67,11 +67,10 @@ func ParseInit(text string) (Init, error) {
 	return Init{}, fmt.Errorf("unknown mode: %s", mode)
 }
 
-// MinSubnet is the longest prefix of a subnet: it has two addresses to give.
+// MinSubnet is the prefix length of the smallest subnet, which has two usable addresses.
 const MinSubnet = 30
 
-// CheckSubnet says what is wrong with a subnet to allocate from, in Weave Net's
-// words.
+// CheckSubnet returns an error if subnet cannot be allocated from in the range within. The error texts follow Weave Net's.
 func CheckSubnet(subnet, within netip.Prefix) error {
 	switch {
 	case !subnet.IsValid() || !subnet.Addr().Is4():
@@ -86,15 +85,15 @@ func CheckSubnet(subnet, within netip.Prefix) error {
 	return nil
 }
 
-// Config is what a Core is made of. Name, Range and Rand are required.
+// Config configures a Core. Name, Range and Rand are required.
 type Config struct {
 	Name         peer.Name
 	Nickname     string
-	Range        netip.Prefix // as CheckSubnet accepts within itself
+	Range        netip.Prefix // must pass CheckSubnet(Range, Range)
 	Init         Init
-	ReclaimAfter time.Duration // take over the space of peers gone that long; 0 = never
+	ReclaimAfter time.Duration // take over the space of peers that are unreachable this long; 0 = never
 	Rand         rand.Source
-	Saved        Saved // of the last run
+	Saved        Saved // state of the previous run
 }
 
 // Core is the allocator of one peer; see the package comment.
@@ -102,45 +101,44 @@ type Core struct {
 	cfg     Config
 	rng     *rand.Rand
 	self    Member
-	ring    *Ring // nil until there is one
+	ring    *Ring // nil until the first ring is known
 	segs    []Segment
 	space   space
 	held    holdings
 	world   world
 	work    work
-	decrees map[Member]*decree // by the peer whose successor is sought; the zero Member: the first ring
+	decrees map[Member]*decree // by the member to be removed; the zero Member is the election of the first ring
 	gossip  gossip
-	join    *joining          // nil unless our ring gives way to another
-	users   map[uint32][]user // who else uses addresses of ours that are in use here
-	about   map[string]about  // containers with addresses, by ident
-	estates []Entry           // what is claimed for those who were away when we joined
+	join    *joining          // non-nil while this peer switches to another ring
+	users   map[uint32][]user // remote users of addresses that this peer owns and also uses
+	about   map[string]about  // containers that hold addresses, by owner ID
+	estates []Entry           // space reserved for peers that were unreachable when this peer joined
 	out     output
 	now     time.Time
-	left    bool // all was handed over
+	left    bool // all space was handed over
 }
 
-// output is what a Step gathers.
+// output collects the results of a Step.
 type output struct {
 	Effects
-	stale bool // what View shows has changed
+	stale bool // the published View is out of date
 	table []SegmentView
 	count Counters
 }
 
-// Counters count what never stops anybody but should be seen. They only grow.
+// Counters are the allocator's statistics. They only grow.
 type Counters struct {
-	BadMessages uint64 // of other peers, malformed or of impossible content
+	BadMessages uint64 // malformed or inconsistent messages from other peers
 	Allocated   uint64
 	Claimed     uint64
 	Freed       uint64
-	Asked       uint64 // questions sent for space
+	Asked       uint64 // requests for space sent
 	Given       uint64 // addresses given to other peers
-	Got         uint64 // addresses got from other peers
+	Got         uint64 // addresses received from other peers
 }
 
-// New makes the allocator as it was saved, or without anything saved a new one.
-// What was saved under another name or range is dropped. It panics when a
-// required field of cfg is missing. The first Step may come with any Input.
+// New returns a Core with the state in cfg.Saved. It drops state that was saved under another peer name or range. New panics if a required
+// field of cfg is missing. The first Step may take any Input.
 func New(cfg Config) *Core {
 	if cfg.Name.IsZero() || cfg.Rand == nil || CheckSubnet(cfg.Range, cfg.Range) != nil {
 		panic("ipam: New needs Name, Range and Rand")

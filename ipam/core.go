@@ -8,8 +8,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Step takes one input and returns what to do about it. now must not go back
-// between calls.
+// Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
 	c.now = now
 	c.handle(in)
@@ -62,8 +61,7 @@ func (c *Core) handle(in Input) {
 	}
 }
 
-// settle does everything that is due. The order matters: each stage may make
-// work for the later ones, never for an earlier.
+// settle runs all work that is due. The order matters: a stage may create work for later stages, but never for an earlier one.
 func (c *Core) settle() {
 	c.expireDead()
 	c.runUsers()
@@ -82,8 +80,7 @@ func (c *Core) settle() {
 	}
 }
 
-// Deadline returns when the Core wants its next Step, at the latest; zero is
-// never.
+// Deadline returns the latest time for the next Step, or the zero time if none is needed.
 func (c *Core) Deadline() time.Time {
 	var next time.Time
 	sooner := func(t time.Time) {
@@ -110,10 +107,10 @@ func (c *Core) Deadline() time.Time {
 // Counters returns the current counters.
 func (c *Core) Counters() Counters { return c.out.count }
 
-// inRange tells whether the ring is concerned with an address.
+// inRange reports whether a is in the allocation range.
 func (c *Core) inRange(a netip.Addr) bool { return c.cfg.Range.Contains(a) }
 
-// adopt makes r the ring, whatever there was before.
+// adopt replaces the current ring, if any, with r.
 func (c *Core) adopt(r *Ring) {
 	if c.ring != nil {
 		c.unsaveRing()
@@ -127,7 +124,7 @@ func (c *Core) adopt(r *Ring) {
 	c.gossip.soon(c.now)
 }
 
-// redraw brings all that depends on the ring up to it.
+// ringChanged recomputes everything that depends on the ring.
 func (c *Core) redraw() {
 	if c.ring.Removed(c.self) && !c.left {
 		c.reborn()
@@ -150,7 +147,7 @@ func (c *Core) redraw() {
 	}
 }
 
-// reborn starts our next incarnation, after others removed the last one.
+// reincarnate starts this peer's next incarnation after other peers removed the current one.
 func (c *Core) reborn() {
 	successor := c.ring.Successor(c.self)
 	c.self.Incarnation = c.ring.nextIncarnation(c.cfg.Name)
@@ -159,7 +156,7 @@ func (c *Core) reborn() {
 		"heir", c.label(successor.Name), "addresses in use, claimed anew", fmt.Sprint(c.held.len()))
 }
 
-// mergeRing takes in a part of a ring with our genesis.
+// mergeRing merges a delta that has the genesis of the current ring.
 func (c *Core) mergeRing(from peer.Name, d Delta) {
 	before := c.space.own
 	news, err := c.ring.Merge(d)
@@ -180,7 +177,7 @@ func (c *Core) mergeRing(from peer.Name, d Delta) {
 	}
 }
 
-// noteLosses says so when somebody else owns now what was ours.
+// noteLosses logs a warning for each part of before that now belongs to another peer.
 func (c *Core) noteLosses(before []span, from peer.Name) {
 	for _, s := range before {
 		for at := uint64(s.first); at <= uint64(s.last); {
@@ -209,5 +206,5 @@ func (c *Core) reply(r Reply) { c.out.Replies = append(c.out.Replies, r) }
 
 func (c *Core) fail(id ReqID, f Fault) { c.reply(Reply{ID: id, Fault: f}) }
 
-// label is a peer as users see it.
+// label formats a peer's name and nickname for users.
 func (c *Core) label(n peer.Name) string { return peer.Label(n, c.world.nicks[n]) }

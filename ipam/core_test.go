@@ -11,13 +11,12 @@ import (
 	"weave.example/weave/peer"
 )
 
-// quiet is a network in which nothing goes wrong by itself.
+// quiet returns a network without random faults.
 func quiet(t *testing.T, hosts int, r string) *network {
 	return newNetwork(t, simConfig{seed: 1, hosts: hosts, rng: r, careful: true})
 }
 
-// do gives host i an input with this id and returns the reply, if there is one
-// within d.
+// do sends host i an input with the given id and returns the reply, if one arrives within d.
 func (n *network) do(i int, d time.Duration, in Input, id ReqID) (Reply, bool) {
 	h := n.hosts[i]
 	delete(h.replies, id)
@@ -127,7 +126,7 @@ func TestClaims(t *testing.T) {
 	anon := claimOf(2, "", "10.32.0.5/24")
 	anon.Anonymous = true
 	n.must(0, anon, 2)
-	n.must(0, claimOf(2, "b", "10.32.0.200/24"), 2) // the other's
+	n.must(0, claimOf(2, "b", "10.32.0.200/24"), 2) // owned by the other host
 	if o, _ := ownerAt(n.hosts[0].core.segs, toUint(netip.MustParseAddr("10.32.0.200"))); o.Owner.Name != simName(0) {
 		t.Errorf("10.32.0.200 is owned by %v", o.Owner)
 	}
@@ -174,7 +173,7 @@ func TestDiedIsHeldGoneIsFree(t *testing.T) {
 	if got := n.alloc(0, "b", "10.32.0.0/24"); got != "10.32.0.2/24" {
 		t.Errorf("b got %s while a is held", got)
 	}
-	n.alloc(0, "a", "10.32.0.0/24") // it is back
+	n.alloc(0, "a", "10.32.0.0/24") // the container restarted
 	n.run(time.Minute)
 	if r := n.must(0, Lookup{ID: 3, Ident: "a"}, 3); len(r.CIDRs) != 1 {
 		t.Error("a was freed although it came back")
@@ -190,7 +189,7 @@ func TestDiedIsHeldGoneIsFree(t *testing.T) {
 	}
 }
 
-// One that waits neither blocks others nor waits for ever when it is told not to.
+// A waiting request does not block others and can be cancelled.
 func TestWaitingAndCancelling(t *testing.T) {
 	n := quiet(t, 1, "10.32.0.0/29")
 	for i := range 6 {
@@ -220,7 +219,7 @@ func TestWaitingAndCancelling(t *testing.T) {
 	}
 }
 
-// All space is with others: two round trips, whatever the first peer says.
+// If other peers own all space, an allocation takes at most two round trips, whatever the first peer answers.
 func TestRemoteAllocationTakesTwoRoundTrips(t *testing.T) {
 	n := quiet(t, 3, "10.32.0.0/16")
 	n.must(0, Prime{ID: 1}, 1)

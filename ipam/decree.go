@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// ballot numbers an attempt to decide; the zero ballot is none.
+// ballot identifies one Paxos round and its proposer. The zero value means no ballot.
 type ballot struct {
 	round uint32
 	by    peer.Name
@@ -18,18 +18,16 @@ func (b ballot) compare(o ballot) int {
 	return cmp.Or(cmp.Compare(b.round, o.round), b.by.Compare(o.by))
 }
 
-// maxRound bounds rounds, so that there is one above each.
+// maxRound limits round numbers so that incrementing one cannot overflow.
 const maxRound = 1 << 30
 
-// vote is what one peer said: it takes part in no ballot below promise, and
-// value is what it accepted in ballot accepted.
+// vote is one peer's acceptor state. The peer ignores ballots below promise, and accepted value in the ballot accepted.
 type vote struct {
 	promise, accepted ballot
 	value             []Member
 }
 
-// join takes in another, perhaps older or newer, vote of the same peer; it
-// tells whether v changed.
+// join merges another vote of the same peer, older or newer, into v. It reports whether v changed.
 func (v *vote) join(o vote) bool {
 	changed := false
 	if o.promise.compare(v.promise) > 0 {
@@ -41,11 +39,9 @@ func (v *vote) join(o vote) bool {
 	return changed
 }
 
-// decree is a decision by single-decree Paxos (Lamport, "Paxos Made Simple",
-// 2001). Its messages are the votes themselves: each peer sends its own to all
-// others when it changes, and everybody reads promises, proposals and
-// decisions off the votes it knows. A vote only ever grows, so loss,
-// repetition and reordering do no harm.
+// election is an instance of single-decree Paxos (Lamport, "Paxos Made Simple", 2001). The votes are its only messages: each peer
+// broadcasts its vote when it changes, and derives promises, proposals and decisions from the votes it knows. A vote only grows, so lost,
+// duplicated and reordered messages are harmless.
 //
 //	             a ballot of ours                 promised by a quorum
 //	idle ───────► promise == own ballot ──────────► accepted == own ballot
@@ -54,18 +50,18 @@ func (v *vote) join(o vote) bool {
 //	                                                   decided
 type decree struct {
 	votes    map[peer.Name]vote
-	own      ballot    // ours, if we propose
-	retry    time.Time // when to try a higher ballot; zero: no try is due
-	wants    bool      // we have a reason to see it decided
+	own      ballot    // this peer's ballot, if it proposes
+	retry    time.Time // time of the next attempt; zero if none is due
+	wants    bool      // this peer needs the decision
 	required map[peer.Name]bool
-	reclaim  bool // by absence, not by a person
+	reclaim  bool // started by --reclaim-after, not by a user
 	requests []removal
-	until    time.Time // give up then
+	until    time.Time // when the attempt times out
 }
 
 func newDecree() *decree { return &decree{votes: map[peer.Name]vote{}} }
 
-// joinVote takes in a vote of n; it tells whether that is news.
+// joinVote merges a vote of peer n and reports whether anything changed.
 func (d *decree) joinVote(n peer.Name, v vote) bool {
 	mine := d.votes[n]
 	changed := mine.join(v)
@@ -75,7 +71,7 @@ func (d *decree) joinVote(n peer.Name, v vote) bool {
 	return changed
 }
 
-// propose starts a ballot of self above all that are known.
+// propose starts a ballot for self that is higher than all known ballots.
 func (d *decree) propose(self peer.Name) {
 	round := uint32(0)
 	for _, v := range d.votes {
@@ -87,9 +83,8 @@ func (d *decree) propose(self peer.Name) {
 	d.votes[self] = v
 }
 
-// vote brings the vote of self up to what the others' ask for: it promises the
-// highest ballot and accepts the highest value it may. It tells whether the
-// vote changed.
+// vote updates the vote of self: it promises the highest known ballot and accepts the highest proposal that the promise allows. It reports
+// whether the vote changed.
 func (d *decree) vote(self peer.Name) bool {
 	mine := d.votes[self]
 	next := mine
@@ -110,9 +105,8 @@ func (d *decree) vote(self peer.Name) bool {
 	return true
 }
 
-// advance makes our proposal once a quorum has promised our ballot: the value
-// of the highest ballot that any of them accepted, else ours. It tells whether
-// the vote of self changed.
+// advance proposes a value once a quorum has promised the own ballot. The value is that of the highest ballot accepted in the quorum, or
+// else ours(). It reports whether the vote of self changed.
 func (d *decree) advance(self peer.Name, quorum func(func(peer.Name) bool) bool, ours func() []Member) bool {
 	mine := d.votes[self]
 	if d.own == (ballot{}) || mine.promise != d.own || mine.accepted == d.own {
@@ -150,7 +144,7 @@ func (d *decree) decided(quorum func(func(peer.Name) bool) bool) ([]Member, bool
 	return nil, false
 }
 
-// voters are the peers whose votes are known, sorted.
+// voters returns the peers whose votes are known, sorted.
 func (d *decree) voters() []peer.Name {
 	out := make([]peer.Name, 0, len(d.votes))
 	for n := range d.votes {
@@ -160,7 +154,7 @@ func (d *decree) voters() []peer.Name {
 	return out
 }
 
-// wire writes the vote of n in the decree about gone.
+// wire encodes the vote of peer n in the election about gone.
 func (d *decree) wire(gone Member, n peer.Name) *WireVote {
 	v := d.votes[n]
 	w := &WireVote{
@@ -177,7 +171,7 @@ func (d *decree) wire(gone Member, n peer.Name) *WireVote {
 	return w
 }
 
-// parse reads a vote: of which decree, of whom.
+// parse decodes a vote. gone identifies the election.
 func (w *WireVote) parse() (gone Member, voter peer.Name, v vote, err error) {
 	if len(w.GetGone()) > 0 {
 		if gone.Name, err = nameOf(w.GetGone()); err != nil {

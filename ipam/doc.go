@@ -1,80 +1,60 @@
-// Package ipam decides which peer may hand out which addresses, and hands ours
-// out to containers. It is a pure core: no socket, clock, file or goroutine.
+// Package ipam decides which peer may allocate which addresses, and allocates the local peer's addresses to containers. It is a pure
+// core: it uses no socket, clock, file or goroutine.
 //
-// The nouns:
+// # Terms
 //
 //   - Range: the IPv4 prefix that the whole network allocates from.
-//   - Ring: who owns which part of the range. It is a CRDT of Entries, intervals
-//     with an owner and a version, of which each reaches to the start of the
-//     next at most. Merge takes what others know, Snapshot is all of it.
-//   - Member: a peer in one of its incarnations. Who is removed gets a tombstone that
-//     names the successor of all that this incarnation owned; it returns as its next incarnation,
-//     owning nothing.
-//   - Genesis: who shared the range at first. Rings of different geneses never
-//     mix; where they meet, one of them stays.
-//   - Ident: what holds addresses, mostly a container's id. Holding: an address
-//     with the ident that has it and the length of its subnet's prefix.
-//   - Decree: a decision of several peers by Paxos, of which each knows the
-//     others' votes by gossip: the first ring, and the successor of a removed peer.
-//   - Stray: a holding in space that is another's, because that was settled so
-//     or because it was claimed before its owner answered. We go on asking the
-//     owner for it.
+//   - Ring: the map from parts of the range to the peers that own them. It is a CRDT of entries. An Entry is an interval with an owner
+//     and a version, and ends at the start of the next entry at the latest.
+//   - Space: the addresses that one peer owns in the ring.
+//   - Member: one incarnation of a peer. A removed member gets a tombstone, which names the successor to all its space. If the peer
+//     returns, it starts its next incarnation and owns nothing.
+//   - Genesis: the range and the peers (seeds) that first divided it. Rings with different geneses are never merged.
+//   - Holding: an address in use on this host, with its prefix length and its holder. An owner ID names the holder, usually by a
+//     container ID. "Owner" alone always means a peer in the ring.
+//   - Conflict: a holding in another peer's space, left by a change of the ring or by a claim that was granted before the owner answered.
+//     The core keeps asking the owner for the address.
+//   - Election: one instance of Paxos. It decides the seeds of the first ring, or the successor of a removed peer.
+//   - Usage report: a message that lists the addresses in use at its sender.
 //
-// # Two networks that meet
+// # Merging two networks
 //
-// Hosts that began apart have rings of their own, each of which covers the whole
-// range. Both networks use the same addresses. Which ring stays depends only on the
-// two geneses (Genesis.outranks), so everybody comes to the same conclusion without
-// a vote, and of any number of networks all hosts end in the same ring. Each host
-// changes its ring by itself, in one write to the disk:
+// Networks that started separately each have a ring that covers the whole range, so they use the same addresses. When they connect, the
+// two geneses alone determine which ring survives (Genesis.outranks). All hosts therefore choose the same ring without a vote, however many
+// networks there are. Each host switches rings on its own, in one write to disk:
 //
-//	in sight    both tell what they use, and give nothing out until the other has
-//	the loser   tells everybody that it is on its way (joining), fetches the whole
-//	            ring that stays, asks for a free part of it, and makes it its own
-//	the winner  gives each host what it uses of free space, without being asked
+//	on contact      both sides send a usage report, and allocate nothing until they have the other's
+//	losing side     announces that it is joining, fetches the surviving ring, requests free space in it, and adopts it
+//	surviving side  grants each joining host the free addresses that the host uses, without a request
 //
-// These are the rules that make it safe:
+// These rules make the merge safe:
 //
-//   - An owner gives nothing out while a peer in sight has not told what it uses
-//     (meeting, told). The peer tells it again when it enters the other ring, and
-//     takes no new address in between. So whatever one host uses is known to the
-//     owner before the owner gives anything out. A peer that is silent or slow is
-//     waited for a few seconds at most, and the request says for whom. With more
-//     than smallNetwork peers in sight the wait begins when a peer with another
-//     ring is heard, which takes a moment longer.
-//   - What a peer uses becomes its own in the ring (grantUsed). That is durable,
-//     known to all, and holds if the peer is cut off in the next moment.
-//   - A host that is away while its network joins cannot tell. Those who join ask
-//     for the lower half of what it owned in its place (estates): there are its
-//     containers, because the lowest free address is given out first. It finds that
-//     it owns this when it returns with the old ring and joins.
-//   - An owner that is away learns what others use in its space by the first rule
-//     when it returns, before it gives anything out.
-//   - A crash leaves a host in one ring or in the other. What it was given in the
-//     other one stays its own there.
+//   - An owner allocates nothing while a reachable peer has not reported its usage. The peer reports again when it adopts the other
+//     ring, and takes no new address in between. So an owner knows all addresses in use before it allocates. It waits a few seconds at
+//     most for a silent or slow peer, and a waiting request names that peer. With more than smallNetwork reachable peers, the wait starts
+//     slightly later, with the first message from a peer that has another ring.
+//   - The addresses that a peer uses become its space in the ring (grantUsed). The grant is saved and broadcast, so it holds even if the
+//     peer is cut off right afterwards.
+//   - A host that is unreachable while its network joins cannot report. The joining hosts reserve the lower half of its old space for it.
+//     Its containers are there, because the lowest free address is allocated first. It finds that space when it returns and joins.
+//   - An owner that was unreachable learns by the first rule what others use in its space, before it allocates again.
+//   - A crash leaves a host in exactly one of the rings. Space granted to it in the other ring remains its own there.
 //
-// What both networks used before they met stays in use. Its owner in the ring keeps
-// the others as users and passes the address on when it is free (users.go). The one
-// who had it last gets another address when it next starts.
+// An address that both networks used before stays in use on both hosts. Its owner records the other users and passes the address on when
+// it is freed (users.go). The container that got the address last gets a new one at its next start.
 //
-// Peers of the release before (WireMessage.release 0) do not tell what they use.
-// They give up their ring when the other one lists it as settled, which we see to
-// (supersede), and then ask for each address that they use. They are given a second
-// for that. A host that joins asks owners of that release address by address, too.
+// Peers of the previous release (WireMessage.release 0) send no usage reports. They give up their ring when the other ring lists it as
+// settled, which supersede arranges. They then get one second to request each address that they use. A joining host likewise requests its
+// addresses one by one from owners of that release.
 //
-// Core ties these together: Step takes an Input and returns Effects, to be
-// performed in their order; Deadline says when it wants a Tick; Check verifies
-// its invariants.
+// # Using a Core
 //
-// A Core and a Ring have one owner each: nothing of them may be called
-// concurrently. A published View is never written again. The functions of the
-// package are safe for concurrent use.
+// Step takes an Input and returns Effects, which the caller performs in order. Deadline returns the time of the next Tick, and Check
+// verifies the invariants.
 //
-// # Why so
+// Core and Ring are not safe for concurrent use. A published View is immutable. The package's functions are safe for concurrent use.
 //
-//   - IPv6 addresses have a prefix of 96 bits more than the IPv4 subnet's, inside one /64: else subnets that are apart in IPv4 would
-//     meet in IPv6.
-//
-// What does not belong here: how messages travel (internal/node, peer), the
-// interfaces that have the addresses (runtime), names (dns).
+// Other packages carry the messages (internal/node, peer), configure the interfaces (runtime) and manage names (dns).
 package ipam
+
+//go:generate protoc -I .. --go_out=.. --go_opt=paths=source_relative ipam/ipam.proto

@@ -9,16 +9,15 @@ import (
 	"weave.example/weave/peer"
 )
 
-// The first ring: whoever wants addresses asks for it, and those that are no
-// observers decide who shares the range, by a decree.
+// The first ring is created on demand. Any peer that needs an address asks for it, and the peers that are not observers elect its seeds.
 
-// wantedFor is how long a wish of another peer is remembered.
+// wantedFor is how long another peer's request for the first ring is remembered.
 const wantedFor = 10 * time.Second
 
-// wantsRing tells whether somebody here waits for the first ring.
+// wantsRing reports whether a local request waits for the first ring.
 func (c *Core) wantsRing() bool { return c.ring == nil && len(c.work.pending) > 0 }
 
-// waitForRing has others make the first ring: an observer does not vote.
+// waitForRing asks the other peers to create the first ring. Observers use it, because they do not vote.
 func (c *Core) waitForRing() {
 	d := c.decree(Member{})
 	if !c.wantsRing() {
@@ -31,7 +30,7 @@ func (c *Core) waitForRing() {
 	}
 }
 
-// ringWanted notes that another peer waits for the first ring, or sends it.
+// ringWanted sends the ring to a peer that waits for it. If there is no ring yet, it records the request.
 func (c *Core) ringWanted(from peer.Name) {
 	if c.ring != nil {
 		c.sendState(from, false)
@@ -40,7 +39,7 @@ func (c *Core) ringWanted(from peer.Name) {
 	c.work.wanted = c.now.Add(wantedFor)
 }
 
-// electors is of how many peers a majority is needed; 0 while that is not known.
+// electors returns the number of peers of which the first ring needs a majority, or 0 if that is not known yet.
 func (c *Core) electors() int {
 	if c.cfg.Init.Count > 0 {
 		return c.cfg.Init.Count
@@ -53,7 +52,7 @@ func (c *Core) electors() int {
 
 func (c *Core) quorum() int { return c.electors()/2 + 1 }
 
-// decree finds or begins one.
+// election returns the election about gone, and creates it if necessary.
 func (c *Core) decree(gone Member) *decree {
 	d := c.decrees[gone]
 	if d == nil {
@@ -63,7 +62,7 @@ func (c *Core) decree(gone Member) *decree {
 	return d
 }
 
-// runDecrees takes every decree on.
+// runElections advances all elections.
 func (c *Core) runDecrees() {
 	switch {
 	case c.ring != nil:
@@ -79,9 +78,9 @@ func (c *Core) runDecrees() {
 	}
 }
 
-// elect takes the election of the first ring on.
+// electSeeds advances the election of the first ring.
 func (c *Core) elect() {
-	wants := (c.wantsRing() || c.now.Before(c.work.wanted)) && !c.holding() // one that we just met may have a ring
+	wants := (c.wantsRing() || c.now.Before(c.work.wanted)) && !c.holding() // a newly reachable peer may already have a ring
 	if c.electors() == 0 || !wants && c.decrees[Member{}] == nil {
 		return
 	}
@@ -116,15 +115,14 @@ func (c *Core) elect() {
 	}
 }
 
-// runBallots proposes when that is due, follows the others' votes, and sends
-// and saves ours where they changed.
+// runBallots starts a ballot if one is due and reacts to the other peers' votes. It saves and sends this peer's vote if it changed.
 func (c *Core) runBallots(gone Member, d *decree, quorum func(func(peer.Name) bool) bool, ours func() []Member) {
 	changed, again := false, false
 	if d.wants && !c.now.Before(d.retry) {
 		switch top := d.top(); {
-		case d.own != ballot{} && d.own == top: // nobody has overtaken us: a message was lost
+		case d.own != ballot{} && d.own == top: // no higher ballot exists, so a message was lost
 			again = true
-		case d.retry.IsZero() && top != ballot{}: // somebody else is at it
+		case d.retry.IsZero() && top != ballot{}: // another peer is proposing
 		default:
 			d.propose(c.cfg.Name)
 			changed = true
@@ -145,7 +143,7 @@ func (c *Core) runBallots(gone Member, d *decree, quorum func(func(peer.Name) bo
 	}
 }
 
-// top is the highest ballot anybody promised.
+// top returns the highest ballot that any peer has promised.
 func (d *decree) top() ballot {
 	var top ballot
 	for _, v := range d.votes {
@@ -156,9 +154,8 @@ func (d *decree) top() ballot {
 	return top
 }
 
-// sendVote sends our vote. In the decree about a successor it says as well what we
-// own: that may have been given to us by the peer that is gone, without the
-// successor having heard of it.
+// sendVote sends this peer's vote. A vote about a successor also carries this peer's ring entries, because the removed peer may have
+// granted them without the successor's knowledge.
 func (c *Core) sendVote(to peer.Name, gone Member, d *decree) {
 	m := &WireMessage{Votes: []*WireVote{d.wire(gone, c.cfg.Name)}, Wanted: gone.IsZero() && d.wants}
 	if !gone.IsZero() && c.ring != nil {
@@ -167,7 +164,7 @@ func (c *Core) sendVote(to peer.Name, gone Member, d *decree) {
 	c.send(to, m)
 }
 
-// smallRing is up to how many entries a ring is sent whole with a vote.
+// smallRing is the number of entries up to which a vote carries the whole ring.
 const smallRing = 1024
 
 func (c *Core) ownPart() Delta {
@@ -178,7 +175,7 @@ func (c *Core) ownPart() Delta {
 	return all
 }
 
-// ownVotes are ours in what is not decided yet.
+// ownVotes returns this peer's vote on the first ring, if that election is open.
 func (c *Core) ownVotes() []*WireVote {
 	var out []*WireVote
 	if d := c.decrees[Member{}]; d != nil && d.votes[c.cfg.Name].promise != (ballot{}) {
@@ -187,7 +184,7 @@ func (c *Core) ownVotes() []*WireVote {
 	return out
 }
 
-// takeVotes takes in votes of others.
+// takeVotes processes the votes in a message.
 func (c *Core) takeVotes(from peer.Name, m *WireMessage) {
 	for _, w := range m.GetVotes() {
 		gone, voter, v, err := w.parse()
@@ -218,7 +215,7 @@ func (c *Core) electionVote(from, voter peer.Name, v vote, answered bool) {
 	c.answerVote(from, Member{}, d, v, news || answered)
 }
 
-// answerVote sends ours to who voted like before and does not know it, perhaps.
+// answerVote replies to a vote with this peer's own, which the sender may have missed. It sends nothing if enough is set.
 func (c *Core) answerVote(from peer.Name, gone Member, d *decree, v vote, enough bool) {
 	mine := d.votes[c.cfg.Name]
 	if enough || mine.promise == (ballot{}) {
@@ -231,7 +228,7 @@ func (c *Core) answerVote(from peer.Name, gone Member, d *decree, v vote, enough
 	c.send(from, m)
 }
 
-// dropDecree forgets a decree that was carried out.
+// dropElection deletes a finished election and its saved vote.
 func (c *Core) dropDecree(gone Member) {
 	if c.decrees[gone] != nil {
 		delete(c.decrees, gone)
@@ -241,7 +238,7 @@ func (c *Core) dropDecree(gone Member) {
 
 func voteKey(gone Member) string { return votePrefix + gone.String() }
 
-// ringReason says what a request waits for that there is no ring for.
+// ringReason explains why there is no ring yet.
 func (c *Core) ringReason() string {
 	if c.cfg.Init.Mode == InitObserver {
 		return "this peer is an observer: it waits until the others have shared the address range"

@@ -8,14 +8,13 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Member is a peer in one of its incarnations. Incarnation counts from 1; a peer that was
-// removed returns with the next one. The zero Member is nobody.
+// Member is one incarnation of a peer. Incarnations count from 1, and a removed peer returns with the next one.
 type Member struct {
 	Name        peer.Name
 	Incarnation uint32
 }
 
-// IsZero reports whether m is nobody.
+// IsZero reports whether m is the zero Member, which stands for no peer.
 func (m Member) IsZero() bool { return m == Member{} }
 
 // Compare orders members by name, then by incarnation.
@@ -28,28 +27,24 @@ func (m Member) Compare(o Member) int {
 
 func (m Member) String() string { return fmt.Sprintf("%s@%d", m.Name, m.Incarnation) }
 
-// Entry says that the addresses from Start to Last, both included, belong to
-// Owner, but only those before the start of the next entry. An address beyond
-// the Last of the entry before it is nobody's, as far as is known: whoever knows
-// a part of the ring must not take what it does not know for its own.
+// Entry assigns the addresses from Start to Last, inclusive, to Owner, but only up to the start of the next entry. Addresses between Last
+// and the next entry have no known owner. This keeps a peer that knows only part of the ring from claiming the unknown part.
 type Entry struct {
 	Start, Last uint32
-	Version     uint32 // of two entries with the same start the higher counts
+	Version     uint32 // of two entries with the same start, the higher version wins
 	Owner       Member
 }
 
-// Versions grow by one with each change by the owner, and by a leap when a
-// successor changes what it inherited, so that it wins over a former owner that has
-// not heard of its removal. Higher ones than maxVersion are refused: nobody
-// gets there, and there must be one above each.
+// An owner increments an entry's version with each change. A successor adds versionLeap when it changes an inherited entry, so that it wins
+// over a former owner that has not learned of its removal. Versions above maxVersion are rejected: no honest peer reaches them, and an
+// increment must not overflow.
 const (
 	versionLeap = 1 << 12
 	maxVersion  = 1 << 31
 )
 
-// compare orders entries with the same start. The order is total, which makes
-// the merge of rings a join; between equal versions, that only a conflict can
-// make, it is arbitrary but the same everywhere.
+// compare orders entries with the same start. The order is total, which makes merging rings a lattice join. Equal versions only result from
+// a conflict; their order is arbitrary but the same on all peers.
 func (e Entry) compare(o Entry) int {
 	return cmp.Or(
 		cmp.Compare(e.Version, o.Version),
@@ -58,33 +53,32 @@ func (e Entry) compare(o Entry) int {
 	)
 }
 
-// span is a run of addresses, both ends included.
+// span is an inclusive interval of addresses.
 type span struct{ first, last uint32 }
 
 func (s span) size() uint64 { return uint64(s.last) - uint64(s.first) + 1 }
 
 func (s span) has(a uint32) bool { return s.first <= a && a <= s.last }
 
-// meet is what two spans have in common; false if that is nothing.
+// intersect returns the intersection of two spans and reports whether it is non-empty.
 func (s span) meet(o span) (span, bool) {
 	m := span{max(s.first, o.first), min(s.last, o.last)}
 	return m, m.first <= m.last
 }
 
-// Segment is a part of the ring as it is after everything was taken into
-// account: the next entry, and removed owners.
+// Segment is the effective form of an Entry: it ends before the next entry, and a removed owner is replaced by its successor.
 type Segment struct {
 	Start, Last uint32
 	Version     uint32
 	Owner       Member
 }
 
-// Size is the number of addresses.
+// Size returns the number of addresses.
 func (s Segment) Size() uint64 { return span{s.Start, s.Last}.size() }
 
 func (s Segment) span() span { return span{s.Start, s.Last} }
 
-// spanOf is the addresses of an IPv4 prefix.
+// spanOf returns the addresses of an IPv4 prefix.
 func spanOf(p netip.Prefix) span {
 	first := toUint(p.Masked().Addr())
 	return span{first, first | uint32(1<<(32-p.Bits())-1)}

@@ -7,17 +7,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Estates: a peer that is away while its network takes over another ring uses
-// addresses that nobody can ask it about. What it owned is asked for in its
-// place: the lower half of it, where its containers are, since the lowest free
-// address is given first; the other half stays with the other network, so that
-// one that is away can never take all there is.
+// A peer that is unreachable while its network adopts another ring cannot report the addresses that it uses. The joining peers therefore
+// request a reservation for it: the lower half of its old space. Its containers are there, because the lowest free address is allocated
+// first. The upper half stays with the other network, so an unreachable peer can never take the whole range.
 
-// maxEstates bounds the entries that are kept for those who are away.
+// maxReservations limits the number of entries reserved for unreachable peers.
 const maxEstates = 1 << 12
 
-// leaveEstates lists what those who are away own, as owners in the ring that we
-// are about to take over.
+// joinReservations returns the space to reserve for unreachable peers, as entries of the ring being joined.
 func (c *Core) leaveEstates() []Entry {
 	out := slices.Clone(c.estates)
 	for i := range out {
@@ -40,8 +37,7 @@ func (c *Core) leaveEstates() []Entry {
 	return out[:min(len(out), maxEstates)]
 }
 
-// takeEstates gives those who are away what is free of theirs. Doing it again
-// changes nothing.
+// grantReservations grants unreachable peers the free part of their reservations. It is idempotent.
 func (c *Core) takeEstates(w *WireDelta) {
 	if w == nil || c.ring == nil || c.left || c.fenced() {
 		return
@@ -60,15 +56,14 @@ func (c *Core) takeEstates(w *WireDelta) {
 			d.Entries = d.Entries[1:]
 		}
 		if c.isNear(owner.Name) || c.ring.Removed(owner) {
-			continue // it speaks for itself, or is gone for good
+			continue // the peer reports for itself, or was removed
 		}
 		c.learnNick(owner.Name, nicks[owner.Name])
 		c.giveFree(owner, owned)
 	}
 }
 
-// pruneEstates forgets those who have come back to speak for themselves, or will
-// never.
+// pruneReservations drops the reservations of peers that have returned with this ring or were removed.
 func (c *Core) pruneEstates() {
 	left := slices.DeleteFunc(slices.Clone(c.estates), func(e Entry) bool {
 		o := c.world.heard[e.Owner.Name]

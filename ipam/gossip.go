@@ -9,35 +9,34 @@ import (
 	"weave.example/weave/peer"
 )
 
-// gossip is when to compare rings with whom.
+// gossip schedules the comparison of rings with other peers.
 type gossip struct {
 	dueAt     time.Time
-	greet     []peer.Name // became reachable
+	greet     []peer.Name // peers that became reachable since the last round
 	told      map[peer.Name]time.Time
-	reclaimed map[Member]time.Time // when to try again to remove who is absent
+	reclaimed map[Member]time.Time // next attempt to remove each unreachable owner
 }
 
 const (
-	// digestFan is how many peers a ring is compared with at a time. News that
-	// no broadcast brought spread like an epidemic: in some log(n) rounds.
+	// digestFan is the number of peers that the ring is compared with per round. An update whose broadcast was lost reaches all n peers in
+	// about log(n) rounds.
 	digestFan = 3
-	// soonAfter is how long after a cause for it rings are compared.
+	// soonAfter is the delay between a change and the comparison that it triggers.
 	soonAfter = 100 * time.Millisecond
-	// stateEvery bounds how often one peer is sent all of the ring.
+	// stateEvery is the minimum interval between two full rings sent to one peer.
 	stateEvery = 200 * time.Millisecond
 	// chunkEntries keeps a message with part of a ring below 256 KiB.
 	chunkEntries = 8192
 )
 
-// soon has rings compared in a moment.
+// soon schedules the next round within soonAfter.
 func (g *gossip) soon(now time.Time) {
 	if at := now.Add(soonAfter); g.dueAt.IsZero() || at.Before(g.dueAt) {
 		g.dueAt = at
 	}
 }
 
-// runGossip compares rings with some others: with those that became reachable,
-// and with a few more.
+// runGossip compares the ring with up to digestFan peers. It prefers peers that just became reachable.
 func (c *Core) runGossip() {
 	if c.gossip.dueAt.IsZero() {
 		c.gossip.dueAt = c.now
@@ -47,7 +46,7 @@ func (c *Core) runGossip() {
 	}
 	c.gossip.dueAt = c.now.Add(digestEvery*3/4 + time.Duration(c.rng.Int64N(int64(digestEvery/2))))
 	to := c.pickSome(c.gossip.greet, digestFan)
-	if len(c.gossip.greet) > len(to) { // a large network came in sight: the rest as chance will have it
+	if len(c.gossip.greet) > len(to) { // too many new peers; later rounds reach the others at random
 		c.gossip.soon(c.now)
 		c.gossip.greet = nil
 	} else {
@@ -65,7 +64,7 @@ func (c *Core) runGossip() {
 	}
 }
 
-// pickSome takes up to n of the names that are near, by chance.
+// pickSome returns up to n random reachable peers from names.
 func (c *Core) pickSome(names []peer.Name, n int) []peer.Name {
 	var out []peer.Name
 	for _, name := range names {
@@ -78,7 +77,7 @@ func (c *Core) pickSome(names []peer.Name, n int) []peer.Name {
 	return out[:max(0, min(n, len(out)))]
 }
 
-// send completes a message with what each one has, and sends it.
+// send fills in the fields that every message has, and sends m.
 func (c *Core) send(to peer.Name, m *WireMessage) {
 	m.RangeStart, m.RangeBits = c.space.ranges.first, uint32(c.cfg.Range.Bits())
 	m.Release = release
@@ -91,14 +90,13 @@ func (c *Core) send(to peer.Name, m *WireMessage) {
 
 func (c *Core) wireDelta(d Delta) *WireDelta { return d.wire(c.world.nicks) }
 
-// broadcast tells everybody a part of the ring.
+// broadcast sends a delta to all peers.
 func (c *Core) broadcast(d Delta) {
 	c.send(peer.Name{}, &WireMessage{Delta: c.wireDelta(d)})
 }
 
-// sendState sends all of the ring, in pieces that each make sense alone. Last
-// come the tombstones, since a successor should know what it does not inherit. With
-// digest the receiver sends back what we lack.
+// sendState sends the whole ring, in chunks that are each valid alone. The tombstones go last, so that a successor already knows which
+// entries it does not inherit. If digest is set, the receiver sends back what this peer lacks.
 func (c *Core) sendState(to peer.Name, digest bool) {
 	if c.gossip.told == nil {
 		c.gossip.told = map[peer.Name]time.Time{}
@@ -116,13 +114,13 @@ func (c *Core) sendState(to peer.Name, digest bool) {
 	c.send(to, &WireMessage{Delta: c.wireDelta(all), Digest: digest, Whole: true})
 }
 
-// sendAll sends all of the ring to everybody, for what happens seldom.
+// sendAll broadcasts the whole ring. It is meant for rare events.
 func (c *Core) sendAll() {
 	delete(c.gossip.told, peer.Name{})
 	c.sendState(peer.Name{}, false)
 }
 
-// receive takes in a message of another peer.
+// receive processes a message from another peer.
 func (c *Core) receive(in Message) {
 	if in.From == c.cfg.Name || in.From.IsZero() {
 		return
@@ -159,8 +157,8 @@ func (c *Core) receive(in Message) {
 	}
 }
 
-// foreignRange notes that a peer allocates from another range: there is nothing
-// to share with it. It is to see ours.
+// foreignRange records that a peer allocates from another range and so shares no ring. If the peer expects a reply, it gets an empty
+// message, which shows it this peer's range.
 func (c *Core) foreignRange(from peer.Name, r netip.Prefix, m *WireMessage) {
 	c.fault(from, fmt.Sprintf(incompatible+" (received: %s, ours: %s)", r, c.cfg.Range))
 	c.world.silent[from] = true
@@ -173,8 +171,7 @@ func (c *Core) foreignRange(from peer.Name, r netip.Prefix, m *WireMessage) {
 	}
 }
 
-// takeDelta takes in part of another's ring; false if the rest of the message
-// is not worth a look.
+// takeDelta processes the delta in m. It returns false if the delta is invalid and the rest of m should be ignored.
 func (c *Core) takeDelta(from peer.Name, m *WireMessage) bool {
 	d, nicks, err := m.Delta.delta(c.cfg.Range)
 	if err != nil || d.Genesis.ID() == 0 || d.Genesis.ID() != m.GetGenesis() || !slices.IsSortedFunc(d.Genesis.Seeds, peer.Name.Compare) {
@@ -188,7 +185,7 @@ func (c *Core) takeDelta(from peer.Name, m *WireMessage) bool {
 	}
 	switch id := d.Genesis.ID(); {
 	case c.ring == nil:
-		r := emptyRing(d.Genesis) // not NewRing: part of it may have changed its owner since
+		r := emptyRing(d.Genesis) // not NewRing: parts may have changed owners since the genesis
 		if _, err := r.Merge(d); err != nil {
 			c.out.count.BadMessages++
 			return false
@@ -212,15 +209,15 @@ func (c *Core) takeDelta(from peer.Name, m *WireMessage) bool {
 	return true
 }
 
-// compare answers a peer that showed the sum of its ring.
+// compare answers a digest, in which a peer sent its ring's checksum.
 func (c *Core) compare(from peer.Name, m *WireMessage) {
 	switch {
 	case c.ring == nil:
-		if m.GetGenesis() != 0 { // we want what it has
+		if m.GetGenesis() != 0 { // fetch the sender's ring
 			c.send(from, &WireMessage{Digest: true})
 		}
 	case m.GetGenesis() == c.ring.genesis.ID() && m.GetSum() == c.ring.sum:
-		if m.Delta != nil { // it sent all it has, and should know that this arrived
+		if m.Delta != nil { // acknowledge the ring that it sent
 			c.send(from, &WireMessage{})
 		}
 	default:
@@ -228,7 +225,7 @@ func (c *Core) compare(from peer.Name, m *WireMessage) {
 	}
 }
 
-// fault notes what we disagree about with a peer, "" is nothing.
+// fault records a disagreement with a peer. An empty text clears it.
 func (c *Core) fault(from peer.Name, text string) {
 	old := c.world.faults[from]
 	if old == text {

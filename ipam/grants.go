@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// sharesRing tells whether a peer has our ring, or none, or is on its way to ours.
+// sharesRing reports whether peer n, whose ring has the given genesis, has this ring, has none, or is joining this ring.
 func (c *Core) sharesRing(n peer.Name, genesis uint64) bool {
 	if c.ring == nil || genesis == 0 || genesis == c.ring.genesis.ID() {
 		return true
@@ -16,8 +16,8 @@ func (c *Core) sharesRing(n peer.Name, genesis uint64) bool {
 	return o != nil && o.joining == c.ring.genesis.ID()
 }
 
-// grantUsed gives a peer what it uses of our free space, once it has our ring or
-// is on its way to it. What we use ourselves, both do.
+// grantUsed grants peer n the free local addresses that it uses, provided it has this ring or is joining it. Addresses that both peers use
+// are recorded as shared.
 func (c *Core) grantUsed(n peer.Name) {
 	o := c.world.heard[n]
 	if c.ring == nil || c.left || c.fenced() || !c.sharesRing(n, o.genesis) {
@@ -27,8 +27,8 @@ func (c *Core) grantUsed(n peer.Name) {
 	c.giveFree(Member{n, max(c.ring.nextIncarnation(n), o.incarnation)}, o.used)
 }
 
-// forgetOwned forgets that a peer uses what it owns as well, unless one of us is
-// on the way to another ring, where it may not.
+// forgetOwned removes a peer's own space from its reported usage. It does nothing while one of the two peers is switching rings, because
+// the peer may not own that space in the other ring.
 func (c *Core) forgetOwned(n peer.Name, o *other) {
 	if c.ring == nil || o.genesis != c.ring.genesis.ID() || o.joining != 0 || !c.upToDate(o) {
 		return
@@ -40,8 +40,8 @@ func (c *Core) forgetOwned(n peer.Name, o *other) {
 	}
 }
 
-// noteGifts forgets that a peer uses what it has just given us: else each of two
-// would give it to the other for ever.
+// noteGifts removes from a peer's reported usage the addresses that it just granted to this peer. Otherwise the two would grant them back
+// and forth forever.
 func (c *Core) noteGifts(from peer.Name, news []Entry) {
 	o := c.world.heard[from]
 	if o == nil || len(o.used) == 0 {
@@ -54,7 +54,7 @@ func (c *Core) noteGifts(from peer.Name, news []Entry) {
 	}
 }
 
-// without takes a run out of others.
+// without returns runs minus gone.
 func without(runs []span, gone span) []span {
 	var out []span
 	for _, r := range runs {
@@ -72,7 +72,7 @@ func without(runs []span, gone span) []span {
 	return out
 }
 
-// runGrants looks, when space became ours, for what others use of it.
+// runGrants grants other peers the addresses that they use in newly acquired space.
 func (c *Core) runGrants() {
 	if !c.work.grown {
 		return
@@ -84,11 +84,10 @@ func (c *Core) runGrants() {
 			c.grantUsed(n)
 		}
 	}
-	c.work.grown = false // by what was given away
+	c.work.grown = false // the grants above set it again
 }
 
-// giveFree gives another what is ours and free of some runs of addresses, and
-// tells everybody.
+// giveFree grants a member the free local addresses within runs, and broadcasts the change.
 func (c *Core) giveFree(to Member, runs []span) {
 	d := Delta{Genesis: c.ring.genesis}
 	for _, run := range disjoint(runs) {
@@ -109,7 +108,7 @@ func (c *Core) giveFree(to Member, runs []span) {
 	c.broadcast(d)
 }
 
-// disjoint sorts runs, and joins those that touch.
+// disjoint returns a sorted copy of runs, with adjacent and overlapping runs merged.
 func disjoint(runs []span) []span {
 	runs = slices.Clone(runs)
 	slices.SortFunc(runs, func(a, b span) int { return cmp.Compare(a.first, b.first) })

@@ -6,28 +6,27 @@ import (
 	"time"
 )
 
-// Holding is an address with who has it.
+// Holding is an address and its holder.
 type Holding struct {
 	Ident     string
 	CIDR      netip.Prefix // the address, with the length of its subnet's prefix
-	Container bool         // ends with the container that Ident names
-	Chosen    bool         // a person asked for this very address
+	Container bool         // the holder is a container, and the holding ends with it
+	Chosen    bool         // a user chose this address
 }
 
-// holdings are the addresses that are held here: those of the range, and
-// others, which are only remembered.
+// holdings stores the addresses in use on this host. Addresses outside the range are only recorded.
 type holdings struct {
 	inside  table
 	outside map[netip.Addr]Holding
-	byIdent map[string][]netip.Addr // those of outside, sorted
-	dying   map[string]time.Time    // idents whose container died: until when they are kept
+	byIdent map[string][]netip.Addr // the keys of outside by owner ID, sorted
+	dying   map[string]time.Time    // when the addresses of dead containers expire, by owner ID
 }
 
 func newHoldings() holdings {
 	return holdings{outside: map[netip.Addr]Holding{}, byIdent: map[string][]netip.Addr{}, dying: map[string]time.Time{}}
 }
 
-// get finds who holds a; in tells whether a is in the range.
+// get returns the holding of a. The flag in says whether a is in the range.
 func (h *holdings) get(a netip.Addr, in bool) (Holding, bool) {
 	if !in {
 		v, there := h.outside[a]
@@ -45,7 +44,7 @@ func (t *table) holding(n uint32) Holding {
 	return Holding{string(t.identOf(r)), netip.PrefixFrom(toAddr(r.addr), int(r.bits)), r.container, r.chosen}
 }
 
-// set makes w the holding of its address, whoever had it.
+// set stores w and replaces any other holding of its address.
 func (h *holdings) set(w Holding, in bool) {
 	a := w.CIDR.Addr()
 	old, there := h.get(a, in)
@@ -68,7 +67,7 @@ func (h *holdings) set(w Holding, in bool) {
 	}
 }
 
-// remove ends the holding of a.
+// remove deletes the holding of a.
 func (h *holdings) remove(a netip.Addr, in bool) {
 	old, there := h.get(a, in)
 	switch {
@@ -88,8 +87,7 @@ func (h *holdings) remove(a netip.Addr, in bool) {
 	}
 }
 
-// of lists what an ident has: addresses of the range in the order it got them,
-// then the others.
+// of returns the holdings of an owner ID: first those in the range, in the order of allocation, then the others.
 func (h *holdings) of(ident string) []Holding {
 	var out []Holding
 	for n := h.inside.lookIdent(ident); n != 0; n = h.inside.record(n).next {
@@ -103,7 +101,7 @@ func (h *holdings) of(ident string) []Holding {
 
 func byAddress(x, y Holding) int { return x.CIDR.Addr().Compare(y.CIDR.Addr()) }
 
-// all lists everything, by address.
+// all returns all holdings, sorted by address.
 func (h *holdings) all() []Holding {
 	out := make([]Holding, 0, h.len())
 	for _, n := range h.inside.byAddr.slots {

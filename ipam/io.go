@@ -7,111 +7,103 @@ import (
 	"weave.example/weave/peer"
 )
 
-// ReqID names a request that a Reply answers; the driver gives it, unique for
-// how long the process runs.
+// ReqID matches a Reply to its request. The driver chooses IDs that are unique for the life of the process.
 type ReqID uint64
 
-// Input is something that happened; Core.Step takes it. The concrete types are
-// the ones below, all plain data.
+// Input is an event or request for Core.Step. The types below implement it, and all are plain data.
 type Input interface{ input() }
 
-// Tick lets time pass; give it when Deadline is reached, or at any time.
+// Tick advances the time. Send it when Deadline is reached; extra ticks are harmless.
 type Tick struct{}
 
-// Allocate asks for an address in Subnet, the lowest that is free. An ident
-// that has one there gets it again. The Reply may come with a later Step.
+// Allocate requests the lowest free address in Subnet. A holder that already has an address there gets the same one. The Reply may come
+// from a later Step.
 type Allocate struct {
 	ID        ReqID
 	Ident     string
 	Subnet    netip.Prefix
-	Container bool // Ident is a container's: Died and Gone concern it
-	Anonymous bool // the holder has no name but the address it gets, another each time
+	Container bool // the holder is a container, so Died and Gone apply to it
+	Anonymous bool // allocate a new address each time, and use it as the owner ID
 }
 
-// Claim asks for one address, CIDR's. Outside the range it is only remembered.
+// Claim requests the address in CIDR. An address outside the range is only recorded.
 type Claim struct {
 	ID        ReqID
 	Ident     string
 	CIDR      netip.Prefix
 	Container bool
-	// Anonymous holders have no name but the address; they may claim what
-	// anybody here holds.
+	// Anonymous uses the address as the owner ID. An anonymous claim also succeeds if the address is already held on this host.
 	Anonymous bool
-	// Assume grants it at once where the owner cannot be asked now, and goes on
-	// asking.
+	// Assume grants the claim at once if the address's owner is unreachable. The core keeps asking the owner.
 	Assume bool
-	// Starts says that the container starts anew: it gives up an address that
-	// another one has had for longer, and the claim fails.
+	// Starts marks a restarting container. If another holder has had the address longer, the container gives it up and the claim fails.
 	Starts bool
 }
 
-// Describe tells what users call a holder, and which of its addresses a person
-// chose: such a one is never replaced.
+// Describe sets a holder's display name and lists the addresses that a user chose for it. A chosen address is never replaced.
 type Describe struct {
 	Ident, Name string
 	Chosen      []netip.Addr
 }
 
-// Lookup lists what an ident has, in Subnet if that is valid. It never waits.
+// Lookup lists a holder's addresses, limited to Subnet if that is valid. It never waits.
 type Lookup struct {
 	ID     ReqID
 	Ident  string
 	Subnet netip.Prefix
 }
 
-// List lists everything that is held here. It never waits.
+// List lists all holdings on this host. It never waits.
 type List struct{ ID ReqID }
 
-// Free gives an address back, or with an invalid Addr all that the ident has.
+// Free releases Addr, or all of the holder's addresses if Addr is invalid.
 type Free struct {
 	ID    ReqID
 	Ident string
 	Addr  netip.Addr
 }
 
-// Prime waits until there is a ring, and has it made if need be.
+// Prime waits until a ring exists, and triggers its creation if necessary.
 type Prime struct{ ID ReqID }
 
-// Cancel ends a request that waits; its Reply says ErrCancelled.
+// Cancel ends a waiting request, whose Reply then has ErrCancelled.
 type Cancel struct{ ID ReqID }
 
-// Died tells that a container ended: its addresses are kept for a while, in
-// case it starts again. Gone tells that it was removed: they are free.
+// Died reports that a container exited. Its addresses are kept for a while in case it restarts. Gone reports that a container was removed,
+// which frees its addresses.
 type (
 	Died struct{ Ident string }
 	Gone struct{ Ident string }
 )
 
-// Remove takes over the space of peers that are dead, names or nicknames. The
-// Reply has one Count for each.
+// Remove takes over the space of dead peers, given by name or nickname. The Reply has one count per peer.
 type Remove struct {
 	ID    ReqID
 	Peers []string
 }
 
-// HandOver gives all our space to another peer, before a reset.
+// HandOver gives all of this peer's space to another peer, before a reset.
 type HandOver struct{ ID ReqID }
 
-// Repair has containers that share an address with an older one get another, and
-// asks for addresses of others again; Reply.Text says what was done.
+// Repair readdresses containers that share an address with an older one, and requests conflicting addresses from their owners again.
+// Reply.Text lists the actions.
 type Repair struct{ ID ReqID }
 
-// Exclude sets prefixes aside, in place of those before. Their addresses are
-// allocated only for a subnet within the prefix; they can still be claimed.
+// Exclude replaces the list of excluded prefixes. Their addresses are allocated only for a subnet within the prefix, but can still be
+// claimed.
 type Exclude struct{ Prefixes []netip.Prefix }
 
-// Avoid lists addresses that are in use whether or not an ident holds them, in
-// place of those before. They are not allocated; they can still be claimed.
+// Avoid replaces the list of addresses that are in use even without a holding. They are not allocated, but can still be claimed.
 type Avoid struct{ Addrs []netip.Addr }
 
-// Reachable tells which other peers can be reached, and of how many peers the
-// first ring needs a majority, ourselves included. Give it when that changes.
+// Reachable lists the other reachable peers. Electors is the number of peers, this one included, of which the first ring needs a majority.
+// Send it whenever either changes.
 type Reachable struct {
 	Peers    map[peer.Name]string // with their nicknames
 	Electors int
 }
 
-// Message is a message of another peer's Core.
+// Message is a message from another peer's Core.
 type Message struct {
 	From peer.Name
 	Data []byte
@@ -136,38 +128,34 @@ func (Repair) input()    {}
 func (Reachable) input() {}
 func (Message) input()   {}
 
-// Effects are what the driver does after a Step, in the order of the fields:
-// durable before visible. The Core does not touch them again. The effects of
-// several Steps may be joined, each field after the other.
+// Effects are the results of a Step. The driver performs them in field order, so that a change is durable before it is visible. The Core
+// keeps no reference to them. The driver may concatenate the effects of several Steps field by field.
 type Effects struct {
 	Save    []Save
 	Publish *View // nil = unchanged
 	Send    []Send
 	Replies []Reply
 	Events  []Event
-	// Readdress are containers that share their address with an older one, and
-	// are to get another without waiting for their next start.
+	// Readdress lists containers that share their address with an older one and must get a new address before their next start.
 	Readdress []Holding
 }
 
-// Save asks to keep Value under Key; a nil Value deletes the key. See
-// Saved.Restore.
+// Save asks the driver to store Value under Key. A nil Value deletes the key. See Saved.Restore.
 type Save struct {
 	Key   string
 	Value []byte
 }
 
-// Send passes a message to the Core of another peer; the zero Name is
-// everybody that can be reached. It may get lost.
+// Send is a message for another peer's Core, or for all reachable peers if To is zero. It may get lost.
 type Send struct {
 	To   peer.Name
 	Data []byte
 }
 
-// Fault says what is wrong with a request; "" is nothing.
+// Fault is the reason why a request failed. It is empty on success.
 type Fault string
 
-// Faults that callers tell apart; all others are texts for users.
+// ErrCancelled is the only Fault that callers test for. All others are texts for users.
 const ErrCancelled Fault = "cancelled"
 
 // Reply answers a request.
@@ -175,13 +163,13 @@ type Reply struct {
 	ID       ReqID
 	Fault    Fault
 	CIDRs    []netip.Prefix // Allocate, Claim, Lookup
-	Holder   string         // Claim: who has the address here, if that is the fault
+	Holder   string         // Claim: the local holder, if the address is taken
 	Holdings []Holding      // List
 	Counts   []uint64       // Remove
-	Text     string         // Repair, HandOver: the successor; ErrCancelled: what it waited for
+	Text     string         // Repair: the actions; HandOver: the successor; ErrCancelled: what the request waited for
 }
 
-// Level is the weight of an Event.
+// Level is the severity of an Event.
 type Level uint8
 
 // Levels of events.
@@ -191,7 +179,7 @@ const (
 	LevelWarn
 )
 
-// Event is something worth a line in the log.
+// Event is a log entry.
 type Event struct {
 	Level Level
 	Text  string
@@ -201,16 +189,16 @@ type Event struct {
 // Attr is one key and value of an Event.
 type Attr struct{ Key, Value string }
 
-// Times; those of Weave Net where it has one.
+// Timeouts and intervals. They equal Weave Net's where it has a counterpart.
 const (
-	retryEvery   = 5 * time.Second  // ask again for space, after everybody refused
+	retryEvery   = 5 * time.Second  // before asking for space again after all peers refused
 	askTimeout   = 2 * time.Second  // for one answer
-	claimTries   = 5                // at an owner that cannot be reached
-	holdTime     = 30 * time.Second // addresses of a container that died
+	claimTries   = 5                // attempts to ask an unreachable owner
+	holdTime     = 30 * time.Second // how long a dead container keeps its addresses
 	digestEvery  = 30 * time.Second
-	ballotTime   = time.Second // for one round of a decree, at least; up to twice that
+	ballotTime   = time.Second // minimum duration of a Paxos round; jitter adds up to the same again
 	removeTime   = 30 * time.Second
-	refusalTime  = 5 * time.Second // in which others may still believe that they reach a peer that is gone
+	refusalTime  = 5 * time.Second // how long other peers may still consider a dead peer reachable
 	handoverTime = 3 * time.Second
-	repairTime   = 10 * time.Second // in which containers get other addresses
+	repairTime   = 10 * time.Second // for containers to get new addresses
 )

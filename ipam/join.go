@@ -8,31 +8,29 @@ import (
 	"weave.example/weave/peer"
 )
 
-// joining is the way of our network into another one, whose ring stays. See the
-// package comment.
+// joining is the state of a switch to another network's ring. See the package comment.
 //
-//	the other ring outranks ours ─► told everybody ─► know all of it ─► have space in it ─► ours
+//	outranked ─► join announced ─► whole ring received ─► space granted ─► ring adopted
 type joining struct {
-	ring    *Ring // as far as it is known
+	ring    *Ring // the part received so far
 	whole   bool
-	asked   map[peer.Name]uint64 // for space: the numbers of the questions
-	refused map[peer.Name]bool   // it
-	space   bool                 // we got some
-	next    time.Time            // for the next request
-	until   time.Time            // then we do not wait for it any more
+	asked   map[peer.Name]uint64 // request IDs of the requests for space
+	refused map[peer.Name]bool   // peers that refused space
+	space   bool                 // some space was granted
+	next    time.Time            // time of the next request
+	until   time.Time            // when to stop waiting for space
 }
 
 const (
-	// joinTime bounds how long nothing is given out because of another ring.
+	// joinTime limits how long a join pauses allocation.
 	joinTime = 6 * time.Second
-	// joinAgain is between two requests to a peer of the other ring.
+	// joinAgain is the interval between requests to peers of the other ring.
 	joinAgain = 500 * time.Millisecond
-	// maxGeneses bounds how many foreign rings are known by their beginning.
+	// maxGeneses limits the number of foreign geneses that are remembered.
 	maxGeneses = 1 << 10
 )
 
-// compareGenesis finds out what to do about a peer that has another ring, or has
-// it no longer.
+// compareGenesis starts merging the networks if the sender has another ring. Otherwise it clears the recorded disagreement.
 func (c *Core) compareGenesis(from peer.Name, m *WireMessage) {
 	id := m.GetGenesis()
 	if c.ring == nil || id == 0 || id == c.ring.genesis.ID() {
@@ -53,7 +51,7 @@ func (c *Core) compareGenesis(from peer.Name, m *WireMessage) {
 	}
 }
 
-// learnGenesis remembers how a foreign ring began.
+// learnGenesis remembers the genesis of a foreign ring.
 func (c *Core) learnGenesis(g Genesis) {
 	if len(c.world.geneses) >= maxGeneses {
 		clear(c.world.geneses)
@@ -62,7 +60,7 @@ func (c *Core) learnGenesis(g Genesis) {
 	c.world.geneses[g.ID()] = g
 }
 
-// supersede has a peer of release 0 give up its ring: it does so only when told.
+// supersede makes a peer of release 0 give up its ring, by listing that ring as settled. Such peers do not switch on their own.
 func (c *Core) supersede(from peer.Name, g Genesis) {
 	switch {
 	case c.left:
@@ -74,7 +72,7 @@ func (c *Core) supersede(from peer.Name, g Genesis) {
 	}
 }
 
-// disagree notes that a peer keeps another ring although it should not.
+// disagree records a fault if peer n still has another ring.
 func (c *Core) disagree(n peer.Name) {
 	o := c.world.heard[n]
 	if o == nil || c.ring == nil || o.genesis == 0 || o.genesis == c.ring.genesis.ID() {
@@ -95,7 +93,7 @@ func (c *Core) startJoin(g Genesis) {
 	c.work.untold, c.out.stale = true, true
 }
 
-// takeJoined takes in part of the ring that we are about to take over.
+// takeJoined merges a delta into the ring being joined.
 func (c *Core) takeJoined(d Delta, m *WireMessage) {
 	j := c.join
 	if _, err := j.ring.Merge(d); err != nil {
@@ -105,7 +103,7 @@ func (c *Core) takeJoined(d Delta, m *WireMessage) {
 	j.whole = j.whole || m.GetWhole() || j.ring.sum == m.GetSum()
 }
 
-// runJoin takes the next step into the other network.
+// runJoin advances a join in progress.
 func (c *Core) runJoin() {
 	j := c.join
 	if j == nil {
@@ -117,7 +115,7 @@ func (c *Core) runJoin() {
 			members = append(members, n)
 		}
 	}
-	if len(members) == 0 { // it is out of sight again; others may have joined it, unheard
+	if len(members) == 0 { // the other network is unreachable again; reachable peers may have joined it unnoticed
 		c.join = nil
 		for _, n := range sortedNames(c.world.near) {
 			if o := c.world.heard[n]; o != nil {
@@ -127,7 +125,7 @@ func (c *Core) runJoin() {
 		}
 		return
 	}
-	c.tellUse() // nobody answers who does not know that we are on the way
+	c.tellUse() // peers of the other ring answer only once they know of the join
 	switch {
 	case !j.whole:
 		if !c.now.Before(j.next) {
@@ -153,8 +151,8 @@ func (c *Core) joinDue() time.Time {
 	return c.join.next
 }
 
-// askJoined asks a peer of the other ring for space, so that we have some when we
-// lose sight of the others; false if there is nobody left to ask.
+// askJoined asks a peer of the other ring for space, so that this peer can still allocate after a partition. It returns false if no peer is
+// left to ask.
 func (c *Core) askJoined(members []peer.Name) bool {
 	j := c.join
 	weights := map[peer.Name]uint64{}
@@ -176,7 +174,7 @@ func (c *Core) askJoined(members []peer.Name) bool {
 	return true
 }
 
-// joinAnswered takes in the answer to such a question.
+// joinAnswered processes the answer to a request of askJoined.
 func (c *Core) joinAnswered(from peer.Name, a *WireAnswer) {
 	if c.join == nil || c.join.asked[from] != a.GetId() {
 		return
@@ -185,8 +183,7 @@ func (c *Core) joinAnswered(from peer.Name, a *WireAnswer) {
 	c.join.space = c.join.space || !a.GetRefused()
 }
 
-// finishJoin makes the other ring ours. What our containers use in it is claimed
-// of its owners, who know of it.
+// finishJoin adopts the other ring. Local addresses are then claimed from their new owners, which know them from the usage report.
 func (c *Core) finishJoin() {
 	j, was := c.join, c.ring.genesis
 	c.estates = c.leaveEstates()

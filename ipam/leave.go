@@ -6,7 +6,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// handover is the end of our part in the network.
+// handover is a HandOver request that waits for the successor's acknowledgement.
 type handover struct {
 	id        ReqID
 	successor Member
@@ -14,8 +14,7 @@ type handover struct {
 	until     time.Time
 }
 
-// handOver makes another peer the successor of all that is ours: one that can be
-// reached and owns something, else one that can be reached, else any.
+// handOver gives all local space to a successor. It prefers a reachable owner, then any reachable peer, then any owner.
 func (c *Core) handOver(id ReqID) {
 	successor, found := c.chooseSuccessor()
 	if !found {
@@ -64,7 +63,7 @@ func (c *Core) nearAllocators() []peer.Name {
 	return out
 }
 
-// runHandover waits until the successor has shown that it knows.
+// runHandover resends the ring until the successor has it, becomes unreachable, or the time is up.
 func (c *Core) runHandover() {
 	h := c.work.hand
 	if h == nil {

@@ -7,46 +7,43 @@ import (
 	"weave.example/weave/peer"
 )
 
-// meeting is a peer that came in sight and has not told yet what it uses. Until
-// it has, or does not answer in time, we give nothing out: it may be a host of
-// another network, or one that lost its ring and began anew.
+// reportWait is the wait for a newly reachable peer's usage report. Allocation pauses until the report arrives or the wait times out,
+// because the peer may belong to another network, or may have lost its ring and started a new one.
 type meeting struct {
 	since time.Time
-	next  time.Time // when to ask it
+	next  time.Time // time of the next request
 	asked bool
 }
 
 const (
-	// release is the WireMessage.release that this code sends. Peers of release 0
-	// do not tell what they use; they ask for it address by address.
+	// release is the WireMessage.release that this code sends. Peers of release 0 send no usage reports and request their addresses one by
+	// one.
 	release = 1
-	// silentTime is after what a peer counts as one without an allocator.
+	// silentTime is the time after which a silent peer is assumed to have no allocator.
 	silentTime = 2 * time.Second
-	// meetTime bounds how long others hold us up.
+	// reportTimeout limits how long missing usage reports pause allocation.
 	meetTime = 6 * time.Second
-	// askAgain is between two questions for what a peer uses.
+	// askAgain is the interval between requests for a usage report.
 	askAgain = 250 * time.Millisecond
-	// turnTime is what a peer of release 0 gets to ask for its addresses once it
-	// has taken over our ring.
+	// turnTime is how long a peer of release 0 gets to request its addresses after it has adopted this ring.
 	turnTime = time.Second
-	// smallNetwork is up to how many peers in sight each one is waited for. In a
-	// larger network somebody is always on the way back, and all would write to
-	// all: there only those are waited for that turn out to have another ring.
+	// smallNetwork is the number of reachable peers up to which every new peer's report is awaited. In a larger network some peer is always
+	// reconnecting, and the traffic would be quadratic. There only peers with another ring are awaited.
 	smallNetwork = 32
-	// overtaken is up to how much older than the last one a message is late; else the
-	// sender's clock was set.
+	// reorderWindow is the largest step back in a report's timestamp that counts as reordering. A larger step means that the sender's clock
+	// was set.
 	overtaken = 10 * time.Second
-	// unicasts is up to how many peers are written to one by one.
+	// unicasts is the number of receivers above which a report is broadcast.
 	unicasts = 8
 )
 
-// meet begins to wait for peers that came in sight.
+// awaitReports starts waiting for the usage reports of newly reachable peers. alone says that no peer was reachable before.
 func (c *Core) meet(fresh []peer.Name, alone bool) {
 	if len(c.world.near) > smallNetwork {
 		if !alone {
 			return
 		}
-		fresh = c.pickSome(fresh, digestFan) // they know whether we were removed
+		fresh = c.pickSome(fresh, digestFan) // they know whether this peer was removed
 	}
 	slices.SortFunc(fresh, peer.Name.Compare)
 	for _, n := range fresh {
@@ -66,12 +63,12 @@ func (c *Core) await(n peer.Name) *meeting {
 	return m
 }
 
-// holding tells whether free space must not be touched for a moment.
+// paused reports whether allocation is paused for usage reports or a join.
 func (c *Core) holding() bool {
 	return len(c.world.meetings) > 0 && c.now.Before(c.world.patience) || c.join != nil && c.now.Before(c.join.until)
 }
 
-// heldUp says why.
+// pauseReason explains why allocation is paused.
 func (c *Core) heldUp() string {
 	if c.join != nil {
 		return "this network is becoming one with that of " + c.seedList(c.join.ring.genesis)
@@ -102,7 +99,7 @@ func (c *Core) meetingsDue() time.Time {
 	return next
 }
 
-// runMeetings asks those who have not told yet, and ends what is over.
+// runReports sends and requests usage reports, and resumes the deferred work when the pause ends.
 func (c *Core) runMeetings() {
 	c.tellUse()
 	if len(c.world.meetings) > 0 {
@@ -137,7 +134,7 @@ func (c *Core) askUse() {
 		case m.asked:
 			ask = append(ask, n)
 			m.next = c.now.Add(askAgain)
-		default: // it does the same at this moment
+		default: // the peer sends its report now too, so do not ask yet
 			tell = append(tell, n)
 			m.asked, m.next = true, c.now.Add(askAgain)
 		}
@@ -146,7 +143,7 @@ func (c *Core) askUse() {
 	c.sendUse(ask, true)
 }
 
-// tellUse tells everybody what we use, if that is due.
+// broadcastUsage broadcasts a usage report if one is due.
 func (c *Core) tellUse() {
 	if c.work.untold {
 		c.work.untold = false
@@ -154,7 +151,7 @@ func (c *Core) tellUse() {
 	}
 }
 
-// sendUse tells peers what we use.
+// sendUsage sends a usage report to peers. If wanted is set, it asks for theirs.
 func (c *Core) sendUse(to []peer.Name, wanted bool) {
 	if len(to) == 0 {
 		return
@@ -166,14 +163,14 @@ func (c *Core) sendUse(to []peer.Name, wanted bool) {
 	for _, n := range to {
 		m := &WireMessage{Use: c.use()}
 		m.Use.Wanted = wanted
-		if wanted { // release 0 answers this: nobody owns the address
+		if wanted { // an impossible request, so that peers of release 0 answer too
 			m.Ask = &WireAsk{Id: c.rng.Uint64() | 1, Bits: 32}
 		}
 		c.send(n, m)
 	}
 }
 
-// use is what we use, and what we know of those who are away.
+// usage returns this peer's usage report, including the reservations for unreachable peers.
 func (c *Core) use() *WireUse {
 	c.pruneEstates()
 	u := &WireUse{Incarnation: c.self.Incarnation, At: uint64(c.now.UnixNano())}
@@ -190,11 +187,11 @@ func (c *Core) use() *WireUse {
 	return u
 }
 
-// maxRuns bounds how exactly we say what we use: 64 KiB.
+// maxRuns limits the runs in a usage report to 64 KiB.
 const maxRuns = 1 << 13
 
-// usedRuns lists the addresses of the range in use here. Where they are all over
-// the place, what lies between neighbours counts as used as well.
+// usedRuns returns the addresses of the range that are in use here, as at most maxRuns runs. If there are more, it merges runs across the
+// smallest gaps.
 func (c *Core) usedRuns() []span {
 	for slack := uint64(0); ; slack = slack*2 + 1 {
 		runs := c.space.used(slack)
@@ -204,8 +201,7 @@ func (c *Core) usedRuns() []span {
 	}
 }
 
-// used lists the runs of addresses in use that have more than slack free ones
-// between them.
+// used returns the runs of addresses in use. It merges runs that at most slack free addresses separate.
 func (s *space) used(slack uint64) []span {
 	var out []span
 	for at := s.ranges.first; ; {
@@ -230,8 +226,8 @@ func (s *space) used(slack uint64) []span {
 	}
 }
 
-// told tells whether nothing that a peer uses is unknown to us: it has said so
-// with our ring, or on its way to it, or it has none.
+// reported reports whether all addresses that peer n uses are known. That requires a usage report from n while it has this ring, is joining
+// it, or has no ring.
 func (c *Core) told(n peer.Name) bool {
 	o := c.world.heard[n]
 	ours := uint64(0)
@@ -251,11 +247,11 @@ func (c *Core) told(n peer.Name) bool {
 	return o.genesis == ours && c.upToDate(o)
 }
 
-// upToDate tells whether we know what a peer with our ring knew of it when it told
-// what it uses: that may be that one of us was removed.
+// upToDate reports whether the local ring includes everything that the peer's ring had at its last report. The missing part could be the
+// removal of either peer.
 func (c *Core) upToDate(o *other) bool { return o.sum == c.ring.sum || !c.world.whole.Before(o.at) }
 
-// hear takes in what every message says.
+// hear records the sender's state from the message header and processes its usage report, if any.
 func (c *Core) hear(from peer.Name, m *WireMessage) {
 	if !c.world.near[from] {
 		return

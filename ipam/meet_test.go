@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// sharing tells who uses an address that several hosts use.
+// sharing returns the users of each address that several hosts use.
 func (n *network) sharing() map[netip.Addr][]*simHost {
 	out := map[netip.Addr][]*simHost{}
 	for _, h := range n.hosts {
@@ -30,8 +30,7 @@ func (n *network) sharing() map[netip.Addr][]*simHost {
 	return out
 }
 
-// verifyShared expects that each address used twice is named on all hosts that use
-// it, and that exactly one of them keeps it.
+// verifyShared checks that every host that uses a shared address reports it, and that exactly one of them keeps it.
 func (n *network) verifyShared() {
 	n.t.Helper()
 	for a, hosts := range n.sharing() {
@@ -59,8 +58,7 @@ func (n *network) verifyShared() {
 	}
 }
 
-// restartYounger starts every container anew that shares its address with an older
-// one.
+// restartYounger restarts every container that shares its address with an older one.
 func (n *network) restartYounger(id func() ReqID) {
 	n.t.Helper()
 	for i, h := range n.hosts {
@@ -78,7 +76,7 @@ func (n *network) restartYounger(id func() ReqID) {
 	}
 }
 
-// The first thing that people do: each host alone, then connected.
+// The common first use: two hosts start alone and are connected later.
 func TestTwoHostsMeet(t *testing.T) {
 	n := newNetwork(t, simConfig{seed: 1, hosts: 2, nets: 2, rng: "10.32.0.0/12", careful: true})
 	for i, ident := range []string{"a", "b"} {
@@ -114,7 +112,7 @@ func TestTwoHostsMeet(t *testing.T) {
 	n.verify()
 }
 
-// Networks live, meet, fall apart and crash while they become one.
+// Networks are partitioned and hosts crash while the networks merge.
 func TestNetworksMeet(t *testing.T) {
 	for seed := uint64(1); seed <= 60*simFactor(); seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
@@ -147,8 +145,8 @@ func TestNetworksMeet(t *testing.T) {
 	}
 }
 
-// A host of the network that joins is away meanwhile: what it uses is not given
-// out, and it keeps it when it comes back with the old ring.
+// A host is unreachable while its network joins another. Its addresses are not allocated, and it keeps them when it returns with the old
+// ring.
 func TestMemberAwayWhileNetworksMeet(t *testing.T) {
 	const r = "10.32.0.0/16"
 	n := newNetwork(t, simConfig{seed: 1, hosts: 4, nets: 2, rng: r, careful: true}) // 1 and 3, 2 and 4
@@ -167,13 +165,13 @@ func TestMemberAwayWhileNetworksMeet(t *testing.T) {
 			n.alloc((stays+i*2)%4, fmt.Sprint("d", n.steps), r)
 		}
 	}
-	for range 20 { // it goes on, too
+	for range 20 { // it keeps working too
 		n.alloc(away, fmt.Sprint("e", n.steps), r)
 	}
 	n.cut(func(int) int { return 0 })
 	n.calm()
-	// Who was connected never gave out what the one that was away uses. Before,
-	// both networks gave out the first address of each half.
+	// The connected hosts never allocated an address of the unreachable host. Before the merge, both networks allocated the first address
+	// of each half.
 	for a := range n.sharing() {
 		if last := a.As4()[3]; last > 1 {
 			t.Errorf("%s is used twice", a)
@@ -185,8 +183,8 @@ func TestMemberAwayWhileNetworksMeet(t *testing.T) {
 	}
 }
 
-// A host whose address is used twice is started anew; the container that had it
-// ends while the other host is away. The address waits for that one.
+// The owner of a shared address restarts, and its container ends while the other host is unreachable. The address stays reserved for that
+// host.
 func TestSharedAddressOutlivesRestart(t *testing.T) {
 	const r = "10.32.0.0/24"
 	n := newNetwork(t, simConfig{seed: 1, hosts: 2, nets: 2, rng: r, careful: true})
@@ -213,8 +211,7 @@ func TestSharedAddressOutlivesRestart(t *testing.T) {
 	}
 }
 
-// A person asks on either host: the younger container moves at once, and the reply
-// comes when it has.
+// A repair on either host readdresses the younger container at once, and replies when that is done.
 func TestRepairReaddresses(t *testing.T) {
 	for side := range 2 {
 		n := newNetwork(t, simConfig{seed: 1, hosts: 2, nets: 2, rng: "10.32.0.0/24", careful: true})
@@ -236,13 +233,13 @@ func TestRepairReaddresses(t *testing.T) {
 	}
 }
 
-// Three share an address: one repair, on any host, ends it all.
+// One repair, on any host, resolves an address that three containers share.
 func TestRepairOfThree(t *testing.T) {
 	for side := range 3 {
 		n := newNetwork(t, simConfig{seed: 1, hosts: 3, nets: 3, rng: "10.32.0.0/24", careful: true})
 		for i := range 3 {
 			n.alloc(i, fmt.Sprint("c", i), "10.32.0.0/24")
-			n.run(2 * time.Millisecond) // enough to know who is older
+			n.run(2 * time.Millisecond) // long enough to learn which is older
 		}
 		n.cut(func(int) int { return 0 })
 		n.run(2 * time.Second)
@@ -254,7 +251,7 @@ func TestRepairOfThree(t *testing.T) {
 	}
 }
 
-// In a large network not everybody writes to everybody, but all end in one ring.
+// A large network avoids all-to-all messages and still converges on one ring.
 func TestLargeNetworksMeet(t *testing.T) {
 	const r = "10.32.0.0/16"
 	n := newNetwork(t, simConfig{seed: 1, hosts: 80, nets: 2, rng: r})

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// maxIdent bounds what names a holder, bytes; an engine's id has 64.
+// maxOwnerID is the maximum length of an owner ID in bytes. A container ID has 64.
 const maxIdent = 512
 
 var errMessage = errors.New("malformed message")
@@ -52,7 +52,7 @@ func prefixOf(start, bits uint32) (netip.Prefix, error) {
 	return p, nil
 }
 
-// memberTable numbers members while a delta is written.
+// memberTable assigns indexes to members while a delta is encoded.
 type memberTable struct {
 	index map[Member]uint32
 	w     *WireDelta
@@ -71,7 +71,7 @@ func (t *memberTable) of(m Member) uint32 {
 	return i
 }
 
-// wire writes a delta; nicks are those the sender knows.
+// wire encodes a delta, with the members' nicknames from nicks.
 func (d Delta) wire(nicks map[peer.Name]string) *WireDelta {
 	w := &WireDelta{Settled: d.Settled}
 	for _, s := range d.Genesis.Seeds {
@@ -91,8 +91,7 @@ func (d Delta) wire(nicks map[peer.Name]string) *WireDelta {
 	return w
 }
 
-// delta reads a delta, with the nicknames its sender knows. It shares nothing
-// with w but strings.
+// delta decodes a delta and the nicknames in it. The results share only strings with w.
 func (w *WireDelta) delta(r netip.Prefix) (Delta, map[peer.Name]string, error) {
 	seeds, err := namesOf(w.GetSeeds())
 	if err != nil {
@@ -147,10 +146,10 @@ func nicknames(names []peer.Name, nicks []string) map[peer.Name]string {
 	return out
 }
 
-// maxNick bounds a nickname, bytes.
+// maxNick is the maximum length of a nickname in bytes.
 const maxNick = 255
 
-// printable makes a text that others sent fit for terminals and logs.
+// printable truncates untrusted text to limit bytes and makes it safe for terminals and logs.
 func printable(s string, limit int) string {
 	if len(s) > limit {
 		s = s[:limit]
@@ -168,7 +167,7 @@ func printable(s string, limit int) string {
 
 func unprintable(r rune) bool { return !unicode.IsPrint(r) }
 
-// parseMessage reads a message of another peer.
+// parseMessage decodes a message and returns it with the sender's range.
 func parseMessage(data []byte) (*WireMessage, netip.Prefix, error) {
 	m := &WireMessage{}
 	if err := proto.Unmarshal(data, m); err != nil {
@@ -181,7 +180,7 @@ func parseMessage(data []byte) (*WireMessage, netip.Prefix, error) {
 func marshal(m proto.Message) []byte {
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
-		panic(fmt.Sprintf("ipam: marshal %T: %v", m, err)) // only invalid UTF-8 does, and texts are checked where they enter
+		panic(fmt.Sprintf("ipam: marshal %T: %v", m, err)) // only invalid UTF-8 fails, and all text is validated on input
 	}
 	return b
 }

@@ -45,7 +45,7 @@ func TestVoteRoundTrip(t *testing.T) {
 	}
 }
 
-// What peers of this version send must be read by later ones.
+// Later versions must be able to read the messages of this version.
 func TestGoldenMessage(t *testing.T) {
 	d := Delta{
 		Genesis: Genesis{Range: netip.MustParsePrefix("10.32.0.0/12"), Seeds: []peer.Name{simName(0)}},
@@ -86,8 +86,7 @@ func TestV6(t *testing.T) {
 	}
 }
 
-// Saved state makes the same core again; under another name or range nothing
-// of it is left.
+// Saved state restores the same core. Under another name or range it is dropped completely.
 func TestSavedState(t *testing.T) {
 	n := quiet(t, 3, "10.32.0.0/24")
 	n.alloc(0, "a", "10.32.0.0/24")

@@ -7,8 +7,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// reclaimAt is when the absence of an owner has lasted long enough; zero is
-// never.
+// reclaimAt returns the time of the next attempt to remove an unreachable owner, or the zero time if there is none.
 func (c *Core) reclaimAt() time.Time {
 	var next time.Time
 	if c.cfg.ReclaimAfter <= 0 || c.ring == nil || c.left {
@@ -39,9 +38,8 @@ func (c *Core) absentOwners() []Member {
 	return out
 }
 
-// startReclaims begins to remove owners that have been absent for so long, if
-// those here are a majority, and all who are missing are missing for so long:
-// one of those might have been given some of it.
+// startReclaims starts removing owners that have been unreachable for ReclaimAfter. The reachable owners must be a majority. All
+// unreachable owners must have been gone that long, because one of them may have been granted part of the space.
 func (c *Core) startReclaims() {
 	at := c.reclaimAt()
 	if at.IsZero() || c.now.Before(at) {

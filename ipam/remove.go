@@ -8,13 +8,11 @@ import (
 	"weave.example/weave/peer"
 )
 
-// A removed peer's space goes to a successor. Who that is is a decree of all peers
-// that can be reached, so that two that are told to remove the same peer do not
-// both take its space. That it is dead is the word of the person who asked, or
-// the experience of a majority that has not seen it for --reclaim-after. The
-// decree once made is a tombstone in the ring.
+// A removed peer's space goes to a successor. All reachable peers elect it, so two peers that remove the same peer cannot both take its
+// space. The peer counts as dead because a user says so, or because a majority has not reached it for --reclaim-after. The result is
+// recorded as a tombstone in the ring.
 
-// removal is a part of a Remove request: one of its peers.
+// removal refers to one of the peers in a Remove request.
 type removal struct {
 	req   *removeRequest
 	index int
@@ -26,7 +24,7 @@ type removeRequest struct {
 	left   int
 }
 
-// remove begins to take over the space of the peers named.
+// remove starts taking over the space of the named peers.
 func (c *Core) remove(in Remove) {
 	req := &removeRequest{id: in.ID, counts: make([]uint64, len(in.Peers)), left: len(in.Peers)}
 	var found []Member
@@ -51,8 +49,7 @@ func (c *Core) remove(in Remove) {
 	}
 }
 
-// findOwner finds the owner that a name or nickname means; the zero Member if
-// that is nobody, or ourselves.
+// findOwner returns the owner with the given name or nickname. It never returns this peer.
 func (c *Core) findOwner(text string) (Member, bool) {
 	n, err := peer.ParseName(text)
 	isName := err == nil
@@ -69,7 +66,7 @@ func (c *Core) findOwner(text string) (Member, bool) {
 }
 
 func (c *Core) removed(r removal, count uint64) {
-	if r.req.left <= 0 { // failed already
+	if r.req.left <= 0 { // the request already failed
 		return
 	}
 	r.req.counts[r.index] = count
@@ -78,7 +75,7 @@ func (c *Core) removed(r removal, count uint64) {
 	}
 }
 
-// cancelRemoval forgets who waits for a removal. It goes on all the same.
+// cancelRemoval cancels a Remove request. The election continues.
 func (c *Core) cancelRemoval(id ReqID) {
 	known := false
 	for _, d := range c.decrees {
@@ -92,14 +89,14 @@ func (c *Core) cancelRemoval(id ReqID) {
 	}
 }
 
-// beginRemoval has us propose ourselves as the successor.
+// beginRemoval proposes this peer as the successor of gone.
 func (c *Core) beginRemoval(gone Member, reclaim bool) *decree {
 	d := c.decree(gone)
 	if d.wants && d.reclaim == reclaim {
 		return d
 	}
 	d.wants, d.reclaim, d.retry = true, reclaim, c.now
-	d.own = ballot{} // an old one of ours may stand; a new one is above it
+	d.own = ballot{} // discard an earlier ballot; the new one is higher
 	d.until = c.now.Add(removeTime)
 	d.required = map[peer.Name]bool{c.cfg.Name: true}
 	for _, n := range c.owners() {
@@ -119,9 +116,9 @@ func (c *Core) beginRemoval(gone Member, reclaim bool) *decree {
 	return d
 }
 
-// runRemoval takes a decree about a successor on.
+// runRemoval advances the election of gone's successor.
 func (c *Core) runRemoval(gone Member, d *decree) {
-	if c.ring == nil { // we vote, but have nothing to inherit with
+	if c.ring == nil { // without a ring this peer can vote but not inherit
 		d.wants, d.required = false, nil
 	}
 	if d.wants && c.world.near[gone.Name] {
@@ -133,7 +130,7 @@ func (c *Core) runRemoval(gone Member, d *decree) {
 			c.endRemoval(gone, d, "not all peers answered")
 			return
 		}
-		for n := range d.required { // who has gone meanwhile does not count any more
+		for n := range d.required { // stop waiting for peers that became unreachable
 			if !c.isNear(n) {
 				delete(d.required, n)
 			}
@@ -142,7 +139,7 @@ func (c *Core) runRemoval(gone Member, d *decree) {
 	}
 	all := func(has func(peer.Name) bool) bool {
 		if len(d.required) == 0 {
-			return false // not ours to decide
+			return false // only a proposer decides
 		}
 		for n := range d.required {
 			if !has(n) {
@@ -162,15 +159,14 @@ func (c *Core) runRemoval(gone Member, d *decree) {
 	c.broadcast(c.ownTombs(news))
 }
 
-// ownTombs adds what the successor should know as well.
+// ownTombs returns the tombstones of d together with this peer's entries, which the successor must know too.
 func (c *Core) ownTombs(d Delta) Delta {
 	part := c.ownPart()
 	part.Tombs = d.Tombs
 	return part
 }
 
-// endDecree ends the decree about a peer that has been removed, and says to those
-// who asked how much we took over.
+// endElection ends the election about a removed member, and answers its requests with the number of addresses taken over.
 func (c *Core) endDecree(gone Member) {
 	d := c.decrees[gone]
 	var count uint64
@@ -179,12 +175,12 @@ func (c *Core) endDecree(gone Member) {
 	}
 	for _, r := range d.requests {
 		c.removed(r, count)
-		count = 0 // the others took over nothing more
+		count = 0 // only the first request counts the addresses
 	}
 	c.dropDecree(gone)
 }
 
-// ownedBy counts what a removed member would own if it were not.
+// ownedBy returns the number of addresses that a removed member would own without its tombstone.
 func (c *Core) ownedBy(gone Member) uint64 {
 	r := *c.ring
 	r.tombs = map[Member]Member{}
@@ -202,7 +198,7 @@ func (c *Core) ownedBy(gone Member) uint64 {
 	return n
 }
 
-// endRemoval gives up; the votes stay, because others may count on them.
+// endRemoval abandons a removal and fails its requests. The votes are kept, because other peers may rely on them.
 func (c *Core) endRemoval(gone Member, d *decree, why string) {
 	d.wants, d.retry, d.required, d.own = false, time.Time{}, nil, ballot{}
 	for _, r := range d.requests {
@@ -215,11 +211,11 @@ func (c *Core) endRemoval(gone Member, d *decree, why string) {
 	c.event(LevelInfo, "a removal came to nothing", "peer", c.label(gone.Name), "reason", why)
 }
 
-// removalVote takes in a vote about the successor of a peer.
+// removalVote processes a vote about the successor of gone.
 func (c *Core) removalVote(from peer.Name, gone Member, voter peer.Name, v vote, w *WireVote, answered bool) {
 	d := c.decrees[gone]
 	if w.GetRefused() {
-		// Who has just lost a peer hears of it a moment before others do.
+		// Ignore early refusals: other peers may notice the loss of a peer slightly later than this one.
 		early := d != nil && !d.reclaim && d.until.Sub(c.now) > removeTime-refusalTime
 		if d != nil && d.wants && !early {
 			c.endRemoval(gone, d, fmt.Sprintf("peer %s can be reached from %s", c.label(gone.Name), c.label(from)))
@@ -245,12 +241,11 @@ func (c *Core) removalVote(from peer.Name, gone Member, voter peer.Name, v vote,
 	c.answerVote(from, gone, d, v, news || answered)
 }
 
-// maxDecrees bounds what others can make us remember.
+// maxElections limits the number of elections that other peers can start.
 const maxDecrees = 1024
 
-// refuses tells whether we have no part in the removal of a peer: we are it, we
-// can reach it, or it is to be removed for its absence and we have not missed it
-// for so long.
+// refuses reports whether this peer rejects the removal of gone. It does if gone is itself or reachable. It rejects a reclaim also if gone
+// has not been unreachable long enough from here.
 func (c *Core) refuses(gone Member, reclaim bool) bool {
 	if c.isNear(gone.Name) {
 		return true

@@ -16,8 +16,7 @@ func (n *network) kill(i int) {
 	n.run(time.Second)
 }
 
-// Two are told to remove the same dead peer at the same time: one of them takes
-// its space over, the other one says 0; so does everybody who is told later.
+// Two hosts remove the same dead peer concurrently. One takes over its space; the other, and any later request, reports 0.
 func TestRemoveOnSeveralPeersAtOnce(t *testing.T) {
 	for seed := uint64(1); seed <= 16; seed++ {
 		n := newNetwork(t, simConfig{seed: seed, hosts: 4, rng: "10.32.0.0/24", careful: true, loss: float64(seed%4) / 10})
@@ -68,8 +67,7 @@ func TestRemoveRefusesWhoCanBeReached(t *testing.T) {
 	n.expectFault(0, time.Minute, Remove{ID: 4, Peers: []string{"host2"}}, 4, "can be reached from 02:00:00:00:00:0")
 }
 
-// A peer that was removed while it was away begins a new incarnation, says so, and
-// claims what its containers use.
+// A peer that was removed while it was unreachable starts a new incarnation, logs that, and claims its containers' addresses.
 func TestRemovedPeerReturns(t *testing.T) {
 	n := quiet(t, 3, "10.32.0.0/24")
 	n.must(0, Prime{ID: 1}, 1)
@@ -103,7 +101,7 @@ func TestRemovedPeerReturns(t *testing.T) {
 	n.alloc(2, "c9", "10.32.0.0/24")
 	n.verify()
 	n.verifyWhole()
-	// The dispute ends when the other one lets go.
+	// The conflict ends when the other holder frees the address.
 	n.must(0, Free{ID: 4, Ident: "new"}, 4)
 	n.run(time.Minute)
 	if v := c.view(); len(v.Conflicts) != 0 {
@@ -132,7 +130,7 @@ func TestHandOver(t *testing.T) {
 	}
 }
 
-// Peers gone for long are removed by those that are left, if they are most.
+// The remaining peers remove long-unreachable ones if they are a majority.
 func TestReclaim(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
 		n := newNetwork(t, simConfig{seed: seed, hosts: 5, rng: "10.32.0.0/24", careful: true, reclaim: 10 * time.Minute, loss: float64(seed%3) / 10})
@@ -183,7 +181,7 @@ func (n *network) expectWaiting(i int, reason string) {
 	n.step(n.hosts[i], Cancel{ID: 90})
 }
 
-// Without a majority nobody is removed: of two, or where most are gone.
+// Without a majority no peer is removed: neither in a network of two nor when most peers are gone.
 func TestReclaimNeedsMostPeers(t *testing.T) {
 	n := newNetwork(t, simConfig{seed: 1, hosts: 3, rng: "10.32.0.0/24", careful: true, reclaim: 10 * time.Minute})
 	for i := range 3 {
@@ -217,7 +215,7 @@ func TestDifferentRange(t *testing.T) {
 	n.start(n.hosts[1])
 	n.announce()
 	n.run(time.Second)
-	n.alloc(0, "a", "10.32.0.0/24") // although it was told of two electors
+	n.alloc(0, "a", "10.32.0.0/24") // although it was configured with two electors
 	n.alloc(1, "a", "10.40.0.0/24")
 	n.run(time.Minute)
 	for i, want := range []string{"(received: 10.40.0.0/24, ours: 10.32.0.0/24)", "(received: 10.32.0.0/24, ours: 10.40.0.0/24)"} {
@@ -233,8 +231,7 @@ func TestDifferentRange(t *testing.T) {
 	}
 }
 
-// Careless operators remove peers that live on the other side of a partition.
-// Whatever follows, the rings become one, and nobody stops.
+// Careless operators remove peers that are alive across a partition. The rings must still converge, and no host may stop.
 func TestCarelessOperatorsConverge(t *testing.T) {
 	for seed := uint64(1); seed <= 20*simFactor(); seed++ {
 		n := newNetwork(t, simConfig{seed: seed, hosts: 3 + int(seed%3), rng: "10.32.0.0/25", loss: 0.1})

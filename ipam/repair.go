@@ -10,16 +10,14 @@ import (
 	"weave.example/weave/peer"
 )
 
-// repair is a request to settle what can be settled; it is answered when that is
-// done.
+// repair is a Repair request that waits for containers to be readdressed.
 type repair struct {
 	id    ReqID
 	until time.Time
 	did   []string
 }
 
-// repair has containers that share an address with an older one get another, and
-// asks again for addresses that belong to others.
+// repair starts a Repair request.
 func (c *Core) repair(id ReqID) {
 	r := repair{id: id, until: c.now.Add(repairTime)}
 	for _, s := range c.allShared() {
@@ -49,15 +47,13 @@ func (c *Core) repair(id ReqID) {
 	c.work.repairs = append(c.work.repairs, r)
 }
 
-// readdress begins a time in which the driver gives containers of ours that share
-// their address with an older one another. Of three that share one, the second and
-// the third may hear of each other only when the first is out of it.
+// readdress opens a period in which local containers that share an address with an older one are readdressed. A period is needed because,
+// of three containers with one address, two may learn of each other only after the third has moved.
 func (c *Core) readdress() {
 	c.work.readdress, c.work.moved = c.now.Add(repairTime), map[netip.Addr]bool{}
 }
 
-// runRepairs has containers moved, and answers the requests that are done, or will
-// not be in time.
+// runRepairs emits Readdress effects, and answers Repair requests that are complete or have timed out.
 func (c *Core) runRepairs() {
 	if c.now.Before(c.work.readdress) {
 		for _, s := range c.allShared() {

@@ -9,25 +9,25 @@ import (
 	"weave.example/weave/peer"
 )
 
-// work is what has not been done yet.
+// work holds the Core's unfinished work.
 type work struct {
-	pending       []*request                     // in the order they came
-	spaceRequests map[netip.Prefix]*spaceRequest // by subnet, or by address with 32 bits
-	conflicts     map[netip.Addr]*request        // holdings in space of others
-	given         map[string]grant               // the last grant to each peer, in case the answer got lost
+	pending       []*request                     // in order of arrival
+	spaceRequests map[netip.Prefix]*spaceRequest // by subnet, or by single address as a /32
+	conflicts     map[netip.Addr]*request        // holdings in other peers' space
+	given         map[string]grant               // the last grant to each peer, to resend if the answer was lost
 	repairs       []repair
-	readdress     time.Time           // until then containers are moved off addresses that older ones have
-	moved         map[netip.Addr]bool // from these already
-	claims        map[uint32]user     // addresses in use here that peers of release 0 asked for last
-	held          bool                // free space is not touched for a moment
-	// deferred are questions for space from then, the last one of each peer.
+	readdress     time.Time           // end of the period in which containers are readdressed
+	moved         map[netip.Addr]bool // addresses already handled in that period
+	claims        map[uint32]user     // the last request by a peer of release 0 for each address in use here
+	held          bool                // allocation is paused; see Core.paused
+	// deferred holds each peer's last request for space during the pause.
 	deferred map[peer.Name]*WireAsk
-	wanted   time.Time // until then somebody elsewhere waits for the first ring
+	wanted   time.Time // until then, another peer waits for the first ring
 	hand     *handover
-	woken    bool // something changed that may end a wait
-	untold   bool // others were told what we use without what they should know of
-	grown    bool // the ring has changed
-	recheck  bool // who is away may have changed
+	woken    bool // a change may have unblocked a request
+	untold   bool // the last usage report is out of date
+	grown    bool // the ring has changed, so runGrants is due
+	recheck  bool // the set of unreachable owners may have changed
 }
 
 func newWork() work {
@@ -42,17 +42,17 @@ const (
 	kindPrime
 )
 
-// request is an input that is not answered yet.
+// request is an input that has not been answered yet.
 type request struct {
 	id       ReqID
 	kind     kind
-	hold     Holding // Claim: whole; Allocate: CIDR is the subnet
+	hold     Holding // Claim: the holding; Allocate: CIDR is the subnet
 	anon     bool
 	assume   bool
 	starts   bool
-	reason   string // what it waits for
-	conflict bool   // nobody waits for it: a holding that its owner has not granted
-	other    *user  // of a conflicting address: who uses the address as well
+	reason   string // what the request waits for
+	conflict bool   // a background claim for a holding that its owner has not granted
+	other    *user  // the remote user of a conflicting address, if known
 }
 
 func checkIdent(ident string) Fault {
@@ -82,13 +82,13 @@ func (c *Core) allocate(in Allocate) {
 		return
 	}
 	r := &request{id: in.ID, kind: kindAllocate, hold: Holding{Ident: in.Ident, CIDR: in.Subnet, Container: in.Container}, anon: in.Anonymous}
-	if len(c.work.pending) == 0 && c.ring != nil && c.tryAllocate(r) { // nothing to wait for
+	if len(c.work.pending) == 0 && c.ring != nil && c.tryAllocate(r) { // fast path: the queue is empty
 		return
 	}
 	c.enqueue(r)
 }
 
-// tryAllocate answers r if what we have is enough.
+// tryAllocate answers r from the local space and reports whether it could.
 func (c *Core) tryAllocate(r *request) bool {
 	subnet := r.hold.CIDR
 	for _, h := range c.held.of(r.hold.Ident) {
@@ -117,7 +117,7 @@ func (c *Core) tryAllocate(r *request) bool {
 	return true
 }
 
-// hold makes h a holding, durably.
+// hold records and saves a holding.
 func (c *Core) hold(h Holding) {
 	a := h.CIDR.Addr()
 	in := c.inRange(a)
@@ -141,13 +141,13 @@ func (c *Core) hold(h Holding) {
 	c.out.stale = true
 }
 
-// about is what others are told of a container.
+// holderInfo describes a container to other peers.
 type about struct {
-	name  string // what users call it
-	since int64  // when it got its first address, in milliseconds since 1970; 0 = not known, long ago
+	name  string // display name
+	since int64  // when it got its first address, in milliseconds since 1970; 0 = unknown, which counts as oldest
 }
 
-// describeHolder keeps what is said of a container, with its addresses.
+// describeHolder saves a container's name and chosen addresses with its holdings.
 func (c *Core) describeHolder(in Describe) {
 	it, known := c.about[in.Ident]
 	if !known {
@@ -185,7 +185,7 @@ func (c *Core) release(a netip.Addr) {
 	}
 	c.space.remove(toUint(a))
 	c.passOn(toUint(a))
-	if c.work.conflicts[a] != nil { // its owner need not keep it for us any more
+	if c.work.conflicts[a] != nil { // the owner need not reserve the address any longer
 		delete(c.work.conflicts, a)
 		if o, known := ownerAt(c.segs, toUint(a)); known && c.world.near[o.Owner.Name] {
 			c.sendUse([]peer.Name{o.Owner.Name}, false)
@@ -209,7 +209,7 @@ func (c *Core) claim(in Claim) {
 	c.enqueue(&request{id: in.ID, kind: kindClaim, hold: h, anon: in.Anonymous, assume: in.Assume, starts: in.Starts})
 }
 
-// tryClaim answers r if that can be done here and now.
+// tryClaim grants or refuses r if that needs no other peer, and reports whether it did.
 func (c *Core) tryClaim(r *request) bool {
 	a := r.hold.CIDR.Addr()
 	in := c.inRange(a)
@@ -219,7 +219,7 @@ func (c *Core) tryClaim(r *request) bool {
 	case taken && old.Ident != r.hold.Ident && !r.anon && !dying:
 		c.reply(Reply{ID: r.id, Holder: old.Ident, Fault: Fault(fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, old.Ident))})
 		return true
-	case taken && r.anon: // whoever has it keeps it
+	case taken && r.anon: // the current holder keeps the address
 		r.hold = old
 	case taken && r.starts && old.Ident == r.hold.Ident && c.yields(old):
 		other := c.called(oldest(c.usersOf(toUint(a))))
@@ -249,7 +249,7 @@ func (c *Core) granted(r *request) {
 	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{r.hold.CIDR}})
 }
 
-// conflict makes r a claim that goes on although it was answered.
+// conflicting continues the granted claim r in the background, until the address's owner agrees.
 func (c *Core) conflicting(r *request) {
 	c.work.conflicts[r.hold.CIDR.Addr()] = &request{kind: kindClaim, hold: r.hold, conflict: true, assume: r.assume}
 	c.work.woken = true
@@ -315,7 +315,7 @@ func (c *Core) dropRequests(which func(*request) bool, f Fault) {
 	})
 }
 
-// died keeps what the container has for a while, and ends what it waits for.
+// died cancels a container's requests and keeps its addresses for holdTime.
 func (c *Core) died(ident string) {
 	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.Ident == ident }, ErrCancelled)
 	for _, h := range c.held.of(ident) {
@@ -344,7 +344,7 @@ func (c *Core) expireDead() {
 	}
 }
 
-// dueAt is when waiting work is to be looked at again.
+// dueAt returns the earliest deadline of the space requests and the handover.
 func (w *work) dueAt() time.Time {
 	var next time.Time
 	sooner := func(t time.Time) {

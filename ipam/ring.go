@@ -11,13 +11,13 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Genesis is how a ring began.
+// Genesis is the initial state of a ring.
 type Genesis struct {
 	Range netip.Prefix
-	Seeds []peer.Name // sorted; they share the range
+	Seeds []peer.Name // the first owners, sorted
 }
 
-// ID tells geneses apart; 0 is none.
+// ID returns a hash that identifies the genesis, or 0 if it has no seeds.
 func (g Genesis) ID() uint64 {
 	if len(g.Seeds) == 0 {
 		return 0
@@ -29,8 +29,7 @@ func (g Genesis) ID() uint64 {
 	return h | 1
 }
 
-// outranks decides which of two rings stays when they are settled: more seeds,
-// then the lower list. It depends on nothing that changes.
+// outranks reports whether g's ring survives when it meets o's. More seeds win, then the lower list of seeds. The result never changes.
 func (g Genesis) outranks(o Genesis) bool {
 	if len(g.Seeds) != len(o.Seeds) {
 		return len(g.Seeds) > len(o.Seeds)
@@ -43,10 +42,10 @@ type Delta struct {
 	Genesis Genesis
 	Entries []Entry           // in any order
 	Tombs   map[Member]Member // removed member to successor
-	Settled []uint64          // geneses that gave way to this one
+	Settled []uint64          // IDs of the geneses that this ring replaced
 }
 
-// Empty reports whether there is nothing but the genesis.
+// Empty reports whether d contains nothing but the genesis.
 func (d Delta) Empty() bool {
 	return len(d.Entries) == 0 && len(d.Tombs) == 0 && len(d.Settled) == 0
 }
@@ -56,8 +55,7 @@ var (
 	errEntry   = errors.New("malformed entry")
 )
 
-// Limits of what a ring takes from others. A tombstone is made by a person or
-// once per dead peer, and never goes.
+// Limits on what a ring accepts from other peers. Tombstones are never deleted, but only a user or a peer's death creates one.
 const (
 	maxEntries     = 1 << 18
 	maxTombs       = 1 << 14
@@ -65,19 +63,18 @@ const (
 	maxIncarnation = 1 << 30
 )
 
-// Ring is who owns what. The zero Ring is not valid; see NewRing.
+// Ring maps addresses to their owners. The zero Ring is not valid; see NewRing.
 type Ring struct {
 	genesis Genesis
 	span    span
-	entries []Entry // sorted by start, no two with the same
+	entries []Entry // sorted by start, which is unique
 	tombs   map[Member]Member
 	settled []uint64 // sorted
-	sum     uint64   // of all of it: rings with the same content have the same
+	sum     uint64   // checksum of the content
 }
 
-// NewRing makes the ring of a genesis: its range, halved again and again along
-// CIDR borders until each seed has a part. Everybody makes the same of the same
-// genesis. Where there are more seeds than addresses, the last get none.
+// NewRing returns the initial ring of a genesis. It halves the range at CIDR boundaries until each seed has a part, with the same result on
+// every peer. If there are more seeds than addresses, some get none.
 func NewRing(g Genesis) *Ring {
 	r := emptyRing(g)
 	for _, e := range divide(r.span, g.Seeds) {
@@ -102,8 +99,8 @@ func divide(s span, seeds []peer.Name) []Entry {
 	return append(divide(span{s.first, middle - 1}, seeds[:half]), divide(span{middle, s.last}, seeds[half:])...)
 }
 
-// Merge takes in what another knows and returns what of it was news. It is
-// commutative, associative and idempotent. On an error nothing was changed.
+// Merge merges d into the ring and returns the part that was new. It is commutative, associative and idempotent. On error the ring is
+// unchanged.
 func (r *Ring) Merge(d Delta) (news Delta, err error) {
 	if d.Genesis.ID() != r.genesis.ID() {
 		return Delta{}, errGenesis
@@ -153,8 +150,7 @@ func validMember(m Member) bool {
 	return !m.Name.IsZero() && m.Incarnation > 0 && m.Incarnation <= maxIncarnation
 }
 
-// mergeEntries merges in one pass, so that a whole ring costs no more than it
-// has entries.
+// mergeEntries merges entries and returns the new ones. It merges long lists in one pass, so a whole ring takes linear time.
 func (r *Ring) mergeEntries(in []Entry) (news []Entry) {
 	if len(in) <= 8 {
 		for _, e := range in {
@@ -194,8 +190,7 @@ func (r *Ring) mergeEntries(in []Entry) (news []Entry) {
 	return news
 }
 
-// put makes an entry part of the ring unless a higher one is; it tells whether
-// it did.
+// put stores e unless the ring has an equal or higher entry with the same start. It reports whether the ring changed.
 func (r *Ring) put(e Entry) bool {
 	i, found := r.find(e.Start)
 	switch {
@@ -217,8 +212,7 @@ func (r *Ring) find(start uint32) (int, bool) {
 	})
 }
 
-// remove removes a member; of several successors the lower one stays. It tells whether
-// that is news.
+// remove adds a tombstone for gone. Of several successors the lowest wins. It reports whether the ring changed.
 func (r *Ring) remove(gone, successor Member) bool {
 	old, there := r.tombs[gone]
 	if there && successor.Compare(old) >= 0 {
@@ -232,7 +226,7 @@ func (r *Ring) remove(gone, successor Member) bool {
 	return true
 }
 
-// settle notes that a genesis gave way to ours.
+// settle records that this ring replaced the genesis id, and reports whether that is new.
 func (r *Ring) settle(id uint64) bool {
 	i, found := slices.BinarySearch(r.settled, id)
 	if found || id == r.genesis.ID() || id == 0 {
@@ -243,28 +237,27 @@ func (r *Ring) settle(id uint64) bool {
 	return true
 }
 
-// Snapshot returns everything; it shares nothing with the ring.
+// Snapshot returns a copy of the whole ring.
 func (r *Ring) Snapshot() Delta {
 	return Delta{
 		Genesis: r.genesis, Entries: slices.Clone(r.entries), Tombs: maps.Clone(r.tombs), Settled: slices.Clone(r.settled),
 	}
 }
 
-// Sum tells whether two rings are the same, but for one in 2^64.
+// Sum returns the ring's checksum. Different rings have the same one with probability 2^-64.
 func (r *Ring) Sum() uint64 { return r.sum }
 
-// Genesis tells how it began.
+// Genesis returns the ring's genesis.
 func (r *Ring) Genesis() Genesis { return r.genesis }
 
-// Removed tells whether that incarnation of a peer was removed.
+// Removed reports whether m has a tombstone.
 func (r *Ring) Removed(m Member) bool {
 	_, there := r.tombs[m]
 	return there
 }
 
-// Successor follows tombstones to who owns what m owned. Peers that were removed by
-// each other, on two sides of a partition, leave a circle: then the lowest of
-// them has it all in its next incarnation.
+// Successor follows the tombstones from m to the member that now owns m's space. Peers that removed each other across a partition form a
+// cycle. In that case the next incarnation of the cycle's lowest member owns everything.
 func (r *Ring) Successor(m Member) Member {
 	lowest, start := m, m
 	for steps := 0; ; steps++ {
@@ -273,19 +266,19 @@ func (r *Ring) Successor(m Member) Member {
 			return m
 		}
 		m = next
-		if m == start { // once around
+		if m == start { // completed the cycle
 			return Member{lowest.Name, r.nextIncarnation(lowest.Name)}
 		}
 		if m.Compare(lowest) < 0 {
 			lowest = m
 		}
-		if steps > len(r.tombs) { // start leads into a circle that it is not part of
+		if steps > len(r.tombs) { // start leads into a cycle but is not on it
 			lowest, start, steps = m, m, 0
 		}
 	}
 }
 
-// nextIncarnation is the first incarnation of a peer that was not removed.
+// nextIncarnation returns the first incarnation of peer n that has no tombstone.
 func (r *Ring) nextIncarnation(n peer.Name) uint32 {
 	incarnation := uint32(1)
 	for {

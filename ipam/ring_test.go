@@ -20,7 +20,7 @@ func drawMember(t *rapid.T) Member {
 	return Member{simName(rapid.IntRange(0, 4).Draw(t, "name")), rapid.Uint32Range(1, 3).Draw(t, "life")}
 }
 
-// drawDelta makes any part of a ring, also such as no honest peer would.
+// drawDelta generates an arbitrary delta, including ones that no honest peer would send.
 func drawDelta(t *rapid.T) Delta {
 	s := spanOf(testGenesis.Range)
 	d := Delta{Genesis: testGenesis, Tombs: map[Member]Member{}}
@@ -69,7 +69,7 @@ func TestRingIsAJoin(t *testing.T) {
 		if err != nil || !news.Empty() || !same(ab, merged(t, a, b, a, b)) {
 			t.Fatalf("merge is not idempotent: %v, %v", news, err)
 		}
-		// News alone is as good as the whole.
+		// Merging only the new part has the same result as merging the whole.
 		other := merged(t, a)
 		news, err = other.Merge(b)
 		if err != nil {
@@ -81,7 +81,7 @@ func TestRingIsAJoin(t *testing.T) {
 	})
 }
 
-// Many entries at once take another way than few.
+// Long lists of entries take another code path than short ones.
 func TestMergeOfManyEqualsMergeOfFew(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := drawDelta(t)
@@ -98,7 +98,7 @@ func TestMergeOfManyEqualsMergeOfFew(t *testing.T) {
 	})
 }
 
-// Whoever removed whom: everybody comes to the same owner, and that one lives.
+// For any set of tombstones, all peers find the same successor, which is not removed itself.
 func TestSuccessorsLive(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := merged(t, drawDelta(t), drawDelta(t))
@@ -136,7 +136,7 @@ func TestGive(t *testing.T) {
 					t.Fatalf("%s: owner %s, want %s, after giving %v", toAddr(a), is.Owner, want, block)
 				}
 			}
-			// Who knows of nothing else knows this.
+			// The new entries alone are enough for a peer that knows nothing else.
 			alone := emptyRing(testGenesis)
 			if _, err := alone.Merge(Delta{Genesis: testGenesis, Entries: changed}); err != nil {
 				t.Fatal(err)
@@ -202,7 +202,7 @@ func TestRingRefuses(t *testing.T) {
 	}
 }
 
-// largeRing has n peers with k entries each.
+// largeRing returns a ring of n peers with k entries each.
 func largeRing(n, k int, version uint32) Delta {
 	g := Genesis{Range: netip.MustParsePrefix("10.32.0.0/12"), Seeds: []peer.Name{simName(0)}}
 	d := Delta{Genesis: g}
@@ -233,7 +233,7 @@ func BenchmarkMerge1000Peers10Ranges(b *testing.B) {
 	}
 }
 
-// The bound, with room for a busy machine.
+// The time limit has a margin for a busy machine.
 func TestMergeIsFast(t *testing.T) {
 	first, second := largeRing(1000, 10, 1), largeRing(1000, 10, 2)
 	best := time.Hour

@@ -13,22 +13,21 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Keys of Save effects. Each entry, tombstone, holding and vote has its own, so
-// that a change costs what it changes.
+// Keys of Save effects. Each entry, tombstone, holding and vote has its own key, so a small change is a small write.
 const (
 	keyMeta       = "meta"
-	entryPrefix   = "entry/" // start, eight hex digits
-	tombPrefix    = "tomb/"  // NAME@LIFE
+	entryPrefix   = "entry/" // followed by the start, as eight hex digits
+	tombPrefix    = "tomb/"  // followed by NAME@INCARNATION
 	holdingPrefix = "holding/"
-	votePrefix    = "vote/" // NAME@LIFE of who is gone
+	votePrefix    = "vote/" // followed by NAME@INCARNATION of the member to be removed
 	nickPrefix    = "nick/"
-	usersPrefix   = "users/" // an address of ours that others use as well
+	usersPrefix   = "users/" // followed by a local address that other peers use too
 	keyEstates    = "estates"
 )
 
 var errSaved = errors.New("damaged")
 
-// Saved is what Save effects kept, for the next start.
+// Saved collects the records of Save effects for the next start.
 type Saved struct {
 	meta     *SavedMeta
 	entries  []Entry
@@ -42,8 +41,7 @@ type Saved struct {
 	keys     []string
 }
 
-// Restore reads back one saved pair. Keys it does not know are ignored; values
-// it cannot read are reported and leave s unchanged.
+// Restore adds one saved record to s. It ignores unknown keys. For an unreadable value it returns an error and restores nothing.
 func (s *Saved) Restore(key string, value []byte) error {
 	s.keys = append(s.keys, key)
 	var err error
@@ -143,7 +141,7 @@ func (s *Saved) restoreHolding(name string, value []byte) error {
 	return nil
 }
 
-// restore makes the core what it was, unless it had another name or range.
+// restore loads the saved state, unless it belongs to another peer name or range.
 func (c *Core) restore(s Saved) {
 	r, name, why := c.matches(s)
 	for n, nick := range s.nicks {
@@ -186,7 +184,7 @@ func (c *Core) restore(s Saved) {
 	}
 }
 
-// matches tells why saved state is not ours, with the name and range it has.
+// matches returns the range and peer name of the saved state. If the state cannot be used, why is the reason.
 func (c *Core) matches(s Saved) (r, name, why string) {
 	if s.meta == nil {
 		if len(s.holdings)+len(s.entries) > 0 {
@@ -249,7 +247,7 @@ func (c *Core) saveDelta(d Delta) {
 	}
 }
 
-// unsaveRing forgets the ring that is given up.
+// unsaveRing deletes the saved entries and tombstones of the current ring.
 func (c *Core) unsaveRing() {
 	for _, e := range c.ring.entries {
 		c.save(entryKey(e.Start), nil)

@@ -2,8 +2,7 @@ package ipam
 
 import "slices"
 
-// Segments lists the ring in order, each part with who owns it now. Addresses
-// that no entry covers, because part of the ring is not known yet, are in none.
+// Segments returns the ring's parts in order, each with its current owner. If only part of the ring is known, the result has gaps.
 func (r *Ring) Segments() []Segment {
 	out := make([]Segment, len(r.entries))
 	successors := make(map[Member]Member)
@@ -29,7 +28,7 @@ func (r *Ring) successorOf(m Member, known map[Member]Member) Member {
 	return h
 }
 
-// spansOf joins the segments of one member to runs.
+// spansOf returns the space of m, with adjacent segments merged.
 func spansOf(segments []Segment, m Member) []span {
 	var out []span
 	for _, s := range segments {
@@ -45,7 +44,7 @@ func spansOf(segments []Segment, m Member) []span {
 	return out
 }
 
-// ownerAt finds the segment of an address.
+// ownerAt returns the segment that contains a.
 func ownerAt(segments []Segment, a uint32) (Segment, bool) {
 	i, _ := slices.BinarySearchFunc(segments, a, func(s Segment, a uint32) int {
 		switch {
@@ -62,13 +61,11 @@ func ownerAt(segments []Segment, a uint32) (Segment, bool) {
 	return Segment{}, false
 }
 
-// give makes block the property of to. All of it must belong to from now, which
-// is the caller's to see to. It returns the entries that are new: they say all
-// about the block, and about what its end cut off, so that whoever knows them,
-// but not what came before, is wrong about nothing that it might use. Nothing
-// outside block changes its owner.
+// give transfers block to the member to, and returns the changed entries. The caller must ensure that from owns the whole block. The
+// entries describe the block and the remainder behind it completely, so they are safe for a peer that has missed earlier changes. No
+// address outside block changes its owner.
 func (r *Ring) give(from, to Member, block span) []Entry {
-	end := block.last // of the segment that the block ends in
+	end := block.last // end of the segment in which the block ends
 	first, last := r.covering(block.first), r.covering(block.last)
 	if s := r.segment(last); s.has(block.last) {
 		end = s.last
@@ -92,7 +89,7 @@ func (r *Ring) give(from, to Member, block span) []Entry {
 	return changed
 }
 
-// covering is the index of the last entry that starts at a or before.
+// covering returns the index of the last entry that starts at or before a.
 func (r *Ring) covering(a uint32) int {
 	i, found := r.find(a)
 	if !found {
@@ -101,7 +98,7 @@ func (r *Ring) covering(a uint32) int {
 	return i
 }
 
-// segment is what entry i says something about.
+// segment returns the addresses that entry i effectively covers.
 func (r *Ring) segment(i int) span {
 	s := span{r.entries[i].Start, r.entries[i].Last}
 	if i+1 < len(r.entries) {
@@ -110,7 +107,7 @@ func (r *Ring) segment(i int) span {
 	return s
 }
 
-// nextVersion is above what anybody else has made of e.
+// nextVersion returns a version that supersedes every other peer's copy of e.
 func (r *Ring) nextVersion(e Entry) uint32 {
 	if r.Removed(e.Owner) {
 		return e.Version + versionLeap

@@ -10,8 +10,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// serve goes through what waits: what can be answered is, and for the rest
-// space is hunted for.
+// serve answers the pending requests that it can, and requests space for the others.
 func (c *Core) serve() {
 	if c.work.recheck && c.ring != nil {
 		c.work.recheck = false
@@ -21,8 +20,8 @@ func (c *Core) serve() {
 		return
 	}
 	c.work.woken = false
-	wanted := map[netip.Prefix]*request{} // what to ask for
-	dry := map[netip.Prefix]bool{}        // subnets without a free address of ours
+	wanted := map[netip.Prefix]*request{} // prefixes to request from other peers
+	dry := map[netip.Prefix]bool{}        // subnets without a free local address
 	c.work.pending = slices.DeleteFunc(c.work.pending, func(r *request) bool {
 		done := c.answer(r, dry)
 		if !done && c.ring != nil && r.kind != kindPrime && !c.work.held && wanted[r.target()] == nil {
@@ -34,7 +33,7 @@ func (c *Core) serve() {
 	if c.ring == nil {
 		return
 	}
-	if c.join != nil { // whoever owns something now will not in a moment
+	if c.join != nil { // the current owners are about to be replaced
 		clear(c.work.spaceRequests)
 		return
 	}
@@ -53,7 +52,7 @@ func (c *Core) serve() {
 	}
 }
 
-// target is what must become ours for a request.
+// target returns the prefix in which r needs space.
 func (r *request) target() netip.Prefix {
 	if r.kind == kindClaim {
 		return netip.PrefixFrom(r.hold.CIDR.Addr(), 32)
@@ -61,7 +60,7 @@ func (r *request) target() netip.Prefix {
 	return r.hold.CIDR
 }
 
-// answer ends a request if it can be.
+// answer tries to answer r and reports whether it did. Otherwise it records what r waits for.
 func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 	switch r.kind {
 	case kindPrime:
@@ -97,8 +96,7 @@ func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 	return false
 }
 
-// findConflicts brings the conflicting addresses up to the ring: what is held here in space of
-// others.
+// findConflicts updates the conflicts, the holdings in other peers' space, after a change of the ring.
 func (c *Core) findConflicts() {
 	if c.ring == nil {
 		return
@@ -109,7 +107,7 @@ func (c *Core) findConflicts() {
 		}
 	}
 	at := uint64(c.space.ranges.first)
-	check := func(end uint64) { // up to, but without end
+	check := func(end uint64) { // end is exclusive
 		for at < end {
 			a, found := c.space.held.next(uint32(at), uint32(end-1), true)
 			if !found {
@@ -130,7 +128,7 @@ func (c *Core) findConflicts() {
 	check(uint64(c.space.ranges.last) + 1)
 }
 
-// claimFault is what a claim of another's address gets.
+// claimFault returns the Fault for a claim of another peer's address.
 func (c *Core) claimFault(r *request, owner Member, reason string) Fault {
 	if reason != "" {
 		reason = " - " + reason
@@ -139,8 +137,7 @@ func (c *Core) claimFault(r *request, owner Member, reason string) Fault {
 		r.hold.CIDR, owner.Name, c.world.nicks[owner.Name], reason))
 }
 
-// endClaims answers the claims of an address that its owner refused, or that
-// cannot be asked.
+// endClaims answers the claims for an address whose owner refused it or is unreachable.
 func (c *Core) endClaims(target netip.Prefix, owner Member, reason string, unreachable bool) {
 	c.work.pending = slices.DeleteFunc(c.work.pending, func(r *request) bool {
 		if r.kind != kindClaim || r.target() != target {
@@ -158,7 +155,7 @@ func (c *Core) endClaims(target netip.Prefix, owner Member, reason string, unrea
 	})
 }
 
-// refused notes that the owner of an address in use here keeps it.
+// refused records that a peer refused a conflicting address, and which container uses it there.
 func (c *Core) refused(target netip.Prefix, owner peer.Name, a *WireAnswer) {
 	r, reason := c.work.conflicts[target.Addr()], printable(a.GetReason(), maxNick)
 	if r == nil {
@@ -169,14 +166,14 @@ func (c *Core) refused(target netip.Prefix, owner peer.Name, a *WireAnswer) {
 	if !used {
 		return
 	}
-	other := user{peer: owner, ident: ident, fixed: true} // release 0 does not let go of it
+	other := user{peer: owner, ident: ident, fixed: true} // release 0 never gives an address up
 	if a.GetUser() != nil {
 		other = userOf(owner, a.GetUser())
 	}
 	c.noteOther(r, other)
 }
 
-// noteOther notes who else uses a conflicting address.
+// noteOther records the remote user of a conflicting address.
 func (c *Core) noteOther(r *request, other user) {
 	if r.other == nil || !r.other.same(other) {
 		r.other = &other

@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/peer"
 )
 
-// network simulates hosts with a Core each: messages are lost, late and out of
-// order, hosts fall apart into groups, crash at any save and come back.
+// network simulates hosts with a Core each. Messages are lost, delayed and reordered. Hosts are partitioned, crash at any save, and
+// restart.
 type network struct {
 	t     *testing.T
 	rng   *rand.Rand
@@ -36,8 +36,8 @@ type simConfig struct {
 	loss    float64
 	init    func(i int) Init
 	reclaim time.Duration
-	careful bool // nobody removes peers that live: no address may ever be owned twice
-	nets    int  // hosts begin in so many networks, which do not know each other; 0 is one
+	careful bool // live peers are never removed, so no address may ever be owned twice
+	nets    int  // number of separate networks at the start; 0 means 1
 }
 
 type simHost struct {
@@ -49,8 +49,8 @@ type simHost struct {
 	removed bool
 	replies map[ReqID]Reply
 	waits   map[ReqID]Input
-	told    string                   // what it knows to be reachable
-	assumed map[netip.Addr]time.Time // was claimed whatever others say
+	told    string                   // the reachable peers last reported to it
+	assumed map[netip.Addr]time.Time // addresses claimed with Assume
 }
 
 type message struct {
@@ -106,7 +106,7 @@ func (n *network) start(h *simHost) {
 	h.waits = map[ReqID]Input{}
 }
 
-// announce tells every host whom it can reach.
+// announce sends every host its reachable peers.
 func (n *network) announce() {
 	for _, h := range n.hosts {
 		if h.core == nil {
@@ -189,7 +189,7 @@ func (n *network) perform(h *simHost, fx Effects) {
 			delete(h.waits, r.ID)
 		}
 	}
-	for _, w := range fx.Readdress { // what the driver does: give the address up, take another
+	for _, w := range fx.Readdress { // like the driver: free the address and allocate another
 		n.step(h, Claim{Ident: w.Ident, CIDR: w.CIDR, Container: w.Container, Starts: true})
 		n.step(h, Allocate{Ident: w.Ident, Subnet: w.CIDR.Masked(), Container: w.Container})
 	}
@@ -248,8 +248,7 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// crash ends a host in the middle of a step: before it saved, or after it saved
-// and before anything else.
+// crash kills a host in the middle of a step: before the save, or between the save and the other effects.
 func (n *network) crash(h *simHost, in Input) {
 	if h.core == nil {
 		return
@@ -305,8 +304,7 @@ func (n *network) fail(format string, args ...any) {
 	n.t.Fatalf("seed %d, step %d: %s\n%s", n.cfg.seed, n.steps, fmt.Sprintf(format, args...), strings.Join(tail, "\n"))
 }
 
-// verifyGrant holds the promise about what is given out: no other host in sight
-// uses it, whatever network it comes from.
+// verifyGrant checks that no reachable host, of any network, uses a newly allocated address.
 func (n *network) verifyGrant(h *simHost, key string) {
 	text, holding := strings.CutPrefix(key, holdingPrefix)
 	if _, had := h.disk[key]; !n.cfg.careful || !holding || had {
@@ -326,8 +324,7 @@ func (n *network) verifyGrant(h *simHost, key string) {
 	}
 }
 
-// verify holds the promises of a network whose operators are careful: in no ring
-// is an address owned by two peers, nor held by two.
+// verify checks the guarantees of a network with careful operators: within a ring, no address has two owners or two holders.
 func (n *network) verify() {
 	if !n.cfg.careful {
 		return

@@ -6,13 +6,12 @@ import (
 	"slices"
 )
 
-// space is the addresses that are ours by the ring, and which of all addresses
-// of the range are held here.
+// space tracks the addresses that this peer owns, and the addresses of the whole range that are held here.
 type space struct {
-	own    []span // sorted, apart from each other
-	size   uint64 // of own
+	own    []span // sorted and not adjacent
+	size   uint64 // number of addresses in own
 	held   bitmap
-	inUse  int // of held, those in own
+	inUse  int // number of held addresses in own
 	ranges span
 
 	excluded []netip.Prefix
@@ -30,7 +29,7 @@ func (s *space) avoid(list []netip.Addr) {
 	slices.Sort(s.avoided)
 }
 
-// setOwn replaces what is ours.
+// setOwn replaces the owned addresses.
 func (s *space) setOwn(own []span) {
 	s.own, s.size, s.inUse = own, 0, 0
 	for _, o := range own {
@@ -66,17 +65,16 @@ func (s *space) remove(a uint32) {
 	s.held.remove(a)
 }
 
-// free is the number of our addresses that nobody holds.
+// free returns the number of owned addresses that are not held.
 func (s *space) free() uint64 { return s.size - uint64(s.inUse) }
 
-// hosts are the addresses of a subnet that can be given to somebody: all but
-// the first, its name, and the last, its broadcast address.
+// hosts returns the usable addresses of a subnet: all but the network and the broadcast address.
 func hosts(subnet netip.Prefix) span {
 	s := spanOf(subnet)
 	return span{s.first + 1, s.last - 1}
 }
 
-// lowest is the lowest free address of ours in the subnet.
+// lowest returns the lowest free owned address in the subnet.
 func (s *space) lowest(subnet netip.Prefix) (uint32, bool) {
 	in := hosts(subnet)
 	for _, o := range s.usable(s.own, subnet) {
@@ -110,7 +108,7 @@ func (s *space) usable(spans []span, subnet netip.Prefix) []span {
 	return withoutAddrs(spans, s.avoided)
 }
 
-// withoutAddrs cuts a sorted list of addresses out of spans.
+// withoutAddrs returns spans minus the sorted addrs.
 func withoutAddrs(spans []span, addrs []uint32) []span {
 	if len(addrs) == 0 {
 		return spans
@@ -131,7 +129,7 @@ func withoutAddrs(spans []span, addrs []uint32) []span {
 	return left
 }
 
-// gaps lists the free runs of our space within s.
+// gaps returns the free runs of owned addresses in within.
 func (s *space) gaps(within span) []span {
 	var out []span
 	for _, o := range s.own {
@@ -153,10 +151,9 @@ func (s *space) gaps(within span) []span {
 	return out
 }
 
-// spare is what we give away to a peer that needs addresses in the subnet: the
-// largest free block on CIDR borders, but at most half of what is free there,
-// and one address at least; of several the last, since we use the first
-// ourselves. It contains an address that the subnet can give to somebody.
+// spare returns the block to grant to a peer that needs addresses in the subnet. It is the largest free CIDR block with at most half of the
+// subnet's free addresses, but at least one usable address. Of equal blocks it picks the last, because local allocation starts at the
+// first.
 func (s *space) spare(subnet netip.Prefix) (span, bool) {
 	useful := hosts(subnet)
 	gaps := s.usable(s.gaps(spanOf(subnet)), subnet)
@@ -187,8 +184,7 @@ func (s *space) spare(subnet netip.Prefix) (span, bool) {
 	return best, true
 }
 
-// lastBlock is the largest block in g on CIDR borders with at most limit
-// addresses, a power of two, and of those the last.
+// lastBlock returns the last of the largest CIDR blocks in g that have at most limit addresses. limit must be a power of two.
 func lastBlock(g span, limit uint64) span {
 	for size := limit; ; size /= 2 {
 		end := (uint64(g.last) + 1) / size * size

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A bitmap is a set; next and count are what a loop over all addresses says.
+// A bitmap behaves like a set, and next and count agree with a loop over all addresses.
 func TestBitmapEqualsSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var b bitmap
@@ -65,8 +65,7 @@ func TestBitmapEqualsSet(t *testing.T) {
 	})
 }
 
-// What is given away is free, on CIDR borders, useful, and at most half; what
-// is allocated is the lowest.
+// A spare block is free, CIDR-aligned, usable, and at most half of the free space. Allocation returns the lowest free address.
 func TestSpareAndLowest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := spanOf(netip.MustParsePrefix("10.32.0.0/25"))
@@ -119,7 +118,7 @@ func TestSpareAndLowest(t *testing.T) {
 	})
 }
 
-// The table is a map from addresses to idents.
+// The table behaves like a map from addresses to owner IDs.
 func TestTableEqualsMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHoldings()

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// spaceRequest is the search for space: in a subnet, or for one address.
+// spaceRequest is an attempt to get space from other peers, in a subnet or for one address.
 //
 //	asked one peer ── granted ──► (over)
 //	  ▲   │ refused, or no answer in time
@@ -22,10 +22,10 @@ import (
 type spaceRequest struct {
 	target netip.Prefix
 	asked  map[peer.Name]question
-	tried  map[peer.Name]bool // refused, or did not answer, in this round
-	next   time.Time          // of the next round
-	tries  int                // rounds without anybody to ask
-	slow   bool               // nobody waits for it
+	tried  map[peer.Name]bool // peers that refused or timed out in this round
+	next   time.Time          // start of the next round
+	tries  int                // rounds without a peer to ask
+	slow   bool               // no caller waits, so retry less often
 }
 
 type question struct {
@@ -33,30 +33,30 @@ type question struct {
 	until time.Time
 }
 
-// grant is what a peer was given last.
+// grant is the space last granted to a peer, with the ID of its request.
 type grant struct {
 	id    uint64
 	delta Delta
 }
 
-// fanOut is how many peers are asked at once when the first has refused.
+// fanOut is the number of peers asked in parallel after the first has refused.
 const fanOut = 3
 
 const (
-	// conflictEvery is how often the owner of a conflicting address is asked again.
+	// conflictEvery is the interval between requests for a conflicting address.
 	conflictEvery = 30 * time.Second
-	// conflictPause is what an owner gets to give what it has heard of unasked.
+	// conflictPause delays the first request, because the owner may grant the address based on the usage report.
 	conflictPause = 150 * time.Millisecond
 )
 
-// givesUnasked tells whether the owner of an address hears what we use.
+// givesUnasked reports whether the owner of a processes usage reports.
 func (c *Core) givesUnasked(a netip.Addr) bool {
 	o, known := ownerAt(c.segs, toUint(a))
 	heard := c.world.heard[o.Owner.Name]
 	return known && heard != nil && heard.release > 0
 }
 
-// conflictAgain asks for conflicting addresses again soon, when peers came in sight.
+// conflictAgain brings the requests for conflicting addresses forward, after peers became reachable.
 func (c *Core) conflictAgain() {
 	for _, h := range c.work.spaceRequests {
 		if at := c.now.Add(conflictPause); h.slow && len(h.asked) == 0 && h.next.After(at) {
@@ -87,7 +87,7 @@ func (c *Core) requestsDue() bool {
 	return false
 }
 
-// spaceRequest takes the search for target on.
+// requestSpace starts or advances the space request for target.
 func (c *Core) requestSpace(target netip.Prefix, r *request) {
 	h := c.work.spaceRequests[target]
 	if h == nil {
@@ -132,7 +132,7 @@ func (h *spaceRequest) rest(now time.Time) {
 	}
 }
 
-// requestSubnet asks those who own part of the subnet.
+// requestSubnet asks owners of parts of the subnet for space.
 func (c *Core) requestSubnet(h *spaceRequest) {
 	weights, absent := c.candidates(h)
 	n := 1
@@ -154,8 +154,8 @@ func (c *Core) requestSubnet(h *spaceRequest) {
 	c.explain(h.target, reason)
 }
 
-// candidates are the peers that may have free addresses in the subnet, with
-// how many that may be, and those that cannot be asked.
+// candidates returns the peers that may have free addresses in the subnet, with an estimate of how many. It also returns the labels of the
+// unreachable owners.
 func (c *Core) candidates(h *spaceRequest) (map[peer.Name]uint64, []string) {
 	owned := map[peer.Name]uint64{}
 	total := map[peer.Name]uint64{}
@@ -174,7 +174,7 @@ func (c *Core) candidates(h *spaceRequest) (map[peer.Name]uint64, []string) {
 		case !c.isNear(n):
 			absent = append(absent, c.label(n))
 			delete(owned, n)
-		case c.world.heard[n] != nil: // what it has free, as if that were spread evenly
+		case c.world.heard[n] != nil: // assume that its free addresses are spread evenly
 			owned[n] = max(1, uint64(float64(size)*float64(min(c.world.heard[n].free, total[n]))/float64(total[n])))
 		}
 	}
@@ -182,7 +182,7 @@ func (c *Core) candidates(h *spaceRequest) (map[peer.Name]uint64, []string) {
 	return owned, absent
 }
 
-// choose takes one out at random, weighed by what it may have.
+// choose removes a random peer from weights, with a probability proportional to its weight, and returns it.
 func (c *Core) choose(weights map[peer.Name]uint64) peer.Name {
 	names := make([]peer.Name, 0, len(weights))
 	var sum uint64
@@ -201,7 +201,7 @@ func (c *Core) choose(weights map[peer.Name]uint64) peer.Name {
 	panic("ipam: weights do not add up")
 }
 
-// requestAddress asks the owner of the one address.
+// requestAddress asks the owner of a single address for it.
 func (c *Core) requestAddress(h *spaceRequest, r *request) {
 	owner, known := ownerAt(c.segs, toUint(h.target.Addr()))
 	another := c.alsoUses(h)
@@ -226,8 +226,7 @@ func (c *Core) requestAddress(h *spaceRequest, r *request) {
 	}
 }
 
-// alsoUses finds somebody in sight who uses an address that is neither ours nor
-// theirs, and was not asked about it yet.
+// alsoUses returns a reachable peer that also uses the requested address and has not been asked in this round, or the zero Name.
 func (c *Core) alsoUses(h *spaceRequest) peer.Name {
 	a := toUint(h.target.Addr())
 	for _, n := range sortedNames(c.world.heard) {
@@ -238,7 +237,7 @@ func (c *Core) alsoUses(h *spaceRequest) peer.Name {
 	return peer.Name{}
 }
 
-// explain says to those who wait for target what for.
+// explain sets the reason of all requests that wait for target.
 func (c *Core) explain(target netip.Prefix, reason string) {
 	for _, r := range c.work.pending {
 		if r.target() == target && r.reason != reason {
@@ -248,7 +247,7 @@ func (c *Core) explain(target netip.Prefix, reason string) {
 	}
 }
 
-// ask sends a question; r is what one address is wanted for.
+// ask sends a request for space to peer n. r is the claim if a single address is requested, and nil otherwise.
 func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
 	q := question{id: c.rng.Uint64() | 1, until: c.now.Add(askTimeout)}
 	h.asked[n] = q
@@ -264,8 +263,7 @@ func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
 	c.send(n, &WireMessage{Ask: a})
 }
 
-// answered takes in the answer to a question; what was granted is in the ring
-// already.
+// answered processes the answer to a request for space. Granted space has already been merged into the ring.
 func (c *Core) answered(from peer.Name, a *WireAnswer) {
 	c.joinAnswered(from, a)
 	for target, h := range c.work.spaceRequests {
@@ -291,7 +289,7 @@ func (c *Core) answered(from peer.Name, a *WireAnswer) {
 	}
 }
 
-// asked answers a peer that asks for space.
+// asked answers a peer's request for space.
 func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 	key := from.String()
 	if g, there := c.work.given[key]; there && g.id == q.GetId() {
@@ -309,7 +307,7 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 		refusal = "there is no ring yet"
 	case c.left || c.fenced():
 		refusal = "this peer gives nothing at the moment"
-	case c.holding() && (target.Bits() != 32 || release > 0 && q.GetUser() == nil): // who uses an address already gets it
+	case c.holding() && (target.Bits() != 32 || release > 0 && q.GetUser() == nil): // an address that the peer already uses is not deferred
 		if c.work.deferred == nil {
 			c.work.deferred = map[peer.Name]*WireAsk{}
 		}
@@ -325,7 +323,7 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 	}
 	if refusal != "" {
 		m := &WireMessage{Answer: &WireAnswer{Id: q.GetId(), Refused: true, Reason: refusal, User: other}}
-		if c.ring != nil { // what the asker believes may be old
+		if c.ring != nil { // the requester's ring may be out of date
 			m.Digest = true
 		}
 		c.send(from, m)
@@ -335,15 +333,15 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 	c.donate(q.GetId(), to, block)
 }
 
-// inUse begins the refusal of an address that is.
+// inUse is the prefix of the reason for refusing an address that is in use.
 const inUse = "in use by "
 
-// oneAddress is the address asked for, or why it is not to be had and who has it.
+// oneAddress handles a request for the single address a. It returns the block to grant, or the reason to refuse and the current user.
 func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) (span, string, *WireUser) {
 	h, taken := c.held.get(toAddr(a), true)
 	conflict := c.work.conflicts[toAddr(a)]
 	switch {
-	case conflict != nil && q.GetUser() != nil: // two ask each other, whose owner is away
+	case conflict != nil && q.GetUser() != nil: // both peers use the address, and its owner is unreachable
 		other := userOf(from, q.GetUser())
 		other.peer = from
 		c.noteOther(conflict, other)
@@ -354,7 +352,7 @@ func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) 
 		return span{a, a}, "", nil
 	}
 	who := []user{c.here(h)}
-	asks := user{peer: from, ident: printable(q.GetIdent(), maxIdent), fixed: true} // release 0 does not let go of it
+	asks := user{peer: from, ident: printable(q.GetIdent(), maxIdent), fixed: true} // release 0 never gives an address up
 	if q.GetUser() != nil {
 		asks = userOf(from, q.GetUser())
 		asks.peer = from
@@ -370,7 +368,7 @@ func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) 
 	return span{}, inUse + h.Ident, oldest(who).wire()
 }
 
-// donate gives a block to a peer that asked, and tells everybody.
+// donate grants a block in answer to the request id, and broadcasts the change.
 func (c *Core) donate(id uint64, to Member, block span) {
 	d := Delta{Genesis: c.ring.genesis, Entries: c.ring.give(c.self, to, block)}
 	c.saveDelta(d)

@@ -2,39 +2,36 @@ package ipam
 
 import "encoding/binary"
 
-// table is which addresses of the range are held by whom. A million of them
-// take less than 50 MB, which maps of strings do not: each holding is a record
-// of 16 bytes, each ident is once in text, and two indexes find records by
-// address and by ident.
+// table stores the holdings in the range. A million of them take less than 50 MB, which maps of strings cannot achieve. Each holding is a
+// 16-byte record, each owner ID is stored once in text, and two indexes find records by address and by owner ID.
 //
 //	byAddr ─► record ─► text        byIdent ─► record ─next─► record (of the same ident)
 type table struct {
 	records []record
-	text    []byte // idents, each after its length as a uvarint
-	waste   int    // bytes of text that nobody points to
-	unused  uint32 // head of the list of unused records, by next
+	text    []byte // owner IDs, each prefixed with its length as a uvarint
+	waste   int    // unreferenced bytes in text
+	unused  uint32 // head of the free list of records, linked by next
 	n       int
 	byAddr  index
-	byIdent index // the first record of each ident
+	byIdent index // the first record of each owner ID
 }
 
 type record struct {
 	addr      uint32
 	ident     uint32 // offset in text
-	next      uint32 // number of the next record of the ident; 0 is none
+	next      uint32 // number of the holder's next record; 0 = none
 	bits      uint8
 	container bool
 	chosen    bool
 }
 
-// index is a hash table with linear probing; a slot holds the number of a
-// record, which counts from 1, or 0.
+// index is a hash table with linear probing. A slot holds a record number, counted from 1, or 0 if it is empty.
 type index struct {
 	slots []uint32
 	n     int
 }
 
-// hashText is FNV-1a, mixed for its low bits.
+// hashText is FNV-1a with a final mix that improves the low bits.
 func hashText[T string | []byte](s T) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for i := range len(s) {
@@ -53,7 +50,7 @@ func (t *table) identOf(r *record) []byte {
 func (t *table) hashAddr(n uint32) uint64  { return mix(uint64(t.record(n).addr)) }
 func (t *table) hashIdent(n uint32) uint64 { return hashText(t.identOf(t.record(n))) }
 
-// lookAddr finds the record of an address; 0 is none.
+// lookAddr returns the record number of an address, or 0.
 func (t *table) lookAddr(a uint32) uint32 {
 	for i := t.byAddr.first(mix(uint64(a))); ; i = t.byAddr.after(i) {
 		n := t.byAddr.at(i)
@@ -63,7 +60,7 @@ func (t *table) lookAddr(a uint32) uint32 {
 	}
 }
 
-// lookIdent finds the first record of an ident; 0 is none.
+// lookOwnerID returns the number of a holder's first record, or 0.
 func (t *table) lookIdent(ident string) uint32 {
 	for i := t.byIdent.first(hashText(ident)); ; i = t.byIdent.after(i) {
 		n := t.byIdent.at(i)
@@ -73,7 +70,7 @@ func (t *table) lookIdent(ident string) uint32 {
 	}
 }
 
-// add makes a record of an address that has none.
+// add adds a record for an address, which must not have one yet.
 func (t *table) add(a uint32, h Holding) {
 	ident, n := h.Ident, t.fresh()
 	*t.record(n) = record{addr: a, bits: uint8(h.CIDR.Bits()), container: h.Container, chosen: h.Chosen}
@@ -92,8 +89,7 @@ func (t *table) add(a uint32, h Holding) {
 	t.n++
 }
 
-// fresh takes an unused record, or makes room for one more: an eighth at a time,
-// because doubling would waste what was saved.
+// fresh returns the number of an unused record. It grows the slice by an eighth, because doubling would waste too much memory.
 func (t *table) fresh() uint32 {
 	if n := t.unused; n != 0 {
 		t.unused = t.record(n).next
@@ -121,7 +117,7 @@ func (t *table) write(ident string) uint32 {
 	return at
 }
 
-// remove takes the record of an address out.
+// remove deletes the record of an address.
 func (t *table) remove(a uint32) {
 	n := t.lookAddr(a)
 	if n == 0 {
@@ -152,7 +148,7 @@ func (t *table) remove(a uint32) {
 	}
 }
 
-// rewrite drops the text that is wasted.
+// rewrite compacts text.
 func (t *table) rewrite() {
 	old := t.text
 	t.text, t.waste = make([]byte, 0, len(old)/2), 0
@@ -185,7 +181,7 @@ func (x *index) at(i int) uint32 {
 	return x.slots[i]
 }
 
-// insert adds a record that is not there; at most three quarters are filled.
+// insert adds a record that is not in the index yet. It keeps the load factor at or below 3/4.
 func (x *index) insert(n uint32, hash func(uint32) uint64) {
 	if (x.n+1)*4 > len(x.slots)*3 {
 		old := x.slots
@@ -212,11 +208,11 @@ func (x *index) slotOf(n uint32, hash func(uint32) uint64) int {
 	return i
 }
 
-// replace puts a record in the place of another with the same hash.
+// replace replaces record n with another that has the same hash.
 func (x *index) replace(n, by uint32, hash func(uint32) uint64) { x.slots[x.slotOf(n, hash)] = by }
 
-// remove takes a record out, and moves those behind it up that would not be
-// found otherwise (Knuth, The Art of Computer Programming 3, 6.4, algorithm R).
+// remove deletes a record and moves later records into the hole where a lookup would otherwise miss them (Knuth, The Art of Computer
+// Programming 3, 6.4, algorithm R).
 func (x *index) remove(n uint32, hash func(uint32) uint64) {
 	hole := x.slotOf(n, hash)
 	x.slots[hole] = 0

@@ -12,26 +12,23 @@ import (
 	"weave.example/weave/peer"
 )
 
-// An address that containers of two hosts use, because both got it before their
-// networks met, or while one of them was away: its owner in the ring keeps the
-// others as users, the others hear from the owner who uses it. Of all of them the
-// one that has had it longest keeps it.
+// Containers on several hosts can share an address if they got it before their networks merged or while a host was unreachable. The
+// address's owner records the remote users, and tells each of them about the other user. The oldest user keeps the address.
 
-// user is somebody elsewhere who uses an address.
+// user is a holder of an address on some peer.
 type user struct {
 	peer  peer.Name
-	ident string // "" = not known yet
-	name  string // what users call it
-	since int64  // 0 = not known
-	fixed bool   // it cannot get another: a person chose the address, or no container has it
+	ident string // empty if not known yet
+	name  string // display name
+	since int64  // 0 = unknown
+	fixed bool   // cannot be readdressed: a user chose the address, or the holder is not a container
 	seen  time.Time
 }
 
-// userTime is for how long one is remembered that does not ask for the address
-// again; conflicting addresses ask every conflictEvery.
+// userTime is how long a remote user is remembered after its last request for the address. Requests repeat every conflictEvery.
 const userTime = 4 * conflictEvery
 
-// before tells whether u has the better right to an address than o.
+// before reports whether u has a better right to an address than o.
 func (u user) before(o user) bool {
 	if u.fixed != o.fixed {
 		return u.fixed
@@ -49,12 +46,11 @@ func oldest(users []user) user {
 	return first
 }
 
-// wire writes a user.
 func (u user) wire() *WireUser {
 	return &WireUser{Peer: u.peer[:], Ident: u.ident, Name: u.name, Since: uint64(u.since), Fixed: u.fixed}
 }
 
-// userOf reads a user at a peer.
+// userOf decodes a user. Its peer is n unless w names a valid one.
 func userOf(n peer.Name, w *WireUser) user {
 	if p, err := nameOf(w.GetPeer()); err == nil {
 		n = p
@@ -65,12 +61,12 @@ func userOf(n peer.Name, w *WireUser) user {
 	}
 }
 
-// here is who holds an address here, as others see it.
+// localUser returns the user for a local holding.
 func (c *Core) here(h Holding) user {
 	return user{peer: c.cfg.Name, ident: h.Ident, name: c.about[h.Ident].name, since: c.about[h.Ident].since, fixed: h.Chosen || !h.Container}
 }
 
-// usersOf lists who else uses an address that is held here.
+// usersOf returns the remote users of an address that is held here.
 func (c *Core) usersOf(a uint32) []user {
 	if s := c.work.conflicts[toAddr(a)]; s != nil {
 		if s.other == nil {
@@ -81,13 +77,13 @@ func (c *Core) usersOf(a uint32) []user {
 	return c.users[a]
 }
 
-// yields tells whether a holder is to leave its address to somebody elsewhere.
+// yields reports whether h must leave its address to a remote user.
 func (c *Core) yields(h Holding) bool {
 	others := c.usersOf(toUint(h.CIDR.Addr()))
 	return len(others) > 0 && oldest(others).before(c.here(h))
 }
 
-// noteUser notes that somebody else uses an address that is in use here.
+// noteUser records a remote user of an address that is in use here.
 func (c *Core) noteUser(a uint32, u user) {
 	u.seen = c.now
 	i := slices.IndexFunc(c.users[a], func(o user) bool { return o.peer == u.peer })
@@ -115,17 +111,17 @@ func (u user) same(o user) bool {
 type shared struct {
 	hold   Holding
 	other  user
-	yields user // which of the two is to get another address
+	yields user // the one of the two users that must get another address
 }
 
-// sharedBy lists with whom a holder here shares its address.
+// sharedBy returns the pairs that the local holder of a forms with remote users.
 func (c *Core) sharedBy(a uint32) []shared {
 	h, held := c.held.get(toAddr(a), true)
 	others := c.usersOf(a)
 	if !held || len(others) == 0 {
 		return nil
 	}
-	if first := oldest(others); first.before(c.here(h)) { // the rest is not between us
+	if first := oldest(others); first.before(c.here(h)) { // the other remote users yield to first, not to this holder
 		return []shared{{h, first, c.here(h)}}
 	}
 	var out []shared
@@ -135,7 +131,7 @@ func (c *Core) sharedBy(a uint32) []shared {
 	return out
 }
 
-// allShared lists them by address.
+// allShared returns all shared addresses, sorted by address.
 func (c *Core) allShared() []shared {
 	var out []shared
 	for a := range c.users {
@@ -148,7 +144,7 @@ func (c *Core) allShared() []shared {
 	return out
 }
 
-// describe says who shares an address, and how that ends.
+// describe names the users of a shared address and explains how to resolve the conflict.
 func (c *Core) describe(s shared) string {
 	end := c.called(s.yields) + " gets another when it next starts, or at once by 'weave ipam check --repair'"
 	if s.yields.fixed {
@@ -157,7 +153,7 @@ func (c *Core) describe(s shared) string {
 	return fmt.Sprintf("%s is used by %s and by %s: %s", s.hold.CIDR.Addr(), c.called(c.here(s.hold)), c.called(s.other), end)
 }
 
-// sayShared logs that an address is used twice.
+// logShared logs a warning that a is also used on the peer other.
 func (c *Core) sayShared(a uint32, other peer.Name) {
 	for _, s := range c.sharedBy(a) {
 		if s.other.peer == other {
@@ -166,7 +162,7 @@ func (c *Core) sayShared(a uint32, other peer.Name) {
 	}
 }
 
-// called is a user as people know it.
+// userLabel formats a user for messages.
 func (c *Core) called(u user) string {
 	name := cmp.Or(u.name, shortIdent(u.ident), "a container")
 	if u.peer == c.cfg.Name {
@@ -175,7 +171,7 @@ func (c *Core) called(u user) string {
 	return name + " on " + cmp.Or(c.world.nicks[u.peer], u.peer.String())
 }
 
-// shortIdent shortens an engine's id as everybody does.
+// shortID abbreviates a container ID to the usual 12 characters.
 func shortIdent(ident string) string {
 	if len(ident) == 64 {
 		return ident[:12]
@@ -183,8 +179,7 @@ func shortIdent(ident string) string {
 	return ident
 }
 
-// noteUsed compares what another peer says that it uses with what is in use in our
-// own space.
+// noteUsed updates the remote users of local addresses from the usage report of peer n.
 func (c *Core) noteUsed(n peer.Name, runs []span) {
 	runs = disjoint(runs)
 	for a := range c.users {
@@ -200,7 +195,7 @@ func (c *Core) noteUsed(n peer.Name, runs []span) {
 				if !found {
 					break
 				}
-				c.noteUser(a, user{peer: n, since: c.now.UnixMilli()}) // until it asks and says more
+				c.noteUser(a, user{peer: n, since: c.now.UnixMilli()}) // its request for the address brings the details
 				if a == m.last {
 					break
 				}
@@ -210,7 +205,7 @@ func (c *Core) noteUsed(n peer.Name, runs []span) {
 	}
 }
 
-// dropUser forgets that a peer uses an address.
+// dropUser removes peer n from the users of a.
 func (c *Core) dropUser(a uint32, n peer.Name) {
 	left := slices.DeleteFunc(slices.Clone(c.users[a]), func(u user) bool { return u.peer == n })
 	if len(left) == len(c.users[a]) {
@@ -220,7 +215,7 @@ func (c *Core) dropUser(a uint32, n peer.Name) {
 	c.saveUsers(a)
 }
 
-// passOn gives an address that is free here now to who uses it elsewhere.
+// passOn grants a freed address to its oldest remote user, if it has one.
 func (c *Core) passOn(a uint32) {
 	others := c.users[a]
 	if len(others) == 0 {
@@ -234,7 +229,7 @@ func (c *Core) passOn(a uint32) {
 	}
 }
 
-// forgetUsers forgets all of them: our space is another.
+// forgetUsers drops all remote users, when this peer switches rings.
 func (c *Core) forgetUsers() {
 	for a := range c.users {
 		c.users[a] = nil
@@ -242,8 +237,7 @@ func (c *Core) forgetUsers() {
 	}
 }
 
-// saveUsers keeps who else uses an address: it must not go to a third one because
-// this host was started anew.
+// saveUsers saves the remote users of a, so that the address is not allocated to a third holder after a restart.
 func (c *Core) saveUsers(a uint32) {
 	c.out.stale = true
 	key := usersPrefix + toAddr(a).String()
@@ -279,8 +273,7 @@ func (s *Saved) restoreUsers(name string, value []byte) error {
 	return nil
 }
 
-// askedAgain tells whether a peer of release 0 goes on asking for an address, as
-// it does for those that its containers use.
+// askedAgain reports whether a peer of release 0 keeps asking for a. Such peers do so only for addresses that their containers use.
 func (c *Core) askedAgain(a uint32, u user) bool {
 	was, there := c.work.claims[a]
 	if there && was.peer == u.peer && was.ident == u.ident {
@@ -294,8 +287,7 @@ func (c *Core) askedAgain(a uint32, u user) bool {
 	return false
 }
 
-// runUsers forgets those who can be reached and do not ask any more, and those who
-// were removed.
+// runUsers drops remote users whose peer is reachable but no longer asks for the address, or was removed.
 func (c *Core) runUsers() {
 	for a, list := range c.users {
 		for _, u := range list {

@@ -7,10 +7,8 @@ import (
 	"net/netip"
 )
 
-// DeriveV6 makes the network's IPv6 prefix of its IPv4 range, so that all peers
-// have the same one without a word: a unique local /64 (RFC 4193, section 3.1)
-// whose global id, instead of being drawn at random, is the beginning of
-// SHA-256 over the range. Subnet id and interface id are zero.
+// DeriveV6 derives the network's IPv6 prefix from its IPv4 range, so that all peers agree without communication. The prefix is a unique
+// local /64 (RFC 4193, section 3.1). Its global ID is not random but the start of a SHA-256 hash of the range. The subnet ID is zero.
 func DeriveV6(r netip.Prefix) netip.Prefix {
 	sum := sha256.Sum256([]byte("weave ula v1\x00" + r.Masked().String()))
 	var a [16]byte
@@ -19,7 +17,7 @@ func DeriveV6(r netip.Prefix) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16(a), 64)
 }
 
-// ParseV6 reads an --ipalloc-range-v6: a /64 of unicast addresses.
+// ParseV6 parses the value of --ipalloc-range-v6, which must be a unicast /64.
 func ParseV6(text string) (netip.Prefix, error) {
 	p, err := netip.ParsePrefix(text)
 	switch {
@@ -33,10 +31,8 @@ func ParseV6(text string) (netip.Prefix, error) {
 	return p, nil
 }
 
-// V6 is the IPv6 address beside an IPv4 address of the range, in the network's
-// /64: its last 32 bits are the IPv4 address. The prefix is longer than that of
-// the IPv4 subnet by 96, so that who shares a subnet in one family shares it in
-// the other, and nobody else.
+// V6 returns the IPv6 address in the /64 network that corresponds to an IPv4 address. Its last 32 bits are the IPv4 address. Its prefix is
+// 96 bits longer than the IPv4 prefix, so subnets that are separate in IPv4 are separate in IPv6 too.
 //
 //	 0              64                  96            128
 //	+----------------+-------------------+--------------+
@@ -49,10 +45,8 @@ func V6(network, v4 netip.Prefix) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16(a), 96+v4.Bits())
 }
 
-// NodeV6 returns the IPv6 address that a node of a dual-stack cluster gives
-// beside an IPv4 address of the range r. It is node with its last bits replaced
-// by those that a has beyond r's prefix, so it is unique as long as a is.
-// node's prefix must leave room for these bits.
+// NodeV6 returns the IPv6 address that corresponds to the IPv4 address a on a node of a dual-stack cluster. It is node with its last bits
+// replaced by the host bits of a in the range r, so it is unique if a is. node's prefix must leave room for these bits.
 func NodeV6(node, r netip.Prefix, a netip.Addr) netip.Prefix {
 	b := node.Addr().As16()
 	host := ^uint32(0) >> r.Bits()

@@ -8,25 +8,25 @@ import (
 	"weave.example/weave/peer"
 )
 
-// View is what users see of the allocator. It is never written again.
+// View is an immutable snapshot of the allocator for status output.
 type View struct {
-	Status    string // one of Weave Net's
+	Status    string // one of Weave Net's status texts
 	Range     netip.Prefix
 	Paxos     *PaxosView // nil unless the first ring is being decided
 	Segments  []SegmentView
 	HasRing   bool
 	Active    int    // addresses held here, those outside the range included
-	LocalUsed int    // of the range, and ours
-	Owned     uint64 // addresses
+	LocalUsed int    // addresses held here in this peer's space
+	Owned     uint64 // size of this peer's space
 	Pending   []PendingView
 	Conflicts []ConflictView
 	Shared    []SharedView
-	Faults    []string // what we disagree about with others
+	Faults    []string // disagreements with other peers
 	Removed   []string // peers whose space has a successor
 	Counters  Counters
 }
 
-// PaxosView is how far the first ring is.
+// PaxosView shows the progress of the election of the first ring.
 type PaxosView struct {
 	Elector       bool
 	Known, Quorum int
@@ -38,32 +38,32 @@ type SegmentView struct {
 	Size     uint64
 	Owner    peer.Name
 	Nickname string
-	Near     bool // can be reached
+	Near     bool
 	Version  uint32
 }
 
-// PendingView is a request that waits.
+// PendingView is a waiting request.
 type PendingView struct {
 	Claim  bool
 	Ident  string
-	CIDR   netip.Prefix // invalid for prime
+	CIDR   netip.Prefix // invalid for Prime
 	Reason string
 }
 
-// ConflictView is an address in use here that is another peer's.
+// ConflictView is a local holding in another peer's space.
 type ConflictView struct {
 	Holding
 	Owner  string
-	Reason string // why it does not give it to us; "" = not known yet
+	Reason string // why the owner refuses the address; empty if not known yet
 }
 
 // SharedView is an address that is in use here and elsewhere.
 type SharedView struct {
-	Holding        // ours
-	Name    string // what users call its holder
-	Other   string // who has it elsewhere, and where
-	Yields  bool   // ours is to get another
-	Text    string // all of that, and how it ends
+	Holding        // the local holding
+	Name    string // display name of the local holder
+	Other   string // the remote user and its peer
+	Yields  bool   // the local holder must get another address
+	Text    string // a full description, with the remedy
 }
 
 func (c *Core) view() *View {
@@ -120,7 +120,7 @@ func (c *Core) segmentViews() []SegmentView {
 	return out
 }
 
-// status says how the allocator is, in Weave Net's words.
+// status returns the allocator's state in Weave Net's words.
 func (c *Core) status() (string, *PaxosView) {
 	waits := len(c.work.pending) > 0
 	if c.ring == nil {
@@ -149,7 +149,7 @@ func (c *Core) status() (string, *PaxosView) {
 	return "ready", nil
 }
 
-// Reasons tells what the requests of an ident wait for.
+// Reasons returns what the pending requests of a holder wait for.
 func (v *View) Reasons(ident string) []string {
 	var out []string
 	for _, p := range v.Pending {

@@ -8,37 +8,37 @@ import (
 	"weave.example/weave/peer"
 )
 
-// world is what we know of the other peers.
+// peerTable holds what the Core knows about other peers.
 type world struct {
-	near     map[peer.Name]bool // can be reached
+	near     map[peer.Name]bool
 	nicks    map[peer.Name]string
-	heard    map[peer.Name]*other    // those near with an allocator of our range
-	away     map[peer.Name]time.Time // owners that cannot be reached: since when
-	met      map[peer.Name]bool      // owners that could be reached once
-	faults   map[peer.Name]string    // what we disagree about with those near
-	electors int                     // 0: not told yet
+	heard    map[peer.Name]*other    // reachable peers that have an allocator with the same range
+	away     map[peer.Name]time.Time // since when each unreachable owner has been unreachable
+	met      map[peer.Name]bool      // peers that have been reachable since the start
+	faults   map[peer.Name]string    // disagreements with reachable peers
+	electors int                     // 0 until the first Reachable
 
-	meetings map[peer.Name]*meeting // came in sight and have not told what they use
-	patience time.Time              // until then we wait for them
-	silent   map[peer.Name]bool     // have no allocator of our range
-	whole    time.Time              // when all of another's copy of our ring was taken in last
-	geneses  map[uint64]Genesis     // of foreign rings
-	inquired map[uint64]time.Time   // when a foreign ring was asked for
+	meetings map[peer.Name]*meeting // peers whose usage report is outstanding
+	patience time.Time              // end of the pause for these reports
+	silent   map[peer.Name]bool     // peers without an allocator for this range
+	whole    time.Time              // when another peer's full copy of the ring was last merged
+	geneses  map[uint64]Genesis     // geneses of foreign rings, by ID
+	inquired map[uint64]time.Time   // when each foreign ring was last requested
 }
 
-// other is an allocator as its last message showed it.
+// peerState is the state of another peer's allocator, as of its last message.
 type other struct {
 	genesis, sum uint64
 	free         uint64
 	release      uint32
-	turned       time.Time // when its ring became another
+	turned       time.Time // when it switched rings
 
-	told        bool // what it uses; the rest is about that
+	told        bool // a usage report has arrived; the fields below come from it
 	joining     uint64
 	incarnation uint32
 	at          time.Time
-	sent        int64  // by its clock
-	used        []span // while others own it
+	sent        int64  // by the sender's clock
+	used        []span // addresses that it uses in other peers' space
 }
 
 func newWorld() world {
@@ -49,7 +49,7 @@ func newWorld() world {
 	}
 }
 
-// reachable takes in who can be reached.
+// setReachable updates the set of reachable peers.
 func (c *Core) reachable(in Reachable) {
 	w := &c.world
 	alone := len(w.near) == 0
@@ -67,7 +67,7 @@ func (c *Core) reachable(in Reachable) {
 		if _, still := in.Peers[n]; !still {
 			delete(w.near, n)
 			delete(w.heard, n)
-			if strings.HasPrefix(w.faults[n], incompatible) { // it may be launched with our range
+			if strings.HasPrefix(w.faults[n], incompatible) { // it may be relaunched with this range
 				delete(w.silent, n)
 			}
 			delete(w.faults, n)
@@ -95,7 +95,7 @@ func (c *Core) reachable(in Reachable) {
 	c.work.recheck = true
 }
 
-// learnNick keeps the nickname of a peer; those of owners also for the next run.
+// learnNick records and saves a peer's nickname.
 func (c *Core) learnNick(n peer.Name, nick string) {
 	nick = printable(nick, maxNick)
 	if nick == "" || c.world.nicks[n] == nick {
@@ -109,10 +109,10 @@ func (c *Core) learnNick(n peer.Name, nick string) {
 	c.out.stale, c.out.table = true, nil
 }
 
-// isNear tells whether a peer can be reached; we ourselves always.
+// isReachable reports whether n is this peer or a reachable one.
 func (c *Core) isNear(n peer.Name) bool { return n == c.cfg.Name || c.world.near[n] }
 
-// owners lists who owns part of the ring, sorted.
+// owners returns the peers that own part of the ring, sorted.
 func (c *Core) owners() []peer.Name {
 	seen := map[peer.Name]bool{}
 	var out []peer.Name
@@ -126,7 +126,7 @@ func (c *Core) owners() []peer.Name {
 	return out
 }
 
-// watchAbsence keeps since when owners are away.
+// watchAbsence records when owners became unreachable.
 func (c *Core) watchAbsence(owners []peer.Name) {
 	for _, n := range owners {
 		if c.isNear(n) {
@@ -138,9 +138,8 @@ func (c *Core) watchAbsence(owners []peer.Name) {
 	}
 }
 
-// fenced tells whether we must not touch free space: most owners have been out
-// of our reach for so long that they may be about to take over what is ours.
-// Who has just started has not met them since it may have been removed.
+// fenced reports whether this peer must leave its free space alone. That is so when most owners have been unreachable for so long that they
+// may be about to reclaim it. Owners not seen since the start count as lost, because this peer may have been removed while it was down.
 func (c *Core) fenced() bool {
 	if c.cfg.ReclaimAfter <= 0 || c.ring == nil {
 		return false
@@ -159,11 +158,10 @@ func (c *Core) fenced() bool {
 	return lost > len(owners)/2
 }
 
-// incompatible begins what is said of a peer with another range.
+// incompatible is the prefix of the fault for a peer with another range.
 const incompatible = "Incompatible IP allocation ranges"
 
-// foreign counts the peers near that have another range: they will never vote
-// on ours.
+// foreign returns the number of reachable peers with another range. They never vote on this range.
 func (w *world) foreign() int {
 	n := 0
 	for _, f := range w.faults {

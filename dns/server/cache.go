@@ -12,11 +12,10 @@ const (
 	maxCacheBytes = 16 << 20
 	maxPositive   = time.Hour
 	maxNegative   = 5 * time.Minute // RFC 2308, 5 allows up to three hours
-	entryBytes    = 512             // of an answer's key and the tables, at most
+	entryBytes    = 512             // upper bound for an entry's key and bookkeeping
 )
 
-// cache keeps answers of other servers for as long as they allow. What was asked
-// for least recently goes when the bytes are used up.
+// cache stores upstream answers until they expire. When it is full, it evicts the least recently used.
 type cache struct {
 	mu    sync.Mutex
 	kept  recent[question, *foreign]
@@ -34,7 +33,7 @@ func (c *cache) get(k question, now time.Time) *foreign {
 	return f
 }
 
-// put keeps an answer unless it does not allow that.
+// put stores an answer if it is cacheable.
 func (c *cache) put(k question, f *foreign) {
 	if !f.ends.After(f.at) {
 		return
@@ -56,13 +55,11 @@ func (c *cache) forget(k question) {
 	}
 }
 
-// weight is how many bytes an answer takes, with its key, which is not longer
-// than a name may be.
+// weight returns the memory that a cached answer takes, including its key.
 func (f *foreign) weight() int { return entryBytes + cap(f.wire) + 2*cap(f.ttls) }
 
-// lifetime is how long an answer may be kept: as long as its shortest record, or
-// where there is none of the type, as long as the zone says (RFC 2308, 5); not at
-// all where it does not say.
+// lifetime returns how long an answer may be cached. For a positive answer that is the lowest TTL. A negative answer uses the zone's SOA
+// record (RFC 2308, 5) and is not cached without one.
 func lifetime(m *mdns.Msg) time.Duration {
 	if m.Truncated || (m.Rcode != mdns.RcodeSuccess && m.Rcode != mdns.RcodeNameError) {
 		return 0

@@ -20,7 +20,7 @@ func asked(t testing.TB, name string, qtype uint16, edns uint16) *query {
 	return &q
 }
 
-// came is an answer to a query that came in at a time.
+// came returns an upstream answer received at the given time.
 func came(t testing.TB, q *query, now time.Time, records ...string) *foreign {
 	t.Helper()
 	m, err := q.message()
@@ -56,7 +56,7 @@ func told(t testing.TB, c *cache, q *query, now time.Time) *mdns.Msg {
 	return &m
 }
 
-// Times to live count down, and the shortest ends all.
+// TTLs count down, and the answer expires with the lowest.
 func TestCacheCountsDown(t *testing.T) {
 	for _, c := range []struct {
 		records []string
@@ -98,8 +98,7 @@ func TestCacheCountsDown(t *testing.T) {
 	}
 }
 
-// An answer is told in the spelling of who asks, and with its number; with an
-// OPT record if the query had one; and cut to size.
+// A cached answer gets the query's ID and letter case, has an OPT record if the query had one, and is truncated to size.
 func TestCachedAnswerFitsTheClient(t *testing.T) {
 	q := asked(t, "a.example.", mdns.TypeA, 1232)
 	var records []string
@@ -130,8 +129,7 @@ func TestCachedAnswerFitsTheClient(t *testing.T) {
 	}
 }
 
-// What is asked for differs by type, and by whether signatures are wanted; not
-// by spelling.
+// The cache key depends on the type and the DO bit, but not on letter case.
 func TestKeys(t *testing.T) {
 	q := asked(t, "a.example.", mdns.TypeA, 0)
 	if q.key() != asked(t, "A.EXAMPLE.", mdns.TypeA, 0).key() {
@@ -156,8 +154,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// The cache holds so many bytes, however large answers are, and keeps what is
-// asked for.
+// The cache stays within its size for answers of any length, and keeps the recently used ones.
 func TestCacheIsBounded(t *testing.T) {
 	var kept cache
 	var large []string

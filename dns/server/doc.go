@@ -1,27 +1,18 @@
-// Package server answers DNS queries: names of the network from the index of
-// package dns, everything else from other name servers, through a cache.
+// Package server answers DNS queries. It resolves the network's names from a dns.Index, and forwards all other queries to upstream
+// servers through a cache.
 //
-// The nouns:
+// A Server serves the sockets that it is given, either the host's (see Listen) or those of a user-space network stack. Upstreams lists
+// the servers to forward to. The list is fixed, or comes from a file such as /etc/resolv.conf, which is reloaded when it changes.
 //
-//   - Server: serves sockets that are given to it, of the host (see Listen) or of
-//     a user-space network stack.
-//   - Upstreams: the name servers to ask for what is not ours, from a file such as
-//     /etc/resolv.conf, read again when it changes, or given.
+// Address queries in the domain and cache hits take a fast path that works directly on the wire format and does not allocate.
+// github.com/miekg/dns handles the rest. Any input results in an answer, an error response or a silent drop.
 //
-// Queries for addresses in the domain, and those that the cache knows, are
-// answered by a short path that touches the wire format itself and does not
-// allocate; github.com/miekg/dns does the rest. Whatever comes in, the server
-// answers it, says why not, or is silent.
+// A forwarded query takes this path. A cache miss counts against the client's limits and may be refused:
 //
-// A query for others goes this way. What the cache does not know counts among
-// what its client may forward, and may be refused:
+//	query ─► cache ─► waitSlots ─► flights ─► Upstreams ─► servers
+//	                               (identical questions share one upstream query)
 //
-//	query ─► cache ─► places ─► flights ─► Upstreams ─► servers
-//	                            (the same question joins one under way)
+// A Server starts goroutines only inside Run, which waits for them. Its other methods are safe for concurrent use.
 //
-// A Server starts goroutines only inside Run, which waits for them. Its other
-// methods may be called by anybody at any time.
-//
-// What does not belong here: which names there are (dns), which addresses to
-// listen on (internal/node).
+// Package dns decides which names exist, and internal/node which addresses to listen on.
 package server

@@ -5,25 +5,23 @@ import (
 	"sync"
 )
 
-// maxFlights is how many questions may be at upstream servers at a time: each
-// takes a socket for every server.
+// maxFlights limits the concurrent upstream queries. Each takes one socket per upstream server.
 const maxFlights = 1024
 
-// flights are the questions under way to upstream servers. Who asks one that is
-// under way already waits for the same answer.
+// flights tracks the upstream queries in progress, so that identical questions share one answer.
 type flights struct {
 	mu    sync.Mutex
 	under map[question]*flight
 }
 
-// flight is a question under way.
+// flight is an upstream query in progress.
 type flight struct {
-	done   chan struct{} // closed when there is an answer, or when there will be none
-	answer *foreign      // nil: nobody gave a good one; to be read after done
+	done   chan struct{} // closed when the query has succeeded or failed
+	answer *foreign      // nil on failure; valid after done is closed
 }
 
-// join finds the flight of a question, or begins one, which the caller then
-// leads, and lands. It returns nil when there are too many.
+// join returns the flight for a question, or nil if there are too many. If lead is true, the flight is new, and the caller must perform the
+// query and call finish.
 func (f *flights) join(k question) (fl *flight, lead bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -41,7 +39,7 @@ func (f *flights) join(k question) (fl *flight, lead bool) {
 	return fl, true
 }
 
-// land has those who wait go on.
+// finish publishes the answer and wakes the waiters.
 func (f *flights) land(k question, fl *flight, a *foreign) {
 	f.mu.Lock()
 	delete(f.under, k)
@@ -50,7 +48,7 @@ func (f *flights) land(k question, fl *flight, a *foreign) {
 	close(fl.done)
 }
 
-// wait returns the answer, nil if there is none before ctx ends.
+// wait returns the answer, or nil if the query fails or ctx ends.
 func (fl *flight) wait(ctx context.Context) *foreign {
 	select {
 	case <-fl.done:

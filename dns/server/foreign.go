@@ -8,23 +8,23 @@ import (
 	mdns "github.com/miekg/dns"
 )
 
-// question is what answers of other servers are kept under.
+// question is the key of a cached upstream answer.
 type question struct {
 	text string // name in lower case, type and class, as on the wire
-	bits byte   // which of DO, AD, CD the client set: the answer may differ
+	bits byte   // the client's DO, AD and CD bits, which can change the answer
 }
 
 const (
-	bitAD = 0x20 // of the header's fourth byte
+	bitAD = 0x20 // AD and CD as in the header's fourth byte
 	bitCD = 0x10
-	bitDO = 0x01 // of ours
+	bitDO = 0x01 // a position used only in question.bits
 )
 
-// key is the question that a query asks.
+// key returns the cache key of q.
 func (q *query) key() question {
 	var room [headerLen + 256]byte
 	text := append(room[:0], q.question...)
-	for i, b := range text[:len(text)-4] { // lengths are below 'A'
+	for i, b := range text[:len(text)-4] { // length bytes are below 'A' and stay unchanged
 		if b >= 'A' && b <= 'Z' {
 			text[i] = b + 'a' - 'A'
 		}
@@ -36,7 +36,7 @@ func (q *query) key() question {
 	return k
 }
 
-// message is a query for other servers to answer. It has no number yet.
+// message returns the query to send upstream, without an ID.
 func (q *query) message() (*mdns.Msg, error) {
 	var m mdns.Msg
 	if err := m.Unpack(q.replyHead(nil, 0)); err != nil {
@@ -49,18 +49,17 @@ func (q *query) message() (*mdns.Msg, error) {
 	return ask, nil
 }
 
-// foreign is an answer of another server. It never changes.
+// upstreamAnswer is an immutable answer from an upstream server.
 type foreign struct {
 	wire []byte   // the message, without OPT
-	ttls []uint16 // where in it are times to live
+	ttls []uint16 // offsets of the TTL fields in wire
 	at   time.Time
-	ends time.Time // when it must be forgotten
+	ends time.Time // when the answer expires
 }
 
 var errTooLarge = errors.New("an answer that does not fit a message")
 
-// newForeign takes an answer to a question that came in at a time. It changes
-// the message.
+// newUpstreamAnswer packs the answer m, received at now, for the cache. It modifies m.
 func newForeign(m *mdns.Msg, asked []mdns.Question, now time.Time) (*foreign, error) {
 	extra := m.Extra[:0:0]
 	for _, rr := range m.Extra {
@@ -81,19 +80,19 @@ func newForeign(m *mdns.Msg, asked []mdns.Question, now time.Time) (*foreign, er
 	for at += 4; err == nil && at < len(wire); {
 		var rr mdns.RR
 		if rr, at, err = mdns.UnpackRR(wire, at); err == nil {
-			f.ttls = append(f.ttls, uint16(at-int(rr.Header().Rdlength)-6)) // 4 bytes, then the 2 of the length
+			f.ttls = append(f.ttls, uint16(at-int(rr.Header().Rdlength)-6)) // the 4-byte TTL precedes the 2-byte length
 		}
 	}
 	return f, err
 }
 
-// reply makes the answer a client's: its number, its spelling, the time that
-// passed taken off, an OPT record if it has one, and limit bytes at most.
+// reply adapts the answer to q, in at most limit bytes. It copies the query's ID and letter case, subtracts the answer's age from the TTLs,
+// and adds an OPT record if q has one.
 func (f *foreign) reply(q *query, out []byte, now time.Time, limit int) []byte {
 	out = append(out[:0], f.wire...)
 	copy(out, q.head[:2])
 	copy(out[headerLen:], q.question)
-	out[2] = 0x80 | q.head[2]&0x01 | out[2]&0x02 // an answer, not our own; "recursion desired" as it came, "truncated" stays
+	out[2] = 0x80 | q.head[2]&0x01 | out[2]&0x02 // QR set, AA clear, RD from the query, TC kept
 	out[3] = 0x80 | out[3]&0x3f                  // recursion available
 	age := uint32(max(now.Sub(f.at), 0) / time.Second)
 	for _, at := range f.ttls {
@@ -104,7 +103,7 @@ func (f *foreign) reply(q *query, out []byte, now time.Time, limit int) []byte {
 		return out
 	}
 	var m mdns.Msg
-	if m.Unpack(out) != nil { // longer than a message with the OPT record
+	if m.Unpack(out) != nil { // the OPT record made the message too long
 		return q.fail(out, rcodeServFail)
 	}
 	m.Compress = true

@@ -14,22 +14,19 @@ import (
 	mdns "github.com/miekg/dns"
 )
 
-// stagger is how long one upstream server is given before the next is asked as
-// well.
+// stagger is the delay before the next upstream server is asked in parallel.
 const stagger = 300 * time.Millisecond
 
-// resends are when a query that is not answered goes out again over UDP: it, or
-// its answer, may have got lost.
+// resends are the times after which an unanswered UDP query is sent again, in case a packet was lost.
 var resends = [...]time.Duration{time.Second, 3 * time.Second}
 
 var errNoUpstream = errors.New("no other name server is known")
 
-// forward answers a query from upstream servers, with limit bytes at most. It
-// returns nil for what cannot be read.
+// forward answers a query from upstream servers, in at most limit bytes. It returns nil for a malformed query.
 func (s *Server) forward(ctx context.Context, msg []byte, limit int) []byte {
 	var q query
 	if f, _ := q.parse(msg); f != fateAnswer {
-		return nil // the caller has parsed it, and did not ask us
+		return nil // unreachable: the caller has already parsed msg
 	}
 	if a := s.inquire(ctx, &q); a != nil {
 		return s.relay(a, &q, nil, time.Now(), limit)
@@ -37,8 +34,8 @@ func (s *Server) forward(ctx context.Context, msg []byte, limit int) []byte {
 	return q.fail(nil, rcodeServFail)
 }
 
-// relay gives a client the answer of another server. That server does not know our names: where its NXDOMAIN would deny some
-// of them (RFC 8020), the client gets an empty answer. NXDOMAIN with answer records is about the target of a CNAME, and stands.
+// relay passes an upstream answer to a client. The upstream server does not know weave's names, so an NXDOMAIN that would deny some of them
+// (RFC 8020) becomes an empty answer. An NXDOMAIN with answer records concerns the target of a CNAME and is kept.
 func (s *Server) relay(f *foreign, q *query, out []byte, now time.Time, limit int) []byte {
 	denies := f.wire[3]&0x0f == rcodeNXDomain && binary.BigEndian.Uint16(f.wire[6:]) == 0
 	if denies && s.cfg.Index.Contradicts(s.cfg.Domain, q.name, q.qtype) {
@@ -47,8 +44,7 @@ func (s *Server) relay(f *foreign, q *query, out []byte, now time.Time, limit in
 	return f.reply(q, out, now, limit)
 }
 
-// inquire gets the answer to a question, together with others who ask the same
-// meanwhile; nil if nobody has a good one.
+// inquire returns the upstream answer to q, or nil if there is none. Concurrent identical questions share one upstream query.
 func (s *Server) inquire(ctx context.Context, q *query) (a *foreign) {
 	k := q.key()
 	fl, lead := s.flights.join(k)
@@ -61,7 +57,7 @@ func (s *Server) inquire(ctx context.Context, q *query) (a *foreign) {
 		return fl.wait(ctx)
 	}
 	defer func() { s.flights.land(k, fl, a) }()
-	if a = s.cache.get(k, time.Now()); a != nil { // of a flight that has just landed
+	if a = s.cache.get(k, time.Now()); a != nil { // another flight may have just finished
 		return a
 	}
 	a, err := s.cfg.Upstreams.answer(ctx, q)
@@ -85,11 +81,9 @@ func (u *Upstreams) answer(ctx context.Context, q *query) (*foreign, error) {
 	return newForeign(m, ask.Question, time.Now())
 }
 
-// ask asks the upstream servers: the first at once, each further one when those
-// before have not answered for a while or have failed. The first good answer
-// counts: that there is something, or that there is nothing. A server that
-// cannot or does not want to answer says nothing about the name. An answer of
-// which only a part came is better than none.
+// ask queries the upstream servers in order. It adds the next server after each stagger interval and after each failure. The first NOERROR
+// or NXDOMAIN wins; other codes say nothing about the name and count as failures. A truncated answer is returned only if no server gives a
+// complete one.
 func (u *Upstreams) ask(ctx context.Context, q *mdns.Msg) (*mdns.Msg, error) {
 	servers := u.Servers()
 	if len(servers) == 0 {
@@ -103,7 +97,7 @@ func (u *Upstreams) ask(ctx context.Context, q *mdns.Msg) (*mdns.Msg, error) {
 		msg *mdns.Msg
 		err error
 	}
-	results := make(chan result, len(servers)) // room for all: nobody waits for who is late
+	results := make(chan result, len(servers)) // buffered so that late senders never block
 	started := 0
 	next := func() {
 		if started < len(servers) {
@@ -144,7 +138,7 @@ func (u *Upstreams) ask(ctx context.Context, q *mdns.Msg) (*mdns.Msg, error) {
 	return nil, errs
 }
 
-// try asks one server and returns its answer if it is a good one.
+// try queries one server. Any code other than NOERROR or NXDOMAIN is an error.
 func (u *Upstreams) try(ctx context.Context, q *mdns.Msg, at netip.AddrPort) (*mdns.Msg, error) {
 	ctx, cancel := context.WithTimeout(ctx, u.timeout())
 	defer cancel()
@@ -158,13 +152,13 @@ func (u *Upstreams) try(ctx context.Context, q *mdns.Msg, at netip.AddrPort) (*m
 	return m, nil
 }
 
-// exchange asks one server over UDP, and over TCP for what did not fit.
+// exchange queries one server over UDP, and again over TCP if the answer is truncated.
 func exchange(ctx context.Context, q *mdns.Msg, at netip.AddrPort) (*mdns.Msg, error) {
-	ask := q.Copy() // packing writes to records
+	ask := q.Copy() // Pack modifies records
 	ask.Id = mdns.Id()
 	m, err := attempt(ctx, "udp", ask, at)
 	if err == nil && (m.Rcode == mdns.RcodeFormatError || m.Rcode == mdns.RcodeNotImplemented) {
-		ask.Extra = nil // perhaps it does not know EDNS (RFC 6891, 7)
+		ask.Extra = nil // the server may not support EDNS (RFC 6891, 7)
 		m, err = attempt(ctx, "udp", ask, at)
 	}
 	if err == nil && m.Truncated {
@@ -175,8 +169,7 @@ func exchange(ctx context.Context, q *mdns.Msg, at netip.AddrPort) (*mdns.Msg, e
 	return m, err
 }
 
-// attempt sends a query from a port of its own and takes the answer that fits
-// it; others may be forged, and are ignored.
+// attempt sends a query from a new port and returns the matching answer. It ignores other messages, which may be forged.
 func attempt(ctx context.Context, network string, ask *mdns.Msg, at netip.AddrPort) (*mdns.Msg, error) {
 	packed, err := ask.Pack()
 	if err != nil {
@@ -211,7 +204,7 @@ func attempt(ctx context.Context, network string, ask *mdns.Msg, at netip.AddrPo
 	}
 }
 
-// answers tells whether a message is the answer to a query. Old servers leave the question out where they say that they could not read it.
+// answers reports whether m is the answer to ask. Old servers omit the question from error responses.
 func answers(m, ask *mdns.Msg) bool {
 	if m.Id != ask.Id || !m.Response {
 		return false

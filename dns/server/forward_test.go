@@ -67,7 +67,7 @@ func TestForwardAndCache(t *testing.T) {
 	}
 }
 
-// Old servers that do not know EDNS answer that they could not read the question, which they leave out, and are asked without.
+// An old server without EDNS answers FORMERR and omits the question. It is asked again without EDNS.
 func TestUpstreamLeavesTheQuestionOut(t *testing.T) {
 	c, err := net.ListenPacket("udp4", "127.0.0.1:0")
 	if err != nil {
@@ -99,8 +99,7 @@ func TestUpstreamLeavesTheQuestionOut(t *testing.T) {
 	}
 }
 
-// A server that is silent costs a little, one that fails nothing, and what does
-// not fit comes over TCP.
+// A silent server causes a short delay and a failing one none. Truncated answers are fetched over TCP.
 func TestSeveralUpstreams(t *testing.T) {
 	silent := upstream(t, func(mdns.ResponseWriter, *mdns.Msg) {})
 	failing := upstream(t, func(w mdns.ResponseWriter, q *mdns.Msg) {

@@ -67,8 +67,8 @@ func BenchmarkAnswerCached(b *testing.B) {
 	}
 }
 
-// FuzzRespond sends anything. The plain reader of miekg/dns must be able to read
-// every answer, and where it cannot read a query no names are told.
+// FuzzRespond sends arbitrary messages. miekg/dns must be able to parse every response, and a query that it cannot parse must reveal no
+// names.
 func FuzzRespond(f *testing.F) {
 	for _, name := range []string{"web.weave.local.", "many.weave.local.", "x.", ".", "1.0.0.10.in-addr.arpa.", "_http._tcp.web.weave.local."} {
 		for _, qtype := range []uint16{mdns.TypeA, mdns.TypeAAAA, mdns.TypePTR, mdns.TypeSRV, mdns.TypeANY} {
@@ -108,8 +108,7 @@ func FuzzRespond(f *testing.F) {
 	})
 }
 
-// FuzzForeign has another server answer anything. What can be kept can be told,
-// and says the same.
+// FuzzForeign tries arbitrary upstream answers. Any answer that is accepted must be relayed with the same content.
 func FuzzForeign(f *testing.F) {
 	for _, records := range [][]string{
 		{"x.example. 3600 IN CNAME y.x.example.", "y.x.example. 60 IN A 192.0.2.1"},

@@ -16,7 +16,7 @@ import (
 
 const local dns.Domain = "weave.local"
 
-// names makes an index: web has two addresses of each family, many has n.
+// names returns an index in which web has two addresses of each family, and many has n.
 func names(n int) *dns.Index {
 	cfg := dns.Config{Incarnation: 1, Domain: local, Rand: rand.NewPCG(1, 1)}
 	cfg.Name[5] = 1
@@ -52,13 +52,13 @@ func services(n int) *dns.Index {
 	return c.Index()
 }
 
-// serve runs a server on loopback and returns where.
+// serve runs a server on loopback and returns its address.
 func serve(t *testing.T, cfg Config) netip.AddrPort {
 	t.Helper()
 	return run(t, New(cfg), netip.MustParseAddrPort("127.0.0.1:0"))
 }
 
-// run has a server listen and returns where.
+// run starts a server and returns its address.
 func run(t testing.TB, s *Server, at netip.AddrPort) netip.AddrPort {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -77,7 +77,7 @@ func run(t testing.TB, s *Server, at netip.AddrPort) netip.AddrPort {
 	return packets[0].LocalAddr().(*net.UDPAddr).AddrPort()
 }
 
-// eventually waits until something holds.
+// eventually waits until a condition holds.
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	deadline := time.After(10 * time.Second)
@@ -106,7 +106,7 @@ func ask(t *testing.T, network string, at netip.AddrPort, name string, qtype uin
 	return r
 }
 
-// upstream is another name server, which does what handle says.
+// upstream starts an upstream server that answers with handle.
 func upstream(t *testing.T, handle mdns.HandlerFunc) netip.AddrPort {
 	t.Helper()
 	packets, streams, err := Listen(context.Background(), netip.MustParseAddrPort("127.0.0.1:0"), 1)

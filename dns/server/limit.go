@@ -6,18 +6,17 @@ import (
 	"time"
 )
 
-// What one client may ask, per second, and at once. Clients on the host itself
-// may ask as much as they like.
+// Per-client limits, in queries per second and burst size. Clients on the host itself are not limited.
 const (
 	localRate     = 50_000
 	localBurst    = 50_000
 	upstreamRate  = 500
 	upstreamBurst = 1000
-	maxClients    = 8192 // remembered
+	maxClients    = 8192 // number of clients tracked
 )
 
-// limiter counts what clients ask. Each address is a client of its own: the
-// containers of a network share a /64.
+// limiter limits the query rate of each client address. It does not group IPv6 addresses by /64, because all containers of a network share
+// one.
 type limiter struct {
 	mu      sync.Mutex
 	clients recent[netip.Addr, *client]
@@ -46,7 +45,7 @@ func (b *bucket) take(now time.Time, rate, burst float64) bool {
 	return true
 }
 
-// find forgets who was silent for longest when there are too many.
+// find returns the state of a client. If the table is full, it evicts the least recently seen client.
 func (l *limiter) find(a netip.Addr) *client {
 	c, ok := l.clients.get(a)
 	if ok {
@@ -60,7 +59,7 @@ func (l *limiter) find(a netip.Addr) *client {
 	return c
 }
 
-// local reports whether a client may ask one more query.
+// local reports whether a client may send another query.
 func (l *limiter) local(a netip.Addr) bool { return ownHost(a) || l.localAt(a, time.Now()) }
 
 func (l *limiter) localAt(a netip.Addr, now time.Time) bool {
@@ -69,7 +68,7 @@ func (l *limiter) localAt(a netip.Addr, now time.Time) bool {
 	return l.find(a).locals.take(now, localRate, localBurst)
 }
 
-// upstream reports whether one more may be forwarded.
+// upstream reports whether another query of a client may be forwarded.
 func (l *limiter) upstream(a netip.Addr) bool { return ownHost(a) || l.upstreamAt(a, time.Now()) }
 
 func (l *limiter) upstreamAt(a netip.Addr, now time.Time) bool {
@@ -80,21 +79,20 @@ func (l *limiter) upstreamAt(a netip.Addr, now time.Time) bool {
 
 func ownHost(a netip.Addr) bool { return a.IsLoopback() || !a.IsValid() }
 
-// How many queries may wait for other servers.
+// Limits on the queries that wait for upstream servers.
 const (
 	maxWaiting       = 4096
-	maxWaitingClient = 256 // of one client, unless it is on the host itself
+	maxWaitingClient = 256 // per client, unless it is on the host itself
 )
 
-// places counts queries that wait for other servers, so that one client with
-// names that nobody answers for does not keep the others from being served.
+// waitSlots counts the queries that wait for upstream servers, so that one client with unanswered queries cannot starve the others.
 type places struct {
 	mu    sync.Mutex
 	total int
 	held  map[netip.Addr]int
 }
 
-// take reserves a place, which give gives back.
+// take reserves a slot and reports whether one was free. give releases it.
 func (p *places) take(a netip.Addr) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

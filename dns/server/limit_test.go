@@ -13,7 +13,7 @@ func client6(i uint32) netip.Addr {
 	return netip.AddrFrom16(a)
 }
 
-// drain asks until nothing more is allowed.
+// drain sends queries until the limit is reached.
 func drain(t *testing.T, l *limiter, a netip.Addr, now time.Time) {
 	t.Helper()
 	n := 0
@@ -45,7 +45,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// Containers share a /64: each has limits of its own.
+// Containers share a /64, but each has its own limits.
 func TestNeighboursDoNotShareLimits(t *testing.T) {
 	var l limiter
 	drain(t, &l, client6(1), noon)
@@ -53,7 +53,7 @@ func TestNeighboursDoNotShareLimits(t *testing.T) {
 	drain(t, &l, netip.MustParseAddr("10.0.0.1"), noon)
 }
 
-// Newcomers take the places of those who are silent, not of who asks too much.
+// New clients evict silent clients, not the one over its limit.
 func TestLimiterForgetsTheSilent(t *testing.T) {
 	var l limiter
 	busy := client6(0)
@@ -67,10 +67,10 @@ func TestLimiterForgetsTheSilent(t *testing.T) {
 	if n := l.clients.len(); n != maxClients || len(l.clients.at) != maxClients {
 		t.Errorf("%d clients are remembered", n)
 	}
-	drain(t, &l, client6(1), noon) // silent for so long that it is new
+	drain(t, &l, client6(1), noon) // silent for so long that it was evicted
 }
 
-// One client cannot take the places of all.
+// One client cannot take all wait slots.
 func TestPlaces(t *testing.T) {
 	var p places
 	for range maxWaitingClient {

@@ -11,21 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// evasions are how many free ports are tried until one is free for UDP and TCP.
+// portAttempts is the number of ephemeral ports tried to find one that is free for both UDP and TCP.
 const evasions = 8
 
-// Listen opens n UDP sockets and a TCP one at an address of the host, with port 0
-// at any one port. The kernel spreads clients over the UDP sockets. Another
-// server may have the same port at all addresses: the UDP sockets get what is
-// for this address, as long as it allows address reuse. The caller has them
-// closed.
+// Listen opens n UDP sockets and one TCP listener on an address of the host. Port 0 picks one port for all of them. The kernel spreads
+// clients over the UDP sockets. If another server has bound the port on all addresses with address reuse, these UDP sockets still get the
+// queries for this address. The caller must close the sockets.
 func Listen(ctx context.Context, at netip.AddrPort, n int) (packets []net.PacketConn, streams []net.Listener, err error) {
 	return ListenAt(ctx, at, n, "")
 }
 
-// ListenAt is Listen with as many sockets for each of several devices, which they are bound to. They get what comes in by it, and
-// their answers leave by it whatever the host's routes say, on the link where these know of no client. Those for "" get what
-// comes in elsewhere. A device may get the address later: then nobody who finds it there is refused.
+// ListenAt is like Listen, but opens a set of sockets for each device and binds them to it. They receive what arrives on that device and
+// answer through it regardless of the routing table, on-link if there is no route to the client. The sockets for the device "" receive
+// everything else. A device need not have the address yet, so a caller can listen first and no early client is refused.
 func ListenAt(ctx context.Context, at netip.AddrPort, n int, devices ...string) (packets []net.PacketConn, streams []net.Listener, err error) {
 	for range evasions {
 		packets, streams, err = listen(ctx, at, n, devices)
@@ -61,7 +59,7 @@ func listen(ctx context.Context, at netip.AddrPort, n int, devices []string) (pa
 			at = netip.AddrPortFrom(at.Addr(), c.LocalAddr().(*net.UDPAddr).AddrPort().Port())
 		}
 		if len(devices) == 1 && d == "" {
-			cfg.Control = nil // a port of TCP is had alone
+			cfg.Control = nil // a single TCP listener needs no port reuse
 		}
 		l, err := cfg.Listen(ctx, "tcp", at.String())
 		if err != nil {
@@ -72,7 +70,7 @@ func listen(ctx context.Context, at netip.AddrPort, n int, devices []string) (pa
 	return packets, streams, nil
 }
 
-// reuse lets sockets share a port, and binds them to a device, unless that is "".
+// reuse enables port sharing on a socket and binds it to device, unless that is "".
 func reuse(c syscall.RawConn, device string) error {
 	var set error
 	err := c.Control(func(fd uintptr) {
@@ -82,15 +80,14 @@ func reuse(c syscall.RawConn, device string) error {
 		)
 		if device != "" {
 			set = errors.Join(set, unix.BindToDevice(int(fd), device))
-			_ = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_FREEBIND, 1) // a socket of IPv6 may not have it
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_FREEBIND, 1) // may fail on an IPv6 socket
 		}
-		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 1<<20) // a burst of queries; as much as the host allows
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 1<<20) // for bursts; the kernel caps the size
 	})
 	return errors.Join(err, set)
 }
 
-// wantDestination has the kernel say which address a packet was for, so that the
-// answer comes from there.
+// wantDestination makes the kernel report each packet's destination address, so that the answer can use it as its source.
 func wantDestination(c *net.UDPConn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -106,7 +103,7 @@ func wantDestination(c *net.UDPConn) error {
 	return errors.Join(err, set)
 }
 
-// unbound tells that a socket is the host's and gets what comes in by any interface.
+// unbound reports whether socket is a kernel socket that is not bound to a device.
 func unbound(socket any) bool {
 	s, ok := socket.(syscall.Conn)
 	if !ok {

@@ -8,13 +8,13 @@ import (
 
 const (
 	typeSOA   = 6
-	soaLength = 2 + len(hostmaster) + 2 + 5*4 // of the record's data, where the zone's name is a pointer
+	soaLength = 2 + len(hostmaster) + 2 + 5*4 // RDATA length, with the zone name compressed to a pointer
 
 	hostmaster = "\x0ahostmaster" // a label
 )
 
-// negative answers that there is no such name, or with code 0 that it has nothing of the type. The SOA record says which zone has
-// decided that, and how long it may be remembered (RFC 2308, 3). Who asks for the record of the domain itself has it as the answer.
+// negative builds an NXDOMAIN answer, or with code 0 an empty answer. The SOA record names the zone and limits negative caching (RFC 2308,
+// 3). For an SOA query on the domain itself, the record goes into the answer section.
 func (q *query) negative(out []byte, code byte, domain dns.Domain, ttl uint32) []byte {
 	out = q.replyHead(out, code)
 	out[2] |= 0x04 // authoritative

@@ -29,12 +29,9 @@ const (
 	perfServer = "WEAVE_DNS_PERF_SERVER"
 )
 
-// BenchmarkBesideDnsmasq has dnsperf ask for 10,000 names on loopback, of this
-// server in a process of its own and of dnsmasq, in turn, several rounds: as fast
-// as it goes for 5 s, then at a rate that both can bear, with the time that each
-// query took. It reports medians of the rounds, and logs each. It needs dnsperf
-// and dnsmasq (Debian: dnsperf, dnsmasq-base); -bench Dnsmasq -benchtime 1x -v
-// runs it once.
+// BenchmarkBesideDnsmasq compares this server, in its own process, with dnsmasq over several alternating rounds. dnsperf queries 10,000
+// names on loopback, first at full speed for 5 s, then at a rate that both sustain, to measure latency. The benchmark logs each round and
+// reports the medians. It needs dnsperf and dnsmasq (Debian: dnsperf, dnsmasq-base). Run it with -bench Dnsmasq -benchtime 1x -v.
 func BenchmarkBesideDnsmasq(b *testing.B) {
 	for _, tool := range []string{"dnsperf", "dnsmasq"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -48,7 +45,7 @@ func BenchmarkBesideDnsmasq(b *testing.B) {
 		var rounds [2][]perfRound
 		for i := range perfRounds {
 			for j := range servers {
-				at := (i + j) % 2 // each begins in every second round
+				at := (i + j) % 2 // alternate which server goes first
 				r := servers[at].round(b, dir, queries)
 				b.Logf("round %d, %s: %.0f queries/s, %.2f µs CPU a query; at %s/s p50 %.0f µs, p99 %.0f µs", i+1, servers[at].name, r.rate, r.cpu, perfRate, r.p50, r.p99)
 				rounds[at] = append(rounds[at], r)
@@ -90,7 +87,7 @@ type perfTarget struct {
 	pid  int
 }
 
-// perfWeave has this program serve, see TestMain.
+// perfWeave starts this test binary as a server; see TestMain.
 func perfWeave(b *testing.B) perfTarget {
 	b.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -114,8 +111,7 @@ func perfWeave(b *testing.B) perfTarget {
 	return perfTarget{"weave", netip.MustParseAddrPort(at), cmd.Process.Pid}
 }
 
-// servePerf is the server that BenchmarkBesideDnsmasq measures: it says where it
-// is, and serves until its input ends.
+// servePerf is the server that BenchmarkBesideDnsmasq measures. It prints its address and serves until its input ends.
 func servePerf() error {
 	core := dns.New(dns.Config{Incarnation: 1, Domain: local, Rand: rand.NewPCG(1, 1)})
 	for i := range perfNames {
@@ -159,7 +155,7 @@ func perfDnsmasq(b *testing.B, dir, hosts string) perfTarget {
 	}
 }
 
-// perfRound is what dnsperf saw, in queries per second and microseconds.
+// perfRound holds dnsperf's results, in queries per second and microseconds.
 type perfRound struct{ rate, cpu, p50, p99 float64 }
 
 var (
@@ -192,8 +188,7 @@ func (s perfTarget) round(b *testing.B, dir, queries string) perfRound {
 	return r
 }
 
-// dnsperf asks for 5 s with 8 clients and 100 queries under way, all of which
-// must be answered.
+// dnsperf runs dnsperf for 5 s with 8 clients and 100 outstanding queries. All queries must be answered.
 func (s perfTarget) dnsperf(b *testing.B, dir, queries string, more ...string) []byte {
 	b.Helper()
 	path := filepath.Join(dir, "out")
@@ -230,9 +225,8 @@ func number(b *testing.B, re *regexp.Regexp, out []byte) float64 {
 	return n
 }
 
-// cpu is what the process has used. It reads proc_pid_stat(5), user and system
-// time in hundredths of a second: the 12th and 13th field after the name, which
-// is in parentheses.
+// cpu returns the process's CPU time. In proc_pid_stat(5), user and system time are the 12th and 13th fields after the parenthesized name,
+// in hundredths of a second.
 func (s perfTarget) cpu(b *testing.B) time.Duration {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.pid))

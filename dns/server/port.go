@@ -5,18 +5,17 @@ import (
 	"net/netip"
 )
 
-// port is a packet socket. With a UDP socket of the host nothing is allocated
-// per packet, and an answer leaves from the address that was asked.
+// port wraps a packet socket. On a kernel UDP socket it allocates nothing per packet and answers from the address that was queried.
 type port struct {
 	conn net.PacketConn
 	udp  *net.UDPConn
-	oob  []byte // room for the address that was asked; nil: there is only one
+	oob  []byte // buffer for the destination address; nil if the socket has only one
 }
 
-// sender is where a packet came from. It is valid until the next read.
+// sender is the source of a packet. It is valid until the next read.
 type sender struct {
 	addr netip.AddrPort
-	any  net.Addr // of sockets that are not UDP ones
+	any  net.Addr // set for sockets other than *net.UDPConn
 	oob  []byte
 }
 
@@ -44,7 +43,7 @@ func (p *port) read(buf []byte) (int, sender, error) {
 	return n, sender{addr: from, oob: p.oob[:oobn]}, err
 }
 
-// write answers; a packet that cannot be sent is lost like any other.
+// write sends an answer. A send error is treated like packet loss.
 func (p *port) write(msg []byte, to sender) {
 	switch {
 	case p.udp == nil:
@@ -56,7 +55,7 @@ func (p *port) write(msg []byte, to sender) {
 	}
 }
 
-// keep is a copy that stays valid.
+// keep returns a copy that stays valid after the next read.
 func (s sender) keep() sender {
 	s.oob = append([]byte(nil), s.oob...)
 	return s

@@ -2,12 +2,12 @@ package server
 
 import "encoding/binary"
 
-// Numbers of RFC 1035 and 6891.
+// Constants of RFC 1035 and 6891.
 const (
 	headerLen  = 12
-	maxUDP     = 512  // bytes of an answer to who does not say that it takes more
-	ownUDP     = 1232 // bytes of a query that we take (DNS flag day 2020)
-	capUDP     = 4096 // of an answer, whatever the client says
+	maxUDP     = 512  // maximum answer size without EDNS
+	ownUDP     = 1232 // advertised UDP payload size (DNS flag day 2020)
+	capUDP     = 4096 // maximum UDP answer size, whatever the client advertises
 	maxMessage = 65535
 	typeOPT    = 41
 	classINET  = 1
@@ -20,7 +20,7 @@ const (
 	rcodeBadVers  = 16 // the upper bits go into the OPT record
 )
 
-// query is a query's parts. It points into the message.
+// query is a parsed query. It points into the message.
 //
 //	 0      2       4        6         8         10       12
 //	+------+-------+--------+---------+---------+--------+----------+------+-------+------
@@ -29,17 +29,17 @@ const (
 //	+------+-------+--------+---------+---------+--------+----------+------+-------+------
 type query struct {
 	head     [headerLen]byte
-	question []byte // name, type, class as they came
-	name     []byte // lower case, without the dot at its end; in text
+	question []byte // name, type and class as received
+	name     []byte // canonical name; points into text
 	qtype    uint16
 	qclass   uint16
 	edns     bool
 	do       bool
-	size     int // of an answer over UDP, bytes
+	size     int // maximum size of a UDP answer
 	text     [256]byte
 }
 
-// fate is what to do with a message.
+// fate says how to handle a message.
 type fate uint8
 
 const (
@@ -48,7 +48,7 @@ const (
 	fateFail        // answer with the code only
 )
 
-// parse reads a query. With fateFail code says how to fail.
+// parse parses msg into q. For fateFail, code is the response code.
 func (q *query) parse(msg []byte) (f fate, code byte) {
 	if len(msg) < headerLen || msg[2]&0x80 != 0 {
 		return fateDrop, 0
@@ -75,8 +75,7 @@ func (q *query) parse(msg []byte) (f fate, code byte) {
 	return fateAnswer, 0
 }
 
-// readName makes text of the name at the end of the header, which cannot be a
-// compressed one.
+// readName converts the name after the header to canonical text. The first name of a message cannot be compressed.
 func (q *query) readName(msg []byte) (end int, ok bool) {
 	n, at := 0, headerLen
 	for {
@@ -96,7 +95,7 @@ func (q *query) readName(msg []byte) (end int, ok bool) {
 			case b >= 'A' && b <= 'Z':
 				b += 'a' - 'A'
 			case b == '.':
-				b = 0 // no name of ours has it
+				b = 0 // a dot within a label must not match any registered name
 			}
 			q.text[n] = b
 			n++
@@ -109,15 +108,15 @@ func (q *query) readName(msg []byte) (end int, ok bool) {
 	return at, true
 }
 
-// readExtra looks for the OPT record (RFC 6891); others are skipped. code is not
-// 0 if the query cannot be answered.
+// readExtra reads the OPT record (RFC 6891) and skips other additional records. It returns a non-zero response code if the query cannot be
+// answered.
 func (q *query) readExtra(rest []byte, count int) (code byte) {
 	for ; count > 0; count-- {
 		if len(rest) < 11 {
 			return rcodeFormErr
 		}
 		if rest[0] != 0 {
-			return code // signatures and the like: nobody here has use for them, nor for what follows
+			return code // a signature or similar; ignore it and the rest
 		}
 		l := int(binary.BigEndian.Uint16(rest[9:]))
 		if len(rest) < 11+l {
@@ -130,7 +129,7 @@ func (q *query) readExtra(rest []byte, count int) (code byte) {
 			q.edns, q.do = true, rest[7]&0x80 != 0
 			q.size = min(max(int(binary.BigEndian.Uint16(rest[3:])), maxUDP), capUDP)
 			if rest[6] != 0 {
-				code = rcodeBadVers // ours is version 0 (RFC 6891, 6.1.3)
+				code = rcodeBadVers // only version 0 is supported (RFC 6891, 6.1.3)
 			}
 		}
 		rest = rest[11+l:]
@@ -138,11 +137,10 @@ func (q *query) readExtra(rest []byte, count int) (code byte) {
 	return code
 }
 
-// replyHead begins an answer: header and question. code is not 0 for errors,
-// which are not authoritative.
+// replyHead writes the header and question of a response. A response with a non-zero code is not marked authoritative.
 func (q *query) replyHead(out []byte, code byte) []byte {
 	out = append(out[:0], q.head[:]...)
-	out[2] = 0x80 | q.head[2]&0x79 // an answer; opcode and "recursion desired" as they came
+	out[2] = 0x80 | q.head[2]&0x79 // QR set; opcode and RD from the query
 	out[3] = 0x80 | code&0x0f      // recursion available
 	if code == 0 {
 		out[2] |= 0x04 // authoritative
@@ -158,8 +156,7 @@ func (q *query) replyHead(out []byte, code byte) []byte {
 // optLen is the size of appendOPT's record.
 const optLen = 11
 
-// appendOPT ends an answer to a query that had an OPT record, which has the
-// upper bits of the code.
+// appendOPT appends an OPT record if the query had one. The record carries the upper bits of code.
 func (q *query) appendOPT(out []byte, code byte) []byte {
 	if !q.edns || q.question == nil {
 		return out
@@ -172,14 +169,13 @@ func (q *query) appendOPT(out []byte, code byte) []byte {
 	return append(out, 0, 0, typeOPT, ownUDP>>8, ownUDP&0xff, code>>4, 0, do, 0, 0, 0)
 }
 
-// fail is an answer that says only why there is none.
+// fail builds an error response.
 func (q *query) fail(out []byte, code byte) []byte {
 	return q.appendOPT(q.replyHead(out, code), code)
 }
 
-// addresses answers with as many addresses as fit in limit bytes, in the order
-// given, which has a place for each. Their number is bounded by what a message
-// can hold.
+// addresses builds an answer with as many of addrs as fit in limit bytes. order lists indexes into addrs, at least as many as a message can
+// hold.
 func (q *query) addresses(out, addrs []byte, ttl uint32, limit int, order []uint16) []byte {
 	width := 4
 	if q.qtype != 1 {

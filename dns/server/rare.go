@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/dns"
 )
 
-// rare answers for pointers and services, which come in a random order.
+// rare builds a PTR or SRV answer. SRV records are shuffled.
 func (s *Server) rare(q *query, out []byte, a dns.Answer, limit int) []byte {
 	var m mdns.Msg
 	if err := m.Unpack(q.replyHead(out, 0)); err != nil {
@@ -44,7 +44,7 @@ func (s *Server) rare(q *query, out []byte, a dns.Answer, limit int) []byte {
 	return pack(&m, limit)
 }
 
-// pack makes a message of limit bytes at most; nil if it cannot be made.
+// pack encodes m, truncated to limit bytes. It returns nil on error.
 func pack(m *mdns.Msg, limit int) []byte {
 	m.Truncate(limit)
 	out, err := m.Pack()

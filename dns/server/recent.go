@@ -2,11 +2,10 @@ package server
 
 import "container/list"
 
-// recent is a map that knows which of its keys was used least recently. Nothing
-// it does depends on how many there are. It is not safe for concurrent use; the
-// zero recent is empty.
+// lru is a map that tracks its least recently used key. All operations take constant time. The zero value is empty and ready to use. It is
+// not safe for concurrent use.
 type recent[K comparable, V any] struct {
-	order list.List // of pair[K, V], the one used last in front
+	order list.List // of pair[K, V], most recently used first
 	at    map[K]*list.Element
 }
 
@@ -17,7 +16,7 @@ type pair[K comparable, V any] struct {
 
 func (r *recent[K, V]) len() int { return r.order.Len() }
 
-// get finds a value and counts as a use of its key.
+// get returns the value of k and marks k as used.
 func (r *recent[K, V]) get(k K) (v V, ok bool) {
 	e := r.at[k]
 	if e == nil {
@@ -39,7 +38,7 @@ func (r *recent[K, V]) put(k K, v V) {
 	r.at[k] = r.order.PushFront(pair[K, V]{k, v})
 }
 
-// remove takes a key away and returns what it stood for.
+// remove deletes k and returns its value.
 func (r *recent[K, V]) remove(k K) (v V, ok bool) {
 	e := r.at[k]
 	if e == nil {

@@ -15,25 +15,25 @@ import (
 	"weave.example/weave/dns"
 )
 
-// Config says what a Server serves.
+// Config configures a Server.
 type Config struct {
 	Index  *dns.Index
 	Domain dns.Domain
-	TTL    time.Duration // of our names, whole seconds
-	// Upstreams are asked for what is not ours; nil: nobody is.
+	TTL    time.Duration // of the network's names, in whole seconds
+	// Upstreams resolve names outside the domain. Nil disables forwarding.
 	Upstreams *Upstreams
-	// Serves tells who is answered at sockets of the host that are bound to no interface; nil: everybody.
+	// Serves reports whether to answer a client on a kernel socket that is not bound to a device. Nil allows all clients.
 	Serves func(netip.Addr) bool
-	// Tells reports whether a client may learn an address of our names; nil: all.
+	// Visible reports whether a client may see the address a in answers for the network's names. Nil allows all.
 	Tells func(client, a netip.Addr) bool
-	Log   *slog.Logger // nil: silent
+	Log   *slog.Logger // nil disables logging
 }
 
 // Limits.
 const (
 	maxStreams   = 512 // TCP connections
 	streamIdle   = 10 * time.Second
-	maxAddresses = 4096 // of one name in an answer; a message cannot hold more
+	maxAddresses = 4096 // per answer; a message cannot hold more
 	readErrors   = 100 * time.Millisecond
 )
 
@@ -55,17 +55,17 @@ type counters struct {
 
 // Stats counts queries since the start.
 type Stats struct {
-	Queries   uint64 // that could be read
+	Queries   uint64 // well-formed queries
 	Malformed uint64 // answered with an error
-	Dropped   uint64 // no queries, or nobody had time for them
-	Limited   uint64 // of clients that ask too much, or are not served
-	Foreign   uint64 // of Queries, those for names that are not ours
+	Dropped   uint64 // not a query, or dropped under overload
+	Limited   uint64 // from clients over their rate limit or not served
+	Foreign   uint64 // of Queries, those for upstream servers
 	Cached    uint64 // of Foreign, answered from the cache
-	Joined    uint64 // of Foreign, answered together with the same question of others
-	Refused   uint64 // of Foreign; they count as limited or dropped, too
+	Joined    uint64 // of Foreign, answered by an identical query in progress
+	Refused   uint64 // of Foreign; also counted as Limited or Dropped
 }
 
-// New makes a Server; it does nothing until Run.
+// New returns a Server. It does nothing until Run is called.
 func New(cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -73,8 +73,7 @@ func New(cfg Config) *Server {
 	return &Server{cfg: cfg, ttl: uint32(cfg.TTL / time.Second)}
 }
 
-// Stats returns what was counted. Parts are read before what they are part of,
-// so that they are never more.
+// Stats returns the counters. It reads subsets before their totals, so a subset never exceeds its total.
 func (s *Server) Stats() Stats {
 	c := &s.counters
 	st := Stats{Cached: c.cached.Load(), Joined: c.joined.Load(), Refused: c.refused.Load()}
@@ -110,7 +109,7 @@ func (s *Server) Run(ctx context.Context, packets []net.PacketConn, streams []ne
 	return err
 }
 
-// worker is what one goroutine answers with.
+// worker holds one goroutine's buffers for answering queries.
 type worker struct {
 	s      *Server
 	client netip.Addr
@@ -119,9 +118,8 @@ type worker struct {
 	order  [maxAddresses]uint16
 }
 
-// respond answers one message with limit bytes at most, or as many as the client
-// takes over UDP with limit 0. A query for others that the cache has no answer to
-// is the caller's to forward.
+// respond answers one message in at most limit bytes. A limit of 0 means the client's UDP size. If forward is true, the answer is not
+// cached and the caller must forward the query.
 func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 	f, code := w.q.parse(msg)
 	switch f {
@@ -144,7 +142,7 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 	}
 	all := w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype)
 	a := w.s.told(w.client, all, w.q.qtype)
-	if a.Verdict != all.Verdict { // hidden from the client, unlike perhaps the names below it
+	if a.Verdict != all.Verdict { // hidden from the client, but names below it may exist
 		a.Verdict = w.s.cfg.Index.Absent(w.s.cfg.Domain, w.q.name)
 	}
 	switch {
@@ -162,7 +160,7 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 	return w.out, false
 }
 
-// refuse answers somebody who is not served.
+// refuse builds the response for a client that is not served.
 func (w *worker) refuse(msg []byte) []byte {
 	w.s.counters.limited.Add(1)
 	if f, _ := w.q.parse(msg); f == fateDrop {
@@ -172,8 +170,7 @@ func (w *worker) refuse(msg []byte) []byte {
 	return w.out
 }
 
-// cached answers from the cache, which takes none of the places of those who
-// wait for others: what is known is told however slow the others are.
+// cached answers from the cache. It needs no wait slot, so slow upstream servers cannot delay cached answers.
 func (w *worker) cached(limit int) (out []byte, forward bool) {
 	w.s.counters.foreign.Add(1)
 	now := time.Now()
@@ -186,8 +183,8 @@ func (w *worker) cached(limit int) (out []byte, forward bool) {
 	return w.out, false
 }
 
-// shuffle puts the places of the addresses in a random order: clients mostly
-// take the first. Of more than an answer can hold the first ones take part.
+// shuffle returns the indexes of the addresses in random order, because most clients use the first. It considers only the first
+// maxAddresses.
 func (w *worker) shuffle(addrs []byte) []uint16 {
 	n := len(addrs) / 4
 	if w.q.qtype == dns.TypeAAAA {
@@ -202,7 +199,7 @@ func (w *worker) shuffle(addrs []byte) []uint16 {
 	return w.order[:n]
 }
 
-// servePackets answers on one socket.
+// servePackets answers queries on one UDP socket.
 func (s *Server) servePackets(ctx context.Context, g *errgroup.Group, c net.PacketConn) error {
 	w := &worker{s: s, out: make([]byte, 0, maxMessage)}
 	p := newPort(c)
@@ -214,7 +211,7 @@ func (s *Server) servePackets(ctx context.Context, g *errgroup.Group, c net.Pack
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return nil
 			}
-			s.cfg.Log.Debug("reading a query failed", "err", err) // an ICMP error of an earlier answer
+			s.cfg.Log.Debug("reading a query failed", "err", err) // an ICMP error for an earlier answer
 			if !pause(ctx, readErrors) {
 				return nil
 			}
@@ -253,8 +250,7 @@ func (s *Server) servePackets(ctx context.Context, g *errgroup.Group, c net.Pack
 	}
 }
 
-// admit reserves a place among the queries that wait for others; the caller
-// gives it back.
+// admit applies the forwarding rate limit and reserves a wait slot, which the caller must release.
 func (s *Server) admit(from netip.Addr) bool {
 	if !s.limit.upstream(from) {
 		s.counters.refused.Add(1)
@@ -269,7 +265,7 @@ func (s *Server) admit(from netip.Addr) bool {
 	return true
 }
 
-// pause waits; false if ctx ends meanwhile.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -68,7 +68,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// That there is nothing comes with the SOA record of a zone that holds the name, so that others may remember it.
+// A negative answer has the SOA record of an enclosing zone, so that resolvers can cache it.
 func TestNegativeAnswersMayBeRemembered(t *testing.T) {
 	at := serve(t, Config{Index: names(0), Domain: local, TTL: 7 * time.Second})
 	for _, q := range []struct {
@@ -116,7 +116,7 @@ func TestLoadIsBalanced(t *testing.T) {
 	}
 }
 
-// What does not fit is cut off and says so; TCP has all of it.
+// An answer that does not fit is marked truncated, and is complete over TCP.
 func TestManyRecords(t *testing.T) {
 	at := serve(t, Config{Index: names(300), Domain: local, TTL: time.Second})
 	for _, c := range []struct {
@@ -149,8 +149,7 @@ func TestManyRecords(t *testing.T) {
 	}
 }
 
-// As glibc asks: A and AAAA from one socket, one after the other without
-// waiting. Both are answered, also when they go to upstream servers.
+// Like glibc, send A and AAAA queries back to back from one socket. Both are answered, also when they are forwarded.
 func TestPairsOnOneSocket(t *testing.T) {
 	up := upstream(t, func(w mdns.ResponseWriter, q *mdns.Msg) { _ = w.WriteMsg(new(mdns.Msg).SetReply(q)) })
 	at := serve(t, Config{Index: names(0), Domain: local, TTL: time.Second, Upstreams: &Upstreams{Fixed: []netip.AddrPort{up}}})
@@ -183,7 +182,7 @@ func TestPairsOnOneSocket(t *testing.T) {
 	}
 }
 
-// Two servers at one port: who is at the address itself gets its queries.
+// Of two servers on one port, the one bound to the specific address gets the queries.
 func TestBesideAnotherServer(t *testing.T) {
 	other, _, err := Listen(t.Context(), netip.MustParseAddrPort("0.0.0.0:0"), 1)
 	if err != nil {
@@ -196,8 +195,7 @@ func TestBesideAnotherServer(t *testing.T) {
 	}
 }
 
-// Of EDNS there is version 0; who speaks a later one is told so (RFC 6891,
-// 6.1.3), with what else is known of the query.
+// A query with an EDNS version above 0 gets BADVERS (RFC 6891, 6.1.3), with the rest of the query echoed.
 func TestLaterEDNS(t *testing.T) {
 	at := serve(t, Config{Index: names(0), Domain: local, TTL: time.Second})
 	for _, network := range []string{"udp", "tcp"} {

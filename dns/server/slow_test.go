@@ -12,13 +12,12 @@ import (
 	mdns "github.com/miekg/dns"
 )
 
-// held is an upstream server that answers names that begin with "fast" at once,
-// and others when it is let go.
+// held is an upstream server that answers names starting with "fast" at once, and others when it is released.
 type held struct {
 	at    netip.AddrPort
 	asked atomic.Int64
 	free  chan struct{}
-	let   func() // everything go
+	let   func() // releases all held queries
 }
 
 func newHeld(t *testing.T) *held {
@@ -41,8 +40,7 @@ func (h *held) server() *Server {
 	return New(Config{Index: names(0), Domain: local, TTL: time.Second, Upstreams: &Upstreams{Fixed: []netip.AddrPort{h.at}, Fallback: time.Minute}})
 }
 
-// While another server is silent, our names and those in the cache are answered:
-// over UDP and TCP, and even when nobody more may wait.
+// While the upstream server is silent, local and cached names are answered over UDP and TCP, even when no wait slot is free.
 func TestSlowUpstreamHoldsNobodyUp(t *testing.T) {
 	h := newHeld(t)
 	s := h.server()
@@ -77,7 +75,7 @@ func TestSlowUpstreamHoldsNobodyUp(t *testing.T) {
 	}
 }
 
-// On one TCP connection, too, our names do not wait for those of others.
+// Even on one TCP connection, local names do not wait for forwarded queries.
 func TestStreamIsNotHeldUp(t *testing.T) {
 	h := newHeld(t)
 	s := h.server()
@@ -102,8 +100,7 @@ func TestStreamIsNotHeldUp(t *testing.T) {
 	}
 }
 
-// The same question of many goes to the upstream server once, and all are
-// answered, each in its own spelling.
+// Identical concurrent questions cause one upstream query, and each client gets the answer in its own letter case.
 func TestSameQuestionsAreAskedOnce(t *testing.T) {
 	h := newHeld(t)
 	s := h.server()
@@ -140,7 +137,7 @@ func TestSameQuestionsAreAskedOnce(t *testing.T) {
 	}
 }
 
-// Questions under way are bounded.
+// The number of upstream queries in progress is limited.
 func TestFlightsAreBounded(t *testing.T) {
 	var f flights
 	k := func(i int) question { return question{text: fmt.Sprint(i)} }
@@ -166,7 +163,7 @@ func TestFlightsAreBounded(t *testing.T) {
 	}
 }
 
-// Each server may take as long as is allowed, not all of them together.
+// The timeout applies to each server, not to all together.
 func TestEachUpstreamHasItsTime(t *testing.T) {
 	silent := func() netip.AddrPort { return upstream(t, func(mdns.ResponseWriter, *mdns.Msg) {}) }
 	good := upstream(t, func(w mdns.ResponseWriter, q *mdns.Msg) { _ = w.WriteMsg(new(mdns.Msg).SetReply(q)) })
@@ -177,7 +174,7 @@ func TestEachUpstreamHasItsTime(t *testing.T) {
 	}
 }
 
-// A query or an answer that gets lost on the way is sent again.
+// A query is resent if it or its answer is lost.
 func TestLostQueryIsSentAgain(t *testing.T) {
 	var asked atomic.Int64
 	up := upstream(t, func(w mdns.ResponseWriter, q *mdns.Msg) {
@@ -191,8 +188,7 @@ func TestLostQueryIsSentAgain(t *testing.T) {
 	}
 }
 
-// Only "there is" and "there is not" are answers: for whatever else a server
-// says, the next one is asked, and in the end the failure is ours.
+// Only NOERROR and NXDOMAIN count as answers. After any other code the next server is asked, and the final result is SERVFAIL.
 func TestBadAnswersAreNotPassedOn(t *testing.T) {
 	says := func(rcode int) netip.AddrPort {
 		return upstream(t, func(w mdns.ResponseWriter, q *mdns.Msg) { _ = w.WriteMsg(new(mdns.Msg).SetRcode(q, rcode)) })

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// serveStreams answers over TCP (RFC 7766).
+// serveStreams accepts TCP connections (RFC 7766).
 func (s *Server) serveStreams(ctx context.Context, g *errgroup.Group, l net.Listener) error {
 	selective := s.cfg.Serves != nil && unbound(l)
 	for {
@@ -47,7 +47,7 @@ func (s *Server) serveStreams(ctx context.Context, g *errgroup.Group, l net.List
 	}
 }
 
-// serveStream answers on one connection, also out of order, until it is idle.
+// serveStream answers the queries on one connection, possibly out of order, until the connection is idle.
 func (s *Server) serveStream(ctx context.Context, c net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/dns"
 )
 
-// told leaves out of an answer what is not for the client. It allocates only if there is such a thing.
+// filter removes the addresses that the client may not see from an answer. It allocates only if it removes one.
 func (s *Server) told(client netip.Addr, a dns.Answer, qtype uint16) dns.Answer {
 	if s.cfg.Tells == nil || a.Verdict != dns.Answered {
 		return a

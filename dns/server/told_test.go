@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/dns"
 )
 
-// Who asks learns of the addresses that are for them, and that a name without any does not exist.
+// A client sees only the addresses visible to it. A name without any does not exist for that client.
 func TestTold(t *testing.T) {
 	client := netip.MustParseAddr("10.48.0.9")
 	s := &Server{cfg: Config{Tells: func(client, a netip.Addr) bool { return netip.PrefixFrom(client, 20).Contains(a) }}}

@@ -13,35 +13,34 @@ import (
 )
 
 const (
-	recheck         = time.Second // how often the file and the host's addresses are looked at, at most
+	recheck         = time.Second // minimum interval between checks of the file and the host's addresses
 	maxServers      = 8
 	defaultFallback = 5 * time.Second
 	maxResolvConf   = 64 << 10
 )
 
-// Upstreams are the other name servers. The exported fields are not changed
-// once it is used.
+// Upstreams is the list of upstream name servers. The exported fields must not change after first use.
 type Upstreams struct {
-	File  string           // such as /etc/resolv.conf; read again when it changes
-	Fixed []netip.AddrPort // instead of the file's
-	// Own is where we listen, which is never asked. 0.0.0.0 stands for every
-	// IPv4 address that the host has at the time, [::] for every address.
+	File  string           // such as /etc/resolv.conf; reloaded when it changes
+	Fixed []netip.AddrPort // overrides File
+	// Own lists this server's addresses, which are never used as upstreams. 0.0.0.0 stands for all current IPv4 addresses of the host, and
+	// [::] for all its addresses.
 	Own []netip.AddrPort
-	// OwnRange is where we may come to listen at any address.
+	// OwnRange is a prefix in which this server may listen on any address later.
 	OwnRange netip.Prefix
-	Fallback time.Duration // for one server to answer; 0 = 5 s
+	Fallback time.Duration // timeout per server; 0 = 5 s
 
-	hosts func() ([]netip.Addr, error) // the host's addresses; nil = as the kernel says
+	hosts func() ([]netip.Addr, error) // returns the host's addresses; nil = ask the kernel
 
 	mu      sync.Mutex
 	checked time.Time
 	stamp   stamp
-	told    []netip.AddrPort // by the file
-	local   []netip.Addr     // the host's addresses, if they matter
-	list    []netip.AddrPort // never changed, only replaced
+	told    []netip.AddrPort // the servers in File
+	local   []netip.Addr     // the host's addresses, if Own has a wildcard
+	list    []netip.AddrPort // replaced, never modified
 }
 
-// stamp tells versions of a file apart.
+// stamp identifies a version of a file.
 type stamp struct {
 	at   time.Time
 	size int64
@@ -55,8 +54,8 @@ func (u *Upstreams) timeout() time.Duration {
 	return defaultFallback
 }
 
-// Servers lists them in the order in which they are asked. It may be called on
-// nil, and by anybody at any time. The list is not to be changed.
+// Servers returns the servers in query order. It is safe for concurrent use and accepts a nil receiver. The caller must not modify the
+// result.
 func (u *Upstreams) Servers() []netip.AddrPort {
 	if u == nil {
 		return nil
@@ -70,7 +69,7 @@ func (u *Upstreams) Servers() []netip.AddrPort {
 	return u.list
 }
 
-// look makes the list anew.
+// refresh rebuilds the list.
 func (u *Upstreams) look() {
 	all := u.Fixed
 	if len(all) == 0 {
@@ -82,7 +81,7 @@ func (u *Upstreams) look() {
 		if hosts == nil {
 			hosts = hostAddrs
 		}
-		if now, err := hosts(); err == nil { // or else what was last known is as good as it gets
+		if now, err := hosts(); err == nil { // on error, keep the last known addresses
 			u.local = now
 		}
 	}
@@ -95,10 +94,10 @@ func (u *Upstreams) look() {
 	u.list = list
 }
 
-// reread keeps the list while the file cannot be read.
+// reread reloads the file if it has changed. It keeps the previous servers while the file is unreadable.
 func (u *Upstreams) reread() {
 	if u.told == nil {
-		u.told = ParseResolvConf(nil) // a file that does not exist stands for an empty one
+		u.told = ParseResolvConf(nil) // a missing file counts as empty
 	}
 	info, err := os.Stat(u.File)
 	if err != nil {
@@ -115,7 +114,7 @@ func (u *Upstreams) reread() {
 	u.stamp, u.told = s, ParseResolvConf(text)
 }
 
-// ourselves tells whether a query sent there would come back to us.
+// isSelf reports whether a query sent to at would reach this server.
 func (u *Upstreams) ourselves(at netip.AddrPort) bool {
 	a := plain(at.Addr())
 	if u.OwnRange.Contains(a) {
@@ -125,7 +124,7 @@ func (u *Upstreams) ourselves(at netip.AddrPort) bool {
 		o := plain(own.Addr())
 		switch {
 		case own.Port() != at.Port():
-		case o == a, a.IsUnspecified(): // a packet to no address goes to the host itself
+		case o == a, a.IsUnspecified(): // the unspecified address reaches the host itself
 			return true
 		case o.IsUnspecified() && (o.Is6() || a.Is4()) && (a.IsLoopback() || slices.Contains(u.local, a)):
 			return true
@@ -134,10 +133,10 @@ func (u *Upstreams) ourselves(at netip.AddrPort) bool {
 	return false
 }
 
-// plain is an address without a zone, and IPv4 if it is that in disguise.
+// plain strips the zone and unmaps an IPv4-mapped address.
 func plain(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }
 
-// hostAddrs are the addresses of the host's interfaces.
+// hostAddrs returns the addresses of the host's interfaces.
 func hostAddrs() ([]netip.Addr, error) {
 	found, err := net.InterfaceAddrs()
 	if err != nil {
@@ -154,8 +153,7 @@ func hostAddrs() ([]netip.Addr, error) {
 	return out, nil
 }
 
-// ParseResolvConf reads the name servers of a resolv.conf(5); what it does not
-// understand it skips. A file that names none stands for the one at 127.0.0.1.
+// ParseResolvConf returns the name servers in a resolv.conf(5) and skips invalid lines. If the file lists none, the result is 127.0.0.1.
 func ParseResolvConf(raw []byte) []netip.AddrPort {
 	var out []netip.AddrPort
 	text, _ := textfile.Decode(raw)

@@ -35,7 +35,7 @@ func TestResolvConfIsReadAgain(t *testing.T) {
 	if got := u.Servers(); len(got) != 1 || got[0].Addr().String() != "192.0.2.77" {
 		t.Errorf("after a change: %v", got)
 	}
-	write("\ufeffnameserver 192.0.2.78\r\n# B\xfcro\r\nnameserver 192.0.2.79\r\n") // as Windows saves it, with a comment of older days
+	write("\ufeffnameserver 192.0.2.78\r\n# B\xfcro\r\nnameserver 192.0.2.79\r\n") // as Windows saves it, with a Latin-1 comment
 	if got := u.Servers(); len(got) != 2 || got[0].Addr().String() != "192.0.2.78" {
 		t.Errorf("with a byte order mark: %v", got)
 	}
@@ -50,8 +50,7 @@ func TestResolvConfIsReadAgain(t *testing.T) {
 	}
 }
 
-// Who listens at all addresses asks nobody at one of them, also when the host
-// gets a new one, and loses it.
+// A server that listens on all addresses never forwards to one of them, even as the host's addresses change.
 func TestOwnAddressesAreNotAsked(t *testing.T) {
 	addrs := func(texts ...string) (out []netip.Addr) {
 		for _, s := range texts {
@@ -98,8 +97,7 @@ func TestOwnAddressesAreNotAsked(t *testing.T) {
 	}
 }
 
-// A server that listens at all addresses and is told to ask one of them answers
-// at once that it cannot, instead of asking itself over and over.
+// A server whose only upstream is one of its own addresses fails at once instead of looping.
 func TestNoLoop(t *testing.T) {
 	up := &Upstreams{}
 	s := New(Config{Index: names(0), Domain: local, TTL: time.Second, Upstreams: up})

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// NoAllocation is what a request for an allocated address gets where there is no range to allocate from.
+// NoAllocation is the error text for an allocation request when the daemon has no address range.
 const NoAllocation = "IP address allocation must be enabled to use 'net:'"
 
-// lastNetwork is the highest number of a network.
+// lastNetwork is the highest network number.
 const lastNetwork = 4094
 
-// parseAttach reads the parameters of /attach: target once, addr for each address, no-multicast-route as a boolean, network as a number.
+// parseAttach parses the parameters of /attach.
 func parseAttach(form url.Values) (AttachRequest, error) {
 	req := AttachRequest{Target: form.Get("target")}
 	if req.Target == "" || len(form["target"]) != 1 {
@@ -42,7 +42,7 @@ func parseAttach(form url.Values) (AttachRequest, error) {
 	return req, err
 }
 
-// ParseAddresses reads address arguments; none of them mean one of the default subnet.
+// ParseAddresses parses address arguments. An empty list requests one address from the default subnet.
 func ParseAddresses(texts []string) ([]AddressSpec, error) {
 	var out []AddressSpec
 	for _, text := range texts {
@@ -58,7 +58,7 @@ func ParseAddresses(texts []string) ([]AddressSpec, error) {
 	return out, nil
 }
 
-// parseAddr reads one address argument: [ip:]ADDRESS/LENGTH, net:SUBNET or net:default.
+// parseAddr parses one address argument: [ip:]ADDRESS/LENGTH, net:SUBNET or net:default.
 func parseAddr(text string) (AddressSpec, error) {
 	if subnet, ok := strings.CutPrefix(text, "net:"); ok {
 		if subnet == "default" {
@@ -80,7 +80,7 @@ func parseAddr(text string) (AddressSpec, error) {
 	return AddressSpec{Prefix: prefix}, nil
 }
 
-// IsAddressArgument tells addresses from targets on the command line, where addresses come first.
+// IsAddressArgument reports whether a command-line argument is an address rather than a target.
 func IsAddressArgument(arg string) bool {
 	if strings.HasPrefix(arg, "net:") || strings.HasPrefix(arg, "ip:") {
 		return true

@@ -9,48 +9,47 @@ import (
 	"net/netip"
 )
 
-// Reporter tells what the daemon knows of itself. It is called for every status request: it answers at once, from a
-// snapshot.
+// Reporter describes the daemon's state. Report is called for every status request and must answer at once, from a snapshot.
 type Reporter interface {
 	Report() Report
 }
 
 // Peers changes the list of addresses the daemon dials.
 type Peers interface {
-	// Connect adds targets, or with replace makes them the whole list. The targets are well formed and their names
-	// resolved when the server looked; they are passed on as typed.
+	// Connect adds targets, or with replace replaces the whole list. The server has checked their syntax and resolved their names, and
+	// passes them on as the user typed them.
 	Connect(ctx context.Context, targets []string, replace bool) error
 	// Forget removes targets, compared as strings; unknown ones are ignored.
 	Forget(ctx context.Context, targets []string) error
 }
 
-// Attacher joins network namespaces to the switch.
+// Attacher attaches network namespaces to the switch.
 type Attacher interface {
 	Attach(ctx context.Context, req AttachRequest) (AttachReply, error)
 	Detach(ctx context.Context, req AttachRequest) (AttachReply, error)
-	// Containers lists what is attached: everything, or only the named ones in the order asked, leaving out those
-	// that are not attached. A named one's ID is the name as asked.
+	// Containers lists the attached containers. With names, it lists only those, in the given order and with the given name as ID, and
+	// skips any that are not attached.
 	Containers(ctx context.Context, names []string) ([]Container, error)
 }
 
 // Lifecycle ends the daemon.
 type Lifecycle interface {
-	// Stop asks the daemon to end and returns without waiting for it. The request that caused it is still answered:
-	// the context of Server.Run is to be cancelled, and Run waits for requests in flight.
+	// Stop starts the daemon's shutdown and returns without waiting. It should cancel the context of Server.Run, which still answers the
+	// requests in flight, including the one that called Stop.
 	Stop()
-	// Reset removes every interface, rule and file of ours. The server calls Stop after it.
+	// Reset removes all of weave's interfaces, rules and files. The server then calls Stop.
 	Reset(ctx context.Context) error
 }
 
-// States copies the daemon's state, and changes it for another.
+// States backs up and restores the daemon's state.
 type States interface {
-	// Backup writes a copy.
+	// Backup writes a copy of the state to w.
 	Backup(w io.Writer) error
-	// Restart ends the daemon, for its supervisor to start it again with the state that waits beside the present one.
+	// Restart ends the daemon, so that its supervisor restarts it with the staged backup.
 	Restart() error
 }
 
-// Backends do the work behind the routes. A nil one makes its routes answer 404, as an absent subsystem does.
+// Backends do the work behind the routes. The routes of a nil backend answer 404.
 type Backends struct {
 	Reporter  Reporter
 	Peers     Peers
@@ -76,24 +75,23 @@ type Backends struct {
 
 // AttachRequest names a network namespace and addresses for it.
 type AttachRequest struct {
-	// Target is an absolute path to a network namespace, a container of an engine by name or id (with the engine's
-	// name and a colon before it where that is not clear), a name under /run/netns, or a pid in the daemon's pid
-	// namespace.
+	// Target is an absolute path to a network namespace, a container's name or ID (prefixed with "ENGINE:" if ambiguous), a name under
+	// /run/netns, or a PID in the daemon's PID namespace.
 	Target           string
 	Addresses        []AddressSpec // at least one
-	Network          uint16        // that has it, by number: engines' plugins and tests say one; 0 is the common Ethernet
-	MAC, MTU         string        // as the user wrote them; "": the default
+	Network          uint16        // network number, set by engines' plugins and tests; 0 is the default network
+	MAC, MTU         string        // as the user wrote them; "" = default
 	NoMulticastRoute bool
-	Names            []string // to register; without any the container's own is
-	WithoutDNS       bool     // register none
-	RewriteHosts     bool     // of a container: write its /etc/hosts
-	AddHosts         []string // NAME:ADDRESS, for the same file
+	Names            []string // to register; if empty, the container's own name
+	WithoutDNS       bool     // register no names
+	RewriteHosts     bool     // rewrite the container's /etc/hosts
+	AddHosts         []string // NAME:ADDRESS entries for /etc/hosts
 }
 
-// AddressSpec is one address as users ask for it.
+// AddressSpec is a user's request for one address.
 type AddressSpec struct {
-	// Allocate has an address of the subnet Prefix allocated, or of the default one if that is not valid. Without it
-	// Prefix is the address, host bits kept: 10.2.1.1/24.
+	// Allocate requests an address from the subnet Prefix, or from the default subnet if Prefix is invalid. Otherwise Prefix is the address
+	// itself, such as 10.2.1.1/24.
 	Allocate bool
 	Prefix   netip.Prefix
 }
@@ -101,19 +99,18 @@ type AddressSpec struct {
 // AttachReply lists the addresses attached or detached.
 type AttachReply struct {
 	Addresses []netip.Prefix
-	Warnings  []string // what works but may surprise, for the user
+	Warnings  []string // for the user
 }
 
 // Container is an attached network namespace.
 type Container struct {
-	ID        string // an engine's id, the name asked for, or what identifies the namespace
-	Name      string // what the engine calls it; "" = nobody does
+	ID        string // a container ID, the requested name, or the namespace's identity
+	Name      string // the engine's name for it, if any
 	MAC       net.HardwareAddr
 	Addresses []netip.Prefix
 }
 
-// StatusError is an error with the HTTP status it is answered with; the text goes to the user as it is. Any other
-// error of a backend is answered with 500.
+// StatusError is an error with an HTTP status. Its text is shown to the user unchanged. Any other backend error is answered with 500.
 type StatusError struct {
 	Code    int
 	Text    string
@@ -127,5 +124,5 @@ func BadRequest(text string) *StatusError {
 	return &StatusError{Code: http.StatusBadRequest, Text: text}
 }
 
-// ErrNotRunning is what a Client returns when nothing listens on the socket.
+// ErrNotRunning is returned by a Client when nothing listens on the socket.
 var ErrNotRunning = errors.New("weave is not running")

@@ -21,16 +21,16 @@ const (
 	maxReply       = 256 << 20 // bytes
 )
 
-// Client calls a daemon's control socket. Its methods return the text the daemon answered with. Errors: ErrNotRunning
-// when nobody listens, *StatusError when the daemon said no, anything else when the call failed on its way.
+// Client calls a daemon's control socket. Most methods return the daemon's response text. They fail with ErrNotRunning if no daemon
+// listens, with a *StatusError if it refuses the request, and with other errors if the transport fails.
 type Client struct {
-	// Warn is told what the daemon warns of beside its answers; nil: nobody is.
+	// Warn, if not nil, is called with each warning that accompanies a response.
 	Warn func(text string)
 
 	http *http.Client
 }
 
-// NewClient makes a client for the socket at path. It connects when it is used, anew for each call.
+// NewClient returns a client for the socket at path. Each call opens a new connection.
 func NewClient(path string) *Client {
 	dialer := &net.Dialer{Timeout: connectTimeout}
 	return &Client{http: &http.Client{Transport: &http.Transport{
@@ -41,7 +41,7 @@ func NewClient(path string) *Client {
 	}}}
 }
 
-// Connect adds targets to what the daemon dials, or makes them the whole list.
+// Connect adds targets for the daemon to dial, or replaces the list.
 func (c *Client) Connect(ctx context.Context, targets []string, replace bool) error {
 	form := url.Values{"peer": targets}
 	if replace {
@@ -57,7 +57,7 @@ func (c *Client) Forget(ctx context.Context, targets []string) error {
 	return err
 }
 
-// Status fetches the text of a sub-command of status, or of status itself for "".
+// Status fetches the output of `weave status SUB`. sub may be empty.
 func (c *Client) Status(ctx context.Context, sub string) (string, error) {
 	path := "/status"
 	if sub != "" {
@@ -71,12 +71,12 @@ func (c *Client) Report(ctx context.Context) (string, error) {
 	return c.do(ctx, http.MethodGet, "/report", nil, "application/json")
 }
 
-// Format has the daemon fill in a template with its report.
+// Format executes a template on the daemon's report.
 func (c *Client) Format(ctx context.Context, format string) (string, error) {
 	return c.do(ctx, http.MethodGet, "/report", url.Values{"format": {format}}, "")
 }
 
-// Attach joins a namespace; addrs are in the notation of the command line.
+// Attach attaches a namespace. addrs use the syntax of the command line.
 func (c *Client) Attach(ctx context.Context, target string, addrs []string, noMulticastRoute bool) (string, error) {
 	form := url.Values{"target": {target}, "addr": addrs}
 	if noMulticastRoute {
@@ -85,17 +85,17 @@ func (c *Client) Attach(ctx context.Context, target string, addrs []string, noMu
 	return c.AttachWith(ctx, form)
 }
 
-// AttachWith is Attach with all that the daemon takes: also name, several, and without-dns.
+// AttachWith is like Attach, but takes any parameters of /attach, such as name and without-dns.
 func (c *Client) AttachWith(ctx context.Context, form url.Values) (string, error) {
 	return c.post(ctx, "/attach", form)
 }
 
-// Detach removes addresses from a namespace, and its interface with the last one.
+// Detach removes addresses from a namespace. The interface is removed with the last one.
 func (c *Client) Detach(ctx context.Context, target string, addrs []string) (string, error) {
 	return c.do(ctx, http.MethodDelete, "/attach", url.Values{"target": {target}, "addr": addrs}, "")
 }
 
-// Containers fetches the text of ps, with the names of containers beside their ids if byName is set.
+// Containers fetches the output of `weave ps`. If byName is set, it includes the containers' names.
 func (c *Client) Containers(ctx context.Context, names []string, byName bool) (string, error) {
 	query := url.Values{"name": names}
 	if byName {
@@ -110,25 +110,25 @@ func (c *Client) Version(ctx context.Context) (string, error) {
 	return strings.TrimSpace(text), err
 }
 
-// Instance fetches the id of the running daemon.
+// Instance fetches the ID of the running daemon.
 func (c *Client) Instance(ctx context.Context) (string, error) {
 	text, err := c.do(ctx, http.MethodGet, "/instance", nil, "")
 	return strings.TrimSpace(text), err
 }
 
-// AddPassword has the daemon accept one more password.
+// AddPassword adds a password to those that the daemon accepts.
 func (c *Client) AddPassword(ctx context.Context, password string) error {
 	_, err := c.post(ctx, "/password/add", url.Values{"password": {password}})
 	return err
 }
 
-// RetirePassword has the daemon accept a password, or that of an ID, no longer.
+// RetirePassword removes an accepted password, given as itself or by its ID.
 func (c *Client) RetirePassword(ctx context.Context, which string) error {
 	_, err := c.post(ctx, "/password/retire", url.Values{"password": {which}})
 	return err
 }
 
-// FollowPasswords has the daemon accept the passwords of a list, beside its others or only these, and tells who does not accept any of them yet.
+// FollowPasswords calls Secrets.FollowPasswords and returns the peers that it waits for, one per line.
 func (c *Client) FollowPasswords(ctx context.Context, list []string, only bool) (waiting string, err error) {
 	form := url.Values{"password": list}
 	if only {
@@ -143,56 +143,56 @@ func (c *Client) LaunchWarnings(ctx context.Context) error {
 	return err
 }
 
-// Passwords fetches the text of password list.
+// Passwords fetches the output of `weave password list`.
 func (c *Client) Passwords(ctx context.Context) (string, error) {
 	return c.do(ctx, http.MethodGet, "/password", nil, "")
 }
 
-// Stop asks the daemon to end; it does so after this returned.
+// Stop asks the daemon to exit. It does not wait for that.
 func (c *Client) Stop(ctx context.Context) error {
 	_, err := c.post(ctx, "/stop", nil)
 	return err
 }
 
-// HandOver gives what this peer owns of the network to others, before a reset.
+// HandOver gives this peer's address space to another peer, before a reset.
 func (c *Client) HandOver(ctx context.Context) error {
 	_, err := c.do(ctx, http.MethodDelete, "/peer", nil, "")
 	return err
 }
 
-// Prime waits until the network has agreed on who shares the address range.
+// Prime waits until the peers have divided the address range.
 func (c *Client) Prime(ctx context.Context) error {
 	_, err := c.do(ctx, http.MethodGet, "/ring", nil, "")
 	return err
 }
 
-// RemovePeer takes over the space of a dead peer.
+// RemovePeer takes over the address space of a dead peer.
 func (c *Client) RemovePeer(ctx context.Context, peer string) (string, error) {
 	return c.do(ctx, http.MethodDelete, "/peer/"+url.PathEscape(peer), nil, "")
 }
 
-// Repair settles disagreements about the ring.
+// Repair resolves address conflicts.
 func (c *Client) Repair(ctx context.Context) (string, error) {
 	return c.post(ctx, "/ipinfo/repair", nil)
 }
 
-// Check fetches the text of ipam check.
+// Check fetches the output of `weave ipam check`.
 func (c *Client) Check(ctx context.Context) (string, error) {
 	return c.do(ctx, http.MethodGet, "/status/ipam/check", nil, "")
 }
 
-// Waiting fetches what requests for addresses wait for, one reason a line.
+// Waiting fetches the reasons why address requests are waiting, one per line.
 func (c *Client) Waiting(ctx context.Context) (string, error) {
 	return c.do(ctx, http.MethodGet, "/ipinfo/waiting", nil, "")
 }
 
-// Reset has the daemon remove everything of ours, and end.
+// Reset makes the daemon remove all of weave's interfaces, rules and files, and exit.
 func (c *Client) Reset(ctx context.Context) error {
 	_, err := c.post(ctx, "/reset", nil)
 	return err
 }
 
-// Hook tells the daemon what an OCI hook was told.
+// Hook passes an OCI hook's input to the daemon.
 func (c *Client) Hook(ctx context.Context, hook HookRequest) (reply HookReply, err error) {
 	text, err := c.sendJSON(ctx, "/hook", hook)
 	if err != nil {
@@ -204,7 +204,7 @@ func (c *Client) Hook(ctx context.Context, hook HookRequest) (reply HookReply, e
 	return reply, nil
 }
 
-// Remembered fetches what the daemon knows of an engine's container.
+// Remembered fetches the daemon's record of a container.
 func (c *Client) Remembered(ctx context.Context, id string) (known HookMemory, err error) {
 	text, err := c.do(ctx, http.MethodGet, "/hook/"+url.PathEscape(id), nil, "")
 	if err != nil {
@@ -216,7 +216,7 @@ func (c *Client) Remembered(ctx context.Context, id string) (known HookMemory, e
 	return known, nil
 }
 
-// HookFailed has the daemon write to its log what a hook cannot show.
+// HookFailed writes a hook's error, which the engine would not show, to the daemon's log.
 func (c *Client) HookFailed(ctx context.Context, trouble HookTrouble) error {
 	_, err := c.sendJSON(ctx, "/hook/trouble", trouble)
 	return err
@@ -239,7 +239,7 @@ func (c *Client) post(ctx context.Context, path string, form url.Values) (string
 	return c.submit(ctx, http.MethodPost, path, form)
 }
 
-// submit sends a form in the body, where there is room for long texts.
+// submit sends a form in the request body, which can hold long texts.
 func (c *Client) submit(ctx context.Context, method, path string, form url.Values) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://weave"+path, strings.NewReader(form.Encode()))
 	if err != nil {
@@ -277,7 +277,7 @@ func (c *Client) send(req *http.Request) (string, error) {
 	return string(body), nil
 }
 
-// open sends a request and returns the body of an answer that is no error.
+// open sends a request and returns the body of a successful response.
 func (c *Client) open(req *http.Request) (io.ReadCloser, error) {
 	resp, err := c.http.Do(req)
 	if err != nil {

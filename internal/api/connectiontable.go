@@ -16,8 +16,8 @@ const (
 	retryMark  = ", retry: "
 )
 
-// ConnectionTable fetches the text of `weave status connections` for people: a line for each connection, in columns, and below
-// it what else there is to say. No line is longer than tableWidth. Scripts have RenderConnections.
+// ConnectionTable fetches the human-readable output of `weave status connections`: one row per connection, with notes below it. No line is
+// longer than tableWidth. Scripts get the output of RenderConnections.
 func (c *Client) ConnectionTable(ctx context.Context) (string, error) {
 	text, err := c.Report(ctx)
 	if err != nil {
@@ -48,7 +48,7 @@ func connectionTable(r Report) string {
 	return columns(rows)
 }
 
-// peerNames counts peers by nickname: people call a peer so, unless two have the same.
+// peerNames counts peers by nickname. The table shows a peer's nickname unless it is ambiguous.
 type peerNames map[string]int
 
 func (n peerNames) of(name, nick string) string {
@@ -58,20 +58,20 @@ func (n peerNames) of(name, nick string) string {
 	return nick
 }
 
-// ofLabel is the same of "name(nickname)".
+// ofLabel is like of, for a label of the form "name(nickname)".
 func (n peerNames) ofLabel(label string) string {
 	name, nick, _ := strings.Cut(strings.TrimSuffix(strings.TrimSpace(label), ")"), "(")
 	return n.of(name, nick)
 }
 
-// connection makes a connection's cells; the last is what else there is to say.
+// connection returns the cells of a connection's row. The last is the note.
 func (n peerNames) connection(c Connection) []string {
 	row := []string{"-", arrow(c.Outbound) + " " + c.Address, c.State}
 	overlay, linked := c.Attrs["name"].(string)
 	if !linked {
 		return append(row, "-", "-", "-", "-", retryText(c.Info))
 	}
-	if c.Path == nil { // there was no time to find one
+	if c.Path == nil { // no path has been found yet
 		_, label, _ := strings.Cut(c.Info, overlay+" ")
 		row[0] = n.ofLabel(label)
 		return append(row, "-", "-", "-", "-", "")
@@ -83,7 +83,7 @@ func (n peerNames) connection(c Connection) []string {
 	return append(row, n.path(c.Path, overlay)...)
 }
 
-// path makes the cells about the path of data, and the note.
+// path returns the cells that describe the data path, and the note.
 func (n peerNames) path(p *Path, overlay string) []string {
 	var notes []string
 	switch p.Kind {
@@ -117,7 +117,7 @@ func milliseconds(ms float64) string {
 	return fmt.Sprintf("%.0fms", ms)
 }
 
-// retryText shortens the time of the next attempt, which scripts get as Go prints it.
+// retryText shortens the time of the next attempt in info, which is in Go's default format for scripts.
 func retryText(info string) string {
 	why, when, ok := strings.Cut(info, retryMark)
 	if !ok || when == "never" {
@@ -130,7 +130,8 @@ func retryText(info string) string {
 	return why + "; next attempt: " + when
 }
 
-// columns aligns the cells of rows; the last of each is a note, which goes below. Only the first may be cut: it has names.
+// columns aligns the cells of rows. The last cell of each row is a note, printed below it. Only the first column, the peer's name, may be
+// truncated.
 func columns(rows [][]string) string {
 	widths := make([]int, len(rows[0])-1)
 	for _, row := range rows {
@@ -162,7 +163,7 @@ func elide(text string, width int) string {
 	return string([]rune(text)[:width-1]) + "…"
 }
 
-// wrap breaks a text between words into lines with an indent.
+// wrap breaks text between words into indented lines.
 func wrap(text string, width int, indent string) string {
 	var b strings.Builder
 	line := ""

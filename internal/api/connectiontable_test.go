@@ -19,7 +19,7 @@ func TestConnectionTable(t *testing.T) {
 			Reason: "no answer by UDP at 3 addresses, " + strings.Repeat("and so on ", 20),
 		},
 	})
-	r.Router.Paths = []Path{{Name: "0a:30:00:00:00:04", NickName: "host1", Kind: "tcp", RTT: 12, MTU: 1418, Cipher: "aes-256-gcm"}} // as this one is called
+	r.Router.Paths = []Path{{Name: "0a:30:00:00:00:04", NickName: "host1", Kind: "tcp", RTT: 12, MTU: 1418, Cipher: "aes-256-gcm"}} // a duplicate nickname
 	r.Router.Peers = append(r.Router.Peers, Peer{Name: "0a:30:00:00:00:04", NickName: "host1"})
 	text := connectionTable(r)
 	golden(t, "connection-table.txt", text)

@@ -7,45 +7,45 @@ import (
 	"net/netip"
 )
 
-// Hooks takes what OCI hooks tell.
+// Hooks handles the requests of OCI hooks.
 type Hooks interface {
-	// Hook attaches a container that is being made, if it is to be, or clears up after one that ended. It returns when
-	// that is done: the runtime waits.
+	// Hook attaches a new container if it should be attached, or cleans up after one that exited. The container runtime waits until Hook
+	// returns.
 	Hook(ctx context.Context, req HookRequest) (HookReply, error)
-	// Remembered is what is known of a container that was attached before.
+	// Remembered returns the record of a container that was attached before.
 	Remembered(id string) HookMemory
-	// HookFailed notes what a hook has to say that its engine does not show.
+	// HookFailed logs a hook's error that its engine does not show.
 	HookFailed(trouble HookTrouble)
 }
 
-// HookMemory is what the daemon knows of a container by its record.
+// HookMemory is the daemon's record of a container.
 type HookMemory struct {
 	Known  bool
 	Name   string
 	Labels map[string]string
 }
 
-// HookTrouble is why a container does not start, or starts without the network.
+// HookTrouble explains why a container failed to start, or started without the network.
 type HookTrouble struct {
 	ID, Name string
 	Text     string
 }
 
-// HookReply says what the hook is to write, which it does itself: rootless engines have mounts of their own.
+// HookReply lists the changes to the container's files. The hook writes them itself, because rootless engines have their own mounts.
 type HookReply struct {
-	NameServer string       // an address for the container's resolv.conf, "" = that stays as it is
-	Domain     string       // to search
-	Addresses  []netip.Addr `json:",omitempty"` // for its host name in /etc/hosts; none: that stays as it is
+	NameServer string       // for the container's resolv.conf; "" leaves the file unchanged
+	Domain     string       // search domain
+	Addresses  []netip.Addr `json:",omitempty"` // for its host name in /etc/hosts; empty leaves the file unchanged
 }
 
-// HookRequest is what a hook knows: the runtime's state, the bundle's config.json, and what only the engine has.
+// HookRequest is a hook's input: the runtime's state, the bundle's config.json, and details from the engine.
 type HookRequest struct {
 	State  json.RawMessage
 	Config json.RawMessage
 	Engine string
 	Name   string
 	Labels map[string]string
-	All    bool // containers that ask for nothing are attached too
+	All    bool // also attach containers that request nothing
 }
 
 func (s *Server) addHookRoutes(mux *http.ServeMux) {

@@ -12,8 +12,7 @@ import (
 
 type credentialsKey struct{}
 
-// withCredentials notes who is at the other end of a unix connection, as the kernel saw it when they connected
-// (SO_PEERCRED, unix(7)).
+// withCredentials adds the credentials of a unix connection's peer to ctx (SO_PEERCRED, unix(7)).
 func withCredentials(ctx context.Context, c net.Conn) context.Context {
 	conn, ok := c.(*net.UnixConn)
 	if !ok {
@@ -34,8 +33,8 @@ func withCredentials(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, credentialsKey{}, *cred)
 }
 
-// onlyOwner refuses callers that are neither our own user nor root. The socket's mode says the same; this holds also
-// where somebody changed the mode or handed the socket into another mount.
+// onlyOwner refuses callers other than the daemon's user and root. The socket's mode does the same, but it may have been changed, or the
+// socket mounted elsewhere.
 func onlyOwner(next http.Handler) http.Handler {
 	own := uint32(os.Geteuid())
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -1,13 +1,11 @@
-// Package api is the daemon's HTTP interface and the client that speaks it.
+// Package api implements the daemon's HTTP interface and its client.
 //
-// Nouns: a Report is everything an operator may know about a running daemon, as plain data; the Render functions
-// turn one into the texts of `weave status`. A Server offers two faces of the same routes: the full one on unix
-// sockets, whose callers are checked by their kernel-supplied credentials, and a read-only one (status, report,
-// metrics) on TCP, where anybody on the machine can call. The work behind the routes is done by Backends, which the
-// driver implements. A Client calls the unix socket.
+// A Report describes a running daemon as plain data, and the Render functions turn it into the output of `weave status`. A Server serves
+// all routes on unix sockets, where it checks the caller's credentials. On TCP, which any local user can reach, it serves only the
+// read-only routes: status, report and metrics. Backends do the work behind the routes. A Client calls the unix socket.
 //
-// Concurrency: a Server calls its Backends from many goroutines at once; each Backends implementation answers from
-// snapshots or locks for itself. All goroutines of a Server live inside Run. A Client may be shared.
+// A Server calls its Backends from many goroutines, so they must be safe for concurrent use. All goroutines of a Server end before Run
+// returns. A Client is safe for concurrent use.
 //
-// What does not belong here: decisions. Handlers parse, call one backend method, and write the answer.
+// Handlers make no decisions: they parse the request, call one backend method, and write the response.
 package api

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Endpoints gives containers interfaces at the request of their engines' plugins, which run as root beside the daemon: for CNI, and for
-// Podman's netavark. A plugin is a short process, and a Client is all it needs:
+// Endpoints gives containers interfaces on behalf of CNI and netavark plugins. A plugin is a short-lived process that runs as root and
+// needs only a Client:
 //
 //	c := api.NewClient(socket)
 //	got, err := c.JoinEndpoint(ctx, api.EndpointRequest{
@@ -20,64 +20,64 @@ import (
 //	…
 //	err = c.LeaveEndpoint(ctx, api.EndpointID{Container: id, Interface: "eth0"})
 //
-// When JoinEndpoint returns, the interface is in the namespace, up, with its addresses and routes, and others find its names. The same request
-// again gets the same answer. LeaveEndpoint may come twice, or when the namespace has gone. Errors are those of every Client: ErrNotRunning
-// if the daemon does not run, a *StatusError with a text for the user if it refuses; its code is below 500 if trying again is of no use.
+// When JoinEndpoint returns, the interface is up in the namespace with its addresses and routes, and its names resolve. JoinEndpoint and
+// LeaveEndpoint are idempotent, and LeaveEndpoint also works after the namespace is gone. The errors are those of any Client. A
+// *StatusError with a code below 500 means that retrying is useless.
 type Endpoints interface {
-	// JoinEndpoint gives a container an interface, or with AddressOnly addresses for one that somebody else makes.
+	// JoinEndpoint gives a container an interface. With AddressOnly it only assigns addresses, for an interface that the caller creates.
 	JoinEndpoint(ctx context.Context, req EndpointRequest) (Endpoint, error)
-	// LeaveEndpoint takes it away with all that belongs to it. Not there is no error.
+	// LeaveEndpoint removes an endpoint and releases its resources. A missing endpoint is not an error.
 	LeaveEndpoint(ctx context.Context, id EndpointID) error
-	// CheckEndpoint returns what an endpoint has, or an error that says what it has lost. mac is the MAC address that the runtime expects,
-	// or "". If the interface has that one, a later plugin has set it, and the endpoint adopts it.
+	// CheckEndpoint returns an endpoint, or an error that names its missing parts. mac is the MAC address that the runtime expects, or "".
+	// If the interface has that address, a later plugin has set it, and the endpoint adopts it.
 	CheckEndpoint(ctx context.Context, id EndpointID, mac string) (Endpoint, error)
-	// KeepEndpoints takes away what an owner has beside these.
+	// KeepEndpoints removes all of an owner's endpoints that are not listed.
 	KeepEndpoints(ctx context.Context, list EndpointList) error
 }
 
-// EndpointID names an endpoint on its host.
+// EndpointID identifies an endpoint on its host.
 type EndpointID struct {
-	Container string // its engine's id for it
-	Interface string // what the interface is called in the container
+	Container string // the container's ID
+	Interface string // the interface's name in the container
 }
 
-// EndpointRequest says what a container is to have.
+// EndpointRequest describes the endpoint to create.
 type EndpointRequest struct {
 	EndpointID
-	Owner     string // who asks, for KeepEndpoints: "netavark", or "cni/" and the network's name
+	Owner     string // the caller, for KeepEndpoints: "netavark" or "cni/NETWORK"
 	Namespace string // path of the network namespace
 
-	Network   string            // name or id; "" or "weave": the common Ethernet
-	Subnet    netip.Prefix      // that the interface is in, on the common Ethernet; invalid: the default one
-	Range     netip.Prefix      // the part of the network's subnet that an address is allocated from; invalid: that of the network
-	Addresses []netip.Addr      // that it is to have; without one of a family one is allocated, IPv6 where the network has it
-	Assigned  []netip.Prefix    // addresses that somebody else gives out, instead of all this
-	MAC       string            // "": one of ours
-	MTU       int               // 0: the network's
-	Options   map[string]string `json:",omitempty"` // the engine's options for the network "weave", which no catalogue has
-	NoHairpin bool              // the container does not get back what it sends to itself by an address of others
+	Network   string            // name or ID; "" or "weave" is the default network
+	Subnet    netip.Prefix      // the subnet in the default network; invalid = the default subnet
+	Range     netip.Prefix      // the part of the subnet to allocate from; invalid = the network's range
+	Addresses []netip.Addr      // fixed addresses; a missing family is allocated, IPv6 only if the network has it
+	Assigned  []netip.Prefix    // addresses from an external IPAM; overrides the three fields above
+	MAC       string            // "" = generated
+	MTU       int               // 0 = the network's MTU
+	Options   map[string]string `json:",omitempty"` // engine options for the network "weave", which is in no catalogue
+	NoHairpin bool              // do not send packets back to the container that sent them (hairpin)
 
-	Name    string // what its engine calls it: others find it by that, policies and 'weave ps' name it so
+	Name    string // the container's name, used in DNS, policies and 'weave ps'
 	Aliases []string
 	Labels  map[string]string
-	NoNames bool // others do not find it by name
+	NoNames bool // register no DNS names
 
-	Gateway bool            // the way out is by the host, which gets an address there if it has none; on the common Ethernet only
-	Routes  []EndpointRoute // more ways; one to 0.0.0.0/0 takes the place of Gateway's
+	Gateway bool            // default network only: route via the host, which gets an address if it has none
+	Routes  []EndpointRoute // additional routes; one to 0.0.0.0/0 replaces that of Gateway
 
-	AddressOnly bool   // no interface is made
+	AddressOnly bool   // create no interface
 	ResultFile  string `json:",omitempty"` // where a CNI runtime saves the result of its chain of plugins
 
-	Wait time.Duration `json:",omitempty"` // for an address; after that the answer says why there is none. 0: no limit
+	Wait time.Duration `json:",omitempty"` // limit on the wait for an address, after which the error gives the reason; 0 = none
 }
 
-// EndpointRoute is a way through an endpoint's interface.
+// EndpointRoute is a route through an endpoint's interface.
 type EndpointRoute struct {
 	To  netip.Prefix
-	Via netip.Addr // invalid: the gateway, and without one whoever is there
+	Via netip.Addr // invalid = the endpoint's gateway, or on-link if it has none
 
-	MTU, AdvMSS, Priority int  `json:",omitempty"` // 0: the kernel's default
-	Table, Scope          *int `json:",omitempty"` // nil: the same
+	MTU, AdvMSS, Priority int  `json:",omitempty"` // 0 = the kernel's default
+	Table, Scope          *int `json:",omitempty"` // nil = the kernel's default
 }
 
 // NeedsGateway reports whether a route names no gateway although its scope allows one.
@@ -86,24 +86,24 @@ func (r EndpointRoute) NeedsGateway() bool {
 	return !r.Via.IsValid() && (r.Scope == nil || *r.Scope < scopeLink)
 }
 
-// Endpoint is what a container has in a network.
+// Endpoint is a container's interface in a network.
 type Endpoint struct {
 	EndpointID
 	Owner     string
 	Namespace string
-	Network   string // its name
+	Network   string // the network's name
 	MAC       string // "" with AddressOnly
 	MTU       int
-	HostPort  string         // the other end of its interface, on the common Ethernet, where that is on the host
+	HostPort  string         // the interface's host side, if it is in the default network and has one
 	Addresses []netip.Prefix // IPv4 first
-	Gateways  []netip.Addr   // of each family one at most
+	Gateways  []netip.Addr   // at most one per family
 	Routes    []EndpointRoute
 
-	NameServers []netip.Addr // none: names are not served
+	NameServers []netip.Addr // empty if DNS is off
 	Search      []string     // domains
 }
 
-// EndpointList has all endpoints of an owner that live.
+// EndpointList lists all live endpoints of an owner.
 type EndpointList struct {
 	Owner string
 	Live  []EndpointID
@@ -139,20 +139,20 @@ func (c *Client) JoinEndpoint(ctx context.Context, req EndpointRequest) (Endpoin
 	return readEndpoint(c.sendJSON(ctx, "/endpoint", req))
 }
 
-// LeaveEndpoint takes it away.
+// LeaveEndpoint removes an endpoint; see Endpoints.
 func (c *Client) LeaveEndpoint(ctx context.Context, id EndpointID) error {
 	_, err := c.do(ctx, http.MethodDelete, "/endpoint", id.query(), "")
 	return err
 }
 
-// CheckEndpoint returns what an endpoint has; see Endpoints.
+// CheckEndpoint verifies an endpoint and returns it; see Endpoints.
 func (c *Client) CheckEndpoint(ctx context.Context, id EndpointID, mac string) (Endpoint, error) {
 	query := id.query()
 	query.Set("mac", mac)
 	return readEndpoint(c.do(ctx, http.MethodGet, "/endpoint", query, ""))
 }
 
-// KeepEndpoints takes away what an owner has beside these.
+// KeepEndpoints removes all of an owner's endpoints that are not listed.
 func (c *Client) KeepEndpoints(ctx context.Context, list EndpointList) error {
 	_, err := c.sendJSON(ctx, "/endpoint/keep", list)
 	return err

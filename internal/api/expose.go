@@ -16,28 +16,28 @@ import (
 // Exposer gives the host addresses on the network.
 type Exposer interface {
 	Expose(ctx context.Context, req ExposeRequest) (AttachReply, error)
-	// Hide takes them away, and Ports. It never allocates.
+	// Hide removes the host's addresses and the listed Ports. It never allocates.
 	Hide(ctx context.Context, req ExposeRequest) (AttachReply, error)
 	HostPrograms
 }
 
-// HostPrograms serve programs of the host that want something on the network.
+// HostPrograms gives programs on the host access to the network.
 type HostPrograms interface {
-	// HostProxy has them connect by SOCKS5 and HTTP at an address, ip:port; "" ends that.
+	// HostProxy starts a SOCKS5 and HTTP proxy at IP:PORT. An empty address stops it.
 	HostProxy(ctx context.Context, at string) (string, error)
-	// Ping asks a name or address for an answer, once.
+	// Ping sends one echo request to a name or address.
 	Ping(ctx context.Context, host string) (netip.Addr, time.Duration, error)
 	// Dial connects to a TCP port of a name or address. The caller closes the connection.
 	Dial(ctx context.Context, host string, port uint16) (net.Conn, error)
 }
 
-// ExposeRequest says which addresses, and what for.
+// ExposeRequest lists the host's addresses, names and ports to add or remove.
 type ExposeRequest struct {
-	Addresses         []AddressSpec // at least one; to hide, also none with Ports
+	Addresses         []AddressSpec // at least one, except when hiding only Ports
 	Names             []string      // for DNS
 	WithoutMasquerade bool
-	// Ports lead from one side of the host to the other: services that go with the host's last address. Of a port the last word
-	// counts. To hide one takes no target.
+	// Ports are services that forward between the host and the network. They are removed with the host's last address. A later entry for a
+	// port replaces an earlier one. Hiding a port needs no target.
 	Ports []PortService
 }
 
@@ -61,7 +61,7 @@ func (s *Server) hide(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 		fail(w, err)
-	case len(req.Addresses) == 0: // but ports
+	case len(req.Addresses) == 0: // only ports were hidden
 		noContent(w, r)
 	default:
 		warn(w, reply.Warnings)
@@ -69,7 +69,7 @@ func (s *Server) hide(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// exposeOne is what Weave Net's script asked for, after it had allocated the address.
+// exposeOne serves the request that Weave Net's script makes after it has allocated the address.
 func (s *Server) exposeOne(w http.ResponseWriter, r *http.Request) {
 	spec, err := parseAddr(r.PathValue("ip") + "/" + r.PathValue("len"))
 	if err != nil {
@@ -105,7 +105,7 @@ func parseExpose(form url.Values) (ExposeRequest, error) {
 	return req, err
 }
 
-// parseHide is parseExpose for what goes: ports are enough, and need no target.
+// parseHide is like parseExpose, but accepts ports without addresses and without targets.
 func parseHide(form url.Values) (req ExposeRequest, err error) {
 	req.Ports, err = parsePorts(form, func(text string, imported bool) (PortService, error) {
 		id, err := ParseServiceID(text)
@@ -134,8 +134,8 @@ func parsePorts(form url.Values, parse func(text string, imported bool) (PortSer
 	return list, nil
 }
 
-// ParsePublication reads [ADDRESS:]PORT:HOST:PORT[/udp]; IPv6 addresses stand in brackets. Without an address a port is published
-// on all addresses of the host, and imported at all that it has on the overlay.
+// ParsePublication parses [ADDRESS:]PORT:HOST:PORT[/udp], with IPv6 addresses in brackets. Without ADDRESS, a port is published on all
+// addresses of the host, or imported on all its overlay addresses.
 func ParsePublication(text string, imported bool) (PortService, error) {
 	invalid := fmt.Errorf("invalid port %q, should be [ADDRESS:]PORT:HOST:PORT[/udp]", text)
 	rest, proto, _ := strings.Cut(text, "/")
@@ -163,12 +163,12 @@ func ParsePublication(text string, imported bool) (PortService, error) {
 	return PortService{ServiceID: id, Targets: []string{target}, Published: true}, nil
 }
 
-// Expose gives the host addresses; the form has addr, fqdn, without-masquerade, publish and import.
+// Expose gives the host addresses on the network. The form's keys are addr, fqdn, without-masquerade, publish and import.
 func (c *Client) Expose(ctx context.Context, form url.Values) (string, error) {
 	return c.post(ctx, "/expose", form)
 }
 
-// Hide takes them away.
+// Hide undoes Expose.
 func (c *Client) Hide(ctx context.Context, form url.Values) (string, error) {
 	return c.do(ctx, http.MethodDelete, "/expose", form, "")
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// fakeExposer keeps what it was asked for.
+// fakeExposer records its requests.
 type fakeExposer struct {
 	*fakeNode
 	HostPrograms // never called here
@@ -53,11 +53,11 @@ func TestExpose(t *testing.T) {
 	_, err = c.Expose(t.Context(), url.Values{"addr": {"10.2.1.1"}})
 	wantStatus(t, err, 400, "invalid address")
 	_, err = c.Expose(t.Context(), url.Values{})
-	wantStatus(t, err, 400, NoAllocation) // none means one of the default subnet
+	wantStatus(t, err, 400, NoAllocation) // no address means one from the default subnet
 }
 
 func TestPorts(t *testing.T) {
-	shown := func(list []PortService) string { // a PortService has the String of its ID
+	shown := func(list []PortService) string { // PortService.String would show only the ID
 		var b strings.Builder
 		for _, p := range list {
 			fmt.Fprint(&b, p.ServiceID, p.Targets, p.Published)
@@ -84,7 +84,7 @@ func TestPorts(t *testing.T) {
 		_, err := c.Expose(t.Context(), url.Values{"addr": {"10.2.1.1/24"}, "publish": {bad}})
 		wantStatus(t, err, 400, "invalid port")
 	}
-	// One port goes by its number, and nothing else with it.
+	// Hiding a port by its number removes nothing else.
 	for text, want := range map[string]string{"8080": "8080 [] false", "127.0.0.1:53/udp": "127.0.0.1:53/udp [] false", "8080:web:80": "8080 [web:80] true"} {
 		if out, err := c.Hide(t.Context(), url.Values{"publish": {text}}); err != nil || out != "" || shown(f.last.Ports) != want || len(f.last.Addresses) != 0 {
 			t.Errorf("hide %s: %q %v %+v", text, out, err, f.last)

@@ -9,14 +9,14 @@ import (
 	"sync"
 )
 
-// fakeNode stands for the whole daemon behind the API. It keeps what it was told.
+// fakeNode stands in for the daemon behind the API and records its calls.
 type fakeNode struct {
 	mu       sync.Mutex
 	report   Report
 	targets  []string
 	attached map[string]AttachRequest
 	fault    error
-	ended    []string // the order in which it was told to end
+	ended    []string // calls of Stop and Reset, in order
 	cancel   context.CancelFunc
 }
 
@@ -118,7 +118,7 @@ func (fakeResolver) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr
 	return nil, errors.New("no such host")
 }
 
-// prefixes are the addresses of a request; nil and an error where they are to be allocated, which this node cannot.
+// prefixes returns the addresses of a request. It fails if one must be allocated, which the fake cannot do.
 func prefixes(req AttachRequest) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, a := range req.Addresses {

@@ -11,9 +11,9 @@ import (
 
 const foreignHostText = "this host does not answer to that name here; use its IP address or its host name"
 
-// onlyOwnNames refuses requests that name another host. A web page can let a name of its own lead to our address (DNS
-// rebinding) and would then read the report from the browser of whoever looks at it; but the browser tells that name.
-// Metrics are served under any name where others are meant to reach us: monitoring knows hosts by many.
+// onlyOwnNames refuses requests whose Host header names another host. This defeats DNS rebinding, by which a web page could read the report
+// through a visitor's browser. Metrics are served under any name on non-loopback addresses, because monitoring systems use many names for a
+// host.
 func onlyOwnNames(listen string, next http.Handler) http.Handler {
 	flagged, _, _ := net.SplitHostPort(listen)
 	hostname, _ := os.Hostname()
@@ -26,13 +26,13 @@ func onlyOwnNames(listen string, next http.Handler) http.Handler {
 	})
 }
 
-// isOwnName tells whether a Host header has an IP address, localhost, or one of the names, in whatever domain.
+// isOwnName reports whether a Host header is an IP address, localhost, or one of names in any domain.
 func isOwnName(header string, names ...string) bool {
 	host := header
 	if h, _, err := net.SplitHostPort(header); err == nil {
 		host = h
 	}
-	if _, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil || host == "" { // HTTP/1.0 has no Host, browsers always have one
+	if _, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil || host == "" { // HTTP/1.0 may omit Host, but browsers never do
 		return true
 	}
 	label, _, _ := strings.Cut(host, ".")

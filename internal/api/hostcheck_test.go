@@ -22,7 +22,7 @@ func TestIsOwnName(t *testing.T) {
 	}
 }
 
-// A page in the operator's browser whose name was made to lead here reads nothing.
+// A web page cannot read anything through DNS rebinding.
 func TestReboundNameReadsNothing(t *testing.T) {
 	_, s, _ := serveAll(t)
 	hostname, err := os.Hostname()
@@ -51,10 +51,10 @@ func TestReboundNameReadsNothing(t *testing.T) {
 	}
 }
 
-// Reports for everybody are made one after the other; the control socket does not wait for them.
+// Reports over TCP are serialized, and the control socket does not wait for them.
 func TestOneReportAtATime(t *testing.T) {
 	c, s, _ := serveAll(t)
-	s.turn <- struct{}{} // somebody reads slowly
+	s.turn <- struct{}{} // simulate a slow reader
 	answered := make(chan error, 1)
 	go func() {
 		resp, err := http.Get("http://" + s.Addrs()[1].String() + "/report?format={{.Ready}}")

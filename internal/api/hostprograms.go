@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// upgradeStream is what a client asks to make of its connection (RFC 9110, section 7.8).
+// upgradeStream is the Upgrade protocol that turns a connection into a raw stream (RFC 9110, section 7.8).
 const upgradeStream = "weave-stream"
 
-// headerAddress says whom a stream leads to, IP:PORT.
+// headerAddress is the response header with a stream's remote IP:PORT.
 const headerAddress = "Weave-Address"
 
 func (s *Server) addHostRoutes(mux *http.ServeMux, b HostPrograms) {
@@ -45,7 +45,7 @@ func (s *Server) addHostRoutes(mux *http.ServeMux, b HostPrograms) {
 	mux.HandleFunc("POST /dial/{host}/{port}", func(w http.ResponseWriter, r *http.Request) { dialled(w, r, b) })
 }
 
-// dialled makes a stream of the request's connection.
+// serveDial upgrades the request's connection and relays it to a TCP port on the network.
 func dialled(w http.ResponseWriter, r *http.Request, b HostPrograms) {
 	port, err := strconv.ParseUint(r.PathValue("port"), 10, 16)
 	if err != nil || port == 0 || r.Header.Get("Upgrade") != upgradeStream {
@@ -67,14 +67,14 @@ func dialled(w http.ResponseWriter, r *http.Request, b HostPrograms) {
 		return
 	}
 	defer near.Close()
-	_ = near.SetDeadline(time.Time{}) // those of the request are over
+	_ = near.SetDeadline(time.Time{}) // clear the request's deadlines
 	var ways sync.WaitGroup
 	ways.Go(func() { pour(far, buffered.Reader) })
 	pour(near, far)
 	ways.Wait()
 }
 
-// pour copies to the end and passes that on.
+// pipe copies until EOF and then closes the write side of to.
 func pour(to net.Conn, from io.Reader) {
 	_, _ = io.Copy(to, from)
 	if half, ok := to.(interface{ CloseWrite() error }); ok {
@@ -82,12 +82,12 @@ func pour(to net.Conn, from io.Reader) {
 	}
 }
 
-// HostProxy has programs of the host connect at an address; "" ends that.
+// HostProxy starts the proxy for the host's programs at an address. An empty address stops it.
 func (c *Client) HostProxy(ctx context.Context, at string) (string, error) {
 	return c.post(ctx, "/hostproxy", url.Values{"at": {at}})
 }
 
-// Ping asks a host on the network for an answer, once.
+// Ping sends one echo request to a host on the network.
 func (c *Client) Ping(ctx context.Context, host string) (string, error) {
 	return c.do(ctx, http.MethodGet, "/ping/"+url.PathEscape(host), nil, "")
 }
@@ -95,14 +95,14 @@ func (c *Client) Ping(ctx context.Context, host string) (string, error) {
 // Stream is a connection to a port of a host on the network. Reads may come from a buffer.
 type Stream struct {
 	*net.UnixConn
-	To       string // the address that it leads to, IP:PORT
+	To       string // the remote IP:PORT
 	buffered *bufio.Reader
 }
 
 // Read implements io.Reader.
 func (s *Stream) Read(b []byte) (int, error) { return s.buffered.Read(b) }
 
-// Dial connects to a TCP port of a host on the network, by way of the daemon whose socket is at path.
+// Dial connects to a TCP port of a host on the network, through the daemon whose socket is at path.
 func Dial(ctx context.Context, path, host string, port uint16) (*Stream, error) {
 	d := net.Dialer{Timeout: connectTimeout}
 	conn, err := d.DialContext(ctx, "unix", path)

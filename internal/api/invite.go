@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// MaxInvitation is how long an invitation for many hosts may last.
+// MaxInvitation is the maximum lifetime of a multi-use invitation.
 const MaxInvitation = 30 * 24 * time.Hour
 
-// Inviter lets hosts in that do not know the network's password.
+// Inviter admits hosts that do not know the network's password.
 type Inviter interface {
-	// Invite makes an invitation: for one host, or for any number of them during a time. A network without a password gets one.
-	// addresses are where new hosts find this one; none: it knows itself.
+	// Invite creates an invitation for one host or, if many is not zero, for any number of hosts during that time. A network without a
+	// password gets one. New hosts dial addresses; if it is empty, the daemon chooses them.
 	Invite(ctx context.Context, addresses []string, many time.Duration) (string, error)
-	// CancelInvitations withdraws all that are open.
+	// CancelInvitations withdraws all open invitations.
 	CancelInvitations() error
 }
 
@@ -55,7 +55,7 @@ func (s *Server) invite(w http.ResponseWriter, r *http.Request) {
 	writeText(w, invitation)
 }
 
-// Invite returns an invitation, for one host or, if many is not empty, for all that come within that time.
+// Invite returns an invitation for one host or, if many is a duration, for all hosts that join within it.
 func (c *Client) Invite(ctx context.Context, addresses []string, many string) (string, error) {
 	form := url.Values{"address": addresses}
 	if many != "" {

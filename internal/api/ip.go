@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// addSpaceRoutes adds what concerns addresses, if they are allocated at all.
+// addSpaceRoutes adds the routes for address allocation, if that is enabled.
 func (s *Server) addSpaceRoutes(mux *http.ServeMux) {
 	if s.backends.Holders != nil {
 		mux.HandleFunc("POST /ip/{id}", s.ipAllocate)
@@ -19,7 +19,7 @@ func (s *Server) addSpaceRoutes(mux *http.ServeMux) {
 		mux.HandleFunc("DELETE /ip/{id}", s.ipFree)
 	}
 	if s.backends.Space == nil {
-		// The first step of a reset hands space over; there is none.
+		// A reset starts with a handover, which must succeed without an allocator too.
 		mux.HandleFunc("DELETE /peer", noContent)
 		return
 	}
@@ -60,7 +60,7 @@ func (s *Server) settle(what func(*http.Request) any) http.HandlerFunc {
 	}
 }
 
-// pathPrefix reads {ip}/{len}; an invalid prefix where the path has none.
+// pathPrefix parses {ip}/{len}. It returns an invalid prefix if the route has neither.
 func pathPrefix(r *http.Request) (netip.Prefix, error) {
 	ip, length := r.PathValue("ip"), r.PathValue("len")
 	if ip == "" && length == "" {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// fakeSpace remembers what it was asked, and gives everybody 10.32.0.1.
+// fakeSpace records its requests and always allocates 10.32.0.1.
 type fakeSpace struct{ asked []string }
 
 func (s *fakeSpace) note(parts ...string) { s.asked = append(s.asked, strings.Join(parts, " ")) }
@@ -63,7 +63,7 @@ func (s *fakeSpace) Waiting() ([]string, netip.Prefix) {
 	return []string{"for this", "for that"}, netip.MustParsePrefix("10.32.0.0/12")
 }
 
-// call makes one request of the control socket.
+// call sends one request to the control socket.
 func call(t *testing.T, s *Server, method, path string) (int, string) {
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {

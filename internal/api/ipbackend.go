@@ -5,46 +5,45 @@ import (
 	"net/netip"
 )
 
-// Anonymous is the id of holders without one: each is stored under its address.
+// Anonymous is the ID for holders without one. Each such holder is stored under its address.
 const Anonymous = "_"
 
-// Holders gives addresses to whoever asks under an id, any text, mostly a container's. All but Lookup may wait until the
-// context ends; then they do nothing, and return its error.
+// Holders assigns addresses to IDs. An ID is any text, usually a container ID. All methods except Lookup may block until the context ends,
+// and then return an error without any effect.
 type Holders interface {
-	// Allocate returns an address in subnet, which is the default one if it is not valid; the same id gets the same
-	// address again.
+	// Allocate returns an address in subnet, or in the default subnet if subnet is invalid. The same ID gets the same address again.
 	Allocate(ctx context.Context, id string, subnet netip.Prefix) (netip.Prefix, error)
-	// Claim takes one address. With assume it succeeds at once where its owner cannot be asked now.
+	// Claim assigns a specific address. With assume, it succeeds at once if the address's owner is unreachable.
 	Claim(ctx context.Context, id string, cidr netip.Prefix, assume bool) error
-	// Lookup lists what id has, in subnet if that is valid.
+	// Lookup returns the addresses of id, limited to subnet if that is valid.
 	Lookup(ctx context.Context, id string, subnet netip.Prefix) ([]netip.Prefix, error)
-	// Free gives an address back, or with an invalid one all that id has.
+	// Free releases addr, or all addresses of id if addr is invalid.
 	Free(ctx context.Context, id string, addr netip.Addr) error
 }
 
-// Space is the address range and who shares it.
+// Space manages the division of the address range among peers.
 type Space interface {
-	// Owned lists everything that is held here.
+	// Owned lists all addresses in use on this host.
 	Owned(ctx context.Context) ([]OwnedAddresses, error)
-	// Prime waits until the network has agreed on who shares the range.
+	// Prime waits until the peers have divided the range.
 	Prime(ctx context.Context) error
-	// Settle has the ring put right: by a RemovePeer, a HandOver or a Repair. It returns what to print.
+	// Settle performs a RemovePeer, HandOver or Repair, and returns the text to print.
 	Settle(ctx context.Context, what any) (string, error)
-	// Waiting tells what requests wait for, one reason a line, and the default subnet.
+	// Waiting returns the reasons why requests are waiting, and the default subnet.
 	Waiting() (reasons []string, defaultSubnet netip.Prefix)
 }
 
-// What Space.Settle takes.
+// Requests for Space.Settle.
 type (
 	// RemovePeer takes over the space of a dead peer, by name or nickname.
 	RemovePeer struct{ Peer string }
-	// HandOver gives all our space to another peer.
+	// HandOver gives all of this peer's space to another peer.
 	HandOver struct{}
-	// Repair settles disagreements about the ring.
+	// Repair resolves address conflicts.
 	Repair struct{}
 )
 
-// OwnedAddresses is an id with what it holds.
+// OwnedAddresses lists the addresses of one ID.
 type OwnedAddresses struct {
 	ContainerID string   `json:"containerid"`
 	Addrs       []string `json:"addrs"`

@@ -7,26 +7,26 @@ import (
 	"strings"
 )
 
-// IPAM describes the address range and who shares it.
+// IPAM describes the address range and its division among peers.
 type IPAM struct {
-	Paxos            *Paxos // nil unless the network is agreeing on who shares the range
+	Paxos            *Paxos // nil unless the peers are electing the first ring
 	Range            string
 	RangeNumIPs      int
-	ActiveIPs        int // held here
+	ActiveIPs        int // in use on this host
 	DefaultSubnet    string
-	Entries          []IPAMEntry // nil before the agreement
+	Entries          []IPAMEntry // nil until there is a ring
 	PendingClaims    []PendingClaim
 	PendingAllocates []string // "id cidr"
 	Status           string
 	RangeIPv6        string   `json:",omitempty"`
-	Waiting          []string `json:",omitempty"` // reasons
+	Waiting          []string `json:",omitempty"` // why requests are waiting
 	Disagreements    []string `json:",omitempty"` // with other peers
 	Strays           []Stray  `json:",omitempty"`
 	Shared           []Shared `json:",omitempty"`
-	Removed          []string `json:",omitempty"` // peers, with their heirs
+	Removed          []string `json:",omitempty"` // removed peers, with their successors
 }
 
-// Paxos is how far the agreement is.
+// Paxos shows the progress of the election of the first ring.
 type Paxos struct {
 	Elector    bool
 	KnownNodes int
@@ -39,11 +39,11 @@ type IPAMEntry struct {
 	Size        uint32
 	Peer        string
 	Nickname    string
-	IsKnownPeer bool // can be reached
+	IsKnownPeer bool // the peer is reachable
 	Version     uint32
 }
 
-// PendingClaim is a claim that waits.
+// PendingClaim is a waiting claim.
 type PendingClaim struct {
 	Ident string
 	CIDR  CIDR
@@ -60,20 +60,20 @@ type Stray struct {
 	Ident  string
 	CIDR   string
 	Owner  string // name(nickname)
-	Reason string // why it keeps it; "": not known yet
+	Reason string // why the owner refuses it; "" = not known yet
 }
 
-// Shared is an address that containers of two hosts use.
+// Shared is an address that containers on two hosts use.
 type Shared struct {
-	Ident  string // who has it here
-	Name   string // what users call it
+	Ident  string // the local holder's owner ID
+	Name   string // the local holder's display name
 	CIDR   string
-	Other  string // who has it elsewhere: NAME on HOST
-	Yields bool   // ours is to get another
-	Text   string // all of that, and how it ends
+	Other  string // the remote holder: NAME on HOST
+	Yields bool   // the local holder must get another address
+	Text   string // a full description, with the remedy
 }
 
-// sharedTexts tell of addresses that are used twice, by all containers or by those named.
+// sharedTexts describes the shared addresses of the named containers, or of all if names is empty.
 func sharedTexts(i *IPAM, names []string) (texts []string) {
 	if i == nil {
 		return nil
@@ -86,7 +86,7 @@ func sharedTexts(i *IPAM, names []string) (texts []string) {
 	return texts
 }
 
-// renderSpace is the section of status about addresses.
+// renderSpace writes the ipam section of status.
 func renderSpace(line func(label, value string), i *IPAM) {
 	line("Service", "ipam")
 	line("Status", i.Status)
@@ -100,14 +100,14 @@ func renderSpace(line func(label, value string), i *IPAM) {
 	}
 }
 
-// share is what one peer owns.
+// share is the address space of one peer.
 type share struct {
 	name, nick string
 	size       uint64
 	known      bool
 }
 
-// shares adds the entries up by peer, the own first, then in the order of the ring.
+// shares sums the entries by peer. The local peer comes first, and the others follow in ring order.
 func shares(r Report) []share {
 	index := map[string]int{r.Router.Name: 0}
 	out := []share{{name: r.Router.Name, nick: r.Router.NickName, known: true}}
@@ -123,7 +123,7 @@ func shares(r Report) []share {
 	return out
 }
 
-// RenderSpace makes the text of `weave status ipam`: one line per owner, nothing before there is a ring.
+// RenderSpace returns the output of `weave status ipam`: one line per owner, or nothing if there is no ring yet.
 func RenderSpace(r Report) string {
 	if r.IPAM == nil || len(r.IPAM.Entries) == 0 {
 		return ""
@@ -143,7 +143,7 @@ func RenderSpace(r Report) string {
 	return b.String()
 }
 
-// RenderSpaceCheck makes the text of `weave ipam check`: the ring, and whatever is not as it should be.
+// RenderSpaceCheck returns the output of `weave ipam check`: the ring and any conflicts.
 func RenderSpaceCheck(r Report) string {
 	i := r.IPAM
 	if i == nil {

@@ -14,15 +14,15 @@ import (
 	"weave.example/weave/internal/ticker"
 )
 
-// lastingInterval is how often a lasting socket looks whether it is still there.
+// lastingInterval is how often a lasting socket checks that its file still exists.
 const lastingInterval = time.Second
 
-// lasting is a unix socket that is made again when somebody has removed it, or its directory, as the end of a user's last session
-// does. While its directory cannot be had it is in the spare one.
+// lasting is a unix listener that recreates its socket after the file or its directory is removed, as happens when a user's last session
+// ends. While the directory cannot be created, it listens at the spare path.
 type lasting struct {
 	path, spare string
 
-	mode fs.FileMode // of the directory of path; keep's
+	mode fs.FileMode // of path's directory; used only by keep
 	done chan struct{}
 
 	mu     sync.Mutex // guards now and closed
@@ -30,7 +30,7 @@ type lasting struct {
 	closed bool
 }
 
-// listenLasting is listenUnix for a socket that has to stay. spare may be "".
+// listenLasting is like listenUnix, but returns a lasting socket. spare may be "".
 func listenLasting(path, spare string) (*lasting, error) {
 	l := &lasting{path: path, spare: spare, mode: 0o700, done: make(chan struct{})}
 	s, err := listenUnix(path)
@@ -47,13 +47,13 @@ func (l *lasting) Accept() (net.Conn, error) {
 	for {
 		s := l.current()
 		c, err := s.Accept()
-		if err == nil || l.current() == s { // else there is a new socket
+		if err == nil || l.current() == s { // otherwise the socket was replaced
 			return c, err
 		}
 	}
 }
 
-// keep looks after the socket until Close.
+// keep checks the socket periodically until Close.
 func (l *lasting) keep() {
 	tick := ticker.New(lastingInterval)
 	defer tick.Stop()
@@ -73,13 +73,13 @@ func (l *lasting) current() *net.UnixListener {
 	return l.now
 }
 
-// renew puts a new socket in the place of one that is gone, or was in the spare directory.
+// renew replaces a socket that was removed or is at the spare path.
 func (l *lasting) renew(old *net.UnixListener) {
 	if at := ticker.FileAt(l.path); at != (ticker.File{}) {
 		if dir := ticker.FileAt(filepath.Dir(l.path) + "/."); dir != (ticker.File{}) && at.Mode&unix.S_IFMT == unix.S_IFSOCK {
 			l.mode = fs.FileMode(dir.Mode).Perm()
 		}
-		return // ours, or that of another daemon, which stays
+		return // this socket, or another daemon's, which must not be replaced
 	}
 	s, err := l.again()
 	if err != nil {
@@ -92,11 +92,11 @@ func (l *lasting) renew(old *net.UnixListener) {
 		return
 	}
 	l.now = s
-	old.SetUnlinkOnClose(old.Addr().String() == l.spare) // the other name may be the new socket's
+	old.SetUnlinkOnClose(old.Addr().String() == l.spare) // the new socket may use the main path
 	old.Close()
 }
 
-// again makes the socket where it was or, where that cannot be and it is not there yet, in the spare directory.
+// reopen listens at the main path. If its directory cannot be created, it uses the spare path, unless the socket is already there.
 func (l *lasting) again() (*net.UnixListener, error) {
 	path, mode := l.path, l.mode
 	err := os.MkdirAll(filepath.Dir(path), mode)
@@ -105,10 +105,10 @@ func (l *lasting) again() (*net.UnixListener, error) {
 		err = os.MkdirAll(filepath.Dir(path), mode)
 	}
 	if err == nil {
-		err = diskfault.Owned(filepath.Dir(path)) // somebody else may have made it meanwhile
+		err = diskfault.Owned(filepath.Dir(path)) // another user may have created it meanwhile
 	}
 	if err == nil {
-		err = os.Chmod(filepath.Dir(path), mode) // whatever the umask is
+		err = os.Chmod(filepath.Dir(path), mode) // regardless of the umask
 	}
 	if err != nil {
 		return nil, err

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// The control socket is there again when its directory was removed; elsewhere while that cannot be made; and nothing stays behind.
+// The control socket is recreated after its directory is removed, uses the spare path while that fails, and leaves no file behind.
 func TestSocketLasts(t *testing.T) {
 	base := t.TempDir()
 	session := filepath.Join(base, "session")
 	path, spare := filepath.Join(session, "weave", SocketName), filepath.Join(base, "spare", SocketName)
-	real := filepath.Join(base, "real") // which the socket's directory is a link to at first
+	real := filepath.Join(base, "real") // the initial target of the socket directory's symlink
 	if err := errors.Join(os.Mkdir(real, 0o700), os.Chmod(real, 0o711), os.Mkdir(session, 0o700), os.Symlink(real, filepath.Dir(path))); err != nil {
 		t.Fatal(err)
 	}
@@ -49,14 +49,14 @@ func TestSocketLasts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	<-time.After(2 * lastingInterval) // it notes the directory's mode
+	<-time.After(2 * lastingInterval) // let it record the directory's mode
 	remove(filepath.Dir(path))
 	await(path)
 	if info, err := os.Stat(filepath.Dir(path)); err != nil || info.Mode().Perm() != 0o711 {
 		t.Errorf("the directory is %v, %v", info.Mode(), err)
 	}
 	remove(session)
-	if err := os.WriteFile(session, nil, 0o600); err != nil { // nobody can make a directory there
+	if err := os.WriteFile(session, nil, 0o600); err != nil { // blocks the directory's creation
 		t.Fatal(err)
 	}
 	await(spare)

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 )
 
-// leftDir is beside the socket: it has a file for each endpoint that was left while no daemon ran.
+// leftDir is a directory beside the socket, with one file for each endpoint that was left while no daemon ran.
 const leftDir = "left"
 
-// LeaveLater notes for the next daemon on a socket that an endpoint was left. It does nothing if no daemon has run since the boot.
+// LeaveLater records that an endpoint was left, for the next daemon on the socket. It does nothing if no daemon has run since boot.
 func LeaveLater(socket string, id EndpointID) error {
 	run := filepath.Dir(socket)
 	if _, err := os.Stat(run); errors.Is(err, fs.ErrNotExist) {
@@ -32,10 +32,10 @@ func (id EndpointID) note() string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Rejoined withdraws a note: an endpoint with that id is made again.
+// Rejoined deletes the record of LeaveLater for an endpoint that is being created again. run is the socket's directory.
 func Rejoined(run string, id EndpointID) { _ = os.Remove(filepath.Join(run, leftDir, id.note())) }
 
-// LeftMeanwhile calls leave for each of these notes, and removes it when that has worked.
+// LeftMeanwhile calls leave for each record of LeaveLater, and deletes the record if leave succeeds.
 func LeftMeanwhile(run string, leave func(EndpointID) error) error {
 	dir := filepath.Join(run, leftDir)
 	list, err := os.ReadDir(dir)

@@ -6,11 +6,11 @@ import (
 	"net/url"
 )
 
-// Members decides, for the whole network, which hosts may be in it. Hosts are given by name or nickname.
+// Members controls which hosts may be in the network. Hosts are given by name or nickname.
 type Members interface {
-	// Expel has all hosts refuse one, and returns its name.
+	// Expel makes all hosts refuse a host, and returns its name.
 	Expel(ctx context.Context, peer string) (string, error)
-	// Admit lets in one that was expelled, or that was reinstalled and has another key, and returns its name.
+	// Admit accepts a host that was expelled, or reinstalled with a new key, and returns its name.
 	Admit(ctx context.Context, peer string) (string, error)
 }
 
@@ -38,12 +38,12 @@ func decideOn(decide func(context.Context, string) (string, error)) http.Handler
 	}
 }
 
-// Expel has the network refuse a host, and returns its name.
+// Expel makes the network refuse a host, and returns its name.
 func (c *Client) Expel(ctx context.Context, peer string) (string, error) {
 	return c.post(ctx, "/expel", url.Values{"peer": {peer}})
 }
 
-// Admit lets a host in again, and returns its name.
+// Admit accepts a host again, and returns its name.
 func (c *Client) Admit(ctx context.Context, peer string) (string, error) {
 	return c.post(ctx, "/admit", url.Values{"peer": {peer}})
 }

@@ -12,39 +12,39 @@ import (
 	"strings"
 )
 
-// Extern is the id of names that belong to no container.
+// Extern is the owner ID of names that belong to no container.
 const Extern = "weave:extern"
 
-// Names registers names. What is outside the domain is left out without a word.
+// Names registers DNS names. It silently skips names outside the domain.
 type Names interface {
 	AddName(ctx context.Context, req NameRequest) error
-	// RemoveName removes all that matches; what the request does not say matches everything.
+	// RemoveName removes all matching names. An empty field of the request matches everything.
 	RemoveName(ctx context.Context, req NameRequest) error
-	// Lookup finds the IPv4 addresses of a name of the network's, where the host itself cannot ask the server: that one
-	// listens on the overlay only. ok is false where it can.
+	// Lookup returns the IPv4 addresses of a name in the network. It is for hosts that cannot query the name server because it listens only
+	// on the overlay. ok is false if the host can query it.
 	Lookup(ctx context.Context, name string) (addrs []netip.Addr, ok bool)
-	// NameServer is the domain, and where it is served, as containers reach it.
+	// NameServer returns the domain and the name server's address for containers.
 	NameServer() (domain string, at netip.AddrPort)
-	// HostNameServer is where programs of the host reach it.
+	// HostNameServer returns the name server's address for programs on the host.
 	HostNameServer() netip.AddrPort
 }
 
-// NameRequest says which names.
+// NameRequest selects names to add or remove.
 type NameRequest struct {
-	Target   string // a container's id, or what attach takes; Extern, or "" = any
-	Known    bool   // Target has to be known here; else it may be any text that holds names
+	Target   string // a container ID, an attach target, Extern, or "" for any
+	Known    bool   // Target must exist on this host; otherwise it is an arbitrary owner ID
 	Addrs    []netip.Addr
-	Name     string // "" = the target's own, or any
+	Name     string // "" = the target's own name when adding, any name when removing
 	Services []ServiceSpec
 }
 
-// ServiceSpec is a port that is found by SRV queries.
+// ServiceSpec is a port to publish in SRV records.
 type ServiceSpec struct {
 	Name, Proto string
 	Port        uint16
 }
 
-// DNS describes the names.
+// DNS describes the name server and its entries.
 type DNS struct {
 	Domain   string
 	Upstream []string
@@ -60,7 +60,7 @@ type DNSEntry struct {
 	ContainerID string
 	Address     string
 	Version     int
-	Tombstone   int64 // when it was removed, seconds since 1970; 0 = it is there
+	Tombstone   int64 // time of removal in seconds since 1970; 0 = live
 }
 
 func (s *Server) addNameRoutes(mux *http.ServeMux) {
@@ -115,7 +115,7 @@ func (s *Server) name(act func(context.Context, NameRequest) error) http.Handler
 	}
 }
 
-// parseName reads a request from its path, or from the parameters target, addr (several), fqdn and service (several,
+// parseName parses a request from its path, or from the parameters target, fqdn, addr (repeatable) and service (repeatable,
 // NAME/PROTO/PORT).
 func parseName(r *http.Request) (NameRequest, error) {
 	req := NameRequest{Target: r.PathValue("container"), Name: r.Form.Get("fqdn")}
@@ -143,7 +143,7 @@ func parseName(r *http.Request) (NameRequest, error) {
 	return req, nil
 }
 
-// ParseService reads NAME/PROTO/PORT, or PROTO/PORT.
+// ParseService parses NAME/PROTO/PORT or PROTO/PORT.
 func ParseService(text string) (ServiceSpec, error) {
 	parts := strings.Split(text, "/")
 	if len(parts) == 2 {
@@ -173,7 +173,7 @@ func (s *Server) nameList(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(text)
 }
 
-// renderNames is the section of status about names.
+// renderNames writes the dns section of status.
 func renderNames(line func(label, value string), d *DNS) {
 	alive := 0
 	for _, e := range d.Entries {
@@ -191,7 +191,7 @@ func renderNames(line func(label, value string), d *DNS) {
 	}
 }
 
-// RenderNames makes the text of `weave status dns`: one line per entry, by name, without the domain.
+// RenderNames returns the output of `weave status dns`: one line per entry, sorted by name, without the domain.
 func RenderNames(r Report) string {
 	if r.DNS == nil {
 		return ""
@@ -210,12 +210,12 @@ func RenderNames(r Report) string {
 	return b.String()
 }
 
-// NameServer fetches where containers ask for names, and the domain; empty if names are not served.
+// NameServer fetches the name server's address for containers, and the domain.
 func (c *Client) NameServer(ctx context.Context) (address, domain string, err error) {
 	return c.nameServer(ctx, "/dns-address-port")
 }
 
-// HostNameServer fetches the same for programs of the host.
+// HostNameServer is like NameServer, for programs on the host.
 func (c *Client) HostNameServer(ctx context.Context) (address, domain string, err error) {
 	return c.nameServer(ctx, "/dns-host-address-port")
 }
@@ -229,7 +229,7 @@ func (c *Client) nameServer(ctx context.Context, path string) (address, domain s
 	return address, domain, err
 }
 
-// AddNames registers names; params are those of the request's form.
+// AddNames registers names. params are the form values that parseName reads.
 func (c *Client) AddNames(ctx context.Context, params map[string][]string) error {
 	_, err := c.do(ctx, http.MethodPut, "/name", params, "")
 	return err
@@ -241,7 +241,8 @@ func (c *Client) RemoveNames(ctx context.Context, params map[string][]string) er
 	return err
 }
 
-// Lookup asks the daemon itself for a name's addresses, one a line; a StatusError of 404 says to ask its name server.
+// Lookup fetches a name's addresses from the daemon, one per line. A StatusError with code 404 means that the caller should query the name
+// server instead.
 func (c *Client) Lookup(ctx context.Context, name string) (string, error) {
 	return c.do(ctx, http.MethodGet, "/lookup/"+url.PathEscape(name), nil, "")
 }

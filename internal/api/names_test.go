@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// fakeNames keeps what it is asked, as text.
+// fakeNames records its requests as text.
 type fakeNames struct{ asked []string }
 
 func (n *fakeNames) AddName(_ context.Context, r NameRequest) error {
@@ -42,7 +42,7 @@ func TestNameRoutes(t *testing.T) {
 	for _, c := range []struct {
 		method, path, query string
 		code                int
-		want                string // what is asked of the backend, or the body
+		want                string // the backend's request, or the body
 	}{
 		{"PUT", "/name/c1/10.0.0.1", "fqdn=a.weave.local&check-alive=true", 204, "add c1 [10.0.0.1] a.weave.local []"},
 		{"PUT", "/name", "target=c1&addr=10.0.0.1&addr=fd00::1&fqdn=a&service=http/tcp/80", 204, "add c1 [10.0.0.1 fd00::1] a [{http tcp 80}]"},
@@ -84,7 +84,7 @@ func TestRenderNames(t *testing.T) {
 	}
 }
 
-// FuzzParseService reads anything.
+// FuzzParseService parses arbitrary input.
 func FuzzParseService(f *testing.F) {
 	f.Add("http/tcp/80")
 	f.Add("udp/53")

@@ -10,47 +10,47 @@ import (
 	"text/tabwriter"
 )
 
-// Networks makes networks at the request of engines' plugins. Docker's driver needs no such request.
+// Networks creates networks on behalf of engines' plugins. Docker's driver does not use it.
 type Networks interface {
-	// JoinNetwork makes a network on all hosts, or joins the one that has its name if that has all that is asked for.
+	// JoinNetwork creates a network on all hosts, or joins an existing one with the same name if that satisfies the request.
 	JoinNetwork(ctx context.Context, req NetworkRequest) (Network, error)
 }
 
-// NetworkRequest says what a network is to have. What is left out is chosen.
+// NetworkRequest describes a network. The daemon chooses values for empty fields.
 type NetworkRequest struct {
 	Name    string
-	File    string // where its engine keeps it; once that is gone so is the network. "": not known
-	New     bool   // its engine has none of that name: if there is one that it made before, it is over
+	File    string // the engine's file for the network, if known; the network is removed with it
+	New     bool   // the engine has no network of this name, so one that it created earlier is obsolete
 	Subnets []NetworkSubnet
-	IPv6    bool // with a subnet of IPv6
+	IPv6    bool // add an IPv6 subnet
 
 	Internal        bool
 	Options, Labels map[string]string
 }
 
-// NetworkSubnet is one of a network.
+// NetworkSubnet is a subnet of a network.
 type NetworkSubnet struct {
 	Prefix  netip.Prefix
-	Range   netip.Prefix // that containers get addresses of; invalid: all
-	Gateway netip.Addr   // invalid: none
+	Range   netip.Prefix // the part to allocate from; invalid = all
+	Gateway netip.Addr   // invalid = none
 }
 
-// Network is what there is now.
+// Network is the result of JoinNetwork.
 type Network struct {
 	ID      string // the same on all hosts
 	Subnets []NetworkSubnet
 }
 
-// NetworkStatus is a network as reports show it.
+// NetworkStatus describes a network in a Report.
 type NetworkStatus struct {
 	Name       string
 	Subnets    []string
 	Containers int      // on all hosts
-	Hosts      []string // those with containers, as NICKNAME(COUNT)
+	Hosts      []string // hosts with containers, as NICKNAME(COUNT)
 	Fault      string   `json:",omitempty"` // why it cannot be used
 }
 
-// RenderNetworks makes the text of `weave status networks`.
+// RenderNetworks returns the output of `weave status networks`.
 func RenderNetworks(r Report) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -72,7 +72,7 @@ func (s *Server) addNetworkRoutes(mux *http.ServeMux) {
 	}
 }
 
-// JoinNetwork makes a network on all hosts; see Networks.
+// JoinNetwork creates a network on all hosts; see Networks.
 func (c *Client) JoinNetwork(ctx context.Context, req NetworkRequest) (out Network, _ error) {
 	text, err := c.sendJSON(ctx, "/network", req)
 	if err == nil {

@@ -47,7 +47,7 @@ func TestIsAddressArgument(t *testing.T) {
 	}
 }
 
-// Who connects is checked although the socket's mode says so already.
+// The caller's credentials are checked in addition to the socket's mode.
 func TestOnlyOwner(t *testing.T) {
 	if !allowed(1000, 1000) || !allowed(0, 1000) || !allowed(0, 0) {
 		t.Error("our own user or root is refused")
@@ -72,7 +72,7 @@ func FuzzParseTarget(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What was understood once is understood the same again.
+		// A parsed value survives formatting and parsing again.
 		again := host
 		if port != "" {
 			again = "[" + host + "]:" + port

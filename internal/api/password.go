@@ -7,29 +7,29 @@ import (
 	"strings"
 )
 
-// Secrets changes the passwords that the daemon accepts while it runs.
+// Secrets changes the passwords of a running daemon.
 type Secrets interface {
-	// AddPassword accepts one more, behind those it dials with.
+	// AddPassword accepts another password. The daemon tries it last when it dials.
 	AddPassword(ctx context.Context, password string) error
-	// RetirePassword accepts one no longer; it is named by itself or by its ID. It warns of peers that are lost by it.
+	// RetirePassword stops accepting a password, given as itself or by its ID. It warns about peers that this locks out.
 	RetirePassword(ctx context.Context, which string) (warnings []string, err error)
-	// FollowPasswords accepts the passwords of a list that is kept elsewhere, beside those that are accepted; with only instead of them, once
-	// all reachable peers accept one of the list. It names those that do not yet.
+	// FollowPasswords adds the passwords of an externally managed list. With only, it retires all others once every reachable peer accepts
+	// one from the list. It returns the peers that do not yet.
 	FollowPasswords(ctx context.Context, list []string, only bool) (waiting []string, err error)
-	// Refusals says, for the user, which of the targets refuse the passwords; nil stands for all that are dialled. It waits
-	// until each has answered, but no longer than two seconds.
+	// Refusals returns a warning for each target that refuses the passwords. nil means all targets. It waits up to two seconds for their
+	// answers.
 	Refusals(ctx context.Context, targets []string) []string
 	Passwords() []Password
-	// LaunchWarnings returns what launch warns of: targets that refuse the passwords or cannot be reached, targets of an earlier run if
-	// there are none now, and a network that strangers can join. It waits as Refusals does.
+	// LaunchWarnings returns the warnings for launch: targets that refuse the passwords or are unreachable, targets of an earlier run if
+	// there are none now, and a network that strangers can join. It waits like Refusals.
 	LaunchWarnings(ctx context.Context) []string
 }
 
-// Password is what may be told of one.
+// Password describes a password without revealing it.
 type Password struct {
 	ID       string // 16 hex digits, the same on all peers
-	Accepted int    // reachable peers that accept it, the own included
-	Peers    int    // reachable peers, the own included
+	Accepted int    // reachable peers that accept it, including this one
+	Peers    int    // reachable peers, including this one
 }
 
 func (s *Server) addPasswordRoutes(mux *http.ServeMux) {
@@ -69,7 +69,7 @@ func (s *Server) password(change func(context.Context, string) ([]string, error)
 	}
 }
 
-// renderPasswords makes the text of `weave password list`.
+// renderPasswords returns the output of `weave password list`.
 func renderPasswords(all []Password) string {
 	var b strings.Builder
 	for _, p := range all {

@@ -9,27 +9,27 @@ import (
 	"text/tabwriter"
 )
 
-// Pods holds pods to the network policies of their cluster. Without a cluster nothing is waited for.
+// Pods enforces a cluster's network policies on its pods. Without a cluster, AwaitPod returns at once.
 type Pods interface {
-	// AwaitPod returns once the policies of a pod that has got these addresses are in force.
+	// AwaitPod returns once the policies for a pod with these addresses are in force.
 	AwaitPod(ctx context.Context, pod PodAddresses) error
 }
 
-// PodAddresses is a pod with the addresses that a CNI plugin gave it. It calls AwaitPod behind JoinEndpoint, and fails if that does: the kubelet
-// will try again.
+// PodAddresses is a pod and the addresses that a CNI plugin gave it. The plugin calls AwaitPod after JoinEndpoint and fails if that fails,
+// so that the kubelet retries.
 type PodAddresses struct {
 	Namespace, Name, UID string // K8S_POD_NAMESPACE, K8S_POD_NAME and K8S_POD_UID of CNI_ARGS; the last may be empty
 	Addresses            []netip.Addr
 }
 
-// Labels that tell which pod a container is, as Kubernetes' runtimes name them.
+// Labels that identify a container's pod, as set by Kubernetes' runtimes.
 const (
 	LabelPodNamespace = "io.kubernetes.pod.namespace"
 	LabelPodName      = "io.kubernetes.pod.name"
 	LabelPodUID       = "io.kubernetes.pod.uid"
 )
 
-// PodOf is the pod that a container with these labels and addresses is; false: none.
+// PodOf returns the pod of a container with these labels and addresses, and reports whether the labels name one.
 func PodOf(labels map[string]string, addresses []netip.Prefix) (pod PodAddresses, is bool) {
 	pod = PodAddresses{Namespace: labels[LabelPodNamespace], Name: labels[LabelPodName], UID: labels[LabelPodUID]}
 	for _, p := range addresses {
@@ -38,29 +38,29 @@ func PodOf(labels map[string]string, addresses []netip.Prefix) (pod PodAddresses
 	return pod, pod.Namespace != "" && pod.Name != ""
 }
 
-// PodPolicyStatus is how network policies of Kubernetes stand on this host.
+// PodPolicyStatus is the state of Kubernetes network policies on this host.
 type PodPolicyStatus struct {
 	Server  string
-	Away    string // why the API server cannot be followed; what is in force stays
-	Waiting bool   // nothing was heard of the cluster since the daemon started
-	Fault   string // why the kernel does not have what it should
+	Away    string // why the API server cannot be watched; the current rules stay in force
+	Waiting bool   // the cluster has not answered since the daemon started
+	Fault   string // why the rules are not installed in the kernel
 	Rules   []PodPolicyRule
 }
 
-// PodPolicyRule is a rule that pods of this host made necessary.
+// PodPolicyRule is a rule for pods on this host.
 type PodPolicyRule struct {
 	Direction string // ingress or egress
-	Denies    bool   // what none before it allows
+	Denies    bool   // denies all traffic that no earlier rule allows
 	Policies  []string
 	PolicyCount
 }
 
-// PodVerdict is what the policies of one pod say of a connection.
+// PodVerdict is the verdict of one pod's policies on a connection.
 type PodVerdict struct {
 	Direction string
 	Pod       string
 	Allowed   bool
-	Policies  []string // that allow it, or that select the pod and do not; none: none selects it
+	Policies  []string // the policies that allow it, or else those that select the pod; empty if none does
 }
 
 func (v PodVerdict) String() string {
@@ -74,7 +74,7 @@ func (v PodVerdict) String() string {
 	return fmt.Sprintf("%s of %s: denied, as it is selected by %s, and no rule there allows it", v.Direction, v.Pod, list)
 }
 
-// renderPods is the part of `weave policy status` about Kubernetes.
+// renderPods returns the Kubernetes part of `weave policy status`.
 func renderPods(s *PodPolicyStatus) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nnetwork policies of Kubernetes at %s\n", s.Server)

@@ -14,28 +14,28 @@ import (
 
 // Policies changes and explains the policy of the network.
 type Policies interface {
-	// SetPolicy makes a text the policy of the network.
+	// SetPolicy sets the network's policy from its source text.
 	SetPolicy(ctx context.Context, text string) (warnings []string, err error)
-	// ClearPolicy takes the policy away: everything is allowed.
+	// ClearPolicy removes the policy, which allows all traffic.
 	ClearPolicy(ctx context.Context) (warnings []string, err error)
 	PolicyStatus(ctx context.Context) (PolicyStatus, error)
-	// TestPolicy tells what the policy says of a connection; service is PORT, PROTOCOL/PORT, icmp, or "" for none in particular.
+	// TestPolicy returns the policy's verdict on a connection. service is PORT, PROTOCOL/PORT, icmp, or "" for no particular one.
 	TestPolicy(ctx context.Context, from, to, service string) (PolicyVerdict, error)
 }
 
-// PolicyStatus is how the policy stands on this host. Without a Default there is none.
+// PolicyStatus is the state of the policy on this host. Default is empty if there is no policy.
 type PolicyStatus struct {
 	Version   uint64
-	Author    string    // the peer it was set at
+	Author    string    // the peer at which it was set
 	SetAt     time.Time // by that peer's clock
 	Text      string    `json:"-"`
 	Default   string    // "allow" or "deny"
 	Fault     string    // why it is not enforced on this host
-	Endpoints int       // known in the network
+	Endpoints int       // number of known endpoints in the network
 	Groups    []PolicyGroup
 	Rules     []PolicyRule
-	Other     []PolicyCount    // packets that no rule decided about
-	Pods      *PodPolicyStatus `json:",omitempty"` // nil: this is no node of Kubernetes
+	Other     []PolicyCount    // packets that matched no rule
+	Pods      *PodPolicyStatus `json:",omitempty"` // nil unless this is a Kubernetes node
 }
 
 // PolicyGroup is a group with the number of known addresses in it.
@@ -44,7 +44,7 @@ type PolicyGroup struct {
 	Addresses int
 }
 
-// PolicyCount counts on this host: packets that something was decided about. Of a flow that is allowed that is the first one.
+// PolicyCount counts the packets that were evaluated on this host. Of an allowed flow, only the first packet is evaluated.
 type PolicyCount struct {
 	Text    string
 	Packets uint64
@@ -57,20 +57,20 @@ type PolicyRule struct {
 	PolicyCount
 }
 
-// PolicyVerdict is what the policy says of one connection.
+// PolicyVerdict is the policy's verdict on one connection.
 type PolicyVerdict struct {
 	Allowed  bool
 	Line     int    // of the rule
-	Rule     string // "": the default
-	NoPolicy bool   // there is none
-	Apart    bool   `json:",omitempty"` // the ends are in networks that are apart: nothing is allowed
-	Routed   bool   `json:",omitempty"` // they are in different subnets of one network
+	Rule     string // "" = the default applied
+	NoPolicy bool   // the network has no policy
+	Apart    bool   `json:",omitempty"` // the ends are in separate networks, so nothing is allowed
+	Routed   bool   `json:",omitempty"` // the ends are in different subnets of one network
 	Service  string
 	From, To PolicyEnd
-	Pods     []PodVerdict // what Kubernetes' network policies say; each has to allow it, too
+	Pods     []PodVerdict // verdicts of Kubernetes network policies, which must all allow it too
 }
 
-// PolicyEnd is one end of a connection. Without a Peer nobody known has the address.
+// PolicyEnd is one end of a connection. Peer is empty if no known endpoint has the address.
 type PolicyEnd struct {
 	Name, Address, Peer string
 	Groups              []string
@@ -122,7 +122,7 @@ func (v PolicyVerdict) String() string {
 	return b.String()
 }
 
-// RenderPolicy makes the text of `weave policy status`.
+// RenderPolicy returns the output of `weave policy status`.
 func RenderPolicy(s PolicyStatus) string {
 	if s.Pods == nil {
 		return renderPolicy(s)
@@ -201,29 +201,29 @@ func (s *Server) addPolicyRoutes(mux *http.ServeMux) {
 	})
 }
 
-// SetPolicy makes a text the policy of the network.
+// SetPolicy sets the network's policy from its source text.
 func (c *Client) SetPolicy(ctx context.Context, text string) error {
 	_, err := c.submit(ctx, http.MethodPut, "/policy", url.Values{"text": {text}})
 	return err
 }
 
-// ClearPolicy takes it away.
+// ClearPolicy removes the policy.
 func (c *Client) ClearPolicy(ctx context.Context) error {
 	_, err := c.do(ctx, http.MethodDelete, "/policy", nil, "")
 	return err
 }
 
-// Policy fetches the text that was set.
+// Policy fetches the policy's source text.
 func (c *Client) Policy(ctx context.Context) (string, error) {
 	return c.do(ctx, http.MethodGet, "/policy", nil, "")
 }
 
-// PolicyStatus fetches the text of policy status.
+// PolicyStatus fetches the output of `weave policy status`.
 func (c *Client) PolicyStatus(ctx context.Context) (string, error) {
 	return c.do(ctx, http.MethodGet, "/policy/status", nil, "")
 }
 
-// TestPolicy asks what the policy says of a connection.
+// TestPolicy fetches the policy's verdict on a connection.
 func (c *Client) TestPolicy(ctx context.Context, from, to, service string) (PolicyVerdict, error) {
 	var v PolicyVerdict
 	text, err := c.do(ctx, http.MethodGet, "/policy/test", url.Values{"from": {from}, "to": {to}, "service": {service}}, "")

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The routes of an earlier release, which programs use without the command line, are there.
+// The routes of earlier releases, which programs call directly, still exist.
 func TestPromisedRoutes(t *testing.T) {
 	text, err := os.ReadFile("../../cmd/weave/testdata/promises.txt")
 	if err != nil {

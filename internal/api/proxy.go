@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// Proxies tells of the Docker API proxy.
+// Proxies gives access to the Docker API proxy.
 type Proxies interface {
-	// ProxyAddresses are its endpoints, the one for users first, or why there are none.
+	// ProxyAddresses returns the proxy's endpoints, the one for users first. The error says why there are none.
 	ProxyAddresses() ([]string, error)
 }
 
@@ -37,7 +37,7 @@ func renderProxy(line func(label, value string), p *Proxy) {
 	line("Address", list(p.Addresses))
 }
 
-// ProxyAddresses fetches the proxy's endpoints. Where there is no proxy the error is a *StatusError that says why.
+// ProxyAddresses fetches the proxy's endpoints. If there is no proxy, the error is a *StatusError with the reason.
 func (c *Client) ProxyAddresses(ctx context.Context) ([]string, error) {
 	text, err := c.do(ctx, http.MethodGet, "/proxyaddrs", nil, "")
 	return strings.Fields(text), err

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// ConnectionInfo makes Connection.Info for a connection that is pending or established. With a password each line
-// says whether this very connection is encrypted. overlay is "fastdp" or "sleeve"; peer is "name(nickname)".
+// ConnectionInfo returns Connection.Info for a pending or established connection. If a password is set, it says whether this connection is
+// encrypted. overlay is "fastdp" or "sleeve", and peer is "name(nickname)".
 func ConnectionInfo(password, encrypted bool, overlay, peer string) string {
 	info := fmt.Sprintf("%-6s %s", overlay, peer)
 	switch {
@@ -21,8 +21,8 @@ func ConnectionInfo(password, encrypted bool, overlay, peer string) string {
 	}
 }
 
-// RenderStatus makes the text of `weave status`: labels right-aligned, the colon in column 16, one section per
-// subsystem with an empty line between them.
+// RenderStatus returns the output of `weave status`. Labels are right-aligned with the colon in column 16, and an empty line separates the
+// subsystems.
 func RenderStatus(r Report) string {
 	var b strings.Builder
 	line := func(label, value string) { fmt.Fprintf(&b, "%15s: %s\n", label, value) }
@@ -33,7 +33,7 @@ func RenderStatus(r Report) string {
 	line("Protocol", rt.Protocol+" "+protocolRange(rt.ProtocolMinVersion, rt.ProtocolMaxVersion))
 	line("Name", rt.Name+"("+rt.NickName+")")
 	line("Encryption", enabled(rt.Encryption))
-	if rt.Cipher != "" && rt.Cipher != "auto" { // scripts know this text, so that only who asks for another gets another line
+	if rt.Cipher != "" && rt.Cipher != "auto" { // scripts parse this output, so the default adds no line
 		line("Cipher", rt.Cipher)
 	}
 	line("PeerDiscovery", enabled(rt.PeerDiscovery))
@@ -75,7 +75,7 @@ func RenderStatus(r Report) string {
 	return b.String()
 }
 
-// RenderTargets makes the text of `weave status targets`: one target per line, as the user typed it.
+// RenderTargets returns the output of `weave status targets`: one target per line, as the user typed it.
 func RenderTargets(r Report) string {
 	var b strings.Builder
 	for _, target := range r.Router.Targets {
@@ -84,14 +84,13 @@ func RenderTargets(r Report) string {
 	return b.String()
 }
 
-// RenderConnections makes the text of `weave status connections`. The separating space before the attributes stands
-// also when there are none, as it always has; what our own program adds stands behind them. Peers that no connection
-// leads to follow, with an arrow of their own.
+// RenderConnections returns the output of `weave status connections`. As in Weave Net, a space precedes the attributes even if there are
+// none. The path, which Weave Net does not show, follows them. Peers without a connection come last, marked "--".
 func RenderConnections(r Report) string {
 	var b strings.Builder
 	for _, c := range r.Router.Connections {
 		fmt.Fprintf(&b, "%s %-21s %-11s %s %s", arrow(c.Outbound), c.Address, c.State, c.Info, attributes(c.Attrs))
-		if c.Path != nil && (c.Path.Kind != "none" || c.Path.Reason != "") { // else one is still sought
+		if c.Path != nil && (c.Path.Kind != "none" || c.Path.Reason != "") { // otherwise the search for a path is still running
 			b.WriteString(" " + c.Path.text())
 		}
 		b.WriteByte('\n')
@@ -102,7 +101,7 @@ func RenderConnections(r Report) string {
 	return b.String()
 }
 
-// text describes a path on one line: which it is, how good, and why it is no better.
+// text describes a path on one line: its kind, its quality, and why there is no better one.
 func (p *Path) text() string {
 	var parts []string
 	switch {
@@ -125,7 +124,7 @@ func (p *Path) text() string {
 	return strings.Join(parts, " ")
 }
 
-// RenderPeers makes the text of `weave status peers`: each peer, and indented below it its connections.
+// RenderPeers returns the output of `weave status peers`: each peer, with its connections indented below it.
 func RenderPeers(r Report) string {
 	var b strings.Builder
 	for _, p := range r.Router.Peers {
@@ -141,9 +140,8 @@ func RenderPeers(r Report) string {
 	return b.String()
 }
 
-// RenderContainers makes the text of `weave ps`: id, MAC and addresses, separated by single spaces. An engine's id of
-// 64 hex digits is shortened to 12 unless the caller asked for containers by name, whose names are echoed as given.
-// A Name follows in parentheses.
+// RenderContainers returns the output of `weave ps`: ID, MAC and addresses, separated by single spaces. It shortens a container ID of 64
+// hex digits to 12, unless asked is set because the caller named the containers. A Name follows the ID in parentheses.
 func RenderContainers(containers []Container, asked bool) string {
 	var b strings.Builder
 	for _, c := range containers {
@@ -163,7 +161,7 @@ func RenderContainers(containers []Container, asked bool) string {
 	return b.String()
 }
 
-// renderAddresses makes what attach and detach print: bare addresses on one line.
+// renderAddresses returns the output of attach and detach: bare addresses on one line.
 func renderAddresses(prefixes []netip.Prefix) string {
 	parts := make([]string, len(prefixes))
 	for i, p := range prefixes {
@@ -234,8 +232,8 @@ func countList(counts map[string]int, order []string) string {
 	return strings.Join(parts, ", ")
 }
 
-// attributes concatenates k=v in the order of the keys, without any separator: scripts look for
-// "encrypted=truemtu=1376". The overlay's name is already part of the info.
+// attributes concatenates k=v in key order without a separator, because scripts look for "encrypted=truemtu=1376". It omits the overlay's
+// name, which is already in Connection.Info.
 func attributes(attrs map[string]any) string {
 	keys := make([]string, 0, len(attrs))
 	for k := range attrs {

@@ -103,7 +103,7 @@ func TestRender(t *testing.T) {
 	}
 }
 
-// The colon of every label stands in column 16: people cut the text there.
+// Every label's colon is in column 16, because scripts cut the text there.
 func TestStatusColumn(t *testing.T) {
 	for line := range strings.Lines(RenderStatus(busyReport())) {
 		if line != "\n" && strings.Index(line, ": ") != 15 {

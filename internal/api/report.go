@@ -5,7 +5,7 @@ import "time"
 // Report is what `weave report` shows. Field names and nesting are those that scripts written for Weave Net use in
 // JSON and in templates (`{{.Router.NickName}}`), so they are part of the interface.
 type Report struct {
-	// Ready is false until every listener of the daemon is up; /status answers 503 so long.
+	// Ready is false until all of the daemon's listeners are up. Until then, /status answers 503.
 	Ready        bool
 	Version      string
 	VersionCheck VersionCheck
@@ -13,16 +13,16 @@ type Report struct {
 	IPAM         *IPAM           `json:",omitempty"` // nil: addresses are not allocated
 	DNS          *DNS            `json:",omitempty"` // nil: names are not served
 	Proxy        *Proxy          `json:",omitempty"` // nil: the Docker API is not proxied
-	Runtime      *Runtime        `json:",omitempty"` // nil: no container engine is there
-	Containers   int             `json:",omitempty"` // that have an interface on this host
-	Networks     []NetworkStatus `json:",omitempty"` // that engines have created
+	Runtime      *Runtime        `json:",omitempty"` // nil: no container engine was found
+	Containers   int             `json:",omitempty"` // number of containers with an interface on this host
+	Networks     []NetworkStatus `json:",omitempty"` // networks created by engines
 	Services     []ServiceTarget `json:",omitempty"`
-	Policy       *PolicyStatus   `json:",omitempty"` // nil: there is none
-	DiskFault    string          `json:",omitempty"` // why changes of the state cannot be saved; "": they are
-	Spoofed      uint64          `json:",omitempty"` // frames of containers that called themselves something else
+	Policy       *PolicyStatus   `json:",omitempty"` // nil: no policy is set
+	DiskFault    string          `json:",omitempty"` // why the state cannot be saved, if it cannot
+	Spoofed      uint64          `json:",omitempty"` // frames from containers with a forged source address
 }
 
-// VersionCheck is kept for scripts; the service behind it is gone, so Enabled is always false.
+// VersionCheck exists for Weave Net's scripts. The service behind it is gone, so Enabled is always false.
 type VersionCheck struct {
 	Enabled     bool
 	Success     bool
@@ -37,17 +37,17 @@ type Mesh struct {
 	ProtocolMinVersion int
 	ProtocolMaxVersion int
 	Encryption         bool   // a password is set
-	Cipher             string `json:",omitempty"` // launch's --cipher; see Path for what is used
+	Cipher             string `json:",omitempty"` // the value of --cipher; Path shows the cipher in use
 	PeerDiscovery      bool
 	Name               string
 	NickName           string
 	Port               int
-	Peers              []Peer // the own peer included
+	Peers              []Peer // including the local peer
 	UnicastRoutes      []UnicastRoute
 	BroadcastRoutes    []BroadcastRoute
-	Connections        []Connection // the own peer's, in any state
-	Paths              []Path       `json:",omitempty"` // to peers that frames are exchanged with and no connection leads to
-	CloneOf            string       `json:",omitempty"` // not "": the host keeps out of the network as another's clone; names both, and the remedy
+	Connections        []Connection // of the local peer, in any state
+	Paths              []Path       `json:",omitempty"` // to peers that exchange frames with this one but have no connection to it
+	CloneOf            string       `json:",omitempty"` // if this host stays off the network as another's clone: both names and the remedy
 	TerminationCount   int          // connections ended since the start
 	Targets            []string     // as the user typed them
 }
@@ -55,15 +55,15 @@ type Mesh struct {
 // Router describes the switch and the mesh that carries it.
 type Router struct {
 	Mesh
-	OverlayDiagnostics map[string]any // per overlay: "fastdp", "sleeve"
+	OverlayDiagnostics map[string]any // by overlay: "fastdp", "sleeve"
 	TrustedSubnets     []string
 	Interface          string
 	CaptureStats       map[string]int
-	Interference       string `json:",omitempty"` // what somebody on the host keeps doing to our interfaces
+	Interference       string `json:",omitempty"` // repeated changes that another program makes to weave's interfaces
 	MACs               []MAC
 }
 
-// Peer is one member of the network and the connections it says it has.
+// Peer is a member of the network and the connections that it announces.
 type Peer struct {
 	Name        string
 	NickName    string
@@ -82,13 +82,13 @@ type PeerConnection struct {
 	Established bool
 }
 
-// UnicastRoute says through which neighbour Dest is reached; Via is 00:00:00:00:00:00 for the own peer.
+// UnicastRoute names the neighbour through which Dest is reached. Via is 00:00:00:00:00:00 for the local peer.
 type UnicastRoute struct {
 	Dest string
 	Via  string
 }
 
-// BroadcastRoute lists the neighbours that broadcasts coming from Source are passed on to.
+// BroadcastRoute lists the neighbours to which broadcasts from Source are forwarded.
 type BroadcastRoute struct {
 	Source string
 	Via    []string
@@ -103,19 +103,19 @@ const (
 	StateConnecting  = "connecting"
 )
 
-// Connection is a connection, or an attempt at one, of the own peer.
+// Connection is a connection or connection attempt of the local peer.
 type Connection struct {
 	Address  string // host:port
 	Outbound bool
 	State    string // one of the State constants
-	// Info explains the state: ConnectionInfo for pending and established ones, the error and the time of the next
-	// try for others.
+	// Info explains the state. It is ConnectionInfo for pending and established connections, and otherwise the error and the time of the
+	// next attempt.
 	Info  string
 	Attrs map[string]any // "name" (the overlay), "mtu", "encrypted"; nil when there is no data path
-	Path  *Path          `json:",omitempty"` // of frames to the peer at the other end; nil unless the connection lives
+	Path  *Path          `json:",omitempty"` // the data path to the remote peer; nil unless the connection is up
 }
 
-// Path says how frames reach a peer.
+// Path describes how frames reach a peer.
 type Path struct {
 	Name     string // of the peer
 	NickName string
@@ -124,16 +124,16 @@ type Path struct {
 	Via      string  // of a relayed path: the neighbour, name(nickname)
 	RTT      float64 // milliseconds; 0: not measured
 	Loss     float64 // percent of heartbeats
-	MTU      int     // of packets that need not be cut, bytes
-	Cipher   string  // of data that the daemon sends to it
-	Shield   string  `json:",omitempty"` // what encrypts it in the kernel: "ipsec" or "wireguard"; "": nothing does
-	Reason   string  // why there is no better one
+	MTU      int     // largest packet that needs no fragmentation, in bytes
+	Cipher   string  // of the data that the daemon sends to the peer
+	Shield   string  `json:",omitempty"` // encryption in the kernel: "ipsec", "wireguard", or "" for none
+	Reason   string  // why there is no better path
 }
 
 // MAC is an entry of the switch's table.
 type MAC struct {
 	Mac      string
-	Name     string // the peer it is behind
+	Name     string // the peer at which it was seen
 	NickName string
 	LastSeen time.Time
 }

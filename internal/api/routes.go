@@ -18,7 +18,7 @@ const (
 	resolveTimeout = 10 * time.Second // for all names of one request
 )
 
-// readRoutes are those that change nothing: everybody on the machine may use them.
+// readRoutes returns the read-only routes, which any local user may call.
 func (s *Server) readRoutes() *http.ServeMux {
 	mux := http.NewServeMux()
 	s.addReadRoutes(mux)
@@ -53,7 +53,7 @@ func (s *Server) addReadRoutes(mux *http.ServeMux) {
 	}
 }
 
-// writeRoutes are all routes.
+// writeRoutes returns all routes.
 func (s *Server) writeRoutes() *http.ServeMux {
 	mux := http.NewServeMux()
 	s.addReadRoutes(mux)
@@ -91,12 +91,11 @@ func (s *Server) writeRoutes() *http.ServeMux {
 	return mux
 }
 
-// guard bounds the body, reads the form, and turns a panic into an answer: one bad request must not take the
-// daemon's switch down.
+// guard limits the body, parses the form, and turns a panic into an error response. One bad request must not take the switch down.
 func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
-			if p := recover(); p != nil && p != http.ErrAbortHandler { // net/http compares so
+			if p := recover(); p != nil && p != http.ErrAbortHandler { // net/http compares with == too
 				s.cfg.Log.Error("request panicked", "method", r.Method, "path", r.URL.Path, "panic", p)
 				http.Error(w, "internal error; see the log", http.StatusInternalServerError)
 			}
@@ -110,7 +109,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// jsonRoute answers a request in JSON.
+// jsonRoute returns a handler whose request and response are JSON.
 func jsonRoute[Q, R any](do func(context.Context, Q) (R, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var req Q
@@ -123,7 +122,7 @@ func jsonRoute[Q, R any](do func(context.Context, Q) (R, error)) http.HandlerFun
 	}
 }
 
-// answerJSON writes an answer in JSON, or the error.
+// answerJSON writes reply as JSON, or err if it is not nil.
 func answerJSON(w http.ResponseWriter, reply any, err error) {
 	if err != nil {
 		fail(w, err)
@@ -133,8 +132,8 @@ func answerJSON(w http.ResponseWriter, reply any, err error) {
 	_ = json.NewEncoder(w).Encode(reply)
 }
 
-// status serves a rendered report. Until the daemon is ready the same text comes with 503, so that whoever waits for
-// it needs no second request to see why.
+// status serves a rendered report. Until the daemon is ready, it sends the same text with status 503, so a waiting client sees the reason
+// without a second request.
 func (s *Server) status(render func(Report) string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		report := s.backends.Reporter.Report()
@@ -172,7 +171,7 @@ func (s *Server) report(w http.ResponseWriter, r *http.Request) {
 	writeTrue(w, text)
 }
 
-// connect adds the targets that are well formed and have an address, and answers 400 with a line for each other.
+// connect adds the targets that are valid and resolve. If any do not, it answers 400 with one line for each.
 func (s *Server) connect(w http.ResponseWriter, r *http.Request) {
 	good, problems := s.checkTargets(r.Context(), r.Form["peer"])
 	replace := r.Form.Get("replace") == "true"
@@ -190,7 +189,7 @@ func (s *Server) connect(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// checkTargets looks the names up side by side: one slow name server must not cost its time once per name.
+// checkTargets resolves the targets concurrently, so that a slow name server delays the request only once.
 func (s *Server) checkTargets(ctx context.Context, targets []string) (good, problems []string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -216,7 +215,7 @@ func (s *Server) forget(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// placed answers requests that give something addresses, or take them, with those addresses.
+// addressRoute returns a handler that adds or removes addresses and responds with them.
 func placed[R any](parse func(url.Values) (R, error), act func(context.Context, R) (AttachReply, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		req, err := parse(r.Form)
@@ -234,7 +233,7 @@ func placed[R any](parse func(url.Values) (R, error), act func(context.Context, 
 	}
 }
 
-// warningHeader has a line for the user beside an answer, several times if there are several.
+// warningHeader is the response header for warnings to the user, one value per warning.
 const warningHeader = "Weave-Warning"
 
 func warn(w http.ResponseWriter, warnings []string) {
@@ -255,7 +254,7 @@ func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 			containers[i].Name = ""
 		}
 	}
-	if s.backends.Reporter != nil { // beside the list, which scripts read
+	if s.backends.Reporter != nil { // as warnings, because scripts parse the list
 		warn(w, sharedTexts(s.backends.Reporter.Report().IPAM, names))
 	}
 	writeText(w, RenderContainers(containers, len(names) > 0))
@@ -277,10 +276,10 @@ func (s *Server) reset(w http.ResponseWriter, r *http.Request) {
 
 func noContent(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
 
-// writeText answers with what people read.
+// writeText writes text for a terminal, with control characters escaped.
 func writeText(w http.ResponseWriter, text string) { writeTrue(w, Visible(text)) }
 
-// writeTrue answers with what somebody wrote, or asked for in a form of their own.
+// writeRaw writes text without escaping, for content that the user wrote or formatted.
 func writeTrue(w http.ResponseWriter, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = io.WriteString(w, strings.ToValidUTF8(text, "\ufffd"))

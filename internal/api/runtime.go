@@ -7,7 +7,7 @@ type Runtime struct {
 	Engines []Engine
 }
 
-// Engine is one of them.
+// Engine describes one container engine.
 type Engine struct {
 	Name      string // "docker", "podman"
 	Endpoint  string

@@ -25,10 +25,10 @@ const SocketName = "weave-api.sock"
 const (
 	maxBody        = 1 << 20         // bytes of a request's body
 	maxHeader      = 64 << 10        // bytes of a request's header, query included
-	maxReaders     = 64              // connections of a read-only listener at a time
+	maxReaders     = 64              // concurrent connections per TCP listener
 	headerTimeout  = 5 * time.Second // for the request's header
 	requestTimeout = 15 * time.Second
-	replyTimeout   = 30 * time.Second // read-only listeners; others may wait for work to be done
+	replyTimeout   = 30 * time.Second // TCP listeners only; other requests may wait for slow work
 	idleTimeout    = time.Minute
 	shutdownGrace  = 5 * time.Second // for requests in flight when the server ends
 )
@@ -37,14 +37,14 @@ const (
 type Config struct {
 	// Socket is the path of the control socket. Its directory exists and belongs to the daemon's user alone.
 	Socket string
-	// Spare is where the control socket is while the directory of Socket cannot be had; "" is nowhere.
+	// Spare is the control socket's path while the directory of Socket cannot be created. It may be empty.
 	Spare string
-	// HTTPAddr and StatusAddr are host:port for a read-only TCP listener, an absolute path for a unix socket, or ""
-	// for none. HTTPAddr as a path serves everything, StatusAddr only what can be read.
+	// HTTPAddr and StatusAddr are host:port for a read-only TCP listener, an absolute path for a unix socket, or "" for none. A unix socket
+	// at HTTPAddr serves all routes, and one at StatusAddr only the read-only routes.
 	HTTPAddr   string
 	StatusAddr string
 	Instance   string   // served at /instance
-	Resolver   Resolver // for the names given to /connect; nil is the system's
+	Resolver   Resolver // for the names given to /connect; nil = the system's resolver
 	Log        *slog.Logger
 }
 
@@ -53,19 +53,18 @@ type Server struct {
 	cfg      Config
 	backends Backends
 	faces    []face
-	turn     chan struct{} // whoever makes a report for a read-only TCP listener has put one in
+	turn     chan struct{} // semaphore for reports on TCP listeners
 }
 
-// face is one listener and what it shows.
+// frontend is a listener and its HTTP server.
 type face struct {
 	listener net.Listener
 	server   *http.Server
-	control  bool // without it the daemon is of no use
+	control  bool // the control socket, which the daemon cannot run without
 }
 
-// Listen opens the sockets of cfg. A control socket that cannot be opened is an error; a read-only listener that
-// cannot is logged and left out, so that two daemons on one machine do not keep each other from starting. The caller
-// must call Run, which closes the sockets.
+// Listen opens the sockets of cfg. It fails if the control socket cannot be opened. Other listeners are logged and skipped on failure, so
+// that two daemons on one machine can both start. The caller must call Run, which closes the sockets.
 func Listen(cfg Config, backends Backends) (*Server, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -101,7 +100,7 @@ func (s *Server) listenExtra(flag, addr string, write bool) {
 	}
 }
 
-// add takes a listener; addr is what was asked for.
+// add creates the frontend for a listener. addr is the configured address.
 func (s *Server) add(l net.Listener, addr string, write, control bool) {
 	h := http.Handler(s.readRoutes())
 	if write {
@@ -125,8 +124,7 @@ func (s *Server) add(l net.Listener, addr string, write, control bool) {
 	s.faces = append(s.faces, face{listener: l, server: srv, control: control})
 }
 
-// oneReport makes one report at a time, until it is sent: one of a large network, or a template's, takes much memory,
-// and everybody on the machine may ask.
+// oneReport serves one report at a time. Any local user can request one, and a large network or a template takes much memory.
 func (s *Server) oneReport(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/report" {
@@ -144,7 +142,7 @@ func (s *Server) oneReport(next http.Handler) http.Handler {
 	})
 }
 
-// Addrs lists the addresses listened on, the control socket first.
+// Addrs returns the listeners' addresses, the control socket first.
 func (s *Server) Addrs() []net.Addr {
 	addrs := make([]net.Addr, len(s.faces))
 	for i, f := range s.faces {
@@ -158,7 +156,7 @@ func (s *Server) Addrs() []net.Addr {
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	failed := make(chan error, 1) // why the control socket ended
+	failed := make(chan error, 1) // the control socket's error
 	// Requests outlive ctx by the grace period, so that a stop is still answered.
 	base, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
@@ -203,8 +201,8 @@ func (s *Server) shutdown(abandon context.CancelFunc) {
 	closing.Wait()
 }
 
-// listenUnix opens a socket that only our user and root can connect to. A socket left behind by a daemon that died
-// is replaced; one that answers is not, nor is anything that is not a socket.
+// listenUnix opens a socket that only the daemon's user and root can connect to. It replaces a stale socket, but not a live one or another
+// kind of file.
 func listenUnix(path string) (net.Listener, error) {
 	if len(path) > maxSocketPath {
 		return nil, fmt.Errorf("socket path %s has %d bytes, the kernel takes %d: choose a shorter WEAVE_RUN_DIR",
@@ -236,5 +234,5 @@ func listenUnix(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// maxSocketPath is what fits into sockaddr_un (unix(7)): 108 bytes with the terminating zero.
+// maxSocketPath is the longest path in a sockaddr_un (unix(7)), which has 108 bytes including the NUL.
 const maxSocketPath = 107

@@ -119,7 +119,7 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// A template is a programme of a stranger: it ends, and its memory does too.
+// A template is untrusted code, so its time and memory are bounded.
 func TestHostileTemplates(t *testing.T) {
 	expired, cancel := context.WithCancelCause(t.Context())
 	cancel(errTemplateTime)
@@ -208,7 +208,7 @@ func TestAttach(t *testing.T) {
 	wantStatus(t, err, http.StatusConflict, "Container c1 died")
 }
 
-// One request that goes wrong harms no other.
+// A failing request does not affect others.
 func TestPanicAndSize(t *testing.T) {
 	c, _, _ := serveAll(t)
 	_, err := c.Attach(t.Context(), "panic", []string{"10.2.1.1/24"}, false)
@@ -230,7 +230,7 @@ func TestVersionAndInstance(t *testing.T) {
 	}
 }
 
-// The answer to a stop arrives although the server ends because of it.
+// A stop request is answered even though it shuts the server down.
 func TestStopAndReset(t *testing.T) {
 	c, _, node := serveAll(t)
 	if err := c.HandOver(t.Context()); err != nil {
@@ -270,7 +270,7 @@ func TestAbsentBackends(t *testing.T) {
 	}
 }
 
-// staleSocket leaves a socket file that nobody listens on.
+// staleSocket creates a socket file without a listener.
 func staleSocket(t *testing.T, path string) {
 	t.Helper()
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
@@ -334,7 +334,7 @@ func TestListen(t *testing.T) {
 	}
 }
 
-// What TCP shows cannot change anything, whichever way it is asked; a path shows what its flag says.
+// TCP listeners are read-only for every method. A unix socket serves the routes that its flag allows.
 func TestFaces(t *testing.T) {
 	node := newFakeNode()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,30 +12,30 @@ import (
 	"strings"
 )
 
-// PortServices leads ports of the host to others: out of the network (import) or into it (export).
+// PortServices forwards ports of the host out of the network (import) or into it (export).
 type PortServices interface {
-	// AddService has warnings for targets that cannot be reached now.
+	// AddService adds a service. It warns about targets that are currently unreachable.
 	AddService(ctx context.Context, s PortService) (warnings []string, err error)
-	// BindService gives a service other targets. What is connected stays connected.
+	// BindService replaces a service's targets. Existing connections are kept.
 	BindService(ctx context.Context, s PortService) (warnings []string, err error)
 	RemoveService(ctx context.Context, id ServiceID) error
-	// SurveyServices tries the targets, and has warnings for ports that cannot be led now.
+	// SurveyServices probes all targets. It warns about ports that cannot be forwarded at present.
 	SurveyServices(ctx context.Context) (list []ServiceTarget, warnings []string)
 }
 
-// ServiceID names a service of this host.
+// ServiceID identifies a service of this host.
 type ServiceID struct {
 	Proto  string     // "tcp" or "udp"
-	Name   string     // of an import; "" for an export, and an import without one
-	Addr   netip.Addr // where the host listens, if that is not at all its addresses; not with a Name
-	Port   uint16     // of an import with a Name: 0 where the targets' is meant
+	Name   string     // of an import; "" for exports and unnamed imports
+	Addr   netip.Addr // the listen address; invalid = all addresses, and always with a Name
+	Port   uint16     // for an import with a Name, 0 means the targets' port
 	Import bool       `json:",omitempty"` // an import without a name
 }
 
-// Imported tells that the service leads out of the network.
+// Imported reports whether the service forwards out of the network.
 func (id ServiceID) Imported() bool { return id.Import || id.Name != "" }
 
-// String is the service as users write it.
+// String returns the service in the syntax of the command line.
 func (id ServiceID) String() string {
 	text := strconv.Itoa(int(id.Port))
 	switch {
@@ -52,24 +52,24 @@ func (id ServiceID) String() string {
 	return text
 }
 
-// PortService is a service with where it leads: HOST:PORT, each a name, a container or an address.
+// PortService is a service and its targets. A target is HOST:PORT, where HOST is a name, a container or an address.
 type PortService struct {
 	ServiceID
 	Targets   []string // at least one
-	Published bool     `json:",omitempty"` // made by `weave expose`: it goes with the host's last address
+	Published bool     `json:",omitempty"` // created by `weave expose`, and removed with the host's last address
 }
 
-// ServiceTarget is a service and one address that it leads to, as list and report show it.
+// ServiceTarget is a service and one of its target addresses, as shown by list and report.
 type ServiceTarget struct {
 	Kind    string // "export" or "import"
 	Proto   string
 	At      string // the service as users write it, without the protocol
 	Target  string // as the user wrote it
-	Address string // "" if it has none now
-	State   string // "up", "down", or "unknown" where it cannot be told
+	Address string // "" if the target does not resolve
+	State   string // "up", "down" or "unknown"
 }
 
-// ParseServiceID reads [ADDRESS:]PORT[/udp], an export, or NAME[:PORT][/udp], an import.
+// ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp].
 func ParseServiceID(text string) (ServiceID, error) {
 	invalid := BadRequest("invalid service " + strconv.Quote(text) + ", should be [ADDRESS:]PORT[/udp] or NAME[:PORT][/udp]")
 	rest, proto, given := strings.Cut(text, "/")
@@ -105,7 +105,7 @@ func ParseServiceID(text string) (ServiceID, error) {
 	return id, nil
 }
 
-// CheckServiceTarget refuses what is no HOST:PORT.
+// CheckServiceTarget returns an error unless text is a valid HOST:PORT.
 func CheckServiceTarget(text string) error {
 	host, port, err := net.SplitHostPort(text)
 	if n, numErr := strconv.ParseUint(port, 10, 16); err != nil || numErr != nil || n == 0 || !validHost(host) {
@@ -174,7 +174,7 @@ func (s *Server) addServiceRoutes(mux *http.ServeMux) {
 	})
 }
 
-// RenderServices makes the text of `weave service list`: kind, protocol, service, target, address, state.
+// RenderServices returns the output of `weave service list`: kind, protocol, service, target, address, state.
 func RenderServices(list []ServiceTarget) string {
 	var b strings.Builder
 	for _, t := range list {
@@ -187,24 +187,24 @@ func RenderServices(list []ServiceTarget) string {
 	return b.String()
 }
 
-// Services fetches the text of service list.
+// Services fetches the output of `weave service list`.
 func (c *Client) Services(ctx context.Context) (string, error) {
 	return c.do(ctx, http.MethodGet, "/service", nil, "")
 }
 
-// AddService leads a port; service and targets are in the notation of the command line.
+// AddService adds a service. service and targets use the syntax of the command line.
 func (c *Client) AddService(ctx context.Context, service string, targets []string) error {
 	_, err := c.post(ctx, "/service", url.Values{"service": {service}, "target": targets})
 	return err
 }
 
-// BindService gives a service other targets.
+// BindService replaces a service's targets.
 func (c *Client) BindService(ctx context.Context, service string, targets []string) error {
 	_, err := c.do(ctx, http.MethodPut, "/service", url.Values{"service": {service}, "target": targets}, "")
 	return err
 }
 
-// RemoveService ends a service.
+// RemoveService removes a service.
 func (c *Client) RemoveService(ctx context.Context, service string) error {
 	_, err := c.do(ctx, http.MethodDelete, "/service", url.Values{"service": {service}}, "")
 	return err

@@ -66,7 +66,7 @@ func TestCheckServiceTarget(t *testing.T) {
 	}
 }
 
-// fakeServices keeps what it was told.
+// fakeServices records its requests.
 type fakeServices struct {
 	*fakeNode
 	list []PortService

@@ -13,7 +13,7 @@ func (s *Server) addStateRoutes(mux *http.ServeMux) {
 		return
 	}
 	mux.HandleFunc("GET /backup", func(w http.ResponseWriter, _ *http.Request) {
-		var state bytes.Buffer // a failure must not look like a short backup
+		var state bytes.Buffer // buffered, so that a failure cannot look like a short backup
 		if err := s.backends.States.Backup(&state); err != nil {
 			fail(w, err)
 			return
@@ -47,7 +47,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// Restart has the daemon start again with a restored state.
+// Restart restarts the daemon with a restored state.
 func (c *Client) Restart(ctx context.Context) error {
 	_, err := c.post(ctx, "/restart", nil)
 	return err

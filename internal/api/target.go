@@ -9,13 +9,13 @@ import (
 	"strings"
 )
 
-// Resolver looks up the addresses of a host name; *net.Resolver is one.
+// Resolver looks up the addresses of a host name. *net.Resolver implements it.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// ParseTarget splits a peer as users write it, host[:port], into its parts; port is "" when it is not given. IPv6
-// addresses stand in brackets when a port follows. The error's text is the one users know.
+// ParseTarget splits a peer address of the form host[:port]. port is "" if it is not given. An IPv6 address needs brackets if a port
+// follows. The error text is Weave Net's.
 func ParseTarget(target string) (host, port string, err error) {
 	invalid := fmt.Errorf("invalid peer name %q, should be host[:port]", target)
 	bare, bracketed := target, false
@@ -40,8 +40,7 @@ func ParseTarget(target string) (host, port string, err error) {
 	return host, port, nil
 }
 
-// CheckTarget reports why target cannot be dialled: it is malformed, or its name has no address now. A nil resolver
-// is the system's.
+// CheckTarget returns an error if target is malformed or its name does not resolve. A nil resolver means the system's.
 func CheckTarget(ctx context.Context, resolver Resolver, target string) error {
 	host, _, err := ParseTarget(target)
 	if err != nil {
@@ -59,8 +58,8 @@ func CheckTarget(ctx context.Context, resolver Resolver, target string) error {
 	return nil
 }
 
-// validHost accepts addresses and anything that can be a host name, underscores included because people use them. What
-// cannot be one is refused before it reaches a resolver, a log or a terminal.
+// validHost reports whether host is an IP address or a plausible host name. It allows underscores, which are common in practice. The check
+// keeps other text away from resolvers, logs and terminals.
 func validHost(host string) bool {
 	if _, ok := parseIP(host); ok {
 		return true
@@ -69,13 +68,13 @@ func validHost(host string) bool {
 		plain(host)
 }
 
-// parseIP reads an address; an IPv6 zone must look like the name of an interface.
+// parseIP parses an IP address. An IPv6 zone must look like an interface name.
 func parseIP(text string) (netip.Addr, bool) {
 	addr, err := netip.ParseAddr(text)
 	return addr, err == nil && plain(addr.Zone())
 }
 
-// plain tells whether text has only letters, digits, hyphens, dots and underscores.
+// plain reports whether text has only letters, digits, hyphens, dots and underscores.
 func plain(text string) bool {
 	for _, r := range text {
 		switch {

@@ -8,9 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// Visible makes a text fit for a terminal. Names, labels and policies come from other hosts and from containers; control
-// characters in them would move the cursor, recolour or hide what stands around them. These are escaped as JSON escapes
-// them, so that JSON stays JSON with the same meaning. Line ends and tabs stay.
+// Visible escapes control characters for display on a terminal. Names, labels and policies come from other hosts and from containers, and
+// could otherwise move the cursor, or recolour or hide text. It uses JSON's escapes, so JSON keeps its meaning. Newlines and tabs are kept.
 func Visible(text string) string {
 	if utf8.ValidString(text) && strings.IndexFunc(text, hidden) < 0 {
 		return text
@@ -31,5 +30,5 @@ func Visible(text string) string {
 	return b.String()
 }
 
-// hidden characters change how others are shown, or show nothing.
+// hidden reports whether r is invisible or affects how other characters are shown.
 func hidden(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' }

@@ -23,7 +23,7 @@ func TestVisible(t *testing.T) {
 	}
 }
 
-// What was JSON is JSON with the same meaning, and has nothing to hide.
+// Escaped JSON has the same meaning and no hidden characters.
 func FuzzVisibleJSON(f *testing.F) {
 	for _, seed := range []string{"a", "\x1b]0;title\a", "\u009b31m", "\U000e0041", `\`, "\u2028", "\xff"} {
 		f.Add(seed)
@@ -44,7 +44,7 @@ func FuzzVisibleJSON(f *testing.F) {
 	})
 }
 
-// What another host calls itself reaches nobody's terminal raw; JSON and templates have the true name.
+// A remote nickname never reaches a terminal unescaped, but JSON and templates keep the real name.
 func TestHostileNickname(t *testing.T) {
 	const nick, shown = "h\x1b[2J\u009b31m", `h\u001b[2J\u009b31m`
 	c, _, node := serveAll(t)

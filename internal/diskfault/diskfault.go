@@ -1,10 +1,7 @@
-// Package diskfault says what users can do when a file cannot be written or read: the disk is full or read-only, the directory
-// is somebody else's, something else has the name.
+// Package diskfault explains what users can do when a file cannot be read or written, for example because the disk is full or read-only, or
+// the directory belongs to another user. It also creates private directories.
 //
-// Private makes directories that only we can put files in.
-//
-// Explain is pure but for a look at the owner of the file, and may be called concurrently. What does not belong here:
-// trying again, which is for the caller to decide.
+// Its functions are safe for concurrent use. Explain only inspects the file system, and leaves retries to the caller.
 package diskfault
 
 import (
@@ -18,20 +15,20 @@ import (
 	"syscall"
 )
 
-// Fault is an error of the file system with its remedy.
+// Fault is a file system error with its remedy.
 type Fault struct {
 	Path   string
-	Err    error // what the kernel said
+	Err    error // the errno
 	Remedy string
 }
 
 func (f *Fault) Error() string { return fmt.Sprintf("%s: %v: %s", f.Path, f.Err, f.Remedy) }
 
-// Unwrap gives what the kernel said.
+// Unwrap returns the errno.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// Explain returns a Fault for an error that the file system gave, and any other error, nil included, as it is. path is the file or
-// directory if the error itself names none, variable the environment variable that chooses another directory.
+// Explain returns a Fault for a file system error with a known remedy. It returns any other error, including nil, unchanged. path is used
+// if the error names no file. variable is the environment variable that selects another directory.
 func Explain(err error, path, variable string) error {
 	var number syscall.Errno
 	if _, done := errors.AsType[*Fault](err); done || !errors.As(err, &number) {
@@ -70,7 +67,7 @@ func remedyOf(number syscall.Errno, path string) string {
 	return ""
 }
 
-// existing is what there is of a path: the file, or what is in its way.
+// existing returns the longest prefix of path that exists.
 func existing(path string) string {
 	for path != filepath.Dir(path) {
 		if _, err := os.Lstat(path); err == nil {
@@ -81,7 +78,7 @@ func existing(path string) string {
 	return path
 }
 
-// allow says whose fault it is that we may not: the owner's, or ours.
+// allow returns the remedy for a permission error, depending on who owns path.
 func allow(path string) string {
 	info, err := os.Lstat(path)
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// Private makes a directory for our eyes only. One that exists is left as it is, but others must not be able to put files of theirs in
-// the place of ours.
+// Private creates a directory that only this user can access. It leaves an existing directory unchanged, but returns an error if other
+// users could replace files in it.
 func Private(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -22,7 +22,7 @@ func Private(dir string) error {
 	return Owned(dir)
 }
 
-// Owned refuses a directory of another user than us and root: its owner can replace what is in it, whatever its mode.
+// Owned returns an error if dir belongs to neither this user nor root. An owner can replace the directory's content regardless of its mode.
 func Owned(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {

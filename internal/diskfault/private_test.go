@@ -25,7 +25,7 @@ func TestPrivate(t *testing.T) {
 	}
 }
 
-// A directory of another user is refused even if nobody else may write there.
+// Another user's directory is refused even if only its owner can write to it.
 func TestPrivateOfAnotherUser(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Chown(dir, 12345, -1); err != nil {

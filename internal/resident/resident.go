@@ -12,34 +12,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mapping is a part of the address space, as /proc/self/smaps shows it
-// (proc_pid_smaps(5)).
+// mapping is one entry of /proc/self/smaps (proc_pid_smaps(5)).
 type mapping struct {
 	from, to  uintptr
 	writable  bool
 	file      string
-	anonymous int // KiB of its pages that are no longer the file's
+	anonymous int // KiB of private copies of the file's pages
 }
 
-// GiveBack gives to the system what was needed once: garbage, and pages of the program.
+// GiveBack returns free heap memory and the executable's clean pages to the operating system.
 func GiveBack() {
 	debug.FreeOSMemory()
 	unmapProgram()
 }
 
-// unmapProgram takes those pages of the program's file out of the address space
-// that can be had again from the page cache, as only a start needs most of them:
-// initialisation of packages runs through the whole file, and the kernel maps
-// sixteen pages where one is touched. What is needed comes back by itself.
-// Nothing is lost if it fails.
+// unmapProgram drops the executable's clean pages from the address space. Most are needed only at the start: package initialization runs
+// through the whole file, and the kernel maps sixteen pages for each one touched. Pages that are still needed are faulted back in from the
+// page cache. A failure is harmless.
 func unmapProgram() {
 	for _, m := range programParts() {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, m.from, m.to-m.from, unix.MADV_DONTNEED)
 	}
 }
 
-// programParts are the mappings of the program that are the file's alone: pages that were relocated, as of a PIE, are not in
-// the file. They stay as they are once the program runs, and reading them makes garbage.
+// programParts returns the read-only mappings of the executable that have no modified pages, such as the relocations of a PIE. The result
+// is cached, because it does not change and reading it creates garbage.
 var programParts = sync.OnceValue(func() []mapping {
 	program, err := os.Readlink("/proc/self/exe")
 	if err != nil {
@@ -48,7 +45,7 @@ var programParts = sync.OnceValue(func() []mapping {
 	return slices.DeleteFunc(mappings(), func(m mapping) bool { return m.file != program || m.writable || m.anonymous > 0 })
 })
 
-// mappings lists those of this process; none if they cannot be read.
+// mappings returns the mappings of this process, or nil if they cannot be read.
 func mappings() []mapping {
 	f, err := os.Open("/proc/self/smaps")
 	if err != nil {
@@ -62,7 +59,7 @@ func mappings() []mapping {
 	return all
 }
 
-// addMapping reads one line: the head of a mapping, or something about the last one.
+// addMapping parses one line of smaps: the header of a new mapping, or a field of the last one.
 func addMapping(all []mapping, line string) []mapping {
 	fields := strings.Fields(line)
 	if len(fields) >= 5 && strings.Contains(fields[0], "-") {

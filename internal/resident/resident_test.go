@@ -28,7 +28,7 @@ VmFlags: rd wr mr mw
 	}
 }
 
-// The program goes on without its pages, and has fewer.
+// After GiveBack the program keeps running, with fewer resident pages.
 func TestGiveBack(t *testing.T) {
 	resident := func() int {
 		b, err := os.ReadFile("/proc/self/status")

@@ -13,12 +13,12 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// restored is what the name of a file ends in that takes the place of the state file when that is opened next.
+// restored is the suffix of a file that replaces the state file at the next Open.
 const restored = ".restored"
 
-// Backup writes a copy of the file, as it is at one moment and with everything in it that Keep was given.
+// Backup writes a consistent copy of the file, including all earlier Keep changes.
 func (s *Store) Backup(w io.Writer) error {
-	var copied bytes.Buffer // whoever takes it slowly must not keep the disk from others
+	var copied bytes.Buffer // buffered, so that a slow w does not block other writes
 	if err := s.do(&job{copy: &copied}, s.patience.update); err != nil {
 		return fmt.Errorf("cannot read the state: %w", err)
 	}
@@ -26,7 +26,7 @@ func (s *Store) Backup(w io.Writer) error {
 	return err
 }
 
-// BackupFile is Backup of a file that no daemon has open.
+// BackupFile is like Backup, for a file that no daemon has open.
 func BackupFile(path string, w io.Writer) error {
 	if _, err := os.Stat(path); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (d *database) copy(w io.Writer) error {
 	if d.db == nil || d.broken != nil {
 		return errors.Join(d.broken, errClosed)
 	}
-	defer func(file *os.File) { d.file = file }(d.file) // bbolt opens it once more, by our own function
+	defer func(file *os.File) { d.file = file }(d.file) // bbolt reopens the file through OpenFile, which overwrites d.file
 	return guard(func() error {
 		return d.db.View(func(tx *bbolt.Tx) error {
 			_, err := tx.WriteTo(w)
@@ -55,8 +55,8 @@ func (d *database) copy(w io.Writer) error {
 	})
 }
 
-// Restore has the content of a backup take the place of the state file at path when that is opened next. It changes nothing if the
-// backup cannot be used, and says why not.
+// Restore stages a backup to replace the state file at path at the next Open. If the backup is unusable, it returns an error and changes
+// nothing.
 func Restore(path string, backup io.Reader) error {
 	if err := prepareDir(filepath.Dir(path)); err != nil {
 		return err
@@ -65,7 +65,7 @@ func Restore(path string, backup io.Reader) error {
 	if err != nil {
 		return explain(path, err)
 	}
-	defer os.Remove(f.Name()) // unless it has another name by then
+	defer os.Remove(f.Name()) // no effect after the rename
 	defer f.Close()
 	size, err := io.Copy(f, backup)
 	if err = errors.Join(err, f.Sync()); err != nil {
@@ -80,7 +80,7 @@ func Restore(path string, backup io.Reader) error {
 	return syncDir(filepath.Dir(path))
 }
 
-// check says why a file cannot take the place of a state file.
+// check returns an error if the file at path is not a usable backup.
 func check(path string, size int64) error {
 	if size == 0 {
 		return errors.New("it is empty")
@@ -101,21 +101,21 @@ func check(path string, size int64) error {
 	return err
 }
 
-// replace puts a restored file in the place of the one at path.
+// replace moves a staged backup, if any, to path.
 func replace(path string) error {
-	if !Awaits(path) { // a read-only disk refuses to rename even what is not there
+	if !Awaits(path) { // on a read-only disk, even renaming a missing file fails with EROFS
 		return nil
 	}
 	return os.Rename(path+restored, path)
 }
 
-// Awaits tells whether a restored file waits for path to be opened.
+// Awaits reports whether a staged backup will replace path at the next Open.
 func Awaits(path string) bool {
 	_, err := os.Stat(path + restored)
 	return err == nil
 }
 
-// Remove removes the file at path, and what was to take its place.
+// Remove removes the file at path and any staged backup.
 func Remove(path string) error {
 	var errs []error
 	for _, name := range []string{path + restored, path} {

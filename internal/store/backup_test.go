@@ -25,7 +25,7 @@ func fill(t *testing.T, path string, values map[string]string) *Store {
 	return s
 }
 
-// A copy made while the store is in use has everything, what Keep was given included, and takes the place of another store's.
+// A backup of a store in use includes Keep changes and can replace another store's file.
 func TestBackupAndRestore(t *testing.T) {
 	dir := t.TempDir()
 	s := fill(t, filepath.Join(dir, "a"), map[string]string{"x": "1", "y": strings.Repeat("long", 10000)})
@@ -35,7 +35,7 @@ func TestBackupAndRestore(t *testing.T) {
 	if err := s.Backup(&live); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Put("later", []byte("1")); err != nil { // the copy has not harmed it
+	if err := s.Put("later", []byte("1")); err != nil { // the store still works after the backup
 		t.Fatal(err)
 	}
 	if err := s.Delete("later"); err != nil {
@@ -69,7 +69,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 }
 
-// What is no good backup is refused with the reason, and leaves nothing behind.
+// An invalid backup is refused with a reason and leaves no file behind.
 func TestBadBackups(t *testing.T) {
 	dir := t.TempDir()
 	s := fill(t, filepath.Join(dir, "a"), map[string]string{"x": strings.Repeat("long", 10000)})
@@ -121,7 +121,7 @@ func TestBadBackups(t *testing.T) {
 	}
 }
 
-// A file of a later version names that version; one of an earlier release, which named nobody, is taken as it is.
+// The error for a file with a later schema names its writer's version. A file of an earlier release, without a version, opens unchanged.
 func TestWriterIsNamed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weave.db")
 	for _, version := range []string{"", "1.2.3", "1.2.4"} {

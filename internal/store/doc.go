@@ -1,20 +1,18 @@
 // Package store keeps the daemon's state in one file, a bbolt database.
 //
-// Nouns: a Store is the open file, keys are strings with a prefix per owner ("peer/", "attach/"), values are bytes
-// their owners understand; a Save is one change.
+// Keys are strings with a prefix for each package that uses them ("peer/", "attach/"). Values are opaque bytes. A Save is one change.
 //
-// There are two ways to make changes, as disks get full, read-only, slow and broken while frames need none:
+// Disks can be full, read-only, slow or broken, but forwarding frames needs no disk. So there are two ways to make a change:
 //
-//   - Update (and Put, Delete) is durable or fails, and a failed change never counts. It is for whatever somebody is promised: an
-//     address, a share of the ring, a policy, an answer to a user.
-//   - Keep counts at once and reaches the disk when it can. It is for what can be learned again, and for what is gone already.
+//   - Update (also Put and Delete) is durable or fails, and a failed change never takes effect. Use it for anything that is promised to a
+//     user or peer: an address, a part of the ring, a policy.
+//   - Keep takes effect at once and reaches the disk when possible. Use it for state that can be learned again, and to delete records of
+//     things that no longer exist.
 //
-// An Update comes after every earlier Keep, so that whoever has performed one may speak of both. Fault says what is wrong with the disk.
+// A successful Update also makes every earlier Keep durable. Fault reports what is wrong with the disk.
 //
-// Concurrency: a Store may be used by many goroutines; writes happen one at a time. Who owns a key changes it one change after the other.
-// The file belongs to one process: a second Open fails after a short wait.
+// A Store is safe for concurrent use, and performs one write at a time. Callers must not change the same key concurrently. Only one
+// process can open the file: a second Open fails after a short wait.
 //
-// Backup copies the file while it is in use; a copy given to Restore takes the file's place when that is opened next.
-//
-// What does not belong here: the meaning of any value.
+// Backup copies the file while it is in use. Restore stages a copy, which replaces the file at the next Open.
 package store

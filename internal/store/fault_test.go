@@ -15,12 +15,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// badDisk is a disk that can be full, and slow.
+// badDisk is a fake disk that can be full or slow.
 type badDisk struct {
 	mu      sync.Mutex
 	content map[string]string
 	fault   error
-	late    bool          // the fault comes when the changes are made
+	late    bool          // fail after applying the changes
 	hold    chan struct{} // not nil: writes wait until it is closed
 }
 
@@ -78,8 +78,8 @@ func shown(s *Store) map[string]string {
 	return out
 }
 
-// Whatever a disk refuses, before or after it has written, an Update is durable or does not count, a Keep counts at once, and
-// in the end the disk has what readers see.
+// Whether the disk fails before or after writing, an Update is durable or has no effect, a Keep takes effect at once, and the file
+// eventually matches memory.
 func TestDiskFaults(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, d := onDisk(patience{update: time.Minute, keep: time.Minute})
@@ -127,7 +127,7 @@ func TestDiskFaults(t *testing.T) {
 	})
 }
 
-// A disk that does not answer makes nobody wait for ever, nor twice; what it took all the same does not count.
+// A hanging disk makes callers time out, and later callers fail at once. A timed-out change has no effect even if it was written.
 func TestSlowDisk(t *testing.T) {
 	s, d := onDisk(patience{update: 20 * time.Millisecond, keep: time.Millisecond})
 	hold := make(chan struct{})
@@ -145,13 +145,13 @@ func TestSlowDisk(t *testing.T) {
 	soon(t, func() bool { return errors.Is(s.Fault(), ErrSlow) })
 	d.set(nil, false, nil)
 	close(hold)
-	soon(t, func() bool { return s.Update(nil) == nil }) // all that was kept is there
+	soon(t, func() bool { return s.Update(nil) == nil }) // all Keep changes are on disk
 	if diff := cmp.Diff(map[string]string{"b": "2"}, d.now()); diff != "" || s.Fault() != nil {
 		t.Errorf("fault %v\n%s", s.Fault(), diff)
 	}
 }
 
-// What was refused is tried again without anybody asking.
+// A failed write is retried in the background.
 func TestDiskRecovers(t *testing.T) {
 	s, d := onDisk(patience{update: time.Minute, keep: time.Minute})
 	d.set(syscall.EROFS, false, nil)

@@ -19,24 +19,24 @@ import (
 	"weave.example/weave/internal/diskfault"
 )
 
-// Names inside the file. A file of ours has both buckets from its first transaction on.
+// Names inside the file. The first transaction creates both buckets.
 var (
 	metaBucket = []byte("weave")
 	dataBucket = []byte("state")
 	schemaKey  = []byte("schema")
-	writerKey  = []byte("writer") // the version of the program that had the file last; earlier ones leave it as it is
+	writerKey  = []byte("writer") // version of the program that last opened the file; earlier releases do not update it
 )
 
-// database is the file. It has one user at a time.
+// database wraps the bbolt file. It is not safe for concurrent use.
 type database struct {
 	path   string
-	db     *bbolt.DB // nil: the disk is read-only, and the file is to be opened again
-	file   *os.File  // db's
-	broken error     // a panic of db; nil as a rule
+	db     *bbolt.DB // nil if the disk was read-only; write then reopens the file
+	file   *os.File  // the file that db uses
+	broken error     // set after db panicked
 }
 
-// openDatabase opens the file, and makes it if need be. It returns all that is in it: damage is found now, and not when an address is
-// needed.
+// openDatabase opens or creates the file and returns all its values. Reading everything detects damage at the start rather than when a
+// value is needed.
 func openDatabase(path string, timeout time.Duration) (*database, map[string][]byte, error) {
 	d := &database{path: path}
 	_, statErr := os.Stat(path)
@@ -54,7 +54,7 @@ func openDatabase(path string, timeout time.Duration) (*database, map[string][]b
 	return d, values, nil
 }
 
-// readDatabase reads a file that cannot be written now.
+// readDatabase reads the file without write access, and leaves it closed.
 func readDatabase(path string, timeout time.Duration) (*database, map[string][]byte, error) {
 	d := &database{path: path}
 	if err := d.open(timeout, true); err != nil {
@@ -65,7 +65,6 @@ func readDatabase(path string, timeout time.Duration) (*database, map[string][]b
 	return &database{path: path}, values, err
 }
 
-// open opens the database.
 func (d *database) open(timeout time.Duration, readOnly bool) error {
 	err := guard(func() (err error) {
 		d.db, err = bbolt.Open(d.path, 0o600, &bbolt.Options{
@@ -85,8 +84,8 @@ func (d *database) open(timeout time.Duration, readOnly bool) error {
 	return err
 }
 
-// guard runs do. bbolt panics where a damaged page leads it astray, and a page beyond the end of a truncated file
-// faults; here both are just a file that cannot be used.
+// guard runs do and turns a panic into ErrCorrupt. bbolt panics on damaged pages, and a page beyond the end of a truncated file causes a
+// memory fault.
 func guard(do func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -97,14 +96,13 @@ func guard(do func() error) (err error) {
 	return do()
 }
 
-// letGo closes the file where bbolt may not have: after a panic nobody does, and the mapping that stays behind would keep the
-// lock (flock(2)).
+// forceClose unlocks and closes the file when bbolt could not. After a panic its memory mapping remains and would keep the flock(2) lock.
 func (d *database) letGo() {
 	_ = unix.Flock(int(d.file.Fd()), unix.LOCK_UN)
 	d.file.Close()
 }
 
-// write makes all changes or, as a rule, none: an error of the very last step may leave them.
+// write applies saves atomically. If the last step of the commit fails, they may be in the file despite the error.
 func (d *database) write(saves []Save) error {
 	if d.db == nil && d.broken == nil {
 		if err := d.open(lockTimeout, false); err != nil {
@@ -130,8 +128,8 @@ func (d *database) write(saves []Save) error {
 	})
 }
 
-// change runs a transaction that writes. After a panic, as where the list of free pages is damaged, bbolt may hold its
-// locks for ever: the database then refuses all changes.
+// change runs a write transaction. After a panic, for example from a damaged free list, bbolt may hold its locks forever, so all later
+// changes fail.
 func (d *database) change(do func(*bbolt.Tx) error) error {
 	if d.broken != nil {
 		return d.broken
@@ -148,7 +146,8 @@ func (d *database) change(do func(*bbolt.Tx) error) error {
 	return err
 }
 
-// prepare makes a new file ours. One that is needs no write, so that it can be opened on a full disk.
+// prepare sets the file's mode and creates the buckets. It writes nothing to an initialized file, which can therefore be opened on a full
+// disk.
 func (d *database) prepare(fresh bool) error {
 	if info, err := os.Stat(d.path); err != nil || info.Mode().Perm() != 0o600 {
 		if err := os.Chmod(d.path, 0o600); err != nil {
@@ -195,7 +194,7 @@ func (d *database) readAll(tx *bbolt.Tx, values map[string][]byte) error {
 		if name, _ := tx.Cursor().First(); name != nil {
 			return fmt.Errorf("%w: it belongs to another program", ErrCorrupt)
 		}
-		return nil // new
+		return nil // a new file
 	}
 	if meta == nil || data == nil {
 		return fmt.Errorf("%w: a part is missing", ErrCorrupt)
@@ -209,7 +208,7 @@ func (d *database) readAll(tx *bbolt.Tx, values map[string][]byte) error {
 	})
 }
 
-// sign notes who has the file. A disk that does not take it now is no reason to fail.
+// sign records the program's version in the file. A failed write is ignored.
 func (d *database) sign(version string) {
 	if version == "" || d.db == nil {
 		return
@@ -251,14 +250,14 @@ func (d *database) close() error {
 	return d.db.Close()
 }
 
-// seal puts the check sum before the value; bbolt has none of its own for data.
+// seal prepends a checksum to the value, because bbolt has none for data.
 func seal(key, value []byte) []byte {
 	out := make([]byte, sumLen, sumLen+len(value))
 	binary.BigEndian.PutUint32(out, checksum(key, value))
 	return append(out, value...)
 }
 
-// unseal returns a copy of the value.
+// unseal verifies the checksum and returns a copy of the value.
 func unseal(key, sealed []byte) ([]byte, error) {
 	if len(sealed) < sumLen || binary.BigEndian.Uint32(sealed) != checksum(key, sealed[sumLen:]) {
 		return nil, fmt.Errorf("%w: wrong check sum of %q", ErrCorrupt, key)
@@ -271,7 +270,7 @@ func checksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, table), table, value)
 }
 
-// explain turns bbolt's words into what the user can do.
+// explain adds the path and a remedy to an error from bbolt or the file system.
 func explain(path string, err error) error {
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
@@ -291,7 +290,7 @@ func explain(path string, err error) error {
 	return fmt.Errorf("%s: %w", path, err)
 }
 
-// prepareDir makes the directory, which nobody else may write to.
+// prepareDir creates the directory and checks that other users cannot write to it.
 func prepareDir(dir string) error {
 	return diskfault.Explain(diskfault.Private(dir), dir, stateVariable)
 }

@@ -18,12 +18,11 @@ import (
 )
 
 const (
-	// schema is the version of what the values mean as a whole. A file of a later one is refused.
+	// schema is the version of the stored data as a whole. A file with a later version is refused.
 	schema = 1
-	// lockTimeout is how long Open waits for another process to let go of the file; a daemon that is just stopping
-	// does so in less.
+	// lockTimeout is how long Open waits for another process to release the file. A stopping daemon needs less.
 	lockTimeout = 2 * time.Second
-	// stateVariable lets users choose where the file is.
+	// stateVariable is the environment variable that chooses the file's directory.
 	stateVariable = "WEAVE_STATE_DIR"
 	sumLen        = 4 // bytes of CRC-32 (Castagnoli, big endian) over key and value, before each value
 )
@@ -31,42 +30,43 @@ const (
 var (
 	// ErrInUse means that another process has the file open.
 	ErrInUse = errors.New("in use")
-	// ErrCorrupt means that the file is not one of ours, or damaged.
+	// ErrCorrupt means that the file is damaged or is not a state file.
 	ErrCorrupt = errors.New("not a usable state file")
-	// ErrSlow means that the disk has not taken a change in time.
+	// ErrSlow means that a write timed out.
 	ErrSlow   = errors.New("the disk does not answer")
 	errClosed = errors.New("the store is closed")
 )
 
-// Store is an open state file. All values are in memory too, so that nobody who reads waits for the disk.
+// Store is an open state file. All values are also in memory, so reads never wait for the disk.
 type Store struct {
 	path string
 	patience
 
 	mu     sync.Mutex
 	values map[string][]byte
-	keys   *btree.BTreeG[string] // of values, in their order
+	keys   *btree.BTreeG[string] // the keys of values, sorted
 	unsaved
 	writer
 }
 
-// patience is how long callers wait for the disk.
+// timeouts limit how long callers wait for the disk.
 type patience struct {
-	update time.Duration // Update, before it fails
-	keep   time.Duration // Keep, before it leaves the rest to the writer
+	update time.Duration // Update fails after this
+	keep   time.Duration // Keep returns after this, and the write continues in the background
 }
 
-// Save is one change: Value replaces what Key had, nil deletes it.
+// Save is one change. Value replaces the value of Key, and nil deletes the key.
 type Save struct {
 	Key   string
 	Value []byte
 }
 
-// Open opens the state file at path, making it, and its directory, when they are missing. One that is there can be on a disk that
-// is full or read-only: then changes wait in memory. Errors say what to do about them.
+// Open opens the state file at path, and creates it and its directory if necessary. An existing file may be on a full or read-only disk;
+// Keep changes then wait in memory. Errors include a remedy.
 func Open(path string) (*Store, error) { return OpenAs(path, "") }
 
-// OpenAs is Open by a program of that version, which the file names to earlier ones that do not know its schema.
+// OpenAs is like Open and records version in the file. An older program that does not know the file's schema names that version in its
+// error.
 func OpenAs(path, version string) (*Store, error) { return open(path, version, lockTimeout) }
 
 func open(path, version string, timeout time.Duration) (*Store, error) {
@@ -92,7 +92,7 @@ func open(path, version string, timeout time.Duration) (*Store, error) {
 	return s, nil
 }
 
-// Get returns the value of key and whether there is one. The value is the caller's.
+// Get returns a copy of the value of key and reports whether the key exists.
 func (s *Store) Get(key string) (value []byte, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,8 +100,8 @@ func (s *Store) Get(key string) (value []byte, ok bool, err error) {
 	return bytes.Clone(value), ok, nil
 }
 
-// List returns everything whose key begins with prefix, in the order of the keys, and costs no more than that. The values are the
-// caller's.
+// List returns copies of all records whose key starts with prefix, sorted by key. Its cost depends on the matches, not on the size of the
+// store.
 func (s *Store) List(prefix string) ([]Save, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,7 +116,7 @@ func (s *Store) List(prefix string) ([]Save, error) {
 	return found, nil
 }
 
-// Put is Update with the value of one key.
+// Put calls Update to set one key.
 func (s *Store) Put(key string, value []byte) error {
 	if value == nil {
 		value = []byte{}
@@ -124,13 +124,13 @@ func (s *Store) Put(key string, value []byte) error {
 	return s.Update([]Save{{Key: key, Value: value}})
 }
 
-// Delete is Update without a key; it need not exist.
+// Delete calls Update to delete one key, which need not exist.
 func (s *Store) Delete(key string) error {
 	return s.Update([]Save{{Key: key}})
 }
 
-// Update makes all changes or, on an error, none. It returns when they are on the disk, and with them, unless they were there before,
-// whatever Keep was given; without changes it does only that. A disk that does not answer in time is an error.
+// Update applies all changes or, on error, none. It returns when they are on disk. Unless they were there already, it also writes all
+// earlier Keep changes; with no changes it does only that. It fails if the disk does not respond in time.
 func (s *Store) Update(saves []Save) error {
 	for _, save := range saves {
 		if len(save.Key) == 0 || len(save.Key) > bbolt.MaxKeySize {
@@ -149,20 +149,20 @@ func (s *Store) Update(saves []Save) error {
 	return nil
 }
 
-// differs tells whether a change is one. The caller holds mu.
+// differs reports whether save would change the value in memory. The caller holds mu.
 func (s *Store) differs(save Save) bool {
 	value, ok := s.values[save.Key]
 	return ok != (save.Value != nil) || !bytes.Equal(value, save.Value)
 }
 
-// lacks tells whether the file may not have a change. The caller holds mu.
+// lacks reports whether save may be missing from the file. The caller holds mu.
 func (s *Store) lacks(save Save) bool {
 	_, dirty := s.dirty[save.Key]
 	return dirty || s.differs(save)
 }
 
-// Keep makes changes that count at once, whatever the disk says: they are written as soon as that is possible, and lost only if the
-// daemon ends before. It is for what can be learned again, and for what is gone already. It waits a moment for a disk that works.
+// Keep applies changes at once, whatever the state of the disk. They are written as soon as possible and lost only if the daemon exits
+// first. Use it for state that can be learned again, or to delete obsolete records. If the disk works, Keep waits briefly for the write.
 func (s *Store) Keep(saves ...Save) {
 	s.mu.Lock()
 	changes := slices.DeleteFunc(slices.Clone(saves), func(save Save) bool { return !s.differs(save) })
@@ -171,11 +171,11 @@ func (s *Store) Keep(saves ...Save) {
 	well := s.fault == nil
 	s.mu.Unlock()
 	if len(changes) > 0 && well {
-		_ = s.write(nil, s.patience.keep) // the writer tries again
+		_ = s.write(nil, s.patience.keep) // the writer retries
 	}
 }
 
-// apply changes what readers see. The caller holds mu.
+// apply updates the values in memory. The caller holds mu.
 func (s *Store) apply(saves []Save) {
 	for _, save := range saves {
 		if save.Value == nil {
@@ -188,11 +188,11 @@ func (s *Store) apply(saves []Save) {
 	}
 }
 
-// Path tells where the file is.
+// Path returns the file's path.
 func (s *Store) Path() string { return s.path }
 
-// Load decodes the JSON records under a prefix and passes each to use, with the rest of its key. It deletes those that are unreadable or that use
-// refuses.
+// Load decodes the JSON records under prefix and passes each to use, with the rest of its key. It deletes records that are unreadable or
+// for which use returns false.
 func Load[T any](s *Store, prefix string, use func(id string, v T) bool) error {
 	saves, err := s.List(prefix)
 	for _, one := range saves {
@@ -204,7 +204,7 @@ func Load[T any](s *Store, prefix string, use func(id string, v T) bool) error {
 	return err
 }
 
-// KeepJSON is Keep for one record of plain data.
+// KeepJSON calls Keep with the JSON encoding of v, which must be plain data.
 func (s *Store) KeepJSON(key string, v any) {
 	value, _ := json.Marshal(v)
 	s.Keep(Save{Key: key, Value: value})

@@ -65,7 +65,7 @@ func TestPutGetListDelete(t *testing.T) {
 	}
 }
 
-// An update is whole or nothing.
+// An update is atomic.
 func TestUpdateFailsWhole(t *testing.T) {
 	s := mustOpen(t, filepath.Join(t.TempDir(), "weave.db"))
 	long := strings.Repeat("x", bbolt.MaxKeySize+1)
@@ -175,7 +175,7 @@ func TestDamage(t *testing.T) {
 	mustOpen(t, path)
 }
 
-// Whatever byte of the file is wrong, Open returns.
+// Open returns, whichever byte of the file is corrupt.
 func TestDamageAnywhere(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "weave.db")
@@ -194,8 +194,8 @@ func TestDamageAnywhere(t *testing.T) {
 	})
 }
 
-// A list of free pages that names pages in use makes bbolt panic, at once or at a later change; here that is an error, and
-// the file can be opened by another right after.
+// A free list that names pages in use makes bbolt panic, at once or at a later change. The store returns an error instead and releases the
+// file.
 func TestDamagedFreeList(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weave.db")
 	good := filled(t, path)
@@ -221,7 +221,7 @@ func TestDamagedFreeList(t *testing.T) {
 	mustOpen(t, path)
 }
 
-// usedUp changes a file until an error comes, a few times at most, and returns how many did.
+// usedUp changes a file a few times at most, until an error occurs, and returns the number of errors.
 func usedUp(t *testing.T, path string, content []byte) int {
 	t.Helper()
 	if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -246,7 +246,7 @@ func usedUp(t *testing.T, path string, content []byte) int {
 	return 0
 }
 
-// foreign makes a bbolt file that is not as ours are.
+// foreign creates a bbolt file with another layout.
 func foreign(t *testing.T, path string, fill func(*bbolt.Tx) error) {
 	t.Helper()
 	db, err := bbolt.Open(path, 0o600, nil)
@@ -285,7 +285,7 @@ func TestForeign(t *testing.T) {
 	mustOpen(t, none)
 }
 
-// A store says what a map would, over any run of operations and reopenings.
+// A store behaves like a map over any sequence of operations and reopenings.
 func TestAgainstMap(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weave.db")
 	rapid.Check(t, func(t *rapid.T) {

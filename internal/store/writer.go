@@ -13,37 +13,37 @@ const (
 	firstRetry = 500 * time.Millisecond
 	lastRetry  = 10 * time.Second
 
-	keysDegree = 32 // of the tree of keys: nodes have 31 to 63 of them
+	keysDegree = 32 // degree of the B-tree of keys: 31 to 63 per node
 )
 
-// unsaved is what the file lacks.
+// unsaved tracks the changes that are not in the file yet.
 type unsaved struct {
-	dirty  map[string]uint64 // keys of which the file may have another value, by the change that made them so
+	dirty  map[string]uint64 // keys whose value in the file may differ, with the number of their last change
 	change uint64
-	fault  error // of the last attempt; nil: it worked
+	fault  error // error of the last write, if it failed
 }
 
-// writer is the goroutine that writes the file, and what waits for it.
+// writer is the state of the goroutine that writes the file.
 type writer struct {
 	queue   []*job
-	since   time.Time // when the present write began; zero: there is none
+	since   time.Time // start of the write in progress; zero if there is none
 	wake    chan struct{}
 	closing chan struct{}
 	ended   chan struct{}
-	result  error // of closing the file
+	result  error // error from closing the file
 }
 
-// job is a change that somebody waits for.
+// job is a write that a caller waits for.
 type job struct {
 	saves     []Save
-	copy      io.Writer  // not nil: gets a copy of the file after that
-	done      chan error // has room
-	abandoned bool       // nobody waits any more: it does not count
+	copy      io.Writer  // if not nil, receives a copy of the file after the write
+	done      chan error // buffered
+	abandoned bool       // the caller timed out, so the saves must not take effect
 }
 
-// disk is a database, or what stands for one in tests.
+// disk is implemented by database and by fakes in tests.
 type disk interface {
-	// write makes all changes or none; after an error it may have made them all the same.
+	// write applies saves atomically. They may be in the file even after an error.
 	write([]Save) error
 	copy(io.Writer) error
 	close() error
@@ -59,7 +59,7 @@ func (s *Store) start(db disk) {
 	go s.run(db)
 }
 
-// Fault says why changes wait in memory, or fail; nil if all is well.
+// Fault returns the reason why changes fail or wait in memory, or nil if the disk works.
 func (s *Store) Fault() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,14 +69,14 @@ func (s *Store) Fault() error {
 	return s.fault
 }
 
-// stuck tells whether the present write takes longer than a while. The caller holds mu.
+// stuck reports whether the write in progress has taken longer than limit. The caller holds mu.
 func (s *Store) stuck(limit time.Duration) bool {
 	return !s.since.IsZero() && time.Since(s.since) > limit
 }
 
 func (s *Store) slow() error { return fmt.Errorf("%s: %w: see dmesg", s.path, ErrSlow) }
 
-// soil notes that the file lacks the values of some keys. The caller holds mu.
+// markDirty records that the file may have other values for the keys of saves. The caller holds mu.
 func (s *Store) soil(saves []Save) {
 	for _, save := range saves {
 		s.change++
@@ -84,16 +84,16 @@ func (s *Store) soil(saves []Save) {
 	}
 }
 
-// write has the writer write saves after all that is dirty, and waits for it, but not for ever.
+// write writes all dirty keys and then saves. It waits for at most limit.
 func (s *Store) write(saves []Save, limit time.Duration) error {
 	return s.do(&job{saves: saves}, limit)
 }
 
-// do has the writer do a job, and waits for it, but not for ever.
+// do queues a job for the writer and waits for at most limit.
 func (s *Store) do(j *job, limit time.Duration) error {
 	j.done = make(chan error, 1)
 	s.mu.Lock()
-	if s.stuck(limit) { // others have waited in vain
+	if s.stuck(limit) { // earlier callers have already timed out
 		s.mu.Unlock()
 		return s.slow()
 	}
@@ -115,16 +115,16 @@ func (s *Store) do(j *job, limit time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
-	case err := <-j.done: // just now
+	case err := <-j.done: // finished at the last moment
 		return err
 	default:
 	}
 	j.abandoned = true
-	s.soil(j.saves) // the disk may yet take them
+	s.soil(j.saves) // they may still reach the file and must then be overwritten
 	return s.slow()
 }
 
-// run writes until the store is closed. What the disk refused it tries again.
+// run performs writes until the store is closed, and retries failed ones.
 func (s *Store) run(db disk) {
 	defer close(s.ended)
 	wait := firstRetry
@@ -145,7 +145,7 @@ func (s *Store) run(db disk) {
 		switch clean, well := s.state(); {
 		case clean:
 			wait = firstRetry
-		case well || again: // an abandoned change, or one that is refused again
+		case well || again: // an abandoned change, or a failed retry
 			retry.Reset(wait)
 			wait = min(2*wait, lastRetry)
 		default:
@@ -155,14 +155,14 @@ func (s *Store) run(db disk) {
 	s.result = db.close()
 }
 
-// state tells whether the file has everything, and whether the last write worked.
+// state reports whether the file is up to date, and whether the last write succeeded.
 func (s *Store) state() (clean, well bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.dirty) == 0, s.fault == nil
 }
 
-// next is what to write now: what somebody waits for or, to try again, what is dirty.
+// next returns the next queued job. If there is none and again is set, it returns a job that writes only the dirty keys, if any.
 func (s *Store) next(again bool) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,7 +179,7 @@ func (s *Store) next(again bool) *job {
 	return nil
 }
 
-// finish writes one job, after all that is dirty.
+// finish writes all dirty keys and then the job's saves, in one transaction.
 func (s *Store) finish(j *job, db disk) {
 	s.mu.Lock()
 	saves, before := make([]Save, 0, len(s.dirty)+len(j.saves)), s.change
@@ -202,7 +202,7 @@ func (s *Store) finish(j *job, db disk) {
 	defer s.mu.Unlock()
 	s.since, s.fault = time.Time{}, err
 	if err != nil {
-		s.soil(j.saves) // an error of the last step may leave them in the file
+		s.soil(j.saves) // a failed commit may have left them in the file
 		j.done <- err
 		return
 	}
@@ -217,7 +217,7 @@ func (s *Store) finish(j *job, db disk) {
 	j.done <- nil
 }
 
-// Close writes what the file lacks, if the disk takes it, and releases the file. The error says why something is lost.
+// Close writes the pending changes if possible and releases the file. If changes are lost, the error says why.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	select {

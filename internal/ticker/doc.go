@@ -1,12 +1,13 @@
-// Package ticker has the periodic work of a process done together, so that an idle process wakes seldom.
+// Package ticker aligns the periodic work of a process, so that an idle process rarely wakes up.
 //
-//   - Ticker: like time.Ticker, but ticks of all tickers fall on common moments: those of one with a period of 5 s are also
-//     moments of one with a period of 1 s. Every is a loop that has one.
+// A Ticker is like a time.Ticker, but all tickers share one time base: each tick of a 5 s ticker coincides with a tick of a 1 s ticker.
+// Every wraps a Ticker in an iterator.
 //
-// The timers of package time are no good for that. Each wakes the scheduler's monitor thread besides one that runs the goroutine, and that
-// one twice, as epoll_wait(2) counts in milliseconds: some ten context switches. A descriptor of timerfd_create(2) wakes one thread once.
+// The timers of package time are too expensive for this. Each one wakes the scheduler's monitor thread and the thread that runs the
+// goroutine, the latter twice because epoll_wait(2) counts in milliseconds. That is about ten context switches. A timerfd_create(2)
+// descriptor wakes one thread once.
 //
-// Any goroutine may use a Ticker, and stop it.
+// A Ticker is safe for concurrent use.
 //
-// What does not belong here: anything that has to be on time by more than a few milliseconds, or that happens often while there is traffic.
+// Do not use this package for work that needs more than millisecond precision, or that runs frequently under traffic.
 package ticker

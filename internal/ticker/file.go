@@ -6,15 +6,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// File tells what is at a path. Zero is nothing.
+// File identifies the file at a path. The zero File means that there is none.
 type File struct {
 	major, minor uint32
 	inode        uint64
 	Mode         uint16 // as in stat(2)
 }
 
-// FileAt looks what is at a path, by a system call that Go's scheduler is not told of, see clock. So it is for paths in memory, such as below /run,
-// at which somebody looks every other second; a disk may take its time.
+// FileAt returns the file at path. It uses a raw system call that bypasses Go's scheduler (see clock). Use it only to poll paths in memory,
+// such as those below /run, because a disk could block the thread.
 func FileAt(path string) File {
 	name, err := unix.BytePtrFromString(path)
 	if err != nil {
@@ -32,7 +32,7 @@ func FileAt(path string) File {
 	return File{}
 }
 
-// oldFileAt is FileAt by the call that every kernel has.
+// oldFileAt is like FileAt but uses lstat(2), which every kernel has.
 func oldFileAt(path string) File {
 	var st unix.Stat_t
 	if unix.Lstat(path, &st) != nil {

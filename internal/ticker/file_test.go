@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A file is the same until another one has its name.
+// FileAt returns the same File until the path is replaced.
 func TestFileAt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
 	if FileAt(path) != (File{}) || oldFileAt(path) != (File{}) {

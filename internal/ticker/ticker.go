@@ -18,7 +18,7 @@ type Ticker struct {
 	send   chan time.Time
 	period time.Duration
 	next   time.Duration // since all.began; guarded by all.mu
-	timer  *time.Ticker  // where there is no timerfd; else nil
+	timer  *time.Ticker  // fallback if timerfd is unavailable
 }
 
 // New makes a Ticker. The first tick comes after at least half a period and at most one and a half.
@@ -41,7 +41,7 @@ func (t *Ticker) Stop() {
 	all.remove(t)
 }
 
-// Reset changes the period, which begins anew.
+// Reset changes the period and restarts it.
 func (t *Ticker) Reset(period time.Duration) {
 	if t.timer != nil {
 		t.timer.Reset(period)
@@ -50,7 +50,7 @@ func (t *Ticker) Reset(period time.Duration) {
 	all.reset(t, period)
 }
 
-// Every ticks until ctx ends.
+// Every yields a tick each period until ctx ends.
 func Every(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
 		t := New(period)
@@ -68,19 +68,19 @@ func Every(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
 	}
 }
 
-// all is the tickers of the process. One goroutine waits for the next tick of any while there are some.
+// all holds the process's tickers. While there are any, one goroutine waits for the earliest tick.
 var all = tickers{began: time.Now()}
 
 type tickers struct {
-	began time.Time // of which all ticks are multiples of their periods away
+	began time.Time // time base: each tick is a multiple of its period after it
 
 	mu    sync.Mutex
 	list  []*Ticker
 	clock *clock        // nil while there are no tickers
-	armed time.Duration // when it wakes us
+	armed time.Duration // when the clock fires, relative to began
 }
 
-// add is false if the kernel gives no clock.
+// add registers t. It returns false if no timerfd can be created.
 func (a *tickers) add(t *Ticker) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -104,7 +104,7 @@ func (a *tickers) reset(t *Ticker, period time.Duration) {
 	a.schedule(t)
 }
 
-// schedule finds a ticker's next tick, and has the clock wake us by then.
+// schedule computes a ticker's next tick and arms the clock if that is the earliest.
 func (a *tickers) schedule(t *Ticker) {
 	now := time.Since(a.began)
 	t.next = (now + t.period + t.period/2).Truncate(t.period)
@@ -128,7 +128,7 @@ func (a *tickers) remove(t *Ticker) {
 		}
 	}
 	if len(a.list) == 0 && a.clock != nil {
-		_ = a.clock.file.Close() // which ends run
+		_ = a.clock.file.Close() // ends run
 		a.clock = nil
 	}
 }
@@ -165,7 +165,8 @@ func (a *tickers) tick(c *clock) {
 	}
 }
 
-// clock is a timerfd that Go's poller waits for. Its system calls never wait, and Go's scheduler is not told of them: that would wake its monitor.
+// clock is a timerfd registered with Go's poller. Its system calls never block, so they are made raw: entering the scheduler would wake its
+// monitor thread.
 type clock struct {
 	file *os.File
 	raw  syscall.RawConn
@@ -184,15 +185,15 @@ func newClock() (*clock, error) {
 	return c, nil
 }
 
-// set has wait return after a while, once.
+// set arms the clock to fire once, after the given time.
 func (c *clock) set(after time.Duration) {
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(after))}
-	_ = c.raw.Control(func(fd uintptr) { // false when it is being closed
+	_ = c.raw.Control(func(fd uintptr) { // fails only while the clock is being closed
 		_, _, _ = unix.RawSyscall6(unix.SYS_TIMERFD_SETTIME, fd, 0, uintptr(unsafe.Pointer(&spec)), 0, 0, 0)
 	})
 }
 
-// wait returns false when the clock is closed.
+// wait blocks until the clock fires. It returns false when the clock is closed.
 func (c *clock) wait() bool {
 	return c.raw.Read(func(fd uintptr) bool {
 		var times [8]byte

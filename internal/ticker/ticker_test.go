@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Ticks of tickers whose periods are multiples of each other come together, a stopped one has none, and the last takes the clock along.
+// Tickers whose periods are multiples of each other tick together. A stopped ticker is silent, and stopping the last closes the clock.
 func TestTicksComeTogether(t *testing.T) {
 	const period = 20 * time.Millisecond
 	short, long, stopped := New(period), New(3*period), New(period)
@@ -41,7 +41,7 @@ func TestTicksComeTogether(t *testing.T) {
 	}
 }
 
-// Every ends with its context, and whoever leaves the loop stops the ticks.
+// Every ends with its context, and breaking out of the loop stops the ticker.
 func TestEvery(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -64,7 +64,7 @@ func TestEvery(t *testing.T) {
 	}
 }
 
-// A slow receiver gets one tick, and goes on in time.
+// A slow receiver gets one pending tick and then continues on schedule.
 func TestSlowReceiver(t *testing.T) {
 	const period = 10 * time.Millisecond
 	tick, other := New(period), New(period)

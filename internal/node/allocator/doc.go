@@ -1,25 +1,25 @@
-// Package allocator gives out addresses on this host.
+// Package allocator allocates addresses on this host.
 //
-// Loop owns ipam.Core, which shares the range with the other hosts. What several callers want at the same time is made durable by one
-// write to the state file, and nobody hears of an address before.
+// Loop owns the ipam.Core, which divides the range with the other hosts. Concurrent requests share one write to the state file, and no
+// caller gets an address before that write.
 //
 // # How an address is found
 //
-// attach without an address asks the loop that owns ipam.Core. If this host owns a free address in the subnet, the answer is a
-// write to the state file away, which all callers of that moment share. If not, the core asks another owner by message; that one
-// splits its part, saves, and answers with the new entries of the ring, which go to everybody else as well. The ring is a set of
-// intervals, each with an owner and a version; of two with the same start the higher version counts, so any two copies merge to the
-// same, in any order. An interval says nothing beyond its end and the start of the next: whoever knows only a part of the ring
-// takes nothing for its own that it has given away or never had. Only the owner writes about what it owns. What nobody owns yet
-// (the first ring) or whose owner is dead (its successor) is decided by Paxos; the votes themselves are gossiped, so there are no
-// messages to lose. A removed peer is a tombstone per incarnation, and all that this incarnation owned is its successor's, including what others hear
-// of late.
+// If this host owns a free address in the subnet, an allocation costs only that write. Otherwise the core asks another owner for space.
+// That owner splits its space, saves the result, and sends the new ring entries to the requester and to all other peers.
 //
-// Two networks that began apart have a ring each. When they meet, the ring whose genesis ranks lower gives way: each of its hosts
-// tells what its containers use, fetches the other ring, and makes it its own in one write. No owner gives anything out until the
-// peers in sight have told what they use, and what they use becomes theirs in the ring. ipam/doc.go has the rules and the reasons.
+// The ring is a set of intervals, each with an owner and a version. Of two intervals with the same start the higher version wins, so
+// copies of the ring merge to the same result in any order. An interval says nothing about addresses beyond its end or the start of the
+// next interval. A peer that knows only part of the ring therefore never claims space that it gave away or never had.
+//
+// Only an owner changes its intervals. Paxos decides the two cases without a living owner: the first ring, and the successor of a dead
+// peer. The votes themselves are gossiped, so a lost message does no harm. A removed peer gets one tombstone per incarnation. The successor
+// inherits all space of that incarnation, including space that other peers learn of later.
+//
+// Two networks that started separately have a ring each. When they connect, the hosts of the lower-ranking ring report the addresses that
+// they use, fetch the other ring, and adopt it in one write. Package ipam has the rules and the reasons.
 //
 // On a node of a Kubernetes cluster, the allocator skips all addresses that the cluster lists for pods: see AvoidPods.
 //
-// What does not belong here: what an address is for. Holders are idents.
+// The package does not know what an address is for. It knows a holder only by its owner ID.
 package allocator

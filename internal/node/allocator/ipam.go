@@ -23,9 +23,9 @@ import (
 	"weave.example/weave/peer"
 )
 
-const ipamPrefix = "ipam/" // of the keys in the state file
+const ipamPrefix = "ipam/" // prefix of the keys in the state file
 
-// Loop owns ipam.Core. What several callers want at the same time is made durable by one write.
+// Loop owns the ipam.Core. Concurrent requests share one write to the state file.
 type Loop struct {
 	*loop
 	core *ipam.Core
@@ -35,14 +35,14 @@ type Loop struct {
 	told ipam.Reachable
 
 	Callbacks
-	moving sync.WaitGroup // of calls of Readdress
+	moving sync.WaitGroup // running calls of Readdress
 	pods   podAddresses
 }
 
-// Callbacks are what the loop has others do. They are set before Run.
+// Callbacks are the functions that the Loop calls in other packages. Set them before Run.
 type Callbacks struct {
 	Readdress func(context.Context, ipam.Holding)     // gives a container another address
-	Reap      func(ctx context.Context) (bool, error) // releases what namespaces held that are gone; false: there were none
+	Reap      func(ctx context.Context) (bool, error) // releases the addresses of vanished namespaces; reports whether there were any
 }
 
 type (
@@ -51,7 +51,7 @@ type (
 	effects = coreloop.Effects[ipam.View, ipam.Reply]
 )
 
-// Open makes the allocator of a host, whose name self has, and takes up what it had.
+// Open creates the allocator for the peer named in self and restores its saved state.
 func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) (*Loop, error) {
 	self.Range, self.Init, self.ReclaimAfter = cfg.Range, cfg.Init, cfg.ReclaimAfter
 	var seed [32]byte
@@ -76,7 +76,7 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 	return l, nil
 }
 
-// Run works until ctx ends.
+// Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	defer l.moving.Wait()
 	defer l.followPods(ctx)()
@@ -98,7 +98,7 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 	for _, e := range fx.Events {
 		out.After = append(out.After, func(context.Context) { l.event(e) })
 	}
-	if l.Readdress == nil { // the daemon is not ready for that
+	if l.Readdress == nil { // the daemon has not set the callback yet
 		return out
 	}
 	for _, h := range fx.Readdress {
@@ -107,9 +107,9 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 	return out
 }
 
-// refuse answers a request of which the disk does not take what was decided.
+// refuse turns a reply into a failure when its changes could not be saved.
 func refuse(r ipam.Reply, err error) ipam.Reply {
-	if r.Fault != "" || r.Holdings != nil { // a list is no promise
+	if r.Fault != "" || r.Holdings != nil { // a listing does not depend on the write
 		return r
 	}
 	return ipam.Reply{ID: r.ID, Fault: ipam.Fault(err.Error())}
@@ -124,7 +124,7 @@ func (l *Loop) event(e ipam.Event) {
 	l.log.LogAttrs(context.Background(), level, e.Text, attrs...)
 }
 
-// look tells the core who can be reached, if that has changed.
+// look returns a Reachable input if the reachable peers or the electors have changed.
 func (l *Loop) look() []ipam.Input {
 	v := l.mesh.View.Load()
 	if v == nil {
@@ -143,9 +143,8 @@ func (l *Loop) look() []ipam.Input {
 	return []ipam.Input{now}
 }
 
-// electors is of how many peers the first ring needs a majority: ourselves and
-// the targets, without those that turned out to be ourselves or will never be
-// dialled again for another reason.
+// electors returns the number of peers of which the first ring needs a majority: this host and its targets. It skips targets that will
+// never be dialled again, such as the host's own address.
 func electors(v *peer.View) int {
 	never := map[string]bool{}
 	for _, c := range v.Connections {
@@ -162,8 +161,7 @@ func electors(v *peer.View) int {
 	return n
 }
 
-// ask has the core do something and waits for its reply. When ctx ends first,
-// what was asked for is called off.
+// ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
 func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (ipam.Reply, error) {
 	r, err := l.Ask(ctx, func(id uint64) ipam.Input { return input(ipam.ReqID(id)) })
 	if err != nil {

@@ -62,7 +62,7 @@ func newStoredLoop(tb testing.TB, prepare ...func(*Loop)) (*Loop, *store.Store) 
 	return l, st
 }
 
-// What a reply says is on the disk, however many ask at once.
+// An address is on disk before its reply, however many callers ask at once.
 func TestAllocationsAreDurable(t *testing.T) {
 	l, st := newStoredLoop(t)
 	var wg sync.WaitGroup
@@ -86,7 +86,7 @@ func TestAllocationsAreDurable(t *testing.T) {
 	}
 }
 
-// A caller that goes away leaves nothing behind.
+// A cancelled request leaves nothing behind.
 func TestCallerGivesUp(t *testing.T) {
 	l := newIPAMLoop(t)
 	small := netip.MustParsePrefix("10.32.0.0/30")
@@ -159,8 +159,7 @@ func TestElectors(t *testing.T) {
 	}
 }
 
-// BenchmarkDurableAllocate counts allocations that are on the disk, of one
-// caller and of many at once.
+// BenchmarkDurableAllocate measures saved allocations, for one caller and for many concurrent ones.
 func BenchmarkDurableAllocate(b *testing.B) {
 	for _, callers := range []int{1, 16, 64} {
 		b.Run(fmt.Sprint(callers, "-callers"), func(b *testing.B) {

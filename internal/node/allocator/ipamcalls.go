@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/ipam"
 )
 
-// faultOf gives what is wrong with a request the status that scripts know.
+// faultOf converts a reply's Fault to an error with the HTTP status that scripts expect.
 func faultOf(r ipam.Reply) error {
 	switch r.Fault {
 	case "":
@@ -30,7 +30,7 @@ func (l *Loop) Allocate(ctx context.Context, id string, subnet netip.Prefix) (ne
 	return l.AllocateFor(ctx, id, subnet, false)
 }
 
-// AllocateFor is Allocate, and says whether the holder is a container, whose addresses end with it.
+// AllocateFor is like Allocate. If container is set, the address is released when the container ends.
 func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
 	if !subnet.IsValid() {
 		subnet = l.Cfg.DefaultSubnet
@@ -55,13 +55,13 @@ func (l *Loop) Claim(ctx context.Context, id string, cidr netip.Prefix, assume b
 	return l.ClaimFor(ctx, id, cidr, assume, false)
 }
 
-// ClaimFor is Claim, and says the same.
+// ClaimFor is like Claim. If container is set, the address is released when the container ends.
 func (l *Loop) ClaimFor(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) error {
 	_, err := l.claim(ctx, id, cidr, assume, container)
 	return err
 }
 
-// claim also tells who has the address on this host, if that is why it failed.
+// claim is like ClaimFor, and also returns the local holder if the address is taken.
 func (l *Loop) claim(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) (holder string, err error) {
 	if l.Cfg.Range.Contains(cidr.Addr()) {
 		if err := l.ofOriginal(ctx, id, func(a netip.Addr) bool { return a == cidr.Addr() }); err != nil {
@@ -74,8 +74,8 @@ func (l *Loop) claim(ctx context.Context, id string, cidr netip.Prefix, assume, 
 	return r.Holder, err
 }
 
-// ofOriginal refuses addresses on the clone of another host: they are that host's to
-// give. What an ident has, it keeps.
+// refuseOnClone returns an error if this host is a clone of another, because its space belongs to the original. It allows a holder to
+// request an address that it already has.
 func (l *Loop) ofOriginal(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
 	v := l.mesh.View.Load()
 	if v == nil || v.CloneOf == "" {
@@ -124,6 +124,7 @@ func (l *Loop) Owned(ctx context.Context) ([]api.OwnedAddresses, error) {
 	return out, nil
 }
 
+// Holdings returns all addresses in use on this host.
 func (l *Loop) Holdings(ctx context.Context) ([]ipam.Holding, error) {
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.List{ID: req} })
 	return r.Holdings, err
@@ -146,7 +147,7 @@ func (l *Loop) Settle(ctx context.Context, what any) (string, error) {
 		return fmt.Sprintf("%d IPs taken over from %s\n", r.Counts[0], what.Peer), nil
 	case api.HandOver:
 		if v := l.mesh.View.Load(); v != nil && v.CloneOf != "" {
-			return "", nil // what a clone has is its original's
+			return "", nil // a clone's space belongs to the original
 		}
 		r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.HandOver{ID: req} })
 		return r.Text, err
@@ -173,7 +174,7 @@ func (l *Loop) Waiting() ([]string, netip.Prefix) {
 	return out, l.Cfg.DefaultSubnet
 }
 
-// Report is what status and report show.
+// Report returns the allocator's part of status and report.
 func (l *Loop) Report() *api.IPAM {
 	out := &api.IPAM{
 		Range: l.Cfg.Range.String(), RangeNumIPs: 1 << (32 - l.Cfg.Range.Bits()), DefaultSubnet: l.Cfg.DefaultSubnet.String(),
@@ -213,7 +214,7 @@ func (l *Loop) Report() *api.IPAM {
 	return out
 }
 
-// shared lists the addresses that are used here and elsewhere.
+// shared returns the addresses that are in use both here and on another host.
 func (l *Loop) shared() []api.Shared {
 	var out []api.Shared
 	if v := l.View(); v != nil {
@@ -224,7 +225,7 @@ func (l *Loop) shared() []api.Shared {
 	return out
 }
 
-// Yields gives an address up if somebody elsewhere has had it for longer, and tells whether it did.
+// Yields releases an address if a container on another host has had it longer, and reports whether it did.
 func (l *Loop) Yields(ctx context.Context, ident string, cidr netip.Prefix) bool {
 	shared := func(s ipam.SharedView) bool { return s.Yields && s.Ident == ident && s.CIDR.Addr() == cidr.Addr() }
 	if v := l.View(); v == nil || !slices.ContainsFunc(v.Shared, shared) {
@@ -236,7 +237,7 @@ func (l *Loop) Yields(ctx context.Context, ident string, cidr netip.Prefix) bool
 	return err != nil && ctx.Err() == nil
 }
 
-// Reasons say why a holder waits for an address.
+// Reasons returns why a holder is waiting for an address.
 func (l *Loop) Reasons(ident string) []string {
 	v := l.View()
 	if v == nil {
@@ -245,7 +246,7 @@ func (l *Loop) Reasons(ident string) []string {
 	return v.Reasons(ident)
 }
 
-// Owner reports whether an address of the range is this host's to give, and whether its owner is unreachable.
+// Owner reports whether this host owns an address of the range, and whether its owner is unreachable.
 func (l *Loop) Owner(a netip.Addr) (self, away bool) {
 	v, m := l.View(), l.mesh.View.Load()
 	if v == nil || m == nil || !a.Is4() {

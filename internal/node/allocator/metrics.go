@@ -19,7 +19,7 @@ var (
 	descIPAMDropped      = prometheus.NewDesc("weave_ipam_dropped_total", "Messages between allocators let go.", []string{"reason"}, nil)
 )
 
-// Metrics shows the allocator to Prometheus, from its view.
+// Metrics exports the allocator's view to Prometheus.
 type Metrics struct{ Loop *Loop }
 
 // Describe implements prometheus.Collector.

@@ -11,16 +11,16 @@ import (
 	"weave.example/weave/ipam"
 )
 
-// Place is an address that was asked for, and what came of it.
+// Place is an address request and its result.
 type Place struct {
 	api.AddressSpec
-	Got netip.Prefix // invalid: nothing yet
+	Got netip.Prefix // invalid until the request is filled
 }
 
-// Places are what one holder has asked for. The state file has them.
+// Places are the address requests of one holder. They are stored in the state file.
 type Places []Place
 
-// Ask adds to what is wanted.
+// Ask adds the specs that no place satisfies yet.
 func (p *Places) Ask(specs []api.AddressSpec) {
 	for _, s := range specs {
 		if !slices.ContainsFunc(*p, func(at Place) bool { return at.meets(s) }) {
@@ -29,12 +29,12 @@ func (p *Places) Ask(specs []api.AddressSpec) {
 	}
 }
 
-// meets tells that a place is what somebody asks for.
+// meets reports whether p satisfies s.
 func (p Place) meets(s api.AddressSpec) bool {
 	return p.AddressSpec == s || (!s.Allocate && p.Got == s.Prefix)
 }
 
-// Addresses lists what the holder was given.
+// Addresses returns the addresses assigned so far.
 func (p Places) Addresses() []netip.Prefix {
 	var out []netip.Prefix
 	for _, at := range p {
@@ -45,7 +45,7 @@ func (p Places) Addresses() []netip.Prefix {
 	return out
 }
 
-// Given lists what came of the addresses asked for, in that order.
+// Given returns the address assigned for each of specs, in order.
 func (p Places) Given(specs []api.AddressSpec) []netip.Prefix {
 	var out []netip.Prefix
 	for _, s := range specs {
@@ -56,15 +56,14 @@ func (p Places) Given(specs []api.AddressSpec) []netip.Prefix {
 	return out
 }
 
-// Drop forgets addresses.
+// Drop removes the places that have one of the listed addresses.
 func (p *Places) Drop(list []netip.Prefix) {
 	*p = slices.DeleteFunc(*p, func(at Place) bool { return slices.Contains(list, at.Got) })
 }
 
-// A nil Loop allocates nothing: whoever asks for chosen addresses has them, and nobody else is told.
+// The methods below accept a nil Loop, which means that allocation is off. Chosen addresses are then granted without any check.
 
-// Fill gets the addresses that places ask for. fresh are those that the ident
-// did not have before.
+// Fill gets an address for each place. It returns the addresses that the holder did not have before.
 func (l *Loop) Fill(ctx context.Context, ident string, places Places) (fresh []netip.Prefix, err error) {
 	var had []netip.Prefix
 	if l != nil {
@@ -85,7 +84,7 @@ func (l *Loop) Fill(ctx context.Context, ident string, places Places) (fresh []n
 	return fresh, nil
 }
 
-// FillOne gets one address: the one that the place had, if it can be had again.
+// FillOne gets the address for one place. It prefers the address that the place had before.
 func (l *Loop) FillOne(ctx context.Context, ident string, p Place) (netip.Prefix, error) {
 	switch {
 	case p.Got.IsValid():
@@ -100,8 +99,7 @@ func (l *Loop) FillOne(ctx context.Context, ident string, p Place) (netip.Prefix
 	return p.Prefix, l.claimChosen(ctx, ident, p.Prefix)
 }
 
-// claimChosen takes an address that the user chose. A namespace that has just gone may
-// still have it.
+// claimChosen claims an address that the user chose. If the address is taken, it releases vanished namespaces and retries.
 func (l *Loop) claimChosen(ctx context.Context, ident string, p netip.Prefix) error {
 	holder, err := l.claim(ctx, ident, p, false, true)
 	if holder == "" {
@@ -113,8 +111,7 @@ func (l *Loop) claimChosen(ctx context.Context, ident string, p netip.Prefix) er
 	return l.ClaimFor(ctx, ident, p, false, true)
 }
 
-// claimAgain gives a container an address that it had. One that somebody has
-// taken meanwhile is replaced, if it was an allocated one.
+// claimAgain claims a container's previous address. If that was allocated and has been taken since, it allocates another.
 func (l *Loop) claimAgain(ctx context.Context, ident string, p Place) (netip.Prefix, error) {
 	if l == nil {
 		return p.Got, nil
@@ -130,7 +127,7 @@ func (l *Loop) claimAgain(ctx context.Context, ident string, p Place) (netip.Pre
 	return l.AllocateFor(ctx, ident, p.Prefix, true)
 }
 
-// GiveBack frees addresses, such as after a failure.
+// GiveBack frees addresses, for example after a failed attach.
 func (l *Loop) GiveBack(ctx context.Context, ident string, list []netip.Prefix) {
 	if l == nil {
 		return
@@ -144,7 +141,7 @@ func (l *Loop) GiveBack(ctx context.Context, ident string, list []netip.Prefix) 
 	}
 }
 
-// Held finds the addresses of an ident that a user means.
+// Held resolves specs to addresses: a chosen address stands for itself, and a subnet for the holder's addresses in it.
 func (l *Loop) Held(ctx context.Context, ident string, specs []api.AddressSpec) ([]netip.Prefix, error) {
 	var list []netip.Prefix
 	for _, s := range specs {
@@ -168,7 +165,7 @@ func (l *Loop) Held(ctx context.Context, ident string, specs []api.AddressSpec) 
 	return list, nil
 }
 
-// Release has all addresses of an ident free: at once, or after a while if it may start again.
+// Release frees all of a holder's addresses. If again is set, they are kept for a while in case the container restarts.
 func (l *Loop) Release(ctx context.Context, ident string, again bool) error {
 	if l == nil {
 		return nil

@@ -11,19 +11,19 @@ import (
 	"weave.example/weave/ipam"
 )
 
-// podsPatience is how long an allocation waits for the first list of pods' addresses.
+// podsTimeout is how long an allocation waits for the first list of pods' addresses.
 const podsPatience = 10 * time.Second
 
-// podAddresses is the source of the addresses that pods have according to their cluster.
+// podAddresses is the source of the pods' addresses, as listed by the cluster.
 type podAddresses struct {
 	follow func(ctx context.Context, report func([]netip.Addr))
 	wait   bool
 	known  chan struct{} // closed once the core has the first list
 }
 
-// AvoidPods keeps the addresses of a cluster's pods from being allocated. Pods can outlive the state file, and then no ident holds theirs.
-// follow reports all of them after each change, until ctx ends. If wait is set, nothing is allocated before the first report.
-// AvoidPods must be called before Run.
+// AvoidPods keeps the addresses of a cluster's pods from being allocated. Pods can outlive the state file, and then their addresses have no
+// holding. follow must report all addresses after each change, until ctx ends. If wait is set, nothing is allocated before the first
+// report. AvoidPods must be called before Run.
 func (l *Loop) AvoidPods(follow func(ctx context.Context, report func([]netip.Addr)), wait bool) {
 	l.pods = podAddresses{follow, wait, make(chan struct{})}
 }

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// shortageLook is how long the creation of a container may take longer to learn
-// whether there are addresses.
+// shortageTimeout limits how long Shortage may delay the creation of a container.
 const shortageLook = time.Second
 
+// Shortage explains why no address can be allocated now. It returns "" if it knows no reason.
 func (l *Loop) Shortage(ctx context.Context) string {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	shared := make(chan error, 1)
-	go func() { shared <- l.Prime(ctx) }() // returns at once where the range is shared already
+	go func() { shared <- l.Prime(ctx) }() // returns at once if the ring exists
 	select {
 	case <-shared:
 	case <-ctx.Done():
@@ -26,7 +26,7 @@ func (l *Loop) Shortage(ctx context.Context) string {
 	}
 	v := l.View()
 	if v == nil || !v.HasRing || v.Owned < 1<<(32-l.Cfg.Range.Bits()) || uint64(v.LocalUsed)+2 < v.Owned {
-		return "" // another peer may have some, or we have besides the first and the last, which nobody gets
+		return "" // another peer may have free addresses, or this one has some besides the unusable first and last
 	}
 	return fmt.Sprintf("all addresses of %s are in use", l.Cfg.Range)
 }

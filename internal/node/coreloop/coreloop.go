@@ -12,45 +12,45 @@ import (
 )
 
 const (
-	// room is how much may wait for the loop. Messages that do not find room are
-	// dropped and counted: the peers compare notes anyway.
+	// queueLen is the capacity of the input queue. When it is full, messages are dropped and counted. The peers' periodic digests repair
+	// the loss.
 	room = 1024
-	// batch is how many inputs share one write to the disk.
+	// batch is the maximum number of inputs that share one write to disk.
 	batch = 256
-	// cancelPatience bounds the wait for a core to call off what nobody waits for any more.
+	// cancelTimeout limits the wait for a core to cancel an abandoned request.
 	cancelPatience = time.Second
 )
 
-// Driver is one core, in the terms of the loop.
+// Driver adapts a core to the loop.
 type Driver[In, View, Reply any] struct {
 	Step     func(now time.Time, in In) Effects[View, Reply]
-	Deadline func() time.Time // when Tick is due; zero: never
+	Deadline func() time.Time // when Tick is due; zero = never
 	Tick     In
-	Message  func(from peer.Name, data []byte) In // of another peer's core
-	// Look returns what the core has to know of changes around it, such as the mesh's view.
+	Message  func(from peer.Name, data []byte) In // wraps a message from another peer's core
+	// Look returns inputs that describe changes in the core's environment, such as the mesh's view.
 	Look func() []In
-	// Refuse is the reply instead of r where the disk refused what r promises; nil: nothing is promised.
+	// Refuse returns the reply to send instead of r when the save failed. It may be nil if the core saves nothing.
 	Refuse func(r Reply, err error) Reply
-	// Cancel calls a request off; nil: the core answers each at once.
+	// Cancel returns the input that cancels a request. It may be nil if the core always replies at once.
 	Cancel func(id uint64) In
 }
 
-// Effects are what is to be done after a step, in the order of the fields.
+// Effects are the results of a step. They are performed in field order.
 type Effects[View, Reply any] struct {
 	Save    []store.Save
 	Publish *View // nil: unchanged
 	Send    []Message
 	Replies []Answer[Reply]
-	After   []func(context.Context) // they must not block
+	After   []func(context.Context) // must not block
 }
 
-// Message is for the core of another peer; the zero name is everybody that can be reached. It may get lost.
+// Message is a message for another peer's core, or for all reachable peers if To is zero. It may get lost.
 type Message struct {
 	To   peer.Name
 	Data []byte
 }
 
-// Answer is a reply with the id of the request.
+// Answer is a reply with the ID of its request.
 type Answer[Reply any] struct {
 	ID    uint64
 	Reply Reply
@@ -64,23 +64,23 @@ type Loop[In, View, Reply any] struct {
 	store   *store.Store
 
 	in      chan call[In, Reply]
-	wake    chan struct{} // something around the core has changed
+	wake    chan struct{} // the core's environment has changed
 	ids     atomic.Uint64
 	dropped atomic.Uint64
 	view    atomic.Pointer[View]
 
-	unsaved bool // the disk lacks some of what the core has decided
+	unsaved bool // some of the core's changes are not on disk
 	waiting map[uint64]chan<- Reply
 }
 
-// call is an input, with where its reply goes.
+// call is an input and the channel for its reply.
 type call[In, Reply any] struct {
 	in    In
 	id    uint64
-	reply chan<- Reply // has room for the reply; nil: nobody cares
+	reply chan<- Reply // buffered; nil if no reply is expected
 }
 
-// New makes the loop of a core and subscribes it to a channel of the mesh.
+// New returns the loop for a core and subscribes it to a channel of the mesh.
 func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channel peer.Channel, st *store.Store) *Loop[In, View, Reply] {
 	l := &Loop[In, View, Reply]{
 		core: core, channel: channel, mesh: m, store: st,
@@ -96,16 +96,16 @@ func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channe
 	return l
 }
 
-// Wake has the core look around soon.
+// Wake schedules a call of Driver.Look.
 func (l *Loop[In, View, Reply]) Wake() { queue.Wake(l.wake) }
 
-// View is what the core published last; nil: nothing yet.
+// View returns the view that the core published last, or nil if there is none yet.
 func (l *Loop[In, View, Reply]) View() *View { return l.view.Load() }
 
-// Dropped is how many messages found no room, here or in the mesh, or could not be sent because the disk was refusing changes.
+// Dropped returns the number of messages dropped because a queue was full, here or in the mesh, or because a save failed.
 func (l *Loop[In, View, Reply]) Dropped() uint64 { return l.dropped.Load() }
 
-// Run works until ctx ends.
+// Run runs the loop until ctx ends.
 func (l *Loop[In, View, Reply]) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -148,7 +148,7 @@ func (l *Loop[In, View, Reply]) look(fx *Effects[View, Reply]) {
 	}
 }
 
-// batch steps through what waits.
+// batch processes c and the inputs queued behind it.
 func (l *Loop[In, View, Reply]) batch(fx *Effects[View, Reply], c call[In, Reply]) {
 	for n := 1; ; n++ {
 		if c.reply != nil {
@@ -177,8 +177,8 @@ func (l *Loop[In, View, Reply]) step(fx *Effects[View, Reply], in In) {
 	fx.After = append(fx.After, next.After...)
 }
 
-// perform makes effects come true: durable before visible. While the disk refuses what the core decided, the core goes on,
-// but nobody hears of it: requests fail, and messages are dropped, which the peers repair later.
+// perform carries out effects, the save first. While saves fail, the core keeps running but its decisions stay on this host: requests fail
+// and messages are dropped. The peers repair the loss later.
 func (l *Loop[In, View, Reply]) perform(ctx context.Context, fx Effects[View, Reply]) {
 	if err := l.save(fx.Save); err != nil {
 		l.dropped.Add(uint64(len(fx.Send)))
@@ -192,7 +192,7 @@ func (l *Loop[In, View, Reply]) perform(ctx context.Context, fx Effects[View, Re
 	}
 	for _, s := range fx.Send {
 		if !queue.Offer[peer.Input](l.mesh.In, peer.SendMessage{Channel: l.channel, To: s.To, Data: s.Data}) {
-			l.dropped.Add(1) // the mesh is far behind; it must not hold the core up
+			l.dropped.Add(1) // the mesh is overloaded and must not block the core
 		}
 	}
 	for _, r := range fx.Replies {
@@ -206,7 +206,7 @@ func (l *Loop[In, View, Reply]) perform(ctx context.Context, fx Effects[View, Re
 	}
 }
 
-// save makes what was decided durable, and fails until all that was decided before is.
+// save makes saves durable. After a failure it keeps failing until all earlier changes are on disk too.
 func (l *Loop[In, View, Reply]) save(saves []store.Save) error {
 	if len(saves) == 0 && !l.unsaved {
 		return nil
@@ -218,7 +218,7 @@ func (l *Loop[In, View, Reply]) save(saves []store.Save) error {
 	return err
 }
 
-// Send gives the core an input, and waits for no answer. It fails only as ctx ends.
+// Send queues an input without waiting for a reply. It fails only if ctx ends.
 func (l *Loop[In, View, Reply]) Send(ctx context.Context, in In) error {
 	return l.put(ctx, call[In, Reply]{in: in})
 }
@@ -232,7 +232,7 @@ func (l *Loop[In, View, Reply]) put(ctx context.Context, c call[In, Reply]) erro
 	}
 }
 
-// Ask gives the core a request and waits for its reply. When ctx ends first, what was asked for is called off.
+// Ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
 func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64) In) (r Reply, err error) {
 	id := l.ids.Add(1)
 	replies := make(chan Reply, 1)
@@ -247,7 +247,7 @@ func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64)
 	if l.core.Cancel == nil {
 		return r, ctx.Err()
 	}
-	// The reply may be on its way: then it is undone by whoever asked.
+	// The request may have succeeded already. The caller then gets the reply and must undo it.
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelPatience)
 	defer cancel()
 	if l.put(end, call[In, Reply]{in: l.core.Cancel(id)}) != nil {

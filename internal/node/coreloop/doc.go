@@ -1,18 +1,18 @@
-// Package coreloop drives a core: the one loop that packages ipam, dns, policy and networks need.
+// Package coreloop is the event loop that drives the cores of packages ipam, dns, policy and networks.
 //
-// A core decides from its arguments alone. Loop gives it what happens, one input after the other, and performs what it answers, in this
-// order, so that nobody sees what is not durable:
+// A core is a pure state machine. Loop feeds it one input at a time and performs the effects in this order, so that a change is durable
+// before it is visible:
 //
 //	messages, requests ─► in ─► Step ─► Save ─► Publish ─► Send ─► Replies ─► After
 //	the mesh's view ────► Look ──┘  ▲
 //	                     Deadline ──┘
 //
-// Inputs that wait together share one write to the disk. What changed around the core comes before them, since a message may be of a
-// peer that has just come in sight.
+// Inputs that are queued together share one write to disk. Changes in the core's environment are processed before them, because a message
+// may come from a peer that just became reachable.
 //
-// Everything of a Loop may be called concurrently, but for Feed, which is for its owner before Run. The functions of a Driver are called
+// All methods of a Loop are safe for concurrent use, except Feed, which may only be called before Run. The functions of a Driver are called
 // by one goroutine at a time.
 //
-// What does not belong here: what a core is about (packages allocator, names and policies), and the mesh, whose core has connections
-// instead of messages.
+// Packages allocator, names and policies adapt their cores to the loop. The mesh has its own loop, because its core handles connections
+// rather than messages.
 package coreloop

@@ -11,14 +11,13 @@ import (
 )
 
 const (
-	// askedPerStation is how many service addresses are taken up because one MAC asks for them: a scan of all must not use up
-	// the sockets.
+	// askedPerStation limits the service addresses that one MAC can activate, so that a scan cannot exhaust the sockets.
 	askedPerStation = 2
 	maxService      = 64
 )
 
-// serveAsked serves names at whichever service addresses containers ask: those that were made under an earlier release have an
-// address that followed from the host's name then, which may be another host's by now, or nobody's.
+// serveAsked starts serving names on any service address that a container looks for. Containers created under an earlier release use an
+// address derived from the host's name at that time, which may now belong to another host or to none.
 func (l *Loop) serveAsked(ctx context.Context) error {
 	if l.Cfg.Listen.IsValid() && !l.Cfg.Listen.Addr().IsUnspecified() {
 		return nil
@@ -47,7 +46,7 @@ func (l *Loop) serveAsked(ctx context.Context) error {
 	}
 }
 
-// serveAlso serves names at one more service address until ctx ends. It listens there before the address can be found.
+// serveAlso serves names on another service address until ctx ends. It listens before it makes the address reachable.
 func (l *Loop) serveAlso(ctx context.Context, a netip.Addr, servers *sync.WaitGroup) error {
 	var more listening
 	if l.Stack != nil {

@@ -1,13 +1,14 @@
-// Package names has names of the network registered and served on this host.
+// Package names registers and serves the network's DNS names on this host.
 //
-// Loop owns dns.Core, which keeps the hosts' catalogues the same (package coreloop drives it), and the name server that answers from it
-// (dns/server). What is registered here is in the state file first: names outlive a restart of the daemon, as containers do.
+// Loop owns the dns.Core, which replicates the catalogue of names and is driven by package coreloop, and the name server that answers from
+// it (dns/server). A local name is written to the state file before it becomes visible, because names must outlive a restart of the daemon
+// as containers do.
 //
-// Where names are served: on a bridge at service addresses, which are the same on every host; without root at the same addresses of the
-// host's presence; or where --dns-listen-address says. If another name server has port 53 of all addresses, nftables redirects ours to
-// another port.
+// The server listens on the bridge's service addresses, which are the same on every host. Without root it listens on the same addresses
+// in the user-space network stack. --dns-listen-address overrides both. If another name server has bound port 53 on all addresses, weave
+// listens on another port and nftables redirects its queries there.
 //
-// Everything may be called concurrently once Open has returned. A nil Loop serves no names.
+// After Open returns, all methods are safe for concurrent use. A nil Loop serves no names.
 //
-// What does not belong here: whose names these are. Holders are idents (package containers).
+// The package knows the holder of a name only by its owner ID. Package containers knows what that stands for.
 package names

@@ -16,18 +16,18 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// listening is where names are served. On a bridge there are at least two addresses: the one that containers are told, which is the
-// same on every host and answers by the bridge only, and the host's own.
+// listening holds the server's sockets. A bridge has at least two service addresses. The one for containers is the same on every host and
+// answers only through the bridge. The other is unique to the host.
 type listening struct {
-	address    netip.AddrPort // told to containers
-	host       netip.AddrPort // for programs of the host
+	address    netip.AddrPort // given to containers
+	host       netip.AddrPort // for programs on the host
 	packets    []net.PacketConn
 	streams    []net.Listener
-	redirected bool // nftables redirects to another port what is for service addresses
+	redirected bool // nftables redirects queries for service addresses to another port
 }
 
-// OpenService gives the bridge its service addresses, unless names are served at
-// another; own is for programs of the host. It comes before attachments are made, which get a route to them.
+// OpenService adds the service addresses to the bridge, unless a specific listen address is configured. own is the address for programs on
+// the host. Call it before attaching containers, which get a route to these addresses.
 func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) error {
 	if cfg.Domain == "" {
 		return nil
@@ -39,7 +39,7 @@ func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) er
 	return bridge.EnsureService([]netip.Addr{runtime.ServiceAddress(), own}, !cfg.Listen.IsValid())
 }
 
-// open opens the sockets, at service addresses unless another is asked for.
+// open opens the server's sockets, on the service addresses unless a listen address is configured.
 func (l *Loop) open(ctx context.Context) (err error) {
 	at := l.Cfg.Listen
 	l.address, l.host = at, at
@@ -73,7 +73,7 @@ func (l *Loop) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// newServer makes the one for those in a segment.
+// newServer returns a server for the clients in a segment.
 func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
 	cfg := server.Config{Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Log: l.Log}
 	if l.Tells != nil {
@@ -82,10 +82,9 @@ func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.S
 	return server.New(cfg)
 }
 
-// listenEverywhere listens at all addresses of the host. Containers on the bridge have sockets of their own, which tell them from
-// others who reach the host.
+// listenEverywhere listens on all addresses of the host. The bridge gets separate sockets, which distinguish containers from other clients.
 func (l *Loop) listenEverywhere(ctx context.Context) error {
-	var alone listening // sockets for several interfaces share their port, so somebody else who has it would not be noticed
+	var alone listening // probe first: the real sockets share their port and would not detect another server
 	if err := alone.listen(ctx, l.Cfg.Listen, 1, ""); err != nil {
 		return err
 	}
@@ -94,7 +93,7 @@ func (l *Loop) listenEverywhere(ctx context.Context) error {
 	if l.Bridge != nil {
 		devices = []string{l.Bridge.Name(), ""}
 	}
-	// The kernel takes the first group of sockets that fits: of IPv6 sockets that is the oldest, of IPv4 ones the newest.
+	// The kernel picks the first matching socket group: the oldest for IPv6, the newest for IPv4.
 	if at, ok := alone.streams[0].Addr().(*net.TCPAddr); ok && at.IP.To4() != nil {
 		slices.Reverse(devices)
 	}
@@ -103,13 +102,13 @@ func (l *Loop) listenEverywhere(ctx context.Context) error {
 
 func socketsForNames() int { return max(2, goruntime.NumCPU()) }
 
-// listenOnBridge listens at all service addresses that the bridge has: those of now, and those that an earlier daemon had.
+// listenOnBridge listens on all service addresses of the bridge, including those that an earlier daemon added.
 func (l *Loop) listenOnBridge(ctx context.Context) error {
 	all, err := l.Bridge.ServiceAddresses()
 	if err != nil {
 		return err
 	}
-	// Under another name the bridge has another MAC than containers have noted with its addresses.
+	// If the peer name has changed, so has the bridge's MAC, and containers have stale neighbour entries.
 	defer func() {
 		for _, a := range all {
 			if unheard := l.Bridge.AnnounceService(a); unheard != nil {
@@ -133,7 +132,7 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 			continue
 		}
 		devices := []string{l.Bridge.Name()}
-		if at == l.host { // others may have an address of before as well: each answers by its own bridge
+		if at == l.host { // other hosts may have the same old address, so only this one is served off the bridge
 			devices = append(devices, "")
 		}
 		if err := l.listen(ctx, at, 1, devices...); err != nil {
@@ -143,14 +142,14 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 	return nil
 }
 
-// listen opens more sockets.
+// listen adds kernel sockets.
 func (l *listening) listen(ctx context.Context, at netip.AddrPort, n int, devices ...string) error {
 	packets, streams, err := server.ListenAt(ctx, at, n, devices...)
 	l.packets, l.streams = append(l.packets, packets...), append(l.streams, streams...)
 	return err
 }
 
-// listenIn opens sockets of a stack in this process.
+// listenIn adds sockets of a user-space network stack.
 func (l *listening) listenIn(s Stack, a netip.Addr) error {
 	packets, streams, err := s.ListenNames(netip.AddrPortFrom(a, config.PortDNS))
 	if err != nil {
@@ -160,8 +159,8 @@ func (l *listening) listenIn(s Stack, a netip.Addr) error {
 	return nil
 }
 
-// redirectPort listens at another port where somebody has port 53 of all addresses, and
-// has the kernel redirect there what is for it. taken is what listening said.
+// redirectPort listens on another port and makes the kernel redirect queries there. It is used when another server has bound port 53 on all
+// addresses. taken is the error from binding port 53.
 func (l *Loop) redirectPort(ctx context.Context, taken error) error {
 	if err := l.listen(ctx, netip.AddrPortFrom(l.host.Addr(), 0), socketsForNames(), "", l.Bridge.Name()); err != nil {
 		return err
@@ -176,7 +175,7 @@ func (l *Loop) redirectPort(ctx context.Context, taken error) error {
 	return nil
 }
 
-// listens is where queries reach this server: they must not be sent on to there.
+// listens returns the addresses that reach this server. Queries must not be forwarded to them.
 func (l *listening) listens() []netip.AddrPort {
 	out := []netip.AddrPort{l.address, l.host}
 	for _, s := range l.streams { // the packet sockets have the same addresses

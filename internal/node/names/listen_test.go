@@ -11,8 +11,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// A daemon that serves names at all addresses does not ask any of them, nor the
-// one that containers know.
+// A daemon that serves names on all addresses forwards to none of them, nor to the containers' service address.
 func TestNamesAreNotAskedOfOurselves(t *testing.T) {
 	l := &Loop{Host: Host{
 		Name: peer.Name{2, 5: 1}, Cfg: config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("0.0.0.0:0")},

@@ -10,10 +10,10 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// lookLocals is the least time between two looks at the host's interfaces, however many strangers ask.
+// lookLocals is the minimum interval between two listings of the host's interfaces, whatever the query rate.
 const lookLocals = time.Second
 
-// localClients tells programs and containers of this host from others.
+// localClients recognizes the programs and containers of this host.
 type localClients struct {
 	look func() ([]netip.Prefix, error)
 
@@ -22,7 +22,7 @@ type localClients struct {
 	list   []netip.Prefix
 }
 
-// newLocalClients looks at the bridge's host, or without a bridge at the addresses that the daemon sees.
+// newLocalClients takes the local addresses from the bridge's host or, without a bridge, from the daemon's own interfaces.
 func newLocalClients(bridge *netlink.Host) *localClients {
 	if bridge != nil {
 		return &localClients{look: bridge.Locals}
@@ -30,7 +30,7 @@ func newLocalClients(bridge *netlink.Host) *localClients {
 	return &localClients{look: ownAddresses}
 }
 
-// has tells whether an address is of this host or of a container on it.
+// has reports whether a belongs to this host or to a container on it.
 func (l *localClients) has(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	if a.IsLoopback() {
@@ -41,7 +41,7 @@ func (l *localClients) has(a netip.Addr) bool {
 	within := func(p netip.Prefix) bool { return p.Contains(a) }
 	if now := time.Now(); now.Sub(l.looked) >= lookLocals {
 		l.looked = now
-		if list, err := l.look(); err == nil { // or else what was last known is as good as it gets
+		if list, err := l.look(); err == nil { // on error, keep the last known addresses
 			l.list = list
 		}
 	}

@@ -9,7 +9,7 @@ var (
 	descNameDropped = prometheus.NewDesc("weave_dns_dropped_total", "Messages between catalogues of names let go.", []string{"reason"}, nil)
 )
 
-// Metrics shows names to Prometheus.
+// Metrics exports the statistics of names and queries to Prometheus.
 type Metrics struct{ Loop *Loop }
 
 // Describe implements prometheus.Collector.

@@ -24,8 +24,8 @@ import (
 	"weave.example/weave/stack"
 )
 
-// Loop owns dns.Core, and the server that reads its index. A nil Loop serves no names; what looks names up or forgets them may be
-// called on it too.
+// Loop owns the dns.Core and the server that reads its index. A nil Loop serves no names, but its methods for looking up and removing names
+// may still be called.
 type Loop struct {
 	*loop
 	Host
@@ -33,7 +33,7 @@ type Loop struct {
 	told   map[peer.Name]uint64
 	server *server.Server
 
-	// Changed is called when names of these have changed; it must not block.
+	// Changed is called with the owner IDs whose names have changed. It must not block.
 	Changed func(idents ...string)
 
 	upstreams *server.Upstreams
@@ -46,29 +46,29 @@ type (
 	effects = coreloop.Effects[dns.View, dns.Reply]
 )
 
-// Host is what the loop has of its host.
+// Host holds the Loop's dependencies.
 type Host struct {
 	Name   peer.Name
-	Boot   string // names this boot of the kernel: namespaces, and their names, end with it
+	Boot   string // the kernel's boot ID; namespaces and their names do not survive a reboot
 	Cfg    config.NameConfig
 	Store  *store.Store
 	Mesh   *mesh.Loop
-	Bridge *netlink.Host // nil: Stack has the service addresses
+	Bridge *netlink.Host // nil if Stack has the service addresses
 	Stack  Stack
-	Own    netip.Addr // where programs of the host ask
-	// Asked waits for somebody on the network to look for a service address; false as ctx ends.
+	Own    netip.Addr // the server's address for programs on the host
+	// Asked waits until a station on the network looks for a service address. ok is false when ctx ends.
 	Asked func(ctx context.Context) (address netip.Addr, by stack.MAC, ok bool)
-	// Tells reports whether a client in a segment may learn an address; nil: all may.
+	// Tells reports whether a client in a segment may see the address a. Nil allows all.
 	Tells func(segment uint16, client, a netip.Addr) bool
 	Log   *slog.Logger
 }
 
-// Stack is the host's presence where there is no bridge.
+// Stack is the host's user-space network stack, used when there is no bridge.
 type Stack interface {
 	ListenNames(at netip.AddrPort) (net.PacketConn, net.Listener, error)
 }
 
-// Open makes the catalogue and the server's sockets.
+// Open creates the catalogue and opens the server's sockets.
 func Open(ctx context.Context, host Host) (*Loop, error) {
 	l, err := newLoop(host)
 	if err != nil {
@@ -77,7 +77,7 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 	return l, l.open(ctx)
 }
 
-// newLoop makes the catalogue alone.
+// newLoop creates the catalogue, without a server.
 func newLoop(host Host) (*Loop, error) {
 	v := host.Mesh.View.Load()
 	if v == nil {
@@ -107,7 +107,7 @@ func effectsOf(fx dns.Effects) effects {
 	return out
 }
 
-// Run works until ctx ends.
+// Run runs the core and the server until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return l.loop.Run(ctx) })
@@ -122,7 +122,7 @@ func (l *Loop) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// look tells the core who can be reached, if that has changed.
+// look returns a Reachable input if the reachable peers have changed.
 func (l *Loop) look() []dns.Input {
 	v := l.Mesh.View.Load()
 	if v == nil {

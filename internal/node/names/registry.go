@@ -14,19 +14,18 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// namePrefix is that of names of ours in the state file: they outlive a restart
-// of the daemon, as the containers do.
+// namePrefix is the key prefix of local names in the state file. Names outlive a restart of the daemon, as containers do.
 const namePrefix = "name/"
 
-// savedName is a record as the state file has it.
+// savedName is the stored form of a record.
 type savedName struct {
 	Boot string
 	dns.Record
 }
 
-// key names a record in the state file. No part of it has a NUL, which is between them.
+// key identifies a record in the state file. NUL separates the parts, which never contain one.
 type key struct {
-	ident, name string // the name in its canonical form
+	ident, name string // name is canonical
 	addr        netip.Addr
 }
 
@@ -34,7 +33,7 @@ func keyOf(r dns.Record) key { return key{r.Ident, dns.Canonical(r.Name), r.Addr
 
 func (k key) String() string { return keysOf(k.ident) + k.name + "\x00" + k.addr.String() }
 
-// keysOf is how the keys of an ident begin.
+// keysOf returns the key prefix of an owner ID.
 func keysOf(ident string) string { return namePrefix + ident + "\x00" }
 
 func parseKey(text string) (key, bool) {
@@ -52,7 +51,7 @@ type Record struct {
 	Addr netip.Addr
 }
 
-// Registered lists the names of an ident that are registered here.
+// Registered returns the local names of an owner ID.
 func (l *Loop) Registered(ident string) ([]Record, error) {
 	if l == nil {
 		return nil, nil
@@ -65,7 +64,7 @@ func (l *Loop) Registered(ident string) ([]Record, error) {
 	return out, err
 }
 
-// Of lists the names of an ident that are registered here, with the domain and without it.
+// Of returns the local names of an owner ID, both with and without the domain.
 func (l *Loop) Of(ident string) []string {
 	all, err := l.Registered(ident)
 	if err != nil {
@@ -86,7 +85,7 @@ func (l *Loop) Of(ident string) []string {
 	return out
 }
 
-// saved lists the keys with an ident and a canonical name; "" matches everything.
+// saved returns the stored keys with the given owner ID and canonical name. An empty string matches everything.
 func (l *Loop) saved(ident, name string) ([]key, error) {
 	prefix := namePrefix
 	if ident != "" {
@@ -108,7 +107,7 @@ func (l *Loop) saved(ident, name string) ([]key, error) {
 	return out, nil
 }
 
-// Add registers records: durable before visible.
+// Add saves records and then registers them.
 func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	records = slices.DeleteFunc(records, func(r dns.Record) bool { return !l.Cfg.Domain.Holds(dns.Canonical(r.Name)) })
 	saves := make([]store.Save, 0, len(records))
@@ -141,7 +140,7 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	return err
 }
 
-// Register registers names for addresses.
+// Register registers each name for each address.
 func (l *Loop) Register(ctx context.Context, ident string, names []string, list []netip.Prefix) error {
 	if l == nil {
 		return nil
@@ -155,8 +154,7 @@ func (l *Loop) Register(ctx context.Context, ident string, names []string, list 
 	return l.Add(ctx, records)
 }
 
-// Unregister removes our records that match; "" and an invalid address match
-// everything.
+// Unregister removes the matching local records. An empty string or an invalid address matches everything.
 func (l *Loop) Unregister(ctx context.Context, ident, name string, addr netip.Addr) error {
 	name = dns.Canonical(name)
 	all, err := l.saved(ident, name)
@@ -178,8 +176,7 @@ func (l *Loop) Unregister(ctx context.Context, ident, name string, addr netip.Ad
 	return err
 }
 
-// UnregisterNames removes the names of a namespace for addresses that it lost, all of
-// them if there are none.
+// UnregisterNames removes a holder's names for the listed addresses, or all its names if list is nil.
 func (l *Loop) UnregisterNames(ctx context.Context, ident string, list []netip.Prefix) {
 	if l == nil || ident == "" {
 		return
@@ -198,7 +195,7 @@ func (l *Loop) UnregisterNames(ctx context.Context, ident string, list []netip.P
 	}
 }
 
-// Restore registers again what was registered before a restart, but for what is not alive any more.
+// Restore registers the saved names again after a restart. It deletes those of an earlier boot or of holders that are no longer alive.
 func (l *Loop) Restore(ctx context.Context, alive func(ident string) bool) error {
 	if l == nil {
 		return nil
@@ -219,7 +216,7 @@ func (l *Loop) Restore(ctx context.Context, alive func(ident string) bool) error
 	return l.Add(ctx, records)
 }
 
-// Check refuses names that could not be registered.
+// Check returns an error if one of the names cannot be registered.
 func (l *Loop) Check(names []string) error {
 	if l == nil && len(names) > 0 {
 		return api.BadRequest("names are switched off (--no-dns)")
@@ -232,7 +229,7 @@ func (l *Loop) Check(names []string) error {
 	return nil
 }
 
-// Foreign warns of names that are nobody's here to answer for.
+// Foreign returns a warning for each name outside the domain.
 func (l *Loop) Foreign(names []string) (warnings []string) {
 	for _, name := range l.Qualify(names) {
 		if domain := l.Cfg.Domain; !domain.Holds(dns.Canonical(name)) {
@@ -242,7 +239,7 @@ func (l *Loop) Foreign(names []string) (warnings []string) {
 	return warnings
 }
 
-// Qualify completes names with the domain.
+// Qualify appends the domain to single-label names and drops empty ones.
 func (l *Loop) Qualify(names []string) []string {
 	var domain dns.Domain
 	if l != nil {
@@ -257,10 +254,10 @@ func (l *Loop) Qualify(names []string) []string {
 	return out
 }
 
-// Len is how many names there are on the network.
+// Len returns the number of live records on the network.
 func (l *Loop) Len() int { return l.index.Len() }
 
-// Lookup finds what has a name on the network, by its short or its full form.
+// Lookup returns the records of a name, given in short or full form.
 func (l *Loop) Lookup(name string) []dns.Record {
 	if l == nil {
 		return nil
@@ -276,7 +273,7 @@ func (l *Loop) Lookup(name string) []dns.Record {
 	return out
 }
 
-// At lists the names that a holder has for an address.
+// At returns a holder's names for an address.
 func (l *Loop) At(ident string, a netip.Addr) []string {
 	if l == nil {
 		return nil
@@ -296,7 +293,7 @@ func (l *Loop) NameServer() (string, netip.AddrPort) { return l.Cfg.Domain.Strin
 // HostNameServer implements api.Names.
 func (l *Loop) HostNameServer() netip.AddrPort { return l.host }
 
-// Report makes what status and report show.
+// Report returns the DNS part of status and report.
 func (l *Loop) Report() *api.DNS {
 	d := &api.DNS{
 		Domain: l.Cfg.Domain.String(), Upstream: []string{}, TTL: int(l.Cfg.TTL.Seconds()),

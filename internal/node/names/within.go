@@ -11,8 +11,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// ServeSegment answers in a segment's network namespace until ctx ends, at the address where the common Ethernet's containers are
-// answered.
+// ServeSegment serves names in a segment's network namespace until ctx ends. It uses the same service address as the default network.
 func (l *Loop) ServeSegment(ctx context.Context, number uint16, segment *netlink.Host) error {
 	if !runtime.ServiceRange().Contains(l.address.Addr()) {
 		return nil
@@ -30,7 +29,7 @@ func (l *Loop) ServeSegment(ctx context.Context, number uint16, segment *netlink
 	return l.newServer(number, nil).Run(ctx, packets, streams)
 }
 
-// ServeStack does the same on a TCP/IP stack of this process.
+// ServeStack is like ServeSegment, for a user-space network stack.
 func (l *Loop) ServeStack(ctx context.Context, number uint16, s Stack) error {
 	var own listening
 	if err := own.listenIn(s, runtime.ServiceAddress()); err != nil {

@@ -1,12 +1,12 @@
-// Package queue has the one way in which loops hand things to each other without waiting: who is behind loses them.
+// Package queue provides non-blocking sends between loops. A receiver that falls behind loses values.
 //
-// It fits what is repeated or can be asked for again, such as most of what the data plane tells and peers send. The queue is an ordinary
-// channel with room; whoever reads it needs nothing from here.
+// It suits values that are repeated or can be requested again, such as most events of the data plane and most messages from peers. The
+// queue is an ordinary buffered channel.
 //
-// What does not belong here: hand-overs that must arrive. They wait for the receiver, or for the end of a context.
+// A value that must arrive needs a blocking send instead.
 package queue
 
-// Offer puts v into ch if there is room, and tells whether there was.
+// Offer sends v on ch unless that would block, and reports whether it did.
 func Offer[T any](ch chan<- T, v T) bool {
 	select {
 	case ch <- v:
@@ -16,5 +16,5 @@ func Offer[T any](ch chan<- T, v T) bool {
 	}
 }
 
-// Wake has whoever reads ch look at something. Its channel has room for one: several calls before that are one look.
+// Wake signals the receiver of ch, which must have a capacity of one. Pending signals are coalesced.
 func Wake(ch chan<- struct{}) { Offer(ch, struct{}{}) }
