@@ -47,14 +47,14 @@ type Core struct {
 
 // key identifies a record.
 type key struct {
-	name  string // canonical
-	ident string
-	addr  netip.Addr
+	name    string // canonical
+	ownerID string
+	addr    netip.Addr
 }
 
 func (r *Record) key() key { return key{Canonical(r.Name), r.Ident, r.Addr} }
 
-func byIdent(a, b *Record) bool {
+func byOwnerID(a, b *Record) bool {
 	if a.Ident != b.Ident {
 		return a.Ident < b.Ident
 	}
@@ -67,7 +67,7 @@ type entry = gossip.Entry[key, *Record]
 func New(cfg Config) *Core {
 	r := rand.New(cfg.Rand)
 	return &Core{
-		cfg: cfg, index: newIndex(r.Uint64()), held: btree.NewG(treeDegree, byIdent),
+		cfg: cfg, index: newIndex(r.Uint64()), held: btree.NewG(treeDegree, byOwnerID),
 		log: gossip.New[key](gossip.Config[*Record]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 1 << 8, MaxEntries: MaxEntries, MaxBytes: maxBytes,
 			Size:  func(r *Record) int { return 32 + len(r.Name) + len(r.Ident) + 16*len(r.Services) },
@@ -230,7 +230,7 @@ func (c *Core) Check() error {
 			return fmt.Errorf("dns: %v cannot be found by its address", o.Record)
 		}
 		if name, _ := c.index.suffixes.first(Canonical(o.Name)); name != Canonical(o.Name) {
-			return fmt.Errorf("dns: %v cannot be found by its end", o.Record)
+			return fmt.Errorf("dns: %v cannot be found by its suffix", o.Record)
 		}
 	}
 	if at, ends := c.index.addresses.own.Len(), c.index.suffixes.own.Len(); at != alive || ends != c.index.names.count {

@@ -224,7 +224,7 @@ func TestNamesGoWithTheirPeer(t *testing.T) {
 	w.loss = 0
 	w.step(alice, Add{Records: []Record{rec("a.weave.local", "c", "10.0.0.1")}})
 	w.pass(time.Second)
-	w.verify("told")
+	w.verify("replicated")
 	w.apart[alice] = true
 	w.look()
 	if n := w.cores[bob].Index().Len(); n != 0 {
@@ -263,8 +263,8 @@ func TestAddAndRemove(t *testing.T) {
 		if err := c.Check(); err != nil {
 			t.Fatal(err)
 		}
-		if told := len(fx.Send); (step.count > 0) != (told == 1) {
-			t.Errorf("%+v: told %d times", step.in, told)
+		if sent := len(fx.Send); (step.count > 0) != (sent == 1) {
+			t.Errorf("%+v: sent %d times", step.in, sent)
 		}
 	}
 	c.Step(start.Add(tombstoneTime), Tick{})

@@ -11,7 +11,7 @@ import (
 const (
 	MaxName     = 253 // bytes, without the trailing dot
 	MaxLabel    = 63
-	MaxIdent    = 128 // bytes
+	MaxOwnerID  = 128 // bytes
 	MaxServices = 64  // per record
 )
 
@@ -105,8 +105,8 @@ func (r Record) check() error {
 	if err := checkName(r.Name); err != nil {
 		return err
 	}
-	if len(r.Ident) == 0 || len(r.Ident) > MaxIdent || strings.ContainsFunc(r.Ident, unprintable) {
-		return fmt.Errorf("%w: a holder is named by 1 to %d printable characters", ErrRecord, MaxIdent)
+	if len(r.Ident) == 0 || len(r.Ident) > MaxOwnerID || strings.ContainsFunc(r.Ident, unprintable) {
+		return fmt.Errorf("%w: a holder is named by 1 to %d printable characters", ErrRecord, MaxOwnerID)
 	}
 	if a := r.Addr; !a.IsValid() || a.IsUnspecified() || a.IsMulticast() || a.Is4In6() || a.Zone() != "" {
 		return fmt.Errorf("%w: %v is no address that a name can have", ErrRecord, a)

@@ -18,8 +18,8 @@ var (
 
 const local Domain = "weave.local"
 
-func rec(name, ident, addr string) Record {
-	return Record{Name: name, Ident: ident, Addr: netip.MustParseAddr(addr)}
+func rec(name, ownerID, addr string) Record {
+	return Record{Name: name, Ident: ownerID, Addr: netip.MustParseAddr(addr)}
 }
 
 func newCore(n peer.Name, run uint64) *Core {

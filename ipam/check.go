@@ -34,15 +34,15 @@ func (c *Core) checkHoldings() error {
 			return fmt.Errorf("%s is held, but counts as free", a)
 		}
 		if conflict := c.work.conflicts[a] != nil; c.ring != nil && conflict == ours {
-			return fmt.Errorf("%s: stray %t, in our space %t", a, conflict, ours)
+			return fmt.Errorf("%s: conflict %t, in local space %t", a, conflict, ours)
 		}
 	}
 	if n != c.held.len() || used != c.space.inUse {
-		return fmt.Errorf("%d of %d holdings have an ident, %d of our addresses in use and not %d", n, c.held.len(), used, c.space.inUse)
+		return fmt.Errorf("%d of %d holdings have an owner ID; %d local addresses are in use, but %d are counted", n, c.held.len(), used, c.space.inUse)
 	}
-	for ident := range c.held.dying {
-		if len(c.held.of(ident)) == 0 {
-			return fmt.Errorf("%s is dying and holds nothing", ident)
+	for ownerID := range c.held.dying {
+		if len(c.held.of(ownerID)) == 0 {
+			return fmt.Errorf("%s is dying and holds nothing", ownerID)
 		}
 	}
 	return nil
@@ -56,13 +56,13 @@ func (c *Core) checkRing() error {
 		return nil
 	}
 	if c.ring.Removed(c.self) && !c.left {
-		return errors.New("we live on under a tombstone")
+		return errors.New("the current incarnation has a tombstone")
 	}
 	if !slices.Equal(c.segs, c.ring.Segments()) {
-		return errors.New("segments are not those of the ring")
+		return errors.New("segments do not match the ring")
 	}
 	if !slices.Equal(c.space.own, spansOf(c.segs, c.self)) {
-		return errors.New("our space is not that of the ring")
+		return errors.New("local space does not match the ring")
 	}
 	return c.ring.check()
 }
@@ -81,7 +81,7 @@ func (r *Ring) check() error {
 		return err
 	}
 	if other.sum != r.sum {
-		return errors.New("the ring's sum is not that of its content")
+		return errors.New("the ring's checksum does not match its content")
 	}
 	return nil
 }
@@ -89,20 +89,20 @@ func (r *Ring) check() error {
 func (c *Core) checkWork() error {
 	for a, r := range c.work.conflicts {
 		if h, there := c.held.get(a, true); !there || r.hold.CIDR.Addr() != a || h.Ident == "" {
-			return fmt.Errorf("stray %s is not held", a)
+			return fmt.Errorf("conflicting address %s is not held", a)
 		}
 	}
 	for target, h := range c.work.spaceRequests {
 		if h.target != target || h.dueAt().IsZero() {
-			return fmt.Errorf("the hunt for %s sleeps for ever", target)
+			return fmt.Errorf("the space request for %s has no deadline", target)
 		}
 	}
-	for gone, d := range c.decrees {
+	for gone, d := range c.elections {
 		if c.ring != nil && (gone.IsZero() || c.ring.Removed(gone)) {
-			return fmt.Errorf("the decree about %s is over", gone)
+			return fmt.Errorf("the election about %s is still open although it is decided", gone)
 		}
 		if d.wants && d.retry.IsZero() && c.electors() != 0 {
-			return fmt.Errorf("the decree about %s sleeps for ever", gone)
+			return fmt.Errorf("the election about %s has no deadline", gone)
 		}
 	}
 	return nil

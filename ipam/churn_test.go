@@ -13,18 +13,18 @@ import (
 // churner generates random user actions and faults.
 type churner struct {
 	*network
-	next   ReqID
-	idents int
-	spare  int // hosts that may still die for good
-	names  int
+	next    ReqID
+	holders int
+	spare   int // hosts that may still die for good
+	names   int
 }
 
 func (n *churner) id() ReqID { n.next++; return n.next }
 
 func (n *churner) anyHost() *simHost { return n.hosts[n.rng.IntN(len(n.hosts))] }
 
-func (n *churner) ident(h *simHost) string {
-	return fmt.Sprintf("c%d-%d", h.name[5], n.rng.IntN(n.idents))
+func (n *churner) ownerID(h *simHost) string {
+	return fmt.Sprintf("c%d-%d", h.name[5], n.rng.IntN(n.holders))
 }
 
 // holder picks a holder of an address.
@@ -34,7 +34,7 @@ func (n *churner) holder(h *simHost) string {
 			return all[n.rng.IntN(len(all))].Ident
 		}
 	}
-	return n.ident(h)
+	return n.ownerID(h)
 }
 
 // subnet picks the range or a part of it.
@@ -55,10 +55,10 @@ func (n *churner) input(h *simHost) Input {
 	id := n.id()
 	switch n.rng.IntN(12) {
 	case 0, 1, 2, 3, 4:
-		return Allocate{ID: id, Ident: n.ident(h), Subnet: n.subnet(), Container: n.rng.IntN(2) == 0}
+		return Allocate{ID: id, Ident: n.ownerID(h), Subnet: n.subnet(), Container: n.rng.IntN(2) == 0}
 	case 5, 6:
 		return Claim{
-			ID: id, Ident: n.ident(h), CIDR: netip.PrefixFrom(addr, 24), Container: true,
+			ID: id, Ident: n.ownerID(h), CIDR: netip.PrefixFrom(addr, 24), Container: true,
 			Anonymous: n.rng.IntN(8) == 0, Assume: n.rng.IntN(8) == 0,
 		}
 	case 7, 8:
@@ -180,7 +180,7 @@ func TestChurn(t *testing.T) {
 			n := newNetwork(t, simConfig{
 				seed: seed, hosts: 3 + int(seed%4), rng: "10.32.0.0/23", loss: 0.05 * float64(seed%4), careful: true,
 			})
-			c := &churner{network: n, idents: 40 + 20*int(seed%3), spare: int(seed % 3)}
+			c := &churner{network: n, holders: 40 + 20*int(seed%3), spare: int(seed % 3)}
 			c.churn(5000)
 			c.report(t)
 		})
@@ -210,7 +210,7 @@ func (n *churner) report(t *testing.T) {
 func TestElections(t *testing.T) {
 	for seed := uint64(1); seed <= 60*simFactor(); seed++ {
 		n := newNetwork(t, simConfig{seed: seed, hosts: 2 + int(seed%5), rng: "10.32.0.0/26", loss: 0.3 * float64(seed%3) / 2, careful: true})
-		c := &churner{network: n, idents: 3, names: 1 << 30}
+		c := &churner{network: n, holders: 3, names: 1 << 30}
 		for range 40 {
 			c.act()
 			n.run(time.Duration(n.rng.IntN(700)) * time.Millisecond)

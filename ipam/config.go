@@ -98,24 +98,24 @@ type Config struct {
 
 // Core is the allocator of one peer; see the package comment.
 type Core struct {
-	cfg     Config
-	rng     *rand.Rand
-	self    Member
-	ring    *Ring // nil until the first ring is known
-	segs    []Segment
-	space   space
-	held    holdings
-	world   world
-	work    work
-	decrees map[Member]*decree // by the member to be removed; the zero Member is the election of the first ring
-	gossip  gossip
-	join    *joining          // non-nil while this peer switches to another ring
-	users   map[uint32][]user // remote users of addresses that this peer owns and also uses
-	about   map[string]about  // containers that hold addresses, by owner ID
-	estates []Entry           // space reserved for peers that were unreachable when this peer joined
-	out     output
-	now     time.Time
-	left    bool // all space was handed over
+	cfg          Config
+	rng          *rand.Rand
+	self         Member
+	ring         *Ring // nil until the first ring is known
+	segs         []Segment
+	space        space
+	held         holdings
+	peers        peerTable
+	work         work
+	elections    map[Member]*election // by the member to be removed; the zero Member is the election of the first ring
+	gossip       gossip
+	join         *joining              // non-nil while this peer switches to another ring
+	users        map[uint32][]user     // remote users of addresses that this peer owns and also uses
+	holders      map[string]holderInfo // containers that hold addresses, by owner ID
+	reservations []Entry               // space reserved for peers that were unreachable when this peer joined
+	out          output
+	now          time.Time
+	left         bool // all space was handed over
 }
 
 // output collects the results of a Step.
@@ -148,11 +148,11 @@ func New(cfg Config) *Core {
 	cfg.Init.Seeds = slices.Compact(cfg.Init.Seeds)
 	c := &Core{
 		cfg: cfg, rng: rand.New(cfg.Rand), self: Member{cfg.Name, 1}, held: newHoldings(),
-		world: newWorld(), work: newWork(), decrees: map[Member]*decree{}, users: map[uint32][]user{}, about: map[string]about{},
+		peers: newPeerTable(), work: newWork(), elections: map[Member]*election{}, users: map[uint32][]user{}, holders: map[string]holderInfo{},
 	}
 	c.space.ranges = spanOf(cfg.Range)
 	c.out.stale = true
-	c.world.nicks[cfg.Name] = cfg.Nickname
+	c.peers.nicks[cfg.Name] = cfg.Nickname
 	c.restore(cfg.Saved)
 	c.cfg.Saved = Saved{}
 	if c.ring == nil && cfg.Init.Mode == InitSeeds {

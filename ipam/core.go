@@ -53,7 +53,7 @@ func (c *Core) handle(in Input) {
 		c.space.avoid(in.Addrs)
 		c.work.woken = true
 	case Reachable:
-		c.reachable(in)
+		c.setReachable(in)
 	case Message:
 		c.receive(in)
 	default:
@@ -67,9 +67,9 @@ func (c *Core) settle() {
 	c.runUsers()
 	c.runGrants()
 	c.runJoin()
-	c.runMeetings()
+	c.runReports()
 	c.startReclaims()
-	c.runDecrees()
+	c.runElections()
 	c.serve()
 	c.runRepairs()
 	c.runHandover()
@@ -93,10 +93,10 @@ func (c *Core) Deadline() time.Time {
 	}
 	sooner(c.usersDue())
 	sooner(c.joinDue())
-	sooner(c.meetingsDue())
+	sooner(c.reportsDue())
 	sooner(c.repairsDue())
 	sooner(c.reclaimAt())
-	for _, d := range c.decrees {
+	for _, d := range c.elections {
 		sooner(d.retry)
 	}
 	sooner(c.work.dueAt())
@@ -117,17 +117,17 @@ func (c *Core) adopt(r *Ring) {
 	}
 	c.ring = r
 	c.self.Incarnation = r.nextIncarnation(c.cfg.Name)
-	c.dropDecree(Member{})
+	c.dropElection(Member{})
 	c.saveMeta()
 	c.saveDelta(r.Snapshot())
-	c.redraw()
+	c.ringChanged()
 	c.gossip.soon(c.now)
 }
 
 // ringChanged recomputes everything that depends on the ring.
-func (c *Core) redraw() {
+func (c *Core) ringChanged() {
 	if c.ring.Removed(c.self) && !c.left {
-		c.reborn()
+		c.reincarnate()
 	}
 	c.segs = c.ring.Segments()
 	c.space.setOwn(spansOf(c.segs, c.self))
@@ -140,15 +140,15 @@ func (c *Core) redraw() {
 	}
 	c.out.stale, c.out.table = true, nil
 	c.work.woken, c.work.recheck, c.work.grown = true, true, true
-	for gone := range c.decrees {
+	for gone := range c.elections {
 		if !gone.IsZero() && c.ring.Removed(gone) {
-			c.endDecree(gone)
+			c.endElection(gone)
 		}
 	}
 }
 
 // reincarnate starts this peer's next incarnation after other peers removed the current one.
-func (c *Core) reborn() {
+func (c *Core) reincarnate() {
 	successor := c.ring.Successor(c.self)
 	c.self.Incarnation = c.ring.nextIncarnation(c.cfg.Name)
 	c.saveMeta()
@@ -171,7 +171,7 @@ func (c *Core) mergeRing(from peer.Name, d Delta) {
 	c.saveDelta(news)
 	c.noteGifts(from, news.Entries)
 	incarnation := c.self
-	c.redraw()
+	c.ringChanged()
 	if incarnation == c.self {
 		c.noteLosses(before, from)
 	}
@@ -207,4 +207,4 @@ func (c *Core) reply(r Reply) { c.out.Replies = append(c.out.Replies, r) }
 func (c *Core) fail(id ReqID, f Fault) { c.reply(Reply{ID: id, Fault: f}) }
 
 // label formats a peer's name and nickname for users.
-func (c *Core) label(n peer.Name) string { return peer.Label(n, c.world.nicks[n]) }
+func (c *Core) label(n peer.Name) string { return peer.Label(n, c.peers.nicks[n]) }

@@ -40,9 +40,9 @@ func (n *network) must(i int, in Input, id ReqID) Reply {
 	return r
 }
 
-func (n *network) alloc(i int, ident, subnet string) string {
+func (n *network) alloc(i int, ownerID, subnet string) string {
 	n.t.Helper()
-	r := n.must(i, Allocate{ID: 1, Ident: ident, Subnet: netip.MustParsePrefix(subnet), Container: true}, 1)
+	r := n.must(i, Allocate{ID: 1, Ident: ownerID, Subnet: netip.MustParsePrefix(subnet), Container: true}, 1)
 	return r.CIDRs[0].String()
 }
 
@@ -54,13 +54,13 @@ func (n *network) expectFault(i int, d time.Duration, in Input, id ReqID, want s
 	}
 }
 
-func claimOf(id ReqID, ident, cidr string) Claim {
-	return Claim{ID: id, Ident: ident, CIDR: netip.MustParsePrefix(cidr), Container: true}
+func claimOf(id ReqID, ownerID, cidr string) Claim {
+	return Claim{ID: id, Ident: ownerID, CIDR: netip.MustParsePrefix(cidr), Container: true}
 }
 
 func TestAllocateLowestFirstAndTheSameAgain(t *testing.T) {
 	n := quiet(t, 1, "10.32.0.0/24")
-	for _, s := range []struct{ ident, subnet, want string }{
+	for _, s := range []struct{ ownerID, subnet, want string }{
 		{"a", "10.32.0.0/24", "10.32.0.1/24"},
 		{"b", "10.32.0.0/24", "10.32.0.2/24"},
 		{"a", "10.32.0.0/24", "10.32.0.1/24"},
@@ -69,8 +69,8 @@ func TestAllocateLowestFirstAndTheSameAgain(t *testing.T) {
 		{"a", "10.32.0.64/26", "10.32.0.65/26"},
 		{"c", "10.32.0.0/16", "10.32.0.3/16"}, // larger than the range
 	} {
-		if got := n.alloc(0, s.ident, s.subnet); got != s.want {
-			t.Errorf("%s in %s: %s, want %s", s.ident, s.subnet, got, s.want)
+		if got := n.alloc(0, s.ownerID, s.subnet); got != s.want {
+			t.Errorf("%s in %s: %s, want %s", s.ownerID, s.subnet, got, s.want)
 		}
 	}
 	n.must(0, Free{ID: 2, Ident: "a", Addr: netip.MustParseAddr("10.32.0.1")}, 2)

@@ -19,7 +19,7 @@ func (c *Core) wantsRing() bool { return c.ring == nil && len(c.work.pending) > 
 
 // waitForRing asks the other peers to create the first ring. Observers use it, because they do not vote.
 func (c *Core) waitForRing() {
-	d := c.decree(Member{})
+	d := c.election(Member{})
 	if !c.wantsRing() {
 		d.retry = time.Time{}
 		return
@@ -44,47 +44,47 @@ func (c *Core) electors() int {
 	if c.cfg.Init.Count > 0 {
 		return c.cfg.Init.Count
 	}
-	if c.world.electors == 0 {
+	if c.peers.electors == 0 {
 		return 0
 	}
-	return max(1, c.world.electors-c.world.foreign())
+	return max(1, c.peers.electors-c.peers.foreign())
 }
 
 func (c *Core) quorum() int { return c.electors()/2 + 1 }
 
 // election returns the election about gone, and creates it if necessary.
-func (c *Core) decree(gone Member) *decree {
-	d := c.decrees[gone]
+func (c *Core) election(gone Member) *election {
+	d := c.elections[gone]
 	if d == nil {
-		d = newDecree()
-		c.decrees[gone] = d
+		d = newElection()
+		c.elections[gone] = d
 	}
 	return d
 }
 
 // runElections advances all elections.
-func (c *Core) runDecrees() {
+func (c *Core) runElections() {
 	switch {
 	case c.ring != nil:
 	case c.cfg.Init.Mode == InitObserver:
 		c.waitForRing()
 	default:
-		c.elect()
+		c.electSeeds()
 	}
-	for _, gone := range slices.SortedFunc(maps.Keys(c.decrees), Member.Compare) {
-		if d := c.decrees[gone]; !gone.IsZero() && d != nil {
+	for _, gone := range slices.SortedFunc(maps.Keys(c.elections), Member.Compare) {
+		if d := c.elections[gone]; !gone.IsZero() && d != nil {
 			c.runRemoval(gone, d)
 		}
 	}
 }
 
 // electSeeds advances the election of the first ring.
-func (c *Core) elect() {
-	wants := (c.wantsRing() || c.now.Before(c.work.wanted)) && !c.holding() // a newly reachable peer may already have a ring
-	if c.electors() == 0 || !wants && c.decrees[Member{}] == nil {
+func (c *Core) electSeeds() {
+	wants := (c.wantsRing() || c.now.Before(c.work.wanted)) && !c.paused() // a newly reachable peer may already have a ring
+	if c.electors() == 0 || !wants && c.elections[Member{}] == nil {
 		return
 	}
-	d := c.decree(Member{})
+	d := c.election(Member{})
 	d.wants = wants
 	majority := func(has func(peer.Name) bool) bool {
 		n := 0
@@ -116,7 +116,7 @@ func (c *Core) elect() {
 }
 
 // runBallots starts a ballot if one is due and reacts to the other peers' votes. It saves and sends this peer's vote if it changed.
-func (c *Core) runBallots(gone Member, d *decree, quorum func(func(peer.Name) bool) bool, ours func() []Member) {
+func (c *Core) runBallots(gone Member, d *election, quorum func(func(peer.Name) bool) bool, ours func() []Member) {
 	changed, again := false, false
 	if d.wants && !c.now.Before(d.retry) {
 		switch top := d.top(); {
@@ -144,7 +144,7 @@ func (c *Core) runBallots(gone Member, d *decree, quorum func(func(peer.Name) bo
 }
 
 // top returns the highest ballot that any peer has promised.
-func (d *decree) top() ballot {
+func (d *election) top() ballot {
 	var top ballot
 	for _, v := range d.votes {
 		if v.promise.compare(top) > 0 {
@@ -156,7 +156,7 @@ func (d *decree) top() ballot {
 
 // sendVote sends this peer's vote. A vote about a successor also carries this peer's ring entries, because the removed peer may have
 // granted them without the successor's knowledge.
-func (c *Core) sendVote(to peer.Name, gone Member, d *decree) {
+func (c *Core) sendVote(to peer.Name, gone Member, d *election) {
 	m := &WireMessage{Votes: []*WireVote{d.wire(gone, c.cfg.Name)}, Wanted: gone.IsZero() && d.wants}
 	if !gone.IsZero() && c.ring != nil {
 		m.Delta = c.wireDelta(c.ownPart())
@@ -178,7 +178,7 @@ func (c *Core) ownPart() Delta {
 // ownVotes returns this peer's vote on the first ring, if that election is open.
 func (c *Core) ownVotes() []*WireVote {
 	var out []*WireVote
-	if d := c.decrees[Member{}]; d != nil && d.votes[c.cfg.Name].promise != (ballot{}) {
+	if d := c.elections[Member{}]; d != nil && d.votes[c.cfg.Name].promise != (ballot{}) {
 		out = append(out, d.wire(Member{}, c.cfg.Name))
 	}
 	return out
@@ -194,14 +194,14 @@ func (c *Core) takeVotes(from peer.Name, m *WireMessage) {
 		}
 		switch {
 		case gone.IsZero():
-			c.electionVote(from, voter, v, m.GetAnswered())
+			c.seedVote(from, voter, v, m.GetAnswered())
 		default:
 			c.removalVote(from, gone, voter, v, w, m.GetAnswered())
 		}
 	}
 }
 
-func (c *Core) electionVote(from, voter peer.Name, v vote, answered bool) {
+func (c *Core) seedVote(from, voter peer.Name, v vote, answered bool) {
 	if c.ring != nil {
 		c.sendState(from, false)
 		return
@@ -209,14 +209,14 @@ func (c *Core) electionVote(from, voter peer.Name, v vote, answered bool) {
 	if c.cfg.Init.Mode == InitObserver {
 		return
 	}
-	d := c.decree(Member{})
+	d := c.election(Member{})
 	news := d.joinVote(voter, v)
 	c.out.stale = c.out.stale || news
 	c.answerVote(from, Member{}, d, v, news || answered)
 }
 
 // answerVote replies to a vote with this peer's own, which the sender may have missed. It sends nothing if enough is set.
-func (c *Core) answerVote(from peer.Name, gone Member, d *decree, v vote, enough bool) {
+func (c *Core) answerVote(from peer.Name, gone Member, d *election, v vote, enough bool) {
 	mine := d.votes[c.cfg.Name]
 	if enough || mine.promise == (ballot{}) {
 		return
@@ -229,9 +229,9 @@ func (c *Core) answerVote(from peer.Name, gone Member, d *decree, v vote, enough
 }
 
 // dropElection deletes a finished election and its saved vote.
-func (c *Core) dropDecree(gone Member) {
-	if c.decrees[gone] != nil {
-		delete(c.decrees, gone)
+func (c *Core) dropElection(gone Member) {
+	if c.elections[gone] != nil {
+		delete(c.elections, gone)
 		c.save(voteKey(gone), nil)
 	}
 }
@@ -244,7 +244,7 @@ func (c *Core) ringReason() string {
 		return "this peer is an observer: it waits until the others have shared the address range"
 	}
 	known := 0
-	if d := c.decrees[Member{}]; d != nil {
+	if d := c.elections[Member{}]; d != nil {
 		known = len(d.votes)
 	}
 	if c.electors() == 0 {

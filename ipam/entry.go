@@ -61,7 +61,7 @@ func (s span) size() uint64 { return uint64(s.last) - uint64(s.first) + 1 }
 func (s span) has(a uint32) bool { return s.first <= a && a <= s.last }
 
 // intersect returns the intersection of two spans and reports whether it is non-empty.
-func (s span) meet(o span) (span, bool) {
+func (s span) intersect(o span) (span, bool) {
 	m := span{max(s.first, o.first), min(s.last, o.last)}
 	return m, m.first <= m.last
 }

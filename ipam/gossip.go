@@ -13,7 +13,7 @@ import (
 type gossip struct {
 	dueAt     time.Time
 	greet     []peer.Name // peers that became reachable since the last round
-	told      map[peer.Name]time.Time
+	stateSent map[peer.Name]time.Time
 	reclaimed map[Member]time.Time // next attempt to remove each unreachable owner
 }
 
@@ -51,8 +51,8 @@ func (c *Core) runGossip() {
 		c.gossip.greet = nil
 	} else {
 		c.gossip.greet = nil
-		all := make([]peer.Name, 0, len(c.world.near))
-		for n := range c.world.near {
+		all := make([]peer.Name, 0, len(c.peers.reachable))
+		for n := range c.peers.reachable {
 			if !slices.Contains(to, n) {
 				all = append(all, n)
 			}
@@ -68,7 +68,7 @@ func (c *Core) runGossip() {
 func (c *Core) pickSome(names []peer.Name, n int) []peer.Name {
 	var out []peer.Name
 	for _, name := range names {
-		if c.world.near[name] && !slices.Contains(out, name) {
+		if c.peers.reachable[name] && !slices.Contains(out, name) {
 			out = append(out, name)
 		}
 	}
@@ -88,7 +88,7 @@ func (c *Core) send(to peer.Name, m *WireMessage) {
 	c.out.Send = append(c.out.Send, Send{To: to, Data: marshal(m)})
 }
 
-func (c *Core) wireDelta(d Delta) *WireDelta { return d.wire(c.world.nicks) }
+func (c *Core) wireDelta(d Delta) *WireDelta { return d.wire(c.peers.nicks) }
 
 // broadcast sends a delta to all peers.
 func (c *Core) broadcast(d Delta) {
@@ -98,13 +98,13 @@ func (c *Core) broadcast(d Delta) {
 // sendState sends the whole ring, in chunks that are each valid alone. The tombstones go last, so that a successor already knows which
 // entries it does not inherit. If digest is set, the receiver sends back what this peer lacks.
 func (c *Core) sendState(to peer.Name, digest bool) {
-	if c.gossip.told == nil {
-		c.gossip.told = map[peer.Name]time.Time{}
+	if c.gossip.stateSent == nil {
+		c.gossip.stateSent = map[peer.Name]time.Time{}
 	}
-	if at, told := c.gossip.told[to]; told && c.now.Sub(at) < stateEvery {
+	if at, sent := c.gossip.stateSent[to]; sent && c.now.Sub(at) < stateEvery {
 		return
 	}
-	c.gossip.told[to] = c.now
+	c.gossip.stateSent[to] = c.now
 	all := c.ring.Snapshot()
 	for len(all.Entries) > chunkEntries {
 		piece := Delta{Genesis: all.Genesis, Entries: all.Entries[:chunkEntries]}
@@ -116,7 +116,7 @@ func (c *Core) sendState(to peer.Name, digest bool) {
 
 // sendAll broadcasts the whole ring. It is meant for rare events.
 func (c *Core) sendAll() {
-	delete(c.gossip.told, peer.Name{})
+	delete(c.gossip.stateSent, peer.Name{})
 	c.sendState(peer.Name{}, false)
 }
 
@@ -161,9 +161,9 @@ func (c *Core) receive(in Message) {
 // message, which shows it this peer's range.
 func (c *Core) foreignRange(from peer.Name, r netip.Prefix, m *WireMessage) {
 	c.fault(from, fmt.Sprintf(incompatible+" (received: %s, ours: %s)", r, c.cfg.Range))
-	c.world.silent[from] = true
-	if c.world.meetings[from] != nil {
-		delete(c.world.meetings, from)
+	c.peers.silent[from] = true
+	if c.peers.awaited[from] != nil {
+		delete(c.peers.awaited, from)
 		c.work.woken = true
 	}
 	if m.GetUse().GetWanted() {
@@ -179,7 +179,7 @@ func (c *Core) takeDelta(from peer.Name, m *WireMessage) bool {
 		return false
 	}
 	for n, nick := range nicks {
-		if !c.world.near[n] && n != c.cfg.Name {
+		if !c.peers.reachable[n] && n != c.cfg.Name {
 			c.learnNick(n, nick)
 		}
 	}
@@ -204,7 +204,7 @@ func (c *Core) takeDelta(from peer.Name, m *WireMessage) bool {
 		return true
 	}
 	if m.GetWhole() {
-		c.world.whole = c.now
+		c.peers.whole = c.now
 	}
 	return true
 }
@@ -227,18 +227,18 @@ func (c *Core) compare(from peer.Name, m *WireMessage) {
 
 // fault records a disagreement with a peer. An empty text clears it.
 func (c *Core) fault(from peer.Name, text string) {
-	old := c.world.faults[from]
+	old := c.peers.faults[from]
 	if old == text {
 		return
 	}
 	c.out.stale = true
 	if text == "" {
-		delete(c.world.faults, from)
+		delete(c.peers.faults, from)
 		return
 	}
-	if !c.world.near[from] {
+	if !c.peers.reachable[from] {
 		return
 	}
-	c.world.faults[from] = text
+	c.peers.faults[from] = text
 	c.event(LevelWarn, text, "peer", c.label(from))
 }

@@ -12,14 +12,14 @@ func (c *Core) sharesRing(n peer.Name, genesis uint64) bool {
 	if c.ring == nil || genesis == 0 || genesis == c.ring.genesis.ID() {
 		return true
 	}
-	o := c.world.heard[n]
+	o := c.peers.heard[n]
 	return o != nil && o.joining == c.ring.genesis.ID()
 }
 
 // grantUsed grants peer n the free local addresses that it uses, provided it has this ring or is joining it. Addresses that both peers use
 // are recorded as shared.
 func (c *Core) grantUsed(n peer.Name) {
-	o := c.world.heard[n]
+	o := c.peers.heard[n]
 	if c.ring == nil || c.left || c.fenced() || !c.sharesRing(n, o.genesis) {
 		return
 	}
@@ -29,7 +29,7 @@ func (c *Core) grantUsed(n peer.Name) {
 
 // forgetOwned removes a peer's own space from its reported usage. It does nothing while one of the two peers is switching rings, because
 // the peer may not own that space in the other ring.
-func (c *Core) forgetOwned(n peer.Name, o *other) {
+func (c *Core) forgetOwned(n peer.Name, o *peerState) {
 	if c.ring == nil || o.genesis != c.ring.genesis.ID() || o.joining != 0 || !c.upToDate(o) {
 		return
 	}
@@ -43,7 +43,7 @@ func (c *Core) forgetOwned(n peer.Name, o *other) {
 // noteGifts removes from a peer's reported usage the addresses that it just granted to this peer. Otherwise the two would grant them back
 // and forth forever.
 func (c *Core) noteGifts(from peer.Name, news []Entry) {
-	o := c.world.heard[from]
+	o := c.peers.heard[from]
 	if o == nil || len(o.used) == 0 {
 		return
 	}
@@ -58,7 +58,7 @@ func (c *Core) noteGifts(from peer.Name, news []Entry) {
 func without(runs []span, gone span) []span {
 	var out []span
 	for _, r := range runs {
-		if _, some := r.meet(gone); !some {
+		if _, some := r.intersect(gone); !some {
 			out = append(out, r)
 			continue
 		}
@@ -78,8 +78,8 @@ func (c *Core) runGrants() {
 		return
 	}
 	c.work.grown = false
-	for _, n := range sortedNames(c.world.heard) {
-		if o := c.world.heard[n]; len(o.used) > 0 {
+	for _, n := range sortedNames(c.peers.heard) {
+		if o := c.peers.heard[n]; len(o.used) > 0 {
 			c.forgetOwned(n, o)
 			c.grantUsed(n)
 		}
@@ -100,7 +100,7 @@ func (c *Core) giveFree(to Member, runs []span) {
 		return
 	}
 	c.saveDelta(d)
-	c.redraw()
+	c.ringChanged()
 	for len(d.Entries) > chunkEntries {
 		c.broadcast(Delta{Genesis: d.Genesis, Entries: d.Entries[:chunkEntries]})
 		d.Entries = d.Entries[chunkEntries:]

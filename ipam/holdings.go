@@ -16,14 +16,14 @@ type Holding struct {
 
 // holdings stores the addresses in use on this host. Addresses outside the range are only recorded.
 type holdings struct {
-	inside  table
-	outside map[netip.Addr]Holding
-	byIdent map[string][]netip.Addr // the keys of outside by owner ID, sorted
-	dying   map[string]time.Time    // when the addresses of dead containers expire, by owner ID
+	inside    table
+	outside   map[netip.Addr]Holding
+	byOwnerID map[string][]netip.Addr // the keys of outside by owner ID, sorted
+	dying     map[string]time.Time    // when the addresses of dead containers expire, by owner ID
 }
 
 func newHoldings() holdings {
-	return holdings{outside: map[netip.Addr]Holding{}, byIdent: map[string][]netip.Addr{}, dying: map[string]time.Time{}}
+	return holdings{outside: map[netip.Addr]Holding{}, byOwnerID: map[string][]netip.Addr{}, dying: map[string]time.Time{}}
 }
 
 // get returns the holding of a. The flag in says whether a is in the range.
@@ -41,7 +41,7 @@ func (h *holdings) get(a netip.Addr, in bool) (Holding, bool) {
 
 func (t *table) holding(n uint32) Holding {
 	r := t.record(n)
-	return Holding{string(t.identOf(r)), netip.PrefixFrom(toAddr(r.addr), int(r.bits)), r.container, r.chosen}
+	return Holding{string(t.ownerIDOf(r)), netip.PrefixFrom(toAddr(r.addr), int(r.bits)), r.container, r.chosen}
 }
 
 // set stores w and replaces any other holding of its address.
@@ -61,9 +61,9 @@ func (h *holdings) set(w Holding, in bool) {
 		return
 	}
 	h.outside[a] = w
-	list := h.byIdent[w.Ident]
+	list := h.byOwnerID[w.Ident]
 	if i, known := slices.BinarySearchFunc(list, a, netip.Addr.Compare); !known {
-		h.byIdent[w.Ident] = slices.Insert(list, i, a)
+		h.byOwnerID[w.Ident] = slices.Insert(list, i, a)
 	}
 }
 
@@ -77,9 +77,9 @@ func (h *holdings) remove(a netip.Addr, in bool) {
 		h.inside.remove(toUint(a))
 	default:
 		delete(h.outside, a)
-		left := slices.DeleteFunc(h.byIdent[old.Ident], func(had netip.Addr) bool { return had == a })
-		if h.byIdent[old.Ident] = left; len(left) == 0 {
-			delete(h.byIdent, old.Ident)
+		left := slices.DeleteFunc(h.byOwnerID[old.Ident], func(had netip.Addr) bool { return had == a })
+		if h.byOwnerID[old.Ident] = left; len(left) == 0 {
+			delete(h.byOwnerID, old.Ident)
 		}
 	}
 	if len(h.of(old.Ident)) == 0 {
@@ -88,12 +88,12 @@ func (h *holdings) remove(a netip.Addr, in bool) {
 }
 
 // of returns the holdings of an owner ID: first those in the range, in the order of allocation, then the others.
-func (h *holdings) of(ident string) []Holding {
+func (h *holdings) of(ownerID string) []Holding {
 	var out []Holding
-	for n := h.inside.lookIdent(ident); n != 0; n = h.inside.record(n).next {
+	for n := h.inside.lookOwnerID(ownerID); n != 0; n = h.inside.record(n).next {
 		out = append(out, h.inside.holding(n))
 	}
-	for _, a := range h.byIdent[ident] {
+	for _, a := range h.byOwnerID[ownerID] {
 		out = append(out, h.outside[a])
 	}
 	return out

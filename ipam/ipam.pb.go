@@ -199,13 +199,13 @@ func (x *WireMessage) GetReaddress() bool {
 // WireUse is a usage report: the addresses in use at the sender, regardless of their owner.
 type WireUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Wanted        bool                   `protobuf:"varint,1,opt,name=wanted,proto3" json:"wanted,omitempty"`           // asks for the receiver's report
-	Joining       uint64                 `protobuf:"fixed64,2,opt,name=joining,proto3" json:"joining,omitempty"`        // ID of the ring that the sender is joining; 0 = none
-	First         []uint32               `protobuf:"fixed32,3,rep,packed,name=first,proto3" json:"first,omitempty"`     // first address of each run
-	Last          []uint32               `protobuf:"fixed32,4,rep,packed,name=last,proto3" json:"last,omitempty"`       // last address of each run
-	Incarnation   uint32                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // the sender's incarnation in its ring
-	At            uint64                 `protobuf:"fixed64,7,opt,name=at,proto3" json:"at,omitempty"`                  // the sender's clock in nanoseconds, to discard reordered reports
-	Estates       *WireDelta             `protobuf:"bytes,6,opt,name=estates,proto3" json:"estates,omitempty"`          // space to reserve for unreachable peers of a replaced ring, as entries of this ring
+	Wanted        bool                   `protobuf:"varint,1,opt,name=wanted,proto3" json:"wanted,omitempty"`            // asks for the receiver's report
+	Joining       uint64                 `protobuf:"fixed64,2,opt,name=joining,proto3" json:"joining,omitempty"`         // ID of the ring that the sender is joining; 0 = none
+	First         []uint32               `protobuf:"fixed32,3,rep,packed,name=first,proto3" json:"first,omitempty"`      // first address of each run
+	Last          []uint32               `protobuf:"fixed32,4,rep,packed,name=last,proto3" json:"last,omitempty"`        // last address of each run
+	Incarnation   uint32                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`  // the sender's incarnation in its ring
+	At            uint64                 `protobuf:"fixed64,7,opt,name=at,proto3" json:"at,omitempty"`                   // the sender's clock in nanoseconds, to discard reordered reports
+	Reservations  *WireDelta             `protobuf:"bytes,6,opt,name=reservations,proto3" json:"reservations,omitempty"` // space to reserve for unreachable peers of a replaced ring, as entries of this ring
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -282,9 +282,9 @@ func (x *WireUse) GetAt() uint64 {
 	return 0
 }
 
-func (x *WireUse) GetEstates() *WireDelta {
+func (x *WireUse) GetReservations() *WireDelta {
 	if x != nil {
-		return x.Estates
+		return x.Reservations
 	}
 	return nil
 }
@@ -369,9 +369,9 @@ func (x *WireUser) GetFixed() bool {
 // WireDelta is a part of a ring. The lists start, last, version and owner have one element per entry.
 type WireDelta struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seeds         [][]byte               `protobuf:"bytes,1,rep,name=seeds,proto3" json:"seeds,omitempty"`         // the seeds of the genesis
-	Names         [][]byte               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`         // members that entries and tombstones refer to
-	Lives         []uint32               `protobuf:"varint,3,rep,packed,name=lives,proto3" json:"lives,omitempty"` // one per name
+	Seeds         [][]byte               `protobuf:"bytes,1,rep,name=seeds,proto3" json:"seeds,omitempty"`                       // the seeds of the genesis
+	Names         [][]byte               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`                       // members that entries and tombstones refer to
+	Incarnations  []uint32               `protobuf:"varint,3,rep,packed,name=incarnations,proto3" json:"incarnations,omitempty"` // one per name
 	Start         []uint32               `protobuf:"fixed32,4,rep,packed,name=start,proto3" json:"start,omitempty"`
 	Last          []uint32               `protobuf:"fixed32,5,rep,packed,name=last,proto3" json:"last,omitempty"`
 	Version       []uint32               `protobuf:"varint,6,rep,packed,name=version,proto3" json:"version,omitempty"`
@@ -428,9 +428,9 @@ func (x *WireDelta) GetNames() [][]byte {
 	return nil
 }
 
-func (x *WireDelta) GetLives() []uint32 {
+func (x *WireDelta) GetIncarnations() []uint32 {
 	if x != nil {
-		return x.Lives
+		return x.Incarnations
 	}
 	return nil
 }
@@ -502,7 +502,7 @@ type WireVote struct {
 	AcceptedRound   uint32                 `protobuf:"varint,6,opt,name=accepted_round,json=acceptedRound,proto3" json:"accepted_round,omitempty"`
 	AcceptedBy      []byte                 `protobuf:"bytes,7,opt,name=accepted_by,json=acceptedBy,proto3" json:"accepted_by,omitempty"`
 	Names           [][]byte               `protobuf:"bytes,8,rep,name=names,proto3" json:"names,omitempty"` // the accepted value: the seeds, or the successor
-	Lives           []uint32               `protobuf:"varint,9,rep,packed,name=lives,proto3" json:"lives,omitempty"`
+	Incarnations    []uint32               `protobuf:"varint,9,rep,packed,name=incarnations,proto3" json:"incarnations,omitempty"`
 	Refused         bool                   `protobuf:"varint,10,opt,name=refused,proto3" json:"refused,omitempty"` // the voter rejects the removal, for example because it can reach the peer
 	Reclaim         bool                   `protobuf:"varint,11,opt,name=reclaim,proto3" json:"reclaim,omitempty"` // started by --reclaim-after, not by a user
 	unknownFields   protoimpl.UnknownFields
@@ -595,9 +595,9 @@ func (x *WireVote) GetNames() [][]byte {
 	return nil
 }
 
-func (x *WireVote) GetLives() []uint32 {
+func (x *WireVote) GetIncarnations() []uint32 {
 	if x != nil {
-		return x.Lives
+		return x.Incarnations
 	}
 	return nil
 }
@@ -1010,25 +1010,25 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\arelease\x18\x0e \x01(\rR\arelease\x12(\n" +
 	"\x03use\x18\x0f \x01(\v2\x16.weave.ipam.v1.WireUseR\x03use\x12\x14\n" +
 	"\x05whole\x18\x10 \x01(\bR\x05whole\x12\x1c\n" +
-	"\treaddress\x18\x11 \x01(\bR\treaddress\"\xcb\x01\n" +
+	"\treaddress\x18\x11 \x01(\bR\treaddress\"\xd5\x01\n" +
 	"\aWireUse\x12\x16\n" +
 	"\x06wanted\x18\x01 \x01(\bR\x06wanted\x12\x18\n" +
 	"\ajoining\x18\x02 \x01(\x06R\ajoining\x12\x14\n" +
 	"\x05first\x18\x03 \x03(\aR\x05first\x12\x12\n" +
 	"\x04last\x18\x04 \x03(\aR\x04last\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\rR\vincarnation\x12\x0e\n" +
-	"\x02at\x18\a \x01(\x06R\x02at\x122\n" +
-	"\aestates\x18\x06 \x01(\v2\x18.weave.ipam.v1.WireDeltaR\aestates\"t\n" +
+	"\x02at\x18\a \x01(\x06R\x02at\x12<\n" +
+	"\freservations\x18\x06 \x01(\v2\x18.weave.ipam.v1.WireDeltaR\freservations\"t\n" +
 	"\bWireUser\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\fR\x04peer\x12\x14\n" +
 	"\x05ident\x18\x02 \x01(\tR\x05ident\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x04R\x05since\x12\x14\n" +
-	"\x05fixed\x18\x05 \x01(\bR\x05fixed\"\x91\x02\n" +
+	"\x05fixed\x18\x05 \x01(\bR\x05fixed\"\x9f\x02\n" +
 	"\tWireDelta\x12\x14\n" +
 	"\x05seeds\x18\x01 \x03(\fR\x05seeds\x12\x14\n" +
-	"\x05names\x18\x02 \x03(\fR\x05names\x12\x14\n" +
-	"\x05lives\x18\x03 \x03(\rR\x05lives\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\fR\x05names\x12\"\n" +
+	"\fincarnations\x18\x03 \x03(\rR\fincarnations\x12\x14\n" +
 	"\x05start\x18\x04 \x03(\aR\x05start\x12\x12\n" +
 	"\x04last\x18\x05 \x03(\aR\x04last\x12\x18\n" +
 	"\aversion\x18\x06 \x03(\rR\aversion\x12\x14\n" +
@@ -1037,7 +1037,7 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\tsuccessor\x18\t \x03(\rR\tsuccessor\x12\x18\n" +
 	"\asettled\x18\n" +
 	" \x03(\x06R\asettled\x12\x1c\n" +
-	"\tnicknames\x18\v \x03(\tR\tnicknames\"\xcb\x02\n" +
+	"\tnicknames\x18\v \x03(\tR\tnicknames\"\xd9\x02\n" +
 	"\bWireVote\x12\x12\n" +
 	"\x04gone\x18\x01 \x01(\fR\x04gone\x12)\n" +
 	"\x10gone_incarnation\x18\x02 \x01(\rR\x0fgoneIncarnation\x12\x14\n" +
@@ -1048,8 +1048,8 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\x0eaccepted_round\x18\x06 \x01(\rR\racceptedRound\x12\x1f\n" +
 	"\vaccepted_by\x18\a \x01(\fR\n" +
 	"acceptedBy\x12\x14\n" +
-	"\x05names\x18\b \x03(\fR\x05names\x12\x14\n" +
-	"\x05lives\x18\t \x03(\rR\x05lives\x12\x18\n" +
+	"\x05names\x18\b \x03(\fR\x05names\x12\"\n" +
+	"\fincarnations\x18\t \x03(\rR\fincarnations\x12\x18\n" +
 	"\arefused\x18\n" +
 	" \x01(\bR\arefused\x12\x18\n" +
 	"\areclaim\x18\v \x01(\bR\areclaim\"\xa8\x01\n" +
@@ -1118,7 +1118,7 @@ var file_ipam_ipam_proto_depIdxs = []int32{
 	5, // 2: weave.ipam.v1.WireMessage.ask:type_name -> weave.ipam.v1.WireAsk
 	6, // 3: weave.ipam.v1.WireMessage.answer:type_name -> weave.ipam.v1.WireAnswer
 	1, // 4: weave.ipam.v1.WireMessage.use:type_name -> weave.ipam.v1.WireUse
-	3, // 5: weave.ipam.v1.WireUse.estates:type_name -> weave.ipam.v1.WireDelta
+	3, // 5: weave.ipam.v1.WireUse.reservations:type_name -> weave.ipam.v1.WireDelta
 	2, // 6: weave.ipam.v1.WireAsk.user:type_name -> weave.ipam.v1.WireUser
 	2, // 7: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
 	2, // 8: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser

@@ -37,11 +37,11 @@ func (c *Core) compareGenesis(from peer.Name, m *WireMessage) {
 		c.fault(from, "")
 		return
 	}
-	g, known := c.world.geneses[id]
+	g, known := c.peers.geneses[id]
 	switch {
 	case !known:
-		if at, asked := c.world.inquired[id]; !asked || c.now.Sub(at) >= joinAgain {
-			c.world.inquired[id] = c.now
+		if at, asked := c.peers.inquired[id]; !asked || c.now.Sub(at) >= joinAgain {
+			c.peers.inquired[id] = c.now
 			c.send(from, &WireMessage{Digest: true})
 		}
 	case g.outranks(c.ring.genesis):
@@ -53,11 +53,11 @@ func (c *Core) compareGenesis(from peer.Name, m *WireMessage) {
 
 // learnGenesis remembers the genesis of a foreign ring.
 func (c *Core) learnGenesis(g Genesis) {
-	if len(c.world.geneses) >= maxGeneses {
-		clear(c.world.geneses)
-		clear(c.world.inquired)
+	if len(c.peers.geneses) >= maxGeneses {
+		clear(c.peers.geneses)
+		clear(c.peers.inquired)
 	}
-	c.world.geneses[g.ID()] = g
+	c.peers.geneses[g.ID()] = g
 }
 
 // supersede makes a peer of release 0 give up its ring, by listing that ring as settled. Such peers do not switch on their own.
@@ -74,12 +74,12 @@ func (c *Core) supersede(from peer.Name, g Genesis) {
 
 // disagree records a fault if peer n still has another ring.
 func (c *Core) disagree(n peer.Name) {
-	o := c.world.heard[n]
+	o := c.peers.heard[n]
 	if o == nil || c.ring == nil || o.genesis == 0 || o.genesis == c.ring.genesis.ID() {
 		return
 	}
 	theirs := "unknown"
-	if g, known := c.world.geneses[o.genesis]; known {
+	if g, known := c.peers.geneses[o.genesis]; known {
 		theirs = c.seedList(g)
 	}
 	c.fault(n, "IP allocation was seeded by different peers (received: "+theirs+", ours: "+c.seedList(c.ring.genesis)+")")
@@ -90,7 +90,7 @@ func (c *Core) startJoin(g Genesis) {
 		return
 	}
 	c.join = &joining{ring: emptyRing(g), asked: map[peer.Name]uint64{}, refused: map[peer.Name]bool{}, until: c.now.Add(joinTime)}
-	c.work.untold, c.out.stale = true, true
+	c.work.reportDue, c.out.stale = true, true
 }
 
 // takeJoined merges a delta into the ring being joined.
@@ -110,22 +110,22 @@ func (c *Core) runJoin() {
 		return
 	}
 	var members []peer.Name
-	for n, o := range c.world.heard {
+	for n, o := range c.peers.heard {
 		if o.genesis == j.ring.genesis.ID() {
 			members = append(members, n)
 		}
 	}
 	if len(members) == 0 { // the other network is unreachable again; reachable peers may have joined it unnoticed
 		c.join = nil
-		for _, n := range sortedNames(c.world.near) {
-			if o := c.world.heard[n]; o != nil {
-				o.told = false
+		for _, n := range sortedNames(c.peers.reachable) {
+			if o := c.peers.heard[n]; o != nil {
+				o.reported = false
 				c.await(n).asked = true
 			}
 		}
 		return
 	}
-	c.tellUse() // peers of the other ring answer only once they know of the join
+	c.broadcastUsage() // peers of the other ring answer only once they know of the join
 	switch {
 	case !j.whole:
 		if !c.now.Before(j.next) {
@@ -157,7 +157,7 @@ func (c *Core) askJoined(members []peer.Name) bool {
 	j := c.join
 	weights := map[peer.Name]uint64{}
 	for _, n := range members {
-		if free := c.world.heard[n].free; free > 0 && !j.refused[n] {
+		if free := c.peers.heard[n].free; free > 0 && !j.refused[n] {
 			weights[n] = free
 		}
 	}
@@ -186,25 +186,25 @@ func (c *Core) joinAnswered(from peer.Name, a *WireAnswer) {
 // finishJoin adopts the other ring. Local addresses are then claimed from their new owners, which know them from the usage report.
 func (c *Core) finishJoin() {
 	j, was := c.join, c.ring.genesis
-	c.estates = c.leaveEstates()
-	c.saveEstates()
+	c.reservations = c.joinReservations()
+	c.saveReservations()
 	c.join = nil
 	clear(c.work.spaceRequests)
 	clear(c.work.given)
 	c.forgetUsers()
-	c.world.whole = c.now
+	c.peers.whole = c.now
 	c.adopt(j.ring)
 	c.event(LevelInfo, "two networks have met and are one: this host has taken over the other one's ring of addresses",
 		"it was seeded by", c.seedList(c.ring.genesis), "ours by", c.seedList(was))
-	for _, n := range sortedNames(c.world.near) {
+	for _, n := range sortedNames(c.peers.reachable) {
 		switch {
-		case c.told(n):
+		case c.reported(n):
 			c.grantUsed(n)
-		case c.world.heard[n] != nil || len(c.world.near) <= smallNetwork:
+		case c.peers.heard[n] != nil || len(c.peers.reachable) <= smallNetwork:
 			c.await(n)
 		}
 	}
-	c.work.untold = true
+	c.work.reportDue = true
 }
 
 func sortedNames[V any](m map[peer.Name]V) []peer.Name {

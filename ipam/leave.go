@@ -26,7 +26,7 @@ func (c *Core) handOver(id ReqID) {
 	c.mergeRing(c.cfg.Name, Delta{Genesis: c.ring.genesis, Tombs: map[Member]Member{c.self: successor}})
 	c.event(LevelInfo, "handed all addresses over", "heir", c.label(successor.Name))
 	c.sendAll()
-	c.work.hand = &handover{id: id, successor: successor, next: c.now, until: c.now.Add(handoverTime)}
+	c.work.handover = &handover{id: id, successor: successor, next: c.now, until: c.now.Add(handoverTime)}
 }
 
 func (c *Core) chooseSuccessor() (Member, bool) {
@@ -42,20 +42,20 @@ func (c *Core) chooseSuccessor() (Member, bool) {
 	}
 	for _, s := range c.segs {
 		r := 1
-		if c.isNear(s.Owner.Name) {
+		if c.isReachable(s.Owner.Name) {
 			r = 3
 		}
 		consider(s.Owner, r)
 	}
-	for _, n := range c.pickSome(c.nearAllocators(), len(c.world.heard)) {
+	for _, n := range c.pickSome(c.reachableAllocators(), len(c.peers.heard)) {
 		consider(Member{n, c.ring.nextIncarnation(n)}, 2)
 	}
 	return best, rank > 0
 }
 
-func (c *Core) nearAllocators() []peer.Name {
+func (c *Core) reachableAllocators() []peer.Name {
 	var out []peer.Name
-	for n, o := range c.world.heard {
+	for n, o := range c.peers.heard {
 		if o.genesis == c.ring.genesis.ID() || o.genesis == 0 {
 			out = append(out, n)
 		}
@@ -65,14 +65,14 @@ func (c *Core) nearAllocators() []peer.Name {
 
 // runHandover resends the ring until the successor has it, becomes unreachable, or the time is up.
 func (c *Core) runHandover() {
-	h := c.work.hand
+	h := c.work.handover
 	if h == nil {
 		return
 	}
-	o := c.world.heard[h.successor.Name]
+	o := c.peers.heard[h.successor.Name]
 	done := o != nil && o.sum == c.ring.sum
-	if done || !c.now.Before(h.until) || !c.isNear(h.successor.Name) {
-		c.work.hand = nil
+	if done || !c.now.Before(h.until) || !c.isReachable(h.successor.Name) {
+		c.work.handover = nil
 		c.reply(Reply{ID: h.id, Text: h.successor.Name.String()})
 		if !done {
 			c.event(LevelWarn, "the heir has not said that it knows", "heir", c.label(h.successor.Name))
@@ -80,7 +80,7 @@ func (c *Core) runHandover() {
 		return
 	}
 	if !c.now.Before(h.next) {
-		delete(c.gossip.told, h.successor.Name)
+		delete(c.gossip.stateSent, h.successor.Name)
 		c.sendState(h.successor.Name, true)
 		h.next = c.now.Add(handoverTime / 6)
 	}

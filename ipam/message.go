@@ -14,7 +14,7 @@ import (
 )
 
 // maxOwnerID is the maximum length of an owner ID in bytes. A container ID has 64.
-const maxIdent = 512
+const maxOwnerID = 512
 
 var errMessage = errors.New("malformed message")
 
@@ -65,7 +65,7 @@ func (t *memberTable) of(m Member) uint32 {
 		i = uint32(len(t.index))
 		t.index[m] = i
 		t.w.Names = append(t.w.Names, m.Name[:])
-		t.w.Lives = append(t.w.Lives, m.Incarnation)
+		t.w.Incarnations = append(t.w.Incarnations, m.Incarnation)
 		t.w.Nicknames = append(t.w.Nicknames, t.nicks[m.Name])
 	}
 	return i
@@ -102,14 +102,14 @@ func (w *WireDelta) delta(r netip.Prefix) (Delta, map[peer.Name]string, error) {
 		return Delta{}, nil, err
 	}
 	n := len(w.GetStart())
-	if len(w.GetLives()) != len(names) || len(w.GetLast()) != n || len(w.GetVersion()) != n || len(w.GetOwner()) != n || len(w.GetGone()) != len(w.GetSuccessor()) {
+	if len(w.GetIncarnations()) != len(names) || len(w.GetLast()) != n || len(w.GetVersion()) != n || len(w.GetOwner()) != n || len(w.GetGone()) != len(w.GetSuccessor()) {
 		return Delta{}, nil, fmt.Errorf("%w: lists of different lengths", errMessage)
 	}
 	member := func(i uint32) (Member, error) {
 		if int64(i) >= int64(len(names)) {
 			return Member{}, fmt.Errorf("%w: member %d of %d", errMessage, i, len(names))
 		}
-		return Member{names[i], w.GetLives()[i]}, nil
+		return Member{names[i], w.GetIncarnations()[i]}, nil
 	}
 	d := Delta{Genesis: Genesis{Range: r, Seeds: seeds}, Settled: append([]uint64(nil), w.GetSettled()...), Entries: make([]Entry, n)}
 	for i := range n {

@@ -35,7 +35,7 @@ func TestDeltaRoundTrip(t *testing.T) {
 }
 
 func TestVoteRoundTrip(t *testing.T) {
-	d := newDecree()
+	d := newElection()
 	gone := Member{simName(3), 2}
 	v := vote{ballot{7, simName(1)}, ballot{5, simName(2)}, []Member{{simName(2), 4}}}
 	d.joinVote(simName(0), v)
@@ -113,7 +113,7 @@ func TestSavedState(t *testing.T) {
 	if !same(c.ring, before.ring) || c.self != before.self || !slices.Equal(c.held.all(), before.held.all()) || !slices.Equal(c.space.own, before.space.own) {
 		t.Error("it is not the same")
 	}
-	if c.world.nicks[simName(1)] != "host2" {
+	if c.peers.nicks[simName(1)] != "host2" {
 		t.Error("nicknames are lost")
 	}
 	for _, cfg := range []Config{{Name: simName(7), Range: r}, {Name: simName(0), Range: netip.MustParsePrefix("10.32.0.0/23")}} {
@@ -201,7 +201,7 @@ func FuzzRestore(f *testing.F) {
 	f.Add("entry/0a200000", marshal(largeRing(2, 2, 1).wire(nil)), "meta", marshal(&SavedMeta{
 		Name: []byte{2, 0, 0, 0, 0, 1}, RangeStart: 0x0a200000, RangeBits: 12, Incarnation: 1, Seeds: [][]byte{{2, 0, 0, 0, 0, 1}},
 	}))
-	f.Add("holding/10.32.0.1", marshal(&SavedHolding{Ident: "a", Bits: 12}), "vote/00:00:00:00:00:00@0", marshal(newDecree().wire(Member{}, simName(0))))
+	f.Add("holding/10.32.0.1", marshal(&SavedHolding{Ident: "a", Bits: 12}), "vote/00:00:00:00:00:00@0", marshal(newElection().wire(Member{}, simName(0))))
 	f.Fuzz(func(t *testing.T, k1 string, v1 []byte, k2 string, v2 []byte) {
 		cfg := Config{Name: simName(0), Range: netip.MustParsePrefix("10.32.0.0/12"), Rand: rand.NewPCG(1, 1)}
 		_ = cfg.Saved.Restore(k1, v1)

@@ -14,8 +14,8 @@ func (c *Core) reclaimAt() time.Time {
 		return next
 	}
 	for _, gone := range c.absentOwners() {
-		at := c.world.away[gone.Name].Add(c.cfg.ReclaimAfter)
-		if d := c.decrees[gone]; d != nil && d.wants {
+		at := c.peers.away[gone.Name].Add(c.cfg.ReclaimAfter)
+		if d := c.elections[gone]; d != nil && d.wants {
 			continue
 		}
 		if tried := c.gossip.reclaimed[gone]; tried.After(at) {
@@ -31,7 +31,7 @@ func (c *Core) reclaimAt() time.Time {
 func (c *Core) absentOwners() []Member {
 	var out []Member
 	for _, s := range c.segs {
-		if _, away := c.world.away[s.Owner.Name]; away && !slices.Contains(out, s.Owner) {
+		if _, away := c.peers.away[s.Owner.Name]; away && !slices.Contains(out, s.Owner) {
 			out = append(out, s.Owner)
 		}
 	}
@@ -46,17 +46,17 @@ func (c *Core) startReclaims() {
 		return
 	}
 	owners := c.owners()
-	near := slices.DeleteFunc(slices.Clone(owners), func(n peer.Name) bool { return !c.isNear(n) })
-	rank := time.Duration(max(0, slices.Index(near, c.cfg.Name)))
+	reachable := slices.DeleteFunc(slices.Clone(owners), func(n peer.Name) bool { return !c.isReachable(n) })
+	rank := time.Duration(max(0, slices.Index(reachable, c.cfg.Name)))
 	absent := c.absentOwners()
 	recent := slices.ContainsFunc(absent, func(m Member) bool {
-		return c.now.Sub(c.world.away[m.Name]) < c.cfg.ReclaimAfter
+		return c.now.Sub(c.peers.away[m.Name]) < c.cfg.ReclaimAfter
 	})
 	if c.gossip.reclaimed == nil {
 		c.gossip.reclaimed = map[Member]time.Time{}
 	}
 	for _, gone := range absent {
-		due := c.world.away[gone.Name].Add(c.cfg.ReclaimAfter + rank*ballotTime)
+		due := c.peers.away[gone.Name].Add(c.cfg.ReclaimAfter + rank*ballotTime)
 		if tried := c.gossip.reclaimed[gone]; tried.After(due) {
 			due = tried
 		}
@@ -65,7 +65,7 @@ func (c *Core) startReclaims() {
 			continue
 		}
 		c.gossip.reclaimed[gone] = c.now.Add(retryEvery + time.Duration(c.rng.Int64N(int64(retryEvery))))
-		if !recent && len(near) > len(owners)/2 {
+		if !recent && len(reachable) > len(owners)/2 {
 			c.beginRemoval(gone, true)
 		}
 	}

@@ -30,7 +30,7 @@ func (c *Core) remove(in Remove) {
 	var found []Member
 	for _, text := range in.Peers {
 		m, known := c.findOwner(text)
-		if known && c.world.near[m.Name] {
+		if known && c.peers.reachable[m.Name] {
 			c.fail(in.ID, Fault(fmt.Sprintf("peer %s is reachable, so its addresses are in use: stop it first, or run 'weave reset' there", c.label(m.Name))))
 			return
 		}
@@ -58,7 +58,7 @@ func (c *Core) findOwner(text string) (Member, bool) {
 		if o.Name == c.cfg.Name {
 			continue
 		}
-		if isName && o.Name == n || c.world.nicks[o.Name] == text {
+		if isName && o.Name == n || c.peers.nicks[o.Name] == text {
 			return o, true
 		}
 	}
@@ -78,7 +78,7 @@ func (c *Core) removed(r removal, count uint64) {
 // cancelRemoval cancels a Remove request. The election continues.
 func (c *Core) cancelRemoval(id ReqID) {
 	known := false
-	for _, d := range c.decrees {
+	for _, d := range c.elections {
 		d.requests = slices.DeleteFunc(d.requests, func(r removal) bool {
 			known = known || r.req.id == id
 			return r.req.id == id
@@ -90,8 +90,8 @@ func (c *Core) cancelRemoval(id ReqID) {
 }
 
 // beginRemoval proposes this peer as the successor of gone.
-func (c *Core) beginRemoval(gone Member, reclaim bool) *decree {
-	d := c.decree(gone)
+func (c *Core) beginRemoval(gone Member, reclaim bool) *election {
+	d := c.election(gone)
 	if d.wants && d.reclaim == reclaim {
 		return d
 	}
@@ -100,12 +100,12 @@ func (c *Core) beginRemoval(gone Member, reclaim bool) *decree {
 	d.until = c.now.Add(removeTime)
 	d.required = map[peer.Name]bool{c.cfg.Name: true}
 	for _, n := range c.owners() {
-		if c.isNear(n) {
+		if c.isReachable(n) {
 			d.required[n] = true
 		}
 	}
-	for n := range c.world.heard {
-		if c.isNear(n) {
+	for n := range c.peers.heard {
+		if c.isReachable(n) {
 			d.required[n] = true
 		}
 	}
@@ -117,11 +117,11 @@ func (c *Core) beginRemoval(gone Member, reclaim bool) *decree {
 }
 
 // runRemoval advances the election of gone's successor.
-func (c *Core) runRemoval(gone Member, d *decree) {
+func (c *Core) runRemoval(gone Member, d *election) {
 	if c.ring == nil { // without a ring this peer can vote but not inherit
 		d.wants, d.required = false, nil
 	}
-	if d.wants && c.world.near[gone.Name] {
+	if d.wants && c.peers.reachable[gone.Name] {
 		c.endRemoval(gone, d, "peer "+c.label(gone.Name)+" has come back")
 		return
 	}
@@ -131,7 +131,7 @@ func (c *Core) runRemoval(gone Member, d *decree) {
 			return
 		}
 		for n := range d.required { // stop waiting for peers that became unreachable
-			if !c.isNear(n) {
+			if !c.isReachable(n) {
 				delete(d.required, n)
 			}
 		}
@@ -167,8 +167,8 @@ func (c *Core) ownTombs(d Delta) Delta {
 }
 
 // endElection ends the election about a removed member, and answers its requests with the number of addresses taken over.
-func (c *Core) endDecree(gone Member) {
-	d := c.decrees[gone]
+func (c *Core) endElection(gone Member) {
+	d := c.elections[gone]
 	var count uint64
 	if c.ring.Successor(gone) == c.self {
 		count = c.ownedBy(gone)
@@ -177,7 +177,7 @@ func (c *Core) endDecree(gone Member) {
 		c.removed(r, count)
 		count = 0 // only the first request counts the addresses
 	}
-	c.dropDecree(gone)
+	c.dropElection(gone)
 }
 
 // ownedBy returns the number of addresses that a removed member would own without its tombstone.
@@ -199,7 +199,7 @@ func (c *Core) ownedBy(gone Member) uint64 {
 }
 
 // endRemoval abandons a removal and fails its requests. The votes are kept, because other peers may rely on them.
-func (c *Core) endRemoval(gone Member, d *decree, why string) {
+func (c *Core) endRemoval(gone Member, d *election, why string) {
 	d.wants, d.retry, d.required, d.own = false, time.Time{}, nil, ballot{}
 	for _, r := range d.requests {
 		if r.req.left > 0 {
@@ -213,7 +213,7 @@ func (c *Core) endRemoval(gone Member, d *decree, why string) {
 
 // removalVote processes a vote about the successor of gone.
 func (c *Core) removalVote(from peer.Name, gone Member, voter peer.Name, v vote, w *WireVote, answered bool) {
-	d := c.decrees[gone]
+	d := c.elections[gone]
 	if w.GetRefused() {
 		// Ignore early refusals: other peers may notice the loss of a peer slightly later than this one.
 		early := d != nil && !d.reclaim && d.until.Sub(c.now) > removeTime-refusalTime
@@ -230,29 +230,29 @@ func (c *Core) removalVote(from peer.Name, gone Member, voter peer.Name, v vote,
 		refusal := &WireVote{Gone: gone.Name[:], GoneIncarnation: gone.Incarnation, Voter: c.cfg.Name[:], Refused: true}
 		c.send(from, &WireMessage{Votes: []*WireVote{refusal}})
 		return
-	case d == nil && len(c.decrees) > maxDecrees:
+	case d == nil && len(c.elections) > maxElections:
 		return
 	case v.accepted != ballot{} && (len(v.value) != 1 || v.value[0].Name == gone.Name):
 		c.out.count.BadMessages++
 		return
 	}
-	d = c.decree(gone)
+	d = c.election(gone)
 	news := d.joinVote(voter, v)
 	c.answerVote(from, gone, d, v, news || answered)
 }
 
 // maxElections limits the number of elections that other peers can start.
-const maxDecrees = 1024
+const maxElections = 1024
 
 // refuses reports whether this peer rejects the removal of gone. It does if gone is itself or reachable. It rejects a reclaim also if gone
 // has not been unreachable long enough from here.
 func (c *Core) refuses(gone Member, reclaim bool) bool {
-	if c.isNear(gone.Name) {
+	if c.isReachable(gone.Name) {
 		return true
 	}
 	if !reclaim {
 		return false
 	}
-	since, away := c.world.away[gone.Name]
+	since, away := c.peers.away[gone.Name]
 	return c.cfg.ReclaimAfter <= 0 || !away || c.now.Sub(since) < c.cfg.ReclaimAfter*9/10
 }

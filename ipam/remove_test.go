@@ -235,7 +235,7 @@ func TestDifferentRange(t *testing.T) {
 func TestCarelessOperatorsConverge(t *testing.T) {
 	for seed := uint64(1); seed <= 20*simFactor(); seed++ {
 		n := newNetwork(t, simConfig{seed: seed, hosts: 3 + int(seed%3), rng: "10.32.0.0/25", loss: 0.1})
-		c := &churner{network: n, idents: 8}
+		c := &churner{network: n, holders: 8}
 		n.must(0, Prime{ID: 1 << 30}, 1<<30)
 		n.run(time.Minute)
 		for range 150 {

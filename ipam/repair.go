@@ -22,7 +22,7 @@ func (c *Core) repair(id ReqID) {
 	r := repair{id: id, until: c.now.Add(repairTime)}
 	for _, s := range c.allShared() {
 		if !s.yields.fixed {
-			r.did = append(r.did, fmt.Sprintf("%s gets another address instead of %s", c.called(s.yields), s.hold.CIDR.Addr()))
+			r.did = append(r.did, fmt.Sprintf("%s gets another address instead of %s", c.userLabel(s.yields), s.hold.CIDR.Addr()))
 		}
 	}
 	if len(c.allShared()) > 0 {
@@ -36,7 +36,7 @@ func (c *Core) repair(id ReqID) {
 		s.reason = ""
 		delete(c.work.spaceRequests, s.target())
 	}
-	for n, f := range c.world.faults {
+	for n, f := range c.peers.faults {
 		if strings.HasPrefix(f, incompatible) {
 			r.did = append(r.did, c.label(n)+" has another range: launch it again with --ipalloc-range "+c.cfg.Range.String())
 		}

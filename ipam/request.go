@@ -19,15 +19,15 @@ type work struct {
 	readdress     time.Time           // end of the period in which containers are readdressed
 	moved         map[netip.Addr]bool // addresses already handled in that period
 	claims        map[uint32]user     // the last request by a peer of release 0 for each address in use here
-	held          bool                // allocation is paused; see Core.paused
+	paused        bool                // allocation is paused; see Core.paused
 	// deferred holds each peer's last request for space during the pause.
-	deferred map[peer.Name]*WireAsk
-	wanted   time.Time // until then, another peer waits for the first ring
-	hand     *handover
-	woken    bool // a change may have unblocked a request
-	untold   bool // the last usage report is out of date
-	grown    bool // the ring has changed, so runGrants is due
-	recheck  bool // the set of unreachable owners may have changed
+	deferred  map[peer.Name]*WireAsk
+	wanted    time.Time // until then, another peer waits for the first ring
+	handover  *handover
+	woken     bool // a change may have unblocked a request
+	reportDue bool // the last usage report is out of date
+	grown     bool // the ring has changed, so runGrants is due
+	recheck   bool // the set of unreachable owners may have changed
 }
 
 func newWork() work {
@@ -55,13 +55,13 @@ type request struct {
 	other    *user  // the remote user of a conflicting address, if known
 }
 
-func checkIdent(ident string) Fault {
+func checkOwnerID(ownerID string) Fault {
 	switch {
-	case ident == "":
+	case ownerID == "":
 		return "no container given"
-	case len(ident) > maxIdent:
-		return Fault(fmt.Sprintf("a container's name has more than %d bytes", maxIdent))
-	case printable(ident, maxIdent) != ident:
+	case len(ownerID) > maxOwnerID:
+		return Fault(fmt.Sprintf("a container's name has more than %d bytes", maxOwnerID))
+	case printable(ownerID, maxOwnerID) != ownerID:
 		return "a container's name has unprintable characters"
 	}
 	return ""
@@ -73,7 +73,7 @@ func (c *Core) enqueue(r *request) {
 }
 
 func (c *Core) allocate(in Allocate) {
-	if f := checkIdent(in.Ident); f != "" && !in.Anonymous {
+	if f := checkOwnerID(in.Ident); f != "" && !in.Anonymous {
 		c.fail(in.ID, f)
 		return
 	}
@@ -100,7 +100,7 @@ func (c *Core) tryAllocate(r *request) bool {
 		c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{netip.PrefixFrom(a, subnet.Bits())}})
 		return true
 	}
-	if c.left || c.fenced() || c.holding() {
+	if c.left || c.fenced() || c.paused() {
 		return false
 	}
 	at, found := c.space.lowest(subnet)
@@ -124,11 +124,11 @@ func (c *Core) hold(h Holding) {
 	if old, there := c.held.get(a, in); there && old.Ident == h.Ident {
 		h.Chosen = old.Chosen
 	} else {
-		c.work.untold = c.work.untold || in && (c.join != nil || c.ring != nil && !c.space.owns(toUint(a)))
+		c.work.reportDue = c.work.reportDue || in && (c.join != nil || c.ring != nil && !c.space.owns(toUint(a)))
 	}
 	c.held.set(h, in)
-	if _, known := c.about[h.Ident]; !known && h.Container {
-		c.about[h.Ident] = about{since: c.now.UnixMilli()}
+	if _, known := c.holders[h.Ident]; !known && h.Container {
+		c.holders[h.Ident] = holderInfo{since: c.now.UnixMilli()}
 	}
 	delete(c.held.dying, h.Ident)
 	if in {
@@ -142,21 +142,21 @@ func (c *Core) hold(h Holding) {
 }
 
 // holderInfo describes a container to other peers.
-type about struct {
+type holderInfo struct {
 	name  string // display name
 	since int64  // when it got its first address, in milliseconds since 1970; 0 = unknown, which counts as oldest
 }
 
 // describeHolder saves a container's name and chosen addresses with its holdings.
 func (c *Core) describeHolder(in Describe) {
-	it, known := c.about[in.Ident]
+	it, known := c.holders[in.Ident]
 	if !known {
 		return
 	}
 	name := printable(in.Name, maxNick)
 	renamed := it.name != name
 	it.name = name
-	c.about[in.Ident] = it
+	c.holders[in.Ident] = it
 	for _, h := range c.held.of(in.Ident) {
 		chosen := slices.Contains(in.Chosen, h.CIDR.Addr())
 		if chosen == h.Chosen && !renamed {
@@ -175,7 +175,7 @@ func (c *Core) release(a netip.Addr) {
 	old, _ := c.held.get(a, in)
 	c.held.remove(a, in)
 	if len(c.held.of(old.Ident)) == 0 {
-		delete(c.about, old.Ident)
+		delete(c.holders, old.Ident)
 	}
 	c.save(holdingPrefix+a.String(), nil)
 	c.out.count.Freed++
@@ -187,8 +187,8 @@ func (c *Core) release(a netip.Addr) {
 	c.passOn(toUint(a))
 	if c.work.conflicts[a] != nil { // the owner need not reserve the address any longer
 		delete(c.work.conflicts, a)
-		if o, known := ownerAt(c.segs, toUint(a)); known && c.world.near[o.Owner.Name] {
-			c.sendUse([]peer.Name{o.Owner.Name}, false)
+		if o, known := ownerAt(c.segs, toUint(a)); known && c.peers.reachable[o.Owner.Name] {
+			c.sendUsage([]peer.Name{o.Owner.Name}, false)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func (c *Core) claim(in Claim) {
 	if in.Anonymous && in.CIDR.IsValid() {
 		h.Ident = in.CIDR.Addr().String()
 	}
-	if f := checkIdent(h.Ident); f != "" {
+	if f := checkOwnerID(h.Ident); f != "" {
 		c.fail(in.ID, f)
 		return
 	}
@@ -222,7 +222,7 @@ func (c *Core) tryClaim(r *request) bool {
 	case taken && r.anon: // the current holder keeps the address
 		r.hold = old
 	case taken && r.starts && old.Ident == r.hold.Ident && c.yields(old):
-		other := c.called(oldest(c.usersOf(toUint(a))))
+		other := c.userLabel(oldest(c.usersOf(toUint(a))))
 		c.release(a)
 		c.fail(r.id, Fault(fmt.Sprintf("Unable to claim: address %s is in use by %s, which had it first", r.hold.CIDR, other)))
 		return true
@@ -236,7 +236,7 @@ func (c *Core) tryClaim(r *request) bool {
 		c.conflicting(r)
 	case !c.space.owns(toUint(a)):
 		return false
-	case c.left || c.holding() && !r.assume:
+	case c.left || c.paused() && !r.assume:
 		return false
 	}
 	c.hold(r.hold)
@@ -289,8 +289,8 @@ func (c *Core) free(in Free) {
 	c.reply(Reply{ID: in.ID})
 }
 
-func (c *Core) releaseAll(ident string) {
-	for _, h := range c.held.of(ident) {
+func (c *Core) releaseAll(ownerID string) {
+	for _, h := range c.held.of(ownerID) {
 		c.release(h.CIDR.Addr())
 	}
 }
@@ -298,8 +298,8 @@ func (c *Core) releaseAll(ident string) {
 func (c *Core) cancel(id ReqID) {
 	c.dropRequests(func(r *request) bool { return r.id == id }, ErrCancelled)
 	c.cancelRemoval(id)
-	if c.work.hand != nil && c.work.hand.id == id {
-		c.work.hand = nil
+	if c.work.handover != nil && c.work.handover.id == id {
+		c.work.handover = nil
 		c.fail(id, ErrCancelled)
 	}
 }
@@ -316,19 +316,19 @@ func (c *Core) dropRequests(which func(*request) bool, f Fault) {
 }
 
 // died cancels a container's requests and keeps its addresses for holdTime.
-func (c *Core) died(ident string) {
-	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.Ident == ident }, ErrCancelled)
-	for _, h := range c.held.of(ident) {
+func (c *Core) died(ownerID string) {
+	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.Ident == ownerID }, ErrCancelled)
+	for _, h := range c.held.of(ownerID) {
 		if h.Container {
-			c.held.dying[ident] = c.now.Add(holdTime)
+			c.held.dying[ownerID] = c.now.Add(holdTime)
 			return
 		}
 	}
 }
 
-func (c *Core) gone(ident string) {
-	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.Ident == ident }, ErrCancelled)
-	for _, h := range c.held.of(ident) {
+func (c *Core) gone(ownerID string) {
+	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.Ident == ownerID }, ErrCancelled)
+	for _, h := range c.held.of(ownerID) {
 		if h.Container {
 			c.release(h.CIDR.Addr())
 		}
@@ -336,10 +336,10 @@ func (c *Core) gone(ident string) {
 }
 
 func (c *Core) expireDead() {
-	for ident, at := range c.held.dying {
+	for ownerID, at := range c.held.dying {
 		if !c.now.Before(at) {
-			delete(c.held.dying, ident)
-			c.gone(ident)
+			delete(c.held.dying, ownerID)
+			c.gone(ownerID)
 		}
 	}
 }
@@ -355,8 +355,8 @@ func (w *work) dueAt() time.Time {
 	for _, h := range w.spaceRequests {
 		sooner(h.dueAt())
 	}
-	if w.hand != nil {
-		sooner(w.hand.next)
+	if w.handover != nil {
+		sooner(w.handover.next)
 	}
 	return next
 }

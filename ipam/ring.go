@@ -137,11 +137,11 @@ func (r *Ring) validate(d Delta) error {
 	}
 	for gone, successor := range d.Tombs {
 		if !validMember(gone) || !validMember(successor) || gone.Name == successor.Name {
-			return fmt.Errorf("%w: heir %s of %s", errEntry, successor, gone)
+			return fmt.Errorf("%w: successor %s of %s", errEntry, successor, gone)
 		}
 	}
 	if len(r.entries)+len(d.Entries) > 2*maxEntries || len(r.tombs)+len(d.Tombs) > 2*maxTombs || len(d.Settled) > maxSettled {
-		return errors.New("too much for one ring")
+		return errors.New("the delta exceeds the size limits of a ring")
 	}
 	return nil
 }

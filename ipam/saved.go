@@ -15,30 +15,30 @@ import (
 
 // Keys of Save effects. Each entry, tombstone, holding and vote has its own key, so a small change is a small write.
 const (
-	keyMeta       = "meta"
-	entryPrefix   = "entry/" // followed by the start, as eight hex digits
-	tombPrefix    = "tomb/"  // followed by NAME@INCARNATION
-	holdingPrefix = "holding/"
-	votePrefix    = "vote/" // followed by NAME@INCARNATION of the member to be removed
-	nickPrefix    = "nick/"
-	usersPrefix   = "users/" // followed by a local address that other peers use too
-	keyEstates    = "estates"
+	keyMeta         = "meta"
+	entryPrefix     = "entry/" // followed by the start, as eight hex digits
+	tombPrefix      = "tomb/"  // followed by NAME@INCARNATION
+	holdingPrefix   = "holding/"
+	votePrefix      = "vote/" // followed by NAME@INCARNATION of the member to be removed
+	nickPrefix      = "nick/"
+	usersPrefix     = "users/" // followed by a local address that other peers use too
+	keyReservations = "estates"
 )
 
 var errSaved = errors.New("damaged")
 
 // Saved collects the records of Save effects for the next start.
 type Saved struct {
-	meta     *SavedMeta
-	entries  []Entry
-	tombs    map[Member]Member
-	holdings []Holding
-	votes    []*WireVote
-	nicks    map[peer.Name]string
-	about    map[string]about
-	users    map[uint32][]user
-	estates  []Entry
-	keys     []string
+	meta         *SavedMeta
+	entries      []Entry
+	tombs        map[Member]Member
+	holdings     []Holding
+	votes        []*WireVote
+	nicks        map[peer.Name]string
+	holders      map[string]holderInfo
+	users        map[uint32][]user
+	reservations []Entry
+	keys         []string
 }
 
 // Restore adds one saved record to s. It ignores unknown keys. For an unreadable value it returns an error and restores nothing.
@@ -59,8 +59,8 @@ func (s *Saved) Restore(key string, value []byte) error {
 		err = s.restoreHolding(name, value)
 	case usersPrefix:
 		err = s.restoreUsers(name, value)
-	case keyEstates + "/":
-		err = s.restoreEstates(value)
+	case keyReservations + "/":
+		err = s.restoreReservations(value)
 	case votePrefix:
 		v := &WireVote{}
 		if err = proto.Unmarshal(value, v); err == nil {
@@ -126,14 +126,14 @@ func (s *Saved) restoreHolding(name string, value []byte) error {
 		return err
 	}
 	p := netip.PrefixFrom(a, int(v.GetBits()))
-	if !p.IsValid() || v.GetIdent() == "" || len(v.GetIdent()) > maxIdent {
+	if !p.IsValid() || v.GetIdent() == "" || len(v.GetIdent()) > maxOwnerID {
 		return errSaved
 	}
 	if v.GetContainer() {
-		if s.about == nil {
-			s.about = map[string]about{}
+		if s.holders == nil {
+			s.holders = map[string]holderInfo{}
 		}
-		s.about[v.GetIdent()] = about{printable(v.GetName(), maxNick), int64(min(v.GetSince(), 1<<50))}
+		s.holders[v.GetIdent()] = holderInfo{printable(v.GetName(), maxNick), int64(min(v.GetSince(), 1<<50))}
 	}
 	s.holdings = append(s.holdings, Holding{
 		Ident: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen(),
@@ -145,8 +145,8 @@ func (s *Saved) restoreHolding(name string, value []byte) error {
 func (c *Core) restore(s Saved) {
 	r, name, why := c.matches(s)
 	for n, nick := range s.nicks {
-		if c.world.nicks[n] == "" {
-			c.world.nicks[n] = nick
+		if c.peers.nicks[n] == "" {
+			c.peers.nicks[n] = nick
 		}
 	}
 	if why != "" {
@@ -161,7 +161,7 @@ func (c *Core) restore(s Saved) {
 	}
 	c.self.Incarnation = max(s.meta.GetIncarnation(), 1)
 	c.restoreRing(s)
-	maps.Copy(c.about, s.about)
+	maps.Copy(c.holders, s.holders)
 	for _, h := range s.holdings {
 		c.held.set(h, c.inRange(h.CIDR.Addr()))
 		if c.inRange(h.CIDR.Addr()) {
@@ -170,12 +170,12 @@ func (c *Core) restore(s Saved) {
 	}
 	for _, w := range s.votes {
 		if gone, voter, v, err := w.parse(); err == nil && voter == c.cfg.Name {
-			c.decree(gone).joinVote(voter, v)
+			c.election(gone).joinVote(voter, v)
 		}
 	}
 	if c.ring != nil {
-		c.estates = s.estates
-		c.redraw()
+		c.reservations = s.reservations
+		c.ringChanged()
 	}
 	for a, users := range s.users {
 		if c.space.owns(a) && c.space.held.has(a) {
@@ -259,7 +259,7 @@ func (c *Core) unsaveRing() {
 
 func (c *Core) saveHolding(h Holding) {
 	c.save(holdingPrefix+h.CIDR.Addr().String(), marshal(&SavedHolding{
-		Ident: h.Ident, Bits: uint32(h.CIDR.Bits()), Container: h.Container, Chosen: h.Chosen, Since: uint64(c.about[h.Ident].since), Name: c.about[h.Ident].name,
+		Ident: h.Ident, Bits: uint32(h.CIDR.Bits()), Container: h.Container, Chosen: h.Chosen, Since: uint64(c.holders[h.Ident].since), Name: c.holders[h.Ident].name,
 	}))
 }
 

@@ -24,7 +24,7 @@ func (c *Core) serve() {
 	dry := map[netip.Prefix]bool{}        // subnets without a free local address
 	c.work.pending = slices.DeleteFunc(c.work.pending, func(r *request) bool {
 		done := c.answer(r, dry)
-		if !done && c.ring != nil && r.kind != kindPrime && !c.work.held && wanted[r.target()] == nil {
+		if !done && c.ring != nil && r.kind != kindPrime && !c.work.paused && wanted[r.target()] == nil {
 			wanted[r.target()] = r
 		}
 		c.out.stale = c.out.stale || done
@@ -84,8 +84,8 @@ func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 		}
 	}
 	switch {
-	case c.work.held:
-		r.reason = c.heldUp()
+	case c.work.paused:
+		r.reason = c.pauseReason()
 	case c.ring == nil:
 		r.reason = c.ringReason()
 	case c.left:
@@ -134,7 +134,7 @@ func (c *Core) claimFault(r *request, owner Member, reason string) Fault {
 		reason = " - " + reason
 	}
 	return Fault(fmt.Sprintf("Unable to claim: address %s is owned by other peer %s (%s)%s",
-		r.hold.CIDR, owner.Name, c.world.nicks[owner.Name], reason))
+		r.hold.CIDR, owner.Name, c.peers.nicks[owner.Name], reason))
 }
 
 // endClaims answers the claims for an address whose owner refused it or is unreachable.
@@ -162,11 +162,11 @@ func (c *Core) refused(target netip.Prefix, owner peer.Name, a *WireAnswer) {
 		return
 	}
 	r.reason, c.out.stale = reason, true
-	ident, used := strings.CutPrefix(reason, inUse)
+	ownerID, used := strings.CutPrefix(reason, inUse)
 	if !used {
 		return
 	}
-	other := user{peer: owner, ident: ident, fixed: true} // release 0 never gives an address up
+	other := user{peer: owner, ownerID: ownerID, fixed: true} // release 0 never gives an address up
 	if a.GetUser() != nil {
 		other = userOf(owner, a.GetUser())
 	}
@@ -177,6 +177,6 @@ func (c *Core) refused(target netip.Prefix, owner peer.Name, a *WireAnswer) {
 func (c *Core) noteOther(r *request, other user) {
 	if r.other == nil || !r.other.same(other) {
 		r.other = &other
-		c.sayShared(toUint(r.hold.CIDR.Addr()), other.peer)
+		c.logShared(toUint(r.hold.CIDR.Addr()), other.peer)
 	}
 }

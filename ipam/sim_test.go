@@ -41,16 +41,16 @@ type simConfig struct {
 }
 
 type simHost struct {
-	name    peer.Name
-	core    *Core // nil: crashed
-	disk    map[string][]byte
-	group   int
-	dead    bool // for good
-	removed bool
-	replies map[ReqID]Reply
-	waits   map[ReqID]Input
-	told    string                   // the reachable peers last reported to it
-	assumed map[netip.Addr]time.Time // addresses claimed with Assume
+	name      peer.Name
+	core      *Core // nil: crashed
+	disk      map[string][]byte
+	group     int
+	dead      bool // for good
+	removed   bool
+	replies   map[ReqID]Reply
+	waits     map[ReqID]Input
+	announced string                   // the reachable peers last reported to it
+	assumed   map[netip.Addr]time.Time // addresses claimed with Assume
 }
 
 type message struct {
@@ -102,7 +102,7 @@ func (n *network) start(h *simHost) {
 			n.t.Fatalf("seed %d: %v", n.cfg.seed, err)
 		}
 	}
-	h.core, h.told = New(cfg), "?"
+	h.core, h.announced = New(cfg), "?"
 	h.waits = map[ReqID]Input{}
 }
 
@@ -112,17 +112,17 @@ func (n *network) announce() {
 		if h.core == nil {
 			continue
 		}
-		near := map[peer.Name]string{}
+		reachable := map[peer.Name]string{}
 		var text []string
 		for _, o := range n.hosts {
 			if o != h && o.core != nil && o.group == h.group {
-				near[o.name] = fmt.Sprintf("host%d", o.name[5])
+				reachable[o.name] = fmt.Sprintf("host%d", o.name[5])
 				text = append(text, o.name.String())
 			}
 		}
-		if told := strings.Join(text, " "); told != h.told {
-			h.told = told
-			n.step(h, Reachable{Peers: near, Electors: (n.cfg.hosts + max(1, n.cfg.nets) - 1) / max(1, n.cfg.nets)})
+		if peers := strings.Join(text, " "); peers != h.announced {
+			h.announced = peers
+			n.step(h, Reachable{Peers: reachable, Electors: (n.cfg.hosts + max(1, n.cfg.nets) - 1) / max(1, n.cfg.nets)})
 		}
 	}
 }

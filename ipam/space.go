@@ -78,7 +78,7 @@ func hosts(subnet netip.Prefix) span {
 func (s *space) lowest(subnet netip.Prefix) (uint32, bool) {
 	in := hosts(subnet)
 	for _, o := range s.usable(s.own, subnet) {
-		if m, some := o.meet(in); some {
+		if m, some := o.intersect(in); some {
 			if a, found := s.held.next(m.first, m.last, false); found {
 				return a, true
 			}
@@ -133,7 +133,7 @@ func withoutAddrs(spans []span, addrs []uint32) []span {
 func (s *space) gaps(within span) []span {
 	var out []span
 	for _, o := range s.own {
-		m, some := o.meet(within)
+		m, some := o.intersect(within)
 		for some {
 			first, found := s.held.next(m.first, m.last, false)
 			if !found {
@@ -159,7 +159,7 @@ func (s *space) spare(subnet netip.Prefix) (span, bool) {
 	gaps := s.usable(s.gaps(spanOf(subnet)), subnet)
 	var free uint64
 	for _, g := range gaps {
-		if m, some := g.meet(useful); some {
+		if m, some := g.intersect(useful); some {
 			free += m.size()
 		}
 	}
@@ -170,8 +170,8 @@ func (s *space) spare(subnet netip.Prefix) (span, bool) {
 	var best span
 	for _, g := range gaps {
 		b := lastBlock(g, limit)
-		if _, some := b.meet(useful); !some {
-			m, any := g.meet(useful)
+		if _, some := b.intersect(useful); !some {
+			m, any := g.intersect(useful)
 			if !any {
 				continue
 			}

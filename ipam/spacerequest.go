@@ -52,7 +52,7 @@ const (
 // givesUnasked reports whether the owner of a processes usage reports.
 func (c *Core) givesUnasked(a netip.Addr) bool {
 	o, known := ownerAt(c.segs, toUint(a))
-	heard := c.world.heard[o.Owner.Name]
+	heard := c.peers.heard[o.Owner.Name]
 	return known && heard != nil && heard.release > 0
 }
 
@@ -99,7 +99,7 @@ func (c *Core) requestSpace(target netip.Prefix, r *request) {
 	}
 	h.slow = r.conflict
 	for n, q := range h.asked {
-		if !c.isNear(n) || !c.now.Before(q.until) {
+		if !c.isReachable(n) || !c.now.Before(q.until) {
 			delete(h.asked, n)
 			h.tried[n] = true
 		}
@@ -162,7 +162,7 @@ func (c *Core) candidates(h *spaceRequest) (map[peer.Name]uint64, []string) {
 	in := hosts(h.target)
 	for _, s := range c.segs {
 		total[s.Owner.Name] += s.Size()
-		if m, some := s.span().meet(in); some {
+		if m, some := s.span().intersect(in); some {
 			owned[s.Owner.Name] += m.size()
 		}
 	}
@@ -171,11 +171,11 @@ func (c *Core) candidates(h *spaceRequest) (map[peer.Name]uint64, []string) {
 		switch {
 		case n == c.cfg.Name || h.tried[n]:
 			delete(owned, n)
-		case !c.isNear(n):
+		case !c.isReachable(n):
 			absent = append(absent, c.label(n))
 			delete(owned, n)
-		case c.world.heard[n] != nil: // assume that its free addresses are spread evenly
-			owned[n] = max(1, uint64(float64(size)*float64(min(c.world.heard[n].free, total[n]))/float64(total[n])))
+		case c.peers.heard[n] != nil: // assume that its free addresses are spread evenly
+			owned[n] = max(1, uint64(float64(size)*float64(min(c.peers.heard[n].free, total[n]))/float64(total[n])))
 		}
 	}
 	slices.Sort(absent)
@@ -206,7 +206,7 @@ func (c *Core) requestAddress(h *spaceRequest, r *request) {
 	owner, known := ownerAt(c.segs, toUint(h.target.Addr()))
 	another := c.alsoUses(h)
 	switch {
-	case known && c.isNear(owner.Owner.Name) && owner.Owner != c.self && !h.tried[owner.Owner.Name]:
+	case known && c.isReachable(owner.Owner.Name) && owner.Owner != c.self && !h.tried[owner.Owner.Name]:
 		c.ask(h, owner.Owner.Name, r)
 		c.explain(h.target, "asking its owner "+c.label(owner.Owner.Name))
 		return
@@ -229,8 +229,8 @@ func (c *Core) requestAddress(h *spaceRequest, r *request) {
 // alsoUses returns a reachable peer that also uses the requested address and has not been asked in this round, or the zero Name.
 func (c *Core) alsoUses(h *spaceRequest) peer.Name {
 	a := toUint(h.target.Addr())
-	for _, n := range sortedNames(c.world.heard) {
-		if !h.tried[n] && slices.ContainsFunc(c.world.heard[n].used, func(s span) bool { return s.has(a) }) {
+	for _, n := range sortedNames(c.peers.heard) {
+		if !h.tried[n] && slices.ContainsFunc(c.peers.heard[n].used, func(s span) bool { return s.has(a) }) {
 			return n
 		}
 	}
@@ -258,7 +258,7 @@ func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
 	}
 	if r != nil && r.conflict {
 		h, _ := c.held.get(r.hold.CIDR.Addr(), true)
-		a.User = c.here(h).wire()
+		a.User = c.localUser(h).wire()
 	}
 	c.send(n, &WireMessage{Ask: a})
 }
@@ -307,7 +307,7 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 		refusal = "there is no ring yet"
 	case c.left || c.fenced():
 		refusal = "this peer gives nothing at the moment"
-	case c.holding() && (target.Bits() != 32 || release > 0 && q.GetUser() == nil): // an address that the peer already uses is not deferred
+	case c.paused() && (target.Bits() != 32 || release > 0 && q.GetUser() == nil): // an address that the peer already uses is not deferred
 		if c.work.deferred == nil {
 			c.work.deferred = map[peer.Name]*WireAsk{}
 		}
@@ -345,14 +345,14 @@ func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) 
 		other := userOf(from, q.GetUser())
 		other.peer = from
 		c.noteOther(conflict, other)
-		return span{}, inUse + h.Ident, c.here(h).wire()
+		return span{}, inUse + h.Ident, c.localUser(h).wire()
 	case !c.space.owns(a):
 		return span{}, "it has another owner now", nil
 	case !taken:
 		return span{a, a}, "", nil
 	}
-	who := []user{c.here(h)}
-	asks := user{peer: from, ident: printable(q.GetIdent(), maxIdent), fixed: true} // release 0 never gives an address up
+	who := []user{c.localUser(h)}
+	asks := user{peer: from, ownerID: printable(q.GetIdent(), maxOwnerID), fixed: true} // release 0 never gives an address up
 	if q.GetUser() != nil {
 		asks = userOf(from, q.GetUser())
 		asks.peer = from
@@ -372,7 +372,7 @@ func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) 
 func (c *Core) donate(id uint64, to Member, block span) {
 	d := Delta{Genesis: c.ring.genesis, Entries: c.ring.give(c.self, to, block)}
 	c.saveDelta(d)
-	c.redraw()
+	c.ringChanged()
 	c.work.given[to.Name.String()] = grant{id, d}
 	c.out.count.Given += block.size()
 	c.event(LevelDebug, "gave addresses away", "peer", c.label(to.Name), "first", toAddr(block.first).String(), "count", fmt.Sprint(block.size()))

@@ -7,18 +7,18 @@ import "encoding/binary"
 //
 //	byAddr ─► record ─► text        byIdent ─► record ─next─► record (of the same ident)
 type table struct {
-	records []record
-	text    []byte // owner IDs, each prefixed with its length as a uvarint
-	waste   int    // unreferenced bytes in text
-	unused  uint32 // head of the free list of records, linked by next
-	n       int
-	byAddr  index
-	byIdent index // the first record of each owner ID
+	records   []record
+	text      []byte // owner IDs, each prefixed with its length as a uvarint
+	waste     int    // unreferenced bytes in text
+	unused    uint32 // head of the free list of records, linked by next
+	n         int
+	byAddr    index
+	byOwnerID index // the first record of each owner ID
 }
 
 type record struct {
 	addr      uint32
-	ident     uint32 // offset in text
+	ownerID   uint32 // offset in text
 	next      uint32 // number of the holder's next record; 0 = none
 	bits      uint8
 	container bool
@@ -42,13 +42,13 @@ func hashText[T string | []byte](s T) uint64 {
 
 func (t *table) record(n uint32) *record { return &t.records[n-1] }
 
-func (t *table) identOf(r *record) []byte {
-	size, w := binary.Uvarint(t.text[r.ident:])
-	return t.text[int(r.ident)+w : int(r.ident)+w+int(size)]
+func (t *table) ownerIDOf(r *record) []byte {
+	size, w := binary.Uvarint(t.text[r.ownerID:])
+	return t.text[int(r.ownerID)+w : int(r.ownerID)+w+int(size)]
 }
 
-func (t *table) hashAddr(n uint32) uint64  { return mix(uint64(t.record(n).addr)) }
-func (t *table) hashIdent(n uint32) uint64 { return hashText(t.identOf(t.record(n))) }
+func (t *table) hashAddr(n uint32) uint64    { return mix(uint64(t.record(n).addr)) }
+func (t *table) hashOwnerID(n uint32) uint64 { return hashText(t.ownerIDOf(t.record(n))) }
 
 // lookAddr returns the record number of an address, or 0.
 func (t *table) lookAddr(a uint32) uint32 {
@@ -61,10 +61,10 @@ func (t *table) lookAddr(a uint32) uint32 {
 }
 
 // lookOwnerID returns the number of a holder's first record, or 0.
-func (t *table) lookIdent(ident string) uint32 {
-	for i := t.byIdent.first(hashText(ident)); ; i = t.byIdent.after(i) {
-		n := t.byIdent.at(i)
-		if n == 0 || string(t.identOf(t.record(n))) == ident {
+func (t *table) lookOwnerID(ownerID string) uint32 {
+	for i := t.byOwnerID.first(hashText(ownerID)); ; i = t.byOwnerID.after(i) {
+		n := t.byOwnerID.at(i)
+		if n == 0 || string(t.ownerIDOf(t.record(n))) == ownerID {
 			return n
 		}
 	}
@@ -72,18 +72,18 @@ func (t *table) lookIdent(ident string) uint32 {
 
 // add adds a record for an address, which must not have one yet.
 func (t *table) add(a uint32, h Holding) {
-	ident, n := h.Ident, t.fresh()
+	ownerID, n := h.Ident, t.fresh()
 	*t.record(n) = record{addr: a, bits: uint8(h.CIDR.Bits()), container: h.Container, chosen: h.Chosen}
-	if first := t.lookIdent(ident); first != 0 {
-		t.record(n).ident = t.record(first).ident
+	if first := t.lookOwnerID(ownerID); first != 0 {
+		t.record(n).ownerID = t.record(first).ownerID
 		last := first
 		for t.record(last).next != 0 {
 			last = t.record(last).next
 		}
 		t.record(last).next = n
 	} else {
-		t.record(n).ident = t.write(ident)
-		t.byIdent.insert(n, t.hashIdent)
+		t.record(n).ownerID = t.write(ownerID)
+		t.byOwnerID.insert(n, t.hashOwnerID)
 	}
 	t.byAddr.insert(n, t.hashAddr)
 	t.n++
@@ -104,16 +104,16 @@ func (t *table) fresh() uint32 {
 	return uint32(len(t.records))
 }
 
-func (t *table) write(ident string) uint32 {
-	size := len(ident) + binary.MaxVarintLen16
+func (t *table) write(ownerID string) uint32 {
+	size := len(ownerID) + binary.MaxVarintLen16
 	if len(t.text)+size > cap(t.text) {
 		grown := make([]byte, len(t.text), len(t.text)+len(t.text)/8+size+64)
 		copy(grown, t.text)
 		t.text = grown
 	}
 	at := uint32(len(t.text))
-	t.text = binary.AppendUvarint(t.text, uint64(len(ident)))
-	t.text = append(t.text, ident...)
+	t.text = binary.AppendUvarint(t.text, uint64(len(ownerID)))
+	t.text = append(t.text, ownerID...)
 	return at
 }
 
@@ -124,9 +124,9 @@ func (t *table) remove(a uint32) {
 		return
 	}
 	r := t.record(n)
-	ident := t.identOf(r)
+	ownerID := t.ownerIDOf(r)
 	t.byAddr.remove(n, t.hashAddr)
-	first := t.lookIdent(string(ident))
+	first := t.lookOwnerID(string(ownerID))
 	switch {
 	case first != n:
 		before := first
@@ -135,10 +135,10 @@ func (t *table) remove(a uint32) {
 		}
 		t.record(before).next = r.next
 	case r.next != 0:
-		t.byIdent.replace(n, r.next, t.hashIdent)
+		t.byOwnerID.replace(n, r.next, t.hashOwnerID)
 	default:
-		t.byIdent.remove(n, t.hashIdent)
-		t.waste += len(ident) + 1
+		t.byOwnerID.remove(n, t.hashOwnerID)
+		t.waste += len(ownerID) + 1
 	}
 	*r = record{next: t.unused}
 	t.unused = n
@@ -152,15 +152,15 @@ func (t *table) remove(a uint32) {
 func (t *table) rewrite() {
 	old := t.text
 	t.text, t.waste = make([]byte, 0, len(old)/2), 0
-	for _, first := range t.byIdent.slots {
+	for _, first := range t.byOwnerID.slots {
 		if first == 0 {
 			continue
 		}
-		size, w := binary.Uvarint(old[t.record(first).ident:])
-		begin := int(t.record(first).ident) + w
+		size, w := binary.Uvarint(old[t.record(first).ownerID:])
+		begin := int(t.record(first).ownerID) + w
 		at := t.write(string(old[begin : begin+int(size)]))
 		for n := first; n != 0; n = t.record(n).next {
-			t.record(n).ident = at
+			t.record(n).ownerID = at
 		}
 	}
 }

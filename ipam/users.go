@@ -17,12 +17,12 @@ import (
 
 // user is a holder of an address on some peer.
 type user struct {
-	peer  peer.Name
-	ident string // empty if not known yet
-	name  string // display name
-	since int64  // 0 = unknown
-	fixed bool   // cannot be readdressed: a user chose the address, or the holder is not a container
-	seen  time.Time
+	peer    peer.Name
+	ownerID string // empty if not known yet
+	name    string // display name
+	since   int64  // 0 = unknown
+	fixed   bool   // cannot be readdressed: a user chose the address, or the holder is not a container
+	seen    time.Time
 }
 
 // userTime is how long a remote user is remembered after its last request for the address. Requests repeat every conflictEvery.
@@ -47,7 +47,7 @@ func oldest(users []user) user {
 }
 
 func (u user) wire() *WireUser {
-	return &WireUser{Peer: u.peer[:], Ident: u.ident, Name: u.name, Since: uint64(u.since), Fixed: u.fixed}
+	return &WireUser{Peer: u.peer[:], Ident: u.ownerID, Name: u.name, Since: uint64(u.since), Fixed: u.fixed}
 }
 
 // userOf decodes a user. Its peer is n unless w names a valid one.
@@ -56,14 +56,14 @@ func userOf(n peer.Name, w *WireUser) user {
 		n = p
 	}
 	return user{
-		peer: n, ident: printable(w.GetIdent(), maxIdent), name: printable(w.GetName(), maxNick),
+		peer: n, ownerID: printable(w.GetIdent(), maxOwnerID), name: printable(w.GetName(), maxNick),
 		since: int64(min(w.GetSince(), 1<<50)), fixed: w.GetFixed(),
 	}
 }
 
 // localUser returns the user for a local holding.
-func (c *Core) here(h Holding) user {
-	return user{peer: c.cfg.Name, ident: h.Ident, name: c.about[h.Ident].name, since: c.about[h.Ident].since, fixed: h.Chosen || !h.Container}
+func (c *Core) localUser(h Holding) user {
+	return user{peer: c.cfg.Name, ownerID: h.Ident, name: c.holders[h.Ident].name, since: c.holders[h.Ident].since, fixed: h.Chosen || !h.Container}
 }
 
 // usersOf returns the remote users of an address that is held here.
@@ -80,7 +80,7 @@ func (c *Core) usersOf(a uint32) []user {
 // yields reports whether h must leave its address to a remote user.
 func (c *Core) yields(h Holding) bool {
 	others := c.usersOf(toUint(h.CIDR.Addr()))
-	return len(others) > 0 && oldest(others).before(c.here(h))
+	return len(others) > 0 && oldest(others).before(c.localUser(h))
 }
 
 // noteUser records a remote user of an address that is in use here.
@@ -90,15 +90,15 @@ func (c *Core) noteUser(a uint32, u user) {
 	switch {
 	case i < 0:
 		c.users[a] = append(c.users[a], u)
-	case u.ident == "" || c.users[a][i].same(u):
+	case u.ownerID == "" || c.users[a][i].same(u):
 		c.users[a][i].seen = c.now
 		return
 	default:
 		c.users[a][i] = u
 	}
 	c.saveUsers(a)
-	if u.ident != "" {
-		c.sayShared(a, u.peer)
+	if u.ownerID != "" {
+		c.logShared(a, u.peer)
 	}
 }
 
@@ -121,8 +121,8 @@ func (c *Core) sharedBy(a uint32) []shared {
 	if !held || len(others) == 0 {
 		return nil
 	}
-	if first := oldest(others); first.before(c.here(h)) { // the other remote users yield to first, not to this holder
-		return []shared{{h, first, c.here(h)}}
+	if first := oldest(others); first.before(c.localUser(h)) { // the other remote users yield to first, not to this holder
+		return []shared{{h, first, c.localUser(h)}}
 	}
 	var out []shared
 	for _, u := range others {
@@ -146,15 +146,15 @@ func (c *Core) allShared() []shared {
 
 // describe names the users of a shared address and explains how to resolve the conflict.
 func (c *Core) describe(s shared) string {
-	end := c.called(s.yields) + " gets another when it next starts, or at once by 'weave ipam check --repair'"
+	end := c.userLabel(s.yields) + " gets another when it next starts, or at once by 'weave ipam check --repair'"
 	if s.yields.fixed {
-		end = "attach " + c.called(s.yields) + " with another"
+		end = "attach " + c.userLabel(s.yields) + " with another"
 	}
-	return fmt.Sprintf("%s is used by %s and by %s: %s", s.hold.CIDR.Addr(), c.called(c.here(s.hold)), c.called(s.other), end)
+	return fmt.Sprintf("%s is used by %s and by %s: %s", s.hold.CIDR.Addr(), c.userLabel(c.localUser(s.hold)), c.userLabel(s.other), end)
 }
 
 // logShared logs a warning that a is also used on the peer other.
-func (c *Core) sayShared(a uint32, other peer.Name) {
+func (c *Core) logShared(a uint32, other peer.Name) {
 	for _, s := range c.sharedBy(a) {
 		if s.other.peer == other {
 			c.event(LevelWarn, c.describe(s))
@@ -163,20 +163,20 @@ func (c *Core) sayShared(a uint32, other peer.Name) {
 }
 
 // userLabel formats a user for messages.
-func (c *Core) called(u user) string {
-	name := cmp.Or(u.name, shortIdent(u.ident), "a container")
+func (c *Core) userLabel(u user) string {
+	name := cmp.Or(u.name, shortID(u.ownerID), "a container")
 	if u.peer == c.cfg.Name {
 		return name
 	}
-	return name + " on " + cmp.Or(c.world.nicks[u.peer], u.peer.String())
+	return name + " on " + cmp.Or(c.peers.nicks[u.peer], u.peer.String())
 }
 
 // shortID abbreviates a container ID to the usual 12 characters.
-func shortIdent(ident string) string {
-	if len(ident) == 64 {
-		return ident[:12]
+func shortID(ownerID string) string {
+	if len(ownerID) == 64 {
+		return ownerID[:12]
 	}
-	return ident
+	return ownerID
 }
 
 // noteUsed updates the remote users of local addresses from the usage report of peer n.
@@ -189,7 +189,7 @@ func (c *Core) noteUsed(n peer.Name, runs []span) {
 	}
 	for _, r := range runs {
 		for _, o := range c.space.own {
-			m, some := o.meet(r)
+			m, some := o.intersect(r)
 			for some {
 				a, found := c.space.held.next(m.first, m.last, true)
 				if !found {
@@ -276,7 +276,7 @@ func (s *Saved) restoreUsers(name string, value []byte) error {
 // askedAgain reports whether a peer of release 0 keeps asking for a. Such peers do so only for addresses that their containers use.
 func (c *Core) askedAgain(a uint32, u user) bool {
 	was, there := c.work.claims[a]
-	if there && was.peer == u.peer && was.ident == u.ident {
+	if there && was.peer == u.peer && was.ownerID == u.ownerID {
 		return c.now.Sub(was.seen) >= conflictEvery/2
 	}
 	if len(c.work.claims) >= maxGeneses {
@@ -291,8 +291,8 @@ func (c *Core) askedAgain(a uint32, u user) bool {
 func (c *Core) runUsers() {
 	for a, list := range c.users {
 		for _, u := range list {
-			near := c.world.near[u.peer]
-			if near && !c.now.Before(u.seen.Add(userTime)) || !near && c.ring.nextIncarnation(u.peer) > 1 {
+			reachable := c.peers.reachable[u.peer]
+			if reachable && !c.now.Before(u.seen.Add(userTime)) || !reachable && c.ring.nextIncarnation(u.peer) > 1 {
 				c.dropUser(a, u.peer)
 			}
 		}
@@ -303,7 +303,7 @@ func (c *Core) usersDue() time.Time {
 	var next time.Time
 	for _, list := range c.users {
 		for _, u := range list {
-			if at := u.seen.Add(userTime); c.world.near[u.peer] && (next.IsZero() || at.Before(next)) {
+			if at := u.seen.Add(userTime); c.peers.reachable[u.peer] && (next.IsZero() || at.Before(next)) {
 				next = at
 			}
 		}

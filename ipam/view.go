@@ -34,12 +34,12 @@ type PaxosView struct {
 
 // SegmentView is a part of the ring and its owner.
 type SegmentView struct {
-	Start    netip.Addr
-	Size     uint64
-	Owner    peer.Name
-	Nickname string
-	Near     bool
-	Version  uint32
+	Start     netip.Addr
+	Size      uint64
+	Owner     peer.Name
+	Nickname  string
+	Reachable bool
+	Version   uint32
 }
 
 // PendingView is a waiting request.
@@ -92,10 +92,10 @@ func (c *Core) view() *View {
 	slices.SortFunc(v.Conflicts, func(x, y ConflictView) int { return x.CIDR.Addr().Compare(y.CIDR.Addr()) })
 	for _, s := range c.allShared() {
 		v.Shared = append(v.Shared, SharedView{
-			Holding: s.hold, Name: c.called(c.here(s.hold)), Other: c.called(s.other), Yields: s.yields.peer == c.cfg.Name, Text: c.describe(s),
+			Holding: s.hold, Name: c.userLabel(c.localUser(s.hold)), Other: c.userLabel(s.other), Yields: s.yields.peer == c.cfg.Name, Text: c.describe(s),
 		})
 	}
-	for n, f := range c.world.faults {
+	for n, f := range c.peers.faults {
 		v.Faults = append(v.Faults, c.label(n)+": "+f)
 	}
 	slices.Sort(v.Faults)
@@ -113,8 +113,8 @@ func (c *Core) segmentViews() []SegmentView {
 	out := make([]SegmentView, len(c.segs))
 	for i, s := range c.segs {
 		out[i] = SegmentView{
-			Start: toAddr(s.Start), Size: s.Size(), Owner: s.Owner.Name, Nickname: c.world.nicks[s.Owner.Name],
-			Near: c.isNear(s.Owner.Name), Version: s.Version,
+			Start: toAddr(s.Start), Size: s.Size(), Owner: s.Owner.Name, Nickname: c.peers.nicks[s.Owner.Name],
+			Reachable: c.isReachable(s.Owner.Name), Version: s.Version,
 		}
 	}
 	return out
@@ -124,7 +124,7 @@ func (c *Core) segmentViews() []SegmentView {
 func (c *Core) status() (string, *PaxosView) {
 	waits := len(c.work.pending) > 0
 	if c.ring == nil {
-		d := c.decrees[Member{}]
+		d := c.elections[Member{}]
 		switch {
 		case c.cfg.Init.Mode == InitObserver && waits:
 			return "priming", &PaxosView{}
@@ -137,7 +137,7 @@ func (c *Core) status() (string, *PaxosView) {
 	if slices.ContainsFunc(c.work.pending, func(r *request) bool { return r.kind == kindAllocate }) {
 		others := 0
 		for _, n := range c.owners() {
-			if n != c.cfg.Name && c.isNear(n) {
+			if n != c.cfg.Name && c.isReachable(n) {
 				others++
 			}
 		}
@@ -150,10 +150,10 @@ func (c *Core) status() (string, *PaxosView) {
 }
 
 // Reasons returns what the pending requests of a holder wait for.
-func (v *View) Reasons(ident string) []string {
+func (v *View) Reasons(ownerID string) []string {
 	var out []string
 	for _, p := range v.Pending {
-		if p.Ident == ident && p.Reason != "" && !slices.Contains(out, p.Reason) {
+		if p.Ident == ownerID && p.Reason != "" && !slices.Contains(out, p.Reason) {
 			out = append(out, p.Reason)
 		}
 	}

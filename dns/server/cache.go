@@ -18,11 +18,11 @@ const (
 // cache stores upstream answers until they expire. When it is full, it evicts the least recently used.
 type cache struct {
 	mu    sync.Mutex
-	kept  recent[question, *foreign]
+	kept  lru[question, *upstreamAnswer]
 	bytes int
 }
 
-func (c *cache) get(k question, now time.Time) *foreign {
+func (c *cache) get(k question, now time.Time) *upstreamAnswer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f, ok := c.kept.get(k)
@@ -34,7 +34,7 @@ func (c *cache) get(k question, now time.Time) *foreign {
 }
 
 // put stores an answer if it is cacheable.
-func (c *cache) put(k question, f *foreign) {
+func (c *cache) put(k question, f *upstreamAnswer) {
 	if !f.ends.After(f.at) {
 		return
 	}
@@ -56,7 +56,7 @@ func (c *cache) forget(k question) {
 }
 
 // weight returns the memory that a cached answer takes, including its key.
-func (f *foreign) weight() int { return entryBytes + cap(f.wire) + 2*cap(f.ttls) }
+func (f *upstreamAnswer) weight() int { return entryBytes + cap(f.wire) + 2*cap(f.ttls) }
 
 // lifetime returns how long an answer may be cached. For a positive answer that is the lowest TTL. A negative answer uses the zone's SOA
 // record (RFC 2308, 5) and is not cached without one.

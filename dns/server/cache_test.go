@@ -21,7 +21,7 @@ func asked(t testing.TB, name string, qtype uint16, edns uint16) *query {
 }
 
 // came returns an upstream answer received at the given time.
-func came(t testing.TB, q *query, now time.Time, records ...string) *foreign {
+func came(t testing.TB, q *query, now time.Time, records ...string) *upstreamAnswer {
 	t.Helper()
 	m, err := q.message()
 	if err != nil {
@@ -36,14 +36,14 @@ func came(t testing.TB, q *query, now time.Time, records ...string) *foreign {
 		}
 	}
 	r.SetEdns0(ownUDP, false)
-	f, err := newForeign(r, m.Question, now)
+	f, err := newUpstreamAnswer(r, m.Question, now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return f
 }
 
-func told(t testing.TB, c *cache, q *query, now time.Time) *mdns.Msg {
+func cachedReply(t testing.TB, c *cache, q *query, now time.Time) *mdns.Msg {
 	t.Helper()
 	f := c.get(q.key(), now)
 	if f == nil {
@@ -75,7 +75,7 @@ func TestCacheCountsDown(t *testing.T) {
 		f := came(t, q, noon, c.records...)
 		kept.put(q.key(), f)
 		for _, age := range []int{0, 1, 17, c.lives - 1, c.lives, c.lives + 1000} {
-			m := told(t, &kept, q, noon.Add(time.Duration(age)*time.Second+time.Millisecond))
+			m := cachedReply(t, &kept, q, noon.Add(time.Duration(age)*time.Second+time.Millisecond))
 			if there := age >= 0 && age < c.lives; (m != nil) != there {
 				t.Errorf("%v after %d s: %v", c.records, age, m)
 			}

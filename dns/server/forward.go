@@ -36,7 +36,7 @@ func (s *Server) forward(ctx context.Context, msg []byte, limit int) []byte {
 
 // relay passes an upstream answer to a client. The upstream server does not know weave's names, so an NXDOMAIN that would deny some of them
 // (RFC 8020) becomes an empty answer. An NXDOMAIN with answer records concerns the target of a CNAME and is kept.
-func (s *Server) relay(f *foreign, q *query, out []byte, now time.Time, limit int) []byte {
+func (s *Server) relay(f *upstreamAnswer, q *query, out []byte, now time.Time, limit int) []byte {
 	denies := f.wire[3]&0x0f == rcodeNXDomain && binary.BigEndian.Uint16(f.wire[6:]) == 0
 	if denies && s.cfg.Index.Contradicts(s.cfg.Domain, q.name, q.qtype) {
 		return q.negative(out, 0, s.cfg.Domain, s.ttl)
@@ -45,7 +45,7 @@ func (s *Server) relay(f *foreign, q *query, out []byte, now time.Time, limit in
 }
 
 // inquire returns the upstream answer to q, or nil if there is none. Concurrent identical questions share one upstream query.
-func (s *Server) inquire(ctx context.Context, q *query) (a *foreign) {
+func (s *Server) inquire(ctx context.Context, q *query) (a *upstreamAnswer) {
 	k := q.key()
 	fl, lead := s.flights.join(k)
 	switch {
@@ -56,7 +56,7 @@ func (s *Server) inquire(ctx context.Context, q *query) (a *foreign) {
 		s.counters.joined.Add(1)
 		return fl.wait(ctx)
 	}
-	defer func() { s.flights.land(k, fl, a) }()
+	defer func() { s.flights.finish(k, fl, a) }()
 	if a = s.cache.get(k, time.Now()); a != nil { // another flight may have just finished
 		return a
 	}
@@ -69,7 +69,7 @@ func (s *Server) inquire(ctx context.Context, q *query) (a *foreign) {
 	return a
 }
 
-func (u *Upstreams) answer(ctx context.Context, q *query) (*foreign, error) {
+func (u *Upstreams) answer(ctx context.Context, q *query) (*upstreamAnswer, error) {
 	ask, err := q.message()
 	if err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func (u *Upstreams) answer(ctx context.Context, q *query) (*foreign, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newForeign(m, ask.Question, time.Now())
+	return newUpstreamAnswer(m, ask.Question, time.Now())
 }
 
 // ask queries the upstream servers in order. It adds the next server after each stagger interval and after each failure. The first NOERROR

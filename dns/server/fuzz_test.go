@@ -127,7 +127,7 @@ func FuzzForeign(f *testing.F) {
 		if m.Unpack(raw) != nil {
 			return
 		}
-		a, err := newForeign(&m, ask.Question, noon)
+		a, err := newUpstreamAnswer(&m, ask.Question, noon)
 		if err != nil {
 			return
 		}

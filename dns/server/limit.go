@@ -19,7 +19,7 @@ const (
 // one.
 type limiter struct {
 	mu      sync.Mutex
-	clients recent[netip.Addr, *client]
+	clients lru[netip.Addr, *client]
 }
 
 type client struct {
@@ -86,14 +86,14 @@ const (
 )
 
 // waitSlots counts the queries that wait for upstream servers, so that one client with unanswered queries cannot starve the others.
-type places struct {
+type waitSlots struct {
 	mu    sync.Mutex
 	total int
 	held  map[netip.Addr]int
 }
 
 // take reserves a slot and reports whether one was free. give releases it.
-func (p *places) take(a netip.Addr) bool {
+func (p *waitSlots) take(a netip.Addr) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.total >= maxWaiting || (p.held[a] >= maxWaitingClient && !ownHost(a)) {
@@ -107,7 +107,7 @@ func (p *places) take(a netip.Addr) bool {
 	return true
 }
 
-func (p *places) give(a netip.Addr) {
+func (p *waitSlots) give(a netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.total--

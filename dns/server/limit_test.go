@@ -72,7 +72,7 @@ func TestLimiterForgetsTheSilent(t *testing.T) {
 
 // One client cannot take all wait slots.
 func TestPlaces(t *testing.T) {
-	var p places
+	var p waitSlots
 	for range maxWaitingClient {
 		if !p.take(client6(1)) {
 			t.Fatal("no place")

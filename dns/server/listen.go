@@ -12,7 +12,7 @@ import (
 )
 
 // portAttempts is the number of ephemeral ports tried to find one that is free for both UDP and TCP.
-const evasions = 8
+const portAttempts = 8
 
 // Listen opens n UDP sockets and one TCP listener on an address of the host. Port 0 picks one port for all of them. The kernel spreads
 // clients over the UDP sockets. If another server has bound the port on all addresses with address reuse, these UDP sockets still get the
@@ -25,7 +25,7 @@ func Listen(ctx context.Context, at netip.AddrPort, n int) (packets []net.Packet
 // answer through it regardless of the routing table, on-link if there is no route to the client. The sockets for the device "" receive
 // everything else. A device need not have the address yet, so a caller can listen first and no early client is refused.
 func ListenAt(ctx context.Context, at netip.AddrPort, n int, devices ...string) (packets []net.PacketConn, streams []net.Listener, err error) {
-	for range evasions {
+	for range portAttempts {
 		packets, streams, err = listen(ctx, at, n, devices)
 		if at.Port() != 0 || !errors.Is(err, syscall.EADDRINUSE) {
 			break

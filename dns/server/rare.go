@@ -24,12 +24,12 @@ func (s *Server) rare(q *query, out []byte, a dns.Answer, limit int) []byte {
 		m.Answer = append(m.Answer, &mdns.PTR{Hdr: head(dns.TypePTR, name), Ptr: a.Pointer + "."})
 	}
 	rand.Shuffle(len(a.Targets), func(i, j int) { a.Targets[i], a.Targets[j] = a.Targets[j], a.Targets[i] })
-	told := map[string]bool{}
+	seen := map[string]bool{}
 	for _, t := range a.Targets {
 		target := t.Name + "."
 		srv := &mdns.SRV{Hdr: head(dns.TypeSRV, name), Priority: 0, Weight: 1, Port: t.Port, Target: target}
-		if !told[srv.String()] {
-			told[srv.String()] = true
+		if !seen[srv.String()] {
+			seen[srv.String()] = true
 			m.Answer = append(m.Answer, srv)
 		}
 		if t.Addr.Is4() {

@@ -4,7 +4,7 @@ import "container/list"
 
 // lru is a map that tracks its least recently used key. All operations take constant time. The zero value is empty and ready to use. It is
 // not safe for concurrent use.
-type recent[K comparable, V any] struct {
+type lru[K comparable, V any] struct {
 	order list.List // of pair[K, V], most recently used first
 	at    map[K]*list.Element
 }
@@ -14,10 +14,10 @@ type pair[K comparable, V any] struct {
 	value V
 }
 
-func (r *recent[K, V]) len() int { return r.order.Len() }
+func (r *lru[K, V]) len() int { return r.order.Len() }
 
 // get returns the value of k and marks k as used.
-func (r *recent[K, V]) get(k K) (v V, ok bool) {
+func (r *lru[K, V]) get(k K) (v V, ok bool) {
 	e := r.at[k]
 	if e == nil {
 		return v, false
@@ -26,7 +26,7 @@ func (r *recent[K, V]) get(k K) (v V, ok bool) {
 	return e.Value.(pair[K, V]).value, true
 }
 
-func (r *recent[K, V]) put(k K, v V) {
+func (r *lru[K, V]) put(k K, v V) {
 	if r.at == nil {
 		r.at = map[K]*list.Element{}
 	}
@@ -39,7 +39,7 @@ func (r *recent[K, V]) put(k K, v V) {
 }
 
 // remove deletes k and returns its value.
-func (r *recent[K, V]) remove(k K) (v V, ok bool) {
+func (r *lru[K, V]) remove(k K) (v V, ok bool) {
 	e := r.at[k]
 	if e == nil {
 		return v, false
@@ -49,7 +49,7 @@ func (r *recent[K, V]) remove(k K) (v V, ok bool) {
 }
 
 // evict removes the key that was used least recently.
-func (r *recent[K, V]) evict() (v V, ok bool) {
+func (r *lru[K, V]) evict() (v V, ok bool) {
 	e := r.order.Back()
 	if e == nil {
 		return v, false

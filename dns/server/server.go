@@ -25,8 +25,8 @@ type Config struct {
 	// Serves reports whether to answer a client on a kernel socket that is not bound to a device. Nil allows all clients.
 	Serves func(netip.Addr) bool
 	// Visible reports whether a client may see the address a in answers for the network's names. Nil allows all.
-	Tells func(client, a netip.Addr) bool
-	Log   *slog.Logger // nil disables logging
+	Visible func(client, a netip.Addr) bool
+	Log     *slog.Logger // nil disables logging
 }
 
 // Limits.
@@ -43,7 +43,7 @@ type Server struct {
 	ttl      uint32 // seconds
 	cache    cache
 	limit    limiter
-	waiting  places
+	waiting  waitSlots
 	flights  flights
 	streams  atomic.Int64
 	counters counters
@@ -141,7 +141,7 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		return w.out, false
 	}
 	all := w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype)
-	a := w.s.told(w.client, all, w.q.qtype)
+	a := w.s.filter(w.client, all, w.q.qtype)
 	if a.Verdict != all.Verdict { // hidden from the client, but names below it may exist
 		a.Verdict = w.s.cfg.Index.Absent(w.s.cfg.Domain, w.q.name)
 	}

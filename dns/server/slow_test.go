@@ -132,8 +132,8 @@ func TestSameQuestionsAreAskedOnce(t *testing.T) {
 	}
 	s.flights.mu.Lock()
 	defer s.flights.mu.Unlock()
-	if len(s.flights.under) != 0 {
-		t.Errorf("%d questions are still under way", len(s.flights.under))
+	if len(s.flights.active) != 0 {
+		t.Errorf("%d questions are still under way", len(s.flights.active))
 	}
 }
 
@@ -157,7 +157,7 @@ func TestFlightsAreBounded(t *testing.T) {
 	if fl, lead := f.join(k(0)); fl != first || lead {
 		t.Error("who asks the same does not join")
 	}
-	f.land(k(0), first, nil)
+	f.finish(k(0), first, nil)
 	if fl, lead := f.join(k(-1)); fl == nil || !lead || first.wait(t.Context()) != nil {
 		t.Error("no room after one has landed")
 	}

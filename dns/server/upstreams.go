@@ -32,12 +32,12 @@ type Upstreams struct {
 
 	hosts func() ([]netip.Addr, error) // returns the host's addresses; nil = ask the kernel
 
-	mu      sync.Mutex
-	checked time.Time
-	stamp   stamp
-	told    []netip.AddrPort // the servers in File
-	local   []netip.Addr     // the host's addresses, if Own has a wildcard
-	list    []netip.AddrPort // replaced, never modified
+	mu       sync.Mutex
+	checked  time.Time
+	stamp    stamp
+	fromFile []netip.AddrPort // the servers in File
+	local    []netip.Addr     // the host's addresses, if Own has a wildcard
+	list     []netip.AddrPort // replaced, never modified
 }
 
 // stamp identifies a version of a file.
@@ -64,17 +64,17 @@ func (u *Upstreams) Servers() []netip.AddrPort {
 	defer u.mu.Unlock()
 	if now := time.Now(); u.checked.IsZero() || now.Sub(u.checked) >= recheck {
 		u.checked = now
-		u.look()
+		u.refresh()
 	}
 	return u.list
 }
 
 // refresh rebuilds the list.
-func (u *Upstreams) look() {
+func (u *Upstreams) refresh() {
 	all := u.Fixed
 	if len(all) == 0 {
 		u.reread()
-		all = u.told
+		all = u.fromFile
 	}
 	if slices.ContainsFunc(u.Own, func(o netip.AddrPort) bool { return o.Addr().IsUnspecified() }) {
 		hosts := u.hosts
@@ -87,7 +87,7 @@ func (u *Upstreams) look() {
 	}
 	list := make([]netip.AddrPort, 0, len(all))
 	for _, at := range all {
-		if !u.ourselves(at) && len(list) < maxServers {
+		if !u.isSelf(at) && len(list) < maxServers {
 			list = append(list, at)
 		}
 	}
@@ -96,8 +96,8 @@ func (u *Upstreams) look() {
 
 // reread reloads the file if it has changed. It keeps the previous servers while the file is unreadable.
 func (u *Upstreams) reread() {
-	if u.told == nil {
-		u.told = ParseResolvConf(nil) // a missing file counts as empty
+	if u.fromFile == nil {
+		u.fromFile = ParseResolvConf(nil) // a missing file counts as empty
 	}
 	info, err := os.Stat(u.File)
 	if err != nil {
@@ -111,11 +111,11 @@ func (u *Upstreams) reread() {
 	if err != nil || len(text) > maxResolvConf {
 		return
 	}
-	u.stamp, u.told = s, ParseResolvConf(text)
+	u.stamp, u.fromFile = s, ParseResolvConf(text)
 }
 
 // isSelf reports whether a query sent to at would reach this server.
-func (u *Upstreams) ourselves(at netip.AddrPort) bool {
+func (u *Upstreams) isSelf(at netip.AddrPort) bool {
 	a := plain(at.Addr())
 	if u.OwnRange.Contains(a) {
 		return true

@@ -46,7 +46,7 @@ func (s *Server) addExposeRoutes(mux *http.ServeMux) {
 	if b == nil {
 		return
 	}
-	mux.HandleFunc("POST /expose", placed(parseExpose, b.Expose))
+	mux.HandleFunc("POST /expose", addressRoute(parseExpose, b.Expose))
 	mux.HandleFunc("DELETE /expose", s.hide)
 	s.addHostRoutes(mux, b)
 	mux.HandleFunc("POST /expose/{ip}/{len}", s.exposeOne)

@@ -55,7 +55,7 @@ func (n *fakeNode) Attach(_ context.Context, req AttachRequest) (AttachReply, er
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if req.Target == "panic" {
-		panic("told to")
+		panic("on request")
 	}
 	if n.fault != nil {
 		return AttachReply{}, n.fault

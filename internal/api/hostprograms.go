@@ -42,11 +42,11 @@ func (s *Server) addHostRoutes(mux *http.ServeMux, b HostPrograms) {
 		}
 		writeText(w, fmt.Sprintf("%s %.3f ms\n", addr, float64(took)/float64(time.Millisecond)))
 	})
-	mux.HandleFunc("POST /dial/{host}/{port}", func(w http.ResponseWriter, r *http.Request) { dialled(w, r, b) })
+	mux.HandleFunc("POST /dial/{host}/{port}", func(w http.ResponseWriter, r *http.Request) { serveDial(w, r, b) })
 }
 
 // serveDial upgrades the request's connection and relays it to a TCP port on the network.
-func dialled(w http.ResponseWriter, r *http.Request, b HostPrograms) {
+func serveDial(w http.ResponseWriter, r *http.Request, b HostPrograms) {
 	port, err := strconv.ParseUint(r.PathValue("port"), 10, 16)
 	if err != nil || port == 0 || r.Header.Get("Upgrade") != upgradeStream {
 		fail(w, BadRequest("invalid port "+strconv.Quote(r.PathValue("port"))))
@@ -69,13 +69,13 @@ func dialled(w http.ResponseWriter, r *http.Request, b HostPrograms) {
 	defer near.Close()
 	_ = near.SetDeadline(time.Time{}) // clear the request's deadlines
 	var ways sync.WaitGroup
-	ways.Go(func() { pour(far, buffered.Reader) })
-	pour(near, far)
+	ways.Go(func() { pipe(far, buffered.Reader) })
+	pipe(near, far)
 	ways.Wait()
 }
 
 // pipe copies until EOF and then closes the write side of to.
-func pour(to net.Conn, from io.Reader) {
+func pipe(to net.Conn, from io.Reader) {
 	_, _ = io.Copy(to, from)
 	if half, ok := to.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite()

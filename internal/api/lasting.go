@@ -81,7 +81,7 @@ func (l *lasting) renew(old *net.UnixListener) {
 		}
 		return // this socket, or another daemon's, which must not be replaced
 	}
-	s, err := l.again()
+	s, err := l.reopen()
 	if err != nil {
 		return
 	}
@@ -97,7 +97,7 @@ func (l *lasting) renew(old *net.UnixListener) {
 }
 
 // reopen listens at the main path. If its directory cannot be created, it uses the spare path, unless the socket is already there.
-func (l *lasting) again() (*net.UnixListener, error) {
+func (l *lasting) reopen() (*net.UnixListener, error) {
 	path, mode := l.path, l.mode
 	err := os.MkdirAll(filepath.Dir(path), mode)
 	if err != nil && l.spare != "" && l.current().Addr().String() != l.spare {

@@ -193,7 +193,7 @@ func (s *Server) addPolicyRoutes(mux *http.ServeMux) {
 			write(w, render(status))
 		}
 	}
-	mux.HandleFunc("GET /policy", show(writeTrue, func(s PolicyStatus) string { return s.Text }))
+	mux.HandleFunc("GET /policy", show(writeRaw, func(s PolicyStatus) string { return s.Text }))
 	mux.HandleFunc("GET /policy/status", show(writeText, RenderPolicy))
 	mux.HandleFunc("GET /policy/test", func(w http.ResponseWriter, r *http.Request) {
 		v, err := p.TestPolicy(r.Context(), r.Form.Get("from"), r.Form.Get("to"), r.Form.Get("service"))

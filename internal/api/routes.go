@@ -64,8 +64,8 @@ func (s *Server) writeRoutes() *http.ServeMux {
 		mux.HandleFunc("POST /forget", s.forget)
 	}
 	if s.backends.Attacher != nil {
-		mux.HandleFunc("POST /attach", placed(parseAttach, s.backends.Attacher.Attach))
-		mux.HandleFunc("DELETE /attach", placed(parseAttach, s.backends.Attacher.Detach))
+		mux.HandleFunc("POST /attach", addressRoute(parseAttach, s.backends.Attacher.Attach))
+		mux.HandleFunc("DELETE /attach", addressRoute(parseAttach, s.backends.Attacher.Detach))
 		mux.HandleFunc("GET /ps", s.ps)
 	}
 	if s.backends.Secrets != nil {
@@ -168,7 +168,7 @@ func (s *Server) report(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	writeTrue(w, text)
+	writeRaw(w, text)
 }
 
 // connect adds the targets that are valid and resolve. If any do not, it answers 400 with one line for each.
@@ -216,7 +216,7 @@ func (s *Server) forget(w http.ResponseWriter, r *http.Request) {
 }
 
 // addressRoute returns a handler that adds or removes addresses and responds with them.
-func placed[R any](parse func(url.Values) (R, error), act func(context.Context, R) (AttachReply, error)) http.HandlerFunc {
+func addressRoute[R any](parse func(url.Values) (R, error), act func(context.Context, R) (AttachReply, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		req, err := parse(r.Form)
 		if err != nil {
@@ -277,10 +277,10 @@ func (s *Server) reset(w http.ResponseWriter, r *http.Request) {
 func noContent(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
 
 // writeText writes text for a terminal, with control characters escaped.
-func writeText(w http.ResponseWriter, text string) { writeTrue(w, Visible(text)) }
+func writeText(w http.ResponseWriter, text string) { writeRaw(w, Visible(text)) }
 
 // writeRaw writes text without escaping, for content that the user wrote or formatted.
-func writeTrue(w http.ResponseWriter, text string) {
+func writeRaw(w http.ResponseWriter, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = io.WriteString(w, strings.ToValidUTF8(text, "\ufffd"))
 }

@@ -50,14 +50,14 @@ type Config struct {
 
 // Server serves the daemon's API.
 type Server struct {
-	cfg      Config
-	backends Backends
-	faces    []face
-	turn     chan struct{} // semaphore for reports on TCP listeners
+	cfg       Config
+	backends  Backends
+	frontends []frontend
+	turn      chan struct{} // semaphore for reports on TCP listeners
 }
 
 // frontend is a listener and its HTTP server.
-type face struct {
+type frontend struct {
 	listener net.Listener
 	server   *http.Server
 	control  bool // the control socket, which the daemon cannot run without
@@ -121,7 +121,7 @@ func (s *Server) add(l net.Listener, addr string, write, control bool) {
 		srv.WriteTimeout = replyTimeout
 		srv.Handler = onlyOwnNames(addr, s.oneReport(srv.Handler))
 	}
-	s.faces = append(s.faces, face{listener: l, server: srv, control: control})
+	s.frontends = append(s.frontends, frontend{listener: l, server: srv, control: control})
 }
 
 // oneReport serves one report at a time. Any local user can request one, and a large network or a template takes much memory.
@@ -144,8 +144,8 @@ func (s *Server) oneReport(next http.Handler) http.Handler {
 
 // Addrs returns the listeners' addresses, the control socket first.
 func (s *Server) Addrs() []net.Addr {
-	addrs := make([]net.Addr, len(s.faces))
-	for i, f := range s.faces {
+	addrs := make([]net.Addr, len(s.frontends))
+	for i, f := range s.frontends {
 		addrs[i] = f.listener.Addr()
 	}
 	return addrs
@@ -161,7 +161,7 @@ func (s *Server) Run(ctx context.Context) error {
 	base, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	var serving sync.WaitGroup
-	for _, f := range s.faces {
+	for _, f := range s.frontends {
 		f.server.BaseContext = func(net.Listener) context.Context { return base }
 		serving.Go(func() {
 			err := f.server.Serve(f.listener)
@@ -190,7 +190,7 @@ func (s *Server) shutdown(abandon context.CancelFunc) {
 	grace, done := context.WithTimeout(context.Background(), shutdownGrace)
 	defer done()
 	var closing sync.WaitGroup
-	for _, f := range s.faces {
+	for _, f := range s.frontends {
 		closing.Go(func() {
 			if f.server.Shutdown(grace) != nil {
 				abandon()

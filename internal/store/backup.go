@@ -19,7 +19,7 @@ const restored = ".restored"
 // Backup writes a consistent copy of the file, including all earlier Keep changes.
 func (s *Store) Backup(w io.Writer) error {
 	var copied bytes.Buffer // buffered, so that a slow w does not block other writes
-	if err := s.do(&job{copy: &copied}, s.patience.update); err != nil {
+	if err := s.do(&job{copy: &copied}, s.timeouts.update); err != nil {
 		return fmt.Errorf("cannot read the state: %w", err)
 	}
 	_, err := copied.WriteTo(w)

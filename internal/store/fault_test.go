@@ -62,9 +62,9 @@ func (d *badDisk) now() map[string]string {
 	return maps.Clone(d.content)
 }
 
-func onDisk(p patience) (*Store, *badDisk) {
+func onDisk(p timeouts) (*Store, *badDisk) {
 	d := &badDisk{content: map[string]string{}}
-	s := &Store{path: "/var/lib/weave/weave.db", patience: p, values: map[string][]byte{}}
+	s := &Store{path: "/var/lib/weave/weave.db", timeouts: p, values: map[string][]byte{}}
 	s.start(d)
 	return s, d
 }
@@ -82,7 +82,7 @@ func shown(s *Store) map[string]string {
 // eventually matches memory.
 func TestDiskFaults(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, d := onDisk(patience{update: time.Minute, keep: time.Minute})
+		s, d := onDisk(timeouts{update: time.Minute, keep: time.Minute})
 		want := map[string]string{}
 		for range rapid.IntRange(1, 12).Draw(t, "steps") {
 			var fault error
@@ -129,7 +129,7 @@ func TestDiskFaults(t *testing.T) {
 
 // A hanging disk makes callers time out, and later callers fail at once. A timed-out change has no effect even if it was written.
 func TestSlowDisk(t *testing.T) {
-	s, d := onDisk(patience{update: 20 * time.Millisecond, keep: time.Millisecond})
+	s, d := onDisk(timeouts{update: 20 * time.Millisecond, keep: time.Millisecond})
 	hold := make(chan struct{})
 	d.set(nil, false, hold)
 	if err := s.Put("a", []byte("1")); !errors.Is(err, ErrSlow) {
@@ -153,7 +153,7 @@ func TestSlowDisk(t *testing.T) {
 
 // A failed write is retried in the background.
 func TestDiskRecovers(t *testing.T) {
-	s, d := onDisk(patience{update: time.Minute, keep: time.Minute})
+	s, d := onDisk(timeouts{update: time.Minute, keep: time.Minute})
 	d.set(syscall.EROFS, false, nil)
 	s.Keep(Save{Key: "a", Value: []byte("1")})
 	if s.Fault() == nil {

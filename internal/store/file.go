@@ -79,7 +79,7 @@ func (d *database) open(timeout time.Duration, readOnly bool) error {
 		return err
 	})
 	if err != nil && d.file != nil {
-		d.letGo()
+		d.forceClose()
 	}
 	return err
 }
@@ -97,7 +97,7 @@ func guard(do func() error) (err error) {
 }
 
 // forceClose unlocks and closes the file when bbolt could not. After a panic its memory mapping remains and would keep the flock(2) lock.
-func (d *database) letGo() {
+func (d *database) forceClose() {
 	_ = unix.Flock(int(d.file.Fd()), unix.LOCK_UN)
 	d.file.Close()
 }
@@ -244,7 +244,7 @@ func (d *database) close() error {
 	case d.db == nil:
 		return nil
 	case d.broken != nil:
-		d.letGo()
+		d.forceClose()
 		return nil
 	}
 	return d.db.Close()

@@ -40,7 +40,7 @@ var (
 // Store is an open state file. All values are also in memory, so reads never wait for the disk.
 type Store struct {
 	path string
-	patience
+	timeouts
 
 	mu     sync.Mutex
 	values map[string][]byte
@@ -50,7 +50,7 @@ type Store struct {
 }
 
 // timeouts limit how long callers wait for the disk.
-type patience struct {
+type timeouts struct {
 	update time.Duration // Update fails after this
 	keep   time.Duration // Keep returns after this, and the write continues in the background
 }
@@ -87,7 +87,7 @@ func open(path, version string, timeout time.Duration) (*Store, error) {
 		return nil, fmt.Errorf("store: %w", explain(path, err))
 	}
 	db.sign(version)
-	s := &Store{path: path, patience: patience{update: 5 * time.Second, keep: 500 * time.Millisecond}, values: values}
+	s := &Store{path: path, timeouts: timeouts{update: 5 * time.Second, keep: 500 * time.Millisecond}, values: values}
 	s.start(db)
 	return s, nil
 }
@@ -143,7 +143,7 @@ func (s *Store) Update(saves []Save) error {
 	if there {
 		return nil
 	}
-	if err := s.write(saves, s.patience.update); err != nil {
+	if err := s.write(saves, s.timeouts.update); err != nil {
 		return fmt.Errorf("cannot save state: %w", err)
 	}
 	return nil
@@ -167,11 +167,11 @@ func (s *Store) Keep(saves ...Save) {
 	s.mu.Lock()
 	changes := slices.DeleteFunc(slices.Clone(saves), func(save Save) bool { return !s.differs(save) })
 	s.apply(changes)
-	s.soil(changes)
-	well := s.fault == nil
+	s.markDirty(changes)
+	healthy := s.fault == nil
 	s.mu.Unlock()
-	if len(changes) > 0 && well {
-		_ = s.write(nil, s.patience.keep) // the writer retries
+	if len(changes) > 0 && healthy {
+		_ = s.write(nil, s.timeouts.keep) // the writer retries
 	}
 }
 

@@ -63,7 +63,7 @@ func (s *Store) start(db disk) {
 func (s *Store) Fault() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stuck(s.patience.update) {
+	if s.stuck(s.timeouts.update) {
 		return s.slow()
 	}
 	return s.fault
@@ -77,7 +77,7 @@ func (s *Store) stuck(limit time.Duration) bool {
 func (s *Store) slow() error { return fmt.Errorf("%s: %w: see dmesg", s.path, ErrSlow) }
 
 // markDirty records that the file may have other values for the keys of saves. The caller holds mu.
-func (s *Store) soil(saves []Save) {
+func (s *Store) markDirty(saves []Save) {
 	for _, save := range saves {
 		s.change++
 		s.dirty[save.Key] = s.change
@@ -120,7 +120,7 @@ func (s *Store) do(j *job, limit time.Duration) error {
 	default:
 	}
 	j.abandoned = true
-	s.soil(j.saves) // they may still reach the file and must then be overwritten
+	s.markDirty(j.saves) // they may still reach the file and must then be overwritten
 	return s.slow()
 }
 
@@ -142,10 +142,10 @@ func (s *Store) run(db disk) {
 		for j := s.next(again || closing); j != nil; j = s.next(false) {
 			s.finish(j, db)
 		}
-		switch clean, well := s.state(); {
+		switch clean, healthy := s.state(); {
 		case clean:
 			wait = firstRetry
-		case well || again: // an abandoned change, or a failed retry
+		case healthy || again: // an abandoned change, or a failed retry
 			retry.Reset(wait)
 			wait = min(2*wait, lastRetry)
 		default:
@@ -156,7 +156,7 @@ func (s *Store) run(db disk) {
 }
 
 // state reports whether the file is up to date, and whether the last write succeeded.
-func (s *Store) state() (clean, well bool) {
+func (s *Store) state() (clean, healthy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.dirty) == 0, s.fault == nil
@@ -202,7 +202,7 @@ func (s *Store) finish(j *job, db disk) {
 	defer s.mu.Unlock()
 	s.since, s.fault = time.Time{}, err
 	if err != nil {
-		s.soil(j.saves) // a failed commit may have left them in the file
+		s.markDirty(j.saves) // a failed commit may have left them in the file
 		j.done <- err
 		return
 	}
@@ -228,7 +228,7 @@ func (s *Store) Close() error {
 	s.mu.Unlock()
 	select {
 	case <-s.ended:
-	case <-time.After(s.patience.update):
+	case <-time.After(s.timeouts.update):
 		return s.slow()
 	}
 	if clean, _ := s.state(); clean {

@@ -28,11 +28,11 @@ const ipamPrefix = "ipam/" // prefix of the keys in the state file
 // Loop owns the ipam.Core. Concurrent requests share one write to the state file.
 type Loop struct {
 	*loop
-	core *ipam.Core
-	Cfg  config.AddressConfig
-	mesh *mesh.Loop
-	log  *slog.Logger
-	told ipam.Reachable
+	core     *ipam.Core
+	Cfg      config.AddressConfig
+	mesh     *mesh.Loop
+	log      *slog.Logger
+	reported ipam.Reachable
 
 	Callbacks
 	moving sync.WaitGroup // running calls of Readdress
@@ -136,10 +136,10 @@ func (l *Loop) look() []ipam.Input {
 			now.Peers[p.Name] = p.Nickname
 		}
 	}
-	if now.Electors == l.told.Electors && maps.Equal(now.Peers, l.told.Peers) {
+	if now.Electors == l.reported.Electors && maps.Equal(now.Peers, l.reported.Peers) {
 		return nil
 	}
-	l.told = now
+	l.reported = now
 	return []ipam.Input{now}
 }
 

@@ -35,7 +35,7 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 	if !subnet.IsValid() {
 		subnet = l.Cfg.DefaultSubnet
 	}
-	if err := l.ofOriginal(ctx, id, subnet.Contains); err != nil {
+	if err := l.refuseOnClone(ctx, id, subnet.Contains); err != nil {
 		return netip.Prefix{}, err
 	}
 	if err := l.awaitPods(ctx); err != nil {
@@ -64,7 +64,7 @@ func (l *Loop) ClaimFor(ctx context.Context, id string, cidr netip.Prefix, assum
 // claim is like ClaimFor, and also returns the local holder if the address is taken.
 func (l *Loop) claim(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) (holder string, err error) {
 	if l.Cfg.Range.Contains(cidr.Addr()) {
-		if err := l.ofOriginal(ctx, id, func(a netip.Addr) bool { return a == cidr.Addr() }); err != nil {
+		if err := l.refuseOnClone(ctx, id, func(a netip.Addr) bool { return a == cidr.Addr() }); err != nil {
 			return "", err
 		}
 	}
@@ -76,7 +76,7 @@ func (l *Loop) claim(ctx context.Context, id string, cidr netip.Prefix, assume, 
 
 // refuseOnClone returns an error if this host is a clone of another, because its space belongs to the original. It allows a holder to
 // request an address that it already has.
-func (l *Loop) ofOriginal(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
+func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
 	v := l.mesh.View.Load()
 	if v == nil || v.CloneOf == "" {
 		return nil
@@ -194,7 +194,7 @@ func (l *Loop) Report() *api.IPAM {
 	out.Shared = l.shared()
 	for _, s := range v.Segments {
 		out.Entries = append(out.Entries, api.IPAMEntry{
-			Token: s.Start.String(), Size: uint32(s.Size), Peer: s.Owner.String(), Nickname: s.Nickname, IsKnownPeer: s.Near, Version: s.Version,
+			Token: s.Start.String(), Size: uint32(s.Size), Peer: s.Owner.String(), Nickname: s.Nickname, IsKnownPeer: s.Reachable, Version: s.Version,
 		})
 	}
 	for _, p := range v.Pending {
@@ -226,24 +226,24 @@ func (l *Loop) shared() []api.Shared {
 }
 
 // Yields releases an address if a container on another host has had it longer, and reports whether it did.
-func (l *Loop) Yields(ctx context.Context, ident string, cidr netip.Prefix) bool {
-	shared := func(s ipam.SharedView) bool { return s.Yields && s.Ident == ident && s.CIDR.Addr() == cidr.Addr() }
+func (l *Loop) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bool {
+	shared := func(s ipam.SharedView) bool { return s.Yields && s.Ident == ownerID && s.CIDR.Addr() == cidr.Addr() }
 	if v := l.View(); v == nil || !slices.ContainsFunc(v.Shared, shared) {
 		return false
 	}
 	_, err := l.ask(ctx, func(id ipam.ReqID) ipam.Input {
-		return ipam.Claim{ID: id, Ident: ident, CIDR: cidr, Container: true, Starts: true}
+		return ipam.Claim{ID: id, Ident: ownerID, CIDR: cidr, Container: true, Starts: true}
 	})
 	return err != nil && ctx.Err() == nil
 }
 
 // Reasons returns why a holder is waiting for an address.
-func (l *Loop) Reasons(ident string) []string {
+func (l *Loop) Reasons(ownerID string) []string {
 	v := l.View()
 	if v == nil {
 		return nil
 	}
-	return v.Reasons(ident)
+	return v.Reasons(ownerID)
 }
 
 // Owner reports whether this host owns an address of the range, and whether its owner is unreachable.
@@ -259,5 +259,5 @@ func (l *Loop) Owner(a netip.Addr) (self, away bool) {
 		return 1
 	})
 	self = i > 0 && v.Segments[i-1].Owner == m.Self.Name
-	return self, i > 0 && !self && !v.Segments[i-1].Near
+	return self, i > 0 && !self && !v.Segments[i-1].Reachable
 }

@@ -44,7 +44,7 @@ func (m Metrics) Collect(ch chan<- prometheus.Metric) {
 	size := float64(uint64(1) << (32 - v.Range.Bits()))
 	away, lost := map[string]bool{}, 0.0
 	for _, s := range v.Segments {
-		if !s.Near {
+		if !s.Reachable {
 			away[s.Owner.String()] = true
 			lost += float64(s.Size)
 		}

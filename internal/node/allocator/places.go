@@ -64,15 +64,15 @@ func (p *Places) Drop(list []netip.Prefix) {
 // The methods below accept a nil Loop, which means that allocation is off. Chosen addresses are then granted without any check.
 
 // Fill gets an address for each place. It returns the addresses that the holder did not have before.
-func (l *Loop) Fill(ctx context.Context, ident string, places Places) (fresh []netip.Prefix, err error) {
+func (l *Loop) Fill(ctx context.Context, ownerID string, places Places) (fresh []netip.Prefix, err error) {
 	var had []netip.Prefix
 	if l != nil {
-		if had, err = l.Lookup(ctx, ident, netip.Prefix{}); err != nil {
+		if had, err = l.Lookup(ctx, ownerID, netip.Prefix{}); err != nil {
 			return nil, err
 		}
 	}
 	for i := range places {
-		got, err := l.FillOne(ctx, ident, places[i])
+		got, err := l.FillOne(ctx, ownerID, places[i])
 		if err != nil {
 			return fresh, err
 		}
@@ -85,64 +85,64 @@ func (l *Loop) Fill(ctx context.Context, ident string, places Places) (fresh []n
 }
 
 // FillOne gets the address for one place. It prefers the address that the place had before.
-func (l *Loop) FillOne(ctx context.Context, ident string, p Place) (netip.Prefix, error) {
+func (l *Loop) FillOne(ctx context.Context, ownerID string, p Place) (netip.Prefix, error) {
 	switch {
 	case p.Got.IsValid():
-		return l.claimAgain(ctx, ident, p)
+		return l.claimAgain(ctx, ownerID, p)
 	case l == nil && p.Allocate:
 		return netip.Prefix{}, api.BadRequest(api.NoAllocation)
 	case l == nil:
 		return p.Prefix, nil
 	case p.Allocate:
-		return l.AllocateFor(ctx, ident, p.Prefix, true)
+		return l.AllocateFor(ctx, ownerID, p.Prefix, true)
 	}
-	return p.Prefix, l.claimChosen(ctx, ident, p.Prefix)
+	return p.Prefix, l.claimChosen(ctx, ownerID, p.Prefix)
 }
 
 // claimChosen claims an address that the user chose. If the address is taken, it releases vanished namespaces and retries.
-func (l *Loop) claimChosen(ctx context.Context, ident string, p netip.Prefix) error {
-	holder, err := l.claim(ctx, ident, p, false, true)
+func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) error {
+	holder, err := l.claim(ctx, ownerID, p, false, true)
 	if holder == "" {
 		return err
 	}
 	if reaped, reapErr := l.Reap(ctx); reapErr != nil || !reaped {
 		return err
 	}
-	return l.ClaimFor(ctx, ident, p, false, true)
+	return l.ClaimFor(ctx, ownerID, p, false, true)
 }
 
 // claimAgain claims a container's previous address. If that was allocated and has been taken since, it allocates another.
-func (l *Loop) claimAgain(ctx context.Context, ident string, p Place) (netip.Prefix, error) {
+func (l *Loop) claimAgain(ctx context.Context, ownerID string, p Place) (netip.Prefix, error) {
 	if l == nil {
 		return p.Got, nil
 	}
-	err := l.claimChosen(ctx, ident, p.Got)
+	err := l.claimChosen(ctx, ownerID, p.Got)
 	if err == nil || !p.Allocate || ctx.Err() != nil {
 		return p.Got, err
 	}
 	if refused, ok := errors.AsType[*api.StatusError](err); !ok || refused.Code >= 500 {
 		return p.Got, err
 	}
-	l.log.Info("an address that a container had is no longer free; it gets another", "address", p.Got, "ident", ident, "why", err)
-	return l.AllocateFor(ctx, ident, p.Prefix, true)
+	l.log.Info("an address that a container had is no longer free; it gets another", "address", p.Got, "ident", ownerID, "why", err)
+	return l.AllocateFor(ctx, ownerID, p.Prefix, true)
 }
 
 // GiveBack frees addresses, for example after a failed attach.
-func (l *Loop) GiveBack(ctx context.Context, ident string, list []netip.Prefix) {
+func (l *Loop) GiveBack(ctx context.Context, ownerID string, list []netip.Prefix) {
 	if l == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	for _, p := range list {
-		if err := l.Free(ctx, ident, p.Addr()); err != nil {
-			l.log.Debug("an address was not given back", "address", p, "ident", ident, "err", err)
+		if err := l.Free(ctx, ownerID, p.Addr()); err != nil {
+			l.log.Debug("an address was not given back", "address", p, "ident", ownerID, "err", err)
 		}
 	}
 }
 
 // Held resolves specs to addresses: a chosen address stands for itself, and a subnet for the holder's addresses in it.
-func (l *Loop) Held(ctx context.Context, ident string, specs []api.AddressSpec) ([]netip.Prefix, error) {
+func (l *Loop) Held(ctx context.Context, ownerID string, specs []api.AddressSpec) ([]netip.Prefix, error) {
 	var list []netip.Prefix
 	for _, s := range specs {
 		switch {
@@ -155,7 +155,7 @@ func (l *Loop) Held(ctx context.Context, ident string, specs []api.AddressSpec) 
 			if !subnet.IsValid() {
 				subnet = l.Cfg.DefaultSubnet
 			}
-			held, err := l.Lookup(ctx, ident, subnet)
+			held, err := l.Lookup(ctx, ownerID, subnet)
 			if err != nil {
 				return nil, err
 			}
@@ -166,12 +166,12 @@ func (l *Loop) Held(ctx context.Context, ident string, specs []api.AddressSpec) 
 }
 
 // Release frees all of a holder's addresses. If again is set, they are kept for a while in case the container restarts.
-func (l *Loop) Release(ctx context.Context, ident string, again bool) error {
+func (l *Loop) Release(ctx context.Context, ownerID string, again bool) error {
 	if l == nil {
 		return nil
 	}
 	if again {
-		return l.Send(ctx, ipam.Died{Ident: ident})
+		return l.Send(ctx, ipam.Died{Ident: ownerID})
 	}
-	return l.Send(ctx, ipam.Gone{Ident: ident})
+	return l.Send(ctx, ipam.Gone{Ident: ownerID})
 }

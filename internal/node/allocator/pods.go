@@ -12,7 +12,7 @@ import (
 )
 
 // podsTimeout is how long an allocation waits for the first list of pods' addresses.
-const podsPatience = 10 * time.Second
+const podsTimeout = 10 * time.Second
 
 // podAddresses is the source of the pods' addresses, as listed by the cluster.
 type podAddresses struct {
@@ -55,7 +55,7 @@ func (l *Loop) awaitPods(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(podsPatience):
+	case <-time.After(podsTimeout):
 		const text = "the API server has not listed the pods yet, so their addresses are unknown: see 'weave policy status'"
 		return &api.StatusError{Code: http.StatusServiceUnavailable, Text: text}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // shortageTimeout limits how long Shortage may delay the creation of a container.
-const shortageLook = time.Second
+const shortageTimeout = time.Second
 
 // Shortage explains why no address can be allocated now. It returns "" if it knows no reason.
 func (l *Loop) Shortage(ctx context.Context) string {
@@ -19,7 +19,7 @@ func (l *Loop) Shortage(ctx context.Context) string {
 	select {
 	case <-shared:
 	case <-ctx.Done():
-	case <-time.After(shortageLook):
+	case <-time.After(shortageTimeout):
 	}
 	if reasons, _ := l.Waiting(); len(reasons) > 0 {
 		return strings.Join(reasons, "; ")

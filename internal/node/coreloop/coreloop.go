@@ -14,11 +14,11 @@ import (
 const (
 	// queueLen is the capacity of the input queue. When it is full, messages are dropped and counted. The peers' periodic digests repair
 	// the loss.
-	room = 1024
+	queueLen = 1024
 	// batch is the maximum number of inputs that share one write to disk.
 	batch = 256
 	// cancelTimeout limits the wait for a core to cancel an abandoned request.
-	cancelPatience = time.Second
+	cancelTimeout = time.Second
 )
 
 // Driver adapts a core to the loop.
@@ -84,7 +84,7 @@ type call[In, Reply any] struct {
 func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channel peer.Channel, st *store.Store) *Loop[In, View, Reply] {
 	l := &Loop[In, View, Reply]{
 		core: core, channel: channel, mesh: m, store: st,
-		in: make(chan call[In, Reply], room), wake: make(chan struct{}, 1), waiting: map[uint64]chan<- Reply{},
+		in: make(chan call[In, Reply], queueLen), wake: make(chan struct{}, 1), waiting: map[uint64]chan<- Reply{},
 	}
 	m.Subscribe(channel, func(from peer.Name, data []byte) {
 		if !queue.Offer(l.in, call[In, Reply]{in: core.Message(from, data)}) {
@@ -248,7 +248,7 @@ func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64)
 		return r, ctx.Err()
 	}
 	// The request may have succeeded already. The caller then gets the reply and must undo it.
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelPatience)
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
 	if l.put(end, call[In, Reply]{in: l.core.Cancel(id)}) != nil {
 		return r, ctx.Err()

@@ -77,7 +77,7 @@ func (l *Loop) open(ctx context.Context) (err error) {
 func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
 	cfg := server.Config{Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Log: l.Log}
 	if l.Tells != nil {
-		cfg.Tells = func(client, a netip.Addr) bool { return l.Tells(segment, client.Unmap(), a) }
+		cfg.Visible = func(client, a netip.Addr) bool { return l.Tells(segment, client.Unmap(), a) }
 	}
 	return server.New(cfg)
 }

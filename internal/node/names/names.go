@@ -29,12 +29,12 @@ import (
 type Loop struct {
 	*loop
 	Host
-	index  *dns.Index
-	told   map[peer.Name]uint64
-	server *server.Server
+	index    *dns.Index
+	reported map[peer.Name]uint64
+	server   *server.Server
 
 	// Changed is called with the owner IDs whose names have changed. It must not block.
-	Changed func(idents ...string)
+	Changed func(ownerIDs ...string)
 
 	upstreams *server.Upstreams
 	listening
@@ -132,9 +132,9 @@ func (l *Loop) look() []dns.Input {
 	for _, p := range v.Peers {
 		now[p.Name] = p.Incarnation
 	}
-	if maps.Equal(now, l.told) {
+	if maps.Equal(now, l.reported) {
 		return nil
 	}
-	l.told = now
+	l.reported = now
 	return []dns.Input{dns.Reachable{Peers: now}}
 }

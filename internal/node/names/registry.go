@@ -25,16 +25,16 @@ type savedName struct {
 
 // key identifies a record in the state file. NUL separates the parts, which never contain one.
 type key struct {
-	ident, name string // name is canonical
-	addr        netip.Addr
+	ownerID, name string // name is canonical
+	addr          netip.Addr
 }
 
 func keyOf(r dns.Record) key { return key{r.Ident, dns.Canonical(r.Name), r.Addr} }
 
-func (k key) String() string { return keysOf(k.ident) + k.name + "\x00" + k.addr.String() }
+func (k key) String() string { return keysOf(k.ownerID) + k.name + "\x00" + k.addr.String() }
 
 // keysOf returns the key prefix of an owner ID.
-func keysOf(ident string) string { return namePrefix + ident + "\x00" }
+func keysOf(ownerID string) string { return namePrefix + ownerID + "\x00" }
 
 func parseKey(text string) (key, bool) {
 	parts := strings.Split(strings.TrimPrefix(text, namePrefix), "\x00")
@@ -52,11 +52,11 @@ type Record struct {
 }
 
 // Registered returns the local names of an owner ID.
-func (l *Loop) Registered(ident string) ([]Record, error) {
+func (l *Loop) Registered(ownerID string) ([]Record, error) {
 	if l == nil {
 		return nil, nil
 	}
-	keys, err := l.saved(ident, "")
+	keys, err := l.saved(ownerID, "")
 	out := make([]Record, 0, len(keys))
 	for _, k := range keys {
 		out = append(out, Record{k.name, k.addr})
@@ -65,8 +65,8 @@ func (l *Loop) Registered(ident string) ([]Record, error) {
 }
 
 // Of returns the local names of an owner ID, both with and without the domain.
-func (l *Loop) Of(ident string) []string {
-	all, err := l.Registered(ident)
+func (l *Loop) Of(ownerID string) []string {
+	all, err := l.Registered(ownerID)
 	if err != nil {
 		l.Log.Warn("names cannot be listed", "err", err)
 		return nil
@@ -86,12 +86,12 @@ func (l *Loop) Of(ident string) []string {
 }
 
 // saved returns the stored keys with the given owner ID and canonical name. An empty string matches everything.
-func (l *Loop) saved(ident, name string) ([]key, error) {
+func (l *Loop) saved(ownerID, name string) ([]key, error) {
 	prefix := namePrefix
-	if ident != "" {
-		prefix = keysOf(ident) + name
+	if ownerID != "" {
+		prefix = keysOf(ownerID) + name
 	}
-	if ident != "" && name != "" {
+	if ownerID != "" && name != "" {
 		prefix += "\x00"
 	}
 	saves, err := l.Store.List(prefix)
@@ -141,44 +141,46 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 }
 
 // Register registers each name for each address.
-func (l *Loop) Register(ctx context.Context, ident string, names []string, list []netip.Prefix) error {
+func (l *Loop) Register(ctx context.Context, ownerID string, names []string, list []netip.Prefix) error {
 	if l == nil {
 		return nil
 	}
 	var records []dns.Record
 	for _, name := range names {
 		for _, p := range list {
-			records = append(records, dns.Record{Name: name, Ident: ident, Addr: p.Addr()})
+			records = append(records, dns.Record{Name: name, Ident: ownerID, Addr: p.Addr()})
 		}
 	}
 	return l.Add(ctx, records)
 }
 
 // Unregister removes the matching local records. An empty string or an invalid address matches everything.
-func (l *Loop) Unregister(ctx context.Context, ident, name string, addr netip.Addr) error {
+func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.Addr) error {
 	name = dns.Canonical(name)
-	all, err := l.saved(ident, name)
+	all, err := l.saved(ownerID, name)
 	if err != nil {
 		return err
 	}
 	var gone []store.Save
-	var whose []string
+	var ownerIDs []string
 	for _, k := range all {
 		if !addr.IsValid() || k.addr == addr {
-			gone, whose = append(gone, store.Save{Key: k.String()}), append(whose, k.ident)
+			gone, ownerIDs = append(gone, store.Save{Key: k.String()}), append(ownerIDs, k.ownerID)
 		}
 	}
 	if len(gone) > 0 {
 		l.Store.Keep(gone...)
-		defer l.Changed(whose...)
+		defer l.Changed(ownerIDs...)
 	}
-	_, err = l.Ask(ctx, func(id uint64) dns.Input { return dns.Remove{ID: dns.ReqID(id), Ident: ident, Name: name, Addr: addr} })
+	_, err = l.Ask(ctx, func(id uint64) dns.Input {
+		return dns.Remove{ID: dns.ReqID(id), Ident: ownerID, Name: name, Addr: addr}
+	})
 	return err
 }
 
 // UnregisterNames removes a holder's names for the listed addresses, or all its names if list is nil.
-func (l *Loop) UnregisterNames(ctx context.Context, ident string, list []netip.Prefix) {
-	if l == nil || ident == "" {
+func (l *Loop) UnregisterNames(ctx context.Context, ownerID string, list []netip.Prefix) {
+	if l == nil || ownerID == "" {
 		return
 	}
 	gone := make([]netip.Addr, 0, len(list))
@@ -189,14 +191,14 @@ func (l *Loop) UnregisterNames(ctx context.Context, ident string, list []netip.P
 		gone = append(gone, netip.Addr{})
 	}
 	for _, a := range gone {
-		if err := l.Unregister(ctx, ident, "", a); err != nil && ctx.Err() == nil {
-			l.Log.Warn("names were not removed", "ident", ident, "err", err)
+		if err := l.Unregister(ctx, ownerID, "", a); err != nil && ctx.Err() == nil {
+			l.Log.Warn("names were not removed", "ident", ownerID, "err", err)
 		}
 	}
 }
 
 // Restore registers the saved names again after a restart. It deletes those of an earlier boot or of holders that are no longer alive.
-func (l *Loop) Restore(ctx context.Context, alive func(ident string) bool) error {
+func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) error {
 	if l == nil {
 		return nil
 	}
@@ -274,13 +276,13 @@ func (l *Loop) Lookup(name string) []dns.Record {
 }
 
 // At returns a holder's names for an address.
-func (l *Loop) At(ident string, a netip.Addr) []string {
+func (l *Loop) At(ownerID string, a netip.Addr) []string {
 	if l == nil {
 		return nil
 	}
 	var out []string
 	for e := range l.index.At(a) {
-		if e.Ident == ident && !slices.Contains(out, e.Name) {
+		if e.Ident == ownerID && !slices.Contains(out, e.Name) {
 			out = append(out, e.Name)
 		}
 	}

@@ -8,11 +8,11 @@ import (
 )
 
 // filter removes the addresses that the client may not see from an answer. It allocates only if it removes one.
-func (s *Server) told(client netip.Addr, a dns.Answer, qtype uint16) dns.Answer {
-	if s.cfg.Tells == nil || a.Verdict != dns.Answered {
+func (s *Server) filter(client netip.Addr, a dns.Answer, qtype uint16) dns.Answer {
+	if s.cfg.Visible == nil || a.Verdict != dns.Answered {
 		return a
 	}
-	hidden := func(t dns.Target) bool { return !s.cfg.Tells(client, t.Addr) }
+	hidden := func(t dns.Target) bool { return !s.cfg.Visible(client, t.Addr) }
 	if slices.ContainsFunc(a.Targets, hidden) {
 		if a.Targets = slices.DeleteFunc(slices.Clone(a.Targets), hidden); len(a.Targets) == 0 {
 			return dns.Answer{Verdict: dns.Unknown}
@@ -25,10 +25,10 @@ func (s *Server) told(client netip.Addr, a dns.Answer, qtype uint16) dns.Answer 
 	var kept []byte
 	for i := 0; i+size <= len(a.Addrs); i += size {
 		one, _ := netip.AddrFromSlice(a.Addrs[i : i+size])
-		switch tells := s.cfg.Tells(client, one); {
-		case tells && kept != nil:
+		switch visible := s.cfg.Visible(client, one); {
+		case visible && kept != nil:
 			kept = append(kept, a.Addrs[i:i+size]...)
-		case !tells && kept == nil:
+		case !visible && kept == nil:
 			kept = append(make([]byte, 0, len(a.Addrs)), a.Addrs[:i]...)
 		}
 	}

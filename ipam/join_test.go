@@ -51,7 +51,7 @@ func (n *network) verifyShared() {
 	for _, h := range n.hosts {
 		for a := range h.core.work.conflicts {
 			owner, _ := ownerAt(h.core.segs, toUint(a))
-			if len(n.sharing()[a]) < 2 && h.core.isNear(owner.Owner.Name) {
+			if len(n.sharing()[a]) < 2 && h.core.isReachable(owner.Owner.Name) {
 				n.fail("%s uses %s alone and does not own it", h.name, a)
 			}
 		}
@@ -79,9 +79,9 @@ func (n *network) restartYounger(id func() ReqID) {
 // The common first use: two hosts start alone and are connected later.
 func TestTwoHostsMeet(t *testing.T) {
 	n := newNetwork(t, simConfig{seed: 1, hosts: 2, nets: 2, rng: "10.32.0.0/12", careful: true})
-	for i, ident := range []string{"a", "b"} {
-		if got := n.alloc(i, ident, "10.32.0.0/12"); got != "10.32.0.1/12" {
-			t.Errorf("%s got %s", ident, got)
+	for i, ownerID := range []string{"a", "b"} {
+		if got := n.alloc(i, ownerID, "10.32.0.0/12"); got != "10.32.0.1/12" {
+			t.Errorf("%s got %s", ownerID, got)
 		}
 		n.run(time.Second)
 	}
@@ -120,7 +120,7 @@ func TestNetworksMeet(t *testing.T) {
 			n := newNetwork(t, simConfig{
 				seed: seed, hosts: 2 + int(seed%6), nets: 2 + int(seed%3), rng: "10.32.0.0/24", loss: 0.05 * float64(seed%3), careful: true,
 			})
-			c := &churner{network: n, idents: 12}
+			c := &churner{network: n, holders: 12}
 			for range 60 { // apart
 				h := c.anyHost()
 				n.step(h, c.input(h))

@@ -11,7 +11,7 @@ import (
 // A client sees only the addresses visible to it. A name without any does not exist for that client.
 func TestTold(t *testing.T) {
 	client := netip.MustParseAddr("10.48.0.9")
-	s := &Server{cfg: Config{Tells: func(client, a netip.Addr) bool { return netip.PrefixFrom(client, 20).Contains(a) }}}
+	s := &Server{cfg: Config{Visible: func(client, a netip.Addr) bool { return netip.PrefixFrom(client, 20).Contains(a) }}}
 	here, there := []byte{10, 48, 0, 1}, []byte{10, 32, 0, 1}
 	for _, c := range []struct {
 		name        string
@@ -23,16 +23,16 @@ func TestTold(t *testing.T) {
 		{"the last", bytes.Join([][]byte{there, here}, nil), here, dns.Answered},
 		{"none", there, nil, dns.Unknown},
 	} {
-		got := s.told(client, dns.Answer{Verdict: dns.Answered, Addrs: c.addrs}, dns.TypeA)
+		got := s.filter(client, dns.Answer{Verdict: dns.Answered, Addrs: c.addrs}, dns.TypeA)
 		if got.Verdict != c.verdict || !bytes.Equal(got.Addrs, c.want) {
 			t.Errorf("%s: %+v", c.name, got)
 		}
 	}
 	targets := []dns.Target{{Name: "a", Addr: netip.AddrFrom4([4]byte(there))}, {Name: "b", Addr: netip.AddrFrom4([4]byte(here))}}
-	if got := s.told(client, dns.Answer{Verdict: dns.Answered, Targets: targets}, dns.TypeSRV); len(got.Targets) != 1 || got.Targets[0].Name != "b" {
+	if got := s.filter(client, dns.Answer{Verdict: dns.Answered, Targets: targets}, dns.TypeSRV); len(got.Targets) != 1 || got.Targets[0].Name != "b" {
 		t.Errorf("targets: %+v", got)
 	}
-	if got := (&Server{}).told(client, dns.Answer{Verdict: dns.Answered, Addrs: there}, dns.TypeA); len(got.Addrs) != 4 {
+	if got := (&Server{}).filter(client, dns.Answer{Verdict: dns.Answered, Addrs: there}, dns.TypeA); len(got.Addrs) != 4 {
 		t.Errorf("without a rule: %+v", got)
 	}
 }

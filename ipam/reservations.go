@@ -12,38 +12,38 @@ import (
 // first. The upper half stays with the other network, so an unreachable peer can never take the whole range.
 
 // maxReservations limits the number of entries reserved for unreachable peers.
-const maxEstates = 1 << 12
+const maxReservations = 1 << 12
 
 // joinReservations returns the space to reserve for unreachable peers, as entries of the ring being joined.
-func (c *Core) leaveEstates() []Entry {
-	out := slices.Clone(c.estates)
+func (c *Core) joinReservations() []Entry {
+	out := slices.Clone(c.reservations)
 	for i := range out {
 		out[i].Owner.Incarnation = c.join.ring.nextIncarnation(out[i].Owner.Name)
 	}
 	for _, s := range c.segs {
-		if c.isNear(s.Owner.Name) {
+		if c.isReachable(s.Owner.Name) {
 			continue
 		}
 		owner := Member{s.Owner.Name, c.join.ring.nextIncarnation(s.Owner.Name)}
-		if n := len(out) - 1; n >= len(c.estates) && out[n].Owner == owner && uint64(out[n].Last)+1 == uint64(s.Start) {
+		if n := len(out) - 1; n >= len(c.reservations) && out[n].Owner == owner && uint64(out[n].Last)+1 == uint64(s.Start) {
 			out[n].Last = s.Last
 			continue
 		}
 		out = append(out, Entry{Start: s.Start, Last: s.Last, Version: 1, Owner: owner})
 	}
-	for i := len(c.estates); i < len(out); i++ {
+	for i := len(c.reservations); i < len(out); i++ {
 		out[i].Last = out[i].Start + uint32((span{out[i].Start, out[i].Last}.size()-1)/2)
 	}
-	return out[:min(len(out), maxEstates)]
+	return out[:min(len(out), maxReservations)]
 }
 
 // grantReservations grants unreachable peers the free part of their reservations. It is idempotent.
-func (c *Core) takeEstates(w *WireDelta) {
+func (c *Core) grantReservations(w *WireDelta) {
 	if w == nil || c.ring == nil || c.left || c.fenced() {
 		return
 	}
 	d, nicks, err := w.delta(c.cfg.Range)
-	if err != nil || len(d.Entries) > maxEstates || c.ring.validate(d) != nil {
+	if err != nil || len(d.Entries) > maxReservations || c.ring.validate(d) != nil {
 		c.out.count.BadMessages++
 		return
 	}
@@ -55,7 +55,7 @@ func (c *Core) takeEstates(w *WireDelta) {
 			owned = append(owned, span{d.Entries[0].Start, d.Entries[0].Last})
 			d.Entries = d.Entries[1:]
 		}
-		if c.isNear(owner.Name) || c.ring.Removed(owner) {
+		if c.isReachable(owner.Name) || c.ring.Removed(owner) {
 			continue // the peer reports for itself, or was removed
 		}
 		c.learnNick(owner.Name, nicks[owner.Name])
@@ -64,31 +64,31 @@ func (c *Core) takeEstates(w *WireDelta) {
 }
 
 // pruneReservations drops the reservations of peers that have returned with this ring or were removed.
-func (c *Core) pruneEstates() {
-	left := slices.DeleteFunc(slices.Clone(c.estates), func(e Entry) bool {
-		o := c.world.heard[e.Owner.Name]
+func (c *Core) pruneReservations() {
+	left := slices.DeleteFunc(slices.Clone(c.reservations), func(e Entry) bool {
+		o := c.peers.heard[e.Owner.Name]
 		return o != nil && o.genesis == c.ring.genesis.ID() || c.ring.Removed(e.Owner)
 	})
-	if len(left) < len(c.estates) {
-		c.estates = left
-		c.saveEstates()
+	if len(left) < len(c.reservations) {
+		c.reservations = left
+		c.saveReservations()
 	}
 }
 
-func (c *Core) saveEstates() {
-	if len(c.estates) == 0 {
-		c.save(keyEstates, nil)
+func (c *Core) saveReservations() {
+	if len(c.reservations) == 0 {
+		c.save(keyReservations, nil)
 		return
 	}
-	c.save(keyEstates, marshal(c.wireDelta(Delta{Entries: c.estates})))
+	c.save(keyReservations, marshal(c.wireDelta(Delta{Entries: c.reservations})))
 }
 
-func (s *Saved) restoreEstates(value []byte) error {
+func (s *Saved) restoreReservations(value []byte) error {
 	w := &WireDelta{}
 	if err := proto.Unmarshal(value, w); err != nil {
 		return err
 	}
 	d, err := unmarshalDelta(value)
-	s.estates = d.Entries
+	s.reservations = d.Entries
 	return err
 }

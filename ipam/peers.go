@@ -9,31 +9,31 @@ import (
 )
 
 // peerTable holds what the Core knows about other peers.
-type world struct {
-	near     map[peer.Name]bool
-	nicks    map[peer.Name]string
-	heard    map[peer.Name]*other    // reachable peers that have an allocator with the same range
-	away     map[peer.Name]time.Time // since when each unreachable owner has been unreachable
-	met      map[peer.Name]bool      // peers that have been reachable since the start
-	faults   map[peer.Name]string    // disagreements with reachable peers
-	electors int                     // 0 until the first Reachable
+type peerTable struct {
+	reachable map[peer.Name]bool
+	nicks     map[peer.Name]string
+	heard     map[peer.Name]*peerState // reachable peers that have an allocator with the same range
+	away      map[peer.Name]time.Time  // since when each unreachable owner has been unreachable
+	met       map[peer.Name]bool       // peers that have been reachable since the start
+	faults    map[peer.Name]string     // disagreements with reachable peers
+	electors  int                      // 0 until the first Reachable
 
-	meetings map[peer.Name]*meeting // peers whose usage report is outstanding
-	patience time.Time              // end of the pause for these reports
-	silent   map[peer.Name]bool     // peers without an allocator for this range
-	whole    time.Time              // when another peer's full copy of the ring was last merged
-	geneses  map[uint64]Genesis     // geneses of foreign rings, by ID
-	inquired map[uint64]time.Time   // when each foreign ring was last requested
+	awaited    map[peer.Name]*reportWait // peers whose usage report is outstanding
+	pauseUntil time.Time                 // end of the pause for these reports
+	silent     map[peer.Name]bool        // peers without an allocator for this range
+	whole      time.Time                 // when another peer's full copy of the ring was last merged
+	geneses    map[uint64]Genesis        // geneses of foreign rings, by ID
+	inquired   map[uint64]time.Time      // when each foreign ring was last requested
 }
 
 // peerState is the state of another peer's allocator, as of its last message.
-type other struct {
+type peerState struct {
 	genesis, sum uint64
 	free         uint64
 	release      uint32
-	turned       time.Time // when it switched rings
+	switched     time.Time // when it switched rings
 
-	told        bool // a usage report has arrived; the fields below come from it
+	reported    bool // a usage report has arrived; the fields below come from it
 	joining     uint64
 	incarnation uint32
 	at          time.Time
@@ -41,42 +41,42 @@ type other struct {
 	used        []span // addresses that it uses in other peers' space
 }
 
-func newWorld() world {
-	return world{
-		near: map[peer.Name]bool{}, nicks: map[peer.Name]string{}, heard: map[peer.Name]*other{},
+func newPeerTable() peerTable {
+	return peerTable{
+		reachable: map[peer.Name]bool{}, nicks: map[peer.Name]string{}, heard: map[peer.Name]*peerState{},
 		away: map[peer.Name]time.Time{}, met: map[peer.Name]bool{}, faults: map[peer.Name]string{},
-		meetings: map[peer.Name]*meeting{}, silent: map[peer.Name]bool{}, geneses: map[uint64]Genesis{}, inquired: map[uint64]time.Time{},
+		awaited: map[peer.Name]*reportWait{}, silent: map[peer.Name]bool{}, geneses: map[uint64]Genesis{}, inquired: map[uint64]time.Time{},
 	}
 }
 
 // setReachable updates the set of reachable peers.
-func (c *Core) reachable(in Reachable) {
-	w := &c.world
-	alone := len(w.near) == 0
+func (c *Core) setReachable(in Reachable) {
+	w := &c.peers
+	alone := len(w.reachable) == 0
 	var fresh []peer.Name
 	for n, nick := range in.Peers {
 		if n == c.cfg.Name {
 			continue
 		}
-		if !w.near[n] {
+		if !w.reachable[n] {
 			fresh = append(fresh, n)
 		}
 		c.learnNick(n, nick)
 	}
-	for n := range w.near {
+	for n := range w.reachable {
 		if _, still := in.Peers[n]; !still {
-			delete(w.near, n)
+			delete(w.reachable, n)
 			delete(w.heard, n)
 			if strings.HasPrefix(w.faults[n], incompatible) { // it may be relaunched with this range
 				delete(w.silent, n)
 			}
 			delete(w.faults, n)
-			delete(w.meetings, n)
+			delete(w.awaited, n)
 		}
 	}
 	for n := range in.Peers {
 		if n != c.cfg.Name {
-			w.near[n] = true
+			w.reachable[n] = true
 			w.met[n] = true
 			delete(w.away, n)
 		}
@@ -88,7 +88,7 @@ func (c *Core) reachable(in Reachable) {
 	if len(fresh) > 0 {
 		c.gossip.greet = append(c.gossip.greet, fresh...)
 		c.gossip.soon(c.now)
-		c.meet(fresh, alone)
+		c.awaitReports(fresh, alone)
 		c.conflictAgain()
 	}
 	c.out.stale, c.out.table = true, nil
@@ -98,19 +98,19 @@ func (c *Core) reachable(in Reachable) {
 // learnNick records and saves a peer's nickname.
 func (c *Core) learnNick(n peer.Name, nick string) {
 	nick = printable(nick, maxNick)
-	if nick == "" || c.world.nicks[n] == nick {
+	if nick == "" || c.peers.nicks[n] == nick {
 		return
 	}
-	if len(c.world.nicks) >= maxTombs {
+	if len(c.peers.nicks) >= maxTombs {
 		return
 	}
-	c.world.nicks[n] = nick
+	c.peers.nicks[n] = nick
 	c.save(nickPrefix+n.String(), []byte(nick))
 	c.out.stale, c.out.table = true, nil
 }
 
 // isReachable reports whether n is this peer or a reachable one.
-func (c *Core) isNear(n peer.Name) bool { return n == c.cfg.Name || c.world.near[n] }
+func (c *Core) isReachable(n peer.Name) bool { return n == c.cfg.Name || c.peers.reachable[n] }
 
 // owners returns the peers that own part of the ring, sorted.
 func (c *Core) owners() []peer.Name {
@@ -129,11 +129,11 @@ func (c *Core) owners() []peer.Name {
 // watchAbsence records when owners became unreachable.
 func (c *Core) watchAbsence(owners []peer.Name) {
 	for _, n := range owners {
-		if c.isNear(n) {
+		if c.isReachable(n) {
 			continue
 		}
-		if _, known := c.world.away[n]; !known {
-			c.world.away[n] = c.now
+		if _, known := c.peers.away[n]; !known {
+			c.peers.away[n] = c.now
 		}
 	}
 }
@@ -147,11 +147,11 @@ func (c *Core) fenced() bool {
 	owners := c.owners()
 	lost := 0
 	for _, n := range owners {
-		if c.isNear(n) {
+		if c.isReachable(n) {
 			continue
 		}
-		since, known := c.world.away[n]
-		if !c.world.met[n] || known && c.now.Sub(since) >= c.cfg.ReclaimAfter*3/4 {
+		since, known := c.peers.away[n]
+		if !c.peers.met[n] || known && c.now.Sub(since) >= c.cfg.ReclaimAfter*3/4 {
 			lost++
 		}
 	}
@@ -162,7 +162,7 @@ func (c *Core) fenced() bool {
 const incompatible = "Incompatible IP allocation ranges"
 
 // foreign returns the number of reachable peers with another range. They never vote on this range.
-func (w *world) foreign() int {
+func (w *peerTable) foreign() int {
 	n := 0
 	for _, f := range w.faults {
 		if strings.HasPrefix(f, incompatible) {

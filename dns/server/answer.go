@@ -50,17 +50,17 @@ func (q *query) message() (*mdns.Msg, error) {
 }
 
 // upstreamAnswer is an immutable answer from an upstream server.
-type foreign struct {
+type upstreamAnswer struct {
 	wire []byte   // the message, without OPT
 	ttls []uint16 // offsets of the TTL fields in wire
 	at   time.Time
 	ends time.Time // when the answer expires
 }
 
-var errTooLarge = errors.New("an answer that does not fit a message")
+var errTooLarge = errors.New("answer exceeds the maximum message size")
 
 // newUpstreamAnswer packs the answer m, received at now, for the cache. It modifies m.
-func newForeign(m *mdns.Msg, asked []mdns.Question, now time.Time) (*foreign, error) {
+func newUpstreamAnswer(m *mdns.Msg, asked []mdns.Question, now time.Time) (*upstreamAnswer, error) {
 	extra := m.Extra[:0:0]
 	for _, rr := range m.Extra {
 		if rr.Header().Rrtype != mdns.TypeOPT {
@@ -75,7 +75,7 @@ func newForeign(m *mdns.Msg, asked []mdns.Question, now time.Time) (*foreign, er
 	if len(wire) > maxMessage {
 		return nil, errTooLarge
 	}
-	f := &foreign{wire: append([]byte(nil), wire...), at: now, ends: now.Add(lifetime(m))}
+	f := &upstreamAnswer{wire: append([]byte(nil), wire...), at: now, ends: now.Add(lifetime(m))}
 	_, at, err := mdns.UnpackDomainName(wire, headerLen)
 	for at += 4; err == nil && at < len(wire); {
 		var rr mdns.RR
@@ -88,7 +88,7 @@ func newForeign(m *mdns.Msg, asked []mdns.Question, now time.Time) (*foreign, er
 
 // reply adapts the answer to q, in at most limit bytes. It copies the query's ID and letter case, subtracts the answer's age from the TTLs,
 // and adds an OPT record if q has one.
-func (f *foreign) reply(q *query, out []byte, now time.Time, limit int) []byte {
+func (f *upstreamAnswer) reply(q *query, out []byte, now time.Time, limit int) []byte {
 	out = append(out[:0], f.wire...)
 	copy(out, q.head[:2])
 	copy(out[headerLen:], q.question)

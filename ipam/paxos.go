@@ -48,7 +48,7 @@ func (v *vote) join(o vote) bool {
 //	  ▲                │ a higher ballot                  │ accepted by a quorum
 //	  └────────────────┴───────────────────               ▼
 //	                                                   decided
-type decree struct {
+type election struct {
 	votes    map[peer.Name]vote
 	own      ballot    // this peer's ballot, if it proposes
 	retry    time.Time // time of the next attempt; zero if none is due
@@ -59,10 +59,10 @@ type decree struct {
 	until    time.Time // when the attempt times out
 }
 
-func newDecree() *decree { return &decree{votes: map[peer.Name]vote{}} }
+func newElection() *election { return &election{votes: map[peer.Name]vote{}} }
 
 // joinVote merges a vote of peer n and reports whether anything changed.
-func (d *decree) joinVote(n peer.Name, v vote) bool {
+func (d *election) joinVote(n peer.Name, v vote) bool {
 	mine := d.votes[n]
 	changed := mine.join(v)
 	if changed {
@@ -72,7 +72,7 @@ func (d *decree) joinVote(n peer.Name, v vote) bool {
 }
 
 // propose starts a ballot for self that is higher than all known ballots.
-func (d *decree) propose(self peer.Name) {
+func (d *election) propose(self peer.Name) {
 	round := uint32(0)
 	for _, v := range d.votes {
 		round = max(round, v.promise.round, v.accepted.round)
@@ -85,7 +85,7 @@ func (d *decree) propose(self peer.Name) {
 
 // vote updates the vote of self: it promises the highest known ballot and accepts the highest proposal that the promise allows. It reports
 // whether the vote changed.
-func (d *decree) vote(self peer.Name) bool {
+func (d *election) vote(self peer.Name) bool {
 	mine := d.votes[self]
 	next := mine
 	for _, v := range d.votes {
@@ -107,7 +107,7 @@ func (d *decree) vote(self peer.Name) bool {
 
 // advance proposes a value once a quorum has promised the own ballot. The value is that of the highest ballot accepted in the quorum, or
 // else ours(). It reports whether the vote of self changed.
-func (d *decree) advance(self peer.Name, quorum func(func(peer.Name) bool) bool, ours func() []Member) bool {
+func (d *election) advance(self peer.Name, quorum func(func(peer.Name) bool) bool, ours func() []Member) bool {
 	mine := d.votes[self]
 	if d.own == (ballot{}) || mine.promise != d.own || mine.accepted == d.own {
 		return false
@@ -132,7 +132,7 @@ func (d *decree) advance(self peer.Name, quorum func(func(peer.Name) bool) bool,
 }
 
 // decided returns the value that a quorum has accepted in one ballot.
-func (d *decree) decided(quorum func(func(peer.Name) bool) bool) ([]Member, bool) {
+func (d *election) decided(quorum func(func(peer.Name) bool) bool) ([]Member, bool) {
 	for _, v := range d.votes {
 		if v.accepted == (ballot{}) {
 			continue
@@ -145,7 +145,7 @@ func (d *decree) decided(quorum func(func(peer.Name) bool) bool) ([]Member, bool
 }
 
 // voters returns the peers whose votes are known, sorted.
-func (d *decree) voters() []peer.Name {
+func (d *election) voters() []peer.Name {
 	out := make([]peer.Name, 0, len(d.votes))
 	for n := range d.votes {
 		out = append(out, n)
@@ -155,7 +155,7 @@ func (d *decree) voters() []peer.Name {
 }
 
 // wire encodes the vote of peer n in the election about gone.
-func (d *decree) wire(gone Member, n peer.Name) *WireVote {
+func (d *election) wire(gone Member, n peer.Name) *WireVote {
 	v := d.votes[n]
 	w := &WireVote{
 		Voter: n[:], PromiseRound: v.promise.round, PromiseBy: v.promise.by[:],
@@ -166,7 +166,7 @@ func (d *decree) wire(gone Member, n peer.Name) *WireVote {
 	}
 	for _, m := range v.value {
 		w.Names = append(w.Names, m.Name[:])
-		w.Lives = append(w.Lives, m.Incarnation)
+		w.Incarnations = append(w.Incarnations, m.Incarnation)
 	}
 	return w
 }
@@ -190,12 +190,12 @@ func (w *WireVote) parse() (gone Member, voter peer.Name, v vote, err error) {
 	if v.accepted, err = parseBallot(w.GetAcceptedRound(), w.GetAcceptedBy()); err != nil {
 		return
 	}
-	if len(w.GetNames()) != len(w.GetLives()) || (v.accepted != ballot{}) != (len(w.GetNames()) > 0) || v.promise.compare(v.accepted) < 0 {
+	if len(w.GetNames()) != len(w.GetIncarnations()) || (v.accepted != ballot{}) != (len(w.GetNames()) > 0) || v.promise.compare(v.accepted) < 0 {
 		return gone, voter, v, errMessage
 	}
 	for i, b := range w.GetNames() {
 		n, err := nameOf(b)
-		m := Member{n, w.GetLives()[i]}
+		m := Member{n, w.GetIncarnations()[i]}
 		if err != nil || !validMember(m) {
 			return gone, voter, v, errMessage
 		}

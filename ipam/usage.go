@@ -9,7 +9,7 @@ import (
 
 // reportWait is the wait for a newly reachable peer's usage report. Allocation pauses until the report arrives or the wait times out,
 // because the peer may belong to another network, or may have lost its ring and started a new one.
-type meeting struct {
+type reportWait struct {
 	since time.Time
 	next  time.Time // time of the next request
 	asked bool
@@ -22,7 +22,7 @@ const (
 	// silentTime is the time after which a silent peer is assumed to have no allocator.
 	silentTime = 2 * time.Second
 	// reportTimeout limits how long missing usage reports pause allocation.
-	meetTime = 6 * time.Second
+	reportTimeout = 6 * time.Second
 	// askAgain is the interval between requests for a usage report.
 	askAgain = 250 * time.Millisecond
 	// turnTime is how long a peer of release 0 gets to request its addresses after it has adopted this ring.
@@ -32,14 +32,14 @@ const (
 	smallNetwork = 32
 	// reorderWindow is the largest step back in a report's timestamp that counts as reordering. A larger step means that the sender's clock
 	// was set.
-	overtaken = 10 * time.Second
+	reorderWindow = 10 * time.Second
 	// unicasts is the number of receivers above which a report is broadcast.
 	unicasts = 8
 )
 
 // awaitReports starts waiting for the usage reports of newly reachable peers. alone says that no peer was reachable before.
-func (c *Core) meet(fresh []peer.Name, alone bool) {
-	if len(c.world.near) > smallNetwork {
+func (c *Core) awaitReports(fresh []peer.Name, alone bool) {
+	if len(c.peers.reachable) > smallNetwork {
 		if !alone {
 			return
 		}
@@ -47,34 +47,34 @@ func (c *Core) meet(fresh []peer.Name, alone bool) {
 	}
 	slices.SortFunc(fresh, peer.Name.Compare)
 	for _, n := range fresh {
-		if !c.world.silent[n] {
+		if !c.peers.silent[n] {
 			c.await(n)
 		}
 	}
 }
 
-func (c *Core) await(n peer.Name) *meeting {
-	if len(c.world.meetings) == 0 {
-		c.world.patience = c.now.Add(meetTime)
+func (c *Core) await(n peer.Name) *reportWait {
+	if len(c.peers.awaited) == 0 {
+		c.peers.pauseUntil = c.now.Add(reportTimeout)
 	}
-	m := &meeting{since: c.now, next: c.now}
-	c.world.meetings[n] = m
+	m := &reportWait{since: c.now, next: c.now}
+	c.peers.awaited[n] = m
 	c.out.stale = true
 	return m
 }
 
 // paused reports whether allocation is paused for usage reports or a join.
-func (c *Core) holding() bool {
-	return len(c.world.meetings) > 0 && c.now.Before(c.world.patience) || c.join != nil && c.now.Before(c.join.until)
+func (c *Core) paused() bool {
+	return len(c.peers.awaited) > 0 && c.now.Before(c.peers.pauseUntil) || c.join != nil && c.now.Before(c.join.until)
 }
 
 // pauseReason explains why allocation is paused.
-func (c *Core) heldUp() string {
+func (c *Core) pauseReason() string {
 	if c.join != nil {
 		return "this network is becoming one with that of " + c.seedList(c.join.ring.genesis)
 	}
 	reason := "asking which addresses are in use at"
-	for i, n := range sortedNames(c.world.meetings) {
+	for i, n := range sortedNames(c.peers.awaited) {
 		if i == digestFan {
 			return reason + " and others"
 		}
@@ -83,30 +83,30 @@ func (c *Core) heldUp() string {
 	return reason
 }
 
-func (c *Core) meetingsDue() time.Time {
-	if len(c.world.meetings) == 0 {
+func (c *Core) reportsDue() time.Time {
+	if len(c.peers.awaited) == 0 {
 		return time.Time{}
 	}
 	next := time.Time{}
-	for _, m := range c.world.meetings {
+	for _, m := range c.peers.awaited {
 		if next.IsZero() || m.next.Before(next) {
 			next = m.next
 		}
 	}
-	if c.now.Before(c.world.patience) && c.world.patience.Before(next) {
-		next = c.world.patience
+	if c.now.Before(c.peers.pauseUntil) && c.peers.pauseUntil.Before(next) {
+		next = c.peers.pauseUntil
 	}
 	return next
 }
 
 // runReports sends and requests usage reports, and resumes the deferred work when the pause ends.
-func (c *Core) runMeetings() {
-	c.tellUse()
-	if len(c.world.meetings) > 0 {
-		c.askUse()
+func (c *Core) runReports() {
+	c.broadcastUsage()
+	if len(c.peers.awaited) > 0 {
+		c.requestUsage()
 	}
-	held := c.work.held
-	if c.work.held = c.holding(); c.work.held || !held {
+	held := c.work.paused
+	if c.work.paused = c.paused(); c.work.paused || !held {
 		return
 	}
 	c.work.woken, c.out.stale = true, true
@@ -117,18 +117,18 @@ func (c *Core) runMeetings() {
 	}
 }
 
-func (c *Core) askUse() {
+func (c *Core) requestUsage() {
 	var tell, ask []peer.Name
-	for n, m := range c.world.meetings {
-		o := c.world.heard[n]
+	for n, m := range c.peers.awaited {
+		o := c.peers.heard[n]
 		switch {
-		case c.told(n):
-			delete(c.world.meetings, n)
+		case c.reported(n):
+			delete(c.peers.awaited, n)
 		case o == nil && !c.now.Before(m.since.Add(silentTime)):
-			c.world.silent[n] = true
-			delete(c.world.meetings, n)
-		case !c.now.Before(m.since.Add(meetTime)):
-			delete(c.world.meetings, n)
+			c.peers.silent[n] = true
+			delete(c.peers.awaited, n)
+		case !c.now.Before(m.since.Add(reportTimeout)):
+			delete(c.peers.awaited, n)
 			c.disagree(n)
 		case c.now.Before(m.next):
 		case m.asked:
@@ -139,20 +139,20 @@ func (c *Core) askUse() {
 			m.asked, m.next = true, c.now.Add(askAgain)
 		}
 	}
-	c.sendUse(tell, false)
-	c.sendUse(ask, true)
+	c.sendUsage(tell, false)
+	c.sendUsage(ask, true)
 }
 
 // broadcastUsage broadcasts a usage report if one is due.
-func (c *Core) tellUse() {
-	if c.work.untold {
-		c.work.untold = false
-		c.sendUse([]peer.Name{{}}, false)
+func (c *Core) broadcastUsage() {
+	if c.work.reportDue {
+		c.work.reportDue = false
+		c.sendUsage([]peer.Name{{}}, false)
 	}
 }
 
 // sendUsage sends a usage report to peers. If wanted is set, it asks for theirs.
-func (c *Core) sendUse(to []peer.Name, wanted bool) {
+func (c *Core) sendUsage(to []peer.Name, wanted bool) {
 	if len(to) == 0 {
 		return
 	}
@@ -161,7 +161,7 @@ func (c *Core) sendUse(to []peer.Name, wanted bool) {
 	}
 	slices.SortFunc(to, peer.Name.Compare)
 	for _, n := range to {
-		m := &WireMessage{Use: c.use()}
+		m := &WireMessage{Use: c.usage()}
 		m.Use.Wanted = wanted
 		if wanted { // an impossible request, so that peers of release 0 answer too
 			m.Ask = &WireAsk{Id: c.rng.Uint64() | 1, Bits: 32}
@@ -171,18 +171,18 @@ func (c *Core) sendUse(to []peer.Name, wanted bool) {
 }
 
 // usage returns this peer's usage report, including the reservations for unreachable peers.
-func (c *Core) use() *WireUse {
-	c.pruneEstates()
+func (c *Core) usage() *WireUse {
+	c.pruneReservations()
 	u := &WireUse{Incarnation: c.self.Incarnation, At: uint64(c.now.UnixNano())}
 	for _, s := range c.usedRuns() {
 		u.First, u.Last = append(u.First, s.first), append(u.Last, s.last)
 	}
-	estates := c.estates
+	reservations := c.reservations
 	if c.join != nil {
-		u.Joining, u.Incarnation, estates = c.join.ring.genesis.ID(), 0, c.leaveEstates()
+		u.Joining, u.Incarnation, reservations = c.join.ring.genesis.ID(), 0, c.joinReservations()
 	}
-	if len(estates) > 0 {
-		u.Estates = c.wireDelta(Delta{Entries: estates})
+	if len(reservations) > 0 {
+		u.Reservations = c.wireDelta(Delta{Entries: reservations})
 	}
 	return u
 }
@@ -228,8 +228,8 @@ func (s *space) used(slack uint64) []span {
 
 // reported reports whether all addresses that peer n uses are known. That requires a usage report from n while it has this ring, is joining
 // it, or has no ring.
-func (c *Core) told(n peer.Name) bool {
-	o := c.world.heard[n]
+func (c *Core) reported(n peer.Name) bool {
+	o := c.peers.heard[n]
 	ours := uint64(0)
 	if c.ring != nil {
 		ours = c.ring.genesis.ID()
@@ -238,8 +238,8 @@ func (c *Core) told(n peer.Name) bool {
 	case o == nil:
 		return false
 	case o.release == 0:
-		return o.genesis == 0 || o.genesis == ours && !c.now.Before(o.turned.Add(turnTime))
-	case !o.told:
+		return o.genesis == 0 || o.genesis == ours && !c.now.Before(o.switched.Add(turnTime))
+	case !o.reported:
 		return false
 	case o.genesis == 0 || ours != 0 && o.joining == ours:
 		return true
@@ -249,24 +249,24 @@ func (c *Core) told(n peer.Name) bool {
 
 // upToDate reports whether the local ring includes everything that the peer's ring had at its last report. The missing part could be the
 // removal of either peer.
-func (c *Core) upToDate(o *other) bool { return o.sum == c.ring.sum || !c.world.whole.Before(o.at) }
+func (c *Core) upToDate(o *peerState) bool { return o.sum == c.ring.sum || !c.peers.whole.Before(o.at) }
 
 // hear records the sender's state from the message header and processes its usage report, if any.
 func (c *Core) hear(from peer.Name, m *WireMessage) {
-	if !c.world.near[from] {
+	if !c.peers.reachable[from] {
 		return
 	}
-	o := c.world.heard[from]
+	o := c.peers.heard[from]
 	if o == nil {
-		o = &other{}
-		c.world.heard[from] = o
-		delete(c.world.silent, from)
-		if !c.sharesRing(from, m.GetGenesis()) && c.world.meetings[from] == nil {
+		o = &peerState{}
+		c.peers.heard[from] = o
+		delete(c.peers.silent, from)
+		if !c.sharesRing(from, m.GetGenesis()) && c.peers.awaited[from] == nil {
 			c.await(from)
 		}
 	}
 	if o.genesis != 0 && o.genesis != m.GetGenesis() {
-		o.turned = c.now
+		o.switched = c.now
 	}
 	o.genesis, o.sum, o.free, o.release = m.GetGenesis(), m.GetSum(), m.GetFree(), m.GetRelease()
 	u := m.GetUse()
@@ -277,13 +277,13 @@ func (c *Core) hear(from peer.Name, m *WireMessage) {
 		c.out.count.BadMessages++
 		return
 	}
-	if late := o.sent - int64(u.GetAt()); late > 0 && late < int64(overtaken) {
+	if late := o.sent - int64(u.GetAt()); late > 0 && late < int64(reorderWindow) {
 		return
 	}
 	o.sent = int64(u.GetAt())
-	o.told, o.joining, o.incarnation, o.at, o.used = true, u.GetJoining(), min(u.GetIncarnation(), maxIncarnation), c.now, nil
+	o.reported, o.joining, o.incarnation, o.at, o.used = true, u.GetJoining(), min(u.GetIncarnation(), maxIncarnation), c.now, nil
 	for i, first := range u.GetFirst() {
-		if s, some := (span{first, u.GetLast()[i]}).meet(c.space.ranges); some {
+		if s, some := (span{first, u.GetLast()[i]}).intersect(c.space.ranges); some {
 			o.used = append(o.used, s)
 		}
 	}
@@ -291,9 +291,9 @@ func (c *Core) hear(from peer.Name, m *WireMessage) {
 	c.grantUsed(from)
 	c.forgetOwned(from, o)
 	if o.genesis != 0 && c.sharesRing(from, o.genesis) {
-		c.takeEstates(u.GetEstates())
+		c.grantReservations(u.GetReservations())
 	}
 	if u.GetWanted() {
-		c.sendUse([]peer.Name{from}, false)
+		c.sendUsage([]peer.Name{from}, false)
 	}
 }
