@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/btree"
+	"google.golang.org/protobuf/proto"
 
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/gossip"
@@ -240,4 +241,30 @@ func (c *Core) Check() error {
 		return fmt.Errorf("dns: %d entries are alive, counted as %d; %d are ours, of %d, found as %d", alive, c.index.Len(), ours, c.log.Len(), held)
 	}
 	return c.log.Check()
+}
+
+func writeEntry(e entry) []byte {
+	r := e.Value
+	w := &WireEntry{Name: r.Name, Ident: r.Ident, Address: r.Addr.AsSlice(), Version: e.Version, Dead: e.Removed}
+	for _, s := range r.Services {
+		w.Services = append(w.Services, &WireService{Name: s.Name, Proto: s.Proto, Port: uint32(s.Port)})
+	}
+	return gossip.MarshalProto(w)
+}
+
+// readEntry decodes and validates an entry from another peer.
+func (c *Core) readEntry(data []byte) (entry, error) {
+	var w WireEntry
+	if err := proto.Unmarshal(data, &w); err != nil {
+		return entry{}, fmt.Errorf("%w: %w", gossip.ErrMessage, err)
+	}
+	r := &Record{Name: w.Name, Ident: w.Ident}
+	r.Addr, _ = netip.AddrFromSlice(w.Address) // check rejects an invalid address
+	for _, s := range w.Services {
+		r.Services = append(r.Services, Service{Name: s.Name, Proto: s.Proto, Port: uint16(min(s.Port, 65536))}) // a port above 65535 becomes 0, which check rejects
+	}
+	if !c.cfg.Domain.Holds(Canonical(r.Name)) {
+		return entry{}, fmt.Errorf("%w: %q is not in %s", ErrRecord, r.Name, c.cfg.Domain)
+	}
+	return entry{Key: r.key(), Value: r, Version: w.Version, Removed: w.Dead}, r.check()
 }

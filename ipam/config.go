@@ -148,7 +148,9 @@ func New(cfg Config) *Core {
 	cfg.Init.Seeds = slices.Compact(cfg.Init.Seeds)
 	c := &Core{
 		cfg: cfg, rng: rand.New(cfg.Rand), self: Member{cfg.Name, 1}, held: newHoldings(),
-		peers: newPeerTable(), work: newWork(), elections: map[Member]*election{}, users: map[uint32][]user{}, holders: map[string]holderInfo{},
+		peers: newPeerTable(), work: newWork(), elections: map[Member]*election{},
+		users: map[uint32][]user{}, holders: map[string]holderInfo{},
+		gossip: gossip{stateSent: map[peer.Name]time.Time{}, reclaimed: map[Member]time.Time{}},
 	}
 	c.space.ranges = spanOf(cfg.Range)
 	c.out.stale = true

@@ -28,7 +28,7 @@ func (c *Core) handle(in Input) {
 	case Lookup:
 		c.lookup(in)
 	case List:
-		c.list(in)
+		c.reply(Reply{ID: in.ID, Holdings: c.held.all()})
 	case Free:
 		c.free(in)
 	case Describe:
@@ -82,27 +82,28 @@ func (c *Core) settle() {
 
 // Deadline returns the latest time for the next Step, or the zero time if none is needed.
 func (c *Core) Deadline() time.Time {
-	var next time.Time
-	sooner := func(t time.Time) {
-		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
-			next = t
-		}
-	}
+	next := earliest(c.usersDue(), c.joinDue(), c.reportsDue(), c.repairsDue(), c.reclaimAt(), c.work.dueAt(), c.gossip.dueAt)
 	for _, t := range c.held.dying {
-		sooner(t)
+		next = earliest(next, t)
 	}
-	sooner(c.usersDue())
-	sooner(c.joinDue())
-	sooner(c.reportsDue())
-	sooner(c.repairsDue())
-	sooner(c.reclaimAt())
 	for _, d := range c.elections {
-		sooner(d.retry)
+		next = earliest(next, d.retry)
 	}
-	sooner(c.work.dueAt())
-	sooner(c.gossip.dueAt)
 	return next
 }
+
+// earliest returns the earliest of the non-zero times, or the zero time if there is none.
+func earliest(times ...time.Time) (first time.Time) {
+	for _, t := range times {
+		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
+			first = t
+		}
+	}
+	return first
+}
+
+// jitter returns a random duration in [0, d).
+func (c *Core) jitter(d time.Duration) time.Duration { return time.Duration(c.rng.Int64N(int64(d))) }
 
 // Counters returns the current counters.
 func (c *Core) Counters() Counters { return c.out.count }

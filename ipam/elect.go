@@ -97,7 +97,7 @@ func (c *Core) electSeeds() {
 	}
 	c.runBallots(Member{}, d, majority, func() []Member {
 		var out []Member
-		for _, n := range d.voters() {
+		for _, n := range sortedNames(d.votes) {
 			out = append(out, Member{n, 1})
 		}
 		return out
@@ -127,7 +127,7 @@ func (c *Core) runBallots(gone Member, d *election, quorum func(func(peer.Name) 
 			d.propose(c.cfg.Name)
 			changed = true
 		}
-		d.retry = c.now.Add(ballotTime + time.Duration(c.rng.Int64N(int64(ballotTime))))
+		d.retry = c.now.Add(ballotTime + c.jitter(ballotTime))
 	}
 	if !d.wants {
 		d.retry = time.Time{}
@@ -139,7 +139,7 @@ func (c *Core) runBallots(gone Member, d *election, quorum func(func(peer.Name) 
 		c.out.stale = true
 	}
 	if changed || again {
-		c.sendVote(peer.Name{}, gone, d)
+		c.broadcastVote(gone, d)
 	}
 }
 
@@ -154,14 +154,21 @@ func (d *election) top() ballot {
 	return top
 }
 
-// sendVote sends this peer's vote. A vote about a successor also carries this peer's ring entries, because the removed peer may have
-// granted them without the successor's knowledge.
-func (c *Core) sendVote(to peer.Name, gone Member, d *election) {
-	m := &WireMessage{Votes: []*WireVote{d.wire(gone, c.cfg.Name)}, Wanted: gone.IsZero() && d.wants}
+// broadcastVote sends this peer's vote to all peers.
+func (c *Core) broadcastVote(gone Member, d *election) {
+	m := c.voteMessage(gone, d)
+	m.Wanted = gone.IsZero() && d.wants
+	c.send(peer.Name{}, m)
+}
+
+// voteMessage returns a message with this peer's vote. A vote about a successor also carries this peer's ring entries, because the
+// removed peer may have granted them without the successor's knowledge.
+func (c *Core) voteMessage(gone Member, d *election) *WireMessage {
+	m := &WireMessage{Votes: []*WireVote{d.wire(gone, c.cfg.Name)}}
 	if !gone.IsZero() && c.ring != nil {
 		m.Delta = c.wireDelta(c.ownPart())
 	}
-	c.send(to, m)
+	return m
 }
 
 // smallRing is the number of entries up to which a vote carries the whole ring.
@@ -188,11 +195,9 @@ func (c *Core) ownVotes() []*WireVote {
 func (c *Core) takeVotes(from peer.Name, m *WireMessage) {
 	for _, w := range m.GetVotes() {
 		gone, voter, v, err := w.parse()
-		if err != nil {
-			c.out.count.BadMessages++
-			continue
-		}
 		switch {
+		case err != nil:
+			c.out.count.BadMessages++
 		case gone.IsZero():
 			c.seedVote(from, voter, v, m.GetAnswered())
 		default:
@@ -212,19 +217,16 @@ func (c *Core) seedVote(from, voter peer.Name, v vote, answered bool) {
 	d := c.election(Member{})
 	news := d.joinVote(voter, v)
 	c.out.stale = c.out.stale || news
-	c.answerVote(from, Member{}, d, v, news || answered)
+	c.answerVote(from, Member{}, d, news || answered)
 }
 
 // answerVote replies to a vote with this peer's own, which the sender may have missed. It sends nothing if enough is set.
-func (c *Core) answerVote(from peer.Name, gone Member, d *election, v vote, enough bool) {
-	mine := d.votes[c.cfg.Name]
-	if enough || mine.promise == (ballot{}) {
+func (c *Core) answerVote(from peer.Name, gone Member, d *election, enough bool) {
+	if enough || d.votes[c.cfg.Name].promise == (ballot{}) {
 		return
 	}
-	m := &WireMessage{Votes: []*WireVote{d.wire(gone, c.cfg.Name)}, Answered: true}
-	if !gone.IsZero() && c.ring != nil {
-		m.Delta = c.wireDelta(c.ownPart())
-	}
+	m := c.voteMessage(gone, d)
+	m.Answered = true
 	c.send(from, m)
 }
 

@@ -19,10 +19,7 @@ func (m Member) IsZero() bool { return m == Member{} }
 
 // Compare orders members by name, then by incarnation.
 func (m Member) Compare(o Member) int {
-	if c := m.Name.Compare(o.Name); c != 0 {
-		return c
-	}
-	return cmp.Compare(m.Incarnation, o.Incarnation)
+	return cmp.Or(m.Name.Compare(o.Name), cmp.Compare(m.Incarnation, o.Incarnation))
 }
 
 func (m Member) String() string { return fmt.Sprintf("%s@%d", m.Name, m.Incarnation) }
@@ -59,6 +56,17 @@ type span struct{ first, last uint32 }
 func (s span) size() uint64 { return uint64(s.last) - uint64(s.first) + 1 }
 
 func (s span) has(a uint32) bool { return s.first <= a && a <= s.last }
+
+// locate returns -1, 0 or 1 if s lies before, around or after a. It is the comparison for a binary search in sorted spans.
+func (s span) locate(a uint32) int {
+	switch {
+	case s.last < a:
+		return -1
+	case s.first > a:
+		return 1
+	}
+	return 0
+}
 
 // intersect returns the intersection of two spans and reports whether it is non-empty.
 func (s span) intersect(o span) (span, bool) {

@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -30,11 +31,7 @@ const (
 )
 
 // soon schedules the next round within soonAfter.
-func (g *gossip) soon(now time.Time) {
-	if at := now.Add(soonAfter); g.dueAt.IsZero() || at.Before(g.dueAt) {
-		g.dueAt = at
-	}
-}
+func (g *gossip) soon(now time.Time) { g.dueAt = earliest(g.dueAt, now.Add(soonAfter)) }
 
 // runGossip compares the ring with up to digestFan peers. It prefers peers that just became reachable.
 func (c *Core) runGossip() {
@@ -44,21 +41,15 @@ func (c *Core) runGossip() {
 	if c.now.Before(c.gossip.dueAt) {
 		return
 	}
-	c.gossip.dueAt = c.now.Add(digestEvery*3/4 + time.Duration(c.rng.Int64N(int64(digestEvery/2))))
+	c.gossip.dueAt = c.now.Add(digestEvery*3/4 + c.jitter(digestEvery/2))
 	to := c.pickSome(c.gossip.greet, digestFan)
 	if len(c.gossip.greet) > len(to) { // too many new peers; later rounds reach the others at random
 		c.gossip.soon(c.now)
-		c.gossip.greet = nil
 	} else {
-		c.gossip.greet = nil
-		all := make([]peer.Name, 0, len(c.peers.reachable))
-		for n := range c.peers.reachable {
-			if !slices.Contains(to, n) {
-				all = append(all, n)
-			}
-		}
-		to = append(to, c.pickSome(all, digestFan-len(to))...)
+		others := slices.DeleteFunc(slices.Collect(maps.Keys(c.peers.reachable)), func(n peer.Name) bool { return slices.Contains(to, n) })
+		to = append(to, c.pickSome(others, digestFan-len(to))...)
 	}
+	c.gossip.greet = nil
 	for _, n := range to {
 		c.send(n, &WireMessage{Digest: true, Votes: c.ownVotes(), Wanted: c.wantsRing()})
 	}
@@ -98,9 +89,6 @@ func (c *Core) broadcast(d Delta) {
 // sendState sends the whole ring, in chunks that are each valid alone. The tombstones go last, so that a successor already knows which
 // entries it does not inherit. If digest is set, the receiver sends back what this peer lacks.
 func (c *Core) sendState(to peer.Name, digest bool) {
-	if c.gossip.stateSent == nil {
-		c.gossip.stateSent = map[peer.Name]time.Time{}
-	}
 	if at, sent := c.gossip.stateSent[to]; sent && c.now.Sub(at) < stateEvery {
 		return
 	}

@@ -207,15 +207,6 @@ func (c *Core) finishJoin() {
 	c.work.reportDue = true
 }
 
-func sortedNames[V any](m map[peer.Name]V) []peer.Name {
-	out := make([]peer.Name, 0, len(m))
-	for n := range m {
-		out = append(out, n)
-	}
-	slices.SortFunc(out, peer.Name.Compare)
-	return out
-}
-
 func (c *Core) seedList(g Genesis) string {
 	out := make([]string, len(g.Seeds))
 	for i, s := range g.Seeds {

@@ -102,7 +102,8 @@ func (w *WireDelta) delta(r netip.Prefix) (Delta, map[peer.Name]string, error) {
 		return Delta{}, nil, err
 	}
 	n := len(w.GetStart())
-	if len(w.GetIncarnations()) != len(names) || len(w.GetLast()) != n || len(w.GetVersion()) != n || len(w.GetOwner()) != n || len(w.GetGone()) != len(w.GetSuccessor()) {
+	if len(w.GetIncarnations()) != len(names) || len(w.GetLast()) != n || len(w.GetVersion()) != n || len(w.GetOwner()) != n ||
+		len(w.GetGone()) != len(w.GetSuccessor()) {
 		return Delta{}, nil, fmt.Errorf("%w: lists of different lengths", errMessage)
 	}
 	member := func(i uint32) (Member, error) {
@@ -154,7 +155,7 @@ func printable(s string, limit int) string {
 	if len(s) > limit {
 		s = s[:limit]
 	}
-	if utf8.ValidString(s) && strings.IndexFunc(s, unprintable) < 0 {
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, unprintable) {
 		return s
 	}
 	return strings.Map(func(r rune) rune {

@@ -2,7 +2,6 @@ package ipam
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"weave.example/weave/peer"
@@ -88,11 +87,7 @@ func (d *election) propose(self peer.Name) {
 func (d *election) vote(self peer.Name) bool {
 	mine := d.votes[self]
 	next := mine
-	for _, v := range d.votes {
-		if v.promise.compare(next.promise) > 0 {
-			next.promise = v.promise
-		}
-	}
+	next.promise = d.top()
 	for _, v := range d.votes {
 		if v.accepted.compare(next.promise) >= 0 && v.accepted.compare(next.accepted) > 0 {
 			next.accepted, next.value, next.promise = v.accepted, v.value, v.accepted
@@ -142,16 +137,6 @@ func (d *election) decided(quorum func(func(peer.Name) bool) bool) ([]Member, bo
 		}
 	}
 	return nil, false
-}
-
-// voters returns the peers whose votes are known, sorted.
-func (d *election) voters() []peer.Name {
-	out := make([]peer.Name, 0, len(d.votes))
-	for n := range d.votes {
-		out = append(out, n)
-	}
-	slices.SortFunc(out, peer.Name.Compare)
-	return out
 }
 
 // wire encodes the vote of peer n in the election about gone.

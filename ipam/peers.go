@@ -1,6 +1,7 @@
 package ipam
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -98,10 +99,7 @@ func (c *Core) setReachable(in Reachable) {
 // learnNick records and saves a peer's nickname.
 func (c *Core) learnNick(n peer.Name, nick string) {
 	nick = printable(nick, maxNick)
-	if nick == "" || c.peers.nicks[n] == nick {
-		return
-	}
-	if len(c.peers.nicks) >= maxTombs {
+	if nick == "" || c.peers.nicks[n] == nick || len(c.peers.nicks) >= maxTombs {
 		return
 	}
 	c.peers.nicks[n] = nick
@@ -115,24 +113,20 @@ func (c *Core) isReachable(n peer.Name) bool { return n == c.cfg.Name || c.peers
 // owners returns the peers that own part of the ring, sorted.
 func (c *Core) owners() []peer.Name {
 	seen := map[peer.Name]bool{}
-	var out []peer.Name
 	for _, s := range c.segs {
-		if !seen[s.Owner.Name] {
-			seen[s.Owner.Name] = true
-			out = append(out, s.Owner.Name)
-		}
+		seen[s.Owner.Name] = true
 	}
-	slices.SortFunc(out, peer.Name.Compare)
-	return out
+	return sortedNames(seen)
+}
+
+func sortedNames[V any](m map[peer.Name]V) []peer.Name {
+	return slices.SortedFunc(maps.Keys(m), peer.Name.Compare)
 }
 
 // watchAbsence records when owners became unreachable.
 func (c *Core) watchAbsence(owners []peer.Name) {
 	for _, n := range owners {
-		if c.isReachable(n) {
-			continue
-		}
-		if _, known := c.peers.away[n]; !known {
+		if _, known := c.peers.away[n]; !known && !c.isReachable(n) {
 			c.peers.away[n] = c.now
 		}
 	}

@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -111,8 +112,8 @@ func (c *Core) beginRemoval(gone Member, reclaim bool) *election {
 	}
 	d.propose(c.cfg.Name)
 	c.save(voteKey(gone), marshal(d.wire(gone, c.cfg.Name)))
-	c.sendVote(peer.Name{}, gone, d)
-	d.retry = c.now.Add(ballotTime + time.Duration(c.rng.Int64N(int64(ballotTime))))
+	c.broadcastVote(gone, d)
+	d.retry = c.now.Add(ballotTime + c.jitter(ballotTime))
 	return d
 }
 
@@ -156,14 +157,9 @@ func (c *Core) runRemoval(gone Member, d *election) {
 	news := Delta{Genesis: c.ring.genesis, Tombs: map[Member]Member{gone: value[0]}}
 	c.event(LevelInfo, "a peer was removed; its addresses have an heir", "peer", c.label(gone.Name), "heir", c.label(value[0].Name))
 	c.mergeRing(c.cfg.Name, news)
-	c.broadcast(c.ownTombs(news))
-}
-
-// ownTombs returns the tombstones of d together with this peer's entries, which the successor must know too.
-func (c *Core) ownTombs(d Delta) Delta {
-	part := c.ownPart()
-	part.Tombs = d.Tombs
-	return part
+	part := c.ownPart() // the successor must know this peer's entries too
+	part.Tombs = news.Tombs
+	c.broadcast(part)
 }
 
 // endElection ends the election about a removed member, and answers its requests with the number of addresses taken over.
@@ -183,12 +179,8 @@ func (c *Core) endElection(gone Member) {
 // ownedBy returns the number of addresses that a removed member would own without its tombstone.
 func (c *Core) ownedBy(gone Member) uint64 {
 	r := *c.ring
-	r.tombs = map[Member]Member{}
-	for m, successor := range c.ring.tombs {
-		if m != gone {
-			r.tombs[m] = successor
-		}
-	}
+	r.tombs = maps.Clone(r.tombs)
+	delete(r.tombs, gone)
 	var n uint64
 	for _, s := range r.Segments() {
 		if s.Owner == gone {
@@ -238,7 +230,7 @@ func (c *Core) removalVote(from peer.Name, gone Member, voter peer.Name, v vote,
 	}
 	d = c.election(gone)
 	news := d.joinVote(voter, v)
-	c.answerVote(from, gone, d, v, news || answered)
+	c.answerVote(from, gone, d, news || answered)
 }
 
 // maxElections limits the number of elections that other peers can start.
@@ -255,4 +247,63 @@ func (c *Core) refuses(gone Member, reclaim bool) bool {
 	}
 	since, away := c.peers.away[gone.Name]
 	return c.cfg.ReclaimAfter <= 0 || !away || c.now.Sub(since) < c.cfg.ReclaimAfter*9/10
+}
+
+// reclaimAt returns the time of the next attempt to remove an unreachable owner, or the zero time if there is none.
+func (c *Core) reclaimAt() time.Time {
+	var next time.Time
+	if c.cfg.ReclaimAfter <= 0 || c.ring == nil || c.left {
+		return next
+	}
+	for _, gone := range c.absentOwners() {
+		at := c.peers.away[gone.Name].Add(c.cfg.ReclaimAfter)
+		if d := c.elections[gone]; d != nil && d.wants {
+			continue
+		}
+		if tried := c.gossip.reclaimed[gone]; tried.After(at) {
+			at = tried
+		}
+		next = earliest(next, at)
+	}
+	return next
+}
+
+func (c *Core) absentOwners() []Member {
+	var out []Member
+	for _, s := range c.segs {
+		if _, away := c.peers.away[s.Owner.Name]; away && !slices.Contains(out, s.Owner) {
+			out = append(out, s.Owner)
+		}
+	}
+	return out
+}
+
+// startReclaims starts removing owners that have been unreachable for ReclaimAfter. The reachable owners must be a majority. All
+// unreachable owners must have been gone that long, because one of them may have been granted part of the space.
+func (c *Core) startReclaims() {
+	at := c.reclaimAt()
+	if at.IsZero() || c.now.Before(at) {
+		return
+	}
+	owners := c.owners()
+	reachable := slices.DeleteFunc(slices.Clone(owners), func(n peer.Name) bool { return !c.isReachable(n) })
+	rank := time.Duration(max(0, slices.Index(reachable, c.cfg.Name)))
+	absent := c.absentOwners()
+	recent := slices.ContainsFunc(absent, func(m Member) bool {
+		return c.now.Sub(c.peers.away[m.Name]) < c.cfg.ReclaimAfter
+	})
+	for _, gone := range absent {
+		due := c.peers.away[gone.Name].Add(c.cfg.ReclaimAfter + rank*ballotTime)
+		if tried := c.gossip.reclaimed[gone]; tried.After(due) {
+			due = tried
+		}
+		if c.now.Before(due) {
+			c.gossip.reclaimed[gone] = due
+			continue
+		}
+		c.gossip.reclaimed[gone] = c.now.Add(retryEvery + c.jitter(retryEvery))
+		if !recent && len(reachable) > len(owners)/2 {
+			c.beginRemoval(gone, true)
+		}
+	}
 }

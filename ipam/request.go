@@ -14,7 +14,7 @@ type work struct {
 	pending       []*request                     // in order of arrival
 	spaceRequests map[netip.Prefix]*spaceRequest // by subnet, or by single address as a /32
 	conflicts     map[netip.Addr]*request        // holdings in other peers' space
-	given         map[string]grant               // the last grant to each peer, to resend if the answer was lost
+	given         map[peer.Name]grant            // the last grant to each peer, to resend if the answer was lost
 	repairs       []repair
 	readdress     time.Time           // end of the period in which containers are readdressed
 	moved         map[netip.Addr]bool // addresses already handled in that period
@@ -31,7 +31,10 @@ type work struct {
 }
 
 func newWork() work {
-	return work{spaceRequests: map[netip.Prefix]*spaceRequest{}, conflicts: map[netip.Addr]*request{}, given: map[string]grant{}, claims: map[uint32]user{}}
+	return work{
+		spaceRequests: map[netip.Prefix]*spaceRequest{}, conflicts: map[netip.Addr]*request{}, given: map[peer.Name]grant{},
+		claims: map[uint32]user{}, deferred: map[peer.Name]*WireAsk{},
+	}
 }
 
 type kind uint8
@@ -266,17 +269,16 @@ func (c *Core) lookup(in Lookup) {
 	c.reply(Reply{ID: in.ID, CIDRs: out})
 }
 
-func (c *Core) list(in List) {
-	c.reply(Reply{ID: in.ID, Holdings: c.held.all()})
-}
-
 func (c *Core) free(in Free) {
 	if !in.Addr.IsValid() {
-		if len(c.held.of(in.Ident)) == 0 {
+		all := c.held.of(in.Ident)
+		if len(all) == 0 {
 			c.fail(in.ID, Fault("Delete: no addresses for "+in.Ident))
 			return
 		}
-		c.releaseAll(in.Ident)
+		for _, h := range all {
+			c.release(h.CIDR.Addr())
+		}
 		c.reply(Reply{ID: in.ID})
 		return
 	}
@@ -287,12 +289,6 @@ func (c *Core) free(in Free) {
 	}
 	c.release(in.Addr)
 	c.reply(Reply{ID: in.ID})
-}
-
-func (c *Core) releaseAll(ownerID string) {
-	for _, h := range c.held.of(ownerID) {
-		c.release(h.CIDR.Addr())
-	}
 }
 
 func (c *Core) cancel(id ReqID) {
@@ -345,18 +341,12 @@ func (c *Core) expireDead() {
 }
 
 // dueAt returns the earliest deadline of the space requests and the handover.
-func (w *work) dueAt() time.Time {
-	var next time.Time
-	sooner := func(t time.Time) {
-		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
-			next = t
-		}
-	}
+func (w *work) dueAt() (next time.Time) {
 	for _, h := range w.spaceRequests {
-		sooner(h.dueAt())
+		next = earliest(next, h.dueAt())
 	}
 	if w.handover != nil {
-		sooner(w.handover.next)
+		next = earliest(next, w.handover.next)
 	}
 	return next
 }

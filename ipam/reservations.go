@@ -3,8 +3,6 @@ package ipam
 import (
 	"cmp"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 )
 
 // A peer that is unreachable while its network adopts another ring cannot report the addresses that it uses. The joining peers therefore
@@ -81,14 +79,4 @@ func (c *Core) saveReservations() {
 		return
 	}
 	c.save(keyReservations, marshal(c.wireDelta(Delta{Entries: c.reservations})))
-}
-
-func (s *Saved) restoreReservations(value []byte) error {
-	w := &WireDelta{}
-	if err := proto.Unmarshal(value, w); err != nil {
-		return err
-	}
-	d, err := unmarshalDelta(value)
-	s.reservations = d.Entries
-	return err
 }

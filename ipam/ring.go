@@ -1,12 +1,12 @@
 package ipam
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
-	"sort"
 
 	"weave.example/weave/peer"
 )
@@ -160,7 +160,7 @@ func (r *Ring) mergeEntries(in []Entry) (news []Entry) {
 		}
 		return news
 	}
-	byStart := func(a, b Entry) int { return int(int64(a.Start) - int64(b.Start)) }
+	byStart := func(a, b Entry) int { return cmp.Compare(a.Start, b.Start) }
 	if !slices.IsSortedFunc(in, byStart) {
 		in = slices.Clone(in)
 		slices.SortStableFunc(in, byStart)
@@ -207,9 +207,7 @@ func (r *Ring) put(e Entry) bool {
 }
 
 func (r *Ring) find(start uint32) (int, bool) {
-	return sort.Find(len(r.entries), func(i int) int {
-		return int(int64(start) - int64(r.entries[i].Start))
-	})
+	return slices.BinarySearchFunc(r.entries, start, func(e Entry, start uint32) int { return cmp.Compare(e.Start, start) })
 }
 
 // remove adds a tombstone for gone. Of several successors the lowest wins. It reports whether the ring changed.
@@ -247,9 +245,6 @@ func (r *Ring) Snapshot() Delta {
 // Sum returns the ring's checksum. Different rings have the same one with probability 2^-64.
 func (r *Ring) Sum() uint64 { return r.sum }
 
-// Genesis returns the ring's genesis.
-func (r *Ring) Genesis() Genesis { return r.genesis }
-
 // Removed reports whether m has a tombstone.
 func (r *Ring) Removed(m Member) bool {
 	_, there := r.tombs[m]
@@ -280,13 +275,11 @@ func (r *Ring) Successor(m Member) Member {
 
 // nextIncarnation returns the first incarnation of peer n that has no tombstone.
 func (r *Ring) nextIncarnation(n peer.Name) uint32 {
-	incarnation := uint32(1)
-	for {
-		if _, there := r.tombs[Member{n, incarnation}]; !there {
-			return incarnation
-		}
-		incarnation++
+	m := Member{n, 1}
+	for r.Removed(m) {
+		m.Incarnation++
 	}
+	return m.Incarnation
 }
 
 func mix(x uint64) uint64 { // the finalizer of SplitMix64 (Steele, Lea, Flood 2014)

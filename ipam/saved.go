@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -51,16 +50,16 @@ func (s *Saved) Restore(key string, value []byte) error {
 		if err = proto.Unmarshal(value, meta); err == nil {
 			s.meta = meta
 		}
-	case entryPrefix:
-		err = s.restoreEntries(value)
-	case tombPrefix:
-		err = s.restoreTomb(value)
+	case entryPrefix, tombPrefix:
+		err = s.restoreDelta(value)
 	case holdingPrefix:
 		err = s.restoreHolding(name, value)
 	case usersPrefix:
 		err = s.restoreUsers(name, value)
 	case keyReservations + "/":
-		err = s.restoreReservations(value)
+		var d Delta
+		d, err = unmarshalDelta(value)
+		s.reservations = d.Entries
 	case votePrefix:
 		v := &WireVote{}
 		if err = proto.Unmarshal(value, v); err == nil {
@@ -84,16 +83,7 @@ func (s *Saved) Restore(key string, value []byte) error {
 // Empty reports whether nothing was saved.
 func (s *Saved) Empty() bool { return len(s.keys) == 0 }
 
-func (s *Saved) restoreEntries(value []byte) error {
-	d, err := unmarshalDelta(value)
-	if err != nil {
-		return err
-	}
-	s.entries = append(s.entries, d.Entries...)
-	return nil
-}
-
-func (s *Saved) restoreTomb(value []byte) error {
+func (s *Saved) restoreDelta(value []byte) error {
 	d, err := unmarshalDelta(value)
 	if err != nil {
 		return err
@@ -101,9 +91,8 @@ func (s *Saved) restoreTomb(value []byte) error {
 	if s.tombs == nil {
 		s.tombs = map[Member]Member{}
 	}
-	for gone, successor := range d.Tombs {
-		s.tombs[gone] = successor
-	}
+	maps.Copy(s.tombs, d.Tombs)
+	s.entries = append(s.entries, d.Entries...)
 	return nil
 }
 
@@ -259,10 +248,9 @@ func (c *Core) unsaveRing() {
 
 func (c *Core) saveHolding(h Holding) {
 	c.save(holdingPrefix+h.CIDR.Addr().String(), marshal(&SavedHolding{
-		Ident: h.Ident, Bits: uint32(h.CIDR.Bits()), Container: h.Container, Chosen: h.Chosen, Since: uint64(c.holders[h.Ident].since), Name: c.holders[h.Ident].name,
+		Ident: h.Ident, Bits: uint32(h.CIDR.Bits()), Container: h.Container, Chosen: h.Chosen,
+		Since: uint64(c.holders[h.Ident].since), Name: c.holders[h.Ident].name,
 	}))
 }
 
-func entryKey(start uint32) string {
-	return entryPrefix + strconv.FormatUint(uint64(start)|1<<32, 16)[1:]
-}
+func entryKey(start uint32) string { return fmt.Sprintf("%s%08x", entryPrefix, start) }

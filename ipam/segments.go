@@ -7,11 +7,7 @@ func (r *Ring) Segments() []Segment {
 	out := make([]Segment, len(r.entries))
 	successors := make(map[Member]Member)
 	for i, e := range r.entries {
-		last := e.Last
-		if i+1 < len(r.entries) {
-			last = min(last, r.entries[i+1].Start-1)
-		}
-		out[i] = Segment{e.Start, last, e.Version, r.successorOf(e.Owner, successors)}
+		out[i] = Segment{e.Start, r.segment(i).last, e.Version, r.successorOf(e.Owner, successors)}
 	}
 	return out
 }
@@ -46,16 +42,7 @@ func spansOf(segments []Segment, m Member) []span {
 
 // ownerAt returns the segment that contains a.
 func ownerAt(segments []Segment, a uint32) (Segment, bool) {
-	i, _ := slices.BinarySearchFunc(segments, a, func(s Segment, a uint32) int {
-		switch {
-		case s.Last < a:
-			return -1
-		case s.Start > a:
-			return 1
-		}
-		return 0
-	})
-	if i < len(segments) && segments[i].span().has(a) {
+	if i, found := slices.BinarySearchFunc(segments, a, func(s Segment, a uint32) int { return s.span().locate(a) }); found {
 		return segments[i], true
 	}
 	return Segment{}, false

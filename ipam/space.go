@@ -39,16 +39,8 @@ func (s *space) setOwn(own []span) {
 }
 
 func (s *space) owns(a uint32) bool {
-	i, _ := slices.BinarySearchFunc(s.own, a, func(o span, a uint32) int {
-		switch {
-		case o.last < a:
-			return -1
-		case o.first > a:
-			return 1
-		}
-		return 0
-	})
-	return i < len(s.own) && s.own[i].has(a)
+	_, found := slices.BinarySearchFunc(s.own, a, span.locate)
+	return found
 }
 
 func (s *space) add(a uint32) {
@@ -90,20 +82,9 @@ func (s *space) lowest(subnet netip.Prefix) (uint32, bool) {
 // usable returns spans without the excluded parts of a subnet and the avoided addresses.
 func (s *space) usable(spans []span, subnet netip.Prefix) []span {
 	for _, p := range s.excluded {
-		if p.Bits() <= subnet.Bits() || !subnet.Contains(p.Addr()) {
-			continue
+		if p.Bits() > subnet.Bits() && subnet.Contains(p.Addr()) {
+			spans = without(spans, spanOf(p))
 		}
-		var left []span
-		cut := spanOf(p)
-		for _, o := range spans {
-			if o.first < cut.first {
-				left = append(left, span{o.first, min(o.last, cut.first-1)})
-			}
-			if o.last > cut.last {
-				left = append(left, span{max(o.first, cut.last+1), o.last})
-			}
-		}
-		spans = left
 	}
 	return withoutAddrs(spans, s.avoided)
 }

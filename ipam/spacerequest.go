@@ -71,9 +71,7 @@ func (h *spaceRequest) dueAt() time.Time {
 	}
 	var next time.Time
 	for _, q := range h.asked {
-		if next.IsZero() || q.until.Before(next) {
-			next = q.until
-		}
+		next = earliest(next, q.until)
 	}
 	return next
 }
@@ -108,10 +106,7 @@ func (c *Core) requestSpace(target netip.Prefix, r *request) {
 		h.rest(c.now)
 		return
 	}
-	if len(h.asked) > 0 {
-		return
-	}
-	if !h.next.IsZero() && c.now.Before(h.next) {
+	if len(h.asked) > 0 || c.now.Before(h.next) {
 		return
 	}
 	if !h.next.IsZero() { // a new round
@@ -184,14 +179,12 @@ func (c *Core) candidates(h *spaceRequest) (map[peer.Name]uint64, []string) {
 
 // choose removes a random peer from weights, with a probability proportional to its weight, and returns it.
 func (c *Core) choose(weights map[peer.Name]uint64) peer.Name {
-	names := make([]peer.Name, 0, len(weights))
 	var sum uint64
-	for n, w := range weights {
-		names, sum = append(names, n), sum+w
+	for _, w := range weights {
+		sum += w
 	}
-	slices.SortFunc(names, peer.Name.Compare)
 	pick := c.rng.Uint64N(sum)
-	for _, n := range names {
+	for _, n := range sortedNames(weights) {
 		if pick < weights[n] {
 			delete(weights, n)
 			return n
@@ -291,8 +284,7 @@ func (c *Core) answered(from peer.Name, a *WireAnswer) {
 
 // asked answers a peer's request for space.
 func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
-	key := from.String()
-	if g, there := c.work.given[key]; there && g.id == q.GetId() {
+	if g, there := c.work.given[from]; there && g.id == q.GetId() {
 		c.send(from, &WireMessage{Delta: c.wireDelta(g.delta), Answer: &WireAnswer{Id: q.GetId()}})
 		return
 	}
@@ -308,9 +300,6 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 	case c.left || c.fenced():
 		refusal = "this peer gives nothing at the moment"
 	case c.paused() && (target.Bits() != 32 || release > 0 && q.GetUser() == nil): // an address that the peer already uses is not deferred
-		if c.work.deferred == nil {
-			c.work.deferred = map[peer.Name]*WireAsk{}
-		}
 		c.work.deferred[from] = q
 		return
 	case target.Bits() == 32:
@@ -373,7 +362,7 @@ func (c *Core) donate(id uint64, to Member, block span) {
 	d := Delta{Genesis: c.ring.genesis, Entries: c.ring.give(c.self, to, block)}
 	c.saveDelta(d)
 	c.ringChanged()
-	c.work.given[to.Name.String()] = grant{id, d}
+	c.work.given[to.Name] = grant{id, d}
 	c.out.count.Given += block.size()
 	c.event(LevelDebug, "gave addresses away", "peer", c.label(to.Name), "first", toAddr(block.first).String(), "count", fmt.Sprint(block.size()))
 	c.send(to.Name, &WireMessage{Delta: c.wireDelta(d), Answer: &WireAnswer{Id: id}})

@@ -83,18 +83,12 @@ func (c *Core) pauseReason() string {
 	return reason
 }
 
-func (c *Core) reportsDue() time.Time {
-	if len(c.peers.awaited) == 0 {
-		return time.Time{}
-	}
-	next := time.Time{}
+func (c *Core) reportsDue() (next time.Time) {
 	for _, m := range c.peers.awaited {
-		if next.IsZero() || m.next.Before(next) {
-			next = m.next
-		}
+		next = earliest(next, m.next)
 	}
-	if c.now.Before(c.peers.pauseUntil) && c.peers.pauseUntil.Before(next) {
-		next = c.peers.pauseUntil
+	if len(c.peers.awaited) > 0 && c.now.Before(c.peers.pauseUntil) {
+		next = earliest(next, c.peers.pauseUntil)
 	}
 	return next
 }
@@ -111,7 +105,7 @@ func (c *Core) runReports() {
 	}
 	c.work.woken, c.out.stale = true, true
 	later := c.work.deferred
-	c.work.deferred = nil
+	c.work.deferred = map[peer.Name]*WireAsk{}
 	for _, n := range sortedNames(later) {
 		c.asked(n, release, later[n])
 	}

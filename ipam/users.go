@@ -303,8 +303,8 @@ func (c *Core) usersDue() time.Time {
 	var next time.Time
 	for _, list := range c.users {
 		for _, u := range list {
-			if at := u.seen.Add(userTime); c.peers.reachable[u.peer] && (next.IsZero() || at.Before(next)) {
-				next = at
+			if c.peers.reachable[u.peer] {
+				next = earliest(next, u.seen.Add(userTime))
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
 	mdns "github.com/miekg/dns"
@@ -61,12 +62,7 @@ var errTooLarge = errors.New("answer exceeds the maximum message size")
 
 // newUpstreamAnswer packs the answer m, received at now, for the cache. It modifies m.
 func newUpstreamAnswer(m *mdns.Msg, asked []mdns.Question, now time.Time) (*upstreamAnswer, error) {
-	extra := m.Extra[:0:0]
-	for _, rr := range m.Extra {
-		if rr.Header().Rrtype != mdns.TypeOPT {
-			extra = append(extra, rr)
-		}
-	}
+	extra := slices.DeleteFunc(slices.Clone(m.Extra), func(rr mdns.RR) bool { return rr.Header().Rrtype == mdns.TypeOPT })
 	m.Extra, m.Question, m.Compress = extra, asked, true
 	wire, err := m.Pack()
 	if err != nil {

@@ -86,14 +86,7 @@ func (s *Server) Stats() Stats {
 // Run serves the sockets until ctx ends, and closes them.
 func (s *Server) Run(ctx context.Context, packets []net.PacketConn, streams []net.Listener) error {
 	g, ctx := errgroup.WithContext(ctx)
-	closing := context.AfterFunc(ctx, func() {
-		for _, c := range packets {
-			_ = c.Close()
-		}
-		for _, l := range streams {
-			_ = l.Close()
-		}
-	})
+	closing := context.AfterFunc(ctx, func() { CloseAll(packets, streams) })
 	defer closing()
 	for _, c := range packets {
 		g.Go(func() error { return s.servePackets(ctx, g, c) })

@@ -34,17 +34,10 @@ type Upstreams struct {
 
 	mu       sync.Mutex
 	checked  time.Time
-	stamp    stamp
+	loaded   os.FileInfo      // the version of File that fromFile comes from
 	fromFile []netip.AddrPort // the servers in File
 	local    []netip.Addr     // the host's addresses, if Own has a wildcard
 	list     []netip.AddrPort // replaced, never modified
-}
-
-// stamp identifies a version of a file.
-type stamp struct {
-	at   time.Time
-	size int64
-	info os.FileInfo
 }
 
 func (u *Upstreams) timeout() time.Duration {
@@ -79,7 +72,7 @@ func (u *Upstreams) refresh() {
 	if slices.ContainsFunc(u.Own, func(o netip.AddrPort) bool { return o.Addr().IsUnspecified() }) {
 		hosts := u.hosts
 		if hosts == nil {
-			hosts = hostAddrs
+			hosts = HostAddrs
 		}
 		if now, err := hosts(); err == nil { // on error, keep the last known addresses
 			u.local = now
@@ -103,15 +96,14 @@ func (u *Upstreams) reread() {
 	if err != nil {
 		return
 	}
-	s := stamp{at: info.ModTime(), size: info.Size(), info: info}
-	if u.stamp.info != nil && s.at.Equal(u.stamp.at) && s.size == u.stamp.size && os.SameFile(s.info, u.stamp.info) {
+	if old := u.loaded; old != nil && info.ModTime().Equal(old.ModTime()) && info.Size() == old.Size() && os.SameFile(info, old) {
 		return
 	}
 	text, err := os.ReadFile(u.File)
 	if err != nil || len(text) > maxResolvConf {
 		return
 	}
-	u.stamp, u.fromFile = s, ParseResolvConf(text)
+	u.loaded, u.fromFile = info, ParseResolvConf(text)
 }
 
 // isSelf reports whether a query sent to at would reach this server.
@@ -136,8 +128,8 @@ func (u *Upstreams) isSelf(at netip.AddrPort) bool {
 // plain strips the zone and unmaps an IPv4-mapped address.
 func plain(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }
 
-// hostAddrs returns the addresses of the host's interfaces.
-func hostAddrs() ([]netip.Addr, error) {
+// HostAddrs returns the addresses of the host's interfaces.
+func HostAddrs() ([]netip.Addr, error) {
 	found, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil, err

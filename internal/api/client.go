@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -47,14 +48,12 @@ func (c *Client) Connect(ctx context.Context, targets []string, replace bool) er
 	if replace {
 		form.Set("replace", "true")
 	}
-	_, err := c.post(ctx, "/connect", form)
-	return err
+	return errorOf(c.post(ctx, "/connect", form))
 }
 
 // Forget removes targets.
 func (c *Client) Forget(ctx context.Context, targets []string) error {
-	_, err := c.post(ctx, "/forget", url.Values{"peer": targets})
-	return err
+	return errorOf(c.post(ctx, "/forget", url.Values{"peer": targets}))
 }
 
 // Status fetches the output of `weave status SUB`. sub may be empty.
@@ -63,17 +62,17 @@ func (c *Client) Status(ctx context.Context, sub string) (string, error) {
 	if sub != "" {
 		path += "/" + url.PathEscape(sub)
 	}
-	return c.do(ctx, http.MethodGet, path, nil, "")
+	return c.get(ctx, path)
 }
 
 // Report fetches the report as JSON.
 func (c *Client) Report(ctx context.Context) (string, error) {
-	return c.do(ctx, http.MethodGet, "/report", nil, "application/json")
+	return c.send(ctx, http.MethodGet, "/report", http.Header{"Accept": {"application/json"}}, nil)
 }
 
 // Format executes a template on the daemon's report.
 func (c *Client) Format(ctx context.Context, format string) (string, error) {
-	return c.do(ctx, http.MethodGet, "/report", url.Values{"format": {format}}, "")
+	return c.do(ctx, http.MethodGet, "/report", url.Values{"format": {format}})
 }
 
 // Attach attaches a namespace. addrs use the syntax of the command line.
@@ -92,7 +91,7 @@ func (c *Client) AttachWith(ctx context.Context, form url.Values) (string, error
 
 // Detach removes addresses from a namespace. The interface is removed with the last one.
 func (c *Client) Detach(ctx context.Context, target string, addrs []string) (string, error) {
-	return c.do(ctx, http.MethodDelete, "/attach", url.Values{"target": {target}, "addr": addrs}, "")
+	return c.do(ctx, http.MethodDelete, "/attach", url.Values{"target": {target}, "addr": addrs})
 }
 
 // Containers fetches the output of `weave ps`. If byName is set, it includes the containers' names.
@@ -101,31 +100,29 @@ func (c *Client) Containers(ctx context.Context, names []string, byName bool) (s
 	if byName {
 		query.Set("show", "names")
 	}
-	return c.do(ctx, http.MethodGet, "/ps", query, "")
+	return c.do(ctx, http.MethodGet, "/ps", query)
 }
 
 // Version fetches the daemon's version.
 func (c *Client) Version(ctx context.Context) (string, error) {
-	text, err := c.do(ctx, http.MethodGet, "/version", nil, "")
+	text, err := c.get(ctx, "/version")
 	return strings.TrimSpace(text), err
 }
 
 // Instance fetches the ID of the running daemon.
 func (c *Client) Instance(ctx context.Context) (string, error) {
-	text, err := c.do(ctx, http.MethodGet, "/instance", nil, "")
+	text, err := c.get(ctx, "/instance")
 	return strings.TrimSpace(text), err
 }
 
 // AddPassword adds a password to those that the daemon accepts.
 func (c *Client) AddPassword(ctx context.Context, password string) error {
-	_, err := c.post(ctx, "/password/add", url.Values{"password": {password}})
-	return err
+	return errorOf(c.post(ctx, "/password/add", url.Values{"password": {password}}))
 }
 
 // RetirePassword removes an accepted password, given as itself or by its ID.
 func (c *Client) RetirePassword(ctx context.Context, which string) error {
-	_, err := c.post(ctx, "/password/retire", url.Values{"password": {which}})
-	return err
+	return errorOf(c.post(ctx, "/password/retire", url.Values{"password": {which}}))
 }
 
 // FollowPasswords calls Secrets.FollowPasswords and returns the peers that it waits for, one per line.
@@ -139,36 +136,32 @@ func (c *Client) FollowPasswords(ctx context.Context, list []string, only bool) 
 
 // LaunchWarnings passes the daemon's warnings about its launch to c.Warn. See Secrets.LaunchWarnings.
 func (c *Client) LaunchWarnings(ctx context.Context) error {
-	_, err := c.do(ctx, http.MethodGet, "/password/refusals", nil, "")
-	return err
+	return errorOf(c.get(ctx, "/password/refusals"))
 }
 
 // Passwords fetches the output of `weave password list`.
 func (c *Client) Passwords(ctx context.Context) (string, error) {
-	return c.do(ctx, http.MethodGet, "/password", nil, "")
+	return c.get(ctx, "/password")
 }
 
 // Stop asks the daemon to exit. It does not wait for that.
 func (c *Client) Stop(ctx context.Context) error {
-	_, err := c.post(ctx, "/stop", nil)
-	return err
+	return errorOf(c.post(ctx, "/stop", nil))
 }
 
 // HandOver gives this peer's address space to another peer, before a reset.
 func (c *Client) HandOver(ctx context.Context) error {
-	_, err := c.do(ctx, http.MethodDelete, "/peer", nil, "")
-	return err
+	return errorOf(c.do(ctx, http.MethodDelete, "/peer", nil))
 }
 
 // Prime waits until the peers have divided the address range.
 func (c *Client) Prime(ctx context.Context) error {
-	_, err := c.do(ctx, http.MethodGet, "/ring", nil, "")
-	return err
+	return errorOf(c.get(ctx, "/ring"))
 }
 
 // RemovePeer takes over the address space of a dead peer.
 func (c *Client) RemovePeer(ctx context.Context, peer string) (string, error) {
-	return c.do(ctx, http.MethodDelete, "/peer/"+url.PathEscape(peer), nil, "")
+	return c.do(ctx, http.MethodDelete, "/peer/"+url.PathEscape(peer), nil)
 }
 
 // Repair resolves address conflicts.
@@ -178,61 +171,58 @@ func (c *Client) Repair(ctx context.Context) (string, error) {
 
 // Check fetches the output of `weave ipam check`.
 func (c *Client) Check(ctx context.Context) (string, error) {
-	return c.do(ctx, http.MethodGet, "/status/ipam/check", nil, "")
+	return c.get(ctx, "/status/ipam/check")
 }
 
 // Waiting fetches the reasons why address requests are waiting, one per line.
 func (c *Client) Waiting(ctx context.Context) (string, error) {
-	return c.do(ctx, http.MethodGet, "/ipinfo/waiting", nil, "")
+	return c.get(ctx, "/ipinfo/waiting")
 }
 
 // Reset makes the daemon remove all of weave's interfaces, rules and files, and exit.
 func (c *Client) Reset(ctx context.Context) error {
-	_, err := c.post(ctx, "/reset", nil)
-	return err
+	return errorOf(c.post(ctx, "/reset", nil))
 }
 
 // Hook passes an OCI hook's input to the daemon.
-func (c *Client) Hook(ctx context.Context, hook HookRequest) (reply HookReply, err error) {
-	text, err := c.sendJSON(ctx, "/hook", hook)
-	if err != nil {
-		return reply, err
-	}
-	if err := json.Unmarshal([]byte(text), &reply); err != nil {
-		return reply, fmt.Errorf("api: read the daemon's answer: %w", err)
-	}
-	return reply, nil
+func (c *Client) Hook(ctx context.Context, hook HookRequest) (HookReply, error) {
+	return decode[HookReply](c.sendJSON(ctx, "/hook", hook))
 }
 
 // Remembered fetches the daemon's record of a container.
-func (c *Client) Remembered(ctx context.Context, id string) (known HookMemory, err error) {
-	text, err := c.do(ctx, http.MethodGet, "/hook/"+url.PathEscape(id), nil, "")
-	if err != nil {
-		return known, err
-	}
-	if err := json.Unmarshal([]byte(text), &known); err != nil {
-		return known, fmt.Errorf("api: read the daemon's answer: %w", err)
-	}
-	return known, nil
+func (c *Client) Remembered(ctx context.Context, id string) (HookMemory, error) {
+	return decode[HookMemory](c.get(ctx, "/hook/"+url.PathEscape(id)))
 }
 
 // HookFailed writes a hook's error, which the engine would not show, to the daemon's log.
 func (c *Client) HookFailed(ctx context.Context, trouble HookTrouble) error {
-	_, err := c.sendJSON(ctx, "/hook/trouble", trouble)
-	return err
+	return errorOf(c.sendJSON(ctx, "/hook/trouble", trouble))
 }
 
-func (c *Client) sendJSON(ctx context.Context, path string, value any) (string, error) {
-	body, err := json.Marshal(value)
+// errorOf discards the text of a response.
+func errorOf(_ string, err error) error { return err }
+
+// decode parses the text of a response as JSON.
+func decode[T any](text string, err error) (out T, _ error) {
 	if err != nil {
-		return "", fmt.Errorf("api: %w", err)
+		return out, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://weave"+path, bytes.NewReader(body))
-	if err != nil {
-		return "", fmt.Errorf("api: %w", err)
+	if err := json.Unmarshal([]byte(text), &out); err != nil {
+		return out, fmt.Errorf("api: read the daemon's answer: %w", err)
 	}
-	req.Header.Set("Content-Type", "application/json")
-	return c.send(req)
+	return out, nil
+}
+
+func (c *Client) get(ctx context.Context, path string) (string, error) {
+	return c.do(ctx, http.MethodGet, path, nil)
+}
+
+// do sends a request with its parameters in the URL.
+func (c *Client) do(ctx context.Context, method, path string, query url.Values) (string, error) {
+	if len(query) > 0 {
+		path += "?" + query.Encode()
+	}
+	return c.send(ctx, method, path, nil, nil)
 }
 
 func (c *Client) post(ctx context.Context, path string, form url.Values) (string, error) {
@@ -241,44 +231,43 @@ func (c *Client) post(ctx context.Context, path string, form url.Values) (string
 
 // submit sends a form in the request body, which can hold long texts.
 func (c *Client) submit(ctx context.Context, method, path string, form url.Values) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://weave"+path, strings.NewReader(form.Encode()))
+	return c.send(ctx, method, path, http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}, strings.NewReader(form.Encode()))
+}
+
+func (c *Client) sendJSON(ctx context.Context, path string, value any) (string, error) {
+	body, err := json.Marshal(value)
 	if err != nil {
 		return "", fmt.Errorf("api: %w", err)
 	}
-	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	return c.send(req)
+	return c.send(ctx, http.MethodPost, path, http.Header{"Content-Type": {"application/json"}}, bytes.NewReader(body))
 }
 
-func (c *Client) do(ctx context.Context, method, path string, query url.Values, accept string) (string, error) {
-	address := "http://weave" + path
-	if len(query) > 0 {
-		address += "?" + query.Encode()
-	}
-	req, err := http.NewRequestWithContext(ctx, method, address, nil)
-	if err != nil {
-		return "", fmt.Errorf("api: %w", err)
-	}
-	if accept != "" {
-		req.Header.Set("Accept", accept)
-	}
-	return c.send(req)
-}
-
-func (c *Client) send(req *http.Request) (string, error) {
-	answer, err := c.open(req)
+// send sends a request and returns the text of a successful response.
+func (c *Client) send(ctx context.Context, method, path string, header http.Header, content io.Reader) (string, error) {
+	body, err := c.open(ctx, method, path, header, content)
 	if err != nil {
 		return "", err
 	}
-	defer answer.Close()
-	body, err := io.ReadAll(io.LimitReader(answer, maxReply))
+	return readBody(body)
+}
+
+// readBody reads and closes the body of a response.
+func readBody(body io.ReadCloser) (string, error) {
+	defer body.Close()
+	text, err := io.ReadAll(io.LimitReader(body, maxReply))
 	if err != nil {
 		return "", fmt.Errorf("api: read the daemon's answer: %w", err)
 	}
-	return string(body), nil
+	return string(text), nil
 }
 
 // open sends a request and returns the body of a successful response.
-func (c *Client) open(req *http.Request) (io.ReadCloser, error) {
+func (c *Client) open(ctx context.Context, method, path string, header http.Header, content io.Reader) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://weave"+path, content)
+	if err != nil {
+		return nil, fmt.Errorf("api: %w", err)
+	}
+	maps.Copy(req.Header, header)
 	resp, err := c.http.Do(req)
 	if err != nil {
 		if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
@@ -297,10 +286,35 @@ func (c *Client) open(req *http.Request) (io.ReadCloser, error) {
 	if resp.StatusCode/100 == 2 {
 		return resp.Body, nil
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxReply))
+	text, err := readBody(resp.Body)
 	if err != nil {
-		return nil, fmt.Errorf("api: read the daemon's answer: %w", err)
+		return nil, err
 	}
-	return nil, statusError(req, resp.StatusCode, string(body))
+	return nil, statusError(req, resp.StatusCode, text)
+}
+
+// statusError returns the error for a response that is not a success. It replaces the text with which http.ServeMux rejects an
+// unknown route by the cause and the remedy.
+func statusError(req *http.Request, code int, body string) *StatusError {
+	text := strings.TrimSuffix(body, "\n")
+	if code == http.StatusNotFound && text == "404 page not found" || code == http.StatusMethodNotAllowed && text == http.StatusText(code) {
+		return &StatusError{Code: code, Text: whyNoRoute(req.URL.Path), NoRoute: true}
+	}
+	return &StatusError{Code: code, Text: text}
+}
+
+// whyNoRoute explains why a daemon does not serve a path. Every release serves addresses and names unless launch turned them off.
+func whyNoRoute(path string) string {
+	if strings.HasSuffix(path, "/") {
+		return "an argument is empty"
+	}
+	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	switch first {
+	case "ip", "ipinfo", "ring", "peer":
+		return `weave was launched with --ipalloc-range "": addresses are not allocated here`
+	case "name", "domain":
+		return "weave was launched with --no-dns: names are not served here"
+	}
+	return "the running daemon is older than this program and does not support the request, so nothing was done.\n" +
+		"Restart it, then try again: 'systemctl restart weave', or 'weave stop' and 'weave launch' with the same options."
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -19,13 +18,9 @@ const (
 // ConnectionTable fetches the human-readable output of `weave status connections`: one row per connection, with notes below it. No line is
 // longer than tableWidth. Scripts get the output of RenderConnections.
 func (c *Client) ConnectionTable(ctx context.Context) (string, error) {
-	text, err := c.Report(ctx)
+	r, err := decode[Report](c.Report(ctx))
 	if err != nil {
 		return "", err
-	}
-	var r Report
-	if err := json.Unmarshal([]byte(text), &r); err != nil {
-		return "", fmt.Errorf("api: read the daemon's report: %w", err)
 	}
 	return connectionTable(r), nil
 }

@@ -87,12 +87,7 @@ func (s *Server) exposeOne(w http.ResponseWriter, r *http.Request) {
 	if _, known := errors.AsType[*StatusError](err); err != nil && !known {
 		err = fmt.Errorf("unable to expose: %w", err)
 	}
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	warn(w, reply.Warnings)
-	noContent(w, r)
+	answerDone(w, reply.Warnings, err)
 }
 
 func parseExpose(form url.Values) (ExposeRequest, error) {
@@ -170,5 +165,5 @@ func (c *Client) Expose(ctx context.Context, form url.Values) (string, error) {
 
 // Hide undoes Expose.
 func (c *Client) Hide(ctx context.Context, form url.Values) (string, error) {
-	return c.do(ctx, http.MethodDelete, "/expose", form, "")
+	return c.do(ctx, http.MethodDelete, "/expose", form)
 }

@@ -28,19 +28,11 @@ func (s *Server) addHostRoutes(mux *http.ServeMux, b HostPrograms) {
 			return
 		}
 		at, err := b.HostProxy(r.Context(), at)
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		writeText(w, at+"\n")
+		answerText(w, at+"\n", err)
 	})
 	mux.HandleFunc("GET /ping/{host}", func(w http.ResponseWriter, r *http.Request) {
 		addr, took, err := b.Ping(r.Context(), r.PathValue("host"))
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		writeText(w, fmt.Sprintf("%s %.3f ms\n", addr, float64(took)/float64(time.Millisecond)))
+		answerText(w, fmt.Sprintf("%s %.3f ms\n", addr, float64(took)/float64(time.Millisecond)), err)
 	})
 	mux.HandleFunc("POST /dial/{host}/{port}", func(w http.ResponseWriter, r *http.Request) { serveDial(w, r, b) })
 }
@@ -89,7 +81,7 @@ func (c *Client) HostProxy(ctx context.Context, at string) (string, error) {
 
 // Ping sends one echo request to a host on the network.
 func (c *Client) Ping(ctx context.Context, host string) (string, error) {
-	return c.do(ctx, http.MethodGet, "/ping/"+url.PathEscape(host), nil, "")
+	return c.get(ctx, "/ping/"+url.PathEscape(host))
 }
 
 // Stream is a connection to a port of a host on the network. Reads may come from a buffer.

@@ -1,11 +1,55 @@
 package api
 
 import (
-	"encoding/json"
+	"context"
 	"net/http"
 	"net/netip"
 	"strings"
 )
+
+// Anonymous is the ID for holders without one. Each such holder is stored under its address.
+const Anonymous = "_"
+
+// Holders assigns addresses to IDs. An ID is any text, usually a container ID. All methods except Lookup may block until the context ends,
+// and then return an error without any effect.
+type Holders interface {
+	// Allocate returns an address in subnet, or in the default subnet if subnet is invalid. The same ID gets the same address again.
+	Allocate(ctx context.Context, id string, subnet netip.Prefix) (netip.Prefix, error)
+	// Claim assigns a specific address. With assume, it succeeds at once if the address's owner is unreachable.
+	Claim(ctx context.Context, id string, cidr netip.Prefix, assume bool) error
+	// Lookup returns the addresses of id, limited to subnet if that is valid.
+	Lookup(ctx context.Context, id string, subnet netip.Prefix) ([]netip.Prefix, error)
+	// Free releases addr, or all addresses of id if addr is invalid.
+	Free(ctx context.Context, id string, addr netip.Addr) error
+}
+
+// Space manages the division of the address range among peers.
+type Space interface {
+	// Owned lists all addresses in use on this host.
+	Owned(ctx context.Context) ([]OwnedAddresses, error)
+	// Prime waits until the peers have divided the range.
+	Prime(ctx context.Context) error
+	// Settle performs a RemovePeer, HandOver or Repair, and returns the text to print.
+	Settle(ctx context.Context, what any) (string, error)
+	// Waiting returns the reasons why requests are waiting, and the default subnet.
+	Waiting() (reasons []string, defaultSubnet netip.Prefix)
+}
+
+// Requests for Space.Settle.
+type (
+	// RemovePeer takes over the space of a dead peer, by name or nickname.
+	RemovePeer struct{ Peer string }
+	// HandOver gives all of this peer's space to another peer.
+	HandOver struct{}
+	// Repair resolves address conflicts.
+	Repair struct{}
+)
+
+// OwnedAddresses lists the addresses of one ID.
+type OwnedAddresses struct {
+	ContainerID string   `json:"containerid"`
+	Addrs       []string `json:"addrs"`
+}
 
 // addSpaceRoutes adds the routes for address allocation, if that is enabled.
 func (s *Server) addSpaceRoutes(mux *http.ServeMux) {
@@ -52,11 +96,7 @@ func (s *Server) addSpaceRoutes(mux *http.ServeMux) {
 func (s *Server) settle(what func(*http.Request) any) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		text, err := s.backends.Space.Settle(r.Context(), what(r))
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		writeText(w, text)
+		answerText(w, text, err)
 	}
 }
 
@@ -80,11 +120,7 @@ func (s *Server) ipAllocate(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	got, err := s.backends.Holders.Allocate(r.Context(), r.PathValue("id"), subnet)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	writeText(w, got.String())
+	answerText(w, got.String(), err)
 }
 
 func (s *Server) ipLookup(w http.ResponseWriter, r *http.Request) {
@@ -110,11 +146,7 @@ func (s *Server) ipClaim(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.backends.Holders.Claim(r.Context(), r.PathValue("id"), cidr, r.Form.Get("noErrorOnUnknown") == "true")
 	}
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	noContent(w, r)
+	answerDone(w, nil, err)
 }
 
 func (s *Server) ipFree(w http.ResponseWriter, r *http.Request) {
@@ -126,11 +158,7 @@ func (s *Server) ipFree(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if err := s.backends.Holders.Free(r.Context(), r.PathValue("id"), addr); err != nil {
-		fail(w, err)
-		return
-	}
-	noContent(w, r)
+	answerDone(w, nil, s.backends.Holders.Free(r.Context(), r.PathValue("id"), addr))
 }
 
 func (s *Server) ipList(w http.ResponseWriter, r *http.Request) {
@@ -142,11 +170,5 @@ func (s *Server) ipList(w http.ResponseWriter, r *http.Request) {
 	if owned == nil {
 		owned = []OwnedAddresses{}
 	}
-	text, err := json.Marshal(map[string]any{"owned": owned})
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(text)
+	answerList(w, map[string]any{"owned": owned})
 }

@@ -166,20 +166,13 @@ func RenderSpaceCheck(r Report) string {
 	list("Removed peers:", i.Removed)
 	list("Waiting:", i.Waiting)
 	var strays []string
-	var twice []string
-	for _, s := range i.Shared {
-		twice = append(twice, s.Text)
-	}
+	twice := sharedTexts(i, nil)
 	list("Addresses that are used twice:", twice)
 	for _, s := range i.Strays {
 		if slices.ContainsFunc(i.Shared, func(x Shared) bool { return x.CIDR == s.CIDR }) {
 			continue
 		}
-		reason := s.Reason
-		if reason == "" {
-			reason = "asking"
-		}
-		strays = append(strays, fmt.Sprintf("%s, used by %s, belongs to %s: %s", s.CIDR, s.Ident, s.Owner, reason))
+		strays = append(strays, fmt.Sprintf("%s, used by %s, belongs to %s: %s", s.CIDR, s.Ident, s.Owner, cmp.Or(s.Reason, "asking")))
 	}
 	list("Addresses in use here that belong to other peers:", strays)
 	list("Disagreements:", i.Disagreements)

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -107,11 +106,7 @@ func (s *Server) name(act func(context.Context, NameRequest) error) http.Handler
 		if err == nil {
 			err = act(r.Context(), req)
 		}
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		noContent(w, r)
+		answerDone(w, nil, err)
 	}
 }
 
@@ -164,13 +159,7 @@ func (s *Server) nameList(w http.ResponseWriter, _ *http.Request) {
 			entries = append(entries, d.Entries...)
 		}
 	}
-	text, err := json.Marshal(entries)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(text)
+	answerList(w, entries)
 }
 
 // renderNames writes the dns section of status.
@@ -222,27 +211,25 @@ func (c *Client) HostNameServer(ctx context.Context) (address, domain string, er
 
 func (c *Client) nameServer(ctx context.Context, path string) (address, domain string, err error) {
 	// Ask for the domain first: every release has that route, so its absence means --no-dns.
-	if domain, err = c.do(ctx, http.MethodGet, "/domain", nil, ""); err != nil {
+	if domain, err = c.get(ctx, "/domain"); err != nil {
 		return "", "", err
 	}
-	address, err = c.do(ctx, http.MethodGet, path, nil, "")
+	address, err = c.get(ctx, path)
 	return address, domain, err
 }
 
 // AddNames registers names. params are the form values that parseName reads.
 func (c *Client) AddNames(ctx context.Context, params map[string][]string) error {
-	_, err := c.do(ctx, http.MethodPut, "/name", params, "")
-	return err
+	return errorOf(c.do(ctx, http.MethodPut, "/name", params))
 }
 
 // RemoveNames removes names.
 func (c *Client) RemoveNames(ctx context.Context, params map[string][]string) error {
-	_, err := c.do(ctx, http.MethodDelete, "/name", params, "")
-	return err
+	return errorOf(c.do(ctx, http.MethodDelete, "/name", params))
 }
 
 // Lookup fetches a name's addresses from the daemon, one per line. A StatusError with code 404 means that the caller should query the name
 // server instead.
 func (c *Client) Lookup(ctx context.Context, name string) (string, error) {
-	return c.do(ctx, http.MethodGet, "/lookup/"+url.PathEscape(name), nil, "")
+	return c.get(ctx, "/lookup/"+url.PathEscape(name))
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -73,10 +72,6 @@ func (s *Server) addNetworkRoutes(mux *http.ServeMux) {
 }
 
 // JoinNetwork creates a network on all hosts; see Networks.
-func (c *Client) JoinNetwork(ctx context.Context, req NetworkRequest) (out Network, _ error) {
-	text, err := c.sendJSON(ctx, "/network", req)
-	if err == nil {
-		err = json.Unmarshal([]byte(text), &out)
-	}
-	return out, err
+func (c *Client) JoinNetwork(ctx context.Context, req NetworkRequest) (Network, error) {
+	return decode[Network](c.sendJSON(ctx, "/network", req))
 }

@@ -42,11 +42,7 @@ func (s *Server) addPasswordRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /password/retire", s.password(s.backends.Secrets.RetirePassword))
 	mux.HandleFunc("POST /password/follow", func(w http.ResponseWriter, r *http.Request) {
 		waiting, err := s.backends.Secrets.FollowPasswords(r.Context(), r.PostForm["password"], r.PostForm.Has("only"))
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		writeText(w, strings.Join(waiting, "\n"))
+		answerText(w, strings.Join(waiting, "\n"), err)
 	})
 	mux.HandleFunc("GET /password/refusals", func(w http.ResponseWriter, r *http.Request) {
 		warn(w, s.backends.Secrets.LaunchWarnings(r.Context()))

@@ -118,11 +118,7 @@ func (s *Server) addPodRoutes(mux *http.ServeMux) {
 			fail(w, BadRequest("error: a pod has a namespace, a name and addresses"))
 			return
 		}
-		if err := p.AwaitPod(r.Context(), pod); err != nil {
-			fail(w, err)
-			return
-		}
-		noContent(w, r)
+		answerDone(w, nil, p.AwaitPod(r.Context(), pod))
 	})
 }
 
@@ -132,6 +128,5 @@ func (c *Client) AwaitPod(ctx context.Context, pod PodAddresses) error {
 	for _, a := range pod.Addresses {
 		values["address"] = append(values["address"], a.String())
 	}
-	_, err := c.submit(ctx, http.MethodPost, "/pod", values)
-	return err
+	return errorOf(c.submit(ctx, http.MethodPost, "/pod", values))
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -131,11 +130,10 @@ func RenderPolicy(s PolicyStatus) string {
 }
 
 func renderPolicy(s PolicyStatus) string {
-	var b strings.Builder
 	if s.Default == "" && s.Fault == "" {
-		b.WriteString("no policy: everything is allowed\n")
-		return b.String()
+		return "no policy: everything is allowed\n"
 	}
+	var b strings.Builder
 	fmt.Fprintf(&b, "version %d, set at %s on %s\n", s.Version, s.SetAt.UTC().Format(time.DateTime), s.Author)
 	if s.Fault != "" {
 		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
@@ -170,19 +168,14 @@ func (s *Server) addPolicyRoutes(mux *http.ServeMux) {
 	if p == nil {
 		return
 	}
-	change := func(act func(*http.Request) ([]string, error)) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			warnings, err := act(r)
-			if err != nil {
-				fail(w, err)
-				return
-			}
-			warn(w, warnings)
-			noContent(w, r)
-		}
-	}
-	mux.HandleFunc("PUT /policy", change(func(r *http.Request) ([]string, error) { return p.SetPolicy(r.Context(), r.Form.Get("text")) }))
-	mux.HandleFunc("DELETE /policy", change(func(r *http.Request) ([]string, error) { return p.ClearPolicy(r.Context()) }))
+	mux.HandleFunc("PUT /policy", func(w http.ResponseWriter, r *http.Request) {
+		warnings, err := p.SetPolicy(r.Context(), r.Form.Get("text"))
+		answerDone(w, warnings, err)
+	})
+	mux.HandleFunc("DELETE /policy", func(w http.ResponseWriter, r *http.Request) {
+		warnings, err := p.ClearPolicy(r.Context())
+		answerDone(w, warnings, err)
+	})
 	show := func(write func(http.ResponseWriter, string), render func(PolicyStatus) string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			status, err := p.PolicyStatus(r.Context())
@@ -203,32 +196,25 @@ func (s *Server) addPolicyRoutes(mux *http.ServeMux) {
 
 // SetPolicy sets the network's policy from its source text.
 func (c *Client) SetPolicy(ctx context.Context, text string) error {
-	_, err := c.submit(ctx, http.MethodPut, "/policy", url.Values{"text": {text}})
-	return err
+	return errorOf(c.submit(ctx, http.MethodPut, "/policy", url.Values{"text": {text}}))
 }
 
 // ClearPolicy removes the policy.
 func (c *Client) ClearPolicy(ctx context.Context) error {
-	_, err := c.do(ctx, http.MethodDelete, "/policy", nil, "")
-	return err
+	return errorOf(c.do(ctx, http.MethodDelete, "/policy", nil))
 }
 
 // Policy fetches the policy's source text.
 func (c *Client) Policy(ctx context.Context) (string, error) {
-	return c.do(ctx, http.MethodGet, "/policy", nil, "")
+	return c.get(ctx, "/policy")
 }
 
 // PolicyStatus fetches the output of `weave policy status`.
 func (c *Client) PolicyStatus(ctx context.Context) (string, error) {
-	return c.do(ctx, http.MethodGet, "/policy/status", nil, "")
+	return c.get(ctx, "/policy/status")
 }
 
 // TestPolicy fetches the policy's verdict on a connection.
 func (c *Client) TestPolicy(ctx context.Context, from, to, service string) (PolicyVerdict, error) {
-	var v PolicyVerdict
-	text, err := c.do(ctx, http.MethodGet, "/policy/test", url.Values{"from": {from}, "to": {to}, "service": {service}}, "")
-	if err == nil {
-		err = json.Unmarshal([]byte(text), &v)
-	}
-	return v, err
+	return decode[PolicyVerdict](c.do(ctx, http.MethodGet, "/policy/test", url.Values{"from": {from}, "to": {to}, "service": {service}}))
 }

@@ -2,8 +2,9 @@ package api
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
-	"sort"
+	"slices"
 	"strings"
 )
 
@@ -235,16 +236,11 @@ func countList(counts map[string]int, order []string) string {
 // attributes concatenates k=v in key order without a separator, because scripts look for "encrypted=truemtu=1376". It omits the overlay's
 // name, which is already in Connection.Info.
 func attributes(attrs map[string]any) string {
-	keys := make([]string, 0, len(attrs))
-	for k := range attrs {
-		if k != "name" {
-			keys = append(keys, k)
-		}
-	}
-	sort.Strings(keys)
 	var b strings.Builder
-	for _, k := range keys {
-		fmt.Fprintf(&b, "%s=%v", k, attrs[k])
+	for _, k := range slices.Sorted(maps.Keys(attrs)) {
+		if k != "name" {
+			fmt.Fprintf(&b, "%s=%v", k, attrs[k])
+		}
 	}
 	return b.String()
 }
@@ -270,9 +266,4 @@ func list(items []string) string {
 	return strings.Join(items, ", ")
 }
 
-func isEngineID(id string) bool {
-	if len(id) != 64 {
-		return false
-	}
-	return strings.Trim(id, "0123456789abcdef") == ""
-}
+func isEngineID(id string) bool { return len(id) == 64 && strings.Trim(id, "0123456789abcdef") == "" }

@@ -132,6 +132,32 @@ func answerJSON(w http.ResponseWriter, reply any, err error) {
 	_ = json.NewEncoder(w).Encode(reply)
 }
 
+// answerList writes a list as JSON. Unlike answerJSON, it adds no trailing newline.
+func answerList(w http.ResponseWriter, list any) {
+	text, _ := json.Marshal(list) // plain data
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = w.Write(text)
+}
+
+// answerText writes text, or err if it is not nil.
+func answerText(w http.ResponseWriter, text string, err error) {
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	writeText(w, text)
+}
+
+// answerDone writes status 204 with the warnings, or err if it is not nil.
+func answerDone(w http.ResponseWriter, warnings []string, err error) {
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	warn(w, warnings)
+	w.WriteHeader(http.StatusNoContent)
+}
+
 // status serves a rendered report. Until the daemon is ready, it sends the same text with status 503, so a waiting client sees the reason
 // without a second request.
 func (s *Server) status(render func(Report) string) http.HandlerFunc {

@@ -111,7 +111,7 @@ func TestReport(t *testing.T) {
 	wantStatus(t, err, http.StatusBadRequest, "Nonsense")
 	_, err = c.Format(t.Context(), "{{")
 	wantStatus(t, err, http.StatusBadRequest, "format")
-	_, err = c.do(t.Context(), http.MethodGet, "/report", nil, "")
+	_, err = c.do(t.Context(), http.MethodGet, "/report", nil)
 	wantStatus(t, err, http.StatusBadRequest, "error: must supply one format parameter")
 	code, body := request(t, http.MethodGet, "http://"+s.Addrs()[1].String()+"/report?format=a&format=b")
 	if code != http.StatusBadRequest || body != "error: must supply one format parameter\n" {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -146,12 +147,7 @@ func (s *Server) addServiceRoutes(mux *http.ServeMux) {
 			if err == nil {
 				warnings, err = act(r.Context(), req)
 			}
-			if err != nil {
-				fail(w, err)
-				return
-			}
-			warn(w, warnings)
-			noContent(w, r)
+			answerDone(w, warnings, err)
 		}
 	}
 	mux.HandleFunc("POST /service", change(b.AddService))
@@ -161,11 +157,7 @@ func (s *Server) addServiceRoutes(mux *http.ServeMux) {
 		if err == nil {
 			err = b.RemoveService(r.Context(), id)
 		}
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		noContent(w, r)
+		answerDone(w, nil, err)
 	})
 	mux.HandleFunc("GET /service", func(w http.ResponseWriter, r *http.Request) {
 		list, warnings := b.SurveyServices(r.Context())
@@ -178,34 +170,27 @@ func (s *Server) addServiceRoutes(mux *http.ServeMux) {
 func RenderServices(list []ServiceTarget) string {
 	var b strings.Builder
 	for _, t := range list {
-		address := t.Address
-		if address == "" {
-			address = "-"
-		}
-		fmt.Fprintf(&b, "%s %s %s %s %s %s\n", t.Kind, t.Proto, t.At, t.Target, address, t.State)
+		fmt.Fprintf(&b, "%s %s %s %s %s %s\n", t.Kind, t.Proto, t.At, t.Target, cmp.Or(t.Address, "-"), t.State)
 	}
 	return b.String()
 }
 
 // Services fetches the output of `weave service list`.
 func (c *Client) Services(ctx context.Context) (string, error) {
-	return c.do(ctx, http.MethodGet, "/service", nil, "")
+	return c.get(ctx, "/service")
 }
 
 // AddService adds a service. service and targets use the syntax of the command line.
 func (c *Client) AddService(ctx context.Context, service string, targets []string) error {
-	_, err := c.post(ctx, "/service", url.Values{"service": {service}, "target": targets})
-	return err
+	return errorOf(c.post(ctx, "/service", url.Values{"service": {service}, "target": targets}))
 }
 
 // BindService replaces a service's targets.
 func (c *Client) BindService(ctx context.Context, service string, targets []string) error {
-	_, err := c.do(ctx, http.MethodPut, "/service", url.Values{"service": {service}, "target": targets}, "")
-	return err
+	return errorOf(c.do(ctx, http.MethodPut, "/service", url.Values{"service": {service}, "target": targets}))
 }
 
 // RemoveService removes a service.
 func (c *Client) RemoveService(ctx context.Context, service string) error {
-	_, err := c.do(ctx, http.MethodDelete, "/service", url.Values{"service": {service}}, "")
-	return err
+	return errorOf(c.do(ctx, http.MethodDelete, "/service", url.Values{"service": {service}}))
 }

@@ -22,21 +22,13 @@ func (s *Server) addStateRoutes(mux *http.ServeMux) {
 		_, _ = state.WriteTo(w)
 	})
 	mux.HandleFunc("POST /restart", func(w http.ResponseWriter, r *http.Request) {
-		if err := s.backends.States.Restart(); err != nil {
-			fail(w, err)
-			return
-		}
-		noContent(w, r)
+		answerDone(w, nil, s.backends.States.Restart())
 	})
 }
 
 // Backup writes a copy of the daemon's state.
 func (c *Client) Backup(ctx context.Context, w io.Writer) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://weave/backup", nil)
-	if err != nil {
-		return fmt.Errorf("api: %w", err)
-	}
-	body, err := c.open(req)
+	body, err := c.open(ctx, http.MethodGet, "/backup", nil, nil)
 	if err != nil {
 		return err
 	}
@@ -49,6 +41,5 @@ func (c *Client) Backup(ctx context.Context, w io.Writer) error {
 
 // Restart restarts the daemon with a restored state.
 func (c *Client) Restart(ctx context.Context) error {
-	_, err := c.post(ctx, "/restart", nil)
-	return err
+	return errorOf(c.post(ctx, "/restart", nil))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -121,12 +122,7 @@ func (a *tickers) arm(now, at time.Duration) {
 func (a *tickers) remove(t *Ticker) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i, o := range a.list {
-		if o == t {
-			a.list = append(a.list[:i], a.list[i+1:]...)
-			break
-		}
-	}
+	a.list = slices.DeleteFunc(a.list, func(o *Ticker) bool { return o == t })
 	if len(a.list) == 0 && a.clock != nil {
 		_ = a.clock.file.Close() // ends run
 		a.clock = nil

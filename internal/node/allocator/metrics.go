@@ -1,8 +1,6 @@
 package allocator
 
-import (
-	"github.com/prometheus/client_golang/prometheus"
-)
+import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	descIPs = prometheus.NewDesc("weave_ips", "Number of IP addresses.", []string{"state"}, nil)

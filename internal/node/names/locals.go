@@ -1,12 +1,12 @@
 package names
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
+	"weave.example/weave/dns/server"
 	"weave.example/weave/runtime/netlink"
 )
 
@@ -48,18 +48,10 @@ func (l *localClients) has(a netip.Addr) bool {
 	return slices.ContainsFunc(l.list, within)
 }
 
-func ownAddresses() ([]netip.Prefix, error) {
-	found, err := net.InterfaceAddrs()
-	if err != nil {
-		return nil, err
+func ownAddresses() (out []netip.Prefix, err error) {
+	addrs, err := server.HostAddrs()
+	for _, a := range addrs {
+		out = append(out, netip.PrefixFrom(a, a.BitLen()))
 	}
-	var out []netip.Prefix
-	for _, f := range found {
-		if n, ok := f.(*net.IPNet); ok {
-			if a, ok := netip.AddrFromSlice(n.IP); ok {
-				out = append(out, netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen()))
-			}
-		}
-	}
-	return out, nil
+	return out, err
 }

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/ipam"
@@ -191,7 +192,11 @@ func (l *Loop) Report() *api.IPAM {
 	if v.Paxos != nil {
 		out.Paxos = &api.Paxos{Elector: v.Paxos.Elector, KnownNodes: v.Paxos.Known, Quorum: v.Paxos.Quorum}
 	}
-	out.Shared = l.shared()
+	for _, s := range v.Shared {
+		out.Shared = append(out.Shared, api.Shared{
+			Ident: s.Ident, Name: s.Name, CIDR: s.CIDR.String(), Other: s.Other, Yields: s.Yields, Text: s.Text,
+		})
+	}
 	for _, s := range v.Segments {
 		out.Entries = append(out.Entries, api.IPAMEntry{
 			Token: s.Start.String(), Size: uint32(s.Size), Peer: s.Owner.String(), Nickname: s.Nickname, IsKnownPeer: s.Reachable, Version: s.Version,
@@ -210,17 +215,6 @@ func (l *Loop) Report() *api.IPAM {
 	}
 	for _, s := range v.Conflicts {
 		out.Strays = append(out.Strays, api.Stray{Ident: s.Ident, CIDR: s.CIDR.String(), Owner: s.Owner, Reason: s.Reason})
-	}
-	return out
-}
-
-// shared returns the addresses that are in use both here and on another host.
-func (l *Loop) shared() []api.Shared {
-	var out []api.Shared
-	if v := l.View(); v != nil {
-		for _, s := range v.Shared {
-			out = append(out, api.Shared{Ident: s.Ident, Name: s.Name, CIDR: s.CIDR.String(), Other: s.Other, Yields: s.Yields, Text: s.Text})
-		}
 	}
 	return out
 }
@@ -260,4 +254,28 @@ func (l *Loop) Owner(a netip.Addr) (self, away bool) {
 	})
 	self = i > 0 && v.Segments[i-1].Owner == m.Self.Name
 	return self, i > 0 && !self && !v.Segments[i-1].Reachable
+}
+
+// shortageTimeout limits how long Shortage may delay the creation of a container.
+const shortageTimeout = time.Second
+
+// Shortage explains why no address can be allocated now. It returns "" if it knows no reason.
+func (l *Loop) Shortage(ctx context.Context) string {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	shared := make(chan error, 1)
+	go func() { shared <- l.Prime(ctx) }() // returns at once if the ring exists
+	select {
+	case <-shared:
+	case <-ctx.Done():
+	case <-time.After(shortageTimeout):
+	}
+	if reasons, _ := l.Waiting(); len(reasons) > 0 {
+		return strings.Join(reasons, "; ")
+	}
+	v := l.View()
+	if v == nil || !v.HasRing || v.Owned < 1<<(32-l.Cfg.Range.Bits()) || uint64(v.LocalUsed)+2 < v.Owned {
+		return "" // another peer may have free addresses, or this one has some besides the unusable first and last
+	}
+	return fmt.Sprintf("all addresses of %s are in use", l.Cfg.Range)
 }
