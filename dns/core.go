@@ -261,7 +261,8 @@ func (c *Core) readEntry(data []byte) (entry, error) {
 	r := &Record{Name: w.Name, Ident: w.Ident}
 	r.Addr, _ = netip.AddrFromSlice(w.Address) // check rejects an invalid address
 	for _, s := range w.Services {
-		r.Services = append(r.Services, Service{Name: s.Name, Proto: s.Proto, Port: uint16(min(s.Port, 65536))}) // a port above 65535 becomes 0, which check rejects
+		// A port above 65535 becomes 0, which check rejects.
+		r.Services = append(r.Services, Service{Name: s.Name, Proto: s.Proto, Port: uint16(min(s.Port, 65536))})
 	}
 	if !c.cfg.Domain.Holds(Canonical(r.Name)) {
 		return entry{}, fmt.Errorf("%w: %q is not in %s", ErrRecord, r.Name, c.cfg.Domain)

@@ -42,7 +42,7 @@ func (v *vote) join(o vote) bool {
 // broadcasts its vote when it changes, and derives promises, proposals and decisions from the votes it knows. A vote only grows, so lost,
 // duplicated and reordered messages are harmless.
 //
-//	             a ballot of ours                 promised by a quorum
+//	             start own ballot                 promised by a quorum
 //	idle ───────► promise == own ballot ──────────► accepted == own ballot
 //	  ▲                │ a higher ballot                  │ accepted by a quorum
 //	  └────────────────┴───────────────────               ▼

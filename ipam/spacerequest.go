@@ -16,7 +16,7 @@ import (
 //	  ▲   │ refused, or no answer in time
 //	  │   ▼
 //	  │ asked up to three at once
-//	  │   │ nobody left
+//	  │   │ no peer left
 //	  │   ▼
 //	  └── resting until next
 type spaceRequest struct {
