@@ -96,7 +96,7 @@ type Service struct {
 // Record is a name with one address.
 type Record struct {
 	Name     string // without the trailing dot, in its original case
-	Ident    string // the holder's owner ID
+	Ident    string `json:"Ident"` // the holder's owner ID; the tag is its name in the state file
 	Addr     netip.Addr
 	Services []Service
 }
