@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// docs/reference.md lists every route, variable and metric that the code has, and none that it has not.
+// docs/reference.md lists every route, variable and metric in the code, and no others.
 func TestReferenceIsComplete(t *testing.T) {
 	page, err := os.ReadFile("../docs/reference.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	text, _, _ := strings.Cut(string(page), "\n## Commands\n")
-	// between the daemon's own processes, and between weave and its containers
+	// These variables are internal: weave passes them to its own processes and to the shim.
 	private := []string{"WEAVE_INSTANCE", "WEAVE_LAUNCH_ROLE", "WEAVE_LAUNCH_CONFIG", "WEAVE_EXEC", "WEAVE_PLUGIN_FD"}
 	for _, kind := range []struct {
 		what, dir    string
@@ -30,7 +30,7 @@ func TestReferenceIsComplete(t *testing.T) {
 		have, listed := inCode(t, kind.dir, kind.code), map[string]bool{}
 		for _, m := range kind.listed.FindAllStringSubmatch(text, -1) {
 			listed[m[1]] = true
-			if !have[m[1]] && !strings.HasPrefix(m[1], "DELETE /name") { // whose paths are made in a loop
+			if !have[m[1]] && !strings.HasPrefix(m[1], "DELETE /name") { // the code builds these routes in a loop
 				t.Errorf("the %s %s is listed, and not in the code", kind.what, m[1])
 			}
 		}
@@ -42,7 +42,7 @@ func TestReferenceIsComplete(t *testing.T) {
 	}
 }
 
-// inCode finds what a pattern names in the code below a directory, tests and tools for developers apart.
+// inCode returns the pattern's first submatches in the Go files below dir. It skips tests and developer tools.
 func inCode(t *testing.T, dir string, pattern *regexp.Regexp) map[string]bool {
 	t.Helper()
 	out := map[string]bool{}

@@ -12,10 +12,10 @@ import (
 var (
 	testName   = regexp.MustCompile(`(?m)^func (Test\w+)`)
 	heldBy     = regexp.MustCompile(`<!-- (Test\w+(?:, Test\w+)*) -->$`)
-	unheldPart = "## What weave does not protect from" // of it there is nothing to test
+	unheldPart = "## What weave does not protect from" // the claims end at this heading
 )
 
-// Each claim of docs/security.md names the tests that hold it, in a comment at its end.
+// Each claim of docs/security.md ends with a comment that names the tests for it.
 func TestSecurityClaimsAreTested(t *testing.T) {
 	page, err := os.ReadFile("../docs/security.md")
 	if err != nil {
@@ -35,7 +35,7 @@ func TestSecurityClaimsAreTested(t *testing.T) {
 		}
 		for _, name := range strings.Split(names[1], ", ") {
 			if !there[name] {
-				t.Errorf("%s does not exist, which is to hold %q", name, claim)
+				t.Errorf("%s does not exist, but is named for %q", name, claim)
 			}
 		}
 	}

@@ -4,17 +4,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The compose file of docs/containers.md does on two hosts what the page shows.
+// The Compose file that uses the proxy and labels works on two hosts as the page shows.
 func TestDockerComposePage(t *testing.T) {
 	needs(t, "docker-compose")
-	const page = "../docs/containers.md"
+	const page = "../docs/docker.md#Compose with the proxy"
 	dir, hosts := composers(t, page)
 	if n := followsWithDocker(t, page, dir, hosts); n < 5 {
 		t.Errorf("%s shows only %d commands", page, n)
@@ -26,27 +25,21 @@ func TestDockerComposePage(t *testing.T) {
 	names(t, hosts[1], db, good(t, hosts[0].Weave("dns-lookup", "db")))
 }
 
-// The compose file of docs/networks.md needs no proxy: its network is the same on two hosts.
+// The Compose file that uses weave's driver needs no proxy: its network spans both hosts.
 func TestDockerNetworksPage(t *testing.T) {
 	needs(t, "docker-compose")
-	const page = "../docs/networks.md"
+	const page = "../docs/docker.md#Compose"
 	dir, hosts := composers(t, page)
 	if n := followsWithDocker(t, page, dir, hosts); n < 2 {
 		t.Errorf("%s shows only %d commands", page, n)
 	}
 }
 
-// composers are two hosts with Docker, and a directory with a page's compose file and the weave command.
+// composers returns two hosts with Docker, and a directory with the page's Compose file and the weave command.
 func composers(t *testing.T, page string) (dir string, hosts []*lab.Machine) {
 	t.Helper()
-	text, err := os.ReadFile(page)
-	must(t, err)
-	file := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(text)
-	if file == nil {
-		t.Fatalf("%s has no compose file", page)
-	}
 	dir = t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "compose.yaml"), file[1], 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(codeBlock(t, page, "yaml")), 0o644))
 	hosts = dockers(t, 2, "--ip-masq") // with a bridge, as compose makes a network
 	must(t, os.Symlink(weaveCommand(t, hosts[0])[0], filepath.Join(dir, "weave")))
 	for _, m := range hosts {
@@ -55,7 +48,7 @@ func composers(t *testing.T, page string) (dir string, hosts []*lab.Machine) {
 	return dir, hosts
 }
 
-// followsWithDocker types all that a page shows on machines with Docker, in a directory where the weave command is.
+// followsWithDocker runs a page's commands on machines with Docker, in a directory that holds the weave command.
 func followsWithDocker(t *testing.T, page, dir string, hosts []*lab.Machine) int {
 	t.Helper()
 	environment := map[int]string{}
@@ -65,7 +58,7 @@ func followsWithDocker(t *testing.T, page, dir string, hosts []*lab.Machine) int
 			environment[c.host] = c.command + "\n"
 			continue
 		}
-		line := strings.Replace(addressed(c.command), "docker compose", "docker-compose", 1) // which every release of it has
+		line := strings.Replace(addressed(c.command), "docker compose", "docker-compose", 1) // every release of Compose has this command
 		eventually(t, settle, func() error {
 			r := typedOn(hosts[c.host], dir, environment[c.host]+line)
 			if r.RC != 0 || r.Err != nil || c.prints != "" && r.Stdout != c.prints {
@@ -77,7 +70,7 @@ func followsWithDocker(t *testing.T, page, dir string, hosts []*lab.Machine) int
 	return len(all)
 }
 
-// typedOn runs lines of a shell on a machine, in a directory where the weave command is.
+// typedOn runs shell commands on a machine, in a directory that holds the weave command.
 func typedOn(m *lab.Machine, dir, lines string) lab.Result {
 	return m.Run("sh", "-c", "cd "+dir+"; PATH=$PWD:$PATH\n"+lines)
 }

@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,24 +15,51 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// typed is a command of a page at a host's prompt, with what the page shows it to print.
+// typed is a command that a page shows at a prompt, with its output.
 type typed struct {
 	line    int
 	host    int // from 0
 	command string
-	prints  string // "" = the page does not say
+	prints  string // empty if the page shows no output
 }
 
-var consoleLine = regexp.MustCompile(`^host([1-9])\$ (.+)$`)
+// consoleLine matches a command at the prompt "hostN$", or at "$", which stands for host1.
+var consoleLine = regexp.MustCompile(`^(?:host([1-9]))?\$ (.+)$`)
 
-// commandsOf reads the blocks of a page that show consoles.
+// pageText returns a page. For "FILE#Title" it returns only the section "## Title", after blank lines that preserve line numbers.
+func pageText(t *testing.T, page string) string {
+	t.Helper()
+	file, title, _ := strings.Cut(page, "#")
+	text, err := os.ReadFile(file)
+	must(t, err)
+	if title == "" {
+		return string(text)
+	}
+	before, section, found := strings.Cut(string(text), "\n## "+title+"\n")
+	if !found {
+		t.Fatalf("%s has no section %q", file, title)
+	}
+	section, _, _ = strings.Cut(section, "\n## ")
+	return strings.Repeat("\n", strings.Count(before, "\n")+2) + section
+}
+
+// codeBlock returns the first code block of a page in the given language.
+func codeBlock(t *testing.T, page, language string) string {
+	t.Helper()
+	_, rest, found := strings.Cut(pageText(t, page), "```"+language+"\n")
+	if !found {
+		t.Fatalf("%s has no %s block", page, language)
+	}
+	code, _, _ := strings.Cut(rest, "```")
+	return code
+}
+
+// commandsOf returns the commands in a page's console blocks.
 func commandsOf(t *testing.T, page string) []typed {
 	t.Helper()
-	text, err := os.ReadFile(page)
-	must(t, err)
 	var out []typed
 	console, input := false, false
-	for n, line := range strings.Split(string(text), "\n") {
+	for n, line := range strings.Split(pageText(t, page), "\n") {
 		m := consoleLine.FindStringSubmatch(line)
 		switch {
 		case strings.HasPrefix(line, "```"):
@@ -41,7 +69,7 @@ func commandsOf(t *testing.T, page string) []typed {
 			out[len(out)-1].command += "\n" + line
 			input = line != "END"
 		case m != nil:
-			out = append(out, typed{line: n + 1, host: int(m[1][0] - '1'), command: m[2]})
+			out = append(out, typed{line: n + 1, host: int(cmp.Or(m[1], "1")[0] - '1'), command: m[2]})
 			input = strings.HasSuffix(line, "<<'END'")
 		case len(out) > 0:
 			out[len(out)-1].prints += line + "\n"
@@ -50,7 +78,7 @@ func commandsOf(t *testing.T, page string) []typed {
 	return out
 }
 
-// follows types all that a page shows, in its order, and wants what it shows.
+// follows runs a page's commands in order and checks their output. It returns the number of commands.
 func follows(t *testing.T, page string, hosts []*lab.Host) int {
 	t.Helper()
 	binary, err := lab.Binary()
@@ -63,14 +91,14 @@ func follows(t *testing.T, page string, hosts []*lab.Host) int {
 			namespace(t, name)
 			continue
 		}
-		if strings.HasPrefix(c.command, "ip netns delete ") { // it goes with the test
+		if strings.HasPrefix(c.command, "ip netns delete ") { // the test's cleanup deletes it
 			continue
 		}
 		eventually(t, soon, func() error {
 			r := shell(hosts[c.host], dir, c.command)
 			stays := strings.HasSuffix(c.command, "&")
 			switch {
-			case c.prints != "" && r.Stdout != c.prints: // others may not have heard yet
+			case c.prints != "" && r.Stdout != c.prints: // the change may not have reached this host yet
 				return fmt.Errorf("%s:%d: host%d$ %s: %v\nwant %q", page, c.line, c.host+1, c.command, r, c.prints)
 			case c.prints == "" && (r.RC != 0 || r.Err != nil || r.Held && !stays):
 				t.Fatalf("%s:%d: host%d$ %s: %v", page, c.line, c.host+1, c.command, r)
@@ -87,12 +115,12 @@ func namespace(t *testing.T, name string) {
 	n, err := lab.NewNS(name, name)
 	must(t, err)
 	t.Cleanup(func() {
-		_ = exec.Command("sh", "-c", "kill $(ip netns pids "+name+")").Run() // mostly there are none
+		_ = exec.Command("sh", "-c", "kill $(ip netns pids "+name+")").Run() // usually there are none
 		must(t, n.Close())
 	})
 }
 
-// addressed puts the hosts' addresses where a page has their names, host1 and so on.
+// addressed replaces the names host1 to host3 by the hosts' addresses.
 func addressed(line string) string {
 	for i := 1; i <= 3; i++ {
 		line = regexp.MustCompile(fmt.Sprintf(`\bhost%d\b`, i)).ReplaceAllString(line, fmt.Sprintf("10.99.0.%d", i))

@@ -93,7 +93,7 @@ func TestPodmanHook(t *testing.T) {
 	}
 }
 
-// What docs/podman.md shows works, with an image of ours for the two that it names.
+// The commands in docs/podman.md work. The test image stands in for nginx and busybox.
 func TestPodmanPage(t *testing.T) {
 	needs(t, "podman", "runc", "busybox")
 	ms := machines(t, 2)

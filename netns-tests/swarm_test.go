@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -233,17 +232,11 @@ func TestDockerSwarm(t *testing.T) {
 	})
 }
 
-// The stack of docs/swarm.md does on two nodes what the page shows.
+// The stack in docs/docker.md works on two nodes as the page shows.
 func TestDockerSwarmPage(t *testing.T) {
-	const page = "../docs/swarm.md"
+	const page = "../docs/docker.md#Swarm"
 	dir, ms := plugins(t, 2)
-	text, err := os.ReadFile(page)
-	must(t, err)
-	stack := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(text)
-	if stack == nil {
-		t.Fatalf("%s has no stack", page)
-	}
-	must(t, os.WriteFile(filepath.Join(dir, "stack.yaml"), stack[1], 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "stack.yaml"), []byte(codeBlock(t, page, "yaml")), 0o644))
 	for _, m := range ms {
 		must(t, m.Import("docker", "busybox"))
 	}

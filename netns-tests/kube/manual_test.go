@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The manual leads from an empty cluster to an application with a policy, and back.
+// The sh blocks of docs/kubernetes.md install weave, run an application with a policy, and remove both.
 func TestManual(t *testing.T) {
 	text, err := os.ReadFile("../../docs/kubernetes.md")
 	must(t, err)
@@ -19,10 +19,10 @@ func TestManual(t *testing.T) {
 		if i%2 == 0 || !isShell {
 			continue
 		}
-		if strings.Contains(lines, "make image") { // that the nodes have already
+		if strings.Contains(lines, "make image") { // the nodes already have the image
 			continue
 		}
-		if strings.Contains(lines, "describe pod") { // for when something is wrong
+		if strings.Contains(lines, "describe pod") { // troubleshooting commands
 			continue
 		}
 		typed++

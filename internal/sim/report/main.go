@@ -1,5 +1,4 @@
-// Command report runs the simulation at several sizes and prints what it costs,
-// as the Markdown table of docs/simulation.md.
+// Command report runs the simulation at several network sizes and prints the costs as the simulation table of docs/benchmarks.md.
 package main
 
 import (
