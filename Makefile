@@ -9,7 +9,7 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
 MODULE := $(shell $(GO) list -m)
 LDFLAGS := -s -w $(if $(VERSION),-X $(MODULE)/internal/api.Version=$(VERSION))
 
-.PHONY: all build install uninstall packages image plugin demo test test-kube test-vm test-engines test-packages test-arm64 lint bench sim soak fuzz clean help
+.PHONY: all build install uninstall packages image plugin demo test test-kube test-vm test-engines test-science test-packages test-arm64 lint bench sim soak fuzz clean help
 
 all: build
 
@@ -49,6 +49,9 @@ test-vm: build ## tests of encrypted fastdp, in guests with kernels that have IP
 test-engines: build ## commands of Docker and Podman with and without weave, on the engines of Debian's next release (SUITE=sid, ENGINES="-run Podman")
 	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-engines.sh $(ENGINES)
 
+test-science: build ## the commands of docs/science.md, in rootless Podman on two hosts (SCIENCE=-v)
+	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-science.sh $(SCIENCE)
+
 test-packages: ## packages on two hosts with Debian 13 and systemd: install, join, upgrade, remove, purge
 	@GO=$(GO) NFPM=$(NFPM) scripts/test-packages.sh
 
@@ -66,8 +69,8 @@ bench: build ## weave beside other tunnels; writes docs/benchmarks.md, or takes 
 	-CGO_ENABLED=0 $(GO) build -C bench/nebula -o $(CURDIR)/bin/bench/ github.com/slackhq/nebula/cmd/nebula github.com/slackhq/nebula/cmd/nebula-cert
 	WEAVE_BIN=$(BIN) bin/bench/bench $(or $(BENCH),-write docs/benchmarks.md)
 
-sim: ## 10 to 1,000 simulated peers, some ten minutes; writes docs/simulation.md (SIM="-peers 3000": more than an hour)
-	$(GO) run ./internal/sim/report -write docs/simulation.md $(SIM)
+sim: ## 10 to 1,000 simulated peers, some ten minutes; writes docs/benchmarks.md (SIM="-peers 3000": more than an hour)
+	$(GO) run ./internal/sim/report -write docs/benchmarks.md $(SIM)
 
 soak: build ## ten minutes of trouble for six hosts (SOAK="-for 1h -hosts 8")
 	@scripts/tools.sh nft ip
