@@ -3,16 +3,53 @@ package main
 import (
 	"cmp"
 	"flag"
+	"io"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/urfave/cli/v2"
 	"github.com/xrash/smetrics"
-
-	"weave.example/weave/internal/cli"
 )
 
-// fullName is how a command is called.
-func fullName(v *cli.Command) string { return "weave " + cmp.Or(v.FullName, v.Name) }
+// Package cli would take any true value of a flag named h for a request for help, but several commands have -h <name>. sortArgs
+// recognizes requests for help instead.
+func init() { cli.HelpFlag = nil }
+
+// newApp returns the application that runs the given commands. Its errors are returned to the caller, never printed.
+func newApp(verbs []*cli.Command, stderr io.Writer) *cli.App {
+	for _, v := range verbs {
+		for _, c := range append([]*cli.Command{v}, v.Subcommands...) {
+			c.HideHelp = true // "help" is a valid argument, such as the name of a container
+			c.OnUsageError = badValue
+		}
+	}
+	return &cli.App{
+		Name: "weave", Commands: verbs, HideHelp: true, ErrWriter: stderr,
+		DisableSliceFlagSeparator: true,                         // a password may contain commas
+		ExitErrHandler:            func(*cli.Context, error) {}, // the default exits on any error with an ExitCode method
+	}
+}
+
+// normalize checks the arguments of a command and returns the command line in the order that package cli needs: commands, flags, "--",
+// positional arguments. It returns flag.ErrHelp if the arguments ask for help.
+func normalize(v *cli.Command, args []string) ([]string, error) {
+	flags, positionals, err := sortArgs(v, args)
+	if err != nil {
+		return nil, err
+	}
+	line := []string{"weave", v.Name}
+	if len(v.Subcommands) > 0 {
+		if v, err = subcommand(v, positionals); err != nil {
+			return nil, err
+		}
+		line, positionals = append(line, v.Name), positionals[1:]
+	}
+	return slices.Concat(line, flags, []string{"--"}, positionals), checkCount(v, positionals)
+}
+
+// fullName returns the words that call a command, such as "weave policy set".
+func fullName(v *cli.Command) string { return cmp.Or(v.HelpName, "weave "+v.Name) }
 
 // misused says what is wrong with a command's arguments, and how it is written.
 func misused(v *cli.Command, reason string) error {
@@ -20,27 +57,21 @@ func misused(v *cli.Command, reason string) error {
 }
 
 // unknownVerb begins as Weave Net's answer did.
-func unknownVerb(verbs []*cli.Command, verb string) error {
-	return &usageError{"Unknown weave command '" + verb + "'", didYouMean("", verb, verbs) + "'weave help' lists the commands."}
+func unknownVerb(app *cli.App, verb string) error {
+	return &usageError{"Unknown weave command '" + verb + "'", didYouMean("", verb, app.VisibleCommands()) + "'weave help' lists the commands."}
 }
 
 // didYouMean proposes the command that a mistyped one is most like, if any is.
 func didYouMean(parent, word string, commands []*cli.Command) string {
-	best := closest(word, names(commands))
+	var known []string
+	for _, c := range commands {
+		known = append(known, c.Names()...)
+	}
+	best := closest(word, known)
 	if best == "" {
 		return ""
 	}
 	return "Did you mean 'weave " + parent + best + "'? "
-}
-
-func names(commands []*cli.Command) []string {
-	var out []string
-	for _, c := range commands {
-		if !c.Hidden {
-			out = append(out, c.Names()...)
-		}
-	}
-	return out
 }
 
 // closest is the one of the known words that a mistyped one is most like; "" if none is.
@@ -58,21 +89,17 @@ func closest(word string, known []string) string {
 	return slices.MinFunc(near, func(a, b string) int { return cmp.Compare(distance(a), distance(b)) })
 }
 
-// choose finds the command that the first argument names, if v has such.
-func choose(v *cli.Command, args []string) (*cli.Command, []string, error) {
-	if len(v.Subcommands) == 0 {
-		return v, args, nil
-	}
+// subcommand returns the subcommand of v that the first argument names. It inherits the flags of v.
+func subcommand(v *cli.Command, args []string) (*cli.Command, error) {
 	if len(args) == 0 {
-		return nil, nil, misused(v, "the command is missing")
+		return nil, misused(v, "the command is missing")
 	}
-	for _, sub := range v.Subcommands {
-		if slices.Contains(sub.Names(), args[0]) {
-			sub.FullName, sub.Flags = v.Name+" "+sub.Name, v.Flags
-			return sub, args[1:], nil
-		}
+	sub := v.Command(args[0])
+	if sub == nil {
+		return nil, misused(v, strings.TrimSpace("unknown command '"+args[0]+"'. "+didYouMean(v.Name+" ", args[0], v.Subcommands)))
 	}
-	return nil, nil, misused(v, strings.TrimSpace("unknown command '"+args[0]+"'. "+didYouMean(v.Name+" ", args[0], v.Subcommands)))
+	sub.HelpName, sub.Flags = fullName(v)+" "+sub.Name, v.Flags
+	return sub, nil
 }
 
 // checkCount compares the number of arguments with what ArgsUsage says: <word> stands for one, [<word>] for one or none, and
@@ -112,16 +139,16 @@ func sortArgs(v *cli.Command, args []string) (flags, positionals []string, err e
 			continue
 		}
 		name, _, complete := strings.Cut(strings.TrimLeft(arg, "-"), "=")
-		known := slices.IndexFunc(v.Flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), name) })
-		if known < 0 {
+		f := findFlag(v.Flags, name)
+		if f == nil {
 			return nil, nil, unknownFlag(v, name)
 		}
-		flags = append(flags, arg)
-		if _, isBool := v.Flags[known].(*cli.BoolFlag); isBool || complete {
+		flags = append(flags, strings.Replace(arg, name, f.Names()[0], 1)) // package cli refuses two names of one flag
+		if !takesValue(f) || complete {
 			continue
 		}
 		if i++; i == len(args) {
-			left, _ := describe(v.Flags[known])
+			left, _ := describe(f)
 			return nil, nil, misused(v, "a value is missing: "+left)
 		}
 		flags = append(flags, args[i])
@@ -129,17 +156,45 @@ func sortArgs(v *cli.Command, args []string) (flags, positionals []string, err e
 	return flags, positionals, nil
 }
 
-// badValue explains the flag whose value the parser does not take.
-func badValue(v *cli.Command, err error) error {
-	_, rest, _ := strings.Cut(err.Error(), "for flag -") // the only place where package flag names it
-	name, _, _ := strings.Cut(rest, ":")
-	for _, f := range visible(v.Flags) {
+// findFlag returns the flag with the given name or alias, or nil.
+func findFlag(flags []cli.Flag, name string) cli.Flag {
+	for _, f := range flags {
 		if slices.Contains(f.Names(), name) {
-			left, right := describe(f)
-			return &usageError{fullName(v) + ": " + err.Error(), "Usage: " + left + ": " + right}
+			return f
 		}
 	}
-	return misused(v, err.Error())
+	return nil
+}
+
+func takesValue(f cli.Flag) bool { return f.(cli.DocGenerationFlag).TakesValue() }
+
+// valueHint describes the syntax of a flag whose value failed to parse. Packages flag and cli only say "parse error".
+func valueHint(f cli.Flag) string {
+	switch f.(type) {
+	case *cli.BoolFlag:
+		return "should be true or false"
+	case *cli.DurationFlag:
+		return "should be a time such as 30s or 2h"
+	}
+	return "should be a whole number"
+}
+
+// badValue rewrites the error for a flag's value that does not parse. Packages flag and cli name the flag only in the error's text.
+func badValue(c *cli.Context, err error, _ bool) error {
+	v := c.Command
+	fromEnv := regexp.MustCompile(`^could not parse (".*") as \w+ value from environment variable "(\w+)" for flag (\S+): .*`)
+	text := fromEnv.ReplaceAllString(err.Error(), "invalid value $1 of the variable $2 for flag -$3: parse error")
+	m := regexp.MustCompile(`^(invalid .* -(\S+): )[a-z ]+$`).FindStringSubmatch(text)
+	if m == nil {
+		return misused(v, text)
+	}
+	text = m[1] + valueHint(findFlag(v.Flags, m[2]))
+	f := findFlag(v.VisibleFlags(), m[2])
+	if f == nil || !takesValue(f) {
+		return misused(v, text)
+	}
+	left, right := describe(f)
+	return &usageError{fullName(v) + ": " + text, "Usage: " + left + ": " + right}
 }
 
 func unknownFlag(v *cli.Command, name string) error {
@@ -147,7 +202,7 @@ func unknownFlag(v *cli.Command, name string) error {
 		return flag.ErrHelp
 	}
 	var known []string
-	for _, f := range visible(v.Flags) {
+	for _, f := range v.VisibleFlags() {
 		known = append(known, f.Names()...)
 	}
 	proposal := ""

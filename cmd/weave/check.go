@@ -10,9 +10,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/check"
-	"weave.example/weave/internal/cli"
 	"weave.example/weave/internal/node/config"
 )
 

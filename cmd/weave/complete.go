@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
 )
 
 // Shells complete commands by asking the program: `weave complete -- WORD…` proposes what the last word may become. So completion
@@ -44,8 +44,7 @@ func (inv *invocation) completionVerbs() []*cli.Command {
 }
 
 func (inv *invocation) completion(c *cli.Context) error {
-	_, shell, _ := strings.Cut(fullName(c.Command), " completion ")
-	text, err := shellParts.ReadFile("completion/weave." + shell)
+	text, err := shellParts.ReadFile("completion/weave." + c.Command.Name)
 	return inv.print(string(text), err)
 }
 
@@ -53,21 +52,21 @@ func (inv *invocation) complete(c *cli.Context) error {
 	ctx, cancel := context.WithTimeout(c.Context, completionPatience)
 	defer cancel()
 	var b strings.Builder
-	for _, p := range inv.propose(ctx, c.Args().Slice()) {
+	for _, p := range inv.propose(ctx, c.App, c.Args().Slice()) {
 		b.WriteString(strings.TrimSuffix(p.word+"\t"+p.meaning, "\t") + "\n")
 	}
 	return inv.print(b.String(), nil)
 }
 
 // propose says what the last of the words after the program's name may become.
-func (inv *invocation) propose(ctx context.Context, words []string) []proposal {
+func (inv *invocation) propose(ctx context.Context, app *cli.App, words []string) []proposal {
 	words, typed := split(words)
 	prefix := ""
 	if name, value, ok := strings.Cut(typed, "="); ok && strings.HasPrefix(typed, "-") { // how zsh and fish see --flag=value
 		words, prefix, typed = append(words, name), name+"=", value
 	}
 	var out []proposal
-	for _, p := range inv.candidates(ctx, words, typed) {
+	for _, p := range inv.candidates(ctx, app, words, typed) {
 		if p.word == wordFiles {
 			return []proposal{p}
 		}
@@ -91,20 +90,19 @@ func split(words []string) (before []string, typed string) {
 }
 
 // candidates are all words that may follow others.
-func (inv *invocation) candidates(ctx context.Context, before []string, typed string) []proposal {
-	verbs := shown(inv.verbs())
+func (inv *invocation) candidates(ctx context.Context, app *cli.App, before []string, typed string) []proposal {
 	if len(before) == 0 || len(before) == 1 && before[0] == "help" {
-		return commandProposals(verbs)
+		return commandProposals(app.VisibleCommands())
 	}
-	i := slices.IndexFunc(verbs, func(v *cli.Command) bool { return v.Name == before[0] })
-	if i < 0 {
+	v, given, last := app.Command(before[0]), before[1:], before[len(before)-1]
+	if v == nil || v.Hidden {
 		return nil
 	}
-	v, given := verbs[i], before[1:]
-	if len(given) > 0 {
-		if f := flagNamed(v, given[len(given)-1]); f != nil && takesValue(f) {
-			name, _ := valueName(f.About().Usage)
-			return append(inv.arguments(ctx, "<"+name+">"), choices(f.About().Usage)...)
+	if strings.HasPrefix(last, "-") {
+		if f := findFlag(v.VisibleFlags(), strings.TrimLeft(last, "-")); f != nil && takesValue(f) {
+			usage := f.(cli.DocGenerationFlag).GetUsage()
+			name, _ := valueName(usage)
+			return append(inv.arguments(ctx, "<"+name+">"), choices(usage)...)
 		}
 	}
 	if strings.HasPrefix(typed, "-") {
@@ -131,30 +129,12 @@ func commandProposals(list []*cli.Command) []proposal {
 
 func flagProposals(v *cli.Command) []proposal {
 	var out []proposal
-	for _, f := range visible(v.Flags) {
+	for _, f := range v.VisibleFlags() {
 		left, right := describe(f)
 		word, _, _ := strings.Cut(left, " ")
 		out = append(out, proposal{word, right})
 	}
 	return append(out, proposal{"--help", "explain this command"})
-}
-
-// flagNamed is the flag that a word is, or nil.
-func flagNamed(v *cli.Command, word string) cli.Flag {
-	if !strings.HasPrefix(word, "-") {
-		return nil
-	}
-	for _, f := range visible(v.Flags) {
-		if slices.Contains(f.Names(), strings.TrimLeft(word, "-")) {
-			return f
-		}
-	}
-	return nil
-}
-
-func takesValue(f cli.Flag) bool {
-	_, isBool := f.(*cli.BoolFlag)
-	return !isBool
 }
 
 // harmless are words that a shell takes as they are. Names come from other hosts: one with a command in it must not get into the line

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"unicode"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/textfile"
 )
 
@@ -62,7 +63,7 @@ var rivals = [][]string{{"password", "password-file", "join"}, {peerFlag, "resum
 // variables lists those that stand for options. Package cli knows those of EnvVars by itself.
 var variables = map[string][]string{
 	"password": {"WEAVE_PASSWORD"}, "join": {"WEAVE_JOIN"},
-	"http-addr": {"WEAVE_HTTP_ADDR"}, "status-addr": {"WEAVE_STATUS_ADDR"}, "no-fastdp": {"WEAVE_NO_FASTDP"},
+	"http-addr": {"WEAVE_HTTP_ADDR"}, "status-addr": {"WEAVE_STATUS_ADDR"}, "no-fastdp": {"WEAVE_NO_FASTDP"}, "mtu": {"WEAVE_MTU"},
 	"tlscacert": {"DOCKER_CERT_PATH"}, "tlscert": {"DOCKER_CERT_PATH"}, "tlskey": {"DOCKER_CERT_PATH"},
 	"docker-api": {"DOCKER_HOST"},
 }
@@ -109,7 +110,7 @@ func (inv *invocation) readConfigFile(c *cli.Context) error {
 			continue
 		}
 		if err := c.Set(one.name, one.value); err != nil {
-			return fmt.Errorf("%s line %d: invalid %s %q: %w", path, one.line, one.name, one.value, err)
+			return fmt.Errorf("%s line %d: invalid %s %q: %s", path, one.line, one.name, one.value, valueHint(findFlag(c.Command.Flags, one.name)))
 		}
 		inv.file.used = append(inv.file.used, one)
 	}
@@ -183,7 +184,7 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 		return nil, err
 	}
 	one.bare = one.value == "" && !quoted
-	if _, isSwitch := f.(*cli.BoolFlag); isSwitch {
+	if !takesValue(f) {
 		if one.bare && !equals && !colon {
 			one.value = "true"
 		}
@@ -222,7 +223,7 @@ func findSetting(word string, flags []cli.Flag) (cli.Flag, error) {
 			if strings.EqualFold(n, name) {
 				return f, nil
 			}
-			if n == peerFlag || !f.About().Hidden {
+			if n == peerFlag || f.(cli.VisibleFlag).IsVisible() {
 				known = append(known, n)
 			}
 		}
@@ -285,8 +286,6 @@ func parseSwitch(text string) (string, error) {
 
 // isList tells whether an option takes several values.
 func isList(flags []cli.Flag, name string) bool {
-	return slices.ContainsFunc(flags, func(f cli.Flag) bool {
-		_, list := f.(*cli.StringSliceFlag)
-		return list && f.Names()[0] == name
-	})
+	_, list := findFlag(flags, name).(*cli.StringSliceFlag)
+	return list
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/url"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
 )
 
 // exposeFlags are those of expose.

@@ -7,18 +7,31 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
 )
 
 // The help is made from the commands themselves. A flag's Usage is its line; the word in backquotes there names its value.
 // A command's Usage is its line in `weave help`, ArgsUsage its arguments, Description what one line cannot say.
 
-// under files flags or commands under a heading of the help.
+// under puts flags or commands under a heading of the help.
 func under[T any](heading string, list ...T) []T {
 	for _, item := range list {
-		reflect.ValueOf(item).Elem().FieldByName("Category").SetString(heading)
+		field(item, "Category").SetString(heading)
 	}
 	return list
+}
+
+// hidden removes flags from the help.
+func hidden(flags []cli.Flag) []cli.Flag {
+	for _, f := range flags {
+		field(f, "Hidden").SetBool(true)
+	}
+	return flags
+}
+
+// field returns a field that all flag types of package cli have, but that no interface can set.
+func field(item any, name string) reflect.Value {
+	return reflect.ValueOf(item).Elem().FieldByName(name)
 }
 
 // terms are the placeholders that help explains where it uses them.
@@ -35,12 +48,36 @@ var terms = [][2]string{
 	{"<imported>", "name[:port][/udp] in the network"},
 }
 
-// overview is the help on everything: a line for each command.
-func overview(verbs []*cli.Command) string {
+// The help templates of package cli are replaced, because they sort headings and flags by name and have another layout.
+const (
+	overviewTemplate = `Usage: weave <command> [options] [arguments]
+{{template "lists" commandLists .VisibleCommands}}
+'weave <command> --help' explains a command and its options.
+
+` + whereThingsAre
+
+	commandTemplate = `{{synopsis .}}
+
+{{explanation .}}{{range parts .}}{{template "lists" .}}{{end}}`
+
+	// listsTemplate prints lists whose second columns all start at the same offset.
+	listsTemplate = `{{define "lists"}}{{$offset := columnOffset .}}{{range .}}
+{{.Heading}}:
+{{range .Rows}}{{printf "%-*s" $offset (print "  " .Left)}}{{wrap .Right $offset}}
+{{end}}{{end}}{{end}}`
+)
+
+// overview returns the text of `weave help`, which has one line for each command.
+func overview(app *cli.App) string { return renderHelp(overviewTemplate, app) }
+
+// helpOn returns the help of one command.
+func helpOn(v *cli.Command) string { return renderHelp(commandTemplate, v) }
+
+func renderHelp(template string, data any) string {
 	var b strings.Builder
-	b.WriteString("Usage: weave <command> [options] [arguments]\n")
-	writeLists(&b, commandLists(shown(verbs)))
-	b.WriteString("\n'weave <command> --help' explains a command and its options.\n\n" + whereThingsAre)
+	cli.HelpPrinterCustom(&b, template+listsTemplate, data, map[string]any{
+		"commandLists": commandLists, "synopsis": synopsis, "explanation": explanation, "parts": parts, "columnOffset": columnOffset,
+	})
 	return b.String()
 }
 
@@ -52,21 +89,6 @@ func commandLists(verbs []*cli.Command) []list {
 const whereThingsAre = `State is kept in WEAVE_STATE_DIR (/var/lib/weave for root, else ~/.local/state/weave), sockets in
 WEAVE_RUN_DIR (/run/weave for root, else $XDG_RUNTIME_DIR/weave).
 `
-
-// shown are the commands that people type.
-func shown(verbs []*cli.Command) []*cli.Command {
-	return slices.DeleteFunc(slices.Clone(verbs), func(v *cli.Command) bool { return v.Hidden })
-}
-
-// helpOn is the help on one command.
-func helpOn(v *cli.Command) string {
-	var b strings.Builder
-	b.WriteString(synopsis(v) + "\n\n" + explanation(v))
-	for _, p := range parts(v) {
-		writeLists(&b, p)
-	}
-	return b.String()
-}
 
 // explanation is what a command does, in sentences.
 func explanation(v *cli.Command) string {
@@ -82,9 +104,9 @@ func parts(v *cli.Command) [][]list {
 	subcommands := grouped(v.Subcommands, func(s *cli.Command) (group, left, right string) {
 		return "Commands", strings.TrimSpace(s.Name + " " + s.ArgsUsage), s.Usage
 	})
-	options := grouped(visible(v.Flags), func(f cli.Flag) (group, left, right string) {
+	options := grouped(v.VisibleFlags(), func(f cli.Flag) (group, left, right string) {
 		left, right = describe(f)
-		return cmp.Or(f.About().Category, "Options"), left, right
+		return cmp.Or(f.(cli.CategorizableFlag).GetCategory(), "Options"), left, right
 	})
 	text := synopsis(v) + explanation(v) + fmt.Sprint(subcommands, options)
 	used := slices.DeleteFunc(slices.Clone(terms), func(t [2]string) bool { return !strings.Contains(text, t[0]) })
@@ -101,7 +123,7 @@ func synopsis(v *cli.Command) string {
 		}
 		parts = append(parts, strings.Join(subs, "|"))
 	}
-	if len(visible(v.Flags)) > 0 {
+	if len(v.VisibleFlags()) > 0 {
 		parts = append(parts, "[options]")
 	}
 	if v.ArgsUsage != "" {
@@ -110,27 +132,26 @@ func synopsis(v *cli.Command) string {
 	return strings.Join(parts, " ")
 }
 
-func visible(flags []cli.Flag) []cli.Flag {
-	return slices.DeleteFunc(slices.Clone(flags), func(f cli.Flag) bool { return f.About().Hidden })
-}
-
 // describe makes the two columns of a flag's line: how it is written, and what it does.
 func describe(f cli.Flag) (left, right string) {
-	about := f.About()
-	value, text := valueName(about.Usage)
+	doc := f.(cli.DocGenerationFlag)
+	value, text := valueName(doc.GetUsage())
 	left = dashed(f.Names()[0])
-	fallback := about.Default
+	fallback := doc.GetDefaultText()
 	switch flag := f.(type) {
 	case *cli.BoolFlag:
-		if flag.Value && fallback == "" { // on, unless somebody says so
+		if fallback = flag.DefaultText; flag.Value && fallback == "" { // on by default
 			left += "=false"
 		}
+	case *cli.StringFlag:
+		fallback = cmp.Or(flag.DefaultText, flag.Value) // without the quotes that package cli adds
+		left += " <" + value + ">"
 	case *cli.StringSliceFlag:
 		left += " <" + value + ">..."
 	default:
 		left += " <" + value + ">"
 	}
-	for _, env := range about.EnvVars {
+	for _, env := range doc.GetEnvVars() {
 		fallback += " or $" + env
 	}
 	if !slices.Contains([]string{"", "0", "0s"}, fallback) {
@@ -156,43 +177,34 @@ func valueName(usage string) (value, text string) {
 
 // list is a heading with lines of two columns.
 type list struct {
-	heading string
-	rows    [][2]string
+	Heading string
+	Rows    []row
 }
+
+type row struct{ Left, Right string }
 
 // grouped makes a line of each item, and a list of each group.
 func grouped[T any](items []T, columns func(T) (group, left, right string)) []list {
 	var lists []list
 	for _, item := range items {
 		group, left, right := columns(item)
-		i := slices.IndexFunc(lists, func(l list) bool { return l.heading == group })
+		i := slices.IndexFunc(lists, func(l list) bool { return l.Heading == group })
 		if i < 0 {
 			i = len(lists)
-			lists = append(lists, list{heading: group})
+			lists = append(lists, list{Heading: group})
 		}
-		lists[i].rows = append(lists[i].rows, [2]string{left, right})
+		lists[i].Rows = append(lists[i].Rows, row{left, right})
 	}
 	return lists
 }
 
-// writeLists writes lists in columns that they share.
-func writeLists(b *strings.Builder, lists []list) {
+// columnOffset returns where the second column starts: after the widest first column and two spaces on each side of it.
+func columnOffset(lists []list) int {
 	width := 0
 	for _, l := range lists {
-		for _, row := range l.rows {
-			width = max(width, len(row[0]))
+		for _, r := range l.Rows {
+			width = max(width, len(r.Left))
 		}
 	}
-	for _, l := range lists {
-		fmt.Fprintf(b, "\n%s:\n", l.heading)
-		writeColumns(b, l.rows, width)
-	}
-}
-
-// writeColumns writes rows of two columns, the first of a given width.
-func writeColumns(b *strings.Builder, rows [][2]string, width int) {
-	for _, row := range rows {
-		text := strings.ReplaceAll(row[1], "\n", "\n"+strings.Repeat(" ", width+4))
-		fmt.Fprintf(b, "  %-*s  %s\n", width, row[0], text)
-	}
+	return width + 4
 }

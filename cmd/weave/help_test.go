@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
 )
 
 // widest is what a line of help may have, in characters.
@@ -14,7 +14,7 @@ const widest = 120
 func TestHelp(t *testing.T) {
 	inv := &invocation{}
 	verbs := inv.verbs()
-	all := overview(verbs)
+	all := overview(newApp(verbs, nil))
 	checkWidth(t, "help", all)
 	for _, v := range verbs {
 		if v.Usage == "" || v.Category == "" && !v.Hidden {
@@ -26,11 +26,11 @@ func TestHelp(t *testing.T) {
 		}
 		text := helpOn(v)
 		checkWidth(t, v.Name, text)
-		for _, f := range visible(v.Flags) {
-			value, usage := valueName(f.About().Usage)
+		for _, f := range v.VisibleFlags() {
+			value, usage := valueName(f.(cli.DocGenerationFlag).GetUsage())
 			if _, isBool := f.(*cli.BoolFlag); usage == "" || isBool != (value == "") {
 				t.Errorf("weave %s %s: its Usage is %q, should say what it does, with the name of a value in backquotes",
-					v.Name, dashed(f.Names()[0]), f.About().Usage)
+					v.Name, dashed(f.Names()[0]), f.(cli.DocGenerationFlag).GetUsage())
 			}
 			if left, right := describe(f); !strings.Contains(text, "\n  "+left+" ") || !strings.Contains(text, "  "+right+"\n") {
 				t.Errorf("weave %s --help lacks %q, %q", v.Name, left, right)

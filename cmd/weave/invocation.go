@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 	"weave.example/weave/internal/node/config"
 )
 
@@ -85,44 +85,49 @@ func (inv *invocation) run(ctx context.Context, args []string) int {
 }
 
 func (inv *invocation) dispatch(ctx context.Context, args []string) error {
-	verbs := inv.verbs()
+	app := newApp(inv.verbs(), inv.stderr)
 	if len(args) == 0 {
-		return &exitError{codeFailed, overview(verbs)}
+		return &exitError{codeFailed, overview(app)}
 	}
 	verb, rest := args[0], args[1:]
 	switch verb {
 	case "help", "--help", "-h":
-		return inv.help(verbs, rest)
+		return inv.help(app, rest)
 	case "--version":
 		verb = "version"
 	}
-	for _, removed := range removedVerbs {
-		if verb == removed {
-			return &exitError{codeFailed, "The 'weave " + verb + "' command has been removed as of Weave Net version 2.0\n" +
-				"Please see release notes for further information"}
-		}
+	if slices.Contains(removedVerbs, verb) {
+		return &exitError{codeFailed, "The 'weave " + verb + "' command has been removed as of Weave Net version 2.0\n" +
+			"Please see release notes for further information"}
 	}
 	var err error
 	if inv.dirs, err = findDirs(); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(verbs, func(v *cli.Command) bool { return v.Name == verb }); i >= 0 {
-		return inv.execute(ctx, verbs[i], rest)
+	v := app.Command(verb)
+	if v == nil {
+		return unknownVerb(app, verb)
 	}
-	return unknownVerb(verbs, verb)
+	line, err := normalize(v, rest)
+	if errors.Is(err, flag.ErrHelp) {
+		return inv.showHelp(helpOn(v))
+	}
+	if err != nil {
+		return err
+	}
+	return app.RunContext(ctx, line)
 }
 
-// help prints what is known of a command, or of all.
-func (inv *invocation) help(verbs []*cli.Command, args []string) error {
-	text := overview(verbs)
-	if len(args) > 0 {
-		i := slices.IndexFunc(verbs, func(v *cli.Command) bool { return v.Name == args[0] })
-		if i < 0 {
-			return unknownVerb(verbs, args[0])
-		}
-		text = helpOn(verbs[i])
+// help prints the help of the named command, or the overview.
+func (inv *invocation) help(app *cli.App, args []string) error {
+	if len(args) == 0 {
+		return inv.showHelp(overview(app))
 	}
-	return inv.showHelp(text)
+	v := app.Command(args[0])
+	if v == nil {
+		return unknownVerb(app, args[0])
+	}
+	return inv.showHelp(helpOn(v))
 }
 
 // showHelp writes help to standard error, as Weave Net's script did; but to a pager or grep that somebody at a terminal uses.
@@ -133,24 +138,6 @@ func (inv *invocation) showHelp(text string) error {
 	}
 	_, err := io.WriteString(out, text)
 	return err
-}
-
-// execute runs a command with its options and arguments.
-func (inv *invocation) execute(ctx context.Context, v *cli.Command, args []string) error {
-	flags, positionals, err := sortArgs(v, args)
-	if errors.Is(err, flag.ErrHelp) {
-		return inv.showHelp(helpOn(v))
-	}
-	if err != nil {
-		return err
-	}
-	if v, positionals, err = choose(v, positionals); err != nil {
-		return err
-	}
-	if err := checkCount(v, positionals); err != nil {
-		return err
-	}
-	return cli.Shell{Stderr: inv.stderr, Misused: badValue}.Run(ctx, v, flags, positionals)
 }
 
 // outcome maps an error to what Weave Net's users know: the exit code and the text on stderr.

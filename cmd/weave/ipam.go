@@ -7,7 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/node/config"
 )
 

@@ -16,9 +16,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/check"
-	"weave.example/weave/internal/cli"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/kubernetes/client"
 )
@@ -47,14 +48,6 @@ func (inv *invocation) kubeVerb() *cli.Command {
 		Description: "Takes the options of 'weave launch', too, such as --ipalloc-range and --mtu.",
 		Flags:       append(flags, hidden(launchFlags())...),
 	}
-}
-
-// hidden keeps flags out of a help that has them elsewhere.
-func hidden(flags []cli.Flag) []cli.Flag {
-	for _, f := range flags {
-		f.Hide()
-	}
-	return flags
 }
 
 // kubePod is one run of `weave kube`.

@@ -14,9 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
-
-	"weave.example/weave/internal/cli"
 )
 
 // How the processes of one launch know their part: by environment, which only their user can read.

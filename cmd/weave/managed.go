@@ -12,7 +12,8 @@ import (
 	"strings"
 	"syscall"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/managed"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/docker"

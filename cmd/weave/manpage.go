@@ -4,14 +4,15 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 )
 
 // The manual page is the help on all commands, set by man(7)'s macros.
 
-func (inv *invocation) manpage(*cli.Context) error {
-	return inv.print(manual(shown(inv.verbs())), nil)
+func (inv *invocation) manpage(c *cli.Context) error {
+	return inv.print(manual(c.App.VisibleCommands()), nil)
 }
 
 func manual(verbs []*cli.Command) string {
@@ -35,9 +36,9 @@ func manual(verbs []*cli.Command) string {
 }
 
 func writeTagged(b *strings.Builder, l list) {
-	fmt.Fprintf(b, ".SS %s\n", roff(l.heading))
-	for _, row := range l.rows {
-		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", roff(row[0]), roff(row[1]))
+	fmt.Fprintf(b, ".SS %s\n", roff(l.Heading))
+	for _, row := range l.Rows {
+		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", roff(row.Left), roff(row.Right))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 // The manual page has all that the help on each command says, and is one that man can show.
 func TestManualHasTheHelp(t *testing.T) {
-	verbs := shown((&invocation{}).verbs())
+	verbs := newApp((&invocation{}).verbs(), nil).VisibleCommands()
 	page := manual(verbs)
 	formatted := ""
 	if _, err := exec.LookPath("groff"); err == nil {
@@ -29,8 +29,8 @@ func TestManualHasTheHelp(t *testing.T) {
 		texts := []string{synopsis(v)[len("Usage: "):], explanation(v)}
 		for _, part := range parts(v) {
 			for _, l := range part {
-				for _, row := range l.rows {
-					texts = append(texts, row[0], row[1])
+				for _, row := range l.Rows {
+					texts = append(texts, row.Left, row.Right)
 				}
 			}
 		}

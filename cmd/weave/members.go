@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
 )
 
 // expel cuts hosts off, and then takes over what they owned of the address range.

@@ -13,7 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/textfile"
 )
 

@@ -7,8 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 	"weave.example/weave/internal/node/podmanplugin"
 )
 

@@ -14,8 +14,9 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 	"weave.example/weave/internal/node/config"
 )
 
@@ -68,8 +69,8 @@ func trafficFlags() []cli.Flag {
 			Name: "cipher", Usage: "`cipher` of traffic: aes-gcm, aes-gcm-std, chacha20 or auto", Value: config.CipherAuto,
 		},
 		&cli.StringFlag{
-			Name: "mtu", Usage: "MTU of containers in `bytes`, or auto", DefaultText: strconv.Itoa(config.DefaultMTU),
-			EnvVars: []string{"WEAVE_MTU"},
+			Name: "mtu", Usage: "MTU of containers in `bytes`, or auto", DefaultText: strconv.Itoa(config.DefaultMTU) + " or $WEAVE_MTU",
+			Value: os.Getenv("WEAVE_MTU"),
 		},
 		&cli.BoolFlag{
 			Name: "no-fastdp", Usage: "do not use the kernel path", DefaultText: "off, or $WEAVE_NO_FASTDP",

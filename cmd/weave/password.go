@@ -4,7 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/node/config"
 )
 

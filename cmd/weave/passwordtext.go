@@ -7,7 +7,8 @@ import (
 	"os"
 	"strings"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/textfile"
 )
 
@@ -50,7 +51,7 @@ func readPasswords(c *cli.Context, path string) ([]string, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if err != nil { // earlier releases took it so, and whole networks may have it so
-		fmt.Fprintf(c.Stderr, "WARNING: %s: %v, or hosts where it is typed refuse this one\n", path, err)
+		fmt.Fprintf(c.App.ErrWriter, "WARNING: %s: %v, or hosts where it is typed refuse this one\n", path, err)
 	}
 	if strings.HasPrefix(string(raw), textfile.Mark) { // which earlier releases took for a part of the first
 		text = textfile.Mark + text

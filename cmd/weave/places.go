@@ -8,8 +8,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 )
 
 // addressesAndTarget splits the arguments of attach and detach: any number of addresses, then one target.

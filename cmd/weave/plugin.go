@@ -9,7 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/resident"

@@ -3,7 +3,8 @@ package main
 import (
 	"fmt"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/textfile"
 )

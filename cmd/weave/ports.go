@@ -14,7 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/node/config"
 )
 

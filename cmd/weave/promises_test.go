@@ -10,8 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 )
 
 // testdata/promises.txt lists what users of the releases 29f4466 and 2e03614 got to rely on, a thing a line, as functions here listed it for

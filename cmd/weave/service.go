@@ -3,8 +3,9 @@ package main
 import (
 	"context"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 )
 
 // serviceVerbs lead ports of the host to containers (export), and of its exposed addresses to elsewhere (import).

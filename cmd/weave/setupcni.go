@@ -11,7 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/runtime/shim"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
 )
 
 // hookFile is an oci-hooks(5) configuration, version 1.0.0.

@@ -8,8 +8,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 	"weave.example/weave/runtime/shim"
 )
 

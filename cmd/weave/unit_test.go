@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -13,37 +12,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
 )
-
-func TestSortArgs(t *testing.T) {
-	v := &cli.Command{Name: "v", Flags: []cli.Flag{&cli.BoolFlag{Name: "b"}, &cli.StringFlag{Name: "s", Aliases: []string{"alias"}}}}
-	for _, c := range []struct{ in, flags, rest string }{
-		{"x --s v y -b z", "--s v -b", "x y z"},
-		{"x --s=v y", "--s=v", "x y"},
-		{"--b=false x", "--b=false", "x"},
-		{"x -s --b", "-s --b", "x"},
-		{"x -alias v", "-alias v", "x"},
-		{"x -- --s v", "", "x --s v"},
-		{"- x", "", "- x"},
-	} {
-		flags, rest, err := sortArgs(v, strings.Fields(c.in))
-		if err != nil || strings.Join(flags, " ") != c.flags || strings.Join(rest, " ") != c.rest {
-			t.Errorf("%q: %q, %q, %v", c.in, flags, rest, err)
-		}
-	}
-	for _, c := range []struct{ in, reason string }{
-		{"x -s", "weave v: a value is missing: -s <>"},
-		{"x --unknown=1 y", "weave v: unknown option --unknown\n"},
-		{"--alas v", "Did you mean --alias?"},
-		{"x --help", flag.ErrHelp.Error()},
-	} {
-		if _, _, err := sortArgs(v, strings.Fields(c.in)); err == nil || !strings.Contains(err.Error(), c.reason) {
-			t.Errorf("%q: %v, want %q", c.in, err, c.reason)
-		}
-	}
-}
 
 func TestParseName(t *testing.T) {
 	for in, want := range map[string]string{
@@ -128,16 +98,17 @@ func TestAbsoluteTarget(t *testing.T) {
 // What launch was asked for arrives whole at the processes that it starts, and no secret of it stands on their command line.
 func TestHandover(t *testing.T) {
 	var want options
-	launch := &cli.Command{Name: "launch", Flags: launchFlags(), Action: func(c *cli.Context) (err error) {
+	launch := &cli.Command{Name: "launch", ArgsUsage: "[<peer> ...]", Flags: launchFlags(), Action: func(c *cli.Context) (err error) {
 		want, err = readOptions(c, dirs{state: "/s", run: "/r"})
 		return err
 	}}
-	if err := (cli.Shell{}).Run(t.Context(), launch, []string{
+	if err := runCommand(t, launch,
 		"--name=8a:3e:3e:3e:3e:3e", "--nickname=host1", "--port=7000", "--password=a secret, and more", "--log-level=debug",
 		"--no-restart", "--host=192.0.2.1", "--advertise-address=192.0.2.9", "--trusted-subnets=192.0.2.0/24", "--mtu=auto", "--ipalloc-range=10.2.0.0/16",
 		"--ipalloc-init=seed=8a:3e:3e:3e:3e:3e", "--reclaim-after=1h", "--dns-domain=a.b", "--dns-upstream=192.0.2.53", "--runtime=docker", "--docker-api=unix:///d",
 		"--hostname-match=^(x+)$", "--hostname-replacement=$1", "-H=tcp://127.0.0.1:1", "--rewrite-inspect",
-	}, []string{"peer1", "peer2:1"}); err != nil {
+		"peer1", "peer2:1",
+	); err != nil {
 		t.Fatal(err)
 	}
 	name, value, _ := strings.Cut(want.pack(), "=")
@@ -161,12 +132,12 @@ func TestHandover(t *testing.T) {
 func TestPasswordSources(t *testing.T) {
 	read := func(args ...string) (string, error) {
 		var got string
-		launch := &cli.Command{Flags: launchFlags(), Action: func(c *cli.Context) error {
+		launch := &cli.Command{Name: "launch", Flags: launchFlags(), Action: func(c *cli.Context) error {
 			opts, err := readOptions(c, dirs{})
 			got = strings.Join(opts.node.Passwords, "|")
 			return err
 		}}
-		err := cli.Shell{Stderr: io.Discard}.Run(t.Context(), launch, args, nil)
+		err := runCommand(t, launch, args...)
 		return got, err
 	}
 	file := filepath.Join(t.TempDir(), "passwords")

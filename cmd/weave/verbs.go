@@ -8,8 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/cli"
 )
 
 // verbs lists the commands. Each is described here, each flag where it is defined: help.go makes the help of both.
