@@ -56,38 +56,41 @@ func (s settings) locate(err error) error {
 	return fmt.Errorf("%w\n%s", err, strings.Join(slices.Compact(at), "\n"))
 }
 
-// rivals are options that a file has in vain if the command line or the environment has another of the group: they answer the
-// same question.
-var rivals = [][]string{{"password", "password-file", "join"}, {peerFlag, "resume"}}
-
-// variables lists those that stand for options. Package cli knows those of EnvVars by itself.
-var variables = map[string][]string{
-	"password": {"WEAVE_PASSWORD"}, "join": {"WEAVE_JOIN"},
-	"http-addr": {"WEAVE_HTTP_ADDR"}, "status-addr": {"WEAVE_STATUS_ADDR"}, "no-fastdp": {"WEAVE_NO_FASTDP"}, "mtu": {"WEAVE_MTU"},
-	"tlscacert": {"DOCKER_CERT_PATH"}, "tlscert": {"DOCKER_CERT_PATH"}, "tlskey": {"DOCKER_CERT_PATH"},
-	"docker-api": {"DOCKER_HOST"},
-}
-
-// chosen tells whether a flag or a variable decides an option.
-func chosen(c *cli.Context, name string) bool {
-	switch {
+// given reports whether the command line or the environment sets the option.
+func (row option) given(c *cli.Context) bool {
+	switch name := row.name(); {
 	case c.IsSet(name), name == peerFlag && c.NArg() > 0:
 		return true
-	case name == "docker-api": // the variable may name our own proxy, which says nothing
-		return os.Getenv(envDockerHost) != "" && dockerEndpoint(func(v string) string {
-			if v == envDockerHost {
-				return os.Getenv(v)
-			}
-			return ""
-		}) == os.Getenv(envDockerHost)
+	case name == "docker-api": // DOCKER_HOST does not count if it names weave's own proxy
+		host := os.Getenv(envDockerHost)
+		return host == dockerEndpoint(func(v string) string { return map[string]string{envDockerHost: host}[v] })
 	}
-	return slices.ContainsFunc(variables[name], func(v string) bool { return os.Getenv(v) != "" })
+	return row.env != "" && os.Getenv(row.env) != ""
+}
+
+// overridden returns the names of the options that the configuration file must not set, because they or an alternative were given.
+func overridden(c *cli.Context) map[string]bool {
+	rows, names := launchOptions(), map[string]bool{}
+	for _, f := range c.Command.Flags { // includes the flags that only `weave kube` has
+		names[f.Names()[0]] = c.IsSet(f.Names()[0])
+	}
+	for _, row := range rows {
+		if !row.given(c) {
+			continue
+		}
+		for _, other := range rows {
+			if other.flag == row.flag || row.choice != "" && other.choice == row.choice {
+				names[other.name()] = true
+			}
+		}
+	}
+	return names
 }
 
 // readConfigFile sets the options of launch that its file has and nobody chose otherwise.
 func (inv *invocation) readConfigFile(c *cli.Context) error {
-	path := c.String("config")
-	if !c.IsSet("config") {
+	path := c.String(configFlag)
+	if !c.IsSet(configFlag) {
 		return nil
 	}
 	all, err := loadSettings(path, c.Command.Flags)
@@ -95,18 +98,9 @@ func (inv *invocation) readConfigFile(c *cli.Context) error {
 		return err
 	}
 	inv.file.path = path
-	decided := map[string]bool{}
+	skip := overridden(c)
 	for _, one := range all {
-		group := []string{one.name}
-		for _, r := range rivals {
-			if slices.Contains(r, one.name) {
-				group = r
-			}
-		}
-		decided[one.name] = slices.ContainsFunc(group, func(name string) bool { return chosen(c, name) })
-	}
-	for _, one := range all {
-		if decided[one.name] {
+		if skip[one.name] {
 			continue
 		}
 		if err := c.Set(one.name, one.value); err != nil {
@@ -200,7 +194,7 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 		return []setting{one}, nil
 	}
 	var peers []setting
-	for _, peer := range strings.FieldsFunc(one.value, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+	for _, peer := range commaList([]string{one.value}) {
 		peers = append(peers, setting{name: peerFlag, value: peer})
 	}
 	return peers, nil

@@ -35,7 +35,7 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 		return err
 	}
 	defer lock.release()
-	if opts.anyPort {
+	if opts.node.PortFound && !supervised {
 		if err := inv.keepPort(opts.node.Port); err != nil {
 			return err
 		}

@@ -18,27 +18,6 @@ const (
 	saysEvery = time.Second
 )
 
-// addressFlags are the flags of launch about addresses.
-func addressFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{
-			Name: "ipalloc-range", Aliases: []string{"iprange"}, Usage: "`subnet` to allocate from; \"\" is none", Value: config.DefaultRange,
-		},
-		&cli.StringFlag{Name: "ipalloc-default-subnet", Usage: "`subnet` that net:default stands for", DefaultText: "the range"},
-		&cli.StringFlag{Name: "ipalloc-init", Usage: "`mode` in which peers first divide the range", DefaultText: "consensus"},
-		&cli.StringFlag{Name: "ipalloc-range-v6", Usage: "`subnet` of IPv6 addresses, a /64", DefaultText: "derived from the range"},
-		&cli.BoolFlag{Name: "ipv6", Usage: "allocate no IPv6 addresses", Value: true},
-		&cli.DurationFlag{Name: "reclaim-after", Usage: "take over the addresses of peers gone for this `time`", DefaultText: "never"},
-	}
-}
-
-func readAddressFlags(c *cli.Context) config.AddressFlags {
-	return config.AddressFlags{
-		Range: c.String("ipalloc-range"), DefaultSubnet: c.String("ipalloc-default-subnet"), Init: c.String("ipalloc-init"),
-		RangeV6: c.String("ipalloc-range-v6"), NoIPv6: !c.Bool("ipv6"), ReclaimAfter: c.Duration("reclaim-after"),
-	}
-}
-
 // checkRange compares the range with the host's routes: what containers use, the host could not reach by its own. A range
 // that was asked for is only warned of.
 func (inv *invocation) checkRange(c *cli.Context, cfg config.AddressConfig) error {

@@ -10,12 +10,16 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/api"
 )
 
 // How the processes of one launch know their part: by environment, which only their user can read.
@@ -41,29 +45,26 @@ const (
 func (inv *invocation) launch(c *cli.Context) error { return inv.dirs.explain(inv.start(c)) }
 
 func (inv *invocation) start(c *cli.Context) error {
-	role := os.Getenv(envRole)
-	if role == "" { // first: the port of a daemon that runs is not waited for
-		if err := inv.dirs.checkRoot(); err != nil {
-			return err
-		}
-		if err := inv.refuseSecond(c.Context); err != nil {
-			return err
-		}
-	}
-	if role != "" {
+	if role := os.Getenv(envRole); role != "" {
 		return inv.takePart(role)
+	}
+	if err := inv.dirs.checkRoot(); err != nil {
+		return err
+	}
+	if err := inv.refuseSecond(c.Context); err != nil { // before readOptions, which would wait for the running daemon's port
+		return err
 	}
 	opts, err := readOptions(c, inv.dirs)
 	if err != nil {
 		return inv.file.locate(err)
 	}
-	for _, name := range deadFlags {
-		if c.IsSet(name) {
-			inv.warn("--%s is ignored: the service it was for no longer exists", name)
-		}
+	for _, address := range opts.node.Proxy.Open() {
+		inv.warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
 	}
-	if c.IsSet("no-detect-tls") {
-		inv.warn("--no-detect-tls is ignored: the flags of dockerd never are looked at")
+	for _, row := range launchOptions() {
+		if row.ignored != "" && c.IsSet(row.name()) {
+			inv.warn("--%s is ignored: %s", row.name(), row.ignored)
+		}
 	}
 	for _, problem := range unresolved(c.Context, opts.node.Peers) {
 		inv.warn("%v; weave starts, and tries it again and again", problem)
@@ -83,18 +84,6 @@ func (inv *invocation) start(c *cli.Context) error {
 		return inv.daemon(opts, false)
 	}
 	return inv.background(c.Context, opts)
-}
-
-// beforeLaunch completes the options by those of the configuration file. The processes of a launch get them all as they are.
-func (inv *invocation) beforeLaunch(c *cli.Context) error {
-	if os.Getenv(envRole) != "" {
-		return nil
-	}
-	if err := inv.readConfigFile(c); err != nil {
-		return err
-	}
-	inv.warnOpenProxy(c)
-	return nil
 }
 
 // takePart is what the processes of a launch do.
@@ -279,4 +268,21 @@ func tail(path string, start int64) string {
 	}
 	lines := strings.SplitAfter(string(text), "\n")
 	return strings.Join(lines[max(0, len(lines)-logTailLines-1):], "")
+}
+
+// resolveTimeout limits how long launch waits for the names of peers to resolve.
+const resolveTimeout = 2 * time.Second
+
+// unresolved says which peers' names have no address. That may be a mistake, or the host starts and has no name server
+// yet: nobody waits long to find out, as the daemon looks names up again for each attempt.
+func unresolved(ctx context.Context, peers []string) []error {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	errs := make([]error, len(peers))
+	var lookups sync.WaitGroup
+	for i, peer := range peers {
+		lookups.Go(func() { errs[i] = api.CheckTarget(ctx, nil, peer) })
+	}
+	lookups.Wait()
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }

@@ -15,31 +15,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/config"
 )
 
 // lookupTimeout is longer than the daemon waits for other name servers.
 const lookupTimeout = 10 * time.Second
-
-// dnsFlags are the flags of launch about names.
-func dnsFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "no-dns", Usage: "serve no names"},
-		&cli.StringFlag{Name: "dns-domain", Usage: "`domain` of the network's names", Value: config.DefaultDomain},
-		&cli.IntFlag{Name: "dns-ttl", Usage: "`seconds` that clients may cache an answer", Value: config.DefaultTTL},
-		&cli.StringFlag{Name: "dns-listen-address", Usage: "`IP:port` of the name server", DefaultText: "an address of the bridge"},
-		&cli.StringSliceFlag{Name: "dns-upstream", Usage: "`IP[:port]` of a server for all other names", DefaultText: "from resolv.conf"},
-		&cli.DurationFlag{Name: "dns-fallback-timeout", Usage: "`time` that each of these servers may take", Value: config.DefaultFallback},
-		&cli.StringFlag{Name: "resolv-conf", Usage: "`file` that names the host's servers", Value: config.DefaultResolv},
-	}
-}
-
-func readNameFlags(c *cli.Context) config.NameFlags {
-	return config.NameFlags{
-		Off: c.Bool("no-dns"), Domain: c.String("dns-domain"), TTL: c.Int("dns-ttl"), Listen: c.String("dns-listen-address"),
-		Upstreams: commaList(c.StringSlice("dns-upstream")), Fallback: c.Duration("dns-fallback-timeout"), ResolvConf: c.String("resolv-conf"),
-	}
-}
 
 func attachNameFlags() []cli.Flag {
 	return []cli.Flag{

@@ -1,367 +1,407 @@
 package main
 
 import (
-	"context"
+	"cmp"
+	"errors"
 	"fmt"
-	"log/slog"
-	"net"
-	"net/netip"
+	"math"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
-	"time"
-	"unicode"
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 )
 
-const resolveTimeout = 2 * time.Second
+// Every option of launch is one row in a table below: its flag, its help, its check, and the field that receives its value. The command
+// line, the configuration file, the help and `weave kube` all use these rows. The supervisor and the daemon get the filled fields as JSON
+// (see handover), so a new option needs only a row and a field of config.Config.
 
-// Where status is served to everybody on the machine.
+// Default addresses of the read-only listeners, which every local user can reach.
 const (
 	defaultHTTP   = "127.0.0.1:6784"
 	defaultStatus = "127.0.0.1:6782"
 )
 
-// deadFlags configured services that no longer exist. Scripts still pass them.
-var deadFlags = []string{"token", "peer-discovery-url"}
-
-func launchFlags() []cli.Flag {
-	flags := slices.Concat(
-		under("Peers", peerFlags()...), under("Traffic between hosts", trafficFlags()...), under("Addresses", addressFlags()...),
-		under("Names", dnsFlags()...), under("Containers", engineFlags()...), under("Docker API proxy", proxyFlags()...),
-		under("Docker networks", pluginFlags()...),
-		under("The daemon", daemonFlags()...),
-	)
-	for _, name := range deadFlags {
-		flags = append(flags, &cli.StringFlag{Name: name, Hidden: true})
-	}
-	return append(flags, &cli.StringSliceFlag{Name: peerFlag, Hidden: true})
-}
-
-// peerFlags are about who connects to whom.
-func peerFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{Name: "name", Usage: "`MAC` address that names this peer", DefaultText: "derived from its key"},
-		&cli.StringFlag{Name: "nickname", Usage: "`name` shown beside it", DefaultText: "the host name, and the user's at another port"},
-		&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` of all peers; ends the clear kernel path", DefaultText: "$WEAVE_PASSWORD"},
-		&cli.StringFlag{Name: "password-file", Usage: "`file` with passwords, one per line; - is standard input"},
-		&cli.StringFlag{Name: "join", Usage: "`invitation` that 'weave invite' printed", DefaultText: "$WEAVE_JOIN"},
-		&cli.IntFlag{Name: "port", Usage: "TCP and UDP `port`; UDP uses the next one, too", Value: config.DefaultPort, EnvVars: []string{"WEAVE_PORT"}},
-		&cli.StringFlag{Name: "host", Usage: "listen on this `IP` address only", DefaultText: "all"},
-		&cli.StringSliceFlag{Name: "advertise-address", Usage: "another `IP[:port]` at which others reach this host"},
-		&cli.StringSliceFlag{Name: "trusted-subnets", Usage: "`subnets`, separated by commas: data to peers there is not encrypted"},
-		&cli.BoolFlag{Name: "no-discovery", Usage: "connect to the given peers only"},
-		&cli.IntFlag{Name: "conn-limit", Usage: "maximum `number` of connections; 0 is no limit", Value: config.DefaultConnLimit},
-		&cli.BoolFlag{Name: "resume", Usage: "connect to the peers of the last run"},
-	}
-}
-
-// trafficFlags are about how frames get to other hosts.
-func trafficFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{
-			Name: "cipher", Usage: "`cipher` of traffic: aes-gcm, aes-gcm-std, chacha20 or auto", Value: config.CipherAuto,
-		},
-		&cli.StringFlag{
-			Name: "mtu", Usage: "MTU of containers in `bytes`, or auto", DefaultText: strconv.Itoa(config.DefaultMTU) + " or $WEAVE_MTU",
-			Value: os.Getenv("WEAVE_MTU"),
-		},
-		&cli.BoolFlag{
-			Name: "no-fastdp", Usage: "do not use the kernel path", DefaultText: "off, or $WEAVE_NO_FASTDP",
-			Value: os.Getenv("WEAVE_NO_FASTDP") != "",
-		},
-		&cli.StringFlag{Name: "fastdp-encryption", Usage: "`method` on the kernel path: ipsec, wireguard or auto", Value: config.EncryptAuto},
-		&cli.StringFlag{Name: "tap", Usage: "`type` of TAP device: kernel, water (no offloads) or auto", Value: "auto"},
-		&cli.IntFlag{Name: "queues", Usage: "`number` of worker threads per direction", DefaultText: "half the CPUs, at most 4"},
-	}
-}
-
-// daemonFlags are about the process itself.
-func daemonFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{Name: configFlag, Usage: "`file` with options, one a line, for what is not given here"},
-		&cli.BoolFlag{Name: "foreground", Usage: "stay in the foreground, and log to standard error"},
-		&cli.BoolFlag{Name: "no-restart", Usage: "do not restart a daemon that died"},
-		&cli.StringFlag{Name: "log-level", Usage: "least `level` to log: debug, info, warning or error", Value: "info"},
-		&cli.StringFlag{
-			Name: "http-addr", Usage: "status and report at `IP:port`", DefaultText: defaultHTTP + " or $WEAVE_HTTP_ADDR",
-			Value: envOr("WEAVE_HTTP_ADDR", defaultHTTP),
-		},
-		&cli.StringFlag{
-			Name: "status-addr", Usage: "status and metrics at `IP:port`", DefaultText: defaultStatus + " or $WEAVE_STATUS_ADDR",
-			Value: envOr("WEAVE_STATUS_ADDR", defaultStatus),
-		},
-	}
-}
-
-// options are what launch was asked for, checked.
+// options holds the checked options of launch.
 type options struct {
 	node      config.Config // without Log and Instance
 	level     string
 	noRestart bool
-	anyPort   bool // nobody chose the port
 }
 
-// readOptions checks everything about an invocation of launch that can be checked without starting anything.
+// An option is one row of the table.
+type option struct {
+	flag cli.Flag
+	read reader // checks and stores the value; nil if other code reads the flag
+
+	env     string // an environment variable that supplies the value, and takes precedence over the configuration file
+	choice  string // options with the same choice are alternatives: giving one overrides all of them in the configuration file
+	ignored string // why the option has no effect; scripts still pass it
+}
+
+// An optionGroup holds the options under one heading of the help.
+type optionGroup struct {
+	heading string
+	options []option
+	off     string                   // a switch that makes launch skip the group
+	finish  func(*cli.Context) error // runs after the rows, for rules that involve several options
+}
+
+// groups returns the table, with rows that write to o. A group may use the results of the groups before it.
+func (o *options) groups() []optionGroup {
+	cfg := &o.node
+	return []optionGroup{
+		peerOptions(cfg), trafficOptions(cfg), addressOptions(cfg), nameOptions(&cfg.Names), containerOptions(cfg), proxyOptions(cfg),
+		pluginOptions(cfg), daemonOptions(o),
+	}
+}
+
+// launchOptions returns all rows, for callers that need only their descriptions.
+func launchOptions() []option {
+	var rows []option
+	for _, g := range new(options).groups() {
+		for _, row := range g.options {
+			under(g.heading, row.flag)
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+func launchFlags() []cli.Flag {
+	var flags []cli.Flag
+	for _, row := range launchOptions() {
+		flags = append(flags, row.flag)
+	}
+	return flags
+}
+
+func (row option) name() string { return row.flag.Names()[0] }
+
+// readOptions reads the options of launch, and checks all that can be checked without starting anything.
 func readOptions(c *cli.Context, d dirs) (options, error) {
-	cfg := config.Config{
-		Nickname:    c.String("nickname"),
-		Peers:       slices.Concat(c.Args().Slice(), c.StringSlice(peerFlag)),
-		Resume:      c.Bool("resume"),
-		NoDiscovery: c.Bool("no-discovery"),
-		ConnLimit:   c.Int("conn-limit"),
-		NoFast:      c.Bool("no-fastdp"),
-		Tap:         c.String("tap"), FastEncryption: c.String("fastdp-encryption"), Cipher: c.String("cipher"),
-		Queues:   c.Int("queues"),
-		Rootless: os.Geteuid() != 0,
-		Egress:   c.Bool("egress"), AllowSpoof: c.Bool("allow-spoof"),
-		Paths:     config.Paths{State: d.state, Run: d.run},
-		Listeners: config.Listeners{HTTP: c.String("http-addr"), Status: c.String("status-addr")},
-	}
-	var err error
-	if cfg.MTU, cfg.AutoMTU, err = parseMTU(c.String("mtu")); err != nil {
-		return options{}, err
-	}
-	if cfg.Name, err = parseName(c.String("name")); err != nil {
-		return options{}, err
-	}
-	if cfg.Passwords, err = launchPasswords(c); err != nil {
-		return options{}, err
-	}
-	if cfg.Invitation, err = launchInvitation(c, cfg.Passwords); err != nil {
-		return options{}, err
-	}
-	if err := readPlaces(c, &cfg); err != nil {
-		return options{}, err
-	}
-	chooseListeners(c, &cfg)
-	if cfg.Nickname == "" {
-		if cfg.Nickname, err = defaultNickname(cfg.Port); err != nil {
-			return options{}, err
+	o := options{node: config.Config{Rootless: os.Geteuid() != 0, Paths: config.Paths{State: d.state, Run: d.run}}}
+	for _, g := range o.groups() {
+		if g.off != "" && c.Bool(g.off) {
+			continue
+		}
+		for _, row := range g.options {
+			if row.read == nil {
+				continue
+			}
+			if err := row.read(c, row.name()); err != nil {
+				return options{}, err
+			}
+		}
+		if g.finish != nil {
+			if err := g.finish(c); err != nil {
+				return options{}, err
+			}
 		}
 	}
-	if cfg.Addresses, err = config.ParseAddressFlags(readAddressFlags(c)); err != nil {
-		return options{}, err
-	}
-	if cfg.Names, err = config.ParseNameFlags(readNameFlags(c)); err != nil {
-		return options{}, err
-	}
-	if cfg.Engines, err = config.ParseEngineFlags(readEngineFlags(c)); err != nil {
-		return options{}, err
-	}
-	if cfg.Proxy, err = config.ParseProxyFlags(readProxyFlags(c), d.run, &cfg.Engines); err != nil {
-		return options{}, err
-	}
-	if cfg.Plugin, err = config.ParsePluginFlags(readPluginFlags(c), cfg.Engines, cfg.Rootless); err != nil {
-		return options{}, err
-	}
-	if err := readPodFlags(c, &cfg); err != nil {
-		return options{}, err
-	}
-	cfg.PortFound = !c.IsSet("port")
-	opts := options{
-		node: cfg, level: c.String("log-level"), noRestart: c.Bool("no-restart"), anyPort: !c.IsSet("port"),
-	}
-	return opts, opts.check()
+	return o, nil
 }
 
-// readPlaces reads the flags that are about addresses of the underlay.
-func readPlaces(c *cli.Context, cfg *config.Config) (err error) {
-	if host := c.String("host"); host != "" {
-		if cfg.Host, err = netip.ParseAddr(host); err != nil {
-			return fmt.Errorf("invalid --host %q, should be an IP address of this host", host)
+func peerOptions(cfg *config.Config) optionGroup {
+	return optionGroup{heading: "Peers", options: []option{
+		{
+			flag: &cli.StringFlag{Name: "name", Usage: "`MAC` address that names this peer", DefaultText: "derived from its key"},
+			read: parsed(&cfg.Name, parseName),
+		},
+		{
+			flag: &cli.StringFlag{Name: "nickname", Usage: "`name` shown beside it", DefaultText: "the host name, and the user's at another port"},
+			read: into(&cfg.Nickname),
+		},
+		{
+			flag: &cli.StringSliceFlag{
+				Name: "password", KeepSpace: true, Usage: "`password` of all peers; ends the clear kernel path", DefaultText: "$WEAVE_PASSWORD",
+			},
+			env: "WEAVE_PASSWORD", choice: "secret",
+			read: func(c *cli.Context, _ string) (err error) {
+				cfg.Passwords, err = launchPasswords(c)
+				return err
+			},
+		},
+		{flag: &cli.StringFlag{Name: "password-file", Usage: "`file` with passwords, one per line; - is standard input"}, choice: "secret"},
+		{
+			flag: &cli.StringFlag{Name: "join", Usage: "`invitation` that 'weave invite' printed", DefaultText: "$WEAVE_JOIN"},
+			env:  "WEAVE_JOIN", choice: "secret",
+			read: func(c *cli.Context, _ string) (err error) {
+				cfg.Invitation, err = launchInvitation(c, cfg.Passwords)
+				return err
+			},
+		},
+		{
+			flag: &cli.IntFlag{
+				Name: "port", Usage: "TCP and UDP `port`; UDP uses the next one, too", Value: config.DefaultPort, EnvVars: []string{"WEAVE_PORT"},
+			},
+			read: checked(&cfg.Port, between(1, 65534), "1 to 65534 (the port after it is used too)"),
+		},
+		{
+			flag: &cli.StringFlag{Name: "host", Usage: "listen on this `IP` address only", DefaultText: "all"},
+			read: parsed(&cfg.Host, parseHost),
+		},
+		{
+			flag: &cli.StringSliceFlag{Name: "advertise-address", Usage: "another `IP[:port]` at which others reach this host"},
+			read: into(&cfg.Advertise),
+		},
+		{
+			flag: &cli.StringSliceFlag{Name: "trusted-subnets", Usage: "`subnets`, separated by commas: data to peers there is not encrypted"},
+			read: parsed(&cfg.TrustedSubnets, parseSubnets),
+		},
+		{flag: &cli.BoolFlag{Name: "no-discovery", Usage: "connect to the given peers only"}, read: into(&cfg.NoDiscovery)},
+		{
+			flag: &cli.IntFlag{Name: "conn-limit", Usage: "maximum `number` of connections; 0 is no limit", Value: config.DefaultConnLimit},
+			read: checked(&cfg.ConnLimit, between(0, math.MaxInt), "0 (no limit) or more"),
+		},
+		{flag: &cli.BoolFlag{Name: "resume", Usage: "connect to the peers of the last run"}, read: into(&cfg.Resume), choice: "peers"},
+		{flag: &cli.StringSliceFlag{Name: peerFlag, Hidden: true}, read: into(&cfg.Peers), choice: "peers"},
+	}, finish: func(c *cli.Context) (err error) {
+		if cfg.PortFound = !c.IsSet("port"); cfg.PortFound {
+			cfg.Port = choosePort(c.Context, dirs{state: cfg.Paths.State}, cfg.Host)
 		}
-	}
-	cfg.Port = choosePort(c, dirs{state: cfg.Paths.State}, cfg.Host)
-	if cfg.TrustedSubnets, err = parseSubnets(c.StringSlice("trusted-subnets")); err != nil {
-		return err
-	}
-	cfg.Advertise, err = parseAdvertised(c.StringSlice("advertise-address"), cfg.Port)
-	return err
-}
-
-func (o options) check() error {
-	cfg := o.node
-	if cfg.Port < 1 || cfg.Port > 65534 {
-		return fmt.Errorf("invalid --port %d, should be 1 to 65534 (the port after it is used too)", cfg.Port)
-	}
-	if !slices.Contains([]string{"auto", "kernel", "water"}, cfg.Tap) {
-		return fmt.Errorf("invalid --tap %q, should be auto, kernel or water", cfg.Tap)
-	}
-	if err := config.CheckEncryption(cfg.FastEncryption); err != nil {
-		return err
-	}
-	if err := config.CheckCipher(cfg.Cipher); err != nil {
-		return err
-	}
-	if cfg.Queues < 0 || cfg.Queues > config.MaxQueues {
-		return fmt.Errorf("invalid --queues %d, should be 1 to %d, or 0 to choose", cfg.Queues, config.MaxQueues)
-	}
-	if cfg.ConnLimit < 0 {
-		return fmt.Errorf("invalid --conn-limit %d, should be 0 (no limit) or more", cfg.ConnLimit)
-	}
-	if _, err := parseLevel(o.level); err != nil {
-		return err
-	}
-	for flag, addr := range map[string]string{"http-addr": cfg.Listeners.HTTP, "status-addr": cfg.Listeners.Status} {
-		if err := checkListenAddr(addr); err != nil {
-			return fmt.Errorf("invalid --%s %q, should be HOST:PORT or an absolute path: %w", flag, addr, err)
-		}
-	}
-	if cfg.Resume && len(cfg.Peers) > 0 {
-		return &exitError{codeFailed, "You must not specify an initial peer list in conjunction with --resume"}
-	}
-	for _, peer := range cfg.Peers {
-		if _, _, err := api.ParseTarget(peer); err != nil {
+		if cfg.Advertise, err = parseAdvertised(cfg.Advertise, cfg.Port); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// parseMTU reads a number of bytes, or auto; nothing and 0 leave it to the daemon.
-func parseMTU(text string) (mtu int, auto bool, err error) {
-	switch text {
-	case "", "0":
-		return 0, false, nil
-	case "auto":
-		return 0, true, nil
-	}
-	if mtu, err = strconv.Atoi(text); err != nil || mtu < config.MinMTU || mtu > config.MaxMTU {
-		return 0, false, fmt.Errorf("invalid --mtu %s, should be %d to %d, 0 for %d, or auto", text, config.MinMTU, config.MaxMTU, config.DefaultMTU)
-	}
-	return mtu, false, nil
-}
-
-// parseSubnets reads subnets, given several times or with commas between them.
-func parseSubnets(texts []string) ([]netip.Prefix, error) {
-	var out []netip.Prefix
-	for _, text := range commaList(texts) {
-		p, err := netip.ParsePrefix(text)
-		if err != nil {
-			return nil, fmt.Errorf("invalid --trusted-subnets %q, should be subnets such as 10.0.0.0/8 with commas between", text)
+		if cfg.Nickname == "" {
+			if cfg.Nickname, err = defaultNickname(cfg.Port); err != nil {
+				return err
+			}
 		}
-		out = append(out, p.Masked())
-	}
-	return out, nil
+		cfg.Peers = slices.Concat(c.Args().Slice(), cfg.Peers)
+		return checkPeers(cfg.Peers, cfg.Resume)
+	}}
 }
 
-// parseAdvertised reads addresses with or without a port, and completes them.
-func parseAdvertised(texts []string, port int) ([]string, error) {
-	var out []string
-	for _, text := range commaList(texts) {
-		ap, err := netip.ParseAddrPort(text)
-		if err != nil {
-			var a netip.Addr
-			a, err = netip.ParseAddr(strings.Trim(text, "[]"))
-			ap = netip.AddrPortFrom(a, uint16(port))
-		}
-		if err != nil || ap.Port() == 0 || ap.Addr().IsUnspecified() || ap.Addr().IsMulticast() {
-			return nil, fmt.Errorf("invalid --advertise-address %q, should be ip or ip:port, as others reach this host", text)
-		}
-		out = append(out, ap.String())
-	}
-	return out, nil
+func trafficOptions(cfg *config.Config) optionGroup {
+	return optionGroup{heading: "Traffic between hosts", options: []option{
+		{
+			flag: &cli.StringFlag{Name: "cipher", Usage: "`cipher` of traffic: aes-gcm, aes-gcm-std, chacha20 or auto", Value: config.CipherAuto},
+			read: into(&cfg.Cipher, config.CheckCipher),
+		},
+		{
+			flag: &cli.StringFlag{
+				Name: "mtu", Usage: "MTU of containers in `bytes`, or auto", DefaultText: strconv.Itoa(config.DefaultMTU) + " or $WEAVE_MTU",
+				Value: os.Getenv("WEAVE_MTU"),
+			},
+			env: "WEAVE_MTU",
+			read: func(c *cli.Context, name string) (err error) {
+				cfg.MTU, cfg.AutoMTU, err = parseMTU(c.String(name))
+				return err
+			},
+		},
+		{
+			flag: &cli.BoolFlag{
+				Name: "no-fastdp", Usage: "do not use the kernel path", DefaultText: "off, or $WEAVE_NO_FASTDP",
+				Value: os.Getenv("WEAVE_NO_FASTDP") != "",
+			},
+			env: "WEAVE_NO_FASTDP", read: into(&cfg.NoFast),
+		},
+		{
+			flag: &cli.StringFlag{Name: "fastdp-encryption", Usage: "`method` on the kernel path: ipsec, wireguard or auto", Value: config.EncryptAuto},
+			read: into(&cfg.FastEncryption, config.CheckEncryption),
+		},
+		{
+			flag: &cli.StringFlag{Name: "tap", Usage: "`type` of TAP device: kernel, water (no offloads) or auto", Value: "auto"},
+			read: checked(&cfg.Tap, oneOf("auto", "kernel", "water"), "auto, kernel or water"),
+		},
+		{
+			flag: &cli.IntFlag{Name: "queues", Usage: "`number` of worker threads per direction", DefaultText: "half the CPUs, at most 4"},
+			read: checked(&cfg.Queues, between(0, config.MaxQueues), fmt.Sprintf("1 to %d, or 0 to choose", config.MaxQueues)),
+		},
+	}}
 }
 
-// commaList splits texts at commas, with or without blanks around them.
-func commaList(texts []string) []string {
-	return strings.FieldsFunc(strings.Join(texts, ","), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
-}
-
-func checkListenAddr(addr string) error {
-	if addr == "" || strings.HasPrefix(addr, "/") {
-		return nil
-	}
-	_, port, err := net.SplitHostPort(addr)
-	if err != nil {
+// addressOptions are checked together, because each depends on the range.
+func addressOptions(cfg *config.Config) optionGroup {
+	var f config.AddressFlags
+	return optionGroup{heading: "Addresses", options: []option{
+		{
+			flag: &cli.StringFlag{
+				Name: "ipalloc-range", Aliases: []string{"iprange"}, Usage: "`subnet` to allocate from; \"\" is none", Value: config.DefaultRange,
+			},
+			read: into(&f.Range),
+		},
+		{
+			flag: &cli.StringFlag{Name: "ipalloc-default-subnet", Usage: "`subnet` that net:default stands for", DefaultText: "the range"},
+			read: into(&f.DefaultSubnet),
+		},
+		{
+			flag: &cli.StringFlag{Name: "ipalloc-init", Usage: "`mode` in which peers first divide the range", DefaultText: "consensus"},
+			read: into(&f.Init),
+		},
+		{
+			flag: &cli.StringFlag{Name: "ipalloc-range-v6", Usage: "`subnet` of IPv6 addresses, a /64", DefaultText: "derived from the range"},
+			read: into(&f.RangeV6),
+		},
+		{flag: &cli.BoolFlag{Name: "ipv6", Usage: "allocate no IPv6 addresses", Value: true}, read: negated(&f.NoIPv6)},
+		{
+			flag: &cli.DurationFlag{Name: "reclaim-after", Usage: "take over the addresses of peers gone for this `time`", DefaultText: "never"},
+			read: into(&f.ReclaimAfter),
+		},
+	}, finish: func(*cli.Context) (err error) {
+		cfg.Addresses, err = config.ParseAddressFlags(f)
 		return err
-	}
-	_, err = strconv.ParseUint(port, 10, 16)
-	return err
+	}}
 }
 
-// unresolved says which peers' names have no address. That may be a mistake, or the host starts and has no name server
-// yet: nobody waits long to find out, as the daemon looks names up again for each attempt.
-func unresolved(ctx context.Context, peers []string) []error {
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	errs := make([]error, len(peers))
-	var lookups sync.WaitGroup
-	for i, peer := range peers {
-		lookups.Go(func() { errs[i] = api.CheckTarget(ctx, nil, peer) })
-	}
-	lookups.Wait()
-	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+func nameOptions(cfg *config.NameConfig) optionGroup {
+	return optionGroup{heading: "Names", off: "no-dns", options: []option{
+		{flag: &cli.BoolFlag{Name: "no-dns", Usage: "serve no names"}},
+		{
+			flag: &cli.StringFlag{Name: "dns-domain", Usage: "`domain` of the network's names", Value: config.DefaultDomain},
+			read: parsed(&cfg.Domain, config.ParseDomain),
+		},
+		{
+			flag: &cli.IntFlag{Name: "dns-ttl", Usage: "`seconds` that clients may cache an answer", Value: config.DefaultTTL},
+			read: parsed(&cfg.TTL, parseTTL),
+		},
+		{
+			flag: &cli.StringFlag{Name: "dns-listen-address", Usage: "`IP:port` of the name server", DefaultText: "an address of the bridge"},
+			read: parsed(&cfg.Listen, parseDNSListen),
+		},
+		{
+			flag: &cli.StringSliceFlag{Name: "dns-upstream", Usage: "`IP[:port]` of a server for all other names", DefaultText: "from resolv.conf"},
+			read: parsed(&cfg.Upstreams, parseUpstreams),
+		},
+		{
+			flag: &cli.DurationFlag{Name: "dns-fallback-timeout", Usage: "`time` that each of these servers may take", Value: config.DefaultFallback},
+			read: into(&cfg.Fallback, checkFallback),
+		},
+		{
+			flag: &cli.StringFlag{Name: "resolv-conf", Usage: "`file` that names the host's servers", Value: config.DefaultResolv},
+			read: parsed(&cfg.ResolvConf, func(path string) (string, error) { return cmp.Or(path, config.DefaultResolv), nil }),
+		},
+	}}
 }
 
-// parseName reads a peer name: six bytes in hex, of which one run of zeroes may be written "::". It returns the long
-// form, and "" for "".
-func parseName(text string) (string, error) {
-	if text == "" {
-		return "", nil
-	}
-	invalid := fmt.Errorf("invalid --name %q, should look like 8a:3e:3e:3e:3e:3e", text)
-	head, tail, short := strings.Cut(text, "::")
-	groups := splitGroups(head)
-	if short {
-		last := splitGroups(tail)
-		gap := 6 - len(groups) - len(last)
-		if gap < 1 {
-			return "", invalid
+// containerOptions takes its flags from engines.go.
+func containerOptions(cfg *config.Config) optionGroup {
+	g := optionGroup{heading: "Containers", finish: func(c *cli.Context) (err error) {
+		cfg.AllowSpoof, cfg.Egress = c.Bool("allow-spoof"), c.Bool("egress")
+		if cfg.Engines, err = config.ParseEngineFlags(readEngineFlags(c)); err != nil {
+			return err
 		}
-		groups = append(append(groups, make([]string, gap)...), last...)
-		for i := range gap {
-			groups[len(groups)-len(last)-gap+i] = "0"
-		}
+		return readPodFlags(c, cfg)
+	}}
+	for _, f := range engineFlags() {
+		g.options = append(g.options, option{flag: f})
 	}
-	if len(groups) != 6 {
-		return "", invalid
-	}
-	mac := make(net.HardwareAddr, 6)
-	for i, group := range groups {
-		n, err := strconv.ParseUint(group, 16, 8)
-		if err != nil || len(group) > 2 {
-			return "", invalid
-		}
-		mac[i] = byte(n)
-	}
-	if mac[0]&1 != 0 || mac.String() == "00:00:00:00:00:00" {
-		return "", fmt.Errorf("invalid --name %q: it becomes a hardware address, so it must not be a multicast one or zero", text)
-	}
-	return mac.String(), nil
+	return g
 }
 
-func splitGroups(text string) []string {
-	if text == "" {
+func proxyOptions(cfg *config.Config) optionGroup {
+	const certEnv = "DOCKER_CERT_PATH"
+	certs := envOr(certEnv, filepath.Join(os.Getenv("HOME"), ".docker"))
+	proxy, tls, engines := &cfg.Proxy, &cfg.Proxy.Endpoints.TLS, &cfg.Engines
+	return optionGroup{heading: "Docker API proxy", options: []option{
+		{flag: &cli.BoolFlag{Name: "proxy", Usage: "do not run the proxy", Value: true}},
+		{
+			flag: &cli.StringSliceFlag{Name: "H", Usage: "`endpoint` to listen on", DefaultText: "weave.sock in the run directory"},
+			read: into(&proxy.Endpoints.List),
+		},
+		{
+			flag: &cli.StringFlag{Name: "hostname-from-label", Usage: "take host names from this `label`", DefaultText: "the container's name"},
+			read: into(&engines.Naming.FromLabel),
+		},
+		{
+			flag: &cli.StringFlag{Name: "hostname-match", Usage: "`regexp` of what to replace in a host name", Value: "(.*)"},
+			read: parsed(&engines.Naming.Match, parseHostnameMatch),
+		},
+		{
+			flag: &cli.StringFlag{Name: "hostname-replacement", Usage: "`text` to put in its place", Value: "$1"},
+			read: into(&engines.Naming.Replacement),
+		},
+		{
+			flag: &cli.StringFlag{Name: "tlscacert", Usage: "`file` with the CA's certificate", Value: filepath.Join(certs, "ca.pem")},
+			env:  certEnv, read: into(&tls.CA),
+		},
+		{
+			flag: &cli.StringFlag{Name: "tlscert", Usage: "`file` with the proxy's certificate", Value: filepath.Join(certs, "cert.pem")},
+			env:  certEnv, read: into(&tls.Cert),
+		},
+		{
+			flag: &cli.StringFlag{Name: "tlskey", Usage: "`file` with its key", Value: filepath.Join(certs, "key.pem")},
+			env:  certEnv, read: into(&tls.Key),
+		},
+		{flag: &cli.BoolFlag{Name: "without-dns", Usage: "register no names and do not change DNS settings"}, read: into(&engines.WithoutDNS)},
+		{flag: &cli.BoolFlag{Name: "no-multicast-route", Usage: "give containers no route for multicast"}, read: into(&engines.NoMulticastRoute)},
+		{flag: &cli.BoolFlag{Name: "no-rewrite-hosts", Usage: "do not change /etc/hosts"}, read: into(&engines.NoRewriteHosts)},
+		{flag: &cli.BoolFlag{Name: "no-default-ipalloc", Usage: "attach only containers that ask for it"}, read: into(&proxy.NoDefaultAllocation)},
+		{
+			flag: &cli.BoolFlag{Name: "rewrite-inspect", Usage: "show the address in the network in 'docker inspect'"},
+			read: into(&proxy.RewriteInspect),
+		},
+		{flag: &cli.BoolFlag{Name: "tls", Usage: "use TLS on TCP endpoints"}, read: into(&tls.On)},
+		{flag: &cli.BoolFlag{Name: "tlsverify", Usage: "use TLS and require client certificates"}, read: into(&tls.Verify)},
+	}, finish: func(c *cli.Context) error {
+		return proxy.ResolveEndpoints(c.Bool("proxy"), cfg.Paths.Run, engines.Docker)
+	}}
+}
+
+func pluginOptions(cfg *config.Config) optionGroup {
+	const socketPath = "an absolute path that ends in .sock, or nothing"
+	var socket, meshSocket string
+	return optionGroup{heading: "Docker networks", options: []option{
+		{flag: &cli.BoolFlag{Name: "plugin", Usage: "do not be a driver of Docker's networks", Value: true}},
+		{
+			flag: &cli.StringFlag{Name: "plugin-socket", Usage: "`socket` of the driver weave", Value: config.DefaultPluginSocket},
+			read: checked(&socket, isPluginSocket, socketPath),
+		},
+		{
+			flag: &cli.StringFlag{Name: "plugin-mesh-socket", Usage: "`socket` of the driver weavemesh", Value: config.DefaultPluginMeshSocket},
+			read: checked(&meshSocket, isPluginSocket, socketPath),
+		},
+		{
+			flag: &cli.BoolFlag{Name: "compose", Usage: "make networks of compose files the same on all hosts, through the proxy"},
+			read: into(&cfg.Plugin.Compose),
+		},
+	}, finish: func(c *cli.Context) error {
+		if c.Bool("plugin") && cfg.Engines.Docker != "" && !cfg.Rootless {
+			cfg.Plugin.AddSockets(meshSocket, socket)
+		}
+		switch {
+		case cfg.Plugin.Compose && len(cfg.Plugin.Sockets) == 0:
+			return errors.New("--compose needs Docker's networks, which weave serves when it runs as root, with Docker and without --plugin=false")
+		case cfg.Plugin.Compose && !c.Bool("proxy"):
+			return errors.New("--compose needs the proxy, which sees the networks that compose makes: leave out --proxy=false")
+		}
 		return nil
-	}
-	return strings.Split(text, ":")
+	}}
 }
 
-func parseLevel(text string) (slog.Level, error) {
-	switch text {
-	case "debug":
-		return slog.LevelDebug, nil
-	case "info":
-		return slog.LevelInfo, nil
-	case "warning":
-		return slog.LevelWarn, nil
-	case "error":
-		return slog.LevelError, nil
-	}
-	return 0, fmt.Errorf("invalid --log-level %q, should be debug, info, warning or error", text)
-}
-
-func envOr(name, fallback string) string {
-	if value := os.Getenv(name); value != "" {
-		return value
-	}
-	return fallback
+func daemonOptions(o *options) optionGroup {
+	const serviceGone = "the service it was for no longer exists"
+	return optionGroup{heading: "The daemon", options: []option{
+		{flag: &cli.StringFlag{Name: configFlag, Usage: "`file` with options, one a line, for what is not given here"}},
+		{flag: &cli.BoolFlag{Name: "foreground", Usage: "stay in the foreground, and log to standard error"}},
+		{flag: &cli.BoolFlag{Name: "no-restart", Usage: "do not restart a daemon that died"}, read: into(&o.noRestart)},
+		{
+			flag: &cli.StringFlag{Name: "log-level", Usage: "least `level` to log: debug, info, warning or error", Value: "info"},
+			read: into(&o.level, checkLevel),
+		},
+		{
+			flag: &cli.StringFlag{
+				Name: "http-addr", Usage: "status and report at `IP:port`", DefaultText: defaultHTTP + " or $WEAVE_HTTP_ADDR",
+				Value: envOr("WEAVE_HTTP_ADDR", defaultHTTP),
+			},
+			env: "WEAVE_HTTP_ADDR", read: listenAddr(&o.node.Listeners.HTTP),
+		},
+		{
+			flag: &cli.StringFlag{
+				Name: "status-addr", Usage: "status and metrics at `IP:port`", DefaultText: defaultStatus + " or $WEAVE_STATUS_ADDR",
+				Value: envOr("WEAVE_STATUS_ADDR", defaultStatus),
+			},
+			env: "WEAVE_STATUS_ADDR", read: listenAddr(&o.node.Listeners.Status),
+		},
+		{flag: &cli.StringFlag{Name: "token", Hidden: true}, ignored: serviceGone},
+		{flag: &cli.StringFlag{Name: "peer-discovery-url", Hidden: true}, ignored: serviceGone},
+		{flag: &cli.BoolFlag{Name: "no-detect-tls", Hidden: true}, ignored: "the flags of dockerd never are looked at"},
+	}, finish: func(c *cli.Context) error {
+		chooseListeners(c, &o.node)
+		return nil
+	}}
 }

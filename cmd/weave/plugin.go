@@ -9,29 +9,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/resident"
 )
-
-// pluginFlags are the flags of launch about networks that Docker makes.
-func pluginFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "plugin", Usage: "do not be a driver of Docker's networks", Value: true},
-		&cli.StringFlag{Name: "plugin-socket", Usage: "`socket` of the driver weave", Value: config.DefaultPluginSocket},
-		&cli.StringFlag{Name: "plugin-mesh-socket", Usage: "`socket` of the driver weavemesh", Value: config.DefaultPluginMeshSocket},
-		&cli.BoolFlag{Name: "compose", Usage: "make networks of compose files the same on all hosts, through the proxy"},
-	}
-}
-
-func readPluginFlags(c *cli.Context) config.PluginFlags {
-	return config.PluginFlags{
-		On: c.Bool("plugin"), Socket: c.String("plugin-socket"), Mesh: c.String("plugin-mesh-socket"),
-		Compose: c.Bool("compose"), Proxied: c.Bool("proxy"),
-	}
-}
 
 // standInTimeout limits the wait for a stand-in to listen. A launch or reset that overtakes it would race it for the sockets.
 const standInTimeout = 5 * time.Second

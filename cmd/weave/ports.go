@@ -29,21 +29,18 @@ const (
 
 // choosePort finds the port of a launch that names none: that of the last one, which other hosts may know, else the usual one, else
 // the next that is free.
-func choosePort(c *cli.Context, d dirs, host netip.Addr) int {
-	if c.IsSet("port") {
-		return c.Int("port")
-	}
+func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 	first := config.DefaultPort
 	if text, err := os.ReadFile(d.portPath()); err == nil {
 		if was, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil && was > 0 && was < 65535 {
 			first = was
 		}
 	}
-	if d.launched() && portFreed(c.Context, host, first) {
+	if d.launched() && portFreed(ctx, host, first) {
 		return first
 	}
 	for port := first; port < first+portStep*portTries && port < 65535; port += portStep {
-		if portFree(c.Context, host, port) {
+		if portFree(ctx, host, port) {
 			return port
 		}
 	}

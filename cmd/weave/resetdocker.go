@@ -59,7 +59,7 @@ func (inv *invocation) dockerNote(path string) (note config.DockerNote, ok bool)
 	if _, err := os.Stat(strings.TrimPrefix(config.DefaultDocker, "unix://")); err != nil {
 		return note, false
 	}
-	flags := config.PluginFlags{On: true, Socket: config.DefaultPluginSocket, Mesh: config.DefaultPluginMeshSocket}
-	plugin, err := config.ParsePluginFlags(flags, config.EngineConfig{Docker: config.DefaultDocker}, false)
-	return config.DockerNote{Endpoint: config.DefaultDocker, Plugin: plugin}, err == nil
+	note = config.DockerNote{Endpoint: config.DefaultDocker}
+	note.Plugin.AddSockets(config.DefaultPluginMeshSocket, config.DefaultPluginSocket)
+	return note, true
 }

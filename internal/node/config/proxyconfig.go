@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"weave.example/weave/runtime"
@@ -21,21 +20,6 @@ const (
 	ProxyPort = "12375"
 )
 
-// ProxyFlags are the flags of launch about the Docker API proxy, as typed.
-type ProxyFlags struct {
-	On     bool
-	Listen []string // -H
-	TLS    proxy.TLS
-	ContainerFlags
-}
-
-// ContainerFlags say how containers made through the proxy are changed, and others that join.
-type ContainerFlags struct {
-	WithoutDNS, NoMulticastRoute, NoRewriteHosts bool
-	NoDefaultAllocation, RewriteInspect          bool
-	FromLabel, Match, Replacement                string // of host names
-}
-
 // ProxyConfig says how the proxy runs. Without endpoints it does not.
 type ProxyConfig struct {
 	Endpoints           proxy.Endpoints
@@ -44,31 +28,26 @@ type ProxyConfig struct {
 	RewriteInspect      bool
 }
 
-// ParseProxyFlags checks the flags, and tells the engines' configuration what it has to know of them.
-func ParseProxyFlags(f ProxyFlags, run string, engines *EngineConfig) (ProxyConfig, error) {
-	c := ProxyConfig{NoDefaultAllocation: f.NoDefaultAllocation, RewriteInspect: f.RewriteInspect}
-	match, err := regexp.Compile(f.Match)
-	if err != nil {
-		return c, fmt.Errorf("invalid --hostname-match: %w", err)
+// ResolveEndpoints checks the endpoints that the user listed, or chooses the defaults for the given Docker endpoint. It removes all
+// endpoints if the proxy is off or there is no Docker.
+func (c *ProxyConfig) ResolveEndpoints(on bool, runDir, docker string) error {
+	if !on || docker == "" {
+		c.Endpoints = proxy.Endpoints{}
+		return nil
 	}
-	engines.Naming = runtime.Naming{FromLabel: f.FromLabel, Match: match, Replacement: f.Replacement}
-	engines.WithoutDNS, engines.NoMulticastRoute, engines.NoRewriteHosts = f.WithoutDNS, f.NoMulticastRoute, f.NoRewriteHosts
-	if !f.On || engines.Docker == "" {
-		return c, nil
-	}
-	c.Endpoints = proxy.Endpoints{Socket: filepath.Join(run, ProxySocket), List: f.Listen, TLS: f.TLS}
-	if path, unix := strings.CutPrefix(engines.Docker, "unix://"); unix {
-		c.Endpoints.Like = path
-	}
-	if len(f.Listen) == 0 {
-		c.Implied, c.Endpoints.List = true, besideEngine(engines.Docker, c.Endpoints.Socket)
-	}
-	for _, text := range f.Listen {
+	for _, text := range c.Endpoints.List {
 		if _, _, err := proxy.ParseEndpoint(text); err != nil {
-			return c, fmt.Errorf("-H: %w", err)
+			return fmt.Errorf("-H: %w", err)
 		}
 	}
-	return c, nil
+	c.Endpoints.Socket = filepath.Join(runDir, ProxySocket)
+	if path, unix := strings.CutPrefix(docker, "unix://"); unix {
+		c.Endpoints.Like = path
+	}
+	if len(c.Endpoints.List) == 0 {
+		c.Implied, c.Endpoints.List = true, besideEngine(docker, c.Endpoints.Socket)
+	}
+	return nil
 }
 
 // besideEngine is where the proxy listens unless told: on its socket, or where an engine that is reached by TCP listens. So

@@ -12,7 +12,7 @@ func TestProxyEndpoints(t *testing.T) {
 	const socket = "unix:///run/weave/weave.sock"
 	for _, tt := range []struct {
 		engine string
-		flags  ProxyFlags
+		flags  proxy.Endpoints
 		list   []string
 		open   []string
 	}{
@@ -24,22 +24,22 @@ func TestProxyEndpoints(t *testing.T) {
 		{engine: "tcp://:2375", list: []string{"tcp://127.0.0.1:12375"}},
 		{engine: "tcp://192.0.2.1:2375", list: []string{"tcp://192.0.2.1:12375", "tcp://127.0.0.1:12375"}, open: []string{"tcp://192.0.2.1:12375"}},
 		{
-			engine: "tcp://127.0.0.1:2375", flags: ProxyFlags{Listen: []string{":12375", "127.0.0.1:1"}},
+			engine: "tcp://127.0.0.1:2375", flags: proxy.Endpoints{List: []string{":12375", "127.0.0.1:1"}},
 			list: []string{":12375", "127.0.0.1:1"}, open: []string{"tcp://0.0.0.0:12375"},
 		},
 		{
-			engine: "unix:///var/run/docker.sock", flags: ProxyFlags{Listen: []string{":12375"}, TLS: proxy.TLS{On: true}},
+			engine: "unix:///var/run/docker.sock", flags: proxy.Endpoints{List: []string{":12375"}, TLS: proxy.TLS{On: true}},
 			list: []string{":12375"}, open: []string{"tcp://0.0.0.0:12375"},
 		},
 		{
-			engine: "unix:///var/run/docker.sock", flags: ProxyFlags{Listen: []string{":12375"}, TLS: proxy.TLS{Verify: true}},
+			engine: "unix:///var/run/docker.sock", flags: proxy.Endpoints{List: []string{":12375"}, TLS: proxy.TLS{Verify: true}},
 			list: []string{":12375"},
 		},
 	} {
-		tt.flags.On = true
-		c, err := ParseProxyFlags(tt.flags, "/run/weave", &EngineConfig{Docker: tt.engine})
+		c := ProxyConfig{Endpoints: tt.flags}
+		err := c.ResolveEndpoints(true, "/run/weave", tt.engine)
 		if err != nil || !slices.Equal(c.Endpoints.List, tt.list) || !slices.Equal(c.Open(), tt.open) {
-			t.Errorf("%s, -H %q: listens on %q, of which %q are open; %v", tt.engine, tt.flags.Listen, c.Endpoints.List, c.Open(), err)
+			t.Errorf("%s, -H %q: listens on %q, of which %q are open; %v", tt.engine, tt.flags.List, c.Endpoints.List, c.Open(), err)
 		}
 	}
 }
