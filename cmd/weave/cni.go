@@ -2,12 +2,22 @@ package main
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"net/netip"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/node/cniplugin"
 	"weave.example/weave/runtime/cni"
+	"weave.example/weave/runtime/shim"
 )
 
 // What the program is called as a plugin for CNI.
@@ -28,4 +38,186 @@ func cniMain(ctx context.Context, name string, in io.Reader, out io.Writer) int 
 		p = cniplugin.IPAM{Socket: d.socketPath()}
 	}
 	return cni.Serve(ctx, p, os.Environ(), in, out)
+}
+
+const (
+	cniBinDir  = "/opt/cni/bin"
+	cniConfDir = "/etc/cni/net.d"
+	// cniFile has a place in the order of files that leaves room before it: runtimes use the first.
+	cniFile = "10-weave.conflist"
+	// cniOldFile is what earlier releases of Weave Net wrote. It would go before ours.
+	cniOldFile = "10-weave.conf"
+)
+
+// cniList is a network as runtimes know it.
+type cniList struct {
+	CNIVersion string      `json:"cniVersion"`
+	Name       string      `json:"name"`
+	Plugins    []cniPlugin `json:"plugins"`
+}
+
+type cniPlugin struct {
+	Type         string          `json:"type"`
+	Socket       string          `json:"socket,omitempty"`
+	IPAM         *cniAddresses   `json:"ipam,omitempty"`
+	SNAT         bool            `json:"snat,omitempty"`
+	Capabilities map[string]bool `json:"capabilities,omitempty"` // what the runtime is to tell it
+}
+
+// cniAddresses has containers get addresses of a part of the network's range.
+type cniAddresses struct {
+	Type  string `json:"type"`
+	Range string `json:"range"`
+}
+
+func setupCNIFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "remove", Usage: "undo it"},
+		&cli.StringFlag{Name: "bin-dir", Usage: "put the plugins into this `directory`", Value: cniBinDir},
+		&cli.StringFlag{Name: "conf-dir", Usage: "write the network's configuration to this `directory`", Value: cniConfDir},
+		&cli.BoolFlag{Name: "copy", Usage: "copy the program, where the runtime does not see it: from a container"},
+	}
+}
+
+// setupCNI has container runtimes that speak CNI use the network; --remove undoes it.
+func (inv *invocation) setupCNI(c *cli.Context) error {
+	bin, conf := c.String("bin-dir"), c.String("conf-dir")
+	if c.Bool("remove") {
+		return removeCNI(bin, conf)
+	}
+	for _, dir := range []string{bin, conf} {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return fmt.Errorf("%w: --bin-dir and --conf-dir choose other directories", err)
+		}
+	}
+	if err := installCNI(bin, c.Bool("copy")); err != nil {
+		return err
+	}
+	for _, name := range []string{cniNet, cniIPAM} {
+		if err := inv.print(filepath.Join(bin, name)+"\n", nil); err != nil {
+			return err
+		}
+	}
+	if err := inv.writeCNI(bin, conf, netip.Prefix{}); err != nil { // when all that it names is there
+		return err
+	}
+	return inv.warnOfCNI(conf)
+}
+
+// installCNI puts the plugins in place: links to this program, or one copy with two names.
+func installCNI(dir string, copied bool) error {
+	self, err := ownPath()
+	if err != nil {
+		return err
+	}
+	first := filepath.Join(dir, cniNet)
+	if same(self, first) { // it runs from there
+		copied = true
+	} else if err := shim.Replace(first, func(path string) error {
+		if copied {
+			return shim.Copy(path, self)
+		}
+		return os.Symlink(self, path)
+	}); err != nil {
+		return err
+	}
+	return shim.Replace(filepath.Join(dir, cniIPAM), func(path string) error {
+		if copied {
+			return os.Link(first, path)
+		}
+		return os.Symlink(self, path)
+	})
+}
+
+// same tells whether two paths are one file, without a link between them.
+func same(a, b string) bool {
+	x, err := os.Lstat(a)
+	if err != nil {
+		return false
+	}
+	y, err := os.Lstat(b)
+	return err == nil && os.SameFile(x, y)
+}
+
+// writeCNI writes the configuration, unless somebody has changed it. A valid part is that of the range which this host's containers are to be
+// in. Ports of the host are another plugin's business, which need not be installed.
+func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
+	net := cniPlugin{Type: cniNet, Capabilities: map[string]bool{"ips": true, "mac": true, "aliases": true}}
+	if os.Getenv("WEAVE_RUN_DIR") != "" || os.Getenv("WEAVE_STATE_DIR") != "" { // which runtimes do not know
+		net.Socket = inv.dirs.socketPath()
+	}
+	if part.IsValid() {
+		net.IPAM = &cniAddresses{Type: cniIPAM, Range: part.String()}
+	}
+	list := cniList{CNIVersion: "1.0.0", Name: "weave", Plugins: []cniPlugin{net}}
+	if _, err := os.Stat(filepath.Join(bin, "portmap")); err == nil {
+		list.Plugins = append(list.Plugins, cniPlugin{Type: "portmap", SNAT: true, Capabilities: map[string]bool{"portMappings": true}})
+	} else {
+		inv.warn("there is no portmap in %s: ports of the host do not lead to containers. It comes with the reference plugins of CNI; run this again then", bin)
+	}
+	text, err := json.MarshalIndent(list, "", "  ")
+	if err != nil {
+		return err
+	}
+	path, wanted := filepath.Join(conf, cniFile), string(text)+"\n"
+	was, err := os.ReadFile(path)
+	if err == nil && string(was) != wanted && !madeByUs(was) && strings.Contains(string(was), net.Socket) { // else it leads to another daemon, as Weave Net's does
+		inv.warn("%s has been changed, and stays as it is: remove it to have the usual one", path)
+		return nil
+	}
+	if err := replaceFile(path, wanted, 0o644); err != nil {
+		return err
+	}
+	return inv.print(path+"\n", nil)
+}
+
+// madeByUs tells whether a configuration is one that setup-cni writes, with whatever plugins there were.
+func madeByUs(text []byte) bool {
+	var list cniList
+	if json.Unmarshal(text, &list) != nil {
+		return false
+	}
+	again, err := json.MarshalIndent(list, "", "  ")
+	return err == nil && string(again)+"\n" == string(text)
+}
+
+// warnOfCNI names what runtimes would use instead.
+func (inv *invocation) warnOfCNI(dir string) error {
+	rivals, err := cniRivals(dir)
+	for _, path := range rivals {
+		inv.warn("%s comes before %s: container runtimes use the first. Remove it if containers are to be on weave's network", path, cniFile)
+	}
+	return err
+}
+
+// cniRivals are the networks that container runtimes take instead of ours: of several files the first one by name counts. One that an earlier
+// release wrote is removed.
+func cniRivals(dir string) (paths []string, err error) {
+	old := filepath.Join(dir, cniOldFile)
+	if text, err := os.ReadFile(old); err == nil && strings.Contains(string(text), cniNet) {
+		if err := os.Remove(old); err != nil {
+			return nil, err
+		}
+	}
+	list, err := os.ReadDir(dir) // in order
+	for _, entry := range list {
+		if entry.Name() >= cniFile {
+			break
+		}
+		if !entry.IsDir() && slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(entry.Name())) {
+			paths = append(paths, filepath.Join(dir, entry.Name()))
+		}
+	}
+	return paths, err
+}
+
+func removeCNI(bin, conf string) error {
+	paths, _ := filepath.Glob(filepath.Join(bin, "weave-plugin-*")) // to which Weave Net's were links
+	var errs []error
+	for _, path := range append(paths, filepath.Join(conf, cniFile), filepath.Join(bin, cniNet), filepath.Join(bin, cniIPAM)) {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
 }

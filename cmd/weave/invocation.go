@@ -225,3 +225,9 @@ func (inv *invocation) say(text string) { fmt.Fprintln(inv.stderr, api.Visible(t
 func (inv *invocation) warn(format string, args ...any) {
 	inv.say(fmt.Sprintf("WARNING: "+format, args...))
 }
+
+// isAbsent tells that a daemon answered, but does not serve this.
+func isAbsent(err error) bool {
+	se, ok := errors.AsType[*api.StatusError](err)
+	return ok && se.Code == http.StatusNotFound
+}

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
 )
 
 // How the processes of one launch know their part: by environment, which only their user can read.
@@ -285,4 +286,26 @@ func unresolved(ctx context.Context, peers []string) []error {
 	}
 	lookups.Wait()
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+}
+
+// checkRange compares the range with the host's routes: what containers use, the host could not reach by its own. A range
+// that was asked for is only warned of.
+func (inv *invocation) checkRange(c *cli.Context, cfg config.AddressConfig) error {
+	if !cfg.Range.IsValid() {
+		return nil
+	}
+	route, err := config.OverlappingRoute(cfg.Range)
+	switch {
+	case err != nil:
+		inv.warn("cannot compare --ipalloc-range with the host's routes: %v", err)
+	case route == "":
+	case c.IsSet("ipalloc-range"):
+		inv.warn("Specified --ipalloc-range %s overlaps with existing route on host.\n"+
+			"Unless this is deliberate, you must pick another range and set it on all hosts.", cfg.Range)
+	default:
+		return &exitError{codeFailed, fmt.Sprintf("Network %s overlaps with existing route %s on host.\n"+
+			"ERROR: Default --ipalloc-range %s overlaps with existing route on host.\n"+
+			"You must pick another range and set it on all hosts.", cfg.Range, route, cfg.Range)}
+	}
+	return nil
 }

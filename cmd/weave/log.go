@@ -7,8 +7,131 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
+
+const (
+	logLimit = 10 << 20         // bytes after which weave.log becomes weave.log.1
+	logQueue = 1024             // records that wait for the disk; more are lost
+	logGrace = 2 * time.Second  // for them to be written at the end
+	logRetry = 10 * time.Second // between attempts to open the log, while the disk refuses it
+)
+
+// logFile is a log bounded in size: when it is full it takes the place of the one before. Nobody who logs waits for the disk, or fails
+// with it: the daemon carries frames, which need neither.
+type logFile struct {
+	path    string
+	limit   int64
+	capture bool // the process's stderr goes here as well: what the Go runtime says of a crash
+
+	records chan []byte
+	ended   chan struct{}
+
+	// Of the goroutine that writes:
+	file   *os.File // nil: the disk refuses it
+	size   int64
+	opened time.Time // when that was tried last
+}
+
+func openLog(path string, limit int64, capture bool) (*logFile, error) {
+	l := &logFile{path: path, limit: limit, capture: capture, records: make(chan []byte, logQueue), ended: make(chan struct{})}
+	if err := l.open(); err != nil && !refusedByDisk(err) {
+		return nil, err
+	}
+	go l.run()
+	return l, nil
+}
+
+// refusedByDisk tells what may pass by itself from what somebody has to put right.
+func refusedByDisk(err error) bool {
+	for _, passing := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
+		if errors.Is(err, passing) {
+			return true
+		}
+	}
+	return false
+}
+
+func (l *logFile) open() error {
+	l.opened = time.Now()
+	f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	info, err := f.Stat()
+	if err != nil {
+		f.Close()
+		return err
+	}
+	if l.capture {
+		if err := unix.Dup3(int(f.Fd()), unix.Stderr, 0); err != nil {
+			f.Close()
+			return err
+		}
+	}
+	l.file, l.size = f, info.Size()
+	return nil
+}
+
+// Write appends one record, soon.
+func (l *logFile) Write(p []byte) (int, error) {
+	select {
+	case l.records <- bytes.Clone(p):
+	default: // the disk hangs
+	}
+	return len(p), nil
+}
+
+// run writes until the log is closed.
+func (l *logFile) run() {
+	defer close(l.ended)
+	for p := range l.records {
+		if p == nil {
+			break
+		}
+		if l.file == nil && (time.Since(l.opened) < logRetry || l.open() != nil) {
+			continue
+		}
+		if l.size > 0 && l.size+int64(len(p)) > l.limit {
+			l.rotate()
+		}
+		n, _ := l.file.Write(p) // a full disk has room again some time
+		l.size += int64(n)
+	}
+	if l.file != nil {
+		l.file.Close()
+	}
+}
+
+// rotate begins a new file. When that fails the old one goes on: a log too long is better than none.
+func (l *logFile) rotate() {
+	old := l.file
+	if os.Rename(l.path, l.path+".1") != nil {
+		return
+	}
+	if l.open() == nil {
+		old.Close()
+	}
+}
+
+// Close ends the log when what was logged before is written, unless that takes too long.
+func (l *logFile) Close() error {
+	grace := time.NewTimer(logGrace)
+	defer grace.Stop()
+	select {
+	case l.records <- nil:
+	case <-grace.C:
+		return nil
+	}
+	select {
+	case <-l.ended:
+	case <-grace.C:
+	}
+	return nil
+}
 
 const (
 	followedLines = 10 // that -f begins with, as tail(1) does

@@ -20,35 +20,6 @@ import (
 // lookupTimeout is longer than the daemon waits for other name servers.
 const lookupTimeout = 10 * time.Second
 
-func attachNameFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; without a dot it is one of the domain"},
-		&cli.StringFlag{Name: "h", Usage: "full `name` to register, such as web.weave.local"},
-		&cli.BoolFlag{Name: "without-dns", Usage: "register no name"},
-		&cli.BoolFlag{Name: "resolv-conf", Usage: "write a resolv.conf for 'ip netns exec'"},
-	}
-}
-
-// attachForm is what the daemon is told of an attach.
-func attachForm(c *cli.Context, target string, addrs []string) url.Values {
-	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name")}
-	if h := c.String("h"); h != "" {
-		form.Add("name", h)
-	}
-	for _, flag := range []string{"mac", "mtu"} {
-		if c.IsSet(flag) {
-			form.Set(flag, c.String(flag))
-		}
-	}
-	form["add-host"] = c.StringSlice("add-host")
-	for _, flag := range []string{"no-multicast-route", "without-dns", "rewrite-hosts"} {
-		if c.Bool(flag) {
-			form.Set(flag, "true")
-		}
-	}
-	return form
-}
-
 // nameFlags are those of dns-add and dns-remove.
 func nameFlags() []cli.Flag {
 	return []cli.Flag{

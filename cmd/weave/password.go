@@ -2,11 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"os"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/textfile"
 )
 
 // Notes on what a password does to the kernel path: at launch, and in a running network.
@@ -89,4 +94,140 @@ func onePassword(c *cli.Context) (string, error) {
 		return "", fmt.Errorf("%s holds %d passwords, should be one", c.String("file"), len(words))
 	}
 	return words[0], nil
+}
+
+const maxPasswordFile = 64 << 10 // bytes
+
+// launchPasswords are those of launch's flags; without any, what the environment says.
+func launchPasswords(c *cli.Context) ([]string, error) {
+	var out []string
+	for _, p := range c.StringSlice("password") {
+		lines := passwordLines(p)
+		switch {
+		case len(lines) > 1:
+			return nil, errors.New("a password must be one line")
+		case len(lines) == 0:
+			return nil, errors.New("--password is empty: is the variable set that it comes from? Without a password leave the flag out")
+		}
+		out = append(out, lines...)
+	}
+	if c.IsSet("password-file") {
+		more, err := readPasswords(c, c.String("password-file"))
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, more...)
+	}
+	if len(out) == 0 {
+		out = passwordLines(os.Getenv("WEAVE_PASSWORD"))
+	}
+	return out, nil
+}
+
+// readPasswords reads one password a line, at least one, from a file or, for "-", from standard input.
+func readPasswords(c *cli.Context, path string) ([]string, error) {
+	raw, err := readInput(path, maxPasswordFile)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the password file: %w", err)
+	}
+	text, err := textfile.Decode(raw)
+	if err != nil && strings.Contains(text, "\x00") {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if err != nil { // earlier releases took it so, and whole networks may have it so
+		fmt.Fprintf(c.App.ErrWriter, "WARNING: %s: %v, or hosts where it is typed refuse this one\n", path, err)
+	}
+	if strings.HasPrefix(string(raw), textfile.Mark) { // which earlier releases took for a part of the first
+		text = textfile.Mark + text
+	}
+	lines := passwordLines(text)
+	if len(lines) == 0 {
+		return nil, fmt.Errorf("%s holds no password", path)
+	}
+	return lines, nil
+}
+
+// passwordLines are the lines of a text that are not blank.
+func passwordLines(text string) []string {
+	var out []string
+	for _, line := range strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		if strings.TrimSpace(strings.TrimPrefix(line, textfile.Mark)) != "" {
+			out = append(out, line)
+		}
+	}
+	return out
+}
+
+// readInput reads a file, or standard input for "-".
+func readInput(path string, limit int64) ([]byte, error) {
+	in := io.Reader(os.Stdin)
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		in = f
+	}
+	raw, err := io.ReadAll(io.LimitReader(in, limit+1))
+	if err == nil && int64(len(raw)) > limit {
+		err = fmt.Errorf("%s has more than %d bytes", path, limit)
+	}
+	return raw, err
+}
+
+func inviteFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "for", Usage: "let in any number of hosts for this `time`, such as 2h", DefaultText: "one host, within a day"},
+		&cli.BoolFlag{Name: "cancel", Usage: "withdraw this host's invitations"},
+	}
+}
+
+// stepBackNote is for a network whose password invite generated. A release without invitations needs one that can be typed.
+const stepBackNote = "Nobody knows this password. Before a host goes back to a release without 'weave invite', add one of your own\n" +
+	"('weave password add --file FILE'), and launch that release with it."
+
+// invite prints the command for the next host, and nothing else on standard output: it is sent on as it is.
+func (inv *invocation) invite(c *cli.Context) error {
+	if c.Bool("cancel") {
+		if c.NArg() > 0 || c.IsSet("for") {
+			return misused(c.Command, "--cancel stands alone")
+		}
+		return inv.client().CancelInvitations(c.Context)
+	}
+	first := inv.lacksPassword(c.Context)
+	text, err := inv.client().Invite(c.Context, c.Args().Slice(), c.String("for"))
+	if err != nil {
+		return err
+	}
+	if first {
+		inv.say(firstPasswordNote + "\n" + stepBackNote)
+	}
+	return inv.print("weave launch --join "+quoted(strings.TrimSpace(text))+"\n", nil)
+}
+
+// quoted is an invitation as shells take it: zsh would look for files by the brackets of an IPv6 address.
+func quoted(invitation string) string {
+	if strings.Contains(invitation, "[") {
+		return "'" + invitation + "'"
+	}
+	return invitation
+}
+
+// launchInvitation is what --join says, if it is an invitation.
+func launchInvitation(c *cli.Context, passwords []string) (string, error) {
+	text := c.String("join")
+	if !c.IsSet("join") {
+		text = os.Getenv("WEAVE_JOIN")
+	}
+	switch {
+	case text == "" && !c.IsSet("join"):
+		return "", nil
+	case len(passwords) > 0:
+		return "", misused(c.Command, "either --join or a password, not both: the invitation brings the password")
+	}
+	if err := config.CheckInvitation(text); err != nil {
+		return "", misused(c.Command, "--join: "+err.Error())
+	}
+	return text, nil
 }

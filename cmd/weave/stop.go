@@ -11,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/runtime/shim"
 )
 
 const (
@@ -109,70 +108,4 @@ func (inv *invocation) signalHolders(sig syscall.Signal) {
 			_ = syscall.Kill(pid, sig)
 		}
 	}
-}
-
-// reset removes everything of ours from the host: through the daemon, which can tell its peers, or without it.
-func (inv *invocation) reset(c *cli.Context) error {
-	ctx, force := c.Context, c.Bool("force")
-	err := inv.resetRunning(ctx)
-	switch {
-	case err == nil:
-	case errors.Is(err, api.ErrNotRunning) && !force && inv.dirs.launched():
-		return &exitError{codeFailed, notInCluster}
-	case errors.Is(err, api.ErrNotRunning):
-	case !force:
-		return err
-	}
-	if _, err := inv.ensureStopped(ctx); err != nil {
-		return err
-	}
-	if !inv.dirs.launched() {
-		inv.nameOther()
-	}
-	if inv.dirs.launched() || force {
-		if err := inv.resetNode(ctx, inv.dirs.state, inv.dirs.run, os.Geteuid() != 0); err != nil {
-			return err
-		}
-	}
-	if err := inv.removeFiles(); err != nil {
-		return err
-	}
-	inv.resetDocker(ctx)
-	return nil
-}
-
-// resetRunning has the running daemon do it, and waits for its end.
-func (inv *invocation) resetRunning(ctx context.Context) error {
-	client := inv.client()
-	if err := client.HandOver(ctx); err != nil && !isAbsent(err) {
-		return err
-	}
-	if err := client.Reset(ctx); err != nil {
-		return err
-	}
-	inv.waitGone(ctx, askedGrace)
-	return nil
-}
-
-// removeFiles removes the files of this package, unless a new daemon has just begun to use them.
-func (inv *invocation) removeFiles() error {
-	if _, err := os.Stat(inv.dirs.lockPath()); err == nil {
-		lock, err := takeLock(inv.dirs.lockPath(), lockOwner)
-		if err != nil {
-			return fmt.Errorf("reset: %w", err)
-		}
-		defer lock.release()
-	}
-	// Every daemon of this release does so too; an older one does not.
-	errs := []error{shim.Release(inv.dirs.state)}
-	own := dirs{run: inv.dirs.ownRun()} // of a launch without a session
-	for _, path := range []string{
-		inv.dirs.logPath(), inv.dirs.logPath() + ".1", inv.dirs.portPath(), inv.dirs.lockPath(), inv.dirs.stateLockPath(), own.lockPath(),
-	} {
-		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-			errs = append(errs, err)
-		}
-	}
-	_ = os.Remove(own.run) // unless somebody has files there
-	return errors.Join(errs...)
 }

@@ -3,16 +3,23 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/resident"
 )
 
@@ -192,4 +199,70 @@ func (a appender) Write(p []byte) (int, error) {
 	}
 	defer f.Close()
 	return f.Write(p)
+}
+
+// The processes of one launch are handed what it was asked for as data, by their environment: only their user can read that, and
+// there are passwords in it. Their command line says which daemon it is, to people who look at a list of processes.
+
+// envConfig holds a handover, as JSON.
+const envConfig = "WEAVE_LAUNCH_CONFIG"
+
+type handover struct {
+	Node      config.Config
+	Level     string
+	NoRestart bool
+}
+
+// pack is the entry of the environment.
+func (o options) pack() string {
+	text, _ := json.Marshal(handover{o.node, o.level, o.noRestart}) // plain data
+	return envConfig + "=" + string(text)
+}
+
+// handedOver reads it.
+func handedOver() (options, error) {
+	var h handover
+	if err := json.Unmarshal([]byte(os.Getenv(envConfig)), &h); err != nil {
+		return options{}, fmt.Errorf("started by hand: use 'weave launch' (%w)", err)
+	}
+	return options{node: h.Node, level: h.Level, noRestart: h.NoRestart}, nil
+}
+
+// commandLine is what lists of processes show.
+func (o options) commandLine() []string {
+	return []string{filepath.Base(os.Args[0]), "launch", "--nickname=" + o.node.Nickname, "--port=" + strconv.Itoa(o.node.Port)}
+}
+
+// Why a daemon died must reach its supervisor, and whoever launched it, also if there is no log: its disk may be the very
+// reason. So the daemon's stderr is a file in memory, which the supervisor reads when it has died.
+
+const maxLastWords = 4 << 10 // bytes
+
+func newLastWords() (*os.File, error) {
+	fd, err := unix.MemfdCreate("weave-last-words", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("memfd_create", err)
+	}
+	return os.NewFile(uintptr(fd), "last words"), nil
+}
+
+// lastWords makes an error of what a process that failed said last, if it said anything.
+func lastWords(f *os.File, err error) error {
+	if err == nil {
+		return nil
+	}
+	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxLastWords)) // none from a file that is nil
+	if said := strings.TrimSpace(string(text)); said != "" {
+		return errors.New(said)
+	}
+	return fmt.Errorf("the daemon ended without a word: %w", err)
+}
+
+// keepStderr returns the stderr that the process was started with, for its last words: the log is about to take its place.
+func keepStderr() (*os.File, error) {
+	fd, err := unix.FcntlInt(uintptr(unix.Stderr), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("keep stderr: %w", err)
+	}
+	return os.NewFile(uintptr(fd), "stderr"), nil
 }

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -193,18 +190,6 @@ func (inv *invocation) reportVerbs() []*cli.Command {
 	}
 }
 
-func (inv *invocation) connect(c *cli.Context) error {
-	replace := c.Bool("replace")
-	if c.NArg() == 0 && !replace {
-		return misused(c.Command, "<peer> is missing")
-	}
-	return inv.client().Connect(c.Context, c.Args().Slice(), replace)
-}
-
-func (inv *invocation) forget(c *cli.Context) error {
-	return inv.client().Forget(c.Context, c.Args().Slice())
-}
-
 // status prints what the daemon says of itself; the whole of it stands between empty lines. Every failure is code 1.
 func (inv *invocation) status(c *cli.Context) error {
 	sub := strings.Join(c.Args().Slice(), " ")
@@ -233,57 +218,10 @@ func (inv *invocation) report(c *cli.Context) error {
 	return inv.print(inv.client().Report(c.Context))
 }
 
-// ps prints nothing where nobody launched a daemon: nothing is attached then. An unknown name fails it, after the others are shown.
-func (inv *invocation) ps(c *cli.Context) error {
-	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
-	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 1 {
-		for _, name := range c.Args().Slice() {
-			if known, err := inv.client().Containers(c.Context, []string{name}, false); err == nil {
-				_ = inv.print(known, nil)
-			}
-		}
-	}
-	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherWeave() == "" {
-		return nil
-	}
-	return inv.print(text, err)
-}
-
-func (inv *invocation) attach(c *cli.Context) error {
-	addrs, target, err := addressesAndTarget(c)
-	if err != nil {
-		return err
-	}
-	if c.Bool("resolv-conf") {
-		if err := inv.writeResolvConf(c.Context, target); err != nil {
-			return err
-		}
-	}
-	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) {
-		return inv.client().AttachWith(ctx, attachForm(c, target, addrs))
-	}))
-}
-
-func (inv *invocation) detach(c *cli.Context) error {
-	addrs, target, err := addressesAndTarget(c)
-	if err != nil {
-		return err
-	}
-	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) {
-		return inv.client().Detach(ctx, target, addrs)
-	}))
-}
-
 func (inv *invocation) version(c *cli.Context) error {
 	running, err := inv.client().Version(c.Context)
 	if err != nil {
 		running = api.Version
 	}
 	return inv.print(fmt.Sprintf("weave script %s\nweave %s\n", api.Version, running), nil)
-}
-
-// isAbsent tells that a daemon answered, but does not serve this.
-func isAbsent(err error) bool {
-	se, ok := errors.AsType[*api.StatusError](err)
-	return ok && se.Code == http.StatusNotFound
 }

@@ -10,7 +10,11 @@ import (
 	goruntime "runtime"
 	"slices"
 	"strings"
+	"time"
 
+	"golang.org/x/sys/cpu"
+
+	"weave.example/weave/dns"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/kubernetes/client"
 	"weave.example/weave/stack/filter"
@@ -215,3 +219,65 @@ func CheckInvitation(text string) error {
 
 // MaxPolicy is how long a policy may be, in bytes.
 const MaxPolicy = filter.MaxText
+
+// What seals data messages: AES-256-GCM where the processors of both ends have instructions for it, else ChaCha20-Poly1305; or
+// what an operator says.
+const (
+	CipherAuto   = "auto"
+	CipherAES    = "aes-gcm"     // by vectors, if the processor has them
+	CipherStdAES = "aes-gcm-std" // the standard library's, whatever the processor has
+	CipherChaCha = "chacha20"
+)
+
+// CheckCipher says what is wrong with a Cipher.
+func CheckCipher(name string) error {
+	all := []string{CipherAuto, CipherAES, CipherStdAES, CipherChaCha}
+	switch {
+	case !slices.Contains(all, name):
+		return fmt.Errorf("invalid --cipher %q, should be %s", name, strings.Join(all, ", "))
+	case (name == CipherAES || name == CipherStdAES) && !hasAES():
+		return fmt.Errorf("invalid --cipher %s: this processor has no instructions for AES; leave it out, or say %s", name, CipherChaCha)
+	}
+	return nil
+}
+
+// UsesAES tells whether this end would have AES-GCM.
+func (c Config) UsesAES() bool { return hasAES() && c.Cipher != CipherChaCha }
+
+// hasAES tells whether AES-GCM is fast and constant in time here.
+func hasAES() bool {
+	return cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ || cpu.ARM64.HasAES && cpu.ARM64.HasPMULL
+}
+
+// Defaults of names; those of Weave Net, but for the address.
+const (
+	DefaultDomain   = "weave.local."
+	DefaultTTL      = 1 // seconds
+	DefaultFallback = 5 * time.Second
+	DefaultResolv   = "/etc/resolv.conf"
+	PortDNS         = 53
+)
+
+// NameConfig says how names are served. Without a Domain they are not.
+type NameConfig struct {
+	Domain     dns.Domain
+	TTL        time.Duration
+	Listen     netip.AddrPort // invalid = port 53 of the bridge's service address
+	Upstreams  []netip.AddrPort
+	Fallback   time.Duration
+	ResolvConf string
+}
+
+// ParseDomain parses the value of --dns-domain.
+func ParseDomain(text string) (dns.Domain, error) {
+	domain, err := dns.ParseDomain(text)
+	if err != nil {
+		return "", fmt.Errorf("invalid --dns-domain %q, should look like %s", text, DefaultDomain)
+	}
+	return domain, nil
+}
+
+// ServesContainers tells that names are served where every container reaches them.
+func (c NameConfig) ServesContainers() bool {
+	return c.Domain != "" && (!c.Listen.IsValid() || c.Listen.Addr().IsUnspecified() && c.Listen.Port() == PortDNS)
+}

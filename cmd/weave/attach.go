@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"net/netip"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +15,76 @@ import (
 
 	"weave.example/weave/internal/api"
 )
+
+func (inv *invocation) attach(c *cli.Context) error {
+	addrs, target, err := addressesAndTarget(c)
+	if err != nil {
+		return err
+	}
+	if c.Bool("resolv-conf") {
+		if err := inv.writeResolvConf(c.Context, target); err != nil {
+			return err
+		}
+	}
+	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) {
+		return inv.client().AttachWith(ctx, attachForm(c, target, addrs))
+	}))
+}
+
+func (inv *invocation) detach(c *cli.Context) error {
+	addrs, target, err := addressesAndTarget(c)
+	if err != nil {
+		return err
+	}
+	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) {
+		return inv.client().Detach(ctx, target, addrs)
+	}))
+}
+
+// ps prints nothing where nobody launched a daemon: nothing is attached then. An unknown name fails it, after the others are shown.
+func (inv *invocation) ps(c *cli.Context) error {
+	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
+	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 1 {
+		for _, name := range c.Args().Slice() {
+			if known, err := inv.client().Containers(c.Context, []string{name}, false); err == nil {
+				_ = inv.print(known, nil)
+			}
+		}
+	}
+	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherWeave() == "" {
+		return nil
+	}
+	return inv.print(text, err)
+}
+
+func attachNameFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; without a dot it is one of the domain"},
+		&cli.StringFlag{Name: "h", Usage: "full `name` to register, such as web.weave.local"},
+		&cli.BoolFlag{Name: "without-dns", Usage: "register no name"},
+		&cli.BoolFlag{Name: "resolv-conf", Usage: "write a resolv.conf for 'ip netns exec'"},
+	}
+}
+
+// attachForm is what the daemon is told of an attach.
+func attachForm(c *cli.Context, target string, addrs []string) url.Values {
+	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name")}
+	if h := c.String("h"); h != "" {
+		form.Add("name", h)
+	}
+	for _, flag := range []string{"mac", "mtu"} {
+		if c.IsSet(flag) {
+			form.Set(flag, c.String(flag))
+		}
+	}
+	form["add-host"] = c.StringSlice("add-host")
+	for _, flag := range []string{"no-multicast-route", "without-dns", "rewrite-hosts"} {
+		if c.Bool(flag) {
+			form.Set(flag, "true")
+		}
+	}
+	return form
+}
 
 // addressesAndTarget splits the arguments of attach and detach: any number of addresses, then one target.
 func addressesAndTarget(c *cli.Context) (addrs []string, target string, err error) {

@@ -8,37 +8,57 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
-
-	"weave.example/weave/internal/node/config"
 )
+
+func (inv *invocation) connect(c *cli.Context) error {
+	replace := c.Bool("replace")
+	if c.NArg() == 0 && !replace {
+		return misused(c.Command, "<peer> is missing")
+	}
+	return inv.client().Connect(c.Context, c.Args().Slice(), replace)
+}
+
+func (inv *invocation) forget(c *cli.Context) error {
+	return inv.client().Forget(c.Context, c.Args().Slice())
+}
+
+// expel cuts hosts off, and then takes over what they owned of the address range.
+func (inv *invocation) expel(c *cli.Context) error {
+	for _, peer := range c.Args().Slice() {
+		name, err := inv.client().Expel(c.Context, peer)
+		if err != nil {
+			return err
+		}
+		name = strings.TrimSpace(name)
+		text, err := inv.patiently(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, name) })
+		switch {
+		case isAbsent(err): // addresses are not allocated here
+		case err != nil:
+			_, message := inv.outcome(err)
+			return &exitError{codeFailed, fmt.Sprintf("%s is expelled, but its addresses are not taken over: %s\nTry 'weave rmpeer %s'", peer, message, name)}
+		default:
+			if err := inv.print(text, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (inv *invocation) admit(c *cli.Context) error {
+	for _, peer := range c.Args().Slice() {
+		if _, err := inv.client().Admit(c.Context, peer); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 const (
 	// saysAfter is how long a command waits without a word; then it says what for, and again when that changes.
 	saysAfter = 3 * time.Second
 	saysEvery = time.Second
 )
-
-// checkRange compares the range with the host's routes: what containers use, the host could not reach by its own. A range
-// that was asked for is only warned of.
-func (inv *invocation) checkRange(c *cli.Context, cfg config.AddressConfig) error {
-	if !cfg.Range.IsValid() {
-		return nil
-	}
-	route, err := config.OverlappingRoute(cfg.Range)
-	switch {
-	case err != nil:
-		inv.warn("cannot compare --ipalloc-range with the host's routes: %v", err)
-	case route == "":
-	case c.IsSet("ipalloc-range"):
-		inv.warn("Specified --ipalloc-range %s overlaps with existing route on host.\n"+
-			"Unless this is deliberate, you must pick another range and set it on all hosts.", cfg.Range)
-	default:
-		return &exitError{codeFailed, fmt.Sprintf("Network %s overlaps with existing route %s on host.\n"+
-			"ERROR: Default --ipalloc-range %s overlaps with existing route on host.\n"+
-			"You must pick another range and set it on all hosts.", cfg.Range, route, cfg.Range)}
-	}
-	return nil
-}
 
 // waitFlag bounds how long a command waits for others.
 func waitFlag() cli.Flag {

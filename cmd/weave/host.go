@@ -1,0 +1,229 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+)
+
+// exposeFlags are those of expose.
+func exposeFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringSliceFlag{Name: "publish", Usage: "forward a port of this host into the network, by a `mapping`"},
+		&cli.StringSliceFlag{Name: "import", Usage: "forward a port in the network to one of this host, by a `mapping`"},
+		&cli.StringSliceFlag{Name: "h", Usage: "full `name` to register for these addresses, such as gate.weave.local"},
+		&cli.BoolFlag{Name: "without-masquerade", Usage: "route packets in and out of the network without NAT"},
+		waitFlag(),
+	}
+}
+
+// portFlags are those of hide: ports without where they lead.
+func portFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
+		&cli.StringSliceFlag{Name: "import", Usage: "the same of an imported `port`"},
+	}
+}
+
+// exposeForm reads the arguments: addresses only.
+func exposeForm(c *cli.Context) (url.Values, error) {
+	for _, arg := range c.Args().Slice() {
+		if !looksLikeAddress(arg) {
+			return nil, misused(c.Command, "'"+arg+"' is no address")
+		}
+	}
+	if err := checkAddresses(c, c.Args().Slice()); err != nil {
+		return nil, err
+	}
+	if len(c.StringSlice("h")) > 1 {
+		return nil, misused(c.Command, "one -h at a time")
+	}
+	form := url.Values{
+		"addr": c.Args().Slice(), "fqdn": c.StringSlice("h"), "publish": c.StringSlice("publish"), "import": c.StringSlice("import"),
+	}
+	if c.Bool("without-masquerade") {
+		form.Set("without-masquerade", "true")
+	}
+	return form, nil
+}
+
+func (inv *invocation) expose(c *cli.Context) error {
+	form, err := exposeForm(c)
+	if err != nil {
+		return err
+	}
+	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) { return inv.client().Expose(ctx, form) }))
+}
+
+func (inv *invocation) hide(c *cli.Context) error {
+	form, err := exposeForm(c)
+	if err != nil {
+		return err
+	}
+	return inv.print(inv.client().Hide(c.Context, form))
+}
+
+// serviceVerbs lead ports of the host to containers (export), and of its exposed addresses to elsewhere (import).
+func (inv *invocation) serviceVerbs() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network",
+			Action: inv.exportService,
+		},
+		{
+			Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside",
+			Action: inv.importService,
+		},
+		{
+			Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service",
+			Action: inv.changeService((*api.Client).BindService),
+		},
+		{Name: "remove", ArgsUsage: "<service> ...", Usage: "remove services", Action: func(c *cli.Context) error {
+			for _, text := range c.Args().Slice() {
+				if err := inv.client().RemoveService(c.Context, text); err != nil {
+					return err
+				}
+			}
+			return nil
+		}},
+		{Name: "list", Usage: "list services, and which targets answer", Action: func(c *cli.Context) error {
+			return inv.print(inv.client().Services(c.Context))
+		}},
+	}
+}
+
+func (inv *invocation) exportService(c *cli.Context) error {
+	id, err := api.ParseServiceID(c.Args().First())
+	if err == nil && id.Name != "" {
+		err = &exitError{codeFailed, "an export has a port of the host, [ADDRESS:]PORT, and not the name " + id.Name}
+	}
+	if err != nil {
+		return err
+	}
+	return inv.changeService((*api.Client).AddService)(c)
+}
+
+func (inv *invocation) importService(c *cli.Context) error {
+	id, err := api.ParseServiceID(c.Args().First())
+	if err == nil && id.Name == "" {
+		err = &exitError{codeFailed, "an import has a name, NAME[:PORT], and not only a port"}
+	}
+	if err != nil {
+		return err
+	}
+	return inv.changeService((*api.Client).AddService)(c)
+}
+
+// changeService passes a service and its targets on.
+func (inv *invocation) changeService(call func(*api.Client, context.Context, string, []string) error) cli.ActionFunc {
+	return func(c *cli.Context) error { return call(inv.client(), c.Context, c.Args().First(), c.Args().Tail()) }
+}
+
+const (
+	defaultHostProxy = "127.0.0.1:1080" // SOCKS's port (RFC 1928)
+	pingInterval     = time.Second
+	pingTimeout      = 5 * time.Second
+)
+
+// proxyVerb has programs of the host connect to the network by SOCKS5 and HTTP.
+func (inv *invocation) proxyVerb(c *cli.Context) error {
+	at := defaultHostProxy
+	switch {
+	case c.Bool("off"):
+		at = ""
+	case c.NArg() == 1:
+		at = c.Args().First()
+	}
+	text, err := inv.client().HostProxy(c.Context, at)
+	if at == "" {
+		return err
+	}
+	return inv.print(text, err)
+}
+
+// ping asks a container for answers, as ping(8) does.
+func (inv *invocation) ping(c *cli.Context) error {
+	if c.Int("c") < 1 {
+		return misused(c.Command, "-c takes a number from 1")
+	}
+	lost := 0
+	for i := range c.Int("c") {
+		if i > 0 {
+			select {
+			case <-c.Context.Done():
+				return c.Context.Err()
+			case <-time.After(pingInterval):
+			}
+		}
+		ctx, cancel := context.WithTimeout(c.Context, pingTimeout)
+		text, err := inv.client().Ping(ctx, c.Args().First())
+		late := ctx.Err() != nil && c.Context.Err() == nil
+		cancel()
+		if late {
+			lost++
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := inv.print(text, nil); err != nil {
+			return err
+		}
+	}
+	if lost > 0 {
+		return &exitError{codeFailed, fmt.Sprintf("%d of %d got no answer within %v", lost, c.Int("c"), pingTimeout)}
+	}
+	return nil
+}
+
+// dial tries to connect to a TCP port on the network, and says how long that took.
+func (inv *invocation) dial(c *cli.Context) error {
+	began := time.Now()
+	s, err := inv.stream(c)
+	if err != nil {
+		return err
+	}
+	took := time.Since(began)
+	return inv.print(fmt.Sprintf("%s %.3f ms\n", s.To, float64(took)/float64(time.Millisecond)), s.Close())
+}
+
+// stream connects to the host and port that the command names.
+func (inv *invocation) stream(c *cli.Context) (*api.Stream, error) {
+	host, text := c.Args().Get(0), c.Args().Get(1)
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || port == 0 {
+		if _, err := strconv.ParseUint(host, 10, 16); err == nil {
+			return nil, meant(c.Command, "the port comes last", []string{text, host})
+		}
+		return nil, misused(c.Command, "'"+text+"' is no port, should be 1 to 65535")
+	}
+	s, err := api.Dial(c.Context, inv.dirs.socketPath(), host, uint16(port))
+	if refused, ok := err.(*api.StatusError); ok {
+		return nil, &exitError{codeFailed, strings.TrimSpace(refused.Text)}
+	}
+	return s, err
+}
+
+// nc joins standard input and output to a TCP port on the network.
+func (inv *invocation) nc(c *cli.Context) error {
+	s, err := inv.stream(c)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	go func() { // ends with the process at the latest: standard input may never end
+		_, _ = io.Copy(s, os.Stdin)
+		_ = s.CloseWrite()
+	}()
+	_, err = io.Copy(inv.stdout, s)
+	return err
+}

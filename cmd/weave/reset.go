@@ -1,0 +1,190 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/resident"
+	"weave.example/weave/runtime/shim"
+)
+
+// reset removes everything of ours from the host: through the daemon, which can tell its peers, or without it.
+func (inv *invocation) reset(c *cli.Context) error {
+	ctx, force := c.Context, c.Bool("force")
+	err := inv.resetRunning(ctx)
+	switch {
+	case err == nil:
+	case errors.Is(err, api.ErrNotRunning) && !force && inv.dirs.launched():
+		return &exitError{codeFailed, notInCluster}
+	case errors.Is(err, api.ErrNotRunning):
+	case !force:
+		return err
+	}
+	if _, err := inv.ensureStopped(ctx); err != nil {
+		return err
+	}
+	if !inv.dirs.launched() {
+		inv.nameOther()
+	}
+	if inv.dirs.launched() || force {
+		if err := inv.resetNode(ctx, inv.dirs.state, inv.dirs.run, os.Geteuid() != 0); err != nil {
+			return err
+		}
+	}
+	if err := inv.removeFiles(); err != nil {
+		return err
+	}
+	inv.resetDocker(ctx)
+	return nil
+}
+
+// resetRunning has the running daemon do it, and waits for its end.
+func (inv *invocation) resetRunning(ctx context.Context) error {
+	client := inv.client()
+	if err := client.HandOver(ctx); err != nil && !isAbsent(err) {
+		return err
+	}
+	if err := client.Reset(ctx); err != nil {
+		return err
+	}
+	inv.waitGone(ctx, askedGrace)
+	return nil
+}
+
+// removeFiles removes the files of this package, unless a new daemon has just begun to use them.
+func (inv *invocation) removeFiles() error {
+	if _, err := os.Stat(inv.dirs.lockPath()); err == nil {
+		lock, err := takeLock(inv.dirs.lockPath(), lockOwner)
+		if err != nil {
+			return fmt.Errorf("reset: %w", err)
+		}
+		defer lock.release()
+	}
+	// Every daemon of this release does so too; an older one does not.
+	errs := []error{shim.Release(inv.dirs.state)}
+	own := dirs{run: inv.dirs.ownRun()} // of a launch without a session
+	for _, path := range []string{
+		inv.dirs.logPath(), inv.dirs.logPath() + ".1", inv.dirs.portPath(), inv.dirs.lockPath(), inv.dirs.stateLockPath(), own.lockPath(),
+	} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	_ = os.Remove(own.run) // unless somebody has files there
+	return errors.Join(errs...)
+}
+
+// resetDocker removes weave's networks from Docker once the daemon has ended. What stays is a warning: the host has left the network.
+func (inv *invocation) resetDocker(ctx context.Context) {
+	path := config.Paths{State: inv.dirs.state}.DockerNote()
+	note, ok := inv.dockerNote(path)
+	if !ok {
+		return
+	}
+	kept, err := node.ResetDocker(ctx, note)
+	if err != nil {
+		inv.warn("Docker may keep networks of weave's: %v. When Docker works, repeat 'weave reset' or remove them with 'docker network rm'", err)
+	}
+	if len(kept) == 0 {
+		if err == nil { // the next reset needs the note
+			_ = os.Remove(path) // there may be none
+		}
+		return
+	}
+	slices.SortFunc(kept, func(a, b node.KeptNetwork) int { return strings.Compare(a.Name, b.Name) })
+	var networks, containers []string
+	for _, n := range kept {
+		inv.warn("Docker keeps the network %s, which is used by %s", n.Name, strings.Join(n.Containers, ", "))
+		networks, containers = append(networks, n.Name), append(containers, n.Containers...)
+	}
+	slices.Sort(containers)
+	remedy := "docker rm -f " + strings.Join(slices.Compact(containers), " ") + " && docker network rm " + strings.Join(networks, " ")
+	if !slices.ContainsFunc(kept, func(n node.KeptNetwork) bool { return n.NeedsUs }) {
+		inv.warn("to remove the containers and the network: %s", remedy)
+		return
+	}
+	inv.warn("a small weave process answers Docker until the containers and networks are removed: %s", remedy)
+	standIn := config.Config{Nickname: "reset", Port: config.DefaultPort, Plugin: note.Plugin, Engines: config.EngineConfig{Docker: note.Endpoint}}
+	inv.leaveStandIn(options{node: standIn}, slog.New(slog.NewTextHandler(inv.stderr, nil)))
+}
+
+// dockerNote returns the Docker that the daemon made networks in. Earlier releases wrote no note, so the defaults are assumed for the
+// host's main daemon.
+func (inv *invocation) dockerNote(path string) (note config.DockerNote, ok bool) {
+	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &note) == nil {
+		return note, true
+	}
+	system, _ := findState(func(string) string { return "" }, 0) // root has one
+	if os.Geteuid() != 0 || inv.dirs.state != system {
+		return note, false
+	}
+	if _, err := os.Stat(strings.TrimPrefix(config.DefaultDocker, "unix://")); err != nil {
+		return note, false
+	}
+	note = config.DockerNote{Endpoint: config.DefaultDocker}
+	note.Plugin.AddSockets(config.DefaultPluginMeshSocket, config.DefaultPluginSocket)
+	return note, true
+}
+
+// standInTimeout limits the wait for a stand-in to listen. A launch or reset that overtakes it would race it for the sockets.
+const standInTimeout = 5 * time.Second
+
+// leaveStandIn starts a small process that answers Docker in the place of this one: Docker has containers in networks of ours, and would
+// wait long for each answer about them.
+func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
+	all := opts.node
+	opts.node = config.Config{Nickname: all.Nickname, Port: all.Port, Plugin: all.Plugin, Engines: config.EngineConfig{Docker: all.Engines.Docker}}
+	cmd := exec.Command(executable())
+	cmd.Args = opts.commandLine()
+	cmd.Env = inv.environment(opts, roleStandIn, "")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
+		log.Warn("Docker will wait for a driver that is gone when it stops containers in networks of weave's", "err", err)
+		return
+	}
+	starting, cancel := context.WithTimeout(context.Background(), standInTimeout)
+	defer cancel()
+	go func() {
+		defer cancel()
+		_ = cmd.Wait() // it fails if a daemon has the sockets
+	}()
+	poll := time.NewTicker(gonePoll)
+	defer poll.Stop()
+	for _, path := range all.Plugin.Sockets {
+		for {
+			if _, err := os.Stat(path); err == nil {
+				break
+			}
+			select {
+			case <-starting.Done():
+				return
+			case <-poll.C:
+			}
+		}
+	}
+}
+
+// standIn is that process. What it refuses dockerd tells its user; a log would bring back what a reset has removed.
+func (inv *invocation) standIn(opts options) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	cfg := opts.node
+	cfg.Log = slog.New(slog.DiscardHandler)
+	resident.GiveBack()
+	return node.StandIn(ctx, cfg)
+}
