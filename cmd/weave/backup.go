@@ -60,9 +60,7 @@ func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	switch {
 	case isAbsent(err):
 		return &exitError{codeNotFound, "the daemon that runs is of a version without backups: 'weave stop', then try again"}
-	case !errors.Is(err, api.ErrNotRunning):
-		return err
-	case !inv.dirs.launched():
+	case !errors.Is(err, api.ErrNotRunning), !inv.dirs.launched():
 		return err
 	}
 	return inv.states.backup(inv.dirs.state, w)

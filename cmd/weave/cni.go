@@ -3,10 +3,8 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -150,7 +148,7 @@ func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 		net.IPAM = &cniAddresses{Type: cniIPAM, Range: part.String()}
 	}
 	list := cniList{CNIVersion: "1.0.0", Name: "weave", Plugins: []cniPlugin{net}}
-	if _, err := os.Stat(filepath.Join(bin, "portmap")); err == nil {
+	if exists(filepath.Join(bin, "portmap")) {
 		list.Plugins = append(list.Plugins, cniPlugin{Type: "portmap", SNAT: true, Capabilities: map[string]bool{"portMappings": true}})
 	} else {
 		inv.warn("there is no portmap in %s: ports of the host do not lead to containers. It comes with the reference plugins of CNI; run this again then", bin)
@@ -213,11 +211,5 @@ func cniRivals(dir string) (paths []string, err error) {
 
 func removeCNI(bin, conf string) error {
 	paths, _ := filepath.Glob(filepath.Join(bin, "weave-plugin-*")) // to which Weave Net's were links
-	var errs []error
-	for _, path := range append(paths, filepath.Join(conf, cniFile), filepath.Join(bin, cniNet), filepath.Join(bin, cniIPAM)) {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err)
-		}
-	}
-	return errors.Join(errs...)
+	return removeExisting(append(paths, filepath.Join(conf, cniFile), filepath.Join(bin, cniNet), filepath.Join(bin, cniIPAM))...)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"embed"
 	"regexp"
@@ -168,7 +167,7 @@ func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 		for line := range strings.Lines(names) {
 			word, meaning, _ := strings.Cut(strings.TrimSpace(line), "\t")
 			if harmless.MatchString(word) {
-				out = append(out, proposal{word, cmp.Or(strings.ReplaceAll(meaning, "\t", " "), "")})
+				out = append(out, proposal{word, strings.ReplaceAll(meaning, "\t", " ")})
 			}
 		}
 	}

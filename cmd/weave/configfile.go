@@ -24,7 +24,6 @@ const peerFlag = "peer"
 type setting struct {
 	name, value string
 	line        int
-	bare        bool // nothing follows the name
 }
 
 // settings are what launch took from its configuration file.
@@ -177,9 +176,9 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 	if one.value, quoted, err = parseValue(strings.TrimSpace(rest), one.name); err != nil {
 		return nil, err
 	}
-	one.bare = one.value == "" && !quoted
+	bare := one.value == "" && !quoted
 	if !takesValue(f) {
-		if one.bare && !equals && !colon {
+		if bare && !equals && !colon {
 			one.value = "true"
 		}
 		if one.value, err = parseSwitch(one.value); err != nil {
@@ -187,7 +186,7 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 		}
 		return []setting{one}, nil
 	}
-	if one.bare {
+	if bare {
 		return nil, fmt.Errorf("%s has no value: put # before the line to leave it out, or write \"\" if nothing is what you mean", one.name)
 	}
 	if one.name != peerFlag {

@@ -44,9 +44,7 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 		}
 	}
 	if instance == "" {
-		if instance, err = newInstance(); err != nil {
-			return err
-		}
+		instance = newInstance()
 	}
 	out, last := inv.stderr, io.Discard
 	if supervised {

@@ -90,7 +90,7 @@ func findState(getenv func(string) string, uid int) (string, error) {
 	}
 	home := getenv("HOME")
 	if home == "" {
-		return "", fmt.Errorf("cannot tell where to keep state: set HOME or WEAVE_STATE_DIR")
+		return "", errors.New("cannot tell where to keep state: set HOME or WEAVE_STATE_DIR")
 	}
 	return filepath.Join(home, ".local", "state", "weave"), nil
 }
@@ -173,11 +173,8 @@ func within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, dir+"/") || strings.HasPrefix(dir, path+"/")
 }
 
-// launched tells whether a daemon has left state here.
-func (d dirs) launched() bool {
-	_, err := os.Stat(filepath.Join(d.state, stateFile))
-	return err == nil
-}
+// launched reports whether a daemon has left state here.
+func (d dirs) launched() bool { return exists(filepath.Join(d.state, stateFile)) }
 
 func (d dirs) logPath() string { return filepath.Join(d.state, "weave.log") }
 
@@ -197,4 +194,20 @@ func (d dirs) stateLockPath() string { return filepath.Join(d.state, "weave.lock
 func isDir(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// removeExisting removes files. A file that does not exist is not an error.
+func removeExisting(paths ...string) error {
+	var errs []error
+	for _, path := range paths {
+		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
 }

@@ -281,11 +281,8 @@ func (inv *invocation) hookLater(ctx context.Context, stdin io.Reader) error {
 	return nil
 }
 
-// lives tells whether the container's first process is still there.
-func (h *hooked) lives() bool {
-	_, err := os.Stat("/proc/" + strconv.Itoa(h.PID))
-	return err == nil
-}
+// lives reports whether the first process of the container still exists.
+func (h *hooked) lives() bool { return exists("/proc/" + strconv.Itoa(h.PID)) }
 
 // attachLater attaches a running container if its labels, which could not be read before, ask for that.
 func (inv *invocation) attachLater(ctx context.Context, h *hooked, unseen string) (err error) {

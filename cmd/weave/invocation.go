@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
@@ -230,4 +231,18 @@ func (inv *invocation) warn(format string, args ...any) {
 func isAbsent(err error) bool {
 	se, ok := errors.AsType[*api.StatusError](err)
 	return ok && se.Code == http.StatusNotFound
+}
+
+// pollUntil calls done at once and then at every interval, until it returns true or ctx ends. It returns the last result of done.
+func pollUntil(ctx context.Context, interval time.Duration, done func() bool) bool {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for !done() {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-tick.C:
+		}
+	}
+	return true
 }

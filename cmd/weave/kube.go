@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -150,7 +151,7 @@ func (k *kubePod) run(ctx context.Context) error {
 		// The node is new or has started again. Its pods wait until others can hear of them: who knew their addresses before would look for
 		// them in vain for half a minute.
 		k.fresh = true
-		if err := os.Remove(filepath.Join(cniConfDir, cniFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := removeExisting(filepath.Join(cniConfDir, cniFile)); err != nil {
 			return err
 		}
 	}
@@ -192,22 +193,16 @@ func lacking(ctx context.Context, cfg config.Config) error {
 func (k *kubePod) awaitPods(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, podsPatience)
 	defer cancel()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for last := time.Now(); ; {
+	last := time.Now()
+	gone := pollUntil(ctx, pollInterval, func() bool {
 		text, err := k.inv.client().Containers(ctx, nil, false)
 		if err != nil || strings.Count(text, "\n") > 1 { // the first line is this host
 			last = time.Now()
 		}
-		if time.Since(last) > podsGone {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			k.log.Warn("some pods are still there, and lose their network")
-			return
-		case <-tick.C:
-		}
+		return time.Since(last) > podsGone
+	})
+	if !gone {
+		k.log.Warn("some pods are still there, and lose their network")
 	}
 }
 
@@ -225,23 +220,16 @@ func (k *kubePod) find() error {
 		return err
 	}
 	k.api = where
-	node := k.c.String("node")
-	if node == "" {
-		node = os.Getenv("NODE_NAME")
-	}
+	node := cmp.Or(k.c.String("node"), os.Getenv("NODE_NAME"))
 	if node == "" {
 		return errors.New("which node is this? Set NODE_NAME to the pod's spec.nodeName, as packaging/kubernetes/weave.yaml does, or use --node")
-	}
-	pod := k.c.String("pod")
-	if pod == "" {
-		pod = os.Getenv("POD_NAME")
 	}
 	k.cluster = &addon.Cluster{Client: api, Node: node, Routes: func(r netip.Prefix) string {
 		route, _ := config.OverlappingRoute(r)
 		return route
 	}}
 	k.cluster.NoV6 = k.c.IsSet("ipalloc-range-v6") || !k.c.Bool("ipv6")
-	k.removal = &addon.Removal{Cluster: k.cluster, Pod: pod}
+	k.removal = &addon.Removal{Cluster: k.cluster, Pod: cmp.Or(k.c.String("pod"), os.Getenv("POD_NAME"))}
 	return nil
 }
 
@@ -299,12 +287,8 @@ func (k *kubePod) accompany(ctx context.Context) {
 		return err
 	}
 	k.probe.Set("start", "the daemon starts")
-	for alive(ctx) != nil {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pollInterval):
-		}
+	if !pollUntil(ctx, pollInterval, func() bool { return alive(ctx) == nil }) {
+		return
 	}
 	k.probe.Watch(alive)
 	defer k.probe.Watch(nil)
@@ -325,8 +309,7 @@ func (k *kubePod) accompany(ctx context.Context) {
 func (k *kubePod) installPlugin() error {
 	whole := k.installed
 	for _, path := range []string{filepath.Join(cniBinDir, cniNet), filepath.Join(cniBinDir, cniIPAM), filepath.Join(cniConfDir, cniFile)} {
-		_, err := os.Stat(path)
-		whole = whole && err == nil
+		whole = whole && exists(path)
 	}
 	if !whole {
 		if err := installCNI(cniBinDir, true); err != nil {
@@ -347,23 +330,18 @@ func (k *kubePod) installPlugin() error {
 
 // awaitTurn waits for the end of another daemon, as that of the pod before, which goes on until this one is ready.
 func (inv *invocation) awaitTurn(ctx context.Context) error {
-	tick := time.NewTicker(gonePoll)
-	defer tick.Stop()
-	for {
-		lock, err := takeLocks(inv.dirs, lockOwner)
-		if err == nil {
+	var err error
+	free := pollUntil(ctx, gonePoll, func() bool {
+		var lock *locks
+		if lock, err = takeLocks(inv.dirs, lockOwner); err == nil {
 			lock.release()
-			return nil
 		}
-		if !errors.Is(err, errLocked) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
+		return !errors.Is(err, errLocked)
+	})
+	if !free {
+		return ctx.Err()
 	}
+	return err
 }
 
 // remove takes everything of weave's away from the node, whose add-on was deleted.

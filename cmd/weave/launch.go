@@ -5,12 +5,12 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -42,8 +42,21 @@ const (
 	notSettled     = "weave is created, paused, or restarting; you can stop it with 'weave stop'."
 )
 
-// launch starts the daemon, or is one of the processes that make it up.
-func (inv *invocation) launch(c *cli.Context) error { return inv.dirs.explain(inv.start(c)) }
+// launch is launch, after which it says at which port the daemon is where that is not the usual one, and remembers it.
+func (inv *invocation) launch(c *cli.Context) error {
+	if err := inv.dirs.explain(inv.start(c)); err != nil || c.IsSet("port") || c.Bool("foreground") {
+		return err
+	}
+	text, err := inv.client().Format(c.Context, "{{.Router.Port}}")
+	if err != nil {
+		return nil // it has been launched, and was stopped since
+	}
+	port, err := strconv.Atoi(strings.TrimSpace(text))
+	if err != nil {
+		return err
+	}
+	return inv.keepPort(port)
+}
 
 func (inv *invocation) start(c *cli.Context) error {
 	if role := os.Getenv(envRole); role != "" {
@@ -119,10 +132,7 @@ func (inv *invocation) refuseSecond(ctx context.Context) error {
 
 // background starts the supervisor and waits until the daemon answers, or has died.
 func (inv *invocation) background(ctx context.Context, opts options) error {
-	instance, err := newInstance()
-	if err != nil {
-		return err
-	}
+	instance := newInstance()
 	logStart := fileSize(inv.dirs.logPath())
 	link, err := inv.startSupervisor(opts, instance)
 	if err != nil {
@@ -235,13 +245,11 @@ func executable() string {
 	return path
 }
 
-// newInstance makes the id that scripts expect launch to print: 64 hex digits, as an engine's container ids are.
-func newInstance() (string, error) {
+// newInstance returns the ID that scripts expect launch to print: 64 hex digits, like a container ID.
+func newInstance() string {
 	id := make([]byte, 32)
-	if _, err := rand.Read(id); err != nil {
-		return "", err
-	}
-	return hex.EncodeToString(id), nil
+	_, _ = rand.Read(id) // never fails
+	return hex.EncodeToString(id)
 }
 
 func fileSize(path string) int64 {
@@ -264,7 +272,7 @@ func tail(path string, start int64) string {
 		start = 0
 	}
 	text, err := io.ReadAll(io.NewSectionReader(f, max(start, size-logTail), logTail))
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil {
 		return ""
 	}
 	lines := strings.SplitAfter(string(text), "\n")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -47,12 +48,8 @@ func openLog(path string, limit int64, capture bool) (*logFile, error) {
 
 // refusedByDisk tells what may pass by itself from what somebody has to put right.
 func refusedByDisk(err error) bool {
-	for _, passing := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
-		if errors.Is(err, passing) {
-			return true
-		}
-	}
-	return false
+	transient := []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO}
+	return slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) })
 }
 
 func (l *logFile) open() error {

@@ -94,7 +94,6 @@ func (inv *invocation) dnsSetup(c *cli.Context) error {
 
 // chooseSetup looks which resolver a host has, below root. link is the interface by which the host reaches our names.
 func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) setup {
-	there := func(path string) bool { _, err := os.Stat(filepath.Join(root, path)); return err == nil }
 	server := at.Addr().String()
 	if at.Port() != 53 {
 		server = at.String()
@@ -114,7 +113,7 @@ func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) s
 			about:    "systemd-resolved: ask weave for " + domain + " and nothing else (until the next boot, or launch)",
 			commands: [][]string{{"resolvectl", "dns", link.name, server}, {"resolvectl", "domain", link.name, "~" + domain}},
 		}
-	case there("run/NetworkManager/dnsmasq.pid"): // its directory in /etc is there also where it does not run
+	case exists(filepath.Join(root, "run/NetworkManager/dnsmasq.pid")): // its directory in /etc is there also where it does not run
 		return setup{
 			about:    "NetworkManager with dnsmasq: ask weave for " + domain + " and nothing else",
 			file:     filepath.Join(root, "etc/NetworkManager/dnsmasq.d/weave.conf"),
@@ -134,7 +133,7 @@ func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) s
 // asksResolved tells whether programs of a host ask systemd-resolved: by its address in resolv.conf, or by the C library's own way
 // (nss-resolve(8)). It may run without.
 func asksResolved(root string) bool {
-	if _, err := os.Stat(filepath.Join(root, "run/systemd/resolve/stub-resolv.conf")); err != nil {
+	if !exists(filepath.Join(root, "run/systemd/resolve/stub-resolv.conf")) {
 		return false
 	}
 	conf, err := os.ReadFile(filepath.Join(root, "etc/resolv.conf"))

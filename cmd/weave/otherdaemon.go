@@ -20,12 +20,8 @@ import (
 // otherWeave names a daemon of this machine that the user may have meant, and how to reach it: root's for an ordinary user,
 // a user's for root. It returns "" if no other daemon runs.
 func (inv *invocation) otherWeave() string {
-	sockets, err := os.ReadFile("/proc/net/unix") // everybody may read it, also where the directory of a socket is closed
-	if err != nil {
-		return ""
-	}
 	own := os.Geteuid()
-	for _, dir := range listening(string(sockets), api.SocketName) {
+	for _, dir := range activeRunDirs() {
 		owner, ok := ownerOf(dir)
 		if !ok || dir == inv.dirs.run || (own == 0) == (owner == 0) {
 			continue
@@ -40,6 +36,13 @@ func (inv *invocation) otherWeave() string {
 		return userName(owner) + "'s weave runs here" + place + ": use it as " + userName(owner) + ", without sudo"
 	}
 	return ""
+}
+
+// activeRunDirs returns the run directories of all daemons in this network namespace. Every user can read /proc/net/unix, even for
+// sockets in directories that the user cannot enter.
+func activeRunDirs() []string {
+	sockets, _ := os.ReadFile("/proc/net/unix") // without it no daemon is found
+	return listening(string(sockets), api.SocketName)
 }
 
 // listening finds the directories with a socket of that name that somebody listens on, in the text of /proc/net/unix
@@ -111,11 +114,7 @@ func (inv *invocation) warnRootsDocker(ctx context.Context, endpoint string) {
 
 // rootsProxy returns the endpoint of the Docker proxy of a weave that root runs, or "" if we can connect to none.
 func rootsProxy(ctx context.Context) string {
-	sockets, err := os.ReadFile("/proc/net/unix")
-	if err != nil {
-		return ""
-	}
-	runDirs := listening(string(sockets), api.SocketName)
+	runDirs := activeRunDirs()
 	if i := slices.Index(runDirs, rootRun); i > 0 { // prefer it to root's other daemons
 		runDirs[0], runDirs[i] = runDirs[i], runDirs[0]
 	}

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -51,7 +51,7 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 	files = append(files, driver...)
 	for _, f := range files {
 		if c.Bool("remove") {
-			if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := removeExisting(f.path); err != nil {
 				return err
 			}
 			continue
@@ -176,15 +176,8 @@ func replaceFile(path, text string, mode fs.FileMode) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	if _, err := f.WriteString(text); err != nil {
-		f.Close()
-		return err
-	}
-	if err := f.Chmod(mode); err != nil {
-		f.Close()
-		return err
-	}
-	if err := f.Close(); err != nil {
+	_, err = f.WriteString(text)
+	if err := cmp.Or(err, f.Chmod(mode), f.Close()); err != nil {
 		return err
 	}
 	return os.Rename(f.Name(), path)

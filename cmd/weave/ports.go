@@ -51,16 +51,7 @@ func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 func portFreed(ctx context.Context, host netip.Addr, port int) bool {
 	ctx, cancel := context.WithTimeout(ctx, portPatience)
 	defer cancel()
-	look := time.NewTicker(pollInterval)
-	defer look.Stop()
-	for !portFree(ctx, host, port) {
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
+	return pollUntil(ctx, pollInterval, func() bool { return portFree(ctx, host, port) })
 }
 
 // portFree tells that nobody has a port for TCP or UDP.
@@ -101,22 +92,6 @@ func chooseListeners(c *cli.Context, cfg *config.Config) {
 			*l.addr = netip.AddrPortFrom(usual.Addr(), uint16(l.port)).String()
 		}
 	}
-}
-
-// launchAtPort is launch, after which it says at which port the daemon is where that is not the usual one, and remembers it.
-func (inv *invocation) launchAtPort(c *cli.Context) error {
-	if err := inv.launch(c); err != nil || c.IsSet("port") || c.Bool("foreground") {
-		return err
-	}
-	text, err := inv.client().Format(c.Context, "{{.Router.Port}}")
-	if err != nil {
-		return nil // it has been launched, and was stopped since
-	}
-	port, err := strconv.Atoi(strings.TrimSpace(text))
-	if err != nil {
-		return err
-	}
-	return inv.keepPort(port)
 }
 
 // keepPort saves a port other than the default for the next launch without --port, and tells the user.

@@ -68,7 +68,7 @@ func (inv *invocation) resetRunning(ctx context.Context) error {
 
 // removeFiles removes the files of this package, unless a new daemon has just begun to use them.
 func (inv *invocation) removeFiles() error {
-	if _, err := os.Stat(inv.dirs.lockPath()); err == nil {
+	if exists(inv.dirs.lockPath()) {
 		lock, err := takeLock(inv.dirs.lockPath(), lockOwner)
 		if err != nil {
 			return fmt.Errorf("reset: %w", err)
@@ -76,17 +76,11 @@ func (inv *invocation) removeFiles() error {
 		defer lock.release()
 	}
 	// Every daemon of this release does so too; an older one does not.
-	errs := []error{shim.Release(inv.dirs.state)}
-	own := dirs{run: inv.dirs.ownRun()} // of a launch without a session
-	for _, path := range []string{
-		inv.dirs.logPath(), inv.dirs.logPath() + ".1", inv.dirs.portPath(), inv.dirs.lockPath(), inv.dirs.stateLockPath(), own.lockPath(),
-	} {
-		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-			errs = append(errs, err)
-		}
-	}
+	released := shim.Release(inv.dirs.state)
+	d, own := inv.dirs, dirs{run: inv.dirs.ownRun()} // of a launch without a session
+	removed := removeExisting(d.logPath(), d.logPath()+".1", d.portPath(), d.lockPath(), d.stateLockPath(), own.lockPath())
 	_ = os.Remove(own.run) // unless somebody has files there
-	return errors.Join(errs...)
+	return errors.Join(released, removed)
 }
 
 // resetDocker removes weave's networks from Docker once the daemon has ended. What stays is a warning: the host has left the network.
@@ -129,11 +123,7 @@ func (inv *invocation) dockerNote(path string) (note config.DockerNote, ok bool)
 	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &note) == nil {
 		return note, true
 	}
-	system, _ := findState(func(string) string { return "" }, 0) // root has one
-	if os.Geteuid() != 0 || inv.dirs.state != system {
-		return note, false
-	}
-	if _, err := os.Stat(strings.TrimPrefix(config.DefaultDocker, "unix://")); err != nil {
+	if os.Geteuid() != 0 || inv.dirs.state != rootState || !exists(strings.TrimPrefix(config.DefaultDocker, "unix://")) {
 		return note, false
 	}
 	note = config.DockerNote{Endpoint: config.DefaultDocker}
@@ -163,19 +153,8 @@ func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 		defer cancel()
 		_ = cmd.Wait() // it fails if a daemon has the sockets
 	}()
-	poll := time.NewTicker(gonePoll)
-	defer poll.Stop()
 	for _, path := range all.Plugin.Sockets {
-		for {
-			if _, err := os.Stat(path); err == nil {
-				break
-			}
-			select {
-			case <-starting.Done():
-				return
-			case <-poll.C:
-			}
-		}
+		pollUntil(starting, gonePoll, func() bool { return exists(path) })
 	}
 }
 

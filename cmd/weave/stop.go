@@ -79,22 +79,12 @@ func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 
 // waitGone waits until no process holds the lock.
 func (inv *invocation) waitGone(ctx context.Context, grace time.Duration) bool {
-	deadline := time.NewTimer(grace)
-	defer deadline.Stop()
-	poll := time.NewTicker(gonePoll)
-	defer poll.Stop()
-	for {
-		if holders, err := inv.dirs.holders(); err == nil && len(holders) == 0 {
-			return true
-		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-deadline.C:
-			return false
-		case <-poll.C:
-		}
-	}
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	return pollUntil(ctx, gonePoll, func() bool {
+		holders, err := inv.dirs.holders()
+		return err == nil && len(holders) == 0
+	})
 }
 
 // signalHolders signals the processes of the daemon, the supervisor first, which passes SIGTERM on.
