@@ -26,7 +26,7 @@ func (inv *invocation) attach(c *cli.Context) error {
 			return err
 		}
 	}
-	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) {
+	return inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
 		return inv.client().AttachWith(ctx, attachForm(c, target, addrs))
 	}))
 }
@@ -36,7 +36,7 @@ func (inv *invocation) detach(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) {
+	return inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
 		return inv.client().Detach(ctx, target, addrs)
 	}))
 }
@@ -51,7 +51,7 @@ func (inv *invocation) ps(c *cli.Context) error {
 			}
 		}
 	}
-	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherWeave() == "" {
+	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherDaemonHint() == "" {
 		return nil
 	}
 	return inv.print(text, err)
@@ -94,7 +94,7 @@ func addressesAndTarget(c *cli.Context) (addrs []string, target string, err erro
 		if slices.IndexFunc(args[i+1:], func(arg string) bool { return !looksLikeAddress(arg) }) >= 0 {
 			return nil, "", misused(c.Command, "one target at a time, not '"+args[i]+"' and '"+args[last]+"'")
 		}
-		return nil, "", meant(c.Command, "the addresses come before the target", append(slices.Delete(slices.Clone(args), i, i+1), args[i]))
+		return nil, "", suggestLine(c.Command, "the addresses come before the target", append(slices.Delete(slices.Clone(args), i, i+1), args[i]))
 	}
 	if err := checkAddresses(c, args[:last], args[last]); err != nil {
 		return nil, "", err
@@ -112,7 +112,7 @@ func checkAddresses(c *cli.Context, addrs []string, rest ...string) error {
 		if a, err := netip.ParseAddr(strings.TrimPrefix(text, "ip:")); err == nil {
 			whole := slices.Concat(addrs, rest)
 			whole[i] += map[bool]string{true: "/24", false: "/64"}[a.Is4()]
-			return meant(c.Command, "the length of the subnet's prefix is missing behind "+text, whole)
+			return suggestLine(c.Command, "the length of the subnet's prefix is missing behind "+text, whole)
 		}
 		if _, err := api.ParseAddresses([]string{text}); err != nil {
 			return misused(c.Command, err.Error())
@@ -122,7 +122,7 @@ func checkAddresses(c *cli.Context, addrs []string, rest ...string) error {
 }
 
 // meant proposes a whole command line.
-func meant(v *cli.Command, reason string, args []string) error {
+func suggestLine(v *cli.Command, reason string, args []string) error {
 	return &usageError{fullName(v) + ": " + reason, "Did you mean '" + fullName(v) + " " + strings.Join(args, " ") + "'?"}
 }
 

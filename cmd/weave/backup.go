@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// startsAgain is how long a daemon may take to start with another state.
-	startsAgain = 20 * time.Second
-	// meetsOriginal is how long it takes to hear of a host that lives with the same state, once there is a connection.
-	meetsOriginal = 5 * time.Second
+	// restartTimeout is how long a daemon may take to start with another state.
+	restartTimeout = 20 * time.Second
+	// cloneDetectionTime is how long it takes to hear of a host that lives with the same state, once there is a connection.
+	cloneDetectionTime = 5 * time.Second
 )
 
-// runOf is a template for what a daemon has in common with no other, also not with the next one here.
-const runOf = "{{range .Router.Peers}}{{if eq .Name $.Router.Name}}{{.UID}}{{end}}{{end}}"
+// incarnationTemplate is a template for what a daemon has in common with no other, also not with the next one here.
+const incarnationTemplate = "{{range .Router.Peers}}{{if eq .Name $.Router.Name}}{{.UID}}{{end}}{{end}}"
 
 // states copies and replaces the state of a daemon that does not run.
-type states struct {
+type stateFuncs struct {
 	backup  func(stateDir string, w io.Writer) error
 	restore func(stateDir string, backup io.Reader) error
 }
@@ -63,7 +63,7 @@ func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	case !errors.Is(err, api.ErrNotRunning), !inv.dirs.launched():
 		return err
 	}
-	return inv.states.backup(inv.dirs.state, w)
+	return inv.stateFuncs.backup(inv.dirs.state, w)
 }
 
 // restore replaces the state. Nothing is changed unless the backup is good.
@@ -77,7 +77,7 @@ func (inv *invocation) restore(c *cli.Context) error {
 		defer f.Close()
 		in = f
 	}
-	was, err := inv.client().Format(c.Context, runOf)
+	was, err := inv.client().Format(c.Context, incarnationTemplate)
 	running := err == nil
 	if err != nil && !errors.Is(err, api.ErrNotRunning) {
 		return err
@@ -85,7 +85,7 @@ func (inv *invocation) restore(c *cli.Context) error {
 	if err := inv.dirs.prepare(); err != nil {
 		return inv.dirs.explain(err)
 	}
-	if err := inv.states.restore(inv.dirs.state, in); err != nil {
+	if err := inv.stateFuncs.restore(inv.dirs.state, in); err != nil {
 		return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
 	}
 	if !running {
@@ -102,7 +102,7 @@ func (inv *invocation) restore(c *cli.Context) error {
 
 // awaitRestored waits for the next daemon, and for what it finds in the network.
 func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
-	ctx, cancel := context.WithTimeout(ctx, startsAgain)
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
@@ -116,7 +116,7 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 			return &exitError{codeFailed, "the daemon has ended, and nobody starts it again: 'weave launch --resume' goes on with the restored state"}
 		case <-poll.C:
 		}
-		text, err := inv.client().Format(ctx, runOf+" {{.Ready}} {{len .Router.Targets}} {{len .Router.Connections}} {{.Router.CloneOf}}")
+		text, err := inv.client().Format(ctx, incarnationTemplate+" {{.Ready}} {{len .Router.Targets}} {{len .Router.Connections}} {{.Router.CloneOf}}")
 		f := strings.SplitN(text, " ", 5)
 		switch {
 		case err != nil || len(f) < 5 || f[0] == was || f[1] != "true":
@@ -127,7 +127,7 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 		case f[3] == "0":
 		case met.IsZero():
 			met = time.Now()
-		case time.Since(met) > meetsOriginal:
+		case time.Since(met) > cloneDetectionTime:
 			return nil
 		}
 	}

@@ -109,7 +109,7 @@ func installCNI(dir string, copied bool) error {
 		return err
 	}
 	first := filepath.Join(dir, cniNet)
-	if same(self, first) { // it runs from there
+	if sameInode(self, first) { // it runs from there
 		copied = true
 	} else if err := shim.Replace(first, func(path string) error {
 		if copied {
@@ -128,7 +128,7 @@ func installCNI(dir string, copied bool) error {
 }
 
 // same tells whether two paths are one file, without a link between them.
-func same(a, b string) bool {
+func sameInode(a, b string) bool {
 	x, err := os.Lstat(a)
 	if err != nil {
 		return false
@@ -159,7 +159,7 @@ func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 	}
 	path, wanted := filepath.Join(conf, cniFile), string(text)+"\n"
 	was, err := os.ReadFile(path)
-	if err == nil && string(was) != wanted && !madeByUs(was) && strings.Contains(string(was), net.Socket) { // else it leads to another daemon, as Weave Net's does
+	if err == nil && string(was) != wanted && !isGeneratedCNI(was) && strings.Contains(string(was), net.Socket) { // else it leads to another daemon, as Weave Net's does
 		inv.warn("%s has been changed, and stays as it is: remove it to have the usual one", path)
 		return nil
 	}
@@ -169,8 +169,8 @@ func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 	return inv.print(path+"\n", nil)
 }
 
-// madeByUs tells whether a configuration is one that setup-cni writes, with whatever plugins there were.
-func madeByUs(text []byte) bool {
+// isGeneratedCNI tells whether a configuration is one that setup-cni writes, with whatever plugins there were.
+func isGeneratedCNI(text []byte) bool {
 	var list cniList
 	if json.Unmarshal(text, &list) != nil {
 		return false
@@ -181,16 +181,16 @@ func madeByUs(text []byte) bool {
 
 // warnOfCNI names what runtimes would use instead.
 func (inv *invocation) warnOfCNI(dir string) error {
-	rivals, err := cniRivals(dir)
-	for _, path := range rivals {
+	preceding, err := precedingCNIConfigs(dir)
+	for _, path := range preceding {
 		inv.warn("%s comes before %s: container runtimes use the first. Remove it if containers are to be on weave's network", path, cniFile)
 	}
 	return err
 }
 
-// cniRivals are the networks that container runtimes take instead of ours: of several files the first one by name counts. One that an earlier
+// precedingCNIConfigs are the networks that container runtimes take instead of ours: of several files the first one by name counts. One that an earlier
 // release wrote is removed.
-func cniRivals(dir string) (paths []string, err error) {
+func precedingCNIConfigs(dir string) (paths []string, err error) {
 	old := filepath.Join(dir, cniOldFile)
 	if text, err := os.ReadFile(old); err == nil && strings.Contains(string(text), cniNet) {
 		if err := os.Remove(old); err != nil {

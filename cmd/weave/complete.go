@@ -14,14 +14,14 @@ import (
 // Shells complete commands by asking the program: `weave complete -- WORD…` proposes what the last word may become. So completion
 // knows what this program does, whichever release the shell's part of it is of.
 
-// shellParts are the scripts that teach a shell to ask.
+// completionScripts are the scripts that teach a shell to ask.
 //
 //go:embed completion
-var shellParts embed.FS
+var completionScripts embed.FS
 
 const (
-	completionPatience = time.Second // for the daemon's answer, while somebody waits for the shell
-	wordFiles          = ":files"    // what the shell is told where a file belongs
+	completionTimeout = time.Second // for the daemon's answer, while somebody waits for the shell
+	completeFiles     = ":files"    // what the shell is told where a file belongs
 )
 
 // proposal is a word and what it means.
@@ -43,12 +43,12 @@ func (inv *invocation) completionVerbs() []*cli.Command {
 }
 
 func (inv *invocation) completion(c *cli.Context) error {
-	text, err := shellParts.ReadFile("completion/weave." + c.Command.Name)
+	text, err := completionScripts.ReadFile("completion/weave." + c.Command.Name)
 	return inv.print(string(text), err)
 }
 
 func (inv *invocation) complete(c *cli.Context) error {
-	ctx, cancel := context.WithTimeout(c.Context, completionPatience)
+	ctx, cancel := context.WithTimeout(c.Context, completionTimeout)
 	defer cancel()
 	var b strings.Builder
 	for _, p := range inv.propose(ctx, c.App, c.Args().Slice()) {
@@ -66,7 +66,7 @@ func (inv *invocation) propose(ctx context.Context, app *cli.App, words []string
 	}
 	var out []proposal
 	for _, p := range inv.candidates(ctx, app, words, typed) {
-		if p.word == wordFiles {
+		if p.word == completeFiles {
 			return []proposal{p}
 		}
 		if strings.HasPrefix(p.word, typed) {
@@ -138,7 +138,7 @@ func flagProposals(v *cli.Command) []proposal {
 
 // harmless are words that a shell takes as they are. Names come from other hosts: one with a command in it must not get into the line
 // that somebody is typing.
-var harmless = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@,-]*$`)
+var safeWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@,-]*$`)
 
 // arguments are what may stand for the placeholders of a command's arguments, as far as they can be told.
 func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
@@ -148,7 +148,7 @@ func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 		names, err := "", error(nil)
 		switch field {
 		case "<file>", "<directory>":
-			return []proposal{{word: wordFiles}}
+			return []proposal{{word: completeFiles}}
 		case "<peer-id>":
 			names, err = inv.client().Format(ctx, `{{range .Router.Peers}}{{.NickName}}{{"\t"}}{{.Name}}{{"\n"}}{{end}}`)
 		case "<target>", "<end>":
@@ -166,7 +166,7 @@ func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 		}
 		for line := range strings.Lines(names) {
 			word, meaning, _ := strings.Cut(strings.TrimSpace(line), "\t")
-			if harmless.MatchString(word) {
+			if safeWord.MatchString(word) {
 				out = append(out, proposal{word, strings.ReplaceAll(meaning, "\t", " ")})
 			}
 		}
@@ -183,7 +183,7 @@ func choices(usage string) []proposal {
 	text = regexp.MustCompile(` \([^)]*\)`).ReplaceAllString(text, "")
 	var out []proposal
 	for _, word := range strings.Split(strings.ReplaceAll(text, " or ", ", "), ", ") {
-		if !harmless.MatchString(word) {
+		if !safeWord.MatchString(word) {
 			return nil
 		}
 		out = append(out, proposal{word: word})

@@ -32,7 +32,7 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	}
 	lock, err := takeLocks(inv.dirs, place)
 	if errors.Is(err, errLocked) {
-		return &exitError{codeFailed, notSettled}
+		return &exitError{codeFailed, startingOrStopping}
 	}
 	if err != nil {
 		return err
@@ -103,23 +103,23 @@ func newLogger(w io.Writer, level string) (*slog.Logger, error) {
 // that it ends. They are datagrams to a socket that it names in the environment; sd_notify(3) describes them.
 
 const (
-	wordStarted  = "READY=1"
-	wordAlive    = "WATCHDOG=1"
-	wordStopping = "STOPPING=1"
+	notifyReady    = "READY=1"
+	notifyWatchdog = "WATCHDOG=1"
+	notifyStopping = "STOPPING=1"
 
 	checksPerWatchdog = 3 // so that a single late answer does no harm
 )
 
 // manager is who started us and waits for words.
-type manager struct {
+type serviceManager struct {
 	conn net.Conn
 	// watchdog is after how much silence it takes the daemon for dead; 0 is never.
 	watchdog time.Duration
 }
 
-// findManager reads what the service manager left in the environment, and removes it: programs that we start are not meant. It returns nil
+// findServiceManager reads what the service manager left in the environment, and removes it: programs that we start are not meant. It returns nil
 // where nobody waits for words.
-func findManager(log *slog.Logger) *manager {
+func findServiceManager(log *slog.Logger) *serviceManager {
 	socket, usec, pid := os.Getenv("NOTIFY_SOCKET"), os.Getenv("WATCHDOG_USEC"), os.Getenv("WATCHDOG_PID")
 	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"} {
 		os.Unsetenv(name)
@@ -132,7 +132,7 @@ func findManager(log *slog.Logger) *manager {
 		log.Warn("cannot tell the service manager that weave runs; it may stop weave", "socket", socket, "err", err)
 		return nil
 	}
-	m := &manager{conn: conn}
+	m := &serviceManager{conn: conn}
 	if n, err := strconv.ParseInt(usec, 10, 64); err == nil && n > 0 && (pid == "" || pid == strconv.Itoa(os.Getpid())) {
 		m.watchdog = time.Duration(n) * time.Microsecond
 	}
@@ -141,10 +141,10 @@ func findManager(log *slog.Logger) *manager {
 
 // inform tells the manager as soon as the daemon answers, then again and again that it still does, until ctx ends. A daemon that hangs
 // answers nobody, and the manager starts another one.
-func (m *manager) inform(ctx context.Context, answers func(context.Context) bool) {
+func (m *serviceManager) inform(ctx context.Context, answers func(context.Context) bool) {
 	defer m.conn.Close()
-	defer m.say(wordStopping)
-	every, word := pollInterval, wordStarted
+	defer m.say(notifyStopping)
+	every, word := pollInterval, notifyReady
 	for {
 		select {
 		case <-ctx.Done():
@@ -159,16 +159,16 @@ func (m *manager) inform(ctx context.Context, answers func(context.Context) bool
 			<-ctx.Done()
 			return
 		}
-		every, word = m.watchdog/checksPerWatchdog, wordAlive
+		every, word = m.watchdog/checksPerWatchdog, notifyWatchdog
 	}
 }
 
 // say sends a word. A manager that is gone needs none.
-func (m *manager) say(word string) { _, _ = m.conn.Write([]byte(word)) }
+func (m *serviceManager) say(word string) { _, _ = m.conn.Write([]byte(word)) }
 
 // informManager has whoever started this daemon in the foreground know how it is. The function it returns says that it ends.
 func (inv *invocation) informManager(ctx context.Context, instance string, log *slog.Logger) (end func()) {
-	m := findManager(log)
+	m := findServiceManager(log)
 	if m == nil {
 		return func() {}
 	}

@@ -56,7 +56,7 @@ const (
 {{template "lists" commandLists .VisibleCommands}}
 'weave <command> --help' explains a command and its options.
 
-` + whereThingsAre
+` + directoriesHelp
 
 	commandTemplate = `{{synopsis .}}
 
@@ -88,7 +88,7 @@ func commandLists(verbs []*cli.Command) []list {
 	return grouped(verbs, func(v *cli.Command) (group, left, right string) { return v.Category, v.Name, v.Usage })
 }
 
-const whereThingsAre = `State is kept in WEAVE_STATE_DIR (/var/lib/weave for root, else ~/.local/state/weave), sockets in
+const directoriesHelp = `State is kept in WEAVE_STATE_DIR (/var/lib/weave for root, else ~/.local/state/weave), sockets in
 WEAVE_RUN_DIR (/run/weave for root, else $XDG_RUNTIME_DIR/weave).
 `
 
@@ -222,7 +222,7 @@ func manual(verbs []*cli.Command) string {
 	fmt.Fprintf(&b, ".TH WEAVE 1 \"\" \"weave %s\" \"User Commands\"\n.ad l\n.nh\n", roff(api.Version))
 	b.WriteString(".SH NAME\nweave \\- join containers on any number of hosts into one network\n")
 	b.WriteString(".SH SYNOPSIS\n.B weave\n.I command\n[options] [arguments]\n")
-	b.WriteString(".SH DESCRIPTION\n" + roff(whereThingsAre))
+	b.WriteString(".SH DESCRIPTION\n" + roff(directoriesHelp))
 	for _, l := range commandLists(verbs) {
 		writeTagged(&b, l)
 	}

@@ -21,25 +21,25 @@ import (
 )
 
 const (
-	hookInput     = 1 << 20                // bytes that a runtime's state may have
-	hookTimeout   = 30                     // seconds that the runtime waits
-	hookPatience  = 10 * time.Second       // for an address; Podman locks the container meanwhile, and lists wait for that
-	hookPoll      = 200 * time.Millisecond // for weave, while the machine starts
-	labelsTimeout = 2 * time.Second        // for the engine's answer, while the container waits
+	maxHookInput   = 1 << 20                // bytes that a runtime's state may have
+	hookTimeout    = 30                     // seconds that the runtime waits
+	addressTimeout = 10 * time.Second       // for an address; Podman locks the container meanwhile, and lists wait for that
+	hookPoll       = 200 * time.Millisecond // for weave, while the machine starts
+	labelsTimeout  = 2 * time.Second        // for the engine's answer, while the container waits
 )
 
 // stageLater is no stage of runtimes: our own process, which goes on when the container runs.
 const stageLater = "later"
 
 // hooked is a container as its runtime tells of it.
-type hooked struct {
+type hookContainer struct {
 	ID, Status, Bundle string
 	PID                int
 	request            api.HookRequest
 }
 
 // ended tells that the container is no more, rather than about to start.
-func (h *hooked) ended() bool { return h.Status == "stopped" || h.PID == 0 }
+func (h *hookContainer) ended() bool { return h.Status == "stopped" || h.PID == 0 }
 
 // ociHook is what an OCI runtime runs before a container's process starts, and after it ended.
 func (inv *invocation) ociHook(c *cli.Context) error {
@@ -66,7 +66,7 @@ func (inv *invocation) ociHook(c *cli.Context) error {
 		err = inv.writeNames(h, reply)
 	}
 	if err != nil {
-		inv.trouble(h, "it does not start: "+err.Error())
+		inv.reportTrouble(h, "it does not start: "+err.Error())
 		tellPodman("weave: " + err.Error())
 		return &exitError{codeFailed, "weave: " + err.Error()} // among the messages of others
 	}
@@ -74,7 +74,7 @@ func (inv *invocation) ociHook(c *cli.Context) error {
 }
 
 // hookStart attaches a container that asks for the network, or had it before. Others are left alone.
-func (inv *invocation) hookStart(ctx context.Context, h *hooked) (api.HookReply, error) {
+func (inv *invocation) hookStart(ctx context.Context, h *hookContainer) (api.HookReply, error) {
 	var none api.HookReply
 	known := inv.findLabels(ctx, h)
 	h.request.Name, h.request.Labels = known.Name, known.Labels
@@ -85,7 +85,7 @@ func (inv *invocation) hookStart(ctx context.Context, h *hooked) (api.HookReply,
 	case !wanted && known.Unseen != "":
 		return none, inv.startLater(laterTask{State: h.request, Unseen: known.Unseen})
 	case !wanted && !known.Known:
-		return inv.joinNames(ctx, h), nil
+		return inv.sharedNetworkReply(ctx, h), nil
 	}
 	reply, why, err := inv.hook(ctx, h.request)
 	all := h.request.All
@@ -93,36 +93,36 @@ func (inv *invocation) hookStart(ctx context.Context, h *hooked) (api.HookReply,
 	case err == nil:
 		return reply, nil
 	case !wanted: // somebody attached it by hand
-		inv.trouble(h, "it starts without the network that it had: "+err.Error()+why)
+		inv.reportTrouble(h, "it starts without the network that it had: "+err.Error()+why)
 		return none, nil
 	case errors.Is(err, api.ErrNotRunning) && all:
-		inv.trouble(h, "weave is not running: the container starts without its network")
+		inv.reportTrouble(h, "weave is not running: the container starts without its network")
 		return none, nil
 	case errors.Is(err, context.DeadlineExceeded) && all:
-		inv.trouble(h, fmt.Sprintf("weave has no address for this container yet%s. It starts without the network and is attached as soon as there is one", why))
+		inv.reportTrouble(h, fmt.Sprintf("weave has no address for this container yet%s. It starts without the network and is attached as soon as there is one", why))
 		return none, nil
 	case errors.Is(err, context.DeadlineExceeded):
-		err = fmt.Errorf("the container asks for weave's network, but in %v there was no address for it%s. Start it again when there is one", hookPatience, why)
+		err = fmt.Errorf("the container asks for weave's network, but in %v there was no address for it%s. Start it again when there is one", addressTimeout, why)
 	case errors.Is(err, api.ErrNotRunning):
 		err = errors.New("the container asks for weave's network, but weave is not running: start it with 'weave launch'")
 	}
 	return none, err
 }
 
-// joinNames is about a container that does not ask for the network itself, but may share that of one that has it.
-func (inv *invocation) joinNames(ctx context.Context, h *hooked) (reply api.HookReply) {
+// sharedNetworkReply is about a container that does not ask for the network itself, but may share that of one that has it.
+func (inv *invocation) sharedNetworkReply(ctx context.Context, h *hookContainer) (reply api.HookReply) {
 	if !hook.Joins(h.request) {
 		return reply
 	}
 	reply, err := inv.client().Hook(ctx, h.request)
 	if err != nil && !errors.Is(err, api.ErrNotRunning) {
-		inv.trouble(h, "its resolv.conf does not name weave's name server: "+err.Error())
+		inv.reportTrouble(h, "its resolv.conf does not name weave's name server: "+err.Error())
 	}
 	return reply
 }
 
 // writeNames has the container's resolv.conf name our server, if the daemon's reply does.
-func (inv *invocation) writeNames(h *hooked, reply api.HookReply) error {
+func (inv *invocation) writeNames(h *hookContainer, reply api.HookReply) error {
 	later, err := hook.WriteFiles(h.request, reply)
 	if err != nil || !later {
 		return err
@@ -132,11 +132,11 @@ func (inv *invocation) writeNames(h *hooked, reply api.HookReply) error {
 
 // hook has the daemon attach the container. why tells what it waited for if that took too long.
 func (inv *invocation) hook(ctx context.Context, req api.HookRequest) (reply api.HookReply, why string, err error) {
-	limited, cancel := context.WithTimeout(ctx, hookPatience)
+	limited, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()
 	reasons := make(chan string, 1)
 	// While the daemon still waits: afterwards it knows of no reason.
-	look := time.AfterFunc(hookPatience-2*saysEvery, func() { reasons <- inv.why(ctx) })
+	look := time.AfterFunc(addressTimeout-2*progressInterval, func() { reasons <- inv.waitReason(ctx) })
 	defer look.Stop()
 	booting := inv.booting()
 	reply, err = inv.client().Hook(limited, req)
@@ -159,7 +159,7 @@ func (inv *invocation) booting() bool { return inv.dirs.launched() && !isDir(inv
 
 // trouble tells what the engine may not show: not every runtime hands on what its hooks say. It goes to the daemon's log, also
 // when no daemon runs.
-func (inv *invocation) trouble(h *hooked, text string) {
+func (inv *invocation) reportTrouble(h *hookContainer, text string) {
 	ctx, cancel := context.WithTimeout(context.Background(), labelsTimeout)
 	defer cancel()
 	t := api.HookTrouble{ID: h.ID, Name: h.request.Name, Text: text}
@@ -197,12 +197,12 @@ func tellPodman(text string) {
 }
 
 // readHook reads the runtime's state on stdin, and the bundle's config.json.
-func readHook(stdin io.Reader, all bool) (*hooked, error) {
-	state, err := io.ReadAll(io.LimitReader(stdin, hookInput))
+func readHook(stdin io.Reader, all bool) (*hookContainer, error) {
+	state, err := io.ReadAll(io.LimitReader(stdin, maxHookInput))
 	if err != nil {
 		return nil, fmt.Errorf("read the runtime's state: %w", err)
 	}
-	h := &hooked{request: api.HookRequest{Engine: "podman", All: all, State: state}}
+	h := &hookContainer{request: api.HookRequest{Engine: "podman", All: all, State: state}}
 	if err := json.Unmarshal(state, h); err != nil {
 		return nil, fmt.Errorf("read the runtime's state (is this run as an OCI hook?): %w", err)
 	}
@@ -213,9 +213,9 @@ func readHook(stdin io.Reader, all bool) (*hooked, error) {
 }
 
 const (
-	laterNames  = 30 * time.Second // for Podman to write its resolv.conf
-	laterLabels = 5 * time.Minute  // for Podman to let go of the container, and for weave to run
-	laterEvery  = time.Second      // between attempts
+	laterFilesTimeout  = 30 * time.Second // for Podman to write its resolv.conf
+	laterLabelsTimeout = 5 * time.Minute  // for Podman to let go of the container, and for weave to run
+	laterRetryInterval = time.Second      // between attempts
 )
 
 // laterTask is what is left to do about a container once its hook has ended, which Podman waits for.
@@ -264,59 +264,59 @@ func (inv *invocation) hookLater(ctx context.Context, stdin io.Reader) error {
 	if err := json.NewDecoder(stdin).Decode(&task); err != nil {
 		return err
 	}
-	h := &hooked{request: task.State}
+	h := &hookContainer{request: task.State}
 	if err := json.Unmarshal(task.State.State, h); err != nil {
 		return err
 	}
 	if task.Unseen != "" {
-		ctx, cancel := context.WithTimeout(ctx, laterLabels)
+		ctx, cancel := context.WithTimeout(ctx, laterLabelsTimeout)
 		defer cancel()
 		return inv.attachLater(ctx, h, task.Unseen)
 	}
-	ctx, cancel := context.WithTimeout(ctx, laterNames)
+	ctx, cancel := context.WithTimeout(ctx, laterFilesTimeout)
 	defer cancel()
-	if err := hook.FinishFiles(ctx, h.request, task.Reply, func() { _ = os.Stdout.Close() }); err != nil && h.lives() {
-		inv.trouble(h, "its /etc/hosts or resolv.conf is incomplete: "+err.Error())
+	if err := hook.FinishFiles(ctx, h.request, task.Reply, func() { _ = os.Stdout.Close() }); err != nil && h.alive() {
+		inv.reportTrouble(h, "its /etc/hosts or resolv.conf is incomplete: "+err.Error())
 	}
 	return nil
 }
 
 // lives reports whether the first process of the container still exists.
-func (h *hooked) lives() bool { return exists("/proc/" + strconv.Itoa(h.PID)) }
+func (h *hookContainer) alive() bool { return exists("/proc/" + strconv.Itoa(h.PID)) }
 
 // attachLater attaches a running container if its labels, which could not be read before, ask for that.
-func (inv *invocation) attachLater(ctx context.Context, h *hooked, unseen string) (err error) {
+func (inv *invocation) attachLater(ctx context.Context, h *hookContainer, unseen string) (err error) {
 	if h.request.Name, h.request.Labels, err = podmanInspect(ctx, h.ID); err != nil {
-		inv.trouble(h, fmt.Sprintf("if a label of it asks for the network, it did not get it: %s; %v. An annotation is always seen", unseen, err))
+		inv.reportTrouble(h, fmt.Sprintf("if a label of it asks for the network, it did not get it: %s; %v. An annotation is always seen", unseen, err))
 		return nil
 	}
 	wanted, err := hook.Wanted(h.request)
 	if err == nil && !wanted {
 		return nil
 	}
-	for told := false; err == nil; {
+	for reported := false; err == nil; {
 		var reply api.HookReply
 		if reply, _, err = inv.hook(ctx, h.request); err == nil {
 			if _, err = hook.WriteFiles(h.request, reply); err == nil {
-				inv.trouble(h, "it got the network after it had started, as its labels could not be read before: "+unseen)
+				inv.reportTrouble(h, "it got the network after it had started, as its labels could not be read before: "+unseen)
 				return nil
 			}
 		}
 		if !errors.Is(err, api.ErrNotRunning) && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			break
 		}
-		if !told {
-			inv.trouble(h, "it started without the network that its labels ask for, and gets it as soon as it can: "+err.Error())
+		if !reported {
+			inv.reportTrouble(h, "it started without the network that its labels ask for, and gets it as soon as it can: "+err.Error())
 		}
-		told, err = true, nil
+		reported, err = true, nil
 		select {
 		case <-ctx.Done():
-		case <-time.After(laterEvery):
+		case <-time.After(laterRetryInterval):
 		}
-		if !h.lives() {
+		if !h.alive() {
 			return nil
 		}
 	}
-	inv.trouble(h, "it runs without the network that its labels ask for: "+err.Error())
+	inv.reportTrouble(h, "it runs without the network that its labels ask for: "+err.Error())
 	return nil
 }

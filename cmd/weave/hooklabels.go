@@ -19,13 +19,13 @@ import (
 )
 
 // labelled is what could be found out about a container that is about to start.
-type labelled struct {
+type containerLabels struct {
 	api.HookMemory
 	Unseen string // why its labels are not known
 }
 
 // findLabels asks the daemon, which knows what was attached before, and then Podman.
-func (inv *invocation) findLabels(ctx context.Context, h *hooked) (found labelled) {
+func (inv *invocation) findLabels(ctx context.Context, h *hookContainer) (found containerLabels) {
 	limited, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
 	found.HookMemory, _ = inv.client().Remembered(limited, h.ID) // an error is met again where it matters
@@ -33,14 +33,14 @@ func (inv *invocation) findLabels(ctx context.Context, h *hooked) (found labelle
 		return found
 	}
 	var err error
-	if found.Name, found.Labels, err = podmanLabels(ctx, h.ID, madeAt(h.Bundle)); err != nil {
+	if found.Name, found.Labels, err = podmanLabels(ctx, h.ID, createdAt(h.Bundle)); err != nil {
 		found.Unseen = err.Error()
 	}
 	return found
 }
 
-// madeAt is when a container was made, as the directory of its bundle was made then; long ago where the file system does not keep that.
-func madeAt(bundle string) time.Time {
+// createdAt is when a container was made, as the directory of its bundle was made then; long ago where the file system does not keep that.
+func createdAt(bundle string) time.Time {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, bundle, 0, unix.STATX_BTIME, &st); err != nil || st.Mask&unix.STATX_BTIME == 0 {
 		return time.Unix(1, 0)
@@ -49,7 +49,7 @@ func madeAt(bundle string) time.Time {
 }
 
 // making is the event of a container's making, as Podman writes and prints it.
-type making struct {
+type createEvent struct {
 	ID, Name, Status string
 	Time             time.Time
 	Attributes       map[string]string // its labels
@@ -87,7 +87,7 @@ func labelsWithoutPodman(ctx context.Context, id string) map[string]string {
 }
 
 // eventInJournal looks for the event in systemd's journal, by its index. It is an error if the journal has no events of Podman's at all.
-func eventInJournal(ctx context.Context, id string) (ev making, found bool, err error) {
+func eventInJournal(ctx context.Context, id string) (ev createEvent, found bool, err error) {
 	ask := func(args ...string) ([]byte, error) {
 		return exec.CommandContext(ctx, "journalctl", append([]string{"--quiet", "--lines=1", "--all", "SYSLOG_IDENTIFIER=podman"}, args...)...).Output()
 	}
@@ -113,7 +113,7 @@ func eventInJournal(ctx context.Context, id string) (ev making, found bool, err 
 }
 
 // eventOfPodman reads the container's event from `podman events`, which knows where Podman logs. It returns an empty event if none is found.
-func eventOfPodman(ctx context.Context, id string, since time.Time) (ev making, err error) {
+func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEvent, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "podman", "events", "--stream=false", "--format", "json",
@@ -140,7 +140,7 @@ func eventOfPodman(ctx context.Context, id string, since time.Time) (ev making, 
 	case err != nil:
 		err = fmt.Errorf("podman events: %w: %s", err, bytes.TrimSpace(says.Bytes()))
 	}
-	return making{}, err
+	return createEvent{}, err
 }
 
 // eventsFile is where Podman writes its events if there is no journal, unless it is told otherwise.
@@ -152,7 +152,7 @@ func eventsFile() string {
 }
 
 // eventInFile looks for the event in a file that has a line for each, from the end back to a time: podman events would read all.
-func eventInFile(path, id string, since time.Time) (ev making, found bool) {
+func eventInFile(path, id string, since time.Time) (ev createEvent, found bool) {
 	f, err := os.Open(path)
 	if err != nil {
 		return ev, false
@@ -179,14 +179,14 @@ func eventInFile(path, id string, since time.Time) (ev making, found bool) {
 			if bytes.Contains(line, []byte(id)) && json.Unmarshal(line, &ev) == nil && ev.ID == id && ev.Status == "create" {
 				return ev, true
 			}
-			ev = making{}
+			ev = createEvent{}
 		}
 		line, _, _ := bytes.Cut(part[whole:], []byte("\n"))
 		if json.Unmarshal(line, &ev) == nil && ev.Time.Before(since) {
 			break
 		}
 	}
-	return making{}, false
+	return createEvent{}, false
 }
 
 // podmanInspect finds the same once Podman has started the container, for which it waits.

@@ -61,7 +61,7 @@ func (inv *invocation) expose(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) { return inv.client().Expose(ctx, form) }))
+	return inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().Expose(ctx, form) }))
 }
 
 func (inv *invocation) hide(c *cli.Context) error {
@@ -202,7 +202,7 @@ func (inv *invocation) stream(c *cli.Context) (*api.Stream, error) {
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil || port == 0 {
 		if _, err := strconv.ParseUint(host, 10, 16); err == nil {
-			return nil, meant(c.Command, "the port comes last", []string{text, host})
+			return nil, suggestLine(c.Command, "the port comes last", []string{text, host})
 		}
 		return nil, misused(c.Command, "'"+text+"' is no port, should be 1 to 65535")
 	}

@@ -45,7 +45,7 @@ type invocation struct {
 	file           settings // of launch
 	runNode        runNode
 	resetNode      resetNode
-	states         states
+	stateFuncs     stateFuncs
 }
 
 // runNode is node.Run, resetNode is node.Reset.
@@ -171,7 +171,7 @@ func (inv *invocation) absence() string {
 	if err == nil && len(holders) > 0 {
 		return inv.describe(restarting)
 	}
-	other := inv.otherWeave()
+	other := inv.otherDaemonHint()
 	switch {
 	case !inv.dirs.launched():
 		return cmp.Or(other, inv.describe(notPresent))

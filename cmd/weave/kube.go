@@ -28,11 +28,11 @@ import (
 const (
 	// kubeStatus is where metrics are served on a node, to whoever reaches it, as Weave Net did.
 	kubeStatus = "0.0.0.0:6782"
-	// troubleShown is how long a pod that cannot work says why, to the kubelet, before it tries again.
-	troubleShown = 30 * time.Second
-	// podsPatience is for pods that end while the add-on does; they usually get half a minute for that. The manifest gives us more.
-	podsPatience = 40 * time.Second
-	podsGone     = 2 * time.Second // after the last one, for the container runtime to finish
+	// retryDelay is how long a pod that cannot work says why, to the kubelet, before it tries again.
+	retryDelay = 30 * time.Second
+	// podsTimeout is for pods that end while the add-on does; they usually get half a minute for that. The manifest gives us more.
+	podsTimeout    = 40 * time.Second
+	podsSettleTime = 2 * time.Second // after the last one, for the container runtime to finish
 )
 
 // kubeVerb runs in the pods of the add-on. It takes the options of launch as well.
@@ -103,7 +103,7 @@ func (inv *invocation) kube(c *cli.Context) error {
 		k.probe.Set("start", err.Error())
 		select {
 		case <-ctx.Done():
-		case <-time.After(time.Until(began.Add(troubleShown))):
+		case <-time.After(time.Until(began.Add(retryDelay))):
 		}
 	}
 	end()
@@ -144,7 +144,7 @@ func (k *kubePod) run(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer end()
-	if err := k.inv.awaitTurn(ctx); err != nil {
+	if err := k.inv.awaitLocks(ctx); err != nil {
 		return err
 	}
 	if _, err := net.InterfaceByName(config.BridgeName); err != nil {
@@ -155,7 +155,7 @@ func (k *kubePod) run(ctx context.Context) error {
 			return err
 		}
 	}
-	all.Go(func() { k.accompany(beside) })
+	all.Go(func() { k.runAlongside(beside) })
 	all.Go(func() {
 		if k.planner.Outdated(beside) {
 			k.log.Info("the cluster has other ranges for this node than at the last start; starting again")
@@ -172,13 +172,13 @@ func (k *kubePod) run(ctx context.Context) error {
 	})()
 	err = k.inv.daemonUntil(until, opts, false)
 	if err != nil && ctx.Err() == nil {
-		err = errors.Join(err, lacking(ctx, opts.node))
+		err = errors.Join(err, hostProblems(ctx, opts.node))
 	}
 	return err
 }
 
 // lacking finds what a node lacks on which the daemon could not run, such as modules of its kernel.
-func lacking(ctx context.Context, cfg config.Config) error {
+func hostProblems(ctx context.Context, cfg config.Config) error {
 	var errs []error
 	check.Run(ctx, check.Asked{Root: true, Port: cfg.Port, Range: cfg.Addresses.Range, Resolv: config.DefaultResolv}, func(f check.Finding) {
 		if f.Level == check.Problem {
@@ -191,7 +191,7 @@ func lacking(ctx context.Context, cfg config.Config) error {
 // awaitPods waits for the end of the pods that are on the network: what is deleted together with it would otherwise end without one, and leave
 // something behind.
 func (k *kubePod) awaitPods(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, podsPatience)
+	ctx, cancel := context.WithTimeout(ctx, podsTimeout)
 	defer cancel()
 	last := time.Now()
 	gone := pollUntil(ctx, pollInterval, func() bool {
@@ -199,7 +199,7 @@ func (k *kubePod) awaitPods(ctx context.Context) {
 		if err != nil || strings.Count(text, "\n") > 1 { // the first line is this host
 			last = time.Now()
 		}
-		return time.Since(last) > podsGone
+		return time.Since(last) > podsSettleTime
 	})
 	if !gone {
 		k.log.Warn("some pods are still there, and lose their network")
@@ -280,7 +280,7 @@ func (k *kubePod) set(plan addon.Plan) error {
 }
 
 // accompany does what the node needs beside the daemon, once that answers.
-func (k *kubePod) accompany(ctx context.Context) {
+func (k *kubePod) runAlongside(ctx context.Context) {
 	client := k.inv.client()
 	alive := func(ctx context.Context) error {
 		_, err := client.Instance(ctx)
@@ -320,18 +320,18 @@ func (k *kubePod) installPlugin() error {
 		}
 		k.installed = true
 	}
-	rivals, err := cniRivals(cniConfDir)
-	if err == nil && len(rivals) > 0 {
+	preceding, err := precedingCNIConfigs(cniConfDir)
+	if err == nil && len(preceding) > 0 {
 		err = fmt.Errorf("another network's configuration, %s, comes before weave's, so that pods get that network: remove it from the node, "+
-			"or the add-on that writes it from the cluster", rivals[0])
+			"or the add-on that writes it from the cluster", preceding[0])
 	}
 	return err
 }
 
-// awaitTurn waits for the end of another daemon, as that of the pod before, which goes on until this one is ready.
-func (inv *invocation) awaitTurn(ctx context.Context) error {
+// awaitLocks waits for the end of another daemon, as that of the pod before, which goes on until this one is ready.
+func (inv *invocation) awaitLocks(ctx context.Context) error {
 	var err error
-	free := pollUntil(ctx, gonePoll, func() bool {
+	free := pollUntil(ctx, exitPollInterval, func() bool {
 		var lock *locks
 		if lock, err = takeLocks(inv.dirs, lockOwner); err == nil {
 			lock.release()
@@ -347,9 +347,9 @@ func (inv *invocation) awaitTurn(ctx context.Context) error {
 // remove takes everything of weave's away from the node, whose add-on was deleted.
 func (k *kubePod) remove() error {
 	k.log.Info("the DaemonSet was deleted: weave leaves this node")
-	ctx, cancel := context.WithTimeout(context.Background(), podsPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), podsTimeout)
 	defer cancel()
-	if err := k.inv.awaitTurn(ctx); ctx.Err() != nil {
+	if err := k.inv.awaitLocks(ctx); ctx.Err() != nil {
 		return fmt.Errorf("another pod of weave's does not end, and removes what there is: %w", err)
 	}
 	errs := []error{removeCNI(cniBinDir, cniConfDir), k.memory.Remove(), k.inv.resetNode(ctx, k.inv.dirs.state, k.inv.dirs.run, false), k.inv.removeFiles()}

@@ -38,8 +38,8 @@ const (
 )
 
 const (
-	alreadyRunning = "weave is already running; you can stop it with 'weave stop'."
-	notSettled     = "weave is created, paused, or restarting; you can stop it with 'weave stop'."
+	alreadyRunning     = "weave is already running; you can stop it with 'weave stop'."
+	startingOrStopping = "weave is created, paused, or restarting; you can stop it with 'weave stop'."
 )
 
 // launch is launch, after which it says at which port the daemon is where that is not the usual one, and remembers it.
@@ -60,7 +60,7 @@ func (inv *invocation) launch(c *cli.Context) error {
 
 func (inv *invocation) start(c *cli.Context) error {
 	if role := os.Getenv(envRole); role != "" {
-		return inv.takePart(role)
+		return inv.runRole(role)
 	}
 	if err := inv.dirs.checkRoot(); err != nil {
 		return err
@@ -100,9 +100,9 @@ func (inv *invocation) start(c *cli.Context) error {
 	return inv.background(c.Context, opts)
 }
 
-// takePart is what the processes of a launch do.
-func (inv *invocation) takePart(role string) error {
-	opts, err := handedOver()
+// runRole is what the processes of a launch do.
+func (inv *invocation) runRole(role string) error {
+	opts, err := readHandover()
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (inv *invocation) refuseSecond(ctx context.Context) error {
 		return err
 	}
 	if len(holders) > 0 {
-		return &exitError{codeFailed, notSettled}
+		return &exitError{codeFailed, startingOrStopping}
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 	go func() {
 		words := bufio.NewReader(link)
 		line, _ := words.ReadString('\n') // "" when the supervisor is gone without a word
-		if strings.HasPrefix(line, wordDied) {
+		if strings.HasPrefix(line, msgDied) {
 			rest, _ := io.ReadAll(words)
 			line += string(rest)
 		}
@@ -156,17 +156,17 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 		case <-ctx.Done(): // closing the link stops what was started
 			return &exitError{codeFailed, "interrupted"}
 		case word := <-verdict:
-			if word == wordLocked {
-				return &exitError{codeFailed, notSettled}
+			if word == msgLocked {
+				return &exitError{codeFailed, startingOrStopping}
 			}
-			return inv.died(strings.TrimPrefix(word, wordDied), logStart)
+			return inv.died(strings.TrimPrefix(word, msgDied), logStart)
 		case <-poll.C:
 			if !inv.answers(ctx, instance) {
 				continue
 			}
-			_, _ = io.WriteString(link, wordReady+"\n") // a failure shows in the answer
-			if word := <-verdict; word != wordWatching {
-				return inv.died(strings.TrimPrefix(word, wordDied), logStart)
+			_, _ = io.WriteString(link, msgReady+"\n") // a failure shows in the answer
+			if word := <-verdict; word != msgWatching {
+				return inv.died(strings.TrimPrefix(word, msgDied), logStart)
 			}
 			_ = inv.client().LaunchWarnings(ctx) // the daemon runs all the same
 			if clone, err := inv.client().Format(ctx, "{{.Router.CloneOf}}"); err == nil && strings.TrimSpace(clone) != "" {

@@ -111,7 +111,7 @@ func takeLocks(d dirs, place int64) (*locks, error) {
 	l := &locks{dirs: d, place: place, stop: make(chan struct{})}
 	var err error
 	if d.state != d.run { // closing one of two would let go of both
-		if l.state, err = takeLock(d.stateLockPath(), place); err != nil && !refusedByDisk(err) {
+		if l.state, err = takeLock(d.stateLockPath(), place); err != nil && !isTransientDiskError(err) {
 			return nil, err
 		}
 		l.state.note(d.run)

@@ -39,15 +39,15 @@ type logFile struct {
 
 func openLog(path string, limit int64, capture bool) (*logFile, error) {
 	l := &logFile{path: path, limit: limit, capture: capture, records: make(chan []byte, logQueue), ended: make(chan struct{})}
-	if err := l.open(); err != nil && !refusedByDisk(err) {
+	if err := l.open(); err != nil && !isTransientDiskError(err) {
 		return nil, err
 	}
 	go l.run()
 	return l, nil
 }
 
-// refusedByDisk tells what may pass by itself from what somebody has to put right.
-func refusedByDisk(err error) bool {
+// isTransientDiskError tells what may pass by itself from what somebody has to put right.
+func isTransientDiskError(err error) bool {
 	transient := []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO}
 	return slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) })
 }

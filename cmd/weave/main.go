@@ -25,7 +25,7 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == rootless.InsideVerb {
 		os.Exit(inside())
 	}
-	os.Exit(mainWith(node.Run, node.Reset, states{node.Backup, node.Restore}))
+	os.Exit(mainWith(node.Run, node.Reset, stateFuncs{node.Backup, node.Restore}))
 }
 
 // keepMainThread keeps the main thread for main, which calls it before there are other goroutines. A goroutine that enters a
@@ -43,9 +43,9 @@ func inside() int {
 }
 
 // mainWith is main for a given node; tests have one of their own.
-func mainWith(run runNode, reset resetNode, st states) int {
+func mainWith(run runNode, reset resetNode, st stateFuncs) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	inv := invocation{stdout: os.Stdout, stderr: os.Stderr, runNode: run, resetNode: reset, states: st}
+	inv := invocation{stdout: os.Stdout, stderr: os.Stderr, runNode: run, resetNode: reset, stateFuncs: st}
 	return inv.run(ctx, os.Args[1:])
 }

@@ -46,7 +46,7 @@ func nameForm(c *cli.Context) (url.Values, error) {
 		return form, nil
 	case len(rest) > 1:
 		if late, more := splitAddresses(rest[1:]); len(more) == 0 {
-			return nil, meant(c.Command, "the addresses come before the target", slices.Concat(addrs, late, rest[:1]))
+			return nil, suggestLine(c.Command, "the addresses come before the target", slices.Concat(addrs, late, rest[:1]))
 		}
 		return nil, misused(c.Command, "unexpected argument '"+rest[1]+"'")
 	}

@@ -18,8 +18,8 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-// ourMark begins files that we may write over.
-const ourMark = "# written by weave; it may write this file again\n"
+// generatedMark begins files that we may write over.
+const generatedMark = "# written by weave; it may write this file again\n"
 
 // writeResolvConf has processes that `ip netns exec NAME` starts use our names: it mounts the files of /etc/netns/NAME over
 // those of /etc.
@@ -38,26 +38,26 @@ func (inv *invocation) writeResolvConf(ctx context.Context, target string) error
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return writeOurs(filepath.Join(dir, "resolv.conf"), fmt.Sprintf("nameserver %s\nsearch %s\n", at.Addr(), strings.TrimSuffix(domain, ".")))
+	return writeGenerated(filepath.Join(dir, "resolv.conf"), fmt.Sprintf("nameserver %s\nsearch %s\n", at.Addr(), strings.TrimSuffix(domain, ".")))
 }
 
-// writeOurs writes a file unless somebody else's is there.
-func writeOurs(path, text string) error {
+// writeGenerated writes a file unless somebody else's is there.
+func writeGenerated(path, text string) error {
 	old, err := os.ReadFile(path)
 	switch {
-	case err == nil && !strings.HasPrefix(string(old), ourMark):
+	case err == nil && !strings.HasPrefix(string(old), generatedMark):
 		return &exitError{codeFailed, path + " exists and is not ours; remove it, or add to it:\n" + text}
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
 	}
 	if err != nil {
-		return replaceFile(path, ourMark+text, 0o644)
+		return replaceFile(path, generatedMark+text, 0o644)
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0) // the same file, as `ip netns exec` has mounted it
 	if err != nil {
 		return err
 	}
-	return errors.Join(textfile.Rewrite(f, string(old), ourMark+text), f.Close())
+	return errors.Join(textfile.Rewrite(f, string(old), generatedMark+text), f.Close())
 }
 
 // setup is how a host's own resolver is told about the domain.
@@ -197,7 +197,7 @@ func (s setup) String() string {
 
 func (inv *invocation) apply(ctx context.Context, s setup) error {
 	if s.file != "" {
-		if err := writeOurs(s.file, s.text); err != nil {
+		if err := writeGenerated(s.file, s.text); err != nil {
 			return err
 		}
 	}

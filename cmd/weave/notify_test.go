@@ -20,7 +20,7 @@ type words struct {
 	socket string
 }
 
-func listenForWords(t *testing.T) words {
+func listenForNotify(t *testing.T) words {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weave") // a short path, as sockets need
 	if err != nil {
@@ -37,9 +37,9 @@ func listenForWords(t *testing.T) words {
 }
 
 // next waits for the next word; "" means that none came in time.
-func (w words) next(patience time.Duration) string {
+func (w words) next(timeout time.Duration) string {
 	w.t.Helper()
-	if err := w.conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := w.conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		w.t.Fatal(err)
 	}
 	buf := make([]byte, 100)
@@ -87,19 +87,19 @@ func underManager(t *testing.T, w words, nickname string, env ...string) *exec.C
 
 // A service manager hears that the daemon works, that it still does, and that it ends.
 func TestServiceManagerIsInformed(t *testing.T) {
-	w := listenForWords(t)
+	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=300000")
-	w.expect(wordStarted)
-	w.expect(wordAlive)
-	w.expect(wordAlive)
+	w.expect(notifyReady)
+	w.expect(notifyWatchdog)
+	w.expect(notifyWatchdog)
 	if err := daemon.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	word := w.next(20 * time.Second)
-	for word == wordAlive {
+	for word == notifyWatchdog {
 		word = w.next(20 * time.Second)
 	}
-	if word != wordStopping {
+	if word != notifyStopping {
 		t.Errorf("at its end the daemon said %q", word)
 	}
 	if err := daemon.Wait(); err != nil {
@@ -109,21 +109,21 @@ func TestServiceManagerIsInformed(t *testing.T) {
 
 // Without a watchdog the daemon reports READY once. It ignores a watchdog that is meant for another process.
 func TestServiceManagerWithoutWatchdog(t *testing.T) {
-	w := listenForWords(t)
+	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=3000", "WATCHDOG_PID=1")
-	w.expect(wordStarted)
+	w.expect(notifyReady)
 	if word := w.next(200 * time.Millisecond); word != "" {
 		t.Errorf("nobody waits for %q", word)
 	}
 	if err := daemon.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	w.expect(wordStopping)
+	w.expect(notifyStopping)
 }
 
 // A daemon whose listeners are not up yet is not called ready.
 func TestServiceManagerWaits(t *testing.T) {
-	w := listenForWords(t)
+	w := listenForNotify(t)
 	underManager(t, w, "unready")
 	if word := w.next(time.Second); word != "" {
 		t.Errorf("a daemon that is not ready said %q", word)

@@ -17,9 +17,9 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// otherWeave names a daemon of this machine that the user may have meant, and how to reach it: root's for an ordinary user,
+// otherDaemonHint names a daemon of this machine that the user may have meant, and how to reach it: root's for an ordinary user,
 // a user's for root. It returns "" if no other daemon runs.
-func (inv *invocation) otherWeave() string {
+func (inv *invocation) otherDaemonHint() string {
 	own := os.Geteuid()
 	for _, dir := range activeRunDirs() {
 		owner, ok := ownerOf(dir)

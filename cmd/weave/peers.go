@@ -30,7 +30,7 @@ func (inv *invocation) expel(c *cli.Context) error {
 			return err
 		}
 		name = strings.TrimSpace(name)
-		text, err := inv.patiently(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, name) })
+		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, name) })
 		switch {
 		case isAbsent(err): // addresses are not allocated here
 		case err != nil:
@@ -55,9 +55,9 @@ func (inv *invocation) admit(c *cli.Context) error {
 }
 
 const (
-	// saysAfter is how long a command waits without a word; then it says what for, and again when that changes.
-	saysAfter = 3 * time.Second
-	saysEvery = time.Second
+	// progressDelay is how long a command waits without a word; then it says what for, and again when that changes.
+	progressDelay    = 3 * time.Second
+	progressInterval = time.Second
 )
 
 // waitFlag bounds how long a command waits for others.
@@ -66,7 +66,7 @@ func waitFlag() cli.Flag {
 }
 
 // patiently makes a call that may have to wait for other peers. After a while it says on stderr what for.
-func (inv *invocation) patiently(c *cli.Context, call func(context.Context) (string, error)) (string, error) {
+func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Context) (string, error)) (string, error) {
 	limit := c.Duration("wait")
 	if limit < 0 {
 		return "", fmt.Errorf("invalid --wait %v, should be 0 (for ever) or more", limit)
@@ -85,18 +85,18 @@ func (inv *invocation) patiently(c *cli.Context, call func(context.Context) (str
 		text, err := call(ctx)
 		done <- answer{text, err}
 	}()
-	reason, next := "", time.NewTimer(saysAfter)
+	reason, next := "", time.NewTimer(progressDelay)
 	defer next.Stop()
 	for {
 		select {
 		case a := <-done:
 			if limit > 0 && ctx.Err() != nil && errors.Is(a.err, context.DeadlineExceeded) {
-				return "", &exitError{codeFailed, fmt.Sprintf("gave up after %v%s", limit, inv.why(c.Context))}
+				return "", &exitError{codeFailed, fmt.Sprintf("gave up after %v%s", limit, inv.waitReason(c.Context))}
 			}
 			return a.text, a.err
 		case <-next.C:
-			next.Reset(saysEvery)
-			if now := inv.why(ctx); now != reason {
+			next.Reset(progressInterval)
+			if now := inv.waitReason(ctx); now != reason {
 				reason = now
 				inv.say("waiting" + reason)
 			}
@@ -105,8 +105,8 @@ func (inv *invocation) patiently(c *cli.Context, call func(context.Context) (str
 }
 
 // why tells what requests wait for, after a colon.
-func (inv *invocation) why(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, saysEvery)
+func (inv *invocation) waitReason(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, progressInterval)
 	defer cancel()
 	text, err := inv.client().Waiting(ctx)
 	text = strings.TrimSpace(text)
@@ -118,14 +118,14 @@ func (inv *invocation) why(ctx context.Context) string {
 
 // prime waits until the network has agreed on who shares the address range.
 func (inv *invocation) prime(c *cli.Context) error {
-	return inv.print(inv.patiently(c, func(ctx context.Context) (string, error) { return "", inv.client().Prime(ctx) }))
+	return inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return "", inv.client().Prime(ctx) }))
 }
 
 // rmpeer takes over the space of dead peers. It goes on after a failure.
 func (inv *invocation) rmpeer(c *cli.Context) error {
 	failed := false
 	for _, peer := range c.Args().Slice() {
-		text, err := inv.patiently(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, peer) })
+		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, peer) })
 		if err := inv.print(text, err); err != nil {
 			code, message := inv.outcome(err)
 			if code != codeFailed {

@@ -77,7 +77,7 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 	return nil
 }
 
-type namedText struct {
+type generatedFile struct {
 	path, text string
 	program    bool
 }
@@ -111,7 +111,7 @@ const systemHooks = "/usr/share/containers/oci/hooks.d"
 
 // podmanFiles are the files that have Podman run the hook: the hook, and unless dir is one that Podman is known to look
 // in, what tells it to.
-func (inv *invocation) podmanFiles(self string, all bool, dir string) ([]namedText, error) {
+func (inv *invocation) podmanFiles(self string, all bool, dir string) ([]generatedFile, error) {
 	hook, err := inv.hookText(self, all)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (inv *invocation) podmanFiles(self string, all bool, dir string) ([]namedTe
 		if dir, err = filepath.Abs(dir); err != nil {
 			return nil, err
 		}
-		return []namedText{{path: filepath.Join(dir, hookName), text: hook}}, nil
+		return []generatedFile{{path: filepath.Join(dir, hookName), text: hook}}, nil
 	}
 	base, err := podmanConfig()
 	if err != nil {
@@ -131,7 +131,7 @@ func (inv *invocation) podmanFiles(self string, all bool, dir string) ([]namedTe
 	if isDir(systemHooks) { // Podman runs no hooks at all if one of the directories is missing
 		dirs = strconv.Quote(systemHooks) + ", " + dirs
 	}
-	return []namedText{
+	return []generatedFile{
 		{path: filepath.Join(dir, hookName), text: hook},
 		{path: filepath.Join(base, "containers.conf.d", "50-weave.conf"), text: "# Made by weave setup-podman.\n[engine]\nhooks_dir = [" + dirs + "]\n"},
 	}, nil
@@ -223,7 +223,7 @@ func rootlessUID() int {
 }
 
 // netavarkFiles have Podman find us as a driver of networks.
-func (inv *invocation) netavarkFiles(self string) ([]namedText, error) {
+func (inv *invocation) netavarkFiles(self string) ([]generatedFile, error) {
 	text := "#!/bin/sh\n# Made by weave setup-podman: Podman runs this for its networks with the driver weave.\n"
 	environment := fmt.Sprintf("export WEAVE_RUN_DIR=%s WEAVE_STATE_DIR=%s\n", shellQuote(inv.dirs.run), shellQuote(inv.dirs.state))
 	base, err := podmanConfig()
@@ -239,13 +239,13 @@ func (inv *invocation) netavarkFiles(self string) ([]namedText, error) {
 	for _, d := range netavarkDirs {
 		quoted = append(quoted, strconv.Quote(d))
 	}
-	files := []namedText{{
+	files := []generatedFile{{
 		path: filepath.Join(base, "containers.conf.d", "50-weave-networks.conf"),
 		text: "# Made by weave setup-podman.\n[network]\nnetavark_plugin_dirs = [" + strings.Join(quoted, ", ") + "]\n",
 	}}
 	text += "exec " + shellQuote(self) + " " + netavarkVerb + " \"$@\"\n"
 	for _, driver := range podmanDrivers {
-		files = append(files, namedText{path: filepath.Join(dir, driver), text: text, program: true})
+		files = append(files, generatedFile{path: filepath.Join(dir, driver), text: text, program: true})
 	}
 	return files, nil
 }

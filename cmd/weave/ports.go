@@ -23,8 +23,8 @@ import (
 const (
 	portStep  = 10
 	portTries = 100
-	// portPatience is how long a daemon that was killed may take to let its port go.
-	portPatience = 3 * time.Second
+	// portTimeout is how long a daemon that was killed may take to let its port go.
+	portTimeout = 3 * time.Second
 )
 
 // choosePort finds the port of a launch that names none: that of the last one, which other hosts may know, else the usual one, else
@@ -49,7 +49,7 @@ func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 
 // portFreed waits for a port to be free: others know a host by its port, so it must not change because the last daemon is still dying.
 func portFreed(ctx context.Context, host netip.Addr, port int) bool {
-	ctx, cancel := context.WithTimeout(ctx, portPatience)
+	ctx, cancel := context.WithTimeout(ctx, portTimeout)
 	defer cancel()
 	return pollUntil(ctx, pollInterval, func() bool { return portFree(ctx, host, port) })
 }

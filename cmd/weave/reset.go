@@ -39,7 +39,7 @@ func (inv *invocation) reset(c *cli.Context) error {
 		return err
 	}
 	if !inv.dirs.launched() {
-		inv.nameOther()
+		inv.printOtherDaemon()
 	}
 	if inv.dirs.launched() || force {
 		if err := inv.resetNode(ctx, inv.dirs.state, inv.dirs.run, os.Geteuid() != 0); err != nil {
@@ -62,7 +62,7 @@ func (inv *invocation) resetRunning(ctx context.Context) error {
 	if err := client.Reset(ctx); err != nil {
 		return err
 	}
-	inv.waitGone(ctx, askedGrace)
+	inv.waitGone(ctx, stopTimeout)
 	return nil
 }
 
@@ -154,7 +154,7 @@ func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 		_ = cmd.Wait() // it fails if a daemon has the sockets
 	}()
 	for _, path := range all.Plugin.Sockets {
-		pollUntil(starting, gonePoll, func() bool { return exists(path) })
+		pollUntil(starting, exitPollInterval, func() bool { return exists(path) })
 	}
 }
 

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	notRunning   = "Weave is not running."
-	gonePoll     = 20 * time.Millisecond
-	askTimeout   = 5 * time.Second  // for the answer to a stop
-	askedGrace   = 10 * time.Second // after the daemon was asked, or signalled
-	killedGrace  = 2 * time.Second
-	notInCluster = "ERROR: weave is not running; unable to remove from cluster.\n" +
+	notRunning         = "Weave is not running."
+	exitPollInterval   = 20 * time.Millisecond
+	stopRequestTimeout = 5 * time.Second  // for the answer to a stop
+	stopTimeout        = 10 * time.Second // after the daemon was asked, or signalled
+	killTimeout        = 2 * time.Second
+	notInCluster       = "ERROR: weave is not running; unable to remove from cluster.\n" +
 		"Re-launch weave before reset or use --force to override."
 )
 
@@ -32,21 +32,21 @@ func (inv *invocation) stop(c *cli.Context) error {
 	}
 	if !running {
 		fmt.Fprintln(inv.stderr, notRunning)
-		inv.nameOther()
+		inv.printOtherDaemon()
 	}
 	return nil
 }
 
-// nameOther tells a user for whom there was nothing to do of a daemon that is not theirs.
-func (inv *invocation) nameOther() {
-	if other := inv.otherWeave(); other != "" {
+// printOtherDaemon tells a user for whom there was nothing to do of a daemon that is not theirs.
+func (inv *invocation) printOtherDaemon() {
+	if other := inv.otherDaemonHint(); other != "" {
 		fmt.Fprintln(inv.stderr, other)
 	}
 }
 
 // ensureStopped stops what runs, by ever harder means. It tells whether anything ran.
 func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
-	ask, cancel := context.WithTimeout(ctx, askTimeout)
+	ask, cancel := context.WithTimeout(ctx, stopRequestTimeout)
 	defer cancel()
 	err := inv.client().Stop(ask)
 	if e, ok := errors.AsType[*api.StatusError](err); ok {
@@ -62,13 +62,13 @@ func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 	if errors.Is(err, api.ErrNotRunning) && len(holders) == 0 {
 		return false, nil
 	}
-	if err == nil && inv.waitGone(ctx, askedGrace) {
+	if err == nil && inv.waitGone(ctx, stopTimeout) {
 		return true, nil
 	}
 	for _, step := range []struct {
 		signal syscall.Signal
 		grace  time.Duration
-	}{{syscall.SIGTERM, askedGrace}, {syscall.SIGKILL, killedGrace}} {
+	}{{syscall.SIGTERM, stopTimeout}, {syscall.SIGKILL, killTimeout}} {
 		inv.signalHolders(step.signal)
 		if inv.waitGone(ctx, step.grace) {
 			return true, nil
@@ -81,7 +81,7 @@ func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 func (inv *invocation) waitGone(ctx context.Context, grace time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	return pollUntil(ctx, gonePoll, func() bool {
+	return pollUntil(ctx, exitPollInterval, func() bool {
 		holders, err := inv.dirs.holders()
 		return err == nil && len(holders) == 0
 	})

@@ -25,10 +25,10 @@ import (
 
 // The words on the link between the launch command and the supervisor, one a line.
 const (
-	wordReady    = "ready"    // launch → supervisor: the daemon answered; from now on it is worth starting again
-	wordWatching = "watching" // supervisor → launch: understood
-	wordLocked   = "locked"   // supervisor → launch: another supervisor or daemon holds the lock
-	wordDied     = "died"     // supervisor → launch: the daemon ended before it was ready, and why; so do I
+	msgReady    = "ready"    // launch → supervisor: the daemon answered; from now on it is worth starting again
+	msgWatching = "watching" // supervisor → launch: understood
+	msgLocked   = "locked"   // supervisor → launch: another supervisor or daemon holds the lock
+	msgDied     = "died"     // supervisor → launch: the daemon ended before it was ready, and why; so do I
 )
 
 const (
@@ -69,9 +69,9 @@ func (inv *invocation) supervise(opts options) error {
 	err := inv.superviseWith(opts, link)
 	switch {
 	case errors.Is(err, errLocked):
-		_, _ = io.WriteString(link, wordLocked+"\n")
+		_, _ = io.WriteString(link, msgLocked+"\n")
 	case err != nil: // nobody reads it once the launch is over
-		_, _ = io.WriteString(link, wordDied+" "+inv.dirs.explain(err).Error()+"\n")
+		_, _ = io.WriteString(link, msgDied+" "+inv.dirs.explain(err).Error()+"\n")
 	}
 	return err
 }
@@ -107,7 +107,7 @@ func (inv *invocation) daemonCommand(opts options, again bool, instance string) 
 	cmd := exec.Command(executable())
 	cmd.Args = opts.commandLine()
 	cmd.Env = inv.environment(opts, roleDaemon, instance)
-	if f, err := newLastWords(); err == nil {
+	if f, err := newStderrFile(); err == nil {
 		cmd.Stderr = f
 	}
 	return cmd
@@ -145,10 +145,10 @@ func (s *supervisor) run(ctx context.Context) error {
 // somebody interrupted it, nobody wants the daemon.
 func listen(link io.ReadWriter, ready chan<- struct{}, unwanted context.CancelFunc) {
 	line, _ := bufio.NewReader(link).ReadString('\n')
-	if strings.TrimSpace(line) == wordReady {
+	if strings.TrimSpace(line) == msgReady {
 		close(ready)
-		resident.GiveBack()                            // from now on it only waits
-		_, _ = io.WriteString(link, wordWatching+"\n") // if it is gone by now it has no use for the answer
+		resident.GiveBack()                           // from now on it only waits
+		_, _ = io.WriteString(link, msgWatching+"\n") // if it is gone by now it has no use for the answer
 		return
 	}
 	unwanted()
@@ -162,7 +162,7 @@ func runProcess(ctx context.Context, cmd *exec.Cmd) error {
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- lastWords(words, cmd.Wait()) }()
+	go func() { ended <- exitReason(words, cmd.Wait()) }()
 	select {
 	case err := <-ended:
 		return err
@@ -219,8 +219,8 @@ func (o options) pack() string {
 	return envConfig + "=" + string(text)
 }
 
-// handedOver reads it.
-func handedOver() (options, error) {
+// readHandover reads it.
+func readHandover() (options, error) {
 	var h handover
 	if err := json.Unmarshal([]byte(os.Getenv(envConfig)), &h); err != nil {
 		return options{}, fmt.Errorf("started by hand: use 'weave launch' (%w)", err)
@@ -236,9 +236,9 @@ func (o options) commandLine() []string {
 // Why a daemon died must reach its supervisor, and whoever launched it, also if there is no log: its disk may be the very
 // reason. So the daemon's stderr is a file in memory, which the supervisor reads when it has died.
 
-const maxLastWords = 4 << 10 // bytes
+const maxExitMessage = 4 << 10 // bytes
 
-func newLastWords() (*os.File, error) {
+func newStderrFile() (*os.File, error) {
 	fd, err := unix.MemfdCreate("weave-last-words", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("memfd_create", err)
@@ -246,12 +246,12 @@ func newLastWords() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "last words"), nil
 }
 
-// lastWords makes an error of what a process that failed said last, if it said anything.
-func lastWords(f *os.File, err error) error {
+// exitReason makes an error of what a process that failed said last, if it said anything.
+func exitReason(f *os.File, err error) error {
 	if err == nil {
 		return nil
 	}
-	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxLastWords)) // none from a file that is nil
+	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxExitMessage)) // none from a file that is nil
 	if said := strings.TrimSpace(string(text)); said != "" {
 		return errors.New(said)
 	}

@@ -113,7 +113,7 @@ func TestHandover(t *testing.T) {
 	}
 	name, value, _ := strings.Cut(want.pack(), "=")
 	t.Setenv(name, value)
-	got, err := handedOver()
+	got, err := readHandover()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func TestHandover(t *testing.T) {
 		t.Errorf("the command line is %q", line)
 	}
 	t.Setenv(name, "")
-	if _, err := handedOver(); err == nil {
+	if _, err := readHandover(); err == nil {
 		t.Error("nothing was handed over, and taken")
 	}
 }
