@@ -51,17 +51,17 @@ func normalize(v *cli.Command, args []string) ([]string, error) {
 // fullName returns the words that call a command, such as "weave policy set".
 func fullName(v *cli.Command) string { return cmp.Or(v.HelpName, "weave "+v.Name) }
 
-// misused says what is wrong with a command's arguments, and how it is written.
+// misused returns a usage error with the reason and the command's synopsis.
 func misused(v *cli.Command, reason string) error {
 	return &usageError{fullName(v) + ": " + reason, synopsis(v)}
 }
 
-// unknownVerb begins as Weave Net's answer did.
+// unknownVerb returns the error for an unknown command. Its first line is the same as Weave Net's.
 func unknownVerb(app *cli.App, verb string) error {
 	return &usageError{"Unknown weave command '" + verb + "'", didYouMean("", verb, app.VisibleCommands()) + "'weave help' lists the commands."}
 }
 
-// didYouMean proposes the command that a mistyped one is most like, if any is.
+// didYouMean returns a sentence that suggests the command closest to word, or "" if none is close.
 func didYouMean(parent, word string, commands []*cli.Command) string {
 	var known []string
 	for _, c := range commands {
@@ -74,7 +74,7 @@ func didYouMean(parent, word string, commands []*cli.Command) string {
 	return "Did you mean 'weave " + parent + best + "'? "
 }
 
-// closest is the one of the known words that a mistyped one is most like; "" if none is.
+// closest returns the known word that is most similar to a mistyped one, or "" if none is similar enough.
 func closest(word string, known []string) string {
 	distance := func(candidate string) int {
 		if len(word) > 2 && strings.HasPrefix(candidate, word) {
@@ -102,8 +102,8 @@ func subcommand(v *cli.Command, args []string) (*cli.Command, error) {
 	return sub, nil
 }
 
-// checkCount compares the number of arguments with what ArgsUsage says: <word> stands for one, [<word>] for one or none, and
-// "..." has as many more as people like.
+// checkCount checks the number of arguments against ArgsUsage. There <word> is required, [<word>] is optional, and "..." allows any number
+// of further arguments.
 func checkCount(v *cli.Command, args []string) error {
 	var required []string
 	most := 0
@@ -126,8 +126,8 @@ func checkCount(v *cli.Command, args []string) error {
 	return nil
 }
 
-// sortArgs puts flags before positionals, because the flag parser stops at the first positional and people write
-// `weave launch HOST --password x`. Everything after "--" is positional. It fails with flag.ErrHelp when help is asked for.
+// sortArgs separates flags from positional arguments. The flag parser stops at the first positional argument, but users write `weave launch
+// HOST --password x`. Everything after "--" is positional. sortArgs returns flag.ErrHelp if the arguments ask for help.
 func sortArgs(v *cli.Command, args []string) (flags, positionals []string, err error) {
 	for i := 0; i < len(args); i++ {
 		arg := args[i]

@@ -41,7 +41,8 @@ func (inv *invocation) detach(c *cli.Context) error {
 	}))
 }
 
-// ps prints nothing where nobody launched a daemon: nothing is attached then. An unknown name fails it, after the others are shown.
+// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. If one name is unknown, it prints the others
+// and then fails.
 func (inv *invocation) ps(c *cli.Context) error {
 	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
 	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 1 {
@@ -66,7 +67,7 @@ func attachNameFlags() []cli.Flag {
 	}
 }
 
-// attachForm is what the daemon is told of an attach.
+// attachForm returns the form of an attach request.
 func attachForm(c *cli.Context, target string, addrs []string) url.Values {
 	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name")}
 	if h := c.String("h"); h != "" {
@@ -106,7 +107,7 @@ func addressesAndTarget(c *cli.Context) (addrs []string, target string, err erro
 	return args[:last], target, err
 }
 
-// checkAddresses refuses what cannot be an address of the network; rest is what follows on the command line.
+// checkAddresses returns a usage error if one of addrs is malformed. rest holds the remaining arguments, for the suggested command line.
 func checkAddresses(c *cli.Context, addrs []string, rest ...string) error {
 	for i, text := range addrs {
 		if a, err := netip.ParseAddr(strings.TrimPrefix(text, "ip:")); err == nil {
@@ -121,12 +122,12 @@ func checkAddresses(c *cli.Context, addrs []string, rest ...string) error {
 	return nil
 }
 
-// meant proposes a whole command line.
+// suggestLine returns a usage error that suggests a corrected command line.
 func suggestLine(v *cli.Command, reason string, args []string) error {
 	return &usageError{fullName(v) + ": " + reason, "Did you mean '" + fullName(v) + " " + strings.Join(args, " ") + "'?"}
 }
 
-// looksLikeAddress tells addresses from names of containers and paths, also if something is wrong with them.
+// looksLikeAddress reports whether arg is meant as an address, even a malformed one, rather than as a container's name or a path.
 func looksLikeAddress(arg string) bool {
 	if api.IsAddressArgument(arg) {
 		return true
@@ -136,8 +137,8 @@ func looksLikeAddress(arg string) bool {
 	return err == nil
 }
 
-// absoluteTarget makes a path mean the same to the daemon as it does here: relative to our directory, and with "self"
-// being us.
+// absoluteTarget rewrites a path so that the daemon resolves it as this process would. It makes the path absolute and replaces /proc/self
+// by this process's directory.
 func absoluteTarget(target string) (string, error) {
 	if !strings.Contains(target, "/") {
 		return target, nil

@@ -16,22 +16,22 @@ import (
 )
 
 const (
-	// restartTimeout is how long a daemon may take to start with another state.
+	// restartTimeout limits how long the daemon may take to restart with the restored state.
 	restartTimeout = 20 * time.Second
-	// cloneDetectionTime is how long it takes to hear of a host that lives with the same state, once there is a connection.
+	// cloneDetectionTime is how long after its first connection a daemon may take to learn that another host runs with the same state.
 	cloneDetectionTime = 5 * time.Second
 )
 
-// incarnationTemplate is a template for what a daemon has in common with no other, also not with the next one here.
+// incarnationTemplate prints the daemon's incarnation, which changes with every start.
 const incarnationTemplate = "{{range .Router.Peers}}{{if eq .Name $.Router.Name}}{{.UID}}{{end}}{{end}}"
 
-// states copies and replaces the state of a daemon that does not run.
+// stateFuncs holds node.Backup and node.Restore, which work on the state directory without a daemon.
 type stateFuncs struct {
 	backup  func(stateDir string, w io.Writer) error
 	restore func(stateDir string, backup io.Reader) error
 }
 
-// backup writes the state to a file, all of it or nothing.
+// backup writes the state to standard output, or atomically to a file.
 func (inv *invocation) backup(c *cli.Context) error {
 	path := c.Args().First()
 	if path == "-" {
@@ -40,11 +40,11 @@ func (inv *invocation) backup(c *cli.Context) error {
 		}
 		return inv.copyState(c.Context, inv.stdout)
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // for its owner's eyes only
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600: it holds keys
 	if err != nil {
 		return fmt.Errorf("cannot write the backup: %w", err)
 	}
-	defer os.Remove(f.Name()) // unless it has its name by then
+	defer os.Remove(f.Name()) // no effect after the rename
 	defer f.Close()
 	if err := inv.copyState(c.Context, f); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	return inv.stateFuncs.backup(inv.dirs.state, w)
 }
 
-// restore replaces the state. Nothing is changed unless the backup is good.
+// restore replaces the state by a backup. It changes nothing if the backup is invalid.
 func (inv *invocation) restore(c *cli.Context) error {
 	path, in := c.Args().First(), io.Reader(os.Stdin)
 	if path != "-" {
@@ -100,13 +100,14 @@ func (inv *invocation) restore(c *cli.Context) error {
 	return inv.awaitRestored(c.Context, was)
 }
 
-// awaitRestored waits for the next daemon, and for what it finds in the network.
+// awaitRestored waits until a daemon with another incarnation than was is ready. It fails if that daemon finds a clone of itself in the
+// network.
 func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
-	var met time.Time // when it had its first connection
+	var met time.Time // when the daemon first had a connection
 	for {
 		select {
 		case <-ctx.Done():
@@ -122,7 +123,7 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 		case err != nil || len(f) < 5 || f[0] == was || f[1] != "true":
 		case strings.TrimSpace(f[4]) != "":
 			return &exitError{codeFailed, strings.TrimSpace(f[4])}
-		case f[2] == "0" && f[3] == "0": // nobody to meet
+		case f[2] == "0" && f[3] == "0": // no targets and no connections
 			return nil
 		case f[3] == "0":
 		case met.IsZero():

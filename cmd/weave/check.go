@@ -27,7 +27,7 @@ func checkFlags() []cli.Flag {
 	}
 }
 
-// hostCheck says what keeps weave from working here and with the hosts that are named, one thing a line.
+// hostCheck prints the findings of `weave check` for this host and the named peers, one per line.
 func (inv *invocation) hostCheck(c *cli.Context) error {
 	asked, err := inv.asked(c)
 	if err != nil {
@@ -40,7 +40,7 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 			problems++
 		}
 		if !c.Bool("json") {
-			_ = inv.print(fmt.Sprintf("%-7s  %s: %s\n", f.Level, f.Topic, f.Text), nil) // who does not read on need not know
+			_ = inv.print(fmt.Sprintf("%-7s  %s: %s\n", f.Level, f.Topic, f.Text), nil) // the reader may have closed the pipe
 		}
 	})
 	if c.Bool("json") {
@@ -58,7 +58,7 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	return nil
 }
 
-// asked is what there is to look at: for a daemon that runs, its own settings and the peers that it has.
+// asked returns what to check. If a daemon runs, its settings replace the flags, and its peers are the default hosts.
 func (inv *invocation) asked(c *cli.Context) (check.Asked, error) {
 	asked := check.Asked{
 		Root: os.Geteuid() == 0, Port: c.Int("port"), Loopback: []string{defaultHTTP, defaultStatus}, Resolv: config.DefaultResolv,
@@ -84,7 +84,8 @@ func (inv *invocation) asked(c *cli.Context) (check.Asked, error) {
 			subnet = report.IPAM.Range
 		}
 	}
-	if !asked.Running || c.IsSet("password") || c.IsSet("password-file") { // a daemon's own passwords count, not the environment's
+	// A running daemon's passwords take precedence over the environment.
+	if !asked.Running || c.IsSet("password") || c.IsSet("password-file") {
 		if asked.Passwords, err = launchPasswords(c); err != nil {
 			return asked, err
 		}
@@ -140,7 +141,7 @@ func failureOf(report api.Report, host string, port int) string {
 	return ""
 }
 
-// pathTo says how frames reach a host that the daemon is connected to.
+// pathTo describes the path of frames to a host, or returns "" if the daemon is not connected to it.
 func pathTo(report api.Report, host string) string {
 	for _, conn := range report.Router.Connections {
 		at, _, _ := api.ParseTarget(conn.Address)

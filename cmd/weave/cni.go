@@ -18,13 +18,13 @@ import (
 	"weave.example/weave/runtime/shim"
 )
 
-// What the program is called as a plugin for CNI.
+// File names under which the program acts as a CNI plugin.
 const (
 	cniNet  = "weave-net"
 	cniIPAM = cni.OurIPAM
 )
 
-// cniMain is main for these names.
+// cniMain runs the CNI plugin with the given name and returns the exit code.
 func cniMain(ctx context.Context, name string, in io.Reader, out io.Writer) int {
 	d, err := findDirs()
 	if err != nil {
@@ -41,13 +41,13 @@ func cniMain(ctx context.Context, name string, in io.Reader, out io.Writer) int 
 const (
 	cniBinDir  = "/opt/cni/bin"
 	cniConfDir = "/etc/cni/net.d"
-	// cniFile has a place in the order of files that leaves room before it: runtimes use the first.
+	// cniFile is the name of the configuration. Runtimes use the first file by name, and the number leaves room for others before it.
 	cniFile = "10-weave.conflist"
-	// cniOldFile is what earlier releases of Weave Net wrote. It would go before ours.
+	// cniOldFile is the configuration of early Weave Net releases. It would sort before cniFile.
 	cniOldFile = "10-weave.conf"
 )
 
-// cniList is a network as runtimes know it.
+// cniList is a CNI network configuration list.
 type cniList struct {
 	CNIVersion string      `json:"cniVersion"`
 	Name       string      `json:"name"`
@@ -59,10 +59,10 @@ type cniPlugin struct {
 	Socket       string          `json:"socket,omitempty"`
 	IPAM         *cniAddresses   `json:"ipam,omitempty"`
 	SNAT         bool            `json:"snat,omitempty"`
-	Capabilities map[string]bool `json:"capabilities,omitempty"` // what the runtime is to tell it
+	Capabilities map[string]bool `json:"capabilities,omitempty"` // arguments that the runtime should pass to the plugin
 }
 
-// cniAddresses has containers get addresses of a part of the network's range.
+// cniAddresses restricts the addresses of containers to a part of the network's range.
 type cniAddresses struct {
 	Type  string `json:"type"`
 	Range string `json:"range"`
@@ -77,7 +77,7 @@ func setupCNIFlags() []cli.Flag {
 	}
 }
 
-// setupCNI has container runtimes that speak CNI use the network; --remove undoes it.
+// setupCNI installs the CNI plugins and their configuration, or removes them with --remove.
 func (inv *invocation) setupCNI(c *cli.Context) error {
 	bin, conf := c.String("bin-dir"), c.String("conf-dir")
 	if c.Bool("remove") {
@@ -96,20 +96,20 @@ func (inv *invocation) setupCNI(c *cli.Context) error {
 			return err
 		}
 	}
-	if err := inv.writeCNI(bin, conf, netip.Prefix{}); err != nil { // when all that it names is there
+	if err := inv.writeCNI(bin, conf, netip.Prefix{}); err != nil { // last, so that the plugins it names exist
 		return err
 	}
 	return inv.warnOfCNI(conf)
 }
 
-// installCNI puts the plugins in place: links to this program, or one copy with two names.
+// installCNI installs both plugins: as symbolic links to this program or, if copied is set, as one copy with two hard links.
 func installCNI(dir string, copied bool) error {
 	self, err := ownPath()
 	if err != nil {
 		return err
 	}
 	first := filepath.Join(dir, cniNet)
-	if sameInode(self, first) { // it runs from there
+	if sameInode(self, first) { // this program is the installed copy
 		copied = true
 	} else if err := shim.Replace(first, func(path string) error {
 		if copied {
@@ -127,7 +127,7 @@ func installCNI(dir string, copied bool) error {
 	})
 }
 
-// same tells whether two paths are one file, without a link between them.
+// sameInode reports whether two paths name the same file, without following symbolic links.
 func sameInode(a, b string) bool {
 	x, err := os.Lstat(a)
 	if err != nil {
@@ -137,11 +137,11 @@ func sameInode(a, b string) bool {
 	return err == nil && os.SameFile(x, y)
 }
 
-// writeCNI writes the configuration, unless somebody has changed it. A valid part is that of the range which this host's containers are to be
-// in. Ports of the host are another plugin's business, which need not be installed.
+// writeCNI writes the configuration, unless the user has edited it. If part is valid, this host's containers get their addresses from it.
+// Host ports are left to the portmap plugin, which is listed only if it is installed.
 func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 	net := cniPlugin{Type: cniNet, Capabilities: map[string]bool{"ips": true, "mac": true, "aliases": true}}
-	if os.Getenv("WEAVE_RUN_DIR") != "" || os.Getenv("WEAVE_STATE_DIR") != "" { // which runtimes do not know
+	if os.Getenv("WEAVE_RUN_DIR") != "" || os.Getenv("WEAVE_STATE_DIR") != "" { // runtimes do not pass these variables on
 		net.Socket = inv.dirs.socketPath()
 	}
 	if part.IsValid() {
@@ -159,7 +159,8 @@ func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 	}
 	path, wanted := filepath.Join(conf, cniFile), string(text)+"\n"
 	was, err := os.ReadFile(path)
-	if err == nil && string(was) != wanted && !isGeneratedCNI(was) && strings.Contains(string(was), net.Socket) { // else it leads to another daemon, as Weave Net's does
+	// A file that names another socket, as Weave Net's does, is replaced.
+	if err == nil && string(was) != wanted && !isGeneratedCNI(was) && strings.Contains(string(was), net.Socket) {
 		inv.warn("%s has been changed, and stays as it is: remove it to have the usual one", path)
 		return nil
 	}
@@ -169,7 +170,7 @@ func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 	return inv.print(path+"\n", nil)
 }
 
-// isGeneratedCNI tells whether a configuration is one that setup-cni writes, with whatever plugins there were.
+// isGeneratedCNI reports whether text is a configuration that setup-cni could have written, with any list of plugins.
 func isGeneratedCNI(text []byte) bool {
 	var list cniList
 	if json.Unmarshal(text, &list) != nil {
@@ -179,7 +180,7 @@ func isGeneratedCNI(text []byte) bool {
 	return err == nil && string(again)+"\n" == string(text)
 }
 
-// warnOfCNI names what runtimes would use instead.
+// warnOfCNI warns of configurations that runtimes would use instead of weave's.
 func (inv *invocation) warnOfCNI(dir string) error {
 	preceding, err := precedingCNIConfigs(dir)
 	for _, path := range preceding {
@@ -188,8 +189,8 @@ func (inv *invocation) warnOfCNI(dir string) error {
 	return err
 }
 
-// precedingCNIConfigs are the networks that container runtimes take instead of ours: of several files the first one by name counts. One that an earlier
-// release wrote is removed.
+// precedingCNIConfigs returns the configurations that sort before weave's. Runtimes use only the first. As a side effect it removes
+// cniOldFile if Weave Net wrote it.
 func precedingCNIConfigs(dir string) (paths []string, err error) {
 	old := filepath.Join(dir, cniOldFile)
 	if text, err := os.ReadFile(old); err == nil && strings.Contains(string(text), cniNet) {
@@ -197,7 +198,7 @@ func precedingCNIConfigs(dir string) (paths []string, err error) {
 			return nil, err
 		}
 	}
-	list, err := os.ReadDir(dir) // in order
+	list, err := os.ReadDir(dir) // sorted by name
 	for _, entry := range list {
 		if entry.Name() >= cniFile {
 			break
@@ -210,6 +211,6 @@ func precedingCNIConfigs(dir string) (paths []string, err error) {
 }
 
 func removeCNI(bin, conf string) error {
-	paths, _ := filepath.Glob(filepath.Join(bin, "weave-plugin-*")) // to which Weave Net's were links
+	paths, _ := filepath.Glob(filepath.Join(bin, "weave-plugin-*")) // Weave Net's plugins were links to these
 	return removeExisting(append(paths, filepath.Join(conf, cniFile), filepath.Join(bin, cniNet), filepath.Join(bin, cniIPAM))...)
 }

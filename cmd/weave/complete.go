@@ -11,23 +11,24 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Shells complete commands by asking the program: `weave complete -- WORD…` proposes what the last word may become. So completion
-// knows what this program does, whichever release the shell's part of it is of.
+// Shells complete a line by running `weave complete -- WORD…`, which prints the candidates for the last word. The shell scripts therefore
+// work with any release of the program. The completion protocol of package cli is not used, because it runs the command itself if the line
+// contains "--".
 
-// completionScripts are the scripts that teach a shell to ask.
+// completionScripts holds one script for each shell.
 //
 //go:embed completion
 var completionScripts embed.FS
 
 const (
-	completionTimeout = time.Second // for the daemon's answer, while somebody waits for the shell
-	completeFiles     = ":files"    // what the shell is told where a file belongs
+	completionTimeout = time.Second // for the daemon's answer, while the user waits
+	completeFiles     = ":files"    // makes the shell complete file names
 )
 
-// proposal is a word and what it means.
+// A proposal is a candidate word with its description.
 type proposal struct{ word, meaning string }
 
-// completionVerbs are for shells and packages, not for people.
+// completionVerbs returns the hidden commands that shells and packaging scripts run.
 func (inv *invocation) completionVerbs() []*cli.Command {
 	return []*cli.Command{
 		{Name: "complete", Hidden: true, ArgsUsage: "<word> ...", Usage: "what shells ask", Action: inv.complete},
@@ -57,11 +58,11 @@ func (inv *invocation) complete(c *cli.Context) error {
 	return inv.print(b.String(), nil)
 }
 
-// propose says what the last of the words after the program's name may become.
+// propose returns the candidates that start with the last of words. words excludes the program's name.
 func (inv *invocation) propose(ctx context.Context, app *cli.App, words []string) []proposal {
 	words, typed := split(words)
 	prefix := ""
-	if name, value, ok := strings.Cut(typed, "="); ok && strings.HasPrefix(typed, "-") { // how zsh and fish see --flag=value
+	if name, value, ok := strings.Cut(typed, "="); ok && strings.HasPrefix(typed, "-") { // zsh and fish pass --flag=value as one word
 		words, prefix, typed = append(words, name), name+"=", value
 	}
 	var out []proposal
@@ -76,7 +77,7 @@ func (inv *invocation) propose(ctx context.Context, app *cli.App, words []string
 	return out
 }
 
-// split parts the word that is being typed from those before. Bash makes three words of --flag=value.
+// split separates the word being typed from those before it. It drops "=", because bash splits --flag=value into three words.
 func split(words []string) (before []string, typed string) {
 	if len(words) == 0 {
 		return nil, ""
@@ -88,7 +89,7 @@ func split(words []string) (before []string, typed string) {
 	return slices.DeleteFunc(slices.Clone(words[:last]), func(w string) bool { return w == "=" }), typed
 }
 
-// candidates are all words that may follow others.
+// candidates returns all words that may follow those in before.
 func (inv *invocation) candidates(ctx context.Context, app *cli.App, before []string, typed string) []proposal {
 	if len(before) == 0 || len(before) == 1 && before[0] == "help" {
 		return commandProposals(app.VisibleCommands())
@@ -136,11 +137,11 @@ func flagProposals(v *cli.Command) []proposal {
 	return append(out, proposal{"--help", "explain this command"})
 }
 
-// harmless are words that a shell takes as they are. Names come from other hosts: one with a command in it must not get into the line
-// that somebody is typing.
+// safeWord matches words without special meaning to a shell. Other hosts choose their own names, and a name that contains a command must
+// not end up in the user's command line.
 var safeWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@,-]*$`)
 
-// arguments are what may stand for the placeholders of a command's arguments, as far as they can be told.
+// arguments returns the known values for the placeholders in usage. It asks the daemon for peers and containers.
 func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 	var out []proposal
 	for _, field := range strings.Fields(usage) {
@@ -162,7 +163,7 @@ func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 			}
 		}
 		if err != nil {
-			continue // without the daemon there is nothing to propose
+			continue // no daemon, no candidates
 		}
 		for line := range strings.Lines(names) {
 			word, meaning, _ := strings.Cut(strings.TrimSpace(line), "\t")
@@ -174,7 +175,7 @@ func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 	return out
 }
 
-// choices are the values that a flag's text lists after a colon: "a, b or c".
+// choices returns the values that a flag's usage lists after a colon, as in ": a, b or c".
 func choices(usage string) []proposal {
 	_, text, found := strings.Cut(usage, ": ")
 	if !found {

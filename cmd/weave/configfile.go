@@ -17,27 +17,27 @@ const maxConfigFile = 1 << 20 // bytes
 
 const configFlag = "config"
 
-// peerFlag is what a configuration file calls the peers, which are arguments on the command line.
+// peerFlag is the option that names peers in a configuration file. On the command line they are positional arguments.
 const peerFlag = "peer"
 
-// setting is a line of a configuration file.
+// A setting is one option from a configuration file.
 type setting struct {
 	name, value string
 	line        int
 }
 
-// settings are what launch took from its configuration file.
+// settings records which options launch took from its configuration file.
 type settings struct {
 	path string
 	used []setting
 }
 
-// has tells whether an option is from the file.
+// has reports whether an option came from the file.
 func (s settings) has(name string) bool {
 	return slices.ContainsFunc(s.used, func(one setting) bool { return one.name == name })
 }
 
-// locate adds to an error about options in which lines of the file these are.
+// locate adds the file name and line number to err for each option from the file that err mentions.
 func (s settings) locate(err error) error {
 	if err == nil {
 		return nil
@@ -86,7 +86,7 @@ func overridden(c *cli.Context) map[string]bool {
 	return names
 }
 
-// readConfigFile sets the options of launch that its file has and nobody chose otherwise.
+// readConfigFile applies the file that --config names. The command line and the environment take precedence.
 func (inv *invocation) readConfigFile(c *cli.Context) error {
 	path := c.String(configFlag)
 	if !c.IsSet(configFlag) {
@@ -113,7 +113,7 @@ func (inv *invocation) readConfigFile(c *cli.Context) error {
 	return nil
 }
 
-// loadSettings reads a configuration file, however it was saved.
+// loadSettings reads and parses a configuration file in any encoding that package textfile accepts.
 func loadSettings(path string, flags []cli.Flag) ([]setting, error) {
 	raw, err := readInput(path, maxConfigFile)
 	if err != nil {
@@ -130,7 +130,7 @@ func loadSettings(path string, flags []cli.Flag) ([]setting, error) {
 	return all, nil
 }
 
-// parseSettings reads the text of a configuration file: a name and a value on each line, with "=", ":" or blanks between.
+// parseSettings parses a configuration file. Each line has a name and a value, separated by "=", ":" or white space.
 func parseSettings(text string, flags []cli.Flag) ([]setting, error) {
 	var all []setting
 	n := 0
@@ -155,7 +155,7 @@ func parseSettings(text string, flags []cli.Flag) ([]setting, error) {
 	return all, nil
 }
 
-// parseSetting reads one line, which may name several peers.
+// parseSetting parses one line. It returns several settings only for a line with several peers.
 func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 	if line[0] == '[' {
 		return nil, fmt.Errorf("there are no sections: remove %s", line)
@@ -199,7 +199,7 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 	return peers, nil
 }
 
-// findSetting finds the option that a line names.
+// findSetting returns the flag that word names. It ignores case and leading dashes, and accepts underscores and Unicode dashes.
 func findSetting(word string, flags []cli.Flag) (cli.Flag, error) {
 	name := strings.TrimLeft(strings.Map(func(r rune) rune {
 		if r == '_' || unicode.Is(unicode.Pd, r) {
@@ -231,10 +231,10 @@ func findSetting(word string, flags []cli.Flag) (cli.Flag, error) {
 	return nil, fmt.Errorf("unknown option %s: %s", word, proposal)
 }
 
-// quotes are what people and word processors put around a value.
+// quotes maps opening quotation marks to their closing marks, including those that word processors insert.
 var quotes = map[rune]string{'"': `"`, '\'': "'", '“': "”“", '„': "“”", '‘': "’‘"}
 
-// parseValue takes quotes and a comment away.
+// parseValue removes the quotes and a trailing comment from a value.
 func parseValue(text, name string) (value string, quoted bool, err error) {
 	for open, ends := range quotes {
 		inner, ok := strings.CutPrefix(text, string(open))
@@ -277,7 +277,7 @@ func parseSwitch(text string) (string, error) {
 	return "", fmt.Errorf("%q, should be true or false", text)
 }
 
-// isList tells whether an option takes several values.
+// isList reports whether an option takes several values.
 func isList(flags []cli.Flag, name string) bool {
 	_, list := findFlag(flags, name).(*cli.StringSliceFlag)
 	return list

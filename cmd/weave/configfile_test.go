@@ -10,7 +10,7 @@ import (
 	"unicode/utf16"
 )
 
-// plainConfig is a file with one of everything; plainSettings is what it says.
+// plainConfig has one option of every kind. plainSettings is its parsed form.
 const plainConfig = `# hosts
 peer = host1
 peer = host2:7000
@@ -45,7 +45,7 @@ func settingsOf(t *testing.T, raw string) map[string][]string {
 	return got
 }
 
-// However people write the same options, they are the same.
+// All accepted spellings of a configuration file give the same settings.
 func TestConfigFileForms(t *testing.T) {
 	lines := func(change func(name, value string) string) string {
 		var b strings.Builder
@@ -112,7 +112,7 @@ func TestConfigFileErrors(t *testing.T) {
 	}
 }
 
-// wide is a text in UTF-16, as Windows' editors save it.
+// wide encodes text in UTF-16, as Windows editors do.
 func wide(text string) string {
 	var out []byte
 	for _, u := range utf16.Encode([]rune("\ufeff" + text)) {

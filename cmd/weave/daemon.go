@@ -16,15 +16,15 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// daemon runs node.Run in this process until it is stopped. Under a supervisor it writes the log file; otherwise, for
-// systemd and for looking on, it logs to stderr.
+// daemon runs node.Run in this process until it is stopped. A supervised daemon writes the log file. One in the foreground logs to stderr,
+// for systemd or the user.
 func (inv *invocation) daemon(opts options, supervised bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return inv.daemonUntil(ctx, opts, supervised)
 }
 
-// daemonUntil is daemon for whoever stops it otherwise than by a signal.
+// daemonUntil is like daemon, but stops when ctx ends instead of on a signal.
 func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised bool) error {
 	place, instance := int64(lockOwner), ""
 	if supervised {
@@ -85,7 +85,7 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	return nil
 }
 
-// failure is the end of a daemon that has said why: to whoever reads its error, who need not hear it again.
+// A failure is an error that the daemon has already logged. It unwraps to an exitError without text, so it is not printed twice.
 type failure struct{ cause error }
 
 func (f *failure) Error() string { return f.cause.Error() }
@@ -99,26 +99,26 @@ func newLogger(w io.Writer, level string) (*slog.Logger, error) {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l})), nil
 }
 
-// A service manager such as systemd (Type=notify, WatchdogSec=) waits for words of the daemon: that it works, that it still does, and
-// that it ends. They are datagrams to a socket that it names in the environment; sd_notify(3) describes them.
+// A service manager such as systemd (Type=notify, WatchdogSec=) expects notifications when the daemon is ready, while it is alive, and when
+// it stops. They are datagrams to the socket in NOTIFY_SOCKET; see sd_notify(3).
 
 const (
 	notifyReady    = "READY=1"
 	notifyWatchdog = "WATCHDOG=1"
 	notifyStopping = "STOPPING=1"
 
-	checksPerWatchdog = 3 // so that a single late answer does no harm
+	checksPerWatchdog = 3 // so that one late check does not trigger the watchdog
 )
 
-// manager is who started us and waits for words.
+// A serviceManager is the connection to the service manager that started this process.
 type serviceManager struct {
 	conn net.Conn
-	// watchdog is after how much silence it takes the daemon for dead; 0 is never.
+	// watchdog is how long the manager waits for a notification before it considers the daemon dead; 0 means no watchdog.
 	watchdog time.Duration
 }
 
-// findServiceManager reads what the service manager left in the environment, and removes it: programs that we start are not meant. It returns nil
-// where nobody waits for words.
+// findServiceManager connects to the service manager, or returns nil if there is none. It removes the manager's variables from the
+// environment, so that child processes do not inherit them.
 func findServiceManager(log *slog.Logger) *serviceManager {
 	socket, usec, pid := os.Getenv("NOTIFY_SOCKET"), os.Getenv("WATCHDOG_USEC"), os.Getenv("WATCHDOG_PID")
 	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"} {
@@ -139,8 +139,8 @@ func findServiceManager(log *slog.Logger) *serviceManager {
 	return m
 }
 
-// inform tells the manager as soon as the daemon answers, then again and again that it still does, until ctx ends. A daemon that hangs
-// answers nobody, and the manager starts another one.
+// inform reports readiness as soon as the daemon answers, and then feeds the watchdog until ctx ends. If the daemon stops answering, the
+// notifications stop and the manager restarts it.
 func (m *serviceManager) inform(ctx context.Context, answers func(context.Context) bool) {
 	defer m.conn.Close()
 	defer m.say(notifyStopping)
@@ -163,10 +163,10 @@ func (m *serviceManager) inform(ctx context.Context, answers func(context.Contex
 	}
 }
 
-// say sends a word. A manager that is gone needs none.
+// say sends a notification. It ignores errors, which mean that the manager is gone.
 func (m *serviceManager) say(word string) { _, _ = m.conn.Write([]byte(word)) }
 
-// informManager has whoever started this daemon in the foreground know how it is. The function it returns says that it ends.
+// informManager starts notifying the service manager, if there is one. The returned function reports that the daemon stops.
 func (inv *invocation) informManager(ctx context.Context, instance string, log *slog.Logger) (end func()) {
 	m := findServiceManager(log)
 	if m == nil {

@@ -15,15 +15,13 @@ import (
 	"weave.example/weave/internal/diskfault"
 )
 
-// dirs are where a daemon keeps its things, as absolute paths. Two daemons with different ones know nothing of each
-// other.
+// dirs holds the absolute paths of a daemon's directories. Daemons with different directories are independent.
 type dirs struct {
-	state string // survives: identity, targets, what is attached, the log
-	run   string // of this boot: sockets and the lock
+	state string // survives a reboot: identity, targets, attachments, log
+	run   string // lasts until a reboot: sockets, lock
 }
 
-// stateFile is the name of the daemon's database in the state directory. That it exists means that a daemon ran here
-// and was not reset since.
+// stateFile is the name of the daemon's database in the state directory. It exists from the first launch until a reset.
 const stateFile = "weave.db"
 
 // Root's default directories.
@@ -32,7 +30,8 @@ const (
 	rootRun   = "/run/weave"
 )
 
-// findDirs chooses the directories: by environment, the system's for root, the user's own (XDG) for others.
+// findDirs returns the directories that the environment names. The defaults are the system's for root, and the XDG directories for other
+// users.
 func findDirs() (dirs, error) {
 	state, err := findState(os.Getenv, os.Geteuid())
 	if err != nil {
@@ -51,8 +50,9 @@ func findDirs() (dirs, error) {
 	return d, nil
 }
 
-// daemonRun is the run directory of the daemon that has our state directory, wherever that was launched: at boot a user has
-// another than after a login. A second daemon, whose state directory was chosen, has one of its own.
+// daemonRun returns the run directory of the daemon that holds d.state. That may differ from d.run, because a user has another run
+// directory at boot than after a login. If the user chose the state directory and d.run is taken or not writable, daemonRun returns a
+// private one.
 func (d dirs) daemonRun(chosen bool) string {
 	if run := heldNote(d.stateLockPath()); run != "" {
 		return run
@@ -60,22 +60,22 @@ func (d dirs) daemonRun(chosen bool) string {
 	if state := heldNote(d.lockPath()); chosen && state != "" && state != d.state {
 		return d.ownRun()
 	}
-	if chosen && d.run == rootRun && denied(rootRun) { // we are root of a user namespace only
+	if chosen && d.run == rootRun && denied(rootRun) { // root only in a user namespace
 		return d.ownRun()
 	}
 	return d.run
 }
 
-// ownRun is a run directory that no other daemon has.
+// ownRun returns a run directory inside the state directory, which no other daemon uses.
 func (d dirs) ownRun() string { return filepath.Join(d.state, "run") }
 
-// holders lists the processes of the daemon that has these directories, the supervisor first.
+// holders returns the PIDs of the processes that hold these directories, the supervisor first.
 func (d dirs) holders() ([]int, error) {
 	pids, err := lockHolders(d.lockPath())
 	if err != nil || len(pids) > 0 || heldNote(d.stateLockPath()) != d.run {
 		return pids, err
 	}
-	return lockHolders(d.stateLockPath()) // somebody removed the run directory
+	return lockHolders(d.stateLockPath()) // the run directory was removed
 }
 
 func findState(getenv func(string) string, uid int) (string, error) {
@@ -95,7 +95,8 @@ func findState(getenv func(string) string, uid int) (string, error) {
 	return filepath.Join(home, ".local", "state", "weave"), nil
 }
 
-// findRun falls back on the state directory where a user has no run directory (su, cron): it is at least private.
+// findRun returns the run directory of a user. Without a runtime directory (su, cron) it falls back on the state directory, which is at
+// least private.
 func findRun(getenv func(string) string, uid int, state string) string {
 	if dir := getenv("WEAVE_RUN_DIR"); dir != "" {
 		return dir
@@ -112,7 +113,7 @@ func findRun(getenv func(string) string, uid int, state string) string {
 	return dirs{state: state}.ownRun()
 }
 
-// checkRoot fails for the root of a user namespace, as in unshare -Urnm, who has root's default state directory but cannot write there.
+// checkRoot fails for the root of a user namespace (unshare -Urnm), which gets root's default state directory but cannot write to it.
 func (d dirs) checkRoot() error {
 	if os.Geteuid() != 0 || d.state != rootState || !denied(rootState) {
 		return nil
@@ -135,7 +136,7 @@ func (inv *invocation) warnRuntimeDir() {
 	}
 }
 
-// denied reports whether we lack the permission to create files in dir, or to create dir.
+// denied reports whether this process lacks the permission to create files in dir, or to create dir.
 func denied(dir string) bool {
 	err := unix.Access(dir, unix.W_OK|unix.X_OK)
 	if errors.Is(err, unix.ENOENT) && dir != filepath.Dir(dir) {
@@ -144,7 +145,7 @@ func denied(dir string) bool {
 	return errors.Is(err, unix.EACCES)
 }
 
-// prepare makes both directories. Ones that exist are left as they are, unless others could put files in them.
+// prepare creates both directories. It leaves existing ones unchanged, and refuses those that other users can write to.
 func (d dirs) prepare() error {
 	for _, dir := range []string{d.state, d.run} {
 		if err := diskfault.Private(dir); err != nil {
@@ -154,7 +155,7 @@ func (d dirs) prepare() error {
 	return nil
 }
 
-// explain adds to an error about something in our directories what to do about it.
+// explain adds advice to an error about a path in one of the directories.
 func (d dirs) explain(err error) error {
 	at, ok := errors.AsType[*fs.PathError](err)
 	switch {
@@ -168,7 +169,7 @@ func (d dirs) explain(err error) error {
 	return err
 }
 
-// within tells whether path is dir, in it, or on the way to it.
+// within reports whether path is dir, lies below it, or is one of its ancestors.
 func within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, dir+"/") || strings.HasPrefix(dir, path+"/")
 }
@@ -180,7 +181,7 @@ func (d dirs) logPath() string { return filepath.Join(d.state, "weave.log") }
 
 func (d dirs) lockPath() string { return filepath.Join(d.run, "weave.lock") }
 
-// socketPath names the daemon's socket: in the run directory, or in the state directory if the daemon could not use the run directory.
+// socketPath returns the daemon's socket: in the run directory, or in the state directory if the daemon could not use the run directory.
 func (d dirs) socketPath() string {
 	path, spare := filepath.Join(d.run, api.SocketName), filepath.Join(d.ownRun(), api.SocketName)
 	if _, err := os.Lstat(path); os.IsNotExist(err) && heldNote(d.stateLockPath()) == d.run {

@@ -1,9 +1,11 @@
-// Weave is the program: the commands users type, and the daemon they start.
+// Weave is the command-line tool and the daemon that it starts.
 //
-// Every verb is one row in a table (verbs.go): its arguments, its flags and the function that turns an invocation into one
-// call to the daemon. Help and the checks of a command line are made from these rows (help.go, arguments.go).
-// `weave launch` starts two processes from this same binary: a supervisor in a session of its own, which starts the daemon and
-// starts it again when it dies (supervisor.go), and the daemon, which is node.Run (daemon.go).
+// Every command is one row in verbs.go, with its arguments, its flags and its action, which usually makes one call to the daemon. Every
+// option of launch is one row in options.go. Package cli (github.com/urfave/cli/v2) runs the commands. The help, the manual page,
+// completion and the checks of a command line all derive from the rows (help.go, complete.go, arguments.go).
 //
-// What does not belong here: anything a daemon decides. This package talks to internal/api and internal/node only.
+// `weave launch` starts two more processes from the same binary. The supervisor runs in its own session and restarts the daemon when it
+// dies (supervisor.go). The daemon calls node.Run (daemon.go).
+//
+// The daemon's decisions do not belong here. This package calls its API (internal/api) or starts it (internal/node).
 package main

@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// fakeNode stands for internal/node as a whole: a daemon that has an API, a state file, and no network.
+// fakeNode replaces internal/node: a daemon with an API and a state file, but no network.
 type fakeNode struct {
 	mu       sync.Mutex
 	cfg      config.Config
@@ -25,7 +25,7 @@ type fakeNode struct {
 	stop     context.CancelFunc
 }
 
-// runFakeNode is node.Run. It fails at once for the nickname "fails" and never gets ready for "unready".
+// runFakeNode replaces node.Run. It fails at once for the nickname "fails" and never becomes ready for "unready".
 func runFakeNode(ctx context.Context, cfg config.Config) error {
 	if cfg.Nickname == "fails" {
 		return errors.New("told to fail")
@@ -46,7 +46,7 @@ func runFakeNode(ctx context.Context, cfg config.Config) error {
 	return s.Run(ctx)
 }
 
-// backends has a proxy for the nickname "proxied".
+// backends includes a proxy only for the nickname "proxied".
 func backends(n *fakeNode) api.Backends {
 	b := api.Backends{Reporter: n, Peers: n, Attacher: n, Lifecycle: n, Policies: n}
 	if n.cfg.Nickname == "proxied" {
@@ -59,7 +59,7 @@ func (n *fakeNode) ProxyAddresses() ([]string, error) {
 	return []string{"tcp://0.0.0.0:12375", "unix:///run/weave/weave.sock"}, nil
 }
 
-// resetFakeNode is node.Reset.
+// resetFakeNode replaces node.Reset.
 func resetFakeNode(_ context.Context, stateDir, _ string, _ bool) error {
 	return os.Remove(filepath.Join(stateDir, stateFile))
 }
@@ -137,7 +137,7 @@ func (n *fakeNode) Reset(context.Context) error {
 	return os.Remove(filepath.Join(n.cfg.Paths.State, stateFile))
 }
 
-// prefixes are the addresses of a request; nil and an error where they are to be allocated, which this node cannot.
+// prefixes returns the addresses of a request. It fails if one must be allocated, which this node cannot do.
 func prefixes(req api.AttachRequest) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, a := range req.Addresses {
@@ -149,7 +149,7 @@ func prefixes(req api.AttachRequest) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// SetPolicy takes what begins with a group.
+// SetPolicy accepts only policies that begin with a group.
 func (n *fakeNode) SetPolicy(_ context.Context, text string) ([]string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// The help is made from the commands themselves. A flag's Usage is its line; the word in backquotes there names its value.
-// A command's Usage is its line in `weave help`, ArgsUsage its arguments, Description what one line cannot say.
+// The help derives from the commands and flags. A flag's Usage is its line of help, and the word in backquotes there names its value. A
+// command's Usage is its line in `weave help`, ArgsUsage describes its arguments, and Description adds details.
 
 // under puts flags or commands under a heading of the help.
 func under[T any](heading string, list ...T) []T {
@@ -36,7 +36,7 @@ func field(item any, name string) reflect.Value {
 	return reflect.ValueOf(item).Elem().FieldByName(name)
 }
 
-// terms are the placeholders that help explains where it uses them.
+// terms explains placeholders. The help of a command lists those that it uses.
 var terms = [][2]string{
 	{"<peer>", "host[:port]; the port is that of this host unless given"},
 	{"<peer-id>", "name or nickname of a peer, as 'weave status peers' shows them"},
@@ -83,7 +83,7 @@ func renderHelp(template string, data any) string {
 	return b.String()
 }
 
-// commandLists has a line for each command.
+// commandLists returns one row for each command, grouped by category.
 func commandLists(verbs []*cli.Command) []list {
 	return grouped(verbs, func(v *cli.Command) (group, left, right string) { return v.Category, v.Name, v.Usage })
 }
@@ -92,7 +92,7 @@ const directoriesHelp = `State is kept in WEAVE_STATE_DIR (/var/lib/weave for ro
 WEAVE_RUN_DIR (/run/weave for root, else $XDG_RUNTIME_DIR/weave).
 `
 
-// explanation is what a command does, in sentences.
+// explanation returns a command's Usage as a sentence, followed by its Description.
 func explanation(v *cli.Command) string {
 	text := strings.ToUpper(v.Usage[:1]) + v.Usage[1:] + ".\n"
 	if v.Description != "" {
@@ -101,7 +101,7 @@ func explanation(v *cli.Command) string {
 	return text
 }
 
-// parts are what the help on a command lists: its sub-commands, its options, and the terms that it uses.
+// parts returns the lists in a command's help: its subcommands, its options, and the terms that it uses.
 func parts(v *cli.Command) [][]list {
 	subcommands := grouped(v.Subcommands, func(s *cli.Command) (group, left, right string) {
 		return "Commands", strings.TrimSpace(s.Name + " " + s.ArgsUsage), s.Usage
@@ -115,7 +115,7 @@ func parts(v *cli.Command) [][]list {
 	return [][]list{subcommands, options, grouped(used, func(t [2]string) (group, left, right string) { return "Where", t[0], t[1] })}
 }
 
-// synopsis is how a command is written.
+// synopsis returns the usage line of a command.
 func synopsis(v *cli.Command) string {
 	parts := []string{"Usage:", fullName(v)}
 	if len(v.Subcommands) > 0 {
@@ -134,7 +134,7 @@ func synopsis(v *cli.Command) string {
 	return strings.Join(parts, " ")
 }
 
-// describe makes the two columns of a flag's line: how it is written, and what it does.
+// describe returns the two columns of a flag's help: its syntax, and its description with the default.
 func describe(f cli.Flag) (left, right string) {
 	doc := f.(cli.DocGenerationFlag)
 	value, text := valueName(doc.GetUsage())
@@ -162,7 +162,7 @@ func describe(f cli.Flag) (left, right string) {
 	return left, text
 }
 
-// dashed is a flag as people write it: one dash before a letter, two before a word.
+// dashed returns a flag's name with one dash before a letter, or two before a word.
 func dashed(name string) string {
 	if len(name) == 1 {
 		return "-" + name
@@ -170,14 +170,14 @@ func dashed(name string) string {
 	return "--" + name
 }
 
-// valueName takes the name of a flag's value out of its text: the word in backquotes.
+// valueName returns the word in backquotes in a flag's usage, and the usage without the backquotes.
 func valueName(usage string) (value, text string) {
 	before, rest, _ := strings.Cut(usage, "`")
 	value, after, _ := strings.Cut(rest, "`")
 	return value, before + value + after
 }
 
-// list is a heading with lines of two columns.
+// A list is a heading with rows of two columns.
 type list struct {
 	Heading string
 	Rows    []row
@@ -185,7 +185,7 @@ type list struct {
 
 type row struct{ Left, Right string }
 
-// grouped makes a line of each item, and a list of each group.
+// grouped returns one row for each item and one list for each group, in the order of first appearance.
 func grouped[T any](items []T, columns func(T) (group, left, right string)) []list {
 	var lists []list
 	for _, item := range items {
@@ -211,8 +211,7 @@ func columnOffset(lists []list) int {
 	return width + 4
 }
 
-// The manual page is the help on all commands, set by man(7)'s macros.
-
+// manpage prints the help of all commands as a man(7) page.
 func (inv *invocation) manpage(c *cli.Context) error {
 	return inv.print(manual(c.App.VisibleCommands()), nil)
 }
@@ -244,7 +243,7 @@ func writeTagged(b *strings.Builder, l list) {
 	}
 }
 
-// roff has a text mean itself: no character of it is an instruction.
+// roff escapes text so that roff prints it literally.
 func roff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`).Replace(text)
 	var b strings.Builder

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// widest is what a line of help may have, in characters.
+// widest is the maximum length of a line of help.
 const widest = 120
 
 // Every command and every option has its line in the help, under a heading, with the name of its value.

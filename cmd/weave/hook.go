@@ -21,27 +21,27 @@ import (
 )
 
 const (
-	maxHookInput   = 1 << 20                // bytes that a runtime's state may have
-	hookTimeout    = 30                     // seconds that the runtime waits
-	addressTimeout = 10 * time.Second       // for an address; Podman locks the container meanwhile, and lists wait for that
-	hookPoll       = 200 * time.Millisecond // for weave, while the machine starts
+	maxHookInput   = 1 << 20                // bytes of the runtime's state
+	hookTimeout    = 30                     // seconds that the runtime waits for the hook
+	addressTimeout = 10 * time.Second       // for an address; meanwhile Podman locks the container, which blocks `podman ps`
+	hookPoll       = 200 * time.Millisecond // between attempts to reach the daemon during boot
 	labelsTimeout  = 2 * time.Second        // for the engine's answer, while the container waits
 )
 
-// stageLater is no stage of runtimes: our own process, which goes on when the container runs.
+// stageLater is not an OCI stage. It selects the detached process that continues after the hook has ended.
 const stageLater = "later"
 
-// hooked is a container as its runtime tells of it.
+// A hookContainer is a container as the OCI runtime describes it to a hook.
 type hookContainer struct {
 	ID, Status, Bundle string
 	PID                int
 	request            api.HookRequest
 }
 
-// ended tells that the container is no more, rather than about to start.
+// ended reports whether the container has stopped, as opposed to being about to start.
 func (h *hookContainer) ended() bool { return h.Status == "stopped" || h.PID == 0 }
 
-// ociHook is what an OCI runtime runs before a container's process starts, and after it ended.
+// ociHook is the hook that an OCI runtime runs before a container's process starts and after it has ended.
 func (inv *invocation) ociHook(c *cli.Context) error {
 	if c.String("stage") == stageLater {
 		return inv.hookLater(c.Context, os.Stdin)
@@ -68,12 +68,12 @@ func (inv *invocation) ociHook(c *cli.Context) error {
 	if err != nil {
 		inv.reportTrouble(h, "it does not start: "+err.Error())
 		tellPodman("weave: " + err.Error())
-		return &exitError{codeFailed, "weave: " + err.Error()} // among the messages of others
+		return &exitError{codeFailed, "weave: " + err.Error()} // the prefix marks it among the runtime's messages
 	}
 	return nil
 }
 
-// hookStart attaches a container that asks for the network, or had it before. Others are left alone.
+// hookStart attaches a container that asks for the network or was attached before. It leaves other containers alone.
 func (inv *invocation) hookStart(ctx context.Context, h *hookContainer) (api.HookReply, error) {
 	var none api.HookReply
 	known := inv.findLabels(ctx, h)
@@ -92,7 +92,7 @@ func (inv *invocation) hookStart(ctx context.Context, h *hookContainer) (api.Hoo
 	switch {
 	case err == nil:
 		return reply, nil
-	case !wanted: // somebody attached it by hand
+	case !wanted: // it was attached with `weave attach`
 		inv.reportTrouble(h, "it starts without the network that it had: "+err.Error()+why)
 		return none, nil
 	case errors.Is(err, api.ErrNotRunning) && all:
@@ -109,7 +109,7 @@ func (inv *invocation) hookStart(ctx context.Context, h *hookContainer) (api.Hoo
 	return none, err
 }
 
-// sharedNetworkReply is about a container that does not ask for the network itself, but may share that of one that has it.
+// sharedNetworkReply returns the name settings for a container that shares the network namespace of another, possibly attached, container.
 func (inv *invocation) sharedNetworkReply(ctx context.Context, h *hookContainer) (reply api.HookReply) {
 	if !hook.Joins(h.request) {
 		return reply
@@ -121,7 +121,8 @@ func (inv *invocation) sharedNetworkReply(ctx context.Context, h *hookContainer)
 	return reply
 }
 
-// writeNames has the container's resolv.conf name our server, if the daemon's reply does.
+// writeNames writes the container's name files according to the daemon's reply. If Podman has yet to write its own, a detached process
+// finishes the job.
 func (inv *invocation) writeNames(h *hookContainer, reply api.HookReply) error {
 	later, err := hook.WriteFiles(h.request, reply)
 	if err != nil || !later {
@@ -130,12 +131,12 @@ func (inv *invocation) writeNames(h *hookContainer, reply api.HookReply) error {
 	return inv.startLater(laterTask{State: h.request, Reply: reply})
 }
 
-// hook has the daemon attach the container. why tells what it waited for if that took too long.
+// hook asks the daemon to attach the container. After a timeout, why says what the daemon was waiting for.
 func (inv *invocation) hook(ctx context.Context, req api.HookRequest) (reply api.HookReply, why string, err error) {
 	limited, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()
 	reasons := make(chan string, 1)
-	// While the daemon still waits: afterwards it knows of no reason.
+	// Ask while the request is still pending: afterwards the daemon has no reason to report.
 	look := time.AfterFunc(addressTimeout-2*progressInterval, func() { reasons <- inv.waitReason(ctx) })
 	defer look.Stop()
 	booting := inv.booting()
@@ -154,11 +155,10 @@ func (inv *invocation) hook(ctx context.Context, req api.HookRequest) (reply api
 	return reply, why, err
 }
 
-// booting tells that weave runs on this host, but has not been launched since the machine started: Podman may start its containers first.
+// booting reports whether weave has state on this host but was not launched since boot. Podman may start its containers first.
 func (inv *invocation) booting() bool { return inv.dirs.launched() && !isDir(inv.dirs.run) }
 
-// trouble tells what the engine may not show: not every runtime hands on what its hooks say. It goes to the daemon's log, also
-// when no daemon runs.
+// reportTrouble writes a problem to the daemon's log, directly if no daemon runs. Not every runtime shows the output of its hooks.
 func (inv *invocation) reportTrouble(h *hookContainer, text string) {
 	ctx, cancel := context.WithTimeout(context.Background(), labelsTimeout)
 	defer cancel()
@@ -176,8 +176,8 @@ func (inv *invocation) reportTrouble(h *hookContainer, text string) {
 	}
 }
 
-// tellPodman has Podman show why a container does not start where its runtime is crun, which gives hooks no output. Podman shows what
-// crun itself prints, if crun's log holds more than the one JSON object that Podman looks for.
+// tellPodman makes Podman show why a container does not start under crun, which discards the output of hooks. Podman shows crun's own
+// stderr if crun's log holds more than the one JSON object that Podman expects, so tellPodman writes to both.
 func tellPodman(text string) {
 	if out, err := os.Readlink("/proc/self/fd/2"); err != nil || out != os.DevNull {
 		return
@@ -196,7 +196,7 @@ func tellPodman(text string) {
 	}
 }
 
-// readHook reads the runtime's state on stdin, and the bundle's config.json.
+// readHook reads the runtime's state from stdin, and the bundle's config.json.
 func readHook(stdin io.Reader, all bool) (*hookContainer, error) {
 	state, err := io.ReadAll(io.LimitReader(stdin, maxHookInput))
 	if err != nil {
@@ -214,15 +214,15 @@ func readHook(stdin io.Reader, all bool) (*hookContainer, error) {
 
 const (
 	laterFilesTimeout  = 30 * time.Second // for Podman to write its resolv.conf
-	laterLabelsTimeout = 5 * time.Minute  // for Podman to let go of the container, and for weave to run
+	laterLabelsTimeout = 5 * time.Minute  // for Podman to unlock the container, and for the daemon to run
 	laterRetryInterval = time.Second      // between attempts
 )
 
-// laterTask is what is left to do about a container once its hook has ended, which Podman waits for.
+// A laterTask is the work that remains after the hook has ended. The hook cannot do it, because Podman waits for the hook.
 type laterTask struct {
 	State  api.HookRequest
-	Reply  api.HookReply // what its resolv.conf is to say
-	Unseen string        // why it is not known whether it asks for the network; "": it is attached
+	Reply  api.HookReply // what to write to the container's resolv.conf
+	Unseen string        // why the labels could not be read; "" if the container is attached
 }
 
 // startLater runs the task in a detached process. That process must not inherit the hook's output: the runtime waits until it is closed.
@@ -231,7 +231,7 @@ func (inv *invocation) startLater(task laterTask) error {
 	if err != nil {
 		return err
 	}
-	fd, err := unix.MemfdCreate("weave-hook", unix.MFD_CLOEXEC) // the state may be longer than what a pipe holds
+	fd, err := unix.MemfdCreate("weave-hook", unix.MFD_CLOEXEC) // the state may not fit in a pipe's buffer
 	if err != nil {
 		return os.NewSyscallError("memfd_create", err)
 	}
@@ -252,13 +252,13 @@ func (inv *invocation) startLater(task laterTask) error {
 	if err != nil {
 		return err
 	}
-	if task.Unseen == "" { // the container starts soon after Podman has written its files
+	if task.Unseen == "" { // wait until the process watches the files: the container starts soon after Podman writes them
 		_, _ = io.Copy(io.Discard, watching)
 	}
 	return cmd.Process.Release()
 }
 
-// hookLater is that process.
+// hookLater is the process that startLater starts.
 func (inv *invocation) hookLater(ctx context.Context, stdin io.Reader) error {
 	var task laterTask
 	if err := json.NewDecoder(stdin).Decode(&task); err != nil {
@@ -281,10 +281,10 @@ func (inv *invocation) hookLater(ctx context.Context, stdin io.Reader) error {
 	return nil
 }
 
-// lives reports whether the first process of the container still exists.
+// alive reports whether the container's first process still exists.
 func (h *hookContainer) alive() bool { return exists("/proc/" + strconv.Itoa(h.PID)) }
 
-// attachLater attaches a running container if its labels, which could not be read before, ask for that.
+// attachLater reads the labels that the hook could not read, and attaches the running container if they ask for the network.
 func (inv *invocation) attachLater(ctx context.Context, h *hookContainer, unseen string) (err error) {
 	if h.request.Name, h.request.Labels, err = podmanInspect(ctx, h.ID); err != nil {
 		inv.reportTrouble(h, fmt.Sprintf("if a label of it asks for the network, it did not get it: %s; %v. An annotation is always seen", unseen, err))

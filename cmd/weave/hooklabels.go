@@ -18,17 +18,17 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// labelled is what could be found out about a container that is about to start.
+// containerLabels holds what is known about a container that is about to start.
 type containerLabels struct {
 	api.HookMemory
 	Unseen string // why its labels are not known
 }
 
-// findLabels asks the daemon, which knows what was attached before, and then Podman.
+// findLabels asks the daemon, which remembers containers that were attached before, and then looks in Podman's events.
 func (inv *invocation) findLabels(ctx context.Context, h *hookContainer) (found containerLabels) {
 	limited, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
-	found.HookMemory, _ = inv.client().Remembered(limited, h.ID) // an error is met again where it matters
+	found.HookMemory, _ = inv.client().Remembered(limited, h.ID) // the attach request reports the same error, if it matters
 	if found.Known {
 		return found
 	}
@@ -39,7 +39,7 @@ func (inv *invocation) findLabels(ctx context.Context, h *hookContainer) (found 
 	return found
 }
 
-// createdAt is when a container was made, as the directory of its bundle was made then; long ago where the file system does not keep that.
+// createdAt returns the birth time of a container's bundle directory, or a time long ago if the file system does not record it.
 func createdAt(bundle string) time.Time {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, bundle, 0, unix.STATX_BTIME, &st); err != nil || st.Mask&unix.STATX_BTIME == 0 {
@@ -48,16 +48,16 @@ func createdAt(bundle string) time.Time {
 	return time.Unix(st.Btime.Sec, int64(st.Btime.Nsec))
 }
 
-// making is the event of a container's making, as Podman writes and prints it.
+// A createEvent is Podman's event for the creation of a container, as Podman logs and prints it.
 type createEvent struct {
 	ID, Name, Status string
 	Time             time.Time
-	Attributes       map[string]string // its labels
+	Attributes       map[string]string // the container's labels
 }
 
-// podmanLabels finds a container's name and labels in the event of its making: while it starts Podman locks it, so that
-// inspecting it would wait for ever. podman events reads all that a host has, of which health checks alone make thousands a day: it is
-// asked last.
+// podmanLabels returns a container's name and labels from its create event. `podman inspect` would block forever, because Podman locks a
+// container while it starts. `podman events` is the last resort: it reads all events of the host, and health checks alone add thousands a
+// day.
 func podmanLabels(ctx context.Context, id string, made time.Time) (name string, labels map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
@@ -75,7 +75,7 @@ func podmanLabels(ctx context.Context, id string, made time.Time) (name string, 
 	return ev.Name, ev.Attributes, err
 }
 
-// labelsWithoutPodman finds a container's labels where Podman writes its events, while Podman cannot be asked; nil if they are not there.
+// labelsWithoutPodman returns a container's labels from Podman's event log, or nil. It is for callers that cannot run Podman.
 func labelsWithoutPodman(ctx context.Context, id string) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
@@ -86,7 +86,8 @@ func labelsWithoutPodman(ctx context.Context, id string) map[string]string {
 	return ev.Attributes
 }
 
-// eventInJournal looks for the event in systemd's journal, by its index. It is an error if the journal has no events of Podman's at all.
+// eventInJournal looks up the create event in the index of systemd's journal. It returns an error if the journal has no events from Podman
+// at all.
 func eventInJournal(ctx context.Context, id string) (ev createEvent, found bool, err error) {
 	ask := func(args ...string) ([]byte, error) {
 		return exec.CommandContext(ctx, "journalctl", append([]string{"--quiet", "--lines=1", "--all", "SYSLOG_IDENTIFIER=podman"}, args...)...).Output()
@@ -112,7 +113,7 @@ func eventInJournal(ctx context.Context, id string) (ev createEvent, found bool,
 	return ev, false, err
 }
 
-// eventOfPodman reads the container's event from `podman events`, which knows where Podman logs. It returns an empty event if none is found.
+// eventOfPodman reads the create event from `podman events`, which knows where Podman logs. The event is empty if there is none.
 func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEvent, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -129,7 +130,7 @@ func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEv
 	}
 	line, _ := bufio.NewReader(out).ReadBytes('\n')
 	if json.Unmarshal(line, &ev) == nil && ev.Name != "" {
-		cancel() // it would read on
+		cancel() // it would go on reading
 		_ = cmd.Wait()
 		return ev, nil
 	}
@@ -143,7 +144,7 @@ func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEv
 	return createEvent{}, err
 }
 
-// eventsFile is where Podman writes its events if there is no journal, unless it is told otherwise.
+// eventsFile returns the default path of Podman's event log on hosts without a journal.
 func eventsFile() string {
 	if os.Getenv(envRootlessUID) != "" {
 		return filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "libpod/tmp/events/events.log")
@@ -151,7 +152,7 @@ func eventsFile() string {
 	return "/run/libpod/events/events.log"
 }
 
-// eventInFile looks for the event in a file that has a line for each, from the end back to a time: podman events would read all.
+// eventInFile searches Podman's event log for the create event, from the end back to since. `podman events` would read the whole file.
 func eventInFile(path, id string, since time.Time) (ev createEvent, found bool) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -162,7 +163,7 @@ func eventInFile(path, id string, since time.Time) (ev createEvent, found bool) 
 	if err != nil {
 		return ev, false
 	}
-	var rest []byte // of a line that begins further in front
+	var rest []byte // the end of a line that starts in the previous part
 	for end > 0 {
 		part := make([]byte, min(end, 256<<10))
 		end -= int64(len(part))
@@ -189,7 +190,7 @@ func eventInFile(path, id string, since time.Time) (ev createEvent, found bool) 
 	return createEvent{}, false
 }
 
-// podmanInspect finds the same once Podman has started the container, for which it waits.
+// podmanInspect returns a container's name and labels. It blocks until Podman has started the container.
 func podmanInspect(ctx context.Context, id string) (name string, labels map[string]string, err error) {
 	out, err := exec.CommandContext(ctx, "podman", "inspect", "--type", "container", id).Output()
 	if err != nil {

@@ -51,7 +51,7 @@ func TestEventInFile(t *testing.T) {
 	}
 }
 
-// With programs in place of journalctl and podman.
+// Shell scripts replace journalctl and podman.
 func TestPodmanLabels(t *testing.T) {
 	const (
 		found  = `case "$*" in *PODMAN_EVENT=create*) echo '{"PODMAN_NAME":"web","PODMAN_LABELS":"{\"weave\":\"true\"}"}';; esac`

@@ -15,7 +15,6 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// exposeFlags are those of expose.
 func exposeFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{Name: "publish", Usage: "forward a port of this host into the network, by a `mapping`"},
@@ -26,7 +25,7 @@ func exposeFlags() []cli.Flag {
 	}
 }
 
-// portFlags are those of hide: ports without where they lead.
+// portFlags returns the flags of hide, which name ports without their targets.
 func portFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
@@ -34,7 +33,7 @@ func portFlags() []cli.Flag {
 	}
 }
 
-// exposeForm reads the arguments: addresses only.
+// exposeForm returns the form of an expose or hide request. All arguments must be addresses.
 func exposeForm(c *cli.Context) (url.Values, error) {
 	for _, arg := range c.Args().Slice() {
 		if !looksLikeAddress(arg) {
@@ -72,7 +71,8 @@ func (inv *invocation) hide(c *cli.Context) error {
 	return inv.print(inv.client().Hide(c.Context, form))
 }
 
-// serviceVerbs lead ports of the host to containers (export), and of its exposed addresses to elsewhere (import).
+// serviceVerbs returns the subcommands of service. An export forwards a port of the host to containers. An import forwards a port of an
+// exposed address to targets outside the network.
 func (inv *invocation) serviceVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
@@ -123,18 +123,18 @@ func (inv *invocation) importService(c *cli.Context) error {
 	return inv.changeService((*api.Client).AddService)(c)
 }
 
-// changeService passes a service and its targets on.
+// changeService returns an action that passes a service and its targets to call.
 func (inv *invocation) changeService(call func(*api.Client, context.Context, string, []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error { return call(inv.client(), c.Context, c.Args().First(), c.Args().Tail()) }
 }
 
 const (
-	defaultHostProxy = "127.0.0.1:1080" // SOCKS's port (RFC 1928)
+	defaultHostProxy = "127.0.0.1:1080" // the SOCKS port (RFC 1928)
 	pingInterval     = time.Second
 	pingTimeout      = 5 * time.Second
 )
 
-// proxyVerb has programs of the host connect to the network by SOCKS5 and HTTP.
+// proxyVerb starts or stops the SOCKS5 and HTTP proxy through which the host's programs reach the network.
 func (inv *invocation) proxyVerb(c *cli.Context) error {
 	at := defaultHostProxy
 	switch {
@@ -150,7 +150,7 @@ func (inv *invocation) proxyVerb(c *cli.Context) error {
 	return inv.print(text, err)
 }
 
-// ping asks a container for answers, as ping(8) does.
+// ping sends echo requests to a container through the daemon, like ping(8).
 func (inv *invocation) ping(c *cli.Context) error {
 	if c.Int("c") < 1 {
 		return misused(c.Command, "-c takes a number from 1")
@@ -185,7 +185,7 @@ func (inv *invocation) ping(c *cli.Context) error {
 	return nil
 }
 
-// dial tries to connect to a TCP port on the network, and says how long that took.
+// dial connects to a TCP port in the network and prints how long that took.
 func (inv *invocation) dial(c *cli.Context) error {
 	began := time.Now()
 	s, err := inv.stream(c)
@@ -213,7 +213,7 @@ func (inv *invocation) stream(c *cli.Context) (*api.Stream, error) {
 	return s, err
 }
 
-// nc joins standard input and output to a TCP port on the network.
+// nc connects standard input and output to a TCP port in the network.
 func (inv *invocation) nc(c *cli.Context) error {
 	s, err := inv.stream(c)
 	if err != nil {

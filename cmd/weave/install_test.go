@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// command runs a program with more in its environment and returns what it printed.
+// command runs a program with additional environment variables and returns its output.
 func command(t *testing.T, dir string, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
@@ -41,9 +41,8 @@ func repository(t *testing.T) string {
 	return dir
 }
 
-// The program can be had by `go install`, as soon as its module path leads to
-// a repository. Here git finds it on this machine, and a proxy answers in the
-// name of the path's host.
+// `go install` works as soon as the module path leads to a repository. Here git finds the repository on this machine, and a proxy answers
+// for the host in the module path.
 func TestGoInstall(t *testing.T) {
 	if err := exec.Command("git", "rev-parse", "--git-dir").Run(); err != nil {
 		t.Skipf("this is no git repository, or git is missing: %v", err)
@@ -75,7 +74,7 @@ func TestGoInstall(t *testing.T) {
 	}
 }
 
-// forget removes what the test put into the cache of modules.
+// forget removes what the test put into the module cache.
 func forget(t *testing.T, cache, module string) {
 	t.Helper()
 	versions, err := filepath.Glob(filepath.Join(cache, module+"@*"))

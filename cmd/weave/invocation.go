@@ -20,16 +20,16 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// Exit codes that scripts know.
+// Exit codes that scripts rely on.
 const (
 	codeFailed   = 1
-	codeDenied   = 2 // policy test: it is denied
+	codeDenied   = 2 // policy test: the connection is denied
 	codeRunning  = 3 // launch: a daemon is running already
 	codeNotFound = 4 // the daemon answered 404
-	codeNoDaemon = 7 // nobody answers
+	codeNoDaemon = 7 // no daemon answers
 )
 
-// An absenceText says why no daemon answers: in our words, and in Weave Net's, for which scripts search standard error.
+// An absenceText says why no daemon answers. legacy is Weave Net's message, which scripts search for in standard error.
 type absenceText struct{ plain, legacy string }
 
 var (
@@ -42,19 +42,19 @@ var (
 type invocation struct {
 	stdout, stderr io.Writer
 	dirs           dirs
-	file           settings // of launch
+	file           settings // what launch took from its configuration file
 	runNode        runNode
 	resetNode      resetNode
 	stateFuncs     stateFuncs
 }
 
-// runNode is node.Run, resetNode is node.Reset.
+// The signatures of node.Run and node.Reset, which tests replace.
 type (
 	runNode   func(ctx context.Context, cfg config.Config) error
 	resetNode func(ctx context.Context, stateDir, runDir string, rootless bool) error
 )
 
-// exitError ends the command with a code, and a text on stderr unless that is empty.
+// An exitError ends the command with an exit code. Its text, if any, goes to stderr.
 type exitError struct {
 	code int
 	text string
@@ -62,12 +62,12 @@ type exitError struct {
 
 func (e *exitError) Error() string { return e.text }
 
-// usageError is a command line that cannot be: what is wrong with it, and what to write instead.
+// A usageError reports an invalid command line: what is wrong, and what to write instead.
 type usageError struct{ reason, remedy string }
 
 func (e *usageError) Error() string { return e.reason + "\n" + e.remedy }
 
-// removedVerbs went away with Weave Net 2.0; people still type them.
+// removedVerbs lists the commands that Weave Net 2.0 removed. Users still type them.
 var removedVerbs = []string{
 	"run", "start", "restart", "launch-router", "stop-router", "launch-proxy", "stop-proxy", "launch-plugin",
 	"stop-plugin",
@@ -75,7 +75,7 @@ var removedVerbs = []string{
 
 // run executes the arguments after the program's name and returns the exit code.
 func (inv *invocation) run(ctx context.Context, args []string) int {
-	if len(args) > 0 && args[0] == "--local" { // what Weave Net's script was told to run without a container
+	if len(args) > 0 && args[0] == "--local" { // made Weave Net's script run outside a container; it has no effect here
 		args = args[1:]
 	}
 	code, text := inv.outcome(inv.dispatch(ctx, args))
@@ -131,7 +131,8 @@ func (inv *invocation) help(app *cli.App, args []string) error {
 	return inv.showHelp(helpOn(v))
 }
 
-// showHelp writes help to standard error, as Weave Net's script did; but to a pager or grep that somebody at a terminal uses.
+// showHelp writes help to standard error, as Weave Net's script did. If a user at a terminal pipes the output to a pager or grep, the help
+// goes to standard output instead.
 func (inv *invocation) showHelp(text string) error {
 	out := inv.stderr
 	if isTerminal(inv.stderr) && !isTerminal(inv.stdout) {
@@ -141,7 +142,7 @@ func (inv *invocation) showHelp(text string) error {
 	return err
 }
 
-// outcome maps an error to what Weave Net's users know: the exit code and the text on stderr.
+// outcome maps an error to the exit code and the text on stderr that Weave Net's users expect.
 func (inv *invocation) outcome(err error) (code int, text string) {
 	if err == nil {
 		return 0, ""
@@ -164,8 +165,8 @@ func (inv *invocation) outcome(err error) (code int, text string) {
 	return codeFailed, err.Error()
 }
 
-// absence says in what way there is no daemon: a supervisor is about to start one again, one was stopped, or none was
-// launched since the last reset. A daemon of somebody else is named: it is what the user meant who forgot sudo.
+// absence explains why no daemon answers: it is restarting, it was stopped, or none was launched since the last reset. It also mentions
+// another user's daemon, because the user may have forgotten sudo.
 func (inv *invocation) absence() string {
 	holders, err := inv.dirs.holders()
 	if err == nil && len(holders) > 0 {
@@ -181,7 +182,7 @@ func (inv *invocation) absence() string {
 	return inv.describe(stopped)
 }
 
-// describe returns our words for a terminal, and adds Weave Net's for a script.
+// describe returns the plain text for a terminal, and adds Weave Net's message for a script.
 func (inv *invocation) describe(a absenceText) string {
 	if isTerminal(inv.stderr) {
 		return a.plain
@@ -189,14 +190,14 @@ func (inv *invocation) describe(a absenceText) string {
 	return a.plain + "\n(For Weave Net's scripts: " + a.legacy + ")"
 }
 
-// client makes a client for the daemon of our run directory.
+// client returns a client for the daemon of inv.dirs.
 func (inv *invocation) client() *api.Client {
 	c := api.NewClient(inv.dirs.socketPath())
 	c.Warn = func(text string) { inv.warn("%s", text) }
 	return c
 }
 
-// print writes a daemon's answer, or passes its error on. Programs get the text as it is, a terminal gets it made visible.
+// print writes text to stdout, or returns err if that is not nil. On a terminal it escapes control characters.
 func (inv *invocation) print(text string, err error) error {
 	if err != nil {
 		return err
@@ -208,7 +209,7 @@ func (inv *invocation) print(text string, err error) error {
 	return err
 }
 
-// onTerminal tells whether people read the output, not a program.
+// onTerminal reports whether stdout is a terminal.
 func (inv *invocation) onTerminal() bool { return isTerminal(inv.stdout) }
 
 func isTerminal(w io.Writer) bool {
@@ -220,14 +221,14 @@ func isTerminal(w io.Writer) bool {
 	return err == nil
 }
 
-// say writes a line for people, which may have names in it that others chose.
+// say writes a line to stderr. It escapes control characters, because the line may contain names that other hosts chose.
 func (inv *invocation) say(text string) { fmt.Fprintln(inv.stderr, api.Visible(text)) }
 
 func (inv *invocation) warn(format string, args ...any) {
 	inv.say(fmt.Sprintf("WARNING: "+format, args...))
 }
 
-// isAbsent tells that a daemon answered, but does not serve this.
+// isAbsent reports whether the daemon answered 404 Not Found.
 func isAbsent(err error) bool {
 	se, ok := errors.AsType[*api.StatusError](err)
 	return ok && se.Code == http.StatusNotFound

@@ -26,16 +26,17 @@ import (
 )
 
 const (
-	// kubeStatus is where metrics are served on a node, to whoever reaches it, as Weave Net did.
+	// kubeStatus is where a node serves metrics. As in Weave Net, it listens on all addresses.
 	kubeStatus = "0.0.0.0:6782"
-	// retryDelay is how long a pod that cannot work says why, to the kubelet, before it tries again.
+	// retryDelay is the least time between two starts after a failure. Meanwhile the probe reports the failure to the kubelet.
 	retryDelay = 30 * time.Second
-	// podsTimeout is for pods that end while the add-on does; they usually get half a minute for that. The manifest gives us more.
+	// podsTimeout limits the wait for pods that are deleted together with the add-on. Their grace period is usually 30 seconds, and the
+	// manifest gives the add-on a longer one.
 	podsTimeout    = 40 * time.Second
-	podsSettleTime = 2 * time.Second // after the last one, for the container runtime to finish
+	podsSettleTime = 2 * time.Second // after the last pod is gone, for the container runtime to finish
 )
 
-// kubeVerb runs in the pods of the add-on. It takes the options of launch as well.
+// kubeVerb returns the command that the add-on's pods run. It also takes the options of launch.
 func (inv *invocation) kubeVerb() *cli.Command {
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: "node", Usage: "`name` of this node", DefaultText: "$NODE_NAME"},
@@ -63,15 +64,15 @@ type kubePod struct {
 	memory  addon.Memory
 	planner *addon.Planner
 
-	part      netip.Prefix // of the range, which is this node's; invalid: the cluster hands out none
+	part      netip.Prefix // this node's part of the range; invalid if the cluster assigns none
 	v6        netip.Prefix // see addon.Plan.V6
 	installed bool
-	fresh     bool // there was nothing of weave's in the kernel
-	peers     int  // other nodes
+	fresh     bool // weave's bridge did not exist at the start
+	peers     int  // number of other nodes
 }
 
 func (inv *invocation) kube(c *cli.Context) error {
-	socket := filepath.Join(os.TempDir(), "weave-kube.sock") // the container's own
+	socket := filepath.Join(os.TempDir(), "weave-kube.sock") // private to this container
 	if what := c.String("probe"); what != "" {
 		return addon.Ask(socket, what)
 	}
@@ -114,11 +115,12 @@ func (inv *invocation) kube(c *cli.Context) error {
 	case ctx.Err() != nil:
 		return nil
 	}
-	// In place of an end, after which the kubelet waits ever longer, and nobody would be here to clear up once the add-on is deleted.
+	// Restart in place instead of exiting. After an exit the kubelet backs off, and no process would be here to clean up if the add-on is
+	// deleted meanwhile.
 	return syscall.Exec(executable(), os.Args, os.Environ())
 }
 
-// run is the network of the node until ctx ends, or until its plan turns out to be outdated.
+// run runs the daemon until ctx ends or the plan becomes outdated.
 func (k *kubePod) run(ctx context.Context) error {
 	ctx, restart := context.WithCancel(ctx)
 	defer restart()
@@ -135,8 +137,8 @@ func (k *kubePod) run(ctx context.Context) error {
 	if err != nil {
 		return k.inv.file.locate(err)
 	}
-	opts.node.KeepSources = true   // policies are about them
-	opts.node.KeepPasswords = true // the Secret changes, and not on all nodes at once
+	opts.node.KeepSources = true   // network policies match on source addresses
+	opts.node.KeepPasswords = true // a changed Secret does not reach all nodes at once
 	opts.node.FollowNetworkPolicies(k.api, k.cluster.Node)
 	opts.node.Pods.Only = true
 	opts.node.Addresses.NodeV6 = k.v6
@@ -148,8 +150,8 @@ func (k *kubePod) run(ctx context.Context) error {
 		return err
 	}
 	if _, err := net.InterfaceByName(config.BridgeName); err != nil {
-		// The node is new or has started again. Its pods wait until others can hear of them: who knew their addresses before would look for
-		// them in vain for half a minute.
+		// The node is new or has rebooted. Remove the CNI configuration, so that its pods wait until the node is connected. Otherwise pods
+		// that still have their old MAC addresses cached could not reach them for half a minute.
 		k.fresh = true
 		if err := removeExisting(filepath.Join(cniConfDir, cniFile)); err != nil {
 			return err
@@ -177,7 +179,7 @@ func (k *kubePod) run(ctx context.Context) error {
 	return err
 }
 
-// lacking finds what a node lacks on which the daemon could not run, such as modules of its kernel.
+// hostProblems returns the problems that `weave check` finds on a node where the daemon failed, such as missing kernel modules.
 func hostProblems(ctx context.Context, cfg config.Config) error {
 	var errs []error
 	check.Run(ctx, check.Asked{Root: true, Port: cfg.Port, Range: cfg.Addresses.Range, Resolv: config.DefaultResolv}, func(f check.Finding) {
@@ -188,8 +190,8 @@ func hostProblems(ctx context.Context, cfg config.Config) error {
 	return errors.Join(errs...)
 }
 
-// awaitPods waits for the end of the pods that are on the network: what is deleted together with it would otherwise end without one, and leave
-// something behind.
+// awaitPods waits until the attached pods are gone. Pods that are deleted together with the add-on would otherwise shut down without a
+// network and leave things behind.
 func (k *kubePod) awaitPods(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, podsTimeout)
 	defer cancel()
@@ -206,7 +208,7 @@ func (k *kubePod) awaitPods(ctx context.Context) {
 	}
 }
 
-// find finds out who this is, and where the API server is.
+// find determines the names of the node and the pod, and how to reach the API server.
 func (k *kubePod) find() error {
 	where, err := client.ServiceAccount(client.ServiceAccountDir)
 	if file := k.c.String("kubeconfig"); file != "" {
@@ -233,7 +235,7 @@ func (k *kubePod) find() error {
 	return nil
 }
 
-// plan fills in the options that the cluster decides. A node that was there before starts without an API server, too.
+// plan fills in the options that the cluster determines. A node that has run before can start without the API server.
 func (k *kubePod) plan(ctx context.Context) error {
 	k.planner = &addon.Planner{Cluster: k.cluster, Memory: k.memory, Probe: k.probe, Log: k.log}
 	if k.c.IsSet("ipalloc-range") {
@@ -249,7 +251,7 @@ func (k *kubePod) plan(ctx context.Context) error {
 	return k.set(plan)
 }
 
-// set writes a plan into the options of launch. What somebody chose stays.
+// set writes a plan into the options of launch. It keeps the values that the user gave.
 func (k *kubePod) set(plan addon.Plan) error {
 	k.part, k.peers = plan.Part, len(plan.Peers)
 	if !k.cluster.NoV6 {
@@ -279,7 +281,7 @@ func (k *kubePod) set(plan addon.Plan) error {
 	return errors.Join(errs...)
 }
 
-// accompany does what the node needs beside the daemon, once that answers.
+// runAlongside waits until the daemon answers. Then it follows the cluster and sets up CNI until ctx ends.
 func (k *kubePod) runAlongside(ctx context.Context) {
 	client := k.inv.client()
 	alive := func(ctx context.Context) error {
@@ -304,8 +306,8 @@ func (k *kubePod) runAlongside(ctx context.Context) {
 	plumbing.Run(ctx)
 }
 
-// installPlugin installs the CNI plugin and its configuration, unless they are there. It copies the program, as the container runtime does not
-// see this container's.
+// installPlugin installs the CNI plugins and their configuration if any of them is missing. It copies the program, because the container
+// runtime cannot see this container's files.
 func (k *kubePod) installPlugin() error {
 	whole := k.installed
 	for _, path := range []string{filepath.Join(cniBinDir, cniNet), filepath.Join(cniBinDir, cniIPAM), filepath.Join(cniConfDir, cniFile)} {
@@ -328,7 +330,7 @@ func (k *kubePod) installPlugin() error {
 	return err
 }
 
-// awaitLocks waits for the end of another daemon, as that of the pod before, which goes on until this one is ready.
+// awaitLocks waits until no other daemon holds the locks. During an update the previous pod runs until this one is ready.
 func (inv *invocation) awaitLocks(ctx context.Context) error {
 	var err error
 	free := pollUntil(ctx, exitPollInterval, func() bool {
@@ -344,7 +346,7 @@ func (inv *invocation) awaitLocks(ctx context.Context) error {
 	return err
 }
 
-// remove takes everything of weave's away from the node, whose add-on was deleted.
+// remove removes weave from the node after the add-on was deleted.
 func (k *kubePod) remove() error {
 	k.log.Info("the DaemonSet was deleted: weave leaves this node")
 	ctx, cancel := context.WithTimeout(context.Background(), podsTimeout)
@@ -354,7 +356,7 @@ func (k *kubePod) remove() error {
 	}
 	errs := []error{removeCNI(cniBinDir, cniConfDir), k.memory.Remove(), k.inv.resetNode(ctx, k.inv.dirs.state, k.inv.dirs.run, false), k.inv.removeFiles()}
 	for _, dir := range []string{k.inv.dirs.run, k.inv.dirs.state} {
-		if err := os.RemoveAll(dir); !errors.Is(err, syscall.EBUSY) { // a mount, which is empty now
+		if err := os.RemoveAll(dir); !errors.Is(err, syscall.EBUSY) { // a mount point stays, but is empty now
 			errs = append(errs, err)
 		}
 	}

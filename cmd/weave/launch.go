@@ -23,14 +23,14 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// How the processes of one launch know their part: by environment, which only their user can read.
+// The processes of a launch learn their role from the environment, which only their user can read.
 const (
-	envRole     = "WEAVE_LAUNCH_ROLE" // roleSupervisor, roleDaemon, roleStandIn, or nothing for the command a user typed
-	envInstance = "WEAVE_INSTANCE"    // the id of this launch, kept over restarts of the daemon
+	envRole     = "WEAVE_LAUNCH_ROLE" // roleSupervisor, roleDaemon, roleStandIn, or empty for the command that the user typed
+	envInstance = "WEAVE_INSTANCE"    // the ID of this launch, which stays the same when the daemon restarts
 
 	roleSupervisor = "supervisor"
 	roleDaemon     = "daemon"
-	roleStandIn    = "stand-in" // for a daemon that has ended, to Docker
+	roleStandIn    = "stand-in" // answers Docker after the daemon has ended
 
 	pollInterval = 50 * time.Millisecond // for the new daemon's first answer
 	logTail      = 16 << 10              // bytes of log shown when the launch fails
@@ -42,14 +42,14 @@ const (
 	startingOrStopping = "weave is created, paused, or restarting; you can stop it with 'weave stop'."
 )
 
-// launch is launch, after which it says at which port the daemon is where that is not the usual one, and remembers it.
+// launch starts the daemon. If it had to choose a port other than the default, it prints and saves that port.
 func (inv *invocation) launch(c *cli.Context) error {
 	if err := inv.dirs.explain(inv.start(c)); err != nil || c.IsSet("port") || c.Bool("foreground") {
 		return err
 	}
 	text, err := inv.client().Format(c.Context, "{{.Router.Port}}")
 	if err != nil {
-		return nil // it has been launched, and was stopped since
+		return nil // the launch succeeded, but the daemon has stopped since
 	}
 	port, err := strconv.Atoi(strings.TrimSpace(text))
 	if err != nil {
@@ -100,7 +100,7 @@ func (inv *invocation) start(c *cli.Context) error {
 	return inv.background(c.Context, opts)
 }
 
-// runRole is what the processes of a launch do.
+// runRole runs this process as the supervisor, the stand-in or the daemon of a launch.
 func (inv *invocation) runRole(role string) error {
 	opts, err := readHandover()
 	if err != nil {
@@ -115,7 +115,7 @@ func (inv *invocation) runRole(role string) error {
 	return inv.daemon(opts, true)
 }
 
-// refuseSecond fails when a daemon runs already, or is about to.
+// refuseSecond fails if a daemon is running or about to run.
 func (inv *invocation) refuseSecond(ctx context.Context) error {
 	if _, err := inv.client().Instance(ctx); err == nil {
 		return &exitError{codeRunning, alreadyRunning}
@@ -142,7 +142,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 	verdict := make(chan string, 1)
 	go func() {
 		words := bufio.NewReader(link)
-		line, _ := words.ReadString('\n') // "" when the supervisor is gone without a word
+		line, _ := words.ReadString('\n') // "" if the supervisor exited without a message
 		if strings.HasPrefix(line, msgDied) {
 			rest, _ := io.ReadAll(words)
 			line += string(rest)
@@ -153,7 +153,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 	defer poll.Stop()
 	for {
 		select {
-		case <-ctx.Done(): // closing the link stops what was started
+		case <-ctx.Done(): // closing the link stops the supervisor and the daemon
 			return &exitError{codeFailed, "interrupted"}
 		case word := <-verdict:
 			if word == msgLocked {
@@ -164,11 +164,11 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 			if !inv.answers(ctx, instance) {
 				continue
 			}
-			_, _ = io.WriteString(link, msgReady+"\n") // a failure shows in the answer
+			_, _ = io.WriteString(link, msgReady+"\n") // if the write fails, no msgWatching arrives
 			if word := <-verdict; word != msgWatching {
 				return inv.died(strings.TrimPrefix(word, msgDied), logStart)
 			}
-			_ = inv.client().LaunchWarnings(ctx) // the daemon runs all the same
+			_ = inv.client().LaunchWarnings(ctx) // a failure here does not fail the launch
 			if clone, err := inv.client().Format(ctx, "{{.Router.CloneOf}}"); err == nil && strings.TrimSpace(clone) != "" {
 				inv.warn("%s", strings.TrimSpace(clone))
 			}
@@ -178,7 +178,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 	}
 }
 
-// died says why the launch failed: in the daemon's last words or, if it had none, by the end of its log.
+// died prints why the launch failed: the daemon's exit message or, without one, the end of its log.
 func (inv *invocation) died(cause string, logStart int64) error {
 	if cause = strings.TrimSpace(cause); cause != "" {
 		inv.say(cause)
@@ -188,7 +188,7 @@ func (inv *invocation) died(cause string, logStart int64) error {
 	return &exitError{codeFailed, "weave died as it started. 'weave log' shows its log, " + inv.dirs.logPath() + "\n'weave check' finds what this host lacks"}
 }
 
-// answers tells whether the daemon of this launch is up.
+// answers reports whether the daemon with the given instance ID is ready.
 func (inv *invocation) answers(ctx context.Context, instance string) bool {
 	running, err := inv.client().Instance(ctx)
 	if err != nil || running != instance {
@@ -198,8 +198,8 @@ func (inv *invocation) answers(ctx context.Context, instance string) bool {
 	return err == nil
 }
 
-// startSupervisor starts the supervisor in a session of its own, so that it outlives the terminal. The link it returns
-// carries the words of supervisor.go; the supervisor sees it close when we die.
+// startSupervisor starts the supervisor in its own session, so that it outlives the terminal. The returned link carries msgReady and its
+// answers. The supervisor sees the link close if this process dies.
 func (inv *invocation) startSupervisor(opts options, instance string) (*os.File, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -219,7 +219,7 @@ func (inv *invocation) startSupervisor(opts options, instance string) (*os.File,
 	return ours, cmd.Process.Release()
 }
 
-// environment makes that of the supervisor and of the daemon.
+// environment returns the environment for a process with the given role.
 func (inv *invocation) environment(opts options, role, instance string) []string {
 	return append(os.Environ(),
 		envRole+"="+role,
@@ -229,8 +229,8 @@ func (inv *invocation) environment(opts options, role, instance string) []string
 		"WEAVE_RUN_DIR="+inv.dirs.run)
 }
 
-// executable is the path of this very program: its own, so that process lists show its name, unless another file has
-// taken its place since.
+// executable returns a path that starts the running binary. It prefers the real path, so that process lists show the program's name, and
+// returns /proc/self/exe if the file has been replaced.
 func executable() string {
 	const self = "/proc/self/exe"
 	path, err := os.Executable()
@@ -268,7 +268,7 @@ func tail(path string, start int64) string {
 	}
 	defer f.Close()
 	size := fileSize(path)
-	if start > size { // rotated meanwhile
+	if start > size { // the log was rotated meanwhile
 		start = 0
 	}
 	text, err := io.ReadAll(io.NewSectionReader(f, max(start, size-logTail), logTail))
@@ -282,8 +282,8 @@ func tail(path string, start int64) string {
 // resolveTimeout limits how long launch waits for the names of peers to resolve.
 const resolveTimeout = 2 * time.Second
 
-// unresolved says which peers' names have no address. That may be a mistake, or the host starts and has no name server
-// yet: nobody waits long to find out, as the daemon looks names up again for each attempt.
+// unresolved returns an error for each peer whose name does not resolve. The name may be wrong, or the host is booting and has no name
+// server yet. The timeout is short, because the daemon resolves names again for each attempt.
 func unresolved(ctx context.Context, peers []string) []error {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -296,8 +296,8 @@ func unresolved(ctx context.Context, peers []string) []error {
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-// checkRange compares the range with the host's routes: what containers use, the host could not reach by its own. A range
-// that was asked for is only warned of.
+// checkRange checks that the range overlaps no route of the host, which could not reach both. An overlap is an error for the default range,
+// and a warning for a range that the user chose.
 func (inv *invocation) checkRange(c *cli.Context, cfg config.AddressConfig) error {
 	if !cfg.Range.IsValid() {
 		return nil

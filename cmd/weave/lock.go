@@ -13,14 +13,13 @@ import (
 	"weave.example/weave/internal/ticker"
 )
 
-// The lock file says which processes of a daemon are alive, and it says so truly: the kernel drops a POSIX lock
-// (fcntl(2), F_SETLK) with its holder, and tells anybody the holder's pid.
+// The lock file shows which processes of a daemon are alive. It is never stale: the kernel releases a POSIX lock (fcntl(2), F_SETLK) when
+// its holder exits, and reports the holder's PID to any process.
 //
 //	byte 0  the supervisor, or a daemon in the foreground
 //	byte 1  the daemon under a supervisor
 //
-// POSIX locks have one trap: a process that closes any descriptor of the file loses its locks. Whoever holds one never
-// opens the file again.
+// A process loses its POSIX locks when it closes any descriptor of the file, so a holder must never open the file again.
 const (
 	lockOwner  = 0
 	lockDaemon = 1
@@ -31,8 +30,8 @@ var errLocked = errors.New("another weave holds the lock")
 // runLock is a held lock.
 type runLock struct{ file *os.File }
 
-// takeLock locks one byte of the lock file until the process ends or release is called. It fails with errLocked when
-// any other process holds a lock that stands for a daemon of its own.
+// takeLock locks one byte of the lock file until the process ends or release is called. It returns errLocked if a process of another daemon
+// holds a lock.
 func takeLock(path string, place int64) (*runLock, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -40,7 +39,7 @@ func takeLock(path string, place int64) (*runLock, error) {
 	}
 	lock := unix.Flock_t{Type: unix.F_WRLCK, Start: place, Len: 1}
 	if place == lockOwner {
-		lock.Len = 2 // a daemon whose supervisor was killed counts as well
+		lock.Len = 2 // also fail for a daemon whose supervisor was killed
 	}
 	if err := unix.FcntlFlock(f.Fd(), unix.F_SETLK, &lock); err != nil {
 		f.Close()
@@ -59,15 +58,15 @@ func takeLock(path string, place int64) (*runLock, error) {
 	return &runLock{f}, nil
 }
 
-// release lets go of the lock, if there is one.
+// release releases the lock. l may be nil.
 func (l *runLock) release() {
 	if l != nil {
 		l.file.Close()
 	}
 }
 
-// lockHolders lists the processes that hold a lock, the supervisor first. A pid is 0 when the process is out of our
-// sight (another pid namespace).
+// lockHolders returns the PIDs of the processes that hold a lock, the supervisor first. The PID is 0 for a process in another PID
+// namespace.
 func lockHolders(path string) ([]int, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -90,27 +89,27 @@ func lockHolders(path string) ([]int, error) {
 	return pids, nil
 }
 
-// locksInterval is how often a daemon looks whether its run directory is there.
+// locksInterval is how often a daemon checks that the lock file in its run directory still exists.
 const locksInterval = 2 * time.Second
 
-// locks are what a process of a daemon holds: a lock in each of its directories, with the path of the other one in the file. The
-// run directory may go while the daemon lives, as a user's does with the last session; the lock there is taken again when it is back.
+// locks holds a lock in each of the daemon's directories. Each lock file contains the path of the other directory. The run directory can
+// vanish while the daemon runs, as a user's does after the last session. Its lock is taken again when it is back.
 type locks struct {
 	dirs  dirs
 	place int64
 	state *runLock
 	stop  chan struct{}
 
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	run  *runLock
-	seen ticker.File // what was at its path when that was run's
+	seen ticker.File // the file at the lock's path when it was last found to be run's file
 }
 
-// takeLocks is takeLock for both directories. A disk that is full or read-only has no lock, and its daemon runs all the same.
+// takeLocks calls takeLock for both directories. If the state directory is full or read-only, the daemon runs without that lock.
 func takeLocks(d dirs, place int64) (*locks, error) {
 	l := &locks{dirs: d, place: place, stop: make(chan struct{})}
 	var err error
-	if d.state != d.run { // closing one of two would let go of both
+	if d.state != d.run { // with one file, closing either descriptor would release both locks
 		if l.state, err = takeLock(d.stateLockPath(), place); err != nil && !isTransientDiskError(err) {
 			return nil, err
 		}
@@ -146,8 +145,8 @@ func (l *locks) keep() {
 	}
 }
 
-// renew takes the lock in the run directory again if its file is no longer the one that we hold. The directory is made by whoever
-// has sockets there.
+// renew locks the file in the run directory again if the locked file was removed or replaced. It does not create the directory; the code
+// that listens on sockets there does.
 func (l *locks) renew() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,7 +172,7 @@ func (l *locks) renew() {
 		return
 	}
 	lock := unix.Flock_t{Type: unix.F_WRLCK, Start: l.place, Len: 1}
-	if unix.FcntlFlock(f.Fd(), unix.F_SETLK, &lock) != nil { // another daemon has come
+	if unix.FcntlFlock(f.Fd(), unix.F_SETLK, &lock) != nil { // another daemon has taken it
 		f.Close()
 		return
 	}
@@ -182,7 +181,8 @@ func (l *locks) renew() {
 	l.run.note(l.dirs.state)
 }
 
-// note writes the path of the daemon's other directory into the file. Without it the daemon is found by the file's own place only.
+// note writes the path of the daemon's other directory into the lock file. If that fails, the daemon can be found only through this
+// directory.
 func (l *runLock) note(path string) {
 	if l == nil {
 		return
@@ -192,7 +192,7 @@ func (l *runLock) note(path string) {
 	}
 }
 
-// heldNote returns the note in a lock file, and "" if no process holds the file.
+// heldNote returns the path in a lock file, or "" if no process holds the lock.
 func heldNote(path string) string {
 	if pids, err := lockHolders(path); err != nil || len(pids) == 0 {
 		return ""

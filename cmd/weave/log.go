@@ -16,25 +16,25 @@ import (
 
 const (
 	logLimit = 10 << 20         // bytes after which weave.log becomes weave.log.1
-	logQueue = 1024             // records that wait for the disk; more are lost
-	logGrace = 2 * time.Second  // for them to be written at the end
-	logRetry = 10 * time.Second // between attempts to open the log, while the disk refuses it
+	logQueue = 1024             // records that may wait for the disk; further ones are dropped
+	logGrace = 2 * time.Second  // for Close to write the waiting records
+	logRetry = 10 * time.Second // between attempts to open the log after a disk error
 )
 
-// logFile is a log bounded in size: when it is full it takes the place of the one before. Nobody who logs waits for the disk, or fails
-// with it: the daemon carries frames, which need neither.
+// A logFile is a log of bounded size. When it is full, it replaces the previous file and a new one begins. Writes never block or fail,
+// because the daemon must forward frames even if the disk hangs.
 type logFile struct {
 	path    string
 	limit   int64
-	capture bool // the process's stderr goes here as well: what the Go runtime says of a crash
+	capture bool // also redirect the process's stderr here, for the Go runtime's crash reports
 
 	records chan []byte
 	ended   chan struct{}
 
-	// Of the goroutine that writes:
-	file   *os.File // nil: the disk refuses it
+	// Owned by the goroutine in run:
+	file   *os.File // nil after a disk error
 	size   int64
-	opened time.Time // when that was tried last
+	opened time.Time // time of the last attempt to open the file
 }
 
 func openLog(path string, limit int64, capture bool) (*logFile, error) {
@@ -46,7 +46,7 @@ func openLog(path string, limit int64, capture bool) (*logFile, error) {
 	return l, nil
 }
 
-// isTransientDiskError tells what may pass by itself from what somebody has to put right.
+// isTransientDiskError reports whether err may go away by itself, unlike a wrong path or permission.
 func isTransientDiskError(err error) bool {
 	transient := []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO}
 	return slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) })
@@ -73,16 +73,16 @@ func (l *logFile) open() error {
 	return nil
 }
 
-// Write appends one record, soon.
+// Write queues one record.
 func (l *logFile) Write(p []byte) (int, error) {
 	select {
 	case l.records <- bytes.Clone(p):
-	default: // the disk hangs
+	default: // the queue is full: drop the record
 	}
 	return len(p), nil
 }
 
-// run writes until the log is closed.
+// run writes the queued records until the log is closed.
 func (l *logFile) run() {
 	defer close(l.ended)
 	for p := range l.records {
@@ -95,7 +95,7 @@ func (l *logFile) run() {
 		if l.size > 0 && l.size+int64(len(p)) > l.limit {
 			l.rotate()
 		}
-		n, _ := l.file.Write(p) // a full disk has room again some time
+		n, _ := l.file.Write(p) // a full disk may have space again later
 		l.size += int64(n)
 	}
 	if l.file != nil {
@@ -103,7 +103,7 @@ func (l *logFile) run() {
 	}
 }
 
-// rotate begins a new file. When that fails the old one goes on: a log too long is better than none.
+// rotate starts a new file. If that fails, it keeps the old one: an oversized log is better than none.
 func (l *logFile) rotate() {
 	old := l.file
 	if os.Rename(l.path, l.path+".1") != nil {
@@ -114,7 +114,7 @@ func (l *logFile) rotate() {
 	}
 }
 
-// Close ends the log when what was logged before is written, unless that takes too long.
+// Close writes the queued records and closes the file. It waits at most logGrace.
 func (l *logFile) Close() error {
 	grace := time.NewTimer(logGrace)
 	defer grace.Stop()
@@ -131,11 +131,11 @@ func (l *logFile) Close() error {
 }
 
 const (
-	followedLines = 10 // that -f begins with, as tail(1) does
+	followedLines = 10 // lines that -f starts with, like tail(1)
 	followEvery   = 200 * time.Millisecond
 )
 
-// log prints the last lines of what the daemon wrote, all for a negative number. To follow it goes on until ctx ends.
+// log prints the last lines of the daemon's log, or all if lines is negative. With follow it prints new lines until ctx ends.
 func (inv *invocation) log(ctx context.Context, lines int, follow bool) error {
 	path := inv.dirs.logPath()
 	file, err := os.Open(path)
@@ -165,7 +165,7 @@ func (inv *invocation) log(ctx context.Context, lines int, follow bool) error {
 			return nil
 		case <-time.After(followEvery):
 		}
-		next, err := os.Open(path) // another file once the log was full
+		next, err := os.Open(path) // a different file after a rotation
 		if err == nil && sameFile(next, file) {
 			next.Close()
 			next = nil
@@ -196,7 +196,7 @@ func (inv *invocation) noLog(ctx context.Context) string {
 	return text + "\n" + inv.absence()
 }
 
-// foreground tells that the daemon runs without a supervisor, which has the first of two locks.
+// foreground reports whether a daemon runs without a supervisor. Only one process holds a lock then.
 func (inv *invocation) foreground(ctx context.Context) bool {
 	holders, err := inv.dirs.holders()
 	if err != nil || len(holders) != 1 {
@@ -206,12 +206,12 @@ func (inv *invocation) foreground(ctx context.Context) bool {
 	return err == nil
 }
 
-// readLog reads what is in a log, after what is in the one before.
+// readLog returns the contents of the rotated log at older, followed by those of file.
 func readLog(file *os.File, older string) ([]byte, error) {
 	var before []byte
 	if old, err := os.Open(older); err == nil {
 		defer old.Close()
-		if !sameFile(old, file) { // it was renamed since we opened it
+		if !sameFile(old, file) { // file may have been rotated since it was opened
 			if before, err = io.ReadAll(old); err != nil {
 				return nil, err
 			}
@@ -227,7 +227,7 @@ func sameFile(a, b *os.File) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// lastLines are the last n lines of a text, all of them for a negative n.
+// lastLines returns the last n lines of text, or all if n is negative.
 func lastLines(text []byte, n int) []byte {
 	if n < 0 {
 		return text

@@ -28,12 +28,12 @@ func main() {
 	os.Exit(mainWith(node.Run, node.Reset, stateFuncs{node.Backup, node.Restore}))
 }
 
-// keepMainThread keeps the main thread for main, which calls it before there are other goroutines. A goroutine that enters a
-// namespace for good takes its thread along, which ends with it; but Go never ends the main thread, and what /proc shows
-// of a process, its namespaces and sockets, is what that one has.
+// keepMainThread reserves the main thread for main, which calls it before any other goroutine exists. A goroutine that enters a namespace
+// permanently relies on its thread ending with it, but Go never ends the main thread. /proc would then show the wrong namespaces and
+// sockets, because it shows those of the main thread.
 func keepMainThread() { runtime.LockOSThread() }
 
-// inside is the daemon's child in a container's namespaces.
+// inside runs the daemon's child process in a container's namespaces, and returns the exit code.
 func inside() int {
 	if err := rootless.Inside(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -42,7 +42,7 @@ func inside() int {
 	return 0
 }
 
-// mainWith is main for a given node; tests have one of their own.
+// mainWith runs the command line with the given node functions, which tests replace.
 func mainWith(run runNode, reset resetNode, st stateFuncs) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()

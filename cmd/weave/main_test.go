@@ -13,8 +13,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// TestMain lets test scripts, and the processes the program starts, run this binary under three names: weave is the
-// program, weave-fake the program around a fake node, helper what tests need another process for.
+// TestMain lets test scripts and child processes run this binary under three names. weave is the program, weave-fake is the program with a
+// fake node, and helper runs helperMain.
 func TestMain(m *testing.M) {
 	keepMainThread()
 	os.Setenv("GORACE", noExitPause)
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// noExitPause spares each process the second that the race detector waits at its end.
+// noExitPause turns off the race detector's one-second pause at the exit of each process.
 const noExitPause = "atexit_sleep_ms=0"
 
 // TestScript runs the transcripts. Beside testscript's own commands they have:
@@ -82,7 +82,7 @@ func scriptCode(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptStrike kills what holds the daemon's lock; the supervisor's comes first in the list.
+// scriptStrike kills the daemon, which is the last holder of the lock. The supervisor comes first.
 func scriptStrike(ts *testscript.TestScript, _ bool, _ []string) {
 	pids, err := lockHolders(filepath.Join(ts.Getenv("WEAVE_RUN_DIR"), "weave.lock"))
 	ts.Check(err)

@@ -19,7 +19,7 @@ import (
 	"weave.example/weave/runtime/docker"
 )
 
-// managedPlugin is what Docker runs as a managed plugin.
+// managedPlugin is the entry point of Docker's managed plugin.
 func (inv *invocation) managedPlugin(c *cli.Context) error {
 	l, err := managed.Listener()
 	if err != nil {
@@ -58,8 +58,8 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 	return p.Run(ctx, l)
 }
 
-// launchAsPlugin runs 'weave launch' with the plugin's settings. Docker's other ways to weave are left out: dockerd would wait for them while
-// it starts, and the plugin for dockerd.
+// launchAsPlugin runs 'weave launch' with the plugin's settings. It turns off the network driver and the proxy, which could deadlock:
+// dockerd waits for them while it starts, and the plugin waits for dockerd.
 func launchAsPlugin(ctx context.Context) (started bool, err error) {
 	args := append([]string{"launch", "--plugin=false", "--proxy=false"}, pluginSettings(os.Getenv)...)
 	cmd := exec.CommandContext(ctx, executable(), args...)
@@ -75,7 +75,7 @@ func launchAsPlugin(ctx context.Context) (started bool, err error) {
 	return true, nil
 }
 
-// pluginSettings are flags for what 'docker plugin set' can say and launch does not read from the environment by itself.
+// pluginSettings returns flags for those variables of 'docker plugin set' that launch does not read itself.
 func pluginSettings(getenv func(string) string) (flags []string) {
 	for _, s := range []struct{ variable, flag string }{{"IPALLOC_RANGE", "ipalloc-range"}, {"LOG_LEVEL", "log-level"}} {
 		if value := getenv(s.variable); value != "" {

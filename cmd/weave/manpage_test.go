@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The manual page has all that the help on each command says, and is one that man can show.
+// The manual page contains the help of every command, and groff formats it without warnings.
 func TestManualHasTheHelp(t *testing.T) {
 	verbs := newApp((&invocation{}).verbs(), nil).VisibleCommands()
 	page := manual(verbs)

@@ -17,10 +17,10 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// lookupTimeout is longer than the daemon waits for other name servers.
+// lookupTimeout is longer than the daemon's timeout for upstream name servers.
 const lookupTimeout = 10 * time.Second
 
-// nameFlags are those of dns-add and dns-remove.
+// nameFlags returns the flags of dns-add and dns-remove.
 func nameFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "h", Usage: "full `name`, such as web.weave.local", DefaultText: "the container's own"},
@@ -28,7 +28,7 @@ func nameFlags() []cli.Flag {
 	}
 }
 
-// nameForm reads the arguments of dns-add and dns-remove: addresses, then a target, or none with -h.
+// nameForm returns the form for dns-add and dns-remove. The arguments are addresses and then a target, which is optional with -h.
 func nameForm(c *cli.Context) (url.Values, error) {
 	args := c.Args().Slice()
 	addrs, rest := splitAddresses(args)
@@ -55,7 +55,7 @@ func nameForm(c *cli.Context) (url.Values, error) {
 	return form, err
 }
 
-// splitAddresses takes the addresses that arguments begin with.
+// splitAddresses splits args after the leading IP addresses.
 func splitAddresses(args []string) (addrs, rest []string) {
 	n := slices.IndexFunc(args, func(arg string) bool { _, err := netip.ParseAddr(arg); return err != nil })
 	if n < 0 {
@@ -80,7 +80,7 @@ func (inv *invocation) dnsRemove(c *cli.Context) error {
 	return inv.client().RemoveNames(c.Context, form)
 }
 
-// dnsArgs prints what a container engine is told; nothing where names are not served, or no daemon runs.
+// dnsArgs prints the DNS options for `docker run`. It prints nothing if no daemon runs or it serves no names.
 func (inv *invocation) dnsArgs(c *cli.Context) error {
 	at, domain, err := inv.nameServer(c.Context)
 	if err != nil || domain == "" {
@@ -89,7 +89,7 @@ func (inv *invocation) dnsArgs(c *cli.Context) error {
 	return inv.print(fmt.Sprintf("--dns=%s --dns-search=%s", at.Addr(), domain), nil)
 }
 
-// nameServer is where names are served, and the domain; both are empty if nobody serves any.
+// nameServer returns the address of the name server and its domain. Both are empty if no daemon runs or it serves no names.
 func (inv *invocation) nameServer(ctx context.Context) (netip.AddrPort, string, error) {
 	address, domain, err := inv.client().NameServer(ctx)
 	if isAbsent(err) || errors.Is(err, api.ErrNotRunning) {
@@ -102,7 +102,8 @@ func (inv *invocation) nameServer(ctx context.Context) (netip.AddrPort, string, 
 	return at, domain, err
 }
 
-// dnsLookup asks the daemon's own server, as a container does.
+// dnsLookup prints the addresses of a name. If the daemon's API cannot look it up, dnsLookup queries the daemon's name server, as a
+// container would.
 func (inv *invocation) dnsLookup(c *cli.Context) error {
 	if text, err := inv.client().Lookup(c.Context, c.Args().First()); !isAbsent(err) {
 		return inv.print(text, err)

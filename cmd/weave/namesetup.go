@@ -18,11 +18,11 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-// generatedMark begins files that we may write over.
+// generatedMark is the first line of files that weave may overwrite.
 const generatedMark = "# written by weave; it may write this file again\n"
 
-// writeResolvConf has processes that `ip netns exec NAME` starts use our names: it mounts the files of /etc/netns/NAME over
-// those of /etc.
+// writeResolvConf makes processes under `ip netns exec NAME` use weave's name server. That command mounts the files in /etc/netns/NAME over
+// those in /etc.
 func (inv *invocation) writeResolvConf(ctx context.Context, target string) error {
 	if strings.ContainsAny(target, "/\x00") || strings.Trim(target, "0123456789") == "" {
 		return &exitError{codeFailed, "--resolv-conf is for namespaces that are named: " + target + " is not a name under /run/netns"}
@@ -41,7 +41,7 @@ func (inv *invocation) writeResolvConf(ctx context.Context, target string) error
 	return writeGenerated(filepath.Join(dir, "resolv.conf"), fmt.Sprintf("nameserver %s\nsearch %s\n", at.Addr(), strings.TrimSuffix(domain, ".")))
 }
 
-// writeGenerated writes a file unless somebody else's is there.
+// writeGenerated writes a file that starts with generatedMark. It refuses to overwrite a file without that mark.
 func writeGenerated(path, text string) error {
 	old, err := os.ReadFile(path)
 	switch {
@@ -53,23 +53,23 @@ func writeGenerated(path, text string) error {
 	if err != nil {
 		return replaceFile(path, generatedMark+text, 0o644)
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0) // the same file, as `ip netns exec` has mounted it
+	f, err := os.OpenFile(path, os.O_WRONLY, 0) // keep the inode, because `ip netns exec` has mounted it
 	if err != nil {
 		return err
 	}
 	return errors.Join(textfile.Rewrite(f, string(old), generatedMark+text), f.Close())
 }
 
-// setup is how a host's own resolver is told about the domain.
+// A setup describes how to make the host's resolver ask weave for its domain.
 type setup struct {
 	about    string
 	commands [][]string
-	file     string // to write, "" = none
+	file     string // file to write; "" for none
 	text     string
-	manual   bool // only the operator can do it
+	manual   bool // --apply cannot do it
 }
 
-// dnsSetup prints how the host itself can use our names, or does it.
+// dnsSetup prints how the host can resolve the network's names, or applies that with --apply.
 func (inv *invocation) dnsSetup(c *cli.Context) error {
 	address, domain, err := inv.client().HostNameServer(c.Context)
 	if err != nil {
@@ -92,7 +92,8 @@ func (inv *invocation) dnsSetup(c *cli.Context) error {
 	return inv.apply(c.Context, s)
 }
 
-// chooseSetup looks which resolver a host has, below root. link is the interface by which the host reaches our names.
+// chooseSetup detects the resolver in the file system at root and returns the setup for it. link is the interface that has the name
+// server's address.
 func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) setup {
 	server := at.Addr().String()
 	if at.Port() != 53 {
@@ -113,7 +114,7 @@ func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) s
 			about:    "systemd-resolved: ask weave for " + domain + " and nothing else (until the next boot, or launch)",
 			commands: [][]string{{"resolvectl", "dns", link.name, server}, {"resolvectl", "domain", link.name, "~" + domain}},
 		}
-	case exists(filepath.Join(root, "run/NetworkManager/dnsmasq.pid")): // its directory in /etc is there also where it does not run
+	case exists(filepath.Join(root, "run/NetworkManager/dnsmasq.pid")): // its directory in /etc exists even if dnsmasq does not run
 		return setup{
 			about:    "NetworkManager with dnsmasq: ask weave for " + domain + " and nothing else",
 			file:     filepath.Join(root, "etc/NetworkManager/dnsmasq.d/weave.conf"),
@@ -130,8 +131,8 @@ func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) s
 	}
 }
 
-// asksResolved tells whether programs of a host ask systemd-resolved: by its address in resolv.conf, or by the C library's own way
-// (nss-resolve(8)). It may run without.
+// asksResolved reports whether the host's programs use systemd-resolved, through its address in resolv.conf or through nss-resolve(8). It
+// may run without being used.
 func asksResolved(root string) bool {
 	if !exists(filepath.Join(root, "run/systemd/resolve/stub-resolv.conf")) {
 		return false
@@ -140,7 +141,7 @@ func asksResolved(root string) bool {
 	if err != nil || bytes.Contains(conf, []byte("127.0.0.53")) || bytes.Contains(conf, []byte("127.0.0.54")) {
 		return true
 	}
-	ways, _ := os.ReadFile(filepath.Join(root, "etc/nsswitch.conf")) // without the file there is no such way
+	ways, _ := os.ReadFile(filepath.Join(root, "etc/nsswitch.conf")) // a missing file means no nss-resolve
 	for line := range strings.Lines(string(ways)) {
 		if f := strings.Fields(line); len(f) > 0 && f[0] == "hosts:" && slices.Contains(f, "resolve") {
 			return true
@@ -151,11 +152,11 @@ func asksResolved(root string) bool {
 
 // hostLink is an interface of this host.
 type hostLink struct {
-	name     string // "": there is none
-	routable bool   // it has an address that is more than the link's, without which systemd-resolved does not use it
+	name     string // "" if there is none
+	routable bool   // has an address beyond link scope; systemd-resolved ignores the interface otherwise
 }
 
-// interfaceOf is the interface that has an address.
+// interfaceOf returns the interface that has the address, or the loopback interface for the unspecified address.
 func interfaceOf(a netip.Addr) hostLink {
 	list, _ := net.Interfaces()
 	for _, i := range list {
@@ -174,7 +175,7 @@ func interfaceOf(a netip.Addr) hostLink {
 	return hostLink{}
 }
 
-// String is the setup as commands and files for a reader.
+// String formats the setup as shell commands and comments for the user.
 func (s setup) String() string {
 	if s.manual && s.text == "" {
 		return s.about + "\n"

@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// What is recommended is what the host has: the directory of NetworkManager's dnsmasq says nothing, and systemd-resolved does not use
-// an interface without an address in a network. Where it is asked by nobody, or would ask us for everything, it is left alone.
+// The setup matches the resolver that the host really uses. The directory of NetworkManager's dnsmasq alone proves nothing.
+// systemd-resolved ignores an interface without a routable address. It is left alone if no program uses it, or if it would send all queries
+// to weave.
 func TestChooseSetup(t *testing.T) {
 	at := netip.MustParseAddrPort("169.254.64.54:53")
 	bridge, exposed := hostLink{name: "weave"}, hostLink{name: "weave", routable: true}

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// words are what a service manager hears.
+// words receives notifications as a service manager does.
 type words struct {
 	t      *testing.T
 	conn   *net.UnixConn
@@ -36,7 +36,7 @@ func listenForNotify(t *testing.T) words {
 	return words{t, conn, socket}
 }
 
-// next waits for the next word; "" means that none came in time.
+// next returns the next notification, or "" after the timeout.
 func (w words) next(timeout time.Duration) string {
 	w.t.Helper()
 	if err := w.conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
@@ -85,7 +85,7 @@ func underManager(t *testing.T, w words, nickname string, env ...string) *exec.C
 	return cmd
 }
 
-// A service manager hears that the daemon works, that it still does, and that it ends.
+// The daemon notifies the service manager when it is ready, while it is alive, and when it stops.
 func TestServiceManagerIsInformed(t *testing.T) {
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=300000")
@@ -121,7 +121,7 @@ func TestServiceManagerWithoutWatchdog(t *testing.T) {
 	w.expect(notifyStopping)
 }
 
-// A daemon whose listeners are not up yet is not called ready.
+// A daemon does not report READY before it is ready.
 func TestServiceManagerWaits(t *testing.T) {
 	w := listenForNotify(t)
 	underManager(t, w, "unready")

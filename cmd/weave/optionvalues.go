@@ -117,7 +117,7 @@ func parseHost(text string) (netip.Addr, error) {
 	return host, nil
 }
 
-// parseMTU reads a number of bytes, or auto; nothing and 0 leave it to the daemon.
+// parseMTU parses a number of bytes, or "auto". For "" and "0" it returns 0, which selects the default.
 func parseMTU(text string) (mtu int, auto bool, err error) {
 	switch text {
 	case "", "0":
@@ -131,7 +131,7 @@ func parseMTU(text string) (mtu int, auto bool, err error) {
 	return mtu, false, nil
 }
 
-// parseSubnets reads subnets, given several times or with commas between them.
+// parseSubnets parses subnets from repeated flags, each of which may hold a comma-separated list.
 func parseSubnets(texts []string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, text := range commaList(texts) {
@@ -144,7 +144,7 @@ func parseSubnets(texts []string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// parseAdvertised reads addresses with or without a port, and completes them.
+// parseAdvertised parses addresses and adds port to those without one.
 func parseAdvertised(texts []string, port int) ([]string, error) {
 	var out []string
 	for _, text := range commaList(texts) {
@@ -157,13 +157,12 @@ func parseAdvertised(texts []string, port int) ([]string, error) {
 	return out, nil
 }
 
-// commaList splits texts at commas, with or without blanks around them.
+// commaList splits texts at commas and white space.
 func commaList(texts []string) []string {
 	return strings.FieldsFunc(strings.Join(texts, ","), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 }
 
-// parseName reads a peer name: six bytes in hex, of which one run of zeroes may be written "::". It returns the long
-// form, and "" for "".
+// parseName parses a peer name: six bytes in hex, where "::" may stand for one run of zeroes. It returns the long form, or "" for "".
 func parseName(text string) (string, error) {
 	if text == "" {
 		return "", nil

@@ -17,8 +17,8 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// otherDaemonHint names a daemon of this machine that the user may have meant, and how to reach it: root's for an ordinary user,
-// a user's for root. It returns "" if no other daemon runs.
+// otherDaemonHint returns a hint about a daemon that the user may have meant: root's for an ordinary user, a user's for root. It returns ""
+// if no such daemon runs.
 func (inv *invocation) otherDaemonHint() string {
 	own := os.Geteuid()
 	for _, dir := range activeRunDirs() {
@@ -45,8 +45,8 @@ func activeRunDirs() []string {
 	return listening(string(sockets), api.SocketName)
 }
 
-// listening finds the directories with a socket of that name that somebody listens on, in the text of /proc/net/unix
-// (proc_pid_net(5)).
+// listening returns the directories that contain a listening socket with the given name. sockets is the text of /proc/net/unix; see
+// proc_pid_net(5).
 func listening(sockets, name string) []string {
 	const acceptsConnections = "00010000" // the flag __SO_ACCEPTCON
 	var dirs []string
@@ -63,7 +63,7 @@ func listening(sockets, name string) []string {
 	return dirs
 }
 
-// ownerOf is the user whose directory that is: the owner of the innermost one that we may look at.
+// ownerOf returns the owner of dir or, if this process may not stat it, of its nearest accessible ancestor.
 func ownerOf(dir string) (uid int, ok bool) {
 	for {
 		info, err := os.Stat(dir)
@@ -85,8 +85,8 @@ func userName(uid int) string {
 	return "user " + strconv.Itoa(uid)
 }
 
-// usesRootsDocker reports whether endpoint is a socket of root's that we may use although we are not root, as members of the group
-// docker may.
+// usesRootsDocker reports whether endpoint is a socket that root owns and this non-root process may use, as members of the group docker
+// may.
 func usesRootsDocker(endpoint string) bool {
 	path, isUnix := strings.CutPrefix(endpoint, "unix://")
 	if !isUnix || os.Geteuid() == 0 {
@@ -100,7 +100,7 @@ func usesRootsDocker(endpoint string) bool {
 	return ok && stat.Uid == 0 && unix.Access(path, unix.W_OK) == nil
 }
 
-// warnRootsDocker warns an ordinary user that their weave cannot attach the containers of the Docker that they use.
+// warnRootsDocker warns an ordinary user that a daemon without root cannot attach the containers of root's Docker.
 func (inv *invocation) warnRootsDocker(ctx context.Context, endpoint string) {
 	if !usesRootsDocker(endpoint) {
 		return
@@ -112,7 +112,7 @@ func (inv *invocation) warnRootsDocker(ctx context.Context, endpoint string) {
 	inv.warn("without sudo weave cannot attach the containers of root's Docker (%s). For those: %s", endpoint, remedy)
 }
 
-// rootsProxy returns the endpoint of the Docker proxy of a weave that root runs, or "" if we can connect to none.
+// rootsProxy returns the endpoint of the Docker proxy of root's daemon, or "" if this process cannot connect to one.
 func rootsProxy(ctx context.Context) string {
 	runDirs := activeRunDirs()
 	if i := slices.Index(runDirs, rootRun); i > 0 { // prefer it to root's other daemons
@@ -126,8 +126,8 @@ func rootsProxy(ctx context.Context) string {
 	return ""
 }
 
-// servedByRoot reports whether we can connect to a unix socket, and root listens on it. The name proves nothing: any user can make such
-// a socket in /tmp.
+// servedByRoot reports whether this process can connect to a unix socket on which root listens. The path proves nothing: any user can
+// create such a socket in /tmp.
 func servedByRoot(ctx context.Context, path string) bool {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
 	if err != nil {

@@ -28,7 +28,7 @@ func (inv *invocation) lacksPassword(ctx context.Context) bool {
 	return err == nil && list == ""
 }
 
-// addPassword adds a password, and says what follows if it is the network's first.
+// addPassword adds a password. If it is the network's first, addPassword explains the effect on the kernel path.
 func (inv *invocation) addPassword(ctx context.Context, password string) error {
 	first := inv.lacksPassword(ctx)
 	err := inv.client().AddPassword(ctx, password)
@@ -46,13 +46,11 @@ func (inv *invocation) notePassword(cfg config.Config) {
 	}
 }
 
-// passwordFlags are those of the password verb.
 func passwordFlags() []cli.Flag {
 	return []cli.Flag{&cli.StringFlag{Name: "file", Usage: "`file` with the password to add or retire; - is standard input"}}
 }
 
-// passwordVerbs change or list what the running daemon accepts. A password on the command line can be seen by others of
-// the machine, one in a file or on standard input cannot.
+// passwordVerbs returns the subcommands of password. They take --file because other local users can see a password on the command line.
 func (inv *invocation) passwordVerbs() []*cli.Command {
 	change := func(call func(context.Context, string) error) cli.ActionFunc {
 		return func(c *cli.Context) error {
@@ -76,7 +74,7 @@ func (inv *invocation) passwordVerbs() []*cli.Command {
 	}
 }
 
-// onePassword is the one that the command names, itself or by --file.
+// onePassword returns the password from the argument or from --file.
 func onePassword(c *cli.Context) (string, error) {
 	switch {
 	case !c.IsSet("file") && c.NArg() == 0:
@@ -98,7 +96,7 @@ func onePassword(c *cli.Context) (string, error) {
 
 const maxPasswordFile = 64 << 10 // bytes
 
-// launchPasswords are those of launch's flags; without any, what the environment says.
+// launchPasswords returns the passwords from --password and --password-file or, without those, from WEAVE_PASSWORD.
 func launchPasswords(c *cli.Context) ([]string, error) {
 	var out []string
 	for _, p := range c.StringSlice("password") {
@@ -124,7 +122,7 @@ func launchPasswords(c *cli.Context) ([]string, error) {
 	return out, nil
 }
 
-// readPasswords reads one password a line, at least one, from a file or, for "-", from standard input.
+// readPasswords reads one password per line from a file, or from standard input for "-". It fails if there is none.
 func readPasswords(c *cli.Context, path string) ([]string, error) {
 	raw, err := readInput(path, maxPasswordFile)
 	if err != nil {
@@ -134,10 +132,10 @@ func readPasswords(c *cli.Context, path string) ([]string, error) {
 	if err != nil && strings.Contains(text, "\x00") {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if err != nil { // earlier releases took it so, and whole networks may have it so
+	if err != nil { // only a warning: earlier releases accepted these bytes, and networks may depend on them
 		fmt.Fprintf(c.App.ErrWriter, "WARNING: %s: %v, or hosts where it is typed refuse this one\n", path, err)
 	}
-	if strings.HasPrefix(string(raw), textfile.Mark) { // which earlier releases took for a part of the first
+	if strings.HasPrefix(string(raw), textfile.Mark) { // earlier releases counted the mark as part of the first password
 		text = textfile.Mark + text
 	}
 	lines := passwordLines(text)
@@ -147,7 +145,7 @@ func readPasswords(c *cli.Context, path string) ([]string, error) {
 	return lines, nil
 }
 
-// passwordLines are the lines of a text that are not blank.
+// passwordLines returns the lines of text that are not blank.
 func passwordLines(text string) []string {
 	var out []string
 	for _, line := range strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
@@ -158,7 +156,7 @@ func passwordLines(text string) []string {
 	return out
 }
 
-// readInput reads a file, or standard input for "-".
+// readInput reads a file, or standard input for "-". It fails if there are more than limit bytes.
 func readInput(path string, limit int64) ([]byte, error) {
 	in := io.Reader(os.Stdin)
 	if path != "-" {
@@ -183,11 +181,11 @@ func inviteFlags() []cli.Flag {
 	}
 }
 
-// stepBackNote is for a network whose password invite generated. A release without invitations needs one that can be typed.
+// stepBackNote is printed when invite generates the network's password. A release without invitations needs a password that the user knows.
 const stepBackNote = "Nobody knows this password. Before a host goes back to a release without 'weave invite', add one of your own\n" +
 	"('weave password add --file FILE'), and launch that release with it."
 
-// invite prints the command for the next host, and nothing else on standard output: it is sent on as it is.
+// invite prints the command with which another host joins. Nothing else goes to standard output, so that users can pass it on unchanged.
 func (inv *invocation) invite(c *cli.Context) error {
 	if c.Bool("cancel") {
 		if c.NArg() > 0 || c.IsSet("for") {
@@ -206,7 +204,7 @@ func (inv *invocation) invite(c *cli.Context) error {
 	return inv.print("weave launch --join "+quoted(strings.TrimSpace(text))+"\n", nil)
 }
 
-// quoted is an invitation as shells take it: zsh would look for files by the brackets of an IPv6 address.
+// quoted quotes an invitation for the shell if needed. zsh would expand the brackets of an IPv6 address as a file pattern.
 func quoted(invitation string) string {
 	if strings.Contains(invitation, "[") {
 		return "'" + invitation + "'"
@@ -214,7 +212,7 @@ func quoted(invitation string) string {
 	return invitation
 }
 
-// launchInvitation is what --join says, if it is an invitation.
+// launchInvitation returns the checked invitation from --join or WEAVE_JOIN, or "" if there is none.
 func launchInvitation(c *cli.Context, passwords []string) (string, error) {
 	text := c.String("join")
 	if !c.IsSet("join") {

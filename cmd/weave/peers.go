@@ -22,7 +22,7 @@ func (inv *invocation) forget(c *cli.Context) error {
 	return inv.client().Forget(c.Context, c.Args().Slice())
 }
 
-// expel cuts hosts off, and then takes over what they owned of the address range.
+// expel cuts hosts off from the network, and then takes over their address ranges.
 func (inv *invocation) expel(c *cli.Context) error {
 	for _, peer := range c.Args().Slice() {
 		name, err := inv.client().Expel(c.Context, peer)
@@ -32,7 +32,7 @@ func (inv *invocation) expel(c *cli.Context) error {
 		name = strings.TrimSpace(name)
 		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, name) })
 		switch {
-		case isAbsent(err): // addresses are not allocated here
+		case isAbsent(err): // this daemon does not allocate addresses
 		case err != nil:
 			_, message := inv.outcome(err)
 			return &exitError{codeFailed, fmt.Sprintf("%s is expelled, but its addresses are not taken over: %s\nTry 'weave rmpeer %s'", peer, message, name)}
@@ -55,17 +55,18 @@ func (inv *invocation) admit(c *cli.Context) error {
 }
 
 const (
-	// progressDelay is how long a command waits without a word; then it says what for, and again when that changes.
+	// progressDelay is how long a command waits silently. Then it prints what it waits for, and again whenever that changes.
 	progressDelay    = 3 * time.Second
 	progressInterval = time.Second
 )
 
-// waitFlag bounds how long a command waits for others.
+// waitFlag returns the flag that limits how long a command waits for other peers.
 func waitFlag() cli.Flag {
 	return &cli.DurationFlag{Name: "wait", Usage: "give up after this `time`, such as 30s", DefaultText: "never"}
 }
 
-// patiently makes a call that may have to wait for other peers. After a while it says on stderr what for.
+// callWithProgress makes a call that may wait for other peers, within the limit of --wait. After progressDelay it prints the reason for
+// waiting to stderr.
 func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Context) (string, error)) (string, error) {
 	limit := c.Duration("wait")
 	if limit < 0 {
@@ -104,7 +105,7 @@ func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Contex
 	}
 }
 
-// why tells what requests wait for, after a colon.
+// waitReason returns what the daemon's pending requests wait for, prefixed by ": ", or "" if that is unknown.
 func (inv *invocation) waitReason(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, progressInterval)
 	defer cancel()
@@ -116,12 +117,12 @@ func (inv *invocation) waitReason(ctx context.Context) string {
 	return ": " + strings.ReplaceAll(text, "\n", "; ")
 }
 
-// prime waits until the network has agreed on who shares the address range.
+// prime waits until the peers have agreed on how to divide the address range.
 func (inv *invocation) prime(c *cli.Context) error {
 	return inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return "", inv.client().Prime(ctx) }))
 }
 
-// rmpeer takes over the space of dead peers. It goes on after a failure.
+// rmpeer takes over the address ranges of dead peers. After a failure it continues with the next peer.
 func (inv *invocation) rmpeer(c *cli.Context) error {
 	failed := false
 	for _, peer := range c.Args().Slice() {
@@ -141,7 +142,7 @@ func (inv *invocation) rmpeer(c *cli.Context) error {
 	return nil
 }
 
-// checkSpace checks how the address range is shared, and puts it right.
+// checkSpace prints how the address range is divided and any inconsistencies. With --repair it repairs them first.
 func (inv *invocation) checkSpace(c *cli.Context) error {
 	if c.Bool("repair") {
 		if err := inv.print(inv.client().Repair(c.Context)); err != nil {

@@ -26,7 +26,7 @@ type hookFile struct {
 	Stages []string `json:"stages"`
 }
 
-// hookEntry is what runs (runtime-spec, "POSIX-platform Hooks").
+// hookEntry is the command of a hook (runtime-spec, "POSIX-platform Hooks").
 type hookEntry struct {
 	Path    string   `json:"path"`
 	Args    []string `json:"args"`
@@ -34,7 +34,7 @@ type hookEntry struct {
 	Timeout int      `json:"timeout"` // seconds
 }
 
-// setupPodman has Podman run our hook for every container, and know us as a driver of networks; --remove undoes it.
+// setupPodman installs the OCI hook and the network drivers for Podman, or removes them with --remove.
 func (inv *invocation) setupPodman(c *cli.Context) error {
 	self, err := ownPath()
 	if err != nil {
@@ -82,7 +82,7 @@ type generatedFile struct {
 	program    bool
 }
 
-// podmanConfig is where root or an ordinary user configures Podman.
+// podmanConfig returns the directory of Podman's configuration for the current user.
 func podmanConfig() (string, error) {
 	if os.Geteuid() == 0 {
 		return "/etc/containers", nil
@@ -94,7 +94,7 @@ func podmanConfig() (string, error) {
 	return filepath.Join(config, "containers"), nil
 }
 
-// ownPath is where this program is installed.
+// ownPath returns the path of this program, with symbolic links resolved.
 func ownPath() (string, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -103,14 +103,14 @@ func ownPath() (string, error) {
 	return filepath.EvalSymlinks(self)
 }
 
-// hookName is the file of the hook's configuration.
+// hookName is the file name of the hook's configuration.
 const hookName = "weave.json"
 
-// systemHooks is where packages put their hooks; Podman looks there unless told otherwise.
+// systemHooks is where packages install their hooks. Podman looks there by default.
 const systemHooks = "/usr/share/containers/oci/hooks.d"
 
-// podmanFiles are the files that have Podman run the hook: the hook, and unless dir is one that Podman is known to look
-// in, what tells it to.
+// podmanFiles returns the files that make Podman run the hook. If dir is empty, these are the hook in a default directory and a
+// configuration that adds that directory to hooks_dir. Otherwise the hook in dir is enough.
 func (inv *invocation) podmanFiles(self string, all bool, dir string) ([]generatedFile, error) {
 	hook, err := inv.hookText(self, all)
 	if err != nil {
@@ -137,13 +137,13 @@ func (inv *invocation) podmanFiles(self string, all bool, dir string) ([]generat
 	}, nil
 }
 
-// envRootlessUID has Podman know whose containers it is about, where it runs as root of a user's namespace.
+// envRootlessUID holds the real user's ID when Podman runs as root of that user's namespace.
 const envRootlessUID = "_CONTAINERS_ROOTLESS_UID"
 
-// hookText is the hook's configuration. Runtimes give a hook no environment of their own.
+// hookText returns the hook's configuration. It includes the environment, because runtimes pass none of their own to a hook.
 func (inv *invocation) hookText(self string, all bool) (string, error) {
 	h := hookFile{Version: "1.0.0", Stages: []string{"createRuntime", "poststop"}}
-	h.When.Always = true // by labels they cannot be told apart
+	h.When.Always = true // hook conditions cannot match labels
 	h.Hook = hookEntry{Path: self, Args: []string{"weave", "oci-hook"}, Timeout: hookTimeout, Env: []string{
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 		"WEAVE_RUN_DIR=" + inv.dirs.run, "WEAVE_STATE_DIR=" + inv.dirs.state,
@@ -154,8 +154,8 @@ func (inv *invocation) hookText(self string, all bool) (string, error) {
 		}
 	}
 	if os.Geteuid() != 0 {
-		// The hook runs as root of the user's namespace. Podman knows by these that it is there on behalf of the user
-		// (containers/storage, pkg/unshare); without them it looks for root's containers.
+		// The hook runs as root of the user's namespace. These variables tell Podman that it acts for the user (containers/storage,
+		// pkg/unshare). Without them it looks for root's containers.
 		h.Hook.Env = append(h.Hook.Env, "_CONTAINERS_USERNS_CONFIGURED=done",
 			envRootlessUID+"="+strconv.Itoa(os.Geteuid()), "_CONTAINERS_ROOTLESS_GID="+strconv.Itoa(os.Getegid()))
 	}
@@ -166,7 +166,7 @@ func (inv *invocation) hookText(self string, all bool) (string, error) {
 	return string(text) + "\n", err
 }
 
-// replaceFile writes a file so that nobody sees half of it.
+// replaceFile writes a file atomically, unless it already has that text.
 func replaceFile(path, text string, mode fs.FileMode) error {
 	if was, err := os.ReadFile(path); err == nil && string(was) == text {
 		return nil
@@ -183,23 +183,23 @@ func replaceFile(path, text string, mode fs.FileMode) error {
 	return os.Rename(f.Name(), path)
 }
 
-// netavarkVerb is what Podman and its netavark run for networks of ours, behind a file with the driver's name.
+// netavarkVerb is the command that Podman and netavark run for weave's networks, through a script named after the driver.
 const netavarkVerb = "netavark"
 
-// podmanDrivers are what Podman knows us by. Compose files for Docker say weavemesh.
+// podmanDrivers lists the names of the driver in Podman. Compose files written for Docker use weavemesh.
 var podmanDrivers = []string{"weave", "weavemesh"}
 
-// netavarkDirs are where Podman looks for drivers unless it is told otherwise (containers.conf(5), netavark_plugin_dirs).
+// netavarkDirs lists where Podman looks for drivers by default (containers.conf(5), netavark_plugin_dirs).
 var netavarkDirs = []string{"/usr/local/libexec/netavark", "/usr/libexec/netavark", "/usr/local/lib/netavark", "/usr/lib/netavark"}
 
-// netavark answers Podman.
+// netavark runs one request of the netavark plugin protocol.
 func (inv *invocation) netavark(c *cli.Context) error {
 	args := c.Args().Slice()
 	if len(args) == 2 && args[0] == "hold" {
 		return podmanplugin.Hold(args[1], os.Stdout)
 	}
 	uid := rootlessUID()
-	if uid != 0 && os.Getenv("WEAVE_RUN_DIR") == "" { // root has set this up for all users, each of whom has a daemon
+	if uid != 0 && os.Getenv("WEAVE_RUN_DIR") == "" { // root installed the driver for all users, and each has a separate daemon
 		state, err := findState(os.Getenv, uid)
 		if err != nil {
 			return err
@@ -216,13 +216,13 @@ func (inv *invocation) netavark(c *cli.Context) error {
 	return nil
 }
 
-// rootlessUID is the user for whom Podman runs us as root of a namespace; 0 is root itself.
+// rootlessUID returns the user for whom rootless Podman runs this process, or 0 for root's Podman.
 func rootlessUID() int {
 	uid, _ := strconv.Atoi(os.Getenv(envRootlessUID))
 	return uid
 }
 
-// netavarkFiles have Podman find us as a driver of networks.
+// netavarkFiles returns the files that make Podman find the network drivers.
 func (inv *invocation) netavarkFiles(self string) ([]generatedFile, error) {
 	text := "#!/bin/sh\n# Made by weave setup-podman: Podman runs this for its networks with the driver weave.\n"
 	environment := fmt.Sprintf("export WEAVE_RUN_DIR=%s WEAVE_STATE_DIR=%s\n", shellQuote(inv.dirs.run), shellQuote(inv.dirs.state))
@@ -231,7 +231,8 @@ func (inv *invocation) netavarkFiles(self string) ([]generatedFile, error) {
 		return nil, err
 	}
 	if os.Geteuid() == 0 {
-		environment = "[ -n \"$" + envRootlessUID + "\" ] || " + environment // other users read root's files, and have a weave of their own
+		// Other users also read root's files, but have their own daemons.
+		environment = "[ -n \"$" + envRootlessUID + "\" ] || " + environment
 	}
 	text += environment
 	dir := filepath.Join(base, "netavark")
@@ -250,5 +251,5 @@ func (inv *invocation) netavarkFiles(self string) ([]generatedFile, error) {
 	return files, nil
 }
 
-// shellQuote is a text as one word of a shell's command.
+// shellQuote quotes text as one shell word.
 func shellQuote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

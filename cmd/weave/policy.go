@@ -9,10 +9,10 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-// maxPolicyFile is room for the longest policy in any encoding, bytes.
+// maxPolicyFile is the size in bytes of the longest policy in UTF-16, with a byte order mark.
 const maxPolicyFile = 2*config.MaxPolicy + 2
 
-// policyVerbs say who may talk to whom on the network.
+// policyVerbs returns the subcommands of policy.
 func (inv *invocation) policyVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
@@ -44,7 +44,7 @@ func (inv *invocation) policyVerbs() []*cli.Command {
 	}
 }
 
-// testPolicy prints the verdict; that it is a denial is an exit code of its own.
+// testPolicy prints the policy's verdict on a connection. A denial has its own exit code.
 func (inv *invocation) testPolicy(c *cli.Context) error {
 	v, err := inv.client().TestPolicy(c.Context, c.Args().Get(0), c.Args().Get(1), c.Args().Get(2))
 	if err != nil {
@@ -56,7 +56,7 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 	return &exitError{codeDenied, ""}
 }
 
-// readPolicy reads a file, or standard input for "-".
+// readPolicy reads and decodes a policy from a file, or from standard input for "-".
 func readPolicy(path string) (string, error) {
 	tooLarge := fmt.Errorf("the policy is too large: the limit is %d KiB (%d bytes) in UTF-8; remove comments, or combine rules with groups and lists of ports",
 		config.MaxPolicy>>10, config.MaxPolicy)

@@ -19,16 +19,16 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// Another weave of this machine may have the usual ports. The ports of one daemon are within portStep.
+// Another daemon on this machine may use the default ports. All ports of one daemon lie within portStep of each other.
 const (
 	portStep  = 10
 	portTries = 100
-	// portTimeout is how long a daemon that was killed may take to let its port go.
+	// portTimeout is how long a killed daemon may take to release its port.
 	portTimeout = 3 * time.Second
 )
 
-// choosePort finds the port of a launch that names none: that of the last one, which other hosts may know, else the usual one, else
-// the next that is free.
+// choosePort returns the port for a launch without --port. It starts with the port of the last launch, which other hosts may know, or else
+// with the default. If that is taken, it returns the next free port.
 func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 	first := config.DefaultPort
 	if text, err := os.ReadFile(d.portPath()); err == nil {
@@ -44,17 +44,18 @@ func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 			return port
 		}
 	}
-	return first // the daemon says what is wrong
+	return first // the daemon reports the error
 }
 
-// portFreed waits for a port to be free: others know a host by its port, so it must not change because the last daemon is still dying.
+// portFreed waits for a port to become free and reports whether it did. Other hosts know this one by its port, so the port must not change
+// just because the previous daemon is still exiting.
 func portFreed(ctx context.Context, host netip.Addr, port int) bool {
 	ctx, cancel := context.WithTimeout(ctx, portTimeout)
 	defer cancel()
 	return pollUntil(ctx, pollInterval, func() bool { return portFree(ctx, host, port) })
 }
 
-// portFree tells that nobody has a port for TCP or UDP.
+// portFree reports whether a port is free for both TCP and UDP.
 func portFree(ctx context.Context, host netip.Addr, port int) bool {
 	at := net.JoinHostPort("", strconv.Itoa(port))
 	if host.IsValid() {
@@ -75,10 +76,10 @@ func portFree(ctx context.Context, host netip.Addr, port int) bool {
 	if err == nil {
 		packets.Close()
 	}
-	return true // whatever else is wrong, another port is no better
+	return true // another port would not avoid any other error
 }
 
-// chooseListeners moves read-only listeners that nobody chose beside the daemon's port, if the usual ones are taken.
+// chooseListeners moves a read-only listener next to the daemon's port if it has its default address and that is taken.
 func chooseListeners(c *cli.Context, cfg *config.Config) {
 	for _, l := range []struct {
 		flag, usual string
@@ -105,8 +106,8 @@ func (inv *invocation) keepPort(port int) error {
 
 func (d dirs) portPath() string { return filepath.Join(d.state, "weave.port") }
 
-// defaultNickname is the host's name. Daemons at other ports than the usual one share the host: they have their user's name too, and
-// their port if the state directory was chosen, as for a second daemon of one user.
+// defaultNickname returns the host name. A daemon at another port than the default shares its host, so its nickname also has the user's
+// name, unless that is root. If WEAVE_STATE_DIR is set, as for a user's second daemon, it also has the port.
 func defaultNickname(port int) (string, error) {
 	name, err := os.Hostname()
 	if err != nil {

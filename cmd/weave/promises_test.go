@@ -15,9 +15,9 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// testdata/promises.txt lists what users of the releases 29f4466 and 2e03614 got to rely on, a thing a line, as functions here listed it for
-// them. What is in it stays; new things are promised when a release has them. Its routes are compared in package api, its
-// metrics with a running daemon in netns-tests.
+// testdata/promises.txt lists the interface of the releases 29f4466 and 2e03614, one item per line, in the format of the functions below.
+// No line may be removed; new items are added with the release that has them. Package api checks the routes, and netns-tests checks the
+// metrics against a running daemon.
 
 func TestPromises(t *testing.T) {
 	text, err := os.ReadFile("testdata/promises.txt")
@@ -41,7 +41,7 @@ func TestPromises(t *testing.T) {
 	}
 }
 
-// offeredCommands lists commands and their flags, with what these take.
+// offeredCommands lists the commands, their flags, and the kind of value of each flag.
 func offeredCommands(verbs []*cli.Command) []string {
 	var out []string
 	for _, v := range verbs {
@@ -65,7 +65,7 @@ func offeredCommands(verbs []*cli.Command) []string {
 	return out
 }
 
-// offeredFields lists what reports have, as templates and readers of the JSON name it.
+// offeredFields lists the fields of a report, by their names in templates and in JSON.
 func offeredFields(at string, t reflect.Type) []string {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice:
@@ -92,7 +92,7 @@ func offeredFields(at string, t reflect.Type) []string {
 	return out
 }
 
-// offeredVariables lists the variables of the environment that some code names.
+// offeredVariables lists the environment variables that the source code mentions.
 func offeredVariables(t *testing.T) []string {
 	var out []string
 	for _, dir := range []string{"../../cmd", "../../internal", "../../runtime"} {

@@ -15,14 +15,13 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// Variables that docker's client reads, and the one that remembers what it read before.
+// The variable that points the docker client at a daemon, and the one in which `weave env` saves its previous value.
 const (
 	envDockerHost   = "DOCKER_HOST"
 	envOriginalHost = "ORIG_DOCKER_HOST"
 )
 
-// env prints shell commands that make docker's client talk to the proxy. Without a proxy it prints nothing and succeeds, as scripts
-// expect.
+// env prints shell commands that point the docker client at the proxy. Without a proxy it prints nothing and succeeds, as scripts expect.
 func (inv *invocation) env(c *cli.Context) error {
 	now := os.Getenv(envDockerHost)
 	if c.Bool("restore") {
@@ -43,7 +42,7 @@ func (inv *invocation) env(c *cli.Context) error {
 	return inv.print(line+"\n", nil)
 }
 
-// config prints the flag by which docker's client talks to the proxy.
+// config prints the flag that points the docker client at the proxy.
 func (inv *invocation) config(c *cli.Context) error {
 	address, ok := inv.proxyAddress(c.Context)
 	if !ok {
@@ -52,8 +51,8 @@ func (inv *invocation) config(c *cli.Context) error {
 	return inv.print("-H="+address+"\n", nil)
 }
 
-// proxyAddress is where docker's client finds the proxy. Where there is none it says on stderr why: a shell that evaluates
-// our output sees nothing else of that, and docker would silently stay outside of the network.
+// proxyAddress returns the proxy's address for the docker client. If there is no proxy, it prints the reason to stderr: under `eval $(weave
+// env)` the user would otherwise not notice that containers stay outside the network.
 func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 	all, err := inv.client().ProxyAddresses(ctx)
 	if err == nil && len(all) > 0 {
@@ -81,7 +80,7 @@ func (inv *invocation) whyNoProxy(err error) string {
 	return "this daemon has no proxy. Launch it with Docker and without --proxy=false."
 }
 
-// reachable names this machine in an address that stands for all of its.
+// reachable replaces the unspecified host in a TCP address by one that the docker client can connect to.
 func reachable(address string) string {
 	host, port, err := net.SplitHostPort(strings.TrimPrefix(address, "tcp://"))
 	if err != nil || !strings.HasPrefix(address, "tcp://") || !slices.Contains([]string{"", "0.0.0.0", "::"}, host) {
@@ -90,7 +89,7 @@ func reachable(address string) string {
 	return "tcp://" + net.JoinHostPort(proxyHost(), port)
 }
 
-// proxyHost is this machine as docker's client knows it.
+// proxyHost returns the name under which the docker client reaches this machine.
 func proxyHost() string {
 	if host := os.Getenv("PROXY_HOST"); host != "" {
 		return host
@@ -101,7 +100,7 @@ func proxyHost() string {
 	return "127.0.0.1"
 }
 
-// warnProxied tells a user who stops weave that docker's client still talks to the proxy.
+// warnProxied warns before a stop if DOCKER_HOST still points at the proxy.
 func (inv *invocation) warnProxied(ctx context.Context) {
 	now := os.Getenv(envDockerHost)
 	if now == "" {

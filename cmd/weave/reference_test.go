@@ -9,7 +9,7 @@ import (
 
 var update = flag.Bool("update", false, "write the commands into docs/reference.md")
 
-// The commands in docs/reference.md are what the program says of itself.
+// The commands in docs/reference.md match the program's help.
 func TestReferenceOfCommands(t *testing.T) {
 	const page, heading = "../../docs/reference.md", "## Commands\n"
 	for _, v := range []string{

@@ -23,7 +23,7 @@ import (
 	"weave.example/weave/runtime/shim"
 )
 
-// reset removes everything of ours from the host: through the daemon, which can tell its peers, or without it.
+// reset removes everything that weave created on the host. It prefers to let the daemon do that, which can inform its peers.
 func (inv *invocation) reset(c *cli.Context) error {
 	ctx, force := c.Context, c.Bool("force")
 	err := inv.resetRunning(ctx)
@@ -53,7 +53,7 @@ func (inv *invocation) reset(c *cli.Context) error {
 	return nil
 }
 
-// resetRunning has the running daemon do it, and waits for its end.
+// resetRunning asks the running daemon to hand over its addresses and reset, and waits for it to exit.
 func (inv *invocation) resetRunning(ctx context.Context) error {
 	client := inv.client()
 	if err := client.HandOver(ctx); err != nil && !isAbsent(err) {
@@ -66,7 +66,7 @@ func (inv *invocation) resetRunning(ctx context.Context) error {
 	return nil
 }
 
-// removeFiles removes the files of this package, unless a new daemon has just begun to use them.
+// removeFiles removes the files that this package creates, unless a new daemon has just locked them.
 func (inv *invocation) removeFiles() error {
 	if exists(inv.dirs.lockPath()) {
 		lock, err := takeLock(inv.dirs.lockPath(), lockOwner)
@@ -75,15 +75,16 @@ func (inv *invocation) removeFiles() error {
 		}
 		defer lock.release()
 	}
-	// Every daemon of this release does so too; an older one does not.
+	// A current daemon releases the shim during its reset, but an older one does not.
 	released := shim.Release(inv.dirs.state)
-	d, own := inv.dirs, dirs{run: inv.dirs.ownRun()} // of a launch without a session
+	d, own := inv.dirs, dirs{run: inv.dirs.ownRun()} // own is used by a launch without a login session
 	removed := removeExisting(d.logPath(), d.logPath()+".1", d.portPath(), d.lockPath(), d.stateLockPath(), own.lockPath())
-	_ = os.Remove(own.run) // unless somebody has files there
+	_ = os.Remove(own.run) // fails if it holds other files
 	return errors.Join(released, removed)
 }
 
-// resetDocker removes weave's networks from Docker once the daemon has ended. What stays is a warning: the host has left the network.
+// resetDocker removes weave's networks from Docker after the daemon has ended. A network that stays causes only a warning, because the host
+// has already left.
 func (inv *invocation) resetDocker(ctx context.Context) {
 	path := config.Paths{State: inv.dirs.state}.DockerNote()
 	note, ok := inv.dockerNote(path)
@@ -95,7 +96,7 @@ func (inv *invocation) resetDocker(ctx context.Context) {
 		inv.warn("Docker may keep networks of weave's: %v. When Docker works, repeat 'weave reset' or remove them with 'docker network rm'", err)
 	}
 	if len(kept) == 0 {
-		if err == nil { // the next reset needs the note
+		if err == nil { // otherwise the next reset needs the note
 			_ = os.Remove(path) // there may be none
 		}
 		return
@@ -117,7 +118,7 @@ func (inv *invocation) resetDocker(ctx context.Context) {
 	inv.leaveStandIn(options{node: standIn}, slog.New(slog.NewTextHandler(inv.stderr, nil)))
 }
 
-// dockerNote returns the Docker that the daemon made networks in. Earlier releases wrote no note, so the defaults are assumed for the
+// dockerNote returns the Docker in which the daemon created networks. Earlier releases wrote no note, so the defaults are assumed for the
 // host's main daemon.
 func (inv *invocation) dockerNote(path string) (note config.DockerNote, ok bool) {
 	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &note) == nil {
@@ -134,8 +135,8 @@ func (inv *invocation) dockerNote(path string) (note config.DockerNote, ok bool)
 // standInTimeout limits the wait for a stand-in to listen. A launch or reset that overtakes it would race it for the sockets.
 const standInTimeout = 5 * time.Second
 
-// leaveStandIn starts a small process that answers Docker in the place of this one: Docker has containers in networks of ours, and would
-// wait long for each answer about them.
+// leaveStandIn starts a small process that answers Docker's driver requests after this one has ended. Docker still has containers in
+// weave's networks, and would wait a long time for each answer about them.
 func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 	all := opts.node
 	opts.node = config.Config{Nickname: all.Nickname, Port: all.Port, Plugin: all.Plugin, Engines: config.EngineConfig{Docker: all.Engines.Docker}}
@@ -158,7 +159,8 @@ func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 	}
 }
 
-// standIn is that process. What it refuses dockerd tells its user; a log would bring back what a reset has removed.
+// standIn is the process that leaveStandIn starts. It writes no log, which would recreate files that a reset removed. dockerd reports its
+// refusals to the user.
 func (inv *invocation) standIn(opts options) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

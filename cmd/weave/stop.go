@@ -16,8 +16,8 @@ import (
 const (
 	notRunning         = "Weave is not running."
 	exitPollInterval   = 20 * time.Millisecond
-	stopRequestTimeout = 5 * time.Second  // for the answer to a stop
-	stopTimeout        = 10 * time.Second // after the daemon was asked, or signalled
+	stopRequestTimeout = 5 * time.Second  // for the answer to the stop request
+	stopTimeout        = 10 * time.Second // after the stop request, and again after SIGTERM
 	killTimeout        = 2 * time.Second
 	notInCluster       = "ERROR: weave is not running; unable to remove from cluster.\n" +
 		"Re-launch weave before reset or use --force to override."
@@ -37,20 +37,20 @@ func (inv *invocation) stop(c *cli.Context) error {
 	return nil
 }
 
-// printOtherDaemon tells a user for whom there was nothing to do of a daemon that is not theirs.
+// printOtherDaemon mentions another user's daemon after a command found nothing to do.
 func (inv *invocation) printOtherDaemon() {
 	if other := inv.otherDaemonHint(); other != "" {
 		fmt.Fprintln(inv.stderr, other)
 	}
 }
 
-// ensureStopped stops what runs, by ever harder means. It tells whether anything ran.
+// ensureStopped stops the daemon by a request, then by SIGTERM, then by SIGKILL. It reports whether a daemon was running.
 func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 	ask, cancel := context.WithTimeout(ctx, stopRequestTimeout)
 	defer cancel()
 	err := inv.client().Stop(ask)
 	if e, ok := errors.AsType[*api.StatusError](err); ok {
-		return true, e // it answers, but not to us
+		return true, e // the daemon refused the request
 	}
 	if errors.Is(err, os.ErrPermission) {
 		return true, err
@@ -77,7 +77,7 @@ func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 	return true, fmt.Errorf("cannot stop weave: its processes do not end; see %s", inv.dirs.logPath())
 }
 
-// waitGone waits until no process holds the lock.
+// waitGone waits up to grace until no process holds the lock, and reports whether that happened.
 func (inv *invocation) waitGone(ctx context.Context, grace time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()

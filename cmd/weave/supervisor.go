@@ -23,12 +23,12 @@ import (
 	"weave.example/weave/internal/resident"
 )
 
-// The words on the link between the launch command and the supervisor, one a line.
+// Messages on the link between the launch command and the supervisor, one per line.
 const (
-	msgReady    = "ready"    // launch → supervisor: the daemon answered; from now on it is worth starting again
-	msgWatching = "watching" // supervisor → launch: understood
+	msgReady    = "ready"    // launch → supervisor: the daemon answered, so restart it from now on
+	msgWatching = "watching" // supervisor → launch: acknowledges msgReady
 	msgLocked   = "locked"   // supervisor → launch: another supervisor or daemon holds the lock
-	msgDied     = "died"     // supervisor → launch: the daemon ended before it was ready, and why; so do I
+	msgDied     = "died"     // supervisor → launch: the daemon ended before it was ready; the reason follows, then the supervisor exits
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 	stopGrace  = 10 * time.Second // from SIGTERM to SIGKILL
 	firstDelay = 100 * time.Millisecond
 	longDelay  = 30 * time.Second
-	steadyTime = 10 * time.Second // a daemon that lived so long starts the back-off anew
+	steadyTime = 10 * time.Second // a daemon that ran this long resets the back-off
 )
 
 // supervisor keeps one daemon running.
@@ -48,7 +48,7 @@ const (
 //	    ▼                   ▼ exit 0, SIGTERM, or died with noRestart
 //	   end ◄────────────── end
 type supervisor struct {
-	// command makes the process to run; again is true for every one but the first.
+	// command returns the process to run. again is true for every restart.
 	command   func(again bool) *exec.Cmd
 	ready     <-chan struct{} // closed when the launch has succeeded
 	noRestart bool
@@ -58,7 +58,7 @@ type supervisor struct {
 	after func(time.Duration) <-chan time.Time
 }
 
-// supervise is the supervisor process.
+// supervise runs the supervisor process.
 func (inv *invocation) supervise(opts options) error {
 	link := os.NewFile(linkFD, "link")
 	if link == nil {
@@ -70,7 +70,7 @@ func (inv *invocation) supervise(opts options) error {
 	switch {
 	case errors.Is(err, errLocked):
 		_, _ = io.WriteString(link, msgLocked+"\n")
-	case err != nil: // nobody reads it once the launch is over
+	case err != nil: // after the launch has returned, this write has no reader
 		_, _ = io.WriteString(link, msgDied+" "+inv.dirs.explain(err).Error()+"\n")
 	}
 	return err
@@ -98,8 +98,8 @@ func (inv *invocation) superviseWith(opts options, link *os.File) error {
 	return s.run(ctx)
 }
 
-// daemonCommand makes the daemon's process. One that is started again goes on with the peers it had, which need not be
-// those of the command line any more.
+// daemonCommand returns the command for the daemon's process. A restarted daemon resumes with its saved peers, which may differ from those
+// on the command line by then.
 func (inv *invocation) daemonCommand(opts options, again bool, instance string) *exec.Cmd {
 	if again {
 		opts.node.Resume, opts.node.Peers = true, nil
@@ -113,7 +113,7 @@ func (inv *invocation) daemonCommand(opts options, again bool, instance string) 
 	return cmd
 }
 
-// run starts the daemon and watches it until it ends for good.
+// run starts the daemon, and restarts it until it exits cleanly or must not be restarted.
 func (s *supervisor) run(ctx context.Context) error {
 	delay := firstDelay
 	for again := false; ; again = true {
@@ -141,23 +141,22 @@ func (s *supervisor) run(ctx context.Context) error {
 	}
 }
 
-// listen waits for the launch command to say that the daemon is ready. When it goes away without that, because
-// somebody interrupted it, nobody wants the daemon.
+// listen waits for msgReady from the launch command. If the link closes first, the launch was interrupted, and listen calls unwanted.
 func listen(link io.ReadWriter, ready chan<- struct{}, unwanted context.CancelFunc) {
 	line, _ := bufio.NewReader(link).ReadString('\n')
 	if strings.TrimSpace(line) == msgReady {
 		close(ready)
-		resident.GiveBack()                           // from now on it only waits
-		_, _ = io.WriteString(link, msgWatching+"\n") // if it is gone by now it has no use for the answer
+		resident.GiveBack()                           // from now on the supervisor only waits
+		_, _ = io.WriteString(link, msgWatching+"\n") // the launch command may be gone by now
 		return
 	}
 	unwanted()
 }
 
-// runProcess runs one process to its end, and ends it when ctx ends.
+// runProcess runs a process until it exits. When ctx ends, it sends SIGTERM, and SIGKILL after stopGrace.
 func runProcess(ctx context.Context, cmd *exec.Cmd) error {
 	words, _ := cmd.Stderr.(*os.File)
-	defer words.Close() // which may be nil
+	defer words.Close() // safe on a nil file
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -189,7 +188,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// appender opens the file for each record: the daemon owns it and may have put a new one in its place.
+// An appender opens the log file for each record, because the daemon owns the file and may have rotated it.
 type appender string
 
 func (a appender) Write(p []byte) (int, error) {
@@ -201,25 +200,26 @@ func (a appender) Write(p []byte) (int, error) {
 	return f.Write(p)
 }
 
-// The processes of one launch are handed what it was asked for as data, by their environment: only their user can read that, and
-// there are passwords in it. Their command line says which daemon it is, to people who look at a list of processes.
+// The processes of a launch get its options through the environment, because the options include passwords and only their user can read it.
+// Their command line only identifies the daemon in a process list.
 
 // envConfig holds a handover, as JSON.
 const envConfig = "WEAVE_LAUNCH_CONFIG"
 
+// A handover is the JSON form of options. Its field names, and those of config.Config, are the format.
 type handover struct {
 	Node      config.Config
 	Level     string
 	NoRestart bool
 }
 
-// pack is the entry of the environment.
+// pack returns the environment entry that hands the options over.
 func (o options) pack() string {
-	text, _ := json.Marshal(handover{o.node, o.level, o.noRestart}) // plain data
+	text, _ := json.Marshal(handover{o.node, o.level, o.noRestart}) // plain data, cannot fail
 	return envConfig + "=" + string(text)
 }
 
-// readHandover reads it.
+// readHandover returns the options that pack put in the environment.
 func readHandover() (options, error) {
 	var h handover
 	if err := json.Unmarshal([]byte(os.Getenv(envConfig)), &h); err != nil {
@@ -228,13 +228,13 @@ func readHandover() (options, error) {
 	return options{node: h.Node, level: h.Level, noRestart: h.NoRestart}, nil
 }
 
-// commandLine is what lists of processes show.
+// commandLine returns the arguments that process lists show.
 func (o options) commandLine() []string {
 	return []string{filepath.Base(os.Args[0]), "launch", "--nickname=" + o.node.Nickname, "--port=" + strconv.Itoa(o.node.Port)}
 }
 
-// Why a daemon died must reach its supervisor, and whoever launched it, also if there is no log: its disk may be the very
-// reason. So the daemon's stderr is a file in memory, which the supervisor reads when it has died.
+// The supervisor and the launch command must learn why a daemon died even if there is no log, because the disk may be the cause. So the
+// daemon's stderr is a file in memory, which the supervisor reads after the daemon has exited.
 
 const maxExitMessage = 4 << 10 // bytes
 
@@ -246,19 +246,19 @@ func newStderrFile() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "last words"), nil
 }
 
-// exitReason makes an error of what a process that failed said last, if it said anything.
+// exitReason replaces the error of a failed process by what the process wrote to f, if it wrote anything.
 func exitReason(f *os.File, err error) error {
 	if err == nil {
 		return nil
 	}
-	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxExitMessage)) // none from a file that is nil
+	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxExitMessage)) // empty if f is nil
 	if said := strings.TrimSpace(string(text)); said != "" {
 		return errors.New(said)
 	}
 	return fmt.Errorf("the daemon ended without a word: %w", err)
 }
 
-// keepStderr returns the stderr that the process was started with, for its last words: the log is about to take its place.
+// keepStderr duplicates the process's original stderr, for the exit message. The log is about to replace stderr.
 func keepStderr() (*os.File, error) {
 	fd, err := unix.FcntlInt(uintptr(unix.Stderr), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {

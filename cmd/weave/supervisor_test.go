@@ -13,20 +13,19 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// helper makes a process of helperMain.
+// helper returns a command that runs helperMain.
 func helper(args ...string) *exec.Cmd {
 	cmd := exec.Command("/proc/self/exe", args...)
 	cmd.Args[0] = "helper"
 	return cmd
 }
 
-// stage is a supervisor whose clock the test owns: now advances by what each run is said to have lasted, and waiting
-// is over at once.
+// A stage is a supervisor with a fake clock. The clock advances by the given duration of each run, and waits return at once.
 type stage struct {
 	supervisor
 	runs   [][]string      // the helpers to run, one after the other
 	lasted []time.Duration // of each run
-	delays []time.Duration // waited for
+	delays []time.Duration // the delays that the supervisor waited for
 	again  []bool
 }
 
@@ -113,7 +112,7 @@ func TestSupervisorGivesUp(t *testing.T) {
 	}
 }
 
-// A supervisor that is told to end ends its daemon first.
+// A cancelled supervisor stops its daemon first.
 func TestSupervisorStops(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	s := newStage(true)
@@ -130,7 +129,7 @@ func TestSupervisorStops(t *testing.T) {
 	if err := s.run(ctx); err != nil {
 		t.Error(err)
 	}
-	// While it waits to start it again, too.
+	// It also stops while it waits to restart the daemon.
 	ctx, cancel = context.WithCancel(t.Context())
 	s = newStage(true, []string{"exit", "1"})
 	s.after = func(time.Duration) <-chan time.Time {
@@ -158,7 +157,7 @@ func TestListen(t *testing.T) {
 	}
 }
 
-// lockInChild has another process take a lock and hold it until release is called.
+// lockInChild starts a process that takes a lock and holds it until release is called.
 func lockInChild(t *testing.T, path, place string) (said string, release func()) {
 	t.Helper()
 	cmd := helper("lock", path, place)
@@ -217,7 +216,7 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// The daemon of a state directory is found where it was launched, and a second one keeps away from the first.
+// Commands find the run directory of the daemon that holds the state directory. A second daemon does not use the first one's.
 func TestDaemonRun(t *testing.T) {
 	base := t.TempDir()
 	d := dirs{state: base + "/state", run: base + "/run"}
@@ -245,11 +244,11 @@ func TestDaemonRun(t *testing.T) {
 	}
 	check(d.run, true)
 	end := hold(d.lockPath(), "/elsewhere")
-	check(d.run, false) // as it always was: only the run directory counts
+	check(d.run, false) // with the default state directory, only the run directory counts
 	check(d.ownRun(), true)
 	end()
 	check(d.run, true)
-	defer hold(d.lockPath(), "")() // an earlier release says nothing
+	defer hold(d.lockPath(), "")() // an earlier release writes no path into the lock file
 	check(d.run, true)
 	defer hold(d.stateLockPath(), "/run/of/boot")()
 	check("/run/of/boot", false)

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// openTerminal makes a pseudo-terminal: what is written to one end is read, as a person would see it, at the other.
+// openTerminal opens a pseudo-terminal. What is written to program can be read from screen.
 func openTerminal(t *testing.T) (screen, program *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -36,7 +36,7 @@ func openTerminal(t *testing.T) (screen, program *os.File) {
 	return screen, program
 }
 
-// A terminal gets control characters escaped, a program the true text.
+// print escapes control characters for a terminal, and leaves them unchanged for a pipe.
 func TestPrint(t *testing.T) {
 	const text = "web\x1b[2J\u009b31m"
 	screen, program := openTerminal(t)
@@ -91,7 +91,7 @@ func TestMessagesByReader(t *testing.T) {
 	}
 }
 
-// `weave help | less` has something to show; a script finds help on standard error.
+// `weave help | less` shows the help, and a script finds it on standard error.
 func TestHelpForAPager(t *testing.T) {
 	_, terminal := openTerminal(t)
 	var out, errs strings.Builder

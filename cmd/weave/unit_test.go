@@ -65,7 +65,7 @@ func TestDirs(t *testing.T) {
 	const nobody = 987654321 // has no /run/user
 	check(0, "/var/lib/weave", "/run/weave")
 	check(nobody, "/home/u/.local/state/weave", "/home/u/.local/state/weave/run")
-	env["XDG_STATE_HOME"], env["XDG_RUNTIME_DIR"] = "relative", "relative" // to be ignored, says the specification
+	env["XDG_STATE_HOME"], env["XDG_RUNTIME_DIR"] = "relative", "relative" // the XDG specification says to ignore relative paths
 	check(nobody, "/home/u/.local/state/weave", "/home/u/.local/state/weave/run")
 	env["XDG_STATE_HOME"], env["XDG_RUNTIME_DIR"] = "/s", "/r"
 	check(nobody, "/s/weave", "/s/weave/run") // /r does not exist
@@ -95,7 +95,7 @@ func TestAbsoluteTarget(t *testing.T) {
 	}
 }
 
-// What launch was asked for arrives whole at the processes that it starts, and no secret of it stands on their command line.
+// The options of launch reach its child processes unchanged, and their command line shows no password.
 func TestHandover(t *testing.T) {
 	var want options
 	launch := &cli.Command{Name: "launch", ArgsUsage: "[<peer> ...]", Flags: launchFlags(), Action: func(c *cli.Context) (err error) {
@@ -180,7 +180,7 @@ func TestLogIsBounded(t *testing.T) {
 		if _, err := fmt.Fprintf(log, "line %03d\n", i); err != nil {
 			t.Fatal(err)
 		}
-		if i == 250 { // a new daemon goes on with the file it finds
+		if i == 250 { // a new daemon appends to the existing file
 			log.Close()
 			if log, err = openLog(path, limit, false); err != nil {
 				t.Fatal(err)
@@ -241,7 +241,7 @@ func TestListening(t *testing.T) {
 	}
 }
 
-// A log that is followed goes on in the next file when it is full.
+// log -f continues in the new file after a rotation.
 func TestFollowLog(t *testing.T) {
 	d := dirs{state: t.TempDir(), run: t.TempDir()}
 	l, err := openLog(d.logPath(), 10, false)

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// verbs lists the commands. Each is described here, each flag where it is defined: help.go makes the help of both.
+// verbs returns all commands, in the order of the help.
 func (inv *invocation) verbs() []*cli.Command {
 	return slices.Concat(
 		under("Daemon", inv.daemonVerbs()...),
@@ -130,7 +130,7 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 	}
 }
 
-// allFlag is that of the two commands about Podman.
+// allFlag returns the flag that setup-podman and oci-hook share.
 func allFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "all", Usage: "all containers, not only those that ask for it"}
 }
@@ -190,7 +190,7 @@ func (inv *invocation) reportVerbs() []*cli.Command {
 	}
 }
 
-// status prints what the daemon says of itself; the whole of it stands between empty lines. Every failure is code 1.
+// status prints the daemon's status. The summary has an empty line before and after it. Every failure has exit code 1.
 func (inv *invocation) status(c *cli.Context) error {
 	sub := strings.Join(c.Args().Slice(), " ")
 	fetch := func() (string, error) { return inv.client().Status(c.Context, sub) }
@@ -205,7 +205,7 @@ func (inv *invocation) status(c *cli.Context) error {
 		return inv.print(text, nil)
 	}
 	code, message := inv.outcome(err)
-	if code == codeNotFound && sub != "" && sub != "networks" { // only an older daemon lacks networks
+	if code == codeNotFound && sub != "" && sub != "networks" { // a 404 for networks means an older daemon, not a wrong subcommand
 		return &usageError{"Invalid 'weave status' sub-command: " + sub, synopsis(c.Command)}
 	}
 	return &exitError{codeFailed, message}

@@ -1,6 +1,6 @@
-// Package textfile reads text as people and their editors save it: in UTF-8 with or without a byte order mark, or in UTF-16, and
-// with the line ends of any system.
+// Package textfile reads text files as editors save them: in UTF-8 with or without a byte order mark, or in UTF-16, and with any line
+// endings. It also rewrites files in place.
 //
-// Its functions may be called concurrently. What does not belong here: what a text means, and texts that programs write
-// for programs, such as JSON and /proc.
+// Its functions are safe for concurrent use. The package does not interpret text, and is not for machine-written formats such as JSON and
+// /proc.
 package textfile

@@ -18,8 +18,8 @@ const Mark = "\ufeff"
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// Decode returns a text in UTF-8 without a byte order mark, each line of which ends in \n. With an error, which says what to do
-// about it, the text has the bytes that are not UTF-8 as they are: readers that skip what they do not understand can go on.
+// Decode converts raw to UTF-8 without a byte order mark and with \n as the line ending. If raw is not valid text, the error says how to
+// fix it. Decode then still returns the text with the invalid bytes, for callers that skip what they do not understand.
 func Decode(raw []byte) (string, error) {
 	if order, wide := byteOrder(raw); wide {
 		var err error
@@ -40,7 +40,7 @@ func Decode(raw []byte) (string, error) {
 	return text, nil
 }
 
-// byteOrder tells UTF-16 by its mark or, without one, by the zero bytes that each plain character has on the same side.
+// byteOrder detects UTF-16 by its byte order mark or, without one, by the zero byte that every ASCII character has on the same side.
 func byteOrder(raw []byte) (order unicode.Endianness, wide bool) {
 	var zeros [2]int
 	for i, b := range raw {
@@ -57,7 +57,7 @@ func byteOrder(raw []byte) (order unicode.Endianness, wide bool) {
 	return unicode.LittleEndian, false
 }
 
-// KeyPair is tls.LoadX509KeyPair.
+// KeyPair is like tls.LoadX509KeyPair, but accepts the encodings of Decode.
 func KeyPair(cert, key string) (tls.Certificate, error) {
 	c, err := PEM(cert)
 	if err != nil {
@@ -70,7 +70,7 @@ func KeyPair(cert, key string) (tls.Certificate, error) {
 	return tls.X509KeyPair(c, k)
 }
 
-// PEM reads a file of certificates or keys. What stands between them need not be UTF-8.
+// PEM reads a file of certificates or keys. The text between the blocks need not be UTF-8.
 func PEM(path string) ([]byte, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -80,14 +80,14 @@ func PEM(path string) ([]byte, error) {
 	return []byte(text), nil
 }
 
-// Rewrite changes the text of a file from was to text. The file stays the same one, as a container may have it mounted, which would keep
-// the old one after a rename. It is never empty, nor cut: room for the new text is reserved before the old one is written over.
+// Rewrite changes the contents of f from was to text. It writes in place, because a container that has the file mounted would keep the old
+// one after a rename. It reserves the space first, so that a full disk cannot leave the file empty or truncated.
 func Rewrite(f *os.File, was, text string) error {
 	err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, int64(max(len(text), 1)))
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOSYS) {
 		return &os.PathError{Op: "reserve room", Path: f.Name(), Err: err}
 	}
-	rest := strings.Repeat("\n", max(0, len(was)-len(text))) // nobody reads half a line of the old text meanwhile
+	rest := strings.Repeat("\n", max(0, len(was)-len(text))) // padding, so that no reader sees half a line of the old text
 	if _, err := f.WriteAt([]byte(text+rest), 0); err != nil {
 		_, again := f.WriteAt([]byte(was), 0)
 		return errors.Join(err, again, f.Truncate(int64(len(was))))
@@ -95,9 +95,9 @@ func Rewrite(f *os.File, was, text string) error {
 	return f.Truncate(int64(len(text)))
 }
 
-// Overwrite is Rewrite for a path.
+// Overwrite opens the file at path and calls Rewrite.
 func Overwrite(path, was, text string) error {
-	// Whoever made the file chose where it is; a link there is not followed.
+	// The file's creator chose its location, so do not follow a symbolic link there.
 	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return err

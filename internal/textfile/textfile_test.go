@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 )
 
-// utf16le is a text as Windows calls "Unicode".
+// utf16le encodes text in UTF-16LE, which Windows calls "Unicode".
 func utf16le(text string) string {
 	var b strings.Builder
 	for _, u := range utf16.Encode([]rune(text)) {
@@ -18,7 +18,7 @@ func utf16le(text string) string {
 	return b.String()
 }
 
-// However a text was saved, it is the same.
+// All encodings and line endings decode to the same text.
 func TestDecode(t *testing.T) {
 	const want = "one – ½\ntwo\n\nthree 𝄞"
 	windows := strings.ReplaceAll(want, "\n", "\r\n")
@@ -44,7 +44,7 @@ func bigEndian(text string) string {
 	return string(b)
 }
 
-// What cannot be read for sure is not guessed; whoever skips what it does not understand still gets the lines.
+// Decode does not guess at invalid text, but still returns its lines.
 func TestDecodeRefuses(t *testing.T) {
 	for raw, want := range map[string]string{
 		"one\r\ntwo\r\nB\xfcro\r\n": "line 3 is not in UTF-8", "one\x00\x00two": "no text",

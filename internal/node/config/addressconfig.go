@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// DefaultRange is the address range where launch is told none.
+// DefaultRange is the default of --ipalloc-range.
 const DefaultRange = "10.32.0.0/12"
 
 var (
@@ -22,7 +22,7 @@ var (
 	errInitAlone = errors.New("--ipalloc-init specified without --ipalloc-range.")
 )
 
-// AddressFlags are the flags of launch about addresses, as typed.
+// AddressFlags holds the address options of launch, as typed.
 type AddressFlags struct {
 	Range         string // "" = no allocation
 	DefaultSubnet string // "" = the range
@@ -32,19 +32,17 @@ type AddressFlags struct {
 	ReclaimAfter  time.Duration // 0 = never
 }
 
-// AddressConfig says how addresses are allocated. Without a valid Range they are
-// not.
+// AddressConfig configures address allocation. An invalid Range turns allocation off.
 type AddressConfig struct {
 	Range         netip.Prefix
 	DefaultSubnet netip.Prefix
-	V6            netip.Prefix // /64 of the addresses beside those of the range; invalid = none
+	V6            netip.Prefix // the /64 for the IPv6 addresses that accompany those of Range; invalid = none
 	NodeV6        netip.Prefix // start of this node's IPv6 podCIDR, with the length of the cluster's range; invalid = none
 	Init          ipam.Init
 	ReclaimAfter  time.Duration
 }
 
-// ParseAddressFlags checks the flags. The errors' texts are those that users of
-// Weave Net know.
+// ParseAddressFlags checks the options and fills in defaults. It keeps the error texts that Weave Net's users know.
 func ParseAddressFlags(f AddressFlags) (AddressConfig, error) {
 	var c AddressConfig
 	if f.Range == "" {
@@ -84,7 +82,7 @@ func ParseAddressFlags(f AddressFlags) (AddressConfig, error) {
 	return c, c.chooseV6(f)
 }
 
-// minReclaim keeps a restart from being taken for the end of a peer.
+// minReclaim is the least --reclaim-after, so that a restarting peer is not mistaken for a dead one.
 const minReclaim = time.Minute
 
 func (c *AddressConfig) chooseV6(f AddressFlags) error {
@@ -101,7 +99,7 @@ func (c *AddressConfig) chooseV6(f AddressFlags) error {
 	return err
 }
 
-// WithoutV6 drops the IPv6 addresses where the kernel knows none.
+// WithoutV6 turns IPv6 addresses off if the kernel has no IPv6, and reports whether it did.
 func (c AddressConfig) WithoutV6() (AddressConfig, bool) {
 	if !c.V6.IsValid() {
 		return c, false
@@ -113,9 +111,8 @@ func (c AddressConfig) WithoutV6() (AddressConfig, bool) {
 	return c, true
 }
 
-// OverlappingRoute names a route of this host that leads into the range and
-// not to us, "" if there is none: containers and what is behind it could not
-// both be reached.
+// OverlappingRoute returns a route of this host that overlaps r and does not use weave's bridge, or "" if there is none. With such a route
+// the host could not reach both the containers and the route's destination.
 func OverlappingRoute(r netip.Prefix) (string, error) {
 	route, found, err := netlink.Overlapping(r, BridgeName)
 	if err != nil || !found {
@@ -126,8 +123,8 @@ func OverlappingRoute(r netip.Prefix) (string, error) {
 
 const BridgeName = "weave"
 
-// Dual adds the IPv6 addresses beside those of the range. On a node of a dual-stack cluster there are two: the cluster's, and the network's
-// own, which pods have that an earlier release started.
+// Dual returns list followed by the IPv6 addresses that accompany its addresses in the range. A node of a dual-stack cluster has two for
+// each: the cluster's, and the network's own, which pods from an earlier release still use.
 func (c AddressConfig) Dual(list []netip.Prefix) []netip.Prefix {
 	out := slices.Clone(list)
 	for _, p := range list {
@@ -158,12 +155,13 @@ func (c AddressConfig) hasV6(p netip.Prefix) bool {
 	return c.V6.IsValid() && c.Range.Contains(p.Addr())
 }
 
-// ofCluster reports whether p has an IPv6 address of the cluster beside it. Other subnets than the pods' have none, so that they stay apart.
+// ofCluster reports whether an IPv6 address of the cluster accompanies p. Only the pods' subnet has such addresses, so that other subnets
+// stay isolated.
 func (c AddressConfig) ofCluster(p netip.Prefix) bool {
 	return c.NodeV6.IsValid() && c.hasV6(p) && p.Masked() == c.DefaultSubnet
 }
 
-// Beside finds those addresses of a list that Dual has added, except the cluster's: a dual-stack cluster has asked for these.
+// Beside returns the addresses in list that Dual has added. It omits the cluster's, because a dual-stack cluster asked for those.
 func (c AddressConfig) Beside(list []netip.Prefix) []netip.Prefix {
 	c.NodeV6 = netip.Prefix{}
 	return slices.DeleteFunc(c.Dual(list)[len(list):], func(p netip.Prefix) bool { return !slices.Contains(list, p) })

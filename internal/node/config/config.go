@@ -25,19 +25,19 @@ const (
 	DefaultPort      = 6783
 	DefaultMTU       = 1376 // bytes
 	DefaultConnLimit = 200
-	MinMTU           = 576   // what every IPv4 host must take (RFC 791)
-	MaxMTU           = 65521 // what a TAP takes: 65,535 less the Ethernet header (drivers/net/tun.c)
+	MinMTU           = 576   // the datagram size that every IPv4 host must accept (RFC 791)
+	MaxMTU           = 65521 // the limit of a TAP device: 65,535 less the Ethernet header (drivers/net/tun.c)
 	MaxQueues        = 64
 )
 
-// What may encrypt the kernel path: IPsec where both ends have it, else WireGuard; or one of them.
+// Methods that encrypt the kernel path. EncryptAuto uses IPsec if both ends have it, and WireGuard otherwise.
 const (
 	EncryptAuto      = "auto"
 	EncryptIPsec     = "ipsec"
 	EncryptWireGuard = "wireguard"
 )
 
-// CheckEncryption says what is wrong with a FastEncryption.
+// CheckEncryption returns an error if kind is not a valid FastEncryption.
 func CheckEncryption(kind string) error {
 	all := []string{EncryptAuto, EncryptIPsec, EncryptWireGuard}
 	if !slices.Contains(all, kind) {
@@ -48,43 +48,42 @@ func CheckEncryption(kind string) error {
 
 // Paths are a daemon's directories.
 type Paths struct {
-	State string // survives: key, name, attachments
+	State string // survives a reboot: key, name, attachments
 	Run   string // sockets
 }
 
-// Listeners are the addresses of the read-only listeners, host:port or the
-// absolute path of a unix socket; empty: none.
+// Listeners holds the addresses of the read-only listeners. Each is host:port, the absolute path of a unix socket, or empty for none.
 type Listeners struct {
 	HTTP   string
 	Status string
 }
 
-// Config says how one daemon runs. It is read once, at the start of Run.
+// Config configures one daemon. node.Run reads it once, at the start.
 type Config struct {
 	Name      string   // peer name, six bytes as a MAC address; empty: derived from the key
 	Nickname  string   // shown beside the name; empty: the host's name
-	Passwords []string // accepted, the first is dialled with; none: encrypted, but anybody may join
-	// KeepPasswords: those that the last run accepted are accepted, too, until api.Secrets.FollowPasswords says otherwise.
+	Passwords []string // all are accepted, the first is used to dial; none: still encrypted, but any host may join
+	// KeepPasswords also accepts the passwords of the last run, until api.Secrets.FollowPasswords changes them.
 	KeepPasswords bool
-	// Invitation gets the passwords from the host that gave it out, see peer.Invitation.
+	// Invitation is used to fetch the passwords from the host that issued it; see peer.Invitation.
 	Invitation string
 
 	Port           int            // TCP control and UDP data
-	PortFound      bool           // nobody chose it: the usual one was taken, which says nothing of other hosts
-	TrustedSubnets []netip.Prefix // data goes in clear to peers there that trust us as well
-	Advertise      []string       // addresses told to others before the host's own, ip or ip:port
+	PortFound      bool           // the user did not choose Port, so it does not imply the port of other hosts
+	TrustedSubnets []netip.Prefix // data to peers in these subnets is not encrypted, if they trust this host too
+	Advertise      []string       // announced to peers before the host's own addresses; ip or ip:port
 	Host           netip.Addr     // local address to bind; invalid: all
 	Peers          []string       // targets, host[:port]
 	Resume         bool           // use the persisted targets
 	NoDiscovery    bool           // connect only to targets
 	ConnLimit      int            // connections made and accepted; 0: no limit
 	MTU            int            // of the containers' interfaces, bytes; 0: DefaultMTU
-	AutoMTU        bool           // the largest that all paths carry, see internal/node/links
+	AutoMTU        bool           // use the largest MTU that all paths carry; see internal/node/links
 	NoFast         bool           // no kernel path: frames go through user space only
-	FastEncryption string         // what may encrypt it, see EncryptAuto
-	Cipher         string         // of data messages, see CipherAuto
-	Tap            string         // what carries frames, see tun.ParseBackend; empty: the best there is
-	Queues         int            // workers for each direction; 0: by the number of processors
+	FastEncryption string         // encryption of the kernel path; see EncryptAuto
+	Cipher         string         // cipher of data messages; see CipherAuto
+	Tap            string         // type of TAP device, see tun.ParseBackend; empty: the best available
+	Queues         int            // workers for each direction; 0: depends on the number of processors
 
 	Addresses AddressConfig
 	Names     NameConfig
@@ -92,42 +91,44 @@ type Config struct {
 	Proxy     ProxyConfig
 	Plugin    PluginConfig
 	Pods      PodConfig
-	// KeepSources: what comes to exposed subnets from elsewhere keeps its source address; for hosts that are the way out of all their containers.
+	// KeepSources preserves the source address of packets that enter exposed subnets from outside. It is for hosts that are the default
+	// gateway of all their containers.
 	KeepSources bool
 
-	AllowSpoof bool // engines' containers may use MACs and addresses of others
-	Rootless   bool // without the rights of root: see internal/node/rootless
-	Egress     bool // containers may go out by way of this process; only if Rootless
+	AllowSpoof bool // containers of engines may send from MAC and IP addresses that are not theirs
+	Rootless   bool // the daemon runs without root; see internal/node/rootless
+	Egress     bool // containers may reach the outside through this process; only if Rootless
 	Paths      Paths
 	Listeners  Listeners
 
 	Log *slog.Logger `json:"-"`
-	// LeavesNetworks is called when the daemon ends and Docker still has networks of ours; nil: nobody cares.
+	// LeavesNetworks, if not nil, is called when the daemon ends while Docker still has networks of weave.
 	LeavesNetworks func() `json:"-"`
-	Instance       string // 64 hex digits naming this start of the daemon
+	Instance       string // 64 hex digits that identify this launch
 }
 
-// PodConfig says where the network policies of a Kubernetes cluster are.
+// PodConfig configures access to the network policies of a Kubernetes cluster.
 type PodConfig struct {
 	API  client.Config
-	Node string // what the cluster calls this host; none: there is no cluster
+	Node string // this host's name in the cluster; empty: no cluster
 	Only bool   // all containers are pods: no address is allocated until the cluster has listed those in use
 }
 
-// FollowNetworkPolicies has the daemon hold the pods of this host to the cluster's network policies, from its start on:
+// FollowNetworkPolicies makes the daemon enforce the cluster's network policies on this host's pods from its start:
 //
 //	where, err := client.ServiceAccount(client.ServiceAccountDir)
 //	…
 //	cfg.FollowNetworkPolicies(where, os.Getenv("NODE_NAME"))
 //	err = node.Run(ctx, cfg)
 //
-// The account has to be allowed to list and watch pods, namespaces and networkpolicies.networking.k8s.io. As long as the API server does not answer,
-// what was in force stays, over restarts of the daemon too. A CNI plugin calls api.Client.AwaitPod before it returns.
+// The account needs permission to list and watch pods, namespaces and networkpolicies.networking.k8s.io. While the API server is
+// unreachable, the last known policies stay in force, even across restarts of the daemon. A CNI plugin calls api.Client.AwaitPod before it
+// returns.
 func (c *Config) FollowNetworkPolicies(where client.Config, node string) {
 	c.Pods = PodConfig{API: where, Node: node}
 }
 
-// WithDefaults fills what was left out and refuses what cannot work.
+// WithDefaults returns c with defaults for unset fields, or an error if c is invalid.
 func (c Config) WithDefaults() (Config, error) {
 	if c.Port == 0 {
 		c.Port = DefaultPort
@@ -186,11 +187,10 @@ func (c Config) WithDefaults() (Config, error) {
 	return c, nil
 }
 
-// TapQueues is how many queues a TAP has: for each worker one for light flows, and one for all others.
+// TapQueues returns the number of queues of a TAP device. Each worker has one for light flows and one for all others.
 func (c Config) TapQueues() int { return 2 * c.Queues }
 
-// BindAddr is the address that TCP listeners and UDP sockets of one family bind
-// to; false where --host is of the other family.
+// BindAddr returns the address that TCP listeners and UDP sockets of one family bind to. It returns false if --host is of the other family.
 func (c Config) BindAddr(v6 bool) (netip.AddrPort, bool) {
 	all := netip.IPv4Unspecified()
 	if v6 {
@@ -202,34 +202,34 @@ func (c Config) BindAddr(v6 bool) (netip.AddrPort, bool) {
 	return netip.AddrPortFrom(c.Host.Unmap(), uint16(c.Port)), c.Host.Unmap().Is6() == v6
 }
 
-// Tunnels is where the network namespace of the kernel's WireGuard is kept.
+// Tunnels returns the path that keeps the network namespace of the kernel's WireGuard alive.
 func (p Paths) Tunnels() string { return filepath.Join(p.Run, "wireguard.netns") }
 
-// Segments is where the network namespaces of segments are kept: * stands for the number.
+// Segments returns the pattern of the paths that keep the network namespaces of segments alive. The * stands for the segment's number.
 func (p Paths) Segments() string { return filepath.Join(p.Run, "segment-*.netns") }
 
-// Store is the path of the state file.
+// Store returns the path of the state file.
 func (p Paths) Store() string { return filepath.Join(p.State, "weave.db") }
 
-// CheckInvitation says what is wrong with an Invitation.
+// CheckInvitation returns an error if text is not a valid Invitation.
 func CheckInvitation(text string) error {
 	_, err := peer.ParseInvitation(text)
 	return err
 }
 
-// MaxPolicy is how long a policy may be, in bytes.
+// MaxPolicy is the maximum length of a policy, in bytes.
 const MaxPolicy = filter.MaxText
 
-// What seals data messages: AES-256-GCM where the processors of both ends have instructions for it, else ChaCha20-Poly1305; or
-// what an operator says.
+// Ciphers for data messages. CipherAuto uses AES-256-GCM if the processors of both ends have AES instructions, and ChaCha20-Poly1305
+// otherwise.
 const (
 	CipherAuto   = "auto"
-	CipherAES    = "aes-gcm"     // by vectors, if the processor has them
-	CipherStdAES = "aes-gcm-std" // the standard library's, whatever the processor has
+	CipherAES    = "aes-gcm"     // with vector instructions, if the processor has them
+	CipherStdAES = "aes-gcm-std" // always the standard library's implementation
 	CipherChaCha = "chacha20"
 )
 
-// CheckCipher says what is wrong with a Cipher.
+// CheckCipher returns an error if name is not a valid Cipher on this processor.
 func CheckCipher(name string) error {
 	all := []string{CipherAuto, CipherAES, CipherStdAES, CipherChaCha}
 	switch {
@@ -241,15 +241,15 @@ func CheckCipher(name string) error {
 	return nil
 }
 
-// UsesAES tells whether this end would have AES-GCM.
+// UsesAES reports whether this host offers AES-GCM.
 func (c Config) UsesAES() bool { return hasAES() && c.Cipher != CipherChaCha }
 
-// hasAES tells whether AES-GCM is fast and constant in time here.
+// hasAES reports whether AES-GCM is fast and runs in constant time on this processor.
 func hasAES() bool {
 	return cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ || cpu.ARM64.HasAES && cpu.ARM64.HasPMULL
 }
 
-// Defaults of names; those of Weave Net, but for the address.
+// Defaults of the name server. Except for its address, they are Weave Net's.
 const (
 	DefaultDomain   = "weave.local."
 	DefaultTTL      = 1 // seconds
@@ -258,7 +258,7 @@ const (
 	PortDNS         = 53
 )
 
-// NameConfig says how names are served. Without a Domain they are not.
+// NameConfig configures the name server. An empty Domain turns it off.
 type NameConfig struct {
 	Domain     dns.Domain
 	TTL        time.Duration
@@ -277,7 +277,7 @@ func ParseDomain(text string) (dns.Domain, error) {
 	return domain, nil
 }
 
-// ServesContainers tells that names are served where every container reaches them.
+// ServesContainers reports whether the name server listens where every container can reach it.
 func (c NameConfig) ServesContainers() bool {
 	return c.Domain != "" && (!c.Listen.IsValid() || c.Listen.Addr().IsUnspecified() && c.Listen.Port() == PortDNS)
 }

@@ -1,5 +1,5 @@
-// Package config is what one daemon is asked to do: plain data, made of launch's flags and checked here, handed to the daemon's
-// process as it is.
+// Package config defines the configuration of one daemon. It is plain data: launch fills it from its options (cmd/weave/options.go) and
+// passes it to the daemon's process as JSON.
 //
-// What does not belong here: opening anything, but for a look at the host's routes and sockets where a default depends on them.
+// The package opens nothing. It only looks at the host's routes and sockets where a default depends on them.
 package config

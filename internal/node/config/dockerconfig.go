@@ -14,16 +14,16 @@ import (
 const (
 	// ProxySocket is the name of the proxy's socket in the run directory.
 	ProxySocket = "weave.sock"
-	// ShimPath is what the program is called as the wait shim.
+	// ShimPath is the path under which the program acts as the wait shim in a container.
 	ShimPath = runtime.ShimPath
-	// ProxyPort is where the proxy listens by default if the engine is reached by TCP, at the engine's own address.
+	// ProxyPort is the proxy's default port if the engine is reached by TCP. The proxy then listens on the engine's address.
 	ProxyPort = "12375"
 )
 
-// ProxyConfig says how the proxy runs. Without endpoints it does not.
+// ProxyConfig configures the Docker API proxy. Without endpoints the proxy is off.
 type ProxyConfig struct {
 	Endpoints           proxy.Endpoints
-	Implied             bool // nobody asked for these endpoints: the socket does as well
+	Implied             bool // the endpoints are defaults, so the proxy may fall back on its socket
 	NoDefaultAllocation bool
 	RewriteInspect      bool
 }
@@ -50,8 +50,8 @@ func (c *ProxyConfig) ResolveEndpoints(on bool, runDir, docker string) error {
 	return nil
 }
 
-// besideEngine is where the proxy listens unless told: on its socket, or where an engine that is reached by TCP listens. So
-// it is open to nobody who cannot reach the engine itself.
+// besideEngine returns the proxy's default endpoints: its socket or, if the engine is reached by TCP, the engine's address. So only clients
+// that can reach the engine can reach the proxy.
 func besideEngine(engine, socket string) []string {
 	const loopback = "127.0.0.1"
 	u, err := url.Parse(engine)
@@ -62,30 +62,30 @@ func besideEngine(engine, socket string) []string {
 	ip := net.ParseIP(u.Hostname())
 	switch {
 	case u.Hostname() == "" || ip != nil && ip.IsUnspecified():
-		return []string{at(loopback)} // to clients that is this host, which says nothing of who else reaches the engine
+		return []string{at(loopback)} // clients take this for localhost; it does not show who else can reach the engine
 	case ip == nil || ip.IsLoopback():
 		return []string{at(u.Hostname())}
 	}
 	return []string{at(u.Hostname()), at(loopback)}
 }
 
-// Open lists the endpoints at which others than this host's users can be root here.
+// Open returns the endpoints through which remote clients could gain root on this host.
 func (c ProxyConfig) Open() []string { return c.Endpoints.Open() }
 
-// Where Docker looks for network drivers, whose names are those of the sockets.
+// Default sockets of the network drivers, in the directory where Docker looks for plugins.
 const (
 	DefaultPluginSocket     = "/run/docker/plugins/weave.sock"
 	DefaultPluginMeshSocket = "/run/docker/plugins/weavemesh.sock"
 )
 
-// SwarmSocket is where the daemon is the driver of a swarm's networks, in its run directory. Docker's managed plugin asks there.
+// SwarmSocket is the socket in the run directory at which the daemon serves a swarm's networks to Docker's managed plugin.
 const SwarmSocket = "swarm.sock"
 
-// PluginConfig says at which sockets Docker finds us as a driver of networks. Without any it does not.
+// PluginConfig configures the network drivers for Docker. Without sockets they are off.
 type PluginConfig struct {
 	Sockets []string
-	Drivers []string // their names
-	Compose bool     // networks that compose makes through the proxy are ours unless they say otherwise
+	Drivers []string // the driver's name for each socket
+	Compose bool     // networks that Compose creates through the proxy use weave unless they name a driver
 }
 
 // AddSockets adds a driver for each path that is not empty. Docker names a driver after its socket.
@@ -98,11 +98,12 @@ func (c *PluginConfig) AddSockets(paths ...string) {
 	}
 }
 
-// DockerNote records the Docker that a daemon has made networks in. It is a file beside the state file, which a reset removes first.
+// DockerNote records the Docker in which a daemon has created networks. It is a separate file, because a reset removes the state file
+// first.
 type DockerNote struct {
 	Endpoint string
 	Plugin   PluginConfig
 }
 
-// DockerNote is the path of that file, which holds JSON.
+// DockerNote returns the path of the JSON file that holds a DockerNote.
 func (p Paths) DockerNote() string { return filepath.Join(p.State, "docker.json") }

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/runtime/proxy"
 )
 
-// Unless told otherwise the proxy is open to nobody who cannot reach the engine.
+// By default, only clients that can reach the engine can reach the proxy.
 func TestProxyEndpoints(t *testing.T) {
 	const socket = "unix:///run/weave/weave.sock"
 	for _, tt := range []struct {
