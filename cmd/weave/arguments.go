@@ -12,12 +12,11 @@ import (
 	"github.com/xrash/smetrics"
 )
 
-// Package cli would take any true value of a flag named h for a request for help, but several commands have -h <name>. sortArgs
-// recognizes requests for help instead.
-func init() { cli.HelpFlag = nil }
-
 // newApp returns the application that runs the given commands. Its errors are returned to the caller, never printed.
 func newApp(verbs []*cli.Command, stderr io.Writer) *cli.App {
+	// Package cli would take any true value of a flag named h for a request for help, but several commands have -h <name>. sortArgs
+	// recognizes requests for help instead.
+	cli.HelpFlag = nil
 	for _, v := range verbs {
 		for _, c := range append([]*cli.Command{v}, v.Subcommands...) {
 			c.HideHelp = true // "help" is a valid argument, such as the name of a container
