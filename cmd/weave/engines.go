@@ -7,7 +7,8 @@ import (
 	"os"
 	"strings"
 
-	"weave.example/weave/internal/cli"
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/kubernetes/client"
 )

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"text/template"
 	"time"
-
-	"weave.example/weave/internal/format"
 )
 
 // Anybody on the machine may send a template to the read-only address, so what one can cost is bounded: time by its
@@ -34,26 +32,26 @@ var (
 
 // executeTemplate fills in a caller's template. It ends soon after ctx does, with
 // its cause.
-func executeTemplate(ctx context.Context, text string, report Report) (string, error) {
+func executeTemplate(ctx context.Context, text string, data any) (string, error) {
 	if len(text) > maxTemplate {
 		return "", errTemplateSize
 	}
-	t, err := format.Parse("format", text, templateFuncs)
+	t, err := template.New("format").Funcs(templateFuncs).Parse(text)
 	if err != nil {
 		return "", err
 	}
 	var out limited
-	if err := t.Execute(ctx, &out, report); err != nil {
+	if err := executeGuarded(ctx, t, &out, data); err != nil {
 		return "", err
 	}
 	return out.String(), nil
 }
 
 // templateFuncs are json, and the usual functions that make texts, with bounds.
-var templateFuncs = format.Funcs{
-	"json": func(args []any) (any, error) {
+var templateFuncs = template.FuncMap{
+	"json": func(args ...any) (string, error) {
 		if len(args) != 1 {
-			return nil, fmt.Errorf("json takes one argument, not %d", len(args))
+			return "", fmt.Errorf("json takes one argument, not %d", len(args))
 		}
 		if text, ok := args[0].(string); ok && len(text) > maxText {
 			return "", errTooMuch
@@ -66,7 +64,7 @@ var templateFuncs = format.Funcs{
 	"html":     bounded(template.HTMLEscaper),
 	"js":       bounded(template.JSEscaper),
 	"urlquery": bounded(template.URLQueryEscaper),
-	"printf": func(args []any) (any, error) {
+	"printf": func(args ...any) (string, error) {
 		if len(args) == 0 {
 			return "", errors.New("printf needs a format")
 		}
@@ -77,13 +75,13 @@ var templateFuncs = format.Funcs{
 		if wideFormat.MatchString(format) {
 			return "", errTooMuch
 		}
-		return bounded(func(args ...any) string { return fmt.Sprintf(format, args...) })(args[1:])
+		return bounded(func(args ...any) string { return fmt.Sprintf(format, args...) })(args[1:]...)
 	},
 }
 
 // bounded refuses calls whose result could be long.
-func bounded(f func(args ...any) string) func(args []any) (any, error) {
-	return func(args []any) (any, error) {
+func bounded(f func(args ...any) string) func(args ...any) (string, error) {
+	return func(args ...any) (string, error) {
 		total := 0
 		for _, arg := range args {
 			if text, ok := arg.(string); ok {
