@@ -159,16 +159,33 @@ users:
 	}
 	for text, want := range map[string]string{
 		"":                                     "empty",
-		"a: &b c":                              "kubectl config view",
+		"a: &b c":                              "kubectl config use-context",
 		"current-context: x":                   "leads to no cluster",
 		"clusters: []":                         "kubectl config use-context",
 		`{"current-context": "x", "users": 3}`: "cannot unmarshal",
-		"a:\n   b: c\n  d: e":                  "line 3",
-		"- a\n-":                               "line 2",
+		"a:\n   b: c\n  d: e":                  "line 2",
+		"- a\n-":                               "cannot unmarshal",
+		"a: *b":                                "unknown anchor",
 	} {
 		if _, err := client.Kubeconfig(write(t, dir, "bad", text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, should name %q", text, err, want)
 		}
+	}
+}
+
+func TestKubeconfigWithAnchorsAndFlowStyle(t *testing.T) {
+	config, err := client.Kubeconfig(write(t, t.TempDir(), "config", `current-context: &name 2024
+contexts: [{name: *name, context: {cluster: *name, user: *name}}]
+clusters: [{name: *name, cluster: {server: "https://api.invalid", certificate-authority-data: Y2E=, insecure-skip-tls-verify: true}}]
+users:
+- name: *name
+  user:
+    token: >-
+      one
+      two
+`))
+	if err != nil || config.Server != "https://api.invalid" || string(config.CA) != "ca" || !config.Insecure || config.Token != "one two" {
+		t.Errorf("%+v, %v", config, err)
 	}
 }
 

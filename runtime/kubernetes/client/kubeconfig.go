@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"sigs.k8s.io/yaml"
 )
 
 // kubeconfig is the part of the file that is used.
@@ -45,7 +47,7 @@ type credentials struct {
 	Provider  any `json:"auth-provider"`
 }
 
-// Kubeconfig reads the current context of a file that kubectl understands, in YAML as kubectl and kubeadm write it, or in JSON.
+// Kubeconfig reads the current context of a kubeconfig file in YAML or JSON.
 func Kubeconfig(file string) (Config, error) {
 	path, err := filepath.Abs(file)
 	if err != nil {
@@ -79,17 +81,17 @@ func loadKubeconfig(file string) (*kubeconfig, error) {
 }
 
 func parseKubeconfig(text []byte) (*kubeconfig, error) {
-	if !json.Valid(text) {
-		tree, err := parseYAML(string(text))
-		if err != nil {
-			return nil, fmt.Errorf("%w; `kubectl config view --raw --flatten -o json` writes it in a form that is understood", err)
-		}
-		if text, err = json.Marshal(tree); err != nil {
-			return nil, err
-		}
+	var k *kubeconfig
+	var err error
+	if json.Valid(text) { // the YAML parser rejects some JSON, such as the escape \/
+		err = json.Unmarshal(text, &k)
+	} else {
+		err = yaml.Unmarshal(text, &k)
 	}
-	k := &kubeconfig{}
-	return k, json.Unmarshal(text, k)
+	if err == nil && k == nil {
+		err = errors.New("it is empty")
+	}
+	return k, err
 }
 
 // user returns the credentials of a user; they are empty if there is no such user.
