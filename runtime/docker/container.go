@@ -10,17 +10,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/enginelist"
 )
-
-// idLength is the number of hex digits of a container's id; its beginning of shortID digits serves as a name.
-const (
-	idLength = 64
-	shortID  = 12
-)
-
-func fullID(s string) bool {
-	return len(s) == idLength && strings.Trim(s, "0123456789abcdef") == ""
-}
 
 // convert takes from Docker's answer what we want to know. Parts of the answer may be missing: Docker leaves some out
 // for containers that it could not set up.
@@ -79,7 +70,7 @@ func endpoints(c runtime.Container, networks map[string]*network.EndpointSetting
 func aliases(c runtime.Container, n *network.EndpointSettings) []string {
 	var names []string
 	for _, name := range slices.Concat(n.Aliases, n.DNSNames) {
-		if name != c.Name && (len(name) != shortID || !strings.HasPrefix(c.ID, name)) && !slices.Contains(names, name) {
+		if enginelist.IsUserAlias(c, name) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

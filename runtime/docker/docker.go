@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
@@ -17,15 +15,6 @@ import (
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/enginelist"
 )
-
-// Name is what Containers say their engine is, unless Open is given another name.
-const Name = "docker"
-
-// limit ends a call whose context has no earlier deadline, so that a hung engine cannot hold its caller.
-const limit = 30 * time.Second
-
-// refPattern is what Docker allows as a container's name; ids are of it too. Anything else would be another path of the API.
-var refPattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)
 
 var errNoID = errors.New("the engine's answer names no container")
 
@@ -52,9 +41,9 @@ func Open(name, endpoint string) (*Engine, error) {
 	if err := checkEndpoint(endpoint); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return &Engine{name: name, endpoint: endpoint, http: &http.Client{
-		Transport: newTransport(conf), CheckRedirect: client.CheckRedirect,
-	}}, nil
+	transport := enginelist.NewTransport()
+	transport.TLSClientConfig = conf
+	return &Engine{name: name, endpoint: endpoint, http: &http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}}, nil
 }
 
 // Endpoint is where the engine is, as Open was told or found out.
@@ -111,7 +100,7 @@ func (e *Engine) forget(api *client.Client) {
 
 // call does one operation. When the engine has been exchanged behind a client that worked before, it does it once more.
 func (e *Engine) call(ctx context.Context, what string, do func(context.Context, *client.Client) error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
 	defer cancel()
 	for {
 		api, fresh, err := e.client(ctx)
@@ -152,17 +141,17 @@ func (e *Engine) refused(ref string, err error) error {
 	text := strings.ToLower(err.Error())
 	switch {
 	case errdefs.IsNotFound(err), strings.Contains(text, "no such container"):
-		return fmt.Errorf("%s: %q: %w", e.name, ref, runtime.ErrNoContainer)
+		return enginelist.NotFound(e.name, ref)
 	case strings.Contains(text, "multiple ids found"), strings.Contains(text, "more than one result"):
-		return fmt.Errorf("%s: %q begins more than one id: %w", e.name, ref, runtime.ErrNoContainer)
+		return enginelist.Ambiguous(e.name, ref)
 	}
 	return err
 }
 
 // Inspect tells of a container.
 func (e *Engine) Inspect(ctx context.Context, ref string) (runtime.Container, error) {
-	if !refPattern.MatchString(ref) {
-		return runtime.Container{}, fmt.Errorf("%s: %q: %w", e.name, ref, runtime.ErrNoContainer)
+	if err := enginelist.CheckRef(e.name, ref); err != nil {
+		return runtime.Container{}, err
 	}
 	var c runtime.Container
 	err := e.call(ctx, "inspect "+ref, func(ctx context.Context, api *client.Client) (err error) {
@@ -182,7 +171,7 @@ func (e *Engine) inspect(ctx context.Context, api *client.Client, ref string) (r
 		return runtime.Container{}, errNoID
 	}
 	target, shares := strings.CutPrefix(c.NetworkMode, "container:")
-	if !shares || fullID(target) {
+	if !shares || runtime.IsEngineID(target) {
 		return c, nil
 	}
 	// Engines write down the id, but nothing in the API's documentation says that they must.
@@ -214,15 +203,15 @@ func (e *Engine) list(ctx context.Context, api *client.Client) ([]runtime.Contai
 	for i, item := range found.Items {
 		ids[i] = item.ID
 	}
-	return enginelist.Running(ctx, ids, inspectors, func(ctx context.Context, id string) (runtime.Container, error) {
+	return enginelist.Running(ctx, ids, enginelist.Parallel, func(ctx context.Context, id string) (runtime.Container, error) {
 		return e.inspect(ctx, api, id)
 	})
 }
 
 // Kill sends SIGKILL to a container's first process. It is no error if the container does not run.
 func (e *Engine) Kill(ctx context.Context, id string) error {
-	if !refPattern.MatchString(id) {
-		return fmt.Errorf("%s: %q: %w", e.name, id, runtime.ErrNoContainer)
+	if err := enginelist.CheckRef(e.name, id); err != nil {
+		return err
 	}
 	return e.call(ctx, "kill "+id, func(ctx context.Context, api *client.Client) error {
 		_, err := api.ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "KILL"})

@@ -5,13 +5,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/moby/moby/client"
 
@@ -20,9 +17,6 @@ import (
 
 // DefaultEndpoint is where Docker listens unless it is told otherwise.
 const DefaultEndpoint = "unix:///var/run/docker.sock"
-
-// inspectors is how many containers List asks about at once, and how many idle connections are kept for it.
-const inspectors = 8
 
 // fromEnvironment is the endpoint that the docker command would use, with its TLS settings.
 // See https://docs.docker.com/reference/cli/docker/#environment-variables.
@@ -78,13 +72,4 @@ func checkEndpoint(endpoint string) error {
 		return nil
 	}
 	return fmt.Errorf("docker endpoint %q: give unix:///path/of/the.sock or tcp://host:port", endpoint)
-}
-
-// newTransport is what every client of one endpoint gets a copy of.
-func newTransport(conf *tls.Config) *http.Transport {
-	return &http.Transport{
-		DialContext: (&net.Dialer{Timeout: 10 * time.Second}).DialContext, TLSClientConfig: conf,
-		TLSHandshakeTimeout: 10 * time.Second,
-		MaxIdleConns:        inspectors, MaxIdleConnsPerHost: inspectors, IdleConnTimeout: 30 * time.Second,
-	}
 }

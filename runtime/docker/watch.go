@@ -15,9 +15,10 @@ import (
 	"github.com/moby/moby/client"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/enginelist"
 )
 
-var errLimit = errors.New("the engine does not answer")
+var errTimeout = errors.New("the engine does not answer")
 
 // changes are the actions that matter, in Docker's words and in those of Podman's Docker-like API.
 // See https://docs.docker.com/reference/cli/docker/system/events/.
@@ -67,7 +68,7 @@ type stream struct {
 
 // subscribe returns once the engine has accepted the request for events.
 func (e *Engine) subscribe(ctx context.Context, cancel context.CancelCauseFunc) (*stream, error) {
-	timer := time.AfterFunc(limit, func() { cancel(errLimit) })
+	timer := time.AfterFunc(enginelist.CallTimeout, func() { cancel(errTimeout) })
 	defer timer.Stop()
 	var accepted atomic.Bool
 	api, err := e.dial(ctx, client.WithHTTPResponseHook(func(r *http.Response) {

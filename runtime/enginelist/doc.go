@@ -1,5 +1,5 @@
-// Package enginelist is what edges to engines have in common: asking about many containers at once.
+// Package enginelist holds what the clients of container engines share: timeouts, errors for unknown containers, and inspecting many
+// containers at once.
 //
-// Running may be called concurrently; all that it starts has ended when it returns. What an engine's calls look like belongs
-// to its edge.
+// All functions are safe for concurrent use. The requests of an engine's API belong in that engine's package.
 package enginelist

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 
 	"weave.example/weave/runtime"
@@ -17,9 +16,6 @@ import (
 
 // maxAnswer is the largest answer that is read, in bytes: a thousand times what one container takes.
 const maxAnswer = 64 << 20
-
-// refPattern is what Podman allows as a container's name; ids are of it too.
-var refPattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)
 
 // refusal is an error as libpod's API words it.
 // See https://docs.podman.io/en/latest/_static/api.html, ErrorModel.
@@ -36,19 +32,15 @@ func (r *refusal) Error() string {
 	return r.Message
 }
 
-// open makes a request and returns the body of a good answer. endpoint is one of libpod's with a verb for each value.
-func (e *Engine) open(ctx context.Context, method, endpoint string, query url.Values, values ...any) (io.ReadCloser, error) {
-	if err := e.check(ctx); err != nil {
-		return nil, err
-	}
-	r, err := http.NewRequestWithContext(ctx, method, "http://podman/v"+apiVersion+"/libpod"+fmt.Sprintf(endpoint, values...), nil)
+// open sends a request and returns the body of a successful response. path has a %s for each value.
+func (e *Engine) open(ctx context.Context, method, path string, query url.Values, values ...string) (io.ReadCloser, error) {
+	conn, err := e.connection(ctx)
 	if err != nil {
 		return nil, err
 	}
-	r.URL.RawQuery = query.Encode()
-	resp, err := e.do(r)
-	if err != nil && ctx.Err() == nil { // of a service that has gone, if it is back
-		resp, err = e.do(r)
+	resp, err := request(ctx, conn, method, path, query, values...)
+	if err != nil && ctx.Err() == nil { // the socket may have belonged to a service that has restarted since
+		resp, err = request(ctx, conn, method, path, query, values...)
 	}
 	if err != nil {
 		return nil, err
@@ -66,8 +58,8 @@ func (e *Engine) open(ctx context.Context, method, endpoint string, query url.Va
 }
 
 // get reads a whole answer.
-func (e *Engine) get(ctx context.Context, into any, endpoint string, query url.Values, values ...any) error {
-	body, err := e.open(ctx, http.MethodGet, endpoint, query, values...)
+func (e *Engine) get(ctx context.Context, into any, path string, query url.Values, values ...string) error {
+	body, err := e.open(ctx, http.MethodGet, path, query, values...)
 	if err != nil {
 		return err
 	}
@@ -86,22 +78,33 @@ func (e *Engine) unknown(ref string, err error) error {
 	case !errors.As(err, &r):
 		return err
 	case strings.Contains(r.Message, "more than one result"):
-		return fmt.Errorf("%s: %q begins more than one id: %w", e.name, ref, runtime.ErrNoContainer)
+		return enginelist.Ambiguous(e.name, ref)
 	case r.Status == http.StatusNotFound:
-		return fmt.Errorf("%s: %q: %w", e.name, ref, runtime.ErrNoContainer)
+		return enginelist.NotFound(e.name, ref)
 	}
 	return err
 }
 
+// wrap prefixes err with the engine and the operation. If ctx has ended, it reports that instead of err.
+func (e *Engine) wrap(ctx context.Context, op string, err error) error {
+	switch {
+	case err == nil, errors.Is(err, runtime.ErrNoContainer):
+		return err
+	case ctx.Err() != nil:
+		return fmt.Errorf("%s: %s: %s does not answer: %w", e.name, op, e.endpoint, context.Cause(ctx))
+	}
+	return fmt.Errorf("%s: %s: %w", e.name, op, err)
+}
+
 // Inspect tells of a container.
 func (e *Engine) Inspect(ctx context.Context, ref string) (runtime.Container, error) {
-	if !refPattern.MatchString(ref) {
-		return runtime.Container{}, fmt.Errorf("%s: %q: %w", e.name, ref, runtime.ErrNoContainer)
+	if err := enginelist.CheckRef(e.name, ref); err != nil {
+		return runtime.Container{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
 	defer cancel()
 	c, err := e.inspect(ctx, ref)
-	return c, e.named(ctx, "inspect "+ref, err)
+	return c, e.wrap(ctx, "inspect "+ref, err)
 }
 
 func (e *Engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
@@ -117,10 +120,10 @@ func (e *Engine) inspect(ctx context.Context, ref string) (runtime.Container, er
 
 // List tells of the containers that run.
 func (e *Engine) List(ctx context.Context) ([]runtime.Container, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
 	defer cancel()
 	all, err := e.list(ctx)
-	return all, e.named(ctx, "list containers", err)
+	return all, e.wrap(ctx, "list containers", err)
 }
 
 func (e *Engine) list(ctx context.Context) ([]runtime.Container, error) {
@@ -134,15 +137,15 @@ func (e *Engine) list(ctx context.Context) ([]runtime.Container, error) {
 	for i, item := range found {
 		ids[i] = item.ID
 	}
-	return enginelist.Running(ctx, ids, inspectors, e.inspect)
+	return enginelist.Running(ctx, ids, enginelist.Parallel, e.inspect)
 }
 
 // Kill sends SIGKILL to a container's first process. It is no error if the container does not run.
 func (e *Engine) Kill(ctx context.Context, id string) error {
-	if !refPattern.MatchString(id) {
-		return fmt.Errorf("%s: %q: %w", e.name, id, runtime.ErrNoContainer)
+	if err := enginelist.CheckRef(e.name, id); err != nil {
+		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
 	defer cancel()
 	body, err := e.open(ctx, http.MethodPost, "/containers/%s/kill", url.Values{"signal": {"KILL"}}, id)
 	if err == nil {
@@ -152,5 +155,5 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 	if errors.As(err, &r) && (r.Status == http.StatusConflict || r.Cause == "container state improper") {
 		return nil // it does not run
 	}
-	return e.named(ctx, "kill "+id, e.unknown(id, err))
+	return e.wrap(ctx, "kill "+id, e.unknown(id, err))
 }

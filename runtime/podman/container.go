@@ -5,10 +5,8 @@ import (
 	"strings"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/enginelist"
 )
-
-// shortID is how many digits of a container's id Podman takes for one of its names.
-const shortID = 12
 
 // inspected is the part of libpod's answer that we want to know; the field names are Podman's.
 // See https://docs.podman.io/en/latest/_static/api.html, InspectContainerData.
@@ -59,7 +57,7 @@ func (in *inspected) convert(engine string) runtime.Container {
 	}
 	for _, n := range in.NetworkSettings.Networks {
 		for _, name := range n.Aliases {
-			if name != c.Name && (len(name) != shortID || !strings.HasPrefix(c.ID, name)) {
+			if enginelist.IsUserAlias(c, name) {
 				c.Aliases = append(c.Aliases, name)
 			}
 		}

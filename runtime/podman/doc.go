@@ -1,19 +1,15 @@
-// Package podman is the edge to a Podman service, root's or a user's: versions 4 to 6, through its own API (libpod).
+// Package podman is a client of a Podman service, root's or a user's, in versions 4 to 6. It uses Podman's own API, libpod.
 //
-// The few calls that it needs are made here. Podman's own bindings would bring SSH, a logger and twenty modules into the program, need a
-// build tag, and have structs that change their types between Podman's versions.
+// Podman's bindings provide the connection. Responses are decoded into small structs of this package, because the types of
+// Podman's structs differ between its versions.
 //
-// # Nouns
+// An Engine stands for one endpoint. The service behind it may be down, may come and go (systemd starts it on demand, and it exits when
+// idle), and may return as another version.
 //
-//   - An Engine is one socket. The service behind it may be absent, come and go (systemd starts it on demand and Podman
-//     ends it when it is idle), and be another version afterwards.
+// An ssh:// endpoint reaches a socket on this host that weave cannot open itself. As with podman --remote, the key comes from the file
+// in CONTAINER_SSHKEY or from ssh-agent. A service on another host is rejected, because its containers cannot be attached.
 //
-// # Who may call what
+// All methods are safe for concurrent use.
 //
-// All methods may be called concurrently. Only Watch starts a goroutine, and has waited for it when it returns.
-//
-// # What does not belong here
-//
-// What a container's settings ask for (runtime.RequestOf), when to try again after the service has gone, and the hook that
-// Podman runs before a container's process starts.
+// The package does not interpret a container's settings (see runtime.RequestOf), decide when to watch again, or implement Podman's hook.
 package podman

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,9 +20,25 @@ import (
 	"weave.example/weave/runtime/enginetest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// testHome is the home directory of all tests. Podman's code reads HOME only once per process.
+var testHome string
 
-const patience = 20 * time.Second
+func TestMain(m *testing.M) {
+	testHome = must(os.MkdirTemp("", "podman"))
+	os.Setenv("HOME", testHome)
+	code := m.Run()
+	os.RemoveAll(testHome)
+	// After a cancelled ping the bindings sleep for 600 ms, longer than one search waits.
+	if code == 0 && goleak.Find() != nil && goleak.Find() != nil {
+		if err := goleak.Find(); err != nil {
+			fmt.Println(err)
+			code = 1
+		}
+	}
+	os.Exit(code)
+}
+
+const timeout = 20 * time.Second
 
 type answer func(w http.ResponseWriter, r *http.Request, what string)
 
@@ -139,7 +156,7 @@ func TestWatchTellsWhatMatters(t *testing.T) {
 	asked := make(chan error, 1)
 	e := serve(t, func(w http.ResponseWriter, r *http.Request, what string) {
 		at, err := time.Parse(time.RFC3339Nano, r.FormValue("since"))
-		if err == nil && (at.After(time.Now()) || time.Since(at) > patience) {
+		if err == nil && (at.After(time.Now()) || time.Since(at) > timeout) {
 			err = fmt.Errorf("since %v", at)
 		}
 		asked <- err
@@ -199,7 +216,7 @@ func TestSilence(t *testing.T) {
 }
 
 func TestEndpoints(t *testing.T) {
-	for _, bad := range []string{"/run/podman.sock", "unix://", "unix://host/x", "tcp://", "tcp://host", "ssh://a@b", "\x00"} {
+	for _, bad := range []string{"/run/podman.sock", "unix://", "unix://host/x", "tcp://", "tcp://host", "ssh://a@b", "ssh://b/x", "ssh://a@/x", "\x00"} {
 		if _, err := Open("engine", bad); err == nil || !strings.Contains(err.Error(), "engine") {
 			t.Errorf("open %q: %v, want an error", bad, err)
 		}

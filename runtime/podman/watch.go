@@ -11,9 +11,10 @@ import (
 	"time"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/enginelist"
 )
 
-var errLimit = errors.New("the service does not answer")
+var errTimeout = errors.New("the service does not answer")
 
 // changes are the events that matter, in libpod's words.
 // See https://docs.podman.io/en/latest/markdown/podman-events.1.html.
@@ -53,7 +54,7 @@ func (e *Engine) Watch(parent context.Context, out chan<- runtime.Event) error {
 			continue
 		}
 	}
-	e.http.CloseIdleConnections() // whatever ended the stream: the service may be another one now
+	e.Close() // whatever ended the stream: the service may be another one now
 	switch {
 	case parent.Err() != nil:
 		return nil
@@ -65,20 +66,15 @@ func (e *Engine) Watch(parent context.Context, out chan<- runtime.Event) error {
 
 // subscribe returns once the service has accepted the request for events.
 func (e *Engine) subscribe(ctx context.Context, cancel context.CancelCauseFunc) (string, io.ReadCloser, error) {
-	timer := time.AfterFunc(limit, func() { cancel(errLimit) })
+	timer := time.AfterFunc(enginelist.CallTimeout, func() { cancel(errTimeout) })
 	defer timer.Stop()
 	var engine struct{ Version string }
 	if err := e.get(ctx, &engine, "/version", nil); err != nil {
 		return "", nil, err
 	}
-	filters, err := json.Marshal(map[string][]string{
-		"type": {"container"}, "event": {"start", "died", "remove", "rename"},
-	})
-	if err != nil {
-		return "", nil, err
-	}
+	const filters = `{"type":["container"],"event":["start","died","remove","rename"]}`
 	body, err := e.open(ctx, http.MethodGet, "/events", url.Values{
-		"stream": {"true"}, "since": {time.Now().Format(time.RFC3339Nano)}, "filters": {string(filters)},
+		"stream": {"true"}, "since": {time.Now().Format(time.RFC3339Nano)}, "filters": {filters},
 	})
 	return engine.Version, body, err
 }
