@@ -13,17 +13,26 @@ import (
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
-// engineFlags are the flags of launch about container engines.
+// engineFlags returns the options of launch for container engines.
 func engineFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{Name: "runtime", Usage: "container `engines`: docker, podman, docker,podman, none or auto", Value: "auto"},
-		&cli.StringFlag{Name: "docker-api", Usage: "`endpoint` of Docker's API", Value: dockerEndpoint(os.Getenv)},
-		&cli.StringFlag{Name: "podman-api", Usage: "`endpoint` of Podman's API", DefaultText: "Podman's default"},
+	flags := []cli.Flag{
+		&cli.StringFlag{Name: "runtime", Usage: "container `engines`: " + config.EngineChoices() + ", none or auto", Value: "auto"},
+	}
+	for _, e := range config.Engines {
+		api := &cli.StringFlag{Name: e.Name + "-api", Usage: "`endpoint` of " + e.Title + "'s API"}
+		if e.Name == config.EngineDocker {
+			api.Value = dockerEndpoint(os.Getenv)
+		} else {
+			api.DefaultText = e.Title + "'s default"
+		}
+		flags = append(flags, api)
+	}
+	return append(flags,
 		&cli.BoolFlag{Name: "allow-spoof", Usage: "let containers send from addresses that are not theirs"},
 		&cli.StringFlag{Name: "network-policies", Usage: "`kubeconfig` of a cluster whose network policies hold for its pods here"},
 		&cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"},
 		&cli.BoolFlag{Name: "egress", Usage: "without root: give containers a default route through this host"},
-	}
+	)
 }
 
 // dockerEndpoint is where the Docker that the user works with listens. An environment that points at our own proxy
@@ -33,14 +42,17 @@ func dockerEndpoint(getenv func(string) string) string {
 	if strings.HasSuffix(endpoint, "/weave.sock") || strings.HasSuffix(endpoint, ":12375") {
 		endpoint = getenv("ORIG_DOCKER_HOST")
 	}
-	if endpoint == "" {
-		return config.DefaultDocker
-	}
-	return endpoint
+	return cmp.Or(endpoint, config.DefaultDocker)
 }
 
 func readEngineFlags(c *cli.Context) config.EngineFlags {
-	return config.EngineFlags{Runtime: c.String("runtime"), Docker: c.String("docker-api"), Podman: c.String("podman-api")}
+	f := config.EngineFlags{Runtime: c.String("runtime"), Docker: c.String("docker-api"), Others: map[string]string{}}
+	for _, e := range config.Engines {
+		if e.Name != config.EngineDocker {
+			f.Others[e.Name] = c.String(e.Name + "-api")
+		}
+	}
+	return f
 }
 
 // readPodFlags follows a cluster, if there is one.

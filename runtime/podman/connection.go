@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 
@@ -19,14 +18,6 @@ import (
 
 	"weave.example/weave/runtime/enginelist"
 )
-
-// RootEndpoint is the socket of the system's podman.socket unit.
-const RootEndpoint = "unix:///run/podman/podman.sock"
-
-// UserEndpoint returns the socket of a user's podman.socket unit. runtimeDir is the user's XDG_RUNTIME_DIR.
-func UserEndpoint(runtimeDir string) string {
-	return "unix://" + filepath.Join(runtimeDir, "podman", "podman.sock")
-}
 
 // Engine is a client of one Podman service.
 type Engine struct {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -17,21 +18,71 @@ const (
 	EnginePodman = "podman"
 )
 
-// DefaultDocker is where Docker listens unless told otherwise.
+// DefaultDocker is Docker's default endpoint.
 const DefaultDocker = docker.DefaultEndpoint
 
-// EngineFlags are the flags of launch about container engines, as typed.
-type EngineFlags struct {
-	Runtime string // names with commas between, "auto" or "none"
-	Docker  string // endpoint; "" = no Docker
-	Podman  string // endpoint; "" = the user's own
+// Engine describes a kind of container engine.
+type Engine struct {
+	Name   string // in --runtime, --NAME-api, NAME:container, and the name of its command
+	Title  string // in messages
+	Oldest [2]int // major and minor of the oldest supported version
+	SSH    bool   // its endpoint may be ssh://
+
+	// RenamesPlugins is set if a container that a network plugin attached has the engine's name for it, and so follows a rename. CNI
+	// names Docker's containers after their pods instead.
+	RenamesPlugins bool
+
+	// Open returns a client. It does not connect.
+	Open func(name, endpoint string) (runtime.Engine, error)
+
+	// Default returns the endpoint for an empty --NAME-api. If it is nil, an empty option turns the engine off.
+	Default func() string
+
+	// NoService is set for an engine that runs containers without its service. It returns advice for a user who names the container ref
+	// while the service is down.
+	NoService func(endpoint, ref string, rootless bool) string
 }
 
-// EngineConfig says which engines' containers join the network. Without endpoints none do.
+// Engines lists the supported engines, in the order in which they are asked and shown. A new engine needs a row here and a package
+// that implements runtime.Engine.
+var Engines = []Engine{
+	{
+		Name: EngineDocker, Title: "Docker", Oldest: [2]int{20, 10},
+		Open: func(name, endpoint string) (runtime.Engine, error) {
+			if endpoint == os.Getenv("DOCKER_HOST") {
+				endpoint = "" // also use the TLS files that the environment names
+			}
+			return docker.Open(name, endpoint)
+		},
+	},
+	{
+		Name: EnginePodman, Title: "Podman", Oldest: [2]int{4, 0}, SSH: true, RenamesPlugins: true,
+		Open:    func(name, endpoint string) (runtime.Engine, error) { return podman.Open(name, endpoint) },
+		Default: podman.DefaultEndpoint, NoService: podman.NoService,
+	},
+}
+
+// EngineChoices returns the values of --runtime that name engines, for help and errors.
+func EngineChoices() string {
+	var names []string
+	for _, e := range Engines {
+		names = append(names, e.Name)
+	}
+	return strings.Join(names, ", ") + ", " + strings.Join(names, ",")
+}
+
+// EngineFlags holds the engine options of launch, as typed.
+type EngineFlags struct {
+	Runtime string            // comma-separated names, "auto" or "none"
+	Docker  string            // endpoint; "" turns Docker off
+	Others  map[string]string // endpoints of the other engines, by name
+}
+
+// EngineConfig selects the engines whose containers join the network. An engine without an endpoint is not used.
 type EngineConfig struct {
-	Auto   bool   // engines that never answered are not worth a word
-	Docker string // endpoint, unix:///path or tcp://host:port
-	Podman string
+	Auto   bool              // do not mention engines that have never answered
+	Docker string            // endpoint; the proxy and the network driver use it too
+	Others map[string]string // endpoints of the other engines, by name
 
 	Naming           runtime.Naming
 	WithoutDNS       bool
@@ -39,57 +90,58 @@ type EngineConfig struct {
 	NoRewriteHosts   bool
 }
 
-// ParseEngineFlags checks the flags.
+// Endpoint returns the endpoint of an engine, or "" if the engine is not used.
+func (c EngineConfig) Endpoint(name string) string {
+	if name == EngineDocker {
+		return c.Docker
+	}
+	return c.Others[name]
+}
+
+// ParseEngineFlags validates the options and fills in default endpoints.
 func ParseEngineFlags(f EngineFlags) (EngineConfig, error) {
-	var c EngineConfig
 	wanted := strings.Split(f.Runtime, ",")
+	c := EngineConfig{Auto: wanted[0] == "auto", Others: map[string]string{}}
 	for _, name := range wanted {
-		if !slices.Contains([]string{EngineDocker, EnginePodman, "auto", "none"}, name) {
-			return c, fmt.Errorf("invalid --runtime %q, should be docker, podman, docker,podman, auto or none", f.Runtime)
-		}
-		if len(wanted) > 1 && (name == "auto" || name == "none") {
-			return c, fmt.Errorf("invalid --runtime %q: %s stands alone", f.Runtime, name)
-		}
-	}
-	c.Auto = wanted[0] == "auto"
-	if c.Auto || slices.Contains(wanted, EngineDocker) {
-		c.Docker = f.Docker
-	}
-	if c.Auto || slices.Contains(wanted, EnginePodman) {
-		if c.Podman = f.Podman; c.Podman == "" {
-			c.Podman = defaultPodman()
+		if name == "auto" || name == "none" {
+			if len(wanted) > 1 {
+				return c, fmt.Errorf("invalid --runtime %q: %s stands alone", f.Runtime, name)
+			}
+		} else if !slices.ContainsFunc(Engines, func(e Engine) bool { return e.Name == name }) {
+			return c, fmt.Errorf("invalid --runtime %q, should be %s, auto or none", f.Runtime, EngineChoices())
 		}
 	}
-	for flag, endpoint := range map[string]string{"docker-api": c.Docker, "podman-api": c.Podman} {
-		if err := checkEndpoint(endpoint); err != nil {
-			return c, fmt.Errorf("invalid --%s %q, should be unix:///path or tcp://host:port", flag, endpoint)
+	typed := EngineConfig{Docker: f.Docker, Others: f.Others}
+	for _, e := range Engines {
+		if !c.Auto && !slices.Contains(wanted, e.Name) {
+			continue
 		}
-	}
-	if c.Docker == "" && slices.Contains(wanted, EngineDocker) {
-		return c, fmt.Errorf("--runtime=%s needs an endpoint in --docker-api", f.Runtime)
+		endpoint := typed.Endpoint(e.Name)
+		if e.Default != nil {
+			endpoint = cmp.Or(endpoint, e.Default())
+		}
+		if endpoint == "" && !c.Auto {
+			return c, fmt.Errorf("--runtime=%s needs an endpoint in --%s-api", f.Runtime, e.Name)
+		}
+		if err := e.checkEndpoint(endpoint); err != nil {
+			return c, err
+		}
+		if e.Name == EngineDocker {
+			c.Docker = endpoint
+		} else {
+			c.Others[e.Name] = endpoint
+		}
 	}
 	return c, nil
 }
 
-func checkEndpoint(endpoint string) error {
-	if endpoint == "" {
+func (e Engine) checkEndpoint(endpoint string) error {
+	switch scheme, rest, _ := strings.Cut(endpoint, "://"); {
+	case endpoint == "", scheme == "unix" && strings.HasPrefix(rest, "/"), rest != "" && slices.Contains([]string{"tcp", "http", "https"}, scheme):
 		return nil
+	case scheme == "ssh" && rest != "" && e.SSH:
+		_, err := e.Open("invalid --"+e.Name+"-api", endpoint) // the name prefixes the error
+		return err
 	}
-	scheme, rest, ok := strings.Cut(endpoint, "://")
-	if !ok || rest == "" || (scheme == "unix" && !strings.HasPrefix(rest, "/")) || !slices.Contains([]string{"unix", "tcp", "http", "https"}, scheme) {
-		return fmt.Errorf("bad endpoint")
-	}
-	return nil
-}
-
-// defaultPodman is the socket of Podman's service: root's, or the user's own.
-func defaultPodman() string {
-	if os.Geteuid() == 0 {
-		return podman.RootEndpoint
-	}
-	dir := os.Getenv("XDG_RUNTIME_DIR")
-	if dir == "" {
-		dir = fmt.Sprintf("/run/user/%d", os.Geteuid())
-	}
-	return podman.UserEndpoint(dir)
+	return fmt.Errorf("invalid --%s-api %q, should be unix:///path or tcp://host:port", e.Name, endpoint)
 }

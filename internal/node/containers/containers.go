@@ -52,19 +52,19 @@ type Host struct {
 func Open(host Host) (*Containers, error) {
 	cs := newContainers(host)
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
-	for _, e := range []struct{ name, endpoint string }{{config.EngineDocker, cs.Cfg.Engines.Docker}, {config.EnginePodman, cs.Cfg.Engines.Podman}} {
-		if e.endpoint == "" {
+	for _, kind := range config.Engines {
+		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)
+		if endpoint == "" {
 			continue
 		}
-		edge, err := openEngine(e.name, e.endpoint)
-		if err != nil && cs.Cfg.Engines.Auto {
-			cs.Log.Info("container engine left out", "engine", e.name, "err", err)
-			continue
+		switch client, err := kind.Open(kind.Name, endpoint); {
+		case err == nil:
+			cs.engines = append(cs.engines, newEngine(kind, endpoint, client, cs.Cfg, cs.Log))
+		case cs.Cfg.Engines.Auto:
+			cs.Log.Info("container engine left out", "engine", kind.Name, "err", err)
+		default:
+			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("container engine %s at %s: %w", e.name, e.endpoint, err)
-		}
-		cs.engines = append(cs.engines, newEngine(e.name, e.endpoint, edge, cs.Cfg, cs.Log))
 	}
 	if err := cs.load(); err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func newContainers(host Host) *Containers {
 // engine finds one by its name; nil if it is not wanted.
 func (cs *Containers) engine(name string) *engine {
 	for _, e := range cs.engines {
-		if e.name == name {
+		if e.Name == name {
 			return e
 		}
 	}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -19,6 +21,7 @@ import (
 const (
 	engineRetryMin = 200 * time.Millisecond // after the engine went
 	engineRetryMax = 5 * time.Second
+	sshRetryMax    = time.Minute      // ssh servers ban clients whose logins fail often
 	engineSteady   = 10 * time.Second // a connection that lasted so long was a good one
 	listTimeout    = 30 * time.Second
 	firstTimeout   = 15 * time.Second // from the launch to an engine's first answer
@@ -29,7 +32,7 @@ const (
 //
 //	away --Watch tells Watching--> connected (List, then events) --Watch ends--> away
 type engine struct {
-	name     string
+	config.Engine
 	endpoint string
 	auto     bool // nobody asked for it by name
 	rootless bool // so are we
@@ -44,16 +47,10 @@ type engine struct {
 	reached  chan struct{} // closed when it answers for the first time
 }
 
-// listener is told what happens to an engine's containers.
-type listener interface {
-	event(e *engine, ev runtime.Event)
-	resync(ctx context.Context, e *engine, running []runtime.Container)
-}
-
-func newEngine(name, endpoint string, edge runtime.Engine, cfg config.Config, log *slog.Logger) *engine {
+func newEngine(kind config.Engine, endpoint string, edge runtime.Engine, cfg config.Config, log *slog.Logger) *engine {
 	l := &engine{
-		name: name, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, edge: edge,
-		log: log.With("part", "engine", "engine", name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
+		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, edge: edge,
+		log: log.With("part", "engine", "engine", kind.Name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
 	}
 	l.endTry = sync.OnceFunc(func() { close(l.tried) })
 	l.state.Store(&engineState{reason: "not asked yet"})
@@ -68,13 +65,16 @@ type engineState struct {
 }
 
 // run tells to what happens until ctx ends.
-func (l *engine) run(ctx context.Context, to listener) error {
-	wait := engineRetryMin
+func (l *engine) run(ctx context.Context, to *Engines) {
+	wait, maxWait := engineRetryMin, engineRetryMax
+	if l.overSSH() {
+		maxWait = sshRetryMax
+	}
 	for {
 		began := time.Now()
 		err := l.watch(ctx, to)
 		if ctx.Err() != nil {
-			return nil
+			return
 		}
 		l.away(err)
 		l.endTry()
@@ -87,12 +87,14 @@ func (l *engine) run(ctx context.Context, to listener) error {
 		}
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-time.After(wait):
 		}
-		wait = min(wait*3/2, engineRetryMax)
+		wait = min(wait*3/2, maxWait)
 	}
 }
+
+func (l *engine) overSSH() bool { return strings.HasPrefix(l.endpoint, "ssh://") }
 
 // absent tells that nothing is at the engine's socket.
 func (l *engine) absent() bool {
@@ -122,7 +124,7 @@ func (l *engine) away(err error) {
 }
 
 // watch hands on what happens until the engine goes.
-func (l *engine) watch(ctx context.Context, to listener) error {
+func (l *engine) watch(ctx context.Context, to *Engines) error {
 	if err := foreign(l.endpoint, l.rootless); err != nil {
 		return err
 	}
@@ -160,7 +162,7 @@ func drain(events <-chan runtime.Event, failed <-chan error) {
 	}
 }
 
-func (l *engine) take(ctx context.Context, to listener, ev runtime.Event) error {
+func (l *engine) take(ctx context.Context, to *Engines, ev runtime.Event) error {
 	if ev.Change != runtime.Watching {
 		to.event(l, ev)
 		return nil
@@ -193,13 +195,11 @@ func (l *engine) awaitState(ctx context.Context) *engineState {
 // inspect asks an engine that answers.
 func (l *engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
 	if s := l.state.Load(); !s.connected {
-		return runtime.Container{}, fmt.Errorf("%s is not reachable: %s", l.name, s.reason)
+		return runtime.Container{}, fmt.Errorf("%s is not reachable: %s", l.Name, s.reason)
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	c, err := l.edge.Inspect(ctx, ref)
-	c.Engine = l.name
-	return c, err
+	return l.edge.Inspect(ctx, ref)
 }
 
 // Report is what status and report show; nil where there is nothing to show.
@@ -211,7 +211,7 @@ func (cs *Containers) Report() *api.Runtime {
 			continue
 		}
 		out.Engines = append(out.Engines, api.Engine{
-			Name: l.name, Endpoint: l.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason,
+			Name: l.Name, Endpoint: l.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason,
 		})
 	}
 	if len(out.Engines) == 0 {
@@ -223,4 +223,21 @@ func (cs *Containers) Report() *api.Runtime {
 // quietYet tells of an engine that nobody asked for and that never answered.
 func (l *engine) quietYet(s *engineState) bool {
 	return l.auto && s.version == "" && !s.connected
+}
+
+// foreign tells why a user's daemon has no use for an engine that runs as somebody
+// else: it cannot enter that engine's containers. nil = it has.
+func foreign(endpoint string, rootless bool) error {
+	path, isUnix := strings.CutPrefix(endpoint, "unix://")
+	if !rootless || !isUnix {
+		return nil
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil // who connects says what is wrong
+	}
+	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() {
+		return fmt.Errorf("%s is another user's engine, whose containers only root's weave can attach", path)
+	}
+	return nil
 }

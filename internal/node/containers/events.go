@@ -59,7 +59,7 @@ func (es *Engines) Run(ctx context.Context) error {
 	es.mu.Unlock()
 	var loops sync.WaitGroup
 	for _, l := range es.cs.engines {
-		loops.Go(func() { _ = l.run(ctx, es) })
+		loops.Go(func() { l.run(ctx, es) })
 	}
 	loops.Wait()
 	<-ctx.Done()
@@ -201,7 +201,6 @@ func (es *Engines) started(ctx context.Context, l *engine, id string) error {
 		es.log.Warn("a container cannot be looked at", "id", id, "err", err)
 		return err
 	}
-	c.Engine = l.name
 	es.refused.note(id, nil)
 	err = es.joinStarted(ctx, c)
 	switch {
@@ -250,10 +249,9 @@ func (es *Engines) resync(ctx context.Context, l *engine, running []runtime.Cont
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
-		c.Engine = l.name
 		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.insist(ctx, l, c) })
 	}
-	for _, id := range es.cs.of(l.name) {
+	for _, id := range es.cs.of(l.Name) {
 		if alive[id] {
 			continue
 		}
@@ -282,7 +280,6 @@ func (es *Engines) insist(ctx context.Context, l *engine, c runtime.Container) e
 		wait = wait * 3 / 2
 		if now, err := l.edge.Inspect(ctx, c.ID); err == nil {
 			c = now
-			c.Engine = l.name
 		}
 		if !c.Running {
 			return nil
@@ -299,7 +296,6 @@ func (es *Engines) died(ctx context.Context, l *engine, id string) error {
 	}
 	c, err := l.edge.Inspect(ctx, id)
 	if err == nil && c.Running {
-		c.Engine = l.name
 		return es.joinStarted(ctx, c)
 	}
 	es.cs.stopNames(ctx, id)

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"os/exec"
 	"strconv"
 	"strings"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -109,21 +107,21 @@ func (cs *Containers) findContainer(ctx context.Context, ref string) (found *run
 		}
 		look := ref
 		if named {
-			if look = rest; only != l.name {
+			if look = rest; only != l.Name {
 				continue
 			}
 		}
 		var c runtime.Container
 		var err error
-		if state.connected || l.name != config.EnginePodman {
+		if state.connected || l.NoService == nil {
 			c, err = l.inspect(ctx, look)
-		} else if c, err = cs.attachedAs(look); err != nil {
-			answers = append(answers, l.withoutService(look))
+		} else if c, err = cs.attachedAs(l, look); err != nil {
+			answers = append(answers, l.advice(state, look))
 			continue
 		}
 		switch {
 		case errors.Is(err, runtime.ErrNoContainer):
-			answers = append(answers, "asked "+l.name)
+			answers = append(answers, "asked "+l.Name)
 		case err != nil:
 			answers = append(answers, err.Error())
 		case found != nil && found.ID != c.ID && found.Running != c.Running: // what runs is what is meant
@@ -132,7 +130,7 @@ func (cs *Containers) findContainer(ctx context.Context, ref string) (found *run
 			}
 		case found != nil && found.ID != c.ID:
 			return nil, "", api.BadRequest(fmt.Sprintf("both %s and %s have a container %s: say %s:%s or %s:%s",
-				found.Engine, l.name, ref, found.Engine, ref, l.name, ref))
+				found.Engine, l.Name, ref, found.Engine, ref, l.Name, ref))
 		default:
 			found = &c
 		}
@@ -143,19 +141,27 @@ func (cs *Containers) findContainer(ctx context.Context, ref string) (found *run
 // installed tells whether the host has an engine that needs no service to run containers, which therefore are there while nobody
 // answers for them.
 func (l *engine) installed() bool {
-	if l.name != config.EnginePodman {
+	if l.NoService == nil {
 		return false
 	}
-	_, err := exec.LookPath(config.EnginePodman)
+	_, err := exec.LookPath(l.Name)
 	return err == nil
+}
+
+// advice explains to the user why the container ref cannot be looked up while the engine's service is not connected.
+func (l *engine) advice(s *engineState, ref string) string {
+	if l.overSSH() { // the login may have failed while the service is up
+		return fmt.Sprintf("%s is not reachable: %s", l.Name, s.reason)
+	}
+	return l.NoService(l.endpoint, ref, l.rootless)
 }
 
 // shortID is how many digits of a container's id engines show.
 const shortID = 12
 
 // attachedAs finds a container of Podman's that its hook had attached: as much of it as is known without Podman's service.
-func (cs *Containers) attachedAs(ref string) (runtime.Container, error) {
-	for _, id := range cs.of(config.EnginePodman) {
+func (cs *Containers) attachedAs(l *engine, ref string) (runtime.Container, error) {
+	for _, id := range cs.of(l.Name) {
 		r, ok := cs.recall(id)
 		if !ok || r.Name != ref && (len(ref) < shortID || !strings.HasPrefix(id, ref)) {
 			continue
@@ -166,19 +172,6 @@ func (cs *Containers) attachedAs(ref string) (runtime.Container, error) {
 		}
 	}
 	return runtime.Container{}, runtime.ErrNoContainer
-}
-
-// withoutService says what to do about a container of Podman's: only its service knows it by name.
-func (l *engine) withoutService(ref string) string {
-	start := "systemctl enable --now podman.socket"
-	if l.rootless {
-		start = "systemctl --user enable --now podman.socket"
-	}
-	if _, err := os.Stat("/run/systemd/system"); err != nil { // sd_booted(3)
-		start = "podman system service --time 0 " + l.endpoint + " &"
-	}
-	return fmt.Sprintf("Podman's service does not answer at %s: start it with '%s', or give the pid that 'podman inspect -f {{.State.Pid}} %s' prints",
-		l.endpoint, start, ref)
 }
 
 // placeOf is where a container is.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -186,4 +187,11 @@ func (cs *Containers) routes(multicast bool) []netip.Prefix {
 		routes = append(routes, runtime.ServiceRange())
 	}
 	return routes
+}
+
+// inUserNamespace tells that even root of this host is somebody else to the kernel,
+// as in an unprivileged LXC container (user_namespaces(7)).
+func inUserNamespace() bool {
+	ids, err := os.ReadFile("/proc/self/uid_map")
+	return err == nil && strings.Join(strings.Fields(string(ids)), " ") != "0 0 4294967295"
 }

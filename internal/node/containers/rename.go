@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 )
 
@@ -20,8 +19,8 @@ func (cs *Containers) followRename(ctx context.Context, l *engine, id, was strin
 	}
 	defer release()
 	c, err := l.edge.Inspect(ctx, id)
-	if c.Engine = l.name; err == nil {
-		err = cs.rename(ctx, c, was)
+	if err == nil {
+		err = cs.rename(ctx, l, c, was)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {
 		cs.Log.Warn("a renamed container has not got its new name", "id", id, "err", err)
@@ -30,7 +29,7 @@ func (cs *Containers) followRename(ctx context.Context, l *engine, id, was strin
 
 // rename replaces the name that was derived from a container's earlier one: was, or for "" the recorded one.
 // Aliases and names added by hand stay.
-func (cs *Containers) rename(ctx context.Context, c runtime.Container, was string) error {
+func (cs *Containers) rename(ctx context.Context, l *engine, c runtime.Container, was string) error {
 	release, err := cs.Hold(ctx, c.ID)
 	if err != nil {
 		return err
@@ -41,7 +40,8 @@ func (cs *Containers) rename(ctx context.Context, c runtime.Container, was strin
 		r, known = record{Engine: c.Engine, Name: c.Name, Ident: c.ID}, true
 	}
 	was = cmp.Or(was, r.Name)
-	if !known || was == c.Name || c.Infra || cmp.Or(r.Engine, config.EnginePodman) != c.Engine { // CNI names Docker's containers after their pods
+	owned := r.Engine == l.Name || r.Engine == "" && l.RenamesPlugins
+	if !known || was == c.Name || c.Infra || !owned {
 		return nil
 	}
 	now := cs.ownNames(runtime.Container{Name: c.Name, Labels: c.Labels})
