@@ -35,8 +35,7 @@ func engineFlags() []cli.Flag {
 	)
 }
 
-// dockerEndpoint is where the Docker that the user works with listens. An environment that points at our own proxy
-// says where it pointed before.
+// dockerEndpoint returns the endpoint of the user's Docker. If DOCKER_HOST points at weave's proxy, ORIG_DOCKER_HOST has the original.
 func dockerEndpoint(getenv func(string) string) string {
 	endpoint := getenv("DOCKER_HOST")
 	if strings.HasSuffix(endpoint, "/weave.sock") || strings.HasSuffix(endpoint, ":12375") {
@@ -55,7 +54,7 @@ func readEngineFlags(c *cli.Context) config.EngineFlags {
 	return f
 }
 
-// readPodFlags follows a cluster, if there is one.
+// readPodFlags configures network policies if a kubeconfig is given.
 func readPodFlags(c *cli.Context, cfg *config.Config) error {
 	file := c.String("network-policies")
 	if file == "" {
@@ -76,7 +75,7 @@ func readPodFlags(c *cli.Context, cfg *config.Config) error {
 	return nil
 }
 
-// attachHostFlags are those of attach about a container's /etc/hosts.
+// attachHostFlags returns the options of attach for a container's /etc/hosts.
 func attachHostFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "rewrite-hosts", Usage: "write the container's /etc/hosts"},

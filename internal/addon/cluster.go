@@ -14,25 +14,25 @@ import (
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
-// mapName is the ConfigMap with what all nodes agree on.
+// mapName is the name of the ConfigMap that holds the settings shared by all nodes.
 const mapName = "weave"
 
-// Cluster is what the API server knows.
+// Cluster reads the cluster's state from the API server.
 type Cluster struct {
 	Client *client.Client
-	Node   string // this one's name
-	// Routes finds a route of this node into a range; "" if it has none.
+	Node   string // name of this node
+	// Routes returns a route of this node that overlaps a range, or "".
 	Routes func(netip.Prefix) string
-	NoV6   bool // pods do not get IPv6 addresses of the cluster's: the user chose others, or none
+	NoV6   bool // pods get no IPv6 addresses from the cluster's range, because the user chose another range or none
 }
 
-// Plan is what a daemon is to be told at its start.
+// Plan holds the settings that the daemon starts with.
 type Plan struct {
 	Peers []string
-	Range netip.Prefix // of pods
-	Part  netip.Prefix // of the range, for this node's pods; invalid: all of it
+	Range netip.Prefix // IPv4 range of all pods
+	Part  netip.Prefix // the part of Range for this node's pods; invalid means all of it
 
-	Range6 netip.Prefix // of pods' IPv6 addresses; invalid: the cluster has none
+	Range6 netip.Prefix // IPv6 range of all pods; invalid if the cluster has none
 	Part6  netip.Prefix // this node's IPv6 podCIDR, if it has one
 }
 
@@ -45,7 +45,7 @@ type list[T any] struct {
 	Items []T `json:"items"`
 }
 
-// Plan asks the API server. A valid wanted is the range that somebody chose.
+// Plan derives a plan from the API server's objects. wanted, if valid, is the range that the user chose.
 func (c *Cluster) Plan(ctx context.Context, wanted netip.Prefix) (Plan, error) {
 	var nodes list[*kubernetes.Node]
 	if err := c.Client.Get(ctx, "/api/v1/nodes", &nodes); err != nil {
@@ -78,7 +78,7 @@ func (c *Cluster) mapPath() string {
 	return "/api/v1/namespaces/" + c.Client.Namespace() + "/configmaps/" + mapName
 }
 
-// agreed is the range that all nodes have: the first of them chooses it, unless somebody did.
+// agreed returns the IPv4 range that all nodes share. The first node chooses it, unless the user did.
 func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error) {
 	path := c.mapPath()
 	for {
@@ -98,13 +98,13 @@ func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error)
 			return r, err
 		}
 		choice := configMap{Meta: kubernetes.Meta{Name: mapName, ResourceVersion: m.ResourceVersion}, Data: map[string]string{"range": r.String()}}
-		if err = c.Client.Patch(ctx, path, choice, nil); !client.Is(err, http.StatusConflict) { // on which another node was faster
+		if err = c.Client.Patch(ctx, path, choice, nil); !client.Is(err, http.StatusConflict) { // a conflict means that another node was faster
 			return r, err
 		}
 	}
 }
 
-// facts collects what there is to know of ranges. Some of it is there in some clusters only.
+// facts collects the cluster's ranges. Some of its sources exist only in some clusters.
 func (c *Cluster) facts(ctx context.Context, nodes []*kubernetes.Node) (Facts, error) {
 	f := Facts{Routes: c.Routes, V6: facts6(nodes, c.Node)}
 	var parts []netip.Prefix
@@ -144,7 +144,7 @@ func (c *Cluster) facts(ctx context.Context, nodes []*kubernetes.Node) (Facts, e
 	return f, nil
 }
 
-// optional gets what not every cluster has, or lets us see.
+// optional gets an object. It is no error if the object is missing or access is forbidden.
 func (c *Cluster) optional(ctx context.Context, path string, into any) error {
 	err := c.Client.Get(ctx, path, into)
 	if client.Is(err, http.StatusNotFound) || client.Is(err, http.StatusForbidden) {
@@ -153,23 +153,23 @@ func (c *Cluster) optional(ctx context.Context, path string, into any) error {
 	return err
 }
 
-// await is Client.Get that goes on until the API server answers.
+// await is like Client.Get but retries until the API server is available.
 func (c *Cluster) await(ctx context.Context, path string, into any) error {
 	for {
 		err := c.Client.Get(ctx, path, into)
-		if !Away(err) {
+		if !unavailable(err) {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// Away tells an API server that cannot be asked now from one that refuses, or an answer that is wrong.
-func Away(err error) bool {
+// unavailable reports whether err means that the API server cannot answer now, as opposed to a refusal or a malformed response.
+func unavailable(err error) bool {
 	if s := (*client.StatusError)(nil); errors.As(err, &s) {
 		return s.Code >= http.StatusInternalServerError || s.Code == http.StatusTooManyRequests
 	}

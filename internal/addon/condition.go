@@ -8,8 +8,8 @@ import (
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
-// available clears the condition NetworkUnavailable, by which some clouds keep pods off a node until its network is there.
-func (c *Cluster) available(ctx context.Context) error {
+// markAvailable clears the node's condition NetworkUnavailable. Some clouds set it to keep pods off a node until its network is ready.
+func (c *Cluster) markAvailable(ctx context.Context) error {
 	const condition = "NetworkUnavailable"
 	path := "/api/v1/nodes/" + c.Node
 	for {
@@ -35,7 +35,7 @@ func (c *Cluster) available(ctx context.Context) error {
 		if !changed {
 			return nil
 		}
-		err := c.Client.Patch(ctx, path+"/status", node, nil) // a list is replaced as a whole, so the version must be the one that was read
+		err := c.Client.Patch(ctx, path+"/status", node, nil) // the patch replaces the whole list, so it carries the version that was read
 		if !client.Is(err, http.StatusConflict) {
 			return err
 		}

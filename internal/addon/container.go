@@ -6,10 +6,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sysctls is read-only in containers without all privileges.
+// sysctls is mounted read-only in unprivileged containers.
 const sysctls = "/proc/sys"
 
-// WritableSysctls makes the sysctls writable for this process and those that it starts. The daemon sets some of the node's, and of pods'.
+// WritableSysctls makes /proc/sys writable for this process and its children. The daemon sets sysctls of the node and of pods.
 func WritableSysctls() error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(sysctls, &fs); err != nil {

@@ -1,25 +1,23 @@
-// Package addon makes weave the network of a Kubernetes cluster: what `weave kube` does beside the daemon, in each pod of a DaemonSet.
+// Package addon makes weave the network of a Kubernetes cluster. It is the part of `weave kube` that runs next to the daemon, in each pod
+// of a DaemonSet.
 //
-// # Nouns
+//   - A Cluster reads the nodes and the ranges of services and pods from the API server.
+//   - A Planner derives the node's ranges and peers, or uses those of the last start while the API server is unavailable.
+//   - A Watch updates the running daemon: its peers, the addresses that it takes over, and its passwords.
+//   - A Probe reports to the kubelet whether the node's network works, and if not, why.
 //
-//   - A Cluster is what the API server says: nodes, the ranges of services and pods.
-//   - A Planner gets a node's ranges and peers from it, or from the last start while it is away.
-//   - A Watch follows it, and tells the daemon: whom to connect to, whose addresses to take over, which passwords count.
-//   - A Probe answers the kubelet: whether this node's network works, and if not, why.
+// # Events
 //
-// # What happens when…
+//	the cluster is new          the first pod chooses a range of each family and writes them to the ConfigMap weave
+//	a node is added             the daemons connect to its address
+//	a node is deleted           the daemons stop connecting to it and take over its addresses
+//	the API server is down      nothing changes
+//	the Secret changes          new passwords are accepted; removed ones are retired once all hosts accept the remaining ones
+//	the DaemonSet is updated    the new pod waits for the old one to exit and continues with its state
+//	the DaemonSet is deleted    the pod removes weave from the node as it exits
 //
-//	the cluster is new                 the first pod chooses a range of each family and writes them into the ConfigMap weave for the others
-//	a node is there, or gone           its address becomes a target, or none; who is gone for good is removed from the ring of addresses
-//	the API server is away             everything stays as it was
-//	the Secret changes                 what is new in it is accepted; what is not in it any more is retired once all hosts accept the rest
-//	the DaemonSet is updated           the new pod waits for the old one's end, and goes on where that was
-//	the DaemonSet is deleted           the pod takes everything of weave's away from the node as it ends
+// Watch.Run may be called only once. Probe.Set is safe for concurrent use.
 //
-// # Who may call what
-//
-// A Watch has one Run. Probe.Set may be called by all.
-//
-// # What does not belong here: how frames and addresses are handled (the daemon, asked by internal/api), what containers get (the CNI
-// plugin), who may talk to whom (network policies).
+// Frames and addresses are handled by the daemon (reached through internal/api), pods' interfaces by the CNI plugin, and network policies by
+// package podpolicies.
 package addon

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 )
 
-// Memory is what a node keeps of its cluster, for starts without an API server: files in a directory of their own.
+// Memory is a directory in which a node caches the cluster's state, so that it can start without the API server.
 type Memory struct{ Dir string }
 
 const (
@@ -15,15 +15,15 @@ const (
 	nodesFile = "nodes.json"
 )
 
-// SavePlan keeps a Plan.
-func (m Memory) SavePlan(p Plan) error { return m.save(planFile, p) }
+// savePlan saves p.
+func (m Memory) savePlan(p Plan) error { return m.save(planFile, p) }
 
-// Plan is the last one that was saved, if any was.
+// Plan returns the last saved plan, if any.
 func (m Memory) Plan() (p Plan, known bool) {
 	return p, m.load(planFile, &p) == nil && p.Range.IsValid()
 }
 
-// nodes are the names of all nodes that there ever were.
+// nodes returns the names of all nodes ever seen.
 func (m Memory) nodes() map[string]bool {
 	seen := map[string]bool{}
 	if m.load(nodesFile, &seen) != nil {
@@ -32,7 +32,7 @@ func (m Memory) nodes() map[string]bool {
 	return seen
 }
 
-// Remove forgets everything.
+// Remove deletes the directory.
 func (m Memory) Remove() error { return os.RemoveAll(m.Dir) }
 
 func (m Memory) load(name string, into any) error {

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/runtime/kubernetes"
 )
 
-// address is where other nodes reach a node: its first internal address, or else an external one.
+// address returns the address at which other nodes reach n: its first internal address, or else an external one.
 func address(n *kubernetes.Node) (netip.Addr, bool) {
 	for _, kind := range []string{"InternalIP", "ExternalIP"} {
 		for _, a := range n.Status.Addresses {
@@ -23,16 +23,16 @@ func address(n *kubernetes.Node) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// runs tells whether weave can run on a node.
-func runs(n *kubernetes.Node) bool {
+// canRunWeave reports whether weave can run on a node.
+func canRunWeave(n *kubernetes.Node) bool {
 	return cmp.Or(n.Labels["kubernetes.io/os"], "linux") == "linux" && n.Labels["type"] != "virtual-kubelet"
 }
 
-// targets are the addresses of all nodes but one; never nil.
+// targets returns the sorted addresses of all nodes except self. The result is never nil.
 func targets(nodes []*kubernetes.Node, self string) []string {
 	out := []string{}
 	for _, n := range nodes {
-		if a, ok := address(n); ok && n.Name != self && runs(n) {
+		if a, ok := address(n); ok && n.Name != self && canRunWeave(n) {
 			out = append(out, a.String())
 		}
 	}
@@ -46,9 +46,9 @@ type owner struct {
 	Reachable      bool
 }
 
-// gone finds the owners that were nodes and are none any more, or were reinstalled and have come back as another peer. Hosts that never were
-// nodes stay: somebody else joined them to the network.
-func gone(owners []owner, wereNodes map[string]bool, nodes []*kubernetes.Node) []owner {
+// gone returns the owners whose nodes were deleted, or were reinstalled and have returned as another peer. It skips hosts that never were
+// nodes, because the add-on did not connect them.
+func gone(owners []owner, everSeen map[string]bool, nodes []*kubernetes.Node) []owner {
 	isNode := map[string]bool{}
 	for _, n := range nodes {
 		isNode[n.Name] = true
@@ -58,9 +58,9 @@ func gone(owners []owner, wereNodes map[string]bool, nodes []*kubernetes.Node) [
 		here[o.Nickname] = here[o.Nickname] || o.Reachable
 	}
 	return slices.DeleteFunc(slices.Clone(owners), func(o owner) bool {
-		if o.Reachable || !wereNodes[o.Nickname] {
+		if o.Reachable || !everSeen[o.Nickname] {
 			return true
 		}
-		return isNode[o.Nickname] && !here[o.Nickname] // it reboots, or is cut off
+		return isNode[o.Nickname] && !here[o.Nickname] // it is rebooting or partitioned
 	})
 }

@@ -33,7 +33,7 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-// Addresses are taken over from nodes that are no nodes any more, and from nobody else.
+// Addresses are taken over only from deleted nodes.
 func TestGone(t *testing.T) {
 	owners := []owner{
 		{"01", "here", true},
@@ -44,9 +44,9 @@ func TestGone(t *testing.T) {
 		{"06", "reinstalled", false},
 		{"07", "reinstalled", true},
 	}
-	were := map[string]bool{"here": true, "reboots": true, "deleted": true, "drained": true, "reinstalled": true}
+	everSeen := map[string]bool{"here": true, "reboots": true, "deleted": true, "drained": true, "reinstalled": true}
 	now := []*kubernetes.Node{node("here"), node("reboots"), node("reinstalled")}
-	got := gone(owners, were, now)
+	got := gone(owners, everSeen, now)
 	if !slices.Equal(got, []owner{{"03", "deleted", false}, {"06", "reinstalled", false}}) {
 		t.Error(got)
 	}

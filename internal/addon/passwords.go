@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// ReadPasswords reads a file of a Secret: one password a line. Without the file there are none.
+// ReadPasswords reads a Secret's file with one password per line. A missing file means no passwords.
 func ReadPasswords(file string) ([]string, error) {
 	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -29,12 +29,12 @@ func ReadPasswords(file string) ([]string, error) {
 	return out, nil
 }
 
-// followPasswords has the daemon accept what the file says, beside what it accepted before, and nothing else once the other nodes do, too. A
-// daemon that has just started has to meet them first.
+// followPasswords makes the daemon accept the file's passwords in addition to its current ones. It retires the old ones once the other
+// nodes accept the new ones too. It waits before that, because a daemon that has just started has yet to connect to those nodes.
 func (w *Watch) followPasswords(ctx context.Context) {
 	var want []string
 	var since time.Time
-	told, settled := false, true
+	sent, settled := false, true
 	tick := time.NewTicker(w.Every)
 	defer tick.Stop()
 	for {
@@ -44,11 +44,11 @@ func (w *Watch) followPasswords(ctx context.Context) {
 			want, settled = nil, true
 			w.Log.Warn("the Secret has no password any more: the one before stays, as a network does not go back to clear text")
 		default:
-			want, since, told, settled = now, time.Now(), false, false
+			want, since, sent, settled = now, time.Now(), false, false
 		}
-		if only := time.Since(since) > passwordsKept*w.Every; !settled && (only || !told) {
+		if only := time.Since(since) > passwordsKept*w.Every; !settled && (only || !sent) {
 			waiting, err := w.follow(ctx, want, only)
-			told = told || err == nil
+			sent = sent || err == nil
 			settled = only && err == nil && waiting == ""
 		}
 		select {
@@ -59,11 +59,11 @@ func (w *Watch) followPasswords(ctx context.Context) {
 	}
 }
 
-// passwordsKept is how long passwords are accepted at least that are not in the file any more, in looks at it.
+// passwordsKept is the minimum number of polls for which a password is still accepted after its removal from the file.
 const passwordsKept = 6
 
 func (w *Watch) follow(ctx context.Context, want []string, only bool) (waiting string, err error) {
-	call, cancel := context.WithTimeout(ctx, callLimit)
+	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	waiting, err = w.Daemon.FollowPasswords(call, want, only)
 	if err != nil && ctx.Err() == nil {

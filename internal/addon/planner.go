@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// apiPatience is how long a node that remembers a plan waits for the API server.
-	apiPatience = 5 * time.Second
-	apiRetry    = 2 * time.Second
+	// apiTimeout is how long a node with a saved plan waits for the API server.
+	apiTimeout = 5 * time.Second
+	apiRetry   = 2 * time.Second
 )
 
 // Planner gets the plan that a daemon starts with.
@@ -21,19 +21,19 @@ type Planner struct {
 	Log     *slog.Logger
 	Wanted  netip.Prefix // the range that the user chose, if valid
 
-	remembered *Plan // what First returned, if the API server was away
+	saved *Plan // the saved plan that First returned because the API server was unavailable
 }
 
-// First asks the API server for the plan. If that is away, a node that ran before gets its last plan; a new one waits.
+// First gets the plan from the API server. If the server is unavailable, a node that has run before uses its last plan; a new node waits.
 func (p *Planner) First(ctx context.Context) (Plan, error) {
 	defer p.Probe.Set("api", "")
 	last, known := p.Memory.Plan()
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if known {
-		defer time.AfterFunc(apiPatience, cancel).Stop()
+		defer time.AfterFunc(apiTimeout, cancel).Stop()
 	}
-	plan, err := p.ask(asking, func(err error) {
+	plan, err := p.fetch(asking, func(err error) {
 		if p.Probe.Set("api", "waiting for the API server: "+err.Error()) {
 			p.Log.Warn("waiting for the API server", "err", err)
 		}
@@ -41,40 +41,40 @@ func (p *Planner) First(ctx context.Context) (Plan, error) {
 	switch {
 	case ctx.Err() != nil:
 		return Plan{}, ctx.Err()
-	case Away(err):
+	case unavailable(err):
 		p.Log.Warn("the API server is away; going on with the nodes and the range of the last start", "err", err)
-		p.remembered = &last
+		p.saved = &last
 		return last, nil
 	}
 	return plan, err
 }
 
-// Outdated reports whether First returned a remembered plan whose ranges the cluster no longer has. It waits for the API server.
+// Outdated reports whether First returned a saved plan whose ranges the cluster no longer has. It waits for the API server.
 func (p *Planner) Outdated(ctx context.Context) bool {
-	last := p.remembered
+	last := p.saved
 	if last == nil {
 		return false
 	}
-	now, err := p.ask(ctx, func(error) {})
+	now, err := p.fetch(ctx, func(error) {})
 	if err != nil && ctx.Err() == nil {
 		p.Log.Warn("the ranges of the last start stay in use", "err", err)
 	}
 	return err == nil && (now.Range != last.Range || now.Part != last.Part || now.V6() != last.V6())
 }
 
-// ask gets a plan and saves it. While the API server is away it calls away and tries again, until ctx ends.
-func (p *Planner) ask(ctx context.Context, away func(error)) (Plan, error) {
+// fetch gets a plan and saves it. While the API server is unavailable, it calls onRetry and retries until ctx ends.
+func (p *Planner) fetch(ctx context.Context, onRetry func(error)) (Plan, error) {
 	for {
 		plan, err := p.Cluster.Plan(ctx, p.Wanted)
 		if err == nil {
-			if err := p.Memory.SavePlan(plan); err != nil {
+			if err := p.Memory.savePlan(plan); err != nil {
 				p.Log.Warn("without the API server this node will not start again", "err", err)
 			}
 		}
-		if !Away(err) || ctx.Err() != nil {
+		if !unavailable(err) || ctx.Err() != nil {
 			return plan, err
 		}
-		away(err)
+		onRetry(err)
 		select {
 		case <-ctx.Done():
 			return plan, err

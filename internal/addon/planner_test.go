@@ -14,14 +14,14 @@ func TestStartWithoutAPIServer(t *testing.T) {
 	fake.Put(c.mapPath(), map[string]any{})
 	last := Plan{Range: netip.MustParsePrefix("10.32.0.0/12")}
 	p := &Planner{Cluster: c, Memory: Memory{t.TempDir()}, Probe: &Probe{}, Log: slog.New(slog.DiscardHandler)}
-	if err := p.Memory.SavePlan(last); err != nil {
+	if err := p.Memory.savePlan(last); err != nil {
 		t.Fatal(err)
 	}
 	fake.Refuse(http.StatusServiceUnavailable)
 	if got, err := p.First(t.Context()); err != nil || got.Range != last.Range {
 		t.Fatalf("%+v, %v", got, err)
 	}
-	if got := p.Probe.say(t.Context(), "ready"); got != "ok" {
+	if got := p.Probe.status(t.Context(), "ready"); got != "ok" {
 		t.Errorf("the probe says %q", got)
 	}
 	fake.Refuse(0)

@@ -17,17 +17,17 @@ type Plumbing struct {
 	Cluster *Cluster
 	Probe   *Probe
 	Log     *slog.Logger
-	Install func() error // installs the plugin and its configuration; refuses if another network's comes first
+	Install func() error // installs the plugin and its configuration; fails if another network's configuration takes precedence
 
-	available bool // the cluster knows that the node's network is there
+	available bool // the node's condition NetworkUnavailable needs no further update
 }
 
-// peersPatience is for other nodes, of which some may be down.
-const peersPatience = 10 * time.Second
+// peersTimeout bounds the wait for other nodes, because some may be down.
+const peersTimeout = 10 * time.Second
 
-// AwaitPeers waits until the daemon is connected to so many others, for a while.
+// AwaitPeers waits until the daemon has count established connections, or until peersTimeout has passed.
 func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
-	ctx, cancel := context.WithTimeout(ctx, peersPatience)
+	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
 	defer cancel()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -53,14 +53,15 @@ func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
 	}
 }
 
-// Run keeps plugin and configuration where they belong until ctx ends. They stay behind then, as pods come and go while weave starts again.
+// Run keeps the plugin and its configuration installed until ctx ends. It leaves them in place, because pods start and stop while weave
+// restarts.
 func (p *Plumbing) Run(ctx context.Context) {
 	p.Probe.Set("cni", "the plugin for containers is not installed yet")
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		why := ""
-		if err := p.look(ctx); err != nil {
+		if err := p.ensure(ctx); err != nil {
 			why = err.Error()
 		}
 		if ctx.Err() != nil {
@@ -81,10 +82,10 @@ func (p *Plumbing) Run(ctx context.Context) {
 	}
 }
 
-func (p *Plumbing) look(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+func (p *Plumbing) ensure(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	// The host's address is the pods' way out, and the host's way to them.
+	// The host's address is the pods' gateway, and lets the host reach them.
 	if _, err := p.Daemon.Expose(ctx, url.Values{}); err != nil {
 		return fmt.Errorf("this node gets no address in the network: %w", err)
 	}
@@ -92,8 +93,8 @@ func (p *Plumbing) look(ctx context.Context) error {
 		return err
 	}
 	if !p.available {
-		err := p.Cluster.available(ctx)
-		if p.available = !Away(err); p.available && err != nil {
+		err := p.Cluster.markAvailable(ctx)
+		if p.available = !unavailable(err); p.available && err != nil {
 			p.Log.Warn("the node's condition NetworkUnavailable could not be cleared", "err", err)
 		}
 	}

@@ -15,40 +15,40 @@ import (
 	"time"
 )
 
-// probeTimeout is for a question and its answer.
+// probeTimeout bounds one probe, including its response.
 const probeTimeout = 5 * time.Second
 
-// Probe answers the kubelet, which asks by a command in the pod: its output appears among the pod's events.
+// Probe answers the kubelet's probes. The kubelet runs a command in the pod, whose output appears in the pod's events.
 type Probe struct {
-	mu      sync.Mutex
-	trouble map[string]string // by what it is about
-	alive   func(context.Context) error
+	mu       sync.Mutex
+	problems map[string]string // current problems, by component
+	alive    func(context.Context) error
 }
 
-// Set says what keeps a part from working; "" is nothing. It tells whether that is new.
+// Set records why a component does not work; "" means that it works. It reports whether that is a change.
 func (p *Probe) Set(part, why string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.trouble == nil {
-		p.trouble = map[string]string{}
+	if p.problems == nil {
+		p.problems = map[string]string{}
 	}
-	if p.trouble[part] == why {
+	if p.problems[part] == why {
 		return false
 	}
-	if p.trouble[part] = why; why == "" {
-		delete(p.trouble, part)
+	if p.problems[part] = why; why == "" {
+		delete(p.problems, part)
 	}
 	return true
 }
 
-// Watch sets how the probe asks the daemon whether it lives; nil: none runs.
+// Watch sets the function that checks whether the daemon is alive. nil means that no daemon runs.
 func (p *Probe) Watch(alive func(context.Context) error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.alive = alive
 }
 
-// Serve answers at a unix socket until ctx ends.
+// Serve answers probes on a unix socket until ctx ends.
 func (p *Probe) Serve(ctx context.Context, path string) error {
 	_ = os.Remove(path)
 	l, err := net.Listen("unix", path)
@@ -77,14 +77,14 @@ func (p *Probe) answer(ctx context.Context, conn net.Conn) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout*4/5)
 	defer cancel()
-	_, _ = io.WriteString(conn, p.say(ctx, strings.TrimSpace(what)))
+	_, _ = io.WriteString(conn, p.status(ctx, strings.TrimSpace(what)))
 }
 
-// say is what there is to complain of; "ok" is nothing.
-func (p *Probe) say(ctx context.Context, what string) string {
+// status returns the current problems, or "ok". The probe "alive" fails only if a daemon runs and does not answer.
+func (p *Probe) status(ctx context.Context, what string) string {
 	p.mu.Lock()
 	alive := p.alive
-	lines := slices.Sorted(maps.Values(p.trouble))
+	lines := slices.Sorted(maps.Values(p.problems))
 	p.mu.Unlock()
 	if alive != nil {
 		if err := alive(ctx); err != nil {
@@ -101,7 +101,7 @@ func (p *Probe) say(ctx context.Context, what string) string {
 	return strings.Join(lines, "\n")
 }
 
-// Ask asks a Probe whether a pod is "ready" or "alive".
+// Ask sends the probe "ready" or "alive" to the socket at path.
 func Ask(path, what string) error {
 	conn, err := net.DialTimeout("unix", path, probeTimeout)
 	if err != nil {

@@ -8,16 +8,16 @@ import (
 	"weave.example/weave/runtime/kubernetes"
 )
 
-// Facts are what a range for pods has to respect.
+// Facts holds the constraints on the range of pods.
 type Facts struct {
-	Services []netip.Prefix // of the cluster's services
+	Services []netip.Prefix // ranges of the cluster's services
 	Nodes    []netip.Addr
-	Routes   func(netip.Prefix) string // finds a route of this node into a range; "": it has none
-	Pods     netip.Prefix              // what the cluster expects pods to have; invalid: nothing
+	Routes   func(netip.Prefix) string // returns a route of this node that overlaps a range, or ""
+	Pods     netip.Prefix              // the cluster's configured range of pods, if valid
 	V6       Facts6
 }
 
-// Check says what a range for pods collides with.
+// Check returns an error if r overlaps the services' range or contains a node's address.
 func (f Facts) Check(r netip.Prefix) error {
 	for _, s := range f.Services {
 		if s.Overlaps(r) {
@@ -32,10 +32,10 @@ func (f Facts) Check(r netip.Prefix) error {
 	return nil
 }
 
-// candidates are private ranges (RFC 1918, RFC 6598) that few use; the first is weave's usual one.
+// candidates are rarely used private ranges (RFC 1918, RFC 6598). The first is weave's default.
 var candidates = []string{"10.32.0.0/12", "10.176.0.0/12", "10.208.0.0/12", "100.80.0.0/12", "172.24.0.0/14", "192.168.128.0/18"}
 
-// Choose finds a range for pods: the one that the cluster expects, or else one that nobody uses.
+// Choose returns the cluster's configured range of pods, or else an unused one.
 func (f Facts) Choose() (netip.Prefix, error) {
 	if f.Pods.IsValid() {
 		return f.Pods, f.Check(f.Pods)
@@ -54,8 +54,8 @@ func (f Facts) Choose() (netip.Prefix, error) {
 	return netip.Prefix{}, last
 }
 
-// cover is the smallest range that has all of a list in it, but no larger than a /16: a cluster hands out parts of one such range, of
-// which only those of present nodes are seen.
+// cover guesses the range that the nodes' podCIDRs were cut from: the smallest one from /16 to /8 that contains them all. It is at least a
+// /16 because only the podCIDRs of existing nodes are visible.
 func cover(parts []netip.Prefix) netip.Prefix {
 	if len(parts) == 0 {
 		return netip.Prefix{}
@@ -86,10 +86,10 @@ func setting(yaml, key string) []netip.Prefix {
 	return out
 }
 
-// podRange is the IPv4 range that the cluster gives a node for its pods, if it does.
+// podRange returns a node's IPv4 podCIDR, if it has one.
 func podRange(n *kubernetes.Node) netip.Prefix { return first4(podRanges(n)) }
 
-// podRanges are those of both families.
+// podRanges returns a node's podCIDRs of both families.
 func podRanges(n *kubernetes.Node) []netip.Prefix {
 	var all []netip.Prefix
 	for _, text := range append([]string{n.Spec.PodCIDR}, n.Spec.PodCIDRs...) {
@@ -100,7 +100,7 @@ func podRanges(n *kubernetes.Node) []netip.Prefix {
 	return all
 }
 
-// first4 is the first IPv4 range of a list.
+// first4 returns the first IPv4 range of a list.
 func first4(list []netip.Prefix) netip.Prefix {
 	for _, p := range list {
 		if p.Addr().Is4() {

@@ -15,15 +15,15 @@ import (
 // keyRange6 is the key of the pods' IPv6 range in the ConfigMap.
 const keyRange6 = "range-v6"
 
-// Facts6 are the IPv6 ranges of a dual-stack cluster.
+// Facts6 holds the IPv6 ranges of a dual-stack cluster.
 type Facts6 struct {
-	Pods  netip.Prefix   // kubeadm's podSubnet; invalid: unknown
+	Pods  netip.Prefix   // kubeadm's podSubnet; invalid if unknown
 	Parts []netip.Prefix // the podCIDRs of all nodes, sorted
-	Own   netip.Prefix   // that of this node
-	Nodes []netip.Prefix // the nodes' addresses, and the subnets in which this node has its own
+	Own   netip.Prefix   // the podCIDR of this node
+	Nodes []netip.Prefix // the nodes' addresses, and the subnets of this node's addresses
 }
 
-// facts6 collects what the nodes say about IPv6.
+// facts6 collects the nodes' IPv6 ranges and addresses.
 func facts6(nodes []*kubernetes.Node, self string) Facts6 {
 	var f Facts6
 	for _, n := range nodes {
@@ -39,7 +39,7 @@ func facts6(nodes []*kubernetes.Node, self string) Facts6 {
 		}
 	}
 	slices.SortFunc(f.Parts, netip.Prefix.Compare)
-	local, _ := net.InterfaceAddrs() // without them only the addresses count
+	local, _ := net.InterfaceAddrs() // on failure only the nodes' addresses are avoided
 	for _, a := range local {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && slices.Contains(f.Nodes, netip.PrefixFrom(p.Addr(), 128)) {
 			f.Nodes = append(f.Nodes, p.Masked())
@@ -58,10 +58,10 @@ func first6(list []netip.Prefix) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// longest6 returns the longest IPv6 prefix that has an address for each one of an IPv4 range.
+// longest6 returns the longest IPv6 prefix length with as many addresses as range4.
 func longest6(range4 netip.Prefix) int { return 96 + range4.Bits() }
 
-// check6 returns an error if r cannot be the pods' IPv6 range. Pods look for all of r on their link, so services and nodes must be outside.
+// check6 returns an error if r cannot be the pods' IPv6 range. Pods treat all of r as on-link, so services and nodes must be outside it.
 func (f Facts) check6(r, range4 netip.Prefix) error {
 	const remedy = "choose another as " + keyRange6 + " in the ConfigMap " + mapName
 	if r.Bits() > longest6(range4) {
@@ -113,7 +113,7 @@ func cover6(parts []netip.Prefix) netip.Prefix {
 	return r
 }
 
-// agreed6 returns the IPv6 range that all nodes have. The first node chooses it, unless the user did.
+// agreed6 returns the IPv6 range that all nodes share. The first node chooses it, unless the user did.
 func (c *Cluster) agreed6(ctx context.Context, facts Facts, range4 netip.Prefix) (netip.Prefix, error) {
 	for {
 		var m configMap
@@ -138,8 +138,8 @@ func (c *Cluster) agreed6(ctx context.Context, facts Facts, range4 netip.Prefix)
 	}
 }
 
-// V6 returns where this node's IPv6 addresses begin, with the prefix length of Range6. That is its podCIDR if Range6 contains it, and else
-// the beginning of Range6. The result is invalid if the cluster has no IPv6 range.
+// V6 returns the first IPv6 address for this node's pods, with the prefix length of Range6. That is the start of the node's podCIDR if
+// Range6 contains it, and otherwise the start of Range6. The result is invalid if the cluster has no IPv6 range.
 func (p Plan) V6() netip.Prefix {
 	if p.Range6.Contains(p.Part6.Addr()) {
 		return netip.PrefixFrom(p.Part6.Addr(), p.Range6.Bits())

@@ -9,20 +9,20 @@ import (
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
-// Removal finds out whether the DaemonSet of this pod is deleted, which tells the end of the add-on from that of a pod.
+// Removal detects whether this pod's DaemonSet has been deleted. That distinguishes the removal of the add-on from the end of one pod.
 //
-// It is known before the pod hears of its own end: the service account is often deleted by the same command, and nobody could be asked by then.
+// It watches in advance, because the same command often deletes the service account. The API server could not be asked when the pod stops.
 type Removal struct {
 	Cluster *Cluster
-	Pod     string // this one's name
+	Pod     string // name of this pod
 
 	deleted atomic.Bool
 }
 
-// Deleted tells whether the DaemonSet is there no more, nor another by its name, whose pods take over.
+// Deleted reports whether the DaemonSet is gone and has not been replaced by one of the same name.
 func (r *Removal) Deleted() bool { return r.deleted.Load() }
 
-// controlled is an object with what decides over its life.
+// controlled is an object with its owners and deletion time.
 type controlled struct {
 	Meta struct {
 		kubernetes.Meta
@@ -33,7 +33,7 @@ type controlled struct {
 
 func (c *controlled) Metadata() *kubernetes.Meta { return &c.Meta.Meta }
 
-// Run follows the DaemonSet until ctx ends. An error means that the node will keep what weave made.
+// Run watches the DaemonSet until ctx ends. After an error, weave's interfaces and files stay on the node when the pod ends.
 func (r *Removal) Run(ctx context.Context) error {
 	namespace := r.Cluster.Client.Namespace()
 	var pod controlled
@@ -46,7 +46,7 @@ func (r *Removal) Run(ctx context.Context) error {
 		}
 		feed := client.Feed[*controlled]{
 			Client: r.Cluster.Client, Path: "/apis/apps/v1/namespaces/" + namespace + "/daemonsets", Fields: "metadata.name=" + o.Name,
-			Tell: func(u client.Update[*controlled]) {
+			OnUpdate: func(u client.Update[*controlled]) {
 				there := false
 				for _, d := range u.Put {
 					there = there || d.Meta.DeletionTimestamp == ""

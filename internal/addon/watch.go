@@ -19,38 +19,38 @@ import (
 )
 
 const (
-	lookEvery = 5 * time.Second
-	// reclaimSpread keeps all nodes from removing the same peer in the same moment.
+	pollInterval = 5 * time.Second
+	// reclaimSpread bounds a random delay, so that the nodes do not all remove the same peer at once.
 	reclaimSpread = 3 * time.Second
-	callLimit     = 30 * time.Second
+	callTimeout   = 30 * time.Second
 )
 
-// Watch follows the cluster while a daemon runs.
+// Watch follows the cluster and updates the running daemon.
 type Watch struct {
 	Cluster   *Cluster
 	Daemon    *api.Client
 	Probe     *Probe
-	Passwords string // a file with one a line, which may change; "": none
+	Passwords string // optional file with one password per line; it may change
 	Memory    Memory
 	Log       *slog.Logger
-	Every     time.Duration // between looks at what nobody tells us of: files, and peers that end after their nodes; 0: lookEvery
+	Every     time.Duration // poll interval for the password file and for peers that outlive their nodes; 0 means pollInterval
 
-	nodes chan []*kubernetes.Node // the latest list
-	last  []string                // targets that the daemon was told
-	were  map[string]bool         // names of nodes, present and past
+	nodes    chan []*kubernetes.Node // the latest list
+	last     []string                // the targets last sent to the daemon
+	everSeen map[string]bool         // names of nodes, present and past
 }
 
-// Run works until ctx ends.
+// Run watches until ctx ends.
 func (w *Watch) Run(ctx context.Context) {
-	w.Every = cmp.Or(w.Every, lookEvery)
+	w.Every = cmp.Or(w.Every, pollInterval)
 	w.nodes = make(chan []*kubernetes.Node, 1)
-	w.were = w.Memory.nodes()
+	w.everSeen = w.Memory.nodes()
 	var all sync.WaitGroup
 	all.Go(func() { w.followNodes(ctx) })
 	if w.Passwords != "" {
 		all.Go(func() { w.followPasswords(ctx) })
 	}
-	w.act(ctx)
+	w.reconcile(ctx)
 	all.Wait()
 }
 
@@ -59,7 +59,7 @@ func (w *Watch) followNodes(ctx context.Context) {
 	known := map[kubernetes.Key]*kubernetes.Node{}
 	feed := client.Feed[*kubernetes.Node]{
 		Client: w.Cluster.Client, Path: "/api/v1/nodes",
-		Tell: func(u client.Update[*kubernetes.Node]) {
+		OnUpdate: func(u client.Update[*kubernetes.Node]) {
 			for _, n := range u.Put {
 				known[n.Key()] = n
 			}
@@ -72,7 +72,7 @@ func (w *Watch) followNodes(ctx context.Context) {
 			}
 			w.nodes <- slices.Collect(maps.Values(known))
 		},
-		Trouble: func(err error) {
+		OnError: func(err error) {
 			if err != nil {
 				w.Log.Warn("the API server is away; everything stays as it is", "err", err)
 				return
@@ -83,8 +83,8 @@ func (w *Watch) followNodes(ctx context.Context) {
 	feed.Run(ctx)
 }
 
-// act tells the daemon who its peers are, and removes those that are gone for good.
-func (w *Watch) act(ctx context.Context) {
+// reconcile sends the daemon its peers and removes peers that are permanently gone.
+func (w *Watch) reconcile(ctx context.Context) {
 	var nodes []*kubernetes.Node
 	tick := time.NewTicker(w.Every)
 	defer tick.Stop()
@@ -109,9 +109,9 @@ func (w *Watch) act(ctx context.Context) {
 
 func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
 	for _, n := range nodes {
-		if !w.were[n.Name] {
-			w.were[n.Name] = true
-			if err := w.Memory.save(nodesFile, w.were); err != nil {
+		if !w.everSeen[n.Name] {
+			w.everSeen[n.Name] = true
+			if err := w.Memory.save(nodesFile, w.everSeen); err != nil {
 				w.Log.Warn("the names of nodes cannot be saved; after a restart the addresses of deleted ones may stay theirs", "err", err)
 			}
 		}
@@ -120,7 +120,7 @@ func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
 	if w.last != nil && slices.Equal(now, w.last) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := w.Daemon.Connect(ctx, now, true); err != nil {
 		return err
@@ -130,16 +130,16 @@ func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
 	return nil
 }
 
-// reclaim takes over the addresses of nodes that are gone. The daemons agree on one of them for each.
+// reclaim takes over the addresses of deleted nodes. The daemons agree on one successor for each.
 func (w *Watch) reclaim(ctx context.Context, nodes []*kubernetes.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	owners, err := w.owners(ctx)
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for _, o := range gone(owners, w.were, nodes) {
+	for _, o := range gone(owners, w.everSeen, nodes) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -155,7 +155,7 @@ func (w *Watch) reclaim(ctx context.Context, nodes []*kubernetes.Node) error {
 	return errors.Join(errs...)
 }
 
-// owners asks the daemon who owns addresses.
+// owners returns the peers that own addresses.
 func (w *Watch) owners(ctx context.Context) ([]owner, error) {
 	text, err := w.Daemon.Report(ctx)
 	if err != nil {

@@ -24,10 +24,10 @@ import (
 
 const patience = 30 * time.Second
 
-// daemon answers as weave's does, and notes what it is told.
+// daemon is a fake daemon that records its requests.
 type daemon struct {
 	mu     sync.Mutex
-	told   []string
+	sent   []string
 	report api.Report
 }
 
@@ -42,10 +42,10 @@ func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodDelete: // a peer is gone for good
 		d.report.IPAM.Entries = slices.DeleteFunc(d.report.IPAM.Entries, func(e api.IPAMEntry) bool { return strings.HasSuffix(r.URL.Path, e.Peer) })
 	}
-	d.told = append(d.told, r.Method+" "+r.URL.Path+" "+strings.Join(slices.Concat(r.Form["peer"], r.Form["password"], r.Form["only"]), " "))
+	d.sent = append(d.sent, r.Method+" "+r.URL.Path+" "+strings.Join(slices.Concat(r.Form["peer"], r.Form["password"], r.Form["only"]), " "))
 }
 
-// heard waits until the daemon was told something.
+// heard waits until the daemon has received a request.
 func (d *daemon) heard(t *testing.T, what string) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
@@ -53,18 +53,18 @@ func (d *daemon) heard(t *testing.T, what string) {
 	defer tick.Stop()
 	for ; ; <-tick.C {
 		d.mu.Lock()
-		told := slices.Clone(d.told)
+		sent := slices.Clone(d.sent)
 		d.mu.Unlock()
-		if slices.Contains(told, what) {
+		if slices.Contains(sent, what) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("the daemon was never told %q, but %q", what, told)
+			t.Fatalf("the daemon was never told %q, but %q", what, sent)
 		}
 	}
 }
 
-// cluster is an API server with the nodes of a recorded one, and a daemon on one of these.
+// cluster returns an API server with the nodes of a recorded cluster, and a daemon on one of them.
 func cluster(t *testing.T) (*fakeapi.Server, *Cluster, *daemon, *api.Client) {
 	t.Helper()
 	fake := fakeapi.New()
@@ -97,7 +97,7 @@ func cluster(t *testing.T) (*fakeapi.Server, *Cluster, *daemon, *api.Client) {
 	return fake, &Cluster{Client: c, Node: "node1"}, d, api.NewClient(socket)
 }
 
-// The daemon hears of nodes that come and go, and takes over the addresses of those that are gone for good.
+// The daemon learns of added and deleted nodes, and takes over the addresses of deleted ones.
 func TestWatch(t *testing.T) {
 	fake, c, d, client := cluster(t)
 	d.report.Router.Name = "01"
@@ -121,22 +121,22 @@ func TestWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.heard(t, "POST /password/follow new")
-	d.heard(t, "POST /password/follow new true") // once others had time to accept it
+	d.heard(t, "POST /password/follow new true") // after the others have had time to accept it
 	fake.Delete("/api/v1/nodes/node2")
 	d.heard(t, "DELETE /peer/02 ")
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if slices.Contains(d.told, "DELETE /peer/99 ") {
+	if slices.Contains(d.sent, "DELETE /peer/99 ") {
 		t.Error("a host that never was a node lost its addresses")
 	}
 }
 
-// All nodes use the range that the first has chosen, which the others may also have to take from a person.
+// All nodes use the range that the first node or the user has chosen.
 func TestPlan(t *testing.T) {
 	t.Setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
 	fake, c, _, _ := cluster(t)
 	const path = "/api/v1/namespaces/kube-system/configmaps/weave"
-	if _, err := c.Plan(t.Context(), netip.Prefix{}); !client.Is(err, http.StatusNotFound) || Away(err) {
+	if _, err := c.Plan(t.Context(), netip.Prefix{}); !client.Is(err, http.StatusNotFound) || unavailable(err) {
 		t.Errorf("without the ConfigMap: %v", err)
 	}
 	fake.Put(path, map[string]any{})
@@ -154,7 +154,7 @@ func TestPlan(t *testing.T) {
 		t.Errorf("a range with nodes in it: %v", err)
 	}
 	fake.Refuse(http.StatusServiceUnavailable)
-	if _, err := c.Plan(t.Context(), netip.Prefix{}); !Away(err) {
+	if _, err := c.Plan(t.Context(), netip.Prefix{}); !unavailable(err) {
 		t.Errorf("a server that is away: %v", err)
 	}
 	cut := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -166,12 +166,12 @@ func TestPlan(t *testing.T) {
 	if c.Client, err = client.New(client.Config{Server: cut.URL}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Plan(t.Context(), netip.Prefix{}); !Away(err) {
+	if _, err := c.Plan(t.Context(), netip.Prefix{}); !unavailable(err) {
 		t.Errorf("a server that goes away in the middle of an answer: %v", err)
 	}
 }
 
-// A pod knows that its DaemonSet is deleted, and that another one takes over.
+// A pod detects that its DaemonSet is deleted, and that a new one has replaced it.
 func TestRemoval(t *testing.T) {
 	fake, c, _, _ := cluster(t)
 	set := func(uid string) map[string]any { return map[string]any{"metadata": map[string]any{"uid": uid}} }

@@ -1,18 +1,14 @@
-// Package managed is weave as a managed plugin of Docker, the only kind that a swarm takes.
+// Package managed runs weave as a managed plugin of Docker, the only kind of plugin that a swarm accepts.
 //
-// # The process
-//
-//	dockerd starts the plugin, in a container
-//	  EnterHost: listens where dockerd looks for the plugin, and goes on in the host's mount namespace
-//	    Plugin.Run: answers dockerd ─► the daemon of this host, at its socket
-//	                starts a daemon if none runs; it ends with the plugin
+//	dockerd starts the plugin in a container
+//	  EnterHost: listens on the plugin's socket and re-executes in the host's mount namespace
+//	    Plugin.Run: relays dockerd's requests to this host's daemon
+//	                starts a daemon if none runs, and stops that one with the plugin
 //	                connects the daemon to the swarm's managers
 //
-// In the host's mount namespace all paths are the host's: the daemon has its state and sockets where any other has them, so that the host's
-// weave command finds it, and sees the namespaces that dockerd makes. The plugin needs no mounts; dockerd 20.10 ends in a panic if a network
-// is there whose plugin lacks the source of one.
+// In the host's mount namespace the daemon keeps its state and sockets at the usual paths, so the host's weave command finds it. It also
+// sees the namespaces that dockerd creates. The plugin therefore needs no mounts, which matters because dockerd 20.10 panics if the
+// source of a mount is missing for a plugin that has a network.
 //
-// # What does not belong here
-//
-// Networks: the daemon knows them (internal/node/enginenets). The protocol is that of runtime/plugin.
+// The daemon manages the networks (internal/node/enginenets). The protocol is in runtime/plugin.
 package managed

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// Socket is where dockerd finds the plugin, in its container.
+	// Socket is the path in the plugin's container at which dockerd connects.
 	Socket = "/run/docker/plugins/weave.sock"
-	// envListener tells the second half of the process which file descriptor listens there.
+	// envListener passes the listener's file descriptor to the re-executed process.
 	envListener = "WEAVE_PLUGIN_FD"
 )
 
-// Listener returns the socket of a process that is on the host; nil if it is in the plugin's container still.
+// Listener returns the socket inherited from EnterHost, or nil if the process is still in the plugin's container.
 func Listener() (net.Listener, error) {
 	text := os.Getenv(envListener)
 	if text == "" {
@@ -29,15 +29,17 @@ func Listener() (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", envListener, err)
 	}
-	_ = os.Unsetenv(envListener) // it is not for the daemon
+	_ = os.Unsetenv(envListener) // the daemon must not inherit it
 	f := os.NewFile(uintptr(fd), "plugin")
 	defer f.Close()
 	return net.FileListener(f)
 }
 
-// EnterHost runs this program anew with the same arguments, in the host's mount namespace. The caller has the main thread, which alone may
-// change its namespace here. It returns only if it fails, and with the socket: a plugin that ends leaves nobody to say why, and dockerd 20.10
-// ends in a panic when it starts.
+// EnterHost re-executes this program with the same arguments in the host's mount namespace. It must be called on the main thread, the only
+// one that can change its namespace here.
+//
+// It returns only on failure, and then returns the socket too. The caller must keep serving: a plugin that exits cannot report the error,
+// and makes dockerd 20.10 panic at its start.
 func EnterHost() (net.Listener, error) {
 	l, err := plugin.Listen(Socket)
 	if err != nil {
@@ -48,7 +50,7 @@ func EnterHost() (net.Listener, error) {
 
 func enterHost(l *net.UnixListener) error {
 	for _, ns := range []struct{ name, remedy string }{{"pid", `"pidhost": true`}, {"net", `"network": {"type": "host"}`}} {
-		same, err := likeFirst(ns.name)
+		same, err := sharedWithInit(ns.name)
 		if err != nil {
 			return fmt.Errorf("the plugin cannot see the host: %w", err)
 		}
@@ -56,7 +58,7 @@ func enterHost(l *net.UnixListener) error {
 			return fmt.Errorf("the plugin is not in the host's %s namespace: its config.json has to say %s", ns.name, ns.remedy)
 		}
 	}
-	listener, err := l.File() // without close-on-exec once it is duplicated below
+	listener, err := l.File() // F_DUPFD below clears close-on-exec
 	if err != nil {
 		return err
 	}
@@ -72,7 +74,7 @@ func enterHost(l *net.UnixListener) error {
 	if err != nil {
 		return err
 	}
-	if err := unix.Unshare(unix.CLONE_FS); err != nil { // which setns wants of a process with threads
+	if err := unix.Unshare(unix.CLONE_FS); err != nil { // setns requires this in a process with threads
 		return os.NewSyscallError("unshare", err)
 	}
 	if err := unix.Setns(int(host.Fd()), unix.CLONE_NEWNS); err != nil {
@@ -82,8 +84,9 @@ func enterHost(l *net.UnixListener) error {
 	return os.NewSyscallError("exec", unix.Exec("/proc/self/fd/"+strconv.Itoa(int(self.Fd())), os.Args, env))
 }
 
-// likeFirst tells whether we share a namespace with the host's first process. In a PID namespace of our own we are the first.
-func likeFirst(kind string) (bool, error) {
+// sharedWithInit reports whether this process shares a namespace with the host's init. In a private PID namespace this process is pid 1
+// itself.
+func sharedWithInit(kind string) (bool, error) {
 	if kind == "pid" && os.Getpid() == 1 {
 		return false, nil
 	}

@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	lookInterval = 5 * time.Second // between looks at daemon and swarm
-	startLimit   = time.Minute     // for a daemon
-	stopLimit    = 9 * time.Second // dockerd kills a plugin after 10
-	askLimit     = 5 * time.Second // for an answer of Docker's or the daemon's
+	pollInterval = 5 * time.Second // between polls of the daemon and the swarm
+	startTimeout = time.Minute     // for starting a daemon
+	stopTimeout  = 9 * time.Second // dockerd kills a plugin after 10 s
+	callTimeout  = 5 * time.Second // for one request to Docker or the daemon
 )
 
-// Plugin is what runs on the host.
+// Plugin is the part of the managed plugin that runs in the host's mount namespace.
 type Plugin struct {
-	Socket string // where the daemon is the driver of a swarm's networks
-	// Instance names the daemon that runs; "" if none does.
+	Socket string // the daemon's socket for the driver of swarm networks
+	// Instance returns the ID of the running daemon, or "" if there is none.
 	Instance func(ctx context.Context) string
 	// Launch starts a daemon. It is no error if there is one already.
 	Launch func(ctx context.Context) (started bool, err error)
 	Stop   func(ctx context.Context) error
-	// Managers lists addresses of the swarm's managers.
+	// Managers returns the addresses of the swarm's managers.
 	Managers func(ctx context.Context) ([]string, error)
 	Connect  func(ctx context.Context, peers []string) error
 	Log      *slog.Logger
@@ -37,7 +37,7 @@ type Plugin struct {
 	starting atomic.Bool
 }
 
-// Refuse tells dockerd why the plugin cannot work, until ctx ends.
+// Refuse answers dockerd's requests with the error why until ctx ends.
 func Refuse(ctx context.Context, l net.Listener, why error, log *slog.Logger) error {
 	log.Error("the plugin cannot work", "err", why)
 	relay := plugin.Relay{Fault: why, Changed: func() {}, Log: log}
@@ -63,44 +63,44 @@ func (p *Plugin) Run(ctx context.Context, l net.Listener) error {
 		if !started {
 			return nil
 		}
-		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopLimit)
+		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 		defer cancel()
 		return p.Stop(limited)
 	})
 	return g.Wait()
 }
 
-// ensureDaemon returns once a daemon runs, and whether it is ours. Who stops it later does not want it.
+// ensureDaemon returns once a daemon runs, and reports whether this plugin started it. A daemon that the user stops later is not restarted.
 func (p *Plugin) ensureDaemon(ctx context.Context) (ours bool) {
 	for ctx.Err() == nil && p.instance(ctx) == "" {
-		limited, cancel := context.WithTimeout(ctx, startLimit)
+		limited, cancel := context.WithTimeout(ctx, startTimeout)
 		started, err := p.Launch(limited)
 		cancel()
 		if started {
 			return true
 		}
 		if err != nil && ctx.Err() == nil {
-			p.Log.Error("weave does not start; trying again", "after", lookInterval, "err", err)
-			p.starting.Store(false) // nobody waits for what may never be
+			p.Log.Error("weave does not start; trying again", "after", pollInterval, "err", err)
+			p.starting.Store(false) // do not hold requests for a daemon that may never start
 		}
-		p.wait(ctx, lookInterval)
+		p.wait(ctx, pollInterval)
 	}
 	return false
 }
 
-// follow connects the daemon to the swarm's managers until ctx ends: again when there are others, and when there is another daemon.
+// follow connects the daemon to the swarm's managers until ctx ends. It connects again when the managers change or the daemon restarts.
 func (p *Plugin) follow(ctx context.Context) {
 	var daemon string
-	var told []string
-	for ; ctx.Err() == nil; p.wait(ctx, lookInterval) {
-		limited, cancel := context.WithTimeout(ctx, askLimit)
+	var connected []string
+	for ; ctx.Err() == nil; p.wait(ctx, pollInterval) {
+		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		now := p.instance(limited)
 		managers, err := p.Managers(limited)
 		slices.Sort(managers)
-		if err == nil && now != "" && len(managers) > 0 && (now != daemon || !slices.Equal(managers, told)) {
+		if err == nil && now != "" && len(managers) > 0 && (now != daemon || !slices.Equal(managers, connected)) {
 			if err = p.Connect(limited, managers); err == nil {
 				p.Log.Info("connecting to the swarm's managers", "at", managers)
-				daemon, told = now, managers
+				daemon, connected = now, managers
 			}
 		}
 		if err != nil && ctx.Err() == nil {
@@ -111,7 +111,7 @@ func (p *Plugin) follow(ctx context.Context) {
 }
 
 func (p *Plugin) instance(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return p.Instance(ctx)
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// daemon is what there is on a host.
+// daemon is a fake of the host's daemon.
 type daemon struct {
 	mu       sync.Mutex
 	instance string
@@ -51,7 +51,7 @@ func (d *daemon) plugin(t *testing.T, connected chan<- []string) (*Plugin, net.L
 	}, l
 }
 
-// The plugin has a daemon of its own only where there is none, and connects either to the swarm's managers.
+// The plugin starts a daemon only if none runs. In both cases it connects the daemon to the swarm's managers.
 func TestPlugin(t *testing.T) {
 	for _, c := range []struct {
 		name string

@@ -13,14 +13,13 @@ import (
 	"weave.example/weave/runtime/enginelist"
 )
 
-// convert takes from Docker's answer what we want to know. Parts of the answer may be missing: Docker leaves some out
-// for containers that it could not set up.
+// convert converts Docker's inspect response. Docker omits parts of it for containers that it could not set up.
 func convert(engine string, in container.InspectResponse) runtime.Container {
 	c := runtime.Container{
 		ID: in.ID, Name: strings.TrimPrefix(in.Name, "/"), Engine: engine,
 		HostsPath: in.HostsPath, ResolvPath: in.ResolvConfPath,
 	}
-	if in.Path != "" { // what is run in the end: entrypoint and command, the image's or the user's
+	if in.Path != "" { // the effective entrypoint and command, from the image or the user
 		c.Entrypoint = append([]string{in.Path}, in.Args...)
 	}
 	if s := in.State; s != nil && s.Running && !s.Restarting && s.Pid > 0 {
@@ -46,7 +45,7 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	return c
 }
 
-// endpoints are in the order of the networks' names.
+// endpoints converts a container's endpoints, sorted by network name.
 func endpoints(c runtime.Container, networks map[string]*network.EndpointSettings) []runtime.Endpoint {
 	var all []runtime.Endpoint
 	for _, name := range slices.Sorted(maps.Keys(networks)) {
@@ -65,8 +64,7 @@ func endpoints(c runtime.Container, networks map[string]*network.EndpointSetting
 	return all
 }
 
-// aliases are the names that users gave to a container on a network. Engines add the container's own name and the beginning of its id, by
-// their age to one list or another; these are left out.
+// aliases returns the names that the user gave a container on a network. Which of the two lists has them depends on the engine's version.
 func aliases(c runtime.Container, n *network.EndpointSettings) []string {
 	var names []string
 	for _, name := range slices.Concat(n.Aliases, n.DNSNames) {

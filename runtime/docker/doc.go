@@ -1,19 +1,10 @@
-// Package docker is the edge to a Docker engine: 20.10 to 29, or another that speaks Docker's API from 1.40 on.
+// Package docker is a client of Docker 20.10 to 29, or of another engine with Docker's API from version 1.40 on.
 //
-// # Nouns
+// An Engine stands for one endpoint, a unix or TCP socket. It keeps working when the engine is down, restarts, or returns as another
+// version. To do so it discards its API client, with the negotiated version, when the engine rejects that version or cannot be reached.
 //
-//   - An Engine is one API endpoint, a unix or TCP socket. It is not a connection: the engine behind it may be absent,
-//     may be restarted and may come back as another version, and the same Engine value goes on working.
-//   - An API client speaks one version of the API, which it has agreed on with the engine. It is thrown away as soon as
-//     the engine refuses that version or cannot be reached.
-//   - A stream is the engine's answer to one Watch.
+// All methods are safe for concurrent use. No goroutine outlives the call that started it.
 //
-// # Who may call what
-//
-// All methods may be called concurrently. Only Watch starts a goroutine, and has waited for it when it returns.
-//
-// # What does not belong here
-//
-// What a container's settings ask for (runtime.WishOf), when to try again after an engine has gone, and the proxy
-// (runtime/proxy), which speaks the same API to others.
+// The package does not interpret a container's settings (see runtime.RequestOf) or decide when to watch again. Package runtime/proxy serves
+// the same API to other clients.
 package docker

@@ -18,18 +18,18 @@ import (
 
 var errNoID = errors.New("the engine's answer names no container")
 
-// Engine is one endpoint of a Docker engine.
+// Engine is a client of one Docker endpoint.
 type Engine struct {
 	name, endpoint string
-	http           *http.Client // its transport is copied into every client
+	http           *http.Client // its transport is copied into every API client
 
 	mu  sync.Mutex
-	api *client.Client // has agreed on a version with the engine; nil until one has
+	api *client.Client // nil until an API version has been negotiated
 }
 
-// Open makes an Engine of a unix:///path or tcp://host:port endpoint, which Containers and errors call name. Without an
-// endpoint it is the docker command's own: DOCKER_HOST with the TLS files of DOCKER_CERT_PATH, or else DefaultEndpoint.
-// It fails on an endpoint of another form and on unreadable TLS files, never because the engine is absent.
+// Open returns a client of the engine at unix:///path or tcp://host:port. An empty endpoint means that of the docker command: DOCKER_HOST
+// with the TLS files in DOCKER_CERT_PATH, or else DefaultEndpoint. name appears in errors and in Container.Engine. Open does not connect,
+// so it succeeds while the engine is down.
 func Open(name, endpoint string) (*Engine, error) {
 	var conf *tls.Config
 	if endpoint == "" {
@@ -46,14 +46,14 @@ func Open(name, endpoint string) (*Engine, error) {
 	return &Engine{name: name, endpoint: endpoint, http: &http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}}, nil
 }
 
-// Endpoint is where the engine is, as Open was told or found out.
+// Endpoint returns the address of the engine.
 func (e *Engine) Endpoint() string { return e.endpoint }
 
-// Close closes idle connections. The Engine can still be used.
+// Close closes idle connections. The Engine remains usable.
 func (e *Engine) Close() { e.forget(nil) }
 
-// dial makes a client and agrees on a version of the API with the engine. A client whose first ping fails would speak
-// the newest version for good, so that one is never kept.
+// dial returns an API client that has negotiated a version. It discards a client whose first ping fails, because that client would use the
+// newest version forever.
 func (e *Engine) dial(ctx context.Context, more ...client.Opt) (*client.Client, error) {
 	opts := append([]client.Opt{client.WithHTTPClient(e.http), client.WithHost(e.endpoint)}, more...)
 	api, err := client.New(opts...)
@@ -67,7 +67,7 @@ func (e *Engine) dial(ctx context.Context, more ...client.Opt) (*client.Client, 
 	return api, nil
 }
 
-// client returns the client at hand, or a new one: fresh tells which.
+// client returns the cached API client, or dials a new one and sets fresh.
 func (e *Engine) client(ctx context.Context) (api *client.Client, fresh bool, err error) {
 	e.mu.Lock()
 	api = e.api
@@ -80,7 +80,7 @@ func (e *Engine) client(ctx context.Context) (api *client.Client, fresh bool, er
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.api != nil { // another call was quicker
+	if e.api != nil { // a concurrent call has dialed too
 		_ = api.Close()
 	} else {
 		e.api = api
@@ -88,7 +88,7 @@ func (e *Engine) client(ctx context.Context) (api *client.Client, fresh bool, er
 	return e.api, true, nil
 }
 
-// forget drops a client, or whichever there is, so that the next call agrees on a version anew.
+// forget drops the cached client if it is api, or if api is nil. The next call negotiates a version again.
 func (e *Engine) forget(api *client.Client) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -98,7 +98,7 @@ func (e *Engine) forget(api *client.Client) {
 	}
 }
 
-// call does one operation. When the engine has been exchanged behind a client that worked before, it does it once more.
+// call runs one operation. It retries once if the cached client belongs to an engine that has been replaced.
 func (e *Engine) call(ctx context.Context, what string, do func(context.Context, *client.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
 	defer cancel()
@@ -115,7 +115,7 @@ func (e *Engine) call(ctx context.Context, what string, do func(context.Context,
 		case ctx.Err() != nil:
 			return fmt.Errorf("%s: %s: %s does not answer: %w", e.name, what, e.endpoint, context.Cause(ctx))
 		}
-		if exchanged(err) {
+		if replaced(err) {
 			e.forget(api)
 			if !fresh {
 				continue
@@ -125,16 +125,16 @@ func (e *Engine) call(ctx context.Context, what string, do func(context.Context,
 	}
 }
 
-// exchanged tells that an error can come from a client that outlived its engine: the connection is gone, or the API
-// version that they agreed on is now too old or too new, which Docker answers with 400.
-func exchanged(err error) bool {
+// replaced reports whether err may mean that the engine was replaced: the connection failed, or the negotiated API version is now too old
+// or too new, which Docker answers with 400.
+func replaced(err error) bool {
 	return client.IsErrConnectionFailed(err) || errdefs.IsInvalidArgument(err)
 }
 
-// refused turns the ways to say that there is no such container into ErrNoContainer. To the beginning of several ids
-// Docker answers a 500 or a 400, by its age, and Podman's Docker-like API a 404 or a 500, by the call. A container that vanishes
-// while Podman looks at it is a 500, too.
-func (e *Engine) refused(ref string, err error) error {
+// notFound converts the engines' errors for an unknown container to ErrNoContainer. The status alone does not identify them: for an
+// ambiguous ID prefix Docker returns 500 or 400, depending on its version, and Podman's compatible API 404 or 500, depending on the call.
+// Podman also returns 500 for a container that is removed during the request.
+func (e *Engine) notFound(ref string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (e *Engine) refused(ref string, err error) error {
 	return err
 }
 
-// Inspect tells of a container.
+// Inspect implements runtime.Engine.
 func (e *Engine) Inspect(ctx context.Context, ref string) (runtime.Container, error) {
 	if err := enginelist.CheckRef(e.name, ref); err != nil {
 		return runtime.Container{}, err
@@ -164,7 +164,7 @@ func (e *Engine) Inspect(ctx context.Context, ref string) (runtime.Container, er
 func (e *Engine) inspect(ctx context.Context, api *client.Client, ref string) (runtime.Container, error) {
 	got, err := api.ContainerInspect(ctx, ref, client.ContainerInspectOptions{})
 	if err != nil {
-		return runtime.Container{}, e.refused(ref, err)
+		return runtime.Container{}, e.notFound(ref, err)
 	}
 	c := convert(e.name, got.Container)
 	if c.ID == "" {
@@ -174,14 +174,14 @@ func (e *Engine) inspect(ctx context.Context, api *client.Client, ref string) (r
 	if !shares || runtime.IsEngineID(target) {
 		return c, nil
 	}
-	// Engines write down the id, but nothing in the API's documentation says that they must.
+	// Engines report the full ID here, but the API's documentation does not promise it.
 	if other, err := api.ContainerInspect(ctx, target, client.ContainerInspectOptions{}); err == nil {
 		c.NetworkMode = "container:" + other.Container.ID
 	}
 	return c, nil
 }
 
-// List tells of the containers that run.
+// List implements runtime.Engine.
 func (e *Engine) List(ctx context.Context) ([]runtime.Container, error) {
 	var all []runtime.Container
 	err := e.call(ctx, "list containers", func(ctx context.Context, api *client.Client) (err error) {
@@ -192,7 +192,7 @@ func (e *Engine) List(ctx context.Context) ([]runtime.Container, error) {
 }
 
 func (e *Engine) list(ctx context.Context, api *client.Client) ([]runtime.Container, error) {
-	// Docker lists the paused ones also without a filter, Podman's Docker-like API does not.
+	// Podman's compatible API lists paused containers only with a filter.
 	found, err := api.ContainerList(ctx, client.ContainerListOptions{
 		Filters: client.Filters{}.Add("status", "running", "paused"),
 	})
@@ -208,7 +208,7 @@ func (e *Engine) list(ctx context.Context, api *client.Client) ([]runtime.Contai
 	})
 }
 
-// Kill sends SIGKILL to a container's first process. It is no error if the container does not run.
+// Kill sends SIGKILL to a container's first process. It is no error if the container is not running.
 func (e *Engine) Kill(ctx context.Context, id string) error {
 	if err := enginelist.CheckRef(e.name, id); err != nil {
 		return err
@@ -216,8 +216,8 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 	return e.call(ctx, "kill "+id, func(ctx context.Context, api *client.Client) error {
 		_, err := api.ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "KILL"})
 		if errdefs.IsConflict(err) || (err != nil && strings.Contains(err.Error(), "container state improper")) {
-			return nil // it does not run: so say Docker, and Podman's Docker-like API
+			return nil // not running, as Docker and Podman's compatible API report it
 		}
-		return e.refused(id, err)
+		return e.notFound(id, err)
 	})
 }

@@ -62,7 +62,7 @@ func TestMalformedAnswers(t *testing.T) {
 			t.Errorf("inspect, %s: %+v, %v; want another error", name, c, err)
 		}
 		if name == "nothing" || name == "null" {
-			continue // a good answer to list
+			continue // a valid response to List
 		}
 		if all, err := e.List(t.Context()); err == nil && len(all) > 0 {
 			t.Errorf("list, %s: %+v, want an error", name, all)
@@ -83,7 +83,7 @@ func TestSparseAnswers(t *testing.T) {
 	}
 }
 
-// TestNewEngine has the lists of names that engines have since 25, and a reference to a container by name.
+// TestNewEngine tests the name lists of Docker 25 and later, and a reference to a container by name.
 func TestNewEngine(t *testing.T) {
 	id, other := strings.Repeat("ab", 32), strings.Repeat("cd", 32)
 	e := serve(t, &wire{answer: func(w http.ResponseWriter, _ *http.Request, what string) {
@@ -132,11 +132,11 @@ func TestListOfManyWithSomeGone(t *testing.T) {
 	}
 }
 
-// TestSilence tests that calls end with their contexts and leave nothing behind; TestMain looks for goroutines.
+// TestSilence tests that calls end with their contexts. TestMain checks for leaked goroutines.
 func TestSilence(t *testing.T) {
 	left := make(chan struct{}, 10)
 	e := serve(t, &wire{answer: func(_ http.ResponseWriter, r *http.Request, _ string) {
-		<-r.Context().Done() // the other end has hung up
+		<-r.Context().Done() // the client has disconnected
 		left <- struct{}{}
 	}})
 	enginetest.Silence(t, e, left)

@@ -15,10 +15,10 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-// DefaultEndpoint is where Docker listens unless it is told otherwise.
+// DefaultEndpoint is Docker's default socket.
 const DefaultEndpoint = "unix:///var/run/docker.sock"
 
-// fromEnvironment is the endpoint that the docker command would use, with its TLS settings.
+// fromEnvironment returns the endpoint and the TLS settings that the docker command would use.
 // See https://docs.docker.com/reference/cli/docker/#environment-variables.
 func fromEnvironment() (string, *tls.Config, error) {
 	endpoint := os.Getenv(client.EnvOverrideHost)
@@ -36,7 +36,7 @@ func fromEnvironment() (string, *tls.Config, error) {
 	return endpoint, conf, nil
 }
 
-// certificates reads the three files that the docker command reads from such a directory.
+// certificates reads cert.pem, key.pem and, if verify is set, ca.pem from dir.
 func certificates(dir string, verify bool) (*tls.Config, error) {
 	own, err := textfile.KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
 	if err != nil {
@@ -44,7 +44,7 @@ func certificates(dir string, verify bool) (*tls.Config, error) {
 	}
 	conf := &tls.Config{
 		Certificates: []tls.Certificate{own}, MinVersion: tls.VersionTLS12,
-		InsecureSkipVerify: !verify, // what the docker command does without DOCKER_TLS_VERIFY
+		InsecureSkipVerify: !verify, // like the docker command without DOCKER_TLS_VERIFY
 	}
 	if !verify {
 		return conf, nil
@@ -60,7 +60,7 @@ func certificates(dir string, verify bool) (*tls.Config, error) {
 	return conf, nil
 }
 
-// checkEndpoint refuses what the client library would only stumble over at the first call.
+// checkEndpoint rejects endpoints on which the client library would fail only at the first call.
 func checkEndpoint(endpoint string) error {
 	u, err := url.Parse(endpoint)
 	switch {

@@ -20,18 +20,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// quiet takes what the servers say about the clients that they refuse.
+// quiet discards the servers' logs about rejected clients.
 var quiet = log.New(io.Discard, "", 0)
 
-const patience = 20 * time.Second
+const timeout = 20 * time.Second
 
-// wire is what an engine would say. Its clients reach it through a unix socket, as they do an engine.
+// wire is a fake engine on a unix socket.
 type wire struct {
 	version atomic.Value                                              // of the API, a string
-	answer  func(w http.ResponseWriter, r *http.Request, what string) // to what: the path without the API's version
+	answer  func(w http.ResponseWriter, r *http.Request, what string) // what is the path without the API version
 }
 
-// serve makes an Engine whose other end is the wire.
+// serve returns an Engine connected to w.
 func serve(t *testing.T, w *wire) *docker.Engine {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "s")

@@ -19,7 +19,7 @@ import (
 // ErrNoNetwork is returned, wrapped, for a network that the engine does not know.
 var ErrNoNetwork = errors.New("no such network")
 
-// Networks lists the networks of a driver, or for "" all.
+// Networks returns the networks of a driver; "" means all drivers.
 func (e *Engine) Networks(ctx context.Context, driver string) ([]runtime.Network, error) {
 	var all []runtime.Network
 	which := client.Filters{}
@@ -40,7 +40,7 @@ func (e *Engine) Networks(ctx context.Context, driver string) ([]runtime.Network
 	return all, err
 }
 
-// Network tells of one, by name or id.
+// Network inspects a network by name or ID.
 func (e *Engine) Network(ctx context.Context, ref string) (runtime.Network, error) {
 	var n runtime.Network
 	err := e.call(ctx, "inspect network "+ref, func(ctx context.Context, api *client.Client) error {
@@ -54,8 +54,8 @@ func (e *Engine) Network(ctx context.Context, ref string) (runtime.Network, erro
 	return n, err
 }
 
-// CreateNetwork makes a network as n says, but for its id, which it returns. It is not attachable: Docker would disconnect its containers
-// when the node leaves a swarm.
+// CreateNetwork creates the network n and returns its ID; n.ID is ignored. The network is not attachable, because Docker would then
+// disconnect its containers when the node leaves a swarm.
 func (e *Engine) CreateNetwork(ctx context.Context, n runtime.Network) (id string, err error) {
 	how := client.NetworkCreateOptions{
 		Driver: n.Driver, IPAM: &network.IPAM{Driver: n.IPAM}, Options: n.Options, Labels: n.Labels, Internal: n.Internal,
@@ -77,7 +77,7 @@ func (e *Engine) CreateNetwork(ctx context.Context, n runtime.Network) (id strin
 	return id, err
 }
 
-// RemoveNetwork removes one that no container uses. It is no error if there is none.
+// RemoveNetwork removes an unused network. It is no error if the network does not exist.
 func (e *Engine) RemoveNetwork(ctx context.Context, ref string) error {
 	return e.call(ctx, "remove network "+ref, func(ctx context.Context, api *client.Client) error {
 		_, err := api.NetworkRemove(ctx, ref, client.NetworkRemoveOptions{})
@@ -88,7 +88,7 @@ func (e *Engine) RemoveNetwork(ctx context.Context, ref string) error {
 	})
 }
 
-// NetworkUsed tells whether there is a container of a network, running or not.
+// NetworkUsed reports whether a network has a container, running or not.
 func (e *Engine) NetworkUsed(ctx context.Context, id string) (used bool, err error) {
 	err = e.call(ctx, "list containers of network "+id, func(ctx context.Context, api *client.Client) error {
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("network", id)})
@@ -109,7 +109,7 @@ func convertNetwork(in network.Network) runtime.Network {
 	return n
 }
 
-// Stranded lists the names of containers that have a restart policy and whose last start failed with one of these texts.
+// Stranded returns the names of containers that have a restart policy and whose last start failed with one of these texts.
 func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, err error) {
 	err = e.call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("status", "exited")})

@@ -12,7 +12,7 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// SwarmManagers lists the addresses of the other managers of the swarm that the engine is in; none if it is in none.
+// SwarmManagers returns the addresses of the swarm's other managers. It returns none if the engine is not in a swarm.
 func (e *Engine) SwarmManagers(ctx context.Context) (out []string, err error) {
 	err = e.call(ctx, "ask for the swarm's managers", func(ctx context.Context, api *client.Client) error {
 		got, err := api.Info(ctx, client.InfoOptions{})
@@ -29,23 +29,24 @@ func (e *Engine) SwarmManagers(ctx context.Context) (out []string, err error) {
 	return out, err
 }
 
-// maxNetwork bounds what is read of a network, in bytes.
+// maxNetwork is the size limit of a network's description, in bytes.
 const maxNetwork = 64 << 20
 
-// VirtualAddresses are those of services in a swarm's network, by name. Each node knows them, whose tasks are in the network.
+// VirtualAddresses returns the virtual addresses of the services in a swarm network, by service name. Every node with a task in the network
+// knows them.
 func (e *Engine) VirtualAddresses(ctx context.Context, network string) (map[string]netip.Addr, error) {
 	out := map[string]netip.Addr{}
 	err := e.call(ctx, "ask for the services in "+network, func(ctx context.Context, api *client.Client) error {
-		// Not by NetworkInspect, which cannot read that a service has no such address: "<nil>".
+		// NetworkInspect fails on "<nil>", which Docker reports for a service without a virtual address.
 		dial := api.Dialer()
-		asks := http.Client{Transport: &http.Transport{
+		direct := http.Client{Transport: &http.Transport{
 			DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
 		}}
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://docker/v"+api.ClientVersion()+"/networks/"+network+"?verbose=true", nil)
 		if err != nil {
 			return err
 		}
-		reply, err := asks.Do(req)
+		reply, err := direct.Do(req)
 		if err != nil {
 			return err
 		}

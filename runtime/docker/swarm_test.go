@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// What Docker 20.10 says of a swarm, on a node that is a manager.
+// The response is that of Docker 20.10 on a swarm's manager.
 func TestSwarm(t *testing.T) {
 	e := serve(t, &wire{answer: func(w http.ResponseWriter, _ *http.Request, what string) {
 		switch {

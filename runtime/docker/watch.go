@@ -20,7 +20,7 @@ import (
 
 var errTimeout = errors.New("the engine does not answer")
 
-// changes are the actions that matter, in Docker's words and in those of Podman's Docker-like API.
+// changes maps the container events of Docker and of Podman's compatible API.
 // See https://docs.docker.com/reference/cli/docker/system/events/.
 var changes = map[events.Action]runtime.Change{
 	events.ActionStart:   runtime.Started,
@@ -31,38 +31,37 @@ var changes = map[events.Action]runtime.Change{
 	events.ActionRename:  runtime.Renamed,
 }
 
-// Watch sends what happens to containers.
+// Watch implements runtime.Engine.
 //
-// Docker answers a request for events before it has subscribed the asker, so what happens in between would be lost.
-// Therefore the request has a "since", a moment before it was made: Docker then also sends what its memory of the last
-// 256 events has from that moment on, and subscribes under the same lock. The clocks are the same, because an engine
-// whose namespaces we can enter is on our host. An event of that time may come twice, from memory and as news.
+// Docker answers a request for events before it subscribes the client, so events in between would be lost. The request therefore sets
+// "since" to the current time. Docker then replays the matching events among its last 256 and subscribes under the same lock. The clocks
+// agree, because a usable engine runs on this host. An event from that interval may arrive twice, replayed and live.
 //
-// Docker drops events for an asker that does not read for 100 ms: see runtime.Relay.
+// Docker drops events for a client that does not read for 100 ms; see runtime.Relay.
 func (e *Engine) Watch(parent context.Context, out chan<- runtime.Event) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	s, err := e.subscribe(ctx, cancel)
 	if err == nil {
 		err = runtime.Relay(ctx, s.Stream, s.event, out)
 		cancel(nil)
-		for range s.Ended { // until its goroutine has ended
+		for range s.Ended { // wait for the library's goroutine
 			continue
 		}
 		_ = s.api.Close()
 	}
 	cancel(nil)
-	e.forget(nil) // whatever ended the stream: the engine may be another one now
+	e.forget(nil) // the engine may have been replaced
 	if parent.Err() != nil {
 		return nil
 	}
 	return fmt.Errorf("%s: watch: %w", e.name, err)
 }
 
-// stream is the engine's answer to one Watch.
+// stream is the event stream of one Watch.
 type stream struct {
 	runtime.Stream[events.Message]
 	api     *client.Client
-	settled int64 // unix nanoseconds: events after this come once
+	settled int64 // in Unix nanoseconds; later events cannot be duplicates
 	seen    map[string]bool
 }
 
@@ -94,7 +93,7 @@ func (e *Engine) subscribe(ctx context.Context, cancel context.CancelCauseFunc) 
 	return nil, reason(ctx, err)
 }
 
-// reason prefers why a context was ended to what ended because of it.
+// reason returns the cause of ctx if it has ended, and otherwise err.
 func reason(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -102,24 +101,24 @@ func reason(ctx context.Context, err error) error {
 	return err
 }
 
-// stamp is a moment in the form that Docker takes with nanoseconds.
+// stamp formats a time with nanoseconds for Docker's "since".
 func stamp(t time.Time) string {
 	return strconv.FormatInt(t.Unix(), 10) + "." + fmt.Sprintf("%09d", t.Nanosecond())
 }
 
-// ofNetworks are likewise those of networks.
-var ofNetworks = map[events.Action]runtime.Change{
+// networkChanges maps the events of networks.
+var networkChanges = map[events.Action]runtime.Change{
 	events.ActionConnect: runtime.Connected,
 	events.ActionCreate:  runtime.NetworksChanged,
 	events.ActionDestroy: runtime.NetworksChanged,
 }
 
-// builtin are the drivers of networks that an engine has itself. Every start of a container connects it to one of these.
+// builtin lists the engines' own network drivers. Their events are ignored, because every container start causes one.
 var builtin = []string{"", "bridge", "host", "null", "none", "overlay", "macvlan", "ipvlan"}
 
 func filters() client.Filters {
 	f := client.Filters{}.Add("type", string(events.ContainerEventType), string(events.NetworkEventType))
-	for action := range ofNetworks {
+	for action := range networkChanges {
 		f.Add("event", string(action))
 	}
 	for action := range changes {
@@ -128,12 +127,12 @@ func filters() client.Filters {
 	return f
 }
 
-// event tells what a message means to us, if it means something and is news.
+// event converts a message. It returns false for irrelevant messages and duplicates.
 func (s *stream) event(m events.Message) (runtime.Event, bool) {
 	change, known := changes[m.Action]
 	id := m.Actor.ID
 	if m.Type == events.NetworkEventType {
-		if change, known = ofNetworks[m.Action]; change == runtime.Connected {
+		if change, known = networkChanges[m.Action]; change == runtime.Connected {
 			id = m.Actor.Attributes["container"]
 		}
 		known = known && !slices.Contains(builtin, m.Actor.Attributes["type"])

@@ -14,12 +14,12 @@ import (
 	"weave.example/weave/runtime/enginetest"
 )
 
-// news is an event in Docker's words.
+// news formats an event as Docker does.
 func news(at time.Time, what, action, id string) string {
 	return fmt.Sprintf(`{"Type":%q,"Action":%q,"Actor":{"ID":%q},"timeNano":%d}`+"\n", what, action, id, at.UnixNano())
 }
 
-// stream answers a request for events with them, and then ends.
+// stream answers a request for events with these events and then closes the stream.
 func stream(events ...string) func(http.ResponseWriter, *http.Request, string) {
 	return func(w http.ResponseWriter, _ *http.Request, _ string) {
 		w.WriteHeader(http.StatusOK)
@@ -31,7 +31,7 @@ func stream(events ...string) func(http.ResponseWriter, *http.Request, string) {
 func TestWatchTellsWhatMatters(t *testing.T) {
 	now := time.Now()
 	e := serve(t, &wire{answer: stream(
-		news(now, "container", "start", "a"), news(now, "container", "start", "a"), // from memory and as news
+		news(now, "container", "start", "a"), news(now, "container", "start", "a"), // replayed and live
 		news(now, "container", "exec_create: sh", "a"), news(now, "network", "destroy", "n"), "null", "{}",
 		news(now, "container", "start", ""),
 		news(now, "container", "die", "a"), news(now.Add(time.Nanosecond), "container", "start", "a"),
@@ -57,7 +57,7 @@ func TestWatchTellsWhatMatters(t *testing.T) {
 	}
 }
 
-// TestWatchAsksForThePast: Docker answers before it has subscribed the asker, so the request must reach back.
+// Docker answers before it subscribes the client, so the request must ask for past events.
 func TestWatchAsksForThePast(t *testing.T) {
 	before := time.Now()
 	since := make(chan string, 1)
@@ -115,7 +115,7 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 		if err != nil {
 			t.Errorf("watch returned %v, want nil", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Fatal("watch does not end")
 	}
 	<-left

@@ -1,20 +1,9 @@
-// Package enginetest is what every runtime.Engine must do, as tests against a real engine.
+// Package enginetest tests an implementation of runtime.Engine against a real engine.
 //
-// # Nouns
+// A Rig describes the engine: how to open it, run commands on its host, and start and stop its service. Run executes the table of
+// behaviours one after the other. It creates containers with the engine's own command, as a user would, and compares the Engine's results
+// with those of that command and of the kernel.
 //
-//   - A Rig is the engine under test: how to open it, how to reach its host, how to start and end its service.
-//   - A behaviour is one row of the table that Run goes through.
-//   - A bench is what a behaviour works with: the Rig, an opened Engine, and helpers that fail the test.
-//
-// The containers are made with the engine's own command line on its host, as a user makes them: what the Engine tells is
-// compared with what the command and the kernel say.
-//
-// # Who may call what
-//
-// Run is called from a test with a Rig of its own; the behaviours run one after the other.
-//
-// # What does not belong here
-//
-// How hosts and engines are made (netns-tests/lab), and wrong or slow answers that no real engine gives: those are the
-// unit tests beside each edge.
+// netns-tests/lab builds the hosts and engines. Malformed or slow responses, which no real engine gives, are covered by each client's unit
+// tests.
 package enginetest

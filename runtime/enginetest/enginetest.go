@@ -12,27 +12,27 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// patience is how long an event, a state or a service may take to come on a busy machine.
-const patience = time.Minute
+// timeout is how long to wait for an event, a state or a service on a busy machine.
+const timeout = time.Minute
 
-// Rig is an engine to be tested. The host must be its own: behaviours look at all containers and end the service.
+// Rig is an engine under test. It needs a host of its own, because the tests list all containers and stop the service.
 type Rig struct {
 	Command string                               // docker or podman
-	Image   string                               // on the host: one with sh, sleep, cat and readlink
-	Open    func() (runtime.Engine, error)       // a new value for the same service
-	Host    func(argv ...string) (string, error) // runs a command on the service's host; its output, without space around
-	Start   func() error                         // the service; returns when it answers
-	Stop    func() error                         // the service, in order; returns when it has gone
-	Crash   func() error                         // the same without warning
-	Pause   func(bool) error                     // stops the service in its tracks, or lets it go on
+	Image   string                               // an image on the host with sh, sleep, cat and readlink
+	Open    func() (runtime.Engine, error)       // returns a new client of the service
+	Host    func(argv ...string) (string, error) // runs a command on the service's host and returns its trimmed output
+	Start   func() error                         // starts the service and waits until it answers
+	Stop    func() error                         // stops the service cleanly and waits for its exit
+	Crash   func() error                         // kills the service and waits for its exit
+	Pause   func(bool) error                     // freezes or resumes the service
 	Crowd   int                                  // how many containers are started at once
-	Close   func(runtime.Engine)                 // idle connections
-	Pods    bool                                 // the command makes pods
+	Close   func(runtime.Engine)                 // closes idle connections
+	Pods    bool                                 // the engine supports pods
 	Domain  bool                                 // the command takes --domainname
-	Network func(name string) ([]string, error)  // makes a network of that name; options for run, which give the alias al
+	Network func(name string) ([]string, error)  // creates a network and returns run options that join it with the alias al
 }
 
-// Run tests that an engine does what runtime.Engine says.
+// Run tests an engine against the contract of runtime.Engine.
 func Run(t *testing.T, rig Rig) {
 	for _, behaviour := range behaviours {
 		if behaviour.pods && !rig.Pods {
@@ -82,14 +82,14 @@ var behaviours = []struct {
 	{name: "opened while absent", test: absent},
 }
 
-// bench is what a behaviour works with. Its methods fail the test.
+// bench is the fixture of one behaviour. Its methods fail the test on errors.
 type bench struct {
 	*testing.T
 	Rig
 	runtime.Engine
 }
 
-// run runs the engine's command and returns what it says.
+// run runs the engine's command and returns its output.
 func (b *bench) run(argv ...string) string {
 	b.Helper()
 	out, err := b.Host(append([]string{b.Command}, argv...)...)
@@ -99,13 +99,13 @@ func (b *bench) run(argv ...string) string {
 	return out
 }
 
-// sleeper starts a container that does nothing and can be stopped at once, and returns its id. Its name comes first.
+// sleeper starts an idle container that stops at once, and returns its ID.
 func (b *bench) sleeper(name string, options ...string) string {
 	b.Helper()
 	return lastLine(b.run(b.sleeperArgs("run", "-d", name, options...)...))
 }
 
-// created is a sleeper that has not been started.
+// created is like sleeper but does not start the container.
 func (b *bench) created(name string, options ...string) string {
 	b.Helper()
 	return lastLine(b.run(b.sleeperArgs("create", "-t", name, options...)...))
@@ -119,10 +119,10 @@ func (b *bench) sleeperArgs(verb, flag, name string, options ...string) []string
 	return append(argv, b.Image, "sleep", "1000")
 }
 
-// lastLine leaves out the warnings before an id.
+// lastLine strips the warnings that precede an ID.
 func lastLine(out string) string { return out[strings.LastIndexByte(out, '\n')+1:] }
 
-// inspect inspects what must be there.
+// inspect inspects a container that must exist.
 func (b *bench) inspect(ref string) runtime.Container {
 	b.Helper()
 	c, err := b.Inspect(b.context(), ref)
@@ -133,7 +133,7 @@ func (b *bench) inspect(ref string) runtime.Container {
 }
 
 func (b *bench) context() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	b.Cleanup(cancel)
 	return ctx
 }
@@ -155,14 +155,14 @@ func (b *bench) until(what string, holds func() bool) {
 	b.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.After(patience); ; {
+	for deadline := time.After(timeout); ; {
 		if holds() {
 			return
 		}
 		select {
 		case <-tick.C:
 		case <-deadline:
-			b.Fatalf("not within %v: %s", patience, what)
+			b.Fatalf("not within %v: %s", timeout, what)
 		}
 	}
 }

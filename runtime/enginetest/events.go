@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// What happens, in which order, and that all of it is told.
+// This file tests that events are complete and in order.
 
 func eventsInOrder(b *bench) {
 	w := b.watch()
@@ -19,7 +19,7 @@ func eventsInOrder(b *bench) {
 	b.run("restart", "other")
 	w.expect(id, runtime.Died)
 	w.expect(id, runtime.Started)
-	b.run("exec", "other", "true") // is no event
+	b.run("exec", "other", "true") // must cause no event
 	b.run("stop", "other")
 	w.expect(id, runtime.Died)
 	b.run("start", "other")
@@ -36,7 +36,7 @@ func eventsInOrder(b *bench) {
 	w.stop()
 }
 
-// eventsOfPolicy tests that an engine that restarts a container by itself tells it.
+// eventsOfPolicy tests that restarts by a restart policy are reported.
 func eventsOfPolicy(b *bench) {
 	w := b.watch()
 	id := b.sleeper("again", "--restart", "always")
@@ -54,7 +54,7 @@ func eventsOfPolicy(b *bench) {
 	w.stop()
 }
 
-// crowd makes a crowd's containers and returns their ids.
+// crowd creates n containers and returns their IDs.
 func (b *bench) crowd(name string, n int) []string {
 	b.Helper()
 	script := fmt.Sprintf(`for i in $(seq %d); do %s create --stop-signal KILL --name %s$i --net none %s sleep 1000 || exit 1; done`,
@@ -62,7 +62,7 @@ func (b *bench) crowd(name string, n int) []string {
 	return strings.Fields(b.host("sh", "-c", script))
 }
 
-// startAll starts a crowd, so many at once, and returns without waiting; what it returns waits.
+// startAll starts containers in the background, atOnce at a time. The returned function waits for the last start.
 func (b *bench) startAll(ids []string, atOnce int) (wait func()) {
 	b.Helper()
 	var group sync.WaitGroup
@@ -92,7 +92,7 @@ func manyAtOnce(b *bench) {
 	w.stop()
 }
 
-// slowReceiver tests that events wait for a receiver that takes none until all is over.
+// slowReceiver tests that no event is lost while the receiver does not read.
 func slowReceiver(b *bench) {
 	ids := b.crowd("slow", 6)
 	w := b.watch()
@@ -113,8 +113,8 @@ func slowReceiver(b *bench) {
 	w.stop()
 }
 
-// nothingMissed starts watching while containers are starting: each must be on the list made after Watching, or be told
-// to have started after it.
+// nothingMissed starts watching while containers are starting. Each container must appear in the list taken after Watching or in a later
+// event.
 func nothingMissed(b *bench) {
 	const watches = 5
 	ids := b.crowd("any", b.Crowd)

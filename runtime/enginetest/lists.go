@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// What runs, and how calls end that the engine does not answer.
+// This file tests List and Kill, and calls to an engine that does not answer.
 
 func list(b *bench) {
 	if all, err := b.List(b.context()); err != nil || len(all) > 0 {
@@ -62,7 +62,7 @@ func kill(b *bench) {
 	w.stop()
 }
 
-// cancelled tests that nothing is asked when nobody waits for the answer, and that no call outlives its context.
+// cancelled tests that calls with a cancelled context return at once and have no effect.
 func cancelled(b *bench) {
 	id := b.sleeper("there")
 	ctx, cancel := context.WithCancel(context.Background())
@@ -78,11 +78,11 @@ func cancelled(b *bench) {
 	}
 }
 
-// fails tests that a call returns that error, soon after a moment.
+// fails checks that call returns the error want soon after the given time.
 func (b *bench) fails(what string, after time.Time, call func() error, want error) {
 	b.Helper()
 	err := call()
-	if took := time.Since(after); took > patience/4 {
+	if took := time.Since(after); took > timeout/4 {
 		b.Errorf("%s: the call returned after %v", what, took)
 	}
 	if !errors.Is(err, want) || errors.Is(err, runtime.ErrNoContainer) {
@@ -90,7 +90,7 @@ func (b *bench) fails(what string, after time.Time, call func() error, want erro
 	}
 }
 
-// hung tests a service that takes connections and says nothing.
+// hung tests a service that accepts connections and never answers.
 func hung(b *bench) {
 	id := b.sleeper("there")
 	w := b.watch()
@@ -109,7 +109,7 @@ func hung(b *bench) {
 	second.stop()
 	b.do("let the service go on", func() error { return b.Pause(false) })
 	b.run("kill", "there")
-	w.expect(id, runtime.Died) // the watch has lived through it
+	w.expect(id, runtime.Died) // the watch has survived the pause
 	w.stop()
 }
 
@@ -120,7 +120,7 @@ func (b *bench) do(what string, f func() error) {
 	}
 }
 
-// comesBack tests that a Watch ends when the service does, and that the same Engine works with the next one.
+// comesBack tests that Watch ends with the service, and that the same Engine works after the service has restarted.
 func comesBack(b *bench, end func() error) {
 	b.sleeper("before")
 	w := b.watch()
@@ -146,7 +146,7 @@ func comesBack(b *bench, end func() error) {
 	w.stop()
 }
 
-// unreachable tests that every method says why it fails: not that there is no such container.
+// unreachable checks that every method fails with an error other than ErrNoContainer.
 func (b *bench) unreachable(e runtime.Engine) {
 	b.Helper()
 	_, inspected := e.Inspect(b.context(), "before")

@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Collect returns what a Watch tells until it returns.
+// Collect runs Watch until it returns, and returns its events and its error.
 func Collect(ctx context.Context, t *testing.T, e runtime.Engine) ([]runtime.Event, error) {
 	t.Helper()
 	events, ended := make(chan runtime.Event), make(chan error, 1)
@@ -27,8 +27,8 @@ func Collect(ctx context.Context, t *testing.T, e runtime.Engine) ([]runtime.Eve
 	}
 }
 
-// Silence tests that the calls of an engine whose service never answers end with their contexts. left gets something each
-// time the service sees its caller hang up.
+// Silence tests that calls to a service that never answers end with their contexts. left must receive a value each time the service sees a
+// client disconnect.
 func Silence(t *testing.T, e runtime.Engine, left <-chan struct{}) {
 	t.Helper()
 	for name, call := range map[string]func(context.Context) error{

@@ -7,15 +7,15 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// watcher is a Watch that goes on.
+// watcher is a running Watch.
 type watcher struct {
 	*bench
 	events chan runtime.Event
-	ended  chan error // gets what Watch returned, once
+	ended  chan error // receives the result of Watch
 	cancel context.CancelFunc
 }
 
-// watch starts to watch and waits for the first event.
+// watch starts a Watch and waits for its first event.
 func (b *bench) watch() *watcher {
 	b.Helper()
 	w := b.watching()
@@ -25,7 +25,7 @@ func (b *bench) watch() *watcher {
 	return w
 }
 
-// watching starts to watch.
+// watching starts a Watch.
 func (b *bench) watching() *watcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watcher{bench: b, events: make(chan runtime.Event), ended: make(chan error, 1), cancel: cancel}
@@ -42,7 +42,7 @@ func (w *watcher) next() runtime.Event {
 		return e
 	case err := <-w.ended:
 		w.Fatalf("watch ended: %v", err)
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		w.Fatal("no event came")
 	}
 	return runtime.Event{}
@@ -58,7 +58,7 @@ func (w *watcher) of(id string) runtime.Change {
 	}
 }
 
-// expect waits for the next event of one container, which must be this one.
+// expect checks that a container's next event is want.
 func (w *watcher) expect(id string, want runtime.Change) {
 	w.Helper()
 	if got := w.of(id); got != want {
@@ -66,7 +66,7 @@ func (w *watcher) expect(id string, want runtime.Change) {
 	}
 }
 
-// stop ends the watch, which must not take it for an error.
+// stop cancels the Watch and checks that it returns nil.
 func (w *watcher) stop() {
 	w.Helper()
 	w.cancel()
@@ -75,10 +75,10 @@ func (w *watcher) stop() {
 	}
 }
 
-// end waits until Watch has returned, and takes the events that come before.
+// end discards events until Watch returns.
 func (w *watcher) end() error {
 	w.Helper()
-	for limit := time.After(patience); ; {
+	for limit := time.After(timeout); ; {
 		select {
 		case <-w.events:
 		case err := <-w.ended:
@@ -89,8 +89,8 @@ func (w *watcher) end() error {
 	}
 }
 
-// counts takes events until each of ids has started, and then until a last container has, which is started now: by
-// then whatever came twice has come. It returns how often each container has started.
+// counts returns how many start events each container has had. After all of ids have started, it starts one more container and waits for
+// its event, so that any duplicates have arrived.
 func (w *watcher) counts(ids []string) map[string]int {
 	w.Helper()
 	started := map[string]int{}

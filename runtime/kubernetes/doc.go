@@ -1,7 +1,6 @@
-// Package kubernetes has what weave reads of a cluster's objects. It is a pure core: no socket, clock, file or goroutine.
+// Package kubernetes defines the cluster objects that weave reads. It is a pure core: it uses no socket, clock, file or goroutine.
 //
-// The nouns are Kubernetes' own: Pod, Namespace, Node, Secret, NetworkPolicy. Each has the fields that weave uses and no others, so
-// that thousands of them stay small.
+// The types mirror those of Kubernetes but have only the fields that weave uses, so that thousands of objects need little memory.
 //
-// What does not belong here: how objects are fetched (runtime/kubernetes/client).
+// Package client fetches the objects.
 package kubernetes

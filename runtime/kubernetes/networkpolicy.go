@@ -6,13 +6,13 @@ import (
 	"strconv"
 )
 
-// NetworkPolicy is networking.k8s.io/v1's.
+// NetworkPolicy mirrors networking.k8s.io/v1 NetworkPolicy.
 type NetworkPolicy struct {
 	Meta `json:"metadata"`
 	Spec NetworkPolicySpec `json:"spec"`
 }
 
-// NetworkPolicySpec says what pods may be reached by, and reach.
+// NetworkPolicySpec describes the traffic that the selected pods may receive and send.
 type NetworkPolicySpec struct {
 	PodSelector Selector      `json:"podSelector"`
 	PolicyTypes []string      `json:"policyTypes,omitempty"`
@@ -20,19 +20,19 @@ type NetworkPolicySpec struct {
 	Egress      []EgressRule  `json:"egress,omitempty"`
 }
 
-// IngressRule allows what comes from any of the peers to any of the ports; none: all.
+// IngressRule allows traffic from any of the peers to any of the ports. An empty list matches everything.
 type IngressRule struct {
 	From  []PolicyPeer `json:"from,omitempty"`
 	Ports []PolicyPort `json:"ports,omitempty"`
 }
 
-// EgressRule allows what goes to any of the peers and ports; none: all.
+// EgressRule allows traffic to any of the peers on any of the ports. An empty list matches everything.
 type EgressRule struct {
 	To    []PolicyPeer `json:"to,omitempty"`
 	Ports []PolicyPort `json:"ports,omitempty"`
 }
 
-// PolicyPeer is pods, by selectors that must both hold, or a block of addresses.
+// PolicyPeer selects either the pods that match both selectors or a block of addresses.
 type PolicyPeer struct {
 	PodSelector       *Selector `json:"podSelector,omitempty"`
 	NamespaceSelector *Selector `json:"namespaceSelector,omitempty"`
@@ -47,18 +47,18 @@ type IPBlock struct {
 
 // PolicyPort is a port, a range of them, or all ports of a protocol.
 type PolicyPort struct {
-	Protocol string    `json:"protocol,omitempty"` // none: TCP
+	Protocol string    `json:"protocol,omitempty"` // empty means TCP
 	Port     *PortName `json:"port,omitempty"`
 	EndPort  *uint16   `json:"endPort,omitempty"`
 }
 
-// PortName is the number of a port, or the name that pods have for one.
+// PortName is a port number, or the name of a container's port.
 type PortName struct {
 	Number uint16
 	Name   string
 }
 
-// UnmarshalJSON reads a number or a text.
+// UnmarshalJSON accepts a number or a string.
 func (p *PortName) UnmarshalJSON(b []byte) error {
 	if len(b) > 0 && b[0] == '"' {
 		*p = PortName{}
@@ -72,7 +72,7 @@ func (p *PortName) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// MarshalJSON writes what UnmarshalJSON reads.
+// MarshalJSON is the inverse of UnmarshalJSON.
 func (p PortName) MarshalJSON() ([]byte, error) {
 	if p.Name != "" {
 		return json.Marshal(p.Name)
@@ -80,13 +80,13 @@ func (p PortName) MarshalJSON() ([]byte, error) {
 	return json.Marshal(p.Number)
 }
 
-// Selector says which labels an object must have; an empty one selects all.
+// Selector selects objects by their labels. An empty selector matches all objects.
 type Selector struct {
 	MatchLabels      map[string]string `json:"matchLabels,omitempty"`
 	MatchExpressions []Expression      `json:"matchExpressions,omitempty"`
 }
 
-// Expression is about one label: In, NotIn, Exists or DoesNotExist.
+// Expression is a condition on one label. Operator is In, NotIn, Exists or DoesNotExist.
 type Expression struct {
 	Key      string   `json:"key"`
 	Operator string   `json:"operator"`

@@ -1,6 +1,6 @@
 package kubernetes
 
-// Key names an object among those of its kind.
+// Key identifies an object within its kind.
 type Key struct{ Namespace, Name string }
 
 func (k Key) String() string {
@@ -10,13 +10,13 @@ func (k Key) String() string {
 	return k.Namespace + "/" + k.Name
 }
 
-// Object is any of the kinds below, as a pointer.
+// Object is a pointer to a type that has metadata.
 type Object interface {
 	comparable
 	Metadata() *Meta
 }
 
-// Meta is what all objects have.
+// Meta is the metadata of an object.
 type Meta struct {
 	Name            string            `json:"name"`
 	Namespace       string            `json:"namespace,omitempty"`
@@ -26,13 +26,13 @@ type Meta struct {
 	Annotations     map[string]string `json:"annotations,omitempty"`
 }
 
-// Metadata is the object's own, not a copy.
+// Metadata returns m itself.
 func (m *Meta) Metadata() *Meta { return m }
 
-// Key names the object.
+// Key returns the object's key.
 func (m *Meta) Key() Key { return Key{m.Namespace, m.Name} }
 
-// Namespace is core/v1's.
+// Namespace mirrors core/v1 Namespace.
 type Namespace struct {
 	Meta `json:"metadata"`
 }
@@ -44,38 +44,38 @@ type Secret struct {
 	Data map[string][]byte `json:"data,omitempty"`
 }
 
-// Node is core/v1's.
+// Node mirrors core/v1 Node.
 type Node struct {
 	Meta   `json:"metadata"`
 	Spec   NodeSpec   `json:"spec"`
 	Status NodeStatus `json:"status"`
 }
 
-// NodeSpec has the ranges that the cluster gave a node for its pods.
+// NodeSpec holds the ranges that the cluster assigned to a node's pods.
 type NodeSpec struct {
 	PodCIDR  string   `json:"podCIDR,omitempty"`
 	PodCIDRs []string `json:"podCIDRs,omitempty"`
 }
 
-// NodeStatus is what a node says of itself.
+// NodeStatus holds the addresses that a node reports.
 type NodeStatus struct {
 	Addresses []NodeAddress `json:"addresses,omitempty"`
 }
 
-// NodeAddress is of a type such as InternalIP or Hostname.
+// NodeAddress is an address with a type such as InternalIP or Hostname.
 type NodeAddress struct {
 	Type    string `json:"type"`
 	Address string `json:"address"`
 }
 
-// Pod is core/v1's.
+// Pod mirrors core/v1 Pod.
 type Pod struct {
 	Meta   `json:"metadata"`
 	Spec   PodSpec   `json:"spec"`
 	Status PodStatus `json:"status"`
 }
 
-// PodSpec says where a pod runs and which ports have names.
+// PodSpec holds a pod's node and its named ports.
 type PodSpec struct {
 	NodeName       string      `json:"nodeName,omitempty"`
 	HostNetwork    bool        `json:"hostNetwork,omitempty"`
@@ -83,20 +83,20 @@ type PodSpec struct {
 	InitContainers []Container `json:"initContainers,omitempty"`
 }
 
-// Container is one of a pod's.
+// Container is a container of a pod.
 type Container struct {
 	Ports         []ContainerPort `json:"ports,omitempty"`
-	RestartPolicy string          `json:"restartPolicy,omitempty"` // of an init container: Always makes it a sidecar
+	RestartPolicy string          `json:"restartPolicy,omitempty"` // Always makes an init container a sidecar
 }
 
-// ContainerPort is a port that a container says it serves.
+// ContainerPort is a port that a container declares.
 type ContainerPort struct {
 	Name          string `json:"name,omitempty"`
 	ContainerPort uint16 `json:"containerPort"`
-	Protocol      string `json:"protocol,omitempty"` // none: TCP
+	Protocol      string `json:"protocol,omitempty"` // empty means TCP
 }
 
-// PodStatus has the addresses.
+// PodStatus holds a pod's phase and addresses.
 type PodStatus struct {
 	Phase  string  `json:"phase,omitempty"`
 	PodIP  string  `json:"podIP,omitempty"`

@@ -14,18 +14,18 @@ import (
 	"weave.example/weave/runtime/enginelist"
 )
 
-// maxAnswer is the largest answer that is read, in bytes: a thousand times what one container takes.
-const maxAnswer = 64 << 20
+// maxResponse is the size limit of a response, in bytes. One container needs a thousandth of it.
+const maxResponse = 64 << 20
 
-// refusal is an error as libpod's API words it.
+// apiError is an error response of libpod.
 // See https://docs.podman.io/en/latest/_static/api.html, ErrorModel.
-type refusal struct {
+type apiError struct {
 	Cause   string `json:"cause"`
 	Message string `json:"message"`
 	Status  int    `json:"response"`
 }
 
-func (r *refusal) Error() string {
+func (r *apiError) Error() string {
 	if r.Message == "" {
 		return fmt.Sprintf("the service answers with status %d", r.Status)
 	}
@@ -49,7 +49,7 @@ func (e *Engine) open(ctx context.Context, method, path string, query url.Values
 		return resp.Body, nil
 	}
 	defer resp.Body.Close()
-	why := &refusal{}
+	why := &apiError{}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(why); err != nil {
 		why.Message = "the service answers " + resp.Status
 	}
@@ -57,23 +57,23 @@ func (e *Engine) open(ctx context.Context, method, path string, query url.Values
 	return nil, why
 }
 
-// get reads a whole answer.
+// get sends a GET request and decodes the response.
 func (e *Engine) get(ctx context.Context, into any, path string, query url.Values, values ...string) error {
 	body, err := e.open(ctx, http.MethodGet, path, query, values...)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	if err := json.NewDecoder(io.LimitReader(body, maxAnswer)).Decode(into); err != nil {
+	if err := json.NewDecoder(io.LimitReader(body, maxResponse)).Decode(into); err != nil {
 		return fmt.Errorf("the service's answer: %w", err)
 	}
 	return nil
 }
 
-// unknown turns Podman's ways to say that it knows no such container into ErrNoContainer. What it answers to the beginning
-// of several ids is a 404 or a 500, by the call.
-func (e *Engine) unknown(ref string, err error) error {
-	var r *refusal
+// notFound converts Podman's errors for an unknown container to ErrNoContainer. An ambiguous ID prefix yields 404 or 500, depending on the
+// call.
+func (e *Engine) notFound(ref string, err error) error {
+	var r *apiError
 	switch {
 	case !errors.As(err, &r):
 		return err
@@ -96,7 +96,7 @@ func (e *Engine) wrap(ctx context.Context, op string, err error) error {
 	return fmt.Errorf("%s: %s: %w", e.name, op, err)
 }
 
-// Inspect tells of a container.
+// Inspect implements runtime.Engine.
 func (e *Engine) Inspect(ctx context.Context, ref string) (runtime.Container, error) {
 	if err := enginelist.CheckRef(e.name, ref); err != nil {
 		return runtime.Container{}, err
@@ -110,7 +110,7 @@ func (e *Engine) Inspect(ctx context.Context, ref string) (runtime.Container, er
 func (e *Engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
 	var in inspected
 	if err := e.get(ctx, &in, "/containers/%s/json", nil, ref); err != nil {
-		return runtime.Container{}, e.unknown(ref, err)
+		return runtime.Container{}, e.notFound(ref, err)
 	}
 	if in.ID == "" {
 		return runtime.Container{}, errors.New("the service's answer names no container")
@@ -118,7 +118,7 @@ func (e *Engine) inspect(ctx context.Context, ref string) (runtime.Container, er
 	return in.convert(e.name), nil
 }
 
-// List tells of the containers that run.
+// List implements runtime.Engine.
 func (e *Engine) List(ctx context.Context) ([]runtime.Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
 	defer cancel()
@@ -127,8 +127,8 @@ func (e *Engine) List(ctx context.Context) ([]runtime.Container, error) {
 }
 
 func (e *Engine) list(ctx context.Context) ([]runtime.Container, error) {
-	var found []struct{ ID string } // Podman writes Id, which is the same to Go
-	// Without a filter Podman leaves out the paused ones.
+	var found []struct{ ID string } // matches Podman's "Id"
+	// Podman lists paused containers only with a filter.
 	query := url.Values{"filters": {`{"status":["running","paused"]}`}}
 	if err := e.get(ctx, &found, "/containers/json", query); err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (e *Engine) list(ctx context.Context) ([]runtime.Container, error) {
 	return enginelist.Running(ctx, ids, enginelist.Parallel, e.inspect)
 }
 
-// Kill sends SIGKILL to a container's first process. It is no error if the container does not run.
+// Kill sends SIGKILL to a container's first process. It is no error if the container is not running.
 func (e *Engine) Kill(ctx context.Context, id string) error {
 	if err := enginelist.CheckRef(e.name, id); err != nil {
 		return err
@@ -151,9 +151,9 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 	if err == nil {
 		return body.Close()
 	}
-	var r *refusal
+	var r *apiError
 	if errors.As(err, &r) && (r.Status == http.StatusConflict || r.Cause == "container state improper") {
-		return nil // it does not run
+		return nil // not running
 	}
-	return e.wrap(ctx, "kill "+id, e.unknown(id, err))
+	return e.wrap(ctx, "kill "+id, e.notFound(id, err))
 }

@@ -8,10 +8,10 @@ import (
 	"weave.example/weave/runtime/enginelist"
 )
 
-// inspected is the part of libpod's answer that we want to know; the field names are Podman's.
+// inspected holds the fields of libpod's inspect response that weave uses.
 // See https://docs.podman.io/en/latest/_static/api.html, InspectContainerData.
 type inspected struct {
-	ID             string // Podman writes Id
+	ID             string // matches Podman's "Id"
 	Name           string
 	IsInfra        bool
 	Path           string
@@ -40,7 +40,7 @@ func (in *inspected) convert(engine string) runtime.Container {
 		Hostname: in.Config.Hostname, Domain: in.Config.Domainname,
 		Env: in.Config.Env, Labels: in.Config.Labels, NetworkMode: in.HostConfig.NetworkMode,
 	}
-	if in.Path != "" { // entrypoint and command, the image's or the user's
+	if in.Path != "" { // the effective entrypoint and command, from the image or the user
 		c.Entrypoint = []string{in.Path}
 		if len(in.Args) != 1 || in.Args[0] != in.Path { // Podman repeats a command that has no arguments
 			c.Entrypoint = append(c.Entrypoint, in.Args...)
@@ -52,7 +52,7 @@ func (in *inspected) convert(engine string) runtime.Container {
 			c.Sandbox = in.NetworkSettings.SandboxKey
 		}
 	}
-	if c.Shares() { // then Podman shows the other container's networks
+	if c.Shares() { // Podman reports the other container's networks
 		return c
 	}
 	for _, n := range in.NetworkSettings.Networks {
@@ -67,8 +67,8 @@ func (in *inspected) convert(engine string) runtime.Container {
 	return c
 }
 
-// visible tells that a namespace's path means the same to us. A user's Podman keeps its namespaces under the user's own
-// directory, mounted in a mount namespace of its own: for us an empty file.
+// visible reports whether a namespace's path is valid for this process. A user's Podman mounts its namespaces under the user's directory in
+// a private mount namespace, so other processes see empty files there.
 func visible(sandbox string) bool {
 	return strings.HasPrefix(sandbox, "/run/netns/") || strings.HasPrefix(sandbox, "/var/run/netns/")
 }

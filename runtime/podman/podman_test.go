@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("HOME", testHome)
 	code := m.Run()
 	os.RemoveAll(testHome)
-	// After a cancelled ping the bindings sleep for 600 ms, longer than one search waits.
+	// After a cancelled ping the bindings sleep for 600 ms, longer than one call of Find waits.
 	if code == 0 && goleak.Find() != nil && goleak.Find() != nil {
 		if err := goleak.Find(); err != nil {
 			fmt.Println(err)
@@ -42,7 +42,7 @@ const timeout = 20 * time.Second
 
 type answer func(w http.ResponseWriter, r *http.Request, what string)
 
-// serve makes an Engine whose other end answers with that, at the paths behind libpod's version.
+// serve returns an Engine connected to a fake service. a gets the path after "/libpod".
 func serve(t *testing.T, a answer) *Engine {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "s")
@@ -80,7 +80,7 @@ func always(status int, body string) answer {
 	}
 }
 
-// stream answers a request for events with them, and then ends.
+// stream answers a request for events with these events and then closes the stream.
 func stream(events ...string) answer {
 	return func(w http.ResponseWriter, _ *http.Request, _ string) {
 		w.WriteHeader(http.StatusOK)
@@ -205,11 +205,11 @@ func TestWatchFails(t *testing.T) {
 	}
 }
 
-// TestSilence tests that calls end with their contexts, at once, and leave nothing behind; TestMain looks for goroutines.
+// TestSilence tests that calls end with their contexts. TestMain checks for leaked goroutines.
 func TestSilence(t *testing.T) {
 	left := make(chan struct{}, 10)
 	e := serve(t, func(_ http.ResponseWriter, r *http.Request, _ string) {
-		<-r.Context().Done() // the other end has hung up
+		<-r.Context().Done() // the client has disconnected
 		left <- struct{}{}
 	})
 	enginetest.Silence(t, e, left)

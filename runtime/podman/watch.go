@@ -16,13 +16,13 @@ import (
 
 var errTimeout = errors.New("the service does not answer")
 
-// changes are the events that matter, in libpod's words.
+// changes maps libpod's container events.
 // See https://docs.podman.io/en/latest/markdown/podman-events.1.html.
 var changes = map[string]runtime.Change{
 	"start": runtime.Started, "died": runtime.Died, "remove": runtime.Removed, "rename": runtime.Renamed,
 }
 
-// message is an event as libpod's API words it, or the error that ends the events.
+// message is an event of libpod, or the error that ends the stream.
 type message struct {
 	Type, Action string
 	Actor        struct{ ID string }
@@ -34,11 +34,10 @@ func (m message) event() (runtime.Event, bool) {
 	return runtime.Event{Change: change, ID: m.Actor.ID}, known && m.Type == "container" && m.Actor.ID != ""
 }
 
-// Watch sends what happens to containers.
+// Watch implements runtime.Engine.
 //
-// Podman answers a request for events before it looks for any, and finds them in a file or in the journal, where each
-// podman process writes them. Therefore the request has a "since", a moment before it was made, from which on Podman
-// reads. With the file, which Podman polls, an event may come a quarter of a second late.
+// Podman answers a request for events before it starts to read them from its event file or the journal. The request therefore sets "since"
+// to the current time, so that no event in between is lost. Podman polls the file, which can delay an event by 250 ms.
 func (e *Engine) Watch(parent context.Context, out chan<- runtime.Event) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
@@ -50,11 +49,11 @@ func (e *Engine) Watch(parent context.Context, out chan<- runtime.Event) error {
 		err = runtime.Relay(ctx, s, message.event, out)
 		cancel(nil)
 		_ = body.Close()
-		for range ended { // until its goroutine has ended
+		for range ended { // wait for the goroutine
 			continue
 		}
 	}
-	e.Close() // whatever ended the stream: the service may be another one now
+	e.Close() // the service may have been replaced
 	switch {
 	case parent.Err() != nil:
 		return nil
@@ -79,14 +78,14 @@ func (e *Engine) subscribe(ctx context.Context, cancel context.CancelCauseFunc) 
 	return engine.Version, body, err
 }
 
-// read sends what the service sends until that ends, and returns why it did.
+// read forwards messages until the stream ends, and returns the reason.
 func read(ctx context.Context, from io.Reader, to chan<- message) error {
 	for dec := json.NewDecoder(from); ; {
 		var m message
 		if err := dec.Decode(&m); err != nil {
 			return err
 		}
-		if m.Message != "" { // an error: the good status had gone out before it
+		if m.Message != "" { // an error that occurred after the status was sent
 			return errors.New(m.Message)
 		}
 		select {

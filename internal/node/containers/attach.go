@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Attach implements api.Attacher: addresses are allocated or claimed first, so
-// that nobody else waits meanwhile, and given back if the rest fails.
+// Attach implements api.Attacher. It allocates or claims the addresses first, so that waiting for them blocks no other attach. It releases
+// them if a later step fails.
 func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
 	if err := cs.Names.Check(req.Names); err != nil {
 		return api.AttachReply{}, err
@@ -44,7 +44,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		}
 		defer release()
 	}
-	if had, ok := cs.common(cs.heldBy(p.target)); ok && !mac.IsZero() && mac != had.MAC {
+	if had, ok := cs.commonPort(cs.ownerOf(p.target)); ok && !mac.IsZero() && mac != had.MAC {
 		return api.AttachReply{}, api.BadRequest(fmt.Sprintf("%s is attached with the MAC address %s: detach it first", req.Target, had.MAC))
 	}
 	r := cs.recordFor(p, req)
@@ -67,12 +67,12 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	return reply, nil
 }
 
-// recordFor is what a place has, with what a request adds to it.
-func (cs *Containers) recordFor(p place, req api.AttachRequest) record {
+// recordFor returns the record of p with the request's additions.
+func (cs *Containers) recordFor(p location, req api.AttachRequest) record {
 	r := record{NoMulticastRoute: req.NoMulticastRoute}
 	names := req.Names
 	if p.container != nil {
-		was, again := cs.recall(p.container.ID)
+		was, again := cs.recordOf(p.container.ID)
 		if again {
 			r = was
 		}
@@ -86,17 +86,17 @@ func (cs *Containers) recordFor(p place, req api.AttachRequest) record {
 	} else if len(names) == 0 && !req.WithoutDNS {
 		names = cs.ownName(req.Target)
 	}
-	r.ask(req.Addresses, names)
+	r.add(req.Addresses, names)
 	return r
 }
 
-// Detach implements api.Attacher. It never allocates, and waits for nobody.
+// Detach implements api.Attacher. It never allocates addresses and never waits for other peers.
 func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
 	p, err := cs.locate(ctx, req.Target)
 	if errors.Is(err, netlink.ErrNoTarget) {
-		// A namespace that has gone is found by the name it was attached by.
-		if ident := cs.Ports.Named(req.Target); ident != "" {
-			p.ident, p.nameIdent, err = ident, ident, nil
+		// The namespace is gone: find it by the name that it was attached with.
+		if owner := cs.Ports.Named(req.Target); owner != "" {
+			p.owner, p.nameOwner, err = owner, owner, nil
 		}
 	}
 	if err != nil {
@@ -109,32 +109,32 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 		}
 		defer release()
 	}
-	list, err := cs.Addresses.Held(ctx, p.ident, req.Addresses)
+	list, err := cs.Addresses.Held(ctx, p.owner, req.Addresses)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
 	if err := cs.detach(ctx, p, cs.Cfg.Addresses.Dual(list)); err != nil {
 		return api.AttachReply{}, err
 	}
-	if r, ok := cs.recall(p.nameIdent); ok && p.container != nil {
-		if r.Places.Drop(list); len(r.Places) == 0 && !slices.ContainsFunc(cs.Ports.Of(p.nameIdent), func(p ports.Port) bool { return p.Endpoint.ID != "" }) {
-			cs.forget(p.nameIdent)
+	if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil {
+		if r.Places.Drop(list); len(r.Places) == 0 && !slices.ContainsFunc(cs.Ports.Of(p.nameOwner), func(p ports.Port) bool { return p.Endpoint.ID != "" }) {
+			cs.deleteRecord(p.nameOwner)
 		} else {
-			cs.remember(p.nameIdent, r)
+			cs.saveRecord(p.nameOwner, r)
 		}
 	}
-	cs.Names.UnregisterNames(ctx, p.nameIdent, cs.Cfg.Addresses.Dual(list))
-	cs.Addresses.GiveBack(ctx, p.ident, list)
+	cs.Names.UnregisterNames(ctx, p.nameOwner, cs.Cfg.Addresses.Dual(list))
+	cs.Addresses.GiveBack(ctx, p.owner, list)
 	return api.AttachReply{Addresses: list}, nil
 }
 
-// detach removes addresses from what a place has on the common Ethernet.
-func (cs *Containers) detach(ctx context.Context, p place, list []netip.Prefix) error {
+// detach removes addresses from p's interface on the common Ethernet.
+func (cs *Containers) detach(ctx context.Context, p location, list []netip.Prefix) error {
 	if p.target.ID.IsZero() {
-		cs.Ports.ForgetIdent(p.ident)
+		cs.Ports.ForgetIdent(p.owner)
 		return nil
 	}
-	if len(list) == 0 { // nil would stand for all
+	if len(list) == 0 { // nil would mean all addresses
 		return nil
 	}
 	return UserError(cs.Ports.Detach(ctx, p.target, 0, list))

@@ -17,38 +17,37 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Containers gives containers and other namespaces what they are to have: addresses, an interface with them, and names. What it does
-// is done when its methods return.
+// Containers gives containers and other namespaces their addresses, interfaces and names. Its methods finish their work before they return.
 type Containers struct {
 	Host
 	records
 	holds
 	engines  []*engine
-	networks atomic.Pointer[enginenets.Nets] // nil: Docker has none of ours
+	networks atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
 
 	reporting sync.Mutex     // guards reported
-	reported  map[string]int // containers by network, as the catalogue has them
+	reported  map[string]int // containers per network, as last reported to the catalogue
 }
 
-// Host is what containers have of their host.
+// Host holds the dependencies of Containers.
 type Host struct {
 	Cfg       config.Config
 	Store     *store.Store
 	Ports     *ports.Ports
-	Bridge    *netlink.Host        // nil: without root there is none
-	Addresses *allocator.Loop      // nil: addresses are not allocated
-	Subnets   *enginenets.Subnets  // nil: the same
-	Names     *names.Loop          // nil: names are not served
-	Catalogue enginenets.Catalogue // of engines' networks
+	Bridge    *netlink.Host        // nil without root
+	Addresses *allocator.Loop      // nil if addresses are not allocated
+	Subnets   *enginenets.Subnets  // nil if addresses are not allocated
+	Names     *names.Loop          // nil if names are not served
+	Catalogue enginenets.Catalogue // of the engines' networks
 	Log       *slog.Logger
 
 	// Resolve finds the network namespace that a target names.
 	Resolve func(target string) (runtime.Target, error)
 
-	SwarmCatalogue enginenets.Catalogue // the same, for networks of a swarm
+	SwarmCatalogue enginenets.Catalogue // of a swarm's networks
 }
 
-// Open reads what is known of containers, and makes the edges to the engines that are wanted.
+// Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
 	cs := newContainers(host)
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
@@ -89,7 +88,7 @@ func newContainers(host Host) *Containers {
 	}
 }
 
-// engine finds one by its name; nil if it is not wanted.
+// engine returns the engine with this name, or nil if it is not in use.
 func (cs *Containers) engine(name string) *engine {
 	for _, e := range cs.engines {
 		if e.Name == name {
@@ -99,20 +98,19 @@ func (cs *Containers) engine(name string) *engine {
 	return nil
 }
 
-// holds are locks of containers, one each.
+// holds is a set of locks, one per container.
 type holds struct {
 	mu   sync.Mutex
-	held map[string]*hold // containers that somebody changes
+	held map[string]*hold // by container ID
 }
 
-// hold is a lock that goes when nobody wants it.
+// hold is one lock. It is deleted when it has no holder and no waiter.
 type hold struct {
-	free   chan struct{} // has an element while nobody has the lock
+	free   chan struct{} // holds a token while the lock is free
 	wanted int
 }
 
-// Hold keeps others from changing how a container is attached until release is
-// called.
+// Hold locks a container against other changes of its attachment until release is called.
 func (hs *holds) Hold(ctx context.Context, id string) (release func(), err error) {
 	hs.mu.Lock()
 	h := hs.held[id]

@@ -1,28 +1,27 @@
-// Package containers attaches containers and other namespaces of this host to the network.
+// Package containers attaches this host's containers and other namespaces to the network.
 //
-// The nouns:
+//   - Containers serves users' requests. It resolves the target (locate.go), gets addresses, an interface and names for it (join.go), and
+//     saves a record, so that a restarted container gets the same again.
+//   - Package ports owns the interfaces. Network drivers reach it through dockerports.go and pluginports.go. CleanUp releases what any
+//     of them leaves behind.
+//   - Engines follows the engines in config.Engines. Their events, their hooks and the proxy all end in joinContainer, which is idempotent.
+//   - Proxy serves the Docker API and attaches the containers created through it.
 //
-//   - Containers does what users ask for: it finds what they mean (locate.go), gets addresses, an interface and names for it (join.go), and
-//     remembers that in a record, so that a container that starts again has what it had.
-//   - Interfaces belong to the registry (package ports). Drivers reach it through dockerports.go and pluginports.go, and CleanUp releases
-//     what any of them leaves behind.
-//   - Engines follows Docker and Podman. Their events, their hooks and the API proxy all end in joinContainer, which is idempotent.
-//   - Proxy is the Docker API with containers that join.
+// Engines calls Containers, and Containers calls package ports, never the reverse. All methods are safe for concurrent use. Hold
+// serializes the changes to each container.
 //
-// Engines calls Containers, and Containers calls the registry, never the other way. All may be called concurrently: one change of a
-// container runs at a time (holds).
+// # Steps of an attach
 //
-// # How an attach travels
+//  1. `weave attach 10.2.1.1/24 web` sends POST /attach over the unix socket, where the peer's credentials are checked.
+//  2. Containers.Attach resolves the target to a namespace (device and inode) and merges the addresses into its record.
+//  3. The allocator claims or allocates the addresses, and the attachment is saved.
+//  4. The desired state is compared with the kernel's. The difference is applied in ordered steps, which are undone if one fails.
+//  5. The addresses are announced (gratuitous ARP, unsolicited neighbour advertisement) and the names are registered.
 //
-// weave attach 10.2.1.1/24 web → POST /attach on the unix socket (peer credentials checked) → Containers.Attach resolves the target to a
-// namespace (device and inode) and merges the addresses into its record → the allocator claims or finds addresses → the attachment is
-// saved → runtime/netlink compares what is wanted with what the kernel shows and performs the difference as ordered steps, undone in
-// reverse if one fails → addresses are announced (gratuitous ARP, unsolicited neighbour advertisement) → names are registered → the
-// reply. A start of the daemon runs the same comparison over all saved attachments: crash recovery and attach are the same code. A
-// running container is never touched by a restart.
+// At its start the daemon runs the same comparison for all saved attachments, so crash recovery and attach share their code. A restart
+// does not disturb running containers.
 //
-// Engines works on one container one thing after the other, and a newer event cuts an older one's work short. A container that starts
-// gets what its record says, or what its labels and variables ask for (runtime.RequestOf).
+// A container that starts is attached as its record says, or else as its labels and variables request (runtime.RequestOf).
 //
-// What does not belong here: which address is free (package allocator), who answers for names (names), the host itself (expose).
+// Package allocator chooses addresses, package names serves names, and package expose attaches the host itself.
 package containers

@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	// sandboxTime is how long dockerd may take from Join until the container has its interfaces, sandboxPoll how often that is looked at.
-	sandboxTime = time.Minute
-	sandboxPoll = 5 * time.Millisecond
-	// announceInterval is between the two announcements of an address.
+	// sandboxTimeout bounds the time from Join until dockerd has moved the interface into the container.
+	sandboxTimeout = time.Minute
+	sandboxPoll    = 5 * time.Millisecond
+	// announceInterval is the time between the two announcements of an address.
 	announceInterval = 2 * time.Second
 )
 
 // dockerPorts implements enginenets.Wiring.
 type dockerPorts struct {
 	*Containers
-	ctx context.Context // of what goes on after Lend
+	ctx context.Context // for work that continues after Lend has returned
 	g   *errgroup.Group
 }
 
@@ -37,7 +37,7 @@ func (w dockerPorts) Reserve(e ports.Endpoint, mac runtime.MAC) error {
 	return w.Ports.Reserve(e, e.ID, mac)
 }
 
-// Lend answers dockerd, which may ask before the namespace exists.
+// Lend creates the interface that dockerd moves into a container. dockerd may call before the namespace exists.
 func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined, err error) {
 	p, known := w.Ports.Endpoint(id)
 	if !known {
@@ -50,9 +50,9 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	if p.Addresses = p.Endpoint.Addresses; segment == 0 {
 		p.Addresses = w.Cfg.Addresses.Dual(p.Addresses)
 	}
-	// dockerd fails to add a route twice, so it adds those of a container's first interface only. Moved adds the others.
+	// dockerd fails if a route already exists, so it gets the routes of a container's first interface only. Ports.Moved adds the others.
 	t, _ := w.Resolve(sandbox)
-	if w.heldBy(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
+	if w.ownerOf(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
 		j.Routes = w.routes(p.MulticastRoute)
 	}
 	if j.Move, err = w.Ports.Lend(ctx, p); err != nil {
@@ -80,7 +80,7 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	return j, nil
 }
 
-// resolversOf returns the name servers for which weave answers in the container of a lent port, until that container is known.
+// resolversOf returns the name servers whose queries are redirected to weave in a lent port's container, until that container is known.
 func (cs *Containers) resolversOf(p ports.Port) []netip.Addr {
 	if cs.Cfg.Engines.WithoutDNS || p.Endpoint.Driver == ports.Swarm {
 		return nil
@@ -102,14 +102,14 @@ func (cs *Containers) redirectEarly(t runtime.Target, servers []netip.Addr) bool
 	return done
 }
 
-// forgetQueries lets the retry of a query that preceded the redirection reach weave.
+// forgetQueries clears the state of queries sent before the redirection, so that their retries reach weave.
 func (cs *Containers) forgetQueries(t runtime.Target, servers []netip.Addr) {
 	if err := cs.Bridge.ForgetQueries(t, servers); err != nil {
 		cs.Log.Debug("a container's first queries may stay with others", "target", t.Text, "err", err)
 	}
 }
 
-// Leave and DeleteEndpoint finish even if dockerd stops waiting: it does not ask again.
+// Leave and DeleteEndpoint finish even if dockerd stops waiting, because dockerd does not retry them.
 func (w dockerPorts) Leave(_ context.Context, _, id string) error {
 	p, err := w.Ports.Reclaim(w.ctx, id)
 	if len(p.Addresses) > 0 {
@@ -122,8 +122,8 @@ func (w dockerPorts) DeleteEndpoint(_ context.Context, _, id string) error {
 	return w.ReleasePort(w.ctx, id)
 }
 
-// knowEndpoints assigns Docker's ports to a running container and registers its names. Docker does not name the container earlier.
-func (cs *Containers) knowEndpoints(ctx context.Context, c runtime.Container) error {
+// assignEndpoints assigns Docker's ports to a running container and registers its names. Docker does not reveal the container earlier.
+func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) error {
 	for _, e := range c.Endpoints {
 		p, ours := cs.Ports.Endpoint(e.ID)
 		if !ours || p.Unwired {
@@ -151,10 +151,10 @@ func (cs *Containers) knowEndpoints(ctx context.Context, c runtime.Container) er
 	return nil
 }
 
-// awaitSandbox completes a lent interface as soon as dockerd has moved it, and returns its namespace. The container is known only when its
-// program runs. free is the interface's name until the move.
+// awaitSandbox configures a lent interface as soon as dockerd has moved it, and returns its namespace. It polls, because the container is
+// reported only after its program has started. free is the interface's name before the move.
 func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free string, to ports.Placing) (t runtime.Target, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, sandboxTime)
+	ctx, cancel := context.WithTimeout(ctx, sandboxTimeout)
 	defer cancel()
 	look := time.NewTicker(sandboxPoll)
 	defer look.Stop()
@@ -167,7 +167,7 @@ func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free strin
 		if now, _ := cs.Ports.Endpoint(p.Endpoint.ID); now.Endpoint.Sandbox == "" { // the start has failed
 			return t, false
 		}
-		if netlink.HasLink(free) { // what follows would keep dockerd from its work
+		if netlink.HasLink(free) { // not moved yet; the steps below would delay dockerd
 			continue
 		}
 		var err error
@@ -185,8 +185,8 @@ func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free strin
 	}
 }
 
-// announceMoved tells the neighbours where an interface is that an engine has moved into a container: its addresses may have been on another
-// host a moment ago. It does so twice, as RFC 5227 (section 2.3) has it.
+// announceMoved announces the addresses of an interface that an engine has moved into a container, because they may just have been on
+// another host. It announces twice, as RFC 5227 (section 2.3) requires.
 func (cs *Containers) announceMoved(ctx context.Context, t runtime.Target, mac runtime.MAC) {
 	for again := range 2 {
 		if again > 0 {
@@ -203,7 +203,7 @@ func (cs *Containers) announceMoved(ctx context.Context, t runtime.Target, mac r
 	}
 }
 
-// onlyHere reports whether weave knows the names in all of a container's networks.
+// onlyHere reports whether weave serves the names of all of a container's networks.
 func (cs *Containers) onlyHere(c runtime.Container) bool {
 	return len(c.Endpoints) > 0 && !slices.ContainsFunc(c.Endpoints, func(e runtime.Endpoint) bool {
 		p, _ := cs.Ports.Endpoint(e.ID)

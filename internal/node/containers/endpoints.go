@@ -13,7 +13,7 @@ import (
 // Count returns how many containers and namespaces are attached.
 func (cs *Containers) Count() int { return cs.Ports.Count() }
 
-// Endpoints lists what is attached, as policies know it.
+// Endpoints returns all attached containers and namespaces as policy endpoints.
 func (cs *Containers) Endpoints() []policy.Endpoint {
 	seen := map[string]bool{}
 	var out []policy.Endpoint
@@ -26,7 +26,7 @@ func (cs *Containers) Endpoints() []policy.Endpoint {
 	return out
 }
 
-// Endpoint returns one of them. It has no addresses if nothing is attached under that ident.
+// Endpoint returns the policy endpoint of an owner ID. It has no addresses if the owner is not attached.
 func (cs *Containers) Endpoint(id string) policy.Endpoint {
 	list := cs.Ports.Of(id)
 	if len(list) == 0 {
@@ -35,7 +35,7 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 	out := policy.Endpoint{ID: id, Addrs: SortedAddrs(addressesOf(list))}
 	out.Links = linksOf(list, out.Addrs)
 	name := textOf(list[0])
-	if r, recorded := cs.recall(id); recorded {
+	if r, recorded := cs.recordOf(id); recorded {
 		name, out.Labels = r.Name, r.Labels
 	}
 	if name != "" {
@@ -63,7 +63,7 @@ func linksOf(list []ports.Port, addrs []netip.Addr) []policy.Link {
 	return out
 }
 
-// addressesOf lists the addresses of ports.
+// addressesOf returns the addresses of the ports, without duplicates.
 func addressesOf(list []ports.Port) (out []netip.Prefix) {
 	for _, p := range list {
 		out = runtime.Add(out, p.Addresses)
@@ -71,14 +71,14 @@ func addressesOf(list []ports.Port) (out []netip.Prefix) {
 	return out
 }
 
-// SortedAddrs are the addresses without their subnets, each once.
+// SortedAddrs returns the addresses of the prefixes, sorted and without duplicates.
 func SortedAddrs(list []netip.Prefix) []netip.Addr {
 	out := addrsOf(list)
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out)
 }
 
-// textOf is the name by which a plain namespace was attached; "" for a path or a pid.
+// textOf returns the name that a plain namespace was attached with, or "" for a path or a pid.
 func textOf(p ports.Port) string {
 	if text := p.Target.Text; !runtime.IsEngineID(p.ID) && !strings.Contains(text, "/") && strings.Trim(text, "0123456789") != "" {
 		return text

@@ -19,70 +19,70 @@ import (
 )
 
 const (
-	engineRetryMin = 200 * time.Millisecond // after the engine went
+	engineRetryMin = 200 * time.Millisecond // first delay after the connection was lost
 	engineRetryMax = 5 * time.Second
 	sshRetryMax    = time.Minute      // ssh servers ban clients whose logins fail often
-	engineSteady   = 10 * time.Second // a connection that lasted so long was a good one
+	engineSteady   = 10 * time.Second // a connection that lasts this long resets the delay
 	listTimeout    = 30 * time.Second
-	firstTimeout   = 15 * time.Second // from the launch to an engine's first answer
-	lookTimeout    = 2 * time.Second  // a user waits for it
+	firstTimeout   = 15 * time.Second // from the launch to an engine's first response
+	inspectTimeout = 2 * time.Second  // short, because a user is waiting
 )
 
-// engine is one engine, which we follow, for ever: it comes and goes as it likes.
+// engine tracks one container engine. It reconnects forever, because the engine may stop and start at any time.
 //
-//	away --Watch tells Watching--> connected (List, then events) --Watch ends--> away
+//	disconnected --Watching event--> connected (List, then events) --Watch returns--> disconnected
 type engine struct {
 	config.Engine
 	endpoint string
-	auto     bool // nobody asked for it by name
-	rootless bool // so are we
-	quiet    bool // until it answers for the first time
-	edge     runtime.Engine
+	auto     bool // not named in --runtime
+	rootless bool // this daemon runs without root
+	quiet    bool // log no failures before the first connection
+	client   runtime.Engine
 	log      *slog.Logger
 	state    atomic.Pointer[engineState]
 	opened   time.Time
 	first    sync.Once
-	tried    chan struct{} // closed when the first attempt to reach it has ended, well or not
+	tried    chan struct{} // closed when the first attempt to connect has ended
 	endTry   func()
-	reached  chan struct{} // closed when it answers for the first time
+	reached  chan struct{} // closed at the first successful connection
 }
 
-func newEngine(kind config.Engine, endpoint string, edge runtime.Engine, cfg config.Config, log *slog.Logger) *engine {
-	l := &engine{
-		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, edge: edge,
+func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg config.Config, log *slog.Logger) *engine {
+	e := &engine{
+		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, client: client,
 		log: log.With("part", "engine", "engine", kind.Name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
 	}
-	l.endTry = sync.OnceFunc(func() { close(l.tried) })
-	l.state.Store(&engineState{reason: "not asked yet"})
-	return l
+	e.endTry = sync.OnceFunc(func() { close(e.tried) })
+	e.state.Store(&engineState{reason: "not asked yet"})
+	return e
 }
 
-// engineState is what is known of an engine.
+// engineState is a snapshot of an engine's connection.
 type engineState struct {
 	connected bool
 	version   string
 	reason    string // why it is not connected
 }
 
-// run tells to what happens until ctx ends.
-func (l *engine) run(ctx context.Context, to *Engines) {
+// run passes the engine's events to es until ctx ends.
+func (e *engine) run(ctx context.Context, es *Engines) {
 	wait, maxWait := engineRetryMin, engineRetryMax
-	if l.overSSH() {
+	if e.overSSH() {
 		maxWait = sshRetryMax
 	}
 	for {
 		began := time.Now()
-		err := l.watch(ctx, to)
+		err := e.watch(ctx, es)
 		if ctx.Err() != nil {
 			return
 		}
-		l.away(err)
-		l.endTry()
+		e.disconnected(err)
+		e.endTry()
 		if time.Since(began) > engineSteady {
 			wait = engineRetryMin
 		}
-		if wait == engineRetryMax && l.absent() { // before, it may be starting again
-			l.appears(ctx)
+		if wait == engineRetryMax && e.absent() { // only after the quick retries, because it may be restarting
+			e.awaitSocket(ctx)
 			wait = engineRetryMin
 		}
 		select {
@@ -94,55 +94,55 @@ func (l *engine) run(ctx context.Context, to *Engines) {
 	}
 }
 
-func (l *engine) overSSH() bool { return strings.HasPrefix(l.endpoint, "ssh://") }
+func (e *engine) overSSH() bool { return strings.HasPrefix(e.endpoint, "ssh://") }
 
-// absent tells that nothing is at the engine's socket.
-func (l *engine) absent() bool {
-	path, isUnix := strings.CutPrefix(l.endpoint, "unix://")
+// absent reports whether the engine's unix socket does not exist.
+func (e *engine) absent() bool {
+	path, isUnix := strings.CutPrefix(e.endpoint, "unix://")
 	return isUnix && ticker.FileAt(path) == ticker.File{}
 }
 
-// appears waits for the socket of an engine that is not installed, perhaps, or not started.
-func (l *engine) appears(ctx context.Context) {
+// awaitSocket waits for the socket of an engine that is not installed or not started.
+func (e *engine) awaitSocket(ctx context.Context) {
 	for range ticker.Every(ctx, engineRetryMax) {
-		if !l.absent() {
+		if !e.absent() {
 			return
 		}
 	}
 }
 
-// away notes that the engine cannot be reached; the first time, and when the reason changes, in the log too.
-func (l *engine) away(err error) {
+// disconnected records that the engine is unreachable. It logs the first failure and each new reason.
+func (e *engine) disconnected(err error) {
 	if err == nil {
 		err = errors.New("the engine closed the connection")
 	}
-	was := l.state.Load()
-	if was.connected || (!l.quiet && was.reason != err.Error()) {
-		l.log.Warn("container engine is not reachable; trying again", "endpoint", l.endpoint, "err", err)
+	was := e.state.Load()
+	if was.connected || (!e.quiet && was.reason != err.Error()) {
+		e.log.Warn("container engine is not reachable; trying again", "endpoint", e.endpoint, "err", err)
 	}
-	l.state.Store(&engineState{version: was.version, reason: err.Error()})
+	e.state.Store(&engineState{version: was.version, reason: err.Error()})
 }
 
-// watch hands on what happens until the engine goes.
-func (l *engine) watch(ctx context.Context, to *Engines) error {
-	if err := foreign(l.endpoint, l.rootless); err != nil {
+// watch passes on events until the connection is lost.
+func (e *engine) watch(ctx context.Context, es *Engines) error {
+	if err := checkEngineOwner(e.endpoint, e.rootless); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	events := make(chan runtime.Event, 64)
 	failed := make(chan error, 1)
-	go func() { failed <- l.edge.Watch(ctx, events) }()
+	go func() { failed <- e.client.Watch(ctx, events) }()
 	defer func() { cancel(); drain(events, failed) }()
 	for {
 		select {
 		case ev := <-events:
-			if err := l.take(ctx, to, ev); err != nil {
+			if err := e.handle(ctx, es, ev); err != nil {
 				return err
 			}
 		case err := <-failed:
 			failed <- err // for drain
 			for len(events) > 0 {
-				if err := l.take(ctx, to, <-events); err != nil {
+				if err := e.handle(ctx, es, <-events); err != nil {
 					return err
 				}
 			}
@@ -151,7 +151,7 @@ func (l *engine) watch(ctx context.Context, to *Engines) error {
 	}
 }
 
-// drain waits for a Watch to end.
+// drain discards events until Watch has returned.
 func drain(events <-chan runtime.Event, failed <-chan error) {
 	for {
 		select {
@@ -162,56 +162,56 @@ func drain(events <-chan runtime.Event, failed <-chan error) {
 	}
 }
 
-func (l *engine) take(ctx context.Context, to *Engines, ev runtime.Event) error {
+func (e *engine) handle(ctx context.Context, es *Engines, ev runtime.Event) error {
 	if ev.Change != runtime.Watching {
-		to.event(l, ev)
+		es.event(e, ev)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	running, err := l.edge.List(ctx)
+	running, err := e.client.List(ctx)
 	if err != nil {
 		return fmt.Errorf("list containers: %w", err)
 	}
-	l.first.Do(func() { close(l.reached) })
-	l.state.Store(&engineState{connected: true, version: ev.ID})
-	l.endTry()
-	l.quiet = false
-	l.log.Info("container engine is reachable", "endpoint", l.endpoint, "version", ev.ID, "containers", len(running))
-	to.resync(ctx, l, running)
+	e.first.Do(func() { close(e.reached) })
+	e.state.Store(&engineState{connected: true, version: ev.ID})
+	e.endTry()
+	e.quiet = false
+	e.log.Info("container engine is reachable", "endpoint", e.endpoint, "version", ev.ID, "containers", len(running))
+	es.resync(ctx, e, running)
 	return nil
 }
 
-// awaitState returns the engine's state. Right after a launch it waits for the engine's first answer.
-func (l *engine) awaitState(ctx context.Context) *engineState {
+// awaitState returns the engine's state. Right after a launch it waits for the first attempt to connect.
+func (e *engine) awaitState(ctx context.Context) *engineState {
 	select {
-	case <-l.tried:
+	case <-e.tried:
 	case <-ctx.Done():
-	case <-time.After(time.Until(l.opened.Add(firstTimeout))):
+	case <-time.After(time.Until(e.opened.Add(firstTimeout))):
 	}
-	return l.state.Load()
+	return e.state.Load()
 }
 
-// inspect asks an engine that answers.
-func (l *engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
-	if s := l.state.Load(); !s.connected {
-		return runtime.Container{}, fmt.Errorf("%s is not reachable: %s", l.Name, s.reason)
+// inspect inspects a container with a short timeout. It fails at once if the engine is not connected.
+func (e *engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
+	if s := e.state.Load(); !s.connected {
+		return runtime.Container{}, fmt.Errorf("%s is not reachable: %s", e.Name, s.reason)
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	return l.edge.Inspect(ctx, ref)
+	return e.client.Inspect(ctx, ref)
 }
 
-// Report is what status and report show; nil where there is nothing to show.
+// Report returns the engines' part of status and report, or nil if there is nothing to show.
 func (cs *Containers) Report() *api.Runtime {
 	var out api.Runtime
-	for _, l := range cs.engines {
-		s := l.state.Load()
-		if l.quietYet(s) {
+	for _, e := range cs.engines {
+		s := e.state.Load()
+		if e.hidden(s) {
 			continue
 		}
 		out.Engines = append(out.Engines, api.Engine{
-			Name: l.Name, Endpoint: l.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason,
+			Name: e.Name, Endpoint: e.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason,
 		})
 	}
 	if len(out.Engines) == 0 {
@@ -220,21 +220,21 @@ func (cs *Containers) Report() *api.Runtime {
 	return &out
 }
 
-// quietYet tells of an engine that nobody asked for and that never answered.
-func (l *engine) quietYet(s *engineState) bool {
-	return l.auto && s.version == "" && !s.connected
+// hidden reports whether the engine was not requested by name and has never answered.
+func (e *engine) hidden(s *engineState) bool {
+	return e.auto && s.version == "" && !s.connected
 }
 
-// foreign tells why a user's daemon has no use for an engine that runs as somebody
-// else: it cannot enter that engine's containers. nil = it has.
-func foreign(endpoint string, rootless bool) error {
+// checkEngineOwner returns an error if this daemon has no root and the engine's socket belongs to another user. The daemon could not enter
+// that engine's containers.
+func checkEngineOwner(endpoint string, rootless bool) error {
 	path, isUnix := strings.CutPrefix(endpoint, "unix://")
 	if !rootless || !isUnix {
 		return nil
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil // who connects says what is wrong
+		return nil // connecting will report the problem
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() {
 		return fmt.Errorf("%s is another user's engine, whose containers only root's weave can attach", path)

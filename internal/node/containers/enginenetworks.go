@@ -27,19 +27,19 @@ import (
 )
 
 const (
-	// makeNetworkFor is how much longer a launch may take for that.
-	makeNetworkFor = 5 * time.Second
-	// withdrawTime is how much longer a stop may take for Docker to let go of networks.
-	withdrawTime = 3 * time.Second
+	// networksTimeout is how long a launch waits for Docker's networks to be created.
+	networksTimeout = 5 * time.Second
+	// withdrawTimeout is how long a stop waits for Docker to remove unused networks.
+	withdrawTimeout = 3 * time.Second
 )
 
-// StartNetworks has us be a driver of Docker's networks. It comes before containers are looked at.
+// StartNetworks starts the driver for Docker's networks. It must be called before Engines.Run.
 func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 	l := cs.engine(config.EngineDocker)
 	if len(cs.Cfg.Plugin.Sockets) == 0 || cs.Addresses == nil || l == nil {
 		return
 	}
-	engine, ok := l.edge.(*docker.Engine)
+	engine, ok := l.client.(*docker.Engine)
 	if !ok {
 		return
 	}
@@ -82,13 +82,13 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 	})
 }
 
-// writeDockerNote records where a reset finds the networks that this daemon makes.
+// writeDockerNote records Docker's endpoint and the driver's settings, so that a reset can find this daemon's networks.
 func (cs *Containers) writeDockerNote() error {
-	text, _ := json.Marshal(config.DockerNote{Endpoint: cs.Cfg.Engines.Docker, Plugin: cs.Cfg.Plugin}) // plain data
+	text, _ := json.Marshal(config.DockerNote{Endpoint: cs.Cfg.Engines.Docker, Plugin: cs.Cfg.Plugin}) // cannot fail
 	return shim.Replace(cs.Cfg.Paths.DockerNote(), func(temp string) error { return os.WriteFile(temp, text, 0o600) })
 }
 
-// startStranded starts the containers that Docker failed to restart because weave did not run. Docker does not try again.
+// startStranded starts the containers that Docker failed to restart because weave was not running. Docker does not retry.
 func (cs *Containers) startStranded(ctx context.Context, engine *docker.Engine) {
 	texts := []string{plugin.ErrAbsent.Error()}
 	for _, driver := range cs.Cfg.Plugin.Drivers {
@@ -104,18 +104,19 @@ func (cs *Containers) startStranded(ctx context.Context, engine *docker.Engine) 
 	}
 }
 
-// keyDockerSeen is in the state file where Docker has been reached: after a boot it looks for its driver before it answers anybody.
+// keyDockerSeen is set in the state file once Docker has been reached. After a boot Docker looks for its driver before it answers requests,
+// so the driver must not wait for Docker.
 const keyDockerSeen = "docker/seen"
 
-// dockerExpected tells whether Docker is there or will be.
+// dockerExpected reports whether Docker is running or is expected to start.
 func (cs *Containers) dockerExpected(l *engine) bool {
 	_, seen, _ := cs.Store.Get(keyDockerSeen)
 	path, isUnix := strings.CutPrefix(l.endpoint, "unix://")
 	return seen || !cs.Cfg.Engines.Auto || isUnix && listens(path)
 }
 
-// serveNetworks opens the sockets where Docker finds the driver. They are served a little longer than anything else: Docker is told to
-// let go of networks that nobody uses.
+// serveNetworks opens the driver's sockets. They stay open briefly after ctx ends, because Docker calls the driver while it removes unused
+// networks.
 func (cs *Containers) serveNetworks(ctx context.Context, g *errgroup.Group, nets *enginenets.Nets, log *slog.Logger) {
 	var sockets []net.Listener
 	for _, path := range cs.Cfg.Plugin.Sockets {
@@ -133,7 +134,7 @@ func (cs *Containers) serveNetworks(ctx context.Context, g *errgroup.Group, nets
 	g.Go(func() error {
 		<-ctx.Done()
 		defer end()
-		limited, cancel := context.WithTimeout(serving, withdrawTime)
+		limited, cancel := context.WithTimeout(serving, withdrawTimeout)
 		defer cancel()
 		nets.Withdraw(limited)
 		return nil
@@ -147,7 +148,7 @@ func (cs *Containers) serveNetworks(ctx context.Context, g *errgroup.Group, nets
 	})
 }
 
-// hostRoute names a route of the host that leads into a subnet, those of our bridge included.
+// hostRoute returns a route of the host that overlaps p, or "". Routes of weave's bridge count too.
 func hostRoute(p netip.Prefix) string {
 	r, found, err := netlink.Overlapping(p, "\x00")
 	if err != nil || !found {
@@ -156,7 +157,7 @@ func hostRoute(p netip.Prefix) string {
 	return r.Prefix.String()
 }
 
-// AwaitNetworks waits until Docker has its networks, if it is there: who has launched weave uses them next.
+// AwaitNetworks waits until a running Docker has its networks, so that they can be used as soon as launch returns.
 func (cs *Containers) AwaitNetworks(ctx context.Context) {
 	nets, l := cs.networks.Load(), cs.engine(config.EngineDocker)
 	if nets == nil {
@@ -168,11 +169,11 @@ func (cs *Containers) AwaitNetworks(ctx context.Context) {
 	select {
 	case <-nets.Synced:
 	case <-ctx.Done():
-	case <-time.After(makeNetworkFor):
+	case <-time.After(networksTimeout):
 	}
 }
 
-// createNetwork is for the proxy.
+// createNetwork handles a network creation that the proxy intercepted. It returns a network's ID, or "" to pass the request to Docker.
 func (cs *Containers) createNetwork(ctx context.Context, n proxy.NewNetwork) (id string, err error) {
 	nets := cs.networks.Load()
 	switch {
@@ -188,7 +189,7 @@ func (cs *Containers) createNetwork(ctx context.Context, n proxy.NewNetwork) (id
 	return nets.Same(ctx, n.Name, n.Driver, subnets), nil
 }
 
-// StartSwarm has us be the driver of a swarm's networks. Docker finds it by a managed plugin only, which passes on what it is asked.
+// StartSwarm starts the driver for a swarm's networks. Docker reaches it only through the managed plugin, which relays the requests.
 func (cs *Containers) StartSwarm(ctx context.Context, g *errgroup.Group) {
 	if cs.Cfg.Rootless || cs.engine(config.EngineDocker) == nil {
 		return
@@ -207,8 +208,8 @@ func (cs *Containers) StartSwarm(ctx context.Context, g *errgroup.Group) {
 	}
 	g.Go(func() error { return swarm.Run(ctx) })
 	g.Go(func() error { return plugin.New(swarm, log).Run(ctx, l) })
-	if engine, ok := cs.engine(config.EngineDocker).edge.(*docker.Engine); ok {
-		v := virtual{swarm: swarm, engine: engine, ports: cs.Ports, host: cs.Bridge, log: log, networks: map[string][]runtime.VirtualService{}, led: map[string][]runtime.VirtualService{}}
+	if engine, ok := cs.engine(config.EngineDocker).client.(*docker.Engine); ok {
+		v := virtual{swarm: swarm, engine: engine, ports: cs.Ports, host: cs.Bridge, log: log, networks: map[string][]runtime.VirtualService{}, applied: map[string][]runtime.VirtualService{}}
 		g.Go(func() error { return v.run(ctx) })
 	}
 }

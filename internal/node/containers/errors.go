@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// UserError gives what the user did wrong its own status; the rest is ours.
+// UserError turns errors that the user caused into api.BadRequest. It returns other errors unchanged.
 func UserError(err error) error {
 	for _, known := range []error{netlink.ErrHostNamespace, runtime.ErrTarget} {
 		if errors.Is(err, known) {
@@ -30,7 +30,7 @@ func UserError(err error) error {
 	return err
 }
 
-// BootID names this boot of the kernel; empty where /proc does not say.
+// BootID returns the ID of the current kernel boot, or "" if it cannot be read.
 func BootID() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -18,53 +18,53 @@ import (
 )
 
 const (
-	attachRetryMin = 2 * time.Second // Weave Net's
-	attachRetryFor = time.Minute
-	vanishFor      = 2 * time.Second // how long a namespace may outlive its container
-	vanishPoll     = 10 * time.Millisecond
+	attachRetryMin     = 2 * time.Second // as in Weave Net
+	attachRetryTimeout = time.Minute
+	vanishTimeout      = 2 * time.Second // how long a namespace may outlive its container
+	vanishPoll         = 10 * time.Millisecond
 )
 
-// Engines follows container engines and attaches their containers. It works on one container one step at a time; a newer event cancels the
-// work on an older one.
+// Engines follows the container engines and attaches their containers. It runs one job per container at a time. A newer event cancels the
+// job of an older one.
 type Engines struct {
 	cs      *Containers
 	log     *slog.Logger
-	pending atomic.Pointer[shim.Pending] // nil: no container has a shim
-	running sync.WaitGroup               // of work
+	pending atomic.Pointer[shim.Pending] // nil if no container has a shim
+	running sync.WaitGroup               // counts jobs
 	base    context.Context
 
 	mu   sync.Mutex
-	work map[string]*work // the latest about each container, while it is under way
+	jobs map[string]*job // the latest unfinished job of each container
 
-	refused refusals
+	killed killReasons
 }
 
-// work is something under way about a container.
-type work struct {
+// job is the handling of one event for one container.
+type job struct {
 	change runtime.Change
 	cancel context.CancelFunc
 	done   chan struct{}
-	err    error // once done
+	err    error // valid after done is closed
 }
 
-// NewEngines has cs attach what engines tell of.
+// NewEngines returns an Engines that attaches containers through cs.
 func NewEngines(cs *Containers) *Engines {
-	return &Engines{cs: cs, log: cs.Log.With("part", "containers"), base: context.Background(), work: map[string]*work{}}
+	return &Engines{cs: cs, log: cs.Log.With("part", "containers"), base: context.Background(), jobs: map[string]*job{}}
 }
 
-// Run follows all engines until ctx ends, and waits for what is under way.
+// Run follows all engines until ctx ends, and then waits for running jobs.
 func (es *Engines) Run(ctx context.Context) error {
 	es.mu.Lock()
 	es.base = ctx
 	es.mu.Unlock()
 	var loops sync.WaitGroup
-	for _, l := range es.cs.engines {
-		loops.Go(func() { l.run(ctx, es) })
+	for _, e := range es.cs.engines {
+		loops.Go(func() { e.run(ctx, es) })
 	}
 	loops.Wait()
 	<-ctx.Done()
 	es.mu.Lock()
-	wait := es.running.Wait // begin begins nothing from here on
+	wait := es.running.Wait // begin starts no more jobs from here on
 	es.mu.Unlock()
 	wait()
 	if p := es.pending.Load(); p != nil {
@@ -73,56 +73,56 @@ func (es *Engines) Run(ctx context.Context) error {
 	return nil
 }
 
-// Abandon lets containers of the proxy start without us: weave leaves this host. It comes when Run has ended.
+// Abandon lets the proxy's containers start without weave, which is being removed from this host. It must be called after Run has returned.
 func (es *Engines) Abandon() {
 	if err := shim.Release(es.cs.Cfg.Paths.State); err != nil {
 		es.log.Warn("containers of the proxy will wait in vain before they start", "err", err)
 	}
 }
 
-// event begins what an event calls for.
-func (es *Engines) event(l *engine, ev runtime.Event) {
+// event starts the job for an event.
+func (es *Engines) event(e *engine, ev runtime.Event) {
 	switch ev.Change {
-	case runtime.Started, runtime.Connected: // the latter comes before a start too, which must not take it for its own work
-		es.begin(ev.ID, ev.Change, func(ctx context.Context) error { return es.started(ctx, l, ev.ID) })
-	case runtime.Renamed: // beside the other work, which the next event cancels: only this event has the old name
+	case runtime.Started, runtime.Connected: // Connected also precedes Started, so the two must not share a job
+		es.begin(ev.ID, ev.Change, func(ctx context.Context) error { return es.started(ctx, e, ev.ID) })
+	case runtime.Renamed: // not a job, which the next event would cancel: only this event has the old name
 		es.running.Go(func() {
 			if w := es.latest(ev.ID); w != nil { // it may still register the old name
 				<-w.done
 			}
-			es.cs.followRename(es.base, l, ev.ID, ev.OldName)
+			es.cs.followRename(es.base, e, ev.ID, ev.OldName)
 		})
 	case runtime.NetworksChanged:
 		if nets := es.cs.networks.Load(); nets != nil {
 			nets.Poke()
 		}
 	case runtime.Died:
-		es.begin(ev.ID, runtime.Died, func(ctx context.Context) error { return es.died(ctx, l, ev.ID) })
+		es.begin(ev.ID, runtime.Died, func(ctx context.Context) error { return es.died(ctx, e, ev.ID) })
 	case runtime.Removed:
 		es.begin(ev.ID, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, ev.ID) })
 	}
 }
 
-// begin starts work about a container, after that which is under way: the same
-// work is joined, other work cut short.
-func (es *Engines) begin(id string, change runtime.Change, do func(context.Context) error) *work {
+// begin starts a job for a container. If the container has a job for the same change, begin returns that one. Any other job is cancelled,
+// and the new one waits for its end.
+func (es *Engines) begin(id string, change runtime.Change, do func(context.Context) error) *job {
 	es.mu.Lock()
 	defer es.mu.Unlock()
 	if err := es.base.Err(); err != nil {
-		over := &work{change: change, cancel: func() {}, done: make(chan struct{}), err: err}
+		over := &job{change: change, cancel: func() {}, done: make(chan struct{}), err: err}
 		close(over.done)
 		return over
 	}
-	before := es.work[id]
-	if before != nil && before.change == change && change != runtime.Connected { // that may be about another network
+	before := es.jobs[id]
+	if before != nil && before.change == change && change != runtime.Connected { // two Connected events may concern different networks
 		return before
 	}
 	if before != nil {
 		before.cancel()
 	}
 	ctx, cancel := context.WithCancel(es.base)
-	w := &work{change: change, cancel: cancel, done: make(chan struct{})}
-	es.work[id] = w
+	w := &job{change: change, cancel: cancel, done: make(chan struct{})}
+	es.jobs[id] = w
 	es.running.Go(func() {
 		defer cancel()
 		if before != nil {
@@ -130,8 +130,8 @@ func (es *Engines) begin(id string, change runtime.Change, do func(context.Conte
 		}
 		w.err = do(ctx)
 		es.mu.Lock()
-		if es.work[id] == w {
-			delete(es.work, id)
+		if es.jobs[id] == w {
+			delete(es.jobs, id)
 		}
 		es.mu.Unlock()
 		close(w.done)
@@ -139,29 +139,29 @@ func (es *Engines) begin(id string, change runtime.Change, do func(context.Conte
 	return w
 }
 
-// latest is the work about a container that is under way.
-func (es *Engines) latest(id string) *work {
+// latest returns a container's unfinished job, or nil.
+func (es *Engines) latest(id string) *job {
 	es.mu.Lock()
 	defer es.mu.Unlock()
-	return es.work[id]
+	return es.jobs[id]
 }
 
-// Attach implements proxy.Network: it returns when a container that runs is
-// attached, or why it cannot be. It takes part in what its events have begun.
+// Attach implements proxy.Network. It returns when a running container is attached or has failed to attach. It shares the job that the
+// container's events have started.
 func (es *Engines) Attach(ctx context.Context, ref string) error {
-	l := es.cs.engine(config.EngineDocker)
-	if l == nil {
+	e := es.cs.engine(config.EngineDocker)
+	if e == nil {
 		return nil
 	}
-	c, err := l.edge.Inspect(ctx, ref)
+	c, err := e.client.Inspect(ctx, ref)
 	if errors.Is(err, runtime.ErrNoContainer) {
-		return es.refused.of(ref)
+		return es.killed.get(ref)
 	}
 	if err != nil {
 		return err
 	}
 	id := c.ID
-	w := es.begin(id, runtime.Started, func(ctx context.Context) error { return es.started(ctx, l, id) })
+	w := es.begin(id, runtime.Started, func(ctx context.Context) error { return es.started(ctx, e, id) })
 	for w != nil {
 		select {
 		case <-w.done:
@@ -171,28 +171,28 @@ func (es *Engines) Attach(ctx context.Context, ref string) error {
 		if !errors.Is(w.err, context.Canceled) {
 			return w.err
 		}
-		if w = es.latest(id); w == nil { // an event cut it short, or the daemon ends
+		if w = es.latest(id); w == nil { // an event cancelled the job, or the daemon is stopping
 			return es.base.Err()
 		}
 	}
 	return nil
 }
 
-// Interface implements proxy.Network: what an attached container has.
+// Interface implements proxy.Network. It returns the MAC and the addresses of an attached container.
 func (es *Engines) Interface(_ context.Context, id string) (net.HardwareAddr, []netip.Prefix, error) {
-	r, ok := es.cs.recall(id)
+	r, ok := es.cs.recordOf(id)
 	if !ok || len(r.Places) == 0 {
 		return nil, nil, runtime.ErrNoContainer
 	}
 	return net.HardwareAddr(r.MAC[:]), r.Places.Addresses(), nil
 }
 
-// started attaches a container that runs, if it is to be. Where that fails, one
-// that waits for it is killed, so that its engine may try again.
-func (es *Engines) started(ctx context.Context, l *engine, id string) error {
-	c, err := l.edge.Inspect(ctx, id)
+// started attaches a running container, if it asks for that. On failure it kills a container that is waiting in the shim, so that its
+// engine can restart it.
+func (es *Engines) started(ctx context.Context, e *engine, id string) error {
+	c, err := e.client.Inspect(ctx, id)
 	if errors.Is(err, runtime.ErrNoContainer) || (err == nil && !c.Running) {
-		return es.refused.of(id) // an event may have been quicker than who waits for us
+		return es.killed.get(id) // an earlier job may have killed it
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -201,16 +201,16 @@ func (es *Engines) started(ctx context.Context, l *engine, id string) error {
 		es.log.Warn("a container cannot be looked at", "id", id, "err", err)
 		return err
 	}
-	es.refused.note(id, nil)
+	es.killed.set(id, nil)
 	err = es.joinStarted(ctx, c)
 	switch {
 	case err == nil || ctx.Err() != nil:
-	case es.overNow(ctx, l, c): // attached by an event before, it may have done its work since
+	case es.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
 		return ctx.Err()
 	case c.Shimmed():
 		es.log.Warn("a container cannot be attached, and is killed: it waits for the network", "container", c.Name, "id", id, "err", err)
-		es.refused.note(id, err)
-		if err := l.edge.Kill(ctx, id); err != nil && !errors.Is(err, runtime.ErrNoContainer) {
+		es.killed.set(id, err)
+		if err := e.client.Kill(ctx, id); err != nil && !errors.Is(err, runtime.ErrNoContainer) {
 			es.log.Warn("a container cannot be killed", "container", c.Name, "id", id, "err", err)
 		}
 	default:
@@ -219,16 +219,16 @@ func (es *Engines) started(ctx context.Context, l *engine, id string) error {
 	return err
 }
 
-// overNow tells whether a container that was said to run has ended.
-func (es *Engines) overNow(ctx context.Context, l *engine, c runtime.Container) bool {
+// hasExited reports whether a container that was reported as running has exited.
+func (es *Engines) hasExited(ctx context.Context, e *engine, c runtime.Container) bool {
 	_, err := es.cs.Resolve(strconv.Itoa(c.PID))
-	return errors.Is(err, netlink.ErrNoTarget) && stopped(ctx, l.edge, c.ID)
+	return errors.Is(err, netlink.ErrNoTarget) && stopped(ctx, e.client, c.ID)
 }
 
-// stopped waits until an engine notices that a container's process has gone, or
-// ctx ends. It returns false where the engine goes on saying that it runs.
+// stopped waits until the engine has noticed that a container's process is gone, or until ctx ends. It returns false if the engine has not
+// confirmed that within vanishTimeout.
 func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
-	limited, cancel := context.WithTimeout(ctx, vanishFor)
+	limited, cancel := context.WithTimeout(ctx, vanishTimeout)
 	defer cancel()
 	for {
 		c, err := engine.Inspect(limited, id)
@@ -243,29 +243,27 @@ func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
 	}
 }
 
-// resync compares what runs with what is known, after a time in which nothing was
-// told.
-func (es *Engines) resync(ctx context.Context, l *engine, running []runtime.Container) {
+// resync processes the events that were missed while the engine was disconnected. It compares the running containers with the records.
+func (es *Engines) resync(ctx context.Context, e *engine, running []runtime.Container) {
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
-		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.insist(ctx, l, c) })
+		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.joinWithRetry(ctx, e, c) })
 	}
-	for _, id := range es.cs.of(l.Name) {
+	for _, id := range es.cs.containersOf(e.Name) {
 		if alive[id] {
 			continue
 		}
-		es.begin(id, runtime.Died, func(ctx context.Context) error { return es.died(ctx, l, id) })
-		if _, err := l.edge.Inspect(ctx, id); errors.Is(err, runtime.ErrNoContainer) {
+		es.begin(id, runtime.Died, func(ctx context.Context) error { return es.died(ctx, e, id) })
+		if _, err := e.client.Inspect(ctx, id); errors.Is(err, runtime.ErrNoContainer) {
 			es.begin(id, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, id) })
 		}
 	}
 }
 
-// insist attaches a container that was found running, and goes on trying for a
-// while: the network may not be complete yet.
-func (es *Engines) insist(ctx context.Context, l *engine, c runtime.Container) error {
-	wait, until := attachRetryMin, time.Now().Add(attachRetryFor)
+// joinWithRetry attaches a container that was found running. It retries for a while, because peers may not be connected yet.
+func (es *Engines) joinWithRetry(ctx context.Context, e *engine, c runtime.Container) error {
+	wait, until := attachRetryMin, time.Now().Add(attachRetryTimeout)
 	for {
 		err := es.joinStarted(ctx, c)
 		if err == nil || ctx.Err() != nil || time.Now().After(until) {
@@ -278,7 +276,7 @@ func (es *Engines) insist(ctx context.Context, l *engine, c runtime.Container) e
 		case <-time.After(wait):
 		}
 		wait = wait * 3 / 2
-		if now, err := l.edge.Inspect(ctx, c.ID); err == nil {
+		if now, err := e.client.Inspect(ctx, c.ID); err == nil {
 			c = now
 		}
 		if !c.Running {
@@ -287,32 +285,32 @@ func (es *Engines) insist(ctx context.Context, l *engine, c runtime.Container) e
 	}
 }
 
-// died takes away a container's names, and its address as soon as its namespace
-// is gone. A container that runs again already is attached again.
-func (es *Engines) died(ctx context.Context, l *engine, id string) error {
-	r, ok := es.cs.recall(id)
+// died unregisters a container's names, and releases its addresses once its namespace is gone. If the container has already restarted, died
+// attaches it again.
+func (es *Engines) died(ctx context.Context, e *engine, id string) error {
+	r, ok := es.cs.recordOf(id)
 	if !ok {
 		return nil
 	}
-	c, err := l.edge.Inspect(ctx, id)
+	c, err := e.client.Inspect(ctx, id)
 	if err == nil && c.Running {
 		return es.joinStarted(ctx, c)
 	}
 	es.cs.stopNames(ctx, id)
-	if r.Ident != id {
-		return nil // the namespace is another's
+	if r.Owner != id {
+		return nil // the namespace belongs to another container
 	}
-	return es.vanish(ctx, id)
+	return es.awaitVanished(ctx, id)
 }
 
-// vanish waits for a namespace to go: engines clear up after they have told.
-func (es *Engines) vanish(ctx context.Context, ident string) error {
-	until := time.Now().Add(vanishFor)
-	for es.cs.Ports.Has(ident) {
-		if _, err := es.cs.Reap(ctx, ident); err != nil {
+// awaitVanished waits briefly for a namespace to disappear. Engines clean up after they have sent the event.
+func (es *Engines) awaitVanished(ctx context.Context, owner string) error {
+	until := time.Now().Add(vanishTimeout)
+	for es.cs.Ports.Has(owner) {
+		if _, err := es.cs.Reap(ctx, owner); err != nil {
 			return err
 		}
-		if !es.cs.Ports.Has(ident) || time.Now().After(until) {
+		if !es.cs.Ports.Has(owner) || time.Now().After(until) {
 			return nil
 		}
 		select {
@@ -324,26 +322,26 @@ func (es *Engines) vanish(ctx context.Context, ident string) error {
 	return nil
 }
 
-// removed forgets a container for good: its addresses are free at once.
+// removed deletes a container's record and frees its addresses at once.
 func (es *Engines) removed(ctx context.Context, id string) error {
-	r, ok := es.cs.recall(id)
+	r, ok := es.cs.recordOf(id)
 	if !ok {
 		return nil
 	}
 	es.cs.Names.UnregisterNames(ctx, id, nil)
-	es.cs.forget(id)
-	if r.Ident != id || es.cs.Addresses == nil {
+	es.cs.deleteRecord(id)
+	if r.Owner != id || es.cs.Addresses == nil {
 		return nil
 	}
-	if err := es.vanish(ctx, id); err != nil || es.cs.Ports.Has(id) {
+	if err := es.awaitVanished(ctx, id); err != nil || es.cs.Ports.Has(id) {
 		return err
 	}
-	_ = es.cs.Addresses.Release(ctx, id, false) // fails only as ctx ends
+	_ = es.cs.Addresses.Release(ctx, id, false) // fails only when ctx ends
 	return nil
 }
 
-// Shortage implements proxy.Network: why a container that starts would wait for an
-// address; "" if that is not known to be so.
+// Shortage implements proxy.Network. It explains why a new container would have to wait for an address, or returns "" if no reason is
+// known.
 func (es *Engines) Shortage(ctx context.Context) string {
 	if es.cs.Addresses == nil {
 		return ""

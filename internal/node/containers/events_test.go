@@ -10,11 +10,11 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// slowEngine says of its container that it runs, so many times, and then what it says last.
+// slowEngine reports its container as running a number of times, and then returns last.
 type slowEngine struct {
 	runtime.Engine
 	running int
-	last    error // nil: it does not run
+	last    error // nil means that the container is stopped
 }
 
 func (e *slowEngine) Inspect(context.Context, string) (runtime.Container, error) {
@@ -25,8 +25,8 @@ func (e *slowEngine) Inspect(context.Context, string) (runtime.Container, error)
 	return runtime.Container{}, e.last
 }
 
-// An engine notices a little later than we do that a container has ended. One that goes on saying that it runs is believed,
-// after a while; as is one that does not answer; and who waits is not held up.
+// An engine notices a container's exit later than weave does. stopped gives up on an engine that keeps reporting it as running or does not
+// answer, and returns as soon as its context ends.
 func TestStopped(t *testing.T) {
 	for name, c := range map[string]struct {
 		engine slowEngine
@@ -37,8 +37,8 @@ func TestStopped(t *testing.T) {
 		"stopped":          {engine: slowEngine{}, want: true},
 		"gone":             {engine: slowEngine{running: 3, last: runtime.ErrNoContainer}, want: true, took: 3 * vanishPoll},
 		"noticed later":    {engine: slowEngine{running: 5}, want: true, took: 5 * vanishPoll},
-		"runs":             {engine: slowEngine{running: 1e9}, want: false, took: vanishFor},
-		"does not answer":  {engine: slowEngine{last: errors.New("no answer")}, want: false, took: vanishFor},
+		"runs":             {engine: slowEngine{running: 1e9}, want: false, took: vanishTimeout},
+		"does not answer":  {engine: slowEngine{last: errors.New("no answer")}, want: false, took: vanishTimeout},
 		"somebody's event": {engine: slowEngine{running: 1e9}, limit: 5 * vanishPoll / 2, want: true, took: 5 * vanishPoll / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -57,19 +57,20 @@ func TestStopped(t *testing.T) {
 	}
 }
 
-// An event may have had a container killed before the proxy asks for it: its client is told why all the same, until the container runs again.
+// An event may get a container killed before the proxy asks to attach it. The proxy's client still gets the reason, until the container
+// runs again.
 func TestRefusedContainerIsExplained(t *testing.T) {
-	es, l := &Engines{}, &engine{edge: &slowEngine{last: runtime.ErrNoContainer}}
+	es, e := &Engines{}, &engine{client: &slowEngine{last: runtime.ErrNoContainer}}
 	why := errors.New("there is no such subnet")
-	es.refused.note("id", why)
-	if err := es.started(t.Context(), l, "id"); !errors.Is(err, why) {
+	es.killed.set("id", why)
+	if err := es.started(t.Context(), e, "id"); !errors.Is(err, why) {
 		t.Errorf("a container that was killed: %v", err)
 	}
-	if err := es.started(t.Context(), l, "other"); err != nil {
+	if err := es.started(t.Context(), e, "other"); err != nil {
 		t.Errorf("one that has ended: %v", err)
 	}
-	es.refused.note("id", nil)
-	if err := es.started(t.Context(), l, "id"); err != nil {
+	es.killed.set("id", nil)
+	if err := es.started(t.Context(), e, "id"); err != nil {
 		t.Errorf("one that has run since: %v", err)
 	}
 }

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	reapInterval   = 5 * time.Second // between looks for namespaces that have gone
-	settleInterval = time.Minute     // between looks for addresses that no port has
+	reapInterval   = 5 * time.Second // between searches for vanished namespaces
+	settleInterval = time.Minute     // between searches for addresses without a port
 )
 
-// Reap releases the ports whose namespaces have gone, of one ident or of all (""). It reports whether there were any.
-func (cs *Containers) Reap(ctx context.Context, ident string) (found bool, err error) {
-	lost := cs.Ports.Lost(ident)
+// Reap releases an owner's ports whose namespaces are gone; "" means all owners. It reports whether there were any.
+func (cs *Containers) Reap(ctx context.Context, owner string) (found bool, err error) {
+	lost := cs.Ports.Lost(owner)
 	for _, p := range lost {
 		err = errors.Join(err, cs.released(ctx, p, true))
 	}
@@ -34,7 +34,7 @@ func (cs *Containers) ReleasePort(ctx context.Context, endpoint string) error {
 	return cs.released(ctx, p, false)
 }
 
-// released frees the names and addresses of a port that is gone, and its container's with the last port.
+// released frees the names and addresses of a removed port. With a container's last port it frees the container's too.
 func (cs *Containers) released(ctx context.Context, p ports.Port, again bool) (err error) {
 	cs.ReportUse()
 	switch {
@@ -78,15 +78,15 @@ func (cs *Containers) ReportUse() {
 	cs.reported = use
 }
 
-// releaseContainer takes its names from an ident whose namespace is gone, and its addresses: at once, or after a while if it may start
-// again.
-func (cs *Containers) releaseContainer(ctx context.Context, ident string, again bool) error {
-	cs.Names.UnregisterNames(ctx, ident, nil)
-	cs.forgetUnowned(ident)
-	return cs.Addresses.Release(ctx, ident, again)
+// releaseContainer unregisters the names of an owner whose namespace is gone and releases its addresses. If again is set, the container may
+// restart, and the allocator keeps the addresses for a while.
+func (cs *Containers) releaseContainer(ctx context.Context, owner string, again bool) error {
+	cs.Names.UnregisterNames(ctx, owner, nil)
+	cs.forgetUnowned(owner)
+	return cs.Addresses.Release(ctx, owner, again)
 }
 
-// CleanUp releases what containers had whose end nobody reported, until ctx ends.
+// CleanUp periodically releases the resources of containers whose exit was not reported. It returns when ctx ends.
 func (cs *Containers) CleanUp(ctx context.Context) error {
 	settled := time.Now()
 	for range ticker.Every(ctx, reapInterval) {
@@ -101,7 +101,7 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 	return nil
 }
 
-// settle frees the addresses of networks that no port has.
+// settle frees leased addresses that no port uses.
 func (cs *Containers) settle(ctx context.Context) error {
 	if cs.ReportUse(); cs.Subnets == nil {
 		return nil
@@ -109,8 +109,8 @@ func (cs *Containers) settle(ctx context.Context) error {
 	return cs.Subnets.Settle(ctx)
 }
 
-// Adopt makes the allocator know what is attached, and free what belonged to
-// namespaces that went while no daemon ran. host holds the host's own addresses. It comes before anybody can attach.
+// Adopt claims the addresses of all attached ports and releases those of namespaces that vanished while no daemon ran. host is the owner ID
+// of the host's own addresses. Adopt must be called before any attach.
 func (cs *Containers) Adopt(ctx context.Context, host string) error {
 	if err := cs.settle(ctx); err != nil || cs.Addresses == nil {
 		return err
@@ -134,7 +134,7 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 	}
 	for _, h := range all {
 		if h.Container && !alive[h.Ident] && h.Ident != host {
-			_, again := cs.recall(h.Ident) // it may run again already
+			_, again := cs.recordOf(h.Ident) // it may already be running again
 			if err := cs.Addresses.Release(ctx, h.Ident, again); err != nil {
 				return err
 			}
@@ -143,9 +143,9 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 	return nil
 }
 
-// common returns the port that an ident has on the common Ethernet.
-func (cs *Containers) common(ident string) (ports.Port, bool) {
-	for _, p := range cs.Ports.Of(ident) {
+// commonPort returns an owner's port on the common Ethernet.
+func (cs *Containers) commonPort(owner string) (ports.Port, bool) {
+	for _, p := range cs.Ports.Of(owner) {
 		if p.Segment == 0 && !p.Waits() {
 			return p, true
 		}
@@ -153,8 +153,8 @@ func (cs *Containers) common(ident string) (ports.Port, bool) {
 	return ports.Port{}, false
 }
 
-// heldBy returns what a namespace's addresses are held under; "" if it is not attached.
-func (cs *Containers) heldBy(t runtime.Target) string {
+// ownerOf returns the owner ID of a namespace's addresses, or "" if it is not attached.
+func (cs *Containers) ownerOf(t runtime.Target) string {
 	for _, p := range cs.Ports.In(t) {
 		return p.Ident()
 	}

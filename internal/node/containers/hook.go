@@ -26,21 +26,21 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 		return reply, es.ended(ctx, h.Container.ID, h.AutoRemove)
 	}
 	if t, err := es.cs.Resolve(strconv.Itoa(h.Container.PID)); err == nil && es.cs.Bridge == nil && es.cs.uses(h.Container.ID, ports.Plugin) {
-		es.cs.Ports.Follow(t) // without root a namespace is known by a process in it, until now the plugin's
+		es.cs.Ports.Follow(t) // without root, a namespace is tracked through one of its processes, so far the plugin's
 	}
-	if es.cs.joinedByPlugin(h.Container) { // the plugin has given the engine our name server
+	if es.cs.joinedByPlugin(h.Container) { // the plugin has already passed weave's name server to the engine
 		return reply, nil
 	}
 	if err := es.joinContainer(ctx, h.Container, req.All); err != nil {
 		return reply, err
 	}
-	r, attached := es.cs.recall(h.Container.ID)
+	r, attached := es.cs.recordOf(h.Container.ID)
 	if wanted, _ := hook.Wanted(req); wanted && !es.cs.Cfg.Engines.NoRewriteHosts {
 		reply.Addresses = addrsOf(es.cs.Cfg.Addresses.Dual(r.Places.Addresses()))
 	}
 	if !attached && h.Joins {
 		t, err := es.cs.Resolve(strconv.Itoa(h.Container.PID))
-		attached = err == nil && es.cs.heldBy(t) != ""
+		attached = err == nil && es.cs.ownerOf(t) != ""
 	}
 	if es.cs.Names == nil || !attached || h.Container.Labels[runtime.LabelDNS] == "false" {
 		return reply, nil
@@ -53,7 +53,7 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 
 // Remembered implements api.Hooks.
 func (es *Engines) Remembered(id string) api.HookMemory {
-	r, ok := es.cs.recall(id)
+	r, ok := es.cs.recordOf(id)
 	return api.HookMemory{Known: ok, Name: r.Name, Labels: r.Labels}
 }
 
@@ -62,18 +62,18 @@ func (es *Engines) HookFailed(t api.HookTrouble) {
 	es.cs.Log.Warn(hook.Trouble, "container", t.Name, "id", t.ID, "why", t.Text)
 }
 
-// ended does what died and removed do, on a hook's word: its engine may not be
-// watched, and this container's lock is held while the hook runs.
+// ended does the work of died and removed when a hook reports the exit. It does not ask the engine, which may not be watched and which
+// locks the container while the hook runs.
 func (es *Engines) ended(ctx context.Context, id string, removed bool) error {
-	r, ok := es.cs.recall(id)
+	r, ok := es.cs.recordOf(id)
 	if !ok {
 		return nil
 	}
 	es.cs.stopNames(ctx, id)
 	if removed {
-		es.cs.forget(id)
+		es.cs.deleteRecord(id)
 	}
-	if r.Ident != id {
+	if r.Owner != id {
 		return nil
 	}
 	if _, err := es.cs.Reap(ctx, id); err != nil || !removed || es.cs.Addresses == nil || es.cs.Ports.Has(id) {

@@ -7,9 +7,8 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// rewriteHosts writes a container's /etc/hosts, if it is to be. The file stays the
-// same one, which the container has mounted. That it fails is no reason not to be
-// on the network.
+// rewriteHosts updates a container's /etc/hosts if the record asks for it. A failure is only logged: it must not keep the container off the
+// network.
 func (cs *Containers) rewriteHosts(c runtime.Container, r record) {
 	if !r.RewriteHosts || c.HostsPath == "" {
 		return
@@ -20,7 +19,7 @@ func (cs *Containers) rewriteHosts(c runtime.Container, r record) {
 	}
 }
 
-// addrsOf are the addresses without their subnets.
+// addrsOf returns the addresses of the prefixes.
 func addrsOf(list []netip.Prefix) []netip.Addr {
 	out := make([]netip.Addr, 0, len(list))
 	for _, p := range list {

@@ -12,13 +12,11 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// laterAttempt is how long a container that has ended may go unnoticed while it
-// waits for an address.
-const laterAttempt = 5 * time.Second
+// joinAttemptTimeout bounds one attempt of joinLater. A container that exits while it waits for an address is noticed within this time.
+const joinAttemptTimeout = 5 * time.Second
 
-// joinContainer gives a container that runs what it had or asks for; nothing if
-// that is nothing. all says that containers that ask for nothing want an address too: then
-// their hook lets them start without one if it takes long, and they get it later.
+// joinContainer attaches a running container with its recorded or requested addresses, if any. With all set, a container that requests
+// nothing gets an address too. Its hook may then time out and let it start without one; joinLater attaches it afterwards.
 func (es *Engines) joinContainer(ctx context.Context, c runtime.Container, all bool) error {
 	err := es.joinNow(ctx, c, all)
 	if all && ctx.Err() != nil {
@@ -36,11 +34,11 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) e
 	if es.cs.joinedByPlugin(c) {
 		return nil
 	}
-	r, wanted, err := es.cs.order(c, all)
+	r, wanted, err := es.cs.desiredRecord(c, all)
 	if err != nil || !wanted {
 		return err
 	}
-	p, err := es.cs.placeOf(ctx, c)
+	p, err := es.cs.locationOf(ctx, c)
 	if err != nil {
 		return UserError(err)
 	}
@@ -51,8 +49,8 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) e
 	return err
 }
 
-// joinLater attaches a container when there is an address, if it still runs then.
-// This is no work of its events, which would end it.
+// joinLater attaches a container once an address is available, if it is still running then. It runs outside Engines.begin, because the
+// container's next event would cancel it there.
 func (es *Engines) joinLater(c runtime.Container) {
 	was, err := es.cs.Resolve(strconv.Itoa(c.PID))
 	if err != nil {
@@ -65,12 +63,12 @@ func (es *Engines) joinLater(c runtime.Container) {
 	}
 	ctx := es.base
 	es.running.Go(func() {
-		for ctx.Err() == nil && es.runs(was) {
-			attempt, cancel := context.WithTimeout(ctx, laterAttempt)
+		for ctx.Err() == nil && es.stillRunning(was) {
+			attempt, cancel := context.WithTimeout(ctx, joinAttemptTimeout)
 			err := es.joinNow(attempt, c, true)
 			over := attempt.Err() == nil
 			cancel()
-			if over && err != nil && es.runs(was) {
+			if over && err != nil && es.stillRunning(was) {
 				es.log.Warn("a container that started without an address cannot be attached", "container", c.Name, "id", c.ID, "err", err)
 			}
 			if over {
@@ -80,9 +78,8 @@ func (es *Engines) joinLater(c runtime.Container) {
 	})
 }
 
-// runs tells whether a process is still in the namespace that it was in: its number
-// may be another's by now.
-func (es *Engines) runs(was runtime.Target) bool {
+// stillRunning reports whether the process of was is still in the same namespace. Its pid may have been reused.
+func (es *Engines) stillRunning(was runtime.Target) bool {
 	now, err := es.cs.Resolve(was.Text)
 	if err != nil || now.ID != was.ID {
 		return false
@@ -91,8 +88,7 @@ func (es *Engines) runs(was runtime.Target) bool {
 	return !reused
 }
 
-// announce tells a container's shim until done is called that we are attaching the
-// container: its program waits as long as that takes.
+// announce signals to a container's shim that an attach is in progress. The shim delays the container's program until done is called.
 func (es *Engines) announce(t runtime.Target) (done func()) {
 	pending := es.pending.Load()
 	if pending == nil {
@@ -104,35 +100,35 @@ func (es *Engines) announce(t runtime.Target) (done func()) {
 	return func() { _ = pending.End(t.ID.Inode) }
 }
 
-// join gives a place what its record says, and fills in what the record lacks.
-// Either all of it works, or what was taken for it is given back.
-func (cs *Containers) join(ctx context.Context, p place, r *record) ([]netip.Prefix, error) {
+// join attaches p as r describes and completes r with the addresses and the MAC that it chose. If attaching fails, it releases the new
+// addresses.
+func (cs *Containers) join(ctx context.Context, p location, r *record) ([]netip.Prefix, error) {
 	cs.giveUpShared(ctx, p, r)
-	fresh, err := cs.Addresses.Fill(ctx, p.ident, r.Places)
+	fresh, err := cs.Addresses.Fill(ctx, p.owner, r.Places)
 	if err == nil {
 		cs.describe(ctx, p, *r)
-		had, _ := cs.common(cs.heldBy(p.target))
+		had, _ := cs.commonPort(cs.ownerOf(p.target))
 		r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
-		if p.container != nil { // before the interface is there, which its program waits for
-			cs.rewriteHosts(cs.domained(*p.container, *r), *r)
+		if p.container != nil { // first, because the program starts as soon as the interface exists
+			cs.rewriteHosts(cs.withDomain(*p.container, *r), *r)
 		}
 		err = cs.attach(ctx, ports.Port{Attachment: runtime.Attachment{
-			ID: p.ident, Target: p.target, MAC: r.MAC, MTU: r.MTU, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), MulticastRoute: !r.NoMulticastRoute,
+			ID: p.owner, Target: p.target, MAC: r.MAC, MTU: r.MTU, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), MulticastRoute: !r.NoMulticastRoute,
 		}})
 	}
 	if err != nil {
-		cs.Addresses.GiveBack(ctx, p.ident, fresh)
+		cs.Addresses.GiveBack(ctx, p.owner, fresh)
 		return nil, err
 	}
 	got := r.Places.Addresses()
 	if p.container != nil {
-		r.Ident, r.Name, r.Labels = p.ident, p.container.Name, p.container.Labels
-		cs.remember(p.container.ID, *r)
+		r.Owner, r.Name, r.Labels = p.owner, p.container.Name, p.container.Labels
+		cs.saveRecord(p.container.ID, *r)
 	}
-	return got, cs.Names.Register(ctx, p.nameIdent, cs.Names.Qualify(r.Names), cs.Cfg.Addresses.Dual(got))
+	return got, cs.Names.Register(ctx, p.nameOwner, cs.Names.Qualify(r.Names), cs.Cfg.Addresses.Dual(got))
 }
 
-// attach gives a namespace an interface, or more of what it is to have there.
+// attach creates a namespace's interface, or adds to an existing one.
 func (cs *Containers) attach(ctx context.Context, a ports.Port) error {
 	warnings, err := cs.Ports.Attach(ctx, a)
 	for _, w := range warnings {
@@ -141,9 +137,8 @@ func (cs *Containers) attach(ctx context.Context, a ports.Port) error {
 	return UserError(err)
 }
 
-// domained is a container with the domain of its name on the network, if it has none
-// of its own: in a user namespace it cannot.
-func (cs *Containers) domained(c runtime.Container, r record) runtime.Container {
+// withDomain fills in a missing domain of c from its names on the network. A container in a user namespace cannot have a domain of its own.
+func (cs *Containers) withDomain(c runtime.Container, r record) runtime.Container {
 	for _, name := range cs.Names.Qualify(r.Names) {
 		host, domain, _ := strings.Cut(strings.TrimSuffix(name, "."), ".")
 		if c.Domain == "" && host == c.Hostname {

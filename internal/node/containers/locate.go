@@ -14,39 +14,38 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// place is where something is attached.
-type place struct {
-	target    runtime.Target     // resolved; zero for a container that does not run
-	ident     string             // what its addresses are held under
-	nameIdent string             // what its names are held under
-	container *runtime.Container // nil: a plain namespace
+// location is a container or namespace that a user or an engine has named.
+type location struct {
+	target    runtime.Target     // zero for a container that is not running
+	owner     string             // owner ID of its addresses
+	nameOwner string             // owner ID of its names
+	container *runtime.Container // nil for a plain namespace
 }
 
-// locate finds what a user means: a path, a container of an engine by name or id,
-// a namespace's name, a pid.
-func (cs *Containers) locate(ctx context.Context, text string) (place, error) {
+// locate resolves a user's target. It tries a path, a container's name or ID, and then a namespace's name or a pid.
+func (cs *Containers) locate(ctx context.Context, text string) (location, error) {
 	if strings.Contains(text, "/") {
-		return cs.plain(ctx, text)
+		return cs.locateNamespace(ctx, text)
 	}
 	c, asked, err := cs.findContainer(ctx, text)
 	if err != nil {
-		return place{}, err
+		return location{}, err
 	}
 	if c != nil {
-		return cs.placeOf(ctx, *c)
+		return cs.locationOf(ctx, *c)
 	}
 	for _, p := range cs.Ports.Of(cs.pluginContainer(text)) {
 		p.Target.Link, p.Target.Port = "", ""
-		return place{target: p.Target, ident: p.ID, nameIdent: p.ID}, nil
+		return location{target: p.Target, owner: p.ID, nameOwner: p.ID}, nil
 	}
-	p, err := cs.plain(ctx, text)
+	p, err := cs.locateNamespace(ctx, text)
 	if errors.Is(err, netlink.ErrNoTarget) && asked != "" {
 		return p, fmt.Errorf("unable to inspect container %s: no such container (%s), and %w", text, asked, err)
 	}
 	return p, err
 }
 
-// Running finds the network namespace of something that runs, and what it is held under.
+// Running returns the network namespace and the owner ID of a target, which must be running.
 func (cs *Containers) Running(ctx context.Context, text string) (runtime.Target, string, error) {
 	p, err := cs.locate(ctx, text)
 	if err == nil {
@@ -55,82 +54,80 @@ func (cs *Containers) Running(ctx context.Context, text string) (runtime.Target,
 	if err != nil {
 		return runtime.Target{}, "", UserError(err)
 	}
-	return p.target, p.ident, nil
+	return p.target, p.owner, nil
 }
 
-// AddressesOf finds the addresses that something is attached with; none if it is not.
+// AddressesOf returns the addresses of a target, or none if it is not attached.
 func (cs *Containers) AddressesOf(ctx context.Context, text string) []netip.Addr {
 	p, err := cs.locate(ctx, text)
 	if err != nil {
 		return nil
 	}
-	return addrsOf(addressesOf(cs.Ports.Of(p.ident)))
+	return addrsOf(addressesOf(cs.Ports.Of(p.owner)))
 }
 
-// plain finds a namespace that no engine is asked about.
-func (cs *Containers) plain(ctx context.Context, text string) (place, error) {
+// locateNamespace resolves a namespace without asking the engines.
+func (cs *Containers) locateNamespace(ctx context.Context, text string) (location, error) {
 	t, err := cs.Resolve(text)
 	if err != nil {
-		return place{}, err
+		return location{}, err
 	}
-	ident, err := cs.holder(ctx, t, t.Ident())
-	return place{target: t, ident: ident, nameIdent: ident}, err
+	owner, err := cs.resolveOwner(ctx, t, t.Ident())
+	return location{target: t, owner: owner, nameOwner: owner}, err
 }
 
-// holder is what the addresses of a namespace are held under: want, or the ident that
-// it is attached under. What another namespace had that is gone, and whose number this
-// one has got, is given up first.
-func (cs *Containers) holder(ctx context.Context, t runtime.Target, want string) (string, error) {
+// resolveOwner returns the owner ID for a namespace's addresses: want, or the ID under which it is already attached. If the kernel has
+// reused the inode number of a vanished namespace, resolveOwner first releases that one's resources.
+func (cs *Containers) resolveOwner(ctx context.Context, t runtime.Target, want string) (string, error) {
 	gone, err := cs.Ports.Supplanted(t, want)
 	switch {
 	case err != nil:
 		return want, err
-	case gone != "": // nothing of it is to be kept for this one, if that has the same ident
+	case gone != "": // with the same owner ID, the new namespace must not inherit the addresses
 		err = cs.releaseContainer(ctx, gone, gone != want)
 	}
-	held := cs.heldBy(t)
+	held := cs.ownerOf(t)
 	if held == "" || runtime.IsEngineID(want) && !runtime.IsEngineID(held) {
 		return want, err
 	}
 	return held, err
 }
 
-// findContainer asks the engines. asked says what they answered, for the user; it
-// is "" where there are none.
+// findContainer looks ref up in the engines. asked summarizes their negative answers for the user; it is "" if no engine was asked.
 func (cs *Containers) findContainer(ctx context.Context, ref string) (found *runtime.Container, asked string, err error) {
 	only, rest, named := strings.Cut(ref, ":")
 	var answers []string
-	for _, l := range cs.engines {
-		state := l.awaitState(ctx)
-		if l.quietYet(state) && !l.installed() {
+	for _, e := range cs.engines {
+		state := e.awaitState(ctx)
+		if e.hidden(state) && !e.installed() {
 			continue
 		}
 		look := ref
 		if named {
-			if look = rest; only != l.Name {
+			if look = rest; only != e.Name {
 				continue
 			}
 		}
 		var c runtime.Container
 		var err error
-		if state.connected || l.NoService == nil {
-			c, err = l.inspect(ctx, look)
-		} else if c, err = cs.attachedAs(l, look); err != nil {
-			answers = append(answers, l.advice(state, look))
+		if state.connected || e.NoService == nil {
+			c, err = e.inspect(ctx, look)
+		} else if c, err = cs.attachedAs(e, look); err != nil {
+			answers = append(answers, e.advice(state, look))
 			continue
 		}
 		switch {
 		case errors.Is(err, runtime.ErrNoContainer):
-			answers = append(answers, "asked "+l.Name)
+			answers = append(answers, "asked "+e.Name)
 		case err != nil:
 			answers = append(answers, err.Error())
-		case found != nil && found.ID != c.ID && found.Running != c.Running: // what runs is what is meant
+		case found != nil && found.ID != c.ID && found.Running != c.Running: // prefer the running container
 			if c.Running {
 				found = &c
 			}
 		case found != nil && found.ID != c.ID:
 			return nil, "", api.BadRequest(fmt.Sprintf("both %s and %s have a container %s: say %s:%s or %s:%s",
-				found.Engine, l.Name, ref, found.Engine, ref, l.Name, ref))
+				found.Engine, e.Name, ref, found.Engine, ref, e.Name, ref))
 		default:
 			found = &c
 		}
@@ -138,35 +135,34 @@ func (cs *Containers) findContainer(ctx context.Context, ref string) (found *run
 	return found, strings.Join(answers, "; "), nil
 }
 
-// installed tells whether the host has an engine that needs no service to run containers, which therefore are there while nobody
-// answers for them.
-func (l *engine) installed() bool {
-	if l.NoService == nil {
+// installed reports whether the engine is installed and can run containers without its service.
+func (e *engine) installed() bool {
+	if e.NoService == nil {
 		return false
 	}
-	_, err := exec.LookPath(l.Name)
+	_, err := exec.LookPath(e.Name)
 	return err == nil
 }
 
 // advice explains to the user why the container ref cannot be looked up while the engine's service is not connected.
-func (l *engine) advice(s *engineState, ref string) string {
-	if l.overSSH() { // the login may have failed while the service is up
-		return fmt.Sprintf("%s is not reachable: %s", l.Name, s.reason)
+func (e *engine) advice(s *engineState, ref string) string {
+	if e.overSSH() { // the login may have failed while the service is up
+		return fmt.Sprintf("%s is not reachable: %s", e.Name, s.reason)
 	}
-	return l.NoService(l.endpoint, ref, l.rootless)
+	return e.NoService(e.endpoint, ref, e.rootless)
 }
 
-// shortID is how many digits of a container's id engines show.
+// shortID is the length of the ID prefix that engines display.
 const shortID = 12
 
-// attachedAs finds a container of Podman's that its hook had attached: as much of it as is known without Podman's service.
-func (cs *Containers) attachedAs(l *engine, ref string) (runtime.Container, error) {
-	for _, id := range cs.of(l.Name) {
-		r, ok := cs.recall(id)
+// attachedAs finds a container that the engine's hook has attached. It uses only the records, so it works while the service is down.
+func (cs *Containers) attachedAs(e *engine, ref string) (runtime.Container, error) {
+	for _, id := range cs.containersOf(e.Name) {
+		r, ok := cs.recordOf(id)
 		if !ok || r.Name != ref && (len(ref) < shortID || !strings.HasPrefix(id, ref)) {
 			continue
 		}
-		at, _ := cs.common(r.Ident)
+		at, _ := cs.commonPort(r.Owner)
 		if pid, err := strconv.Atoi(at.Target.Text); err == nil {
 			return runtime.Container{ID: id, Name: r.Name, Engine: r.Engine, Labels: r.Labels, Running: true, PID: pid}, nil
 		}
@@ -174,11 +170,11 @@ func (cs *Containers) attachedAs(l *engine, ref string) (runtime.Container, erro
 	return runtime.Container{}, runtime.ErrNoContainer
 }
 
-// placeOf is where a container is.
-func (cs *Containers) placeOf(ctx context.Context, c runtime.Container) (place, error) {
-	p := place{container: &c, ident: c.ID, nameIdent: c.ID}
-	if owner, ok := strings.CutPrefix(c.NetworkMode, "container:"); ok && owner != "" {
-		p.ident = owner
+// locationOf returns the location of a container.
+func (cs *Containers) locationOf(ctx context.Context, c runtime.Container) (location, error) {
+	p := location{container: &c, owner: c.ID, nameOwner: c.ID}
+	if other, ok := strings.CutPrefix(c.NetworkMode, "container:"); ok && other != "" {
+		p.owner = other
 	}
 	if c.OnHost() {
 		return p, netlink.ErrHostNamespace
@@ -194,12 +190,12 @@ func (cs *Containers) placeOf(ctx context.Context, c runtime.Container) (place, 
 		return p, err
 	}
 	p.target = t
-	p.ident, err = cs.holder(ctx, t, p.ident)
+	p.owner, err = cs.resolveOwner(ctx, t, p.owner)
 	return p, err
 }
 
-// notRunning is the error for a container that has to run.
-func (p place) notRunning() error {
+// notRunning returns an error if p is a container that is not running.
+func (p location) notRunning() error {
 	if p.container == nil || p.container.Running {
 		return nil
 	}

@@ -17,7 +17,7 @@ import (
 type oneSpace struct {
 	ports.Wiring
 	space   runtime.Target
-	present bool // it has an interface of ours
+	present bool // it has a weave interface
 }
 
 func (w *oneSpace) Resolve(string) (runtime.Target, error) { return w.space, nil }
@@ -39,23 +39,23 @@ type noSegments struct{ ports.Opener }
 
 func (noSegments) Left() ([]uint16, error) { return nil, nil }
 
-// The kernel gives the number of a namespace that is gone to another one, which is not to be taken for the old one: by
-// its cookie, and where the kernel has none, by the interface that it lacks.
+// The kernel reuses the inode number of a vanished namespace. The new namespace is recognized by its cookie or, on kernels without cookies,
+// by its missing interface.
 func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 	container := strings.Repeat("ab", 32)
 	number := runtime.Identity{Dev: 4, Inode: 4026532721}
 	for name, c := range map[string]struct {
 		old, now uint64 // cookies
-		ident    string // of what was attached; "": the namespace's own
-		present  bool   // the new one has an interface of ours
-		same     bool   // want what was attached before
+		owner    string // of the first attachment; "" means the namespace's own ID
+		present  bool   // the new namespace has a weave interface
+		same     bool   // want the first attachment to be kept
 	}{
-		"a container's":                   {old: 1, now: 2, ident: container},
-		"a container's, no cookies":       {ident: container},
+		"a container's":                   {old: 1, now: 2, owner: container},
+		"a container's, no cookies":       {owner: container},
 		"a plain one's":                   {old: 1, now: 2},
 		"a plain one's, no cookies":       {},
-		"the same container's":            {old: 1, now: 1, ident: container, present: true, same: true},
-		"the same container's, no cookie": {ident: container, present: true, same: true},
+		"the same container's":            {old: 1, now: 1, owner: container, present: true, same: true},
+		"the same container's, no cookie": {owner: container, present: true, same: true},
 		"the same plain one":              {old: 1, now: 1, present: true, same: true},
 		"attached by an older release":    {now: 1, present: true, same: true},
 	} {
@@ -73,7 +73,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 			n := &Containers{Host: Host{Resolve: host.Resolve, Ports: all}}
-			was := c.ident
+			was := c.owner
 			if was == "" {
 				was = host.space.Ident()
 			}
@@ -82,7 +82,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 			host.space.Cookie, host.present = c.now, c.present
-			p, err := n.plain(t.Context(), "42")
+			p, err := n.locateNamespace(t.Context(), "42")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -90,10 +90,10 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			if !c.same {
 				want = host.space.Ident()
 			}
-			if kept := len(all.All()) > 0; p.ident != want || kept != c.same {
-				t.Errorf("ident %s, want %s; attached before: %v, want %v", p.ident, want, kept, c.same)
+			if kept := len(all.All()) > 0; p.owner != want || kept != c.same {
+				t.Errorf("ident %s, want %s; attached before: %v, want %v", p.owner, want, kept, c.same)
 			}
-			again := runtime.Attachment{Target: host.space, ID: p.ident, MAC: runtime.MAC{2, 2}, Addresses: one.Addresses}
+			again := runtime.Attachment{Target: host.space, ID: p.owner, MAC: runtime.MAC{2, 2}, Addresses: one.Addresses}
 			if err := n.attach(t.Context(), ports.Port{Attachment: again}); err != nil {
 				t.Fatal(err)
 			}

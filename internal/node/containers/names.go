@@ -16,22 +16,22 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Alive tells of idents whether what their names stand for is there: an attached namespace or
-// container, or something that is neither.
-func (cs *Containers) Alive() func(ident string) bool {
-	return func(ident string) bool {
-		if runtime.IsEngineID(ident) {
-			if c, ok := cs.recall(ident); ok {
-				ident = c.Ident
+// Alive returns a function that reports whether the names of an owner ID are still valid. Those of a container or namespace are valid while
+// it is attached. Those of other owners are always valid.
+func (cs *Containers) Alive() func(owner string) bool {
+	return func(owner string) bool {
+		if runtime.IsEngineID(owner) {
+			if c, ok := cs.recordOf(owner); ok {
+				owner = c.Owner
 			}
-		} else if !strings.HasPrefix(ident, "net:[") {
+		} else if !strings.HasPrefix(owner, "net:[") {
 			return true
 		}
-		return cs.Ports.Has(ident)
+		return cs.Ports.Has(owner)
 	}
 }
 
-// ownName is what a container calls itself, if that has a domain part.
+// ownName returns the host name of a target if that name has a domain.
 func (cs *Containers) ownName(target string) []string {
 	host, err := netlink.Hostname(target)
 	if err != nil || !strings.Contains(host, ".") {
@@ -42,7 +42,7 @@ func (cs *Containers) ownName(target string) []string {
 
 // AddName implements api.Names.
 func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
-	p, err := cs.namePlace(ctx, req)
+	p, err := cs.nameLocation(ctx, req)
 	if err == nil {
 		err = p.notRunning()
 	}
@@ -58,14 +58,14 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	}
 	addrs := req.Addrs
 	if len(addrs) == 0 {
-		list := cs.Ports.Of(p.ident)
+		list := cs.Ports.Of(p.owner)
 		if len(list) == 0 {
 			return api.BadRequest(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
 		}
 		addrs = addrsOf(addressesOf(list))
-		if r, ok := cs.recall(p.nameIdent); ok && p.container != nil { // for its next start
-			r.ask(nil, names)
-			cs.remember(p.nameIdent, r)
+		if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil { // keep the name for the container's next start
+			r.add(nil, names)
+			cs.saveRecord(p.nameOwner, r)
 		}
 	}
 	var services []dns.Service
@@ -75,7 +75,7 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	var records []dns.Record
 	for _, name := range names {
 		for _, a := range addrs {
-			records = append(records, dns.Record{Name: name, Ident: p.nameIdent, Addr: a.Unmap(), Services: services})
+			records = append(records, dns.Record{Name: name, Ident: p.nameOwner, Addr: a.Unmap(), Services: services})
 		}
 	}
 	return cs.Names.Add(ctx, records)
@@ -83,49 +83,49 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 
 // RemoveName implements api.Names.
 func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error {
-	ident, name := "", req.Name
+	owner, name := "", req.Name
 	if name != "" {
 		name = cs.Cfg.Names.Domain.Qualify(name)
 	}
 	if req.Target != "" {
-		p, err := cs.namePlace(ctx, req)
+		p, err := cs.nameLocation(ctx, req)
 		if err != nil {
 			return err
 		}
-		ident = p.nameIdent
-		if r, ok := cs.recall(ident); ok && p.container != nil && len(req.Addrs) == 0 {
+		owner = p.nameOwner
+		if r, ok := cs.recordOf(owner); ok && p.container != nil && len(req.Addrs) == 0 {
 			r.Names = slices.DeleteFunc(r.Names, func(had string) bool { return name == "" || cs.sameName(had, name) })
-			cs.remember(ident, r)
+			cs.saveRecord(owner, r)
 		}
 	}
 	if len(req.Addrs) == 0 {
-		return cs.Names.Unregister(ctx, ident, name, netip.Addr{})
+		return cs.Names.Unregister(ctx, owner, name, netip.Addr{})
 	}
 	for _, a := range req.Addrs {
-		if err := cs.Names.Unregister(ctx, ident, name, a.Unmap()); err != nil {
+		if err := cs.Names.Unregister(ctx, owner, name, a.Unmap()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// namePlace is what names are about: an attached place, or the text itself where
-// that is no namespace, if it may be any or holds names already.
-func (cs *Containers) namePlace(ctx context.Context, req api.NameRequest) (place, error) {
+// nameLocation finds the owner of a request's names. If the target is not a container or namespace, its text becomes the owner ID. With
+// req.Known set, such an owner must already have names.
+func (cs *Containers) nameLocation(ctx context.Context, req api.NameRequest) (location, error) {
 	target := req.Target
 	if target == "" || target == api.Extern {
-		return place{ident: api.Extern, nameIdent: api.Extern}, nil
+		return location{owner: api.Extern, nameOwner: api.Extern}, nil
 	}
 	p, err := cs.locate(ctx, target)
 	if refused, ok := errors.AsType[*api.StatusError](err); errors.Is(err, netlink.ErrNoTarget) || (ok && refused.Code == http.StatusBadRequest) {
-		ident := cs.Ports.Named(target)
-		if ident == "" {
-			ident = target
+		owner := cs.Ports.Named(target)
+		if owner == "" {
+			owner = target
 			if saved, _ := cs.Names.Registered(target); req.Known && len(saved) == 0 {
-				return place{}, UserError(err)
+				return location{}, UserError(err)
 			}
 		}
-		return place{ident: ident, nameIdent: ident}, nil
+		return location{owner: owner, nameOwner: owner}, nil
 	}
 	if err != nil {
 		return p, UserError(err)
@@ -133,13 +133,13 @@ func (cs *Containers) namePlace(ctx context.Context, req api.NameRequest) (place
 	return p, nil
 }
 
-// sameName reports whether a name, short or full, is the full name b.
+// sameName reports whether the short or qualified name a equals the qualified name b.
 func (cs *Containers) sameName(a, b string) bool {
 	return dns.Canonical(cs.Cfg.Names.Domain.Qualify(a)) == dns.Canonical(b)
 }
 
-// stopNames removes the names of a container that has ended. Those from a plugin go with their ports: on a restart Podman sets up the new ports
-// before it reports the end.
+// stopNames unregisters the names of a container that has exited. Names from a plugin are removed with their ports instead, because on a
+// restart Podman sets up the new ports before it reports the exit.
 func (cs *Containers) stopNames(ctx context.Context, id string) {
 	if !cs.uses(id, ports.Plugin) {
 		cs.Names.UnregisterNames(ctx, id, nil)

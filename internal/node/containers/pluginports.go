@@ -14,10 +14,10 @@ import (
 )
 
 // Namespace implements endpoints.Wiring.
-func (cs *Containers) Namespace(ctx context.Context, path, ident string) (runtime.Target, error) {
+func (cs *Containers) Namespace(ctx context.Context, path, owner string) (runtime.Target, error) {
 	t, err := cs.Resolve(path)
 	if err == nil {
-		_, err = cs.holder(ctx, t, ident) // releases an earlier namespace with the same number
+		_, err = cs.resolveOwner(ctx, t, owner) // releases an earlier namespace with the same number
 	}
 	return t, UserError(err)
 }
@@ -67,7 +67,7 @@ func (cs *Containers) AdoptMAC(ctx context.Context, p ports.Port, mac runtime.MA
 // Pods lists the pods that have an interface.
 func (cs *Containers) Pods() (out []api.PodAddresses) {
 	for _, p := range cs.Ports.All() {
-		r, _ := cs.recall(p.ID)
+		r, _ := cs.recordOf(p.ID)
 		if pod, is := api.PodOf(r.Labels, p.Endpoint.Addresses); is && p.Endpoint.Driver == ports.Plugin {
 			out = append(out, pod)
 		}
@@ -75,30 +75,30 @@ func (cs *Containers) Pods() (out []api.PodAddresses) {
 	return out
 }
 
-// joinedByPlugin reports whether a container, or the one whose namespace it shares, has its interface from its engine's plugin: by its engine's
-// settings it is in a network of ours, and what hooks and labels ask for is not added to that.
+// joinedByPlugin reports whether a network plugin attached a container, or the one whose namespace it shares. Hooks and labels add nothing
+// to such a container.
 func (cs *Containers) joinedByPlugin(c runtime.Container) bool {
-	if r, _ := cs.recall(c.ID); len(r.Places) > 0 { // attached by hand as well
+	if r, _ := cs.recordOf(c.ID); len(r.Places) > 0 { // also attached by hand
 		return false
 	}
 	if cs.uses(c.ID, ports.Plugin) {
 		return true
 	}
 	t, err := cs.Resolve(strconv.Itoa(c.PID))
-	return err == nil && cs.uses(cs.heldBy(t), ports.Plugin)
+	return err == nil && cs.uses(cs.ownerOf(t), ports.Plugin)
 }
 
-// pluginContainer returns the id of a container with an interface from a plugin, by its name or the beginning of its id; "" if there is none.
+// pluginContainer finds a container that a network plugin attached, by name or ID prefix. It returns its ID, or "".
 func (cs *Containers) pluginContainer(ref string) string {
-	for _, id := range cs.of("") {
-		if r, ok := cs.recall(id); ok && (r.Name == ref || len(ref) >= shortID && strings.HasPrefix(id, ref)) && cs.Ports.Has(id) {
+	for _, id := range cs.containersOf("") {
+		if r, ok := cs.recordOf(id); ok && (r.Name == ref || len(ref) >= shortID && strings.HasPrefix(id, ref)) && cs.Ports.Has(id) {
 			return id
 		}
 	}
 	return ""
 }
 
-// uses reports whether a container has a port of a driver.
+// uses reports whether a container has a port of the driver d.
 func (cs *Containers) uses(id string, d ports.Driver) bool {
 	return slices.ContainsFunc(cs.Ports.Of(id), func(p ports.Port) bool { return p.Endpoint.Driver == d })
 }

@@ -18,20 +18,19 @@ import (
 	"weave.example/weave/runtime/shim"
 )
 
-// Proxy is the Docker API proxy. It may come later than the daemon: when
-// its engine does.
+// Proxy runs the Docker API proxy. If Docker is not running at launch, the proxy starts when Docker does.
 type Proxy struct {
 	cs     *Containers
 	to     *Engines
 	engine *engine
 
 	mu     sync.Mutex
-	off    string // why there will be none; "" = there is one, or it waits for its engine
+	off    string // why the proxy is disabled; "" if it runs or waits for Docker
 	proxy  *proxy.Proxy
-	opened *proxy.Listeners // nil = not yet
+	opened *proxy.Listeners // nil until the proxy listens
 }
 
-// OpenProxy opens the proxy, if it is wanted and its engine is there or was asked for by name.
+// OpenProxy returns the proxy. An enabled proxy listens at once if Docker is running or was named in --runtime.
 func OpenProxy(to *Engines) (*Proxy, error) {
 	cs := to.cs
 	s := &Proxy{cs: cs, to: to, engine: cs.engine(config.EngineDocker)}
@@ -44,7 +43,7 @@ func OpenProxy(to *Engines) (*Proxy, error) {
 		return s, shim.Release(cs.Cfg.Paths.State)
 	case len(cs.Cfg.Proxy.Endpoints.List) == 0:
 		s.off = "weave was launched with --proxy=false"
-	case cs.Cfg.Engines.Auto && !listens(cs.Cfg.Proxy.Endpoints.Like), foreign(cs.Cfg.Engines.Docker, cs.Cfg.Rootless) != nil:
+	case cs.Cfg.Engines.Auto && !listens(cs.Cfg.Proxy.Endpoints.Like), checkEngineOwner(cs.Cfg.Engines.Docker, cs.Cfg.Rootless) != nil:
 		cs.Log.Info("no Docker for us here yet: its API is proxied as soon as it is", "socket", cs.Cfg.Proxy.Endpoints.Like)
 	default:
 		return s, s.open()
@@ -52,15 +51,24 @@ func OpenProxy(to *Engines) (*Proxy, error) {
 	if !shim.Installed(cs.Cfg.Paths.State) {
 		return s, nil
 	}
-	_, err := s.installShim() // for containers that the proxy of an earlier daemon made
+	_, err := s.installShim() // for containers created through an earlier daemon's proxy
 	return s, err
 }
 
-// listens tells whether somebody answers at a unix socket. Of an engine elsewhere
-// ("") we do not ask.
-func listens(socket string) bool { return socket == "" || plugin.Answers(socket) }
+// listens reports whether a unix socket accepts connections. It returns true for "", which stands for an engine reached over TCP.
+func listens(socket string) bool {
+	if socket == "" {
+		return true
+	}
+	conn, err := net.Dial("unix", socket)
+	if err != nil {
+		return false
+	}
+	_ = conn.Close()
+	return true
+}
 
-// open begins to listen.
+// open starts listening.
 func (s *Proxy) open() error {
 	cs, cfg := s.cs, s.cs.Cfg.Proxy
 	dirs, err := s.installShim()
@@ -78,7 +86,7 @@ func (s *Proxy) open() error {
 	}
 	cfg.Endpoints.HTTP2 = p.HTTP2
 	listeners, err := proxy.Listen(cfg.Endpoints)
-	if err != nil && cfg.Implied && !errors.Is(err, syscall.EADDRINUSE) { // the engine's address is not one of this host
+	if err != nil && cfg.Implied && !errors.Is(err, syscall.EADDRINUSE) { // the engine's address is not local
 		cs.Log.Info("the proxy listens on its socket, not beside the engine", "engine", cs.Cfg.Engines.Docker, "err", err)
 		cfg.Endpoints.List = []string{"unix://" + cfg.Endpoints.Socket}
 		listeners, err = proxy.Listen(cfg.Endpoints)
@@ -92,10 +100,10 @@ func (s *Proxy) open() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.proxy, s.opened = p, listeners
-	return os.Chmod(cs.Cfg.Paths.Run, 0o711) // others may use the proxy who may use the engine
+	return os.Chmod(cs.Cfg.Paths.Run, 0o711) // let the engine's users reach the proxy's socket
 }
 
-// Run serves until ctx ends; at first it waits for the engine, if need be.
+// Run serves until ctx ends. It first waits for Docker if necessary.
 func (s *Proxy) Run(ctx context.Context) error {
 	if s.off != "" {
 		return nil
@@ -106,7 +114,7 @@ func (s *Proxy) Run(ctx context.Context) error {
 			return nil
 		case <-s.engine.reached:
 		}
-		if err := s.open(); err != nil { // no reason to end what works
+		if err := s.open(); err != nil { // not fatal: the rest of the daemon works
 			s.cs.Log.Error("Docker's API is not proxied", "err", err)
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -127,7 +135,7 @@ func (s *Proxy) Close() {
 	}
 }
 
-// ProxyAddresses implements api.Proxies: where it listens, or why it does not.
+// ProxyAddresses implements api.Proxies. It returns the listening addresses, or an error that explains why there are none.
 func (s *Proxy) ProxyAddresses() ([]string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +148,7 @@ func (s *Proxy) ProxyAddresses() ([]string, error) {
 	return s.opened.Addresses(), nil
 }
 
-// Report is what status and report show; nil while there is no proxy.
+// Report returns the proxy's part of status and report, or nil while it is not listening.
 func (s *Proxy) Report() *api.Proxy {
 	addresses, err := s.ProxyAddresses()
 	if err != nil {
@@ -161,8 +169,7 @@ func (s *Proxy) installShim() (shim.Dirs, error) {
 	return dirs, err
 }
 
-// selinux tells whether the kernel keeps containers from files that are not
-// labelled for them (selinux(8)).
+// selinux reports whether SELinux is enabled. Containers can then use only files that are labelled for them (selinux(8)).
 func selinux() bool {
 	_, err := os.Stat("/sys/fs/selinux/enforce")
 	return err == nil
@@ -177,7 +184,7 @@ func (cs *Containers) containerDNS() netip.Addr {
 	return at.Addr()
 }
 
-// routes lists the routes of an interface besides those of its subnets.
+// routes returns the routes that an interface needs besides those of its subnets.
 func (cs *Containers) routes(multicast bool) []netip.Prefix {
 	var routes []netip.Prefix
 	if multicast {
@@ -189,8 +196,7 @@ func (cs *Containers) routes(multicast bool) []netip.Prefix {
 	return routes
 }
 
-// inUserNamespace tells that even root of this host is somebody else to the kernel,
-// as in an unprivileged LXC container (user_namespaces(7)).
+// inUserNamespace reports whether this process runs in a user namespace, such as an unprivileged LXC container (user_namespaces(7)).
 func inUserNamespace() bool {
 	ids, err := os.ReadFile("/proc/self/uid_map")
 	return err == nil && strings.Join(strings.Fields(string(ids)), " ") != "0 0 4294967295"

@@ -11,17 +11,17 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// A container that shares its address with an older one on another host, because both got it before their networks
-// met, gets another: when it starts the next time, or at once if a person asks for that.
+// Two containers can have the same address if both got it before their networks merged. The newer one then gets another address: at its
+// next start, or at once on the user's request.
 
-// describe tells the allocator what users know a holder by, which other hosts show, and which addresses they chose.
-func (cs *Containers) describe(ctx context.Context, p place, r record) {
+// describe passes an owner's display name and its user-chosen addresses to the allocator. Other hosts show that name.
+func (cs *Containers) describe(ctx context.Context, p location, r record) {
 	if cs.Addresses == nil {
 		return
 	}
-	in := ipam.Describe{Ident: p.ident, Name: p.target.Text}
+	in := ipam.Describe{Ident: p.owner, Name: p.target.Text}
 	if p.container != nil {
-		if p.container.ID != p.ident { // it shares another's namespace
+		if p.container.ID != p.owner { // it shares another container's namespace
 			return
 		}
 		in.Name = p.container.Name
@@ -31,25 +31,26 @@ func (cs *Containers) describe(ctx context.Context, p place, r record) {
 			in.Chosen = append(in.Chosen, at.Got.Addr())
 		}
 	}
-	_ = cs.Addresses.Send(ctx, in) // fails only as ctx ends
+	_ = cs.Addresses.Send(ctx, in) // fails only when ctx ends
 }
 
-// giveUpShared has a container that starts anew leave addresses to older ones elsewhere. fill replaces them.
-func (cs *Containers) giveUpShared(ctx context.Context, p place, r *record) {
-	if cs.Addresses == nil || cs.heldBy(p.target) != "" { // it was running all the time
+// giveUpShared drops a restarting container's addresses that an older container elsewhere also has. Addresses.Fill replaces them.
+func (cs *Containers) giveUpShared(ctx context.Context, p location, r *record) {
+	if cs.Addresses == nil || cs.ownerOf(p.target) != "" { // it has not restarted
 		return
 	}
 	for i, at := range r.Places {
-		if at.Allocate && at.Got.IsValid() && cs.Addresses.Yields(ctx, p.ident, at.Got) {
-			cs.Log.Info("a container gets another address: an older one elsewhere has the same", "address", at.Got, "ident", p.ident)
+		if at.Allocate && at.Got.IsValid() && cs.Addresses.Yields(ctx, p.owner, at.Got) {
+			cs.Log.Info("a container gets another address: an older one elsewhere has the same", "address", at.Got, "ident", p.owner)
 			r.Places[i].Got = netip.Prefix{}
 		}
 	}
 }
 
-// Readdress gives a container that runs another address. It adds the new address before it takes the old one away: the interface stays, with its routes.
+// Readdress gives a running container another address. It adds the new address before it removes the old one, so that the interface and its
+// routes stay.
 func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
-	at, found := cs.common(h.Ident)
+	at, found := cs.commonPort(h.Ident)
 	if !found {
 		return netip.Prefix{}, api.BadRequest("it is not attached")
 	}
@@ -65,20 +66,20 @@ func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Pref
 		return netip.Prefix{}, err
 	}
 	defer release()
-	r, recorded := cs.recall(h.Ident)
+	r, recorded := cs.recordOf(h.Ident)
 	if !recorded {
-		r = record{NoMulticastRoute: true, Names: cs.Names.At(p.nameIdent, h.CIDR.Addr())} // the route stays as it is
+		r = record{NoMulticastRoute: true, Names: cs.Names.At(p.nameOwner, h.CIDR.Addr())} // leave the route unchanged
 		r.Places = allocator.Places{{AddressSpec: api.AddressSpec{Allocate: true, Prefix: h.CIDR.Masked()}, Got: h.CIDR}}
 	}
 	i := slices.IndexFunc(r.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
 	if i < 0 || !cs.Addresses.Yields(ctx, h.Ident, h.CIDR) {
-		return h.CIDR, nil // it has one of its own by now
+		return h.CIDR, nil // the conflict is already resolved
 	}
 	r.Places[i].Got = netip.Prefix{}
 	if _, err := cs.join(ctx, p, &r); err != nil {
 		return netip.Prefix{}, err
 	}
 	old := cs.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR})
-	cs.Names.UnregisterNames(ctx, p.nameIdent, old)
+	cs.Names.UnregisterNames(ctx, p.nameOwner, old)
 	return r.Places[i].Got, cs.detach(ctx, p, old)
 }

@@ -16,31 +16,30 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// recordPrefix is that of engines' containers in the state file. A record
-// outlives the container's runs, the daemon's and the machine's: a container that
-// starts again gets what it had.
+// recordPrefix is the key prefix of container records in the state file. A record survives restarts of the container, the daemon and the
+// machine, so that the container gets the same addresses and names again.
 const recordPrefix = "container/"
 
-// record is how a container is attached.
+// record describes how a container is attached.
 type record struct {
 	Engine           string
-	Name             string            // what its engine calls it
-	Labels           map[string]string // what its engine says of it
-	Ident            string            // what its addresses are held under: its own id, or that of the container whose namespace it shares
-	Container        string            `json:",omitempty"` // in the release before the record was an endpoint's, of the container with that id
+	Name             string            // as reported by the engine
+	Labels           map[string]string // as reported by the engine
+	Owner            string            `json:"Ident"`      // owner ID of its addresses: its own ID, or that of the container whose namespace it shares
+	Container        string            `json:",omitempty"` // the previous release kept one record per endpoint, with the container's ID here
 	MAC              runtime.MAC
-	MTU              int `json:",omitempty"` // 0: the network's
+	MTU              int `json:",omitempty"` // 0 means the network's MTU
 	Places           allocator.Places
 	Names            []string // for DNS
 	Renamed          bool     `json:",omitempty"` // its host name stems from an earlier name
-	WithoutDNS       bool     `json:",omitempty"` // it goes on asking whom its engine has it ask
+	WithoutDNS       bool     `json:",omitempty"` // it keeps its engine's name servers
 	NoMulticastRoute bool
 	RewriteHosts     bool
 	ExtraHosts       []string // NAME:ADDRESS
 }
 
-// ask adds addresses and names to what is wanted.
-func (r *record) ask(specs []api.AddressSpec, names []string) {
+// add adds requested addresses and names.
+func (r *record) add(specs []api.AddressSpec, names []string) {
 	r.Places.Ask(specs)
 	for _, name := range names {
 		if !slices.Contains(r.Names, name) {
@@ -54,16 +53,16 @@ func (r *record) aliases(c runtime.Container) []string {
 	return slices.DeleteFunc(slices.Clone(c.Aliases), func(alias string) bool { return r.Renamed && alias == c.Hostname })
 }
 
-// records are what is known of engines' containers, by their ids.
+// records holds the records of containers, by container ID.
 type records struct {
 	store *store.Store
-	touch func(id string) // is called when one changes
+	touch func(id string) // called after a record has changed
 
 	mu  sync.Mutex
 	all map[string]record
 }
 
-// load reads the records.
+// load reads the records from the store.
 func (rs *records) load() error {
 	return store.Load(rs.store, recordPrefix, func(id string, r record) bool {
 		rs.all[id] = r
@@ -71,8 +70,8 @@ func (rs *records) load() error {
 	})
 }
 
-// recall is what is known of a container.
-func (rs *records) recall(id string) (record, bool) {
+// recordOf returns a copy of a container's record.
+func (rs *records) recordOf(id string) (record, bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	r, ok := rs.all[id]
@@ -80,9 +79,9 @@ func (rs *records) recall(id string) (record, bool) {
 	return r, ok
 }
 
-// remember keeps a record. What it says of addresses is durable already.
-func (rs *records) remember(id string, r record) {
-	if was, ok := rs.recall(id); ok && reflect.DeepEqual(was, r) {
+// saveRecord stores a record without waiting for the disk. The allocator has already made its addresses durable.
+func (rs *records) saveRecord(id string, r record) {
+	if was, ok := rs.recordOf(id); ok && reflect.DeepEqual(was, r) {
 		return
 	}
 	rs.store.KeepJSON(recordPrefix+id, r)
@@ -92,7 +91,7 @@ func (rs *records) remember(id string, r record) {
 	rs.touch(id)
 }
 
-func (rs *records) forget(id string) {
+func (rs *records) deleteRecord(id string) {
 	rs.mu.Lock()
 	_, ok := rs.all[id]
 	delete(rs.all, id)
@@ -104,8 +103,8 @@ func (rs *records) forget(id string) {
 	rs.touch(id)
 }
 
-// of lists the containers of an engine that there are records of.
-func (rs *records) of(engine string) []string {
+// containersOf returns the IDs of an engine's recorded containers.
+func (rs *records) containersOf(engine string) []string {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	var out []string
@@ -117,32 +116,32 @@ func (rs *records) of(engine string) []string {
 	return out
 }
 
-// identify records the name and labels of a container that has a driver's port.
+// identify records the name and labels of a container that has a port from a network driver.
 func (cs *Containers) identify(c runtime.Container) {
-	r, _ := cs.recall(c.ID)
-	r.Engine, r.Name, r.Labels, r.Ident = cmp.Or(c.Engine, r.Engine), c.Name, c.Labels, c.ID
-	cs.remember(c.ID, r)
+	r, _ := cs.recordOf(c.ID)
+	r.Engine, r.Name, r.Labels, r.Owner = cmp.Or(c.Engine, r.Engine), c.Name, c.Labels, c.ID
+	cs.saveRecord(c.ID, r)
 }
 
-// forgetUnowned forgets a container without ports if no engine will report its removal.
+// forgetUnowned deletes the record of a container without ports if no engine will report its removal.
 func (cs *Containers) forgetUnowned(id string) {
-	if r, _ := cs.recall(id); r.Engine == "" && len(r.Places) == 0 && !cs.Ports.Has(id) {
-		cs.forget(id)
+	if r, _ := cs.recordOf(id); r.Engine == "" && len(r.Places) == 0 && !cs.Ports.Has(id) {
+		cs.deleteRecord(id)
 	}
 }
 
-// order is what a container that runs is to get: what it had, or what its settings ask
-// for; false if nothing.
-func (cs *Containers) order(c runtime.Container, all bool) (record, bool, error) {
+// desiredRecord returns how to attach a running container: as recorded, or else as its settings request. It returns false if the container
+// is not to be attached.
+func (cs *Containers) desiredRecord(c runtime.Container, all bool) (record, bool, error) {
 	request, err := runtime.RequestOf(c, all)
-	r, _ := cs.recall(c.ID)
-	if t, _ := cs.Resolve(strconv.Itoa(c.PID)); request.Wanted && (len(r.Places) == 0 || cs.heldBy(t) == "") { // each start follows the present options
+	r, _ := cs.recordOf(c.ID)
+	if t, _ := cs.Resolve(strconv.Itoa(c.PID)); request.Wanted && (len(r.Places) == 0 || cs.ownerOf(t) == "") { // each start uses the current options
 		r.NoMulticastRoute = cs.Cfg.Engines.NoMulticastRoute
 		if c.Shimmed() {
 			r.RewriteHosts = !cs.Cfg.Engines.NoRewriteHosts || len(r.ExtraHosts) > 0
 		}
 	}
-	if len(r.Places) > 0 { // else it has its engine's networks only
+	if len(r.Places) > 0 { // a record without places belongs to a container that is only in its engine's networks
 		return r, true, nil
 	}
 	if err != nil || !request.Wanted {
@@ -153,11 +152,11 @@ func (cs *Containers) order(c runtime.Container, all bool) (record, bool, error)
 	if err != nil {
 		return record{}, false, fmt.Errorf("addresses of %s: %w", c.Name, err)
 	}
-	r.ask(specs, append(cs.namesOf(c), request.Names...))
+	r.add(specs, append(cs.namesOf(c), request.Names...))
 	return r, true, nil
 }
 
-// namesOf is ownNames, where containers are to have any.
+// namesOf returns ownNames, or nothing if containers are not to get names.
 func (cs *Containers) namesOf(c runtime.Container) []string {
 	if cs.Cfg.Engines.WithoutDNS {
 		return nil
@@ -165,16 +164,15 @@ func (cs *Containers) namesOf(c runtime.Container) []string {
 	return cs.ownNames(c)
 }
 
-// ownNames is what a container is called: its host name where that has a domain,
-// else the name that the proxy would have given it; and what other containers of
-// its engine's networks call it.
+// ownNames returns a container's DNS names. The first is its host name if that has a domain, or else the name that the proxy would have
+// given it. The others are its aliases in its engine's networks.
 func (cs *Containers) ownNames(c runtime.Container) []string {
 	if cs.Names == nil {
 		return nil
 	}
 	domain := cs.Cfg.Names.Domain
 	names := []string{qualified(c)}
-	r, _ := cs.recall(c.ID)
+	r, _ := cs.recordOf(c.ID)
 	if names[0] == "" || r.Renamed {
 		names = nil
 		if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {
@@ -192,7 +190,7 @@ func (cs *Containers) ownNames(c runtime.Container) []string {
 	return names
 }
 
-// qualified is a container's own name with its domain, "" where it has none.
+// qualified returns a container's host name with its domain, or "" if it has no domain.
 func qualified(c runtime.Container) string {
 	switch {
 	case c.Domain != "":

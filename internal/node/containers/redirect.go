@@ -15,18 +15,18 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// systemdResolv has the servers of a host that runs systemd-resolved; engines copy it where the host's resolv.conf names that one only.
+// systemdResolv lists the upstream servers of systemd-resolved. Engines copy it if the host's resolv.conf names only the local stub.
 const systemdResolv = "/run/systemd/resolve/resolv.conf"
 
-// maxResolv bounds what is read of a container's resolv.conf, bytes.
+// maxResolv is the number of bytes read from a container's resolv.conf at most.
 const maxResolv = 64 << 10
 
-// redirectDNS has a container that an engine made without us, or a process, find our names: what it asks the host's name servers goes to
-// ours. Where that cannot be for a container, it says why, for the user.
-func (cs *Containers) redirectDNS(ctx context.Context, p place) (why string, err error) {
+// redirectDNS redirects queries for the host's name servers to weave, in a process or a container that was created without weave. If that
+// is impossible for a container, why explains it to the user.
+func (cs *Containers) redirectDNS(ctx context.Context, p location) (why string, err error) {
 	c := p.container
 	if c == nil && p.target.Kind == runtime.ByPID {
-		pid, _ := strconv.Atoi(p.target.Text) // or it were none
+		pid, _ := strconv.Atoi(p.target.Text) // Text is a number for ByPID
 		c = &runtime.Container{Name: p.target.Text, PID: pid}
 	}
 	if c == nil || !cs.Cfg.Names.ServesContainers() || c.Shimmed() || c.Labels[runtime.LabelDNS] == "false" {
@@ -42,7 +42,7 @@ func (cs *Containers) redirectDNS(ctx context.Context, p place) (why string, err
 		before = append(before, "nameserver "+a.String())
 	}
 	servers, why := cs.redirectable(own, cs.onlyHere(*c), before...)
-	if len(servers) == 0 && c.Shares() { // the namespace is another's, who may ask others
+	if len(servers) == 0 && c.Shares() { // the namespace belongs to another container, which may use other servers
 		return "", nil
 	}
 	warnings, err := cs.Ports.Answer(ctx, p.target, servers)
@@ -60,8 +60,8 @@ func (cs *Containers) redirectDNS(ctx context.Context, p place) (why string, err
 	return why, err
 }
 
-// redirectable finds the name servers in a container's resolv.conf for which ours can answer. Docker's own is one of them if all networks of
-// the container are ours: else it would lose names that only Docker knows.
+// redirectable returns the name servers in a container's resolv.conf that weave can answer for. Docker's embedded server qualifies only if
+// all of the container's networks are weave's; otherwise the container would lose names that only Docker knows.
 func (cs *Containers) redirectable(own string, onlyHere bool, before ...string) (servers []netip.Addr, why string) {
 	servers, why = runtime.Redirectable(own, append(cs.hostResolvers(), before...)...)
 	if why == runtime.AsksHost && onlyHere {
@@ -70,7 +70,7 @@ func (cs *Containers) redirectable(own string, onlyHere bool, before ...string) 
 	return servers, why
 }
 
-// hostResolvers are the files that engines copy a container's resolv.conf from.
+// hostResolvers returns the contents of the files from which engines copy a container's resolv.conf.
 func (cs *Containers) hostResolvers() []string {
 	var host []string
 	for _, path := range []string{cs.Cfg.Names.ResolvConf, systemdResolv} {
@@ -82,21 +82,21 @@ func (cs *Containers) hostResolvers() []string {
 	return host
 }
 
-// joinStarted is joinContainer for a container whose engine has made all of it.
+// joinStarted attaches a container that its engine has fully started, and redirects its DNS queries.
 func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
-	if r, known := es.cs.recall(c.ID); known && r.Name != c.Name { // no daemon may have seen the event
+	if r, known := es.cs.recordOf(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
 		es.cs.followRename(ctx, es.cs.engine(c.Engine), c.ID, r.Name)
 	}
-	if err := es.cs.knowEndpoints(ctx, c); err != nil {
+	if err := es.cs.assignEndpoints(ctx, c); err != nil {
 		return err
 	}
 	if err := es.joinContainer(ctx, c, false); err != nil {
 		return err
 	}
-	if r, attached := es.cs.recall(c.ID); !attached || r.WithoutDNS || c.Shimmed() || es.cs.uses(c.ID, ports.Swarm) || es.cs.Cfg.Engines.WithoutDNS {
+	if r, attached := es.cs.recordOf(c.ID); !attached || r.WithoutDNS || c.Shimmed() || es.cs.uses(c.ID, ports.Swarm) || es.cs.Cfg.Engines.WithoutDNS {
 		return nil
 	}
-	p, err := es.cs.placeOf(ctx, c)
+	p, err := es.cs.locationOf(ctx, c)
 	var why string
 	if err == nil {
 		why, err = es.cs.redirectDNS(ctx, p)
@@ -107,7 +107,8 @@ func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 	return nil
 }
 
-// readResolv reads the resolv.conf that a process sees. What it is, and where links in there lead, is up to the container.
+// readResolv reads the resolv.conf that a process sees. The container controls the file's type and any symbolic links, so neither is
+// trusted.
 func readResolv(pid int) (string, error) {
 	root, err := os.OpenRoot("/proc/" + strconv.Itoa(pid) + "/root")
 	if err != nil {

@@ -6,39 +6,39 @@ import (
 	"time"
 )
 
-// refusalTime is for how long it is known why a container was killed.
-const refusalTime = time.Minute
+// killReasonTTL is how long the reason for killing a container is kept.
+const killReasonTTL = time.Minute
 
-// refusals remember why containers were killed, for who asks to have them attached and comes too late.
-type refusals struct {
+// killReasons records why containers were killed. The proxy may ask to attach a container after an event has already led to its kill.
+type killReasons struct {
 	mu   sync.Mutex
-	list map[string]refusal // by the container's id
+	list map[string]killReason // by container ID
 }
 
-type refusal struct {
+type killReason struct {
 	why error
 	at  time.Time
 }
 
-func (r refusal) outdated() bool { return time.Since(r.at) > refusalTime }
+func (r killReason) outdated() bool { return time.Since(r.at) > killReasonTTL }
 
-// note keeps why a container is killed; nil: it runs again.
-func (r *refusals) note(id string, why error) {
+// set records why a container is killed. A nil error deletes the entry, because the container runs again.
+func (r *killReasons) set(id string, why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.list, func(_ string, old refusal) bool { return old.outdated() })
+	maps.DeleteFunc(r.list, func(_ string, old killReason) bool { return old.outdated() })
 	if why == nil {
 		delete(r.list, id)
 		return
 	}
 	if r.list == nil {
-		r.list = map[string]refusal{}
+		r.list = map[string]killReason{}
 	}
-	r.list[id] = refusal{why, time.Now()}
+	r.list[id] = killReason{why, time.Now()}
 }
 
-// of returns why a container was killed a moment ago, nil if it was not.
-func (r *refusals) of(id string) error {
+// get returns why a container was killed recently, or nil.
+func (r *killReasons) get(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if old := r.list[id]; !old.outdated() {

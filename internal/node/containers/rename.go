@@ -10,37 +10,38 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// followRename gives a container the name that it has in its engine now.
-func (cs *Containers) followRename(ctx context.Context, l *engine, id, was string) {
-	// One rename at a time, or an older name might come last. The container itself is not held yet: Podman's answer may wait for its hook.
+// followRename updates a container's DNS name to its current name in the engine.
+func (cs *Containers) followRename(ctx context.Context, e *engine, id, was string) {
+	// Serialize renames, or an older name could be applied last. Do not lock the container itself yet, because Podman's response may wait
+	// for its hook.
 	release, err := cs.Hold(ctx, "rename "+id)
 	if err != nil {
 		return
 	}
 	defer release()
-	c, err := l.edge.Inspect(ctx, id)
+	c, err := e.client.Inspect(ctx, id)
 	if err == nil {
-		err = cs.rename(ctx, l, c, was)
+		err = cs.rename(ctx, e, c, was)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {
 		cs.Log.Warn("a renamed container has not got its new name", "id", id, "err", err)
 	}
 }
 
-// rename replaces the name that was derived from a container's earlier one: was, or for "" the recorded one.
-// Aliases and names added by hand stay.
-func (cs *Containers) rename(ctx context.Context, l *engine, c runtime.Container, was string) error {
+// rename replaces the DNS name derived from the container's earlier name was; "" means the recorded name. Aliases and names added by hand
+// stay.
+func (cs *Containers) rename(ctx context.Context, e *engine, c runtime.Container, was string) error {
 	release, err := cs.Hold(ctx, c.ID)
 	if err != nil {
 		return err
 	}
 	defer release()
-	r, known := cs.recall(c.ID)
-	if !known && c.Shimmed() { // it has not run yet, but has its host name
-		r, known = record{Engine: c.Engine, Name: c.Name, Ident: c.ID}, true
+	r, known := cs.recordOf(c.ID)
+	if !known && c.Shimmed() { // it has not run yet, but its host name is already fixed
+		r, known = record{Engine: c.Engine, Name: c.Name, Owner: c.ID}, true
 	}
 	was = cmp.Or(was, r.Name)
-	owned := r.Engine == l.Name || r.Engine == "" && l.RenamesPlugins
+	owned := r.Engine == e.Name || r.Engine == "" && e.RenamesPlugins
 	if !known || was == c.Name || c.Infra || !owned {
 		return nil
 	}
@@ -68,6 +69,6 @@ func (cs *Containers) rename(ctx context.Context, l *engine, c runtime.Container
 		}
 	}
 	r.Name = c.Name
-	cs.remember(c.ID, r)
+	cs.saveRecord(c.ID, r)
 	return nil
 }

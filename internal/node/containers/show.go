@@ -14,19 +14,19 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Shown lists what the kernel shows of all interfaces.
+// Shown returns the interfaces of all containers and namespaces, as the kernel reports them.
 func (cs *Containers) Shown() []api.Container { return cs.show(cs.Ports.All(), "") }
 
-// Show lists what the kernel shows of a container or namespace that a user names. It fails for an unknown name, not for one that is not attached.
+// Show is like Shown for one container or namespace. An unknown name is an error; one that is not attached yields no interfaces.
 func (cs *Containers) Show(ctx context.Context, name string) ([]api.Container, error) {
 	p, err := cs.locate(ctx, name)
 	if errors.Is(err, netlink.ErrHostNamespace) {
 		return nil, nil
 	}
-	return cs.show(cs.Ports.Of(cs.heldBy(p.target)), name), UserError(err)
+	return cs.show(cs.Ports.Of(cs.ownerOf(p.target)), name), UserError(err)
 }
 
-// show looks at ports; name takes the place of their containers' ids.
+// show reads the ports' interfaces from the kernel. A non-empty name replaces the container IDs in the result.
 func (cs *Containers) show(list []ports.Port, name string) []api.Container {
 	all := make([][]api.Container, len(list))
 	var g errgroup.Group
@@ -39,13 +39,13 @@ func (cs *Containers) show(list []ports.Port, name string) []api.Container {
 			}
 			one := api.Container{ID: name, MAC: net.HardwareAddr(mac[:]), Addresses: addresses}
 			if name == "" {
-				r, _ := cs.recall(p.ID)
+				r, _ := cs.recordOf(p.ID)
 				one.ID, one.Name = p.ID, r.Name
 			}
 			all[i] = []api.Container{one}
 			return nil
 		})
 	}
-	_ = g.Wait() // none fails
+	_ = g.Wait() // no goroutine returns an error
 	return slices.Concat(all...)
 }

@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// virtualInterval is how long a task that ends may go on getting connections.
+	// virtualInterval is the longest time between polls. A task that is stopping may get new connections for this long.
 	virtualInterval = 500 * time.Millisecond
-	// newcomerPoll is how often a container is looked for that dockerd is making, newcomerAsk how often the services of its network are at
-	// first.
-	newcomerPoll = 10 * time.Millisecond
-	newcomerAsk  = 50 * time.Millisecond
-	// virtualPatience bounds one answer of Docker's.
-	virtualPatience = 2 * time.Second
+	// sandboxRetry is the poll interval while dockerd is creating a container's namespace. minVirtualInterval is the interval at which
+	// services are queried right after a container has joined.
+	sandboxRetry       = 10 * time.Millisecond
+	minVirtualInterval = 50 * time.Millisecond
+	// virtualTimeout bounds one query to Docker.
+	virtualTimeout = 2 * time.Second
 )
 
-// virtual has containers in a swarm's networks reach services by their virtual addresses. A swarm gives each service one, and its name leads
-// there, but libnetwork balances connections in networks of its own driver only (moby/moby, daemon/network.go: createNetwork makes an
-// endpoint for that only if the driver is "overlay"). So each container's namespace leads them to the tasks by itself.
+// virtual lets containers in a swarm's networks reach services by their virtual addresses. A service's name resolves to its virtual
+// address, but libnetwork balances connections only in networks of its own driver (moby/moby, daemon/network.go: createNetwork creates the
+// balancer's endpoint only for "overlay"). So weave adds rules to each container's namespace that forward to the tasks.
 type virtual struct {
 	swarm  *enginenets.Swarm
 	engine *docker.Engine
@@ -37,13 +37,13 @@ type virtual struct {
 	host   *netlink.Host
 	log    *slog.Logger
 
-	networks map[string][]runtime.VirtualService // by id
-	led      map[string][]runtime.VirtualService // by the file of the namespace
+	networks map[string][]runtime.VirtualService // by network ID
+	applied  map[string][]runtime.VirtualService // rules in force, by namespace path
 	asked    time.Time
-	joined   time.Time // the last container
+	joined   time.Time // when the latest container joined
 }
 
-// run follows containers and services until ctx ends. What is led stays so while no daemon runs.
+// run follows containers and services until ctx ends. The rules stay in place while no daemon runs.
 func (v *virtual) run(ctx context.Context) error {
 	look := time.NewTimer(0)
 	defer look.Stop()
@@ -59,28 +59,28 @@ func (v *virtual) run(ctx context.Context) error {
 	}
 }
 
-// step looks once, and says when to look again.
+// step updates the rules once and returns the time until the next update.
 func (v *virtual) step(ctx context.Context) time.Duration {
-	sandboxes := map[string][]string{} // networks by the file of the namespace
+	sandboxes := map[string][]string{} // network IDs by namespace path
 	for _, p := range v.ports.All() {
 		if e := p.Endpoint; e.Driver == ports.Swarm {
 			sandboxes[e.Sandbox] = append(sandboxes[e.Sandbox], e.Network)
 		}
 	}
-	for path := range v.led {
+	for path := range v.applied {
 		if _, there := sandboxes[path]; !there {
-			delete(v.led, path)
+			delete(v.applied, path)
 		}
 	}
 	if len(sandboxes) == 0 {
 		clear(v.networks)
-		return time.Hour // Joined comes before
+		return time.Hour // Joined wakes run earlier
 	}
-	// The network of a newcomer may be new here: the swarm tells its services in the next seconds.
+	// A new container's network may be new on this host. The swarm then reports its services within the next seconds.
 	age := time.Since(v.joined)
-	pause := min(max(age/20, newcomerAsk), virtualInterval)
+	pause := min(max(age/20, minVirtualInterval), virtualInterval)
 	if time.Since(v.asked) >= pause*3/4 { // the pause has grown since it was chosen
-		v.ask(ctx, sandboxes)
+		v.query(ctx, sandboxes)
 		v.asked = time.Now()
 	}
 	for path, networks := range sandboxes {
@@ -88,7 +88,7 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 		for _, id := range networks {
 			want = append(want, v.networks[id]...)
 		}
-		if slices.EqualFunc(v.led[path], want, sameService) {
+		if slices.EqualFunc(v.applied[path], want, sameService) {
 			continue
 		}
 		t, err := v.host.Resolve(path)
@@ -97,10 +97,10 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 		}
 		switch {
 		case err == nil:
-			v.led[path] = want
-		case errors.Is(err, netlink.ErrNoTarget): // which dockerd is about to make
-			if age < sandboxTime {
-				pause = newcomerPoll
+			v.applied[path] = want
+		case errors.Is(err, netlink.ErrNoTarget): // dockerd is about to create the namespace
+			if age < sandboxTimeout {
+				pause = sandboxRetry
 			}
 		default:
 			v.log.Warn("a container does not reach services by their virtual addresses", "namespace", path, "err", err)
@@ -113,9 +113,9 @@ func sameService(a, b runtime.VirtualService) bool {
 	return a.Address == b.Address && slices.Equal(a.Targets, b.Targets)
 }
 
-// ask learns the services of all networks here.
-func (v *virtual) ask(ctx context.Context, sandboxes map[string][]string) {
-	within := map[string]runtime.Target{} // a container of each network
+// query refreshes the services of all networks that have a container on this host.
+func (v *virtual) query(ctx context.Context, sandboxes map[string][]string) {
+	within := map[string]runtime.Target{} // one container of each network
 	for path, networks := range sandboxes {
 		t, err := v.host.Resolve(path)
 		for _, id := range networks {
@@ -125,10 +125,10 @@ func (v *virtual) ask(ctx context.Context, sandboxes map[string][]string) {
 		}
 	}
 	for id, t := range within {
-		limited, cancel := context.WithTimeout(ctx, virtualPatience)
+		limited, cancel := context.WithTimeout(ctx, virtualTimeout)
 		addresses, err := v.engine.VirtualAddresses(limited, id)
 		cancel()
-		if err != nil { // what was led stays
+		if err != nil { // keep the current rules
 			v.log.Debug("a network's services are not known", "network", id, "err", err)
 			continue
 		}
@@ -146,19 +146,19 @@ func (v *virtual) ask(ctx context.Context, sandboxes map[string][]string) {
 	}
 }
 
-// tasks lists those of a service that take connections: they are healthy, and nobody has told them to end. Only Docker's name server says
-// so, to containers of the network.
+// tasks returns the addresses of a service's tasks that accept connections, which are those that are healthy and not stopping. Only
+// Docker's name server provides this list, and only to containers of the network.
 func (v *virtual) tasks(ctx context.Context, t runtime.Target, service string) ([]netip.Addr, error) {
-	ctx, cancel := context.WithTimeout(ctx, virtualPatience)
+	ctx, cancel := context.WithTimeout(ctx, virtualTimeout)
 	defer cancel()
-	asks := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
+	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 		err = v.host.WithinTarget(t, func() (err error) {
 			conn, err = new(net.Dialer).DialContext(ctx, network, netip.AddrPortFrom(runtime.Embedded(), 53).String())
 			return err
 		})
 		return conn, err
 	}}
-	all, err := asks.LookupNetIP(ctx, "ip4", "tasks."+service+".")
+	all, err := resolver.LookupNetIP(ctx, "ip4", "tasks."+service+".")
 	if e, ok := errors.AsType[*net.DNSError](err); ok && e.IsNotFound {
 		return nil, nil
 	}

@@ -5,18 +5,17 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Trouble is the log's message where a hook reports something.
+// Trouble is the log message for a problem that a hook reports.
 const Trouble = "an engine's hook reports"
 
-// Parse reads what a hook tells.
+// Parse decodes a hook's request.
 func Parse(req api.HookRequest) (runtime.Hook, error) {
 	h, err := runtime.ParseHook(req.State, req.Config, req.Name, req.Labels)
 	h.Container.Engine = req.Engine
 	return h, err
 }
 
-// Wanted tells whether a hook's container is to be attached by what it says itself, so that a host's other
-// containers start without a daemon.
+// Wanted reports whether the container's own settings ask for it to be attached. Other containers can start without a daemon.
 func Wanted(req api.HookRequest) (bool, error) {
 	h, err := Parse(req)
 	if err != nil {
@@ -26,10 +25,10 @@ func Wanted(req api.HookRequest) (bool, error) {
 	return request.Wanted, err
 }
 
-// Knows tells whether that is the id of an engine's container. Podman runs its hooks for the steps of a build too.
+// Knows reports whether id is the ID of an engine's container. Podman also runs its hooks for the steps of a build.
 func Knows(id string) bool { return runtime.IsEngineID(id) }
 
-// Joins tells whether a hook's container gets the network of another one, which may be attached.
+// Joins reports whether the container shares the network of another one, which may be attached.
 func Joins(req api.HookRequest) bool {
 	h, err := Parse(req)
 	return err == nil && h.Joins

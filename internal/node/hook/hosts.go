@@ -19,7 +19,7 @@ func WriteHosts(path string, h runtime.Hosts) error {
 	if err != nil {
 		return err
 	}
-	old, _ := textfile.Decode(was) // a comment in another encoding is no reason not to write it
+	old, _ := textfile.Decode(was) // a comment in an unknown encoding must not prevent the update
 	text, err := h.Merge(old)
 	if err != nil || text == string(was) {
 		return err
@@ -27,7 +27,8 @@ func WriteHosts(path string, h runtime.Hosts) error {
 	return textfile.Overwrite(path, string(was), text)
 }
 
-// hostsOf returns a container's /etc/hosts and what that is to say. The path is "" if there is nothing to say, or if the user mounted the file.
+// hostsOf returns the path of a container's /etc/hosts and the entries for it. The path is "" if there are none, or if the user mounted the
+// file.
 func hostsOf(h runtime.Hook, reply api.HookReply) (path string, _ runtime.Hosts) {
 	c := h.Container
 	if len(reply.Addresses) > 0 && c.Hostname != "" && strings.HasSuffix(c.HostsPath, "/userdata/hosts") {
@@ -36,11 +37,11 @@ func hostsOf(h runtime.Hook, reply api.HookReply) (path string, _ runtime.Hosts)
 	return path, runtime.Hosts{Hostname: c.Hostname, Addresses: reply.Addresses}
 }
 
-// stallLimit is how long stall keeps a writer waiting at most.
-const stallLimit = time.Second
+// maxStall is the longest time that stall blocks a writer.
+const maxStall = time.Second
 
-// stall makes a process that opens a file for writing wait until resume is called. It takes a lease (fcntl(2)), and does nothing where the kernel
-// grants none.
+// stall blocks any process that opens the file for writing until resume is called. It uses a file lease (fcntl(2)) and has no effect if the
+// kernel refuses the lease.
 func stall(path string) (resume func()) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -51,7 +52,7 @@ func stall(path string) (resume func()) {
 	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 	go func() {
 		if _, ok := <-waits; ok {
-			time.AfterFunc(stallLimit, func() { f.Close() })
+			time.AfterFunc(maxStall, func() { f.Close() })
 		}
 	}()
 	return func() {

@@ -20,13 +20,14 @@ import (
 )
 
 const (
-	resolvConf = "resolv.conf" // as engines call the file that a container has at /etc/resolv.conf
-	// ownResolvConf is ours beside it. Podman from 4.4 on writes its own when all hooks have run, and would take our name server out of it.
+	resolvConf = "resolv.conf" // the engine's name for the file that a container mounts at /etc/resolv.conf
+	// ownResolvConf is weave's file in the same directory. From 4.4 on, Podman writes resolv.conf after the hooks, which would drop weave's
+	// name server.
 	ownResolvConf = "weave-" + resolvConf
 )
 
-// WriteFiles does what the daemon's reply says in the mounts of the hook, which are the engine's. later tells that the engine
-// writes its files when the hooks have run: then FinishFiles does the rest.
+// WriteFiles writes the container's resolv.conf and hosts files according to the daemon's reply. It must run in the engine's mounts. If
+// later is true, the engine writes its files after the hooks, and the caller must run FinishFiles.
 func WriteFiles(req api.HookRequest, reply api.HookReply) (later bool, err error) {
 	h, r, err := resolverOf(req, reply)
 	if err == nil && r.Server.IsValid() {
@@ -54,7 +55,7 @@ func writeResolvConf(h runtime.Hook, r runtime.Resolver) (later bool, err error)
 	if old, _ := textfile.Decode(was); strings.TrimSpace(old) != "" {
 		return false, textfile.Overwrite(path, string(was), r.Merge(old))
 	}
-	// What the host searches is what the engine has a container search, unless it was told otherwise.
+	// By default the engine gives a container the host's search domains.
 	host, _ := os.ReadFile("/etc/" + resolvConf)
 	search, _ := textfile.Decode(host)
 	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", h.Container.PID))
@@ -64,11 +65,11 @@ func writeResolvConf(h runtime.Hook, r runtime.Resolver) (later bool, err error)
 	return true, keepMounted(string(mounts), path, r.Merge(search))
 }
 
-// keepMounted has a container keep the file that it has mounted, with that text in it, while its engine gets another one to write to.
-// Where the container's mounts (proc_pid_mountinfo(5)) lack it yet, FinishFiles alone has to do.
+// keepMounted writes text to the file that the container has mounted and renames it, so that the engine writes to a new file at path. If
+// mounts (proc_pid_mountinfo(5)) does not list the file yet, all work is left to FinishFiles.
 func keepMounted(mounts, path, text string) error {
 	own := filepath.Join(filepath.Dir(path), ownResolvConf)
-	if err := os.Remove(own); err != nil && !errors.Is(err, fs.ErrNotExist) { // of an earlier start
+	if err := os.Remove(own); err != nil && !errors.Is(err, fs.ErrNotExist) { // left by an earlier start
 		return err
 	}
 	if !mountedThere(mounts, path) {
@@ -84,10 +85,10 @@ func keepMounted(mounts, path, text string) error {
 	return textfile.Overwrite(own, "", text)
 }
 
-// mountedThere tells whether a container's mounts have a file as its resolv.conf.
+// mountedThere reports whether path is mounted as the container's resolv.conf.
 func mountedThere(mounts, path string) bool {
 	dir := filepath.Dir(path)
-	end := filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), resolvConf) // mounts show it from the root of its file system
+	end := filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), resolvConf) // mountinfo shows the path from the root of its file system
 	for line := range strings.Lines(mounts) {
 		f := strings.Fields(line)
 		if len(f) > 4 && strings.HasSuffix(f[3], "/"+end) && strings.HasSuffix(f[4], "/etc/"+resolvConf) {
@@ -97,7 +98,7 @@ func mountedThere(mounts, path string) bool {
 	return false
 }
 
-// makeLike makes an empty file that a container may read as it may the one like it.
+// makeLike creates an empty file with the owner and SELinux label of like, so that the container can read it.
 func makeLike(path, like string) error {
 	if err := os.WriteFile(path, nil, 0o644); err != nil {
 		return err
@@ -111,7 +112,7 @@ func makeLike(path, like string) error {
 			return err
 		}
 	}
-	const label = "security.selinux" // xattr(7); absent where there is no SELinux
+	const label = "security.selinux" // xattr(7); absent without SELinux
 	value := make([]byte, 4096)
 	if n, err := unix.Getxattr(like, label, value); err == nil {
 		return os.NewSyscallError("setxattr", unix.Setxattr(path, label, value[:n], 0))
@@ -119,7 +120,7 @@ func makeLike(path, like string) error {
 	return nil
 }
 
-// resolverOf is what a container's resolv.conf is to say; nothing of ours where its Server is invalid.
+// resolverOf returns the settings for a container's resolv.conf. An invalid Server means that the file stays unchanged.
 func resolverOf(req api.HookRequest, reply api.HookReply) (runtime.Hook, runtime.Resolver, error) {
 	r := runtime.Resolver{Domain: reply.Domain}
 	h, err := Parse(req)
@@ -129,8 +130,8 @@ func resolverOf(req api.HookRequest, reply api.HookReply) (runtime.Hook, runtime
 	return h, r, err
 }
 
-// FinishFiles waits until the engine has written its files, and adds what the container is to have. It calls watching once it would
-// notice a write.
+// FinishFiles waits until the engine has written the container's files and then adds weave's entries. It calls watching as soon as it can
+// no longer miss a write.
 func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, watching func()) error {
 	h, r, err := resolverOf(req, reply)
 	if err != nil {
@@ -139,7 +140,7 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 	engines := h.Container.ResolvPath
 	if path, hosts := hostsOf(h, reply); path != "" {
 		resume := stall(engines) // Podman writes /etc/hosts, then resolv.conf, and then starts the container
-		if _, err = written(ctx, path, watching); err == nil {
+		if _, err = awaitWritten(ctx, path, watching); err == nil {
 			err = WriteHosts(path, hosts)
 		}
 		resume()
@@ -147,7 +148,7 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 	if err != nil || engines == "" || !r.Server.IsValid() {
 		return err
 	}
-	was, err := written(ctx, engines, watching)
+	was, err := awaitWritten(ctx, engines, watching)
 	if err != nil {
 		return err
 	}
@@ -160,11 +161,11 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 	case errors.Is(err, fs.ErrNotExist):
 		err = nil
 	}
-	return errors.Join(err, textfile.Overwrite(engines, string(was), r.Merge(old))) // for others of a pod
+	return errors.Join(err, textfile.Overwrite(engines, string(was), r.Merge(old))) // for the other containers of a pod
 }
 
-// written waits until there is something in a file, and whoever writes it is done.
-func written(ctx context.Context, path string, watching func()) ([]byte, error) {
+// awaitWritten waits until a file has been written completely and returns its content.
+func awaitWritten(ctx context.Context, path string, watching func()) ([]byte, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		return nil, os.NewSyscallError("inotify_init1", err)
@@ -188,8 +189,8 @@ func written(ctx context.Context, path string, watching func()) ([]byte, error) 
 	}
 }
 
-// writeInRoot writes to a container's own file, where its engine gives it none: it has no network but ours. The
-// image's links are not followed out of it.
+// writeInRoot writes a file in the container's root. It is used for a container without another network, for which the engine provides no
+// resolv.conf. Symbolic links in the image cannot lead outside dir.
 func writeInRoot(dir, path string, r runtime.Resolver) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

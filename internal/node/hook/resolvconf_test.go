@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// Podman from 4.4 on writes its resolv.conf when the hooks have run. A container that has mounted the file keeps ours.
+// From 4.4 on, Podman writes resolv.conf after the hooks. A container that has mounted the file keeps weave's version.
 func TestResolvConfWrittenAfterTheHooks(t *testing.T) {
 	for name, root := range map[string]string{"mounted": "/@/x/%s/userdata/resolv.conf", "not mounted yet": "/@/other/%s/userdata/resolv.conf.d"} {
 		t.Run(name, func(t *testing.T) {

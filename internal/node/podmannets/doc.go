@@ -1,12 +1,12 @@
-// Package podmannets has Podman's networks of our driver in the catalogue that all hosts share.
+// Package podmannets registers Podman's networks with the driver weave in the catalogue that all hosts share.
 //
-// The nouns: a file is Podman's configuration of one network. Podman says when it makes a network, and tells nobody when it removes one; so
-// the network is over when its file is. Another host that has containers in it keeps it in the catalogue.
+// Podman keeps one configuration file per network. It calls the plugin when it creates a network but not when it removes one, so a network
+// is removed when its file disappears. The network stays in the catalogue while another host has containers in it.
 //
-// Unlike Docker, Podman is given no networks: `podman network create` on a second host joins the one that there is. A file whose network is
-// not in the catalogue any more, as another host has removed it, brings it back when a container is to join.
+// Unlike with Docker, weave creates no networks in Podman: `podman network create` on a second host joins the existing network. If another
+// host has removed a network whose file still exists here, the next container that joins restores it.
 //
-// All methods may be called concurrently. Goroutines are started by nobody.
+// All methods are safe for concurrent use. The package starts no goroutines.
 //
-// What does not belong here: Podman's protocol (runtime/netavark), which containers are in a network (package endpoints).
+// Podman's protocol is in runtime/netavark. Package endpoints tracks the containers in a network.
 package podmannets

@@ -24,28 +24,28 @@ import (
 )
 
 const (
-	// lookInterval is between looks for files that are gone.
-	lookInterval = 5 * time.Second
-	// writeTime is how long Podman may take to write a file after it was told that there is a network.
-	writeTime = 30 * time.Second
-	// engine is what networks of ours are marked with.
+	// pollInterval is the time between checks for deleted files.
+	pollInterval = 5 * time.Second
+	// writeTimeout is how long Podman may take to write a network's file after the plugin has created the network.
+	writeTimeout = 30 * time.Second
+	// engine marks this package's networks in the catalogue.
 	engine = "podman"
 )
 
-// Catalogue is what all hosts agree on about networks.
+// Catalogue is the set of networks that all hosts share.
 type Catalogue interface {
 	Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error)
 	Remove(ctx context.Context, id string) error
 	List() []networks.Status
 }
 
-// Config is what Networks work with.
+// Config holds the dependencies of Networks.
 type Config struct {
 	Self      peer.Name
-	Common    string       // the network that every host has by itself, on the common Ethernet
+	Common    string       // name of the network on the common Ethernet, which every host has without creating it
 	Default   netip.Prefix // its subnet
 	Catalogue Catalogue
-	// Avoid lists destinations that the host reaches otherwise.
+	// Avoid returns destinations that the host reaches by other routes.
 	Avoid func() []netip.Prefix
 	Store *store.Store
 	Log   *slog.Logger
@@ -56,21 +56,21 @@ type Networks struct {
 	cfg Config
 	now func() time.Time
 
-	mu    sync.Mutex // one change at a time
+	mu    sync.Mutex // serializes changes
 	files map[string]file
 }
 
-// file is a network's.
+// file is the state of a network's configuration file.
 type file struct {
-	ID   string // in the catalogue
+	ID   string // the file has existed
 	seen bool
 	made time.Time
 }
 
-// prefix of keys in the state file; the path follows.
+// prefix is the key prefix in the state file. The file's path follows it.
 const prefix = "podman/network"
 
-// Open takes up the networks that there were.
+// Open loads the known networks from the store.
 func Open(cfg Config) (*Networks, error) {
 	n := &Networks{cfg: cfg, now: time.Now, files: map[string]file{}}
 	return n, store.Load(cfg.Store, prefix, func(path string, f file) bool {
@@ -79,13 +79,13 @@ func Open(cfg Config) (*Networks, error) {
 	})
 }
 
-// Run follows the files until ctx ends.
+// Run watches for deleted files until ctx ends.
 func (n *Networks) Run(ctx context.Context) error {
-	tick := ticker.New(lookInterval)
+	tick := ticker.New(pollInterval)
 	defer tick.Stop()
 	for {
 		n.mu.Lock()
-		n.look(ctx)
+		n.prune(ctx)
 		n.mu.Unlock()
 		select {
 		case <-ctx.Done():
@@ -95,8 +95,8 @@ func (n *Networks) Run(ctx context.Context) error {
 	}
 }
 
-// look takes networks whose file is gone out of the catalogue. n.mu is held.
-func (n *Networks) look(ctx context.Context) {
+// prune removes networks whose files are gone from the catalogue. n.mu must be held.
+func (n *Networks) prune(ctx context.Context) {
 	for _, path := range slices.Sorted(maps.Keys(n.files)) {
 		f := n.files[path]
 		_, err := os.Stat(path)
@@ -105,11 +105,11 @@ func (n *Networks) look(ctx context.Context) {
 			f.seen = true
 			n.files[path] = f
 			continue
-		case !errors.Is(err, fs.ErrNotExist) || !f.seen && n.now().Sub(f.made) < writeTime:
+		case !errors.Is(err, fs.ErrNotExist) || !f.seen && n.now().Sub(f.made) < writeTimeout:
 			continue
 		}
 		if _, err := os.Stat(filepath.Dir(path)); err != nil {
-			continue // a disk that is not there yet
+			continue // the file system may not be mounted yet
 		}
 		if err := n.cfg.Catalogue.Remove(ctx, f.ID); err != nil {
 			if ctx.Err() != nil {
@@ -137,16 +137,16 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if req.New {
-		n.look(ctx)
+		n.prune(ctx)
 	}
 	made, _, err := n.cfg.Catalogue.Create(ctx, create)
-	if err != nil && req.New && n.forgotten(ctx, req.Name) {
+	if err != nil && req.New && n.removeStale(ctx, req.Name) {
 		made, _, err = n.cfg.Catalogue.Create(ctx, create)
 	}
 	if err != nil {
 		return api.Network{}, err
 	}
-	n.note(req, made.ID)
+	n.track(req, made.ID)
 	out := api.Network{ID: made.ID}
 	out.Subnets = append(out.Subnets, api.NetworkSubnet{Prefix: made.Subnet, Range: made.Range, Gateway: made.Gateway})
 	if made.Subnet6.IsValid() {
@@ -155,8 +155,9 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 	return out, nil
 }
 
-// note remembers whose file a network's is. When a container joins it is not told again. n.mu is held.
-func (n *Networks) note(req api.NetworkRequest, id string) {
+// track records which network a file belongs to. A request for a joining container names no file, so the file is found by the network's
+// name. n.mu must be held.
+func (n *Networks) track(req api.NetworkRequest, id string) {
 	path, f := req.File, file{ID: id, made: n.now()}
 	for known, has := range n.files {
 		if path == "" && filepath.Base(known) == req.Name+".json" {
@@ -170,7 +171,7 @@ func (n *Networks) note(req api.NetworkRequest, id string) {
 	n.files[path] = f
 }
 
-// common is the network that need not be made.
+// common handles a request for the common network, which always exists.
 func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 	for _, s := range req.Subnets {
 		if s.Prefix != n.cfg.Default || s.Range.IsValid() {
@@ -183,7 +184,7 @@ func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 	return api.Network{Subnets: []api.NetworkSubnet{{Prefix: n.cfg.Default}}}, nil
 }
 
-// wanted puts a request into the catalogue's words.
+// wanted converts a request for the catalogue.
 func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
 	out := networks.Create{IPv6: req.IPv6, MayShare: true, Avoid: []netip.Prefix{enginenets.Gateway, runtime.OutletSubnet()}, Network: networks.Network{
 		Name: req.Name, Engine: engine, Shared: enginenets.IsShared(req.Options), Internal: req.Internal, Options: req.Options, Labels: req.Labels,
@@ -207,8 +208,8 @@ func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
 	return out, nil
 }
 
-// forgotten removes the network of a name that this host's Podman has made and does not have any more.
-func (n *Networks) forgotten(ctx context.Context, name string) bool {
+// removeStale removes a network that this host's Podman created and no longer has. It reports whether it removed one.
+func (n *Networks) removeStale(ctx context.Context, name string) bool {
 	for _, s := range n.cfg.Catalogue.List() {
 		if s.Name == name && s.Engine == engine && s.Creator == n.cfg.Self {
 			return n.cfg.Catalogue.Remove(ctx, s.ID) == nil

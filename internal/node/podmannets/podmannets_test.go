@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/runtime/networks"
 )
 
-// catalogue is the real one of a host that is alone.
+// catalogue is the real catalogue of a host without peers.
 type catalogue struct {
 	core *networks.Core
 	view *networks.View
@@ -109,10 +109,10 @@ func (r *rig) write(t *testing.T, name string) {
 func (r *rig) tick(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.look(t.Context())
+	r.prune(t.Context())
 }
 
-// A network is there as long as its file, and Podman has some time to write that.
+// A network exists as long as its file does. Podman gets some time to write the file.
 func TestFiles(t *testing.T) {
 	r := newRig(t)
 	made, err := r.create(t, "shop", "")
@@ -132,17 +132,17 @@ func TestFiles(t *testing.T) {
 	if got := r.catalogue.names(); got != "" {
 		t.Errorf("without its file there are %q", got)
 	}
-	if _, err := r.create(t, "failed", ""); err != nil { // Podman found something wrong with it
+	if _, err := r.create(t, "failed", ""); err != nil { // Podman rejects it and writes no file
 		t.Fatal(err)
 	}
-	r.clock = r.clock.Add(2 * writeTime)
+	r.clock = r.clock.Add(2 * writeTimeout)
 	r.tick(t)
 	if got := r.catalogue.names(); got != "" {
 		t.Errorf("without ever having a file there are %q", got)
 	}
 }
 
-// What a later daemon finds is what there is.
+// A restarted daemon continues with the saved networks.
 func TestOpenAgain(t *testing.T) {
 	r := newRig(t)
 	if _, err := r.create(t, "shop", ""); err != nil {
@@ -154,13 +154,13 @@ func TestOpenAgain(t *testing.T) {
 	}
 	again.mu.Lock()
 	defer again.mu.Unlock()
-	again.look(t.Context())
+	again.prune(t.Context())
 	if got := r.catalogue.names(); got != "" {
 		t.Errorf("without its file there are %q", got)
 	}
 }
 
-// Podman asks to create what it does not have: a network that it made before is over, though its file was not where we looked.
+// If Podman creates a network again, it has removed the earlier one, even if weave watched the wrong file.
 func TestCreateAgain(t *testing.T) {
 	r := newRig(t)
 	if _, err := r.create(t, "shop", "10.60.0.0/24"); err != nil {

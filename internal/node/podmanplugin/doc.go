@@ -1,15 +1,16 @@
-// Package podmanplugin is what weave does when Podman, or its netavark, runs it for a network: `podman network create -d weave`, and a container
-// that comes to such a network or leaves it.
+// Package podmanplugin implements the network plugin that Podman or netavark runs: for `podman network create -d weave`, and whenever a
+// container joins or leaves such a network.
 //
-// The nouns: a Plugin is one such call, in a process of its own, for which Podman waits and keeps all other changes of networks. The daemon
-// does what concerns our network. An outlet is the container's way out and in beside it, which netavark itself makes at our request; which
-// container has which is in a file beside netavark's own state, so that it goes without the daemon.
+// Each invocation is a separate process. Podman waits for it and blocks all other network changes meanwhile. The daemon connects the
+// container to the weave network. The container also gets an outlet: a second interface for outside traffic and published ports, which
+// netavark creates at the plugin's request. Outlets are recorded in a file next to netavark's state, so they can be removed without the
+// daemon.
 //
-//	setup ─┬─► daemon: an interface with addresses, names
-//	       └─► netavark: a bridge to the host, published ports ─► kept apart from other containers there
+//	setup ─┬─► daemon: an interface with addresses and names
+//	       └─► netavark: a bridge to the host, published ports ─► isolated from the other containers on that bridge
 //
-// Without root the container's namespace is visible in Podman's mounts only. So the daemon is told of a process in it, a Holder, which lives
-// until the container has one of its own.
+// Without root, the container's namespace file is visible only in Podman's mounts. The plugin therefore starts a holder, a process that
+// stays in the namespace until the container's own process runs, and gives the daemon the holder's /proc path.
 //
-// What does not belong here: the protocol (runtime/netavark), and what the daemon does (packages endpoints and podmannets).
+// The protocol is in runtime/netavark. The daemon's side is in packages endpoints and podmannets.
 package podmanplugin

@@ -15,26 +15,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// holdPoll is the time between looks for the container's process.
+// holdPoll is the time between checks for the container's process.
 const holdPoll = 100 * time.Millisecond
 
-// hold names a namespace by a process in it, as the daemon does not see its file: by a Holder, if there is none yet.
+// hold returns a /proc path for a namespace, because the daemon cannot see the namespace's file. It starts a holder if the namespace has no
+// container process yet.
 func (p Plugin) hold(netns string) (path string, err error) {
-	if pid := inhabitant(netns); pid != 0 {
+	if pid := containerPID(netns); pid != 0 {
 		return pathOf(pid), nil
 	}
 	cmd := exec.Command(p.Holder[0], append(p.Holder[1:], netns)...)
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Setsid: true}
-	ready, err := cmd.StdoutPipe() // netavark waits for the end of ours
+	ready, err := cmd.StdoutPipe() // the holder must not inherit stdout, on which netavark waits for EOF
 	if err != nil {
 		return "", err
 	}
 	if err := cmd.Start(); err != nil {
 		return "", err
 	}
-	said, _ := io.ReadAll(ready)
-	if string(said) != isReady {
-		return "", fmt.Errorf("enter the container's network namespace: %s", strings.TrimSpace(string(said)))
+	output, _ := io.ReadAll(ready)
+	if string(output) != isReady {
+		return "", fmt.Errorf("enter the container's network namespace: %s", strings.TrimSpace(string(output)))
 	}
 	path = pathOf(cmd.Process.Pid)
 	return path, cmd.Process.Release()
@@ -42,11 +43,11 @@ func (p Plugin) hold(netns string) (path string, err error) {
 
 func pathOf(pid int) string { return fmt.Sprintf("/proc/%d/ns/net", pid) }
 
-// isReady is what a Holder says once it is in the namespace.
+// isReady is printed by the holder once it is in the namespace.
 const isReady = "ready"
 
-// Hold is the Holder: it goes into a network namespace, says so, and stays until the container runs there or Podman gives the namespace up.
-// It must run on the main thread.
+// Hold runs the holder. It enters a network namespace, reports that on out, and stays until the container runs there or Podman removes the
+// namespace. It must be called on the main thread.
 func Hold(netns string, out *os.File) error {
 	file, err := os.Open(netns)
 	if err == nil {
@@ -60,15 +61,15 @@ func Hold(netns string, out *os.File) error {
 	if err := out.Close(); err != nil {
 		return err
 	}
-	for sameFile(netns, "/proc/self/ns/net") && inhabitant(netns) == 0 {
+	for sameFile(netns, "/proc/self/ns/net") && containerPID(netns) == 0 {
 		time.Sleep(holdPoll)
 	}
 	return nil
 }
 
-// inhabitant returns a container's process in a network namespace, or 0. Of several it returns the lowest, which lives longest as a rule. Only
-// children of conmon count: helpers of weave, netavark and the runtime pass through the namespace before the container runs.
-func inhabitant(netns string) (first int) {
+// containerPID returns a container's process in a network namespace, or 0. Of several it returns the lowest pid, which usually lives
+// longest. Only children of conmon count, because helpers of weave, netavark and the runtime enter the namespace before the container runs.
+func containerPID(netns string) (first int) {
 	all, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range all {
 		pid, _ := strconv.Atoi(filepath.Base(dir))
@@ -92,7 +93,7 @@ func status(pid, field string) string {
 	return value
 }
 
-// podmanProcess returns the directory in /proc of the Podman that creates a network. From Podman 6 on, netavark stands between it and the plugin.
+// podmanProcess returns the /proc directory of the Podman that is creating a network. From Podman 6 on, it is the parent of netavark.
 func podmanProcess() string {
 	pid := strconv.Itoa(os.Getppid())
 	if status(pid, "Name") == "netavark" {
@@ -101,14 +102,14 @@ func podmanProcess() string {
 	return "/proc/" + pid
 }
 
-// byService reports whether that Podman is the API service.
+// byService reports whether the calling Podman is the API service.
 func byService() bool {
 	line, _ := os.ReadFile(podmanProcess() + "/cmdline")
 	return strings.Contains(string(line), "\x00system\x00service\x00")
 }
 
-// networkDir is where the Podman that runs us has the files of its networks. It holds a lock while it makes one: an ordinary user's is in that
-// directory, root's elsewhere.
+// networkDir returns the directory of the calling Podman's network files. It finds a user's directory by the lock that Podman holds there
+// while it creates a network. Root's lock is elsewhere, and its directory is fixed.
 func networkDir() string {
 	open, _ := filepath.Glob(podmanProcess() + "/fd/*")
 	for _, fd := range open {

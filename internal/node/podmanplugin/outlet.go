@@ -17,17 +17,17 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// outlet is a container's way out, which all of its networks share.
+// outlet is a container's interface for outside traffic. All of the container's networks share it.
 type outlet struct {
 	Address   netip.Addr
 	Namespace string
-	Networks  []string // none: it was being made when its maker ended
+	Networks  []string // empty if the plugin was interrupted while creating the outlet
 }
 
-// outletsFile is its name beside netavark's state, which goes with the boot as the containers' namespaces do.
+// outletsFile is stored with netavark's state, which is cleared at a reboot like the containers' namespaces.
 const outletsFile = "weave-outlets.json"
 
-// openOutlet gives a container a way out, unless it has one by another network.
+// openOutlet creates a container's outlet, unless another of its networks has done so.
 func openOutlet(ctx context.Context, req netavark.Request, netns string) error {
 	return withOutlets(func(caller netavark.Caller, all outlets, save func() error) error {
 		was, known := all[req.Container]
@@ -38,7 +38,7 @@ func openOutlet(ctx context.Context, req netavark.Request, netns string) error {
 			all[req.Container] = was
 			return nil
 		}
-		if known { // nobody has heard of its end
+		if known { // left over: its teardown never ran
 			_ = caller.Close(ctx, req, netns, was.Address)
 			delete(all, req.Container)
 		}
@@ -47,7 +47,7 @@ func openOutlet(ctx context.Context, req netavark.Request, netns string) error {
 			return err
 		}
 		all[req.Container] = outlet{Address: address, Namespace: netns}
-		if err := save(); err != nil { // first: what nobody remembers would have its address and ports for ever
+		if err := save(); err != nil { // first: after a crash, an unrecorded outlet would keep its address and ports forever
 			delete(all, req.Container)
 			return err
 		}
@@ -56,9 +56,9 @@ func openOutlet(ctx context.Context, req netavark.Request, netns string) error {
 			err = netlink.KeepApart(netns, netavark.OutletInterface, caller.Outlets.Bridge)
 		}
 		if err != nil {
-			undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+			undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 			defer cancel()
-			_ = caller.Close(undo, req, netns, address) // of which there may be nothing
+			_ = caller.Close(undo, req, netns, address) // there may be nothing to close
 			delete(all, req.Container)
 			return err
 		}
@@ -67,7 +67,7 @@ func openOutlet(ctx context.Context, req netavark.Request, netns string) error {
 	})
 }
 
-// closeOutlet takes it away with the last of the container's networks.
+// closeOutlet removes a container's outlet when the container leaves its last network.
 func closeOutlet(ctx context.Context, req netavark.Request, netns string) error {
 	return withOutlets(func(caller netavark.Caller, all outlets, _ func() error) error {
 		was, known := all[req.Container]
@@ -83,10 +83,10 @@ func closeOutlet(ctx context.Context, req netavark.Request, netns string) error 
 	})
 }
 
-// outlets are those of the host's containers, by id.
+// outlets holds the outlets of the host's containers, by container ID.
 type outlets map[string]outlet
 
-// free finds an address: the first one is the host's, the last one for all.
+// free returns an unused address. It skips the host's (the first) and the broadcast address.
 func (all outlets) free(subnet netip.Prefix) (netip.Addr, error) {
 	taken := map[netip.Addr]bool{}
 	for _, o := range all {
@@ -100,7 +100,7 @@ func (all outlets) free(subnet netip.Prefix) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use, by which containers reach what is outside", subnet)
 }
 
-// withOutlets has one process at a time change them. They are saved at the end, and when change says so.
+// withOutlets calls change while it holds a lock against other processes. It saves the outlets afterwards; change may call save earlier.
 func withOutlets(change func(caller netavark.Caller, all outlets, save func() error) error) error {
 	caller, err := netavark.FindCaller()
 	if err != nil {
@@ -119,11 +119,11 @@ func withOutlets(change func(caller netavark.Caller, all outlets, save func() er
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if json.Unmarshal(was, &all) != nil { // not there yet, or broken, which must not keep containers from ending
+	if json.Unmarshal(was, &all) != nil { // missing or corrupt; that must not keep containers from stopping
 		all = outlets{}
 	}
 	save := func() error {
-		now, _ := json.Marshal(all) // plain data
+		now, _ := json.Marshal(all) // cannot fail
 		if string(now) == string(was) {
 			return nil
 		}
@@ -133,7 +133,7 @@ func withOutlets(change func(caller netavark.Caller, all outlets, save func() er
 	return errors.Join(change(caller, all, save), save())
 }
 
-// replace writes a file so that nobody sees half of it.
+// replace writes a file atomically.
 func replace(path string, text []byte) error {
 	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
 		return err

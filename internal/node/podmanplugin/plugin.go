@@ -20,40 +20,40 @@ import (
 )
 
 const (
-	patience = 10 * time.Second       // for the daemon; Podman waits, with all other changes of networks
-	undoTime = 5 * time.Second        // for taking back what failed halfway
-	bootPoll = 200 * time.Millisecond // for weave, while the machine starts
+	timeout     = 10 * time.Second       // for the daemon; Podman blocks all other network changes meanwhile
+	undoTimeout = 5 * time.Second        // for undoing a partial setup
+	bootPoll    = 200 * time.Millisecond // between attempts to reach the daemon while the machine boots
 )
 
-// owner is who asks for endpoints, as the daemon has it.
+// owner identifies this plugin in endpoint requests.
 const owner = "netavark"
 
-// Plugin is one call.
+// Plugin handles one invocation.
 type Plugin struct {
 	Client   *api.Client
 	Version  string
-	Booting  func() bool // weave runs on this host, but does not yet since the machine started
+	Booting  func() bool // reports whether weave is expected on this host but has not started since the boot
 	Rootless bool
-	Socket   string   // of the daemon: who leaves while none runs is noted beside it
-	Holder   []string // the command that runs Hold, for a namespace's path
-	// Labels finds those of a container, which Podman does not tell, and keeps locked.
+	Socket   string   // the daemon's socket; teardowns while no daemon runs are recorded next to it
+	Holder   []string // the command that runs Hold; the namespace's path is appended
+	// Labels returns a container's labels. Podman does not pass them, and it keeps the container locked during the call.
 	Labels func(ctx context.Context, id string) map[string]string
 }
 
-// Run does what args say, with the request on in, and writes the answer to out. What it returns is the process's exit code.
+// Run executes the command in args, reading the request from in and writing the response to out. It returns the exit code.
 func (p Plugin) Run(ctx context.Context, args []string, in io.Reader, out io.Writer) int {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply, err := p.answer(ctx, args, in)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("weave did not do it within %v; try again, and see 'weave status' (%w)", patience, err)
+		err = fmt.Errorf("weave did not do it within %v; try again, and see 'weave status' (%w)", timeout, err)
 	}
 	code := 0
 	if err != nil {
 		reply, code = netavark.Refusal(err), 1
 	}
 	if reply != nil {
-		_ = json.NewEncoder(out).Encode(reply) // who asked has gone
+		_ = json.NewEncoder(out).Encode(reply) // fails only if the caller has exited
 	}
 	return code
 }
@@ -84,7 +84,7 @@ func (p Plugin) answer(ctx context.Context, args []string, in io.Reader) (any, e
 	return nil, fmt.Errorf("this is run by Podman, with info, create, setup NETNS or teardown NETNS, not %q", strings.Join(args, " "))
 }
 
-// create makes a network, or joins the one that other hosts have.
+// create creates a network, or joins the one that other hosts have.
 func (p Plugin) create(ctx context.Context, in io.Reader) (any, error) {
 	net, err := netavark.ReadNetwork(in)
 	if err != nil {
@@ -113,7 +113,7 @@ func networkRequest(net netavark.Network) api.NetworkRequest {
 	return req
 }
 
-// join asks the daemon for a network, and waits for the daemon after a boot.
+// join asks the daemon for a network. While the machine boots, it waits for the daemon.
 func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Network, err error) {
 	booting := p.Booting()
 	for {
@@ -130,7 +130,7 @@ func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Netw
 	return made, notRunning(err)
 }
 
-// notRunning says what to do about a daemon that is not there.
+// notRunning replaces api.ErrNotRunning with advice for the user.
 func notRunning(err error) error {
 	if errors.Is(err, api.ErrNotRunning) {
 		return errors.New("weave is not running: start it with 'weave launch'")
@@ -138,10 +138,10 @@ func notRunning(err error) error {
 	return err
 }
 
-// setup gives a container its place in a network.
+// setup connects a container to a network.
 func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (any, error) {
 	net := networkRequest(req.Network)
-	for i := range net.Subnets { // Podman adds one where nobody is
+	for i := range net.Subnets { // Podman adds a default gateway that does not exist
 		if s := &net.Subnets[i]; s.Gateway == s.Prefix.Addr().Next() {
 			s.Gateway = netip.Addr{}
 		}
@@ -169,10 +169,10 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		return notRunning(err)
 	})
 	if !req.Network.Internal {
-		both.Go(func() error { return openOutlet(ctx, req, netns) }) // to its end: half a firewall would be left
+		both.Go(func() error { return openOutlet(ctx, req, netns) }) // not cancelled with joint: that would leave half of the firewall rules
 	}
 	if err := both.Wait(); err != nil {
-		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		defer cancel()
 		return nil, errors.Join(err, ignoreNotRunning(p.Client.LeaveEndpoint(undo, ask.EndpointID)), closeOutlet(undo, req, netns))
 	}
@@ -195,13 +195,14 @@ func statusOf(req netavark.Request, got api.Endpoint, labels map[string]string) 
 	return s
 }
 
-// teardown takes it away. Without a daemon we do what the kernel is told of that, and the next daemon hears the rest: Podman does not ask again.
+// teardown disconnects a container. Podman does not retry, so without a daemon teardown removes the interface itself and leaves a note for
+// the next daemon.
 func (p Plugin) teardown(ctx context.Context, req netavark.Request, netns string) error {
 	err := p.Client.LeaveEndpoint(ctx, endpointOf(req))
 	if errors.Is(err, api.ErrNotRunning) {
 		err = errors.Join(api.LeaveLater(p.Socket, endpointOf(req)), netlink.RemoveLink(netns, req.Interface))
 	}
-	rest, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime) // whatever time the daemon took
+	rest, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout) // even if the daemon used up the timeout
 	defer cancel()
 	return errors.Join(err, closeOutlet(rest, req, netns))
 }

@@ -12,12 +12,12 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// without is a plugin where no daemon runs.
+// without returns a plugin on a host without a daemon.
 func without(t *testing.T) Plugin {
 	return Plugin{Client: api.NewClient(filepath.Join(t.TempDir(), "weave.sock")), Version: "1.2.3", Booting: func() bool { return false }}
 }
 
-// What Podman gets is JSON, whatever happens.
+// The output is always JSON.
 func TestAnswers(t *testing.T) {
 	const network = `{"name":"n","id":"i","driver":"weave"}`
 	for _, c := range []struct {
@@ -40,7 +40,7 @@ func TestAnswers(t *testing.T) {
 }
 
 func TestFreeOutlet(t *testing.T) {
-	subnet := netip.MustParsePrefix("10.0.0.0/30") // of which the host has one
+	subnet := netip.MustParsePrefix("10.0.0.0/30") // the host takes one of its two addresses
 	all := outlets{}
 	a, err := all.free(subnet)
 	if err != nil || a.String() != "10.0.0.2" {

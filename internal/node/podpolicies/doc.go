@@ -1,15 +1,15 @@
-// Package podpolicies holds the pods of this host to the network policies of their Kubernetes cluster.
+// Package podpolicies enforces the network policies of a Kubernetes cluster for this host's pods.
 //
-// Loop follows pods, namespaces and policies (runtime/kubernetes/client), has a netpolicy.Core say what they mean, and the kernel enforce it
-// (runtime/netlink/podpolicy.go). Nothing is changed before all three kinds were heard of: what an earlier daemon left in the kernel holds until
-// then, and so it does while the API server is away.
+// A Loop watches pods, namespaces and policies (runtime/kubernetes/client), translates them with a netpolicy.Core, and passes the rules to
+// the kernel through a Bridge. It changes nothing until all three kinds have been listed. The rules of an earlier daemon stay in force
+// until then, and the current rules stay while the API server is unavailable.
 //
-// # Before a pod's first packet
+// # A pod's first packet
 //
-// The cluster knows a pod's labels before it runs, and its addresses some time after. So who has given it addresses calls AwaitPod, which returns
-// once the kernel has them where policies mean the pod.
+// The cluster knows a pod's labels before the pod runs, but its addresses only later. The code that assigns the addresses therefore calls
+// AwaitPod, which returns once the kernel's rules cover them.
 //
-// AwaitPod, Explain, Addresses and Status may be called concurrently, from before Run on.
+// AwaitPod, Explain, Addresses and Status are safe for concurrent use, even before Run.
 //
-// What does not belong here: the policy of the network (internal/node/policies), which goes on to count beside these.
+// The network's own policy (internal/node/policies) applies in addition.
 package podpolicies

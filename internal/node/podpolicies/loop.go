@@ -20,43 +20,43 @@ import (
 )
 
 const (
-	retryAfter = 5 * time.Second  // when the kernel refused
-	patience   = 10 * time.Second // for the API server to say what a new pod is
+	retryAfter = 5 * time.Second  // after the kernel rejected an update
+	podTimeout = 10 * time.Second // for the API server to report a new pod
 )
 
-// Bridge enforces policies; *netlink.Host is one.
+// Bridge enforces policies. *netlink.Host implements it.
 type Bridge interface {
 	SetPodPolicy(name string, p *runtime.Policy) error
 	ChangePodMembers(name string, list []runtime.PolicyChange) error
 	PodPolicyCounts(name string) (map[string]runtime.PolicyCount, error)
 }
 
-// Loop follows a cluster. One goroutine runs it; the mutex guards what others may ask.
+// Loop follows a cluster and enforces its network policies. mu guards the fields below it.
 type Loop struct {
 	bridge  Bridge
 	api     *client.Client
 	log     *slog.Logger
 	retry   time.Duration
 	inputs  chan input
-	refused chan struct{} // the kernel has refused something
+	refused chan struct{} // signals that the kernel rejected an update
 
-	mu        sync.Mutex
-	core      *netpolicy.Core
-	heard     map[string]bool    // kinds of objects
-	reminders []api.PodAddresses // until all were heard of
-	written   bool               // the kernel has had what follows from them
-	troubles  map[string]string
-	fault     string        // why the kernel does not have what it should
-	progress  chan struct{} // closed when any of this changes
+	mu         sync.Mutex
+	core       *netpolicy.Core
+	listed     map[string]bool    // kinds whose first list has arrived
+	reminders  []api.PodAddresses // from Remind; applied once all kinds are listed
+	written    bool               // the kernel has received the first complete rule set
+	feedErrors map[string]string
+	fault      string        // why the kernel's rules are out of date, or ""
+	progress   chan struct{} // closed and replaced when the fields above change
 }
 
-// input is news of one kind of objects.
+// input is an update of one kind of object.
 type input struct {
 	kind string
 	netpolicy.Input
 }
 
-// What is followed.
+// API paths of the watched kinds.
 const (
 	pods       = "/api/v1/pods"
 	namespaces = "/api/v1/namespaces"
@@ -65,7 +65,7 @@ const (
 
 var kinds = []string{pods, namespaces, rules}
 
-// Open makes a loop for the node that the cluster calls by this name. It asks nobody yet.
+// Open returns a loop for the node with this name. It sends no request yet.
 func Open(bridge Bridge, where client.Config, node string, log *slog.Logger) (*Loop, error) {
 	c, err := client.New(where)
 	if err != nil {
@@ -73,11 +73,11 @@ func Open(bridge Bridge, where client.Config, node string, log *slog.Logger) (*L
 	}
 	return &Loop{
 		bridge: bridge, retry: retryAfter, api: c, log: log, inputs: make(chan input), refused: make(chan struct{}, 1), core: netpolicy.New(node),
-		heard: map[string]bool{}, troubles: map[string]string{}, progress: make(chan struct{}),
+		listed: map[string]bool{}, feedErrors: map[string]string{}, progress: make(chan struct{}),
 	}, nil
 }
 
-// Run follows the cluster until the context ends. What is in force then stays.
+// Run follows the cluster until ctx ends. The rules stay in force afterwards.
 func (l *Loop) Run(ctx context.Context) error {
 	defer l.api.Close()
 	var feeds sync.WaitGroup
@@ -103,20 +103,20 @@ func (l *Loop) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case in := <-l.inputs:
-			l.take(in)
+			l.apply(in)
 		case <-l.refused:
 			retry = time.After(l.retry)
 		case <-retry:
-			l.again()
+			l.retryEnforce()
 		}
 	}
 }
 
-// follow hands what a feed tells to the loop.
+// follow forwards the updates of one kind to the loop.
 func follow[T kubernetes.Object](ctx context.Context, l *Loop, kind string, convert func(client.Update[T]) netpolicy.Input) {
 	feed := client.Feed[T]{
-		Client: l.api, Path: kind, Trouble: func(err error) { l.trouble(kind, err) },
-		Tell: func(u client.Update[T]) {
+		Client: l.api, Path: kind, OnError: func(err error) { l.setFeedError(kind, err) },
+		OnUpdate: func(u client.Update[T]) {
 			select {
 			case l.inputs <- input{kind, convert(u)}:
 			case <-ctx.Done():
@@ -126,38 +126,38 @@ func follow[T kubernetes.Object](ctx context.Context, l *Loop, kind string, conv
 	feed.Run(ctx)
 }
 
-// trouble notes that a kind cannot be followed, and says so once.
-func (l *Loop) trouble(kind string, err error) {
+// setFeedError records a feed's error, or nil after it has recovered. It logs only the first error and the recovery.
+func (l *Loop) setFeedError(kind string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	defer l.moved()
+	defer l.notify()
 	if err == nil {
-		if l.troubles[kind] != "" {
+		if l.feedErrors[kind] != "" {
 			l.log.Info("the API server can be followed again", "path", kind)
 		}
-		delete(l.troubles, kind)
+		delete(l.feedErrors, kind)
 		return
 	}
-	if l.troubles[kind] == "" {
+	if l.feedErrors[kind] == "" {
 		l.log.Warn("the API server cannot be followed: network policies stay as they are", "err", err)
 	}
-	l.troubles[kind] = err.Error()
+	l.feedErrors[kind] = err.Error()
 }
 
-// moved wakes who waits. The mutex is held.
-func (l *Loop) moved() {
+// notify wakes all waiters. l.mu must be held.
+func (l *Loop) notify() {
 	close(l.progress)
 	l.progress = make(chan struct{})
 }
 
-// take follows news, and what else has come meanwhile: of many changes the kernel gets one.
-func (l *Loop) take(in input) {
+// apply processes in and all queued inputs, so that many changes become one kernel update.
+func (l *Loop) apply(in input) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	defer l.moved()
+	defer l.notify()
 	var fx netpolicy.Effects
 	for more := true; more; {
-		l.heard[in.kind] = true
+		l.listed[in.kind] = true
 		merge(&fx, l.core.Step(in.Input))
 		select {
 		case in = <-l.inputs:
@@ -171,7 +171,7 @@ func (l *Loop) take(in input) {
 	l.enforce(fx)
 }
 
-// merge puts later effects behind others.
+// merge appends later effects to all.
 func merge(all *netpolicy.Effects, later netpolicy.Effects) {
 	for d := range all {
 		if later[d].Anew {
@@ -182,7 +182,7 @@ func merge(all *netpolicy.Effects, later netpolicy.Effects) {
 	}
 }
 
-// enforce has the kernel follow. The mutex is held.
+// enforce updates the kernel. l.mu must be held.
 func (l *Loop) enforce(fx netpolicy.Effects) {
 	if !l.synced() {
 		return
@@ -190,7 +190,7 @@ func (l *Loop) enforce(fx netpolicy.Effects) {
 	var errs []error
 	for _, d := range netpolicy.Directions {
 		switch side := l.core.Side(d); {
-		case l.fault != "" || fx[d].Anew || !l.written: // the first time whatever is there is replaced
+		case l.fault != "" || fx[d].Anew || !l.written: // the first update replaces the rules of an earlier daemon
 			errs = append(errs, l.bridge.SetPodPolicy(d.String(), kernelPolicy(side)))
 		case len(fx[d].Changes) > 0:
 			errs = append(errs, l.bridge.ChangePodMembers(d.String(), policies.KernelChanges(fx[d].Changes)))
@@ -204,17 +204,17 @@ func (l *Loop) enforce(fx netpolicy.Effects) {
 		l.fault = err.Error()
 		select {
 		case l.refused <- struct{}{}:
-		default: // it is to be tried again anyway
+		default: // a retry is already pending
 		}
 		return
 	}
 	l.written = true
 }
 
-// synced tells that all kinds of objects were heard of.
-func (l *Loop) synced() bool { return len(l.heard) == len(kinds) }
+// synced reports whether all kinds have been listed.
+func (l *Loop) synced() bool { return len(l.listed) == len(kinds) }
 
-// kernelPolicy is a side as the kernel's edge takes it.
+// kernelPolicy converts a side for the Bridge.
 func kernelPolicy(s netpolicy.Side) *runtime.Policy {
 	if s.Document == nil {
 		return nil
@@ -224,20 +224,20 @@ func kernelPolicy(s netpolicy.Side) *runtime.Policy {
 	return p
 }
 
-// again tries what the kernel refused.
-func (l *Loop) again() {
+// retryEnforce repeats an update that the kernel rejected.
+func (l *Loop) retryEnforce() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	defer l.moved()
+	defer l.notify()
 	if l.fault != "" {
 		l.enforce(netpolicy.Effects{})
 	}
 }
 
-// Remind tells of a pod that an earlier daemon gave addresses, before Run: the cluster may not have heard of these yet.
+// Remind adds a pod that an earlier daemon attached, because the cluster may not list its addresses yet. It must be called before Run.
 func (l *Loop) Remind(pod api.PodAddresses) { l.reminders = append(l.reminders, pod) }
 
-// reminded are those that the cluster still has. The mutex is held.
+// reminded returns the reminders whose pods still exist, and clears the list. l.mu must be held.
 func (l *Loop) reminded() netpolicy.Input {
 	attached := map[kubernetes.Key][]netip.Addr{}
 	for _, p := range l.reminders {
@@ -249,10 +249,10 @@ func (l *Loop) reminded() netpolicy.Input {
 	return netpolicy.Input{Attached: attached}
 }
 
-// AwaitPod implements api.Pods: it returns once what policies say of a new pod is in force.
+// AwaitPod implements api.Pods. It returns once the policies for a new pod are in force.
 func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 	key := kubernetes.Key{Namespace: pod.Namespace, Name: pod.Name}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, podTimeout)
 	defer cancel()
 	for given := false; ; {
 		l.mu.Lock()
@@ -264,7 +264,7 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 		done, progress, why := ready && l.fault == "", l.progress, l.fault
 		if !ready {
 			why = "the API server has not told yet of this pod"
-			for _, t := range l.troubles {
+			for _, t := range l.feedErrors {
 				why = t
 			}
 		}
@@ -280,14 +280,14 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 	}
 }
 
-// Addresses are those of a pod that a user calls NAMESPACE/NAME.
+// Addresses returns the addresses of a pod.
 func (l *Loop) Addresses(key kubernetes.Key) []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.core.Addresses(key)
 }
 
-// Explain tells what the policies of both ends say of a connection, the sender's first; it has nothing of ends that are no pods.
+// Explain returns the verdicts on a connection for both ends, the sender's first. An end that is not a pod has no verdict.
 func (l *Loop) Explain(from, to netip.Addr, proto uint8, port uint16) []netpolicy.Verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -301,12 +301,12 @@ func (l *Loop) Explain(from, to netip.Addr, proto uint8, port uint16) []netpolic
 	return out
 }
 
-// Status says what is in force on this host.
+// Status returns the rules in force on this host.
 func (l *Loop) Status() api.PodPolicyStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := api.PodPolicyStatus{Server: l.api.Server(), Fault: l.fault, Waiting: !l.synced()}
-	for _, t := range l.troubles {
+	for _, t := range l.feedErrors {
 		s.Away = t
 	}
 	for _, d := range netpolicy.Directions {

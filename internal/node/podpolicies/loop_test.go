@@ -28,9 +28,9 @@ import (
 
 const soon = 20 * time.Second
 
-// spy tells what the kernel was asked for, behind it.
+// spy records the calls to a Bridge.
 type spy struct {
-	kernel Bridge // nil: there is none
+	kernel Bridge // optional; receives the calls too
 	refuse atomic.Int32
 	calls  chan string
 }
@@ -107,7 +107,7 @@ func putPolicy(server *fakeapi.Server, p *kubernetes.NetworkPolicy) {
 	server.Put("/apis/networking.k8s.io/v1/namespaces/"+p.Namespace+"/networkpolicies/"+p.Name, p)
 }
 
-// Whatever an earlier daemon left holds until pods, namespaces and policies are known; a pod waits for that, and hears why it has to.
+// An earlier daemon's rules stay until pods, namespaces and policies are listed. A new pod waits for that and gets the reason.
 func TestNothingChangesBeforeAllIsKnown(t *testing.T) {
 	server := fakeapi.New()
 	var pods []*kubernetes.Pod
@@ -116,7 +116,7 @@ func TestNothingChangesBeforeAllIsKnown(t *testing.T) {
 			pods = append(pods, e.Pod)
 		}
 	}
-	fill(server, pods, policytest.Namespaces(), policytest.Cases()[6].Policies) // nobody reaches x/a
+	fill(server, pods, policytest.Namespaces(), policytest.Cases()[6].Policies) // denies all ingress to x/a
 	var may atomic.Bool
 	s := &spy{calls: make(chan string, 100)}
 	l := run(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -145,7 +145,7 @@ func TestNothingChangesBeforeAllIsKnown(t *testing.T) {
 	}
 }
 
-// A daemon that starts anew knows addresses that the cluster has not heard of, but not those of a pod that has another's name now.
+// A restarted daemon keeps addresses that the cluster does not list yet, except those of a pod replaced by one of the same name.
 func TestRemind(t *testing.T) {
 	server := fakeapi.New()
 	a, b := *policytest.Ends()[0].Pod, *policytest.Ends()[1].Pod
@@ -174,7 +174,7 @@ func TestRemind(t *testing.T) {
 	}
 }
 
-// What the kernel refuses it is asked for again, and nobody is told before that it holds.
+// An update that the kernel rejects is retried, and AwaitPod does not succeed before that.
 func TestRefusalsAreTriedAgain(t *testing.T) {
 	server := fakeapi.New()
 	end := policytest.Ends()[0]
@@ -195,7 +195,7 @@ func TestRefusalsAreTriedAgain(t *testing.T) {
 	}
 }
 
-// kernel is a bridge in a network namespace of its own.
+// kernel returns a bridge in a new network namespace.
 func kernel(t *testing.T) *netlink.Host {
 	t.Helper()
 	h, err := netlink.Open(netlink.Config{Namespace: nstest.New(t, nil)}, nil)
@@ -209,8 +209,8 @@ func kernel(t *testing.T) *netlink.Host {
 	return h
 }
 
-// In a cluster of 5,000 pods and 1,000 policies a change is in the kernel within 200 ms of the API server's word, and all of it fits 100 MB. The
-// test limits processor time, which other work on the machine does not inflate, and leaves room for the race detector.
+// With 5,000 pods and 1,000 policies, a change must reach the kernel within 200 ms, and the state must fit in 100 MB. The test limits
+// processor time, which other work on the machine does not inflate, and leaves room for the race detector.
 func TestLargeClusterInTheKernel(t *testing.T) {
 	server := fakeapi.New()
 	pods, spaces, list := policytest.Large("")

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// maxAnswer is the largest answer, and the largest event, that is read, in bytes. A page of a list has some megabytes.
-	maxAnswer = 128 << 20
-	// answerLimit is how long the server may think about a request; of a watch, about its beginning.
-	answerLimit = 30 * time.Second
+	// maxResponse is the size limit of a response or an event, in bytes. A page of a list has several megabytes.
+	maxResponse = 128 << 20
+	// headerTimeout is how long the server may take to begin its response.
+	headerTimeout = 30 * time.Second
 )
 
 // Client makes requests to one API server.
@@ -31,12 +31,12 @@ type Client struct {
 
 	mu        sync.Mutex
 	transport *http.Transport
-	cert, key []byte       // that the transport presents
-	refusal   *StatusError // the last one that asked for a pause
+	cert, key []byte       // the certificate that the transport presents
+	refusal   *StatusError // the last response that asked for a pause
 	resume    time.Time    // the end of that pause
 }
 
-// New checks a configuration; it sends nothing yet.
+// New validates a configuration and returns a client. It sends no request.
 func New(c Config) (*Client, error) {
 	base, err := url.Parse(c.Server)
 	if err != nil || base.Host == "" || base.Scheme != "https" && base.Scheme != "http" {
@@ -60,17 +60,17 @@ func New(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A watch may be silent for minutes. Both kinds of probes find out that the server has gone without a word.
+	// A watch may be silent for minutes. TCP keep-alives and HTTP/2 pings detect a server that has vanished.
 	dialer := &net.Dialer{Timeout: 10 * time.Second, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}}
 	return &Client{config: c, base: base, cert: c.Cert, key: c.Key, transport: &http.Transport{
 		Proxy: proxy, DialContext: dialer.DialContext, TLSClientConfig: conf, TLSHandshakeTimeout: 10 * time.Second,
 		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 10 * time.Second},
-		ResponseHeaderTimeout: answerLimit, IdleConnTimeout: 90 * time.Second, MaxIdleConnsPerHost: 4,
+		ResponseHeaderTimeout: headerTimeout, IdleConnTimeout: 90 * time.Second, MaxIdleConnsPerHost: 4,
 	}}, nil
 }
 
-// currentTransport returns the transport for a request. A renewed certificate gets a new one, as connections keep the certificate that they
-// began with. Files that are unreadable or do not match, as in the middle of a renewal, change nothing.
+// currentTransport returns the transport for a request. A renewed certificate gets a new transport, because connections keep their original
+// certificate. Unreadable or mismatched files, as in the middle of a renewal, are ignored.
 func (c *Client) currentTransport() *http.Transport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,25 +82,25 @@ func (c *Client) currentTransport() *http.Transport {
 		c.transport.CloseIdleConnections()
 		c.transport, c.cert, c.key = c.transport.Clone(), cert, key
 		c.transport.TLSClientConfig.Certificates = []tls.Certificate{pair}
-		c.transport.TLSNextProto = nil // which leads to the old connections of HTTP/2
+		c.transport.TLSNextProto = nil // it refers to the old HTTP/2 connections
 	}
 	return c.transport
 }
 
-// Server is the address of the API server.
+// Server returns the address of the API server.
 func (c *Client) Server() string { return c.config.Server }
 
-// Namespace is that of the service account, or of the kubeconfig's context.
+// Namespace returns the namespace of the service account or of the kubeconfig's context.
 func (c *Client) Namespace() string { return c.config.Namespace }
 
-// Close ends the connections that nobody uses.
+// Close closes idle connections.
 func (c *Client) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.transport.CloseIdleConnections()
 }
 
-// StatusError is a refusal as the API words it.
+// StatusError is an error response of the API.
 // See https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/status/.
 type StatusError struct {
 	Code    int    `json:"code"`
@@ -125,7 +125,7 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s (%d)", text, e.Code)
 }
 
-// Is reports whether an error is a refusal with this status, such as 404 or 409.
+// Is reports whether err is a StatusError with this code.
 func Is(err error, code int) bool {
 	var s *StatusError
 	return errors.As(err, &s) && s.Code == code
@@ -136,8 +136,8 @@ func (c *Client) Get(ctx context.Context, path string, into any) error {
 	return c.exchange(ctx, http.MethodGet, path, "", nil, into)
 }
 
-// Patch changes the fields of an object that are in change, and no others (RFC 7396); null removes one. With a resourceVersion in its
-// metadata it fails with 409 if the object has changed since. into is the object afterwards, unless it is nil.
+// Patch applies a JSON merge patch (RFC 7396). If the patch has a resourceVersion and the object has changed since, it fails with 409.
+// into, unless nil, receives the updated object.
 func (c *Client) Patch(ctx context.Context, path string, change, into any) error {
 	return c.exchange(ctx, http.MethodPatch, path, "application/merge-patch+json", change, into)
 }
@@ -152,7 +152,7 @@ func (c *Client) Delete(ctx context.Context, path string) error {
 	return c.exchange(ctx, http.MethodDelete, path, "", nil, nil)
 }
 
-// exchange makes a request once the server's pause is over, and repeats one that the server throttles.
+// exchange sends a request after any pause that the server has asked for. It retries a throttled request.
 func (c *Client) exchange(ctx context.Context, method, path, kind string, body, into any) error {
 	for attempt := 1; ; attempt++ {
 		if err := c.awaitPause(ctx); err != nil {
@@ -166,16 +166,16 @@ func (c *Client) exchange(ctx context.Context, method, path, kind string, body, 
 }
 
 func (c *Client) attempt(ctx context.Context, method, path, kind string, body, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, 2*headerTimeout)
 	defer cancel()
-	answer, err := c.open(ctx, method, path, nil, kind, body)
+	resp, err := c.open(ctx, method, path, nil, kind, body)
 	if err != nil {
 		return fmt.Errorf("kubernetes: %s %s: %w", strings.ToLower(method), path, err)
 	}
-	defer answer.Close()
-	text, err := io.ReadAll(io.LimitReader(answer, maxAnswer)) // whole, so that the connection can be used again
+	defer resp.Close()
+	text, err := io.ReadAll(io.LimitReader(resp, maxResponse)) // read to the end, so that the connection can be reused
 	if err != nil {
-		err = &url.Error{Op: "read", URL: path, Err: err} // as for connections that fail before
+		err = &url.Error{Op: "read", URL: path, Err: err} // the same type as other connection errors
 	} else if into != nil {
 		err = json.Unmarshal(text, into)
 	}
@@ -185,7 +185,7 @@ func (c *Client) attempt(ctx context.Context, method, path, kind string, body, i
 	return nil
 }
 
-// open makes a request and returns the body of a good answer.
+// open sends a request and returns the body of a successful response.
 func (c *Client) open(ctx context.Context, method, path string, query url.Values, kind string, body any) (io.ReadCloser, error) {
 	var content io.Reader
 	if body != nil {
@@ -213,20 +213,20 @@ func (c *Client) open(ctx context.Context, method, path string, query url.Values
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
-	answer, err := (&http.Client{Transport: c.currentTransport()}).Do(r)
+	resp, err := (&http.Client{Transport: c.currentTransport()}).Do(r)
 	if err != nil {
 		return nil, err
 	}
-	if answer.StatusCode/100 == 2 {
-		return answer.Body, nil
+	if resp.StatusCode/100 == 2 {
+		return resp.Body, nil
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	why := &StatusError{}
-	if json.NewDecoder(io.LimitReader(answer.Body, 1<<20)).Decode(why) != nil {
+	if json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(why) != nil {
 		*why = StatusError{}
 	}
-	why.Code = answer.StatusCode
-	why.Details.RetryAfter = max(why.Details.RetryAfter, parseRetryAfter(answer.Header))
+	why.Code = resp.StatusCode
+	why.Details.RetryAfter = max(why.Details.RetryAfter, parseRetryAfter(resp.Header))
 	c.beginPause(why)
 	return nil, why
 }

@@ -26,7 +26,7 @@ func write(t *testing.T, dir, name, text string) string {
 	return file
 }
 
-// clusterOf is an API server with TLS that wants a token.
+// clusterOf starts an API server with TLS that requires a token.
 func clusterOf(t *testing.T, api http.Handler, token *string) (server *httptest.Server, ca string) {
 	t.Helper()
 	server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -74,7 +74,7 @@ func TestServiceAccount(t *testing.T) {
 	if err := c.Get(t.Context(), "/api/v1/nodes/n1", &node); err != nil || node.Spec.PodCIDRs[0] != "10.1.0.0/24" || c.Namespace() != "kube-system" {
 		t.Fatalf("%+v, %v", node, err)
 	}
-	token = "two" // as it is replaced every hour
+	token = "two" // tokens are rotated every hour
 	if err := c.Get(t.Context(), "/api/v1/nodes/n1", &node); !client.Is(err, http.StatusUnauthorized) {
 		t.Errorf("with an old token: %v", err)
 	}
@@ -192,6 +192,6 @@ users:
 func FuzzKubeconfig(f *testing.F) {
 	f.Add("clusters:\n- cluster: {}\n  name: a\n- - b\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		_, _ = client.Kubeconfig(write(t, t.TempDir(), "config", text)) // it may refuse, and not panic
+		_, _ = client.Kubeconfig(write(t, t.TempDir(), "config", text)) // it may fail but must not panic
 	})
 }

@@ -17,27 +17,27 @@ import (
 // See https://kubernetes.io/docs/tasks/run-application/access-api-from-pod/.
 const ServiceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-// Config says where an API server is, and who asks it.
+// Config holds the address of an API server and the credentials for it.
 type Config struct {
 	Server     string // https://HOST:PORT, or http:// for a server without TLS
-	ServerName string // in the server's certificate, if it is not the host of Server
-	CA         []byte // PEM; none: the system's
-	Insecure   bool   // any certificate will do
-	Proxy      string // URL; none: as HTTPS_PROXY, HTTP_PROXY and NO_PROXY say
+	ServerName string // the name in the server's certificate, if it differs from the host of Server
+	CA         []byte // PEM; empty means the system's roots
+	Insecure   bool   // do not verify the server's certificate
+	Proxy      string // URL; empty means HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply
 	Namespace  string // of the service account or the context
 
 	Token     string // used if TokenFile yields none
-	TokenFile string // read before each request, as it is replaced while we run
+	TokenFile string // read before each request, because the token is rotated
 
 	Cert, Key         []byte // PEM
-	CertFile, KeyFile string // where these came from, if from files of their own; read before each request
-	Kubeconfig, User  string // the same for those that a user of a kubeconfig has inline
+	CertFile, KeyFile string // the files of Cert and Key, if any; read before each request
+	Kubeconfig, User  string // the source of an inline Cert or Key, if any; read before each request
 }
 
-// ErrNoPod says that this process has no service account.
+// ErrNoPod is returned by ServiceAccount outside a pod.
 var ErrNoPod = errors.New("this is no pod of Kubernetes")
 
-// ServiceAccount is the way to the API that a pod is given, with the files in dir.
+// ServiceAccount returns the configuration of a pod's service account, whose files are in dir.
 func ServiceAccount(dir string) (Config, error) {
 	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {
@@ -69,11 +69,11 @@ func (c *Config) token() (string, error) {
 	return cmp.Or(strings.TrimSpace(string(b)), c.Token), nil
 }
 
-// certificate returns the client certificate and its key as their files have them now.
+// certificate reads the current client certificate and its key.
 func (c *Config) certificate() (cert, key []byte, err error) {
 	cert, key = c.Cert, c.Key
 	if c.Kubeconfig != "" {
-		if k, err := loadKubeconfig(c.Kubeconfig); err == nil { // it may have been removed, while the other files are renewed
+		if k, err := loadKubeconfig(c.Kubeconfig); err == nil { // the kubeconfig may be gone while the other files are still renewed
 			u := k.user(c.User)
 			cert, key = u.CertData, u.KeyData
 		}
@@ -93,7 +93,7 @@ func (c *Config) proxy() (func(*http.Request) (*url.URL, error), error) {
 		return http.ProxyFromEnvironment, nil
 	}
 	u, err := url.Parse(c.Proxy)
-	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5"}, u.Scheme) { // it may have a password: do not show it
+	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5"}, u.Scheme) { // do not quote the URL: it may contain a password
 		return nil, errors.New("invalid proxy-url, should be http://HOST:PORT, https://HOST:PORT or socks5://HOST:PORT")
 	}
 	return http.ProxyURL(u), nil

@@ -22,7 +22,7 @@ import (
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
-// kubeconfig writes one with these fields of the cluster and the user.
+// kubeconfig writes a kubeconfig file with these fields for the cluster and the user.
 func kubeconfig(t *testing.T, dir, cluster, user string) string {
 	t.Helper()
 	return write(t, dir, "config", `{"current-context": "x", "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
@@ -98,7 +98,7 @@ func newCertificate(t *testing.T, name string) (cert, key string) {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
 }
 
-// A renewed certificate counts from the next request on, although a watch keeps the old connection busy.
+// A renewed certificate is used from the next request on, even while a watch keeps the old connection open.
 func TestRenewedCertificate(t *testing.T) {
 	for _, form := range []string{"files", "inline"} {
 		t.Run(form, func(t *testing.T) {
@@ -153,7 +153,7 @@ func TestRetryAfter(t *testing.T) {
 		"feed": {http.StatusTooManyRequests, "1", func(ctx context.Context, c *client.Client) error {
 			ctx, stop := context.WithCancel(ctx)
 			defer stop()
-			feed := client.Feed[*kubernetes.Pod]{Client: c, Path: "/api/v1/pods", Tell: func(podUpdate) { stop() }}
+			feed := client.Feed[*kubernetes.Pod]{Client: c, Path: "/api/v1/pods", OnUpdate: func(podUpdate) { stop() }}
 			feed.Run(ctx)
 			return nil
 		}},

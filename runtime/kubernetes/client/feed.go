@@ -17,37 +17,37 @@ import (
 )
 
 const (
-	pageSize = 500 // objects of a list in one answer
+	pageSize = 500 // objects per page of a list
 
 	retryFirst, retryLast = 200 * time.Millisecond, 5 * time.Second
 )
 
 var errNoObject = errors.New("the answer has a null in place of an object")
 
-// Update is what has changed since the last one.
+// Update holds the changes since the previous update.
 type Update[T kubernetes.Object] struct {
-	Put  []T // new, or different from before
+	Put  []T // added or modified
 	Gone []kubernetes.Key
 }
 
-// Feed follows the objects of one kind.
+// Feed lists and watches the objects of one kind.
 type Feed[T kubernetes.Object] struct {
 	Client *Client
 	Path   string // of the collection: /api/v1/pods, /apis/networking.k8s.io/v1/networkpolicies
 	Labels string // only objects with these labels, as in kubectl get -l
-	Fields string // only objects with these fields: metadata.name=weave
+	Fields string // field selector, such as metadata.name=weave
 
-	// Tell hears of all objects first, even if there are none, and then of changes. What it is given is its own.
-	Tell func(Update[T])
-	// Trouble hears why the server cannot be followed, at each attempt, and nil once it can again. It may be nil.
-	Trouble func(error)
+	// OnUpdate is called first with all objects, even if there are none, and then with each change. It may keep its argument.
+	OnUpdate func(Update[T])
+	// OnError, if set, is called after each failed attempt, and with nil after recovery.
+	OnError func(error)
 
-	known   map[kubernetes.Key]string // the version of each object that Tell has heard of
-	version string                    // of the last event or list; none: all have to be listed
-	failed  bool                      // Trouble has heard an error last
+	known   map[kubernetes.Key]string // the version of each object passed to OnUpdate
+	version string                    // of the last event or list; empty if a new list is needed
+	failed  bool                      // the last attempt failed
 }
 
-// Run follows until the context ends.
+// Run follows the objects until ctx ends.
 func (f *Feed[T]) Run(ctx context.Context) {
 	wait := retryFirst
 	for ctx.Err() == nil {
@@ -60,12 +60,12 @@ func (f *Feed[T]) Run(ctx context.Context) {
 			wait = retryFirst
 		}
 		if err == nil && time.Since(since) > retryLast {
-			continue // a watch that ended as watches do
+			continue // the watch ended normally
 		}
 		if err != nil {
-			f.trouble(err)
+			f.report(err)
 		}
-		pause := wait/2 + rand.N(wait) // so that a cluster's nodes do not come back all at once
+		pause := wait/2 + rand.N(wait) // jitter, so that a cluster's nodes do not all retry at once
 		pause = max(pause, retryAfter(err))
 		wait = min(2*wait, retryLast)
 		select {
@@ -75,28 +75,28 @@ func (f *Feed[T]) Run(ctx context.Context) {
 	}
 }
 
-func (f *Feed[T]) trouble(err error) {
-	if f.Trouble != nil && (err != nil || f.failed) {
-		f.Trouble(err)
+func (f *Feed[T]) report(err error) {
+	if f.OnError != nil && (err != nil || f.failed) {
+		f.OnError(err)
 	}
 	f.failed = err != nil
 }
 
-// follow lists the objects if it has to, and watches until that ends.
+// follow lists the objects if necessary, and then watches until the watch ends.
 func (f *Feed[T]) follow(ctx context.Context) error {
 	if f.version == "" {
 		if err := f.list(ctx); err != nil {
 			return fmt.Errorf("kubernetes: list %s: %w", f.Path, err)
 		}
-		f.trouble(nil)
+		f.report(nil)
 	}
 	err := f.watch(ctx)
 	if s := (*StatusError)(nil); errors.As(err, &s) {
 		switch s.Code {
-		case http.StatusGone: // as happens to who was away for some minutes
+		case http.StatusGone: // normal after some minutes without a connection
 			f.version = ""
 			return nil
-		case http.StatusBadRequest, http.StatusGatewayTimeout: // the server's history is another one, and does not reach our version
+		case http.StatusBadRequest, http.StatusGatewayTimeout: // the server has another history, which does not reach f.version
 			f.version = ""
 		}
 	}
@@ -117,9 +117,9 @@ func (f *Feed[T]) query() url.Values {
 	return q
 }
 
-// list fetches all objects, page by page, and tells what differs from what is known.
+// list fetches all objects page by page and reports the differences from the known ones.
 func (f *Feed[T]) list(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 4*answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, 4*headerTimeout)
 	defer cancel()
 	q := f.query()
 	q.Set("limit", strconv.Itoa(pageSize))
@@ -130,7 +130,7 @@ func (f *Feed[T]) list(ctx context.Context) error {
 			Items    []T
 		}
 		body, err := f.Client.open(ctx, http.MethodGet, f.Path, q, "", nil)
-		if Is(err, http.StatusGone) && q.Has("continue") { // changes came faster than we read pages
+		if Is(err, http.StatusGone) && q.Has("continue") { // the snapshot expired between pages: list without pages
 			q.Del("continue")
 			q.Del("limit")
 			all = nil
@@ -139,7 +139,7 @@ func (f *Feed[T]) list(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = json.NewDecoder(io.LimitReader(body, maxAnswer)).Decode(&page)
+		err = json.NewDecoder(io.LimitReader(body, maxResponse)).Decode(&page)
 		_ = body.Close()
 		if err != nil {
 			return err
@@ -178,11 +178,11 @@ func (f *Feed[T]) replace(all []T) {
 	}
 	f.known = known
 	if first || len(u.Put)+len(u.Gone) > 0 {
-		f.Tell(u)
+		f.OnUpdate(u)
 	}
 }
 
-// watch tells of events until the server ends them, or the connection does. An event counts once it has arrived whole.
+// watch reports events until the server or the connection ends the stream. It applies only complete events.
 func (f *Feed[T]) watch(ctx context.Context) error {
 	q := f.query()
 	q.Set("watch", "1")
@@ -194,10 +194,10 @@ func (f *Feed[T]) watch(ctx context.Context) error {
 		return err
 	}
 	defer body.Close()
-	f.trouble(nil)
+	f.report(nil)
 	limited := &io.LimitedReader{R: body}
 	for dec := json.NewDecoder(limited); ; {
-		limited.N = maxAnswer
+		limited.N = maxResponse
 		var event struct {
 			Type   string
 			Object json.RawMessage
@@ -232,11 +232,11 @@ func (f *Feed[T]) event(kind string, object json.RawMessage) error {
 	switch kind {
 	case "ADDED", "MODIFIED":
 		f.known[m.Key()] = m.ResourceVersion
-		f.Tell(Update[T]{Put: []T{obj}})
+		f.OnUpdate(Update[T]{Put: []T{obj}})
 	case "DELETED":
 		delete(f.known, m.Key())
-		f.Tell(Update[T]{Gone: []kubernetes.Key{m.Key()}})
+		f.OnUpdate(Update[T]{Gone: []kubernetes.Key{m.Key()}})
 	}
-	f.version = m.ResourceVersion // a bookmark has nothing else
+	f.version = m.ResourceVersion // a bookmark carries only this
 	return nil
 }

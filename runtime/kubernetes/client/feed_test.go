@@ -16,17 +16,17 @@ import (
 	"weave.example/weave/runtime/kubernetes/fakeapi"
 )
 
-const patience = 20 * time.Second
+const timeout = 20 * time.Second
 
 type podUpdate = client.Update[*kubernetes.Pod]
 
-// followed is a feed of pods with what it says.
+// followed is a feed of pods with its updates and errors.
 type followed struct {
 	t       *testing.T
 	api     *fakeapi.Server
 	updates chan podUpdate
 	trouble chan error
-	now     map[string]string // name to the value of the label "v", as a listener knows it
+	now     map[string]string // the label "v" by pod name, according to the updates
 }
 
 func follow(t *testing.T, api *fakeapi.Server) *followed {
@@ -40,8 +40,8 @@ func follow(t *testing.T, api *fakeapi.Server) *followed {
 	f := &followed{t, api, make(chan podUpdate, 100), make(chan error, 1000), map[string]string{}}
 	feed := client.Feed[*kubernetes.Pod]{
 		Client: c, Path: "/api/v1/pods",
-		Tell:    func(u podUpdate) { f.updates <- u },
-		Trouble: func(err error) { f.trouble <- err },
+		OnUpdate: func(u podUpdate) { f.updates <- u },
+		OnError:  func(err error) { f.trouble <- err },
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -56,7 +56,7 @@ func (f *followed) put(name, v string) {
 	f.api.Put(podPath(name), kubernetes.Pod{Meta: kubernetes.Meta{Labels: map[string]string{"v": v}}})
 }
 
-// next is the next update.
+// next waits for the next update.
 func (f *followed) next() podUpdate {
 	f.t.Helper()
 	select {
@@ -68,7 +68,7 @@ func (f *followed) next() podUpdate {
 			delete(f.now, k.Name)
 		}
 		return u
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		f.t.Fatal("nothing is told")
 		return podUpdate{}
 	}
@@ -89,7 +89,7 @@ func (f *followed) wantTrouble(part string) {
 			if part == "" && err == nil || part != "" && err != nil && strings.Contains(err.Error(), part) {
 				return
 			}
-		case <-time.After(patience):
+		case <-time.After(timeout):
 			f.t.Fatalf("no trouble with %q", part)
 		}
 	}
@@ -124,10 +124,10 @@ func TestFeedReadsPages(t *testing.T) {
 	}
 }
 
-// A connection that is cut within an event costs nothing: neither that event nor a later one, and nothing comes twice.
+// If the connection is cut within an event, no event is lost or duplicated.
 func TestFeedGoesOnAfterCut(t *testing.T) {
 	f := follow(t, fakeapi.New())
-	f.next() // what comes after the list comes by the watch
+	f.next() // the list; later updates come from the watch
 	f.put("a", "1")
 	f.want("map[a:1]")
 	f.api.Asked()
@@ -153,7 +153,7 @@ func TestFeedGoesOnAfterCut(t *testing.T) {
 	}
 }
 
-// After 410 Gone only what differs is told.
+// After 410 Gone only the differences are reported.
 func TestFeedListsAnewWhenHistoryIsGone(t *testing.T) {
 	f := follow(t, fakeapi.New())
 	f.next()
@@ -175,14 +175,14 @@ func TestFeedListsAnewWhenHistoryIsGone(t *testing.T) {
 	f.want("map[a:1 b:2 d:1]")
 }
 
-// Bookmarks move the version on, so that a quiet feed does not fall out of the history.
+// Bookmarks advance the version, so that the version of a quiet feed does not expire.
 func TestFeedUsesBookmarks(t *testing.T) {
 	f := follow(t, fakeapi.New())
 	f.next()
 	f.api.Put("/api/v1/namespaces/default/secrets/s", kubernetes.Secret{})
 	f.put("a", "1")
 	f.want("map[a:1]")
-	f.api.Put("/api/v1/namespaces/default/secrets/s", kubernetes.Secret{}) // the watch hears of it by a bookmark
+	f.api.Put("/api/v1/namespaces/default/secrets/s", kubernetes.Secret{}) // the watch sees only a bookmark
 	f.api.Asked()
 	f.api.Cut()
 	f.wantTrouble("EOF")
@@ -195,7 +195,7 @@ func TestFeedUsesBookmarks(t *testing.T) {
 	}
 }
 
-// What is no API server is an error that comes again and again, ever more seldom.
+// A server that is not an API server causes repeated errors, with growing pauses.
 func TestFeedBacksOff(t *testing.T) {
 	var asked atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -212,8 +212,8 @@ func TestFeedBacksOff(t *testing.T) {
 	var last error
 	feed := client.Feed[*kubernetes.Pod]{
 		Client: c, Path: "/api/v1/pods",
-		Tell:    func(podUpdate) { t.Error("it tells something") },
-		Trouble: func(err error) { last = err },
+		OnUpdate: func(podUpdate) { t.Error("it tells something") },
+		OnError:  func(err error) { last = err },
 	}
 	feed.Run(ctx)
 	if n := asked.Load(); n < 2 || n > 6 {

@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// kubeconfig is the part of the file that is used.
+// kubeconfig holds the fields of the file that weave uses.
 // See https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/.
 type kubeconfig struct {
 	Current  string `json:"current-context"`
@@ -35,7 +35,7 @@ type kubeconfig struct {
 	}
 }
 
-// credentials are those of one user.
+// credentials holds the credentials of one user.
 type credentials struct {
 	Token     string
 	TokenFile string
@@ -122,7 +122,7 @@ func (k *kubeconfig) config(dir string) (Config, error) {
 		return filepath.Join(dir, name)
 	}
 	var errs []error
-	// Data in the file itself counts before the name of another file, as kubectl has it.
+	// Inline data takes precedence over a file name, as in kubectl.
 	read := func(data []byte, name string) (content []byte, file string) {
 		if len(data) > 0 || name == "" {
 			return data, ""

@@ -10,10 +10,10 @@ import (
 
 const (
 	maxPause    = 600 // seconds: a wrong Retry-After must not stop a node for days
-	maxAttempts = 5   // of a single request that the server throttles
+	maxAttempts = 5   // for a request that the server throttles
 )
 
-// parseRetryAfter returns the seconds that an answer asks us to wait (RFC 9110, section 10.2.3), or 0.
+// parseRetryAfter returns the seconds in a Retry-After header (RFC 9110, section 10.2.3), or 0.
 func parseRetryAfter(h http.Header) int {
 	text := h.Get("Retry-After")
 	if seconds, err := strconv.Atoi(text); err == nil {
@@ -30,7 +30,7 @@ func parseRetryAfter(h http.Header) int {
 	return int(until.Sub(now) / time.Second)
 }
 
-// retryAfter returns the pause that a refusal asks for, or 0.
+// retryAfter returns the pause that an error response asks for, or 0.
 func retryAfter(err error) time.Duration {
 	if s := (*StatusError)(nil); errors.As(err, &s) {
 		return time.Duration(min(max(s.Details.RetryAfter, 0), maxPause)) * time.Second
@@ -38,7 +38,7 @@ func retryAfter(err error) time.Duration {
 	return 0
 }
 
-// beginPause holds single requests back for as long as a refusal asks.
+// beginPause delays later calls of Get and Patch for as long as an error response asks.
 func (c *Client) beginPause(why *StatusError) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,7 +47,7 @@ func (c *Client) beginPause(why *StatusError) {
 	}
 }
 
-// awaitPause waits for the end of the pause. If the context ends first, it returns the refusal that began the pause.
+// awaitPause waits until the pause is over. If ctx ends first, it returns the error that began the pause.
 func (c *Client) awaitPause(ctx context.Context) error {
 	c.mu.Lock()
 	why, left := c.refusal, time.Until(c.resume)

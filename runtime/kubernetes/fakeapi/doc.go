@@ -1,8 +1,7 @@
-// Package fakeapi is an API server of Kubernetes for tests: objects in memory, to be listed, watched and changed by HTTP.
+// Package fakeapi is an in-memory Kubernetes API server for tests. Its objects can be read, listed, watched and patched over HTTP.
 //
-// It knows no kinds and checks nothing that a cluster would check. What it does as one does are versions, pages, watches with bookmarks,
-// conflicts, and what goes wrong: Forget makes it answer 410 to who was away, Cut ends all connections in the middle of an event, Refuse
-// makes it answer requests with an error.
+// It knows no kinds and validates nothing. It implements versions, pages, watches with bookmarks, and conflicts. Forget, Cut and Refuse
+// inject faults.
 //
-// All methods may be called concurrently.
+// All methods are safe for concurrent use.
 package fakeapi

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// ServeHTTP answers as an API server does.
+// ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	s.asked = append(s.asked, r.Method+" "+r.URL.RequestURI())
@@ -90,7 +90,7 @@ func reply(w http.ResponseWriter, code int, o object) {
 	_ = json.NewEncoder(w).Encode(o)
 }
 
-// merge is RFC 7396. It changes neither argument.
+// merge applies a JSON merge patch (RFC 7396). It modifies neither argument.
 func merge(old, change object) object {
 	out := object{}
 	for k, v := range old {
@@ -111,7 +111,7 @@ func merge(old, change object) object {
 	return out
 }
 
-// watch sends what happens after a version, until the client goes, the time is over, or the connections are cut.
+// watch streams the events after a version until the client disconnects, the timeout passes or Cut is called.
 func (s *Server) watch(w http.ResponseWriter, r *http.Request, where location) {
 	since, _ := strconv.Atoi(r.URL.Query().Get("resourceVersion"))
 	seconds, _ := strconv.Atoi(r.URL.Query().Get("timeoutSeconds"))
@@ -124,22 +124,22 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, where location) {
 	out, send := json.NewEncoder(w), http.NewResponseController(w)
 	for first := true; ; first = false {
 		s.mu.Lock()
-		changed, news, gone := s.changed, []event(nil), since < s.oldest
+		changed, pending, gone := s.changed, []event(nil), since < s.oldest
 		for _, e := range s.events {
 			if e.version > since && where.holds(e.path) {
-				news = append(news, e)
+				pending = append(pending, e)
 			}
 		}
 		version := s.version
 		s.mu.Unlock()
-		if gone && first { // the real one says it in an event, with a good status
+		if gone && first { // a real server also reports this as an event, with status 200
 			_ = out.Encode(object{"type": "ERROR", "object": object{"kind": "Status", "code": http.StatusGone, "reason": "Expired", "message": "too old resource version"}})
 			return
 		}
-		for _, e := range news {
+		for _, e := range pending {
 			_ = out.Encode(e)
 		}
-		if len(news) == 0 && version > since && r.URL.Query().Get("allowWatchBookmarks") != "" {
+		if len(pending) == 0 && version > since && r.URL.Query().Get("allowWatchBookmarks") != "" {
 			_ = out.Encode(object{"type": "BOOKMARK", "object": object{"metadata": object{"resourceVersion": fmt.Sprint(version)}}})
 		}
 		since = max(since, version)

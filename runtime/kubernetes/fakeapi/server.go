@@ -10,15 +10,15 @@ import (
 	"sync"
 )
 
-// Server is an http.Handler.
+// Server is the fake API server. It implements http.Handler.
 type Server struct {
 	mu      sync.Mutex
 	version int
 	objects map[string]object // by path
-	events  []event           // later than oldest
-	oldest  int               // versions before it are forgotten
+	events  []event           // all events after oldest
+	oldest  int               // earlier versions have expired
 	changed chan struct{}     // closed at the next change
-	refuse  int               // status of all answers; 0: none is refused
+	refuse  int               // status of all responses, or 0 for normal service
 	cut     chan struct{}     // closed when connections are cut
 	asked   []string
 }
@@ -32,12 +32,12 @@ type event struct {
 	path    string
 }
 
-// New has no objects.
+// New returns a server without objects.
 func New() *Server {
 	return &Server{version: 1, objects: map[string]object{}, changed: make(chan struct{}), cut: make(chan struct{})}
 }
 
-// Put creates an object or replaces it. path is its own, with its name; value is anything that is JSON afterwards.
+// Put creates or replaces the object at path, which ends in the object's name. value is encoded as JSON.
 func (s *Server) Put(path string, value any) {
 	text, err := json.Marshal(value)
 	var o object
@@ -52,14 +52,14 @@ func (s *Server) Put(path string, value any) {
 	s.put(path, o)
 }
 
-// Delete removes an object, if it is there.
+// Delete removes an object, if it exists.
 func (s *Server) Delete(path string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.remove(path)
 }
 
-// Forget drops the history: whoever watches from an earlier version is told to list anew.
+// Forget drops the history. A watch that starts from an earlier version gets status 410.
 func (s *Server) Forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -67,7 +67,7 @@ func (s *Server) Forget() {
 	s.events, s.oldest = nil, s.version
 }
 
-// Cut ends all watches without a word, in the middle of an event.
+// Cut aborts all watches in the middle of an event.
 func (s *Server) Cut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,14 +75,14 @@ func (s *Server) Cut() {
 	s.cut = make(chan struct{})
 }
 
-// Refuse answers all requests with an HTTP status from now on; 0 ends that. Watches that are there go on.
+// Refuse makes all later requests fail with an HTTP status; 0 restores service. Open watches continue.
 func (s *Server) Refuse(status int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refuse = status
 }
 
-// Asked lists the requests since the last call: method, path and query.
+// Asked returns the method, path and query of each request since the last call.
 func (s *Server) Asked() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +91,7 @@ func (s *Server) Asked() []string {
 	return asked
 }
 
-// put gives an object its version, and its name and namespace by the path. The lock is held.
+// put stores an object with a new version, and with the name and namespace from path. s.mu must be held.
 func (s *Server) put(path string, o object) {
 	kind := "ADDED"
 	if _, there := s.objects[path]; there {
@@ -111,7 +111,7 @@ func (s *Server) put(path string, o object) {
 	o = maps.Clone(o)
 	o["metadata"] = meta
 	s.objects[path] = o
-	s.tell(event{kind, o, s.version, path})
+	s.publish(event{kind, o, s.version, path})
 }
 
 func (s *Server) remove(path string) {
@@ -125,19 +125,19 @@ func (s *Server) remove(path string) {
 	meta := maps.Clone(o["metadata"].(object))
 	meta["resourceVersion"] = fmt.Sprint(s.version)
 	o["metadata"] = meta
-	s.tell(event{"DELETED", o, s.version, path})
+	s.publish(event{"DELETED", o, s.version, path})
 }
 
-func (s *Server) tell(e event) {
+func (s *Server) publish(e event) {
 	s.events = append(s.events, e)
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// location is what a path of the API says.
+// location is a parsed API path.
 type location struct{ group, namespace, resource, name string }
 
-// parsePath reads /api/v1/pods, /apis/GROUP/VERSION/namespaces/NAMESPACE/RESOURCE/NAME and what is between them.
+// parsePath parses paths from /api/v1/pods to /apis/GROUP/VERSION/namespaces/NAMESPACE/RESOURCE/NAME.
 func parsePath(path string) location {
 	parts := strings.Split(strings.Trim(path, "/"), "/")
 	n := 2
@@ -159,13 +159,13 @@ func parsePath(path string) location {
 	return l
 }
 
-// holds tells whether the object at a path is of this collection.
+// holds reports whether the object at path belongs to the collection l.
 func (l location) holds(path string) bool {
 	o := parsePath(path)
 	return o.group == l.group && o.resource == l.resource && (l.namespace == "" || l.namespace == o.namespace)
 }
 
-// list is a page of a collection. The place to go on is the number of objects before it. The lock is held.
+// list returns a page of a collection. The continue token is the offset of the next page. s.mu must be held.
 func (s *Server) list(l location, begin, limit int) object {
 	paths := slices.Sorted(maps.Keys(s.objects))
 	paths = slices.DeleteFunc(paths, func(p string) bool { return !l.holds(p) })

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// oracle is what the API's documentation says of network policies, word by word, and as slow as that.
+// oracle is a slow, literal implementation of the documentation of network policies.
 // See https://kubernetes.io/docs/concepts/services-networking/network-policies/.
 type oracle struct {
 	namespaces []*kubernetes.Namespace
@@ -59,7 +59,7 @@ func (o *oracle) peer(p *kubernetes.PolicyPeer, policy *kubernetes.NetworkPolicy
 	return p.PodSelector == nil || o.selects(p.PodSelector, e.Pod.Labels)
 }
 
-// port tells whether a port of the receiver is meant.
+// port reports whether p matches a service of the receiver.
 func port(p *kubernetes.PolicyPort, to *policytest.End, s policytest.Service) bool {
 	if proto := p.Protocol; proto != s.Protocol && (proto != "" || s.Protocol != "TCP") {
 		return false
@@ -118,7 +118,7 @@ func (o *oracle) allowed(from, to *policytest.End, family int, s policytest.Serv
 	return o.side(netpolicy.Egress, from, to, to, to.Addrs[family], s) && o.side(netpolicy.Ingress, to, from, to, from.Addrs[family], s)
 }
 
-// cluster is what its nodes make of it.
+// cluster holds the core of each node.
 type cluster map[string]*netpolicy.Core
 
 func newCluster() cluster {
@@ -140,7 +140,7 @@ var protos = map[string]uint8{"TCP": 6, "UDP": 17, "SCTP": 132}
 
 func (c cluster) allowed(from, to *policytest.End, family int, s policytest.Service) bool {
 	pass := func(d netpolicy.Direction, node string) bool {
-		if node == "" || from.Node == to.Node && (!isPod(from) || !isPod(to)) { // the host's own packets are not judged
+		if node == "" || from.Node == to.Node && (!isPod(from) || !isPod(to)) { // a host's own packets are not filtered
 			return true
 		}
 		side := c[node].Side(d)
@@ -149,7 +149,7 @@ func (c cluster) allowed(from, to *policytest.End, family int, s policytest.Serv
 	return pass(netpolicy.Egress, from.Node) && pass(netpolicy.Ingress, to.Node)
 }
 
-// Each case is tried with the cluster as the cases before have left it: who may what does not depend on what was.
+// Each case runs on the cores that the earlier cases used, because the result must not depend on history.
 func TestCases(t *testing.T) {
 	c, ends := newCluster(), policytest.Ends()
 	var before []kubernetes.Key

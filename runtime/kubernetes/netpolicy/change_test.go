@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// listener is who enforces: it knows documents and members by effects alone.
+// listener is a fake enforcer. It learns documents and members from effects alone.
 type listener struct {
 	side    netpolicy.Side
 	members []map[netip.Addr]bool
@@ -46,7 +46,7 @@ func (l *listener) follow(t *rapid.T, e netpolicy.Effect, now netpolicy.Side) {
 	}
 }
 
-// However a cluster came to be as it is, its rules and who is meant by them are those of a cluster that was always so.
+// After any sequence of changes, the rules and their members equal those of a core that got only the final objects.
 func TestChangesLeadWhereObjectsDo(t *testing.T) {
 	cases := policytest.Cases()
 	rapid.Check(t, func(t *rapid.T) {
@@ -126,10 +126,10 @@ func ruleTexts(d *filter.Document) []string {
 	return out
 }
 
-// A pod has the addresses that it was given until the cluster knows of it or of another by its name.
+// A pod keeps its attached addresses until it is deleted or replaced by a pod of the same name.
 func TestAttachedPodsCount(t *testing.T) {
 	c := newCluster()["node1"]
-	policy := policytest.Cases()[6].Policies // nobody reaches x/a
+	policy := policytest.Cases()[6].Policies // denies all ingress to x/a
 	c.Step(netpolicy.Input{Policies: policy})
 	key := kubernetes.Key{Namespace: "x", Name: "a"}
 	old, fresh := netip.MustParseAddr("10.32.0.1"), netip.MustParseAddr("10.32.0.77")

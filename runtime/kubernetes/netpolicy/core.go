@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// Direction is one that policies are about.
+// Direction is the direction of traffic, as seen from a pod.
 type Direction int
 
 // Directions.
@@ -22,10 +22,10 @@ const (
 
 func (d Direction) String() string { return [...]string{"ingress", "egress"}[d] }
 
-// Directions lists both.
+// Directions lists both directions.
 var Directions = []Direction{Ingress, Egress}
 
-// Input is what has changed. Objects belong to the core then.
+// Input holds changes of the cluster. The core takes ownership of the objects.
 type Input struct {
 	Pods       []*kubernetes.Pod
 	Namespaces []*kubernetes.Namespace
@@ -33,30 +33,31 @@ type Input struct {
 
 	GonePods, GoneNamespaces, GonePolicies []kubernetes.Key
 
-	// Attached are pods of this node with the addresses that they were given just now. The cluster hears of them later. They count until the pod goes.
+	// Attached holds addresses just assigned to pods of this node, which the cluster learns only later. They stay valid until the pod is
+	// deleted.
 	Attached map[kubernetes.Key][]netip.Addr
 }
 
-// Effects are what follows for each direction.
+// Effects holds the effect for each direction.
 type Effects [2]Effect
 
-// Effect is another document with other members, or changes of members.
+// Effect is either a new document with new members (Anew) or a list of changes to the members.
 type Effect struct {
 	Anew    bool
 	Changes []filter.Change
 }
 
-// Side is the policy of one direction. Both are nil as long as no policy selects a pod of this node.
+// Side is the policy of one direction. Document and Members are nil while no policy selects a pod of this node.
 type Side struct {
 	Document *filter.Document
 	Members  *filter.Members
-	Selected int                // the operand of the pods here that policies select
-	Reasons  [][]kubernetes.Key // of each rule the policies that ask for it; of the last, which denies, those that select pods
+	Selected int                // index of the operand for the local pods that policies select
+	Reasons  [][]kubernetes.Key // per rule, the policies that it stems from; for the final deny rule, all that select local pods
 
-	content string // the same for the same document
+	content string // equal for equal documents
 }
 
-// Core is what one node knows. It has one user at a time.
+// Core is one node's view of the cluster. It is not safe for concurrent use.
 type Core struct {
 	node       string
 	namespaces map[string]map[string]string // labels by name
@@ -64,11 +65,11 @@ type Core struct {
 	byNS       map[string]map[kubernetes.Key]*pod
 	policies   map[string]map[string]*kubernetes.NetworkPolicy // by namespace and name
 	attached   map[kubernetes.Key][]netip.Addr
-	numbers    map[string]map[uint16]int // of named ports, with how many pods have them
+	numbers    map[string]map[uint16]int // per named port, how many pods use each number
 	sides      [2]Side
 }
 
-// pod is what a policy may ask of one.
+// pod holds the properties of a pod that policies can match.
 type pod struct {
 	key    kubernetes.Key
 	uid    string
@@ -79,18 +80,18 @@ type pod struct {
 	ended  bool
 }
 
-// Labels that no user's begin like.
+// Synthetic labels. A user's label cannot begin with a colon.
 const (
-	labelNamespace = ":namespace"  // its name
-	labelOfSpace   = ":namespace:" // and its labels
+	labelNamespace = ":namespace"  // the namespace's name
+	labelOfSpace   = ":namespace:" // prefix of the namespace's labels
 	labelNode      = ":node"
 	labelPort      = ":port:"
 )
 
-// annotationMirror is on what the cluster shows of a pod that a kubelet has from a file: the id by which its node knows it.
+// annotationMirror marks the API's mirror of a static pod. Its value is the UID by which the node knows the pod.
 const annotationMirror = "kubernetes.io/config.mirror"
 
-// New knows of nothing yet. node is the name of the one that this is.
+// New returns an empty Core for the node with this name.
 func New(node string) *Core {
 	return &Core{
 		node: node, namespaces: map[string]map[string]string{}, pods: map[kubernetes.Key]*pod{}, byNS: map[string]map[kubernetes.Key]*pod{},
@@ -98,19 +99,19 @@ func New(node string) *Core {
 	}
 }
 
-// Side is what holds for a direction now.
+// Side returns the current policy of a direction.
 func (c *Core) Side(d Direction) Side { return c.sides[d] }
 
-// Knows tells whether a pod is known, as the cluster has to say what its labels are. uid may be empty: any of that name.
+// Knows reports whether the cluster has reported a pod, and thereby its labels. An empty uid matches any pod of that name.
 func (c *Core) Knows(k kubernetes.Key, uid string) bool {
 	p := c.pods[k]
 	return p != nil && (uid == "" || p.uid == uid)
 }
 
-// Step follows changes.
+// Step applies changes and returns their effects.
 func (c *Core) Step(in Input) Effects {
 	touched := map[kubernetes.Key]bool{}
-	rules := c.putPolicies(in) // whether there may be other rules
+	rules := c.putPolicies(in) // whether the rules may have changed
 	for _, ns := range in.Namespaces {
 		c.putNamespace(ns.Name, ns.Labels, touched)
 	}
@@ -141,7 +142,7 @@ func (c *Core) Step(in Input) Effects {
 		}
 		if m := c.sides[d].Members; m != nil {
 			for k := range touched {
-				fx[d].Changes = append(fx[d].Changes, c.tell(m, k)...)
+				fx[d].Changes = append(fx[d].Changes, c.updateMember(m, k)...)
 			}
 		}
 	}
@@ -173,13 +174,13 @@ func (c *Core) putNamespace(name string, labels map[string]string, touched map[k
 	}
 }
 
-// read takes from a pod what counts. One in the node's own network is nobody that a policy selects.
+// read extracts the properties of a pod. It returns nil for a pod in the host's network, which policies never select.
 func (c *Core) read(p *kubernetes.Pod) *pod {
 	if p.Spec.HostNetwork {
 		return nil
 	}
 	out := &pod{key: p.Key(), uid: cmp.Or(p.Annotations[annotationMirror], p.UID), here: p.Spec.NodeName == c.node, labels: p.Labels, ports: map[string]uint16{}}
-	out.ended = p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" // others may have its addresses
+	out.ended = p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" // its addresses may have been reassigned
 	ips := p.Status.PodIPs
 	if len(ips) == 0 && p.Status.PodIP != "" {
 		ips = []kubernetes.PodIP{{IP: p.Status.PodIP}}
@@ -213,10 +214,11 @@ func portLabel(protocol, name string) string {
 	return labelPort + protocol + ":" + name
 }
 
-// putPod replaces a pod, and tells whether other rules may follow: another policy may select a pod here, or a name stand for another port.
+// putPod replaces a pod; nil deletes it. It reports whether the rules may have changed, because other policies may select a local pod or a
+// named port may have other numbers.
 func (c *Core) putPod(k kubernetes.Key, now *pod) (rules bool) {
 	was := c.pods[k]
-	if now == nil || was != nil && was.uid != now.uid { // of one by the same name
+	if now == nil || was != nil && was.uid != now.uid { // deleted, or replaced by a pod of the same name
 		delete(c.attached, k)
 	}
 	if now == nil {
@@ -257,26 +259,26 @@ func (c *Core) putPod(k kubernetes.Key, now *pod) (rules bool) {
 	return rules
 }
 
-// fill makes members for a new document.
+// fill computes the members of a new document.
 func (c *Core) fill(s *Side) {
 	if s.Document == nil {
 		return
 	}
 	s.Members = filter.NewMembers(s.Document)
 	for k := range c.pods {
-		c.tell(s.Members, k)
+		c.updateMember(s.Members, k)
 	}
 }
 
-// tell has members know a pod as it is.
-func (c *Core) tell(m *filter.Members, k kubernetes.Key) []filter.Change {
+// updateMember brings a pod's entry in m up to date.
+func (c *Core) updateMember(m *filter.Members, k kubernetes.Key) []filter.Change {
 	if e := c.endpoint(k); len(e.Addrs) > 0 {
 		return m.Put(e)
 	}
 	return m.Remove(k.String())
 }
 
-// endpoint is a pod as package filter knows it; without addresses it is none.
+// endpoint converts a pod for package filter. The result has no addresses if the pod is unknown or has ended.
 func (c *Core) endpoint(k kubernetes.Key) filter.Endpoint {
 	e := filter.Endpoint{ID: k.String()}
 	p := c.pods[k]
@@ -292,7 +294,7 @@ func (c *Core) endpoint(k kubernetes.Key) filter.Endpoint {
 	return e
 }
 
-// labels are a pod's own, and what else a policy may ask for.
+// labels returns a pod's own labels and the synthetic ones.
 func (c *Core) labels(p *pod) map[string]string {
 	space := c.namespaces[p.key.Namespace]
 	out := make(map[string]string, len(p.labels)+len(space)+len(p.ports)+2)

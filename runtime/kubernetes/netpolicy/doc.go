@@ -1,28 +1,24 @@
-// Package netpolicy says in terms of weave's own policies what network policies of a cluster ask for. It is a pure core: no socket, clock,
+// Package netpolicy translates a cluster's network policies into policies of package filter. It is a pure core: it uses no socket, clock,
 // file or goroutine.
 //
-// # Nouns
-//
-//   - A Core knows the cluster's pods, namespaces and network policies. Step tells it of changes.
-//   - A Side is one of two policies of package filter: what this node's pods may send (Egress), and what they may receive (Ingress). A packet
-//     has to pass both, and whatever else holds for the network.
+// A Core holds the cluster's pods, namespaces and network policies. It keeps two Sides: one for what this node's pods may send (Egress)
+// and one for what they may receive (Ingress). A packet must pass both, and also the network's own policy. Step applies changes and
+// reports, per side, either a new document or changes to the members of the current one.
 //
 // # Translation
 //
-// A node holds its own pods to their policies, as it is the one that hears first of their labels and addresses. So of the thousands of
-// policies in a cluster only those that select a pod here become rules:
+// Each node enforces the policies of its own pods, because it is the first to learn their labels and addresses. Of a cluster's thousands
+// of policies, only those that select a local pod become rules. For ingress these are:
 //
-//	allow PEERS -> PODS protocol ports     each rule of each policy, for the pods here that the policy selects
-//	deny  *     -> selected                pods here that any policy of this direction selects
+//	allow PEERS -> PODS protocol ports     for each rule of each policy; PODS are the local pods that the policy selects
+//	deny  *     -> selected                the local pods that any policy of this direction selects
 //	default allow
 //
-// and the other way round for what pods send. Who is meant are endpoints of package filter, one for each pod with addresses of its own. They have the
-// pod's labels and more, beginning with a colon, which no label of a user does: the namespace's name and labels, the node, and the number of
-// each named port. A named port becomes a rule for each number that pods have for it.
+// For egress, source and destination are swapped.
 //
-// Step tells whether there is another document, or only other members of the one there was.
+// Each pod with its own addresses becomes a filter.Endpoint. Besides the pod's labels it has synthetic ones for the namespace's name and
+// labels, the node, and the number of each named port. These begin with a colon, which a user's label cannot. A named port becomes one
+// rule for each number that pods use for it.
 //
-// # What does not belong here
-//
-// Where objects come from (runtime/kubernetes/client), who enforces documents (runtime/netlink), and when.
+// Package client fetches the objects. Package podpolicies decides when to enforce the documents.
 package netpolicy

@@ -8,15 +8,15 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// Verdict is what policies say of one direction of a connection.
+// Verdict is the policies' decision on one direction of a connection.
 type Verdict struct {
 	Direction Direction
-	Pod       kubernetes.Key // who sends, or receives
+	Pod       kubernetes.Key // the sender or the receiver
 	Allowed   bool
-	Policies  []kubernetes.Key // that allow it; if it is denied, those that select the pod. None: no policy selects it
+	Policies  []kubernetes.Key // those that allow the connection or, if it is denied, those that select the pod; empty if none selects it
 }
 
-// Explain tells what the policies of a pod on any node say of a connection.
+// Explain returns the verdict of a pod's policies on a connection. The pod may be on any node.
 func (c *Core) Explain(d Direction, k kubernetes.Key, from, to netip.Addr, proto uint8, port uint16) Verdict {
 	v := Verdict{Direction: d, Pod: k, Allowed: true}
 	p := c.pods[k]
@@ -34,15 +34,15 @@ func (c *Core) Explain(d Direction, k kubernetes.Key, from, to netip.Addr, proto
 			m.Put(e)
 		}
 	}
-	said := m.Explain(from, to, proto, port)
-	if said.Rule < 0 {
+	verdict := m.Explain(from, to, proto, port)
+	if verdict.Rule < 0 {
 		return v
 	}
-	v.Allowed, v.Policies = said.Action == filter.Allow, side.Reasons[said.Rule]
+	v.Allowed, v.Policies = verdict.Action == filter.Allow, side.Reasons[verdict.Rule]
 	return v
 }
 
-// Holder finds the pod that has an address.
+// Holder returns the pod that has an address.
 func (c *Core) Holder(a netip.Addr) (k kubernetes.Key, ok bool) {
 	for k := range c.pods {
 		if slices.Contains(c.endpoint(k).Addrs, a) {
@@ -52,5 +52,5 @@ func (c *Core) Holder(a netip.Addr) (k kubernetes.Key, ok bool) {
 	return k, false
 }
 
-// Addresses are those of a pod.
+// Addresses returns the addresses of a pod.
 func (c *Core) Addresses(k kubernetes.Key) []netip.Addr { return c.endpoint(k).Addrs }

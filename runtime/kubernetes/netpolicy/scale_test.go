@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
 )
 
-// largeCluster is as a node knows it, which has 100 of the pods or all.
+// largeCluster returns the core of a node that runs 100 of the large cluster's pods, or all of them.
 func largeCluster(node string, all bool) *netpolicy.Core {
 	where := ""
 	if all {
@@ -24,7 +24,7 @@ func largeCluster(node string, all bool) *netpolicy.Core {
 	return c
 }
 
-// changes are what happens in a cluster, each to one object.
+// changes lists typical changes, each to one object.
 var changes = map[string]func(round int) netpolicy.Input{
 	"policy": func(round int) netpolicy.Input {
 		return netpolicy.Input{Policies: []*kubernetes.NetworkPolicy{policytest.LargePolicy(3, 0, 1000+round)}}
@@ -39,8 +39,7 @@ var changes = map[string]func(round int) netpolicy.Input{
 	},
 }
 
-// A change of one object is worked out in a fraction of the 200 ms that it may take until it holds, and all that is known of a large cluster
-// fits a small node.
+// Processing one change takes a fraction of the 200 ms allowed for enforcing it, and a large cluster's state fits on a small node.
 func TestLargeCluster(t *testing.T) {
 	heap := func() int {
 		var m runtime.MemStats
@@ -57,7 +56,7 @@ func TestLargeCluster(t *testing.T) {
 			t.Logf("%s: %d MB, %d and %d rules", node, size, len(c.Side(netpolicy.Ingress).Document.Rules), len(c.Side(netpolicy.Egress).Document.Rules))
 		}
 		for name, change := range changes {
-			fastest := time.Hour // of a machine that does other things, too
+			fastest := time.Hour // use the fastest run, because the machine may be busy
 			for round := range 5 {
 				in, began := change(round), time.Now()
 				c.Step(in)

@@ -13,21 +13,21 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// translator makes the document of one direction.
+// translator builds the document of one direction.
 type translator struct {
 	*Core
 	direction Direction
-	only      *pod // whose policies count; nil: those of all pods here
+	only      *pod // the pod whose policies are translated; nil means all local pods
 	doc       filter.Document
 	operands  map[string]int
 	rules     map[string]int
 	reasons   [][]kubernetes.Key
 }
 
-// everybody is the text of an operand that all are in.
+// everybody is the text of the operand that matches everything.
 const everybody = "*"
 
-// translate makes the document of a direction, without members. There is none if no policy selects a pod here.
+// translate builds the document of a direction, without members. It returns the zero Side if no policy selects a local pod.
 func (c *Core) translate(d Direction) Side {
 	return (&translator{Core: c, direction: d, operands: map[string]int{}, rules: map[string]int{}}).side()
 }
@@ -35,14 +35,14 @@ func (c *Core) translate(d Direction) Side {
 func (t *translator) side() Side {
 	c, d := t.Core, t.direction
 	t.doc.Default = filter.Allow
-	t.doc.Hosts = t.operand(filter.Operand{Text: "hosts"}) // nobody: DHCP has nothing to do with pods
+	t.doc.Hosts = t.operand(filter.Operand{Text: "hosts"}) // empty: pods do not use DHCP
 	var selected []filter.Term
 	var names []string
 	var policies []kubernetes.Key
 	for _, space := range slices.Sorted(maps.Keys(c.policies)) {
 		for _, name := range slices.Sorted(maps.Keys(c.policies[space])) {
 			p := c.policies[space][name]
-			if !about(p, d) {
+			if !appliesTo(p, d) {
 				continue
 			}
 			subject, text := t.subject(p)
@@ -73,15 +73,15 @@ func (t *translator) side() Side {
 	return s
 }
 
-// about tells whether a policy has a direction. One that does not say is about what pods receive, and about what they send if it has rules for that.
-func about(p *kubernetes.NetworkPolicy, d Direction) bool {
+// appliesTo reports whether a policy covers a direction. Without policyTypes it covers ingress, and egress if it has egress rules.
+func appliesTo(p *kubernetes.NetworkPolicy, d Direction) bool {
 	if len(p.Spec.PolicyTypes) == 0 {
 		return d == Ingress || len(p.Spec.Egress) > 0
 	}
 	return slices.Contains(p.Spec.PolicyTypes, [...]string{"Ingress", "Egress"}[d])
 }
 
-// subject is the pods of this node that a policy selects.
+// subject returns a term for the local pods that a policy selects, and its text.
 func (t *translator) subject(p *kubernetes.NetworkPolicy) (filter.Term, string) {
 	term := filter.Term{Labels: []filter.Label{{Key: labelNamespace, Value: p.Namespace}}}
 	require(&term, "", &p.Spec.PodSelector)
@@ -91,7 +91,7 @@ func (t *translator) subject(p *kubernetes.NetworkPolicy) (filter.Term, string) 
 	return term, "here:" + p.Namespace + "/" + describe(&p.Spec.PodSelector)
 }
 
-// selectsHere tells whether a pod of this node is selected, whether it has an address yet or not.
+// selectsHere reports whether subject matches a local pod, even one that has no address yet.
 func (t *translator) selectsHere(space string, subject *filter.Term) bool {
 	for _, p := range t.byNS[space] {
 		if (p == t.only || t.only == nil && p.here && !p.ended) && subject.Matches(&filter.Endpoint{Labels: t.labels(p)}, netip.Addr{}) {
@@ -101,7 +101,7 @@ func (t *translator) selectsHere(space string, subject *filter.Term) bool {
 	return false
 }
 
-// policy makes rules of a policy's rules.
+// policy translates the rules of a policy.
 func (t *translator) policy(p *kubernetes.NetworkPolicy, subject filter.Operand) {
 	if t.direction == Ingress {
 		for _, r := range p.Spec.Ingress {
@@ -127,7 +127,7 @@ func (t *translator) rule(p *kubernetes.NetworkPolicy, subject filter.Operand, p
 	for _, port := range ports {
 		proto, known := protocols[cmp.Or(port.Protocol, "TCP")]
 		switch {
-		case !known: // of a cluster that knows more than we do: it allows nothing
+		case !known: // a protocol of a newer Kubernetes allows nothing
 		case port.Port == nil:
 			t.add(p, from, to, filter.Rule{Protos: []uint8{proto}})
 		case port.Port.Name != "":
@@ -148,10 +148,10 @@ func (t *translator) rule(p *kubernetes.NetworkPolicy, subject filter.Operand, p
 	}
 }
 
-// protocols of ports, by their numbers (IANA).
+// protocols maps protocol names to their IANA numbers.
 var protocols = map[string]uint8{"TCP": 6, "UDP": 17, "SCTP": 132}
 
-// named allows a named port: for each number that pods have for it, to those that do. Addresses have no names for ports.
+// named adds a rule for each number that a named port has, limited to the pods that use this number. IP blocks have no named ports.
 func (t *translator) named(p *kubernetes.NetworkPolicy, from, to filter.Operand, proto uint8, label string) {
 	for _, n := range slices.Sorted(maps.Keys(t.numbers[label])) {
 		has := filter.Label{Key: label, Value: strconv.Itoa(int(n))}
@@ -169,7 +169,7 @@ func (t *translator) named(p *kubernetes.NetworkPolicy, from, to filter.Operand,
 	}
 }
 
-// add puts a rule on the document, unless it is there.
+// add appends a rule to the document, unless it is a duplicate, and records p as its source.
 func (t *translator) add(p *kubernetes.NetworkPolicy, from, to filter.Operand, r filter.Rule) {
 	r.Action, r.From, r.To = filter.Allow, t.operand(from), t.operand(to)
 	t.doc.Rules = append(t.doc.Rules, r)
@@ -186,7 +186,7 @@ func (t *translator) add(p *kubernetes.NetworkPolicy, from, to filter.Operand, r
 	t.reasons = append(t.reasons, []kubernetes.Key{p.Key()})
 }
 
-// operand enters one by its text.
+// operand returns the index of the operand with o's text, and adds o if there is none.
 func (t *translator) operand(o filter.Operand) int {
 	i, known := t.operands[o.Text]
 	if !known {
@@ -197,7 +197,7 @@ func (t *translator) operand(o filter.Operand) int {
 	return i
 }
 
-// peers is who any of a rule's peers is about; without any it is everybody.
+// peers returns an operand that matches any of a rule's peers. An empty list matches everything.
 func (t *translator) peers(space string, list []kubernetes.PolicyPeer) filter.Operand {
 	if len(list) == 0 {
 		return filter.Operand{Text: everybody, Any: true}
@@ -226,7 +226,7 @@ func (t *translator) peers(space string, list []kubernetes.PolicyPeer) filter.Op
 			pods = &kubernetes.Selector{}
 		}
 		require(&term, "", pods)
-		if term.OnlySubnets() { // every pod: they all have a namespace
+		if term.OnlySubnets() { // match every pod, since each has a namespace
 			term.Labels = []filter.Label{{Key: labelNamespace, Value: "*"}}
 		}
 		o.Terms = append(o.Terms, term)
@@ -236,7 +236,7 @@ func (t *translator) peers(space string, list []kubernetes.PolicyPeer) filter.Op
 	return o
 }
 
-// require has a term ask for what a selector does.
+// require adds a selector's conditions to a term.
 func require(t *filter.Term, prefix string, s *kubernetes.Selector) {
 	for _, k := range slices.Sorted(maps.Keys(s.MatchLabels)) {
 		t.Labels = append(t.Labels, filter.Label{Key: prefix + k, Value: s.MatchLabels[k]})
@@ -246,23 +246,23 @@ func require(t *filter.Term, prefix string, s *kubernetes.Selector) {
 		for _, v := range e.Values {
 			list = append(list, filter.Label{Key: prefix + e.Key, Value: v})
 		}
-		any := filter.Label{Key: prefix + e.Key, Value: "*"}
+		exists := filter.Label{Key: prefix + e.Key, Value: "*"}
 		switch e.Operator {
 		case "In":
 			t.Either = append(t.Either, list)
 		case "NotIn":
 			t.Without = append(t.Without, list...)
 		case "Exists":
-			t.Labels = append(t.Labels, any)
+			t.Labels = append(t.Labels, exists)
 		case "DoesNotExist":
-			t.Without = append(t.Without, any)
-		default: // the cluster knows more than we do: nobody is meant
+			t.Without = append(t.Without, exists)
+		default: // an operator of a newer Kubernetes matches nothing
 			t.Either = append(t.Either, nil)
 		}
 	}
 }
 
-// describe is a selector as rules show it.
+// describe formats a selector for the text of a rule.
 func describe(s *kubernetes.Selector) string {
 	var all []string
 	for _, k := range slices.Sorted(maps.Keys(s.MatchLabels)) {
@@ -289,7 +289,7 @@ func describe(s *kubernetes.Selector) string {
 	return strings.Join(all, "&")
 }
 
-// block is a subnet without its exceptions, as subnets.
+// block returns subnets that cover an IP block without its exceptions.
 func block(b *kubernetes.IPBlock) []netip.Prefix {
 	all, err := netip.ParsePrefix(b.CIDR)
 	if err != nil {
@@ -308,7 +308,7 @@ func block(b *kubernetes.IPBlock) []netip.Prefix {
 	return out
 }
 
-// without cuts a subnet out of another: halves are kept whole or cut again.
+// without returns subnets that cover p except for hole. It halves p recursively.
 func without(p, hole netip.Prefix) []netip.Prefix {
 	if !p.Overlaps(hole) {
 		return []netip.Prefix{p}

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/runtime/kubernetes"
 )
 
-// of reads a policy's spec as the API has it.
+// of parses the JSON spec of a policy.
 func of(namespace, spec string) *kubernetes.NetworkPolicy {
 	p := &kubernetes.NetworkPolicy{Meta: kubernetes.Meta{Namespace: namespace}}
 	if err := json.Unmarshal([]byte(spec), &p.Spec); err != nil {
@@ -16,7 +16,7 @@ func of(namespace, spec string) *kubernetes.NetworkPolicy {
 	return p
 }
 
-// one is a case with a policy in the namespace x.
+// one returns a case with one policy in the namespace x.
 func one(name, spec, want string) Case {
 	return Case{Name: name, Policies: []*kubernetes.NetworkPolicy{of("x", spec)}, Want: want}
 }
@@ -36,7 +36,7 @@ const (
 	both = `"policyTypes":["Ingress","Egress"]`
 )
 
-// Cases is the table.
+// Cases returns the table.
 func Cases() []Case {
 	list := []Case{
 		{Name: "without a policy"},

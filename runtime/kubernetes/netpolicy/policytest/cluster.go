@@ -9,21 +9,21 @@ import (
 	"weave.example/weave/runtime/kubernetes"
 )
 
-// End is somebody who sends or receives.
+// End is one end of a connection: a pod, a node or an outside host.
 type End struct {
 	Name  string // NAMESPACE/POD, node1, out1
-	Node  string // where it runs; none: outside
+	Node  string // empty for an outside host
 	Addrs [2]netip.Addr
-	Pod   *kubernetes.Pod // nil: it is none
+	Pod   *kubernetes.Pod // nil if the end is not a pod
 }
 
-// RangeV6 is where the cluster's IPv6 addresses are from.
+// RangeV6 is the cluster's IPv6 range.
 var RangeV6 = netip.MustParsePrefix("fd00:32::/64")
 
-// Nodes are those of the cluster.
+// Nodes lists the cluster's nodes.
 var Nodes = []string{"node1", "node2"}
 
-// Namespaces of the cluster.
+// Namespaces returns the cluster's namespaces.
 func Namespaces() []*kubernetes.Namespace {
 	var out []*kubernetes.Namespace
 	for i, name := range []string{"x", "y", "z"} {
@@ -34,7 +34,7 @@ func Namespaces() []*kubernetes.Namespace {
 	return out
 }
 
-// Ends are all pods, the nodes, and hosts outside. Pods a are on node1, c on node2, and b on one or the other.
+// Ends returns all pods, nodes and outside hosts. Pods a run on node1, pods c on node2, and pods b on either.
 func Ends() []End {
 	var out []End
 	for i, space := range []string{"x", "y", "z"} {
@@ -42,7 +42,7 @@ func Ends() []End {
 			n := 16*i + j + 1
 			node := Nodes[(i+j)%2*(j%2)+j/2]
 			e := End{Name: space + "/" + name, Node: node, Addrs: inside(n)}
-			web := []uint16{80, 80, 81}[j] // what pods call web is not the same port everywhere
+			web := []uint16{80, 80, 81}[j] // the port named web differs between pods
 			e.Pod = &kubernetes.Pod{
 				Meta: kubernetes.Meta{Name: name, Namespace: space, Labels: map[string]string{"pod": name, "app": "demo"}},
 				Spec: kubernetes.PodSpec{NodeName: node, Containers: []kubernetes.Container{{Ports: []kubernetes.ContainerPort{
@@ -69,7 +69,7 @@ func Ends() []End {
 		End{Name: "out2", Addrs: addrs("192.0.2.200", "2001:db8::200")})
 }
 
-// inside are addresses as weave pairs them.
+// inside returns the nth IPv4 address and the IPv6 address that weave pairs with it.
 func inside(n int) [2]netip.Addr {
 	return addrs(fmt.Sprintf("10.32.0.%d", n), fmt.Sprintf("%sa20:%x", RangeV6.Addr(), n))
 }
@@ -86,25 +86,25 @@ type Service struct {
 
 func (s Service) String() string { return fmt.Sprintf("%s/%d", strings.ToLower(s.Protocol), s.Port) }
 
-// Services are those that every end has.
+// Services lists the services that every end offers.
 var Services = []Service{{"TCP", 80}, {"TCP", 81}, {"UDP", 80}, {"UDP", 81}, {"SCTP", 80}}
 
-// Case is policies, and who may reach whom then.
+// Case is a set of policies and the connections that they allow.
 type Case struct {
 	Name     string
 	Policies []*kubernetes.NetworkPolicy
-	// Want has a line for each exception from the lines before it; at first all may do all:
+	// Want lists exceptions, one per line. Everything starts as allowed, and later lines override earlier ones:
 	//
 	//	no|yes FROM[,FROM…] -> TO[,TO…] [SERVICE,…]
 	//
-	// FROM and TO are names as of path.Match, with ~ in front all others; "pods" are all that policies may be about.
+	// FROM and TO are patterns for path.Match. A leading ~ negates one. "pods" matches all pods that policies can select.
 	Want string
 }
 
-// Allowed tells whether one end may reach another, by the table.
+// Allowed reports whether the table allows a connection.
 func (c *Case) Allowed(from, to *End, s Service) bool {
 	if from.Node != "" && from.Node == to.Node && (from.host() || to.host()) {
-		return true // a node always reaches its pods, and they it
+		return true // a node and its pods always reach each other
 	}
 	allowed := true
 	for line := range strings.SplitSeq(c.Want, "\n") {
@@ -122,7 +122,7 @@ func (c *Case) Allowed(from, to *End, s Service) bool {
 	return allowed
 }
 
-// host tells an end with a node's addresses.
+// host reports whether the end uses a node's addresses.
 func (e *End) host() bool {
 	return e.Pod == nil && e.Node != "" || e.Pod != nil && e.Pod.Spec.HostNetwork
 }

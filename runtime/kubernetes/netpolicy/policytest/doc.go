@@ -1,7 +1,7 @@
-// Package policytest has a small cluster and a table of network policies for it, each with who may reach whom over which port.
+// Package policytest provides a small cluster and a table of network policies, each with the connections that it allows.
 //
-// The cluster has the namespaces x, y and z on two nodes, in each of them the pods a, b and c, which serve the ports 80 and 81 of each
-// protocol, and in x the pod h in its node's own network. Out1 and out2 are hosts that are not in the cluster.
+// The cluster has two nodes and the namespaces x, y and z. Each namespace has the pods a, b and c, which serve ports 80 and 81 of each
+// protocol. Pod h in x uses its node's network. out1 and out2 are hosts outside the cluster.
 //
-// Tests hold against the table the translation of policies, an oracle, and real traffic.
+// Tests compare the table with the translation of policies, with an oracle, and with real traffic.
 package policytest

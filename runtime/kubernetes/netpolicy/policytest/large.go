@@ -14,7 +14,7 @@ const (
 	manyNodes       = 50
 )
 
-// LargePod is a pod of the large cluster.
+// LargePod returns a pod of the large cluster.
 func LargePod(space, i int) *kubernetes.Pod {
 	n := space*podsInEach + i
 	return &kubernetes.Pod{
@@ -27,7 +27,7 @@ func LargePod(space, i int) *kubernetes.Pod {
 	}
 }
 
-// LargePolicy is a policy of the large cluster; port is one that it allows.
+// LargePolicy returns a policy of the large cluster that allows port.
 func LargePolicy(space, i, port int) *kubernetes.NetworkPolicy {
 	app := func(n int) *kubernetes.Selector {
 		return &kubernetes.Selector{MatchLabels: map[string]string{"app": fmt.Sprint("app", n%policiesInEach)}}
@@ -48,7 +48,7 @@ func LargePolicy(space, i, port int) *kubernetes.NetworkPolicy {
 	}
 }
 
-// Large lists all that the large cluster has. If node is not empty, all pods are there.
+// Large returns all objects of the large cluster. If node is not empty, all pods run on it.
 func Large(node string) (pods []*kubernetes.Pod, spaces []*kubernetes.Namespace, policies []*kubernetes.NetworkPolicy) {
 	for space := range LargeNamespaces {
 		name := fmt.Sprint("team", space)

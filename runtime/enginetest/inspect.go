@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// What an engine tells of containers that are there, or are not.
+// This file tests Inspect for existing and unknown containers.
 
 func inspectByAnyName(b *bench) {
 	id := b.sleeper("one")
@@ -59,7 +59,7 @@ func settings(b *bench) {
 	}
 }
 
-// entrypoints tests that the words that are run are told, wherever they come from: the shim must be seen.
+// entrypoints tests that the command is reported whether it comes from the image or the user. The shim is detected by it.
 func entrypoints(b *bench) {
 	b.created("command")
 	b.run("create", "--name", "both", "--net", "none", "--entrypoint", runtime.ShimPath, b.Image, "sleep", "1000")
@@ -75,7 +75,7 @@ func entrypoints(b *bench) {
 	}
 }
 
-// process compares the process, the namespace's path and the files' with what the kernel says.
+// process compares the reported pid, namespace path and file paths with the kernel's view.
 func process(b *bench) {
 	network, err := b.Network("process")
 	if err != nil {
@@ -98,7 +98,7 @@ func process(b *bench) {
 			}
 		}
 		for inside, path := range map[string]string{"/etc/hosts": c.HostsPath, "/etc/resolv.conf": c.ResolvPath} {
-			if path == "" && inside == "/etc/resolv.conf" { // Podman makes none without a network
+			if path == "" && inside == "/etc/resolv.conf" { // Podman creates none without a network
 				continue
 			}
 			if got, want := b.host("cat", path), b.run("exec", name, "cat", inside); got != want {
