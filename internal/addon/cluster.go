@@ -1,6 +1,7 @@
 package addon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"time"
 
 	"weave.example/weave/runtime/kubernetes"
@@ -80,10 +82,9 @@ func (c *Cluster) mapPath() string {
 
 // agreed returns the IPv4 range that all nodes share. The first node chooses it, unless the user did.
 func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error) {
-	path := c.mapPath()
 	for {
 		var m configMap
-		if err := c.Client.Get(ctx, path, &m); err != nil {
+		if err := c.Client.Get(ctx, c.mapPath(), &m); err != nil {
 			return netip.Prefix{}, err
 		}
 		if text := m.Data["range"]; text != "" {
@@ -97,11 +98,17 @@ func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error)
 		if err != nil {
 			return r, err
 		}
-		choice := configMap{Meta: kubernetes.Meta{Name: mapName, ResourceVersion: m.ResourceVersion}, Data: map[string]string{"range": r.String()}}
-		if err = c.Client.Patch(ctx, path, choice, nil); !client.Is(err, http.StatusConflict) { // a conflict means that another node was faster
+		if lost, err := c.propose(ctx, m, "range", r); !lost {
 			return r, err
 		}
 	}
+}
+
+// propose writes a range to the ConfigMap m. It reports lost if another node has changed m since it was read.
+func (c *Cluster) propose(ctx context.Context, m configMap, key string, r netip.Prefix) (lost bool, err error) {
+	patch := configMap{Meta: kubernetes.Meta{Name: mapName, ResourceVersion: m.ResourceVersion}, Data: map[string]string{key: r.String()}}
+	err = c.Client.Patch(ctx, c.mapPath(), patch, nil)
+	return client.Is(err, http.StatusConflict), err
 }
 
 // facts collects the cluster's ranges. Some of its sources exist only in some clusters.
@@ -116,28 +123,20 @@ func (c *Cluster) facts(ctx context.Context, nodes []*kubernetes.Node) (Facts, e
 			parts = append(parts, p)
 		}
 	}
-	f.Pods = cover(parts)
 	var ranges list[struct{ Spec struct{ CIDRs []string } }]
 	if err := c.optional(ctx, "/apis/networking.k8s.io/v1/servicecidrs", &ranges); err != nil {
 		return f, err
 	}
 	for _, r := range ranges.Items {
-		for _, text := range r.Spec.CIDRs {
-			if p, err := netip.ParsePrefix(text); err == nil {
-				f.Services = append(f.Services, p)
-			}
-		}
+		f.Services = append(f.Services, parsePrefixes(r.Spec.CIDRs)...)
 	}
 	var kubeadm configMap
 	if err := c.optional(ctx, "/api/v1/namespaces/kube-system/configmaps/kubeadm-config", &kubeadm); err != nil {
 		return f, err
 	}
-	text := kubeadm.Data["ClusterConfiguration"]
-	f.Services = append(f.Services, setting(text, "serviceSubnet")...)
-	if p := first4(setting(text, "podSubnet")); p.IsValid() {
-		f.Pods = p
-	}
-	f.V6.Pods = first6(setting(text, "podSubnet"))
+	pods, services := kubeadmSubnets(kubeadm.Data["ClusterConfiguration"])
+	f.Services = append(f.Services, services...)
+	f.Pods, f.V6.Pods = cmp.Or(first4(pods), cover(parts)), first6(pods)
 	if a, err := netip.ParseAddr(os.Getenv("KUBERNETES_SERVICE_HOST")); err == nil && len(f.Services) == 0 {
 		f.Services = append(f.Services, netip.PrefixFrom(a, a.BitLen()))
 	}
@@ -170,9 +169,41 @@ func (c *Cluster) await(ctx context.Context, path string, into any) error {
 
 // unavailable reports whether err means that the API server cannot answer now, as opposed to a refusal or a malformed response.
 func unavailable(err error) bool {
-	if s := (*client.StatusError)(nil); errors.As(err, &s) {
+	if s, ok := errors.AsType[*client.StatusError](err); ok {
 		return s.Code >= http.StatusInternalServerError || s.Code == http.StatusTooManyRequests
 	}
-	var url *url.Error
-	return errors.As(err, &url)
+	_, ok := errors.AsType[*url.Error](err)
+	return ok
+}
+
+// address returns the address at which other nodes reach n: its first internal address, or else an external one.
+func address(n *kubernetes.Node) (netip.Addr, bool) {
+	for _, kind := range []string{"InternalIP", "ExternalIP"} {
+		for _, a := range n.Status.Addresses {
+			if a.Type != kind {
+				continue
+			}
+			if ip, err := netip.ParseAddr(a.Address); err == nil {
+				return ip.Unmap(), true
+			}
+		}
+	}
+	return netip.Addr{}, false
+}
+
+// canRunWeave reports whether weave can run on a node.
+func canRunWeave(n *kubernetes.Node) bool {
+	return cmp.Or(n.Labels["kubernetes.io/os"], "linux") == "linux" && n.Labels["type"] != "virtual-kubelet"
+}
+
+// targets returns the sorted addresses of all nodes except self. The result is never nil.
+func targets(nodes []*kubernetes.Node, self string) []string {
+	out := []string{}
+	for _, n := range nodes {
+		if a, ok := address(n); ok && n.Name != self && canRunWeave(n) {
+			out = append(out, a.String())
+		}
+	}
+	slices.Sort(out)
+	return out
 }

@@ -102,12 +102,13 @@ func TestCover(t *testing.T) {
 	}
 }
 
-func TestSetting(t *testing.T) {
+func TestKubeadmSubnets(t *testing.T) {
 	const yaml = "kind: ClusterConfiguration\nnetworking:\n  dnsDomain: cluster.local\n  podSubnet: fd00:1::/56,10.244.0.0/16\n  serviceSubnet: \"10.96.0.0/12\"\n"
-	if got := first4(setting(yaml, "podSubnet")); got.String() != "10.244.0.0/16" {
+	pods, services := kubeadmSubnets(yaml)
+	if got := first4(pods); got.String() != "10.244.0.0/16" {
 		t.Error(got)
 	}
-	if got := setting(yaml, "serviceSubnet"); !slices.Equal(got, prefixes("10.96.0.0/12")) {
-		t.Error(got)
+	if !slices.Equal(services, prefixes("10.96.0.0/12")) {
+		t.Error(services)
 	}
 }

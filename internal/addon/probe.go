@@ -86,14 +86,14 @@ func (p *Probe) status(ctx context.Context, what string) string {
 	alive := p.alive
 	lines := slices.Sorted(maps.Values(p.problems))
 	p.mu.Unlock()
+	var err error
 	if alive != nil {
-		if err := alive(ctx); err != nil {
-			lines = append(lines, fmt.Sprintf("the daemon does not answer: %v", err))
-		} else if what == "alive" {
-			lines = nil
-		}
+		err = alive(ctx)
+	}
+	if err != nil {
+		lines = append(lines, fmt.Sprintf("the daemon does not answer: %v", err))
 	} else if what == "alive" {
-		lines = nil // it waits for something, and says so to who asks whether it is ready
+		lines = nil
 	}
 	if len(lines) == 0 {
 		return "ok"

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"strings"
 
+	"sigs.k8s.io/yaml"
+
 	"weave.example/weave/runtime/kubernetes"
 )
 
@@ -60,27 +62,35 @@ func cover(parts []netip.Prefix) netip.Prefix {
 	if len(parts) == 0 {
 		return netip.Prefix{}
 	}
-	r := netip.PrefixFrom(parts[0].Addr(), min(parts[0].Bits(), 16)).Masked()
+	return widen(parts, min(parts[0].Bits(), 16), 8)
+}
+
+// widen returns the range around parts[0] with the longest prefix that contains all parts. The length is at most longest, and is not
+// reduced below shortest.
+func widen(parts []netip.Prefix, longest, shortest int) netip.Prefix {
+	r := netip.PrefixFrom(parts[0].Addr(), longest).Masked()
 	for _, p := range parts {
-		for r.Bits() > 8 && !r.Contains(p.Addr()) {
+		for r.Bits() > shortest && !r.Contains(p.Addr()) {
 			r = netip.PrefixFrom(r.Addr(), r.Bits()-1).Masked()
 		}
 	}
 	return r
 }
 
-// setting finds a key of kubeadm's configuration, which is YAML: podSubnet and serviceSubnet are lines of their own.
-func setting(yaml, key string) []netip.Prefix {
-	var out []netip.Prefix
-	for line := range strings.Lines(yaml) {
-		name, value, found := strings.Cut(strings.TrimSpace(line), ":")
-		if !found || name != key {
-			continue
-		}
-		for part := range strings.SplitSeq(strings.Trim(strings.TrimSpace(value), `"'`), ",") {
-			if p, err := netip.ParsePrefix(strings.TrimSpace(part)); err == nil {
-				out = append(out, p.Masked())
-			}
+// kubeadmSubnets returns the subnets in kubeadm's ClusterConfiguration. It returns none if the text is not valid.
+func kubeadmSubnets(text string) (pods, services []netip.Prefix) {
+	var config struct {
+		Networking struct{ PodSubnet, ServiceSubnet string }
+	}
+	_ = yaml.Unmarshal([]byte(text), &config)
+	return parsePrefixes(strings.Split(config.Networking.PodSubnet, ",")), parsePrefixes(strings.Split(config.Networking.ServiceSubnet, ","))
+}
+
+// parsePrefixes returns the valid prefixes of a list, masked.
+func parsePrefixes(texts []string) (out []netip.Prefix) {
+	for _, text := range texts {
+		if p, err := netip.ParsePrefix(strings.TrimSpace(text)); err == nil {
+			out = append(out, p.Masked())
 		}
 	}
 	return out
@@ -91,13 +101,7 @@ func podRange(n *kubernetes.Node) netip.Prefix { return first4(podRanges(n)) }
 
 // podRanges returns a node's podCIDRs of both families.
 func podRanges(n *kubernetes.Node) []netip.Prefix {
-	var all []netip.Prefix
-	for _, text := range append([]string{n.Spec.PodCIDR}, n.Spec.PodCIDRs...) {
-		if p, err := netip.ParsePrefix(text); err == nil {
-			all = append(all, p.Masked())
-		}
-	}
-	return all
+	return parsePrefixes(append([]string{n.Spec.PodCIDR}, n.Spec.PodCIDRs...))
 }
 
 // first4 returns the first IPv4 range of a list.

@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 
 	"weave.example/weave/runtime/kubernetes"
-	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // keyRange6 is the key of the pods' IPv6 range in the ConfigMap.
@@ -103,14 +101,7 @@ func cover6(parts []netip.Prefix) netip.Prefix {
 	if len(parts) == 0 {
 		return netip.Prefix{}
 	}
-	first := parts[0]
-	r := netip.PrefixFrom(first.Addr(), first.Bits()-8).Masked()
-	for _, p := range parts {
-		for r.Bits() > max(first.Bits()-16, 0) && !r.Contains(p.Addr()) {
-			r = netip.PrefixFrom(r.Addr(), r.Bits()-1).Masked()
-		}
-	}
-	return r
+	return widen(parts, parts[0].Bits()-8, max(parts[0].Bits()-16, 0))
 }
 
 // agreed6 returns the IPv6 range that all nodes share. The first node chooses it, unless the user did.
@@ -131,8 +122,7 @@ func (c *Cluster) agreed6(ctx context.Context, facts Facts, range4 netip.Prefix)
 		if !r.IsValid() || m.Name == "" {
 			return r, nil
 		}
-		choice := configMap{Meta: kubernetes.Meta{Name: mapName, ResourceVersion: m.ResourceVersion}, Data: map[string]string{keyRange6: r.String()}}
-		if err := c.Client.Patch(ctx, c.mapPath(), choice, nil); !client.Is(err, http.StatusConflict) { // another node was faster
+		if lost, err := c.propose(ctx, m, keyRange6, r); !lost {
 			return r, err
 		}
 	}

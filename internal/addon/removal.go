@@ -3,6 +3,7 @@ package addon
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"weave.example/weave/runtime/kubernetes"
@@ -47,11 +48,7 @@ func (r *Removal) Run(ctx context.Context) error {
 		feed := client.Feed[*controlled]{
 			Client: r.Cluster.Client, Path: "/apis/apps/v1/namespaces/" + namespace + "/daemonsets", Fields: "metadata.name=" + o.Name,
 			OnUpdate: func(u client.Update[*controlled]) {
-				there := false
-				for _, d := range u.Put {
-					there = there || d.Meta.DeletionTimestamp == ""
-				}
-				r.deleted.Store(!there)
+				r.deleted.Store(!slices.ContainsFunc(u.Put, func(d *controlled) bool { return d.Meta.DeletionTimestamp == "" }))
 			},
 		}
 		feed.Run(ctx)

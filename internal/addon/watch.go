@@ -157,18 +157,11 @@ func (w *Watch) reclaim(ctx context.Context, nodes []*kubernetes.Node) error {
 
 // owners returns the peers that own addresses.
 func (w *Watch) owners(ctx context.Context) ([]owner, error) {
-	text, err := w.Daemon.Report(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var report api.Report
-	if err := json.Unmarshal([]byte(text), &report); err != nil {
+	report, err := fetchReport(ctx, w.Daemon)
+	if err != nil || report.IPAM == nil {
 		return nil, err
 	}
 	var out []owner
-	if report.IPAM == nil {
-		return nil, nil
-	}
 	for _, e := range report.IPAM.Entries {
 		o := owner{e.Peer, e.Nickname, e.IsKnownPeer || e.Peer == report.Router.Name}
 		if !slices.Contains(out, o) {
@@ -176,4 +169,37 @@ func (w *Watch) owners(ctx context.Context) ([]owner, error) {
 		}
 	}
 	return out, nil
+}
+
+func fetchReport(ctx context.Context, daemon *api.Client) (report api.Report, err error) {
+	text, err := daemon.Report(ctx)
+	if err == nil {
+		err = json.Unmarshal([]byte(text), &report)
+	}
+	return report, err
+}
+
+// owner is a host that owns addresses.
+type owner struct {
+	Peer, Nickname string
+	Reachable      bool
+}
+
+// gone returns the owners whose nodes were deleted, or were reinstalled and have returned as another peer. It skips hosts that never were
+// nodes, because the add-on did not connect them.
+func gone(owners []owner, everSeen map[string]bool, nodes []*kubernetes.Node) []owner {
+	isNode := map[string]bool{}
+	for _, n := range nodes {
+		isNode[n.Name] = true
+	}
+	here := map[string]bool{}
+	for _, o := range owners {
+		here[o.Nickname] = here[o.Nickname] || o.Reachable
+	}
+	return slices.DeleteFunc(slices.Clone(owners), func(o owner) bool {
+		if o.Reachable || !everSeen[o.Nickname] {
+			return true
+		}
+		return isNode[o.Nickname] && !here[o.Nickname] // it is rebooting or partitioned
+	})
 }

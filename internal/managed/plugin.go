@@ -83,7 +83,7 @@ func (p *Plugin) ensureDaemon(ctx context.Context) (ours bool) {
 			p.Log.Error("weave does not start; trying again", "after", pollInterval, "err", err)
 			p.starting.Store(false) // do not hold requests for a daemon that may never start
 		}
-		p.wait(ctx, pollInterval)
+		p.wait(ctx)
 	}
 	return false
 }
@@ -92,7 +92,7 @@ func (p *Plugin) ensureDaemon(ctx context.Context) (ours bool) {
 func (p *Plugin) follow(ctx context.Context) {
 	var daemon string
 	var connected []string
-	for ; ctx.Err() == nil; p.wait(ctx, pollInterval) {
+	for ; ctx.Err() == nil; p.wait(ctx) {
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		now := p.instance(limited)
 		managers, err := p.Managers(limited)
@@ -116,12 +116,10 @@ func (p *Plugin) instance(ctx context.Context) string {
 	return p.Instance(ctx)
 }
 
-func (p *Plugin) wait(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
+func (p *Plugin) wait(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-t.C:
+	case <-time.After(pollInterval):
 	case <-p.poke:
 	}
 }

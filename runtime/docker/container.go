@@ -31,10 +31,10 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	if host := in.HostConfig; host != nil {
 		c.NetworkMode = string(host.NetworkMode)
 	}
-	if n := in.NetworkSettings; n != nil && c.Running {
-		c.Sandbox = n.SandboxKey
-	}
 	if n := in.NetworkSettings; n != nil {
+		if c.Running {
+			c.Sandbox = n.SandboxKey
+		}
 		c.Endpoints = endpoints(c, n.Networks)
 	}
 	for _, e := range c.Endpoints {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 
@@ -219,5 +220,29 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 			return nil // not running, as Docker and Podman's compatible API report it
 		}
 		return e.notFound(id, err)
+	})
+}
+
+// Stranded returns the names of containers that have a restart policy and whose last start failed with one of these texts.
+func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, err error) {
+	err = e.call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("status", "exited")})
+		for _, one := range found.Items {
+			got, err := api.ContainerInspect(ctx, one.ID, client.ContainerInspectOptions{})
+			if c := got.Container; err == nil && c.State != nil && c.HostConfig != nil && !c.HostConfig.RestartPolicy.IsNone() &&
+				slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(c.State.Error, text) }) {
+				names = append(names, strings.TrimPrefix(c.Name, "/"))
+			}
+		}
+		return err
+	})
+	return names, err
+}
+
+// Start starts a container.
+func (e *Engine) Start(ctx context.Context, ref string) error {
+	return e.call(ctx, "start "+ref, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ContainerStart(ctx, ref, client.ContainerStartOptions{})
+		return err
 	})
 }

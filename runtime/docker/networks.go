@@ -62,8 +62,7 @@ func (e *Engine) CreateNetwork(ctx context.Context, n runtime.Network) (id strin
 	}
 	for _, s := range n.Subnets {
 		if s.Prefix.Addr().Is6() {
-			six := true
-			how.EnableIPv6 = &six
+			how.EnableIPv6 = new(true)
 		}
 		reserved := maps.Clone(n.Reserved)
 		maps.DeleteFunc(reserved, func(_ string, a netip.Addr) bool { return !s.Prefix.Contains(a) })
@@ -109,26 +108,51 @@ func convertNetwork(in network.Network) runtime.Network {
 	return n
 }
 
-// Stranded returns the names of containers that have a restart policy and whose last start failed with one of these texts.
-func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, err error) {
-	err = e.call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
-		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("status", "exited")})
-		for _, one := range found.Items {
-			got, err := api.ContainerInspect(ctx, one.ID, client.ContainerInspectOptions{})
-			if c := got.Container; err == nil && c.State != nil && c.HostConfig != nil && !c.HostConfig.RestartPolicy.IsNone() &&
-				slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(c.State.Error, text) }) {
-				names = append(names, strings.TrimPrefix(c.Name, "/"))
+// LocalNetworks lists the networks that do not belong to a swarm.
+func (e *Engine) LocalNetworks(ctx context.Context) (all []runtime.Network, err error) {
+	err = e.call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
+		found, err := api.NetworkList(ctx, client.NetworkListOptions{})
+		for _, n := range found.Items {
+			if n.Scope != "swarm" {
+				all = append(all, convertNetwork(n.Network))
 			}
 		}
 		return err
 	})
+	return all, err
+}
+
+// NetworkUsers returns the sorted names of a network's containers, running or not.
+func (e *Engine) NetworkUsers(ctx context.Context, id string) (names []string, err error) {
+	err = e.call(ctx, "list containers of network "+id, func(ctx context.Context, api *client.Client) error {
+		net, err := api.NetworkInspect(ctx, id, client.NetworkInspectOptions{})
+		if err != nil {
+			return err
+		}
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true})
+		for _, c := range found.Items {
+			_, uses := net.Network.Containers[c.ID] // containers do not list docker_gwbridge among their networks
+			if c.NetworkSettings != nil {
+				for _, endpoint := range c.NetworkSettings.Networks {
+					uses = uses || endpoint != nil && endpoint.NetworkID == id
+				}
+			}
+			if uses {
+				names = append(names, ownName(c.ID, c.Names))
+			}
+		}
+		return err
+	})
+	slices.Sort(names)
 	return names, err
 }
 
-// Start starts a container.
-func (e *Engine) Start(ctx context.Context, ref string) error {
-	return e.call(ctx, "start "+ref, func(ctx context.Context, api *client.Client) error {
-		_, err := api.ContainerStart(ctx, ref, client.ContainerStartOptions{})
-		return err
-	})
+// ownName returns a container's name. The names of its legacy links have a second slash.
+func ownName(id string, names []string) string {
+	for _, name := range names {
+		if name = strings.TrimPrefix(name, "/"); !strings.Contains(name, "/") {
+			return name
+		}
+	}
+	return id
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 )
 
@@ -68,4 +69,15 @@ func (e *Engine) VirtualAddresses(ctx context.Context, network string) (map[stri
 		return nil
 	})
 	return out, err
+}
+
+// InSwarm reports whether the engine is a node of a swarm, even one that is locked or still joining.
+func (e *Engine) InSwarm(ctx context.Context) (in bool, err error) {
+	err = e.call(ctx, "ask for the swarm", func(ctx context.Context, api *client.Client) error {
+		got, err := api.Info(ctx, client.InfoOptions{})
+		state := got.Info.Swarm.LocalNodeState
+		in = state != "" && state != swarm.LocalNodeStateInactive
+		return err
+	})
+	return in, err
 }

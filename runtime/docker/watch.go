@@ -103,7 +103,7 @@ func reason(ctx context.Context, err error) error {
 
 // stamp formats a time with nanoseconds for Docker's "since".
 func stamp(t time.Time) string {
-	return strconv.FormatInt(t.Unix(), 10) + "." + fmt.Sprintf("%09d", t.Nanosecond())
+	return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond())
 }
 
 // networkChanges maps the events of networks.

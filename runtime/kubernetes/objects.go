@@ -37,13 +37,6 @@ type Namespace struct {
 	Meta `json:"metadata"`
 }
 
-// Secret is core/v1's.
-type Secret struct {
-	Meta `json:"metadata"`
-	Type string            `json:"type,omitempty"`
-	Data map[string][]byte `json:"data,omitempty"`
-}
-
 // Node mirrors core/v1 Node.
 type Node struct {
 	Meta   `json:"metadata"`

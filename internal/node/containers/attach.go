@@ -5,8 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
+	goruntime "runtime"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
@@ -30,12 +34,9 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	if err := cmp.Or(badMAC, badMTU); err != nil {
 		return api.AttachReply{}, api.BadRequest(err.Error())
 	}
-	p, err := cs.locate(ctx, req.Target)
-	if err == nil {
-		err = p.notRunning()
-	}
+	p, err := cs.locateRunning(ctx, req.Target)
 	if err != nil {
-		return api.AttachReply{}, UserError(err)
+		return api.AttachReply{}, err
 	}
 	if p.container != nil {
 		release, err := cs.Hold(ctx, p.container.ID)
@@ -49,7 +50,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	}
 	r := cs.recordFor(p, req)
 	r.MAC, r.MTU = cmp.Or(mac, r.MAC), cmp.Or(mtu, r.MTU)
-	if _, err := cs.join(ctx, p, &r); err != nil {
+	if err := cs.join(ctx, p, &r); err != nil {
 		return api.AttachReply{}, err
 	}
 	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: cs.Names.Foreign(req.Names)}
@@ -138,4 +139,40 @@ func (cs *Containers) detach(ctx context.Context, p location, list []netip.Prefi
 		return nil
 	}
 	return UserError(cs.Ports.Detach(ctx, p.target, 0, list))
+}
+
+// Shown returns the interfaces of all containers and namespaces, as the kernel reports them.
+func (cs *Containers) Shown() []api.Container { return cs.show(cs.Ports.All(), "") }
+
+// Show is like Shown for one container or namespace. An unknown name is an error; one that is not attached yields no interfaces.
+func (cs *Containers) Show(ctx context.Context, name string) ([]api.Container, error) {
+	p, err := cs.locate(ctx, name)
+	if errors.Is(err, netlink.ErrHostNamespace) {
+		return nil, nil
+	}
+	return cs.show(cs.Ports.Of(cs.ownerOf(p.target)), name), UserError(err)
+}
+
+// show reads the ports' interfaces from the kernel. A non-empty name replaces the container IDs in the result.
+func (cs *Containers) show(list []ports.Port, name string) []api.Container {
+	all := make([][]api.Container, len(list))
+	var g errgroup.Group
+	g.SetLimit(goruntime.NumCPU())
+	for i, p := range list {
+		g.Go(func() error {
+			mac, addresses, there, err := cs.Ports.Interface(p)
+			if err != nil || !there {
+				return nil
+			}
+			one := api.Container{ID: name, MAC: net.HardwareAddr(mac[:]), Addresses: addresses}
+			if name == "" {
+				r, _ := cs.recordOf(p.ID)
+				one.ID, one.Name = p.ID, r.Name
+			}
+			all[i] = []api.Container{one}
+			return nil
+		})
+	}
+	_ = g.Wait() // no goroutine returns an error
+	return slices.Concat(all...)
 }

@@ -2,11 +2,17 @@ package containers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/enginenets"
@@ -49,7 +55,11 @@ type Host struct {
 
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
-	cs := newContainers(host)
+	cs := &Containers{
+		Host:    host,
+		records: records{store: host.Store, all: map[string]record{}, touch: func(id string) { host.Ports.Changed(id) }}, // Changed is set later
+		holds:   holds{held: map[string]*hold{}},
+	}
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)
@@ -75,17 +85,6 @@ func Open(host Host) (*Containers, error) {
 		cs.forgetUnowned(id)
 	}
 	return cs, nil
-}
-
-func newContainers(host Host) *Containers {
-	return &Containers{
-		Host: host,
-		records: records{
-			store: host.Store, all: map[string]record{},
-			touch: func(id string) { host.Ports.Changed(id) },
-		},
-		holds: holds{held: map[string]*hold{}},
-	}
 }
 
 // engine returns the engine with this name, or nil if it is not in use.
@@ -135,4 +134,31 @@ func (hs *holds) Hold(ctx context.Context, id string) (release func(), err error
 		leave()
 		return nil, ctx.Err()
 	}
+}
+
+// UserError turns errors that the user caused into api.BadRequest. It returns other errors unchanged.
+func UserError(err error) error {
+	for _, known := range []error{netlink.ErrHostNamespace, runtime.ErrTarget} {
+		if errors.Is(err, known) {
+			return api.BadRequest(known.Error())
+		}
+	}
+	if errors.Is(err, unix.EXFULL) {
+		return api.BadRequest("the bridge is full: Linux lets it have 1,024 ports, so that a host can have some 1,020 containers on the network")
+	}
+	for _, known := range []error{netlink.ErrNoTarget, netlink.ErrForeign, netlink.ErrNoBridge, netlink.ErrConflict} {
+		if errors.Is(err, known) {
+			return api.BadRequest(err.Error())
+		}
+	}
+	return err
+}
+
+// BootID returns the ID of the current kernel boot, or "" if it cannot be read.
+func BootID() string {
+	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(b))
 }

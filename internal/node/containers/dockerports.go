@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -129,7 +128,7 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 		if !ours || p.Unwired {
 			continue
 		}
-		t, err := cs.Resolve(strconv.Itoa(c.PID))
+		t, err := cs.resolvePID(c.PID)
 		if err != nil {
 			return err
 		}

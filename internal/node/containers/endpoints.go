@@ -71,6 +71,15 @@ func addressesOf(list []ports.Port) (out []netip.Prefix) {
 	return out
 }
 
+// addrsOf returns the addresses of the prefixes.
+func addrsOf(list []netip.Prefix) []netip.Addr {
+	out := make([]netip.Addr, 0, len(list))
+	for _, p := range list {
+		out = append(out, p.Addr())
+	}
+	return out
+}
+
 // SortedAddrs returns the addresses of the prefixes, sorted and without duplicates.
 func SortedAddrs(list []netip.Prefix) []netip.Addr {
 	out := addrsOf(list)

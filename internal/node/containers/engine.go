@@ -41,10 +41,10 @@ type engine struct {
 	log      *slog.Logger
 	state    atomic.Pointer[engineState]
 	opened   time.Time
-	first    sync.Once
 	tried    chan struct{} // closed when the first attempt to connect has ended
-	endTry   func()
 	reached  chan struct{} // closed at the first successful connection
+
+	markTried, markReached func() // close these channels once
 }
 
 func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg config.Config, log *slog.Logger) *engine {
@@ -52,7 +52,8 @@ func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg c
 		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, client: client,
 		log: log.With("part", "engine", "engine", kind.Name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
 	}
-	e.endTry = sync.OnceFunc(func() { close(e.tried) })
+	e.markTried = sync.OnceFunc(func() { close(e.tried) })
+	e.markReached = sync.OnceFunc(func() { close(e.reached) })
 	e.state.Store(&engineState{reason: "not asked yet"})
 	return e
 }
@@ -77,7 +78,7 @@ func (e *engine) run(ctx context.Context, es *Engines) {
 			return
 		}
 		e.disconnected(err)
-		e.endTry()
+		e.markTried()
 		if time.Since(began) > engineSteady {
 			wait = engineRetryMin
 		}
@@ -173,9 +174,9 @@ func (e *engine) handle(ctx context.Context, es *Engines, ev runtime.Event) erro
 	if err != nil {
 		return fmt.Errorf("list containers: %w", err)
 	}
-	e.first.Do(func() { close(e.reached) })
+	e.markReached()
 	e.state.Store(&engineState{connected: true, version: ev.ID})
-	e.endTry()
+	e.markTried()
 	e.quiet = false
 	e.log.Info("container engine is reachable", "endpoint", e.endpoint, "version", ev.ID, "containers", len(running))
 	es.resync(ctx, e, running)

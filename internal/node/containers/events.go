@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -195,10 +195,9 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 		return es.killed.get(id) // an earlier job may have killed it
 	}
 	if err != nil {
-		if ctx.Err() != nil {
-			return err
+		if ctx.Err() == nil {
+			es.log.Warn("a container cannot be looked at", "id", id, "err", err)
 		}
-		es.log.Warn("a container cannot be looked at", "id", id, "err", err)
 		return err
 	}
 	es.killed.set(id, nil)
@@ -221,7 +220,7 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 
 // hasExited reports whether a container that was reported as running has exited.
 func (es *Engines) hasExited(ctx context.Context, e *engine, c runtime.Container) bool {
-	_, err := es.cs.Resolve(strconv.Itoa(c.PID))
+	_, err := es.cs.resolvePID(c.PID)
 	return errors.Is(err, netlink.ErrNoTarget) && stopped(ctx, e.client, c.ID)
 }
 
@@ -347,4 +346,45 @@ func (es *Engines) Shortage(ctx context.Context) string {
 		return ""
 	}
 	return es.cs.Addresses.Shortage(ctx)
+}
+
+// killReasonTTL is how long the reason for killing a container is kept.
+const killReasonTTL = time.Minute
+
+// killReasons records why containers were killed. The proxy may ask to attach a container after an event has already led to its kill.
+type killReasons struct {
+	mu   sync.Mutex
+	list map[string]killReason // by container ID
+}
+
+type killReason struct {
+	why error
+	at  time.Time
+}
+
+func (r killReason) outdated() bool { return time.Since(r.at) > killReasonTTL }
+
+// set records why a container is killed. A nil error deletes the entry, because the container runs again.
+func (r *killReasons) set(id string, why error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.list, func(_ string, old killReason) bool { return old.outdated() })
+	if why == nil {
+		delete(r.list, id)
+		return
+	}
+	if r.list == nil {
+		r.list = map[string]killReason{}
+	}
+	r.list[id] = killReason{why, time.Now()}
+}
+
+// get returns why a container was killed recently, or nil.
+func (r *killReasons) get(id string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if old := r.list[id]; !old.outdated() {
+		return old.why
+	}
+	return nil
 }

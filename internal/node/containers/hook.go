@@ -3,7 +3,6 @@ package containers
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hook"
@@ -25,7 +24,7 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	if !h.Container.Running {
 		return reply, es.ended(ctx, h.Container.ID, h.AutoRemove)
 	}
-	if t, err := es.cs.Resolve(strconv.Itoa(h.Container.PID)); err == nil && es.cs.Bridge == nil && es.cs.uses(h.Container.ID, ports.Plugin) {
+	if t, err := es.cs.resolvePID(h.Container.PID); err == nil && es.cs.Bridge == nil && es.cs.uses(h.Container.ID, ports.Plugin) {
 		es.cs.Ports.Follow(t) // without root, a namespace is tracked through one of its processes, so far the plugin's
 	}
 	if es.cs.joinedByPlugin(h.Container) { // the plugin has already passed weave's name server to the engine
@@ -39,7 +38,7 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 		reply.Addresses = addrsOf(es.cs.Cfg.Addresses.Dual(r.Places.Addresses()))
 	}
 	if !attached && h.Joins {
-		t, err := es.cs.Resolve(strconv.Itoa(h.Container.PID))
+		t, err := es.cs.resolvePID(h.Container.PID)
 		attached = err == nil && es.cs.ownerOf(t) != ""
 	}
 	if es.cs.Names == nil || !attached || h.Container.Labels[runtime.LabelDNS] == "false" {

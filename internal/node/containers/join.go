@@ -3,11 +3,10 @@ package containers
 import (
 	"cmp"
 	"context"
-	"net/netip"
-	"strconv"
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/node/hook"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 )
@@ -45,14 +44,38 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) e
 	if c.Shimmed() {
 		defer es.announce(p.target)()
 	}
-	_, err = es.cs.join(ctx, p, &r)
-	return err
+	return es.cs.join(ctx, p, &r)
+}
+
+// joinStarted attaches a container that its engine has fully started, and redirects its DNS queries.
+func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
+	if r, known := es.cs.recordOf(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
+		es.cs.followRename(ctx, es.cs.engine(c.Engine), c.ID, r.Name)
+	}
+	if err := es.cs.assignEndpoints(ctx, c); err != nil {
+		return err
+	}
+	if err := es.joinContainer(ctx, c, false); err != nil {
+		return err
+	}
+	if r, attached := es.cs.recordOf(c.ID); !attached || r.WithoutDNS || c.Shimmed() || es.cs.uses(c.ID, ports.Swarm) || es.cs.Cfg.Engines.WithoutDNS {
+		return nil
+	}
+	p, err := es.cs.locationOf(ctx, c)
+	var why string
+	if err == nil {
+		why, err = es.cs.redirectDNS(ctx, p)
+	}
+	if why != "" || err != nil && ctx.Err() == nil {
+		es.log.Info("a container asks others for names", "container", c.Name, "why", why, "err", err)
+	}
+	return nil
 }
 
 // joinLater attaches a container once an address is available, if it is still running then. It runs outside Engines.begin, because the
 // container's next event would cancel it there.
 func (es *Engines) joinLater(c runtime.Container) {
-	was, err := es.cs.Resolve(strconv.Itoa(c.PID))
+	was, err := es.cs.resolvePID(c.PID)
 	if err != nil {
 		return
 	}
@@ -66,14 +89,15 @@ func (es *Engines) joinLater(c runtime.Container) {
 		for ctx.Err() == nil && es.stillRunning(was) {
 			attempt, cancel := context.WithTimeout(ctx, joinAttemptTimeout)
 			err := es.joinNow(attempt, c, true)
-			over := attempt.Err() == nil
+			timedOut := attempt.Err() != nil
 			cancel()
-			if over && err != nil && es.stillRunning(was) {
+			if timedOut {
+				continue
+			}
+			if err != nil && es.stillRunning(was) {
 				es.log.Warn("a container that started without an address cannot be attached", "container", c.Name, "id", c.ID, "err", err)
 			}
-			if over {
-				return
-			}
+			return
 		}
 	})
 }
@@ -102,7 +126,7 @@ func (es *Engines) announce(t runtime.Target) (done func()) {
 
 // join attaches p as r describes and completes r with the addresses and the MAC that it chose. If attaching fails, it releases the new
 // addresses.
-func (cs *Containers) join(ctx context.Context, p location, r *record) ([]netip.Prefix, error) {
+func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 	cs.giveUpShared(ctx, p, r)
 	fresh, err := cs.Addresses.Fill(ctx, p.owner, r.Places)
 	if err == nil {
@@ -118,14 +142,13 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) ([]netip.
 	}
 	if err != nil {
 		cs.Addresses.GiveBack(ctx, p.owner, fresh)
-		return nil, err
+		return err
 	}
-	got := r.Places.Addresses()
 	if p.container != nil {
 		r.Owner, r.Name, r.Labels = p.owner, p.container.Name, p.container.Labels
 		cs.saveRecord(p.container.ID, *r)
 	}
-	return got, cs.Names.Register(ctx, p.nameOwner, cs.Names.Qualify(r.Names), cs.Cfg.Addresses.Dual(got))
+	return cs.Names.Register(ctx, p.nameOwner, cs.Names.Qualify(r.Names), cs.Cfg.Addresses.Dual(r.Places.Addresses()))
 }
 
 // attach creates a namespace's interface, or adds to an existing one.
@@ -146,4 +169,16 @@ func (cs *Containers) withDomain(c runtime.Container, r record) runtime.Containe
 		}
 	}
 	return c
+}
+
+// rewriteHosts updates a container's /etc/hosts if the record asks for it. A failure is only logged: it must not keep the container off the
+// network.
+func (cs *Containers) rewriteHosts(c runtime.Container, r record) {
+	if !r.RewriteHosts || c.HostsPath == "" {
+		return
+	}
+	h := runtime.Hosts{Hostname: c.Hostname, Domain: c.Domain, Addresses: addrsOf(cs.Cfg.Addresses.Dual(r.Places.Addresses())), Extra: r.ExtraHosts}
+	if err := hook.WriteHosts(c.HostsPath, h); err != nil {
+		cs.Log.Warn("a container's /etc/hosts was not written", "container", c.Name, "file", c.HostsPath, "err", err)
+	}
 }

@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,14 +48,17 @@ func (cs *Containers) locate(ctx context.Context, text string) (location, error)
 
 // Running returns the network namespace and the owner ID of a target, which must be running.
 func (cs *Containers) Running(ctx context.Context, text string) (runtime.Target, string, error) {
-	p, err := cs.locate(ctx, text)
-	if err == nil {
-		err = p.notRunning()
-	}
+	p, err := cs.locateRunning(ctx, text)
 	if err != nil {
-		return runtime.Target{}, "", UserError(err)
+		return runtime.Target{}, "", err
 	}
 	return p.target, p.owner, nil
+}
+
+// locateRunning is like locate but fails for a stopped container. Its errors have passed UserError.
+func (cs *Containers) locateRunning(ctx context.Context, text string) (location, error) {
+	p, err := cs.locate(ctx, text)
+	return p, UserError(cmp.Or(err, p.notRunning()))
 }
 
 // AddressesOf returns the addresses of a target, or none if it is not attached.
@@ -74,6 +78,11 @@ func (cs *Containers) locateNamespace(ctx context.Context, text string) (locatio
 	}
 	owner, err := cs.resolveOwner(ctx, t, t.Ident())
 	return location{target: t, owner: owner, nameOwner: owner}, err
+}
+
+// resolvePID returns the network namespace of a process.
+func (cs *Containers) resolvePID(pid int) (runtime.Target, error) {
+	return cs.Resolve(strconv.Itoa(pid))
 }
 
 // resolveOwner returns the owner ID for a namespace's addresses: want, or the ID under which it is already attached. If the kernel has
@@ -152,14 +161,11 @@ func (e *engine) advice(s *engineState, ref string) string {
 	return e.NoService(e.endpoint, ref, e.rootless)
 }
 
-// shortID is the length of the ID prefix that engines display.
-const shortID = 12
-
 // attachedAs finds a container that the engine's hook has attached. It uses only the records, so it works while the service is down.
 func (cs *Containers) attachedAs(e *engine, ref string) (runtime.Container, error) {
 	for _, id := range cs.containersOf(e.Name) {
 		r, ok := cs.recordOf(id)
-		if !ok || r.Name != ref && (len(ref) < shortID || !strings.HasPrefix(id, ref)) {
+		if !ok || !r.matches(id, ref) {
 			continue
 		}
 		at, _ := cs.commonPort(r.Owner)
@@ -182,7 +188,7 @@ func (cs *Containers) locationOf(ctx context.Context, c runtime.Container) (loca
 	if !c.Running {
 		return p, nil
 	}
-	t, err := cs.Resolve(strconv.Itoa(c.PID))
+	t, err := cs.resolvePID(c.PID)
 	if errors.Is(err, netlink.ErrNoTarget) {
 		return p, api.BadRequest(fmt.Sprintf("Container %s died", c.ID))
 	}

@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,13 +41,55 @@ func (cs *Containers) ownName(target string) []string {
 	return []string{host}
 }
 
+// namesOf returns ownNames, or nothing if containers are not to get names.
+func (cs *Containers) namesOf(c runtime.Container) []string {
+	if cs.Cfg.Engines.WithoutDNS {
+		return nil
+	}
+	return cs.ownNames(c)
+}
+
+// ownNames returns a container's DNS names. The first is its host name if that has a domain, or else the name that the proxy would have
+// given it. The others are its aliases in its engine's networks.
+func (cs *Containers) ownNames(c runtime.Container) []string {
+	if cs.Names == nil {
+		return nil
+	}
+	domain := cs.Cfg.Names.Domain
+	names := []string{qualified(c)}
+	r, _ := cs.recordOf(c.ID)
+	if names[0] == "" || r.Renamed {
+		names = nil
+		if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {
+			names = append(names, domain.Complete(name))
+		}
+	}
+	for _, alias := range r.aliases(c) {
+		name := domain.Complete(alias)
+		if _, err := dns.ParseDomain(name); err != nil {
+			cs.Log.Info("an alias of a container cannot be a name here", "container", c.Name, "alias", alias, "err", err)
+			continue
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// qualified returns a container's host name with its domain, or "" if it has no domain.
+func qualified(c runtime.Container) string {
+	switch {
+	case c.Domain != "":
+		return c.Hostname + "." + c.Domain
+	case strings.Contains(c.Hostname, "."):
+		return c.Hostname
+	}
+	return ""
+}
+
 // AddName implements api.Names.
 func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	p, err := cs.nameLocation(ctx, req)
-	if err == nil {
-		err = p.notRunning()
-	}
-	if err != nil {
+	if err := cmp.Or(err, p.notRunning()); err != nil {
 		return err
 	}
 	names := []string{cs.Cfg.Names.Domain.Qualify(req.Name)}
@@ -127,10 +170,7 @@ func (cs *Containers) nameLocation(ctx context.Context, req api.NameRequest) (lo
 		}
 		return location{owner: owner, nameOwner: owner}, nil
 	}
-	if err != nil {
-		return p, UserError(err)
-	}
-	return p, nil
+	return p, UserError(err)
 }
 
 // sameName reports whether the short or qualified name a equals the qualified name b.
@@ -144,4 +184,67 @@ func (cs *Containers) stopNames(ctx context.Context, id string) {
 	if !cs.uses(id, ports.Plugin) {
 		cs.Names.UnregisterNames(ctx, id, nil)
 	}
+}
+
+// followRename updates a container's DNS name to its current name in the engine.
+func (cs *Containers) followRename(ctx context.Context, e *engine, id, was string) {
+	// Serialize renames, or an older name could be applied last. Do not lock the container itself yet, because Podman's response may wait
+	// for its hook.
+	release, err := cs.Hold(ctx, "rename "+id)
+	if err != nil {
+		return
+	}
+	defer release()
+	c, err := e.client.Inspect(ctx, id)
+	if err == nil {
+		err = cs.rename(ctx, e, c, was)
+	}
+	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {
+		cs.Log.Warn("a renamed container has not got its new name", "id", id, "err", err)
+	}
+}
+
+// rename replaces the DNS name derived from the container's earlier name was; "" means the recorded name. Aliases and names added by hand
+// stay.
+func (cs *Containers) rename(ctx context.Context, e *engine, c runtime.Container, was string) error {
+	release, err := cs.Hold(ctx, c.ID)
+	if err != nil {
+		return err
+	}
+	defer release()
+	r, known := cs.recordOf(c.ID)
+	if !known && c.Shimmed() { // it has not run yet, but its host name is already fixed
+		r, known = record{Engine: c.Engine, Name: c.Name, Owner: c.ID}, true
+	}
+	was = cmp.Or(was, r.Name)
+	owned := r.Engine == e.Name || r.Engine == "" && e.RenamesPlugins
+	if !known || was == c.Name || c.Infra || !owned {
+		return nil
+	}
+	now := cs.ownNames(runtime.Container{Name: c.Name, Labels: c.Labels})
+	for _, old := range cs.ownNames(runtime.Container{Name: was, Labels: c.Labels}) {
+		isOld := func(name string) bool { return cs.sameName(name, old) }
+		if slices.ContainsFunc(now, isOld) {
+			continue
+		}
+		r.Renamed = r.Renamed || c.Shimmed() && (isOld(qualified(c)) || isOld(c.Hostname))
+		if slices.ContainsFunc(r.Names, isOld) {
+			r.Names = append(slices.DeleteFunc(r.Names, isOld), now...)
+		}
+		all, err := cs.Names.Registered(c.ID)
+		for _, had := range all {
+			if err == nil && isOld(had.Name) {
+				err = cs.Names.Register(ctx, c.ID, now, []netip.Prefix{netip.PrefixFrom(had.Addr, 0)})
+			}
+		}
+		if err == nil && !slices.ContainsFunc(r.aliases(c), isOld) {
+			err = cs.Names.Unregister(ctx, c.ID, old, netip.Addr{})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	r.Name = c.Name
+	cs.saveRecord(c.ID, r)
+	return nil
 }

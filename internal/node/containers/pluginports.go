@@ -5,8 +5,6 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
-	"strconv"
-	"strings"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
@@ -84,14 +82,14 @@ func (cs *Containers) joinedByPlugin(c runtime.Container) bool {
 	if cs.uses(c.ID, ports.Plugin) {
 		return true
 	}
-	t, err := cs.Resolve(strconv.Itoa(c.PID))
+	t, err := cs.resolvePID(c.PID)
 	return err == nil && cs.uses(cs.ownerOf(t), ports.Plugin)
 }
 
 // pluginContainer finds a container that a network plugin attached, by name or ID prefix. It returns its ID, or "".
 func (cs *Containers) pluginContainer(ref string) string {
 	for _, id := range cs.containersOf("") {
-		if r, ok := cs.recordOf(id); ok && (r.Name == ref || len(ref) >= shortID && strings.HasPrefix(id, ref)) && cs.Ports.Has(id) {
+		if r, ok := cs.recordOf(id); ok && r.matches(id, ref) && cs.Ports.Has(id) {
 			return id
 		}
 	}

@@ -76,7 +76,7 @@ func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Pref
 		return h.CIDR, nil // the conflict is already resolved
 	}
 	r.Places[i].Got = netip.Prefix{}
-	if _, err := cs.join(ctx, p, &r); err != nil {
+	if err := cs.join(ctx, p, &r); err != nil {
 		return netip.Prefix{}, err
 	}
 	old := cs.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR})

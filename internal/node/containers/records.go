@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
-	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/store"
@@ -46,6 +44,11 @@ func (r *record) add(specs []api.AddressSpec, names []string) {
 			r.Names = append(r.Names, name)
 		}
 	}
+}
+
+// matches reports whether ref is the name of the container with this ID, or at least the 12 digits of the ID that engines display.
+func (r *record) matches(id, ref string) bool {
+	return r.Name == ref || len(ref) >= 12 && strings.HasPrefix(id, ref)
 }
 
 // aliases returns a container's aliases. Docker 26 lists its host name among them, which is left out if it stems from an earlier name.
@@ -135,7 +138,7 @@ func (cs *Containers) forgetUnowned(id string) {
 func (cs *Containers) desiredRecord(c runtime.Container, all bool) (record, bool, error) {
 	request, err := runtime.RequestOf(c, all)
 	r, _ := cs.recordOf(c.ID)
-	if t, _ := cs.Resolve(strconv.Itoa(c.PID)); request.Wanted && (len(r.Places) == 0 || cs.ownerOf(t) == "") { // each start uses the current options
+	if t, _ := cs.resolvePID(c.PID); request.Wanted && (len(r.Places) == 0 || cs.ownerOf(t) == "") { // each start uses the current options
 		r.NoMulticastRoute = cs.Cfg.Engines.NoMulticastRoute
 		if c.Shimmed() {
 			r.RewriteHosts = !cs.Cfg.Engines.NoRewriteHosts || len(r.ExtraHosts) > 0
@@ -154,49 +157,4 @@ func (cs *Containers) desiredRecord(c runtime.Container, all bool) (record, bool
 	}
 	r.add(specs, append(cs.namesOf(c), request.Names...))
 	return r, true, nil
-}
-
-// namesOf returns ownNames, or nothing if containers are not to get names.
-func (cs *Containers) namesOf(c runtime.Container) []string {
-	if cs.Cfg.Engines.WithoutDNS {
-		return nil
-	}
-	return cs.ownNames(c)
-}
-
-// ownNames returns a container's DNS names. The first is its host name if that has a domain, or else the name that the proxy would have
-// given it. The others are its aliases in its engine's networks.
-func (cs *Containers) ownNames(c runtime.Container) []string {
-	if cs.Names == nil {
-		return nil
-	}
-	domain := cs.Cfg.Names.Domain
-	names := []string{qualified(c)}
-	r, _ := cs.recordOf(c.ID)
-	if names[0] == "" || r.Renamed {
-		names = nil
-		if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {
-			names = append(names, domain.Complete(name))
-		}
-	}
-	for _, alias := range r.aliases(c) {
-		name := domain.Complete(alias)
-		if _, err := dns.ParseDomain(name); err != nil {
-			cs.Log.Info("an alias of a container cannot be a name here", "container", c.Name, "alias", alias, "err", err)
-			continue
-		}
-		names = append(names, name)
-	}
-	return names
-}
-
-// qualified returns a container's host name with its domain, or "" if it has no domain.
-func qualified(c runtime.Container) string {
-	switch {
-	case c.Domain != "":
-		return c.Hostname + "." + c.Domain
-	case strings.Contains(c.Hostname, "."):
-		return c.Hostname
-	}
-	return ""
 }

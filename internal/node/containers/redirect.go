@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 
-	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/textfile"
 	"weave.example/weave/runtime"
 )
@@ -80,31 +79,6 @@ func (cs *Containers) hostResolvers() []string {
 		}
 	}
 	return host
-}
-
-// joinStarted attaches a container that its engine has fully started, and redirects its DNS queries.
-func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
-	if r, known := es.cs.recordOf(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
-		es.cs.followRename(ctx, es.cs.engine(c.Engine), c.ID, r.Name)
-	}
-	if err := es.cs.assignEndpoints(ctx, c); err != nil {
-		return err
-	}
-	if err := es.joinContainer(ctx, c, false); err != nil {
-		return err
-	}
-	if r, attached := es.cs.recordOf(c.ID); !attached || r.WithoutDNS || c.Shimmed() || es.cs.uses(c.ID, ports.Swarm) || es.cs.Cfg.Engines.WithoutDNS {
-		return nil
-	}
-	p, err := es.cs.locationOf(ctx, c)
-	var why string
-	if err == nil {
-		why, err = es.cs.redirectDNS(ctx, p)
-	}
-	if why != "" || err != nil && ctx.Err() == nil {
-		es.log.Info("a container asks others for names", "container", c.Name, "why", why, "err", err)
-	}
-	return nil
 }
 
 // readResolv reads the resolv.conf that a process sees. The container controls the file's type and any symbolic links, so neither is

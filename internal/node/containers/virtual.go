@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -67,11 +68,7 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 			sandboxes[e.Sandbox] = append(sandboxes[e.Sandbox], e.Network)
 		}
 	}
-	for path := range v.applied {
-		if _, there := sandboxes[path]; !there {
-			delete(v.applied, path)
-		}
-	}
+	maps.DeleteFunc(v.applied, func(path string, _ []runtime.VirtualService) bool { return sandboxes[path] == nil })
 	if len(sandboxes) == 0 {
 		clear(v.networks)
 		return time.Hour // Joined wakes run earlier

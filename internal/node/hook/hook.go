@@ -1,7 +1,19 @@
 package hook
 
 import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/textfile"
 	"weave.example/weave/runtime"
 )
 
@@ -32,4 +44,105 @@ func Knows(id string) bool { return runtime.IsEngineID(id) }
 func Joins(req api.HookRequest) bool {
 	h, err := Parse(req)
 	return err == nil && h.Joins
+}
+
+// WriteFiles writes the container's resolv.conf and hosts files according to the daemon's reply. It must run in the engine's mounts. If
+// later is true, the engine writes its files after the hooks, and the caller must run FinishFiles.
+func WriteFiles(req api.HookRequest, reply api.HookReply) (later bool, err error) {
+	h, r, err := resolverOf(req, reply)
+	if err == nil && r.Server.IsValid() {
+		later, err = writeResolvConf(h, r)
+	}
+	path, hosts := hostsOf(h, reply)
+	if err != nil || path == "" {
+		return later, err
+	}
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
+		return true, nil
+	}
+	return later, WriteHosts(path, hosts)
+}
+
+// FinishFiles waits until the engine has written the container's files and then adds weave's entries. It calls watching as soon as it can
+// no longer miss a write.
+func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, watching func()) error {
+	h, r, err := resolverOf(req, reply)
+	if err != nil {
+		return err
+	}
+	engines := h.Container.ResolvPath
+	if path, hosts := hostsOf(h, reply); path != "" {
+		resume := stall(engines) // Podman writes /etc/hosts, then resolv.conf, and then starts the container
+		if _, err = awaitWritten(ctx, path, watching); err == nil {
+			err = WriteHosts(path, hosts)
+		}
+		resume()
+	}
+	if err != nil || engines == "" || !r.Server.IsValid() {
+		return err
+	}
+	was, err := awaitWritten(ctx, engines, watching)
+	if err != nil {
+		return err
+	}
+	old, _ := textfile.Decode(was)
+	own := filepath.Join(filepath.Dir(engines), ownResolvConf)
+	before, err := os.ReadFile(own)
+	switch {
+	case err == nil:
+		err = textfile.Overwrite(own, string(before), r.Merge(old))
+	case errors.Is(err, fs.ErrNotExist):
+		err = nil
+	}
+	return errors.Join(err, textfile.Overwrite(engines, string(was), r.Merge(old))) // for the other containers of a pod
+}
+
+// awaitWritten waits until a file has been written completely and returns its content.
+func awaitWritten(ctx context.Context, path string, watching func()) ([]byte, error) {
+	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+	if err != nil {
+		return nil, os.NewSyscallError("inotify_init1", err)
+	}
+	events := os.NewFile(uintptr(fd), "inotify")
+	defer events.Close()
+	defer context.AfterFunc(ctx, func() { _ = events.SetReadDeadline(time.Unix(1, 0)) })()
+	if _, err := unix.InotifyAddWatch(fd, path, unix.IN_CLOSE_WRITE|unix.IN_DELETE_SELF); err != nil {
+		return nil, &fs.PathError{Op: "watch", Path: path, Err: err}
+	}
+	buf := make([]byte, 4096)
+	for {
+		text, err := os.ReadFile(path)
+		if err != nil || strings.HasSuffix(string(text), "\n") {
+			return text, err
+		}
+		watching()
+		if _, err := events.Read(buf); err != nil {
+			return nil, errors.Join(ctx.Err(), err)
+		}
+	}
+}
+
+// maxStall is the longest time that stall blocks a writer.
+const maxStall = time.Second
+
+// stall blocks any process that opens the file for writing until resume is called. It uses a file lease (fcntl(2)) and has no effect if the
+// kernel refuses the lease.
+func stall(path string) (resume func()) {
+	f, err := os.Open(path)
+	if err != nil {
+		return func() {}
+	}
+	waits := make(chan os.Signal, 1)
+	signal.Notify(waits, unix.SIGIO)
+	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	go func() {
+		if _, ok := <-waits; ok {
+			time.AfterFunc(maxStall, func() { f.Close() })
+		}
+	}()
+	return func() {
+		signal.Stop(waits)
+		close(waits)
+		f.Close()
+	}
 }

@@ -119,7 +119,7 @@ func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Netw
 	for {
 		made, err = p.Client.JoinNetwork(ctx, req)
 		if !booting || !errors.Is(err, api.ErrNotRunning) {
-			break
+			return made, notRunning(err)
 		}
 		select {
 		case <-ctx.Done():
@@ -127,7 +127,6 @@ func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Netw
 		case <-time.After(bootPoll):
 		}
 	}
-	return made, notRunning(err)
 }
 
 // notRunning replaces api.ErrNotRunning with advice for the user.

@@ -45,9 +45,9 @@ type Loop struct {
 	listed     map[string]bool    // kinds whose first list has arrived
 	reminders  []api.PodAddresses // from Remind; applied once all kinds are listed
 	written    bool               // the kernel has received the first complete rule set
-	feedErrors map[string]string
-	fault      string        // why the kernel's rules are out of date, or ""
-	progress   chan struct{} // closed and replaced when the fields above change
+	feedErrors map[string]string  // current errors, by kind
+	fault      string             // why the kernel's rules are out of date, or ""
+	progress   chan struct{}      // closed and replaced when the fields above change
 }
 
 // input is an update of one kind of object.
@@ -329,4 +329,27 @@ func (l *Loop) Status() api.PodPolicyStatus {
 		}
 	}
 	return s
+}
+
+// reportPause is the minimum time between two reports. Each costs a pass over all pods.
+const reportPause = time.Second
+
+// FollowAddresses reports the addresses of all pods once they are known and again after changes, until ctx ends.
+func (l *Loop) FollowAddresses(ctx context.Context, report func([]netip.Addr)) {
+	for ctx.Err() == nil {
+		l.mu.Lock()
+		known, list, progress := l.listed[pods], l.core.InUse(), l.progress
+		l.mu.Unlock()
+		if known {
+			report(list)
+			select {
+			case <-ctx.Done():
+			case <-time.After(reportPause):
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-progress:
+		}
+	}
 }

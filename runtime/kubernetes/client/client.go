@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -12,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -112,10 +114,7 @@ type StatusError struct {
 }
 
 func (e *StatusError) Error() string {
-	text := e.Message
-	if text == "" {
-		text = http.StatusText(e.Code)
-	}
+	text := cmp.Or(e.Message, http.StatusText(e.Code))
 	switch e.Code {
 	case http.StatusUnauthorized:
 		return text + " (401): the API server does not know the token or certificate"
@@ -127,48 +126,38 @@ func (e *StatusError) Error() string {
 
 // Is reports whether err is a StatusError with this code.
 func Is(err error, code int) bool {
-	var s *StatusError
-	return errors.As(err, &s) && s.Code == code
+	s, ok := errors.AsType[*StatusError](err)
+	return ok && s.Code == code
 }
 
 // Get reads the object at a path such as /api/v1/nodes/NAME.
 func (c *Client) Get(ctx context.Context, path string, into any) error {
-	return c.exchange(ctx, http.MethodGet, path, "", nil, into)
+	return c.exchange(ctx, http.MethodGet, path, nil, into)
 }
 
 // Patch applies a JSON merge patch (RFC 7396). If the patch has a resourceVersion and the object has changed since, it fails with 409.
 // into, unless nil, receives the updated object.
 func (c *Client) Patch(ctx context.Context, path string, change, into any) error {
-	return c.exchange(ctx, http.MethodPatch, path, "application/merge-patch+json", change, into)
-}
-
-// Create adds an object to the collection at a path such as /api/v1/namespaces/NAMESPACE/secrets.
-func (c *Client) Create(ctx context.Context, path string, object, into any) error {
-	return c.exchange(ctx, http.MethodPost, path, "application/json", object, into)
-}
-
-// Delete removes the object at a path.
-func (c *Client) Delete(ctx context.Context, path string) error {
-	return c.exchange(ctx, http.MethodDelete, path, "", nil, nil)
+	return c.exchange(ctx, http.MethodPatch, path, change, into)
 }
 
 // exchange sends a request after any pause that the server has asked for. It retries a throttled request.
-func (c *Client) exchange(ctx context.Context, method, path, kind string, body, into any) error {
+func (c *Client) exchange(ctx context.Context, method, path string, patch, into any) error {
 	for attempt := 1; ; attempt++ {
 		if err := c.awaitPause(ctx); err != nil {
 			return fmt.Errorf("kubernetes: %s %s: %w", strings.ToLower(method), path, err)
 		}
-		err := c.attempt(ctx, method, path, kind, body, into)
+		err := c.attempt(ctx, method, path, patch, into)
 		if !Is(err, http.StatusTooManyRequests) || retryAfter(err) == 0 || attempt == maxAttempts {
 			return err
 		}
 	}
 }
 
-func (c *Client) attempt(ctx context.Context, method, path, kind string, body, into any) error {
+func (c *Client) attempt(ctx context.Context, method, path string, patch, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*headerTimeout)
 	defer cancel()
-	resp, err := c.open(ctx, method, path, nil, kind, body)
+	resp, err := c.open(ctx, method, path, nil, patch)
 	if err != nil {
 		return fmt.Errorf("kubernetes: %s %s: %w", strings.ToLower(method), path, err)
 	}
@@ -186,10 +175,10 @@ func (c *Client) attempt(ctx context.Context, method, path, kind string, body, i
 }
 
 // open sends a request and returns the body of a successful response.
-func (c *Client) open(ctx context.Context, method, path string, query url.Values, kind string, body any) (io.ReadCloser, error) {
+func (c *Client) open(ctx context.Context, method, path string, query url.Values, patch any) (io.ReadCloser, error) {
 	var content io.Reader
-	if body != nil {
-		b, err := json.Marshal(body)
+	if patch != nil {
+		b, err := json.Marshal(patch)
 		if err != nil {
 			return nil, err
 		}
@@ -203,8 +192,8 @@ func (c *Client) open(ctx context.Context, method, path string, query url.Values
 	}
 	r.Header.Set("Accept", "application/json")
 	r.Header.Set("User-Agent", "weave")
-	if kind != "" {
-		r.Header.Set("Content-Type", kind)
+	if patch != nil {
+		r.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	token, err := c.config.token()
 	if err != nil {
@@ -229,4 +218,59 @@ func (c *Client) open(ctx context.Context, method, path string, query url.Values
 	why.Details.RetryAfter = max(why.Details.RetryAfter, parseRetryAfter(resp.Header))
 	c.beginPause(why)
 	return nil, why
+}
+
+const (
+	maxPause    = 600 // seconds: a wrong Retry-After must not stop a node for days
+	maxAttempts = 5   // for a request that the server throttles
+)
+
+// parseRetryAfter returns the seconds in a Retry-After header (RFC 9110, section 10.2.3), or 0.
+func parseRetryAfter(h http.Header) int {
+	text := h.Get("Retry-After")
+	if seconds, err := strconv.Atoi(text); err == nil {
+		return seconds
+	}
+	until, err := http.ParseTime(text)
+	if err != nil {
+		return 0
+	}
+	now, err := http.ParseTime(h.Get("Date")) // the server's clock
+	if err != nil {
+		now = time.Now().Truncate(time.Second)
+	}
+	return int(until.Sub(now) / time.Second)
+}
+
+// retryAfter returns the pause that an error response asks for, or 0.
+func retryAfter(err error) time.Duration {
+	if s, ok := errors.AsType[*StatusError](err); ok {
+		return time.Duration(min(max(s.Details.RetryAfter, 0), maxPause)) * time.Second
+	}
+	return 0
+}
+
+// beginPause delays later calls of Get and Patch for as long as an error response asks.
+func (c *Client) beginPause(why *StatusError) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if until := time.Now().Add(retryAfter(why)); until.After(c.resume) {
+		c.refusal, c.resume = why, until
+	}
+}
+
+// awaitPause waits until the pause is over. If ctx ends first, it returns the error that began the pause.
+func (c *Client) awaitPause(ctx context.Context) error {
+	c.mu.Lock()
+	why, left := c.refusal, time.Until(c.resume)
+	c.mu.Unlock()
+	if left <= 0 {
+		return nil
+	}
+	select {
+	case <-time.After(left):
+		return nil
+	case <-ctx.Done():
+		return why
+	}
 }

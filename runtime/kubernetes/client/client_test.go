@@ -84,7 +84,7 @@ func TestServiceAccount(t *testing.T) {
 	}
 }
 
-func TestPatchCreateDelete(t *testing.T) {
+func TestPatch(t *testing.T) {
 	api := fakeapi.New()
 	server := httptest.NewServer(api)
 	defer server.Close()
@@ -92,15 +92,17 @@ func TestPatchCreateDelete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	type secret struct {
+		kubernetes.Meta `json:"metadata"`
+		Data            map[string][]byte `json:"data"`
+	}
 	const secrets = "/api/v1/namespaces/kube-system/secrets"
-	made := kubernetes.Secret{Meta: kubernetes.Meta{Name: "weave"}, Data: map[string][]byte{"a": []byte("1"), "b": []byte("2")}}
-	if err := c.Create(t.Context(), secrets, made, &made); err != nil || made.ResourceVersion == "" {
+	made := secret{Meta: kubernetes.Meta{Name: "weave"}, Data: map[string][]byte{"a": []byte("1"), "b": []byte("2")}}
+	api.Put(secrets+"/weave", made)
+	if err := c.Get(t.Context(), secrets+"/weave", &made); err != nil || made.ResourceVersion == "" {
 		t.Fatalf("%+v, %v", made, err)
 	}
-	if err := c.Create(t.Context(), secrets, made, nil); !client.Is(err, http.StatusConflict) {
-		t.Errorf("twice: %v", err)
-	}
-	var now kubernetes.Secret
+	var now secret
 	change := map[string]any{"metadata": map[string]any{"resourceVersion": made.ResourceVersion}, "data": map[string]any{"a": []byte("3"), "b": nil}}
 	if err := c.Patch(t.Context(), secrets+"/weave", change, &now); err != nil || string(now.Data["a"]) != "3" || len(now.Data) != 1 {
 		t.Fatalf("%+v, %v", now, err)
@@ -108,9 +110,7 @@ func TestPatchCreateDelete(t *testing.T) {
 	if err := c.Patch(t.Context(), secrets+"/weave", change, nil); !client.Is(err, http.StatusConflict) {
 		t.Errorf("of an old version: %v", err)
 	}
-	if err := c.Delete(t.Context(), secrets+"/weave"); err != nil {
-		t.Error(err)
-	}
+	api.Delete(secrets + "/weave")
 	if err := c.Get(t.Context(), secrets+"/weave", &now); !client.Is(err, http.StatusNotFound) || !strings.Contains(err.Error(), `"weave" not found`) {
 		t.Errorf("afterwards: %v", err)
 	}

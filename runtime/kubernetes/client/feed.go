@@ -34,7 +34,6 @@ type Update[T kubernetes.Object] struct {
 type Feed[T kubernetes.Object] struct {
 	Client *Client
 	Path   string // of the collection: /api/v1/pods, /apis/networking.k8s.io/v1/networkpolicies
-	Labels string // only objects with these labels, as in kubectl get -l
 	Fields string // field selector, such as metadata.name=weave
 
 	// OnUpdate is called first with all objects, even if there are none, and then with each change. It may keep its argument.
@@ -91,7 +90,7 @@ func (f *Feed[T]) follow(ctx context.Context) error {
 		f.report(nil)
 	}
 	err := f.watch(ctx)
-	if s := (*StatusError)(nil); errors.As(err, &s) {
+	if s, ok := errors.AsType[*StatusError](err); ok {
 		switch s.Code {
 		case http.StatusGone: // normal after some minutes without a connection
 			f.version = ""
@@ -108,9 +107,6 @@ func (f *Feed[T]) follow(ctx context.Context) error {
 
 func (f *Feed[T]) query() url.Values {
 	q := url.Values{}
-	if f.Labels != "" {
-		q.Set("labelSelector", f.Labels)
-	}
 	if f.Fields != "" {
 		q.Set("fieldSelector", f.Fields)
 	}
@@ -129,7 +125,7 @@ func (f *Feed[T]) list(ctx context.Context) error {
 			Metadata struct{ ResourceVersion, Continue string }
 			Items    []T
 		}
-		body, err := f.Client.open(ctx, http.MethodGet, f.Path, q, "", nil)
+		body, err := f.Client.open(ctx, http.MethodGet, f.Path, q, nil)
 		if Is(err, http.StatusGone) && q.Has("continue") { // the snapshot expired between pages: list without pages
 			q.Del("continue")
 			q.Del("limit")
@@ -189,7 +185,7 @@ func (f *Feed[T]) watch(ctx context.Context) error {
 	q.Set("allowWatchBookmarks", "true")
 	q.Set("resourceVersion", f.version)
 	q.Set("timeoutSeconds", strconv.Itoa(300+rand.N(300)))
-	body, err := f.Client.open(ctx, http.MethodGet, f.Path, q, "", nil)
+	body, err := f.Client.open(ctx, http.MethodGet, f.Path, q, nil)
 	if err != nil {
 		return err
 	}

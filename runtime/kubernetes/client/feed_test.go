@@ -179,10 +179,10 @@ func TestFeedListsAnewWhenHistoryIsGone(t *testing.T) {
 func TestFeedUsesBookmarks(t *testing.T) {
 	f := follow(t, fakeapi.New())
 	f.next()
-	f.api.Put("/api/v1/namespaces/default/secrets/s", kubernetes.Secret{})
+	f.api.Put("/api/v1/namespaces/default/secrets/s", struct{}{})
 	f.put("a", "1")
 	f.want("map[a:1]")
-	f.api.Put("/api/v1/namespaces/default/secrets/s", kubernetes.Secret{}) // the watch sees only a bookmark
+	f.api.Put("/api/v1/namespaces/default/secrets/s", struct{}{}) // the watch sees only a bookmark
 	f.api.Asked()
 	f.api.Cut()
 	f.wantTrouble("EOF")

@@ -3,6 +3,7 @@ package fakeapi
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -32,22 +33,8 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, where location) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	path := strings.TrimSuffix(r.URL.Path, "/")
-	var body object
-	if r.Method == http.MethodPatch || r.Method == http.MethodPost || r.Method == http.MethodPut {
-		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
-			status(w, http.StatusBadRequest, "BadRequest", err.Error())
-			return
-		}
-	}
-	if r.Method == http.MethodPost && where.name == "" {
-		meta, _ := body["metadata"].(object)
-		path = fmt.Sprintf("%s/%v", path, meta["name"])
-		if _, there := s.objects[path]; there {
-			status(w, http.StatusConflict, "AlreadyExists", path+" already exists")
-			return
-		}
-		s.put(path, body)
-		reply(w, http.StatusCreated, s.objects[path])
+	if r.Method != http.MethodGet && r.Method != http.MethodPatch {
+		status(w, http.StatusMethodNotAllowed, "MethodNotAllowed", r.Method)
 		return
 	}
 	if where.name == "" {
@@ -61,27 +48,24 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, where location) 
 		status(w, http.StatusNotFound, "NotFound", fmt.Sprintf("%s %q not found", where.resource, where.name))
 		return
 	}
-	switch r.Method {
-	case http.MethodGet:
-	case http.MethodDelete:
-		s.remove(path)
-		reply(w, http.StatusOK, object{"kind": "Status", "status": "Success"})
-		return
-	case http.MethodPatch, http.MethodPut:
+	if r.Method == http.MethodPatch {
+		var body object
+		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
+			status(w, http.StatusBadRequest, "BadRequest", err.Error())
+			return
+		}
 		meta, _ := body["metadata"].(object)
 		if v, given := meta["resourceVersion"]; given && v != old["metadata"].(object)["resourceVersion"] {
 			status(w, http.StatusConflict, "Conflict", "the object has been modified")
 			return
 		}
-		if r.Method == http.MethodPatch {
-			body = merge(old, body)
-		}
-		s.put(path, body)
-	default:
-		status(w, http.StatusMethodNotAllowed, "MethodNotAllowed", r.Method)
-		return
+		s.put(path, merge(old, body))
 	}
 	reply(w, http.StatusOK, s.objects[path])
+}
+
+func status(w http.ResponseWriter, code int, reason, message string) {
+	reply(w, code, object{"kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": message})
 }
 
 func reply(w http.ResponseWriter, code int, o object) {
@@ -93,9 +77,7 @@ func reply(w http.ResponseWriter, code int, o object) {
 // merge applies a JSON merge patch (RFC 7396). It modifies neither argument.
 func merge(old, change object) object {
 	out := object{}
-	for k, v := range old {
-		out[k] = v
-	}
+	maps.Copy(out, old)
 	for k, v := range change {
 		sub, nested := v.(object)
 		was, _ := out[k].(object)

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -56,7 +55,17 @@ func (s *Server) Put(path string, value any) {
 func (s *Server) Delete(path string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.remove(path)
+	o, there := s.objects[path]
+	if !there {
+		return
+	}
+	delete(s.objects, path)
+	s.version++
+	o = maps.Clone(o)
+	meta := maps.Clone(o["metadata"].(object))
+	meta["resourceVersion"] = fmt.Sprint(s.version)
+	o["metadata"] = meta
+	s.publish(event{"DELETED", o, s.version, path})
 }
 
 // Forget drops the history. A watch that starts from an earlier version gets status 410.
@@ -114,20 +123,6 @@ func (s *Server) put(path string, o object) {
 	s.publish(event{kind, o, s.version, path})
 }
 
-func (s *Server) remove(path string) {
-	o, there := s.objects[path]
-	if !there {
-		return
-	}
-	delete(s.objects, path)
-	s.version++
-	o = maps.Clone(o)
-	meta := maps.Clone(o["metadata"].(object))
-	meta["resourceVersion"] = fmt.Sprint(s.version)
-	o["metadata"] = meta
-	s.publish(event{"DELETED", o, s.version, path})
-}
-
 func (s *Server) publish(e event) {
 	s.events = append(s.events, e)
 	close(s.changed)
@@ -180,10 +175,4 @@ func (s *Server) list(l location, begin, limit int) object {
 		items = append(items, s.objects[p])
 	}
 	return object{"kind": "List", "metadata": meta, "items": items}
-}
-
-func status(w http.ResponseWriter, code int, reason, message string) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(object{"kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": message})
 }

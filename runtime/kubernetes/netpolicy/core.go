@@ -208,10 +208,7 @@ func (c *Core) read(p *kubernetes.Pod) *pod {
 }
 
 func portLabel(protocol, name string) string {
-	if protocol == "" {
-		protocol = "TCP"
-	}
-	return labelPort + protocol + ":" + name
+	return labelPort + cmp.Or(protocol, "TCP") + ":" + name
 }
 
 // putPod replaces a pod; nil deletes it. It reports whether the rules may have changed, because other policies may select a local pod or a

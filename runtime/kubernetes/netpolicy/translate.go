@@ -221,10 +221,7 @@ func (t *translator) peers(space string, list []kubernetes.PolicyPeer) filter.Op
 			require(&term, labelOfSpace, peer.NamespaceSelector)
 			text = "[" + describe(peer.NamespaceSelector) + "]"
 		}
-		pods := peer.PodSelector
-		if pods == nil {
-			pods = &kubernetes.Selector{}
-		}
+		pods := cmp.Or(peer.PodSelector, &kubernetes.Selector{})
 		require(&term, "", pods)
 		if term.OnlySubnets() { // match every pod, since each has a namespace
 			term.Labels = []filter.Label{{Key: labelNamespace, Value: "*"}}

@@ -131,11 +131,13 @@ func named(list string, e *End) bool {
 	for one := range strings.SplitSeq(list, ",") {
 		one, not := strings.CutPrefix(one, "~")
 		match, _ := path.Match(one, e.Name)
-		match = match && (one != "*" && !strings.HasSuffix(one, "/*") || one == "*" || !e.host())
-		if one == "pods" {
-			match = e.Pod != nil && !e.host()
-		} else if one == "*" {
+		switch {
+		case one == "*":
 			match = true
+		case one == "pods":
+			match = e.Pod != nil && !e.host()
+		case strings.HasSuffix(one, "/*"):
+			match = match && !e.host()
 		}
 		if match != not {
 			return true

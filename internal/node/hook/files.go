@@ -1,7 +1,6 @@
 package hook
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -25,23 +23,6 @@ const (
 	// name server.
 	ownResolvConf = "weave-" + resolvConf
 )
-
-// WriteFiles writes the container's resolv.conf and hosts files according to the daemon's reply. It must run in the engine's mounts. If
-// later is true, the engine writes its files after the hooks, and the caller must run FinishFiles.
-func WriteFiles(req api.HookRequest, reply api.HookReply) (later bool, err error) {
-	h, r, err := resolverOf(req, reply)
-	if err == nil && r.Server.IsValid() {
-		later, err = writeResolvConf(h, r)
-	}
-	path, hosts := hostsOf(h, reply)
-	if err != nil || path == "" {
-		return later, err
-	}
-	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
-		return true, nil
-	}
-	return later, WriteHosts(path, hosts)
-}
 
 func writeResolvConf(h runtime.Hook, r runtime.Resolver) (later bool, err error) {
 	path := h.Container.ResolvPath
@@ -130,65 +111,6 @@ func resolverOf(req api.HookRequest, reply api.HookReply) (runtime.Hook, runtime
 	return h, r, err
 }
 
-// FinishFiles waits until the engine has written the container's files and then adds weave's entries. It calls watching as soon as it can
-// no longer miss a write.
-func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, watching func()) error {
-	h, r, err := resolverOf(req, reply)
-	if err != nil {
-		return err
-	}
-	engines := h.Container.ResolvPath
-	if path, hosts := hostsOf(h, reply); path != "" {
-		resume := stall(engines) // Podman writes /etc/hosts, then resolv.conf, and then starts the container
-		if _, err = awaitWritten(ctx, path, watching); err == nil {
-			err = WriteHosts(path, hosts)
-		}
-		resume()
-	}
-	if err != nil || engines == "" || !r.Server.IsValid() {
-		return err
-	}
-	was, err := awaitWritten(ctx, engines, watching)
-	if err != nil {
-		return err
-	}
-	old, _ := textfile.Decode(was)
-	own := filepath.Join(filepath.Dir(engines), ownResolvConf)
-	before, err := os.ReadFile(own)
-	switch {
-	case err == nil:
-		err = textfile.Overwrite(own, string(before), r.Merge(old))
-	case errors.Is(err, fs.ErrNotExist):
-		err = nil
-	}
-	return errors.Join(err, textfile.Overwrite(engines, string(was), r.Merge(old))) // for the other containers of a pod
-}
-
-// awaitWritten waits until a file has been written completely and returns its content.
-func awaitWritten(ctx context.Context, path string, watching func()) ([]byte, error) {
-	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
-	if err != nil {
-		return nil, os.NewSyscallError("inotify_init1", err)
-	}
-	events := os.NewFile(uintptr(fd), "inotify")
-	defer events.Close()
-	defer context.AfterFunc(ctx, func() { _ = events.SetReadDeadline(time.Unix(1, 0)) })()
-	if _, err := unix.InotifyAddWatch(fd, path, unix.IN_CLOSE_WRITE|unix.IN_DELETE_SELF); err != nil {
-		return nil, &fs.PathError{Op: "watch", Path: path, Err: err}
-	}
-	buf := make([]byte, 4096)
-	for {
-		text, err := os.ReadFile(path)
-		if err != nil || strings.HasSuffix(string(text), "\n") {
-			return text, err
-		}
-		watching()
-		if _, err := events.Read(buf); err != nil {
-			return nil, errors.Join(ctx.Err(), err)
-		}
-	}
-}
-
 // writeInRoot writes a file in the container's root. It is used for a container without another network, for which the engine provides no
 // resolv.conf. Symbolic links in the image cannot lead outside dir.
 func writeInRoot(dir, path string, r runtime.Resolver) error {
@@ -207,4 +129,28 @@ func writeInRoot(dir, path string, r runtime.Resolver) error {
 		return err
 	}
 	return errors.Join(textfile.Rewrite(f, string(was), r.Merge(old)), f.Close())
+}
+
+// WriteHosts merges h into a container's /etc/hosts. It keeps the file's inode, which the container has mounted.
+func WriteHosts(path string, h runtime.Hosts) error {
+	was, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	old, _ := textfile.Decode(was) // a comment in an unknown encoding must not prevent the update
+	text, err := h.Merge(old)
+	if err != nil || text == string(was) {
+		return err
+	}
+	return textfile.Overwrite(path, string(was), text)
+}
+
+// hostsOf returns the path of a container's /etc/hosts and the entries for it. The path is "" if there are none, or if the user mounted the
+// file.
+func hostsOf(h runtime.Hook, reply api.HookReply) (path string, _ runtime.Hosts) {
+	c := h.Container
+	if len(reply.Addresses) > 0 && c.Hostname != "" && strings.HasSuffix(c.HostsPath, "/userdata/hosts") {
+		path = c.HostsPath
+	}
+	return path, runtime.Hosts{Hostname: c.Hostname, Addresses: reply.Addresses}
 }

@@ -2,13 +2,16 @@ package addon
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // Plumbing installs the CNI plugin once the daemon can serve pods.
@@ -32,9 +35,7 @@ func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		text, err := daemon.Report(ctx)
-		var report api.Report
-		if err == nil && json.Unmarshal([]byte(text), &report) == nil {
+		if report, err := fetchReport(ctx, daemon); err == nil {
 			established := 0
 			for _, c := range report.Router.Connections {
 				if c.State == api.StateEstablished {
@@ -97,6 +98,59 @@ func (p *Plumbing) ensure(ctx context.Context) error {
 		if p.available = !unavailable(err); p.available && err != nil {
 			p.Log.Warn("the node's condition NetworkUnavailable could not be cleared", "err", err)
 		}
+	}
+	return nil
+}
+
+// markAvailable clears the node's condition NetworkUnavailable. Some clouds set it to keep pods off a node until its network is ready.
+func (c *Cluster) markAvailable(ctx context.Context) error {
+	const condition = "NetworkUnavailable"
+	path := "/api/v1/nodes/" + c.Node
+	for {
+		var node struct {
+			Metadata struct {
+				ResourceVersion string `json:"resourceVersion"`
+			} `json:"metadata"`
+			Status struct {
+				Conditions []map[string]any `json:"conditions"`
+			} `json:"status"`
+		}
+		if err := c.Client.Get(ctx, path, &node); err != nil {
+			return err
+		}
+		changed := false
+		for _, is := range node.Status.Conditions {
+			if is["type"] == condition && is["status"] == "True" {
+				now := time.Now().UTC().Format(time.RFC3339)
+				is["status"], is["reason"], is["message"], is["lastTransitionTime"], is["lastHeartbeatTime"] = "False", "WeaveIsUp", "weave runs on this node", now, now
+				changed = true
+			}
+		}
+		if !changed {
+			return nil
+		}
+		err := c.Client.Patch(ctx, path+"/status", node, nil) // the patch replaces the whole list, so it carries the version that was read
+		if !client.Is(err, http.StatusConflict) {
+			return err
+		}
+	}
+}
+
+// sysctls is mounted read-only in unprivileged containers.
+const sysctls = "/proc/sys"
+
+// WritableSysctls makes /proc/sys writable for this process and its children. The daemon sets sysctls of the node and of pods.
+func WritableSysctls() error {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(sysctls, &fs); err != nil {
+		return fmt.Errorf("%s: %w", sysctls, err)
+	}
+	if fs.Flags&unix.ST_RDONLY == 0 {
+		return nil
+	}
+	const flags = unix.MS_REMOUNT | unix.MS_BIND | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+	if err := unix.Mount("", sysctls, "", flags, ""); err != nil {
+		return fmt.Errorf("%s is read-only, and cannot be made writable (%w): the container needs CAP_SYS_ADMIN, and no AppArmor profile that forbids it", sysctls, err)
 	}
 	return nil
 }

@@ -54,3 +54,14 @@ func (c *Core) Holder(a netip.Addr) (k kubernetes.Key, ok bool) {
 
 // Addresses returns the addresses of a pod.
 func (c *Core) Addresses(k kubernetes.Key) []netip.Addr { return c.endpoint(k).Addrs }
+
+// InUse returns the addresses that the cluster lists for pods that have not ended, in no particular order.
+func (c *Core) InUse() []netip.Addr {
+	var out []netip.Addr
+	for _, p := range c.pods {
+		if !p.ended {
+			out = append(out, p.addrs...)
+		}
+	}
+	return out
+}
