@@ -18,6 +18,6 @@
 //
 // Watch.Run may be called only once. Probe.Set is safe for concurrent use.
 //
-// Frames and addresses are handled by the daemon (reached through internal/api), pods' interfaces by the CNI plugin, and network policies by
-// package podpolicies.
+// Frames and addresses are handled by the daemon (reached through internal/api), pods' interfaces by the CNI plugin, and network policies
+// by package podpolicies.
 package addon

@@ -127,7 +127,8 @@ func (e *Engine) connectSocket(ctx context.Context) (*bindings.Connection, error
 	return newConnection(conn.URI, conn.Client.Transport.(*http.Transport).DialContext), nil
 }
 
-// connectSSH connects through ssh. It does not use bindings.NewConnection, whose ssh connection cannot be cancelled or closed.
+// connectSSH connects through ssh. It does not use bindings.NewConnection, whose ssh connection cannot be cancelled or closed: each
+// attempt on a stopped service would leak one.
 func (e *Engine) connectSSH(ctx context.Context) (*bindings.Connection, error) {
 	if err := e.ssh.checkSameHost(ctx); err != nil {
 		return nil, err

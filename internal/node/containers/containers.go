@@ -55,9 +55,10 @@ type Host struct {
 
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
+	// touch is a closure because Ports.Changed is replaced after Open.
 	cs := &Containers{
 		Host:    host,
-		records: records{store: host.Store, all: map[string]record{}, touch: func(id string) { host.Ports.Changed(id) }}, // Changed is set later
+		records: records{store: host.Store, all: map[string]record{}, touch: func(id string) { host.Ports.Changed(id) }},
 		holds:   holds{held: map[string]*hold{}},
 	}
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()

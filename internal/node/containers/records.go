@@ -23,8 +23,8 @@ type record struct {
 	Engine           string
 	Name             string            // as reported by the engine
 	Labels           map[string]string // as reported by the engine
-	Owner            string            `json:"Ident"`      // owner ID of its addresses: its own ID, or that of the container whose namespace it shares
-	Container        string            `json:",omitempty"` // the previous release kept one record per endpoint, with the container's ID here
+	Owner            string            `json:"Ident"`      // of its addresses: its ID, or that of the container whose namespace it shares
+	Container        string            `json:",omitempty"` // the container's ID in the previous release's per-endpoint records
 	MAC              runtime.MAC
 	MTU              int `json:",omitempty"` // 0 means the network's MTU
 	Places           allocator.Places

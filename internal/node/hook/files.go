@@ -69,7 +69,8 @@ func keepMounted(mounts, path, text string) error {
 // mountedThere reports whether path is mounted as the container's resolv.conf.
 func mountedThere(mounts, path string) bool {
 	dir := filepath.Dir(path)
-	end := filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), resolvConf) // mountinfo shows the path from the root of its file system
+	// mountinfo shows the path from the root of its file system.
+	end := filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), resolvConf)
 	for line := range strings.Lines(mounts) {
 		f := strings.Fields(line)
 		if len(f) > 4 && strings.HasSuffix(f[3], "/"+end) && strings.HasSuffix(f[4], "/etc/"+resolvConf) {

@@ -168,7 +168,7 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		return notRunning(err)
 	})
 	if !req.Network.Internal {
-		both.Go(func() error { return openOutlet(ctx, req, netns) }) // not cancelled with joint: that would leave half of the firewall rules
+		both.Go(func() error { return openOutlet(ctx, req, netns) }) // not joint: cancelling would leave half of the firewall rules
 	}
 	if err := both.Wait(); err != nil {
 		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)

@@ -93,7 +93,8 @@ func (c *Config) proxy() (func(*http.Request) (*url.URL, error), error) {
 		return http.ProxyFromEnvironment, nil
 	}
 	u, err := url.Parse(c.Proxy)
-	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5"}, u.Scheme) { // do not quote the URL: it may contain a password
+	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5"}, u.Scheme) {
+		// Do not quote the URL: it may contain a password.
 		return nil, errors.New("invalid proxy-url, should be http://HOST:PORT, https://HOST:PORT or socks5://HOST:PORT")
 	}
 	return http.ProxyURL(u), nil
