@@ -71,9 +71,9 @@ func (inv *invocation) asked(c *cli.Context) (check.Asked, error) {
 	if err != nil {
 		return asked, err
 	}
-	for name, endpoint := range map[string]string{config.EngineDocker: engines.Docker, config.EnginePodman: engines.Podman} {
-		if path, local := strings.CutPrefix(endpoint, "unix://"); local {
-			asked.Engines[name] = path
+	for _, e := range config.Engines {
+		if path, local := strings.CutPrefix(engines.Endpoint(e.Name), "unix://"); local {
+			asked.Engines[e.Name] = path
 		}
 	}
 	subnet := c.String("ipalloc-range")

@@ -77,14 +77,11 @@ func overlaps(_ context.Context, asked Asked) []Finding {
 
 const engineTime = 3 * time.Second
 
-// oldest holds the oldest supported version of each engine.
-var oldest = map[string][2]int{config.EngineDocker: {20, 10}, config.EnginePodman: {4, 0}}
-
 // engines checks the versions of the local container engines.
 func engines(ctx context.Context, asked Asked) []Finding {
 	var found []Finding
-	for _, name := range []string{config.EngineDocker, config.EnginePodman} {
-		path := asked.Engines[name]
+	for _, e := range config.Engines {
+		name, path := e.Name, asked.Engines[e.Name]
 		if _, err := os.Stat(path); path == "" || errors.Is(err, os.ErrNotExist) {
 			continue
 		}
@@ -94,8 +91,8 @@ func engines(ctx context.Context, asked Asked) []Finding {
 			found = append(found, Finding{Warning, name, fmt.Sprintf("this user may not use %s: without that its containers do not join by themselves", path)})
 		case err != nil:
 			found = append(found, Finding{Warning, name, fmt.Sprintf("it does not answer at %s: start it, or launch with --runtime=none", path)})
-		case older(version, oldest[name]):
-			found = append(found, Finding{Problem, name, fmt.Sprintf("version %s is too old: install %d.%d or later", version, oldest[name][0], oldest[name][1])})
+		case older(version, e.Oldest):
+			found = append(found, Finding{Problem, name, fmt.Sprintf("version %s is too old: install %d.%d or later", version, e.Oldest[0], e.Oldest[1])})
 		default:
 			found = append(found, Finding{Fine, name, "version " + version})
 		}
