@@ -76,3 +76,8 @@ func icmpv6Sum(src, dst [16]byte, msg []byte) uint16 {
 	}
 	return ^uint16(sum)
 }
+
+// LinkLocal is the address that follows from a MAC (RFC 4291, appendix A).
+func LinkLocal(m MAC) netip.Addr {
+	return netip.AddrFrom16([16]byte{0: 0xfe, 1: 0x80, 8: m[0] ^ 2, 9: m[1], 10: m[2], 11: 0xff, 12: 0xfe, 13: m[3], 14: m[4], 15: m[5]})
+}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Attach gives the namespace its interface and adds the addresses that it does not have yet; those it has stay. It either
@@ -39,7 +40,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	if err != nil {
 		return nil, err
 	}
-	defer inside.close()
+	defer inside.Close()
 	seen, err := h.look(inside)
 	if err != nil {
 		return nil, err
@@ -54,8 +55,8 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	}
 	fresh := runtime.Remove(a.Addresses, seen.Addresses)
 	a.Service, a.Segment = h.service.IsValid(), h.segment
-	a.Target.ID = inside.id
-	unguarded, restore := h.guardAttached(a, seen) // first, so that not one frame passes before
+	a.Target.ID = inside.ID
+	unguarded, restore := h.GuardAttached(a, seen) // first, so that not one frame passes before
 	warnings, err := h.apply(ctx, a, seen, inside)
 	if err != nil {
 		restore()
@@ -73,7 +74,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 
 // apply makes the namespace have what a wants beside what it has.
 func (h *Host) apply(ctx context.Context, a runtime.Attachment, seen runtime.Seen, inside *space) ([]string, error) {
-	a.Target.ID = inside.id
+	a.Target.ID = inside.ID
 	a.Addresses = runtime.Add(seen.Addresses, a.Addresses)
 	return h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, h.tolerance(a))
 }
@@ -119,7 +120,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 	if err != nil {
 		return err
 	}
-	defer inside.close()
+	defer inside.Close()
 	seen, err := h.look(inside)
 	if err != nil {
 		return err
@@ -127,7 +128,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 	if !seen.Present { // but the filter may have outlived its interface
 		seen, addresses = runtime.Seen{Filter: seen.Filter, Resolvers: seen.Resolvers}, nil
 	}
-	t.ID = inside.id
+	t.ID = inside.ID
 	want := runtime.Attachment{Target: t, Segment: h.segment, MTU: seen.MTU, PortMTU: seen.Port.MTU, MulticastRoute: seen.MulticastRoute, Resolvers: seen.Resolvers}
 	if addresses != nil {
 		want.Addresses = runtime.Remove(seen.Addresses, addresses)
@@ -140,7 +141,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 		h.log.Warn(w, "target", t)
 	}
 	if err == nil {
-		h.guardDetached(t, want.Addresses)
+		h.GuardDetached(t, want.Addresses)
 	}
 	if err != nil || len(want.Addresses) == 0 {
 		return err
@@ -179,7 +180,7 @@ func (h *Host) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost
 func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.guardAll(wanted); err != nil {
+	if err := h.GuardAll(wanted); err != nil {
 		h.log.Warn("ports of containers are not guarded", "err", err)
 	}
 	return h.ensureBridge(ctx)
@@ -192,7 +193,7 @@ func (h *Host) reconcileUplink(ctx context.Context) error {
 	if h.uplink == "" {
 		return nil
 	}
-	if err := h.addUplink(ctx); !gone(err) {
+	if err := h.addUplink(ctx); !netns.IsGone(err) {
 		return err
 	}
 	return nil
@@ -203,7 +204,7 @@ func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bo
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if a.Target.ID.IsZero() {
-		return h.space.hasLink(a.Target.Port), nil
+		return h.space.HasLink(a.Target.Port), nil
 	}
 	warnings, err := h.attach(ctx, a)
 	for _, w := range warnings {
@@ -245,4 +246,18 @@ func (h *Host) repairPort(ctx context.Context, a runtime.Attachment) bool {
 		h.log.Warn("cannot repair the host's side", "target", a.Target, "err", err)
 	}
 	return true
+}
+
+// RemovePort removes the interface that a namespace has on the common Ethernet, while no daemon runs that would do it. None is no error.
+func RemovePort(target string) error {
+	t, err := Resolve(target)
+	if err != nil {
+		return err
+	}
+	h, err := Open(Config{}, nil)
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	return h.space.DeleteLink(runtime.HostVeth(t.ID))
 }

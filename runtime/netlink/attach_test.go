@@ -91,7 +91,7 @@ func TestAttach(t *testing.T) {
 func readSysctl(t *testing.T, s *space, key string) string {
 	t.Helper()
 	var b []byte
-	err := s.run(func() (err error) {
+	err := s.Do(func() (err error) {
 		b, err = os.ReadFile("/proc/sys/" + key)
 		return err
 	})
@@ -122,7 +122,7 @@ func TestDetach(t *testing.T) {
 	target := resolved(t, h, newNamespace(t))
 	attach(t, h, attachment(target, "10.2.1.1/24", "10.2.1.2/24"))
 	attach(t, h, attachment(target, "10.3.1.1/24", "fd00:1::1/64"))
-	must(t, inside(t, target.Path).sysctl("net/ipv4/conf/ethwe/promote_secondaries", "0"))
+	must(t, inside(t, target.Path).SetSysctl("net/ipv4/conf/ethwe/promote_secondaries", "0"))
 	detach := func(addresses ...string) []netip.Prefix {
 		must(t, h.Detach(t.Context(), target, attachment(target, addresses...).Addresses))
 		return inspect(t, h, target).Addresses
@@ -268,7 +268,7 @@ func TestIPv6SwitchedOff(t *testing.T) {
 	target := resolved(t, h, newNamespace(t))
 	in := inside(t, target.Path)
 	for _, key := range []string{"all", "default"} {
-		must(t, in.sysctl("net/ipv6/conf/"+key+"/disable_ipv6", "1"))
+		must(t, in.SetSysctl("net/ipv6/conf/"+key+"/disable_ipv6", "1"))
 	}
 	attach(t, h, attachment(target, "10.2.1.1/24"))
 	if got := readSysctl(t, in, "net/ipv6/conf/ethwe/disable_ipv6"); got != "1" {

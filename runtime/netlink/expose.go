@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // ErrConflict reports an address by which the host would lose what it reaches otherwise.
@@ -26,37 +27,18 @@ var ErrConflict = errors.New("this host is in that subnet already")
 func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.exposing = true
+	h.EnableRules()
 	want, _ := prefixesOf(exposed)
 	warnings, err := h.exposeAddresses(exposed, had)
 	if err != nil {
 		return nil, fmt.Errorf("expose: %w", err)
 	}
 	h.exposed = slices.Clone(exposed)
-	more, err := h.assertRules()
+	more, err := h.SetExposed(exposed)
 	if err != nil {
 		return nil, fmt.Errorf("expose: %w", err)
 	}
-	warnings = append(append(warnings, more...), h.legacyWarnings()...)
-	return append(warnings, h.enableForwarding(want)...), nil
-}
-
-// Forward leads these ports of the host, and no others. What is connected stays connected. It is idempotent, and takes
-// effect with Expose.
-func (h *Host) Forward(list []runtime.Forwarding) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.forwardings = slices.Clone(list)
-	if !h.exposing {
-		return nil
-	}
-	if h.switchPorts() && h.keepReach() == nil {
-		return nil
-	}
-	if _, err := h.assertRules(); err != nil {
-		return fmt.Errorf("forward: %w", err)
-	}
-	return nil
+	return slices.Concat(warnings, more, h.enableForwarding(want)), nil
 }
 
 // prefixesOf lists what is exposed, and what of it programs are to choose last.
@@ -108,7 +90,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 		if err != nil {
 			return nil, fmt.Errorf("add address %s: %w", p, err)
 		}
-		if err := h.space.send(link.Attrs().Index, runtime.Announcement(mac, p.Addr())); err != nil {
+		if err := h.space.Send(link.Attrs().Index, runtime.Announcement(mac, p.Addr())); err != nil {
 			h.log.Debug("an address was not announced", "address", p, "err", err)
 		}
 	}
@@ -130,13 +112,13 @@ func (h *Host) isBridge(device string) bool {
 
 // refuseConflicts looks at the host's other interfaces.
 func (h *Host) refuseConflicts(fresh []netip.Prefix) error {
-	list, err := retry(func() ([]vnl.Addr, error) { return h.space.AddrList(nil, vnl.FAMILY_ALL) })
+	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.space.AddrList(nil, vnl.FAMILY_ALL) })
 	if err != nil {
 		return fmt.Errorf("list the host's addresses: %w", err)
 	}
 	var host []runtime.HostAddress
 	for _, a := range list {
-		p, ok := prefix(a.IPNet)
+		p, ok := netns.Prefix(a.IPNet)
 		if !ok || p.Addr().IsLinkLocalUnicast() {
 			continue
 		}
@@ -167,7 +149,7 @@ func (h *Host) tuneExposed(want []netip.Prefix) {
 		keys = append(keys, [2]string{"net/ipv6/conf/%/disable_ipv6", "0"}, [2]string{"net/ipv6/conf/%/use_oif_addrs_only", "1"})
 	}
 	for _, k := range keys {
-		if err := h.space.sysctl(strings.ReplaceAll(k[0], "%", h.cfg.Bridge), k[1]); err != nil {
+		if err := h.space.SetSysctl(strings.ReplaceAll(k[0], "%", h.cfg.Bridge), k[1]); err != nil {
 			h.log.Debug("a sysctl was not set", "key", k[0], "err", err)
 		}
 	}
@@ -188,12 +170,12 @@ func (h *Host) enableForwarding(want []netip.Prefix) []string {
 		if !slices.ContainsFunc(want, func(p netip.Prefix) bool { return f.is(p.Addr()) }) {
 			continue
 		}
-		on, err := h.space.readSysctl(f.key)
+		on, err := h.space.Sysctl(f.key)
 		if errors.Is(err, fs.ErrNotExist) || on == "1" {
 			continue
 		}
 		if err == nil {
-			err = errors.Join(f.first(), h.space.sysctl(f.key, "1"))
+			err = errors.Join(f.first(), h.space.SetSysctl(f.key, "1"))
 		}
 		if err != nil {
 			warnings = append(warnings, fmt.Sprintf("the host does not forward packets, so that containers reach no further than it: %v; set %s=1", err, f.key))
@@ -207,7 +189,7 @@ func (h *Host) enableForwarding(want []netip.Prefix) []string {
 // keepAdvertised has interfaces heed router advertisements further that do so now: with a host that forwards they would
 // stop, and the host would lose its routes (Documentation/networking/ip-sysctl.rst, accept_ra).
 func (h *Host) keepAdvertised() error {
-	return h.space.run(func() error {
+	return h.space.Do(func() error {
 		keys, _ := filepath.Glob("/proc/sys/net/ipv6/conf/*/accept_ra") // the pattern is right: there is no other error
 		for _, key := range keys {
 			if value, err := os.ReadFile(key); err != nil || strings.TrimSpace(string(value)) != "1" || filepath.Base(filepath.Dir(key)) == "all" {

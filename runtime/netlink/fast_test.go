@@ -15,6 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 const fastPort = 6784
@@ -22,8 +25,9 @@ const fastPort = 6784
 // side is one host of a pair, with a container.
 type side struct {
 	*Host
-	fast *Fast
+	fast *fastdp.Path
 	in   *space // the container
+	path string // of the container
 }
 
 // pair makes two hosts joined by a cable, with a container each:
@@ -33,19 +37,19 @@ func pair(t *testing.T) [2]*side {
 	t.Helper()
 	s := [2]*side{{Host: host(t)}, {Host: host(t)}}
 	v := vnl.NewVeth(vnl.LinkAttrs{Name: "eth0"})
-	v.PeerName, v.PeerNamespace = "eth0", vnl.NsFd(s[1].space.file.Fd())
+	v.PeerName, v.PeerNamespace = "eth0", vnl.NsFd(s[1].space.FD())
 	must(t, s[0].space.LinkAdd(v))
 	for i, at := range s {
 		at.Host.cfg.MAC[5] = byte(i)
 		link, err := at.space.LinkByName("eth0")
 		must(t, err)
 		for _, a := range []string{fmt.Sprintf("10.0.0.%d/24", i+1), fmt.Sprintf("fd00::%d/64", i+1)} {
-			must(t, at.space.AddrAdd(link, &vnl.Addr{IPNet: ipNet(netip.MustParsePrefix(a)), Flags: unix.IFA_F_NODAD}))
+			must(t, at.space.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(a)), Flags: unix.IFA_F_NODAD}))
 		}
 		must(t, at.space.LinkSetUp(link))
 		target := resolved(t, at.Host, newNamespace(t))
 		attach(t, at.Host, attachment(target, fmt.Sprintf("10.2.1.%d/24", i+1)))
-		at.in = inside(t, target.Path)
+		at.in, at.path = inside(t, target.Path), target.Path
 		at.open(t)
 	}
 	return s
@@ -53,7 +57,7 @@ func pair(t *testing.T) [2]*side {
 
 func (s *side) open(t *testing.T) {
 	t.Helper()
-	f, err := s.OpenFast(FastConfig{Port: fastPort})
+	f, err := s.OpenFast(fastdp.Config{Port: fastPort})
 	must(t, err)
 	t.Cleanup(f.Close)
 	s.fast = f
@@ -102,7 +106,7 @@ func TestFastCarries(t *testing.T) {
 				t.Fatal("a frame crossed before anybody was on the path")
 			}
 			addrs := onPath(t, s, v6)
-			if !crosses(t, s[0], s[1], "10.2.1.2", patience) || !crosses(t, s[1], s[0], "10.2.1.1", patience) {
+			if !crosses(t, s[0], s[1], "10.2.1.2", timeout) || !crosses(t, s[1], s[0], "10.2.1.1", timeout) {
 				t.Fatal("nothing crosses")
 			}
 			flooded, err := s[0].fast.Flooded()
@@ -113,12 +117,12 @@ func TestFastCarries(t *testing.T) {
 
 			// A daemon that comes back finds all as it was, and meanwhile frames go on.
 			s[0].fast.Close()
-			if !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+			if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 				t.Error("nothing crosses while nobody has the devices open")
 			}
 			before := links(t, s[0].space)
 			s[0].open(t)
-			if !crosses(t, s[1], s[0], "10.2.1.1", patience) || !slices.Equal(links(t, s[0].space), before) {
+			if !crosses(t, s[1], s[0], "10.2.1.1", timeout) || !slices.Equal(links(t, s[0].space), before) {
 				t.Error("the devices were not adopted")
 			}
 
@@ -140,7 +144,7 @@ func TestFastHeartbeats(t *testing.T) {
 	onPath(t, s, false)
 	// A container that listens to everything hears none of it.
 	var tap int
-	must(t, s[1].in.run(func() (err error) {
+	must(t, s[1].in.Do(func() (err error) {
 		link, err := s[1].in.LinkByName(runtime.Inner)
 		if err != nil {
 			return err
@@ -156,23 +160,23 @@ func TestFastHeartbeats(t *testing.T) {
 	if f := nextHeartbeat(t, s[1].fast); len(f) != 14+runtime.DefaultMTU || string(f[14:18]) != "beat" {
 		t.Errorf("got %d bytes: %q", len(f), f[:20])
 	}
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) { // and so would the heartbeat have by now
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) { // and so would the heartbeat have by now
 		t.Fatal("nothing crosses")
 	}
 	buf := make([]byte, 2000)
 	for n, err := unix.Read(tap, buf); err == nil; n, err = unix.Read(tap, buf) {
-		if n > 14 && buf[12] == heartbeatType>>8 && buf[13] == heartbeatType&0xff {
+		if n > 14 && buf[12] == fastdp.HeartbeatType>>8 && buf[13] == fastdp.HeartbeatType&0xff {
 			t.Error("a beat reached the container")
 		}
 	}
 }
 
 // nextHeartbeat waits for one.
-func nextHeartbeat(t *testing.T, f *Fast) (frame []byte) {
+func nextHeartbeat(t *testing.T, f *fastdp.Path) (frame []byte) {
 	t.Helper()
 	look := time.NewTicker(time.Millisecond)
 	defer look.Stop()
-	for end := time.Now().Add(patience); frame == nil; <-look.C {
+	for end := time.Now().Add(timeout); frame == nil; <-look.C {
 		must(t, f.Heartbeats(func(got []byte) { frame = slices.Clone(got) }))
 		if time.Now().After(end) {
 			t.Fatal("no heartbeat came")
@@ -185,14 +189,16 @@ func nextHeartbeat(t *testing.T, f *Fast) (frame []byte) {
 func TestFastLearns(t *testing.T) {
 	s := pair(t)
 	addrs := onPath(t, s, false)
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 		t.Fatal("nothing crosses")
 	}
 	inner, err := s[1].in.LinkByName(runtime.Inner)
 	must(t, err)
+	device, err := s[0].space.LinkByName("weave-vx4")
+	must(t, err)
 	known := func(self bool) bool {
-		list, err := retry(func() ([]vnl.Neigh, error) {
-			return s[0].space.NeighList(s[0].fast.tunnels[0].link.Attrs().Index, unix.AF_BRIDGE)
+		list, err := netns.Retry(func() ([]vnl.Neigh, error) {
+			return s[0].space.NeighList(device.Attrs().Index, unix.AF_BRIDGE)
 		})
 		must(t, err)
 		return slices.ContainsFunc(list, func(e vnl.Neigh) bool {
@@ -213,7 +219,7 @@ func TestFastLearns(t *testing.T) {
 	}
 	must(t, s[0].fast.Allow(addrs[1:]))
 	must(t, s[0].fast.Learn([6]byte(inner.Attrs().HardwareAddr), addrs[1]))
-	if !known(true) || !known(false) || !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+	if !known(true) || !known(false) || !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 		t.Error("telling is not as good as learning")
 	}
 }
@@ -223,26 +229,22 @@ func TestFastGuardKept(t *testing.T) {
 	s := pair(t)
 	addrs := onPath(t, s, false)
 	go func() { _ = s[1].WatchRules(t.Context()) }()
-	conn, err := s[1].netfilter()
-	must(t, err)
-	defer func() { _ = conn.CloseLasting() }()
+	conn := library(t, s[1].space.NS)
 	conn.FlushRuleset()
 	must(t, conn.Flush())
-	var seen guardSeen
-	for end := time.Now().Add(patience); time.Now().Before(end) && !seen.whole; {
-		s[1].mu.Lock()
-		seen, err = s[1].lookAtGuard()
-		s[1].mu.Unlock()
-		must(t, err)
+	var rules int
+	for end := time.Now().Add(timeout); time.Now().Before(end) && rules == 0; {
+		list, _ := conn.GetRules(&nftables.Table{Name: "weave-fastdp", Family: nft.FamilyInet}, &nftables.Chain{Name: "input"})
+		rules = len(list)
 	}
-	if !seen.whole || !slices.Equal(seen.allowed, addrs[:1]) {
-		t.Errorf("after a flush: %+v", seen)
+	if got := allowed(t, s[1].Host); rules != 2 || !slices.Equal(got, addrs[:1]) {
+		t.Errorf("after a flush: %d rules, allowed are %v", rules, got)
 	}
 	s[1].RemoveFast()
 	must(t, s[1].fast.Allow(addrs[:1])) // which was on its way
 	tables, err := conn.ListTablesOfFamily(nftables.TableFamilyINet)
 	must(t, err)
-	if slices.ContainsFunc(tables, func(n *nftables.Table) bool { return strings.HasSuffix(n.Name, guardSuffix) }) {
+	if slices.ContainsFunc(tables, func(n *nftables.Table) bool { return strings.HasSuffix(n.Name, "-fastdp") }) {
 		t.Error("the rules outlived the devices")
 	}
 }
@@ -251,28 +253,26 @@ func TestFastGuardKept(t *testing.T) {
 func TestFastKeptOutOfTracking(t *testing.T) {
 	s := pair(t)
 	onPath(t, s, false)
-	conn, err := s[0].netfilter()
-	must(t, err)
-	defer func() { _ = conn.CloseLasting() }()
+	conn := library(t, s[0].space.NS)
 	chains := func() (names []string) {
 		all, err := conn.ListChainsOfTableFamily(nftables.TableFamilyINet)
 		must(t, err)
 		for _, c := range all {
-			if strings.HasSuffix(c.Table.Name, guardSuffix) {
+			if strings.HasSuffix(c.Table.Name, "-fastdp") {
 				names = append(names, c.Name)
 			}
 		}
 		return slices.Sorted(slices.Values(names))
 	}
-	must(t, s[0].keepRules())
+	must(t, s[0].repairAllRules())
 	if got := chains(); !slices.Equal(got, []string{"input"}) {
 		t.Errorf("where nothing is tracked: %q", got)
 	}
 	expose(t, s[0].Host, nil, "10.2.1.9/24") // translates addresses
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 		t.Fatal("nothing crosses")
 	}
-	must(t, s[0].keepRules())
+	must(t, s[0].repairAllRules())
 	if got := chains(); !slices.Equal(got, []string{"input", "output", "prerouting"}) {
 		t.Errorf("where connections are tracked: %q", got)
 	}
@@ -284,15 +284,15 @@ func TestFastKeptOutOfTracking(t *testing.T) {
 
 func TestFastPortTaken(t *testing.T) {
 	h := host(t)
-	must(t, h.space.run(func() error {
+	must(t, h.space.Do(func() error {
 		conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: fastPort})
 		if err == nil {
 			t.Cleanup(func() { conn.Close() })
 		}
 		return err
 	}))
-	_, err := h.OpenFast(FastConfig{Port: fastPort})
-	if !errors.Is(err, ErrPortTaken) || !strings.Contains(err.Error(), "6784") {
+	_, err := h.OpenFast(fastdp.Config{Port: fastPort})
+	if !errors.Is(err, fastdp.ErrPortTaken) || !strings.Contains(err.Error(), "6784") {
 		t.Errorf("got %v", err)
 	}
 	if left := links(t, h.space); !slices.Equal(left, []string{"weave"}) {
@@ -307,7 +307,7 @@ func TestSetMTU(t *testing.T) {
 	const mtu = 1450
 	for i, at := range s {
 		must(t, at.SetMTU(mtu))
-		target := runtime.Target{Kind: runtime.ByPath, Text: at.in.file.Name(), Path: at.in.file.Name(), ID: at.in.id}
+		target := runtime.Target{Kind: runtime.ByPath, Text: at.path, Path: at.path, ID: at.in.ID}
 		must(t, at.Resize(t.Context(), attachment(target, fmt.Sprintf("10.2.1.%d/24", i+1)), mtu))
 		seen := inspect(t, at.Host, target)
 		if seen.MTU != mtu || seen.Port.MTU != mtu || len(seen.Addresses) != 1 {
@@ -321,7 +321,7 @@ func TestSetMTU(t *testing.T) {
 			}
 		}
 	}
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 		t.Error("nothing crosses")
 	}
 }
@@ -329,24 +329,35 @@ func TestSetMTU(t *testing.T) {
 // While nobody may send to a device it is down, rules or not.
 func TestFastPower(t *testing.T) {
 	s := pair(t)
-	up := func(name string) bool {
+	isUp := func(name string) bool {
 		link, err := s[0].space.LinkByName(name)
 		must(t, err)
-		return up(link.Attrs())
+		return netns.IsUp(link.Attrs())
 	}
-	if up("weave-vx4") || up("weave-vx6") {
+	if isUp("weave-vx4") || isUp("weave-vx6") {
 		t.Error("up, and nobody is let in")
 	}
 	onPath(t, s, false)
-	if !up("weave-vx4") || up("weave-vx6") {
+	if !isUp("weave-vx4") || isUp("weave-vx6") {
 		t.Error("with an IPv4 peer, IPv4's is not the one that is up")
 	}
 	must(t, s[0].fast.Allow(nil))
-	if up("weave-vx4") {
+	if isUp("weave-vx4") {
 		t.Error("still up")
 	}
 	onPath(t, s, false)
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 		t.Error("nothing crosses after it was down")
 	}
+}
+
+// allowed lists the addresses from which the kernel accepts VXLAN.
+func allowed(t *testing.T, h *Host) []netip.Addr {
+	t.Helper()
+	conn, err := nft.Open(h.space.NS)
+	must(t, err)
+	defer conn.Close()
+	list, err := conn.Addrs(nft.Table{Family: nft.FamilyInet, Name: "weave-fastdp"}, "on")
+	must(t, err)
+	return list
 }

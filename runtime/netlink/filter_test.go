@@ -17,14 +17,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/firewall"
 )
 
 // tables names the nftables tables of the family ip with their chains and rule counts.
 func tables(t *testing.T, s *space) []string {
 	t.Helper()
-	f, err := s.firewall()
-	must(t, err)
-	defer f.close()
+	f := library(t, s.NS)
 	list, err := f.ListTablesOfFamily(nftables.TableFamilyIPv4)
 	must(t, err)
 	var names []string
@@ -42,7 +41,7 @@ func tables(t *testing.T, s *space) []string {
 
 func filtered(t *testing.T, s *space, want string) {
 	t.Helper()
-	if got, err := s.filter(); err != nil || got.String() != want {
+	if got, err := firewall.Filter(s.NS, s.inner, s.mtu); err != nil || got.String() != want {
 		t.Errorf("filter is %v, want %s: %v", got, want, err)
 	}
 }
@@ -87,9 +86,7 @@ func TestFilterFollowsAddresses(t *testing.T) {
 // addForeign makes a table with a chain that counts what comes in.
 func addForeign(t *testing.T, s *space, table, chain string) {
 	t.Helper()
-	f, err := s.firewall()
-	must(t, err)
-	defer f.close()
+	f := library(t, s.NS)
 	theirs := &nftables.Table{Name: table, Family: nftables.TableFamilyIPv4}
 	c := &nftables.Chain{
 		Table: theirs, Name: chain, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
@@ -142,26 +139,25 @@ func TestFilterRepaired(t *testing.T) {
 	in := inside(t, target.Path)
 	a := attachment(target, "10.2.1.1/24")
 	attach(t, h, a)
-	for _, harm := range []func(f *firewall){
-		func(f *firewall) { f.FlushChain(f.chain) },
-		func(f *firewall) { f.DelTable(f.chain.Table) },
-		func(f *firewall) {
+	chain := &nftables.Chain{Table: &nftables.Table{Name: "weave", Family: nftables.TableFamilyIPv4}, Name: "multicast"}
+	for _, harm := range []func(f *nftables.Conn){
+		func(f *nftables.Conn) { f.FlushChain(chain) },
+		func(f *nftables.Conn) { f.DelTable(chain.Table) },
+		func(f *nftables.Conn) {
 			accept := []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}
-			f.InsertRule(&nftables.Rule{Table: f.chain.Table, Chain: f.chain, Exprs: accept})
+			f.InsertRule(&nftables.Rule{Table: chain.Table, Chain: chain, Exprs: accept})
 		},
 	} {
-		f, err := in.firewall()
-		must(t, err)
+		f := library(t, in.NS)
 		harm(f)
 		must(t, f.Flush())
-		f.close()
 		if seen := inspect(t, h, target); seen.Filter.String() == "10.2.1.0/24" {
 			t.Error("the change was not noticed")
 		}
 		attach(t, h, a)
 		filtered(t, in, "10.2.1.0/24")
 	}
-	must(t, h.delete(runtime.HostVeth(target.ID)))
+	must(t, h.space.DeleteLink(runtime.HostVeth(target.ID)))
 	filtered(t, in, "10.2.1.0/24") // has outlived its interface
 	must(t, h.Detach(t.Context(), target, a.Addresses))
 	filtered(t, in, "off")
@@ -244,7 +240,7 @@ func receives(t *testing.T, conn *net.UDPConn, want string) {
 func join(t *testing.T, s *space, group string) *net.UDPConn {
 	t.Helper()
 	var conn *net.UDPConn
-	must(t, s.run(func() error {
+	must(t, s.Do(func() error {
 		ifi, err := net.InterfaceByName(runtime.Inner)
 		if err != nil {
 			return err
@@ -253,7 +249,7 @@ func join(t *testing.T, s *space, group string) *net.UDPConn {
 		return err
 	}))
 	t.Cleanup(func() { conn.Close() })
-	must(t, conn.SetDeadline(time.Now().Add(patience)))
+	must(t, conn.SetDeadline(time.Now().Add(timeout)))
 	return conn
 }
 
@@ -271,8 +267,8 @@ func TestQuerierOfAnotherSubnet(t *testing.T) {
 	querier, err := in[1].LinkByName(runtime.Inner)
 	must(t, err)
 	for _, from := range []string{"10.2.2.2", "0.0.0.0"} {
-		fd := listenPackets(t, h.space, runtime.HostVeth(in[0].id))
-		must(t, in[1].send(querier.Attrs().Index, groupFrame(querier, from, group, unix.IPPROTO_IGMP, igmpQuery(group))))
+		fd := listenPackets(t, h.space, runtime.HostVeth(in[0].ID))
+		must(t, in[1].Send(querier.Attrs().Index, groupFrame(querier, from, group, unix.IPPROTO_IGMP, igmpQuery(group))))
 		answer := func(p []byte) bool { // IPv4, 24 bytes of header, an IGMPv2 report
 			return len(p) >= 46 && binary.BigEndian.Uint16(p[12:]) == 0x0800 && p[14] == 0x46 && p[23] == unix.IPPROTO_IGMP &&
 				p[38] == 0x16 && netip.AddrFrom4([4]byte(p[42:46])) == group
@@ -301,7 +297,7 @@ func TestNoAddressYet(t *testing.T) {
 	must(t, err)
 	udp := append([]byte{0x1b, 0x5b, 0x1b, 0x5b, 0, 13, 0, 0}, "hello"...) // 7003 to 7003, without a checksum
 	for _, from := range []string{"10.2.2.2", "0.0.0.0"} {
-		must(t, in[1].send(link.Attrs().Index, groupFrame(link, from, group, unix.IPPROTO_UDP, udp)))
+		must(t, in[1].Send(link.Attrs().Index, groupFrame(link, from, group, unix.IPPROTO_UDP, udp)))
 	}
 	buf := make([]byte, 100)
 	if n, from, err := member.ReadFromUDPAddrPort(buf); err != nil || string(buf[:n]) != "hello" || !from.Addr().Unmap().IsUnspecified() {

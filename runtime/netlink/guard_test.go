@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 // guardRig is a guarded namespace, and another that sees what it sends.
@@ -48,8 +49,8 @@ func (r *guardRig) passes(frame []byte) bool {
 	r.t.Helper()
 	r.next++
 	marker := r.frame(0x88b5, binary.BigEndian.AppendUint32(make([]byte, 0, 60), r.next))
-	must(r.t, r.from.send(r.link, frame))
-	must(r.t, r.from.send(r.link, marker))
+	must(r.t, r.from.Send(r.link, frame))
+	must(r.t, r.from.Send(r.link, marker))
 	buf := make([]byte, 2000)
 	arrived := false
 	for {
@@ -178,15 +179,13 @@ func TestGuardFollows(t *testing.T) {
 	must(t, r.host.Detach(t.Context(), r.at.Target, more.Addresses))
 	want(false, "10.3.1.1", "detached")
 	want(true, "10.2.1.1", "with one address less")
-	conn, err := r.host.netfilter()
-	must(t, err)
+	conn := library(t, r.host.space.NS)
 	conn.FlushRuleset()
 	must(t, conn.Flush())
-	must(t, conn.CloseLasting())
 	want(true, "10.3.1.1", "flushed")
-	must(t, r.host.keepRules())
+	must(t, r.host.repairAllRules())
 	want(false, "10.3.1.1", "made again")
-	_, err = r.host.Reconcile(t.Context(), []runtime.Attachment{r.at})
+	_, err := r.host.Reconcile(t.Context(), []runtime.Attachment{r.at})
 	must(t, err)
 	want(false, "10.3.1.1", "reconciled")
 	plain := r.at
@@ -195,19 +194,19 @@ func TestGuardFollows(t *testing.T) {
 	want(true, "10.3.1.1", "without a guard")
 	attach(t, r.host, r.at)
 	must(t, r.host.Detach(t.Context(), r.at.Target, nil))
-	if seen, err := r.host.lookAtTable("weave"); err != nil || seen.there {
-		t.Errorf("the table is there without guards: %v, %v", seen, err)
+	if hasTable(t, r.host, "weave") {
+		t.Error("the table is there without guards")
 	}
 }
 
 // The usual frames pass by the port's own chain, whatever the chain for all others says.
 func TestGuardUsualFrames(t *testing.T) {
 	r := newGuardRig(t, true)
-	b := &batch{table: "weave"}
-	b.flushRules("guard")
-	b.rule("guard", link(12, 2, reg(0)), is(reg(0), u16(0x88b5)...), pass()) // the rig's own
-	b.rule("guard", goTo("drop"))
-	must(t, r.host.commit(b))
+	b := nft.Table{Family: nft.FamilyBridge, Name: "weave"}.Batch()
+	b.FlushChain("guard")
+	b.Rule("guard", nft.EtherType(0x88b5), nft.Accept()) // the rig's own
+	b.Rule("guard", nft.Goto("drop"))
+	must(t, nft.Commit(r.host.space.NS, b))
 	nothing := make([]byte, 16)
 	for what, c := range map[string]struct {
 		usual bool
@@ -248,14 +247,14 @@ func TestGuardOfOthersStays(t *testing.T) {
 // A table that is there from before is replaced, whatever it is like.
 func TestGuardReplacesAnother(t *testing.T) {
 	r := newGuardRig(t, true)
-	b := &batch{table: "weave"}
-	b.delTable()
-	b.newTable()
-	b.newSet(setSpec{name: "ports", keyType: nftTypeIfname, keyLen: unix.IFNAMSIZ}) // a map by now
-	b.newChain("guard")
-	b.newBase("prerouting", 0, guardPriority)
-	b.rule("prerouting", meta(unix.NFT_META_IIFNAME, reg(0)), inSet("ports", reg(0)), goTo("guard"))
-	must(t, r.host.commit(b))
+	b := nft.Table{Family: nft.FamilyBridge, Name: "weave"}.Batch()
+	b.DelTable()
+	b.AddTable()
+	b.AddSet(nft.Set{Name: "ports", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ}) // a map by now
+	b.AddChain("guard")
+	b.AddBaseChain("prerouting", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityFirst})
+	b.Rule("prerouting", nft.Meta(unix.NFT_META_IIFNAME, nft.R0), nft.InSet("ports", nft.R0), nft.Goto("guard"))
+	must(t, nft.Commit(r.host.space.NS, b))
 	_, err := r.host.Reconcile(t.Context(), []runtime.Attachment{r.at})
 	must(t, err)
 	if !r.passes(r.ip4("10.2.1.1")) || r.passes(r.ip4("10.2.1.2")) {

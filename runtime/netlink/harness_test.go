@@ -1,49 +1,26 @@
 package netlink
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
-	goruntime "runtime"
 	"slices"
 	"testing"
 
-	"golang.org/x/sys/unix"
+	"github.com/google/nftables"
 
+	"weave.example/weave/internal/nstest"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 var bridgeMAC = net.HardwareAddr{0x8a, 0x3e, 0x3e, 0x3e, 0x3e, 0x3e}
 
-// newNamespace makes a network namespace that lives as long as the test, and returns a path to it.
+// newNamespace returns the path of a network namespace that lives as long as the test.
 func newNamespace(t testing.TB) string {
 	t.Helper()
-	type result struct {
-		file *os.File
-		err  error
-	}
-	made := make(chan result)
-	go func() {
-		goruntime.LockOSThread() // and never unlocked: the thread dies with its namespace entered
-		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			made <- result{err: err}
-			return
-		}
-		f, err := os.Open("/proc/thread-self/ns/net")
-		made <- result{f, err}
-	}()
-	r := <-made
-	if errors.Is(r.err, unix.EPERM) {
-		t.Skip("network namespaces need root, or a run inside unshare -Urnm:", r.err)
-	}
-	if r.err != nil {
-		t.Fatal(r.err)
-	}
-	t.Cleanup(func() { r.file.Close() })
-	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), r.file.Fd())
+	return nstest.New(t, nil)
 }
 
 // host opens a Host of its own, with its bridge.
@@ -77,7 +54,7 @@ func inside(t *testing.T, path string) *space {
 	t.Helper()
 	s, err := openSpace(path)
 	must(t, err)
-	t.Cleanup(s.close)
+	t.Cleanup(s.Close)
 	s.mtu = runtime.DefaultMTU
 	return s
 }
@@ -108,7 +85,7 @@ func inspect(t *testing.T, h *Host, target runtime.Target) runtime.Seen {
 // links names the namespace's interfaces but for lo.
 func links(t *testing.T, s *space) []string {
 	t.Helper()
-	list, err := retry(s.LinkList)
+	list, err := netns.Retry(s.LinkList)
 	must(t, err)
 	var names []string
 	for _, l := range list {
@@ -118,4 +95,28 @@ func links(t *testing.T, s *space) []string {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// library opens a connection by which a test acts as another program.
+func library(t *testing.T, ns *netns.NS) *nftables.Conn {
+	t.Helper()
+	conn, err := nftables.New(nftables.WithNetNSFd(ns.FD()))
+	must(t, err)
+	return conn
+}
+
+// hasTable reports whether a namespace has a table of the family bridge.
+func hasTable(t *testing.T, h *Host, name string) bool {
+	t.Helper()
+	seen, err := nft.Inspect(h.space.NS, nft.Table{Family: nft.FamilyBridge, Name: name})
+	must(t, err)
+	return seen.Exists
+}
+
+// elements counts the elements of a set in a table of the family bridge.
+func elements(t *testing.T, h *Host, table, set string) int {
+	t.Helper()
+	list, err := library(t, h.space.NS).GetSetElements(&nftables.Set{Table: &nftables.Table{Name: table, Family: nft.FamilyBridge}, Name: set})
+	must(t, err)
+	return len(list)
 }

@@ -7,15 +7,18 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
-	mnl "github.com/mdlayher/netlink"
 	vnl "github.com/vishvananda/netlink"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 var (
@@ -28,6 +31,8 @@ var (
 	ErrNoBridge = errors.New("did you launch weave?")
 	// ErrNoTarget reports a target that does not exist, or does not any more.
 	ErrNoTarget = errors.New("cannot find the container")
+	// ErrTorn reports that an interface with open sockets has been removed. The daemon must restart.
+	ErrTorn = netns.ErrTorn
 	// ErrForeign reports an interface in our place that we did not make.
 	ErrForeign = errors.New("interface exists and is not ours")
 )
@@ -44,42 +49,27 @@ type Config struct {
 	Segments    string           // path of files that keep those of segments, see OpenSegment, with a * for the number; "": there are none
 }
 
-// Host is the daemon's network namespace.
+// Host is the daemon's network namespace, or that of a segment. The embedded parts have their own locks, which are taken after mu.
 type Host struct {
+	*firewall.Firewall // the packet filter
+	*fastdp.Devices    // the kernel path and its encryption
+
 	cfg   Config
 	log   *slog.Logger
 	space *space
+	mtu   atomic.Int64 // bytes; Config.MTU until SetMTU
 
-	mu         sync.Mutex // held by whoever changes something; guards what follows
-	uplink     string
-	service    netip.Addr // invalid until EnsureService
-	redirected redirection
-	services   []netip.Addr       // what the bridge is to have
-	bound      bool               // see EnsureService
-	direct     bool               // attachments have no bridge, see Inside
-	names      []runtime.NamePort // where containers ask for names
+	segment uint16 // 0 for the host itself
+	parent  *Host  // of a segment
 
-	exposing bool // rules are wanted: since Expose, until Reset
+	mu       sync.Mutex // serializes changes of interfaces and guards the fields below
+	uplink   string
+	service  netip.Addr   // invalid until EnsureService
+	services []netip.Addr // service addresses that the bridge should have
+	bound    bool         // see EnsureService
+	direct   bool         // attachments have no bridge, see Inside
 	exposed  []runtime.Exposure
-
-	forwardings []runtime.Forwarding
-	forwarded   []runtime.Forwarding // as the rules have them
-	fast        fastState
-	tunnels     *Fast // nil: not open
-	ipsecHost   ipsecState
-	wireguard   *WireGuard                       // nil: not open
-	mtu         atomic.Int64                     // bytes; Config.MTU until SetMTU
-	watched     atomic.Pointer[map[chainID]bool] // chains of others that were looked at last
-
-	ears    atomic.Pointer[mnl.Conn] // of WatchRules
-	changed chan struct{}            // rules are to be looked at
-	wrote   senders
-
-	conntrack trackedConnections
-
-	tampered atomic.Bool // others have changed elements of our sets
-	bridgeTables
-	segmented
+	segments map[uint16]*Host
 }
 
 // Open opens the host's namespace. It changes nothing. log may be nil.
@@ -103,7 +93,9 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open host's network namespace: %w (CAP_SYS_ADMIN and CAP_NET_ADMIN are needed)", err)
 	}
-	h := &Host{cfg: cfg, log: log, space: s, uplink: cfg.Uplink, changed: make(chan struct{}, 1)}
+	h := &Host{cfg: cfg, log: log, space: s, uplink: cfg.Uplink, segments: map[uint16]*Host{}}
+	h.Firewall = firewall.New(s.NS, cfg.Bridge, cfg.PolicyFlows, log)
+	h.Devices = fastdp.New(s.NS, cfg.Bridge, cfg.Tunnels, h.MTU, log)
 	h.mtu.Store(int64(cfg.MTU))
 	return h, nil
 }
@@ -112,8 +104,7 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.space.close()
-	h.conntrack.close()
+	h.space.Close()
 }
 
 // Resolve finds the namespace that target names: a path, a name under /run/netns, or a pid. The host's own is refused with
@@ -127,7 +118,7 @@ func (h *Host) Resolve(target string) (runtime.Target, error) {
 }
 
 func (h *Host) refuseHost(t runtime.Target) error {
-	if t.ID == h.space.id || h.parent != nil && t.ID == h.parent.space.id {
+	if t.ID == h.space.ID || h.parent != nil && t.ID == h.parent.space.ID {
 		return ErrHostNamespace
 	}
 	return nil
@@ -177,7 +168,7 @@ func (h *Host) addUplink(ctx context.Context) error {
 	a := link.Attrs()
 	want := runtime.Want{Uplink: runtime.Uplink{Name: h.uplink}}
 	want.Bridge.Name = h.cfg.Bridge
-	state := runtime.State{Uplink: runtime.Uplink{Present: true, Name: h.uplink, Up: up(a), Master: master, MTU: a.MTU}}
+	state := runtime.State{Uplink: runtime.Uplink{Present: true, Name: h.uplink, Up: netns.IsUp(a), Master: master, MTU: a.MTU}}
 	if state.Bridge, err = h.bridge(); err != nil {
 		return err
 	}
@@ -188,39 +179,34 @@ func (h *Host) addUplink(ctx context.Context) error {
 	return nil
 }
 
+// WatchRules repairs the rules of the packet filter and of the kernel path whenever another program changes them, see Firewall.Watch.
+func (h *Host) WatchRules(ctx context.Context) error { return h.Watch(ctx, h.repairAllRules) }
+
+func (h *Host) repairAllRules() error { return errors.Join(h.RepairRules(), h.RepairFastRules()) }
+
 // Reset removes the bridge, the uplink, and every interface of ours with its other end in the containers, and nothing
 // else. It goes on after an error and returns all of them. The multicast filter goes from the namespaces that a process is
 // in or that have a name under /run/netns; in others it stays, and does nothing without its interface.
 func (h *Host) Reset() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	links, err := retry(h.space.LinkList)
+	links, err := netns.Retry(h.space.LinkList)
 	if err != nil {
 		return fmt.Errorf("reset: list interfaces: %w", err)
 	}
 	links = slices.DeleteFunc(links, func(l vnl.Link) bool { return !h.ours(l) })
 	h.resetFilters(links)
-	var errs []error
-	h.redirected = redirection{}
-	if err := h.writeRedirect(); err != nil {
-		h.log.Debug("cannot look for redirections", "err", err) // a kernel without nf_tables has none
-	}
-	h.removeFast()
-	h.exposing, h.exposed, h.forwardings, h.services = false, nil, nil, nil
-	if warnings, err := h.assertRules(); err != nil || len(warnings) > 0 {
-		h.log.Warn("rules of the host may be left behind", "err", err, "warnings", warnings) // a kernel without nf_tables has none
-	}
-	if err := h.resetBridgeTables(); err != nil {
-		h.log.Warn("rules of the bridge may be left behind", "err", err)
-	}
-	errs = append(errs, h.resetSegments())
+	h.RemoveFast()
+	h.ResetRules()
+	h.exposed, h.services = nil, nil
+	errs := []error{h.resetSegments()}
 	for _, l := range links {
 		if l.Type() == "bridge" {
 			errs = append(errs, h.ruleServices(l, true))
 		}
 	}
 	for _, l := range links {
-		if err := h.space.LinkDel(l); err != nil && !gone(err) {
+		if err := h.space.LinkDel(l); err != nil && !netns.IsGone(err) {
 			errs = append(errs, fmt.Errorf("reset: remove %s: %w", l.Attrs().Name, err))
 		}
 	}
@@ -246,7 +232,7 @@ func (h *Host) ours(l vnl.Link) bool {
 // bridge shows the bridge; an interface of its name that is none is an error.
 func (h *Host) bridge() (runtime.Bridge, error) {
 	link, err := h.space.LinkByName(h.cfg.Bridge)
-	if gone(err) {
+	if netns.IsGone(err) {
 		return runtime.Bridge{}, nil
 	}
 	if err != nil {
@@ -257,7 +243,7 @@ func (h *Host) bridge() (runtime.Bridge, error) {
 			ErrForeign, h.cfg.Bridge, link.Type())
 	}
 	a := link.Attrs()
-	b := runtime.Bridge{Present: true, Name: h.cfg.Bridge, Up: up(a), MTU: a.MTU}
+	b := runtime.Bridge{Present: true, Name: h.cfg.Bridge, Up: netns.IsUp(a), MTU: a.MTU}
 	copy(b.MAC[:], a.HardwareAddr)
 	return b, nil
 }
@@ -277,11 +263,59 @@ func (h *Host) master(link vnl.Link) (string, error) {
 		return "", nil
 	}
 	m, err := h.space.LinkByIndex(index)
-	if gone(err) {
+	if netns.IsGone(err) {
 		return "", nil
 	}
 	if err != nil {
 		return "", fmt.Errorf("look for the bridge of %s: %w", link.Attrs().Name, err)
 	}
 	return m.Attrs().Name, nil
+}
+
+// resetFilters takes the filter from every namespace that one of the host's links leads to, as far as it can be found. The
+// host's end has the namespace's inode in its name, but no way to it.
+func (h *Host) resetFilters(links []vnl.Link) {
+	left := map[string]bool{}
+	for _, l := range links {
+		if name := l.Attrs().Name; l.Type() == "veth" && strings.HasPrefix(name, runtime.HostPrefix) {
+			left[name] = true
+		}
+	}
+	for _, pattern := range []string{"/run/netns/*", "/var/run/netns/*", "/proc/[0-9]*/ns/net"} {
+		paths, _ := filepath.Glob(pattern) // the pattern is right: there is no other error
+		for _, path := range paths {
+			if len(left) == 0 {
+				return
+			}
+			id, err := netns.Stat(path)
+			name := runtime.HostVeth(id)
+			if err != nil || !left[name] {
+				continue
+			}
+			delete(left, name)
+			if err := h.resetFilter(path); err != nil {
+				h.log.Warn("cannot remove the multicast filter", "in", path, "err", err)
+			}
+		}
+	}
+}
+
+// resetFilter takes the filter from one namespace, if the interface in it is ours.
+func (h *Host) resetFilter(path string) error {
+	inside, err := h.enter(runtime.Target{Text: path, Path: path})
+	if err != nil {
+		return err
+	}
+	defer inside.Close()
+	seen, err := h.look(inside)
+	if err != nil || !seen.Present {
+		return err
+	}
+	if len(seen.Resolvers) > 0 {
+		err = firewall.RedirectDNS(inside.NS, nil, nil)
+	}
+	if seen.Filter.On {
+		err = errors.Join(err, firewall.SetFilter(inside.NS, inside.inner, inside.mtu, runtime.Filter{}))
+	}
+	return err
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Inside makes the namespace that this process is in have what a says, on an interface that is there already and leads
@@ -33,7 +33,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	if a.MTU == 0 {
 		a.MTU = seen.MTU
 	}
-	a.Target.ID = h.space.id
+	a.Target.ID = h.space.ID
 	if len(a.Addresses) == 0 {
 		if a.Segment == 0 { // there are none to others
 			if err := h.space.forgetShortcuts(); err != nil {
@@ -63,12 +63,12 @@ func (s *space) defaultRoute(name string, gateway netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	all := &vnl.Route{Dst: &net.IPNet{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, Table: unix.RT_TABLE_MAIN}
+	all := &vnl.Route{Dst: netns.Everything(false), Table: unix.RT_TABLE_MAIN}
 	family := vnl.FAMILY_V4
 	if gateway.Is6() {
-		all.Dst, family = &net.IPNet{IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}, vnl.FAMILY_V6
+		all.Dst, family = netns.Everything(true), vnl.FAMILY_V6
 	}
-	have, err := retry(func() ([]vnl.Route, error) {
+	have, err := netns.Retry(func() ([]vnl.Route, error) {
 		return s.RouteListFiltered(family, all, vnl.RT_FILTER_DST|vnl.RT_FILTER_TABLE)
 	})
 	if err != nil || len(have) > 0 {
@@ -84,22 +84,16 @@ func (s *space) defaultRoute(name string, gateway netip.Addr) error {
 // lookDirect shows this namespace as if the other end of its interface were as it is wanted.
 func (h *Host) lookDirect(name string) (runtime.Seen, error) {
 	var seen runtime.Seen
-	var err error
-	if seen.Filter, err = h.space.filter(); err != nil {
-		h.log.Debug("cannot look at the multicast filter", "err", err)
-	}
-	if seen.Resolvers, err = h.space.resolvers(); err != nil {
-		h.log.Debug("cannot look whose questions are redirected", "err", err)
-	}
+	h.lookRules(h.space, &seen)
 	link, err := h.space.LinkByName(name)
-	if gone(err) {
+	if netns.IsGone(err) {
 		return seen, nil
 	}
 	if err != nil {
 		return seen, fmt.Errorf("look for %s: %w", name, err)
 	}
 	attrs := link.Attrs()
-	seen.Present, seen.Up, seen.MTU = true, up(attrs), attrs.MTU
+	seen.Present, seen.Up, seen.MTU = true, netns.IsUp(attrs), attrs.MTU
 	copy(seen.MAC[:], attrs.HardwareAddr)
 	seen.Port = runtime.Port{Present: true, Up: true, Hairpin: true, MTU: attrs.MTU}
 	if seen.Addresses, seen.Deprecated, err = h.space.allAddresses(link); err != nil {

@@ -3,7 +3,6 @@ package netlink
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 
 	vnl "github.com/vishvananda/netlink"
@@ -11,6 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Inspect shows what is in the target's namespace and on its host side. A namespace without an interface of ours is no
@@ -25,7 +26,7 @@ func (h *Host) Inspect(t runtime.Target) (runtime.Seen, error) {
 
 // Lives reports whether an attached namespace is still there: its host-side interface goes with it.
 func (h *Host) Lives(t runtime.Target) bool {
-	if h.space.hasLink(t.HostPort()) {
+	if h.space.HasLink(t.HostPort()) {
 		return true
 	}
 	_, err := h.inspect(t)
@@ -34,7 +35,7 @@ func (h *Host) Lives(t runtime.Target) bool {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.guardDetached(t, nil)
+	h.GuardDetached(t, nil)
 	return false
 }
 
@@ -45,10 +46,10 @@ func (h *Host) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, e
 	if err != nil {
 		return runtime.MAC{}, nil, false, fmt.Errorf("inspect %s: %w", t, err)
 	}
-	defer inside.close()
+	defer inside.Close()
 	link, err := h.inner(inside)
 	if err != nil {
-		if gone(err) {
+		if netns.IsGone(err) {
 			err = nil
 		}
 		return runtime.MAC{}, nil, false, err
@@ -78,25 +79,8 @@ func (h *Host) inspect(t runtime.Target) (runtime.Seen, error) {
 	if err != nil {
 		return runtime.Seen{}, err
 	}
-	defer inside.close()
+	defer inside.Close()
 	return h.look(inside)
-}
-
-// enter opens the target's namespace, if it still is the one that was resolved.
-func (h *Host) enter(t runtime.Target) (*space, error) {
-	s, err := openSpace(t.Path)
-	if err != nil {
-		return nil, explain(t, err)
-	}
-	if other, known := t.Reused(runtime.Target{Cookie: s.cookie}); !t.ID.IsZero() && s.id != t.ID || other && known {
-		s.close()
-		return nil, fmt.Errorf("%w: %s now is another network namespace", ErrNoTarget, t)
-	}
-	s.mtu = h.MTU()
-	if t.Link != "" {
-		s.inner, s.port = t.Link, t.Port
-	}
-	return s, nil
 }
 
 // look shows a namespace; ErrForeign if there is an interface in our place that does not lead to the host's.
@@ -108,17 +92,12 @@ func (h *Host) look(inside *space) (runtime.Seen, error) {
 		if seen.Port, err = h.port(port); err != nil {
 			return seen, err
 		}
-	case !gone(err):
+	case !netns.IsGone(err):
 		return seen, fmt.Errorf("look for %s: %w", inside.port, err)
 	}
-	if seen.Filter, err = inside.filter(); err != nil { // a kernel without it: changing it will say so
-		h.log.Debug("cannot look at the multicast filter", "in", inside.id, "err", err)
-	}
-	if seen.Resolvers, err = inside.resolvers(); err != nil {
-		h.log.Debug("cannot look whose questions are redirected", "in", inside.id, "err", err)
-	}
+	h.lookRules(inside, &seen)
 	link, err := h.inner(inside)
-	if gone(err) {
+	if netns.IsGone(err) {
 		return seen, nil
 	}
 	if err != nil {
@@ -129,7 +108,7 @@ func (h *Host) look(inside *space) (runtime.Seen, error) {
 		return seen, fmt.Errorf("%w: %s in this container; if no other weave daemon needs it, remove it with: ip link delete %[2]s",
 			ErrForeign, inside.inner)
 	}
-	seen.Present, seen.Up, seen.MTU = true, up(a), a.MTU
+	seen.Present, seen.Up, seen.MTU = true, netns.IsUp(a), a.MTU
 	if h.segment != 0 {
 		seen.Interface = a.Name
 	}
@@ -153,6 +132,18 @@ func (h *Host) inner(inside *space) (vnl.Link, error) {
 	return inside.LinkByIndex(port.Attrs().ParentIndex)
 }
 
+// lookRules reads the namespace's multicast filter and DNS redirection. It only logs a failure: on a kernel without nf_tables, the step
+// that changes them will report it.
+func (h *Host) lookRules(inside *space, seen *runtime.Seen) {
+	var err error
+	if seen.Filter, err = firewall.Filter(inside.NS, inside.inner, inside.mtu); err != nil {
+		h.log.Debug("cannot read the multicast filter", "in", inside.ID, "err", err)
+	}
+	if seen.Resolvers, err = firewall.Resolvers(inside.NS); err != nil {
+		h.log.Debug("cannot read the DNS redirection", "in", inside.ID, "err", err)
+	}
+}
+
 // lookRoutes shows which of our routes an interface has.
 func (h *Host) lookRoutes(inside *space, link vnl.Link, seen *runtime.Seen) error {
 	var err error
@@ -164,14 +155,13 @@ func (h *Host) lookRoutes(inside *space, link vnl.Link, seen *runtime.Seen) erro
 
 func (h *Host) port(link vnl.Link) (runtime.Port, error) {
 	a := link.Attrs()
-	p := runtime.Port{Present: true, Up: up(a), MTU: a.MTU}
+	p := runtime.Port{Present: true, Up: netns.IsUp(a), MTU: a.MTU}
 	var err error
 	if p.Master, err = h.master(link); err != nil || p.Master == "" {
 		return p, err
 	}
-	var flags map[int]map[uint16]byte
-	err = h.space.run(func() (err error) { flags, err = flagsOf([]vnl.Link{link}); return err })
-	p.Hairpin = err == nil && flags[a.Index][nl.IFLA_BRPORT_MODE] == 1 // a port of something that is no bridge has none
+	flags, err := h.space.PortFlags(link)
+	p.Hairpin = err == nil && flags.Has(a.Index, nl.IFLA_BRPORT_MODE, 1) // a port of something that is no bridge has none
 	return p, nil
 }
 
@@ -183,12 +173,12 @@ func (s *space) addresses(link vnl.Link) ([]netip.Prefix, error) {
 
 // allAddresses is addresses with those of them that are deprecated.
 func (s *space) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix, err error) {
-	list, err := retry(func() ([]vnl.Addr, error) { return s.AddrList(link, vnl.FAMILY_ALL) })
+	list, err := netns.Retry(func() ([]vnl.Addr, error) { return s.AddrList(link, vnl.FAMILY_ALL) })
 	if err != nil {
 		return nil, nil, fmt.Errorf("list addresses of %s: %w", link.Attrs().Name, err)
 	}
 	for _, a := range list {
-		p, ok := prefix(a.IPNet)
+		p, ok := netns.Prefix(a.IPNet)
 		if !ok || p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() {
 			continue
 		}
@@ -202,53 +192,16 @@ func (s *space) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix, err
 
 func (s *space) hasRoute(link vnl.Link, to netip.Prefix) (bool, error) {
 	filter := &vnl.Route{LinkIndex: link.Attrs().Index, Table: unix.RT_TABLE_MAIN}
-	list, err := retry(func() ([]vnl.Route, error) {
+	list, err := netns.Retry(func() ([]vnl.Route, error) {
 		return s.RouteListFiltered(vnl.FAMILY_V4, filter, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TABLE)
 	})
 	if err != nil {
 		return false, fmt.Errorf("list routes of %s: %w", link.Attrs().Name, err)
 	}
 	for _, r := range list {
-		if p, ok := prefix(r.Dst); ok && p == to {
+		if p, ok := netns.Prefix(r.Dst); ok && p == to {
 			return true, nil
 		}
 	}
 	return false, nil
-}
-
-func prefix(n *net.IPNet) (netip.Prefix, bool) {
-	if n == nil {
-		return netip.Prefix{}, false
-	}
-	addr, ok := netip.AddrFromSlice(n.IP)
-	bits, _ := n.Mask.Size()
-	if !ok {
-		return netip.Prefix{}, false
-	}
-	return netip.PrefixFrom(addr.Unmap(), bits), true
-}
-
-func ipNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
-}
-
-func up(a *vnl.LinkAttrs) bool { return a.Flags&net.FlagUp != 0 }
-
-// gone reports that an interface is not there.
-func gone(err error) bool {
-	var missing vnl.LinkNotFoundError
-	return errors.As(err, &missing) || errors.Is(err, unix.ENODEV)
-}
-
-// retry repeats a dump that changes of the kernel's tables interrupted.
-func retry[T any](list func() (T, error)) (T, error) {
-	const attempts = 20
-	var out T
-	var err error
-	for range attempts {
-		if out, err = list(); !errors.Is(err, vnl.ErrDumpInterrupted) {
-			return out, err
-		}
-	}
-	return out, err
 }

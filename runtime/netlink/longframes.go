@@ -30,7 +30,7 @@ func (h *Host) TakesLong(t runtime.Target, size int) (takes bool, forwarded uint
 	if err != nil {
 		return false, 0, err
 	}
-	defer inside.close()
+	defer inside.Close()
 	inner, err := inside.LinkByName(inside.inner)
 	if h.segment != 0 { // an engine may have named it
 		inner, err = inside.LinkByIndex(outer.Attrs().ParentIndex)
@@ -81,7 +81,7 @@ func (s *space) forwarded() (uint64, error) {
 
 // readNet reads a file of /proc/net as the namespace has it.
 func (s *space) readNet(name string) (text []byte, err error) {
-	err = s.run(func() (err error) {
+	err = s.Do(func() (err error) {
 		text, err = os.ReadFile("/proc/thread-self/net/" + name)
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Long frames are for namespaces of ours in which nobody looks at packets, and the way there has room for them.
@@ -38,7 +39,7 @@ func TestTakesLong(t *testing.T) {
 	}
 	in := inside(t, target.Path)
 	var fd int
-	must(t, in.run(func() (err error) {
+	must(t, in.Do(func() (err error) {
 		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 		return err
 	}))
@@ -55,7 +56,7 @@ func TestTakesLong(t *testing.T) {
 	_, before, err := h.TakesLong(target, size)
 	must(t, err)
 	forward(t, in, "10.2.1.77:9")
-	for until := time.Now().Add(patience); supported; time.Sleep(time.Millisecond) {
+	for until := time.Now().Add(timeout); supported; time.Sleep(time.Millisecond) {
 		_, after, err := h.TakesLong(target, size)
 		must(t, err)
 		if after == before+1 {
@@ -72,9 +73,9 @@ func TestTakesLong(t *testing.T) {
 	must(t, err)
 	t.Run("XDP", func(t *testing.T) {
 		program := passAll(t)
-		must(t, in.run(func() error { return vnl.LinkSetXdpFd(link, program) }))
+		must(t, in.Do(func() error { return vnl.LinkSetXdpFd(link, program) }))
 		want("with a program", false)
-		must(t, in.run(func() error { return vnl.LinkSetXdpFd(link, -1) }))
+		must(t, in.Do(func() error { return vnl.LinkSetXdpFd(link, -1) }))
 		want("without it", true)
 	})
 	must(t, in.LinkDel(link))
@@ -88,7 +89,7 @@ func forward(t *testing.T, router *space, to string) {
 	t.Helper()
 	behind := inside(t, newNamespace(t))
 	pair := vnl.NewVeth(vnl.NewLinkAttrs())
-	pair.Name, pair.PeerName, pair.PeerNamespace = "r0", "r1", vnl.NsFd(behind.file.Fd())
+	pair.Name, pair.PeerName, pair.PeerNamespace = "r0", "r1", vnl.NsFd(behind.FD())
 	must(t, router.LinkAdd(pair))
 	for i, s := range []*space{router, behind} {
 		link, err := s.LinkByName(fmt.Sprintf("r%d", i))
@@ -98,9 +99,9 @@ func forward(t *testing.T, router *space, to string) {
 		must(t, s.AddrAdd(link, addr))
 		must(t, s.LinkSetUp(link))
 	}
-	must(t, behind.RouteAdd(&vnl.Route{Dst: &net.IPNet{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, Gw: net.IPv4(192, 0, 2, 1)}))
-	must(t, router.sysctl("net/ipv4/ip_forward", "1"))
-	must(t, behind.run(func() error {
+	must(t, behind.RouteAdd(&vnl.Route{Dst: netns.Everything(false), Gw: net.IPv4(192, 0, 2, 1)}))
+	must(t, router.SetSysctl("net/ipv4/ip_forward", "1"))
+	must(t, behind.Do(func() error {
 		c, err := net.Dial("udp", to)
 		if err != nil {
 			return err

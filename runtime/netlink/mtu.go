@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // MTU is that of the bridge, and of attachments that do not say, in bytes.
@@ -16,14 +18,14 @@ func (h *Host) SetMTU(mtu int) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	grows := int64(mtu) > h.mtu.Swap(int64(mtu))
-	tunnels := tunnelNames(h.cfg.Bridge)
+	tunnels := fastdp.DeviceNames(h.cfg.Bridge)
 	var errs []error
-	if h.wireguard != nil && grows { // what carries never takes less than what it carries
-		errs = append(errs, h.wireguard.resize(mtu))
+	if grows { // what carries never takes less than what it carries
+		errs = append(errs, h.ResizeWireGuard(mtu))
 	}
 	for _, name := range append([]string{h.cfg.Bridge, h.uplink}, tunnels[:]...) {
 		link, err := h.space.LinkByName(name)
-		if gone(err) {
+		if netns.IsGone(err) {
 			continue
 		}
 		if err == nil {
@@ -33,10 +35,10 @@ func (h *Host) SetMTU(mtu int) error {
 			errs = append(errs, fmt.Errorf("set mtu %d of %s: %w", mtu, name, err))
 		}
 	}
-	if h.wireguard != nil && !grows {
-		errs = append(errs, h.wireguard.resize(mtu))
+	if !grows {
+		errs = append(errs, h.ResizeWireGuard(mtu))
 	}
-	for _, s := range h.open() {
+	for _, s := range h.segments {
 		errs = append(errs, s.SetMTU(mtu))
 	}
 	return errors.Join(errs...)
@@ -50,7 +52,7 @@ func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error 
 	if err != nil {
 		return fmt.Errorf("resize %s: %w", a.Target, err)
 	}
-	defer inside.close()
+	defer inside.Close()
 	inside.mtu = mtu
 	seen, err := h.look(inside)
 	if err != nil || !seen.Present {
@@ -59,7 +61,7 @@ func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error 
 	if a.MTU != 0 {
 		a.PortMTU = h.MTU()
 	}
-	a.Target.ID, a.MTU, a.Service, a.Segment = inside.id, mtu, h.service.IsValid(), h.segment
+	a.Target.ID, a.MTU, a.Service, a.Segment = inside.ID, mtu, h.service.IsValid(), h.segment
 	a.Addresses, a.MulticastRoute, a.Resolvers = seen.Addresses, seen.MulticastRoute, seen.Resolvers
 	if len(a.Addresses) == 0 {
 		return nil

@@ -9,193 +9,27 @@ import (
 	goruntime "runtime"
 	"slices"
 	"strings"
-	"sync"
-	"time"
-	"unsafe"
 
-	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
-// socketTimeout bounds every answer of the kernel.
-const socketTimeout = 10 * time.Second
-
-// space is an open network namespace and a netlink socket in it.
+// space is an open network namespace, with the names of weave's interface in it.
 type space struct {
-	file   *os.File
-	id     runtime.Identity
-	cookie uint64 // see runtime.Target; 0: the kernel has none
-	*vnl.Handle
-	packets int       // the socket of send; 0 until it is used first
-	asked   sync.Once // whoever uses hasLink first makes its socket
-	asker   int       // the socket; 0 or -1 if there is none
-	mtu     int       // the network's, for clamp.go; 0: none
-	inner   string    // the name of our interface there
-	port    string    // and of its other end on the host
+	*netns.NS
+	mtu   int    // the network's, for the MSS clamp; 0: no clamp
+	inner string // the interface in the namespace
+	port  string // its peer on the bridge
 }
 
-// openSpace opens the namespace file at path.
 func openSpace(path string) (*space, error) {
-	file, err := openNamespace(path)
+	ns, err := netns.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	s := &space{file: file}
-	if s.id, err = identify(file); err == nil {
-		s.inner, s.port = runtime.Inner, runtime.HostVeth(s.id)
-		err = s.run(func() (err error) {
-			s.cookie = cookieHere()
-			s.Handle, err = vnl.NewHandle(unix.NETLINK_ROUTE)
-			return err
-		})
-	}
-	if err == nil {
-		err = s.SetSocketTimeout(socketTimeout)
-	}
-	if err != nil {
-		s.close()
-		return nil, err
-	}
-	return s, nil
-}
-
-func (s *space) close() {
-	if s.Handle != nil {
-		s.Handle.Close()
-	}
-	if s.packets != 0 {
-		unix.Close(s.packets)
-	}
-	if s.asker > 0 {
-		unix.Close(s.asker)
-	}
-	s.file.Close()
-}
-
-// run calls fn on a thread that is in the namespace.
-func (s *space) run(fn func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		goruntime.LockOSThread()
-		err, back := s.visit(fn)
-		if back {
-			goruntime.UnlockOSThread()
-		}
-		done <- err // a thread still locked dies with this goroutine
-	}()
-	return <-done
-}
-
-// visit reports fn's error and whether the thread is where it was before.
-func (s *space) visit(fn func() error) (err error, back bool) {
-	own, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		return fmt.Errorf("open own network namespace: %w", err), true
-	}
-	defer own.Close()
-	if err := unix.Setns(int(s.file.Fd()), unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("enter network namespace %s: %w", s.file.Name(), err), true
-	}
-	err = fn()
-	return err, unix.Setns(int(own.Fd()), unix.CLONE_NEWNET) == nil
-}
-
-// sysctl writes one of the namespace's sysctls; key is its path below /proc/sys.
-func (s *space) sysctl(key, value string) error {
-	return s.run(func() error {
-		f, err := os.OpenFile("/proc/sys/"+key, os.O_WRONLY, 0)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		_, err = f.WriteString(value)
-		return err
-	})
-}
-
-// readSysctl reads one of the namespace's sysctls.
-func (s *space) readSysctl(key string) (string, error) {
-	var value []byte
-	err := s.run(func() (err error) {
-		value, err = os.ReadFile("/proc/sys/" + key)
-		return err
-	})
-	return strings.TrimSpace(string(value)), err
-}
-
-// send sends one Ethernet frame out of an interface of the namespace. One goroutine may do so at a time. The socket is kept: to
-// close one takes the kernel some 10 ms (packet_release waits for an RCU grace period).
-func (s *space) send(index int, frame []byte) error {
-	if s.packets == 0 {
-		err := s.run(func() (err error) {
-			s.packets, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
-			return err
-		})
-		if err != nil {
-			s.packets = 0
-			return fmt.Errorf("packet socket: %w", err)
-		}
-	}
-	if err := unix.Sendto(s.packets, frame, 0, &unix.SockaddrLinklayer{Ifindex: index}); err != nil {
-		return fmt.Errorf("send: %w", err)
-	}
-	return nil
-}
-
-// hasLink tells whether there is an interface of that name. It is asked all the time, so Go's scheduler is not told of the system call, see
-// package ticker.
-func (s *space) hasLink(name string) bool {
-	s.asked.Do(func() {
-		_ = s.run(func() (err error) {
-			s.asker, err = unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-			return err
-		})
-	})
-	var request [40]byte // struct ifreq, netdevice(7)
-	if s.asker <= 0 || len(name) >= unix.IFNAMSIZ {
-		return false
-	}
-	copy(request[:], name)
-	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(s.asker), unix.SIOCGIFINDEX, uintptr(unsafe.Pointer(&request[0])))
-	return errno == 0
-}
-
-// openNamespace opens path if it is a network namespace. Without O_NONBLOCK a path to a pipe would hang.
-func openNamespace(path string) (*os.File, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	kind, err := unix.IoctlRetInt(int(file.Fd()), unix.NS_GET_NSTYPE)
-	if err != nil || kind != unix.CLONE_NEWNET {
-		file.Close()
-		return nil, fmt.Errorf("%s is not a network namespace", path)
-	}
-	return file, nil
-}
-
-func identify(file *os.File) (runtime.Identity, error) {
-	var st unix.Stat_t
-	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
-		return runtime.Identity{}, fmt.Errorf("identify %s: %w", file.Name(), err)
-	}
-	return runtime.Identity{Dev: uint64(st.Dev), Inode: st.Ino}, nil
-}
-
-// cookieHere is the cookie of the calling thread's namespace; 0 where the kernel has none.
-func cookieHere() uint64 {
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return 0
-	}
-	defer unix.Close(fd)
-	cookie, err := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
-	if err != nil {
-		return 0
-	}
-	return cookie
+	return &space{NS: ns, inner: runtime.Inner, port: runtime.HostVeth(ns.ID)}, nil
 }
 
 // Resolve finds the namespace that text names: a path, a name under /run/netns, or a pid. One that does not exist is
@@ -205,20 +39,16 @@ func Resolve(text string) (runtime.Target, error) {
 	if err != nil {
 		return t, err
 	}
-	file, err := openNamespace(t.Path)
+	t.ID, t.Cookie, err = netns.Identify(t.Path)
 	if t.Kind == runtime.ByName && errors.Is(err, fs.ErrNotExist) {
-		if other, otherErr := openNamespace("/var" + t.Path); otherErr == nil {
-			file, err, t.Path = other, nil, "/var"+t.Path
+		if id, cookie, otherErr := netns.Identify("/var" + t.Path); otherErr == nil {
+			t.ID, t.Cookie, t.Path, err = id, cookie, "/var"+t.Path, nil
 		}
 	}
 	if err != nil {
 		return t, explain(t, err)
 	}
-	defer file.Close()
-	if t.ID, err = identify(file); err == nil {
-		_ = (&space{file: file}).run(func() error { t.Cookie = cookieHere(); return nil })
-	}
-	return t, err
+	return t, nil
 }
 
 // explain says what an operator can do about a target that cannot be opened.
@@ -244,8 +74,8 @@ func explain(t runtime.Target, err error) error {
 // keeps it, with its interfaces. Only processes that the caller may inspect count.
 func Deserted(t runtime.Target) bool {
 	inhabits := func(dir string) bool {
-		var st unix.Stat_t
-		return unix.Stat(dir+"/ns/net", &st) == nil && (runtime.Identity{Dev: uint64(st.Dev), Inode: st.Ino}) == t.ID
+		id, err := netns.Stat(dir + "/ns/net")
+		return err == nil && id == t.ID
 	}
 	if t.Kind != runtime.ByPID || inhabits("/proc/"+t.Text) {
 		return false
@@ -253,4 +83,72 @@ func Deserted(t runtime.Target) bool {
 	threads, _ := filepath.Glob("/proc/" + t.Text + "/task/*") // a process may outlive its first thread
 	all, _ := filepath.Glob("/proc/[0-9]*")
 	return len(all) > 0 && !slices.ContainsFunc(append(threads, all...), inhabits)
+}
+
+// enter opens the target's namespace, if it still is the one that was resolved.
+func (h *Host) enter(t runtime.Target) (*space, error) {
+	s, err := openSpace(t.Path)
+	if err != nil {
+		return nil, explain(t, err)
+	}
+	if other, known := t.Reused(runtime.Target{Cookie: s.Cookie}); !t.ID.IsZero() && s.ID != t.ID || other && known {
+		s.Close()
+		return nil, fmt.Errorf("%w: %s now is another network namespace", ErrNoTarget, t)
+	}
+	s.mtu = h.MTU()
+	if t.Link != "" {
+		s.inner, s.port = t.Link, t.Port
+	}
+	return s, nil
+}
+
+// WithinTarget calls f on a thread that is in a target's network namespace: sockets that it makes are in there.
+func (h *Host) WithinTarget(t runtime.Target, f func() error) error {
+	s, err := h.enter(t)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return s.Do(f)
+}
+
+// Hostname is what a process's host calls itself, with its domain where that is
+// set apart. It is "" for targets that are no processes, and for processes that
+// share our own host's name.
+func Hostname(target string) (string, error) {
+	t, err := runtime.ParseTarget(target)
+	if err != nil || t.Kind != runtime.ByPID {
+		return "", err
+	}
+	theirs, err := os.Open("/proc/" + t.Text + "/ns/uts")
+	if err != nil {
+		return "", fmt.Errorf("host name of %s: %w", target, err)
+	}
+	defer theirs.Close()
+	ours, err := netns.Stat("/proc/self/ns/uts")
+	if err != nil {
+		return "", fmt.Errorf("host name of %s: %w", target, err)
+	}
+	if id, err := netns.Stat(theirs.Name()); err == nil && id == ours {
+		return "", nil
+	}
+	name := make(chan string, 1)
+	go func() {
+		goruntime.LockOSThread() // for ever: the thread ends with the goroutine
+		name <- utsName(int(theirs.Fd()))
+	}()
+	return <-name, nil
+}
+
+// utsName enters a namespace and reads its names; "" if that fails.
+func utsName(fd int) string {
+	var u unix.Utsname
+	if unix.Setns(fd, unix.CLONE_NEWUTS) != nil || unix.Uname(&u) != nil {
+		return ""
+	}
+	name, domain := unix.ByteSliceToString(u.Nodename[:]), unix.ByteSliceToString(u.Domainname[:])
+	if domain != "" && domain != "(none)" {
+		name += "." + domain
+	}
+	return name
 }

@@ -12,9 +12,12 @@ import (
 	"time"
 
 	vnl "github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // perform does the steps in order. If one fails, or ctx ends, those before it are taken back. inside is the namespace of
@@ -55,7 +58,7 @@ func (h *Host) perform(ctx context.Context, steps []runtime.Step, inside *space,
 // unfiltered tells what follows from a filter that could not be set.
 func unfiltered(s runtime.Step, err error) string {
 	if s.Value == (runtime.Filter{}).String() {
-		return fmt.Sprintf("the nftables table %s of %s could not be removed: %v", filterTable, s.Namespace, err)
+		return fmt.Sprintf("the nftables table weave of %s could not be removed: %v", s.Namespace, err)
 	}
 	return fmt.Sprintf("multicast of other subnets can reach %s: nf_tables of the kernel is needed to keep it out (%v)", s.Namespace, err)
 }
@@ -84,15 +87,15 @@ func (h *Host) step(ctx context.Context, s runtime.Step, inside *space) error {
 	case runtime.CreateVeth:
 		return h.createVeth(s, inside)
 	case runtime.DeleteBridge, runtime.DeleteVeth:
-		return h.delete(s.Link)
+		return h.space.DeleteLink(s.Link)
 	case runtime.Tune:
-		return at.sysctl(strings.ReplaceAll(s.Key, "%", s.Link), s.Value)
+		return at.SetSysctl(strings.ReplaceAll(s.Key, "%", s.Link), s.Value)
 	case runtime.FilterMulticast:
 		want, err := runtime.ParseFilter(s.Value)
 		if err != nil {
 			return err
 		}
-		return at.setFilter(want)
+		return firewall.SetFilter(at.NS, at.inner, at.mtu, want)
 	case runtime.RedirectDNS:
 		return at.redirect(s)
 	}
@@ -112,12 +115,25 @@ func (h *Host) step(ctx context.Context, s runtime.Step, inside *space) error {
 	case runtime.JoinBridge:
 		return h.join(s, link)
 	case runtime.OpenPort:
-		return at.run(func() error { return setPort(link.Attrs().Index, openPort) })
+		return at.SetPort(link.Attrs().Index, openPort...)
 	case runtime.Isolate:
-		return at.run(func() error { return setPort(link.Attrs().Index, uplinkPort) })
+		return at.SetPort(link.Attrs().Index, uplinkPort...)
 	}
 	return at.set(s, link)
 }
+
+var (
+	// uplinkPort are the flags of the TAP's port.
+	uplinkPort = []netns.PortFlag{{Attr: nl.IFLA_BRPORT_ISOLATED, Value: 1}, {Attr: nl.IFLA_BRPORT_MULTICAST_ROUTER, Value: netns.RouterAlways}}
+	// openPort are the flags of a new port, without hairpin.
+	openPort = []netns.PortFlag{
+		{Attr: nl.IFLA_BRPORT_ISOLATED, Value: 0},
+		{Attr: nl.IFLA_BRPORT_LEARNING, Value: 1},
+		{Attr: nl.IFLA_BRPORT_UNICAST_FLOOD, Value: 1},
+		{Attr: nl.IFLA_BRPORT_BCAST_FLOOD, Value: 1},
+		{Attr: nl.IFLA_BRPORT_MCAST_FLOOD, Value: 1},
+	}
+)
 
 func (h *Host) createBridge(s runtime.Step) error {
 	b := &vnl.Bridge{LinkAttrs: vnl.NewLinkAttrs()}
@@ -130,7 +146,7 @@ func (h *Host) createBridge(s runtime.Step) error {
 	}
 	// An MTU set after creation stays; otherwise the bridge would follow the smallest of its ports.
 	if err := h.space.LinkSetMTU(b, s.MTU); err != nil {
-		return errors.Join(err, h.delete(s.Link))
+		return errors.Join(err, h.space.DeleteLink(s.Link))
 	}
 	return nil
 }
@@ -141,7 +157,7 @@ func (h *Host) createVeth(s runtime.Step, inside *space) error {
 	a.Name, a.MTU = s.Link, s.MTU
 	v := vnl.NewVeth(a)
 	v.PeerName, v.PeerMTU = s.Peer, uint32(s.MTU)
-	v.PeerNamespace = vnl.NsFd(inside.file.Fd())
+	v.PeerNamespace = vnl.NsFd(inside.FD())
 	if !s.MAC.IsZero() {
 		v.PeerHardwareAddr = s.MAC[:]
 	}
@@ -150,17 +166,6 @@ func (h *Host) createVeth(s runtime.Step, inside *space) error {
 	}
 	h.fitSuperFrames(inside, s.Peer, s.MTU)
 	return nil
-}
-
-func (h *Host) delete(name string) error {
-	link, err := h.space.LinkByName(name)
-	if err == nil {
-		err = h.space.LinkDel(link)
-	}
-	if gone(err) {
-		return nil
-	}
-	return err
 }
 
 func (h *Host) join(s runtime.Step, link vnl.Link) error {
@@ -201,7 +206,7 @@ func (s *space) set(step runtime.Step, link vnl.Link) error {
 
 // address adds or removes one. IPv6 addresses are used at once: who gave them out saw to it that they are unique.
 func (s *space) address(step runtime.Step, link vnl.Link) error {
-	a := &vnl.Addr{IPNet: ipNet(step.Prefix)}
+	a := &vnl.Addr{IPNet: netns.IPNet(step.Prefix)}
 	if step.Op == runtime.RemoveAddress {
 		err := s.AddrDel(link, a)
 		if errors.Is(err, unix.EADDRNOTAVAIL) {
@@ -225,7 +230,7 @@ func (s *space) address(step runtime.Step, link vnl.Link) error {
 // setPreferred says for how long an address is preferred: for ever or not at all. It adds the address if it is not there.
 func (s *space) setPreferred(p netip.Prefix, link vnl.Link, on bool) error {
 	forever := uint32(math.MaxUint32)
-	a := &vnl.Addr{IPNet: ipNet(p), ValidLft: int(forever)}
+	a := &vnl.Addr{IPNet: netns.IPNet(p), ValidLft: int(forever)}
 	if p.Addr().Is6() {
 		a.Flags = unix.IFA_F_NODAD
 	}
@@ -236,7 +241,7 @@ func (s *space) setPreferred(p netip.Prefix, link vnl.Link, on bool) error {
 }
 
 func (s *space) route(step runtime.Step, link vnl.Link) error {
-	r := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(step.Prefix), Scope: vnl.SCOPE_LINK}
+	r := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(step.Prefix), Scope: vnl.SCOPE_LINK}
 	if step.Op == runtime.RemoveRoute {
 		err := s.RouteDel(r)
 		if errors.Is(err, unix.ESRCH) {
@@ -263,12 +268,12 @@ func (h *Host) announce(ctx context.Context, s runtime.Step, link vnl.Link, at *
 	}
 	var mac runtime.MAC
 	copy(mac[:], link.Attrs().HardwareAddr)
-	return at.send(link.Attrs().Index, runtime.Announcement(mac, s.Prefix.Addr()))
+	return at.Send(link.Attrs().Index, runtime.Announcement(mac, s.Prefix.Addr()))
 }
 
 func (h *Host) awaitForwarding(ctx context.Context, port string) error {
-	const patience, pause = 500 * time.Millisecond, 2 * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	const timeout, pause = 500 * time.Millisecond, 2 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		link, err := h.space.LinkByName(port)

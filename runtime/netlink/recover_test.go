@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 func TestOverlapWarning(t *testing.T) {
@@ -23,7 +25,7 @@ func TestOverlapWarning(t *testing.T) {
 	link, err := h.space.LinkByName("eth0")
 	must(t, err)
 	must(t, h.space.LinkSetUp(link))
-	must(t, h.space.AddrAdd(link, &vnl.Addr{IPNet: ipNet(netip.MustParsePrefix("10.2.0.1/16"))}))
+	must(t, h.space.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix("10.2.0.1/16"))}))
 	target := resolved(t, h, newNamespace(t))
 	warnings := attach(t, h, attachment(target, "10.2.1.1/24", "10.3.1.1/24"))
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "10.2.1.1/24 overlaps with the host's route 10.2.0.0/16 via eth0") {
@@ -54,7 +56,7 @@ func TestReset(t *testing.T) {
 // addTAP makes a TAP that stays without a process.
 func addTAP(t *testing.T, s *space, name string) {
 	t.Helper()
-	err := s.run(func() error {
+	err := s.Do(func() error {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return err
@@ -88,7 +90,7 @@ func TestUplink(t *testing.T) {
 		must(t, err)
 		master, err := h.master(link)
 		must(t, err)
-		if master != "weave" || !up(link.Attrs()) {
+		if master != "weave" || !netns.IsUp(link.Attrs()) {
 			t.Fatal(master, link.Attrs().Flags)
 		}
 	}
@@ -113,8 +115,8 @@ func TestReconcile(t *testing.T) {
 	must(t, err)
 	must(t, h.space.LinkSetNoMaster(port))
 	must(t, h.space.LinkSetDown(port))
-	must(t, h.delete(runtime.HostVeth(want[2].Target.ID)))
-	must(t, h.delete(runtime.HostVeth(want[3].Target.ID)))
+	must(t, h.space.DeleteLink(runtime.HostVeth(want[2].Target.ID)))
+	must(t, h.space.DeleteLink(runtime.HostVeth(want[3].Target.ID)))
 	want[3].Target.Path = "/no/such/path"
 	bridge, err := h.space.LinkByName("weave")
 	must(t, err)
@@ -152,5 +154,27 @@ func TestReconcileUnnamedNamespace(t *testing.T) {
 	a.Target.Path = path
 	if seen := inspect(t, h, a.Target); len(lost) != 0 || seen.Port.Master != "weave" || !seen.Port.Hairpin {
 		t.Fatal(lost, seen)
+	}
+}
+
+// Reset removes the tables of the packet filter and of the kernel path.
+func TestResetRemovesRules(t *testing.T) {
+	h := host(t)
+	a := attachment(resolved(t, h, newNamespace(t)), "10.2.1.1/24")
+	a.MAC, a.Guarded = runtime.MAC{2, 0, 0, 0, 0, 1}, true
+	attach(t, h, a)
+	expose(t, h, nil, "10.2.1.10/24")
+	must(t, h.SetPolicy(samplePolicy()))
+	must(t, h.SetPodPolicy("egress", samplePolicy()))
+	must(t, h.RedirectService(53, netip.AddrPortFrom(runtime.HostServiceAddress(1), 40053)))
+	f, err := h.OpenFast(fastdp.Config{Port: fastPort})
+	must(t, err)
+	defer f.Close()
+	must(t, h.Reset())
+	must(t, h.repairAllRules())
+	left, err := library(t, h.space.NS).ListTables()
+	must(t, err)
+	for _, table := range left {
+		t.Errorf("table %s of family %d is left", table.Name, table.Family)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	vnl "github.com/vishvananda/netlink"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // A query that was sent before the redirection reaches our server when it is repeated from the same port.
@@ -19,8 +21,8 @@ func TestForgetQueries(t *testing.T) {
 	lo, err := s.LinkByName("lo")
 	must(t, err)
 	must(t, s.LinkSetUp(lo))
-	must(t, s.AddrAdd(lo, &vnl.Addr{IPNet: ipNet(netip.PrefixFrom(runtime.ServiceAddress(), 32))}))
-	must(t, s.redirectDNS(nil, []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil)) // has flows tracked, as Docker's rules do
+	must(t, s.AddrAdd(lo, &vnl.Addr{IPNet: netns.IPNet(netip.PrefixFrom(runtime.ServiceAddress(), 32))}))
+	must(t, firewall.RedirectDNS(s.NS, nil, []netip.Addr{netip.MustParseAddr("192.0.2.1")})) // has flows tracked, as Docker's rules do
 	var ours, theirs, client *net.UDPConn
 	for conn, at := range map[**net.UDPConn]string{&ours: runtime.ServiceAddress().String() + ":53", &theirs: "127.0.0.11:53", &client: "127.0.0.1:0"} {
 		must(t, h.WithinTarget(target, func() (err error) {
@@ -39,7 +41,7 @@ func TestForgetQueries(t *testing.T) {
 	}
 	reaches(theirs)
 	servers := []netip.Addr{runtime.Embedded()}
-	must(t, s.redirectDNS(nil, servers, nil))
+	must(t, firewall.RedirectDNS(s.NS, nil, servers))
 	reaches(theirs)
 	must(t, h.ForgetQueries(target, servers))
 	reaches(ours)
@@ -52,7 +54,7 @@ func TestRedirectEarly(t *testing.T) {
 	servers := []netip.Addr{runtime.Embedded()}
 	check := func(want []netip.Addr) {
 		t.Helper()
-		if got, err := s.resolvers(); err != nil || !slices.Equal(got, want) {
+		if got, err := firewall.Resolvers(s.NS); err != nil || !slices.Equal(got, want) {
 			t.Errorf("redirected are %v, %v; want %v", got, err, want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // A few ports are looked at one by one, with the same result as all at once; what is wrong with one of them is made right.
@@ -21,17 +22,13 @@ func TestRestoreOnePort(t *testing.T) {
 	}
 	list, err := h.linksOf(all)
 	must(t, err)
-	must(t, h.space.run(func() error {
-		every, err := portFlags()
-		if err != nil {
-			return err
-		}
-		some, err := flagsOf(list)
-		if !maps.EqualFunc(every, some, maps.Equal) || len(some) != 2 {
-			t.Errorf("by one: %v\nat once: %v", some, every)
-		}
-		return err
-	}))
+	some, err := h.space.PortFlags(list...)
+	must(t, err)
+	every, err := h.space.PortFlags(slices.Repeat(list, netns.FewPorts)...) // so many that all ports are listed at once
+	must(t, err)
+	if !maps.EqualFunc(every, some, maps.Equal) || len(some) != 2 {
+		t.Errorf("by one: %v\nat once: %v", some, every)
+	}
 	did, err := h.Restore(t.Context(), all)
 	if must(t, err); len(did) > 0 {
 		t.Errorf("restored what nobody had changed: %v", did)
@@ -64,7 +61,7 @@ func TestRestoreOnePort(t *testing.T) {
 		select {
 		case d := <-told:
 			link, err := h.space.LinkByName(name)
-			seen = slices.Contains(d.Ports, name) && link == nil && gone(err)
+			seen = slices.Contains(d.Ports, name) && link == nil && netns.IsGone(err)
 		case <-ctx.Done():
 			t.Fatal("nobody told that the port has another name")
 		}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Overlapping returns a route of this process's network namespace that leads into the prefix; false if there is none, see
@@ -56,17 +57,17 @@ func (h *Host) SetAside(subnets []netip.Prefix) error {
 		return err
 	}
 	like := vnl.Route{LinkIndex: bridge.Attrs().Index, Tos: asideTOS, Scope: vnl.SCOPE_LINK}
-	had, err := retry(func() ([]vnl.Route, error) {
+	had, err := netns.Retry(func() ([]vnl.Route, error) {
 		return h.space.RouteListFiltered(vnl.FAMILY_V4, &like, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TOS)
 	})
 	for _, r := range had {
-		if p, _ := prefix(r.Dst); !slices.Contains(subnets, p) {
+		if p, _ := netns.Prefix(r.Dst); !slices.Contains(subnets, p) {
 			like.Dst = r.Dst
 			err = errors.Join(err, h.space.RouteDel(&like))
 		}
 	}
 	for _, p := range subnets {
-		like.Dst = ipNet(p)
+		like.Dst = netns.IPNet(p)
 		err = errors.Join(err, h.space.RouteReplace(&like))
 	}
 	return err
@@ -77,7 +78,7 @@ func (s *space) routes() ([]runtime.Route, error) { return routesOf(s.Handle) }
 // routesOf lists where packets may go that have no mark, whatever they come from: the main table, and those that rules of policy
 // routing lead to. Of a table that a rule uses for some destinations, only these count.
 func routesOf(h *vnl.Handle) ([]runtime.Route, error) {
-	list, err := retry(func() ([]vnl.Route, error) {
+	list, err := netns.Retry(func() ([]vnl.Route, error) {
 		return h.RouteListFiltered(vnl.FAMILY_ALL, &vnl.Route{Table: unix.RT_TABLE_UNSPEC}, vnl.RT_FILTER_TABLE)
 	})
 	if err != nil {
@@ -86,7 +87,7 @@ func routesOf(h *vnl.Handle) ([]runtime.Route, error) {
 	tables, devices := tablesOf(h), map[int]string{}
 	var out []runtime.Route
 	for _, r := range list {
-		to, ok := prefix(r.Dst)
+		to, ok := netns.Prefix(r.Dst)
 		if !ok || r.Type != unix.RTN_UNICAST || r.Tos == asideTOS || to.Addr().IsLinkLocalUnicast() {
 			continue
 		}
@@ -124,13 +125,13 @@ func tablesOf(h *vnl.Handle) map[int][]netip.Prefix {
 		unix.AF_INET: netip.PrefixFrom(netip.IPv4Unspecified(), 0), unix.AF_INET6: netip.PrefixFrom(netip.IPv6Unspecified(), 0),
 	}
 	tables := map[int][]netip.Prefix{unix.RT_TABLE_MAIN: {everywhere[unix.AF_INET], everywhere[unix.AF_INET6]}}
-	rules, _ := retry(func() ([]vnl.Rule, error) { return h.RuleList(vnl.FAMILY_ALL) })
+	rules, _ := netns.Retry(func() ([]vnl.Rule, error) { return h.RuleList(vnl.FAMILY_ALL) })
 	for _, r := range rules {
 		to, known := everywhere[r.Family]
 		if !known || r.Table == unix.RT_TABLE_UNSPEC || r.Table == unix.RT_TABLE_LOCAL || r.Table == unix.RT_TABLE_MAIN || special(r) {
 			continue
 		}
-		if dst, ok := prefix(r.Dst); ok && !r.Invert {
+		if dst, ok := netns.Prefix(r.Dst); ok && !r.Invert {
 			to = dst
 		}
 		tables[r.Table] = append(tables[r.Table], to)
@@ -142,4 +143,77 @@ func tablesOf(h *vnl.Handle) map[int][]netip.Prefix {
 func special(r vnl.Rule) bool {
 	ports := r.Dport != nil || r.Sport != nil || r.IPProto != 0
 	return !r.Invert && (r.Src != nil || r.Mark != 0 || r.IifName != "" || r.OifName != "" || r.Tos != 0 || r.TunID != 0 || r.UIDRange != nil || ports)
+}
+
+// AddRoutes leads through an interface in a namespace. Where there is a way already, that stays: another interface's came first.
+func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) error {
+	if len(list) == 0 {
+		return nil
+	}
+	inside, err := h.enter(t)
+	if err != nil {
+		return err
+	}
+	defer inside.Close()
+	link, err := inside.LinkByName(name)
+	if err != nil {
+		return fmt.Errorf("look for %s: %w", name, err)
+	}
+	for _, r := range list {
+		route := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(r.To.Masked()), Scope: vnl.SCOPE_LINK, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
+		if r.Via.IsValid() {
+			route.Gw, route.Flags, route.Scope = r.Via.AsSlice(), int(vnl.FLAG_ONLINK), vnl.SCOPE_UNIVERSE
+		}
+		if r.Table != nil {
+			route.Table = *r.Table
+		}
+		if r.Scope != nil {
+			route.Scope = vnl.Scope(*r.Scope)
+		}
+		if err := inside.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
+			return fmt.Errorf("add the route to %s by %s: %w", r.To, r.Via, err)
+		}
+	}
+	return nil
+}
+
+// Locals are the addresses of the host and of containers on it: its own, and the subnets of bridges that have nothing but veths and
+// TAPs as ports and do not carry a default route. Others' machines are behind every other interface.
+func (h *Host) Locals() ([]netip.Prefix, error) {
+	links, err := netns.Retry(h.space.LinkList)
+	if err != nil {
+		return nil, fmt.Errorf("list interfaces: %w", err)
+	}
+	addrs, err := netns.Retry(func() ([]vnl.Addr, error) { return h.space.AddrList(nil, vnl.FAMILY_ALL) })
+	if err != nil {
+		return nil, fmt.Errorf("list addresses: %w", err)
+	}
+	routes, err := h.space.routes()
+	if err != nil {
+		return nil, err
+	}
+	inside := map[int]bool{}
+	for _, l := range links {
+		inside[l.Attrs().Index] = l.Type() == "bridge" && !slices.ContainsFunc(routes, func(r runtime.Route) bool {
+			return r.Device == l.Attrs().Name && r.Prefix.Bits() == 0
+		})
+	}
+	for _, l := range links {
+		if l.Type() != "veth" && l.Type() != "tuntap" {
+			inside[l.Attrs().MasterIndex] = false
+		}
+	}
+	var out []netip.Prefix
+	for _, a := range addrs {
+		p, ok := netns.Prefix(a.IPNet)
+		if !ok {
+			continue
+		}
+		if inside[a.LinkIndex] {
+			out = append(out, p.Masked())
+		} else {
+			out = append(out, netns.Single(p.Addr()))
+		}
+	}
+	return out, nil
 }

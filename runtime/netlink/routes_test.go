@@ -7,6 +7,8 @@ import (
 
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Routing tables count where rules lead to them, and for the destinations that these name.
@@ -20,15 +22,15 @@ func TestRoutesOfTables(t *testing.T) {
 		rule  func(r *vnl.Rule)
 	}{
 		{"10.1.0.0/16", func(*vnl.Rule) {}},
-		{"10.2.0.0/16", func(r *vnl.Rule) { r.Src = ipNet(netip.MustParsePrefix("192.0.2.1/32")) }},
+		{"10.2.0.0/16", func(r *vnl.Rule) { r.Src = netns.IPNet(netip.MustParsePrefix("192.0.2.1/32")) }},
 		{"10.3.0.0/16", func(r *vnl.Rule) { r.Mark = 7 }},
 		{"10.4.0.0/16", func(r *vnl.Rule) { r.Mark, r.Invert = 7, true }},
 		{"10.5.0.0/16", func(r *vnl.Rule) { r.IifName = "eth0" }},
-		{"0.0.0.0/0", func(r *vnl.Rule) { r.Dst = ipNet(netip.MustParsePrefix("10.6.0.0/16")) }},
+		{"0.0.0.0/0", func(r *vnl.Rule) { r.Dst = netns.IPNet(netip.MustParsePrefix("10.6.0.0/16")) }},
 		{"10.7.0.0/16", nil},
 	} {
 		table := 1000 + i
-		must(t, h.space.RouteAdd(&vnl.Route{LinkIndex: lo.Attrs().Index, Dst: ipNet(netip.MustParsePrefix(r.route)), Scope: vnl.SCOPE_LINK, Table: table}))
+		must(t, h.space.RouteAdd(&vnl.Route{LinkIndex: lo.Attrs().Index, Dst: netns.IPNet(netip.MustParsePrefix(r.route)), Scope: vnl.SCOPE_LINK, Table: table}))
 		if r.rule == nil {
 			continue
 		}
@@ -48,5 +50,40 @@ func TestRoutesOfTables(t *testing.T) {
 	slices.Sort(got)
 	if want := []string{"10.1.0.0/16 lo", "10.4.0.0/16 lo", "10.6.0.0/16 lo"}; !slices.Equal(got, want) {
 		t.Errorf("%q, not %q", got, want)
+	}
+}
+
+// Containers behind a bridge with nothing but veths are on this host; who is behind any other interface is not.
+func TestLocals(t *testing.T) {
+	h := host(t)
+	add := func(l vnl.Link, cidr string) vnl.Link {
+		t.Helper()
+		must(t, h.space.LinkAdd(l))
+		l, err := h.space.LinkByName(l.Attrs().Name)
+		must(t, err)
+		if cidr != "" {
+			must(t, h.space.AddrAdd(l, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(cidr))}))
+		}
+		must(t, h.space.LinkSetUp(l))
+		return l
+	}
+	named := func(name string) vnl.LinkAttrs {
+		a := vnl.NewLinkAttrs()
+		a.Name = name
+		return a
+	}
+	docker := add(&vnl.Bridge{LinkAttrs: named("docker0")}, "172.17.0.1/16")
+	must(t, h.space.LinkSetMaster(add(&vnl.Veth{LinkAttrs: named("c0"), PeerName: "c1"}, ""), docker))
+	lan := add(&vnl.Bridge{LinkAttrs: named("br0")}, "192.0.2.1/24")
+	must(t, h.space.LinkSetMaster(add(&vnl.Vxlan{LinkAttrs: named("eth0"), VxlanId: 7, Port: 4789}, ""), lan))
+	add(&vnl.Veth{LinkAttrs: named("eth1"), PeerName: "far"}, "198.51.100.1/24")
+	got, err := h.Locals()
+	must(t, err)
+	for cidr, want := range map[string]bool{
+		"172.17.0.0/16": true, "192.0.2.1/32": true, "192.0.2.0/24": false, "198.51.100.1/32": true, "198.51.100.0/24": false,
+	} {
+		if slices.Contains(got, netip.MustParsePrefix(cidr)) != want {
+			t.Errorf("%s: want %v, in %v", cidr, want, got)
+		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"strings"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // A segment of a host is a Host of its own: a network namespace with a bridge, the TAP that leads to other hosts, the ports of
@@ -27,13 +27,6 @@ import (
 // The name server listens in there as well, see Within. The namespace is kept by a mount, see Config.Segments, so that it outlives the
 // daemon. Policy and MTU follow the host's; the guard of ports is as on the common Ethernet.
 
-// segmented is what a Host knows of segments; the mutex of the host that has them guards it.
-type segmented struct {
-	segment  uint16 // that this Host is; 0: it is the host itself
-	parent   *Host  // of a segment
-	segments map[uint16]*Host
-}
-
 // CloseSegment gives up the descriptors of a segment. It leaves all interfaces to the kernel.
 func (h *Host) CloseSegment(number uint16) {
 	h.mu.Lock()
@@ -44,22 +37,17 @@ func (h *Host) CloseSegment(number uint16) {
 func (h *Host) closeSegment(number uint16) {
 	if s := h.segments[number]; s != nil {
 		delete(h.segments, number)
-		s.closePath()
+		h.DropPolicySegment(number)
+		h.DropFastSegment(number)
 		s.Close()
 	}
 }
 
 // keepBridged keeps frames that only cross the segment's bridge from iptables. Nobody has rules for them in there, and ours are of the family
 // bridge; but where there is br_netfilter, each new namespace begins by passing them (net/bridge/br_netfilter_hooks.c).
-func (s *space) keepBridged() {
+func keepBridged(s *netns.NS) {
 	for _, family := range []string{"iptables", "ip6tables", "arptables"} {
-		_ = s.sysctl("net/bridge/bridge-nf-call-"+family, "0") // it is there from Linux 5.3 on, with br_netfilter
-	}
-}
-
-func (h *Host) closePath() {
-	if h.tunnels != nil {
-		h.tunnels.close()
+		_ = s.SetSysctl("net/bridge/bridge-nf-call-"+family, "0") // it is there from Linux 5.3 on, with br_netfilter
 	}
 }
 
@@ -75,26 +63,23 @@ func (h *Host) OpenSegment(number uint16) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open segment %d: %w", number, err)
 	}
-	if h.segments == nil {
-		h.segments = map[uint16]*Host{}
-	}
 	h.segments[number] = s
 	return s, nil
 }
 
 func (h *Host) openSegment(number uint16) (*Host, error) {
 	path := h.segmentPath(number)
-	in, err := openSpace(path)
+	in, err := netns.Open(path)
 	if err != nil {
-		if in, err = keepSpace(path); err != nil {
+		if in, err = netns.Create(path); err != nil {
 			return nil, err
 		}
 		for _, key := range []string{"net/ipv6/conf/all/disable_ipv6", "net/ipv6/conf/default/disable_ipv6"} {
-			_ = in.sysctl(key, "1") // nobody answers in there by IPv6; a kernel without it has none
+			_ = in.SetSysctl(key, "1") // nobody answers in there by IPv6; a kernel without it has none
 		}
 	}
-	in.keepBridged()
-	in.close()
+	keepBridged(in)
+	in.Close()
 	cfg := Config{Bridge: h.cfg.Bridge, MAC: h.cfg.MAC, MTU: h.MTU(), PolicyFlows: h.cfg.PolicyFlows, Namespace: path}
 	s, err := Open(cfg, h.log.With("segment", number))
 	if err != nil {
@@ -109,8 +94,7 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 		s.Close()
 		return nil, err
 	}
-	if err := h.openShared(s); err != nil { // others would flood to it by the kernel, and nothing would arrive
-		s.closePath()
+	if err := h.AddFastSegment(number, s.Devices); err != nil { // others would flood to it by the kernel, and nothing would arrive
 		s.Close()
 		return nil, err
 	}
@@ -118,10 +102,7 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 	if warnings, err := s.Expose(nil, nil); err != nil || len(warnings) > 0 {
 		h.log.Info("the host may be pinged in a segment", "segment", number, "err", err, "warnings", warnings)
 	}
-	if h.policy != nil {
-		err = s.SetPolicy(copyOf(h.policy))
-	}
-	if err != nil {
+	if err := h.AddPolicySegment(number, s.Firewall); err != nil {
 		h.log.Warn("the policy is not enforced in a segment", "segment", number, "err", err)
 	}
 	return s, nil
@@ -134,24 +115,8 @@ func (h *Host) segmentPath(number uint16) string {
 	return strings.Replace(h.cfg.Segments, numberHere, strconv.Itoa(int(number)), 1)
 }
 
-// copyOf is a policy of which the members may change by themselves.
-func copyOf(p *runtime.Policy) *runtime.Policy {
-	if p == nil {
-		return nil
-	}
-	out := *p
-	out.Members = make([][]netip.Addr, len(p.Members))
-	for i, m := range p.Members {
-		out.Members[i] = slices.Clone(m)
-	}
-	return &out
-}
-
-// open lists the segments that are open. The host's mutex is held.
-func (h *Host) open() []*Host { return slices.Collect(maps.Values(h.segments)) }
-
 // Within calls f on a thread that is in the host's or the segment's network namespace: sockets that it makes are in there.
-func (h *Host) Within(f func() error) error { return h.space.run(f) }
+func (h *Host) Within(f func() error) error { return h.space.Do(f) }
 
 // Namespace is a path to the host's or the segment's network namespace.
 func (h *Host) Namespace() string { return h.cfg.Namespace }
@@ -189,20 +154,20 @@ func (h *Host) RemoveSegment(number uint16) error {
 func (h *Host) removeSegment(number uint16) error {
 	h.closeSegment(number)
 	var errs []error
-	if in, err := openSpace(h.segmentPath(number)); err == nil { // it may be mounted elsewhere as well, and would live on
-		links, err := retry(in.LinkList)
+	if in, err := netns.Open(h.segmentPath(number)); err == nil { // it may be mounted elsewhere as well, and would live on
+		links, err := netns.Retry(in.LinkList)
 		errs = append(errs, err)
 		for _, l := range links {
 			if l.Attrs().Name == "lo" {
 				continue
 			}
-			if err := in.LinkDel(l); err != nil && !gone(err) {
+			if err := in.LinkDel(l); err != nil && !netns.IsGone(err) {
 				errs = append(errs, fmt.Errorf("remove %s: %w", l.Attrs().Name, err))
 			}
 		}
-		in.close()
+		in.Close()
 	}
-	if err := errors.Join(append(errs, leave(h.segmentPath(number)))...); err != nil {
+	if err := errors.Join(append(errs, netns.Unmount(h.segmentPath(number)))...); err != nil {
 		return fmt.Errorf("remove segment %d: %w", number, err)
 	}
 	return nil

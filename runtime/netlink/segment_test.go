@@ -13,6 +13,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // segmentedHost is a Host that may have segments.
@@ -55,7 +56,7 @@ func TestSegmentInterfaces(t *testing.T) {
 		}
 	}
 	check("ethwe", "ethwe1", "ethwe4094")
-	if _, err := two.Attach(t.Context(), attachment(runtime.Target{Path: namespace, ID: h.space.id}, "10.1.1.9/24")); !errors.Is(err, ErrHostNamespace) {
+	if _, err := two.Attach(t.Context(), attachment(runtime.Target{Path: namespace, ID: h.space.ID}, "10.1.1.9/24")); !errors.Is(err, ErrHostNamespace) {
 		t.Error("the host's own namespace was not refused:", err)
 	}
 
@@ -84,13 +85,13 @@ func TestSegmentInterfaces(t *testing.T) {
 	late := segment(t, h, 9)
 	must(t, h.ChangeMembers([]runtime.PolicyChange{{Side: 1, Addr: netip.MustParseAddr("10.1.1.1"), Added: true}}))
 	for _, s := range []*Host{h, two, late} {
-		if seen, err := s.lookAtTable(s.policyTable()); err != nil || !seen.there || len(s.policy.Members[1]) != 3 {
-			t.Errorf("segment %d: policy %+v, members %v, %v", s.segment, seen.there, s.policy.Members, err)
+		if n := elements(t, s, "weave-policy", "members4") + elements(t, s, "weave-policy", "members6"); n != 3+1 { // of two sides
+			t.Errorf("segment %d: the policy has %d members", s.segment, n)
 		}
 	}
 	must(t, h.SetPolicy(nil))
-	if seen, err := two.lookAtTable(two.policyTable()); err != nil || seen.there {
-		t.Errorf("the policy is still there, %v", err)
+	if hasTable(t, two, "weave-policy") {
+		t.Error("the policy is still there")
 	}
 	must(t, h.SetMTU(1300))
 	if two.MTU() != 1300 {
@@ -130,14 +131,14 @@ func TestLentInterface(t *testing.T) {
 		}
 		path := newNamespace(t)
 		in, target := inside(t, path), resolved(t, h, path)
-		must(t, h.space.LinkSetNsFd(link, int(in.file.Fd())))
+		must(t, h.space.LinkSetNsFd(link, in.FD()))
 		link, err := in.LinkByName(link.Attrs().Name)
 		must(t, err)
 		if name, err := s.Moved(t.Context(), target, port, false); err != nil || name != "" {
 			t.Errorf("moved before it is up: %s, %v", name, err)
 		}
 		must(t, in.LinkSetName(link, "ethwe0"))
-		must(t, in.AddrAdd(link, &vnl.Addr{IPNet: ipNet(loan.Addresses[0])}))
+		must(t, in.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(loan.Addresses[0])}))
 		must(t, in.LinkSetUp(link))
 		name, err := s.Moved(t.Context(), target, port, false)
 		if err != nil || name != "ethwe0" || !s.Lives(runtime.Target{Port: port}) {
@@ -151,7 +152,7 @@ func TestLentInterface(t *testing.T) {
 		}
 		waits := runtime.Attachment{Target: runtime.Target{Port: "vethwes00000000"}}
 		lost, err := s.Reconcile(t.Context(), []runtime.Attachment{a, waits})
-		if _, guarded := s.guards[port]; err != nil || len(lost) != 1 || !guarded {
+		if guarded := elements(t, s, "weave", "macs") == 1; err != nil || len(lost) != 1 || !guarded {
 			t.Errorf("lost %v, %v, guarded %v", lost, err, guarded)
 		}
 		for range 2 {
@@ -190,15 +191,37 @@ func TestSegmentsBridgeWithoutIptables(t *testing.T) {
 	h := segmentedHost(t, newNamespace(t), t.TempDir())
 	const key = "net/bridge/bridge-nf-call-iptables"
 	s := segment(t, h, 1)
-	if _, err := s.space.readSysctl(key); errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.space.Sysctl(key); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("this kernel has no br_netfilter")
 	}
 	for range 2 {
-		if got, err := s.space.readSysctl(key); err != nil || got != "0" {
+		if got, err := s.space.Sysctl(key); err != nil || got != "0" {
 			t.Errorf("%s is %q, %v", key, got, err)
 		}
-		must(t, s.space.sysctl(key, "1"))
+		must(t, s.space.SetSysctl(key, "1"))
 		h.CloseSegment(1)
 		s = segment(t, h, 1)
+	}
+}
+
+func addrs(list ...string) []netip.Addr {
+	var out []netip.Addr
+	for _, s := range list {
+		out = append(out, netip.MustParseAddr(s))
+	}
+	return out
+}
+
+func samplePolicy() *runtime.Policy {
+	return &runtime.Policy{
+		Sides: []runtime.Side{
+			{Any: true}, {Living: true}, {Living: true, Nets: []netip.Prefix{netip.MustParsePrefix("10.3.0.0/16"), netip.MustParsePrefix("fd00::/64")}},
+		},
+		Members: [][]netip.Addr{nil, addrs("10.2.1.1", "fd01::1"), addrs("10.2.1.2")},
+		Rules: []runtime.PolicyRule{
+			{Text: "allow a", Allow: true, From: 1, To: 2, Protos: []uint8{6, 17}, Ports: []runtime.PortRange{{First: 80, Last: 80}, {First: 8000, Last: 8100}}},
+			{Text: "deny b", From: 2, To: 1},
+			{Text: "allow c", Allow: true, From: 0, To: 1, Protos: []uint8{1}},
+		},
 	}
 }

@@ -3,7 +3,6 @@ package netlink
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -11,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Numbers of the rules by which answers to containers find their bridge.
@@ -40,6 +40,7 @@ func (h *Host) EnsureService(addrs []netip.Addr, bound bool) error {
 		}
 	}
 	h.service, h.bound = addrs[0], bound
+	h.AllowNames()
 	there, err := h.servicesOf(link)
 	if err != nil {
 		return err
@@ -61,7 +62,7 @@ func (h *Host) separateBridges() error {
 	for index := range all {
 		link, err := h.space.LinkByIndex(index)
 		if err == nil {
-			err = h.space.sysctl("net/ipv4/conf/"+link.Attrs().Name+"/arp_ignore", "1")
+			err = h.space.SetSysctl("net/ipv4/conf/"+link.Attrs().Name+"/arp_ignore", "1")
 		}
 		if err != nil {
 			h.log.Debug("a bridge answers for addresses of others", "err", err)
@@ -82,7 +83,7 @@ func (h *Host) AddService(addr netip.Addr) error {
 }
 
 func (h *Host) addService(bridge vnl.Link, addr netip.Addr) error {
-	err := h.space.AddrAdd(bridge, &vnl.Addr{IPNet: ipNet(netip.PrefixFrom(addr, addr.BitLen())), Scope: unix.RT_SCOPE_LINK})
+	err := h.space.AddrAdd(bridge, &vnl.Addr{IPNet: netns.IPNet(netns.Single(addr)), Scope: unix.RT_SCOPE_LINK})
 	if err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("service address %s: %w", addr, err)
 	}
@@ -100,7 +101,7 @@ func (h *Host) AnnounceService(addr netip.Addr) error {
 	if err != nil {
 		return fmt.Errorf("announce %s: %w", addr, err)
 	}
-	return h.space.send(link.Attrs().Index, runtime.Announcement(runtime.MAC(link.Attrs().HardwareAddr), addr))
+	return h.space.Send(link.Attrs().Index, runtime.Announcement(runtime.MAC(link.Attrs().HardwareAddr), addr))
 }
 
 // ServiceAddresses lists the service addresses that the bridge has.
@@ -115,13 +116,13 @@ func (h *Host) ServiceAddresses() ([]netip.Addr, error) {
 
 // servicesOf lists the service addresses of one interface, or of all for nil, by the interface's number.
 func (h *Host) servicesOf(link vnl.Link) (map[int][]netip.Addr, error) {
-	list, err := retry(func() ([]vnl.Addr, error) { return h.space.AddrList(link, vnl.FAMILY_V4) })
+	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.space.AddrList(link, vnl.FAMILY_V4) })
 	if err != nil {
 		return nil, fmt.Errorf("list service addresses: %w", err)
 	}
 	out := map[int][]netip.Addr{}
 	for _, a := range list {
-		if p, ok := prefix(a.IPNet); ok && runtime.ServiceRange().Contains(p.Addr()) {
+		if p, ok := netns.Prefix(a.IPNet); ok && runtime.ServiceRange().Contains(p.Addr()) {
 			out[a.LinkIndex] = append(out[a.LinkIndex], p.Addr())
 		}
 	}
@@ -176,7 +177,7 @@ func (h *Host) dropOldRules(bridge vnl.Link) error {
 
 // ruledBridges are the interfaces that the rules lead to.
 func (h *Host) ruledBridges() ([]int, error) {
-	list, err := retry(func() ([]vnl.Route, error) {
+	list, err := netns.Retry(func() ([]vnl.Route, error) {
 		return h.space.RouteListFiltered(vnl.FAMILY_V4, &vnl.Route{Table: serviceTable}, vnl.RT_FILTER_TABLE)
 	})
 	if err != nil {
@@ -199,7 +200,7 @@ func (h *Host) ruledBridges() ([]int, error) {
 
 // routeBy leads everywhere by any of these interfaces.
 func routeBy(bridges []int) *vnl.Route {
-	all := &vnl.Route{Dst: &net.IPNet{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, Scope: vnl.SCOPE_LINK, Table: serviceTable}
+	all := &vnl.Route{Dst: netns.Everything(false), Scope: vnl.SCOPE_LINK, Table: serviceTable}
 	if len(bridges) == 1 {
 		all.LinkIndex = bridges[0]
 		return all
@@ -215,14 +216,14 @@ func routeBy(bridges []int) *vnl.Route {
 // with a default route; on our bridge it is switched off.
 func (h *Host) lenient() bool {
 	own := "net/ipv4/conf/" + h.cfg.Bridge + "/rp_filter"
-	all, err := h.space.readSysctl("net/ipv4/conf/all/rp_filter")
+	all, err := h.space.Sysctl("net/ipv4/conf/all/rp_filter")
 	if err != nil || all != "0" {
 		return false
 	}
-	if value, err := h.space.readSysctl(own); err != nil || value == "1" {
+	if value, err := h.space.Sysctl(own); err != nil || value == "1" {
 		return false
 	}
-	return h.space.sysctl(own, "0") == nil
+	return h.space.SetSysctl(own, "0") == nil
 }
 
 // serviceRules are looked at in their order: the host's own routes, for clients
@@ -230,7 +231,7 @@ func (h *Host) lenient() bool {
 func serviceRules(from netip.Prefix, table int) []*vnl.Rule {
 	own, bridge := vnl.NewRule(), vnl.NewRule()
 	for i, r := range []*vnl.Rule{own, bridge} {
-		r.Family, r.Src, r.Priority = unix.AF_INET, ipNet(from), rulePriority+i
+		r.Family, r.Src, r.Priority = unix.AF_INET, netns.IPNet(from), rulePriority+i
 	}
 	own.Table, own.SuppressPrefixlen = unix.RT_TABLE_MAIN, noDefault
 	bridge.Table = table

@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"slices"
 
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // A shortcut is a connection within a container's namespace one end of which has an address of somebody else's. What its ends
@@ -38,8 +39,8 @@ func AllowShortcuts(id runtime.Identity) error {
 	if err != nil {
 		return err
 	}
-	defer s.close()
-	if s.id != id {
+	defer s.Close()
+	if s.ID != id {
 		return fmt.Errorf("%s has gone", id)
 	}
 	if err := s.plain(); err != nil {
@@ -49,11 +50,11 @@ func AllowShortcuts(id runtime.Identity) error {
 	if err != nil {
 		return fmt.Errorf("find lo: %w", err)
 	}
-	if !up(lo.Attrs()) {
+	if !netns.IsUp(lo.Attrs()) {
 		return errors.New("the container's lo is down")
 	}
 	for _, key := range shortcutSysctls {
-		if err := s.sysctl(key, "1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := s.SetSysctl(key, "1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("set %s: %w", key, err)
 		}
 	}
@@ -83,30 +84,11 @@ func (s *space) plain() error {
 			}
 		}
 	}
-	f, err := s.firewall()
-	if err != nil {
-		return err
+	foreign, err := firewall.ForeignRules(s.NS)
+	if foreign != "" {
+		return fmt.Errorf("%w: %s", ErrNoShortcut, foreign)
 	}
-	defer f.close()
-	tables, err := f.ListTables()
-	if err != nil {
-		return fmt.Errorf("list tables: %w", err)
-	}
-	for _, t := range tables {
-		if !slices.Contains([]string{filterTable, namesTable}, t.Name) {
-			return fmt.Errorf("%w: nftables has a table %s", ErrNoShortcut, t.Name)
-		}
-	}
-	for _, l := range legacies {
-		var used bool
-		if err := s.run(func() (err error) { used, err = l.used(); return err }); err != nil {
-			return err
-		}
-		if used {
-			return fmt.Errorf("%w: those of %s", ErrNoShortcut, l.command)
-		}
-	}
-	return nil
+	return err
 }
 
 // forgetShortcuts takes back what AllowShortcuts did. Nothing of it is there while there is no rule.
@@ -120,7 +102,7 @@ func (s *space) forgetShortcuts() error {
 		return err
 	}
 	for _, key := range shortcutSysctls {
-		if err := s.sysctl(key, "0"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := s.SetSysctl(key, "0"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("set %s: %w", key, err)
 		}
 	}
@@ -137,11 +119,7 @@ func shortcutRule(family int) *vnl.Rule {
 }
 
 func shortcutRoute(family int, lo vnl.Link) *vnl.Route {
-	all := &net.IPNet{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}
-	if family == vnl.FAMILY_V6 {
-		all = &net.IPNet{IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}
-	}
 	return &vnl.Route{
-		Family: family, LinkIndex: lo.Attrs().Index, Dst: all, Type: unix.RTN_LOCAL, Scope: vnl.SCOPE_HOST, Table: shortcutTable,
+		Family: family, LinkIndex: lo.Attrs().Index, Dst: netns.Everything(family == vnl.FAMILY_V6), Type: unix.RTN_LOCAL, Scope: vnl.SCOPE_HOST, Table: shortcutTable,
 	}
 }

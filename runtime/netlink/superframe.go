@@ -22,7 +22,7 @@ const (
 // fifth of what a stream carries: two no longer hold what programs write at once, 128 KiB.
 func (h *Host) fitSuperFrames(inside *space, name string, mtu int) {
 	size := superFrame(mtu)
-	if size == 0 || h.fast.port != 0 {
+	if size == 0 || h.HasFast() {
 		return
 	}
 	if link, err := inside.LinkByName(name); err == nil {

@@ -18,19 +18,19 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// patience bounds every wait for the kernel.
-const patience = 10 * time.Second
+// timeout bounds every wait for the kernel.
+const timeout = 10 * time.Second
 
 // listenUDP opens a socket in a namespace.
 func listenUDP(t *testing.T, s *space, addr string) *net.UDPConn {
 	t.Helper()
 	var conn *net.UDPConn
-	must(t, s.run(func() (err error) {
+	must(t, s.Do(func() (err error) {
 		conn, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(addr), 7000)))
 		return err
 	}))
 	t.Cleanup(func() { conn.Close() })
-	must(t, conn.SetDeadline(time.Now().Add(patience)))
+	must(t, conn.SetDeadline(time.Now().Add(timeout)))
 	return conn
 }
 
@@ -79,13 +79,13 @@ func listenPackets(t *testing.T, s *space, name string) int {
 	must(t, err)
 	all := uint16(unix.ETH_P_ALL)<<8 | uint16(unix.ETH_P_ALL)>>8 // network byte order
 	var fd int
-	must(t, s.run(func() (err error) {
+	must(t, s.Do(func() (err error) {
 		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(all))
 		return err
 	}))
 	t.Cleanup(func() { unix.Close(fd) })
 	must(t, unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: all, Ifindex: link.Attrs().Index}))
-	tv := unix.NsecToTimeval(patience.Nanoseconds())
+	tv := unix.NsecToTimeval(timeout.Nanoseconds())
 	must(t, unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &tv))
 	return fd
 }

@@ -12,6 +12,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Connections to a virtual address reach all of its targets, and only these.
@@ -22,7 +23,7 @@ func TestLeadVirtual(t *testing.T) {
 	must(t, err)
 	must(t, s.LinkSetUp(lo))
 	for _, a := range []string{"10.0.1.5/24", "10.0.1.6/24"} { // to lo all of the subnet is local
-		must(t, s.AddrAdd(lo, &vnl.Addr{IPNet: ipNet(netip.MustParsePrefix(a))}))
+		must(t, s.AddrAdd(lo, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(a))}))
 	}
 	for _, a := range []string{"10.0.1.5", "10.0.1.6"} {
 		must(t, h.WithinTarget(target, func() error {
@@ -111,7 +112,7 @@ func TestLeadVirtualWhoWaits(t *testing.T) {
 		must(t, err)
 		must(t, s.LinkSetUp(link))
 		if addr != "" {
-			must(t, s.AddrAdd(link, &vnl.Addr{IPNet: ipNet(netip.MustParsePrefix(addr))}))
+			must(t, s.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(addr))}))
 		}
 	}
 	must(t, h.WithinTarget(target, func() error {

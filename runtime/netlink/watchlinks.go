@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // linkGroups are what Restore depends on.
@@ -28,7 +29,7 @@ type Disturbed struct {
 // WatchLinks calls changed when something may have to be restored, until ctx ends. It returns an error at once where the kernel tells
 // nothing. changed must not block.
 func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
-	conn, err := mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: int(h.space.file.Fd())})
+	conn, err := mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.space.FD()})
 	if err != nil {
 		return fmt.Errorf("watch interfaces: %w", err)
 	}
@@ -38,13 +39,13 @@ func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
 			return fmt.Errorf("watch interfaces: %w", err)
 		}
 	}
-	_ = conn.SetReadBuffer(watchBuffer)
+	_ = conn.SetReadBuffer(netns.WatchBuffer)
 	bridge, err := h.space.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return fmt.Errorf("%w: %s (%w)", ErrTorn, h.cfg.Bridge, err)
 	}
 	w := linkWatch{h: h, bridge: bridge.Attrs().Index, ports: map[int32]string{}}
-	links, err := retry(h.space.LinkList)
+	links, err := netns.Retry(h.space.LinkList)
 	if err != nil {
 		return fmt.Errorf("watch interfaces: %w", err)
 	}
@@ -92,7 +93,7 @@ func (w *linkWatch) disturbs(m mnl.Message) (port string, disturbs bool) {
 		if len(m.Data) < unix.SizeofIfInfomsg {
 			return "", false
 		}
-		name := attribute(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_IFNAME)
+		name := netns.Attribute(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_IFNAME)
 		text, _, _ := strings.Cut(string(name), "\x00")
 		if port := w.port(m, text); port != "" {
 			return port, true
@@ -104,7 +105,7 @@ func (w *linkWatch) disturbs(m mnl.Message) (port string, disturbs bool) {
 		if len(m.Data) < unix.SizeofRtMsg {
 			return "", false
 		}
-		out := attribute(m.Data[unix.SizeofRtMsg:], unix.RTA_OIF)
+		out := netns.Attribute(m.Data[unix.SizeofRtMsg:], unix.RTA_OIF)
 		return "", len(out) == 4 && int(binary.NativeEndian.Uint32(out)) == w.bridge
 	}
 	return "", false
@@ -122,18 +123,4 @@ func (w *linkWatch) port(m mnl.Message, name string) string {
 		w.ports[index] = name
 	}
 	return name
-}
-
-// attribute is one of a message's; nil if it has none.
-func attribute(data []byte, kind uint16) []byte {
-	ad, err := mnl.NewAttributeDecoder(data)
-	if err != nil {
-		return nil
-	}
-	for ad.Next() {
-		if ad.Type() == kind {
-			return ad.Bytes()
-		}
-	}
-	return nil
 }

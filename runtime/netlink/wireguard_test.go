@@ -13,14 +13,19 @@ import (
 
 	vnl "github.com/vishvananda/netlink"
 
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
+	"weave.example/weave/runtime/encryption/wireguard"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // Where the kernel has no WireGuard, that is said, and nothing is left of the attempt. Where it has, the device is there, until the
 // kernel path is made without. netns-tests/vm/guest does more with one.
 func TestWireGuardWhereThereIsNone(t *testing.T) {
-	h := host(t)
-	h.cfg.Tunnels = filepath.Join(t.TempDir(), "tunnels")
+	h, err := Open(Config{Namespace: newNamespace(t), Tunnels: filepath.Join(t.TempDir(), "tunnels")}, nil)
+	must(t, err)
+	defer h.Close()
+	must(t, h.EnsureBridge())
 	support := h.WireGuardSupport()
 	t.Logf("this kernel: %q", support)
 	w, err := h.OpenWireGuard(6785)
@@ -33,7 +38,7 @@ func TestWireGuardWhereThereIsNone(t *testing.T) {
 	if w != nil {
 		w.Close()
 	}
-	f, err := h.OpenFast(FastConfig{Port: fastPort})
+	f, err := h.OpenFast(fastdp.Config{Port: fastPort})
 	must(t, err)
 	f.Close()
 	if _, err := os.Lstat(h.cfg.Tunnels); !errors.Is(err, fs.ErrNotExist) {
@@ -47,27 +52,27 @@ func TestWireGuardWhereThereIsNone(t *testing.T) {
 // tunnelled gives each of a pair a namespace for tunnels, joined by a cable where WireGuard would be:
 //
 //	host1 ── weave-vxw · · · 240.x ──── 240.y · · · weave-vxw ── host2
-func tunnelled(t *testing.T, s [2]*side) (addrs [2]netip.Addr, ends [2]*WireGuard, reopen func(i int)) {
+func tunnelled(t *testing.T, s [2]*side) (addrs [2]netip.Addr, ends [2]*wireguard.Device, reopen func(i int)) {
 	t.Helper()
 	for i := range ends {
-		ends[i] = &WireGuard{h: s[i].Host, name: "weave-wg", space: inside(t, newNamespace(t)), key: [32]byte{byte(i + 1)}}
+		ends[i] = &wireguard.Device{Name: "weave-wg", NS: inside(t, newNamespace(t)).NS, PublicKey: [32]byte{byte(i + 1)}}
 		addrs[i] = ends[i].Addr()
 	}
-	v := vnl.NewVeth(vnl.LinkAttrs{Name: "weave-wg", MTU: runtime.TunnelMTU(s[0].MTU())})
-	v.PeerName, v.PeerMTU, v.PeerNamespace = "weave-wg", uint32(v.MTU), vnl.NsFd(ends[1].space.file.Fd())
-	must(t, ends[0].space.LinkAdd(v))
+	v := vnl.NewVeth(vnl.LinkAttrs{Name: "weave-wg", MTU: encryption.TunnelMTU(s[0].MTU())})
+	v.PeerName, v.PeerMTU, v.PeerNamespace = "weave-wg", uint32(v.MTU), vnl.NsFd(ends[1].NS.FD())
+	must(t, ends[0].NS.LinkAdd(v))
 	reopen = func(i int) {
 		s[i].fast.Close()
-		f, err := s[i].OpenFast(FastConfig{Port: fastPort, WireGuard: ends[i]})
+		f, err := s[i].OpenFast(fastdp.Config{Port: fastPort, WireGuard: ends[i]})
 		must(t, err)
 		t.Cleanup(f.Close)
 		s[i].fast = f
 	}
 	for i, e := range ends {
-		link, err := e.space.LinkByName("weave-wg")
+		link, err := e.NS.LinkByName("weave-wg")
 		must(t, err)
-		must(t, e.space.AddrAdd(link, &vnl.Addr{IPNet: ipNet(netip.PrefixFrom(addrs[i], 4))}))
-		must(t, e.space.LinkSetUp(link))
+		must(t, e.NS.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.PrefixFrom(addrs[i], 4))}))
+		must(t, e.NS.LinkSetUp(link))
 		reopen(i)
 	}
 	return addrs, ends, reopen
@@ -81,7 +86,7 @@ func TestFastThroughTunnels(t *testing.T) {
 	isUp := func() bool {
 		link, err := s[0].space.LinkByName("weave-vxw")
 		must(t, err)
-		return up(link.Attrs())
+		return netns.IsUp(link.Attrs())
 	}
 	if isUp() {
 		t.Error("up, and there is nobody")
@@ -90,11 +95,11 @@ func TestFastThroughTunnels(t *testing.T) {
 		must(t, at.fast.Allow(addrs[1-i:2-i]))
 		must(t, at.fast.SetFlood(addrs[1-i], true))
 		must(t, at.fast.SetHeartbeat(addrs[1-i], true))
-		if len(at.Host.fast.allowed) != 0 {
-			t.Errorf("VXLAN is let in from %v", at.Host.fast.allowed)
+		if got := allowed(t, at.Host); len(got) != 0 {
+			t.Errorf("VXLAN is let in from %v", got)
 		}
 	}
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) || !crosses(t, s[1], s[0], "10.2.1.1", patience) {
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) || !crosses(t, s[1], s[0], "10.2.1.1", timeout) {
 		t.Fatal("nothing crosses")
 	}
 	must(t, s[0].fast.Heartbeat([]byte("full")))
@@ -103,9 +108,8 @@ func TestFastThroughTunnels(t *testing.T) {
 	}
 	const mtu = 1450
 	for i, at := range s {
-		at.wireguard = ends[i]
 		must(t, at.SetMTU(mtu))
-		link, err := ends[i].space.LinkByName("weave-wg")
+		link, err := ends[i].NS.LinkByName("weave-wg")
 		must(t, err)
 		if link.Attrs().MTU != mtu+50 {
 			t.Errorf("the MTU of what carries packets of %d bytes is %d", mtu, link.Attrs().MTU)
@@ -115,7 +119,7 @@ func TestFastThroughTunnels(t *testing.T) {
 	if flooded, err := s[0].fast.Flooded(); err != nil || len(flooded) != 1 || flooded[0] != addrs[1] || !isUp() {
 		t.Errorf("found again: flooded to %v, %v, up: %v", flooded, err, isUp())
 	}
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 		t.Error("nothing crosses after a daemon came back")
 	}
 	must(t, s[0].fast.Allow(nil))
@@ -123,12 +127,12 @@ func TestFastThroughTunnels(t *testing.T) {
 		t.Error("still up")
 	}
 	must(t, s[0].fast.Allow(addrs[1:]))
-	if !crosses(t, s[0], s[1], "10.2.1.2", patience) {
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 		t.Error("nothing crosses after it was down")
 	}
-	w, err := ends[0].space.LinkByName("weave-wg")
+	w, err := ends[0].NS.LinkByName("weave-wg")
 	must(t, err)
-	must(t, ends[0].space.LinkDel(w))
+	must(t, ends[0].NS.LinkDel(w))
 	if crosses(t, s[0], s[1], "10.2.1.2", 300*time.Millisecond) {
 		t.Error("a frame found another way")
 	}
@@ -137,7 +141,7 @@ func TestFastThroughTunnels(t *testing.T) {
 	if flooded, err := s[0].fast.Flooded(); err != nil || len(flooded) > 0 {
 		t.Errorf("without tunnels: flooded to %v, %v", flooded, err)
 	}
-	if _, err := s[0].space.LinkByName("weave-vxw"); !gone(err) {
+	if _, err := s[0].space.LinkByName("weave-vxw"); !netns.IsGone(err) {
 		t.Errorf("the device is there without WireGuard: %v", err)
 	}
 }
@@ -145,11 +149,11 @@ func TestFastThroughTunnels(t *testing.T) {
 // Where VXLAN over WireGuard cannot be made, the rest of the kernel path works.
 func TestFastWithoutTunnels(t *testing.T) {
 	h := host(t)
-	lost, err := openSpace(newNamespace(t))
+	lost, err := netns.Open(newNamespace(t))
 	must(t, err)
-	lost.close()
-	w := &WireGuard{h: h, name: "weave-wg", space: lost, key: [32]byte{1}}
-	f, err := h.OpenFast(FastConfig{Port: fastPort, WireGuard: w})
+	lost.Close()
+	w := &wireguard.Device{Name: "weave-wg", NS: lost, PublicKey: [32]byte{1}}
+	f, err := h.OpenFast(fastdp.Config{Port: fastPort, WireGuard: w})
 	must(t, err)
 	defer f.Close()
 	if f.Reaches(w.Addr()) || !f.Reaches(netip.MustParseAddr("10.0.0.2")) {

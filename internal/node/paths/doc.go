@@ -27,12 +27,12 @@
 // for the peers that it may talk to (peer.Scope).
 //
 // Where data must be encrypted, IPsec or WireGuard protects that path first: IPsec policies that demand ESP of VXLAN packets to and from
-// the peer's address, and states with keys that the session exports (Keypair.Export, runtime.DeriveESP). runtime.PlanShields orders
+// the peer's address, and states with keys that the session exports (Keypair.Export, encryption.DeriveESP). runtime.PlanShields orders
 // the steps: policies before states, what opens before what seals, new before old, policies last. internal/node/paths' kernelEncryption has
 // one around an address before FastPaths' effects let it in or send to it, and for a moment after. Where the two ends do not both
 // have IPsec, it is the kernel's WireGuard: a third VXLAN device, whose socket is in a network namespace with nothing but
 // the WireGuard device, whose socket is in the host's (netlink.WireGuard). A peer has an address in there, made of its device's key
-// (runtime.TunnelAddr); to FastPaths and VXLAN's lists it is an address like others, and tunnels has the peer in the device as
+// (encryption.TunnelAddr); to FastPaths and VXLAN's lists it is an address like others, and tunnels has the peer in the device as
 // kernelEncryption has policies.
 //
 // Segments have VXLAN devices of their own (netlink: fastsegment.go). Who is in the kernel's set, and what encrypts its path, is one

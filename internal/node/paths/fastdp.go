@@ -14,8 +14,11 @@ import (
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/wire"
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
+	"weave.example/weave/runtime/encryption/manager"
+	"weave.example/weave/runtime/encryption/wireguard"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/fastdp"
 )
 
 const (
@@ -37,9 +40,9 @@ const (
 // bridge is told.
 type Fastdp struct {
 	Core   *peer.FastPaths // nil: there is no kernel path here, and off says why
-	Kernel *netlink.Fast
+	Kernel *fastdp.Path
 	// wireguard is what encrypts the kernel's VXLAN where IPsec does not; nil: there is none.
-	Wireguard *netlink.WireGuard
+	Wireguard *wireguard.Device
 	Off       string
 
 	DP     *datapath.Dataplane
@@ -49,7 +52,7 @@ type Fastdp struct {
 	Secret [32]byte // X25519
 	Host   *netlink.Host
 	FastRules
-	Encryption *kernelEncryption // what encrypts it; nil if there is no kernel path
+	Encryption *manager.Manager // what encrypts it; nil if there is no kernel path
 	queue      *fastQueue
 
 	heartbeats []netip.Addr // to whom they go
@@ -131,21 +134,21 @@ func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	now := time.Now()
 	for _, s := range eff.Raise {
 		p := l.named(s.Name)
-		if runtime.IsTunnel(s.At) {
-			f.Encryption.Tunnels.raise(s.At, p, l.fastEndpoint(p), now)
+		if encryption.IsTunnel(s.At) {
+			f.Encryption.Tunnels.Raise(s.At, p.forEncryption(), l.fastEndpoint(p), now)
 		} else {
-			f.Encryption.raise(s.At, p)
+			f.Encryption.Raise(s.At, p.forEncryption())
 		}
 	}
 	if len(eff.Raise) > 0 || eff.Changed {
-		f.Encryption.apply(now)
+		f.Encryption.Apply(now)
 	}
 	j := fastJob{save: eff.Save, admit: eff.Changed, then: fastThen{reports: eff.Reports}}
 	if eff.Heartbeat != nil {
 		j.heartbeat, j.then.reports = f.heartbeat(l, *eff.Heartbeat, eff.Reports)
 	}
 	if eff.Changed {
-		j.allow, j.heartbeats = f.Encryption.without(eff.Allow), f.Encryption.without(eff.Heartbeats)
+		j.allow, j.heartbeats = f.Encryption.Without(eff.Allow), f.Encryption.Without(eff.Heartbeats)
 	}
 	for _, m := range eff.Moves {
 		move := fastMove{FastMove: m}
@@ -218,7 +221,7 @@ func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 			continue
 		}
 		if delete(f.lowering, a); !f.Core.Encrypts(a) { // the path may have been tried again while the job waited
-			f.Encryption.lower(a, now)
+			f.Encryption.Lower(a, now)
 		}
 	}
 	for _, n := range then.moved {
@@ -303,7 +306,7 @@ func (f *Fastdp) take(p *peerState, at netip.Addr, on bool) {
 	}
 	by := datapath.ExitSession
 	if on {
-		by = datapath.ExitTunnel + datapath.Exit(netlink.TunnelTo(at))
+		by = datapath.ExitTunnel + datapath.Exit(fastdp.TunnelTo(at))
 	}
 	p.Exit.Store(uint32(by))
 }

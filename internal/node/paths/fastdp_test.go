@@ -8,24 +8,24 @@ import (
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer/wire"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/stack"
 )
 
 // recorder is a tunnel that notes what is put in.
 type recorder struct {
 	mu  sync.Mutex
-	got map[netlink.Tunnel][][]byte
+	got map[fastdp.Tunnel][][]byte
 }
 
-func (r *recorder) Put(by netlink.Tunnel, packet []byte) error {
+func (r *recorder) Put(by fastdp.Tunnel, packet []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.got[by] = append(r.got[by], slices.Clone(packet))
 	return nil
 }
 
-func (r *recorder) count(by netlink.Tunnel) int {
+func (r *recorder) count(by fastdp.Tunnel) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.got[by])
@@ -35,10 +35,10 @@ func (r *recorder) count(by netlink.Tunnel) int {
 // are not ours to send. What is in the TAP's queue before a drain is forwarded after it.
 func TestKernelPeers(t *testing.T) {
 	a, _, inA, inB := newPair(t, true)
-	r := &recorder{got: map[netlink.Tunnel][][]byte{}}
+	r := &recorder{got: map[fastdp.Tunnel][][]byte{}}
 	a.dp.Tunnel = r // nobody looks before a peer's exit says so
 	port := datapath.FirstRemotePort
-	a.dp.Table.Load().Remote(port).Exit.Store(uint32(datapath.ExitTunnel + datapath.Exit(netlink.TunnelIPv6)))
+	a.dp.Table.Load().Remote(port).Exit.Store(uint32(datapath.ExitTunnel + datapath.Exit(fastdp.TunnelIPv6)))
 	a.dp.Switch.Bypass(port, true)
 
 	const frames = 100
@@ -46,16 +46,16 @@ func TestKernelPeers(t *testing.T) {
 		must(t, inA.WriteFrame(frame(9, 1, []byte{byte(i)}))) // an unknown station
 	}
 	a.dp.Drain()
-	if n := r.count(netlink.TunnelIPv6); n != frames || r.count(netlink.TunnelIPv4) != 0 {
-		t.Fatalf("%d of %d frames in the tunnel after a drain, %d in the other", n, frames, r.count(netlink.TunnelIPv4))
+	if n := r.count(fastdp.TunnelIPv6); n != frames || r.count(fastdp.TunnelIPv4) != 0 {
+		t.Fatalf("%d of %d frames in the tunnel after a drain, %d in the other", n, frames, r.count(fastdp.TunnelIPv4))
 	}
-	if got := r.got[netlink.TunnelIPv6][7]; !bytes.Equal(got[wire.VnetLen:], frame(9, 1, []byte{7})) {
+	if got := r.got[fastdp.TunnelIPv6][7]; !bytes.Equal(got[wire.VnetLen:], frame(9, 1, []byte{7})) {
 		t.Errorf("put in: %x", got)
 	}
 	all := frame(0xff, 1, []byte("all"))
 	must(t, inA.WriteFrame(all))
 	a.dp.Drain()
-	if n := r.count(netlink.TunnelIPv6); n != frames {
+	if n := r.count(fastdp.TunnelIPv6); n != frames {
 		t.Error("a broadcast was put into the tunnel")
 	}
 

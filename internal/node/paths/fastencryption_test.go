@@ -2,258 +2,37 @@ package paths
 
 import (
 	"crypto/rand"
-	"errors"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer"
-	"weave.example/weave/peer/session"
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
+	"weave.example/weave/runtime/encryption/manager"
 )
 
-// fakeIPsec is a kernel that remembers what it was told.
-type fakeIPsec struct {
-	told   [][]runtime.IPsec
-	refuse netip.Addr
-	left   []netip.Addr
-}
+// fakeIPsec is a kernel that accepts every change and has no earlier policies.
+type fakeIPsec struct{}
 
-func (k *fakeIPsec) IPsec(_ uint16, want []runtime.IPsec) (failed []netip.Addr, err error) {
-	k.told = append(k.told, want)
-	for _, s := range want {
-		if s.Peer == k.refuse {
-			failed, err = append(failed, s.Peer), errors.New("out of memory")
-		}
-	}
-	return failed, err
-}
-
-func (k *fakeIPsec) IPsecPeers(uint16) ([]netip.Addr, error) { return k.left, nil }
-
-func (k *fakeIPsec) SourceTo(netip.Addr) (netip.Addr, error) { return encryptionHere, nil }
-
-// last is what the kernel was told last.
-func (k *fakeIPsec) last() []runtime.IPsec {
-	if len(k.told) == 0 {
-		return nil
-	}
-	return k.told[len(k.told)-1]
-}
-
-var encryptionHere, encryptionThere = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
-
-func newTestEncryption(t *testing.T, k *fakeIPsec, support runtime.IPsecSupport) *kernelEncryption {
-	t.Helper()
-	return OpenEncryption(k, support, 6784, netip.Addr{}, slog.New(slog.DiscardHandler))
-}
-
-// encryptionSession is a session machine and the keypairs it has.
-type encryptionSession struct {
-	m       *session.Machine
-	private [32]byte
-	pair    *session.Keypair // the latest
-}
-
-// encryptionHandshake makes two machines and a keypair at each; what is sealed first has not come yet.
-func encryptionHandshake(t *testing.T) (initiator, responder *encryptionSession) {
-	t.Helper()
-	ends := make([]*encryptionSession, 2)
-	for i := range ends {
-		var private [32]byte
-		_, _ = rand.Read(private[:])
-		m, err := session.New(session.Config{Private: private, Rand: rand.Reader})
-		if err != nil {
-			t.Fatal(err)
-		}
-		ends[i] = &encryptionSession{m: m, private: private}
-	}
-	now := time.Now()
-	step := func(e *encryptionSession, in session.Input) session.Effects {
-		eff := e.m.Step(now, in)
-		for _, i := range eff.Install {
-			e.pair = i.Keypair
-		}
-		return eff
-	}
-	for i, e := range ends {
-		step(e, session.AddPeer{Key: ends[1-i].m.PublicKey()})
-	}
-	first := step(ends[0], session.Want{Key: ends[1].m.PublicKey()})
-	answer := step(ends[1], session.Datagram{Bytes: first.Send[0].Bytes})
-	step(ends[0], session.Datagram{Bytes: answer.Send[0].Bytes})
-	return ends[0], ends[1]
-}
-
-func encryptedPeer(e *encryptionSession) *peerState {
-	return &peerState{Remote: &datapath.Remote{Key: e.m.PublicKey()}}
-}
-
-// A peer's encryption, from before there are keys until after it has left: both ends have the same keys crossed, the responder
-// seals only once the initiator is known to have them, and what has left lingers without keys.
-func TestEncryptionOfPeer(t *testing.T) {
-	a, b := encryptionHandshake(t)
-	now := time.Now()
-	ka, kb := &fakeIPsec{}, &fakeIPsec{}
-	sa, sb := newTestEncryption(t, ka, runtime.IPsecSupport{}), newTestEncryption(t, kb, runtime.IPsecSupport{})
-	sa.raise(encryptionThere, encryptedPeer(b))
-	sb.raise(encryptionThere, encryptedPeer(a))
-	sa.apply(now)
-	if w := ka.last(); len(w) != 1 || w[0].Out != nil || len(w[0].In) != 0 || w[0].Peer != encryptionThere || w[0].Local != encryptionHere {
-		t.Fatalf("before there are keys: %+v", w)
-	}
-	sa.learn(a.pair, now)
-	sb.learn(b.pair, now)
-	sa.apply(now)
-	sb.apply(now)
-	wa, wb := ka.last()[0], kb.last()[0]
-	if wa.Out == nil || len(wb.In) != 1 || *wa.Out != wb.In[0] {
-		t.Fatalf("the initiator seals with %+v, the responder opens %+v", wa.Out, wb.In)
-	}
-	if wb.Out != nil {
-		t.Error("the responder seals before the initiator is known to have the keys")
-	}
-	msg, err := a.pair.Seal(nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := b.pair.Open(msg); err != nil {
-		t.Fatal(err)
-	}
-	sb.apply(now)
-	if wb = kb.last()[0]; wb.Out == nil || len(wa.In) != 1 || *wb.Out != wa.In[0] {
-		t.Errorf("the responder seals with %+v, the initiator opens %+v", wb.Out, wa.In)
-	}
-	calls := len(ka.told)
-	sa.apply(now)
-	if len(ka.told) != calls {
-		t.Error("the kernel is told twice")
-	}
-	sa.forget(session.Retire{Peer: b.m.PublicKey(), Index: a.pair.LocalIndex()}, now)
-	sa.apply(now)
-	if w := ka.last(); len(w) != 1 || len(w[0].In) != 1 {
-		t.Errorf("just after the session has gone: %+v", w)
-	}
-	now = now.Add(encryptionGrace + time.Second)
-	sa.apply(now)
-	if w := ka.last(); len(w) != 1 || w[0].Out != nil || !w[0].Adopt {
-		t.Errorf("once the session has gone: %+v", w)
-	}
-	sa.lower(encryptionThere, now)
-	sa.apply(now)
-	if w := ka.last(); len(w) != 1 || w[0].Out != nil || len(w[0].In) != 0 || w[0].Adopt || sa.has(encryptionThere) {
-		t.Errorf("just after it has left: %+v", w)
-	}
-	sa.apply(now.Add(encryptionLinger + time.Second))
-	if w := ka.last(); len(w) != 0 {
-		t.Errorf("long after it has left: %+v", w)
-	}
-}
-
-// What the kernel refuses is neither let in nor sent to, and is told.
-func TestEncryptionRefused(t *testing.T) {
-	k := &fakeIPsec{refuse: encryptionThere}
-	s := newTestEncryption(t, k, runtime.IPsecSupport{IPv6: "it has no IPv6"})
-	other, six := netip.MustParseAddr("192.0.2.3"), netip.MustParseAddr("2001:db8::3")
-	now := time.Now()
-	s.raise(encryptionThere, nil)
-	s.raise(other, nil)
-	s.apply(now)
-	if got := s.without([]netip.Addr{other, encryptionThere, six}); !slices.Equal(got, []netip.Addr{other, six}) {
-		t.Errorf("used all the same: %v", got)
-	}
-	if s.Capabilities() != peer.CapESP4 {
-		t.Errorf("offers %b", s.Capabilities())
-	}
-	for _, c := range []struct {
-		both peer.Capability
-		at   netip.Addr
-		why  string
-	}{
-		{peer.CapESP4, other, ""},
-		{peer.CapESP4, encryptionThere, "encrypted, and the kernel refuses: out of memory"},
-		{peer.CapESP6, other, "encrypted, and the other end's kernel has no IPsec for it; here there is no WireGuard"},
-		{peer.CapESP4, six, "encrypted, and here it has no IPv6; here there is no WireGuard"},
-	} {
-		froms, why := s.place(neighbour{esp: c.both, tunnel: peer.TunnelKey{7}}, []netip.Addr{c.at})
-		if why != c.why || (why == "") != slices.Equal(froms, []netip.Addr{c.at}) {
-			t.Errorf("%v with %b: %v, %q, want %q", c.at, c.both, froms, why, c.why)
-		}
-	}
-}
-
-// Encryption that an earlier daemon left are wanted still, with its keys, until it is known whose they are.
-func TestEncryptionAdopted(t *testing.T) {
-	k := &fakeIPsec{left: []netip.Addr{encryptionThere}}
-	s := newTestEncryption(t, k, runtime.IPsecSupport{})
-	now := time.Now()
-	if !s.has(encryptionThere) {
-		t.Fatal("not adopted")
-	}
-	s.keep([]netip.Addr{encryptionThere}, now)
-	s.apply(now)
-	if w := k.last(); len(w) != 1 || !w[0].Adopt || w[0].Local != encryptionHere {
-		t.Errorf("%+v", w)
-	}
-	a, b := encryptionHandshake(t)
-	s.learn(a.pair, now)
-	s.claim(encryptionThere, encryptedPeer(b)) // the path was on all the time: nobody raises it
-	s.apply(now)
-	if w := k.last(); len(w) != 1 || !w[0].Adopt || w[0].Out == nil || len(w[0].In) != 1 {
-		t.Errorf("once it is known whose it is: %+v", w)
-	}
-	s.apply(now.Add(time.Minute))
-	if w := k.last(); len(w) != 1 || w[0].Adopt || w[0].Out == nil {
-		t.Errorf("a minute later: %+v", w)
-	}
-}
-
-// What an earlier daemon left in pieces, or for another port, is removed at once, though nothing is wanted.
-func TestEncryptionCleansUp(t *testing.T) {
-	k := &fakeIPsec{}
-	s := newTestEncryption(t, k, runtime.IPsecSupport{})
-	s.keep(nil, time.Now())
-	for range 2 {
-		s.apply(time.Now())
-		if len(k.told) != 1 || len(k.last()) != 0 {
-			t.Errorf("the kernel was told %v", k.told)
-		}
-	}
-}
-
-// Where IPsec is not to be used any more, IPsec policies that an earlier daemon left are not taken up; they stay, without keys, until VXLAN has
-// ceased.
-func TestEncryptionEnds(t *testing.T) {
-	k := &fakeIPsec{left: []netip.Addr{encryptionThere}}
-	s := newTestEncryption(t, k, runtime.IPsecSupport{IPv4: "not to be used"})
-	if s.has(encryptionThere) {
-		t.Error("taken up")
-	}
-	now := time.Now()
-	s.keep(nil, now)
-	s.apply(now)
-	if w := k.last(); len(w) != 1 || w[0].Out != nil || w[0].Adopt {
-		t.Errorf("while VXLAN may still be sent: %+v", w)
-	}
-	s.apply(now.Add(encryptionLinger + time.Second))
-	if w := k.last(); len(w) != 0 {
-		t.Errorf("in the end: %+v", w)
-	}
+func (fakeIPsec) IPsec(uint16, []encryption.IPsec) ([]netip.Addr, error) { return nil, nil }
+func (fakeIPsec) IPsecPeers(uint16) ([]netip.Addr, error)                { return nil, nil }
+func (fakeIPsec) SourceTo(netip.Addr) (netip.Addr, error) {
+	return netip.MustParseAddr("192.0.2.1"), nil
 }
 
 // A path that is left and tried again before the worker has caught up keeps its encryption, until the worker has ended the last try.
 func TestEncryptionOutlastsSlowWorker(t *testing.T) {
+	there := netip.MustParseAddr("192.0.2.2")
+	m := manager.New(fakeIPsec{}, encryption.IPsecSupport{}, 6784, netip.Addr{}, slog.New(slog.DiscardHandler))
 	f := &Fastdp{
-		Core: peer.NewFastPaths(peer.Name{1}, rand.Reader), Encryption: newTestEncryption(t, &fakeIPsec{}, runtime.IPsecSupport{}),
+		Core: peer.NewFastPaths(peer.Name{1}, rand.Reader), Encryption: m,
 		queue: newFastQueue(), fastMemory: newFastMemory(),
 	}
 	l, now := &SessionLoop{Book: NewPeerBook()}, time.Now()
 	step := func(why string) {
 		now = now.Add(time.Minute)
-		in := peer.FastPeer{Name: peer.Name{2}, At: encryptionThere, Froms: []netip.Addr{encryptionThere}, Encrypt: true, Linked: true, Heard: now, Why: why}
+		in := peer.FastPeer{Name: peer.Name{2}, At: there, Froms: []netip.Addr{there}, Encrypt: true, Linked: true, Heard: now, Why: why}
 		f.perform(l, f.Core.Step(now, in))
 		f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: true}))
 	}
@@ -263,7 +42,7 @@ func TestEncryptionOutlastsSlowWorker(t *testing.T) {
 			j, _ := f.queue.take()
 			f.after(nil, j.then, now)
 		}
-		if got := f.Encryption.has(encryptionThere); got != want {
+		if got := f.Encryption.Has(there); got != want {
 			t.Fatalf("the address is encrypted: %v", got)
 		}
 	}

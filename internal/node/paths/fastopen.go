@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weave.example/weave/peer"
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
 )
 
 // NotToBeUsed is the reason that --fastdp-encryption makes.
@@ -29,7 +29,7 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	in.Saved, in.Flooded = saved, flooded
 	for _, a := range flooded {
 		switch {
-		case f.Encryption.has(a):
+		case f.Encryption.Has(a):
 			in.Encrypted = append(in.Encrypted, a)
 		case !f.clearAt(a, in.Sealed):
 			in.Barred = append(in.Barred, a)
@@ -43,7 +43,7 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	}
 	eff := f.Core.Step(now, in)
 	f.perform(nil, eff)
-	f.Encryption.keep(eff.Heartbeats, now)
+	f.Encryption.Keep(eff.Heartbeats, now)
 	return nil
 }
 
@@ -55,13 +55,13 @@ func (l *SessionLoop) Resign() {
 	}
 	eff := f.Core.Step(now, peer.FastStop{Scope: l.scope()})
 	if f.perform(nil, eff); len(eff.Lower) > 0 {
-		f.Encryption.apply(now) // WireGuard accepts packets from a peer until it is removed
+		f.Encryption.Apply(now) // WireGuard accepts packets from a peer until it is removed
 	}
 }
 
 // clearAt tells whether clear text may go to an address.
 func (f *Fastdp) clearAt(a netip.Addr, sealed bool) bool {
-	if runtime.IsTunnel(a) {
+	if encryption.IsTunnel(a) {
 		return false // nobody says which peer's it is
 	}
 	return !sealed || slices.ContainsFunc(f.Trusted, func(p netip.Prefix) bool { return p.Contains(a) })

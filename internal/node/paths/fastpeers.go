@@ -11,6 +11,7 @@ import (
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"
+	"weave.example/weave/runtime/encryption/manager"
 )
 
 // fastTick tells the kernel path's core what is known of each peer, and lets time pass for it.
@@ -60,6 +61,14 @@ func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	return in
 }
 
+// forEncryption describes the peer to the encryption manager. It returns nil for a nil peer.
+func (p *peerState) forEncryption() *manager.Peer {
+	if p == nil {
+		return nil
+	}
+	return &manager.Peer{Key: p.Key, ESP: p.desired.esp, Tunnel: p.desired.tunnel}
+}
+
 // fastPlace finds where the kernel path to a peer leads. Of its addresses that answer the sessions' heartbeats both ends
 // take IPv4 first, so that mostly they take the same family. What it sends may come from any of them; encrypted from
 // the one alone. One that is on stays where it is: that heartbeats arrive there says more than which way the session takes, which
@@ -74,7 +83,7 @@ func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer) {
 	switch {
 	case !up:
 		in.Pending = true
-	case on && (in.Encrypt && l.Fast.Encryption.lasts(p.desired, at) || l.Fast.clearAt(at, l.Sealed())):
+	case on && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
 		in.At = at
 	case len(in.Froms) > 0: // also where the session has a relay that is faster now
 		in.At = l.fastAddress(p, in.Froms, best.Addr.Addr().Unmap())
@@ -112,7 +121,7 @@ func (l *SessionLoop) fastDirect(p *peerState) (direct []netip.Addr, others []ui
 // fastFroms are the addresses that VXLAN with a peer may be sent to and come from, or why there are none.
 func (l *SessionLoop) fastFroms(p *peerState, encrypted bool, direct []netip.Addr) (froms []netip.Addr, refused string) {
 	if encrypted {
-		froms, refused = l.Fast.Encryption.place(p.desired, direct)
+		froms, refused = l.Fast.Encryption.Place(*p.forEncryption(), direct)
 	}
 	for _, a := range direct {
 		switch {
@@ -145,10 +154,10 @@ func (l *SessionLoop) fastKeys(eff session.Effects, now time.Time) {
 		return
 	}
 	for _, r := range eff.Retire {
-		l.Fast.Encryption.forget(r, now)
+		l.Fast.Encryption.Forget(r, now)
 	}
 	for _, i := range eff.Install {
-		l.Fast.Encryption.learn(i.Keypair, now)
+		l.Fast.Encryption.Learn(i.Keypair, now)
 	}
 	l.fastEncryption(now)
 }
@@ -157,9 +166,9 @@ func (l *SessionLoop) fastKeys(eff session.Effects, now time.Time) {
 // by and by.
 func (l *SessionLoop) fastEncryption(now time.Time) {
 	for _, p := range l.Book.peers {
-		l.Fast.Encryption.claim(l.Fast.Core.At(p.Name), p)
+		l.Fast.Encryption.Claim(l.Fast.Core.At(p.Name), *p.forEncryption())
 	}
-	l.Fast.Encryption.apply(now)
+	l.Fast.Encryption.Apply(now)
 }
 
 // Sealed tells that clear text may go to trusted peers only.

@@ -89,11 +89,11 @@ func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 	}
 	on, why := l.Fast.carries(p.Name)
 	if at := p.Path.Load(); r.Fit != 0 && at != nil && l.Fast.Core != nil {
-		r.Fit = min(r.Fit, l.Fast.Encryption.fit(l.Fast.Core.At(p.Name), at))
+		r.Fit = min(r.Fit, l.Fast.Encryption.Fit(l.Fast.Core.At(p.Name), at.MTU, at.V6))
 	}
 	switch {
 	case on:
-		r.why, r.seal = "", l.Fast.Encryption.seal(l.Fast.Core.At(p.Name))
+		r.why, r.seal = "", l.Fast.Encryption.Kind(l.Fast.Core.At(p.Name))
 		r.mtu = l.Fast.Host.MTU()
 	case r.Kind == peer.CandidateDirect && r.why == "" && why != "":
 		r.why = "no " + OverlayFast + ": " + why

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/netns-tests/lab"
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/netlink"
 )
 
@@ -119,10 +119,10 @@ func (e *end) stop() {
 }
 
 // shield makes what is wanted, with these generations.
-func (e *end) shield(generations ...runtime.Generation) {
+func (e *end) shield(generations ...encryption.Generation) {
 	e.t.Helper()
-	s := runtime.IPsecOf(runtime.IPsec{Local: e.local, Peer: e.peer}, generations, time.Now())
-	if failed, err := e.kernel.IPsec(vxlanPort, []runtime.IPsec{s}); err != nil || len(failed) > 0 {
+	s := encryption.IPsecOf(encryption.IPsec{Local: e.local, Peer: e.peer}, generations, time.Now())
+	if failed, err := e.kernel.IPsec(vxlanPort, []encryption.IPsec{s}); err != nil || len(failed) > 0 {
 		e.t.Fatalf("%v, failed %v", err, failed)
 	}
 }
@@ -136,16 +136,16 @@ func (e *end) unshield() {
 }
 
 // handshake gives both ends the keys of one secret. They have known them for a while.
-func handshake(t *testing.T) (a, b runtime.Generation) {
+func handshake(t *testing.T) (a, b encryption.Generation) {
 	t.Helper()
-	secret := make([]byte, runtime.ESPSecretLen)
+	secret := make([]byte, encryption.ESPSecretLen)
 	_, err := rand.Read(secret)
 	must(t, err)
 	since := time.Now().Add(-time.Minute)
-	a, b = runtime.Generation{Since: since, Confirmed: true}, runtime.Generation{Since: since, Confirmed: true}
-	a.Out, a.In, err = runtime.DeriveESP(secret, true)
+	a, b = encryption.Generation{Since: since, Confirmed: true}, encryption.Generation{Since: since, Confirmed: true}
+	a.Out, a.In, err = encryption.DeriveESP(secret, true)
 	must(t, err)
-	b.Out, b.In, err = runtime.DeriveESP(secret, false)
+	b.Out, b.In, err = encryption.DeriveESP(secret, false)
 	must(t, err)
 	return a, b
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weave.example/weave/netns-tests/lab"
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
 )
 
 // underWay is how many packets of a stream may be without an answer: fewer than any buffer on the way holds, since a slow
@@ -113,11 +113,11 @@ func (s *stream) end() (sent, lost int64) {
 // keys are what one end has: of this handshake and the one before, as a session keeps them.
 type keys struct {
 	e          *end
-	prior, now runtime.Generation
+	prior, now encryption.Generation
 }
 
 // take has the new keys open from now on, but the old ones seal still.
-func (k *keys) take(next runtime.Generation) {
+func (k *keys) take(next encryption.Generation) {
 	k.prior, k.now = k.now, next
 	fresh := next
 	fresh.Since = time.Now()

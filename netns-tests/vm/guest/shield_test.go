@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"testing"
 
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
 )
 
 // This kernel has all that it takes, or these tests would prove nothing.
 func TestSupport(t *testing.T) {
 	p := newPair(t, false)
-	if s := p.a.kernel.IPsecSupport(); s != (runtime.IPsecSupport{}) {
+	if s := p.a.kernel.IPsecSupport(); s != (encryption.IPsecSupport{}) {
 		t.Fatalf("%+v", s)
 	}
 	p.a.has(0, 0) // it was tried elsewhere

@@ -11,7 +11,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
 )
 
 // xfrmStats are the counters of IPsec that are not zero.
@@ -46,24 +46,24 @@ func TestStale(t *testing.T) {
 		e.has(1, 1)
 		another := openHost(t, e.Host, "weave2")
 		a, _ := handshake(t)
-		s := runtime.IPsec{Local: e.local, Peer: e.peer, In: []runtime.ESPKey{a.In}, Out: &a.Out}
-		_, err := another.IPsec(vxlanPort+1, []runtime.IPsec{s})
+		s := encryption.IPsec{Local: e.local, Peer: e.peer, In: []encryption.ESPKey{a.In}, Out: &a.Out}
+		_, err := another.IPsec(vxlanPort+1, []encryption.IPsec{s})
 		must(t, err)
 		e.has(3, 3)
 		died := openHost(t, e.Host, "weave")
 		a, _ = handshake(t)
-		s.In, s.Out = []runtime.ESPKey{a.In}, &a.Out
-		_, err = died.IPsec(vxlanPort, []runtime.IPsec{s})
+		s.In, s.Out = []encryption.ESPKey{a.In}, &a.Out
+		_, err = died.IPsec(vxlanPort, []encryption.IPsec{s})
 		must(t, err)
 		e.has(5, 5)
 		e.shield() // still wanted, with keys to come
 		e.has(3, 5)
-		_, err = died.IPsec(vxlanPort+2, []runtime.IPsec{s}) // on another port now
+		_, err = died.IPsec(vxlanPort+2, []encryption.IPsec{s}) // on another port now
 		must(t, err)
 		e.has(5, 5)
 		e.unshield()
 		e.has(3, 3)
-		_, err = died.IPsec(vxlanPort, []runtime.IPsec{s})
+		_, err = died.IPsec(vxlanPort, []encryption.IPsec{s})
 		must(t, err)
 		must(t, e.kernel.Reset())
 		e.has(3, 3)

@@ -18,8 +18,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/netns-tests/lab"
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/fastdp"
 )
 
 const byWireGuard = "--fastdp-encryption=wireguard"
@@ -47,11 +48,11 @@ func TestDebianWireGuardPeers(t *testing.T) {
 	}
 	w, err := k.OpenWireGuard(tunnelPort)
 	must(t, err)
-	peers := []runtime.TunnelPeer{{Key: [32]byte{1}}, {Key: [32]byte{2}, PSK: [32]byte{7}}}
+	peers := []encryption.TunnelPeer{{Key: [32]byte{1}}, {Key: [32]byte{2}, PSK: [32]byte{7}}}
 	for i := range peers {
-		peers[i].Addr, peers[i].Endpoint = runtime.TunnelAddr(peers[i].Key), netip.MustParseAddrPort("10.99.0.77:6785")
+		peers[i].Addr, peers[i].Endpoint = encryption.TunnelAddr(peers[i].Key), netip.MustParseAddrPort("10.99.0.77:6785")
 	}
-	bad := runtime.TunnelPeer{Key: [32]byte{3}, Addr: peers[0].Addr, Endpoint: peers[0].Endpoint}
+	bad := encryption.TunnelPeer{Key: [32]byte{3}, Addr: peers[0].Addr, Endpoint: peers[0].Endpoint}
 	failed, err := w.SetPeers(append(slices.Clone(peers), bad))
 	if err == nil || !slices.Equal(failed, []netip.Addr{bad.Addr}) {
 		t.Errorf("another's address was taken: %v, %v", failed, err)
@@ -62,7 +63,7 @@ func TestDebianWireGuardPeers(t *testing.T) {
 	must(t, err)
 	seen, err := w.Peers()
 	must(t, err)
-	if again := runtime.PlanTunnel(peers, seen); w.Key() != key || len(again) > 0 || len(seen) != len(peers) {
+	if again := encryption.PlanTunnel(peers, seen); w.Key() != key || len(again) > 0 || len(seen) != len(peers) {
 		t.Errorf("found again: the key is the same: %v; %d peers, %d steps to those wanted", w.Key() == key, len(seen), len(again))
 	}
 	if _, err := w.SetPeers(peers[1:]); err != nil {
@@ -72,7 +73,7 @@ func TestDebianWireGuardPeers(t *testing.T) {
 		t.Errorf("after one was not wanted any more: %d peers, %v", len(seen), err)
 	}
 	other := openTunnelHost(t, h, "weave2")
-	if _, err := other.OpenWireGuard(tunnelPort); !errors.Is(err, netlink.ErrPortTaken) || !strings.Contains(err.Error(), "6785") {
+	if _, err := other.OpenWireGuard(tunnelPort); !errors.Is(err, fastdp.ErrPortTaken) || !strings.Contains(err.Error(), "6785") {
 		t.Errorf("a port that is taken: %v", err)
 	}
 	for _, one := range []*netlink.Host{other, k} {

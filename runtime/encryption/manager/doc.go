@@ -1,0 +1,8 @@
+// Package manager keeps track of which peers the kernel path is encrypted for, and with which keys. It chooses between IPsec and WireGuard,
+// derives keys from the peers' sessions, and passes the desired state to package xfrm or wireguard.
+//
+// Encryption for an address is set up (Raise) before any packet is sent to it or accepted from it, and removed (Lower) only after traffic
+// has stopped. Changes reach the kernel with Apply.
+//
+// A Manager belongs to one goroutine, the session loop of internal/node/paths. Which peers use the kernel path is decided there.
+package manager

@@ -1,0 +1,100 @@
+package xfrm
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/encryption"
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+// rehearsals are made-up pairs of hosts (RFC 5737, RFC 3849).
+var probes = [2]encryption.IPsec{
+	{Local: netip.MustParseAddr("192.0.2.1"), Peer: netip.MustParseAddr("192.0.2.2")},
+	{Local: netip.MustParseAddr("2001:db8::1"), Peer: netip.MustParseAddr("2001:db8::2")},
+}
+
+// IPsecSupport finds out whether this kernel can do what IPsec asks of it: it does so once, in a namespace of its own that
+// is gone afterwards. That also has the kernel load its modules. What it says is for users.
+func (k *Kernel) IPsecSupport() encryption.IPsecSupport {
+	s, err := netns.New()
+	if err != nil {
+		reason := fmt.Sprintf("cannot try it: %v", err)
+		return encryption.IPsecSupport{IPv4: reason, IPv6: reason}
+	}
+	defer s.Close()
+	support := encryption.IPsecSupport{IPv4: probe(s, probes[0]), IPv6: probe(s, probes[1])}
+	if support.IPv4 == "" {
+		support.IPv4 = exempt(k.ns, "ipv4")
+	}
+	if support.IPv6 == "" {
+		support.IPv6 = exempt(k.ns, "ipv6")
+	}
+	return support
+}
+
+// rehearse says why a IPsec cannot be made in a namespace; nothing if it can.
+func probe(s *netns.NS, ipsec encryption.IPsec) string {
+	x, err := open(s, "rehearsal")
+	if missing(err) {
+		return "the kernel has no IPsec (CONFIG_XFRM_USER)"
+	}
+	if err != nil {
+		return err.Error()
+	}
+	defer x.Close()
+	ipsec.In, ipsec.Out = []encryption.ESPKey{{SPI: espReserved}}, &encryption.ESPKey{SPI: espReserved}
+	for _, step := range encryption.PlanIPsec(1, []encryption.IPsec{ipsec}, encryption.IPsecSeen{}) {
+		if err := x.step(step, 1); err != nil {
+			return whyNot(step, err)
+		}
+	}
+	return ""
+}
+
+// espReserved is the first SPI that anybody may use.
+const espReserved = 256
+
+// whyNot says what the kernel lacks, by the error of a step.
+func whyNot(step encryption.IPsecStep, err error) string {
+	module := "esp4"
+	if step.Peer.Is6() {
+		module = "esp6"
+	}
+	switch {
+	case step.Op != encryption.AddState:
+	case errors.Is(err, unix.EPROTONOSUPPORT), errors.Is(err, unix.EAFNOSUPPORT):
+		return fmt.Sprintf("the kernel has no ESP (module %s)", module)
+	case errors.Is(err, unix.ENOSYS), errors.Is(err, unix.ENOENT):
+		return fmt.Sprintf("the kernel has no AES-GCM for ESP (%s)", espCipher)
+	}
+	return fmt.Sprintf("the kernel refuses (%s): %v", step, err)
+}
+
+// exempt names a setting that keeps an interface's packets from IPsec; nothing if there is none. The loopback always has it.
+func exempt(s *netns.NS, family string) string {
+	var found string
+	err := s.Do(func() error {
+		keys, _ := filepath.Glob("/proc/sys/net/" + family + "/conf/*/disable_*") // the pattern is right: there is no other error
+		for _, key := range keys {
+			device, name := filepath.Base(filepath.Dir(key)), filepath.Base(key)
+			if name != "disable_xfrm" && name != "disable_policy" || device == "lo" {
+				continue
+			}
+			if value, err := os.ReadFile(key); err == nil && strings.TrimSpace(string(value)) != "0" {
+				found = fmt.Sprintf("%s takes packets out of IPsec; write 0 to it", key)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err.Error()
+	}
+	return found
+}

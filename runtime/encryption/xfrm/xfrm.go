@@ -1,0 +1,290 @@
+package xfrm
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/encryption"
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+const (
+	// espCipher is AES-GCM with the last four bytes of the key as salt, its tag of 128 bits.
+	espCipher = "rfc4106(gcm(aes))"
+	espTag    = 128
+	// espWindow is how far packets may overtake each other: a busy receiver spreads them over its queues.
+	espWindow = 2048
+	// espLifetime takes away the keys of a daemon that does not come back: long enough to replace it meanwhile.
+	espLifetime = 5 * time.Minute
+	// espPackets is where session refuses AES-GCM too.
+	espPackets = 1 << 32
+	// ipsecPriority is before that of any policy that others make.
+	ipsecPriority = 1
+	// reqidOfOurs is the first byte of every reqid of ours; the rest is the bridge's.
+	reqidPrefix = 0x77 << 24
+)
+
+// Kernel is the IPsec configuration of one daemon in its network namespace.
+type Kernel struct {
+	ns     *netns.NS
+	bridge string // identifies the daemon
+	log    *slog.Logger
+
+	mu     sync.Mutex // serializes changes and guards the fields below
+	port   uint16
+	peers  []netip.Addr // sorted addresses in the nftables table; nil until it is first written
+	warned bool         // a failure to write the table has been logged
+}
+
+// New returns the Kernel of the daemon that owns a bridge. It changes nothing.
+func New(ns *netns.NS, bridge string, log *slog.Logger) *Kernel {
+	return &Kernel{ns: ns, bridge: bridge, log: log}
+}
+
+// conn is a netlink socket for the policies and states with one reqid.
+type conn struct {
+	*vnl.Handle
+	reqid int
+}
+
+// openXfrm opens it. The caller closes the handle.
+func open(s *netns.NS, bridge string) (conn, error) {
+	x := conn{reqid: reqidOf(bridge)}
+	err := s.Do(func() (err error) {
+		x.Handle, err = vnl.NewHandle(unix.NETLINK_XFRM)
+		return err
+	})
+	if err == nil {
+		err = x.SetSocketTimeout(netns.SocketTimeout)
+	}
+	if err != nil {
+		return conn{}, fmt.Errorf("open xfrm: %w", err)
+	}
+	return x, nil
+}
+
+// reqidOf tells the states and policies of a daemon, which has its bridge for itself, from all others'.
+func reqidOf(bridge string) int {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(bridge))
+	return int(reqidPrefix | h.Sum32()&0xffffff)
+}
+
+// IPsec makes the policies and states of ours what want says, for the VXLAN packets of a port, and removes all others of
+// ours. The order of steps is PlanShields'. Whoever stops to want a IPsec must have stopped the traffic before.
+//
+// Where something of one peer fails, the rest of that peer's steps are not done, so that nothing of it passes, and it is
+// among those that are returned with the error.
+func (k *Kernel) IPsec(port uint16, want []encryption.IPsec) (failed []netip.Addr, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var errs []error
+	want = slices.DeleteFunc(slices.Clone(want), func(s encryption.IPsec) bool {
+		err := s.Valid()
+		if err != nil {
+			failed, errs = append(failed, s.Peer), append(errs, err)
+		}
+		return err != nil
+	})
+	more, err := k.ipsecValid(port, want)
+	return append(failed, more...), errors.Join(append(errs, err)...)
+}
+
+func (k *Kernel) ipsecValid(port uint16, want []encryption.IPsec) (failed []netip.Addr, err error) {
+	var peers []netip.Addr
+	for _, s := range want {
+		peers = append(peers, s.Peer)
+	}
+	x, err := open(k.ns, k.bridge)
+	if err != nil {
+		if len(want) == 0 && missing(err) {
+			return nil, nil // what is not there has nothing of ours
+		}
+		return peers, fmt.Errorf("shield: %w", err)
+	}
+	defer x.Close()
+	seen, err := x.seen()
+	if err != nil {
+		return peers, fmt.Errorf("shield: %w", err)
+	}
+	all := slices.Clone(peers)
+	for _, p := range seen.Policies {
+		all = append(all, p.Peer)
+	}
+	k.guardIPsec(port, all)
+	failed, err = x.perform(encryption.PlanIPsec(port, want, seen), port)
+	k.guardIPsec(port, append(peers, failed...))
+	return failed, err
+}
+
+// RemoveIPsec removes all of the daemon's policies and states, and the table.
+func (k *Kernel) RemoveIPsec() {
+	if _, err := k.IPsec(0, nil); err != nil {
+		k.log.Warn("states of IPsec may be left behind", "err", err)
+	}
+}
+
+// IPsecPeers lists the peers that there are policies of ours for, as of an earlier daemon.
+func (k *Kernel) IPsecPeers(port uint16) ([]netip.Addr, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	x, err := open(k.ns, k.bridge)
+	if missing(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer x.Close()
+	seen, err := x.seen()
+	if err != nil {
+		return nil, fmt.Errorf("look for shields: %w", err)
+	}
+	var out []netip.Addr
+	for _, p := range seen.Policies {
+		if p.Port == port && p.Direction == encryption.Outward && slices.Contains(seen.Policies, encryption.IPsecPolicy{Peer: p.Peer, Port: port, Direction: encryption.Inward}) {
+			out = append(out, p.Peer)
+		}
+	}
+	return out, nil
+}
+
+func (x conn) perform(steps []encryption.IPsecStep, port uint16) (failed []netip.Addr, err error) {
+	var all []error
+	for _, s := range steps {
+		if slices.Contains(failed, s.Peer) {
+			continue
+		}
+		if err := x.step(s, port); err != nil {
+			err = fmt.Errorf("shield: %s: %w", s, err)
+			all = append(all, err)
+			if s.Peer.IsValid() {
+				failed = append(failed, s.Peer)
+			}
+		}
+	}
+	return failed, errors.Join(all...)
+}
+
+func (x conn) step(s encryption.IPsecStep, port uint16) error {
+	var err error
+	switch s.Op {
+	case encryption.AddPolicy:
+		return x.XfrmPolicyAdd(x.policy(s.Policy))
+	case encryption.AddState:
+		return x.addState(s, port)
+	case encryption.RemoveState:
+		err = x.XfrmStateDel(x.state(s.State))
+	case encryption.RemovePolicy:
+		err = x.XfrmPolicyDel(x.policy(s.Policy))
+	default:
+		err = fmt.Errorf("operation %d", s.Op)
+	}
+	if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.ENOENT) {
+		return nil // it has gone meanwhile
+	}
+	return err
+}
+
+// policy demands a state of ours. It names no address of this host: what would leave from another one than expected finds
+// no state, and is dropped rather than sent in clear.
+func (x conn) policy(p encryption.IPsecPolicy) *vnl.XfrmPolicy {
+	all := netns.Everything(p.Peer.Is6())
+	out := &vnl.XfrmPolicy{
+		Src: all, Dst: netns.IPNet(netns.Single(p.Peer)), Dir: vnl.XFRM_DIR_OUT,
+		Proto: unix.IPPROTO_UDP, DstPort: int(p.Port), Priority: ipsecPriority, Action: vnl.XFRM_POLICY_ALLOW,
+		Tmpls: []vnl.XfrmPolicyTmpl{{Src: all.IP, Dst: all.IP, Proto: vnl.XFRM_PROTO_ESP, Mode: vnl.XFRM_MODE_TRANSPORT, Reqid: x.reqid}},
+	}
+	if p.Direction == encryption.Inward {
+		out.Dir, out.Src, out.Dst = vnl.XFRM_DIR_IN, out.Dst, out.Src
+	}
+	return out
+}
+
+func (x conn) state(s encryption.IPsecState) *vnl.XfrmState {
+	return &vnl.XfrmState{
+		Src: s.From.AsSlice(), Dst: s.To.AsSlice(), Spi: int(s.SPI), Reqid: x.reqid,
+		Proto: vnl.XFRM_PROTO_ESP, Mode: vnl.XFRM_MODE_TRANSPORT,
+	}
+}
+
+// addState adds a state for nothing but VXLAN packets: else whoever has the key could send others through it.
+func (x conn) addState(s encryption.IPsecStep, port uint16) error {
+	state := x.state(s.State)
+	state.Aead = &vnl.XfrmStateAlgo{Name: espCipher, Key: s.Key[:], ICVLen: espTag}
+	state.ESN, state.ReplayWindow = true, espWindow
+	state.Limits = vnl.XfrmStateLimits{TimeHard: uint64(espLifetime / time.Second), PacketHard: espPackets}
+	state.Selector = &vnl.XfrmPolicy{
+		Src: netns.IPNet(netns.Single(s.State.From)), Dst: netns.IPNet(netns.Single(s.State.To)),
+		Proto: unix.IPPROTO_UDP, DstPort: int(port),
+	}
+	return x.XfrmStateAdd(state)
+}
+
+// seen lists what is ours: states by their reqid, policies by that of what they demand.
+func (x conn) seen() (encryption.IPsecSeen, error) {
+	var seen encryption.IPsecSeen
+	for _, family := range []int{vnl.FAMILY_V4, vnl.FAMILY_V6} {
+		policies, err := netns.Retry(func() ([]vnl.XfrmPolicy, error) { return x.XfrmPolicyList(family) })
+		if err != nil {
+			return seen, fmt.Errorf("list policies: %w", err)
+		}
+		for _, p := range policies {
+			if ours, ok := x.ours(p); ok {
+				seen.Policies = append(seen.Policies, ours)
+			}
+		}
+		states, err := netns.Retry(func() ([]vnl.XfrmState, error) { return x.XfrmStateList(family) })
+		if err != nil {
+			return seen, fmt.Errorf("list states: %w", err)
+		}
+		for _, s := range states {
+			from, okFrom := netip.AddrFromSlice(s.Src)
+			to, okTo := netip.AddrFromSlice(s.Dst)
+			if okFrom && okTo && uint32(s.Reqid) == uint32(x.reqid) {
+				seen.States = append(seen.States, encryption.IPsecState{From: from.Unmap(), To: to.Unmap(), SPI: uint32(s.Spi)})
+			}
+		}
+	}
+	return seen, nil
+}
+
+func (x conn) ours(p vnl.XfrmPolicy) (encryption.IPsecPolicy, bool) {
+	if len(p.Tmpls) != 1 || uint32(p.Tmpls[0].Reqid) != uint32(x.reqid) {
+		return encryption.IPsecPolicy{}, false
+	}
+	peer, direction := p.Dst, encryption.Outward
+	if p.Dir == vnl.XFRM_DIR_IN {
+		peer, direction = p.Src, encryption.Inward
+	}
+	address, ok := netns.Prefix(peer)
+	return encryption.IPsecPolicy{Peer: address.Addr(), Port: uint16(p.DstPort), Direction: direction}, ok
+}
+
+// SourceTo is the address that packets to a peer leave from.
+func (k *Kernel) SourceTo(peer netip.Addr) (netip.Addr, error) {
+	routes, err := k.ns.RouteGet(peer.AsSlice())
+	if err != nil {
+		return netip.Addr{}, fmt.Errorf("find the route to %v: %w", peer, err)
+	}
+	for _, r := range routes {
+		if a, ok := netip.AddrFromSlice(r.Src); ok {
+			return a.Unmap(), nil
+		}
+	}
+	return netip.Addr{}, fmt.Errorf("the route to %v says no address", peer)
+}
+
+// missing tells that the kernel has no IPsec at all, or does not let us near it.
+func missing(err error) bool {
+	return errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EAFNOSUPPORT)
+}

@@ -1,0 +1,106 @@
+package fastdp
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Heartbeats are frames with the first of the two local experimental EtherTypes (IEEE 802, clause 9.2.3), sent to HeartbeatMAC.
+const HeartbeatType = 0x88b5
+
+// HeartbeatMAC is a link-local group address (IEEE 802.1Q, table 8-1). No bridge forwards it, so heartbeats never reach a container, and
+// the socket on the device receives them without seeing every frame.
+var HeartbeatMAC = net.HardwareAddr{0x01, 0x80, 0xc2, 0, 0, 0x0f}
+
+const (
+	heartbeatsAtOnce = 1024    // more than can have come between two looks
+	heartbeatsBuffer = 4 << 20 // bytes that they may take in the kernel until then
+)
+
+// SetHeartbeat has heartbeats go to an address, or not any more; SetFlood the frames for everybody.
+func (p *Path) SetHeartbeat(to netip.Addr, on bool) error {
+	if t := p.of(to); t != nil && on {
+		if t.asked == nil {
+			t.asked = map[netip.Addr]bool{}
+		}
+		t.asked[to] = true
+	} else if t != nil {
+		delete(t.asked, to)
+	}
+	return p.member(HeartbeatMAC, to, on)
+}
+
+// Heartbeats passes the heartbeats that came since the last call to take, which must not keep them. It waits for none, and nobody is woken when
+// one comes: they are as good a little later, and idle hosts with many peers sleep.
+func (p *Path) Heartbeats(take func(frame []byte)) error {
+	var errs []error
+	for _, t := range p.tunnels {
+		if t != nil {
+			errs = append(errs, t.receive(p.buf, take))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// receive uses system calls that Go's scheduler is not told of, as none of them waits: so an idle process stays as it is.
+func (t *tunnel) receive(buf []byte, take func([]byte)) error {
+	for range heartbeatsAtOnce {
+		var n uintptr
+		var errno unix.Errno
+		err := t.raw.Control(func(fd uintptr) {
+			n, _, errno = unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_DONTWAIT, 0, 0)
+		})
+		switch {
+		case err != nil || errno == unix.EAGAIN: // closed, or there are no more
+			return nil
+		case errno == unix.EINTR || errno == unix.ENETDOWN: // somebody has set it down; heartbeats stop, and the path is left
+			continue
+		case errno != 0:
+			return fmt.Errorf("heartbeats of %s: %w", t.name, errno)
+		}
+		take(buf[:n])
+	}
+	return nil
+}
+
+// Heartbeat sends a heartbeat to all that SetHeartbeat said. payload follows the Ethernet header; it is padded to the MTU.
+func (p *Path) Heartbeat(payload []byte) error {
+	var errs []error
+	for _, t := range p.tunnels {
+		if t == nil || len(t.asked) == 0 {
+			continue
+		}
+		frame := append(append(t.out[:0], HeartbeatMAC...), t.link.Attrs().HardwareAddr...)
+		frame = append(frame, HeartbeatType>>8, HeartbeatType&0xff)
+		frame = append(frame, payload...)
+		frame = append(frame, make([]byte, max(0, 14+p.d.mtu()-len(frame)))...)
+		t.out = frame
+		if err := t.send(frame); err != nil && !errors.Is(err, unix.ENETDOWN) { // down: for nobody
+			errs = append(errs, fmt.Errorf("heartbeat on %s: %w", t.name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// send is put for heartbeats, and like receive.
+func (t *tunnel) send(frame []byte) error {
+	for again := true; ; again = false { // a device that was down since the last has left an error in the socket
+		var errno unix.Errno
+		err := t.raw.Control(func(fd uintptr) {
+			_, _, errno = unix.RawSyscall6(unix.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&frame[0])), uintptr(len(frame)), unix.MSG_DONTWAIT, 0, 0)
+		})
+		switch {
+		case err != nil:
+			return err
+		case errno == 0:
+			return nil
+		case errno != unix.ENETDOWN && errno != unix.EINTR || !again:
+			return errno
+		}
+	}
+}

@@ -1,0 +1,242 @@
+package fastdp
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption/xfrm"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// Tables returns the nftables tables of a bridge's kernel path.
+func Tables(bridge string) []nft.Table {
+	return []nft.Table{guardTable(bridge), scopeTable(bridge), xfrm.Table(bridge)}
+}
+
+// RepairFastRules rewrites those of the Tables that another program has changed.
+func (d *Devices) RepairFastRules() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return errors.Join(d.repairGuard(), d.repairScope(), d.RepairIPsecRules())
+}
+
+// ruleState is the desired state of the kernel path's tables. They are rewritten from it after a flush.
+type ruleState struct {
+	port      int  // UDP; 0 while there is no kernel path
+	guarded   bool // the guard table is wanted
+	tracked   bool // the host tracks connections, or did so earlier
+	noNotrack bool // the kernel refuses notrack
+	allowed   []netip.Addr
+	scoped    bool // the scope table is wanted
+}
+
+// The guard of the kernel path is a table of its own, which outlives the daemon as the devices do:
+//
+//	table inet weave-fastdp {
+//		set on4 { type ipv4_addr; elements = { the peers on this path, or being tried for it } }
+//		set on6 { type ipv6_addr; ... }
+//		chain input {
+//			type filter hook input priority raw; policy accept;
+//			meta nfproto ipv4 udp dport 6784 ip saddr != @on4 counter drop
+//			meta nfproto ipv6 udp dport 6784 ip6 saddr != @on6 counter drop
+//		}
+//		chain prerouting {                                     only where the host tracks connections, and there are peers
+//			type filter hook prerouting priority raw; policy accept;
+//			meta nfproto ipv4 udp dport 6784 ip saddr @on4 counter notrack
+//			meta nfproto ipv6 udp dport 6784 ip6 saddr @on6 counter notrack
+//		}
+//		chain output {                                         as well
+//			type filter hook output priority raw; policy accept;
+//			meta nfproto ipv4 udp dport 6784 ip daddr @on4 counter notrack
+//			meta nfproto ipv6 udp dport 6784 ip6 daddr @on6 counter notrack
+//		}
+//	}
+//
+// Where anything translates addresses, as services and published ports do, the kernel tracks connections, and each flow of
+// containers would fill a place of its table for nothing: VXLAN gives each a source port of its own. Where nothing does, two chains
+// less are a twentieth of a round trip.
+//
+// What it lets in is not proven to come from there: a network in which hosts can send with others' addresses needs a
+// password, and then clear text goes only to trusted subnets.
+func guardTable(bridge string) nft.Table {
+	return nft.Table{Family: nft.FamilyInet, Name: bridge + "-fastdp"}
+}
+
+// guardChain is a chain of the guard table, with one rule for each IP version.
+type guardChain struct {
+	name  string
+	hook  uint32
+	rules []nft.Expr
+}
+
+// chains returns the chains that the guard table needs and the kernel supports.
+func (s *ruleState) chains() []guardChain {
+	chain := func(name string, hook uint32, lookup func(string, uint32) nft.Expr, action nft.Expr) guardChain {
+		c := guardChain{name: name, hook: hook}
+		for _, ip := range nft.IPs {
+			c.rules = append(c.rules, nft.Seq(ip.UDPPeer(uint16(s.port), hook != nft.Output), lookup("on"+ip.Suffix, nft.R0), nft.Count(), action))
+		}
+		return c
+	}
+	input := chain("input", nft.Input, nft.NotInSet, nft.Drop())
+	if s.noNotrack || !s.tracked || len(s.allowed) == 0 {
+		return []guardChain{input}
+	}
+	return []guardChain{input, chain("prerouting", nft.Prerouting, nft.InSet, nft.NoTrack()), chain("output", nft.Output, nft.InSet, nft.NoTrack())}
+}
+
+// startGuard creates the guard table or adopts that of an earlier daemon. The peers in an adopted table stay allowed.
+func (d *Devices) startGuard() error {
+	d.rules.guarded = true
+	d.rules.tracked = d.ns.TracksConnections()
+	seen, err := d.readGuard()
+	if err != nil {
+		return err
+	}
+	if seen.exists {
+		d.rules.allowed = seen.allowed
+	}
+	if seen.intact {
+		return nil
+	}
+	return d.writeGuard()
+}
+
+// stopGuard removes the guard table and the scope table. A kernel without nf_tables has neither.
+func (d *Devices) stopGuard() {
+	d.rules = ruleState{}
+	if err := errors.Join(nft.Remove(d.ns, scopeTable(d.bridge)), nft.Remove(d.ns, guardTable(d.bridge))); err != nil {
+		d.log.Debug("cannot remove the kernel path's rules", "err", err)
+	}
+}
+
+// guardSeen is the guard table as the kernel has it.
+type guardSeen struct {
+	exists  bool
+	intact  bool // all chains and sets exist, and the rules are as wanted
+	allowed []netip.Addr
+}
+
+func (d *Devices) readGuard() (seen guardSeen, err error) {
+	conn, err := nft.Open(d.ns)
+	if err != nil {
+		return seen, err
+	}
+	defer conn.Close()
+	chains, err := conn.Chains(nft.FamilyInet)
+	if err != nil {
+		return seen, fmt.Errorf("%w (nf_tables is needed)", err)
+	}
+	table := guardTable(d.bridge)
+	seen.intact = true
+	for _, g := range d.rules.chains() {
+		if !slices.ContainsFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name == table.Name && c.Name == g.name }) {
+			seen.intact = false
+			continue
+		}
+		seen.exists = true
+		rules, err := conn.Rules(table, g.name)
+		if err != nil {
+			return seen, err
+		}
+		seen.intact = seen.intact && nft.Equal(rules, g.rules)
+	}
+	if seen.exists {
+		seen.allowed, err = conn.Addrs(table, "on")
+		seen.intact = seen.intact && err == nil
+	}
+	return seen, nil
+}
+
+// repairGuard rewrites the guard table if it is not as wanted.
+func (d *Devices) repairGuard() error {
+	if !d.rules.guarded {
+		return nil
+	}
+	d.rules.tracked = d.rules.tracked || d.ns.TracksConnections()
+	seen, err := d.readGuard()
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(seen.allowed, netip.Addr.Compare)
+	if seen.intact && slices.Equal(seen.allowed, slices.SortedFunc(slices.Values(d.rules.allowed), netip.Addr.Compare)) {
+		return nil
+	}
+	d.log.Info("the kernel path's rules were made again")
+	return d.writeGuard()
+}
+
+// writeGuard replaces the guard table atomically. If that fails while connections are tracked, it tries again without notrack.
+func (d *Devices) writeGuard() error {
+	b := guardTable(d.bridge).Batch()
+	b.DropTable()
+	b.AddTable()
+	b.AddAddrSets("on", d.rules.allowed)
+	for _, g := range d.rules.chains() {
+		b.AddBaseChain(g.name, nft.Hook{Num: g.hook, Priority: nft.PriorityRaw})
+		for _, rule := range g.rules {
+			b.Rule(g.name, rule)
+		}
+	}
+	conn, err := nft.Open(d.ns)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if err = conn.Commit(b); err != nil && d.rules.tracked && !d.rules.noNotrack {
+		d.rules.noNotrack = true
+		return d.writeGuard()
+	}
+	return err
+}
+
+// Service addresses are the same on every host, so ARP about them must not pass by the kernel path; our switch keeps it from user
+// space's (stack.Switch.HostOnly). Packets to them then have no way there either. A table of the family bridge does so:
+//
+//	table bridge weave-service {
+//		chain in  { type filter hook prerouting priority -310; meta protocol arp iifname "weave-vx*" goto about }
+//		chain out { type filter hook postrouting priority -310; meta protocol arp oifname "weave-vx*" goto about }
+//		chain about { arp saddr ip 169.254.64.0/18 drop; arp daddr ip 169.254.64.0/18 drop }
+//	}
+func scopeTable(bridge string) nft.Table {
+	return nft.Table{Family: nft.FamilyBridge, Name: bridge + "-service"}
+}
+
+// startScope makes the table. Without it containers may ask another host's name server, which knows the same names.
+func (d *Devices) startScope() {
+	d.rules.scoped = true
+	if err := d.repairScope(); err != nil {
+		d.rules.scoped = false
+		d.log.Info("containers may ask the name servers of other hosts: nf_tables of the kernel is needed to keep them from that", "err", err)
+	}
+}
+
+// repairScope rewrites the scope table if it is wanted and incomplete.
+func (d *Devices) repairScope() error {
+	if !d.rules.scoped {
+		return nil
+	}
+	b := scopeTable(d.bridge).Batch()
+	b.DropTable()
+	b.AddTable()
+	b.AddChain("about")
+	for _, offset := range []uint32{14, 24} { // sender and target address (RFC 826)
+		b.Rule("about", nft.Subnet(unix.NFT_CMP_EQ, offset, runtime.ServiceRange()), nft.Drop())
+	}
+	chain := func(name string, hook, device uint32) {
+		b.AddBaseChain(name, nft.Hook{Num: hook, Priority: nft.PriorityFirst})
+		b.Rule(name, nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(unix.ETH_P_ARP)...), nft.MetaIs(device, []byte(DevicePrefix(d.bridge))...), nft.Goto("about"))
+	}
+	chain("in", nft.Prerouting, unix.NFT_META_IIFNAME)
+	chain("out", nft.Postrouting, unix.NFT_META_OIFNAME)
+	if intact, err := nft.Intact(d.ns, b); intact || err != nil {
+		return err
+	}
+	return nft.Commit(d.ns, b)
+}

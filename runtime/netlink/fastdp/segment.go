@@ -1,0 +1,156 @@
+package fastdp
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// The kernel path of a segment is VXLAN devices of its own in its network namespace, beside the TAP, as the host has them for the common
+// Ethernet. They have another number and share all the rest: the sockets are in the host's namespace, or in that of WireGuard, at the
+// same ports, so that who may send, and what encrypts it, is decided once. Who is on the path is the host's Fast to say; only peers that
+// know segments are flooded to.
+
+// segmentVNI is the number of a segment's devices.
+func segmentVNI(number uint16) int { return 0x577000 | int(number) }
+
+// AddFastSegment gives a segment the same kernel path as the host, creating or adopting its devices. s must not be in use yet.
+func (d *Devices) AddFastSegment(number uint16, s *Devices) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s.mu, s.segment = d.mu, number
+	if err := d.openShared(s); err != nil {
+		s.path.close()
+		return err
+	}
+	d.segments[number] = s
+	return nil
+}
+
+// DropFastSegment closes the sockets of a segment's kernel path. Its devices stay.
+func (d *Devices) DropFastSegment(number uint16) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if s := d.segments[number]; s != nil {
+		s.path.close()
+		delete(d.segments, number)
+	}
+}
+
+// openShared makes the devices of a segment, or adopts what an earlier daemon left. h.mu is held.
+func (d *Devices) openShared(s *Devices) error {
+	p := d.path
+	if p == nil { // an earlier daemon may have had them
+		for _, name := range DeviceNames(s.bridge) {
+			if err := s.ns.DeleteLink(name); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	s.startScope()
+	s.rules.port = d.rules.port
+	own := &Path{d: s, main: p}
+	for i, t := range p.tunnels {
+		name := DeviceNames(s.bridge)[i]
+		if t == nil {
+			if err := s.ns.DeleteLink(name); err != nil {
+				return err
+			}
+			continue
+		}
+		spec, _ := d.vxlanOf(Tunnel(i), name, p.cfg)
+		spec.vni = segmentVNI(s.segment)
+		var err error
+		if own.tunnels[i], err = s.openTunnel(spec); err != nil {
+			own.close()
+			return fmt.Errorf("open kernel path: %w", err)
+		}
+	}
+	s.path = own
+	return errors.Join(own.follow(), own.forgetStrangers(), own.broadcast(!p.quiet), own.power())
+}
+
+// follow has a segment's devices flood to whom its host says. h.mu is held.
+func (p *Path) follow() error {
+	flooded, err := p.Flooded()
+	errs := []error{err}
+	for _, a := range flooded {
+		if !slices.Contains(p.main.shared, a) && !p.main.adopted(a) {
+			errs = append(errs, p.member(anyMAC, a, false))
+		}
+	}
+	for _, a := range p.main.shared {
+		errs = append(errs, p.member(anyMAC, a, true))
+	}
+	return errors.Join(errs...)
+}
+
+// forgetStrangers drops the MACs that a segment has learnt behind addresses that are off the path: Forget has missed it while it was closed.
+// h.mu is held.
+func (p *Path) forgetStrangers() error {
+	var errs []error
+	done := p.sends()
+	for _, t := range p.tunnels {
+		list, err := p.d.entries(t)
+		errs = append(errs, err)
+		for _, e := range list {
+			if a, ok := netip.AddrFromSlice(e.IP); ok && !slices.Contains(done, a.Unmap()) {
+				done = append(done, a.Unmap())
+				errs = append(errs, p.forget(a.Unmap()))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// adopted tells that the host floods to an address since before this daemon: whether the peer there knows segments turns out by and by.
+func (p *Path) adopted(a netip.Addr) bool {
+	list, err := p.flooded(TunnelTo(a))
+	return err == nil && slices.Contains(list, a)
+}
+
+// Share has the kernel flood frames of segments to an address, or not any more. SetFlood is about the common Ethernet only.
+func (p *Path) Share(to netip.Addr, on bool) error {
+	p.d.mu.Lock()
+	defer p.d.mu.Unlock()
+	p.shared = slices.DeleteFunc(p.shared, func(a netip.Addr) bool { return a == to })
+	if on {
+		p.shared = append(p.shared, to)
+	}
+	return p.each(func(s *Path) error { return s.member(anyMAC, to, on) })
+}
+
+// each does something for all segments. h.mu is held.
+func (p *Path) each(do func(s *Path) error) error {
+	var errs []error
+	for _, s := range p.d.segments {
+		if s.path != nil {
+			errs = append(errs, do(s.path))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// LearnIn is Learn for a segment; 0 is the common Ethernet.
+func (p *Path) LearnIn(segment uint16, mac [6]byte, to netip.Addr) error {
+	if segment == 0 {
+		return p.Learn(mac, to)
+	}
+	p.d.mu.Lock()
+	defer p.d.mu.Unlock()
+	if s := p.d.segments[segment]; s != nil && s.path != nil {
+		return s.path.Learn(mac, to)
+	}
+	return nil // nothing is in it any more
+}
+
+// sends lists from where VXLAN may come, and to which tunnel addresses it may go.
+func (p *Path) sends() []netip.Addr {
+	root := p
+	if p.main != nil {
+		root = p.main
+	}
+	return append(slices.Clone(root.d.rules.allowed), root.inside...)
+}

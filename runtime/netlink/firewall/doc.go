@@ -1,0 +1,18 @@
+// Package firewall keeps weave's nftables rules on a host and in containers.
+//
+// A Firewall owns these tables in the namespace of a bridge, here "weave":
+//
+//	inet weave                          exposed subnets, forwarded ports, access to the host   hosttable.go, ports.go
+//	ip weave-service                    redirection to a name server on another port           redirect.go
+//	bridge weave                        guards against spoofed addresses                       guard.go
+//	bridge weave-policy                 the network's policy                                   policy*.go
+//	bridge, inet weave-ingress, -egress policies of pods                                       podpolicy.go
+//
+// It also puts rules with its own comment at the head of other programs' chains that drop by default, because an accept in one table does
+// not undo a drop in another. In a container it writes the tables weave (multicast.go), weave-names and weave-virtual (container.go).
+//
+// Policies track flows in dynamic sets. Many kernels lack nf_conntrack_bridge, and it would send every frame through the host's connection
+// tracking.
+//
+// Which rules are wanted is decided in package runtime. The tables of the kernel path belong to package fastdp.
+package firewall

@@ -1,0 +1,140 @@
+package firewall
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	mnl "github.com/mdlayher/netlink"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// Firewall keeps weave's rules in the namespace of one bridge. Its methods are safe for concurrent use.
+type Firewall struct {
+	ns        *netns.NS
+	bridge    string
+	flowLimit uint32 // size of a policy's flow sets
+	log       *slog.Logger
+
+	mu          sync.Mutex // serializes changes and guards the fields below
+	exposing    bool       // the host table is wanted: from EnableRules until ResetRules
+	exposed     []runtime.Exposure
+	forwardings []runtime.Forwarding // desired
+	forwarded   []runtime.Forwarding // in the kernel
+	names       []runtime.NamePort   // see AnswerNames
+	servesNames bool                 // see AllowNames
+	redirected  redirection
+	guards      map[string]guard // by port name
+	policy      *policyTable
+	pods        map[podTable]*policyTable
+	segments    map[uint16]*Firewall
+
+	// Shared with WatchRules:
+	monitor  atomic.Pointer[mnl.Conn]
+	changed  chan struct{}                    // requests a check of the rules
+	watched  atomic.Pointer[map[chainID]bool] // the foreign chains of the last check
+	tampered atomic.Bool                      // another program has changed elements of weave's sets
+	wrote    senders
+}
+
+// New returns the Firewall of a bridge. It changes nothing. flowLimit is the number of flows of each IP version that a policy remembers;
+// 0 selects the default.
+func New(ns *netns.NS, bridge string, flowLimit uint32, log *slog.Logger) *Firewall {
+	fw := &Firewall{
+		ns: ns, bridge: bridge, flowLimit: cmp.Or(flowLimit, flowSetSize), log: log, changed: make(chan struct{}, 1),
+		guards: map[string]guard{}, pods: map[podTable]*policyTable{}, segments: map[uint16]*Firewall{},
+	}
+	fw.policy = &policyTable{fw: fw, log: log}
+	return fw
+}
+
+// AddPolicySegment makes the firewall of a segment follow this one's policy, and includes it in the counters. After an error the segment
+// is added all the same.
+func (fw *Firewall) AddPolicySegment(number uint16, s *Firewall) error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.segments[number] = s
+	if fw.policy.policy == nil {
+		return nil
+	}
+	return s.SetPolicy(clonePolicy(fw.policy.policy))
+}
+
+// DropPolicySegment undoes AddPolicySegment. The segment's rules stay.
+func (fw *Firewall) DropPolicySegment(number uint16) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	delete(fw.segments, number)
+}
+
+// RepairRules rewrites the rules that another program has removed or changed.
+func (fw *Firewall) RepairRules() error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	warnings, err := fw.assertRules()
+	for _, w := range warnings {
+		fw.log.Debug(w)
+	}
+	return errors.Join(err, fw.repairRedirect(), fw.repairBridgeTables())
+}
+
+// repairBridgeTables rewrites the tables of policies and guards that are damaged.
+func (fw *Firewall) repairBridgeTables() error {
+	tampered := fw.tampered.Swap(false)
+	err := fw.policy.repair(tampered)
+	for _, t := range fw.pods {
+		err = errors.Join(err, t.repair(tampered))
+	}
+	if err = errors.Join(err, fw.repairGuards(tampered)); err != nil && tampered { // the next check must try again
+		fw.tampered.Store(true)
+	}
+	return err
+}
+
+// ResetRules removes all rules. It only logs failures, because a kernel without nf_tables has no rules to remove.
+func (fw *Firewall) ResetRules() {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.redirected = redirection{}
+	if err := fw.writeRedirect(); err != nil {
+		fw.log.Debug("cannot look for redirections", "err", err)
+	}
+	fw.exposing, fw.exposed, fw.forwardings = false, nil, nil
+	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {
+		fw.log.Warn("rules of the host may be left behind", "err", err, "warnings", warnings)
+	}
+	clear(fw.guards)
+	err := errors.Join(fw.policy.set(nil), fw.writeGuards())
+	for _, name := range PodPolicies {
+		for _, t := range fw.podTables(name) {
+			err = errors.Join(err, t.set(nil))
+		}
+	}
+	if err != nil {
+		fw.log.Warn("rules of the bridge may be left behind", "err", err)
+	}
+}
+
+// commit applies a batch, and records the socket so that WatchRules recognizes the change as weave's own.
+func (fw *Firewall) commit(b *nft.Batch) error {
+	if b.Len() == 0 {
+		return nil
+	}
+	conn, err := nft.Open(fw.ns)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	id, err := conn.PortID()
+	if err != nil {
+		return fmt.Errorf("open nf_tables: %w", err)
+	}
+	fw.wrote.add(id)
+	return conn.Commit(b)
+}

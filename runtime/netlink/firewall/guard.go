@@ -1,0 +1,314 @@
+package firewall
+
+import (
+	"bytes"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// Ports of containers are guarded in a table of the family bridge, named after the bridge, before the bridge learns who is where:
+//
+//	prerouting        of a port that is in "ports"
+//	  └► port-…       the usual frame passes at once: from the port's MAC, by IP from one of its addresses
+//	      └► guard    any other has a source in "macs", and no second VLAN tag
+//	          ├► arp  a sender in "macs" and "arp4"
+//	          ├► ip4  a source in "arp4"
+//	          └► ip6  a source in "ip6"; neighbour advertisements are of one, tell the own MAC; routers do not advertise themselves
+//
+// Elements are the port's name with a MAC, or an address. The port without an address is in too: who has none yet asks for one.
+// What costs is to look into a set by the port's name, so the usual frame has that once, and comparisons.
+func (fw *Firewall) guardTable() nft.Table {
+	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge}
+}
+
+// guard is what a port may call itself.
+type guard struct {
+	mac   runtime.MAC
+	addrs []netip.Addr
+}
+
+func guardOf(mac runtime.MAC, list []netip.Prefix) guard {
+	g := guard{mac: mac, addrs: []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified(), runtime.LinkLocal(mac)}}
+	for _, p := range list {
+		g.addrs = append(g.addrs, p.Addr())
+	}
+	return g
+}
+
+// Sets of the guard.
+var guardSets = []nft.Set{
+	{Name: "ports", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ, Flags: unix.NFT_SET_MAP},
+	{Name: "macs", KeyType: nft.Concat(nft.TypeIfName, nft.TypeEther), KeyLen: unix.IFNAMSIZ + 8},
+	{Name: "arp4", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv4), KeyLen: unix.IFNAMSIZ + 4},
+	{Name: "ip6", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv6), KeyLen: unix.IFNAMSIZ + 16},
+}
+
+// elements are the guard's in a set.
+func (g guard) elements(port, set string) []nft.Element {
+	name := nft.IfName(port)
+	with := func(b []byte) nft.Element { return nft.Element{Key: append(slices.Clone(name), b...)} }
+	var out []nft.Element
+	switch set {
+	case "ports":
+		return []nft.Element{{Key: name, Chain: portChain(port)}}
+	case "macs":
+		return []nft.Element{with(append(g.mac[:], 0, 0))}
+	}
+	for _, a := range g.addrs {
+		if a.Is4() == (set == "arp4") && !slices.ContainsFunc(out, func(e nft.Element) bool { return bytes.Equal(e.Key, with(a.AsSlice()).Key) }) {
+			out = append(out, with(a.AsSlice()))
+		}
+	}
+	return out
+}
+
+func portChain(port string) string { return "port-" + port }
+
+// guardUsual makes a port's own chain. What it passes the chain "guard" would pass as well.
+func guardUsual(b *nft.Batch, port string, g guard) {
+	chain := portChain(port)
+	b.AddChain(chain)
+	for _, a := range g.addrs {
+		if !a.IsGlobalUnicast() {
+			continue
+		}
+		etherType, source := uint16(unix.ETH_P_IP), nft.Network(nft.IPv4.Source, 4, nft.R0)
+		if a.Is6() {
+			etherType, source = unix.ETH_P_IPV6, nft.Network(nft.IPv6.Source, 16, nft.R0)
+		}
+		b.Rule(
+			chain, nft.EtherType(etherType), nft.Link(6, 6, nft.R0), nft.Is(nft.R0, g.mac[:]...),
+			source, nft.Is(nft.R0, a.AsSlice()...), nft.MetaIsNot(unix.NFT_META_L4PROTO, unix.IPPROTO_ICMPV6), nft.Accept(),
+		)
+	}
+	b.Rule(chain, nft.Goto("guard"))
+}
+
+// guardPort makes a guard, or takes it away: nil.
+func (fw *Firewall) guardPort(port string, want *guard) error {
+	had, there := fw.guards[port]
+	if want == nil && !there || want != nil && there && want.mac == had.mac && slices.Equal(want.addrs, had.addrs) {
+		return nil
+	}
+	first, last := len(fw.guards) == 0, want == nil && len(fw.guards) == 1
+	delete(fw.guards, port)
+	if want != nil {
+		fw.guards[port] = *want
+	}
+	if first || last {
+		return fw.writeGuards()
+	}
+	b := fw.guardTable().Batch()
+	if there {
+		for _, s := range guardSets {
+			b.DelElements(s.Name, had.elements(port, s.Name)...)
+		}
+		b.DelChain(portChain(port))
+	}
+	if want != nil {
+		guardUsual(b, port, *want)
+		for _, s := range guardSets {
+			b.AddElements(s.Name, want.elements(port, s.Name)...)
+		}
+	}
+	if err := fw.commit(b); err != nil {
+		return fw.writeGuards() // somebody changed it
+	}
+	return nil
+}
+
+// GuardAttached guards the port of an attachment that wants it, and no other. restore makes it as it was. Where the kernel cannot, that
+// is a warning.
+func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warnings []string, restore func()) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	port := a.Target.HostPort()
+	var before, want *guard
+	if had, ok := fw.guards[port]; ok {
+		before = &had
+	}
+	mac := a.MAC
+	if mac.IsZero() {
+		mac = seen.MAC
+	}
+	if a.Guarded && !mac.IsZero() {
+		g := guardOf(mac, runtime.Add(seen.Addresses, a.Addresses))
+		want = &g
+	}
+	if err := fw.guardPort(port, want); err != nil {
+		warnings = append(warnings, fmt.Sprintf("%s can use addresses of others: nf_tables of the kernel is needed to keep it from that (%v)", a.Target, err))
+	}
+	return warnings, func() {
+		fw.mu.Lock()
+		defer fw.mu.Unlock()
+		if err := fw.guardPort(port, before); err != nil {
+			fw.log.Debug("a port's guard was not restored", "port", port, "err", err)
+		}
+	}
+}
+
+// GuardDetached leaves a guarded port these addresses; without any it has no guard.
+func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	port := t.HostPort()
+	had, ok := fw.guards[port]
+	if !ok {
+		return
+	}
+	var want *guard
+	if len(left) > 0 {
+		g := guardOf(had.mac, left)
+		want = &g
+	}
+	if err := fw.guardPort(port, want); err != nil {
+		fw.log.Warn("a port's guard was not changed", "port", port, "err", err)
+	}
+}
+
+// GuardAll begins anew, with all that is wanted at one stroke.
+func (fw *Firewall) GuardAll(wanted []runtime.Attachment) error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	clear(fw.guards)
+	for _, a := range wanted {
+		if a.Guarded && !a.MAC.IsZero() {
+			fw.guards[a.Target.HostPort()] = guardOf(a.MAC, a.Addresses)
+		}
+	}
+	return fw.writeGuards()
+}
+
+// writeGuards replaces the table, or removes it if there are no guards.
+func (fw *Firewall) writeGuards() error {
+	seen, err := nft.Inspect(fw.ns, fw.guardTable())
+	if len(fw.guards) == 0 && (err != nil || !seen.Exists) {
+		return nil
+	}
+	b := fw.guardTable().Batch()
+	if seen.Exists {
+		b.DelTable()
+	}
+	if len(fw.guards) > 0 {
+		fw.guardBatch(b)
+	}
+	if err == nil {
+		err = fw.commit(b)
+	}
+	if err != nil {
+		return fmt.Errorf("guard ports: %w", err)
+	}
+	return nil
+}
+
+func (fw *Firewall) guardBatch(b *nft.Batch) {
+	b.AddTable()
+	b.AddCounter("spoofed")
+	for _, c := range []string{"guard", "arp", "ip4", "ip6", "drop"} {
+		b.AddChain(c)
+	}
+	for port, g := range fw.guards {
+		guardUsual(b, port, g)
+		b.AllowSplit()
+	}
+	for _, s := range guardSets {
+		b.AddSet(s)
+		var all []nft.Element
+		for port, g := range fw.guards {
+			all = append(all, g.elements(port, s.Name)...)
+		}
+		for some := range slices.Chunk(all, 500) {
+			b.AddElements(s.Name, some...)
+			b.AllowSplit()
+		}
+	}
+	b.AddBaseChain("prerouting", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityFirst})
+	name := nft.Meta(unix.NFT_META_IIFNAME, nft.R0)
+	b.Rule("prerouting", name, nft.JumpBy("ports"))
+	own := func(set string, load nft.Expr) nft.Expr {
+		return nft.Seq(name, load, nft.NotInSet(set, nft.R0), nft.Goto("drop"))
+	}
+	b.Rule("guard", own("macs", nft.Link(6, 6, nft.Reg(4))))
+	guardTags(b)
+	kind := nft.Meta(unix.NFT_META_PROTOCOL, nft.R0) // behind one VLAN tag, which the kernel has taken out
+	for _, next := range []struct {
+		etherType uint16
+		chain     string
+	}{{unix.ETH_P_ARP, "arp"}, {unix.ETH_P_IP, "ip4"}, {unix.ETH_P_IPV6, "ip6"}} {
+		b.Rule("guard", kind, nft.Is(nft.R0, nft.U16(next.etherType)...), nft.Goto(next.chain))
+	}
+	// RFC 826: types and lengths, then the sender's MAC at 8 and address at 14.
+	b.Rule("arp", nft.Network(0, 6, nft.R0), nft.IsNot(nft.R0, 0, 1, 8, 0, 6, 4), nft.Goto("drop"))
+	b.Rule("arp", own("macs", nft.Network(8, 6, nft.Reg(4))))
+	b.Rule("arp", own("arp4", nft.Network(14, 4, nft.Reg(4))))
+	b.Rule("ip4", own("arp4", nft.Network(nft.IPv4.Source, 4, nft.Reg(4))))
+	b.Rule("ip6", own("ip6", nft.Network(nft.IPv6.Source, 16, nft.Reg(4))))
+	guardNeighbours(b, name)
+	b.Rule("drop", nft.CountIn("spoofed"), nft.Drop())
+}
+
+// guardTags drops frames with two VLAN tags. It reads the frame's bytes: newer kernels report the protocol behind both tags.
+func guardTags(b *nft.Batch) {
+	tags := []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD}
+	for _, outer := range tags {
+		for _, inner := range tags {
+			b.Rule("guard", nft.EtherType(outer), nft.Link(16, 2, nft.R0), nft.Is(nft.R0, nft.U16(inner)...), nft.Goto("drop"))
+		}
+	}
+}
+
+// guardNeighbours writes the rules of neighbour discovery (RFC 4861, section 4): the target at 8, the first option at 24.
+func guardNeighbours(b *nft.Batch, name nft.Expr) {
+	message := func(kind byte) nft.Expr {
+		return nft.Seq(
+			nft.Proto(unix.IPPROTO_ICMPV6), nft.Transport(0, 1, nft.R0), nft.Is(nft.R0, kind),
+		)
+	}
+	const routerAdvert, ask, advert, redirect = 134, 135, 136, 137
+	for _, kind := range []byte{routerAdvert, redirect} {
+		b.Rule("ip6", message(kind), nft.Goto("drop"))
+	}
+	b.Rule("ip6", message(advert), name, nft.Transport(8, 16, nft.Reg(4)), nft.NotInSet("ip6", nft.R0), nft.Goto("drop"))
+	for kind, option := range map[byte]byte{ask: 1, advert: 2} {
+		b.Rule("ip6", message(kind), nft.Transport(24, 1, nft.R0), nft.Is(nft.R0, option),
+			name, nft.Transport(26, 6, nft.Reg(4)), nft.NotInSet("macs", nft.R0), nft.Goto("drop"))
+	}
+}
+
+// Spoofed counts the frames that were dropped because a container called itself something else.
+func (fw *Firewall) Spoofed() uint64 {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	var n uint64
+	for _, s := range fw.segments {
+		n += s.Spoofed()
+	}
+	if len(fw.guards) == 0 {
+		return n
+	}
+	counters, err := nft.Counters(fw.ns, fw.guardTable())
+	if err != nil {
+		fw.log.Debug("cannot read the guard's counter", "err", err)
+	}
+	return n + counters["spoofed"].Packets
+}
+
+// repairGuards rewrites the table if it is incomplete or another program has changed its elements.
+func (fw *Firewall) repairGuards(tampered bool) error {
+	if len(fw.guards) == 0 {
+		return nil
+	}
+	b := fw.guardTable().Batch()
+	fw.guardBatch(b)
+	if intact, err := nft.Intact(fw.ns, b); err != nil || intact && !tampered {
+		return err
+	}
+	fw.log.Info("the table that guards containers' ports is made anew")
+	return fw.writeGuards()
+}

@@ -1,0 +1,349 @@
+package firewall
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
+	"github.com/google/nftables/xt"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// The rules of the host are in one table named after the bridge:
+//
+//	table inet weave {
+//		chain postrouting { type nat hook postrouting priority srcnat; policy accept; ... }
+//		chain forward     { type filter hook forward priority filter; policy accept; ... }
+//		chain prerouting  { type nat hook prerouting priority dstnat; policy accept; ... }   with services
+//		chain output      { type nat hook output priority -100; policy accept; ... }
+//		chain input       { type filter hook input priority filter; policy accept; ... }
+//		...                                                                                  see serviceports.go
+//	}
+//
+// A chain that accepts does not keep another from dropping, so that rules that accept also stand at the head of every
+// other chain of the hooks forward and input that drops what its rules do not decide. They are written as iptables would, which
+// otherwise refuses to touch the table any more. Ours are known by their comment, here and there.
+const ruleAttempts = 3 // times that rules are looked at and changed while others change them
+
+// others are the families in which chains of others matter.
+var others = map[nftables.TableFamily]runtime.Family{
+	nftables.TableFamilyIPv4: runtime.IPv4, nftables.TableFamilyIPv6: runtime.IPv6, nftables.TableFamilyINet: runtime.Inet,
+}
+
+// packetFilter is what is seen of the host's rules.
+type packetFilter struct {
+	runtime.PacketFilter
+	chains []*nftables.Chain  // those of Others
+	ours   [][]*nftables.Rule // our rules in each of them
+	ports  map[string]int     // uses of the other chains of our table, by name
+
+	warnings []string
+}
+
+func (fw *Firewall) table() nft.Table { return nft.Table{Family: nft.FamilyInet, Name: fw.bridge} }
+
+// comment is that of a rule of ours with this label.
+func (fw *Firewall) comment(label string) string {
+	return "made by weave for " + fw.bridge + ": " + label
+}
+
+// label tells whether a rule is ours, and its label. iptables-save and iptables-restore make a match of a comment.
+func (fw *Firewall) label(r *nftables.Rule) (string, bool) {
+	text, _ := userdata.GetString(r.UserData, userdata.TypeComment)
+	for _, e := range r.Exprs {
+		if m, ok := e.(*expr.Match); ok && m.Name == "comment" {
+			if info, ok := m.Info.(*xt.Comment); ok {
+				text = string(*info)
+			}
+		}
+	}
+	return strings.CutPrefix(text, fw.comment(""))
+}
+
+// EnableRules makes the host table wanted from now on, without writing it. SetExposed and the next repair write it.
+func (fw *Firewall) EnableRules() {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.exposing = true
+}
+
+// SetExposed writes the rules for the host's addresses on the bridge. Without addresses some rules remain, see runtime.ExposeRules. The
+// warnings name foreign rules that are in the way.
+func (fw *Firewall) SetExposed(exposed []runtime.Exposure) (warnings []string, err error) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.exposing, fw.exposed = true, slices.Clone(exposed)
+	if warnings, err = fw.assertRules(); err != nil {
+		return nil, err
+	}
+	return append(warnings, fw.legacyWarnings()...), nil
+}
+
+// assertRules makes what is missing of the rules, our own table first, and takes away what is not wanted any more.
+// Warnings tell of chains of others that cannot be changed.
+func (fw *Firewall) assertRules() (warnings []string, err error) {
+	var rules []runtime.Rule
+	var ports []runtime.PortChain
+	if fw.exposing {
+		ports = runtime.PortChains(fw.forwardings)
+		// What is led comes first: before a rule drops it, or masquerades by the subnet.
+		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.ExposeRules(fw.bridge, fw.exposed)...)
+		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
+		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)...)
+		rules = slices.DeleteFunc(rules, fw.idle)
+	}
+	for try := range ruleAttempts {
+		if warnings, err = fw.changeRules(rules, ports, try == ruleAttempts-1); err == nil {
+			return warnings, fw.policy.updateReach()
+		}
+	}
+	return nil, err
+}
+
+// idle tells that a rule has nothing to match, but would have the kernel track all connections of the host: each packet of
+// the kernel path would pay for it. Where none are tracked none have to be left out. watch.go sees when it is needed.
+func (fw *Firewall) idle(r runtime.Rule) bool {
+	if r.Place == runtime.Raw {
+		return !fw.ns.TracksConnections()
+	}
+	return r.Known && r.In == runtime.DockerBridge && !fw.hasDockerBridge()
+}
+
+// changeRules looks at the rules and changes them. Our table and each chain of others are transactions of their own: one
+// that is refused does not keep the others from it. It fails where others have changed what was seen meanwhile.
+// With anew, a change of our table keeps nothing of it.
+func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain, anew bool) (warnings []string, err error) {
+	seen, err := fw.readRules()
+	if err != nil {
+		return nil, err
+	}
+	warnings = seen.warnings
+	repair := runtime.CheckFilter(rules, seen.PacketFilter)
+	b := fw.tableChange(seen, rules, ports, repair.Own, anew)
+	if repair.Own = b.Len() > 0; repair.Own {
+		if err := fw.commit(b); err != nil {
+			return nil, err
+		}
+		fw.removeStaleFlows()
+	}
+	fw.forwarded = fw.forwardings
+	for _, i := range repair.Others {
+		c := seen.chains[i]
+		err := fw.writeForeign(c, seen.ours[i], seen.Others[i].Wanted(rules))
+		if errors.Is(err, unix.EPERM) { // the table has an owner: no other process may change it
+			warnings = append(warnings, fmt.Sprintf("chain %s of the nftables table %s drops what passes the host or is for it, and the table belongs to "+
+				"another program, which has to let pass what comes from interface %s or goes there", c.Name, c.Table.Name, fw.bridge))
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("change chain %s of the nftables table %s: %w", c.Name, c.Table.Name, err)
+		}
+	}
+	if !repair.None() {
+		fw.log.Info("rules were made", "own table", repair.Own, "chains of others", len(repair.Others))
+	}
+	return warnings, nil
+}
+
+// readRules shows our table, and the chains of others that decide what passes the host, or reaches it.
+func (fw *Firewall) readRules() (seen packetFilter, err error) {
+	conn, err := nft.Open(fw.ns)
+	if err != nil {
+		return seen, err
+	}
+	defer conn.Close()
+	exists, err := conn.Exists(fw.table())
+	if err != nil {
+		return seen, err
+	}
+	if exists {
+		seen.Own = map[runtime.Place][]string{}
+		if seen.ports, err = fw.listPortChains(conn); err != nil {
+			return seen, err
+		}
+	}
+	all, err := conn.Chains(nft.FamilyAny)
+	if err != nil {
+		return seen, err
+	}
+	watched := map[chainID]bool{}
+	for _, c := range all {
+		family, counts := others[c.Table.Family]
+		own := tableOf(c) == fw.table()
+		place := foreignPlace(c)
+		if own && placeOf(c.Name) == 0 || !own && (place == 0 || !counts) {
+			continue
+		}
+		rules, err := conn.Rules(tableOf(c), c.Name)
+		if err != nil && own {
+			return seen, err
+		}
+		if err != nil {
+			seen.warnings = append(seen.warnings, fmt.Sprintf("chain %s of the nftables table %s cannot be read: %v", c.Name, c.Table.Name, err))
+			continue
+		}
+		if own {
+			seen.Own[placeOf(c.Name)] = fw.labels(rules)
+			continue
+		}
+		watched[chainID{tableOf(c), c.Name}] = true
+		ours, theirs := fw.split(rules)
+		seen.Others = append(seen.Others, runtime.Chain{Place: place, Family: family, Closed: closed(c, theirs), Ours: fw.labels(ours)})
+		seen.chains, seen.ours = append(seen.chains, c), append(seen.ours, ours)
+	}
+	fw.watched.Store(&watched)
+	return seen, nil
+}
+
+// foreignPlace tells whether another's chain decides what passes the host, or what reaches it; 0 is neither.
+func foreignPlace(c *nftables.Chain) runtime.Place {
+	switch {
+	case c.Type != nftables.ChainTypeFilter || c.Hooknum == nil:
+		return 0
+	case *c.Hooknum == *nftables.ChainHookForward:
+		return runtime.Foreign
+	case *c.Hooknum == *nftables.ChainHookInput:
+		return runtime.ForeignInput
+	}
+	return 0
+}
+
+// hooks are the base chains of the host table.
+var hooks = map[runtime.Place]struct {
+	name string
+	nft.Hook
+}{
+	runtime.Postrouting: {"postrouting", nft.Hook{NAT: true, Num: nft.Postrouting, Priority: nft.PrioritySNAT}},
+	runtime.Forward:     {"forward", nft.Hook{Num: nft.Forward}},
+	runtime.Prerouting:  {"prerouting", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT}},
+	runtime.Output:      {"output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT}},
+	runtime.Input:       {"input", nft.Hook{Num: nft.Input}},
+	runtime.Raw:         {"raw", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityRaw}},
+}
+
+// placeOf tells which of our chains this is; 0 for one that is none of them.
+func placeOf(chain string) runtime.Place {
+	for place, k := range hooks {
+		if k.name == chain {
+			return place
+		}
+	}
+	return 0
+}
+
+func (fw *Firewall) split(rules []*nftables.Rule) (ours, theirs []*nftables.Rule) {
+	for _, r := range rules {
+		if _, is := fw.label(r); is {
+			ours = append(ours, r)
+		} else {
+			theirs = append(theirs, r)
+		}
+	}
+	return ours, theirs
+}
+
+// labels are those of the rules; one of somebody else has none, and shows so.
+func (fw *Firewall) labels(rules []*nftables.Rule) []string {
+	var out []string
+	for _, r := range rules {
+		label, _ := fw.label(r)
+		out = append(out, label)
+	}
+	return out
+}
+
+// closed tells that a chain drops what its rules say nothing of: by its policy, as Docker and ufw have it, or by a last
+// rule without a condition, as firewalld has it.
+func closed(c *nftables.Chain, rules []*nftables.Rule) bool {
+	if c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop {
+		return true
+	}
+	if len(rules) == 0 {
+		return false
+	}
+	for _, e := range rules[len(rules)-1].Exprs {
+		switch e := e.(type) {
+		case *expr.Counter, *expr.Log:
+		case *expr.Reject:
+			return true
+		case *expr.Verdict:
+			return e.Kind == expr.VerdictDrop
+		case *expr.Target:
+			return e.Name == "REJECT" || e.Name == "DROP"
+		default:
+			return false
+		}
+	}
+	return false
+}
+
+// tableChange returns the batch that gives our table these rules and ports; it is empty if the table has them. Without rules the table
+// goes. stale says that the chains at hooks are not as wanted. Chains of unchanged ports stay, unless the table is damaged or anew is set.
+func (fw *Firewall) tableChange(seen packetFilter, rules []runtime.Rule, ports []runtime.PortChain, stale, anew bool) *nft.Batch {
+	b := fw.table().Batch()
+	diff, intact := diffPorts(ports, seen.ports)
+	switch {
+	case !stale && intact && diff.none():
+		return b
+	case anew || !intact || len(ports) == 0 || len(seen.ports) == 0: // the map of ports comes and goes with the table
+		if seen.Own != nil {
+			b.DelTable()
+		}
+		if len(rules) == 0 {
+			return b
+		}
+		b.AddTable()
+		if len(ports) > 0 {
+			b.AddSet(portsMap)
+		}
+		fw.writeHooks(b, rules)
+		diff = portDiff{add: ports}
+	case stale:
+		for place := range seen.Own {
+			b.FlushChain(hooks[place].name)
+			b.DelChain(hooks[place].name)
+		}
+		fw.writeHooks(b, rules)
+	}
+	fw.writePorts(b, diff)
+	return b
+}
+
+// writeHooks adds our chains at hooks, with their rules.
+func (fw *Firewall) writeHooks(b *nft.Batch, rules []runtime.Rule) {
+	made := map[runtime.Place]bool{}
+	for _, r := range rules {
+		k, ours := hooks[r.Place]
+		if !ours {
+			continue
+		}
+		if !made[r.Place] {
+			made[r.Place] = true
+			b.AddBaseChain(k.name, k.Hook)
+		}
+		b.CommentedRule(k.name, fw.comment(r.Label), ruleExpr(r, true))
+	}
+}
+
+// writeForeign replaces weave's rules in a chain of another program.
+func (fw *Firewall) writeForeign(c *nftables.Chain, ours []*nftables.Rule, want []runtime.Rule) error {
+	b := tableOf(c).Batch()
+	for _, r := range ours {
+		b.DelRule(c.Name, r.Handle)
+	}
+	for _, r := range slices.Backward(want) { // each goes to the head
+		b.InsertRule(c.Name, fw.comment(r.Label), ruleExpr(r, c.Table.Family == nft.FamilyInet))
+	}
+	return nft.Commit(fw.ns, b)
+}
+
+func tableOf(c *nftables.Chain) nft.Table {
+	return nft.Table{Family: c.Table.Family, Name: c.Table.Name}
+}

@@ -1,0 +1,306 @@
+package firewall
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// policyTable keeps the nftables table of one policy. The Firewall's mutex guards it.
+type policyTable struct {
+	podTable // zero for the network's policy
+	fw       *Firewall
+	log      *slog.Logger
+	policy   *runtime.Policy // nil: none
+	written  *written        // what the kernel has; nil: unknown
+	sides    sideNumbers
+	plain    bool // the kernel has no maps with ranges, so all rules are tried in order
+	byName   bool // the kernel cannot match a port's bridge, so ports are matched by name
+}
+
+// repair rewrites the table if it is incomplete or another program has changed its elements.
+func (t *policyTable) repair(tampered bool) error {
+	if t.policy == nil {
+		return nil
+	}
+	if intact, err := t.intact(); err != nil || intact && !tampered {
+		return err
+	}
+	t.log.Info("the table of the policy is made anew")
+	return t.rewrite()
+}
+
+// intact reports whether the table is as it was written. It compares counts, and does not read the thousands of rules.
+func (t *policyTable) intact() (bool, error) {
+	if t.written == nil {
+		return false, nil
+	}
+	seen, err := nft.Inspect(t.fw.ns, t.table())
+	return seen.Exists && shapeOf(seen) == t.written.shape(), err
+}
+
+func (t *policyTable) table() nft.Table {
+	family := nft.FamilyBridge
+	if t.routed {
+		family = nft.FamilyInet
+	}
+	return nft.Table{Family: family, Name: t.fw.bridge + cmp.Or(t.suffix, policySuffix)}
+}
+
+// SetPolicy holds what passes the bridge against a policy; nil takes it away. It takes effect at one stroke: flows that were allowed
+// and still are go on, as do the counters of rules that stay. The policy is not changed by the caller afterwards.
+func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	errs := []error{fw.policy.set(p)}
+	for _, s := range fw.segments {
+		errs = append(errs, s.SetPolicy(clonePolicy(p)))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("set policy: %w", err)
+	}
+	return nil
+}
+
+// ChangeMembers tells which members of the policy's sides came and went.
+func (fw *Firewall) ChangeMembers(list []runtime.PolicyChange) error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	errs := []error{fw.policy.changeMembers(list)}
+	for _, s := range fw.segments {
+		errs = append(errs, s.ChangeMembers(list))
+	}
+	return errors.Join(errs...)
+}
+
+func (t *policyTable) changeMembers(list []runtime.PolicyChange) error {
+	if t.policy == nil || len(list) == 0 {
+		return nil
+	}
+	for _, c := range list {
+		t.policy.Members[c.Side] = withMember(t.policy.Members[c.Side], c)
+	}
+	if t.written != nil {
+		err := t.fw.commit(t.memberChanges(list))
+		if err == nil {
+			return nil
+		}
+		t.log.Debug("members of the policy could not be changed; it is written anew", "err", err)
+	}
+	if err := t.rewrite(); err != nil {
+		return fmt.Errorf("change members: %w", err)
+	}
+	return nil
+}
+
+// memberChanges applies changes to t.written and returns the batch that applies them to the table.
+func (t *policyTable) memberChanges(list []runtime.PolicyChange) *nft.Batch {
+	b := t.table().Batch()
+	// An allowed flow can become forbidden, unless members were only added and the policy has only allow rules and denies by default.
+	recheck := t.policy.Allow || slices.ContainsFunc(t.policy.Rules, func(r runtime.PolicyRule) bool { return !r.Allow })
+	for _, c := range list {
+		recheck = recheck || !c.Added
+		t.written.change(b, c)
+	}
+	t.written.setReach(b, t.reachable(t.written))
+	if recheck {
+		forgetFast(b)
+	}
+	return b
+}
+
+// withMember is a list of members after a change.
+func withMember(list []netip.Addr, c runtime.PolicyChange) []netip.Addr {
+	i := slices.Index(list, c.Addr)
+	switch {
+	case c.Added && i < 0:
+		return append(list, c.Addr)
+	case !c.Added && i >= 0:
+		list[i] = list[len(list)-1]
+		return list[:len(list)-1]
+	}
+	return list
+}
+
+// change puts a change of a side, and what it makes of unions, on a batch.
+func (w *written) change(b *nft.Batch, c runtime.PolicyChange) {
+	set := func(number uint32, in bool) {
+		m := memberID{number, c.Addr}
+		if _, was := w.members[m]; was == in {
+			return
+		}
+		write := b.AddElements
+		if w.members[m] = struct{}{}; !in {
+			delete(w.members, m)
+			write = b.DelElements
+		}
+		write(memberSet(m.family()), m.element())
+		if number == w.about {
+			write(m.family().set("selves"), m.itself())
+		}
+	}
+	set(w.numbers[c.Side], c.Added)
+	for _, u := range w.unions[c.Side] {
+		parts := w.parts[u]
+		union := parts[len(parts)-1]
+		set(union, slices.ContainsFunc(parts[:len(parts)-1], func(n uint32) bool {
+			_, in := w.members[memberID{n, c.Addr}]
+			return in
+		}))
+	}
+}
+
+// set replaces the policy. It writes only the difference if the table's contents are known. nil removes the table.
+func (t *policyTable) set(policy *runtime.Policy) error {
+	switch t.policy = policy; {
+	case policy == nil:
+		return t.remove()
+	case t.written == nil:
+		return t.rewrite()
+	}
+	return t.quietly(func() error {
+		p := t.newProgram(t.written, t.plan())
+		p.difference()
+		err := t.fw.commit(p.Batch)
+		if t.written = p.after; err != nil {
+			t.log.Debug("the table of the policy is not as it was; it is written anew", "err", err)
+			return t.rewriteNow()
+		}
+		return nil
+	})
+}
+
+func (t *policyTable) remove() error {
+	t.written = nil
+	seen, err := nft.Inspect(t.fw.ns, t.table())
+	if err != nil || !seen.Exists { // a kernel without nf_tables has no table
+		return nil
+	}
+	b := t.table().Batch()
+	b.DelTable()
+	return t.fw.commit(b)
+}
+
+// quietly suspends notifications while it writes the network's policy.
+func (t *policyTable) quietly(write func() error) error {
+	if t.ofPods() {
+		return write()
+	}
+	return t.fw.quietly(write)
+}
+
+// rewrite writes the whole table, whatever it contains. It keeps the tracked flows if it can.
+func (t *policyTable) rewrite() error { return t.quietly(t.rewriteNow) }
+
+func (t *policyTable) rewriteNow() error {
+	t.written = nil
+	seen, err := nft.Inspect(t.fw.ns, t.table())
+	if err != nil {
+		return err
+	}
+	if err = t.writeSupported(seen, false); err == nil || !seen.Exists {
+		return err
+	}
+	t.log.Warn("the table of the policy is not as we made it, and is made anew: flows of containers are forgotten", "err", err)
+	return t.writeSupported(nft.Contents{}, true)
+}
+
+// writeSupported writes the table, if need be without what a kernel may lack: maps of ranges before Linux 5.6, and the module nft_meta_bridge.
+func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
+	err := t.writeAll(seen, replace, t.plan())
+	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EOPNOTSUPP) {
+		return err
+	}
+	plain, byName := t.plain, t.byName
+	for _, less := range [][2]bool{{plain, true}, {true, byName}, {true, true}} {
+		t.plain, t.byName = less[0], less[1]
+		if t.writeAll(seen, replace, t.plan()) == nil {
+			t.log.Info("the kernel cannot do all that policies use", "looks at rules in their order", t.plain, "knows ports by their names", t.byName)
+			return nil
+		}
+	}
+	t.plain, t.byName = plain, byName
+	return err
+}
+
+// plan is how the rules of the policy are looked at.
+func (t *policyTable) plan() runtime.PolicyPlan {
+	if t.plain {
+		return runtime.PlainPlan(t.policy)
+	}
+	return runtime.PlanPolicy(t.policy)
+}
+
+// writeAll writes the whole table over the contents seen. With replace it deletes the table first.
+func (t *policyTable) writeAll(seen nft.Contents, replace bool, plan runtime.PolicyPlan) error {
+	p := t.newProgram(&written{}, plan)
+	if replace {
+		p.DelTable()
+	}
+	p.anew(seen)
+	if err := t.fw.commit(p.Batch); err != nil {
+		return err
+	}
+	t.written = p.after
+	return nil
+}
+
+// PolicyCounts returns the counters of the policy's rules by their text, and the other counters by name, summed over all segments.
+func (fw *Firewall) PolicyCounts() (map[string]runtime.PolicyCount, error) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	if fw.policy.policy == nil {
+		return nil, nil
+	}
+	sum := map[string]runtime.PolicyCount{}
+	err := fw.policy.addCounts(sum)
+	for _, s := range fw.segments {
+		s.mu.Lock()
+		err = errors.Join(err, s.policy.addCounts(sum))
+		s.mu.Unlock()
+	}
+	return sum, err
+}
+
+// addCounts adds the table's counters to sum.
+func (t *policyTable) addCounts(sum map[string]runtime.PolicyCount) error {
+	if t.policy == nil {
+		return nil
+	}
+	counters, err := nft.Counters(t.fw.ns, t.table())
+	if errors.Is(err, unix.ENOENT) { // another program has just flushed the table
+		err = nil
+	}
+	texts := map[string]string{}
+	for i := range t.policy.Rules {
+		texts[counterName(t.policy.Rules[i].Text)] = t.policy.Rules[i].Text
+	}
+	for name, c := range counters {
+		if text, ok := texts[name]; ok {
+			name = text
+		}
+		sum[name] = runtime.PolicyCount{Packets: sum[name].Packets + c.Packets, Bytes: sum[name].Bytes + c.Bytes}
+	}
+	return err
+}
+
+// clonePolicy is a policy of which the members may change by themselves.
+func clonePolicy(p *runtime.Policy) *runtime.Policy {
+	if p == nil {
+		return nil
+	}
+	out := *p
+	out.Members = make([][]netip.Addr, len(p.Members))
+	for i, m := range p.Members {
+		out.Members[i] = slices.Clone(m)
+	}
+	return &out
+}

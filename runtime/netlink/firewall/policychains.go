@@ -1,0 +1,337 @@
+package firewall
+
+import (
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// chains writes all chains with their rules.
+func (p *program) chains() {
+	if p.ofPods() {
+		p.podHooks()
+	} else {
+		p.hooks()
+	}
+	for _, f := range families {
+		p.known(f)
+		p.pieces(f)
+		p.first(f)
+		p.needed(f)
+		p.errors(f)
+		p.whole(f)
+		p.redo(f)
+		p.rules(way{f, false})
+		p.rules(way{f, true})
+		p.note(f, f.set("allowed"), false)
+		p.note(f, f.set("answer"), true)
+	}
+}
+
+// hooks is where frames come to the network's policy.
+func (p *program) hooks() {
+	// Heartbeats of the kernel path are between hosts, and no bridge passes them on.
+	p.rule("input", nft.Link(0, 6, nft.R0), nft.Is(nft.R0, fastdp.HeartbeatMAC...), nft.EtherType(fastdp.HeartbeatType), nft.Accept())
+	hooks := []string{"input", "forward", "output"}
+	for _, name := range hooks {
+		p.elsewhere(name)
+	}
+	p.host()
+	for _, name := range hooks {
+		p.entry(name)
+	}
+}
+
+// entry sorts frames by their type, which is that of a VLAN tag where there is one.
+func (p *program) entry(chain string) {
+	for _, f := range families {
+		p.rule(chain, nft.EtherType(f.etherType), nft.Goto(f.set("known")))
+	}
+	p.rule(chain, nft.EtherType(unix.ETH_P_ARP), nft.Accept())
+	for _, tag := range []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD} {
+		p.rule(chain, nft.EtherType(tag), nft.CountIn(countTagged), nft.Drop())
+	}
+	if p.policy.Allow {
+		p.rule(chain, nft.CountIn(countOther), nft.Accept())
+	} else {
+		p.rule(chain, nft.CountIn(countOther), nft.Drop())
+	}
+}
+
+// known passes what is of a flow allowed since the last change. A segment that ends a connection shortens its memory; those that
+// follow are judged as if they were the first, which does not make it longer. A change to a set that is full ends a rule: the last one passes
+// then what those before it would have.
+func (p *program) known(f *family) {
+	c, fast, flows := f.set("known"), f.set("fast"), f.set("flows")
+	forth, back := f.key(false), f.key(true)
+	longer := func(by time.Duration) nft.Expr {
+		return nft.Seq(nft.Change(nft.SetUpdate, fast, by), nft.Change(nft.SetUpdate, flows, by), nft.Accept())
+	}
+	p.rule(c, f.piece(0x3fff, 0xfff9), nft.Jump(f.set("pieces")))
+	p.rule(c, f.tcpFlags(tcpFIN|tcpSYN|tcpRST, false), forth, nft.InSet(fast, nft.R0), longer(flowTCP))
+	for _, key := range []nft.Expr{forth, back} {
+		p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), key, nft.InSet(fast, nft.R0), nft.Change(nft.SetDelete, fast, 0),
+			nft.Change(nft.SetUpdate, flows, flowClosed), nft.Accept())
+	}
+	p.rule(c, f.opens(), back, nft.InSet(fast, nft.R0), nft.Goto(f.set("first")))
+	if p.ofPods() { // answers keep a pod's flow alive, as in the kernel's connection tracking
+		p.rule(c, nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), back, nft.InSet(fast, nft.R0), longer(flowNew))
+	}
+	p.rule(c, back, nft.InSet(fast, nft.R0), nft.Accept())
+	p.rule(c, f.tcpFlags(tcpSYN, true), forth, nft.InSet(fast, nft.R0), longer(flowAsked))
+	p.rule(c, forth, nft.InSet(fast, nft.R0), longer(flowNew))
+	p.rule(c, forth, nft.InSet(fast, nft.R0), nft.Accept())
+	p.rule(c, nft.Goto(f.set("first")))
+}
+
+// pieces passes fragments of packets whose first one passed, and notes first ones of known flows.
+func (p *program) pieces(f *family) {
+	c := f.set("pieces")
+	p.rule(c, f.nextPiece(), f.pieceKey(), nft.InSet(f.set("cut"), nft.R0), nft.Accept())
+	p.rule(c, f.nextPiece(), nft.CountIn(countPieces), nft.Drop())
+	known := nft.Seq(nft.InSet(f.set("fast"), nft.R0), f.pieceKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowPieces), nft.Accept())
+	p.rule(c, f.key(false), known)
+	p.rule(c, f.opens(), nft.Return()) // it answers nothing
+	p.rule(c, f.key(true), known)
+}
+
+// first judges what may begin a flow, after what networks cannot do without.
+func (p *program) first(f *family) {
+	c := f.set("first")
+	p.needs(f, c)
+	for _, kind := range f.errorTypes() {
+		p.rule(c, f.icmpIs(kind), nft.Jump(f.set("error")))
+	}
+	p.rule(c, f.opens(), nft.Goto(f.set("rules"))) // it answers nothing
+	flows := f.set("flows")
+	p.rule(c, f.icmpIs(f.echoReply), f.keyWith(true, true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
+	p.rule(c, f.key(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
+	p.rule(c, f.noPorts(), nft.IsNot(f.spare(), f.icmp), f.keyWith(true, false), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
+	p.uncrowd(f, c)
+	if !p.ofPods() {
+		p.ledBack(f, c)
+	} else {
+		p.midway(f, c)
+	}
+	p.rule(c, nft.Jump(f.set("whole")))
+	p.rule(c, nft.Goto(f.set("rules")))
+}
+
+// errorTypes are those of ICMP that are about a packet.
+func (f *family) errorTypes() []byte {
+	if f.Size == 16 {
+		return []byte{1, 2, 3, 4} // RFC 4443
+	}
+	return []byte{3, 11, 12} // RFC 792: unreachable, time exceeded, parameter problem
+}
+
+func (f *family) noPorts() nft.Expr {
+	return nft.Seq(
+		nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), unix.IPPROTO_UDP), nft.IsNot(f.spare(), unix.IPPROTO_SCTP),
+	)
+}
+
+// whole drops what has no ports where it should.
+func (p *program) whole(f *family) {
+	c := f.set("whole")
+	p.rule(c, f.noPorts(), nft.Return())
+	p.rule(c, nft.Transport(0, 4, f.spare()), nft.Return())
+	p.rule(c, nft.CountIn(countBroken), nft.Drop())
+}
+
+// redo judges the flow of an answer again. One that is not allowed any more is forgotten, unless it is TCP: a retransmission of the answer
+// would begin a flow in the other direction.
+func (p *program) redo(f *family) {
+	c := f.set("redo")
+	if !p.ofPods() {
+		p.ledAgain(f, c)
+	}
+	p.rule(c, nft.Goto(f.set("again")))
+	c = f.set("forget")
+	forget := nft.Change(nft.SetDelete, f.set("flows"), 0)
+	p.rule(c, f.protoIs(unix.IPPROTO_TCP), nft.Drop())
+	p.rule(c, f.icmpIs(f.echoReply), f.keyWith(true, true), forget, nft.Drop())
+	p.rule(c, f.noPorts(), f.keyWith(true, false), forget, nft.Drop())
+	p.rule(c, f.key(true), forget, nft.Drop())
+	p.rule(c, nft.Drop())
+}
+
+// needs passes what networks cannot do without: multicast's reports, neighbour discovery, DHCP, our names.
+func (p *program) needs(f *family, c string) {
+	p.dhcp(f, c)
+	if f.Size == 16 {
+		for _, kinds := range [][2]byte{{130, 137}, {143, 143}} {
+			p.rule(c, f.protoIs(f.icmp), nft.Transport(0, 1, f.spare()), nft.Compare(unix.NFT_CMP_GTE, f.spare(), kinds[0]),
+				nft.Compare(unix.NFT_CMP_LTE, f.spare(), kinds[1]), nft.Accept())
+		}
+		return
+	}
+	p.rule(c, f.protoIs(unix.IPPROTO_IGMP), nft.Accept())
+	p.names(f, c)
+}
+
+// names passes questions for names to any service address of this host, and answers. What says that it is from one and comes by the
+// kernel path is forged.
+func (p *program) names(f *family, c string) {
+	if !p.service {
+		return
+	}
+	from, to := nft.From(runtime.ServiceRange()), nft.To(runtime.ServiceRange())
+	p.rule(c, from, nft.MetaIs(unix.NFT_META_IIFNAME, []byte(p.tunnels)...), nft.Drop())
+	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
+		p.rule(c, f.protoIs(proto), nft.Transport(2, 2, f.spare()), nft.Is(f.spare(), 0, 53), to, nft.Goto(f.set("needed")))
+		p.rule(c, f.protoIs(proto), nft.Transport(0, 2, f.spare()), nft.Is(f.spare(), 0, 53), from, nft.Goto(f.set("needed")))
+	}
+}
+
+// errorHead is the length of an ICMP error before the packet that it is about.
+const errorHead = 8
+
+// plainInside matches errors about packets without options.
+func (f *family) plainInside() nft.Expr {
+	if f.Size == 16 {
+		return nft.Seq(nft.Transport(errorHead, 1, f.spare()), nft.Mask(f.spare(), 0xf0), nft.Is(f.spare(), 0x60))
+	}
+	return nft.Seq(nft.Transport(errorHead, 1, f.spare()), nft.Is(f.spare(), 0x45))
+}
+
+// errors passes ICMP errors about a packet of a flow, or about an answer, to who sent it. They are a message of eight bytes and the
+// head of that packet.
+func (p *program) errors(f *family) {
+	c := f.set("error")
+	at, plain := uint32(errorHead), f.plainInside()
+	sent := func(from, to, sport, dport uint32) nft.Expr {
+		return nft.Seq(
+			nft.Network(f.Dest, f.Size, from), nft.Transport(at+f.Dest, f.Size, to), nft.Transport(at+f.innerProto, 1, f.keyProto()),
+			nft.Transport(at+f.inner, 2, sport), nft.Transport(at+f.inner+2, 2, dport),
+		)
+	}
+	for _, key := range []nft.Expr{
+		sent(f.keySource(), f.keyDest(), f.keySport(), f.keyDport()),
+		sent(f.keyDest(), f.keySource(), f.keyDport(), f.keySport()),
+	} {
+		p.rule(c, plain, key, nft.InSet(f.set("fast"), nft.R0), nft.Accept())
+	}
+	for i, ends := range [][2]uint32{{f.keySource(), f.keyDest()}, {f.keyDest(), f.keySource()}} {
+		kind := []byte{f.echo, f.echoReply}[i]
+		key := nft.Seq(sent(ends[0], ends[1], 0, 0)[:3], nft.Transport(at+f.inner+4, 2, f.keySport()), nft.Constant(f.keyDport(), 0, 0, 0, 0))
+		isEcho := nft.Seq(
+			nft.Transport(at+f.innerProto, 1, f.spare()), nft.Is(f.spare(), f.icmp), nft.Transport(at+f.inner, 1, f.spare()), nft.Is(f.spare(), kind),
+		)
+		p.rule(c, plain, isEcho, key, nft.InSet(f.set("fast"), nft.R0), nft.Accept())
+	}
+	bare := nft.Seq(nft.Transport(at+f.innerProto, 1, f.spare()))
+	for _, proto := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP, f.icmp} {
+		bare = nft.Seq(bare, nft.IsNot(f.spare(), proto))
+	}
+	for _, ends := range [][2]uint32{{f.keySource(), f.keyDest()}, {f.keyDest(), f.keySource()}} {
+		key := nft.Seq(sent(ends[0], ends[1], 0, 0)[:3], nft.Constant(f.keySport(), 0, 0, 0, 0), nft.Constant(f.keyDport(), 0, 0, 0, 0))
+		p.rule(c, plain, bare, key, nft.InSet(f.set("fast"), nft.R0), nft.Accept())
+	}
+}
+
+// note remembers the first of several fragments and the flow. Where both sets of flows are full the packet passes all the same, and what
+// will answer it is known by less.
+func (p *program) note(f *family, c string, back bool) {
+	p.rule(c, f.firstPiece(), f.pieceKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowPieces))
+	remember := func(match, key nft.Expr, op uint32, flows, fast time.Duration) {
+		if !back {
+			p.rule(c, match, key, nft.Change(op, f.set("flows"), flows))
+		}
+		p.rule(c, match, key, nft.Change(nft.SetUpdate, f.set("fast"), fast), nft.Accept())
+	}
+	once := flowOnce
+	if back { // it has been answered
+		once = flowNew
+	} else {
+		if p.ofPods() {
+			p.inFlight(f, c)
+		}
+		// A new connection replaces one in the other direction between the same ports.
+		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, f.set("fast"), 0))
+		asks := nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST), nft.Is(f.spare(), tcpSYN))
+		remember(asks, f.key(false), nft.SetAdd, flowAsked, flowAsked)
+	}
+	remember(f.tcpFlags(tcpFIN|tcpRST, false), f.key(back), nft.SetAdd, flowNew, flowNew) // it may be the last segment
+	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
+		remember(f.protoIs(proto), f.key(back), nft.SetUpdate, once, once)
+	}
+	echo := f.echo
+	if back {
+		echo = f.echoReply
+	}
+	remember(f.icmpIs(echo), f.keyWith(back, true), nft.SetUpdate, once, once)
+	others := nft.Seq(
+		nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), f.icmp),
+	)
+	remember(others, f.keyWith(back, false), nft.SetUpdate, once, once)
+	if !back {
+		p.crowd(f, c)
+	}
+	p.rule(c, nft.Accept())
+}
+
+// crowd notes what cannot be remembered as a flow, without the port of who asks: a flood of connections to one service is one element.
+func (p *program) crowd(f *family, c string) {
+	key := nft.Seq(f.crowdKey(false), nft.Change(nft.SetUpdate, f.set("crowd"), flowCrowd), nft.CountIn(countUntracked), nft.Accept())
+	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, false), key)
+	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
+		p.rule(c, f.protoIs(proto), key)
+	}
+}
+
+// uncrowd passes answers to such packets. None of them can begin a TCP connection.
+func (p *program) uncrowd(f *family, c string) {
+	key := nft.Seq(f.crowdKey(true), nft.InSet(f.set("crowd"), nft.R0), nft.Accept())
+	for _, flags := range []byte{tcpACK, tcpRST} {
+		p.rule(c, f.tcpFlags(flags, true), key)
+	}
+	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
+		p.rule(c, f.protoIs(proto), key)
+	}
+}
+
+// crowdKey loads addresses, protocol and the port that was asked.
+func (f *family) crowdKey(back bool) nft.Expr {
+	key := f.key(back)
+	if back {
+		return nft.Seq(key[:3], nft.Transport(0, 2, f.keySport()))
+	}
+	return nft.Seq(key[:3], nft.Transport(2, 2, f.keySport()))
+}
+
+// dhcp passes what DHCP may do whatever the policy says (RFC 2131, RFC 8415): ask everybody, or a host, and answer from a host's address.
+func (p *program) dhcp(f *family, c string) {
+	client, server, everybody := uint16(68), uint16(67), netip.AddrFrom4([4]byte{255, 255, 255, 255})
+	if f.Size == 16 {
+		client, server, everybody = 546, 547, netip.MustParseAddr("ff02::1:2")
+	}
+	ports := func(from, to uint16) nft.Expr {
+		return nft.Seq(f.protoIs(unix.IPPROTO_UDP), nft.Transport(0, 4, f.spare()), nft.Is(f.spare(), append(nft.U16(from), nft.U16(to)...)...))
+	}
+	needed := nft.Goto(f.set("needed"))
+	p.rule(c, ports(client, server), nft.Network(f.Dest, f.Size, nft.R0), nft.Is(nft.R0, everybody.AsSlice()...), needed)
+	for i := range p.policy.Sides {
+		if !p.policy.Sides[i].Hosts {
+			continue
+		}
+		for _, host := range p.side(way{f, false}, i, true) {
+			p.rule(c, ports(client, server), host, needed)
+		}
+		for _, host := range p.side(way{f, false}, i, false) {
+			p.rule(c, ports(server, client), host, needed)
+		}
+	}
+}
+
+// needed passes a packet that no rule is asked about, and notes the first of several fragments.
+func (p *program) needed(f *family) {
+	c := f.set("needed")
+	p.rule(c, f.firstPiece(), f.pieceKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowPieces))
+	p.rule(c, nft.Accept())
+}

@@ -1,0 +1,181 @@
+package firewall
+
+import (
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// Where the host shows bridged packets to iptables (net.bridge.bridge-nf-call-iptables), its NAT has changed a packet for the host before
+// the bridge's hook input: the answer to a masqueraded connection has the outside client's address there, what is for an imported service
+// that of its target. So packets for the bridge's MAC are judged before, as they were sent, and marked:
+//
+//	prerouting   to the bridge's MAC
+//	  └► host    mark; judged as in the other hooks
+//	input        marked: pass
+//	forward      marked: the host's NAT has led it back to the bridge
+//	  └► turned  by whether the host itself may go there (reach4); what others had it lead is judged as it is here
+//
+// Who answers what was led back answers to the host, which no hook has seen ask. So turned4 has who such answers come from: they are judged in
+// forward, where they have the client's address again. led4 has these flows as forward sees them.
+const judged = 0x57650001 // a priority, "We" in front: nothing else has one between these hooks
+
+// served is a port that something is led to.
+type served struct {
+	proto byte
+	at    netip.AddrPort
+}
+
+func (s served) family() *family { return memberID{addr: s.at.Addr()}.family() }
+
+// element says what follows for a packet that the host has led there.
+func (s served) element(allowed bool) nft.Element {
+	e := nft.Element{Key: append(s.at.Addr().AsSlice(), serviceBytes(s.proto, s.at.Port())...), Chain: "barred"}
+	if allowed {
+		e.Chain = s.family().set("reached")
+	}
+	return e
+}
+
+// serviceKey loads where a packet goes to, or, back, where it comes from: address, protocol and port.
+func (f *family) serviceKey(back bool) nft.Expr {
+	at, port := f.Dest, uint32(2)
+	if back {
+		at, port = f.Source, 0
+	}
+	return nft.Seq(nft.Network(at, f.Size, nft.R0), nft.L4Proto(nft.Reg(f.Size/4)), nft.Transport(port, 2, nft.Reg(f.Size/4+1)))
+}
+
+// reachMap has where the host leads to.
+func (f *family) reachMap() nft.Set {
+	return nft.Set{Name: f.set("reach"), KeyType: nft.Concat(f.Type, nft.TypeProto, nft.TypePort), KeyLen: f.Size + 8, Flags: unix.NFT_SET_MAP}
+}
+
+// host judges what is for the host before its NAT changes it.
+func (p *program) host() {
+	p.rule("prerouting", nft.Link(0, 6, nft.R0), nft.Is(nft.R0, p.mac[:]...), nft.Goto("host"))
+	p.rule("host", nft.SetPriority(judged))
+	p.entry("host")
+	p.rule("input", isJudged(), nft.SetPriority(0), nft.Accept())
+	p.rule("forward", isJudged(), nft.Goto("turned"))
+	p.rule("turned", nft.SetPriority(0))
+	for _, f := range families {
+		c := f.set("turned")
+		p.rule("turned", nft.EtherType(f.etherType), nft.Goto(c))
+		p.rule(c, f.serviceKey(false), nft.Change(nft.SetUpdate, f.set("turned"), flowTCP))
+		p.rule(c, f.key(false), nft.Change(nft.SetUpdate, f.set("led"), flowTCP))
+		p.rule(c, f.key(false), nft.InSet(f.set("fast"), nft.R0), nft.Goto(f.set("known")))
+		p.rule(c, f.serviceKey(false), nft.JumpBy(f.set("reach")))
+		p.rule(c, nft.Goto(f.set("known")))
+		c = f.set("reached")
+		p.rule(c, f.key(true), nft.InSet(f.set("led"), nft.R0), nft.Goto(f.set("answer")))
+		p.rule(c, nft.Goto(f.set("allowed")))
+	}
+	p.rule("barred", nft.CountIn(countDefault), nft.Drop())
+}
+
+func isJudged() nft.Expr {
+	return nft.MetaIs(unix.NFT_META_PRIORITY, nft.Native32(judged)...)
+}
+
+// ledBack leaves answers to the host that no connection of its own explains, and ICMP errors, to the hooks behind its NAT, if something was
+// led back to where they come from.
+func (p *program) ledBack(f *family, c string) {
+	later := nft.Seq(nft.InSet(f.set("turned"), nft.R0), nft.SetPriority(0), nft.Accept())
+	p.rule(c, isJudged(), f.serviceKey(true), later)
+	for _, kind := range f.errorTypes() {
+		about := nft.Seq(
+			nft.Transport(errorHead+f.Dest, f.Size, nft.R0), nft.Transport(errorHead+f.innerProto, 1, nft.Reg(f.Size/4)), nft.Transport(errorHead+f.inner+2, 2, nft.Reg(f.Size/4+1)),
+		)
+		p.rule(c, isJudged(), f.icmpIs(kind), f.plainInside(), about, later)
+	}
+}
+
+// ledAgain judges answers to what was led by whether the host may still go there, whatever the rules say of client and target.
+func (p *program) ledAgain(f *family, c string) {
+	p.rule(c, f.key(true), nft.InSet(f.set("led"), nft.R0), f.serviceKey(true), nft.JumpBy(f.set("reach")))
+}
+
+// elsewhere passes what other bridges of the host carry: Docker's, or those of another weave. Where the kernel does not tell bridges apart,
+// ports are known by their names.
+func (p *program) elsewhere(chain string) {
+	bridge, ports := uint32(unix.NFT_META_BRI_IIFNAME), []uint32{unix.NFT_META_IIFNAME}
+	switch chain {
+	case "forward":
+		ports = append(ports, unix.NFT_META_OIFNAME)
+	case "output":
+		bridge, ports = unix.NFT_META_BRI_OIFNAME, []uint32{unix.NFT_META_OIFNAME}
+	}
+	match := nft.MetaIsNot(bridge, nft.IfName(p.bridge)...)
+	if p.byName {
+		match = nil
+		for _, key := range ports {
+			match = nft.Seq(match, nft.MetaIsNot(key, []byte(runtime.HostPrefix)...), nft.IsNot(nft.R0, []byte(p.bridge+"-")...))
+		}
+	}
+	p.rule(chain, match, nft.Accept())
+}
+
+// reachable are the ports on the network that the host leads to, and whether the policy lets it reach them from its address there.
+func (t *policyTable) reachable(w *written) map[served]bool {
+	out := map[served]bool{}
+	if t.ofPods() { // what the host may reach is not for pods' policies to say
+		return out
+	}
+	member := func(side int, a netip.Addr) bool {
+		_, is := w.members[memberID{w.numbers[side], a}]
+		return is
+	}
+	for _, f := range t.fw.forwardings {
+		proto := protoNumber(f.Proto)
+		for _, to := range f.Targets {
+			for _, e := range t.fw.exposed {
+				if e.Prefix.Masked().Contains(to.Addr()) {
+					out[served{proto, to}] = t.policy.Allows(e.Prefix.Addr(), to, proto, member)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// setReach records which ports the host may reach now, and adds the difference to a batch.
+func (w *written) setReach(b *nft.Batch, now map[served]bool) {
+	reachDifference(b, w.reach, now)
+	w.reach = now
+}
+
+func reachDifference(b *nft.Batch, was, now map[served]bool) {
+	apply := func(write func(string, ...nft.Element), list, except map[served]bool) {
+		for s, allowed := range list {
+			if other, there := except[s]; !there || other != allowed {
+				write(s.family().set("reach"), s.element(allowed))
+			}
+		}
+	}
+	apply(b.DelElements, was, now)
+	apply(b.AddElements, now, was)
+}
+
+// updateReach adapts the reach maps to a change of the forwarded ports or of the host's addresses.
+func (t *policyTable) updateReach() error {
+	if t.policy == nil || t.written == nil {
+		return nil
+	}
+	b := t.table().Batch()
+	if t.written.setReach(b, t.reachable(t.written)); t.fw.commit(b) != nil { // another program has changed the table
+		return t.rewrite()
+	}
+	return nil
+}
+
+// bridgeMAC returns the bridge's MAC address, or zero while there is no bridge.
+func (fw *Firewall) bridgeMAC() (mac runtime.MAC) {
+	if link, err := fw.ns.LinkByName(fw.bridge); err == nil && link.Type() == "bridge" {
+		copy(mac[:], link.Attrs().HardwareAddr)
+	}
+	return mac
+}

@@ -1,0 +1,306 @@
+package firewall
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// written is what the policy's table has, as it was written last. What a chain or a set of constants is called says what is in it, but for the
+// chains that there always are; so a new policy is the difference between two of these, one transaction.
+type written struct {
+	chains    map[string]chainMark
+	constants map[string]int // sets, and how many chains they name
+	counters  map[string]bool
+	members   map[memberID]struct{}
+	reach     map[served]bool
+	about     uint32     // the side of the pods that a policy is about; 0: it is the network's
+	numbers   []uint32   // of sides and unions
+	unions    [][]uint32 // of each side: the numbers of the unions that it is of
+	parts     [][]uint32 // of each union: the numbers of its sides
+}
+
+// chainMark is what is remembered of a chain.
+type chainMark struct {
+	digest      [32]byte
+	rules, uses int // uses: how often its rules name chains
+}
+
+// constantSet is one that only a new policy changes.
+type constantSet struct {
+	spec     nft.Set
+	elements []nft.Element
+}
+
+// program makes the table of a policy.
+type program struct {
+	*nft.Batch
+	podTable
+	policy    *runtime.Policy
+	plan      runtime.PolicyPlan
+	bridge    string
+	mac       runtime.MAC // the bridge's
+	byName    bool
+	sides     []runtime.Side // with unions
+	numbers   []uint32
+	service   bool   // names are served
+	tunnels   string // how the names of the kernel path's devices begin
+	limit     uint32 // of flows
+	before    *written
+	after     *written
+	fresh     map[string]*nft.Batch // by name
+	made      map[string]bool
+	constants map[string]constantSet
+	nets      [2][][]nft.Element // intervals of each side, by family
+}
+
+// policyHooks are the chains that frames come by.
+var policyHooks = map[string]uint32{"prerouting": nft.Prerouting, "input": nft.Input, "forward": nft.Forward, "output": nft.Output}
+
+// newProgram makes all that a policy's table should have; before is what it has, empty if that is not known.
+func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *program {
+	p := &program{
+		Batch: t.table().Batch(), policy: t.policy, plan: plan, service: t.fw.servesNames && !t.ofPods(), tunnels: fastdp.DevicePrefix(t.fw.bridge),
+		podTable: t.podTable, limit: t.fw.flowLimit, before: before,
+		bridge: t.fw.bridge, mac: t.fw.bridgeMAC(), byName: t.byName,
+		after: &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}},
+		fresh: map[string]*nft.Batch{}, made: map[string]bool{}, constants: map[string]constantSet{},
+	}
+	p.number(&t.sides)
+	p.netSets()
+	p.chains()
+	for name, c := range p.fresh {
+		p.after.chains[name] = chainMark{c.Digest(), c.Len(), c.Jumps()}
+	}
+	for name, s := range p.constants {
+		calls := 0
+		if s.spec.Flags&unix.NFT_SET_MAP != 0 {
+			calls = len(s.elements)
+		}
+		p.after.constants[name] = calls
+	}
+	for _, name := range []string{countDefault, countOther, countTagged, countBroken, countPieces, countUntracked} {
+		p.after.counters[name] = true
+	}
+	for i := range p.policy.Rules {
+		p.after.counters[counterName(p.policy.Rules[i].Text)] = true
+	}
+	p.membersOf()
+	p.after.reach = t.reachable(p.after)
+	return p
+}
+
+// sideNumbers gives sides numbers that they keep from one policy to the next.
+type sideNumbers struct {
+	known map[string]uint32
+	last  uint32
+}
+
+// number numbers the sides and unions.
+func (p *program) number(all *sideNumbers) {
+	now := map[string]uint32{}
+	give := func(key string) uint32 {
+		for _, taken := now[key]; taken; _, taken = now[key] { // two sides that call themselves the same
+			key += "\x00"
+		}
+		n, known := all.known[key]
+		if !known {
+			all.last++
+			n = all.last
+		}
+		now[key] = n
+		p.numbers = append(p.numbers, n)
+		return n
+	}
+	p.sides = slices.Clone(p.policy.Sides)
+	p.after.unions = make([][]uint32, len(p.sides))
+	for _, s := range p.sides {
+		give(fmt.Sprint("side ", s.Text, s.Any, s.Living, s.Nets))
+	}
+	for _, list := range p.plan.Unions {
+		union := runtime.Side{}
+		var parts []uint32
+		for _, s := range list {
+			union.Living = union.Living || p.sides[s].Living
+			union.Nets = append(union.Nets, p.sides[s].Nets...)
+			parts = append(parts, p.numbers[s])
+		}
+		slices.Sort(parts)
+		n := give(fmt.Sprint("union ", parts))
+		for _, s := range list {
+			p.after.unions[s] = append(p.after.unions[s], uint32(len(p.after.parts)))
+		}
+		p.sides, p.after.parts = append(p.sides, union), append(p.after.parts, append(parts, n))
+	}
+	p.after.numbers, all.known = p.numbers, now
+	if p.ofPods() {
+		p.after.about = p.numbers[p.policy.About]
+	}
+}
+
+// chain returns the rules of a chain that is being generated, and creates it if necessary.
+func (p *program) chain(name string) *nft.Batch {
+	if p.fresh[name] == nil {
+		p.fresh[name] = p.Table.Batch()
+	}
+	return p.fresh[name]
+}
+
+// rule appends a rule to a chain that is being generated.
+func (p *program) rule(chain string, parts ...nft.Expr) { p.chain(chain).Rule(chain, parts...) }
+
+// anew writes the table whatever it has, but for the sets that packets fill.
+func (p *program) anew(seen nft.Contents) {
+	p.AddTable()
+	if seen.Exists {
+		p.FlushTable()
+	}
+	for _, name := range seen.Sets {
+		if !isDynamic(name) {
+			p.DelSet(name)
+		}
+	}
+	for name := range seen.Chains {
+		if _, stays := p.after.chains[name]; !stays {
+			p.DelChain(name)
+		}
+	}
+	counters := map[string]bool{}
+	for name := range seen.Counters {
+		counters[name] = true
+	}
+	p.before = &written{counters: counters}
+	for name := range p.after.chains {
+		if hook, base := policyHooks[name]; base {
+			p.AddBaseChain(name, nft.Hook{Num: hook, Priority: policyPriority})
+		} else {
+			p.AddChain(name)
+		}
+	}
+	p.dynamicSets()
+	if p.ofPods() {
+		p.beginTracking(seen)
+	}
+	for _, f := range families {
+		p.AddSet(nft.Set{Name: memberSet(f), KeyType: nft.Concat(nft.TypeMark, f.Type), KeyLen: 4 + f.Size})
+		p.AddSet(f.reachMap())
+		p.AddSet(f.selves())
+	}
+	p.difference()
+}
+
+// difference writes what is not as before.
+func (p *program) difference() {
+	b := p.before
+	for name := range p.after.counters {
+		if !b.counters[name] {
+			p.AddCounter(name)
+		}
+	}
+	for name := range p.after.chains {
+		if _, there := b.chains[name]; !there && b.chains != nil {
+			p.AddChain(name)
+		}
+	}
+	for name, s := range p.constants {
+		if _, there := b.constants[name]; !there {
+			p.AddSet(s.spec)
+			p.AddElements(name, s.elements...)
+		}
+	}
+	p.memberDifference()
+	reachDifference(p.Batch, b.reach, p.after.reach)
+	for _, name := range slices.Sorted(maps.Keys(p.fresh)) {
+		was, there := b.chains[name]
+		if there && was == p.after.chains[name] {
+			continue
+		}
+		if there {
+			p.FlushChain(name)
+		}
+		p.Append(p.fresh[name])
+	}
+	p.removals()
+	forgetFast(p.Batch)
+}
+
+// memberDifference writes who came and went.
+func (p *program) memberDifference() {
+	lists := map[string][]nft.Element{}
+	note := func(kind string, w *written, m memberID) {
+		if m.side == w.about {
+			lists[kind+" itself"+m.family().Suffix] = append(lists[kind+" itself"+m.family().Suffix], m.itself())
+		}
+		lists[kind+m.family().Suffix] = append(lists[kind+m.family().Suffix], m.element())
+	}
+	for m := range p.after.members {
+		if _, there := p.before.members[m]; !there {
+			note("new", p.after, m)
+		}
+	}
+	for m := range p.before.members {
+		if _, stays := p.after.members[m]; !stays {
+			note("gone", p.before, m)
+		}
+	}
+	for _, f := range families {
+		p.DelElements(memberSet(f), lists["gone"+f.Suffix]...)
+		p.AddElements(memberSet(f), lists["new"+f.Suffix]...)
+		p.DelElements(f.set("selves"), lists["gone itself"+f.Suffix]...)
+		p.AddElements(f.set("selves"), lists["new itself"+f.Suffix]...)
+	}
+}
+
+// removals takes away what is not needed any more. What names something goes before it.
+func (p *program) removals() {
+	b := p.before
+	var gone []string
+	for name := range b.chains {
+		if _, stays := p.after.chains[name]; !stays {
+			gone = append(gone, name)
+			p.FlushChain(name)
+		}
+	}
+	for name := range b.constants {
+		if _, stays := p.constants[name]; !stays {
+			p.DelSet(name)
+		}
+	}
+	for _, name := range gone {
+		p.DelChain(name)
+	}
+	for name := range b.counters {
+		if !p.after.counters[name] {
+			p.DelCounter(name)
+		}
+	}
+}
+
+// shape is by what the table is known to be as it was written: how often its chains are used, by rules in them and by others that name them.
+func (w *written) shape() policyShape {
+	s := policyShape{chains: len(w.chains), sets: len(w.constants) + len(families)*(len(dynamicKinds)+3)}
+	for _, c := range w.chains {
+		s.uses += c.rules + c.uses
+	}
+	s.uses += len(w.reach)
+	for _, calls := range w.constants {
+		s.uses += calls
+	}
+	return s
+}
+
+type policyShape struct{ chains, sets, uses int }
+
+func shapeOf(seen nft.Contents) policyShape {
+	s := policyShape{chains: len(seen.Chains), sets: len(seen.Sets)}
+	for _, uses := range seen.Chains {
+		s.uses += uses
+	}
+	return s
+}

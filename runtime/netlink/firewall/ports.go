@@ -1,0 +1,216 @@
+package firewall
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// Each forwarded port has a chain in the host's table, and a map leads there:
+//
+//	map ports { type inet_proto . inet_service : verdict; elements = { tcp . 8080 : jump tcp-8080-HASH } }
+//	chain prerouting    { ...; meta l4proto . th dport vmap @ports }    and output
+//	chain tcp-8080-HASH { ... dnat to 10.32.0.7:80 }
+//
+// A port's chain is never changed. One with another name is filled first and then takes its place in the map, so each port changes
+// atomically even where the socket is too small for one transaction. Names and use counts show which chains are as wanted: their
+// rules are not read back.
+var portsMap = nft.Set{Name: "ports", KeyType: nft.Concat(nft.TypeProto, nft.TypePort), KeyLen: 8, Flags: unix.NFT_SET_MAP}
+
+// Forward leads these ports of the host, and no others. What is connected stays connected. It is idempotent, and takes
+// effect with Expose.
+func (fw *Firewall) Forward(list []runtime.Forwarding) error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.forwardings = slices.Clone(list)
+	if !fw.exposing {
+		return nil
+	}
+	if fw.switchPorts() && fw.policy.updateReach() == nil {
+		return nil
+	}
+	if _, err := fw.assertRules(); err != nil {
+		return fmt.Errorf("forward: %w", err)
+	}
+	return nil
+}
+
+// portKey is a key of the map.
+type portKey struct {
+	proto string
+	port  uint16
+}
+
+func (k portKey) bytes() []byte { return serviceBytes(protoNumber(k.proto), k.port) }
+
+// serviceBytes encodes a protocol and a port as a part of a set's key. Each is padded to a register.
+func serviceBytes(proto byte, port uint16) []byte {
+	return []byte{proto, 0, 0, 0, byte(port >> 8), byte(port), 0, 0}
+}
+
+// protoNumber returns the number of "tcp" or "udp".
+func protoNumber(name string) byte {
+	if name == "udp" {
+		return unix.IPPROTO_UDP
+	}
+	return unix.IPPROTO_TCP
+}
+
+// parsePortChain returns the key of a chain that runtime.PortChain has named.
+func parsePortChain(name string) (portKey, bool) {
+	parts := strings.Split(name, "-")
+	if len(parts) != 3 || parts[0] != "tcp" && parts[0] != "udp" {
+		return portKey{}, false
+	}
+	port, err := strconv.ParseUint(parts[1], 10, 16)
+	return portKey{parts[0], uint16(port)}, err == nil
+}
+
+// listPortChains returns the use count of each port chain: one for each of its rules, and one for the map.
+func (fw *Firewall) listPortChains(conn *nft.Conn) (map[string]int, error) {
+	chains, err := conn.ChainUses(fw.table())
+	maps.DeleteFunc(chains, func(name string, _ int) bool {
+		_, ok := parsePortChain(name)
+		return !ok
+	})
+	return chains, err
+}
+
+// portDiff is how the chains of ports have to change.
+type portDiff struct {
+	add    []runtime.PortChain
+	remove map[portKey]string // names of chains
+}
+
+func (d portDiff) none() bool { return len(d.add)+len(d.remove) == 0 }
+
+// diffPorts compares the wanted chains with those that listPortChains found. intact is false if somebody has changed one, or a change
+// in several transactions was interrupted.
+func diffPorts(want []runtime.PortChain, seen map[string]int) (d portDiff, intact bool) {
+	left := maps.Clone(seen)
+	kept := make(map[portKey]bool, len(want))
+	for _, c := range want {
+		name := c.Name()
+		switch uses, there := left[name]; {
+		case !there:
+			d.add = append(d.add, c)
+		case uses != c.Len()+1:
+			return d, false
+		default:
+			kept[portKey{c.Proto, c.Port}] = true
+			delete(left, name)
+		}
+	}
+	d.remove = map[portKey]string{}
+	for name := range left {
+		k, _ := parsePortChain(name)
+		if kept[k] || d.remove[k] != "" {
+			return d, false
+		}
+		d.remove[k] = name
+	}
+	return d, true
+}
+
+// switchPorts changes the chains of ports from those that were written last, without reading the table, and reports whether it did.
+// The first and the last port change other rules too.
+func (fw *Firewall) switchPorts() bool {
+	if len(fw.forwarded) == 0 || len(fw.forwardings) == 0 {
+		return false
+	}
+	written := make(map[string]int, len(fw.forwarded))
+	for _, c := range runtime.PortChains(fw.forwarded) {
+		written[c.Name()] = c.Len() + 1
+	}
+	diff, _ := diffPorts(runtime.PortChains(fw.forwardings), written)
+	b := fw.table().Batch()
+	fw.writePorts(b, diff)
+	if fw.commit(b) != nil { // somebody has changed the table
+		return false
+	}
+	fw.removeStaleFlows()
+	fw.forwarded = fw.forwardings
+	return true
+}
+
+// writePorts adds a diff to the batch, which may be cut anywhere but within the switch of a port.
+func (fw *Firewall) writePorts(b *nft.Batch, d portDiff) {
+	remove := func(k portKey) {
+		name, there := d.remove[k]
+		if !there {
+			return
+		}
+		delete(d.remove, k)
+		b.DelElements(portsMap.Name, nft.Element{Key: k.bytes()})
+		b.FlushChain(name)
+		b.DelChain(name)
+	}
+	for _, c := range d.add {
+		k, name := portKey{c.Proto, c.Port}, c.Name()
+		b.AllowSplit()
+		b.AddNewChain(name) // a dump can miss a chain while others change theirs
+		for _, r := range c.Rules() {
+			b.CommentedRule(name, fw.comment(r.Label), ruleExpr(r, true))
+			b.AllowSplit()
+		}
+		remove(k)
+		b.AddElements(portsMap.Name, nft.Element{Key: k.bytes(), Chain: name})
+	}
+	for k := range d.remove {
+		b.AllowSplit()
+		remove(k)
+	}
+}
+
+// staleFlows are the tracked UDP flows that a change of the forwarded ports leaves with the wrong target, or with none. The kernel translates a
+// flow at its first packet, and a client that keeps sending keeps the flow alive.
+type staleFlows struct{ was, now []runtime.Forwarding }
+
+// removeStaleFlows follows a change of the rules from fw.forwarded to fw.forwardings.
+func (fw *Firewall) removeStaleFlows() {
+	if err := fw.ns.Do(staleFlows{was: fw.forwarded, now: fw.forwardings}.remove); err != nil {
+		fw.log.Warn("UDP clients may stay with a former target of their port", "err", err)
+	}
+}
+
+// remove deletes them in the calling thread's namespace.
+func (s staleFlows) remove() error {
+	udp := func(f runtime.Forwarding) bool { return f.Proto == "udp" }
+	if !slices.ContainsFunc(s.was, udp) && !slices.ContainsFunc(s.now, udp) {
+		return nil
+	}
+	_, err4 := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, s)
+	_, err6 := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET6, s)
+	return errors.Join(err4, err6)
+}
+
+// MatchConntrackFlow implements vnl.CustomConntrackFilter.
+func (s staleFlows) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
+	to, _ := netip.AddrFromSlice(flow.Forward.DstIP)
+	from, _ := netip.AddrFromSlice(flow.Reverse.SrcIP)
+	port, target := netip.AddrPortFrom(to.Unmap(), flow.Forward.DstPort), netip.AddrPortFrom(from.Unmap(), flow.Reverse.SrcPort)
+	covers := func(f runtime.Forwarding) bool {
+		return f.Proto == "udp" && (f.At == port || f.At.Addr().IsUnspecified() && f.At.Port() == port.Port())
+	}
+	leads := func(f runtime.Forwarding) bool { return covers(f) && slices.Contains(f.Targets, target) }
+	switch {
+	case flow.Forward.Protocol != unix.IPPROTO_UDP:
+		return false
+	case target != port:
+		return slices.ContainsFunc(s.was, leads) && !slices.ContainsFunc(s.now, leads)
+	case !slices.ContainsFunc(s.now, covers):
+		return false
+	}
+	routes, _ := vnl.RouteGet(flow.Forward.DstIP) // flows to that port of other hosts stay
+	return len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL
+}

@@ -1,0 +1,127 @@
+package firewall
+
+import (
+	"fmt"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// Where somebody else has a port of all addresses, we listen at another one, and
+// a table of the host, named after the bridge, leads there:
+//
+//	table ip weave-service {
+//		chain containers {
+//			type nat hook prerouting priority dstnat; policy accept;
+//			iifname "weave" ip daddr 169.254.64.0/18 ip protocol udp udp dport 53 dnat to 169.254.64.54:40053
+//			ip daddr 169.254.64.54 ...
+//			...                                      tcp
+//		}
+//		chain host {
+//			type nat hook output priority dstnat; policy accept;
+//			ip daddr 169.254.64.53 ...
+//			ip daddr 169.254.64.54 ...
+//		}
+//	}
+func (fw *Firewall) redirectTable() nft.Table {
+	return nft.Table{Family: nft.FamilyIPv4, Name: fw.bridge + "-service"}
+}
+
+// redirection is what is for a port of the service addresses, by UDP and TCP, and where it goes instead. The zero value is none.
+type redirection struct {
+	port uint16
+	to   netip.AddrPort
+}
+
+// RedirectService leads what is for a port of the service addresses, of UDP and TCP, to one of these at another port; to an
+// invalid one it leads nothing any more.
+func (fw *Firewall) RedirectService(port uint16, to netip.AddrPort) error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.redirected = redirection{port, to}
+	err := fw.writeRedirect()
+	if err == nil && fw.exposing {
+		_, err = fw.assertRules() // they let pass what is led
+	}
+	if err != nil {
+		return fmt.Errorf("lead port %d to %v: %w", port, to, err)
+	}
+	return nil
+}
+
+// redirectBatch returns the batch that replaces the table. There must be a redirection.
+func (fw *Firewall) redirectBatch() *nft.Batch {
+	r := fw.redirected
+	own, common := netns.Single(r.to.Addr()), netns.Single(runtime.ServiceAddress())
+	b := fw.redirectTable().Batch()
+	b.DropTable()
+	b.AddTable()
+	b.AddBaseChain("containers", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT})
+	b.AddBaseChain("host", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT})
+	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
+		b.Rule("containers", nft.MetaIs(unix.NFT_META_IIFNAME, []byte(fw.bridge+"\x00")...), r.rule(runtime.ServiceRange(), proto))
+		b.Rule("containers", r.rule(own, proto))
+		b.Rule("host", r.rule(common, proto))
+		b.Rule("host", r.rule(own, proto))
+	}
+	return b
+}
+
+// writeRedirect replaces the table, or removes it if there is no redirection.
+func (fw *Firewall) writeRedirect() error {
+	if !fw.redirected.to.IsValid() {
+		return nft.Remove(fw.ns, fw.redirectTable())
+	}
+	return nft.Commit(fw.ns, fw.redirectBatch())
+}
+
+// repairRedirect rewrites the table if another program has removed a part of it.
+func (fw *Firewall) repairRedirect() error {
+	if !fw.redirected.to.IsValid() {
+		return nil
+	}
+	if intact, err := nft.Intact(fw.ns, fw.redirectBatch()); intact || err != nil {
+		return err
+	}
+	fw.log.Info("the rules that lead to the name server were made again")
+	return fw.writeRedirect()
+}
+
+// rule redirects the packets of one protocol that go to an IPv4 prefix.
+func (r redirection) rule(service netip.Prefix, proto byte) nft.Expr {
+	return nft.Seq(nft.To(service), nft.Network(ipProtocol, 1, nft.R0), nft.Is(nft.R0, proto), nft.DestPort(r.port), nft.DNAT(r.to))
+}
+
+// AnswerNames says where names are served, so that containers may ask there: an address of the host, or all of them, or an invalid one
+// for port 53 of the service addresses. It takes effect with Expose.
+func (fw *Firewall) AnswerNames(at netip.AddrPort) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	p := runtime.NamePort{At: runtime.ServiceRange(), Port: 53}
+	if at.IsValid() {
+		p.Port = at.Port()
+		if !at.Addr().IsUnspecified() {
+			p.At = netns.Single(at.Addr().Unmap())
+		}
+	}
+	fw.names = []runtime.NamePort{p}
+}
+
+// namePorts are those of AnswerNames, and the one that RedirectService leads to: packets have that one when they reach the host.
+func (fw *Firewall) namePorts() []runtime.NamePort {
+	if !fw.redirected.to.IsValid() {
+		return fw.names
+	}
+	return append(fw.names[:len(fw.names):len(fw.names)], runtime.NamePort{At: runtime.ServiceRange(), Port: fw.redirected.to.Port()})
+}
+
+// AllowNames exempts DNS to and from the service addresses from the policies that are set afterwards.
+func (fw *Firewall) AllowNames() {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.servesNames = true
+}

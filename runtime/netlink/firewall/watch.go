@@ -1,0 +1,228 @@
+package firewall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	mnl "github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/ticker"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+const (
+	settleRules = 100 * time.Millisecond // after a change of others, before ours are looked at
+	retryRules  = time.Second            // after they could not be looked at, or changed
+	lookAround  = 5 * time.Second        // between looks at what else the rules depend on
+)
+
+// chainID names a chain of the host.
+type chainID struct {
+	table nft.Table
+	chain string
+}
+
+// Watch asserts the rules again when somebody has flushed them, or has made a chain that lacks them. It returns nil
+// when ctx ends, and at once with an error where the kernel tells nothing of changes.
+func (fw *Firewall) Watch(ctx context.Context, repair func() error) error {
+	conn, err := mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: fw.ns.FD()})
+	if err != nil {
+		return fmt.Errorf("watch nf_tables: %w", err)
+	}
+	defer conn.Close()
+	if err := conn.JoinGroup(unix.NFNLGRP_NFTABLES); err != nil {
+		return fmt.Errorf("watch nf_tables: %w", err)
+	}
+	_ = conn.SetReadBuffer(netns.WatchBuffer) // a smaller one means more guesses
+	fw.monitor.Store(conn)
+	defer fw.monitor.Store(nil)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var failed error
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		defer cancel()
+		if err := fw.readChanges(conn); ctx.Err() == nil {
+			failed = fmt.Errorf("watch nf_tables: %w", err)
+		}
+	})
+	fw.repairLoop(ctx, repair)
+	conn.Close()
+	reader.Wait()
+	return failed
+}
+
+// quietly calls write while nobody here is told of changes: the kernel would tell of each of thousands of rules, which takes as long
+// as writing them. What others do meanwhile is found by a look afterwards.
+func (fw *Firewall) quietly(write func() error) error {
+	monitor := fw.monitor.Load()
+	if monitor == nil || monitor.LeaveGroup(unix.NFNLGRP_NFTABLES) != nil {
+		return write()
+	}
+	err := write()
+	if again := monitor.JoinGroup(unix.NFNLGRP_NFTABLES); again != nil {
+		fw.log.Warn("changes of the host's rules are not noticed any more", "err", again)
+	}
+	fw.checkSoon()
+	return err
+}
+
+// readChanges passes on that something has changed until the socket fails or is closed.
+func (fw *Firewall) readChanges(conn *mnl.Conn) error {
+	for {
+		messages, err := conn.Receive()
+		lost := errors.Is(err, unix.ENOBUFS) // told too much at once: something may have changed
+		if err != nil && !lost {
+			return err
+		}
+		for _, m := range messages {
+			lost = lost || fw.concerns(m)
+		}
+		if lost {
+			fw.checkSoon()
+		}
+	}
+}
+
+// checkSoon has the rules looked at.
+func (fw *Firewall) checkSoon() {
+	select {
+	case fw.changed <- struct{}{}:
+	default:
+	}
+}
+
+// repairLoop looks at the rules a moment after a change, however many follow it, and again later if that failed.
+func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
+	around := ticker.New(lookAround)
+	defer around.Stop()
+	changes := fw.ns.Watch()
+	defer changes.Close()
+	last := surroundings{docker: fw.hasDockerBridge(), tracking: fw.ns.TracksConnections()}
+	wait := time.NewTimer(0) // at once: something may have changed before the watch began
+	defer wait.Stop()
+	waiting, failing := true, false
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-fw.changed:
+			if !waiting {
+				wait.Reset(settleRules)
+				waiting = true
+			}
+			continue
+		case at := <-around.C:
+			now := surroundings{docker: last.docker, tracking: fw.ns.TracksConnections()}
+			if changes.Any(at) {
+				now.docker = fw.hasDockerBridge()
+			}
+			if now != last {
+				last = now
+				fw.checkSoon()
+			}
+			continue
+		case <-wait.C:
+		}
+		err := repair()
+		waiting = err != nil
+		if err != nil {
+			if !failing {
+				fw.log.Warn("the rules of the host cannot be asserted; trying on", "err", err)
+			}
+			wait.Reset(retryRules)
+		}
+		failing = err != nil
+	}
+}
+
+// surroundings are the facts besides the desired state that the rules depend on. nf_tables reports no change of either.
+type surroundings struct {
+	docker   bool // Docker's default bridge exists
+	tracking bool // the kernel tracks connections
+}
+
+func (fw *Firewall) hasDockerBridge() bool {
+	_, err := fw.ns.LinkByName(runtime.DockerBridge)
+	return err == nil
+}
+
+// concerns tells whether a change may take rules of ours away, or may need more: one of our table, of a chain that
+// decides what passes the host, or a new one of these. On a host with thousands of services others change rules all the
+// time (include/uapi/linux/netfilter/nf_tables.h).
+func (fw *Firewall) concerns(m mnl.Message) bool {
+	if len(m.Data) < 4 || m.Header.Type>>8 != unix.NFNL_SUBSYS_NFTABLES {
+		return false
+	}
+	ad, err := mnl.NewAttributeDecoder(m.Data[4:])
+	if err != nil {
+		return false
+	}
+	id := chainID{table: nft.Table{Family: nft.Family(m.Data[0])}}
+	kind, hooked := m.Header.Type&0xff, false
+	ofRule := kind == unix.NFT_MSG_NEWRULE || kind == unix.NFT_MSG_DELRULE
+	ofElement := kind == unix.NFT_MSG_NEWSETELEM || kind == unix.NFT_MSG_DELSETELEM
+	for ad.Next() {
+		switch ad.Type() {
+		case unix.NFTA_RULE_TABLE: // the same number as NFTA_CHAIN_TABLE and NFTA_TABLE_NAME
+			id.table.Name = ad.String()
+		case unix.NFTA_RULE_CHAIN: // the same number as NFTA_SET_ELEM_LIST_SET
+			if ofRule || ofElement {
+				id.chain = ad.String()
+			}
+		case unix.NFTA_CHAIN_HOOK:
+			hooked = kind == unix.NFT_MSG_NEWCHAIN
+		}
+	}
+	ofPods, ofKernelPath := fw.isPodTable(id.table.Name), slices.Contains(fastdp.Tables(fw.bridge), id.table)
+	if id.table.Family == nft.FamilyBridge || ofPods {
+		if !ofPods && !ofKernelPath && id.table != fw.guardTable() && id.table != fw.policy.table() {
+			return false
+		}
+		if ofElement && !isDynamic(id.chain) && !fw.wrote.has(m.Header.PID) {
+			fw.tampered.Store(true) // counts of rules and sets do not show it
+			return true
+		}
+		return takesAway[int(kind)]
+	}
+	if id.table == fw.table() && kind != unix.NFT_MSG_DELTABLE && !hooked && placeOf(id.chain) == 0 && fw.wrote.has(m.Header.PID) {
+		return false // we have switched a port; a look would read the chains of all
+	}
+	own := ofKernelPath || id.table == fw.table() || id.table == fw.redirectTable()
+	watched := fw.watched.Load()
+	return own || hooked || ofRule && watched != nil && (*watched)[id]
+}
+
+// senders are the sockets that we changed something by, the last ones. The kernel tells listeners who did.
+type senders struct {
+	mu   sync.Mutex
+	last [64]uint32
+	next int
+}
+
+func (s *senders) has(port uint32) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.last[:], port)
+}
+
+// add records a socket. It must be called before the socket changes anything.
+func (s *senders) add(port uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last[s.next] = port
+	s.next = (s.next + 1) % len(s.last)
+}
+
+// takesAway are the messages that tell of something that is no more. Elements of sets are not among them: we change those all the time.
+var takesAway = map[int]bool{
+	unix.NFT_MSG_DELTABLE: true, unix.NFT_MSG_DELCHAIN: true, unix.NFT_MSG_DELRULE: true, unix.NFT_MSG_DELSET: true,
+}

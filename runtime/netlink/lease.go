@@ -1,0 +1,157 @@
+package netlink
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+// Lend makes an interface for an engine that moves it into a container by itself: its free end is in the host's network namespace, down and
+// without addresses. One that is there already and has not been moved stays.
+func (h *Host) Lend(ctx context.Context, l runtime.Loan) (free string, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err := h.needBridge(); err != nil {
+		return "", err
+	}
+	host := h.space
+	if h.parent != nil {
+		host = h.parent.space
+	}
+	free, port := l.Names()
+	lent := runtime.Attachment{Target: runtime.Target{Text: port, Port: port}, MAC: l.MAC, Addresses: l.Addresses, Guarded: l.Guarded}
+	warnings, restore := h.GuardAttached(lent, runtime.Seen{})
+	for _, w := range warnings {
+		h.log.Warn(w, "endpoint", l.ID)
+	}
+	if host.HasLink(free) && h.space.HasLink(port) {
+		return free, nil
+	}
+	if err = h.space.DeleteLink(port); err == nil {
+		_, err = h.perform(ctx, runtime.PlanLoan(l, h.cfg.Bridge, h.MTU(), host.ID), host, nil)
+	}
+	if err != nil {
+		restore()
+		return "", fmt.Errorf("lend an interface: %w", err)
+	}
+	return free, nil
+}
+
+// HasLink tells whether this process's network namespace has an interface of that name. It takes none of the kernel's locks, as netlink does:
+// who waits for an engine would hold it up with these.
+func HasLink(name string) bool {
+	r, err := unix.NewIfreq(name)
+	if err != nil {
+		return false
+	}
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	return unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, r) == nil
+}
+
+// AnnounceIn tells the neighbours of the interface with that MAC, in another namespace, that its addresses are there.
+func (h *Host) AnnounceIn(t runtime.Target, mac runtime.MAC) error {
+	inside, err := h.enter(t)
+	if err != nil {
+		return err
+	}
+	defer inside.Close()
+	links, err := inside.LinkList()
+	if err != nil {
+		return err
+	}
+	for _, l := range links {
+		if !bytes.Equal(l.Attrs().HardwareAddr, mac[:]) {
+			continue
+		}
+		addresses, err := inside.AddrList(l, vnl.FAMILY_ALL)
+		for _, a := range addresses {
+			if at, ok := netip.AddrFromSlice(a.IP); ok && a.Scope == int(vnl.SCOPE_UNIVERSE) {
+				err = errors.Join(err, inside.Send(l.Attrs().Index, runtime.Announcement(mac, at.Unmap())))
+			}
+		}
+		return err
+	}
+	return nil
+}
+
+// RenewLinkLocal replaces the link-local address that followed from an interface's old MAC address, if it has that one. The kernel keeps it,
+// and the guard passes only the one that follows from the new MAC address.
+func (h *Host) RenewLinkLocal(t runtime.Target, was, now runtime.MAC) error {
+	inside, err := h.enter(t)
+	if err != nil {
+		return err
+	}
+	defer inside.Close()
+	link, err := inside.LinkByName(t.Link)
+	if err != nil {
+		return err
+	}
+	of := func(mac runtime.MAC) *vnl.Addr {
+		return &vnl.Addr{IPNet: netns.IPNet(netip.PrefixFrom(runtime.LinkLocal(mac), 64)), Flags: unix.IFA_F_NODAD}
+	}
+	if inside.AddrDel(link, of(was)) != nil {
+		return nil
+	}
+	return inside.AddrReplace(link, of(now))
+}
+
+// RemovePort removes an interface by the name of its end on the bridge, wherever the other end is. Not there is no error.
+func (h *Host) RemovePort(port string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	err := h.space.DeleteLink(port)
+	if err == nil {
+		h.GuardDetached(runtime.Target{Port: port}, nil)
+	}
+	return err
+}
+
+// Moved returns the name that an engine gave in a namespace to an interface that Lend made, and sets its sysctls, which it has lost on the way;
+// "" while the engine is not done with it. routed says that the engine adds routes as well.
+func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed bool) (string, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	outer, err := h.space.LinkByName(port)
+	if netns.IsGone(err) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	inside, err := h.enter(t)
+	if err != nil {
+		return "", err
+	}
+	defer inside.Close()
+	inner, err := inside.LinkByIndex(outer.Attrs().ParentIndex)
+	if netns.IsGone(err) || err == nil && inner.Attrs().ParentIndex != outer.Attrs().Index {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	// Changes before the interface has its name, is up and has the last of its routes would get in the engine's way.
+	done := !strings.HasPrefix(inner.Attrs().Name, runtime.HostPrefix) && netns.IsUp(inner.Attrs())
+	if done && routed && h.service.IsValid() {
+		done, err = inside.hasRoute(inner, runtime.ServiceRange())
+	}
+	if err != nil || !done {
+		return "", err
+	}
+	t.Link = inner.Attrs().Name
+	_, err = h.perform(ctx, runtime.PlanTuning(t), inside, nil)
+	return t.Link, err
+}

@@ -1,0 +1,112 @@
+package netns
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"unsafe"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// HasLink tells whether there is an interface of that name. It is asked all the time, so Go's scheduler is not told of the system call, see
+// package ticker.
+func (s *NS) HasLink(name string) bool {
+	s.ioctlOnce.Do(func() {
+		_ = s.Do(func() (err error) {
+			s.ioctlFD, err = unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+			return err
+		})
+	})
+	var request [40]byte // struct ifreq, netdevice(7)
+	if s.ioctlFD <= 0 || len(name) >= unix.IFNAMSIZ {
+		return false
+	}
+	copy(request[:], name)
+	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(s.ioctlFD), unix.SIOCGIFINDEX, uintptr(unsafe.Pointer(&request[0])))
+	return errno == 0
+}
+
+// Send sends one Ethernet frame out of an interface of the namespace. One goroutine may do so at a time. The socket is kept: to
+// close one takes the kernel some 10 ms (packet_release waits for an RCU grace period).
+func (s *NS) Send(index int, frame []byte) error {
+	if s.packets == 0 {
+		err := s.Do(func() (err error) {
+			s.packets, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+			return err
+		})
+		if err != nil {
+			s.packets = 0
+			return fmt.Errorf("packet socket: %w", err)
+		}
+	}
+	if err := unix.Sendto(s.packets, frame, 0, &unix.SockaddrLinklayer{Ifindex: index}); err != nil {
+		return fmt.Errorf("send: %w", err)
+	}
+	return nil
+}
+
+// DeleteLink removes an interface if it exists.
+func (s *NS) DeleteLink(name string) error {
+	link, err := s.LinkByName(name)
+	if err == nil {
+		err = s.LinkDel(link)
+	}
+	if IsGone(err) {
+		return nil
+	}
+	return err
+}
+
+func IsUp(a *vnl.LinkAttrs) bool { return a.Flags&net.FlagUp != 0 }
+
+// IsGone reports that an interface is not there.
+func IsGone(err error) bool {
+	var missing vnl.LinkNotFoundError
+	return errors.As(err, &missing) || errors.Is(err, unix.ENODEV)
+}
+
+// Retry repeats a dump that changes of the kernel's tables interrupted.
+func Retry[T any](list func() (T, error)) (T, error) {
+	const attempts = 20
+	var out T
+	var err error
+	for range attempts {
+		if out, err = list(); !errors.Is(err, vnl.ErrDumpInterrupted) {
+			return out, err
+		}
+	}
+	return out, err
+}
+
+func Prefix(n *net.IPNet) (netip.Prefix, bool) {
+	if n == nil {
+		return netip.Prefix{}, false
+	}
+	addr, ok := netip.AddrFromSlice(n.IP)
+	bits, _ := n.Mask.Size()
+	if !ok {
+		return netip.Prefix{}, false
+	}
+	return netip.PrefixFrom(addr.Unmap(), bits), true
+}
+
+func IPNet(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
+}
+
+// Single returns the prefix that contains only a.
+func Single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
+
+// Everything returns 0.0.0.0/0 or ::/0.
+func Everything(v6 bool) *net.IPNet {
+	if v6 {
+		return IPNet(netip.PrefixFrom(netip.IPv6Unspecified(), 0))
+	}
+	return IPNet(netip.PrefixFrom(netip.IPv4Unspecified(), 0))
+}
+
+// ErrTorn reports that an interface is gone which the daemon has sockets on: it has to begin anew.
+var ErrTorn = errors.New("an interface that weave needs was removed")

@@ -1,0 +1,267 @@
+package netns
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	goruntime "runtime"
+	"strings"
+	"sync"
+	"time"
+	"unsafe"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/ticker"
+	"weave.example/weave/runtime"
+)
+
+// SocketTimeout bounds the wait for a reply from the kernel.
+const SocketTimeout = 10 * time.Second
+
+// NS is an open network namespace with a route netlink socket in it.
+type NS struct {
+	*vnl.Handle
+	ID     runtime.Identity
+	Cookie uint64 // see runtime.Target; 0 if the kernel has none
+
+	file      *os.File
+	packets   int // packet socket of Send; 0 until first use
+	ioctlOnce sync.Once
+	ioctlFD   int // socket of HasLink; 0 or -1 if there is none
+	countMu   sync.Mutex
+	countFile *os.File // see TracksConnections; guarded by countMu
+}
+
+// Open opens the namespace file at path.
+func Open(path string) (*NS, error) {
+	file, err := openNamespace(path)
+	if err != nil {
+		return nil, err
+	}
+	s := &NS{file: file}
+	if s.ID, err = identify(file); err == nil {
+		err = s.Do(func() (err error) {
+			s.Cookie = cookieHere()
+			s.Handle, err = vnl.NewHandle(unix.NETLINK_ROUTE)
+			return err
+		})
+	}
+	if err == nil {
+		err = s.SetSocketTimeout(SocketTimeout)
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// New makes a network namespace, which is gone once it is closed.
+func New() (*NS, error) {
+	var s *NS
+	done := make(chan error, 1)
+	go func() {
+		goruntime.LockOSThread() // and never unlocked: the thread dies with its namespace entered
+		err := unix.Unshare(unix.CLONE_NEWNET)
+		if err == nil {
+			s, err = Open("/proc/thread-self/ns/net")
+		}
+		done <- err
+	}()
+	if err := <-done; err != nil {
+		return nil, fmt.Errorf("make a network namespace: %w", err)
+	}
+	return s, nil
+}
+
+// Create makes a namespace that forwards nothing, and mounts it at a path, where it outlives the process.
+func Create(path string) (*NS, error) {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("make a place for it: %w", err)
+	}
+	_ = file.Close()
+	s, err := New()
+	if err != nil {
+		return nil, err
+	}
+	_ = s.SetSysctl("net/ipv4/ip_forward", "0") // as the host's, at first; nothing is to pass from one peer to another
+	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", s.file.Fd()), path, "", unix.MS_BIND, ""); err != nil {
+		s.Close()
+		return nil, fmt.Errorf("keep it at %s: %w", path, err)
+	}
+	return s, nil
+}
+
+// Unmount removes the place where a namespace is kept.
+func Unmount(path string) error {
+	if err := unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("unmount %s: %w", path, err)
+	}
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// FD returns the descriptor of the namespace file.
+func (s *NS) FD() int { return int(s.file.Fd()) }
+
+func (s *NS) Close() {
+	if s.Handle != nil {
+		s.Handle.Close()
+	}
+	if s.packets != 0 {
+		unix.Close(s.packets)
+	}
+	if s.ioctlFD > 0 {
+		unix.Close(s.ioctlFD)
+	}
+	s.file.Close()
+	s.countMu.Lock()
+	defer s.countMu.Unlock()
+	if s.countFile != nil {
+		s.countFile.Close()
+		s.countFile = nil
+	}
+}
+
+// Do calls fn on a thread that is in the namespace.
+func (s *NS) Do(fn func() error) error {
+	done := make(chan error, 1)
+	go func() {
+		goruntime.LockOSThread()
+		err, back := s.visit(fn)
+		if back {
+			goruntime.UnlockOSThread()
+		}
+		done <- err // a thread still locked dies with this goroutine
+	}()
+	return <-done
+}
+
+// visit reports fn's error and whether the thread is where it was before.
+func (s *NS) visit(fn func() error) (err error, back bool) {
+	own, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		return fmt.Errorf("open own network namespace: %w", err), true
+	}
+	defer own.Close()
+	if err := unix.Setns(s.FD(), unix.CLONE_NEWNET); err != nil {
+		return fmt.Errorf("enter network namespace %s: %w", s.file.Name(), err), true
+	}
+	err = fn()
+	return err, unix.Setns(int(own.Fd()), unix.CLONE_NEWNET) == nil
+}
+
+// openNamespace opens path if it is a network namespace. Without O_NONBLOCK a path to a pipe would hang.
+func openNamespace(path string) (*os.File, error) {
+	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	kind, err := unix.IoctlRetInt(int(file.Fd()), unix.NS_GET_NSTYPE)
+	if err != nil || kind != unix.CLONE_NEWNET {
+		file.Close()
+		return nil, fmt.Errorf("%s is not a network namespace", path)
+	}
+	return file, nil
+}
+
+func identify(file *os.File) (runtime.Identity, error) {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
+		return runtime.Identity{}, fmt.Errorf("identify %s: %w", file.Name(), err)
+	}
+	return runtime.Identity{Dev: uint64(st.Dev), Inode: st.Ino}, nil
+}
+
+// cookieHere is the cookie of the calling thread's namespace; 0 where the kernel has none.
+func cookieHere() uint64 {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return 0
+	}
+	defer unix.Close(fd)
+	cookie, err := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
+	if err != nil {
+		return 0
+	}
+	return cookie
+}
+
+// Identify returns the identity and the cookie of the network namespace at path. The cookie is 0 if the caller may not enter it.
+func Identify(path string) (id runtime.Identity, cookie uint64, err error) {
+	file, err := openNamespace(path)
+	if err != nil {
+		return id, 0, err
+	}
+	defer file.Close()
+	if id, err = identify(file); err == nil {
+		_ = (&NS{file: file}).Do(func() error { cookie = cookieHere(); return nil })
+	}
+	return id, cookie, err
+}
+
+// Stat returns the identity of the namespace file at path, of any kind of namespace.
+func Stat(path string) (runtime.Identity, error) {
+	var st unix.Stat_t
+	err := unix.Stat(path, &st)
+	return runtime.Identity{Dev: uint64(st.Dev), Inode: st.Ino}, err
+}
+
+// SetSysctl writes one of the namespace's sysctls; key is its path below /proc/sys.
+func (s *NS) SetSysctl(key, value string) error {
+	return s.Do(func() error {
+		f, err := os.OpenFile("/proc/sys/"+key, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		_, err = f.WriteString(value)
+		return err
+	})
+}
+
+// Sysctl reads one of the namespace's sysctls.
+func (s *NS) Sysctl(key string) (string, error) {
+	var value []byte
+	err := s.Do(func() (err error) {
+		value, err = os.ReadFile("/proc/sys/" + key)
+		return err
+	})
+	return strings.TrimSpace(string(value)), err
+}
+
+// trackedPath is in each namespace (Documentation/networking/nf_conntrack-sysctl.rst).
+const trackedPath = "/proc/sys/net/netfilter/nf_conntrack_count"
+
+// TracksConnections reports whether the kernel tracks connections in the namespace. Tracking is on or off for the whole namespace. If it
+// is on, the table holds at least the connections between the daemons.
+//
+// Callers poll it. The file therefore stays open, since entering a namespace takes a thread, and the read bypasses the Go scheduler (see
+// package ticker).
+func (s *NS) TracksConnections() bool {
+	s.countMu.Lock()
+	defer s.countMu.Unlock()
+	if s.countFile == nil {
+		if ticker.FileAt(trackedPath) == (ticker.File{}) || s.Do(func() (err error) {
+			s.countFile, err = os.Open(trackedPath)
+			return err
+		}) != nil {
+			return false
+		}
+	}
+	raw, err := s.countFile.SyscallConn()
+	if err != nil {
+		return false
+	}
+	first, n := byte('0'), uintptr(0)
+	err = raw.Control(func(fd uintptr) {
+		n, _, _ = unix.RawSyscall6(unix.SYS_PREAD64, fd, uintptr(unsafe.Pointer(&first)), 1, 0, 0, 0)
+	})
+	return err == nil && n == 1 && first != '0'
+}

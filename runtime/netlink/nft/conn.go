@@ -1,0 +1,175 @@
+package nft
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/nftables"
+	mnl "github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+const (
+	timeout = 10 * time.Second
+	// batchOverhead is the space in the send buffer that a transaction needs besides its messages: the begin and end marks, and 32 bytes
+	// that the kernel reserves.
+	batchOverhead = 2*(unix.NLMSG_HDRLEN+4) + 32
+)
+
+// BufferSize is the requested size of socket buffers, in bytes. A transaction must fit into the send buffer. The kernel allocates memory
+// only for queued data. In a user namespace it grants no more than net.core.wmem_max and rmem_max. Only tests change the value.
+var BufferSize = 64 << 20
+
+// Conn is a short-lived connection to nf_tables. Close it after a failed Commit, because unread replies may remain.
+type Conn struct {
+	sock *mnl.Conn
+	lib  *nftables.Conn // on the same socket; used for reading only
+}
+
+// Open connects to nf_tables in a namespace. A nil ns selects the namespace of the calling thread.
+func Open(ns *netns.NS) (*Conn, error) {
+	c, fd := &Conn{}, 0
+	if ns != nil {
+		fd = ns.FD()
+	}
+	prepare := func(sock *mnl.Conn) error {
+		c.sock = sock
+		return errors.Join(c.extend(), sock.SetWriteBuffer(BufferSize), sock.SetReadBuffer(BufferSize))
+	}
+	var err error
+	if c.lib, err = nftables.New(nftables.WithNetNSFd(fd), nftables.AsLasting(), nftables.WithSockOptions(prepare)); err != nil {
+		if c.sock != nil {
+			c.Close()
+		}
+		return nil, fmt.Errorf("open nf_tables: %w", err)
+	}
+	return c, nil
+}
+
+// Close closes the socket.
+func (c *Conn) Close() { _ = c.sock.Close() }
+
+// extend restarts the timeout.
+func (c *Conn) extend() error { return c.sock.SetDeadline(time.Now().Add(timeout)) }
+
+// PortID returns the socket's netlink port ID. The kernel's notifications name it as the sender of a change.
+func (c *Conn) PortID() (id uint32, err error) {
+	err = c.control(func(fd int) error {
+		name, err := unix.Getsockname(fd)
+		if n, ok := name.(*unix.SockaddrNetlink); ok {
+			id = n.Pid
+		}
+		return err
+	})
+	return id, err
+}
+
+func (c *Conn) control(f func(fd int) error) error {
+	raw, err := c.sock.SyscallConn()
+	if err != nil {
+		return err
+	}
+	failed := raw.Control(func(fd uintptr) { err = f(int(fd)) })
+	return errors.Join(failed, err)
+}
+
+// Commit applies a batch in a namespace, on a connection of its own.
+func Commit(ns *netns.NS, b *Batch) error {
+	c, err := Open(ns)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return c.Commit(b)
+}
+
+// Commit applies a batch atomically. Only if the socket cannot hold the batch is it split, at the places that AllowSplit marked.
+func (c *Conn) Commit(b *Batch) error {
+	if b.err != nil {
+		return fmt.Errorf("encode the nftables table %s: %w", b.Table.Name, b.err)
+	}
+	if b.Len() == 0 {
+		return nil
+	}
+	var room int
+	if err := c.control(func(fd int) (err error) {
+		room, err = unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF)
+		return err
+	}); err != nil {
+		return fmt.Errorf("open nf_tables: %w", err)
+	}
+	parts, err := b.split(room)
+	if err != nil {
+		return err
+	}
+	for _, part := range parts {
+		if err := c.transact(part); err != nil {
+			return fmt.Errorf("change the nftables table %s: %w", b.Table.Name, err)
+		}
+	}
+	return nil
+}
+
+// split returns the fewest transactions that have at most room bytes each.
+func (b *Batch) split(room int) ([][]mnl.Message, error) {
+	var parts [][]mnl.Message
+	start, from, used := 0, 0, 0 // the current part has messages[start:from]
+	for _, to := range append(b.cuts, len(b.messages)) {
+		size := batchOverhead
+		for _, m := range b.messages[from:to] {
+			size += unix.NLMSG_HDRLEN + len(m.Data)
+		}
+		if size > room {
+			return nil, fmt.Errorf("the nftables table %s takes %d bytes in one transaction, but the kernel allows %d: raise the sysctl net.core.wmem_max to %[2]d: %[4]w",
+				b.Table.Name, size, room, unix.EMSGSIZE)
+		}
+		if used+size > room {
+			parts = append(parts, b.messages[start:from])
+			start, used = from, 0
+		}
+		from, used = to, used+size-batchOverhead
+	}
+	return append(parts, b.messages[start:]), nil
+}
+
+// transact sends one transaction and waits for its result.
+func (c *Conn) transact(messages []mnl.Message) error {
+	messages[len(messages)-1].Header.Flags |= mnl.Acknowledge // errors come anyway, before it
+	if err := c.extend(); err != nil {
+		return err
+	}
+	sent, err := c.sock.SendMessages(framed(messages))
+	if err != nil {
+		return err
+	}
+	if err := c.extend(); err != nil { // the kernel has done its work during the send
+		return err
+	}
+	last := sent[len(sent)-2].Header.Sequence
+	for {
+		got, err := c.sock.Receive()
+		if err != nil {
+			return err
+		}
+		for _, m := range got {
+			if m.Header.Sequence == last {
+				return nil
+			}
+		}
+	}
+}
+
+// framed puts the messages between the two that make a transaction of them.
+func framed(messages []mnl.Message) []mnl.Message {
+	mark := func(kind int) mnl.Message {
+		return mnl.Message{
+			Header: mnl.Header{Type: mnl.HeaderType(kind), Flags: mnl.Request},
+			Data:   []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, unix.NFNL_SUBSYS_NFTABLES >> 8, unix.NFNL_SUBSYS_NFTABLES},
+		}
+	}
+	out := append(make([]mnl.Message, 0, len(messages)+2), mark(unix.NFNL_MSG_BATCH_BEGIN))
+	return append(append(out, messages...), mark(unix.NFNL_MSG_BATCH_END))
+}

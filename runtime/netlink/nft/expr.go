@@ -1,0 +1,208 @@
+package nft
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// Expr is a part of a rule: expressions that load registers, match or act. A failed match ends the rule. A nil Expr matches every packet.
+type Expr []expr.Any
+
+// Seq concatenates parts of a rule.
+func Seq(parts ...Expr) Expr { return slices.Concat(parts...) }
+
+// R0 is the first register. Functions without a register argument use it.
+const R0 = unix.NFT_REG_1
+
+// Reg returns the n-th four-byte register. A wider value extends into the following registers. The result is in the form in which the
+// kernel lists it, so that Equal works.
+func Reg(n uint32) uint32 {
+	if n%4 == 0 {
+		return R0 + n/4
+	}
+	return unix.NFT_REG32_00 + n
+}
+
+// U16 encodes a port or an EtherType.
+func U16(v uint16) []byte { return binary.BigEndian.AppendUint16(nil, v) }
+
+// Native32 encodes a number in host byte order, as the kernel stores metadata in a register.
+func Native32(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }
+
+// IfName pads an interface name for an exact comparison. An unpadded name matches as a prefix.
+func IfName(name string) []byte {
+	b := make([]byte, unix.IFNAMSIZ)
+	copy(b, name)
+	return b
+}
+
+// Link loads bytes of the Ethernet header.
+func Link(offset, length, to uint32) Expr {
+	return Expr{&expr.Payload{Base: expr.PayloadBaseLLHeader, Offset: offset, Len: length, DestRegister: to}}
+}
+
+// Network loads bytes of the IP or ARP header.
+func Network(offset, length, to uint32) Expr {
+	return Expr{&expr.Payload{Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: length, DestRegister: to}}
+}
+
+// Transport loads bytes of the transport header.
+func Transport(offset, length, to uint32) Expr {
+	return Expr{&expr.Payload{Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: length, DestRegister: to}}
+}
+
+// FragmentHeader loads bytes of the IPv6 fragment header. A packet without that header does not match.
+func FragmentHeader(offset, length, to uint32) Expr {
+	return Expr{&expr.Exthdr{Type: unix.IPPROTO_FRAGMENT, Offset: offset, Len: length, DestRegister: to}}
+}
+
+// Meta loads the metadata that an NFT_META constant names.
+func Meta(key, to uint32) Expr { return Expr{&expr.Meta{Key: expr.MetaKey(key), Register: to}} }
+
+// L4Proto loads the transport protocol, skipping IPv6 extension headers.
+func L4Proto(to uint32) Expr { return Meta(unix.NFT_META_L4PROTO, to) }
+
+// Constant loads data.
+func Constant(to uint32, data ...byte) Expr { return Expr{&expr.Immediate{Register: to, Data: data}} }
+
+// Mask clears the bits of a register that are not in mask.
+func Mask(register uint32, mask ...byte) Expr {
+	n := len(mask)
+	return Expr{&expr.Bitwise{SourceRegister: register, DestRegister: register, Len: uint32(n), Mask: mask, Xor: make([]byte, n)}}
+}
+
+// Compare compares a register with data, by an NFT_CMP operator.
+func Compare(op, from uint32, data ...byte) Expr {
+	return Expr{&expr.Cmp{Op: expr.CmpOp(op), Register: from, Data: data}}
+}
+
+// Is matches if a register begins with data.
+func Is(from uint32, data ...byte) Expr { return Compare(unix.NFT_CMP_EQ, from, data...) }
+
+// IsNot is the negation of Is.
+func IsNot(from uint32, data ...byte) Expr { return Compare(unix.NFT_CMP_NEQ, from, data...) }
+
+// InSet matches if a set contains the key that begins at a register.
+func InSet(set string, from uint32) Expr {
+	return Expr{&expr.Lookup{SetName: set, SourceRegister: from}}
+}
+
+// NotInSet is the negation of InSet.
+func NotInSet(set string, from uint32) Expr {
+	return Expr{&expr.Lookup{SetName: set, SourceRegister: from, Invert: true}}
+}
+
+// MetaIs matches metadata.
+func MetaIs(key uint32, data ...byte) Expr { return Seq(Meta(key, R0), Is(R0, data...)) }
+
+// MetaIsNot is the negation of MetaIs.
+func MetaIsNot(key uint32, data ...byte) Expr { return Seq(Meta(key, R0), IsNot(R0, data...)) }
+
+// EtherType matches the type field of the Ethernet header. In a tagged frame that is the type of the VLAN tag.
+func EtherType(kind uint16) Expr { return Seq(Link(12, 2, R0), Is(R0, U16(kind)...)) }
+
+// Proto matches the transport protocol.
+func Proto(proto byte) Expr { return MetaIs(unix.NFT_META_L4PROTO, proto) }
+
+// DestPort matches the destination port, which is at byte 2 in both UDP (RFC 768) and TCP (RFC 9293).
+func DestPort(port uint16) Expr { return Seq(Transport(2, 2, R0), Is(R0, U16(port)...)) }
+
+// Subnet compares the address at an offset of the network header with a prefix. op is NFT_CMP_EQ or NFT_CMP_NEQ.
+func Subnet(op, offset uint32, p netip.Prefix) Expr {
+	mask := net.CIDRMask(p.Bits(), p.Addr().BitLen())
+	return Seq(Network(offset, uint32(len(mask)), R0), Mask(R0, mask...), Compare(op, R0, p.Masked().Addr().AsSlice()...))
+}
+
+// From matches the source address.
+func From(p netip.Prefix) Expr { return Subnet(unix.NFT_CMP_EQ, IPOf(p.Addr()).Source, p) }
+
+// To matches the destination address.
+func To(p netip.Prefix) Expr { return Subnet(unix.NFT_CMP_EQ, IPOf(p.Addr()).Dest, p) }
+
+// OneIn matches one packet in n at random, and every packet if n is less than 2.
+func OneIn(n int) Expr {
+	if n < 2 {
+		return nil
+	}
+	return Seq(Expr{&expr.Numgen{Register: R0, Modulus: uint32(n), Type: unix.NFT_NG_RANDOM}}, Is(R0, Native32(0)...))
+}
+
+// Operations of Change. SetAdd keeps the timeout of an existing element; SetUpdate restarts it.
+const SetAdd, SetUpdate, SetDelete = 0, 1, 2
+
+// Change lets a packet change the element of a set whose key begins at R0. A timeout of 0 selects the set's default.
+func Change(op uint32, set string, timeout time.Duration) Expr {
+	return Expr{&expr.Dynset{Operation: op, SetName: set, SrcRegKey: R0, Timeout: timeout}}
+}
+
+// SetPriority sets the packet's priority. It can serve as a mark until the packet is queued.
+func SetPriority(to uint32) Expr {
+	return append(Constant(R0, Native32(to)...), &expr.Meta{Key: expr.MetaKeyPRIORITY, SourceRegister: true, Register: R0})
+}
+
+// Count counts packets in the rule itself.
+func Count() Expr { return Expr{&expr.Counter{}} }
+
+// CountIn counts packets in a named counter.
+func CountIn(counter string) Expr { return Expr{&expr.Objref{Type: objectCounter, Name: counter}} }
+
+// DNAT changes the destination. Port 0 keeps the destination port.
+func DNAT(to netip.AddrPort) Expr {
+	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(IPOf(to.Addr()).Family), RegAddrMin: R0}
+	load := Constant(R0, to.Addr().AsSlice()...)
+	if to.Port() != 0 {
+		nat.RegProtoMin = Reg(4)
+		load = Seq(load, Constant(Reg(4), U16(to.Port())...))
+	}
+	return append(load, nat)
+}
+
+// Masquerade changes the source to an address of the outgoing interface.
+func Masquerade() Expr { return Expr{&expr.Masq{}} }
+
+// NoTrack exempts a packet from connection tracking.
+func NoTrack() Expr { return Expr{&expr.Notrack{}} }
+
+// Accept ends the base chain. Other base chains may still drop the packet.
+func Accept() Expr { return Expr{&expr.Verdict{Kind: expr.VerdictAccept}} }
+
+// Drop discards the packet.
+func Drop() Expr { return Expr{&expr.Verdict{Kind: expr.VerdictDrop}} }
+
+// Return continues in the chain that jumped here.
+func Return() Expr { return Expr{&expr.Verdict{Kind: expr.VerdictReturn}} }
+
+// Goto continues in a chain and does not come back.
+func Goto(chain string) Expr { return Expr{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}} }
+
+// Jump continues in a chain and comes back unless that chain decides.
+func Jump(chain string) Expr { return Expr{&expr.Verdict{Kind: expr.VerdictJump, Chain: chain}} }
+
+// JumpBy jumps to the chain that a verdict map has for the key at R0, if there is one.
+func JumpBy(set string) Expr {
+	return Expr{&expr.Lookup{SetName: set, SourceRegister: R0, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true}}
+}
+
+// Equal reports whether rules that were read from the kernel are the wanted ones. It ignores the values of counters.
+func Equal(got []*nftables.Rule, want []Expr) bool {
+	return slices.EqualFunc(got, want, func(r *nftables.Rule, w Expr) bool { return slices.EqualFunc(r.Exprs, w, sameExpr) })
+}
+
+func sameExpr(got, want expr.Any) bool {
+	if _, counts := want.(*expr.Counter); counts {
+		_, ok := got.(*expr.Counter)
+		return ok
+	}
+	a, errA := expr.Marshal(unix.NFPROTO_IPV4, got)
+	b, errB := expr.Marshal(unix.NFPROTO_IPV4, want)
+	return errors.Join(errA, errB) == nil && bytes.Equal(a, b)
+}

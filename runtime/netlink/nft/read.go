@@ -1,0 +1,218 @@
+package nft
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	mnl "github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+// Tables lists the tables of a family.
+func (c *Conn) Tables(family Family) ([]*nftables.Table, error) {
+	tables, err := c.lib.ListTablesOfFamily(family)
+	if err != nil {
+		return nil, fmt.Errorf("list tables: %w", err)
+	}
+	return tables, nil
+}
+
+// Exists reports whether a table exists.
+func (c *Conn) Exists(t Table) (bool, error) {
+	tables, err := c.Tables(t.Family)
+	return slices.ContainsFunc(tables, func(found *nftables.Table) bool { return found.Name == t.Name }), err
+}
+
+// Chains lists the chains of all tables of a family.
+func (c *Conn) Chains(family Family) ([]*nftables.Chain, error) {
+	chains, err := c.lib.ListChainsOfTableFamily(family)
+	if err != nil {
+		return nil, fmt.Errorf("list chains: %w", err)
+	}
+	return chains, nil
+}
+
+// Rules lists the rules of a chain. A missing chain has none.
+func (c *Conn) Rules(t Table, chain string) ([]*nftables.Rule, error) {
+	rules, err := c.lib.GetRules(&nftables.Table{Name: t.Name, Family: t.Family}, &nftables.Chain{Name: chain})
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return nil, fmt.Errorf("list rules of %s %s: %w", t.Name, chain, err)
+	}
+	return rules, nil
+}
+
+// Addrs returns the addresses in the sets that AddAddrSets created. After an error it returns those that it could read.
+func (c *Conn) Addrs(t Table, name string) (addrs []netip.Addr, err error) {
+	for _, ip := range IPs {
+		list, failed := c.lib.GetSetElements(&nftables.Set{Table: &nftables.Table{Name: t.Name, Family: t.Family}, Name: name + ip.Suffix})
+		err = errors.Join(err, failed)
+		for _, e := range list {
+			if a, ok := netip.AddrFromSlice(e.Key); ok {
+				addrs = append(addrs, a)
+			}
+		}
+	}
+	return addrs, err
+}
+
+// ChainUses returns the use count of each chain of a table: its own rules, plus the rules and map elements that name it.
+func (c *Conn) ChainUses(t Table) (map[string]int, error) {
+	out := map[string]int{}
+	err := c.dump(t, unix.NFT_MSG_GETCHAIN, func(ad *mnl.AttributeDecoder) {
+		table, name, uses := "", "", 0
+		for ad.Next() {
+			switch ad.Type() {
+			case unix.NFTA_CHAIN_TABLE:
+				table = ad.String()
+			case unix.NFTA_CHAIN_NAME:
+				name = ad.String()
+			case unix.NFTA_CHAIN_USE:
+				uses = int(ad.Uint32())
+			}
+		}
+		if table == t.Name { // the kernel sends the chains of all tables of the family
+			out[name] = uses
+		}
+	})
+	return out, err
+}
+
+// Counter is the value of a named counter.
+type Counter struct{ Packets, Bytes uint64 }
+
+// Counters returns the named counters of a table.
+func Counters(ns *netns.NS, t Table) (map[string]Counter, error) {
+	c, err := Open(ns)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return c.counters(t)
+}
+
+func (c *Conn) counters(t Table) (map[string]Counter, error) {
+	out := map[string]Counter{}
+	err := c.dump(t, unix.NFT_MSG_GETOBJ, func(ad *mnl.AttributeDecoder) {
+		var name string
+		var count Counter
+		for ad.Next() {
+			switch ad.Type() {
+			case unix.NFTA_OBJ_NAME:
+				name = ad.String()
+			case unix.NFTA_OBJ_DATA:
+				ad.Nested(func(in *mnl.AttributeDecoder) error {
+					for in.Next() {
+						switch in.Type() {
+						case unix.NFTA_COUNTER_BYTES:
+							count.Bytes = in.Uint64()
+						case unix.NFTA_COUNTER_PACKETS:
+							count.Packets = in.Uint64()
+						}
+					}
+					return nil
+				})
+			}
+		}
+		out[name] = count
+	})
+	return out, err
+}
+
+func (c *Conn) sets(t Table) (names []string, err error) {
+	err = c.dump(t, unix.NFT_MSG_GETSET, func(ad *mnl.AttributeDecoder) {
+		for ad.Next() {
+			if ad.Type() == unix.NFTA_SET_NAME {
+				names = append(names, ad.String())
+			}
+		}
+	})
+	return names, err
+}
+
+// Contents lists the objects of a table, without its rules and elements.
+type Contents struct {
+	Exists   bool
+	Sets     []string
+	Counters map[string]Counter
+	Chains   map[string]int // see ChainUses
+}
+
+// Inspect returns the contents of a table. A missing table is not an error.
+func Inspect(ns *netns.NS, t Table) (seen Contents, err error) {
+	c, err := Open(ns)
+	if err != nil {
+		return seen, err
+	}
+	defer c.Close()
+	if seen.Exists, err = c.Exists(t); !seen.Exists {
+		return seen, err
+	}
+	if seen.Sets, err = c.sets(t); err != nil {
+		return seen, err
+	}
+	if seen.Counters, err = c.counters(t); err != nil {
+		return seen, err
+	}
+	seen.Chains, err = c.ChainUses(t)
+	return seen, err
+}
+
+// Intact reports whether the batch's table exists and has as many rules and sets as the batch adds.
+func Intact(ns *netns.NS, b *Batch) (bool, error) {
+	c, err := Open(ns)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	if exists, err := c.Exists(b.Table); !exists {
+		return false, err
+	}
+	sets, err := c.sets(b.Table)
+	if err != nil {
+		return false, err
+	}
+	rules := 0
+	err = c.dump(b.Table, unix.NFT_MSG_GETRULE, func(*mnl.AttributeDecoder) { rules++ })
+	return err == nil && rules == b.count(unix.NFT_MSG_NEWRULE) && len(sets) == b.count(unix.NFT_MSG_NEWSET), err
+}
+
+// Remove deletes a table if it exists. Otherwise it starts no transaction, which every listener would be notified of.
+func Remove(ns *netns.NS, t Table) error {
+	c, err := Open(ns)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if exists, err := c.Exists(t); !exists {
+		return err
+	}
+	b := t.Batch()
+	b.DelTable()
+	return c.Commit(b)
+}
+
+// dump calls take for each object of one kind in a table.
+func (c *Conn) dump(t Table, kind int, take func(*mnl.AttributeDecoder)) error {
+	got, err := c.sock.Execute(t.message(kind, mnl.Dump, nil))
+	if err != nil {
+		return fmt.Errorf("list the contents of table %s: %w", t.Name, err)
+	}
+	for _, m := range got {
+		if len(m.Data) < 4 {
+			continue
+		}
+		ad, err := mnl.NewAttributeDecoder(m.Data[4:])
+		if err != nil {
+			return err
+		}
+		ad.ByteOrder = binary.BigEndian
+		take(ad)
+	}
+	return nil
+}
