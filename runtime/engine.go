@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -55,8 +56,8 @@ func (c Container) Shimmed() bool {
 
 // Getenv is the last value that the container's environment gives to name.
 func (c Container) Getenv(name string) (string, bool) {
-	for i := len(c.Env) - 1; i >= 0; i-- {
-		if key, value, _ := strings.Cut(c.Env[i], "="); key == name {
+	for _, entry := range slices.Backward(c.Env) {
+		if key, value, _ := strings.Cut(entry, "="); key == name {
 			return value, true
 		}
 	}

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -185,4 +186,63 @@ func TestForwardRulesShare(t *testing.T) {
 			t.Fatal(left, " of all connections go nowhere")
 		}
 	})
+}
+
+// String is the rule as nft would show it, more or less, for logs and golden files.
+func (r Rule) String() string {
+	var parts []string
+	add := func(format string, a any) { parts = append(parts, fmt.Sprintf(format, a)) }
+	add("%s:", [...]string{"?", "postrouting", "forward", "foreign", "prerouting", "output", "foreign input", "input", "raw", "port"}[r.Place])
+	if r.In != "" {
+		add("iifname %q", r.In)
+	}
+	if r.NotIn != "" {
+		add("iifname != %q", r.NotIn)
+	}
+	if r.Out != "" {
+		add("oifname %q", r.Out)
+	}
+	if r.NotOut != "" {
+		add("oifname != %q", r.NotOut)
+	}
+	if r.Known {
+		parts = append(parts, "ct state established,related")
+	}
+	if r.FromHost {
+		parts = append(parts, "fib saddr type local")
+	}
+	for _, m := range []struct {
+		text string
+		p    netip.Prefix
+	}{{"saddr %v", r.Source}, {"saddr != %v", r.NotSource}, {"daddr %v", r.Destination}, {"daddr != %v", r.NotDest}} {
+		if m.p.IsValid() {
+			add(m.text, m.p)
+		}
+	}
+	parts = append(parts, r.Port.words()...)
+	if r.Reply != 0 {
+		parts = append(parts, [...]string{"", "tcp flags & (syn | ack) != syn", "icmp type != { echo-request, timestamp-request }", "icmpv6 type != echo-request", "igmp"}[r.Reply])
+	}
+	if r.Led {
+		parts = append(parts, "ct status dnat")
+	}
+	add("%s", [...]string{"?", "return", "masquerade", "accept", "drop", "dnat", "notrack", "meta l4proto . th dport vmap @ports"}[r.Verdict])
+	if r.Verdict == Lead {
+		add("to %v", r.To)
+	}
+	return strings.Join(parts, " ")
+}
+
+func (m PortMatch) words() []string {
+	var parts []string
+	if m.Local {
+		parts = append(parts, "fib daddr type local")
+	}
+	if m.Proto != "" {
+		parts = append(parts, fmt.Sprintf("%s dport %d", m.Proto, m.Port))
+	}
+	if m.OneIn > 1 {
+		parts = append(parts, fmt.Sprintf("numgen random mod %d 0", m.OneIn))
+	}
+	return parts
 }

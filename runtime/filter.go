@@ -40,14 +40,11 @@ func (f Filter) String() string {
 	if len(f.Sources) == 0 {
 		return noSources
 	}
-	var b strings.Builder
+	texts := make([]string, len(f.Sources))
 	for i, s := range f.Sources {
-		if i > 0 {
-			b.WriteString(sourcesSep)
-		}
-		b.WriteString(s.String())
+		texts[i] = s.String()
 	}
-	return b.String()
+	return strings.Join(texts, sourcesSep)
 }
 
 // ParseFilter reads what String wrote.

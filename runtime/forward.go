@@ -122,3 +122,9 @@ func (f Forwarding) rules() []Rule {
 	}
 	return out
 }
+
+// VirtualService is an address that nobody has: what a container connects to there is led to one of the targets.
+type VirtualService struct {
+	Address netip.Addr
+	Targets []netip.Addr
+}

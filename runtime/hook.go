@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -62,11 +63,8 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 	}
 	h := Hook{AutoRemove: st.Annotations[AnnotationAutoRemove] == "TRUE", Root: cfg.Root.Path, Bundle: st.Bundle}
 	c := Container{
-		ID: st.ID, Name: podName(name, cfg.Hostname), Running: st.PID > 0 && st.Status != "stopped", PID: st.PID, Hostname: cfg.Hostname, Env: cfg.Process.Env,
-		Labels: map[string]string{}, NetworkMode: "host",
-	}
-	if c.Name == "" {
-		c.Name = st.ID
+		ID: st.ID, Name: cmp.Or(podName(name, cfg.Hostname), st.ID), Running: st.PID > 0 && st.Status != "stopped", PID: st.PID,
+		Hostname: cfg.Hostname, Env: cfg.Process.Env, Labels: map[string]string{}, NetworkMode: "host",
 	}
 	maps.Copy(c.Labels, st.Annotations)
 	maps.Copy(c.Labels, labels)

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -61,9 +62,7 @@ func Gone(want []Attachment, seen State) []Attachment {
 // Plan lists the steps that make one namespace, seen as it is, what want says, on the bridge of that name. want's target
 // must be resolved. The namespace's multicast filter belongs to the common Ethernet: other segments have one subnet.
 func Plan(want Attachment, bridge string, seen Seen) []Step {
-	if want.MTU == 0 {
-		want.MTU = DefaultMTU
-	}
+	want.MTU = cmp.Or(want.MTU, DefaultMTU)
 	p := plan{ns: want.Target.ID, host: want.Target.HostPort(), inside: want.Name(), bridge: bridge, want: want, seen: seen}
 	if seen.Present && seen.Interface != "" {
 		p.inside = seen.Interface
@@ -251,9 +250,7 @@ func bridgeSteps(want, seen Bridge) []Step {
 		return nil
 	}
 	p := plan{}
-	if want.MTU == 0 {
-		want.MTU = DefaultMTU
-	}
+	want.MTU = cmp.Or(want.MTU, DefaultMTU)
 	if !seen.Present {
 		p.add(Step{Op: CreateBridge, Link: want.Name, MAC: want.MAC, MTU: want.MTU})
 		seen.MAC, seen.MTU, seen.Up = want.MAC, want.MTU, false

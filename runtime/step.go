@@ -3,6 +3,7 @@ package runtime
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -122,8 +123,8 @@ func (s Step) Undo() (Step, bool) {
 // Undo lists what takes the steps back, in order.
 func Undo(done []Step) []Step {
 	var undo []Step
-	for i := len(done) - 1; i >= 0; i-- {
-		if u, ok := done[i].Undo(); ok {
+	for _, s := range slices.Backward(done) {
+		if u, ok := s.Undo(); ok {
 			undo = append(undo, u)
 		}
 	}
@@ -139,9 +140,7 @@ func (s Step) String() string {
 			fmt.Fprintf(&b, " %s=%s", name, value)
 		}
 	}
-	if s.Peer != "" {
-		word("peer", s.Peer)
-	}
+	word("peer", s.Peer)
 	if !s.Namespace.IsZero() {
 		word("in", s.Namespace.String())
 	}

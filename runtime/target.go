@@ -112,10 +112,6 @@ func InnerOf(segment uint16) string {
 	return Inner + strconv.Itoa(int(segment))
 }
 
-// HostVeth is the name of the host-side end of a namespace's veth: "vethwepl" and the inode in base 36, seven digits, which
-// is one to one as long as inodes are 32 bits, as the kernel's are; 15 bytes, as long as an interface's name can be.
-func HostVeth(id Identity) string {
-	const span = 36 * 36 * 36 * 36 * 36 * 36 * 36
-	digits := strconv.FormatUint(id.Inode%span, 36)
-	return PortPrefix + strings.Repeat("0", 7-len(digits)) + digits
-}
+// HostVeth returns the name of the host's end of a namespace's veth: "vethwepl" and the inode as seven digits in base 36. The kernel's
+// inodes have 32 bits, so the name is unique. Its 15 bytes are the limit for an interface name.
+func HostVeth(id Identity) string { return PortPrefix + digits(id.Inode, 7) }

@@ -57,30 +57,17 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	a.Service, a.Segment = h.service.IsValid(), h.segment
 	a.Target.ID = inside.ID
 	unguarded, restore := h.GuardAttached(a, seen) // first, so that not one frame passes before
-	warnings, err := h.apply(ctx, a, seen, inside)
+	a.Addresses = runtime.Add(seen.Addresses, a.Addresses)
+	warnings, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, tolerance(a))
 	if err != nil {
 		restore()
 		return warnings, err
 	}
-	if warnings = append(unguarded, warnings...); len(fresh) == 0 {
-		return warnings, nil
-	}
-	routes, err := h.space.routes()
-	if err != nil {
-		h.log.Warn("cannot tell whether addresses overlap with routes", "err", err)
-	}
-	return append(warnings, runtime.Overlaps(fresh, routes, h.cfg.Bridge)...), nil
-}
-
-// apply makes the namespace have what a wants beside what it has.
-func (h *Host) apply(ctx context.Context, a runtime.Attachment, seen runtime.Seen, inside *space) ([]string, error) {
-	a.Target.ID = inside.ID
-	a.Addresses = runtime.Add(seen.Addresses, a.Addresses)
-	return h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, h.tolerance(a))
+	return slices.Concat(unguarded, warnings, h.overlaps(fresh)), nil
 }
 
 // tolerance turns it into a warning that IPv6 addresses cannot be had beside IPv4 ones.
-func (h *Host) tolerance(a runtime.Attachment) func(runtime.Step, error) string {
+func tolerance(a runtime.Attachment) func(runtime.Step, error) string {
 	return func(s runtime.Step, err error) string {
 		if s.Op != runtime.AddAddress || is4(s.Prefix) || !slices.ContainsFunc(a.Addresses, is4) {
 			return ""

@@ -94,14 +94,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 			h.log.Debug("an address was not announced", "address", p, "err", err)
 		}
 	}
-	if len(fresh) == 0 {
-		return warnings, nil
-	}
-	routes, err := h.space.routes()
-	if err != nil {
-		h.log.Warn("cannot tell whether addresses overlap with routes", "err", err)
-	}
-	return append(warnings, runtime.Overlaps(fresh, routes, h.cfg.Bridge)...), nil
+	return append(warnings, h.overlaps(fresh)...), nil
 }
 
 // isBridge tells what kind of a device this is.

@@ -1,6 +1,8 @@
 package netlink
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -119,4 +121,14 @@ func elements(t *testing.T, h *Host, table, set string) int {
 	list, err := library(t, h.space.NS).GetSetElements(&nftables.Set{Table: &nftables.Table{Name: table, Family: nft.FamilyBridge}, Name: set})
 	must(t, err)
 	return len(list)
+}
+
+// Inspect shows what is in the target's namespace and on its host side. A namespace without an interface of ours is no
+// error: Present is false. One that has gone is ErrNoTarget.
+func (h *Host) Inspect(t runtime.Target) (runtime.Seen, error) {
+	seen, err := h.inspect(t)
+	if err != nil && !errors.Is(err, ErrForeign) {
+		return seen, fmt.Errorf("inspect %s: %w", t, err)
+	}
+	return seen, nil
 }

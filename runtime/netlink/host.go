@@ -1,6 +1,7 @@
 package netlink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,15 +75,9 @@ type Host struct {
 
 // Open opens the host's namespace. It changes nothing. log may be nil.
 func Open(cfg Config, log *slog.Logger) (*Host, error) {
-	if cfg.Bridge == "" {
-		cfg.Bridge = "weave"
-	}
-	if cfg.MTU == 0 {
-		cfg.MTU = runtime.DefaultMTU
-	}
-	if cfg.Namespace == "" {
-		cfg.Namespace = "/proc/self/ns/net"
-	}
+	cfg.Bridge = cmp.Or(cfg.Bridge, "weave")
+	cfg.MTU = cmp.Or(cfg.MTU, runtime.DefaultMTU)
+	cfg.Namespace = cmp.Or(cfg.Namespace, "/proc/self/ns/net")
 	if cfg.MAC != nil && len(cfg.MAC) != 6 {
 		return nil, fmt.Errorf("open host: mac %v has not six bytes", cfg.MAC)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	vnl "github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
@@ -44,7 +45,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	} else if !seen.Present {
 		return nil, fmt.Errorf("there is no interface %s", a.Name())
 	}
-	warnings, err := h.perform(ctx, runtime.Plan(a, "", seen), h.space, h.tolerance(a))
+	warnings, err := h.perform(ctx, runtime.Plan(a, "", seen), h.space, tolerance(a))
 	if err == nil && len(a.Addresses) > 0 {
 		h.fitSuperFrames(h.space, a.Name(), a.MTU)
 		for _, g := range gateways {
@@ -63,11 +64,8 @@ func (s *space) defaultRoute(name string, gateway netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	all := &vnl.Route{Dst: netns.Everything(false), Table: unix.RT_TABLE_MAIN}
-	family := vnl.FAMILY_V4
-	if gateway.Is6() {
-		all.Dst, family = netns.Everything(true), vnl.FAMILY_V6
-	}
+	all := &vnl.Route{Dst: netns.Everything(gateway.Is6()), Table: unix.RT_TABLE_MAIN}
+	family := nl.GetIPFamily(gateway.AsSlice())
 	have, err := netns.Retry(func() ([]vnl.Route, error) {
 		return s.RouteListFiltered(family, all, vnl.RT_FILTER_DST|vnl.RT_FILTER_TABLE)
 	})

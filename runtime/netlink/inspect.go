@@ -14,16 +14,6 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Inspect shows what is in the target's namespace and on its host side. A namespace without an interface of ours is no
-// error: Present is false. One that has gone is ErrNoTarget.
-func (h *Host) Inspect(t runtime.Target) (runtime.Seen, error) {
-	seen, err := h.inspect(t)
-	if err != nil && !errors.Is(err, ErrForeign) {
-		return seen, fmt.Errorf("inspect %s: %w", t, err)
-	}
-	return seen, nil
-}
-
 // Lives reports whether an attached namespace is still there: its host-side interface goes with it.
 func (h *Host) Lives(t runtime.Target) bool {
 	if h.space.HasLink(t.HostPort()) {

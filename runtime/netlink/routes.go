@@ -17,24 +17,14 @@ import (
 // Overlapping returns a route of this process's network namespace that leads into the prefix; false if there is none, see
 // runtime.Overlap. Routes by interfaces whose names begin with ours do not count. It needs no privileges.
 func Overlapping(p netip.Prefix, ours string) (runtime.Route, bool, error) {
-	h, err := vnl.NewHandle(unix.NETLINK_ROUTE)
-	if err != nil {
-		return runtime.Route{}, false, fmt.Errorf("list the host's routes: %w", err)
-	}
-	defer h.Close()
-	routes, err := routesOf(h)
+	routes, err := ownRoutes()
 	r, found := runtime.Overlap(p, routes, func(device string) bool { return strings.HasPrefix(device, ours) })
 	return r, found, err
 }
 
 // RoutesInto lists where the routes of this process's network namespace lead that are about a part of the prefix, see Overlapping.
 func RoutesInto(p netip.Prefix) ([]netip.Prefix, error) {
-	h, err := vnl.NewHandle(unix.NETLINK_ROUTE)
-	if err != nil {
-		return nil, fmt.Errorf("list the host's routes: %w", err)
-	}
-	defer h.Close()
-	routes, err := routesOf(h)
+	routes, err := ownRoutes()
 	var out []netip.Prefix
 	for {
 		r, found := runtime.Overlap(p, routes, func(string) bool { return false })
@@ -44,6 +34,28 @@ func RoutesInto(p netip.Prefix) ([]netip.Prefix, error) {
 		out = append(out, r.Prefix)
 		routes = slices.DeleteFunc(routes, func(o runtime.Route) bool { return o == r })
 	}
+}
+
+// ownRoutes lists the routes of the calling thread's namespace.
+func ownRoutes() ([]runtime.Route, error) {
+	h, err := vnl.NewHandle(unix.NETLINK_ROUTE)
+	if err != nil {
+		return nil, fmt.Errorf("list the host's routes: %w", err)
+	}
+	defer h.Close()
+	return routesOf(h)
+}
+
+// overlaps returns a warning for each address whose subnet the host also reaches by another interface.
+func (h *Host) overlaps(addresses []netip.Prefix) []string {
+	if len(addresses) == 0 {
+		return nil
+	}
+	routes, err := h.space.routes()
+	if err != nil {
+		h.log.Warn("cannot tell whether addresses overlap with routes", "err", err)
+	}
+	return runtime.Overlaps(addresses, routes, h.cfg.Bridge)
 }
 
 // asideTOS is DSCP 7, which is in the pool for experiments (RFC 2474, section 6).

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/node/datapath"
@@ -181,7 +182,7 @@ func (l *SessionLoop) apply(p *peerState) {
 }
 
 // set makes one of a peer's paths go a certain way.
-func (l *SessionLoop) set(p *peerState, slot pathSlot, w peer.Candidate) {
+func (l *SessionLoop) set(p *peerState, slot *atomic.Pointer[datapath.Path], w peer.Candidate) {
 	next := (*datapath.Path)(nil)
 	if !w.IsZero() {
 		next = l.pathOf(p, w)
@@ -198,12 +199,6 @@ func (l *SessionLoop) set(p *peerState, slot pathSlot, w peer.Candidate) {
 		}
 		slot.Store(next)
 	}
-}
-
-// pathSlot is an atomic pointer to a path.
-type pathSlot interface {
-	Load() *datapath.Path
-	Store(*datapath.Path)
 }
 
 // pathOf is the path that goes a certain way, that in use if it does; nil if it

@@ -17,7 +17,7 @@ import (
 // fastTick tells the kernel path's core what is known of each peer, and lets time pass for it.
 func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	f := l.Fast
-	if f == nil || f.Core == nil {
+	if !f.active() {
 		return
 	}
 	l.fastHear(now)
@@ -150,7 +150,7 @@ func (l *SessionLoop) fastEndpoint(p *peerState) netip.AddrPort {
 // fastKeys hands the keys of new sessions to the kernel, before anybody is told that they are there, and takes the old ones
 // from it.
 func (l *SessionLoop) fastKeys(eff session.Effects, now time.Time) {
-	if l.Fast == nil || l.Fast.Core == nil || len(eff.Install)+len(eff.Retire) == 0 {
+	if !l.Fast.active() || len(eff.Install)+len(eff.Retire) == 0 {
 		return
 	}
 	for _, r := range eff.Retire {
@@ -210,7 +210,7 @@ func (l *SessionLoop) fastHear(now time.Time) {
 // fastReported takes in what a peer says of the kernel path.
 func (l *SessionLoop) fastReported(p *peerState, plain []byte, carried bool, now time.Time) {
 	f := l.Fast
-	if p == nil || f == nil || f.Core == nil {
+	if p == nil || !f.active() {
 		return
 	}
 	r, ok := wire.ParseFastReport(plain, f.key(p), p.Name, f.Self)
@@ -225,7 +225,7 @@ func (l *SessionLoop) fastReported(p *peerState, plain []byte, carried bool, now
 
 // fastReady tells when something was done for the kernel path.
 func (l *SessionLoop) fastReady() <-chan struct{} {
-	if l.Fast == nil || l.Fast.Core == nil {
+	if !l.Fast.active() {
 		return nil
 	}
 	return l.Fast.queue.ready
@@ -250,7 +250,7 @@ func (l *SessionLoop) sendReport(s peer.FastSend) {
 
 // fastAdd puts a peer that has just become known, or known again, into the set that it is in.
 func (l *SessionLoop) fastAdd(p *peerState) {
-	if f := l.Fast; f != nil && f.Core != nil {
+	if f := l.Fast; f.active() {
 		on, _ := f.state(p.Name)
 		f.queue.settle() // or it would be flooded to by us before the kernel has ceased to, after it was known before
 		f.take(p, f.Core.At(p.Name), on)
@@ -260,7 +260,7 @@ func (l *SessionLoop) fastAdd(p *peerState) {
 
 // fastRemove tells that a peer is not known any more.
 func (l *SessionLoop) fastRemove(p *peerState, now time.Time) {
-	if f := l.Fast; f != nil && f.Core != nil {
+	if f := l.Fast; f.active() {
 		f.perform(l, f.Core.Step(now, peer.FastGone{Name: p.Name}))
 	}
 }

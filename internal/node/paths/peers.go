@@ -2,6 +2,7 @@ package paths
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -25,56 +26,6 @@ const (
 	// askCandidates is how seldom the mesh is asked where a distant peer may be.
 	askCandidates = 5 * time.Second
 )
-
-// desired is what the mesh wants of the data plane. It is immutable.
-type desired struct {
-	peers  []*neighbour // what is as it was in the desired state before is the same object
-	sparse bool
-	view   *peer.View // knows where distant peers may be; nil: nobody is distant
-}
-
-// same tells that the session loop would find nothing to do: views aside, which
-// it asks when it needs them.
-func (w *desired) same(o *desired) bool {
-	return w.sparse == o.sparse && slices.EqualFunc(w.peers, o.peers, func(a, b *neighbour) bool { return a == b || a.same(b) })
-}
-
-// add appends a peer. Views come every few seconds, and most say of most peers what the one before said.
-func (w *desired) add(n *neighbour, before *desired) {
-	if i := len(w.peers); before != nil && i < len(before.peers) && before.peers[i].same(n) {
-		w.peers = append(w.peers, before.peers[i])
-		return
-	}
-	kept := *n
-	w.peers = append(w.peers, &kept)
-}
-
-func (n *neighbour) same(o *neighbour) bool {
-	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast && n.segments == o.segments && n.light == o.light && n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
-		n.clear == o.clear && n.conn == o.conn && n.dialled == o.dialled && n.distant == o.distant && n.via == o.via &&
-		slices.Equal(n.secrets, o.secrets) && slices.Equal(n.candidates, o.candidates)
-}
-
-// neighbour is a peer as the mesh describes it to the session loop.
-type neighbour struct {
-	name       peer.Name
-	uid        uint64
-	key        session.PublicKey
-	aes        bool
-	segments   bool             // both ends know them
-	light      bool             // both ends know light messages
-	fast       bool             // both ends have the kernel path
-	esp        peer.Capability  // and can encrypt it: of CapESP4 and CapESP6 those that both have
-	tunnel     peer.TunnelKey   // of its kernel's WireGuard; zero: none
-	mtu        int              // the largest packet that its containers take, bytes; 0: it does not tell
-	secrets    []peer.SecretID  // it accepts
-	clear      bool             // data need not be sealed
-	conn       uint64           // the control connection with it; 0: none
-	dialled    string           // where this host dialled it; "": the peer did
-	distant    bool             // in a sparse network, without a connection: a session when needed
-	via        peer.Name        // the neighbour on the route to it, which may be itself; zero: no route
-	candidates []netip.AddrPort // of a distant one they are asked for when needed
-}
 
 // peerState is what the session loop remembers of a peer.
 type peerState struct {
@@ -166,11 +117,8 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		if !seen[key] && p.gone.IsZero() {
 			p.gone, p.desired.conn = now, 0
 		}
-		if w.view != nil && slices.Contains(w.view.Expelled, key) {
-			l.remove(p, now)
-			continue
-		}
-		if w.view != nil && w.view.CloneOf != "" { // our messages would be taken for the original's
+		// The messages of a cloned host would be mistaken for the original's.
+		if w.view != nil && (slices.Contains(w.view.Expelled, key) || w.view.CloneOf != "") {
 			l.remove(p, now)
 		}
 	}
@@ -295,11 +243,7 @@ func (l *SessionLoop) remove(p *peerState, now time.Time) {
 	if b.names[p.Name] == p.Remote {
 		delete(b.names, p.Name)
 	}
-	for index, e := range b.keys {
-		if e.From == p.Remote {
-			delete(b.keys, index)
-		}
-	}
+	maps.DeleteFunc(b.keys, func(_ uint32, e datapath.KeyEntry) bool { return e.From == p.Remote })
 	for _, q := range b.peers {
 		q.Hop.CompareAndSwap(p.Remote, nil)
 	}
@@ -315,7 +259,7 @@ func (l *SessionLoop) joinSegments(p *peerState, known bool) {
 		return
 	}
 	on := false
-	if f := l.Fast; f != nil && f.Core != nil {
+	if f := l.Fast; f.active() {
 		f.queue.settle() // moves that are under way look at what is new now
 		if on, _ = f.state(p.Name); on {
 			f.complain(f.share(p, f.Core.At(p.Name), true))

@@ -180,7 +180,7 @@ func (l *SessionLoop) now() time.Time {
 // peer brings the next one.
 func (l *SessionLoop) pace(now time.Time) time.Duration {
 	pace := peer.PaceIdle
-	if l.Fast != nil && l.Fast.Core != nil {
+	if l.Fast.active() {
 		pace = l.Fast.Core.Pace(now)
 	}
 	for _, p := range l.Book.peers {
@@ -233,7 +233,10 @@ func (l *SessionLoop) tick(ctx context.Context, now time.Time) {
 // publish shows the data plane the peers and keys of this moment.
 func (l *SessionLoop) publish() {
 	b := &l.Book
-	t := &datapath.Table{Remotes: datapath.NewRemotes(b.ports, func(p *peerState) *datapath.Remote { return p.Remote }), Keys: maps.Clone(b.keys), Names: maps.Clone(b.names), Sparse: b.sparse, Reserve: b.reserve}
+	t := &datapath.Table{
+		Remotes: datapath.NewRemotes(b.ports, func(p *peerState) *datapath.Remote { return p.Remote }),
+		Keys:    maps.Clone(b.keys), Names: maps.Clone(b.names), Sparse: b.sparse, Reserve: b.reserve,
+	}
 	t.Linked = append(make([]*datapath.Remote, 0, peer.Ample(len(b.linked))), b.linked...)
 	l.DP.Table.Store(t)
 }
@@ -329,3 +332,20 @@ func (l *SessionLoop) send(s session.Send) {
 
 // Sealed tells that a list has passwords, and lets nobody in without.
 func Sealed(list []peer.Secret) bool { return len(list) > 0 && !slices.Contains(list, peer.NoPassword) }
+
+// probesPerSecond bounds the answers to hosts that check this one, all together.
+const probesPerSecond = 100
+
+// answerProbe tells somebody who checks this host that a datagram has arrived.
+func (l *SessionLoop) answerProbe(d datapath.Datagram) {
+	if l.probes == nil {
+		l.probes = rate.NewLimiter(probesPerSecond, probesPerSecond)
+	}
+	if !l.probes.Allow() {
+		l.DP.Counters.Handshakes[session.DropRateLimited].Add(1)
+		return
+	}
+	if answer, ok := wire.AppendProbeAnswer(nil, d.Bytes, d.From); ok {
+		l.Out.Raw(d.From, answer)
+	}
+}

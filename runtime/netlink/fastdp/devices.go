@@ -123,13 +123,13 @@ func (d *Devices) openTunnel(spec vxlanSpec) (*tunnel, error) {
 		return nil, err
 	}
 	if err := d.ns.Do(func() (err error) {
-		if t.heartbeats, err = packetSocket(link.Attrs().Index, HeartbeatType, 0); err != nil {
+		if t.heartbeats, err = packetSocket(link.Attrs().Index, HeartbeatType, false); err != nil {
 			return err
 		}
 		if t.raw, err = t.heartbeats.SyscallConn(); err != nil {
 			return err
 		}
-		t.entry, err = packetSocket(link.Attrs().Index, 0, 1)
+		t.entry, err = packetSocket(link.Attrs().Index, 0, true)
 		return err
 	}); err != nil {
 		t.close()

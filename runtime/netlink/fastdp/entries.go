@@ -106,8 +106,7 @@ func (p *Path) Learn(mac [6]byte, to netip.Addr) error {
 func (p *Path) Forget(to netip.Addr) error {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
-	forget := func(s *Path) error { return s.forget(to) }
-	return errors.Join(p.forget(to), p.each(forget))
+	return errors.Join(p.forget(to), p.each(func(s *Path) error { return s.forget(to) }))
 }
 
 func (p *Path) forget(to netip.Addr) error {

@@ -170,14 +170,9 @@ func (p *Path) Put(by Tunnel, packet []byte) error {
 	if t == nil {
 		return unix.ENODEV
 	}
-	return put(t.entry, packet)
-}
-
-// put writes a frame. A device that was down since the last has left an error in the socket.
-func put(s *os.File, frame []byte) error {
-	_, err := s.Write(frame)
-	if errors.Is(err, unix.ENETDOWN) {
-		_, err = s.Write(frame)
+	_, err := t.entry.Write(packet)
+	if errors.Is(err, unix.ENETDOWN) { // left in the socket if the device was down since the last write
+		_, err = t.entry.Write(packet)
 	}
 	return err
 }

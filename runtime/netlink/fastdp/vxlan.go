@@ -99,9 +99,9 @@ func broadcastPort(on bool) []netns.PortFlag {
 
 // packetSocket makes a socket on an interface of the thread's namespace that gets frames of one type, or none for type 0.
 // With vnet what is written to it begins with a virtio-net header.
-func packetSocket(index int, ethertype uint16, vnet int) (*os.File, error) {
+func packetSocket(index int, ethertype uint16, vnet bool) (*os.File, error) {
 	kind := unix.SOCK_RAW | unix.SOCK_CLOEXEC
-	if vnet != 0 {
+	if vnet {
 		kind |= unix.SOCK_NONBLOCK
 	}
 	fd, err := unix.Socket(unix.AF_PACKET, kind, 0)
@@ -109,16 +109,15 @@ func packetSocket(index int, ethertype uint16, vnet int) (*os.File, error) {
 		return nil, err
 	}
 	s := os.NewFile(uintptr(fd), "packet") // Go's poller is woken by all that comes, unless the socket is a blocking one
-	if vnet == 0 {
+	if !vnet {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, heartbeatsBuffer) // with less, few peers fit
 	} else {
-		if err := unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1); err != nil {
-			_ = s.Close()
-			return nil, err
-		}
+		err = unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1)
 	}
-	to := &unix.SockaddrLinklayer{Ifindex: index, Protocol: ethertype>>8 | ethertype<<8}
-	if err := unix.Bind(fd, to); err != nil {
+	if err == nil {
+		err = unix.Bind(fd, &unix.SockaddrLinklayer{Ifindex: index, Protocol: ethertype>>8 | ethertype<<8})
+	}
+	if err != nil {
 		_ = s.Close()
 		return nil, err
 	}

@@ -29,7 +29,7 @@ type served struct {
 	at    netip.AddrPort
 }
 
-func (s served) family() *family { return memberID{addr: s.at.Addr()}.family() }
+func (s served) family() *family { return familyOf(s.at.Addr()) }
 
 // element says what follows for a packet that the host has led there.
 func (s served) element(allowed bool) nft.Element {

@@ -68,16 +68,12 @@ var families = []*family{
 	{nft.IPv6, unix.ETH_P_IPV6, unix.IPPROTO_ICMPV6, 128, 129, 40, 6},
 }
 
-// index is its place in families.
-func (f *family) index() int {
-	if f.Size == 4 {
-		return 0
+func familyOf(a netip.Addr) *family {
+	if a.Is4() {
+		return families[0]
 	}
-	return 1
+	return families[1]
 }
-
-// is tells whether an address is of the family.
-func (f *family) is(a netip.Addr) bool { return a.Is4() == (f.Size == 4) }
 
 // Registers of a flow's key, or of that of a packet's fragments.
 func (f *family) keySource() uint32 { return nft.R0 }
@@ -214,7 +210,7 @@ const fewNets = 4
 func (f *family) intervals(nets []netip.Prefix) []nft.Element {
 	var own []netip.Prefix
 	for _, n := range nets {
-		if f.is(n.Addr()) {
+		if familyOf(n.Addr()) == f {
 			own = append(own, n)
 		}
 	}

@@ -19,6 +19,14 @@ type way struct {
 	back bool
 }
 
+// portAt returns the offset of the port that rules are about. In a reply it is the source port.
+func (w way) portAt() uint32 {
+	if w.back {
+		return 0
+	}
+	return 2
+}
+
 func (w way) chain() string {
 	if w.back {
 		return w.set("again")
@@ -67,11 +75,7 @@ func (p *program) leaves(w way, chain string, list []runtime.PolicyLeaf) {
 	if len(byPort) == 0 {
 		return
 	}
-	at := uint32(2)
-	if w.back {
-		at = 0
-	}
-	p.rule(chain, nft.L4Proto(nft.R0), nft.Transport(at, 2, nft.Reg(1)), nft.JumpBy(p.portMap(w, byPort)))
+	p.rule(chain, nft.L4Proto(nft.R0), nft.Transport(w.portAt(), 2, nft.Reg(1)), nft.JumpBy(p.portMap(w, byPort)))
 }
 
 // portMap is a map of protocol and ports to chains.
@@ -189,7 +193,7 @@ func (p *program) side(w way, side int, dest bool) []nft.Expr {
 		number := nft.Constant(nft.R0, binary.BigEndian.AppendUint32(nil, p.numbers[side])...)
 		out = append(out, nft.Seq(number, nft.Network(at, f.Size, nft.Reg(1)), nft.InSet(memberSet(f), nft.R0)))
 	}
-	list := p.nets[f.index()][side]
+	list := p.nets[f][side]
 	if len(list) > fewNets {
 		return append(out, nft.Seq(nft.Network(at, f.Size, nft.R0), nft.InSet(p.netSet(f, side), nft.R0)))
 	}
@@ -207,10 +211,10 @@ func (p *program) side(w way, side int, dest bool) []nft.Expr {
 // netSets makes sets of the subnets of sides that have several. A side that has others has another number.
 func (p *program) netSets() {
 	for _, f := range families {
-		p.nets[f.index()] = make([][]nft.Element, len(p.sides))
+		p.nets[f] = make([][]nft.Element, len(p.sides))
 		for side := range p.sides {
 			list := f.intervals(p.sides[side].Nets)
-			if p.nets[f.index()][side] = list; len(list) > fewNets {
+			if p.nets[f][side] = list; len(list) > fewNets {
 				name := p.netSet(f, side)
 				p.constants[name] = constantSet{nft.Set{Name: name, KeyType: f.Type, KeyLen: f.Size, Flags: unix.NFT_SET_INTERVAL}, list}
 			}
@@ -235,10 +239,6 @@ func (w way) services(r *runtime.PolicyRule, in *runtime.PolicyLeaf) []nft.Expr 
 	if len(r.Protos) == 0 {
 		return []nft.Expr{nil}
 	}
-	at := uint32(2)
-	if w.back {
-		at = 0
-	}
 	protos := r.Protos
 	if in != nil {
 		protos = []uint8{in.Proto}
@@ -255,7 +255,7 @@ func (w way) services(r *runtime.PolicyRule, in *runtime.PolicyLeaf) []nft.Expr 
 		}
 		for _, ports := range r.Ports {
 			first, last := nft.U16(ports.First), nft.U16(ports.Last)
-			load := nft.Transport(at, 2, w.spare())
+			load := nft.Transport(w.portAt(), 2, w.spare())
 			switch {
 			case in != nil && (ports.Last < in.Ports.First || in.Ports.Last < ports.First):
 			case ports.First == ports.Last:
@@ -278,12 +278,7 @@ type memberID struct {
 	addr netip.Addr
 }
 
-func (m memberID) family() *family {
-	if m.addr.Is4() {
-		return families[0]
-	}
-	return families[1]
-}
+func (m memberID) family() *family { return familyOf(m.addr) }
 
 func (m memberID) element() nft.Element {
 	return nft.Element{Key: append(binary.BigEndian.AppendUint32(nil, m.side), m.addr.AsSlice()...)}

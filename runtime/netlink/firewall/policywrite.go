@@ -57,7 +57,7 @@ type program struct {
 	fresh     map[string]*nft.Batch // by name
 	made      map[string]bool
 	constants map[string]constantSet
-	nets      [2][][]nft.Element // intervals of each side, by family
+	nets      map[*family][][]nft.Element // intervals of each side, by family
 }
 
 // policyHooks are the chains that frames come by.
@@ -70,7 +70,7 @@ func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *prog
 		podTable: t.podTable, limit: t.fw.flowLimit, before: before,
 		bridge: t.fw.bridge, mac: t.fw.bridgeMAC(), byName: t.byName,
 		after: &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}},
-		fresh: map[string]*nft.Batch{}, made: map[string]bool{}, constants: map[string]constantSet{},
+		fresh: map[string]*nft.Batch{}, made: map[string]bool{}, constants: map[string]constantSet{}, nets: map[*family][][]nft.Element{},
 	}
 	p.number(&t.sides)
 	p.netSets()
@@ -230,31 +230,26 @@ func (p *program) difference() {
 	forgetFast(p.Batch)
 }
 
-// memberDifference writes who came and went.
+// memberDifference deletes the members that have left and adds the new ones.
 func (p *program) memberDifference() {
-	lists := map[string][]nft.Element{}
-	note := func(kind string, w *written, m memberID) {
-		if m.side == w.about {
-			lists[kind+" itself"+m.family().Suffix] = append(lists[kind+" itself"+m.family().Suffix], m.itself())
+	apply := func(write func(string, ...nft.Element), from, except *written) {
+		lists := map[string][]nft.Element{}
+		for m := range from.members {
+			if _, both := except.members[m]; both {
+				continue
+			}
+			members, selves := memberSet(m.family()), m.family().set("selves")
+			lists[members] = append(lists[members], m.element())
+			if m.side == from.about {
+				lists[selves] = append(lists[selves], m.itself())
+			}
 		}
-		lists[kind+m.family().Suffix] = append(lists[kind+m.family().Suffix], m.element())
-	}
-	for m := range p.after.members {
-		if _, there := p.before.members[m]; !there {
-			note("new", p.after, m)
+		for set, list := range lists {
+			write(set, list...)
 		}
 	}
-	for m := range p.before.members {
-		if _, stays := p.after.members[m]; !stays {
-			note("gone", p.before, m)
-		}
-	}
-	for _, f := range families {
-		p.DelElements(memberSet(f), lists["gone"+f.Suffix]...)
-		p.AddElements(memberSet(f), lists["new"+f.Suffix]...)
-		p.DelElements(f.set("selves"), lists["gone itself"+f.Suffix]...)
-		p.AddElements(f.set("selves"), lists["new itself"+f.Suffix]...)
-	}
+	apply(p.DelElements, p.before, p.after)
+	apply(p.AddElements, p.after, p.before)
 }
 
 // removals takes away what is not needed any more. What names something goes before it.

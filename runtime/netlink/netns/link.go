@@ -64,8 +64,8 @@ func IsUp(a *vnl.LinkAttrs) bool { return a.Flags&net.FlagUp != 0 }
 
 // IsGone reports that an interface is not there.
 func IsGone(err error) bool {
-	var missing vnl.LinkNotFoundError
-	return errors.As(err, &missing) || errors.Is(err, unix.ENODEV)
+	_, missing := errors.AsType[vnl.LinkNotFoundError](err)
+	return missing || errors.Is(err, unix.ENODEV)
 }
 
 // Retry repeats a dump that changes of the kernel's tables interrupted.
