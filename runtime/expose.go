@@ -36,7 +36,7 @@ const (
 	// Raw decides what is tracked, in a chain of ours before all others.
 	Raw
 	// OfPort is the chain of one forwarded port, see PortChain.
-	OfPort
+	PerPort
 )
 
 // Verdict is what a Rule does.
@@ -47,11 +47,11 @@ const (
 	Return Verdict = iota + 1
 	Masquerade
 	Accept
-	DropIt
+	Drop
 	// Lead is nftables' dnat: packets go to the rule's To.
-	Lead
+	DNAT
 	// Untracked is nftables' notrack.
-	Untracked
+	NoTrack
 	// ByPort jumps to the PortChain of the packet's protocol and destination port, if there is one.
 	ByPort
 )
@@ -62,13 +62,13 @@ type Rule struct {
 	Label                string // tells it from others of its place; what it is for, in a few words
 	In, Out              string // interfaces
 	NotIn, NotOut        string
-	Known                bool // only what belongs to a connection that exists, or is related to one
+	Established          bool // only what belongs to a connection that exists, or is related to one
 	FromHost             bool // only what has an address of the host's
 	Source, NotSource    netip.Prefix
 	Destination, NotDest netip.Prefix // one of these at most, as of the former two
 	Port                 PortMatch
 	Reply                Reply
-	Led                  bool           // only what a Lead rule has led
+	DNATed               bool           // only what a Lead rule has led
 	To                   netip.AddrPort // of Lead
 	Verdict              Verdict
 }
@@ -99,8 +99,8 @@ var multicast6 = netip.MustParsePrefix("ff00::/8")
 func ExposeRules(bridge string, exposed []Exposure) []Rule {
 	rules := []Rule{
 		{Place: Forward, Label: "within", In: bridge, Out: bridge, Verdict: Accept},
-		{Place: Forward, Label: "answers from " + DockerBridge, In: DockerBridge, Out: bridge, Known: true, Verdict: Accept},
-		{Place: Forward, Label: "not from " + DockerBridge, In: DockerBridge, Out: bridge, Verdict: DropIt},
+		{Place: Forward, Label: "answers from " + DockerBridge, In: DockerBridge, Out: bridge, Established: true, Verdict: Accept},
+		{Place: Forward, Label: "not from " + DockerBridge, In: DockerBridge, Out: bridge, Verdict: Drop},
 		{Place: Foreign, Label: "within", In: bridge, Out: bridge, Verdict: Accept},
 	}
 	for _, proto := range []string{"udp", "tcp"} {

@@ -205,7 +205,7 @@ func (r Rule) String() string {
 	if r.NotOut != "" {
 		add("oifname != %q", r.NotOut)
 	}
-	if r.Known {
+	if r.Established {
 		parts = append(parts, "ct state established,related")
 	}
 	if r.FromHost {
@@ -223,11 +223,11 @@ func (r Rule) String() string {
 	if r.Reply != 0 {
 		parts = append(parts, [...]string{"", "tcp flags & (syn | ack) != syn", "icmp type != { echo-request, timestamp-request }", "icmpv6 type != echo-request", "igmp"}[r.Reply])
 	}
-	if r.Led {
+	if r.DNATed {
 		parts = append(parts, "ct status dnat")
 	}
 	add("%s", [...]string{"?", "return", "masquerade", "accept", "drop", "dnat", "notrack", "meta l4proto . th dport vmap @ports"}[r.Verdict])
-	if r.Verdict == Lead {
+	if r.Verdict == DNAT {
 		add("to %v", r.To)
 	}
 	return strings.Join(parts, " ")

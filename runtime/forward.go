@@ -22,11 +22,11 @@ func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 		return nil
 	}
 	rules := []Rule{{
-		Place: Forward, Label: "led from " + DockerBridge, In: DockerBridge, Out: bridge, Led: true, Verdict: Accept,
+		Place: Forward, Label: "led from " + DockerBridge, In: DockerBridge, Out: bridge, DNATed: true, Verdict: Accept,
 	}}
 	for _, subnet := range subnets(exposed, false) {
 		rules = append(rules, Rule{
-			Place: Postrouting, Label: "led within " + subnet.String(), Out: bridge, Source: subnet, Destination: subnet, Led: true, Verdict: Masquerade,
+			Place: Postrouting, Label: "led within " + subnet.String(), Out: bridge, Source: subnet, Destination: subnet, DNATed: true, Verdict: Masquerade,
 		})
 	}
 	for _, place := range []Place{Prerouting, Output} {
@@ -108,7 +108,7 @@ var loopback4 = netip.MustParsePrefix("127.0.0.0/8")
 func (f Forwarding) rules() []Rule {
 	var out []Rule
 	for i, t := range f.Targets {
-		r := Rule{Place: OfPort, Port: PortMatch{Proto: f.Proto, Port: f.At.Port(), OneIn: len(f.Targets) - i}, To: t, Verdict: Lead}
+		r := Rule{Place: PerPort, Port: PortMatch{Proto: f.Proto, Port: f.At.Port(), OneIn: len(f.Targets) - i}, To: t, Verdict: DNAT}
 		switch at := f.At.Addr(); {
 		case !at.IsUnspecified():
 			r.Destination = netip.PrefixFrom(at, at.BitLen())

@@ -59,7 +59,7 @@ func GuardRules(bridge string, exposed []Exposure, names []NamePort) []Rule {
 	}
 	rules = append(rules, guardFamily(bridge, exposed, all4, serviceRange, portDHCP)...)
 	rules = append(rules, guardFamily(bridge, exposed, all6, linkLocal6, portDHCPv6)...)
-	return append(rules, input(Rule{Label: "nothing else", Verdict: DropIt}))
+	return append(rules, input(Rule{Label: "nothing else", Verdict: Drop}))
 }
 
 // guardFamily are the rules that depend on whether the host is exposed in a family.
@@ -71,11 +71,11 @@ func guardFamily(bridge string, exposed []Exposure, all, linkScope netip.Prefix,
 		}
 	}
 	if len(own) == 0 {
-		return []Rule{{Place: Forward, Label: "nothing from " + all.String(), In: bridge, NotOut: bridge, Source: all, Verdict: DropIt}}
+		return []Rule{{Place: Forward, Label: "nothing from " + all.String(), In: bridge, NotOut: bridge, Source: all, Verdict: Drop}}
 	}
 	rules := []Rule{
 		{Place: Input, Label: "dhcp of " + all.String(), Source: all, Port: PortMatch{Proto: "udp", Port: dhcp}, Verdict: Accept},
-		{Place: Input, Label: "not to " + linkScope.String(), Destination: linkScope, Verdict: DropIt},
+		{Place: Input, Label: "not to " + linkScope.String(), Destination: linkScope, Verdict: Drop},
 	}
 	for _, subnet := range subnets(own, false) {
 		rules = append(rules, Rule{Place: Input, Label: "from " + subnet.String(), Source: subnet, Verdict: Accept})
@@ -100,7 +100,7 @@ func BridgedRules(bridge string, exposed []Exposure, led []Forwarding) []Rule {
 		return nil
 	}
 	return []Rule{
-		{Place: Raw, Label: "bridged by IPv4", In: bridge, NotDest: serviceRange, Verdict: Untracked}, // names may be led elsewhere
-		{Place: Raw, Label: "bridged by IPv6", In: bridge, NotDest: linkLocal6, Verdict: Untracked},
+		{Place: Raw, Label: "bridged by IPv4", In: bridge, NotDest: serviceRange, Verdict: NoTrack}, // names may be led elsewhere
+		{Place: Raw, Label: "bridged by IPv6", In: bridge, NotDest: linkLocal6, Verdict: NoTrack},
 	}
 }

@@ -22,8 +22,8 @@ type Loan struct {
 
 const (
 	// freePrefix starts the names of free ends on the common Ethernet, loanPrefix those of both ends in other segments.
-	freePrefix = HostPrefix + "cl"
-	loanPrefix = HostPrefix + "s"
+	freePrefix  = HostPrefix + "cl"
+	leasePrefix = HostPrefix + "s"
 )
 
 // Names returns the names of both ends: the free one in the host's network namespace, the port on the bridge. In a segment the bridge is in
@@ -33,7 +33,7 @@ func (l Loan) Names() (free, port string) {
 	if l.Segment != 0 {
 		sum := fnv.New64a()
 		_, _ = sum.Write([]byte(l.ID)) // never fails, hash.Hash
-		name := loanPrefix + digits(sum.Sum64(), 8)
+		name := leasePrefix + digits(sum.Sum64(), 8)
 		return name, name
 	}
 	sum := sha256.Sum256([]byte(l.ID))
@@ -52,7 +52,7 @@ func digits(number uint64, n int) string {
 }
 
 // PlanLoan lists the steps that make one, with its free end in the namespace ns and its port on a bridge with that MTU.
-func PlanLoan(l Loan, bridge string, mtu int, ns Identity) []Step {
+func PlanLease(l Loan, bridge string, mtu int, ns Identity) []Step {
 	l.MTU = Attachment{MTU: l.MTU}.FitMTU(mtu)
 	free, port := l.Names()
 	p := plan{ns: ns, host: port, inside: free, bridge: bridge, want: Attachment{MAC: l.MAC, MTU: l.MTU, PortMTU: mtu}}

@@ -40,8 +40,8 @@ func Redirectable(container string, hosts ...string) (servers []netip.Addr, why 
 		return nil, ""
 	}
 	if slices.Contains(asked, embedded) {
-		var told bool
-		if asked, told = external(container); !told { // before Docker 25
+		var found bool
+		if asked, found = external(container); !found { // before Docker 25
 			asked = host
 		}
 		if len(outside(asked)) == 0 {
@@ -80,7 +80,7 @@ func nameServers(text string) []netip.Addr {
 }
 
 // external reads whom Docker's embedded server asks: "# ExtServers: [192.0.2.1 host(127.0.0.53)]". Those of the host are asked from there.
-func external(text string) (servers []netip.Addr, told bool) {
+func external(text string) (servers []netip.Addr, found bool) {
 	for line := range strings.Lines(text) {
 		list, ok := strings.CutPrefix(line, "# ExtServers: [")
 		if !ok {

@@ -41,7 +41,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 		return nil, err
 	}
 	defer inside.Close()
-	seen, err := h.look(inside)
+	seen, err := h.observe(inside)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 		return err
 	}
 	defer inside.Close()
-	seen, err := h.look(inside)
+	seen, err := h.observe(inside)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 		return err
 	}
 	// The kernel takes an IPv4 subnet's other addresses away with its first, unless told not to, which may have failed.
-	if seen, err = h.look(inside); err != nil {
+	if seen, err = h.observe(inside); err != nil {
 		return err
 	}
 	_, err = h.perform(ctx, runtime.Plan(want, h.cfg.Bridge, seen), inside, nil)
@@ -191,7 +191,7 @@ func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bo
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if a.Target.ID.IsZero() {
-		return h.space.HasLink(a.Target.Port), nil
+		return h.ns.HasLink(a.Target.Port), nil
 	}
 	warnings, err := h.attach(ctx, a)
 	for _, w := range warnings {
@@ -211,7 +211,7 @@ func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bo
 // repairPort sees to the host's side of a namespace that cannot be entered by its name any more. It reports whether the
 // namespace lives: its host-side interface would have gone with it.
 func (h *Host) repairPort(ctx context.Context, a runtime.Attachment) bool {
-	link, err := h.space.LinkByName(a.Target.HostPort())
+	link, err := h.ns.LinkByName(a.Target.HostPort())
 	if err != nil || link.Type() != "veth" {
 		return false
 	}
@@ -246,5 +246,5 @@ func RemovePort(target string) error {
 		return err
 	}
 	defer h.Close()
-	return h.space.DeleteLink(runtime.HostVeth(t.ID))
+	return h.ns.DeleteLink(runtime.HostVeth(t.ID))
 }

@@ -88,7 +88,7 @@ func TestAttach(t *testing.T) {
 	}
 }
 
-func readSysctl(t *testing.T, s *space, key string) string {
+func readSysctl(t *testing.T, s *namespace, key string) string {
 	t.Helper()
 	var b []byte
 	err := s.Do(func() (err error) {
@@ -139,7 +139,7 @@ func TestDetach(t *testing.T) {
 	if l := links(t, inside(t, target.Path)); len(l) != 0 {
 		t.Fatal(l)
 	}
-	if l := links(t, h.space); !slices.Equal(l, []string{"weave"}) {
+	if l := links(t, h.ns); !slices.Equal(l, []string{"weave"}) {
 		t.Fatal(l)
 	}
 	must(t, h.Detach(t.Context(), target, nil)) // nothing there: no error
@@ -203,7 +203,7 @@ func TestUndo(t *testing.T) {
 	if w, err := h.Attach(t.Context(), bad); err == nil {
 		t.Fatal("attached", w)
 	}
-	if l := links(t, h.space); !slices.Equal(l, []string{"weave"}) {
+	if l := links(t, h.ns); !slices.Equal(l, []string{"weave"}) {
 		t.Fatal(l)
 	}
 	attach(t, h, attachment(target, "10.2.1.1/24"))
@@ -235,7 +235,7 @@ func TestUndoAfterEveryStep(t *testing.T) {
 		if _, err := h.perform(t.Context(), broken, in, nil); err == nil {
 			t.Fatal("performed the impossible")
 		}
-		if l := links(t, h.space); !slices.Equal(l, []string{"weave"}) {
+		if l := links(t, h.ns); !slices.Equal(l, []string{"weave"}) {
 			t.Fatalf("after %d steps: %v", i, l)
 		}
 		if l := links(t, in); len(l) != 0 {

@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-func (s *space) redirect(step runtime.Step) error {
+func (s *namespace) redirect(step runtime.Step) error {
 	was, err := runtime.ParseResolvers(step.Was)
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (q strayQueries) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
 }
 
 // routeServers adds a route through link to each redirected server that has none. Without a route, programs could not send a query.
-func (s *space) routeServers(was, want []netip.Addr, link vnl.Link) error {
+func (s *namespace) routeServers(was, want []netip.Addr, link vnl.Link) error {
 	route := func(a netip.Addr) *vnl.Route {
 		return &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(netns.Single(a)), Scope: vnl.SCOPE_LINK}
 	}
@@ -130,8 +130,8 @@ func (h *Host) LeadVirtual(t runtime.Target, services []runtime.VirtualService) 
 		return fmt.Errorf("lead virtual addresses: %w", err)
 	}
 	if err := s.Do(func() error {
-		_, err := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, misled(services))
-		return errors.Join(err, s.letGo(services))
+		_, err := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, staleVirtualFlows(services))
+		return errors.Join(err, s.releaseWaiting(services))
 	}); err != nil {
 		h.log.Debug("connections that began before their service was known will fail", "target", t.Text, "err", err)
 	}
@@ -140,7 +140,7 @@ func (h *Host) LeadVirtual(t runtime.Target, services []runtime.VirtualService) 
 
 // letGo sends packets away that wait for the hardware address of a virtual address, which nobody has. TCP repeats none that still waits, and gives
 // up when nobody answers; what it repeats now is led.
-func (s *space) letGo(services []runtime.VirtualService) error {
+func (s *namespace) releaseWaiting(services []runtime.VirtualService) error {
 	list, err := s.NeighList(0, vnl.FAMILY_V4)
 	if err != nil {
 		return err
@@ -163,10 +163,10 @@ func (s *space) letGo(services []runtime.VirtualService) error {
 
 // misled are the connections that the rules would lead elsewhere, and which lose nothing by it: those to an address where nobody is, which began
 // before there was a rule, and datagrams to a target that is none any more. The kernel decides again about their next packet.
-type misled []runtime.VirtualService
+type staleVirtualFlows []runtime.VirtualService
 
 // MatchConntrackFlow implements vnl.CustomConntrackFilter.
-func (m misled) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
+func (m staleVirtualFlows) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
 	to, _ := netip.AddrFromSlice(flow.Forward.DstIP)
 	who, _ := netip.AddrFromSlice(flow.Reverse.SrcIP)
 	to, who = to.Unmap(), who.Unmap()

@@ -55,11 +55,11 @@ func prefixesOf(exposed []runtime.Exposure) (all, last []netip.Prefix) {
 
 func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) ([]string, error) {
 	want, last := prefixesOf(exposed)
-	link, err := h.space.LinkByName(h.cfg.Bridge)
+	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return nil, err
 	}
-	there, err := h.space.addresses(link)
+	there, err := h.ns.addresses(link)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 	}
 	h.tuneExposed(want)
 	for _, p := range runtime.Remove(had, want) {
-		if err := h.space.address(runtime.Step{Op: runtime.RemoveAddress, Prefix: p}, link); err != nil {
+		if err := h.ns.address(runtime.Step{Op: runtime.RemoveAddress, Prefix: p}, link); err != nil {
 			return nil, fmt.Errorf("remove address %s: %w", p, err)
 		}
 	}
@@ -82,7 +82,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 		if slices.Contains(last, p) {
 			step.Value = runtime.Deprecated
 		}
-		err := h.space.address(step, link)
+		err := h.ns.address(step, link)
 		if err != nil && p.Addr().Is6() && (noIPv6(err) || link.Attrs().MTU < runtime.MinIPv6MTU) {
 			warnings = append(warnings, fmt.Sprintf("address %s was not exposed: the host has no IPv6 on %s (%v)", p, h.cfg.Bridge, err))
 			continue
@@ -90,7 +90,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 		if err != nil {
 			return nil, fmt.Errorf("add address %s: %w", p, err)
 		}
-		if err := h.space.Send(link.Attrs().Index, runtime.Announcement(mac, p.Addr())); err != nil {
+		if err := h.ns.Send(link.Attrs().Index, runtime.Announcement(mac, p.Addr())); err != nil {
 			h.log.Debug("an address was not announced", "address", p, "err", err)
 		}
 	}
@@ -99,13 +99,13 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 
 // isBridge tells what kind of a device this is.
 func (h *Host) isBridge(device string) bool {
-	link, err := h.space.LinkByName(device)
+	link, err := h.ns.LinkByName(device)
 	return err == nil && link.Type() == "bridge"
 }
 
 // refuseConflicts looks at the host's other interfaces.
 func (h *Host) refuseConflicts(fresh []netip.Prefix) error {
-	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.space.AddrList(nil, vnl.FAMILY_ALL) })
+	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.ns.AddrList(nil, vnl.FAMILY_ALL) })
 	if err != nil {
 		return fmt.Errorf("list the host's addresses: %w", err)
 	}
@@ -115,7 +115,7 @@ func (h *Host) refuseConflicts(fresh []netip.Prefix) error {
 		if !ok || p.Addr().IsLinkLocalUnicast() {
 			continue
 		}
-		link, err := h.space.LinkByIndex(a.LinkIndex)
+		link, err := h.ns.LinkByIndex(a.LinkIndex)
 		if err != nil {
 			continue // gone meanwhile
 		}
@@ -142,7 +142,7 @@ func (h *Host) tuneExposed(want []netip.Prefix) {
 		keys = append(keys, [2]string{"net/ipv6/conf/%/disable_ipv6", "0"}, [2]string{"net/ipv6/conf/%/use_oif_addrs_only", "1"})
 	}
 	for _, k := range keys {
-		if err := h.space.SetSysctl(strings.ReplaceAll(k[0], "%", h.cfg.Bridge), k[1]); err != nil {
+		if err := h.ns.SetSysctl(strings.ReplaceAll(k[0], "%", h.cfg.Bridge), k[1]); err != nil {
 			h.log.Debug("a sysctl was not set", "key", k[0], "err", err)
 		}
 	}
@@ -158,17 +158,17 @@ func (h *Host) enableForwarding(want []netip.Prefix) []string {
 		first func() error
 	}{
 		{"net/ipv4/ip_forward", netip.Addr.Is4, func() error { return nil }},
-		{"net/ipv6/conf/all/forwarding", netip.Addr.Is6, h.keepAdvertised},
+		{"net/ipv6/conf/all/forwarding", netip.Addr.Is6, h.keepAcceptingRA},
 	} {
 		if !slices.ContainsFunc(want, func(p netip.Prefix) bool { return f.is(p.Addr()) }) {
 			continue
 		}
-		on, err := h.space.Sysctl(f.key)
+		on, err := h.ns.Sysctl(f.key)
 		if errors.Is(err, fs.ErrNotExist) || on == "1" {
 			continue
 		}
 		if err == nil {
-			err = errors.Join(f.first(), h.space.SetSysctl(f.key, "1"))
+			err = errors.Join(f.first(), h.ns.SetSysctl(f.key, "1"))
 		}
 		if err != nil {
 			warnings = append(warnings, fmt.Sprintf("the host does not forward packets, so that containers reach no further than it: %v; set %s=1", err, f.key))
@@ -181,8 +181,8 @@ func (h *Host) enableForwarding(want []netip.Prefix) []string {
 
 // keepAdvertised has interfaces heed router advertisements further that do so now: with a host that forwards they would
 // stop, and the host would lose its routes (Documentation/networking/ip-sysctl.rst, accept_ra).
-func (h *Host) keepAdvertised() error {
-	return h.space.Do(func() error {
+func (h *Host) keepAcceptingRA() error {
+	return h.ns.Do(func() error {
 		keys, _ := filepath.Glob("/proc/sys/net/ipv6/conf/*/accept_ra") // the pattern is right: there is no other error
 		for _, key := range keys {
 			if value, err := os.ReadFile(key); err != nil || strings.TrimSpace(string(value)) != "1" || filepath.Base(filepath.Dir(key)) == "all" {

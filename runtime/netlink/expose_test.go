@@ -44,10 +44,10 @@ func TestServiceRules(t *testing.T) {
 		bound           bool
 		rules           int
 	}{{"0", "0", "0", false, 2}, {"0", "0", "0", true, 0}, {"2", "0", "0", true, 0}, {"1", "0", "1", true, 2}, {"0", "2", "0", true, 2}, {"2", "0", "2", false, 2}} {
-		must(t, h.space.SetSysctl(own, c.own))
-		must(t, h.space.SetSysctl(all, c.all))
+		must(t, h.ns.SetSysctl(own, c.own))
+		must(t, h.ns.SetSysctl(all, c.all))
 		must(t, h.EnsureService([]netip.Addr{service}, c.bound))
-		list, err := h.space.RuleList(vnl.FAMILY_V4)
+		list, err := h.ns.RuleList(vnl.FAMILY_V4)
 		must(t, err)
 		n := 0
 		for _, r := range list {
@@ -55,7 +55,7 @@ func TestServiceRules(t *testing.T) {
 				n++
 			}
 		}
-		if after := readSysctl(t, h.space, own); n != c.rules || after != c.after {
+		if after := readSysctl(t, h.ns, own); n != c.rules || after != c.after {
 			t.Errorf("%+v: %d rules, rp_filter %s", c, n, after)
 		}
 	}
@@ -64,9 +64,9 @@ func TestServiceRules(t *testing.T) {
 // Addresses come and go; those that somebody else gave the bridge stay, the service address too.
 func TestExposeAddresses(t *testing.T) {
 	h := host(t)
-	link, err := h.space.LinkByName("weave")
+	link, err := h.ns.LinkByName("weave")
 	must(t, err)
-	must(t, h.space.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix("10.9.0.1/24"))}))
+	must(t, h.ns.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix("10.9.0.1/24"))}))
 	service := runtime.ServiceAddress()
 	must(t, h.EnsureService([]netip.Addr{service}, false))
 	had := []runtime.Exposure(nil)
@@ -92,10 +92,10 @@ func TestExposeRefusals(t *testing.T) {
 	h := host(t)
 	a := vnl.NewLinkAttrs()
 	a.Name = "eth0"
-	must(t, h.space.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
-	link, err := h.space.LinkByName("eth0")
+	must(t, h.ns.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
+	link, err := h.ns.LinkByName("eth0")
 	must(t, err)
-	must(t, h.space.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix("192.168.1.5/24"))}))
+	must(t, h.ns.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix("192.168.1.5/24"))}))
 	_, err = h.Expose(exposures("192.168.1.9/24"), nil)
 	if !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "192.168.1.0/24, by 192.168.1.5 of eth0") {
 		t.Error(err)
@@ -114,16 +114,16 @@ func TestExposeForwards(t *testing.T) {
 	h := host(t)
 	a := vnl.NewLinkAttrs()
 	a.Name = "eth0"
-	must(t, h.space.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
+	must(t, h.ns.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
 	sysctls := func() (out []string) {
 		for _, key := range []string{"net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding", "net/ipv6/conf/eth0/accept_ra", "net/ipv6/conf/weave/accept_ra"} {
-			out = append(out, readSysctl(t, h.space, key))
+			out = append(out, readSysctl(t, h.ns, key))
 		}
 		return out
 	}
-	must(t, h.space.SetSysctl("net/ipv4/ip_forward", "0"))
-	must(t, h.space.SetSysctl("net/ipv6/conf/all/forwarding", "0"))
-	must(t, h.space.SetSysctl("net/ipv6/conf/eth0/accept_ra", "1"))
+	must(t, h.ns.SetSysctl("net/ipv4/ip_forward", "0"))
+	must(t, h.ns.SetSysctl("net/ipv6/conf/all/forwarding", "0"))
+	must(t, h.ns.SetSysctl("net/ipv6/conf/eth0/accept_ra", "1"))
 	expose(t, h, nil)
 	if got := fmt.Sprint(sysctls()); got != "[0 0 1 0]" {
 		t.Error("without an address: ", got)

@@ -26,8 +26,8 @@ const fastPort = 6784
 type side struct {
 	*Host
 	fast *fastdp.Path
-	in   *space // the container
-	path string // of the container
+	in   *namespace // the container
+	path string     // of the container
 }
 
 // pair makes two hosts joined by a cable, with a container each:
@@ -37,16 +37,16 @@ func pair(t *testing.T) [2]*side {
 	t.Helper()
 	s := [2]*side{{Host: host(t)}, {Host: host(t)}}
 	v := vnl.NewVeth(vnl.LinkAttrs{Name: "eth0"})
-	v.PeerName, v.PeerNamespace = "eth0", vnl.NsFd(s[1].space.FD())
-	must(t, s[0].space.LinkAdd(v))
+	v.PeerName, v.PeerNamespace = "eth0", vnl.NsFd(s[1].ns.FD())
+	must(t, s[0].ns.LinkAdd(v))
 	for i, at := range s {
 		at.Host.cfg.MAC[5] = byte(i)
-		link, err := at.space.LinkByName("eth0")
+		link, err := at.ns.LinkByName("eth0")
 		must(t, err)
 		for _, a := range []string{fmt.Sprintf("10.0.0.%d/24", i+1), fmt.Sprintf("fd00::%d/64", i+1)} {
-			must(t, at.space.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(a)), Flags: unix.IFA_F_NODAD}))
+			must(t, at.ns.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(a)), Flags: unix.IFA_F_NODAD}))
 		}
-		must(t, at.space.LinkSetUp(link))
+		must(t, at.ns.LinkSetUp(link))
 		target := resolved(t, at.Host, newNamespace(t))
 		attach(t, at.Host, attachment(target, fmt.Sprintf("10.2.1.%d/24", i+1)))
 		at.in, at.path = inside(t, target.Path), target.Path
@@ -120,9 +120,9 @@ func TestFastCarries(t *testing.T) {
 			if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 				t.Error("nothing crosses while nobody has the devices open")
 			}
-			before := links(t, s[0].space)
+			before := links(t, s[0].ns)
 			s[0].open(t)
-			if !crosses(t, s[1], s[0], "10.2.1.1", timeout) || !slices.Equal(links(t, s[0].space), before) {
+			if !crosses(t, s[1], s[0], "10.2.1.1", timeout) || !slices.Equal(links(t, s[0].ns), before) {
 				t.Error("the devices were not adopted")
 			}
 
@@ -132,7 +132,7 @@ func TestFastCarries(t *testing.T) {
 				t.Error("a frame came in from a host that is not allowed")
 			}
 			must(t, s[0].Reset())
-			if left := links(t, s[0].space); len(left) != 1 {
+			if left := links(t, s[0].ns); len(left) != 1 {
 				t.Errorf("left after a reset: %v", left)
 			}
 		})
@@ -194,11 +194,11 @@ func TestFastLearns(t *testing.T) {
 	}
 	inner, err := s[1].in.LinkByName(runtime.Inner)
 	must(t, err)
-	device, err := s[0].space.LinkByName("weave-vx4")
+	device, err := s[0].ns.LinkByName("weave-vx4")
 	must(t, err)
 	known := func(self bool) bool {
 		list, err := netns.Retry(func() ([]vnl.Neigh, error) {
-			return s[0].space.NeighList(device.Attrs().Index, unix.AF_BRIDGE)
+			return s[0].ns.NeighList(device.Attrs().Index, unix.AF_BRIDGE)
 		})
 		must(t, err)
 		return slices.ContainsFunc(list, func(e vnl.Neigh) bool {
@@ -229,7 +229,7 @@ func TestFastGuardKept(t *testing.T) {
 	s := pair(t)
 	addrs := onPath(t, s, false)
 	go func() { _ = s[1].WatchRules(t.Context()) }()
-	conn := library(t, s[1].space.NS)
+	conn := library(t, s[1].ns.NS)
 	conn.FlushRuleset()
 	must(t, conn.Flush())
 	var rules int
@@ -253,7 +253,7 @@ func TestFastGuardKept(t *testing.T) {
 func TestFastKeptOutOfTracking(t *testing.T) {
 	s := pair(t)
 	onPath(t, s, false)
-	conn := library(t, s[0].space.NS)
+	conn := library(t, s[0].ns.NS)
 	chains := func() (names []string) {
 		all, err := conn.ListChainsOfTableFamily(nftables.TableFamilyINet)
 		must(t, err)
@@ -284,7 +284,7 @@ func TestFastKeptOutOfTracking(t *testing.T) {
 
 func TestFastPortTaken(t *testing.T) {
 	h := host(t)
-	must(t, h.space.Do(func() error {
+	must(t, h.ns.Do(func() error {
 		conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: fastPort})
 		if err == nil {
 			t.Cleanup(func() { conn.Close() })
@@ -295,7 +295,7 @@ func TestFastPortTaken(t *testing.T) {
 	if !errors.Is(err, fastdp.ErrPortTaken) || !strings.Contains(err.Error(), "6784") {
 		t.Errorf("got %v", err)
 	}
-	if left := links(t, h.space); !slices.Equal(left, []string{"weave"}) {
+	if left := links(t, h.ns); !slices.Equal(left, []string{"weave"}) {
 		t.Errorf("left behind: %v", left)
 	}
 }
@@ -314,7 +314,7 @@ func TestSetMTU(t *testing.T) {
 			t.Errorf("resized to %+v", seen)
 		}
 		for _, name := range []string{"weave", "weave-vx4", "weave-vx6"} {
-			link, err := at.space.LinkByName(name)
+			link, err := at.ns.LinkByName(name)
 			must(t, err)
 			if link.Attrs().MTU != mtu {
 				t.Errorf("%s has %d", name, link.Attrs().MTU)
@@ -330,7 +330,7 @@ func TestSetMTU(t *testing.T) {
 func TestFastPower(t *testing.T) {
 	s := pair(t)
 	isUp := func(name string) bool {
-		link, err := s[0].space.LinkByName(name)
+		link, err := s[0].ns.LinkByName(name)
 		must(t, err)
 		return netns.IsUp(link.Attrs())
 	}
@@ -354,7 +354,7 @@ func TestFastPower(t *testing.T) {
 // allowed lists the addresses from which the kernel accepts VXLAN.
 func allowed(t *testing.T, h *Host) []netip.Addr {
 	t.Helper()
-	conn, err := nft.Open(h.space.NS)
+	conn, err := nft.Open(h.ns.NS)
 	must(t, err)
 	defer conn.Close()
 	list, err := conn.Addrs(nft.Table{Family: nft.FamilyInet, Name: "weave-fastdp"}, "on")

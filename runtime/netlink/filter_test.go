@@ -21,7 +21,7 @@ import (
 )
 
 // tables names the nftables tables of the family ip with their chains and rule counts.
-func tables(t *testing.T, s *space) []string {
+func tables(t *testing.T, s *namespace) []string {
 	t.Helper()
 	f := library(t, s.NS)
 	list, err := f.ListTablesOfFamily(nftables.TableFamilyIPv4)
@@ -39,7 +39,7 @@ func tables(t *testing.T, s *space) []string {
 	return names
 }
 
-func filtered(t *testing.T, s *space, want string) {
+func filtered(t *testing.T, s *namespace, want string) {
 	t.Helper()
 	if got, err := firewall.Filter(s.NS, s.inner, s.mtu); err != nil || got.String() != want {
 		t.Errorf("filter is %v, want %s: %v", got, want, err)
@@ -78,13 +78,13 @@ func TestFilterFollowsAddresses(t *testing.T) {
 	if got := tables(t, in); !slices.Equal(got, []string{"other", "other/input"}) {
 		t.Error(got)
 	}
-	if got := tables(t, h.space); len(got) != 0 {
+	if got := tables(t, h.ns); len(got) != 0 {
 		t.Error("in the host's namespace: ", got)
 	}
 }
 
 // addForeign makes a table with a chain that counts what comes in.
-func addForeign(t *testing.T, s *space, table, chain string) {
+func addForeign(t *testing.T, s *namespace, table, chain string) {
 	t.Helper()
 	f := library(t, s.NS)
 	theirs := &nftables.Table{Name: table, Family: nftables.TableFamilyIPv4}
@@ -157,7 +157,7 @@ func TestFilterRepaired(t *testing.T) {
 		attach(t, h, a)
 		filtered(t, in, "10.2.1.0/24")
 	}
-	must(t, h.space.DeleteLink(runtime.HostVeth(target.ID)))
+	must(t, h.ns.DeleteLink(runtime.HostVeth(target.ID)))
 	filtered(t, in, "10.2.1.0/24") // has outlived its interface
 	must(t, h.Detach(t.Context(), target, a.Addresses))
 	filtered(t, in, "off")
@@ -206,7 +206,7 @@ func TestFilterImpossible(t *testing.T) {
 //	c1 10.2.2.2 ==== bridge weave ==== c3 10.2.1.4
 func TestMulticastStaysInSubnet(t *testing.T) {
 	h := host(t)
-	var in []*space
+	var in []*namespace
 	for _, addresses := range [][]string{{"10.2.1.1/24"}, {"10.2.2.2/24"}, {"10.2.1.3/24", "10.2.2.3/24"}, {"10.2.1.4/24"}} {
 		target := resolved(t, h, newNamespace(t))
 		attach(t, h, attachment(target, addresses...))
@@ -237,7 +237,7 @@ func receives(t *testing.T, conn *net.UDPConn, want string) {
 	}
 }
 
-func join(t *testing.T, s *space, group string) *net.UDPConn {
+func join(t *testing.T, s *namespace, group string) *net.UDPConn {
 	t.Helper()
 	var conn *net.UDPConn
 	must(t, s.Do(func() error {
@@ -256,7 +256,7 @@ func join(t *testing.T, s *space, group string) *net.UDPConn {
 // An IGMP querier of another subnet, and one without an address, are answered.
 func TestQuerierOfAnotherSubnet(t *testing.T) {
 	h := host(t)
-	var in []*space
+	var in []*namespace
 	for _, address := range []string{"10.2.1.1/24", "10.2.2.2/24"} {
 		target := resolved(t, h, newNamespace(t))
 		attach(t, h, attachment(target, address))
@@ -267,7 +267,7 @@ func TestQuerierOfAnotherSubnet(t *testing.T) {
 	querier, err := in[1].LinkByName(runtime.Inner)
 	must(t, err)
 	for _, from := range []string{"10.2.2.2", "0.0.0.0"} {
-		fd := listenPackets(t, h.space, runtime.HostVeth(in[0].ID))
+		fd := listenPackets(t, h.ns, runtime.HostVeth(in[0].ID))
 		must(t, in[1].Send(querier.Attrs().Index, groupFrame(querier, from, group, unix.IPPROTO_IGMP, igmpQuery(group))))
 		answer := func(p []byte) bool { // IPv4, 24 bytes of header, an IGMPv2 report
 			return len(p) >= 46 && binary.BigEndian.Uint16(p[12:]) == 0x0800 && p[14] == 0x46 && p[23] == unix.IPPROTO_IGMP &&
@@ -285,7 +285,7 @@ func TestQuerierOfAnotherSubnet(t *testing.T) {
 // Who has no address yet may speak to link-local groups; no kernel takes anything else from 0.0.0.0.
 func TestNoAddressYet(t *testing.T) {
 	h := host(t)
-	var in []*space
+	var in []*namespace
 	for _, address := range []string{"10.2.1.1/24", "10.2.2.2/24"} {
 		target := resolved(t, h, newNamespace(t))
 		attach(t, h, attachment(target, address))

@@ -17,7 +17,7 @@ type guardRig struct {
 	t    *testing.T
 	host *Host
 	at   runtime.Attachment
-	from *space
+	from *namespace
 	link int
 	fd   int
 	next uint32
@@ -179,7 +179,7 @@ func TestGuardFollows(t *testing.T) {
 	must(t, r.host.Detach(t.Context(), r.at.Target, more.Addresses))
 	want(false, "10.3.1.1", "detached")
 	want(true, "10.2.1.1", "with one address less")
-	conn := library(t, r.host.space.NS)
+	conn := library(t, r.host.ns.NS)
 	conn.FlushRuleset()
 	must(t, conn.Flush())
 	want(true, "10.3.1.1", "flushed")
@@ -206,7 +206,7 @@ func TestGuardUsualFrames(t *testing.T) {
 	b.FlushChain("guard")
 	b.Rule("guard", nft.EtherType(0x88b5), nft.Accept()) // the rig's own
 	b.Rule("guard", nft.Goto("drop"))
-	must(t, nft.Commit(r.host.space.NS, b))
+	must(t, nft.Commit(r.host.ns.NS, b))
 	nothing := make([]byte, 16)
 	for what, c := range map[string]struct {
 		usual bool
@@ -254,7 +254,7 @@ func TestGuardReplacesAnother(t *testing.T) {
 	b.AddChain("guard")
 	b.AddBaseChain("prerouting", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityFirst})
 	b.Rule("prerouting", nft.Meta(unix.NFT_META_IIFNAME, nft.R0), nft.InSet("ports", nft.R0), nft.Goto("guard"))
-	must(t, nft.Commit(r.host.space.NS, b))
+	must(t, nft.Commit(r.host.ns.NS, b))
 	_, err := r.host.Reconcile(t.Context(), []runtime.Attachment{r.at})
 	must(t, err)
 	if !r.passes(r.ip4("10.2.1.1")) || r.passes(r.ip4("10.2.1.2")) {

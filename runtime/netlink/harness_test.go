@@ -52,9 +52,9 @@ func resolved(t *testing.T, h *Host, path string) runtime.Target {
 }
 
 // inside opens a namespace for looking.
-func inside(t *testing.T, path string) *space {
+func inside(t *testing.T, path string) *namespace {
 	t.Helper()
-	s, err := openSpace(path)
+	s, err := openNamespace(path)
 	must(t, err)
 	t.Cleanup(s.Close)
 	s.mtu = runtime.DefaultMTU
@@ -85,7 +85,7 @@ func inspect(t *testing.T, h *Host, target runtime.Target) runtime.Seen {
 }
 
 // links names the namespace's interfaces but for lo.
-func links(t *testing.T, s *space) []string {
+func links(t *testing.T, s *namespace) []string {
 	t.Helper()
 	list, err := netns.Retry(s.LinkList)
 	must(t, err)
@@ -110,7 +110,7 @@ func library(t *testing.T, ns *netns.NS) *nftables.Conn {
 // hasTable reports whether a namespace has a table of the family bridge.
 func hasTable(t *testing.T, h *Host, name string) bool {
 	t.Helper()
-	seen, err := nft.Inspect(h.space.NS, nft.Table{Family: nft.FamilyBridge, Name: name})
+	seen, err := nft.Inspect(h.ns.NS, nft.Table{Family: nft.FamilyBridge, Name: name})
 	must(t, err)
 	return seen.Exists
 }
@@ -118,7 +118,7 @@ func hasTable(t *testing.T, h *Host, name string) bool {
 // elements counts the elements of a set in a table of the family bridge.
 func elements(t *testing.T, h *Host, table, set string) int {
 	t.Helper()
-	list, err := library(t, h.space.NS).GetSetElements(&nftables.Set{Table: &nftables.Table{Name: table, Family: nft.FamilyBridge}, Name: set})
+	list, err := library(t, h.ns.NS).GetSetElements(&nftables.Set{Table: &nftables.Table{Name: table, Family: nft.FamilyBridge}, Name: set})
 	must(t, err)
 	return len(list)
 }

@@ -55,10 +55,10 @@ type Host struct {
 	*firewall.Firewall // the packet filter
 	*fastdp.Devices    // the kernel path and its encryption
 
-	cfg   Config
-	log   *slog.Logger
-	space *space
-	mtu   atomic.Int64 // bytes; Config.MTU until SetMTU
+	cfg Config
+	log *slog.Logger
+	ns  *namespace
+	mtu atomic.Int64 // bytes; Config.MTU until SetMTU
 
 	segment uint16 // 0 for the host itself
 	parent  *Host  // of a segment
@@ -84,11 +84,11 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s, err := openSpace(cfg.Namespace)
+	s, err := openNamespace(cfg.Namespace)
 	if err != nil {
 		return nil, fmt.Errorf("open host's network namespace: %w (CAP_SYS_ADMIN and CAP_NET_ADMIN are needed)", err)
 	}
-	h := &Host{cfg: cfg, log: log, space: s, uplink: cfg.Uplink, segments: map[uint16]*Host{}}
+	h := &Host{cfg: cfg, log: log, ns: s, uplink: cfg.Uplink, segments: map[uint16]*Host{}}
 	h.Firewall = firewall.New(s.NS, cfg.Bridge, cfg.PolicyFlows, log)
 	h.Devices = fastdp.New(s.NS, cfg.Bridge, cfg.Tunnels, h.MTU, log)
 	h.mtu.Store(int64(cfg.MTU))
@@ -99,7 +99,7 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.space.Close()
+	h.ns.Close()
 }
 
 // Resolve finds the namespace that target names: a path, a name under /run/netns, or a pid. The host's own is refused with
@@ -113,7 +113,7 @@ func (h *Host) Resolve(target string) (runtime.Target, error) {
 }
 
 func (h *Host) refuseHost(t runtime.Target) error {
-	if t.ID == h.space.ID || h.parent != nil && t.ID == h.parent.space.ID {
+	if t.ID == h.ns.ID || h.parent != nil && t.ID == h.parent.ns.ID {
 		return ErrHostNamespace
 	}
 	return nil
@@ -152,7 +152,7 @@ func (h *Host) addUplink(ctx context.Context) error {
 	if err := h.needBridge(); err != nil {
 		return fmt.Errorf("add uplink: %w", err)
 	}
-	link, err := h.space.LinkByName(h.uplink)
+	link, err := h.ns.LinkByName(h.uplink)
 	if err != nil {
 		return fmt.Errorf("add uplink %s: %w", h.uplink, err)
 	}
@@ -185,11 +185,11 @@ func (h *Host) repairAllRules() error { return errors.Join(h.RepairRules(), h.Re
 func (h *Host) Reset() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	links, err := netns.Retry(h.space.LinkList)
+	links, err := netns.Retry(h.ns.LinkList)
 	if err != nil {
 		return fmt.Errorf("reset: list interfaces: %w", err)
 	}
-	links = slices.DeleteFunc(links, func(l vnl.Link) bool { return !h.ours(l) })
+	links = slices.DeleteFunc(links, func(l vnl.Link) bool { return !h.owns(l) })
 	h.resetFilters(links)
 	h.RemoveFast()
 	h.ResetRules()
@@ -197,11 +197,11 @@ func (h *Host) Reset() error {
 	errs := []error{h.resetSegments()}
 	for _, l := range links {
 		if l.Type() == "bridge" {
-			errs = append(errs, h.ruleServices(l, true))
+			errs = append(errs, h.setServiceRules(l, true))
 		}
 	}
 	for _, l := range links {
-		if err := h.space.LinkDel(l); err != nil && !netns.IsGone(err) {
+		if err := h.ns.LinkDel(l); err != nil && !netns.IsGone(err) {
 			errs = append(errs, fmt.Errorf("reset: remove %s: %w", l.Attrs().Name, err))
 		}
 	}
@@ -210,7 +210,7 @@ func (h *Host) Reset() error {
 
 // ours tells whether an interface is this host's: the bridge, the uplink, or one with our prefix that is no port of
 // another bridge, which would be another daemon's.
-func (h *Host) ours(l vnl.Link) bool {
+func (h *Host) owns(l vnl.Link) bool {
 	name := l.Attrs().Name
 	switch l.Type() {
 	case "bridge":
@@ -226,7 +226,7 @@ func (h *Host) ours(l vnl.Link) bool {
 
 // bridge shows the bridge; an interface of its name that is none is an error.
 func (h *Host) bridge() (runtime.Bridge, error) {
-	link, err := h.space.LinkByName(h.cfg.Bridge)
+	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if netns.IsGone(err) {
 		return runtime.Bridge{}, nil
 	}
@@ -257,7 +257,7 @@ func (h *Host) master(link vnl.Link) (string, error) {
 	if index == 0 {
 		return "", nil
 	}
-	m, err := h.space.LinkByIndex(index)
+	m, err := h.ns.LinkByIndex(index)
 	if netns.IsGone(err) {
 		return "", nil
 	}
@@ -302,7 +302,7 @@ func (h *Host) resetFilter(path string) error {
 		return err
 	}
 	defer inside.Close()
-	seen, err := h.look(inside)
+	seen, err := h.observe(inside)
 	if err != nil || !seen.Present {
 		return err
 	}

@@ -26,18 +26,18 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 		return nil, err
 	}
 	defer h.Close()
-	h.direct, h.space.mtu = true, h.MTU()
-	seen, err := h.lookDirect(a.Name())
+	h.direct, h.ns.mtu = true, h.MTU()
+	seen, err := h.observeDirect(a.Name())
 	if err != nil {
 		return nil, err
 	}
 	if a.MTU == 0 {
 		a.MTU = seen.MTU
 	}
-	a.Target.ID = h.space.ID
+	a.Target.ID = h.ns.ID
 	if len(a.Addresses) == 0 {
 		if a.Segment == 0 { // there are none to others
-			if err := h.space.forgetShortcuts(); err != nil {
+			if err := h.ns.forgetShortcuts(); err != nil {
 				h.log.Debug("cannot remove the rules for shortcuts", "err", err)
 			}
 		}
@@ -45,13 +45,13 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	} else if !seen.Present {
 		return nil, fmt.Errorf("there is no interface %s", a.Name())
 	}
-	warnings, err := h.perform(ctx, runtime.Plan(a, "", seen), h.space, tolerance(a))
+	warnings, err := h.perform(ctx, runtime.Plan(a, "", seen), h.ns, tolerance(a))
 	if err == nil && len(a.Addresses) > 0 {
-		h.fitSuperFrames(h.space, a.Name(), a.MTU)
+		h.fitSuperFrames(h.ns, a.Name(), a.MTU)
 		for _, g := range gateways {
 			ours := func(p netip.Prefix) bool { return p.Addr().Is4() == g.Is4() }
 			if slices.ContainsFunc(a.Addresses, ours) {
-				err = errors.Join(err, h.space.defaultRoute(a.Name(), g))
+				err = errors.Join(err, h.ns.defaultRoute(a.Name(), g))
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 }
 
 // defaultRoute leads what has no other way to a neighbour on our interface.
-func (s *space) defaultRoute(name string, gateway netip.Addr) error {
+func (s *namespace) defaultRoute(name string, gateway netip.Addr) error {
 	link, err := s.LinkByName(name)
 	if err != nil {
 		return err
@@ -80,10 +80,10 @@ func (s *space) defaultRoute(name string, gateway netip.Addr) error {
 }
 
 // lookDirect shows this namespace as if the other end of its interface were as it is wanted.
-func (h *Host) lookDirect(name string) (runtime.Seen, error) {
+func (h *Host) observeDirect(name string) (runtime.Seen, error) {
 	var seen runtime.Seen
-	h.lookRules(h.space, &seen)
-	link, err := h.space.LinkByName(name)
+	h.observeRules(h.ns, &seen)
+	link, err := h.ns.LinkByName(name)
 	if netns.IsGone(err) {
 		return seen, nil
 	}
@@ -94,8 +94,8 @@ func (h *Host) lookDirect(name string) (runtime.Seen, error) {
 	seen.Present, seen.Up, seen.MTU = true, netns.IsUp(attrs), attrs.MTU
 	copy(seen.MAC[:], attrs.HardwareAddr)
 	seen.Port = runtime.Port{Present: true, Up: true, Hairpin: true, MTU: attrs.MTU}
-	if seen.Addresses, seen.Deprecated, err = h.space.allAddresses(link); err != nil {
+	if seen.Addresses, seen.Deprecated, err = h.ns.allAddresses(link); err != nil {
 		return seen, err
 	}
-	return seen, h.lookRoutes(h.space, link, &seen)
+	return seen, h.observeRoutes(h.ns, link, &seen)
 }

@@ -16,7 +16,7 @@ import (
 
 // Lives reports whether an attached namespace is still there: its host-side interface goes with it.
 func (h *Host) Lives(t runtime.Target) bool {
-	if h.space.HasLink(t.HostPort()) {
+	if h.ns.HasLink(t.HostPort()) {
 		return true
 	}
 	_, err := h.inspect(t)
@@ -56,11 +56,11 @@ func (h *Host) Bridge() (runtime.MAC, []netip.Prefix, bool, error) {
 	if err != nil || !b.Present {
 		return runtime.MAC{}, nil, false, err
 	}
-	link, err := h.space.LinkByName(h.cfg.Bridge)
+	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return runtime.MAC{}, nil, false, fmt.Errorf("inspect bridge: %w", err)
 	}
-	addresses, err := h.space.addresses(link)
+	addresses, err := h.ns.addresses(link)
 	return b.MAC, addresses, true, err
 }
 
@@ -70,13 +70,13 @@ func (h *Host) inspect(t runtime.Target) (runtime.Seen, error) {
 		return runtime.Seen{}, err
 	}
 	defer inside.Close()
-	return h.look(inside)
+	return h.observe(inside)
 }
 
 // look shows a namespace; ErrForeign if there is an interface in our place that does not lead to the host's.
-func (h *Host) look(inside *space) (runtime.Seen, error) {
+func (h *Host) observe(inside *namespace) (runtime.Seen, error) {
 	var seen runtime.Seen
-	port, err := h.space.LinkByName(inside.port)
+	port, err := h.ns.LinkByName(inside.port)
 	switch {
 	case err == nil:
 		if seen.Port, err = h.port(port); err != nil {
@@ -85,7 +85,7 @@ func (h *Host) look(inside *space) (runtime.Seen, error) {
 	case !netns.IsGone(err):
 		return seen, fmt.Errorf("look for %s: %w", inside.port, err)
 	}
-	h.lookRules(inside, &seen)
+	h.observeRules(inside, &seen)
 	link, err := h.inner(inside)
 	if netns.IsGone(err) {
 		return seen, nil
@@ -106,16 +106,16 @@ func (h *Host) look(inside *space) (runtime.Seen, error) {
 	if seen.Addresses, seen.Deprecated, err = inside.allAddresses(link); err != nil {
 		return seen, err
 	}
-	return seen, h.lookRoutes(inside, link, &seen)
+	return seen, h.observeRoutes(inside, link, &seen)
 }
 
 // inner finds the container's end: on the common Ethernet by its name, in a segment by being the other end of our port, whatever an
 // engine calls it.
-func (h *Host) inner(inside *space) (vnl.Link, error) {
+func (h *Host) inner(inside *namespace) (vnl.Link, error) {
 	if h.segment == 0 {
 		return inside.LinkByName(inside.inner)
 	}
-	port, err := h.space.LinkByName(inside.port)
+	port, err := h.ns.LinkByName(inside.port)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (h *Host) inner(inside *space) (vnl.Link, error) {
 
 // lookRules reads the namespace's multicast filter and DNS redirection. It only logs a failure: on a kernel without nf_tables, the step
 // that changes them will report it.
-func (h *Host) lookRules(inside *space, seen *runtime.Seen) {
+func (h *Host) observeRules(inside *namespace, seen *runtime.Seen) {
 	var err error
 	if seen.Filter, err = firewall.Filter(inside.NS, inside.inner, inside.mtu); err != nil {
 		h.log.Debug("cannot read the multicast filter", "in", inside.ID, "err", err)
@@ -135,7 +135,7 @@ func (h *Host) lookRules(inside *space, seen *runtime.Seen) {
 }
 
 // lookRoutes shows which of our routes an interface has.
-func (h *Host) lookRoutes(inside *space, link vnl.Link, seen *runtime.Seen) error {
+func (h *Host) observeRoutes(inside *namespace, link vnl.Link, seen *runtime.Seen) error {
 	var err error
 	if seen.MulticastRoute, err = inside.hasRoute(link, runtime.Multicast()); err == nil {
 		seen.Service, err = inside.hasRoute(link, runtime.ServiceRange())
@@ -150,19 +150,19 @@ func (h *Host) port(link vnl.Link) (runtime.Port, error) {
 	if p.Master, err = h.master(link); err != nil || p.Master == "" {
 		return p, err
 	}
-	flags, err := h.space.PortFlags(link)
+	flags, err := h.ns.PortFlags(link)
 	p.Hairpin = err == nil && flags.Has(a.Index, nl.IFLA_BRPORT_MODE, 1) // a port of something that is no bridge has none
 	return p, nil
 }
 
 // addresses are the interface's, without link-local ones, in the kernel's order.
-func (s *space) addresses(link vnl.Link) ([]netip.Prefix, error) {
+func (s *namespace) addresses(link vnl.Link) ([]netip.Prefix, error) {
 	all, _, err := s.allAddresses(link)
 	return all, err
 }
 
 // allAddresses is addresses with those of them that are deprecated.
-func (s *space) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix, err error) {
+func (s *namespace) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix, err error) {
 	list, err := netns.Retry(func() ([]vnl.Addr, error) { return s.AddrList(link, vnl.FAMILY_ALL) })
 	if err != nil {
 		return nil, nil, fmt.Errorf("list addresses of %s: %w", link.Attrs().Name, err)
@@ -180,7 +180,7 @@ func (s *space) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix, err
 	return all, deprecated, nil
 }
 
-func (s *space) hasRoute(link vnl.Link, to netip.Prefix) (bool, error) {
+func (s *namespace) hasRoute(link vnl.Link, to netip.Prefix) (bool, error) {
 	filter := &vnl.Route{LinkIndex: link.Attrs().Index, Table: unix.RT_TABLE_MAIN}
 	list, err := netns.Retry(func() ([]vnl.Route, error) {
 		return s.RouteListFiltered(vnl.FAMILY_V4, filter, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TABLE)

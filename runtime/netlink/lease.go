@@ -26,21 +26,21 @@ func (h *Host) Lend(ctx context.Context, l runtime.Loan) (free string, err error
 	if err := h.needBridge(); err != nil {
 		return "", err
 	}
-	host := h.space
+	host := h.ns
 	if h.parent != nil {
-		host = h.parent.space
+		host = h.parent.ns
 	}
 	free, port := l.Names()
-	lent := runtime.Attachment{Target: runtime.Target{Text: port, Port: port}, MAC: l.MAC, Addresses: l.Addresses, Guarded: l.Guarded}
-	warnings, restore := h.GuardAttached(lent, runtime.Seen{})
+	leased := runtime.Attachment{Target: runtime.Target{Text: port, Port: port}, MAC: l.MAC, Addresses: l.Addresses, Guarded: l.Guarded}
+	warnings, restore := h.GuardAttached(leased, runtime.Seen{})
 	for _, w := range warnings {
 		h.log.Warn(w, "endpoint", l.ID)
 	}
-	if host.HasLink(free) && h.space.HasLink(port) {
+	if host.HasLink(free) && h.ns.HasLink(port) {
 		return free, nil
 	}
-	if err = h.space.DeleteLink(port); err == nil {
-		_, err = h.perform(ctx, runtime.PlanLoan(l, h.cfg.Bridge, h.MTU(), host.ID), host, nil)
+	if err = h.ns.DeleteLink(port); err == nil {
+		_, err = h.perform(ctx, runtime.PlanLease(l, h.cfg.Bridge, h.MTU(), host.ID), host, nil)
 	}
 	if err != nil {
 		restore()
@@ -115,7 +115,7 @@ func (h *Host) RenewLinkLocal(t runtime.Target, was, now runtime.MAC) error {
 func (h *Host) RemovePort(port string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	err := h.space.DeleteLink(port)
+	err := h.ns.DeleteLink(port)
 	if err == nil {
 		h.GuardDetached(runtime.Target{Port: port}, nil)
 	}
@@ -127,7 +127,7 @@ func (h *Host) RemovePort(port string) error {
 func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed bool) (string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	outer, err := h.space.LinkByName(port)
+	outer, err := h.ns.LinkByName(port)
 	if netns.IsGone(err) {
 		return "", nil
 	}

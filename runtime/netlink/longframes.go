@@ -18,7 +18,7 @@ import (
 // (packet(7)) or an XDP program on our interface is said not to. And what it forwards, the kernel has to cut up, which costs
 // more than long frames save: forwarded is how many packets of IPv4 the namespace has forwarded so far.
 func (h *Host) TakesLong(t runtime.Target, size int) (takes bool, forwarded uint64, err error) {
-	outer, err := h.space.LinkByName(t.HostPort())
+	outer, err := h.ns.LinkByName(t.HostPort())
 	if err != nil {
 		return false, 0, fmt.Errorf("look for the interface of %s: %w", t, err)
 	}
@@ -48,19 +48,19 @@ func (h *Host) TakesLong(t runtime.Target, size int) (takes bool, forwarded uint
 		return false, 0, err
 	}
 	if int(limit) < size {
-		err = h.space.LinkSetGSOIPv4MaxSize(outer, size)
+		err = h.ns.LinkSetGSOIPv4MaxSize(outer, size)
 	}
 	return err == nil, forwarded, err
 }
 
 // hasPacketSockets tells whether anybody has a packet socket in the namespace.
-func (s *space) hasPacketSockets() (bool, error) {
+func (s *namespace) hasPacketSockets() (bool, error) {
 	list, err := s.readNet("packet") // a line of titles, and one for each socket
 	return bytes.Count(list, []byte("\n")) > 1, err
 }
 
 // forwarded is how many packets of IPv4 the namespace has forwarded (ipForwDatagrams of RFC 1213).
-func (s *space) forwarded() (uint64, error) {
+func (s *namespace) forwarded() (uint64, error) {
 	text, err := s.readNet("snmp") // for each protocol a line of titles and one of numbers
 	if err != nil {
 		return 0, err
@@ -80,7 +80,7 @@ func (s *space) forwarded() (uint64, error) {
 }
 
 // readNet reads a file of /proc/net as the namespace has it.
-func (s *space) readNet(name string) (text []byte, err error) {
+func (s *namespace) readNet(name string) (text []byte, err error) {
 	err = s.Do(func() (err error) {
 		text, err = os.ReadFile("/proc/thread-self/net/" + name)
 		return err

@@ -25,7 +25,7 @@ func TestTakesLong(t *testing.T) {
 	}
 	attach(t, h, attachment(target, "10.2.1.5/24"))
 	outer := func() vnl.Link {
-		link, err := h.space.LinkByName(runtime.HostVeth(target.ID))
+		link, err := h.ns.LinkByName(runtime.HostVeth(target.ID))
 		must(t, err)
 		return link
 	}
@@ -85,13 +85,13 @@ func TestTakesLong(t *testing.T) {
 }
 
 // forward makes a namespace a router, and has it forward one packet from behind it.
-func forward(t *testing.T, router *space, to string) {
+func forward(t *testing.T, router *namespace, to string) {
 	t.Helper()
 	behind := inside(t, newNamespace(t))
 	pair := vnl.NewVeth(vnl.NewLinkAttrs())
 	pair.Name, pair.PeerName, pair.PeerNamespace = "r0", "r1", vnl.NsFd(behind.FD())
 	must(t, router.LinkAdd(pair))
-	for i, s := range []*space{router, behind} {
+	for i, s := range []*namespace{router, behind} {
 		link, err := s.LinkByName(fmt.Sprintf("r%d", i))
 		must(t, err)
 		addr, err := vnl.ParseAddr(fmt.Sprintf("192.0.2.%d/24", i+1))

@@ -24,12 +24,12 @@ func (h *Host) SetMTU(mtu int) error {
 		errs = append(errs, h.ResizeWireGuard(mtu))
 	}
 	for _, name := range append([]string{h.cfg.Bridge, h.uplink}, tunnels[:]...) {
-		link, err := h.space.LinkByName(name)
+		link, err := h.ns.LinkByName(name)
 		if netns.IsGone(err) {
 			continue
 		}
 		if err == nil {
-			err = h.space.LinkSetMTU(link, mtu)
+			err = h.ns.LinkSetMTU(link, mtu)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("set mtu %d of %s: %w", mtu, name, err))
@@ -54,7 +54,7 @@ func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error 
 	}
 	defer inside.Close()
 	inside.mtu = mtu
-	seen, err := h.look(inside)
+	seen, err := h.observe(inside)
 	if err != nil || !seen.Present {
 		return err
 	}

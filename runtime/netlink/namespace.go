@@ -17,19 +17,19 @@ import (
 )
 
 // space is an open network namespace, with the names of weave's interface in it.
-type space struct {
+type namespace struct {
 	*netns.NS
 	mtu   int    // the network's, for the MSS clamp; 0: no clamp
 	inner string // the interface in the namespace
 	port  string // its peer on the bridge
 }
 
-func openSpace(path string) (*space, error) {
+func openNamespace(path string) (*namespace, error) {
 	ns, err := netns.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	return &space{NS: ns, inner: runtime.Inner, port: runtime.HostVeth(ns.ID)}, nil
+	return &namespace{NS: ns, inner: runtime.Inner, port: runtime.HostVeth(ns.ID)}, nil
 }
 
 // Resolve finds the namespace that text names: a path, a name under /run/netns, or a pid. One that does not exist is
@@ -86,8 +86,8 @@ func Deserted(t runtime.Target) bool {
 }
 
 // enter opens the target's namespace, if it still is the one that was resolved.
-func (h *Host) enter(t runtime.Target) (*space, error) {
-	s, err := openSpace(t.Path)
+func (h *Host) enter(t runtime.Target) (*namespace, error) {
+	s, err := openNamespace(t.Path)
 	if err != nil {
 		return nil, explain(t, err)
 	}

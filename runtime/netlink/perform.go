@@ -22,7 +22,7 @@ import (
 
 // perform does the steps in order. If one fails, or ctx ends, those before it are taken back. inside is the namespace of
 // steps that have one. tolerate may turn the error of a step into a warning.
-func (h *Host) perform(ctx context.Context, steps []runtime.Step, inside *space, tolerate func(runtime.Step, error) string) ([]string, error) {
+func (h *Host) perform(ctx context.Context, steps []runtime.Step, inside *namespace, tolerate func(runtime.Step, error) string) ([]string, error) {
 	var done []runtime.Step
 	var warnings []string
 	for _, s := range steps {
@@ -64,7 +64,7 @@ func unfiltered(s runtime.Step, err error) string {
 }
 
 // undo takes back what was done. It goes on after errors: less that is left behind is better.
-func (h *Host) undo(done []runtime.Step, inside *space) error {
+func (h *Host) undo(done []runtime.Step, inside *namespace) error {
 	var errs []error
 	for _, s := range runtime.Undo(done) {
 		if err := h.step(context.Background(), s, inside); err != nil {
@@ -76,8 +76,8 @@ func (h *Host) undo(done []runtime.Step, inside *space) error {
 	return errors.Join(errs...)
 }
 
-func (h *Host) step(ctx context.Context, s runtime.Step, inside *space) error {
-	at := h.space
+func (h *Host) step(ctx context.Context, s runtime.Step, inside *namespace) error {
+	at := h.ns
 	if !s.Namespace.IsZero() {
 		at = inside
 	}
@@ -87,7 +87,7 @@ func (h *Host) step(ctx context.Context, s runtime.Step, inside *space) error {
 	case runtime.CreateVeth:
 		return h.createVeth(s, inside)
 	case runtime.DeleteBridge, runtime.DeleteVeth:
-		return h.space.DeleteLink(s.Link)
+		return h.ns.DeleteLink(s.Link)
 	case runtime.Tune:
 		return at.SetSysctl(strings.ReplaceAll(s.Key, "%", s.Link), s.Value)
 	case runtime.FilterMulticast:
@@ -141,18 +141,18 @@ func (h *Host) createBridge(s runtime.Step) error {
 	if !s.MAC.IsZero() {
 		b.HardwareAddr = s.MAC[:]
 	}
-	if err := h.space.LinkAdd(b); err != nil {
+	if err := h.ns.LinkAdd(b); err != nil {
 		return err
 	}
 	// An MTU set after creation stays; otherwise the bridge would follow the smallest of its ports.
-	if err := h.space.LinkSetMTU(b, s.MTU); err != nil {
-		return errors.Join(err, h.space.DeleteLink(s.Link))
+	if err := h.ns.LinkSetMTU(b, s.MTU); err != nil {
+		return errors.Join(err, h.ns.DeleteLink(s.Link))
 	}
 	return nil
 }
 
 // createVeth makes the inner end where it belongs, so that it is never seen anywhere else.
-func (h *Host) createVeth(s runtime.Step, inside *space) error {
+func (h *Host) createVeth(s runtime.Step, inside *namespace) error {
 	a := vnl.NewLinkAttrs()
 	a.Name, a.MTU = s.Link, s.MTU
 	v := vnl.NewVeth(a)
@@ -161,7 +161,7 @@ func (h *Host) createVeth(s runtime.Step, inside *space) error {
 	if !s.MAC.IsZero() {
 		v.PeerHardwareAddr = s.MAC[:]
 	}
-	if err := h.space.LinkAdd(v); err != nil {
+	if err := h.ns.LinkAdd(v); err != nil {
 		return err
 	}
 	h.fitSuperFrames(inside, s.Peer, s.MTU)
@@ -170,16 +170,16 @@ func (h *Host) createVeth(s runtime.Step, inside *space) error {
 
 func (h *Host) join(s runtime.Step, link vnl.Link) error {
 	if s.Value == "" {
-		return h.space.LinkSetNoMaster(link)
+		return h.ns.LinkSetNoMaster(link)
 	}
-	bridge, err := h.space.LinkByName(s.Value)
+	bridge, err := h.ns.LinkByName(s.Value)
 	if err != nil {
 		return err
 	}
-	return h.space.LinkSetMaster(link, bridge)
+	return h.ns.LinkSetMaster(link, bridge)
 }
 
-func (s *space) set(step runtime.Step, link vnl.Link) error {
+func (s *namespace) set(step runtime.Step, link vnl.Link) error {
 	switch step.Op {
 	case runtime.SetMAC:
 		mac, err := net.ParseMAC(step.Value)
@@ -205,7 +205,7 @@ func (s *space) set(step runtime.Step, link vnl.Link) error {
 }
 
 // address adds or removes one. IPv6 addresses are used at once: who gave them out saw to it that they are unique.
-func (s *space) address(step runtime.Step, link vnl.Link) error {
+func (s *namespace) address(step runtime.Step, link vnl.Link) error {
 	a := &vnl.Addr{IPNet: netns.IPNet(step.Prefix)}
 	if step.Op == runtime.RemoveAddress {
 		err := s.AddrDel(link, a)
@@ -228,7 +228,7 @@ func (s *space) address(step runtime.Step, link vnl.Link) error {
 }
 
 // setPreferred says for how long an address is preferred: for ever or not at all. It adds the address if it is not there.
-func (s *space) setPreferred(p netip.Prefix, link vnl.Link, on bool) error {
+func (s *namespace) setPreferred(p netip.Prefix, link vnl.Link, on bool) error {
 	forever := uint32(math.MaxUint32)
 	a := &vnl.Addr{IPNet: netns.IPNet(p), ValidLft: int(forever)}
 	if p.Addr().Is6() {
@@ -240,7 +240,7 @@ func (s *space) setPreferred(p netip.Prefix, link vnl.Link, on bool) error {
 	return s.AddrReplace(link, a)
 }
 
-func (s *space) route(step runtime.Step, link vnl.Link) error {
+func (s *namespace) route(step runtime.Step, link vnl.Link) error {
 	r := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(step.Prefix), Scope: vnl.SCOPE_LINK}
 	if step.Op == runtime.RemoveRoute {
 		err := s.RouteDel(r)
@@ -260,7 +260,7 @@ func (s *space) route(step runtime.Step, link vnl.Link) error {
 }
 
 // announce sends once the bridge forwards: a port does so only after the kernel has noticed both ends to be up.
-func (h *Host) announce(ctx context.Context, s runtime.Step, link vnl.Link, at *space) error {
+func (h *Host) announce(ctx context.Context, s runtime.Step, link vnl.Link, at *namespace) error {
 	if !h.direct {
 		if err := h.awaitForwarding(ctx, at.port); err != nil {
 			return err
@@ -276,7 +276,7 @@ func (h *Host) awaitForwarding(ctx context.Context, port string) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		link, err := h.space.LinkByName(port)
+		link, err := h.ns.LinkByName(port)
 		if err != nil {
 			return err
 		}

@@ -21,11 +21,11 @@ func TestOverlapWarning(t *testing.T) {
 	h := host(t)
 	a := vnl.NewLinkAttrs()
 	a.Name = "eth0"
-	must(t, h.space.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
-	link, err := h.space.LinkByName("eth0")
+	must(t, h.ns.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
+	link, err := h.ns.LinkByName("eth0")
 	must(t, err)
-	must(t, h.space.LinkSetUp(link))
-	must(t, h.space.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix("10.2.0.1/16"))}))
+	must(t, h.ns.LinkSetUp(link))
+	must(t, h.ns.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix("10.2.0.1/16"))}))
 	target := resolved(t, h, newNamespace(t))
 	warnings := attach(t, h, attachment(target, "10.2.1.1/24", "10.3.1.1/24"))
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "10.2.1.1/24 overlaps with the host's route 10.2.0.0/16 via eth0") {
@@ -38,13 +38,13 @@ func TestReset(t *testing.T) {
 	h := host(t)
 	a := vnl.NewLinkAttrs()
 	a.Name = "eth0"
-	must(t, h.space.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
+	must(t, h.ns.LinkAdd(&vnl.Veth{LinkAttrs: a, PeerName: "eth0peer"}))
 	target := resolved(t, h, newNamespace(t))
 	attach(t, h, attachment(target, "10.2.1.1/24"))
 	must(t, h.AddUplink("eth0peer"))
 	for range 2 { // idempotent
 		must(t, h.Reset())
-		if l := links(t, h.space); !slices.Equal(l, []string{"eth0", "eth0peer"}) {
+		if l := links(t, h.ns); !slices.Equal(l, []string{"eth0", "eth0peer"}) {
 			t.Fatal(l)
 		}
 	}
@@ -54,7 +54,7 @@ func TestReset(t *testing.T) {
 }
 
 // addTAP makes a TAP that stays without a process.
-func addTAP(t *testing.T, s *space, name string) {
+func addTAP(t *testing.T, s *namespace, name string) {
 	t.Helper()
 	err := s.Do(func() error {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
@@ -83,10 +83,10 @@ func TestUplink(t *testing.T) {
 	if err := h.AddUplink("nothing"); err == nil {
 		t.Fatal("added nothing")
 	}
-	addTAP(t, h.space, "vethwe-up")
+	addTAP(t, h.ns, "vethwe-up")
 	for range 2 { // idempotent
 		must(t, h.AddUplink("vethwe-up"))
-		link, err := h.space.LinkByName("vethwe-up")
+		link, err := h.ns.LinkByName("vethwe-up")
 		must(t, err)
 		master, err := h.master(link)
 		must(t, err)
@@ -95,7 +95,7 @@ func TestUplink(t *testing.T) {
 		}
 	}
 	must(t, h.Reset())
-	if l := links(t, h.space); len(l) != 0 {
+	if l := links(t, h.ns); len(l) != 0 {
 		t.Fatal(l)
 	}
 }
@@ -111,16 +111,16 @@ func TestReconcile(t *testing.T) {
 		attach(t, h, want[i])
 	}
 	before := inspect(t, h, want[0].Target)
-	port, err := h.space.LinkByName(runtime.HostVeth(want[1].Target.ID))
+	port, err := h.ns.LinkByName(runtime.HostVeth(want[1].Target.ID))
 	must(t, err)
-	must(t, h.space.LinkSetNoMaster(port))
-	must(t, h.space.LinkSetDown(port))
-	must(t, h.space.DeleteLink(runtime.HostVeth(want[2].Target.ID)))
-	must(t, h.space.DeleteLink(runtime.HostVeth(want[3].Target.ID)))
+	must(t, h.ns.LinkSetNoMaster(port))
+	must(t, h.ns.LinkSetDown(port))
+	must(t, h.ns.DeleteLink(runtime.HostVeth(want[2].Target.ID)))
+	must(t, h.ns.DeleteLink(runtime.HostVeth(want[3].Target.ID)))
 	want[3].Target.Path = "/no/such/path"
-	bridge, err := h.space.LinkByName("weave")
+	bridge, err := h.ns.LinkByName("weave")
 	must(t, err)
-	must(t, h.space.LinkDel(bridge))
+	must(t, h.ns.LinkDel(bridge))
 
 	lost, err := h.Reconcile(t.Context(), want)
 	must(t, err)
@@ -144,9 +144,9 @@ func TestReconcileUnnamedNamespace(t *testing.T) {
 	target := resolved(t, h, newNamespace(t))
 	a := attachment(target, "10.2.1.1/24")
 	attach(t, h, a)
-	bridge, err := h.space.LinkByName("weave")
+	bridge, err := h.ns.LinkByName("weave")
 	must(t, err)
-	must(t, h.space.LinkDel(bridge))
+	must(t, h.ns.LinkDel(bridge))
 	path := a.Target.Path
 	a.Target.Path = "/no/such/path"
 	lost, err := h.Reconcile(t.Context(), []runtime.Attachment{a})
@@ -172,7 +172,7 @@ func TestResetRemovesRules(t *testing.T) {
 	defer f.Close()
 	must(t, h.Reset())
 	must(t, h.repairAllRules())
-	left, err := library(t, h.space.NS).ListTables()
+	left, err := library(t, h.ns.NS).ListTables()
 	must(t, err)
 	for _, table := range left {
 		t.Errorf("table %s of family %d is left", table.Name, table.Family)

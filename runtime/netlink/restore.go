@@ -84,7 +84,7 @@ func (h *Host) hostSide(wanted []runtime.Attachment) (hostSide, error) {
 			}
 		}
 	}
-	flags, err := h.space.PortFlags(list...)
+	flags, err := h.ns.PortFlags(list...)
 	if err != nil {
 		return side, fmt.Errorf("list ports of bridges: %w", err)
 	}
@@ -115,7 +115,7 @@ func (h *Host) hostSide(wanted []runtime.Attachment) (hostSide, error) {
 // linksOf lists the interfaces of the host itself and of these attachments, as far as they are there, and maybe others.
 func (h *Host) linksOf(wanted []runtime.Attachment) ([]vnl.Link, error) {
 	if len(wanted) > netns.FewPorts {
-		return netns.Retry(h.space.LinkList)
+		return netns.Retry(h.ns.LinkList)
 	}
 	names := []string{h.cfg.Bridge, h.uplink}
 	for _, w := range wanted {
@@ -126,7 +126,7 @@ func (h *Host) linksOf(wanted []runtime.Attachment) ([]vnl.Link, error) {
 		if name == "" {
 			continue
 		}
-		l, err := h.space.LinkByName(name)
+		l, err := h.ns.LinkByName(name)
 		if err == nil {
 			out = append(out, l)
 		} else if !netns.IsGone(err) {
@@ -154,17 +154,17 @@ func (h *Host) restoreServices(bridge vnl.Link) (did []string, err error) {
 		}
 		did = append(did, "name server's address "+a.String())
 	}
-	needless := h.bound && h.lenient()
-	ruled, err := h.ruled(bridge)
+	needless := h.bound && h.acceptsAnySource()
+	ruled, err := h.hasServiceRules(bridge)
 	if err != nil || needless || ruled {
 		return did, err
 	}
-	return append(did, "rules of service addresses"), h.ruleServices(bridge, false)
+	return append(did, "rules of service addresses"), h.setServiceRules(bridge, false)
 }
 
 // ruled tells whether the rules for service addresses are there, and lead to the bridge.
-func (h *Host) ruled(bridge vnl.Link) (bool, error) {
-	list, err := netns.Retry(func() ([]vnl.Rule, error) { return h.space.RuleList(vnl.FAMILY_V4) })
+func (h *Host) hasServiceRules(bridge vnl.Link) (bool, error) {
+	list, err := netns.Retry(func() ([]vnl.Rule, error) { return h.ns.RuleList(vnl.FAMILY_V4) })
 	if err != nil {
 		return false, fmt.Errorf("list rules: %w", err)
 	}
@@ -174,7 +174,7 @@ func (h *Host) ruled(bridge vnl.Link) (bool, error) {
 			n++
 		}
 	}
-	bridges, err := h.ruledBridges()
+	bridges, err := h.serviceBridges()
 	return n == 2 && slices.Contains(bridges, bridge.Attrs().Index), err
 }
 
@@ -184,7 +184,7 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 		return nil, nil
 	}
 	want, _ := prefixesOf(h.exposed)
-	before, err := h.space.addresses(bridge)
+	before, err := h.ns.addresses(bridge)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +192,7 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 		if _, err := h.exposeAddresses(h.exposed, nil); err != nil {
 			return nil, err
 		}
-		after, err := h.space.addresses(bridge)
+		after, err := h.ns.addresses(bridge)
 		if err != nil {
 			return nil, err
 		}
@@ -203,7 +203,7 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 		}
 		before = after
 	}
-	routes, err := h.space.routes()
+	routes, err := h.ns.routes()
 	if err != nil {
 		return did, err
 	}
@@ -216,7 +216,7 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 		if is4(p) {
 			r.Scope, r.Src = vnl.SCOPE_LINK, p.Addr().AsSlice()
 		}
-		if err := h.space.RouteReplace(r); err != nil {
+		if err := h.ns.RouteReplace(r); err != nil {
 			return did, fmt.Errorf("route to %s: %w", to.Prefix, err)
 		}
 		routes, did = append(routes, to), append(did, "route to "+to.Prefix.String())
@@ -230,8 +230,8 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 
 // forwards shows the sysctls of enableForwarding.
 func (h *Host) forwards() [2]string {
-	v4, _ := h.space.Sysctl("net/ipv4/ip_forward")
-	v6, _ := h.space.Sysctl("net/ipv6/conf/all/forwarding")
+	v4, _ := h.ns.Sysctl("net/ipv4/ip_forward")
+	v6, _ := h.ns.Sysctl("net/ipv6/conf/all/forwarding")
 	return [2]string{v4, v6}
 }
 
@@ -243,7 +243,7 @@ func (h *Host) restoreSysctls(vnl.Link) (did []string, err error) {
 			continue
 		}
 		key := strings.ReplaceAll(s.Key, "%", s.Link)
-		if now, err := h.space.Sysctl(key); err == nil && now != s.Value && h.space.SetSysctl(key, s.Value) == nil {
+		if now, err := h.ns.Sysctl(key); err == nil && now != s.Value && h.ns.SetSysctl(key, s.Value) == nil {
 			did = append(did, "sysctl "+key)
 		}
 	}

@@ -22,9 +22,9 @@ func TestRestoreOnePort(t *testing.T) {
 	}
 	list, err := h.linksOf(all)
 	must(t, err)
-	some, err := h.space.PortFlags(list...)
+	some, err := h.ns.PortFlags(list...)
 	must(t, err)
-	every, err := h.space.PortFlags(slices.Repeat(list, netns.FewPorts)...) // so many that all ports are listed at once
+	every, err := h.ns.PortFlags(slices.Repeat(list, netns.FewPorts)...) // so many that all ports are listed at once
 	must(t, err)
 	if !maps.EqualFunc(every, some, maps.Equal) || len(some) != 2 {
 		t.Errorf("by one: %v\nat once: %v", some, every)
@@ -37,43 +37,43 @@ func TestRestoreOnePort(t *testing.T) {
 	// From here on the kernel tells which port it is.
 	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
 	defer stop()
-	told := make(chan Disturbed, 64)
+	reported := make(chan Disturbed, 64)
 	ended := make(chan error, 1)
-	go func() { ended <- h.WatchLinks(ctx, func(d Disturbed) { told <- d }) }()
+	go func() { ended <- h.WatchLinks(ctx, func(d Disturbed) { reported <- d }) }()
 	name := runtime.HostVeth(all[1].Target.ID)
-	port, err := h.space.LinkByName(name)
+	port, err := h.ns.LinkByName(name)
 	must(t, err)
 	for seen := false; !seen; { // the watch may begin after a change
-		must(t, h.space.LinkSetDown(port))
-		must(t, h.space.LinkSetNoMaster(port))
-		must(t, h.space.LinkSetUp(port))
+		must(t, h.ns.LinkSetDown(port))
+		must(t, h.ns.LinkSetNoMaster(port))
+		must(t, h.ns.LinkSetUp(port))
 		select {
-		case d := <-told:
+		case d := <-reported:
 			seen = slices.Contains(d.Ports, name)
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
 			t.Fatal("nobody told of the port")
 		}
 	}
-	must(t, h.space.LinkSetDown(port))
-	must(t, h.space.LinkSetName(port, "another"))
+	must(t, h.ns.LinkSetDown(port))
+	must(t, h.ns.LinkSetName(port, "another"))
 	for seen := false; !seen; { // by the name that it had
 		select {
-		case d := <-told:
-			link, err := h.space.LinkByName(name)
+		case d := <-reported:
+			link, err := h.ns.LinkByName(name)
 			seen = slices.Contains(d.Ports, name) && link == nil && netns.IsGone(err)
 		case <-ctx.Done():
 			t.Fatal("nobody told that the port has another name")
 		}
 	}
-	must(t, h.space.LinkSetName(port, name))
+	must(t, h.ns.LinkSetName(port, name))
 	stop()
 	must(t, <-ended)
 	did, err = h.Restore(t.Context(), all[1:])
 	if must(t, err); len(did) == 0 {
 		t.Error("nothing was restored")
 	}
-	now, err := h.space.LinkByName(name)
+	now, err := h.ns.LinkByName(name)
 	must(t, err)
 	if master, err := h.master(now); err != nil || master != h.cfg.Bridge {
 		t.Errorf("the port is in %q, %v", master, err)

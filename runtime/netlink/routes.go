@@ -51,7 +51,7 @@ func (h *Host) overlaps(addresses []netip.Prefix) []string {
 	if len(addresses) == 0 {
 		return nil
 	}
-	routes, err := h.space.routes()
+	routes, err := h.ns.routes()
 	if err != nil {
 		h.log.Warn("cannot tell whether addresses overlap with routes", "err", err)
 	}
@@ -64,28 +64,28 @@ const asideTOS = 0x1c
 // SetAside gives the bridge routes to these IPv4 subnets, in place of those before. Engines choose no subnet that the host has a route to. The
 // routes are for a type of service that nobody uses, so that the host's traffic goes where it went.
 func (h *Host) SetAside(subnets []netip.Prefix) error {
-	bridge, err := h.space.LinkByName(h.cfg.Bridge)
+	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return err
 	}
 	like := vnl.Route{LinkIndex: bridge.Attrs().Index, Tos: asideTOS, Scope: vnl.SCOPE_LINK}
 	had, err := netns.Retry(func() ([]vnl.Route, error) {
-		return h.space.RouteListFiltered(vnl.FAMILY_V4, &like, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TOS)
+		return h.ns.RouteListFiltered(vnl.FAMILY_V4, &like, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TOS)
 	})
 	for _, r := range had {
 		if p, _ := netns.Prefix(r.Dst); !slices.Contains(subnets, p) {
 			like.Dst = r.Dst
-			err = errors.Join(err, h.space.RouteDel(&like))
+			err = errors.Join(err, h.ns.RouteDel(&like))
 		}
 	}
 	for _, p := range subnets {
 		like.Dst = netns.IPNet(p)
-		err = errors.Join(err, h.space.RouteReplace(&like))
+		err = errors.Join(err, h.ns.RouteReplace(&like))
 	}
 	return err
 }
 
-func (s *space) routes() ([]runtime.Route, error) { return routesOf(s.Handle) }
+func (s *namespace) routes() ([]runtime.Route, error) { return routesOf(s.Handle) }
 
 // routesOf lists where packets may go that have no mark, whatever they come from: the main table, and those that rules of policy
 // routing lead to. Of a table that a rule uses for some destinations, only these count.
@@ -140,7 +140,7 @@ func tablesOf(h *vnl.Handle) map[int][]netip.Prefix {
 	rules, _ := netns.Retry(func() ([]vnl.Rule, error) { return h.RuleList(vnl.FAMILY_ALL) })
 	for _, r := range rules {
 		to, known := everywhere[r.Family]
-		if !known || r.Table == unix.RT_TABLE_UNSPEC || r.Table == unix.RT_TABLE_LOCAL || r.Table == unix.RT_TABLE_MAIN || special(r) {
+		if !known || r.Table == unix.RT_TABLE_UNSPEC || r.Table == unix.RT_TABLE_LOCAL || r.Table == unix.RT_TABLE_MAIN || isSelective(r) {
 			continue
 		}
 		if dst, ok := netns.Prefix(r.Dst); ok && !r.Invert {
@@ -152,7 +152,7 @@ func tablesOf(h *vnl.Handle) map[int][]netip.Prefix {
 }
 
 // special tells that a rule is for some packets only, by something else than where they go. An inverted one is for all others.
-func special(r vnl.Rule) bool {
+func isSelective(r vnl.Rule) bool {
 	ports := r.Dport != nil || r.Sport != nil || r.IPProto != 0
 	return !r.Invert && (r.Src != nil || r.Mark != 0 || r.IifName != "" || r.OifName != "" || r.Tos != 0 || r.TunID != 0 || r.UIDRange != nil || ports)
 }
@@ -192,15 +192,15 @@ func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) 
 // Locals are the addresses of the host and of containers on it: its own, and the subnets of bridges that have nothing but veths and
 // TAPs as ports and do not carry a default route. Others' machines are behind every other interface.
 func (h *Host) Locals() ([]netip.Prefix, error) {
-	links, err := netns.Retry(h.space.LinkList)
+	links, err := netns.Retry(h.ns.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
 	}
-	addrs, err := netns.Retry(func() ([]vnl.Addr, error) { return h.space.AddrList(nil, vnl.FAMILY_ALL) })
+	addrs, err := netns.Retry(func() ([]vnl.Addr, error) { return h.ns.AddrList(nil, vnl.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
-	routes, err := h.space.routes()
+	routes, err := h.ns.routes()
 	if err != nil {
 		return nil, err
 	}

@@ -14,9 +14,9 @@ import (
 // Routing tables count where rules lead to them, and for the destinations that these name.
 func TestRoutesOfTables(t *testing.T) {
 	h := host(t)
-	lo, err := h.space.LinkByName("lo")
+	lo, err := h.ns.LinkByName("lo")
 	must(t, err)
-	must(t, h.space.LinkSetUp(lo))
+	must(t, h.ns.LinkSetUp(lo))
 	for i, r := range []struct {
 		route string
 		rule  func(r *vnl.Rule)
@@ -30,16 +30,16 @@ func TestRoutesOfTables(t *testing.T) {
 		{"10.7.0.0/16", nil},
 	} {
 		table := 1000 + i
-		must(t, h.space.RouteAdd(&vnl.Route{LinkIndex: lo.Attrs().Index, Dst: netns.IPNet(netip.MustParsePrefix(r.route)), Scope: vnl.SCOPE_LINK, Table: table}))
+		must(t, h.ns.RouteAdd(&vnl.Route{LinkIndex: lo.Attrs().Index, Dst: netns.IPNet(netip.MustParsePrefix(r.route)), Scope: vnl.SCOPE_LINK, Table: table}))
 		if r.rule == nil {
 			continue
 		}
 		rule := vnl.NewRule()
 		rule.Family, rule.Table, rule.Priority = unix.AF_INET, table, table
 		r.rule(rule)
-		must(t, h.space.RuleAdd(rule))
+		must(t, h.ns.RuleAdd(rule))
 	}
-	routes, err := h.space.routes()
+	routes, err := h.ns.routes()
 	must(t, err)
 	var got []string
 	for _, r := range routes {
@@ -58,13 +58,13 @@ func TestLocals(t *testing.T) {
 	h := host(t)
 	add := func(l vnl.Link, cidr string) vnl.Link {
 		t.Helper()
-		must(t, h.space.LinkAdd(l))
-		l, err := h.space.LinkByName(l.Attrs().Name)
+		must(t, h.ns.LinkAdd(l))
+		l, err := h.ns.LinkByName(l.Attrs().Name)
 		must(t, err)
 		if cidr != "" {
-			must(t, h.space.AddrAdd(l, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(cidr))}))
+			must(t, h.ns.AddrAdd(l, &vnl.Addr{IPNet: netns.IPNet(netip.MustParsePrefix(cidr))}))
 		}
-		must(t, h.space.LinkSetUp(l))
+		must(t, h.ns.LinkSetUp(l))
 		return l
 	}
 	named := func(name string) vnl.LinkAttrs {
@@ -73,9 +73,9 @@ func TestLocals(t *testing.T) {
 		return a
 	}
 	docker := add(&vnl.Bridge{LinkAttrs: named("docker0")}, "172.17.0.1/16")
-	must(t, h.space.LinkSetMaster(add(&vnl.Veth{LinkAttrs: named("c0"), PeerName: "c1"}, ""), docker))
+	must(t, h.ns.LinkSetMaster(add(&vnl.Veth{LinkAttrs: named("c0"), PeerName: "c1"}, ""), docker))
 	lan := add(&vnl.Bridge{LinkAttrs: named("br0")}, "192.0.2.1/24")
-	must(t, h.space.LinkSetMaster(add(&vnl.Vxlan{LinkAttrs: named("eth0"), VxlanId: 7, Port: 4789}, ""), lan))
+	must(t, h.ns.LinkSetMaster(add(&vnl.Vxlan{LinkAttrs: named("eth0"), VxlanId: 7, Port: 4789}, ""), lan))
 	add(&vnl.Veth{LinkAttrs: named("eth1"), PeerName: "far"}, "198.51.100.1/24")
 	got, err := h.Locals()
 	must(t, err)

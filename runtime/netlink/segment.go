@@ -45,7 +45,7 @@ func (h *Host) closeSegment(number uint16) {
 
 // keepBridged keeps frames that only cross the segment's bridge from iptables. Nobody has rules for them in there, and ours are of the family
 // bridge; but where there is br_netfilter, each new namespace begins by passing them (net/bridge/br_netfilter_hooks.c).
-func keepBridged(s *netns.NS) {
+func bypassIptables(s *netns.NS) {
 	for _, family := range []string{"iptables", "ip6tables", "arptables"} {
 		_ = s.SetSysctl("net/bridge/bridge-nf-call-"+family, "0") // it is there from Linux 5.3 on, with br_netfilter
 	}
@@ -78,7 +78,7 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 			_ = in.SetSysctl(key, "1") // nobody answers in there by IPv6; a kernel without it has none
 		}
 	}
-	keepBridged(in)
+	bypassIptables(in)
 	in.Close()
 	cfg := Config{Bridge: h.cfg.Bridge, MAC: h.cfg.MAC, MTU: h.MTU(), PolicyFlows: h.cfg.PolicyFlows, Namespace: path}
 	s, err := Open(cfg, h.log.With("segment", number))
@@ -116,7 +116,7 @@ func (h *Host) segmentPath(number uint16) string {
 }
 
 // Within calls f on a thread that is in the host's or the segment's network namespace: sockets that it makes are in there.
-func (h *Host) Within(f func() error) error { return h.space.Do(f) }
+func (h *Host) Within(f func() error) error { return h.ns.Do(f) }
 
 // Namespace is a path to the host's or the segment's network namespace.
 func (h *Host) Namespace() string { return h.cfg.Namespace }

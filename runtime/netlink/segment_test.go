@@ -17,9 +17,9 @@ import (
 )
 
 // segmentedHost is a Host that may have segments.
-func segmentedHost(t *testing.T, namespace, dir string) *Host {
+func segmentedHost(t *testing.T, hostPath, dir string) *Host {
 	t.Helper()
-	h, err := Open(Config{MAC: bridgeMAC, Namespace: namespace, Segments: filepath.Join(dir, "segment-*.netns")}, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	h, err := Open(Config{MAC: bridgeMAC, Namespace: hostPath, Segments: filepath.Join(dir, "segment-*.netns")}, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	must(t, err)
 	t.Cleanup(func() { _ = h.resetSegments(); h.Close() })
 	must(t, h.EnsureBridge())
@@ -37,8 +37,8 @@ func segment(t *testing.T, h *Host, number uint16) *Host {
 // A container has an interface in each segment that it is in and on the common Ethernet, all with the same addresses if need be. Each
 // goes by itself, and a daemon that comes later finds them.
 func TestSegmentInterfaces(t *testing.T) {
-	namespace, dir := newNamespace(t), t.TempDir()
-	h := segmentedHost(t, namespace, dir)
+	hostPath, dir := newNamespace(t), t.TempDir()
+	h := segmentedHost(t, hostPath, dir)
 	one, two := segment(t, h, 1), segment(t, h, 4094)
 	path := newNamespace(t)
 	target := resolved(t, h, path)
@@ -56,7 +56,7 @@ func TestSegmentInterfaces(t *testing.T) {
 		}
 	}
 	check("ethwe", "ethwe1", "ethwe4094")
-	if _, err := two.Attach(t.Context(), attachment(runtime.Target{Path: namespace, ID: h.space.ID}, "10.1.1.9/24")); !errors.Is(err, ErrHostNamespace) {
+	if _, err := two.Attach(t.Context(), attachment(runtime.Target{Path: hostPath, ID: h.ns.ID}, "10.1.1.9/24")); !errors.Is(err, ErrHostNamespace) {
 		t.Error("the host's own namespace was not refused:", err)
 	}
 
@@ -68,7 +68,7 @@ func TestSegmentInterfaces(t *testing.T) {
 
 	two.Close()
 	h.Close()
-	h = segmentedHost(t, namespace, dir)
+	h = segmentedHost(t, hostPath, dir)
 	left, err := h.SegmentsLeft()
 	if must(t, err); !slices.Equal(left, []uint16{1, 4094}) {
 		t.Fatalf("left: %v", left)
@@ -114,37 +114,37 @@ func TestLentInterface(t *testing.T) {
 		if number != 0 {
 			s = segment(t, h, number)
 		}
-		loan := runtime.Loan{
+		lease := runtime.Loan{
 			ID: "endpoint", Segment: number, MAC: runtime.MAC{2, 0, 0, 0, 0, 7}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}, Guarded: true,
 		}
-		_, port := loan.Names()
+		_, port := lease.Names()
 		var link vnl.Link
 		for range 2 {
-			name, err := s.Lend(t.Context(), loan)
+			name, err := s.Lend(t.Context(), lease)
 			must(t, err)
 			was := link
-			link, err = h.space.LinkByName(name)
+			link, err = h.ns.LinkByName(name)
 			must(t, err)
-			if string(link.Attrs().HardwareAddr) != string(loan.MAC[:]) || len(name) > 15 || was != nil && was.Attrs().Index != link.Attrs().Index {
+			if string(link.Attrs().HardwareAddr) != string(lease.MAC[:]) || len(name) > 15 || was != nil && was.Attrs().Index != link.Attrs().Index {
 				t.Errorf("%s is %+v, was %+v", name, link, was)
 			}
 		}
 		path := newNamespace(t)
 		in, target := inside(t, path), resolved(t, h, path)
-		must(t, h.space.LinkSetNsFd(link, in.FD()))
+		must(t, h.ns.LinkSetNsFd(link, in.FD()))
 		link, err := in.LinkByName(link.Attrs().Name)
 		must(t, err)
 		if name, err := s.Moved(t.Context(), target, port, false); err != nil || name != "" {
 			t.Errorf("moved before it is up: %s, %v", name, err)
 		}
 		must(t, in.LinkSetName(link, "ethwe0"))
-		must(t, in.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(loan.Addresses[0])}))
+		must(t, in.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(lease.Addresses[0])}))
 		must(t, in.LinkSetUp(link))
 		name, err := s.Moved(t.Context(), target, port, false)
 		if err != nil || name != "ethwe0" || !s.Lives(runtime.Target{Port: port}) {
 			t.Errorf("moved: %s, %v", name, err)
 		}
-		a := runtime.Attachment{Target: target, Segment: number, MAC: loan.MAC, Addresses: loan.Addresses, MulticastRoute: true, Guarded: true}
+		a := runtime.Attachment{Target: target, Segment: number, MAC: lease.MAC, Addresses: lease.Addresses, MulticastRoute: true, Guarded: true}
 		a.Target.Link, a.Target.Port = name, port
 		attach(t, s, a)
 		if seen := inspect(t, s, a.Target); !seen.Present || !seen.MulticastRoute || !seen.Service {
@@ -191,14 +191,14 @@ func TestSegmentsBridgeWithoutIptables(t *testing.T) {
 	h := segmentedHost(t, newNamespace(t), t.TempDir())
 	const key = "net/bridge/bridge-nf-call-iptables"
 	s := segment(t, h, 1)
-	if _, err := s.space.Sysctl(key); errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.ns.Sysctl(key); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("this kernel has no br_netfilter")
 	}
 	for range 2 {
-		if got, err := s.space.Sysctl(key); err != nil || got != "0" {
+		if got, err := s.ns.Sysctl(key); err != nil || got != "0" {
 			t.Errorf("%s is %q, %v", key, got, err)
 		}
-		must(t, s.space.SetSysctl(key, "1"))
+		must(t, s.ns.SetSysctl(key, "1"))
 		h.CloseSegment(1)
 		s = segment(t, h, 1)
 	}

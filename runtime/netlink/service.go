@@ -30,7 +30,7 @@ const (
 func (h *Host) EnsureService(addrs []netip.Addr, bound bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	link, err := h.space.LinkByName(h.cfg.Bridge)
+	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return fmt.Errorf("service address: %w", err)
 	}
@@ -49,7 +49,7 @@ func (h *Host) EnsureService(addrs []netip.Addr, bound bool) error {
 	if err := h.separateBridges(); err != nil {
 		return err
 	}
-	return h.ruleServices(link, bound && h.lenient())
+	return h.setServiceRules(link, bound && h.acceptsAnySource())
 }
 
 // separateBridges has each of several daemons' bridges answer ARP for its own addresses only (arp_ignore in
@@ -60,9 +60,9 @@ func (h *Host) separateBridges() error {
 		return err
 	}
 	for index := range all {
-		link, err := h.space.LinkByIndex(index)
+		link, err := h.ns.LinkByIndex(index)
 		if err == nil {
-			err = h.space.SetSysctl("net/ipv4/conf/"+link.Attrs().Name+"/arp_ignore", "1")
+			err = h.ns.SetSysctl("net/ipv4/conf/"+link.Attrs().Name+"/arp_ignore", "1")
 		}
 		if err != nil {
 			h.log.Debug("a bridge answers for addresses of others", "err", err)
@@ -75,7 +75,7 @@ func (h *Host) separateBridges() error {
 func (h *Host) AddService(addr netip.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	link, err := h.space.LinkByName(h.cfg.Bridge)
+	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return fmt.Errorf("service address: %w", err)
 	}
@@ -83,7 +83,7 @@ func (h *Host) AddService(addr netip.Addr) error {
 }
 
 func (h *Host) addService(bridge vnl.Link, addr netip.Addr) error {
-	err := h.space.AddrAdd(bridge, &vnl.Addr{IPNet: netns.IPNet(netns.Single(addr)), Scope: unix.RT_SCOPE_LINK})
+	err := h.ns.AddrAdd(bridge, &vnl.Addr{IPNet: netns.IPNet(netns.Single(addr)), Scope: unix.RT_SCOPE_LINK})
 	if err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("service address %s: %w", addr, err)
 	}
@@ -97,16 +97,16 @@ func (h *Host) addService(bridge vnl.Link, addr netip.Addr) error {
 func (h *Host) AnnounceService(addr netip.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	link, err := h.space.LinkByName(h.cfg.Bridge)
+	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return fmt.Errorf("announce %s: %w", addr, err)
 	}
-	return h.space.Send(link.Attrs().Index, runtime.Announcement(runtime.MAC(link.Attrs().HardwareAddr), addr))
+	return h.ns.Send(link.Attrs().Index, runtime.Announcement(runtime.MAC(link.Attrs().HardwareAddr), addr))
 }
 
 // ServiceAddresses lists the service addresses that the bridge has.
 func (h *Host) ServiceAddresses() ([]netip.Addr, error) {
-	link, err := h.space.LinkByName(h.cfg.Bridge)
+	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return nil, fmt.Errorf("service addresses: %w", err)
 	}
@@ -116,7 +116,7 @@ func (h *Host) ServiceAddresses() ([]netip.Addr, error) {
 
 // servicesOf lists the service addresses of one interface, or of all for nil, by the interface's number.
 func (h *Host) servicesOf(link vnl.Link) (map[int][]netip.Addr, error) {
-	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.space.AddrList(link, vnl.FAMILY_V4) })
+	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.ns.AddrList(link, vnl.FAMILY_V4) })
 	if err != nil {
 		return nil, fmt.Errorf("list service addresses: %w", err)
 	}
@@ -131,11 +131,11 @@ func (h *Host) servicesOf(link vnl.Link) (map[int][]netip.Addr, error) {
 
 // ruleServices makes the rules for our bridge, or takes them away. Bridges of several daemons share them, as they share
 // addresses: an answer leaves by the bridge that its socket is bound to, and the kernel takes in what it can answer by any of them.
-func (h *Host) ruleServices(bridge vnl.Link, needless bool) error {
+func (h *Host) setServiceRules(bridge vnl.Link, needless bool) error {
 	if err := h.dropOldRules(bridge); err != nil {
 		return err
 	}
-	bridges, err := h.ruledBridges()
+	bridges, err := h.serviceBridges()
 	if err != nil {
 		return err
 	}
@@ -147,16 +147,16 @@ func (h *Host) ruleServices(bridge vnl.Link, needless bool) error {
 	rules := serviceRules(runtime.ServiceRange(), serviceTable)
 	if len(bridges) == 0 {
 		for _, r := range rules {
-			_ = h.space.RuleDel(r) // not there: good
+			_ = h.ns.RuleDel(r) // not there: good
 		}
-		_ = h.space.RouteDel(routeBy([]int{own}))
+		_ = h.ns.RouteDel(routeBy([]int{own}))
 		return nil
 	}
-	if err := h.space.RouteReplace(routeBy(bridges)); err != nil {
+	if err := h.ns.RouteReplace(routeBy(bridges)); err != nil {
 		return fmt.Errorf("route of service addresses: %w", err)
 	}
 	for _, r := range rules {
-		if err := h.space.RuleAdd(r); err != nil && !errors.Is(err, unix.EEXIST) {
+		if err := h.ns.RuleAdd(r); err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("rule of service addresses: %w", err)
 		}
 	}
@@ -169,16 +169,16 @@ func (h *Host) dropOldRules(bridge vnl.Link) error {
 	for _, a := range all[bridge.Attrs().Index] {
 		b := a.As4()
 		for _, r := range serviceRules(netip.PrefixFrom(a, 32), serviceTable|int(b[2])<<8|int(b[3])) {
-			_ = h.space.RuleDel(r) // not there: good
+			_ = h.ns.RuleDel(r) // not there: good
 		}
 	}
 	return err
 }
 
 // ruledBridges are the interfaces that the rules lead to.
-func (h *Host) ruledBridges() ([]int, error) {
+func (h *Host) serviceBridges() ([]int, error) {
 	list, err := netns.Retry(func() ([]vnl.Route, error) {
-		return h.space.RouteListFiltered(vnl.FAMILY_V4, &vnl.Route{Table: serviceTable}, vnl.RT_FILTER_TABLE)
+		return h.ns.RouteListFiltered(vnl.FAMILY_V4, &vnl.Route{Table: serviceTable}, vnl.RT_FILTER_TABLE)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list routes of service addresses: %w", err)
@@ -190,7 +190,7 @@ func (h *Host) ruledBridges() ([]int, error) {
 			hops = []*vnl.NexthopInfo{{LinkIndex: r.LinkIndex}}
 		}
 		for _, hop := range hops {
-			if _, err := h.space.LinkByIndex(hop.LinkIndex); err == nil {
+			if _, err := h.ns.LinkByIndex(hop.LinkIndex); err == nil {
 				out = append(out, hop.LinkIndex)
 			}
 		}
@@ -214,16 +214,16 @@ func routeBy(bridges []int) *vnl.Route {
 // lenient tells that the kernel takes from the bridge what it has no route back to (rp_filter in
 // Documentation/networking/ip-sysctl.rst). The loose check of sources, a default of many systems, passes everything on a host
 // with a default route; on our bridge it is switched off.
-func (h *Host) lenient() bool {
+func (h *Host) acceptsAnySource() bool {
 	own := "net/ipv4/conf/" + h.cfg.Bridge + "/rp_filter"
-	all, err := h.space.Sysctl("net/ipv4/conf/all/rp_filter")
+	all, err := h.ns.Sysctl("net/ipv4/conf/all/rp_filter")
 	if err != nil || all != "0" {
 		return false
 	}
-	if value, err := h.space.Sysctl(own); err != nil || value == "1" {
+	if value, err := h.ns.Sysctl(own); err != nil || value == "1" {
 		return false
 	}
-	return h.space.SetSysctl(own, "0") == nil
+	return h.ns.SetSysctl(own, "0") == nil
 }
 
 // serviceRules are looked at in their order: the host's own routes, for clients

@@ -35,7 +35,7 @@ var ErrNoShortcut = errors.New("the container has rules of its own for packets")
 
 // AllowShortcuts readies the namespace that this process is in. Idempotent.
 func AllowShortcuts(id runtime.Identity) error {
-	s, err := openSpace("/proc/self/ns/net")
+	s, err := openNamespace("/proc/self/ns/net")
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func AllowShortcuts(id runtime.Identity) error {
 	if s.ID != id {
 		return fmt.Errorf("%s has gone", id)
 	}
-	if err := s.plain(); err != nil {
+	if err := s.checkNoRules(); err != nil {
 		return err
 	}
 	lo, err := s.LinkByName("lo")
@@ -72,7 +72,7 @@ func AllowShortcuts(id runtime.Identity) error {
 
 // plain tells that nobody but us has rules for the namespace's packets: a firewall may trust what comes by lo, and marks may have
 // a meaning already.
-func (s *space) plain() error {
+func (s *namespace) checkNoRules() error {
 	for _, family := range []int{vnl.FAMILY_V4, vnl.FAMILY_V6} {
 		rules, err := s.RuleList(family)
 		if err != nil && family == vnl.FAMILY_V4 {
@@ -92,7 +92,7 @@ func (s *space) plain() error {
 }
 
 // forgetShortcuts takes back what AllowShortcuts did. Nothing of it is there while there is no rule.
-func (s *space) forgetShortcuts() error {
+func (s *namespace) forgetShortcuts() error {
 	rules, err := s.RuleList(vnl.FAMILY_V4)
 	if err != nil || !slices.ContainsFunc(rules, func(r vnl.Rule) bool { return r.Table == shortcutTable }) {
 		return err

@@ -20,7 +20,7 @@ const (
 //
 // Where there is a kernel path, frames of up to 64 KiB travel as they are, there and between containers of one host. Shorter ones cost a
 // fifth of what a stream carries: two no longer hold what programs write at once, 128 KiB.
-func (h *Host) fitSuperFrames(inside *space, name string, mtu int) {
+func (h *Host) fitSuperFrames(inside *namespace, name string, mtu int) {
 	size := superFrame(mtu)
 	if size == 0 || h.HasFast() {
 		return

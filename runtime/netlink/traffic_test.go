@@ -22,7 +22,7 @@ import (
 const timeout = 10 * time.Second
 
 // listenUDP opens a socket in a namespace.
-func listenUDP(t *testing.T, s *space, addr string) *net.UDPConn {
+func listenUDP(t *testing.T, s *namespace, addr string) *net.UDPConn {
 	t.Helper()
 	var conn *net.UDPConn
 	must(t, s.Do(func() (err error) {
@@ -40,7 +40,7 @@ func listenUDP(t *testing.T, s *space, addr string) *net.UDPConn {
 //	c1 ethwe .1 ==== vethwepl… bridge weave vethwepl… ==== .2 ethwe c2
 func TestTrafficAtOnce(t *testing.T) {
 	h := host(t)
-	var in []*space
+	var in []*namespace
 	for i := range 2 {
 		target := resolved(t, h, newNamespace(t))
 		attach(t, h, attachment(target, fmt.Sprintf("10.2.1.%d/24", i+1), fmt.Sprintf("fd00:1::%d/64", i+1)))
@@ -62,7 +62,7 @@ func TestTrafficAtOnce(t *testing.T) {
 // Each new address is announced on the bridge, to everyone.
 func TestAnnounced(t *testing.T) {
 	h := host(t)
-	fd := listenPackets(t, h.space, "weave")
+	fd := listenPackets(t, h.ns, "weave")
 	target := resolved(t, h, newNamespace(t))
 	a := attachment(target, "10.2.1.5/24", "fd00:1::5/64")
 	attach(t, h, a)
@@ -73,7 +73,7 @@ func TestAnnounced(t *testing.T) {
 	waitFor(t, fd, runtime.Announcement(mac, more.Addresses[0].Addr()))
 }
 
-func listenPackets(t *testing.T, s *space, name string) int {
+func listenPackets(t *testing.T, s *namespace, name string) int {
 	t.Helper()
 	link, err := s.LinkByName(name)
 	must(t, err)
@@ -181,7 +181,7 @@ func TestConcurrent(t *testing.T) {
 		})
 	}
 	group.Wait()
-	if l := links(t, h.space); !slices.Equal(l, []string{"weave"}) {
+	if l := links(t, h.ns); !slices.Equal(l, []string{"weave"}) {
 		t.Fatal(l)
 	}
 }

@@ -29,7 +29,7 @@ type Disturbed struct {
 // WatchLinks calls changed when something may have to be restored, until ctx ends. It returns an error at once where the kernel tells
 // nothing. changed must not block.
 func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
-	conn, err := mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.space.FD()})
+	conn, err := mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.ns.FD()})
 	if err != nil {
 		return fmt.Errorf("watch interfaces: %w", err)
 	}
@@ -40,12 +40,12 @@ func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
 		}
 	}
 	_ = conn.SetReadBuffer(netns.WatchBuffer)
-	bridge, err := h.space.LinkByName(h.cfg.Bridge)
+	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
 		return fmt.Errorf("%w: %s (%w)", ErrTorn, h.cfg.Bridge, err)
 	}
 	w := linkWatch{h: h, bridge: bridge.Attrs().Index, ports: map[int32]string{}}
-	links, err := netns.Retry(h.space.LinkList)
+	links, err := netns.Retry(h.ns.LinkList)
 	if err != nil {
 		return fmt.Errorf("watch interfaces: %w", err)
 	}
@@ -64,15 +64,15 @@ func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
 		if err != nil && !lost {
 			return fmt.Errorf("watch interfaces: %w", err)
 		}
-		what, told := Disturbed{All: lost}, lost
+		what, relevant := Disturbed{All: lost}, lost
 		for _, m := range messages {
 			port, disturbs := w.disturbs(m)
-			told = told || disturbs
+			relevant = relevant || disturbs
 			if port != "" {
 				what.Ports = append(what.Ports, port)
 			}
 		}
-		if told {
+		if relevant {
 			changed(what)
 		}
 	}

@@ -44,7 +44,7 @@ func TestWireGuardWhereThereIsNone(t *testing.T) {
 	if _, err := os.Lstat(h.cfg.Tunnels); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("left: %v", err)
 	}
-	if got := links(t, h.space); !slices.Equal(got, []string{"weave", "weave-vx4", "weave-vx6"}) {
+	if got := links(t, h.ns); !slices.Equal(got, []string{"weave", "weave-vx4", "weave-vx6"}) {
 		t.Errorf("there are %v", got)
 	}
 }
@@ -84,7 +84,7 @@ func TestFastThroughTunnels(t *testing.T) {
 	s := pair(t)
 	addrs, ends, reopen := tunnelled(t, s)
 	isUp := func() bool {
-		link, err := s[0].space.LinkByName("weave-vxw")
+		link, err := s[0].ns.LinkByName("weave-vxw")
 		must(t, err)
 		return netns.IsUp(link.Attrs())
 	}
@@ -141,7 +141,7 @@ func TestFastThroughTunnels(t *testing.T) {
 	if flooded, err := s[0].fast.Flooded(); err != nil || len(flooded) > 0 {
 		t.Errorf("without tunnels: flooded to %v, %v", flooded, err)
 	}
-	if _, err := s[0].space.LinkByName("weave-vxw"); !netns.IsGone(err) {
+	if _, err := s[0].ns.LinkByName("weave-vxw"); !netns.IsGone(err) {
 		t.Errorf("the device is there without WireGuard: %v", err)
 	}
 }
@@ -159,7 +159,7 @@ func TestFastWithoutTunnels(t *testing.T) {
 	if f.Reaches(w.Addr()) || !f.Reaches(netip.MustParseAddr("10.0.0.2")) {
 		t.Error("it reaches tunnel addresses, or no others")
 	}
-	if got := links(t, h.space); !slices.Equal(got, []string{"weave", "weave-vx4", "weave-vx6"}) {
+	if got := links(t, h.ns); !slices.Equal(got, []string{"weave", "weave-vx4", "weave-vx6"}) {
 		t.Errorf("there are %v", got)
 	}
 }

@@ -28,7 +28,7 @@ type probe struct {
 
 // look does what is due for one peer: heartbeats on the candidates that want one, and
 // what waits for a session.
-func (l *SessionLoop) look(ctx context.Context, p *peerState, now time.Time) {
+func (l *SessionLoop) tickPeer(ctx context.Context, p *peerState, now time.Time) {
 	if n := p.Sent.Frames.Load() + p.Passed.Frames.Load(); n != p.frames {
 		p.frames, p.trafficAt = n, now
 		if at := p.Path.Load(); at != nil && at.Via != nil { // it goes over the relay's link
@@ -139,16 +139,16 @@ func (l *SessionLoop) answered(ctx context.Context, p *peerState, b datapath.Hea
 	mtu.Heard()
 	p.paths.Answered(now, asked.candidate, b.RTT)
 	l.apply(p)
-	if asked.candidate == p.paths.Link() && (now.Sub(p.told.at) >= tellAgain || !l.linkOf(p).like(&p.told.link)) {
+	if asked.candidate == p.paths.Link() && (now.Sub(p.reported.at) >= reportAgain || !l.linkOf(p).similar(&p.reported.link)) {
 		l.announce(ctx, p)
 	}
 }
 
 // tellAgain is how often the mesh is told of a link that is as it was: it may not have known the peer before.
-const tellAgain = 20 * time.Second
+const reportAgain = 20 * time.Second
 
 // told is what the mesh was told of a link last.
-type told struct {
+type linkReport struct {
 	at   time.Time
 	link linkState
 }
@@ -157,10 +157,10 @@ type told struct {
 type linkState peer.PathChanged
 
 // like tells whether two are as good as the same.
-func (a linkState) like(b *linkState) bool {
-	wavers := (a.RTT - b.RTT).Abs() <= b.RTT/8
+func (a linkState) similar(b *linkState) bool {
+	near := (a.RTT - b.RTT).Abs() <= b.RTT/8
 	a.RTT = b.RTT
-	return wavers && a == *b
+	return near && a == *b
 }
 
 // roam follows a peer whose messages come from another origin.
@@ -172,7 +172,7 @@ func (l *SessionLoop) roam(p *peerState, from netip.AddrPort, now time.Time) {
 	p.LastReceived.Store(l.DP.Millis.Load())
 	p.paths.Seen(now, datapath.CandidateOf(from))
 	l.apply(p)
-	l.hurry = true
+	l.tickNow = true
 }
 
 // apply gives the data plane the candidates that Paths chose.
@@ -294,7 +294,7 @@ func (l *SessionLoop) announce(ctx context.Context, p *peerState) {
 		return
 	}
 	in := l.linkOf(p)
-	p.told = told{time.Now(), in}
+	p.reported = linkReport{time.Now(), in}
 	select {
 	case l.Report <- peer.PathChanged(in):
 	case <-ctx.Done():

@@ -376,7 +376,7 @@ func TestEqualFramesLeaveTogether(t *testing.T) {
 	}
 	a.up.Out.Flush()
 	rx := sock.NewReceiver(frames)
-	for until := time.Now().Add(pathPatience); ; {
+	for until := time.Now().Add(pathTimeout); ; {
 		n, err := rx.TryReceive()
 		if err != nil || time.Now().After(until) {
 			t.Fatalf("nothing arrives: %v", err)

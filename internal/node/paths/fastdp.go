@@ -64,7 +64,7 @@ type Fastdp struct {
 
 // fastMemory is what the session loop keeps of peers and stations.
 type fastMemory struct {
-	learnt   map[fastStation]time.Time // where they are: not looked at
+	learned  map[fastStation]time.Time // where they are: not looked at
 	moving   map[peer.Name]int         // moves under way
 	lowering map[netip.Addr]int        // jobs under way that end an address's encryption
 }
@@ -254,18 +254,18 @@ func (f *Fastdp) admit(allow, heartbeats []netip.Addr) {
 	}
 	for _, a := range f.heartbeats {
 		if !slices.Contains(heartbeats, a) {
-			f.complain(f.Kernel.SetHeartbeat(a, false))
+			f.warn(f.Kernel.SetHeartbeat(a, false))
 		}
 	}
 	for _, a := range heartbeats {
 		if !slices.Contains(f.heartbeats, a) {
-			f.complain(f.Kernel.SetHeartbeat(a, true))
+			f.warn(f.Kernel.SetHeartbeat(a, true))
 		}
 	}
 	f.heartbeats = heartbeats
 }
 
-func (f *Fastdp) complain(err error) {
+func (f *Fastdp) warn(err error) {
 	if err != nil {
 		f.Log.Warn("the kernel path is not as it should be", "err", err)
 	}
@@ -282,18 +282,18 @@ func (f *Fastdp) move(m fastMove) {
 		f.DP.Drain()
 		f.bypass(m.p, true)
 		if err := errors.Join(f.Kernel.SetFlood(m.At, true), f.share(m.p, m.At, true)); err != nil {
-			f.complain(err)
+			f.warn(err)
 			f.bypass(m.p, false) // what is for everybody goes on going by us
 		}
 		f.Log.Info("on the kernel path", "peer", m.Name, "at", m.At)
 		return
 	}
-	f.complain(errors.Join(f.Kernel.SetFlood(m.At, false), f.share(m.p, m.At, false)))
+	f.warn(errors.Join(f.Kernel.SetFlood(m.At, false), f.share(m.p, m.At, false)))
 	f.DP.Drain()
 	f.bypass(m.p, false)
 	f.take(m.p, m.At, false)
 	for _, a := range append(slices.Clone(m.Froms), m.At) {
-		f.complain(f.Kernel.Forget(a))
+		f.warn(f.Kernel.Forget(a))
 	}
 	f.Log.Info("off the kernel path", "peer", m.Name, "at", m.At, "why", m.Why)
 }
@@ -331,7 +331,7 @@ func (f *Fastdp) spread(l *SessionLoop, sparse bool) {
 	f.queue.settle()
 	f.sparse = sparse
 	if sparse {
-		f.complain(f.Kernel.Broadcast(false))
+		f.warn(f.Kernel.Broadcast(false))
 		f.DP.Drain()
 	}
 	for _, p := range l.Book.peers {
@@ -339,7 +339,7 @@ func (f *Fastdp) spread(l *SessionLoop, sparse bool) {
 		f.bypass(p, on)
 	}
 	if !sparse {
-		f.complain(f.Kernel.Broadcast(true))
+		f.warn(f.Kernel.Broadcast(true))
 	}
 }
 
@@ -350,11 +350,11 @@ func (f *Fastdp) movedStation(l *SessionLoop, s datapath.MovedStation, now time.
 		return
 	}
 	at := f.Core.At(p.Name)
-	if on, _ := f.state(p.Name); !on || now.Sub(f.learnt[fastStation{mac: s.MAC, segment: s.Segment}]) < learnAgain {
+	if on, _ := f.state(p.Name); !on || now.Sub(f.learned[fastStation{mac: s.MAC, segment: s.Segment}]) < learnAgain {
 		return
 	}
-	maps.DeleteFunc(f.learnt, func(_ fastStation, when time.Time) bool { return now.Sub(when) >= learnAgain })
-	f.learnt[fastStation{mac: s.MAC, segment: s.Segment}] = now
+	maps.DeleteFunc(f.learned, func(_ fastStation, when time.Time) bool { return now.Sub(when) >= learnAgain })
+	f.learned[fastStation{mac: s.MAC, segment: s.Segment}] = now
 	f.enqueue(l, fastJob{learn: &fastStation{mac: s.MAC, segment: s.Segment, at: at}})
 }
 
@@ -389,7 +389,7 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	f.fastMemory = newFastMemory()
 	f.heartbeats = flooded // whoever is flooded to has had heartbeats as well
 	for _, a := range flooded {
-		f.complain(f.Kernel.SetHeartbeat(a, true)) // which the kernel knows, and this daemon does not
+		f.warn(f.Kernel.SetHeartbeat(a, true)) // which the kernel knows, and this daemon does not
 	}
 	eff := f.Core.Step(now, in)
 	f.perform(nil, eff)

@@ -220,7 +220,7 @@ func (l *SessionLoop) fastReported(p *peerState, plain []byte, carried bool, now
 	}
 	eff := f.Core.Step(now, peer.FastReported{Name: p.Name, Report: r, Carried: carried})
 	f.perform(l, eff)
-	l.hurry = l.hurry || eff.Changed
+	l.tickNow = l.tickNow || eff.Changed
 }
 
 // fastReady tells when something was done for the kernel path.

@@ -52,7 +52,7 @@ type relaySocket struct {
 	taken uint64 // datagrams read
 }
 
-const pathPatience = 20 * time.Second
+const pathTimeout = 20 * time.Second
 
 // newHost makes a side with keys from a seed, and a worker with the real transmitter and receiver.
 func newHost(outer *testing.T, t *rapid.T, seed [32]byte, plain bool) *host {
@@ -168,7 +168,7 @@ func (r *pathRig) fromA() [][]byte { return r.read(r.a, r.nearA) }
 func (r *pathRig) fromB() [][]byte { return r.read(r.b, r.nearB) }
 
 func (r *pathRig) read(from *host, s *relaySocket) (out [][]byte) {
-	for until := time.Now().Add(pathPatience); s.taken < from.dp.Sockets[0][0].Stats().Sent; goruntime.Gosched() {
+	for until := time.Now().Add(pathTimeout); s.taken < from.dp.Sockets[0][0].Stats().Sent; goruntime.Gosched() {
 		n, err := s.rx.TryReceive()
 		if err != nil || time.Now().After(until) {
 			r.t.Fatalf("relay: %d datagrams of %d, %v", s.taken, from.dp.Sockets[0][0].Stats().Sent, err)
@@ -209,7 +209,7 @@ func (r *pathRig) deliver(batch [][]byte, s *relaySocket, h *host) {
 		r.t.Fatalf("relay: %+v", res)
 	}
 	h.got += uint64(len(batch))
-	for until := time.Now().Add(pathPatience); h.dp.Sockets[0][0].Stats().Received < h.got; goruntime.Gosched() {
+	for until := time.Now().Add(pathTimeout); h.dp.Sockets[0][0].Stats().Received < h.got; goruntime.Gosched() {
 		if time.Now().After(until) {
 			r.t.Fatalf("%d datagrams of %d arrived", h.dp.Sockets[0][0].Stats().Received, h.got)
 		}

@@ -103,7 +103,7 @@ func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 func (p *peerState) report(now time.Time) pathReport {
 	at := p.Path.Load()
 	if at == nil {
-		return pathReport{why: p.silence(now)}
+		return pathReport{why: p.whyIndirect(now)}
 	}
 	r, _ := p.paths.Report(at.Candidate)
 	out := pathReport{Kind: at.Candidate.Kind, addr: at.Candidate.Addr, rtt: r.RTT, loss: r.Loss, mtu: at.Limit - wire.FrameOverhead}
@@ -114,7 +114,7 @@ func (p *peerState) report(now time.Time) pathReport {
 		out.via = at.Via.Name
 	}
 	if at.Candidate.Kind != peer.CandidateDirect {
-		out.why = p.silence(now)
+		out.why = p.whyIndirect(now)
 	}
 	return out
 }
@@ -148,7 +148,7 @@ func (r pathReport) Show(name peer.Name, nicks map[peer.Name]string) api.Path {
 }
 
 // silence says why no direct path is in use; "" while that is not known yet.
-func (p *peerState) silence(now time.Time) string {
+func (p *peerState) whyIndirect(now time.Time) string {
 	switch known, up := p.paths.Tried(); {
 	case now.Sub(p.added) < firstAnswers:
 		return ""

@@ -30,14 +30,14 @@ const (
 // peerState is what the session loop remembers of a peer.
 type peerState struct {
 	*datapath.Remote
-	desired neighbour // as the mesh described it last
-	news    bool      // the mesh is to be told of the link anew
-	told    told
-	busy    bool      // engaged, when last looked at
-	yield   time.Time // no initiation of ours before
-	forgot  bool      // it has just started, and has none of our keys
-	added   time.Time
-	gone    time.Time // the mesh no longer has the peer; zero while it has
+	desired  neighbour // as the mesh described it last
+	news     bool      // the mesh is to be told of the link anew
+	reported linkReport
+	busy     bool      // engaged, when last looked at
+	yield    time.Time // no initiation of ours before
+	forgot   bool      // it has just started, and has none of our keys
+	added    time.Time
+	gone     time.Time // the mesh no longer has the peer; zero while it has
 
 	paths    peer.Paths
 	probes   []probe // in the order they were asked
@@ -106,7 +106,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 			n.candidates = p.desired.candidates // asked for before
 		}
 		if p.news = p.desired.uid != n.uid || p.desired.conn != n.conn; p.news {
-			p.told = told{} // the next answer tells, if there is no link now
+			p.reported = linkReport{} // the next answer tells, if there is no link now
 		}
 		p.gone, p.desired = time.Time{}, n
 		p.Takes.Store(uint32(n.mtu))
@@ -146,7 +146,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		}
 		p.news = false
 	}
-	l.hurry = true
+	l.tickNow = true
 }
 
 // route follows the mesh's routes and connections.
@@ -262,7 +262,7 @@ func (l *SessionLoop) joinSegments(p *peerState, known bool) {
 	if f := l.Fast; f.active() {
 		f.queue.settle() // moves that are under way look at what is new now
 		if on, _ = f.state(p.Name); on {
-			f.complain(f.share(p, f.Core.At(p.Name), true))
+			f.warn(f.share(p, f.Core.At(p.Name), true))
 		}
 		on = on && !f.sparse
 	}

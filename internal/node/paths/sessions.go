@@ -57,15 +57,15 @@ type SessionLoop struct {
 	Book      peerBook
 	Idle      time.Duration // see engagedFor
 	Returning bool          // an earlier daemon had peers
-	chores
+	timers
 	Fast   *Fastdp // nil in tests
 	probes *rate.Limiter
 }
 
 // chores is when what is done now and then was done last.
-type chores struct {
+type timers struct {
 	aged, shown time.Time
-	hurry       bool // a tick is due at once
+	tickNow     bool // a tick is due at once
 }
 
 // peerBook is the session loop's peers, and what the table is made of.
@@ -161,8 +161,8 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 				tick.Reset(pace)
 			}
 		}
-		if l.hurry {
-			l.hurry = false
+		if l.tickNow {
+			l.tickNow = false
 			queue.Wake(now)
 		}
 		l.Out.Flush()
@@ -216,16 +216,16 @@ func (l *SessionLoop) tick(ctx context.Context, now time.Time) {
 			l.remove(p, now)
 			continue
 		}
-		l.look(ctx, p, now)
+		l.tickPeer(ctx, p, now)
 	}
 	l.fastTick(ctx, now)
-	if now.Sub(l.chores.aged) > ageInterval {
-		l.chores.aged = now
+	if now.Sub(l.timers.aged) > ageInterval {
+		l.timers.aged = now
 		l.DP.Switch.Age(l.DP.Stamp())
 		l.DP.Segments.Age(l.DP.Stamp())
 	}
-	if now.Sub(l.chores.shown) > reportInterval {
-		l.chores.shown = now
+	if now.Sub(l.timers.shown) > reportInterval {
+		l.timers.shown = now
 		l.show(now)
 	}
 }
@@ -307,7 +307,7 @@ func (l *SessionLoop) install(i session.Install, from netip.AddrPort, now time.T
 		p.paths.Heard(datapath.CandidateOf(from), now)
 	}
 	l.apply(p)
-	l.hurry = true // heartbeat, and probe, at once
+	l.tickNow = true // heartbeat, and probe, at once
 }
 
 // send passes a handshake message on: where it must go, or the candidate that works,

@@ -120,12 +120,12 @@ func TestRestartedPeerIsToldOf(t *testing.T) {
 		s.sessions.Want(desiredFor(n))
 		s.sessions.sync(t.Context(), time.Now())
 		p := s.sessions.Book.peers[n.key]
-		if p == nil || !p.told.at.IsZero() {
+		if p == nil || !p.reported.at.IsZero() {
 			t.Fatalf("started again %v: %+v", again, p)
 		}
-		p.told.at = time.Now()
+		p.reported.at = time.Now()
 		s.sessions.sync(t.Context(), time.Now())
-		if p.told.at.IsZero() {
+		if p.reported.at.IsZero() {
 			t.Error("what was told is forgotten without a reason")
 		}
 	}

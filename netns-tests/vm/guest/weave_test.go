@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-const patience = 90 * time.Second // an emulated processor is slow
+const timeout = 90 * time.Second // an emulated processor is slow
 
 // weave runs a command that must succeed.
 func weave(t *testing.T, h *lab.Host, args ...string) string {
@@ -89,14 +89,14 @@ func newDaemonsOn(t *testing.T, v6 bool, before func(*lab.Host) error, args ...s
 func (d *daemons) onFast(t *testing.T) {
 	t.Helper()
 	for _, h := range d.h {
-		connections(t, h, patience, "established encrypted   fastdp")
+		connections(t, h, timeout, "established encrypted   fastdp")
 	}
 }
 
 // replies waits until a full-size ping from one container to the other is answered.
 func (d *daemons) replies(t *testing.T) {
 	t.Helper()
-	must(t, lab.Eventually(patience, func() error {
+	must(t, lab.Eventually(timeout, func() error {
 		_, err := d.c1.Ping("10.2.1.2", 1300, time.Second)
 		return err
 	}))
@@ -131,7 +131,7 @@ func TestDebianEncryptedFastdp(t *testing.T) {
 			d.a.has(2, 2)
 			d.wire.neverClear(t)
 			for _, h := range d.h {
-				connections(t, h, patience, "fastdp", "shield=ipsec")
+				connections(t, h, timeout, "fastdp", "shield=ipsec")
 			}
 			for _, h := range d.h {
 				weave(t, h, "reset")
@@ -231,7 +231,7 @@ func TestDebianFastdpRekeyed(t *testing.T) {
 		d.onFast(t)
 		weave(t, d.h[1], "stop")
 		weave(t, d.h[1], "launch", "--host", d.b.local.String(), "--password", "word", "--no-fastdp", d.a.local.String())
-		connections(t, d.h[0], patience, "established encrypted   sleeve", "no fastdp: not offered by the other end")
+		connections(t, d.h[0], timeout, "established encrypted   sleeve", "no fastdp: not offered by the other end")
 		d.a.hasNothing(soon)
 		d.b.hasNothing(soon)
 		must(t, lab.Eventually(soon, func() error {
@@ -256,7 +256,7 @@ func TestDebianFastdpOutlivesDaemon(t *testing.T) {
 			must(t, h.KillAll())
 			s.passes(t)
 			weave(t, h, "launch", "--no-restart", "--host", ends[i].local.String(), "--password", "word", ends[1-i].local.String())
-			must(t, seldom(patience, func() error { // it has keys of its own
+			must(t, seldom(timeout, func() error { // it has keys of its own
 				if n := len(d.wire.now().spis) - len(before); n < 2 && !d.left() {
 					return fmt.Errorf("%d new SPIs", n)
 				}

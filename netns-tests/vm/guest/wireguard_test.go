@@ -121,15 +121,15 @@ func TestDebianWireGuard(t *testing.T) {
 			d.replies(t)
 			d.travelIn(t, "WireGuard", func(c crossed) int { return c.wireguard })
 			d.a.has(0, 0)
-			connections(t, d.h[0], patience, "fastdp", "shield=wireguard")
+			connections(t, d.h[0], timeout, "fastdp", "shield=wireguard")
 			if !v6 { // what a packet of 1,500 bytes carries: the MTU follows
-				connections(t, d.h[0], patience, "encrypted=truemtu=1390")
+				connections(t, d.h[0], timeout, "encrypted=truemtu=1390")
 			}
 			d.wire.neverClear(t)
 			d.keepsStrangersOut(t)
 			strangers := d.wire.now().clear
 			inTunnels(t, d.h[0], "ip", "link", "delete", "weave-wg")
-			connections(t, d.h[0], patience, "established encrypted   sleeve")
+			connections(t, d.h[0], timeout, "established encrypted   sleeve")
 			d.replies(t)
 			if n := d.wire.now().clear - strangers; n > 0 {
 				t.Errorf("%d VXLAN packets in clear after WireGuard was gone", n)
@@ -251,7 +251,7 @@ func TestDebianWireGuardOutlivesDaemon(t *testing.T) {
 		s.lostNone(t, "the death of either daemon")
 		weave(t, d.h[1], "stop")
 		weave(t, d.h[1], "launch", "--host", d.b.local.String(), "--password", "word", "--no-fastdp", d.a.local.String())
-		connections(t, d.h[0], patience, "established encrypted   sleeve", "no fastdp: not offered by the other end")
+		connections(t, d.h[0], timeout, "established encrypted   sleeve", "no fastdp: not offered by the other end")
 		if _, err := os.Lstat(tunnels(d.h[1])); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the end with --no-fastdp has its tunnels: %v", err)
 		}

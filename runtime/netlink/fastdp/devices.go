@@ -102,7 +102,7 @@ func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 	}
 	var err error
 	if p.inside, err = p.flooded(TunnelWireGuard); err == nil { // or it would go down, and forget
-		err = p.power()
+		err = p.updateLinkState()
 	}
 	if err != nil {
 		p.close()
@@ -249,7 +249,7 @@ func (d *Devices) RestoreFast(bridge vnl.Link) (did []string, err error) {
 		if err = d.wireTunnel(&tunnel{name: t.name, link: now}); err == nil {
 			err = d.ns.SetPort(a.Index, broadcastPort(!p.quiet)...)
 		}
-		if err = errors.Join(err, p.power()); err != nil {
+		if err = errors.Join(err, p.updateLinkState()); err != nil {
 			return did, err
 		}
 		did = append(did, "kernel path "+t.name)

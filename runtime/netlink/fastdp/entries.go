@@ -53,7 +53,7 @@ func (p *Path) Allow(addrs []netip.Addr) error {
 	if err := p.d.writeGuard(); err != nil {
 		return err
 	}
-	return errors.Join(p.power(), p.each((*Path).power))
+	return errors.Join(p.updateLinkState(), p.each((*Path).updateLinkState))
 }
 
 // SetFlood is described at SetHeartbeat.

@@ -25,12 +25,12 @@ const (
 // SetHeartbeat has heartbeats go to an address, or not any more; SetFlood the frames for everybody.
 func (p *Path) SetHeartbeat(to netip.Addr, on bool) error {
 	if t := p.of(to); t != nil && on {
-		if t.asked == nil {
-			t.asked = map[netip.Addr]bool{}
+		if t.targets == nil {
+			t.targets = map[netip.Addr]bool{}
 		}
-		t.asked[to] = true
+		t.targets[to] = true
 	} else if t != nil {
-		delete(t.asked, to)
+		delete(t.targets, to)
 	}
 	return p.member(HeartbeatMAC, to, on)
 }
@@ -72,7 +72,7 @@ func (t *tunnel) receive(buf []byte, take func([]byte)) error {
 func (p *Path) Heartbeat(payload []byte) error {
 	var errs []error
 	for _, t := range p.tunnels {
-		if t == nil || len(t.asked) == 0 {
+		if t == nil || len(t.targets) == 0 {
 			continue
 		}
 		frame := append(append(t.out[:0], HeartbeatMAC...), t.link.Attrs().HardwareAddr...)

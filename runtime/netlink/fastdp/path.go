@@ -73,7 +73,7 @@ type tunnel struct {
 	heartbeats *os.File            // an AF_PACKET socket that gets and sends heartbeats
 	raw        syscall.RawConn     // of heartbeats
 	out        []byte              // the heartbeat being sent
-	asked      map[netip.Addr]bool // to whom heartbeats go; without them none is made
+	targets    map[netip.Addr]bool // to whom heartbeats go; without them none is made
 	entry      *os.File            // an AF_PACKET socket that takes packets with virtio-net headers
 }
 
@@ -88,7 +88,7 @@ func DevicePrefix(bridge string) string { return bridge + "-vx" }
 
 // power has a device up only as long as somebody may send to it. So nothing gets in where nobody is on this path, a
 // network with a password say, even if its rules are flushed while no daemon is there to make them again.
-func (p *Path) power() error {
+func (p *Path) updateLinkState() error {
 	for i, t := range p.tunnels {
 		if t == nil {
 			continue
@@ -106,7 +106,7 @@ func (p *Path) power() error {
 
 // needed tells whether somebody may send to a device.
 func (p *Path) needed(t Tunnel) bool {
-	return slices.ContainsFunc(p.sends(), func(a netip.Addr) bool { return TunnelTo(a) == t })
+	return slices.ContainsFunc(p.allowed(), func(a netip.Addr) bool { return TunnelTo(a) == t })
 }
 
 // Close gives up the sockets. Devices, lists and rules stay and work on.

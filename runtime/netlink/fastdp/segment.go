@@ -69,7 +69,7 @@ func (d *Devices) openShared(s *Devices) error {
 		}
 	}
 	s.path = own
-	return errors.Join(own.follow(), own.forgetStrangers(), own.broadcast(!p.quiet), own.power())
+	return errors.Join(own.follow(), own.forgetDisallowed(), own.broadcast(!p.quiet), own.updateLinkState())
 }
 
 // follow has a segment's devices flood to whom its host says. h.mu is held.
@@ -89,9 +89,9 @@ func (p *Path) follow() error {
 
 // forgetStrangers drops the MACs that a segment has learnt behind addresses that are off the path: Forget has missed it while it was closed.
 // h.mu is held.
-func (p *Path) forgetStrangers() error {
+func (p *Path) forgetDisallowed() error {
 	var errs []error
-	done := p.sends()
+	done := p.allowed()
 	for _, t := range p.tunnels {
 		list, err := p.d.entries(t)
 		errs = append(errs, err)
@@ -147,7 +147,7 @@ func (p *Path) LearnIn(segment uint16, mac [6]byte, to netip.Addr) error {
 }
 
 // sends lists from where VXLAN may come, and to which tunnel addresses it may go.
-func (p *Path) sends() []netip.Addr {
+func (p *Path) allowed() []netip.Addr {
 	root := p
 	if p.main != nil {
 		root = p.main

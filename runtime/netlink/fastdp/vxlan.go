@@ -20,13 +20,13 @@ const (
 
 // vxlanSpec is a VXLAN device as it is to be.
 type vxlanSpec struct {
-	name    string
-	vni     int
-	port    int        // UDP
-	v6      bool       // the underlay's family
-	local   netip.Addr // what it sends from; invalid: whatever leads to the peer
-	sockets *netns.NS  // where its socket is
-	sealed  bool       // what carries it protects it already
+	name      string
+	vni       int
+	port      int        // UDP
+	v6        bool       // the underlay's family
+	local     netip.Addr // what it sends from; invalid: whatever leads to the peer
+	sockets   *netns.NS  // where its socket is
+	encrypted bool       // what carries it protects it already
 }
 
 // vxlanOf is the device of a tunnel; false: the host is to have none.
@@ -38,7 +38,7 @@ func (d *Devices) vxlanOf(t Tunnel, name string, cfg Config) (vxlanSpec, bool) {
 	if cfg.WireGuard == nil {
 		return spec, false
 	}
-	spec.local, spec.sockets, spec.sealed = cfg.WireGuard.Addr(), cfg.WireGuard.NS, true
+	spec.local, spec.sockets, spec.encrypted = cfg.WireGuard.Addr(), cfg.WireGuard.NS, true
 	return spec, true
 }
 
@@ -59,7 +59,7 @@ func (s vxlanSpec) create(mtu int, in *netns.NS) error {
 	data.AddRtAttr(nl.IFLA_VXLAN_ID, nl.Uint32Attr(uint32(s.vni)))
 	data.AddRtAttr(nl.IFLA_VXLAN_PORT, binary.BigEndian.AppendUint16(nil, uint16(s.port)))
 	data.AddRtAttr(nl.IFLA_VXLAN_LEARNING, nl.Uint8Attr(1))
-	if !s.sealed {
+	if !s.encrypted {
 		data.AddRtAttr(nl.IFLA_VXLAN_UDP_CSUM, nl.Uint8Attr(1))
 	}
 	data.AddRtAttr(vxlanDF, nl.Uint8Attr(vxlanDFSet))

@@ -71,7 +71,7 @@ func (g guard) elements(port, set string) []nft.Element {
 func portChain(port string) string { return "port-" + port }
 
 // guardUsual makes a port's own chain. What it passes the chain "guard" would pass as well.
-func guardUsual(b *nft.Batch, port string, g guard) {
+func guardFastPath(b *nft.Batch, port string, g guard) {
 	chain := portChain(port)
 	b.AddChain(chain)
 	for _, a := range g.addrs {
@@ -112,7 +112,7 @@ func (fw *Firewall) guardPort(port string, want *guard) error {
 		b.DelChain(portChain(port))
 	}
 	if want != nil {
-		guardUsual(b, port, *want)
+		guardFastPath(b, port, *want)
 		for _, s := range guardSets {
 			b.AddElements(s.Name, want.elements(port, s.Name)...)
 		}
@@ -214,7 +214,7 @@ func (fw *Firewall) guardBatch(b *nft.Batch) {
 		b.AddChain(c)
 	}
 	for port, g := range fw.guards {
-		guardUsual(b, port, g)
+		guardFastPath(b, port, g)
 		b.AllowSplit()
 	}
 	for _, s := range guardSets {

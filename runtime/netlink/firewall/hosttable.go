@@ -33,7 +33,7 @@ import (
 const ruleAttempts = 3 // times that rules are looked at and changed while others change them
 
 // others are the families in which chains of others matter.
-var others = map[nftables.TableFamily]runtime.Family{
+var foreignFamilies = map[nftables.TableFamily]runtime.Family{
 	nftables.TableFamilyIPv4: runtime.IPv4, nftables.TableFamilyIPv6: runtime.IPv6, nftables.TableFamilyINet: runtime.Inet,
 }
 
@@ -97,7 +97,7 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)...)
-		rules = slices.DeleteFunc(rules, fw.idle)
+		rules = slices.DeleteFunc(rules, fw.needless)
 	}
 	for try := range ruleAttempts {
 		if warnings, err = fw.changeRules(rules, ports, try == ruleAttempts-1); err == nil {
@@ -109,24 +109,24 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 
 // idle tells that a rule has nothing to match, but would have the kernel track all connections of the host: each packet of
 // the kernel path would pay for it. Where none are tracked none have to be left out. watch.go sees when it is needed.
-func (fw *Firewall) idle(r runtime.Rule) bool {
+func (fw *Firewall) needless(r runtime.Rule) bool {
 	if r.Place == runtime.Raw {
 		return !fw.ns.TracksConnections()
 	}
-	return r.Known && r.In == runtime.DockerBridge && !fw.hasDockerBridge()
+	return r.Established && r.In == runtime.DockerBridge && !fw.hasDockerBridge()
 }
 
 // changeRules looks at the rules and changes them. Our table and each chain of others are transactions of their own: one
 // that is refused does not keep the others from it. It fails where others have changed what was seen meanwhile.
 // With anew, a change of our table keeps nothing of it.
-func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain, anew bool) (warnings []string, err error) {
+func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain, rebuild bool) (warnings []string, err error) {
 	seen, err := fw.readRules()
 	if err != nil {
 		return nil, err
 	}
 	warnings = seen.warnings
 	repair := runtime.CheckFilter(rules, seen.PacketFilter)
-	b := fw.tableChange(seen, rules, ports, repair.Own, anew)
+	b := fw.tableChange(seen, rules, ports, repair.Own, rebuild)
 	if repair.Own = b.Len() > 0; repair.Own {
 		if err := fw.commit(b); err != nil {
 			return nil, err
@@ -175,7 +175,7 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 	}
 	watched := map[chainID]bool{}
 	for _, c := range all {
-		family, counts := others[c.Table.Family]
+		family, counts := foreignFamilies[c.Table.Family]
 		own := tableOf(c) == fw.table()
 		place := foreignPlace(c)
 		if own && placeOf(c.Name) == 0 || !own && (place == 0 || !counts) {
@@ -286,13 +286,13 @@ func closed(c *nftables.Chain, rules []*nftables.Rule) bool {
 
 // tableChange returns the batch that gives our table these rules and ports; it is empty if the table has them. Without rules the table
 // goes. stale says that the chains at hooks are not as wanted. Chains of unchanged ports stay, unless the table is damaged or anew is set.
-func (fw *Firewall) tableChange(seen packetFilter, rules []runtime.Rule, ports []runtime.PortChain, stale, anew bool) *nft.Batch {
+func (fw *Firewall) tableChange(seen packetFilter, rules []runtime.Rule, ports []runtime.PortChain, stale, rebuild bool) *nft.Batch {
 	b := fw.table().Batch()
 	diff, intact := diffPorts(ports, seen.ports)
 	switch {
 	case !stale && intact && diff.none():
 		return b
-	case anew || !intact || len(ports) == 0 || len(seen.ports) == 0: // the map of ports comes and goes with the table
+	case rebuild || !intact || len(ports) == 0 || len(seen.ports) == 0: // the map of ports comes and goes with the table
 		if seen.Own != nil {
 			b.DelTable()
 		}

@@ -115,7 +115,7 @@ func (p *program) podHooks() {
 		p.rule("forward", nft.MetaIsNot(unix.NFT_META_IIFNAME, nft.IfName(p.bridge)...),
 			nft.MetaIsNot(unix.NFT_META_OIFNAME, nft.IfName(p.bridge)...), nft.Accept())
 	} else {
-		p.elsewhere("forward")
+		p.skipOtherBridges("forward")
 		for _, tag := range []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD} {
 			p.rule("forward", nft.EtherType(tag), nft.CountIn(countTagged), nft.Drop())
 		}
@@ -129,11 +129,11 @@ func (p *program) podHooks() {
 		p.rule("forward", match, nft.Goto(c))
 		p.rule(c, nft.Network(f.Source, f.Size, nft.R0), nft.Network(f.Dest, f.Size, nft.Reg(f.Size/4)), nft.InSet(f.set("selves"), nft.R0), nft.Accept())
 		for _, dest := range []bool{false, true} {
-			for _, side := range p.side(way{f, false}, p.policy.About, dest) {
+			for _, side := range p.side(variant{f, false}, p.policy.About, dest) {
 				p.rule(c, side, nft.Goto(f.set("known")))
 			}
 		}
-		p.rule(c, f.nextPiece(), nft.Accept()) // fragments of other pods may come in any order
+		p.rule(c, f.laterFragment(), nft.Accept()) // fragments of other pods may come in any order
 		p.rule(c, nft.Goto(f.set("known")))
 	}
 }

@@ -245,7 +245,7 @@ func (t *policyTable) writeAll(seen nft.Contents, replace bool, plan runtime.Pol
 	if replace {
 		p.DelTable()
 	}
-	p.anew(seen)
+	p.writeAll(seen)
 	if err := t.fw.commit(p.Batch); err != nil {
 		return err
 	}

@@ -20,14 +20,14 @@ func (p *program) chains() {
 	}
 	for _, f := range families {
 		p.known(f)
-		p.pieces(f)
+		p.fragments(f)
 		p.first(f)
 		p.needed(f)
 		p.errors(f)
 		p.whole(f)
 		p.redo(f)
-		p.rules(way{f, false})
-		p.rules(way{f, true})
+		p.rules(variant{f, false})
+		p.rules(variant{f, true})
 		p.note(f, f.set("allowed"), false)
 		p.note(f, f.set("answer"), true)
 	}
@@ -39,7 +39,7 @@ func (p *program) hooks() {
 	p.rule("input", nft.Link(0, 6, nft.R0), nft.Is(nft.R0, fastdp.HeartbeatMAC...), nft.EtherType(fastdp.HeartbeatType), nft.Accept())
 	hooks := []string{"input", "forward", "output"}
 	for _, name := range hooks {
-		p.elsewhere(name)
+		p.skipOtherBridges(name)
 	}
 	p.host()
 	for _, name := range hooks {
@@ -72,7 +72,7 @@ func (p *program) known(f *family) {
 	longer := func(by time.Duration) nft.Expr {
 		return nft.Seq(nft.Change(nft.SetUpdate, fast, by), nft.Change(nft.SetUpdate, flows, by), nft.Accept())
 	}
-	p.rule(c, f.piece(0x3fff, 0xfff9), nft.Jump(f.set("pieces")))
+	p.rule(c, f.fragment(0x3fff, 0xfff9), nft.Jump(f.set("pieces")))
 	p.rule(c, f.tcpFlags(tcpFIN|tcpSYN|tcpRST, false), forth, nft.InSet(fast, nft.R0), longer(flowTCP))
 	for _, key := range []nft.Expr{forth, back} {
 		p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), key, nft.InSet(fast, nft.R0), nft.Change(nft.SetDelete, fast, 0),
@@ -83,18 +83,18 @@ func (p *program) known(f *family) {
 		p.rule(c, nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), back, nft.InSet(fast, nft.R0), longer(flowNew))
 	}
 	p.rule(c, back, nft.InSet(fast, nft.R0), nft.Accept())
-	p.rule(c, f.tcpFlags(tcpSYN, true), forth, nft.InSet(fast, nft.R0), longer(flowAsked))
+	p.rule(c, f.tcpFlags(tcpSYN, true), forth, nft.InSet(fast, nft.R0), longer(flowSynSent))
 	p.rule(c, forth, nft.InSet(fast, nft.R0), longer(flowNew))
 	p.rule(c, forth, nft.InSet(fast, nft.R0), nft.Accept())
 	p.rule(c, nft.Goto(f.set("first")))
 }
 
 // pieces passes fragments of packets whose first one passed, and notes first ones of known flows.
-func (p *program) pieces(f *family) {
+func (p *program) fragments(f *family) {
 	c := f.set("pieces")
-	p.rule(c, f.nextPiece(), f.pieceKey(), nft.InSet(f.set("cut"), nft.R0), nft.Accept())
-	p.rule(c, f.nextPiece(), nft.CountIn(countPieces), nft.Drop())
-	known := nft.Seq(nft.InSet(f.set("fast"), nft.R0), f.pieceKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowPieces), nft.Accept())
+	p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set("cut"), nft.R0), nft.Accept())
+	p.rule(c, f.laterFragment(), nft.CountIn(countFragments), nft.Drop())
+	known := nft.Seq(nft.InSet(f.set("fast"), nft.R0), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments), nft.Accept())
 	p.rule(c, f.key(false), known)
 	p.rule(c, f.opens(), nft.Return()) // it answers nothing
 	p.rule(c, f.key(true), known)
@@ -114,7 +114,7 @@ func (p *program) first(f *family) {
 	p.rule(c, f.noPorts(), nft.IsNot(f.spare(), f.icmp), f.keyWith(true, false), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.uncrowd(f, c)
 	if !p.ofPods() {
-		p.ledBack(f, c)
+		p.hairpinReplies(f, c)
 	} else {
 		p.midway(f, c)
 	}
@@ -141,7 +141,7 @@ func (p *program) whole(f *family) {
 	c := f.set("whole")
 	p.rule(c, f.noPorts(), nft.Return())
 	p.rule(c, nft.Transport(0, 4, f.spare()), nft.Return())
-	p.rule(c, nft.CountIn(countBroken), nft.Drop())
+	p.rule(c, nft.CountIn(countMalformed), nft.Drop())
 }
 
 // redo judges the flow of an answer again. One that is not allowed any more is forgotten, unless it is TCP: a retransmission of the answer
@@ -149,7 +149,7 @@ func (p *program) whole(f *family) {
 func (p *program) redo(f *family) {
 	c := f.set("redo")
 	if !p.ofPods() {
-		p.ledAgain(f, c)
+		p.recheckHairpin(f, c)
 	}
 	p.rule(c, nft.Goto(f.set("again")))
 	c = f.set("forget")
@@ -238,7 +238,7 @@ func (p *program) errors(f *family) {
 // note remembers the first of several fragments and the flow. Where both sets of flows are full the packet passes all the same, and what
 // will answer it is known by less.
 func (p *program) note(f *family, c string, back bool) {
-	p.rule(c, f.firstPiece(), f.pieceKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowPieces))
+	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
 	remember := func(match, key nft.Expr, op uint32, flows, fast time.Duration) {
 		if !back {
 			p.rule(c, match, key, nft.Change(op, f.set("flows"), flows))
@@ -255,7 +255,7 @@ func (p *program) note(f *family, c string, back bool) {
 		// A new connection replaces one in the other direction between the same ports.
 		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, f.set("fast"), 0))
 		asks := nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST), nft.Is(f.spare(), tcpSYN))
-		remember(asks, f.key(false), nft.SetAdd, flowAsked, flowAsked)
+		remember(asks, f.key(false), nft.SetAdd, flowSynSent, flowSynSent)
 	}
 	remember(f.tcpFlags(tcpFIN|tcpRST, false), f.key(back), nft.SetAdd, flowNew, flowNew) // it may be the last segment
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
@@ -320,10 +320,10 @@ func (p *program) dhcp(f *family, c string) {
 		if !p.policy.Sides[i].Hosts {
 			continue
 		}
-		for _, host := range p.side(way{f, false}, i, true) {
+		for _, host := range p.side(variant{f, false}, i, true) {
 			p.rule(c, ports(client, server), host, needed)
 		}
-		for _, host := range p.side(way{f, false}, i, false) {
+		for _, host := range p.side(variant{f, false}, i, false) {
 			p.rule(c, ports(server, client), host, needed)
 		}
 	}
@@ -332,6 +332,6 @@ func (p *program) dhcp(f *family, c string) {
 // needed passes a packet that no rule is asked about, and notes the first of several fragments.
 func (p *program) needed(f *family) {
 	c := f.set("needed")
-	p.rule(c, f.firstPiece(), f.pieceKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowPieces))
+	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
 	p.rule(c, nft.Accept())
 }

@@ -83,7 +83,7 @@ func isJudged() nft.Expr {
 
 // ledBack leaves answers to the host that no connection of its own explains, and ICMP errors, to the hooks behind its NAT, if something was
 // led back to where they come from.
-func (p *program) ledBack(f *family, c string) {
+func (p *program) hairpinReplies(f *family, c string) {
 	later := nft.Seq(nft.InSet(f.set("turned"), nft.R0), nft.SetPriority(0), nft.Accept())
 	p.rule(c, isJudged(), f.serviceKey(true), later)
 	for _, kind := range f.errorTypes() {
@@ -95,13 +95,13 @@ func (p *program) ledBack(f *family, c string) {
 }
 
 // ledAgain judges answers to what was led by whether the host may still go there, whatever the rules say of client and target.
-func (p *program) ledAgain(f *family, c string) {
+func (p *program) recheckHairpin(f *family, c string) {
 	p.rule(c, f.key(true), nft.InSet(f.set("led"), nft.R0), f.serviceKey(true), nft.JumpBy(f.set("reach")))
 }
 
 // elsewhere passes what other bridges of the host carry: Docker's, or those of another weave. Where the kernel does not tell bridges apart,
 // ports are known by their names.
-func (p *program) elsewhere(chain string) {
+func (p *program) skipOtherBridges(chain string) {
 	bridge, ports := uint32(unix.NFT_META_BRI_IIFNAME), []uint32{unix.NFT_META_IIFNAME}
 	switch chain {
 	case "forward":

@@ -33,22 +33,22 @@ const (
 	policySuffix   = "-policy"
 	flowSetSize    = 1 << 18
 
-	flowAsked  = 30 * time.Second // of TCP, until the one who asks has an answer
-	flowOnce   = 60 * time.Second // of others, until there is a second packet
-	flowCrowd  = 60 * time.Second
-	flowNew    = 180 * time.Second
-	flowTCP    = 3 * time.Hour
-	flowClosed = 60 * time.Second
-	flowPieces = 30 * time.Second
+	flowSynSent   = 30 * time.Second // of TCP, until the one who asks has an answer
+	flowOnce      = 60 * time.Second // of others, until there is a second packet
+	flowCrowd     = 60 * time.Second
+	flowNew       = 180 * time.Second
+	flowTCP       = 3 * time.Hour
+	flowClosed    = 60 * time.Second
+	flowFragments = 30 * time.Second
 )
 
 // Names of counters besides those of rules.
 const (
-	countDefault = "default"
-	countOther   = "other"
-	countTagged  = "tagged"
-	countBroken  = "malformed"
-	countPieces  = "fragments"
+	countDefault   = "default"
+	countOther     = "other"
+	countTagged    = "tagged"
+	countMalformed = "malformed"
+	countFragments = "fragments"
 
 	countUntracked = "untracked"
 )
@@ -108,7 +108,7 @@ func (f *family) keyWith(back, echo bool) nft.Expr {
 }
 
 // pieceKey loads what fragments of one packet have in common.
-func (f *family) pieceKey() nft.Expr {
+func (f *family) fragmentKey() nft.Expr {
 	out := nft.Seq(nft.Network(f.Source, f.Size, f.keySource()), nft.Network(f.Dest, f.Size, f.keyDest()))
 	if f.Size == 4 {
 		return nft.Seq(out, nft.Network(ipProtocol, 1, f.keyProto()), nft.Network(4, 2, f.keySport()), nft.Constant(f.keyDport(), 0, 0, 0, 0))
@@ -117,15 +117,15 @@ func (f *family) pieceKey() nft.Expr {
 }
 
 // piece matches a fragment: the first of several, any that follows, or either.
-func (f *family) piece(mask4, mask6 uint16) nft.Expr {
+func (f *family) fragment(mask4, mask6 uint16) nft.Expr {
 	if f.Size == 4 {
 		return nft.Seq(nft.Network(6, 2, f.spare()), nft.Mask(f.spare(), nft.U16(mask4)...), nft.IsNot(f.spare(), 0, 0))
 	}
 	return nft.Seq(nft.FragmentHeader(2, 2, f.spare()), nft.Mask(f.spare(), nft.U16(mask6)...), nft.IsNot(f.spare(), 0, 0))
 }
 
-func (f *family) firstPiece() nft.Expr { return f.piece(0x2000, 1) }
-func (f *family) nextPiece() nft.Expr  { return f.piece(0x1fff, 0xfff8) }
+func (f *family) firstFragment() nft.Expr { return f.fragment(0x2000, 1) }
+func (f *family) laterFragment() nft.Expr { return f.fragment(0x1fff, 0xfff8) }
 
 // protoIs matches the protocol behind all extension headers.
 func (f *family) protoIs(p byte) nft.Expr {

@@ -14,20 +14,20 @@ import (
 )
 
 // way is one of the four ways in which rules are written: of a family, and forth, or back: as they are for the answers of what they are about.
-type way struct {
+type variant struct {
 	*family
 	back bool
 }
 
 // portAt returns the offset of the port that rules are about. In a reply it is the source port.
-func (w way) portAt() uint32 {
+func (w variant) portAt() uint32 {
 	if w.back {
 		return 0
 	}
 	return 2
 }
 
-func (w way) chain() string {
+func (w variant) chain() string {
 	if w.back {
 		return w.set("again")
 	}
@@ -35,13 +35,13 @@ func (w way) chain() string {
 }
 
 // rules writes the policy's own, and its default.
-func (p *program) rules(w way) {
+func (p *program) rules(w variant) {
 	p.parts(w, w.chain(), nil, p.plan.Parts)
 	p.rule(w.chain(), w.ending(countDefault, p.policy.Allow))
 }
 
 // parts writes rules, and jumps to others, into a chain. in is the leaf that they are of, nil if they are of none.
-func (p *program) parts(w way, chain string, in *runtime.PolicyLeaf, list []runtime.PolicyPart) {
+func (p *program) parts(w variant, chain string, in *runtime.PolicyLeaf, list []runtime.PolicyPart) {
 	for i := range list {
 		part := &list[i]
 		if part.From == runtime.NoSide && part.To == runtime.NoSide {
@@ -61,7 +61,7 @@ func (p *program) parts(w way, chain string, in *runtime.PolicyLeaf, list []runt
 }
 
 // leaves leads packets to rules about their service.
-func (p *program) leaves(w way, chain string, list []runtime.PolicyLeaf) {
+func (p *program) leaves(w variant, chain string, list []runtime.PolicyLeaf) {
 	var byPort []nft.Element
 	for i := range list {
 		l := &list[i]
@@ -79,12 +79,12 @@ func (p *program) leaves(w way, chain string, list []runtime.PolicyLeaf) {
 }
 
 // portMap is a map of protocol and ports to chains.
-func (p *program) portMap(w way, list []nft.Element) string {
+func (p *program) portMap(w variant, list []nft.Element) string {
 	var all []byte
 	for _, e := range list {
 		all = append(append(append(all, e.Key...), e.Last...), e.Chain...)
 	}
-	name := w.set("ports") + "-" + named(all)
+	name := w.set("ports") + "-" + contentName(all)
 	p.constants[name] = constantSet{
 		spec: nft.Set{
 			Name: name, KeyType: nft.Concat(nft.TypeProto, nft.TypePort), KeyLen: 8, Fields: []uint32{1, 2},
@@ -95,14 +95,14 @@ func (p *program) portMap(w way, list []nft.Element) string {
 }
 
 // named is a name for what something says: the same for the same only.
-func named(b []byte) string {
+func contentName(b []byte) string {
 	sum := sha256.Sum256(b)
 	return fmt.Sprintf("%x", sum[:9])
 }
 
 // run makes a chain of rules, or finds it: it is called after all that is in it.
-func (p *program) run(w way, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) string {
-	name := w.set("run") + "-" + named(p.content(w, in, parts))
+func (p *program) run(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) string {
+	name := w.set("run") + "-" + contentName(p.content(w, in, parts))
 	if p.made[name] {
 		return name
 	}
@@ -118,7 +118,7 @@ func (p *program) run(w way, in *runtime.PolicyLeaf, parts []runtime.PolicyPart)
 }
 
 // nested keeps the chains that one that stays leads to.
-func (p *program) nested(w way, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) {
+func (p *program) nested(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) {
 	for i := range parts {
 		if part := &parts[i]; part.From != runtime.NoSide || part.To != runtime.NoSide {
 			p.run(w, in, []runtime.PolicyPart{{From: runtime.NoSide, To: runtime.NoSide, Rules: part.Rules}})
@@ -127,7 +127,7 @@ func (p *program) nested(w way, in *runtime.PolicyLeaf, parts []runtime.PolicyPa
 }
 
 // content is all by which two runs can differ.
-func (p *program) content(w way, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) []byte {
+func (p *program) content(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) []byte {
 	b := []byte(w.chain())
 	if in != nil {
 		b = append(append(b, in.Proto), append(nft.U16(in.Ports.First), nft.U16(in.Ports.Last)...)...)
@@ -153,7 +153,7 @@ func (p *program) content(w way, in *runtime.PolicyLeaf, parts []runtime.PolicyP
 }
 
 // oneRule writes a rule of the policy in all ways in which a packet can match it.
-func (p *program) oneRule(w way, chain string, in *runtime.PolicyLeaf, number int) {
+func (p *program) oneRule(w variant, chain string, in *runtime.PolicyLeaf, number int) {
 	r := &p.policy.Rules[number]
 	end := w.ending(counterName(r.Text), r.Allow)
 	for _, service := range w.services(r, in) {
@@ -166,7 +166,7 @@ func (p *program) oneRule(w way, chain string, in *runtime.PolicyLeaf, number in
 }
 
 // ending is what a rule does.
-func (w way) ending(counter string, allow bool) nft.Expr {
+func (w variant) ending(counter string, allow bool) nft.Expr {
 	switch {
 	case w.back && allow:
 		return nft.Seq(nft.Goto(w.set("answer")))
@@ -179,7 +179,7 @@ func (w way) ending(counter string, allow bool) nft.Expr {
 }
 
 // side gives the ways in which an address can be on a side.
-func (p *program) side(w way, side int, dest bool) []nft.Expr {
+func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 	if side == runtime.NoSide || p.sides[side].Any {
 		return []nft.Expr{nil}
 	}
@@ -235,7 +235,7 @@ func (f *family) proto(p uint8) byte {
 }
 
 // services gives the ways in which a packet, one that a leaf is about, can have a rule's protocol and port. An answer has the port as its source.
-func (w way) services(r *runtime.PolicyRule, in *runtime.PolicyLeaf) []nft.Expr {
+func (w variant) services(r *runtime.PolicyRule, in *runtime.PolicyLeaf) []nft.Expr {
 	if len(r.Protos) == 0 {
 		return []nft.Expr{nil}
 	}

@@ -85,7 +85,7 @@ func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *prog
 		}
 		p.after.constants[name] = calls
 	}
-	for _, name := range []string{countDefault, countOther, countTagged, countBroken, countPieces, countUntracked} {
+	for _, name := range []string{countDefault, countOther, countTagged, countMalformed, countFragments, countUntracked} {
 		p.after.counters[name] = true
 	}
 	for i := range p.policy.Rules {
@@ -156,7 +156,7 @@ func (p *program) chain(name string) *nft.Batch {
 func (p *program) rule(chain string, parts ...nft.Expr) { p.chain(chain).Rule(chain, parts...) }
 
 // anew writes the table whatever it has, but for the sets that packets fill.
-func (p *program) anew(seen nft.Contents) {
+func (p *program) writeAll(seen nft.Contents) {
 	p.AddTable()
 	if seen.Exists {
 		p.FlushTable()

@@ -27,7 +27,7 @@ func ruleExpr(r runtime.Rule, inet bool) nft.Expr {
 	add(r.NotIn != "", nft.MetaIsNot(unix.NFT_META_IIFNAME, []byte(r.NotIn+"\x00")...))
 	add(r.Out != "", nft.MetaIs(unix.NFT_META_OIFNAME, []byte(r.Out+"\x00")...))
 	add(r.NotOut != "", nft.MetaIsNot(unix.NFT_META_OIFNAME, []byte(r.NotOut+"\x00")...))
-	add(r.Known, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED))
+	add(r.Established, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED))
 	add(r.FromHost, isLocal(true))
 	for i, p := range []netip.Prefix{r.Source, r.NotSource, r.Destination, r.NotDest} {
 		if ip := nft.IPOf(p.Addr()); p.IsValid() {
@@ -36,7 +36,7 @@ func ruleExpr(r runtime.Rule, inet bool) nft.Expr {
 	}
 	add(r.Port.Local, isLocal(false))
 	out = nft.Seq(out, matchPort(r.Port, inet), matchReply(r.Reply))
-	add(r.Led, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATUS, ctStatusDNAT))
+	add(r.DNATed, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATUS, ctStatusDNAT))
 	return nft.Seq(out, action(r))
 }
 
@@ -84,15 +84,15 @@ func action(r runtime.Rule) nft.Expr {
 	switch r.Verdict {
 	case runtime.ByPort:
 		return nft.Seq(nft.L4Proto(nft.R0), nft.Transport(2, 2, nft.Reg(1)), nft.JumpBy(portsMap.Name))
-	case runtime.Lead:
+	case runtime.DNAT:
 		do = nft.DNAT(r.To)
 	case runtime.Masquerade:
 		do = nft.Masquerade()
 	case runtime.Return:
 		do = nft.Return()
-	case runtime.Untracked:
+	case runtime.NoTrack:
 		do = nft.NoTrack()
-	case runtime.DropIt:
+	case runtime.Drop:
 		do = nft.Drop()
 	}
 	return nft.Seq(nft.Count(), do)

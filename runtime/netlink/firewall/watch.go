@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	settleRules = 100 * time.Millisecond // after a change of others, before ours are looked at
-	retryRules  = time.Second            // after they could not be looked at, or changed
-	lookAround  = 5 * time.Second        // between looks at what else the rules depend on
+	settleDelay  = 100 * time.Millisecond // after a change of others, before ours are looked at
+	retryDelay   = time.Second            // after they could not be looked at, or changed
+	pollInterval = 5 * time.Second        // between looks at what else the rules depend on
 )
 
 // chainID names a chain of the host.
@@ -102,7 +102,7 @@ func (fw *Firewall) checkSoon() {
 
 // repairLoop looks at the rules a moment after a change, however many follow it, and again later if that failed.
 func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
-	around := ticker.New(lookAround)
+	around := ticker.New(pollInterval)
 	defer around.Stop()
 	changes := fw.ns.Watch()
 	defer changes.Close()
@@ -116,7 +116,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 			return
 		case <-fw.changed:
 			if !waiting {
-				wait.Reset(settleRules)
+				wait.Reset(settleDelay)
 				waiting = true
 			}
 			continue
@@ -138,7 +138,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 			if !failing {
 				fw.log.Warn("the rules of the host cannot be asserted; trying on", "err", err)
 			}
-			wait.Reset(retryRules)
+			wait.Reset(retryDelay)
 		}
 		failing = err != nil
 	}
@@ -191,7 +191,7 @@ func (fw *Firewall) concerns(m mnl.Message) bool {
 			fw.tampered.Store(true) // counts of rules and sets do not show it
 			return true
 		}
-		return takesAway[int(kind)]
+		return deletions[int(kind)]
 	}
 	if id.table == fw.table() && kind != unix.NFT_MSG_DELTABLE && !hooked && placeOf(id.chain) == 0 && fw.wrote.has(m.Header.PID) {
 		return false // we have switched a port; a look would read the chains of all
@@ -223,6 +223,6 @@ func (s *senders) add(port uint32) {
 }
 
 // takesAway are the messages that tell of something that is no more. Elements of sets are not among them: we change those all the time.
-var takesAway = map[int]bool{
+var deletions = map[int]bool{
 	unix.NFT_MSG_DELTABLE: true, unix.NFT_MSG_DELCHAIN: true, unix.NFT_MSG_DELRULE: true, unix.NFT_MSG_DELSET: true,
 }

@@ -12,16 +12,16 @@ import (
 
 // lookAnyway is how long the host's addresses are believed to be the same although the
 // kernel did not tell of a change.
-const lookAnyway = time.Minute
+const recheckAfter = time.Minute
 
 // HostChanges tells whether the host's links or addresses may be others than when it
 // was asked last (rtnetlink(7)): to list them all the time costs a daemon that has
 // nothing to do more than anything else. It belongs to one goroutine. Where the kernel
 // does not tell, they always may.
 type HostChanges struct {
-	fd     int // -1: the kernel does not tell
-	looked time.Time
-	told   [64]byte // of a message; the rest is thrown away
+	fd      int // -1: the kernel does not tell
+	checked time.Time
+	head    [64]byte // of a message; the rest is thrown away
 }
 
 // WatchHost begins to listen in the network namespace of the calling thread; Close ends it. A kernel that does not tell is no
@@ -44,25 +44,25 @@ func WatchHost() *HostChanges {
 // Any reports whether to look. What the kernel tells is not read but for its being
 // there, and not about a container's port; more than its queue holds is a change as well.
 func (h *HostChanges) Any(now time.Time) bool {
-	told := h.fd < 0
+	changed := h.fd < 0
 	for h.fd >= 0 {
 		// It does not wait, and an idle process need not have its scheduler's monitor woken for it, see package ticker.
-		n, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(h.fd), uintptr(unsafe.Pointer(&h.told[0])), uintptr(len(h.told)))
+		n, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(h.fd), uintptr(unsafe.Pointer(&h.head[0])), uintptr(len(h.head)))
 		if errno == unix.EAGAIN {
 			break
 		}
-		if errno == 0 && aboutPort(h.told[:n]) {
+		if errno == 0 && aboutPort(h.head[:n]) {
 			continue
 		}
-		told = true
+		changed = true
 		if errno != 0 && errno != unix.ENOBUFS && errno != unix.EINTR {
 			h.Close()
 		}
 	}
-	if !told && now.Sub(h.looked) < lookAnyway {
+	if !changed && now.Sub(h.checked) < recheckAfter {
 		return false
 	}
-	h.looked = now
+	h.checked = now
 	return true
 }
 

@@ -26,11 +26,11 @@ func TestHostChanges(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { h.Any(now) }); n > 0 {
 		t.Errorf("%v allocations to find nothing", n)
 	}
-	if !h.Any(now.Add(lookAnyway)) {
+	if !h.Any(now.Add(recheckAfter)) {
 		t.Error("not looked for too long")
 	}
 	h.Close()
-	if !h.Any(now.Add(lookAnyway)) {
+	if !h.Any(now.Add(recheckAfter)) {
 		t.Error("believed a socket that is closed")
 	}
 }

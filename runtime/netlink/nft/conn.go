@@ -94,14 +94,14 @@ func (c *Conn) Commit(b *Batch) error {
 	if b.Len() == 0 {
 		return nil
 	}
-	var room int
+	var limit int
 	if err := c.control(func(fd int) (err error) {
-		room, err = unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF)
+		limit, err = unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF)
 		return err
 	}); err != nil {
 		return fmt.Errorf("open nf_tables: %w", err)
 	}
-	parts, err := b.split(room)
+	parts, err := b.split(limit)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (c *Conn) Commit(b *Batch) error {
 }
 
 // split returns the fewest transactions that have at most room bytes each.
-func (b *Batch) split(room int) ([][]mnl.Message, error) {
+func (b *Batch) split(limit int) ([][]mnl.Message, error) {
 	var parts [][]mnl.Message
 	start, from, used := 0, 0, 0 // the current part has messages[start:from]
 	for _, to := range append(b.cuts, len(b.messages)) {
@@ -122,11 +122,11 @@ func (b *Batch) split(room int) ([][]mnl.Message, error) {
 		for _, m := range b.messages[from:to] {
 			size += unix.NLMSG_HDRLEN + len(m.Data)
 		}
-		if size > room {
+		if size > limit {
 			return nil, fmt.Errorf("the nftables table %s takes %d bytes in one transaction, but the kernel allows %d: raise the sysctl net.core.wmem_max to %[2]d: %[4]w",
-				b.Table.Name, size, room, unix.EMSGSIZE)
+				b.Table.Name, size, limit, unix.EMSGSIZE)
 		}
-		if used+size > room {
+		if used+size > limit {
 			parts = append(parts, b.messages[start:from])
 			start, used = from, 0
 		}
