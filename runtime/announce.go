@@ -6,17 +6,17 @@ import (
 	"net/netip"
 )
 
-// MACOf is the MAC address of whoever has an address of a network, whenever and wherever it is started: neighbours who know it from before need
-// not notice that it was gone. Docker's own networks do the same.
+// MACOf derives a MAC address from a network and an IP address, as Docker's own networks do. A container that restarts or moves with the
+// same IP address keeps its MAC address, so the neighbours' caches stay valid.
 func MACOf(network, address string) MAC {
 	sum := sha256.Sum256([]byte(network + " " + address))
-	sum[0] = sum[0]&^1 | 2 // unicast, of the locally administered space
+	sum[0] = sum[0]&^1 | 2 // unicast, locally administered
 	return MAC(sum[:])
 }
 
-// Announcement is the Ethernet frame by which an interface with mac claims addr: for IPv4 an ARP announcement (RFC 5227,
-// section 1.1: a request for the own address), for IPv6 an unsolicited neighbour advertisement with the override flag
-// (RFC 4861, sections 4.4 and 7.2.6). Whoever has the address in a cache changes it, and every switch learns the port.
+// Announcement returns the Ethernet frame with which an interface claims addr. For IPv4 it is an ARP announcement (RFC 5227, section 1.1).
+// For IPv6 it is an unsolicited neighbour advertisement with the override flag (RFC 4861, sections 4.4 and 7.2.6). Neighbours update their
+// caches, and switches learn the port.
 func Announcement(mac MAC, addr netip.Addr) []byte {
 	if addr.Is4() {
 		return arpAnnouncement(mac, addr.As4())
@@ -24,7 +24,7 @@ func Announcement(mac MAC, addr netip.Addr) []byte {
 	return neighbourAdvertisement(mac, addr.As16())
 }
 
-// arpAnnouncement:
+// arpAnnouncement returns this frame:
 //
 //	 0            6     12     14      16      18   19   20   22           28     32       38     42
 //	+------------+------+------+-------+-------+----+----+----+------------+------+--------+------+
@@ -41,7 +41,7 @@ func arpAnnouncement(mac MAC, addr [4]byte) []byte {
 	return append(f, addr[:]...)
 }
 
-// neighbourAdvertisement:
+// neighbourAdvertisement returns this frame:
 //
 //	Ethernet to 33:33:00:00:00:01 | IPv6, hop limit 255, addr to ff02::1 |
 //	type 136, code 0, checksum, flags (override), target addr | option 2 (target link-layer address), length 1, mac
@@ -63,7 +63,7 @@ func neighbourAdvertisement(mac MAC, addr [16]byte) []byte {
 	return append(f, icmp...)
 }
 
-// icmpv6Sum is the checksum over pseudo-header and message (RFC 8200, section 8.1).
+// icmpv6Sum returns the checksum of the pseudo-header and the message (RFC 8200, section 8.1).
 func icmpv6Sum(src, dst [16]byte, msg []byte) uint16 {
 	sum := uint32(len(msg)) + 58
 	for _, part := range [][]byte{src[:], dst[:], msg} {
@@ -77,7 +77,7 @@ func icmpv6Sum(src, dst [16]byte, msg []byte) uint16 {
 	return ^uint16(sum)
 }
 
-// LinkLocal is the address that follows from a MAC (RFC 4291, appendix A).
+// LinkLocal returns the IPv6 link-local address that is derived from a MAC address (RFC 4291, appendix A).
 func LinkLocal(m MAC) netip.Addr {
 	return netip.AddrFrom16([16]byte{0: 0xfe, 1: 0x80, 8: m[0] ^ 2, 9: m[1], 10: m[2], 11: 0xff, 12: 0xfe, 13: m[3], 14: m[4], 15: m[5]})
 }

@@ -1,17 +1,17 @@
-// Package runtime decides how containers get on the network: it compares what is wanted with what the kernel shows and
-// answers with ordered steps, each of which can be undone. It acts on nothing; runtime/netlink performs the steps.
+// Package runtime plans how containers are attached to the network. It compares the desired state with the kernel's and returns ordered
+// steps that can be undone. Package netlink performs the steps.
 //
 // # Nouns
 //
-//   - A Target is what an operator names: a path to a network namespace, a name under /run/netns, or a process. Its
-//     Identity (device and inode) is what it turned out to be.
-//   - An Attachment is what is wanted in one namespace; Seen is what is there.
-//   - Want and State are the same for the whole host: bridge, uplink and all attachments.
-//   - A Step is plain data: one change, with the value before it, so that Undo needs no memory.
-//   - An Exposure is an address of the host on the bridge, a Forwarding a port of the host that leads elsewhere. Rules are
-//     what follows from them for the packet filter; a Repair is what of these is not there, or not wanted any more.
+//   - A Target is a network namespace as an operator names it: by a path, a name under /run/netns, or a process. Its Identity is the device
+//     and inode that the name resolved to.
+//   - An Attachment is the desired state of one namespace, and Seen is its actual state.
+//   - Want and State are the same for the whole host: the bridge, the uplink and all attachments.
+//   - A Step is one change as plain data. It includes the previous value, so Undo needs no other state.
+//   - An Exposure is an address of the host on the bridge. A Forwarding sends a port of the host to other addresses. Both result in Rules
+//     for the packet filter. A Repair says where the actual rules differ.
 //
-// Start, attach, detach and recovery are one function, Diff: a state that already is as wanted yields no steps.
+// Start, attach, detach and recovery all use one function, Diff. A state that is already as desired yields no steps.
 //
 //	  container's namespace          host's namespace
 //	+-----------------------+      +---------------------------------------+
@@ -20,17 +20,15 @@
 //	|   224.0.0.0/4 route   |      |                        uplink (a TAP)  |
 //	+-----------------------+      +---------------------------------------+
 //
-// That is the common Ethernet. In other segments a container has more interfaces, one in each (InnerOf); there the bridge is in a network
-// namespace of its own, and what an engine wires itself is a Loan.
+// That is the common Ethernet. A container has one more interface for each other segment that it joins (InnerOf). The bridge of such a
+// segment is in its own network namespace. An interface that an engine configures itself is a Loan.
 //
-// IPv4 multicast stays in its subnet: the container's namespace has a Filter that takes it from the subnets of its own
-// addresses only. IPv6 multicast is not filtered.
+// IPv4 multicast stays in its subnet: a Filter in the container's namespace accepts it only from the subnets of the container's addresses.
+// IPv6 multicast is not filtered.
 //
-// # Who may call what
+// # Concurrency
 //
 // Everything here is a function of its arguments and safe for concurrent use.
 //
-// # What does not belong here
-//
-// Sockets, files, namespaces, clocks. The standard library's runtime is imported as goruntime by those who need both.
+// The package uses no sockets, files, namespaces or clocks. Code that also needs the standard library's runtime imports that as goruntime.
 package runtime

@@ -8,53 +8,53 @@ import (
 	"strings"
 )
 
-// Container is what an engine tells of one container, at one moment.
+// Container is an engine's description of a container at one moment.
 type Container struct {
 	ID          string // 64 hex digits
-	Name        string // without the slash that Docker's API puts before it
-	Engine      string // the engine's Name
-	Infra       bool   // it holds the namespaces of a pod, and goes by the pod's name
+	Name        string // without the leading slash of Docker's API
+	Engine      string // the engine's name
+	Infra       bool   // it holds the namespaces of a pod, and has the pod's name
 	Running     bool
-	PID         int // of its first process, in the daemon's pid namespace; 0 while it does not run
+	PID         int // of its first process, in the daemon's PID namespace; 0 unless it runs
 	Hostname    string
 	Domain      string
 	Env         []string // NAME=value
 	Labels      map[string]string
 	NetworkMode string // "default", "bridge", "none", "host", "container:ID", "ns:PATH", or a network's name
-	Sandbox     string // path of its network namespace, "" where the engine keeps none
-	HostsPath   string // the host's file that is its /etc/hosts, "" where there is none
-	ResolvPath  string // likewise of its /etc/resolv.conf
+	Sandbox     string // path of its network namespace; "" if the engine keeps none
+	HostsPath   string // host path of its /etc/hosts, or ""
+	ResolvPath  string // host path of its /etc/resolv.conf, or ""
 	Entrypoint  []string
-	Aliases     []string // names that its networks know it by
+	Aliases     []string // its aliases in the engine's networks
 	Endpoints   []Endpoint
 }
 
-// Endpoint is a container's place in one of its engine's networks.
+// Endpoint is a container's membership in one of its engine's networks.
 type Endpoint struct {
-	ID        string // "" while the container does not run
+	ID        string // "" unless the container runs
 	Network   string // name
 	Addresses []netip.Prefix
 	Aliases   []string
 }
 
-// OnHost tells that the container has the host's network namespace, which cannot be attached.
+// OnHost reports whether the container uses the host's network namespace, which cannot be attached.
 func (c Container) OnHost() bool { return c.NetworkMode == "host" }
 
-// Shares tells that the container has its network namespace from another container, or from a path.
+// Shares reports whether the container uses the network namespace of another container, or one given by a path.
 func (c Container) Shares() bool {
 	return strings.HasPrefix(c.NetworkMode, "container:") || strings.HasPrefix(c.NetworkMode, "ns:")
 }
 
-// Shimmed tells that the container's program is started by the wait shim, as the proxy makes it.
+// Shimmed reports whether the container's program is started by the wait shim that the proxy inserts.
 func (c Container) Shimmed() bool {
 	program := c.Entrypoint
-	if len(program) > 2 && program[1] == "--" { // Podman puts its init there with --init; Docker does not tell of its own
+	if len(program) > 2 && program[1] == "--" { // Podman lists its init here with --init; Docker does not list its own
 		program = program[2:]
 	}
 	return len(program) > 0 && program[0] == ShimPath
 }
 
-// Getenv is the last value that the container's environment gives to name.
+// Getenv returns the last value of name in the container's environment.
 func (c Container) Getenv(name string) (string, bool) {
 	for _, entry := range slices.Backward(c.Env) {
 		if key, value, _ := strings.Cut(entry, "="); key == name {
@@ -64,30 +64,30 @@ func (c Container) Getenv(name string) (string, bool) {
 	return "", false
 }
 
-// Where the proxy puts the wait shim in a container.
+// The location of the wait shim in a container.
 const (
 	ShimDir  = "/w"
 	ShimPath = "/w/w"
 )
 
-// Change is what happened to a container.
+// Change is the kind of an Event.
 type Change uint8
 
 const (
-	// Watching is the first event of every Watch: whatever happens from now on is told, so that a List after it
-	// misses nothing. ID is the engine's version.
+	// Watching is the first event of every Watch. All later changes are reported, so a List after it misses nothing. ID is the engine's
+	// version.
 	Watching Change = iota + 1
-	// Started: its first process runs.
+	// Started means that the container's first process runs.
 	Started
-	// Died: its first process has ended; the container may start again.
+	// Died means that the first process has ended. The container may start again.
 	Died
-	// Removed: it will not start again.
+	// Removed means that the container will not start again.
 	Removed
-	// Renamed: it has another name.
+	// Renamed means that the container has a new name.
 	Renamed
-	// Connected: it is in one more of its engine's networks, of a driver that is not the engine's own.
+	// Connected means that the container has joined one of the engine's networks that has a third-party driver.
 	Connected
-	// NetworksChanged: such a network has come or gone. ID is the network's.
+	// NetworksChanged means that such a network has been created or removed. ID is the network's.
 	NetworksChanged
 )
 
@@ -98,24 +98,23 @@ type Event struct {
 	OldName string // of Renamed, if the engine reports it
 }
 
-// ErrNoContainer is what Inspect and Kill return, wrapped, for what the engine does not know.
+// ErrNoContainer is wrapped in the error of Inspect and Kill if the engine does not know the container.
 var ErrNoContainer = errors.New("no such container")
 
-// Engine runs containers: Docker, Podman. Its methods may be called concurrently; each call has its own connection or
-// shares one that nothing else blocks.
+// Engine is a container engine, such as Docker or Podman. Its methods are safe for concurrent use and do not block each other.
 type Engine interface {
-	// Inspect tells of a container by id, by the unique beginning of one, or by name.
+	// Inspect describes a container, given its ID, a unique prefix of its ID, or its name.
 	Inspect(ctx context.Context, ref string) (Container, error)
-	// List tells of the containers that run, those of pods and their infra containers included.
+	// List describes the running containers, including the members and infra containers of pods.
 	List(ctx context.Context) ([]Container, error)
-	// Watch sends what happens until ctx ends, when it returns nil, or the engine goes away, when it returns why. It
-	// does not close events. A slow receiver slows the stream down; nothing is dropped.
+	// Watch sends events until ctx ends, and then returns nil. If the engine goes away, it returns the reason. It does not close events. A
+	// slow receiver delays events but loses none.
 	Watch(ctx context.Context, events chan<- Event) error
 	// Kill ends a container at once.
 	Kill(ctx context.Context, id string) error
 }
 
-// IsEngineID tells the id that an engine gives a container from other texts.
+// IsEngineID reports whether id has the form of a container ID.
 func IsEngineID(id string) bool {
 	return len(id) == 64 && strings.Trim(id, "0123456789abcdef") == ""
 }

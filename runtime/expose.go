@@ -8,94 +8,93 @@ import (
 // Exposure is an address of the host on the overlay.
 type Exposure struct {
 	Prefix     netip.Prefix // host bits set: 10.32.0.1/12
-	Masquerade bool         // what comes in from elsewhere, or goes there, has the host's address
-	Beside     bool         // an IPv6 address that nobody asked for: it comes beside an IPv4 one
-	// KeepSource: of what is masqueraded, what comes in from elsewhere keeps its address. Containers then answer by way of this host, as
-	// they do where it is their way out.
+	Masquerade bool         // traffic between the subnet and other networks gets the host's address
+	Beside     bool         // an IPv6 address that was added automatically to an IPv4 one
+	// KeepSource exempts incoming traffic from masquerading. It requires that containers route their replies through this host, as they do
+	// if it is their gateway.
 	KeepSource bool
 }
 
-// Place is a chain of the packet filter that a Rule stands in.
+// Place is the chain of the packet filter that a Rule belongs in.
 type Place uint8
 
 const (
-	// Postrouting decides the source address of what leaves, in a chain of ours.
+	// Postrouting is weave's chain for source NAT.
 	Postrouting Place = iota + 1
-	// Forward decides what passes the host, in a chain of ours: it can only forbid.
+	// Forward is weave's chain for forwarded packets. It can only forbid: an accept here does not override other chains.
 	Forward
-	// Foreign decides the same at the head of others' chains, which forbid by themselves (Docker's, firewalld's, ufw's).
+	// Foreign is the head of the forward chains of other programs that drop by default (Docker, firewalld, ufw).
 	Foreign
-	// Prerouting and Output decide where what comes to the host's ports goes, from elsewhere and from the host itself, in
-	// chains of ours.
+	// Prerouting and Output are weave's chains for destination NAT, of incoming and of locally generated packets.
 	Prerouting
 	Output
-	// ForeignInput decides what reaches the host itself, at the head of others' chains, as Foreign does for what passes it.
+	// ForeignInput is like Foreign, for packets to the host itself.
 	ForeignInput
-	// Input decides the same in a chain of ours: it can only forbid.
+	// Input is weave's chain for packets to the host. It can only forbid.
 	Input
-	// Raw decides what is tracked, in a chain of ours before all others.
+	// Raw is weave's chain that exempts packets from connection tracking.
 	Raw
-	// OfPort is the chain of one forwarded port, see PortChain.
+	// PerPort is the chain of one forwarded port, see PortChain.
 	PerPort
 )
 
-// Verdict is what a Rule does.
+// Verdict is the action of a Rule.
 type Verdict uint8
 
 const (
-	// Return, Masquerade, Accept and DropIt are nftables' verdicts of these names.
+	// Return, Masquerade, Accept and Drop are the nftables statements of these names.
 	Return Verdict = iota + 1
 	Masquerade
 	Accept
 	Drop
-	// Lead is nftables' dnat: packets go to the rule's To.
+	// DNAT sends the packet to the rule's To.
 	DNAT
-	// Untracked is nftables' notrack.
+	// NoTrack exempts the packet from connection tracking.
 	NoTrack
 	// ByPort jumps to the PortChain of the packet's protocol and destination port, if there is one.
 	ByPort
 )
 
-// Rule is one line of the packet filter. What is empty matches everything.
+// Rule is one rule of the packet filter. Zero fields match every packet.
 type Rule struct {
 	Place                Place
-	Label                string // tells it from others of its place; what it is for, in a few words
+	Label                string // states the purpose in a few words; unique within the Place
 	In, Out              string // interfaces
 	NotIn, NotOut        string
-	Established          bool // only what belongs to a connection that exists, or is related to one
-	FromHost             bool // only what has an address of the host's
+	Established          bool // ct state established,related
+	FromHost             bool // the source is an address of the host
 	Source, NotSource    netip.Prefix
-	Destination, NotDest netip.Prefix // one of these at most, as of the former two
+	Destination, NotDest netip.Prefix // set at most one of these, and one of Source and NotSource
 	Port                 PortMatch
 	Reply                Reply
-	DNATed               bool           // only what a Lead rule has led
-	To                   netip.AddrPort // of Lead
+	DNATed               bool           // the connection's destination has been translated
+	To                   netip.AddrPort // target of DNAT
 	Verdict              Verdict
 }
 
-// PortMatch is the part of a rule that is about ports.
+// PortMatch is the part of a Rule that matches ports.
 type PortMatch struct {
 	Proto string // "tcp" or "udp"; "" matches everything
 	Port  uint16
-	Local bool // only what is for an address of the host's, but for loopback ones
-	OneIn int  // one of so many connections, by chance; 0 and 1: all of them
+	Local bool // the destination is an address of the host
+	OneIn int  // matches one connection in OneIn at random; 0 and 1 match all
 }
 
-// DockerBridge is the bridge that Docker gives containers by default.
+// DockerBridge is Docker's default bridge.
 const DockerBridge = "docker0"
 
 const portDNS = 53
 
 var multicast6 = netip.MustParsePrefix("ff00::/8")
 
-// ExposeRules are the rules for a bridge and the host's addresses on it, in order. They say what Weave Net's iptables
-// rules said, for both families:
+// ExposeRules returns the rules for a bridge and the host's addresses on it, in order. They mirror Weave Net's iptables rules, for both IP
+// versions:
 //
-//   - What the bridge carries from port to port passes, where the kernel shows it to the packet filter (the sysctl
-//     net.bridge.bridge-nf-call-iptables, which Docker sets). It is most of what comes here, so that is the first rule.
-//   - Docker's containers do not reach ours by way of the host. Answers to ours do pass.
-//   - Containers reach the host's name server, whatever else of the host is closed to them.
-//   - What comes from an exposed subnet, or goes there, passes the host, and is masqueraded unless that is not wanted.
+//   - Bridged packets pass. They reach the packet filter if net.bridge.bridge-nf-call-iptables is set, as Docker does. They are most of the
+//     traffic, so this rule is first.
+//   - Docker's containers cannot open connections to weave's through the host. Their replies pass.
+//   - Containers reach the host's name server, even if the rest of the host is closed to them.
+//   - Packets from and to an exposed subnet are forwarded, and masqueraded if the Exposure asks for it.
 func ExposeRules(bridge string, exposed []Exposure) []Rule {
 	rules := []Rule{
 		{Place: Forward, Label: "within", In: bridge, Out: bridge, Verdict: Accept},
@@ -132,7 +131,7 @@ func ExposeRules(bridge string, exposed []Exposure) []Rule {
 	return rules
 }
 
-// subnets are those of the addresses, each once, in order; of all, or of those that are masqueraded.
+// subnets returns the distinct subnets of the addresses, in order. With masqueraded it returns only the masqueraded ones.
 func subnets(exposed []Exposure, masqueraded bool) []netip.Prefix {
 	var out []netip.Prefix
 	for _, e := range exposed {
@@ -143,7 +142,7 @@ func subnets(exposed []Exposure, masqueraded bool) []netip.Prefix {
 	return out
 }
 
-// Families tells which families a rule is for: both where it names no subnet.
+// Families reports which IP versions a rule applies to.
 func (r Rule) Families() (v4, v6 bool) {
 	for _, p := range []netip.Prefix{r.Source, r.NotSource, r.Destination, r.NotDest} {
 		if p.IsValid() {

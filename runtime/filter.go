@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Filter says which IPv4 multicast a container takes from its interface: with On, only what comes from Sources, beside
-// IGMP and what has no source address yet (DHCP). Sources are masked, sorted and differ; nil if there are none.
+// Filter says which IPv4 multicast a container accepts on its interface. With On it accepts only packets from Sources, IGMP, and packets
+// without a source address (DHCP). Sources are masked, sorted and distinct, or nil.
 type Filter struct {
 	On      bool
 	Sources []netip.Prefix
@@ -19,7 +19,7 @@ const (
 	sourcesSep = ","
 )
 
-// FilterFor is the filter of a container with these addresses: multicast stays in its subnets.
+// FilterFor returns the filter that restricts multicast to the subnets of these addresses.
 func FilterFor(addresses []netip.Prefix) Filter {
 	f := Filter{On: true}
 	for _, a := range addresses {
@@ -32,7 +32,7 @@ func FilterFor(addresses []netip.Prefix) Filter {
 	return f
 }
 
-// String is the filter as FilterMulticast steps write it: "off", "none", or the sources with commas between.
+// String returns the filter as FilterMulticast steps hold it: "off", "none", or the sources separated by commas.
 func (f Filter) String() string {
 	if !f.On {
 		return off
@@ -47,7 +47,7 @@ func (f Filter) String() string {
 	return strings.Join(texts, sourcesSep)
 }
 
-// ParseFilter reads what String wrote.
+// ParseFilter parses the result of Filter.String.
 func ParseFilter(text string) (Filter, error) {
 	switch text {
 	case off:

@@ -5,47 +5,47 @@ import (
 	"slices"
 )
 
-// Family is what packets a chain sees.
+// Family is the address family of a chain.
 type Family uint8
 
 const (
-	// IPv4, IPv6 and Inet (both) are nftables' families ip, ip6 and inet.
+	// IPv4, IPv6 and Inet are the nftables families ip, ip6 and inet. Inet has both IP versions.
 	IPv4 Family = iota + 1
 	IPv6
 	Inet
 )
 
-// Carries tells that packets a rule is for come by chains of this family.
+// Carries reports whether chains of this family see packets that the rule applies to.
 func (f Family) Carries(r Rule) bool {
 	v4, v6 := r.Families()
 	return f == Inet || f == IPv4 && v4 || f == IPv6 && v6
 }
 
-// Chain is another's chain that decides what passes the host, or reaches it.
+// Chain is a forward or input chain of another program.
 type Chain struct {
 	Place  Place // Foreign or ForeignInput
 	Family Family
-	Closed bool     // what its rules say nothing of is dropped or rejected
-	Ours   []string // labels of our rules in it
+	Closed bool     // it drops or rejects packets that no rule matches
+	Ours   []string // labels of weave's rules in it
 }
 
-// PacketFilter is the host's packet filter as far as it concerns us.
+// PacketFilter is the part of the host's packet filter that concerns weave.
 type PacketFilter struct {
-	Own    map[Place][]string // labels of the rules in our table, in their order; nil: there is no such table
+	Own    map[Place][]string // labels of the rules in weave's table, in order; nil if the table is missing
 	Others []Chain
 }
 
-// Repair says what of a PacketFilter is not as it should be.
+// Repair says which parts of a PacketFilter must be rewritten.
 type Repair struct {
-	Own    bool  // our table has to be written anew
-	Others []int // the places in PacketFilter.Others of chains in which our rules have to be
+	Own    bool  // weave's table
+	Others []int // indexes into PacketFilter.Others
 }
 
-// None tells that everything is as it should be.
+// None reports whether nothing needs repair.
 func (r Repair) None() bool { return !r.Own && len(r.Others) == 0 }
 
-// CheckFilter compares the rules wanted with what is seen. Without rules nothing of ours is wanted anywhere. In an open
-// chain none are: what accepts there would change nothing.
+// CheckFilter compares the wanted rules with the seen ones. Without wanted rules, weave's table must not exist. A foreign chain that is not
+// Closed gets no rules, because an accept there would change nothing.
 func CheckFilter(want []Rule, seen PacketFilter) Repair {
 	var r Repair
 	for _, place := range []Place{Postrouting, Forward, Prerouting, Output, Input, Raw} {
@@ -61,7 +61,7 @@ func CheckFilter(want []Rule, seen PacketFilter) Repair {
 	return r
 }
 
-// Wanted are the rules that belong in a chain of another.
+// Wanted returns the rules that belong in the chain.
 func (c Chain) Wanted(rules []Rule) []Rule {
 	if !c.Closed {
 		return nil
@@ -87,9 +87,9 @@ type HostAddress struct {
 	Device string
 }
 
-// Conflict finds the address by which the host is in a subnet already that an exposed address would put on the bridge:
-// what it reaches there it would lose. A larger network that an exposed subnet is a part of is such a case; one that is
-// part of the exposed subnet is not, since the closer route wins. Addresses of the bridge itself do not count.
+// Conflict returns an address of the host that conflicts with an exposed one: the same address, or one whose subnet contains the exposed
+// subnet. The host would lose what it reaches there. A smaller subnet inside the exposed one is no conflict, because the longer prefix
+// wins. Addresses of the bridge itself are ignored.
 func Conflict(exposed netip.Prefix, bridge string, host []HostAddress) (HostAddress, bool) {
 	for _, a := range host {
 		same := a.Prefix.Addr() == exposed.Addr()

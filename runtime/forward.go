@@ -7,16 +7,16 @@ import (
 	"slices"
 )
 
-// Forwarding leads a port of the host to others, one of them for each connection.
+// Forwarding sends each connection to a port of the host to one of several targets.
 type Forwarding struct {
 	Proto   string         // "tcp" or "udp"
-	At      netip.AddrPort // an address of the host's; an unspecified one stands for all of its family
+	At      netip.AddrPort // an unspecified address stands for all of the host's addresses of that IP version
 	Targets []netip.AddrPort
 }
 
-// ForwardRules returns the rules that all forwarded ports share, in order; PortChains returns those of each port. Ports of all addresses
-// are not forwarded at service addresses, where containers ask for names. What a container of an exposed subnet sends to another of it
-// by way of the host is masqueraded: the answer would go past the host, and nobody would know it.
+// ForwardRules returns the rules that all forwarded ports share, in order; PortChains returns those of each port. Service addresses are
+// excluded, because containers send DNS queries there. A connection that is forwarded back into its own subnet is masqueraded. Otherwise
+// the reply would bypass the host, and the client would not recognize it.
 func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 	if len(list) == 0 {
 		return nil
@@ -41,7 +41,7 @@ func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 type PortChain struct {
 	Proto       string
 	Port        uint16
-	Forwardings []Forwarding // those of one address first
+	Forwardings []Forwarding // those with a specific address first
 }
 
 // PortChains groups forwardings by protocol and port. It leaves out targets of another family than the forwarded address.
@@ -103,8 +103,8 @@ func (c PortChain) Rules() (rules []Rule) {
 
 var loopback4 = netip.MustParsePrefix("127.0.0.0/8")
 
-// rules lead the first connection in n to the first target, of the rest one in n-1 to the second, and so on: each target
-// gets as many.
+// rules returns one rule for each of the n targets. The first takes one connection in n, the second one in n-1 of the rest, and so on, so
+// that all targets get the same share.
 func (f Forwarding) rules() []Rule {
 	var out []Rule
 	for i, t := range f.Targets {
@@ -123,7 +123,7 @@ func (f Forwarding) rules() []Rule {
 	return out
 }
 
-// VirtualService is an address that nobody has: what a container connects to there is led to one of the targets.
+// VirtualService is an address that no interface has. A container's connections to it go to one of the targets.
 type VirtualService struct {
 	Address netip.Addr
 	Targets []netip.Addr

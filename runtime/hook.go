@@ -8,23 +8,23 @@ import (
 	"strings"
 )
 
-// AnnotationAutoRemove is set by Podman on containers that go when they end (podman-run(1), --rm).
+// AnnotationAutoRemove is set by Podman on containers that are removed when they exit (podman-run(1), --rm).
 const AnnotationAutoRemove = "io.podman.annotations.autoremove"
 
 // annotationPod is set by Podman on the members of a pod.
 const annotationPod = "io.kubernetes.cri-o.SandboxID"
 
-// Hook is what an OCI runtime tells a hook (runtime-spec, "State" and "POSIX-platform Hooks").
+// Hook is the input of an OCI hook (runtime-spec, "State" and "POSIX-platform Hooks").
 type Hook struct {
 	Container  Container // Running is false after the container ended
 	AutoRemove bool      // it will not start again
-	Root       string    // the host's directory that is its root
-	Bundle     string    // the host's directory where its engine has its files; they go with the container
-	Joins      bool      // it gets another container's network namespace, as all of a pod do
+	Root       string    // host path of its root directory
+	Bundle     string    // host directory with the engine's files for it; removed with the container
+	Joins      bool      // it joins another container's network namespace, as the members of a pod do
 }
 
-// ParseHook reads a runtime's state, the bundle's config.json, and the labels, which neither has: the engine keeps them.
-// Annotations count as labels too, after those. Of config.json only what is needed is looked at.
+// ParseHook parses a runtime's state and the bundle's config.json. Neither contains the name or the labels, so the caller gets those from
+// the engine. Annotations count as labels too, but a label of the same name wins.
 func ParseHook(state, config []byte, name string, labels map[string]string) (Hook, error) {
 	var st struct {
 		ID          string            `json:"id"`
@@ -79,7 +79,7 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 	for _, ns := range cfg.Linux.Namespaces {
 		if ns.Type == "network" {
 			c.NetworkMode, c.Sandbox = "default", ns.Path
-			h.Joins = strings.HasPrefix(ns.Path, "/proc/") // it is a process's, where an engine made it before it is a file
+			h.Joins = strings.HasPrefix(ns.Path, "/proc/") // a namespace that the engine created itself has a path outside /proc
 		}
 	}
 	if h.Joins && st.Annotations[annotationPod] != "" { // `kube play` labels a pod's members, not its infra container
@@ -92,7 +92,7 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 	return h, nil
 }
 
-// podName is the pod's name in place of that of its first container, which Podman derives from the pod's id.
+// podName returns the pod's name for its infra container, whose own name Podman derives from the pod's ID. Other names are unchanged.
 func podName(name, hostname string) string {
 	id, infra := strings.CutSuffix(name, "-infra")
 	if infra && hostname != "" && len(id) == 12 && strings.Trim(id, "0123456789abcdef") == "" {

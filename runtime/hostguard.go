@@ -5,14 +5,14 @@ import (
 	"strconv"
 )
 
-// NamePort is a port of UDP and TCP at which the host answers everybody on the bridge: its name server's.
+// NamePort is a UDP and TCP port of the name server. Every container on the bridge may reach it.
 type NamePort struct {
 	At   netip.Prefix
 	Port uint16
 }
 
-// Reply matches packets that start nothing: answers to the host, and what keeps a link working. It needs no connection tracking,
-// which would cost each packet of the host; so answers by UDP reach exposed addresses only.
+// Reply matches packets that open no connection: replies to the host, and link maintenance. It avoids connection tracking, which would slow
+// every packet of the host. UDP replies therefore reach exposed addresses only.
 type Reply uint8
 
 const (
@@ -34,12 +34,12 @@ var (
 
 const portDHCP, portDHCPv6 = 67, 547
 
-// GuardRules keep the host's own services from the network, in order. The bridge has link-scope addresses from the start, by which
-// every container of the network would reach each port that listens at all addresses of the host, or that Docker publishes.
+// GuardRules returns the rules that protect the host's own services from the network, in order. The bridge always has link-scope addresses.
+// Through them every container could otherwise reach each port that listens on all addresses or that Docker publishes.
 //
-//   - Names are answered, and replies to the host pass.
-//   - Who is in an exposed subnet reaches the host, except at its link-scope addresses, and everybody reaches an exposed address.
-//   - The host forwards packets of the network elsewhere only after it was exposed in their family.
+//   - DNS queries and replies to the host pass.
+//   - Sources in an exposed subnet reach all of the host's addresses except the link-scope ones. Any source reaches an exposed address.
+//   - The host forwards packets from the network only for the IP versions in which it is exposed.
 func GuardRules(bridge string, exposed []Exposure, names []NamePort) []Rule {
 	input := func(r Rule) Rule { r.Place = Input; return r }
 	rules := []Rule{input(Rule{Label: "not from " + bridge, NotIn: bridge, Verdict: Accept})}
@@ -48,7 +48,7 @@ func GuardRules(bridge string, exposed []Exposure, names []NamePort) []Rule {
 			r := Rule{Label: "names by " + proto, In: bridge, Destination: n.At, Port: PortMatch{Proto: proto, Port: n.Port}, Verdict: Accept}
 			if n.Port != portDNS {
 				r.Label += " at port " + strconv.Itoa(int(n.Port))
-				r.Place = ForeignInput // ExposeRules has the usual port
+				r.Place = ForeignInput // ExposeRules covers the standard port
 				rules = append(rules, r)
 			}
 			rules = append(rules, input(r))
@@ -62,7 +62,7 @@ func GuardRules(bridge string, exposed []Exposure, names []NamePort) []Rule {
 	return append(rules, input(Rule{Label: "nothing else", Verdict: Drop}))
 }
 
-// guardFamily are the rules that depend on whether the host is exposed in a family.
+// guardFamily returns the rules that depend on whether the host is exposed in one IP version.
 func guardFamily(bridge string, exposed []Exposure, all, linkScope netip.Prefix, dhcp uint16) []Rule {
 	var own []Exposure
 	for _, e := range exposed {
@@ -90,17 +90,16 @@ func guardFamily(bridge string, exposed []Exposure, all, linkScope netip.Prefix,
 	return rules
 }
 
-// BridgedRules keep packets that only cross the bridge from being tracked as connections, in order. Where the kernel shows these to the packet
-// filter (net.bridge.bridge-nf-call-iptables, which Docker sets) and anything on the host translates addresses, each packet of the
-// kernel path would pay for it.
+// BridgedRules returns the rules that exempt bridged packets from connection tracking. If net.bridge.bridge-nf-call-iptables is set, as
+// Docker does, and the host has any NAT, tracking would slow every packet on the kernel path.
 //
-// A host that is exposed, or leads ports, may be the way of a packet whose answer crosses the bridge only: there all are tracked.
+// There are no such rules if the host is exposed or forwards ports. It may then route a packet whose reply is only bridged.
 func BridgedRules(bridge string, exposed []Exposure, led []Forwarding) []Rule {
 	if len(exposed)+len(led) > 0 {
 		return nil
 	}
 	return []Rule{
-		{Place: Raw, Label: "bridged by IPv4", In: bridge, NotDest: serviceRange, Verdict: NoTrack}, // names may be led elsewhere
+		{Place: Raw, Label: "bridged by IPv4", In: bridge, NotDest: serviceRange, Verdict: NoTrack}, // DNS may be redirected
 		{Place: Raw, Label: "bridged by IPv6", In: bridge, NotDest: linkLocal6, Verdict: NoTrack},
 	}
 }

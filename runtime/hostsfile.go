@@ -8,22 +8,22 @@ import (
 	"strings"
 )
 
-// The marks around what we write to /etc/hosts: Weave Net's, which scripts look for.
+// The markers around weave's block in /etc/hosts. They are Weave Net's, and scripts look for them.
 const (
 	hostsBegin = "# created by Weave - BEGIN"
 	hostsEnd   = "# created by Weave - END"
 )
 
-// Hosts is what a container's /etc/hosts is to say of the overlay.
+// Hosts holds weave's entries for a container's /etc/hosts.
 type Hosts struct {
-	Hostname  string       // "" = the addresses get no line
-	Domain    string       // may end in a dot; "" = none
-	Addresses []netip.Addr // of the overlay
+	Hostname  string       // if "", the addresses get no line
+	Domain    string       // may be empty, or end in a dot
+	Addresses []netip.Addr // on the overlay
 	Extra     []string     // NAME:ADDRESS, as --add-host takes them
 }
 
-// Merge is the file that was (hosts(5)) with ours between marks before the rest: a block of ours from earlier goes, and
-// so do lines about the host name that are not ours, which would lead to the engine's own network. The rest stays.
+// Merge returns the hosts(5) file was with weave's block at its head. It removes an earlier block, and other lines for the host name, which
+// would point to the engine's own network. The rest stays.
 func (h Hosts) Merge(was string) (string, error) {
 	var b strings.Builder
 	b.WriteString(hostsBegin + "\n")
@@ -54,7 +54,7 @@ func (h Hosts) Merge(was string) (string, error) {
 	return b.String(), nil
 }
 
-// keep is what stays of a file.
+// keep returns the lines of a file that Merge preserves.
 func (h Hosts) keep(was string) string {
 	var b strings.Builder
 	inside := false
@@ -75,7 +75,7 @@ func (h Hosts) keep(was string) string {
 	return b.String()
 }
 
-// CheckHost reports why a host cannot be added.
+// CheckHost returns an error unless extra has the form NAME:ADDRESS.
 func CheckHost(extra string) error {
 	_, _, err := splitHost(extra)
 	return err
@@ -90,19 +90,19 @@ func splitHost(extra string) (name string, address netip.Addr, err error) {
 	return name, address, nil
 }
 
-// MaxHostname is how many bytes a host name and its domain may have together: what the kernel holds (uts_namespace(7)).
+// MaxHostname is the kernel's limit for a host name including its domain, in bytes (uts_namespace(7)).
 const MaxHostname = 64
 
 // Naming derives the host names of containers that were given none.
 type Naming struct {
-	Domain      string         // such as "weave.local."; "" = no names are given
-	FromLabel   string         // the label whose value is taken in place of the container's name; "" = none
-	Match       *regexp.Regexp // nil = everything
+	Domain      string         // such as "weave.local."; "" disables naming
+	FromLabel   string         // a label whose value replaces the container's name, or ""
+	Match       *regexp.Regexp // nil leaves the name unchanged
 	Replacement string         // in regexp.Expand's syntax, used with Match
 }
 
-// Hostname is the host name of a container with that name and those labels; false if there is none to give: no domain,
-// no name, or one that the kernel does not hold together with the domain.
+// Hostname returns the host name for a container with this name and these labels. It reports false if the domain or the name is empty, or
+// if both together exceed MaxHostname.
 func (n Naming) Hostname(name string, labels map[string]string) (string, bool) {
 	if n.Domain == "" {
 		return "", false

@@ -9,30 +9,30 @@ import (
 	"strings"
 )
 
-// Loan is an interface for an engine that wires its containers itself: the engine moves the free end into a container, names it and gives it
-// its addresses.
+// Loan describes a veth pair for an engine that configures its containers itself. The engine moves the free end into a container, names it
+// and adds the addresses.
 type Loan struct {
-	ID        string // the engine's, of the endpoint
+	ID        string // the engine's endpoint ID
 	Segment   uint16
 	MAC       MAC
-	Addresses []netip.Prefix // that it will have
+	Addresses []netip.Prefix // that the engine will add
 	MTU       int            // bytes; 0: the network's
-	Guarded   bool           // it may use this MAC and these addresses only
+	Guarded   bool           // it may use only this MAC address and these addresses
 }
 
 const (
-	// freePrefix starts the names of free ends on the common Ethernet, loanPrefix those of both ends in other segments.
+	// freePrefix starts the names of free ends on the common Ethernet. leasePrefix starts the names of both ends in other segments.
 	freePrefix  = HostPrefix + "cl"
 	leasePrefix = HostPrefix + "s"
 )
 
-// Names returns the names of both ends: the free one in the host's network namespace, the port on the bridge. In a segment the bridge is in
-// another namespace, and the names are the same. No port of the common Ethernet is called as HostVeth does: inodes of namespaces have 32
-// bits, and so begin with 0 or 1 there.
+// Names returns the names of the free end, in the host's namespace, and of the bridge port. In a segment the bridge is in another
+// namespace, so both have the same name. A port on the common Ethernet cannot collide with a HostVeth: its suffix begins with "e", and that
+// of a 32-bit inode with 0 or 1.
 func (l Loan) Names() (free, port string) {
 	if l.Segment != 0 {
 		sum := fnv.New64a()
-		_, _ = sum.Write([]byte(l.ID)) // never fails, hash.Hash
+		_, _ = sum.Write([]byte(l.ID)) // a hash.Hash never fails
 		name := leasePrefix + digits(sum.Sum64(), 8)
 		return name, name
 	}
@@ -41,7 +41,7 @@ func (l Loan) Names() (free, port string) {
 	return freePrefix + hash, PortPrefix + hash
 }
 
-// digits writes the last n digits of a number in base 36.
+// digits returns the last n digits of a number in base 36.
 func digits(number uint64, n int) string {
 	span := uint64(1)
 	for range n {
@@ -51,7 +51,7 @@ func digits(number uint64, n int) string {
 	return strings.Repeat("0", n-len(text)) + text
 }
 
-// PlanLoan lists the steps that make one, with its free end in the namespace ns and its port on a bridge with that MTU.
+// PlanLease returns the steps that create the pair. The free end goes into the namespace ns, and the port on a bridge with that MTU.
 func PlanLease(l Loan, bridge string, mtu int, ns Identity) []Step {
 	l.MTU = Attachment{MTU: l.MTU}.FitMTU(mtu)
 	free, port := l.Names()
@@ -63,7 +63,7 @@ func PlanLease(l Loan, bridge string, mtu int, ns Identity) []Step {
 	return p.steps
 }
 
-// PlanTuning lists the steps for what an interface loses when an engine moves it: its sysctls.
+// PlanTuning returns the steps that restore the sysctls that an interface loses when an engine moves it.
 func PlanTuning(t Target) []Step {
 	var steps []Step
 	for _, s := range innerTuning {

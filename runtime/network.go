@@ -9,18 +9,18 @@ import (
 	"strconv"
 )
 
-// Network is one that an engine knows by a name and its containers by endpoints.
+// Network is a named network of an engine.
 type Network struct {
 	ID       string
 	Name     string
-	Driver   string // who makes its interfaces
-	IPAM     string // who gives out its addresses
+	Driver   string // creates its interfaces
+	IPAM     string // allocates its addresses
 	Subnets  []NetworkSubnet
 	Options  map[string]string // of the driver
 	Labels   map[string]string
 	Reserved map[string]netip.Addr // addresses that no container gets, by name (--aux-address)
-	Internal bool                  // no way out
-	IPv6     bool                  // it has an IPv6 subnet too, a chosen one if Subnets has none
+	Internal bool                  // it has no route to the outside
+	IPv6     bool                  // it has an IPv6 subnet, which is chosen automatically if Subnets has none
 }
 
 // Reserve adds to the reserved addresses.
@@ -31,10 +31,10 @@ func (n *Network) Reserve(more map[string]netip.Addr) {
 	maps.Copy(n.Reserved, more)
 }
 
-// NetworkSubnet is one of a network.
+// NetworkSubnet is a subnet of a Network.
 type NetworkSubnet struct {
 	Prefix  netip.Prefix
-	Range   netip.Prefix // that containers get addresses of; invalid: all
+	Range   netip.Prefix // the part for containers; if invalid, all of it
 	Gateway netip.Addr   // invalid: the driver chooses
 }
 
@@ -44,7 +44,8 @@ type NetworkOptions struct {
 	NoMulticastRoute bool
 }
 
-// ParseNetworkOptions reads Docker's and Podman's options for the MTU, and Weave Net's for multicast. With an error it returns the valid ones.
+// ParseNetworkOptions parses Docker's and Podman's MTU options and Weave Net's multicast option. With an error it still returns the valid
+// options.
 func ParseNetworkOptions(options map[string]string, ipv6 bool) (o NetworkOptions, err error) {
 	const multicast = "works.weave.multicast"
 	o.MTU, err = ParseMTU(cmp.Or(options["com.docker.network.driver.mtu"], options["mtu"]))

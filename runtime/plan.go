@@ -7,10 +7,9 @@ import (
 	"strconv"
 )
 
-// multicast is what a container's multicast route covers.
 var multicast = netip.MustParsePrefix("224.0.0.0/4")
 
-// Multicast is the prefix of AddRoute steps: all of IPv4 multicast.
+// Multicast returns the prefix of all IPv4 multicast, which a container's multicast route covers.
 func Multicast() netip.Prefix { return multicast }
 
 const (
@@ -25,8 +24,8 @@ func onOff(b bool) string {
 	return off
 }
 
-// Diff lists the steps from seen to want: bridge, uplink, then every attachment in the order given. It touches nothing
-// that want does not name. It is empty if nothing is missing.
+// Diff returns the steps from seen to want: for the bridge, the uplink, and then each attachment in order. It touches nothing that want
+// does not name.
 func Diff(want Want, seen State) []Step {
 	steps := bridgeSteps(want.Bridge, seen.Bridge)
 	steps = append(steps, uplinkSteps(want.Uplink, want.Bridge.Name, seen.Uplink)...)
@@ -36,8 +35,8 @@ func Diff(want Want, seen State) []Step {
 	return steps
 }
 
-// HostSide lists the steps that make the host's side right, whatever is inside of namespaces: a port is seen with all that is wanted
-// behind it. Ports that are not there are left out, see Gone.
+// HostSide is like Diff, but returns only the steps in the host's namespace. It assumes that the containers' ends are as wanted. It skips
+// attachments whose port is missing, see Gone.
 func HostSide(want Want, seen State) []Step {
 	inside := State{Bridge: seen.Bridge, Uplink: seen.Uplink, Seen: map[Identity]Seen{}}
 	var there []Attachment
@@ -46,7 +45,7 @@ func HostSide(want Want, seen State) []Step {
 		if !port.Present {
 			continue
 		}
-		a.MTU = max(port.MTU, want.Bridge.MTU) // an interface may be larger than the network's are now
+		a.MTU = max(port.MTU, want.Bridge.MTU) // an interface may have a larger MTU than the network has now
 		inside.Seen[a.Target.ID] = Seen{Present: true, Up: true, MAC: a.MAC, MTU: a.MTU, Addresses: a.Addresses, MulticastRoute: a.MulticastRoute, Port: port}
 		there = append(there, a)
 	}
@@ -54,13 +53,13 @@ func HostSide(want Want, seen State) []Step {
 	return slices.DeleteFunc(Diff(want, inside), func(s Step) bool { return !s.Namespace.IsZero() })
 }
 
-// Gone lists the attachments whose port is not there.
+// Gone returns the attachments whose port is missing.
 func Gone(want []Attachment, seen State) []Attachment {
 	return slices.DeleteFunc(slices.Clone(want), func(a Attachment) bool { return seen.Seen[a.Target.ID].Port.Present })
 }
 
-// Plan lists the steps that make one namespace, seen as it is, what want says, on the bridge of that name. want's target
-// must be resolved. The namespace's multicast filter belongs to the common Ethernet: other segments have one subnet.
+// Plan returns the steps that take one namespace from seen to want, on the named bridge. want.Target must be resolved. Only the common
+// Ethernet has a multicast filter, because other segments have a single subnet.
 func Plan(want Attachment, bridge string, seen Seen) []Step {
 	want.MTU = cmp.Or(want.MTU, DefaultMTU)
 	p := plan{ns: want.Target.ID, host: want.Target.HostPort(), inside: want.Name(), bridge: bridge, want: want, seen: seen}
@@ -79,11 +78,11 @@ func Plan(want Attachment, bridge string, seen Seen) []Step {
 	return p.steps
 }
 
-// plan is a Plan being written; seen follows the steps as far as later ones depend on them.
+// plan collects the steps of a Plan. seen is updated where later steps depend on earlier ones.
 type plan struct {
 	ns     Identity
 	host   string // the port's name
-	inside string // the interface's, in ns
+	inside string // the interface's name in ns
 	bridge string
 	want   Attachment
 	seen   Seen
@@ -92,15 +91,15 @@ type plan struct {
 
 func (p *plan) add(s Step) { p.steps = append(p.steps, s) }
 
-// set adds a step that changes a value, if it changes it.
+// set adds a step that sets a value, unless the value is unchanged.
 func (p *plan) set(op Op, ns Identity, link, was, value string) {
 	if was != value {
 		p.add(Step{Op: op, Namespace: ns, Link: link, Was: was, Value: value})
 	}
 }
 
-// create makes the veth. A host end without its inner end is a leftover: of a namespace that had the same inode, or of
-// someone who renamed the inner end.
+// create adds the steps that create the veth. An existing host end without its inner end is deleted first. It belongs to an earlier
+// namespace with the same inode, or its inner end has been renamed.
 func (p *plan) create() {
 	if p.seen.Port.Present {
 		p.add(Step{Op: DeleteVeth, Namespace: p.ns, Link: p.host, Peer: p.inside, MTU: p.seen.Port.MTU})
@@ -109,15 +108,15 @@ func (p *plan) create() {
 	p.seen = Seen{
 		Present: true, MAC: p.want.MAC, MTU: p.want.MTU, Filter: p.seen.Filter, Resolvers: p.seen.Resolvers, Port: Port{Present: true, MTU: p.want.MTU},
 	}
-	// A bridge port needs no addresses, and must not speak for itself.
+	// A bridge port needs no addresses, and must not send packets of its own.
 	p.add(Step{Op: Tune, Link: p.host, Key: "net/ipv6/conf/%/disable_ipv6", Value: "1"})
 	for _, t := range innerTuning {
 		p.add(Step{Op: Tune, Namespace: p.ns, Link: p.inside, Key: t[0], Value: t[1]})
 	}
 }
 
-// innerTuning: no addresses or routes from strangers' router advertisements (CVE-2020-13597); an address that moved to
-// another host is found again within seconds; removing one address of a subnet leaves the others.
+// innerTuning holds the sysctls of a container's interface. It ignores router advertisements (CVE-2020-13597). It finds an address that has
+// moved to another host within seconds. Removing one address of a subnet keeps the others.
 var innerTuning = [][2]string{
 	{"net/ipv6/conf/%/accept_ra", "0"},
 	{"net/ipv4/neigh/%/base_reachable_time_ms", "5000"},
@@ -129,12 +128,12 @@ var innerTuning = [][2]string{
 	{"net/ipv4/conf/%/promote_secondaries", "1"},
 }
 
-// port makes the host end right.
+// port adds the steps for the host's end.
 func (p *plan) port() {
 	s, host := p.seen.Port, Identity{}
 	p.set(SetMTU, host, p.host, strconv.Itoa(s.MTU), strconv.Itoa(max(p.want.MTU, p.want.PortMTU)))
 	if s.Master != p.bridge {
-		p.set(SetHairpin, host, p.host, onOff(s.Hairpin), off) // a flag of the port: it does not move along
+		p.set(SetHairpin, host, p.host, onOff(s.Hairpin), off) // the flag is lost with the old bridge, and an undo must restore it
 		s.Hairpin, s.Cut = false, false
 		p.add(Step{Op: JoinBridge, Link: p.host, Was: s.Master, Value: p.bridge})
 	}
@@ -145,8 +144,8 @@ func (p *plan) port() {
 	p.set(SetUp, host, p.host, onOff(s.Up), on)
 }
 
-// inner makes the container's end right. Addresses come before up, so that nothing is sent from a half-made interface,
-// and are announced last. The filter comes before both, so that nothing from elsewhere slips in.
+// inner adds the steps for the container's end. The filter comes first, so that no foreign multicast slips in. The addresses come before
+// the interface goes up, so that it sends nothing while half configured. They are announced last.
 func (p *plan) inner() {
 	w, s := p.want, p.seen
 	if !w.MAC.IsZero() {
@@ -169,31 +168,31 @@ func (p *plan) inner() {
 		p.add(Step{Op: AddRoute, Namespace: p.ns, Link: p.inside, Prefix: serviceRange})
 	}
 	p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), resolversText(w.Resolvers))
-	switch { // the last route, which the wait shim looks for
+	switch { // this route must be the last, because the wait shim waits for it
 	case w.MulticastRoute && !s.MulticastRoute:
 		p.add(Step{Op: AddRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})
 	case !w.MulticastRoute && s.MulticastRoute:
 		p.add(Step{Op: RemoveRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})
 	}
 	if !s.Up || s.Port.Master != p.bridge || (!w.MAC.IsZero() && s.MAC != w.MAC) {
-		missing = w.Addresses // the others may not know, or know something else
+		missing = w.Addresses // the neighbours' caches may be empty or outdated
 	}
 	for _, a := range missing {
 		p.add(Step{Op: Announce, Namespace: p.ns, Link: p.inside, Prefix: a})
 	}
 }
 
-// addresses adds those that are missing, and says which ones programs choose last.
+// addresses adds the missing addresses and updates which ones are deprecated.
 func (p *plan) addresses(missing []netip.Prefix) {
 	last := ToDeprecate(p.want.Addresses, p.want.Beside)
 	if slices.ContainsFunc(last, func(a netip.Prefix) bool { return !slices.Contains(p.seen.Deprecated, a) }) {
-		// The kernel would else give what leaves here an address of another interface that is not deprecated.
+		// Otherwise the kernel would prefer a source address of another interface that is not deprecated.
 		p.add(Step{Op: Tune, Namespace: p.ns, Link: p.inside, Key: "net/ipv6/conf/%/use_oif_addrs_only", Value: "1"})
 	}
 	for _, a := range missing {
 		p.add(Step{Op: AddAddress, Namespace: p.ns, Link: p.inside, Prefix: a, Value: valueIn(last, a)})
 	}
-	for _, a := range p.want.Beside { // others are as somebody made them
+	for _, a := range p.want.Beside { // other addresses keep the state that the user gave them
 		was, is := !slices.Contains(p.seen.Deprecated, a), !slices.Contains(last, a)
 		if was != is && slices.Contains(p.seen.Addresses, a) && slices.Contains(p.want.Addresses, a) {
 			p.add(Step{Op: SetPreferred, Namespace: p.ns, Link: p.inside, Prefix: a, Was: onOff(was), Value: onOff(is)})
@@ -201,7 +200,7 @@ func (p *plan) addresses(missing []netip.Prefix) {
 	}
 }
 
-// valueIn is what steps about an address say of it.
+// valueIn returns the Value for a step that adds or removes an address.
 func valueIn(deprecated []netip.Prefix, a netip.Prefix) string {
 	if slices.Contains(deprecated, a) {
 		return Deprecated
@@ -209,7 +208,7 @@ func valueIn(deprecated []netip.Prefix, a netip.Prefix) string {
 	return ""
 }
 
-// remove takes the interface apart piece by piece, so that each step can be undone; the filter goes after it.
+// remove takes the interface apart in steps that can each be undone. The filter is removed last.
 func (p *plan) remove() {
 	s := p.seen
 	p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), "")
@@ -217,7 +216,7 @@ func (p *plan) remove() {
 		if s.MulticastRoute {
 			p.add(Step{Op: RemoveRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})
 		}
-		// Before it goes down, because the kernel then drops IPv6 addresses, and an undo could not bring them back.
+		// The addresses go first. The kernel drops IPv6 addresses when the interface goes down, and an undo could not restore them.
 		for _, a := range slices.Backward(s.Addresses) {
 			p.add(Step{Op: RemoveAddress, Namespace: p.ns, Link: p.inside, Prefix: a, Value: valueIn(s.Deprecated, a)})
 		}
@@ -263,7 +262,7 @@ func bridgeSteps(want, seen Bridge) []Step {
 	if len(p.steps) == 0 {
 		return nil
 	}
-	// New or just adopted. Before it goes up, so that no router's advertisement comes first.
+	// The bridge is new or just adopted. Its sysctls are set before it goes up, so that it never accepts a router advertisement.
 	last := len(p.steps) - 1
 	var tuning []Step
 	for _, t := range bridgeTuning {
@@ -282,7 +281,7 @@ var bridgeTuning = [][2]string{
 	{"net/ipv4/neigh/%/ucast_solicit", "1"},
 }
 
-// uplinkSteps never makes the uplink: who holds its descriptor did.
+// uplinkSteps returns the steps that join the uplink to the bridge. The owner of the TAP's descriptor has created it.
 func uplinkSteps(want Uplink, bridge string, seen Uplink) []Step {
 	if want.Name == "" || !seen.Present {
 		return nil
@@ -295,7 +294,7 @@ func uplinkSteps(want Uplink, bridge string, seen Uplink) []Step {
 		p.set(SetMTU, Identity{}, want.Name, strconv.Itoa(seen.MTU), strconv.Itoa(want.MTU))
 	}
 	if seen.Master != bridge {
-		// It must be isolated before it forwards anything: the kernel path is the other way to peers.
+		// The port must be isolated before it forwards, or frames would loop between it and the kernel path.
 		p.set(SetUp, Identity{}, want.Name, onOff(seen.Up), off)
 		p.set(JoinBridge, Identity{}, want.Name, seen.Master, bridge)
 		p.add(Step{Op: Isolate, Link: want.Name})

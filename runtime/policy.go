@@ -5,47 +5,47 @@ import (
 	"slices"
 )
 
-// Policy is what frames on a bridge are held against, as it goes into the kernel.
+// Policy is a policy for the frames on a bridge, in the form that is compiled for the kernel.
 type Policy struct {
-	Allow   bool // what no rule is about
+	Allow   bool // the verdict if no rule matches
 	Sides   []Side
 	Rules   []PolicyRule
-	Members [][]netip.Addr // of each side that is Living, now; PolicyChange tells of later ones
-	About   int            // of pods' policies: the side of those that it is about; its rules allow packets between others
+	Members [][]netip.Addr // current members of each Living side; PolicyChange reports later changes
+	About   int            // in a policy of pods: the side with the selected pods; the rules allow traffic between other pods
 }
 
-// Side is one side of rules: everybody, subnets, or who is a member.
+// Side is the source or destination of rules: any address, subnets, or a changing set of members.
 type Side struct {
-	Text   string // names it: one with the same text and subnets is the same side of another policy
+	Text   string // with Nets, identifies the side across policies
 	Any    bool
 	Living bool // it has members
-	Hosts  bool // it has the hosts' own addresses, which DHCP may answer from
+	Hosts  bool // it contains the hosts' own addresses, from which DHCP may answer
 	Nets   []netip.Prefix
 }
 
-// PolicyRule decides about a packet if it is the first that matches.
+// PolicyRule is one rule. The first rule that matches a packet decides.
 type PolicyRule struct {
-	Text     string // names its counter: a rule with the same text keeps it
+	Text     string // identifies its counter across policies
 	Allow    bool
-	From, To int     // of Policy.Sides
-	Protos   []uint8 // none: all. 1 stands for ICMP of both families
+	From, To int     // indexes into Policy.Sides
+	Protos   []uint8 // empty matches all; 1 stands for both ICMP and ICMPv6
 	Ports    []PortRange
 }
 
 // PortRange is a range of destination ports.
 type PortRange struct{ First, Last uint16 }
 
-// PolicyChange is a member that came or went.
+// PolicyChange adds a member to a side or removes one.
 type PolicyChange struct {
 	Side  int
 	Addr  netip.Addr
 	Added bool
 }
 
-// PolicyCount is what a rule's counter shows.
+// PolicyCount is the value of a rule's counter.
 type PolicyCount struct{ Packets, Bytes uint64 }
 
-// Allows tells what follows for a first packet to a port. member tells who is a member of a side.
+// Allows reports whether the policy allows the first packet of a flow. member reports whether an address is a member of a side.
 func (p *Policy) Allows(from netip.Addr, to netip.AddrPort, proto uint8, member func(side int, a netip.Addr) bool) bool {
 	within := func(side int, a netip.Addr) bool {
 		s := &p.Sides[side]

@@ -6,48 +6,48 @@ import (
 	"slices"
 )
 
-// PolicyPlan is the rules of a policy in an order of looks that spares most of them. Whoever walks it finds the same first match as whoever
-// tries all rules in their order: parts come in the order of their rules, and what a part keeps a packet from cannot match it. A rule may stand
-// in several leaves; each of its looks asks all that the rule says.
+// PolicyPlan arranges the rules of a policy so that a packet skips most of them. Walking the plan finds the same first match as trying all
+// rules in order: parts keep the order of their rules, and a packet skips only rules that cannot match it. A rule may appear in several
+// leaves, and is checked in full in each.
 type PolicyPlan struct {
-	Unions [][]int // further sides, numbered behind Policy.Sides: whoever is on one of these
+	Unions [][]int // extra sides, numbered after Policy.Sides; each is the union of the listed sides
 	Parts  []PolicyPart
 }
 
-// PolicyPart is a run of rules. From and To are sides outside of which nobody need look, NoSide if there is none such.
+// PolicyPart is a run of rules. A packet can skip it unless its source is in the side From and its destination in the side To.
 type PolicyPart struct {
 	From, To int
-	Rules    []int        // in their order; behind Leaves those that are about every packet
-	Leaves   []PolicyLeaf // by service; a packet needs one of them at most
+	Rules    []int        // in order; with Leaves, the rules for all protocols, which are tried after them
+	Leaves   []PolicyLeaf // by protocol and port; at most one applies to a packet
 }
 
-// PolicyLeaf is what packets to some ports of a protocol look at. Ports of protocols without them are 0.
+// PolicyLeaf holds the rules for a port range of one protocol. The range is 0 for protocols without ports.
 type PolicyLeaf struct {
 	Proto uint8
 	Ports PortRange
 	Parts []PolicyPart // without leaves
 }
 
-// NoSide is the side of everybody, in a part.
+// NoSide in a PolicyPart matches every address.
 const NoSide = -1
 
 const (
-	planRun   = 32 // so many rules may be looked at one by one
-	planLeaf  = 8  // from so many rules on a leaf may end
-	planWide  = 4  // rules about nearly every packet in a part with leaves, each of which has them
-	planCopy  = 3  // times as many rules as the policy has may stand in leaves
+	planRun   = 32 // maximum number of rules to try one by one
+	planLeaf  = 8  // minimum number of rules after which a leaf may end
+	planWide  = 4  // maximum number of wide rules in a part with leaves; each leaf repeats them
+	planCopy  = 3  // maximum factor by which leaves may multiply the rules, and unions the members
 	wideRange = 1 << 14
 )
 
-// PlanPolicy makes a plan. It depends on the policy, and in how it keeps packets from parts also on how many its members are at the moment;
-// what has changed a little has a plan that has.
+// PlanPolicy computes a plan. Its unions also depend on the current number of members. A small change to the policy causes only a small
+// change to the plan.
 func PlanPolicy(p *Policy) PolicyPlan {
 	pl := &planner{policy: p, known: map[string]int{}}
 	for _, m := range p.Members {
 		pl.members += len(m)
 	}
 	pl.spare = planCopy*pl.members + 8192
-	var plain []int // rules that are not led by service, since the last that are
+	var plain []int // rules since the last part with leaves
 	flush := func() {
 		pl.plan.Parts = append(pl.plan.Parts, pl.blocks(plain)...)
 		plain = nil
@@ -68,7 +68,7 @@ func PlanPolicy(p *Policy) PolicyPlan {
 	return pl.plan
 }
 
-// PlainPlan is that of looking at all rules in their order.
+// PlainPlan returns the plan that tries all rules in order.
 func PlainPlan(p *Policy) PolicyPlan {
 	one := PolicyPart{From: NoSide, To: NoSide}
 	for i := range p.Rules {
@@ -82,10 +82,10 @@ type planner struct {
 	plan    PolicyPlan
 	known   map[string]int // unions by their sides
 	members int
-	spare   int // members that unions may still have
+	spare   int // remaining budget for the members of unions
 }
 
-// stretch finds where rules that may be led by service end.
+// stretch returns the end of the longest run from at that has at most planWide wide rules.
 func (pl *planner) stretch(at int) int {
 	wide := 0
 	for ; at < len(pl.policy.Rules); at++ {
@@ -98,7 +98,7 @@ func (pl *planner) stretch(at int) int {
 	return at
 }
 
-// wide tells that a rule is about nearly every packet.
+// wide reports whether a rule applies to all protocols or to a large share of the ports.
 func (r *PolicyRule) wide() bool {
 	if len(r.Protos) == 0 {
 		return true
@@ -110,10 +110,10 @@ func (r *PolicyRule) wide() bool {
 	return total > wideRange || len(r.Ports) == 0 && slices.ContainsFunc(r.Protos, HasPorts)
 }
 
-// HasPorts tells which protocols have ports, at the same place: RFC 9293, RFC 768, RFC 9260.
+// HasPorts reports whether proto is TCP, UDP or SCTP. They have their ports at the same offset (RFC 9293, RFC 768, RFC 9260).
 func HasPorts(proto uint8) bool { return proto == 6 || proto == 17 || proto == 132 }
 
-// leaves leads packets to rules by service; not ok: it does not pay.
+// leaves groups a run of rules by protocol and port. It reports false if that would not pay.
 func (pl *planner) leaves(at, end int) (leaves []PolicyLeaf, wide []int, ok bool) {
 	if end-at <= planRun {
 		return nil, nil, false
@@ -144,19 +144,19 @@ func (pl *planner) leaves(at, end int) (leaves []PolicyLeaf, wide []int, ok bool
 	return leaves, wide, true
 }
 
-// span is rules that ports of a protocol have in common, or a few more.
+// span is a port range with all rules that apply to any port in it.
 type span struct {
 	ports PortRange
 	rules []int // sorted
 }
 
-// edge is where a rule begins or ends to be about ports.
+// edge is the start or end of a rule's port range.
 type edge struct {
 	port, rule int
 	begins     bool
 }
 
-// cut makes spans of all ports that rules of a protocol are about.
+// cut divides the ports that the rules of a protocol apply to into spans.
 func (pl *planner) cut(proto uint8, at, end int) []span {
 	edges, general := pl.edges(proto, at, end)
 	var out []span
@@ -173,7 +173,7 @@ func (pl *planner) cut(proto uint8, at, end int) []span {
 		if len(active) == 0 {
 			continue
 		}
-		one := span{PortRange{uint16(port), uint16(edges[i].port - 1)}, nil} // whatever is active ends
+		one := span{PortRange{uint16(port), uint16(edges[i].port - 1)}, nil} // an active rule always has a later edge
 		for r := range active {
 			one.rules = append(one.rules, r)
 		}
@@ -185,7 +185,7 @@ func (pl *planner) cut(proto uint8, at, end int) []span {
 	return out
 }
 
-// edges lists them by port, and the rules that are about every protocol.
+// edges returns the edges of a protocol sorted by port, and the rules for all protocols.
 func (pl *planner) edges(proto uint8, at, end int) (edges []edge, general []int) {
 	for i := at; i < end; i++ {
 		r := &pl.policy.Rules[i]
@@ -207,8 +207,8 @@ func (pl *planner) edges(proto uint8, at, end int) (edges []edge, general []int)
 	return edges, general
 }
 
-// join puts a span behind others, or makes it part of the last one, with the ports in between. Where one ends does not depend on what was
-// before it, most times, so that a change is one of few spans.
+// join appends a span, or merges it into the last one together with the ports in between. A hash of the port chooses most boundaries, so
+// that a change to one rule affects few spans.
 func join(list []span, one span) []span {
 	slices.Sort(one.rules)
 	if n := len(list); n > 0 {
@@ -223,21 +223,21 @@ func join(list []span, one span) []span {
 	return append(list, one)
 }
 
-// merged is the union of two sorted lists.
+// merged returns the sorted union of two lists.
 func merged(a, b []int) []int {
 	out := slices.Concat(a, b)
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-// scatter is a hash. FNV's last step leaves little of the last byte in the low bits.
+// scatter hashes b. It drops the low bits, which FNV's last step mixes poorly.
 func scatter(b []byte) uint32 {
 	h := fnv.New32a()
-	_, _ = h.Write(b) // never fails, package hash
+	_, _ = h.Write(b) // a hash.Hash never fails
 	return h.Sum32() >> 8
 }
 
-// blocks cuts a list of rules into parts, each with who may need to look at it.
+// blocks divides a list of rules into parts, each with the sides that its rules apply to.
 func (pl *planner) blocks(list []int) []PolicyPart {
 	if len(list) == 0 {
 		return nil
@@ -268,7 +268,8 @@ func (pl *planner) blocks(list []int) []PolicyPart {
 	return out
 }
 
-// union is a side for all whom rules are about, if it keeps most away.
+// union returns a side that covers the sources or destinations of the rules. It returns NoSide if that would exclude too few addresses or
+// exceed the budget.
 func (pl *planner) union(rules []int, of func(*PolicyRule) int) int {
 	var sides []int
 	for _, i := range rules {

@@ -14,19 +14,18 @@ var (
 	errEnded = errors.New("the engine ended the stream of events")
 )
 
-// Stream is what an engine sends: messages of its own kind, and then why there are no more. Ended gets one error, after
-// the last message has been received, or is closed.
+// Stream is an engine's stream of raw events. After the last message has been received, Ended delivers one error or is closed.
 type Stream[T any] struct {
 	Version  string // of the engine
 	Messages <-chan T
 	Ended    <-chan error
 }
 
-// Relay is what every engine's Watch does once the engine has accepted to send events: it hands out Watching and then
-// what event makes of the messages, until ctx ends, or the stream has ended and all that came has been taken.
+// Relay implements the common part of Engine.Watch. It sends Watching and then the messages as translated by event. It returns when ctx
+// ends, or when the stream has ended and all events have been delivered.
 //
-// Engines drop what is not read soon, so Relay always reads; what the receiver has not taken yet waits here. It fails
-// when that becomes too much: a receiver so far behind had better list anew.
+// Engines drop events that are not read soon, so Relay always reads and buffers. It fails if more than maxBacklog events wait; a receiver
+// that far behind should list the containers again.
 func Relay[T any](ctx context.Context, s Stream[T], event func(T) (Event, bool), out chan<- Event) error {
 	waiting := []Event{{Change: Watching, ID: s.Version}}
 	messages, ended := s.Messages, s.Ended

@@ -6,37 +6,36 @@ import (
 	"strings"
 )
 
-// How a container says what addresses it wants. The environment is Weave Net's way.
+// The settings with which a container asks to be attached. The environment variable is Weave Net's.
 const (
-	EnvAddresses   = "WEAVE_CIDR" // address arguments with spaces between, "" = the default subnet, "none" = leave it alone
-	LabelAddresses = "weave.cidr" // the same as a label; the environment goes before it
-	LabelAttach    = "weave"      // "true" or "": attach it; "false" or "none": do not
-	LabelHostname  = "weave.name" // names for DNS with spaces between, besides the container's own
+	EnvAddresses   = "WEAVE_CIDR" // addresses separated by spaces; "": the default subnet; "none": do not attach
+	LabelAddresses = "weave.cidr" // the same as a label; the environment variable wins
+	LabelAttach    = "weave"      // "true" or "": attach; "false" or "none": do not
+	LabelHostname  = "weave.name" // additional DNS names, separated by spaces
 	LabelMAC       = "weave.mac"  // the MAC address of its interface
 	LabelMTU       = "weave.mtu"  // an MTU below the network's
 )
 
-// none is the value that asks for nothing.
+// none is the value that declines an attachment.
 const none = "none"
 
 // Request is what a container's own settings ask for.
 type Request struct {
 	Wanted    bool
-	Addresses []string // as `weave attach` takes them; none of them: one of the default subnet
-	Names     []string // for DNS, besides its own
+	Addresses []string // as `weave attach` takes them; empty asks for one address of the default subnet
+	Names     []string // additional DNS names
 	MAC       MAC
 	MTU       int
 }
 
-// Allocates tells whether any of the addresses is to be chosen by the network.
+// Allocates reports whether any of the addresses must be allocated.
 func (w Request) Allocates() bool {
 	return w.Wanted && (len(w.Addresses) == 0 || slices.ContainsFunc(w.Addresses, func(a string) bool { return strings.HasPrefix(a, "net:") }))
 }
 
-// RequestOf reads a container's settings. shimmed containers, which the proxy made to wait for the interface, are wanted
-// unless they say otherwise; others only if they say so, or if all are. Containers with the host's network never are:
-// one that asks for addresses nevertheless gets the error to show. One that shares another's namespace is only wanted
-// if it asks for addresses.
+// RequestOf reads a container's settings. A shimmed container is attached unless it declines. Others are attached if they ask for it or if
+// all is set, but all excludes those that share another namespace. A container on the host's network is never attached; if it asks,
+// RequestOf returns an error for the user.
 func RequestOf(c Container, all bool) (Request, error) {
 	w := Request{Names: strings.Fields(c.Labels[LabelHostname])}
 	text, asked := c.Getenv(EnvAddresses)

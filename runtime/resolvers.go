@@ -9,27 +9,27 @@ import (
 
 // Name servers that engines put into a container's resolv.conf.
 var (
-	// embedded is Docker's own, on networks that users made. What it does not know it asks the container's other servers for, from
-	// within the container's namespace.
+	// embedded is Docker's own server on user-defined networks. It forwards unknown names to the container's other servers, from within the
+	// container's namespace.
 	embedded = netip.AddrFrom4([4]byte{127, 0, 0, 11})
-	// public ones take the place of the host's where the host asks itself, which a container cannot.
+	// public servers replace the host's if those are loopback addresses, which a container cannot reach.
 	public = []netip.Addr{netip.AddrFrom4([4]byte{8, 8, 8, 8}), netip.AddrFrom4([4]byte{8, 8, 4, 4})}
-	// forwarders stand for the host's in the user-space networks of rootless containers: slirp4netns, pasta.
+	// forwarders stand for the host's servers in the user-space networks of rootless containers: slirp4netns and pasta.
 	forwarders = []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 2, 3}), netip.AddrFrom4([4]byte{169, 254, 1, 1})}
 )
 
-// NamesUnknown is what is said of a container for which our name server cannot answer.
+// NamesUnknown is the warning for a container whose queries weave's name server cannot answer.
 const NamesUnknown = "does not find names of the network"
 
-// AsksHost is what is said of a container for which Docker's embedded server asks the host's own resolver, from the host.
+// AsksHost is the reason given if Docker's embedded server forwards a container's queries from the host's namespace.
 const AsksHost = "its engine asks the host's own resolver, which learns the names by 'weave dns-setup'"
 
-// Embedded is Docker's own name server as containers see it.
+// Embedded returns the address of Docker's embedded name server.
 func Embedded() netip.Addr { return embedded }
 
-// Redirectable finds the name servers that a container asks because its host does. Ours can answer in their place: it asks the host's for
-// what it does not know. container is the container's resolv.conf(5), hosts are the files that its engine may have copied from. Without
-// any, why says whom it asks instead; it is "" where that is our server.
+// Redirectable returns the name servers that a container has inherited from its host. Weave's server can answer in their place, because it
+// forwards unknown names to the host's servers. container is the container's resolv.conf(5), and hosts are the files that its engine may
+// have copied. If there are no such servers, why has the reason, or is "" if the container already uses weave's server.
 func Redirectable(container string, hosts ...string) (servers []netip.Addr, why string) {
 	var host []netip.Addr
 	for _, text := range hosts {
@@ -66,7 +66,7 @@ func Redirectable(container string, hosts ...string) (servers []netip.Addr, why 
 	return servers, ""
 }
 
-// nameServers lists those of a resolv.conf.
+// nameServers returns the servers in a resolv.conf.
 func nameServers(text string) []netip.Addr {
 	var out []netip.Addr
 	for line := range strings.Lines(text) {
@@ -79,7 +79,8 @@ func nameServers(text string) []netip.Addr {
 	return out
 }
 
-// external reads whom Docker's embedded server asks: "# ExtServers: [192.0.2.1 host(127.0.0.53)]". Those of the host are asked from there.
+// external parses the upstream servers of Docker's embedded server: "# ExtServers: [192.0.2.1 host(127.0.0.53)]". It skips the host(...)
+// entries, which are queried from the host's namespace.
 func external(text string) (servers []netip.Addr, found bool) {
 	for line := range strings.Lines(text) {
 		list, ok := strings.CutPrefix(line, "# ExtServers: [")
@@ -96,12 +97,12 @@ func external(text string) (servers []netip.Addr, found bool) {
 	return nil, false
 }
 
-// outside leaves out servers within a host or container, and those of IPv6: our server has no such address.
+// outside returns list without loopback and IPv6 addresses. Weave's server has no IPv6 address to redirect to.
 func outside(list []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(list), func(a netip.Addr) bool { return !a.Is4() || a.IsLoopback() })
 }
 
-// resolversText is a list of name servers as RedirectDNS steps have it.
+// resolversText formats name servers for a RedirectDNS step.
 func resolversText(list []netip.Addr) string {
 	texts := make([]string, 0, len(list))
 	for _, a := range list {
@@ -111,7 +112,7 @@ func resolversText(list []netip.Addr) string {
 	return strings.Join(texts, ",")
 }
 
-// ParseResolvers reads what RedirectDNS steps say.
+// ParseResolvers parses the servers of a RedirectDNS step.
 func ParseResolvers(text string) ([]netip.Addr, error) {
 	var out []netip.Addr
 	for word := range strings.SplitSeq(text, ",") {
@@ -127,17 +128,17 @@ func ParseResolvers(text string) ([]netip.Addr, error) {
 	return out, nil
 }
 
-// LabelDNS is "false" on containers whose resolv.conf is to stay as it is.
+// LabelDNS is "false" on containers whose resolv.conf must not be changed.
 const LabelDNS = "weave.dns"
 
-// Resolver is what a container's resolv.conf is to say.
+// Resolver holds weave's settings for a container's resolv.conf.
 type Resolver struct {
-	Server netip.Addr // invalid = it stays as it is
+	Server netip.Addr // if invalid, the file is not changed
 	Domain string     // searched before others
 }
 
-// Merge is the file that was (resolv.conf(5)) with our server as the only one, which knows all other names too, and our
-// domain before what was searched. Options stay.
+// Merge returns the resolv.conf(5) file was with Server as its only name server and Domain first in its search list. Server resolves all
+// other names too. Options stay.
 func (r Resolver) Merge(was string) string {
 	if !r.Server.IsValid() {
 		return was

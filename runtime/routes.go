@@ -12,21 +12,20 @@ type Route struct {
 	Device string
 }
 
-// NextHop is a way through a container's interface.
+// NextHop is a route through a container's interface.
 type NextHop struct {
 	To  netip.Prefix
-	Via netip.Addr // a neighbour there; invalid: To are neighbours themselves
+	Via netip.Addr // the gateway; invalid for an on-link route
 
 	MTU, AdvMSS, Priority int  // 0: the kernel's default
-	Table, Scope          *int // nil: the same
+	Table, Scope          *int // nil: the kernel's default
 }
 
-// shortestNetwork is the length of the shortest prefix that is taken for a network. IANA assigns no larger blocks, and no private
-// range is larger.
+// shortestNetwork is the shortest prefix length that counts as a network. IANA assigns no larger blocks, and no private range is larger.
 const shortestNetwork = 8
 
-// Overlap finds a route that leads into a subnet, by a device that is not ours. Default routes do not count, in one piece or in
-// several: whatever has a route of its own goes before them.
+// Overlap returns a route that overlaps a subnet, ignoring the devices for which ours is true. It also ignores default routes, even split
+// ones, because any specific route takes precedence over them.
 func Overlap(subnet netip.Prefix, routes []Route, ours func(device string) bool) (Route, bool) {
 	for _, r := range routes {
 		if subnet.Overlaps(r.Prefix) && !ours(r.Device) && !partOfDefault(r, routes) {
@@ -36,14 +35,14 @@ func Overlap(subnet netip.Prefix, routes []Route, ours func(device string) bool)
 	return Route{}, false
 }
 
-// partOfDefault tells whether a route is a default route or a part of one. A VPN that takes all traffic adds two halves, 0.0.0.0/1
-// and 128.0.0.0/1, which go before the host's own default route. To leave a network out, it adds all prefixes around that network,
-// down to the network's own length. Unlike a network behind the VPN, these are not within other routes of the same device.
+// partOfDefault reports whether a route is a default route or a part of one. A VPN that takes all traffic adds two halves, 0.0.0.0/1 and
+// 128.0.0.0/1, which override the host's default route. To exclude a network, it adds all prefixes around that network, down to the
+// network's own length. Unlike a network behind the VPN, these are not within other routes of the same device.
 func partOfDefault(r Route, routes []Route) bool {
 	if r.Prefix.Bits() < shortestNetwork {
 		return true
 	}
-	covered := 0.0 // of all addresses, by the device's short prefixes
+	covered := 0.0 // share of the address space in the device's short prefixes
 	for _, o := range routes {
 		if o.Device != r.Device || o.Prefix.Addr().Is4() != r.Prefix.Addr().Is4() || o.Prefix.Bits() >= shortestNetwork {
 			continue
@@ -56,8 +55,8 @@ func partOfDefault(r Route, routes []Route) bool {
 	return covered > 0.5
 }
 
-// Overlaps describes which of the addresses' networks the host also reaches otherwise: traffic of the host, and of
-// containers that leave through it, may then go where nobody expects. Routes through one of the own devices do not count.
+// Overlaps returns a warning for each address whose subnet the host also reaches by another route. Traffic of the host, and of containers
+// that leave through it, may then be misrouted. Routes through the devices own are ignored.
 func Overlaps(addresses []netip.Prefix, routes []Route, own ...string) []string {
 	var warnings []string
 	for _, a := range addresses {

@@ -7,43 +7,43 @@ import (
 	"slices"
 )
 
-// DefaultMTU is the MTU in bytes of containers' interfaces where nothing else is said. It is what Weave Net's users
-// have: 1460 (the smallest common underlay) less VXLAN and ESP.
+// DefaultMTU is the default MTU of containers' interfaces, in bytes. It is Weave Net's: 1460, the smallest common underlay, less VXLAN and
+// ESP.
 const DefaultMTU = 1376
 
 // MAC is an Ethernet address; zero means any.
 type MAC [6]byte
 
-// MaxFrame is the longest frame that an interface takes, bytes.
+// MaxFrame is the length of the longest frame that an interface accepts, in bytes.
 const MaxFrame = 65535 + 14
 
 // IsZero reports whether no address is given.
 func (m MAC) IsZero() bool { return m == MAC{} }
 
-// String is the address in colon-separated hex.
+// String returns the address in colon-separated hex.
 func (m MAC) String() string { return net.HardwareAddr(m[:]).String() }
 
-// Attachment is what is wanted in one namespace. Without Addresses nothing is wanted there: the interface goes.
+// Attachment is the desired state of one interface in a namespace. Without Addresses, the interface is removed.
 type Attachment struct {
-	ID             string // container or endpoint, as the caller knows it; for people and logs
+	ID             string // the caller's container or endpoint ID, for messages
 	Target         Target
-	MAC            MAC            // zero: whatever it has, or the kernel chooses
+	MAC            MAC            // zero keeps the current address, or lets the kernel choose
 	Addresses      []netip.Prefix // host bits set: 10.2.1.5/24
-	MulticastRoute bool           // 224.0.0.0/4 through the interface
-	Service        bool           `json:"-"` // service addresses have a route through the interface
+	MulticastRoute bool           // route 224.0.0.0/4 through the interface
+	Service        bool           `json:"-"` // route the service addresses through the interface
 	MTU            int            // bytes; 0 is DefaultMTU
-	Guarded        bool           `json:"-"`          // it may use its own MAC and addresses only
-	Resolvers      []netip.Addr   `json:",omitempty"` // name servers for which ours answers in there
-	Segment        uint16         `json:",omitempty"` // which Ethernet it is on; 0: the common one. A namespace may be on several
-	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that nobody asked for: they come beside IPv4 ones
-	PortMTU        int            `json:"-"`          // of the port, if that is to be larger than the interface's: a bridge follows the smallest
-	NoHairpin      bool           `json:",omitempty"` // the bridge sends nothing back to where it came from
+	Guarded        bool           `json:"-"`          // it may use only its own MAC address and addresses
+	Resolvers      []netip.Addr   `json:",omitempty"` // name servers whose queries are redirected to weave's
+	Segment        uint16         `json:",omitempty"` // 0 is the common Ethernet; a namespace may be in several
+	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that were added automatically to IPv4 ones
+	PortMTU        int            `json:"-"`          // a larger MTU for the port, because a bridge follows its smallest port
+	NoHairpin      bool           `json:",omitempty"` // the bridge sends no frame back out of its ingress port
 }
 
-// Name is what the attachment's interface is called in the namespace.
+// Name returns the interface's name in the namespace.
 func (a Attachment) Name() string { return cmp.Or(a.Target.Link, InnerOf(a.Segment)) }
 
-// FitMTU is the interface's MTU in a network with that one.
+// FitMTU returns the interface's MTU in a network with the given MTU.
 func (a Attachment) FitMTU(network int) int {
 	if a.MTU == 0 {
 		return network
@@ -51,9 +51,9 @@ func (a Attachment) FitMTU(network int) int {
 	return min(a.MTU, network)
 }
 
-// ToDeprecate lists the addresses of an interface that programs are to choose last (RFC 6724, 5 and 6): those that came beside
-// IPv4 ones. A service that listens on IPv4 only would else seem to be down to whoever tries IPv6 and nothing else. There
-// are none if somebody asked for another IPv6 address: that would become the source of all that is sent.
+// ToDeprecate returns the addresses that programs should choose last (RFC 6724, sections 5 and 6): the automatic IPv6 addresses in beside.
+// A client that tries only IPv6 would otherwise miss a service that listens only on IPv4. It returns none if the user asked for another
+// IPv6 address, which would become the source of all packets.
 func ToDeprecate(addresses, beside []netip.Prefix) []netip.Prefix {
 	for _, p := range addresses {
 		if p.Addr().Is6() && !slices.Contains(beside, p) {
@@ -67,16 +67,16 @@ func ToDeprecate(addresses, beside []netip.Prefix) []netip.Prefix {
 type Port struct {
 	Present bool
 	Up      bool
-	Master  string // the bridge it is a port of; "" none
+	Master  string // its bridge, or ""
 	Hairpin bool
 	MTU     int
-	Cut     bool // it has flags that keep frames from it: isolated, or without learning or flooding
+	Cut     bool // it is isolated, or learning or flooding is off
 }
 
-// Seen is what one namespace and its host side show.
+// Seen is the actual state of an interface in a namespace and of its port.
 type Seen struct {
-	Present        bool   // an interface whose other end is our Port
-	Interface      string // its name; "": as the attachment says
+	Present        bool   // there is an interface whose peer is Port
+	Interface      string // its name; "" if it is the attachment's Name
 	Up             bool
 	MAC            MAC
 	MTU            int
@@ -84,8 +84,8 @@ type Seen struct {
 	Deprecated     []netip.Prefix // those of Addresses that programs choose last
 	MulticastRoute bool
 	Service        bool         // there is a route to service addresses
-	Filter         Filter       // of the namespace; also without an interface
-	Resolvers      []netip.Addr // for which ours answers; also without an interface
+	Filter         Filter       // exists independently of the interface
+	Resolvers      []netip.Addr // redirected name servers; exist independently of the interface
 	Port           Port
 }
 
@@ -102,27 +102,27 @@ type Bridge struct {
 type Uplink struct {
 	Present bool   // seen only
 	Up      bool   // seen only
-	Name    string // "" none is wanted
+	Name    string // "" if no uplink is wanted
 	Master  string // seen only
-	Loose   bool   // seen only: a port of the bridge that is not isolated
-	MTU     int    // wanted 0: whatever it has
+	Loose   bool   // seen only: it is a bridge port and not isolated
+	MTU     int    // wanted: 0 keeps the current MTU
 }
 
-// Want is all that is wanted of a host.
+// Want is the desired state of a host.
 type Want struct {
 	Bridge      Bridge
 	Uplink      Uplink
 	Attachments []Attachment
 }
 
-// State is all that the kernel shows of a host. A namespace without an entry is taken as empty.
+// State is the actual state of a host. A namespace without an entry counts as empty.
 type State struct {
 	Bridge Bridge
 	Uplink Uplink
 	Seen   map[Identity]Seen
 }
 
-// Add returns addresses with those of more that are missing.
+// Add returns a copy of addresses with the missing elements of more appended.
 func Add(addresses, more []netip.Prefix) []netip.Prefix {
 	out := slices.Clone(addresses)
 	for _, p := range more {
@@ -133,7 +133,7 @@ func Add(addresses, more []netip.Prefix) []netip.Prefix {
 	return out
 }
 
-// Remove returns addresses without those of less.
+// Remove returns a copy of addresses without the elements of less.
 func Remove(addresses, less []netip.Prefix) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(addresses), func(p netip.Prefix) bool { return slices.Contains(less, p) })
 }

@@ -8,50 +8,49 @@ import (
 	"strings"
 )
 
-// Op is what a Step does.
+// Op is the operation of a Step. Operations that set a Value keep the previous one in Was. Switches have the values "on" and "off".
 type Op uint8
 
 const (
-	// CreateBridge makes Link, a bridge, with MAC and MTU.
+	// CreateBridge creates the bridge Link with MAC and MTU.
 	CreateBridge Op = iota + 1
 	// DeleteBridge removes Link.
 	DeleteBridge
-	// CreateVeth makes Link on the host and Peer in Namespace, joined, both down, with MTU; Peer has MAC.
+	// CreateVeth creates a veth pair with MTU: Link on the host, and Peer with MAC in Namespace. Both ends are down.
 	CreateVeth
-	// DeleteVeth removes both.
+	// DeleteVeth removes both ends.
 	DeleteVeth
-	// SetMAC, SetMTU: Link's, to Value, was Was.
+	// SetMAC and SetMTU set Link's MAC address or MTU to Value.
 	SetMAC
 	SetMTU
-	// JoinBridge makes Link a port of Value, was one of Was; "" none.
+	// JoinBridge makes Link a port of the bridge Value, or of none if Value is "".
 	JoinBridge
-	// Isolate keeps Link, a port of a bridge, apart from other ports that are isolated. It goes when Link leaves the bridge.
-	// It may fail without harm: kernels too old for it (4.18) have no kernel path, and then nothing is isolated from anything.
+	// Isolate stops the bridge from forwarding between the port Link and other isolated ports, until Link leaves the bridge. It is
+	// optional: kernels before 4.18 lack the flag, but then there is no kernel path to isolate from.
 	Isolate
-	// OpenPort gives Link, a port of a bridge, the flags of a new port, but for hairpin. It may fail without harm.
+	// OpenPort resets the flags of the port Link, except for hairpin. It is optional.
 	OpenPort
-	// SetHairpin, SetUp: Link's, to Value, was Was; "on" or "off".
+	// SetHairpin and SetUp switch Link's hairpin mode or its administrative state.
 	SetHairpin
 	SetUp
-	// AddAddress, RemoveAddress: Prefix on Link; Value is Deprecated for one that programs choose last.
+	// AddAddress and RemoveAddress change the address Prefix on Link. Value is Deprecated or "".
 	AddAddress
 	RemoveAddress
-	// SetPreferred: whether programs choose Prefix, an address on Link, before deprecated ones, to Value, was Was; "on" or "off".
+	// SetPreferred switches the address Prefix on Link between preferred ("on") and deprecated.
 	SetPreferred
-	// AddRoute, RemoveRoute: Prefix through Link, link scope.
+	// AddRoute and RemoveRoute change a link-scope route to Prefix through Link.
 	AddRoute
 	RemoveRoute
-	// FilterMulticast keeps multicast of other subnets from Link: what comes in is as the Filter Value says, was Was. The
-	// filter is the namespace's, and knows Link by name: it may be there without it. It may fail without harm.
+	// FilterMulticast sets the multicast Filter for Link to Value. The filter belongs to the namespace and matches Link by name, so it can
+	// exist without Link. It is optional.
 	FilterMulticast
-	// RedirectDNS has our name server answer, in Link's namespace, what is asked of the servers Value, was Was: addresses with commas
-	// between. It may fail without harm.
+	// RedirectDNS redirects the queries for the servers in Value, separated by commas, to weave's name server. It applies to Link's
+	// namespace, and is optional.
 	RedirectDNS
-	// Tune writes Value to the sysctl Key, in which % stands for Link. It may fail without harm and is not undone: a
-	// sysctl of an interface goes with it.
+	// Tune writes Value to the sysctl Key, in which % stands for Link. It is optional. It is not undone, because an interface's sysctls
+	// vanish with it.
 	Tune
-	// Announce tells the neighbours that Prefix's address is at Link: gratuitous ARP, or an unsolicited neighbour
-	// advertisement. It may fail without harm.
+	// Announce sends a gratuitous ARP or an unsolicited neighbour advertisement for Prefix's address from Link. It is optional.
 	Announce
 )
 
@@ -65,7 +64,7 @@ var opNames = [...]string{
 // Deprecated is the Value of addresses that programs choose last.
 const Deprecated = "deprecated"
 
-// String is the name of the operation.
+// String returns the name of the operation.
 func (o Op) String() string {
 	if int(o) < len(opNames) && opNames[o] != "" {
 		return opNames[o]
@@ -73,10 +72,10 @@ func (o Op) String() string {
 	return "op" + strconv.Itoa(int(o))
 }
 
-// Step is one change. Which fields count depends on Op.
+// Step is one change. Op determines which fields are used.
 type Step struct {
 	Op        Op
-	Namespace Identity // where Link is (CreateVeth, DeleteVeth: where Peer is); zero is the host's
+	Namespace Identity // of Link, or of Peer for CreateVeth and DeleteVeth; zero is the host's
 	Link      string
 	Peer      string
 	MAC       MAC
@@ -87,12 +86,12 @@ type Step struct {
 	Was       string
 }
 
-// Optional reports whether the step may fail without harm.
+// Optional reports whether a plan continues if the step fails.
 func (s Step) Optional() bool {
 	return s.Op == Tune || s.Op == Announce || s.Op == FilterMulticast || s.Op == RedirectDNS || s.Op == Isolate || s.Op == OpenPort
 }
 
-// Undo is the step that takes s back; false if there is nothing to take back.
+// Undo returns the step that reverts s, or false if there is nothing to revert.
 func (s Step) Undo() (Step, bool) {
 	u := s
 	switch s.Op {
@@ -120,7 +119,7 @@ func (s Step) Undo() (Step, bool) {
 	return u, true
 }
 
-// Undo lists what takes the steps back, in order.
+// Undo returns the steps that revert done, in the order to perform them.
 func Undo(done []Step) []Step {
 	var undo []Step
 	for _, s := range slices.Backward(done) {
@@ -131,7 +130,7 @@ func Undo(done []Step) []Step {
 	return undo
 }
 
-// String is the step on one line, for logs, errors and golden files.
+// String formats the step on one line, for logs, errors and golden files.
 func (s Step) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%v %s", s.Op, s.Link)

@@ -12,16 +12,16 @@ import (
 type Kind uint8
 
 const (
-	// ByPath: a path to a namespace file, such as /proc/42/ns/net.
+	// ByPath is a path to a namespace file, such as /proc/42/ns/net.
 	ByPath Kind = iota + 1
-	// ByName: a bare name, as `ip netns` makes them.
+	// ByName is a name as `ip netns` creates them.
 	ByName
-	// ByPID: a process in the namespace.
+	// ByPID is the ID of a process in the namespace.
 	ByPID
 )
 
-// Identity tells network namespaces apart that exist at the same time: the device and inode of the namespace file
-// (namespaces(7)). Once a namespace is gone the kernel gives its inode to a new one: see Target.Cookie. The zero value is no namespace.
+// Identity is the device and inode of a namespace file (namespaces(7)). It is unique only among namespaces that exist at the same time,
+// because the kernel reuses inodes; see Target.Cookie. The zero value names no namespace.
 type Identity struct {
 	Dev, Inode uint64
 }
@@ -29,7 +29,7 @@ type Identity struct {
 // IsZero reports whether id names no namespace.
 func (id Identity) IsZero() bool { return id == Identity{} }
 
-// String is the identity as the kernel writes it.
+// String formats the identity as the kernel does.
 func (id Identity) String() string { return fmt.Sprintf("net:[%d]", id.Inode) }
 
 // Target is a network namespace.
@@ -38,25 +38,24 @@ type Target struct {
 	Text string   // as the operator wrote it
 	Path string   // a file that can be opened to enter it
 	ID   Identity // zero until resolved
-	// Cookie is the kernel's other number for the namespace, which it never gives to a second one in the same boot
-	// (SO_NETNS_COOKIE, Linux 5.14); 0: not known.
+	// Cookie is a number for the namespace that the kernel never reuses until reboot (SO_NETNS_COOKIE, Linux 5.14). It is 0 if unknown.
 	Cookie uint64 `json:",omitempty"`
-	// Link and Port are the names of our interface there and of its other end on the host, where they are not Inner and HostVeth: an
-	// engine has moved the interface there and named it.
+	// Link and Port are the names of weave's interface in the namespace and of its peer on the bridge. They are set only if they differ
+	// from Inner and HostVeth, because an engine has moved and named the interface.
 	Link string `json:",omitempty"`
 	Port string `json:",omitempty"`
 }
 
-// Interface is the name of our interface in the namespace.
+// Interface returns the name of weave's interface in the namespace.
 func (t Target) Interface() string { return cmp.Or(t.Link, Inner) }
 
-// HostPort is the name of the interface's other end on the host.
+// HostPort returns the name of the interface's peer on the bridge.
 func (t Target) HostPort() string { return cmp.Or(t.Port, HostVeth(t.ID)) }
 
-// String is the target as the operator wrote it.
+// String returns the target as the operator wrote it.
 func (t Target) String() string { return t.Text }
 
-// Ident names the namespace among all that there ever are in this boot, as far as the kernel tells them apart.
+// Ident returns an owner ID for the namespace. It is unique until reboot if the kernel has cookies.
 func (t Target) Ident() string {
 	if t.Cookie == 0 {
 		return t.ID.String()
@@ -64,8 +63,7 @@ func (t Target) Ident() string {
 	return fmt.Sprintf("%s#%d", t.ID, t.Cookie)
 }
 
-// Reused reports that now, which has the same identity, is another namespace: the kernel gives the inode of one that has gone
-// to a new one. known is false where the kernel's cookies do not tell.
+// Reused reports whether now, which has the same Identity, is a new namespace that reuses the inode. known is false if a cookie is missing.
 func (t Target) Reused(now Target) (reused, known bool) {
 	return t.Cookie != now.Cookie, t.Cookie != 0 && now.Cookie != 0
 }
@@ -73,7 +71,7 @@ func (t Target) Reused(now Target) (reused, known bool) {
 // ErrTarget reports a target that cannot name a namespace.
 var ErrTarget = errors.New("bad target")
 
-// ParseTarget tells what kind of target text is and where its file is. It does not look whether it exists.
+// ParseTarget determines the kind of a target and the path of its file. It does not check that the file exists.
 func ParseTarget(text string) (Target, error) {
 	switch {
 	case text == "":
@@ -98,13 +96,13 @@ func ParseTarget(text string) (Target, error) {
 const (
 	// Inner is the name of a container's interface on the common Ethernet.
 	Inner = "ethwe"
-	// HostPrefix starts the names of all host-side interfaces of ours.
+	// HostPrefix starts the names of all of weave's host-side veths.
 	HostPrefix = "vethwe"
-	// PortPrefix starts the names of those that lead to attached namespaces.
+	// PortPrefix starts the names of the bridge ports of attached namespaces.
 	PortPrefix = HostPrefix + "pl"
 )
 
-// InnerOf is the name of a container's interface in a segment, unless somebody asks for another: it has one in each.
+// InnerOf returns the default name of a container's interface in a segment.
 func InnerOf(segment uint16) string {
 	if segment == 0 {
 		return Inner

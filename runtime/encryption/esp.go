@@ -8,45 +8,42 @@ import (
 	"time"
 )
 
-// What ESP needs (RFC 4303) with AES-256-GCM (RFC 4106).
+// Parameters of ESP (RFC 4303) with AES-256-GCM (RFC 4106).
 const (
-	// ESPLabel and ESPSecretLen say what a session is to export for DeriveESP.
+	// ESPLabel and ESPSecretLen describe the secret that a session exports for DeriveESP.
 	ESPLabel     = "weave v1 vxlan in esp"
 	ESPSecretLen = 32
-	// ESPKeyLen is the key's 32 bytes and the salt's four.
+	// ESPKeyLen is the length of a key: 32 bytes, and 4 of salt.
 	ESPKeyLen = 36
-	// espAround is what ESP puts around: SPI and sequence number, vector, tag; espInside what it encrypts with a container's packet,
-	// as a multiple of four bytes: the heads of UDP, VXLAN and Ethernet, the length of the padding, what the packet is.
+	// espAround is the unencrypted overhead: SPI and sequence number, IV, and tag. espInside is the encrypted overhead: the UDP, VXLAN and
+	// Ethernet headers, the pad length and the next header. The encrypted part is padded to a multiple of four bytes.
 	espAround = 8 + 8 + 16
 	espInside = 8 + 8 + 14 + 2
-	// espReserved are SPIs that IANA keeps: none of them may be used.
+	// espReserved is the first usable SPI. IANA reserves the lower ones.
 	espReserved = 256
-	// espSettle is how long the keys of a handshake are known before anything is sealed with them: by then the other end
-	// has told its kernel of them too.
+	// espSettle is the delay before new keys are used for sending. By then the other end has installed them in its kernel.
 	espSettle = 2 * time.Second
-	// espSpent is how long the state that sealed stays after another has taken its place: a packet that has found it is lost
-	// if it goes before the packet is sealed.
+	// espSpent is how long a replaced outbound state is kept. A packet that has already selected the state would be lost without it.
 	espSpent = 2 * time.Second
-	// espAdopt is how long after the first handshake of a daemon's life what an earlier life left is taken still: until then
-	// the other end seals with the new keys too.
+	// espAdopt is how long an earlier daemon's states are kept after the first handshake. By then the other end sends with the new keys.
 	espAdopt = 15 * time.Second
 )
 
-// ESPKey protects what goes in one direction.
+// ESPKey is the key for one direction.
 type ESPKey struct {
 	SPI uint32
 	Key [ESPKeyLen]byte
 }
 
-// Generation is the keys that one handshake gave.
+// Generation holds the keys from one handshake.
 type Generation struct {
 	Out, In   ESPKey
-	Since     time.Time // when the handshake ended here
-	Confirmed bool      // the other end is known to have them too
+	Since     time.Time // when the handshake completed on this host
+	Confirmed bool      // the other end is known to have the keys
 }
 
-// DeriveESP makes the keys of both directions from a secret that both ends have, and no one else: one end's Out is the
-// other's In. The initiator is the end that began the handshake.
+// DeriveESP derives the keys for both directions from a shared secret. One end's out is the other's in. initiator is true at the end that
+// began the handshake.
 func DeriveESP(secret []byte, initiator bool) (out, in ESPKey, err error) {
 	if len(secret) != ESPSecretLen {
 		return out, in, fmt.Errorf("derive ESP keys: a secret of %d bytes, want %d", len(secret), ESPSecretLen)
@@ -77,9 +74,9 @@ func deriveESP(secret []byte, direction string) (k ESPKey, err error) {
 	return k, nil
 }
 
-// IPsecOf says which of a peer's generations, oldest first, are used at a moment. All are taken from the other end. We seal
-// with the newest that is confirmed and has settled; before one has, with the oldest confirmed, so that at a change of keys
-// each end has the new ones before the other seals with them.
+// IPsecOf sets the keys of s from a peer's generations, which are ordered oldest first. All generations are accepted inbound. Outbound uses
+// the newest one that is confirmed and older than espSettle, or else the oldest confirmed one. Each end therefore has new keys before the
+// other sends with them.
 func IPsecOf(s IPsec, generations []Generation, now time.Time) IPsec {
 	s.In, s.Out, s.Spent = nil, nil, nil
 	for _, g := range generations {
@@ -96,12 +93,12 @@ func IPsecOf(s IPsec, generations []Generation, now time.Time) IPsec {
 	return s
 }
 
-// Adopting tells whether what an earlier life of the daemon, or of a session, left in the kernel is to stay.
+// Adopting reports whether the states of an earlier daemon or session should stay in the kernel.
 func Adopting(generations []Generation, now time.Time) bool {
 	return len(generations) == 0 || now.Sub(generations[0].Since) < espAdopt
 }
 
-// ESPFit is the largest packet of a container that VXLAN in ESP carries in one IP packet of a size.
+// ESPFit returns the largest container packet that VXLAN in ESP carries in an IP packet of size bytes.
 func ESPFit(size int, v6 bool) int {
 	head := 20
 	if v6 {

@@ -6,19 +6,19 @@ import (
 	"slices"
 )
 
-// IPsec is what protects the VXLAN packets between this host and one peer's address: they leave and come in ESP, or not
-// at all. From when a IPsec is there until it has gone nothing passes in clear, whether there are keys or not.
+// IPsec is the desired protection of the VXLAN packets between this host and one address of a peer. While it is in the kernel, packets pass
+// in ESP or not at all, even if there are no keys.
 type IPsec struct {
 	Local, Peer netip.Addr
-	In          []ESPKey // what comes is opened with any of them
-	Out         *ESPKey  // what leaves is sealed with this one; nil: nothing leaves
-	Spent       []ESPKey // what was sealed with until a moment ago: some of it is on its way through the kernel still
-	// Adopt keeps the states that an earlier daemon left, so that traffic goes on over a restart. A new Out takes the place
-	// of the one of them that seals: of several the kernel takes the youngest.
+	In          []ESPKey // all are accepted inbound
+	Out         *ESPKey  // outbound key; nil blocks outbound packets
+	Spent       []ESPKey // recent outbound keys, which packets in the kernel may still need
+	// Adopt keeps the states of an earlier daemon, so that traffic survives a restart. A new Out takes over from an adopted outbound state,
+	// because the kernel uses the newest.
 	Adopt bool
 }
 
-// Valid says what is wrong with a IPsec.
+// Valid returns an error unless Local and Peer are two unicast addresses of the same IP version.
 func (s IPsec) Valid() error {
 	for _, a := range []netip.Addr{s.Local, s.Peer} {
 		if !a.IsValid() || a.IsUnspecified() || a.IsMulticast() || a.IsLoopback() || a.Zone() != "" || a.Is4In6() {
@@ -31,16 +31,16 @@ func (s IPsec) Valid() error {
 	return nil
 }
 
-// Direction tells what comes from what leaves.
+// Direction is the direction of a policy.
 type Direction uint8
 
-// Inward is what comes, Outward what leaves.
+// The directions.
 const (
 	Inward Direction = iota + 1
 	Outward
 )
 
-// String is the direction as ip xfrm prints it.
+// String returns the direction as ip xfrm prints it.
 func (d Direction) String() string {
 	if d == Inward {
 		return "in"
@@ -48,27 +48,27 @@ func (d Direction) String() string {
 	return "out"
 }
 
-// IPsecPolicy demands ESP of the UDP packets for a port from a peer's address or to it, whatever address of this host they
-// have. VXLAN's port is the destination of both directions.
+// IPsecPolicy requires ESP for the UDP packets from or to a peer's address, with any address of this host. Port is the destination port in
+// both directions.
 type IPsecPolicy struct {
 	Peer      netip.Addr
 	Port      uint16
 	Direction Direction
 }
 
-// IPsecState is one direction's keys, without the key.
+// IPsecState identifies a security association. It does not contain the key.
 type IPsecState struct {
 	From, To netip.Addr
 	SPI      uint32
 }
 
-// IPsecSeen are the policies and states of ours in the kernel.
+// IPsecSeen holds the daemon's policies and states in the kernel.
 type IPsecSeen struct {
 	Policies []IPsecPolicy
 	States   []IPsecState
 }
 
-// IPsecOp is what a IPsecStep does.
+// IPsecOp is the operation of an IPsecStep.
 type IPsecOp uint8
 
 // The operations, in the order they are done.
@@ -91,13 +91,13 @@ func (o IPsecOp) String() string {
 // IPsecStep changes one policy or one state.
 type IPsecStep struct {
 	Op     IPsecOp
-	Peer   netip.Addr      // whom it is about; invalid where nobody knows, of RemoveState
+	Peer   netip.Addr      // invalid in a RemoveState for an unknown peer
 	Policy IPsecPolicy     // of AddPolicy and RemovePolicy
 	State  IPsecState      // of AddState and RemoveState
 	Key    [ESPKeyLen]byte // of AddState
 }
 
-// String says what the step does, without the key.
+// String describes the step. It omits the key.
 func (s IPsecStep) String() string {
 	if s.Op == AddPolicy || s.Op == RemovePolicy {
 		return fmt.Sprintf("%s %s %s", s.Op, s.Policy.Direction, s.Policy.Peer)
@@ -105,12 +105,12 @@ func (s IPsecStep) String() string {
 	return fmt.Sprintf("%s %s → %s %#08x", s.Op, s.State.From, s.State.To, s.State.SPI)
 }
 
-// PlanIPsec lists the steps from what is seen to what is wanted for the VXLAN packets of a port, so that at no moment between
+// PlanIPsec returns the steps from the seen to the wanted state for the VXLAN packets of a port. Their order gives two guarantees:
 //
-//   - a packet that must be protected passes in clear: policies come before states and go after them;
-//   - a packet is lost to a change of keys: those that open come before those that seal, new ones before old ones go.
+//   - No packet that must be protected passes in clear text. Policies are added before states and removed after them.
+//   - A key change loses no packet. Inbound states are added before outbound ones, and new states before old ones are removed.
 //
-// A state of ours that nobody wants or adopts, as a daemon leaves that dies, is removed.
+// A state that is neither wanted nor adopted, such as one left by a crashed daemon, is removed.
 func PlanIPsec(port uint16, want []IPsec, seen IPsecSeen) []IPsecStep {
 	w := wantedIPsec(port, want)
 	var steps []IPsecStep
@@ -144,19 +144,19 @@ type keyedState struct {
 	key   [ESPKeyLen]byte
 }
 
-// ipsecWanted is what the kernel is to have.
+// ipsecWanted is the desired state of the kernel.
 type ipsecWanted struct {
 	policies        []IPsecPolicy
 	inward, outward []keyedState
 	spent           []IPsecState
 	peers           map[netip.Addr]bool
-	adopts          map[[2]netip.Addr]bool // states between the first and the second
+	adopts          map[[2]netip.Addr]bool // by source and destination
 }
 
 func wantedIPsec(port uint16, want []IPsec) ipsecWanted {
 	w := ipsecWanted{peers: map[netip.Addr]bool{}, adopts: map[[2]netip.Addr]bool{}}
 	for _, s := range want {
-		if !w.peers[s.Peer] { // several addresses of ours may have one peer
+		if !w.peers[s.Peer] { // one peer may be paired with several local addresses
 			w.policies = append(w.policies, IPsecPolicy{s.Peer, port, Outward}, IPsecPolicy{s.Peer, port, Inward})
 		}
 		w.peers[s.Peer] = true
@@ -175,7 +175,7 @@ func wantedIPsec(port uint16, want []IPsec) ipsecWanted {
 	return w
 }
 
-// surplus removes the states that nobody wants. What seals goes first.
+// surplus returns the steps that remove unwanted states, outbound ones first.
 func (w ipsecWanted) surplus(seen []IPsecState) []IPsecStep {
 	var out, in []IPsecStep
 	for _, s := range seen {
@@ -197,10 +197,10 @@ func (w ipsecWanted) has(s IPsecState) bool {
 	return slices.ContainsFunc(w.inward, is) || slices.ContainsFunc(w.outward, is) || slices.Contains(w.spent, s)
 }
 
-// IPsecSupport says for each family why this kernel cannot encrypt; nothing if it can.
+// IPsecSupport holds, for each IP version, the reason why this kernel cannot encrypt, or "" if it can.
 type IPsecSupport struct{ IPv4, IPv6 string }
 
-// For is the reason for an address's family.
+// For returns the reason for the IP version of an address.
 func (s IPsecSupport) For(a netip.Addr) string {
 	if a.Unmap().Is4() {
 		return s.IPv4

@@ -11,29 +11,29 @@ import (
 	"slices"
 )
 
-// What VXLAN in WireGuard adds to a container's packet: the heads of Ethernet, VXLAN, UDP and IPv4 inside; WireGuard's own head
-// and tag (https://www.wireguard.com/protocol/, message of type 4) and UDP's head outside, where IP's comes on top.
+// The overhead of VXLAN in WireGuard. Inside are the Ethernet, VXLAN, UDP and IPv4 headers. Around them are WireGuard's header and tag
+// (https://www.wireguard.com/protocol/, message type 4) and the UDP header. The outer IP header is not included.
 const (
 	wireGuardInside = 14 + 8 + 8 + 20
 	wireGuardAround = 16 + 16 + 8
 )
 
-// tunnelNet are the addresses inside WireGuard: class E, which Linux takes for unicast and nobody routes, so that none of
-// them is any host's on the underlay. They exist in the tunnel's network namespace only.
+// tunnelNet contains the addresses inside WireGuard. Linux treats class E as unicast and no network routes it, so they cannot collide with
+// the underlay. They exist only in the tunnel namespace.
 var tunnelNet = netip.MustParsePrefix("240.0.0.0/4")
 
-// TunnelNet is the prefix that all tunnel addresses are in.
+// TunnelNet returns the prefix of all tunnel addresses.
 func TunnelNet() netip.Prefix { return tunnelNet }
 
-// IsTunnel tells a tunnel address from one on the underlay.
+// IsTunnel reports whether a is a tunnel address rather than an address on the underlay.
 func IsTunnel(a netip.Addr) bool { return tunnelNet.Contains(a) }
 
-// TunnelAddr is the address that the device with a public key has inside: 28 bits of the key's hash. Two keys may have the
-// same; a host is then on the kernel path with one of them at most.
+// TunnelAddr returns the tunnel address of the device with a public key, made of 28 bits of the key's hash. If two keys collide, a host can
+// use the kernel path with at most one of them.
 func TunnelAddr(key [32]byte) netip.Addr {
 	sum := sha256.Sum256(append([]byte("weave v1 wireguard address"), key[:]...))
 	n := binary.BigEndian.Uint32(sum[:]) &^ (0xf << 28)
-	if n == 0 || n == 1<<28-1 { // the network, and everybody
+	if n == 0 || n == 1<<28-1 { // the network and broadcast addresses
 		n ^= 2
 	}
 	var a [4]byte
@@ -41,8 +41,8 @@ func TunnelAddr(key [32]byte) netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
-// TunnelPSK is the preshared key of two devices: from what the identities of their peers have in common (X25519), so that
-// only these two peers can have a tunnel between the two devices. The order of the keys does not matter.
+// TunnelPSK derives the preshared key of two devices from the X25519 secret of their hosts' identities. Only these two hosts can therefore
+// run a tunnel between the devices. The order of a and b does not matter.
 func TunnelPSK(shared []byte, a, b [32]byte) (psk [32]byte, err error) {
 	if bytes.Compare(a[:], b[:]) > 0 {
 		a, b = b, a
@@ -56,10 +56,10 @@ func TunnelPSK(shared []byte, a, b [32]byte) (psk [32]byte, err error) {
 	return psk, nil
 }
 
-// TunnelMTU is what the WireGuard device must take for containers' packets of a size, bytes. Padding does not exceed it.
+// TunnelMTU returns the MTU that the WireGuard device needs for container packets of mtu bytes. WireGuard does not pad beyond it.
 func TunnelMTU(mtu int) int { return mtu + wireGuardInside }
 
-// TunnelFit is the largest packet of a container that VXLAN in WireGuard carries in one IP packet of a size.
+// TunnelFit returns the largest container packet that VXLAN in WireGuard carries in an IP packet of size bytes.
 func TunnelFit(size int, v6 bool) int {
 	head := 20
 	if v6 {
@@ -70,13 +70,13 @@ func TunnelFit(size int, v6 bool) int {
 
 // TunnelPeer is one peer of the WireGuard device.
 type TunnelPeer struct {
-	Key      [32]byte // public, of the peer's device
+	Key      [32]byte // public key of the peer's device
 	PSK      [32]byte
-	Addr     netip.Addr     // TunnelAddr of Key: what packets from it and to it have inside, and no others
-	Endpoint netip.AddrPort // where it is at first; WireGuard follows it if it moves
+	Addr     netip.Addr     // TunnelAddr of Key; the peer's only allowed IP
+	Endpoint netip.AddrPort // initial endpoint; WireGuard follows the peer if it moves
 }
 
-// Valid says what is wrong with a TunnelPeer.
+// Valid returns an error if the peer's key, address or endpoint is unusable.
 func (p TunnelPeer) Valid() error {
 	a := p.Endpoint.Addr()
 	switch {
@@ -90,7 +90,7 @@ func (p TunnelPeer) Valid() error {
 	return nil
 }
 
-// TunnelOp is what a TunnelStep does.
+// TunnelOp is the operation of a TunnelStep.
 type TunnelOp uint8
 
 // The operations, in the order they are done.
@@ -103,15 +103,14 @@ const (
 type TunnelStep struct {
 	Op   TunnelOp
 	Peer TunnelPeer
-	// Known keeps where the peer is: the kernel knows it, and may know better.
+	// Known leaves the endpoint alone, because the kernel may have a newer one.
 	Known bool
 }
 
-// PlanTunnel lists the steps from what is seen to what is wanted, which has each key and each address once. Peers go before
-// others come: an address would move from one to the other. A peer that is as it should be is not touched, wherever it is by
-// now, so that nothing that travels is lost.
+// PlanTunnel returns the steps from the seen to the wanted peers. Keys and addresses in want must be unique. Removals come first, because
+// an address might otherwise move between two peers. A peer that differs only in its endpoint is not touched, so that no packet is lost.
 //
-// No order can let anything pass in clear: the device knows only to encrypt for a peer, or to drop.
+// No order of steps can leak clear text: the device either encrypts for a peer or drops.
 func PlanTunnel(want, seen []TunnelPeer) []TunnelStep {
 	var steps []TunnelStep
 	for _, s := range seen {

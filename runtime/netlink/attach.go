@@ -13,9 +13,9 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Attach gives the namespace its interface and adds the addresses that it does not have yet; those it has stay. It either
-// does all or leaves everything as it was. Warnings tell what works but may surprise: an address that overlaps with a
-// route of the host, IPv6 addresses that the namespace does not take beside IPv4 ones, or multicast that is not filtered.
+// Attach creates the namespace's interface if necessary and adds the missing addresses. Existing addresses stay. If it fails, it undoes its
+// changes. The warnings report an address that overlaps a route of the host, IPv6 addresses that were refused while IPv4 ones work, or
+// missing nftables rules.
 func (h *Host) Attach(ctx context.Context, a runtime.Attachment) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,7 +56,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	fresh := runtime.Remove(a.Addresses, seen.Addresses)
 	a.Service, a.Segment = h.service.IsValid(), h.segment
 	a.Target.ID = inside.ID
-	unguarded, restore := h.GuardAttached(a, seen) // first, so that not one frame passes before
+	unguarded, restore := h.GuardAttached(a, seen) // first, so that no frame passes unguarded
 	a.Addresses = runtime.Add(seen.Addresses, a.Addresses)
 	warnings, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, tolerance(a))
 	if err != nil {
@@ -66,7 +66,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	return slices.Concat(unguarded, warnings, h.overlaps(fresh)), nil
 }
 
-// tolerance turns it into a warning that IPv6 addresses cannot be had beside IPv4 ones.
+// tolerance returns a function that turns the failure to add an IPv6 address into a warning, if the attachment also has an IPv4 one.
 func tolerance(a runtime.Attachment) func(runtime.Step, error) string {
 	return func(s runtime.Step, err error) string {
 		if s.Op != runtime.AddAddress || is4(s.Prefix) || !slices.ContainsFunc(a.Addresses, is4) {
@@ -84,12 +84,13 @@ func tolerance(a runtime.Attachment) func(runtime.Step, error) string {
 
 func is4(p netip.Prefix) bool { return p.Addr().Is4() }
 
-// noIPv6 tells the kernel's answers where IPv6 is switched off (EACCES) or left out of the kernel.
+// noIPv6 reports whether err means that IPv6 is disabled (EACCES) or missing from the kernel.
 func noIPv6(err error) bool {
 	return errors.Is(err, unix.EACCES) || errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EOPNOTSUPP)
 }
 
-// Detach removes the addresses; nil stands for all. With the last one the interface goes. What is not there is no error.
+// Detach removes addresses, or all of them if addresses is nil. The interface is removed with its last address. A missing address or
+// interface is not an error.
 func (h *Host) Detach(ctx context.Context, t runtime.Target, addresses []netip.Prefix) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -112,7 +113,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 	if err != nil {
 		return err
 	}
-	if !seen.Present { // but the filter may have outlived its interface
+	if !seen.Present { // the filter may have outlived the interface
 		seen, addresses = runtime.Seen{Filter: seen.Filter, Resolvers: seen.Resolvers}, nil
 	}
 	t.ID = inside.ID
@@ -133,7 +134,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 	if err != nil || len(want.Addresses) == 0 {
 		return err
 	}
-	// The kernel takes an IPv4 subnet's other addresses away with its first, unless told not to, which may have failed.
+	// If promote_secondaries could not be set, the kernel has removed a subnet's other IPv4 addresses along with its first.
 	if seen, err = h.observe(inside); err != nil {
 		return err
 	}
@@ -141,10 +142,11 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 	return err
 }
 
-// Reconcile makes the host what it should be after the daemon was away: the bridge, the uplink if it is there, and
-// every attachment; what is as it should be is not touched. Of interfaces that are lent, and have no namespace yet, only the guard is made anew.
-// Attachments whose namespace or interface has gone are returned. An attachment that cannot be repaired does not keep the others from it; the
-// errors come joined. Other methods get their turn between two attachments.
+// Reconcile repairs the host after the daemon was down: the bridge, the uplink if it exists, and every attachment. It does not touch what
+// is correct. For a leased interface that has no namespace yet, it restores only the guard.
+//
+// It returns the attachments whose namespace or interface is gone. It continues after a failed attachment and joins the errors. It releases
+// the lock between attachments.
 func (h *Host) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
 	if err := h.reconcileBridge(ctx, wanted); err != nil {
 		return nil, fmt.Errorf("reconcile: %w", err)
@@ -163,7 +165,7 @@ func (h *Host) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost
 	return lost, errors.Join(errs...)
 }
 
-// reconcileBridge makes the bridge, and the guards of its ports.
+// reconcileBridge ensures the bridge and rewrites the guards of its ports.
 func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -173,7 +175,7 @@ func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment)
 	return h.ensureBridge(ctx)
 }
 
-// reconcileUplink joins the uplink to the bridge, if it is there.
+// reconcileUplink joins the uplink to the bridge if the uplink exists.
 func (h *Host) reconcileUplink(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -186,7 +188,7 @@ func (h *Host) reconcileUplink(ctx context.Context) error {
 	return nil
 }
 
-// reconcileOne repairs an attachment and reports whether it is still there.
+// reconcileOne repairs an attachment and reports whether it still exists.
 func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -208,8 +210,8 @@ func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bo
 	return true, nil
 }
 
-// repairPort sees to the host's side of a namespace that cannot be entered by its name any more. It reports whether the
-// namespace lives: its host-side interface would have gone with it.
+// repairPort repairs the port of a namespace that can no longer be entered by its name. It reports whether the namespace still exists,
+// which it does as long as the port exists.
 func (h *Host) repairPort(ctx context.Context, a runtime.Attachment) bool {
 	link, err := h.ns.LinkByName(a.Target.HostPort())
 	if err != nil || link.Type() != "veth" {
@@ -235,7 +237,7 @@ func (h *Host) repairPort(ctx context.Context, a runtime.Attachment) bool {
 	return true
 }
 
-// RemovePort removes the interface that a namespace has on the common Ethernet, while no daemon runs that would do it. None is no error.
+// RemovePort removes a namespace's interface on the common Ethernet, for use while no daemon runs. A missing interface is not an error.
 func RemovePort(target string) error {
 	t, err := Resolve(target)
 	if err != nil {

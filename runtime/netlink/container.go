@@ -51,7 +51,7 @@ func (h *Host) RedirectEarly(t runtime.Target, servers []netip.Addr) (bool, erro
 	return err == nil, err
 }
 
-// UndoRedirect takes back RedirectEarly where the interface has not come.
+// UndoRedirect reverts RedirectEarly if the interface was never attached.
 func (h *Host) UndoRedirect(t runtime.Target, servers []netip.Addr) error {
 	s, err := h.enter(t)
 	if err != nil {
@@ -81,7 +81,7 @@ func (h *Host) ForgetQueries(t runtime.Target, servers []netip.Addr) error {
 	})
 }
 
-// strayQueries matches UDP flows to these name servers that do not reach ours.
+// strayQueries matches UDP flows to these name servers that were not redirected.
 type strayQueries []netip.Addr
 
 // MatchConntrackFlow implements vnl.CustomConntrackFilter.
@@ -119,7 +119,7 @@ func (s *namespace) routeServers(was, want []netip.Addr, link vnl.Link) error {
 	return nil
 }
 
-// LeadVirtual has a namespace reach these services, and no others.
+// LeadVirtual replaces the virtual services that a namespace can reach.
 func (h *Host) LeadVirtual(t runtime.Target, services []runtime.VirtualService) error {
 	s, err := h.enter(t)
 	if err != nil {
@@ -138,8 +138,8 @@ func (h *Host) LeadVirtual(t runtime.Target, services []runtime.VirtualService) 
 	return nil
 }
 
-// letGo sends packets away that wait for the hardware address of a virtual address, which nobody has. TCP repeats none that still waits, and gives
-// up when nobody answers; what it repeats now is led.
+// releaseWaiting flushes the packets that wait for the ARP reply of a virtual address, which never comes. TCP does not retransmit a segment
+// that is still queued, and gives up when ARP fails. After the flush its retransmission takes the new rules.
 func (s *namespace) releaseWaiting(services []runtime.VirtualService) error {
 	list, err := s.NeighList(0, vnl.FAMILY_V4)
 	if err != nil {
@@ -153,7 +153,7 @@ func (s *namespace) releaseWaiting(services []runtime.VirtualService) error {
 		}
 		link, err := s.LinkByIndex(n.LinkIndex)
 		if err == nil {
-			n.HardwareAddr, n.State = link.Attrs().HardwareAddr, vnl.NUD_STALE // its own: the bridge sends it nowhere
+			n.HardwareAddr, n.State = link.Attrs().HardwareAddr, vnl.NUD_STALE // the interface's own address: the bridge drops such frames
 			err = s.NeighSet(&n)
 		}
 		errs = append(errs, err)
@@ -161,8 +161,8 @@ func (s *namespace) releaseWaiting(services []runtime.VirtualService) error {
 	return errors.Join(errs...)
 }
 
-// misled are the connections that the rules would lead elsewhere, and which lose nothing by it: those to an address where nobody is, which began
-// before there was a rule, and datagrams to a target that is none any more. The kernel decides again about their next packet.
+// staleVirtualFlows matches the flows that the new rules would send elsewhere and that are safe to delete: those that began before there
+// was a rule, and UDP flows to a former target. The kernel translates their next packet afresh.
 type staleVirtualFlows []runtime.VirtualService
 
 // MatchConntrackFlow implements vnl.CustomConntrackFilter.

@@ -17,13 +17,11 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// ErrConflict reports an address by which the host would lose what it reaches otherwise.
+// ErrConflict reports an address whose subnet the host already reaches by another interface.
 var ErrConflict = errors.New("this host is in that subnet already")
 
-// Expose gives the bridge these addresses and makes the rules for them. had are those it was given before: they go if they
-// are not wanted any more; addresses that somebody else gave the bridge stay. It is idempotent. Without addresses some
-// rules remain, which keep containers on the bridge together (see runtime.ExposeRules). Warnings tell what works but may
-// surprise.
+// Expose adds addresses to the bridge and writes the rules for them. It removes the addresses in had that are no longer wanted. Addresses
+// that other programs added stay. It is idempotent. The warnings describe problems that did not make it fail.
 func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -41,7 +39,7 @@ func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string,
 	return slices.Concat(warnings, more, h.enableForwarding(want)), nil
 }
 
-// prefixesOf lists what is exposed, and what of it programs are to choose last.
+// prefixesOf returns all exposed addresses, and those to deprecate.
 func prefixesOf(exposed []runtime.Exposure) (all, last []netip.Prefix) {
 	var beside []netip.Prefix
 	for _, e := range exposed {
@@ -77,7 +75,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 	copy(mac[:], link.Attrs().HardwareAddr)
 	var warnings []string
 	for _, p := range want {
-		// Also those that were there: the kernel takes a subnet's other addresses away with its first, unless told not to.
+		// Existing addresses are added again: without promote_secondaries, removing a subnet's first address has removed its others.
 		step := runtime.Step{Op: runtime.AddAddress, Prefix: p}
 		if slices.Contains(last, p) {
 			step.Value = runtime.Deprecated
@@ -97,13 +95,12 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 	return append(warnings, h.overlaps(fresh)...), nil
 }
 
-// isBridge tells what kind of a device this is.
 func (h *Host) isBridge(device string) bool {
 	link, err := h.ns.LinkByName(device)
 	return err == nil && link.Type() == "bridge"
 }
 
-// refuseConflicts looks at the host's other interfaces.
+// refuseConflicts returns ErrConflict if a new address conflicts with one of the host's other interfaces.
 func (h *Host) refuseConflicts(fresh []netip.Prefix) error {
 	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.ns.AddrList(nil, vnl.FAMILY_ALL) })
 	if err != nil {
@@ -117,7 +114,7 @@ func (h *Host) refuseConflicts(fresh []netip.Prefix) error {
 		}
 		link, err := h.ns.LinkByIndex(a.LinkIndex)
 		if err != nil {
-			continue // gone meanwhile
+			continue // the interface has just been removed
 		}
 		host = append(host, runtime.HostAddress{Prefix: p, Device: link.Attrs().Name})
 	}
@@ -135,7 +132,7 @@ func (h *Host) refuseConflicts(fresh []netip.Prefix) error {
 	return nil
 }
 
-// tuneExposed sets sysctls of the bridge; they go with it.
+// tuneExposed sets the bridge's sysctls for exposed addresses.
 func (h *Host) tuneExposed(want []netip.Prefix) {
 	keys := [][2]string{{"net/ipv4/conf/%/promote_secondaries", "1"}}
 	if slices.ContainsFunc(want, func(p netip.Prefix) bool { return p.Addr().Is6() }) {
@@ -148,8 +145,8 @@ func (h *Host) tuneExposed(want []netip.Prefix) {
 	}
 }
 
-// enableForwarding has the kernel forward packets of the families of these addresses. It stays so after they are gone, since
-// others may have come to need it.
+// enableForwarding turns on IP forwarding for the IP versions of these addresses. It is never turned off again, because other programs may
+// have come to rely on it.
 func (h *Host) enableForwarding(want []netip.Prefix) []string {
 	var warnings []string
 	for _, f := range []struct {
@@ -179,11 +176,11 @@ func (h *Host) enableForwarding(want []netip.Prefix) []string {
 	return warnings
 }
 
-// keepAdvertised has interfaces heed router advertisements further that do so now: with a host that forwards they would
-// stop, and the host would lose its routes (Documentation/networking/ip-sysctl.rst, accept_ra).
+// keepAcceptingRA makes the interfaces that accept router advertisements keep doing so once the host forwards. Otherwise the host would
+// lose its routes (accept_ra in Documentation/networking/ip-sysctl.rst).
 func (h *Host) keepAcceptingRA() error {
 	return h.ns.Do(func() error {
-		keys, _ := filepath.Glob("/proc/sys/net/ipv6/conf/*/accept_ra") // the pattern is right: there is no other error
+		keys, _ := filepath.Glob("/proc/sys/net/ipv6/conf/*/accept_ra") // Glob fails only for a bad pattern
 		for _, key := range keys {
 			if value, err := os.ReadFile(key); err != nil || strings.TrimSpace(string(value)) != "1" || filepath.Base(filepath.Dir(key)) == "all" {
 				continue
@@ -196,7 +193,7 @@ func (h *Host) keepAcceptingRA() error {
 	})
 }
 
-// Exposed is the bridge as weave ps shows it: its MAC and addresses but for the service address; false without a bridge.
+// Exposed returns the bridge's MAC address and its addresses without the service addresses. It reports false if there is no bridge.
 func (h *Host) Exposed() (runtime.MAC, []netip.Prefix, bool) {
 	mac, addresses, there, err := h.Bridge()
 	if err != nil || !there {

@@ -28,26 +28,26 @@ var (
 	//lint:ignore ST1005 scripts look for these two lines, as Weave Net wrote them
 	ErrHostNamespace = errors.New("Container is running in the host network namespace, and therefore cannot be\n" +
 		"connected to weave - perhaps the container was started with --net=host")
-	// ErrNoBridge reports that the bridge is not there; the error's text says which.
+	// ErrNoBridge reports that the bridge is missing. The wrapping error names it.
 	ErrNoBridge = errors.New("did you launch weave?")
-	// ErrNoTarget reports a target that does not exist, or does not any more.
+	// ErrNoTarget reports a target that does not exist.
 	ErrNoTarget = errors.New("cannot find the container")
 	// ErrTorn reports that an interface with open sockets has been removed. The daemon must restart.
 	ErrTorn = netns.ErrTorn
-	// ErrForeign reports an interface in our place that we did not make.
+	// ErrForeign reports an interface that has one of weave's names but was not created by weave.
 	ErrForeign = errors.New("interface exists and is not ours")
 )
 
-// Config says what the host's side looks like.
+// Config configures a Host.
 type Config struct {
 	Bridge      string           // name of the bridge; "" is "weave"
-	MAC         net.HardwareAddr // the bridge's: the peer's name; nil leaves it to the kernel
-	MTU         int              // bytes, of the bridge and of attachments that do not say; 0 is runtime.DefaultMTU
+	MAC         net.HardwareAddr // of the bridge, equal to the peer's name; nil lets the kernel choose
+	MTU         int              // of the bridge, and the default for attachments; 0 is runtime.DefaultMTU
 	Uplink      string           // name of the uplink TAP, joined by Reconcile and removed by Reset; "" until AddUplink
-	PolicyFlows uint32           // how many flows of a family a policy's table remembers; 0: 262,144
-	Namespace   string           // path of the network namespace that is the host; "" is the process's
-	Tunnels     string           // path of a file that keeps WireGuard's network namespace, see WireGuard; "": there is none
-	Segments    string           // path of files that keep those of segments, see OpenSegment, with a * for the number; "": there are none
+	PolicyFlows uint32           // flows of each IP version that a policy remembers; 0 is 262,144
+	Namespace   string           // path of the host's network namespace; "" is the process's
+	Tunnels     string           // mount point for WireGuard's network namespace, or ""
+	Segments    string           // mount point for the namespaces of segments, with * for the number, or ""
 }
 
 // Host is the daemon's network namespace, or that of a segment. The embedded parts have their own locks, which are taken after mu.
@@ -95,15 +95,14 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 	return h, nil
 }
 
-// Close gives up the namespace's descriptors. No interface is touched.
+// Close closes the namespace's descriptors. It touches no interface.
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ns.Close()
 }
 
-// Resolve finds the namespace that target names: a path, a name under /run/netns, or a pid. The host's own is refused with
-// ErrHostNamespace, one that does not exist with ErrNoTarget.
+// Resolve is like the function Resolve, but returns ErrHostNamespace for the host's own namespace.
 func (h *Host) Resolve(target string) (runtime.Target, error) {
 	t, err := Resolve(target)
 	if err != nil {
@@ -119,7 +118,7 @@ func (h *Host) refuseHost(t runtime.Target) error {
 	return nil
 }
 
-// EnsureBridge makes the bridge, or adopts one of its name, and sets its MAC, MTU, sysctls and state. Idempotent.
+// EnsureBridge creates or adopts the bridge, sets its MAC address, MTU and sysctls, and sets it up. It is idempotent.
 func (h *Host) EnsureBridge() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -140,7 +139,7 @@ func (h *Host) ensureBridge(ctx context.Context) error {
 	return nil
 }
 
-// AddUplink makes the interface a port of the bridge and sets it up. Idempotent.
+// AddUplink makes an interface a port of the bridge and sets it up. It is idempotent.
 func (h *Host) AddUplink(name string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -179,9 +178,9 @@ func (h *Host) WatchRules(ctx context.Context) error { return h.Watch(ctx, h.rep
 
 func (h *Host) repairAllRules() error { return errors.Join(h.RepairRules(), h.RepairFastRules()) }
 
-// Reset removes the bridge, the uplink, and every interface of ours with its other end in the containers, and nothing
-// else. It goes on after an error and returns all of them. The multicast filter goes from the namespaces that a process is
-// in or that have a name under /run/netns; in others it stays, and does nothing without its interface.
+// Reset removes the bridge, the uplink, the containers' veths, the segments, the kernel path and all rules. It continues after errors and
+// joins them. It removes the multicast filter from the namespaces that have a process or a name under /run/netns. Elsewhere the filter
+// stays, and has no effect without its interface.
 func (h *Host) Reset() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -208,8 +207,8 @@ func (h *Host) Reset() error {
 	return errors.Join(errs...)
 }
 
-// ours tells whether an interface is this host's: the bridge, the uplink, or one with our prefix that is no port of
-// another bridge, which would be another daemon's.
+// owns reports whether an interface belongs to this Host: the bridge, the uplink, or a veth with weave's prefix. A veth on another bridge
+// belongs to another daemon.
 func (h *Host) owns(l vnl.Link) bool {
 	name := l.Attrs().Name
 	switch l.Type() {
@@ -224,7 +223,7 @@ func (h *Host) owns(l vnl.Link) bool {
 	return false
 }
 
-// bridge shows the bridge; an interface of its name that is none is an error.
+// bridge returns the state of the bridge. It returns ErrForeign if the interface of that name is not a bridge.
 func (h *Host) bridge() (runtime.Bridge, error) {
 	link, err := h.ns.LinkByName(h.cfg.Bridge)
 	if netns.IsGone(err) {
@@ -251,7 +250,7 @@ func (h *Host) needBridge() error {
 	return err
 }
 
-// master is the name of the interface that link is a port of, "" if none.
+// master returns the name of the interface that link is a port of, or "".
 func (h *Host) master(link vnl.Link) (string, error) {
 	index := link.Attrs().MasterIndex
 	if index == 0 {
@@ -267,8 +266,8 @@ func (h *Host) master(link vnl.Link) (string, error) {
 	return m.Attrs().Name, nil
 }
 
-// resetFilters takes the filter from every namespace that one of the host's links leads to, as far as it can be found. The
-// host's end has the namespace's inode in its name, but no way to it.
+// resetFilters removes the filters from the namespaces that the links lead to. A port's name contains the namespace's inode but no path, so
+// it has to search for them.
 func (h *Host) resetFilters(links []vnl.Link) {
 	left := map[string]bool{}
 	for _, l := range links {
@@ -277,7 +276,7 @@ func (h *Host) resetFilters(links []vnl.Link) {
 		}
 	}
 	for _, pattern := range []string{"/run/netns/*", "/var/run/netns/*", "/proc/[0-9]*/ns/net"} {
-		paths, _ := filepath.Glob(pattern) // the pattern is right: there is no other error
+		paths, _ := filepath.Glob(pattern) // Glob fails only for a bad pattern
 		for _, path := range paths {
 			if len(left) == 0 {
 				return
@@ -295,7 +294,7 @@ func (h *Host) resetFilters(links []vnl.Link) {
 	}
 }
 
-// resetFilter takes the filter from one namespace, if the interface in it is ours.
+// resetFilter removes the multicast filter and the DNS redirection from a namespace that has weave's interface.
 func (h *Host) resetFilter(path string) error {
 	inside, err := h.enter(runtime.Target{Text: path, Path: path})
 	if err != nil {

@@ -16,10 +16,9 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Inside makes the namespace that this process is in have what a says, on an interface that is there already and leads
-// somewhere else than to a bridge: a TAP. Addresses that a does not name go. Without any the interface is left as it is
-// and only what would outlive it is removed. A namespace without a default route in the family of a gateway gets one through
-// that, if it has an address of the family.
+// Inside applies an attachment in the process's own namespace, to an existing TAP that is not on a bridge. It removes addresses that a does
+// not list. Without addresses it leaves the interface alone and removes only the state that would outlive it. It adds a default route
+// through each gateway, if the namespace has an address of that IP version and no such route.
 func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, log *slog.Logger) ([]string, error) {
 	h, err := Open(Config{MTU: a.MTU}, log)
 	if err != nil {
@@ -36,7 +35,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	}
 	a.Target.ID = h.ns.ID
 	if len(a.Addresses) == 0 {
-		if a.Segment == 0 { // there are none to others
+		if a.Segment == 0 { // only the common Ethernet has shortcuts
 			if err := h.ns.forgetShortcuts(); err != nil {
 				h.log.Debug("cannot remove the rules for shortcuts", "err", err)
 			}
@@ -58,7 +57,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	return warnings, err
 }
 
-// defaultRoute leads what has no other way to a neighbour on our interface.
+// defaultRoute adds a default route through a gateway on an interface, unless there is one.
 func (s *namespace) defaultRoute(name string, gateway netip.Addr) error {
 	link, err := s.LinkByName(name)
 	if err != nil {
@@ -79,7 +78,7 @@ func (s *namespace) defaultRoute(name string, gateway netip.Addr) error {
 	return nil
 }
 
-// lookDirect shows this namespace as if the other end of its interface were as it is wanted.
+// observeDirect returns the state of the process's own namespace. It pretends that the port is as wanted, since a TAP has none.
 func (h *Host) observeDirect(name string) (runtime.Seen, error) {
 	var seen runtime.Seen
 	h.observeRules(h.ns, &seen)

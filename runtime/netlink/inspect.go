@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Lives reports whether an attached namespace is still there: its host-side interface goes with it.
+// Lives reports whether an attached namespace still exists. If it does not, Lives removes its guard.
 func (h *Host) Lives(t runtime.Target) bool {
 	if h.ns.HasLink(t.HostPort()) {
 		return true
@@ -29,8 +29,8 @@ func (h *Host) Lives(t runtime.Target) bool {
 	return false
 }
 
-// Interface shows what users see of a namespace: its interface's MAC and addresses (without link-local ones); false if it
-// has none. It looks at less than Inspect, which matters where there are hundreds.
+// Interface returns the MAC address and the addresses, except IPv6 link-local ones, of a namespace's interface. It reports false if there
+// is none. It reads nothing else, so it is cheap enough for hundreds of containers.
 func (h *Host) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error) {
 	inside, err := h.enter(t)
 	if err != nil {
@@ -50,7 +50,7 @@ func (h *Host) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, e
 	return mac, addresses, err == nil, err
 }
 
-// Bridge shows the bridge's MAC and addresses (without link-local ones); false if there is none.
+// Bridge returns the bridge's MAC address and addresses, except IPv6 link-local ones. It reports false if there is no bridge.
 func (h *Host) Bridge() (runtime.MAC, []netip.Prefix, bool, error) {
 	b, err := h.bridge()
 	if err != nil || !b.Present {
@@ -73,7 +73,7 @@ func (h *Host) inspect(t runtime.Target) (runtime.Seen, error) {
 	return h.observe(inside)
 }
 
-// look shows a namespace; ErrForeign if there is an interface in our place that does not lead to the host's.
+// observe returns the state of a namespace. It returns ErrForeign if an interface with weave's name is not paired with the host's port.
 func (h *Host) observe(inside *namespace) (runtime.Seen, error) {
 	var seen runtime.Seen
 	port, err := h.ns.LinkByName(inside.port)
@@ -109,8 +109,8 @@ func (h *Host) observe(inside *namespace) (runtime.Seen, error) {
 	return seen, h.observeRoutes(inside, link, &seen)
 }
 
-// inner finds the container's end: on the common Ethernet by its name, in a segment by being the other end of our port, whatever an
-// engine calls it.
+// inner returns the container's end of the veth. On the common Ethernet it looks up the name. In a segment it follows the port, because an
+// engine may have renamed the interface.
 func (h *Host) inner(inside *namespace) (vnl.Link, error) {
 	if h.segment == 0 {
 		return inside.LinkByName(inside.inner)
@@ -122,7 +122,7 @@ func (h *Host) inner(inside *namespace) (vnl.Link, error) {
 	return inside.LinkByIndex(port.Attrs().ParentIndex)
 }
 
-// lookRules reads the namespace's multicast filter and DNS redirection. It only logs a failure: on a kernel without nf_tables, the step
+// observeRules reads the namespace's multicast filter and DNS redirection. It only logs a failure: on a kernel without nf_tables, the step
 // that changes them will report it.
 func (h *Host) observeRules(inside *namespace, seen *runtime.Seen) {
 	var err error
@@ -134,7 +134,7 @@ func (h *Host) observeRules(inside *namespace, seen *runtime.Seen) {
 	}
 }
 
-// lookRoutes shows which of our routes an interface has.
+// observeRoutes records which of weave's routes an interface has.
 func (h *Host) observeRoutes(inside *namespace, link vnl.Link, seen *runtime.Seen) error {
 	var err error
 	if seen.MulticastRoute, err = inside.hasRoute(link, runtime.Multicast()); err == nil {
@@ -151,17 +151,17 @@ func (h *Host) port(link vnl.Link) (runtime.Port, error) {
 		return p, err
 	}
 	flags, err := h.ns.PortFlags(link)
-	p.Hairpin = err == nil && flags.Has(a.Index, nl.IFLA_BRPORT_MODE, 1) // a port of something that is no bridge has none
+	p.Hairpin = err == nil && flags.Has(a.Index, nl.IFLA_BRPORT_MODE, 1) // false if the master is not a bridge
 	return p, nil
 }
 
-// addresses are the interface's, without link-local ones, in the kernel's order.
+// addresses returns an interface's addresses in the kernel's order, except IPv6 link-local ones.
 func (s *namespace) addresses(link vnl.Link) ([]netip.Prefix, error) {
 	all, _, err := s.allAddresses(link)
 	return all, err
 }
 
-// allAddresses is addresses with those of them that are deprecated.
+// allAddresses is like addresses, and also returns the deprecated ones.
 func (s *namespace) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix, err error) {
 	list, err := netns.Retry(func() ([]vnl.Addr, error) { return s.AddrList(link, vnl.FAMILY_ALL) })
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Lend makes an interface for an engine that moves it into a container by itself: its free end is in the host's network namespace, down and
-// without addresses. One that is there already and has not been moved stays.
+// Lend creates a veth pair for an engine that moves the free end into a container itself. That end is in the host's namespace, down and
+// without addresses. An existing pair whose free end has not been moved is kept.
 func (h *Host) Lend(ctx context.Context, l runtime.Loan) (free string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -49,8 +49,8 @@ func (h *Host) Lend(ctx context.Context, l runtime.Loan) (free string, err error
 	return free, nil
 }
 
-// HasLink tells whether this process's network namespace has an interface of that name. It takes none of the kernel's locks, as netlink does:
-// who waits for an engine would hold it up with these.
+// HasLink reports whether the process's network namespace has an interface with this name. Unlike netlink it takes no kernel lock, so
+// polling it does not slow down the engine that the caller waits for.
 func HasLink(name string) bool {
 	r, err := unix.NewIfreq(name)
 	if err != nil {
@@ -64,7 +64,7 @@ func HasLink(name string) bool {
 	return unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, r) == nil
 }
 
-// AnnounceIn tells the neighbours of the interface with that MAC, in another namespace, that its addresses are there.
+// AnnounceIn announces the addresses of the interface with this MAC address in a target's namespace.
 func (h *Host) AnnounceIn(t runtime.Target, mac runtime.MAC) error {
 	inside, err := h.enter(t)
 	if err != nil {
@@ -90,8 +90,8 @@ func (h *Host) AnnounceIn(t runtime.Target, mac runtime.MAC) error {
 	return nil
 }
 
-// RenewLinkLocal replaces the link-local address that followed from an interface's old MAC address, if it has that one. The kernel keeps it,
-// and the guard passes only the one that follows from the new MAC address.
+// RenewLinkLocal replaces the link-local address derived from an interface's old MAC address, if it has that address. The kernel keeps it,
+// but the guard passes only the one derived from the new MAC address.
 func (h *Host) RenewLinkLocal(t runtime.Target, was, now runtime.MAC) error {
 	inside, err := h.enter(t)
 	if err != nil {
@@ -111,7 +111,7 @@ func (h *Host) RenewLinkLocal(t runtime.Target, was, now runtime.MAC) error {
 	return inside.AddrReplace(link, of(now))
 }
 
-// RemovePort removes an interface by the name of its end on the bridge, wherever the other end is. Not there is no error.
+// RemovePort removes a veth pair by the name of its bridge port. A missing port is not an error.
 func (h *Host) RemovePort(port string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -122,8 +122,8 @@ func (h *Host) RemovePort(port string) error {
 	return err
 }
 
-// Moved returns the name that an engine gave in a namespace to an interface that Lend made, and sets its sysctls, which it has lost on the way;
-// "" while the engine is not done with it. routed says that the engine adds routes as well.
+// Moved returns the name that an engine has given to a leased interface in a namespace, and restores the sysctls that the move has reset.
+// It returns "" while the engine is still configuring the interface. routed says that the engine also adds routes.
 func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed bool) (string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -146,7 +146,7 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 	if err != nil {
 		return "", err
 	}
-	// Changes before the interface has its name, is up and has the last of its routes would get in the engine's way.
+	// A change would disturb the engine until the interface has its name, is up, and has its last route.
 	done := !strings.HasPrefix(inner.Attrs().Name, runtime.HostPrefix) && netns.IsUp(inner.Attrs())
 	if done && routed && h.service.IsValid() {
 		done, err = inside.hasRoute(inner, runtime.ServiceRange())
@@ -159,9 +159,9 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 	return t.Link, err
 }
 
-// KeepApart has the containers on a bridge reach the host, what is behind it, and published ports, but not each other: neither within the
-// bridge nor by way of the host. path is a container's network namespace, inner its interface there, bridge that of this process's namespace
-// with its other end. The rule is in a table of the bridge's name.
+// KeepApart stops the containers on a bridge from reaching each other, either across the bridge or through the host. They still reach the
+// host, other networks and published ports. path is a container's namespace and inner its interface. bridge is in the process's own
+// namespace.
 func KeepApart(path, inner, bridge string) error {
 	host, err := vnl.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
@@ -195,7 +195,7 @@ func ForgetApart(bridge string) error {
 	return firewall.SetApart(bridge, false)
 }
 
-// RemoveLink removes an interface from a network namespace. That either is not there is no error.
+// RemoveLink removes an interface from the network namespace at path. A missing interface or namespace is not an error.
 func RemoveLink(path, name string) error {
 	s, err := netns.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

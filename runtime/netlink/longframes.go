@@ -12,11 +12,12 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// TakesLong tells whether a namespace takes TCP packets over IPv4 that are longer than 64 KB, frames of up to size bytes, and has
-// its host-side interface pass them uncut. Linux takes such packets since 6.3, which is when interfaces got a limit of
-// their own for them (gso_ipv4_max_size, ip-link(8)). What reads packets itself might not: a namespace with a packet socket
-// (packet(7)) or an XDP program on our interface is said not to. And what it forwards, the kernel has to cut up, which costs
-// more than long frames save: forwarded is how many packets of IPv4 the namespace has forwarded so far.
+// TakesLong reports whether a namespace accepts IPv4 TCP packets above 64 KB. If so, it lets the port pass frames of up to size bytes
+// unsegmented. Linux accepts such packets since 6.3, which added gso_ipv4_max_size (ip-link(8)). Programs that read raw packets may not, so
+// TakesLong reports false if the namespace has a packet socket or the interface has an XDP program.
+//
+// forwarded counts the IPv4 packets that the namespace has forwarded. The kernel must segment those, which costs more than long frames
+// save.
 func (h *Host) TakesLong(t runtime.Target, size int) (takes bool, forwarded uint64, err error) {
 	outer, err := h.ns.LinkByName(t.HostPort())
 	if err != nil {
@@ -32,7 +33,7 @@ func (h *Host) TakesLong(t runtime.Target, size int) (takes bool, forwarded uint
 	}
 	defer inside.Close()
 	inner, err := inside.LinkByName(inside.inner)
-	if h.segment != 0 { // an engine may have named it
+	if h.segment != 0 { // an engine may have renamed the interface
 		inner, err = inside.LinkByIndex(outer.Attrs().ParentIndex)
 	}
 	if err != nil {
@@ -53,15 +54,15 @@ func (h *Host) TakesLong(t runtime.Target, size int) (takes bool, forwarded uint
 	return err == nil, forwarded, err
 }
 
-// hasPacketSockets tells whether anybody has a packet socket in the namespace.
+// hasPacketSockets reports whether the namespace has a packet socket.
 func (s *namespace) hasPacketSockets() (bool, error) {
-	list, err := s.readNet("packet") // a line of titles, and one for each socket
+	list, err := s.readNet("packet") // a header line, and one line for each socket
 	return bytes.Count(list, []byte("\n")) > 1, err
 }
 
-// forwarded is how many packets of IPv4 the namespace has forwarded (ipForwDatagrams of RFC 1213).
+// forwarded returns the number of IPv4 packets that the namespace has forwarded (ipForwDatagrams in RFC 1213).
 func (s *namespace) forwarded() (uint64, error) {
-	text, err := s.readNet("snmp") // for each protocol a line of titles and one of numbers
+	text, err := s.readNet("snmp") // a header line and a line of values for each protocol
 	if err != nil {
 		return 0, err
 	}
@@ -79,7 +80,7 @@ func (s *namespace) forwarded() (uint64, error) {
 	return 0, errors.New("the kernel does not count what it forwards")
 }
 
-// readNet reads a file of /proc/net as the namespace has it.
+// readNet reads a file of /proc/net in the namespace.
 func (s *namespace) readNet(name string) (text []byte, err error) {
 	err = s.Do(func() (err error) {
 		text, err = os.ReadFile("/proc/thread-self/net/" + name)

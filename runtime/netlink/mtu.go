@@ -10,17 +10,17 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// MTU is that of the bridge, and of attachments that do not say, in bytes.
+// MTU returns the MTU of the bridge, which is also the default for attachments.
 func (h *Host) MTU() int { return int(h.mtu.Load()) }
 
-// SetMTU changes it, for the bridge and what leads out of it. Attachments that are there keep theirs until Resize.
+// SetMTU sets the MTU of the bridge, the uplink, the kernel path and all segments. Existing attachments keep theirs until Resize.
 func (h *Host) SetMTU(mtu int) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	grows := int64(mtu) > h.mtu.Swap(int64(mtu))
 	tunnels := fastdp.DeviceNames(h.cfg.Bridge)
 	var errs []error
-	if grows { // what carries never takes less than what it carries
+	if grows { // WireGuard must never have a smaller MTU than the VXLAN on top of it needs
 		errs = append(errs, h.ResizeWireGuard(mtu))
 	}
 	for _, name := range append([]string{h.cfg.Bridge, h.uplink}, tunnels[:]...) {
@@ -44,7 +44,7 @@ func (h *Host) SetMTU(mtu int) error {
 	return errors.Join(errs...)
 }
 
-// Resize gives an attachment's interface another MTU, at both ends. TCP inside notices at once.
+// Resize sets the MTU of both ends of an attachment's veth. TCP in the container adapts at once.
 func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

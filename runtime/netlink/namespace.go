@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// space is an open network namespace, with the names of weave's interface in it.
+// namespace is an open network namespace, with the names of weave's interface in it.
 type namespace struct {
 	*netns.NS
 	mtu   int    // the network's, for the MSS clamp; 0: no clamp
@@ -32,8 +32,8 @@ func openNamespace(path string) (*namespace, error) {
 	return &namespace{NS: ns, inner: runtime.Inner, port: runtime.HostVeth(ns.ID)}, nil
 }
 
-// Resolve finds the namespace that text names: a path, a name under /run/netns, or a pid. One that does not exist is
-// ErrNoTarget. It needs no rights but those to look at the namespace; who may not enter it does not learn its cookie.
+// Resolve finds the namespace that text names: a path, a name under /run/netns, or a PID. It returns ErrNoTarget if there is none. The
+// caller needs only permission to open the namespace, but without permission to enter it the cookie stays 0.
 func Resolve(text string) (runtime.Target, error) {
 	t, err := runtime.ParseTarget(text)
 	if err != nil {
@@ -51,7 +51,7 @@ func Resolve(text string) (runtime.Target, error) {
 	return t, nil
 }
 
-// explain says what an operator can do about a target that cannot be opened.
+// explain adds advice for the operator to an error from opening a target.
 func explain(t runtime.Target, err error) error {
 	missing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH)
 	switch {
@@ -85,7 +85,7 @@ func Deserted(t runtime.Target) bool {
 	return len(all) > 0 && !slices.ContainsFunc(append(threads, all...), inhabits)
 }
 
-// enter opens the target's namespace, if it still is the one that was resolved.
+// enter opens a target's namespace. It returns ErrNoTarget if the path now leads to another namespace than was resolved.
 func (h *Host) enter(t runtime.Target) (*namespace, error) {
 	s, err := openNamespace(t.Path)
 	if err != nil {
@@ -102,7 +102,7 @@ func (h *Host) enter(t runtime.Target) (*namespace, error) {
 	return s, nil
 }
 
-// WithinTarget calls f on a thread that is in a target's network namespace: sockets that it makes are in there.
+// WithinTarget calls f on a thread in a target's network namespace, so that the sockets that f creates belong there.
 func (h *Host) WithinTarget(t runtime.Target, f func() error) error {
 	s, err := h.enter(t)
 	if err != nil {
@@ -112,9 +112,8 @@ func (h *Host) WithinTarget(t runtime.Target, f func() error) error {
 	return s.Do(f)
 }
 
-// Hostname is what a process's host calls itself, with its domain where that is
-// set apart. It is "" for targets that are no processes, and for processes that
-// share our own host's name.
+// Hostname returns the host name of a process, with its domain name appended if it has one. It returns "" if the target is not a process or
+// shares the daemon's UTS namespace.
 func Hostname(target string) (string, error) {
 	t, err := runtime.ParseTarget(target)
 	if err != nil || t.Kind != runtime.ByPID {
@@ -134,13 +133,13 @@ func Hostname(target string) (string, error) {
 	}
 	name := make(chan string, 1)
 	go func() {
-		goruntime.LockOSThread() // for ever: the thread ends with the goroutine
+		goruntime.LockOSThread() // never unlocked: the thread ends with the goroutine
 		name <- utsName(int(theirs.Fd()))
 	}()
 	return <-name, nil
 }
 
-// utsName enters a namespace and reads its names; "" if that fails.
+// utsName enters a UTS namespace and returns its host and domain name, or "" on failure.
 func utsName(fd int) string {
 	var u unix.Utsname
 	if unix.Setns(fd, unix.CLONE_NEWUTS) != nil || unix.Uname(&u) != nil {

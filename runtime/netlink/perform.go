@@ -20,8 +20,8 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// perform does the steps in order. If one fails, or ctx ends, those before it are taken back. inside is the namespace of
-// steps that have one. tolerate may turn the error of a step into a warning.
+// perform executes steps in order. If one fails or ctx ends, it undoes the earlier ones. inside is the namespace of the steps that name
+// one. tolerate, if not nil, may turn a step's error into a warning.
 func (h *Host) perform(ctx context.Context, steps []runtime.Step, inside *namespace, tolerate func(runtime.Step, error) string) ([]string, error) {
 	var done []runtime.Step
 	var warnings []string
@@ -55,7 +55,7 @@ func (h *Host) perform(ctx context.Context, steps []runtime.Step, inside *namesp
 	return warnings, nil
 }
 
-// unfiltered tells what follows from a filter that could not be set.
+// unfiltered returns the warning for a multicast filter that could not be changed.
 func unfiltered(s runtime.Step, err error) string {
 	if s.Value == (runtime.Filter{}).String() {
 		return fmt.Sprintf("the nftables table weave of %s could not be removed: %v", s.Namespace, err)
@@ -63,7 +63,7 @@ func unfiltered(s runtime.Step, err error) string {
 	return fmt.Sprintf("multicast of other subnets can reach %s: nf_tables of the kernel is needed to keep it out (%v)", s.Namespace, err)
 }
 
-// undo takes back what was done. It goes on after errors: less that is left behind is better.
+// undo reverts the steps in done. It continues after errors, to leave as little behind as possible.
 func (h *Host) undo(done []runtime.Step, inside *namespace) error {
 	var errs []error
 	for _, s := range runtime.Undo(done) {
@@ -151,7 +151,7 @@ func (h *Host) createBridge(s runtime.Step) error {
 	return nil
 }
 
-// createVeth makes the inner end where it belongs, so that it is never seen anywhere else.
+// createVeth creates the inner end directly in its namespace, so that it never appears on the host.
 func (h *Host) createVeth(s runtime.Step, inside *namespace) error {
 	a := vnl.NewLinkAttrs()
 	a.Name, a.MTU = s.Link, s.MTU
@@ -204,13 +204,13 @@ func (s *namespace) set(step runtime.Step, link vnl.Link) error {
 	return fmt.Errorf("unknown step %v", step.Op)
 }
 
-// address adds or removes one. IPv6 addresses are used at once: who gave them out saw to it that they are unique.
+// address adds or removes an address. IPv6 addresses skip duplicate address detection, because the allocator guarantees uniqueness.
 func (s *namespace) address(step runtime.Step, link vnl.Link) error {
 	a := &vnl.Addr{IPNet: netns.IPNet(step.Prefix)}
 	if step.Op == runtime.RemoveAddress {
 		err := s.AddrDel(link, a)
 		if errors.Is(err, unix.EADDRNOTAVAIL) {
-			return nil // it went with another one, or when the interface went down
+			return nil // it was removed with another address, or when the interface went down
 		}
 		return err
 	}
@@ -227,7 +227,7 @@ func (s *namespace) address(step runtime.Step, link vnl.Link) error {
 	return err
 }
 
-// setPreferred says for how long an address is preferred: for ever or not at all. It adds the address if it is not there.
+// setPreferred sets an address's preferred lifetime to infinite or to zero. It adds the address if it is missing.
 func (s *namespace) setPreferred(p netip.Prefix, link vnl.Link, on bool) error {
 	forever := uint32(math.MaxUint32)
 	a := &vnl.Addr{IPNet: netns.IPNet(p), ValidLft: int(forever)}
@@ -254,12 +254,13 @@ func (s *namespace) route(step runtime.Step, link vnl.Link) error {
 			return err
 		}
 	}
-	// Each interface has the route with a metric of its own. Metric 0 is left to Docker, which fails if its route exists.
+	// Each interface gets the route with its own metric. Metric 0 is left to Docker, which fails if its route exists.
 	r.Priority = link.Attrs().Index
 	return s.RouteAdd(r)
 }
 
-// announce sends once the bridge forwards: a port does so only after the kernel has noticed both ends to be up.
+// announce announces an address once the bridge forwards for the port. That happens only after the kernel has noticed that both ends are
+// up.
 func (h *Host) announce(ctx context.Context, s runtime.Step, link vnl.Link, at *namespace) error {
 	if !h.direct {
 		if err := h.awaitForwarding(ctx, at.port); err != nil {

@@ -15,8 +15,8 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Restore makes right what others have changed on the host's side: the bridge, its ports, addresses, routes and sysctls. It says what
-// that was. wanted are the attachments of which the ports may be others than they were.
+// Restore repairs what other programs have changed in the host's namespace: the bridge, its ports, addresses, routes and sysctls. It
+// returns descriptions of the repairs. wanted are the attachments whose ports may have changed.
 func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -35,7 +35,7 @@ func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]stri
 	for _, a := range runtime.Gone(wanted, side.State) {
 		if _, err := h.attach(ctx, a); err == nil {
 			did = append(did, "interface of "+a.Target.String())
-		} else if !errors.Is(err, ErrNoTarget) { // with its namespace: somebody else notices that
+		} else if !errors.Is(err, ErrNoTarget) { // a vanished namespace is the caller's clean-up loop's job
 			errs = append(errs, err)
 		}
 	}
@@ -46,7 +46,7 @@ func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]stri
 	return did, errors.Join(errs...)
 }
 
-// performAll does steps one by one: what cannot be restored does not keep the rest from it.
+// performAll executes steps and continues after failures. It undoes nothing.
 func (h *Host) performAll(ctx context.Context, steps []runtime.Step) (did []string, err error) {
 	var errs []error
 	for _, s := range steps {
@@ -60,13 +60,13 @@ func (h *Host) performAll(ctx context.Context, steps []runtime.Step) (did []stri
 	return did, errors.Join(errs...)
 }
 
-// hostSide is what the host's interfaces show.
+// hostSide is the state of the host's interfaces.
 type hostSide struct {
 	runtime.State
 	links map[string]vnl.Link
 }
 
-// hostSide looks at the interfaces of the host itself and of these attachments.
+// hostSide reads the state of the bridge, the uplink and the ports of these attachments.
 func (h *Host) hostSide(wanted []runtime.Attachment) (hostSide, error) {
 	side := hostSide{State: runtime.State{Seen: map[runtime.Identity]runtime.Seen{}}, links: map[string]vnl.Link{}}
 	list, err := h.linksOf(wanted)
@@ -112,7 +112,7 @@ func (h *Host) hostSide(wanted []runtime.Attachment) (hostSide, error) {
 	return side, nil
 }
 
-// linksOf lists the interfaces of the host itself and of these attachments, as far as they are there, and maybe others.
+// linksOf returns the bridge, the uplink and the ports of these attachments, as far as they exist. It may return other links too.
 func (h *Host) linksOf(wanted []runtime.Attachment) ([]vnl.Link, error) {
 	if len(wanted) > netns.FewPorts {
 		return netns.Retry(h.ns.LinkList)
@@ -136,7 +136,7 @@ func (h *Host) linksOf(wanted []runtime.Attachment) ([]vnl.Link, error) {
 	return out, nil
 }
 
-// restoreServices sees to service addresses and the rules for them.
+// restoreServices repairs the service addresses and their routing rules.
 func (h *Host) restoreServices(bridge vnl.Link) (did []string, err error) {
 	if len(h.services) == 0 {
 		return nil, nil
@@ -162,7 +162,7 @@ func (h *Host) restoreServices(bridge vnl.Link) (did []string, err error) {
 	return append(did, "rules of service addresses"), h.setServiceRules(bridge, false)
 }
 
-// ruled tells whether the rules for service addresses are there, and lead to the bridge.
+// hasServiceRules reports whether the routing rules for service addresses exist and lead to the bridge.
 func (h *Host) hasServiceRules(bridge vnl.Link) (bool, error) {
 	list, err := netns.Retry(func() ([]vnl.Rule, error) { return h.ns.RuleList(vnl.FAMILY_V4) })
 	if err != nil {
@@ -178,7 +178,7 @@ func (h *Host) hasServiceRules(bridge vnl.Link) (bool, error) {
 	return n == 2 && slices.Contains(bridges, bridge.Attrs().Index), err
 }
 
-// restoreExposed sees to the host's addresses on the network, the routes that come with them, and forwarding.
+// restoreExposed repairs the exposed addresses, their routes, and IP forwarding.
 func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 	if len(h.exposed) == 0 {
 		return nil, nil
@@ -196,7 +196,7 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, p := range missing { // some cannot be had: IPv6 where the host has none
+		for _, p := range missing { // an IPv6 address stays missing on a host without IPv6
 			if slices.Contains(after, p) {
 				did = append(did, "address "+p.String())
 			}
@@ -228,14 +228,14 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 	return did, nil
 }
 
-// forwards shows the sysctls of enableForwarding.
+// forwards returns the values of the sysctls that enableForwarding sets.
 func (h *Host) forwards() [2]string {
 	v4, _ := h.ns.Sysctl("net/ipv4/ip_forward")
 	v6, _ := h.ns.Sysctl("net/ipv6/conf/all/forwarding")
 	return [2]string{v4, v6}
 }
 
-// restoreSysctls has the bridge's be as for a new one.
+// restoreSysctls resets the bridge's sysctls to those of a new bridge.
 func (h *Host) restoreSysctls(vnl.Link) (did []string, err error) {
 	fresh := runtime.Diff(runtime.Want{Bridge: runtime.Bridge{Name: h.cfg.Bridge}}, runtime.State{Bridge: runtime.Bridge{Present: true}})
 	for _, s := range fresh {

@@ -14,15 +14,15 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Overlapping returns a route of this process's network namespace that leads into the prefix; false if there is none, see
-// runtime.Overlap. Routes by interfaces whose names begin with ours do not count. It needs no privileges.
+// Overlapping returns a route of the process's namespace that overlaps p, see runtime.Overlap. It ignores interfaces whose names have the
+// prefix ours. It needs no privileges.
 func Overlapping(p netip.Prefix, ours string) (runtime.Route, bool, error) {
 	routes, err := ownRoutes()
 	r, found := runtime.Overlap(p, routes, func(device string) bool { return strings.HasPrefix(device, ours) })
 	return r, found, err
 }
 
-// RoutesInto lists where the routes of this process's network namespace lead that are about a part of the prefix, see Overlapping.
+// RoutesInto returns the destinations of all routes of the process's namespace that overlap p.
 func RoutesInto(p netip.Prefix) ([]netip.Prefix, error) {
 	routes, err := ownRoutes()
 	var out []netip.Prefix
@@ -61,8 +61,8 @@ func (h *Host) overlaps(addresses []netip.Prefix) []string {
 // asideTOS is DSCP 7, which is in the pool for experiments (RFC 2474, section 6).
 const asideTOS = 0x1c
 
-// SetAside gives the bridge routes to these IPv4 subnets, in place of those before. Engines choose no subnet that the host has a route to. The
-// routes are for a type of service that nobody uses, so that the host's traffic goes where it went.
+// SetAside replaces the IPv4 subnets that are reserved by routes on the bridge. Engines do not choose a subnet that the host has a route
+// to. The routes match an unused type of service, so they divert no traffic.
 func (h *Host) SetAside(subnets []netip.Prefix) error {
 	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
@@ -87,8 +87,8 @@ func (h *Host) SetAside(subnets []netip.Prefix) error {
 
 func (s *namespace) routes() ([]runtime.Route, error) { return routesOf(s.Handle) }
 
-// routesOf lists where packets may go that have no mark, whatever they come from: the main table, and those that rules of policy
-// routing lead to. Of a table that a rule uses for some destinations, only these count.
+// routesOf returns the routes that apply to unmarked packets from any source: those in the main table, and those in tables that policy
+// routing selects. If a rule selects a table for some destinations only, its routes are narrowed to those.
 func routesOf(h *vnl.Handle) ([]runtime.Route, error) {
 	list, err := netns.Retry(func() ([]vnl.Route, error) {
 		return h.RouteListFiltered(vnl.FAMILY_ALL, &vnl.Route{Table: unix.RT_TABLE_UNSPEC}, vnl.RT_FILTER_TABLE)
@@ -117,7 +117,7 @@ func routesOf(h *vnl.Handle) ([]runtime.Route, error) {
 	return out, nil
 }
 
-// deviceOf names the interface of a route; known keeps the names.
+// deviceOf returns the name of a route's interface. known caches the names.
 func deviceOf(h *vnl.Handle, r vnl.Route, known map[int]string) string {
 	name, ok := known[r.LinkIndex]
 	if !ok {
@@ -130,8 +130,7 @@ func deviceOf(h *vnl.Handle, r vnl.Route, known map[int]string) string {
 	return name
 }
 
-// tablesOf tells for which destinations routing tables are used, see routesOf. A kernel without policy routing has the main table
-// only.
+// tablesOf returns the destinations for which each routing table is used. A kernel without policy routing has only the main table.
 func tablesOf(h *vnl.Handle) map[int][]netip.Prefix {
 	everywhere := map[int]netip.Prefix{
 		unix.AF_INET: netip.PrefixFrom(netip.IPv4Unspecified(), 0), unix.AF_INET6: netip.PrefixFrom(netip.IPv6Unspecified(), 0),
@@ -151,13 +150,13 @@ func tablesOf(h *vnl.Handle) map[int][]netip.Prefix {
 	return tables
 }
 
-// special tells that a rule is for some packets only, by something else than where they go. An inverted one is for all others.
+// isSelective reports whether a rule matches on anything but the destination. An inverted rule matches most packets, and does not count.
 func isSelective(r vnl.Rule) bool {
 	ports := r.Dport != nil || r.Sport != nil || r.IPProto != 0
 	return !r.Invert && (r.Src != nil || r.Mark != 0 || r.IifName != "" || r.OifName != "" || r.Tos != 0 || r.TunID != 0 || r.UIDRange != nil || ports)
 }
 
-// AddRoutes leads through an interface in a namespace. Where there is a way already, that stays: another interface's came first.
+// AddRoutes adds routes through an interface in a target's namespace. An existing route stays, because another interface came first.
 func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) error {
 	if len(list) == 0 {
 		return nil
@@ -189,8 +188,8 @@ func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) 
 	return nil
 }
 
-// Locals are the addresses of the host and of containers on it: its own, and the subnets of bridges that have nothing but veths and
-// TAPs as ports and do not carry a default route. Others' machines are behind every other interface.
+// Locals returns the prefixes of the host and its containers: the host's own addresses, and the subnets of bridges that have only veths and
+// TAPs as ports and no default route. Any other interface may lead to other machines.
 func (h *Host) Locals() ([]netip.Prefix, error) {
 	links, err := netns.Retry(h.ns.LinkList)
 	if err != nil {

@@ -15,19 +15,19 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// A segment of a host is a Host of its own: a network namespace with a bridge, the TAP that leads to other hosts, the ports of
-// containers, and nothing else. So the kernel keeps segments apart from each other and from the host: nobody in one can reach an address
-// of the host's, or have the host forward anything, and there are no rules that would have to say so.
+// A segment is a Host of its own: a network namespace with only a bridge, the TAP to other hosts, and the ports of containers. The kernel
+// therefore isolates segments from each other and from the host without any rules. A container in a segment can neither reach the host's
+// addresses nor use the host as a router.
 //
 //	containers        segment 7                      host
 //
 //	ethwe7 ═══ vethwepl… ── bridge weave ── TAP · · · · · · · · · · user space
 //	eth0 ═════ vethwes…  ──┘
 //
-// The name server listens in there as well, see Within. The namespace is kept by a mount, see Config.Segments, so that it outlives the
-// daemon. Policy and MTU follow the host's; the guard of ports is as on the common Ethernet.
+// The name server also listens in the namespace, see Within. A mount keeps the namespace alive after the daemon exits, see Config.Segments.
+// Policy and MTU follow the host's, and ports are guarded as on the common Ethernet.
 
-// CloseSegment gives up the descriptors of a segment. It leaves all interfaces to the kernel.
+// CloseSegment closes the descriptors of a segment. Its interfaces stay.
 func (h *Host) CloseSegment(number uint16) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -43,16 +43,16 @@ func (h *Host) closeSegment(number uint16) {
 	}
 }
 
-// keepBridged keeps frames that only cross the segment's bridge from iptables. Nobody has rules for them in there, and ours are of the family
-// bridge; but where there is br_netfilter, each new namespace begins by passing them (net/bridge/br_netfilter_hooks.c).
+// bypassIptables stops bridged frames in a namespace from passing iptables. With br_netfilter that is on in every new namespace
+// (net/bridge/br_netfilter_hooks.c), but a segment's rules for bridged frames are all in the family bridge.
 func bypassIptables(s *netns.NS) {
 	for _, family := range []string{"iptables", "ip6tables", "arptables"} {
-		_ = s.SetSysctl("net/bridge/bridge-nf-call-"+family, "0") // it is there from Linux 5.3 on, with br_netfilter
+		_ = s.SetSysctl("net/bridge/bridge-nf-call-"+family, "0") // exists since Linux 5.3, with br_netfilter
 	}
 }
 
-// OpenSegment makes a segment with its bridge, or adopts what an earlier daemon left. CloseSegment leaves that there, RemoveSegment removes
-// it.
+// OpenSegment creates a segment with its bridge, or adopts that of an earlier daemon. CloseSegment leaves it in the kernel, and
+// RemoveSegment removes it.
 func (h *Host) OpenSegment(number uint16) (*Host, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -75,7 +75,7 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 			return nil, err
 		}
 		for _, key := range []string{"net/ipv6/conf/all/disable_ipv6", "net/ipv6/conf/default/disable_ipv6"} {
-			_ = in.SetSysctl(key, "1") // nobody answers in there by IPv6; a kernel without it has none
+			_ = in.SetSysctl(key, "1") // nothing in a segment's namespace uses IPv6; the sysctl may be missing
 		}
 	}
 	bypassIptables(in)
@@ -94,7 +94,7 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 		s.Close()
 		return nil, err
 	}
-	if err := h.AddFastSegment(number, s.Devices); err != nil { // others would flood to it by the kernel, and nothing would arrive
+	if err := h.AddFastSegment(number, s.Devices); err != nil { // fatal: peers would flood over VXLAN, and nothing would arrive
 		s.Close()
 		return nil, err
 	}
@@ -108,20 +108,20 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 	return s, nil
 }
 
-// numberHere is what stands for the number in Config.Segments.
+// numberHere is the placeholder for the number in Config.Segments.
 const numberHere = "*"
 
 func (h *Host) segmentPath(number uint16) string {
 	return strings.Replace(h.cfg.Segments, numberHere, strconv.Itoa(int(number)), 1)
 }
 
-// Within calls f on a thread that is in the host's or the segment's network namespace: sockets that it makes are in there.
+// Within calls f on a thread in the Host's network namespace, so that the sockets that f creates belong there.
 func (h *Host) Within(f func() error) error { return h.ns.Do(f) }
 
-// Namespace is a path to the host's or the segment's network namespace.
+// Namespace returns the path of the Host's network namespace.
 func (h *Host) Namespace() string { return h.cfg.Namespace }
 
-// SegmentsLeft lists the segments that there are, open or left by an earlier daemon.
+// SegmentsLeft returns the numbers of all existing segments, whether open or left by an earlier daemon.
 func (h *Host) SegmentsLeft() ([]uint16, error) {
 	if h.cfg.Segments == "" {
 		return nil, nil
@@ -144,7 +144,7 @@ func (h *Host) SegmentsLeft() ([]uint16, error) {
 	return out, nil
 }
 
-// RemoveSegment removes a segment with all interfaces in it, and their other ends. Its Host is closed by that.
+// RemoveSegment closes a segment and removes it, with all of its interfaces and their peers.
 func (h *Host) RemoveSegment(number uint16) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -154,7 +154,7 @@ func (h *Host) RemoveSegment(number uint16) error {
 func (h *Host) removeSegment(number uint16) error {
 	h.closeSegment(number)
 	var errs []error
-	if in, err := netns.Open(h.segmentPath(number)); err == nil { // it may be mounted elsewhere as well, and would live on
+	if in, err := netns.Open(h.segmentPath(number)); err == nil { // another mount of the namespace would keep the interfaces alive
 		links, err := netns.Retry(in.LinkList)
 		errs = append(errs, err)
 		for _, l := range links {
@@ -173,7 +173,7 @@ func (h *Host) removeSegment(number uint16) error {
 	return nil
 }
 
-// resetSegments removes all of them.
+// resetSegments removes all segments.
 func (h *Host) resetSegments() error {
 	list, err := h.SegmentsLeft()
 	errs := []error{err}

@@ -13,20 +13,21 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Numbers of the rules by which answers to containers find their bridge.
+// Numbers of the routing rules that send replies from service addresses to the right bridge.
 const (
 	rulePriority = 6783
 	serviceTable = 0x57650000 // "We"
-	// noDefault has the main table's default routes not count, those in pieces included (see runtime.Overlap).
+	// noDefault is the longest prefix that the rules ignore in the main table: default routes, even split ones (see runtime.Overlap).
 	noDefault = 7
 )
 
-// EnsureService gives the bridge service addresses, where the host answers containers without being part of their subnets: they
-// have scope link. Attached namespaces get a route to all that there may be. What comes from them goes where the host's routes
-// say except for default routes, and else through the bridge; unless who answers there is bound to the bridge, and the kernel
-// takes in what it has no route back to: then there are no rules, since with any the kernel looks up a route for the source of
-// each packet of the host, which is 2 or 3 percent of a round trip by the kernel path. Idempotent. Addresses that an earlier
-// daemon gave the bridge stay, see ServiceAddresses.
+// EnsureService adds service addresses to the bridge. They have link scope, so the host answers containers there without being part of
+// their subnets. Attached namespaces get a route to the whole service range. Addresses from an earlier daemon stay, see ServiceAddresses.
+// It is idempotent.
+//
+// Routing rules send replies along the host's specific routes, and otherwise to the bridge. They are omitted if bound says that the
+// server's sockets are bound to the bridge and reverse path filtering is off. Any such rule costs a route lookup for the source of each of
+// the host's packets, which is 2 to 3% of a round trip on the kernel path.
 func (h *Host) EnsureService(addrs []netip.Addr, bound bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -52,8 +53,8 @@ func (h *Host) EnsureService(addrs []netip.Addr, bound bool) error {
 	return h.setServiceRules(link, bound && h.acceptsAnySource())
 }
 
-// separateBridges has each of several daemons' bridges answer ARP for its own addresses only (arp_ignore in
-// Documentation/networking/ip-sysctl.rst). Else a container would be told of an address that only the other daemon serves yet.
+// separateBridges makes the bridges of several daemons answer ARP only for their own addresses (arp_ignore in
+// Documentation/networking/ip-sysctl.rst). Otherwise a container could resolve an address that only another daemon serves so far.
 func (h *Host) separateBridges() error {
 	all, err := h.servicesOf(nil)
 	if err != nil || len(all) < 2 {
@@ -71,7 +72,7 @@ func (h *Host) separateBridges() error {
 	return nil
 }
 
-// AddService gives the bridge one more service address.
+// AddService adds one service address to the bridge.
 func (h *Host) AddService(addr netip.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,7 +94,7 @@ func (h *Host) addService(bridge vnl.Link, addr netip.Addr) error {
 	return nil
 }
 
-// AnnounceService tells containers where a service address is: who asked before it was there need not ask again.
+// AnnounceService announces a service address, so that containers that asked for it too early need not ask again.
 func (h *Host) AnnounceService(addr netip.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -114,7 +115,7 @@ func (h *Host) ServiceAddresses() ([]netip.Addr, error) {
 	return all[link.Attrs().Index], err
 }
 
-// servicesOf lists the service addresses of one interface, or of all for nil, by the interface's number.
+// servicesOf returns the service addresses by interface index, for one interface or for all if link is nil.
 func (h *Host) servicesOf(link vnl.Link) (map[int][]netip.Addr, error) {
 	list, err := netns.Retry(func() ([]vnl.Addr, error) { return h.ns.AddrList(link, vnl.FAMILY_V4) })
 	if err != nil {
@@ -129,8 +130,8 @@ func (h *Host) servicesOf(link vnl.Link) (map[int][]netip.Addr, error) {
 	return out, nil
 }
 
-// ruleServices makes the rules for our bridge, or takes them away. Bridges of several daemons share them, as they share
-// addresses: an answer leaves by the bridge that its socket is bound to, and the kernel takes in what it can answer by any of them.
+// setServiceRules adds the bridge to the routing rules, or removes it if needless is set. Several daemons share the rules, as they share
+// the addresses. A reply leaves by the bridge that its socket is bound to, and reverse path filtering accepts any of the bridges.
 func (h *Host) setServiceRules(bridge vnl.Link, needless bool) error {
 	if err := h.dropOldRules(bridge); err != nil {
 		return err
@@ -147,7 +148,7 @@ func (h *Host) setServiceRules(bridge vnl.Link, needless bool) error {
 	rules := serviceRules(runtime.ServiceRange(), serviceTable)
 	if len(bridges) == 0 {
 		for _, r := range rules {
-			_ = h.ns.RuleDel(r) // not there: good
+			_ = h.ns.RuleDel(r) // it may not exist
 		}
 		_ = h.ns.RouteDel(routeBy([]int{own}))
 		return nil
@@ -163,19 +164,19 @@ func (h *Host) setServiceRules(bridge vnl.Link, needless bool) error {
 	return nil
 }
 
-// dropOldRules removes the rules of earlier releases, which had some for each address.
+// dropOldRules removes the per-address rules of earlier releases.
 func (h *Host) dropOldRules(bridge vnl.Link) error {
 	all, err := h.servicesOf(bridge)
 	for _, a := range all[bridge.Attrs().Index] {
 		b := a.As4()
 		for _, r := range serviceRules(netip.PrefixFrom(a, 32), serviceTable|int(b[2])<<8|int(b[3])) {
-			_ = h.ns.RuleDel(r) // not there: good
+			_ = h.ns.RuleDel(r) // it may not exist
 		}
 	}
 	return err
 }
 
-// ruledBridges are the interfaces that the rules lead to.
+// serviceBridges returns the indexes of the interfaces that the routing rules lead to.
 func (h *Host) serviceBridges() ([]int, error) {
 	list, err := netns.Retry(func() ([]vnl.Route, error) {
 		return h.ns.RouteListFiltered(vnl.FAMILY_V4, &vnl.Route{Table: serviceTable}, vnl.RT_FILTER_TABLE)
@@ -198,7 +199,7 @@ func (h *Host) serviceBridges() ([]int, error) {
 	return out, nil
 }
 
-// routeBy leads everywhere by any of these interfaces.
+// routeBy returns a default route in serviceTable through these interfaces.
 func routeBy(bridges []int) *vnl.Route {
 	all := &vnl.Route{Dst: netns.Everything(false), Scope: vnl.SCOPE_LINK, Table: serviceTable}
 	if len(bridges) == 1 {
@@ -211,9 +212,9 @@ func routeBy(bridges []int) *vnl.Route {
 	return all
 }
 
-// lenient tells that the kernel takes from the bridge what it has no route back to (rp_filter in
-// Documentation/networking/ip-sysctl.rst). The loose check of sources, a default of many systems, passes everything on a host
-// with a default route; on our bridge it is switched off.
+// acceptsAnySource reports whether the bridge accepts packets without a route back to their source (rp_filter in
+// Documentation/networking/ip-sysctl.rst). It turns loose mode off on the bridge. That default of many systems passes everything anyway on
+// a host with a default route.
 func (h *Host) acceptsAnySource() bool {
 	own := "net/ipv4/conf/" + h.cfg.Bridge + "/rp_filter"
 	all, err := h.ns.Sysctl("net/ipv4/conf/all/rp_filter")
@@ -226,8 +227,8 @@ func (h *Host) acceptsAnySource() bool {
 	return h.ns.SetSysctl(own, "0") == nil
 }
 
-// serviceRules are looked at in their order: the host's own routes, for clients
-// that are reached by them, then the table that has bridges only.
+// serviceRules returns the two routing rules in order: the host's specific routes, for clients that are reached by them, and then the table
+// with the bridges.
 func serviceRules(from netip.Prefix, table int) []*vnl.Rule {
 	own, bridge := vnl.NewRule(), vnl.NewRule()
 	for i, r := range []*vnl.Rule{own, bridge} {
@@ -238,5 +239,5 @@ func serviceRules(from netip.Prefix, table int) []*vnl.Rule {
 	return []*vnl.Rule{own, bridge}
 }
 
-// Name is the bridge's.
+// Name returns the name of the bridge.
 func (h *Host) Name() string { return h.cfg.Bridge }

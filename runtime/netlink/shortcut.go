@@ -14,26 +14,26 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// A shortcut is a connection within a container's namespace one end of which has an address of somebody else's. What its ends
-// send has a mark, by which a rule keeps it in the namespace; other packets to that address leave as ever:
+// A shortcut is a connection inside a container's namespace in which one end has another container's address. Its packets carry a mark, and
+// a routing rule keeps them in the namespace. Other packets to that address leave as usual:
 //
 //	ip rule  priority 6783 fwmark 0x57657363 lookup 0x57657363
 //	ip route local default dev lo table 0x57657363
 //
-// The end that accepts has the mark from the packet that asked, and so have refusals (tcp_fwmark_accept and fwmark_reflect in
+// The accepting end and any resets inherit the mark from the SYN (tcp_fwmark_accept and fwmark_reflect in
 // Documentation/networking/ip-sysctl.rst).
 const (
 	ShortcutMark  = 0x57657363 // "Wesc"
 	shortcutTable = ShortcutMark
 )
 
-// shortcutSysctls are those of the namespace, by family; the first is of TCP for both.
+// shortcutSysctls are the sysctls that shortcuts need. The first applies to TCP over both IP versions.
 var shortcutSysctls = []string{"net/ipv4/tcp_fwmark_accept", "net/ipv4/fwmark_reflect", "net/ipv6/fwmark_reflect"}
 
-// ErrNoShortcut is returned where a namespace has rules of its own that a shortcut could get past, or that it could disturb.
+// ErrNoShortcut reports that a namespace has its own rules, which a shortcut could bypass or disturb.
 var ErrNoShortcut = errors.New("the container has rules of its own for packets")
 
-// AllowShortcuts readies the namespace that this process is in. Idempotent.
+// AllowShortcuts prepares the process's own namespace for shortcuts. It is idempotent.
 func AllowShortcuts(id runtime.Identity) error {
 	s, err := openNamespace("/proc/self/ns/net")
 	if err != nil {
@@ -70,8 +70,8 @@ func AllowShortcuts(id runtime.Identity) error {
 	return nil
 }
 
-// plain tells that nobody but us has rules for the namespace's packets: a firewall may trust what comes by lo, and marks may have
-// a meaning already.
+// checkNoRules returns ErrNoShortcut if another program has rules for the namespace's packets. A firewall may trust the loopback, and marks
+// may already have a meaning.
 func (s *namespace) checkNoRules() error {
 	for _, family := range []int{vnl.FAMILY_V4, vnl.FAMILY_V6} {
 		rules, err := s.RuleList(family)
@@ -91,7 +91,7 @@ func (s *namespace) checkNoRules() error {
 	return err
 }
 
-// forgetShortcuts takes back what AllowShortcuts did. Nothing of it is there while there is no rule.
+// forgetShortcuts undoes AllowShortcuts. It does nothing unless the routing rule exists.
 func (s *namespace) forgetShortcuts() error {
 	rules, err := s.RuleList(vnl.FAMILY_V4)
 	if err != nil || !slices.ContainsFunc(rules, func(r vnl.Rule) bool { return r.Table == shortcutTable }) {

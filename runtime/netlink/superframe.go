@@ -1,25 +1,24 @@
 package netlink
 
 const (
-	// longestRun is the most bytes that one send with UDP_SEGMENT takes (udp(7)).
+	// longestRun is the maximum size of one send with UDP_SEGMENT (udp(7)).
 	longestRun = 65535 - 20 - 8
-	// perSegment is what a segment travels in beyond its IP packet: the inner Ethernet
-	// header, weave's header of a segment, the data message's header and tag.
+	// perSegment is the overhead around a segment's IP packet: the inner Ethernet header, weave's segment header, and the data message's
+	// header and tag.
 	perSegment = 14 + 16 + 16 + 16
-	// perPacket are the IPv4 and TCP headers of a packet, with timestamps.
+	// perPacket is the size of the IPv4 and TCP headers, with timestamps.
 	perPacket = 20 + 32
-	// kernelSlack is more than the headers that TCP leaves room for in a super-frame
-	// (MAX_TCP_HEADER, include/net/tcp.h), and less than those and a packet.
+	// kernelSlack is more than the header space that TCP reserves in a super-frame (MAX_TCP_HEADER in include/net/tcp.h), and less than
+	// that space plus one packet.
 	kernelSlack = 512
 )
 
-// fitSuperFrames makes a container's super-frames as long as one send between
-// hosts takes, whole. By default they are a packet or two longer, and each such
-// rest costs a send, a datagram and a frame of its own. It is worth a few
-// percent and nothing depends on it, so it may fail: older kernels, other rights.
+// fitSuperFrames limits a container's super-frames to what fits one send between hosts. By default they are a packet or two longer, and
+// each remainder costs its own send, datagram and frame. The gain is a few percent, so failures on older kernels or without permission are
+// ignored.
 //
-// Where there is a kernel path, frames of up to 64 KiB travel as they are, there and between containers of one host. Shorter ones cost a
-// fifth of what a stream carries: two no longer hold what programs write at once, 128 KiB.
+// It does nothing if there is a kernel path. Frames of up to 64 KiB travel whole there and between local containers. Shorter ones would
+// cost a fifth of a stream's throughput, because two would no longer hold a typical write of 128 KiB.
 func (h *Host) fitSuperFrames(inside *namespace, name string, mtu int) {
 	size := superFrame(mtu)
 	if size == 0 || h.HasFast() {
@@ -30,8 +29,7 @@ func (h *Host) fitSuperFrames(inside *namespace, name string, mtu int) {
 	}
 }
 
-// superFrame is the gso_max_size for an MTU, both in bytes; 0 where the kernel's
-// own is as good.
+// superFrame returns the gso_max_size for an MTU, or 0 if the kernel's default is as good.
 func superFrame(mtu int) int {
 	packets := longestRun / (mtu + perSegment)
 	if mtu <= kernelSlack+perPacket || packets < 2 {

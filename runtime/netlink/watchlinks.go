@@ -14,20 +14,20 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// linkGroups are what Restore depends on.
+// linkGroups are the notifications about the state that Restore repairs.
 var linkGroups = []uint32{
 	unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_RULE,
 	unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_IPV6_NETCONF,
 }
 
-// Disturbed is what may have to be restored: what the host has once, and these ports of attachments, by name.
+// Disturbed names the container ports that Restore should check. The host's own interfaces are always checked.
 type Disturbed struct {
 	Ports []string
-	All   bool // any port may be other than it was
+	All   bool // any port may have changed
 }
 
-// WatchLinks calls changed when something may have to be restored, until ctx ends. It returns an error at once where the kernel tells
-// nothing. changed must not block.
+// WatchLinks calls changed whenever something may need Restore, until ctx ends. changed must not block. WatchLinks returns an error at once
+// if notifications are unavailable.
 func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
 	conn, err := mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.ns.FD()})
 	if err != nil {
@@ -78,15 +78,15 @@ func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
 	}
 }
 
-// linkWatch knows what attachments' ports are called, so that one is missed that gets another name.
+// linkWatch remembers the names of container ports, so that it can report a renamed port by its old name.
 type linkWatch struct {
 	h      *Host
 	bridge int
 	ports  map[int32]string // by index
 }
 
-// disturbs tells whether a message may be about something of ours that is other than it was. A busy host has many others: containers
-// of engines, routes that daemons learn. port is the name of an attachment's port if it is about one.
+// disturbs reports whether a message may be about a change to weave's state. A busy host has many other messages, from engines and routing
+// daemons. port is set if the message is about a container port.
 func (w *linkWatch) disturbs(m mnl.Message) (port string, disturbs bool) {
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
@@ -111,7 +111,7 @@ func (w *linkWatch) disturbs(m mnl.Message) (port string, disturbs bool) {
 	return "", false
 }
 
-// port is what the attachment's port is called, or was, that a message about an interface of this name means; "" if it is none.
+// port returns the current or former name of the container port that a link message is about, or "".
 func (w *linkWatch) port(m mnl.Message, name string) string {
 	index := int32(binary.NativeEndian.Uint32(m.Data[4:])) // struct ifinfomsg, rtnetlink(7)
 	was := w.ports[index]
@@ -119,7 +119,7 @@ func (w *linkWatch) port(m mnl.Message, name string) string {
 	if !strings.HasPrefix(name, runtime.PortPrefix) {
 		return was
 	}
-	if m.Header.Type == unix.RTM_NEWLINK || m.Data[0] == unix.AF_BRIDGE { // that one has only left its bridge
+	if m.Header.Type == unix.RTM_NEWLINK || m.Data[0] == unix.AF_BRIDGE { // an AF_BRIDGE deletion means only that the port left its bridge
 		w.ports[index] = name
 	}
 	return name

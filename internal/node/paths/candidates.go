@@ -12,26 +12,25 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// probeLife is how long an answer to a heartbeat is waited for.
+// probeLife is the timeout for the reply to a heartbeat.
 const probeLife = 10 * time.Second
 
 // overlaySleeve is Weave Net's word for the user-space path.
 const overlaySleeve = "sleeve"
 
-// probe is a heartbeat that was asked and not answered yet.
+// probe is a heartbeat that awaits its reply.
 type probe struct {
 	seq       uint32
 	candidate peer.Candidate
-	size      int // of the IP packet it made; 0: a small one
+	size      int // of the IP packet; 0 for a heartbeat without padding
 	at        time.Time
 }
 
-// look does what is due for one peer: heartbeats on the candidates that want one, and
-// what waits for a session.
+// tickPeer does the periodic work for one peer: it sends waiting packets, starts a handshake if needed, and sends due heartbeats.
 func (l *SessionLoop) tickPeer(ctx context.Context, p *peerState, now time.Time) {
 	if n := p.Sent.Frames.Load() + p.Passed.Frames.Load(); n != p.frames {
 		p.frames, p.trafficAt = n, now
-		if at := p.Path.Load(); at != nil && at.Via != nil { // it goes over the relay's link
+		if at := p.Path.Load(); at != nil && at.Via != nil { // the traffic uses the relay's link too
 			if relay := l.Book.peers[at.Via.Key]; relay != nil {
 				relay.trafficAt = now
 			}
@@ -64,22 +63,21 @@ func (l *SessionLoop) tickPeer(ctx context.Context, p *peerState, now time.Time)
 	for _, w := range due {
 		l.heartbeat(p, w, now)
 	}
-	l.apply(p) // a round of the search for the MTU may have ended
+	l.apply(p) // a round of MTU probes may have ended
 	l.sweep(p, now)
 }
 
-// rest leaves a distant peer alone: nothing is asked of it. As long as it asks
-// us, what it sends is answered on the path it came by.
+// rest handles a distant peer without traffic, which gets no heartbeats. Its paths are kept for as long as it sends, so that replies can
+// use them.
 func (l *SessionLoop) rest(p *peerState, now time.Time) {
 	heard := l.DP.Started.Add(time.Duration(p.LastReceived.Load()) * time.Millisecond)
 	if !p.paths.Best().IsZero() && now.Sub(heard) > l.Idle {
-		p.paths = peer.Paths{} // it may be elsewhere when it is needed again
+		p.paths = peer.Paths{} // its address may change before it is needed again
 		l.apply(p)
 	}
 }
 
-// heartbeat sends a heartbeat a certain way, and on a candidate in use those that look for
-// its MTU.
+// heartbeat sends a heartbeat on a candidate path. If the path is in use, it also sends the MTU probes that are due.
 func (l *SessionLoop) heartbeat(p *peerState, w peer.Candidate, now time.Time) {
 	l.ask(p, w, 0, now)
 	p.paths.Sent(now, w)
@@ -91,7 +89,7 @@ func (l *SessionLoop) heartbeat(p *peerState, w peer.Candidate, now time.Time) {
 	}
 }
 
-// ask sends a heartbeat that makes an IP packet of size bytes, or a small one.
+// ask sends a heartbeat, padded to an IP packet of size bytes unless size is 0.
 func (l *SessionLoop) ask(p *peerState, w peer.Candidate, size int, now time.Time) {
 	at := l.pathOf(p, w)
 	if at == nil {
@@ -99,13 +97,12 @@ func (l *SessionLoop) ask(p *peerState, w peer.Candidate, size int, now time.Tim
 	}
 	p.seq++
 	p.probes = append(p.probes, probe{seq: p.seq, candidate: w, size: size, at: now})
-	hb := wire.DataHeartbeat{Seq: p.seq, Timestamp: int64(now.Sub(l.DP.Started))} // monotonic, deaf to changes of the clock
+	hb := wire.DataHeartbeat{Seq: p.seq, Timestamp: int64(now.Sub(l.DP.Started))} // monotonic time
 	l.Out.Scratch = wire.AppendHeartbeat(l.Out.Scratch[:0], hb, size-at.Overhead())
 	l.Out.Over(p.Remote, at, l.Out.Scratch)
 }
 
-// sweep forgets questions that nobody will answer. What a search for the MTU asked
-// must not stay in memory for each peer, so what is left moves to where it just fits.
+// sweep drops expired probes. It also shrinks the slice, so that a burst of MTU probes does not keep memory for each peer.
 func (l *SessionLoop) sweep(p *peerState, now time.Time) {
 	if now.Sub(p.answered) < probeLife {
 		return
@@ -117,7 +114,7 @@ func (l *SessionLoop) sweep(p *peerState, now time.Time) {
 	}
 }
 
-// answered takes the answer to a heartbeat.
+// answered handles the reply to a heartbeat.
 func (l *SessionLoop) answered(ctx context.Context, p *peerState, b datapath.HeartbeatReply, now time.Time) {
 	if p == nil || b.RTT < 0 {
 		return
@@ -130,7 +127,7 @@ func (l *SessionLoop) answered(ctx context.Context, p *peerState, b datapath.Hea
 	p.probes = slices.Delete(p.probes, at, at+1)
 	mtu := p.paths.MTU(asked.candidate)
 	if mtu == nil {
-		return // the candidate is not known any more
+		return // the candidate has been removed
 	}
 	if asked.size > 0 {
 		mtu.Answered(asked.size)
@@ -144,26 +141,26 @@ func (l *SessionLoop) answered(ctx context.Context, p *peerState, b datapath.Hea
 	}
 }
 
-// tellAgain is how often the mesh is told of a link that is as it was: it may not have known the peer before.
+// reportAgain is the interval at which an unchanged link is reported again. The mesh may not have known the peer at the first report.
 const reportAgain = 20 * time.Second
 
-// told is what the mesh was told of a link last.
+// linkReport is the last report to the mesh about a link.
 type linkReport struct {
 	at   time.Time
 	link linkState
 }
 
-// linkState is what the mesh is told.
+// linkState is the content of such a report.
 type linkState peer.PathChanged
 
-// like tells whether two are as good as the same.
+// similar reports whether two states are equal, except for an RTT that differs by at most an eighth.
 func (a linkState) similar(b *linkState) bool {
 	near := (a.RTT - b.RTT).Abs() <= b.RTT/8
 	a.RTT = b.RTT
 	return near && a == *b
 }
 
-// roam follows a peer whose messages come from another origin.
+// roam records that a peer's messages now come from another address.
 func (l *SessionLoop) roam(p *peerState, from netip.AddrPort, now time.Time) {
 	if p == nil {
 		return
@@ -175,13 +172,13 @@ func (l *SessionLoop) roam(p *peerState, from netip.AddrPort, now time.Time) {
 	l.tickNow = true
 }
 
-// apply gives the data plane the candidates that Paths chose.
+// apply publishes the candidates that peer.Paths chose to the data plane.
 func (l *SessionLoop) apply(p *peerState) {
 	l.set(p, &p.Path, p.paths.Best())
 	l.set(p, &p.Link, p.paths.Link())
 }
 
-// set makes one of a peer's paths go a certain way.
+// set stores the path for a candidate in slot, or nil if the candidate is unusable.
 func (l *SessionLoop) set(p *peerState, slot *atomic.Pointer[datapath.Path], w peer.Candidate) {
 	next := (*datapath.Path)(nil)
 	if !w.IsZero() {
@@ -201,8 +198,7 @@ func (l *SessionLoop) set(p *peerState, slot *atomic.Pointer[datapath.Path], w p
 	}
 }
 
-// pathOf is the path that goes a certain way, that in use if it does; nil if it
-// cannot be gone now.
+// pathOf returns the path for a candidate, or nil if the candidate is unusable now. It reuses an equal path that is in use.
 func (l *SessionLoop) pathOf(p *peerState, w peer.Candidate) *datapath.Path {
 	next := l.plan(p, w)
 	for _, used := range [...]*datapath.Path{p.Path.Load(), p.Link.Load()} {
@@ -217,7 +213,7 @@ func (l *SessionLoop) pathOf(p *peerState, w peer.Candidate) *datapath.Path {
 	return &made
 }
 
-// plan makes the path that goes a certain way; a zero one if it cannot be gone now.
+// plan computes the path for a candidate. It returns the zero Path if the candidate is unusable now.
 func (l *SessionLoop) plan(p *peerState, w peer.Candidate) datapath.Path {
 	mtu := p.paths.MTU(w)
 	if mtu == nil {
@@ -239,9 +235,8 @@ func (l *SessionLoop) plan(p *peerState, w peer.Candidate) datapath.Path {
 	return *datapath.NewPath(w.Addr, mtu.Current())
 }
 
-// ceiling is the most that a candidate can carry, bytes at IP level; false if the candidate
-// is closed. The kernel is asked once about an address, and again when it
-// refuses a datagram.
+// ceiling returns the upper bound for a candidate's MTU in bytes of IP, and false if the candidate is unusable. It asks the kernel only
+// once for each address; see remeasure.
 func (l *SessionLoop) ceiling(p *peerState, w peer.Candidate, mtu *peer.PathMTU) (int, bool) {
 	switch w.Kind {
 	case peer.CandidateStream:
@@ -259,7 +254,7 @@ func (l *SessionLoop) ceiling(p *peerState, w peer.Candidate, mtu *peer.PathMTU)
 	return l.measure(w.Addr), true
 }
 
-// measure asks the kernel for the MTU towards an address, bytes at IP level.
+// measure asks the kernel for the path MTU to an address, in bytes of IP.
 func (l *SessionLoop) measure(to netip.AddrPort) int {
 	s := l.DP.Sockets[0].Of(to.Addr().Is6())
 	if s == nil {
@@ -273,7 +268,7 @@ func (l *SessionLoop) measure(to netip.AddrPort) int {
 	return mtu
 }
 
-// remeasure is asked for when a datagram was larger than the kernel allows.
+// remeasure lowers the MTU of the paths to an address after the kernel has refused a datagram as too large.
 func (l *SessionLoop) remeasure(ctx context.Context, to netip.AddrPort) {
 	for _, p := range l.Book.peers {
 		mtu := p.paths.MTU(peer.Candidate{Kind: peer.CandidateDirect, Addr: to})
@@ -288,7 +283,7 @@ func (l *SessionLoop) remeasure(ctx context.Context, to netip.AddrPort) {
 	}
 }
 
-// announce tells the mesh what the link with a neighbour is like.
+// announce reports the state of the link with a neighbour to the mesh.
 func (l *SessionLoop) announce(ctx context.Context, p *peerState) {
 	if p.desired.conn == 0 {
 		return
@@ -308,7 +303,7 @@ func (l *SessionLoop) linkOf(p *peerState) linkState {
 		in.Up, in.MTU, in.Stream = true, at.Limit-wire.FrameOverhead, at.Candidate.Kind == peer.CandidateStream
 		in.Address, in.Clear = at.Candidate.Addr, p.desired.clear
 		r, _ := p.paths.Report(at.Candidate)
-		in.RTT = r.Least // which hardly wavers where hosts are busy: whatever is told makes work for everybody
+		in.RTT = r.Least // the minimum is stable on busy hosts, and every reported change causes work on all peers
 		if l.Fast != nil {
 			if on, _ := l.Fast.carries(p.Name); on {
 				in.Overlay, in.MTU = OverlayFast, l.Fast.Host.MTU()

@@ -1,58 +1,55 @@
-// Package paths keeps a session with each peer and chooses how frames get there: a UDP address, a relay, the control connection, or
-// the kernel.
+// Package paths keeps a session with each peer and chooses how frames reach it: by a UDP address, a relay, the control connection, or the
+// kernel path.
 //
-//   - SessionLoop owns session.Machine: handshakes, heartbeats on every way, and the table that package datapath looks things up in.
-//   - Fastdp is its part that puts peers on the kernel path and takes them off; peer.FastPaths says whom. kernelEncryption and tunnels encrypt
-//     that path, by IPsec or WireGuard.
+//   - SessionLoop owns session.Machine. It performs handshakes, sends heartbeats, and publishes the table that package datapath reads.
+//   - Fastdp is the part of it that moves peers onto and off the kernel path, as peer.FastPaths decides.
 //
-// # How frames find their way
+// # Paths in user space
 //
-// The session loop (one goroutine) owns session.Machine: it takes handshake messages from the receivers over a bounded queue,
-// publishes new tables, sends heartbeats on every way to each peer and lets peer.Paths choose among those that answer: a UDP
-// address, a relay, the control connection. What needs no relay is a link; the mesh hears of links and makes routes of them, which
-// say by whose link a relay is reached.
+// The session loop is one goroutine. It takes handshake messages from the receivers through a bounded queue and sends heartbeats on every
+// candidate path. peer.Paths chooses among the candidates that answer. A path without a relay is a link. The mesh learns of links and
+// computes routes from them. A route names the neighbour that relays.
 //
 //	to a relayed peer    outer data message (session with the neighbour) [ RELAY head [ inner message (session with the peer) ] ]
-//	at the relay         open the outer one · look the destination's next hop up · seal for that neighbour · send
-//	at the peer          open the outer one · open the inner one in place · as any other
+//	at the relay         decrypt the outer message · look up the next hop · encrypt for that neighbour · send
+//	at the peer          decrypt the outer message · decrypt the inner one in place · deliver as usual
 //
-// The kernel path. Beside the TAP stand two VXLAN devices, or three, isolated ports of the bridge like it. Each peer is in one set
-// at each end: the kernel's, then VXLAN's flood list names it and Switch.Bypass takes it out of ours, or ours. Frames to one
-// station take the port behind which the bridge knows it; what it does not know goes to the TAP only, and from there into the
-// tunnel if the peer is in the kernel's set, so that the far kernel learns. peer.FastPaths decides: full-size heartbeats by VXLAN, whose
-// numbers come back over the session, prove a path. A move goes through a moment in neither set, with the TAP's queue drained
-// (fastdp.move), so that no broadcast comes twice. What the kernel and the disk are told for it takes milliseconds, so a worker
-// does it (fastQueue), in the order in which the session loop decided it; reports to the other end, which make it visible, wait for
-// that. The devices, their lists and their guard (an nftables table) outlive the daemon; the next one adopts them
-// for the peers that it may talk to (peer.Scope).
+// # The kernel path
 //
-// Where data must be encrypted, IPsec or WireGuard protects that path first: IPsec policies that demand ESP of VXLAN packets to and from
-// the peer's address, and states with keys that the session exports (Keypair.Export, encryption.DeriveESP). runtime.PlanShields orders
-// the steps: policies before states, what opens before what seals, new before old, policies last. internal/node/paths' kernelEncryption has
-// one around an address before FastPaths' effects let it in or send to it, and for a moment after. Where the two ends do not both
-// have IPsec, it is the kernel's WireGuard: a third VXLAN device, whose socket is in a network namespace with nothing but
-// the WireGuard device, whose socket is in the host's (netlink.WireGuard). A peer has an address in there, made of its device's key
-// (encryption.TunnelAddr); to FastPaths and VXLAN's lists it is an address like others, and tunnels has the peer in the device as
-// kernelEncryption has policies.
+// Two or three VXLAN devices are isolated bridge ports, like the TAP. At each end, a peer is in exactly one of two sets. In the kernel's
+// set, the VXLAN flood list names it and Switch.Bypass excludes it from the user-space flood. Otherwise user space floods to it. A unicast
+// frame takes the port on which the bridge has learned its destination. Unknown destinations go to the TAP only. If their peer is in the
+// kernel's set, user space puts them into the tunnel, so that the remote kernel learns the source.
 //
-// Segments have VXLAN devices of their own (netlink: fastsegment.go). Who is in the kernel's set, and what encrypts its path, is one
-// decision for all; peers that know no segments are flooded to on the common Ethernet only (Fastdp.share).
+// Full-size heartbeats over VXLAN prove a path; their numbers come back over the session. During a move the peer is briefly in neither set
+// while the TAP's queue is drained, so that no broadcast arrives twice (Fastdp.move). The changes to the kernel and the disk take
+// milliseconds. A worker therefore makes them, in the order in which the loop decided them (fastQueue), and reports to the other end wait
+// for it. The devices, their lists and their nftables table outlive the daemon. The next daemon adopts them for the peers that it may talk
+// to (peer.Scope).
 //
-// MTU. A record says how large packets its peer's containers may be sent: a number, or with --mtu auto (links.MTU) what fits all of
-// its paths. Auto hosts take the least that any record says. To whoever sends a station more than its peer takes, transmitter answers as
-// a router would (stack.TooBig), and TCP's first packets say what the path takes (stack.ClampMSS; in attached namespaces
-// runtime/netlink/clamp.go).
+// Where data must be encrypted, package encryption/manager protects an address before it is allowed or sent to, and until shortly after
+// that ends. With WireGuard, the peer has a tunnel address (encryption.TunnelAddr) that peer.FastPaths and the VXLAN lists treat like any
+// other.
 //
-// In a small network a frame for everybody is sealed for each peer by itself. In one of more than 32 peers a short one is flooded:
-// each neighbour takes it once (known again by a hash of it) and passes it on; and a session is made when a frame asks for one.
+// Segments have their own VXLAN devices (package fastdp). A peer's set and its encryption are the same for all segments. Peers that do not
+// support segments are flooded to on the common Ethernet only (Fastdp.share).
 //
-// # Why so
+// # MTU and flooding
 //
-//   - The MTU of a path is probed beside heartbeats, all sizes at once: a smaller link in the middle swallowed every full frame.
-//   - Only the TAP gets what the bridge does not know, not VXLAN beside it, so that a unicast frame has one path whatever the two
-//     ends think.
-//   - Above 32 peers neighbours flood, over all connections, with numbers that stop copies: a thousand peers would need a thousand
-//     sessions for one ARP request, and a tree of connections is not always whole.
+// A peer's record states the largest packet that its containers accept: a fixed number or, with --mtu auto (links.MTU), the size that fits
+// all of its paths. Hosts with auto use the smallest size in any record. The transmitter answers a larger packet as a router would
+// (stack.TooBig). TCP handshakes are clamped to the path (stack.ClampMSS, and package firewall in attached namespaces).
 //
-// What does not belong here: frames (package datapath), and who is a peer, which the mesh says in its View.
+// In a small network a broadcast is encrypted for each peer separately. With more than 32 peers, short broadcasts are flooded: each
+// neighbour accepts a frame once, recognizes copies by their hash, and passes it on. Sessions are then created on demand.
+//
+// # Design
+//
+//   - The path MTU is probed along with the heartbeats, with all sizes at once. A smaller link on the way would silently drop every full
+//     frame.
+//   - Unknown unicast goes to the TAP only, so that a frame takes one path even if the two ends disagree.
+//   - Above 32 peers, neighbours flood over all connections and suppress copies. One ARP request among a thousand peers would otherwise
+//     need a thousand sessions, and a spanning tree of connections is not always complete.
+//
+// Frames are handled in package datapath. The mesh decides who is a peer, and publishes that in its View.
 package paths

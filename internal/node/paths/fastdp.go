@@ -26,24 +26,23 @@ import (
 const (
 	// OverlayFast is Weave Net's word for the kernel path.
 	OverlayFast = "fastdp"
-	// learnAgain is how often the kernel is told at most where a MAC is.
+	// learnAgain is the minimum interval between two updates of the kernel's entry for one MAC address.
 	learnAgain = time.Second
-	// Ageing is how long the bridge remembers a MAC, as ours must (include/uapi/linux/if_bridge.h): what it has
-	// forgotten and we remember would be sent to where it was before the kernel knew better.
+	// Ageing is how long the bridge remembers a MAC address (include/uapi/linux/if_bridge.h). The user-space switch must not remember it
+	// longer, or it would send frames to a location that only the kernel knew to be outdated.
 	Ageing = 300 * time.Second
 )
 
-// Fastdp joins what decides about the kernel path with the kernel, and with the data plane. It belongs to the session loop, but for what
-// do does, in its worker: heartbeats, and while jobs are under way sparse.
+// Fastdp connects peer.FastPaths with the kernel and the data plane. It belongs to the session loop, except that its worker owns heartbeats
+// and reads sparse while jobs are pending.
 //
-// Which set a peer is in, the kernel's or ours, counts for what we send to everybody. Frames to one station take the
-// path that the bridge knows it behind; one that comes to us although the peer is in the kernel's set (the bridge knows
-// better from before, or nothing) is put into the tunnel here, so that the other end's kernel learns from it, and the
-// bridge is told.
+// A peer's set decides who floods to it. Unicast frames follow the bridge's table. If one reaches user space although its peer is in the
+// kernel's set, the bridge's entry is missing or outdated. The frame is then put into the tunnel, so that the remote kernel learns from it,
+// and the bridge's entry is corrected.
 type Fastdp struct {
-	Core   *peer.FastPaths // nil: there is no kernel path here, and off says why
+	Core   *peer.FastPaths // nil if there is no kernel path; Off has the reason
 	Kernel *fastdp.Path
-	// wireguard is what encrypts the kernel's VXLAN where IPsec does not; nil: there is none.
+	// Wireguard encrypts VXLAN where IPsec cannot. It is nil if there is no device.
 	Wireguard *wireguard.Device
 	Off       string
 
@@ -54,36 +53,36 @@ type Fastdp struct {
 	Secret [32]byte // X25519
 	Host   *netlink.Host
 	FastRules
-	Encryption *manager.Manager // what encrypts it; nil if there is no kernel path
+	Encryption *manager.Manager // nil if there is no kernel path
 	queue      *fastQueue
 
-	heartbeats []netip.Addr // to whom they go
+	heartbeats []netip.Addr // the addresses that get heartbeats
 	sparse     bool
 	fastMemory
 }
 
-// fastMemory is what the session loop keeps of peers and stations.
+// fastMemory is the session loop's state about peers and stations.
 type fastMemory struct {
-	learned  map[fastStation]time.Time // where they are: not looked at
-	moving   map[peer.Name]int         // moves under way
-	lowering map[netip.Addr]int        // jobs under way that end an address's encryption
+	learned  map[fastStation]time.Time // when the kernel's entry was last updated; the key has no address
+	moving   map[peer.Name]int         // number of pending moves
+	lowering map[netip.Addr]int        // number of pending jobs that end an address's encryption
 }
 
 func newFastMemory() fastMemory {
 	return fastMemory{map[fastStation]time.Time{}, map[peer.Name]int{}, map[netip.Addr]int{}}
 }
 
-// FastRules are what the operator says about who may be on the kernel path.
+// FastRules are the operator's settings for the kernel path.
 type FastRules struct {
-	Port    uint16         // of data sessions; the kernel path's is the next
-	Trusted []netip.Prefix // where clear text may go although there is a password
+	Port    uint16         // of data sessions; the kernel path uses the next port
+	Trusted []netip.Prefix // subnets that may get clear text despite a password
 	Auto    bool           // the MTU follows the paths
 }
 
 // active reports whether the host has a kernel path. f may be nil.
 func (f *Fastdp) active() bool { return f != nil && f.Core != nil }
 
-// Run does the jobs.
+// Run is the worker. It executes jobs until ctx ends.
 func (f *Fastdp) Run(ctx context.Context) error {
 	if f.Core != nil {
 		f.work(ctx)
@@ -91,7 +90,7 @@ func (f *Fastdp) Run(ctx context.Context) error {
 	return nil
 }
 
-// Close gives up what the daemon holds; what the kernel does it goes on doing.
+// Close closes the daemon's sockets. The kernel keeps forwarding.
 func (f *Fastdp) Close() {
 	if f != nil && f.Kernel != nil {
 		f.Kernel.Close()
@@ -101,7 +100,7 @@ func (f *Fastdp) Close() {
 	}
 }
 
-// state tells how far a peer is, and why frames to it go through user space.
+// state reports whether a peer is on the kernel path, and otherwise the reason.
 func (f *Fastdp) state(n peer.Name) (on bool, why string) {
 	if f.Core == nil {
 		return false, f.Off
@@ -110,7 +109,7 @@ func (f *Fastdp) state(n peer.Name) (on bool, why string) {
 	return s == wire.FastOn, why
 }
 
-// carries is state as others may know it: on, once the kernel does what it was told.
+// carries is like state, but reports a peer as on only after the worker has finished moving it.
 func (f *Fastdp) carries(n peer.Name) (on bool, why string) {
 	if on, why = f.state(n); on && f.moving[n] > 0 {
 		return false, "the kernel is being told"
@@ -118,13 +117,13 @@ func (f *Fastdp) carries(n peer.Name) (on bool, why string) {
 	return on, why
 }
 
-// key is that of the reports exchanged with a peer; it is made once, as there are several a second.
+// key returns the key for the reports exchanged with a peer. It is cached, because there are several reports a second.
 func (f *Fastdp) key(p *peerState) *[32]byte {
 	if p.reportKey != nil {
 		return p.reportKey
 	}
 	shared, err := curve25519.X25519(f.Secret[:], p.Remote.Key[:])
-	if err != nil { // the session machine has refused such keys
+	if err != nil { // cannot happen: the session machine refuses such keys
 		return &[32]byte{}
 	}
 	key := wire.FastKey(shared)
@@ -132,8 +131,8 @@ func (f *Fastdp) key(p *peerState) *[32]byte {
 	return p.reportKey
 }
 
-// perform has done what the core says, in its order: IPsec policies first and at once, since the keys of sessions need them, then what takes
-// time, by the worker, then what depends on that.
+// perform carries out the core's effects in order. Encryption comes first and at once, because session keys need its policies. The slow
+// changes go to the worker. Whatever depends on them follows in after.
 func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	now := time.Now()
 	for _, s := range eff.Raise {
@@ -169,8 +168,8 @@ func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	f.enqueue(l, j)
 }
 
-// enqueue gives a job to the worker, or does it where nothing is to be waited for, or where the worker has ended, or has not begun:
-// without a loop.
+// enqueue hands a job to the worker. It runs the job itself if the job is quick and nothing is pending, if the worker has ended, or if l is
+// nil because the loop is not running.
 func (f *Fastdp) enqueue(l *SessionLoop, j fastJob) {
 	if j.empty() || l != nil && !(j.quick() && f.queue.quiet()) && f.queue.put(j) {
 		return
@@ -179,7 +178,7 @@ func (f *Fastdp) enqueue(l *SessionLoop, j fastJob) {
 	f.after(l, j.then, time.Now())
 }
 
-// do is the worker's part of a job.
+// do executes the worker's part of a job.
 func (f *Fastdp) do(j fastJob) {
 	if j.save != nil {
 		f.Store.Keep(store.Save{Key: keyFast, Value: j.save})
@@ -191,7 +190,7 @@ func (f *Fastdp) do(j fastJob) {
 		f.move(m)
 	}
 	if j.heartbeat != nil {
-		if err := f.Kernel.Heartbeat(j.heartbeat); err != nil { // the path is left when they do not arrive
+		if err := f.Kernel.Heartbeat(j.heartbeat); err != nil { // if heartbeats keep failing, the peers leave the path
 			f.Log.Debug("heartbeat", "err", err)
 		}
 	}
@@ -202,7 +201,7 @@ func (f *Fastdp) do(j fastJob) {
 	}
 }
 
-// heartbeat makes one with as many reports as fit, and returns those that the session has to bring.
+// heartbeat builds a heartbeat with as many reports as fit. It also returns the reports that must be sent over the session.
 func (f *Fastdp) heartbeat(l *SessionLoop, nonce wire.FastNonce, reports []peer.FastSend) (payload []byte, left []peer.FastSend) {
 	payload = wire.AppendFastHeartbeat(make([]byte, 0, 64+len(reports)*wire.CarriedReportLen), wire.FastHeartbeat{Name: f.Self, Nonce: nonce})
 	for _, s := range reports {
@@ -218,7 +217,7 @@ func (f *Fastdp) heartbeat(l *SessionLoop, nonce wire.FastNonce, reports []peer.
 	return payload, left
 }
 
-// after is what waits for a job. Without a loop there is nobody to tell.
+// after does the session loop's part of a finished job. With a nil loop it sends no reports.
 func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 	for _, a := range then.lower {
 		if f.lowering[a]--; f.lowering[a] > 0 {
@@ -246,8 +245,8 @@ func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 	}
 }
 
-// admit lets in those that are tried or on, and sends them heartbeats. Nobody is let in where the rules cannot be changed,
-// so that then nobody comes to be on.
+// admit allows VXLAN from the peers that are on the path or being probed, and updates the heartbeat list. If the rules cannot be changed,
+// new peers stay blocked and so never get onto the path.
 func (f *Fastdp) admit(allow, heartbeats []netip.Addr) {
 	if err := f.Kernel.Allow(allow); err != nil {
 		f.Log.Warn("cannot change who may use the kernel path", "err", err)
@@ -271,11 +270,11 @@ func (f *Fastdp) warn(err error) {
 	}
 }
 
-// move takes a peer from one set to the other. For a moment it is in neither: before it is in a set, the TAP's queue is
-// empty of frames that were sent while it was in the other. So a frame for everybody may miss it, and never comes twice.
+// move takes a peer from one set to the other. In between it is in neither, and the TAP's queue is drained of the frames from before. A
+// broadcast may therefore miss the peer, but never arrives twice.
 //
-// The moment is one call of the kernel, in which it changes the flood list, and on the way off the TAP's queue: which of the
-// frames of that moment the kernel has sent nobody can tell, so none is sent again. Frames to one station follow later.
+// The gap lasts for one change of the kernel's flood list, plus the drain when the peer leaves the path. It is unknown which frames the
+// kernel sent during the gap, so none is sent again. Unicast frames change paths later.
 func (f *Fastdp) move(m fastMove) {
 	if m.On {
 		f.take(m.p, m.At, true)
@@ -283,7 +282,7 @@ func (f *Fastdp) move(m fastMove) {
 		f.bypass(m.p, true)
 		if err := errors.Join(f.Kernel.SetFlood(m.At, true), f.share(m.p, m.At, true)); err != nil {
 			f.warn(err)
-			f.bypass(m.p, false) // what is for everybody goes on going by us
+			f.bypass(m.p, false) // user space keeps flooding
 		}
 		f.Log.Info("on the kernel path", "peer", m.Name, "at", m.At)
 		return
@@ -298,12 +297,12 @@ func (f *Fastdp) move(m fastMove) {
 	f.Log.Info("off the kernel path", "peer", m.Name, "at", m.At, "why", m.Why)
 }
 
-// share says whether the kernel sends to a peer what is for everybody in a segment. The switch is told with bypass.
+// share sets whether the kernel floods the frames of segments to a peer. bypass makes the matching change in the switch.
 func (f *Fastdp) share(p *peerState, at netip.Addr, on bool) error {
 	return f.Kernel.Share(at, on && p != nil && p.Segments.Load())
 }
 
-// take says whether frames to one station behind a peer go by the kernel, if they come to us at all.
+// take sets whether user space puts unicast frames for a peer into the kernel's tunnel.
 func (f *Fastdp) take(p *peerState, at netip.Addr, on bool) {
 	if p == nil {
 		return
@@ -315,7 +314,7 @@ func (f *Fastdp) take(p *peerState, at netip.Addr, on bool) {
 	p.Exit.Store(uint32(by))
 }
 
-// bypass says whether the kernel sends to a peer what is for everybody.
+// bypass sets whether the switch leaves flooding to a peer to the kernel.
 func (f *Fastdp) bypass(p *peerState, on bool) {
 	if p != nil {
 		f.DP.Switch.Bypass(p.Port, on && !f.sparse)
@@ -323,7 +322,7 @@ func (f *Fastdp) bypass(p *peerState, on bool) {
 	}
 }
 
-// spread follows the network's size: in a sparse one what is for everybody is flooded by neighbours, and not by the kernel.
+// spread adapts flooding to the network's size. In a sparse network neighbours flood, and the kernel does not.
 func (f *Fastdp) spread(l *SessionLoop, sparse bool) {
 	if f.Core == nil || f.sparse == sparse {
 		return
@@ -343,7 +342,7 @@ func (f *Fastdp) spread(l *SessionLoop, sparse bool) {
 	}
 }
 
-// movedStation tells the kernel where a station is whose frames come to us although its peer is on the kernel path.
+// movedStation updates the kernel's entry for a station whose frames reach user space although its peer is on the kernel path.
 func (f *Fastdp) movedStation(l *SessionLoop, s datapath.MovedStation, now time.Time) {
 	p := l.Book.ports[s.Port]
 	if f.Core == nil || p == nil {
@@ -358,12 +357,12 @@ func (f *Fastdp) movedStation(l *SessionLoop, s datapath.MovedStation, now time.
 	f.enqueue(l, fastJob{learn: &fastStation{mac: s.MAC, segment: s.Segment, at: at}})
 }
 
-const keyFast = "fastdp" // who is on the kernel path, see peer.FastAdopt
+const keyFast = "fastdp" // store key for the peers on the kernel path, see peer.FastAdopt
 
-// NotToBeUsed is the reason that --fastdp-encryption makes.
+// NotToBeUsed returns the reason to show when --fastdp-encryption excludes a method.
 func NotToBeUsed(what string) string { return what + " is not to be used (--fastdp-encryption)" }
 
-// Adopt takes up what an earlier daemon left. The caller fills in what in says of this daemon: Sealed, Scope, Secrets and SameTargets.
+// Adopt takes over the kernel path of an earlier daemon. The caller sets Sealed, Scope, Secrets and SameTargets in in.
 func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	saved, _, err := f.Store.Get(keyFast)
 	if err != nil {
@@ -387,9 +386,9 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	}
 	f.Core, f.queue = peer.NewFastPaths(f.Self, rand.Reader), newFastQueue()
 	f.fastMemory = newFastMemory()
-	f.heartbeats = flooded // whoever is flooded to has had heartbeats as well
+	f.heartbeats = flooded // every address in the flood list has had heartbeats too
 	for _, a := range flooded {
-		f.warn(f.Kernel.SetHeartbeat(a, true)) // which the kernel knows, and this daemon does not
+		f.warn(f.Kernel.SetHeartbeat(a, true)) // the kernel has the entry, but the new Path does not
 	}
 	eff := f.Core.Step(now, in)
 	f.perform(nil, eff)
@@ -409,10 +408,10 @@ func (l *SessionLoop) Resign() {
 	}
 }
 
-// clearAt tells whether clear text may go to an address.
+// clearAt reports whether clear text may be sent to an address.
 func (f *Fastdp) clearAt(a netip.Addr, sealed bool) bool {
 	if encryption.IsTunnel(a) {
-		return false // nobody says which peer's it is
+		return false // a tunnel address does not show where the peer is
 	}
 	return !sealed || slices.ContainsFunc(f.Trusted, func(p netip.Prefix) bool { return p.Contains(a) })
 }

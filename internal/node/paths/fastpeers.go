@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/runtime/encryption/manager"
 )
 
-// fastTick tells the kernel path's core what is known of each peer, and lets time pass for it.
+// fastTick passes the state of each peer and the time to the kernel path's core.
 func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	f := l.Fast
 	if !f.active() {
@@ -29,7 +29,7 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	l.fastNews(ctx)
 }
 
-// fastNews tells the mesh of peers that have changed paths.
+// fastNews reports the peers that have changed paths to the mesh.
 func (l *SessionLoop) fastNews(ctx context.Context) {
 	for _, p := range l.Book.peers {
 		if p.news && p.Link.Load() != nil {
@@ -39,7 +39,7 @@ func (l *SessionLoop) fastNews(ctx context.Context) {
 	}
 }
 
-// fastPeer describes a peer to the core: whether the kernel path may be used to it, and where it is.
+// fastPeer describes a peer to the core: whether it may use the kernel path, and at which address.
 func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	in := peer.FastPeer{
 		Name: p.Name, Life: p.desired.uid, Trusted: p.desired.clear, Encrypt: l.Sealed() && !p.desired.clear, Linked: p.gone.IsZero() && p.desired.conn != 0,
@@ -69,10 +69,11 @@ func (p *peerState) forEncryption() *manager.Peer {
 	return &manager.Peer{Key: p.Key, ESP: p.desired.esp, Tunnel: p.desired.tunnel}
 }
 
-// fastPlace finds where the kernel path to a peer leads. Of its addresses that answer the sessions' heartbeats both ends
-// take IPv4 first, so that mostly they take the same family. What it sends may come from any of them; encrypted from
-// the one alone. One that is on stays where it is: that heartbeats arrive there says more than which way the session takes, which
-// after a restart begins with TCP.
+// fastPlace chooses a peer's address for the kernel path among those that answer session heartbeats. Both ends prefer IPv4, so that they
+// usually choose the same version. Clear text may arrive from any of the addresses, encrypted packets only from the chosen one.
+//
+// A peer on the path keeps its address. Its VXLAN heartbeats are better evidence than the session's path, which begins with TCP after a
+// restart.
 func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer) {
 	best := p.paths.Best()
 	direct, ports, up := l.fastDirect(p)
@@ -85,7 +86,7 @@ func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer) {
 		in.Pending = true
 	case on && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
 		in.At = at
-	case len(in.Froms) > 0: // also where the session has a relay that is faster now
+	case len(in.Froms) > 0: // even if the session currently prefers a relay
 		in.At = l.fastAddress(p, in.Froms, best.Addr.Addr().Unmap())
 		if in.Encrypt {
 			in.Froms = []netip.Addr{in.At}
@@ -101,7 +102,8 @@ func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer) {
 	}
 }
 
-// fastDirect are the addresses at which a peer answers, at the port that is ours too; other ports; whether it answers at all.
+// fastDirect returns the addresses at which a peer answers on this host's port number, the other ports on which it answers, and whether any
+// of its paths is up.
 func (l *SessionLoop) fastDirect(p *peerState) (direct []netip.Addr, others []uint16, up bool) {
 	for _, w := range p.paths.All() {
 		r, _ := p.paths.Report(w)
@@ -118,7 +120,7 @@ func (l *SessionLoop) fastDirect(p *peerState) (direct []netip.Addr, others []ui
 	return direct, others, up
 }
 
-// fastFroms are the addresses that VXLAN with a peer may be sent to and come from, or why there are none.
+// fastFroms returns the addresses that VXLAN with a peer may use, and the reason if some are refused.
 func (l *SessionLoop) fastFroms(p *peerState, encrypted bool, direct []netip.Addr) (froms []netip.Addr, refused string) {
 	if encrypted {
 		froms, refused = l.Fast.Encryption.Place(*p.forEncryption(), direct)
@@ -135,7 +137,7 @@ func (l *SessionLoop) fastFroms(p *peerState, encrypted bool, direct []netip.Add
 	return slices.DeleteFunc(froms, func(a netip.Addr) bool { return !l.Fast.Kernel.Reaches(a) }), refused
 }
 
-// fastEndpoint is where the kernel's WireGuard is to look for a peer's; invalid: nowhere.
+// fastEndpoint returns the endpoint of a peer's WireGuard device, or the zero value if it has no direct address.
 func (l *SessionLoop) fastEndpoint(p *peerState) netip.AddrPort {
 	if p == nil {
 		return netip.AddrPort{}
@@ -147,8 +149,7 @@ func (l *SessionLoop) fastEndpoint(p *peerState) netip.AddrPort {
 	return netip.AddrPortFrom(l.fastAddress(p, direct, p.paths.Best().Addr.Addr().Unmap()), l.Fast.Port+2)
 }
 
-// fastKeys hands the keys of new sessions to the kernel, before anybody is told that they are there, and takes the old ones
-// from it.
+// fastKeys installs the keys of new sessions in the kernel and retires old ones. It must run before the handshake's reply is sent.
 func (l *SessionLoop) fastKeys(eff session.Effects, now time.Time) {
 	if !l.Fast.active() || len(eff.Install)+len(eff.Retire) == 0 {
 		return
@@ -162,8 +163,7 @@ func (l *SessionLoop) fastKeys(eff session.Effects, now time.Time) {
 	l.fastEncryption(now)
 }
 
-// fastEncryption has the kernel encrypt with the keys of now. Whose the addresses are that an earlier daemon left turns out
-// by and by.
+// fastEncryption applies the current keys. It also assigns the addresses adopted from an earlier daemon to peers, as those become known.
 func (l *SessionLoop) fastEncryption(now time.Time) {
 	for _, p := range l.Book.peers {
 		l.Fast.Encryption.Claim(l.Fast.Core.At(p.Name), *p.forEncryption())
@@ -171,10 +171,10 @@ func (l *SessionLoop) fastEncryption(now time.Time) {
 	l.Fast.Encryption.Apply(now)
 }
 
-// Sealed tells that clear text may go to trusted peers only.
+// Sealed reports whether clear text is restricted to trusted peers.
 func (l *SessionLoop) Sealed() bool { return Sealed(*l.secrets.Load()) }
 
-// fastAddress chooses: the one in use, else the best of the better family.
+// fastAddress chooses one of froms: the address in use, or else the best one, preferring IPv4.
 func (l *SessionLoop) fastAddress(p *peerState, froms []netip.Addr, best netip.Addr) netip.Addr {
 	if at := l.Fast.Core.At(p.Name); slices.Contains(froms, at) {
 		return at
@@ -189,7 +189,7 @@ func (l *SessionLoop) fastAddress(p *peerState, froms []netip.Addr, best netip.A
 	return froms[0]
 }
 
-// fastHear takes in the heartbeats that came by VXLAN, and the reports that they carry.
+// fastHear processes the heartbeats that arrived over VXLAN, and the reports in them.
 func (l *SessionLoop) fastHear(now time.Time) {
 	err := l.Fast.Kernel.Heartbeats(func(frame []byte) {
 		payload := frame[min(len(frame), wire.EthernetLen):]
@@ -207,7 +207,7 @@ func (l *SessionLoop) fastHear(now time.Time) {
 	}
 }
 
-// fastReported takes in what a peer says of the kernel path.
+// fastReported processes a peer's report about the kernel path.
 func (l *SessionLoop) fastReported(p *peerState, plain []byte, carried bool, now time.Time) {
 	f := l.Fast
 	if p == nil || !f.active() {
@@ -223,7 +223,7 @@ func (l *SessionLoop) fastReported(p *peerState, plain []byte, carried bool, now
 	l.tickNow = l.tickNow || eff.Changed
 }
 
-// fastReady tells when something was done for the kernel path.
+// fastReady returns the channel that signals finished jobs, or nil without a kernel path.
 func (l *SessionLoop) fastReady() <-chan struct{} {
 	if !l.Fast.active() {
 		return nil
@@ -231,7 +231,7 @@ func (l *SessionLoop) fastReady() <-chan struct{} {
 	return l.Fast.queue.ready
 }
 
-// fastDone does what had to wait for that, and tells the mesh.
+// fastDone completes the finished jobs and reports the changes to the mesh.
 func (l *SessionLoop) fastDone(ctx context.Context, now time.Time) {
 	for _, then := range l.Fast.queue.reap() {
 		l.Fast.after(l, then, now)
@@ -239,7 +239,7 @@ func (l *SessionLoop) fastDone(ctx context.Context, now time.Time) {
 	l.fastNews(ctx)
 }
 
-// sendReport sends one to a peer that there is a session with.
+// sendReport sends a report over the session with a peer, if there is one.
 func (l *SessionLoop) sendReport(s peer.FastSend) {
 	p := l.named(s.To)
 	if p == nil || p.Keys.Sending() == nil || p.Path.Load() == nil {
@@ -248,24 +248,24 @@ func (l *SessionLoop) sendReport(s peer.FastSend) {
 	l.Out.Plain(p.Remote, wire.AppendFastReport(nil, s.Report, l.Fast.key(p), l.Fast.Self, p.Name))
 }
 
-// fastAdd puts a peer that has just become known, or known again, into the set that it is in.
+// fastAdd tells the data plane which set a new or returning peer is in.
 func (l *SessionLoop) fastAdd(p *peerState) {
 	if f := l.Fast; f.active() {
 		on, _ := f.state(p.Name)
-		f.queue.settle() // or it would be flooded to by us before the kernel has ceased to, after it was known before
+		f.queue.settle() // for a returning peer, the kernel must stop flooding before user space starts
 		f.take(p, f.Core.At(p.Name), on)
 		f.bypass(p, on)
 	}
 }
 
-// fastRemove tells that a peer is not known any more.
+// fastRemove tells the core that a peer is gone.
 func (l *SessionLoop) fastRemove(p *peerState, now time.Time) {
 	if f := l.Fast; f.active() {
 		f.perform(l, f.Core.Step(now, peer.FastGone{Name: p.Name}))
 	}
 }
 
-// named finds a peer by its name; nil if it is not known.
+// named returns the peer with a name, or nil.
 func (l *SessionLoop) named(n peer.Name) *peerState {
 	if r := l.Book.names[n]; r != nil {
 		return l.Book.ports[r.Port]

@@ -10,32 +10,31 @@ import (
 	"weave.example/weave/stack"
 )
 
-// fastJob is what is to be done for the kernel path by calls that may take long (a disk's sync, the kernel's locks), in the order
-// of its fields.
+// fastJob holds changes that may block on a disk sync or a kernel lock. They are made in the order of the fields.
 type fastJob struct {
-	save              []byte // nil: nothing
-	admit             bool   // allow and heartbeats are new
+	save              []byte // state to store, or nil
+	admit             bool   // allow and heartbeats have changed
 	allow, heartbeats []netip.Addr
 	moves             []fastMove
-	heartbeat         []byte // its payload; nil: none
+	heartbeat         []byte // payload to send, or nil
 	learn             *fastStation
 	then              fastThen
 }
 
-// fastMove is one with the peer that it is about, nil if that is not known.
+// fastMove is a move with its peer. p is nil if the peer is unknown.
 type fastMove struct {
 	peer.FastMove
 	p *peerState
 }
 
-// fastStation is a MAC that is behind an address.
+// fastStation is a MAC address behind a peer's address.
 type fastStation struct {
 	mac     stack.MAC
 	segment stack.SegmentID
 	at      netip.Addr
 }
 
-// fastThen is what the session loop does when a job is done: nothing is told, and no encryption taken down, before.
+// fastThen is the session loop's work after a job. Reports and the removal of encryption must not come earlier.
 type fastThen struct {
 	lower   []netip.Addr
 	moved   []peer.Name
@@ -44,26 +43,25 @@ type fastThen struct {
 
 func (j *fastJob) empty() bool { return j.quick() && j.heartbeat == nil && j.then.empty() }
 
-// quick tells that there is nothing for the worker, as with heartbeats and most reports.
+// quick reports whether the job has nothing that blocks, as with heartbeats and most reports.
 func (j *fastJob) quick() bool {
 	return j.save == nil && !j.admit && len(j.moves) == 0 && j.learn == nil
 }
 
 func (t *fastThen) empty() bool { return len(t.lower)+len(t.moved)+len(t.reports) == 0 }
 
-// staleHeartbeats is how many jobs may wait before heartbeats are left out: late ones prove nothing.
+// staleHeartbeats is the queue length from which heartbeats are dropped. A late heartbeat proves nothing.
 const staleHeartbeats = 8
 
-// fastQueue keeps the jobs in their order. Any goroutine may use it; one does the jobs, the session loop makes them and
-// hears of their end.
+// fastQueue passes jobs from the session loop to the worker and back, in order. It is safe for concurrent use.
 //
-//	session loop ── put ──► jobs ──► take · fastdp.do · finish ──► done ── reap ──► session loop
+//	session loop ── put ──► jobs ──► take · Fastdp.do · finish ──► done ── reap ──► session loop
 type fastQueue struct {
-	wake  chan struct{} // there are jobs
-	ready chan struct{} // there is something done
+	wake  chan struct{} // signals new jobs
+	ready chan struct{} // signals finished jobs
 
 	mu    sync.Mutex
-	idle  sync.Cond // no job waits or is being done
+	idle  sync.Cond // signals that no job is queued or running
 	jobs  []fastJob
 	done  []fastThen
 	busy  bool
@@ -76,7 +74,7 @@ func newFastQueue() *fastQueue {
 	return q
 }
 
-// put adds a job; false if nobody does any more.
+// put adds a job. It reports false if the worker has ended.
 func (q *fastQueue) put(j fastJob) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -91,7 +89,7 @@ func (q *fastQueue) put(j fastJob) bool {
 	return true
 }
 
-// take says what to do next; false if there is nothing.
+// take returns the next job, or false if there is none.
 func (q *fastQueue) take() (fastJob, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -104,7 +102,7 @@ func (q *fastQueue) take() (fastJob, bool) {
 	return j, true
 }
 
-// finish notes that a job is done.
+// finish records that a job is done.
 func (q *fastQueue) finish(j fastJob) {
 	if j.then.empty() {
 		return
@@ -115,7 +113,7 @@ func (q *fastQueue) finish(j fastJob) {
 	queue.Wake(q.ready)
 }
 
-// reap returns what was done since, in order.
+// reap returns the follow-up work of the jobs finished since the last call, in order.
 func (q *fastQueue) reap() []fastThen {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -133,14 +131,14 @@ func (q *fastQueue) settle() {
 	}
 }
 
-// quiet tells that no job waits or is being done, and none was done that is not heard of.
+// quiet reports whether no job is queued, running, or finished but not yet reaped.
 func (q *fastQueue) quiet() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return !q.busy && len(q.jobs) == 0 && len(q.done) == 0
 }
 
-// end refuses further jobs; false if there are some yet.
+// end makes the queue refuse further jobs. If jobs are still queued it does nothing and reports false.
 func (q *fastQueue) end() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -151,7 +149,7 @@ func (q *fastQueue) end() bool {
 	return q.ended
 }
 
-// work does the jobs until ctx ends and none is left.
+// work executes jobs until ctx ends and the queue is empty.
 func (f *Fastdp) work(ctx context.Context) {
 	for {
 		for j, ok := f.queue.take(); ok; j, ok = f.queue.take() {

@@ -15,43 +15,42 @@ import (
 )
 
 const (
-	reportInterval = time.Second     // how old what users see of paths may be
-	firstAnswers   = 5 * time.Second // for so long a new peer's silence means nothing
+	reportInterval = time.Second     // maximum age of the path reports
+	firstAnswers   = 5 * time.Second // a new peer's silence is not reported for this long
 )
 
-// PathReports describes the paths to all peers that there is a session with, or
-// that one is sought with.
+// PathReports describes the paths to all peers that have a session or are being contacted.
 type PathReports map[peer.Name]pathReport
 
 // pathReport is the path to one peer as users see it.
 type pathReport struct {
-	Kind  peer.CandidateKind // 0: there is none
-	addr  netip.AddrPort     // of a direct one
-	via   peer.Name          // of a relayed one
+	Kind  peer.CandidateKind // 0 if there is no path
+	addr  netip.AddrPort     // of a direct path
+	via   peer.Name          // of a relayed path
 	rtt   time.Duration
 	loss  float64       // 0 to 1
-	mtu   int           // of containers' packets that need not be cut, bytes
-	Fit   int           // what containers' MTU may be, once it is known for certain; 0 until then
-	suite session.Suite // of what the daemon sends
-	seal  string        // what encrypts it in the kernel: "ipsec", "wireguard"; "" where the daemon does, or nothing
-	why   string        // there is no better path; "" where this is the best kind
+	mtu   int           // largest container packet that is sent unfragmented, in bytes
+	Fit   int           // largest suitable MTU for containers; 0 until probing has settled
+	suite session.Suite // cipher of the daemon's packets
+	seal  string        // encryption in the kernel: "ipsec", "wireguard" or ""
+	why   string        // why no better kind of path is in use, or ""
 }
 
-// shownPaths are the pathReports that users may ask for. They are written in place:
-// once a second a new map would be most of what an idle daemon allocates.
+// shownPaths holds the reports for the API. The map is updated in place, because a new one every second would be most of an idle daemon's
+// allocations.
 type shownPaths struct {
 	mu   sync.Mutex
 	list PathReports
 }
 
-// Read copies them; nil before the first are known.
+// Read returns a copy of the reports, or nil before the first update.
 func (s *shownPaths) Read() PathReports {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.list)
 }
 
-// show updates what users may ask for.
+// show updates the reports.
 func (l *SessionLoop) show(now time.Time) {
 	s := &l.Reports
 	s.mu.Lock()
@@ -77,12 +76,12 @@ func (l *SessionLoop) show(now time.Time) {
 	})
 }
 
-// shown tells that users see the path to a peer, or why there is none.
+// shown reports whether the peer has an entry in the reports.
 func (p *peerState) shown() bool {
 	return p.gone.IsZero() && (!p.desired.distant || !p.paths.Best().IsZero())
 }
 
-// showFast says of a direct path whether the kernel has it, or why it has not.
+// showFast adds to a report that the peer is on the kernel path, or why it is not.
 func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 	if l.Fast == nil || r.Kind == 0 {
 		return
@@ -119,8 +118,8 @@ func (p *peerState) report(now time.Time) pathReport {
 	return out
 }
 
-// fit is the largest packet that passes whole by a peer's path, and would if it went by IPv6 instead, where that works as
-// well: which of the two is faster changes all the time, and the MTU of containers must not.
+// fit returns the largest packet that passes a peer's path unfragmented. If a direct IPv6 path works too, the packet must also fit there:
+// the faster IP version changes all the time, and the containers' MTU must not.
 func (p *peerState) fit(at *datapath.Path) int {
 	limit := at.Limit
 	for i := range p.paths.Len() {
@@ -132,7 +131,7 @@ func (p *peerState) fit(at *datapath.Path) int {
 	return limit - wire.FrameOverhead
 }
 
-// Show makes what the API tells.
+// Show converts the report for the API.
 func (r pathReport) Show(name peer.Name, nicks map[peer.Name]string) api.Path {
 	out := api.Path{
 		Name: name.String(), NickName: nicks[name], Kind: r.Kind.String(), Reason: r.why, Shield: r.seal, Cipher: r.suite.String(),
@@ -147,7 +146,7 @@ func (r pathReport) Show(name peer.Name, nicks map[peer.Name]string) api.Path {
 	return out
 }
 
-// silence says why no direct path is in use; "" while that is not known yet.
+// whyIndirect returns why no direct path is in use, or "" while that is not known yet.
 func (p *peerState) whyIndirect(now time.Time) string {
 	switch known, up := p.paths.Tried(); {
 	case now.Sub(p.added) < firstAnswers:

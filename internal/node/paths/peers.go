@@ -15,45 +15,44 @@ import (
 )
 
 const (
-	// EngagedFor is how long a session with a distant peer of a sparse network is
-	// kept up after the last frame that we sent it.
+	// EngagedFor is how long the session with a distant peer in a sparse network is kept after the last frame to it.
 	EngagedFor = time.Minute
 	// trafficFor is how long after a frame its path counts as carrying traffic.
 	trafficFor = 2 * time.Second
-	// Frames that wait for a session: how many of one peer, and how long.
+	// maxWaiting and waitingFor limit the frames of one peer that wait for a session.
 	maxWaiting = 16
 	waitingFor = 3 * time.Second
-	// askCandidates is how seldom the mesh is asked where a distant peer may be.
+	// askCandidates is the minimum interval between two requests to the mesh for a distant peer's addresses.
 	askCandidates = 5 * time.Second
 )
 
-// peerState is what the session loop remembers of a peer.
+// peerState is the session loop's state for one peer.
 type peerState struct {
 	*datapath.Remote
-	desired  neighbour // as the mesh described it last
-	news     bool      // the mesh is to be told of the link anew
+	desired  neighbour // the mesh's latest description
+	news     bool      // the link must be reported to the mesh again
 	reported linkReport
-	busy     bool      // engaged, when last looked at
-	yield    time.Time // no initiation of ours before
-	forgot   bool      // it has just started, and has none of our keys
+	busy     bool      // result of engaged at the last tick
+	yield    time.Time // this host starts no handshake before this time
+	forgot   bool      // the peer has restarted and lost its keys
 	added    time.Time
-	gone     time.Time // the mesh no longer has the peer; zero while it has
+	gone     time.Time // when the mesh lost the peer; zero while it has it
 
 	paths    peer.Paths
-	probes   []probe // in the order they were asked
+	probes   []probe // in the order sent
 	seq      uint32
-	answered time.Time // when probes was swept
+	answered time.Time // when probes was last swept
 
-	reportKey *[32]byte // see fastdp.key; nil until it is needed
+	reportKey *[32]byte // cache of Fastdp.key
 
-	frames    uint64            // of remote.sent and passed, when last looked at
-	trafficAt time.Time         // when that had grown
-	asked     time.Time         // when candidates of a distant one were
-	waiting   []datapath.Staged // packets for which there is no session yet
+	frames    uint64            // frames sent and relayed up to the last tick
+	trafficAt time.Time         // when frames last grew
+	asked     time.Time         // when a distant peer's candidates were last requested
+	waiting   []datapath.Staged // packets that wait for a session
 	waitingAt time.Time
 }
 
-// at is where raw messages for the peer go to go a certain way.
+// at returns the address to which raw messages are sent to use a candidate path.
 func (p *peerState) at(w peer.Candidate) netip.AddrPort {
 	switch w.Kind {
 	case peer.CandidateRelay:
@@ -72,12 +71,12 @@ func (l *SessionLoop) scope() peer.Scope {
 	return peer.Scope{}
 }
 
-// engaged reports whether a session with a peer is to be kept up.
+// engaged reports whether the session with a peer should be kept alive.
 func (l *SessionLoop) engaged(p *peerState, now time.Time) bool {
 	return !p.desired.distant || now.Sub(p.trafficAt) < l.Idle
 }
 
-// sync makes the peers those that the mesh has.
+// sync brings the peers in line with the desired state.
 func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 	w, list := l.Wanted.Load(), l.secrets.Load()
 	changed := l.Book.secrets != list
@@ -103,10 +102,10 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 			l.admit(n, now)
 		}
 		if n.distant && n.candidates == nil {
-			n.candidates = p.desired.candidates // asked for before
+			n.candidates = p.desired.candidates // keep those that were requested earlier
 		}
 		if p.news = p.desired.uid != n.uid || p.desired.conn != n.conn; p.news {
-			p.reported = linkReport{} // the next answer tells, if there is no link now
+			p.reported = linkReport{} // if there is no link now, the next reply triggers a report
 		}
 		p.gone, p.desired = time.Time{}, n
 		p.Takes.Store(uint32(n.mtu))
@@ -149,7 +148,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 	l.tickNow = true
 }
 
-// route follows the mesh's routes and connections.
+// route applies the mesh's routes and connections.
 func (l *SessionLoop) route(w *desired) {
 	b := &l.Book
 	b.sparse, b.linked, b.reserve = w.sparse, nil, reserveOf(w.view)
@@ -168,7 +167,7 @@ func (l *SessionLoop) route(w *desired) {
 	}
 }
 
-// offerCandidates tells a peer's Paths which candidates there may be.
+// offerCandidates passes the current candidate paths to the peer's Paths.
 func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 	if w := l.Wanted.Load(); p.desired.distant && w.view != nil && now.Sub(p.asked) >= askCandidates {
 		p.asked = now
@@ -180,7 +179,7 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 			candidates = append(candidates, peer.Candidate{Kind: peer.CandidateDirect, Addr: a})
 		}
 	}
-	if hop := p.Hop.Load(); hop != nil && hop != p.Remote && !p.desired.clear { // a relay must not read what it passes on
+	if hop := p.Hop.Load(); hop != nil && hop != p.Remote && !p.desired.clear { // clear text is never relayed
 		candidates = append(candidates, peer.Candidate{Kind: peer.CandidateRelay})
 	}
 	if p.desired.conn != 0 {
@@ -189,23 +188,22 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 	p.paths.Offer(candidates)
 }
 
-// restarted deals with a peer that has forgotten our keys: there is to be a
-// handshake, once it is known where to. Its own first one may have come before
-// the news of its restart; what that yielded stays, and one more does no harm.
+// restarted handles a peer that has lost its keys. A handshake follows as soon as a path is known. The peer's own first handshake may have
+// arrived before the news of its restart. Its keys then stay, and one more handshake does no harm.
 func (l *SessionLoop) restarted(p *peerState, n neighbour, now time.Time) {
 	p.yield = time.Time{}
 	p.paths = peer.Paths{}
 	p.forgot = true
-	l.admit(n, now) // it may have another processor now
+	l.admit(n, now) // it may prefer another cipher now
 }
 
-// admit tells the machine of a peer, or of what changed about it.
+// admit adds a peer to the session machine, or updates it.
 func (l *SessionLoop) admit(n neighbour, now time.Time) {
 	l.step(now, session.AddPeer{Key: n.key, PSK: l.psk(n), Suite: cipherWith(&n), Clear: n.clear}, netip.AddrPort{})
 }
 
-// psk is what the handshakes with a peer are made with. With no password in common
-// they must fail: ours stands for any that it does not have.
+// psk returns the preshared key for handshakes with a peer. Without a common password handshakes must fail, so it then returns one that the
+// peer does not have.
 func (l *SessionLoop) psk(n neighbour) [32]byte {
 	list := *l.secrets.Load()
 	psk, ok := peer.CommonSecret(list, n.secrets)
@@ -253,14 +251,14 @@ func (l *SessionLoop) remove(p *peerState, now time.Time) {
 	l.publish()
 }
 
-// joinSegments makes a peer a port of all segments if it knows them.
+// joinSegments makes a peer a port of all segments if it supports segments, and removes it otherwise.
 func (l *SessionLoop) joinSegments(p *peerState, known bool) {
 	if p.Segments.Swap(known) == known {
 		return
 	}
 	on := false
 	if f := l.Fast; f.active() {
-		f.queue.settle() // moves that are under way look at what is new now
+		f.queue.settle() // pending moves read p.Segments
 		if on, _ = f.state(p.Name); on {
 			f.warn(f.share(p, f.Core.At(p.Name), true))
 		}
@@ -273,7 +271,7 @@ func (l *SessionLoop) joinSegments(p *peerState, known bool) {
 	}
 }
 
-// freePort hands out ports in turn, so that a number returns late.
+// freePort allocates switch ports in rotation, so that a number is reused as late as possible.
 func (l *SessionLoop) freePort() stack.Port {
 	b := &l.Book
 	for {
@@ -287,7 +285,7 @@ func (l *SessionLoop) freePort() stack.Port {
 	}
 }
 
-// stage keeps a packet until there is a session, and asks for one.
+// stage queues a packet until there is a session, and starts a handshake.
 func (l *SessionLoop) stage(p *peerState, packet datapath.Staged, now time.Time) {
 	if p == nil || len(p.waiting) >= maxWaiting {
 		l.DP.Counters.Add(datapath.DropStaged, 1)
@@ -305,8 +303,7 @@ func (l *SessionLoop) stage(p *peerState, packet datapath.Staged, now time.Time)
 	l.unstage(p, now)
 }
 
-// unstage sends what waits once it can be sent, and lets go what waited too
-// long.
+// unstage sends the queued packets if there is a session and a path, or drops them if they have waited too long.
 func (l *SessionLoop) unstage(p *peerState, now time.Time) {
 	if len(p.waiting) == 0 {
 		return
@@ -327,7 +324,7 @@ func (l *SessionLoop) unstage(p *peerState, now time.Time) {
 	p.waiting = nil
 }
 
-// cipherWith is the suite that data to a peer is sealed with.
+// cipherWith returns the cipher suite for data to a peer.
 func cipherWith(n *neighbour) session.Suite {
 	switch {
 	case n.clear:
@@ -338,7 +335,7 @@ func cipherWith(n *neighbour) session.Suite {
 	return session.SuiteWireGuard
 }
 
-// reserveOf is what a view asks for.
+// reserveOf returns the data plane's Reserve for a view that is Reserved, and otherwise nil.
 func reserveOf(v *peer.View) *datapath.Reserve {
 	if v == nil || !v.Reserved {
 		return nil

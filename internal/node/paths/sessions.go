@@ -20,26 +20,25 @@ import (
 	"weave.example/weave/stack"
 )
 
-// Times of the session loop.
+// Timeouts and limits of the session loop.
 const (
-	// lingering keeps the session of a peer that the mesh lost: a data path that
-	// works is not cut for it. That of a forgotten peer ends at once.
+	// lingering is how long the session with a peer survives after the mesh has lost it, so that a working data path is not cut. The
+	// session with a forgotten peer ends at once.
 	lingering = 30 * time.Second
-	// yieldInitiation is how long the peer with the higher key leaves the first
-	// handshake to the other; behind NAT only one of them gets through.
+	// yieldInitiation is how long the peer with the higher key leaves the first handshake to the other. It then tries too, because behind
+	// NAT only one of them gets through.
 	yieldInitiation = 300 * time.Millisecond
-	// returningFor is how long a restarted daemon does not yield. Traffic waits, and
-	// the other's initiation may be held back or have come before its sender was known.
+	// returningFor is how long a restarted daemon does not yield. Traffic is waiting, and the other peer's initiation may be delayed or may
+	// have arrived before that peer was known.
 	returningFor = 5 * time.Second
-	// ageInterval is short because knowledge of multicast comes into force by
-	// ageing (stack.Switch.Age).
+	// ageInterval is short because learned multicast state takes effect through ageing (stack.Switch.Age).
 	ageInterval = 5 * time.Second
-	// loadThreshold is the handshake queue's length from which cookies are asked.
+	// loadThreshold is the length of the handshake queue above which cookies are required.
 	loadThreshold = 128
 )
 
-// SessionLoop owns the handshake machine and everything that the data plane
-// reads: it publishes the table, chooses paths, sends heartbeats.
+// SessionLoop owns the handshake machine and everything that the data plane reads. It publishes the table, chooses paths and sends
+// heartbeats.
 type SessionLoop struct {
 	DP      *datapath.Dataplane
 	Machine *session.Machine
@@ -51,31 +50,31 @@ type SessionLoop struct {
 	Wanted  atomic.Pointer[desired]
 	secrets atomic.Pointer[[]peer.Secret] // of data sessions
 	Wake    chan struct{}
-	roused  atomic.Bool // all candidates are to be tried at once
+	roused  atomic.Bool // all candidates should be probed at once
 	Reports shownPaths  // for users
 
 	Book      peerBook
-	Idle      time.Duration // see engagedFor
+	Idle      time.Duration // see EngagedFor
 	Returning bool          // an earlier daemon had peers
 	timers
 	Fast   *Fastdp // nil in tests
 	probes *rate.Limiter
 }
 
-// chores is when what is done now and then was done last.
+// timers records when periodic work was last done.
 type timers struct {
 	aged, shown time.Time
 	tickNow     bool // a tick is due at once
 }
 
-// peerBook is the session loop's peers, and what the table is made of.
+// peerBook indexes the peers. The data plane's table is built from it.
 type peerBook struct {
 	peers    map[session.PublicKey]*peerState
 	ports    map[stack.Port]*peerState
 	names    map[peer.Name]*datapath.Remote
 	keys     map[uint32]datapath.KeyEntry
 	nextPort stack.Port
-	secrets  *[]peer.Secret // that peers were admitted with
+	secrets  *[]peer.Secret // the list with which the peers were admitted
 	sparse   bool
 	linked   []*datapath.Remote
 	reserve  *datapath.Reserve
@@ -88,30 +87,29 @@ func NewPeerBook() peerBook {
 	}
 }
 
-// Want replaces what the mesh wants; any goroutine may call it, it never blocks.
-// Most views of the mesh differ in what is of no interest here, some round-trip
-// time between others.
+// Want replaces the desired state. It is safe for concurrent use and never blocks. It wakes the loop only for a relevant change: most views
+// differ only in round-trip times between other peers.
 func (l *SessionLoop) Want(w desired) {
 	if old := l.Wanted.Swap(&w); old == nil || !old.same(&w) {
 		queue.Wake(l.Wake)
 	}
 }
 
-// Accept replaces the secrets; any goroutine may call it, it never blocks. Keys in
-// use stay, the next handshakes are made with a secret that both ends accept.
+// Accept replaces the secrets. It is safe for concurrent use and never blocks. Keys in use stay valid, and later handshakes use a secret
+// that both ends accept.
 func (l *SessionLoop) Accept(list []peer.Secret) {
 	l.secrets.Store(&list)
 	queue.Wake(l.Wake)
 }
 
-// Rouse has all candidates tried at once, as those to us may have changed; any goroutine
-// may call it, it never blocks.
+// Rouse makes the loop probe all candidates at once, because this host's addresses may have changed. It is safe for concurrent use and
+// never blocks.
 func (l *SessionLoop) Rouse() {
 	l.roused.Store(true)
 	queue.Wake(l.Wake)
 }
 
-// Run works until ctx ends.
+// Run runs the loop until ctx ends.
 func (l *SessionLoop) Run(ctx context.Context) error {
 	pace := peer.PaceBusy
 	tick := ticker.New(pace)
@@ -169,15 +167,15 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 	}
 }
 
-// now advances the data plane's clock.
+// now returns the current time and advances the data plane's clock to it.
 func (l *SessionLoop) now() time.Time {
 	t := time.Now()
 	l.DP.Advance(t)
 	return t
 }
 
-// pace is how soon the next tick is due. Where there is no traffic and nothing to find out, ticks are few, and the first frame to a
-// peer brings the next one.
+// pace returns the interval to the next tick. It is long while there is no traffic and nothing to probe. The first frame to a peer then
+// triggers a tick.
 func (l *SessionLoop) pace(now time.Time) time.Duration {
 	pace := peer.PaceIdle
 	if l.Fast.active() {
@@ -230,7 +228,7 @@ func (l *SessionLoop) tick(ctx context.Context, now time.Time) {
 	}
 }
 
-// publish shows the data plane the peers and keys of this moment.
+// publish gives the data plane a new table of the current peers and keys.
 func (l *SessionLoop) publish() {
 	b := &l.Book
 	t := &datapath.Table{
@@ -241,8 +239,7 @@ func (l *SessionLoop) publish() {
 	l.DP.Table.Store(t)
 }
 
-// initiate starts a handshake unless there is a key, one is under way or it is
-// the other's turn.
+// initiate starts a handshake, unless there is a key, a handshake is in progress, or it is the peer's turn.
 func (l *SessionLoop) initiate(p *peerState, now time.Time) {
 	if p == nil || p.Keys.Sending() != nil || now.Before(p.yield) {
 		return
@@ -260,8 +257,7 @@ func (l *SessionLoop) handshake(d datapath.Datagram) {
 	}, d.From)
 }
 
-// step feeds the machine and performs its effects; from is where an input that
-// is a datagram came from.
+// step passes an input to the machine and performs the effects. from is the sender if the input is a datagram.
 func (l *SessionLoop) step(now time.Time, in session.Input, from netip.AddrPort) {
 	eff := l.Machine.Step(now, in)
 	for _, i := range eff.Install {
@@ -292,9 +288,8 @@ func (l *SessionLoop) step(now time.Time, in session.Input, from netip.AddrPort)
 	}
 }
 
-// install makes a new key known to the data plane. The way that the answer to our
-// handshake came works. That of the other end's handshake may be one that our answer
-// does not take, a firewall being on it: what the other end sends next will tell.
+// install adds a new key to the data plane's table. The response to this host's own initiation proves its path in both directions. The
+// peer's initiation does not, because a firewall may block the response; the peer's next message will show.
 func (l *SessionLoop) install(i session.Install, from netip.AddrPort, now time.Time) {
 	p := l.Book.peers[i.Peer]
 	if p == nil {
@@ -307,11 +302,10 @@ func (l *SessionLoop) install(i session.Install, from netip.AddrPort, now time.T
 		p.paths.Heard(datapath.CandidateOf(from), now)
 	}
 	l.apply(p)
-	l.tickNow = true // heartbeat, and probe, at once
+	l.tickNow = true // send heartbeats and probes at once
 }
 
-// send passes a handshake message on: where it must go, or the candidate that works,
-// or all candidates there may be.
+// send sends a handshake message to the address that it names, or else on the best path, or else on all candidate paths.
 func (l *SessionLoop) send(s session.Send) {
 	if s.To.IsValid() {
 		l.Out.Raw(s.To, s.Bytes)
@@ -330,13 +324,13 @@ func (l *SessionLoop) send(s session.Send) {
 	}
 }
 
-// Sealed tells that a list has passwords, and lets nobody in without.
+// Sealed reports whether a list of secrets has a password and admits no peer without one.
 func Sealed(list []peer.Secret) bool { return len(list) > 0 && !slices.Contains(list, peer.NoPassword) }
 
-// probesPerSecond bounds the answers to hosts that check this one, all together.
+// probesPerSecond limits the total rate of replies to hosts that check this one.
 const probesPerSecond = 100
 
-// answerProbe tells somebody who checks this host that a datagram has arrived.
+// answerProbe confirms to a host that checks this one that its datagram has arrived.
 func (l *SessionLoop) answerProbe(d datapath.Datagram) {
 	if l.probes == nil {
 		l.probes = rate.NewLimiter(probesPerSecond, probesPerSecond)

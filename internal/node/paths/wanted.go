@@ -8,10 +8,8 @@ import (
 	"weave.example/weave/peer/session"
 )
 
-// WantedSessions makes of a view what the data plane is to do: all reachable
-// peers are ports of the switch. In a network too large for everybody to be
-// connected with everybody, sessions with those that we are not connected with
-// are made when they are needed.
+// WantedSessions derives the desired state from a view. Every reachable peer is a port of the switch. In a sparse network, sessions with
+// peers that have no control connection are created on demand.
 func WantedSessions(v *peer.View, before *desired) desired {
 	w := desired{sparse: v.Sparse, view: v, peers: make([]*neighbour, 0, peer.Ample(len(v.Peers)))}
 	routes, mtus := v.Routes(), make(map[peer.Name]int, len(v.Peers))
@@ -46,23 +44,22 @@ func WantedSessions(v *peer.View, before *desired) desired {
 	return w
 }
 
-// both says whether we and a peer with these capabilities have one.
+// both reports whether this host and a peer with the capabilities c both have the capability one.
 func both(v *peer.View, c, one peer.Capability) bool { return c&v.Self.Capabilities&one != 0 }
 
-// desired is what the mesh wants of the data plane. It is immutable.
+// desired is the state that the mesh wants the data plane to have. It is immutable.
 type desired struct {
-	peers  []*neighbour // what is as it was in the desired state before is the same object
+	peers  []*neighbour // unchanged peers are shared with the previous desired state
 	sparse bool
-	view   *peer.View // knows where distant peers may be; nil: nobody is distant
+	view   *peer.View // has the addresses of distant peers; nil if there are none
 }
 
-// same tells that the session loop would find nothing to do: views aside, which
-// it asks when it needs them.
+// same reports whether the session loop would have nothing to do. It ignores the views, which the loop reads on demand.
 func (w *desired) same(o *desired) bool {
 	return w.sparse == o.sparse && slices.EqualFunc(w.peers, o.peers, func(a, b *neighbour) bool { return a == b || a.same(b) })
 }
 
-// add appends a peer. Views come every few seconds, and most say of most peers what the one before said.
+// add appends a peer, reusing the entry of before if it is unchanged. Views come every few seconds and repeat most entries.
 func (w *desired) add(n *neighbour, before *desired) {
 	if i := len(w.peers); before != nil && i < len(before.peers) && before.peers[i].same(n) {
 		w.peers = append(w.peers, before.peers[i])
@@ -85,17 +82,17 @@ type neighbour struct {
 	uid        uint64
 	key        session.PublicKey
 	aes        bool
-	segments   bool             // both ends know them
-	light      bool             // both ends know light messages
+	segments   bool             // both ends support segments
+	light      bool             // both ends support light messages
 	fast       bool             // both ends have the kernel path
-	esp        peer.Capability  // and can encrypt it: of CapESP4 and CapESP6 those that both have
-	tunnel     peer.TunnelKey   // of its kernel's WireGuard; zero: none
-	mtu        int              // the largest packet that its containers take, bytes; 0: it does not tell
-	secrets    []peer.SecretID  // it accepts
-	clear      bool             // data need not be sealed
-	conn       uint64           // the control connection with it; 0: none
-	dialled    string           // where this host dialled it; "": the peer did
-	distant    bool             // in a sparse network, without a connection: a session when needed
-	via        peer.Name        // the neighbour on the route to it, which may be itself; zero: no route
-	candidates []netip.AddrPort // of a distant one they are asked for when needed
+	esp        peer.Capability  // CapESP4 and CapESP6, where both ends have them
+	tunnel     peer.TunnelKey   // public key of its WireGuard device, or zero
+	mtu        int              // largest packet that its containers accept, in bytes; 0 if unknown
+	secrets    []peer.SecretID  // the secrets that it accepts
+	clear      bool             // data need not be encrypted
+	conn       uint64           // its control connection; 0 if there is none
+	dialled    string           // the address that this host dialled; "" if the peer dialled
+	distant    bool             // unconnected peer in a sparse network; gets a session on demand
+	via        peer.Name        // first hop of the route, possibly the peer itself; zero without a route
+	candidates []netip.AddrPort // for a distant peer, requested on demand
 }

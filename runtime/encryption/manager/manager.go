@@ -15,39 +15,37 @@ import (
 )
 
 const (
-	// encryptionLinger is how long after a peer has left the kernel path its encryption stays, without keys: what was on its way
-	// through the kernel meanwhile is dropped and not sent in clear.
+	// linger is how long the policies stay, without keys, after a peer has left the kernel path. Packets that are still in the kernel are
+	// then dropped instead of being sent in clear text.
 	linger = 2 * time.Second
-	// encryptionRetry is how long a peer is not tried whose encryption could not be made.
+	// retryAfter is the delay before a peer is tried again after its encryption could not be set up.
 	retryAfter = 30 * time.Second
-	// encryptionGrace is how long the keys of a session that was retired open still. Two handshakes at once retire the one before
-	// while the other end may not have either of the new ones.
+	// keyGrace is how long the keys of a retired keypair are still accepted. Two simultaneous handshakes retire the previous keypair while
+	// the other end may have neither of the new ones.
 	keyGrace = 10 * time.Second
 )
 
-// encryptionKernel makes IPsec policies; *netlink.Host is one.
+// IPsecKernel changes IPsec policies and states. *xfrm.Kernel implements it.
 type IPsecKernel interface {
 	IPsec(port uint16, want []encryption.IPsec) (failed []netip.Addr, err error)
 	IPsecPeers(port uint16) ([]netip.Addr, error)
 	SourceTo(peer netip.Addr) (netip.Addr, error)
 }
 
-// Manager have VXLAN with the peers that must be encrypted go through the kernel's IPsec, with keys of their sessions, or to tunnel
-// addresses through its WireGuard. It belongs to the session loop.
+// Manager encrypts VXLAN with the kernel's IPsec, using keys from the peers' sessions. It leaves tunnel addresses to Tunnels.
 //
-// Encryption is there before anything is sent to a peer or let in from it, and gone after that has ended. The keys of a
-// handshake open at once, and before its answer leaves, so that the other end may seal with them as soon as it knows.
+// The keys of a handshake are installed inbound before the handshake's reply is sent, so that the other end may use them at once.
 type Manager struct {
 	kernel  IPsecKernel
 	log     *slog.Logger
 	support encryption.IPsecSupport
 	port    uint16
-	local   netip.Addr // what VXLAN is sent from; invalid: whatever leads to the peer
+	local   netip.Addr // source address of VXLAN; if invalid, that of the route to the peer
 	Tunnels *Tunnels
 
 	keys map[session.PublicKey][]sessionKeys // of all live sessions, oldest first
 	on   map[netip.Addr]*encrypted
-	done []encryption.IPsec // as the kernel was told last
+	done []encryption.IPsec // last state passed to the kernel
 }
 
 // Peer describes a peer to the Manager.
@@ -57,31 +55,30 @@ type Peer struct {
 	Tunnel peer.TunnelKey  // public key of its WireGuard device; zero if it has none
 }
 
-// sessionKeys are what one keypair of a session gave.
+// sessionKeys are the ESP keys derived from one keypair.
 type sessionKeys struct {
 	pair    *session.Keypair
-	retired time.Time // zero: not yet
+	retired time.Time // zero while the keypair is live
 	encryption.Generation
 }
 
-// encrypted is a peer's address that there is encryption for.
+// encrypted is the state of a peer's address that is protected by IPsec.
 type encrypted struct {
-	peer   session.PublicKey // zero: not known, as an earlier daemon left it
+	peer   session.PublicKey // zero for an adopted address whose peer is not known yet
 	local  netip.Addr
-	left   time.Time // not on the path any more since; zero: it is
-	broken bool      // the encryption could not be made
-	failed time.Time // when it could not be made last
-	why    string    // that
+	left   time.Time // when it left the kernel path; zero while it is on it
+	broken bool      // the last attempt to set it up failed
+	failed time.Time // time of the last failure
+	why    string    // reason for the last failure
 }
 
-// New takes over the IPsec policies that an earlier daemon has left. Where it cannot be found out which these are, nothing
-// is encrypted by the kernel.
+// New returns a Manager that adopts the IPsec policies of an earlier daemon. If they cannot be listed, IPsec is disabled.
 func New(kernel IPsecKernel, support encryption.IPsecSupport, port uint16, local netip.Addr, log *slog.Logger) *Manager {
 	s := &Manager{
 		kernel: kernel, log: log, support: support, port: port, local: local,
 		Tunnels: NoTunnels("there is no WireGuard"),
 		keys:    map[session.PublicKey][]sessionKeys{}, on: map[netip.Addr]*encrypted{},
-		done: []encryption.IPsec{{}}, // not known: what nobody wants is to be removed at first
+		done: []encryption.IPsec{{}}, // differs from every real state, so that the first Apply cleans up
 	}
 	left, err := kernel.IPsecPeers(port)
 	if err != nil {
@@ -90,14 +87,14 @@ func New(kernel IPsecKernel, support encryption.IPsecSupport, port uint16, local
 	}
 	for _, a := range left {
 		s.on[a] = &encrypted{local: s.sourceTo(a)}
-		if s.support.For(a) != "" { // it is to end, and until VXLAN has there is nothing in clear
+		if s.support.For(a) != "" { // IPsec is disabled now, but the policy must stay until VXLAN has stopped
 			s.on[a].left = time.Now()
 		}
 	}
 	return s
 }
 
-// Capabilities are what of it others should know.
+// Capabilities returns the IPsec capabilities to announce to peers.
 func (s *Manager) Capabilities() (c peer.Capability) {
 	if s.support.IPv4 == "" {
 		c |= peer.CapESP4
@@ -108,14 +105,15 @@ func (s *Manager) Capabilities() (c peer.Capability) {
 	return c
 }
 
-// Place says from which of the addresses that a peer is reached at VXLAN is to come, encrypted, or else why from none.
+// Place returns the addresses that encrypted VXLAN with a peer can use: some of its direct addresses, or its tunnel address. why is the
+// reason if an address is unusable.
 func (s *Manager) Place(n Peer, direct []netip.Addr) (froms []netip.Addr, why string) {
 	kind, all := chooseMethod(n.ESP, s.Tunnels.refuses(n.Tunnel) == "", direct)
 	switch kind {
 	case methodESP:
 		for _, a := range all {
 			if on := s.on[a]; on != nil && on.why != "" && time.Since(on.failed) < retryAfter {
-				why = on.why // and no WireGuard instead: the other end would not know
+				why = on.why // no fallback to WireGuard: the other end would not know of it
 			} else {
 				froms = append(froms, a)
 			}
@@ -133,12 +131,12 @@ func (s *Manager) Place(n Peer, direct []netip.Addr) (froms []netip.Addr, why st
 	return froms, why
 }
 
-// Lasts tells whether a peer may stay where it is: a tunnel ends with the device at its other end.
+// Lasts reports whether a peer's address on the kernel path is still valid. A tunnel address changes with the peer's device.
 func (s *Manager) Lasts(n Peer, at netip.Addr) bool {
 	return !encryption.IsTunnel(at) || !n.Tunnel.IsZero() && at == encryption.TunnelAddr(n.Tunnel)
 }
 
-// noESP is why VXLAN to an address cannot be in ESP.
+// noESP returns why VXLAN to an address cannot use ESP.
 func (s *Manager) noESP(a netip.Addr) string {
 	if why := s.support.For(a); why != "" {
 		return "here " + why
@@ -146,7 +144,7 @@ func (s *Manager) noESP(a netip.Addr) string {
 	return "the other end's kernel has no IPsec for it"
 }
 
-// sealing is how VXLAN with a peer is encrypted.
+// method is a way to encrypt VXLAN.
 type method uint8
 
 const (
@@ -155,8 +153,8 @@ const (
 	methodWireGuard
 )
 
-// chooseSealing chooses by what both ends have, so that both choose the same: ESP, with those of the addresses at which the peer is
-// reached that both have it for, else WireGuard.
+// chooseMethod chooses from what both ends support, so that both choose the same. It prefers ESP, with the direct addresses of the IP
+// versions in esp, and falls back to WireGuard.
 func chooseMethod(esp peer.Capability, tunnel bool, direct []netip.Addr) (method, []netip.Addr) {
 	var all []netip.Addr
 	for _, a := range direct {
@@ -177,7 +175,7 @@ func chooseMethod(esp peer.Capability, tunnel bool, direct []netip.Addr) (method
 	return methodNone, nil
 }
 
-// Kind names what encrypts VXLAN to an address; "": nothing.
+// Kind returns "ipsec" or "wireguard" for an encrypted address, and otherwise "".
 func (s *Manager) Kind(a netip.Addr) string {
 	switch {
 	case !s.Has(a):
@@ -200,7 +198,7 @@ func (s *Manager) Fit(a netip.Addr, mtu int, v6 bool) int {
 	return encryption.ESPFit(mtu, v6)
 }
 
-// Has tells whether there is encryption for an address that is on the path, or being tried.
+// Has reports whether an address is encrypted and has not been lowered.
 func (s *Manager) Has(a netip.Addr) bool {
 	on := s.on[a]
 	return on != nil && on.left.IsZero() || s.Tunnels.has(a)
@@ -225,7 +223,7 @@ func (s *Manager) Learn(pair *session.Keypair, now time.Time) {
 	s.keys[pair.Peer()] = append(s.keys[pair.Peer()], k)
 }
 
-// Forget notes that a keypair was retired.
+// Forget records that a keypair has been retired.
 func (s *Manager) Forget(r session.Retire, now time.Time) {
 	for i, k := range s.keys[r.Peer] {
 		if k.pair.LocalIndex() == r.Index && k.retired.IsZero() {
@@ -234,11 +232,11 @@ func (s *Manager) Forget(r session.Retire, now time.Time) {
 	}
 }
 
-// prune drops the keys that were retired a while ago.
+// prune drops the keys that were retired more than keyGrace ago.
 func (s *Manager) prune(now time.Time) {
 	for peer, all := range s.keys {
 		spent := func(k sessionKeys) bool { return !k.retired.IsZero() && now.Sub(k.retired) > keyGrace }
-		if all = slices.DeleteFunc(all, spent); len(all) > 0 { // which also clears what is behind the end
+		if all = slices.DeleteFunc(all, spent); len(all) > 0 { // DeleteFunc also zeroes the deleted keys
 			s.keys[peer] = all
 		} else {
 			delete(s.keys, peer)
@@ -246,7 +244,7 @@ func (s *Manager) prune(now time.Time) {
 	}
 }
 
-// Claim notes whose an address is.
+// Claim records which peer an address belongs to.
 func (s *Manager) Claim(a netip.Addr, p Peer) {
 	if on := s.on[a]; on != nil && on.left.IsZero() {
 		on.peer = p.Key
@@ -254,7 +252,7 @@ func (s *Manager) Claim(a netip.Addr, p Peer) {
 	s.Tunnels.claim(a, p)
 }
 
-// Raise sets up encryption for an address of a peer; nil: it is not known any more, and its keys are gone.
+// Raise sets up IPsec for an address of a peer. p is nil if the peer and its keys are gone.
 func (s *Manager) Raise(a netip.Addr, p *Peer) {
 	on := &encrypted{local: s.sourceTo(a)}
 	if old := s.on[a]; old != nil {
@@ -266,7 +264,7 @@ func (s *Manager) Raise(a netip.Addr, p *Peer) {
 	}
 }
 
-// Lower ends the encryption, after a moment.
+// Lower ends the encryption for an address. IPsec policies stay for linger.
 func (s *Manager) Lower(a netip.Addr, now time.Time) {
 	if on := s.on[a]; on != nil && on.left.IsZero() {
 		on.left = now
@@ -274,7 +272,7 @@ func (s *Manager) Lower(a netip.Addr, now time.Time) {
 	s.Tunnels.lower(a)
 }
 
-// Keep removes all IPsec policies but those for some addresses.
+// Keep lowers all addresses that are not in list.
 func (s *Manager) Keep(list []netip.Addr, now time.Time) {
 	for _, a := range slices.Concat(slices.Collect(maps.Keys(s.on)), slices.Collect(maps.Keys(s.Tunnels.on))) {
 		if !slices.Contains(list, a) {
@@ -294,7 +292,7 @@ func (s *Manager) sourceTo(a netip.Addr) netip.Addr {
 	return local
 }
 
-// Apply makes the kernel's IPsec policies what they are to be now, if that is another than before.
+// Apply passes the desired state to the kernel if it has changed.
 func (s *Manager) Apply(now time.Time) {
 	s.prune(now)
 	s.Tunnels.apply(func(k session.PublicKey) bool { return len(s.keys[k]) > 0 }, now)
@@ -323,7 +321,7 @@ func (s *Manager) Apply(now time.Time) {
 	}
 }
 
-// encrypt is what one peer's is to be.
+// encrypt returns the desired IPsec state for one address.
 func (s *Manager) encrypt(a netip.Addr, on *encrypted, now time.Time) encryption.IPsec {
 	w := encryption.IPsec{Local: on.local, Peer: a}
 	if !on.left.IsZero() {
@@ -338,7 +336,7 @@ func (s *Manager) encrypt(a netip.Addr, on *encrypted, now time.Time) encryption
 	return encryption.IPsecOf(w, all, now)
 }
 
-// Without takes out the addresses that have no encryption although they should.
+// Without returns list without the addresses whose encryption could not be set up.
 func (s *Manager) Without(list []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(list), func(a netip.Addr) bool {
 		on := s.on[a]

@@ -15,49 +15,48 @@ import (
 	"weave.example/weave/runtime/encryption"
 )
 
-// tunnelKeyless is how long a peer stays in the kernel's WireGuard that there is no session with, one whose password was retired
-// say: as long as the kernel's IPsec keeps keys without a daemon.
+// tunnelKeyless is how long a peer without a session stays in the WireGuard device, for example after its password was retired. It equals
+// the lifetime of IPsec states without a daemon.
 const tunnelKeyless = 5 * time.Minute
 
-// tunneler is the kernel's WireGuard; *netlink.WireGuard is one.
+// WireGuardKernel is the kernel's WireGuard device. *wireguard.Device implements it.
 type WireGuardKernel interface {
 	Key() [32]byte
 	Peers() ([]encryption.TunnelPeer, error)
 	SetPeers(want []encryption.TunnelPeer) (failed []netip.Addr, err error)
 }
 
-// Tunnels have VXLAN with peers that must be encrypted go through the kernel's WireGuard. They are to tunnel addresses what IPsec policies
-// are to those of the underlay, and belong to the session loop.
+// Tunnels manages the peers of the WireGuard device, by their tunnel addresses. It belongs to the goroutine of its Manager.
 //
-// A peer is there before anything is sent to it, and gone after that has ended. For keys the two kernels see themselves; the
-// preshared one is from the two identities.
+// A peer is added before anything is sent to it, and removed after traffic has stopped. The two kernels negotiate their own keys. The
+// preshared key is derived from the identities of the two hosts.
 type Tunnels struct {
-	kernel WireGuardKernel // nil: there is none, and off says why
+	kernel WireGuardKernel // nil if there is no device; off has the reason
 	off    string
 	log    *slog.Logger
-	secret [32]byte // X25519, of our identity
+	secret [32]byte // this host's X25519 private key
 
 	on   map[netip.Addr]*tunnelled
-	done []encryption.TunnelPeer // as the kernel was told last
+	done []encryption.TunnelPeer // last state passed to the kernel
 }
 
 // tunnelled is one peer of the device.
 type tunnelled struct {
-	peer   session.PublicKey // zero: not known, as an earlier daemon left it
+	peer   session.PublicKey // zero for an adopted entry whose peer is not known yet
 	want   encryption.TunnelPeer
-	keyed  time.Time // when there was a session with it last
-	left   bool      // it is not on the path any more
-	broken bool      // the kernel refused it
-	failed time.Time // when it did last
-	why    string    // that
+	keyed  time.Time // when it last had a session
+	left   bool      // it has left the kernel path
+	broken bool      // the last attempt to add it failed
+	failed time.Time // time of the last failure
+	why    string    // reason for the last failure
 }
 
-// NoTunnels are those of a host without WireGuard.
+// NoTunnels returns the Tunnels of a host that has no WireGuard, for the given reason.
 func NoTunnels(why string) *Tunnels {
 	return &Tunnels{off: why, on: map[netip.Addr]*tunnelled{}}
 }
 
-// OpenTunnels takes over the peers that an earlier daemon has left.
+// OpenTunnels returns Tunnels that adopt the device's peers from an earlier daemon.
 func OpenTunnels(kernel WireGuardKernel, secret [32]byte, now time.Time, log *slog.Logger) *Tunnels {
 	t := &Tunnels{kernel: kernel, log: log, secret: secret, on: map[netip.Addr]*tunnelled{}}
 	seen, err := kernel.Peers()
@@ -74,7 +73,7 @@ func OpenTunnels(kernel WireGuardKernel, secret [32]byte, now time.Time, log *sl
 	return t
 }
 
-// Key is what others must know of ours; zero: there is none.
+// Key returns the device's public key, or zero if there is no device.
 func (t *Tunnels) Key() (k peer.TunnelKey) {
 	if t.kernel != nil {
 		k = t.kernel.Key()
@@ -82,7 +81,7 @@ func (t *Tunnels) Key() (k peer.TunnelKey) {
 	return k
 }
 
-// refuses says why there can be no tunnel with a peer that has a key; nothing if there can be.
+// refuses returns why there can be no tunnel to the device with this key, or "".
 func (t *Tunnels) refuses(key peer.TunnelKey) string {
 	switch {
 	case t.kernel == nil:
@@ -95,7 +94,7 @@ func (t *Tunnels) refuses(key peer.TunnelKey) string {
 	return ""
 }
 
-// trouble is why a peer could not be made a little while ago.
+// trouble returns why adding a peer failed within the last retryAfter, or "".
 func (t *Tunnels) trouble(a netip.Addr) string {
 	if on := t.on[a]; on != nil && on.why != "" && time.Since(on.failed) < retryAfter {
 		return on.why
@@ -103,13 +102,13 @@ func (t *Tunnels) trouble(a netip.Addr) string {
 	return ""
 }
 
-// has tells whether there is a tunnel to an address that is on the path, or being tried.
+// has reports whether an address has a tunnel and has not been lowered.
 func (t *Tunnels) has(a netip.Addr) bool {
 	on := t.on[a]
 	return on != nil && !on.left
 }
 
-// Raise makes a peer one of the device's; nil: it is not known any more.
+// Raise adds a peer to the device at the next Apply. p is nil if the peer is gone.
 func (t *Tunnels) Raise(a netip.Addr, p *Peer, endpoint netip.AddrPort, now time.Time) {
 	on := &tunnelled{keyed: now}
 	if old := t.on[a]; old != nil {
@@ -129,7 +128,7 @@ func (t *Tunnels) Raise(a netip.Addr, p *Peer, endpoint netip.AddrPort, now time
 	}
 }
 
-// psk is the preshared key with a peer.
+// psk returns the preshared key for a peer.
 func (t *Tunnels) psk(p *Peer) (psk [32]byte, err error) {
 	shared, err := curve25519.X25519(t.secret[:], p.Key[:])
 	if err != nil {
@@ -139,7 +138,7 @@ func (t *Tunnels) psk(p *Peer) (psk [32]byte, err error) {
 	return encryption.TunnelPSK(shared, t.Key(), p.Tunnel)
 }
 
-// claim notes whose an address is that an earlier daemon left. A peer with another device by now is another's.
+// claim assigns an adopted address to a peer, unless the peer has another device by now.
 func (t *Tunnels) claim(a netip.Addr, p Peer) {
 	on := t.on[a]
 	if on == nil || on.left || on.peer != (session.PublicKey{}) || on.want.Key != p.Tunnel {
@@ -150,14 +149,14 @@ func (t *Tunnels) claim(a netip.Addr, p Peer) {
 	}
 }
 
-// lower takes a peer away.
+// lower removes a peer at the next apply.
 func (t *Tunnels) lower(a netip.Addr) {
 	if on := t.on[a]; on != nil {
 		on.left = true
 	}
 }
 
-// apply makes the device's peers what they are to be now, if that is another than before. live tells with whom there are sessions.
+// apply passes the desired peers to the kernel if they have changed. live reports whether a peer has a session.
 func (t *Tunnels) apply(live func(session.PublicKey) bool, now time.Time) {
 	if t.kernel == nil {
 		return
@@ -193,7 +192,7 @@ func (t *Tunnels) apply(live func(session.PublicKey) bool, now time.Time) {
 	}
 }
 
-// broken tells that an address is not to be used although the core has it.
+// broken reports whether the tunnel to an address could not be set up.
 func (t *Tunnels) broken(a netip.Addr) bool {
 	on := t.on[a]
 	return on != nil && on.broken

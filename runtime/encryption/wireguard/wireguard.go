@@ -86,7 +86,7 @@ func (w *Device) open(host *netns.NS, port, mtu int) error {
 	return nil
 }
 
-// configure gives the device a key, unless it has one, and its port.
+// configure sets the device's port, and generates its key if it has none.
 func (w *Device) configure(port int) error {
 	seen, err := w.control.Device(w.Name)
 	if err != nil {
@@ -111,10 +111,10 @@ func (w *Device) configure(port int) error {
 	return nil
 }
 
-// Key is the device's public key.
+// Key returns the device's public key.
 func (w *Device) Key() [32]byte { return w.PublicKey }
 
-// Addr is what the device has for an address.
+// Addr returns the device's tunnel address.
 func (w *Device) Addr() netip.Addr { return encryption.TunnelAddr(w.PublicKey) }
 
 // Close closes the sockets. The device keeps working.
@@ -146,8 +146,8 @@ func Remove(bridge, path string, log *slog.Logger) {
 	}
 }
 
-// Support says why this kernel has no WireGuard, or why there can be no device of it; nothing if it works. It makes one, in
-// a namespace that is gone afterwards; that also has the kernel load its module. What it says is for users.
+// Support returns a message for users that says why the kernel cannot create a WireGuard device, or "" if it can. It creates one in a
+// temporary namespace, which also loads the module.
 func Support() string {
 	s, err := netns.New()
 	if err != nil {
@@ -165,7 +165,7 @@ func Support() string {
 	return ""
 }
 
-// Resize follows the MTU of containers.
+// Resize adapts the device to a new MTU of the containers. After Close it does nothing.
 func (w *Device) Resize(mtu int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -182,7 +182,7 @@ func (w *Device) Resize(mtu int) error {
 	return nil
 }
 
-// Peers lists whom the device knows. One whose addresses are not as we give them has none.
+// Peers lists the device's peers. Addr is invalid for a peer that does not have exactly one allowed address.
 func (w *Device) Peers() ([]encryption.TunnelPeer, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -214,9 +214,8 @@ func (w *Device) peers() ([]encryption.TunnelPeer, error) {
 	return out, nil
 }
 
-// SetPeers makes the device's peers those wanted, in the order of encryption.PlanTunnel. Where something of one fails, it is among
-// those returned with the error, by its address inside; the others are as they should be. Whoever stops to want a peer must have
-// stopped the traffic before.
+// SetPeers replaces the device's peers, in the order of encryption.PlanTunnel. With an error it returns the tunnel addresses of the peers
+// that failed; the others are set. The caller must stop the traffic to a peer before it removes the peer.
 func (w *Device) SetPeers(want []encryption.TunnelPeer) (failed []netip.Addr, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -23,7 +23,7 @@ func Table(bridge string) nft.Table { return nft.Table{Family: nft.FamilyInet, N
 // NFT_META_SECPATH and NFT_RT_XFRM (include/uapi/linux/netfilter/nf_tables.h).
 const metaSecpath, rtXfrm = 25, 4
 
-// guardIPsec makes the rules those of peers. Where the kernel has not what it takes, policies are all there is.
+// guardIPsec makes the table list exactly these peers. If the kernel lacks the expressions, the IPsec policies are the only protection.
 func (k *Kernel) guardIPsec(port uint16, peers []netip.Addr) {
 	peers = slices.Compact(slices.SortedFunc(slices.Values(peers), netip.Addr.Compare))
 	if k.peers != nil && k.port == port && slices.Equal(k.peers, peers) {

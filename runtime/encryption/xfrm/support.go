@@ -14,14 +14,14 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// rehearsals are made-up pairs of hosts (RFC 5737, RFC 3849).
+// probes are pairs of documentation addresses (RFC 5737, RFC 3849).
 var probes = [2]encryption.IPsec{
 	{Local: netip.MustParseAddr("192.0.2.1"), Peer: netip.MustParseAddr("192.0.2.2")},
 	{Local: netip.MustParseAddr("2001:db8::1"), Peer: netip.MustParseAddr("2001:db8::2")},
 }
 
-// IPsecSupport finds out whether this kernel can do what IPsec asks of it: it does so once, in a namespace of its own that
-// is gone afterwards. That also has the kernel load its modules. What it says is for users.
+// IPsecSupport finds out whether the kernel supports the policies and states that IPsec needs. It creates some in a temporary namespace,
+// which also loads the modules. The reasons are messages for users.
 func (k *Kernel) IPsecSupport() encryption.IPsecSupport {
 	s, err := netns.New()
 	if err != nil {
@@ -39,7 +39,7 @@ func (k *Kernel) IPsecSupport() encryption.IPsecSupport {
 	return support
 }
 
-// rehearse says why a IPsec cannot be made in a namespace; nothing if it can.
+// probe returns why ipsec cannot be set up in a namespace, or "" if it can.
 func probe(s *netns.NS, ipsec encryption.IPsec) string {
 	x, err := open(s, "rehearsal")
 	if missing(err) {
@@ -58,10 +58,10 @@ func probe(s *netns.NS, ipsec encryption.IPsec) string {
 	return ""
 }
 
-// espReserved is the first SPI that anybody may use.
+// espReserved is the first usable SPI.
 const espReserved = 256
 
-// whyNot says what the kernel lacks, by the error of a step.
+// whyNot translates the error of a step into the feature that the kernel lacks.
 func whyNot(step encryption.IPsecStep, err error) string {
 	module := "esp4"
 	if step.Peer.Is6() {
@@ -77,11 +77,11 @@ func whyNot(step encryption.IPsecStep, err error) string {
 	return fmt.Sprintf("the kernel refuses (%s): %v", step, err)
 }
 
-// exempt names a setting that keeps an interface's packets from IPsec; nothing if there is none. The loopback always has it.
+// exempt describes a sysctl that exempts an interface from IPsec, or returns "". It ignores the loopback, which is always exempt.
 func exempt(s *netns.NS, family string) string {
 	var found string
 	err := s.Do(func() error {
-		keys, _ := filepath.Glob("/proc/sys/net/" + family + "/conf/*/disable_*") // the pattern is right: there is no other error
+		keys, _ := filepath.Glob("/proc/sys/net/" + family + "/conf/*/disable_*") // Glob fails only for a bad pattern
 		for _, key := range keys {
 			device, name := filepath.Base(filepath.Dir(key)), filepath.Base(key)
 			if name != "disable_xfrm" && name != "disable_policy" || device == "lo" {

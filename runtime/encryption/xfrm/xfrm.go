@@ -18,18 +18,18 @@ import (
 )
 
 const (
-	// espCipher is AES-GCM with the last four bytes of the key as salt, its tag of 128 bits.
+	// espCipher is AES-GCM with the last four bytes of the key as salt. Its tag has espTag bits.
 	espCipher = "rfc4106(gcm(aes))"
 	espTag    = 128
-	// espWindow is how far packets may overtake each other: a busy receiver spreads them over its queues.
+	// espWindow is the replay window. It is large because a busy receiver reorders packets across its queues.
 	espWindow = 2048
-	// espLifetime takes away the keys of a daemon that does not come back: long enough to replace it meanwhile.
+	// espLifetime expires the keys of a daemon that does not come back. It is long enough for an upgrade.
 	espLifetime = 5 * time.Minute
-	// espPackets is where session refuses AES-GCM too.
+	// espPackets is the packet limit of a key, the same as for AES-GCM in package session.
 	espPackets = 1 << 32
-	// ipsecPriority is before that of any policy that others make.
+	// ipsecPriority ranks the daemon's policies before those of other programs.
 	ipsecPriority = 1
-	// reqidOfOurs is the first byte of every reqid of ours; the rest is the bridge's.
+	// reqidPrefix is the first byte of weave's reqids. The rest is a hash of the bridge's name.
 	reqidPrefix = 0x77 << 24
 )
 
@@ -56,7 +56,7 @@ type conn struct {
 	reqid int
 }
 
-// openXfrm opens it. The caller closes the handle.
+// open opens the socket in a namespace. The caller must close it.
 func open(s *netns.NS, bridge string) (conn, error) {
 	x := conn{reqid: reqidOf(bridge)}
 	err := s.Do(func() (err error) {
@@ -72,18 +72,18 @@ func open(s *netns.NS, bridge string) (conn, error) {
 	return x, nil
 }
 
-// reqidOf tells the states and policies of a daemon, which has its bridge for itself, from all others'.
+// reqidOf returns the reqid that marks the states and policies of the daemon that owns a bridge.
 func reqidOf(bridge string) int {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(bridge))
 	return int(reqidPrefix | h.Sum32()&0xffffff)
 }
 
-// IPsec makes the policies and states of ours what want says, for the VXLAN packets of a port, and removes all others of
-// ours. The order of steps is PlanShields'. Whoever stops to want a IPsec must have stopped the traffic before.
+// IPsec makes the daemon's policies and states for the VXLAN packets of a port exactly those in want, in the order of encryption.PlanIPsec.
+// The caller must stop the traffic to a peer before it leaves the peer out.
 //
-// Where something of one peer fails, the rest of that peer's steps are not done, so that nothing of it passes, and it is
-// among those that are returned with the error.
+// If a step for a peer fails, that peer's remaining steps are skipped, so that none of its packets pass. Such peers are returned with the
+// error.
 func (k *Kernel) IPsec(port uint16, want []encryption.IPsec) (failed []netip.Addr, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -107,7 +107,7 @@ func (k *Kernel) ipsecValid(port uint16, want []encryption.IPsec) (failed []neti
 	x, err := open(k.ns, k.bridge)
 	if err != nil {
 		if len(want) == 0 && missing(err) {
-			return nil, nil // what is not there has nothing of ours
+			return nil, nil // a kernel without IPsec has nothing to remove
 		}
 		return peers, fmt.Errorf("shield: %w", err)
 	}
@@ -133,7 +133,7 @@ func (k *Kernel) RemoveIPsec() {
 	}
 }
 
-// IPsecPeers lists the peers that there are policies of ours for, as of an earlier daemon.
+// IPsecPeers lists the peers that have the daemon's policies in both directions, for example from an earlier daemon.
 func (k *Kernel) IPsecPeers(port uint16) ([]netip.Addr, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -190,13 +190,13 @@ func (x conn) step(s encryption.IPsecStep, port uint16) error {
 		err = fmt.Errorf("operation %d", s.Op)
 	}
 	if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.ENOENT) {
-		return nil // it has gone meanwhile
+		return nil // already gone
 	}
 	return err
 }
 
-// policy demands a state of ours. It names no address of this host: what would leave from another one than expected finds
-// no state, and is dropped rather than sent in clear.
+// policy returns a policy that requires one of the daemon's states. It names no local address. A packet from an unexpected source address
+// then finds no state, and is dropped instead of being sent in clear text.
 func (x conn) policy(p encryption.IPsecPolicy) *vnl.XfrmPolicy {
 	all := netns.Everything(p.Peer.Is6())
 	out := &vnl.XfrmPolicy{
@@ -217,7 +217,7 @@ func (x conn) state(s encryption.IPsecState) *vnl.XfrmState {
 	}
 }
 
-// addState adds a state for nothing but VXLAN packets: else whoever has the key could send others through it.
+// addState adds a state that is restricted to VXLAN. Otherwise the holder of the key could send any packet through it.
 func (x conn) addState(s encryption.IPsecStep, port uint16) error {
 	state := x.state(s.State)
 	state.Aead = &vnl.XfrmStateAlgo{Name: espCipher, Key: s.Key[:], ICVLen: espTag}
@@ -230,7 +230,7 @@ func (x conn) addState(s encryption.IPsecStep, port uint16) error {
 	return x.XfrmStateAdd(state)
 }
 
-// seen lists what is ours: states by their reqid, policies by that of what they demand.
+// seen lists the states with the daemon's reqid, and the policies that require such states.
 func (x conn) seen() (encryption.IPsecSeen, error) {
 	var seen encryption.IPsecSeen
 	for _, family := range []int{vnl.FAMILY_V4, vnl.FAMILY_V6} {
@@ -270,7 +270,7 @@ func (x conn) ours(p vnl.XfrmPolicy) (encryption.IPsecPolicy, bool) {
 	return encryption.IPsecPolicy{Peer: address.Addr(), Port: uint16(p.DstPort), Direction: direction}, ok
 }
 
-// SourceTo is the address that packets to a peer leave from.
+// SourceTo returns the source address of the route to a peer.
 func (k *Kernel) SourceTo(peer netip.Addr) (netip.Addr, error) {
 	routes, err := k.ns.RouteGet(peer.AsSlice())
 	if err != nil {
@@ -284,7 +284,7 @@ func (k *Kernel) SourceTo(peer netip.Addr) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("the route to %v says no address", peer)
 }
 
-// missing tells that the kernel has no IPsec at all, or does not let us near it.
+// missing reports whether err means that the kernel has no IPsec or denies access to it.
 func missing(err error) bool {
 	return errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EAFNOSUPPORT)
 }

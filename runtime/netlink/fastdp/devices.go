@@ -60,8 +60,8 @@ func (d *Devices) HasFast() bool {
 	return d.rules.port != 0
 }
 
-// OpenFast makes the devices, or adopts those that an earlier daemon left, with all that they know. Nobody may send to them
-// until Allow. A host without IPv6 has one device less, and one that refuses WireGuard's too, see Reaches. Close leaves them to the kernel.
+// OpenFast creates the VXLAN devices, or adopts those of an earlier daemon with their entries. No new sender is accepted until Allow. It
+// omits the devices for IPv6 and WireGuard if the kernel refuses them, see Reaches.
 func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -71,7 +71,7 @@ func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 		return nil, fmt.Errorf("open kernel path: %w", err)
 	}
 	d.startScope()
-	if d.wireguard = cmp.Or(cfg.WireGuard, d.wireguard); cfg.WireGuard == nil { // what an earlier daemon left of it
+	if d.wireguard = cmp.Or(cfg.WireGuard, d.wireguard); cfg.WireGuard == nil { // an earlier daemon may have left a device
 		if err := d.removeWireGuard(); err != nil {
 			return nil, fmt.Errorf("open kernel path: %w", err)
 		}
@@ -101,7 +101,7 @@ func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 		p.tunnels[i] = t
 	}
 	var err error
-	if p.inside, err = p.flooded(TunnelWireGuard); err == nil { // or it would go down, and forget
+	if p.inside, err = p.flooded(TunnelWireGuard); err == nil { // otherwise the device would go down and lose its entries
 		err = p.updateLinkState()
 	}
 	if err != nil {
@@ -112,7 +112,7 @@ func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 	return p, nil
 }
 
-// openTunnel makes or adopts one device, and the sockets on it.
+// openTunnel creates or adopts one device and opens the sockets on it.
 func (d *Devices) openTunnel(spec vxlanSpec) (*tunnel, error) {
 	link, err := d.adoptTunnel(spec)
 	if err != nil {
@@ -138,7 +138,7 @@ func (d *Devices) openTunnel(spec vxlanSpec) (*tunnel, error) {
 	return t, nil
 }
 
-// adoptTunnel finds the device as it should be, or makes it anew.
+// adoptTunnel returns the existing device if it matches spec, and otherwise creates it.
 func (d *Devices) adoptTunnel(spec vxlanSpec) (vnl.Link, error) {
 	old, err := d.ns.LinkByName(spec.name)
 	if err == nil {
@@ -153,7 +153,7 @@ func (d *Devices) adoptTunnel(spec vxlanSpec) (vnl.Link, error) {
 		return nil, fmt.Errorf("look for %s: %w", spec.name, err)
 	}
 	made := spec
-	if d.segment != 0 { // older kernels (6.1, say) also want the name to be free where the socket is, and there the host's device has it
+	if d.segment != 0 { // older kernels such as 6.1 need the name to be free in the socket's namespace too
 		made.name += "n"
 		if err := d.ns.DeleteLink(made.name); err != nil {
 			return nil, fmt.Errorf("remove %s: %w", made.name, err)
@@ -183,14 +183,14 @@ func sameLocal(seen net.IP, want netip.Addr) bool {
 	return a.Unmap() == want
 }
 
-// wireTunnel makes a device a port of the bridge. It goes up last: until then the bridge forwards nothing to or from it.
+// wireTunnel makes a device a port of the bridge. It sets the device up last, so that nothing is forwarded before the port is isolated.
 func (d *Devices) wireTunnel(t *tunnel) error {
 	bridge, err := d.ns.LinkByName(d.bridge)
 	if err != nil {
 		return fmt.Errorf("look for the bridge of %s: %w", t.name, err)
 	}
 	index := t.link.Attrs().Index
-	_ = d.ns.SetSysctl("net/ipv6/conf/"+t.name+"/disable_ipv6", "1") // it must not speak for itself
+	_ = d.ns.SetSysctl("net/ipv6/conf/"+t.name+"/disable_ipv6", "1") // a port must not send packets of its own
 	if t.link.Attrs().MTU != d.mtu() {
 		if err := d.ns.LinkSetMTU(t.link, d.mtu()); err != nil {
 			return fmt.Errorf("set the MTU of %s: %w", t.name, err)
@@ -257,14 +257,14 @@ func (d *Devices) RestoreFast(bridge vnl.Link) (did []string, err error) {
 	return did, nil
 }
 
-// RemoveFast removes the devices and their rules, if they are there.
+// RemoveFast removes the kernel path's devices, rules and encryption, if they exist.
 func (d *Devices) RemoveFast() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.removeFast()
 }
 
-// removeFast takes the devices first: the rules must outlive what they guard.
+// removeFast removes the devices first, because rules and encryption must outlive what they protect.
 func (d *Devices) removeFast() {
 	for _, name := range DeviceNames(d.bridge) {
 		if err := d.ns.DeleteLink(name); err != nil {
@@ -273,7 +273,7 @@ func (d *Devices) removeFast() {
 		}
 	}
 	d.stopGuard()
-	d.RemoveIPsec() // they protect what the devices send
+	d.RemoveIPsec()
 	if err := d.removeWireGuard(); err != nil {
 		d.log.Warn("cannot remove the WireGuard device", "err", err)
 	}

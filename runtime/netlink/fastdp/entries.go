@@ -17,7 +17,7 @@ import (
 // anyMAC is the MAC address of entries in the flood list.
 var anyMAC = net.HardwareAddr{0, 0, 0, 0, 0, 0}
 
-// Flooded lists whom the kernel floods to.
+// Flooded returns the addresses in the flood lists.
 func (p *Path) Flooded() ([]netip.Addr, error) {
 	var out []netip.Addr
 	for i := range p.tunnels {
@@ -40,12 +40,12 @@ func (p *Path) flooded(by Tunnel) (out []netip.Addr, err error) {
 	return out, err
 }
 
-// Allow replaces the addresses from which the kernel accepts VXLAN. From tunnel addresses nothing comes but by WireGuard, and from
-// its peers: what is said here of them is only that there are some.
+// Allow replaces the addresses from which the kernel accepts VXLAN. WireGuard itself restricts the senders of tunnel addresses, so those
+// only determine whether its VXLAN device is up.
 func (p *Path) Allow(addrs []netip.Addr) error {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
-	if !p.d.rules.guarded { // the path was removed meanwhile, as by a reset
+	if !p.d.rules.guarded { // the path has been removed, for example by a reset
 		return nil
 	}
 	p.inside = slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return !encryption.IsTunnel(a) })
@@ -56,7 +56,7 @@ func (p *Path) Allow(addrs []netip.Addr) error {
 	return errors.Join(p.updateLinkState(), p.each((*Path).updateLinkState))
 }
 
-// SetFlood is described at SetHeartbeat.
+// SetFlood adds an address to the flood list of the common Ethernet, or removes it.
 func (p *Path) SetFlood(to netip.Addr, on bool) error { return p.member(anyMAC, to, on) }
 
 func (p *Path) member(mac net.HardwareAddr, to netip.Addr, on bool) error {
@@ -84,7 +84,7 @@ func (t *tunnel) entryOf(mac net.HardwareAddr, to netip.Addr, state int) *vnl.Ne
 	}
 }
 
-// Learn tells the kernel that a MAC is behind an address, as if a frame had come from it.
+// Learn records that a MAC address is behind a peer's address, as if a frame had come from it.
 func (p *Path) Learn(mac [6]byte, to netip.Addr) error {
 	t := p.of(to)
 	if t == nil {
@@ -102,7 +102,7 @@ func (p *Path) Learn(mac [6]byte, to netip.Addr) error {
 	return nil
 }
 
-// Forget drops the MACs that were learnt behind an address, so that frames to them go to the uplink.
+// Forget deletes the MAC addresses learned behind a peer's address in all segments, so that frames to them go to the uplink.
 func (p *Path) Forget(to netip.Addr) error {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
@@ -130,7 +130,7 @@ func (p *Path) forget(to netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-// entries lists what the VXLAN device itself knows.
+// entries returns the VXLAN device's own forwarding entries, without the bridge's.
 func (d *Devices) entries(t *tunnel) ([]vnl.Neigh, error) {
 	if t == nil {
 		return nil, nil

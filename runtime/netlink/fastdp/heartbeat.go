@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Heartbeats are frames with the first of the two local experimental EtherTypes (IEEE 802, clause 9.2.3), sent to HeartbeatMAC.
+// HeartbeatType is the EtherType of the frames that prove a path: the first local experimental one (IEEE 802, clause 9.2.3).
 const HeartbeatType = 0x88b5
 
 // HeartbeatMAC is a link-local group address (IEEE 802.1Q, table 8-1). No bridge forwards it, so heartbeats never reach a container, and
@@ -18,11 +18,11 @@ const HeartbeatType = 0x88b5
 var HeartbeatMAC = net.HardwareAddr{0x01, 0x80, 0xc2, 0, 0, 0x0f}
 
 const (
-	heartbeatsAtOnce = 1024    // more than can have come between two looks
-	heartbeatsBuffer = 4 << 20 // bytes that they may take in the kernel until then
+	heartbeatsAtOnce = 1024    // more than can arrive between two reads
+	heartbeatsBuffer = 4 << 20 // receive buffer in bytes
 )
 
-// SetHeartbeat has heartbeats go to an address, or not any more; SetFlood the frames for everybody.
+// SetHeartbeat adds an address to the receivers of heartbeats, or removes it.
 func (p *Path) SetHeartbeat(to netip.Addr, on bool) error {
 	if t := p.of(to); t != nil && on {
 		if t.targets == nil {
@@ -35,8 +35,8 @@ func (p *Path) SetHeartbeat(to netip.Addr, on bool) error {
 	return p.member(HeartbeatMAC, to, on)
 }
 
-// Heartbeats passes the heartbeats that came since the last call to take, which must not keep them. It waits for none, and nobody is woken when
-// one comes: they are as good a little later, and idle hosts with many peers sleep.
+// Heartbeats calls take for each heartbeat that has arrived since the last call. take must not keep the frame. Heartbeats never blocks, and
+// an arriving heartbeat wakes no goroutine, so that idle hosts with many peers can sleep.
 func (p *Path) Heartbeats(take func(frame []byte)) error {
 	var errs []error
 	for _, t := range p.tunnels {
@@ -47,7 +47,7 @@ func (p *Path) Heartbeats(take func(frame []byte)) error {
 	return errors.Join(errs...)
 }
 
-// receive uses system calls that Go's scheduler is not told of, as none of them waits: so an idle process stays as it is.
+// receive reads with raw system calls. They never block, and bypassing the Go scheduler keeps an idle process asleep.
 func (t *tunnel) receive(buf []byte, take func([]byte)) error {
 	for range heartbeatsAtOnce {
 		var n uintptr
@@ -56,9 +56,9 @@ func (t *tunnel) receive(buf []byte, take func([]byte)) error {
 			n, _, errno = unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_DONTWAIT, 0, 0)
 		})
 		switch {
-		case err != nil || errno == unix.EAGAIN: // closed, or there are no more
+		case err != nil || errno == unix.EAGAIN: // closed, or empty
 			return nil
-		case errno == unix.EINTR || errno == unix.ENETDOWN: // somebody has set it down; heartbeats stop, and the path is left
+		case errno == unix.EINTR || errno == unix.ENETDOWN: // if the device is down, heartbeats stop and the peers leave the path
 			continue
 		case errno != 0:
 			return fmt.Errorf("heartbeats of %s: %w", t.name, errno)
@@ -68,7 +68,7 @@ func (t *tunnel) receive(buf []byte, take func([]byte)) error {
 	return nil
 }
 
-// Heartbeat sends a heartbeat to all that SetHeartbeat said. payload follows the Ethernet header; it is padded to the MTU.
+// Heartbeat sends a heartbeat to all addresses given to SetHeartbeat. payload follows the Ethernet header and is padded to the MTU.
 func (p *Path) Heartbeat(payload []byte) error {
 	var errs []error
 	for _, t := range p.tunnels {
@@ -80,16 +80,16 @@ func (p *Path) Heartbeat(payload []byte) error {
 		frame = append(frame, payload...)
 		frame = append(frame, make([]byte, max(0, 14+p.d.mtu()-len(frame)))...)
 		t.out = frame
-		if err := t.send(frame); err != nil && !errors.Is(err, unix.ENETDOWN) { // down: for nobody
+		if err := t.send(frame); err != nil && !errors.Is(err, unix.ENETDOWN) { // a device is down while it has no peers
 			errs = append(errs, fmt.Errorf("heartbeat on %s: %w", t.name, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// send is put for heartbeats, and like receive.
+// send sends a heartbeat with a raw system call, like receive.
 func (t *tunnel) send(frame []byte) error {
-	for again := true; ; again = false { // a device that was down since the last has left an error in the socket
+	for again := true; ; again = false { // retry once: the socket may hold an error from when the device was down
 		var errno unix.Errno
 		err := t.raw.Control(func(fd uintptr) {
 			_, _, errno = unix.RawSyscall6(unix.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&frame[0])), uintptr(len(frame)), unix.MSG_DONTWAIT, 0, 0)

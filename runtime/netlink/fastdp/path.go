@@ -15,17 +15,17 @@ import (
 	"weave.example/weave/runtime/encryption/wireguard"
 )
 
-// vni is the VXLAN network identifier of all weave networks: what keeps two of them apart is who may send, see fastrules.go.
+// vni is the VXLAN network identifier of all weave networks. The list of allowed senders keeps networks apart, see guardTable.
 const vni = 0x776561
 
-// ErrPortTaken reports that somebody else has the UDP port of the kernel path.
+// ErrPortTaken reports that another program uses a UDP port of the kernel path.
 var ErrPortTaken = errors.New("UDP port is taken")
 
-// Config says how the kernel's own tunnels are made.
+// Config configures the VXLAN devices.
 type Config struct {
 	Port  int        // UDP
-	Local netip.Addr // what they send from; invalid: whatever leads to the peer
-	// WireGuard is what carries the VXLAN packets to tunnel addresses; nil: nothing does.
+	Local netip.Addr // source address; if invalid, that of the route to the peer
+	// WireGuard carries the VXLAN packets to tunnel addresses. It may be nil.
 	WireGuard *wireguard.Device
 }
 
@@ -44,7 +44,7 @@ type Path struct {
 	inside []netip.Addr // allowed tunnel addresses
 }
 
-// Tunnel is what carries VXLAN packets.
+// Tunnel identifies a VXLAN device by its underlay.
 type Tunnel int
 
 // The tunnels.
@@ -55,7 +55,7 @@ const (
 	tunnelKinds
 )
 
-// TunnelTo is the one to a peer's address.
+// TunnelTo returns the tunnel that leads to a peer's address.
 func TunnelTo(a netip.Addr) Tunnel {
 	switch {
 	case encryption.IsTunnel(a):
@@ -70,14 +70,14 @@ func TunnelTo(a netip.Addr) Tunnel {
 type tunnel struct {
 	name       string
 	link       vnl.Link
-	heartbeats *os.File            // an AF_PACKET socket that gets and sends heartbeats
+	heartbeats *os.File            // AF_PACKET socket that sends and receives heartbeats
 	raw        syscall.RawConn     // of heartbeats
 	out        []byte              // the heartbeat being sent
-	targets    map[netip.Addr]bool // to whom heartbeats go; without them none is made
-	entry      *os.File            // an AF_PACKET socket that takes packets with virtio-net headers
+	targets    map[netip.Addr]bool // receivers of heartbeats; without any, none is built
+	entry      *os.File            // AF_PACKET socket that sends packets with virtio-net headers
 }
 
-// DeviceNames are the devices of a bridge.
+// DeviceNames returns the names of a bridge's VXLAN devices, indexed by Tunnel.
 func DeviceNames(bridge string) [tunnelKinds]string {
 	name := DevicePrefix(bridge)
 	return [tunnelKinds]string{name + "4", name + "6", name + "w"}
@@ -86,8 +86,8 @@ func DeviceNames(bridge string) [tunnelKinds]string {
 // DevicePrefix returns the common prefix of the DeviceNames.
 func DevicePrefix(bridge string) string { return bridge + "-vx" }
 
-// power has a device up only as long as somebody may send to it. So nothing gets in where nobody is on this path, a
-// network with a password say, even if its rules are flushed while no daemon is there to make them again.
+// updateLinkState keeps a device up only while it has allowed senders. A host with no peer on the kernel path, as may be the case with a
+// password, then accepts no VXLAN even if its rules are flushed while no daemon runs.
 func (p *Path) updateLinkState() error {
 	for i, t := range p.tunnels {
 		if t == nil {
@@ -104,12 +104,12 @@ func (p *Path) updateLinkState() error {
 	return nil
 }
 
-// needed tells whether somebody may send to a device.
+// needed reports whether a device has allowed senders.
 func (p *Path) needed(t Tunnel) bool {
 	return slices.ContainsFunc(p.allowed(), func(a netip.Addr) bool { return TunnelTo(a) == t })
 }
 
-// Close gives up the sockets. Devices, lists and rules stay and work on.
+// Close closes the sockets. Devices, entries and rules stay and keep working.
 func (p *Path) Close() {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
@@ -144,7 +144,7 @@ func (p *Path) Reaches(a netip.Addr) bool { return p.of(a) != nil }
 
 func (p *Path) of(a netip.Addr) *tunnel { return p.tunnels[TunnelTo(a)] }
 
-// Broadcast says whether the bridge itself floods broadcast and multicast to the devices.
+// Broadcast sets whether the bridges flood broadcast and multicast to the devices.
 func (p *Path) Broadcast(on bool) error {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
@@ -164,7 +164,7 @@ func (p *Path) broadcast(on bool) error {
 	return nil
 }
 
-// Put sends a packet with its virtio-net header by a device. Any goroutine may call it.
+// Put sends a packet with its virtio-net header through a device. It is safe for concurrent use.
 func (p *Path) Put(by Tunnel, packet []byte) error {
 	t := p.tunnels[by]
 	if t == nil {

@@ -36,34 +36,33 @@ type ruleState struct {
 	scoped    bool // the scope table is wanted
 }
 
-// The guard of the kernel path is a table of its own, which outlives the daemon as the devices do:
+// guardTable returns the table that restricts who may send VXLAN. Like the devices, it outlives the daemon:
 //
 //	table inet weave-fastdp {
-//		set on4 { type ipv4_addr; elements = { the peers on this path, or being tried for it } }
+//		set on4 { type ipv4_addr; elements = { the peers on this path or being probed } }
 //		set on6 { type ipv6_addr; ... }
 //		chain input {
 //			type filter hook input priority raw; policy accept;
 //			meta nfproto ipv4 udp dport 6784 ip saddr != @on4 counter drop
 //			meta nfproto ipv6 udp dport 6784 ip6 saddr != @on6 counter drop
 //		}
-//		chain prerouting {                                     only where the host tracks connections, and there are peers
+//		chain prerouting {                                     only if the host tracks connections and has peers
 //			type filter hook prerouting priority raw; policy accept;
 //			meta nfproto ipv4 udp dport 6784 ip saddr @on4 counter notrack
 //			meta nfproto ipv6 udp dport 6784 ip6 saddr @on6 counter notrack
 //		}
-//		chain output {                                         as well
+//		chain output {                                         likewise
 //			type filter hook output priority raw; policy accept;
 //			meta nfproto ipv4 udp dport 6784 ip daddr @on4 counter notrack
 //			meta nfproto ipv6 udp dport 6784 ip6 daddr @on6 counter notrack
 //		}
 //	}
 //
-// Where anything translates addresses, as services and published ports do, the kernel tracks connections, and each flow of
-// containers would fill a place of its table for nothing: VXLAN gives each a source port of its own. Where nothing does, two chains
-// less are a twentieth of a round trip.
+// If the host has any NAT, as for services and published ports, the kernel tracks connections. VXLAN gives each container flow its own
+// source port, so each would take a useless entry. Without tracking the two chains are omitted, which saves 5% of a round trip.
 //
-// What it lets in is not proven to come from there: a network in which hosts can send with others' addresses needs a
-// password, and then clear text goes only to trusted subnets.
+// The table does not authenticate senders. If hosts on the underlay can spoof addresses, the network needs a password; clear text then goes
+// only to trusted subnets.
 func guardTable(bridge string) nft.Table {
 	return nft.Table{Family: nft.FamilyInet, Name: bridge + "-fastdp"}
 }
@@ -196,8 +195,8 @@ func (d *Devices) writeGuard() error {
 	return err
 }
 
-// Service addresses are the same on every host, so ARP about them must not pass by the kernel path; our switch keeps it from user
-// space's (stack.Switch.HostOnly). Packets to them then have no way there either. A table of the family bridge does so:
+// scopeTable returns the table that keeps ARP for service addresses off the kernel path. These addresses are the same on every host.
+// Without ARP, no packet to them takes the path either. stack.Switch.HostOnly does the same in user space.
 //
 //	table bridge weave-service {
 //		chain in  { type filter hook prerouting priority -310; meta protocol arp iifname "weave-vx*" goto about }
@@ -208,7 +207,7 @@ func scopeTable(bridge string) nft.Table {
 	return nft.Table{Family: nft.FamilyBridge, Name: bridge + "-service"}
 }
 
-// startScope makes the table. Without it containers may ask another host's name server, which knows the same names.
+// startScope creates the scope table. If that fails, containers may query another host's name server, which knows the same names.
 func (d *Devices) startScope() {
 	d.rules.scoped = true
 	if err := d.repairScope(); err != nil {

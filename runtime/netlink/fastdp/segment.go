@@ -7,12 +7,11 @@ import (
 	"slices"
 )
 
-// The kernel path of a segment is VXLAN devices of its own in its network namespace, beside the TAP, as the host has them for the common
-// Ethernet. They have another number and share all the rest: the sockets are in the host's namespace, or in that of WireGuard, at the
-// same ports, so that who may send, and what encrypts it, is decided once. Who is on the path is the host's Fast to say; only peers that
-// know segments are flooded to.
+// A segment has its own VXLAN devices in its network namespace. They have their own VNI but share the host's UDP sockets, in the host's or
+// in WireGuard's namespace. Allowed senders and encryption are therefore the same for all segments. Only peers that support segments are in
+// their flood lists.
 
-// segmentVNI is the number of a segment's devices.
+// segmentVNI returns the VNI of a segment.
 func segmentVNI(number uint16) int { return 0x577000 | int(number) }
 
 // AddFastSegment gives a segment the same kernel path as the host, creating or adopting its devices. s must not be in use yet.
@@ -38,10 +37,10 @@ func (d *Devices) DropFastSegment(number uint16) {
 	}
 }
 
-// openShared makes the devices of a segment, or adopts what an earlier daemon left. h.mu is held.
+// openShared creates or adopts the devices of a segment. The caller holds d.mu.
 func (d *Devices) openShared(s *Devices) error {
 	p := d.path
-	if p == nil { // an earlier daemon may have had them
+	if p == nil { // an earlier daemon may have left devices
 		for _, name := range DeviceNames(s.bridge) {
 			if err := s.ns.DeleteLink(name); err != nil {
 				return err
@@ -72,7 +71,7 @@ func (d *Devices) openShared(s *Devices) error {
 	return errors.Join(own.follow(), own.forgetDisallowed(), own.broadcast(!p.quiet), own.updateLinkState())
 }
 
-// follow has a segment's devices flood to whom its host says. h.mu is held.
+// follow makes a segment's flood lists match the host's shared list. The caller holds the mutex.
 func (p *Path) follow() error {
 	flooded, err := p.Flooded()
 	errs := []error{err}
@@ -87,8 +86,8 @@ func (p *Path) follow() error {
 	return errors.Join(errs...)
 }
 
-// forgetStrangers drops the MACs that a segment has learnt behind addresses that are off the path: Forget has missed it while it was closed.
-// h.mu is held.
+// forgetDisallowed deletes the MAC addresses that a segment has learned behind addresses that are no longer allowed. Forget missed them
+// while the segment was closed. The caller holds the mutex.
 func (p *Path) forgetDisallowed() error {
 	var errs []error
 	done := p.allowed()
@@ -105,13 +104,14 @@ func (p *Path) forgetDisallowed() error {
 	return errors.Join(errs...)
 }
 
-// adopted tells that the host floods to an address since before this daemon: whether the peer there knows segments turns out by and by.
+// adopted reports whether the host floods to an address. After a restart such an entry stays in the segments until it is known whether the
+// peer supports them.
 func (p *Path) adopted(a netip.Addr) bool {
 	list, err := p.flooded(TunnelTo(a))
 	return err == nil && slices.Contains(list, a)
 }
 
-// Share has the kernel flood frames of segments to an address, or not any more. SetFlood is about the common Ethernet only.
+// Share adds an address to the flood lists of all segments, or removes it. SetFlood does so for the common Ethernet.
 func (p *Path) Share(to netip.Addr, on bool) error {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
@@ -122,7 +122,7 @@ func (p *Path) Share(to netip.Addr, on bool) error {
 	return p.each(func(s *Path) error { return s.member(anyMAC, to, on) })
 }
 
-// each does something for all segments. h.mu is held.
+// each calls do for the path of every segment. The caller holds the mutex.
 func (p *Path) each(do func(s *Path) error) error {
 	var errs []error
 	for _, s := range p.d.segments {
@@ -143,10 +143,10 @@ func (p *Path) LearnIn(segment uint16, mac [6]byte, to netip.Addr) error {
 	if s := p.d.segments[segment]; s != nil && s.path != nil {
 		return s.path.Learn(mac, to)
 	}
-	return nil // nothing is in it any more
+	return nil // the segment has been closed
 }
 
-// sends lists from where VXLAN may come, and to which tunnel addresses it may go.
+// allowed returns the addresses of the last Allow, including tunnel addresses.
 func (p *Path) allowed() []netip.Addr {
 	root := p
 	if p.main != nil {

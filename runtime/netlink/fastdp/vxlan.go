@@ -12,24 +12,24 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// vxlanDF is IFLA_VXLAN_DF, and its value that sets the bit (include/uapi/linux/if_link.h).
+// IFLA_VXLAN_DF, and its value that sets the DF bit (include/uapi/linux/if_link.h).
 const (
 	vxlanDF    = 29
 	vxlanDFSet = 1
 )
 
-// vxlanSpec is a VXLAN device as it is to be.
+// vxlanSpec is the desired state of a VXLAN device.
 type vxlanSpec struct {
 	name      string
 	vni       int
 	port      int        // UDP
-	v6        bool       // the underlay's family
-	local     netip.Addr // what it sends from; invalid: whatever leads to the peer
-	sockets   *netns.NS  // where its socket is
-	encrypted bool       // what carries it protects it already
+	v6        bool       // the underlay is IPv6
+	local     netip.Addr // source address; if invalid, that of the route to the peer
+	sockets   *netns.NS  // namespace of its UDP socket
+	encrypted bool       // WireGuard protects it, so it needs no UDP checksum
 }
 
-// vxlanOf is the device of a tunnel; false: the host is to have none.
+// vxlanOf returns the specification of a tunnel's device, and whether the host should have it.
 func (d *Devices) vxlanOf(t Tunnel, name string, cfg Config) (vxlanSpec, bool) {
 	spec := vxlanSpec{name: name, vni: vni, port: cfg.Port, v6: t == TunnelIPv6, local: cfg.Local, sockets: d.ns}
 	if t != TunnelWireGuard {
@@ -42,9 +42,9 @@ func (d *Devices) vxlanOf(t Tunnel, name string, cfg Config) (vxlanSpec, bool) {
 	return spec, true
 }
 
-// create makes the device in a namespace, from the thread's, in which its socket is. Outer datagrams must not be cut: what does not
-// fit has to be told to the sender (the kernel does, net/ipv4/ip_tunnel_core.c), and a path that takes no full frames must not look
-// good.
+// create creates the device in the namespace in. Its socket stays in the calling thread's namespace. Outer datagrams have the DF bit: the
+// kernel must report an oversized packet to its sender (net/ipv4/ip_tunnel_core.c), and a path that cannot carry full frames must fail its
+// heartbeats.
 func (s vxlanSpec) create(mtu int, in *netns.NS) error {
 	req := nl.NewNetlinkRequest(unix.RTM_NEWLINK, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK)
 	req.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
@@ -84,7 +84,7 @@ var tunnelPort = []netns.PortFlag{
 	{Attr: nl.IFLA_BRPORT_LEARNING, Value: 1},
 }
 
-// broadcastPort lets a port have what is for everybody, or not.
+// broadcastPort returns the flags that turn flooding to a port on or off.
 func broadcastPort(on bool) []netns.PortFlag {
 	value, router := byte(0), byte(0)
 	if on {
@@ -97,8 +97,8 @@ func broadcastPort(on bool) []netns.PortFlag {
 	}
 }
 
-// packetSocket makes a socket on an interface of the thread's namespace that gets frames of one type, or none for type 0.
-// With vnet what is written to it begins with a virtio-net header.
+// packetSocket opens a packet socket on an interface in the calling thread's namespace. It receives one EtherType, or nothing if that is 0.
+// With vnet, written packets begin with a virtio-net header.
 func packetSocket(index int, ethertype uint16, vnet bool) (*os.File, error) {
 	kind := unix.SOCK_RAW | unix.SOCK_CLOEXEC
 	if vnet {
@@ -108,9 +108,9 @@ func packetSocket(index int, ethertype uint16, vnet bool) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := os.NewFile(uintptr(fd), "packet") // Go's poller is woken by all that comes, unless the socket is a blocking one
+	s := os.NewFile(uintptr(fd), "packet") // a blocking socket stays out of Go's poller, which every frame would wake
 	if !vnet {
-		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, heartbeatsBuffer) // with less, few peers fit
+		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, heartbeatsBuffer) // the default holds the heartbeats of few peers
 	} else {
 		err = unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1)
 	}

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// What a container asks name servers of others that ours answers for is led by a table of its namespace:
+// namesTable, in a container's namespace, redirects queries for the container's name servers to weave's:
 //
 //	table ip weave-names {
 //		chain output {
@@ -27,9 +27,9 @@ import (
 //		}
 //	}
 //
-// Docker's embedded server has rules of its own there, and asks from this namespace for what it does not know. Where it asks elsewhere,
-// ours answers in its place, at 127.0.0.11. The kernel only lets such questions out by an interface that also takes packets for loopback
-// addresses in; those of others are dropped by one more chain:
+// Docker's embedded server has its own rules there, and forwards unknown names from this namespace. If it would forward from the host
+// instead, weave's server answers in its place at 127.0.0.11. Those queries can leave only with route_localnet, which also admits incoming
+// packets for loopback addresses. One more chain drops these:
 //
 //	chain strangers {
 //		type filter hook prerouting priority raw; policy accept;
@@ -98,7 +98,7 @@ func RedirectDNS(ns *netns.NS, was, want []netip.Addr) error {
 	return conn.Commit(b)
 }
 
-// What a container sends to virtual addresses is led by a table of its namespace:
+// virtualTable, in a container's namespace, sends connections to virtual addresses to their targets:
 //
 //	table ip weave-virtual {
 //		chain output {
@@ -108,7 +108,7 @@ func RedirectDNS(ns *netns.NS, was, want []netip.Addr) error {
 //		}
 //	}
 //
-// It decides about new connections only: others go on as they began.
+// It affects only new connections.
 var virtualTable = nft.Table{Family: nft.FamilyIPv4, Name: "weave-virtual"}
 
 // SetVirtual makes a container's new connections to each virtual address go to one of its targets, chosen at random.

@@ -35,7 +35,7 @@ type Firewall struct {
 	pods        map[podTable]*policyTable
 	segments    map[uint16]*Firewall
 
-	// Shared with WatchRules:
+	// Shared with Watch:
 	monitor  atomic.Pointer[mnl.Conn]
 	changed  chan struct{}                    // requests a check of the rules
 	watched  atomic.Pointer[map[chainID]bool] // the foreign chains of the last check
@@ -121,7 +121,7 @@ func (fw *Firewall) ResetRules() {
 	}
 }
 
-// commit applies a batch, and records the socket so that WatchRules recognizes the change as weave's own.
+// commit applies a batch, and records the socket so that Watch recognizes the change as weave's own.
 func (fw *Firewall) commit(b *nft.Batch) error {
 	if b.Len() == 0 {
 		return nil

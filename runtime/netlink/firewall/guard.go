@@ -12,22 +12,22 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// Ports of containers are guarded in a table of the family bridge, named after the bridge, before the bridge learns who is where:
+// guardTable returns the table that stops containers from spoofing addresses. It runs before the bridge learns a frame's source:
 //
-//	prerouting        of a port that is in "ports"
-//	  └► port-…       the usual frame passes at once: from the port's MAC, by IP from one of its addresses
-//	      └► guard    any other has a source in "macs", and no second VLAN tag
-//	          ├► arp  a sender in "macs" and "arp4"
-//	          ├► ip4  a source in "arp4"
-//	          └► ip6  a source in "ip6"; neighbour advertisements are of one, tell the own MAC; routers do not advertise themselves
+//	prerouting        dispatches the ports in "ports"
+//	  └► port-…       accepts an ordinary frame: IP from the port's MAC address and one of its addresses
+//	      └► guard    any other frame needs a source in "macs", and at most one VLAN tag
+//	          ├► arp  the sender must be in "macs" and "arp4"
+//	          ├► ip4  the source must be in "arp4"
+//	          └► ip6  source and advertised target in "ip6", link-layer options in "macs"; no router advertisements or redirects
 //
-// Elements are the port's name with a MAC, or an address. The port without an address is in too: who has none yet asks for one.
-// What costs is to look into a set by the port's name, so the usual frame has that once, and comparisons.
+// A key is a port's name with a MAC or IP address. The unspecified addresses are included, for DHCP and address probes. Lookups by name are
+// the expensive part, so an ordinary frame needs only one, followed by comparisons.
 func (fw *Firewall) guardTable() nft.Table {
 	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge}
 }
 
-// guard is what a port may call itself.
+// guard holds the source addresses that a port may use.
 type guard struct {
 	mac   runtime.MAC
 	addrs []netip.Addr
@@ -41,7 +41,7 @@ func guardOf(mac runtime.MAC, list []netip.Prefix) guard {
 	return g
 }
 
-// Sets of the guard.
+// guardSets are the sets of the guard table.
 var guardSets = []nft.Set{
 	{Name: "ports", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ, Flags: unix.NFT_SET_MAP},
 	{Name: "macs", KeyType: nft.Concat(nft.TypeIfName, nft.TypeEther), KeyLen: unix.IFNAMSIZ + 8},
@@ -49,7 +49,7 @@ var guardSets = []nft.Set{
 	{Name: "ip6", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv6), KeyLen: unix.IFNAMSIZ + 16},
 }
 
-// elements are the guard's in a set.
+// elements returns the guard's elements for one of the guardSets.
 func (g guard) elements(port, set string) []nft.Element {
 	name := nft.IfName(port)
 	with := func(b []byte) nft.Element { return nft.Element{Key: append(slices.Clone(name), b...)} }
@@ -70,7 +70,7 @@ func (g guard) elements(port, set string) []nft.Element {
 
 func portChain(port string) string { return "port-" + port }
 
-// guardUsual makes a port's own chain. What it passes the chain "guard" would pass as well.
+// guardFastPath adds a port's own chain. It accepts only frames that the chain "guard" would accept too.
 func guardFastPath(b *nft.Batch, port string, g guard) {
 	chain := portChain(port)
 	b.AddChain(chain)
@@ -90,7 +90,7 @@ func guardFastPath(b *nft.Batch, port string, g guard) {
 	b.Rule(chain, nft.Goto("guard"))
 }
 
-// guardPort makes a guard, or takes it away: nil.
+// guardPort sets the guard of a port, or removes it if want is nil.
 func (fw *Firewall) guardPort(port string, want *guard) error {
 	had, there := fw.guards[port]
 	if want == nil && !there || want != nil && there && want.mac == had.mac && slices.Equal(want.addrs, had.addrs) {
@@ -118,13 +118,13 @@ func (fw *Firewall) guardPort(port string, want *guard) error {
 		}
 	}
 	if err := fw.commit(b); err != nil {
-		return fw.writeGuards() // somebody changed it
+		return fw.writeGuards() // another program has changed the table
 	}
 	return nil
 }
 
-// GuardAttached guards the port of an attachment that wants it, and no other. restore makes it as it was. Where the kernel cannot, that
-// is a warning.
+// GuardAttached sets the guard of an attachment's port if a.Guarded, and otherwise removes it. A failure is only a warning. restore reverts
+// the change.
 func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warnings []string, restore func()) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -153,7 +153,7 @@ func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warn
 	}
 }
 
-// GuardDetached leaves a guarded port these addresses; without any it has no guard.
+// GuardDetached restricts a guarded port to the addresses in left. If there are none, it removes the guard.
 func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -172,7 +172,7 @@ func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
 	}
 }
 
-// GuardAll begins anew, with all that is wanted at one stroke.
+// GuardAll replaces all guards with those of the wanted attachments.
 func (fw *Firewall) GuardAll(wanted []runtime.Attachment) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -236,7 +236,7 @@ func (fw *Firewall) guardBatch(b *nft.Batch) {
 	}
 	b.Rule("guard", own("macs", nft.Link(6, 6, nft.Reg(4))))
 	guardTags(b)
-	kind := nft.Meta(unix.NFT_META_PROTOCOL, nft.R0) // behind one VLAN tag, which the kernel has taken out
+	kind := nft.Meta(unix.NFT_META_PROTOCOL, nft.R0) // the type after one VLAN tag, which the kernel has removed
 	for _, next := range []struct {
 		etherType uint16
 		chain     string
@@ -253,7 +253,7 @@ func (fw *Firewall) guardBatch(b *nft.Batch) {
 	b.Rule("drop", nft.CountIn("spoofed"), nft.Drop())
 }
 
-// guardTags drops frames with two VLAN tags. It reads the frame's bytes: newer kernels report the protocol behind both tags.
+// guardTags drops frames with two VLAN tags. It reads the frame's bytes, because newer kernels report the protocol after both tags.
 func guardTags(b *nft.Batch) {
 	tags := []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD}
 	for _, outer := range tags {
@@ -263,7 +263,7 @@ func guardTags(b *nft.Batch) {
 	}
 }
 
-// guardNeighbours writes the rules of neighbour discovery (RFC 4861, section 4): the target at 8, the first option at 24.
+// guardNeighbours adds the rules for neighbour discovery. The target is at byte 8 and the first option at 24 (RFC 4861, section 4).
 func guardNeighbours(b *nft.Batch, name nft.Expr) {
 	message := func(kind byte) nft.Expr {
 		return nft.Seq(
@@ -281,7 +281,7 @@ func guardNeighbours(b *nft.Batch, name nft.Expr) {
 	}
 }
 
-// Spoofed counts the frames that were dropped because a container called itself something else.
+// Spoofed returns the number of frames that the guards have dropped, in all segments.
 func (fw *Firewall) Spoofed() uint64 {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()

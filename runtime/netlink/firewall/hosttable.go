@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// The rules of the host are in one table named after the bridge:
+// The host table is named after the bridge:
 //
 //	table inet weave {
 //		chain postrouting { type nat hook postrouting priority srcnat; policy accept; ... }
@@ -24,37 +24,37 @@ import (
 //		chain prerouting  { type nat hook prerouting priority dstnat; policy accept; ... }   with services
 //		chain output      { type nat hook output priority -100; policy accept; ... }
 //		chain input       { type filter hook input priority filter; policy accept; ... }
-//		...                                                                                  see serviceports.go
+//		...                                                                                  see ports.go
 //	}
 //
-// A chain that accepts does not keep another from dropping, so that rules that accept also stand at the head of every
-// other chain of the hooks forward and input that drops what its rules do not decide. They are written as iptables would, which
-// otherwise refuses to touch the table any more. Ours are known by their comment, here and there.
-const ruleAttempts = 3 // times that rules are looked at and changed while others change them
+// An accept in one chain does not stop another from dropping. The accepting rules are therefore also put at the head of every foreign
+// forward or input chain that drops by default. They are encoded as iptables would encode them, because iptables otherwise refuses to touch
+// its table. A comment marks weave's rules in all tables.
+const ruleAttempts = 3 // tries to read and change the rules while other programs change them too
 
-// others are the families in which chains of others matter.
+// foreignFamilies are the families whose foreign chains can drop weave's packets.
 var foreignFamilies = map[nftables.TableFamily]runtime.Family{
 	nftables.TableFamilyIPv4: runtime.IPv4, nftables.TableFamilyIPv6: runtime.IPv6, nftables.TableFamilyINet: runtime.Inet,
 }
 
-// packetFilter is what is seen of the host's rules.
+// packetFilter is the actual state of the host's rules.
 type packetFilter struct {
 	runtime.PacketFilter
-	chains []*nftables.Chain  // those of Others
-	ours   [][]*nftables.Rule // our rules in each of them
-	ports  map[string]int     // uses of the other chains of our table, by name
+	chains []*nftables.Chain  // parallel to Others
+	ours   [][]*nftables.Rule // weave's rules in each of them
+	ports  map[string]int     // use counts of the port chains, by name
 
 	warnings []string
 }
 
 func (fw *Firewall) table() nft.Table { return nft.Table{Family: nft.FamilyInet, Name: fw.bridge} }
 
-// comment is that of a rule of ours with this label.
+// comment returns the comment for weave's rule with a label.
 func (fw *Firewall) comment(label string) string {
 	return "made by weave for " + fw.bridge + ": " + label
 }
 
-// label tells whether a rule is ours, and its label. iptables-save and iptables-restore make a match of a comment.
+// label returns a rule's label, and whether the rule is weave's. iptables-save and iptables-restore turn a comment into a match.
 func (fw *Firewall) label(r *nftables.Rule) (string, bool) {
 	text, _ := userdata.GetString(r.UserData, userdata.TypeComment)
 	for _, e := range r.Exprs {
@@ -86,14 +86,14 @@ func (fw *Firewall) SetExposed(exposed []runtime.Exposure) (warnings []string, e
 	return append(warnings, fw.legacyWarnings()...), nil
 }
 
-// assertRules makes what is missing of the rules, our own table first, and takes away what is not wanted any more.
-// Warnings tell of chains of others that cannot be changed.
+// assertRules adds missing rules and removes unwanted ones, in the host table first. The warnings name foreign chains that cannot be read
+// or changed.
 func (fw *Firewall) assertRules() (warnings []string, err error) {
 	var rules []runtime.Rule
 	var ports []runtime.PortChain
 	if fw.exposing {
 		ports = runtime.PortChains(fw.forwardings)
-		// What is led comes first: before a rule drops it, or masquerades by the subnet.
+		// The rules for forwarded ports come first, before another rule drops or masquerades their packets.
 		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)...)
@@ -107,8 +107,9 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	return nil, err
 }
 
-// idle tells that a rule has nothing to match, but would have the kernel track all connections of the host: each packet of
-// the kernel path would pay for it. Where none are tracked none have to be left out. watch.go sees when it is needed.
+// needless reports whether a rule has no use at present. A notrack rule has none while nothing is tracked. The rule for replies from
+// Docker's bridge has none without that bridge, and would turn on connection tracking, which slows every packet on the kernel path. Watch
+// notices when either is needed.
 func (fw *Firewall) needless(r runtime.Rule) bool {
 	if r.Place == runtime.Raw {
 		return !fw.ns.TracksConnections()
@@ -116,9 +117,9 @@ func (fw *Firewall) needless(r runtime.Rule) bool {
 	return r.Established && r.In == runtime.DockerBridge && !fw.hasDockerBridge()
 }
 
-// changeRules looks at the rules and changes them. Our table and each chain of others are transactions of their own: one
-// that is refused does not keep the others from it. It fails where others have changed what was seen meanwhile.
-// With anew, a change of our table keeps nothing of it.
+// changeRules reads the rules and corrects them. The host table and each foreign chain have their own transaction, so a table that another
+// program owns does not block the rest. It fails if the rules change in between. With rebuild, a change to the host table replaces all of
+// it.
 func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain, rebuild bool) (warnings []string, err error) {
 	seen, err := fw.readRules()
 	if err != nil {
@@ -137,7 +138,7 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 	for _, i := range repair.Others {
 		c := seen.chains[i]
 		err := fw.writeForeign(c, seen.ours[i], seen.Others[i].Wanted(rules))
-		if errors.Is(err, unix.EPERM) { // the table has an owner: no other process may change it
+		if errors.Is(err, unix.EPERM) { // the table has the owner flag, so only its creator may change it
 			warnings = append(warnings, fmt.Sprintf("chain %s of the nftables table %s drops what passes the host or is for it, and the table belongs to "+
 				"another program, which has to let pass what comes from interface %s or goes there", c.Name, c.Table.Name, fw.bridge))
 			continue
@@ -152,7 +153,7 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 	return warnings, nil
 }
 
-// readRules shows our table, and the chains of others that decide what passes the host, or reaches it.
+// readRules reads the host table and the foreign forward and input chains.
 func (fw *Firewall) readRules() (seen packetFilter, err error) {
 	conn, err := nft.Open(fw.ns)
 	if err != nil {
@@ -202,7 +203,7 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 	return seen, nil
 }
 
-// foreignPlace tells whether another's chain decides what passes the host, or what reaches it; 0 is neither.
+// foreignPlace returns Foreign for a forward filter chain, ForeignInput for an input filter chain, and otherwise 0.
 func foreignPlace(c *nftables.Chain) runtime.Place {
 	switch {
 	case c.Type != nftables.ChainTypeFilter || c.Hooknum == nil:
@@ -228,7 +229,7 @@ var hooks = map[runtime.Place]struct {
 	runtime.Raw:         {"raw", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityRaw}},
 }
 
-// placeOf tells which of our chains this is; 0 for one that is none of them.
+// placeOf returns the place of a base chain of the host table, or 0 for any other name.
 func placeOf(chain string) runtime.Place {
 	for place, k := range hooks {
 		if k.name == chain {
@@ -249,7 +250,7 @@ func (fw *Firewall) split(rules []*nftables.Rule) (ours, theirs []*nftables.Rule
 	return ours, theirs
 }
 
-// labels are those of the rules; one of somebody else has none, and shows so.
+// labels returns the labels of rules. A foreign rule yields its whole comment, which matches no label.
 func (fw *Firewall) labels(rules []*nftables.Rule) []string {
 	var out []string
 	for _, r := range rules {
@@ -259,8 +260,8 @@ func (fw *Firewall) labels(rules []*nftables.Rule) []string {
 	return out
 }
 
-// closed tells that a chain drops what its rules say nothing of: by its policy, as Docker and ufw have it, or by a last
-// rule without a condition, as firewalld has it.
+// closed reports whether a chain drops the packets that no rule matches: by its policy, as with Docker and ufw, or by an unconditional last
+// rule, as with firewalld.
 func closed(c *nftables.Chain, rules []*nftables.Rule) bool {
 	if c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop {
 		return true
@@ -284,15 +285,16 @@ func closed(c *nftables.Chain, rules []*nftables.Rule) bool {
 	return false
 }
 
-// tableChange returns the batch that gives our table these rules and ports; it is empty if the table has them. Without rules the table
-// goes. stale says that the chains at hooks are not as wanted. Chains of unchanged ports stay, unless the table is damaged or anew is set.
+// tableChange returns the batch that gives the host table these rules and ports. It is empty if the table has them, and removes the table
+// if there are no rules. stale says that the base chains are not as wanted. The chains of unchanged ports stay, unless the table is damaged
+// or rebuild is set.
 func (fw *Firewall) tableChange(seen packetFilter, rules []runtime.Rule, ports []runtime.PortChain, stale, rebuild bool) *nft.Batch {
 	b := fw.table().Batch()
 	diff, intact := diffPorts(ports, seen.ports)
 	switch {
 	case !stale && intact && diff.none():
 		return b
-	case rebuild || !intact || len(ports) == 0 || len(seen.ports) == 0: // the map of ports comes and goes with the table
+	case rebuild || !intact || len(ports) == 0 || len(seen.ports) == 0: // the map of ports is added and removed only with the table
 		if seen.Own != nil {
 			b.DelTable()
 		}
@@ -316,7 +318,7 @@ func (fw *Firewall) tableChange(seen packetFilter, rules []runtime.Rule, ports [
 	return b
 }
 
-// writeHooks adds our chains at hooks, with their rules.
+// writeHooks adds the base chains that have rules, with those rules.
 func (fw *Firewall) writeHooks(b *nft.Batch, rules []runtime.Rule) {
 	made := map[runtime.Place]bool{}
 	for _, r := range rules {

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The old iptables (iptables-legacy) keeps tables of its own, which nf_tables does not show. Changing them means writing a
-// whole table anew in a race with everybody else, so that we only look whether their chain FORWARD drops by policy.
+// iptables-legacy has its own tables, which nf_tables does not show. A change would mean rewriting a whole table in a race with other
+// programs. Weave therefore only checks whether the policy of FORWARD is DROP.
 //
 // From include/uapi/linux/netfilter_ipv4/ip_tables.h, ip6_tables.h and netfilter/x_tables.h, in the machine's byte order:
 //
@@ -34,10 +34,10 @@ const (
 	maxLegacyTable          = 64 << 20
 )
 
-// legacy is the old iptables of one family.
+// legacy describes iptables-legacy for one IP version.
 type legacy struct {
 	command      string
-	names        string // what has tables is listed there; asking for one that is not would make it
+	names        string // file that lists the tables in use; querying another table would create it
 	family       int
 	level        int
 	targetOffset int // in an entry
@@ -48,7 +48,7 @@ var legacies = []legacy{
 	{"ip6tables-legacy", "/proc/thread-self/net/ip6_tables_names", unix.AF_INET6, unix.IPPROTO_IPV6, 140},
 }
 
-// legacyWarnings tells of old tables in our way, and what to do.
+// legacyWarnings returns advice for each legacy FORWARD chain that drops by policy.
 func (fw *Firewall) legacyWarnings() []string {
 	var out []string
 	for _, l := range legacies {
@@ -68,11 +68,11 @@ func (fw *Firewall) legacyWarnings() []string {
 	return out
 }
 
-// drops tells whether what passes the host is dropped by the policy of the chain FORWARD.
+// drops reports whether the policy of the chain FORWARD is DROP.
 func (l legacy) drops() (bool, error) {
 	names, err := os.ReadFile(l.names)
 	if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") {
-		return false, nil // a kernel without, or nobody uses it
+		return false, nil // the kernel lacks the table, or it is unused
 	}
 	fd, info, err := l.open()
 	if err != nil {
@@ -92,7 +92,7 @@ func (l legacy) drops() (bool, error) {
 	return l.policyDrops(entries[entriesHead:], binary.NativeEndian.Uint32(info[underflowForward:])), nil
 }
 
-// open returns a socket for questions about the table filter, and what the kernel says of it.
+// open returns a socket for queries about the table filter, and the table's getinfo structure.
 func (l legacy) open() (fd int, info []byte, err error) {
 	fd, err = unix.Socket(l.family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
@@ -107,7 +107,7 @@ func (l legacy) open() (fd int, info []byte, err error) {
 	return fd, info, nil
 }
 
-// policyDrops reads the entry at the end of a chain.
+// policyDrops reports whether the entry at an offset, the last of a chain, drops.
 func (l legacy) policyDrops(entries []byte, at uint32) bool {
 	if uint64(at)+uint64(l.targetOffset)+2 > uint64(len(entries)) {
 		return false

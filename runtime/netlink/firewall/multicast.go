@@ -13,12 +13,12 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// The filter of a namespace is one chain of one table, of the family ip, as `nft list table ip weave` shows it:
+// filterTable, in a container's namespace, holds the multicast filter:
 //
 //	table ip weave {
 //		chain multicast {
 //			type filter hook input priority filter; policy accept;
-//			tcp flags syn iifname != "lo" tcp option maxseg size set 1336     see clamp.go
+//			tcp flags syn iifname != "lo" tcp option maxseg size set 1336     see clampTable
 //			ip daddr != 224.0.0.0/4 accept     nearly every packet ends here
 //			ip protocol igmp accept
 //			ip saddr 0.0.0.0 accept
@@ -27,13 +27,12 @@ import (
 //		}
 //	}
 //
-// Accepting ends this chain only: chains of others still have their say. IGMP passes since a querier's address need not be
-// in any subnet of the container (RFC 4541, section 2.1.1); 0.0.0.0 is who has no address yet (RFC 2131, RFC 3376).
+// An accept ends only this chain; other programs' chains still apply. IGMP passes because a querier need not be in one of the container's
+// subnets (RFC 4541, section 2.1.1). Hosts without an address send from 0.0.0.0 (RFC 2131, RFC 3376).
 var filterTable = nft.Table{Family: nft.FamilyIPv4, Name: "weave"}
 
-// A namespace whose interface somebody gave a larger MTU than the network has would offer TCP a segment size that nothing
-// between takes: bridges and veths drop what is too long without a word. So what the other end says it takes is lowered where it
-// comes in (MSS, RFC 9293, section 3.7.1): for IPv4 in the chain of filter.go, for IPv6 in one of its own.
+// clampTable clamps the MSS for IPv6; the chain multicast does so for IPv4. If a container raises its interface's MTU above the network's,
+// TCP would send segments that bridges and veths silently drop. The MSS of incoming SYNs is therefore lowered (RFC 9293, section 3.7.1).
 //
 //	table ip6 weave {
 //		chain mss {
@@ -42,7 +41,7 @@ var filterTable = nft.Table{Family: nft.FamilyIPv4, Name: "weave"}
 //		}
 //	}
 //
-// What stays in the namespace may have long segments. The kernel raises none (net/netfilter/nft_exthdr.c).
+// Connections over the loopback keep their long segments. The kernel never raises an MSS (net/netfilter/nft_exthdr.c).
 var clampTable = nft.Table{Family: nft.FamilyIPv6, Name: "weave"}
 
 const (
@@ -149,7 +148,7 @@ func filterRules(f runtime.Filter, device string, mtu int) (rules []nft.Expr) {
 	return rules
 }
 
-// readSource reads what within wrote. Whether the rule does nothing else is left to sameRules.
+// readSource returns the prefix of a rule that begins with nft.From. It does not check the rest of the rule.
 func readSource(rule []expr.Any) (netip.Prefix, bool) {
 	if len(rule) < 3 {
 		return netip.Prefix{}, false

@@ -13,31 +13,29 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// Policies of pods are tables beside that of the network's policy, made in the same way. A packet has to pass all of them:
+// podTable identifies a table for the policies of pods. They are built like the network's policy, and a packet must pass all of them:
 //
-//	table bridge weave-egress    forward: what this host's pods send to others on the bridge
-//	table bridge weave-ingress   forward: what they receive from there
-//	table inet weave-egress      forward: what they send by way of the host, behind the NAT that turns a service into a pod or a server
-//	table inet weave-ingress     forward: what they receive by way of the host, before its NAT hides who asks
+//	table bridge weave-egress    forward: from this host's pods, bridged
+//	table bridge weave-ingress   forward: to this host's pods, bridged
+//	table inet weave-egress      forward: from them, routed; after the DNAT of services
+//	table inet weave-ingress     forward: to them, routed; before SNAT hides the client
 //
-// What the host itself sends to its pods, and what they send to it, passes neither hook: a node always reaches its pods.
+// Traffic between the host and its pods passes neither hook, so a node always reaches its pods.
 //
 //	forward
-//	  └► about4    from a pod to itself, as by a service: pass
-//	       └► known4, and on as in policyprogram.go; podpolicyolder.go has connections that are older than the table
+//	  └► about4    accepts packets from a pod to itself, as through a service
+//	       └► known4, and on as in policyprogram.go; see midwayTime for connections that are older than the table
 //
-// Each has its own memory of flows: that one of them knows a flow says nothing of the others. It tracks the flows of all pods, as a later
-// policy may select any of them.
+// Each table tracks flows separately. It tracks those of all pods, because a later policy may select any of them.
 type podTable struct {
-	suffix string // none: this is no such table
-	routed bool   // of the family inet
+	suffix string // "" for the network's policy
+	routed bool   // the family is inet, not bridge
 }
 
-// PodPolicies are the two that a packet has to pass.
+// PodPolicies are the names of the two policies of pods.
 var PodPolicies = []string{"ingress", "egress"}
 
-// SetPodPolicy holds what pods send or receive against a policy, one of PodPolicies; nil takes it away. Policy.About has the pods that it is
-// about. The rest is as with SetPolicy.
+// SetPodPolicy is like SetPolicy for one of the PodPolicies. p.About is the side with the selected pods.
 func (fw *Firewall) SetPodPolicy(name string, p *runtime.Policy) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -51,7 +49,7 @@ func (fw *Firewall) SetPodPolicy(name string, p *runtime.Policy) error {
 	return nil
 }
 
-// ChangePodMembers tells which members of the policy's sides came and went.
+// ChangePodMembers is like ChangeMembers for one of the PodPolicies.
 func (fw *Firewall) ChangePodMembers(name string, list []runtime.PolicyChange) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -62,7 +60,7 @@ func (fw *Firewall) ChangePodMembers(name string, list []runtime.PolicyChange) e
 	return errors.Join(errs...)
 }
 
-// PodPolicyCounts are the counters of one of PodPolicies, as PolicyCounts has them.
+// PodPolicyCounts is like PolicyCounts for one of the PodPolicies.
 func (fw *Firewall) PodPolicyCounts(name string) (map[string]runtime.PolicyCount, error) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -89,7 +87,7 @@ func (fw *Firewall) podTables(name string) (out []*policyTable) {
 // ofPods reports whether the table enforces a policy of pods.
 func (t podTable) ofPods() bool { return t.suffix != "" }
 
-// isPodTable tells tables of pods' policies.
+// isPodTable reports whether a table name belongs to one of the PodPolicies.
 func (fw *Firewall) isPodTable(table string) bool {
 	for _, name := range PodPolicies {
 		if table == fw.bridge+"-"+name {
@@ -99,17 +97,17 @@ func (fw *Firewall) isPodTable(table string) bool {
 	return false
 }
 
-// selves has the pods that a policy is about as pairs of an address with itself: the kernel compares no two parts of a packet.
+// selves returns the set that pairs each selected pod's address with itself. nftables cannot compare two fields of a packet directly.
 func (f *family) selves() nft.Set {
 	return nft.Set{Name: f.set("selves"), KeyType: nft.Concat(f.Type, f.Type), KeyLen: 2 * f.Size}
 }
 
-// itself is the element of that set.
+// itself returns the member's element in the set selves.
 func (m memberID) itself() nft.Element {
 	return nft.Element{Key: append(m.addr.AsSlice(), m.addr.AsSlice()...)}
 }
 
-// podHooks is where packets come to a table of pods' policies.
+// podHooks adds the rules by which packets enter a table for pods.
 func (p *program) podHooks() {
 	if p.routed {
 		p.rule("forward", nft.MetaIsNot(unix.NFT_META_IIFNAME, nft.IfName(p.bridge)...),
@@ -138,19 +136,20 @@ func (p *program) podHooks() {
 	}
 }
 
-// A table of pods' policies is made when the first policy comes, so it has not seen older connections begin. If it took an answer for the
-// beginning of one, it would judge the connection the wrong way round. For a short time it therefore suspects an answer in an unknown packet
-// to an ephemeral port from a lower one. The guess never lets a new connection or a datagram pass that the rules deny.
+// A table for pods is created with the first policy, so it has missed the start of older connections. If it took a reply for a first
+// packet, it would judge the connection in the wrong direction. For a short time it therefore treats an unknown packet from a low to an
+// ephemeral port as a possible reply. This guess never admits a new connection or a datagram that the rules deny.
 //
-// The sets midway4 and inflight4 have the protocols of which this holds. Their elements expire in the kernel, also without a daemon.
+// The sets midway4 and inflight4 hold the protocols for which the guess applies. Their elements expire in the kernel, even without a
+// daemon.
 const (
-	midwayTime   = time.Minute // of TCP, whose connections may be idle
-	inFlightTime = time.Second // of UDP and SCTP
+	midwayTime   = time.Minute // for TCP, whose connections may be idle
+	inFlightTime = time.Second // for UDP and SCTP
 
 	firstEphemeral = 1 << 15 // on Linux
 )
 
-// beginTracking starts those times, unless the table has been tracking connections before.
+// beginTracking starts those periods, unless the table has tracked connections before.
 func (p *program) beginTracking(seen nft.Contents) {
 	for _, f := range families {
 		if f := f; !slices.Contains(seen.Sets, f.set("midway")) {
@@ -160,7 +159,7 @@ func (p *program) beginTracking(seen nft.Contents) {
 	}
 }
 
-// mayAnswer matches a packet to an ephemeral port from a lower one, while the set has its protocol.
+// mayAnswer matches a packet from a low to an ephemeral port, while the set contains its protocol.
 func (f *family) mayAnswer(set string) nft.Expr {
 	return nft.Seq(
 		nft.L4Proto(f.spare()), nft.InSet(f.set(set), f.spare()),
@@ -169,8 +168,8 @@ func (f *family) mayAnswer(set string) nft.Expr {
 	)
 }
 
-// midway judges a segment of an unknown TCP connection as an answer, if the host's connection tracking or the ports say so. It notes the
-// connection even if that is denied, so that retransmissions are still denied when the time is over.
+// midway judges a segment of an unknown TCP connection as a reply if connection tracking or the ports suggest so. It records the connection
+// even if that is denied, so that retransmissions are still denied after the period.
 func (p *program) midway(f *family, c string) {
 	flows := f.set("flows")
 	unknown := nft.Seq(f.tcpFlags(tcpACK, true), f.key(false), nft.NotInSet(flows, nft.R0))
@@ -180,7 +179,8 @@ func (p *program) midway(f *family, c string) {
 	p.rule(c, unknown, f.mayAnswer("midway"), f.key(true), nft.Change(nft.SetAdd, flows, flowTCP), nft.Goto(f.set("redo")))
 }
 
-// inFlight passes an allowed datagram that may be an answer, and begins no flow with it: its client would pass as the one who answers.
+// inFlight accepts an allowed datagram that may be a reply, without recording a flow. A flow would let the real client's packets pass as
+// replies.
 func (p *program) inFlight(f *family, c string) {
 	p.rule(c, f.mayAnswer("inflight"), nft.Accept())
 }

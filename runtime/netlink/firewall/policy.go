@@ -55,8 +55,8 @@ func (t *policyTable) table() nft.Table {
 	return nft.Table{Family: family, Name: t.fw.bridge + cmp.Or(t.suffix, policySuffix)}
 }
 
-// SetPolicy holds what passes the bridge against a policy; nil takes it away. It takes effect at one stroke: flows that were allowed
-// and still are go on, as do the counters of rules that stay. The policy is not changed by the caller afterwards.
+// SetPolicy atomically replaces the policy for the bridge and its segments; nil removes it. Flows that are still allowed continue, and
+// unchanged rules keep their counters. The caller must not use p afterwards.
 func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -70,7 +70,7 @@ func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
 	return nil
 }
 
-// ChangeMembers tells which members of the policy's sides came and went.
+// ChangeMembers adds members to the policy's sides and removes members from them.
 func (fw *Firewall) ChangeMembers(list []runtime.PolicyChange) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -117,7 +117,7 @@ func (t *policyTable) memberChanges(list []runtime.PolicyChange) *nft.Batch {
 	return b
 }
 
-// withMember is a list of members after a change.
+// withMember applies a change to a list of members, in place.
 func withMember(list []netip.Addr, c runtime.PolicyChange) []netip.Addr {
 	i := slices.Index(list, c.Addr)
 	switch {
@@ -130,7 +130,7 @@ func withMember(list []netip.Addr, c runtime.PolicyChange) []netip.Addr {
 	return list
 }
 
-// change puts a change of a side, and what it makes of unions, on a batch.
+// change adds the effects of a member change on its side and on that side's unions to a batch.
 func (w *written) change(b *nft.Batch, c runtime.PolicyChange) {
 	set := func(number uint32, in bool) {
 		m := memberID{number, c.Addr}
@@ -213,7 +213,8 @@ func (t *policyTable) rewriteNow() error {
 	return t.writeSupported(nft.Contents{}, true)
 }
 
-// writeSupported writes the table, if need be without what a kernel may lack: maps of ranges before Linux 5.6, and the module nft_meta_bridge.
+// writeSupported writes the whole table. If the kernel refuses it, it retries without maps of ranges (Linux 5.6) or the module
+// nft_meta_bridge.
 func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
 	err := t.writeAll(seen, replace, t.plan())
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EOPNOTSUPP) {
@@ -231,7 +232,7 @@ func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
 	return err
 }
 
-// plan is how the rules of the policy are looked at.
+// plan returns the best plan that the kernel supports.
 func (t *policyTable) plan() runtime.PolicyPlan {
 	if t.plain {
 		return runtime.PlainPlan(t.policy)
@@ -292,7 +293,7 @@ func (t *policyTable) addCounts(sum map[string]runtime.PolicyCount) error {
 	return err
 }
 
-// clonePolicy is a policy of which the members may change by themselves.
+// clonePolicy returns a copy of p with its own lists of members.
 func clonePolicy(p *runtime.Policy) *runtime.Policy {
 	if p == nil {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// chains writes all chains with their rules.
+// chains generates all chains with their rules.
 func (p *program) chains() {
 	if p.ofPods() {
 		p.podHooks()
@@ -33,9 +33,9 @@ func (p *program) chains() {
 	}
 }
 
-// hooks is where frames come to the network's policy.
+// hooks generates the base chains of the network's policy.
 func (p *program) hooks() {
-	// Heartbeats of the kernel path are between hosts, and no bridge passes them on.
+	// Heartbeats of the kernel path are between hosts, and no bridge forwards them.
 	p.rule("input", nft.Link(0, 6, nft.R0), nft.Is(nft.R0, fastdp.HeartbeatMAC...), nft.EtherType(fastdp.HeartbeatType), nft.Accept())
 	hooks := []string{"input", "forward", "output"}
 	for _, name := range hooks {
@@ -47,7 +47,7 @@ func (p *program) hooks() {
 	}
 }
 
-// entry sorts frames by their type, which is that of a VLAN tag where there is one.
+// entry dispatches frames by EtherType. It drops tagged frames.
 func (p *program) entry(chain string) {
 	for _, f := range families {
 		p.rule(chain, nft.EtherType(f.etherType), nft.Goto(f.set("known")))
@@ -63,9 +63,8 @@ func (p *program) entry(chain string) {
 	}
 }
 
-// known passes what is of a flow allowed since the last change. A segment that ends a connection shortens its memory; those that
-// follow are judged as if they were the first, which does not make it longer. A change to a set that is full ends a rule: the last one passes
-// then what those before it would have.
+// known accepts the packets of flows that were allowed since the last change. A FIN or RST shortens a flow's timeout. Later segments are
+// judged like a first packet, which does not extend it. Updating a full set ends a rule, so the last accepting rule updates nothing.
 func (p *program) known(f *family) {
 	c, fast, flows := f.set("known"), f.set("fast"), f.set("flows")
 	forth, back := f.key(false), f.key(true)
@@ -79,7 +78,7 @@ func (p *program) known(f *family) {
 			nft.Change(nft.SetUpdate, flows, flowClosed), nft.Accept())
 	}
 	p.rule(c, f.opens(), back, nft.InSet(fast, nft.R0), nft.Goto(f.set("first")))
-	if p.ofPods() { // answers keep a pod's flow alive, as in the kernel's connection tracking
+	if p.ofPods() { // replies keep a pod's flow alive, as in the kernel's connection tracking
 		p.rule(c, nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), back, nft.InSet(fast, nft.R0), longer(flowNew))
 	}
 	p.rule(c, back, nft.InSet(fast, nft.R0), nft.Accept())
@@ -89,25 +88,25 @@ func (p *program) known(f *family) {
 	p.rule(c, nft.Goto(f.set("first")))
 }
 
-// pieces passes fragments of packets whose first one passed, and notes first ones of known flows.
+// fragments accepts later fragments if the first one was accepted, and records the first fragments of known flows.
 func (p *program) fragments(f *family) {
 	c := f.set("pieces")
 	p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set("cut"), nft.R0), nft.Accept())
 	p.rule(c, f.laterFragment(), nft.CountIn(countFragments), nft.Drop())
 	known := nft.Seq(nft.InSet(f.set("fast"), nft.R0), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments), nft.Accept())
 	p.rule(c, f.key(false), known)
-	p.rule(c, f.opens(), nft.Return()) // it answers nothing
+	p.rule(c, f.opens(), nft.Return()) // a SYN is never a reply
 	p.rule(c, f.key(true), known)
 }
 
-// first judges what may begin a flow, after what networks cannot do without.
+// first judges a packet that may start a flow, after the essential protocols.
 func (p *program) first(f *family) {
 	c := f.set("first")
 	p.needs(f, c)
 	for _, kind := range f.errorTypes() {
 		p.rule(c, f.icmpIs(kind), nft.Jump(f.set("error")))
 	}
-	p.rule(c, f.opens(), nft.Goto(f.set("rules"))) // it answers nothing
+	p.rule(c, f.opens(), nft.Goto(f.set("rules"))) // a SYN is never a reply
 	flows := f.set("flows")
 	p.rule(c, f.icmpIs(f.echoReply), f.keyWith(true, true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.rule(c, f.key(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
@@ -122,7 +121,7 @@ func (p *program) first(f *family) {
 	p.rule(c, nft.Goto(f.set("rules")))
 }
 
-// errorTypes are those of ICMP that are about a packet.
+// errorTypes returns the ICMP types that quote a packet.
 func (f *family) errorTypes() []byte {
 	if f.Size == 16 {
 		return []byte{1, 2, 3, 4} // RFC 4443
@@ -136,7 +135,7 @@ func (f *family) noPorts() nft.Expr {
 	)
 }
 
-// whole drops what has no ports where it should.
+// whole drops TCP, UDP and SCTP packets that are too short to have ports.
 func (p *program) whole(f *family) {
 	c := f.set("whole")
 	p.rule(c, f.noPorts(), nft.Return())
@@ -144,8 +143,8 @@ func (p *program) whole(f *family) {
 	p.rule(c, nft.CountIn(countMalformed), nft.Drop())
 }
 
-// redo judges the flow of an answer again. One that is not allowed any more is forgotten, unless it is TCP: a retransmission of the answer
-// would begin a flow in the other direction.
+// redo judges a reply's flow again. A flow that is no longer allowed is forgotten, except for TCP: a retransmitted reply would then start a
+// flow in the other direction.
 func (p *program) redo(f *family) {
 	c := f.set("redo")
 	if !p.ofPods() {
@@ -161,7 +160,7 @@ func (p *program) redo(f *family) {
 	p.rule(c, nft.Drop())
 }
 
-// needs passes what networks cannot do without: multicast's reports, neighbour discovery, DHCP, our names.
+// needs accepts the essential protocols: DHCP, IGMP and MLD, neighbour discovery, and weave's DNS.
 func (p *program) needs(f *family, c string) {
 	p.dhcp(f, c)
 	if f.Size == 16 {
@@ -175,8 +174,7 @@ func (p *program) needs(f *family, c string) {
 	p.names(f, c)
 }
 
-// names passes questions for names to any service address of this host, and answers. What says that it is from one and comes by the
-// kernel path is forged.
+// names accepts DNS to and from this host's service addresses. A packet from such an address that arrives over the kernel path is forged.
 func (p *program) names(f *family, c string) {
 	if !p.service {
 		return
@@ -189,10 +187,10 @@ func (p *program) names(f *family, c string) {
 	}
 }
 
-// errorHead is the length of an ICMP error before the packet that it is about.
+// errorHead is the length of an ICMP error's header, which the quoted packet follows.
 const errorHead = 8
 
-// plainInside matches errors about packets without options.
+// plainInside matches ICMP errors that quote a packet without IP options.
 func (f *family) plainInside() nft.Expr {
 	if f.Size == 16 {
 		return nft.Seq(nft.Transport(errorHead, 1, f.spare()), nft.Mask(f.spare(), 0xf0), nft.Is(f.spare(), 0x60))
@@ -200,8 +198,7 @@ func (f *family) plainInside() nft.Expr {
 	return nft.Seq(nft.Transport(errorHead, 1, f.spare()), nft.Is(f.spare(), 0x45))
 }
 
-// errors passes ICMP errors about a packet of a flow, or about an answer, to who sent it. They are a message of eight bytes and the
-// head of that packet.
+// errors accepts ICMP errors that quote a packet of a known flow, in either direction, and go to that packet's sender.
 func (p *program) errors(f *family) {
 	c := f.set("error")
 	at, plain := uint32(errorHead), f.plainInside()
@@ -235,8 +232,7 @@ func (p *program) errors(f *family) {
 	}
 }
 
-// note remembers the first of several fragments and the flow. Where both sets of flows are full the packet passes all the same, and what
-// will answer it is known by less.
+// note records a first fragment and the flow, and accepts the packet. If the flow sets are full, it falls back to crowd.
 func (p *program) note(f *family, c string, back bool) {
 	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
 	remember := func(match, key nft.Expr, op uint32, flows, fast time.Duration) {
@@ -246,7 +242,7 @@ func (p *program) note(f *family, c string, back bool) {
 		p.rule(c, match, key, nft.Change(nft.SetUpdate, f.set("fast"), fast), nft.Accept())
 	}
 	once := flowOnce
-	if back { // it has been answered
+	if back { // the flow has had a reply
 		once = flowNew
 	} else {
 		if p.ofPods() {
@@ -276,7 +272,8 @@ func (p *program) note(f *family, c string, back bool) {
 	p.rule(c, nft.Accept())
 }
 
-// crowd notes what cannot be remembered as a flow, without the port of who asks: a flood of connections to one service is one element.
+// crowd records a flow that the flow sets have no space for. It omits the client's port, so a flood of connections to one service is one
+// element.
 func (p *program) crowd(f *family, c string) {
 	key := nft.Seq(f.crowdKey(false), nft.Change(nft.SetUpdate, f.set("crowd"), flowCrowd), nft.CountIn(countUntracked), nft.Accept())
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, false), key)
@@ -285,7 +282,7 @@ func (p *program) crowd(f *family, c string) {
 	}
 }
 
-// uncrowd passes answers to such packets. None of them can begin a TCP connection.
+// uncrowd accepts replies to those flows. None of them can open a TCP connection.
 func (p *program) uncrowd(f *family, c string) {
 	key := nft.Seq(f.crowdKey(true), nft.InSet(f.set("crowd"), nft.R0), nft.Accept())
 	for _, flags := range []byte{tcpACK, tcpRST} {
@@ -296,7 +293,7 @@ func (p *program) uncrowd(f *family, c string) {
 	}
 }
 
-// crowdKey loads addresses, protocol and the port that was asked.
+// crowdKey loads the addresses, the protocol and the server's port.
 func (f *family) crowdKey(back bool) nft.Expr {
 	key := f.key(back)
 	if back {
@@ -305,7 +302,7 @@ func (f *family) crowdKey(back bool) nft.Expr {
 	return nft.Seq(key[:3], nft.Transport(2, 2, f.keySport()))
 }
 
-// dhcp passes what DHCP may do whatever the policy says (RFC 2131, RFC 8415): ask everybody, or a host, and answer from a host's address.
+// dhcp accepts DHCP regardless of the policy (RFC 2131, RFC 8415): requests to the broadcast address or a host, and replies from a host.
 func (p *program) dhcp(f *family, c string) {
 	client, server, everybody := uint16(68), uint16(67), netip.AddrFrom4([4]byte{255, 255, 255, 255})
 	if f.Size == 16 {
@@ -329,7 +326,7 @@ func (p *program) dhcp(f *family, c string) {
 	}
 }
 
-// needed passes a packet that no rule is asked about, and notes the first of several fragments.
+// needed accepts a packet without consulting the rules, and records a first fragment.
 func (p *program) needed(f *family) {
 	c := f.set("needed")
 	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))

@@ -9,21 +9,21 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// Where the host shows bridged packets to iptables (net.bridge.bridge-nf-call-iptables), its NAT has changed a packet for the host before
-// the bridge's hook input: the answer to a masqueraded connection has the outside client's address there, what is for an imported service
-// that of its target. So packets for the bridge's MAC are judged before, as they were sent, and marked:
+// With net.bridge.bridge-nf-call-iptables, the host's NAT changes a packet for the host before the bridge's input hook. The reply to a
+// masqueraded connection then has the outside client's address, and a packet for an imported service that of its target. Packets for the
+// bridge's MAC address are therefore judged earlier, as they were sent, and marked with the priority judged:
 //
-//	prerouting   to the bridge's MAC
-//	  └► host    mark; judged as in the other hooks
-//	input        marked: pass
-//	forward      marked: the host's NAT has led it back to the bridge
-//	  └► turned  by whether the host itself may go there (reach4); what others had it lead is judged as it is here
+//	prerouting   frames to the bridge's MAC address
+//	  └► host    marks them, and judges them as the other hooks would
+//	input        accepts marked frames
+//	forward      a marked frame is a hairpin: the host's NAT has sent it back to the bridge
+//	  └► turned  judges it by whether the host may reach the target (reach4); after another program's NAT, as it is
 //
-// Who answers what was led back answers to the host, which no hook has seen ask. So turned4 has who such answers come from: they are judged in
-// forward, where they have the client's address again. led4 has these flows as forward sees them.
-const judged = 0x57650001 // a priority, "We" in front: nothing else has one between these hooks
+// The target of such a hairpin connection replies to the host, whose request no hook has seen. The set turned4 therefore holds these
+// targets. Their replies are judged in forward, where they have the client's address again. led4 holds the flows as forward sees them.
+const judged = 0x57650001 // begins with "We"; nothing else sets a priority between these hooks
 
-// served is a port that something is led to.
+// served is the target of a forwarded port.
 type served struct {
 	proto byte
 	at    netip.AddrPort
@@ -31,7 +31,7 @@ type served struct {
 
 func (s served) family() *family { return familyOf(s.at.Addr()) }
 
-// element says what follows for a packet that the host has led there.
+// element returns the target's element in the reach map.
 func (s served) element(allowed bool) nft.Element {
 	e := nft.Element{Key: append(s.at.Addr().AsSlice(), serviceBytes(s.proto, s.at.Port())...), Chain: "barred"}
 	if allowed {
@@ -40,7 +40,7 @@ func (s served) element(allowed bool) nft.Element {
 	return e
 }
 
-// serviceKey loads where a packet goes to, or, back, where it comes from: address, protocol and port.
+// serviceKey loads a packet's destination address, protocol and port, or with back those of its source.
 func (f *family) serviceKey(back bool) nft.Expr {
 	at, port := f.Dest, uint32(2)
 	if back {
@@ -49,12 +49,12 @@ func (f *family) serviceKey(back bool) nft.Expr {
 	return nft.Seq(nft.Network(at, f.Size, nft.R0), nft.L4Proto(nft.Reg(f.Size/4)), nft.Transport(port, 2, nft.Reg(f.Size/4+1)))
 }
 
-// reachMap has where the host leads to.
+// reachMap returns the map from the targets of forwarded ports to their verdicts.
 func (f *family) reachMap() nft.Set {
 	return nft.Set{Name: f.set("reach"), KeyType: nft.Concat(f.Type, nft.TypeProto, nft.TypePort), KeyLen: f.Size + 8, Flags: unix.NFT_SET_MAP}
 }
 
-// host judges what is for the host before its NAT changes it.
+// host judges packets for the host before its NAT changes them.
 func (p *program) host() {
 	p.rule("prerouting", nft.Link(0, 6, nft.R0), nft.Is(nft.R0, p.mac[:]...), nft.Goto("host"))
 	p.rule("host", nft.SetPriority(judged))
@@ -81,8 +81,8 @@ func isJudged() nft.Expr {
 	return nft.MetaIs(unix.NFT_META_PRIORITY, nft.Native32(judged)...)
 }
 
-// ledBack leaves answers to the host that no connection of its own explains, and ICMP errors, to the hooks behind its NAT, if something was
-// led back to where they come from.
+// hairpinReplies defers replies and ICMP errors from the target of a hairpin connection to the hooks after the host's NAT, if they belong
+// to none of the host's own flows.
 func (p *program) hairpinReplies(f *family, c string) {
 	later := nft.Seq(nft.InSet(f.set("turned"), nft.R0), nft.SetPriority(0), nft.Accept())
 	p.rule(c, isJudged(), f.serviceKey(true), later)
@@ -94,13 +94,14 @@ func (p *program) hairpinReplies(f *family, c string) {
 	}
 }
 
-// ledAgain judges answers to what was led by whether the host may still go there, whatever the rules say of client and target.
+// recheckHairpin judges a reply in a hairpin connection by whether the host may still reach the target. The rules between client and target
+// do not apply.
 func (p *program) recheckHairpin(f *family, c string) {
 	p.rule(c, f.key(true), nft.InSet(f.set("led"), nft.R0), f.serviceKey(true), nft.JumpBy(f.set("reach")))
 }
 
-// elsewhere passes what other bridges of the host carry: Docker's, or those of another weave. Where the kernel does not tell bridges apart,
-// ports are known by their names.
+// skipOtherBridges accepts the frames of other bridges, such as Docker's or another daemon's. If the kernel cannot match the bridge, it
+// matches the names of the ports.
 func (p *program) skipOtherBridges(chain string) {
 	bridge, ports := uint32(unix.NFT_META_BRI_IIFNAME), []uint32{unix.NFT_META_IIFNAME}
 	switch chain {
@@ -119,10 +120,10 @@ func (p *program) skipOtherBridges(chain string) {
 	p.rule(chain, match, nft.Accept())
 }
 
-// reachable are the ports on the network that the host leads to, and whether the policy lets it reach them from its address there.
+// reachable returns the targets of forwarded ports, and whether the policy lets the host reach each from its exposed address.
 func (t *policyTable) reachable(w *written) map[served]bool {
 	out := map[served]bool{}
-	if t.ofPods() { // what the host may reach is not for pods' policies to say
+	if t.ofPods() { // the policies of pods do not restrict the host
 		return out
 	}
 	member := func(side int, a netip.Addr) bool {

@@ -13,28 +13,28 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// The policy is a table of its own, of the family bridge, named after the bridge. It does what stack/filter does, in the same
-// order, with sets in place of the table of flows: Linux knows no connections on a bridge (nf_conntrack_bridge) on many machines.
+// The network's policy is a table of the family bridge. It makes the same checks as package stack/filter, in the same order. It tracks
+// flows in sets, because many kernels lack nf_conntrack_bridge.
 //
-//	forward, input, output      VLAN tags drop; neither IP nor ARP: the default. What is for the host comes by prerouting, see policyhost.go
-//	  └► known4                 a flow that was allowed since the last change, or an answer to one
-//	       │  pieces4           fragments: those that follow pass if the first one did
-//	       └► first4            what networks need, names, ICMP errors about flows
-//	            ├► redo4        an answer to an older flow: again4 has the rules the other way round, would it still be allowed?
-//	            └► rules4       the policy's rules by its plan (runtime.PlanPolicy), then the default
-//	                 │  run4-…  some of the rules in their order, named after what is in them
-//	                 └► allowed4     notes the flow
+//	forward, input, output      drop VLAN tags, apply the default to all but IP and ARP; for prerouting see policyhost.go
+//	  └► known4                 accepts flows that were allowed since the last change, and their replies
+//	       │  pieces4           accepts later fragments if the first one was accepted
+//	       └► first4            accepts essential protocols, DNS, and ICMP errors about flows
+//	            ├► redo4        judges the reply to an older flow by again4, which has the rules reversed
+//	            └► rules4       the policy's rules in the order of its plan (runtime.PlanPolicy), then the default
+//	                 │  run4-…  a run of rules, named after its content
+//	                 └► allowed4     records the flow
 //
-// fast4 has the flows allowed since the policy or its members last changed, flows4 all that have not expired; a key is source,
-// destination, protocol and ports of a flow's first packet. crowd4 has what these two had no room for, without the port of who asked. The same
-// again for IPv6.
+// fast4 holds the flows allowed since the policy or its members last changed, and flows4 all unexpired flows. A key is the source,
+// destination, protocol and ports of a flow's first packet. crowd4 holds the flows that did not fit, without the client's port. The chains
+// and sets for IPv6 end in 6.
 const (
-	policyPriority = -200 // before bridge-netfilter has the host's iptables look
+	policyPriority = -200 // before br_netfilter passes the frame to iptables
 	policySuffix   = "-policy"
 	flowSetSize    = 1 << 18
 
-	flowSynSent   = 30 * time.Second // of TCP, until the one who asks has an answer
-	flowOnce      = 60 * time.Second // of others, until there is a second packet
+	flowSynSent   = 30 * time.Second // timeout for TCP until the handshake continues
+	flowOnce      = 60 * time.Second // for other protocols until the second packet
 	flowCrowd     = 60 * time.Second
 	flowNew       = 180 * time.Second
 	flowTCP       = 3 * time.Hour
@@ -42,7 +42,7 @@ const (
 	flowFragments = 30 * time.Second
 )
 
-// Names of counters besides those of rules.
+// Names of the counters that belong to no rule.
 const (
 	countDefault   = "default"
 	countOther     = "other"
@@ -75,7 +75,7 @@ func familyOf(a netip.Addr) *family {
 	return families[1]
 }
 
-// Registers of a flow's key, or of that of a packet's fragments.
+// The registers of a flow's key, or of a fragment's key.
 func (f *family) keySource() uint32 { return nft.R0 }
 func (f *family) keyDest() uint32   { return nft.Reg(f.Size / 4) }
 func (f *family) keyProto() uint32  { return nft.Reg(2 * f.Size / 4) }
@@ -83,10 +83,10 @@ func (f *family) keySport() uint32  { return nft.Reg(2*f.Size/4 + 1) }
 func (f *family) keyDport() uint32  { return nft.Reg(2*f.Size/4 + 2) }
 func (f *family) keyLen() uint32    { return 2*f.Size + 12 }
 
-// spare is a register beside the key.
+// spare returns the first register after the key.
 func (f *family) spare() uint32 { return nft.Reg(2*f.Size/4 + 3) }
 
-// key loads the flow that a packet is of; back: that it answers.
+// key loads the key of the packet's flow, or with back of the flow that it replies to.
 func (f *family) key(back bool) nft.Expr {
 	from, to, sport, dport := f.Source, f.Dest, uint32(0), uint32(2)
 	if back {
@@ -98,7 +98,7 @@ func (f *family) key(back bool) nft.Expr {
 	)
 }
 
-// keyWith is key for protocols without ports: ICMP's identifier stands for one, or nothing does.
+// keyWith is like key for protocols without ports. With echo, the ICMP identifier takes the place of the source port.
 func (f *family) keyWith(back, echo bool) nft.Expr {
 	sport := nft.Constant(f.keySport(), 0, 0, 0, 0)
 	if echo {
@@ -107,7 +107,7 @@ func (f *family) keyWith(back, echo bool) nft.Expr {
 	return nft.Seq(f.key(back)[:3], sport, nft.Constant(f.keyDport(), 0, 0, 0, 0))
 }
 
-// pieceKey loads what fragments of one packet have in common.
+// fragmentKey loads the fields that all fragments of a packet share.
 func (f *family) fragmentKey() nft.Expr {
 	out := nft.Seq(nft.Network(f.Source, f.Size, f.keySource()), nft.Network(f.Dest, f.Size, f.keyDest()))
 	if f.Size == 4 {
@@ -116,7 +116,7 @@ func (f *family) fragmentKey() nft.Expr {
 	return nft.Seq(out, nft.Constant(f.keyProto(), 0, 0, 0, 0), nft.FragmentHeader(4, 4, f.keySport()), nft.Constant(f.keyDport(), 0, 0, 0, 0))
 }
 
-// piece matches a fragment: the first of several, any that follows, or either.
+// fragment matches packets that have any of the masked bits set in their fragment offset and flags.
 func (f *family) fragment(mask4, mask6 uint16) nft.Expr {
 	if f.Size == 4 {
 		return nft.Seq(nft.Network(6, 2, f.spare()), nft.Mask(f.spare(), nft.U16(mask4)...), nft.IsNot(f.spare(), 0, 0))
@@ -127,7 +127,7 @@ func (f *family) fragment(mask4, mask6 uint16) nft.Expr {
 func (f *family) firstFragment() nft.Expr { return f.fragment(0x2000, 1) }
 func (f *family) laterFragment() nft.Expr { return f.fragment(0x1fff, 0xfff8) }
 
-// protoIs matches the protocol behind all extension headers.
+// protoIs matches the transport protocol, without touching the key's registers.
 func (f *family) protoIs(p byte) nft.Expr {
 	return nft.Seq(nft.L4Proto(f.spare()), nft.Is(f.spare(), p))
 }
@@ -137,7 +137,7 @@ func (f *family) loadFlags(mask byte) nft.Expr {
 	return nft.Seq(f.protoIs(unix.IPPROTO_TCP), nft.Transport(tcpFlagsAt, 1, f.spare()), nft.Mask(f.spare(), mask))
 }
 
-// tcpFlags matches segments of which any, or none, of the flags are set: FIN 1, SYN 2, RST 4.
+// tcpFlags matches TCP segments that have any, or else none, of the flags in mask.
 func (f *family) tcpFlags(mask byte, any bool) nft.Expr {
 	test := nft.Is(f.spare(), 0)
 	if any {
@@ -151,21 +151,21 @@ func (f *family) opens() nft.Expr {
 	return nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST|tcpACK), nft.Is(f.spare(), tcpSYN))
 }
 
-// icmpIs matches a type of ICMP.
+// icmpIs matches an ICMP type.
 func (f *family) icmpIs(kind byte) nft.Expr {
 	return nft.Seq(f.protoIs(f.icmp), nft.Transport(0, 1, f.spare()), nft.Is(f.spare(), kind))
 }
 
-// counterName is that of a rule's counter. The kernel takes no longer ones.
+// counterName returns the name of a rule's counter. It is a hash, because the kernel limits the length of names.
 func counterName(text string) string {
 	h := fnv.New128a()
-	_, _ = h.Write([]byte(text)) // never fails, package hash
+	_, _ = h.Write([]byte(text)) // a hash.Hash never fails
 	return fmt.Sprintf("rule-%x", h.Sum(nil))
 }
 
 func (f *family) set(kind string) string { return kind + f.Suffix }
 
-// dynamicSets are those that packets fill or time empties. They outlive a change of the policy.
+// dynamicSets adds the sets whose elements come from packets or expire. They survive a change of the policy.
 func (p *program) dynamicSets() {
 	for _, f := range families {
 		for _, kind := range dynamicKinds {
@@ -190,12 +190,12 @@ func (p *program) dynamicSets() {
 
 var dynamicKinds = []string{"fast", "flows", "cut", "crowd", "turned", "led", "midway", "inflight"}
 
-// isDynamic tells sets that packets fill. What others take out of them is only forgotten.
+// isDynamic reports whether a set is one of the dynamicSets. Another program that deletes their elements only makes weave forget flows.
 func isDynamic(set string) bool {
 	return slices.ContainsFunc(dynamicKinds, func(kind string) bool { return set == kind+"4" || set == kind+"6" })
 }
 
-// forgetFast has every flow judged anew.
+// forgetFast makes every flow be judged again.
 func forgetFast(b *nft.Batch) {
 	for _, f := range families {
 		b.FlushSet(f.set("fast"))
@@ -203,10 +203,10 @@ func forgetFast(b *nft.Batch) {
 	}
 }
 
-// fewNets ends of subnets are compared one by one.
+// fewNets is the number of interval bounds up to which they are compared one by one instead of through a set.
 const fewNets = 4
 
-// intervals makes subnets of the family what the kernel wants: sorted, apart, each with the address behind it.
+// intervals converts the family's subnets to the elements of an interval set: sorted, disjoint, and each followed by the address after it.
 func (f *family) intervals(nets []netip.Prefix) []nft.Element {
 	var own []netip.Prefix
 	for _, n := range nets {
@@ -216,11 +216,11 @@ func (f *family) intervals(nets []netip.Prefix) []nft.Element {
 	}
 	slices.SortFunc(own, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
 	var out []nft.Element
-	var last netip.Addr // of the interval before
+	var last netip.Addr // end of the previous interval
 	for _, n := range own {
 		end := lastOf(n)
 		if last.IsValid() && end.Compare(last) <= 0 {
-			continue // prefixes overlap only if one has the other
+			continue // prefixes overlap only if one contains the other
 		}
 		if k := len(out); last.IsValid() && last.Next() == n.Addr() && k > 0 && out[k-1].End {
 			out = out[:k-1]
@@ -235,7 +235,7 @@ func (f *family) intervals(nets []netip.Prefix) []nft.Element {
 	return out
 }
 
-// lastOf is the highest address of a subnet.
+// lastOf returns the highest address of a subnet.
 func lastOf(p netip.Prefix) netip.Addr {
 	b := p.Addr().AsSlice()
 	for i := p.Bits(); i < 8*len(b); i++ {

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// way is one of the four ways in which rules are written: of a family, and forth, or back: as they are for the answers of what they are about.
+// variant is one of the four forms in which the rules are generated: for each IP version, for first packets and (back) for their replies.
 type variant struct {
 	*family
 	back bool
@@ -34,13 +34,13 @@ func (w variant) chain() string {
 	return w.set("rules")
 }
 
-// rules writes the policy's own, and its default.
+// rules generates the policy's rules and its default.
 func (p *program) rules(w variant) {
 	p.parts(w, w.chain(), nil, p.plan.Parts)
 	p.rule(w.chain(), w.ending(countDefault, p.policy.Allow))
 }
 
-// parts writes rules, and jumps to others, into a chain. in is the leaf that they are of, nil if they are of none.
+// parts adds the rules of parts to a chain, directly or behind jumps. in is their leaf, or nil.
 func (p *program) parts(w variant, chain string, in *runtime.PolicyLeaf, list []runtime.PolicyPart) {
 	for i := range list {
 		part := &list[i]
@@ -60,7 +60,7 @@ func (p *program) parts(w variant, chain string, in *runtime.PolicyLeaf, list []
 	}
 }
 
-// leaves leads packets to rules about their service.
+// leaves dispatches packets to their leaf by protocol and port.
 func (p *program) leaves(w variant, chain string, list []runtime.PolicyLeaf) {
 	var byPort []nft.Element
 	for i := range list {
@@ -78,7 +78,7 @@ func (p *program) leaves(w variant, chain string, list []runtime.PolicyLeaf) {
 	p.rule(chain, nft.L4Proto(nft.R0), nft.Transport(w.portAt(), 2, nft.Reg(1)), nft.JumpBy(p.portMap(w, byPort)))
 }
 
-// portMap is a map of protocol and ports to chains.
+// portMap registers a map from protocols and port ranges to chains, and returns its name.
 func (p *program) portMap(w variant, list []nft.Element) string {
 	var all []byte
 	for _, e := range list {
@@ -94,20 +94,20 @@ func (p *program) portMap(w variant, list []nft.Element) string {
 	return name
 }
 
-// named is a name for what something says: the same for the same only.
+// contentName returns a hash of b for use in a name.
 func contentName(b []byte) string {
 	sum := sha256.Sum256(b)
 	return fmt.Sprintf("%x", sum[:9])
 }
 
-// run makes a chain of rules, or finds it: it is called after all that is in it.
+// run returns the name of a chain with these parts, and generates the chain if necessary. The name is a hash of the content.
 func (p *program) run(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) string {
 	name := w.set("run") + "-" + contentName(p.content(w, in, parts))
 	if p.made[name] {
 		return name
 	}
 	p.made[name] = true
-	if old, ok := p.before.chains[name]; ok { // it is there as it would be written
+	if old, ok := p.before.chains[name]; ok { // the kernel has the chain already
 		p.after.chains[name] = old
 		p.nested(w, in, parts)
 		return name
@@ -117,7 +117,7 @@ func (p *program) run(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyP
 	return name
 }
 
-// nested keeps the chains that one that stays leads to.
+// nested keeps the chains that an unchanged chain jumps to.
 func (p *program) nested(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) {
 	for i := range parts {
 		if part := &parts[i]; part.From != runtime.NoSide || part.To != runtime.NoSide {
@@ -126,7 +126,7 @@ func (p *program) nested(w variant, in *runtime.PolicyLeaf, parts []runtime.Poli
 	}
 }
 
-// content is all by which two runs can differ.
+// content encodes everything that distinguishes one run from another.
 func (p *program) content(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) []byte {
 	b := []byte(w.chain())
 	if in != nil {
@@ -152,7 +152,7 @@ func (p *program) content(w variant, in *runtime.PolicyLeaf, parts []runtime.Pol
 	return b
 }
 
-// oneRule writes a rule of the policy in all ways in which a packet can match it.
+// oneRule adds one nftables rule for each way in which a packet can match a rule of the policy.
 func (p *program) oneRule(w variant, chain string, in *runtime.PolicyLeaf, number int) {
 	r := &p.policy.Rules[number]
 	end := w.ending(counterName(r.Text), r.Allow)
@@ -165,7 +165,7 @@ func (p *program) oneRule(w variant, chain string, in *runtime.PolicyLeaf, numbe
 	}
 }
 
-// ending is what a rule does.
+// ending returns the action of a rule.
 func (w variant) ending(counter string, allow bool) nft.Expr {
 	switch {
 	case w.back && allow:
@@ -178,7 +178,7 @@ func (w variant) ending(counter string, allow bool) nft.Expr {
 	return nft.Seq(nft.CountIn(counter), nft.Drop())
 }
 
-// side gives the ways in which an address can be on a side.
+// side returns the alternative matches for a source or destination on a side.
 func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 	if side == runtime.NoSide || p.sides[side].Any {
 		return []nft.Expr{nil}
@@ -208,7 +208,8 @@ func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 	return out
 }
 
-// netSets makes sets of the subnets of sides that have several. A side that has others has another number.
+// netSets computes the intervals of each side, and registers a set for each side with many. A side with other subnets has another number,
+// and so another set.
 func (p *program) netSets() {
 	for _, f := range families {
 		p.nets[f] = make([][]nft.Element, len(p.sides))
@@ -226,7 +227,7 @@ func (p *program) netSet(f *family, side int) string {
 	return fmt.Sprintf("nets%d-%s", p.numbers[side], f.Suffix)
 }
 
-// proto is a protocol as the family has it: 1 in rules is ICMP of both.
+// proto maps a rule's protocol to the family: 1 stands for both ICMP and ICMPv6.
 func (f *family) proto(p uint8) byte {
 	if p == unix.IPPROTO_ICMP {
 		return f.icmp
@@ -234,7 +235,7 @@ func (f *family) proto(p uint8) byte {
 	return p
 }
 
-// services gives the ways in which a packet, one that a leaf is about, can have a rule's protocol and port. An answer has the port as its source.
+// services returns the alternative matches for a rule's protocols and ports. It omits the checks that the leaf in has already made.
 func (w variant) services(r *runtime.PolicyRule, in *runtime.PolicyLeaf) []nft.Expr {
 	if len(r.Protos) == 0 {
 		return []nft.Expr{nil}
@@ -268,11 +269,11 @@ func (w variant) services(r *runtime.PolicyRule, in *runtime.PolicyLeaf) []nft.E
 	return out
 }
 
-// memberSet has the members of all sides: a key is the number of a side and an address. With a set for each the kernel would look for
-// every one of them in a list of all.
+// memberSet names the set of the members of all sides. A key is a side's number and an address. One set for each side would be slow to
+// write, because the kernel finds sets by a linear search.
 func memberSet(f *family) string { return "members" + f.Suffix }
 
-// memberID is an element of it.
+// memberID is an element of a memberSet.
 type memberID struct {
 	side uint32
 	addr netip.Addr
@@ -284,7 +285,7 @@ func (m memberID) element() nft.Element {
 	return nft.Element{Key: append(binary.BigEndian.AppendUint32(nil, m.side), m.addr.AsSlice()...)}
 }
 
-// membersOf collects those of all sides and unions.
+// membersOf collects the members of all sides and unions.
 func (p *program) membersOf() {
 	add := func(number uint32, side int) {
 		for _, a := range p.policy.Members[side] {

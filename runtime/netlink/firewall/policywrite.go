@@ -12,33 +12,33 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// written is what the policy's table has, as it was written last. What a chain or a set of constants is called says what is in it, but for the
-// chains that there always are; so a new policy is the difference between two of these, one transaction.
+// written describes the policy's table as it was last written. Except for the fixed chains, the names of chains and constant sets determine
+// their content. A new policy is therefore one transaction with the difference between two written values.
 type written struct {
 	chains    map[string]chainMark
-	constants map[string]int // sets, and how many chains they name
+	constants map[string]int // by set name: the number of elements that name a chain
 	counters  map[string]bool
 	members   map[memberID]struct{}
 	reach     map[served]bool
-	about     uint32     // the side of the pods that a policy is about; 0: it is the network's
+	about     uint32     // number of the side with the selected pods; 0 in the network's policy
 	numbers   []uint32   // of sides and unions
-	unions    [][]uint32 // of each side: the numbers of the unions that it is of
-	parts     [][]uint32 // of each union: the numbers of its sides
+	unions    [][]uint32 // for each side: indexes into parts of the unions that contain it
+	parts     [][]uint32 // for each union: the numbers of its sides, and then its own
 }
 
-// chainMark is what is remembered of a chain.
+// chainMark summarizes a chain's rules.
 type chainMark struct {
 	digest      [32]byte
-	rules, uses int // uses: how often its rules name chains
+	rules, uses int // uses counts the rules that name a chain
 }
 
-// constantSet is one that only a new policy changes.
+// constantSet is a set that changes only with the policy.
 type constantSet struct {
 	spec     nft.Set
 	elements []nft.Element
 }
 
-// program makes the table of a policy.
+// program generates the table of a policy.
 type program struct {
 	*nft.Batch
 	podTable
@@ -47,23 +47,23 @@ type program struct {
 	bridge    string
 	mac       runtime.MAC // the bridge's
 	byName    bool
-	sides     []runtime.Side // with unions
+	sides     []runtime.Side // including unions
 	numbers   []uint32
-	service   bool   // names are served
-	tunnels   string // how the names of the kernel path's devices begin
-	limit     uint32 // of flows
+	service   bool   // the host serves DNS
+	tunnels   string // name prefix of the kernel path's devices
+	limit     uint32 // size of the flow sets
 	before    *written
 	after     *written
-	fresh     map[string]*nft.Batch // by name
+	fresh     map[string]*nft.Batch // generated chains, by name
 	made      map[string]bool
 	constants map[string]constantSet
 	nets      map[*family][][]nft.Element // intervals of each side, by family
 }
 
-// policyHooks are the chains that frames come by.
+// policyHooks are the base chains of a policy's table.
 var policyHooks = map[string]uint32{"prerouting": nft.Prerouting, "input": nft.Input, "forward": nft.Forward, "output": nft.Output}
 
-// newProgram makes all that a policy's table should have; before is what it has, empty if that is not known.
+// newProgram generates the desired contents of the table. before is what the table has, or empty if that is unknown.
 func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *program {
 	p := &program{
 		Batch: t.table().Batch(), policy: t.policy, plan: plan, service: t.fw.servesNames && !t.ofPods(), tunnels: fastdp.DevicePrefix(t.fw.bridge),
@@ -96,7 +96,7 @@ func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *prog
 	return p
 }
 
-// sideNumbers gives sides numbers that they keep from one policy to the next.
+// sideNumbers assigns numbers to sides that stay the same from one policy to the next.
 type sideNumbers struct {
 	known map[string]uint32
 	last  uint32
@@ -106,7 +106,7 @@ type sideNumbers struct {
 func (p *program) number(all *sideNumbers) {
 	now := map[string]uint32{}
 	give := func(key string) uint32 {
-		for _, taken := now[key]; taken; _, taken = now[key] { // two sides that call themselves the same
+		for _, taken := now[key]; taken; _, taken = now[key] { // two sides with the same description
 			key += "\x00"
 		}
 		n, known := all.known[key]
@@ -155,7 +155,7 @@ func (p *program) chain(name string) *nft.Batch {
 // rule appends a rule to a chain that is being generated.
 func (p *program) rule(chain string, parts ...nft.Expr) { p.chain(chain).Rule(chain, parts...) }
 
-// anew writes the table whatever it has, but for the sets that packets fill.
+// writeAll replaces the contents seen with the whole program. It keeps the dynamic sets.
 func (p *program) writeAll(seen nft.Contents) {
 	p.AddTable()
 	if seen.Exists {
@@ -195,7 +195,7 @@ func (p *program) writeAll(seen nft.Contents) {
 	p.difference()
 }
 
-// difference writes what is not as before.
+// difference adds the changes from before to after.
 func (p *program) difference() {
 	b := p.before
 	for name := range p.after.counters {
@@ -252,7 +252,7 @@ func (p *program) memberDifference() {
 	apply(p.AddElements, p.after, p.before)
 }
 
-// removals takes away what is not needed any more. What names something goes before it.
+// removals deletes what is no longer needed. An object is deleted before those that it refers to.
 func (p *program) removals() {
 	b := p.before
 	var gone []string
@@ -277,7 +277,7 @@ func (p *program) removals() {
 	}
 }
 
-// shape is by what the table is known to be as it was written: how often its chains are used, by rules in them and by others that name them.
+// shape returns the counts that an undamaged table has. The uses of chains include their own rules and the references to them.
 func (w *written) shape() policyShape {
 	s := policyShape{chains: len(w.chains), sets: len(w.constants) + len(families)*(len(dynamicKinds)+3)}
 	for _, c := range w.chains {

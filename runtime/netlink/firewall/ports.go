@@ -16,19 +16,18 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// Each forwarded port has a chain in the host's table, and a map leads there:
+// Each forwarded port has a chain in the host table, and portsMap dispatches to it:
 //
 //	map ports { type inet_proto . inet_service : verdict; elements = { tcp . 8080 : jump tcp-8080-HASH } }
 //	chain prerouting    { ...; meta l4proto . th dport vmap @ports }    and output
 //	chain tcp-8080-HASH { ... dnat to 10.32.0.7:80 }
 //
-// A port's chain is never changed. One with another name is filled first and then takes its place in the map, so each port changes
-// atomically even where the socket is too small for one transaction. Names and use counts show which chains are as wanted: their
-// rules are not read back.
+// A port's chain is never modified. A new chain with another name is filled first and then replaces it in the map. Each port therefore
+// changes atomically, even if the socket is too small for one transaction. Names and use counts show whether the chains are as wanted;
+// their rules are not read back.
 var portsMap = nft.Set{Name: "ports", KeyType: nft.Concat(nft.TypeProto, nft.TypePort), KeyLen: 8, Flags: unix.NFT_SET_MAP}
 
-// Forward leads these ports of the host, and no others. What is connected stays connected. It is idempotent, and takes
-// effect with Expose.
+// Forward replaces the forwarded ports. Established connections continue. It is idempotent, and takes effect once the rules are enabled.
 func (fw *Firewall) Forward(list []runtime.Forwarding) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -86,7 +85,7 @@ func (fw *Firewall) listPortChains(conn *nft.Conn) (map[string]int, error) {
 	return chains, err
 }
 
-// portDiff is how the chains of ports have to change.
+// portDiff lists the port chains to add and remove.
 type portDiff struct {
 	add    []runtime.PortChain
 	remove map[portKey]string // names of chains
@@ -94,8 +93,8 @@ type portDiff struct {
 
 func (d portDiff) none() bool { return len(d.add)+len(d.remove) == 0 }
 
-// diffPorts compares the wanted chains with those that listPortChains found. intact is false if somebody has changed one, or a change
-// in several transactions was interrupted.
+// diffPorts compares the wanted chains with those that listPortChains found. intact is false if another program has changed one, or if a
+// change in several transactions was interrupted.
 func diffPorts(want []runtime.PortChain, seen map[string]int) (d portDiff, intact bool) {
 	left := maps.Clone(seen)
 	kept := make(map[portKey]bool, len(want))
@@ -122,8 +121,8 @@ func diffPorts(want []runtime.PortChain, seen map[string]int) (d portDiff, intac
 	return d, true
 }
 
-// switchPorts changes the chains of ports from those that were written last, without reading the table, and reports whether it did.
-// The first and the last port change other rules too.
+// switchPorts updates the port chains from the last written state, without reading the table, and reports whether it succeeded. It declines
+// to add the first port or remove the last, which changes other rules too.
 func (fw *Firewall) switchPorts() bool {
 	if len(fw.forwarded) == 0 || len(fw.forwardings) == 0 {
 		return false
@@ -135,7 +134,7 @@ func (fw *Firewall) switchPorts() bool {
 	diff, _ := diffPorts(runtime.PortChains(fw.forwardings), written)
 	b := fw.table().Batch()
 	fw.writePorts(b, diff)
-	if fw.commit(b) != nil { // somebody has changed the table
+	if fw.commit(b) != nil { // another program has changed the table
 		return false
 	}
 	fw.removeStaleFlows()
@@ -143,7 +142,7 @@ func (fw *Firewall) switchPorts() bool {
 	return true
 }
 
-// writePorts adds a diff to the batch, which may be cut anywhere but within the switch of a port.
+// writePorts adds a diff to the batch. The batch may be split anywhere except within the switch of a port.
 func (fw *Firewall) writePorts(b *nft.Batch, d portDiff) {
 	remove := func(k portKey) {
 		name, there := d.remove[k]
@@ -176,14 +175,14 @@ func (fw *Firewall) writePorts(b *nft.Batch, d portDiff) {
 // flow at its first packet, and a client that keeps sending keeps the flow alive.
 type staleFlows struct{ was, now []runtime.Forwarding }
 
-// removeStaleFlows follows a change of the rules from fw.forwarded to fw.forwardings.
+// removeStaleFlows deletes the stale flows after the rules have changed from fw.forwarded to fw.forwardings.
 func (fw *Firewall) removeStaleFlows() {
 	if err := fw.ns.Do(staleFlows{was: fw.forwarded, now: fw.forwardings}.remove); err != nil {
 		fw.log.Warn("UDP clients may stay with a former target of their port", "err", err)
 	}
 }
 
-// remove deletes them in the calling thread's namespace.
+// remove deletes the flows in the calling thread's namespace.
 func (s staleFlows) remove() error {
 	udp := func(f runtime.Forwarding) bool { return f.Proto == "udp" }
 	if !slices.ContainsFunc(s.was, udp) && !slices.ContainsFunc(s.now, udp) {

@@ -11,8 +11,8 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// Where somebody else has a port of all addresses, we listen at another one, and
-// a table of the host, named after the bridge, leads there:
+// redirectTable returns the table that redirects DNS. It is needed if another program listens on port 53 of all addresses, so that the name
+// server must use another port:
 //
 //	table ip weave-service {
 //		chain containers {
@@ -31,21 +31,21 @@ func (fw *Firewall) redirectTable() nft.Table {
 	return nft.Table{Family: nft.FamilyIPv4, Name: fw.bridge + "-service"}
 }
 
-// redirection is what is for a port of the service addresses, by UDP and TCP, and where it goes instead. The zero value is none.
+// redirection sends UDP and TCP packets for a port of the service addresses to another address and port. The zero value is none.
 type redirection struct {
 	port uint16
 	to   netip.AddrPort
 }
 
-// RedirectService leads what is for a port of the service addresses, of UDP and TCP, to one of these at another port; to an
-// invalid one it leads nothing any more.
+// RedirectService redirects UDP and TCP for a port of the service addresses to to, which is a service address with another port. An invalid
+// to ends the redirection.
 func (fw *Firewall) RedirectService(port uint16, to netip.AddrPort) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	fw.redirected = redirection{port, to}
 	err := fw.writeRedirect()
 	if err == nil && fw.exposing {
-		_, err = fw.assertRules() // they let pass what is led
+		_, err = fw.assertRules() // they must accept the new port
 	}
 	if err != nil {
 		return fmt.Errorf("lead port %d to %v: %w", port, to, err)
@@ -96,8 +96,8 @@ func (r redirection) rule(service netip.Prefix, proto byte) nft.Expr {
 	return nft.Seq(nft.To(service), nft.Network(ipProtocol, 1, nft.R0), nft.Is(nft.R0, proto), nft.DestPort(r.port), nft.DNAT(r.to))
 }
 
-// AnswerNames says where names are served, so that containers may ask there: an address of the host, or all of them, or an invalid one
-// for port 53 of the service addresses. It takes effect with Expose.
+// AnswerNames sets the name server's address, so that the rules let containers reach it. An unspecified address stands for all service
+// addresses, and an invalid one for their port 53. It takes effect with SetExposed.
 func (fw *Firewall) AnswerNames(at netip.AddrPort) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -111,7 +111,7 @@ func (fw *Firewall) AnswerNames(at netip.AddrPort) {
 	fw.names = []runtime.NamePort{p}
 }
 
-// namePorts are those of AnswerNames, and the one that RedirectService leads to: packets have that one when they reach the host.
+// namePorts returns the port of AnswerNames and the target of RedirectService. The input hook sees redirected packets with the latter.
 func (fw *Firewall) namePorts() []runtime.NamePort {
 	if !fw.redirected.to.IsValid() {
 		return fw.names

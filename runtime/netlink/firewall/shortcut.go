@@ -43,17 +43,17 @@ func ForeignRules(ns *netns.NS) (string, error) {
 	return "", nil
 }
 
-// emptyTable is how many entries a table without rules has: the ends of three chains, and its own.
+// emptyTable is the number of entries in a table without rules: the ends of three chains and of the table.
 const emptyTable = 4
 
-// used tells whether there are rules for packets. Where the list of tables may not be read, the question makes the kernel add an empty one.
+// used reports whether the table filter has rules. If the list of tables is unreadable, the query makes the kernel create an empty table.
 func (l legacy) used() (bool, error) {
 	names, err := os.ReadFile(l.names)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.Contains(strings.Fields(string(names)), "filter") {
 		return false, nil
 	}
 	fd, info, err := l.open()
-	if errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOPROTOOPT) { // a kernel without
+	if errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOPROTOOPT) { // the kernel lacks it
 		return false, nil
 	}
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	settleDelay  = 100 * time.Millisecond // after a change of others, before ours are looked at
-	retryDelay   = time.Second            // after they could not be looked at, or changed
-	pollInterval = 5 * time.Second        // between looks at what else the rules depend on
+	settleDelay  = 100 * time.Millisecond // from a change to the check
+	retryDelay   = time.Second            // after a failed repair
+	pollInterval = 5 * time.Second        // between checks of the surroundings
 )
 
 // chainID names a chain of the host.
@@ -30,8 +30,8 @@ type chainID struct {
 	chain string
 }
 
-// Watch asserts the rules again when somebody has flushed them, or has made a chain that lacks them. It returns nil
-// when ctx ends, and at once with an error where the kernel tells nothing of changes.
+// Watch calls repair whenever another program may have removed weave's rules or added a chain that needs them. It returns nil when ctx
+// ends, and an error at once if notifications are unavailable.
 func (fw *Firewall) Watch(ctx context.Context, repair func() error) error {
 	conn, err := mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: fw.ns.FD()})
 	if err != nil {
@@ -41,7 +41,7 @@ func (fw *Firewall) Watch(ctx context.Context, repair func() error) error {
 	if err := conn.JoinGroup(unix.NFNLGRP_NFTABLES); err != nil {
 		return fmt.Errorf("watch nf_tables: %w", err)
 	}
-	_ = conn.SetReadBuffer(netns.WatchBuffer) // a smaller one means more guesses
+	_ = conn.SetReadBuffer(netns.WatchBuffer) // a smaller buffer only causes more checks
 	fw.monitor.Store(conn)
 	defer fw.monitor.Store(nil)
 	ctx, cancel := context.WithCancel(ctx)
@@ -60,8 +60,8 @@ func (fw *Firewall) Watch(ctx context.Context, repair func() error) error {
 	return failed
 }
 
-// quietly calls write while nobody here is told of changes: the kernel would tell of each of thousands of rules, which takes as long
-// as writing them. What others do meanwhile is found by a look afterwards.
+// quietly calls write with notifications suspended. Notifying thousands of rules takes the kernel as long as writing them. A check
+// afterwards finds what other programs changed in the meantime.
 func (fw *Firewall) quietly(write func() error) error {
 	monitor := fw.monitor.Load()
 	if monitor == nil || monitor.LeaveGroup(unix.NFNLGRP_NFTABLES) != nil {
@@ -75,11 +75,11 @@ func (fw *Firewall) quietly(write func() error) error {
 	return err
 }
 
-// readChanges passes on that something has changed until the socket fails or is closed.
+// readChanges requests a check for each relevant notification, until the socket fails or is closed.
 func (fw *Firewall) readChanges(conn *mnl.Conn) error {
 	for {
 		messages, err := conn.Receive()
-		lost := errors.Is(err, unix.ENOBUFS) // told too much at once: something may have changed
+		lost := errors.Is(err, unix.ENOBUFS) // notifications were dropped, so anything may have changed
 		if err != nil && !lost {
 			return err
 		}
@@ -92,7 +92,7 @@ func (fw *Firewall) readChanges(conn *mnl.Conn) error {
 	}
 }
 
-// checkSoon has the rules looked at.
+// checkSoon requests a check of the rules. It never blocks.
 func (fw *Firewall) checkSoon() {
 	select {
 	case fw.changed <- struct{}{}:
@@ -100,7 +100,7 @@ func (fw *Firewall) checkSoon() {
 	}
 }
 
-// repairLoop looks at the rules a moment after a change, however many follow it, and again later if that failed.
+// repairLoop calls repair settleDelay after a change, however many more follow. It retries after failures.
 func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 	around := ticker.New(pollInterval)
 	defer around.Stop()
@@ -155,9 +155,8 @@ func (fw *Firewall) hasDockerBridge() bool {
 	return err == nil
 }
 
-// concerns tells whether a change may take rules of ours away, or may need more: one of our table, of a chain that
-// decides what passes the host, or a new one of these. On a host with thousands of services others change rules all the
-// time (include/uapi/linux/netfilter/nf_tables.h).
+// concerns reports whether a notification calls for a check: a change to one of weave's tables or to a watched foreign chain, or a new base
+// chain. On a host with thousands of services, other programs change unrelated rules all the time.
 func (fw *Firewall) concerns(m mnl.Message) bool {
 	if len(m.Data) < 4 || m.Header.Type>>8 != unix.NFNL_SUBSYS_NFTABLES {
 		return false
@@ -188,20 +187,20 @@ func (fw *Firewall) concerns(m mnl.Message) bool {
 			return false
 		}
 		if ofElement && !isDynamic(id.chain) && !fw.wrote.has(m.Header.PID) {
-			fw.tampered.Store(true) // counts of rules and sets do not show it
+			fw.tampered.Store(true) // the counts of rules and sets would not show this
 			return true
 		}
 		return deletions[int(kind)]
 	}
 	if id.table == fw.table() && kind != unix.NFT_MSG_DELTABLE && !hooked && placeOf(id.chain) == 0 && fw.wrote.has(m.Header.PID) {
-		return false // we have switched a port; a look would read the chains of all
+		return false // weave has switched a port, and a check would read the chains of all ports
 	}
 	own := ofKernelPath || id.table == fw.table() || id.table == fw.redirectTable()
 	watched := fw.watched.Load()
 	return own || hooked || ofRule && watched != nil && (*watched)[id]
 }
 
-// senders are the sockets that we changed something by, the last ones. The kernel tells listeners who did.
+// senders holds the port IDs of the last sockets by which weave changed rules. Notifications name the sender's port ID.
 type senders struct {
 	mu   sync.Mutex
 	last [64]uint32
@@ -222,7 +221,7 @@ func (s *senders) add(port uint32) {
 	s.next = (s.next + 1) % len(s.last)
 }
 
-// takesAway are the messages that tell of something that is no more. Elements of sets are not among them: we change those all the time.
+// deletions are the notifications about removed objects. Set elements are left out, because weave changes them all the time.
 var deletions = map[int]bool{
 	unix.NFT_MSG_DELTABLE: true, unix.NFT_MSG_DELCHAIN: true, unix.NFT_MSG_DELRULE: true, unix.NFT_MSG_DELSET: true,
 }

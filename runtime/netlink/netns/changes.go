@@ -10,22 +10,18 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// lookAnyway is how long the host's addresses are believed to be the same although the
-// kernel did not tell of a change.
+// recheckAfter is the interval at which Any reports true even without a notification.
 const recheckAfter = time.Minute
 
-// HostChanges tells whether the host's links or addresses may be others than when it
-// was asked last (rtnetlink(7)): to list them all the time costs a daemon that has
-// nothing to do more than anything else. It belongs to one goroutine. Where the kernel
-// does not tell, they always may.
+// HostChanges reports whether the host's links or addresses may have changed (rtnetlink(7)). Listing them periodically would be the largest
+// cost of an idle daemon. A HostChanges belongs to one goroutine.
 type HostChanges struct {
-	fd      int // -1: the kernel does not tell
+	fd      int // -1 if notifications are unavailable
 	checked time.Time
-	head    [64]byte // of a message; the rest is thrown away
+	head    [64]byte // start of a message; the rest is discarded
 }
 
-// WatchHost begins to listen in the network namespace of the calling thread; Close ends it. A kernel that does not tell is no
-// error.
+// WatchHost subscribes to changes in the calling thread's network namespace, until Close. If that fails, Any always reports true.
 func WatchHost() *HostChanges {
 	h := &HostChanges{fd: -1}
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
@@ -41,12 +37,12 @@ func WatchHost() *HostChanges {
 	return h
 }
 
-// Any reports whether to look. What the kernel tells is not read but for its being
-// there, and not about a container's port; more than its queue holds is a change as well.
+// Any reports whether the caller should list the links and addresses again. It ignores notifications about container ports. An overflow of
+// the queue counts as a change.
 func (h *HostChanges) Any(now time.Time) bool {
 	changed := h.fd < 0
 	for h.fd >= 0 {
-		// It does not wait, and an idle process need not have its scheduler's monitor woken for it, see package ticker.
+		// The read never blocks. A raw system call avoids waking the Go scheduler's monitor, see package ticker.
 		n, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(h.fd), uintptr(unsafe.Pointer(&h.head[0])), uintptr(len(h.head)))
 		if errno == unix.EAGAIN {
 			break
@@ -66,7 +62,7 @@ func (h *HostChanges) Any(now time.Time) bool {
 	return true
 }
 
-// Close ends the listening; Any is true from then on. It may be called more than once.
+// Close ends the subscription. Any reports true from then on. Close may be called more than once.
 func (h *HostChanges) Close() {
 	if h.fd >= 0 {
 		_ = unix.Close(h.fd)
@@ -74,8 +70,8 @@ func (h *HostChanges) Close() {
 	}
 }
 
-// aboutPort tells whether a message is about the interface of an attachment, which has no addresses of the host. The kernel tells the
-// name first.
+// aboutPort reports whether a message is about a container's port, which has no addresses. The kernel sends the name as the first
+// attribute.
 func aboutPort(m []byte) bool {
 	const name = unix.SizeofNlMsghdr + unix.SizeofIfInfomsg + unix.SizeofRtAttr
 	if len(m) < name+len(runtime.PortPrefix) {

@@ -11,8 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HasLink tells whether there is an interface of that name. It is asked all the time, so Go's scheduler is not told of the system call, see
-// package ticker.
+// HasLink reports whether an interface exists. Callers poll it, so it uses a raw system call, see package ticker.
 func (s *NS) HasLink(name string) bool {
 	s.ioctlOnce.Do(func() {
 		_ = s.Do(func() (err error) {
@@ -29,8 +28,8 @@ func (s *NS) HasLink(name string) bool {
 	return errno == 0
 }
 
-// Send sends one Ethernet frame out of an interface of the namespace. One goroutine may do so at a time. The socket is kept: to
-// close one takes the kernel some 10 ms (packet_release waits for an RCU grace period).
+// Send sends an Ethernet frame from an interface. It is not safe for concurrent use. It keeps its socket open, because closing one takes
+// about 10 ms (packet_release waits for an RCU grace period).
 func (s *NS) Send(index int, frame []byte) error {
 	if s.packets == 0 {
 		err := s.Do(func() (err error) {
@@ -62,13 +61,13 @@ func (s *NS) DeleteLink(name string) error {
 
 func IsUp(a *vnl.LinkAttrs) bool { return a.Flags&net.FlagUp != 0 }
 
-// IsGone reports that an interface is not there.
+// IsGone reports whether err means that an interface does not exist.
 func IsGone(err error) bool {
 	_, missing := errors.AsType[vnl.LinkNotFoundError](err)
 	return missing || errors.Is(err, unix.ENODEV)
 }
 
-// Retry repeats a dump that changes of the kernel's tables interrupted.
+// Retry calls list again while its dump is interrupted by concurrent changes, up to 20 times.
 func Retry[T any](list func() (T, error)) (T, error) {
 	const attempts = 20
 	var out T
@@ -108,5 +107,5 @@ func Everything(v6 bool) *net.IPNet {
 	return IPNet(netip.PrefixFrom(netip.IPv4Unspecified(), 0))
 }
 
-// ErrTorn reports that an interface is gone which the daemon has sockets on: it has to begin anew.
+// ErrTorn reports that an interface with open sockets has been removed. The daemon must restart.
 var ErrTorn = errors.New("an interface that weave needs was removed")

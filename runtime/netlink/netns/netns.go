@@ -59,12 +59,12 @@ func Open(path string) (*NS, error) {
 	return s, nil
 }
 
-// New makes a network namespace, which is gone once it is closed.
+// New creates a network namespace that lives until Close.
 func New() (*NS, error) {
 	var s *NS
 	done := make(chan error, 1)
 	go func() {
-		goruntime.LockOSThread() // and never unlocked: the thread dies with its namespace entered
+		goruntime.LockOSThread() // never unlocked: the thread ends with the goroutine
 		err := unix.Unshare(unix.CLONE_NEWNET)
 		if err == nil {
 			s, err = Open("/proc/thread-self/ns/net")
@@ -77,7 +77,7 @@ func New() (*NS, error) {
 	return s, nil
 }
 
-// Create makes a namespace that forwards nothing, and mounts it at a path, where it outlives the process.
+// Create creates a namespace with IPv4 forwarding off and mounts it at path, so that it outlives the process.
 func Create(path string) (*NS, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o600)
 	if err != nil {
@@ -88,7 +88,7 @@ func Create(path string) (*NS, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = s.SetSysctl("net/ipv4/ip_forward", "0") // as the host's, at first; nothing is to pass from one peer to another
+	_ = s.SetSysctl("net/ipv4/ip_forward", "0") // inherited from the host, but nothing may pass between peers
 	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", s.file.Fd()), path, "", unix.MS_BIND, ""); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("keep it at %s: %w", path, err)
@@ -96,7 +96,7 @@ func Create(path string) (*NS, error) {
 	return s, nil
 }
 
-// Unmount removes the place where a namespace is kept.
+// Unmount undoes Create. A missing mount or file is not an error.
 func Unmount(path string) error {
 	if err := unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("unmount %s: %w", path, err)
@@ -129,7 +129,7 @@ func (s *NS) Close() {
 	}
 }
 
-// Do calls fn on a thread that is in the namespace.
+// Do calls fn on a thread in the namespace. If the thread cannot return to its own namespace, it is discarded.
 func (s *NS) Do(fn func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -143,7 +143,7 @@ func (s *NS) Do(fn func() error) error {
 	return <-done
 }
 
-// visit reports fn's error and whether the thread is where it was before.
+// visit returns fn's error, and whether the thread is back in its original namespace.
 func (s *NS) visit(fn func() error) (err error, back bool) {
 	own, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
@@ -157,7 +157,7 @@ func (s *NS) visit(fn func() error) (err error, back bool) {
 	return err, unix.Setns(int(own.Fd()), unix.CLONE_NEWNET) == nil
 }
 
-// openNamespace opens path if it is a network namespace. Without O_NONBLOCK a path to a pipe would hang.
+// openNamespace opens path and checks that it is a network namespace. O_NONBLOCK keeps a path to a FIFO from blocking.
 func openNamespace(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -179,7 +179,7 @@ func identify(file *os.File) (runtime.Identity, error) {
 	return runtime.Identity{Dev: uint64(st.Dev), Inode: st.Ino}, nil
 }
 
-// cookieHere is the cookie of the calling thread's namespace; 0 where the kernel has none.
+// cookieHere returns the cookie of the calling thread's namespace, or 0 if the kernel has none.
 func cookieHere() uint64 {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -236,7 +236,7 @@ func (s *NS) Sysctl(key string) (string, error) {
 	return strings.TrimSpace(string(value)), err
 }
 
-// trackedPath is in each namespace (Documentation/networking/nf_conntrack-sysctl.rst).
+// trackedPath holds the namespace's number of tracked connections (Documentation/networking/nf_conntrack-sysctl.rst).
 const trackedPath = "/proc/sys/net/netfilter/nf_conntrack_count"
 
 // TracksConnections reports whether the kernel tracks connections in the namespace. Tracking is on or off for the whole namespace. If it

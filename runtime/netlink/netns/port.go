@@ -64,7 +64,7 @@ func (s *NS) PortFlags(links ...vnl.Link) (flags PortFlags, err error) {
 	return flags, err
 }
 
-// flagsOf lists the flags of those interfaces in the thread's namespace that are ports of bridges.
+// flagsOf is PortFlags in the calling thread's namespace.
 func flagsOf(list []vnl.Link) (PortFlags, error) {
 	if len(list) > 2*FewPorts {
 		return portFlags()
@@ -78,7 +78,7 @@ func flagsOf(list []vnl.Link) (PortFlags, error) {
 		if IsGone(err) {
 			continue
 		}
-		if err != nil || flags == nil { // a kernel that tells of all ports only
+		if err != nil || flags == nil { // this kernel reports flags only in a dump
 			return portFlags()
 		}
 		out[l.Attrs().Index] = flags
@@ -86,7 +86,7 @@ func flagsOf(list []vnl.Link) (PortFlags, error) {
 	return out, nil
 }
 
-// flagsOfPort lists the flags of one port of a bridge, nil if the kernel does not tell.
+// flagsOfPort returns the flags of one bridge port, or nil if the kernel does not include them.
 func flagsOfPort(index int) (map[uint16]byte, error) {
 	req := nl.NewNetlinkRequest(unix.RTM_GETLINK, unix.NLM_F_ACK)
 	info := nl.NewIfInfomsg(unix.AF_UNSPEC)
@@ -116,7 +116,7 @@ func readFlags(data []byte) (map[uint16]byte, error) {
 	return out, err
 }
 
-// portFlags lists the flags of all ports of bridges in the thread's namespace.
+// portFlags returns the flags of all bridge ports in the calling thread's namespace.
 func portFlags() (PortFlags, error) {
 	messages, err := Retry(func() ([][]byte, error) {
 		req := nl.NewNetlinkRequest(unix.RTM_GETLINK, unix.NLM_F_DUMP)
@@ -145,7 +145,7 @@ func portFlags() (PortFlags, error) {
 	return out, nil
 }
 
-// Attribute is one of a message's; nil if it has none.
+// Attribute returns the value of a netlink attribute in data, or nil.
 func Attribute(data []byte, kind uint16) []byte {
 	ad, err := mnl.NewAttributeDecoder(data)
 	if err != nil {

@@ -113,7 +113,7 @@ func (c *Conn) Commit(b *Batch) error {
 	return nil
 }
 
-// split returns the fewest transactions that have at most room bytes each.
+// split divides the batch into the fewest transactions of at most limit bytes each.
 func (b *Batch) split(limit int) ([][]mnl.Message, error) {
 	var parts [][]mnl.Message
 	start, from, used := 0, 0, 0 // the current part has messages[start:from]
@@ -137,7 +137,7 @@ func (b *Batch) split(limit int) ([][]mnl.Message, error) {
 
 // transact sends one transaction and waits for its result.
 func (c *Conn) transact(messages []mnl.Message) error {
-	messages[len(messages)-1].Header.Flags |= mnl.Acknowledge // errors come anyway, before it
+	messages[len(messages)-1].Header.Flags |= mnl.Acknowledge // errors are reported without the flag, and arrive first
 	if err := c.extend(); err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (c *Conn) transact(messages []mnl.Message) error {
 	}
 }
 
-// framed puts the messages between the two that make a transaction of them.
+// framed wraps messages in the begin and end marks of a transaction.
 func framed(messages []mnl.Message) []mnl.Message {
 	mark := func(kind int) mnl.Message {
 		return mnl.Message{

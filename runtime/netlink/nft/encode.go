@@ -33,7 +33,7 @@ func (a *attrs) u64(kind uint16, v uint64) {
 	a.bytes(kind, b[:])
 }
 
-// nest writes an attribute of attributes.
+// nest appends an attribute that contains those that inner appends.
 func (a *attrs) nest(kind uint16, inner func()) {
 	at := len(a.b)
 	a.b = binary.NativeEndian.AppendUint16(a.b, 0)
