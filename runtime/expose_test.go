@@ -81,7 +81,7 @@ func genLabels(rules []Rule) *rapid.Generator[[]string] {
 	return rapid.SliceOfN(rapid.SampledFrom(pool), 0, 12)
 }
 
-// Whatever is seen: repairing what CheckFilter names leaves nothing to repair, and what it does not name was right.
+// From any state, repairing what CheckFilter names leaves nothing to repair, and what it does not name was correct.
 func TestCheckFilterProperty(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rules := ExposeRules("weave", genExposed().Draw(t, "exposed"))
@@ -131,7 +131,7 @@ func TestCheckFilterProperty(t *testing.T) {
 	})
 }
 
-// Labels tell rules of one place apart, whatever is exposed.
+// Labels are unique within a place, whatever is exposed.
 func TestLabelsDiffer(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		seen := map[string]bool{}
@@ -188,7 +188,7 @@ func TestForwardRulesShare(t *testing.T) {
 	})
 }
 
-// String is the rule as nft would show it, more or less, for logs and golden files.
+// String formats the rule roughly as nft would, for golden files.
 func (r Rule) String() string {
 	var parts []string
 	add := func(format string, a any) { parts = append(parts, fmt.Sprintf(format, a)) }

@@ -36,7 +36,7 @@ func attached(addresses ...string) Seen {
 	}
 }
 
-// Each file in testdata says, one step a line, what is done in the case of its name.
+// Each file in testdata lists the steps for the case of its name, one on each line.
 func TestGolden(t *testing.T) {
 	bridge := Bridge{Name: "weave", MAC: MAC{0x8a, 0x3e}, MTU: DefaultMTU}
 	there := Bridge{Present: true, Up: true, Name: "weave", MAC: MAC{0x8a, 0x3e}, MTU: DefaultMTU}
@@ -142,7 +142,7 @@ func genFilter() *rapid.Generator[Filter] {
 	})
 }
 
-// genSeen draws what a namespace may show, but for leftovers of others.
+// genSeen draws a state of a namespace, without foreign leftovers.
 func genSeen() *rapid.Generator[Seen] {
 	return rapid.Custom(func(t *rapid.T) Seen {
 		s := Seen{Filter: genFilter().Draw(t, "filter")} // may have outlived its interface
@@ -205,8 +205,8 @@ func genState(ids []Identity) *rapid.Generator[State] {
 	})
 }
 
-// Whatever is seen and whatever is wanted: the steps are possible, lead to exactly what is wanted, leave nothing to do,
-// touch nothing else, and taken back from any point lead to the start.
+// From any seen to any wanted state, the steps are possible, reach exactly that state, and touch nothing else. Undoing them from any point
+// restores the start.
 func TestPlanProperty(t *testing.T) {
 	ids := []Identity{{4, 1}, {4, 2}, {4, 3}}
 	rapid.Check(t, func(rt *rapid.T) {
@@ -276,8 +276,7 @@ func fulfilled(t *rapid.T, a Attachment, s Seen) {
 	}
 }
 
-// In a segment a container has an interface of that segment's name, or of another that somebody asks for, and the multicast filter
-// is left as the common Ethernet has it.
+// In a segment the interface has the segment's default name or a requested one, and the multicast filter is not touched.
 func TestPlanInSegment(t *testing.T) {
 	a := Attachment{Target: Target{ID: Identity{Dev: 4, Inode: 7}}, Segment: 12, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}}
 	others := Seen{Filter: FilterFor(a.Addresses), Resolvers: []netip.Addr{netip.MustParseAddr("10.9.9.9")}}

@@ -9,14 +9,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// look is a packet, as rules see it.
+// look holds the fields of a packet that rules match.
 type look struct {
 	from, to netip.Addr
 	proto    uint8
 	port     uint16
 }
 
-// walker asks rules about a packet, and counts how many it had to ask.
+// walker matches a packet against rules, and counts the rules that it tries.
 type walker struct {
 	policy *Policy
 	plan   PolicyPlan
@@ -45,7 +45,7 @@ func (w *walker) matches(i int) bool {
 	return service && w.inside(r.From, w.look.from) && w.inside(r.To, w.look.to)
 }
 
-// walk goes by the plan.
+// walk follows the plan.
 func (w *walker) walk(parts []PolicyPart) int {
 	for _, p := range parts {
 		w.asked++
@@ -80,7 +80,7 @@ func (w *walker) first() int {
 
 func planAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}) }
 
-// drawPolicy draws one of up to some hundred rules, which are alike as those of people are.
+// drawPolicy draws a policy of up to a few hundred rules that resemble each other, as real ones do.
 func drawPolicy(t *rapid.T) *Policy {
 	p := &Policy{Sides: []Side{{Any: true}, {Nets: []netip.Prefix{netip.MustParsePrefix("10.0.0.8/29")}}}, Members: [][]netip.Addr{nil, nil}}
 	for range rapid.IntRange(1, 40).Draw(t, "sides") {
@@ -135,7 +135,7 @@ func TestPlanFindsTheFirstMatch(t *testing.T) {
 	})
 }
 
-// A thousand rules cost no packet a thousand looks, however they differ; and a rule that is put before all others leaves most of a plan.
+// With a thousand rules, no packet tries all of them. Inserting a rule at the head keeps most of the plan.
 func TestPlanSparesLooks(t *testing.T) {
 	kinds := map[string]func(r *PolicyRule, i int){
 		"by port": func(r *PolicyRule, i int) {

@@ -20,7 +20,7 @@ func TestOverlaps(t *testing.T) {
 	}
 }
 
-// A VPN's way to send everything through itself does not overlap with anything, what it reaches does.
+// A VPN's split default route overlaps nothing, but the networks behind the VPN do.
 func TestOverlapWithVPN(t *testing.T) {
 	by := func(device string, list ...string) (out []Route) {
 		for _, p := range prefixes(list...) {

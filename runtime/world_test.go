@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// world is a kernel as far as steps can tell: what package runtime/netlink does to the real one, in maps.
+// world models the kernel in maps, with the effects that package netlink gives to steps.
 type world struct {
 	State
 	names map[string]Identity // host-side veths
@@ -208,7 +208,7 @@ func (w *world) bridgeStep(s Step) error {
 	return change(s, &b.Up, &b.MTU, &b.MAC, nil, nil)
 }
 
-// change sets a value, if the interface has such a one (not nil) and it was what the step says.
+// change sets a value. It fails if the interface has no such value (nil), or if the old one differs from the step's Was.
 func change(s Step, up *bool, mtu *int, mac *MAC, master *string, hairpin *bool) error {
 	was := "?"
 	switch {

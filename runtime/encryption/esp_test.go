@@ -30,7 +30,7 @@ func TestDeriveESPGolden(t *testing.T) {
 	}
 }
 
-// Of the generations known, which seals and which open.
+// IPsecOf chooses the inbound and outbound keys from the generations.
 func TestIPsecOf(t *testing.T) {
 	now := time.Unix(1000, 0)
 	generation := func(n uint32, age time.Duration, confirmed bool) Generation {
@@ -39,8 +39,8 @@ func TestIPsecOf(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		have []Generation
-		out  uint32 // 0: nothing leaves
-		kept int    // of those that sealed before
+		out  uint32 // 0: no outbound key
+		kept int    // number of spent keys
 	}{
 		{"none", nil, 0, 0},
 		{"only one that is not confirmed", []Generation{generation(1, time.Hour, false)}, 0, 0},
@@ -66,7 +66,7 @@ func TestIPsecOf(t *testing.T) {
 	}
 }
 
-// What fits, fits, and one byte more does not.
+// ESPFit returns exactly the largest size that fits.
 func TestESPFit(t *testing.T) {
 	for _, v6 := range []bool{false, true} {
 		for size := 600; size < 1600; size++ {

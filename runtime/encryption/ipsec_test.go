@@ -10,10 +10,10 @@ import (
 
 var here = netip.MustParseAddr("192.0.2.1")
 
-// there is one of a few peers.
+// there returns the address of the n-th peer.
 func there(n int) netip.Addr { return netip.AddrFrom4([4]byte{198, 51, 100, byte(n)}) }
 
-// kernelIPsec is a kernel as far as PlanIPsec knows it, with the oracle's questions.
+// kernelIPsec models the kernel's policies and states, with the oracle's checks.
 type kernelIPsec struct {
 	t        *rapid.T
 	policies map[IPsecPolicy]bool
@@ -31,7 +31,7 @@ func (k *kernelIPsec) seen() IPsecSeen {
 	return s
 }
 
-// step does a step as the kernel would: what is there cannot be added, what is not cannot be removed.
+// step applies a step as the kernel would. Adding an existing entry or removing a missing one fails.
 func (k *kernelIPsec) step(s IPsecStep) {
 	switch s.Op {
 	case AddPolicy, RemovePolicy:
@@ -53,7 +53,7 @@ func (k *kernelIPsec) step(s IPsecStep) {
 	}
 }
 
-// guarded tells that both policies for a peer are there.
+// guarded reports whether both policies for a peer exist.
 func (k *kernelIPsec) guarded(peer netip.Addr, port uint16) bool {
 	return k.policies[IPsecPolicy{peer, port, Inward}] && k.policies[IPsecPolicy{peer, port, Outward}]
 }
@@ -88,9 +88,8 @@ func drawIPsec(t *rapid.T, label string) []IPsec {
 	return out
 }
 
-// From any state of ours in the kernel to any desired one, on one port or another: nothing that IPsec protects before and after is
-// unguarded in between, a state never lives without the policies that make it necessary, traffic that has keys before
-// and after has them all the time, and in the end there is what is wanted and nothing else.
+// From any kernel state to any desired one, even on another port: traffic that is protected before and after is protected in between, no
+// state exists without its policies, traffic with keys before and after always has keys, and the result is exactly the desired state.
 func TestPlanIPsec(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		k := &kernelIPsec{t: t, policies: map[IPsecPolicy]bool{}, states: map[IPsecState]bool{}}
@@ -147,7 +146,7 @@ func (k *kernelIPsec) check(before, after []IPsec, seals map[netip.Addr]bool) {
 	}
 }
 
-// A step tells what it is about, and nothing of the key.
+// A step's text names its subject and never the key.
 func TestIPsecStepText(t *testing.T) {
 	s := IPsecStep{Op: AddState, State: IPsecState{here, there(1), 0x1234}, Key: [ESPKeyLen]byte{1, 2, 3}}
 	if got, want := s.String(), "add state 192.0.2.1 → 198.51.100.1 0x00001234"; got != want {
@@ -159,7 +158,7 @@ func TestIPsecStepText(t *testing.T) {
 	}
 }
 
-// An IPsec value is between two hosts of a network.
+// Valid accepts only two unicast addresses of one IP version.
 func TestIPsecValid(t *testing.T) {
 	for text, ok := range map[[2]string]bool{
 		{"192.0.2.1", "192.0.2.2"}: true, {"2001:db8::1", "2001:db8::2"}: true, {"fe80::1", "fe80::2"}: true,
@@ -177,7 +176,7 @@ func TestIPsecValid(t *testing.T) {
 	}
 }
 
-// A daemon that comes back goes on with the states that it finds, until it has keys itself; what sealed until now stays a moment.
+// A restarted daemon keeps the states that it finds until it has its own keys. The previous outbound state stays briefly.
 func TestAdopt(t *testing.T) {
 	policies := []IPsecPolicy{{there(1), 6784, Outward}, {there(1), 6784, Inward}}
 	in, out, other := IPsecState{there(1), here, 300}, IPsecState{here, there(1), 400}, IPsecState{there(1), there(9), 500}
@@ -185,7 +184,7 @@ func TestAdopt(t *testing.T) {
 	drop := func(s IPsecState, peer netip.Addr) IPsecStep {
 		return IPsecStep{Op: RemoveState, Peer: peer, State: s}
 	}
-	gone := drop(other, there(1)) // of an address that we do not have any more
+	gone := drop(other, there(1)) // of a local address that is gone
 	for _, c := range []struct {
 		name string
 		s    IPsec

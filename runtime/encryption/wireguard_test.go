@@ -33,7 +33,7 @@ const (
 	wantTunnelPSK  = "2777b29c4c63b17efefa9559448a6469e06f5fadeb3c0a3e4a0fbeed84f46b85"
 )
 
-// Whatever the key, its address is one that a host may have, and no host of an underlay has.
+// Every key yields a valid host address that cannot occur on an underlay.
 func TestTunnelAddr(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a := TunnelAddr(drawKey(t))
@@ -52,7 +52,7 @@ func drawKey(t *rapid.T) [32]byte {
 	return [32]byte(rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(t, "key"))
 }
 
-// What fits, fits, and one byte more does not.
+// TunnelFit returns exactly the largest size that fits.
 func TestTunnelFit(t *testing.T) {
 	for _, v6 := range []bool{false, true} {
 		for size := 600; size < 1600; size++ {
@@ -93,7 +93,7 @@ func TestTunnelPeerValid(t *testing.T) {
 	}
 }
 
-// tunnelWorld is a WireGuard device: an address is at one peer only, the last that was given it.
+// tunnelWorld models a WireGuard device. An address belongs to the last peer that was given it.
 type tunnelWorld []TunnelPeer
 
 func (w *tunnelWorld) do(s TunnelStep) {
@@ -119,9 +119,8 @@ func (w *tunnelWorld) do(s TunnelStep) {
 	(*w)[i] = s.Peer
 }
 
-// From whatever was there to whatever is wanted: after all steps the device has the peers wanted and no others, and before that,
-// at any moment, no peer's packets are let in or sent with an address that it does not have in one of the two. Who is wanted and
-// was right all the time is not touched, and stays where it moved to.
+// From any state to any desired one: the device ends with exactly the wanted peers. In between, no peer has an address that it has in
+// neither state. A peer that is already correct is not touched, and keeps its current endpoint.
 func TestPlanTunnel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(label string, moved bool) (out []TunnelPeer) {

@@ -116,7 +116,7 @@ func TestAttachMACAndMTU(t *testing.T) {
 	}
 }
 
-// The kernel takes a subnet's other addresses away with the first one: they must come back.
+// The kernel removes a subnet's other addresses with its first one. Detach must restore them.
 func TestDetach(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -182,7 +182,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A process is as good as a path.
+// A PID resolves to the same namespace as its path.
 func TestResolveProcess(t *testing.T) {
 	h := host(t)
 	target, err := h.Resolve(fmt.Sprint(os.Getpid()))
@@ -194,7 +194,7 @@ func TestResolveProcess(t *testing.T) {
 	}
 }
 
-// A step that fails in the middle leaves nothing behind: neither of a fresh attachment nor of a change.
+// A failed step leaves nothing behind, in a new attachment and in a change.
 func TestUndo(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -262,7 +262,7 @@ func TestForeignInterface(t *testing.T) {
 	}
 }
 
-// IPv6 switched off in the container: IPv6 addresses switch it on for our interface alone.
+// If IPv6 is disabled in the container, an IPv6 address enables it for weave's interface only.
 func TestIPv6SwitchedOff(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))

@@ -34,7 +34,7 @@ func expose(t *testing.T, h *Host, had []runtime.Exposure, list ...string) []str
 	return warnings
 }
 
-// Rules of policy routing cost every packet of the host: they are there only where answers need them.
+// Policy routing rules slow every packet of the host, so they exist only if replies need them.
 func TestServiceRules(t *testing.T) {
 	h := host(t)
 	service := runtime.ServiceAddress()
@@ -61,7 +61,7 @@ func TestServiceRules(t *testing.T) {
 	}
 }
 
-// Addresses come and go; those that somebody else gave the bridge stay, the service address too.
+// Exposed addresses are added and removed. The service address and those of other programs stay.
 func TestExposeAddresses(t *testing.T) {
 	h := host(t)
 	link, err := h.ns.LinkByName("weave")
@@ -109,7 +109,7 @@ func TestExposeRefusals(t *testing.T) {
 	}
 }
 
-// The host forwards, and still heeds its routers' advertisements.
+// The host forwards, and still accepts router advertisements.
 func TestExposeForwards(t *testing.T) {
 	h := host(t)
 	a := vnl.NewLinkAttrs()

@@ -63,7 +63,7 @@ func (s *side) open(t *testing.T) {
 	s.fast = f
 }
 
-// onPath puts each on the path to the other.
+// onPath puts both hosts on the kernel path to each other.
 func onPath(t *testing.T, s [2]*side, v6 bool) [2]netip.Addr {
 	t.Helper()
 	addrs := [2]netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}
@@ -74,12 +74,12 @@ func onPath(t *testing.T, s [2]*side, v6 bool) [2]netip.Addr {
 		must(t, at.fast.Allow(addrs[1-i:2-i]))
 		must(t, at.fast.SetFlood(addrs[1-i], true))
 		must(t, at.fast.SetHeartbeat(addrs[1-i], true))
-		must(t, at.fast.SetHeartbeat(addrs[1-i], true)) // twice is once
+		must(t, at.fast.SetHeartbeat(addrs[1-i], true)) // idempotent
 	}
 	return addrs
 }
 
-// crosses tells whether a datagram gets from one container to the other within a time.
+// crosses reports whether a datagram gets from one container to the other within a time.
 func crosses(t *testing.T, from, to *side, dst string, wait time.Duration) bool {
 	t.Helper()
 	in, out := listenUDP(t, to.in, "0.0.0.0"), listenUDP(t, from.in, "0.0.0.0")
@@ -115,7 +115,7 @@ func TestFastCarries(t *testing.T) {
 				t.Errorf("flooded to %v", flooded)
 			}
 
-			// A daemon that comes back finds all as it was, and meanwhile frames go on.
+			// Frames pass while no daemon runs, and the next one adopts the devices.
 			s[0].fast.Close()
 			if !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
 				t.Error("nothing crosses while nobody has the devices open")
@@ -126,7 +126,7 @@ func TestFastCarries(t *testing.T) {
 				t.Error("the devices were not adopted")
 			}
 
-			// Who is let in no more is heard no more, although it sends.
+			// Frames from a host that is no longer allowed are dropped.
 			must(t, s[1].fast.Allow([]netip.Addr{netip.MustParseAddr("10.0.0.77"), netip.MustParseAddr("fd00::77")}))
 			if crosses(t, s[0], s[1], "10.2.1.2", 300*time.Millisecond) {
 				t.Error("a frame came in from a host that is not allowed")
@@ -142,7 +142,7 @@ func TestFastCarries(t *testing.T) {
 func TestFastHeartbeats(t *testing.T) {
 	s := pair(t)
 	onPath(t, s, false)
-	// A container that listens to everything hears none of it.
+	// A container that captures all frames sees no heartbeat.
 	var tap int
 	must(t, s[1].in.Do(func() (err error) {
 		link, err := s[1].in.LinkByName(runtime.Inner)
@@ -160,7 +160,7 @@ func TestFastHeartbeats(t *testing.T) {
 	if f := nextHeartbeat(t, s[1].fast); len(f) != 14+runtime.DefaultMTU || string(f[14:18]) != "beat" {
 		t.Errorf("got %d bytes: %q", len(f), f[:20])
 	}
-	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) { // and so would the heartbeat have by now
+	if !crosses(t, s[0], s[1], "10.2.1.2", timeout) { // the heartbeat would have crossed by now too
 		t.Fatal("nothing crosses")
 	}
 	buf := make([]byte, 2000)
@@ -171,7 +171,7 @@ func TestFastHeartbeats(t *testing.T) {
 	}
 }
 
-// nextHeartbeat waits for one.
+// nextHeartbeat waits for a heartbeat and returns it.
 func nextHeartbeat(t *testing.T, f *fastdp.Path) (frame []byte) {
 	t.Helper()
 	look := time.NewTicker(time.Millisecond)
@@ -185,7 +185,7 @@ func nextHeartbeat(t *testing.T, f *fastdp.Path) (frame []byte) {
 	return frame
 }
 
-// What was learnt by frames is forgotten, and what is told is as good as learnt.
+// Forget removes learned addresses, and Learn has the same effect as a received frame.
 func TestFastLearns(t *testing.T) {
 	s := pair(t)
 	addrs := onPath(t, s, false)
@@ -208,7 +208,7 @@ func TestFastLearns(t *testing.T) {
 	if !known(true) || !known(false) {
 		t.Fatal("the other container was not learnt")
 	}
-	must(t, s[0].fast.Allow([]netip.Addr{netip.MustParseAddr("10.0.0.77")})) // or whatever comes would be learnt anew
+	must(t, s[0].fast.Allow([]netip.Addr{netip.MustParseAddr("10.0.0.77")})) // otherwise the next frame would be learned again
 	must(t, s[0].fast.SetFlood(addrs[1], false))
 	must(t, s[0].fast.Forget(addrs[1]))
 	if known(true) || known(false) {
@@ -224,7 +224,7 @@ func TestFastLearns(t *testing.T) {
 	}
 }
 
-// Rules that somebody flushes come back, with whom they let in.
+// Flushed rules are restored, with the allowed addresses.
 func TestFastGuardKept(t *testing.T) {
 	s := pair(t)
 	addrs := onPath(t, s, false)
@@ -241,7 +241,7 @@ func TestFastGuardKept(t *testing.T) {
 		t.Errorf("after a flush: %d rules, allowed are %v", rules, got)
 	}
 	s[1].RemoveFast()
-	must(t, s[1].fast.Allow(addrs[:1])) // which was on its way
+	must(t, s[1].fast.Allow(addrs[:1])) // a call that was already under way
 	tables, err := conn.ListTablesOfFamily(nftables.TableFamilyINet)
 	must(t, err)
 	if slices.ContainsFunc(tables, func(n *nftables.Table) bool { return strings.HasSuffix(n.Name, "-fastdp") }) {
@@ -249,7 +249,7 @@ func TestFastGuardKept(t *testing.T) {
 	}
 }
 
-// Tunnels' packets are kept out of the tracking of connections where there is any, and pass no chain for it where there is none.
+// VXLAN is exempt from connection tracking. If nothing is tracked, the chains for that do not exist.
 func TestFastKeptOutOfTracking(t *testing.T) {
 	s := pair(t)
 	onPath(t, s, false)
@@ -300,7 +300,7 @@ func TestFastPortTaken(t *testing.T) {
 	}
 }
 
-// The MTU of all that is there changes, and frames of the new size cross.
+// SetMTU and Resize change all interfaces, and frames still cross.
 func TestSetMTU(t *testing.T) {
 	s := pair(t)
 	onPath(t, s, false)
@@ -326,7 +326,7 @@ func TestSetMTU(t *testing.T) {
 	}
 }
 
-// While nobody may send to a device it is down, rules or not.
+// A device without allowed senders is down.
 func TestFastPower(t *testing.T) {
 	s := pair(t)
 	isUp := func(name string) bool {

@@ -20,7 +20,7 @@ import (
 	"weave.example/weave/runtime/netlink/firewall"
 )
 
-// tables names the nftables tables of the family ip with their chains and rule counts.
+// tables returns the names of the tables of the family ip and of their chains.
 func tables(t *testing.T, s *namespace) []string {
 	t.Helper()
 	f := library(t, s.NS)
@@ -46,7 +46,7 @@ func filtered(t *testing.T, s *namespace, want string) {
 	}
 }
 
-// The filter follows the addresses, and goes with the last one; tables of others stay as they are.
+// The filter follows the addresses and is removed with the last one. Other programs' tables stay.
 func TestFilterFollowsAddresses(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -97,7 +97,7 @@ func addForeign(t *testing.T, s *namespace, table, chain string) {
 	must(t, f.Flush())
 }
 
-// A chain of somebody else in a table of our name stays.
+// Another program's chain in a table with weave's name stays.
 func TestFilterBesideForeignChain(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -111,7 +111,7 @@ func TestFilterBesideForeignChain(t *testing.T) {
 	}
 }
 
-// Reset takes the filter from the namespaces of processes, and leaves others' tables there.
+// Reset removes the filter from the namespaces of processes, and leaves other tables there.
 func TestFilterReset(t *testing.T) {
 	h := host(t)
 	c := exec.Command("sleep", "600")
@@ -132,7 +132,7 @@ func TestFilterReset(t *testing.T) {
 	}
 }
 
-// Rules that somebody changed are made right again.
+// Rules that another program changed are repaired.
 func TestFilterRepaired(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -180,7 +180,7 @@ func TestFilterUndone(t *testing.T) {
 	}
 }
 
-// A filter that cannot be set is one warning; the rest is done.
+// A filter that cannot be set causes one warning, and the other steps are performed.
 func TestFilterImpossible(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -200,7 +200,7 @@ func TestFilterImpossible(t *testing.T) {
 	}
 }
 
-// Multicast reaches who shares a subnet with the sender, in any group; others only see IGMP.
+// Multicast reaches the containers that share a subnet with the sender, in any group. Others see only IGMP.
 //
 //	c0 10.2.1.1 ==\                /== c2 10.2.1.3, 10.2.2.3
 //	c1 10.2.2.2 ==== bridge weave ==== c3 10.2.1.4
@@ -282,7 +282,7 @@ func TestQuerierOfAnotherSubnet(t *testing.T) {
 	}
 }
 
-// Who has no address yet may speak to link-local groups; no kernel takes anything else from 0.0.0.0.
+// A host without an address may send to link-local groups. The kernel accepts nothing else from 0.0.0.0.
 func TestNoAddressYet(t *testing.T) {
 	h := host(t)
 	var in []*namespace

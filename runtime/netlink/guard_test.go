@@ -44,7 +44,7 @@ func guardRigOn(t *testing.T, h *Host, guarded bool) *guardRig {
 	return r
 }
 
-// passes sends a frame and one that nobody stops, and tells whether the first arrived before the second.
+// passes sends a frame and then a marker that always passes, and reports whether the frame arrived before the marker.
 func (r *guardRig) passes(frame []byte) bool {
 	r.t.Helper()
 	r.next++
@@ -63,7 +63,7 @@ func (r *guardRig) passes(frame []byte) bool {
 	}
 }
 
-// frame is one of the guarded namespace's, to a MAC that nobody has.
+// frame returns a frame from the guarded namespace to an unused MAC address.
 func (r *guardRig) frame(kind uint16, body []byte) []byte {
 	f := append([]byte{2, 0, 0, 0, 0, 0xee}, r.at.MAC[:]...)
 	f = append(binary.BigEndian.AppendUint16(f, kind), body...)
@@ -76,7 +76,7 @@ func (r *guardRig) frame(kind uint16, body []byte) []byte {
 func (r *guardRig) ip4(src string) []byte {
 	b := append([]byte{0x45, 0, 0, 46, 0, 0, 0, 0, 64, 17, 0, 0}, netip.MustParseAddr(src).AsSlice()...)
 	b = append(b, 10, 2, 1, 99)
-	binary.BigEndian.PutUint16(b[10:], checksum(b)) // where bridge-netfilter is on, it looks
+	binary.BigEndian.PutUint16(b[10:], checksum(b)) // br_netfilter verifies it
 	return r.frame(unix.ETH_P_IP, append(b, make([]byte, 26)...))
 }
 
@@ -145,7 +145,7 @@ func (r *guardRig) cases() map[string]struct {
 	}
 }
 
-// A guarded namespace can call itself nothing but what it is; the same frames pass where there is no guard.
+// A guarded namespace cannot use other addresses than its own. Without a guard the same frames pass.
 func TestGuard(t *testing.T) {
 	h := segmentedHost(t, newNamespace(t), t.TempDir())
 	for i, guarded := range []bool{true, false, true} {
@@ -161,7 +161,7 @@ func TestGuard(t *testing.T) {
 	}
 }
 
-// The guard follows addresses that come and go, and is there again when somebody takes it away.
+// The guard follows changes of the addresses, and is restored after a flush.
 func TestGuardFollows(t *testing.T) {
 	r := newGuardRig(t, true)
 	want := func(pass bool, address, when string) {
@@ -199,7 +199,7 @@ func TestGuardFollows(t *testing.T) {
 	}
 }
 
-// The usual frames pass by the port's own chain, whatever the chain for all others says.
+// Ordinary frames are accepted in the port's own chain, regardless of the shared chain.
 func TestGuardUsualFrames(t *testing.T) {
 	r := newGuardRig(t, true)
 	b := nft.Table{Family: nft.FamilyBridge, Name: "weave"}.Batch()
@@ -224,7 +224,7 @@ func TestGuardUsualFrames(t *testing.T) {
 	}
 }
 
-// Ports come and go beside others, and change, without the table being made anew: what it has counted stays.
+// Adding, changing and removing other ports does not rewrite the table, so its counter survives.
 func TestGuardOfOthersStays(t *testing.T) {
 	r := newGuardRig(t, true)
 	if r.passes(r.ip4("10.2.1.2")) {
@@ -244,13 +244,13 @@ func TestGuardOfOthersStays(t *testing.T) {
 	}
 }
 
-// A table that is there from before is replaced, whatever it is like.
+// An existing table is replaced, whatever it contains.
 func TestGuardReplacesAnother(t *testing.T) {
 	r := newGuardRig(t, true)
 	b := nft.Table{Family: nft.FamilyBridge, Name: "weave"}.Batch()
 	b.DelTable()
 	b.AddTable()
-	b.AddSet(nft.Set{Name: "ports", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ}) // a map by now
+	b.AddSet(nft.Set{Name: "ports", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ}) // the current table has a map here
 	b.AddChain("guard")
 	b.AddBaseChain("prerouting", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityFirst})
 	b.Rule("prerouting", nft.Meta(unix.NFT_META_IIFNAME, nft.R0), nft.InSet("ports", nft.R0), nft.Goto("guard"))

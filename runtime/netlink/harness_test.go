@@ -51,7 +51,7 @@ func resolved(t *testing.T, h *Host, path string) runtime.Target {
 	return target
 }
 
-// inside opens a namespace for looking.
+// inside opens a namespace for inspection.
 func inside(t *testing.T, path string) *namespace {
 	t.Helper()
 	s, err := openNamespace(path)
@@ -84,7 +84,7 @@ func inspect(t *testing.T, h *Host, target runtime.Target) runtime.Seen {
 	return seen
 }
 
-// links names the namespace's interfaces but for lo.
+// links returns the names of the namespace's interfaces except lo.
 func links(t *testing.T, s *namespace) []string {
 	t.Helper()
 	list, err := netns.Retry(s.LinkList)
@@ -123,8 +123,8 @@ func elements(t *testing.T, h *Host, table, set string) int {
 	return len(list)
 }
 
-// Inspect shows what is in the target's namespace and on its host side. A namespace without an interface of ours is no
-// error: Present is false. One that has gone is ErrNoTarget.
+// Inspect returns the state of a target's namespace and port. If weave's interface is missing, Present is false. If the namespace is gone,
+// it returns ErrNoTarget.
 func (h *Host) Inspect(t runtime.Target) (runtime.Seen, error) {
 	seen, err := h.inspect(t)
 	if err != nil && !errors.Is(err, ErrForeign) {

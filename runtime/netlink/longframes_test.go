@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Long frames are for namespaces of ours in which nobody looks at packets, and the way there has room for them.
+// Long frames are enabled, with a raised limit on the port, only for attached namespaces in which no program reads raw packets.
 func TestTakesLong(t *testing.T) {
 	const size = 140000
 	h := host(t)
@@ -84,7 +84,7 @@ func TestTakesLong(t *testing.T) {
 	}
 }
 
-// forward makes a namespace a router, and has it forward one packet from behind it.
+// forward makes a namespace a router and sends one packet through it.
 func forward(t *testing.T, router *namespace, to string) {
 	t.Helper()
 	behind := inside(t, newNamespace(t))

@@ -33,7 +33,7 @@ func TestOverlapWarning(t *testing.T) {
 	}
 }
 
-// Everything of ours goes, everything else stays.
+// Reset removes all of weave's interfaces and no others.
 func TestReset(t *testing.T) {
 	h := host(t)
 	a := vnl.NewLinkAttrs()
@@ -100,8 +100,7 @@ func TestUplink(t *testing.T) {
 	}
 }
 
-// A daemon comes back: one container as it was, one whose host side was torn off the bridge, one whose interface is
-// missing, one that has gone.
+// A daemon restarts with four containers: one is unchanged, one has lost its bridge, one has lost its interface, and one is gone.
 func TestReconcile(t *testing.T) {
 	h := host(t)
 	var want []runtime.Attachment

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// A query that was sent before the redirection reaches our server when it is repeated from the same port.
+// A query that was sent before the redirection reaches weave's server when it is repeated from the same port.
 func TestForgetQueries(t *testing.T) {
 	h, path := host(t), newNamespace(t)
 	target, s := resolved(t, h, path), inside(t, path)
@@ -22,7 +22,7 @@ func TestForgetQueries(t *testing.T) {
 	must(t, err)
 	must(t, s.LinkSetUp(lo))
 	must(t, s.AddrAdd(lo, &vnl.Addr{IPNet: netns.IPNet(netip.PrefixFrom(runtime.ServiceAddress(), 32))}))
-	must(t, firewall.RedirectDNS(s.NS, nil, []netip.Addr{netip.MustParseAddr("192.0.2.1")})) // has flows tracked, as Docker's rules do
+	must(t, firewall.RedirectDNS(s.NS, nil, []netip.Addr{netip.MustParseAddr("192.0.2.1")})) // turns on connection tracking, as Docker's rules do
 	var ours, theirs, client *net.UDPConn
 	for conn, at := range map[**net.UDPConn]string{&ours: runtime.ServiceAddress().String() + ":53", &theirs: "127.0.0.11:53", &client: "127.0.0.1:0"} {
 		must(t, h.WithinTarget(target, func() (err error) {

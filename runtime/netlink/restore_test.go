@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// A few ports are looked at one by one, with the same result as all at once; what is wrong with one of them is made right.
+// Querying ports one by one gives the same result as a dump. A damaged port is reported and repaired.
 func TestRestoreOnePort(t *testing.T) {
 	h := host(t)
 	var all []runtime.Attachment
@@ -34,7 +34,7 @@ func TestRestoreOnePort(t *testing.T) {
 		t.Errorf("restored what nobody had changed: %v", did)
 	}
 
-	// From here on the kernel tells which port it is.
+	// From here on, notifications name the port.
 	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
 	defer stop()
 	reported := make(chan Disturbed, 64)
@@ -57,7 +57,7 @@ func TestRestoreOnePort(t *testing.T) {
 	}
 	must(t, h.ns.LinkSetDown(port))
 	must(t, h.ns.LinkSetName(port, "another"))
-	for seen := false; !seen; { // by the name that it had
+	for seen := false; !seen; { // reported by its old name
 		select {
 		case d := <-reported:
 			link, err := h.ns.LinkByName(name)

@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Routing tables count where rules lead to them, and for the destinations that these name.
+// A routing table counts only if a rule selects it, and only for that rule's destinations.
 func TestRoutesOfTables(t *testing.T) {
 	h := host(t)
 	lo, err := h.ns.LinkByName("lo")
@@ -53,7 +53,7 @@ func TestRoutesOfTables(t *testing.T) {
 	}
 }
 
-// Containers behind a bridge with nothing but veths are on this host; who is behind any other interface is not.
+// The subnet of a bridge with only veths is local. That of any other interface is not.
 func TestLocals(t *testing.T) {
 	h := host(t)
 	add := func(l vnl.Link, cidr string) vnl.Link {

@@ -34,8 +34,8 @@ func segment(t *testing.T, h *Host, number uint16) *Host {
 	return s
 }
 
-// A container has an interface in each segment that it is in and on the common Ethernet, all with the same addresses if need be. Each
-// goes by itself, and a daemon that comes later finds them.
+// A container has one interface in each of its segments and on the common Ethernet, possibly with the same addresses. Each can be detached
+// separately, and a later daemon finds them.
 func TestSegmentInterfaces(t *testing.T) {
 	hostPath, dir := newNamespace(t), t.TempDir()
 	h := segmentedHost(t, hostPath, dir)
@@ -106,7 +106,7 @@ func TestSegmentInterfaces(t *testing.T) {
 	}
 }
 
-// An engine takes the free end, gives it addresses and a name. It waits as long as it has not been taken, and is completed after that.
+// An engine takes the free end and gives it a name and addresses. Moved reports nothing until then, and Attach completes the interface.
 func TestLentInterface(t *testing.T) {
 	for number := range uint16(2) {
 		h := segmentedHost(t, newNamespace(t), t.TempDir())
@@ -186,7 +186,7 @@ func TestRouteOfSeveralInterfaces(t *testing.T) {
 	must(t, two.Detach(t.Context(), target, nil))
 }
 
-// What crosses a segment's bridge does not pass iptables, also in a segment that an earlier daemon left.
+// Frames on a segment's bridge bypass iptables, also in an adopted segment.
 func TestSegmentsBridgeWithoutIptables(t *testing.T) {
 	h := segmentedHost(t, newNamespace(t), t.TempDir())
 	const key = "net/bridge/bridge-nf-call-iptables"

@@ -2,8 +2,7 @@ package netlink
 
 import "testing"
 
-// What TCP makes of the size, as the kernel computes it (tcp_bound_to_half_wnd
-// aside), fits one send, and one packet more would not.
+// The super-frame that TCP builds for this limit (ignoring tcp_bound_to_half_wnd) fits one send, and one more packet would not.
 func TestSuperFramesFitOneSend(t *testing.T) {
 	const header = 320 // MAX_TCP_HEADER of common kernels
 	for mtu := 576; mtu <= 9000; mtu++ {

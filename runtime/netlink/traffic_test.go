@@ -112,7 +112,7 @@ func waitFor(t *testing.T, fd int, frames ...[]byte) {
 	}
 }
 
-// IPv6 refused is a warning beside IPv4, an error without. An MTU below 1280 makes the kernel refuse.
+// A refused IPv6 address is a warning if there is an IPv4 one, and otherwise an error. An MTU below 1280 makes the kernel refuse it.
 func TestIPv6Refused(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -138,7 +138,7 @@ func TestIPv6Refused(t *testing.T) {
 	}
 }
 
-// Someone renamed the inner end: the name of the host's end is taken by a veth that leads nowhere.
+// If the inner end was renamed, Attach replaces the veth that still has the port's name.
 func TestRenamedInnerEnd(t *testing.T) {
 	h := host(t)
 	target := resolved(t, h, newNamespace(t))
@@ -211,7 +211,7 @@ func TestNameUsedAgain(t *testing.T) {
 		t.Error(err)
 	}
 	again := resolved(t, h, target.Path)
-	if again.Cookie++; again.Cookie > 1 { // one that has gone, and whose number this one has; kernels before 5.14 do not tell
+	if again.Cookie++; again.Cookie > 1 { // an earlier namespace with the same inode; kernels before 5.14 have no cookies
 		if _, err := h.Inspect(again); !errors.Is(err, ErrNoTarget) {
 			t.Error(err)
 		}

@@ -76,7 +76,7 @@ func TestLeadVirtual(t *testing.T) {
 		}
 	}
 
-	// Who asked before there was a rule, and has got no answer, need not begin again.
+	// A client that sent before there was a rule can keep using its socket.
 	client := func() (c net.Conn) {
 		must(t, h.WithinTarget(target, func() (err error) {
 			c, err = net.Dial("udp", "10.0.1.2:53")
@@ -93,7 +93,7 @@ func TestLeadVirtual(t *testing.T) {
 	defer server.Close()
 	_, _ = client.Write([]byte("early"))
 	must(t, h.LeadVirtual(target, []runtime.VirtualService{{Address: virtual, Targets: []netip.Addr{five}}}))
-	_, _ = client.Write([]byte("refused")) // what the kernel answered to the first
+	_, _ = client.Write([]byte("refused")) // consumes the ICMP error for the first datagram
 	_, err = client.Write([]byte("late"))
 	must(t, err)
 	must(t, server.SetReadDeadline(time.Now().Add(5*time.Second)))
@@ -102,7 +102,7 @@ func TestLeadVirtual(t *testing.T) {
 	}
 }
 
-// A connection that was begun before its service was known waits for the hardware address of a virtual one, and is led all the same.
+// A connection that waits for the ARP reply of a virtual address succeeds once the service is known.
 func TestLeadVirtualWhoWaits(t *testing.T) {
 	h, path := host(t), newNamespace(t)
 	target, s := resolved(t, h, path), inside(t, path)
@@ -123,7 +123,7 @@ func TestLeadVirtualWhoWaits(t *testing.T) {
 		return err
 	}))
 	virtual, to := netip.MustParseAddr("10.0.2.9"), netip.MustParseAddr("10.0.1.5")
-	must(t, h.LeadVirtual(target, nil)) // with rules connections are tracked
+	must(t, h.LeadVirtual(target, nil)) // the NAT chain turns on connection tracking
 	dialled := make(chan error, 1)
 	go func() {
 		dialled <- h.WithinTarget(target, func() error {

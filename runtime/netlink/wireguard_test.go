@@ -19,8 +19,8 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Where the kernel has no WireGuard, that is said, and nothing is left of the attempt. Where it has, the device is there, until the
-// kernel path is made without. netns-tests/vm/guest does more with one.
+// On a kernel without WireGuard, the reason is reported and the attempt leaves nothing behind. Otherwise the device exists until the kernel
+// path is opened without it. The tests in netns-tests/vm/guest do more.
 func TestWireGuardWhereThereIsNone(t *testing.T) {
 	h, err := Open(Config{Namespace: newNamespace(t), Tunnels: filepath.Join(t.TempDir(), "tunnels")}, nil)
 	must(t, err)
@@ -78,8 +78,8 @@ func tunnelled(t *testing.T, s [2]*side) (addrs [2]netip.Addr, ends [2]*wireguar
 	return addrs, ends, reopen
 }
 
-// VXLAN to tunnel addresses goes through the tunnels' namespace, at full size, beside that to others; a daemon that comes back finds it
-// as it was; nobody may send to it, it is down; and without it there is no other way.
+// VXLAN to tunnel addresses goes through the tunnel namespace at full size, and a restarted daemon adopts it. The device is down without
+// allowed senders. If the tunnel is removed, frames find no other path.
 func TestFastThroughTunnels(t *testing.T) {
 	s := pair(t)
 	addrs, ends, reopen := tunnelled(t, s)

@@ -92,7 +92,7 @@ func (s *side) run(t *testing.T) {
 	})
 }
 
-// join makes two sides each other's peers and waits until their data paths are up. Those with AES know light messages.
+// join makes two sides peers and waits until their data paths are up. With aes they also support light messages.
 func join(t *testing.T, a, b *side, aes bool) {
 	t.Helper()
 	a.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 2}, uid: 1, conn: 1, key: b.machine.PublicKey(), aes: aes, light: aes, candidates: []netip.AddrPort{b.addr}}))
@@ -146,7 +146,7 @@ func read(t *testing.T, end *tuntest.End) []byte {
 	}
 }
 
-// Frames of all sizes, up to what only fits in fragments, arrive as they left and in order, with both suites.
+// Frames of all sizes, including fragmented ones, arrive unchanged and in order with both cipher suites.
 func TestFramesCross(t *testing.T) {
 	for _, aes := range []bool{false, true} {
 		t.Run(map[bool]string{false: "chacha", true: "aes"}[aes], func(t *testing.T) {
@@ -202,7 +202,7 @@ func superFrame(size int, seq uint32) []byte {
 	return p
 }
 
-// A super-frame arrives as its bytes, however it was cut and joined on the way.
+// A super-frame arrives with the same bytes, however it is segmented and merged on the way.
 func TestSuperFrameCrosses(t *testing.T) {
 	_, _, inA, inB := newPair(t, true)
 	for _, size := range []int{1325, 20000, 65000} {
@@ -225,7 +225,7 @@ func TestSuperFrameCrosses(t *testing.T) {
 	}
 }
 
-// What a flow says goes by light messages while it says little, to peers that know them.
+// A flow with little traffic uses light messages, if the peer supports them.
 func TestLightFlowsGoByLightMessages(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		_, b, inA, inB := newPair(t, known)
@@ -258,7 +258,7 @@ func TestLightFlowsGoByLightMessages(t *testing.T) {
 	}
 }
 
-// Whatever reaches the socket, it is counted, and those who talk go on.
+// Garbage on the socket is counted and does not disturb other traffic.
 func TestGarbageHarmsNobody(t *testing.T) {
 	_, b, inA, inB := newPair(t, true)
 	evil, err := link.Listen(link.Config{Network: "udp4", Bind: netip.MustParseAddrPort("127.0.0.1:0"), Log: slog.New(slog.DiscardHandler)})
@@ -295,9 +295,9 @@ func TestGarbageHarmsNobody(t *testing.T) {
 	}
 }
 
-// sink is a TAP that takes everything and gives nothing, without allocating.
+// sink is a TAP that discards all writes, without allocating.
 type sink struct {
-	datapath.TapQueue // of a pipe that nobody writes to
+	datapath.TapQueue // of a pipe that is never written to
 	arrived           chan struct{}
 }
 
@@ -350,7 +350,7 @@ func noAllocation(t *testing.T, a *side, packets map[string][][]byte, sinkB *sin
 					<-sinkB.arrived
 				}
 			}
-			for range 1100 { // warm up: where the standard library seals, a key expands itself for each of the first thousand messages
+			for range 1100 { // warm up: with the standard library's cipher, a key is expanded for each of its first thousand messages
 				send()
 			}
 			if n := testing.AllocsPerRun(1000, send); n > 0 {
@@ -360,7 +360,7 @@ func noAllocation(t *testing.T, a *side, packets map[string][][]byte, sinkB *sin
 	}
 }
 
-// Equal datagrams, as of a call or of QUIC, leave in one send: the kernel takes them through its stack as one.
+// Datagrams of equal size, as in a call or QUIC, leave in one send, which passes the kernel's stack once.
 func TestEqualFramesLeaveTogether(t *testing.T) {
 	a, _, _, _ := newPair(t, true)
 	sock, err := link.Listen(link.Config{Network: "udp4", Bind: netip.MustParseAddrPort("127.0.0.1:0"), Log: slog.New(slog.DiscardHandler)})

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/stack"
 )
 
-// recorder is a tunnel that notes what is put in.
+// recorder is a tunnel that records its packets.
 type recorder struct {
 	mu  sync.Mutex
 	got map[fastdp.Tunnel][][]byte
@@ -31,12 +31,12 @@ func (r *recorder) count(by fastdp.Tunnel) int {
 	return len(r.got[by])
 }
 
-// Frames to one station behind a peer that is on the kernel path go into the tunnel, whole and once; frames for everybody
-// are not ours to send. What is in the TAP's queue before a drain is forwarded after it.
+// Unicast frames for a peer on the kernel path go into the tunnel, whole and once. Broadcasts are left to the kernel. Drain returns only
+// after the TAP's queue has been forwarded.
 func TestKernelPeers(t *testing.T) {
 	a, _, inA, inB := newPair(t, true)
 	r := &recorder{got: map[fastdp.Tunnel][][]byte{}}
-	a.dp.Tunnel = r // nobody looks before a peer's exit says so
+	a.dp.Tunnel = r // not read until a peer's exit selects it
 	port := datapath.FirstRemotePort
 	a.dp.Table.Load().Remote(port).Exit.Store(uint32(datapath.ExitTunnel + datapath.Exit(fastdp.TunnelIPv6)))
 	a.dp.Switch.Bypass(port, true)
@@ -67,11 +67,11 @@ func TestKernelPeers(t *testing.T) {
 	}
 }
 
-// Whoever sends more than the receiver takes is told, or it is cut.
+// A packet above the receiver's MTU is answered with an ICMP error, or fragmented.
 func TestReceiverTakesLess(t *testing.T) {
 	a, _, inA, inB := newPair(t, true)
 	a.dp.Table.Load().Remote(datapath.FirstRemotePort).Takes.Store(600)
-	// The switch has to know the station, or the frame is for everybody.
+	// The switch must know the station, or it would flood the frame.
 	a.dp.Switch.Decide(a.dp.Stamp(), frame(1, 9, nil), datapath.FirstRemotePort)
 	ip := make([]byte, 700)
 	ip[0], ip[6], ip[8], ip[9] = 0x45, 0x40, 64, 17
@@ -82,7 +82,7 @@ func TestReceiverTakesLess(t *testing.T) {
 	if p := got.Payload(); got.Dst() != stack.Frame(f).Src() || len(p) < 28 || p[9] != 1 || p[20] != 3 || p[21] != 4 || p[26] != 600>>8 || p[27] != 600&0xff {
 		t.Errorf("the sender got %x", []byte(got))
 	}
-	ip[6] = 0 // may be cut
+	ip[6] = 0 // clear the DF bit
 	ip[2], ip[3] = 700>>8, 700&0xff
 	copy(f[14:], ip)
 	must(t, inA.WriteFrame(f))
@@ -98,7 +98,7 @@ func TestReceiverTakesLess(t *testing.T) {
 	}
 }
 
-// TCP is had to send what the path takes whole.
+// The MSS of a SYN is clamped to the path.
 func TestTCPFitsPath(t *testing.T) {
 	a, _, inA, inB := newPair(t, true)
 	to := a.dp.Table.Load().Remote(datapath.FirstRemotePort)
@@ -112,7 +112,7 @@ func TestTCPFitsPath(t *testing.T) {
 	f := frame(9, 1, ip)
 	f[12], f[13] = 8, 0
 	var got []byte
-	eventually(t, func() bool { // the session loop may put its own path back meanwhile: that frame says nothing
+	eventually(t, func() bool { // retry if the session loop has restored its own path meanwhile
 		to.Path.Store(&small)
 		must(t, inA.WriteFrame(f))
 		got = stack.Frame(read(t, inB)[wire.VnetLen:]).Payload()

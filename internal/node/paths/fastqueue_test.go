@@ -9,10 +9,10 @@ import (
 	"weave.example/weave/peer"
 )
 
-// jobOf is a job that is known again by its name.
+// jobOf returns a job that can be recognized by a peer name.
 func jobOf(n byte) fastJob { return fastJob{then: fastThen{moved: []peer.Name{{n}}}} }
 
-// Jobs are done in their order, and what follows from them is heard of in the same.
+// Jobs are executed in order, and reaped in the same order.
 func TestFastQueueOrder(t *testing.T) {
 	q := newFastQueue()
 	for n := range byte(3) {
@@ -33,7 +33,7 @@ func TestFastQueueOrder(t *testing.T) {
 	}
 }
 
-// Heartbeats that would be late are left out, and nothing else is.
+// A long queue drops heartbeats, and nothing else.
 func TestFastQueueStaleHeartbeats(t *testing.T) {
 	q := newFastQueue()
 	for range 2 * staleHeartbeats {
@@ -53,7 +53,7 @@ func TestFastQueueStaleHeartbeats(t *testing.T) {
 	}
 }
 
-// Who waits for quiet gets it when the last job is done and not before; at the end no job is lost, and none taken that nobody does.
+// settle returns exactly when the last job is done. At the end no job is lost, and none is accepted after the worker has stopped.
 func TestFastQueueSettles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newFastQueue()

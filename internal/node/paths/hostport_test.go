@@ -31,8 +31,8 @@ func newHostSide(t *testing.T, number byte, addrs ...string) (*endpoint.Host, *s
 	return h, s
 }
 
-// The host's endpoint is a port beside which nothing of the data plane is another: workers poll it, its super-frames are cut,
-// sealed, opened and joined, and its ARP and neighbour discovery find their way.
+// The data plane treats the host's endpoint like any other port: workers poll it, its super-frames are segmented, encrypted and merged, and
+// its ARP and neighbour discovery work.
 func TestHostPortsTalkThroughTheDataPlane(t *testing.T) {
 	a, sideA := newHostSide(t, 1, "10.32.0.1/12", "fd00:aa::1/64")
 	b, sideB := newHostSide(t, 2, "10.32.0.2/12", "fd00:aa::2/64")

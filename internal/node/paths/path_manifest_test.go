@@ -8,33 +8,33 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// manifest says what each datagram carries: it holds the sender's packets and the plaintexts it made of them side by
-// side. A wrong number of records, segments or pieces fails the test here, before any is lost.
+// manifest records what each datagram carries, by comparing the sender's packets with the plaintexts made of them. A wrong number of
+// records, segments or fragments fails the test here, before any loss is simulated.
 type manifest struct {
 	t      *rapid.T
 	limit  int
 	plain  bool
 	given  []given
-	next   int // of given, the one that the next plaintext continues or begins
+	next   int // index in given of the packet that the next plaintext continues or begins
 	cargos []cargo
 	pieces map[int]int // of packets that went as fragments
 }
 
 // cargo is what one datagram carries.
 type cargo struct {
-	frames   []plainFrame // delivered for its arrival alone
-	fragment bool         // one of the pieces of packet
+	frames   []plainFrame // delivered if this datagram arrives
+	fragment bool         // it is a fragment of packet
 	packet   int          // index in given
 }
 
-// dropsAtSender says whether nothing of a packet may be sent. Of plain frames too long for a datagram only the receiver
-// sees that their offload fields are wrong.
+// dropsAtSender reports whether the sender must drop a packet. In a plain frame that is too long for a datagram, only the receiver detects
+// wrong offload fields.
 func (m *manifest) dropsAtSender(g *given) bool {
 	return g.refused && (len(g.packet) < wire.VnetLen+14 || wire.IsSuper(g.packet) || wire.RecordLen(g.packet) <= m.limit)
 }
 
-// wanted is what the oracle makes of a packet. TCP whose segments would not fit is cut to what fits, as long as that is
-// 64 bytes and the headers are not too long to be repeated.
+// wanted returns the oracle's frames for a packet. TCP segments that do not fit are made smaller, if at least 64 bytes fit and the headers
+// are short enough to repeat.
 func (m *manifest) wanted(g *given) []plainFrame {
 	if g.refused || g.frames != nil {
 		return g.frames
@@ -52,13 +52,13 @@ func (m *manifest) wanted(g *given) []plainFrame {
 				m.t.Fatalf("oracle: %v", err)
 			}
 		}
-		frames[i].vouched = frames[i].vouched && !m.plain // a TAP without offloads has no way to say it
+		frames[i].vouched = frames[i].vouched && !m.plain // a TAP without offloads cannot carry the flag
 	}
 	g.frames = frames
 	return frames
 }
 
-// load notes what the next plaintext carries.
+// load records what the next plaintext carries.
 func (m *manifest) load(b []byte) {
 	if len(b) > m.limit {
 		m.t.Fatalf("plaintext of %d bytes, limit %d", len(b), m.limit)
@@ -98,7 +98,7 @@ func (m *manifest) load(b []byte) {
 	m.cargos = append(m.cargos, c)
 }
 
-// current is the next packet of which something is sent.
+// current returns the next packet that the sender does not drop.
 func (m *manifest) current() *given {
 	m.skip()
 	if m.next == len(m.given) {
@@ -113,7 +113,7 @@ func (m *manifest) skip() {
 	}
 }
 
-// outcome is what must come of datagrams that arrive, by their numbers, in that order.
+// outcome is the expected result of a sequence of arriving datagrams.
 type outcome struct {
 	frames  []plainFrame
 	whole   []plainFrame
@@ -121,7 +121,7 @@ type outcome struct {
 	refused uint64
 }
 
-// arrive computes it. frames holds everything, whole the part that came as fragments.
+// arrive computes the outcome for the datagrams with these numbers. frames holds all frames, and whole those that came as fragments.
 func (m *manifest) arrive(numbers []int) (o outcome) {
 	seen, pieces := map[int]bool{}, map[int]int{}
 	for _, n := range numbers {

@@ -13,7 +13,7 @@ import (
 // for what goes in and what comes out alike: IPv4 identification counts up from the super-frame's, FIN and PSH stay on
 // the last segment, CWR on the first, and a TCP checksum of zero is written as 0xffff, as with UDP.
 
-// plainFrame is one frame without offloads. vouched says that its giver claimed to have verified the checksums.
+// plainFrame is a frame without offloads. vouched means that its sender claims to have verified the checksums.
 type plainFrame struct {
 	bytes   string
 	vouched bool
@@ -75,8 +75,8 @@ func segment(packet []byte, size int) (out []plainFrame) {
 	return out
 }
 
-// rewrite adapts the headers of the segment f, which is less bytes shorter than the super-frame and whose payload
-// begins at offset. The partial checksum holds the length; what else is wrong with it must stay wrong.
+// rewrite adapts the headers of the segment f, which is less bytes shorter than the super-frame and whose payload begins at offset. It
+// corrects the length in the partial checksum, and preserves any other error in it.
 func (o offload) rewrite(f []byte, less, index, offset int, last bool) {
 	ip, l4 := f[ipStart(f):], f[o.start:]
 	if ip[0]>>4 == 4 {
@@ -162,7 +162,7 @@ func pseudoHeader(frame []byte) (pseudo []byte, l4 int) {
 	return append(pseudo, 0, 0, 0, next), l4
 }
 
-// verify holds every checksum and length of a complete TCP or UDP frame against its bytes.
+// verify checks every checksum and length of a complete TCP or UDP frame.
 func verify(frame []byte) error {
 	at := ipStart(frame)
 	ip, length := frame[at:], 0

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// weather is what the relay does to datagrams, in percent of them.
+// weather holds the percentages of datagrams that the relay disturbs.
 type weather struct {
 	loss, copies, late int
 	distance           int // how many others a late datagram lets pass
@@ -36,7 +36,7 @@ func drawWeather(t *rapid.T) weather {
 	return w
 }
 
-// fate says which of n datagrams arrive in which order. Copies arrive somewhere after their original.
+// fate returns the order in which n datagrams arrive, with losses and copies. A copy arrives after its original.
 func (w weather) fate(n int) (order []int) {
 	rnd := rand.New(rand.NewPCG(w.seed, 2))
 	happens := func(percent int) bool { return rnd.IntN(100) < percent }
@@ -45,7 +45,7 @@ func (w weather) fate(n int) (order []int) {
 			continue
 		}
 		at := len(order)
-		if happens(w.late) { // equally: others come early
+		if happens(w.late) { // which also makes others early
 			at -= rnd.IntN(min(w.distance, len(order)) + 1)
 		}
 		order = slices.Insert(order, at, i)
@@ -138,7 +138,7 @@ func (r *pathRig) send(m *manifest, recipes []recipe) (datagrams [][]byte) {
 	return datagrams
 }
 
-// takeLong has all receivers of packets take long frames.
+// takeLong makes the receivers of all packets accept long frames.
 func (h *host) takeLong(packets []given) {
 	known := map[datapath.Station]*datapath.Verdict{}
 	for _, g := range packets {
@@ -149,7 +149,7 @@ func (h *host) takeLong(packets []given) {
 	h.dp.Long.Known.Store(&known)
 }
 
-// expand makes plain frames of what b's TAP got, and holds its offload fields against what a kernel takes.
+// expand segments what b's TAP received, and checks that a kernel would accept its offload fields.
 func (r *pathRig) expand(packets [][]byte, plain bool) (out []plainFrame) {
 	for _, p := range packets {
 		o := readOffload(p)
@@ -168,7 +168,7 @@ func (r *pathRig) expand(packets [][]byte, plain bool) (out []plainFrame) {
 	return out
 }
 
-// judge compares. Packets that came in pieces may have given way to others, if that was counted.
+// judge compares the frames with the outcome. Fragmented packets may have been evicted by others, if that was counted.
 func (r *pathRig) judge(want outcome, got []plainFrame, disordered bool, before uint64) {
 	evicted, replays := r.b.dropped(datapath.DropEvicted), r.b.dropped(datapath.DropOpen)
 	if replays != want.replays {

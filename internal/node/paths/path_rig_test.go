@@ -34,7 +34,7 @@ type pathRig struct {
 	twin         *session.Keypair
 }
 
-// host is a side whose worker the test turns.
+// host is a side whose worker the test runs step by step.
 type host struct {
 	*side
 	worker *datapath.Worker
@@ -195,8 +195,8 @@ func (r *pathRig) toB(datagrams [][]byte, batch int) (out [][]byte) {
 
 func (r *pathRig) toA(datagrams [][]byte) { r.deliver(datagrams, r.nearA, r.a) }
 
-// deliver sends one batch, neighbours of one length as a run as a network card would merge them, and turns the host
-// until it has worked on all of it.
+// deliver sends one batch, merging adjacent datagrams of equal length as a network card would. It runs the host's worker until the batch is
+// processed.
 func (r *pathRig) deliver(batch [][]byte, s *relaySocket, h *host) {
 	for i := 0; i < len(batch); {
 		run, size := bytes.Clone(batch[i]), len(batch[i])

@@ -20,13 +20,13 @@ type given struct {
 	sound   bool         // TCP or UDP whose checksums are right once completed
 }
 
-// recipe describes a packet; make mixes it.
+// recipe describes a packet; make builds it.
 type recipe struct {
 	proto    string // "raw", "arp", or tcp, udp, frag followed by 4 or 6
 	super    bool
 	partial  bool   // leave the checksum to be completed; always so with super
 	vouched  bool   // claim that checksums were verified
-	skew     uint16 // what a checksum is off by
+	skew     uint16 // error added to a checksum
 	damage   string // how the packet is malformed; "": it is not
 	dst      byte   // last byte of the destination's MAC; 0xff: broadcast
 	tags     int    // VLAN tags
@@ -40,8 +40,7 @@ type recipe struct {
 	seed     uint64
 }
 
-// damages are the candidates in which the offload header and the frame can contradict each other. The first
-// plainDamages of them need no super-frame.
+// damages are the ways in which the offload header can contradict the frame. The first plainDamages of them need no super-frame.
 var damages = []string{
 	"no vnet header", "no ethernet header", "checksum outside", "checksum in ethernet",
 	"unknown type", "UFO", "bare ECN", "no size", "no partial checksum", "start off", "offset off",
@@ -148,8 +147,8 @@ func (d recipe) make() given {
 	return g
 }
 
-// next is a packet that continues the stream of a super-frame, with at most as much payload as that has; false if there is none. PSH
-// is for the last packet of a stream only here: where several are joined, it moves.
+// next returns a packet that continues the stream of a super-frame with at most as much payload, or false if there is none. Only the last
+// packet of a stream gets PSH, because merging would move the flag.
 func (g *given) next(d recipe) (given, bool) {
 	if g.what.proto != "tcp4" || !g.what.super || g.refused || g.what.tcpFlags&0x01 != 0 {
 		return given{}, false
@@ -162,7 +161,7 @@ func (g *given) next(d recipe) (given, bool) {
 		frame[end+i] ^= byte(d.seed)
 	}
 	payload := len(frame) - end
-	frame, o.gso = frame[:end+length], tcp4GSO // CWR was for the one before
+	frame, o.gso = frame[:end+length], tcp4GSO // CWR belonged to the previous packet
 	o.rewrite(frame, payload-length, segments, payload, true)
 	before := g.packet[wire.VnetLen+o.start:]
 	before[13] &^= 0x08
@@ -180,7 +179,7 @@ func (d recipe) appendTransport(frame []byte, n noise) ([]byte, offload) {
 	if d.proto[3] == '6' {
 		ext = 24 * d.options
 	}
-	// What a TAP hands out fits its reader's buffer: IPv6 super-frames, whose fixed header counts extra, too.
+	// A packet from a TAP fits the reader's buffer. That includes IPv6 super-frames, whose length excludes the fixed header.
 	room := min(65535-20, wire.MaxFrame-len(frame)-40) - ext - head - 8
 	payload := max(min(d.payload, room), b2i(d.super))
 	if d.proto[3] == '4' {
@@ -245,7 +244,7 @@ func (d recipe) appendIPv6(frame []byte, n noise, body int, proto byte) []byte {
 	return append(append(frame, 0x86, 0xdd), h...)
 }
 
-// spoil makes the packet one that no kernel gives.
+// spoil makes the packet malformed.
 func (d recipe) spoil(packet []byte) []byte {
 	o, frame := readOffload(packet), bytes.Clone(packet[wire.VnetLen:])
 	ip := ipStart(frame)

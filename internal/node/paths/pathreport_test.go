@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/peer/session"
 )
 
-// Reports are written in place: those of peers that are gone must not stay, nor may a
-// copy that was read change, and a look that finds all as it was allocates nothing.
+// Reports are updated in place. Those of removed peers disappear, a copy that was read does not change, and an update without changes
+// allocates nothing.
 func TestPathReportsInPlace(t *testing.T) {
 	l := &SessionLoop{Book: NewPeerBook()}
 	l.secrets.Store(&[]peer.Secret{})
@@ -49,7 +49,7 @@ func TestPathReportsInPlace(t *testing.T) {
 	}
 }
 
-// That nobody answers is said once there was time to answer.
+// A new peer's silence is reported only after it has had time to answer.
 func TestSilenceOfANewPeer(t *testing.T) {
 	p := &peerState{Remote: &datapath.Remote{}, added: time.Unix(100, 0)}
 	p.paths.Offer([]peer.Candidate{{Kind: peer.CandidateDirect, Addr: netip.MustParseAddrPort("192.0.2.1:6783")}})

@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/tun/tuntest"
 )
 
-// Two containers of one host, each a port of the switch: frames go from one to the other without a peer, super-frames as
-// they are; a port that comes later is served, one that goes is not, and a pipe that closes by itself is reported.
+// Frames between two local ports need no peer, and super-frames pass unchanged. A port that is added later is served, a removed one is not,
+// and a pipe that closes is reported.
 func TestLocalPorts(t *testing.T) {
 	first, tapFirst := tuntest.Pipe(64)
 	s := newSide(t, tapFirst)
@@ -28,7 +28,7 @@ func TestLocalPorts(t *testing.T) {
 	if err := tapSecond.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.WriteV([][]byte{small}); err != nil { // a pipe's end does not wake who polls it
+	if err := first.WriteV([][]byte{small}); err != nil { // closing a pipe does not wake its poller
 		t.Fatal(err)
 	}
 	select {

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/tun/tuntest"
 )
 
-// watched is a local port's queue that counts looks.
+// watched is a local port's queue that counts its reads.
 type watched struct {
 	*tuntest.End
 	looks int
@@ -18,8 +18,8 @@ func (c *watched) TryRead(buf []byte) (int, error) {
 	return c.End.TryRead(buf)
 }
 
-// A device that has nothing for long is not looked at before the kernel says that it has something, which is asked in one of four turns. In the
-// others nobody is told that local ports have nothing.
+// A long-idle device is read only after the kernel reports it ready, which is checked in one turn out of four. The other turns do not
+// report the local ports as empty.
 func TestQuietDevices(t *testing.T) {
 	busyUser, busy := tuntest.Pipe(16)
 	quietUser, end := tuntest.Pipe(16)

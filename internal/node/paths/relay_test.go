@@ -16,13 +16,13 @@ import (
 	"weave.example/weave/tun/tuntest"
 )
 
-// crew is several sides that know of each other what the test says.
+// crew is a group of sides whose knowledge of each other the test controls.
 type crew struct {
 	t     *testing.T
 	sides []*side
 	taps  []*tuntest.End
 
-	hellos int // sent by meet: no two are the same
+	hellos int // number sent by meet, to make each one unique
 }
 
 func newCrew(t *testing.T, n int) *crew {
@@ -50,7 +50,7 @@ func (c *crew) linked(i int) neighbour {
 	return n
 }
 
-// behind describes side i as a peer that the route to goes by another.
+// behind describes side i as a peer that is routed through side via.
 func (c *crew) behind(i, via int) neighbour {
 	n := c.member(i)
 	n.via = crewName(via)
@@ -71,7 +71,7 @@ func sparseDesiredFor(peers ...neighbour) desired {
 	return w
 }
 
-// wants tells the sides their peers and starts them.
+// wants gives each side its desired state and starts it.
 func (c *crew) wants(desired ...desired) {
 	c.t.Helper()
 	for i, w := range desired {
@@ -82,7 +82,7 @@ func (c *crew) wants(desired ...desired) {
 	}
 }
 
-// send has side i's container send a frame to that of side k.
+// send sends a frame from side i's container to that of side k.
 func (c *crew) send(i, k int, payload []byte) []byte {
 	c.t.Helper()
 	f := frame(byte(k+1), byte(i+1), payload)
@@ -95,7 +95,7 @@ func (c *crew) send(i, k int, payload []byte) []byte {
 	return f
 }
 
-// meet makes the containers' places known: each sends a frame to everybody, until all others have it.
+// meet makes each container broadcast until all others have received its frame, so that the switches learn them.
 func (c *crew) meet() {
 	c.t.Helper()
 	for i := range c.sides {
@@ -130,7 +130,7 @@ func (c *crew) awaits(k int, send func() []byte) {
 	c.t.Fatalf("side %d does not get it", k)
 }
 
-// Frames of all sizes, and super-frames, pass a relay and another; those between never write them to their TAPs.
+// Frames of all sizes and super-frames pass one or two relays. A relay never writes them to its TAP.
 func TestFramesPassRelays(t *testing.T) {
 	c := newCrew(t, 4)
 	c.wants(
@@ -189,8 +189,8 @@ func drained(t *testing.T, end *tuntest.End) (n int) {
 	}
 }
 
-// In a sparse network a frame for everybody comes to each once, by whatever way comes first; what is too long for that
-// goes to each by itself.
+// In a sparse network a broadcast reaches each peer once, by the fastest route. One that is too long to flood is sent to each peer
+// separately.
 func TestFloodsArriveOnce(t *testing.T) {
 	c := newCrew(t, 4)
 	ring := func(i int) desired {
@@ -200,7 +200,7 @@ func TestFloodsArriveOnce(t *testing.T) {
 	}
 	c.wants(ring(0), ring(1), ring(2), ring(3))
 	c.meet()
-	got := make([]map[string]int, len(c.sides)) // by side: frames for everybody, and how often they came
+	got := make([]map[string]int, len(c.sides)) // for each side: how often each broadcast arrived
 	for i := range got {
 		got[i] = map[string]int{}
 	}
@@ -228,7 +228,7 @@ func TestFloodsArriveOnce(t *testing.T) {
 	}
 }
 
-// collect counts what has come for everybody.
+// collect counts the broadcasts that have arrived.
 func (c *crew) collect(got []map[string]int) {
 	c.t.Helper()
 	buf := make([]byte, wire.MaxPacket)
@@ -248,15 +248,14 @@ func (c *crew) collect(got []map[string]int) {
 	}
 }
 
-// A session with a distant peer is made for the first frame, which is not lost for it, and given up when nothing more
-// is sent.
+// The first frame to a distant peer creates a session and is not lost. The session ends when the traffic does.
 func TestSessionsOnDemand(t *testing.T) {
 	c := newCrew(t, 2)
 	a, b := c.linked(0), c.linked(1)
 	a.conn, b.conn, a.distant, b.distant = 0, 0, true, true
 	a.via, b.via = peer.Name{}, peer.Name{}
 	for _, s := range c.sides {
-		s.sessions.Idle = 3 * time.Second // longer than a busy machine takes for a handshake, or the frame is given up
+		s.sessions.Idle = 3 * time.Second // longer than a handshake on a busy machine, or the frame would be dropped
 	}
 	c.wants(sparseDesiredFor(b), sparseDesiredFor(a))
 	for _, s := range c.sides { // a handshake that comes before its receiver knows the sender is lost
@@ -265,7 +264,7 @@ func TestSessionsOnDemand(t *testing.T) {
 	if r := c.sides[0].dp.Table.Load().Names[crewName(1)]; r.Keys.Sending() != nil {
 		t.Fatal("a session that nobody asked for")
 	}
-	want := c.send(0, -1, bytes.Repeat([]byte{1}, 1000)) // too long to flood: to each peer by itself
+	want := c.send(0, -1, bytes.Repeat([]byte{1}, 1000)) // too long to flood, so it is sent to each peer separately
 	if got := read(t, c.taps[1]); !bytes.Equal(got[wire.VnetLen:], want) {
 		t.Error("the first frame differs")
 	}
@@ -287,7 +286,7 @@ func eventually(t *testing.T, holds func() bool) {
 	}
 }
 
-// What no peer would send is counted and harms nobody.
+// Malformed relay and flood messages are counted and do no harm.
 func TestBadRelaysAndFloods(t *testing.T) {
 	c := newCrew(t, 2)
 	c.wants(desiredFor(c.linked(1)), desiredFor(c.linked(0)))
@@ -342,7 +341,7 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
-// A flood is taken once, whatever others say in its source's name.
+// A flooded frame is accepted once, even if other peers send frames in its source's name.
 func TestFloodTable(t *testing.T) {
 	table := datapath.NewFloodTable()
 	mine := wire.Flood{Source: crewName(1), Seq: 7}
@@ -362,7 +361,7 @@ func TestFloodTable(t *testing.T) {
 	}
 }
 
-// The table that a sync publishes routes by the mesh's routes.
+// The published table follows the mesh's routes.
 func TestRoutesFollowTheMesh(t *testing.T) {
 	c := newCrew(t, 3)
 	l := c.sides[0].sessions

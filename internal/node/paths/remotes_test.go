@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/stack"
 )
 
-// Each port finds the peer that has it, and all others, local ones among them, find none.
+// A remote port maps to its peer. All other ports, including local ones, map to none.
 func TestRemotesByPort(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		port := rapid.OneOf(

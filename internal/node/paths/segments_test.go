@@ -17,10 +17,10 @@ type station struct {
 	side    int
 	segment stack.SegmentID
 	end     *tuntest.End
-	heard   map[string]bool // who was heard at last
+	heard   map[string]bool // the senders that it has heard
 }
 
-// heads are what frames can begin with behind their addresses: types that mean something to a switch, and tags that name segments.
+// heads are the bytes that may follow a frame's addresses: EtherTypes that matter to a switch, and tags that name segments.
 var heads = [][]byte{
 	{0x08, 0x06, 0, 1, 8, 0, 6, 4, 0, 1},
 	{0x08, 0x00, 0x45},
@@ -32,15 +32,15 @@ var heads = [][]byte{
 	{0x00, 0x26, 0x42, 0x42, 0x03},
 }
 
-// frameFrom is one of a station; the last byte says from which segment it is.
+// frameFrom returns a frame from the station. Its last byte names the segment.
 func (s *station) frameFrom(to byte, head []byte, text string) []byte {
 	f := frame(to, byte(s.side+1), nil)
 	f = append(append(f[:12], head...), make([]byte, 60)...)
 	return append(append(f, text...), byte(s.segment))
 }
 
-// Between hosts each segment is an Ethernet of its own, whatever its stations send and call themselves, and a peer that knows no
-// segments gets none of it: where everybody is connected, and where neighbours pass floods on.
+// Segments stay separate between hosts, whatever their stations send, and a peer without segment support receives none of their frames.
+// This holds in a full mesh and in a sparse one.
 func TestSegmentsStayApartBetweenHosts(t *testing.T) {
 	for _, sparse := range []bool{false, true} {
 		for _, old := range []bool{false, true} {
@@ -115,7 +115,7 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 				break
 			}
 		}
-		if complete && round > 1 { // in the first ones addresses were learnt, and sessions made
+		if complete && round > 1 { // the first rounds learn addresses and create sessions
 			break
 		}
 		if time.Now().After(until) {
@@ -130,7 +130,7 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 	}
 }
 
-// take checks what has come to a station.
+// take checks the frames that a station has received.
 func (s *station) take(t *testing.T, all []*station, hears func(to, from *station) bool, last []byte) {
 	t.Helper()
 	buf := make([]byte, wire.MaxPacket)

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/tun/tuntest"
 )
 
-// Every reachable peer is wanted; in a sparse network those without a connection only when there is something for them.
+// Every reachable peer is wanted. In a sparse network, unconnected peers get sessions on demand.
 func TestWantedSessions(t *testing.T) {
 	m := peer.NewMesh(peer.Config{
 		Identity: peer.IdentityFromSeed([32]byte{1}), Name: peer.Name{2, 5: 1}, Incarnation: 1, Port: 6783, Rand: rand.NewPCG(1, 1),
@@ -53,7 +53,7 @@ func TestWantedSessions(t *testing.T) {
 	}
 }
 
-// Whatever changes about a peer is news to the session loop.
+// Any change to a peer makes the desired state differ.
 func TestSameDesiredState(t *testing.T) {
 	full := func() neighbour {
 		return neighbour{secrets: []peer.SecretID{1}, candidates: []netip.AddrPort{netip.MustParseAddrPort("10.0.0.2:6783")}}
@@ -89,7 +89,7 @@ func TestSameDesiredState(t *testing.T) {
 	}
 }
 
-// What a view says of a peer as the one before did takes no memory of its own.
+// An unchanged peer shares its entry with the previous desired state.
 func TestDesiredStatesShareWhatIsTheSame(t *testing.T) {
 	one := func(n byte) neighbour { return neighbour{uid: 1, key: [32]byte{n}} }
 	changed := one(2)
@@ -107,7 +107,7 @@ func TestDesiredStatesShareWhatIsTheSame(t *testing.T) {
 	}
 }
 
-// The mesh is told of the link with a peer that has started again, also if that is as it was.
+// The link with a restarted peer is reported to the mesh, even if it is unchanged.
 func TestRestartedPeerIsToldOf(t *testing.T) {
 	_, queue := tuntest.Pipe(1)
 	s := newSide(t, queue)

@@ -7,8 +7,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// What ESP costs beside VXLAN in clear, on one processor that both hosts share and that has no instructions for AES: figures
-// to compare with each other, not with a machine's. All that was sent has come, whichever way.
+// This test measures ESP against clear VXLAN, on one shared processor without AES instructions. The figures are comparable only with each
+// other. All data must arrive in both cases.
 func TestCost(t *testing.T) {
 	for _, sealed := range []bool{false, true} {
 		what := map[bool]string{false: "VXLAN in clear", true: "VXLAN in ESP"}[sealed]
@@ -31,7 +31,7 @@ func TestCost(t *testing.T) {
 			if now := p.wire.now(); sealed != (now.clear == 0) {
 				t.Fatalf("%s: %+v", what, now)
 			}
-			must(t, p.wire.stop()) // it costs more than what it watches
+			must(t, p.wire.stop()) // the capture costs more than the traffic
 			got, err := lab.Transfer(p.a.NS, p.b.NS, p.b.overlay+":5001", 32<<20, time.Minute)
 			must(t, err)
 			t.Logf("%s: %.2f Gbit/s, best round trip %v", what, got.Gbps(), best)

@@ -23,8 +23,8 @@ func (e *end) nft(args ...string) string {
 	return r.Stdout
 }
 
-// Where IPsec's policies are gone or passed by, the packet filter still lets nothing in clear pass, neither out nor in. It needs
-// nf_tables, which User Mode Linux has not.
+// If the IPsec policies are removed or bypassed, the packet filter still blocks clear text in both directions. The test needs nf_tables,
+// which User Mode Linux lacks.
 func TestDebianFilterBehindPolicies(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		a, b := handshake(t)
@@ -58,13 +58,13 @@ func TestDebianFilterBehindPolicies(t *testing.T) {
 		if n := inside.Stop().Marked; n > 0 {
 			t.Errorf("%d packets in clear came in", n)
 		}
-		eventually(t, func() error { // the watch sees a packet at each of the ports of the underlay's bridge that it passes
+		eventually(t, func() error { // the capture sees a packet at each bridge port that it passes
 			if n := p.wire.now().clear; n < 5 || n%5 != 0 {
 				return fmt.Errorf("%d packets in clear on the wire, want the stranger's five alone", n)
 			}
 			return nil
 		})
-		p.a.shield(a) // and all is made anew
+		p.a.shield(a) // restores everything
 		p.a.has(2, 2)
 		p.a.reaches(p.b)
 		p.a.stop()
@@ -75,7 +75,7 @@ func TestDebianFilterBehindPolicies(t *testing.T) {
 	})
 }
 
-// strangerAs has a host send from another's address, and not answer for it.
+// strangerAs lets a host send from another host's address without answering for it.
 func strangerAs(stranger *lab.Host, e *end) error {
 	bits := "/32"
 	if e.local.Is6() {

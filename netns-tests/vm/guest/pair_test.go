@@ -44,7 +44,7 @@ type end struct {
 	overlay string
 }
 
-// pair is two ends, the underlay between them, and the one who watches it.
+// pair is two ends, the underlay between them, and a capture on it.
 type pair struct {
 	lab  *lab.Lab
 	a, b *end
@@ -87,7 +87,7 @@ func openHost(t *testing.T, h *lab.Host, bridge string) *netlink.Host {
 	return k
 }
 
-// tunnel makes the VXLAN device and has it send to the peer.
+// tunnel creates the VXLAN device, with the peer in its flood list.
 func (e *end) tunnel() {
 	e.t.Helper()
 	links, err := e.Links()
@@ -112,13 +112,13 @@ func (e *end) flood(links *vnl.Handle) *vnl.Neigh {
 	}
 }
 
-// stop takes the VXLAN device away, and with it all that it knows.
+// stop removes the VXLAN device with all its entries.
 func (e *end) stop() {
 	e.t.Helper()
 	must(e.t, e.WithLink("vx0", func(h *vnl.Handle, l vnl.Link) error { return h.LinkDel(l) }))
 }
 
-// shield makes what is wanted, with these generations.
+// shield sets up IPsec with these generations of keys.
 func (e *end) shield(generations ...encryption.Generation) {
 	e.t.Helper()
 	s := encryption.IPsecOf(encryption.IPsec{Local: e.local, Peer: e.peer}, generations, time.Now())
@@ -127,7 +127,7 @@ func (e *end) shield(generations ...encryption.Generation) {
 	}
 }
 
-// unshield wants nothing any more.
+// unshield removes IPsec.
 func (e *end) unshield() {
 	e.t.Helper()
 	if failed, err := e.kernel.IPsec(vxlanPort, nil); err != nil || len(failed) > 0 {
@@ -135,7 +135,7 @@ func (e *end) unshield() {
 	}
 }
 
-// handshake gives both ends the keys of one secret. They have known them for a while.
+// handshake returns the keys of one secret for both ends, dated a minute ago.
 func handshake(t *testing.T) (a, b encryption.Generation) {
 	t.Helper()
 	secret := make([]byte, encryption.ESPSecretLen)
@@ -169,7 +169,7 @@ func (e *end) silent(other *end) {
 	}
 }
 
-// left is what the kernel has of anybody's states and policies; socket policies, which are not listed, do not count.
+// left counts all states and policies in the kernel, except socket policies.
 func (e *end) left() (states, policies int) {
 	e.t.Helper()
 	must(e.t, e.Do(func() error {
@@ -189,7 +189,7 @@ func (e *end) left() (states, policies int) {
 	return states, policies
 }
 
-// has fails the test unless the kernel has so many states and policies.
+// has fails the test unless the kernel has exactly this many states and policies.
 func (e *end) has(states, policies int) {
 	e.t.Helper()
 	if s, p := e.left(); s != states || p != policies {

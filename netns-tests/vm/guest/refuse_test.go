@@ -16,12 +16,12 @@ const marker = "MARKER-of-a-stranger"
 
 // vxlan is a VXLAN packet as the UDP payload: a broadcast frame with the marker.
 func vxlan() []byte {
-	head := []byte{8, 0, 0, 0, 0, 0, 7, 0} // the network is that of tunnel
+	head := []byte{8, 0, 0, 0, 0, 0, 7, 0} // the VNI that tunnel uses
 	return append(head, lab.Frame(lab.Broadcast(), net.HardwareAddr{2, 0, 0, 0, 0, 9}, 0x88b5, []byte(marker))...)
 }
 
-// VXLAN in clear from the peer's address is not taken, by a shield with keys or without: whether the peer itself sends it or
-// a stranger with the peer's address. The control shows that it would be without a shield.
+// Clear VXLAN from the peer's address is dropped, with or without keys, whether the peer or a spoofing host sends it. The control case
+// shows that it passes without IPsec.
 func TestClearIsRefused(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		p.a.tunnel()
@@ -58,7 +58,7 @@ func TestClearIsRefused(t *testing.T) {
 			send(p.b.Host)
 			send(stranger)
 		}
-		eventually(t, func() error { // they have come as far as the policy
+		eventually(t, func() error { // wait until they have reached the policy
 			if n := p.a.dropped() - before; n < 10 {
 				return errors.New("not all have come")
 			}
@@ -66,7 +66,7 @@ func TestClearIsRefused(t *testing.T) {
 		})
 		p.b.tunnel()
 		p.b.shield(b)
-		p.b.reaches(p.a) // and what the peer sends as it must comes in
+		p.b.reaches(p.a) // encrypted traffic still passes
 		if n := inside.Stop().Marked; n != control {
 			t.Errorf("%d packets in clear were taken", n-control)
 		}
@@ -99,8 +99,7 @@ func v4(e *end) (a [4]byte) {
 	return a
 }
 
-// dropped is how much of what came was refused: by the packet filter, where there is one, or by IPsec, because it was not as
-// a policy demands.
+// dropped counts the incoming packets that the packet filter or an IPsec policy has refused.
 func (e *end) dropped() int {
 	e.t.Helper()
 	n := e.xfrmStat("XfrmInTmplMismatch")
@@ -110,8 +109,7 @@ func (e *end) dropped() int {
 	return n
 }
 
-// A host whose way to the peer changes, and with it the address that it sends from, sends nothing in clear: there is no
-// state for that address.
+// If the route to the peer changes its source address, nothing leaves in clear text, because there is no state for that address.
 func TestAnotherAddressOfOurs(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		a, b := handshake(t)
@@ -140,7 +138,7 @@ func TestAnotherAddressOfOurs(t *testing.T) {
 	})
 }
 
-// An interface that a setting takes out of IPsec is seen before anything is trusted to it.
+// An interface that a sysctl exempts from IPsec is detected before IPsec is used.
 func TestExemptInterface(t *testing.T) {
 	p := newPair(t, false)
 	for _, key := range []string{"net/ipv4/conf/eth0/disable_xfrm", "net/ipv4/conf/all/disable_policy"} {

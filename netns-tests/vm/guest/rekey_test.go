@@ -16,8 +16,8 @@ import (
 	"weave.example/weave/runtime/encryption"
 )
 
-// underWay is how many packets of a stream may be without an answer: fewer than any buffer on the way holds, since a slow
-// guest would lose them there.
+// underWay limits the unanswered packets of a stream. It is below the size of every buffer on the path, where a slow guest would lose
+// packets.
 const underWay = 32
 
 // stream sends numbered packets and counts what comes back, until it is stopped.
@@ -29,7 +29,7 @@ type stream struct {
 	sent, answered atomic.Int64
 }
 
-// newStream begins to send from a namespace to the echo that it starts in another, one packet at a pace.
+// newStream starts an echo server in one namespace, and sends paced packets to it from another.
 func newStream(t *testing.T, from, to *lab.NS, address string, pace time.Duration) *stream {
 	t.Helper()
 	echo, err := to.EchoUDP(address)
@@ -110,13 +110,13 @@ func (s *stream) end() (sent, lost int64) {
 	return s.sent.Load(), s.sent.Load() - s.answered.Load()
 }
 
-// keys are what one end has: of this handshake and the one before, as a session keeps them.
+// keys are the current and the previous keys of one end, as a session keeps them.
 type keys struct {
 	e          *end
 	prior, now encryption.Generation
 }
 
-// take has the new keys open from now on, but the old ones seal still.
+// take accepts the new keys inbound. Outbound still uses the old ones.
 func (k *keys) take(next encryption.Generation) {
 	k.prior, k.now = k.now, next
 	fresh := next
@@ -124,14 +124,14 @@ func (k *keys) take(next encryption.Generation) {
 	k.e.shield(k.prior, fresh)
 }
 
-// settle has the new ones seal; the state that did stays for a moment, and the kernel takes it no more.
+// settle switches outbound to the new keys. The old state stays briefly but is no longer used.
 func (k *keys) settle(t *testing.T, w *wire) {
 	settled := k.now
 	settled.Since = time.Now().Add(-2500 * time.Millisecond)
 	k.e.shield(k.prior, settled)
 	k.e.has(4, 2)
 	crossesWith(t, w, k.now.Out.SPI)
-	eventually(t, func() error { // what was on its way then has crossed
+	eventually(t, func() error { // wait until the packets in flight have crossed
 		before := w.now().spis
 		crossesWith(t, w, k.now.Out.SPI)
 		if n := w.now().spis[k.prior.Out.SPI] - before[k.prior.Out.SPI]; n > 0 {
@@ -141,8 +141,8 @@ func (k *keys) settle(t *testing.T, w *wire) {
 	})
 }
 
-// Keys change under traffic in both directions, many times, and no packet is lost. The ends change theirs one after the
-// other, once the one first and once the other, and seal with the new ones at different moments, as the daemons do.
+// Keys change many times under traffic in both directions, and no packet is lost. The ends take turns going first, and start using the new
+// keys at different moments, as the daemons do.
 func TestRekey(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		ga, gb := handshake(t)
@@ -162,7 +162,7 @@ func TestRekey(t *testing.T) {
 			}
 			first.take(na)
 			second.take(nb)
-			first.e.has(3, 2) // both may come, the old one leaves
+			first.e.has(3, 2) // two inbound states, and the old outbound one
 			crossesWith(t, p.wire, first.prior.Out.SPI)
 			first.settle(t, p.wire)
 			second.settle(t, p.wire)

@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Networks apart from the common Ethernet are encrypted on the kernel path as that is, by IPsec or by WireGuard.
+// Segments are encrypted on the kernel path like the common Ethernet, by IPsec or WireGuard.
 func TestDebianEncryptedSegment(t *testing.T) {
 	for _, by := range []string{"ipsec", "wireguard"} {
 		t.Run(by, func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestDebianEncryptedSegment(t *testing.T) {
 	}
 }
 
-// plug attaches a container to network 7, as engines' plugins have the daemon do.
+// plug attaches a container to network 7, as an engine's plugin would.
 func plug(t *testing.T, h *lab.Host, c *lab.Container, addr string) {
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {

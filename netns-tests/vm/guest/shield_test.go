@@ -7,17 +7,16 @@ import (
 	"weave.example/weave/runtime/encryption"
 )
 
-// This kernel has all that it takes, or these tests would prove nothing.
+// The guest's kernel supports IPsec. Otherwise the other tests would prove nothing.
 func TestSupport(t *testing.T) {
 	p := newPair(t, false)
 	if s := p.a.kernel.IPsecSupport(); s != (encryption.IPsecSupport{}) {
 		t.Fatalf("%+v", s)
 	}
-	p.a.has(0, 0) // it was tried elsewhere
+	p.a.has(0, 0) // the probe ran in another namespace
 }
 
-// The life of a shield: nothing passes before there are keys, ESP passes with them, nothing passes once they are gone, and
-// then nothing is left.
+// Nothing passes before there are keys, ESP passes with them, and nothing passes after they are gone. Removing IPsec leaves nothing behind.
 func TestShield(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		p.a.shield()
@@ -44,7 +43,7 @@ func TestShield(t *testing.T) {
 			}
 			return nil
 		})
-		p.a.shield() // the session has gone; the entries of VXLAN are still there
+		p.a.shield() // the session is gone, but the VXLAN entries remain
 		p.a.has(0, 2)
 		p.a.silent(p.b)
 		p.b.silent(p.a)
@@ -72,7 +71,7 @@ func TestWrongKeys(t *testing.T) {
 		p.wire.grows(t, before)
 		p.b.silent(p.a)
 		p.wire.neverClear(t)
-		p.b.shield() // a state is known by its SPI: one with the same would stay as it is
+		p.b.shield() // states are identified by their SPI, so one with the same SPI would not be replaced
 		p.b.shield(b)
 		p.a.reaches(p.b)
 	})

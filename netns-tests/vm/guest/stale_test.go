@@ -37,8 +37,7 @@ func (e *end) xfrmStat(name string) int {
 	return e.xfrmStats()[name]
 }
 
-// What a daemon leaves that died is removed by the next one that says what it wants, and by a reset; what others have made
-// stays, be it another daemon's.
+// The next daemon, or a reset, removes what a crashed daemon has left. The states and policies of other programs and daemons stay.
 func TestStale(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		e := p.a
@@ -72,7 +71,7 @@ func TestStale(t *testing.T) {
 	})
 }
 
-// foreign makes a state and a policy that are nobody's of ours.
+// foreign adds a state and a policy that belong to no daemon.
 func (e *end) foreign() error {
 	return e.Do(func() error {
 		h, err := vnl.NewHandle(unix.NETLINK_XFRM)

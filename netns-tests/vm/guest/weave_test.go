@@ -39,7 +39,7 @@ func connections(t *testing.T, h *lab.Host, limit time.Duration, words ...string
 	}))
 }
 
-// daemons are two hosts with a container each, and a watch on the wire between them.
+// daemons are two hosts with a container each, and a capture on the underlay.
 type daemons struct {
 	*pair
 	h      []*lab.Host
@@ -52,7 +52,7 @@ func newDaemons(t *testing.T, v6 bool, args ...string) *daemons {
 	return newDaemonsOn(t, v6, func(*lab.Host) error { return nil }, args...)
 }
 
-// newDaemonsOn does so on hosts that something was done to before.
+// newDaemonsOn is like newDaemons, but first calls before for each host.
 func newDaemonsOn(t *testing.T, v6 bool, before func(*lab.Host) error, args ...string) *daemons {
 	t.Helper()
 	p := newPair(t, v6)
@@ -102,7 +102,7 @@ func (d *daemons) replies(t *testing.T) {
 	}))
 }
 
-// travelIn sends pings, and waits until as many packets of a kind as they and their answers are were on the wire.
+// travelIn sends pings, and waits until the capture has seen as many packets of a kind as requests and replies together.
 func (d *daemons) travelIn(t *testing.T, kind string, count func(crossed) int) {
 	t.Helper()
 	const pings = 20
@@ -119,8 +119,8 @@ func (d *daemons) travelIn(t *testing.T, kind string, count func(crossed) int) {
 	})
 }
 
-// Two hosts with a password have an encrypted kernel path: what containers say is in ESP and nothing of it in clear, at no
-// time from launch to reset, after which nothing is left.
+// Two hosts with a password have an encrypted kernel path. From launch to reset, container traffic is in ESP and never in clear text. The
+// reset leaves nothing behind.
 func TestDebianEncryptedFastdp(t *testing.T) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
@@ -158,9 +158,8 @@ func (e *end) hasNothing(limit time.Duration) {
 	}))
 }
 
-// undisturbed runs a test in which the path must not be left, again if it was: on a machine that is busy with other things
-// an emulated one may not answer for three seconds, and the daemons rightly leave the path then. It ends with whether it
-// was left.
+// undisturbed runs a test during which the peers must stay on the kernel path, and repeats it if they left. On a busy machine the guest may
+// stall for three seconds, and the daemons then rightly leave the path. test reports whether they did.
 func undisturbed(t *testing.T, test func(*testing.T) (left bool)) {
 	const attempts = 3
 	for i := range attempts {
@@ -172,8 +171,7 @@ func undisturbed(t *testing.T, test func(*testing.T) (left bool)) {
 	t.Errorf("the kernel path was left in each of %d attempts", attempts)
 }
 
-// seldom is lab.Eventually with one look a second: what an emulated processor does for more of them, it does not do for
-// the daemons.
+// seldom is lab.Eventually with one check a second. More checks would take the emulated processor from the daemons.
 func seldom(limit time.Duration, check func() error) error {
 	var next time.Time
 	var err error
@@ -185,10 +183,10 @@ func seldom(limit time.Duration, check func() error) error {
 	})
 }
 
-// left tells whether a daemon has left the kernel path.
+// left reports whether a daemon has left the kernel path.
 func (d *daemons) left() bool { return len(d.why()) > 0 }
 
-// why is what the daemons say of that.
+// why returns the daemons' log lines about leaving the path.
 func (d *daemons) why() (lines []string) {
 	for _, h := range d.h {
 		for line := range strings.Lines(h.Log()) {
@@ -200,8 +198,8 @@ func (d *daemons) why() (lines []string) {
 	return lines
 }
 
-// The session's keys change after two minutes, and with them those of the kernel, under traffic: none is lost. Then the one
-// end does without the path, and the other has nothing left of it.
+// The session's keys, and with them the kernel's, change after two minutes without losing a packet. When one end then disables the path,
+// the other removes its states.
 func TestDebianFastdpRekeyed(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false)
@@ -243,7 +241,7 @@ func TestDebianFastdpRekeyed(t *testing.T) {
 	})
 }
 
-// A daemon that is killed leaves an encrypted path that works, and the one that comes after takes it over: no packet is lost.
+// The encrypted path of a killed daemon keeps working, and the next daemon takes it over without losing a packet.
 func TestDebianFastdpOutlivesDaemon(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false, "--no-restart")

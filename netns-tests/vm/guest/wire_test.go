@@ -20,7 +20,7 @@ const (
 	tunnelPort = 6785
 )
 
-// wire watches the underlay.
+// wire captures the underlay.
 type wire struct {
 	tap  *lab.Tap
 	done chan struct{}
@@ -33,8 +33,8 @@ type wire struct {
 type crossed struct {
 	clear, esp int
 	spis       map[uint32]int
-	wireguard  int // of the kernel's
-	handshakes int // of these, those that begin one
+	wireguard  int // of the kernel's WireGuard
+	handshakes int // handshake initiations among those
 }
 
 func watch(t *testing.T, l *lab.Lab) *wire {
@@ -47,7 +47,7 @@ func watch(t *testing.T, l *lab.Lab) *wire {
 	return w
 }
 
-// stop ends the watch; a second time it does nothing.
+// stop ends the capture. It is idempotent.
 func (w *wire) stop() error {
 	err := w.tap.Close()
 	<-w.done
@@ -100,7 +100,7 @@ func unwrap(frame []byte) (proto byte, payload []byte) {
 	return 0, nil
 }
 
-// now is what has crossed by now. The watch runs behind the wire a little, so that it waits until a frame sent now is seen.
+// now returns the counts up to this moment. The capture lags, so it first waits for a frame that it sends.
 func (w *wire) now() crossed {
 	w.mu.Lock()
 	defer w.mu.Unlock()

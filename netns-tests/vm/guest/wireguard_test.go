@@ -28,7 +28,7 @@ const byWireGuard = "--fastdp-encryption=wireguard"
 // tunnels is where a host's daemon keeps the namespace of its WireGuard.
 func tunnels(h *lab.Host) string { return filepath.Join(h.RunDir, "wireguard.netns") }
 
-// inTunnels runs a command there.
+// inTunnels runs a command in that namespace.
 func inTunnels(t *testing.T, h *lab.Host, args ...string) string {
 	t.Helper()
 	r := h.Run(context.Background(), nil, "", "nsenter", append([]string{"--net=" + tunnels(h)}, args...)...)
@@ -38,8 +38,8 @@ func inTunnels(t *testing.T, h *lab.Host, args ...string) string {
 	return r.Stdout
 }
 
-// The device has the peers wanted and no others; who comes after knows it again, with key and peers; another daemon's port and a taken
-// one are told; and nothing is left.
+// The device has exactly the wanted peers. The next daemon adopts it with its key and peers. A port that is in use is reported, and nothing
+// is left in the end.
 func TestDebianWireGuardPeers(t *testing.T) {
 	h := newPair(t, false).a.Host
 	k := openTunnelHost(t, h, "weave")
@@ -101,14 +101,13 @@ func openTunnelHost(t *testing.T, h *lab.Host, bridge string) *netlink.Host {
 	return k
 }
 
-// Where a host is told to leave IPsec alone, or its interfaces are taken out of it, the kernel path is in WireGuard: nothing is in
-// clear on the wire, at no time from launch to reset, not even when the device is taken away under traffic; what others send in clear
-// does not come in; and after a reset nothing is left.
+// If IPsec is disabled or the interfaces are exempt from it, the kernel path uses WireGuard. Nothing is sent in clear text from launch to
+// reset, even if the device is removed under traffic. Clear text from others is dropped, and the reset leaves nothing behind.
 func TestDebianWireGuard(t *testing.T) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
 			args := []string{"--mtu=auto"}
-			if v6 { // full packets of the default MTU are cut
+			if v6 { // full packets of the default MTU are fragmented
 				args = []string{byWireGuard}
 			}
 			d := newDaemonsOn(t, v6, func(h *lab.Host) error {
@@ -122,7 +121,7 @@ func TestDebianWireGuard(t *testing.T) {
 			d.travelIn(t, "WireGuard", func(c crossed) int { return c.wireguard })
 			d.a.has(0, 0)
 			connections(t, d.h[0], timeout, "fastdp", "shield=wireguard")
-			if !v6 { // what a packet of 1,500 bytes carries: the MTU follows
+			if !v6 { // the MTU follows what a 1,500-byte packet carries
 				connections(t, d.h[0], timeout, "encrypted=truemtu=1390")
 			}
 			d.wire.neverClear(t)
@@ -145,8 +144,8 @@ func TestDebianWireGuard(t *testing.T) {
 	}
 }
 
-// keepsStrangersOut sends VXLAN of weave's network in clear, from the peer's address and by the peer itself; the control shows that
-// a container's broadcast is seen where it is looked for.
+// keepsStrangersOut sends clear VXLAN with weave's VNI, from the peer and from a host with its address, and checks that it is dropped. A
+// container's broadcast is the control case.
 func (d *daemons) keepsStrangersOut(t *testing.T) {
 	t.Helper()
 	inside, err := d.a.Sniff("weave", marker)
@@ -177,19 +176,19 @@ func (d *daemons) keepsStrangersOut(t *testing.T) {
 		}
 		return nil
 	})
-	if n := inside.Stop().Marked; n > 4 { // the control at each port that it is seen at
+	if n := inside.Stop().Marked; n > 4 { // the control frame, once for each port that sees it
 		t.Errorf("%d frames came in, with the control's copies", n)
 	}
 }
 
-// weaveVxlan is vxlan in weave's network.
+// weaveVxlan is like vxlan, with weave's VNI.
 func weaveVxlan() []byte {
 	packet := vxlan()
 	copy(packet[4:], []byte{0x77, 0x65, 0x61})
 	return packet
 }
 
-// leftNothing fails the test if a host has anything of ours after a reset.
+// leftNothing fails the test if a reset has left anything of weave on a host.
 func (d *daemons) leftNothing(t *testing.T, h *lab.Host) {
 	t.Helper()
 	must(t, lab.Eventually(soon, func() error {
@@ -214,7 +213,7 @@ func (d *daemons) leftNothing(t *testing.T, h *lab.Host) {
 	}
 }
 
-// freePort tells whether a UDP port can be had in the thread's namespace.
+// freePort returns an error if a UDP port is in use in the thread's namespace.
 func freePort(port int) error {
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: port})
 	if err != nil {
@@ -223,8 +222,8 @@ func freePort(port int) error {
 	return conn.Close()
 }
 
-// A daemon that is killed leaves a path by WireGuard that works, and the one that comes after takes it over; no packet is lost. Then the
-// one end does without the path, and the other takes the peer away.
+// The WireGuard path of a killed daemon keeps working, and the next daemon takes it over without losing a packet. When one end then
+// disables the path, the other removes the peer.
 func TestDebianWireGuardOutlivesDaemon(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false, "--no-restart", byWireGuard)
@@ -268,7 +267,7 @@ func TestDebianWireGuardOutlivesDaemon(t *testing.T) {
 	})
 }
 
-// The kernels' WireGuard changes keys by itself, after two minutes, under traffic: none is lost, and none in clear.
+// WireGuard changes its keys after two minutes under traffic. No packet is lost or sent in clear text.
 func TestDebianWireGuardRekeyed(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false, byWireGuard)
@@ -294,7 +293,7 @@ func TestDebianWireGuardRekeyed(t *testing.T) {
 	})
 }
 
-// namespaceOf tells the namespace of a host's WireGuard, which is there as long as the device is, from another.
+// namespaceOf returns a number that identifies the namespace of a host's WireGuard device.
 func namespaceOf(t *testing.T, h *lab.Host) uint64 {
 	t.Helper()
 	var st unix.Stat_t

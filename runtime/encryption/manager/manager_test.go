@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/runtime/encryption"
 )
 
-// fakeIPsec is a kernel that remembers what it was told.
+// fakeIPsec is a kernel that records its calls.
 type fakeIPsec struct {
 	calls  [][]encryption.IPsec
 	refuse netip.Addr
@@ -35,7 +35,7 @@ func (k *fakeIPsec) IPsecPeers(uint16) ([]netip.Addr, error) { return k.left, ni
 
 func (k *fakeIPsec) SourceTo(netip.Addr) (netip.Addr, error) { return encryptionHere, nil }
 
-// last is what the kernel was told last.
+// last returns the desired state of the latest call.
 func (k *fakeIPsec) last() []encryption.IPsec {
 	if len(k.calls) == 0 {
 		return nil
@@ -57,7 +57,7 @@ type encryptionSession struct {
 	pair    *session.Keypair // the latest
 }
 
-// encryptionHandshake makes two machines and a keypair at each; what is sealed first has not come yet.
+// encryptionHandshake returns two machines with a keypair each. The initiator's first message has not arrived yet.
 func encryptionHandshake(t *testing.T) (initiator, responder *encryptionSession) {
 	t.Helper()
 	ends := make([]*encryptionSession, 2)
@@ -91,8 +91,8 @@ func encryptedPeer(e *encryptionSession) *Peer {
 	return &Peer{Key: e.m.PublicKey()}
 }
 
-// A peer's encryption, from before there are keys until after it has left: both ends have the same keys crossed, the responder
-// seals only once the initiator is known to have them, and what has left lingers without keys.
+// This test follows a peer from before it has keys until after it has left. Each end's outbound key is the other's inbound key. The
+// responder sends only after the keys are confirmed. After the peer has left, its policies linger without keys.
 func TestEncryptionOfPeer(t *testing.T) {
 	a, b := encryptionHandshake(t)
 	now := time.Now()
@@ -152,7 +152,7 @@ func TestEncryptionOfPeer(t *testing.T) {
 	}
 }
 
-// What the kernel refuses is neither let in nor sent to, and is told.
+// An address that the kernel refuses is not used, and the reason is reported.
 func TestEncryptionRefused(t *testing.T) {
 	k := &fakeIPsec{refuse: encryptionThere}
 	s := newTestEncryption(t, k, encryption.IPsecSupport{IPv6: "it has no IPv6"})
@@ -184,7 +184,7 @@ func TestEncryptionRefused(t *testing.T) {
 	}
 }
 
-// Encryption that an earlier daemon left are wanted still, with its keys, until it is known whose they are.
+// Adopted policies and states stay until their peer is known.
 func TestEncryptionAdopted(t *testing.T) {
 	k := &fakeIPsec{left: []netip.Addr{encryptionThere}}
 	s := newTestEncryption(t, k, encryption.IPsecSupport{})
@@ -199,7 +199,7 @@ func TestEncryptionAdopted(t *testing.T) {
 	}
 	a, b := encryptionHandshake(t)
 	s.Learn(a.pair, now)
-	s.Claim(encryptionThere, *encryptedPeer(b)) // the path was on all the time: nobody raises it
+	s.Claim(encryptionThere, *encryptedPeer(b)) // the path was on all the time, so Raise is never called
 	s.Apply(now)
 	if w := k.last(); len(w) != 1 || !w[0].Adopt || w[0].Out == nil || len(w[0].In) != 1 {
 		t.Errorf("once it is known whose it is: %+v", w)
@@ -210,7 +210,7 @@ func TestEncryptionAdopted(t *testing.T) {
 	}
 }
 
-// What an earlier daemon left in pieces, or for another port, is removed at once, though nothing is wanted.
+// Incomplete leftovers and those for another port are removed at once, even if nothing is wanted.
 func TestEncryptionCleansUp(t *testing.T) {
 	k := &fakeIPsec{}
 	s := newTestEncryption(t, k, encryption.IPsecSupport{})
@@ -223,8 +223,7 @@ func TestEncryptionCleansUp(t *testing.T) {
 	}
 }
 
-// Where IPsec is not to be used any more, IPsec policies that an earlier daemon left are not taken up; they stay, without keys, until VXLAN has
-// ceased.
+// If IPsec is now disabled, an earlier daemon's policies are not adopted. They stay without keys until VXLAN has stopped.
 func TestEncryptionEnds(t *testing.T) {
 	k := &fakeIPsec{left: []netip.Addr{encryptionThere}}
 	s := newTestEncryption(t, k, encryption.IPsecSupport{IPv4: "not to be used"})

@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/runtime/encryption"
 )
 
-// tunnelKernel is a WireGuard device that remembers what it was told.
+// tunnelKernel is a WireGuard device that records its calls.
 type tunnelKernel struct {
 	key    [32]byte
 	calls  [][]encryption.TunnelPeer
@@ -36,7 +36,7 @@ func (k *tunnelKernel) SetPeers(want []encryption.TunnelPeer) (failed []netip.Ad
 	return failed, err
 }
 
-// last is what the kernel was told last.
+// last returns the peers of the latest call.
 func (k *tunnelKernel) last() []encryption.TunnelPeer {
 	if len(k.calls) == 0 {
 		return nil
@@ -46,7 +46,7 @@ func (k *tunnelKernel) last() []encryption.TunnelPeer {
 
 var tunnelEndpoint = netip.AddrPortFrom(encryptionThere, 6785)
 
-// withTunnels gives IPsec policies a WireGuard device.
+// withTunnels returns a Manager with a WireGuard device and without IPsec.
 func withTunnels(t *testing.T, k *tunnelKernel, secret [32]byte) *Manager {
 	t.Helper()
 	none := encryption.IPsecSupport{IPv4: "no IPsec", IPv6: "no IPsec"}
@@ -61,8 +61,7 @@ func tunnelledPeer(e *encryptionSession, key peer.TunnelKey) *Peer {
 	return p
 }
 
-// A peer is in the device from when it is tried until it has left, with the same preshared key at both ends; without a session it
-// stays for a while.
+// A peer is in the device from Raise to Lower, with the same preshared key at both ends. Without a session it stays for a while.
 func TestTunnelOfPeer(t *testing.T) {
 	a, b := encryptionHandshake(t)
 	now := time.Now()
@@ -105,7 +104,7 @@ func TestTunnelOfPeer(t *testing.T) {
 	}
 }
 
-// What the kernel refuses is not used, told, and not tried again at once; the others are.
+// A peer that the kernel refuses is reported, not used, and not retried at once. Other peers are unaffected.
 func TestTunnelRefused(t *testing.T) {
 	a, b := encryptionHandshake(t)
 	key, other := peer.TunnelKey{2}, peer.TunnelKey{3}
@@ -141,7 +140,7 @@ func TestTunnelRefused(t *testing.T) {
 	}
 }
 
-// What an earlier daemon left is as it was: the kernel is told nothing, until it is known whose it is, or that it is nobody's.
+// Adopted peers are left alone until they are claimed or found to be unwanted.
 func TestTunnelsAdopted(t *testing.T) {
 	a, b := encryptionHandshake(t)
 	now := time.Now()
@@ -179,7 +178,7 @@ func TestTunnelsAdopted(t *testing.T) {
 	}
 }
 
-// A tunnel ends with the device at its other end, whatever else is wrong with it; ESP does not.
+// A tunnel address becomes invalid when the peer's device changes. An ESP address does not.
 func TestTunnelLasts(t *testing.T) {
 	a, _ := encryptionHandshake(t)
 	s := withTunnels(t, &tunnelKernel{key: [32]byte{1}}, a.private)
@@ -196,8 +195,8 @@ func TestTunnelLasts(t *testing.T) {
 	}
 }
 
-// Both ends choose the same, whatever each has, in whatever order they know each other's addresses; ESP where both have it for an
-// address at which they reach each other; and never one that either lacks.
+// Both ends choose the same method, whatever they support and however their addresses are ordered. They choose ESP if both have it for a
+// working address, and never a method that either lacks.
 func TestChooseSealing(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")
 	rapid.Check(t, func(t *rapid.T) {
@@ -233,7 +232,7 @@ func TestChooseSealing(t *testing.T) {
 	})
 }
 
-// How large packets may be depends on what is around them.
+// The largest packet depends on the method's overhead.
 func TestSealingFit(t *testing.T) {
 	a, b := encryptionHandshake(t)
 	key := peer.TunnelKey{2}

@@ -13,8 +13,8 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Where the kernel has no IPsec, that is said, nothing that is wanted is believed to be there, and to want nothing is no
-// error. Where it has, what is said to work does. netns-tests/vm/guest looks at what passes.
+// On a kernel without IPsec, IPsecSupport says so, every wanted peer fails, and an empty desired state is no error. On other kernels, what
+// it reports as supported works. The tests in netns-tests/vm/guest check the traffic.
 func TestIPsecWhereThereIsNone(t *testing.T) {
 	k := kernel(t)
 	support := k.IPsecSupport()
@@ -47,7 +47,7 @@ func TestIPsecWhereThereIsNone(t *testing.T) {
 	}
 }
 
-// An IPsec value that makes no sense is refused, and keeps no other from being made.
+// An invalid IPsec value is refused, and does not affect the others.
 func TestIPsecRefused(t *testing.T) {
 	k := kernel(t)
 	bad := encryption.IPsec{Local: netip.MustParseAddr("127.0.0.1"), Peer: netip.MustParseAddr("192.0.2.3")}
@@ -61,7 +61,7 @@ func TestIPsecRefused(t *testing.T) {
 	}
 }
 
-// Daemons in one namespace know their own by their bridges.
+// Daemons in one namespace have different reqids.
 func TestReqid(t *testing.T) {
 	a, b := reqidOf("weave"), reqidOf("weave2")
 	if a == b || a>>24 != 0x77 || b>>24 != 0x77 {

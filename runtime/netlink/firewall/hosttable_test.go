@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// stranger adds a base chain of the forward hook, and rules to it.
+// stranger adds another program's forward chain with these rules.
 func stranger(t *testing.T, h *Firewall, family nftables.TableFamily, table, chain string, policy nftables.ChainPolicy, rules ...[]expr.Any) *nftables.Chain {
 	t.Helper()
 	conn := library(t, h.ns)
@@ -32,7 +32,7 @@ func stranger(t *testing.T, h *Firewall, family nftables.TableFamily, table, cha
 	return c
 }
 
-// oursIn lists the labels of our rules in a chain, and the number of others.
+// oursIn returns the labels of weave's rules in a chain, and the number of other rules.
 func oursIn(t *testing.T, h *Firewall, c *nftables.Chain) (labels []string, theirs int) {
 	t.Helper()
 	conn := library(t, h.ns)
@@ -71,8 +71,7 @@ var (
 	letPass = []expr.Any{&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept}}
 )
 
-// Chains that drop by policy or by their last rule let pass what is ours; those that do not are left alone; after a reset
-// all of them are as before.
+// Chains that drop by policy or by their last rule get weave's rules, and other chains are left alone. A reset restores all of them.
 func TestExposeBesideOthers(t *testing.T) {
 	h := host(t)
 	drops, passes := nftables.ChainPolicyDrop, nftables.ChainPolicyAccept
@@ -106,7 +105,7 @@ func TestExposeBesideOthers(t *testing.T) {
 	check(quiet, nil, 1)
 }
 
-// What is as it should be is not written again: no rule gets a new handle.
+// Correct rules are not rewritten: none gets a new handle.
 func TestExposeChangesNothingTwice(t *testing.T) {
 	h := host(t)
 	c := stranger(t, h, nftables.TableFamilyIPv4, "filter", "FORWARD", nftables.ChainPolicyDrop)
@@ -130,7 +129,7 @@ func TestExposeChangesNothingTwice(t *testing.T) {
 	}
 }
 
-// iptables-save and -restore make matches of our comments: these rules are still ours.
+// iptables-save and -restore turn comments into matches. Such rules are still recognized.
 func TestExposeKnowsRestoredRules(t *testing.T) {
 	h := host(t)
 	info := xt.Comment(h.comment("within"))
@@ -146,7 +145,7 @@ func TestExposeKnowsRestoredRules(t *testing.T) {
 	}
 }
 
-// Two daemons of one host do not take each other's rules for theirs.
+// Two daemons on one host do not mistake each other's rules for their own.
 func TestExposeBesideAnotherDaemon(t *testing.T) {
 	h := host(t)
 	c := stranger(t, h, nftables.TableFamilyIPv4, "filter", "FORWARD", nftables.ChainPolicyDrop)
@@ -159,7 +158,7 @@ func TestExposeBesideAnotherDaemon(t *testing.T) {
 	}
 }
 
-// Rules that somebody flushes, and chains that somebody makes later, are noticed.
+// The watch notices flushed rules and new chains.
 func TestWatchRules(t *testing.T) {
 	h := host(t)
 	expose(t, h, "10.2.1.10/24")
@@ -212,7 +211,7 @@ func TestWatchRules(t *testing.T) {
 	}
 }
 
-// The kernel tracks connections for answers from Docker's bridge only where there is one: tracking costs every packet.
+// The rule for replies from Docker's bridge exists only with that bridge, because connection tracking slows every packet.
 func TestExposeTracksForDockerOnly(t *testing.T) {
 	h := host(t)
 	expose(t, h)

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A table that belongs to another program cannot be changed: that is said, and does not keep other chains from it.
+// A table that another program owns causes a warning, and other chains are still changed.
 func TestExposeBesideAnOwner(t *testing.T) {
 	h := host(t)
 	conn, err := mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: h.ns.FD()})
@@ -67,7 +67,7 @@ func ownedChain(t *testing.T, conn *mnl.Conn, table, chain string) {
 	must(t, err)
 }
 
-// The old iptables is not changed, but said to be in the way.
+// A legacy FORWARD chain that drops is not changed, but causes a warning.
 func TestExposeBesideOldTables(t *testing.T) {
 	h := host(t)
 	run := func(words ...string) {
@@ -80,7 +80,7 @@ func TestExposeBesideOldTables(t *testing.T) {
 			return err
 		})
 		if err != nil {
-			t.Skip(err) // not there, or a kernel without
+			t.Skip(err) // the command or the kernel's support is missing
 		}
 	}
 	if w := expose(t, h); len(w) != 0 {

@@ -20,10 +20,10 @@ func podPolicy() *runtime.Policy {
 	}
 }
 
-// Tables of pods' policies are kept, changed and taken away as that of the network's policy is, and neither touches the other.
+// The tables for pods are repaired, changed and removed like the network's policy, and independently of it.
 func TestPodPolicyTables(t *testing.T) {
 	h := host(t)
-	must(t, h.SetPodPolicy("ingress", nil)) // there is none to take away
+	must(t, h.SetPodPolicy("ingress", nil)) // nothing to remove
 	must(t, h.SetPolicy(samplePolicy()))
 	whole := func(want bool) {
 		t.Helper()

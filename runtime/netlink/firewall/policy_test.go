@@ -32,11 +32,11 @@ func samplePolicy() *runtime.Policy {
 	}
 }
 
-// The table is made, changed and taken away at one stroke each: flows and counters of rules that stay outlive a change, and a table that
-// somebody else made in its place is replaced.
+// The table is created, changed and removed. Flows and the counters of unchanged rules survive a change. A foreign table of the same name
+// is replaced.
 func TestPolicyTable(t *testing.T) {
 	h := host(t)
-	must(t, h.SetPolicy(nil)) // there is none to take away
+	must(t, h.SetPolicy(nil)) // nothing to remove
 	must(t, h.SetPolicy(samplePolicy()))
 	elements := func(set string) int {
 		t.Helper()
@@ -78,7 +78,7 @@ func TestPolicyTable(t *testing.T) {
 	if ok, err := h.policy.intact(); err != nil || !ok {
 		t.Errorf("not made anew: %v", err)
 	}
-	must(t, h.ChangeMembers([]runtime.PolicyChange{{Side: 1, Addr: addrs("10.2.1.77")[0]}})) // who was no member
+	must(t, h.ChangeMembers([]runtime.PolicyChange{{Side: 1, Addr: addrs("10.2.1.77")[0]}})) // not a member
 	h.ResetRules()
 	if seen, err := nft.Inspect(h.ns, h.policy.table()); err != nil || seen.Exists {
 		t.Errorf("reset left it: %v", err)
@@ -105,7 +105,7 @@ func TestIntervals(t *testing.T) {
 	}
 }
 
-// crowd is a policy of so many rules, each between two of as many groups of one member, and a tenth of them with ports for all.
+// crowd returns a policy of n rules, each for one TCP port between two of n groups with one member.
 func crowd(n int) *runtime.Policy {
 	p := &runtime.Policy{}
 	for i := range n {

@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// contents is what the kernel shows of a policy's table: rules of each chain in their order, and elements of each set.
+// contents dumps a policy's table: the rules of each chain in order, and the elements of each set.
 func contents(t *testing.T, h *Firewall) string {
 	t.Helper()
 	rules := map[string][]string{}
@@ -91,7 +91,7 @@ func dump(t *testing.T, h *Firewall, kind int, set string, take func(*mnl.Attrib
 	}
 }
 
-// shuffled makes a policy that has most of what another has, so that a plan has maps, unions and runs that stay.
+// shuffled returns a policy that shares most rules with last, so that some maps, unions and runs of its plan stay.
 func shuffled(rng *rand.Rand, last *runtime.Policy) *runtime.Policy {
 	p := &runtime.Policy{Allow: rng.IntN(2) == 0, Sides: []runtime.Side{{Text: "*", Any: true}}, Members: [][]netip.Addr{nil}}
 	for i := range 40 {
@@ -110,7 +110,7 @@ func shuffled(rng *rand.Rand, last *runtime.Policy) *runtime.Policy {
 	}
 	rule := func(i int) runtime.PolicyRule {
 		r := runtime.PolicyRule{Text: fmt.Sprint("rule ", i), Allow: i%3 > 0, From: i % 41, To: (i * 7) % 41}
-		if i < 500 { // what it says follows from its text
+		if i < 500 { // the rule's content follows from its text
 			r.Protos, r.Ports = []uint8{6, 17}[:1+i%2], []runtime.PortRange{{First: uint16(i), Last: uint16(i + i%5)}}
 		} else if i%50 == 0 {
 			r.Protos = []uint8{1, 47}
@@ -133,8 +133,7 @@ func shuffled(rng *rand.Rand, last *runtime.Policy) *runtime.Policy {
 	return p
 }
 
-// Policies and members applied one after the other leave what the last one written from the ground up leaves, and what others do to the
-// table is noticed and mended.
+// Incremental changes of policies and members leave the same table as a full rewrite. Damage by other programs is noticed and repaired.
 func TestPolicyDifferences(t *testing.T) {
 	h := host(t)
 	seed, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // none: 0
@@ -161,7 +160,7 @@ func TestPolicyDifferences(t *testing.T) {
 			seen, _ := nft.Inspect(h.ns, h.policy.table())
 			t.Fatalf("step %d: %v: the table is not as it was written: %+v", step, err, shapeOf(seen))
 		}
-		if step%6 == 5 { // some of it is gone, and the next change may meet that
+		if step%6 == 5 { // damage the table, possibly just before the next change
 			breakTable(t, h, rng)
 			if ok, err := h.policy.intact(); err != nil || ok {
 				t.Fatalf("step %d: nobody notices that the table is broken: %v", step, err)
@@ -193,7 +192,7 @@ func TestPolicyDifferences(t *testing.T) {
 	}
 }
 
-// breakTable takes something out of the table as others could.
+// breakTable deletes some rules, as another program could.
 func breakTable(t *testing.T, h *Firewall, rng *rand.Rand) {
 	t.Helper()
 	b := h.policy.table().Batch()

@@ -67,7 +67,7 @@ func TestForwardManyPorts(t *testing.T) {
 	}
 }
 
-// The rules of a port stay while other ports and the host's addresses change, and come back when somebody removes them.
+// A port's rules stay while other ports and the host's addresses change, and are restored if another program removes them.
 func TestForwardKeepsOtherPorts(t *testing.T) {
 	h := host(t)
 	expose(t, h, "10.2.1.10/24")

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// Nothing is looked at twice as long as the kernel tells of no change, but for once a
-// minute; where it cannot tell, always.
+// Without a notification, Any reports true only once a minute. If notifications are unavailable, it always does.
 func TestHostChanges(t *testing.T) {
 	now := time.Unix(1000, 0)
 	deaf := &HostChanges{fd: -1}
