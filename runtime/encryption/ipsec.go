@@ -22,11 +22,11 @@ type IPsec struct {
 func (s IPsec) Valid() error {
 	for _, a := range []netip.Addr{s.Local, s.Peer} {
 		if !a.IsValid() || a.IsUnspecified() || a.IsMulticast() || a.IsLoopback() || a.Zone() != "" || a.Is4In6() {
-			return fmt.Errorf("shield %v and %v: %v is not the address of a host on a network", s.Local, s.Peer, a)
+			return fmt.Errorf("IPsec between %v and %v: %v is not the address of a host on a network", s.Local, s.Peer, a)
 		}
 	}
 	if s.Local.Is4() != s.Peer.Is4() || s.Local == s.Peer {
-		return fmt.Errorf("shield %v and %v: not two addresses of one family", s.Local, s.Peer)
+		return fmt.Errorf("IPsec between %v and %v: not two addresses of one family", s.Local, s.Peer)
 	}
 	return nil
 }

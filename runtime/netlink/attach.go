@@ -203,7 +203,7 @@ func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bo
 	case errors.Is(err, ErrNoTarget) && !h.repairPort(ctx, a):
 		return false, nil
 	case errors.Is(err, ErrNoTarget):
-		h.log.Debug("namespace lives, its name does not", "target", a.Target)
+		h.log.Debug("namespace still exists, but its name is gone", "target", a.Target)
 	case err != nil:
 		return true, fmt.Errorf("reconcile %s: %w", a.Target, err)
 	}

@@ -79,7 +79,7 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 	cfg.MTU = cmp.Or(cfg.MTU, runtime.DefaultMTU)
 	cfg.Namespace = cmp.Or(cfg.Namespace, "/proc/self/ns/net")
 	if cfg.MAC != nil && len(cfg.MAC) != 6 {
-		return nil, fmt.Errorf("open host: mac %v has not six bytes", cfg.MAC)
+		return nil, fmt.Errorf("open host: MAC address %v must have six bytes", cfg.MAC)
 	}
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

@@ -77,7 +77,7 @@ func (s *namespace) forwarded() (uint64, error) {
 			return strconv.ParseUint(fields[i], 10, 64)
 		}
 	}
-	return 0, errors.New("the kernel does not count what it forwards")
+	return 0, errors.New("/proc/net/snmp has no ForwDatagrams")
 }
 
 // readNet reads a file of /proc/net in the namespace.

@@ -57,7 +57,7 @@ func (h *Host) OpenSegment(number uint16) (*Host, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.cfg.Segments == "" || number == 0 || h.segment != 0 {
-		return nil, fmt.Errorf("open segment %d: there is no place for it", number)
+		return nil, fmt.Errorf("open segment %d: no mount point for its namespace", number)
 	}
 	s, err := h.openSegment(number)
 	if err != nil {
@@ -100,7 +100,7 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 	}
 	s.AnswerNames(netip.AddrPort{})
 	if warnings, err := s.Expose(nil, nil); err != nil || len(warnings) > 0 {
-		h.log.Info("the host may be pinged in a segment", "segment", number, "err", err, "warnings", warnings)
+		h.log.Info("cannot write the host's rules in a segment", "segment", number, "err", err, "warnings", warnings)
 	}
 	if err := h.AddPolicySegment(number, s.Firewall); err != nil {
 		h.log.Warn("the policy is not enforced in a segment", "segment", number, "err", err)

@@ -66,7 +66,7 @@ func (h *Host) separateBridges() error {
 			err = h.ns.SetSysctl("net/ipv4/conf/"+link.Attrs().Name+"/arp_ignore", "1")
 		}
 		if err != nil {
-			h.log.Debug("a bridge answers for addresses of others", "err", err)
+			h.log.Debug("cannot restrict ARP on a bridge", "err", err)
 		}
 	}
 	return nil

@@ -64,7 +64,7 @@ func AllowShortcuts(id runtime.Identity) error {
 			err = s.RuleAdd(shortcutRule(family))
 		}
 		if err != nil && !errors.Is(err, unix.EEXIST) && (family == vnl.FAMILY_V4 || !noIPv6(err)) {
-			return fmt.Errorf("lead marked packets back: %w", err)
+			return fmt.Errorf("route marked packets to lo: %w", err)
 		}
 	}
 	return nil

@@ -196,7 +196,7 @@ func (f *Fastdp) do(j fastJob) {
 	}
 	if j.learn != nil {
 		if err := f.Kernel.LearnIn(uint16(j.learn.segment), j.learn.mac, j.learn.at); err != nil {
-			f.Log.Debug("cannot tell the kernel of a station", "err", err)
+			f.Log.Debug("cannot update the kernel's entry for a MAC address", "err", err)
 		}
 	}
 }
@@ -266,7 +266,7 @@ func (f *Fastdp) admit(allow, heartbeats []netip.Addr) {
 
 func (f *Fastdp) warn(err error) {
 	if err != nil {
-		f.Log.Warn("the kernel path is not as it should be", "err", err)
+		f.Log.Warn("cannot update the kernel path", "err", err)
 	}
 }
 

@@ -217,7 +217,7 @@ func (l *SessionLoop) add(n neighbour, now time.Time) *peerState {
 	l.admit(n, now)
 	keys := l.Machine.Keys(n.key)
 	if keys == nil {
-		l.Log.Warn("peer's key is of no use", "peer", n.name)
+		l.Log.Warn("peer's key is invalid", "peer", n.name)
 		return nil
 	}
 	r := &datapath.Remote{Name: n.name, Key: n.key, Port: l.freePort(), Keys: keys}

@@ -287,7 +287,7 @@ func (s *Manager) sourceTo(a netip.Addr) netip.Addr {
 	}
 	local, err := s.kernel.SourceTo(a)
 	if err != nil {
-		s.log.Debug("no way to a peer", "at", a, "err", err)
+		s.log.Debug("no route to a peer", "at", a, "err", err)
 	}
 	return local
 }

@@ -180,7 +180,7 @@ func (t *Tunnels) apply(live func(session.PublicKey) bool, now time.Time) {
 	t.done = want
 	failed, err := t.kernel.SetPeers(want)
 	if err != nil {
-		t.log.Warn("the kernel's WireGuard is not as it should be", "peers", failed, "err", err)
+		t.log.Warn("cannot update the peers of the WireGuard device", "peers", failed, "err", err)
 	}
 	for a, on := range t.on {
 		if on.want.Valid() != nil {

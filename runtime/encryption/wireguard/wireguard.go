@@ -35,12 +35,12 @@ func deviceName(bridge string) string { return bridge + "-wg" }
 // a UDP port in the namespace host; the error wraps EADDRINUSE if the port is taken. mtu is that of the containers.
 func Open(host *netns.NS, bridge, path string, port, mtu int) (*Device, error) {
 	if path == "" {
-		return nil, errors.New("no place for the tunnels' network namespace")
+		return nil, errors.New("no mount point for the tunnel namespace")
 	}
 	ns, err := netns.Open(path)
 	if err != nil {
 		if ns, err = netns.Create(path); err != nil {
-			return nil, fmt.Errorf("the tunnels' network namespace: %w", err)
+			return nil, fmt.Errorf("create the tunnel namespace: %w", err)
 		}
 	}
 	w := &Device{Name: deviceName(bridge), NS: ns}

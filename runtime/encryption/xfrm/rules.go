@@ -32,7 +32,7 @@ func (k *Kernel) guardIPsec(port uint16, peers []netip.Addr) {
 	err := nft.Commit(k.ns, k.table(port, peers))
 	if err != nil && !k.warned && len(peers) > 0 {
 		k.warned = true
-		k.log.Warn("the packet filter cannot see to it that VXLAN is encrypted; IPsec's policies alone do", "err", err)
+		k.log.Warn("cannot write the rules that drop unencrypted VXLAN; only the IPsec policies protect it", "err", err)
 	}
 	k.port, k.peers = port, peers
 	if peers == nil {
@@ -51,7 +51,7 @@ func (k *Kernel) RepairIPsecRules() error {
 	if intact, err := nft.Intact(k.ns, b); intact || err != nil {
 		return err
 	}
-	k.log.Info("the rules of encrypted VXLAN were made again")
+	k.log.Info("restored the rules that drop unencrypted VXLAN")
 	return nft.Commit(k.ns, b)
 }
 

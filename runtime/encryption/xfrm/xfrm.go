@@ -109,12 +109,12 @@ func (k *Kernel) ipsecValid(port uint16, want []encryption.IPsec) (failed []neti
 		if len(want) == 0 && missing(err) {
 			return nil, nil // a kernel without IPsec has nothing to remove
 		}
-		return peers, fmt.Errorf("shield: %w", err)
+		return peers, fmt.Errorf("IPsec: %w", err)
 	}
 	defer x.Close()
 	seen, err := x.seen()
 	if err != nil {
-		return peers, fmt.Errorf("shield: %w", err)
+		return peers, fmt.Errorf("IPsec: %w", err)
 	}
 	all := slices.Clone(peers)
 	for _, p := range seen.Policies {
@@ -147,7 +147,7 @@ func (k *Kernel) IPsecPeers(port uint16) ([]netip.Addr, error) {
 	defer x.Close()
 	seen, err := x.seen()
 	if err != nil {
-		return nil, fmt.Errorf("look for shields: %w", err)
+		return nil, fmt.Errorf("find IPsec peers: %w", err)
 	}
 	var out []netip.Addr
 	for _, p := range seen.Policies {
@@ -165,7 +165,7 @@ func (x conn) perform(steps []encryption.IPsecStep, port uint16) (failed []netip
 			continue
 		}
 		if err := x.step(s, port); err != nil {
-			err = fmt.Errorf("shield: %s: %w", s, err)
+			err = fmt.Errorf("IPsec: %s: %w", s, err)
 			all = append(all, err)
 			if s.Peer.IsValid() {
 				failed = append(failed, s.Peer)
@@ -281,7 +281,7 @@ func (k *Kernel) SourceTo(peer netip.Addr) (netip.Addr, error) {
 			return a.Unmap(), nil
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("the route to %v says no address", peer)
+	return netip.Addr{}, fmt.Errorf("the route to %v has no source address", peer)
 }
 
 // missing reports whether err means that the kernel has no IPsec or denies access to it.

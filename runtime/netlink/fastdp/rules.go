@@ -167,7 +167,7 @@ func (d *Devices) repairGuard() error {
 	if seen.intact && slices.Equal(seen.allowed, slices.SortedFunc(slices.Values(d.rules.allowed), netip.Addr.Compare)) {
 		return nil
 	}
-	d.log.Info("the kernel path's rules were made again")
+	d.log.Info("restored the kernel path's rules")
 	return d.writeGuard()
 }
 

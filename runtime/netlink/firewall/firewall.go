@@ -103,7 +103,7 @@ func (fw *Firewall) ResetRules() {
 	defer fw.mu.Unlock()
 	fw.redirected = redirection{}
 	if err := fw.writeRedirect(); err != nil {
-		fw.log.Debug("cannot look for redirections", "err", err)
+		fw.log.Debug("cannot remove the DNS redirection", "err", err)
 	}
 	fw.exposing, fw.exposed, fw.forwardings = false, nil, nil
 	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {

@@ -309,6 +309,6 @@ func (fw *Firewall) repairGuards(tampered bool) error {
 	if intact, err := nft.Intact(fw.ns, b); err != nil || intact && !tampered {
 		return err
 	}
-	fw.log.Info("the table that guards containers' ports is made anew")
+	fw.log.Info("rewriting the table that guards container ports")
 	return fw.writeGuards()
 }

@@ -58,7 +58,7 @@ func (fw *Firewall) legacyWarnings() []string {
 			return err
 		})
 		if err != nil {
-			fw.log.Debug("cannot look at the old iptables", "command", l.command, "err", err)
+			fw.log.Debug("cannot read iptables-legacy", "command", l.command, "err", err)
 		}
 		if drops {
 			out = append(out, fmt.Sprintf("the chain FORWARD of %s drops what passes the host, and weave changes only nftables: "+

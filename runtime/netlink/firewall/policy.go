@@ -34,7 +34,7 @@ func (t *policyTable) repair(tampered bool) error {
 	if intact, err := t.intact(); err != nil || intact && !tampered {
 		return err
 	}
-	t.log.Info("the table of the policy is made anew")
+	t.log.Info("rewriting the policy's table")
 	return t.rewrite()
 }
 
@@ -93,7 +93,7 @@ func (t *policyTable) changeMembers(list []runtime.PolicyChange) error {
 		if err == nil {
 			return nil
 		}
-		t.log.Debug("members of the policy could not be changed; it is written anew", "err", err)
+		t.log.Debug("cannot change the policy's members; rewriting its table", "err", err)
 	}
 	if err := t.rewrite(); err != nil {
 		return fmt.Errorf("change members: %w", err)
@@ -171,7 +171,7 @@ func (t *policyTable) set(policy *runtime.Policy) error {
 		p.difference()
 		err := t.fw.commit(p.Batch)
 		if t.written = p.after; err != nil {
-			t.log.Debug("the table of the policy is not as it was; it is written anew", "err", err)
+			t.log.Debug("cannot update the policy's table; rewriting it", "err", err)
 			return t.rewriteNow()
 		}
 		return nil
@@ -209,7 +209,7 @@ func (t *policyTable) rewriteNow() error {
 	if err = t.writeSupported(seen, false); err == nil || !seen.Exists {
 		return err
 	}
-	t.log.Warn("the table of the policy is not as we made it, and is made anew: flows of containers are forgotten", "err", err)
+	t.log.Warn("the policy's table was changed by another program; replacing it and forgetting its flows", "err", err)
 	return t.writeSupported(nft.Contents{}, true)
 }
 
@@ -224,7 +224,7 @@ func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
 	for _, less := range [][2]bool{{plain, true}, {true, byName}, {true, true}} {
 		t.plain, t.byName = less[0], less[1]
 		if t.writeAll(seen, replace, t.plan()) == nil {
-			t.log.Info("the kernel cannot do all that policies use", "looks at rules in their order", t.plain, "knows ports by their names", t.byName)
+			t.log.Info("the kernel lacks nftables features; policies use a fallback", "linear_rules", t.plain, "ports_by_name", t.byName)
 			return nil
 		}
 	}

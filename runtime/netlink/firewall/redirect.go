@@ -48,7 +48,7 @@ func (fw *Firewall) RedirectService(port uint16, to netip.AddrPort) error {
 		_, err = fw.assertRules() // they must accept the new port
 	}
 	if err != nil {
-		return fmt.Errorf("lead port %d to %v: %w", port, to, err)
+		return fmt.Errorf("redirect port %d to %v: %w", port, to, err)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (fw *Firewall) repairRedirect() error {
 	if intact, err := nft.Intact(fw.ns, fw.redirectBatch()); intact || err != nil {
 		return err
 	}
-	fw.log.Info("the rules that lead to the name server were made again")
+	fw.log.Info("restored the DNS redirection")
 	return fw.writeRedirect()
 }
 

@@ -69,7 +69,7 @@ func (fw *Firewall) quietly(write func() error) error {
 	}
 	err := write()
 	if again := monitor.JoinGroup(unix.NFNLGRP_NFTABLES); again != nil {
-		fw.log.Warn("changes of the host's rules are not noticed any more", "err", again)
+		fw.log.Warn("cannot resume watching the host's rules", "err", again)
 	}
 	fw.checkSoon()
 	return err
@@ -136,7 +136,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 		waiting = err != nil
 		if err != nil {
 			if !failing {
-				fw.log.Warn("the rules of the host cannot be asserted; trying on", "err", err)
+				fw.log.Warn("cannot repair the host's rules; retrying", "err", err)
 			}
 			wait.Reset(retryDelay)
 		}

@@ -81,7 +81,7 @@ func New() (*NS, error) {
 func Create(path string) (*NS, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("make a place for it: %w", err)
+		return nil, fmt.Errorf("create its mount point: %w", err)
 	}
 	_ = file.Close()
 	s, err := New()
@@ -91,7 +91,7 @@ func Create(path string) (*NS, error) {
 	_ = s.SetSysctl("net/ipv4/ip_forward", "0") // inherited from the host, but nothing may pass between peers
 	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", s.file.Fd()), path, "", unix.MS_BIND, ""); err != nil {
 		s.Close()
-		return nil, fmt.Errorf("keep it at %s: %w", path, err)
+		return nil, fmt.Errorf("mount it at %s: %w", path, err)
 	}
 	return s, nil
 }
