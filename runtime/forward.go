@@ -26,7 +26,8 @@ func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 	}}
 	for _, subnet := range subnets(exposed, false) {
 		rules = append(rules, Rule{
-			Place: Postrouting, Label: "led within " + subnet.String(), Out: bridge, Source: subnet, Destination: subnet, DNATed: true, Verdict: Masquerade,
+			Place: Postrouting, Label: "led within " + subnet.String(), Out: bridge, Source: subnet, Destination: subnet,
+			DNATed: true, Verdict: Masquerade,
 		})
 	}
 	for _, place := range []Place{Prerouting, Output} {

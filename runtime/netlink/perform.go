@@ -22,7 +22,9 @@ import (
 
 // perform executes steps in order. If one fails or ctx ends, it undoes the earlier ones. inside is the namespace of the steps that name
 // one. tolerate, if not nil, may turn a step's error into a warning.
-func (h *Host) perform(ctx context.Context, steps []runtime.Step, inside *namespace, tolerate func(runtime.Step, error) string) ([]string, error) {
+func (h *Host) perform(
+	ctx context.Context, steps []runtime.Step, inside *namespace, tolerate func(runtime.Step, error) string,
+) ([]string, error) {
 	var done []runtime.Step
 	var warnings []string
 	for _, s := range steps {
@@ -124,7 +126,9 @@ func (h *Host) step(ctx context.Context, s runtime.Step, inside *namespace) erro
 
 var (
 	// uplinkPort are the flags of the TAP's port.
-	uplinkPort = []netns.PortFlag{{Attr: nl.IFLA_BRPORT_ISOLATED, Value: 1}, {Attr: nl.IFLA_BRPORT_MULTICAST_ROUTER, Value: netns.RouterAlways}}
+	uplinkPort = []netns.PortFlag{
+		{Attr: nl.IFLA_BRPORT_ISOLATED, Value: 1}, {Attr: nl.IFLA_BRPORT_MULTICAST_ROUTER, Value: netns.RouterAlways},
+	}
 	// openPort are the flags of a new port, without hairpin.
 	openPort = []netns.PortFlag{
 		{Attr: nl.IFLA_BRPORT_ISOLATED, Value: 0},

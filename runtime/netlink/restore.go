@@ -94,7 +94,8 @@ func (h *Host) hostSide(wanted []runtime.Attachment) (hostSide, error) {
 	if l := side.links[h.uplink]; l != nil {
 		a := l.Attrs()
 		side.Uplink = runtime.Uplink{
-			Present: true, Name: h.uplink, Up: netns.IsUp(a), MTU: a.MTU, Master: names[a.MasterIndex], Loose: flags.Has(a.Index, nl.IFLA_BRPORT_ISOLATED, 0),
+			Present: true, Name: h.uplink, Up: netns.IsUp(a), MTU: a.MTU, Master: names[a.MasterIndex],
+			Loose: flags.Has(a.Index, nl.IFLA_BRPORT_ISOLATED, 0),
 		}
 	}
 	for _, w := range wanted {
@@ -103,7 +104,9 @@ func (h *Host) hostSide(wanted []runtime.Attachment) (hostSide, error) {
 			continue
 		}
 		a := l.Attrs()
-		port := runtime.Port{Present: true, Up: netns.IsUp(a), MTU: a.MTU, Master: names[a.MasterIndex], Hairpin: flags.Has(a.Index, nl.IFLA_BRPORT_MODE, 1)}
+		port := runtime.Port{
+			Present: true, Up: netns.IsUp(a), MTU: a.MTU, Master: names[a.MasterIndex], Hairpin: flags.Has(a.Index, nl.IFLA_BRPORT_MODE, 1),
+		}
 		for _, f := range openPort {
 			port.Cut = port.Cut || flags.Has(a.Index, f.Attr, 1-f.Value)
 		}

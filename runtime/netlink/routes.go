@@ -171,7 +171,9 @@ func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) 
 		return fmt.Errorf("look for %s: %w", name, err)
 	}
 	for _, r := range list {
-		route := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(r.To.Masked()), Scope: vnl.SCOPE_LINK, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
+		route := &vnl.Route{
+			LinkIndex: link.Attrs().Index, Dst: netns.IPNet(r.To.Masked()), Scope: vnl.SCOPE_LINK, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority,
+		}
 		if r.Via.IsValid() {
 			route.Gw, route.Flags, route.Scope = r.Via.AsSlice(), int(vnl.FLAG_ONLINK), vnl.SCOPE_UNIVERSE
 		}

@@ -120,6 +120,7 @@ func shortcutRule(family int) *vnl.Rule {
 
 func shortcutRoute(family int, lo vnl.Link) *vnl.Route {
 	return &vnl.Route{
-		Family: family, LinkIndex: lo.Attrs().Index, Dst: netns.Everything(family == vnl.FAMILY_V6), Type: unix.RTN_LOCAL, Scope: vnl.SCOPE_HOST, Table: shortcutTable,
+		Family: family, LinkIndex: lo.Attrs().Index, Dst: netns.Everything(family == vnl.FAMILY_V6),
+		Type: unix.RTN_LOCAL, Scope: vnl.SCOPE_HOST, Table: shortcutTable,
 	}
 }

@@ -151,7 +151,8 @@ func (k *Kernel) IPsecPeers(port uint16) ([]netip.Addr, error) {
 	}
 	var out []netip.Addr
 	for _, p := range seen.Policies {
-		if p.Port == port && p.Direction == encryption.Outward && slices.Contains(seen.Policies, encryption.IPsecPolicy{Peer: p.Peer, Port: port, Direction: encryption.Inward}) {
+		if p.Port == port && p.Direction == encryption.Outward &&
+			slices.Contains(seen.Policies, encryption.IPsecPolicy{Peer: p.Peer, Port: port, Direction: encryption.Inward}) {
 			out = append(out, p.Peer)
 		}
 	}

@@ -117,7 +117,8 @@ func (p *Path) forget(to netip.Addr) error {
 	}
 	var errs []error
 	for _, e := range list {
-		if a, ok := netip.AddrFromSlice(e.IP); !ok || a.Unmap() != to || slices.Equal(e.HardwareAddr, anyMAC) || slices.Equal(e.HardwareAddr, HeartbeatMAC) {
+		if a, ok := netip.AddrFromSlice(e.IP); !ok || a.Unmap() != to ||
+			slices.Equal(e.HardwareAddr, anyMAC) || slices.Equal(e.HardwareAddr, HeartbeatMAC) {
 			continue
 		}
 		inner := vnl.Neigh{LinkIndex: e.LinkIndex, Family: unix.AF_BRIDGE, Flags: unix.NTF_MASTER, HardwareAddr: e.HardwareAddr}

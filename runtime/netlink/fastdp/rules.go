@@ -87,7 +87,9 @@ func (s *ruleState) chains() []guardChain {
 	if s.noNotrack || !s.tracked || len(s.allowed) == 0 {
 		return []guardChain{input}
 	}
-	return []guardChain{input, chain("prerouting", nft.Prerouting, nft.InSet, nft.NoTrack()), chain("output", nft.Output, nft.InSet, nft.NoTrack())}
+	return []guardChain{
+		input, chain("prerouting", nft.Prerouting, nft.InSet, nft.NoTrack()), chain("output", nft.Output, nft.InSet, nft.NoTrack()),
+	}
 }
 
 // startGuard creates the guard table or adopts that of an earlier daemon. The peers in an adopted table stay allowed.
@@ -230,7 +232,8 @@ func (d *Devices) repairScope() error {
 	}
 	chain := func(name string, hook, device uint32) {
 		b.AddBaseChain(name, nft.Hook{Num: hook, Priority: nft.PriorityFirst})
-		b.Rule(name, nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(unix.ETH_P_ARP)...), nft.MetaIs(device, []byte(DevicePrefix(d.bridge))...), nft.Goto("about"))
+		b.Rule(name, nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(unix.ETH_P_ARP)...),
+			nft.MetaIs(device, []byte(DevicePrefix(d.bridge))...), nft.Goto("about"))
 	}
 	chain("in", nft.Prerouting, unix.NFT_META_IIFNAME)
 	chain("out", nft.Postrouting, unix.NFT_META_OIFNAME)

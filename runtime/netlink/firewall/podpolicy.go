@@ -125,7 +125,8 @@ func (p *program) podHooks() {
 		}
 		c := f.set("about")
 		p.rule("forward", match, nft.Goto(c))
-		p.rule(c, nft.Network(f.Source, f.Size, nft.R0), nft.Network(f.Dest, f.Size, nft.Reg(f.Size/4)), nft.InSet(f.set("selves"), nft.R0), nft.Accept())
+		p.rule(c, nft.Network(f.Source, f.Size, nft.R0), nft.Network(f.Dest, f.Size, nft.Reg(f.Size/4)),
+			nft.InSet(f.set("selves"), nft.R0), nft.Accept())
 		for _, dest := range []bool{false, true} {
 			for _, side := range p.side(variant{f, false}, p.policy.About, dest) {
 				p.rule(c, side, nft.Goto(f.set("known")))

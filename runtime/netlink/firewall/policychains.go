@@ -131,7 +131,8 @@ func (f *family) errorTypes() []byte {
 
 func (f *family) noPorts() nft.Expr {
 	return nft.Seq(
-		nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), unix.IPPROTO_UDP), nft.IsNot(f.spare(), unix.IPPROTO_SCTP),
+		nft.L4Proto(f.spare()),
+		nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), unix.IPPROTO_UDP), nft.IsNot(f.spare(), unix.IPPROTO_SCTP),
 	)
 }
 
@@ -218,7 +219,8 @@ func (p *program) errors(f *family) {
 		kind := []byte{f.echo, f.echoReply}[i]
 		key := nft.Seq(sent(ends[0], ends[1], 0, 0)[:3], nft.Transport(at+f.inner+4, 2, f.keySport()), nft.Constant(f.keyDport(), 0, 0, 0, 0))
 		isEcho := nft.Seq(
-			nft.Transport(at+f.innerProto, 1, f.spare()), nft.Is(f.spare(), f.icmp), nft.Transport(at+f.inner, 1, f.spare()), nft.Is(f.spare(), kind),
+			nft.Transport(at+f.innerProto, 1, f.spare()), nft.Is(f.spare(), f.icmp),
+			nft.Transport(at+f.inner, 1, f.spare()), nft.Is(f.spare(), kind),
 		)
 		p.rule(c, plain, isEcho, key, nft.InSet(f.set("fast"), nft.R0), nft.Accept())
 	}

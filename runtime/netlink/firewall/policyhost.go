@@ -88,7 +88,8 @@ func (p *program) hairpinReplies(f *family, c string) {
 	p.rule(c, isJudged(), f.serviceKey(true), later)
 	for _, kind := range f.errorTypes() {
 		about := nft.Seq(
-			nft.Transport(errorHead+f.Dest, f.Size, nft.R0), nft.Transport(errorHead+f.innerProto, 1, nft.Reg(f.Size/4)), nft.Transport(errorHead+f.inner+2, 2, nft.Reg(f.Size/4+1)),
+			nft.Transport(errorHead+f.Dest, f.Size, nft.R0), nft.Transport(errorHead+f.innerProto, 1, nft.Reg(f.Size/4)),
+			nft.Transport(errorHead+f.inner+2, 2, nft.Reg(f.Size/4+1)),
 		)
 		p.rule(c, isJudged(), f.icmpIs(kind), f.plainInside(), about, later)
 	}

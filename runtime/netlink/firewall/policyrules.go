@@ -262,7 +262,8 @@ func (w variant) services(r *runtime.PolicyRule, in *runtime.PolicyLeaf) []nft.E
 			case ports.First == ports.Last:
 				out = append(out, nft.Seq(match, load, nft.Is(w.spare(), first...)))
 			default:
-				out = append(out, nft.Seq(match, load, nft.Compare(unix.NFT_CMP_GTE, w.spare(), first...), nft.Compare(unix.NFT_CMP_LTE, w.spare(), last...)))
+				out = append(out, nft.Seq(match, load,
+					nft.Compare(unix.NFT_CMP_GTE, w.spare(), first...), nft.Compare(unix.NFT_CMP_LTE, w.spare(), last...)))
 			}
 		}
 	}

@@ -66,7 +66,8 @@ var policyHooks = map[string]uint32{"prerouting": nft.Prerouting, "input": nft.I
 // newProgram generates the desired contents of the table. before is what the table has, or empty if that is unknown.
 func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *program {
 	p := &program{
-		Batch: t.table().Batch(), policy: t.policy, plan: plan, service: t.fw.servesNames && !t.ofPods(), tunnels: fastdp.DevicePrefix(t.fw.bridge),
+		Batch: t.table().Batch(), policy: t.policy, plan: plan,
+		service: t.fw.servesNames && !t.ofPods(), tunnels: fastdp.DevicePrefix(t.fw.bridge),
 		podTable: t.podTable, limit: t.fw.flowLimit, before: before,
 		bridge: t.fw.bridge, mac: t.fw.bridgeMAC(), byName: t.byName,
 		after: &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}},

@@ -67,7 +67,8 @@ func matchReply(r runtime.Reply) nft.Expr {
 	icmpType := nft.Transport(0, 1, nft.R0)
 	switch r {
 	case runtime.ReplyTCP:
-		return nft.Seq(nft.Proto(unix.IPPROTO_TCP), nft.Transport(tcpFlagsAt, 1, nft.R0), nft.Mask(nft.R0, tcpSYN|tcpACK), nft.IsNot(nft.R0, tcpSYN))
+		return nft.Seq(nft.Proto(unix.IPPROTO_TCP),
+			nft.Transport(tcpFlagsAt, 1, nft.R0), nft.Mask(nft.R0, tcpSYN|tcpACK), nft.IsNot(nft.R0, tcpSYN))
 	case runtime.ReplyICMP: // all but echo and timestamp requests (RFC 792)
 		return nft.Seq(nft.Proto(unix.IPPROTO_ICMP), icmpType, nft.IsNot(nft.R0, 8), nft.IsNot(nft.R0, 13))
 	case runtime.ReplyICMPv6: // all but echo requests (RFC 4443)
@@ -103,7 +104,8 @@ const ctStatusDNAT = 1 << 5
 
 // ctBits compares some bits of the packet's connection state with zero: NFT_CMP_NEQ matches if any is set, NFT_CMP_EQ if none is.
 func ctBits(op uint32, key expr.CtKey, bits uint32) nft.Expr {
-	return nft.Seq(nft.Expr{&expr.Ct{Key: key, Register: nft.R0}}, nft.Mask(nft.R0, nft.Native32(bits)...), nft.Compare(op, nft.R0, 0, 0, 0, 0))
+	return nft.Seq(nft.Expr{&expr.Ct{Key: key, Register: nft.R0}},
+		nft.Mask(nft.R0, nft.Native32(bits)...), nft.Compare(op, nft.R0, 0, 0, 0, 0))
 }
 
 // isLocal matches if the source or the destination is an address of the host.
