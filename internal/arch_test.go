@@ -66,7 +66,15 @@ var rooms = map[string]room{
 	"tun/tuntest":                  {may: []string{"tun"}, above: edgeReason},
 	"peer/link":                    {may: []string{"peer/wire"}, above: edgeReason},
 	"peer/control":                 {may: []string{"peer/wire", "internal/ticker"}, above: edgeReason},
-	"runtime/netlink":              {may: []string{"runtime", "internal/ticker"}, above: edgeReason},
+	"runtime/netlink":              {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp"}, above: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
+	"runtime/netlink/netns":        {may: []string{"runtime", "internal/ticker"}, above: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, above: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp"}, tests: []string{"internal/nstest"}, above: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, above: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/encryption":           {pure: true, above: coreReason},
+	"runtime/encryption/xfrm":      {may: []string{"runtime/encryption", "runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, above: edgeReason},
+	"runtime/encryption/wireguard": {may: []string{"runtime/encryption", "runtime/netlink/netns"}, above: edgeReason},
+	"runtime/encryption/manager":   {may: []string{"runtime/encryption", "peer", "peer/session"}, above: "it turns the keys of sessions into plans, and reaches the kernel through interfaces"},
 	"internal/api":                 {may: []string{"internal/diskfault", "internal/ticker"}, above: edgeReason},
 	"internal/store":               {may: []string{"internal/diskfault"}, above: edgeReason},
 	"internal/diskfault":           {above: "what a full disk means to users has nothing to do with what is on it"},
@@ -84,21 +92,21 @@ var rooms = map[string]room{
 	},
 	"internal/node/datapath": {
 		may: []string{
-			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "runtime", "runtime/netlink",
+			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
 		},
 		above: "frames are moved by what package paths publishes",
 	},
 	"internal/node/paths": {
 		may: []string{
 			"internal/ticker", "internal/node/config", "internal/node/datapath", "internal/node/queue", "internal/api", "internal/store",
-			"peer", "peer/wire", "peer/session", "stack", "runtime", "runtime/netlink",
+			"peer", "peer/wire", "peer/session", "stack", "runtime", "runtime/netlink", "runtime/encryption", "runtime/encryption/manager", "runtime/encryption/wireguard", "runtime/netlink/fastdp",
 		},
 		tests: []string{"peer/link", "stack/filter", "stack/host", "tun/tuntest"},
 		above: "who is a peer is the mesh's to say",
 	},
 	"internal/node/mesh": {
 		may: []string{
-			"internal/ticker", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink",
+			"internal/ticker", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink", "runtime/netlink/netns",
 		},
 		above: "who is in the network has nothing to do with containers and names",
 	},
@@ -217,7 +225,7 @@ var rooms = map[string]room{
 		above: "Kubernetes is another module",
 	},
 	"netns-tests/vm/guest": {
-		may:   []string{"netns-tests/lab", "runtime", "runtime/netlink"},
+		may:   []string{"netns-tests/lab", "runtime", "runtime/netlink", "runtime/encryption", "runtime/netlink/fastdp"},
 		above: "the edge to the kernel and the built binary are tested on a kernel with IPsec and WireGuard",
 	},
 	"bench":               {may: []string{"netns-tests/lab"}, above: "the bench measures the built binary"},

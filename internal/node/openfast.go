@@ -9,8 +9,10 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/peer"
-	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/encryption"
+	"weave.example/weave/runtime/encryption/manager"
+	"weave.example/weave/runtime/encryption/wireguard"
+	"weave.example/weave/runtime/netlink/fastdp"
 )
 
 // openFast sets up the kernel path. If that is disabled or unsupported, it records the reason and returns nil.
@@ -36,10 +38,10 @@ func (n *node) openFast() error {
 		return nil
 	}
 	device, noDevice := n.openWireGuard()
-	kernel, err := n.bridge.OpenFast(netlink.FastConfig{Port: n.cfg.Port + 1, Local: n.cfg.Host, WireGuard: device})
+	kernel, err := n.bridge.OpenFast(fastdp.Config{Port: n.cfg.Port + 1, Local: n.cfg.Host, WireGuard: device})
 	if err != nil {
 		f.Off = "not possible here"
-		if errors.Is(err, netlink.ErrPortTaken) {
+		if errors.Is(err, fastdp.ErrPortTaken) {
 			f.Off = fmt.Sprintf("UDP port %d is taken here", n.cfg.Port+1)
 		}
 		f.Log.Warn("frames go through user space only: there is no kernel path", "err", err)
@@ -53,16 +55,16 @@ func (n *node) openFast() error {
 	if device != nil && !kernel.Reaches(device.Addr()) {
 		device, noDevice = nil, "WireGuard is not possible"
 	}
-	support := runtime.IPsecSupport{IPv4: paths.NotToBeUsed("IPsec"), IPv6: paths.NotToBeUsed("IPsec")}
+	support := encryption.IPsecSupport{IPv4: paths.NotToBeUsed("IPsec"), IPv6: paths.NotToBeUsed("IPsec")}
 	if n.cfg.FastEncryption != config.EncryptWireGuard {
 		support = n.bridge.IPsecSupport()
 	}
 	now := time.Now()
-	f.Encryption = paths.OpenEncryption(n.bridge, support, uint16(n.cfg.Port+1), n.cfg.Host, f.Log)
+	f.Encryption = manager.New(n.bridge, support, uint16(n.cfg.Port+1), n.cfg.Host, f.Log)
 	if f.Wireguard = device; device != nil {
-		f.Encryption.Tunnels = paths.OpenTunnels(device, f.Secret, now, f.Log)
+		f.Encryption.Tunnels = manager.OpenTunnels(device, f.Secret, now, f.Log)
 	} else {
-		f.Encryption.Tunnels = paths.NoTunnels(noDevice)
+		f.Encryption.Tunnels = manager.NoTunnels(noDevice)
 	}
 	targets := n.memory.Targets(n.cfg)
 	return f.Adopt(now, peer.FastAdopt{
@@ -72,7 +74,7 @@ func (n *node) openFast() error {
 }
 
 // openWireGuard creates the kernel's WireGuard device, or returns the reason why there is none.
-func (n *node) openWireGuard() (device *netlink.WireGuard, why string) {
+func (n *node) openWireGuard() (device *wireguard.Device, why string) {
 	switch {
 	case !n.sessions.Sealed():
 		return nil, "there was no password when weave was launched"
@@ -85,7 +87,7 @@ func (n *node) openWireGuard() (device *netlink.WireGuard, why string) {
 		return nil, why
 	}
 	device, err := n.bridge.OpenWireGuard(n.cfg.Port + 2)
-	if errors.Is(err, netlink.ErrPortTaken) {
+	if errors.Is(err, fastdp.ErrPortTaken) {
 		return nil, fmt.Sprintf("UDP port %d is taken", n.cfg.Port+2)
 	}
 	if err != nil {

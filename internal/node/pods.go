@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/runtime/kubernetes"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/firewall"
 	"weave.example/weave/stack/filter"
 )
 
@@ -25,7 +25,7 @@ func (n *node) openPods() (err error) {
 		}
 		return err
 	}
-	for _, name := range netlink.PodPolicies {
+	for _, name := range firewall.PodPolicies {
 		if err := n.bridge.SetPodPolicy(name, nil); err != nil {
 			n.log.Warn("network policies of Kubernetes may be left behind", "err", err)
 		}

@@ -5,7 +5,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/firewall"
 )
 
 var (
@@ -57,7 +57,7 @@ func (m policyMetrics) Collect(ch chan<- prometheus.Metric) {
 
 // collectPods reports the totals that network policies allowed and denied. `weave policy status` has the counts per rule.
 func collectPods(ch chan<- prometheus.Metric, s api.PodPolicyStatus) {
-	for _, direction := range netlink.PodPolicies {
+	for _, direction := range firewall.PodPolicies {
 		count := map[bool]uint64{}
 		for _, r := range s.Rules {
 			if r.Direction == direction {

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/peer/link"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/stack"
 	"weave.example/weave/stack/filter"
 )
@@ -50,11 +50,11 @@ type Exit uint8
 
 const (
 	ExitSession Exit = iota // sealed, over the peer's path
-	ExitTunnel              // through the kernel's VXLAN; add the netlink.Tunnel to this value
+	ExitTunnel              // through the kernel's VXLAN; add the fastdp.Tunnel to this value
 )
 
 // exitKinds is the number of Exit values.
-const exitKinds = ExitTunnel + Exit(netlink.TunnelWireGuard) + 1
+const exitKinds = ExitTunnel + Exit(fastdp.TunnelWireGuard) + 1
 
 // KeyEntry holds the key and the peer for the receiver index of a data message.
 type KeyEntry struct {
@@ -177,9 +177,9 @@ type exits struct {
 	Tunnel tunnel                        // the kernel path; nil if unused
 }
 
-// tunnel injects packets into the kernel's VXLAN. *netlink.Fast implements it.
+// tunnel injects packets into the kernel's VXLAN. *fastdp.Path implements it.
 type tunnel interface {
-	Put(by netlink.Tunnel, packet []byte) error
+	Put(by fastdp.Tunnel, packet []byte) error
 }
 
 // MovedStation is a MAC address whose frames the bridge still sends to the TAP although its peer is on the kernel path.

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/wire"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/stack"
 )
 
@@ -186,7 +186,7 @@ func (u *Transmitter) put(by Exit, packet []byte) {
 	if u.from.Segment != 0 {
 		tunnel = u.from.Tunnel
 	}
-	if err := tunnel.Put(netlink.Tunnel(by-ExitTunnel), packet); err != nil {
+	if err := tunnel.Put(fastdp.Tunnel(by-ExitTunnel), packet); err != nil {
 		u.dp.Counters.Add(dropTunnel, 1)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // HostAddresses finds the addresses at which other hosts may reach this one.
@@ -73,7 +73,7 @@ func AddressesOf(i net.Interface) []netip.Addr {
 // WatchAddresses reports changes of the host's addresses to the mesh, and wakes the data sessions so that peers see traffic from the new
 // addresses.
 func (l *Loop) WatchAddresses(ctx context.Context, host HostAddresses) error {
-	changes := netlink.WatchHost() // before the first listing, so that no change is missed
+	changes := netns.WatchHost() // before the first listing, so that no change is missed
 	defer changes.Close()
 	last := host.Candidates()
 	for at := range ticker.Every(ctx, addressInterval) {

@@ -135,7 +135,7 @@ func TestAttachedPodsCount(t *testing.T) {
 	old, fresh := netip.MustParseAddr("10.32.0.1"), netip.MustParseAddr("10.32.0.77")
 	selected := func(a netip.Addr) bool {
 		s := c.Side(netpolicy.Ingress)
-		return slices.Contains(s.Members.Of(s.Selected), a)
+		return slices.Contains(s.Members.All()[s.Selected], a)
 	}
 	c.Step(netpolicy.Input{Attached: map[kubernetes.Key][]netip.Addr{key: {fresh}}})
 	if !selected(fresh) || selected(old) {
