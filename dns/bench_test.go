@@ -15,7 +15,7 @@ func filled(n int) *Core {
 	c := newCore(alice, 1)
 	for i := range n {
 		a := netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)})
-		c.Step(start, Add{Records: []Record{{Name: fmt.Sprintf("host-%d.weave.local", i), Ident: fmt.Sprintf("%064x", i), Addr: a}}})
+		c.Step(start, Add{Records: []Record{{Name: fmt.Sprintf("host-%d.weave.local", i), OwnerID: fmt.Sprintf("%064x", i), Addr: a}}})
 	}
 	return c
 }
@@ -29,7 +29,7 @@ func BenchmarkChange(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				c.Step(start, Add{Records: []Record{r}})
-				c.Step(start, Remove{Name: r.Name, Ident: r.Ident, Addr: r.Addr})
+				c.Step(start, Remove{Name: r.Name, OwnerID: r.OwnerID, Addr: r.Addr})
 			}
 		})
 	}

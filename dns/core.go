@@ -53,11 +53,11 @@ type key struct {
 	addr    netip.Addr
 }
 
-func (r *Record) key() key { return key{Canonical(r.Name), r.Ident, r.Addr} }
+func (r *Record) key() key { return key{Canonical(r.Name), r.OwnerID, r.Addr} }
 
 func byOwnerID(a, b *Record) bool {
-	if a.Ident != b.Ident {
-		return a.Ident < b.Ident
+	if a.OwnerID != b.OwnerID {
+		return a.OwnerID < b.OwnerID
 	}
 	return cmp.Or(strings.Compare(Canonical(a.Name), Canonical(b.Name)), a.Addr.Compare(b.Addr)) < 0
 }
@@ -71,7 +71,7 @@ func New(cfg Config) *Core {
 		cfg: cfg, index: newIndex(r.Uint64()), held: btree.NewG(treeDegree, byOwnerID),
 		log: gossip.New[key](gossip.Config[*Record]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 1 << 8, MaxEntries: MaxEntries, MaxBytes: maxBytes,
-			Size:  func(r *Record) int { return 32 + len(r.Name) + len(r.Ident) + 16*len(r.Services) },
+			Size:  func(r *Record) int { return 32 + len(r.Name) + len(r.OwnerID) + 16*len(r.Services) },
 			Equal: func(a, b *Record) bool { return a.Name == b.Name && slices.Equal(a.Services, b.Services) },
 		}),
 	}
@@ -154,8 +154,8 @@ func (c *Core) added(in Add) (list []entry, fault string) {
 func (c *Core) removed(in Remove) (list []entry) {
 	name := Canonical(in.Name)
 	for _, r := range c.candidates(in, name) {
-		if (in.Ident == "" || r.Ident == in.Ident) && (!in.Addr.IsValid() || r.Addr == in.Addr) && (name == "" || Canonical(r.Name) == name) {
-			list = append(list, entry{Key: r.key(), Value: &Record{Name: r.Name, Ident: r.Ident, Addr: r.Addr}, Removed: true})
+		if (in.OwnerID == "" || r.OwnerID == in.OwnerID) && (!in.Addr.IsValid() || r.Addr == in.Addr) && (name == "" || Canonical(r.Name) == name) {
+			list = append(list, entry{Key: r.key(), Value: &Record{Name: r.Name, OwnerID: r.OwnerID, Addr: r.Addr}, Removed: true})
 		}
 	}
 	return list
@@ -164,12 +164,12 @@ func (c *Core) removed(in Remove) (list []entry) {
 // candidates returns a superset of the local records that a Remove matches. It scans the whole index only if the Remove has neither a name
 // nor an owner ID.
 func (c *Core) candidates(in Remove, name string) (list []*Record) {
-	if name == "" && in.Ident != "" {
-		c.held.AscendGreaterOrEqual(&Record{Ident: in.Ident}, func(r *Record) bool {
-			if r.Ident == in.Ident {
+	if name == "" && in.OwnerID != "" {
+		c.held.AscendGreaterOrEqual(&Record{OwnerID: in.OwnerID}, func(r *Record) bool {
+			if r.OwnerID == in.OwnerID {
 				list = append(list, r)
 			}
-			return r.Ident == in.Ident
+			return r.OwnerID == in.OwnerID
 		})
 		return list
 	}
@@ -245,7 +245,7 @@ func (c *Core) Check() error {
 
 func writeEntry(e entry) []byte {
 	r := e.Value
-	w := &WireEntry{Name: r.Name, Ident: r.Ident, Address: r.Addr.AsSlice(), Version: e.Version, Dead: e.Removed}
+	w := &WireEntry{Name: r.Name, Ident: r.OwnerID, Address: r.Addr.AsSlice(), Version: e.Version, Dead: e.Removed}
 	for _, s := range r.Services {
 		w.Services = append(w.Services, &WireService{Name: s.Name, Proto: s.Proto, Port: uint32(s.Port)})
 	}
@@ -258,7 +258,7 @@ func (c *Core) readEntry(data []byte) (entry, error) {
 	if err := proto.Unmarshal(data, &w); err != nil {
 		return entry{}, fmt.Errorf("%w: %w", gossip.ErrMessage, err)
 	}
-	r := &Record{Name: w.Name, Ident: w.Ident}
+	r := &Record{Name: w.Name, OwnerID: w.Ident}
 	r.Addr, _ = netip.AddrFromSlice(w.Address) // check rejects an invalid address
 	for _, s := range w.Services {
 		// A port above 65535 becomes 0, which check rejects.

@@ -250,9 +250,9 @@ func TestAddAndRemove(t *testing.T) {
 		{Add{Records: []Record{rec("a.weave.local.", "c1", "10.0.0.1"), rec("A.weave.local", "c2", "10.0.0.2"), rec("a.example.com", "c1", "10.0.0.1")}}, 2, 2},
 		{Add{Records: []Record{rec("a.weave.local", "c1", "10.0.0.1")}}, 0, 2},
 		{Add{Records: []Record{rec("b.weave.local", "c1", "10.0.0.1")}}, 1, 3},
-		{Remove{Name: "A.WEAVE.LOCAL.", Ident: "c1"}, 1, 2},
+		{Remove{Name: "A.WEAVE.LOCAL.", OwnerID: "c1"}, 1, 2},
 		{Remove{Name: "nobody.weave.local"}, 0, 2},
-		{Remove{Ident: "c1"}, 1, 1},
+		{Remove{OwnerID: "c1"}, 1, 1},
 		{Add{Records: []Record{rec("a.weave.local", "c1", "10.0.0.1")}}, 1, 2},
 		{Remove{}, 2, 0},
 	} {
@@ -274,7 +274,7 @@ func TestAddAndRemove(t *testing.T) {
 	if err := c.Check(); err != nil {
 		t.Fatal(err)
 	}
-	bad := Record{Name: "x y.weave.local", Ident: "c", Addr: rec("a", "b", "10.0.0.1").Addr}
+	bad := Record{Name: "x y.weave.local", OwnerID: "c", Addr: rec("a", "b", "10.0.0.1").Addr}
 	if fx := c.Step(start.Add(tombstoneTime), Add{Records: []Record{bad}}); fx.Replies[0].Fault == "" {
 		t.Error("a strange name is taken")
 	}

@@ -128,7 +128,7 @@ func compareOwned(a, b Owned) int {
 	if c := a.Origin.Compare(b.Origin); c != 0 {
 		return c
 	}
-	if c := strings.Compare(a.Ident, b.Ident); c != 0 {
+	if c := strings.Compare(a.OwnerID, b.OwnerID); c != 0 {
 		return c
 	}
 	return a.Addr.Compare(b.Addr)

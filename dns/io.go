@@ -24,10 +24,10 @@ type Add struct {
 
 // Remove removes the local records that match all given fields.
 type Remove struct {
-	ID    ReqID
-	Ident string     // "" = any
-	Addr  netip.Addr // invalid = any
-	Name  string     // "" = any
+	ID      ReqID
+	OwnerID string     // "" = any
+	Addr    netip.Addr // invalid = any
+	Name    string     // "" = any
 }
 
 // Reachable lists the other reachable peers with their incarnations. Send it whenever that changes.

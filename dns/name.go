@@ -96,7 +96,7 @@ type Service struct {
 // Record is a name with one address.
 type Record struct {
 	Name     string // without the trailing dot, in its original case
-	Ident    string `json:"Ident"` // the holder's owner ID; the tag is its name in the state file
+	OwnerID  string `json:"Ident"` // the holder's owner ID; the tag is its name in the state file
 	Addr     netip.Addr
 	Services []Service
 }
@@ -105,7 +105,7 @@ func (r Record) check() error {
 	if err := checkName(r.Name); err != nil {
 		return err
 	}
-	if len(r.Ident) == 0 || len(r.Ident) > MaxOwnerID || strings.ContainsFunc(r.Ident, unprintable) {
+	if len(r.OwnerID) == 0 || len(r.OwnerID) > MaxOwnerID || strings.ContainsFunc(r.OwnerID, unprintable) {
 		return fmt.Errorf("%w: a holder is named by 1 to %d printable characters", ErrRecord, MaxOwnerID)
 	}
 	if a := r.Addr; !a.IsValid() || a.IsUnspecified() || a.IsMulticast() || a.Is4In6() || a.Zone() != "" {

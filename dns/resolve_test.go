@@ -98,7 +98,7 @@ func TestEmptyNonTerminalEnds(t *testing.T) {
 		{"c1", [4]Verdict{Unknown, Nothing, Forward, Nothing}},
 		{"c2", [4]Verdict{Unknown, Unknown, Forward, Forward}},
 	} {
-		c.Step(start, Remove{Ident: step.gone})
+		c.Step(start, Remove{OwnerID: step.gone})
 		for i, name := range []string{"b.prod.weave.local", "prod.weave.local", "0.0.10.in-addr.arpa", "0.10.in-addr.arpa"} {
 			if got := c.Index().Resolve(local, []byte(name), TypeA).Verdict; got != step.want[i] {
 				t.Errorf("without %s, %s has the verdict %d, want %d", step.gone, name, got, step.want[i])

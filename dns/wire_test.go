@@ -19,7 +19,7 @@ var (
 const local Domain = "weave.local"
 
 func rec(name, ownerID, addr string) Record {
-	return Record{Name: name, Ident: ownerID, Addr: netip.MustParseAddr(addr)}
+	return Record{Name: name, OwnerID: ownerID, Addr: netip.MustParseAddr(addr)}
 }
 
 func newCore(n peer.Name, run uint64) *Core {
@@ -31,7 +31,7 @@ func TestMessageRefuses(t *testing.T) {
 		"another domain":   func(r *Record) { r.Name = "a.example.com" },
 		"an empty label":   func(r *Record) { r.Name = "a..weave.local" },
 		"a strange letter": func(r *Record) { r.Name = "a b.weave.local" },
-		"no holder":        func(r *Record) { r.Ident = "" },
+		"no holder":        func(r *Record) { r.OwnerID = "" },
 		"no address":       func(r *Record) { r.Addr = netip.Addr{} },
 		"port 0":           func(r *Record) { r.Services = []Service{{Proto: "tcp"}} },
 		"nothing":          nil,

@@ -125,7 +125,7 @@ var rooms = map[string]room{
 	},
 	"internal/node/allocator": {
 		may:   []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
-		above: "to addresses their holders are idents",
+		above: "to addresses their holders are owner IDs",
 	},
 	"internal/node/enginenets": {
 		may:   []string{"internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "ipam", "runtime", "runtime/plugin"},
@@ -159,7 +159,7 @@ var rooms = map[string]room{
 			"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
 			"dns", "dns/server", "peer", "runtime", "runtime/netlink", "stack",
 		},
-		above: "to names their holders are idents",
+		above: "to names their holders are owner IDs",
 	},
 	"internal/node/hook": {
 		may:   []string{"internal/api", "internal/textfile", "runtime"},

@@ -29,7 +29,7 @@ func BenchmarkAllocate(b *testing.B) {
 			c, n = benchCore(r.String()), 1
 			b.StartTimer()
 		}
-		fx := c.Step(now, Allocate{ID: ReqID(n), Ident: fmt.Sprintf("c%09d", n), Subnet: r})
+		fx := c.Step(now, Allocate{ID: ReqID(n), OwnerID: fmt.Sprintf("c%09d", n), Subnet: r})
 		if len(fx.Replies) != 1 || fx.Replies[0].Fault != "" {
 			b.Fatalf("%+v", fx.Replies)
 		}
@@ -45,7 +45,7 @@ func heldMemory(n int) uint64 {
 	c := benchCore("10.32.0.0/12")
 	for i := range n { // like Allocate, but without effects
 		a, _ := c.space.lowest(c.cfg.Range)
-		c.hold(Holding{Ident: fmt.Sprintf("c%09d", i), CIDR: netip.PrefixFrom(toAddr(a), 12)})
+		c.hold(Holding{OwnerID: fmt.Sprintf("c%09d", i), CIDR: netip.PrefixFrom(toAddr(a), 12)})
 		c.out.Effects = Effects{}
 	}
 	goruntime.GC()

@@ -19,8 +19,8 @@ func (c *Core) checkHoldings() error {
 	n, used := 0, 0
 	for _, h := range c.held.all() {
 		a := h.CIDR.Addr()
-		if !slices.Contains(c.held.of(h.Ident), h) {
-			return fmt.Errorf("%s is not listed for %s", a, h.Ident)
+		if !slices.Contains(c.held.of(h.OwnerID), h) {
+			return fmt.Errorf("%s is not listed for %s", a, h.OwnerID)
 		}
 		n++
 		if !c.inRange(a) {
@@ -88,7 +88,7 @@ func (r *Ring) check() error {
 
 func (c *Core) checkWork() error {
 	for a, r := range c.work.conflicts {
-		if h, there := c.held.get(a, true); !there || r.hold.CIDR.Addr() != a || h.Ident == "" {
+		if h, there := c.held.get(a, true); !there || r.hold.CIDR.Addr() != a || h.OwnerID == "" {
 			return fmt.Errorf("conflicting address %s is not held", a)
 		}
 	}

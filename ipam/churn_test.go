@@ -31,7 +31,7 @@ func (n *churner) ownerID(h *simHost) string {
 func (n *churner) holder(h *simHost) string {
 	if h.core != nil {
 		if all := h.core.held.all(); len(all) > 0 {
-			return all[n.rng.IntN(len(all))].Ident
+			return all[n.rng.IntN(len(all))].OwnerID
 		}
 	}
 	return n.ownerID(h)
@@ -55,18 +55,18 @@ func (n *churner) input(h *simHost) Input {
 	id := n.id()
 	switch n.rng.IntN(12) {
 	case 0, 1, 2, 3, 4:
-		return Allocate{ID: id, Ident: n.ownerID(h), Subnet: n.subnet(), Container: n.rng.IntN(2) == 0}
+		return Allocate{ID: id, OwnerID: n.ownerID(h), Subnet: n.subnet(), Container: n.rng.IntN(2) == 0}
 	case 5, 6:
 		return Claim{
-			ID: id, Ident: n.ownerID(h), CIDR: netip.PrefixFrom(addr, 24), Container: true,
+			ID: id, OwnerID: n.ownerID(h), CIDR: netip.PrefixFrom(addr, 24), Container: true,
 			Anonymous: n.rng.IntN(8) == 0, Assume: n.rng.IntN(8) == 0,
 		}
 	case 7, 8:
-		return Free{ID: id, Ident: n.holder(h)}
+		return Free{ID: id, OwnerID: n.holder(h)}
 	case 9:
-		return Died{Ident: n.holder(h)}
+		return Died{OwnerID: n.holder(h)}
 	case 10:
-		return Gone{Ident: n.holder(h)}
+		return Gone{OwnerID: n.holder(h)}
 	}
 	for wait := range h.waits {
 		return Cancel{ID: wait}

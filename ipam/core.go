@@ -38,9 +38,9 @@ func (c *Core) handle(in Input) {
 	case Cancel:
 		c.cancel(in.ID)
 	case Died:
-		c.died(in.Ident)
+		c.died(in.OwnerID)
 	case Gone:
-		c.gone(in.Ident)
+		c.gone(in.OwnerID)
 	case Remove:
 		c.remove(in)
 	case HandOver:

@@ -42,7 +42,7 @@ func (n *network) must(i int, in Input, id ReqID) Reply {
 
 func (n *network) alloc(i int, ownerID, subnet string) string {
 	n.t.Helper()
-	r := n.must(i, Allocate{ID: 1, Ident: ownerID, Subnet: netip.MustParsePrefix(subnet), Container: true}, 1)
+	r := n.must(i, Allocate{ID: 1, OwnerID: ownerID, Subnet: netip.MustParsePrefix(subnet), Container: true}, 1)
 	return r.CIDRs[0].String()
 }
 
@@ -55,7 +55,7 @@ func (n *network) expectFault(i int, d time.Duration, in Input, id ReqID, want s
 }
 
 func claimOf(id ReqID, ownerID, cidr string) Claim {
-	return Claim{ID: id, Ident: ownerID, CIDR: netip.MustParsePrefix(cidr), Container: true}
+	return Claim{ID: id, OwnerID: ownerID, CIDR: netip.MustParsePrefix(cidr), Container: true}
 }
 
 func TestAllocateLowestFirstAndTheSameAgain(t *testing.T) {
@@ -73,16 +73,16 @@ func TestAllocateLowestFirstAndTheSameAgain(t *testing.T) {
 			t.Errorf("%s in %s: %s, want %s", s.ownerID, s.subnet, got, s.want)
 		}
 	}
-	n.must(0, Free{ID: 2, Ident: "a", Addr: netip.MustParseAddr("10.32.0.1")}, 2)
+	n.must(0, Free{ID: 2, OwnerID: "a", Addr: netip.MustParseAddr("10.32.0.1")}, 2)
 	if got := n.alloc(0, "d", "10.32.0.0/24"); got != "10.32.0.1/24" {
 		t.Errorf("a freed address is not the lowest: %s", got)
 	}
-	r := n.must(0, Lookup{ID: 3, Ident: "a"}, 3)
+	r := n.must(0, Lookup{ID: 3, OwnerID: "a"}, 3)
 	if fmt.Sprint(r.CIDRs) != "[10.32.0.65/26]" {
 		t.Errorf("a has %v", r.CIDRs)
 	}
 	r = n.must(0, List{ID: 4}, 4)
-	if len(r.Holdings) != 5 || r.Holdings[0].Ident != "d" {
+	if len(r.Holdings) != 5 || r.Holdings[0].OwnerID != "d" {
 		t.Errorf("list: %v", r.Holdings)
 	}
 }
@@ -90,7 +90,7 @@ func TestAllocateLowestFirstAndTheSameAgain(t *testing.T) {
 func TestFaultTexts(t *testing.T) {
 	n := quiet(t, 1, "10.32.0.0/24")
 	n.alloc(0, "a", "10.32.0.0/24")
-	sub := func(s string) Allocate { return Allocate{ID: 9, Ident: "x", Subnet: netip.MustParsePrefix(s)} }
+	sub := func(s string) Allocate { return Allocate{ID: 9, OwnerID: "x", Subnet: netip.MustParsePrefix(s)} }
 	for _, s := range []struct {
 		in   Input
 		want string
@@ -101,16 +101,16 @@ func TestFaultTexts(t *testing.T) {
 		{sub("10.48.0.0/24"), "range 10.48.0.0/24 out of bounds: 10.32.0.0/24"},
 		{sub("fd00::/64"), "not an IPv4 one"},
 		{Allocate{ID: 9, Subnet: netip.MustParsePrefix("10.32.0.0/24")}, "no container given"},
-		{Allocate{ID: 9, Ident: "a\x1b[2J", Subnet: netip.MustParsePrefix("10.32.0.0/24")}, "unprintable"},
-		{Allocate{ID: 9, Ident: strings.Repeat("x", 600), Subnet: netip.MustParsePrefix("10.32.0.0/24")}, "more than 512 bytes"},
+		{Allocate{ID: 9, OwnerID: "a\x1b[2J", Subnet: netip.MustParsePrefix("10.32.0.0/24")}, "unprintable"},
+		{Allocate{ID: 9, OwnerID: strings.Repeat("x", 600), Subnet: netip.MustParsePrefix("10.32.0.0/24")}, "more than 512 bytes"},
 		{claimOf(9, "b", "10.32.0.1/24"), "Unable to claim: address 10.32.0.1/24 is already owned by a"},
-		{Claim{ID: 9, Ident: "b"}, "invalid address"},
-		{Free{ID: 9, Ident: "nobody"}, "Delete: no addresses for nobody"},
-		{Free{ID: 9, Ident: "b", Addr: netip.MustParseAddr("10.32.0.1")}, "Unable to free: Free: address 10.32.0.1 not found for b"},
+		{Claim{ID: 9, OwnerID: "b"}, "invalid address"},
+		{Free{ID: 9, OwnerID: "nobody"}, "Delete: no addresses for nobody"},
+		{Free{ID: 9, OwnerID: "b", Addr: netip.MustParseAddr("10.32.0.1")}, "Unable to free: Free: address 10.32.0.1 not found for b"},
 	} {
 		n.expectFault(0, time.Second, s.in, 9, s.want)
 	}
-	if r := n.must(0, Lookup{ID: 3, Ident: "a"}, 3); len(r.CIDRs) != 1 {
+	if r := n.must(0, Lookup{ID: 3, OwnerID: "a"}, 3); len(r.CIDRs) != 1 {
 		t.Error("a lost its address")
 	}
 }
@@ -136,7 +136,7 @@ func TestClaims(t *testing.T) {
 	anon = claimOf(4, "", "10.32.0.9/24")
 	anon.Anonymous = true
 	n.must(0, anon, 4)
-	n.must(0, Free{ID: 5, Ident: "10.32.0.9"}, 5)
+	n.must(0, Free{ID: 5, OwnerID: "10.32.0.9"}, 5)
 }
 
 func TestClaimOfUnreachableOwner(t *testing.T) {
@@ -168,22 +168,22 @@ func TestClaimOfUnreachableOwner(t *testing.T) {
 func TestDiedIsHeldGoneIsFree(t *testing.T) {
 	n := quiet(t, 1, "10.32.0.0/24")
 	n.alloc(0, "a", "10.32.0.0/24")
-	n.step(n.hosts[0], Died{Ident: "a"})
+	n.step(n.hosts[0], Died{OwnerID: "a"})
 	n.run(20 * time.Second)
 	if got := n.alloc(0, "b", "10.32.0.0/24"); got != "10.32.0.2/24" {
 		t.Errorf("b got %s while a is held", got)
 	}
 	n.alloc(0, "a", "10.32.0.0/24") // the container restarted
 	n.run(time.Minute)
-	if r := n.must(0, Lookup{ID: 3, Ident: "a"}, 3); len(r.CIDRs) != 1 {
+	if r := n.must(0, Lookup{ID: 3, OwnerID: "a"}, 3); len(r.CIDRs) != 1 {
 		t.Error("a was freed although it came back")
 	}
-	n.step(n.hosts[0], Died{Ident: "a"})
+	n.step(n.hosts[0], Died{OwnerID: "a"})
 	n.run(31 * time.Second)
 	if got := n.alloc(0, "c", "10.32.0.0/24"); got != "10.32.0.1/24" {
 		t.Errorf("c got %s after the hold", got)
 	}
-	n.step(n.hosts[0], Gone{Ident: "c"})
+	n.step(n.hosts[0], Gone{OwnerID: "c"})
 	if got := n.alloc(0, "d", "10.32.0.0/24"); got != "10.32.0.1/24" {
 		t.Errorf("d got %s after c was removed", got)
 	}
@@ -195,7 +195,7 @@ func TestWaitingAndCancelling(t *testing.T) {
 	for i := range 6 {
 		n.alloc(0, fmt.Sprint("c", i), "10.32.0.0/29")
 	}
-	if _, done := n.do(0, time.Second, Allocate{ID: 50, Ident: "late", Subnet: netip.MustParsePrefix("10.32.0.0/30"), Container: true}, 50); done {
+	if _, done := n.do(0, time.Second, Allocate{ID: 50, OwnerID: "late", Subnet: netip.MustParsePrefix("10.32.0.0/30"), Container: true}, 50); done {
 		t.Fatal("a full subnet gave an address")
 	}
 	v := n.hosts[0].core.view()
@@ -207,13 +207,13 @@ func TestWaitingAndCancelling(t *testing.T) {
 	if r := n.hosts[0].replies[50]; r.Fault != ErrCancelled || !strings.Contains(r.Text, "no peer has a free address") {
 		t.Errorf("cancelled: %+v", r)
 	}
-	n.step(n.hosts[0], Allocate{ID: 51, Ident: "later", Subnet: netip.MustParsePrefix("10.32.0.0/30"), Container: true})
-	n.step(n.hosts[0], Died{Ident: "later"})
+	n.step(n.hosts[0], Allocate{ID: 51, OwnerID: "later", Subnet: netip.MustParsePrefix("10.32.0.0/30"), Container: true})
+	n.step(n.hosts[0], Died{OwnerID: "later"})
 	if r := n.hosts[0].replies[51]; r.Fault != ErrCancelled {
 		t.Errorf("the container died: %+v", r)
 	}
-	n.step(n.hosts[0], Allocate{ID: 52, Ident: "last", Subnet: netip.MustParsePrefix("10.32.0.0/30")})
-	n.must(0, Free{ID: 3, Ident: "c0"}, 3)
+	n.step(n.hosts[0], Allocate{ID: 52, OwnerID: "last", Subnet: netip.MustParsePrefix("10.32.0.0/30")})
+	n.must(0, Free{ID: 3, OwnerID: "c0"}, 3)
 	if r := n.hosts[0].replies[52]; len(r.CIDRs) != 1 || r.CIDRs[0].String() != "10.32.0.1/30" {
 		t.Errorf("after a release: %+v", r)
 	}
@@ -337,7 +337,7 @@ func TestAvoid(t *testing.T) {
 		t.Errorf("allocated %v", got)
 	}
 	n.must(1, claimOf(2, "c", "10.32.0.3/29"), 2)
-	if r, done := n.do(0, 5*time.Second, Allocate{ID: 3, Ident: "d", Subnet: netip.MustParsePrefix(subnet)}, 3); done {
+	if r, done := n.do(0, 5*time.Second, Allocate{ID: 3, OwnerID: "d", Subnet: netip.MustParsePrefix(subnet)}, 3); done {
 		t.Fatalf("with only avoided addresses left: %+v", r)
 	}
 	avoid("10.32.0.1", "10.32.0.4")

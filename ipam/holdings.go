@@ -8,7 +8,7 @@ import (
 
 // Holding is an address and its holder.
 type Holding struct {
-	Ident     string
+	OwnerID   string
 	CIDR      netip.Prefix // the address, with the length of its subnet's prefix
 	Container bool         // the holder is a container, and the holding ends with it
 	Chosen    bool         // a user chose this address
@@ -49,7 +49,7 @@ func (h *holdings) set(w Holding, in bool) {
 	a := w.CIDR.Addr()
 	old, there := h.get(a, in)
 	switch {
-	case there && old.Ident != w.Ident:
+	case there && old.OwnerID != w.OwnerID:
 		h.remove(a, in)
 	case there && in:
 		r := h.inside.record(h.inside.lookAddr(toUint(a)))
@@ -61,9 +61,9 @@ func (h *holdings) set(w Holding, in bool) {
 		return
 	}
 	h.outside[a] = w
-	list := h.byOwnerID[w.Ident]
+	list := h.byOwnerID[w.OwnerID]
 	if i, known := slices.BinarySearchFunc(list, a, netip.Addr.Compare); !known {
-		h.byOwnerID[w.Ident] = slices.Insert(list, i, a)
+		h.byOwnerID[w.OwnerID] = slices.Insert(list, i, a)
 	}
 }
 
@@ -77,13 +77,13 @@ func (h *holdings) remove(a netip.Addr, in bool) {
 		h.inside.remove(toUint(a))
 	default:
 		delete(h.outside, a)
-		left := slices.DeleteFunc(h.byOwnerID[old.Ident], func(had netip.Addr) bool { return had == a })
-		if h.byOwnerID[old.Ident] = left; len(left) == 0 {
-			delete(h.byOwnerID, old.Ident)
+		left := slices.DeleteFunc(h.byOwnerID[old.OwnerID], func(had netip.Addr) bool { return had == a })
+		if h.byOwnerID[old.OwnerID] = left; len(left) == 0 {
+			delete(h.byOwnerID, old.OwnerID)
 		}
 	}
-	if len(h.of(old.Ident)) == 0 {
-		delete(h.dying, old.Ident)
+	if len(h.of(old.OwnerID)) == 0 {
+		delete(h.dying, old.OwnerID)
 	}
 }
 

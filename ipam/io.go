@@ -20,7 +20,7 @@ type Tick struct{}
 // from a later Step.
 type Allocate struct {
 	ID        ReqID
-	Ident     string
+	OwnerID   string
 	Subnet    netip.Prefix
 	Container bool // the holder is a container, so Died and Gone apply to it
 	Anonymous bool // allocate a new address each time, and use it as the owner ID
@@ -29,7 +29,7 @@ type Allocate struct {
 // Claim requests the address in CIDR. An address outside the range is only recorded.
 type Claim struct {
 	ID        ReqID
-	Ident     string
+	OwnerID   string
 	CIDR      netip.Prefix
 	Container bool
 	// Anonymous uses the address as the owner ID. An anonymous claim also succeeds if the address is already held on this host.
@@ -42,15 +42,15 @@ type Claim struct {
 
 // Describe sets a holder's display name and lists the addresses that a user chose for it. A chosen address is never replaced.
 type Describe struct {
-	Ident, Name string
-	Chosen      []netip.Addr
+	OwnerID, Name string
+	Chosen        []netip.Addr
 }
 
 // Lookup lists a holder's addresses, limited to Subnet if that is valid. It never waits.
 type Lookup struct {
-	ID     ReqID
-	Ident  string
-	Subnet netip.Prefix
+	ID      ReqID
+	OwnerID string
+	Subnet  netip.Prefix
 }
 
 // List lists all holdings on this host. It never waits.
@@ -58,9 +58,9 @@ type List struct{ ID ReqID }
 
 // Free releases Addr, or all of the holder's addresses if Addr is invalid.
 type Free struct {
-	ID    ReqID
-	Ident string
-	Addr  netip.Addr
+	ID      ReqID
+	OwnerID string
+	Addr    netip.Addr
 }
 
 // Prime waits until a ring exists, and triggers its creation if necessary.
@@ -72,8 +72,8 @@ type Cancel struct{ ID ReqID }
 // Died reports that a container exited. Its addresses are kept for a while in case it restarts. Gone reports that a container was removed,
 // which frees its addresses.
 type (
-	Died struct{ Ident string }
-	Gone struct{ Ident string }
+	Died struct{ OwnerID string }
+	Gone struct{ OwnerID string }
 )
 
 // Remove takes over the space of dead peers, given by name or nickname. The Reply has one count per peer.

@@ -67,10 +67,10 @@ func (n *network) restartYounger(id func() ReqID) {
 				continue
 			}
 			claim, alloc := id(), id()
-			n.expectFault(i, time.Minute, Claim{ID: claim, Ident: s.Ident, CIDR: s.CIDR, Container: true, Starts: true}, claim, "which had it first")
-			got := n.must(i, Allocate{ID: alloc, Ident: s.Ident, Subnet: netip.MustParsePrefix(n.cfg.rng), Container: true}, alloc)
+			n.expectFault(i, time.Minute, Claim{ID: claim, OwnerID: s.OwnerID, CIDR: s.CIDR, Container: true, Starts: true}, claim, "which had it first")
+			got := n.must(i, Allocate{ID: alloc, OwnerID: s.OwnerID, Subnet: netip.MustParsePrefix(n.cfg.rng), Container: true}, alloc)
 			if got.CIDRs[0].Addr() == s.CIDR.Addr() {
-				n.fail("%s got %s again", s.Ident, got.CIDRs[0])
+				n.fail("%s got %s again", s.OwnerID, got.CIDRs[0])
 			}
 		}
 	}
@@ -200,7 +200,7 @@ func TestSharedAddressOutlivesRestart(t *testing.T) {
 	owner.core = nil
 	n.restart(owner)
 	i := slices.Index(n.hosts, owner)
-	n.must(i, Free{ID: 5, Ident: []string{"a", "b"}[i]}, 5)
+	n.must(i, Free{ID: 5, OwnerID: []string{"a", "b"}[i]}, 5)
 	if got := n.alloc(i, "c", r); got == "10.32.0.1/24" {
 		t.Errorf("c got %s", got)
 	}

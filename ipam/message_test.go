@@ -150,14 +150,14 @@ func FuzzMessage(f *testing.F) {
 func fuzzMessage(t *testing.T, begin Init, data []byte) {
 	c := New(Config{Name: simName(0), Range: netip.MustParsePrefix("10.32.0.0/24"), Rand: rand.NewPCG(1, 1), Init: begin})
 	now := time.Unix(1e9, 0)
-	c.Step(now, Allocate{ID: 2, Ident: "b", Subnet: netip.MustParsePrefix("10.32.0.0/24"), Container: true})
+	c.Step(now, Allocate{ID: 2, OwnerID: "b", Subnet: netip.MustParsePrefix("10.32.0.0/24"), Container: true})
 	c.Step(now, Reachable{Peers: map[peer.Name]string{simName(1): "b"}, Electors: 2})
 	for range 2 {
 		c.Step(now, Message{From: simName(1), Data: data})
 		if err := c.Check(); err != nil {
 			t.Fatal(err)
 		}
-		c.Step(now, Allocate{ID: 1, Ident: "a", Subnet: netip.MustParsePrefix("10.32.0.0/24")})
+		c.Step(now, Allocate{ID: 1, OwnerID: "a", Subnet: netip.MustParsePrefix("10.32.0.0/24")})
 		now = now.Add(time.Second)
 		c.Step(now, Tick{})
 		if err := c.Check(); err != nil {
@@ -189,8 +189,8 @@ func quietFuzz() [][]byte {
 	both(b, a, b.Step(now, Reachable{Peers: map[peer.Name]string{simName(0): "a"}, Electors: 2}))
 	for i := range 20 {
 		now = now.Add(time.Second)
-		both(a, b, a.Step(now, Allocate{ID: ReqID(i + 1), Ident: fmt.Sprint("x", i), Subnet: netip.MustParsePrefix("10.32.0.0/28")}))
-		both(b, a, b.Step(now, Claim{ID: ReqID(i + 100), Ident: fmt.Sprint("y", i), CIDR: netip.MustParsePrefix("10.32.0.200/24")}))
+		both(a, b, a.Step(now, Allocate{ID: ReqID(i + 1), OwnerID: fmt.Sprint("x", i), Subnet: netip.MustParsePrefix("10.32.0.0/28")}))
+		both(b, a, b.Step(now, Claim{ID: ReqID(i + 100), OwnerID: fmt.Sprint("y", i), CIDR: netip.MustParsePrefix("10.32.0.200/24")}))
 		both(a, b, a.Step(now, Tick{}))
 	}
 	return out
@@ -207,7 +207,7 @@ func FuzzRestore(f *testing.F) {
 		_ = cfg.Saved.Restore(k1, v1)
 		_ = cfg.Saved.Restore(k2, v2)
 		c := New(cfg)
-		c.Step(time.Unix(1e9, 0), Allocate{ID: 1, Ident: "a", Subnet: cfg.Range})
+		c.Step(time.Unix(1e9, 0), Allocate{ID: 1, OwnerID: "a", Subnet: cfg.Range})
 		if err := c.Check(); err != nil {
 			t.Fatal(err)
 		}

@@ -102,7 +102,7 @@ func TestRemovedPeerReturns(t *testing.T) {
 	n.verify()
 	n.verifyWhole()
 	// The conflict ends when the other holder frees the address.
-	n.must(0, Free{ID: 4, Ident: "new"}, 4)
+	n.must(0, Free{ID: 4, OwnerID: "new"}, 4)
 	n.run(time.Minute)
 	if v := c.view(); len(v.Conflicts) != 0 {
 		t.Errorf("strays: %+v", v.Conflicts)
@@ -172,7 +172,7 @@ func TestReclaim(t *testing.T) {
 
 func (n *network) expectWaiting(i int, reason string) {
 	n.t.Helper()
-	if r, done := n.do(i, time.Second, Allocate{ID: 90, Ident: "waiter", Subnet: netip.MustParsePrefix(n.cfg.rng)}, 90); done {
+	if r, done := n.do(i, time.Second, Allocate{ID: 90, OwnerID: "waiter", Subnet: netip.MustParsePrefix(n.cfg.rng)}, 90); done {
 		n.fail("it got %v instead of waiting", r)
 	}
 	if got := n.hosts[i].core.view().Reasons("waiter"); len(got) != 1 || !strings.Contains(got[0], reason) {
@@ -249,7 +249,7 @@ func TestCarelessOperatorsConverge(t *testing.T) {
 		n.calm()
 		for _, h := range n.hosts {
 			for _, w := range h.core.held.all() {
-				n.step(h, Free{ID: c.id(), Ident: w.Ident, Addr: w.CIDR.Addr()})
+				n.step(h, Free{ID: c.id(), OwnerID: w.OwnerID, Addr: w.CIDR.Addr()})
 			}
 		}
 		for i := range n.hosts {

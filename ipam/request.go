@@ -76,7 +76,7 @@ func (c *Core) enqueue(r *request) {
 }
 
 func (c *Core) allocate(in Allocate) {
-	if f := checkOwnerID(in.Ident); f != "" && !in.Anonymous {
+	if f := checkOwnerID(in.OwnerID); f != "" && !in.Anonymous {
 		c.fail(in.ID, f)
 		return
 	}
@@ -84,7 +84,7 @@ func (c *Core) allocate(in Allocate) {
 		c.fail(in.ID, Fault(err.Error()))
 		return
 	}
-	r := &request{id: in.ID, kind: kindAllocate, hold: Holding{Ident: in.Ident, CIDR: in.Subnet, Container: in.Container}, anon: in.Anonymous}
+	r := &request{id: in.ID, kind: kindAllocate, hold: Holding{OwnerID: in.OwnerID, CIDR: in.Subnet, Container: in.Container}, anon: in.Anonymous}
 	if len(c.work.pending) == 0 && c.ring != nil && c.tryAllocate(r) { // fast path: the queue is empty
 		return
 	}
@@ -94,12 +94,12 @@ func (c *Core) allocate(in Allocate) {
 // tryAllocate answers r from the local space and reports whether it could.
 func (c *Core) tryAllocate(r *request) bool {
 	subnet := r.hold.CIDR
-	for _, h := range c.held.of(r.hold.Ident) {
+	for _, h := range c.held.of(r.hold.OwnerID) {
 		a := h.CIDR.Addr()
 		if r.anon || !subnet.Contains(a) || !c.inRange(a) {
 			continue
 		}
-		delete(c.held.dying, r.hold.Ident)
+		delete(c.held.dying, r.hold.OwnerID)
 		c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{netip.PrefixFrom(a, subnet.Bits())}})
 		return true
 	}
@@ -110,9 +110,9 @@ func (c *Core) tryAllocate(r *request) bool {
 	if !found {
 		return false
 	}
-	h := Holding{Ident: r.hold.Ident, CIDR: netip.PrefixFrom(toAddr(at), subnet.Bits()), Container: r.hold.Container}
+	h := Holding{OwnerID: r.hold.OwnerID, CIDR: netip.PrefixFrom(toAddr(at), subnet.Bits()), Container: r.hold.Container}
 	if r.anon {
-		h.Ident = toAddr(at).String()
+		h.OwnerID = toAddr(at).String()
 	}
 	c.hold(h)
 	c.out.count.Allocated++
@@ -124,16 +124,16 @@ func (c *Core) tryAllocate(r *request) bool {
 func (c *Core) hold(h Holding) {
 	a := h.CIDR.Addr()
 	in := c.inRange(a)
-	if old, there := c.held.get(a, in); there && old.Ident == h.Ident {
+	if old, there := c.held.get(a, in); there && old.OwnerID == h.OwnerID {
 		h.Chosen = old.Chosen
 	} else {
 		c.work.reportDue = c.work.reportDue || in && (c.join != nil || c.ring != nil && !c.space.owns(toUint(a)))
 	}
 	c.held.set(h, in)
-	if _, known := c.holders[h.Ident]; !known && h.Container {
-		c.holders[h.Ident] = holderInfo{since: c.now.UnixMilli()}
+	if _, known := c.holders[h.OwnerID]; !known && h.Container {
+		c.holders[h.OwnerID] = holderInfo{since: c.now.UnixMilli()}
 	}
-	delete(c.held.dying, h.Ident)
+	delete(c.held.dying, h.OwnerID)
 	if in {
 		c.space.add(toUint(a))
 	}
@@ -152,15 +152,15 @@ type holderInfo struct {
 
 // describeHolder saves a container's name and chosen addresses with its holdings.
 func (c *Core) describeHolder(in Describe) {
-	it, known := c.holders[in.Ident]
+	it, known := c.holders[in.OwnerID]
 	if !known {
 		return
 	}
 	name := printable(in.Name, maxNick)
 	renamed := it.name != name
 	it.name = name
-	c.holders[in.Ident] = it
-	for _, h := range c.held.of(in.Ident) {
+	c.holders[in.OwnerID] = it
+	for _, h := range c.held.of(in.OwnerID) {
 		chosen := slices.Contains(in.Chosen, h.CIDR.Addr())
 		if chosen == h.Chosen && !renamed {
 			continue
@@ -177,8 +177,8 @@ func (c *Core) release(a netip.Addr) {
 	in := c.inRange(a)
 	old, _ := c.held.get(a, in)
 	c.held.remove(a, in)
-	if len(c.held.of(old.Ident)) == 0 {
-		delete(c.holders, old.Ident)
+	if len(c.held.of(old.OwnerID)) == 0 {
+		delete(c.holders, old.OwnerID)
 	}
 	c.save(holdingPrefix+a.String(), nil)
 	c.out.count.Freed++
@@ -197,11 +197,11 @@ func (c *Core) release(a netip.Addr) {
 }
 
 func (c *Core) claim(in Claim) {
-	h := Holding{Ident: in.Ident, CIDR: in.CIDR, Container: in.Container}
+	h := Holding{OwnerID: in.OwnerID, CIDR: in.CIDR, Container: in.Container}
 	if in.Anonymous && in.CIDR.IsValid() {
-		h.Ident = in.CIDR.Addr().String()
+		h.OwnerID = in.CIDR.Addr().String()
 	}
-	if f := checkOwnerID(h.Ident); f != "" {
+	if f := checkOwnerID(h.OwnerID); f != "" {
 		c.fail(in.ID, f)
 		return
 	}
@@ -217,14 +217,14 @@ func (c *Core) tryClaim(r *request) bool {
 	a := r.hold.CIDR.Addr()
 	in := c.inRange(a)
 	old, taken := c.held.get(a, in)
-	_, dying := c.held.dying[old.Ident]
+	_, dying := c.held.dying[old.OwnerID]
 	switch {
-	case taken && old.Ident != r.hold.Ident && !r.anon && !dying:
-		c.reply(Reply{ID: r.id, Holder: old.Ident, Fault: Fault(fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, old.Ident))})
+	case taken && old.OwnerID != r.hold.OwnerID && !r.anon && !dying:
+		c.reply(Reply{ID: r.id, Holder: old.OwnerID, Fault: Fault(fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, old.OwnerID))})
 		return true
 	case taken && r.anon: // the current holder keeps the address
 		r.hold = old
-	case taken && r.starts && old.Ident == r.hold.Ident && c.yields(old):
+	case taken && r.starts && old.OwnerID == r.hold.OwnerID && c.yields(old):
 		other := c.userLabel(oldest(c.usersOf(toUint(a))))
 		c.release(a)
 		c.fail(r.id, Fault(fmt.Sprintf("Unable to claim: address %s is in use by %s, which had it first", r.hold.CIDR, other)))
@@ -260,7 +260,7 @@ func (c *Core) conflicting(r *request) {
 
 func (c *Core) lookup(in Lookup) {
 	out := []netip.Prefix{}
-	for _, h := range c.held.of(in.Ident) {
+	for _, h := range c.held.of(in.OwnerID) {
 		if in.Subnet.IsValid() && !in.Subnet.Contains(h.CIDR.Addr()) {
 			continue
 		}
@@ -271,9 +271,9 @@ func (c *Core) lookup(in Lookup) {
 
 func (c *Core) free(in Free) {
 	if !in.Addr.IsValid() {
-		all := c.held.of(in.Ident)
+		all := c.held.of(in.OwnerID)
 		if len(all) == 0 {
-			c.fail(in.ID, Fault("Delete: no addresses for "+in.Ident))
+			c.fail(in.ID, Fault("Delete: no addresses for "+in.OwnerID))
 			return
 		}
 		for _, h := range all {
@@ -283,8 +283,8 @@ func (c *Core) free(in Free) {
 		return
 	}
 	h, there := c.held.get(in.Addr, c.inRange(in.Addr))
-	if !there || h.Ident != in.Ident {
-		c.fail(in.ID, Fault(fmt.Sprintf("Unable to free: Free: address %s not found for %s", in.Addr, in.Ident)))
+	if !there || h.OwnerID != in.OwnerID {
+		c.fail(in.ID, Fault(fmt.Sprintf("Unable to free: Free: address %s not found for %s", in.Addr, in.OwnerID)))
 		return
 	}
 	c.release(in.Addr)
@@ -313,7 +313,7 @@ func (c *Core) dropRequests(which func(*request) bool, f Fault) {
 
 // died cancels a container's requests and keeps its addresses for holdTime.
 func (c *Core) died(ownerID string) {
-	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.Ident == ownerID }, ErrCancelled)
+	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.OwnerID == ownerID }, ErrCancelled)
 	for _, h := range c.held.of(ownerID) {
 		if h.Container {
 			c.held.dying[ownerID] = c.now.Add(holdTime)
@@ -323,7 +323,7 @@ func (c *Core) died(ownerID string) {
 }
 
 func (c *Core) gone(ownerID string) {
-	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.Ident == ownerID }, ErrCancelled)
+	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.OwnerID == ownerID }, ErrCancelled)
 	for _, h := range c.held.of(ownerID) {
 		if h.Container {
 			c.release(h.CIDR.Addr())

@@ -125,7 +125,7 @@ func (s *Saved) restoreHolding(name string, value []byte) error {
 		s.holders[v.GetIdent()] = holderInfo{printable(v.GetName(), maxNick), int64(min(v.GetSince(), 1<<50))}
 	}
 	s.holdings = append(s.holdings, Holding{
-		Ident: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen(),
+		OwnerID: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen(),
 	})
 	return nil
 }
@@ -248,8 +248,8 @@ func (c *Core) unsaveRing() {
 
 func (c *Core) saveHolding(h Holding) {
 	c.save(holdingPrefix+h.CIDR.Addr().String(), marshal(&SavedHolding{
-		Ident: h.Ident, Bits: uint32(h.CIDR.Bits()), Container: h.Container, Chosen: h.Chosen,
-		Since: uint64(c.holders[h.Ident].since), Name: c.holders[h.Ident].name,
+		Ident: h.OwnerID, Bits: uint32(h.CIDR.Bits()), Container: h.Container, Chosen: h.Chosen,
+		Since: uint64(c.holders[h.OwnerID].since), Name: c.holders[h.OwnerID].name,
 	}))
 }
 

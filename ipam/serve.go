@@ -76,7 +76,7 @@ func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 		if c.ring == nil {
 			break
 		}
-		if !dry[r.hold.CIDR] || len(c.held.of(r.hold.Ident)) > 0 {
+		if !dry[r.hold.CIDR] || len(c.held.of(r.hold.OwnerID)) > 0 {
 			if c.tryAllocate(r) {
 				return true
 			}

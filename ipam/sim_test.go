@@ -190,8 +190,8 @@ func (n *network) perform(h *simHost, fx Effects) {
 		}
 	}
 	for _, w := range fx.Readdress { // like the driver: free the address and allocate another
-		n.step(h, Claim{Ident: w.Ident, CIDR: w.CIDR, Container: w.Container, Starts: true})
-		n.step(h, Allocate{Ident: w.Ident, Subnet: w.CIDR.Masked(), Container: w.Container})
+		n.step(h, Claim{OwnerID: w.OwnerID, CIDR: w.CIDR, Container: w.Container, Starts: true})
+		n.step(h, Allocate{OwnerID: w.OwnerID, Subnet: w.CIDR.Masked(), Container: w.Container})
 	}
 	for _, e := range fx.Events {
 		if e.Level > LevelDebug {
@@ -319,7 +319,7 @@ func (n *network) verifyGrant(h *simHost, key string) {
 			continue
 		}
 		if w, used := o.core.held.get(a, true); used && n.now.Sub(o.assumed[a]) > time.Second {
-			n.fail("%s gave %s out, which %s uses for %s", h.name, a, o.name, w.Ident)
+			n.fail("%s gave %s out, which %s uses for %s", h.name, a, o.name, w.OwnerID)
 		}
 	}
 }

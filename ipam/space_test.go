@@ -131,8 +131,8 @@ func TestTableEqualsMap(t *testing.T) {
 				continue
 			}
 			w := Holding{
-				Ident: strings.Repeat("x", rapid.IntRange(0, 200).Draw(t, "length")) + rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "ident"),
-				CIDR:  netip.PrefixFrom(a, rapid.IntRange(8, 30).Draw(t, "bits")), Container: rapid.Bool().Draw(t, "container"),
+				OwnerID: strings.Repeat("x", rapid.IntRange(0, 200).Draw(t, "length")) + rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "ident"),
+				CIDR:    netip.PrefixFrom(a, rapid.IntRange(8, 30).Draw(t, "bits")), Container: rapid.Bool().Draw(t, "container"),
 			}
 			h.set(w, true)
 			want[a] = w
@@ -141,8 +141,8 @@ func TestTableEqualsMap(t *testing.T) {
 			t.Fatalf("%d and %d holdings, want %d", h.len(), len(h.all()), len(want))
 		}
 		for a, w := range want {
-			if got, there := h.get(a, true); !there || got != w || !slices.Contains(h.of(w.Ident), w) {
-				t.Fatalf("%s: %v, of its ident %v, want %v", a, got, h.of(w.Ident), w)
+			if got, there := h.get(a, true); !there || got != w || !slices.Contains(h.of(w.OwnerID), w) {
+				t.Fatalf("%s: %v, of its ident %v, want %v", a, got, h.of(w.OwnerID), w)
 			}
 		}
 	})

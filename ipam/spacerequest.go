@@ -247,7 +247,7 @@ func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
 	c.out.count.Asked++
 	a := &WireAsk{Id: q.id, Start: spanOf(h.target).first, Bits: uint32(h.target.Bits()), Incarnation: c.self.Incarnation}
 	if r != nil {
-		a.Ident = r.hold.Ident
+		a.Ident = r.hold.OwnerID
 	}
 	if r != nil && r.conflict {
 		h, _ := c.held.get(r.hold.CIDR.Addr(), true)
@@ -334,7 +334,7 @@ func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) 
 		other := userOf(from, q.GetUser())
 		other.peer = from
 		c.noteOther(conflict, other)
-		return span{}, inUse + h.Ident, c.localUser(h).wire()
+		return span{}, inUse + h.OwnerID, c.localUser(h).wire()
 	case !c.space.owns(a):
 		return span{}, "it has another owner now", nil
 	case !taken:
@@ -354,7 +354,7 @@ func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) 
 			who = append(who, u)
 		}
 	}
-	return span{}, inUse + h.Ident, oldest(who).wire()
+	return span{}, inUse + h.OwnerID, oldest(who).wire()
 }
 
 // donate grants a block in answer to the request id, and broadcasts the change.

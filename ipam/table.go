@@ -72,7 +72,7 @@ func (t *table) lookOwnerID(ownerID string) uint32 {
 
 // add adds a record for an address, which must not have one yet.
 func (t *table) add(a uint32, h Holding) {
-	ownerID, n := h.Ident, t.fresh()
+	ownerID, n := h.OwnerID, t.fresh()
 	*t.record(n) = record{addr: a, bits: uint8(h.CIDR.Bits()), container: h.Container, chosen: h.Chosen}
 	if first := t.lookOwnerID(ownerID); first != 0 {
 		t.record(n).ownerID = t.record(first).ownerID

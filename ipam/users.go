@@ -63,7 +63,7 @@ func userOf(n peer.Name, w *WireUser) user {
 
 // localUser returns the user for a local holding.
 func (c *Core) localUser(h Holding) user {
-	return user{peer: c.cfg.Name, ownerID: h.Ident, name: c.holders[h.Ident].name, since: c.holders[h.Ident].since, fixed: h.Chosen || !h.Container}
+	return user{peer: c.cfg.Name, ownerID: h.OwnerID, name: c.holders[h.OwnerID].name, since: c.holders[h.OwnerID].since, fixed: h.Chosen || !h.Container}
 }
 
 // usersOf returns the remote users of an address that is held here.

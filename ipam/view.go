@@ -44,10 +44,10 @@ type SegmentView struct {
 
 // PendingView is a waiting request.
 type PendingView struct {
-	Claim  bool
-	Ident  string
-	CIDR   netip.Prefix // invalid for Prime
-	Reason string
+	Claim   bool
+	OwnerID string
+	CIDR    netip.Prefix // invalid for Prime
+	Reason  string
 }
 
 // ConflictView is a local holding in another peer's space.
@@ -76,7 +76,7 @@ func (c *Core) view() *View {
 	}
 	v.Segments = c.out.table
 	for _, r := range c.work.pending {
-		p := PendingView{Claim: r.kind == kindClaim, Ident: r.hold.Ident, Reason: r.reason}
+		p := PendingView{Claim: r.kind == kindClaim, OwnerID: r.hold.OwnerID, Reason: r.reason}
 		if r.kind != kindPrime {
 			p.CIDR = r.hold.CIDR
 		}
@@ -153,7 +153,7 @@ func (c *Core) status() (string, *PaxosView) {
 func (v *View) Reasons(ownerID string) []string {
 	var out []string
 	for _, p := range v.Pending {
-		if p.Ident == ownerID && p.Reason != "" && !slices.Contains(out, p.Reason) {
+		if p.OwnerID == ownerID && p.Reason != "" && !slices.Contains(out, p.Reason) {
 			out = append(out, p.Reason)
 		}
 	}

@@ -3,12 +3,12 @@ package peer
 import "testing"
 
 func TestAmple(t *testing.T) {
-	if Ample(0) != 0 || Ample(-1) != 0 {
+	if RoundCapacity(0) != 0 || RoundCapacity(-1) != 0 {
 		t.Error("room for nothing")
 	}
 	seen := map[int]bool{}
 	for n := 1; n <= 5000; n++ {
-		got := Ample(n)
+		got := RoundCapacity(n)
 		if got < n || n <= 1024 && got >= 2*n || n > 1024 && got >= n+1024 {
 			t.Fatalf("room for %d: %d", n, got)
 		}

@@ -209,7 +209,7 @@ func (m *Mesh) yields(r *Record) bool {
 		return older(r, own)
 	}
 	v := &m.own.rivalry
-	return m.cfg.Brought && (v.joined.IsZero() || v.since.Before(v.joined.Add(firstContact)))
+	return m.cfg.MaybeCopied && (v.joined.IsZero() || v.since.Before(v.joined.Add(firstContact)))
 }
 
 // meetClone handles a connection to another incarnation with our key, and returns the reason for refusing it.

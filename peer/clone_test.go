@@ -151,7 +151,7 @@ func TestCloneRemembersItself(t *testing.T) {
 func TestCloneAmongEarlierReleases(t *testing.T) {
 	for _, second := range []bool{true, false} {
 		cfg := testConfig(2)
-		cfg.Brought = true
+		cfg.MaybeCopied = true
 		b := newBench(t, cfg)
 		b.join(1, newRemote(1), "")
 		if !second {

@@ -81,7 +81,7 @@ func (t *connTable) path(n Name) path {
 
 // joined returns the joined connections, sorted by peer name.
 func (t *connTable) joined() []*conn {
-	out := make([]*conn, 0, Ample(len(t.byPeer)))
+	out := make([]*conn, 0, RoundCapacity(len(t.byPeer)))
 	for _, n := range sortedNames(t.byPeer) {
 		out = append(out, t.byPeer[n])
 	}

@@ -17,11 +17,11 @@ func (f *FastPaths) update(in FastPeer) {
 		p = &fastPeer{}
 		f.peers[in.Name] = p
 	}
-	if p.Life != in.Life || !p.gone.IsZero() {
+	if p.Incarnation != in.Incarnation || !p.gone.IsZero() {
 		p.missed, p.fails, p.retry, p.failed = -fastGrace, 0, time.Time{}, ""
 	}
 	p.FastPeer, p.gone = in, time.Time{}
-	if in.Linked && (p.tie == nil || !p.tie.equal(in.Tie)) {
+	if in.Connected && (p.tie == nil || !p.tie.equal(in.Tie)) {
 		tie := in.Tie
 		p.tie, f.eff.Changed = &tie, p.state == wire.FastOn
 	}
@@ -87,19 +87,19 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 // reads reports whether the peer is sure to receive a report inside a heartbeat: heartbeats arrive in both directions, and the peer's own
 // heartbeats carry reports.
 func (p *fastPeer) reads(now time.Time) bool {
-	return p.state == wire.FastOn && p.Linked && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
+	return p.state == wire.FastOn && p.Connected && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
 }
 
 // updateBarred decides whether a peer may use the kernel path without a control connection.
 func (f *FastPaths) updateBarred(now time.Time, p *fastPeer) {
 	switch {
-	case p.Linked || !p.gone.IsZero():
+	case p.Connected || !p.gone.IsZero():
 		p.unlinked = time.Time{}
 	case p.unlinked.IsZero():
 		p.unlinked = now
 	}
 	barred := f.scope.bars(p.Name, p.tie)
-	if barred == "" && f.scope.Reserved && !p.unlinked.IsZero() && now.Sub(p.unlinked) > fastUnlinked {
+	if barred == "" && f.scope.NoDiscovery && !p.unlinked.IsZero() && now.Sub(p.unlinked) > fastUnlinked {
 		barred = textUnconnected
 	}
 	if barred != p.barred && p.state == wire.FastOn {
@@ -109,7 +109,7 @@ func (f *FastPaths) updateBarred(now time.Time, p *fastPeer) {
 }
 
 // excluded reports whether a peer is barred and has no connection.
-func (p *fastPeer) excluded() bool { return p.barred != "" && (!p.Linked || !p.gone.IsZero()) }
+func (p *fastPeer) excluded() bool { return p.barred != "" && (!p.Connected || !p.gone.IsZero()) }
 
 // stop removes the peers that may use the kernel path only while they are connected.
 func (f *FastPaths) stop(now time.Time) {
@@ -173,7 +173,7 @@ func (p *fastPeer) unreached(now time.Time) string {
 
 // watch leaves a path that is no longer proven. Time without proof counts only while the peer's daemon is running.
 func (f *FastPaths) watch(now time.Time, p *fastPeer, passed time.Duration) {
-	switch alive := p.Linked || now.Sub(p.Heard) < fastSilence; {
+	switch alive := p.Connected || now.Sub(p.Heard) < fastSilence; {
 	case p.Encrypt != p.encrypted:
 		f.fail(now, p, "it has to be protected otherwise")
 		return

@@ -82,9 +82,9 @@ type fastPeer struct {
 
 // fastEligibility decides whether a peer may use the path without a control connection.
 type fastEligibility struct {
-	tie      *Tie      // nil: unknown
-	barred   string    // why it may not; "" if it may
-	unlinked time.Time // since when the peer has no connection; zero if it has one or is gone
+	tie      *ConnOrigin // nil: unknown
+	barred   string      // why it may not; "" if it may
+	unlinked time.Time   // since when the peer has no connection; zero if it has one or is gone
 }
 
 // fastProof tracks the heartbeats to and from a peer.
@@ -111,7 +111,7 @@ type (
 		Sealed    bool         // as in FastTick
 		Scope     Scope
 		Secrets   []SecretID // the passwords that this host accepts
-		// SameTargets is set if the previous daemon had the same targets. It is the only evidence for a peer saved without a Tie.
+		// SameTargets is set if the previous daemon had the same targets. It is the only evidence for a peer saved without a ConnOrigin.
 		SameTargets bool
 	}
 	// FastTick advances time. Send it at the interval that Pace returns.
@@ -123,17 +123,17 @@ type (
 	FastStop struct{ Scope Scope }
 	// FastPeer describes a peer. Send it before each FastTick.
 	FastPeer struct {
-		Name    Name
-		Life    uint64       // changes when the peer's daemon restarts
-		At      netip.Addr   // its underlay address for this path; invalid if it has none
-		Froms   []netip.Addr // the possible source addresses of its datagrams
-		Why     string       // why the path must not be used; "" if it may
-		Pending bool         // At and Why are not known yet
-		Trusted bool         // clear text may go to it although there is a password
-		Encrypt bool         // the path must be encrypted, see FastEncryption
-		Linked  bool         // there is a control connection
-		Tie     Tie          // of that connection
-		Heard   time.Time    // when the last message of its session arrived
+		Name        Name
+		Incarnation uint64       // changes when the peer's daemon restarts
+		At          netip.Addr   // its underlay address for this path; invalid if it has none
+		Froms       []netip.Addr // the possible source addresses of its datagrams
+		Why         string       // why the path must not be used; "" if it may
+		Pending     bool         // At and Why are not known yet
+		Trusted     bool         // clear text may go to it although there is a password
+		Encrypt     bool         // the path must be encrypted, see FastEncryption
+		Connected   bool         // there is a control connection
+		Tie         ConnOrigin   // of that connection
+		Heard       time.Time    // when the last message of its session arrived
 	}
 	// FastGone reports that the driver no longer knows a peer.
 	FastGone struct{ Name Name }
@@ -324,7 +324,7 @@ type fastSaved struct {
 	Name  Name
 	At    netip.Addr
 	Froms []netip.Addr
-	Tie   *Tie `json:",omitempty"` // earlier releases saved none
+	Tie   *ConnOrigin `json:",omitempty"` // earlier releases saved none
 }
 
 // refuses returns why the path to a saved peer must not be adopted, or "" if it may.
@@ -332,7 +332,7 @@ func (in FastAdopt) refuses(s fastSaved) string {
 	switch {
 	case slices.Contains(in.Barred, s.At):
 		return "clear text must not go there"
-	case s.Tie == nil && in.Scope.Reserved && !in.SameTargets:
+	case s.Tie == nil && in.Scope.NoDiscovery && !in.SameTargets:
 		return textUnconnected
 	case s.Tie != nil && !inCommon(in.Secrets, s.Tie.Secrets):
 		return "no password in common"

@@ -128,8 +128,8 @@ func (w *fastWorld) run(d time.Duration) {
 			}
 			if !w.gone[i] {
 				w.step(i, FastPeer{
-					Name: o.name, Life: o.incarnation, At: o.addr, Froms: []netip.Addr{o.addr}, Why: e.why, Encrypt: e.encryption,
-					Pending: !o.up, Linked: o.up, Tie: Tie{Reserved: e.scope.Reserved}, Heard: e.received,
+					Name: o.name, Incarnation: o.incarnation, At: o.addr, Froms: []netip.Addr{o.addr}, Why: e.why, Encrypt: e.encryption,
+					Pending: !o.up, Connected: o.up, Tie: ConnOrigin{Reserved: e.scope.NoDiscovery}, Heard: e.received,
 				})
 			}
 			w.step(i, FastTick{Sealed: e.sealed, Scope: e.scope})
@@ -343,12 +343,12 @@ func TestFastPathsLaterAddress(t *testing.T) {
 	w.run(4 * time.Second)
 	w.want(true, "at first")
 	o, more := w.ends[1], netip.MustParseAddr("2001:db8::2")
-	known := FastPeer{Name: o.name, Life: o.incarnation, At: o.addr, Froms: []netip.Addr{more}, Linked: true, Heard: w.now}
+	known := FastPeer{Name: o.name, Incarnation: o.incarnation, At: o.addr, Froms: []netip.Addr{more}, Connected: true, Heard: w.now}
 	w.step(0, known)
 	if got := w.ends[0].allow; !slices.Contains(got, more) || !slices.Contains(got, o.addr) {
 		t.Errorf("lets in %v", got)
 	}
-	third := FastPeer{Name: Name{9}, Life: 1, At: more, Froms: []netip.Addr{more}, Linked: true, Heard: w.now}
+	third := FastPeer{Name: Name{9}, Incarnation: 1, At: more, Froms: []netip.Addr{more}, Connected: true, Heard: w.now}
 	w.step(0, third)
 	w.run(time.Second)
 	if s, why := w.ends[0].f.State(third.Name); s != wire.FastOff || why != "another peer is at 2001:db8::2" {

@@ -124,11 +124,11 @@ type Effects struct {
 	Close    []Close
 	Received []ReceivedMessage
 	Events   []Event
-	Ruled    Ruled // the result of Expel or Admit
+	Ruled    RulingResult // the result of Expel or Admit
 }
 
-// Ruled is the result of an Expel or Admit input.
-type Ruled struct {
+// RulingResult is the result of an Expel or Admit input.
+type RulingResult struct {
 	Peer  Name
 	Fault string // why nothing was done; "" on success
 }
@@ -189,7 +189,7 @@ type Counters struct {
 	UnknownKinds  uint64 // messages of a newer protocol
 	Throttled     uint64 // messages and records dropped by a rate limit
 	Asked         uint64 // records requested after a comparison or an announcement
-	LinksUntold   uint64 // versions of our record that lacked room for all links
+	LinksOmitted  uint64 // versions of our record that lacked room for all links
 	Verified      uint64 // signatures checked
 	RecordsNew    uint64
 	RecordsKnown  uint64 // records received that were not newer than ours

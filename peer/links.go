@@ -59,7 +59,7 @@ func MakeLinks(list ...Link) Links {
 		text.WriteString(s)
 		return at
 	}
-	rows := make([]linkRow, 0, Ample(len(list)))
+	rows := make([]linkRow, 0, RoundCapacity(len(list)))
 	for _, l := range list {
 		row := linkRow{
 			rtt: uint32(min(max(l.RTT.Microseconds(), 0), math.MaxUint32)), address: span(l.Address), observed: span(l.Observed), peer: l.Peer,

@@ -97,7 +97,7 @@ func (m *Mesh) recompute() {
 
 // list sets t.peers to the reachable peers, sorted by name.
 func (t *membership) list() {
-	out := make([]*PeerView, 0, Ample(t.crdt.reached))
+	out := make([]*PeerView, 0, RoundCapacity(t.crdt.reached))
 	for _, e := range t.crdt.records {
 		if e.found(&t.crdt) {
 			out = append(out, e.view)

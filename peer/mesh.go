@@ -41,7 +41,7 @@ type Config struct {
 	KnownAddresses []string             // as saved; dialled like discovered ones
 	Reached        []string             // the saved addresses, including those that are not to be dialled
 	Settled        time.Time            // when the state arrived on this machine, see Tenure
-	Brought        bool                 // the state may be a copy: the key existed before this first run on this machine
+	MaybeCopied    bool                 // the state may be a copy: the key existed before this first run on this machine
 	Original       []byte               // as saved: the record of the peer whose clone we are
 }
 

@@ -57,18 +57,18 @@ func labels(all []decision) string {
 }
 
 // expel bans the key of a peer from the whole network.
-func (m *Mesh) expel(text string) Ruled {
+func (m *Mesh) expel(text string) RulingResult {
 	found, fault := m.knownAs(text)
 	switch {
 	case fault != "":
-		return Ruled{Fault: fault}
+		return RulingResult{Fault: fault}
 	case found.Name.IsZero():
 		if gone, _ := only(text, m.refused(text)); !gone.Name.IsZero() {
-			return Ruled{Peer: gone.Name} // already expelled; succeed so that the caller can repeat its follow-up steps
+			return RulingResult{Peer: gone.Name} // already expelled; succeed so that the caller can repeat its follow-up steps
 		}
-		return Ruled{Fault: fmt.Sprintf("no host is known here as %s: 'weave status peers' and 'weave status ipam' show the names", text)}
+		return RulingResult{Fault: fmt.Sprintf("no host is known here as %s: 'weave status peers' and 'weave status ipam' show the names", text)}
 	case found.Name == m.cfg.Name:
-		return Ruled{Fault: "this is the host itself: expel it on another one, or run 'weave reset' here to leave the network"}
+		return RulingResult{Fault: "this is the host itself: expel it on another one, or run 'weave reset' here to leave the network"}
 	}
 	return m.issue(found.Name, m.newRuling(found, true))
 }
@@ -87,7 +87,7 @@ func (m *Mesh) refused(text string) (all []decision) {
 }
 
 // admitAgain admits the key that a peer last presented, in place of the key pinned to its name.
-func (m *Mesh) admitAgain(text string) Ruled {
+func (m *Mesh) admitAgain(text string) RulingResult {
 	var asked []decision
 	for n, t := range m.topo.rejected {
 		if matchesPeer(text, n, t.nickname) {
@@ -98,7 +98,7 @@ func (m *Mesh) admitAgain(text string) Ruled {
 	next, fault := only(text, slices.Concat(asked, refused))
 	known, unclear := m.knownAs(text)
 	if fault = cmp.Or(fault, unclear); fault != "" {
-		return Ruled{Fault: fault}
+		return RulingResult{Fault: fault}
 	}
 	if next.Name.IsZero() {
 		next.Name, next.Nickname = known.Name, known.Nickname
@@ -107,9 +107,9 @@ func (m *Mesh) admitAgain(text string) Ruled {
 	}
 	switch {
 	case next.Name.IsZero():
-		return Ruled{Fault: m.noneRefusedText(text)}
+		return RulingResult{Fault: m.noneRefusedText(text)}
 	case next.Name == m.cfg.Name || !known.Name.IsZero() && m.present(known.Name):
-		return Ruled{Fault: fmt.Sprintf("%s is in the network, with the key known for it: if it was just reinstalled, try again in a minute;"+
+		return RulingResult{Fault: fmt.Sprintf("%s is in the network, with the key known for it: if it was just reinstalled, try again in a minute;"+
 			" if two hosts have this name, launch one with another", Label(next.Name, next.Nickname))}
 	}
 	var all []decision
@@ -143,12 +143,12 @@ func (m *Mesh) newRuling(d decision, refused bool) decision {
 }
 
 // issue applies and spreads an operator's rulings about the peer n.
-func (m *Mesh) issue(n Name, all ...decision) Ruled {
+func (m *Mesh) issue(n Name, all ...decision) RulingResult {
 	m.applyRulings(0, all...)
 	for _, d := range all {
 		if m.topo.rulings[d.key] != d.Ruling {
-			return Ruled{Fault: fmt.Sprintf("%d hosts are expelled, which is the most: change the password instead", maxRulings)}
+			return RulingResult{Fault: fmt.Sprintf("%d hosts are expelled, which is the most: change the password instead", maxRulings)}
 		}
 	}
-	return Ruled{Peer: n}
+	return RulingResult{Peer: n}
 }

@@ -147,10 +147,10 @@ func (m *Mesh) buildRecord() Record {
 		Tenure: Tenure{Settled: unixTime(m.cfg.Settled), Started: unixTime(m.own.started), Rival: m.own.rivalry.incarnation},
 	}
 	names := sortedNames(m.conns.byPeer)
-	links := make([]Link, 0, Ample(len(names)))
+	links := make([]Link, 0, RoundCapacity(len(names)))
 	for _, n := range names {
 		if len(links) == maxLinks {
-			m.counters.LinksUntold++
+			m.counters.LinksOmitted++
 			break
 		}
 		c := m.conns.byPeer[n]

@@ -149,8 +149,8 @@ func order(a, b bool) int {
 	return 1
 }
 
-// Again resets the back-off of all candidates, for a peer that may have moved or restarted. Working candidates stay up.
-func (p *Paths) Again() {
+// ResetBackoff resets the back-off of all candidates, for a peer that may have moved or restarted. Working candidates stay up.
+func (p *Paths) ResetBackoff() {
 	for _, s := range p.candidates {
 		s.unanswered, s.sent = 0, time.Time{}
 	}

@@ -248,7 +248,7 @@ func TestPathsInvariants(t *testing.T) {
 			case 3:
 				p.Answered(now, w, time.Duration(rapid.IntRange(-1, 1000).Draw(t, "rtt"))*time.Millisecond)
 			case 4:
-				p.Again()
+				p.ResetBackoff()
 			default:
 				for _, w := range p.Tick(now, rapid.Bool().Draw(t, "active")) {
 					p.Sent(now, w)

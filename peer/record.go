@@ -175,7 +175,7 @@ func (s *Signed) verify(scratch []byte) ([]byte, error) {
 
 // appendSigned appends the bytes that a record's signature covers.
 func appendSigned(out, raw []byte) []byte {
-	return append(append(slices.Grow(out, Ample(len(recordPrefix)+len(raw))), recordPrefix...), raw...)
+	return append(append(slices.Grow(out, RoundCapacity(len(recordPrefix)+len(raw))), recordPrefix...), raw...)
 }
 
 func (r *Record) wire() *wire.Record {

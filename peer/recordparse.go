@@ -134,7 +134,7 @@ func (p *recordParser) reserve() {
 		p.record.Addresses = make([]string, 0, p.addresses)
 	}
 	if p.links > 0 {
-		p.record.Links = Links{make([]linkRow, 0, Ample(p.links)), p.text}
+		p.record.Links = Links{make([]linkRow, 0, RoundCapacity(p.links)), p.text}
 	}
 	if p.secrets > 0 {
 		p.record.Secrets = make([]SecretID, 0, p.secrets)

@@ -39,8 +39,8 @@ type half struct {
 // plus hopCost, so all peers with the same records compute the same weights. peers must be sorted by name.
 func dataGraph(peers []*PeerView) *graph {
 	g := &graph{
-		names: make([]Name, len(peers), Ample(len(peers))), index: make(map[Name]int, len(peers)),
-		edges: make([][]edge, len(peers), Ample(len(peers))),
+		names: make([]Name, len(peers), RoundCapacity(len(peers))), index: make(map[Name]int, len(peers)),
+		edges: make([][]edge, len(peers), RoundCapacity(len(peers))),
 	}
 	links := 0
 	for i, p := range peers {
@@ -48,13 +48,13 @@ func dataGraph(peers []*PeerView) *graph {
 		g.index[p.Name] = i
 		links += p.Connections.Len()
 	}
-	reported := make([][]half, len(peers), Ample(len(peers)))
-	all := make([]half, 0, Ample(links))
+	reported := make([][]half, len(peers), RoundCapacity(len(peers)))
+	all := make([]half, 0, RoundCapacity(links))
 	for i, p := range peers {
 		all = g.halves(all, i, p)
 		reported[i], all = all, all[len(all):]
 	}
-	room := make([]edge, 0, Ample(links))
+	room := make([]edge, 0, RoundCapacity(links))
 	for i := range reported {
 		for _, h := range reported[i] {
 			if back, ok := find(reported[h.to], i); ok {
@@ -143,13 +143,13 @@ func (h *hops) pop() hop {
 // This works because weights are positive: all possible parents of a peer are settled before it.
 func (g *graph) shortest(source int) tree {
 	n := len(g.names)
-	t := tree{parent: make([]int, n, Ample(n)), dist: make([]time.Duration, n, Ample(n)), order: make([]int, 0, Ample(n))}
+	t := tree{parent: make([]int, n, RoundCapacity(n)), dist: make([]time.Duration, n, RoundCapacity(n)), order: make([]int, 0, RoundCapacity(n))}
 	for i := range t.parent {
 		t.parent[i] = -1
 	}
 	t.parent[source] = source
-	done := make([]bool, n, Ample(n))
-	queue := append(make(hops, 0, Ample(n)), hop{at: source})
+	done := make([]bool, n, RoundCapacity(n))
+	queue := append(make(hops, 0, RoundCapacity(n)), hop{at: source})
 	for len(queue) > 0 {
 		h := queue.pop()
 		if done[h.at] {
@@ -185,7 +185,7 @@ func (g *graph) children(t tree, at int) []Name {
 
 // depths returns the number of links from the source to each peer.
 func (t *tree) depths() []int {
-	out := make([]int, len(t.parent), Ample(len(t.parent)))
+	out := make([]int, len(t.parent), RoundCapacity(len(t.parent)))
 	for _, i := range t.order[1:] {
 		out[i] = out[t.parent[i]] + 1
 	}
@@ -215,7 +215,7 @@ func (g *graph) routesFrom(self Name, old map[Name]Route) map[Name]Route {
 	}
 	own := g.shortest(at)
 	depths := own.depths()
-	first := make([]int, len(g.names), Ample(len(g.names)))
+	first := make([]int, len(g.names), RoundCapacity(len(g.names)))
 	out := make(map[Name]Route, len(own.order))
 	kept := nextHopKeeper{g: g, self: at, own: own, trees: make(map[Name]keptTree)}
 	out[self] = Route{}

@@ -174,7 +174,7 @@ func (m *Mesh) removeKey(k PublicKey) {
 
 // rulingsReceived applies a neighbour's rulings. A neighbour cannot readmit its own key.
 func (m *Mesh) rulingsReceived(c *conn, in *wire.Rulings) {
-	all := make([]decision, 0, Ample(len(in.GetRulings())))
+	all := make([]decision, 0, RoundCapacity(len(in.GetRulings())))
 	for _, w := range in.GetRulings() {
 		k, r, ok := readRuling(w)
 		if !ok {

@@ -14,21 +14,21 @@ func TestFastPathsAdoptWithinScope(t *testing.T) {
 	name, at := Name{4}, netip.MustParseAddr("192.0.2.2")
 	reserved := FirstScope(Config{Port: DefaultPort, NoDiscovery: true}, []string{"192.0.2.2"})
 	for what, c := range map[string]struct {
-		tie   *Tie
+		tie   *ConnOrigin
 		in    FastAdopt
 		taken bool
 	}{
-		"with discovery":               {&Tie{Dialled: target}, FastAdopt{}, true},
-		"discovery is switched off":    {&Tie{}, FastAdopt{Scope: reserved, SameTargets: true}, false},
-		"still a target":               {&Tie{Dialled: target, Reserved: true}, FastAdopt{Scope: reserved}, true},
-		"a target no more":             {&Tie{Dialled: "192.0.2.3:6783", Reserved: true}, FastAdopt{Scope: reserved}, false},
-		"it dialled":                   {&Tie{Reserved: true}, FastAdopt{Scope: reserved}, true},
+		"with discovery":               {&ConnOrigin{Dialled: target}, FastAdopt{}, true},
+		"discovery is switched off":    {&ConnOrigin{}, FastAdopt{Scope: reserved, SameTargets: true}, false},
+		"still a target":               {&ConnOrigin{Dialled: target, Reserved: true}, FastAdopt{Scope: reserved}, true},
+		"a target no more":             {&ConnOrigin{Dialled: "192.0.2.3:6783", Reserved: true}, FastAdopt{Scope: reserved}, false},
+		"it dialled":                   {&ConnOrigin{Reserved: true}, FastAdopt{Scope: reserved}, true},
 		"upgrade":                      {nil, FastAdopt{Secrets: []SecretID{1}}, true},
 		"upgrade without discovery":    {nil, FastAdopt{Scope: reserved, SameTargets: true}, true},
 		"upgrade with other targets":   {nil, FastAdopt{Scope: reserved}, false},
-		"one password is still shared": {&Tie{Secrets: []SecretID{1, 2}}, FastAdopt{Secrets: []SecretID{2, 3}}, true},
-		"another password":             {&Tie{Secrets: []SecretID{1}}, FastAdopt{Secrets: []SecretID{2}}, false},
-		"no password any more":         {&Tie{Secrets: []SecretID{1}}, FastAdopt{}, false},
+		"one password is still shared": {&ConnOrigin{Secrets: []SecretID{1, 2}}, FastAdopt{Secrets: []SecretID{2, 3}}, true},
+		"another password":             {&ConnOrigin{Secrets: []SecretID{1}}, FastAdopt{Secrets: []SecretID{2}}, false},
+		"no password any more":         {&ConnOrigin{Secrets: []SecretID{1}}, FastAdopt{}, false},
 	} {
 		saved, err := json.Marshal([]fastSaved{{Name: name, At: at, Froms: []netip.Addr{at}, Tie: c.tie}})
 		if err != nil {
@@ -57,7 +57,7 @@ func TestFastPathsForgotten(t *testing.T) {
 			e := w.ends[0]
 			e.encryption, w.ends[1].encryption = encrypted, encrypted
 			w.run(4 * time.Second)
-			e.scope.Shunned = []Name{w.ends[1].name}
+			e.scope.Excluded = []Name{w.ends[1].name}
 			w.run(time.Minute)
 			w.want(true, "connected")
 			if end(w); len(e.flooded)+len(e.allow)+len(e.raised) > 0 {
@@ -70,7 +70,7 @@ func TestFastPathsForgotten(t *testing.T) {
 // Without discovery, a peer that is reachable through others has a short time to connect. An unreachable one may be restarting.
 func TestFastPathsReserved(t *testing.T) {
 	w := newFastWorld(t)
-	w.ends[0].scope.Reserved = true
+	w.ends[0].scope.NoDiscovery = true
 	w.run(4 * time.Second)
 	w.ends[1].up, w.gone[0] = false, true
 	w.step(0, FastGone{Name: w.ends[1].name})
@@ -89,7 +89,7 @@ func TestFastPathsReserved(t *testing.T) {
 
 func TestScopeFollowsTheOperator(t *testing.T) {
 	b, r := newBench(t, testConfig(1)), newRemote(2)
-	target, tie := r.addr().Addr().String(), &Tie{Dialled: r.addr().String()}
+	target, tie := r.addr().Addr().String(), &ConnOrigin{Dialled: r.addr().String()}
 	want := func(barred bool, what string) {
 		t.Helper()
 		if why := b.view.Scope.bars(r.record.Name, tie); (why != "") != barred {

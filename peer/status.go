@@ -16,7 +16,7 @@ func (m *Mesh) view() *View {
 		Targets:     m.dialler.targets,
 		Neighbours:  m.neighbours(),
 		Sparse:      m.overlay.sparse,
-		Reserved:    m.cfg.NoDiscovery,
+		NoDiscovery: m.cfg.NoDiscovery,
 		Scope:       m.scope(),
 		CloneOf:     m.cloneOf(),
 		Expelled:    m.topo.expelled,
@@ -27,7 +27,7 @@ func (m *Mesh) view() *View {
 }
 
 func (m *Mesh) connViews() []ConnView {
-	out := make([]ConnView, 0, Ample(len(m.conns.byID)))
+	out := make([]ConnView, 0, RoundCapacity(len(m.conns.byID)))
 	for _, c := range m.conns.byID {
 		if c.joined {
 			out = append(out, m.liveView(c))
@@ -95,7 +95,7 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 }
 
 func (m *Mesh) neighbours() []Neighbour {
-	out := make([]Neighbour, 0, Ample(len(m.conns.byPeer)))
+	out := make([]Neighbour, 0, RoundCapacity(len(m.conns.byPeer)))
 	for _, c := range m.conns.joined() {
 		r := &c.record.Record
 		out = append(out, Neighbour{
@@ -140,7 +140,7 @@ func (v *View) Candidates(n Name) []netip.AddrPort {
 		}
 	}
 	i, ok := slices.BinarySearchFunc(v.Peers, n, func(p *PeerView, n Name) int { return p.Name.Compare(n) })
-	if !ok || v.Reserved {
+	if !ok || v.NoDiscovery {
 		return nil
 	}
 	for _, p := range v.Peers {

@@ -73,7 +73,7 @@ func (t *Topology) drop(n Name) {
 // to a dead peer, so its own old record does not keep it reachable.
 func (t *Topology) walk(roots []Name) {
 	t.walked++
-	queue := make([]*entry, 0, Ample(len(t.records)))
+	queue := make([]*entry, 0, RoundCapacity(len(t.records)))
 	visit := func(n Name) {
 		if e := t.records[n]; e != nil && e.mark != t.walked {
 			e.mark = t.walked
@@ -116,7 +116,7 @@ func (r *Record) names(n Name) bool {
 }
 
 func sortedNames[V any](m map[Name]V) []Name {
-	out := make([]Name, 0, Ample(len(m)))
+	out := make([]Name, 0, RoundCapacity(len(m)))
 	for n := range m {
 		out = append(out, n)
 	}

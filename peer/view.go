@@ -13,7 +13,7 @@ type View struct {
 	Targets     []string    // as the operator typed them, in the order given
 	Neighbours  []Neighbour
 	Sparse      bool // the network is too large for a full mesh
-	Reserved    bool // nothing is sent to peers other than neighbours, see Config.NoDiscovery
+	NoDiscovery bool // nothing is sent to peers other than neighbours, see Config.NoDiscovery
 	Scope       Scope
 	CloneOf     string // if set, we are a clone and stay out of the network; names both hosts and the remedy
 

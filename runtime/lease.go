@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Loan describes a veth pair for an engine that configures its containers itself. The engine moves the free end into a container, names it
+// Lease describes a veth pair for an engine that configures its containers itself. The engine moves the free end into a container, names it
 // and adds the addresses.
-type Loan struct {
+type Lease struct {
 	ID        string // the engine's endpoint ID
 	Segment   uint16
 	MAC       MAC
@@ -29,7 +29,7 @@ const (
 // Names returns the names of the free end, in the host's namespace, and of the bridge port. In a segment the bridge is in another
 // namespace, so both have the same name. A port on the common Ethernet cannot collide with a HostVeth: its suffix begins with "e", and that
 // of a 32-bit inode with 0 or 1.
-func (l Loan) Names() (free, port string) {
+func (l Lease) Names() (free, port string) {
 	if l.Segment != 0 {
 		sum := fnv.New64a()
 		_, _ = sum.Write([]byte(l.ID)) // a hash.Hash never fails
@@ -52,7 +52,7 @@ func digits(number uint64, n int) string {
 }
 
 // PlanLease returns the steps that create the pair. The free end goes into the namespace ns, and the port on a bridge with that MTU.
-func PlanLease(l Loan, bridge string, mtu int, ns Identity) []Step {
+func PlanLease(l Lease, bridge string, mtu int, ns Identity) []Step {
 	l.MTU = Attachment{MTU: l.MTU}.FitMTU(mtu)
 	free, port := l.Names()
 	p := plan{ns: ns, host: port, inside: free, bridge: bridge, want: Attachment{MAC: l.MAC, MTU: l.MTU, PortMTU: mtu}}

@@ -10,17 +10,17 @@ type Policy struct {
 	Allow   bool // the verdict if no rule matches
 	Sides   []Side
 	Rules   []PolicyRule
-	Members [][]netip.Addr // current members of each Living side; PolicyChange reports later changes
+	Members [][]netip.Addr // current members of each Dynamic side; PolicyChange reports later changes
 	About   int            // in a policy of pods: the side with the selected pods; the rules allow traffic between other pods
 }
 
 // Side is the source or destination of rules: any address, subnets, or a changing set of members.
 type Side struct {
-	Text   string // with Nets, identifies the side across policies
-	Any    bool
-	Living bool // it has members
-	Hosts  bool // it contains the hosts' own addresses, from which DHCP may answer
-	Nets   []netip.Prefix
+	Text    string // with Nets, identifies the side across policies
+	Any     bool
+	Dynamic bool // it has members
+	Hosts   bool // it contains the hosts' own addresses, from which DHCP may answer
+	Nets    []netip.Prefix
 }
 
 // PolicyRule is one rule. The first rule that matches a packet decides.
@@ -49,7 +49,7 @@ type PolicyCount struct{ Packets, Bytes uint64 }
 func (p *Policy) Allows(from netip.Addr, to netip.AddrPort, proto uint8, member func(side int, a netip.Addr) bool) bool {
 	within := func(side int, a netip.Addr) bool {
 		s := &p.Sides[side]
-		return s.Any || slices.ContainsFunc(s.Nets, func(n netip.Prefix) bool { return n.Contains(a) }) || s.Living && member(side, a)
+		return s.Any || slices.ContainsFunc(s.Nets, func(n netip.Prefix) bool { return n.Contains(a) }) || s.Dynamic && member(side, a)
 	}
 	for i := range p.Rules {
 		r := &p.Rules[i]

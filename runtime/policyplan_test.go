@@ -88,7 +88,7 @@ func drawPolicy(t *rapid.T) *Policy {
 		for _, i := range rapid.SliceOfN(rapid.IntRange(0, 40), 0, 4).Draw(t, "members") {
 			members = append(members, planAddr(i))
 		}
-		p.Sides, p.Members = append(p.Sides, Side{Living: true}), append(p.Members, members)
+		p.Sides, p.Members = append(p.Sides, Side{Dynamic: true}), append(p.Members, members)
 	}
 	like := rapid.IntRange(0, 3).Draw(t, "rules are alike")
 	side := rapid.IntRange(0, len(p.Sides)-1)
@@ -150,7 +150,7 @@ func TestPlanSparesLooks(t *testing.T) {
 	for name, kind := range kinds {
 		p := &Policy{Sides: []Side{{Any: true}}, Members: [][]netip.Addr{nil}}
 		for i := range 1000 {
-			p.Sides, p.Members = append(p.Sides, Side{Living: true}), append(p.Members, []netip.Addr{planAddr(i)})
+			p.Sides, p.Members = append(p.Sides, Side{Dynamic: true}), append(p.Members, []netip.Addr{planAddr(i)})
 			r := PolicyRule{Text: fmt.Sprint("rule ", i), From: 1 + i, To: 1 + (7*i+1)%1000}
 			kind(&r, i)
 			p.Rules = append(p.Rules, r)

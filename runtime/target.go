@@ -55,8 +55,8 @@ func (t Target) HostPort() string { return cmp.Or(t.Port, HostVeth(t.ID)) }
 // String returns the target as the operator wrote it.
 func (t Target) String() string { return t.Text }
 
-// Ident returns an owner ID for the namespace. It is unique until reboot if the kernel has cookies.
-func (t Target) Ident() string {
+// OwnerID returns an owner ID for the namespace. It is unique until reboot if the kernel has cookies.
+func (t Target) OwnerID() string {
 	if t.Cookie == 0 {
 		return t.ID.String()
 	}

@@ -54,8 +54,8 @@ func (s *Switch) forwardHostOnly(p *plan, now Stamp, f Frame, in Port) Verdict {
 	return v
 }
 
-// Asked returns the target address and the sender's MAC of an ARP request. ok is false for other frames.
-func (f Frame) Asked() (target netip.Addr, by MAC, ok bool) {
+// ARPRequest returns the target address and the sender's MAC of an ARP request. ok is false for other frames.
+func (f Frame) ARPRequest() (target netip.Addr, by MAC, ok bool) {
 	etherType, _, at := f.header()
 	if etherType != EtherTypeARP || len(f) < at+28 || binary.BigEndian.Uint16(f[at+6:]) != 1 {
 		return netip.Addr{}, MAC{}, false

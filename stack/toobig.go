@@ -139,9 +139,9 @@ func tooBig6(f Frame, mtu int) ([]byte, bool) {
 	return out, true
 }
 
-// Cut fragments an IPv4 packet into frames with packets of at most mtu bytes (RFC 791, section 3.2). It returns nil if the packet has
+// Fragment fragments an IPv4 packet into frames with packets of at most mtu bytes (RFC 791, section 3.2). It returns nil if the packet has
 // options or the DF bit. Its checksums must be complete.
-func Cut(f Frame, mtu int) [][]byte {
+func Fragment(f Frame, mtu int) [][]byte {
 	at, p := f.PayloadOffset(), f.Payload()
 	if f.EtherType() != EtherTypeIPv4 || len(p) < ipv4Len || p[0] != 0x45 || mtu < ipv4Len+fragmentUnit {
 		return nil

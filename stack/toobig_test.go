@@ -112,8 +112,8 @@ func TestCut(t *testing.T) {
 	}
 	for what, f := range map[string]Frame{"plain": whole, "tagged": tagged(whole, EtherTypeVLAN, 7)} {
 		var all []Frame
-		for _, p := range Cut(f, 700) {
-			for _, q := range Cut(p, 333) {
+		for _, p := range Fragment(f, 700) {
+			for _, q := range Fragment(p, 333) {
 				all = append(all, q)
 			}
 		}
@@ -144,7 +144,7 @@ func TestCut(t *testing.T) {
 		"cut short":       whole[:30],
 		"lies":            whole[:1000],
 	} {
-		if got := Cut(f, 700); got != nil {
+		if got := Fragment(f, 700); got != nil {
 			t.Errorf("%s: %d pieces", what, len(got))
 		}
 	}
@@ -177,7 +177,7 @@ func FuzzTooBig(f *testing.F) {
 	f.Add([]byte(packetFrame("10.2.1.1", "10.2.1.2", 17, nil, 100, true)), 50)
 	f.Add([]byte(packetFrame("fd00::1", "fd00::2", 58, []byte{128}, 100, true)), 50)
 	f.Fuzz(func(t *testing.T, in []byte, mtu int) {
-		for _, p := range Cut(in, mtu&0xfff) {
+		for _, p := range Fragment(in, mtu&0xfff) {
 			if n := PacketLen(p, 0); n > mtu&0xfff {
 				t.Fatalf("a piece of %d bytes for an mtu of %d", n, mtu&0xfff)
 			}

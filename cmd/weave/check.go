@@ -59,8 +59,8 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 }
 
 // asked returns what to check. If a daemon runs, its settings replace the flags, and its peers are the default hosts.
-func (inv *invocation) asked(c *cli.Context) (check.Asked, error) {
-	asked := check.Asked{
+func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
+	asked := check.Options{
 		Root: os.Geteuid() == 0, Port: c.Int("port"), Loopback: []string{defaultHTTP, defaultStatus}, Resolv: config.DefaultResolv,
 		Engines: map[string]string{},
 	}

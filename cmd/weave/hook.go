@@ -52,7 +52,7 @@ func (inv *invocation) ociHook(c *cli.Context) error {
 	if err != nil {
 		return fmt.Errorf("weave: %w", err)
 	}
-	if !hook.Knows(h.ID) {
+	if !hook.IsContainerID(h.ID) {
 		return nil // a step of podman build
 	}
 	if h.ended() {
@@ -172,7 +172,7 @@ func (inv *invocation) reportTrouble(h *hookContainer, text string) {
 	}
 	defer f.Close()
 	if log, err := newLogger(f, "warning"); err == nil {
-		log.Warn(hook.Trouble, "container", t.Name, "id", t.ID, "why", t.Text)
+		log.Warn(hook.ProblemMessage, "container", t.Name, "id", t.ID, "why", t.Text)
 	}
 }
 

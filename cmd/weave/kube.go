@@ -61,7 +61,7 @@ type kubePod struct {
 	api     client.Config
 	cluster *addon.Cluster
 	removal *addon.Removal
-	memory  addon.Memory
+	memory  addon.Cache
 	planner *addon.Planner
 
 	part      netip.Prefix // this node's part of the range; invalid if the cluster assigns none
@@ -74,7 +74,7 @@ type kubePod struct {
 func (inv *invocation) kube(c *cli.Context) error {
 	socket := filepath.Join(os.TempDir(), "weave-kube.sock") // private to this container
 	if what := c.String("probe"); what != "" {
-		return addon.Ask(socket, what)
+		return addon.QueryProbe(socket, what)
 	}
 	log, err := newLogger(inv.stderr, c.String("log-level"))
 	if err != nil {
@@ -83,7 +83,7 @@ func (inv *invocation) kube(c *cli.Context) error {
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	began := time.Now()
-	k := &kubePod{inv: inv, c: c, log: log, probe: &addon.Probe{}, memory: addon.Memory{Dir: filepath.Join(inv.dirs.state, "kubernetes")}}
+	k := &kubePod{inv: inv, c: c, log: log, probe: &addon.Probe{}, memory: addon.Cache{Dir: filepath.Join(inv.dirs.state, "kubernetes")}}
 	var beside sync.WaitGroup
 	besides, end := context.WithCancel(context.WithoutCancel(ctx))
 	beside.Go(func() {
@@ -182,7 +182,7 @@ func (k *kubePod) run(ctx context.Context) error {
 // hostProblems returns the problems that `weave check` finds on a node where the daemon failed, such as missing kernel modules.
 func hostProblems(ctx context.Context, cfg config.Config) error {
 	var errs []error
-	check.Run(ctx, check.Asked{Root: true, Port: cfg.Port, Range: cfg.Addresses.Range, Resolv: config.DefaultResolv}, func(f check.Finding) {
+	check.Run(ctx, check.Options{Root: true, Port: cfg.Port, Range: cfg.Addresses.Range, Resolv: config.DefaultResolv}, func(f check.Finding) {
 		if f.Level == check.Problem {
 			errs = append(errs, fmt.Errorf("%s: %s", f.Topic, f.Text))
 		}
@@ -237,7 +237,7 @@ func (k *kubePod) find() error {
 
 // plan fills in the options that the cluster determines. A node that has run before can start without the API server.
 func (k *kubePod) plan(ctx context.Context) error {
-	k.planner = &addon.Planner{Cluster: k.cluster, Memory: k.memory, Probe: k.probe, Log: k.log}
+	k.planner = &addon.Planner{Cluster: k.cluster, Cache: k.memory, Probe: k.probe, Log: k.log}
 	if k.c.IsSet("ipalloc-range") {
 		var err error
 		if k.planner.Wanted, err = netip.ParsePrefix(k.c.String("ipalloc-range")); err != nil {
@@ -297,12 +297,12 @@ func (k *kubePod) runAlongside(ctx context.Context) {
 	k.probe.Set("start", "")
 	var all sync.WaitGroup
 	defer all.Wait()
-	watch := addon.Watch{Cluster: k.cluster, Daemon: client, Probe: k.probe, Passwords: k.c.String("secret"), Memory: k.memory, Log: k.log.With("part", "kubernetes")}
+	watch := addon.Watch{Cluster: k.cluster, Daemon: client, Probe: k.probe, Passwords: k.c.String("secret"), Cache: k.memory, Log: k.log.With("part", "kubernetes")}
 	all.Go(func() { watch.Run(ctx) })
 	if k.fresh {
 		addon.AwaitPeers(ctx, client, k.peers)
 	}
-	plumbing := addon.Plumbing{Daemon: client, Cluster: k.cluster, Probe: k.probe, Log: k.log.With("part", "cni"), Install: k.installPlugin}
+	plumbing := addon.CNIInstaller{Daemon: client, Cluster: k.cluster, Probe: k.probe, Log: k.log.With("part", "cni"), Install: k.installPlugin}
 	plumbing.Run(ctx)
 }
 

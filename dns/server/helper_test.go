@@ -23,7 +23,7 @@ func names(n int) *dns.Index {
 	c := dns.New(cfg)
 	var in dns.Add
 	add := func(name, addr string, services ...dns.Service) {
-		in.Records = append(in.Records, dns.Record{Name: name, Ident: "c", Addr: netip.MustParseAddr(addr), Services: services})
+		in.Records = append(in.Records, dns.Record{Name: name, OwnerID: "c", Addr: netip.MustParseAddr(addr), Services: services})
 	}
 	add("Web.weave.local", "10.0.0.1", dns.Service{Name: "http", Proto: "tcp", Port: 80})
 	add("web.weave.local", "10.0.0.2")
@@ -44,7 +44,7 @@ func services(n int) *dns.Index {
 	var in dns.Add
 	for i := range n {
 		in.Records = append(in.Records, dns.Record{
-			Name: "web.weave.local", Ident: "c", Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}),
+			Name: "web.weave.local", OwnerID: "c", Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}),
 			Services: []dns.Service{{Name: "http", Proto: "tcp", Port: uint16(8000 + i)}},
 		})
 	}

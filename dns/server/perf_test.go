@@ -116,7 +116,7 @@ func servePerf() error {
 	core := dns.New(dns.Config{Incarnation: 1, Domain: local, Rand: rand.NewPCG(1, 1)})
 	for i := range perfNames {
 		addr := netip.AddrFrom4([4]byte{10, byte(1 + i>>16), byte(i >> 8), byte(i)})
-		core.Step(time.Unix(1, 0), dns.Add{Records: []dns.Record{{Name: fmt.Sprintf("host-%d.weave.local", i), Ident: "c", Addr: addr}}})
+		core.Step(time.Unix(1, 0), dns.Add{Records: []dns.Record{{Name: fmt.Sprintf("host-%d.weave.local", i), OwnerID: "c", Addr: addr}}})
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	packets, streams, err := Listen(ctx, netip.MustParseAddrPort("127.0.0.1:0"), max(2, goruntime.NumCPU()))

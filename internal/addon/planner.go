@@ -20,7 +20,7 @@ const (
 // Planner gets the plan that a daemon starts with.
 type Planner struct {
 	Cluster *Cluster
-	Memory  Memory
+	Cache   Cache
 	Probe   *Probe
 	Log     *slog.Logger
 	Wanted  netip.Prefix // the range that the user chose, if valid
@@ -31,7 +31,7 @@ type Planner struct {
 // First gets the plan from the API server. If the server is unavailable, a node that has run before uses its last plan; a new node waits.
 func (p *Planner) First(ctx context.Context) (Plan, error) {
 	defer p.Probe.Set("api", "")
-	last, known := p.Memory.Plan()
+	last, known := p.Cache.Plan()
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if known {
@@ -71,7 +71,7 @@ func (p *Planner) fetch(ctx context.Context, onRetry func(error)) (Plan, error) 
 	for {
 		plan, err := p.Cluster.Plan(ctx, p.Wanted)
 		if err == nil {
-			if err := p.Memory.savePlan(plan); err != nil {
+			if err := p.Cache.savePlan(plan); err != nil {
 				p.Log.Warn("without the API server this node will not start again", "err", err)
 			}
 		}
@@ -87,8 +87,8 @@ func (p *Planner) fetch(ctx context.Context, onRetry func(error)) (Plan, error) 
 	}
 }
 
-// Memory is a directory in which a node caches the cluster's state, so that it can start without the API server.
-type Memory struct{ Dir string }
+// Cache is a directory in which a node caches the cluster's state, so that it can start without the API server.
+type Cache struct{ Dir string }
 
 const (
 	planFile  = "plan.json"
@@ -96,15 +96,15 @@ const (
 )
 
 // savePlan saves p.
-func (m Memory) savePlan(p Plan) error { return m.save(planFile, p) }
+func (m Cache) savePlan(p Plan) error { return m.save(planFile, p) }
 
 // Plan returns the last saved plan, if any.
-func (m Memory) Plan() (p Plan, known bool) {
+func (m Cache) Plan() (p Plan, known bool) {
 	return p, m.load(planFile, &p) == nil && p.Range.IsValid()
 }
 
 // nodes returns the names of all nodes ever seen.
-func (m Memory) nodes() map[string]bool {
+func (m Cache) nodes() map[string]bool {
 	seen := map[string]bool{}
 	if m.load(nodesFile, &seen) != nil {
 		return map[string]bool{}
@@ -113,9 +113,9 @@ func (m Memory) nodes() map[string]bool {
 }
 
 // Remove deletes the directory.
-func (m Memory) Remove() error { return os.RemoveAll(m.Dir) }
+func (m Cache) Remove() error { return os.RemoveAll(m.Dir) }
 
-func (m Memory) load(name string, into any) error {
+func (m Cache) load(name string, into any) error {
 	text, err := os.ReadFile(filepath.Join(m.Dir, name))
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func (m Memory) load(name string, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-func (m Memory) save(name string, value any) error {
+func (m Cache) save(name string, value any) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return err

@@ -13,8 +13,8 @@ func TestStartWithoutAPIServer(t *testing.T) {
 	fake, c, _, _ := cluster(t)
 	fake.Put(c.mapPath(), map[string]any{})
 	last := Plan{Range: netip.MustParsePrefix("10.32.0.0/12")}
-	p := &Planner{Cluster: c, Memory: Memory{t.TempDir()}, Probe: &Probe{}, Log: slog.New(slog.DiscardHandler)}
-	if err := p.Memory.savePlan(last); err != nil {
+	p := &Planner{Cluster: c, Cache: Cache{t.TempDir()}, Probe: &Probe{}, Log: slog.New(slog.DiscardHandler)}
+	if err := p.Cache.savePlan(last); err != nil {
 		t.Fatal(err)
 	}
 	fake.Refuse(http.StatusServiceUnavailable)
@@ -32,7 +32,7 @@ func TestStartWithoutAPIServer(t *testing.T) {
 	if !p.Outdated(t.Context()) {
 		t.Error("another range goes unnoticed")
 	}
-	if saved, _ := p.Memory.Plan(); saved.Range.String() != "10.176.0.0/12" {
+	if saved, _ := p.Cache.Plan(); saved.Range.String() != "10.176.0.0/12" {
 		t.Errorf("saved is %+v", saved)
 	}
 }

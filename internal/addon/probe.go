@@ -101,8 +101,8 @@ func (p *Probe) status(ctx context.Context, what string) string {
 	return strings.Join(lines, "\n")
 }
 
-// Ask sends the probe "ready" or "alive" to the socket at path.
-func Ask(path, what string) error {
+// QueryProbe sends the probe "ready" or "alive" to the socket at path.
+func QueryProbe(path, what string) error {
 	conn, err := net.DialTimeout("unix", path, probeTimeout)
 	if err != nil {
 		return errors.New("'weave kube' does not run in this container")

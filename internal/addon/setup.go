@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
-// Plumbing installs the CNI plugin once the daemon can serve pods.
-type Plumbing struct {
+// CNIInstaller installs the CNI plugin once the daemon can serve pods.
+type CNIInstaller struct {
 	Daemon  *api.Client
 	Cluster *Cluster
 	Probe   *Probe
@@ -56,7 +56,7 @@ func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
 
 // Run keeps the plugin and its configuration installed until ctx ends. It leaves them in place, because pods start and stop while weave
 // restarts.
-func (p *Plumbing) Run(ctx context.Context) {
+func (p *CNIInstaller) Run(ctx context.Context) {
 	p.Probe.Set("cni", "the plugin for containers is not installed yet")
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -83,7 +83,7 @@ func (p *Plumbing) Run(ctx context.Context) {
 	}
 }
 
-func (p *Plumbing) ensure(ctx context.Context) error {
+func (p *CNIInstaller) ensure(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	// The host's address is the pods' gateway, and lets the host reach them.

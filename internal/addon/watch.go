@@ -31,7 +31,7 @@ type Watch struct {
 	Daemon    *api.Client
 	Probe     *Probe
 	Passwords string // optional file with one password per line; it may change
-	Memory    Memory
+	Cache     Cache
 	Log       *slog.Logger
 	Every     time.Duration // poll interval for the password file and for peers that outlive their nodes; 0 means pollInterval
 
@@ -44,7 +44,7 @@ type Watch struct {
 func (w *Watch) Run(ctx context.Context) {
 	w.Every = cmp.Or(w.Every, pollInterval)
 	w.nodes = make(chan []*kubernetes.Node, 1)
-	w.everSeen = w.Memory.nodes()
+	w.everSeen = w.Cache.nodes()
 	var all sync.WaitGroup
 	all.Go(func() { w.followNodes(ctx) })
 	if w.Passwords != "" {
@@ -111,7 +111,7 @@ func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
 	for _, n := range nodes {
 		if !w.everSeen[n.Name] {
 			w.everSeen[n.Name] = true
-			if err := w.Memory.save(nodesFile, w.everSeen); err != nil {
+			if err := w.Cache.save(nodesFile, w.everSeen); err != nil {
 				w.Log.Warn("the names of nodes cannot be saved; after a restart the addresses of deleted ones may stay theirs", "err", err)
 			}
 		}

@@ -106,7 +106,7 @@ func TestWatch(t *testing.T) {
 	if err := os.WriteFile(secret, []byte("old\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w := Watch{Cluster: c, Daemon: client, Probe: &Probe{}, Passwords: secret, Memory: Memory{t.TempDir()}, Log: slog.New(slog.DiscardHandler), Every: 50 * time.Millisecond}
+	w := Watch{Cluster: c, Daemon: client, Probe: &Probe{}, Passwords: secret, Cache: Cache{t.TempDir()}, Log: slog.New(slog.DiscardHandler), Every: 50 * time.Millisecond}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { w.Run(ctx); close(ended) }()
@@ -216,13 +216,13 @@ func TestRemoval(t *testing.T) {
 
 func TestProbe(t *testing.T) {
 	p, path := &Probe{}, filepath.Join(t.TempDir(), "socket")
-	if err := Ask(path, "ready"); err == nil || !strings.Contains(err.Error(), "does not run") {
+	if err := QueryProbe(path, "ready"); err == nil || !strings.Contains(err.Error(), "does not run") {
 		t.Error(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- p.Serve(ctx, path) }()
-	for deadline := time.Now().Add(patience); Ask(path, "ready") != nil; {
+	for deadline := time.Now().Add(patience); QueryProbe(path, "ready") != nil; {
 		if time.Now().After(deadline) {
 			t.Fatal("it does not answer")
 		}
@@ -230,14 +230,14 @@ func TestProbe(t *testing.T) {
 	if !p.Set("cni", "there is another") || p.Set("cni", "there is another") {
 		t.Error("it does not know what is new")
 	}
-	if err := Ask(path, "ready"); err == nil || err.Error() != "there is another" {
+	if err := QueryProbe(path, "ready"); err == nil || err.Error() != "there is another" {
 		t.Error(err)
 	}
-	if err := Ask(path, "alive"); err != nil {
+	if err := QueryProbe(path, "alive"); err != nil {
 		t.Error(err)
 	}
 	p.Watch(func(context.Context) error { return context.DeadlineExceeded })
-	if err := Ask(path, "alive"); err == nil || !strings.Contains(err.Error(), "the daemon does not answer") {
+	if err := QueryProbe(path, "alive"); err == nil || !strings.Contains(err.Error(), "the daemon does not answer") {
 		t.Error(err)
 	}
 	cancel()

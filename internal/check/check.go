@@ -19,8 +19,8 @@ type Finding struct {
 	Text  string `json:"text"` // the result and, unless it is Fine, the remedy
 }
 
-// Asked describes what to check.
-type Asked struct {
+// Options describes what to check.
+type Options struct {
 	Root     bool
 	Running  bool // a daemon is running and holds the ports
 	Port     int
@@ -46,8 +46,8 @@ type Host struct {
 }
 
 // Run runs all checks and calls report with each finding as soon as it is known.
-func Run(ctx context.Context, asked Asked, report func(Finding)) {
-	for _, check := range []func(context.Context, Asked) []Finding{kernel, tunnels, ports, overlaps, firewall, clock, engines, names} {
+func Run(ctx context.Context, asked Options, report func(Finding)) {
+	for _, check := range []func(context.Context, Options) []Finding{kernel, tunnels, ports, overlaps, firewall, clock, engines, names} {
 		for _, f := range check(ctx, asked) {
 			report(f)
 		}

@@ -12,7 +12,7 @@ import (
 const topicFirewall = "firewall"
 
 // firewall finds rules and policies of nftables and iptables that drop packets to weave's ports, incoming or outgoing.
-func firewall(ctx context.Context, asked Asked) []Finding {
+func firewall(ctx context.Context, asked Options) []Finding {
 	if !asked.Root {
 		return fine(topicFirewall, "only root can read its rules")
 	}

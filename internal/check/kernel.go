@@ -17,7 +17,7 @@ import (
 )
 
 // kernel checks that root can create the needed interface types, or that a user can create namespaces.
-func kernel(ctx context.Context, asked Asked) []Finding {
+func kernel(ctx context.Context, asked Options) []Finding {
 	const topic = "kernel"
 	if !asked.Root {
 		return userNamespaces(ctx)
@@ -80,7 +80,7 @@ func userNamespaces(ctx context.Context) []Finding {
 }
 
 // tunnels checks /dev/net/tun and, for root, whether IPsec or WireGuard can encrypt the kernel path.
-func tunnels(_ context.Context, asked Asked) []Finding {
+func tunnels(_ context.Context, asked Options) []Finding {
 	const topic, device = "TUN", "/dev/net/tun"
 	f, err := os.OpenFile(device, os.O_RDWR, 0)
 	switch {
@@ -112,7 +112,7 @@ func tunnels(_ context.Context, asked Asked) []Finding {
 }
 
 // clock checks that the system clock is synchronised. Peers refuse handshakes from a host whose clock was set back.
-func clock(context.Context, Asked) []Finding {
+func clock(context.Context, Options) []Finding {
 	const topic = "clock"
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)

@@ -21,7 +21,7 @@ import (
 )
 
 // ports checks that the daemon's ports are free, unless it is running.
-func ports(ctx context.Context, asked Asked) []Finding {
+func ports(ctx context.Context, asked Options) []Finding {
 	const topic = "ports"
 	if asked.Running {
 		return fine(topic, fmt.Sprintf("weave runs, and has port %d", asked.Port))
@@ -60,7 +60,7 @@ func ports(ctx context.Context, asked Asked) []Finding {
 }
 
 // overlaps checks the address range against the host's routes.
-func overlaps(_ context.Context, asked Asked) []Finding {
+func overlaps(_ context.Context, asked Options) []Finding {
 	const topic = "addresses"
 	if !asked.Range.IsValid() {
 		return fine(topic, "none are allocated")
@@ -78,7 +78,7 @@ func overlaps(_ context.Context, asked Asked) []Finding {
 const engineTime = 3 * time.Second
 
 // engines checks the versions of the local container engines.
-func engines(ctx context.Context, asked Asked) []Finding {
+func engines(ctx context.Context, asked Options) []Finding {
 	var found []Finding
 	for _, e := range config.Engines {
 		name, path := e.Name, asked.Engines[e.Name]
@@ -137,8 +137,8 @@ func older(version string, than [2]int) bool {
 	return err == nil && err2 == nil && slices.Compare([]int{major, minor}, than[:]) < 0
 }
 
-// names checks that resolv.conf lists a name server. It sends no query, since Run contacts only the hosts in Asked.
-func names(_ context.Context, asked Asked) []Finding {
+// names checks that resolv.conf lists a name server. It sends no query, since Run contacts only the hosts in Options.
+func names(_ context.Context, asked Options) []Finding {
 	const topic = "DNS"
 	raw, err := os.ReadFile(asked.Resolv)
 	if err != nil {

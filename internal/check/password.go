@@ -25,7 +25,7 @@ func refusalIn(failure string) error {
 }
 
 // password checks whether a host accepts this host's password, from the daemon's last attempt or by a handshake.
-func password(ctx context.Context, asked Asked, h Host, at netip.AddrPort) []Finding {
+func password(ctx context.Context, asked Options, h Host, at netip.AddrPort) []Finding {
 	given := len(asked.Passwords) > 0
 	err := refusalIn(h.Failure)
 	if err == nil || given {

@@ -29,7 +29,7 @@ const (
 )
 
 // reach checks TCP, the password, UDP and full-size packets with one host.
-func reach(ctx context.Context, asked Asked, h Host) []Finding {
+func reach(ctx context.Context, asked Options, h Host) []Finding {
 	if h.Path != "" && len(asked.Passwords) == 0 {
 		return fine("", "connected: "+h.Path)
 	}

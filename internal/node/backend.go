@@ -68,11 +68,11 @@ func (n *node) Detach(ctx context.Context, req api.AttachRequest) (api.AttachRep
 // Containers implements api.Attacher. The list includes the host's own entry.
 func (n *node) Containers(ctx context.Context, names []string) ([]api.Container, error) {
 	if len(names) == 0 {
-		return append(n.exposure.Shown(), n.containers.Shown()...), nil
+		return append(n.exposure.Shown(), n.containers.ShowAll()...), nil
 	}
 	var out []api.Container
 	for _, name := range names {
-		if name == expose.Ident {
+		if name == expose.OwnerID {
 			out = append(out, slices.DeleteFunc(n.exposure.Shown(), func(c api.Container) bool { return len(c.Addresses) == 0 })...)
 			continue
 		}
@@ -104,7 +104,7 @@ func (n *node) Stop() { n.stop() }
 // state file as it exits.
 func (n *node) Reset(context.Context) error {
 	n.resetting.Store(true)
-	n.ports.Resign() // also in containers whose engine renamed the interface, which host.Reset cannot find
+	n.ports.SuspendRedirects() // also in containers whose engine renamed the interface, which host.Reset cannot find
 	return n.host.Reset()
 }
 

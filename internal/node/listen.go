@@ -48,7 +48,7 @@ func (n *node) listenTCP() error {
 	n.transport, err = control.New(control.Config{
 		Private: n.memory.Identity.X25519Private(), PSKs: mesh.PSKsOf(n.memory.Secrets),
 		Port: uint16(n.cfg.Port), Source: n.cfg.Host, Log: n.log.With("part", "control"),
-		Data: n.receiveStream, Gift: func(psk, static [32]byte) []byte { return n.secrets.Gift(psk, static) },
+		Data: n.receiveStream, Grant: func(psk, static [32]byte) []byte { return n.secrets.Grant(psk, static) },
 	})
 	if err != nil {
 		return err

@@ -120,7 +120,7 @@ func (m metrics) control(count func(reason string, n uint64)) {
 		count("gossip_too_many", c.TooMany)
 		count("gossip_throttled", c.Throttled)
 		count("gossip_unknown_kind", c.UnknownKinds)
-		count("gossip_links_untold", c.LinksUntold)
+		count("gossip_links_untold", c.LinksOmitted)
 		count("letter_stale", c.MessagesStale)
 		count("letter_lost", c.MessagesLost)
 	}

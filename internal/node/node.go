@@ -244,7 +244,7 @@ func (n *node) hostService() netip.Addr {
 
 func (n *node) rootlessConfig() rootless.Config {
 	return rootless.Config{
-		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", OwnerID: ports.Ident, Log: n.log.With("part", "namespaces"),
+		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", OwnerID: ports.OwnerID, Log: n.log.With("part", "namespaces"),
 	}
 }
 
@@ -295,7 +295,7 @@ func (n *node) meshConfig() peer.Config {
 		Incarnation: mathrand.Uint64(), Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, Addresses: n.addresses().Candidates(),
 		NoDiscovery: n.cfg.NoDiscovery, ConnLimit: n.cfg.ConnLimit, Password: n.memory.Password(),
 		Secrets: peer.IDsOf(n.memory.Secrets), TrustedSubnets: n.cfg.TrustedSubnets,
-		Settled: n.memory.Settled, Brought: n.memory.Brought, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
+		Settled: n.memory.Settled, MaybeCopied: n.memory.MaybeCopied, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
 		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU),
 	}
 	if n.cfg.UsesAES() {
@@ -333,7 +333,7 @@ func (n *node) openNames(ctx context.Context) (err error) {
 		return nil
 	}
 	host := names.Host{
-		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Tells: n.mayResolve,
+		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
 			case q := <-n.dp.Questions:
@@ -380,7 +380,7 @@ func (n *node) openContainers() (err error) {
 // openPolicy restores the saved policy and enforces it.
 func (n *node) openPolicy() (err error) {
 	n.policy, err = policies.Open(policies.Host{
-		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.Ident,
+		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.OwnerID,
 	}, n.log.With("part", "policy"))
 	if err != nil {
 		return err
@@ -418,7 +418,7 @@ func (n *node) run(ctx context.Context) error {
 	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
 	err = n.serve(ctx, server)
 	if err == nil && carrying.Err() == nil && !n.resetting.Load() {
-		n.ports.Resign()
+		n.ports.SuspendRedirects()
 	}
 	stop()
 	return errors.Join(carriers.Wait(), err)
@@ -433,7 +433,7 @@ func (n *node) startTraffic(ctx context.Context, g *errgroup.Group, workers []*d
 	if n.dp.Long != nil {
 		g.Go(func() error { return n.dp.Long.Run(ctx, n.ports.TakesLong) })
 	}
-	datapath.MakeRoom(len(workers))
+	datapath.RaiseMaxProcs(len(workers))
 	for _, l := range workers {
 		g.Go(func() error { return n.loopError("data plane", l.Run(ctx)) })
 	}
@@ -459,7 +459,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 	}
 	if n.pods != nil {
 		for _, pod := range n.containers.Pods() { // the cluster may not list their addresses yet
-			n.pods.Remind(pod)
+			n.pods.Restore(pod)
 		}
 		spawn(ctx, g, "follow Kubernetes network policies", n.pods.Run)
 	}
@@ -518,7 +518,7 @@ func (n *node) allowLongFrames() {
 
 // takeOver restores the addresses, services, exposure and names of the previous run. Failures are logged.
 func (n *node) takeOver(ctx context.Context) {
-	if err := n.containers.Adopt(ctx, expose.Ident); err != nil {
+	if err := n.containers.Adopt(ctx, expose.OwnerID); err != nil {
 		n.log.Warn("not every address could be taken over", "err", err)
 	}
 	if err := n.exposure.Services.Restore(); err != nil {

@@ -30,7 +30,7 @@ func (n *node) openPorts(ctx context.Context) (err error) {
 		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}
 	if n.bridge != nil {
-		cfg.Lasting = true
+		cfg.Persistent = true
 		cfg.Segments = &ports.Bridges{
 			Host: n.bridge, Data: n.dp, Names: n.serveSegment,
 			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend(), Steering: n.steering},

@@ -20,7 +20,7 @@ func (n *node) Backup(w io.Writer) error { return n.store.Backup(w) }
 
 // Restart implements api.States.
 func (n *node) Restart() error {
-	if !store.Awaits(n.cfg.Paths.Store()) {
+	if !store.RestorePending(n.cfg.Paths.Store()) {
 		return api.BadRequest("no state waits to take the place of the present one: use 'weave restore'")
 	}
 	n.restoring.Store(true)

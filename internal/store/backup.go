@@ -103,14 +103,14 @@ func check(path string, size int64) error {
 
 // replace moves a staged backup, if any, to path.
 func replace(path string) error {
-	if !Awaits(path) { // on a read-only disk, even renaming a missing file fails with EROFS
+	if !RestorePending(path) { // on a read-only disk, even renaming a missing file fails with EROFS
 		return nil
 	}
 	return os.Rename(path+restored, path)
 }
 
-// Awaits reports whether a staged backup will replace path at the next Open.
-func Awaits(path string) bool {
+// RestorePending reports whether a staged backup will replace path at the next Open.
+func RestorePending(path string) bool {
 	_, err := os.Stat(path + restored)
 	return err == nil
 }

@@ -53,14 +53,14 @@ func TestBackupAndRestore(t *testing.T) {
 		if err := Restore(path, backup); err != nil {
 			t.Fatal(err)
 		}
-		if v, _, _ := other.Get("x"); string(v) != "other" || !Awaits(path) {
+		if v, _, _ := other.Get("x"); string(v) != "other" || !RestorePending(path) {
 			t.Errorf("%s: an open store has %q", name, v)
 		}
 		if err := other.Close(); err != nil {
 			t.Fatal(err)
 		}
 		again := fill(t, path, nil)
-		if diff := cmp.Diff(want, shown(again)); diff != "" || Awaits(path) {
+		if diff := cmp.Diff(want, shown(again)); diff != "" || RestorePending(path) {
 			t.Errorf("%s: %s", name, diff)
 		}
 		if err := again.Close(); err != nil {

@@ -17,7 +17,7 @@ type Config struct {
 	PSKs    [][32]byte // derived from the passwords, see Transport.SetPSKs; empty means no password
 	// Grant returns the credentials for a host that presents an invitation, or nil to refuse it. psk is the invitation's key and static the
 	// host's. It may block briefly. A nil Grant refuses all hosts.
-	Gift     func(psk, static [32]byte) []byte
+	Grant    func(psk, static [32]byte) []byte
 	Port     uint16     // for targets without a port; 0: DefaultPort
 	Source   netip.Addr // local address of outgoing connections; zero: the kernel's choice
 	Resolver Resolver   // nil: net.DefaultResolver

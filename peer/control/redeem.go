@@ -19,8 +19,8 @@ var errNoGrant = errors.New("the invitation was for one host and has let another
 // sendGrant sends the credentials to an invited dialler and closes the connection.
 func (t *Transport) sendGrant(tcp *net.TCPConn, s session) {
 	var grant []byte
-	if t.cfg.Gift != nil {
-		grant = t.cfg.Gift(s.psk, s.static)
+	if t.cfg.Grant != nil {
+		grant = t.cfg.Grant(s.psk, s.static)
 	}
 	if sealed, err := s.send.Encrypt(nil, nil, grant); err == nil {
 		_ = (&handshake{rw: tcp}).send(kindGrant, sealed)

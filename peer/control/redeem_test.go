@@ -13,7 +13,7 @@ import (
 func TestInvitation(t *testing.T) {
 	grant := []byte("a gift")
 	var guest [32]byte
-	b := start(t, Config{Private: key("b"), PSKs: [][32]byte{key("psk")}, Gift: func(psk, static [32]byte) []byte {
+	b := start(t, Config{Private: key("b"), PSKs: [][32]byte{key("psk")}, Grant: func(psk, static [32]byte) []byte {
 		if psk == key("used") {
 			return nil
 		}

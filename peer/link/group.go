@@ -24,7 +24,7 @@ func ListenGroup(cfg Config, n int) ([]*Socket, error) {
 		return group, nil
 	}
 	cfg.Bind, cfg.Reuse = first.bind, true
-	for len(group) < n { // the order counts: see divide
+	for len(group) < n { // the order counts: see attachSelector
 		s, err := Listen(cfg)
 		if err != nil {
 			return nil, errors.Join(err, closeAll(group))
@@ -45,7 +45,7 @@ func ListenGroup(cfg Config, n int) ([]*Socket, error) {
 }
 
 // openOut gives each socket a send-only companion for its Senders. On a socket that is being polled, the kernel runs wake-ups for each
-// datagram sent, which costs a stream a tenth of its throughput. The companions are bound last, so divide never selects them. A socket
+// datagram sent, which costs a stream a tenth of its throughput. The companions are bound last, so the selector never picks them. A socket
 // without one sends by itself.
 func openOut(cfg Config, group []*Socket) {
 	cfg.RecvBuffer, cfg.Log = 0, nil
@@ -70,19 +70,19 @@ func openLight(cfg Config, group []*Socket) error {
 		if s.light, err = Listen(cfg); err != nil {
 			return err
 		}
-		if err := onFD(s.light.raw, s.standOut); err != nil {
+		if err := onFD(s.light.raw, s.setDistinctTTL); err != nil {
 			return fmt.Errorf("change the time to live: %w", err)
 		}
 	}
-	if err := onFD(group[0].raw, func(fd int) error { return divide(fd, len(group), group[0].v6) }); err != nil {
+	if err := onFD(group[0].raw, func(fd int) error { return attachSelector(fd, len(group), group[0].v6) }); err != nil {
 		return fmt.Errorf("tell light datagrams from others: %w", err)
 	}
 	return nil
 }
 
-// standOut gives a socket's datagrams an unusual time to live. GRO joins only datagrams with the same TTL. A light datagram could otherwise
+// setDistinctTTL gives a socket's datagrams an unusual time to live. GRO joins only datagrams with the same TTL. A light datagram could otherwise
 // be appended to a bulk run and arrive at the wrong socket.
-func (s *Socket) standOut(fd int) error {
+func (s *Socket) setDistinctTTL(fd int) error {
 	level, option := unix.IPPROTO_IP, unix.IP_TTL
 	if s.v6 {
 		level, option = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS
@@ -101,9 +101,9 @@ func (s *Socket) standOut(fd int) error {
 // netOffset is the offset of the IP header for a BPF load (SKF_NET_OFF in linux/filter.h). Ordinary offsets start at the UDP payload.
 const netOffset = 1<<32 - 0x100000
 
-// divide attaches the program that selects a socket of the group by its index in bind order. Indexes 0 to n-1 take bulk datagrams and n to
+// attachSelector attaches the program that selects a socket of the group by its index in bind order. Indexes 0 to n-1 take bulk datagrams and n to
 // 2n-1 light ones. A hash of the source picks among each n. fd is any socket of the group.
-func divide(fd, n int, v6 bool) error {
+func attachSelector(fd, n int, v6 bool) error {
 	const load, jump, alu = unix.BPF_LD | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_K, unix.BPF_ALU
 	address, port := uint32(12), uint32(20) // offsets of the source address's last four bytes and of the source port, without IP options
 	if v6 {

@@ -119,8 +119,8 @@ func (s *namespace) routeServers(was, want []netip.Addr, link vnl.Link) error {
 	return nil
 }
 
-// LeadVirtual replaces the virtual services that a namespace can reach.
-func (h *Host) LeadVirtual(t runtime.Target, services []runtime.VirtualService) error {
+// SetVirtualServices replaces the virtual services that a namespace can reach.
+func (h *Host) SetVirtualServices(t runtime.Target, services []runtime.VirtualService) error {
 	s, err := h.enter(t)
 	if err != nil {
 		return err

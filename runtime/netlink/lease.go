@@ -18,9 +18,9 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Lend creates a veth pair for an engine that moves the free end into a container itself. That end is in the host's namespace, down and
+// Lease creates a veth pair for an engine that moves the free end into a container itself. That end is in the host's namespace, down and
 // without addresses. An existing pair whose free end has not been moved is kept.
-func (h *Host) Lend(ctx context.Context, l runtime.Loan) (free string, err error) {
+func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err := h.needBridge(); err != nil {

@@ -114,13 +114,13 @@ func TestLentInterface(t *testing.T) {
 		if number != 0 {
 			s = segment(t, h, number)
 		}
-		lease := runtime.Loan{
+		lease := runtime.Lease{
 			ID: "endpoint", Segment: number, MAC: runtime.MAC{2, 0, 0, 0, 0, 7}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}, Guarded: true,
 		}
 		_, port := lease.Names()
 		var link vnl.Link
 		for range 2 {
-			name, err := s.Lend(t.Context(), lease)
+			name, err := s.Lease(t.Context(), lease)
 			must(t, err)
 			was := link
 			link, err = h.ns.LinkByName(name)
@@ -215,7 +215,7 @@ func addrs(list ...string) []netip.Addr {
 func samplePolicy() *runtime.Policy {
 	return &runtime.Policy{
 		Sides: []runtime.Side{
-			{Any: true}, {Living: true}, {Living: true, Nets: []netip.Prefix{netip.MustParsePrefix("10.3.0.0/16"), netip.MustParsePrefix("fd00::/64")}},
+			{Any: true}, {Dynamic: true}, {Dynamic: true, Nets: []netip.Prefix{netip.MustParsePrefix("10.3.0.0/16"), netip.MustParsePrefix("fd00::/64")}},
 		},
 		Members: [][]netip.Addr{nil, addrs("10.2.1.1", "fd01::1"), addrs("10.2.1.2")},
 		Rules: []runtime.PolicyRule{

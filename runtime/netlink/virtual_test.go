@@ -69,7 +69,7 @@ func TestLeadVirtual(t *testing.T) {
 		none      bool
 		five, six bool
 	}{{[]netip.Addr{five, six}, false, true, true}, {[]netip.Addr{six}, false, false, true}, {nil, true, false, false}} {
-		must(t, h.LeadVirtual(target, []runtime.VirtualService{{Address: virtual, Targets: c.targets}}))
+		must(t, h.SetVirtualServices(target, []runtime.VirtualService{{Address: virtual, Targets: c.targets}}))
 		got := answers()
 		if got["none"] > 0 != c.none || got["10.0.1.5"] > 0 != c.five || got["10.0.1.6"] > 0 != c.six {
 			t.Errorf("with the targets %v: %v", c.targets, got)
@@ -92,7 +92,7 @@ func TestLeadVirtual(t *testing.T) {
 	}))
 	defer server.Close()
 	_, _ = client.Write([]byte("early"))
-	must(t, h.LeadVirtual(target, []runtime.VirtualService{{Address: virtual, Targets: []netip.Addr{five}}}))
+	must(t, h.SetVirtualServices(target, []runtime.VirtualService{{Address: virtual, Targets: []netip.Addr{five}}}))
 	_, _ = client.Write([]byte("refused")) // consumes the ICMP error for the first datagram
 	_, err = client.Write([]byte("late"))
 	must(t, err)
@@ -123,7 +123,7 @@ func TestLeadVirtualWhoWaits(t *testing.T) {
 		return err
 	}))
 	virtual, to := netip.MustParseAddr("10.0.2.9"), netip.MustParseAddr("10.0.1.5")
-	must(t, h.LeadVirtual(target, nil)) // the NAT chain turns on connection tracking
+	must(t, h.SetVirtualServices(target, nil)) // the NAT chain turns on connection tracking
 	dialled := make(chan error, 1)
 	go func() {
 		dialled <- h.WithinTarget(target, func() error {
@@ -139,6 +139,6 @@ func TestLeadVirtualWhoWaits(t *testing.T) {
 		must(t, err)
 		waits = slices.ContainsFunc(list, func(n vnl.Neigh) bool { return n.IP.String() == virtual.String() })
 	}
-	must(t, h.LeadVirtual(target, []runtime.VirtualService{{Address: virtual, Targets: []netip.Addr{to}}}))
+	must(t, h.SetVirtualServices(target, []runtime.VirtualService{{Address: virtual, Targets: []netip.Addr{to}}}))
 	must(t, <-dialled)
 }

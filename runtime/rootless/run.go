@@ -126,14 +126,14 @@ func receive(fd int) ([]byte, []*os.File, error) {
 	return body[:n], files, nil
 }
 
-// Lender gives access to a file descriptor, which stays open while f runs.
-type Lender interface {
+// Descriptor gives access to a file descriptor, which stays open while f runs.
+type Descriptor interface {
 	Control(f func(fd uintptr)) error
 }
 
 // Serve is the child's side of Run. It passes the request's body to do, and sends the reply and descriptors that do returns. It does not
 // close them.
-func Serve(do func(body []byte) (reply []byte, files []Lender, err error)) error {
+func Serve(do func(body []byte) (reply []byte, files []Descriptor, err error)) error {
 	body := make([]byte, replyLimit)
 	n, err := unix.Read(childFD, body)
 	if err != nil {
@@ -147,7 +147,7 @@ func Serve(do func(body []byte) (reply []byte, files []Lender, err error)) error
 }
 
 // answer sends the reply with fds and the descriptors of files. It recurses so that all of them stay open until they are sent.
-func answer(reply []byte, files []Lender, fds []int) error {
+func answer(reply []byte, files []Descriptor, fds []int) error {
 	if len(files) > 0 {
 		var sent error
 		err := files[0].Control(func(fd uintptr) { sent = answer(reply, files[1:], append(fds, int(fd))) })

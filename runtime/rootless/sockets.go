@@ -9,7 +9,7 @@ import (
 // Socket is an unconnected TCP socket. It stays in the network namespace where it was created, whichever process holds it.
 type Socket int
 
-// Control implements Lender.
+// Control implements Descriptor.
 func (s Socket) Control(f func(fd uintptr)) error {
 	f(uintptr(s))
 	return nil
@@ -17,12 +17,12 @@ func (s Socket) Control(f func(fd uintptr)) error {
 
 // MakeSockets creates n sockets in the caller's network namespace. They can bind to foreign addresses, and their packets carry mark. They
 // stay open until the process exits.
-func MakeSockets(n int, v6 bool, mark uint32) ([]Lender, error) {
+func MakeSockets(n int, v6 bool, mark uint32) ([]Descriptor, error) {
 	family, level, transparent := unix.AF_INET, unix.SOL_IP, unix.IP_TRANSPARENT
 	if v6 {
 		family, level, transparent = unix.AF_INET6, unix.SOL_IPV6, unix.IPV6_TRANSPARENT
 	}
-	out := make([]Lender, 0, n)
+	out := make([]Descriptor, 0, n)
 	for range n {
 		fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, unix.IPPROTO_TCP)
 		if err != nil {

@@ -76,8 +76,8 @@ func (o Operand) Nets() []netip.Prefix {
 	return out
 }
 
-// Living reports whether the operand's addresses depend on endpoints.
-func (o Operand) Living() bool {
+// Dynamic reports whether the operand's addresses depend on endpoints.
+func (o Operand) Dynamic() bool {
 	return slices.ContainsFunc(o.Terms, func(t Term) bool { return !t.OnlySubnets() })
 }
 

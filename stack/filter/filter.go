@@ -16,18 +16,18 @@ func (c *Count) add(bytes int) {
 
 // Names of the counters that belong to no rule.
 const (
-	CountDefault = "default"   // no rule matched
-	CountOther   = "other"     // neither IP nor ARP
-	CountTagged  = "tagged"    // with a VLAN tag
-	CountBroken  = "malformed" // IP that cannot be parsed
-	CountPieces  = "fragments" // fragments whose first fragment did not pass
+	CountDefault   = "default"   // no rule matched
+	CountOther     = "other"     // neither IP nor ARP
+	CountTagged    = "tagged"    // with a VLAN tag
+	CountMalformed = "malformed" // IP that cannot be parsed
+	CountFragments = "fragments" // fragments whose first fragment did not pass
 
 	// CountUntracked counts flows that were evicted from the full flow table, or did not fit into it.
 	CountUntracked = "untracked"
 )
 
 // CountNames lists the counters that belong to no rule.
-var CountNames = []string{CountDefault, CountOther, CountTagged, CountPieces, CountBroken, CountUntracked}
+var CountNames = []string{CountDefault, CountOther, CountTagged, CountFragments, CountMalformed, CountUntracked}
 
 // Counts holds counters across policy changes, so an unchanged rule keeps its count. It is not safe for concurrent use.
 type Counts struct{ byName map[string]*Count }
@@ -87,7 +87,7 @@ func New(d *Document, m *Members, service netip.Prefix, flows *Flows, counts *Co
 		f.forbids = f.forbids || d.Rules[i].Action == Deny
 	}
 	f.counts.fallback, f.counts.other = counts.Of(CountDefault), counts.Of(CountOther)
-	f.counts.tagged, f.counts.broken, f.counts.fragments = counts.Of(CountTagged), counts.Of(CountBroken), counts.Of(CountPieces)
+	f.counts.tagged, f.counts.broken, f.counts.fragments = counts.Of(CountTagged), counts.Of(CountMalformed), counts.Of(CountFragments)
 	f.known = make(map[netip.Addr]*holder, len(m.byAddr))
 	for a, h := range m.byAddr {
 		f.known[a] = f.holder(h.in)
@@ -154,7 +154,7 @@ func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
 		return false
 	}
 	if p.first {
-		f.flows.put(now, f.flows.fragmentTag(&p), flowState(now+FlowPieces, false, f.gen))
+		f.flows.put(now, f.flows.fragmentTag(&p), flowState(now+FlowFragments, false, f.gen))
 	}
 	return true
 }
@@ -204,7 +204,7 @@ func (p *packet) initialTimeout() Stamp {
 	case p.tuple.proto != protoTCP:
 		return FlowOnce
 	case p.flags&tcpSYN != 0:
-		return FlowAsked
+		return FlowHandshake
 	}
 	return FlowNew
 }
@@ -229,7 +229,7 @@ func (f *Filter) renew(now Stamp, slot *flowSlot, state uint64, p *packet) {
 		case p.flags&tcpSYN == 0:
 			until = now + FlowTCP
 		default:
-			until = now + FlowAsked
+			until = now + FlowHandshake
 		}
 	}
 	if next := flowState(until, closing, gen); next != state {

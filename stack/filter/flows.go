@@ -11,12 +11,12 @@ type Stamp uint32
 // Idle timeouts of flows, in seconds. Only packets in the direction of the first one renew a flow. An open TCP connection outlasts the
 // keep-alive interval (RFC 1122, section 4.2.3.6).
 const (
-	FlowAsked  = 30 // TCP during the handshake
-	FlowOnce   = 60 // other protocols, until a second packet
-	FlowNew    = 180
-	FlowTCP    = 3 * 3600
-	FlowClosed = 60
-	FlowPieces = 30
+	FlowHandshake = 30 // TCP during the handshake
+	FlowOnce      = 60 // other protocols, until a second packet
+	FlowNew       = 180
+	FlowTCP       = 3 * 3600
+	FlowClosed    = 60
+	FlowFragments = 30
 )
 
 const (

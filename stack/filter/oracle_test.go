@@ -96,7 +96,7 @@ func (o *oracle) judge(now Stamp, t tuple, flags byte) bool {
 			if t.proto != protoTCP {
 				until = now + FlowOnce
 			} else if flags&tcpSYN != 0 {
-				until = now + FlowAsked
+				until = now + FlowHandshake
 			}
 			o.flows[t] = &oracleFlow{until: until, gen: o.gen}
 		}
@@ -118,7 +118,7 @@ func (o *oracle) judge(now Stamp, t tuple, flags byte) bool {
 	case flags&tcpSYN == 0:
 		f.until = now + FlowTCP
 	default:
-		f.until = now + FlowAsked
+		f.until = now + FlowHandshake
 	}
 	return true
 }
@@ -145,7 +145,7 @@ func TestFilterAgreesWithOracle(t *testing.T) {
 				o.gen++
 				continue
 			case 1:
-				r.now += Stamp(rapid.SampledFrom([]int{1, FlowAsked, FlowOnce - 1, FlowClosed, FlowNew - 1, FlowNew, FlowTCP}).Draw(rt, "seconds"))
+				r.now += Stamp(rapid.SampledFrom([]int{1, FlowHandshake, FlowOnce - 1, FlowClosed, FlowNew - 1, FlowNew, FlowTCP}).Draw(rt, "seconds"))
 				continue
 			}
 			family := rapid.SampledFrom(addrs).Draw(rt, "family")

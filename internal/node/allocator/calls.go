@@ -43,7 +43,7 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 		return netip.Prefix{}, err
 	}
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
-		return ipam.Allocate{ID: req, Ident: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous}
+		return ipam.Allocate{ID: req, OwnerID: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous}
 	})
 	if err != nil {
 		return netip.Prefix{}, err
@@ -70,7 +70,7 @@ func (l *Loop) claim(ctx context.Context, id string, cidr netip.Prefix, assume, 
 		}
 	}
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
-		return ipam.Claim{ID: req, Ident: id, CIDR: cidr, Container: container, Anonymous: id == api.Anonymous, Assume: assume}
+		return ipam.Claim{ID: req, OwnerID: id, CIDR: cidr, Container: container, Anonymous: id == api.Anonymous, Assume: assume}
 	})
 	return r.Holder, err
 }
@@ -91,7 +91,7 @@ func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.A
 
 // Lookup implements api.Holders.
 func (l *Loop) Lookup(ctx context.Context, id string, subnet netip.Prefix) ([]netip.Prefix, error) {
-	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Lookup{ID: req, Ident: id, Subnet: subnet} })
+	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Lookup{ID: req, OwnerID: id, Subnet: subnet} })
 	return r.CIDRs, err
 }
 
@@ -100,7 +100,7 @@ func (l *Loop) Free(ctx context.Context, id string, addr netip.Addr) error {
 	if id == api.Anonymous && addr.IsValid() {
 		id = addr.String()
 	}
-	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Free{ID: req, Ident: id, Addr: addr} })
+	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Free{ID: req, OwnerID: id, Addr: addr} })
 	return err
 }
 
@@ -113,11 +113,11 @@ func (l *Loop) Owned(ctx context.Context) ([]api.OwnedAddresses, error) {
 	index := map[string]int{}
 	var out []api.OwnedAddresses
 	for _, h := range all {
-		i, there := index[h.Ident]
+		i, there := index[h.OwnerID]
 		if !there {
 			i = len(out)
-			index[h.Ident] = i
-			out = append(out, api.OwnedAddresses{ContainerID: h.Ident})
+			index[h.OwnerID] = i
+			out = append(out, api.OwnedAddresses{ContainerID: h.OwnerID})
 		}
 		out[i].Addrs = append(out[i].Addrs, h.CIDR.String())
 	}
@@ -194,7 +194,7 @@ func (l *Loop) Report() *api.IPAM {
 	}
 	for _, s := range v.Shared {
 		out.Shared = append(out.Shared, api.Shared{
-			Ident: s.Ident, Name: s.Name, CIDR: s.CIDR.String(), Other: s.Other, Yields: s.Yields, Text: s.Text,
+			Ident: s.OwnerID, Name: s.Name, CIDR: s.CIDR.String(), Other: s.Other, Yields: s.Yields, Text: s.Text,
 		})
 	}
 	for _, s := range v.Segments {
@@ -205,28 +205,28 @@ func (l *Loop) Report() *api.IPAM {
 	for _, p := range v.Pending {
 		switch {
 		case p.Claim:
-			out.PendingClaims = append(out.PendingClaims, api.PendingClaim{Ident: p.Ident, CIDR: api.CIDR{Addr: p.CIDR.Addr().String(), PrefixLen: p.CIDR.Bits()}})
+			out.PendingClaims = append(out.PendingClaims, api.PendingClaim{Ident: p.OwnerID, CIDR: api.CIDR{Addr: p.CIDR.Addr().String(), PrefixLen: p.CIDR.Bits()}})
 		case p.CIDR.IsValid():
-			out.PendingAllocates = append(out.PendingAllocates, p.Ident+" "+p.CIDR.String())
+			out.PendingAllocates = append(out.PendingAllocates, p.OwnerID+" "+p.CIDR.String())
 		}
 		if p.Reason != "" {
-			out.Waiting = append(out.Waiting, strings.TrimSpace(p.Ident+" "+p.Reason))
+			out.Waiting = append(out.Waiting, strings.TrimSpace(p.OwnerID+" "+p.Reason))
 		}
 	}
 	for _, s := range v.Conflicts {
-		out.Strays = append(out.Strays, api.Stray{Ident: s.Ident, CIDR: s.CIDR.String(), Owner: s.Owner, Reason: s.Reason})
+		out.Strays = append(out.Strays, api.Stray{Ident: s.OwnerID, CIDR: s.CIDR.String(), Owner: s.Owner, Reason: s.Reason})
 	}
 	return out
 }
 
 // Yields releases an address if a container on another host has had it longer, and reports whether it did.
 func (l *Loop) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bool {
-	shared := func(s ipam.SharedView) bool { return s.Yields && s.Ident == ownerID && s.CIDR.Addr() == cidr.Addr() }
+	shared := func(s ipam.SharedView) bool { return s.Yields && s.OwnerID == ownerID && s.CIDR.Addr() == cidr.Addr() }
 	if v := l.View(); v == nil || !slices.ContainsFunc(v.Shared, shared) {
 		return false
 	}
 	_, err := l.ask(ctx, func(id ipam.ReqID) ipam.Input {
-		return ipam.Claim{ID: id, Ident: ownerID, CIDR: cidr, Container: true, Starts: true}
+		return ipam.Claim{ID: id, OwnerID: ownerID, CIDR: cidr, Container: true, Starts: true}
 	})
 	return err != nil && ctx.Err() == nil
 }

@@ -171,7 +171,7 @@ func (l *Loop) Release(ctx context.Context, ownerID string, again bool) error {
 		return nil
 	}
 	if again {
-		return l.Send(ctx, ipam.Died{Ident: ownerID})
+		return l.Send(ctx, ipam.Died{OwnerID: ownerID})
 	}
-	return l.Send(ctx, ipam.Gone{Ident: ownerID})
+	return l.Send(ctx, ipam.Gone{OwnerID: ownerID})
 }

@@ -55,7 +55,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	}
 	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: cs.Names.Foreign(req.Names)}
 	if req.WithoutDNS {
-		_, err := cs.Ports.Answer(ctx, p.target, nil)
+		_, err := cs.Ports.RedirectDNS(ctx, p.target, nil)
 		return reply, err
 	}
 	why, err := cs.redirectDNS(ctx, p)
@@ -132,7 +132,7 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 // detach removes addresses from p's interface on the common Ethernet.
 func (cs *Containers) detach(ctx context.Context, p location, list []netip.Prefix) error {
 	if p.target.ID.IsZero() {
-		cs.Ports.ForgetIdent(p.owner)
+		cs.Ports.ForgetOwner(p.owner)
 		return nil
 	}
 	if len(list) == 0 { // nil would mean all addresses
@@ -141,10 +141,10 @@ func (cs *Containers) detach(ctx context.Context, p location, list []netip.Prefi
 	return UserError(cs.Ports.Detach(ctx, p.target, 0, list))
 }
 
-// Shown returns the interfaces of all containers and namespaces, as the kernel reports them.
-func (cs *Containers) Shown() []api.Container { return cs.show(cs.Ports.All(), "") }
+// ShowAll returns the interfaces of all containers and namespaces, as the kernel reports them.
+func (cs *Containers) ShowAll() []api.Container { return cs.show(cs.Ports.All(), "") }
 
-// Show is like Shown for one container or namespace. An unknown name is an error; one that is not attached yields no interfaces.
+// Show is like ShowAll for one container or namespace. An unknown name is an error; one that is not attached yields no interfaces.
 func (cs *Containers) Show(ctx context.Context, name string) ([]api.Container, error) {
 	p, err := cs.locate(ctx, name)
 	if errors.Is(err, netlink.ErrHostNamespace) {

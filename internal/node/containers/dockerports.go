@@ -54,7 +54,7 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	if w.ownerOf(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
 		j.Routes = w.routes(p.MulticastRoute)
 	}
-	if j.Move, err = w.Ports.Lend(ctx, p); err != nil {
+	if j.Move, err = w.Ports.Lease(ctx, p); err != nil {
 		return j, UserError(err)
 	}
 	if ctx.Err() != nil { // dockerd has given up
@@ -62,7 +62,7 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	}
 	j.Prefix = runtime.Inner
 	free, routed := j.Move, slices.Contains(j.Routes, runtime.ServiceRange())
-	to := ports.Placing{Routed: routed, Resolvers: w.resolversOf(p)}
+	to := ports.Placement{Routed: routed, Resolvers: w.resolversOf(p)}
 	early := routed && w.redirectEarly(t, to.Resolvers)
 	w.g.Go(func() error {
 		switch placed, ok := w.awaitSandbox(w.ctx, p, free, to); {
@@ -112,7 +112,7 @@ func (cs *Containers) forgetQueries(t runtime.Target, servers []netip.Addr) {
 func (w dockerPorts) Leave(_ context.Context, _, id string) error {
 	p, err := w.Ports.Reclaim(w.ctx, id)
 	if len(p.Addresses) > 0 {
-		w.Names.UnregisterNames(w.ctx, p.Ident(), p.Addresses)
+		w.Names.UnregisterNames(w.ctx, p.OwnerID(), p.Addresses)
 	}
 	return err
 }
@@ -134,11 +134,11 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 		}
 		cs.identify(c)
 		cs.Ports.Assign(e.ID, c.ID)
-		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placing{Target: t, Resolvers: cs.resolversOf(p)}); err != nil {
+		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t, Resolvers: cs.resolversOf(p)}); err != nil {
 			return err
 		}
 		if p.Endpoint.Driver == ports.Swarm || c.Labels[runtime.LabelDNS] == "false" { // only Docker knows a swarm's names
-			if _, err := cs.Ports.Answer(ctx, t, nil); err != nil {
+			if _, err := cs.Ports.RedirectDNS(ctx, t, nil); err != nil {
 				return err
 			}
 		}
@@ -152,7 +152,7 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 
 // awaitSandbox configures a lent interface as soon as dockerd has moved it, and returns its namespace. It polls, because the container is
 // reported only after its program has started. free is the interface's name before the move.
-func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free string, to ports.Placing) (t runtime.Target, ok bool) {
+func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free string, to ports.Placement) (t runtime.Target, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, sandboxTimeout)
 	defer cancel()
 	look := time.NewTicker(sandboxPoll)

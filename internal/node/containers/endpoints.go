@@ -18,7 +18,7 @@ func (cs *Containers) Endpoints() []policy.Endpoint {
 	seen := map[string]bool{}
 	var out []policy.Endpoint
 	for _, p := range cs.Ports.All() {
-		if id := p.Ident(); !seen[id] {
+		if id := p.OwnerID(); !seen[id] {
 			seen[id] = true
 			out = append(out, cs.Endpoint(id))
 		}

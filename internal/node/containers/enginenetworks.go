@@ -141,7 +141,7 @@ func (cs *Containers) serveNetworks(ctx context.Context, g *errgroup.Group, nets
 	})
 	g.Go(func() error {
 		err := plugin.New(nets, log).Run(serving, sockets...)
-		if cs.Cfg.LeavesNetworks != nil && nets.Left() {
+		if cs.Cfg.LeavesNetworks != nil && nets.HasNetworks() {
 			cs.Cfg.LeavesNetworks()
 		}
 		return err
@@ -186,7 +186,7 @@ func (cs *Containers) createNetwork(ctx context.Context, n proxy.NewNetwork) (id
 	for _, s := range n.Subnets {
 		subnets = append(subnets, s.Prefix.String())
 	}
-	return nets.Same(ctx, n.Name, n.Driver, subnets), nil
+	return nets.AdoptExisting(ctx, n.Name, n.Driver, subnets), nil
 }
 
 // StartSwarm starts the driver for a swarm's networks. Docker reaches it only through the managed plugin, which relays the requests.

@@ -39,10 +39,10 @@ func (cs *Containers) released(ctx context.Context, p ports.Port, again bool) (e
 	cs.ReportUse()
 	switch {
 	case p.Unwired:
-	case !cs.Ports.Has(p.Ident()):
-		err = cs.releaseContainer(ctx, p.Ident(), again)
+	case !cs.Ports.Has(p.OwnerID()):
+		err = cs.releaseContainer(ctx, p.OwnerID(), again)
 	default:
-		cs.Names.UnregisterNames(ctx, p.Ident(), runtime.Remove(p.Addresses, addressesOf(cs.Ports.Of(p.Ident()))))
+		cs.Names.UnregisterNames(ctx, p.OwnerID(), runtime.Remove(p.Addresses, addressesOf(cs.Ports.Of(p.OwnerID()))))
 	}
 	if p.Endpoint.Leased {
 		err = errors.Join(err, cs.Subnets.Free(ctx, p.Endpoint.Addresses...))
@@ -106,7 +106,7 @@ func (cs *Containers) settle(ctx context.Context) error {
 	if cs.ReportUse(); cs.Subnets == nil {
 		return nil
 	}
-	return cs.Subnets.Settle(ctx)
+	return cs.Subnets.FreeUnused(ctx)
 }
 
 // Adopt claims the addresses of all attached ports and releases those of namespaces that vanished while no daemon ran. host is the owner ID
@@ -117,14 +117,14 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 	}
 	alive := map[string]bool{}
 	for _, at := range cs.Ports.All() {
-		alive[at.Ident()] = true
+		alive[at.OwnerID()] = true
 		for _, p := range at.Addresses {
 			leased := (at.Endpoint.Leased || at.Endpoint.Driver == ports.Docker) && slices.Contains(at.Endpoint.Addresses, p)
 			if at.Segment != 0 || leased || !p.Addr().Is4() && cs.Cfg.Addresses.V6.IsValid() && cs.Cfg.Addresses.V6.Contains(p.Addr()) {
 				continue
 			}
-			if err := cs.Addresses.ClaimFor(ctx, at.Ident(), p, true, true); err != nil {
-				cs.Log.Warn("an attached address cannot be claimed", "address", p, "ident", at.Ident(), "err", err)
+			if err := cs.Addresses.ClaimFor(ctx, at.OwnerID(), p, true, true); err != nil {
+				cs.Log.Warn("an attached address cannot be claimed", "address", p, "ident", at.OwnerID(), "err", err)
 			}
 		}
 	}
@@ -133,9 +133,9 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 		return err
 	}
 	for _, h := range all {
-		if h.Container && !alive[h.Ident] && h.Ident != host {
-			_, again := cs.recordOf(h.Ident) // it may already be running again
-			if err := cs.Addresses.Release(ctx, h.Ident, again); err != nil {
+		if h.Container && !alive[h.OwnerID] && h.OwnerID != host {
+			_, again := cs.recordOf(h.OwnerID) // it may already be running again
+			if err := cs.Addresses.Release(ctx, h.OwnerID, again); err != nil {
 				return err
 			}
 		}
@@ -146,7 +146,7 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 // commonPort returns an owner's port on the common Ethernet.
 func (cs *Containers) commonPort(owner string) (ports.Port, bool) {
 	for _, p := range cs.Ports.Of(owner) {
-		if p.Segment == 0 && !p.Waits() {
+		if p.Segment == 0 && !p.Unplaced() {
 			return p, true
 		}
 	}
@@ -156,7 +156,7 @@ func (cs *Containers) commonPort(owner string) (ports.Port, bool) {
 // ownerOf returns the owner ID of a namespace's addresses, or "" if it is not attached.
 func (cs *Containers) ownerOf(t runtime.Target) string {
 	for _, p := range cs.Ports.In(t) {
-		return p.Ident()
+		return p.OwnerID()
 	}
 	return ""
 }

@@ -58,7 +58,7 @@ func (es *Engines) Remembered(id string) api.HookMemory {
 
 // HookFailed implements api.Hooks.
 func (es *Engines) HookFailed(t api.HookTrouble) {
-	es.cs.Log.Warn(hook.Trouble, "container", t.Name, "id", t.ID, "why", t.Text)
+	es.cs.Log.Warn(hook.ProblemMessage, "container", t.Name, "id", t.ID, "why", t.Text)
 }
 
 // ended does the work of died and removed when a hook reports the exit. It does not ask the engine, which may not be watched and which
@@ -78,5 +78,5 @@ func (es *Engines) ended(ctx context.Context, id string, removed bool) error {
 	if _, err := es.cs.Reap(ctx, id); err != nil || !removed || es.cs.Addresses == nil || es.cs.Ports.Has(id) {
 		return err
 	}
-	return es.cs.Addresses.Send(ctx, ipam.Gone{Ident: id})
+	return es.cs.Addresses.Send(ctx, ipam.Gone{OwnerID: id})
 }

@@ -76,7 +76,7 @@ func (cs *Containers) locateNamespace(ctx context.Context, text string) (locatio
 	if err != nil {
 		return location{}, err
 	}
-	owner, err := cs.resolveOwner(ctx, t, t.Ident())
+	owner, err := cs.resolveOwner(ctx, t, t.OwnerID())
 	return location{target: t, owner: owner, nameOwner: owner}, err
 }
 
@@ -88,7 +88,7 @@ func (cs *Containers) resolvePID(pid int) (runtime.Target, error) {
 // resolveOwner returns the owner ID for a namespace's addresses: want, or the ID under which it is already attached. If the kernel has
 // reused the inode number of a vanished namespace, resolveOwner first releases that one's resources.
 func (cs *Containers) resolveOwner(ctx context.Context, t runtime.Target, want string) (string, error) {
-	gone, err := cs.Ports.Supplanted(t, want)
+	gone, err := cs.Ports.ForgetReused(t, want)
 	switch {
 	case err != nil:
 		return want, err

@@ -75,7 +75,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			n := &Containers{Host: Host{Resolve: host.Resolve, Ports: all}}
 			was := c.owner
 			if was == "" {
-				was = host.space.Ident()
+				was = host.space.OwnerID()
 			}
 			one := runtime.Attachment{Target: host.space, ID: was, MAC: runtime.MAC{2, 1}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12")}}
 			if err := n.attach(t.Context(), ports.Port{Attachment: one}); err != nil {
@@ -88,7 +88,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			}
 			want := was
 			if !c.same {
-				want = host.space.Ident()
+				want = host.space.OwnerID()
 			}
 			if kept := len(all.All()) > 0; p.owner != want || kept != c.same {
 				t.Errorf("ident %s, want %s; attached before: %v, want %v", p.owner, want, kept, c.same)
@@ -97,8 +97,8 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			if err := n.attach(t.Context(), ports.Port{Attachment: again}); err != nil {
 				t.Fatal(err)
 			}
-			if at := all.All()[0]; (at.MAC == one.MAC) != c.same || at.Ident() != want {
-				t.Errorf("attached with %s as %s, want %s", at.MAC, at.Ident(), want)
+			if at := all.All()[0]; (at.MAC == one.MAC) != c.same || at.OwnerID() != want {
+				t.Errorf("attached with %s as %s, want %s", at.MAC, at.OwnerID(), want)
 			}
 		})
 	}

@@ -118,7 +118,7 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	var records []dns.Record
 	for _, name := range names {
 		for _, a := range addrs {
-			records = append(records, dns.Record{Name: name, Ident: p.nameOwner, Addr: a.Unmap(), Services: services})
+			records = append(records, dns.Record{Name: name, OwnerID: p.nameOwner, Addr: a.Unmap(), Services: services})
 		}
 	}
 	return cs.Names.Add(ctx, records)

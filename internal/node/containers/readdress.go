@@ -19,7 +19,7 @@ func (cs *Containers) describe(ctx context.Context, p location, r record) {
 	if cs.Addresses == nil {
 		return
 	}
-	in := ipam.Describe{Ident: p.owner, Name: p.target.Text}
+	in := ipam.Describe{OwnerID: p.owner, Name: p.target.Text}
 	if p.container != nil {
 		if p.container.ID != p.owner { // it shares another container's namespace
 			return
@@ -50,29 +50,29 @@ func (cs *Containers) giveUpShared(ctx context.Context, p location, r *record) {
 // Readdress gives a running container another address. It adds the new address before it removes the old one, so that the interface and its
 // routes stay.
 func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
-	at, found := cs.commonPort(h.Ident)
+	at, found := cs.commonPort(h.OwnerID)
 	if !found {
 		return netip.Prefix{}, api.BadRequest("it is not attached")
 	}
 	p, err := cs.locate(ctx, at.Target.Text)
-	if runtime.IsEngineID(h.Ident) {
-		p, err = cs.locate(ctx, h.Ident)
+	if runtime.IsEngineID(h.OwnerID) {
+		p, err = cs.locate(ctx, h.OwnerID)
 	}
 	if err != nil {
 		return netip.Prefix{}, err
 	}
-	release, err := cs.Hold(ctx, h.Ident)
+	release, err := cs.Hold(ctx, h.OwnerID)
 	if err != nil {
 		return netip.Prefix{}, err
 	}
 	defer release()
-	r, recorded := cs.recordOf(h.Ident)
+	r, recorded := cs.recordOf(h.OwnerID)
 	if !recorded {
 		r = record{NoMulticastRoute: true, Names: cs.Names.At(p.nameOwner, h.CIDR.Addr())} // leave the route unchanged
 		r.Places = allocator.Places{{AddressSpec: api.AddressSpec{Allocate: true, Prefix: h.CIDR.Masked()}, Got: h.CIDR}}
 	}
 	i := slices.IndexFunc(r.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
-	if i < 0 || !cs.Addresses.Yields(ctx, h.Ident, h.CIDR) {
+	if i < 0 || !cs.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {
 		return h.CIDR, nil // the conflict is already resolved
 	}
 	r.Places[i].Got = netip.Prefix{}

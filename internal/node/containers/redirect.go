@@ -44,7 +44,7 @@ func (cs *Containers) redirectDNS(ctx context.Context, p location) (why string, 
 	if len(servers) == 0 && c.Shares() { // the namespace belongs to another container, which may use other servers
 		return "", nil
 	}
-	warnings, err := cs.Ports.Answer(ctx, p.target, servers)
+	warnings, err := cs.Ports.RedirectDNS(ctx, p.target, servers)
 	if why != "" && p.container == nil {
 		return "", err
 	}

@@ -90,7 +90,7 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 		}
 		t, err := v.host.Resolve(path)
 		if err == nil {
-			err = v.host.LeadVirtual(t, want)
+			err = v.host.SetVirtualServices(t, want)
 		}
 		switch {
 		case err == nil:

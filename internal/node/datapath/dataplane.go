@@ -36,8 +36,8 @@ type Remote struct {
 	Received     Traffic
 	Passed       Traffic // messages relayed to it for other peers
 
-	Exit  atomic.Uint32 // an Exit
-	Takes atomic.Uint32 // the MTU of its containers; 0 if unknown
+	Exit atomic.Uint32 // an Exit
+	MTU  atomic.Uint32 // the MTU of its containers; 0 if unknown
 
 	Calm atomic.Bool // its heartbeat replies are not urgent and go to LaterReplies
 
@@ -64,12 +64,12 @@ type KeyEntry struct {
 
 // Table holds the peers and keys that the data plane looks up. It is immutable. The session loop publishes a new one on each change.
 type Table struct {
-	Remotes remotes
-	Names   map[peer.Name]*Remote
-	Keys    map[uint32]KeyEntry
-	Sparse  bool      // broadcasts are flooded from neighbour to neighbour
-	Linked  []*Remote // the peers with a control connection; floods go to these
-	Reserve *Reserve
+	Remotes   remotes
+	Names     map[peer.Name]*Remote
+	Keys      map[uint32]KeyEntry
+	Sparse    bool      // broadcasts are flooded from neighbour to neighbour
+	Linked    []*Remote // the peers with a control connection; floods go to these
+	Allowlist *Allowlist
 }
 
 func (t *Table) Remote(p stack.Port) *Remote { return t.Remotes.Of(p) }
@@ -271,8 +271,8 @@ func (dp *Dataplane) stir() {
 // Stamp returns the switch's clock, in seconds.
 func (dp *Dataplane) Stamp() stack.Stamp { return stack.Stamp(dp.Millis.Load() / 1000) }
 
-// weigh accounts a frame of size bytes to its conversation, and reports whether the conversation is bulk. It needs only the headers.
-func (dp *Dataplane) weigh(frame []byte, size int) (bulk bool) {
+// classify accounts a frame of size bytes to its conversation, and reports whether the conversation is bulk. It needs only the headers.
+func (dp *Dataplane) classify(frame []byte, size int) (bulk bool) {
 	hash := stack.ConversationHash(frame)
 	bulk = dp.loads.add(hash, size, loadCalm+uint32(dp.Millis.Load()))
 	if dp.Steering != nil {

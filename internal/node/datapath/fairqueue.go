@@ -16,12 +16,12 @@ const (
 	// fairLimit limits the memory of queued packets.
 	fairLimit = 4 << 20
 
-	leastParcel = 8 // log2 of the smallest buffer size
+	minBufferBits = 8 // log2 of the smallest buffer size
 )
 
-// parcel is a queued packet.
-type parcel struct {
-	next    *parcel
+// queued is a queued packet.
+type queued struct {
+	next    *queued
 	to      *Remote
 	segment stack.SegmentID
 	since   time.Duration
@@ -29,7 +29,7 @@ type parcel struct {
 }
 
 // long reports whether the packet is a super-frame, which may be sent in several steps.
-func (p *parcel) long() bool { return wire.IsSuper(p.buf[wire.Headroom:]) }
+func (p *queued) long() bool { return wire.IsSuper(p.buf[wire.Headroom:]) }
 
 // fairQueue implements FQ-CoDel (RFC 8290). Sparse flows go first, and a flow that keeps the link busy loses occasional packets. It belongs
 // to one goroutine.
@@ -39,7 +39,7 @@ type fairQueue struct {
 	old     flowList
 	memory  int // bytes
 	dropped uint64
-	spare   [bits.UintSize]*parcel // free lists, by log2 of the buffer size
+	spare   [bits.UintSize]*queued // free lists, by log2 of the buffer size
 }
 
 // flow is the queue of one flow.
@@ -49,7 +49,7 @@ type flow struct {
 	listed      bool
 	credit      int // bytes left in this round
 	memory      int
-	first, last *parcel
+	first, last *queued
 }
 
 type flowList struct{ first, last *flow }
@@ -74,7 +74,7 @@ func (q *fairQueue) empty() bool { return q.memory == 0 }
 
 // add queues a copy of the packet that follows wire.Headroom bytes in buf. hash identifies its flow.
 func (q *fairQueue) add(now time.Duration, hash uint32, to *Remote, segment stack.SegmentID, buf []byte) {
-	p := q.parcel(len(buf))
+	p := q.alloc(len(buf))
 	p.to, p.segment, p.since, p.next = to, segment, now, nil
 	copy(p.buf[wire.Headroom:], buf[wire.Headroom:])
 	f := &q.flows[hash%fairFlows]
@@ -114,7 +114,7 @@ func (q *fairQueue) drop(f *flow) {
 }
 
 // shift removes and returns a flow's first packet.
-func (q *fairQueue) shift(f *flow) *parcel {
+func (q *fairQueue) shift(f *flow) *queued {
 	p := f.first
 	f.first = p.next
 	f.memory -= cap(p.buf)
@@ -123,7 +123,7 @@ func (q *fairQueue) shift(f *flow) *parcel {
 }
 
 // next removes and returns the next packet to send, or nil if the queue is empty. The caller must free it.
-func (q *fairQueue) next(now time.Duration) *parcel {
+func (q *fairQueue) next(now time.Duration) *queued {
 	for {
 		list := &q.fresh
 		if list.first == nil {
@@ -159,7 +159,7 @@ func (q *fairQueue) next(now time.Duration) *parcel {
 }
 
 // urgent removes and returns a short packet of a fresh flow, or nil. Such a packet may overtake the rest of a super-frame.
-func (q *fairQueue) urgent() *parcel {
+func (q *fairQueue) urgent() *queued {
 	for f := q.fresh.first; f != nil; f = q.fresh.first {
 		if f.credit > 0 && f.first != nil {
 			if f.first.long() {
@@ -175,12 +175,12 @@ func (q *fairQueue) urgent() *parcel {
 	return nil
 }
 
-// parcel returns a parcel with a buffer of n bytes, from the free list if possible.
-func (q *fairQueue) parcel(n int) *parcel {
-	class := max(bits.Len(uint(n-1)), leastParcel)
+// alloc returns a queued with a buffer of n bytes, from the free list if possible.
+func (q *fairQueue) alloc(n int) *queued {
+	class := max(bits.Len(uint(n-1)), minBufferBits)
 	p := q.spare[class]
 	if p == nil {
-		p = &parcel{buf: make([]byte, 1<<class)}
+		p = &queued{buf: make([]byte, 1<<class)}
 	} else {
 		q.spare[class] = p.next
 	}
@@ -188,8 +188,8 @@ func (q *fairQueue) parcel(n int) *parcel {
 	return p
 }
 
-// free puts a parcel on the free list.
-func (q *fairQueue) free(p *parcel) {
+// free puts a packet on the free list.
+func (q *fairQueue) free(p *queued) {
 	class := bits.Len(uint(cap(p.buf) - 1))
 	p.to, p.next = nil, q.spare[class]
 	q.spare[class] = p

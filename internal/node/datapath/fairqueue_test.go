@@ -20,7 +20,7 @@ func packetOf(number uint32, bytes int, super bool) []byte {
 	return buf
 }
 
-func numberIn(p *parcel) uint32 { return binary.BigEndian.Uint32(p.buf[wire.Headroom+wire.VnetLen:]) }
+func numberIn(p *queued) uint32 { return binary.BigEndian.Uint32(p.buf[wire.Headroom+wire.VnetLen:]) }
 
 // Packets of a flow keep their order, and each is sent or counted as dropped.
 func TestFairQueueLosesNothing(t *testing.T) {
@@ -29,7 +29,7 @@ func TestFairQueueLosesNothing(t *testing.T) {
 		var now time.Duration
 		const flows = 5
 		var in, out, last [flows]uint32
-		take := func(p *parcel) {
+		take := func(p *queued) {
 			n := numberIn(p)
 			flow := n % flows
 			if n <= last[flow] {

@@ -29,7 +29,7 @@ type holdback struct {
 	budget budget
 	room   int           // bytes that may be sent before the kernel's queue is sampled again
 	cutter *wire.Cutter  // holds the unsent rest of cut
-	cut    *parcel       // a partly sent super-frame, or nil
+	cut    *queued       // a partly sent super-frame, or nil
 	waited time.Duration // when the queue was last not empty
 	moved  time.Duration // when the kernel last had room
 
@@ -65,7 +65,7 @@ func (u *Transmitter) hold(to *Remote, buf []byte) bool {
 		return false
 	}
 	if !u.held.leaves(p.Candidate.Addr.Addr()) {
-		u.letGo(holdAgain)
+		u.release(holdAgain)
 		return false
 	}
 	u.held.queue.add(u.dp.now(), stack.FlowHash(u.dp.flows, buf[wire.Headroom+wire.VnetLen:]), to, u.from.Segment, buf)
@@ -111,10 +111,10 @@ func (u *Transmitter) pace() (sent int) {
 	case h.waits():
 		h.waited, h.budget.waited = now, true
 		if now-h.moved > stuckAfter {
-			u.letGo(holdAgain)
+			u.release(holdAgain)
 		}
 	case now-h.waited > calmAfter:
-		u.letGo(0)
+		u.release(0)
 	}
 	return sent
 }
@@ -165,8 +165,8 @@ func (u *Transmitter) waits() bool { return u.held != nil && u.held.waits() }
 
 func (h *holdback) waits() bool { return h.cut != nil || !h.queue.empty() }
 
-// letGo sends all queued packets and ends the holdback. No new one starts for the duration of pause.
-func (u *Transmitter) letGo(pause time.Duration) {
+// release sends all queued packets and ends the holdback. No new one starts for the duration of pause.
+func (u *Transmitter) release(pause time.Duration) {
 	h, now := u.held, u.dp.now()
 	u.Out.Bulk = true
 	for h.room = mostBudget; h.waits(); {

@@ -117,8 +117,8 @@ func origin(low uint64, port uint16) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom16(a), port)
 }
 
-// MadeUp reports whether a is the synthetic origin of a relay or stream.
-func MadeUp(a netip.AddrPort) bool {
+// IsSynthetic reports whether a is the synthetic origin of a relay or stream.
+func IsSynthetic(a netip.AddrPort) bool {
 	if !a.Addr().Is6() {
 		return false
 	}
@@ -129,7 +129,7 @@ func MadeUp(a netip.AddrPort) bool {
 // CandidateOf returns the candidate path that an origin stands for.
 func CandidateOf(from netip.AddrPort) peer.Candidate {
 	switch {
-	case !MadeUp(from):
+	case !IsSynthetic(from):
 		return peer.Candidate{Kind: peer.CandidateDirect, Addr: from}
 	case from.Port() == portRelay:
 		return peer.Candidate{Kind: peer.CandidateRelay}

@@ -102,8 +102,8 @@ func (dp *Dataplane) setLocal(at stack.Port, p *LocalPort) {
 	}
 }
 
-// attend registers w to be woken whenever a port is added or removed.
-func (dp *Dataplane) attend(w *waiter) {
+// addWaiter registers w to be woken whenever a port is added or removed.
+func (dp *Dataplane) addWaiter(w *waiter) {
 	dp.localsMu.Lock()
 	defer dp.localsMu.Unlock()
 	dp.waiters = append(dp.waiters, w)
@@ -129,7 +129,7 @@ func (dp *Dataplane) Drain() {
 // Without Steering, the kernel queues a flow's replies where the flow was written (tun_flow_update, drivers/net/tun.c). So the choice of
 // queue spreads both directions over the workers, and keeps light flows out of the bulk queues.
 func (dp *Dataplane) write(to *LocalPort, frame []byte, size int, parts [][]byte) {
-	bulk, i := dp.weigh(frame, size), 0
+	bulk, i := dp.classify(frame, size), 0
 	if workers := len(to.Queues) / 2; workers > 0 {
 		if workers > 1 {
 			i = int(stack.FlowHash(dp.flows, frame) % uint32(workers))
@@ -149,9 +149,9 @@ type question struct {
 	By     stack.MAC
 }
 
-// heedQuestion reports a local container's request for a service address.
-func (dp *Dataplane) heedQuestion(frame []byte) {
-	if target, by, ok := stack.Frame(frame).Asked(); ok {
+// reportQuestion reports a local container's request for a service address.
+func (dp *Dataplane) reportQuestion(frame []byte) {
+	if target, by, ok := stack.Frame(frame).ARPRequest(); ok {
 		queue.Offer(dp.Questions, question{target, by})
 	}
 }

@@ -56,7 +56,7 @@ func (d *receiver) turn() (int, error) {
 	for i := range n {
 		from, data, segment := d.recv.Message(i)
 		total += len(data)
-		if MadeUp(from) {
+		if IsSynthetic(from) {
 			d.dp.Counters.Add(DropShort, 1)
 			continue
 		}

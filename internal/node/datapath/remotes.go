@@ -22,7 +22,7 @@ func NewRemotes[P any](ports map[stack.Port]P, remoteOf func(P) *Remote) remotes
 	for port := range ports {
 		most = max(most, int(port-FirstRemotePort)/remotePage)
 	}
-	all := make(remotes, most+1, peer.Ample(most+1))
+	all := make(remotes, most+1, peer.RoundCapacity(most+1))
 	for port, p := range ports {
 		i := int(port - FirstRemotePort)
 		page := &all[i/remotePage]
@@ -59,14 +59,14 @@ func (r remotes) All() iter.Seq[*Remote] {
 	}
 }
 
-// Reserve restricts a host launched with --no-discovery: it sends nothing, not even a reply, to an address that no control connection leads
-// to. A nil Reserve restricts nothing. It is immutable.
-type Reserve struct {
-	Told []netip.Addr // remote addresses of control connections
+// Allowlist restricts a host launched with --no-discovery: it sends nothing, not even a reply, to an address that no control connection leads
+// to. A nil Allowlist restricts nothing. It is immutable.
+type Allowlist struct {
+	Addrs []netip.Addr // remote addresses of control connections
 }
 
-// stranger reports whether Reserve forbids a reply to from. by is the authenticated sender, or nil if that is not known yet. A connected
+// stranger reports whether Allowlist forbids a reply to from. by is the authenticated sender, or nil if that is not known yet. A connected
 // peer may use any address, because it may have moved.
 func (t *Table) stranger(from netip.AddrPort, by *Remote) bool {
-	return t.Reserve != nil && !MadeUp(from) && !slices.Contains(t.Reserve.Told, from.Addr()) && (by == nil || !slices.Contains(t.Linked, by))
+	return t.Allowlist != nil && !IsSynthetic(from) && !slices.Contains(t.Allowlist.Addrs, from.Addr()) && (by == nil || !slices.Contains(t.Linked, by))
 }

@@ -83,7 +83,7 @@ func (u *Transmitter) Forward(n int, from *LocalPort) {
 	u.from = from
 	v := from.sw.Decide(u.dp.Stamp(), frame, from.Port)
 	if v.HostOnly && u.from.Segment == 0 {
-		u.dp.heedQuestion(frame)
+		u.dp.reportQuestion(frame)
 	}
 	t := u.dp.Table.Load()
 	switch v.Action {
@@ -154,7 +154,7 @@ func (u *Transmitter) replicate(t *Table, ports *stack.PortSet, buf []byte) {
 // oversized handles a packet above the MTU of the peer's containers, which would drop it silently. It sends an ICMP error back, or
 // fragments the packet if that is allowed. It reports whether it handled the packet.
 func (u *Transmitter) oversized(to *Remote, frame []byte, from *LocalPort) bool {
-	mtu := int(to.Takes.Load())
+	mtu := int(to.MTU.Load())
 	if mtu == 0 || len(frame) <= mtu+stack.HeaderLen {
 		return false
 	}
@@ -170,7 +170,7 @@ func (u *Transmitter) oversized(to *Remote, frame []byte, from *LocalPort) bool 
 	if wire.IsSuper(packet) || !wire.Complete(packet) {
 		return false
 	}
-	pieces := stack.Cut(frame, mtu)
+	pieces := stack.Fragment(frame, mtu)
 	for _, piece := range pieces {
 		buf := u.copy[:wire.Headroom+wire.VnetLen+len(piece)]
 		clear(buf[wire.Headroom : wire.Headroom+wire.VnetLen])
@@ -204,7 +204,7 @@ func (u *Transmitter) send(to *Remote, buf []byte) {
 		u.stage(to, packet)
 		return
 	}
-	u.Out.Bulk = u.dp.weigh(packet[wire.VnetLen:], len(packet)-wire.VnetLen)
+	u.Out.Bulk = u.dp.classify(packet[wire.VnetLen:], len(packet)-wire.VnetLen)
 	if u.held == nil || !u.hold(to, buf) {
 		u.seal(to, u.from.Segment, buf)
 	}

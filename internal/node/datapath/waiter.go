@@ -109,8 +109,8 @@ func (w *waiter) closeSet() {
 	}
 }
 
-// letThrough sets the events that the gate reports. Zero closes the gate.
-func (w *waiter) letThrough(events uint32) bool {
+// setGate sets the events that the gate reports. Zero closes the gate.
+func (w *waiter) setGate(events uint32) bool {
 	w.through.Events = events
 	_, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_CTL, uintptr(w.atGate), unix.EPOLL_CTL_MOD, uintptr(w.set), uintptr(unsafe.Pointer(&w.through)), 0, 0)
 	return errno == 0
@@ -133,9 +133,9 @@ func (w *waiter) add(p pollable) error {
 
 // wait blocks until a descriptor is readable or has an error, or until wake is called. It may return spuriously.
 func (w *waiter) wait() {
-	if w.gate != nil && w.letThrough(unix.EPOLLIN) {
+	if w.gate != nil && w.setGate(unix.EPOLLIN) {
 		err := w.inGate.Read(w.ready)
-		w.letThrough(0)
+		w.setGate(0)
 		if err == nil {
 			w.woken(w.found)
 			return

@@ -78,7 +78,7 @@ func NewWorkers(dp *Dataplane, readers int, plain bool) ([]*Worker, error) {
 		if l.Waiter, err = newWaiter(); err != nil {
 			return nil, err
 		}
-		dp.attend(l.Waiter)
+		dp.addWaiter(l.Waiter)
 		if err := l.serve(dp.Locals.Load()); err != nil {
 			return nil, err
 		}
@@ -86,9 +86,9 @@ func NewWorkers(dp *Dataplane, readers int, plain bool) ([]*Worker, error) {
 	return workers, nil
 }
 
-// MakeRoom raises GOMAXPROCS above the number of workers. Go's scheduler does not see their raw system calls (see peer/link),
+// RaiseMaxProcs raises GOMAXPROCS above the number of workers. Go's scheduler does not see their raw system calls (see peer/link),
 // so busy workers would starve all other goroutines.
-func MakeRoom(workers int) {
+func RaiseMaxProcs(workers int) {
 	if runtime.GOMAXPROCS(0) <= workers {
 		runtime.GOMAXPROCS(workers + 1)
 	}
@@ -154,7 +154,7 @@ func (l *Worker) Run(ctx context.Context) error {
 				}
 				l.Waiter.wait()
 				if l.several {
-					relieve()
+					handOffPoller()
 				}
 				woke := time.Now()
 				l.spin.slept(woke.Sub(now))
@@ -169,9 +169,9 @@ func (l *Worker) Run(ctx context.Context) error {
 	return nil
 }
 
-// relieve makes another thread take over the runtime's network poller. Only one thread polls, and it runs the goroutine that it wakes. The
+// handOffPoller makes another thread take over the runtime's network poller. Only one thread polls, and it runs the goroutine that it wakes. The
 // scheduler does not notice that a worker keeps that thread through short polls, so the other workers would not be woken.
-func relieve() { go func() {}() } // a new goroutine makes the scheduler wake a thread
+func handOffPoller() { go func() {}() } // a new goroutine makes the scheduler wake a thread
 
 // shortPolls reports whether frames arrive often enough for a short poll before sleeping. If the process runs its own TCP/IP stack, only
 // bulk traffic qualifies: otherwise published ports were slower in some runs, for an unknown reason.
@@ -188,7 +188,7 @@ func (l *Worker) Turn() (bytes int, err error) {
 	if l.turns++; asked {
 		l.dp.Advance(time.Now())
 		l.moved = 0
-		all = !l.rouse()
+		all = !l.pollQuiet()
 	}
 	for _, d := range l.downs {
 		if d.quiet.is() && !all {
@@ -201,14 +201,14 @@ func (l *Worker) Turn() (bytes int, err error) {
 		d.quiet.found(n)
 		bytes += n
 	}
-	n, err := l.takeIn(asked, all)
+	n, err := l.readPorts(asked, all)
 	bytes += n
 	l.moved += bytes
 	return bytes, err
 }
 
-// rouse clears the quiet state of all readable devices. It reports false if it cannot tell which they are.
-func (l *Worker) rouse() bool {
+// pollQuiet clears the quiet state of all readable devices. It reports false if it cannot tell which they are.
+func (l *Worker) pollQuiet() bool {
 	list, ok := l.Waiter.readable()
 	for _, e := range list {
 		switch i := int(e.Fd) - 1; {
@@ -222,8 +222,8 @@ func (l *Worker) rouse() bool {
 	return ok
 }
 
-// takeIn serves the local ports for Turn. asked is set if this turn polled the quiet devices, and all if that poll failed.
-func (l *Worker) takeIn(asked, all bool) (bytes int, err error) {
+// readPorts serves the local ports for Turn. asked is set if this turn polled the quiet devices, and all if that poll failed.
+func (l *Worker) readPorts(asked, all bool) (bytes int, err error) {
 	emptied := true
 	for i := 0; i < len(l.inlets); i++ {
 		in := &l.inlets[i]

@@ -50,7 +50,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		}
 		p.Target.Link, p.Target.Port = req.Interface, p.Target.HostPort()
 	}
-	if was, _ := e.Ports.Endpoint(p.Endpoint.ID); was.Endpoint.Request == p.Endpoint.Request && was.Target.Ident() == p.Target.Ident() {
+	if was, _ := e.Ports.Endpoint(p.Endpoint.ID); was.Endpoint.Request == p.Endpoint.Request && was.Target.OwnerID() == p.Target.OwnerID() {
 		return was.Endpoint.Reply, nil // a retry: the plugin died before it got the reply
 	}
 	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {

@@ -63,7 +63,7 @@ type request struct {
 
 // keyOf returns the address that a holding stands for, in the format of tickets.key.
 func keyOf(h ipam.Holding) string {
-	address, _, _ := strings.Cut(strings.TrimPrefix(h.Ident, holderPrefix), "#")
+	address, _, _ := strings.Cut(strings.TrimPrefix(h.OwnerID, holderPrefix), "#")
 	return cmp.Or(address, h.CIDR.Addr().String())
 }
 
@@ -164,7 +164,7 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	if !t.own() {
 		holder = t.newHolder(key)
 		// The address may be held by a later ticket even though its first ticket is free again.
-		if held, err := s.held(ctx); err != nil || held[key].Ident != "" {
+		if held, err := s.held(ctx); err != nil || held[key].OwnerID != "" {
 			return cmp.Or(err, taken)
 		}
 	}

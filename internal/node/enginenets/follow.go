@@ -359,8 +359,8 @@ func (n *Nets) Withdraw(ctx context.Context) {
 	}
 }
 
-// Left reports whether the engine still has networks of this driver, for example after Withdraw.
-func (n *Nets) Left() bool {
+// HasNetworks reports whether the engine still has networks of this driver, for example after Withdraw.
+func (n *Nets) HasNetworks() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.known) > 0

@@ -54,16 +54,16 @@ func (r ringOf) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, _,
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h, taken := r.held[p.Addr()]; taken {
-		return fmt.Errorf("already owned by %s", h.Ident)
+		return fmt.Errorf("already owned by %s", h.OwnerID)
 	}
-	r.held[p.Addr()] = ipam.Holding{Ident: ownerID, CIDR: p}
+	r.held[p.Addr()] = ipam.Holding{OwnerID: ownerID, CIDR: p}
 	return ctx.Err()
 }
 
 func (r ringOf) Free(_ context.Context, ownerID string, a netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.held[a].Ident != ownerID {
+	if r.held[a].OwnerID != ownerID {
 		return fmt.Errorf("%s has not %s", ownerID, a)
 	}
 	delete(r.held, a)
@@ -443,10 +443,10 @@ func TestRestart(t *testing.T) {
 	if got := again.CommonID(one.docker.network("shop").ID); got != "common-shop" {
 		t.Errorf("the network is %q", got)
 	}
-	if err := subnets.Settle(t.Context()); err != nil {
+	if err := subnets.FreeUnused(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if held, err := subnets.held(t.Context()); err != nil || len(held) != 1 || held[kept.String()+"/20"].Ident == "" {
+	if held, err := subnets.held(t.Context()); err != nil || len(held) != 1 || held[kept.String()+"/20"].OwnerID == "" {
 		t.Errorf("%v, %v", held, err)
 	}
 	// dockerd was still starting that container.

@@ -12,9 +12,9 @@ import (
 // sameTimeout limits the wait for a network that another host has just created to appear in the engine.
 const sameTimeout = time.Second
 
-// Same finds a matching network that another host created, for a client that wants to create it. It returns the engine's ID only the first
+// AdoptExisting finds a matching network that another host created, for a client that wants to create it. It returns the engine's ID only the first
 // time; after that the network counts as existing, like any other. It returns "" if no network matches.
-func (n *Nets) Same(ctx context.Context, name, driver string, subnets []string) (id string) {
+func (n *Nets) AdoptExisting(ctx context.Context, name, driver string, subnets []string) (id string) {
 	wanted := func(c Common) bool {
 		return c.Name == name && c.Fault == "" && !slices.ContainsFunc(subnets, func(text string) bool {
 			return !slices.ContainsFunc(c.Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix.String() == text })

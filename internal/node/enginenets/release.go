@@ -103,8 +103,8 @@ func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
 	return err
 }
 
-// Settle releases all addresses that are not in use.
-func (s *Subnets) Settle(ctx context.Context) error {
+// FreeUnused releases all addresses that are not in use.
+func (s *Subnets) FreeUnused(ctx context.Context) error {
 	freed, err := s.release(ctx, func(string) bool { return true })
 	for _, key := range freed {
 		s.Log.Info("an address of a container that has gone is free again", "address", key)
@@ -125,7 +125,7 @@ func (s *Subnets) release(ctx context.Context, match func(key string) bool) (fre
 	s.mu.Lock()
 	maps.DeleteFunc(s.pins, func(_ string, p pin) bool { return p.offered() && now.After(p.until) })
 	maps.DeleteFunc(held, func(key string, h ipam.Holding) bool {
-		_, pinned := s.pins[h.Ident]
+		_, pinned := s.pins[h.OwnerID]
 		return pinned || !match(key)
 	})
 	s.mu.Unlock()
@@ -135,7 +135,7 @@ func (s *Subnets) release(ctx context.Context, match func(key string) bool) (fre
 		}
 	}
 	for key, h := range held {
-		if failed := s.Addresses.Free(ctx, h.Ident, h.CIDR.Addr()); failed != nil {
+		if failed := s.Addresses.Free(ctx, h.OwnerID, h.CIDR.Addr()); failed != nil {
 			err = errors.Join(err, failed)
 			continue
 		}
@@ -152,7 +152,7 @@ func (s *Subnets) held(ctx context.Context) (map[string]ipam.Holding, error) {
 	}
 	out := map[string]ipam.Holding{}
 	for _, h := range all {
-		if strings.HasPrefix(h.Ident, holderPrefix) {
+		if strings.HasPrefix(h.OwnerID, holderPrefix) {
 			out[keyOf(h)] = h
 		}
 	}

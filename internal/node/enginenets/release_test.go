@@ -66,7 +66,7 @@ func TestReleasesInAnyOrder(t *testing.T) {
 			case 1:
 				must(one.ReleaseAddress(ctx, id, p.Addr()))
 			case 2:
-				must(s.Settle(ctx))
+				must(s.FreeUnused(ctx))
 			case 3:
 				s.repin(p, true, time.Unix(1, 0)) // dockerd's offer has expired
 			}
@@ -109,7 +109,7 @@ func TestReleasesInAnyOrder(t *testing.T) {
 				held, err := s.held(ctx)
 				must(err)
 				for _, p := range owned {
-					if held[s.key(p)].Ident == "" {
+					if held[s.key(p)].OwnerID == "" {
 						t.Fatalf("%s is free, or has two owners, of %v", p, owned)
 					}
 					delete(held, s.key(p))

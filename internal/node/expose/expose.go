@@ -27,8 +27,8 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// Ident is the owner ID of the host's own addresses.
-const Ident = "weave:expose"
+// OwnerID is the owner ID of the host's own addresses.
+const OwnerID = "weave:expose"
 
 // keyExpose is the state file's key for exposed.
 const keyExpose = "expose"
@@ -147,7 +147,7 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 	before := e.state
 	places := slices.Clone(before.Places)
 	places.Ask(req.Addresses)
-	fresh, err := e.Addresses.Fill(ctx, Ident, places)
+	fresh, err := e.Addresses.Fill(ctx, OwnerID, places)
 	var warnings []string
 	if err == nil {
 		e.state = exposed{
@@ -171,7 +171,7 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 	if err != nil {
 		before.Shown = e.state.Shown
 		e.state = before
-		e.Addresses.GiveBack(ctx, Ident, fresh)
+		e.Addresses.GiveBack(ctx, OwnerID, fresh)
 		if _, again := e.apply(ctx); again != nil {
 			e.Log.Warn("what was exposed before could not be restored", "err", again)
 		}
@@ -185,7 +185,7 @@ func (e *Exposure) Hide(ctx context.Context, req api.ExposeRequest) (api.AttachR
 	if err := e.Services.unpublish(ctx, req.Ports); err != nil || len(req.Addresses) == 0 {
 		return api.AttachReply{}, err
 	}
-	list, err := e.Addresses.Held(ctx, Ident, req.Addresses)
+	list, err := e.Addresses.Held(ctx, OwnerID, req.Addresses)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
@@ -209,13 +209,13 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 	e.state.Places = slices.Clone(e.state.Places)
 	e.state.Places.Drop(list)
 	e.state.Plain = slices.DeleteFunc(slices.Clone(e.state.Plain), func(p netip.Prefix) bool { return slices.Contains(list, p) })
-	e.Names.UnregisterNames(ctx, Ident, e.Cfg.Addresses.Dual(list))
+	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual(list))
 	e.state.Named = slices.DeleteFunc(slices.Clone(e.state.Named), func(x named) bool { return slices.Contains(list, x.At) })
 	warnings, err := e.apply(ctx)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	e.Addresses.GiveBack(ctx, Ident, list)
+	e.Addresses.GiveBack(ctx, OwnerID, list)
 	return api.AttachReply{Addresses: list, Warnings: warnings}, nil
 }
 
@@ -258,7 +258,7 @@ func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
 		return nil, err
 	}
 	e.Services.wake() // imported services' names point to these addresses
-	e.Containers.Ports.Changed(Ident)
+	e.Containers.Ports.Changed(OwnerID)
 	if err := e.openHostProxy(ctx); err != nil {
 		return nil, err
 	}
@@ -271,7 +271,7 @@ func (e *Exposure) nameExposed(ctx context.Context, all []named) error {
 		return nil
 	}
 	for _, x := range all {
-		if err := e.Names.Register(ctx, Ident, e.Names.Qualify([]string{x.Name}), e.Cfg.Addresses.Dual([]netip.Prefix{x.At})); err != nil {
+		if err := e.Names.Register(ctx, OwnerID, e.Names.Qualify([]string{x.Name}), e.Cfg.Addresses.Dual([]netip.Prefix{x.At})); err != nil {
 			return err
 		}
 	}
@@ -357,13 +357,13 @@ func (e *Exposure) Shown() []api.Container {
 		if !ok {
 			return nil
 		}
-		return []api.Container{{ID: Ident, MAC: mac[:], Addresses: addresses}}
+		return []api.Container{{ID: OwnerID, MAC: mac[:], Addresses: addresses}}
 	}
 	addresses := e.Presence.Exposed()
 	if len(addresses) == 0 {
 		return nil
 	}
-	return []api.Container{{ID: Ident, MAC: e.Presence.MAC(), Addresses: addresses}}
+	return []api.Container{{ID: OwnerID, MAC: e.Presence.MAC(), Addresses: addresses}}
 }
 
 // readdressTimeout bounds one change of address.
@@ -374,15 +374,15 @@ func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
 	ctx, cancel := context.WithTimeout(ctx, readdressTimeout)
 	defer cancel()
 	change := e.Containers.Readdress
-	if h.Ident == Ident {
+	if h.OwnerID == OwnerID {
 		change = e.readdress
 	}
 	got, err := change(ctx, h)
 	if err != nil {
-		e.Log.Warn("a container that shares its address with another could not get a new one", "address", h.CIDR, "ident", h.Ident, "err", err)
+		e.Log.Warn("a container that shares its address with another could not get a new one", "address", h.CIDR, "ident", h.OwnerID, "err", err)
 		return
 	}
-	e.Log.Info("a container has another address: an older one elsewhere has the same", "ident", h.Ident, "was", h.CIDR, "is", got)
+	e.Log.Info("a container has another address: an older one elsewhere has the same", "ident", h.OwnerID, "was", h.CIDR, "is", got)
 }
 
 // readdress implements Readdress for an address of the host.
@@ -393,14 +393,14 @@ func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix,
 	}
 	defer done()
 	i := slices.IndexFunc(e.state.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
-	if i < 0 || !e.Addresses.Yields(ctx, h.Ident, h.CIDR) {
+	if i < 0 || !e.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {
 		return h.CIDR, nil
 	}
-	got, err := e.Addresses.AllocateFor(ctx, Ident, h.CIDR.Masked(), true)
+	got, err := e.Addresses.AllocateFor(ctx, OwnerID, h.CIDR.Masked(), true)
 	if err != nil {
 		return netip.Prefix{}, err
 	}
-	e.Names.UnregisterNames(ctx, Ident, e.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR}))
+	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR}))
 	e.state.readdress(i, got)
 	warnings, err := e.apply(ctx)
 	for _, w := range warnings {
@@ -424,14 +424,14 @@ func (e *Exposure) Count() int { return e.Containers.Count() }
 func (e *Exposure) Endpoints() []policy.Endpoint {
 	out := e.Containers.Endpoints()
 	if len(e.Exposed()) > 0 {
-		out = append(out, e.Endpoint(Ident))
+		out = append(out, e.Endpoint(OwnerID))
 	}
 	return out
 }
 
 // Endpoint implements policies.Endpoints.
 func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
-	if ownerID != Ident {
+	if ownerID != OwnerID {
 		return e.Containers.Endpoint(ownerID)
 	}
 	return policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Addrs: containers.SortedAddrs(e.Exposed())}

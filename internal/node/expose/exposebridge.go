@@ -52,10 +52,10 @@ func (e *Exposure) claimExposed(ctx context.Context, state *exposed) error {
 	defer cancel()
 	var errs []error
 	for i, p := range state.Places {
-		if e.Addresses != nil && e.Addresses.ClaimFor(ctx, Ident, p.Got, true, true) == nil {
+		if e.Addresses != nil && e.Addresses.ClaimFor(ctx, OwnerID, p.Got, true, true) == nil {
 			continue
 		}
-		got, err := e.Addresses.FillOne(ctx, Ident, p)
+		got, err := e.Addresses.FillOne(ctx, OwnerID, p)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("claim %s: %w", p.Got, err))
 			continue

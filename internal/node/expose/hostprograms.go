@@ -179,7 +179,7 @@ func (e *Exposure) ensureExposed(ctx context.Context) error {
 	case <-late.C:
 	}
 	reason := "the other peers have not answered yet" // read before cancel: there are reasons only while the request waits
-	if all := e.Addresses.Reasons(Ident); len(all) > 0 {
+	if all := e.Addresses.Reasons(OwnerID); len(all) > 0 {
 		reason = strings.Join(all, "; ")
 	}
 	cancel()

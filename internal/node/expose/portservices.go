@@ -378,7 +378,7 @@ func (s *Services) setNames(ctx context.Context, want []namedAddress) error {
 	for _, one := range want {
 		if !had[one] {
 			had[one] = true
-			added = append(added, dns.Record{Name: one.name, Ident: serviceOwner, Addr: one.addr})
+			added = append(added, dns.Record{Name: one.name, OwnerID: serviceOwner, Addr: one.addr})
 		}
 	}
 	if err := s.host.Names.Add(ctx, added); err != nil {
@@ -396,7 +396,7 @@ func (s *Services) nameConflicts(name string) []string {
 	var v4, v6 []string
 	for _, r := range s.host.Names.Lookup(name) {
 		switch {
-		case r.Ident == serviceOwner:
+		case r.OwnerID == serviceOwner:
 		case r.Addr.Is4():
 			v4 = append(v4, r.Addr.String())
 		default:

@@ -17,8 +17,8 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Trouble is the log message for a problem that a hook reports.
-const Trouble = "an engine's hook reports"
+// ProblemMessage is the log message for a problem that a hook reports.
+const ProblemMessage = "an engine's hook reports"
 
 // Parse decodes a hook's request.
 func Parse(req api.HookRequest) (runtime.Hook, error) {
@@ -37,8 +37,8 @@ func Wanted(req api.HookRequest) (bool, error) {
 	return request.Wanted, err
 }
 
-// Knows reports whether id is the ID of an engine's container. Podman also runs its hooks for the steps of a build.
-func Knows(id string) bool { return runtime.IsEngineID(id) }
+// IsContainerID reports whether id is the ID of an engine's container. Podman also runs its hooks for the steps of a build.
+func IsContainerID(id string) bool { return runtime.IsEngineID(id) }
 
 // Joins reports whether the container shares the network of another one, which may be attached.
 func Joins(req api.HookRequest) bool {

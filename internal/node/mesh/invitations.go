@@ -101,9 +101,9 @@ func (s *Secrets) recallInvitations() error {
 	return nil
 }
 
-// Gift returns the credentials for a host that presents a valid invitation, or nil. The first byte is 1 if hosts share their passwords with
+// Grant returns the credentials for a host that presents a valid invitation, or nil. The first byte is 1 if hosts share their passwords with
 // each other (see newpassword.go); the passwords follow.
-func (s *Secrets) Gift(psk, static [32]byte) []byte {
+func (s *Secrets) Grant(psk, static [32]byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := slices.Clone(s.invitations)

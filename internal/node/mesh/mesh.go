@@ -79,7 +79,7 @@ func (l *Loop) Submit(ctx context.Context, in peer.Input) error {
 // awaited is an input whose sender waits until its effects are performed.
 type awaited struct {
 	peer.Input
-	ruled *peer.Ruled
+	ruled *peer.RulingResult
 	done  chan struct{}
 }
 
@@ -90,16 +90,16 @@ func (l *Loop) Apply(ctx context.Context, in peer.Input) error {
 }
 
 // decide is like Apply and also returns the result of an Expel or Admit.
-func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.Ruled, error) {
-	call := awaited{Input: in, ruled: &peer.Ruled{}, done: make(chan struct{})}
+func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, error) {
+	call := awaited{Input: in, ruled: &peer.RulingResult{}, done: make(chan struct{})}
 	if err := l.Submit(ctx, call); err != nil {
-		return peer.Ruled{}, err
+		return peer.RulingResult{}, err
 	}
 	select {
 	case <-call.done:
 		return *call.ruled, nil
 	case <-ctx.Done():
-		return peer.Ruled{}, ctx.Err()
+		return peer.RulingResult{}, ctx.Err()
 	}
 }
 
@@ -137,7 +137,7 @@ func (l *Loop) Step(in peer.Input) peer.Effects {
 	}
 	if eff.Publish != nil {
 		l.View.Store(eff.Publish)
-		l.Sessions.Want(paths.WantedSessions(eff.Publish, l.Sessions.Wanted.Load()))
+		l.Sessions.Want(paths.DesiredSessions(eff.Publish, l.Sessions.Desired.Load()))
 		for _, show := range l.Watchers {
 			show(eff.Publish)
 		}

@@ -30,14 +30,14 @@ const (
 
 // Memory is the content of the state file at start.
 type Memory struct {
-	Identity peer.Identity
-	Name     peer.Name
-	Mesh     peer.Saved
-	Crashed  bool
-	launched []string  // the peers of the last launch
-	Settled  time.Time // when the state arrived on this machine
-	Brought  bool      // the state was created elsewhere, and this is its first run here
-	Secrets  []peer.Secret
+	Identity    peer.Identity
+	Name        peer.Name
+	Mesh        peer.Saved
+	Crashed     bool
+	launched    []string  // the peers of the last launch
+	Settled     time.Time // when the state arrived on this machine
+	MaybeCopied bool      // the state was created elsewhere, and this is its first run here
+	Secrets     []peer.Secret
 }
 
 // Password reports whether the network has a password.
@@ -56,10 +56,10 @@ func Recall(st *store.Store, cfg config.Config) (Memory, error) {
 	if m.Name, err = name(st, cfg.Name, m.Identity); err != nil {
 		return m, err
 	}
-	if m.Settled, m.Brought, err = settle(st, thisMachine()); err != nil {
+	if m.Settled, m.MaybeCopied, err = settle(st, thisMachine()); err != nil {
 		return m, err
 	}
-	m.Brought = m.Brought && old
+	m.MaybeCopied = m.MaybeCopied && old
 	saves, err := st.List(meshPrefix)
 	if err != nil {
 		return m, err

@@ -58,9 +58,9 @@ type Host struct {
 	Own    netip.Addr // the server's address for programs on the host
 	// Asked waits until a station on the network looks for a service address. ok is false when ctx ends.
 	Asked func(ctx context.Context) (address netip.Addr, by stack.MAC, ok bool)
-	// Tells reports whether a client in a segment may see the address a. Nil allows all.
-	Tells func(segment uint16, client, a netip.Addr) bool
-	Log   *slog.Logger
+	// Visible reports whether a client in a segment may see the address a. Nil allows all.
+	Visible func(segment uint16, client, a netip.Addr) bool
+	Log     *slog.Logger
 }
 
 // Stack is the host's user-space network stack, used when there is no bridge.

@@ -29,7 +29,7 @@ type key struct {
 	addr          netip.Addr
 }
 
-func keyOf(r dns.Record) key { return key{r.Ident, dns.Canonical(r.Name), r.Addr} }
+func keyOf(r dns.Record) key { return key{r.OwnerID, dns.Canonical(r.Name), r.Addr} }
 
 func (k key) String() string { return keysOf(k.ownerID) + k.name + "\x00" + k.addr.String() }
 
@@ -126,7 +126,7 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	}
 	defer func() {
 		for _, r := range records {
-			l.Changed(r.Ident)
+			l.Changed(r.OwnerID)
 		}
 	}()
 	r, err := l.Ask(ctx, func(id uint64) dns.Input { return dns.Add{ID: dns.ReqID(id), Records: records} })
@@ -148,7 +148,7 @@ func (l *Loop) Register(ctx context.Context, ownerID string, names []string, lis
 	var records []dns.Record
 	for _, name := range names {
 		for _, p := range list {
-			records = append(records, dns.Record{Name: name, Ident: ownerID, Addr: p.Addr()})
+			records = append(records, dns.Record{Name: name, OwnerID: ownerID, Addr: p.Addr()})
 		}
 	}
 	return l.Add(ctx, records)
@@ -173,7 +173,7 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 		defer l.Changed(ownerIDs...)
 	}
 	_, err = l.Ask(ctx, func(id uint64) dns.Input {
-		return dns.Remove{ID: dns.ReqID(id), Ident: ownerID, Name: name, Addr: addr}
+		return dns.Remove{ID: dns.ReqID(id), OwnerID: ownerID, Name: name, Addr: addr}
 	})
 	return err
 }
@@ -209,7 +209,7 @@ func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) err
 	var records []dns.Record
 	for _, s := range all {
 		var r savedName
-		if err := json.Unmarshal(s.Value, &r); err != nil || r.Boot != l.Boot || !alive(r.Ident) {
+		if err := json.Unmarshal(s.Value, &r); err != nil || r.Boot != l.Boot || !alive(r.OwnerID) {
 			l.Store.Keep(store.Save{Key: s.Key})
 			continue
 		}
@@ -282,7 +282,7 @@ func (l *Loop) At(ownerID string, a netip.Addr) []string {
 	}
 	var out []string
 	for e := range l.index.At(a) {
-		if e.Ident == ownerID && !slices.Contains(out, e.Name) {
+		if e.OwnerID == ownerID && !slices.Contains(out, e.Name) {
 			out = append(out, e.Name)
 		}
 	}
@@ -313,7 +313,7 @@ func (l *Loop) Report() *api.DNS {
 	}
 	for _, e := range l.index.Entries() {
 		out := api.DNSEntry{
-			Hostname: e.Name + ".", Origin: e.Origin.String(), ContainerID: e.Ident, Address: e.Addr.String(), Version: int(e.Version),
+			Hostname: e.Name + ".", Origin: e.Origin.String(), ContainerID: e.OwnerID, Address: e.Addr.String(), Version: int(e.Version),
 		}
 		if e.Dead {
 			out.Tombstone = e.Died.Unix()

@@ -70,7 +70,7 @@ func TestKernelPeers(t *testing.T) {
 // A packet above the receiver's MTU is answered with an ICMP error, or fragmented.
 func TestReceiverTakesLess(t *testing.T) {
 	a, _, inA, inB := newPair(t, true)
-	a.dp.Table.Load().Remote(datapath.FirstRemotePort).Takes.Store(600)
+	a.dp.Table.Load().Remote(datapath.FirstRemotePort).MTU.Store(600)
 	// The switch must know the station, or it would flood the frame.
 	a.dp.Switch.Decide(a.dp.Stamp(), frame(1, 9, nil), datapath.FirstRemotePort)
 	ip := make([]byte, 700)

@@ -42,9 +42,9 @@ func (l *SessionLoop) fastNews(ctx context.Context) {
 // fastPeer describes a peer to the core: whether it may use the kernel path, and at which address.
 func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	in := peer.FastPeer{
-		Name: p.Name, Life: p.desired.uid, Trusted: p.desired.clear, Encrypt: l.Sealed() && !p.desired.clear, Linked: p.gone.IsZero() && p.desired.conn != 0,
+		Name: p.Name, Incarnation: p.desired.uid, Trusted: p.desired.clear, Encrypt: l.Sealed() && !p.desired.clear, Connected: p.gone.IsZero() && p.desired.conn != 0,
 		Heard: l.DP.Started.Add(time.Duration(p.LastReceived.Load()) * time.Millisecond),
-		Tie:   peer.Tie{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
+		Tie:   peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
 	switch {
 	case !p.gone.IsZero():

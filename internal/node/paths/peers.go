@@ -65,7 +65,7 @@ func (p *peerState) at(w peer.Candidate) netip.AddrPort {
 
 // scope returns the Scope of the mesh's latest view.
 func (l *SessionLoop) scope() peer.Scope {
-	if w := l.Wanted.Load(); w != nil && w.view != nil {
+	if w := l.Desired.Load(); w != nil && w.view != nil {
 		return w.view.Scope
 	}
 	return peer.Scope{}
@@ -78,7 +78,7 @@ func (l *SessionLoop) engaged(p *peerState, now time.Time) bool {
 
 // sync brings the peers in line with the desired state.
 func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
-	w, list := l.Wanted.Load(), l.secrets.Load()
+	w, list := l.Desired.Load(), l.secrets.Load()
 	changed := l.Book.secrets != list
 	l.Book.secrets = list
 	seen := make(map[session.PublicKey]bool, len(w.peers))
@@ -108,7 +108,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 			p.reported = linkReport{} // if there is no link now, the next reply triggers a report
 		}
 		p.gone, p.desired = time.Time{}, n
-		p.Takes.Store(uint32(n.mtu))
+		p.MTU.Store(uint32(n.mtu))
 		p.Light.Store(n.light)
 		l.joinSegments(p, n.segments)
 	}
@@ -129,7 +129,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 	roused := l.roused.Swap(false)
 	for _, p := range l.Book.peers {
 		if roused {
-			p.paths.Again()
+			p.paths.ResetBackoff()
 		}
 		if l.engaged(p, now) {
 			l.offerCandidates(p, now)
@@ -159,7 +159,7 @@ func (l *SessionLoop) route(w *desired) {
 		}
 		if p.Hop.Load() != hop {
 			p.Hop.Store(hop)
-			p.paths.Again()
+			p.paths.ResetBackoff()
 		}
 		if p.desired.conn != 0 {
 			b.linked = append(b.linked, p.Remote)
@@ -169,13 +169,13 @@ func (l *SessionLoop) route(w *desired) {
 
 // offerCandidates passes the current candidate paths to the peer's Paths.
 func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
-	if w := l.Wanted.Load(); p.desired.distant && w.view != nil && now.Sub(p.asked) >= askCandidates {
+	if w := l.Desired.Load(); p.desired.distant && w.view != nil && now.Sub(p.asked) >= askCandidates {
 		p.asked = now
 		p.desired.candidates = w.view.Candidates(p.Name)
 	}
 	candidates := make([]peer.Candidate, 0, len(p.desired.candidates)+2)
 	for _, a := range p.desired.candidates {
-		if !datapath.MadeUp(a) {
+		if !datapath.IsSynthetic(a) {
 			candidates = append(candidates, peer.Candidate{Kind: peer.CandidateDirect, Addr: a})
 		}
 	}
@@ -335,14 +335,14 @@ func cipherWith(n *neighbour) session.Suite {
 	return session.SuiteWireGuard
 }
 
-// reserveOf returns the data plane's Reserve for a view that is Reserved, and otherwise nil.
-func reserveOf(v *peer.View) *datapath.Reserve {
-	if v == nil || !v.Reserved {
+// reserveOf returns the data plane's Allowlist for a view with NoDiscovery, and otherwise nil.
+func reserveOf(v *peer.View) *datapath.Allowlist {
+	if v == nil || !v.NoDiscovery {
 		return nil
 	}
-	r := &datapath.Reserve{}
+	r := &datapath.Allowlist{}
 	for _, n := range v.Neighbours {
-		r.Told = append(r.Told, n.Remote.Addr())
+		r.Addrs = append(r.Addrs, n.Remote.Addr())
 	}
 	return r
 }

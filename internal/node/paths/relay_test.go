@@ -326,17 +326,17 @@ func counted(s *side) (n uint64) { return (&host{side: s}).counted() }
 func TestOrigins(t *testing.T) {
 	name := peer.Name{2, 3, 4, 5, 6, 7}
 	r, s := datapath.RelayOrigin(name), datapath.StreamOrigin(1<<40+7)
-	if !datapath.MadeUp(r) || !datapath.MadeUp(s) || datapath.NameBehind(r) != name || datapath.ConnOf(s) != 1<<40+7 {
+	if !datapath.IsSynthetic(r) || !datapath.IsSynthetic(s) || datapath.NameBehind(r) != name || datapath.ConnOf(s) != 1<<40+7 {
 		t.Errorf("%v %v", r, s)
 	}
 	if datapath.CandidateOf(r).Kind != peer.CandidateRelay || datapath.CandidateOf(s).Kind != peer.CandidateStream {
 		t.Errorf("%v %v", datapath.CandidateOf(r), datapath.CandidateOf(s))
 	}
 	real := netip.MustParseAddrPort("[2001:db8::1]:6783")
-	if datapath.MadeUp(real) || datapath.CandidateOf(real) != (peer.Candidate{Kind: peer.CandidateDirect, Addr: real}) {
+	if datapath.IsSynthetic(real) || datapath.CandidateOf(real) != (peer.Candidate{Kind: peer.CandidateDirect, Addr: real}) {
 		t.Errorf("%v", datapath.CandidateOf(real))
 	}
-	if datapath.MadeUp(netip.MustParseAddrPort("192.0.2.1:1")) {
+	if datapath.IsSynthetic(netip.MustParseAddrPort("192.0.2.1:1")) {
 		t.Error("an IPv4 address was taken for ours")
 	}
 }

@@ -47,7 +47,7 @@ type SessionLoop struct {
 	Log     *slog.Logger
 	Report  chan<- peer.Input // path changes, to the mesh loop
 
-	Wanted  atomic.Pointer[desired]
+	Desired atomic.Pointer[desired]
 	secrets atomic.Pointer[[]peer.Secret] // of data sessions
 	Wake    chan struct{}
 	roused  atomic.Bool // all candidates should be probed at once
@@ -77,7 +77,7 @@ type peerBook struct {
 	secrets  *[]peer.Secret // the list with which the peers were admitted
 	sparse   bool
 	linked   []*datapath.Remote
-	reserve  *datapath.Reserve
+	reserve  *datapath.Allowlist
 }
 
 func NewPeerBook() peerBook {
@@ -90,7 +90,7 @@ func NewPeerBook() peerBook {
 // Want replaces the desired state. It is safe for concurrent use and never blocks. It wakes the loop only for a relevant change: most views
 // differ only in round-trip times between other peers.
 func (l *SessionLoop) Want(w desired) {
-	if old := l.Wanted.Swap(&w); old == nil || !old.same(&w) {
+	if old := l.Desired.Swap(&w); old == nil || !old.same(&w) {
 		queue.Wake(l.Wake)
 	}
 }
@@ -122,7 +122,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-l.Wake:
-			if l.Wanted.Load() != nil {
+			if l.Desired.Load() != nil {
 				l.sync(ctx, l.now())
 			}
 		case d := <-l.DP.Handshakes:
@@ -210,7 +210,7 @@ func (l *SessionLoop) tick(ctx context.Context, now time.Time) {
 	}
 	l.step(now, session.Tick{}, netip.AddrPort{})
 	for _, p := range l.Book.peers {
-		if !p.gone.IsZero() && (now.Sub(p.gone) > lingering || l.scope().Shuns(p.Name)) {
+		if !p.gone.IsZero() && (now.Sub(p.gone) > lingering || l.scope().Excludes(p.Name)) {
 			l.remove(p, now)
 			continue
 		}
@@ -233,9 +233,9 @@ func (l *SessionLoop) publish() {
 	b := &l.Book
 	t := &datapath.Table{
 		Remotes: datapath.NewRemotes(b.ports, func(p *peerState) *datapath.Remote { return p.Remote }),
-		Keys:    maps.Clone(b.keys), Names: maps.Clone(b.names), Sparse: b.sparse, Reserve: b.reserve,
+		Keys:    maps.Clone(b.keys), Names: maps.Clone(b.names), Sparse: b.sparse, Allowlist: b.reserve,
 	}
-	t.Linked = append(make([]*datapath.Remote, 0, peer.Ample(len(b.linked))), b.linked...)
+	t.Linked = append(make([]*datapath.Remote, 0, peer.RoundCapacity(len(b.linked))), b.linked...)
 	l.DP.Table.Store(t)
 }
 

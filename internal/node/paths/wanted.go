@@ -8,10 +8,10 @@ import (
 	"weave.example/weave/peer/session"
 )
 
-// WantedSessions derives the desired state from a view. Every reachable peer is a port of the switch. In a sparse network, sessions with
+// DesiredSessions derives the desired state from a view. Every reachable peer is a port of the switch. In a sparse network, sessions with
 // peers that have no control connection are created on demand.
-func WantedSessions(v *peer.View, before *desired) desired {
-	w := desired{sparse: v.Sparse, view: v, peers: make([]*neighbour, 0, peer.Ample(len(v.Peers)))}
+func DesiredSessions(v *peer.View, before *desired) desired {
+	w := desired{sparse: v.Sparse, view: v, peers: make([]*neighbour, 0, peer.RoundCapacity(len(v.Peers)))}
 	routes, mtus := v.Routes(), make(map[peer.Name]int, len(v.Peers))
 	for _, p := range v.Peers {
 		mtus[p.Name] = int(p.MTU)

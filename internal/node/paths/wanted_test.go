@@ -32,7 +32,7 @@ func TestWantedSessions(t *testing.T) {
 	}}
 	for _, sparse := range []bool{false, true} {
 		v.Sparse = sparse
-		w := WantedSessions(&v, nil)
+		w := DesiredSessions(&v, nil)
 		var got []byte
 		for _, n := range w.peers {
 			got = append(got, n.key[0])

@@ -43,7 +43,7 @@ type Loop struct {
 	mu         sync.Mutex
 	core       *netpolicy.Core
 	listed     map[string]bool    // kinds whose first list has arrived
-	reminders  []api.PodAddresses // from Remind; applied once all kinds are listed
+	reminders  []api.PodAddresses // from Restore; applied once all kinds are listed
 	written    bool               // the kernel has received the first complete rule set
 	feedErrors map[string]string  // current errors, by kind
 	fault      string             // why the kernel's rules are out of date, or ""
@@ -234,8 +234,8 @@ func (l *Loop) retryEnforce() {
 	}
 }
 
-// Remind adds a pod that an earlier daemon attached, because the cluster may not list its addresses yet. It must be called before Run.
-func (l *Loop) Remind(pod api.PodAddresses) { l.reminders = append(l.reminders, pod) }
+// Restore adds a pod that an earlier daemon attached, because the cluster may not list its addresses yet. It must be called before Run.
+func (l *Loop) Restore(pod api.PodAddresses) { l.reminders = append(l.reminders, pod) }
 
 // reminded returns the reminders whose pods still exist, and clears the list. l.mu must be held.
 func (l *Loop) reminded() netpolicy.Input {

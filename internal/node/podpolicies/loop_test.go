@@ -159,8 +159,8 @@ func TestRemind(t *testing.T) {
 		t.Fatal(err)
 	}
 	given := []netip.Addr{netip.MustParseAddr("10.32.0.77")}
-	l.Remind(api.PodAddresses{Namespace: a.Namespace, Name: a.Name, UID: "1", Addresses: given})
-	l.Remind(api.PodAddresses{Namespace: b.Namespace, Name: b.Name, UID: "1", Addresses: given})
+	l.Restore(api.PodAddresses{Namespace: a.Namespace, Name: a.Name, UID: "1", Addresses: given})
+	l.Restore(api.PodAddresses{Namespace: b.Namespace, Name: b.Name, UID: "1", Addresses: given})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- l.Run(ctx) }()

@@ -149,7 +149,7 @@ func KernelPolicy(d *filter.Document, m *filter.Members) *runtime.Policy {
 	members := m.All()
 	for i := range d.Operands {
 		o := &d.Operands[i]
-		p.Sides = append(p.Sides, runtime.Side{Text: o.Text, Any: o.Any, Living: o.Living(), Hosts: i == d.Hosts, Nets: o.Nets()})
+		p.Sides = append(p.Sides, runtime.Side{Text: o.Text, Any: o.Any, Dynamic: o.Dynamic(), Hosts: i == d.Hosts, Nets: o.Nets()})
 		p.Members = append(p.Members, members[i])
 	}
 	for i := range d.Rules {

@@ -11,11 +11,11 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// resignTimeout limits Resign, which delays the daemon's stop.
+// resignTimeout limits SuspendRedirects, which delays the daemon's stop.
 const resignTimeout = 5 * time.Second
 
-// Answer redirects a namespace's queries for these name servers to weave's. All ports of a namespace record the same servers.
-func (ps *Ports) Answer(ctx context.Context, t runtime.Target, servers []netip.Addr) (warnings []string, err error) {
+// RedirectDNS redirects a namespace's queries for these name servers to weave's. All ports of a namespace record the same servers.
+func (ps *Ports) RedirectDNS(ctx context.Context, t runtime.Target, servers []netip.Addr) (warnings []string, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, was := range ps.In(t) {
@@ -54,9 +54,9 @@ func (ps *Ports) Redirected(t runtime.Target) []netip.Addr {
 	return nil
 }
 
-// Resign removes the DNS redirections, so that containers use their own name servers while no daemon runs. The records stay, and the next
+// SuspendRedirects removes the DNS redirections, so that containers use their own name servers while no daemon runs. The records stay, and the next
 // daemon restores the redirections.
-func (ps *Ports) Resign() {
+func (ps *Ports) SuspendRedirects() {
 	ctx, cancel := context.WithTimeout(context.Background(), resignTimeout)
 	defer cancel()
 	ps.mu.Lock()

@@ -15,7 +15,7 @@ func (ps *Ports) Reserve(e Endpoint, ownerID string, mac runtime.MAC) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	p := unwired(e, ownerID, mac)
-	if !p.lent() { // Lend saves a lent port synchronously later
+	if !p.lent() { // Lease saves a lent port synchronously later
 		if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
 			return err
 		}
@@ -29,9 +29,9 @@ func unwired(e Endpoint, ownerID string, mac runtime.MAC) Port {
 	return Port{Attachment: runtime.Attachment{ID: ownerID, MAC: mac}, Endpoint: e, Unwired: true}
 }
 
-// Lend creates the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the
+// Lease creates the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the
 // container.
-func (ps *Ports) Lend(ctx context.Context, p Port) (free string, err error) {
+func (ps *Ports) Lease(ctx context.Context, p Port) (free string, err error) {
 	if err := check(p.Attachment); err != nil {
 		return "", err
 	}
@@ -42,20 +42,20 @@ func (ps *Ports) Lend(ctx context.Context, p Port) (free string, err error) {
 	free, port := l.Names()
 	p.Unwired, p.Target, l.Guarded = false, runtime.Target{Text: port, Port: port}, ps.guarded(p)
 	return free, ps.commit(was, p, func(w Wiring) error {
-		_, err := w.Lend(ctx, l)
+		_, err := w.Lease(ctx, l)
 		return err
 	})
 }
 
-// Placing describes where Docker has moved a lent port.
-type Placing struct {
+// Placement describes where Docker has moved a lent port.
+type Placement struct {
 	Target    runtime.Target // the namespace
 	Routed    bool           // Docker adds routes as well
 	Resolvers []netip.Addr   // name servers to redirect, if this is the namespace's first port
 }
 
 // Moved completes a lent port in its container. It returns false while Docker is still configuring the interface.
-func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placing) (done bool, err error) {
+func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done bool, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	was, known := ps.Endpoint(endpoint)
@@ -136,7 +136,7 @@ func (ps *Ports) removeInterface(ctx context.Context, p Port) error {
 	if w == nil || p.Unwired {
 		return nil
 	}
-	if !p.Waits() {
+	if !p.Unplaced() {
 		if err := w.Detach(ctx, p.Target, nil); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
 			ps.Log.Info("cannot clean up in a container before its interface is removed", "target", p.Target.Text, "err", err)
 		}

@@ -15,7 +15,7 @@ import (
 // Interface returns a port's MAC address and IP addresses from the kernel, or false if it has no interface. For a port whose namespace is
 // not known it returns the recorded values.
 func (ps *Ports) Interface(p Port) (runtime.MAC, []netip.Prefix, bool, error) {
-	if p.Waits() {
+	if p.Unplaced() {
 		return p.MAC, p.Addresses, true, nil
 	}
 	ps.mu.Lock()
@@ -41,7 +41,7 @@ func (ps *Ports) Lost(ownerID string) (lost []Port) {
 	}
 	for p := range list {
 		if !ps.lives(p) || ps.removeDeserted(p) {
-			ps.Log.Info("a container is gone", "target", p.Target.Text, "ident", p.Ident(), "segment", p.Segment)
+			ps.Log.Info("a container is gone", "target", p.Target.Text, "ident", p.OwnerID(), "segment", p.Segment)
 			ps.forget(p)
 			lost = append(lost, p)
 		}
@@ -70,14 +70,14 @@ func (ps *Ports) removeDeserted(p Port) bool {
 	return w != nil && p.Endpoint.ID == "" && runtime.IsEngineID(p.ID) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
 }
 
-// Supplanted forgets the ports of a dead namespace whose inode t has reused. Without namespace cookies, it assumes reuse if t lacks the
+// ForgetReused forgets the ports of a dead namespace whose inode t has reused. Without namespace cookies, it assumes reuse if t lacks the
 // port's interface, unless the port belongs to the container ownerID. It returns the owner that has no port left as a result, or "".
-func (ps *Ports) Supplanted(t runtime.Target, ownerID string) (string, error) {
+func (ps *Ports) ForgetReused(t runtime.Target, ownerID string) (string, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	gone := ""
 	for _, p := range ps.find(indexKey{space: t.ID}) {
-		if p.Ident() == ownerID && (runtime.IsEngineID(ownerID) || t.Cookie != 0) {
+		if p.OwnerID() == ownerID && (runtime.IsEngineID(ownerID) || t.Cookie != 0) {
 			continue
 		}
 		reused, certain := p.Target.Reused(t)
@@ -89,8 +89,8 @@ func (ps *Ports) Supplanted(t runtime.Target, ownerID string) (string, error) {
 			reused = !present
 		}
 		if reused {
-			if ps.forget(p); !ps.Has(p.Ident()) {
-				gone = p.Ident()
+			if ps.forget(p); !ps.Has(p.OwnerID()) {
+				gone = p.OwnerID()
 			}
 		}
 	}
@@ -115,7 +115,7 @@ func (ps *Ports) station(s datapath.Station) (by datapath.LongTaker, t runtime.T
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, p := range ps.find(indexKey{addr: netip.AddrFrom4(s.Addr)}) {
-		if p.Segment == uint16(s.Segment) && !p.Waits() && p.MAC == runtime.MAC(s.MAC) {
+		if p.Segment == uint16(s.Segment) && !p.Unplaced() && p.MAC == runtime.MAC(s.MAC) {
 			by, ok = ps.wiring(p.Segment).(datapath.LongTaker)
 			return by, p.Target, ok
 		}

@@ -18,7 +18,7 @@ func Open(ctx context.Context, cfg Config) (*Ports, error) {
 		return nil, err
 	}
 	ps.warnTakeOver(ps.releaseReturned(ctx))
-	if ps.Lasting {
+	if ps.Persistent {
 		ps.forgetGone()
 	} else {
 		ps.warnTakeOver(ps.reconcile(ctx))
@@ -26,10 +26,10 @@ func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	return ps, nil
 }
 
-// TakeOver repairs the interfaces that Open found, if they are Lasting. It enters every namespace, which takes seconds with hundreds of
+// TakeOver repairs the interfaces that Open found, if they are Persistent. It enters every namespace, which takes seconds with hundreds of
 // them. It must be called before the first change.
 func (ps *Ports) TakeOver(ctx context.Context) {
-	if !ps.Lasting {
+	if !ps.Persistent {
 		return
 	}
 	ps.mu.Lock()

@@ -40,27 +40,27 @@ type Endpoint struct {
 	Reply   api.Endpoint // Plugin: the reply, for repeated requests
 }
 
-// Ident returns the owner ID of a port's addresses and names. That is the container's ID, or the endpoint's ID until the container is
+// OwnerID returns the owner ID of a port's addresses and names. That is the container's ID, or the endpoint's ID until the container is
 // known, or else the name of the namespace.
-func (p Port) Ident() string { return Ident(p.Attachment) }
+func (p Port) OwnerID() string { return OwnerID(p.Attachment) }
 
-// Ident returns Port.Ident for an attachment.
-func Ident(a runtime.Attachment) string {
+// OwnerID returns Port.OwnerID for an attachment.
+func OwnerID(a runtime.Attachment) string {
 	if runtime.IsEngineID(a.ID) {
 		return a.ID
 	}
-	return a.Target.Ident()
+	return a.Target.OwnerID()
 }
 
-// Waits reports whether the port's namespace is not known yet.
-func (p Port) Waits() bool { return p.Target.ID.IsZero() }
+// Unplaced reports whether the port's namespace is not known yet.
+func (p Port) Unplaced() bool { return p.Target.ID.IsZero() }
 
 // lent reports whether Docker moves the interface.
 func (p Port) lent() bool { return p.Endpoint.Driver == Docker || p.Endpoint.Driver == Swarm }
 
 // lease describes a lent port to a Wiring.
-func (p Port) lease() runtime.Loan {
-	return runtime.Loan{ID: p.Endpoint.ID, Segment: p.Segment, MAC: p.MAC, Addresses: p.Addresses, MTU: p.MTU}
+func (p Port) lease() runtime.Lease {
+	return runtime.Lease{ID: p.Endpoint.ID, Segment: p.Segment, MAC: p.MAC, Addresses: p.Addresses, MTU: p.MTU}
 }
 
 // key identifies a port on this host by its segment and the name of its end on the bridge.

@@ -31,8 +31,8 @@ type Wiring interface {
 	// Interface returns an interface's MAC address and IP addresses from the kernel, or false if it does not exist.
 	Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error)
 
-	// Lend creates an interface with a free end for an engine, and returns the free end's name.
-	Lend(ctx context.Context, l runtime.Loan) (free string, err error)
+	// Lease creates an interface with a free end for an engine, and returns the free end's name.
+	Lease(ctx context.Context, l runtime.Lease) (free string, err error)
 	// Moved returns the name of that end in the namespace to which the engine has moved it, or "" until the engine is done. If routed is
 	// set, the engine also adds routes.
 	Moved(ctx context.Context, t runtime.Target, port string, routed bool) (name string, err error)
@@ -45,15 +45,15 @@ type Wiring interface {
 
 // Config holds the dependencies of Ports.
 type Config struct {
-	Common   Wiring
-	Segments Opener // opens all other segments
-	Store    *store.Store
-	Boot     string                              // the kernel's boot ID
-	Lasting  bool                                // interfaces work without a daemon: Open leaves their repair to TakeOver
-	Guard    bool                                // containers of engines may use only their own addresses
-	Names    bool                                // weave's name server answers containers
-	Beside   func([]netip.Prefix) []netip.Prefix // returns the IPv6 addresses that were added for IPv4 ones
-	Log      *slog.Logger
+	Common     Wiring
+	Segments   Opener // opens all other segments
+	Store      *store.Store
+	Boot       string                              // the kernel's boot ID
+	Persistent bool                                // interfaces work without a daemon: Open leaves their repair to TakeOver
+	Guard      bool                                // containers of engines may use only their own addresses
+	Names      bool                                // weave's name server answers containers
+	Beside     func([]netip.Prefix) []netip.Prefix // returns the IPv6 addresses that were added for IPv4 ones
+	Log        *slog.Logger
 }
 
 // Ports are the interfaces of this host's containers.
@@ -69,7 +69,7 @@ type Ports struct {
 }
 
 // guarded reports whether a port may use only its own addresses. Plain namespaces are exempt, since they may be bridges or routers.
-func (ps *Ports) guarded(p Port) bool { return ps.Guard && runtime.IsEngineID(p.Ident()) }
+func (ps *Ports) guarded(p Port) bool { return ps.Guard && runtime.IsEngineID(p.OwnerID()) }
 
 // desired returns a port's desired state, for its Wiring.
 func (ps *Ports) desired(p Port) runtime.Attachment {
@@ -110,7 +110,7 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	}); err != nil {
 		return nil, err
 	}
-	for _, other := range ps.Of(now.Ident()) { // from an earlier start of the container, whose namespace may linger
+	for _, other := range ps.Of(now.OwnerID()) { // from an earlier start of the container, whose namespace may linger
 		if other.Segment == now.Segment && other.Endpoint.ID == "" && other.Target.ID != now.Target.ID {
 			if err := ps.removeInterface(ctx, other); err != nil {
 				warnings = append(warnings, "the interface of the container's last start is still there: "+err.Error())
@@ -148,8 +148,8 @@ func (ps *Ports) publish(was, now Port) {
 	if ps.put(now); was.key() != now.key() {
 		ps.drop(was.key())
 	}
-	if ps.Changed(now.Ident()); was.ID != "" && was.Ident() != now.Ident() {
-		ps.Changed(was.Ident())
+	if ps.Changed(now.OwnerID()); was.ID != "" && was.OwnerID() != now.OwnerID() {
+		ps.Changed(was.OwnerID())
 	}
 }
 
@@ -176,7 +176,7 @@ func inherit(t, was runtime.Target) runtime.Target {
 func (ps *Ports) forget(p Port) {
 	ps.Store.Keep(ps.saves(p, Port{})...)
 	ps.drop(p.key())
-	ps.Changed(p.Ident())
+	ps.Changed(p.OwnerID())
 }
 
 // Detach removes addresses from a namespace's interface in a segment. It removes the interface with its last address, or if addresses is
@@ -208,8 +208,8 @@ func (ps *Ports) Detach(ctx context.Context, t runtime.Target, segment uint16, a
 	return nil
 }
 
-// ForgetIdent forgets the ports of a container or namespace that has gone.
-func (ps *Ports) ForgetIdent(ownerID string) {
+// ForgetOwner forgets the ports of a container or namespace that has gone.
+func (ps *Ports) ForgetOwner(ownerID string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, p := range ps.find(indexKey{ownerID: ownerID}) {
@@ -234,7 +234,7 @@ func (ps *Ports) Resize(ctx context.Context, mtu int) error {
 	var errs []error
 	for _, p := range ps.list {
 		w := ps.wiring(p.Segment)
-		if w == nil || p.Waits() {
+		if w == nil || p.Unplaced() {
 			continue
 		}
 		if err := w.Resize(ctx, p.Attachment, p.FitMTU(mtu)); err != nil && !errors.Is(err, netlink.ErrNoTarget) && w.Lives(p.Target) {
@@ -250,7 +250,7 @@ func (ps *Ports) Restore(ctx context.Context, host *netlink.Host, what netlink.D
 	defer ps.mu.Unlock()
 	var wanted []runtime.Attachment
 	add := func(p Port) {
-		if p.Segment == 0 && !p.Waits() {
+		if p.Segment == 0 && !p.Unplaced() {
 			wanted = append(wanted, ps.desired(p))
 		}
 	}

@@ -91,7 +91,7 @@ func (w *wired) Resolve(path string) (runtime.Target, error) {
 	return runtime.Target{Path: path}, nil
 }
 
-func (w *wired) Lend(_ context.Context, l runtime.Loan) (string, error) {
+func (w *wired) Lease(_ context.Context, l runtime.Lease) (string, error) {
 	free, port := l.Names()
 	if w.k.refuses == nil {
 		w.all()[port] = runtime.Attachment{MAC: l.MAC, Addresses: l.Addresses}
@@ -166,7 +166,7 @@ func lend(t *testing.T, ps *Ports, id string, segment uint16) error {
 	}
 	p, _ := ps.Endpoint(id)
 	p.Endpoint.Sandbox, p.Segment, p.Addresses, p.MulticastRoute = "/there", segment, p.Endpoint.Addresses, true
-	_, err := ps.Lend(t.Context(), p)
+	_, err := ps.Lease(t.Context(), p)
 	return err
 }
 
@@ -254,8 +254,8 @@ func TestLentPorts(t *testing.T) {
 		}
 		for range 2 {
 			ps.Assign(endpoint, web)
-			there, err := ps.Moved(t.Context(), endpoint, Placing{Target: space})
-			if got, ok := ps.in(space.ID, segment); err != nil || !there || !ok || got.Ident() != web || got.Name() != "ethwe0" || !got.MulticastRoute {
+			there, err := ps.Moved(t.Context(), endpoint, Placement{Target: space})
+			if got, ok := ps.in(space.ID, segment); err != nil || !there || !ok || got.OwnerID() != web || got.Name() != "ethwe0" || !got.MulticastRoute {
 				t.Errorf("moved: %v, %v, %+v", there, err, got)
 			}
 		}
@@ -272,7 +272,7 @@ func TestLentPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	again.Assign(second, web)
-	if there, err := again.Moved(t.Context(), second, Placing{Target: space}); err != nil || !there || len(again.Of(web)) != 3 {
+	if there, err := again.Moved(t.Context(), second, Placement{Target: space}); err != nil || !there || len(again.Of(web)) != 3 {
 		t.Errorf("a second interface on the common Ethernet: %v, %v, %+v", there, err, again.Of(web))
 	}
 }
@@ -423,7 +423,7 @@ func TestTakeOverComesLater(t *testing.T) {
 	ps.Close()
 	clear(k.made[2])
 	cfg := ps.Config
-	cfg.Lasting = true
+	cfg.Persistent = true
 	ps, err := Open(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

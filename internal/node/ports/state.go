@@ -62,7 +62,7 @@ func (ps *Ports) records(p Port) map[string]any {
 	case p.Segment != 0 && p.lent():
 		v.ID, v.Container = e.ID, p.ID
 		out[prefixLent+e.ID] = v
-	case p.Waits():
+	case p.Unplaced():
 	case p.Segment != 0:
 		out[fmt.Sprintf("%s%d/%s", prefixAttached, p.Segment, space)] = v
 	default:
@@ -118,7 +118,7 @@ func (ps *Ports) load() error {
 			if v.Boot != ps.Boot {
 				return false
 			}
-			_, port := runtime.Loan{ID: id}.Names()
+			_, port := runtime.Lease{ID: id}.Names()
 			p, ok := ps.Endpoint(id)
 			if !ok {
 				p, ok = ps.list[key{port: port}]
@@ -126,7 +126,7 @@ func (ps *Ports) load() error {
 			if !ok {
 				p.ID, p.MAC, p.Addresses, p.Target.Port, p.Unwired = id, v.MAC, v.Addresses, port, v.Sandbox == ""
 			}
-			if p.Waits() {
+			if p.Unplaced() {
 				p.MulticastRoute = !v.NoMulticastRoute
 			}
 			p.Endpoint = Endpoint{Driver: d, ID: id, Network: v.Network, Sandbox: v.Sandbox, Addresses: v.Addresses, Leased: v.Claimed}

@@ -36,7 +36,7 @@ func newTable() table {
 func indexKeysOf(p Port) []indexKey {
 	all := []indexKey{{endpoint: p.Endpoint.ID}}
 	if !p.Unwired {
-		all = append(all, indexKey{ownerID: p.Ident()}, indexKey{text: p.Target.Text}, indexKey{space: p.Target.ID})
+		all = append(all, indexKey{ownerID: p.OwnerID()}, indexKey{text: p.Target.Text}, indexKey{space: p.Target.ID})
 	}
 	for _, a := range p.Addresses {
 		all = append(all, indexKey{addr: a.Addr()})
@@ -155,7 +155,7 @@ func (t *table) In(space runtime.Target) []Port {
 // Named returns the owner ID of the target that was attached under this name, or "".
 func (t *table) Named(text string) string {
 	for _, p := range t.find(indexKey{text: text}) {
-		return p.Ident()
+		return p.OwnerID()
 	}
 	return ""
 }

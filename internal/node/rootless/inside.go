@@ -13,7 +13,7 @@ import (
 // Inside is the main function of the child process. As the daemon requests, it configures the interface of its namespace or creates sockets
 // there.
 func Inside() error {
-	return rootless.Serve(func(body []byte) ([]byte, []rootless.Lender, error) {
+	return rootless.Serve(func(body []byte) ([]byte, []rootless.Descriptor, error) {
 		var req insideRequest
 		if err := json.Unmarshal(body, &req); err != nil {
 			return nil, nil, fmt.Errorf("read the request: %w", err)
@@ -21,7 +21,7 @@ func Inside() error {
 		if req.Sockets > 0 {
 			return makeShortcuts(req)
 		}
-		var tap []rootless.Lender
+		var tap []rootless.Descriptor
 		if req.MakeTap {
 			a := req.Attachment
 			device, err := tun.Open(tun.Config{Name: a.Name(), MTU: a.MTU, MAC: a.MAC[:], Backend: tun.Kernel, LeaveDown: true})
@@ -41,7 +41,7 @@ func Inside() error {
 }
 
 // makeShortcuts creates sockets for connections that bypass the switch.
-func makeShortcuts(req insideRequest) ([]byte, []rootless.Lender, error) {
+func makeShortcuts(req insideRequest) ([]byte, []rootless.Descriptor, error) {
 	if err := netlink.AllowShortcuts(req.Attachment.Target.ID); err != nil {
 		return nil, nil, err
 	}

@@ -361,8 +361,8 @@ func (h *Wiring) Resize(context.Context, runtime.Attachment, int) error { return
 
 var errNoLease = errors.New("without the rights of root a container's interface is made in its network namespace: there is none to lend")
 
-// Lend implements ports.Wiring.
-func (h *Wiring) Lend(context.Context, runtime.Loan) (string, error) { return "", errNoLease }
+// Lease implements ports.Wiring.
+func (h *Wiring) Lease(context.Context, runtime.Lease) (string, error) { return "", errNoLease }
 
 // Moved implements ports.Wiring.
 func (h *Wiring) Moved(context.Context, runtime.Target, string, bool) (string, error) {

@@ -117,8 +117,8 @@ func (s *schedule) fillSums() {
 	}
 }
 
-// around returns the standard library's AEAD, for calls that the assembly does not cover. The key is the first two round keys.
-func (v *vectors) around() cipher.AEAD {
+// standard returns the standard library's AEAD, for calls that the assembly does not cover. The key is the first two round keys.
+func (v *vectors) standard() cipher.AEAD {
 	var key [32]byte
 	defer func() { clear(key[:]) }()
 	copy(key[:], v.s.rounds[0][:])
@@ -139,7 +139,7 @@ func (v *vectors) Overhead() int { return tagLen }
 // Seal implements cipher.AEAD.
 func (v *vectors) Seal(dst, nonce, plaintext, additional []byte) []byte {
 	if len(additional) > 0 || len(nonce) != nonceLen || len(plaintext) > maxLength {
-		return v.around().Seal(dst, nonce, plaintext, additional)
+		return v.standard().Seal(dst, nonce, plaintext, additional)
 	}
 	n := len(plaintext)
 	out, room := grow(dst, n+tagLen)
@@ -152,7 +152,7 @@ func (v *vectors) Seal(dst, nonce, plaintext, additional []byte) []byte {
 // Open implements cipher.AEAD.
 func (v *vectors) Open(dst, nonce, message, additional []byte) ([]byte, error) {
 	if len(additional) > 0 || len(nonce) != nonceLen || len(message) > maxLength+tagLen {
-		return v.around().Open(dst, nonce, message, additional)
+		return v.standard().Open(dst, nonce, message, additional)
 	}
 	if len(message) < tagLen {
 		return nil, errOpen

@@ -11,7 +11,7 @@ import (
 func podPolicy() *runtime.Policy {
 	return &runtime.Policy{
 		Allow: true, About: 1,
-		Sides:   []runtime.Side{{Any: true}, {Text: "selected", Living: true}, {Text: "peers", Living: true, Nets: []netip.Prefix{netip.MustParsePrefix("10.3.0.0/16")}}},
+		Sides:   []runtime.Side{{Any: true}, {Text: "selected", Dynamic: true}, {Text: "peers", Dynamic: true, Nets: []netip.Prefix{netip.MustParsePrefix("10.3.0.0/16")}}},
 		Members: [][]netip.Addr{nil, addrs("10.2.1.1", "fd01::1"), addrs("10.2.1.2")},
 		Rules: []runtime.PolicyRule{
 			{Text: "allow peers", Allow: true, From: 2, To: 1, Protos: []uint8{6}, Ports: []runtime.PortRange{{First: 80, Last: 80}}},

@@ -21,7 +21,7 @@ func addrs(list ...string) []netip.Addr {
 func samplePolicy() *runtime.Policy {
 	return &runtime.Policy{
 		Sides: []runtime.Side{
-			{Any: true}, {Living: true}, {Living: true, Nets: []netip.Prefix{netip.MustParsePrefix("10.3.0.0/16"), netip.MustParsePrefix("fd00::/64")}},
+			{Any: true}, {Dynamic: true}, {Dynamic: true, Nets: []netip.Prefix{netip.MustParsePrefix("10.3.0.0/16"), netip.MustParsePrefix("fd00::/64")}},
 		},
 		Members: [][]netip.Addr{nil, addrs("10.2.1.1", "fd01::1"), addrs("10.2.1.2")},
 		Rules: []runtime.PolicyRule{
@@ -109,7 +109,7 @@ func TestIntervals(t *testing.T) {
 func crowd(n int) *runtime.Policy {
 	p := &runtime.Policy{}
 	for i := range n {
-		p.Sides = append(p.Sides, runtime.Side{Text: fmt.Sprint("g", i), Living: true})
+		p.Sides = append(p.Sides, runtime.Side{Text: fmt.Sprint("g", i), Dynamic: true})
 		v4 := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
 		v6 := netip.AddrFrom16([16]byte{0: 0xfd, 14: byte(i >> 8), 15: byte(i)})
 		p.Members = append(p.Members, []netip.Addr{v4, v6})

@@ -95,7 +95,7 @@ func dump(t *testing.T, h *Firewall, kind int, set string, take func(*mnl.Attrib
 func shuffled(rng *rand.Rand, last *runtime.Policy) *runtime.Policy {
 	p := &runtime.Policy{Allow: rng.IntN(2) == 0, Sides: []runtime.Side{{Text: "*", Any: true}}, Members: [][]netip.Addr{nil}}
 	for i := range 40 {
-		s := runtime.Side{Text: fmt.Sprint("g", i), Living: true}
+		s := runtime.Side{Text: fmt.Sprint("g", i), Dynamic: true}
 		if i%9 == 0 {
 			for k := range 1 + rng.IntN(5) {
 				s.Nets = append(s.Nets, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i), byte(2 * k), 0}), 24))

@@ -189,7 +189,7 @@ func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 		at = f.Dest
 	}
 	var out []nft.Expr
-	if s.Living {
+	if s.Dynamic {
 		number := nft.Constant(nft.R0, binary.BigEndian.AppendUint32(nil, p.numbers[side])...)
 		out = append(out, nft.Seq(number, nft.Network(at, f.Size, nft.Reg(1)), nft.InSet(memberSet(f), nft.R0)))
 	}

@@ -122,13 +122,13 @@ func (p *program) number(all *sideNumbers) {
 	p.sides = slices.Clone(p.policy.Sides)
 	p.after.unions = make([][]uint32, len(p.sides))
 	for _, s := range p.sides {
-		give(fmt.Sprint("side ", s.Text, s.Any, s.Living, s.Nets))
+		give(fmt.Sprint("side ", s.Text, s.Any, s.Dynamic, s.Nets))
 	}
 	for _, list := range p.plan.Unions {
 		union := runtime.Side{}
 		var parts []uint32
 		for _, s := range list {
-			union.Living = union.Living || p.sides[s].Living
+			union.Dynamic = union.Dynamic || p.sides[s].Dynamic
 			union.Nets = append(union.Nets, p.sides[s].Nets...)
 			parts = append(parts, p.numbers[s])
 		}
