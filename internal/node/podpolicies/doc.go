@@ -12,4 +12,7 @@
 // AwaitPod, Explain, Addresses and Status are safe for concurrent use, even before Run.
 //
 // The network's own policy (internal/node/policies) applies in addition.
+//
+// Kubernetes objects are not gossiped. Each node gets them sooner from the API server, and the node that starts a pod knows its labels
+// before any other node knows its address.
 package podpolicies

@@ -13,10 +13,10 @@ const (
 	endMark   = "<!-- sim:end -->"
 )
 
-// heading returns the line that says when and how the table was measured.
+// heading returns the line that says how the table was measured.
 func heading(sizes string, seed uint64) string {
-	return fmt.Sprintf("%s, `make sim` (`go run ./internal/sim/report -peers %s -seed %d`), %s, %d processors.\n\n",
-		time.Now().UTC().Format("2006-01-02"), sizes, seed, goruntime.Version(), goruntime.NumCPU())
+	return fmt.Sprintf("`make sim` (`go run ./internal/sim/report -peers %s -seed %d`), %s, %d processors.\n\n",
+		sizes, seed, goruntime.Version(), goruntime.NumCPU())
 }
 
 // row is one line of the table.

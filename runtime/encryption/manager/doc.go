@@ -5,4 +5,6 @@
 // has stopped. Changes reach the kernel with Apply.
 //
 // A Manager belongs to one goroutine, the session loop of internal/node/paths. Which peers use the kernel path is decided there.
+//
+// Neither end falls back from ESP to WireGuard by itself, because the other end would not know.
 package manager

@@ -11,4 +11,7 @@
 // addresses. The device encrypts for a configured peer or drops.
 //
 // A bind mount keeps the namespace alive after the daemon exits. The private key is generated with the device and stored nowhere else.
+//
+// A daemon with its own mount namespace (PrivateMounts=, ProtectSystem=) loses the tunnel's namespace when it exits. The next daemon then
+// creates a new key.
 package wireguard
