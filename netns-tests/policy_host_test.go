@@ -160,7 +160,7 @@ func TestPolicyAtReceiver(t *testing.T) {
 	must(t, err)
 	defer seen.Close()
 	for port, pass := range map[uint16]bool{80: true, 81: false} {
-		frame := segment(macOf(t, web.ns), macOf(t, db.ns), web.ip, db.ip, 999, port)
+		frame := segment(macOf(t, web.ns, "ethwe"), macOf(t, db.ns, "ethwe"), web.ip, db.ip, 999, port)
 		// The daemon reads the TAP, so it takes this frame as coming from the bridge.
 		must(t, tap.Send(frame))
 		_, err := seen.Expect(time.Second, func(f []byte) bool {

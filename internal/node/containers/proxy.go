@@ -56,17 +56,7 @@ func OpenProxy(to *Engines) (*Proxy, error) {
 }
 
 // listens reports whether a unix socket accepts connections. It returns true for "", which stands for an engine reached over TCP.
-func listens(socket string) bool {
-	if socket == "" {
-		return true
-	}
-	conn, err := net.Dial("unix", socket)
-	if err != nil {
-		return false
-	}
-	_ = conn.Close()
-	return true
-}
+func listens(socket string) bool { return socket == "" || plugin.Answers(socket) }
 
 // open starts listening.
 func (s *Proxy) open() error {
