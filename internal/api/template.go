@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// Anybody on the machine may send a template to the read-only address, so what one can cost is bounded: time by its
-// context, memory by the lengths below.
+// Any local user may send a template to the read-only address, so its time and memory are limited.
 const (
 	maxTemplate  = 16 << 10 // bytes of a template
 	maxOutput    = 64 << 20 // bytes it writes
@@ -26,12 +25,11 @@ var (
 	errTemplateTime = errors.New("template takes too long")
 	errOutputSize   = errors.New("template writes too much")
 	errTooMuch      = errors.New("too many or too long arguments")
-	// wideFormat finds what makes printf pad to great widths or use an argument twice.
+	// wideFormat matches formats that can pad to a large width or use an argument twice.
 	wideFormat = regexp.MustCompile(`[*\[]|[0-9]{4}`)
 )
 
-// executeTemplate fills in a caller's template. It ends soon after ctx does, with
-// its cause.
+// executeTemplate executes a caller's template. If ctx ends first, it returns the cause.
 func executeTemplate(ctx context.Context, text string, data any) (string, error) {
 	if len(text) > maxTemplate {
 		return "", errTemplateSize
@@ -47,7 +45,7 @@ func executeTemplate(ctx context.Context, text string, data any) (string, error)
 	return out.String(), nil
 }
 
-// templateFuncs are json, and the usual functions that make texts, with bounds.
+// templateFuncs adds json, and limits the arguments of the standard functions that build strings.
 var templateFuncs = template.FuncMap{
 	"json": func(args ...any) (string, error) {
 		if len(args) != 1 {

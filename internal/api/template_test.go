@@ -108,6 +108,20 @@ func TestTemplateEnds(t *testing.T) {
 	}
 }
 
+func TestTemplateMemory(t *testing.T) {
+	for _, text := range []string{
+		`{{$s := "1"}}{{range 28}}{{$s = $.When.Format $s}}{{end}}`, // the layouts "1" and "2" both become "12"
+		`{{if "1"` + strings.Repeat(" | .When.Format", 28) + `}}{{end}}`,
+		`{{define "a"}}{{end}}{{template "a" ` + strings.Repeat("(.When.Format ", 28) + `"1"` + strings.Repeat(")", 28) + `}}`,
+		`{{$s := "1"}}{{range 19}}{{$s = print $s $s}}{{end}}` + strings.Repeat(`{{$copy := print $s $s}}`, 200),
+	} {
+		data := sample{When: time.Date(2026, 12, 12, 0, 0, 0, 0, time.UTC)}
+		if _, err := executeTemplate(t.Context(), text, data); !errors.Is(err, errTemplateMemory) {
+			t.Errorf("%.60s: %v", text, err)
+		}
+	}
+}
+
 // templateGen generates templates, most of which execute without an error.
 type templateGen struct{ *rapid.T }
 
