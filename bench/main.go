@@ -11,9 +11,11 @@ package main
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	goruntime "runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,6 +39,9 @@ type options struct {
 // threads is this program's GOMAXPROCS. It exceeds the number of threads that block in system calls, so a thread whose call returns need
 // not wait for Go's scheduler to take a P from a blocked one.
 const threads = 16
+
+// headline is the underlay whose table the manual shows.
+const headline = "N1500"
 
 func main() { os.Exit(lab.Main(run)) }
 
@@ -62,7 +67,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.contenders, "contenders", "", "some of "+names(entries(nil))+" (default all)")
 	f.StringVar(&o.works, "work", "", "some of "+names(works())+", or all (default: what each underlay is for)")
 	f.StringVar(&o.programs, "programs", "bin/bench", "where the contenders that are built from source are")
-	f.StringVar(&o.write, "write", "", "put the tables into this file, between its marks")
+	f.StringVar(&o.write, "write", "", "put the table of "+headline+" into this file, between its marks")
 	f.Func("also", "`label=path` of another weave binary, measured as a contender; may be repeated", func(s string) error {
 		label, path, ok := strings.Cut(s, "=")
 		if !ok || label == "" || path == "" {
@@ -74,10 +79,16 @@ func parse(args []string) (options, error) {
 	})
 	_ = f.Parse(args)
 	if f.NArg() > 0 {
-		return o, fmt.Errorf("what is %q? See -help", f.Arg(0))
+		return o, fmt.Errorf("unexpected argument %q; see -help", f.Arg(0))
 	}
 	f.Visit(func(f *flag.Flag) {
-		if f.Name != "write" && f.Name != "programs" {
+		switch f.Name {
+		case "write", "programs":
+		case "also":
+			for _, label := range slices.Sorted(maps.Keys(o.also)) {
+				o.flags += " -also " + label + "=PATH"
+			}
+		default:
 			o.flags += fmt.Sprintf(" -%s %s", f.Name, f.Value)
 		}
 	})
@@ -125,10 +136,14 @@ func bench(o options) error {
 	for _, u := range p.underlays {
 		results = append(results, p.measure(u, m))
 	}
-	text := heading(p, m, time.Since(began)) + renderAll(p, results)
-	fmt.Print("\n" + text)
+	head := heading(p, m, time.Since(began))
+	fmt.Print("\n" + head + renderAll(p, results))
 	if o.write == "" {
 		return nil
 	}
-	return replaceBetweenMarks(o.write, text)
+	i := slices.IndexFunc(results, func(r result) bool { return r.underlay.name == headline })
+	if i < 0 {
+		return fmt.Errorf("%s is unchanged: -write needs the underlay %s", o.write, headline)
+	}
+	return replaceBetweenMarks(o.write, head+renderUnderlay(p, results[i]))
 }

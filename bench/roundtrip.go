@@ -4,6 +4,7 @@ import (
 	"fmt"
 	goruntime "runtime"
 	"slices"
+	"sync"
 	"time"
 
 	"weave.example/weave/netns-tests/lab"
@@ -27,7 +28,9 @@ func roundTrips(c *contender, _ options, _ *meter) (figures, error) {
 
 func roundTripsFor(c *contender, atMost time.Duration) (figures, error) {
 	ready := make(chan error, 1)
-	go answer(c.to, ready)
+	var server sync.WaitGroup
+	server.Go(func() { answer(c.to, ready) })
+	defer server.Wait() // the next measurement listens on the same port
 	if err := <-ready; err != nil {
 		return nil, err
 	}

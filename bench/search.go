@@ -7,7 +7,7 @@ const (
 	slowest   = 1_000.0
 	fastest   = 640_000.0
 	closeness = 1.08 // the search ends when its bounds are within this ratio
-	patienceN = 2    // attempts before a rate counts as too fast, as the machine may have been busy
+	attempts  = 2    // before a rate counts as too fast, as the machine may have been busy
 )
 
 // attempt is the result of sending datagrams at one rate.
@@ -75,7 +75,7 @@ func (s *search) bracket(limit float64) (low, high, retry float64) {
 			high = a.rate
 		}
 	}
-	if high > 0 && count[high] < patienceN {
+	if high > 0 && count[high] < attempts {
 		retry = high
 	}
 	return low, high, retry

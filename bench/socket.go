@@ -9,7 +9,7 @@ import (
 
 // This file uses plain blocking sockets on dedicated threads, so that Go's scheduler does not affect the measurements. Every call has a
 // timeout, so a broken contender cannot stall the others.
-const patience = 5 // seconds
+const timeout = 5 // seconds
 
 func listenTCP(port int) (int, error) {
 	s, err := tcpSocket()
@@ -48,7 +48,7 @@ func dialTCP(addr string, port int) (int, error) {
 // connected waits for a connect that a signal interrupted. The kernel continues it in the background.
 func connected(s int) error {
 	n, err := restart(func() (int, error) {
-		return unix.Poll([]unix.PollFd{{Fd: int32(s), Events: unix.POLLOUT}}, patience*1000)
+		return unix.Poll([]unix.PollFd{{Fd: int32(s), Events: unix.POLLOUT}}, timeout*1000)
 	})
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func tcpSocket() (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	limit := unix.Timeval{Sec: patience}
+	limit := unix.Timeval{Sec: timeout}
 	for _, opt := range []int{unix.SO_RCVTIMEO, unix.SO_SNDTIMEO} { // these also apply to accept and connect
 		if err := unix.SetsockoptTimeval(s, unix.SOL_SOCKET, opt, &limit); err != nil {
 			_ = unix.Close(s)

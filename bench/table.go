@@ -104,23 +104,29 @@ func columns() []column {
 	}
 }
 
-// renderAll makes the table of targets and one table per underlay.
+// renderAll returns the table of targets and one table per underlay.
 func renderAll(p *plan, results []result) string {
-	var b strings.Builder
-	b.WriteString(renderTargets(results))
+	text := renderTargets(results)
 	for _, r := range results {
-		fmt.Fprintf(&b, "### %s\n\n%s.\n\n", r.underlay.name, strings.ToUpper(r.underlay.about[:1])+r.underlay.about[1:])
-		if r.special != nil {
-			b.WriteString(r.underlay.show(r.special))
-		} else {
-			b.WriteString(render(p, r))
-		}
-		for _, n := range r.notes {
-			fmt.Fprintf(&b, "- %s\n", strings.ReplaceAll(strings.TrimSpace(n), "\n", " "))
-		}
-		if len(r.notes) > 0 {
-			b.WriteString("\n")
-		}
+		text += renderUnderlay(p, r)
+	}
+	return text
+}
+
+// renderUnderlay returns an underlay's heading, table and notes.
+func renderUnderlay(p *plan, r result) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "### %s\n\n%s.\n\n", r.underlay.name, strings.ToUpper(r.underlay.about[:1])+r.underlay.about[1:])
+	if r.special != nil {
+		b.WriteString(r.underlay.show(r.special))
+	} else {
+		b.WriteString(render(p, r))
+	}
+	for _, n := range r.notes {
+		fmt.Fprintf(&b, "- %s\n", strings.ReplaceAll(strings.TrimSpace(n), "\n", " "))
+	}
+	if len(r.notes) > 0 {
+		b.WriteString("\n")
 	}
 	return b.String()
 }

@@ -49,7 +49,7 @@ func underlays() []underlay {
 		{name: "N1500-loss1", mtu: 1500, plain: true, loss: 1, works: lossy, about: "N1500 through a bridge that drops 1 % of the frames each way"},
 		{name: "N1500-20ms", mtu: 1500, plain: true, delay: 10 * time.Millisecond, works: lossy, about: "N1500 through a relay that holds each frame for 10 ms: 20 ms more per round trip"},
 		{name: "slow", mtu: 1500, plain: true, slow: 200e6, works: "tcp1,beside", about: "200 Mbit/s, and a queue of 20 ms before it: an uplink with its modem"},
-		{name: "N1500-apart", mtu: 1500, plain: true, apart: true, asked: true, works: "tcp1,rr", about: "N1500, each host with a processor of its own: what a change gains on a machine that it does not share"},
+		{name: "N1500-apart", mtu: 1500, plain: true, apart: true, asked: true, works: "tcp1,rr,beside,cps", about: "N1500, each host with a processor of its own: what a change gains on a machine that it does not share"},
 		{name: "one-host", mtu: 1500, alone: true, works: "tcp1,tcp4,rr", about: "both containers on one host"},
 		{name: "one-user", mtu: 1500, user: true, works: "tcp1,tcp4,reverse", about: "a user's container, from another one or from the host"},
 		{name: "idlepeers", about: "anonymous memory of a daemon with 2, 12 and 32 connected peers, through user space", special: idlePeers, takes: idlePeersTime, show: renderIdlePeers},
