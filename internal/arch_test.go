@@ -1,4 +1,4 @@
-// Package internal holds no code; its test keeps the arrows of ARCHITECTURE.md.
+// Package internal holds no code; its test enforces the import rules of ARCHITECTURE.md.
 package internal
 
 import (
@@ -15,86 +15,85 @@ import (
 	"testing"
 )
 
-// room says what a package may import of ours, and whether it is a core.
-type room struct {
+// A rule lists what a package may import from this module, and whether it is a core.
+type rule struct {
 	pure  bool
-	knows []string // what this core may know although cores may not
+	knows []string // exceptions from bannedInCores
 	may   []string // packages of this module
-	tests []string // those that only its tests may know
-	above string   // why it may no more
+	tests []string // packages that only its tests may import
+	reason string   // why other imports are banned
 }
 
 const (
 	coreReason = "a core decides from its arguments alone, so that it can be simulated, replayed and fuzzed"
-	edgeReason = "an edge knows the core in its own folder; only internal/node joins rooms"
+	edgeReason = "an edge knows the core in its own folder; only internal/node connects the parts"
 )
 
-// engineSuite is what the one test of the edges to engines needs.
+// engineSuite lists the imports of the test that all engines share.
 var engineSuite = []string{"netns-tests/lab", "runtime", "runtime/docker", "runtime/podman", "runtime/enginetest"}
 
-// rooms lists every package that other packages may be built on. A package
-// that is missing here fails the test: say first where it belongs.
-var rooms = map[string]room{
-	"stack":                        {pure: true, above: coreReason},
-	"stack/filter":                 {pure: true, above: coreReason},
-	"stack/host":                   {may: []string{"stack"}, above: edgeReason},
-	"peer/wire":                    {pure: true, above: coreReason},
-	"peer/session":                 {pure: true, may: []string{"peer/wire", "peer/session/gcm"}, above: coreReason},
-	"peer/session/gcm":             {pure: true, above: coreReason},
-	"peer":                         {pure: true, may: []string{"peer/wire"}, above: coreReason},
-	"ipam":                         {pure: true, may: []string{"peer"}, above: coreReason + "; of peers it knows the name"},
-	"peer/gossip":                  {pure: true, may: []string{"peer"}, above: coreReason + "; of peers it knows the name"},
-	"dns":                          {pure: true, may: []string{"peer/gossip", "peer"}, above: coreReason + "; of peers it knows the name"},
-	"dns/server":                   {may: []string{"dns", "internal/textfile"}, above: edgeReason},
-	"stack/policy":                 {pure: true, may: []string{"peer/gossip", "peer"}, above: coreReason + "; of peers it knows the name"},
-	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer"}, above: coreReason + "; of peers it knows the name"},
-	"runtime/kubernetes":           {pure: true, above: coreReason},
-	"runtime/kubernetes/netpolicy": {pure: true, may: []string{"runtime/kubernetes", "stack/filter"}, tests: []string{"runtime/kubernetes/netpolicy/policytest"}, above: coreReason + "; it says what one means in terms of the other"},
-	"runtime/kubernetes/client":    {may: []string{"runtime/kubernetes"}, tests: []string{"runtime/kubernetes/fakeapi"}, above: edgeReason},
-	"runtime/kubernetes/fakeapi":   {above: "tests stand it in place of a cluster's API server, whoever asks"},
-	"runtime":                      {pure: true, knows: []string{"context"}, above: coreReason + "; context stands in the signatures of Engine"},
-	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/textfile"}, tests: []string{"runtime/enginetest"}, above: edgeReason},
-	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist"}, tests: []string{"runtime/enginetest"}, above: edgeReason},
-	"runtime/enginelist":           {may: []string{"runtime"}, above: "what edges to engines have in common"},
-	"runtime/proxy":                {may: []string{"runtime", "internal/textfile"}, tests: []string{"internal/nstest"}, above: edgeReason},
-	"runtime/plugin":               {may: []string{"runtime"}, tests: []string{"internal/nstest"}, above: edgeReason},
-	"runtime/cni":                  {above: edgeReason},
-	"runtime/shim":                 {may: []string{"runtime"}, above: edgeReason},
-	"runtime/rootless":             {may: []string{"runtime"}, above: edgeReason},
-	"runtime/enginetest":           {may: []string{"runtime"}, above: "the tests that every engine passes"},
-	"tun":                          {tests: []string{"stack"}, above: edgeReason},
-	"tun/tuntest":                  {may: []string{"tun"}, above: edgeReason},
-	"peer/link":                    {may: []string{"peer/wire"}, above: edgeReason},
-	"peer/control":                 {may: []string{"peer/wire", "internal/ticker"}, above: edgeReason},
-	"runtime/netlink":              {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp"}, above: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
-	"runtime/netlink/netns":        {may: []string{"runtime", "internal/ticker"}, above: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, above: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp"}, tests: []string{"internal/nstest"}, above: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, above: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/encryption":           {pure: true, above: coreReason},
-	"runtime/encryption/xfrm":      {may: []string{"runtime/encryption", "runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, above: edgeReason},
-	"runtime/encryption/wireguard": {may: []string{"runtime/encryption", "runtime/netlink/netns"}, above: edgeReason},
-	"runtime/encryption/manager":   {may: []string{"runtime/encryption", "peer", "peer/session"}, above: "it turns the keys of sessions into plans, and reaches the kernel through interfaces"},
-	"internal/api":                 {may: []string{"internal/diskfault", "internal/ticker"}, tests: []string{"internal/nstest"}, above: edgeReason},
-	"internal/store":               {may: []string{"internal/diskfault"}, above: edgeReason},
-	"internal/diskfault":           {above: "what a full disk means to users has nothing to do with what is on it"},
-	"internal/resident":            {above: "what a process keeps in memory has nothing to do with what it does"},
-	"internal/textfile":            {above: "how text is saved has nothing to do with what it means"},
-	"internal/managed":             {may: []string{"runtime/plugin"}, above: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
-	"internal/sim":                 {may: []string{"peer", "peer/wire", "peer/session"}, above: "the simulation drives cores only"},
-	"internal/sim/report":          {may: []string{"internal/sim", "peer"}, above: "it measures the simulation only"},
-	"runtime/netavark":             {may: []string{"runtime"}, above: edgeReason},
-	"internal/nstest":              {above: "tests stand in a namespace, whatever they try there"},
-	"internal/ticker":              {above: "when something is looked at has nothing to do with what it is"},
+// rules has a row for every package. A package without one fails the test.
+var rules = map[string]rule{
+	"stack":                        {pure: true, reason: coreReason},
+	"stack/filter":                 {pure: true, reason: coreReason},
+	"stack/host":                   {may: []string{"stack"}, reason: edgeReason},
+	"peer/wire":                    {pure: true, reason: coreReason},
+	"peer/session":                 {pure: true, may: []string{"peer/wire", "peer/session/gcm"}, reason: coreReason},
+	"peer/session/gcm":             {pure: true, reason: coreReason},
+	"peer":                         {pure: true, may: []string{"peer/wire"}, reason: coreReason},
+	"ipam":                         {pure: true, may: []string{"peer"}, reason: coreReason + "; of peers it knows the name"},
+	"peer/gossip":                  {pure: true, may: []string{"peer"}, reason: coreReason + "; of peers it knows the name"},
+	"dns":                          {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
+	"dns/server":                   {may: []string{"dns", "internal/textfile"}, reason: edgeReason},
+	"stack/policy":                 {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
+	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
+	"runtime/kubernetes":           {pure: true, reason: coreReason},
+	"runtime/kubernetes/netpolicy": {pure: true, may: []string{"runtime/kubernetes", "stack/filter"}, tests: []string{"runtime/kubernetes/netpolicy/policytest"}, reason: coreReason + "; it says what one means in terms of the other"},
+	"runtime/kubernetes/client":    {may: []string{"runtime/kubernetes"}, tests: []string{"runtime/kubernetes/fakeapi"}, reason: edgeReason},
+	"runtime/kubernetes/fakeapi":   {reason: "a fake API server is independent of its clients"},
+	"runtime":                      {pure: true, knows: []string{"context"}, reason: coreReason + "; context stands in the signatures of Engine"},
+	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
+	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
+	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
+	"runtime/proxy":                {may: []string{"runtime", "internal/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/plugin":               {may: []string{"runtime"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/cni":                  {reason: edgeReason},
+	"runtime/shim":                 {may: []string{"runtime"}, reason: edgeReason},
+	"runtime/rootless":             {may: []string{"runtime"}, reason: edgeReason},
+	"runtime/enginetest":           {may: []string{"runtime"}, reason: "the tests that every engine passes"},
+	"tun":                          {tests: []string{"stack"}, reason: edgeReason},
+	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
+	"peer/link":                    {may: []string{"peer/wire"}, reason: edgeReason},
+	"peer/control":                 {may: []string{"peer/wire", "internal/ticker"}, reason: edgeReason},
+	"runtime/netlink":              {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
+	"runtime/netlink/netns":        {may: []string{"runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/encryption":           {pure: true, reason: coreReason},
+	"runtime/encryption/xfrm":      {may: []string{"runtime/encryption", "runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/encryption/wireguard": {may: []string{"runtime/encryption", "runtime/netlink/netns"}, reason: edgeReason},
+	"runtime/encryption/manager":   {may: []string{"runtime/encryption", "peer", "peer/session"}, reason: "it turns the keys of sessions into plans, and reaches the kernel through interfaces"},
+	"internal/api":                 {may: []string{"internal/diskfault", "internal/ticker"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"internal/store":               {may: []string{"internal/diskfault"}, reason: edgeReason},
+	"internal/diskfault":           {reason: "disk errors are independent of the stored data"},
+	"internal/resident":            {reason: "releasing memory is independent of the program"},
+	"internal/textfile":            {reason: "text encodings are independent of file formats"},
+	"internal/managed":             {may: []string{"runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
+	"internal/sim":                 {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
+	"internal/sim/report":          {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
+	"runtime/netavark":             {may: []string{"runtime"}, reason: edgeReason},
+	"internal/nstest":              {reason: "test helpers are independent of the code under test"},
+	"internal/ticker":              {reason: "timers are independent of their users"},
 	"internal/node/config": {
 		may:   []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
-		above: "configuration is data of the parts that it is for",
+		reason: "configuration is data of the parts that it is for",
 	},
 	"internal/node/datapath": {
 		may: []string{
 			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
 		},
-		above: "frames are moved by what package paths publishes",
+		reason: "frames are moved by what package paths publishes",
 	},
 	"internal/node/paths": {
 		may: []string{
@@ -102,18 +101,18 @@ var rooms = map[string]room{
 			"peer", "peer/wire", "peer/session", "stack", "runtime", "runtime/netlink", "runtime/encryption", "runtime/encryption/manager", "runtime/encryption/wireguard", "runtime/netlink/fastdp",
 		},
 		tests: []string{"peer/link", "stack/filter", "stack/host", "tun/tuntest"},
-		above: "who is a peer is the mesh's to say",
+		reason: "the mesh decides membership",
 	},
 	"internal/node/mesh": {
 		may: []string{
 			"internal/ticker", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink", "runtime/netlink/netns",
 		},
-		above: "who is in the network has nothing to do with containers and names",
+		reason: "membership is independent of containers and names",
 	},
-	"internal/node/queue": {above: "how loops hand things over has nothing to do with what they hand over"},
+	"internal/node/queue": {reason: "queues are independent of their contents"},
 	"internal/node/coreloop": {
 		may:   []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
-		above: "it drives any core alike",
+		reason: "it drives any core alike",
 	},
 	"internal/node/policies": {
 		may: []string{
@@ -121,57 +120,57 @@ var rooms = map[string]room{
 			"peer", "stack/policy", "runtime", "runtime/netlink", "stack", "stack/filter",
 		},
 		tests: []string{"internal/nstest"},
-		above: "policies are about endpoints, wherever these come from",
+		reason: "policies are about endpoints, wherever these come from",
 	},
 	"internal/node/allocator": {
 		may:   []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
-		above: "to addresses their holders are owner IDs",
+		reason: "the allocator knows holders only by their owner IDs",
 	},
 	"internal/node/enginenets": {
 		may:   []string{"internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "ipam", "runtime", "runtime/plugin"},
-		above: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
+		reason: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
 	},
 	"internal/node/endpoints": {
 		may:   []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
-		above: "plugins ask for an interface in a network; how it is made, and who may talk to it, is for others to say",
+		reason: "plugins request interfaces; other packages create and filter them",
 	},
 	"internal/node/cniplugin": {
 		may:   []string{"internal/api", "runtime/cni", "runtime/netlink"},
-		above: "it runs for a container's runtime, beside the daemon",
+		reason: "it runs for a container's runtime, beside the daemon",
 	},
 	"runtime/kubernetes/netpolicy/policytest": {
 		may:   []string{"runtime/kubernetes"},
-		above: "a table of cases knows nobody who has to pass them",
+		reason: "test cases are independent of their implementations",
 	},
 	"internal/node/podpolicies": {
 		may: []string{
 			"internal/node/policies", "internal/api", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/kubernetes/netpolicy", "runtime", "runtime/netlink", "stack/filter",
 		},
 		tests: []string{"internal/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
-		above: "a cluster's policies are about its pods, whoever attached them",
+		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/check": {
 		may:   []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink"},
-		above: "it looks at the host as a new daemon finds it, without one",
+		reason: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
 		may: []string{
 			"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
 			"dns", "dns/server", "peer", "runtime", "runtime/netlink", "stack",
 		},
-		above: "to names their holders are owner IDs",
+		reason: "names know their holders only by their owner IDs",
 	},
 	"internal/node/hook": {
 		may:   []string{"internal/api", "internal/textfile", "runtime"},
-		above: "it runs in an engine's hook, beside the daemon",
+		reason: "it runs in an engine's hook, beside the daemon",
 	},
 	"internal/node/podmanplugin": {
 		may:   []string{"internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
-		above: "it runs when Podman sets up a network, beside the daemon",
+		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
 	"internal/node/podmannets": {
 		may:   []string{"internal/api", "internal/store", "internal/ticker", "internal/node/enginenets", "runtime/networks", "peer", "runtime"},
-		above: "which networks Podman has is nothing to the containers in them",
+		reason: "Podman's networks are independent of their containers",
 	},
 	"internal/node/containers": {
 		may: []string{
@@ -180,63 +179,63 @@ var rooms = map[string]room{
 			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/plugin", "runtime/proxy", "runtime/shim",
 		},
 		tests: []string{"stack"},
-		above: "a container is attached whatever carries its frames, and whoever looks at it",
+		reason: "attaching is independent of the data plane",
 	},
 	"internal/node/expose": {
 		may: []string{
 			"internal/ticker", "internal/node/config", "internal/node/allocator", "internal/node/names", "internal/node/containers", "internal/node/rootless",
 			"internal/node/queue", "internal/api", "internal/store", "dns", "ipam", "stack/policy", "runtime", "runtime/netlink", "stack/host",
 		},
-		above: "the host is one more endpoint of the network, and leads to others",
+		reason: "the host is one more endpoint of the network, and leads to others",
 	},
 	"internal/node/rootless": {
 		may:   []string{"internal/node/datapath", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun"},
-		above: "it makes interfaces for whoever is given addresses elsewhere",
+		reason: "it creates interfaces; its callers allocate addresses",
 	},
 	"internal/node/ports": {
 		may:   []string{"internal/api", "peer/wire", "internal/node/datapath", "internal/store", "runtime", "runtime/netlink", "stack", "tun"},
-		above: "which network has which number, and who has which address, is for its callers to say",
+		reason: "its callers assign network numbers and addresses",
 	},
 	"internal/node/networks": {
 		may:   []string{"internal/node/coreloop", "internal/node/queue", "internal/node/mesh", "internal/api", "internal/store", "runtime/networks", "peer"},
-		above: "which networks there are has nothing to do with how engines use them",
+		reason: "which networks there are has nothing to do with how engines use them",
 	},
 	"internal/node/links": {
 		may: []string{
 			"internal/ticker", "internal/node/config", "internal/node/ports", "internal/node/mesh", "internal/node/paths", "internal/node/queue",
 			"internal/store", "peer", "runtime", "runtime/netlink", "tun",
 		},
-		above: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
+		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
-	"internal/node":    {may: []string{"*"}, above: "the one place that joins rooms"},
-	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker"}, above: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
+	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
+	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker"}, reason: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
 	"internal":         {},
-	"netns-tests":      {may: append([]string{"runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), above: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
-	"netns-tests/lab":  {above: "the harness must build hosts without the code it tests"},
-	"netns-tests/demo": {may: []string{"netns-tests/lab"}, above: "the demo uses the built binary as a user does"},
-	"netns-tests/soak": {may: []string{"netns-tests/lab"}, above: "the soak uses the built binary as a user does"},
-	"netns-tests/vm":   {above: "the harness of guests boots what it is given"},
+	"netns-tests":      {may: append([]string{"runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
+	"netns-tests/lab":  {reason: "the harness must build hosts without the code it tests"},
+	"netns-tests/demo": {may: []string{"netns-tests/lab"}, reason: "the demo uses the built binary as a user does"},
+	"netns-tests/soak": {may: []string{"netns-tests/lab"}, reason: "the soak uses the built binary as a user does"},
+	"netns-tests/vm":   {reason: "the harness of guests boots what it is given"},
 	"internal/addon": {
 		may: []string{"internal/api", "runtime/kubernetes", "runtime/kubernetes/client"}, tests: []string{"runtime/kubernetes/fakeapi"},
-		above: "it tells the daemon what the cluster says, as a user would",
+		reason: "it tells the daemon what the cluster says, as a user would",
 	},
-	"netns-tests/kube": {may: []string{"netns-tests/lab", "runtime/kubernetes/netpolicy/policytest"}, above: "a cluster's users have the image, the manifest and kubectl"},
+	"netns-tests/kube": {may: []string{"netns-tests/lab", "runtime/kubernetes/netpolicy/policytest"}, reason: "a cluster's users have the image, the manifest and kubectl"},
 	"netns-tests/kube/kubernetes": {
-		above: "Kubernetes is another module",
+		reason: "Kubernetes is another module",
 	},
 	"netns-tests/vm/guest": {
 		may:   []string{"netns-tests/lab", "runtime", "runtime/netlink", "runtime/encryption", "runtime/netlink/fastdp"},
-		above: "the edge to the kernel and the built binary are tested on a kernel with IPsec and WireGuard",
+		reason: "the edge to the kernel and the built binary are tested on a kernel with IPsec and WireGuard",
 	},
-	"bench":               {may: []string{"netns-tests/lab"}, above: "the bench measures the built binary"},
-	"bench/wireguard":     {above: "a contender of the bench"},
-	"bench/relay":         {may: []string{"netns-tests/lab"}, above: "the wire of the bench; its test has a lab"},
-	"packaging":           {above: "packages are made of the built binary"},
-	"packaging/ociimage":  {above: "packages are made of the built binary"},
-	"scripts/testsummary": {above: "a filter of go test's output"},
+	"bench":               {may: []string{"netns-tests/lab"}, reason: "the bench measures the built binary"},
+	"bench/wireguard":     {reason: "a contender of the bench"},
+	"bench/relay":         {may: []string{"netns-tests/lab"}, reason: "the wire of the bench; its test has a lab"},
+	"packaging":           {reason: "packages are made of the built binary"},
+	"packaging/ociimage":  {reason: "packages are made of the built binary"},
+	"scripts/testsummary": {reason: "a filter of go test's output"},
 }
 
-// bannedInCores lists what a core must not know, by import path, with the reason.
+// bannedInCores lists the imports that a core must not have, with the reason.
 var bannedInCores = map[string]string{
 	"os": "files and processes", "os/exec": "processes", "net/http": "sockets",
 	"syscall": "the kernel", "golang.org/x/sys/unix": "the kernel", "log": "loggers", "log/slog": "loggers",
@@ -251,12 +250,12 @@ var bannedCalls = map[string]bool{
 	"time.NewTicker": true, "time.AfterFunc": true, "time.Since": true, "time.Until": true, "time.Tick": true,
 }
 
-// pureOfNet are the names of package net that only look at their arguments.
+// pureOfNet lists the names in package net that do no I/O.
 var pureOfNet = map[string]bool{
 	"SplitHostPort": true, "JoinHostPort": true, "HardwareAddr": true, "ParseMAC": true,
 }
 
-// module is what go.mod says, with a slash.
+// module returns the module path, with a trailing slash.
 func module(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile("../go.mod")
@@ -296,9 +295,9 @@ func TestArrows(t *testing.T) {
 func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.File) {
 	t.Helper()
 	pkg := path.Dir(file)
-	r, known := rooms[pkg]
+	r, known := rules[pkg]
 	if !known {
-		t.Errorf("%s: package %s is in no room; add it to the table in internal/arch_test.go", file, pkg)
+		t.Errorf("%s: package %s has no rule; add one to the table in internal/arch_test.go", file, pkg)
 		return
 	}
 	test := strings.HasSuffix(file, "_test.go")
@@ -315,11 +314,11 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 	})
 }
 
-func checkImport(t *testing.T, module, file, pkg, name string, r room, test bool) {
+func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
 	if ours, ok := strings.CutPrefix(name, module); ok && !allowed(r.may, ours) {
 		if !test || ours != pkg && !allowed(r.tests, ours) { // an external test imports its own package
-			t.Errorf("%s imports %s: %s", file, name, r.above)
+			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
 	}
 	if why, banned := bannedInCores[name]; r.pure && !test && banned && !slices.Contains(r.knows, name) {
@@ -336,7 +335,7 @@ func allowed(may []string, pkg string) bool {
 	return false
 }
 
-func checkNode(t *testing.T, fset *token.FileSet, r room, n ast.Node) {
+func checkNode(t *testing.T, fset *token.FileSet, r rule, n ast.Node) {
 	t.Helper()
 	switch n := n.(type) {
 	case *ast.FuncDecl:

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// podmans makes machines with Podman, its hook, and weave, joined.
+// podmans creates machines with Podman, its hook and connected weave daemons.
 func podmans(t *testing.T, n int) []*lab.Machine {
 	t.Helper()
 	needs(t, "podman", "runc", "busybox")
@@ -113,7 +113,7 @@ func TestPodmanPage(t *testing.T) {
 	}
 	path := "PATH=" + bin + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	for _, c := range all {
-		eventually(t, settle, func() error { // names travel for a moment
+		eventually(t, settle, func() error { // names take a moment to reach other hosts
 			r := ms[c.host].RunEnv([]string{path}, "", "sh", "-c", addressed(c.command))
 			if r.RC != 0 || r.Err != nil || strings.Contains(c.command, "wget") && r.Stdout != "hello\n" {
 				return fmt.Errorf("docs/podman.md:%d: host%d$ %s: %v", c.line, c.host+1, c.command, r)
@@ -158,7 +158,7 @@ func TestPodmanEvents(t *testing.T) {
 	}
 }
 
-// By its service: containers are known by name, and attached again when they start again.
+// With Podman's service, containers are known by name and are attached again after a restart.
 func TestPodmanService(t *testing.T) {
 	needs(t, "podman", "runc", "busybox")
 	m := machines(t, 1)[0]
@@ -193,8 +193,7 @@ func TestPodmanService(t *testing.T) {
 	good(t, m.Podman("rm", "-f", "-t", "0", "c"))
 }
 
-// An ordinary user's Podman and an ordinary user's weave on two machines: the hook, modes of user namespaces, names, and
-// what starts again.
+// Tests rootless Podman with rootless weave on two machines: the hook, user namespace modes, names and restarts.
 func TestRootlessPodman(t *testing.T) {
 	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns")
 	ms := machines(t, 2)

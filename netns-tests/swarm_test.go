@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// plugins makes machines with Docker, and a directory in which make plugin has made one of the binary under test.
+// plugins creates machines with Docker, and a directory with the plugin built from the binary under test.
 func plugins(t *testing.T, n int) (dir string, all []*lab.Machine) {
 	t.Helper()
 	needs(t, "dockerd", "docker", "busybox")
@@ -37,7 +37,7 @@ func pluginDir(t *testing.T) (dir string) {
 	return dir
 }
 
-// enable gives a machine's Docker the plugin.
+// enable installs and enables the plugin on a machine.
 func enable(t *testing.T, m *lab.Machine, dir string, settings ...string) {
 	t.Helper()
 	good(t, m.Docker("plugin", "create", "weave/net", filepath.Join(dir, "dist/plugin/amd64")))
@@ -47,7 +47,7 @@ func enable(t *testing.T, m *lab.Machine, dir string, settings ...string) {
 	good(t, m.Docker("plugin", "enable", "weave/net"))
 }
 
-// upgrade has the plugin of a machine exchanged by the same one, which a registry there has: nothing but files, as it is only read.
+// upgrade replaces a machine's plugin with the same one, from a read-only registry of static files on that machine.
 func upgrade(t *testing.T, m *lab.Machine, dir string) {
 	t.Helper()
 	const script = `set -e
@@ -75,7 +75,7 @@ docker plugin enable weave/net`
 	good(t, m.Run("sh", "-c", script, "sh", dir))
 }
 
-// join makes a swarm of machines, the first one its manager.
+// join creates a swarm whose manager is the first machine.
 func join(t *testing.T, all []*lab.Machine) {
 	t.Helper()
 	good(t, all[0].Docker("swarm", "init", "--advertise-addr", all[0].Host.IP))
@@ -85,7 +85,7 @@ func join(t *testing.T, all []*lab.Machine) {
 	}
 }
 
-// swarm makes nodes of a swarm that have weave's plugin.
+// swarm creates swarm nodes with weave's plugin.
 func swarm(t *testing.T, n int) []*lab.Machine {
 	t.Helper()
 	dir, all := plugins(t, n)
@@ -96,10 +96,10 @@ func swarm(t *testing.T, n int) []*lab.Machine {
 	return all
 }
 
-// answering is what tasks of these tests run: they answer with their host name, and for a while after they are told to end.
+// answering is the command of the tests' tasks. It serves the host name, and continues for a while after it is told to stop.
 const answering = "trap 'sleep 2; exit' TERM; (while :; do hostname | nc -l -p 80; done) & while :; do sleep 0.1; done"
 
-// replicas waits until a service has so many tasks, and returns the nodes that they are on.
+// replicas waits until a service has the given number of tasks, and returns their nodes.
 func replicas(t *testing.T, manager *lab.Machine, service string, n int) map[string]int {
 	t.Helper()
 	var on map[string]int
@@ -121,7 +121,7 @@ func replicas(t *testing.T, manager *lab.Machine, service string, n int) map[str
 	return on
 }
 
-// service makes one whose tasks run answering.
+// service creates a service whose tasks run answering.
 func service(t *testing.T, manager *lab.Machine, name, network string, tasks int, more ...string) {
 	t.Helper()
 	args := append([]string{"service", "create", "-d", "--no-resolve-image", "--stop-grace-period", "6s", "--name", name, "--network", network, "--replicas", fmt.Sprint(tasks)}, more...)
@@ -129,7 +129,7 @@ func service(t *testing.T, manager *lab.Machine, name, network string, tasks int
 	replicas(t, manager, name, tasks)
 }
 
-// answered waits until a container has had answers of so many tasks of a service.
+// answered waits until the given number of a service's tasks have answered a container.
 func answered(t *testing.T, m *lab.Machine, from, service string, tasks int) {
 	t.Helper()
 	heard := map[string]bool{}
@@ -156,7 +156,7 @@ func resolved(m *lab.Machine, from, name string) []string {
 	return out
 }
 
-// Services of a swarm on two nodes, with the plugin and without weave on the nodes.
+// Tests swarm services on two nodes that have only the plugin installed.
 func TestDockerSwarm(t *testing.T) {
 	ms := swarm(t, 2)
 	one, two := ms[0], ms[1]
@@ -185,7 +185,7 @@ func TestDockerSwarm(t *testing.T) {
 		}
 	}
 	t.Run("apart", func(t *testing.T) {
-		if r := two.Docker("exec", "asks", "timeout", "1", "nslookup", "db"); strings.Contains(r.Stdout, "Name:") { // Docker goes on to ask others
+		if r := two.Docker("exec", "asks", "timeout", "1", "nslookup", "db"); strings.Contains(r.Stdout, "Name:") { // Docker forwards the query upstream
 			t.Errorf("a name of another network is known: %v", r)
 		}
 		good(t, two.Docker("run", "-d", "--name", "other", "--net", "back", "--cap-add", "NET_ADMIN", lab.ImageName))
@@ -197,7 +197,7 @@ func TestDockerSwarm(t *testing.T) {
 		}
 		good(t, two.Docker("rm", "-f", "other"))
 	})
-	t.Run("update", func(t *testing.T) { // nobody notices
+	t.Run("update", func(t *testing.T) { // no request fails
 		asked := make(chan lab.Result, 1)
 		go func() {
 			asked <- two.Docker("exec", "asks", "sh", "-c", "for i in $(seq 120); do nc -w2 web 80 </dev/null || echo FAILED; sleep 0.1; done")
@@ -245,7 +245,7 @@ func TestDockerSwarmPage(t *testing.T) {
 		t.Errorf("%s shows only %d commands", page, len(commands))
 	}
 	for _, c := range commands {
-		if strings.HasPrefix(c.command, "docker stack ") { // a swarm notices a new plugin after a while only, but those of a new node at once
+		if strings.HasPrefix(c.command, "docker stack ") { // a swarm finds a new plugin slowly, but a new node's plugins at once
 			join(t, ms)
 		}
 		if r := typedOn(ms[c.host], dir, c.command); r.RC != 0 || r.Err != nil || c.prints != "" && r.Stdout != c.prints {
@@ -257,7 +257,7 @@ func TestDockerSwarmPage(t *testing.T) {
 	}
 }
 
-// The plugin uses the daemon of its host if there is one, and whoever starts a container is told what is wrong.
+// The plugin uses the host's daemon if there is one, and reports problems to the client that starts a container.
 func TestDockerSwarmOnHostWithWeave(t *testing.T) {
 	dir, ms := plugins(t, 1)
 	m := ms[0]
@@ -276,14 +276,14 @@ func TestDockerSwarmOnHostWithWeave(t *testing.T) {
 
 	refused := func(why string, options ...string) {
 		t.Helper()
-		eventually(t, settle, func() error { // the one before goes some time after its removal
+		eventually(t, settle, func() error { // the previous network disappears some time after its removal
 			if r := m.Docker(append(append([]string{"network", "create", "-d", "weave/net:latest", "--attachable"}, options...), "wrong")...); r.RC != 0 {
 				return fmt.Errorf("%v", r)
 			}
 			return nil
 		})
 		bad(t, m.Docker("run", "--rm", "--net", "wrong", lab.ImageName, "true"), why)
-		eventually(t, settle, func() error { // the swarm has to notice that nobody uses it
+		eventually(t, settle, func() error { // the swarm must first notice that the network is unused
 			if r := m.Docker("network", "rm", "wrong"); r.RC != 0 {
 				return fmt.Errorf("%v", r)
 			}

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// superFrame is a TCP super-frame from farAddr with a header that says so.
+// superFrame returns a TCP super-frame from farAddr, with its virtio-net header.
 func superFrame(payload []byte, size int, v6 bool) []byte {
 	p := make([]byte, HeaderLen)
 	p[0], p[1] = unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, unix.VIRTIO_NET_HDR_GSO_TCPV4
@@ -29,8 +29,8 @@ func superFrame(payload []byte, size int, v6 bool) []byte {
 	return append(p, payload...)
 }
 
-// The segments are what a network card would have sent: payload in order, sequence numbers going on (round the corner),
-// identification counting up, CWR only first, PSH and FIN only last, checksums right.
+// The segments match a network card's: payload in order, sequence numbers that wrap, increasing identification, CWR only in the first, PSH
+// and FIN only in the last, and valid checksums.
 func TestSegments(t *testing.T) {
 	payload := make([]byte, 2500)
 	for i := range payload {
@@ -84,7 +84,7 @@ func checkSegment(t *testing.T, f []byte, l4, i int, v6 bool) {
 	}
 }
 
-// Whatever comes from the network, the segmenter neither panics nor runs away, and it does not lose payload.
+// The segmenter terminates on any input, without a panic or lost payload.
 func FuzzSegmenter(f *testing.F) {
 	f.Add(superFrame(make([]byte, 3000), 1000, false))
 	f.Add(superFrame(make([]byte, 3000), 1, true))

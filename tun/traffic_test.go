@@ -126,8 +126,8 @@ func dial(t *testing.T, ns string) (client, server net.Conn) {
 	return client, server
 }
 
-// A TCP stream goes out through the TAP and comes back in: with offloads as super-frames with partial checksums, both
-// ways; through the fallback as ordinary frames. The bytes arrive.
+// A TCP stream leaves through the TAP and returns intact. It travels in super-frames with partial checksums if the TAP has offloads, and in
+// ordinary frames otherwise.
 func TestStream(t *testing.T) {
 	backends(t, func(t *testing.T, b Backend) {
 		ns := newNamespace(t)
@@ -166,8 +166,7 @@ func TestStream(t *testing.T) {
 	})
 }
 
-// Super-frames of a neighbour with offloads, written to a fallback TAP, reach the application: TCP as above but with the
-// frames read from a TAP with offloads and written to one without, and back.
+// TCP super-frames from a TAP with offloads reach the application when they are written to a TAP without offloads.
 //
 //	sender's namespace: tap0 (kernel) <==> tap0 (water): receiver's namespace
 func TestFallbackTakesSuperFrames(t *testing.T) {
@@ -233,7 +232,7 @@ func TestFallbackTakesSuperFrames(t *testing.T) {
 	}
 }
 
-// UDP super-frames where the kernel has them: one send with UDP_SEGMENT comes out as one packet.
+// If the kernel supports UDP super-frames, one send with UDP_SEGMENT is read as one packet.
 func TestUDPSuperFrame(t *testing.T) {
 	ns := newNamespace(t)
 	d := open(t, Config{Backend: Kernel, Namespace: ns})

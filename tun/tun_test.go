@@ -54,8 +54,8 @@ var (
 	farAddr   = netip.MustParseAddr("10.77.0.2")
 )
 
-// open opens a TAP in a namespace of its own, with IPv6 off (the kernel says nothing of its own accord), tapPrefix on it
-// and farAddr a permanent neighbour.
+// open opens a TAP in a new namespace, with tapPrefix on it and farAddr as a permanent neighbour. IPv6 is off, so that the kernel sends
+// nothing unasked.
 func open(t testing.TB, cfg Config) *Device {
 	t.Helper()
 	if cfg.Namespace == "" {
@@ -138,7 +138,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// readUntil reads packets until one is wanted; a reader that gets none is stopped by closing the device.
+// readUntil reads packets until one is wanted. If none arrives in time, it closes the device.
 func readUntil(t *testing.T, d *Device, q *Queue, wanted func(frame []byte) bool) []byte {
 	t.Helper()
 	timer := time.AfterFunc(timeout, func() { d.Close() })
@@ -155,7 +155,7 @@ func readUntil(t *testing.T, d *Device, q *Queue, wanted func(frame []byte) bool
 	}
 }
 
-// readPacket is TryRead that waits.
+// readPacket is a blocking TryRead.
 func readPacket(q *Queue, buf []byte) (int, error) {
 	for {
 		n, err := q.TryRead(buf)
@@ -205,7 +205,7 @@ func backends(t *testing.T, test func(t *testing.T, b Backend)) {
 	}
 }
 
-// What every backend does.
+// Tests the behaviour that all backends share.
 func TestConformance(t *testing.T) {
 	backends(t, func(t *testing.T, b Backend) {
 		ns := newNamespace(t)
@@ -290,7 +290,7 @@ func TestDown(t *testing.T) {
 	})
 }
 
-// No call allocates on the way of a plain frame.
+// Reading and writing a plain frame does not allocate.
 func TestNoAllocation(t *testing.T) {
 	backends(t, func(t *testing.T, b Backend) {
 		ns := newNamespace(t)

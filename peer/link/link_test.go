@@ -165,13 +165,13 @@ func TestRefusedPortIsIgnored(t *testing.T) {
 	}
 }
 
-// A kernel or device that will not cut runs gets plain datagrams.
+// If the kernel or the device refuses segmentation, datagrams are sent one by one.
 func TestGSORefusedFallsBack(t *testing.T) {
 	a, b := open(t, "udp4", Config{}), open(t, "udp4", Config{})
 	if !a.Stats().GSO {
 		t.Skip("the kernel has no UDP_SEGMENT")
 	}
-	// The kernel refuses to cut where it may not fill checksums in.
+	// The kernel refuses segmentation on a socket without checksums.
 	if err := onFD(a.raw, func(fd int) error {
 		return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_NO_CHECK, 1)
 	}); err != nil {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// On a path of 1500 bytes: what fits goes, what does not is reported with the
-// kernel's MTU, once per destination, and nothing is fragmented.
+// On a path of 1500 bytes, datagrams that fit are sent. Larger ones are not fragmented, but reported with the kernel's MTU, once per
+// destination.
 func TestTooBigIsReported(t *testing.T) {
 	if !isolated(t) {
 		return
@@ -54,8 +54,7 @@ func TestTooBigIsReported(t *testing.T) {
 	}
 }
 
-// A neighbour that does not answer holds datagrams in the send buffer. Flush
-// gives up after a moment and says so.
+// A neighbour that does not answer keeps datagrams in the send buffer. Flush times out and reports an error.
 func TestFullSendBufferDoesNotBlock(t *testing.T) {
 	if !isolated(t) {
 		return

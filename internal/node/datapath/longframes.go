@@ -13,44 +13,44 @@ import (
 )
 
 const (
-	// longLook is between two looks at who is sent long frames: what listens there may change.
+	// longLook is the interval between checks of the stations that get long frames. A program there may open a packet socket at any time.
 	longLook = 3 * time.Second
-	// longMost stations are remembered at most. Any peer's frames can ask for one.
+	// longMost limits the remembered stations, because any peer's frames can add one.
 	longMost = 1024
 )
 
-// longFrames remembers which stations on this host take TCP frames longer than 64 KB, see wire.Joiner.Chain: containers
-// that we attached, at the address that they have from us, in which nothing looks at packets itself, and which forward none.
-// Workers ask, and its loop finds out; until then nobody takes them. It is safe for concurrent use.
+// longFrames records which local stations accept TCP frames longer than 64 KB (see wire.Joiner.Chain). A station qualifies if it is an
+// attached container at its assigned address that neither reads raw packets nor forwards any. Workers request a check, Run performs it, and
+// until then the station gets ordinary frames. It is safe for concurrent use.
 type longFrames struct {
 	asks  chan Station
 	Known atomic.Pointer[map[Station]*Verdict] // replaced, never changed
 	Sent  atomic.Uint64                        // long frames that workers made
 }
 
-// Station is who a frame is for.
+// Station identifies the destination of a frame.
 type Station struct {
 	MAC     stack.MAC
 	Addr    [4]byte
 	Segment stack.SegmentID
 }
 
-// StationOf reads it from the headers of a frame on the common Ethernet, IPv4 without tags.
+// StationOf returns the destination of an untagged IPv4 frame in segment 0.
 func StationOf(frame []byte) Station {
 	return Station{MAC: stack.MAC(frame[:6]), Addr: [4]byte(frame[wire.EthernetLen+16:])}
 }
 
-// Verdict is what is known of a station.
+// Verdict is the result of checking a station.
 type Verdict struct {
 	Takes     bool
 	forwarded uint64      // packets that the station had forwarded
-	used      atomic.Bool // since the last look
+	used      atomic.Bool // set if a worker asked since the last check
 }
 
 // Judge checks whether a station takes long frames, and if so raises the limits of the devices on the way to it.
 type Judge func(Station) (takes bool, forwarded uint64)
 
-// again is the verdict on a station of which v was the last one. What has forwarded packets since is a router.
+// again checks a station whose previous verdict was v. A station that has forwarded packets since then is a router.
 func (v *Verdict) again(s Station, by Judge) *Verdict {
 	takes, forwarded := by(s)
 	return &Verdict{Takes: takes && forwarded == v.forwarded, forwarded: forwarded}
@@ -62,7 +62,7 @@ func NewLongFrames() *longFrames {
 	return l
 }
 
-// takes tells whether the receiver of a frame, IPv4 without tags, takes one that is longer.
+// takes reports whether the destination of an untagged IPv4 frame accepts long frames.
 func (l *longFrames) takes(network uint16, frame []byte) bool {
 	s := StationOf(frame)
 	s.Segment = stack.SegmentID(network)
@@ -77,7 +77,7 @@ func (l *longFrames) takes(network uint16, frame []byte) bool {
 	return v.Takes
 }
 
-// Run finds out until ctx ends.
+// Run checks stations until ctx ends.
 func (l *longFrames) Run(ctx context.Context, by Judge) error {
 	tick := time.NewTimer(0)
 	defer tick.Stop()
@@ -98,7 +98,7 @@ func (l *longFrames) Run(ctx context.Context, by Judge) error {
 	}
 }
 
-// learn finds out about one station.
+// learn checks a new station.
 func (l *longFrames) learn(s Station, by Judge) {
 	known := *l.Known.Load()
 	if _, ok := known[s]; ok || len(known) >= longMost {
@@ -110,7 +110,7 @@ func (l *longFrames) learn(s Station, by Judge) {
 	l.Known.Store(&known)
 }
 
-// look finds out again about all that were asked about since the last time, and forgets the others.
+// look checks the stations that workers asked about since the last call, and forgets the others.
 func (l *longFrames) look(by Judge) {
 	known := *l.Known.Load()
 	if len(known) == 0 {
@@ -127,7 +127,7 @@ func (l *longFrames) look(by Judge) {
 
 // LongTaker is a wiring that can deliver TCP packets longer than 64 KB to a namespace.
 type LongTaker interface {
-	// TakesLong tells whether a namespace takes TCP packets over IPv4 of size bytes, and has the way to it carry them.
-	// forwarded is how many packets it has forwarded so far.
+	// TakesLong reports whether a namespace accepts IPv4 TCP packets of size bytes, and if so raises the limits of its port. forwarded
+	// counts the packets that the namespace has forwarded.
 	TakesLong(t runtime.Target, size int) (takes bool, forwarded uint64, err error)
 }

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// to is the headers of a frame for a station: its MAC and IPv4 address end with n.
+// to returns the headers of a frame for the station whose MAC and IPv4 address end in n.
 func to(n byte) []byte {
 	f := make([]byte, 54)
 	f[5], f[33] = n, n
 	return f
 }
 
-// judges counts how often it was asked about each station, and says yes to those with even numbers until told otherwise.
+// judges counts the checks of each station. By default it accepts those with even numbers.
 type judges struct {
 	mu        sync.Mutex // for what follows
 	asked     map[byte]int
@@ -30,14 +30,14 @@ func (j *judges) judge(s Station) (bool, uint64) {
 	return s.MAC[5]%2 == 0 && !j.refuses, j.forwarded
 }
 
-// now changes what it says.
+// now changes the verdicts.
 func (j *judges) now(refuses bool, forwarded uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.refuses, j.forwarded = refuses, forwarded
 }
 
-// want holds how often it was asked about 2 and 3 against what is expected.
+// want asserts how often stations 2 and 3 were checked.
 func (j *judges) want(t *testing.T, two, three int) {
 	t.Helper()
 	j.mu.Lock()
@@ -47,8 +47,7 @@ func (j *judges) want(t *testing.T, two, three int) {
 	}
 }
 
-// Nobody is sent long frames before it is known that it takes them; what is known is looked at again as long as frames
-// come, and forgotten when none do.
+// A station gets long frames only after a check. It is checked again while frames arrive, and forgotten when they stop.
 func TestLongFramesAreFoundOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -99,7 +98,7 @@ func TestLongFramesAreFoundOut(t *testing.T) {
 	})
 }
 
-// A peer that makes up stations neither fills the memory nor displaces others.
+// A peer that invents stations neither fills the memory nor displaces others.
 func TestLongFramesKnowSoMany(t *testing.T) {
 	l := NewLongFrames()
 	for i := range 2 * longMost {

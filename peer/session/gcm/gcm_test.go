@@ -55,9 +55,8 @@ func random(rng *mathrand.Rand, n int) []byte {
 	return b
 }
 
-// Every length up to several stretches of the widest vectors, and some long
-// ones, in place and apart, seals to what the standard library makes and opens
-// again.
+// Seal equals the standard library's and Open reverses it, in place and apart, for every length up to several stretches and for some long
+// ones.
 func TestEqualsStandardLibrary(t *testing.T) {
 	each(t, func(t *testing.T, both maker) {
 		rng := mathrand.New(mathrand.NewPCG(7, 9))
@@ -105,8 +104,7 @@ func TestRefusesForgeries(t *testing.T) {
 	})
 }
 
-// One changed bit anywhere, a cut or another nonce is refused, and nothing of the
-// plaintext comes out.
+// Open rejects a flipped bit, a truncated message and a wrong nonce, and leaves no plaintext.
 func refusesForgery(t *rapid.T, both maker) {
 	var key [32]byte
 	copy(key[:], rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(t, "key"))
@@ -161,7 +159,7 @@ func TestEqualsAtAnyAlignment(t *testing.T) {
 
 func tagOf(c cipher.AEAD) int { return c.Overhead() }
 
-// The same for whatever rapid thinks of.
+// The result equals the standard library's for random input.
 func TestEqualsForAnyInput(t *testing.T) {
 	each(t, func(t *testing.T, both maker) {
 		rapid.Check(t, func(t *rapid.T) {

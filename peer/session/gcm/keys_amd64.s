@@ -1,15 +1,11 @@
 #include "textflag.h"
 
-// What is made of a key once: the round keys of AES-256 and the powers of the hash key.
+// This file expands a key into the round keys of AES-256 and the powers of the hash key.
 //
-// GHASH works on blocks with their bytes reversed. Such a number stands for the
-// polynomial whose coefficients are its bits read from the top, so that products
-// come out one bit too low; a hash key multiplied by x beforehand (fillPowers)
-// makes up for it. Products of several blocks with descending powers of the key
-// are added before they are reduced, which is done once, modulo
-// x^128 + x^7 + x^2 + x + 1, in two steps of 64 bits (Gueron and Kounavis, "Intel
-// Carry-Less Multiplication Instruction and its Usage for Computing the GCM
-// Mode").
+// GHASH works on byte-reversed blocks. The bits of such a block, read from the top, are the coefficients of a polynomial, so products
+// come out one bit too low. fillPowers compensates by multiplying the hash key by x. The products of several blocks with descending
+// powers of the key are summed and then reduced once, modulo x^128 + x^7 + x^2 + x + 1, in two steps of 64 bits (Gueron and Kounavis,
+// "Intel Carry-Less Multiplication Instruction and its Usage for Computing the GCM Mode").
 
 DATA polynomial<>+0(SB)/8, $0x0000000000000001
 DATA polynomial<>+8(SB)/8, $0xc200000000000000

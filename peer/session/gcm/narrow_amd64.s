@@ -1,21 +1,17 @@
 #include "textflag.h"
 
-// AES-256 in counter mode and GHASH on two blocks per YMM register, sixteen
-// blocks a round, for processors without vectors of 512 bits. See keys_amd64.s
-// for how GHASH is done, wide_amd64.s for how the two go together.
+// This file implements AES-256-GCM for processors without AVX-512, with two blocks per YMM register and sixteen blocks per batch.
+// keys_amd64.s explains GHASH, and wide_amd64.s explains how it is interleaved with AES.
 //
-// Batches begin where the counter is a multiple of sixteen, so that the counter
-// blocks of a batch differ in four bits that are set without a carry. The first
-// one has two blocks that no data meets, 0 and 1; the latter masks the tag. Where
-// it is hashed they are 0.
+// A batch starts where the counter is a multiple of sixteen, so its counter blocks differ in four bits that are set without a carry.
+// Blocks 0 and 1 of the first batch encrypt no data and are hashed as zeros. Block 1 masks the tag.
 //
-// The end of a message is dealt with in pairs of blocks, a block, and what is left
-// of one. For that the block that ends where the message ends is read and written
-// again, so a message must have a block, or room for it before its first byte.
+// The tail of a message is processed as pairs of blocks, a single block and a partial block. For the partial block, the last sixteen
+// bytes of the message are read and written again. A shorter message therefore needs accessible memory before its first byte.
 
-// Registers that keep their meaning:
+// Register usage:
 //	AX  schedule                        SI, DI  source and destination
-//	BX  the power that the next block of the end meets
+//	BX  the power for the next block of the tail
 //	CX  bytes left                      R10 scratch
 //	R12 the first two blocks to hash    R13 where the first two blocks go
 //	Y0 to Y7   counter blocks, then key stream
@@ -23,8 +19,8 @@
 //	Y11, Y12   ciphertext to hash, bytes reversed
 //	Y13 scratch    Y14 round key    Y15 counters, bytes reversed
 
-#define POWERS 256 // where the powers of a batch begin, with the sixteenth
-#define ROUNDS 512 // where the round keys are
+#define POWERS 256 // offset of H^16, the first power of a batch
+#define ROUNDS 512 // offset of the round keys
 
 DATA nreverse<>+0(SB)/8, $0x08090a0b0c0d0e0f
 DATA nreverse<>+8(SB)/8, $0x0001020304050607
@@ -72,8 +68,8 @@ DATA bits<>+80(SB)/8, $0
 DATA bits<>+88(SB)/8, $0x0800000000000000
 GLOBL bits<>(SB), RODATA|NOPTR, $96
 
-// slide moves bytes within a block: VPSHUFB by what is at n makes the first n
-// bytes the last, by what is at 32-n the last n the first. The others become 0.
+// slide holds VPSHUFB masks that shift bytes within a block and fill it with zeros. The mask at n moves the first n bytes to the end.
+// The mask at 32-n moves the last n bytes to the start.
 DATA slide<>+0(SB)/8, $0x8080808080808080
 DATA slide<>+8(SB)/8, $0x8080808080808080
 DATA slide<>+16(SB)/8, $0x0706050403020100
@@ -82,8 +78,7 @@ DATA slide<>+32(SB)/8, $0x8080808080808080
 DATA slide<>+40(SB)/8, $0x8080808080808080
 GLOBL slide<>(SB), RODATA|NOPTR, $48
 
-// START sets up the registers: R11 points at the nonce, which is read as
-// wide_amd64.s does.
+// START sets up the registers. R11 points at the nonce, which is read as in wide_amd64.s.
 #define START \
 	MOVL        (R11), R10               \
 	MOVQ        4(R11), R12              \
@@ -174,9 +169,8 @@ GLOBL slide<>(SB), RODATA|NOPTR, $48
 	VPCLMULQDQ $0x11, (POWERS+p)(AX), b, Y13 \
 	VPXOR      Y13, Y10, Y10
 
-// MIDDLE adds the products of the sums of halves: of the four blocks in Y11 and Y12,
-// and of the powers at p. This is Karatsuba's way: low and high products have to be
-// added to them once.
+// MIDDLE adds Karatsuba's middle products for the four blocks in Y11 and Y12 and the powers at p. The low and high products must be
+// added to their sum once.
 #define MIDDLE(p) \
 	VPUNPCKLQDQ Y12, Y11, Y13              \
 	VPUNPCKHQDQ Y12, Y11, Y11              \
@@ -200,9 +194,8 @@ GLOBL slide<>(SB), RODATA|NOPTR, $48
 	VEXTRACTI128 $1, Y10, X13                      \
 	VPXOR        X13, X10, X8
 
-// STREAMHASH does STREAM and hashes sixteen blocks, the first two at R12, the others
-// where they are in the batch at at(p). Those that the hash so far is added to come
-// last, so that the others need not wait for it.
+// STREAMHASH does STREAM and hashes sixteen blocks: the first two at R12, and the others at their offsets from at(p). The blocks that
+// depend on the running hash come last, so that the others need not wait for it.
 #define STREAMHASH(at, p) \
 	COUNT                          \
 	CLEAR                          \
@@ -259,8 +252,7 @@ GLOBL slide<>(SB), RODATA|NOPTR, $48
 	ADDQ $256, DI \
 	SUBQ $256, CX
 
-// BEHIND makes a whole batch of the first one: as if there were two blocks before
-// the message.
+// BEHIND treats the first batch as a whole one, as if two blocks preceded the message.
 #define BEHIND \
 	SUBQ $32, SI \
 	SUBQ $32, DI \
@@ -296,9 +288,8 @@ GLOBL slide<>(SB), RODATA|NOPTR, $48
 	ADDQ $n, DI \
 	SUBQ $n, CX
 
-// END deals with the last CX bytes, less than a batch, makes the tag and leaves no
-// key in registers or on the stack. The ciphertext is in y or its lower half x: Y0 to
-// seal, Y11 to open.
+// END processes the last CX bytes, less than a batch, computes the tag, and clears keys from registers and the stack. The ciphertext
+// is in y or its lower half x: Y0 to seal, Y11 to open.
 #define END(y, x) \
 	LEAQ         ROUNDS(AX), BX           \
 	LEAQ         31(CX), R10              \

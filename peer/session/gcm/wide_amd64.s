@@ -1,17 +1,14 @@
 #include "textflag.h"
 
-// AES-256 in counter mode and GHASH on four blocks per ZMM register, sixteen
-// blocks a round. See keys_amd64.s for how GHASH is done.
+// This file implements AES-256-GCM with four blocks per ZMM register and sixteen blocks per batch. keys_amd64.s explains GHASH.
 //
-// A message is one call, from nonce to tag; its end is read and written by masks,
-// not copied. Products are added up over as many blocks as there are powers of
-// the hash key (a stretch) and reduced only then. While the AES rounds of
-// one batch wait for each other, the products of another are made: when sealing
-// of the batch before, when opening of the same one.
+// One call processes a whole message. Its tail is read and written with masks instead of being copied. Products are summed over a
+// stretch, which has one block for each power of the hash key, and reduced at its end. GHASH runs between the dependent AES rounds:
+// on the previous batch when sealing, and on the same batch when opening.
 
-// Registers that keep their meaning:
+// Register usage:
 //	AX  schedule                        SI, DI  source and destination
-//	BX  the power that the next block in Z10 to Z13 meets
+//	BX  the power for the next block in Z10 to Z13
 //	CX  bytes left                      R8  the end of the powers
 //	R9  16 bytes for each block that is not in a stretch yet, and for the lengths
 //	R10 scratch
@@ -23,7 +20,7 @@
 //	X31 the encrypted first counter block, which masks the tag
 
 #define STRETCH 512
-#define ROUNDS STRETCH // where the round keys are: behind the powers
+#define ROUNDS STRETCH // offset of the round keys, after the powers
 
 DATA wreverse<>+0(SB)/8, $0x08090a0b0c0d0e0f
 DATA wreverse<>+8(SB)/8, $0x0001020304050607
@@ -150,7 +147,7 @@ GLOBL four<>(SB), RODATA|NOPTR, $64
 	VEXTRACTI128  $1, Y9, X14        \
 	VPXOR         X14, X9, X14
 
-// BEGIN begins a stretch: the longest, or all that is left.
+// BEGIN starts a stretch of the maximum length, or of all remaining blocks.
 #define BEGIN \
 	MOVQ    $STRETCH, R10 \
 	CMPQ    R9, R10       \
@@ -159,7 +156,7 @@ GLOBL four<>(SB), RODATA|NOPTR, $64
 	SUBQ    R10, BX       \
 	SUBQ    R10, R9
 
-// NEXT begins another stretch where one is over, with what is in Z10.
+// NEXT starts another stretch if the current one has ended, and carries the hash over in Z10.
 #define NEXT(go) \
 	CMPQ   BX, R8        \
 	JNE    go            \
@@ -171,9 +168,8 @@ go:
 
 #define FIRST(a, b) VAESENC a, X31, X31; VAESENC b, X31, X31
 
-// START sets up the registers: R11 points at the nonce. That is read as it was
-// written just before, four bytes and eight: a load across two stores waits for
-// both to reach the cache.
+// START sets up the registers. R11 points at the nonce. It is loaded as four and eight bytes, as the caller has just stored it: a load
+// that spans two stores waits until both reach the cache.
 #define START \
 	VBROADCASTI32X4 wreverse<>(SB), Z5    \
 	MOVL            (R11), R10            \
@@ -219,8 +215,7 @@ go:
 	ANDQ $~15, R9       \
 	BEGIN
 
-// PART makes the mask of the bytes that a register takes of the CX that are
-// left, off of them taken by registers before it. R11 is 0, R12 all ones.
+// PART computes the byte mask for the register at offset off of the remaining CX bytes. R11 is 0, and R12 is all ones.
 #define PART(off, k) \
 	MOVQ    CX, R10       \
 	SUBQ    $off, R10     \
