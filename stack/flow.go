@@ -41,8 +41,7 @@ func flowKey(frame []byte) (key []byte, addresses int) {
 
 func hasPorts(protocol byte) bool { return protocol == 6 || protocol == 17 }
 
-// ConversationHash returns a hash that is equal for both directions of a flow. It is 0 for frames that are not IP. The steering program in
-// package tun computes the same value in the kernel.
+// ConversationHash returns a hash that is equal for both directions of a flow. It is 0 for frames that are not IP.
 func ConversationHash(frame []byte) (h uint32) {
 	key, addresses := flowKey(frame)
 	mix := func(w uint32) {

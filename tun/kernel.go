@@ -49,9 +49,6 @@ func openKernel(cfg Config) (*Device, error) {
 		if err == nil && i == 0 {
 			err = setPersist(fd, cfg.Persist)
 		}
-		if err == nil && i == 0 && cfg.Steering != nil {
-			_ = unix.IoctlSetPointerInt(fd, unix.TUNSETSTEERINGEBPF, cfg.Steering.program) // unknown before Linux 4.16
-		}
 		if err != nil {
 			unix.Close(fd)
 			return fail(err)

@@ -65,9 +65,8 @@ type Config struct {
 	MAC        net.HardwareAddr // nil leaves the kernel's choice
 	TxQueueLen int              // packets; 0 is DefaultTxQueueLen
 	Backend    Backend
-	Steering   *Steering // nil, or on an old kernel: the kernel chooses the queue for each frame
-	Persist    bool      // the interface outlives Close and the process
-	LeaveDown  bool      // leave the interface down, for a caller that configures it further
+	Persist    bool // the interface outlives Close and the process
+	LeaveDown  bool // leave the interface down, for a caller that configures it further
 }
 
 // ErrRefused reports that the kernel has TAPs but not the virtio-net headers or offloads that Kernel needs.

@@ -58,7 +58,6 @@ type node struct {
 	bridge    *netlink.Host    // host with root; else nil
 	rootless  *rootless.Wiring // host without root; else nil
 	tap       *tun.Device      // the bridge's uplink; nil without root
-	steering  *tun.Steering    // selects TAP queues; nil if the kernel refuses the program
 	dp        *datapath.Dataplane
 	transport *control.Transport
 	secrets   *mesh.Secrets
@@ -204,12 +203,7 @@ func (n *node) openHost() (err error) {
 	if n.cfg.Rootless {
 		return n.openUserHost()
 	}
-	if n.steering, err = tun.NewSteering(n.cfg.Queues); err != nil {
-		n.log.Debug("the kernel chooses queues by itself", "err", err)
-	} else {
-		n.dp.Steering = n.steering
-	}
-	own, tap, err := links.OpenTap(n.store, n.cfg, n.steering)
+	own, tap, err := links.OpenTap(n.store, n.cfg)
 	n.tap = tap
 	if err != nil {
 		return err
@@ -579,9 +573,6 @@ func (n *node) close() {
 	}
 	if n.tap != nil {
 		n.tap.Close()
-	}
-	if n.steering != nil {
-		n.steering.Close()
 	}
 	if n.dp != nil {
 		n.dp.CloseSockets()

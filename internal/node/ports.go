@@ -33,7 +33,7 @@ func (n *node) openPorts(ctx context.Context) (err error) {
 		cfg.Persistent = true
 		cfg.Segments = &ports.Bridges{
 			Host: n.bridge, Data: n.dp, Names: n.serveSegment,
-			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend(), Steering: n.steering},
+			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend()},
 		}
 	}
 	if n.ports, err = ports.Open(ctx, cfg); err != nil {

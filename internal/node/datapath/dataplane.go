@@ -153,9 +153,6 @@ type Dataplane struct {
 
 	Policy atomic.Pointer[filter.Filter] // nil if there is no policy or the kernel's bridge enforces it
 	loads  loads
-	// Steering, if not nil, assigns conversations to the TAP's queues. Without it, the kernel uses the queue that a flow's replies were
-	// written to. It must be set before the workers start.
-	Steering interface{ Mark(hash uint32, bulk bool) }
 
 	Long *longFrames // nil disables frames above 64 KB; set before the workers start
 	localSet
@@ -273,12 +270,7 @@ func (dp *Dataplane) Stamp() stack.Stamp { return stack.Stamp(dp.Millis.Load() /
 
 // classify accounts a frame of size bytes to its conversation, and reports whether the conversation is bulk. It needs only the headers.
 func (dp *Dataplane) classify(frame []byte, size int) (bulk bool) {
-	hash := stack.ConversationHash(frame)
-	bulk = dp.loads.add(hash, size, loadCalm+uint32(dp.Millis.Load()))
-	if dp.Steering != nil {
-		dp.Steering.Mark(hash, bulk)
-	}
-	return bulk
+	return dp.loads.add(stack.ConversationHash(frame), size, loadCalm+uint32(dp.Millis.Load()))
 }
 
 // Permits reports whether the policy allows a frame of size bytes, and counts a drop if not. It needs only the headers.

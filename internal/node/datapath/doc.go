@@ -41,7 +41,7 @@
 // # Latency beside bulk flows
 //
 // A bulk flow fills the queue before the slowest step: the TAP's if that is sealing, the socket's if it is opening. Light flows (loads)
-// therefore have their own queues along the whole way, which workers serve first. They use separate TAP queues (tun.Steering), are sent
+// therefore have their own queues along the whole way, which workers serve first. They use separate TAP queues (Dataplane.write), are sent
 // as light messages (wire.LightBit), and arrive at a separate socket (link.ListenGroup).
 //
 // If the host's own link is the bottleneck (uplink), frames wait in a fairQueue before step 4 and the kernel's queue is kept short

@@ -126,7 +126,7 @@ func (dp *Dataplane) Drain() {
 
 // write writes a packet of size bytes to a local port. frame holds its headers, which parts begin with.
 //
-// Without Steering, the kernel queues a flow's replies where the flow was written (tun_flow_update, drivers/net/tun.c). So the choice of
+// The kernel queues a flow's replies where the flow was written (tun_flow_update, drivers/net/tun.c). So the choice of
 // queue spreads both directions over the workers, and keeps light flows out of the bulk queues.
 func (dp *Dataplane) write(to *LocalPort, frame []byte, size int, parts [][]byte) {
 	bulk, i := dp.classify(frame, size), 0

@@ -33,12 +33,12 @@ func namesAt(slot int) Names {
 }
 
 // OpenTap opens the TAP device of the saved slot, or else the first that no other daemon holds.
-func OpenTap(st *store.Store, c config.Config, steering *tun.Steering) (Names, *tun.Device, error) {
+func OpenTap(st *store.Store, c config.Config) (Names, *tun.Device, error) {
 	first, last := 1, lastSlot
 	if slot, ok := slotOf(st); ok {
 		first, last = slot, slot
 	}
-	cfg := tun.Config{Queues: c.TapQueues(), MTU: c.MTU, LeaveDown: true, Steering: steering}
+	cfg := tun.Config{Queues: c.TapQueues(), MTU: c.MTU, LeaveDown: true}
 	if c.Tap != "" {
 		var err error
 		if cfg.Backend, err = tun.ParseBackend(c.Tap); err != nil {
