@@ -93,10 +93,10 @@ func TestBatchHoldsKey(t *testing.T) {
 		t.Errorf("%q, %v", plain, err)
 	}
 	if zeroed(k.send) {
-		t.Error("wiped under the row")
+		t.Error("wiped during the batch")
 	}
 	if k.keys.awaiting.Load() != 0 {
-		t.Error("a row has told of messages before its end")
+		t.Error("the batch reported messages before its end")
 	}
 	batch.End()
 	if !zeroed(k.send) {

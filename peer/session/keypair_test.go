@@ -14,8 +14,6 @@ import (
 	"unsafe"
 
 	"github.com/flynn/noise"
-
-	"weave.example/weave/peer/session/gcm"
 )
 
 // newTestKeypairs returns both ends of a session, without a handshake.
@@ -353,11 +351,6 @@ func TestSealAndOpenDoNotAllocate(t *testing.T) {
 			}
 			if _, err = b.Open(msg); err != nil {
 				t.Fatal(err)
-			}
-		}
-		if !gcm.Vectors() { // the standard library expands a key anew for each of the first thousand messages: see gcm.NewSparing
-			for range 1100 {
-				exchange()
 			}
 		}
 		if n := testing.AllocsPerRun(200, exchange); n != 0 {

@@ -68,7 +68,7 @@ func (s Suite) aead(key *[32]byte, standard bool) (cipher.AEAD, error) {
 		if standard {
 			return gcm.NewStandard(key)
 		}
-		return gcm.NewSparing(key), nil
+		return gcm.New(key)
 	case SuiteClear:
 		return &clearText{}, nil
 	}
@@ -93,12 +93,8 @@ func (*clearText) Open(dst, _, sealed, _ []byte) ([]byte, error) {
 	return append(dst, sealed[:len(sealed)-TagLen]...), nil
 }
 
-// wipeObject wipes a cipher's key, with its Wipe method or else by zeroing the struct that it points to. The cipher must not be in use.
+// wipeObject wipes a cipher's key by zeroing the struct that c points to. The cipher must not be in use.
 func wipeObject(c any) {
-	if w, ok := c.(interface{ Wipe() }); ok {
-		w.Wipe()
-		return
-	}
 	if v := reflect.ValueOf(c); v.Kind() == reflect.Pointer && !v.IsNil() {
 		v.Elem().SetZero()
 	}

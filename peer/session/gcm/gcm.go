@@ -3,6 +3,7 @@ package gcm
 import (
 	"crypto/aes"
 	"crypto/cipher"
+	"reflect"
 )
 
 const (
@@ -17,6 +18,6 @@ func NewStandard(key *[32]byte) (cipher.AEAD, error) {
 		return nil, err
 	}
 	// GCM copies the key schedule, so wipe the original.
-	defer wipe(block)
+	defer reflect.ValueOf(block).Elem().SetZero()
 	return cipher.NewGCM(block)
 }

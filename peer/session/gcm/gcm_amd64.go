@@ -65,24 +65,14 @@ const vaesVPCLMULQDQ = 1<<9 | 1<<10 // bits in the result of features
 
 func newVectors(key *[32]byte, narrow bool) *vectors {
 	v := &vectors{narrow: narrow}
-	v.expand(key)
-	return v
-}
-
-// rekey reinitialises v with a new key.
-func (v *vectors) rekey(key *[32]byte) {
-	v.narrow = !hasWide
-	v.expand(key)
-}
-
-func (v *vectors) expand(key *[32]byte) {
 	expand(&v.s.rounds, key)
-	if v.narrow {
+	if narrow {
 		v.s.fillPowers(narrowPowers)
 		v.s.fillSums()
 	} else {
 		v.s.fillPowers(stretch)
 	}
+	return v
 }
 
 // fillPowers makes n descending powers of the hash key from the round keys; the

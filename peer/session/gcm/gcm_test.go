@@ -13,16 +13,7 @@ import (
 // each runs test with every implementation that this processor can run, and the
 // standard library's as their oracle.
 func each(t *testing.T, test func(t *testing.T, both maker)) {
-	all := ways()
-	all["sparing"] = NewSparing
-	all["sparing, expanded"] = func(key *[32]byte) cipher.AEAD {
-		s := NewSparing(key)
-		for range sparingMessages + 1 {
-			s.Seal(nil, make([]byte, nonceLen), nil, nil)
-		}
-		return s
-	}
-	for name, way := range all {
+	for name, way := range ways() {
 		t.Run(name, func(t *testing.T) {
 			test(t, func(key [32]byte) (ours, oracle cipher.AEAD) {
 				oracle, err := NewStandard(&key)
@@ -214,9 +205,6 @@ func TestOverlap(t *testing.T) {
 func TestNoAllocation(t *testing.T) {
 	each(t, func(t *testing.T, both maker) {
 		ours, _ := both([32]byte{1})
-		if s, ok := ours.(*sparing); ok && !Vectors() { // its first messages allocate where the standard library expands the key
-			s.used.Store(sparingMessages)
-		}
 		buf, nonce := make([]byte, 1400, 1416), make([]byte, 12)
 		if n := testing.AllocsPerRun(100, func() {
 			sealed := ours.Seal(buf[:0], nonce, buf, nil)
