@@ -117,11 +117,11 @@ func TestFromFile(t *testing.T) {
 	}
 }
 
-// The interface stays after Close if asked, and can be opened again; a second opener is told what is wrong.
-func TestPersistAndBusy(t *testing.T) {
+// A second opener gets EBUSY until the first has closed the TAP.
+func TestBusy(t *testing.T) {
 	backends(t, func(t *testing.T, b Backend) {
 		ns := newNamespace(t)
-		d := open(t, Config{Backend: b, Namespace: ns, Persist: true})
+		d := open(t, Config{Backend: b, Namespace: ns})
 		if _, err := Open(Config{Name: "tap0", Namespace: ns, Backend: b}); !errors.Is(err, unix.EBUSY) {
 			t.Fatal(err)
 		}

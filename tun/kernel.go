@@ -38,16 +38,13 @@ func openKernel(cfg Config) (*Device, error) {
 		var flags uint16
 		if cfg.Queues > 1 {
 			flags = unix.IFF_MULTI_QUEUE
-			if i == 0 && !cfg.Persist { // or the queues would join a TAP that another process holds
+			if i == 0 { // or the queues would join a TAP that another process holds
 				flags |= unix.IFF_TUN_EXCL
 			}
 		}
 		got, err := attach(fd, name, flags)
 		if err == nil {
 			features, err = enableOffloads(fd)
-		}
-		if err == nil && i == 0 {
-			err = setPersist(fd, cfg.Persist)
 		}
 		if err != nil {
 			unix.Close(fd)
@@ -126,16 +123,6 @@ func enableOffloads(fd int) (uint, error) {
 		}
 	}
 	return 0, fmt.Errorf("TUNSETOFFLOAD: %w: %w", ErrRefused, err)
-}
-
-func setPersist(fd int, on bool) error {
-	if !on {
-		return nil
-	}
-	if err := unix.IoctlSetInt(fd, unix.TUNSETPERSIST, 1); err != nil {
-		return fmt.Errorf("TUNSETPERSIST: %w", err)
-	}
-	return nil
 }
 
 // adopt wraps a descriptor that already has its interface.

@@ -65,7 +65,6 @@ type Config struct {
 	MAC        net.HardwareAddr // nil leaves the kernel's choice
 	TxQueueLen int              // packets; 0 is DefaultTxQueueLen
 	Backend    Backend
-	Persist    bool // the interface outlives Close and the process
 	LeaveDown  bool // leave the interface down, for a caller that configures it further
 }
 
@@ -182,8 +181,8 @@ func (s Stats) Add(o Stats) Stats {
 	return s
 }
 
-// Close closes every queue and, unless the device was opened with Persist, removes the interface. It does not wake a goroutine that is
-// blocked in poll(2). A second call returns os.ErrClosed.
+// Close closes every queue and removes the interface. It does not wake a goroutine that is blocked in poll(2).
+// A second call returns os.ErrClosed.
 func (d *Device) Close() error {
 	var errs []error
 	for _, q := range d.queues {

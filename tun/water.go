@@ -17,7 +17,7 @@ func openWater(cfg Config) (*Device, error) {
 	}
 	syscall.Close(probe)
 	wc := water.Config{DeviceType: water.TAP}
-	wc.Name, wc.Persist = cfg.Name, cfg.Persist
+	wc.Name = cfg.Name
 	// water opens without O_CLOEXEC; the fork lock keeps the descriptor out of children until it is marked.
 	syscall.ForkLock.RLock()
 	ifce, err := water.New(wc)
