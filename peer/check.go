@@ -12,7 +12,7 @@ func (m *Mesh) Check() error {
 
 func (m *Mesh) checkRecords() error {
 	own := m.topo.crdt.get(m.cfg.Name)
-	if m.own.signed.bytes != nil && (own == nil || own.Compare(m.own.signed) != 0) {
+	if m.own.signed.bytes != nil && (own == nil || own.Compare(&m.own.signed) != 0) {
 		return errors.New("own record in the topology is not the one published")
 	}
 	if m.own.version > m.own.reserved {

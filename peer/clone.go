@@ -57,14 +57,9 @@ func (m *Mesh) contested(c *conn, s *Signed) bool {
 	}
 	half := m.now.Add(contestTime / 2)
 	c.contest = &contest{record: s, half: half, end: m.now.Add(contestTime), next: half}
-	m.send(old.id, recordOf(s))
+	m.send(old.id, recordsMessage(s.Wire()))
 	m.probe(old)
 	return true
-}
-
-// recordOf returns a message that carries one record.
-func recordOf(s *Signed) *wire.Control {
-	return &wire.Control{Kind: &wire.Control_Records{Records: &wire.Records{Records: []*wire.SignedRecord{s.Wire()}}}}
 }
 
 // probe sends c's peer a request that it must answer.
@@ -227,11 +222,7 @@ func (m *Mesh) meetClone(c *conn, s *Signed) string {
 // becomeClone records that we are a clone of original. leaveAsClone then leaves the network.
 func (m *Mesh) becomeClone(original *Signed) {
 	m.own.original = original
-	raw, err := proto.Marshal(original.Wire())
-	if err != nil {
-		panic(fmt.Sprintf("peer: a record that was received cannot be marshalled: %v", err))
-	}
-	m.save(keyOriginal, raw)
+	m.save(keyOriginal, marshal(original.Wire()))
 }
 
 // leaveAsClone leaves the network if we are a clone.

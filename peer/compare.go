@@ -80,11 +80,7 @@ func (m *Mesh) summary(detailed bool) *wire.Control {
 // compare starts a comparison with a neighbour that has just joined.
 func (m *Mesh) compare(c *conn) {
 	m.gossip.sums.dirty = true
-	if m.topo.crdt.Len() <= fewRecords {
-		m.send(c.id, m.digest())
-		return
-	}
-	m.send(c.id, m.summary(true))
+	m.send(c.id, m.opening(true))
 }
 
 // compareInTurn starts a comparison with the next max(8, 2·log2 n) of n neighbours, which keeps the cost of a large mesh near linear.
@@ -94,11 +90,7 @@ func (m *Mesh) compareInTurn() {
 	if len(all) == 0 {
 		return
 	}
-	msg := m.digest
-	if m.topo.crdt.Len() > fewRecords {
-		msg = func() *wire.Control { return m.summary(false) }
-	}
-	one := msg()
+	one := m.opening(false)
 	count := min(len(all), max(8, 2*bits.Len(uint(len(all)))))
 	ruled := m.rulingsMessage(slices.Collect(maps.Keys(m.topo.rulings)))
 	for i := range count {
@@ -115,8 +107,11 @@ func entryOf(s *Signed) *wire.Digest_Entry {
 	return &wire.Digest_Entry{Name: s.Record.Name[:], Uid: s.Record.Incarnation, Version: s.Record.Version}
 }
 
-// digest returns a message that lists the record versions of all reachable peers.
-func (m *Mesh) digest() *wire.Control {
+// opening returns the message that starts a comparison: the versions of all reachable peers' records if they are few, or else a summary.
+func (m *Mesh) opening(detailed bool) *wire.Control {
+	if m.topo.crdt.Len() > fewRecords {
+		return m.summary(detailed)
+	}
 	return &wire.Control{Kind: &wire.Control_Digest{Digest: &wire.Digest{Entries: m.entries(^uint64(0))}}}
 }
 
@@ -139,10 +134,7 @@ func (m *Mesh) part(mask uint64, answer bool) *wire.Control {
 
 func (m *Mesh) summaryReceived(c *conn, s *wire.Summary) {
 	own := m.sums()
-	if s.GetRoot() == own.root {
-		return
-	}
-	if m.now.Before(c.flow.sumsAt) {
+	if s.GetRoot() == own.root || m.now.Before(c.flow.sumsAt) {
 		return
 	}
 	c.flow.sumsAt = m.now.Add(sumsEvery)
@@ -201,9 +193,6 @@ func (m *Mesh) wantNewer(c *conn, entries []*wire.Digest_Entry) {
 // ask marks the names as requested and returns them in wire form.
 func (m *Mesh) ask(names []Name) [][]byte {
 	g := &m.gossip
-	if g.asked == nil {
-		g.asked = make(map[Name]time.Time)
-	}
 	out := make([][]byte, 0, len(names))
 	for i := range names {
 		if len(g.asked) < maxListed {
@@ -211,7 +200,6 @@ func (m *Mesh) ask(names []Name) [][]byte {
 		}
 		out = append(out, names[i][:])
 	}
-	m.counters.Asked += uint64(len(names))
 	return out
 }
 

@@ -30,16 +30,15 @@ type conn struct {
 	tiebreak uint64 // ours, sent in our Hello
 
 	// The following fields are set from the other end's Hello.
-	joined        bool
-	joinedAt      time.Time
-	peer          Name
-	incarnation   uint64
-	sum           uint64  // of both ends' tiebreaks, wrapping
-	record        *Signed // from the Hello, or a newer one of the same incarnation
-	goodbyeReason string  // from the other end's Goodbye
-	heardAt       time.Time
-	usage         usage
-	flow          flow
+	joined      bool
+	joinedAt    time.Time
+	peer        Name
+	incarnation uint64
+	sum         uint64  // of both ends' tiebreaks, wrapping
+	record      *Signed // from the Hello, or a newer one of the same incarnation
+	heardAt     time.Time
+	usage       usage
+	flow        flow
 
 	helloDelayed bool     // our Hello waits for theirs, because their key is already connected
 	contest      *contest // nil unless this connection contests one of another incarnation
@@ -57,12 +56,6 @@ type connTable struct {
 type path struct {
 	PathChanged
 	incarnation uint64 // of the peer when the path was reported; 0 = reported before it joined
-}
-
-func newConnTable() connTable {
-	return connTable{
-		byID: make(map[ConnID]*conn), byPeer: make(map[Name]*conn), paths: make(map[Name]path),
-	}
 }
 
 func (t *connTable) sorted() []*conn {
@@ -165,24 +158,17 @@ func (m *Mesh) sendDelayedHello(c *conn) {
 	}
 }
 
-func (m *Mesh) connDown(in ConnDown) {
-	c := m.conns.byID[in.Conn]
-	if c == nil {
-		return
-	}
-	reason := in.Reason
-	if c.goodbyeReason != "" {
-		reason = c.goodbyeReason
-	}
-	m.removeConn(c, reason)
-}
-
 // closeConn sends a Goodbye with the reason and closes the connection.
 func (m *Mesh) closeConn(c *conn, reason string) {
 	if c.original != nil {
-		m.send(c.id, recordOf(c.original))
+		m.send(c.id, recordsMessage(c.original.Wire()))
 	}
 	m.send(c.id, goodbye(reason))
+	m.hangUp(c, reason)
+}
+
+// hangUp closes a connection without a Goodbye.
+func (m *Mesh) hangUp(c *conn, reason string) {
 	m.fx.Close = append(m.fx.Close, Close{Conn: c.id, Reason: reason})
 	m.removeConn(c, reason)
 }
@@ -202,12 +188,12 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 		if m.conns.byPeer[c.peer] == c {
 			delete(m.conns.byPeer, c.peer)
 			m.messages.hops = nil
-			m.gossip.lost(m, c)
+			m.gossip.lost(m)
 			if c.usage.surplus {
 				m.ownGained()
 				m.topo.touchRemote(m.now)
 			} else {
-				m.messages.noteCut(m.now, c)
+				m.messages.cut[c.peer] = cut{m.now, c.incarnation}
 				m.ownLost()
 				m.topo.touch(m.now, recomputeInterval)
 			}
@@ -256,11 +242,11 @@ func (m *Mesh) pathChanged(in PathChanged) {
 		next.incarnation = c.incarnation
 	} else if s := m.topo.crdt.get(in.Peer); s != nil {
 		next.incarnation = s.Record.Incarnation
-	} else if !in.Up {
-		delete(m.conns.paths, in.Peer)
+	} else { // the peer is unknown; the driver will report a working path again
+		if !in.Up {
+			delete(m.conns.paths, in.Peer)
+		}
 		return
-	} else {
-		return // the peer is unknown; the driver will report the path again
 	}
 	next.RTT = quantise(old.RTT, in.RTT)
 	if !in.Up {

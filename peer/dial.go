@@ -30,7 +30,9 @@ func (m *Mesh) reviewAttempts() {
 		m.wantTargets()
 		if !m.cfg.NoDiscovery {
 			m.wantPeers()
-			m.wantKnown()
+			for addr := range k.known {
+				k.want(addr, m.now)
+			}
 		}
 	}
 	room := m.freeSlots()
@@ -87,7 +89,7 @@ func (t *connTable) joinedConn(id ConnID) bool {
 // served reports whether dialling addr is pointless: the peer that it led to is connected, or it was given without a port and its host is
 // connected.
 func (m *Mesh) served(addr string, a *attempt) bool {
-	if !a.peer.IsZero() && m.conns.byPeer[a.peer] != nil {
+	if m.conns.byPeer[a.peer] != nil {
 		return true
 	}
 	ap, err := netip.ParseAddrPort(addr)
@@ -130,11 +132,9 @@ func (m *Mesh) wantPeers() {
 			missing[n] = chosenRing
 		}
 	}
-	for n := range missing {
-		if n == m.cfg.Name || m.conns.byPeer[n] != nil || m.dialler.forgotten[n] && !m.topo.crdt.reaches(n) {
-			delete(missing, n)
-		}
-	}
+	maps.DeleteFunc(missing, func(n Name, _ choice) bool {
+		return n == m.cfg.Name || m.conns.byPeer[n] != nil || m.dialler.forgotten[n] && !m.topo.crdt.reaches(n)
+	})
 	if len(missing) == 0 {
 		return
 	}
@@ -148,7 +148,7 @@ func (m *Mesh) wantPeers() {
 			delay += forgottenWait
 		}
 		for i, addr := range m.candidates(n, observed[n]) {
-			a := m.dialler.want(addr, m.now.Add(delay+time.Duration(i)*staggerDelay))
+			a := m.dialler.want(addr.String(), m.now.Add(delay+time.Duration(i)*staggerDelay))
 			a.to, a.surplus = n, false
 		}
 	}
@@ -156,7 +156,7 @@ func (m *Mesh) wantPeers() {
 
 // observedAddresses collects from all records the addresses at which other peers reach the missing ones. The result is cached until the
 // next reviewOverlay.
-func (m *Mesh) observedAddresses(missing map[Name]choice) map[Name][]string {
+func (m *Mesh) observedAddresses(missing map[Name]choice) map[Name]addressList {
 	out := m.overlay.observed
 	unknown := false
 	for n := range missing {
@@ -183,26 +183,16 @@ func (m *Mesh) observedAddresses(missing map[Name]choice) map[Name][]string {
 	return out
 }
 
-// seenAt returns up to maxCandidates addresses ("ip:port") at which the reporters reach n. For a connection that n dialled, it uses the
-// port in n's record.
-func (t *Topology) seenAt(n Name, reporters []Name) []string {
+// seenAt returns up to maxCandidates addresses at which the reporters reach n.
+func (t *Topology) seenAt(n Name, reporters []Name) (out addressList) {
 	s := t.records[n]
 	if s == nil {
 		return nil
 	}
-	var out []string
 	for _, from := range reporters {
-		links := t.records[from].Record.Links
-		for l := range links.All() {
-			ap, err := netip.ParseAddrPort(l.Address)
-			if l.Peer != n || err != nil || len(out) == maxCandidates {
-				continue
-			}
-			if !l.Outbound {
-				ap = netip.AddrPortFrom(ap.Addr(), s.Record.Port)
-			}
-			if a := ap.String(); ap.Port() != 0 && !slices.Contains(out, a) {
-				out = append(out, a)
+		for l := range t.records[from].Record.Links.All() {
+			if l.Peer == n && len(out) < maxCandidates {
+				out.addLink(l, s.Record.Port)
 			}
 		}
 	}
@@ -211,30 +201,38 @@ func (t *Topology) seenAt(n Name, reporters []Name) []string {
 
 // candidates returns the addresses at which to dial a peer: first those observed by other peers, then those in its record. It omits our own
 // addresses, because many hosts share one such as 172.17.0.1.
-func (m *Mesh) candidates(n Name, observed []string) []string {
+func (m *Mesh) candidates(n Name, observed addressList) addressList {
 	out := slices.Clone(observed)
-	for _, a := range m.topo.crdt.records[n].Record.Addresses {
-		if ap, err := netip.ParseAddrPort(a); err == nil && ap.Port() != 0 {
-			out = append(out, ap.String())
-		}
-	}
-	seen := make(map[string]bool)
-	out = slices.DeleteFunc(out, func(a string) bool {
-		dup := seen[a] || slices.Contains(m.cfg.Addresses, a) || undiallable(a)
-		seen[a] = true
-		return dup
+	out.parse(m.topo.crdt.records[n].Record.Addresses...)
+	out = slices.DeleteFunc(out, func(a netip.AddrPort) bool {
+		return slices.Contains(m.cfg.Addresses, a.String()) || a.Addr().IsUnspecified() || a.Addr().IsMulticast()
 	})
 	return out[:min(len(out), maxCandidates)]
 }
 
-// undiallable reports whether no peer can have the address.
-func undiallable(addr string) bool {
-	ap, err := netip.ParseAddrPort(addr)
-	return err != nil || ap.Addr().IsUnspecified() || ap.Addr().IsMulticast()
+// addressList collects addresses in order. It ignores those that are malformed, lack a port or are already listed.
+type addressList []netip.AddrPort
+
+func (l *addressList) add(a netip.AddrPort) {
+	if a.IsValid() && a.Port() != 0 && !slices.Contains(*l, a) {
+		*l = append(*l, a)
+	}
 }
 
-func (m *Mesh) wantKnown() {
-	for addr := range m.dialler.known {
-		m.dialler.want(addr, m.now)
+// parse adds addresses of the form "ip:port".
+func (l *addressList) parse(texts ...string) {
+	for _, text := range texts {
+		if a, err := netip.ParseAddrPort(text); err == nil {
+			l.add(a)
+		}
+	}
+}
+
+// addLink adds the address at which link.Peer listens. If that peer dialled, the link shows only its source port, so port replaces it.
+func (l *addressList) addLink(link Link, port uint16) {
+	if link.Outbound {
+		l.parse(link.Address)
+	} else if a, err := netip.ParseAddrPort(link.Address); err == nil {
+		l.add(netip.AddrPortFrom(a.Addr(), port))
 	}
 }

@@ -121,26 +121,18 @@ func ParseTarget(s string, defaultPort uint16) (string, error) {
 }
 
 func hasPort(target string) bool {
-	if _, err := netip.ParseAddr(unbracket(target)); err == nil {
-		return false
-	}
-	return strings.Contains(target, ":")
+	_, err := netip.ParseAddr(unbracket(target))
+	return err != nil && strings.Contains(target, ":")
 }
 
 func unbracket(s string) string {
-	if inner, ok := strings.CutPrefix(s, "["); ok {
-		if inner, ok = strings.CutSuffix(inner, "]"); ok {
-			return inner
-		}
+	if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
+		return s[1 : len(s)-1]
 	}
 	return s
 }
 
 func (k *dialler) touch() { k.dirty = true }
-
-func (k *dialler) due(now time.Time) bool {
-	return k.dirty || (!k.next.IsZero() && !now.Before(k.next))
-}
 
 func (k *dialler) dueAt(now time.Time) time.Time {
 	if k.dirty {
@@ -151,14 +143,17 @@ func (k *dialler) dueAt(now time.Time) time.Time {
 
 func (m *Mesh) addTargets(in Connect) {
 	k := &m.dialler
-	var fresh []string
+	var targets []string
+	if !in.Replace {
+		targets = slices.Clone(k.targets)
+	}
 	for _, t := range in.Targets {
 		if _, err := ParseTarget(t, k.port); err != nil {
 			m.event(LevelWarn, err.Error())
 			continue
 		}
-		if !slices.Contains(fresh, t) {
-			fresh = append(fresh, t)
+		if !slices.Contains(targets, t) {
+			targets = append(targets, t)
 		}
 		if len(k.forgotten) > 0 && !slices.Contains(k.targets, t) {
 			for _, n := range m.peersAt(t) {
@@ -173,23 +168,15 @@ func (m *Mesh) addTargets(in Connect) {
 			}
 		}
 	}
-	old := k.targets
-	if in.Replace {
-		k.targets = fresh
-	} else {
-		for _, t := range fresh {
-			if !slices.Contains(k.targets, t) {
-				k.targets = append(slices.Clip(k.targets), t)
-			}
-		}
-	}
-	m.targetsChanged(old)
+	m.setTargets(targets)
 }
 
-func (m *Mesh) targetsChanged(old []string) {
-	if !slices.Equal(old, m.dialler.targets) {
-		m.save(keyTargets, joinLines(m.dialler.targets))
+// setTargets replaces the list of targets. Published views share the old one.
+func (m *Mesh) setTargets(targets []string) {
+	if !slices.Equal(targets, m.dialler.targets) {
+		m.save(keyTargets, joinLines(targets))
 	}
+	m.dialler.targets = targets
 	m.dialler.touch()
 	m.stale = true
 }
@@ -210,20 +197,10 @@ func (m *Mesh) dialFailed(in DialFailed) {
 	}
 }
 
-// retryRefused redials at once the addresses that refused our previous passwords.
-func (k *dialler) retryRefused() {
+// retry resets the back-off of the attempts for which match returns true.
+func (k *dialler) retry(match func(*attempt) bool) {
 	for _, a := range k.attempts {
-		if a.refused {
-			a.backoff, a.next = retryStart, time.Time{}
-		}
-	}
-	k.touch()
-}
-
-// retryAll resets the back-off of all waiting attempts.
-func (k *dialler) retryAll() {
-	for _, a := range k.attempts {
-		if a.state == attemptWaiting {
+		if match(a) {
 			a.backoff, a.next = retryStart, time.Time{}
 		}
 	}
@@ -233,9 +210,6 @@ func (k *dialler) retryAll() {
 // failed records a failure and schedules the next try.
 func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
 	a.state, a.conn, a.reason = attemptWaiting, 0, reason
-	if a.backoff == 0 {
-		a.backoff = retryStart
-	}
 	if a.backoff >= retryStart { // the quick retries for a restarting peer do not count as failures
 		a.fails++
 	}
@@ -310,10 +284,8 @@ func (k *dialler) remember(m *Mesh, c *conn) {
 	if addr == "" || slices.Contains(k.book, addr) {
 		return
 	}
-	k.book = append(slices.Clone(k.book), addr)
-	if len(k.book) > maxBook {
-		k.book = k.book[len(k.book)-maxBook:]
-	}
+	k.book = append(k.book, addr)
+	k.book = k.book[max(len(k.book)-maxBook, 0):]
 	m.save(keyAddresses, joinLines(k.book))
 }
 

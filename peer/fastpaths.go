@@ -47,7 +47,6 @@ const (
 //
 // FastPaths is pure and not safe for concurrent use.
 type FastPaths struct {
-	self        Name
 	rand        io.Reader
 	peers       map[Name]*fastPeer
 	nonces      []fastSent // of the recent heartbeats, oldest first
@@ -72,23 +71,17 @@ type fastPeer struct {
 	encrypted bool // encryption is up; false while off
 	state     wire.FastState
 	since     time.Time // when the state began
-	fastProof
-	fails  int
-	retry  time.Time // not probed before
-	failed string    // why the path was last left or its probe failed
-	gone   time.Time // when the driver forgot the peer; zero while it knows it
-	fastEligibility
-}
+	fails     int
+	retry     time.Time // not probed before
+	failed    string    // why the path was last left or its probe failed
+	gone      time.Time // when the driver forgot the peer; zero while it knows it
 
-// fastEligibility decides whether a peer may use the path without a control connection.
-type fastEligibility struct {
+	// The following fields decide whether the peer may use the path without a control connection.
 	tie      *ConnOrigin // nil: unknown
 	barred   string      // why it may not; "" if it may
 	unlinked time.Time   // since when the peer has no connection; zero if it has one or is gone
-}
 
-// fastProof tracks the heartbeats to and from a peer.
-type fastProof struct {
+	// The following fields track the heartbeats to and from the peer.
 	acked    time.Time      // send time of our latest heartbeat that is known to have arrived
 	proofs   int            // received in the current state
 	carried  time.Time      // when one of the peer's heartbeats last carried a report
@@ -194,8 +187,8 @@ type FastSend struct {
 }
 
 // NewFastPaths returns a FastPaths without peers. It reads nonces from random, which must not fail.
-func NewFastPaths(self Name, random io.Reader) *FastPaths {
-	return &FastPaths{self: self, rand: random, peers: map[Name]*fastPeer{}}
+func NewFastPaths(_ Name, random io.Reader) *FastPaths {
+	return &FastPaths{rand: random, peers: map[Name]*fastPeer{}}
 }
 
 // Step handles one input and returns the effects.
@@ -358,7 +351,7 @@ func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 		}
 		f.peers[s.Name] = &fastPeer{
 			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
-			encrypted: slices.Contains(in.Encrypted, s.At), fastEligibility: fastEligibility{tie: s.Tie},
+			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie,
 		}
 	}
 	for _, a := range left {

@@ -18,6 +18,8 @@ const (
 	// maxListed limits the entries in one received list of peers.
 	maxListed = 2 * maxPeers
 	maxReason = 256 // bytes of a Goodbye's reason that are kept
+
+	textBadRecords = "sends records that are not accepted"
 )
 
 // flow is the gossip state of one neighbour.
@@ -31,10 +33,6 @@ type flow struct {
 	work    bucket // its remaining work budget, see limits.go
 	sumsAt  time.Time
 	trouble string // how it misbehaves, for users
-}
-
-func newFlow(now time.Time) flow {
-	return flow{pending: make(map[Name]bool), work: bucket{level: workBurst, at: now}}
 }
 
 // gossip schedules the sending of records. Each neighbour's queue is flow.pending; a record queued twice is sent once, in its newest
@@ -131,24 +129,25 @@ func (m *Mesh) runGossip() {
 func (m *Mesh) sendRecords(c *conn, names []Name) {
 	var batch []*wire.SignedRecord
 	size := 0
-	flush := func() {
-		if len(batch) > 0 {
-			m.send(c.id, &wire.Control{Kind: &wire.Control_Records{Records: &wire.Records{Records: batch}}})
-		}
-		batch, size = nil, 0
-	}
 	for _, n := range names {
 		s := m.topo.crdt.get(n)
 		if s == nil {
 			continue
 		}
-		if size += len(s.bytes) + len(s.signature); size > maxRecordsBytes {
-			flush()
-			size = len(s.bytes) + len(s.signature)
+		length := len(s.bytes) + len(s.signature)
+		if size+length > maxRecordsBytes && len(batch) > 0 {
+			m.send(c.id, recordsMessage(batch...))
+			batch, size = nil, 0
 		}
-		batch = append(batch, s.Wire())
+		batch, size = append(batch, s.Wire()), size+length
 	}
-	flush()
+	if len(batch) > 0 {
+		m.send(c.id, recordsMessage(batch...))
+	}
+}
+
+func recordsMessage(all ...*wire.SignedRecord) *wire.Control {
+	return &wire.Control{Kind: &wire.Control_Records{Records: &wire.Records{Records: all}}}
 }
 
 // received handles one message. A bad message never closes the connection, except for an unacceptable Hello.
@@ -159,7 +158,9 @@ func (m *Mesh) received(in Received) {
 	}
 	c.heardAt = m.now
 	if g, ok := in.Message.GetKind().(*wire.Control_Goodbye); ok {
-		m.goodbyeReceived(c, g.Goodbye.GetReason())
+		reason := printable(g.Goodbye.GetReason(), maxReason)
+		m.displacedBy(reason)
+		m.hangUp(c, reason)
 		return
 	}
 	if !c.joined && c.contest == nil {
@@ -206,24 +207,12 @@ func (m *Mesh) received(in Received) {
 		m.rulingsReceived(c, k.Rulings)
 	case *wire.Control_Heartbeat:
 	default:
-		m.unknownMessage(c, in.Message)
+		if in.Message != nil && len(in.Message.ProtoReflect().GetUnknown()) > 0 { // a kind of a newer protocol
+			m.counters.UnknownKinds++
+		} else {
+			m.badMessage(c)
+		}
 	}
-}
-
-// unknownMessage counts a message of unknown kind as either from a newer protocol or malformed.
-func (m *Mesh) unknownMessage(c *conn, msg *wire.Control) {
-	if msg != nil && len(msg.ProtoReflect().GetUnknown()) > 0 {
-		m.counters.UnknownKinds++
-		return
-	}
-	m.badMessage(c)
-}
-
-func (m *Mesh) goodbyeReceived(c *conn, reason string) {
-	c.goodbyeReason = printable(reason, maxReason)
-	m.displacedBy(c.goodbyeReason)
-	m.fx.Close = append(m.fx.Close, Close{Conn: c.id, Reason: c.goodbyeReason})
-	m.removeConn(c, c.goodbyeReason)
 }
 
 func (m *Mesh) recordsReceived(c *conn, rs *wire.Records) {
@@ -231,7 +220,8 @@ func (m *Mesh) recordsReceived(c *conn, rs *wire.Records) {
 	for _, w := range rs.GetRecords() {
 		s, err := m.cfg.Records.parse(w)
 		if err != nil {
-			m.badRecord(c, err)
+			m.countBad(err)
+			m.penalise(c, textBadRecords)
 			continue
 		}
 		name := s.Record.Name
@@ -245,14 +235,13 @@ func (m *Mesh) recordsReceived(c *conn, rs *wire.Records) {
 			m.gossip.arrived(name)
 			m.gossip.spread(m, s, c.id)
 		} else if m.counters.refusals() != bad {
-			m.charge(c, costBad)
-			m.trouble(c, "sends records that are not accepted")
+			m.penalise(c, textBadRecords)
 		} else if m.counters.Throttled != throttled && name == c.peer {
 			m.trouble(c, "publishes its record too often")
 		}
 		// The neighbour has this version, so do not send it back.
 		if held := m.topo.crdt.get(name); held != nil {
-			order := s.compare(held)
+			order := s.Compare(held)
 			if order >= 0 {
 				delete(c.flow.pending, name)
 			}

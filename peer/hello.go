@@ -119,7 +119,8 @@ func (m *Mesh) settleDuplicate(c *conn, s *Signed) verdict {
 func (m *Mesh) join(c *conn, s *Signed) {
 	c.joined, c.joinedAt = true, m.now
 	c.peer, c.incarnation, c.record = s.Record.Name, s.Record.Incarnation, s
-	c.usage, c.flow = newUsage(), newFlow(m.now)
+	c.usage = usage{reported: need{overlay: true}, theirs: need{overlay: true}}
+	c.flow = flow{pending: make(map[Name]bool), work: bucket{level: workBurst, at: m.now}}
 	m.conns.byPeer[c.peer] = c
 	if v := &m.own.rivalry; v.joined.IsZero() {
 		v.joined = m.now

@@ -188,11 +188,9 @@ type Counters struct {
 	Terminations  uint64 // joined connections that ended
 	UnknownKinds  uint64 // messages of a newer protocol
 	Throttled     uint64 // messages and records dropped by a rate limit
-	Asked         uint64 // records requested after a comparison or an announcement
 	LinksOmitted  uint64 // versions of our record that lacked room for all links
 	Verified      uint64 // signatures checked
 	RecordsNew    uint64
-	RecordsKnown  uint64 // records received that were not newer than ours
 	MessagesStale uint64 // from an unknown peer or incarnation
 	MessagesLost  uint64 // for a peer that no connection leads to
 }

@@ -85,14 +85,13 @@ func (m *Mesh) affordable(c *conn, msg *wire.Control) bool {
 
 func (m *Mesh) badMessage(c *conn) {
 	m.counters.BadMessages++
-	m.charge(c, costBad)
-	m.trouble(c, "sends messages we do not know")
+	m.penalise(c, "sends messages we do not know")
 }
 
-func (m *Mesh) badRecord(c *conn, err error) {
-	m.countBad(err)
+// penalise charges a neighbour for bad input and reports what it does.
+func (m *Mesh) penalise(c *conn, what string) {
 	m.charge(c, costBad)
-	m.trouble(c, "sends records that are not accepted")
+	m.trouble(c, what)
 }
 
 // trouble logs how a neighbour misbehaves and shows it in the View.

@@ -3,6 +3,7 @@ package peer
 import (
 	"iter"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -110,17 +111,10 @@ func (l Links) equalButTimes(o Links) bool {
 }
 
 func (l Links) equal(o Links, times func(x, y uint32) bool) bool {
-	if len(l.rows) != len(o.rows) {
-		return false
-	}
-	for i := range l.rows {
-		x, y := &l.rows[i], &o.rows[i]
-		if x.peer != y.peer || x.flags != y.flags || !times(x.rtt, y.rtt) ||
-			l.part(x.address) != o.part(y.address) || l.part(x.observed) != o.part(y.observed) {
-			return false
-		}
-	}
-	return true
+	return slices.EqualFunc(l.rows, o.rows, func(x, y linkRow) bool {
+		return x.peer == y.peer && x.flags == y.flags && times(x.rtt, y.rtt) &&
+			l.part(x.address) == o.part(y.address) && l.part(x.observed) == o.part(y.observed)
+	})
 }
 
 func (l Links) part(s textSpan) string { return l.text[s.from:][:s.length] }

@@ -32,14 +32,10 @@ type membership struct {
 	crdt     Topology
 	lostAt   map[Name]time.Time // when each unreachable peer became so
 	routes   *routeCache
-	peers    []*PeerView
+	peers    []*PeerView     // the reachable ones, sorted by name
 	pace     map[Name]bucket // rate limit on new record versions
 	gcAt     time.Time
 	signed   []byte // scratch buffer of Mesh.verify
-}
-
-func newMembership(cfg Config) membership {
-	return membership{trust: newTrust(cfg), lostAt: make(map[Name]time.Time), pace: make(map[Name]bucket)}
 }
 
 // touchRemote schedules a recompute for a change elsewhere in the network. Larger networks wait longer, to batch more changes.
@@ -65,11 +61,11 @@ func (m *Mesh) recompute() {
 	t.changedAt, t.lastAt, t.gcAt = time.Time{}, m.now, t.mismatchAt
 	roots := append([]Name{m.cfg.Name}, sortedNames(m.conns.byPeer)...)
 	t.crdt.walk(roots)
+	t.peers = make([]*PeerView, 0, RoundCapacity(t.crdt.reached)) // published views share the old list
 	for n, e := range t.crdt.records {
 		if e.found(&t.crdt) {
-			if len(t.lostAt) > 0 {
-				delete(t.lostAt, n)
-			}
+			delete(t.lostAt, n)
+			t.peers = append(t.peers, e.view)
 			continue
 		}
 		since, ok := t.lostAt[n]
@@ -79,14 +75,12 @@ func (m *Mesh) recompute() {
 		}
 		gone := since.Add(peerGrace)
 		if !m.now.Before(gone) {
-			t.forget(n)
-			delete(m.conns.paths, n)
-			delete(m.messages.seen, n)
+			m.forgetPeer(n)
 			continue
 		}
 		t.gcAt = earlier(t.gcAt, gone)
 	}
-	t.list()
+	slices.SortFunc(t.peers, func(a, b *PeerView) int { return cmp.Compare(a.number, b.number) })
 	t.routes = newRouteCache(t.routes, m.cfg.Name, t.peers)
 	m.gossip.sums.dirty = true
 	m.messages.hops = nil
@@ -95,31 +89,21 @@ func (m *Mesh) recompute() {
 	m.stale = true
 }
 
-// list sets t.peers to the reachable peers, sorted by name.
-func (t *membership) list() {
-	out := make([]*PeerView, 0, RoundCapacity(t.crdt.reached))
-	for _, e := range t.crdt.records {
-		if e.found(&t.crdt) {
-			out = append(out, e.view)
-		}
-	}
-	slices.SortFunc(out, func(a, b *PeerView) int { return cmp.Compare(a.number, b.number) })
-	t.peers = out
-}
-
-func (t *membership) forget(n Name) {
-	t.crdt.drop(n)
-	delete(t.lostAt, n)
-	delete(t.pace, n)
-	delete(t.mismatchedSince, n)
+// forgetPeer drops a peer's record and the state that depends on it. Its name stays pinned.
+func (m *Mesh) forgetPeer(n Name) {
+	m.topo.crdt.drop(n)
+	delete(m.topo.lostAt, n)
+	delete(m.topo.pace, n)
+	delete(m.topo.mismatchedSince, n)
+	delete(m.conns.paths, n)
+	delete(m.messages.seen, n)
 }
 
 // admit checks a record from the network and merges it into the topology. It reports whether the record was accepted as new.
 func (m *Mesh) admit(s *Signed) bool {
 	name := s.Record.Name
 	held := m.topo.crdt.get(name)
-	if held != nil && s.compare(held) <= 0 && !m.sameSelf(&s.Record) {
-		m.counters.RecordsKnown++
+	if held != nil && s.Compare(held) <= 0 && !m.sameSelf(&s.Record) {
 		return false
 	}
 	if held != nil && !m.inPace(name) {
@@ -179,9 +163,7 @@ func (m *Mesh) open(w *wire.SignedRecord) (*Signed, error) {
 // verify checks the signature of a parsed record.
 func (m *Mesh) verify(s *Signed) error {
 	m.counters.Verified++
-	var err error
-	m.topo.signed, err = s.verify(m.topo.signed)
-	return err
+	return s.verify(&m.topo.signed)
 }
 
 // inPace reports whether the rate limit allows another version of a peer's record to be processed now.
@@ -203,15 +185,5 @@ func (m *Mesh) receivedOfSelf(s *Signed) {
 	} else if s.Record.Version >= m.own.version {
 		m.event(LevelInfo, "the network holds a newer record of ourselves; publishing above it")
 		m.own.outbid(m.now, s.Record.Version)
-	}
-}
-
-func peerView(s *Signed) *PeerView {
-	r := &s.Record
-	return &PeerView{
-		Name: r.Name, Nickname: r.Nickname, Key: r.Key, Incarnation: r.Incarnation, Version: r.Version, Port: r.Port,
-		X25519: s.x25519, Addresses: r.Addresses, Capabilities: r.Capabilities, Connections: r.Links,
-		Secrets: r.Secrets, MTU: r.MTU, TunnelKey: r.TunnelKey,
-		number: r.Name.number(),
 	}
 }

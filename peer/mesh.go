@@ -73,11 +73,12 @@ func NewMesh(cfg Config) *Mesh {
 	cfg.Nickname = printable(cfg.Nickname, maxNickname)
 	cfg.Addresses = ownAddresses(cfg.Addresses)
 	m := &Mesh{cfg: cfg, rng: rand.New(cfg.Rand), stale: true}
-	m.own = newOwnRecord(cfg)
-	m.topo = newMembership(cfg)
-	m.conns = newConnTable()
-	m.overlay.observed = make(map[Name][]string)
-	m.messages.seen = make(map[Name]*window)
+	m.own = ownRecord{version: cfg.Version, reserved: cfg.Version}
+	m.topo = membership{trust: newTrust(cfg), lostAt: make(map[Name]time.Time), pace: make(map[Name]bucket)}
+	m.conns = connTable{byID: make(map[ConnID]*conn), byPeer: make(map[Name]*conn), paths: make(map[Name]path)}
+	m.overlay.observed = make(map[Name]addressList)
+	m.gossip.missing, m.gossip.asked = make(map[Name]absent), make(map[Name]time.Time)
+	m.messages.seen, m.messages.cut = make(map[Name]*window), make(map[Name]cut)
 	m.dialler = newDialler(cfg)
 	m.recallOriginal(cfg.Original)
 	return m
@@ -86,7 +87,6 @@ func NewMesh(cfg Config) *Mesh {
 // Step handles one input and returns the effects. now must not decrease between calls.
 func (m *Mesh) Step(now time.Time, in Input) Effects {
 	m.now = now
-	m.fx = Effects{}
 	if m.own.signed.bytes == nil {
 		m.publishOwn()
 	}
@@ -142,7 +142,9 @@ func (m *Mesh) handle(in Input) {
 	case ConnUp:
 		m.connUp(in)
 	case ConnDown:
-		m.connDown(in)
+		if c := m.conns.byID[in.Conn]; c != nil {
+			m.removeConn(c, in.Reason)
+		}
 	case Received:
 		m.received(in)
 	case SendMessage:
@@ -159,7 +161,7 @@ func (m *Mesh) handle(in Input) {
 		m.cfg.Secrets, m.cfg.Password = in.IDs, !Passwordless(in.IDs)
 		m.ownLost() // publish at once: data sessions are keyed by these passwords
 		m.topo.touch(m.now, 0)
-		m.dialler.retryRefused()
+		m.dialler.retry(func(a *attempt) bool { return a.refused })
 	default:
 		panic(fmt.Sprintf("peer: unknown input %T", in))
 	}
@@ -181,7 +183,7 @@ func (m *Mesh) settle() {
 	if m.due(m.topo.dueAt()) {
 		m.recompute()
 	}
-	if m.dialler.due(m.now) {
+	if m.due(m.dialler.dueAt(m.now)) {
 		m.reviewAttempts()
 	}
 	m.runGossip()

@@ -169,11 +169,11 @@ func TestConnectionStates(t *testing.T) {
 		t.Fatalf("again: %+v", c)
 	}
 	b.join(1, r, addr)
-	if c := b.conn(addr); c.State != StatePending || c.Peer != r.record.Name || c.Info != "none   02:00:00:00:00:02(host2)" {
+	if c := b.conn(addr); c.State != StatePending || c.Peer != r.record.Name || c.Nickname != "host2" || c.Attrs != (ConnAttrs{Name: "none"}) {
 		t.Fatalf("joined: %+v", c)
 	}
 	b.step(PathChanged{Peer: r.record.Name, Up: true, RTT: 900 * time.Microsecond, Overlay: "sleeve", MTU: 1400})
-	if c := b.conn(addr); c.State != StateEstablished || c.Info != "sleeve 02:00:00:00:00:02(host2)" || c.Attrs.MTU != 1400 {
+	if c := b.conn(addr); c.State != StateEstablished || c.Attrs != (ConnAttrs{Name: "sleeve", MTU: 1400}) {
 		t.Fatalf("established: %+v", c)
 	}
 	b.run(100 * time.Millisecond)
@@ -209,7 +209,7 @@ func TestEncryptedInfo(t *testing.T) {
 	b := newBench(t, cfg)
 	b.join(1, newRemote(2), "")
 	b.step(PathChanged{Peer: Name{2, 5: 2}, Up: true, Overlay: "sleeve"})
-	if c := b.view.Connections[0]; c.Info != "encrypted   sleeve 02:00:00:00:00:02(host2)" || c.Outbound {
+	if c := b.view.Connections[0]; !c.Attrs.Encrypted || c.Attrs.Name != "sleeve" || c.Nickname != "host2" || c.Outbound {
 		t.Errorf("%+v", c)
 	}
 }

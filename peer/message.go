@@ -2,6 +2,9 @@ package peer
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -37,7 +40,7 @@ const (
 
 // SendMessage sends a subsystem's message to one peer or to all reachable peers, hop by hop over the control connections. Delivery is at
 // most once. A message is lost if a connection breaks at the wrong moment, so subsystems must reconcile their state periodically. Recent
-// broadcasts are resent after such a break; see resend.go. The caller must not reuse Data, which is at most MaxMessage bytes long.
+// broadcasts are resent after such a break; see resendFor. The caller must not reuse Data, which is at most MaxMessage bytes long.
 type SendMessage struct {
 	Channel Channel
 	To      Name // zero: all peers
@@ -99,16 +102,9 @@ func (m *Mesh) sendMessage(in SendMessage) {
 	if !in.To.IsZero() {
 		l.To = in.To[:]
 	}
-	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(l)
-	if err != nil {
-		panic(fmt.Sprintf("peer: own message cannot be marshalled: %v", err))
-	}
+	raw := marshal(l)
 	out := &wire.SubsystemMessage{Content: raw, Signature: m.cfg.Identity.Sign(append([]byte(messagePrefix), raw...)), Hops: maxHops}
-	if in.To.IsZero() {
-		m.passToAll(out, m.cfg.Name, 0)
-		return
-	}
-	m.passTo(out, in.To)
+	m.pass(out, m.cfg.Name, in.To, 0)
 }
 
 // messageReceived verifies a subsystem message, then delivers it, forwards it, or both.
@@ -134,8 +130,7 @@ func (m *Mesh) messageReceived(c *conn, t *wire.SubsystemMessage) {
 	}
 	if !s.Record.Key.verifies(append([]byte(messagePrefix), t.GetContent()...), t.GetSignature()) {
 		m.counters.BadSignatures++
-		m.charge(c, costBad)
-		m.trouble(c, "passes on letters that are not signed by their sender")
+		m.penalise(c, "passes on letters that are not signed by their sender")
 		return
 	}
 	w.note(l.GetUid(), l.GetSeq())
@@ -146,11 +141,7 @@ func (m *Mesh) messageReceived(c *conn, t *wire.SubsystemMessage) {
 		return
 	}
 	next := &wire.SubsystemMessage{Content: t.GetContent(), Signature: t.GetSignature(), Hops: min(t.GetHops(), maxHops) - 1}
-	if to.IsZero() {
-		m.passToAll(next, from, c.id)
-		return
-	}
-	m.passTo(next, to)
+	m.pass(next, from, to, c.id)
 }
 
 // readMessage parses a message without checking its signature. to is zero for a broadcast.
@@ -167,8 +158,13 @@ func readMessage(t *wire.SubsystemMessage, l *wire.Content) (from, to Name, ok b
 	return from, to, ok
 }
 
-// passTo sends a message to the next hop towards its destination.
-func (m *Mesh) passTo(t *wire.SubsystemMessage, to Name) {
+// pass sends a message to the next hop towards its destination, or broadcasts it if to is zero. by is the connection that it came from.
+func (m *Mesh) pass(t *wire.SubsystemMessage, from, to Name, by ConnID) {
+	msg := &wire.Control{Kind: &wire.Control_SubsystemMessage{SubsystemMessage: t}}
+	if to.IsZero() {
+		m.passToAll(msg, from, by)
+		return
+	}
 	c := m.conns.byPeer[to]
 	if c == nil {
 		c = m.conns.byPeer[m.nextHop(to)]
@@ -177,18 +173,17 @@ func (m *Mesh) passTo(t *wire.SubsystemMessage, to Name) {
 		m.counters.MessagesLost++
 		return
 	}
-	m.send(c.id, &wire.Control{Kind: &wire.Control_SubsystemMessage{SubsystemMessage: t}})
+	m.send(c.id, msg)
 }
 
 // passToAll sends a broadcast to the neighbours that would not get it otherwise. In a small network it skips the sender's own neighbours,
 // which get it directly. In a sparse network it goes to every neighbour, so each peer gets about nine copies; broadcasts are rare, and the
 // window drops duplicates.
-func (m *Mesh) passToAll(t *wire.SubsystemMessage, from Name, by ConnID) {
+func (m *Mesh) passToAll(msg *wire.Control, from Name, by ConnID) {
 	var origin *Record
 	if s := m.topo.crdt.get(from); s != nil && from != m.cfg.Name && !m.overlay.sparse {
 		origin = &s.Record
 	}
-	msg := &wire.Control{Kind: &wire.Control_SubsystemMessage{SubsystemMessage: t}}
 	m.messages.keep(passed{at: m.now, from: from, message: msg})
 	for _, c := range m.conns.joined() {
 		if c.id == by || c.peer == from || (origin != nil && origin.names(c.peer)) {
@@ -230,4 +225,86 @@ func (t *Topology) firstHops(roots []Name, self Name) map[Name]Name {
 		}
 	}
 	return out
+}
+
+// A connection that a firewall drops loses messages until its ends notice. Each peer therefore keeps the latest broadcasts, and resends
+// them to a neighbour that may have missed them:
+//   - our connection to it was lost and is back, or
+//   - it has lost its connection to the sender, which passToAll had relied on.
+//
+// The receiver's window drops duplicates.
+const (
+	resendFor   = 20 * time.Second // longer than it takes to notice the loss and reconnect
+	resendCount = messageWindow
+	resendBytes = 1 << 20
+)
+
+// recent holds the broadcasts that may have to be resent.
+type recent struct {
+	passed []passed // oldest first
+	bytes  int      // total size of their contents
+	cut    map[Name]cut
+}
+
+// passed is a broadcast as it was forwarded.
+type passed struct {
+	at      time.Time
+	from    Name
+	message *wire.Control
+}
+
+func (p passed) size() int { return len(p.message.GetSubsystemMessage().GetContent()) }
+
+// cut records the loss of the connection to one incarnation of a peer.
+type cut struct {
+	at          time.Time
+	incarnation uint64
+}
+
+func (r *recent) keep(p passed) {
+	r.passed, r.bytes = append(r.passed, p), r.bytes+p.size()
+}
+
+// expire drops the entries that exceed the limits on age, count and size.
+func (r *recent) expire(now time.Time) {
+	for len(r.passed) > 0 && (len(r.passed) > resendCount || r.bytes > resendBytes || now.Sub(r.passed[0].at) > resendFor) {
+		r.bytes -= r.passed[0].size()
+		r.passed = slices.Delete(r.passed, 0, 1)
+	}
+	if len(r.passed) == 0 {
+		r.passed = nil
+	}
+	maps.DeleteFunc(r.cut, func(_ Name, c cut) bool { return now.Sub(c.at) > resendFor })
+}
+
+// resendAfterCut resends the recent broadcasts on a connection that replaces a lost one.
+func (m *Mesh) resendAfterCut(c *conn) {
+	if was, ok := m.messages.cut[c.peer]; !ok || was.incarnation != c.incarnation {
+		return
+	}
+	delete(m.messages.cut, c.peer)
+	for _, p := range m.messages.passed {
+		if p.from != c.peer {
+			m.send(c.id, p.message)
+		}
+	}
+}
+
+// resendAround resends a peer's recent broadcasts to the neighbours that its record no longer lists. In a sparse network passToAll has
+// already sent them there.
+func (m *Mesh) resendAround(was, now *Record) {
+	fromIt := func(p passed) bool { return p.from == now.Name }
+	if m.overlay.sparse || was.Incarnation != now.Incarnation || !slices.ContainsFunc(m.messages.passed, fromIt) {
+		return
+	}
+	for _, c := range m.conns.joined() {
+		if !was.names(c.peer) || now.names(c.peer) {
+			continue
+		}
+		for _, p := range m.messages.passed {
+			if fromIt(p) {
+				m.send(c.id, p.message)
+			}
+		}
+	}
 }

@@ -58,11 +58,8 @@ func parseOctets(s string) (out []byte, ok bool) {
 // NameFromKey derives the default name of a peer: the first six bytes of a SHA-256 hash of the key, as a locally administered unicast
 // address.
 func NameFromKey(k PublicKey) Name {
-	h := sha256.New()
-	h.Write([]byte("weave peer name v1\x00"))
-	h.Write(k[:])
-	var n Name
-	copy(n[:], h.Sum(nil))
+	sum := sha256.Sum256(append([]byte("weave peer name v1\x00"), k[:]...))
+	n := Name(sum[:NameLen])
 	n[0] = n[0]&^1 | 2
 	return n
 }
@@ -72,8 +69,7 @@ func nameFromBytes(b []byte) (n Name, ok bool) {
 	if len(b) != NameLen {
 		return Name{}, false
 	}
-	copy(n[:], b)
-	return n, !n.IsZero()
+	return Name(b), !Name(b).IsZero()
 }
 
 // String returns the name in MAC notation.

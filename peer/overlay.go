@@ -52,7 +52,7 @@ type overlay struct {
 	dial    map[Name]choice // also includes choices among lost and undiallable peers
 	pruneAt time.Time       // zero if there is no connection to close
 
-	observed map[Name][]string // addresses of missing peers, cached since the last review
+	observed map[Name]addressList // addresses of missing peers, cached since the last review
 }
 
 // need says why one end needs a connection.
@@ -64,8 +64,6 @@ type usage struct {
 	spareSince       time.Time // zero while either end needs it
 	surplus          bool      // one end is closing it as unneeded
 }
-
-func newUsage() usage { return usage{reported: need{overlay: true}, theirs: need{overlay: true}} }
 
 // mix is the finaliser of splitmix64: a permutation of 64 bits in which every output bit depends on all input bits.
 func mix(x uint64) uint64 {
@@ -135,7 +133,7 @@ func (m *Mesh) reviewOverlay() {
 	size := m.topo.crdt.reached
 	o.sparse = size > sparseAbove || (o.sparse && size >= sparseBelow)
 	o.chosen, o.dial = nil, nil
-	o.observed = make(map[Name][]string)
+	o.observed = make(map[Name]addressList)
 	if o.sparse {
 		failing := m.dialler.undiallablePeers(m)
 		o.chosen = choose(m.cfg.Name, func(yield func(Name) bool) {

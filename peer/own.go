@@ -46,10 +46,6 @@ type ownRecord struct {
 	original  *Signed   // the peer whose clone we are; nil if we are not a clone
 }
 
-func newOwnRecord(cfg Config) ownRecord {
-	return ownRecord{version: cfg.Version, reserved: cfg.Version}
-}
-
 // ownLost, ownGained and ownRTTChanged schedule a new version of our record, with increasing delays: for a lost link, for any other change,
 // and for a changed round-trip time.
 func (m *Mesh) ownLost() {
@@ -171,12 +167,7 @@ func (m *Mesh) trusts(c *conn) bool {
 
 // trustedBy reports whether the peer with record r trusts us.
 func (m *Mesh) trustedBy(r *Record) bool {
-	for l := range r.Links.All() {
-		if l.Peer == m.cfg.Name && l.Trusted {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Links.rows, func(l linkRow) bool { return l.peer == m.cfg.Name && l.is(linkTrusted) })
 }
 
 // observed returns the address at which we reach a peer, unless the peer's record lists it. Other peers may be able to use the same address

@@ -73,10 +73,7 @@ func (s *candidateState) preferredTo(o *candidateState) bool {
 		return o.candidate.Kind == CandidateStream
 	}
 	a, b := s.score(), o.score()
-	if s.candidate.Kind != o.candidate.Kind { // a direct candidate and a relay
-		if s.candidate.Kind == CandidateRelay {
-			return a+slack(b) < b
-		}
+	if s.candidate.Kind != o.candidate.Kind && s.candidate.Kind != CandidateRelay { // direct against relay: near ties go to direct
 		return a <= b+slack(a)
 	}
 	return a+slack(b) < b

@@ -108,9 +108,7 @@ func (p *Paths) Offer(candidates []Candidate) {
 		s.offered = slices.Contains(candidates, s.candidate)
 	}
 	for _, w := range candidates {
-		if s := p.get(w); s == nil {
-			p.add(w).offered = true
-		}
+		p.add(w).offered = true
 	}
 	p.candidates = slices.DeleteFunc(p.candidates, func(s *candidateState) bool { return !s.offered && s.candidate.Kind != CandidateDirect })
 	p.settleBest()
@@ -125,8 +123,11 @@ func (p *Paths) get(w Candidate) *candidateState {
 	return nil
 }
 
-// add adds a candidate. At the limit it evicts the least useful one.
+// add returns the state of a candidate, which it adds if it is unknown. At the limit it evicts the least useful one.
 func (p *Paths) add(w Candidate) *candidateState {
+	if s := p.get(w); s != nil {
+		return s
+	}
 	if len(p.candidates) >= maxPathCandidates {
 		least := slices.MinFunc(p.candidates, func(a, b *candidateState) int {
 			return cmp.Or(order(a.candidate == p.best, b.candidate == p.best), order(a.up, b.up), order(a.offered, b.offered))
@@ -158,10 +159,7 @@ func (p *Paths) ResetBackoff() {
 
 // Proven marks a candidate as up because a handshake was answered on it. Its round-trip time may still be unknown.
 func (p *Paths) Proven(now time.Time, w Candidate) {
-	s := p.get(w)
-	if s == nil {
-		s = p.add(w)
-	}
+	s := p.add(w)
 	s.lastReceived = now
 	if !s.up {
 		s.up, s.unanswered, s.answered, s.sent, s.loss = true, 0, now, time.Time{}, 0
@@ -180,11 +178,7 @@ func (p *Paths) Seen(now time.Time, w Candidate) {
 		p.Proven(now, w)
 		return
 	}
-	s := p.get(w)
-	if s == nil {
-		s = p.add(w)
-	}
-	s.lastReceived = now
+	p.add(w).lastReceived = now
 	if b := p.get(p.best); w.Kind == CandidateDirect && b.candidate.Kind == CandidateDirect && now.Sub(b.lastReceived) > roamAfter {
 		p.Proven(now, w) // the peer has moved: the old address is silent and this one is active
 		p.best = w
@@ -220,12 +214,10 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 
 // Sent records that a heartbeat was sent on a candidate.
 func (p *Paths) Sent(now time.Time, w Candidate) {
-	s := p.get(w)
-	if s == nil {
-		return
+	if s := p.get(w); s != nil {
+		s.sent = now
+		s.unanswered++
 	}
-	s.sent = now
-	s.unanswered++
 }
 
 // Tick updates the candidates and returns those that are due for a heartbeat. active is set if frames are being exchanged with the peer or

@@ -102,10 +102,7 @@ func (s *Signed) hash() uint64 { return binary.LittleEndian.Uint64(s.signature) 
 
 // SignRecord signs a record. The record's key must be the identity's.
 func (id Identity) SignRecord(r Record) Signed {
-	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(r.wire())
-	if err != nil {
-		panic(fmt.Sprintf("peer: own record cannot be marshalled: %v", err))
-	}
+	raw := marshal(r.wire())
 	s := Signed{Record: r, bytes: raw, signature: id.Sign(appendSigned(nil, raw))}
 	s.seal(id.x25519)
 	return s
@@ -118,7 +115,7 @@ func OpenRecord(w *wire.SignedRecord) (Signed, error) {
 	if err != nil {
 		return Signed{}, err
 	}
-	if _, err := s.verify(nil); err != nil {
+	if err := s.verify(new([]byte)); err != nil {
 		return Signed{}, err
 	}
 	return s, nil
@@ -131,9 +128,7 @@ func (s Signed) Wire() *wire.SignedRecord {
 
 // Compare orders two records of one name by age: version, then Incarnation, then
 // bytes. It returns 0 only for identical records.
-func (s Signed) Compare(o Signed) int { return s.compare(&o) }
-
-func (s *Signed) compare(o *Signed) int {
+func (s *Signed) Compare(o *Signed) int {
 	return cmp.Or(
 		cmp.Compare(s.Record.Version, o.Record.Version),
 		cmp.Compare(s.Record.Incarnation, o.Record.Incarnation),
@@ -156,21 +151,21 @@ func parseSigned(w *wire.SignedRecord) (Signed, error) {
 	return Signed{Record: r, bytes: raw, signature: w.GetSignature()}, nil
 }
 
-// verify checks the signature unless it is already verified. It builds the signed bytes in scratch and returns the buffer for reuse.
-func (s *Signed) verify(scratch []byte) ([]byte, error) {
+// verify checks the signature unless it is already verified. It builds the signed bytes in scratch, which the caller may reuse.
+func (s *Signed) verify(scratch *[]byte) error {
 	if s.verified {
-		return scratch, nil
+		return nil
 	}
 	x, err := s.Record.Key.X25519()
 	if err != nil {
-		return scratch, err
+		return err
 	}
-	scratch = appendSigned(scratch[:0], s.bytes)
-	if !ed25519.Verify(s.Record.Key[:], scratch, s.signature) {
-		return scratch, ErrBadSignature
+	*scratch = appendSigned((*scratch)[:0], s.bytes)
+	if !s.Record.Key.verifies(*scratch, s.signature) {
+		return ErrBadSignature
 	}
 	s.seal(x)
-	return scratch, nil
+	return nil
 }
 
 // appendSigned appends the bytes that a record's signature covers.
@@ -215,4 +210,46 @@ func (r *Record) wire() *wire.Record {
 // badAddress reports whether a is too long for an address or contains control characters.
 func badAddress(a string) bool {
 	return len(a) > maxAddressLen || strings.ContainsFunc(a, unicode.IsControl)
+}
+
+// marshal encodes a message whose content is already validated, so a failure is a bug.
+func marshal(m proto.Message) []byte {
+	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	if err != nil {
+		panic(fmt.Sprintf("peer: marshal %T: %v", m, err))
+	}
+	return raw
+}
+
+// RecordCache caches parsed and verified records, so that the many Meshes of a simulation share one copy of each and check each signature
+// once. It is not safe for concurrent use. A nil *RecordCache caches nothing.
+type RecordCache struct {
+	young, old map[[ed25519.SignatureSize]byte]*Signed
+	limit      int
+}
+
+// NewRecordCache returns a cache that holds between limit and 2·limit records.
+func NewRecordCache(limit int) *RecordCache {
+	return &RecordCache{limit: limit, young: make(map[[ed25519.SignatureSize]byte]*Signed)}
+}
+
+// parse is like parseSigned but returns the cached record for identical bytes. That record may already be verified.
+func (o *RecordCache) parse(w *wire.SignedRecord) (*Signed, error) {
+	if o == nil || len(w.GetSignature()) != ed25519.SignatureSize {
+		s, err := parseSigned(w)
+		return &s, err
+	}
+	key := [ed25519.SignatureSize]byte(w.GetSignature())
+	s := cmp.Or(o.young[key], o.old[key])
+	if s == nil || !bytes.Equal(s.bytes, w.GetRecord()) {
+		parsed, err := parseSigned(w)
+		if s = &parsed; err != nil {
+			return s, err
+		}
+	}
+	if o.young[key] != s && len(o.young) >= o.limit {
+		o.old, o.young = o.young, make(map[[ed25519.SignatureSize]byte]*Signed, o.limit)
+	}
+	o.young[key] = s
+	return s, nil
 }

@@ -133,7 +133,7 @@ func FuzzOpenRecord(f *testing.F) {
 	f.Add(s.Record, s.Signature)
 	f.Fuzz(func(t *testing.T, record, signature []byte) {
 		s, err := OpenRecord(&wire.SignedRecord{Record: record, Signature: signature})
-		if err == nil && s.Compare(s) != 0 {
+		if err == nil && s.Compare(&s) != 0 {
 			t.Fatal("a record is not equal to itself")
 		}
 	})

@@ -1,9 +1,11 @@
 package peer
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"unicode/utf8"
 	"unsafe"
 
@@ -94,7 +96,9 @@ func parseRecord(raw []byte) (Record, error) {
 	if p.secrets > maxSecrets {
 		return Record{}, fmt.Errorf("%w: too many passwords", ErrBadRecord)
 	}
-	p.reserve()
+	p.record.Addresses = slices.Grow(p.record.Addresses, p.addresses)
+	p.record.Secrets = slices.Grow(p.record.Secrets, p.secrets)
+	p.record.Links = Links{make([]linkRow, 0, RoundCapacity(p.links)), p.text}
 	if err := eachField(raw, p.take); err != nil {
 		return Record{}, fmt.Errorf("%w: %w", ErrBadRecord, err)
 	}
@@ -107,7 +111,7 @@ type recordParser struct {
 	text                      string // the whole marshalled record
 	addresses, links, secrets int
 	name, key                 []byte
-	port, mtu                 uint32
+	port                      uint32
 }
 
 // count is the first pass: it counts the elements of the record's lists.
@@ -128,77 +132,48 @@ func (p *recordParser) count(f field) error {
 	return nil
 }
 
-// reserve allocates the lists.
-func (p *recordParser) reserve() {
-	if p.addresses > 0 {
-		p.record.Addresses = make([]string, 0, p.addresses)
-	}
-	if p.links > 0 {
-		p.record.Links = Links{make([]linkRow, 0, RoundCapacity(p.links)), p.text}
-	}
-	if p.secrets > 0 {
-		p.record.Secrets = make([]SecretID, 0, p.secrets)
-	}
-}
-
 // take is the second pass: it stores one field.
 func (p *recordParser) take(f field) error {
-	switch f.kind {
-	case protowire.BytesType:
-		return p.takeBytes(f)
-	case protowire.Fixed64Type:
-		switch f.number {
-		case 4:
-			p.record.Incarnation = f.value
-		case 10:
-			p.record.Secrets = append(p.record.Secrets, SecretID(f.value))
-		case 15:
-			p.record.Tenure.Rival = f.value
-		}
-	case protowire.VarintType:
-		switch f.number {
-		case 5:
-			p.record.Version = f.value
-		case 8:
-			p.record.Capabilities = Capability(f.value)
-		case 9:
-			p.port = uint32(f.value)
-		case 11:
-			p.mtu = uint32(f.value)
-		case 13:
-			p.record.Tenure.Settled = f.value
-		case 14:
-			p.record.Tenure.Started = f.value
-		}
-	}
-	return nil
-}
-
-func (p *recordParser) takeBytes(f field) error {
-	r := &p.record
-	switch f.number {
-	case 1:
+	switch r := &p.record; {
+	case f.is(1, protowire.BytesType):
 		p.name = f.bytes
-	case 2:
+	case f.is(2, protowire.BytesType):
 		return f.text(&r.Nickname)
-	case 3:
+	case f.is(3, protowire.BytesType):
 		p.key = f.bytes
-	case 6:
+	case f.is(4, protowire.Fixed64Type):
+		r.Incarnation = f.value
+	case f.is(5, protowire.VarintType):
+		r.Version = f.value
+	case f.is(6, protowire.BytesType):
 		r.Addresses = append(r.Addresses, "")
 		return f.text(&r.Addresses[len(r.Addresses)-1])
-	case 7:
+	case f.is(7, protowire.BytesType):
 		r.Links.rows = append(r.Links.rows, linkRow{})
 		return r.Links.rows[len(r.Links.rows)-1].parse(f.bytes, p.text)
-	case 10:
-		for b := f.bytes; len(b) > 0; {
-			id, n := protowire.ConsumeFixed64(b)
-			r.Secrets, b = append(r.Secrets, SecretID(id)), b[n:]
+	case f.is(8, protowire.VarintType):
+		r.Capabilities = Capability(f.value)
+	case f.is(9, protowire.VarintType):
+		p.port = uint32(f.value)
+	case f.is(10, protowire.Fixed64Type):
+		r.Secrets = append(r.Secrets, SecretID(f.value))
+	case f.is(10, protowire.BytesType): // packed; count has checked the length
+		for id := range slices.Chunk(f.bytes, 8) {
+			r.Secrets = append(r.Secrets, SecretID(binary.LittleEndian.Uint64(id)))
 		}
-	case 12:
+	case f.is(11, protowire.VarintType):
+		r.MTU = uint16(min(uint32(f.value), math.MaxUint16))
+	case f.is(12, protowire.BytesType):
 		r.TunnelKey = TunnelKey{}
 		if len(f.bytes) == len(r.TunnelKey) { // an unusable key disables the kernel path but does not reject the peer
-			copy(r.TunnelKey[:], f.bytes)
+			r.TunnelKey = TunnelKey(f.bytes)
 		}
+	case f.is(13, protowire.VarintType):
+		r.Tenure.Settled = f.value
+	case f.is(14, protowire.VarintType):
+		r.Tenure.Started = f.value
+	case f.is(15, protowire.Fixed64Type):
+		r.Tenure.Rival = f.value
 	}
 	return nil
 }
@@ -217,12 +192,9 @@ func (p *recordParser) check() error {
 	if p.port > math.MaxUint16 || len(r.Nickname) > maxNickname {
 		return fmt.Errorf("%w: port or nickname", ErrBadRecord)
 	}
-	r.Nickname = printable(r.Nickname, maxNickname)
-	r.Port, r.MTU = uint16(p.port), uint16(min(p.mtu, math.MaxUint16))
-	for _, a := range r.Addresses {
-		if badAddress(a) {
-			return fmt.Errorf("%w: address", ErrBadRecord)
-		}
+	r.Nickname, r.Port = printable(r.Nickname, maxNickname), uint16(p.port)
+	if slices.ContainsFunc(r.Addresses, badAddress) {
+		return fmt.Errorf("%w: address", ErrBadRecord)
 	}
 	for l := range r.Links.All() {
 		if l.Peer.IsZero() || badAddress(l.Address) || badAddress(l.Observed) {

@@ -15,10 +15,10 @@ const hopCost = time.Millisecond
 // streamCost is added for a link inside TCP, so that relays over UDP are preferred.
 const streamCost = 20 * time.Millisecond
 
-// edge is a link that both ends confirm as established.
+// edge is an established link. In a graph both ends confirm it, and its weight is positive and the same in both directions.
 type edge struct {
-	to     int           // index in graph.names
-	weight time.Duration // > 0, the same in both directions
+	to     int // index in graph.names
+	weight time.Duration
 }
 
 // graph is the part of the topology that carries data. Peers are numbered in
@@ -27,12 +27,6 @@ type graph struct {
 	names []Name
 	index map[Name]int
 	edges [][]edge // by peer, sorted
-}
-
-// half is a link as one end reports it.
-type half struct {
-	to  int
-	rtt time.Duration
 }
 
 // dataGraph builds the graph of the links that both ends report as established. A link's weight is the mean of both ends' round-trip times
@@ -48,17 +42,17 @@ func dataGraph(peers []*PeerView) *graph {
 		g.index[p.Name] = i
 		links += p.Connections.Len()
 	}
-	reported := make([][]half, len(peers), RoundCapacity(len(peers)))
-	all := make([]half, 0, RoundCapacity(links))
+	reported := make([][]edge, len(peers), RoundCapacity(len(peers)))
+	all := make([]edge, 0, RoundCapacity(links))
 	for i, p := range peers {
-		all = g.halves(all, i, p)
+		all = g.reportedBy(all, i, p)
 		reported[i], all = all, all[len(all):]
 	}
 	room := make([]edge, 0, RoundCapacity(links))
 	for i := range reported {
 		for _, h := range reported[i] {
-			if back, ok := find(reported[h.to], i); ok {
-				room = append(room, edge{h.to, (h.rtt+back)/2 + hopCost})
+			if back, ok := slices.BinarySearchFunc(reported[h.to], edge{to: i}, byEnd); ok {
+				room = append(room, edge{h.to, (h.weight+reported[h.to][back].weight)/2 + hopCost})
 			}
 		}
 		g.edges[i], room = room, room[len(room):]
@@ -66,37 +60,31 @@ func dataGraph(peers []*PeerView) *graph {
 	return g
 }
 
-// halves appends the established links of peer i to the empty slice out, sorted by their other end and without duplicates.
-func (g *graph) halves(out []half, i int, p *PeerView) []half {
+// reportedBy appends the links that peer i reports as established to the empty slice out, sorted and without duplicates.
+func (g *graph) reportedBy(out []edge, i int, p *PeerView) []edge {
 	for l := range p.Connections.All() {
 		if to, ok := g.index[l.Peer]; ok && l.Established && to != i {
 			rtt := l.RTT
 			if l.Stream {
 				rtt += streamCost
 			}
-			out = append(out, half{to, rtt})
+			out = append(out, edge{to, rtt})
 		}
 	}
-	byEnd := func(a, b half) int { return cmp.Compare(a.to, b.to) }
 	if !slices.IsSortedFunc(out, byEnd) {
 		slices.SortStableFunc(out, byEnd)
 	}
-	return slices.CompactFunc(out, func(a, b half) bool { return a.to == b.to })
+	return slices.CompactFunc(out, func(a, b edge) bool { return a.to == b.to })
 }
 
-func find(reported []half, to int) (time.Duration, bool) {
-	i, ok := slices.BinarySearchFunc(reported, to, func(h half, to int) int { return cmp.Compare(h.to, to) })
-	if !ok {
-		return 0, false
-	}
-	return reported[i].rtt, true
-}
+func byEnd(a, b edge) int { return cmp.Compare(a.to, b.to) }
 
 // tree is a shortest-path tree: each reached peer's parent and distance. The
 // source is its own parent; peers not reached have parent -1.
 type tree struct {
 	parent []int
 	dist   []time.Duration
+	depth  []int // number of links from the source
 	order  []int // peers in the order they were reached, source first
 }
 
@@ -142,14 +130,14 @@ func (h *hops) pop() hop {
 // shortest runs Dijkstra's algorithm. Among equally short paths the parent with the lowest name wins, so every peer computes the same tree.
 // This works because weights are positive: all possible parents of a peer are settled before it.
 func (g *graph) shortest(source int) tree {
-	n := len(g.names)
-	t := tree{parent: make([]int, n, RoundCapacity(n)), dist: make([]time.Duration, n, RoundCapacity(n)), order: make([]int, 0, RoundCapacity(n))}
+	n, room := len(g.names), RoundCapacity(len(g.names))
+	t := tree{parent: make([]int, n, room), dist: make([]time.Duration, n, room), depth: make([]int, n, room), order: make([]int, 0, room)}
 	for i := range t.parent {
 		t.parent[i] = -1
 	}
 	t.parent[source] = source
-	done := make([]bool, n, RoundCapacity(n))
-	queue := append(make(hops, 0, RoundCapacity(n)), hop{at: source})
+	done := make([]bool, n, room)
+	queue := append(make(hops, 0, room), hop{at: source})
 	for len(queue) > 0 {
 		h := queue.pop()
 		if done[h.at] {
@@ -169,27 +157,10 @@ func (g *graph) shortest(source int) tree {
 			}
 		}
 	}
-	return t
-}
-
-// children returns the peers whose parent is at, sorted.
-func (g *graph) children(t tree, at int) []Name {
-	var out []Name
-	for i, p := range t.parent {
-		if p == at && i != at {
-			out = append(out, g.names[i])
-		}
-	}
-	return out
-}
-
-// depths returns the number of links from the source to each peer.
-func (t *tree) depths() []int {
-	out := make([]int, len(t.parent), RoundCapacity(len(t.parent)))
 	for _, i := range t.order[1:] {
-		out[i] = out[t.parent[i]] + 1
+		t.depth[i] = t.depth[t.parent[i]] + 1
 	}
-	return out
+	return t
 }
 
 // Route describes how data reaches a peer.
@@ -214,71 +185,34 @@ func (g *graph) routesFrom(self Name, old map[Name]Route) map[Name]Route {
 		return map[Name]Route{self: {}}
 	}
 	own := g.shortest(at)
-	depths := own.depths()
-	first := make([]int, len(g.names), RoundCapacity(len(g.names)))
+	first := make([]int, len(g.names), RoundCapacity(len(g.names))) // the first hop of each shortest path
+	links := make(map[Name]edge, len(g.edges[at]))
+	for _, e := range g.edges[at] {
+		links[g.names[e.to]] = e
+	}
+	trees := make(map[int]tree) // of old next hops, computed on demand
 	out := make(map[Name]Route, len(own.order))
-	kept := nextHopKeeper{g: g, self: at, own: own, trees: make(map[Name]keptTree)}
 	out[self] = Route{}
 	for _, i := range own.order[1:] {
 		first[i] = first[own.parent[i]]
 		if own.parent[i] == at {
 			first[i] = i
 		}
-		r := Route{Via: g.names[first[i]], Hops: depths[i], RTT: own.dist[i] - time.Duration(depths[i])*hopCost}
-		if was, ok := old[g.names[i]]; ok && was.Via != r.Via {
-			if same, ok := kept.via(was.Via, i); ok {
-				r = same
+		via, depth, dist := first[i], own.depth[i], own.dist[i]
+		if was, linked := links[old[g.names[i]].Via]; linked && was.to != via {
+			t, ok := trees[was.to]
+			if !ok {
+				t = g.shortest(was.to)
+				trees[was.to] = t
+			}
+			nearer := t.parent[i] >= 0 && t.dist[i] < dist
+			if kept := was.weight + t.dist[i]; nearer && kept-dist <= max(routeSlack, kept/routeSlackPer) {
+				via, depth, dist = was.to, t.depth[i]+1, kept
 			}
 		}
-		out[g.names[i]] = r
+		out[g.names[i]] = Route{Via: g.names[via], Hops: depth, RTT: dist - time.Duration(depth)*hopCost}
 	}
 	return out
-}
-
-// nextHopKeeper decides whether an old next hop is still good enough.
-type nextHopKeeper struct {
-	g     *graph
-	self  int
-	own   tree
-	trees map[Name]keptTree // of old next hops, computed on demand
-}
-
-type keptTree struct {
-	tree
-	depths []int
-	weight time.Duration // of our link to the next hop; 0 = no link
-}
-
-func (k *nextHopKeeper) via(name Name, dest int) (Route, bool) {
-	t, ok := k.trees[name]
-	if !ok {
-		t = k.look(name)
-		k.trees[name] = t
-	}
-	if t.weight == 0 || t.parent[dest] < 0 {
-		return Route{}, false
-	}
-	best, now := k.own.dist[dest], t.weight+t.dist[dest]
-	if t.dist[dest] >= best || now-best > max(routeSlack, now/routeSlackPer) {
-		return Route{}, false
-	}
-	n := t.depths[dest] + 1
-	return Route{Via: name, Hops: n, RTT: now - time.Duration(n)*hopCost}, true
-}
-
-func (k *nextHopKeeper) look(name Name) keptTree {
-	at, ok := k.g.index[name]
-	if !ok {
-		return keptTree{}
-	}
-	for _, e := range k.g.edges[k.self] {
-		if e.to == at {
-			t := keptTree{tree: k.g.shortest(at), weight: e.weight}
-			t.depths = t.tree.depths()
-			return t
-		}
-	}
-	return keptTree{}
 }
 
 // broadcast returns the peers to which self forwards a broadcast from source. ok is false if the broadcast cannot reach self.
@@ -289,10 +223,12 @@ func (g *graph) broadcast(self, source Name) (to []Name, ok bool) {
 		return nil, self == source
 	}
 	t := g.shortest(from)
-	if t.parent[at] < 0 {
-		return nil, false
+	for i, p := range t.parent {
+		if p == at && i != at {
+			to = append(to, g.names[i])
+		}
 	}
-	return g.children(t, at), true
+	return to, t.parent[at] >= 0
 }
 
 // routeCache holds the routes of one View and computes them on first use.

@@ -2,11 +2,8 @@ package peer
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"strings"
-
-	"google.golang.org/protobuf/proto"
 
 	"weave.example/weave/peer/wire"
 )
@@ -88,7 +85,7 @@ func (m *Mesh) applyRulings(from ConnID, all ...decision) {
 	}
 	m.topo.listExpelled()
 	m.stale = true
-	m.dialler.retryAll() // a dial that was refused may succeed now
+	m.dialler.retry(func(a *attempt) bool { return a.state == attemptWaiting }) // a dial that was refused may succeed now
 	for _, c := range m.conns.joined() {
 		if c.id != from {
 			m.sendRulings(c, news)
@@ -115,11 +112,7 @@ func (m *Mesh) storeRuling(d decision) bool {
 		return false
 	}
 	m.topo.rulings[d.key] = d.Ruling
-	raw, err := proto.Marshal(d.wire(d.key))
-	if err != nil {
-		panic(fmt.Sprintf("peer: ruling cannot be marshalled: %v", err))
-	}
-	m.save(rulingKey(d.key), raw)
+	m.save(rulingKey(d.key), marshal(d.wire(d.key)))
 	return true
 }
 
@@ -162,12 +155,10 @@ func (m *Mesh) removeKey(k PublicKey) {
 			continue
 		}
 		m.dropPin(n)
-		m.topo.forget(n)
+		m.forgetPeer(n)
 		if c := m.conns.byPeer[n]; c != nil {
 			m.closeConn(c, "peer "+Label(n, c.record.Record.Nickname)+textExpelled)
 		}
-		delete(m.conns.paths, n)
-		delete(m.messages.seen, n)
 	}
 	m.topo.touch(m.now, 0)
 }

@@ -73,11 +73,9 @@ func (s *Saved) Restore(key string, value []byte) error {
 		s.PinsUsed[n] = time.Unix(at, 0)
 	case strings.HasPrefix(key, keyRuling):
 		var w wire.Ruling
-		k, r, ok := PublicKey{}, Ruling{}, proto.Unmarshal(value, &w) == nil
-		if ok {
-			k, r, ok = readRuling(&w)
-		}
-		if !ok {
+		err := proto.Unmarshal(value, &w)
+		k, r, ok := readRuling(&w)
+		if err != nil || !ok {
 			return fmt.Errorf("restore %s: malformed", key)
 		}
 		if s.Rulings == nil {

@@ -62,7 +62,7 @@ func (k *dialler) trySecond(a *attempt, now time.Time) {
 // siblingServes reports whether a target's other port makes this attempt unnecessary: it led to a connected peer or to ourselves.
 func (m *Mesh) siblingServes(a *attempt) bool {
 	b := m.dialler.attempts[a.sibling]
-	return b != nil && (a.second && b.never || b.state == attemptConnected || !b.peer.IsZero() && m.conns.byPeer[b.peer] != nil)
+	return b != nil && (a.second && b.never || b.state == attemptConnected || m.conns.byPeer[b.peer] != nil)
 }
 
 // isSecondDaemon reports whether c reached, through the fallback to DefaultPort, a network that another daemon on this machine is in. The
@@ -126,10 +126,8 @@ func (m *Mesh) forgetTargets(texts []string) {
 			k.dropped[addr] = true
 		}
 	}
-	old := k.targets
-	k.targets = slices.DeleteFunc(slices.Clone(k.targets), func(t string) bool { return slices.Contains(texts, t) })
 	m.save(keyAddresses, joinLines(k.book))
-	m.targetsChanged(old)
+	m.setTargets(slices.DeleteFunc(slices.Clone(k.targets), func(t string) bool { return slices.Contains(texts, t) }))
 }
 
 // peersAt returns the peers that a target led to or, if there are none, the peers with its address or nickname.
@@ -177,5 +175,5 @@ func (m *Mesh) dropFromBook(n Name) {
 
 func (k *dialler) dropFromBook(addr string) {
 	delete(k.known, addr)
-	k.book = slices.DeleteFunc(slices.Clone(k.book), func(s string) bool { return s == addr })
+	k.book = slices.DeleteFunc(k.book, func(s string) bool { return s == addr })
 }

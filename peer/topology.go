@@ -1,8 +1,6 @@
 package peer
 
-import (
-	"slices"
-)
+import "slices"
 
 // Topology holds the newest record of each peer. It is a CRDT whose merge keeps, for each name, the greater record in the order of
 // Signed.Compare. The zero value is empty and ready for use.
@@ -21,14 +19,14 @@ type entry struct {
 
 // put stores a verified record if it is newer than the one held, and reports whether it was. The record must not be modified afterwards.
 func (t *Topology) put(s *Signed) bool {
+	if t.records == nil {
+		t.records = make(map[Name]*entry)
+	}
 	held := t.records[s.Record.Name]
 	switch {
-	case held == nil && t.records == nil:
-		t.records = make(map[Name]*entry)
-		fallthrough
 	case held == nil:
 		t.records[s.Record.Name] = &entry{Signed: s}
-	case s.compare(held.Signed) <= 0:
+	case s.Compare(held.Signed) <= 0:
 		return false
 	default:
 		t.bytes -= held.weight()
@@ -42,7 +40,6 @@ func (t *Topology) put(s *Signed) bool {
 func (s *Signed) weight() int { return len(s.bytes) + 20*s.Record.Links.Len() + 512 }
 
 // Snapshot returns all records, sorted by name.
-// Topology brings it up to date.
 func (t *Topology) Snapshot() []Signed {
 	out := make([]Signed, 0, len(t.records))
 	for _, n := range sortedNames(t.records) {
@@ -84,9 +81,8 @@ func (t *Topology) walk(roots []Name) {
 		visit(n)
 	}
 	for at := 0; at < len(queue); at++ {
-		links := queue[at].Record.Links
-		for i := range links.Len() {
-			visit(links.Peer(i))
+		for _, l := range queue[at].Record.Links.rows {
+			visit(l.peer)
 		}
 	}
 	t.reached = len(queue)
@@ -106,13 +102,9 @@ func (t *Topology) linked(a, b Name) bool {
 	return x != nil && y != nil && x.Record.names(b) && y.Record.names(a)
 }
 
+// names reports whether the record lists a link to n.
 func (r *Record) names(n Name) bool {
-	for i := range r.Links.Len() {
-		if r.Links.Peer(i) == n {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Links.rows, func(l linkRow) bool { return l.peer == n })
 }
 
 func sortedNames[V any](m map[Name]V) []Name {

@@ -28,7 +28,7 @@ func recordPool() []Signed {
 }
 
 func equalTopologies(a, b *Topology) bool {
-	return slices.EqualFunc(a.Snapshot(), b.Snapshot(), func(x, y Signed) bool { return x.Compare(y) == 0 })
+	return slices.EqualFunc(a.Snapshot(), b.Snapshot(), func(x, y Signed) bool { return x.Compare(&y) == 0 })
 }
 
 // merge puts the records of delta into m and returns those that were new.

@@ -49,7 +49,7 @@ func (m *Mesh) becomeLazy(c *conn) {
 }
 
 // lost handles the end of a connection. If only lazy flows remain, they all send full records again until the fastest has emerged.
-func (g *gossip) lost(m *Mesh, gone *conn) {
+func (g *gossip) lost(m *Mesh) {
 	for _, c := range m.conns.byPeer {
 		if !c.flow.lazy {
 			return
@@ -73,16 +73,11 @@ func (m *Mesh) announceReceived(c *conn, entries []*wire.Digest_Entry) {
 	for _, e := range entries {
 		n, newer := m.newer(c, e)
 		if !newer {
-			if n != (Name{}) {
-				delete(c.flow.pending, n)
-			}
+			delete(c.flow.pending, n)
 			continue
 		}
 		if old, ok := g.missing[n]; ok && m.conns.byID[old.from] != nil {
 			continue
-		}
-		if g.missing == nil {
-			g.missing = make(map[Name]absent)
 		}
 		if len(g.missing) >= maxListed {
 			m.counters.TooMany++

@@ -1,7 +1,10 @@
 package peer
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -68,10 +71,8 @@ type ConnView struct {
 	Address  string // "host:port"
 	Outbound bool
 	State    ConnState
-	Info     string // the text after the state, without the attributes
+	Info     string // why the last attempt failed and when the next is due; "" if joined
 	Attrs    ConnAttrs
-	RTT      time.Duration
-	Since    time.Time // when the connection joined; zero unless joined
 	Trouble  string    // how the other end misbehaves, if it does
 	Retry    time.Time // next attempt after a failure; zero = never
 	Refused  string    // why the other end refused our password, if it did
@@ -86,12 +87,137 @@ type ConnAttrs struct {
 
 // Neighbour is a peer with a joined control connection. The driver should keep a data session with it.
 type Neighbour struct {
-	*PeerView                    // as its newest record describes it
-	Candidates  []netip.AddrPort // UDP addresses to try, likeliest first
-	Clear       bool             // data may go unencrypted: each end is in a trusted subnet of the other
-	Outbound    bool
-	Dialled     string // "host:port" if Outbound
-	Established bool
-	Conn        ConnID
-	Remote      netip.AddrPort // of the control connection
+	*PeerView                   // as its newest record describes it
+	Candidates []netip.AddrPort // UDP addresses to try, likeliest first
+	Clear      bool             // data may go unencrypted: each end is in a trusted subnet of the other
+	Dialled    string           // "host:port"; "" if the other end dialled
+	Conn       ConnID
+	Remote     netip.AddrPort // of the control connection
+}
+
+func peerView(s *Signed) *PeerView {
+	r := &s.Record
+	return &PeerView{
+		Name: r.Name, Nickname: r.Nickname, Key: r.Key, Incarnation: r.Incarnation, Version: r.Version, Port: r.Port,
+		X25519: s.x25519, Addresses: r.Addresses, Capabilities: r.Capabilities, Connections: r.Links,
+		Secrets: r.Secrets, MTU: r.MTU, TunnelKey: r.TunnelKey,
+		number: r.Name.number(),
+	}
+}
+
+// view builds the snapshot for users and the data plane. It shares the immutable peers and routes of the last recompute.
+func (m *Mesh) view() *View {
+	return &View{
+		Self:        *m.own.signed.view,
+		Peers:       m.topo.peers,
+		Connections: m.connViews(),
+		Targets:     m.dialler.targets,
+		Neighbours:  m.neighbours(),
+		Sparse:      m.overlay.sparse,
+		NoDiscovery: m.cfg.NoDiscovery,
+		Scope:       m.scope(),
+		CloneOf:     m.cloneOf(),
+		Expelled:    m.topo.expelled,
+		Counters:    m.counters,
+		routes:      m.topo.routes,
+	}
+}
+
+func (m *Mesh) connViews() []ConnView {
+	out := make([]ConnView, 0, RoundCapacity(len(m.conns.byID)))
+	for _, c := range m.conns.byPeer {
+		out = append(out, m.liveView(c))
+	}
+	slices.SortFunc(out, func(a, b ConnView) int { return strings.Compare(a.Address, b.Address) })
+	for _, addr := range m.dialler.sortedAddresses() {
+		if v, ok := m.attemptView(addr, m.dialler.attempts[addr]); ok {
+			out = append(out, v)
+		}
+	}
+	return out
+}
+
+func (m *Mesh) liveView(c *conn) ConnView {
+	p := m.conns.path(c.peer)
+	v := ConnView{
+		Conn: c.id, Peer: c.peer, Nickname: c.record.Record.Nickname, Address: c.remote.String(), Outbound: c.dialled != "",
+		State: StatePending, Trouble: c.flow.trouble,
+		Attrs: ConnAttrs{Name: cmp.Or(p.Overlay, "none"), MTU: p.MTU, Encrypted: m.cfg.Password && !p.Clear},
+	}
+	if p.Up {
+		v.State = StateEstablished
+	}
+	return v
+}
+
+// attemptView describes an address that is being dialled, and reports whether to show it. For example, it hides discovered addresses that
+// turned out to be our own.
+func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
+	v := ConnView{Address: addr, Outbound: true, State: StateConnecting}
+	if a.refused {
+		v.Refused = a.reason
+	}
+	switch {
+	case a.state == attemptConnected && m.conns.joinedConn(a.conn):
+		return v, false
+	case a.state != attemptWaiting && a.reason == "":
+	case a.state != attemptWaiting:
+		v.State, v.Info = StateRetrying, a.reason
+	case a.reason == "" || m.served(addr, a) || (m.siblingServes(a) && !a.never) || (a.never && !a.explicit):
+		return v, false
+	case a.never:
+		v.State, v.Info = StateFailed, a.reason+", retry: never"
+	case m.settled(a):
+		v.State, v.Info = StateFailed, a.reason+", retry: when no other way leads there"
+	default:
+		v.State, v.Retry = StateFailed, a.next
+		v.Info = a.reason + ", retry: " + a.next.Round(0).String()
+	}
+	return v, true
+}
+
+func (m *Mesh) neighbours() []Neighbour {
+	out := make([]Neighbour, 0, RoundCapacity(len(m.conns.byPeer)))
+	for _, c := range m.conns.joined() {
+		r := &c.record.Record
+		out = append(out, Neighbour{
+			PeerView: c.record.view, Candidates: m.udpCandidates(c, r), Conn: c.id, Remote: c.remote,
+			Dialled: c.dialled, Clear: m.trusts(c) && m.trustedBy(r),
+		})
+	}
+	return out
+}
+
+// udpCandidates returns the possible UDP addresses of a neighbour: the address dialled, the remote host of its control connection, and the
+// addresses in its record. Without discovery it omits the last group, because those addresses may belong to other hosts here.
+func (m *Mesh) udpCandidates(c *conn, r *Record) (out addressList) {
+	if c.dialled != "" {
+		out.add(c.remote)
+	}
+	out.add(netip.AddrPortFrom(c.remote.Addr(), r.Port))
+	if !m.cfg.NoDiscovery {
+		out.parse(r.Addresses...)
+	}
+	return out
+}
+
+// Candidates returns the possible UDP addresses of a peer that is not a neighbour, likeliest first: where other peers reach it, then the
+// addresses in its record. It returns nil without discovery. It scans the links of all peers.
+func (v *View) Candidates(n Name) []netip.AddrPort {
+	i, ok := slices.BinarySearchFunc(v.Peers, n, func(p *PeerView, n Name) int { return p.Name.Compare(n) })
+	if !ok || v.NoDiscovery {
+		return nil
+	}
+	var out addressList
+	for _, p := range v.Peers {
+		for k := range p.Connections.Len() {
+			if p.Connections.Peer(k) == n && len(out) < maxCandidates {
+				l := p.Connections.At(k)
+				out.parse(l.Observed)
+				out.addLink(l, v.Peers[i].Port)
+			}
+		}
+	}
+	out.parse(v.Peers[i].Addresses...)
+	return out[:min(len(out), 2*maxCandidates)]
 }
