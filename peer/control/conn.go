@@ -2,6 +2,7 @@ package control
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -25,17 +26,18 @@ import (
 //	  │                                                              ▲
 //	  └──────────── read or write error, other end's Goodbye ────────┘
 type Conn struct {
-	id      uint64
-	dialled string
-	remote  netip.AddrPort
-	static  [32]byte
-	version uint8
+	// The exported fields never change.
+	Dialled string // the target passed to Dial; "" for an incoming connection
+	Remote  netip.AddrPort
+	Static  [32]byte // the X25519 public key that the other end authenticated with
+	Version uint8    // the negotiated protocol version
 
+	id         uint64
 	tr         *Transport
 	tcp        *net.TCPConn
 	in         half          // owned by the reader
 	ahead      *bufio.Reader // nil while parked
-	armed      bool          // registered with Transport.shared.poller
+	armed      bool          // registered with Transport.poller
 	lastData   time.Time     // when the last message of a data session arrived
 	dataStreak int           // how many of those arrived in quick succession
 	out        half          // owned by the writer
@@ -48,24 +50,12 @@ type Conn struct {
 	closing   bool
 	ended     bool      // nothing can be written any more
 	parked    bool      // no goroutine is reading
-	parkedAt  time.Time // since when it rests
+	parkedAt  time.Time // when it was parked
 	cause     error     // why the connection is closing or closed
 }
 
 // ID returns the connection's ID, which is unique within the Transport and never 0.
 func (c *Conn) ID() uint64 { return c.id }
-
-// Dialled returns the target passed to Dial, or "" for an incoming connection.
-func (c *Conn) Dialled() string { return c.dialled }
-
-// Remote returns the address of the other end.
-func (c *Conn) Remote() netip.AddrPort { return c.remote }
-
-// Static returns the X25519 public key that the other end authenticated with.
-func (c *Conn) Static() [32]byte { return c.static }
-
-// Version returns the negotiated protocol version.
-func (c *Conn) Version() uint8 { return c.version }
 
 // Send queues m, which must not be modified afterwards; the same m may be sent on several connections. Queued messages are merged, see
 // pending. The connection is closed if more than Limits.Queue bytes are queued. After Close, m is dropped. Sending a Goodbye is the same as
@@ -80,11 +70,8 @@ func (c *Conn) Send(m *wire.Control) {
 	if c.closing {
 		return
 	}
-	before := c.pending.merged
 	c.pending.add(m)
-	c.tr.count.merged.Add(uint64(c.pending.merged - before))
-	over := c.pending.bytes > c.tr.limits.Queue
-	if over {
+	if c.pending.bytes > c.tr.limits.Queue {
 		c.pending = pending{}
 		c.tr.count.overflows.Add(1)
 		c.beginClose(errors.New("peer does not keep up: send queue full"))
@@ -123,13 +110,10 @@ func (c *Conn) beginClose(cause error) {
 // fail moves to closed at once.
 func (c *Conn) fail(err error) {
 	c.mu.Lock()
-	c.closing, c.ended = true, true
-	if c.cause == nil {
-		c.cause = err
-	}
+	defer c.mu.Unlock()
+	c.closing, c.ended, c.cause = true, true, cmp.Or(c.cause, err)
 	_ = c.tcp.Close()
 	c.wake()
-	c.mu.Unlock()
 }
 
 var errSilent = fmt.Errorf("peer has been silent for too long: %w", os.ErrDeadlineExceeded)
@@ -155,9 +139,9 @@ func (c *Conn) end(err error) {
 
 // read delivers messages until no more are available. An error ends the stream.
 func (c *Conn) read() error {
-	c.ahead = c.tr.shared.pool.getReader(c.tcp)
+	c.ahead = c.tr.pool.getReader(c.tcp)
 	defer func() { // idle connections hold no buffers
-		c.tr.shared.pool.putReader(c.ahead)
+		c.tr.pool.putReader(c.ahead)
 		c.ahead = nil
 		c.in.release()
 	}()
@@ -257,11 +241,10 @@ func (c *Conn) isClosing() bool {
 }
 
 func readError(err error) error {
-	var timeout net.Error
 	switch {
 	case errors.Is(err, io.EOF):
 		return &GoodbyeError{}
-	case errors.As(err, &timeout) && timeout.Timeout():
+	case timedOut(err):
 		return errSilent
 	}
 	return err

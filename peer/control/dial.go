@@ -74,11 +74,10 @@ func (t *Transport) resolve(ctx context.Context, target string) ([]netip.AddrPor
 	ctx, cancel := context.WithTimeout(ctx, t.limits.Dial)
 	defer cancel()
 	found, err := t.cfg.Resolver.LookupNetIP(ctx, "ip", host)
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
+		return nil, fmt.Errorf("cannot resolve peer name %q: %s", host, dns.Err)
+	}
 	if err != nil {
-		var dns *net.DNSError
-		if errors.As(err, &dns) {
-			return nil, fmt.Errorf("cannot resolve peer name %q: %s", host, dns.Err)
-		}
 		return nil, fmt.Errorf("cannot resolve peer name %q: %w", host, err)
 	}
 	if len(found) == 0 {

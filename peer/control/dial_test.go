@@ -30,8 +30,8 @@ func TestDialTriesAllAddresses(t *testing.T) {
 	a := start(t, Config{Private: key("a"), Resolver: dns, Port: b.addr.Port()})
 	a.Dial("b.example")
 	up := await[Up](a)
-	if up.Conn.Remote() != b.addr || up.Conn.Dialled() != "b.example" {
-		t.Fatalf("remote %v", up.Conn.Remote())
+	if up.Conn.Remote != b.addr || up.Conn.Dialled != "b.example" {
+		t.Fatalf("remote %v", up.Conn.Remote)
 	}
 	b.stop()
 	await[Down](a)
@@ -64,8 +64,8 @@ func TestDialFailures(t *testing.T) {
 func TestDialFromSource(t *testing.T) {
 	b := start(t, Config{Private: key("b")})
 	a := start(t, Config{Private: key("a"), Source: netip.MustParseAddr("127.0.0.7")})
-	if _, cb := join(a, b); cb.Remote().Addr() != netip.MustParseAddr("127.0.0.7") {
-		t.Fatalf("came from %v", cb.Remote())
+	if _, cb := join(a, b); cb.Remote.Addr() != netip.MustParseAddr("127.0.0.7") {
+		t.Fatalf("came from %v", cb.Remote)
 	}
 }
 

@@ -18,7 +18,7 @@
 // arrives; one goroutine waits for all idle connections.
 //
 // A peer that does not read delays no other peer. It is disconnected when its socket has accepted nothing for Limits.Write or its queue is
-// full. A connection that the network drops silently ends after Limits.Unacked; see keepalive.go.
+// full. A connection that the network drops silently ends after Limits.Unacked; see keepAlive.
 //
 // All events go to the channel passed to Run. The driver must keep reading it, or the readers of all connections block.
 //

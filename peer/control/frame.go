@@ -1,10 +1,13 @@
 package control
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
+	"sync"
 
 	"github.com/flynn/noise"
 )
@@ -78,11 +81,8 @@ func (h *half) seal(out, msg []byte) ([]byte, error) {
 		if len(msg) > 0 {
 			flags |= flagMore
 		}
-		if cap(h.buf) <= len(part) {
-			h.release()
-			h.buf = h.pool.get(1 + len(part))
-		}
-		h.buf = append(append(h.buf[:0], flags), part...)
+		h.buf = h.pool.grow(h.buf[:0], 1+len(part))
+		h.buf = append(append(h.buf, flags), part...)
 		out = binary.BigEndian.AppendUint16(out, uint16(len(h.buf)+tagLen))
 		var err error
 		if out, err = h.cs.Encrypt(out, nil, h.buf); err != nil {
@@ -105,10 +105,7 @@ func (h *half) open(r io.Reader) (part []byte, more bool, err error) {
 	if n < tagLen+1 {
 		return nil, false, errFrame
 	}
-	if cap(h.buf) < n {
-		h.release()
-		h.buf = h.pool.get(n)
-	}
+	h.buf = h.pool.grow(h.buf[:0], n)
 	b := h.buf[:n]
 	if _, err := io.ReadFull(r, b); err != nil {
 		if errors.Is(err, io.EOF) {
@@ -126,4 +123,64 @@ func (h *half) open(r io.Reader) (part []byte, more bool, err error) {
 		return nil, false, errFrame // empty parts would allow an endless message
 	}
 	return plain[1:], more, nil
+}
+
+const (
+	minPooled = 2 << 10  // bytes; fits the record of a peer with about 30 links
+	readAhead = 2 << 10  // bytes; longer frames are read directly into their own buffer
+	maxPooled = 64 << 10 // bytes; larger buffers are rare and not pooled
+)
+
+// bufferPool lends buffers to active readers and writers. Connections are idle most of the time and then hold no buffers, but a change in
+// the network sends a message on all of them. Unused buffers are freed by the second garbage collection. A bufferPool is safe for
+// concurrent use. On a nil *bufferPool, get allocates and put does nothing.
+type bufferPool struct {
+	pool    sync.Pool
+	readers sync.Pool
+}
+
+// getReader returns a buffered reader for from.
+func (s *bufferPool) getReader(from io.Reader) *bufio.Reader {
+	r, _ := s.readers.Get().(*bufio.Reader)
+	if r == nil {
+		return bufio.NewReaderSize(from, readAhead)
+	}
+	r.Reset(from)
+	return r
+}
+
+// putReader returns a reader to the pool and discards its buffered data.
+func (s *bufferPool) putReader(r *bufio.Reader) {
+	r.Reset(nil)
+	s.readers.Put(r)
+}
+
+// get returns an empty buffer with capacity for n bytes. The caller may grow it.
+func (s *bufferPool) get(n int) []byte {
+	if s != nil && n <= maxPooled {
+		if b, _ := s.pool.Get().(*[]byte); b != nil && cap(*b) >= n {
+			return (*b)[:0]
+		}
+	}
+	if n = max(n, minPooled); n <= maxPooled {
+		n = 1 << bits.Len(uint(n-1)) // few sizes make reuse likely
+	}
+	return make([]byte, 0, n)
+}
+
+// grow is like slices.Grow, but exchanges a buffer that is too small for one from the pool.
+func (s *bufferPool) grow(b []byte, n int) []byte {
+	if len(b)+n <= cap(b) {
+		return b
+	}
+	longer := append(s.get(len(b)+n), b...)
+	s.put(b)
+	return longer
+}
+
+// put returns a buffer that is no longer used.
+func (s *bufferPool) put(b []byte) {
+	if s != nil && cap(b) >= minPooled && cap(b) <= maxPooled {
+		s.pool.Put(&b)
+	}
 }

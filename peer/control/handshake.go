@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/flynn/noise"
 )
@@ -68,7 +69,7 @@ type handshake struct {
 
 	config noise.Config // of hs
 	seed   [32]byte     // the randomness for our ephemeral key
-	first  []byte       // the dialler's first message
+	first  []byte       // the other end's first message
 	admit  func() error // if set, the listener calls it before any expensive work
 	ring   *keyring     // if set, the listener selects psks from it by the dialler's preface
 }
@@ -90,7 +91,7 @@ func (h *handshake) dial() (session, error) {
 	if _, _, err := h.write(); err != nil {
 		return session{}, err
 	}
-	if _, _, err := h.read(); err != nil {
+	if err := h.read(); err != nil {
 		return session{}, err
 	}
 	send, recv, err := h.write()
@@ -125,7 +126,7 @@ func (h *handshake) listen() (session, error) {
 	if err != nil {
 		return session{}, err
 	}
-	if _, _, err := h.read(); err != nil {
+	if err := h.read(); err != nil {
 		return session{}, h.reject(rejectHandshake, err)
 	}
 	if _, _, err := h.write(); err != nil {
@@ -146,7 +147,7 @@ func (h *handshake) listen() (session, error) {
 	if err != nil {
 		return session{}, err
 	}
-	if err := h.send(kindAccept, accept); err != nil {
+	if err := sendPacket(h.rw, kindAccept, accept); err != nil {
 		return session{}, err
 	}
 	return h.session(version, send, recv), nil
@@ -180,7 +181,7 @@ func (h *handshake) begin(dialler bool, first, second []byte) (uint8, error) {
 
 // readLast reads the dialler's last message, trying each PSK in turn. It is the first message that depends on the PSK.
 func (h *handshake) readLast() (cs1, cs2 *noise.CipherState, err error) {
-	payload, err := h.message()
+	payload, err := readPacket(h.rw, kindMessage)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -225,41 +226,26 @@ func (h *handshake) write() (cs1, cs2 *noise.CipherState, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("write handshake: %w", err)
 	}
-	return cs1, cs2, h.send(kindMessage, msg)
+	return cs1, cs2, sendPacket(h.rw, kindMessage, msg)
 }
 
-// message receives the next Noise message.
-func (h *handshake) message() ([]byte, error) {
-	kind, payload, err := h.receive()
-	if err == nil && kind != kindMessage {
-		err = errPacket
-	}
-	return payload, err
-}
-
-// read receives and processes the next Noise message.
-func (h *handshake) read() (cs1, cs2 *noise.CipherState, err error) {
-	payload, err := h.message()
-	if err != nil {
-		return nil, nil, err
-	}
-	if h.first == nil {
-		h.first = payload
-	}
-	_, cs1, cs2, err = h.hs.ReadMessage(nil, payload)
-	if err != nil {
-		return nil, nil, errTampered
-	}
-	return cs1, cs2, nil
-}
-
-func (h *handshake) awaitAccept(recv *noise.CipherState) error {
-	kind, payload, err := h.receive()
+// read receives and processes the other end's first Noise message.
+func (h *handshake) read() error {
+	payload, err := readPacket(h.rw, kindMessage)
 	if err != nil {
 		return err
 	}
-	if kind != kindAccept {
-		return errPacket
+	h.first = payload
+	if _, _, _, err := h.hs.ReadMessage(nil, payload); err != nil {
+		return errTampered
+	}
+	return nil
+}
+
+func (h *handshake) awaitAccept(recv *noise.CipherState) error {
+	payload, err := readPacket(h.rw, kindAccept)
+	if err != nil {
+		return err
 	}
 	if body, err := recv.Decrypt(nil, nil, payload); err != nil || len(body) != 0 {
 		return errTampered
@@ -270,7 +256,7 @@ func (h *handshake) awaitAccept(recv *noise.CipherState) error {
 // reject sends the reason for an authentication failure to the dialler, and returns err.
 func (h *handshake) reject(code byte, err error) error {
 	if code == rejectPassword || errors.Is(err, errTampered) {
-		_ = h.send(kindReject, []byte{code}) // best effort: the connection ends in any case
+		_ = sendPacket(h.rw, kindReject, []byte{code}) // best effort: the connection ends in any case
 	}
 	return err
 }
@@ -286,31 +272,34 @@ func (h *handshake) explain(err error) error {
 	return ErrPeerHasPassword
 }
 
-func (h *handshake) send(kind byte, payload []byte) error {
+func sendPacket(w io.Writer, kind byte, payload []byte) error {
 	b := binary.BigEndian.AppendUint16(nil, uint16(1+len(payload)))
 	b = append(b, kind)
-	_, err := h.rw.Write(append(b, payload...))
+	_, err := w.Write(append(b, payload...))
 	return err
 }
 
-// receive reads one packet. It returns a reject packet as an error.
-func (h *handshake) receive() (kind byte, payload []byte, err error) {
+// readPacket reads one packet of the given kind and returns its payload. It returns a reject packet as an error.
+func readPacket(r io.Reader, kind byte) ([]byte, error) {
 	var head [2]byte
-	if _, err := io.ReadFull(h.rw, head[:]); err != nil {
-		return 0, nil, closedEarly(err)
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return nil, closedEarly(err)
 	}
 	n := int(binary.BigEndian.Uint16(head[:]))
 	if n < 1 || n > maxHandshake {
-		return 0, nil, errPacket
+		return nil, errPacket
 	}
 	b := make([]byte, n)
-	if _, err := io.ReadFull(h.rw, b); err != nil {
-		return 0, nil, closedEarly(err)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return nil, closedEarly(err)
 	}
-	if b[0] == kindReject {
-		return 0, nil, rejected(b[1:])
+	switch b[0] {
+	case kindReject:
+		return nil, rejected(b[1:])
+	case kind:
+		return b[1:], nil
 	}
-	return b[0], b[1:], nil
+	return nil, errPacket
 }
 
 func rejected(reason []byte) error {
@@ -328,4 +317,74 @@ func closedEarly(err error) error {
 		return errors.New("peer closed the connection during the handshake")
 	}
 	return err
+}
+
+// A keyring holds the pre-shared keys for control connections. The zero key stands for no password.
+type keyring struct {
+	psks    [][32]byte        // in the order in which they are tried when dialling
+	guests  map[[32]byte]bool // static keys of peers that may connect without the password
+	invited [][32]byte
+}
+
+// SetPSKs replaces the pre-shared keys. Incoming connections may use any of them; outgoing ones try them in order. An empty list, or one
+// that contains the zero key, admits all peers without a password. Otherwise only the peers whose static keys are in guests may connect
+// without one. Existing connections stay open.
+func (t *Transport) SetPSKs(psks [][32]byte, guests map[[32]byte]bool) {
+	if len(psks) == 0 {
+		psks = [][32]byte{{}}
+	}
+	t.change(func(k *keyring) { k.psks, k.guests = slices.Clone(psks), guests })
+}
+
+// SetInvitations replaces the keys of the open invitations.
+func (t *Transport) SetInvitations(psks [][32]byte) {
+	t.change(func(k *keyring) { k.invited = slices.Clone(psks) })
+}
+
+func (t *Transport) change(how func(*keyring)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	next := *t.ring.Load()
+	how(&next)
+	t.ring.Store(&next)
+}
+
+// open reports whether any peer may connect without a password.
+func (k *keyring) open() bool { return slices.Contains(k.psks, [32]byte{}) }
+
+// secret returns the keys that are derived from passwords.
+func (k *keyring) secret() [][32]byte {
+	return slices.DeleteFunc(slices.Clone(k.psks), func(psk [32]byte) bool { return psk == [32]byte{} })
+}
+
+// answer returns the keys to try for a dialler with the preface theirs, and sets the flags of our preface to match.
+func (k *keyring) answer(theirs []byte, ours *preface) [][32]byte {
+	psks := k.secret()
+	ours.password = len(psks) > 0
+	p, err := parsePreface(theirs)
+	switch {
+	case err != nil: // the handshake reports it
+	case p.invited && len(k.invited) > 0:
+		ours.password, ours.invited = false, true
+		return k.invited
+	case !p.password && (k.open() || len(k.guests) > 0):
+		ours.password = false
+	}
+	if !ours.password {
+		return [][32]byte{{}}
+	}
+	return psks
+}
+
+// allows reports whether the peer with this static key may connect with psk.
+func (k *keyring) allows(psk, static [32]byte) bool {
+	return psk != [32]byte{} || k.open() || k.guests[static]
+}
+
+// dialled returns the keys to dial with.
+func (k *keyring) dialled() [][32]byte {
+	if k.open() || len(k.guests) == 0 {
+		return k.psks
+	}
+	return append(slices.Clip(k.psks), [32]byte{})
 }

@@ -62,11 +62,11 @@ func TestVersions(t *testing.T) {
 	if e := await[Refused](b); e.Err.Error() != "no common protocol version: this peer speaks 3..5, the other 1..2" {
 		t.Errorf("listener: %v", e.Err)
 	}
-	if ca, cc := join(a, c); ca.Version() != 2 || cc.Version() != 2 {
-		t.Errorf("versions %d, %d", ca.Version(), cc.Version())
+	if ca, cc := join(a, c); ca.Version != 2 || cc.Version != 2 {
+		t.Errorf("versions %d, %d", ca.Version, cc.Version)
 	}
-	if cc, cb := join(c, b); cc.Version() != 4 || cb.Version() != 4 {
-		t.Errorf("versions %d, %d", cc.Version(), cb.Version())
+	if cc, cb := join(c, b); cc.Version != 4 || cb.Version != 4 {
+		t.Errorf("versions %d, %d", cc.Version, cb.Version)
 	}
 }
 
@@ -219,7 +219,7 @@ func TestDialOurself(t *testing.T) {
 	a := start(t, Config{Private: key("a")})
 	a.Dial(a.addr.String())
 	one, other := await[Up](a).Conn, await[Up](a).Conn
-	if own := public(t, key("a")); one.Static() != own || other.Static() != own || one.ID() == other.ID() {
+	if own := public(t, key("a")); one.Static != own || other.Static != own || one.ID() == other.ID() {
 		t.Fatalf("connections %d and %d", one.ID(), other.ID())
 	}
 	one.Close("cannot connect to ourself")

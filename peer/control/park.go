@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"syscall"
 	"time"
@@ -39,17 +40,17 @@ type poller struct {
 func newPoller() (poller, error) {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
-		return poller{}, fmt.Errorf("control: wait for connections: %w", os.NewSyscallError("epoll_create1", err))
+		return poller{}, os.NewSyscallError("epoll_create1", err)
 	}
 	if err := unix.SetNonblock(fd, true); err != nil { // lets the runtime's poller wait for it
 		_ = unix.Close(fd)
-		return poller{}, fmt.Errorf("control: wait for connections: %w", err)
+		return poller{}, err
 	}
 	f := os.NewFile(uintptr(fd), "epoll")
 	raw, err := f.SyscallConn()
 	if err != nil {
 		_ = f.Close()
-		return poller{}, fmt.Errorf("control: wait for connections: %w", err)
+		return poller{}, err
 	}
 	return poller{epoll: f, fd: raw}, nil
 }
@@ -58,32 +59,28 @@ func newPoller() (poller, error) {
 // connections, which is accurate to an eighth of those intervals.
 func (t *Transport) watch(ctx context.Context) {
 	defer t.stopParking()
-	stop := context.AfterFunc(ctx, func() { _ = t.shared.poller.epoll.SetReadDeadline(time.Unix(1, 0)) })
+	stop := context.AfterFunc(ctx, func() { _ = t.poller.epoll.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	every := min(t.limits.Idle, t.limits.Heartbeat) / 8
 	if every > time.Second {
 		every = every.Truncate(time.Second) // to coincide with the daemon's other periodic work
 	}
-	t.spawn(func() { t.runTimers(ctx, every) })
+	t.spawn(func() {
+		for now := range ticker.Every(ctx, every) {
+			t.checkTimers(now, every)
+		}
+	})
 	for ctx.Err() == nil {
-		if err := t.shared.poller.wait(t.wakeConn); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		if err := t.poller.wait(t.wakeConn); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.cfg.Log.Error("cannot wait for all control connections together", "err", err)
-			t.stopParking()
 			return
 		}
 	}
 }
 
-// runTimers checks the timers of all connections periodically until ctx ends.
-func (t *Transport) runTimers(ctx context.Context, every time.Duration) {
-	for now := range ticker.Every(ctx, every) {
-		t.checkTimers(now, every)
-	}
-}
-
 // stopParking gives every connection its own reading goroutine from now on.
 func (t *Transport) stopParking() {
-	_ = t.shared.poller.epoll.Close()
+	_ = t.poller.epoll.Close()
 	for _, c := range t.all() {
 		t.wakeConn(c.id)
 	}
@@ -148,7 +145,7 @@ func (t *Transport) wakeConn(id uint64) {
 func (t *Transport) checkTimers(now time.Time, every time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, c := range t.state.conns {
+	for _, c := range t.conns {
 		if c.unacked() {
 			c.fail(errUnacked)
 			continue
@@ -171,7 +168,7 @@ func (c *Conn) park() bool {
 		return false
 	}
 	c.parked, c.parkedAt = true, time.Now()
-	if c.tr.shared.poller.arm(c) != nil { // the socket is closed, or watch has ended
+	if c.tr.poller.arm(c) != nil { // the socket is closed, or watch has ended
 		c.parked = false
 	}
 	return c.parked
@@ -183,4 +180,41 @@ func (c *Conn) wake() {
 		c.parked = false
 		c.tr.spawn(c.runReader)
 	}
+}
+
+// A firewall that drops a connection notifies neither end. TCP keepalive probes detect this: they get an idle connection acknowledged every
+// few seconds without waking either daemon. checkTimers ends a connection on which nothing was acknowledged for Limits.Unacked.
+//
+// A kernel also acknowledges for a daemon that is busy or suspended. TCP_USER_TIMEOUT is not used, because it would end such a connection
+// once its window is full.
+
+var errUnacked = fmt.Errorf("nothing sent to the peer is acknowledged any more: %w", os.ErrDeadlineExceeded)
+
+// keepAlive enables TCP keepalive probes. Probes are repeated each second, so that a lossy link lets one through.
+func keepAlive(tcp *net.TCPConn, unacked time.Duration) {
+	const enough = 100 // so that the kernel does not give up first
+	// If this fails, Limits.Idle ends a dead connection.
+	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: max(unacked*3/10, time.Second), Interval: time.Second, Count: enough})
+}
+
+// unacked reports whether the kernel is retransmitting data or probes and has had no acknowledgement for Limits.Unacked.
+func (c *Conn) unacked() bool {
+	raw, err := c.tcp.SyscallConn()
+	if err != nil {
+		return false
+	}
+	var info unix.TCPInfo // stays zero if the call fails
+	_ = raw.Control(func(fd uintptr) {
+		size := uint32(unix.SizeofTCPInfo)
+		// The call does not block, so it bypasses the scheduler; see package ticker.
+		_, _, _ = unix.RawSyscall6(unix.SYS_GETSOCKOPT, fd, unix.IPPROTO_TCP, unix.TCP_INFO, uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	})
+	return unanswered(&info, c.tr.limits.Unacked)
+}
+
+// unanswered implements unacked on the kernel's counters. A single outstanding probe does not count: probes of a full window become rare,
+// and the answer may be in flight.
+func unanswered(info *unix.TCPInfo, limit time.Duration) bool {
+	heard := time.Duration(min(info.Last_ack_recv, info.Last_data_recv)) * time.Millisecond
+	return heard >= limit && (info.Retransmits > 0 || info.Probes > 1)
 }

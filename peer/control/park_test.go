@@ -142,7 +142,7 @@ func TestRestNotToBeHad(t *testing.T) {
 	ca, cb := join(a, b)
 	awaitParked(t, ca)
 	awaitParked(t, cb)
-	_ = a.shared.poller.epoll.Close()
+	_ = a.poller.epoll.Close()
 	for until := time.Now().Add(testTimeout); readers() == 0; runtime.Gosched() {
 		if time.Now().After(until) {
 			t.Fatal("nobody reads")

@@ -30,7 +30,6 @@ type pending struct {
 	data      [][]byte // messages of data sessions, oldest first
 	waiting   int      // size of data in bytes
 	bytes     int      // approximate wire size of everything but data
-	merged    int      // messages and records that were replaced while queued
 }
 
 // recordKey identifies the peer of a record. The key distinguishes two peers that claim the same name.
@@ -43,39 +42,34 @@ const (
 
 // add queues m, which must not be modified afterwards.
 func (p *pending) add(m *wire.Control) {
-	if len(m.ProtoReflect().GetUnknown()) > 0 {
+	switch {
+	case !mergeable(m):
 		p.keep(m)
-		return
-	}
-	switch k := m.GetKind().(type) {
-	case *wire.Control_Records:
-		if k.Records == nil || len(k.Records.ProtoReflect().GetUnknown()) > 0 {
-			p.keep(m)
-			return
-		}
-		for _, r := range k.Records.GetRecords() {
+	case mergeable(m.GetRecords()):
+		for _, r := range m.GetRecords().GetRecords() {
 			p.addRecord(r)
 		}
-	case *wire.Control_Want:
-		if k.Want == nil || len(k.Want.ProtoReflect().GetUnknown()) > 0 {
-			p.keep(m)
-			return
-		}
-		for _, name := range k.Want.GetNames() {
+	case mergeable(m.GetWant()):
+		for _, name := range m.GetWant().GetNames() {
 			p.addWant(name)
 		}
-	case *wire.Control_Digest:
+	case m.GetDigest() != nil:
 		if p.digest != nil {
 			p.bytes -= size(p.digest)
-			p.merged++
 		}
 		p.digest = m
 		p.bytes += size(m)
-	case *wire.Control_Heartbeat:
+	case m.GetHeartbeat() != nil:
 		p.heartbeat = true
 	default:
 		p.keep(m)
 	}
+}
+
+// mergeable reports whether m is not nil and has no unknown fields, which merging would lose.
+func mergeable(m proto.Message) bool {
+	r := m.ProtoReflect()
+	return r.IsValid() && len(r.GetUnknown()) == 0
 }
 
 // addData queues a copy of a data session's message, unless the queued data would exceed room bytes.
@@ -86,18 +80,6 @@ func (p *pending) addData(message []byte, room int) bool {
 	p.data = append(p.data, bytes.Clone(message))
 	p.waiting += len(message) + overhead
 	return true
-}
-
-// nextData dequeues the oldest message of a data session.
-func (p *pending) nextData() *wire.Control {
-	message := p.data[0]
-	p.data[0] = nil
-	p.data = p.data[1:]
-	p.waiting -= len(message) + overhead
-	if len(p.data) == 0 {
-		p.data = nil
-	}
-	return &wire.Control{Kind: &wire.Control_Data{Data: &wire.Data{Message: message}}}
 }
 
 func (p *pending) keep(m *wire.Control) {
@@ -118,7 +100,6 @@ func (p *pending) addRecord(r *wire.SignedRecord) {
 		p.bytes += w.bytes
 		return
 	}
-	p.merged++
 	if version >= old.version {
 		p.bytes += w.bytes - old.bytes
 		*old = w
@@ -127,7 +108,6 @@ func (p *pending) addRecord(r *wire.SignedRecord) {
 
 func (p *pending) addWant(name []byte) {
 	if _, have := p.wants[string(name)]; have {
-		p.merged++
 		return
 	}
 	if p.wants == nil {
@@ -142,9 +122,7 @@ func (p *pending) addWant(name []byte) {
 func (p *pending) next() *wire.Control {
 	switch {
 	case len(p.ordered) > 0:
-		m := p.ordered[0]
-		p.ordered[0] = nil
-		p.ordered = p.ordered[1:]
+		m := shift(&p.ordered)
 		p.bytes -= size(m)
 		return m
 	case len(p.records.items) > 0:
@@ -165,9 +143,21 @@ func (p *pending) next() *wire.Control {
 		p.heartbeat = false
 		return heartbeat()
 	case len(p.data) > 0:
-		return p.nextData()
+		message := shift(&p.data)
+		p.waiting -= len(message) + overhead
+		return &wire.Control{Kind: &wire.Control_Data{Data: &wire.Data{Message: message}}}
 	}
 	return nil
+}
+
+// shift removes and returns the first element of a queue. The queue retains neither that element nor, once it is empty, its array.
+func shift[T any](queue *[]T) T {
+	first := (*queue)[0]
+	clear((*queue)[:1])
+	if *queue = (*queue)[1:]; len(*queue) == 0 {
+		*queue = nil
+	}
+	return first
 }
 
 func (p *pending) nextRecords() *wire.Control {
@@ -284,9 +274,7 @@ func (q *recordQueue) drop(n int) {
 		return
 	}
 	for i := range q.items[:n] {
-		if q.index != nil {
-			delete(q.index, q.items[i].key)
-		}
+		delete(q.index, q.items[i].key)
 		q.items[i] = waiting{}
 	}
 	q.items, q.first = q.items[n:], q.first+n

@@ -105,11 +105,8 @@ func readPreface(r io.Reader) ([]byte, error) {
 	for len(b) < prefaceLen {
 		n, err := r.Read(b[len(b):prefaceLen])
 		b = b[:len(b)+n]
-		if !couldBeMagic(b) {
-			return nil, &ForeignError{Got: b}
-		}
 		switch {
-		case errors.Is(err, io.EOF) && len(b) < prefaceLen:
+		case !couldBeMagic(b), errors.Is(err, io.EOF) && len(b) < prefaceLen:
 			return nil, &ForeignError{Got: b}
 		case err != nil && len(b) < prefaceLen:
 			return nil, err

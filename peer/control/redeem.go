@@ -23,7 +23,7 @@ func (t *Transport) sendGrant(tcp *net.TCPConn, s session) {
 		grant = t.cfg.Grant(s.psk, s.static)
 	}
 	if sealed, err := s.send.Encrypt(nil, nil, grant); err == nil {
-		_ = (&handshake{rw: tcp}).send(kindGrant, sealed)
+		_ = sendPacket(tcp, kindGrant, sealed)
 	}
 	t.closeGently(tcp)
 }
@@ -77,12 +77,9 @@ func (t *Transport) redeemAt(ctx context.Context, target string, psk [32]byte) (
 func (t *Transport) readGrant(tcp *net.TCPConn, s session) ([]byte, error) {
 	defer tcp.Close()
 	_ = tcp.SetDeadline(time.Now().Add(t.limits.Handshake))
-	kind, sealed, err := (&handshake{rw: tcp}).receive()
+	sealed, err := readPacket(tcp, kindGrant)
 	if err != nil {
 		return nil, err
-	}
-	if kind != kindGrant {
-		return nil, errPacket
 	}
 	grant, err := s.recv.Decrypt(nil, nil, sealed)
 	if err != nil {

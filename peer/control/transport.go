@@ -22,6 +22,67 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
+// DefaultPort is the default control port.
+const DefaultPort = 6783
+
+// Config configures a Transport.
+type Config struct {
+	Private [32]byte   // X25519 private key, the peer's identity
+	PSKs    [][32]byte // derived from the passwords, see Transport.SetPSKs; empty means no password
+	// Grant returns the credentials for a host that presents an invitation, or nil to refuse it. psk is the invitation's key and static the
+	// host's. It may block briefly. A nil Grant refuses all hosts.
+	Grant    func(psk, static [32]byte) []byte
+	Port     uint16     // for targets without a port; 0: DefaultPort
+	Source   netip.Addr // local address of outgoing connections; zero: the kernel's choice
+	Resolver Resolver   // nil: net.DefaultResolver
+	Log      *slog.Logger
+	// Data receives the messages of data sessions. It runs on the connection's reading goroutine and must not block. If it is nil, the
+	// messages are dropped.
+	Data func(Data)
+
+	MinVersion, MaxVersion uint8 // protocol versions offered; 0: ProtocolMin, ProtocolMax
+	Limits                 Limits
+}
+
+// Resolver looks up host names. *net.Resolver implements it.
+type Resolver interface {
+	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
+}
+
+// Limits holds the timeouts and size limits of a Transport. A zero field selects the default given beside it.
+type Limits struct {
+	Dial      time.Duration // 10 s: for a name lookup, and for connecting to each address
+	Handshake time.Duration // 10 s: from connect to the end of the handshake
+	Heartbeat time.Duration // 30 s: a heartbeat is sent after this long without a message
+	Idle      time.Duration // 60 s: for the next frame to arrive
+	Unacked   time.Duration // 10 s: for the other end's kernel to acknowledge anything
+	Write     time.Duration // 10 s: for the kernel to accept a write
+	Goodbye   time.Duration // 1 s: from Close to the end of the connection
+	Queue     int           // 8 MiB: queued bytes per connection
+	Data      int           // 256 KiB: queued bytes of data sessions; the excess is dropped
+	HalfOpen  int           // 64: concurrent incoming handshakes
+	Burst     int           // 20: burst of incoming handshakes per source
+	Interval  time.Duration // 50 ms: between handshakes of one source after the burst
+	Rekey     uint64        // 65536: messages between rekeys; must be equal on all peers
+}
+
+func (l Limits) withDefaults() Limits {
+	l.Dial = cmp.Or(l.Dial, 10*time.Second)
+	l.Handshake = cmp.Or(l.Handshake, 10*time.Second)
+	l.Heartbeat = cmp.Or(l.Heartbeat, 30*time.Second)
+	l.Idle = cmp.Or(l.Idle, 60*time.Second)
+	l.Unacked = cmp.Or(l.Unacked, 10*time.Second)
+	l.Write = cmp.Or(l.Write, 10*time.Second)
+	l.Goodbye = cmp.Or(l.Goodbye, time.Second)
+	l.Queue = cmp.Or(l.Queue, 8<<20)
+	l.Data = cmp.Or(l.Data, 256<<10)
+	l.HalfOpen = cmp.Or(l.HalfOpen, 64)
+	l.Burst = cmp.Or(l.Burst, 20)
+	l.Interval = cmp.Or(l.Interval, 50*time.Millisecond)
+	l.Rekey = cmp.Or(l.Rekey, rekeyEvery)
+	return l
+}
+
 // ErrFamily means that the host lacks the address family. That is normal for IPv6, and the caller continues without it.
 var ErrFamily = errors.New("address family not available on this host")
 
@@ -33,28 +94,19 @@ type Transport struct {
 	half    halfOpen
 	sources *sourceLimiter
 	count   counters
-	shared  shared
-	wake    chan struct{} // capacity 1; signals Run that state.dials has entries
-	group   sync.WaitGroup
-	ring    atomic.Pointer[keyring]
-	events  chan<- Event // set by Run
-	done    <-chan struct{}
-
-	mu    sync.Mutex // guards state
-	state state
-}
-
-// shared holds the goroutines and buffers that all connections share.
-type shared struct {
 	pool    bufferPool
 	writers writers
-	poller  poller // set by Run
-}
+	group   sync.WaitGroup
+	ring    atomic.Pointer[keyring]
 
-// state is the part of a Transport that mu guards.
-type state struct {
+	// Run sets the following fields before it starts a goroutine.
+	ctx    context.Context
+	events chan<- Event
+	poller poller
+
+	mu        sync.Mutex // guards the following fields
 	listeners []*net.TCPListener
-	dials     []string
+	dials     []string // requested before Run
 	conns     map[uint64]*Conn
 	lastID    uint64
 	started   bool
@@ -63,21 +115,17 @@ type state struct {
 
 // Stats is a snapshot of counters that never decrease.
 type Stats struct {
-	Accepted      uint64 // incoming TCP connections
-	Garbage       uint64 // of those: spoke another protocol
-	Refused       uint64 // of those: from a peer, but the handshake failed
-	Evicted       uint64 // of those: closed because too many handshakes were open
-	Limited       uint64 // of those: closed by the rate limit of their source
-	AcceptErrors  uint64 // accept(2) failed, for example for lack of file descriptors
+	Garbage       uint64 // incoming connections that spoke another protocol
+	Refused       uint64 // incoming connections from a peer whose handshake failed
+	Evicted       uint64 // incoming connections closed because too many handshakes were open
+	Limited       uint64 // incoming connections closed by the rate limit of their source
 	Malformed     uint64 // authenticated messages skipped as invalid protobuf
-	Merged        uint64 // queued messages and records replaced by newer ones
 	Overflows     uint64 // connections closed because their queue was full
 	WriteTimeouts uint64 // connections closed because the other end did not read
 }
 
 type counters struct {
-	accepted, garbage, refused, evicted, limited, acceptErrors atomic.Uint64
-	malformed, merged, overflows, writeTimeouts                atomic.Uint64
+	garbage, refused, evicted, limited, malformed, overflows, writeTimeouts atomic.Uint64
 }
 
 // New returns a Transport for the configuration.
@@ -97,12 +145,13 @@ func New(cfg Config) (*Transport, error) {
 	}
 	limits := cfg.Limits.withDefaults()
 	t := &Transport{
-		cfg: cfg, limits: limits, wake: make(chan struct{}, 1),
+		cfg: cfg, limits: limits,
 		key:     noise.DHKey{Private: private.Bytes(), Public: private.PublicKey().Bytes()},
 		half:    halfOpen{limit: limits.HalfOpen},
 		sources: newSourceLimiter(limits.Burst, limits.Interval),
-		state:   state{conns: make(map[uint64]*Conn)},
+		conns:   make(map[uint64]*Conn),
 	}
+	t.ring.Store(&keyring{})
 	t.SetPSKs(cfg.PSKs, nil)
 	return t, nil
 }
@@ -123,22 +172,23 @@ func (t *Transport) Listen(addr netip.AddrPort) (netip.AddrPort, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.state.started {
+	if t.started {
 		_ = l.Close()
 		return netip.AddrPort{}, errors.New("control: Listen after Run")
 	}
-	t.state.listeners = append(t.state.listeners, l)
+	t.listeners = append(t.listeners, l)
 	return l.Addr().(*net.TCPAddr).AddrPort(), nil
 }
 
 // Dial requests a connection to target, host or host:port. The result is an Up event whose Conn names the target, or a DialFailed event.
 func (t *Transport) Dial(target string) {
 	t.mu.Lock()
-	t.state.dials = append(t.state.dials, target)
-	t.mu.Unlock()
-	select {
-	case t.wake <- struct{}{}:
-	default:
+	defer t.mu.Unlock()
+	switch {
+	case !t.started:
+		t.dials = append(t.dials, target)
+	case !t.stopped:
+		t.spawn(func() { t.dial(t.ctx, target) })
 	}
 }
 
@@ -166,101 +216,87 @@ func (t *Transport) Close(id uint64, reason string) {
 func (t *Transport) conn(id uint64) *Conn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.state.conns[id]
+	return t.conns[id]
 }
 
 // Stats returns the counters. They are not read atomically as a group.
 func (t *Transport) Stats() Stats {
 	c := &t.count
 	return Stats{
-		Accepted: c.accepted.Load(), Garbage: c.garbage.Load(), Refused: c.refused.Load(),
-		Evicted: c.evicted.Load(), Limited: c.limited.Load(), AcceptErrors: c.acceptErrors.Load(), Malformed: c.malformed.Load(),
-		Merged: c.merged.Load(), Overflows: c.overflows.Load(), WriteTimeouts: c.writeTimeouts.Load(),
+		Garbage: c.garbage.Load(), Refused: c.refused.Load(), Evicted: c.evicted.Load(), Limited: c.limited.Load(),
+		Malformed: c.malformed.Load(), Overflows: c.overflows.Load(), WriteTimeouts: c.writeTimeouts.Load(),
 	}
 }
 
 // Run serves connections until ctx ends. It then sends a Goodbye on each and returns once all goroutines have finished. The caller must
 // read events, however slowly, until ctx ends. Run may be called only once.
 func (t *Transport) Run(ctx context.Context, events chan<- Event) error {
-	t.mu.Lock()
-	if t.state.started {
-		t.mu.Unlock()
-		return errors.New("control: Run called twice")
-	}
-	t.state.started = true
-	t.events, t.done = events, ctx.Done()
-	listeners := t.state.listeners
-	t.mu.Unlock()
-	var err error
-	if t.shared.poller, err = newPoller(); err != nil {
-		for _, l := range listeners {
-			_ = l.Close()
-		}
+	if err := t.start(ctx, events); err != nil {
 		return err
 	}
-	t.spawn(func() { t.watch(ctx) })
-	for _, l := range listeners {
-		t.spawn(func() { t.acceptFrom(ctx, l) })
-	}
-	t.serveDials(ctx)
-	for _, l := range listeners {
-		_ = l.Close()
-	}
-	for _, c := range t.stop() {
+	<-ctx.Done()
+	t.mu.Lock()
+	t.stop()
+	t.mu.Unlock()
+	for _, c := range t.all() {
 		c.Close(wire.ShuttingDown)
 	}
 	t.group.Wait()
 	return ctx.Err()
 }
 
-// stop rejects new connections from now on and returns the existing ones.
-func (t *Transport) stop() []*Conn {
+// start starts the goroutines that accept and watch connections, and makes the dials that were requested so far.
+func (t *Transport) start(ctx context.Context, events chan<- Event) (err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.state.stopped = true
-	return slices.Collect(maps.Values(t.state.conns))
+	if t.started {
+		return errors.New("control: Run called twice")
+	}
+	t.started, t.ctx, t.events = true, ctx, events
+	if t.poller, err = newPoller(); err != nil {
+		t.stop()
+		return fmt.Errorf("control: wait for connections: %w", err)
+	}
+	t.spawn(func() { t.watch(ctx) })
+	for _, l := range t.listeners {
+		t.spawn(func() { t.acceptFrom(ctx, l) })
+	}
+	for _, target := range t.dials {
+		t.spawn(func() { t.dial(ctx, target) })
+	}
+	return nil
+}
+
+// stop closes the listeners and rejects new dials and connections from now on. The caller holds mu.
+func (t *Transport) stop() {
+	t.stopped = true
+	for _, l := range t.listeners {
+		_ = l.Close()
+	}
 }
 
 // all returns the open connections.
 func (t *Transport) all() []*Conn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Collect(maps.Values(t.state.conns))
-}
-
-// serveDials starts a goroutine per Dial until ctx ends.
-func (t *Transport) serveDials(ctx context.Context) {
-	for {
-		t.mu.Lock()
-		dials := t.state.dials
-		t.state.dials = nil
-		t.mu.Unlock()
-		for _, target := range dials {
-			t.spawn(func() { t.dial(ctx, target) })
-		}
-		select {
-		case <-t.wake:
-		case <-ctx.Done():
-			return
-		}
-	}
+	return slices.Collect(maps.Values(t.conns))
 }
 
 // emit passes an event to the driver, unless Run is ending.
 func (t *Transport) emit(e Event) {
 	select {
 	case t.events <- e:
-	case <-t.done:
+	case <-t.ctx.Done():
 	}
 }
 
 // serve starts serving a connection whose handshake is complete.
 func (t *Transport) serve(tcp *net.TCPConn, dialled string, s session) {
 	c := &Conn{
-		dialled: dialled, remote: remoteOf(tcp), static: s.static, version: s.version,
+		Dialled: dialled, Remote: remoteOf(tcp), Static: s.static, Version: s.version,
 		tr: t, tcp: tcp, lastWrite: time.Now(),
-		in:  half{cs: s.recv, rekey: t.limits.Rekey, pool: &t.shared.pool},
-		out: half{cs: s.send, rekey: t.limits.Rekey, pool: &t.shared.pool},
+		in:  half{cs: s.recv, rekey: t.limits.Rekey, pool: &t.pool},
+		out: half{cs: s.send, rekey: t.limits.Rekey, pool: &t.pool},
 	}
 	if !t.register(c) {
 		_ = tcp.Close()
@@ -276,7 +312,7 @@ func (t *Transport) serve(tcp *net.TCPConn, dialled string, s session) {
 // ended forgets a connection whose reader and writer have finished, and reports Down.
 func (t *Transport) ended(c *Conn) {
 	t.mu.Lock()
-	delete(t.state.conns, c.id)
+	delete(t.conns, c.id)
 	t.mu.Unlock()
 	c.mu.Lock()
 	c.pending = pending{}
@@ -289,12 +325,12 @@ func (t *Transport) ended(c *Conn) {
 func (t *Transport) register(c *Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.state.stopped {
+	if t.stopped {
 		return false
 	}
-	t.state.lastID++
-	c.id = t.state.lastID
-	t.state.conns[c.id] = c
+	t.lastID++
+	c.id = t.lastID
+	t.conns[c.id] = c
 	return true
 }
 
@@ -312,8 +348,7 @@ func (t *Transport) runHandshake(ctx context.Context, tcp *net.TCPConn, ours pre
 		run, h.admit = h.listen, func() error { return t.admit(ctx, remoteOf(tcp).Addr()) }
 	}
 	s, err := run()
-	var timeout net.Error
-	if errors.As(err, &timeout) && timeout.Timeout() {
+	if timedOut(err) {
 		err = fmt.Errorf("no weave handshake within %v: %w", t.limits.Handshake, err)
 	}
 	if err == nil {
@@ -330,6 +365,11 @@ func (t *Transport) closeGently(tcp *net.TCPConn) {
 		_, _ = io.Copy(io.Discard, io.LimitReader(tcp, 64<<10))
 	}
 	_ = tcp.Close()
+}
+
+func timedOut(err error) bool {
+	e, ok := errors.AsType[net.Error](err)
+	return ok && e.Timeout()
 }
 
 func remoteOf(tcp *net.TCPConn) netip.AddrPort {

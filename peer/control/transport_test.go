@@ -19,11 +19,11 @@ func TestConnectBothWays(t *testing.T) {
 	a := start(t, Config{Private: key("a"), PSKs: [][32]byte{key("psk")}})
 	b := start(t, Config{Private: key("b"), PSKs: [][32]byte{key("psk")}})
 	ca, cb := join(a, b)
-	if ca.Static() != public(t, key("b")) || cb.Static() != public(t, key("a")) {
+	if ca.Static != public(t, key("b")) || cb.Static != public(t, key("a")) {
 		t.Fatal("static keys are not those of the peers")
 	}
-	if ca.Dialled() != b.addr.String() || cb.Dialled() != "" || ca.Remote() != b.addr || ca.Version() != 1 {
-		t.Fatalf("dialled %q %q, remote %v", ca.Dialled(), cb.Dialled(), ca.Remote())
+	if ca.Dialled != b.addr.String() || cb.Dialled != "" || ca.Remote != b.addr || ca.Version != 1 {
+		t.Fatalf("dialled %q %q, remote %v", ca.Dialled, cb.Dialled, ca.Remote)
 	}
 	ca.Send(hello(7))
 	if m := await[Message](b); !proto.Equal(m.Message, hello(7)) || m.Conn != cb {
@@ -61,8 +61,8 @@ func TestIPv6(t *testing.T) {
 	group.Go(func() { _ = tr.Run(ctx, b.events) })
 	defer group.Wait()
 	defer cancel()
-	if ca, _ := join(a, b); ca.Remote() != addr {
-		t.Fatalf("remote %v", ca.Remote())
+	if ca, _ := join(a, b); ca.Remote != addr {
+		t.Fatalf("remote %v", ca.Remote)
 	}
 }
 

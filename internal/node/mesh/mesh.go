@@ -30,7 +30,7 @@ type Loop struct {
 	In      chan peer.Input
 	Events  chan control.Event
 	Refused RefusedLog
-	View    atomic.Pointer[peer.View]
+	View    atomic.Pointer[peer.View] // set by the first Step
 }
 
 // Run runs the loop until ctx ends.
@@ -55,8 +55,7 @@ func (l *Loop) Run(ctx context.Context) error {
 		}
 		eff := l.Step(in)
 		if asked {
-			*call.ruled = eff.Ruled
-			close(call.done)
+			call.done <- eff.Ruled
 		}
 		wait := IdleTick
 		if d := l.Mesh.Deadline(); !d.IsZero() {
@@ -79,8 +78,7 @@ func (l *Loop) Submit(ctx context.Context, in peer.Input) error {
 // awaited is an input whose sender waits until its effects are performed.
 type awaited struct {
 	peer.Input
-	ruled *peer.RulingResult
-	done  chan struct{}
+	done chan peer.RulingResult // capacity 1
 }
 
 // Apply is like Submit but waits until the view reflects the input.
@@ -91,13 +89,13 @@ func (l *Loop) Apply(ctx context.Context, in peer.Input) error {
 
 // decide is like Apply and also returns the result of an Expel or Admit.
 func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, error) {
-	call := awaited{Input: in, ruled: &peer.RulingResult{}, done: make(chan struct{})}
+	call := awaited{Input: in, done: make(chan peer.RulingResult, 1)}
 	if err := l.Submit(ctx, call); err != nil {
 		return peer.RulingResult{}, err
 	}
 	select {
-	case <-call.done:
-		return *call.ruled, nil
+	case ruled := <-call.done:
+		return ruled, nil
 	case <-ctx.Done():
 		return peer.RulingResult{}, ctx.Err()
 	}
@@ -107,10 +105,7 @@ func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, er
 func (l *Loop) translate(ev control.Event) peer.Input {
 	switch ev := ev.(type) {
 	case control.Up:
-		return peer.ConnUp{
-			Conn: peer.ConnID(ev.Conn.ID()), Dialled: ev.Conn.Dialled(),
-			Remote: ev.Conn.Remote(), Static: ev.Conn.Static(),
-		}
+		return peer.ConnUp{Conn: peer.ConnID(ev.Conn.ID()), Dialled: ev.Conn.Dialled, Remote: ev.Conn.Remote, Static: ev.Conn.Static}
 	case control.Message:
 		return peer.Received{Conn: peer.ConnID(ev.Conn.ID()), Message: ev.Message}
 	case control.Down:
@@ -163,14 +158,7 @@ func (l *Loop) Step(in peer.Input) peer.Effects {
 }
 
 func (l *Loop) logEvent(e peer.Event) {
-	level := slog.LevelInfo
-	switch e.Level {
-	case peer.LevelDebug:
-		level = slog.LevelDebug
-	case peer.LevelWarn:
-		level = slog.LevelWarn
-	case peer.LevelInfo:
-	}
+	level := [...]slog.Level{peer.LevelDebug: slog.LevelDebug, peer.LevelInfo: slog.LevelInfo, peer.LevelWarn: slog.LevelWarn}[e.Level]
 	attrs := make([]slog.Attr, len(e.Attrs))
 	for i, a := range e.Attrs {
 		attrs[i] = slog.String(a.Key, a.Value)
