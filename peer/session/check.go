@@ -30,10 +30,8 @@ func (m *Machine) checkClosed() error {
 	if len(m.peers)+len(m.order)+len(m.indexes) != 0 {
 		return fmt.Errorf("session: closed with %d peers and %d indexes", len(m.peers), len(m.indexes))
 	}
-	for _, b := range m.noise.static.Private {
-		if b != 0 {
-			return fmt.Errorf("session: closed with its private key")
-		}
+	if [32]byte(m.noise.static.Private) != [32]byte{} {
+		return fmt.Errorf("session: closed with its private key")
 	}
 	return nil
 }

@@ -68,7 +68,6 @@ type Retire struct {
 
 // Drop reports a rejected input.
 type Drop struct {
-	From   netip.AddrPort
 	Reason DropReason
 }
 
@@ -104,6 +103,6 @@ func (r DropReason) String() string {
 	return "unknown"
 }
 
-func (e *Effects) drop(from netip.AddrPort, reason DropReason) {
-	e.Dropped = append(e.Dropped, Drop{From: from, Reason: reason})
+func (e *Effects) drop(reason DropReason) {
+	e.Dropped = append(e.Dropped, Drop{Reason: reason})
 }

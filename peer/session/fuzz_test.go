@@ -36,13 +36,13 @@ func FuzzParse(f *testing.F) {
 		f.Add(m)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if m, err := parseInitiation(b); err == nil {
+		if m, err := parseHandshake(b); err == nil && b[0] == typeInitiation {
 			again := append(newInitiation(m.suite, m.sender), m.noise...)
 			if again = append(again, b[len(b)-2*macLen:]...); !bytes.Equal(again, b) {
 				t.Errorf("%x became %x", b, again)
 			}
 		}
-		if m, err := parseResponse(b); err == nil {
+		if m, err := parseHandshake(b); err == nil && b[0] == typeResponse {
 			again := append(newResponse(m.suite, m.sender, m.receiver), m.noise...)
 			if again = append(again, b[len(b)-2*macLen:]...); !bytes.Equal(again, b) {
 				t.Errorf("%x became %x", b, again)

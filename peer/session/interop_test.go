@@ -312,7 +312,7 @@ func TestDeviceRekeyByUs(t *testing.T) {
 	p.until(func() bool { return p.sending() != first })
 	p.toDevice()
 	p.fromDevice()
-	if p.m.Keys(p.peer).Previous() != first {
+	if p.m.Keys(p.peer).prior.Load() != first {
 		t.Error("the first keypair should be the previous one")
 	}
 }

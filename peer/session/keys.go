@@ -3,6 +3,7 @@ package session
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Keys is the data plane's view of one peer: its keypairs and when they were last used. Its Machine keeps it up to date. The data plane
@@ -46,14 +47,8 @@ func (s *Keys) Sending() *Keypair {
 	return nil
 }
 
-// Current returns the current keypair, or nil. Like Previous and Next, it is meant for display and tests.
+// Current returns the current keypair, or nil. It is meant for tests.
 func (s *Keys) Current() *Keypair { return s.current.Load() }
-
-// Previous returns the previous keypair, which opens messages that are still in flight, or nil.
-func (s *Keys) Previous() *Keypair { return s.prior.Load() }
-
-// Next returns the responder's keypair that awaits confirmation, or nil.
-func (s *Keys) Next() *Keypair { return s.next.Load() }
 
 // sent records that an authenticated message was sent. data is false for keepalives and handshakes.
 func (s *Keys) sent(now stamp, data bool) {
@@ -137,3 +132,36 @@ func (s *Keys) retire(k *Keypair) {
 		s.retired = append(s.retired, k)
 	}
 }
+
+// stamp is a time in nanoseconds since just before the Clock's start. 0 means never.
+type stamp = int64
+
+// Clock is the coarse clock of the hot path. It costs one atomic load per message instead of reading the system clock. The driver advances
+// it before each batch (or about every 100 ms), and every Step advances it. It never goes back, and is safe for concurrent use.
+type Clock struct {
+	start time.Time
+	now   atomic.Int64
+}
+
+// NewClock returns a clock that starts at start. Pass time.Now(), whose monotonic reading makes the clock immune to changes of the wall
+// clock.
+func NewClock(start time.Time) *Clock {
+	c := &Clock{start: start.Add(-1)}
+	c.now.Store(1)
+	return c
+}
+
+// Advance moves the clock forward to now. An earlier time has no effect.
+func (c *Clock) Advance(now time.Time) {
+	next := int64(now.Sub(c.start))
+	for {
+		old := c.now.Load()
+		if next <= old || c.now.CompareAndSwap(old, next) {
+			return
+		}
+	}
+}
+
+func (c *Clock) stamp() stamp { return c.now.Load() }
+
+func (c *Clock) time(at stamp) time.Time { return c.start.Add(time.Duration(at)) }

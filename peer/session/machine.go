@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,6 +20,60 @@ type Config struct {
 	NoAES   bool      // reject SuiteAESGCM, because the processor lacks AES instructions
 	StdAES  bool      // use the standard library's AES-256-GCM
 	Limits  Limits
+}
+
+// Limits are the constants of the WireGuard whitepaper, section 6.1. A zero field means the paper's value; tests
+// shorten them.
+type Limits struct {
+	RekeyAfterMessages  uint64        // 2^60; 2^26 under AES-GCM
+	RejectAfterMessages uint64        // 2^64 - 2^13 - 1; 2^32 under AES-GCM
+	RekeyAfterTime      time.Duration // 120 s: the initiator renews a keypair that is in use
+	RejectAfterTime     time.Duration // 180 s: a keypair no longer seals or opens
+	RekeyAttemptTime    time.Duration // 90 s: an unanswered handshake is abandoned
+	RekeyTimeout        time.Duration // 5 s, plus up to a third of a second: an initiation is repeated
+	KeepaliveTimeout    time.Duration // 10 s: received data without a reply triggers a keepalive
+	CookieLifetime      time.Duration // 120 s
+	InitiationGap       time.Duration // 20 ms: minimum between two initiations from one peer
+	Poll                time.Duration // 1 s: how often the timers of live keypairs are checked; not in the paper
+}
+
+// An attacker's advantage against GCM grows with the square of the number of blocks under one key (RFC 8446, section 5.5; RFC 9001, section
+// 6.6 and appendix B). 2^26 messages of 1,400 bytes are 2^32.5 blocks, for an advantage below 2^-60; 2^32 messages give 2^-50. The paper's
+// limit of 2^60 would be unsafe. At a million messages a second, the lower limit costs one more handshake per minute.
+const (
+	gcmRekeyAfterMessages  = 1 << 26
+	gcmRejectAfterMessages = 1 << 32
+
+	paperRekeyAfterMessages  = 1 << 60
+	paperRejectAfterMessages = 1<<64 - 1<<13 - 1
+)
+
+func (l Limits) withDefaults() Limits {
+	l.RekeyAfterMessages = cmp.Or(l.RekeyAfterMessages, paperRekeyAfterMessages)
+	l.RejectAfterMessages = min(cmp.Or(l.RejectAfterMessages, paperRejectAfterMessages), paperRejectAfterMessages)
+	l.RekeyAfterTime = cmp.Or(l.RekeyAfterTime, 120*time.Second)
+	l.RejectAfterTime = cmp.Or(l.RejectAfterTime, 180*time.Second)
+	l.RekeyAttemptTime = cmp.Or(l.RekeyAttemptTime, 90*time.Second)
+	l.RekeyTimeout = cmp.Or(l.RekeyTimeout, 5*time.Second)
+	l.KeepaliveTimeout = cmp.Or(l.KeepaliveTimeout, 10*time.Second)
+	l.CookieLifetime = cmp.Or(l.CookieLifetime, 120*time.Second)
+	l.InitiationGap = cmp.Or(l.InitiationGap, 20*time.Millisecond)
+	l.Poll = cmp.Or(l.Poll, time.Second)
+	return l
+}
+
+func (l *Limits) rekey(s Suite) uint64 {
+	if s == SuiteAESGCM {
+		return min(l.RekeyAfterMessages, gcmRekeyAfterMessages)
+	}
+	return l.RekeyAfterMessages
+}
+
+func (l *Limits) reject(s Suite) uint64 {
+	if s == SuiteAESGCM {
+		return min(l.RejectAfterMessages, gcmRejectAfterMessages)
+	}
+	return l.RejectAfterMessages
 }
 
 // Machine runs the WireGuard protocol for one identity and all its peers. It is not safe for concurrent use; the Keys and Keypairs that it
@@ -106,12 +161,14 @@ func (m *Machine) Step(now time.Time, in Input) Effects {
 	case RemovePeer:
 		t.removePeer(m.peers[in.Key])
 	case Datagram:
-		t.datagram(in)
+		if reason, ok := t.datagram(in); !ok {
+			e.drop(reason)
+		}
 	case Want:
 		if p := m.peers[in.Key]; p != nil {
 			t.want(p)
 		} else {
-			e.drop(noAddress, DropUnknownPeer)
+			e.drop(DropUnknownPeer)
 		}
 	case Tick:
 	}
@@ -145,7 +202,7 @@ func (t step) addPeer(in AddPeer) {
 	shared, err := curve25519.X25519(t.m.noise.static.Private, in.Key[:])
 	clear(shared)
 	if err != nil || in.Key == t.m.public || !in.Suite.known() {
-		t.e.drop(noAddress, DropBadPeer)
+		t.e.drop(DropBadPeer)
 		return
 	}
 	p := t.m.peers[in.Key]

@@ -58,21 +58,12 @@ var (
 	errSuite  = errors.New("unknown suite")
 )
 
-// initiation is a parsed message 1. Its slices point into the datagram.
-type initiation struct {
-	raw    []byte
-	suite  Suite
-	sender uint32
-	noise  []byte // ephemeral, static, timestamp
-}
-
-// response is message 2.
-type response struct {
-	raw      []byte
+// handshakeMessage is a parsed message 1 or 2. Its slice points into the datagram.
+type handshakeMessage struct {
 	suite    Suite
 	sender   uint32
-	receiver uint32
-	noise    []byte // ephemeral, empty payload
+	receiver uint32 // only in message 2
+	noise    []byte // the Noise message: everything between the indexes and the MACs
 }
 
 // cookieReply is message 3.
@@ -82,23 +73,24 @@ type cookieReply struct {
 	cookie   []byte
 }
 
-func parseInitiation(b []byte) (initiation, error) {
-	suite, err := parseType(b, typeInitiation, initiationLen)
-	if err != nil {
-		return initiation{}, err
+// parseHandshake parses message 1 or 2.
+func parseHandshake(b []byte) (m handshakeMessage, err error) {
+	switch {
+	case len(b) == initiationLen && b[0] == typeInitiation:
+		m.noise = b[8:116]
+	case len(b) == responseLen && b[0] == typeResponse:
+		m.receiver, m.noise = binary.LittleEndian.Uint32(b[8:]), b[12:60]
+	default:
+		return m, errLayout
 	}
-	return initiation{raw: b, suite: suite, sender: binary.LittleEndian.Uint32(b[4:]), noise: b[8:116]}, nil
-}
-
-func parseResponse(b []byte) (response, error) {
-	suite, err := parseType(b, typeResponse, responseLen)
-	if err != nil {
-		return response{}, err
+	m.suite, m.sender = Suite(b[1]), binary.LittleEndian.Uint32(b[4:])
+	switch {
+	case b[2] != 0 || b[3] != 0:
+		return m, errLayout
+	case !m.suite.known():
+		return m, errSuite
 	}
-	return response{
-		raw: b, suite: suite, sender: binary.LittleEndian.Uint32(b[4:]),
-		receiver: binary.LittleEndian.Uint32(b[8:]), noise: b[12:60],
-	}, nil
+	return m, nil
 }
 
 func parseCookie(b []byte) (cookieReply, error) {
@@ -106,16 +98,6 @@ func parseCookie(b []byte) (cookieReply, error) {
 		return cookieReply{}, errLayout
 	}
 	return cookieReply{receiver: binary.LittleEndian.Uint32(b[4:]), nonce: b[8:32], cookie: b[32:]}, nil
-}
-
-func parseType(b []byte, kind byte, length int) (Suite, error) {
-	if len(b) != length || b[0] != kind || b[2] != 0 || b[3] != 0 {
-		return 0, errLayout
-	}
-	if s := Suite(b[1]); s.known() {
-		return s, nil
-	}
-	return 0, errSuite
 }
 
 // newInitiation returns the start of message 1, to which the Noise message is appended.

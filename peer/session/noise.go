@@ -1,12 +1,15 @@
 package session
 
 import (
+	"crypto/cipher"
+	"encoding/binary"
 	"errors"
 	"io"
 	"reflect"
 	"unsafe"
 
 	"github.com/flynn/noise"
+	"golang.org/x/crypto/chacha20poly1305"
 	"golang.org/x/crypto/curve25519"
 	"golang.zx2c4.com/wireguard/tai64n"
 )
@@ -136,4 +139,67 @@ func wipeBytes(b reflect.Value) {
 	if b.Len() > 0 {
 		clear(unsafe.Slice((*byte)(b.UnsafePointer()), b.Len()))
 	}
+}
+
+// residue implements noise.DHFunc and noise.CipherFunc for one handshake. It behaves like the library's own, but tracks every secret
+// that they create (ephemeral key, shared secrets, one cipher per step), so that all can be wiped.
+type residue struct {
+	secrets [][]byte
+	ciphers []cipher.AEAD
+}
+
+func (r *residue) wipe() { r.wipeBack(residue{}) }
+
+// wipeBack wipes the secrets created since the state kept, so that forged messages do not accumulate them. That is safe because the library
+// creates a new cipher for the next message.
+func (r *residue) wipeBack(kept residue) {
+	for _, s := range r.secrets[len(kept.secrets):] {
+		clear(s)
+	}
+	for _, c := range r.ciphers[len(kept.ciphers):] {
+		wipeObject(c)
+	}
+	*r = kept
+}
+
+func (r *residue) GenerateKeypair(random io.Reader) (noise.DHKey, error) {
+	key, err := noise.DH25519.GenerateKeypair(random)
+	r.secrets = append(r.secrets, key.Private)
+	return key, err
+}
+
+func (r *residue) DH(private, public []byte) ([]byte, error) {
+	shared, err := noise.DH25519.DH(private, public)
+	r.secrets = append(r.secrets, shared)
+	return shared, err
+}
+
+func (r *residue) DHLen() int { return noise.DH25519.DHLen() }
+
+func (r *residue) DHName() string { return noise.DH25519.DHName() }
+
+func (r *residue) Cipher(key [32]byte) noise.Cipher {
+	aead, err := chacha20poly1305.New(key[:])
+	if err != nil { // the key length is right, so only FIPS 140 mode fails, and then nothing here works
+		panic("session: " + err.Error())
+	}
+	r.ciphers = append(r.ciphers, aead)
+	return noiseCipher{aead}
+}
+
+func (r *residue) CipherName() string { return noise.CipherChaChaPoly.CipherName() }
+
+// noiseCipher implements noise.Cipher with ChaCha20-Poly1305, as in section 12.3 of the Noise specification.
+type noiseCipher struct{ aead cipher.AEAD }
+
+func (c noiseCipher) Encrypt(out []byte, n uint64, ad, plaintext []byte) []byte {
+	return c.aead.Seal(out, noiseNonce(n), plaintext, ad)
+}
+
+func (c noiseCipher) Decrypt(out []byte, n uint64, ad, ciphertext []byte) ([]byte, error) {
+	return c.aead.Open(out, noiseNonce(n), ciphertext, ad)
+}
+
+func noiseNonce(n uint64) []byte {
+	return binary.LittleEndian.AppendUint64(make([]byte, 4, chacha20poly1305.NonceSize), n)
 }

@@ -3,14 +3,10 @@ package session
 import (
 	"encoding/binary"
 	"io"
-	"net/netip"
 	"time"
 
 	"golang.zx2c4.com/wireguard/tai64n"
 )
-
-// noAddress is the address of a Drop that no datagram caused.
-var noAddress netip.AddrPort
 
 // peer is the Machine's state for one peer.
 type peer struct {
@@ -148,20 +144,20 @@ func (t step) initiate(p *peer) {
 	p.lastSent = t.now
 	hs, err := t.m.noise.begin(p.suite, p.suite.prologue(), &p.key, &p.psk)
 	if err != nil {
-		t.e.drop(noAddress, DropNoRandom)
+		t.e.drop(DropNoRandom)
 		return
 	}
 	index, err := t.m.newIndex(p)
 	if err != nil {
 		hs.wipe()
-		t.e.drop(noAddress, DropNoRandom)
+		t.e.drop(DropNoRandom)
 		return
 	}
 	a.handshake, a.index = hs, index
 	msg, err := hs.initiate(newInitiation(p.suite, index), p.timestamp(t.wall))
 	if err != nil {
 		t.dropHandshake(p)
-		t.e.drop(noAddress, DropNoRandom)
+		t.e.drop(DropNoRandom)
 		return
 	}
 	msg = p.macs.seal(msg, t.now, int64(t.m.limits.CookieLifetime))

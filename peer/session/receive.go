@@ -2,24 +2,25 @@ package session
 
 import "net/netip"
 
-// datagram dispatches a handshake message. The handlers run the cheap checks first.
-func (t step) datagram(in Datagram) {
-	if len(in.Bytes) == 0 {
-		t.e.drop(in.From, DropMalformed)
-		return
+// datagram handles a message of type 1, 2 or 3. If it drops the message, it returns the reason and false. The cheap checks come first.
+func (t step) datagram(in Datagram) (DropReason, bool) {
+	if msg, err := parseCookie(in.Bytes); err == nil {
+		return t.cookie(msg)
 	}
-	reason, ok := DropMalformed, false
-	switch in.Bytes[0] {
-	case typeInitiation:
-		reason, ok = t.initiation(in)
-	case typeResponse:
-		reason, ok = t.response(in)
-	case typeCookie:
-		reason, ok = t.cookie(in)
+	msg, err := parseHandshake(in.Bytes)
+	switch {
+	case err == errSuite:
+		return DropSuite, false
+	case err != nil:
+		return DropMalformed, false
 	}
-	if !ok {
-		t.e.drop(in.From, reason)
+	if reason, ok := t.admit(in, msg.suite, msg.sender); !ok {
+		return reason, false
 	}
+	if in.Bytes[0] == typeInitiation {
+		return t.initiation(msg, in.From)
+	}
+	return t.response(msg)
 }
 
 // admit runs the checks that messages 1 and 2 must pass before any public-key work.
@@ -45,22 +46,8 @@ func (t step) admit(in Datagram, suite Suite, sender uint32) (DropReason, bool) 
 	return DropCookie, false
 }
 
-func layoutReason(err error) DropReason {
-	if err == errSuite {
-		return DropSuite
-	}
-	return DropMalformed
-}
-
 // initiation answers message 1.
-func (t step) initiation(in Datagram) (DropReason, bool) {
-	msg, err := parseInitiation(in.Bytes)
-	if err != nil {
-		return layoutReason(err), false
-	}
-	if reason, ok := t.admit(in, msg.suite, msg.sender); !ok {
-		return reason, false
-	}
+func (t step) initiation(msg handshakeMessage, from netip.AddrPort) (DropReason, bool) {
 	hs, err := t.m.noise.begin(msg.suite, msg.suite.prologue(), nil, nil)
 	if err != nil {
 		return DropForged, false
@@ -82,7 +69,7 @@ func (t step) initiation(in Datagram) (DropReason, bool) {
 		return DropFlood, false
 	}
 	p.newest, p.accepted = at, t.now
-	return t.respond(p, hs, msg.sender, in.From)
+	return t.respond(p, hs, msg.sender, from)
 }
 
 // respond sends message 2. The new keypair is not used for sending until the initiator's first data message arrives.
@@ -106,14 +93,7 @@ func (t step) respond(p *peer, hs *handshake, remote uint32, to netip.AddrPort) 
 }
 
 // response handles message 2, which completes our attempt. The keypair inherits the handshake's index.
-func (t step) response(in Datagram) (DropReason, bool) {
-	msg, err := parseResponse(in.Bytes)
-	if err != nil {
-		return layoutReason(err), false
-	}
-	if reason, ok := t.admit(in, msg.suite, msg.sender); !ok {
-		return reason, false
-	}
+func (t step) response(msg handshakeMessage) (DropReason, bool) {
 	p := t.m.indexes[msg.receiver]
 	if p == nil || p.attempt.handshake == nil || p.attempt.index != msg.receiver {
 		return DropUnknownIndex, false
@@ -147,11 +127,7 @@ func (t step) install(p *peer, id keypairID, keys *transport) {
 }
 
 // cookie handles message 3. Later handshake messages then carry a mac2.
-func (t step) cookie(in Datagram) (DropReason, bool) {
-	msg, err := parseCookie(in.Bytes)
-	if err != nil {
-		return DropMalformed, false
-	}
+func (t step) cookie(msg cookieReply) (DropReason, bool) {
 	p := t.m.indexes[msg.receiver]
 	if p == nil {
 		return DropUnknownIndex, false

@@ -39,12 +39,12 @@ func TestInitiatorRenewsKeypairInUse(t *testing.T) {
 	advance(time.Second, a, b)
 	a.step(Tick{})
 	b.step(Datagram{From: a.addr, Bytes: a.takeOne()})
-	if b.keysFor(a).Next() == nil || b.keysFor(a).Sending() == nil {
+	if b.keysFor(a).next.Load() == nil || b.keysFor(a).Sending() == nil {
 		t.Fatal("while the new keypair waits, the old one is to be used")
 	}
 	a.step(Datagram{From: b.addr, Bytes: b.takeOne()})
 	a.deliver(b, "")
-	if k := a.keysFor(b); k.Current() == old || k.Previous() != old {
+	if k := a.keysFor(b); k.Current() == old || k.prior.Load() != old {
 		t.Error("the old keypair should be the previous one")
 	}
 	if got, err := b.open(late); err != nil || len(got) == 0 {
