@@ -26,30 +26,35 @@ type HostAddresses struct {
 
 // Candidates returns the advertised addresses, followed by the host's own.
 func (h HostAddresses) Candidates() []string {
-	return append(slices.Clone(h.Cfg.Advertise), h.own()...)
+	own := h.withPort(h.own(nil))
+	slices.Sort(own)
+	return slices.Concat(h.Cfg.Advertise, slices.Compact(own))
 }
 
-// own returns the configured host address, or else the addresses of all interfaces that are up.
-func (h HostAddresses) own() []string {
+// own returns the configured host address, or else the addresses of the interfaces that are up. It skips the interfaces whose names start
+// with one of the prefixes.
+func (h HostAddresses) own(skip []string) (found []netip.Addr) {
 	if h.Cfg.Host.IsValid() {
-		return []string{netip.AddrPortFrom(h.Cfg.Host.Unmap(), uint16(h.Cfg.Port)).String()}
+		return []netip.Addr{h.Cfg.Host.Unmap()}
 	}
 	ifaces, err := net.Interfaces()
 	if err != nil {
 		h.Log.Warn("cannot list interfaces", "err", err)
-		return nil
 	}
-	var out []string
 	for _, i := range ifaces {
-		if i.Flags&net.FlagUp == 0 {
-			continue
-		}
-		for _, a := range AddressesOf(i) {
-			out = append(out, netip.AddrPortFrom(a, uint16(h.Cfg.Port)).String())
+		if i.Flags&net.FlagUp != 0 && !slices.ContainsFunc(skip, func(p string) bool { return strings.HasPrefix(i.Name, p) }) {
+			found = append(found, AddressesOf(i)...)
 		}
 	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	return found
+}
+
+// withPort formats the addresses with this host's port.
+func (h HostAddresses) withPort(addrs []netip.Addr) (out []string) {
+	for _, a := range addrs {
+		out = append(out, netip.AddrPortFrom(a, uint16(h.Cfg.Port)).String())
+	}
+	return out
 }
 
 // AddressesOf returns the addresses of an interface that other hosts may reach. It returns nil for weave's own interfaces.
@@ -63,7 +68,7 @@ func AddressesOf(i net.Interface) []netip.Addr {
 	}
 	var out []netip.Addr
 	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && addressOfHost(p.Addr()) {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
 			out = append(out, p.Addr())
 		}
 	}
@@ -93,32 +98,14 @@ func (l *Loop) WatchAddresses(ctx context.Context, host HostAddresses) error {
 	return nil
 }
 
-// addressOfHost reports whether other hosts may be able to reach an address.
-func addressOfHost(a netip.Addr) bool {
-	return a.IsGlobalUnicast() && !a.IsLoopback() && !a.IsLinkLocalUnicast()
-}
-
 // addressInterval is how often the host's addresses are checked.
 const addressInterval = 3 * time.Second
 
 // inviting returns the addresses of this host to put in an invitation, likeliest first.
 func (h HostAddresses) inviting() []string {
-	var found []netip.Addr
-	if h.Cfg.Host.IsValid() {
-		found = append(found, h.Cfg.Host.Unmap())
-	} else if all, err := net.Interfaces(); err == nil {
-		for _, i := range all {
-			engines := slices.ContainsFunc(enginePrefixes, func(p string) bool { return strings.HasPrefix(i.Name, p) })
-			if i.Flags&net.FlagUp != 0 && !engines {
-				found = append(found, AddressesOf(i)...)
-			}
-		}
-	}
+	found := h.own(enginePrefixes)
 	slices.SortStableFunc(found, func(a, b netip.Addr) int { return cmp.Compare(a.BitLen(), b.BitLen()) })
-	out := slices.Clone(h.Cfg.Advertise)
-	for _, a := range found {
-		out = append(out, netip.AddrPortFrom(a, uint16(h.Cfg.Port)).String())
-	}
+	out := slices.Concat(h.Cfg.Advertise, h.withPort(found))
 	for i, text := range out {
 		if at, err := netip.ParseAddrPort(text); err == nil && at.Port() == control.DefaultPort {
 			out[i] = at.Addr().String()

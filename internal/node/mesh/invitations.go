@@ -72,7 +72,7 @@ func (s *Secrets) keepInvitations(next []invitation) error {
 	if err != nil {
 		return err
 	}
-	if err := s.store.Put(keyInvitations, value); err != nil {
+	if err := s.mesh.Store.Put(keyInvitations, value); err != nil {
 		return err
 	}
 	s.invitations = next
@@ -86,11 +86,11 @@ func (s *Secrets) publishInvitations() {
 	for _, i := range s.invitations {
 		psks = append(psks, i.PSK)
 	}
-	s.transport.SetInvitations(psks)
+	s.mesh.Transport.SetInvitations(psks)
 }
 
 func (s *Secrets) recallInvitations() error {
-	value, ok, err := s.store.Get(keyInvitations)
+	value, ok, err := s.mesh.Store.Get(keyInvitations)
 	if err != nil || !ok {
 		return err
 	}

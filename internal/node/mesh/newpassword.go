@@ -3,9 +3,9 @@ package mesh
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -73,7 +73,7 @@ func (s *Secrets) learn(ctx context.Context, news []peer.Secret) error {
 
 // learntAlone returns the change that stops this host from sending its passwords to hosts without one.
 func (s *Secrets) learntAlone() []store.Save {
-	if _, learnt, err := s.store.Get(keyLearnt); err != nil || !learnt {
+	if _, learnt, err := s.mesh.Store.Get(keyLearnt); err != nil || !learnt {
 		return nil
 	}
 	return []store.Save{{Key: keyLearnt, Value: []byte(learntByGuest)}}
@@ -131,7 +131,7 @@ func (s *Secrets) Run(ctx context.Context) error {
 // back-off of each neighbour. The caller holds s.mu.
 func (s *Secrets) spread(ctx context.Context, sent map[peer.Name]resend) error {
 	v, own := s.mesh.View.Load(), realSecrets(s.list)
-	if len(own) == 0 || !s.shared() || v == nil {
+	if len(own) == 0 || !s.shared() {
 		clear(sent)
 		return nil
 	}
@@ -157,26 +157,13 @@ func (s *Secrets) spread(ctx context.Context, sent map[peer.Name]resend) error {
 	if paths.Sealed(s.list) || slices.ContainsFunc(v.Peers, lack) {
 		return nil
 	}
-	guests, err := s.known()
+	saved, err := savedMesh(s.mesh.Store, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
 	if err != nil {
 		return err
 	}
-	s.guests = guests
+	s.guests = keysOf(saved.Pins) // all hosts that have been in the network
 	s.log.Info("the network has a password now", "peers", len(v.Peers))
 	return s.change(ctx, own)
-}
-
-// known returns the keys of all hosts that have been in the network, according to the state file.
-func (s *Secrets) known() (map[[32]byte]bool, error) {
-	saves, err := s.store.List(meshPrefix)
-	if err != nil {
-		return nil, err
-	}
-	var mesh peer.Saved
-	for _, save := range saves {
-		_ = mesh.Restore(strings.TrimPrefix(save.Key, meshPrefix), save.Value) // unreadable entries were logged at start
-	}
-	return keysOf(mesh.Pins), nil
 }
 
 // keysOf returns the X25519 keys with which the pinned peers authenticate on control connections.

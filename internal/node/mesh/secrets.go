@@ -16,20 +16,16 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
-	"weave.example/weave/peer/control"
 )
 
 // Secrets holds the passwords that this peer accepts, and passes them to the control transport, the session loop and the mesh. A change
 // applies to future handshakes and does not itself close any connection.
 type Secrets struct {
-	store     *store.Store
-	transport *control.Transport
-	mesh      *Loop
-	sessions  *paths.SessionLoop
-	port      uint16 // for targets without a port
-	log       *slog.Logger
-	host      HostAddresses
-	earlier   []string // the targets of the last run that had any
+	mesh    *Loop
+	port    uint16 // for targets without a port
+	log     *slog.Logger
+	host    HostAddresses
+	earlier []string // the targets of the last run that had any
 
 	look chan struct{} // capacity 1; signals a new view, in which a peer may need a password
 	got  chan []peer.Secret
@@ -43,7 +39,7 @@ type Secrets struct {
 // OpenSecrets returns the Secrets for the passwords in m and the stored invitations.
 func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 	s := &Secrets{
-		store: l.Store, transport: l.Transport, mesh: l, sessions: l.Sessions, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
+		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
 		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), list: m.Secrets, earlier: m.Mesh.Targets,
 	}
 	if mark, _, err := l.Store.Get(keyLearnt); err != nil {
@@ -76,23 +72,15 @@ func recallSecrets(st *store.Store, cfg config.Config, crashed bool) ([]peer.Sec
 	if err != nil {
 		return nil, err
 	}
-	kept, _, err := st.Get(keySecrets)
+	stored, err := read(st, keySecrets, keySecretsCopy, keyLaunchSecrets, keyLearnt)
 	if err != nil {
 		return nil, err
 	}
-	before, known, err := st.Get(keyLaunchSecrets)
-	if err != nil {
-		return nil, err
-	}
-	_, learnt, err := st.Get(keyLearnt)
-	if err != nil {
-		return nil, err
-	}
-	if learnt && len(given) == 0 {
+	kept := stored[keySecrets]
+	before, known := stored[keyLaunchSecrets]
+	if _, learnt := stored[keyLearnt]; learnt && len(given) == 0 {
 		if len(kept) == 0 {
-			if kept, _, err = st.Get(keySecretsCopy); err != nil {
-				return nil, err
-			}
+			kept = stored[keySecretsCopy]
 		}
 		return peer.UnmarshalSecrets(kept)
 	}
@@ -158,12 +146,12 @@ func secretSaves(list []peer.Secret) []store.Save {
 
 // change replaces the accepted passwords. It stores them, together with more, before it uses them.
 func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.Save) error {
-	if err := s.store.Update(append(more, secretSaves(next)...)); err != nil {
+	if err := s.mesh.Store.Update(append(more, secretSaves(next)...)); err != nil {
 		return err
 	}
 	s.list = next
-	s.transport.SetPSKs(PSKsOf(next), s.guests)
-	s.sessions.Accept(next)
+	s.mesh.Transport.SetPSKs(PSKsOf(next), s.guests)
+	s.mesh.Sessions.Accept(next)
 	return s.mesh.Apply(ctx, peer.Secrets{IDs: peer.IDsOf(next)})
 }
 
@@ -225,9 +213,6 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 // strangers returns the nicknames of the reachable peers that accept none of the secrets.
 func (s *Secrets) strangers(list []peer.Secret) (names []string) {
 	v := s.mesh.View.Load()
-	if v == nil {
-		return nil
-	}
 	for _, p := range v.Peers {
 		if _, ok := peer.CommonSecret(list, p.Secrets); !ok && p.Name != v.Self.Name {
 			names = append(names, p.Nickname)
@@ -264,18 +249,66 @@ func (s *Secrets) find(which string) (ids []peer.SecretID) {
 func (s *Secrets) Passwords() []api.Password {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	v := s.mesh.View.Load()
 	var out []api.Password
 	for _, have := range realSecrets(s.list) {
-		p := api.Password{ID: have.ID.String()}
-		if v := s.mesh.View.Load(); v != nil {
-			p.Peers = len(v.Peers)
-			for _, other := range v.Peers {
-				if other.Name == v.Self.Name || slices.Contains(other.Secrets, have.ID) {
-					p.Accepted++
-				}
+		p := api.Password{ID: have.ID.String(), Peers: len(v.Peers)}
+		for _, other := range v.Peers {
+			if other.Name == v.Self.Name || slices.Contains(other.Secrets, have.ID) {
+				p.Accepted++
 			}
 		}
 		out = append(out, p)
 	}
 	return out
+}
+
+// If the passwords are managed elsewhere, as in a Kubernetes Secret, hosts learn of a change at different times and may restart meanwhile.
+// With config.Config.KeepPasswords they therefore keep accepting the old passwords until FollowPasswords is called with only set.
+
+// FollowPasswords implements api.Secrets.
+func (s *Secrets) FollowPasswords(ctx context.Context, passwords []string, only bool) (waiting []string, err error) {
+	wanted, err := secretsOf(passwords)
+	if err != nil {
+		return nil, api.BadRequest(err.Error())
+	}
+	if len(wanted) == 0 {
+		return nil, errBlank
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.list) == 0 {
+		return []string{"the network"}, s.introduce(ctx, wanted[0])
+	}
+	next, more := addSpellings(slices.Clone(wanted), realSecrets(s.list)), []store.Save(nil)
+	waiting = s.strangers(wanted)
+	switch {
+	case !paths.Sealed(s.list): // the network is getting its first password
+		next, waiting = peer.WithNone(next), []string{"the network"}
+	case only && len(waiting) == 0:
+		next, more = wanted, s.learntAlone()
+		s.guests = nil // or they would be sent the new passwords
+	}
+	if slices.Equal(peer.IDsOf(next), peer.IDsOf(s.list)) {
+		return waiting, nil
+	}
+	s.log.Info("other passwords are accepted", "now", len(next), "before", len(s.list))
+	return waiting, s.change(ctx, next, more...)
+}
+
+// resumeSecrets accepts the last run's passwords in addition to the given ones. If the network had none, it gets its first password, which
+// is then sent to the hosts that lack it.
+func resumeSecrets(st *store.Store, given, before []peer.Secret) ([]peer.Secret, error) {
+	list, mark := addSpellings(slices.Clone(given), realSecrets(before)), store.Save{Key: keyLearnt}
+	if len(list) > 0 && !paths.Sealed(before) {
+		list, mark.Value = peer.WithNone(list), []byte(learntByAll)
+	}
+	return list, rememberSecrets(st, given, list, mark)
+}
+
+// rememberSecrets stores the passwords given to launch and the accepted ones.
+func rememberSecrets(st *store.Store, given, accepted []peer.Secret, learnt store.Save) error {
+	return st.Update([]store.Save{
+		{Key: keySecrets, Value: peer.MarshalSecrets(accepted)}, {Key: keyLaunchSecrets, Value: marshalIDs(given)}, learnt,
+	})
 }

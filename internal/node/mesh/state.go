@@ -3,6 +3,7 @@ package mesh
 import (
 	"crypto/rand"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -44,55 +45,69 @@ type Memory struct {
 func (m *Memory) Password() bool { return paths.Sealed(m.Secrets) }
 
 // Recall reads the state file, and creates the identity if there is none.
-func Recall(st *store.Store, cfg config.Config) (Memory, error) {
-	var m Memory
-	_, old, err := st.Get(keySeed)
+func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
+	kept, err := read(st, keySeed, keyName, keyRunning, keyLaunchPeers)
 	if err != nil {
 		return m, err
 	}
-	if m.Identity, err = identity(st); err != nil {
+	seed, old := kept[keySeed]
+	if m.Identity, err = identity(st, seed, old); err != nil {
 		return m, err
 	}
-	if m.Name, err = name(st, cfg.Name, m.Identity); err != nil {
+	if m.Name, err = name(st, cfg.Name, kept[keyName], m.Identity); err != nil {
 		return m, err
 	}
 	if m.Settled, m.MaybeCopied, err = settle(st, thisMachine()); err != nil {
 		return m, err
 	}
 	m.MaybeCopied = m.MaybeCopied && old
-	saves, err := st.List(meshPrefix)
-	if err != nil {
+	if m.Mesh, err = savedMesh(st, cfg.Log); err != nil {
 		return m, err
 	}
-	for _, s := range saves {
-		if err := m.Mesh.Restore(strings.TrimPrefix(s.Key, meshPrefix), s.Value); err != nil {
-			cfg.Log.Warn("part of the state is unreadable and ignored", "err", err)
-		}
-	}
-	if _, m.Crashed, err = st.Get(keyRunning); err != nil {
-		return m, err
+	_, m.Crashed = kept[keyRunning]
+	if peers := kept[keyLaunchPeers]; len(peers) > 0 {
+		m.launched = strings.Split(string(peers), "\n")
 	}
 	if m.Secrets, err = recallSecrets(st, cfg, m.Crashed); err != nil {
 		return m, err
 	}
 	st.Keep(secretSaves(m.Secrets)...)
-	peers, _, err := st.Get(keyLaunchPeers)
-	if len(peers) > 0 {
-		m.launched = strings.Split(string(peers), "\n")
-	}
-	return m, err
+	return m, nil
 }
 
-func identity(st *store.Store) (peer.Identity, error) {
-	seed, ok, err := st.Get(keySeed)
-	if err != nil {
-		return peer.Identity{}, err
+// read returns the values of those keys that are in the state file.
+func read(st *store.Store, keys ...string) (map[string][]byte, error) {
+	values := make(map[string][]byte)
+	for _, key := range keys {
+		value, ok, err := st.Get(key)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			values[key] = value
+		}
 	}
-	if ok && len(seed) != 32 {
+	return values, nil
+}
+
+// savedMesh returns what the mesh has saved. It logs and skips unreadable entries.
+func savedMesh(st *store.Store, log *slog.Logger) (saved peer.Saved, err error) {
+	saves, err := st.List(meshPrefix)
+	for _, s := range saves {
+		if err := saved.Restore(strings.TrimPrefix(s.Key, meshPrefix), s.Value); err != nil {
+			log.Warn("part of the state is unreadable and ignored", "err", err)
+		}
+	}
+	return saved, err
+}
+
+// identity returns the identity with the stored seed. If no seed is stored, it creates and stores one.
+func identity(st *store.Store, seed []byte, stored bool) (peer.Identity, error) {
+	if stored && len(seed) != peer.KeyLen {
 		return peer.Identity{}, fmt.Errorf("the key in %s is damaged: restore the file, or 'weave reset' to start anew", st.Path())
 	}
-	if ok {
-		return peer.IdentityFromSeed([32]byte(seed)), nil
+	if stored {
+		return peer.IdentityFromSeed([peer.KeyLen]byte(seed)), nil
 	}
 	id, err := peer.NewIdentity(rand.Reader)
 	if err != nil {
@@ -103,19 +118,14 @@ func identity(st *store.Store) (peer.Identity, error) {
 }
 
 // name returns the given name, else the stored one, else the one derived from the key.
-func name(st *store.Store, given string, id peer.Identity) (peer.Name, error) {
-	kept, ok, err := st.Get(keyName)
-	if err != nil {
-		return peer.Name{}, err
-	}
-	var n peer.Name
+func name(st *store.Store, given string, stored []byte, id peer.Identity) (n peer.Name, err error) {
 	switch {
 	case given != "":
 		if n, err = peer.ParseName(given); err != nil {
 			return n, err
 		}
-	case ok && len(kept) == len(n):
-		return peer.Name(kept), nil
+	case len(stored) == len(n):
+		return peer.Name(stored), nil
 	default:
 		n = peer.NameFromKey(id.PublicKey())
 	}
@@ -125,10 +135,7 @@ func name(st *store.Store, given string, id peer.Identity) (peer.Name, error) {
 // Targets returns the initial targets: those given to launch, or the saved list with --resume or after a crash of a launch with the same
 // targets.
 func (m Memory) Targets(cfg config.Config) []string {
-	switch {
-	case cfg.Resume:
-		return m.Mesh.Targets
-	case m.Crashed && slices.Equal(m.launched, cfg.Peers):
+	if cfg.Resume || m.Crashed && slices.Equal(m.launched, cfg.Peers) {
 		return m.Mesh.Targets
 	}
 	return cfg.Peers

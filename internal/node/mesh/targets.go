@@ -32,11 +32,9 @@ func (l *Loop) WatchTargets(ctx context.Context) error {
 	tick := ticker.New(namesInterval)
 	defer tick.Stop()
 	for {
-		if v := l.View.Load(); v != nil {
-			for _, changed := range names.look(ctx, v.Targets) {
-				if l.Submit(ctx, changed) != nil {
-					return nil
-				}
+		for _, changed := range names.look(ctx, l.View.Load().Targets) {
+			if l.Submit(ctx, changed) != nil {
+				return nil
 			}
 		}
 		select {

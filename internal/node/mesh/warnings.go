@@ -179,12 +179,12 @@ var sharedRanges = []netip.Prefix{
 
 // isPublic reports whether an address may be reachable from the internet.
 func isPublic(a netip.Addr) bool {
-	return addressOfHost(a) && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
+	return a.IsGlobalUnicast() && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // Openness returns a warning if strangers can join the network, or "" if they cannot, as far as is known.
 func (s *Secrets) Openness() string {
-	if s.sessions.Sealed() {
+	if s.mesh.Sessions.Sealed() {
 		return ""
 	}
 	for _, text := range s.host.Candidates() {
