@@ -1,17 +1,127 @@
 package docker
 
 import (
+	"context"
+	"errors"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/enginelist"
 )
+
+// notFound converts the engines' errors for an unknown container to ErrNoContainer. The status alone does not identify them: for an
+// ambiguous ID prefix Docker returns 500 or 400, depending on its version, and Podman's compatible API 404 or 500, depending on the call.
+// Podman also returns 500 for a container that is removed during the request.
+func (e *Engine) notFound(ref string, err error) error {
+	if err == nil {
+		return nil
+	}
+	text := strings.ToLower(err.Error())
+	switch {
+	case errdefs.IsNotFound(err), strings.Contains(text, "no such container"):
+		return enginelist.NotFound(e.name, ref)
+	case strings.Contains(text, "multiple ids found"), strings.Contains(text, "more than one result"):
+		return enginelist.Ambiguous(e.name, ref)
+	}
+	return err
+}
+
+// Inspect implements runtime.Engine.
+func (e *Engine) Inspect(ctx context.Context, ref string) (c runtime.Container, err error) {
+	if err := enginelist.CheckRef(e.name, ref); err != nil {
+		return c, err
+	}
+	err = e.call(ctx, "inspect "+ref, func(ctx context.Context, api *client.Client) (err error) {
+		c, err = e.inspect(ctx, api, ref)
+		return err
+	})
+	return c, err
+}
+
+func (e *Engine) inspect(ctx context.Context, api *client.Client, ref string) (runtime.Container, error) {
+	got, err := api.ContainerInspect(ctx, ref, client.ContainerInspectOptions{})
+	if err != nil {
+		return runtime.Container{}, e.notFound(ref, err)
+	}
+	c := convert(e.name, got.Container)
+	if c.ID == "" {
+		return runtime.Container{}, errors.New("the engine's answer names no container")
+	}
+	target, shares := strings.CutPrefix(c.NetworkMode, "container:")
+	if !shares || runtime.IsEngineID(target) {
+		return c, nil
+	}
+	// Engines report the full ID here, but the API's documentation does not promise it.
+	if other, err := api.ContainerInspect(ctx, target, client.ContainerInspectOptions{}); err == nil {
+		c.NetworkMode = "container:" + other.Container.ID
+	}
+	return c, nil
+}
+
+// List implements runtime.Engine.
+func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) {
+	err = e.call(ctx, "list containers", func(ctx context.Context, api *client.Client) error {
+		// Podman's compatible API lists paused containers only with a filter.
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{Filters: client.Filters{}.Add("status", "running", "paused")})
+		if err != nil {
+			return err
+		}
+		ids := make([]string, len(found.Items))
+		for i, item := range found.Items {
+			ids[i] = item.ID
+		}
+		all, err = enginelist.Running(ctx, ids, enginelist.Parallel, func(ctx context.Context, id string) (runtime.Container, error) {
+			return e.inspect(ctx, api, id)
+		})
+		return err
+	})
+	return all, err
+}
+
+// Kill sends SIGKILL to a container's first process. It is no error if the container is not running.
+func (e *Engine) Kill(ctx context.Context, id string) error {
+	if err := enginelist.CheckRef(e.name, id); err != nil {
+		return err
+	}
+	return e.call(ctx, "kill "+id, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "KILL"})
+		if errdefs.IsConflict(err) || (err != nil && strings.Contains(err.Error(), "container state improper")) {
+			return nil // not running, as Docker and Podman's compatible API report it
+		}
+		return e.notFound(id, err)
+	})
+}
+
+// Stranded returns the names of containers that have a restart policy and whose last start failed with one of these texts.
+func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, err error) {
+	err = e.call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("status", "exited")})
+		for _, one := range found.Items {
+			got, err := api.ContainerInspect(ctx, one.ID, client.ContainerInspectOptions{})
+			if c := got.Container; err == nil && c.State != nil && c.HostConfig != nil && !c.HostConfig.RestartPolicy.IsNone() &&
+				slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(c.State.Error, text) }) {
+				names = append(names, strings.TrimPrefix(c.Name, "/"))
+			}
+		}
+		return err
+	})
+	return names, err
+}
+
+// Start starts a container.
+func (e *Engine) Start(ctx context.Context, ref string) error {
+	return e.call(ctx, "start "+ref, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ContainerStart(ctx, ref, client.ContainerStartOptions{})
+		return err
+	})
+}
 
 // convert converts Docker's inspect response. Docker omits parts of it for containers that it could not set up.
 func convert(engine string, in container.InspectResponse) runtime.Container {
@@ -35,33 +145,16 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 		if c.Running {
 			c.Sandbox = n.SandboxKey
 		}
-		c.Endpoints = endpoints(c, n.Networks)
-	}
-	for _, e := range c.Endpoints {
-		c.Aliases = append(c.Aliases, e.Aliases...)
+		for _, name := range slices.Sorted(maps.Keys(n.Networks)) {
+			if settings := n.Networks[name]; settings != nil {
+				e := runtime.Endpoint{ID: settings.EndpointID, Network: name, Aliases: aliases(c, settings)}
+				c.Endpoints, c.Aliases = append(c.Endpoints, e), append(c.Aliases, e.Aliases...)
+			}
+		}
 	}
 	slices.Sort(c.Aliases)
 	c.Aliases = slices.Compact(c.Aliases)
 	return c
-}
-
-// endpoints converts a container's endpoints, sorted by network name.
-func endpoints(c runtime.Container, networks map[string]*network.EndpointSettings) []runtime.Endpoint {
-	var all []runtime.Endpoint
-	for _, name := range slices.Sorted(maps.Keys(networks)) {
-		n := networks[name]
-		if n == nil {
-			continue
-		}
-		e := runtime.Endpoint{ID: n.EndpointID, Network: name, Aliases: aliases(c, n)}
-		for _, p := range []netip.Prefix{netip.PrefixFrom(n.IPAddress, n.IPPrefixLen), netip.PrefixFrom(n.GlobalIPv6Address, n.GlobalIPv6PrefixLen)} {
-			if p.IsValid() {
-				e.Addresses = append(e.Addresses, p)
-			}
-		}
-		all = append(all, e)
-	}
-	return all
 }
 
 // aliases returns the names that the user gave a container on a network. Which of the two lists has them depends on the engine's version.

@@ -2,8 +2,6 @@ package docker
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -16,42 +14,27 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// ErrNoNetwork is returned, wrapped, for a network that the engine does not know.
-var ErrNoNetwork = errors.New("no such network")
-
 // Networks returns the networks of a driver; "" means all drivers.
 func (e *Engine) Networks(ctx context.Context, driver string) ([]runtime.Network, error) {
-	var all []runtime.Network
-	which := client.Filters{}
-	if driver != "" {
-		which.Add("driver", driver)
-	}
-	err := e.call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
-		found, err := api.NetworkList(ctx, client.NetworkListOptions{Filters: which})
-		if err != nil {
-			return err
-		}
-		all = make([]runtime.Network, 0, len(found.Items))
-		for _, n := range found.Items {
-			all = append(all, convertNetwork(n.Network))
-		}
-		return nil
-	})
-	return all, err
+	return e.networks(ctx, func(n network.Network) bool { return driver == "" || n.Driver == driver })
 }
 
-// Network inspects a network by name or ID.
-func (e *Engine) Network(ctx context.Context, ref string) (runtime.Network, error) {
-	var n runtime.Network
-	err := e.call(ctx, "inspect network "+ref, func(ctx context.Context, api *client.Client) error {
-		found, err := api.NetworkInspect(ctx, ref, client.NetworkInspectOptions{})
-		if errdefs.IsNotFound(err) {
-			return fmt.Errorf("%q: %w", ref, ErrNoNetwork)
+// LocalNetworks lists the networks that do not belong to a swarm.
+func (e *Engine) LocalNetworks(ctx context.Context) ([]runtime.Network, error) {
+	return e.networks(ctx, func(n network.Network) bool { return n.Scope != "swarm" })
+}
+
+func (e *Engine) networks(ctx context.Context, keep func(network.Network) bool) (all []runtime.Network, err error) {
+	err = e.call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
+		found, err := api.NetworkList(ctx, client.NetworkListOptions{})
+		for _, n := range found.Items {
+			if keep(n.Network) {
+				all = append(all, convertNetwork(n.Network))
+			}
 		}
-		n = convertNetwork(found.Network.Network)
 		return err
 	})
-	return n, err
+	return all, err
 }
 
 // CreateNetwork creates the network n and returns its ID; n.ID is ignored. The network is not attachable, because Docker would then
@@ -106,20 +89,6 @@ func convertNetwork(in network.Network) runtime.Network {
 		n.Reserve(c.AuxAddress)
 	}
 	return n
-}
-
-// LocalNetworks lists the networks that do not belong to a swarm.
-func (e *Engine) LocalNetworks(ctx context.Context) (all []runtime.Network, err error) {
-	err = e.call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
-		found, err := api.NetworkList(ctx, client.NetworkListOptions{})
-		for _, n := range found.Items {
-			if n.Scope != "swarm" {
-				all = append(all, convertNetwork(n.Network))
-			}
-		}
-		return err
-	})
-	return all, err
 }
 
 // NetworkUsers returns the sorted names of a network's containers, running or not.

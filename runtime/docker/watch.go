@@ -38,72 +38,45 @@ var changes = map[events.Action]runtime.Change{
 // agree, because a usable engine runs on this host. An event from that interval may arrive twice, replayed and live.
 //
 // Docker drops events for a client that does not read for 100 ms; see runtime.Relay.
-func (e *Engine) Watch(parent context.Context, out chan<- runtime.Event) error {
-	ctx, cancel := context.WithCancelCause(parent)
-	s, err := e.subscribe(ctx, cancel)
-	if err == nil {
-		err = runtime.Relay(ctx, s.Stream, s.event, out)
-		cancel(nil)
-		for range s.Ended { // wait for the library's goroutine
-			continue
-		}
+func (e *Engine) Watch(ctx context.Context, out chan<- runtime.Event) error {
+	defer e.Close() // the engine may have been replaced
+	s := &stream{engine: e, seen: map[string]bool{}}
+	err := enginelist.Source[events.Message]{Subscribe: s.subscribe, Event: s.event, Timeout: errTimeout}.Watch(ctx, e.name, out)
+	if s.api != nil {
 		_ = s.api.Close()
 	}
-	cancel(nil)
-	e.forget(nil) // the engine may have been replaced
-	if parent.Err() != nil {
-		return nil
-	}
-	return fmt.Errorf("%s: watch: %w", e.name, err)
+	return err
 }
 
 // stream is the event stream of one Watch.
 type stream struct {
-	runtime.Stream[events.Message]
-	api     *client.Client
-	settled int64 // in Unix nanoseconds; later events cannot be duplicates
+	engine  *Engine
+	api     *client.Client // nil until subscribe has connected
+	settled int64          // in Unix nanoseconds; later events cannot be duplicates
 	seen    map[string]bool
 }
 
-// subscribe returns once the engine has accepted the request for events.
-func (e *Engine) subscribe(ctx context.Context, cancel context.CancelCauseFunc) (*stream, error) {
-	timer := time.AfterFunc(enginelist.CallTimeout, func() { cancel(errTimeout) })
-	defer timer.Stop()
+func (s *stream) subscribe(ctx context.Context) (none runtime.Stream[events.Message], err error) {
 	var accepted atomic.Bool
-	api, err := e.dial(ctx, client.WithHTTPResponseHook(func(r *http.Response) {
+	s.api, err = s.engine.dial(ctx, client.WithHTTPResponseHook(func(r *http.Response) {
 		if r.StatusCode == http.StatusOK && strings.HasSuffix(r.Request.URL.Path, "/events") {
 			accepted.Store(true)
 		}
 	}))
 	if err != nil {
-		return nil, reason(ctx, err)
+		return none, err
 	}
-	s := &stream{api: api, seen: map[string]bool{}}
-	engine, err := api.ServerVersion(ctx, client.ServerVersionOptions{})
-	if err == nil {
-		got := api.Events(ctx, client.EventsListOptions{Since: stamp(time.Now()), Filters: filters()})
-		if accepted.Load() {
-			s.Stream = runtime.Stream[events.Message]{Version: engine.Version, Messages: got.Messages, Ended: got.Err}
-			s.settled = time.Now().UnixNano()
-			return s, nil
-		}
-		err = <-got.Err
+	engine, err := s.api.ServerVersion(ctx, client.ServerVersionOptions{})
+	if err != nil {
+		return none, err
 	}
-	_ = api.Close()
-	return nil, reason(ctx, err)
-}
-
-// reason returns the cause of ctx if it has ended, and otherwise err.
-func reason(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+	now := time.Now()
+	got := s.api.Events(ctx, client.EventsListOptions{Since: fmt.Sprintf("%d.%09d", now.Unix(), now.Nanosecond()), Filters: filters()})
+	if !accepted.Load() {
+		return none, <-got.Err
 	}
-	return err
-}
-
-// stamp formats a time with nanoseconds for Docker's "since".
-func stamp(t time.Time) string {
-	return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond())
+	s.settled = time.Now().UnixNano()
+	return runtime.Stream[events.Message]{Version: engine.Version, Messages: got.Messages, Ended: got.Err}, nil
 }
 
 // networkChanges maps the events of networks.

@@ -1,4 +1,4 @@
-// Package enginelist holds what the clients of container engines share: timeouts, errors for unknown containers, and inspecting many
+// Package enginelist holds what the clients of container engines share: endpoints, timeouts, errors, watching, and inspecting many
 // containers at once.
 //
 // All functions are safe for concurrent use. The requests of an engine's API belong in that engine's package.

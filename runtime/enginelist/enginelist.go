@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,8 +18,8 @@ import (
 )
 
 const (
-	// CallTimeout bounds a call whose context has no earlier deadline, so that a hung engine cannot block the caller.
-	CallTimeout = 30 * time.Second
+	// callTimeout bounds a call whose context has no earlier deadline, so that a hung engine cannot block the caller.
+	callTimeout = 30 * time.Second
 	// DialTimeout bounds connecting to an engine.
 	DialTimeout = 10 * time.Second
 	// Parallel is the number of containers that List inspects at once.
@@ -33,6 +34,63 @@ func NewTransport() *http.Transport {
 		DialContext: (&net.Dialer{Timeout: DialTimeout}).DialContext, TLSHandshakeTimeout: DialTimeout,
 		MaxIdleConns: Parallel, MaxIdleConnsPerHost: Parallel, IdleConnTimeout: 30 * time.Second,
 	}
+}
+
+// ParseEndpoint returns the arguments of net.Dial for unix:///path or tcp://host:port.
+func ParseEndpoint(endpoint string) (network, addr string, err error) {
+	u, err := url.Parse(endpoint)
+	switch {
+	case err != nil:
+		return "", "", fmt.Errorf("endpoint %q: %w", endpoint, err)
+	case u.Scheme == "unix" && u.Host == "" && len(u.Path) > 1:
+		return u.Scheme, u.Path, nil
+	case u.Scheme == "tcp" && u.Port() != "":
+		return u.Scheme, u.Host, nil
+	}
+	return "", "", fmt.Errorf("endpoint %q: give unix:///path/of/the.sock or tcp://host:port", endpoint)
+}
+
+// Call runs the operation op with a timeout. It prefixes errors other than runtime.ErrNoContainer with the engine and op.
+func Call(ctx context.Context, engine, endpoint, op string, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	err := do(ctx)
+	switch {
+	case err == nil, errors.Is(err, runtime.ErrNoContainer):
+		return err
+	case ctx.Err() != nil:
+		return fmt.Errorf("%s: %s: %s does not answer: %w", engine, op, endpoint, context.Cause(ctx))
+	}
+	return fmt.Errorf("%s: %s: %w", engine, op, err)
+}
+
+// A Source provides an engine's raw events.
+type Source[T any] struct {
+	// Subscribe returns once the engine has accepted the request for events. The stream must close Ended when ctx ends.
+	Subscribe func(ctx context.Context) (runtime.Stream[T], error)
+	Event     func(T) (runtime.Event, bool) // see runtime.Relay
+	Timeout   error                         // returned if Subscribe takes too long
+}
+
+// Watch implements runtime.Engine.Watch.
+func (from Source[T]) Watch(parent context.Context, engine string, out chan<- runtime.Event) error {
+	ctx, cancel := context.WithCancelCause(parent)
+	defer cancel(nil)
+	timer := time.AfterFunc(callTimeout, func() { cancel(from.Timeout) })
+	s, err := from.Subscribe(ctx)
+	timer.Stop()
+	if err == nil {
+		err = runtime.Relay(ctx, s, from.Event, out)
+		cancel(nil)
+		for range s.Ended { // wait for the stream's goroutine
+		}
+	} else if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if parent.Err() != nil {
+		return nil
+	}
+	return fmt.Errorf("%s: watch: %w", engine, err)
 }
 
 var refPattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)

@@ -74,9 +74,8 @@ func (e *Engine) get(ctx context.Context, into any, path string, query url.Value
 // notFound converts Podman's errors for an unknown container to ErrNoContainer. An ambiguous ID prefix yields 404 or 500, depending on the
 // call.
 func (e *Engine) notFound(ref string, err error) error {
-	var r *apiError
-	switch {
-	case !errors.As(err, &r):
+	switch r, ok := errors.AsType[*apiError](err); {
+	case !ok:
 		return err
 	case strings.Contains(r.Message, "more than one result"):
 		return enginelist.Ambiguous(e.name, ref)
@@ -86,26 +85,16 @@ func (e *Engine) notFound(ref string, err error) error {
 	return err
 }
 
-// wrap prefixes err with the engine and the operation. If ctx has ended, it reports that instead of err.
-func (e *Engine) wrap(ctx context.Context, op string, err error) error {
-	switch {
-	case err == nil, errors.Is(err, runtime.ErrNoContainer):
-		return err
-	case ctx.Err() != nil:
-		return fmt.Errorf("%s: %s: %s does not answer: %w", e.name, op, e.endpoint, context.Cause(ctx))
-	}
-	return fmt.Errorf("%s: %s: %w", e.name, op, err)
-}
-
 // Inspect implements runtime.Engine.
-func (e *Engine) Inspect(ctx context.Context, ref string) (runtime.Container, error) {
+func (e *Engine) Inspect(ctx context.Context, ref string) (c runtime.Container, err error) {
 	if err := enginelist.CheckRef(e.name, ref); err != nil {
-		return runtime.Container{}, err
+		return c, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
-	defer cancel()
-	c, err := e.inspect(ctx, ref)
-	return c, e.wrap(ctx, "inspect "+ref, err)
+	err = enginelist.Call(ctx, e.name, e.endpoint, "inspect "+ref, func(ctx context.Context) (err error) {
+		c, err = e.inspect(ctx, ref)
+		return err
+	})
+	return c, err
 }
 
 func (e *Engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
@@ -120,25 +109,21 @@ func (e *Engine) inspect(ctx context.Context, ref string) (runtime.Container, er
 }
 
 // List implements runtime.Engine.
-func (e *Engine) List(ctx context.Context) ([]runtime.Container, error) {
-	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
-	defer cancel()
-	all, err := e.list(ctx)
-	return all, e.wrap(ctx, "list containers", err)
-}
-
-func (e *Engine) list(ctx context.Context) ([]runtime.Container, error) {
-	var found []struct{ ID string } // matches Podman's "Id"
-	// Podman lists paused containers only with a filter.
-	query := url.Values{"filters": {`{"status":["running","paused"]}`}}
-	if err := e.get(ctx, &found, "/containers/json", query); err != nil {
-		return nil, err
-	}
-	ids := make([]string, len(found))
-	for i, item := range found {
-		ids[i] = item.ID
-	}
-	return enginelist.Running(ctx, ids, enginelist.Parallel, e.inspect)
+func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) {
+	err = enginelist.Call(ctx, e.name, e.endpoint, "list containers", func(ctx context.Context) (err error) {
+		var found []struct{ ID string } // matches Podman's "Id"
+		// Podman lists paused containers only with a filter.
+		if err := e.get(ctx, &found, "/containers/json", url.Values{"filters": {`{"status":["running","paused"]}`}}); err != nil {
+			return err
+		}
+		ids := make([]string, len(found))
+		for i, item := range found {
+			ids[i] = item.ID
+		}
+		all, err = enginelist.Running(ctx, ids, enginelist.Parallel, e.inspect)
+		return err
+	})
+	return all, err
 }
 
 // Kill sends SIGKILL to a container's first process. It is no error if the container is not running.
@@ -146,17 +131,16 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 	if err := enginelist.CheckRef(e.name, id); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, enginelist.CallTimeout)
-	defer cancel()
-	body, err := e.open(ctx, http.MethodPost, "/containers/%s/kill", url.Values{"signal": {"KILL"}}, id)
-	if err == nil {
-		return body.Close()
-	}
-	var r *apiError
-	if errors.As(err, &r) && (r.Status == http.StatusConflict || r.Cause == "container state improper") {
-		return nil // not running
-	}
-	return e.wrap(ctx, "kill "+id, e.notFound(id, err))
+	return enginelist.Call(ctx, e.name, e.endpoint, "kill "+id, func(ctx context.Context) error {
+		body, err := e.open(ctx, http.MethodPost, "/containers/%s/kill", url.Values{"signal": {"KILL"}}, id)
+		if err == nil {
+			return body.Close()
+		}
+		if r, ok := errors.AsType[*apiError](err); ok && (r.Status == http.StatusConflict || r.Cause == "container state improper") {
+			return nil // not running
+		}
+		return e.notFound(id, err)
+	})
 }
 
 // inspected holds the fields of libpod's inspect response that weave uses.

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 
@@ -29,24 +31,16 @@ type Engine struct {
 
 // Open returns a client of the service at unix:///path, tcp://host:port or ssh://user@host[:port]/path. The default is RootEndpoint.
 // name appears in errors and in Container.Engine. Open does not connect, so it succeeds while the service is down.
-func Open(name, endpoint string) (*Engine, error) {
+func Open(name, endpoint string) (e *Engine, err error) {
 	logrus.SetLevel(logrus.PanicLevel) // the bindings log to stderr through this global logger
-	endpoint = cmp.Or(endpoint, RootEndpoint)
-	e := &Engine{name: name, endpoint: endpoint}
-	u, err := url.Parse(endpoint)
-	switch {
-	case strings.HasPrefix(endpoint, "ssh://"):
-		if e.ssh, err = newSSHDialer(endpoint); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-	case err != nil:
-		return nil, fmt.Errorf("%s: endpoint %q: %w", name, endpoint, err)
-	case u.Scheme == "unix" && u.Host == "" && len(u.Path) > 1:
-		e.network, e.addr = "unix", u.Path
-	case u.Scheme == "tcp" && u.Port() != "":
-		e.network, e.addr = "tcp", u.Host
-	default:
-		return nil, fmt.Errorf("%s: endpoint %q: give unix:///path/of/the.sock or tcp://host:port", name, endpoint)
+	e = &Engine{name: name, endpoint: cmp.Or(endpoint, RootEndpoint)}
+	if strings.HasPrefix(e.endpoint, "ssh://") {
+		e.ssh, err = newSSHDialer(e.endpoint)
+	} else {
+		e.network, e.addr, err = enginelist.ParseEndpoint(e.endpoint)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return e, nil
 }
@@ -180,4 +174,33 @@ func request(ctx context.Context, conn *bindings.Connection, method, path string
 		return nil, failed.err
 	}
 	return resp.Response, nil
+}
+
+// RootEndpoint is the socket of the system's podman.socket unit.
+const RootEndpoint = "unix:///run/podman/podman.sock"
+
+// UserEndpoint returns the socket of a user's podman.socket unit. runtimeDir is the user's XDG_RUNTIME_DIR.
+func UserEndpoint(runtimeDir string) string {
+	return "unix://" + filepath.Join(runtimeDir, "podman", "podman.sock")
+}
+
+// DefaultEndpoint returns the socket of the current user's service.
+func DefaultEndpoint() string {
+	if os.Geteuid() == 0 {
+		return RootEndpoint
+	}
+	return UserEndpoint(cmp.Or(os.Getenv("XDG_RUNTIME_DIR"), fmt.Sprintf("/run/user/%d", os.Geteuid())))
+}
+
+// NoService returns advice for a user who names the container ref while the service is down.
+func NoService(endpoint, ref string, rootless bool) string {
+	start := "systemctl enable --now podman.socket"
+	if rootless {
+		start = "systemctl --user enable --now podman.socket"
+	}
+	if _, err := os.Stat("/run/systemd/system"); err != nil { // sd_booted(3)
+		start = "podman system service --time 0 " + endpoint + " &"
+	}
+	return fmt.Sprintf("Podman's service does not answer at %s: start it with '%s', or give the pid that 'podman inspect -f {{.State.Pid}} %s' prints",
+		endpoint, start, ref)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -38,44 +37,30 @@ func (m message) event() (runtime.Event, bool) {
 //
 // Podman answers a request for events before it starts to read them from its event file or the journal. The request therefore sets "since"
 // to the current time, so that no event in between is lost. Podman polls the file, which can delay an event by 250 ms.
-func (e *Engine) Watch(parent context.Context, out chan<- runtime.Event) error {
-	ctx, cancel := context.WithCancelCause(parent)
-	defer cancel(nil)
-	version, body, err := e.subscribe(ctx, cancel)
-	if err == nil {
-		messages, ended := make(chan message), make(chan error, 1)
-		go func() { ended <- read(ctx, body, messages); close(ended) }()
-		s := runtime.Stream[message]{Version: version, Messages: messages, Ended: ended}
-		err = runtime.Relay(ctx, s, message.event, out)
-		cancel(nil)
-		_ = body.Close()
-		for range ended { // wait for the goroutine
-			continue
-		}
-	}
-	e.Close() // the service may have been replaced
-	switch {
-	case parent.Err() != nil:
-		return nil
-	case ctx.Err() != nil && errors.Is(err, context.Canceled):
-		err = context.Cause(ctx)
-	}
-	return fmt.Errorf("%s: watch: %w", e.name, err)
+func (e *Engine) Watch(ctx context.Context, out chan<- runtime.Event) error {
+	defer e.Close() // the service may have been replaced
+	return enginelist.Source[message]{Subscribe: e.subscribe, Event: message.event, Timeout: errTimeout}.Watch(ctx, e.name, out)
 }
 
-// subscribe returns once the service has accepted the request for events.
-func (e *Engine) subscribe(ctx context.Context, cancel context.CancelCauseFunc) (string, io.ReadCloser, error) {
-	timer := time.AfterFunc(enginelist.CallTimeout, func() { cancel(errTimeout) })
-	defer timer.Stop()
+func (e *Engine) subscribe(ctx context.Context) (none runtime.Stream[message], err error) {
 	var engine struct{ Version string }
 	if err := e.get(ctx, &engine, "/version", nil); err != nil {
-		return "", nil, err
+		return none, err
 	}
 	const filters = `{"type":["container"],"event":["start","died","remove","rename"]}`
 	body, err := e.open(ctx, http.MethodGet, "/events", url.Values{
 		"stream": {"true"}, "since": {time.Now().Format(time.RFC3339Nano)}, "filters": {filters},
 	})
-	return engine.Version, body, err
+	if err != nil {
+		return none, err
+	}
+	messages, ended := make(chan message), make(chan error, 1)
+	go func() {
+		defer close(ended)
+		defer body.Close()
+		ended <- read(ctx, body, messages)
+	}()
+	return runtime.Stream[message]{Version: engine.Version, Messages: messages, Ended: ended}, nil
 }
 
 // read forwards messages until the stream ends, and returns the reason.
