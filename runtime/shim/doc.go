@@ -10,12 +10,7 @@
 //   - The directory that is mounted at /w holds the binary and a few files. They list routes to wait for, turn the wait off, and mark the
 //     containers that weave is attaching (Pending). Unlike variables or arguments, files do not show in the container's configuration.
 //
-// # Who may call what
-//
 // Main runs alone in its process. The node calls Install from one goroutine, before the proxy runs.
 //
-// # What does not belong here
-//
-// Attaching (internal/node), making containers use the shim (runtime/proxy), and anything that slows the start: a hundred containers may
-// start at once.
+// Nothing here may slow the start, since a hundred containers may start at once. Package runtime/proxy makes containers use the shim.
 package shim

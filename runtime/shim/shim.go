@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -44,27 +43,12 @@ func run(args, environ []string, stderr io.Writer, timeout time.Duration) int {
 	}
 	// The first process of a container ignores signals for which it has no handler (pid_namespaces(7)).
 	exitOn(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
-	self := args[0]
-	dir := filepath.Dir(self)
 	limit, required := limitOf(environ, stderr)
 	if !required {
 		limit = timeout
 	}
-	w := want{link: runtime.Inner, limit: limit, required: required}
-	if routes, err := os.ReadFile(filepath.Join(dir, RoutesFile)); err == nil {
-		w.routes = keysOf(string(routes))
-	}
-	executed := slices.ContainsFunc(environ, isExecMark)
-	w.canSkip = func() bool { return released(dir) || executed && !mainWaits("/proc", self, os.Getpid()) }
-	w.pending = func() bool { return isPending(dir) }
-	w.notify = func(pending bool) {
-		if pending {
-			fmt.Fprintln(stderr, "weave: this container waits for an address. 'weave status' on its host says why there is none yet.")
-		} else {
-			fmt.Fprintln(stderr, "weave: this container waits for weave to attach it. 'weave status' on its host tells whether weave runs.")
-		}
-	}
-	switch ready := w.wait(); {
+	w := want{self: args[0], executed: slices.ContainsFunc(environ, isExecMark), limit: limit, required: required}
+	switch ready := w.wait(stderr); {
 	case ready:
 	case required:
 		fmt.Fprintf(stderr, "weave: waited %v for weave to attach this container to its network. Is weave running on this host?\n"+
@@ -107,12 +91,8 @@ func limitOf(environ []string, stderr io.Writer) (time.Duration, bool) {
 }
 
 func lookup(environ []string, name string) string {
-	for _, v := range slices.Backward(environ) {
-		if key, value, _ := strings.Cut(v, "="); key == name {
-			return value
-		}
-	}
-	return ""
+	value, _ := runtime.Container{Env: environ}.Getenv(name)
+	return value
 }
 
 // execute looks up a command as Docker does and executes it. It returns only on failure, with a shell's exit code.

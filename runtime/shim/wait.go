@@ -4,15 +4,19 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
 )
 
 const (
@@ -27,20 +31,32 @@ const routeGrace = 2 * time.Second
 // noticeDelay is how long the shim waits before it prints why.
 const noticeDelay = 5 * time.Second
 
+// notices say why the shim waits, by whether weave is attaching the container.
+var notices = map[bool]string{
+	true:  "weave: this container waits for an address. 'weave status' on its host says why there is none yet.",
+	false: "weave: this container waits for weave to attach it. 'weave status' on its host tells whether weave runs.",
+}
+
 // want describes what the shim waits for.
 type want struct {
-	link     string
-	routes   []string           // through link, in the format of keysOf
-	limit    time.Duration      // 0 = none
-	required bool               // limit also runs while weave is attaching the container
-	canSkip  func() bool        // reports whether the wait can end without the network
-	pending  func() bool        // reports whether weave is attaching the container
-	notify   func(pending bool) // called after noticeDelay, once for each value of pending
+	self     string        // the shim's path
+	executed bool          // the shim runs as an exec, and waits no longer than the container's main process
+	limit    time.Duration // 0 = none
+	required bool          // limit also runs while weave is attaching the container
+}
+
+// canSkip reports whether the wait can end without the network.
+func (w want) canSkip() bool {
+	_, err := os.Stat(filepath.Join(filepath.Dir(w.self), noWaitFile))
+	return err == nil || w.executed && !mainWaits("/proc", w.self, os.Getpid())
 }
 
 // wait returns true when the program may start, and false when the limit has passed.
-func (w want) wait() bool {
-	if done, _ := w.check(); done || w.canSkip() {
+func (w want) wait(stderr io.Writer) bool {
+	dir := filepath.Dir(w.self)
+	list, _ := os.ReadFile(filepath.Join(dir, RoutesFile)) // without the file no routes are awaited
+	routes := keysOf(string(list))
+	if hasAddress() && hasRoutes(routes) || w.canSkip() {
 		return true
 	}
 	changes := subscribe()
@@ -50,8 +66,8 @@ func (w want) wait() bool {
 	var addressed time.Time // when the address was first seen
 	notified := map[bool]bool{}
 	for {
-		done, address := w.check()
-		pending := w.pending()
+		address := hasAddress()
+		done, pending := address && hasRoutes(routes), isPending(dir)
 		if pending && !w.required {
 			since = time.Now()
 		}
@@ -66,29 +82,19 @@ func (w want) wait() bool {
 			return false
 		case time.Since(start) > noticeDelay && !notified[pending]:
 			notified[pending] = true
-			w.notify(pending)
+			fmt.Fprintln(stderr, notices[pending])
 		}
 		changes.await()
 	}
 }
 
-// check reports whether the address and all routes are present, and whether the address is.
-func (w want) check() (done, address bool) {
-	if !hasAddress(w.link) {
-		return false, false
-	}
-	return len(w.routes) == 0 || hasRoutes("/proc/net/route", w.link, w.routes), true
-}
-
-func hasAddress(link string) bool {
-	i, err := net.InterfaceByName(link)
+// hasAddress reports whether weave's interface is up and has an address.
+func hasAddress() bool {
+	i, err := net.InterfaceByName(runtime.Inner)
 	if err != nil || i.Flags&net.FlagUp == 0 {
 		return false
 	}
-	addrs, err := i.Addrs()
-	if err != nil {
-		return false
-	}
+	addrs, _ := i.Addrs() // none after an error
 	for _, a := range addrs {
 		if n, ok := a.(*net.IPNet); ok && !n.IP.IsLinkLocalUnicast() { // every interface has an fe80:: address
 			return true
@@ -113,24 +119,19 @@ func keysOf(list string) []string {
 	return keys
 }
 
-// hasRoutes reports whether the routing table has all keys through link. It returns true if the table cannot be read.
-func hasRoutes(table, link string, keys []string) bool {
-	text, err := os.ReadFile(table)
-	if err != nil {
+// hasRoutes reports whether the routing table has all keys through weave's interface. It returns true if the table cannot be read.
+func hasRoutes(keys []string) bool {
+	if len(keys) == 0 {
 		return true
 	}
+	text, err := os.ReadFile("/proc/net/route")
 	have := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) > 7 && f[0] == link {
+		if f := strings.Fields(line); len(f) > 7 && f[0] == runtime.Inner {
 			have[f[1]+"/"+f[7]] = true
 		}
 	}
-	for _, k := range keys {
-		if !have[k] {
-			return false
-		}
-	}
-	return true
+	return err != nil || !slices.ContainsFunc(keys, func(k string) bool { return !have[k] })
 }
 
 // mainWaits reports whether the container's main process is still the shim. That is process 1, or the child of an init (--init). A process
@@ -159,10 +160,7 @@ func mainWaits(proc, self string, pid int) bool {
 // parent returns the parent's process ID, the fourth field of a stat file (proc_pid_stat(5)). The second field may contain any character,
 // but ends with a parenthesis.
 func parent(file string) int {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return 0
-	}
+	text, _ := os.ReadFile(file) // empty if the process has exited
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(fields) < 2 {
 		return 0
