@@ -200,11 +200,11 @@ func read(env []string, input io.Reader) (*Call, error) {
 			return c, Errorf(CodeDecode, "prevResult: %v", err)
 		}
 	}
-	return c, c.check()
+	return c, c.check(get)
 }
 
 // check returns an error if the version is not supported or a required value is missing.
-func (c *Call) check() error {
+func (c *Call) check(getenv func(string) string) error {
 	if !slices.Contains(Versions(), c.Config.CNIVersion) {
 		if c.Command == commandVersion { // VERSION asks which versions are supported
 			return nil
@@ -214,18 +214,18 @@ func (c *Call) check() error {
 	var needs []string
 	switch c.Command {
 	case commandAdd, commandCheck:
-		needs = []string{"CNI_CONTAINERID", c.Container, "CNI_NETNS", c.Namespace, "CNI_IFNAME", c.Interface}
+		needs = []string{"CNI_CONTAINERID", "CNI_NETNS", "CNI_IFNAME"}
 	case commandDel: // the namespace may have gone
-		needs = []string{"CNI_CONTAINERID", c.Container, "CNI_IFNAME", c.Interface}
+		needs = []string{"CNI_CONTAINERID", "CNI_IFNAME"}
 	case commandStatus, commandGC, commandVersion:
 	case "":
 		return Errorf(CodeEnvironment, "CNI_COMMAND is missing: container runtimes run this program, see 'weave help setup-cni'")
 	default:
 		return Errorf(CodeEnvironment, "there is no command %q", c.Command)
 	}
-	for i := 0; i < len(needs); i += 2 {
-		if needs[i+1] == "" {
-			return Errorf(CodeEnvironment, "%s is missing", needs[i])
+	for _, name := range needs {
+		if getenv(name) == "" {
+			return Errorf(CodeEnvironment, "%s is missing", name)
 		}
 	}
 	if c.Config.Name == "" && c.Command != commandVersion {

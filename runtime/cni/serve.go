@@ -43,11 +43,9 @@ func Serve(ctx context.Context, p Plugin, env []string, in io.Reader, out io.Wri
 	if reply == nil {
 		return 0
 	}
-	text, encodeErr := json.MarshalIndent(reply, "", "    ")
-	if encodeErr != nil { // cannot happen with these types
-		return 1
-	}
-	if _, writeErr := out.Write(append(text, '\n')); err != nil || writeErr != nil {
+	encoder := json.NewEncoder(out)
+	encoder.SetIndent("", "    ")
+	if encoder.Encode(reply) != nil || err != nil {
 		return 1
 	}
 	return 0
@@ -57,10 +55,7 @@ func answer(ctx context.Context, p Plugin, c *Call) (reply any, err error) {
 	switch c.Command {
 	case commandAdd:
 		r, err := p.Add(ctx, c)
-		if err != nil {
-			return nil, err
-		}
-		return r.encode(c.Config.CNIVersion), nil
+		return r.encode(c.Config.CNIVersion), err
 	case commandDel:
 		return nil, p.Del(ctx, c)
 	case commandCheck:
@@ -79,17 +74,11 @@ func answer(ctx context.Context, p Plugin, c *Call) (reply any, err error) {
 // Delegate runs the configuration's IPAM plugin with the same request.
 func (c *Call) Delegate(ctx context.Context) (Result, error) {
 	name := c.Config.IPAM.Type
-	var path string
-	for _, dir := range c.Path {
-		if at := filepath.Join(dir, name); executable(at) {
-			path = at
-			break
-		}
-	}
-	if path == "" || strings.Contains(name, "/") {
+	i := slices.IndexFunc(c.Path, func(dir string) bool { return executable(filepath.Join(dir, name)) })
+	if i < 0 || strings.Contains(name, "/") {
 		return Result{}, Errorf(CodeConfig, "there is no plugin %q for addresses in %s", name, strings.Join(c.Path, ", "))
 	}
-	cmd := exec.CommandContext(ctx, path)
+	cmd := exec.CommandContext(ctx, filepath.Join(c.Path[i], name))
 	cmd.Env, cmd.Stdin, cmd.Stderr = c.env, bytes.NewReader(c.input), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

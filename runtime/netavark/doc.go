@@ -14,11 +14,5 @@
 //	create (podman network create: once)
 //	setup NETNS (its process does not run yet) ─► teardown NETNS (its process has ended, or podman network disconnect)
 //
-// # Who may call what
-//
-// The process handles one call of netavark, in one goroutine.
-//
-// # What does not belong here
-//
-// How networks are implemented: subnets, addresses, interfaces, names. That is the daemon's job.
+// The process handles one call of netavark, in one goroutine. Subnets, addresses, interfaces and names are the daemon's job.
 package netavark

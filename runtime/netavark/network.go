@@ -18,6 +18,7 @@ type Network struct {
 	IPv6   bool // an IPv6 subnet is requested
 	NoDNS  bool // --disable-dns
 	fields map[string]json.RawMessage
+	given  []wireSubnet // Subnets as Podman wrote them
 }
 
 // wireNetwork holds the JSON fields of a network that this package reads.
@@ -39,7 +40,7 @@ type wireNetwork struct {
 
 type wireSubnet struct {
 	Subnet     netip.Prefix `json:"subnet"`
-	Gateway    *netip.Addr  `json:"gateway,omitempty"`
+	Gateway    netip.Addr   `json:"gateway,omitzero"`
 	LeaseRange *leaseRange  `json:"lease_range,omitempty"`
 }
 
@@ -55,7 +56,7 @@ func (n *Network) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal(text, &w); err != nil {
 		return err
 	}
-	*n = Network{IPv6: w.IPv6Enabled, NoDNS: !w.DNSEnabled, Network: runtime.Network{
+	*n = Network{IPv6: w.IPv6Enabled, NoDNS: !w.DNSEnabled, given: w.Subnets, Network: runtime.Network{
 		ID: w.ID, Name: w.Name, Driver: w.Driver, IPAM: w.IPAMOptions["driver"], Options: w.Options, Labels: w.Labels, Internal: w.Internal,
 	}}
 	switch {
@@ -69,10 +70,7 @@ func (n *Network) UnmarshalJSON(text []byte) error {
 		return errors.New("networks of weave have no interface of their own on the host: leave out --interface-name")
 	}
 	for _, s := range w.Subnets {
-		out := runtime.NetworkSubnet{Prefix: s.Subnet.Masked()}
-		if s.Gateway != nil {
-			out.Gateway = s.Gateway.Unmap()
-		}
+		out := runtime.NetworkSubnet{Prefix: s.Subnet.Masked(), Gateway: s.Gateway.Unmap()}
 		if s.LeaseRange != nil {
 			var err error
 			if out.Range, err = s.LeaseRange.prefix(out.Prefix); err != nil {
@@ -110,11 +108,7 @@ func (n *Network) Created(subnets []runtime.NetworkSubnet) ([]byte, error) {
 		fields[name] = value
 	}
 	old := map[netip.Prefix]wireSubnet{}
-	var given []wireSubnet
-	if err := json.Unmarshal(n.fields["subnets"], &given); err != nil && n.fields["subnets"] != nil {
-		return nil, err
-	}
-	for _, s := range given {
+	for _, s := range n.given {
 		old[s.Subnet.Masked()] = s
 	}
 	all := make([]wireSubnet, len(subnets))

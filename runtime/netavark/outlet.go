@@ -115,11 +115,10 @@ func (o Outlets) request(r Request, address netip.Addr, list bool) ([]byte, erro
 		member.Name = outletNetwork
 		out.Networks = []outletMember{member}
 	}
-	gateway := o.Subnet.Addr().Next()
 	out.Info = map[string]any{outletNetwork: map[string]any{
 		"name": outletNetwork, "id": outletID, "driver": "bridge", "network_interface": o.Bridge, "internal": false, "ipv6_enabled": false,
 		"dns_enabled": false, "ipam_options": map[string]string{"driver": "host-local"}, "options": map[string]string{"metric": outletMetric, "isolate": "true"},
-		"subnets": []wireSubnet{{Subnet: o.Subnet, Gateway: &gateway}},
+		"subnets": []wireSubnet{{Subnet: o.Subnet, Gateway: o.Subnet.Addr().Next()}},
 	}}
 	return json.Marshal(out)
 }

@@ -37,11 +37,10 @@ type wireRequest struct {
 	PortMappings   json.RawMessage `json:"port_mappings"`
 	Network        Network         `json:"network"`
 	NetworkOptions struct {
-		Aliases       []string          `json:"aliases"`
-		InterfaceName string            `json:"interface_name"`
-		StaticIPs     []netip.Addr      `json:"static_ips"`
-		StaticMAC     string            `json:"static_mac"`
-		Options       map[string]string `json:"options"`
+		Aliases       []string     `json:"aliases"`
+		InterfaceName string       `json:"interface_name"`
+		StaticIPs     []netip.Addr `json:"static_ips"`
+		StaticMAC     string       `json:"static_mac"`
 	} `json:"network_options"`
 }
 
@@ -55,9 +54,7 @@ func ReadRequest(r io.Reader) (Request, error) {
 		return Request{}, err
 	}
 	o := w.NetworkOptions
-	req := Request{
-		Container: w.ContainerID, Name: w.ContainerName, Network: w.Network, Interface: o.InterfaceName, Aliases: o.Aliases,
-	}
+	req := Request{Container: w.ContainerID, Name: w.ContainerName, Network: w.Network, Interface: o.InterfaceName, Aliases: o.Aliases}
 	if string(w.PortMappings) != "null" && string(w.PortMappings) != "[]" {
 		req.Ports = w.PortMappings
 	}

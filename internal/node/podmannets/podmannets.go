@@ -62,9 +62,9 @@ type Networks struct {
 
 // file is the state of a network's configuration file.
 type file struct {
-	ID   string // the file has existed
-	seen bool
-	made time.Time
+	ID   string    // of the network in the catalogue
+	seen bool      // the file has existed
+	made time.Time // when the network was created
 }
 
 // prefix is the key prefix in the state file. The file's path follows it.
@@ -147,8 +147,7 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 		return api.Network{}, err
 	}
 	n.track(req, made.ID)
-	out := api.Network{ID: made.ID}
-	out.Subnets = append(out.Subnets, api.NetworkSubnet{Prefix: made.Subnet, Range: made.Range, Gateway: made.Gateway})
+	out := api.Network{ID: made.ID, Subnets: []api.NetworkSubnet{{Prefix: made.Subnet, Range: made.Range, Gateway: made.Gateway}}}
 	if made.Subnet6.IsValid() {
 		out.Subnets = append(out.Subnets, api.NetworkSubnet{Prefix: made.Subnet6})
 	}
@@ -189,9 +188,7 @@ func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
 	out := networks.Create{IPv6: req.IPv6, MayShare: true, Avoid: []netip.Prefix{enginenets.Gateway, runtime.OutletSubnet()}, Network: networks.Network{
 		Name: req.Name, Engine: engine, Shared: enginenets.IsShared(req.Options), Internal: req.Internal, Options: req.Options, Labels: req.Labels,
 	}}
-	if n.cfg.Avoid != nil {
-		out.Avoid = append(out.Avoid, n.cfg.Avoid()...)
-	}
+	out.Avoid = append(out.Avoid, n.cfg.Avoid()...)
 	net := &out.Network
 	for _, s := range req.Subnets {
 		mine := &net.Subnet

@@ -128,15 +128,10 @@ func withOutlets(change func(caller netavark.Caller, all outlets, save func() er
 			return nil
 		}
 		was = now
-		return replace(path, now)
+		if err := os.WriteFile(path+".new", now, 0o600); err != nil {
+			return err
+		}
+		return os.Rename(path+".new", path)
 	}
 	return errors.Join(change(caller, all, save), save())
-}
-
-// replace writes a file atomically.
-func replace(path string, text []byte) error {
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
 }

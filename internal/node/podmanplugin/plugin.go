@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -59,14 +60,8 @@ func (p Plugin) Run(ctx context.Context, args []string, in io.Reader, out io.Wri
 }
 
 func (p Plugin) answer(ctx context.Context, args []string, in io.Reader) (any, error) {
-	command, netns := "", ""
-	if len(args) > 0 {
-		command = args[0]
-	}
-	if len(args) > 1 {
-		netns = args[1]
-	}
-	switch {
+	padded := append(slices.Clone(args), "", "") // missing arguments are empty
+	switch command, netns := padded[0], padded[1]; {
 	case command == "info":
 		return netavark.Info(p.Version), nil
 	case command == "create":
@@ -173,7 +168,10 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 	if err := both.Wait(); err != nil {
 		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		defer cancel()
-		return nil, errors.Join(err, ignoreNotRunning(p.Client.LeaveEndpoint(undo, ask.EndpointID)), closeOutlet(undo, req, netns))
+		if left := p.Client.LeaveEndpoint(undo, ask.EndpointID); !errors.Is(left, api.ErrNotRunning) {
+			err = errors.Join(err, left)
+		}
+		return nil, errors.Join(err, closeOutlet(undo, req, netns))
 	}
 	return statusOf(req, got, ask.Labels), nil
 }
@@ -204,11 +202,4 @@ func (p Plugin) teardown(ctx context.Context, req netavark.Request, netns string
 	rest, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout) // even if the daemon used up the timeout
 	defer cancel()
 	return errors.Join(err, closeOutlet(rest, req, netns))
-}
-
-func ignoreNotRunning(err error) error {
-	if errors.Is(err, api.ErrNotRunning) {
-		return nil
-	}
-	return err
 }
