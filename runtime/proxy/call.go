@@ -25,17 +25,24 @@ const (
 type call struct {
 	kind   kind
 	prefix string // "/v1.41", or "" if the client names no API version
-	id     string // the client's name or ID for the container or exec
+	id     string // the client's name or ID for the container or exec; "" if the proxy does not need it
 	query  url.Values
 }
 
 var (
 	version = regexp.MustCompile(`^/v[0-9][0-9.]*`)
 	// path allows slashes in IDs, because linked containers once had names such as a/b.
-	path = regexp.MustCompile(`^/(containers|exec)/(.+)$`)
-	// streamPath also matches the routes of Podman's own API.
-	streamPath = regexp.MustCompile(`^(/libpod)?/(containers/.+/attach|exec/.+/start)$`)
+	path = regexp.MustCompile(`^((?:/libpod)?/(?:containers|exec))/(.+)(/[^/]+)$`)
 )
+
+// kinds classifies requests by method and route. The routes below /libpod belong to Podman's own API.
+var kinds = map[string]kind{
+	"POST /commit": commit, "POST /networks/create": newNetwork, "POST /containers/create": create,
+	"POST /containers/ID/start": start, "POST /containers/ID/restart": start, "POST /containers/ID/exec": exec,
+	"GET /containers/ID/json": inspect, "GET /exec/ID/json": execInspect,
+	"POST /containers/ID/attach": stream, "POST /exec/ID/start": stream,
+	"POST /libpod/containers/ID/attach": stream, "POST /libpod/exec/ID/start": stream,
+}
 
 // callOf classifies a request.
 func callOf(method, target string) call {
@@ -46,41 +53,14 @@ func callOf(method, target string) call {
 	// The engine routes by the unescaped path, also for slashes in names.
 	c := call{prefix: version.FindString(u.Path), query: u.Query()}
 	route := u.Path[len(c.prefix):]
-	if method == "POST" && route == "/commit" {
-		c.kind, c.id = commit, c.query.Get("container")
-		return c
+	if m := path.FindStringSubmatch(route); m != nil {
+		c.id, route = m[2], m[1]+"/ID"+m[3]
 	}
-	if method == "POST" && route == "/networks/create" {
-		c.kind = newNetwork
-		return c
-	}
-	if method == "POST" && streamPath.MatchString(route) {
-		c.kind = stream
-		return c
-	}
-	m := path.FindStringSubmatch(route)
-	if m == nil {
-		return c
-	}
-	rest := m[2]
-	if m[1] == "containers" && rest == "create" && method == "POST" {
-		c.kind = create
-		return c
-	}
-	cut := strings.LastIndexByte(rest, '/')
-	if cut <= 0 {
-		return c
-	}
-	c.id = rest[:cut]
-	switch method + " " + m[1] + " " + rest[cut+1:] {
-	case "POST containers start", "POST containers restart":
-		c.kind = start
-	case "POST containers exec":
-		c.kind = exec
-	case "GET containers json":
-		c.kind = inspect
-	case "GET exec json":
-		c.kind = execInspect
+	switch c.kind = kinds[method+" "+route]; c.kind {
+	case commit:
+		c.id = c.query.Get("container")
+	case other, stream:
+		c.id = ""
 	}
 	return c
 }

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"net/http"
@@ -19,13 +18,6 @@ const (
 // defaultModes are the network modes in which containers are attached by default. In user-defined networks they must ask for it.
 var defaultModes = map[string]bool{"": true, "default": true, "bridge": true, "none": true}
 
-// change is the result of rewriting a request.
-type change struct {
-	body    []byte
-	instead *reply // if set, the client gets it and the engine is not asked
-	warning string // added to the engine's response
-}
-
 // creation is a request to create a container.
 type creation struct {
 	config, host object
@@ -41,43 +33,42 @@ type command struct {
 }
 
 // create rewrites a request so that the container starts with the shim. It leaves the request unchanged if the container is not to be
-// attached, or if the request is invalid, so that the engine reports the error.
-func (p *Proxy) create(ctx context.Context, c call, body []byte) change {
+// attached, or if the request is invalid, so that the engine reports the error. If it returns a reply, the engine is not asked.
+func (x *exchange) create(body []byte) ([]byte, *reply) {
 	config, err := parseObject(body)
 	if err != nil {
-		return change{body: body}
+		return body, nil
 	}
-	cr := creation{config: config, name: strings.TrimPrefix(c.query.Get("name"), "/")}
+	cr := creation{config: config, name: strings.TrimPrefix(x.call.query.Get("name"), "/")}
 	asked, imageName, err := cr.read()
 	if err != nil || asked.OnHost() || asked.Shares() || imageName == "" {
-		return change{body: body}
+		return body, nil
 	}
-	if address, given := asked.Getenv(runtime.EnvAddresses); given && strings.TrimSpace(address) == "none" {
-		return change{body: body} // without inspecting the image
+	if address, _ := asked.Getenv(runtime.EnvAddresses); strings.TrimSpace(address) == "none" {
+		return body, nil // without inspecting the image
 	}
-	img, instead := p.engine.image(ctx, c, imageName)
+	img, instead := x.engine.image(x.ctx, x.call, imageName)
 	if instead != nil {
-		return change{instead: instead}
+		return nil, instead
 	}
-	request := p.request(asked, img)
+	request := x.request(asked, img)
 	if !request.Wanted {
-		return change{body: body}
+		return body, nil
 	}
-	cr.noDomain = p.cfg.DNS.IsValid() && (p.cfg.UserNamespace || !p.domains.possible(ctx, p.engine))
-	out := change{}
-	out.body, err = cr.rewrite(p.cfg, asked, img)
+	cr.noDomain = x.cfg.DNS.IsValid() && (x.cfg.UserNamespace || !x.domains.possible(x.ctx, x.engine))
+	changed, err := cr.rewrite(x.cfg, asked, img)
 	if errors.Is(err, errNoCommand) {
-		return change{body: body} // the engine reports the error
+		return body, nil // the engine reports the error
 	}
 	if err != nil {
-		return change{instead: failure(c, http.StatusInternalServerError, err.Error())}
+		return nil, failure(x.call, http.StatusInternalServerError, err.Error())
 	}
 	if request.Allocates() {
-		if why := p.cfg.Network.Shortage(ctx); why != "" {
-			out.warning = "weave has no address for this container yet, and it waits for one when it starts: " + why
+		if why := x.cfg.Network.Shortage(x.ctx); why != "" {
+			x.warning = "weave has no address for this container yet, and it waits for one when it starts: " + why
 		}
 	}
-	return out
+	return changed, nil
 }
 
 // read extracts the fields that decide how the request is rewritten.
@@ -154,7 +145,7 @@ func (cr *creation) rewrite(cfg Config, wanted runtime.Container, img image) ([]
 		}
 	}
 	cr.config.set("HostConfig", cr.host)
-	return cr.config.text()
+	return marshal(cr.config), nil
 }
 
 // bind mounts the shim's directory, replacing any other mount at that place.

@@ -22,14 +22,10 @@
 //   - A call classifies a request: one of the few that are changed, or any other.
 //   - A tunnel is an exchange whose connection may become a raw stream: attach, exec, or any protocol upgrade.
 //
-// # Who may call what
-//
 // New, Listen and the methods of Proxy may be called from any goroutine. Run waits for all requests before it returns. A Network's methods
 // are called concurrently.
 //
-// # What does not belong here
-//
-// Attaching, allocating and naming. The node does these behind Network, also for containers that were started without the proxy.
+// The node attaches, allocates and names behind Network, also for containers that were started without the proxy.
 //
 // Formats: Docker Engine API (docs.docker.com/reference/api/engine), HTTP/1.1 (RFC 9112).
 package proxy

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -94,15 +95,6 @@ func (p *Proxy) unreachable(c call, err error) *reply {
 	return notConnected(c, err)
 }
 
-// message returns the text of an engine's error, or fallback if it has none.
-func (r *reply) message(fallback string) string {
-	var body struct{ Message string }
-	if json.Unmarshal(r.body, &body) != nil || body.Message == "" {
-		return fallback
-	}
-	return body.Message
-}
-
 // ask sends a request without a body to the engine and reads the whole response.
 func (e *engine) ask(ctx context.Context, method, path string) (*reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -123,6 +115,12 @@ func (e *engine) ask(ctx context.Context, method, path string) (*reply, error) {
 	return &reply{resp.StatusCode, resp.Header, body}, nil
 }
 
+// get decodes the engine's description of a resource, and reports whether there is one.
+func (e *engine) get(ctx context.Context, path string, into any) bool {
+	r, err := e.ask(ctx, http.MethodGet, path)
+	return err == nil && r.status == http.StatusOK && json.Unmarshal(r.body, into) == nil
+}
+
 // image holds an image's defaults for containers.
 type image struct {
 	Entrypoint, Cmd words
@@ -136,14 +134,16 @@ func (e *engine) image(ctx context.Context, c call, name string) (image, *reply)
 	if wanted, ok := platformOf(c.query.Get("platform")); ok {
 		// An image may hold several platforms. Only API 1.49 and later can select one, so the path omits the client's version and the
 		// engine uses its newest. Older engines ignore the parameter.
-		path = "/images/" + escapeName(name) + "/json?platform=" + url.QueryEscape(wanted.query())
+		path = "/images/" + escapeName(name) + "/json?platform=" + url.QueryEscape(string(marshal(wanted)))
 	}
 	r, err := e.ask(ctx, http.MethodGet, path)
 	switch {
 	case err != nil:
 		return image{}, notConnected(c, err)
 	case r.status == http.StatusNotFound:
-		text := r.message(noImage + name)
+		var body struct{ Message string }
+		_ = json.Unmarshal(r.body, &body) // an error without a message gets the default
+		text := cmp.Or(body.Message, noImage+name)
 		if i := strings.LastIndex(text, noImage); i > 0 { // Docker 20.10 repeats the prefix here, but not for a create
 			text = text[i:]
 		}
@@ -198,16 +198,9 @@ func (c container) waits() bool {
 }
 
 // container inspects the call's container. If it returns false, the caller passes the request on and the engine reports the error.
-func (e *engine) container(ctx context.Context, c call) (container, bool) {
-	r, err := e.ask(ctx, http.MethodGet, c.containerPath("json"))
-	if err != nil || r.status != http.StatusOK {
-		return container{}, false
-	}
-	var info container
-	if err := json.Unmarshal(r.body, &info); err != nil {
-		return container{}, false
-	}
-	return info, true
+func (e *engine) container(ctx context.Context, c call) (info container, ok bool) {
+	ok = e.get(ctx, c.containerPath("json"), &info)
+	return info, ok
 }
 
 // stat returns the mode of a file in a running or stopped container. It does not follow a symbolic link.
@@ -231,25 +224,15 @@ func (e *engine) stat(ctx context.Context, c call, name string) (mode uint32, er
 	return mode, nil
 }
 
-// stop stops a container and waits until it has exited.
-func (e *engine) stop(ctx context.Context, c call) error {
-	r, err := e.ask(ctx, http.MethodPost, c.containerPath("stop?t=1"))
-	if err == nil && r.status >= 400 && r.status != http.StatusNotFound {
-		err = fmt.Errorf("stop: status %d: %s", r.status, bytes.TrimSpace(r.body))
+// end stops or kills a container, even if ctx has ended. The engine answers with the status exited if the container no longer runs.
+func (e *engine) end(ctx context.Context, c call, operation, query string, exited int) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	defer cancel()
+	r, err := e.ask(ctx, http.MethodPost, c.containerPath(operation+query))
+	if err == nil && r.status >= 300 && r.status != exited && r.status != http.StatusNotFound {
+		err = fmt.Errorf("%s: status %d: %s", operation, r.status, bytes.TrimSpace(r.body))
 	}
 	return err
-}
-
-// kill kills a container. It succeeds if the container has already exited.
-func (e *engine) kill(ctx context.Context, c call) error {
-	r, err := e.ask(ctx, http.MethodPost, c.containerPath("kill"))
-	if err != nil {
-		return err
-	}
-	if r.status >= 300 && r.status != http.StatusConflict && r.status != http.StatusNotFound {
-		return fmt.Errorf("kill: status %d: %s", r.status, bytes.TrimSpace(r.body))
-	}
-	return nil
 }
 
 // platform is an OCI platform, as the API encodes it.
@@ -274,10 +257,4 @@ func platformOf(text string) (platform, bool) {
 		return platform{parts[0], goruntime.GOARCH, ""}, true
 	}
 	return platform{goruntime.GOOS, parts[0], ""}, true
-}
-
-// query encodes the platform for an image inspection.
-func (p platform) query() string {
-	text, _ := json.Marshal(p) // cannot fail for strings
-	return string(text)
 }

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -58,21 +59,13 @@ func ParseEndpoint(text string) (network, address string, err error) {
 			scheme = "unix"
 		}
 	}
-	switch scheme {
-	case "unix":
-		if !strings.HasPrefix(rest, "/") {
-			return "", "", errRelative
-		}
+	switch host, port, err := net.SplitHostPort(rest); {
+	case scheme == "unix" && !strings.HasPrefix(rest, "/"):
+		return "", "", errRelative
+	case scheme == "unix":
 		return scheme, filepath.Clean(rest), nil
-	case "tcp":
-		host, port, err := net.SplitHostPort(rest)
-		if err != nil || port == "" {
-			return "", "", fmt.Errorf("invalid endpoint %q, should be [tcp://][IP]:PORT or [unix://]/PATH", text)
-		}
-		if host == "" {
-			host = "0.0.0.0"
-		}
-		return scheme, net.JoinHostPort(host, port), nil
+	case scheme == "tcp" && err == nil && port != "":
+		return scheme, net.JoinHostPort(cmp.Or(host, "0.0.0.0"), port), nil
 	}
 	return "", "", fmt.Errorf("invalid endpoint %q, should be [tcp://][IP]:PORT or [unix://]/PATH", text)
 }
@@ -108,12 +101,11 @@ func Listen(e Endpoints) (_ *Listeners, err error) {
 			return nil, err
 		}
 		if network == "unix" {
-			if err := l.unix(e, address); err != nil {
-				return nil, fmt.Errorf("proxy: %w", err)
-			}
-			continue
+			err = l.listenUnix(address, e)
+		} else {
+			err = l.listenTCP(address, e)
 		}
-		if err := l.listenTCP(address, e); err != nil {
+		if err != nil {
 			return nil, fmt.Errorf("proxy: %w", err)
 		}
 	}
@@ -198,15 +190,20 @@ func (t TLS) config() (*tls.Config, error) {
 	return cfg, nil
 }
 
-// unix opens the socket if it is not open yet, and makes path a link to it.
-func (l *Listeners) unix(e Endpoints, path string) error {
+// listenUnix opens the socket if it is not open yet, and makes path a link to it.
+func (l *Listeners) listenUnix(path string, e Endpoints) error {
 	if l.main == "" {
-		s, err := listenUnix(e.Socket, e.Like)
+		if err := makeRoom(e.Socket); err != nil {
+			return err
+		}
+		s, err := net.Listen("unix", e.Socket)
 		if err != nil {
 			return err
 		}
-		l.main = e.Socket
-		l.all = append(l.all, s)
+		l.main, l.all = e.Socket, append(l.all, s)
+		if err := copyRights(e.Socket, e.Like); err != nil {
+			return err
+		}
 	}
 	if same(path, l.main) || slices.Contains(l.links, path) {
 		return nil
@@ -236,14 +233,11 @@ func makeRoom(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	info, err := os.Lstat(path)
-	if errors.Is(err, os.ErrNotExist) {
+	switch info, err := os.Lstat(path); {
+	case errors.Is(err, os.ErrNotExist):
 		return nil
-	}
-	if err != nil {
+	case err != nil:
 		return err
-	}
-	switch {
 	case info.Mode()&os.ModeSymlink != 0:
 	case info.Mode()&os.ModeSocket == 0:
 		return fmt.Errorf("%s is there and is no socket; remove it, or choose another with -H", path)
@@ -259,25 +253,10 @@ func makeRoom(path string) error {
 	return os.Remove(path)
 }
 
-func listenUnix(path, like string) (net.Listener, error) {
-	if err := makeRoom(path); err != nil {
-		return nil, err
-	}
-	s, err := net.Listen("unix", path)
-	if err != nil {
-		return nil, err
-	}
-	if err := copyRights(path, like); err != nil {
-		_ = s.Close()
-		return nil, err
-	}
-	return s, nil
-}
-
 // copyRights gives a socket the owner and mode of the engine's. If that is not possible, only the socket's owner may use it.
 func copyRights(path, like string) error {
 	mode, uid, gid := os.FileMode(0o600), os.Geteuid(), os.Getegid()
-	if info, err := os.Stat(like); err == nil && like != "" {
+	if info, err := os.Stat(like); err == nil {
 		mode = info.Mode().Perm()
 		if st, ok := info.Sys().(*syscall.Stat_t); ok {
 			uid, gid = int(st.Uid), int(st.Gid)

@@ -1,9 +1,8 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -45,10 +44,7 @@ func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error
 // resolve adds weave's name server and, unless the request has its own, the search domains for a container with this name.
 func (cfg Config) resolve(host object, name string) error {
 	var servers, given []string
-	if err := host.read("Dns", &servers); err != nil {
-		return err
-	}
-	if err := host.read("DnsSearch", &given); err != nil {
+	if err := cmp.Or(host.read("Dns", &servers), host.read("DnsSearch", &given)); err != nil {
 		return err
 	}
 	host.set("Dns", append(servers, cfg.DNS.String()))
@@ -62,18 +58,12 @@ const maxResolvConf = 64 << 10
 
 // search returns a container's search domains: the domain of its host name, weave's domain, and the host's search domains. Docker adds the
 // last only if the request has none.
-func search(host, domain, resolvConf string) []string {
-	var all []string
-	add := func(name string) {
+func search(host, domain, resolvConf string) (all []string) {
+	_, own, _ := strings.Cut(host, ".")
+	for _, name := range append([]string{own, domain}, searchDomains(resolvConf)...) {
 		if name = strings.Trim(name, "."); name != "" && !slices.Contains(all, name) {
 			all = append(all, name)
 		}
-	}
-	_, own, _ := strings.Cut(host, ".")
-	add(own)
-	add(domain)
-	for _, name := range searchDomains(resolvConf) {
-		add(name)
 	}
 	return all
 }
@@ -112,7 +102,7 @@ type domains struct {
 func (d *domains) possible(ctx context.Context, e *engine) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.asked.IsZero() || time.Since(d.asked) > infoTTL {
+	if time.Since(d.asked) > infoTTL {
 		d.asked, d.can = time.Now(), !e.remaps(ctx)
 	}
 	return d.can
@@ -120,18 +110,8 @@ func (d *domains) possible(ctx context.Context, e *engine) bool {
 
 // remaps reports whether the engine puts containers in user namespaces, or runs in one.
 func (e *engine) remaps(ctx context.Context) bool {
-	r, err := e.ask(ctx, http.MethodGet, "/info")
-	if err != nil || r.status != http.StatusOK {
-		return false
-	}
-	var info struct{ SecurityOptions []string }
-	if json.Unmarshal(r.body, &info) != nil {
-		return false
-	}
-	for _, option := range info.SecurityOptions { // name=userns, name=rootless
-		if strings.Contains(option, "userns") || strings.Contains(option, "rootless") {
-			return true
-		}
-	}
-	return false
+	var info struct{ SecurityOptions []string } // name=userns, name=rootless
+	return e.get(ctx, "/info", &info) && slices.ContainsFunc(info.SecurityOptions, func(option string) bool {
+		return strings.Contains(option, "userns") || strings.Contains(option, "rootless")
+	})
 }

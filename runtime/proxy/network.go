@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"net/netip"
@@ -41,19 +40,19 @@ type networkRequest struct {
 }
 
 // createNetwork answers in place of the engine if Config.CreateNetwork provides the network. Another host may have created it already.
-func (p *Proxy) createNetwork(ctx context.Context, c call, body []byte) change {
+func (x *exchange) createNetwork(body []byte) *reply {
 	var asked networkRequest
-	if p.cfg.CreateNetwork == nil || json.Unmarshal(body, &asked) != nil { // the engine reports an invalid request
-		return change{body: body}
+	if x.cfg.CreateNetwork == nil || json.Unmarshal(body, &asked) != nil { // the engine reports an invalid request
+		return nil
 	}
-	id, err := p.cfg.CreateNetwork(ctx, asked.network())
+	id, err := x.cfg.CreateNetwork(x.ctx, asked.network())
 	switch {
 	case err != nil:
-		return change{instead: failure(c, http.StatusInternalServerError, err.Error())}
+		return failure(x.call, http.StatusInternalServerError, err.Error())
 	case id == "":
-		return change{body: body}
+		return nil
 	}
-	return change{instead: jsonReply(http.StatusCreated, map[string]string{"Id": id, "Warning": ""})}
+	return jsonReply(http.StatusCreated, map[string]string{"Id": id, "Warning": ""})
 }
 
 func (r networkRequest) network() NewNetwork {

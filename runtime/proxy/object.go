@@ -11,15 +11,13 @@ import (
 // survive.
 type object map[string]json.RawMessage
 
-var errNoObject = errors.New("not a JSON object")
-
 func parseObject(text []byte) (object, error) {
 	var o object
 	if err := json.Unmarshal(text, &o); err != nil {
 		return nil, err
 	}
 	if o == nil { // null
-		return nil, errNoObject
+		return nil, errors.New("not a JSON object")
 	}
 	return o, nil
 }
@@ -35,6 +33,15 @@ func (o object) key(name string) string {
 		}
 	}
 	return name
+}
+
+// edit returns body with the changes that change makes. It returns body itself if that is no JSON object, or if change reports false.
+func edit(body []byte, change func(object) bool) []byte {
+	o, err := parseObject(body)
+	if err != nil || !change(o) {
+		return body
+	}
+	return marshal(o)
 }
 
 func (o object) raw(name string) json.RawMessage { return o[o.key(name)] }
@@ -53,13 +60,7 @@ func (o object) read(name string, into any) error {
 	return json.Unmarshal(o.raw(name), into)
 }
 
-func (o object) set(name string, value any) {
-	text, err := marshal(value)
-	if err != nil {
-		panic("proxy: cannot encode a value as JSON: " + err.Error())
-	}
-	o[o.key(name)] = text
-}
+func (o object) set(name string, value any) { o[o.key(name)] = marshal(value) }
 
 // object returns the value of a key as an object, which is empty if the key is missing or null.
 func (o object) object(name string) (object, error) {
@@ -69,17 +70,15 @@ func (o object) object(name string) (object, error) {
 	return parseObject(o.raw(name))
 }
 
-func (o object) text() ([]byte, error) { return marshal(o) }
-
-// marshal is like json.Marshal, but does not escape <, > and &.
-func marshal(value any) ([]byte, error) {
+// marshal is like json.Marshal, but does not escape <, > and &. It cannot fail for strings, numbers and parsed objects.
+func marshal(value any) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(value); err != nil {
-		return nil, err
+		panic("proxy: cannot encode a value as JSON: " + err.Error())
 	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
 // words is a list of strings, which clients may also write as one string (Docker's strslice).
@@ -97,10 +96,5 @@ func (w *words) UnmarshalJSON(text []byte) error {
 		*w = words{one}
 		return nil
 	}
-	var all []string
-	if err := json.Unmarshal(text, &all); err != nil {
-		return err
-	}
-	*w = all
-	return nil
+	return json.Unmarshal(text, (*[]string)(w))
 }

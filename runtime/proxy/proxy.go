@@ -1,15 +1,17 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
-	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/runtime"
 )
@@ -25,7 +27,7 @@ type Network interface {
 	// Shortage returns why a starting container would have to wait for an address, or "" if it probably would not.
 	Shortage(ctx context.Context) string
 	// Interface returns a container's addresses on weave's network. There are none if it is not attached.
-	Interface(ctx context.Context, id string) (mac net.HardwareAddr, addresses []netip.Prefix, err error)
+	Interface(id string) (mac net.HardwareAddr, addresses []netip.Prefix)
 }
 
 // Shim names the host directories with the wait shim, which are mounted in containers.
@@ -53,7 +55,7 @@ type Config struct {
 	NoDefaultAllocation bool // attach only containers that ask for addresses
 	RewriteInspect      bool
 	AttachLimit         time.Duration // 0: DefaultAttachLimit
-	Log                 *slog.Logger  // nil: none
+	Log                 *slog.Logger
 }
 
 // Proxy relays between clients and an engine.
@@ -69,18 +71,7 @@ func New(cfg Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Network == nil || cfg.Shim.Dir == "" {
-		return nil, errors.New("proxy: no network, or no shim")
-	}
-	if cfg.Shim.NoWait == "" {
-		cfg.Shim.NoWait = cfg.Shim.Dir
-	}
-	if cfg.AttachLimit == 0 {
-		cfg.AttachLimit = DefaultAttachLimit
-	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.AttachLimit = cmp.Or(cfg.AttachLimit, DefaultAttachLimit)
 	return &Proxy{cfg: cfg, engine: e}, nil
 }
 
@@ -88,30 +79,16 @@ const acceptPause = 50 * time.Millisecond // after running out of file descripto
 
 // Run serves until ctx ends or a listener fails. It then closes the listeners and all connections, and waits for their requests.
 func (p *Proxy) Run(ctx context.Context, listeners []net.Listener) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var all sync.WaitGroup
-	errs := make(chan error, len(listeners))
+	defer p.engine.http.CloseIdleConnections()
+	all, ctx := errgroup.WithContext(ctx)
 	for _, l := range listeners {
-		stop := context.AfterFunc(ctx, func() { _ = l.Close() })
-		defer stop()
-		all.Go(func() {
-			defer cancel()
-			errs <- p.accept(ctx, l, &all)
-		})
+		context.AfterFunc(ctx, func() { _ = l.Close() })
+		all.Go(func() error { return p.accept(ctx, l, all) })
 	}
-	<-ctx.Done()
-	all.Wait()
-	p.engine.http.CloseIdleConnections()
-	for range listeners {
-		if err := <-errs; err != nil {
-			return err
-		}
-	}
-	return nil
+	return all.Wait()
 }
 
-func (p *Proxy) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup) error {
+func (p *Proxy) accept(ctx context.Context, l net.Listener, all *errgroup.Group) error {
 	for {
 		conn, err := l.Accept()
 		switch {
@@ -129,7 +106,7 @@ func (p *Proxy) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup)
 		case err != nil:
 			return fmt.Errorf("proxy: %w", err)
 		default:
-			all.Go(func() { p.serve(ctx, conn) })
+			all.Go(func() error { p.serve(ctx, conn); return nil })
 		}
 	}
 }

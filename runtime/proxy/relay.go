@@ -95,9 +95,10 @@ func (x *exchange) tunnel() {
 }
 
 // rewriteRequest replaces the body of the calls that the proxy changes. If it returns a reply, the engine is not asked.
-func (x *exchange) rewriteRequest() *reply {
-	rewrite := x.rewriter(x.call)
-	if rewrite == nil || x.r.ContentLength == 0 && x.call.kind != commit {
+func (x *exchange) rewriteRequest() (instead *reply) {
+	kind := x.call.kind
+	changesBody := kind == create || kind == newNetwork || kind == exec || kind == start && x.call.before(1, 24)
+	if kind != commit && (!changesBody || x.r.ContentLength == 0) { // only a commit may get a body that it did not have
 		return nil
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(x.w, x.r.Body, maxRequest))
@@ -107,14 +108,25 @@ func (x *exchange) rewriteRequest() *reply {
 	} else if err != nil {
 		return failure(x.call, http.StatusBadRequest, "weave's proxy cannot read this request: "+err.Error())
 	}
-	changed := rewrite(x.ctx, x.call, body)
-	if x.r.ContentLength == 0 && len(changed.body) > 0 {
+	switch kind {
+	case create:
+		body, instead = x.create(body)
+	case newNetwork:
+		instead = x.createNetwork(body)
+	case exec:
+		body = edit(body, x.exec)
+	case start:
+		body = edit(body, x.startOld)
+	case commit:
+		body = x.commit(body)
+	}
+	if x.r.ContentLength == 0 && len(body) > 0 {
 		x.r.Header.Set(contentType, jsonType)
 	}
 	x.r.Header.Del("Expect")
-	x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(changed.body)), int64(len(changed.body))
-	x.r.TransferEncoding, x.r.Trailer, x.warning = nil, nil, changed.warning
-	return changed.instead
+	x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	x.r.TransferEncoding, x.r.Trailer = nil, nil
+	return instead
 }
 
 // relay passes the request to the engine and the response to the client, each part as soon as it arrives.
@@ -147,7 +159,7 @@ func (x *exchange) fail(err error) *reply {
 // rewriteResponse delays the response to a start until the container is attached, and changes the bodies of some others.
 func (x *exchange) rewriteResponse(resp *http.Response) error {
 	x.w.Header()["Date"], x.w.Header()[contentType] = nil, nil // keeps the server from adding its own
-	var rewrite func(context.Context, []byte) []byte
+	var rewrite func(object) bool
 	inspected := x.cfg.RewriteInspect && resp.StatusCode == http.StatusOK
 	switch kind := x.call.kind; {
 	case kind == start && (resp.StatusCode < 300 || resp.StatusCode == http.StatusNotModified):
@@ -156,7 +168,7 @@ func (x *exchange) rewriteResponse(resp *http.Response) error {
 			*resp = *instead.response()
 		}
 	case kind == create && x.warning != "" && resp.StatusCode == http.StatusCreated:
-		rewrite = func(_ context.Context, body []byte) []byte { return addWarning(body, x.warning) }
+		rewrite = x.addWarning
 	case kind == inspect && inspected:
 		rewrite = x.inspect
 	case kind == execInspect && inspected:
@@ -170,7 +182,7 @@ func (x *exchange) rewriteResponse(resp *http.Response) error {
 	if err != nil {
 		return fmt.Errorf("read the engine's response: %w", err)
 	}
-	body = rewrite(x.ctx, body)
+	body = edit(body, rewrite)
 	resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 	resp.Header.Set("Content-Length", strconv.Itoa(len(body)))
 	return nil

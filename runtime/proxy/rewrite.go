@@ -1,136 +1,76 @@
 package proxy
 
 import (
-	"context"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 )
 
-// rewriter returns the function that rewrites the body of a call, or nil if the body passes unchanged.
-func (p *Proxy) rewriter(c call) func(context.Context, call, []byte) change {
-	var body func(context.Context, call, []byte) []byte
-	switch {
-	case c.kind == create:
-		return p.create
-	case c.kind == newNetwork:
-		return p.createNetwork
-	case c.kind == exec:
-		body = p.exec
-	case c.kind == commit:
-		body = p.commit
-	case c.kind == start && c.before(1, 24):
-		body = p.startOld
-	default:
-		return nil
-	}
-	return func(ctx context.Context, c call, b []byte) change { return change{body: body(ctx, c, b)} }
-}
+// The methods that take an object change it in place, and report whether the change is to be used (see edit).
 
 // execMark tells the shim that it runs as an exec, so that it waits no longer than the container's main process (runtime/shim, EnvExec).
 const execMark = "WEAVE_EXEC=1"
 
 // exec prefixes an exec's command with the shim, unless the container has no shim or has stopped waiting.
-func (p *Proxy) exec(ctx context.Context, c call, body []byte) []byte {
-	config, err := parseObject(body)
-	if err != nil {
-		return body
-	}
+func (x *exchange) exec(config object) bool {
 	var cmd words
-	if err := config.read("Cmd", &cmd); err != nil || len(cmd) == 0 || cmd[0] == shimPath {
-		return body
+	if err := config.read("Cmd", &cmd); err != nil || len(cmd) == 0 || cmd.shimmed() {
+		return false
 	}
-	info, ok := p.engine.container(ctx, c)
+	info, ok := x.engine.container(x.ctx, x.call)
 	if !ok || !info.waits() {
-		return body
+		return false
 	}
 	if command, known := processOf(info.State.Pid).waiting(); known && len(command) == 0 {
-		return body
+		return false
 	}
 	config.set("Cmd", append(words{shimPath}, cmd...))
-	if !c.before(1, 25) { // older versions have no Env for an exec
+	if !x.call.before(1, 25) { // older versions have no Env for an exec
 		var env []string
 		if config.read("Env", &env) != nil {
-			return body
+			return false
 		}
 		config.set("Env", append(env, execMark))
 	}
-	return encodeOr(body, config)
-}
-
-// encodeOr returns the JSON of o, or body if encoding fails. It cannot fail for an object that was parsed.
-func encodeOr(body []byte, o object) []byte {
-	text, err := o.text()
-	if err != nil {
-		return body
-	}
-	return text
+	return true
 }
 
 // startOld rewrites the host configuration that clients before API 1.24 may send with a start. That configuration replaces the one from the
 // create.
-func (p *Proxy) startOld(ctx context.Context, c call, body []byte) []byte {
-	host, err := parseObject(body)
-	if err != nil {
-		return body
-	}
-	info, ok := p.engine.container(ctx, c)
-	if !ok || !info.Config.Entrypoint.shimmed() {
-		return body
-	}
+func (x *exchange) startOld(host object) bool {
 	var mode string
-	if host.read("NetworkMode", &mode) != nil {
-		return body
+	info, ok := x.engine.container(x.ctx, x.call)
+	if !ok || !info.Config.Entrypoint.shimmed() || host.read("NetworkMode", &mode) != nil {
+		return false
 	}
-	dir := p.cfg.Shim.Dir
 	if !defaultModes[mode] { // the entrypoint needs the shim, but there is nothing to wait for
-		dir = p.cfg.Shim.NoWait
+		return bind(host, x.cfg.Shim.NoWait, x.cfg.Shim.Relabel) == nil
 	}
-	if bind(host, dir, p.cfg.Shim.Relabel) != nil {
-		return body
+	if bind(host, x.cfg.Shim.Dir, x.cfg.Shim.Relabel) != nil {
+		return false
 	}
-	if p.cfg.DNS.IsValid() && defaultModes[mode] && p.cfg.resolve(host, info.Config.Hostname+"."+info.Config.Domainname) != nil {
-		return body
-	}
-	return encodeOr(body, host)
-}
-
-// inspect replaces the engine's addresses in an inspection with the container's weave addresses, if it has any.
-func (p *Proxy) inspect(ctx context.Context, body []byte) []byte {
-	info, err := parseObject(body)
-	if err != nil || !p.replaceAddresses(ctx, info) {
-		return body
-	}
-	return encodeOr(body, info)
+	return !x.cfg.DNS.IsValid() || x.cfg.resolve(host, info.Config.Hostname+"."+info.Config.Domainname) == nil
 }
 
 // execInspect is like inspect for the container that old API versions include in an exec.
-func (p *Proxy) execInspect(ctx context.Context, body []byte) []byte {
-	info, err := parseObject(body)
-	if err != nil || !info.present("Container") {
-		return body
-	}
+func (x *exchange) execInspect(info object) bool {
 	inner, err := info.object("Container")
-	if err != nil || !p.replaceAddresses(ctx, inner) {
-		return body
+	if err != nil || !x.inspect(inner) {
+		return false
 	}
 	info.set("Container", inner)
-	return encodeOr(body, info)
+	return true
 }
 
-// replaceAddresses rewrites the inspection of a container, and reports whether it did.
-func (p *Proxy) replaceAddresses(ctx context.Context, info object) bool {
+// inspect replaces the engine's addresses in an inspection with the container's weave addresses, if it has any.
+func (x *exchange) inspect(info object) bool {
 	var id string
 	if info.read("Id", &id) != nil || id == "" {
 		return false
 	}
-	mac, addresses, err := p.cfg.Network.Interface(ctx, id)
-	if err != nil || len(addresses) == 0 {
-		return false
-	}
+	mac, addresses := x.cfg.Network.Interface(id)
 	settings, err := info.object("NetworkSettings")
-	if err != nil {
+	if err != nil || len(addresses) == 0 {
 		return false
 	}
 	setAddresses(settings, mac, addresses)
@@ -164,19 +104,12 @@ func setAddresses(in object, mac net.HardwareAddr, addresses []netip.Prefix) {
 
 // commit removes the shim from the entrypoint of a new image, so that the image also starts without weave. The body of a commit is a
 // container configuration, by default the container's own.
-func (p *Proxy) commit(ctx context.Context, c call, body []byte) []byte {
-	r, err := p.engine.ask(ctx, http.MethodGet, c.containerPath("json"))
-	if err != nil || r.status != http.StatusOK {
+func (x *exchange) commit(body []byte) []byte {
+	var info struct{ Config object }
+	if !x.engine.get(x.ctx, x.call.containerPath("json"), &info) {
 		return body // the engine reports the error
 	}
-	info, err := parseObject(r.body)
-	if err != nil {
-		return body
-	}
-	own, err := info.object("Config")
-	if err != nil {
-		return body
-	}
+	own := info.Config
 	var entrypoint words
 	if own.read("Entrypoint", &entrypoint) != nil || !entrypoint.shimmed() {
 		return body
@@ -195,5 +128,15 @@ func (p *Proxy) commit(ctx context.Context, c call, body []byte) []byte {
 	if !config.present("Cmd") && own.present("Cmd") {
 		config.set("Cmd", own.raw("Cmd"))
 	}
-	return encodeOr(body, config)
+	return marshal(config)
+}
+
+// addWarning adds x.warning to the response to a create. docker prints it.
+func (x *exchange) addWarning(created object) bool {
+	var warnings []string
+	if created.read("Warnings", &warnings) != nil {
+		return false
+	}
+	created.set("Warnings", append(warnings, x.warning))
+	return true
 }

@@ -39,13 +39,13 @@ func (n *network) Attach(ctx context.Context, ref string) error {
 	return attach(ctx, ref)
 }
 
-func (n *network) Interface(_ context.Context, id string) (net.HardwareAddr, []netip.Prefix, error) {
+func (n *network) Interface(id string) (net.HardwareAddr, []netip.Prefix) {
 	if id != "aa11" {
-		return nil, nil, nil
+		return nil, nil
 	}
 	return net.HardwareAddr{2, 0, 0, 0, 0, 1}, []netip.Prefix{
 		netip.MustParsePrefix("10.32.0.1/12"), netip.MustParsePrefix("fd00::1/108"),
-	}, nil
+	}
 }
 
 func settings(t testing.TB) Config {

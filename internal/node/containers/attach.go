@@ -85,7 +85,7 @@ func (cs *Containers) recordFor(p location, req api.AttachRequest) record {
 		r.RewriteHosts = r.RewriteHosts || req.RewriteHosts || len(req.AddHosts) > 0
 		r.ExtraHosts = append(r.ExtraHosts, req.AddHosts...)
 	} else if len(names) == 0 && !req.WithoutDNS {
-		names = cs.ownName(req.Target)
+		names = hostName(req.Target)
 	}
 	r.add(req.Addresses, names)
 	return r

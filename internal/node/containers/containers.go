@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -26,10 +27,12 @@ import (
 // Containers gives containers and other namespaces their addresses, interfaces and names. Its methods finish their work before they return.
 type Containers struct {
 	Host
-	records
 	holds
 	engines  []*engine
 	networks atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
+
+	recording sync.Mutex        // guards records
+	records   map[string]record // by container ID
 
 	reporting sync.Mutex     // guards reported
 	reported  map[string]int // containers per network, as last reported to the catalogue
@@ -55,12 +58,7 @@ type Host struct {
 
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
-	// touch is a closure because Ports.Changed is replaced after Open.
-	cs := &Containers{
-		Host:    host,
-		records: records{store: host.Store, all: map[string]record{}, touch: func(id string) { host.Ports.Changed(id) }},
-		holds:   holds{held: map[string]*hold{}},
-	}
+	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)
@@ -76,10 +74,13 @@ func Open(host Host) (*Containers, error) {
 			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
 		}
 	}
-	if err := cs.load(); err != nil {
+	if err := store.Load(cs.Store, recordPrefix, func(id string, r record) bool {
+		cs.records[id] = r
+		return true
+	}); err != nil {
 		return nil, err
 	}
-	for id, r := range cs.all {
+	for id, r := range cs.records {
 		if r.Container != "" { // the previous release had a record for each endpoint
 			cs.Ports.Assign(id, r.Container)
 		}
@@ -157,9 +158,16 @@ func UserError(err error) error {
 
 // BootID returns the ID of the current kernel boot, or "" if it cannot be read.
 func BootID() string {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return ""
-	}
+	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b))
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
 }

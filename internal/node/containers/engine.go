@@ -86,10 +86,8 @@ func (e *engine) run(ctx context.Context, es *Engines) {
 			e.awaitSocket(ctx)
 			wait = engineRetryMin
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, wait) {
 			return
-		case <-time.After(wait):
 		}
 		wait = min(wait*3/2, maxWait)
 	}
@@ -131,43 +129,28 @@ func (e *engine) watch(ctx context.Context, es *Engines) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	events := make(chan runtime.Event, 64)
-	failed := make(chan error, 1)
-	go func() { failed <- e.client.Watch(ctx, events) }()
-	defer func() { cancel(); drain(events, failed) }()
-	for {
-		select {
-		case ev := <-events:
-			if err := e.handle(ctx, es, ev); err != nil {
-				return err
-			}
-		case err := <-failed:
-			failed <- err // for drain
-			for len(events) > 0 {
-				if err := e.handle(ctx, es, <-events); err != nil {
-					return err
-				}
-			}
+	var lost error // valid once events is closed
+	go func() {
+		lost = e.client.Watch(ctx, events)
+		close(events)
+	}()
+	defer func() {
+		cancel()
+		for range events { // wait for Watch
+		}
+	}()
+	for ev := range events {
+		if ev.Change != runtime.Watching {
+			es.event(e, ev)
+		} else if err := e.connected(ctx, es, ev.ID); err != nil {
 			return err
 		}
 	}
+	return lost
 }
 
-// drain discards events until Watch has returned.
-func drain(events <-chan runtime.Event, failed <-chan error) {
-	for {
-		select {
-		case <-events:
-		case <-failed:
-			return
-		}
-	}
-}
-
-func (e *engine) handle(ctx context.Context, es *Engines, ev runtime.Event) error {
-	if ev.Change != runtime.Watching {
-		es.event(e, ev)
-		return nil
-	}
+// connected records that the engine is reachable, and passes its running containers to es.
+func (e *engine) connected(ctx context.Context, es *Engines, version string) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	running, err := e.client.List(ctx)
@@ -175,10 +158,10 @@ func (e *engine) handle(ctx context.Context, es *Engines, ev runtime.Event) erro
 		return fmt.Errorf("list containers: %w", err)
 	}
 	e.markReached()
-	e.state.Store(&engineState{connected: true, version: ev.ID})
+	e.state.Store(&engineState{connected: true, version: version})
 	e.markTried()
 	e.quiet = false
-	e.log.Info("container engine is reachable", "endpoint", e.endpoint, "version", ev.ID, "containers", len(running))
+	e.log.Info("container engine is reachable", "endpoint", e.endpoint, "version", version, "containers", len(running))
 	es.resync(ctx, e, running)
 	return nil
 }
@@ -207,13 +190,9 @@ func (e *engine) inspect(ctx context.Context, ref string) (runtime.Container, er
 func (cs *Containers) Report() *api.Runtime {
 	var out api.Runtime
 	for _, e := range cs.engines {
-		s := e.state.Load()
-		if e.hidden(s) {
-			continue
+		if s := e.state.Load(); !e.hidden(s) {
+			out.Engines = append(out.Engines, api.Engine{Name: e.Name, Endpoint: e.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason})
 		}
-		out.Engines = append(out.Engines, api.Engine{
-			Name: e.Name, Endpoint: e.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason,
-		})
 	}
 	if len(out.Engines) == 0 {
 		return nil

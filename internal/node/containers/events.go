@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
 	"sync"
@@ -160,9 +159,8 @@ func (es *Engines) Attach(ctx context.Context, ref string) error {
 	if err != nil {
 		return err
 	}
-	id := c.ID
-	w := es.begin(id, runtime.Started, func(ctx context.Context) error { return es.started(ctx, e, id) })
-	for w != nil {
+	w := es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.started(ctx, e, c.ID) })
+	for ; w != nil; w = es.latest(c.ID) {
 		select {
 		case <-w.done:
 		case <-ctx.Done():
@@ -171,20 +169,14 @@ func (es *Engines) Attach(ctx context.Context, ref string) error {
 		if !errors.Is(w.err, context.Canceled) {
 			return w.err
 		}
-		if w = es.latest(id); w == nil { // an event cancelled the job, or the daemon is stopping
-			return es.base.Err()
-		}
 	}
-	return nil
+	return es.base.Err() // an event cancelled the job, or the daemon is stopping
 }
 
 // Interface implements proxy.Network. It returns the MAC and the addresses of an attached container.
-func (es *Engines) Interface(_ context.Context, id string) (net.HardwareAddr, []netip.Prefix, error) {
-	r, ok := es.cs.recordOf(id)
-	if !ok || len(r.Places) == 0 {
-		return nil, nil, runtime.ErrNoContainer
-	}
-	return net.HardwareAddr(r.MAC[:]), r.Places.Addresses(), nil
+func (es *Engines) Interface(id string) (net.HardwareAddr, []netip.Prefix) {
+	r, _ := es.cs.recordOf(id)
+	return net.HardwareAddr(r.MAC[:]), r.Places.Addresses()
 }
 
 // started attaches a running container, if it asks for that. On failure it kills a container that is waiting in the shim, so that its
@@ -234,10 +226,8 @@ func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
 		if errors.Is(err, runtime.ErrNoContainer) || (err == nil && !c.Running) {
 			return true
 		}
-		select {
-		case <-limited.Done():
+		if !sleep(limited, vanishPoll) {
 			return ctx.Err() != nil
-		case <-time.After(vanishPoll):
 		}
 	}
 }
@@ -269,10 +259,8 @@ func (es *Engines) joinWithRetry(ctx context.Context, e *engine, c runtime.Conta
 			return err
 		}
 		es.log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "in", wait, "err", err)
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, wait) {
 			return ctx.Err()
-		case <-time.After(wait):
 		}
 		wait = wait * 3 / 2
 		if now, err := e.client.Inspect(ctx, c.ID); err == nil {
@@ -312,10 +300,8 @@ func (es *Engines) awaitVanished(ctx context.Context, owner string) error {
 		if !es.cs.Ports.Has(owner) || time.Now().After(until) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, vanishPoll) {
 			return ctx.Err()
-		case <-time.After(vanishPoll):
 		}
 	}
 	return nil
@@ -353,38 +339,23 @@ const killReasonTTL = time.Minute
 
 // killReasons records why containers were killed. The proxy may ask to attach a container after an event has already led to its kill.
 type killReasons struct {
-	mu   sync.Mutex
-	list map[string]killReason // by container ID
+	byID sync.Map // of *error
 }
-
-type killReason struct {
-	why error
-	at  time.Time
-}
-
-func (r killReason) outdated() bool { return time.Since(r.at) > killReasonTTL }
 
 // set records why a container is killed. A nil error deletes the entry, because the container runs again.
 func (r *killReasons) set(id string, why error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	maps.DeleteFunc(r.list, func(_ string, old killReason) bool { return old.outdated() })
 	if why == nil {
-		delete(r.list, id)
+		r.byID.Delete(id)
 		return
 	}
-	if r.list == nil {
-		r.list = map[string]killReason{}
-	}
-	r.list[id] = killReason{why, time.Now()}
+	r.byID.Store(id, &why)
+	time.AfterFunc(killReasonTTL, func() { r.byID.CompareAndDelete(id, &why) })
 }
 
 // get returns why a container was killed recently, or nil.
 func (r *killReasons) get(id string) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if old := r.list[id]; !old.outdated() {
-		return old.why
+	if why, ok := r.byID.Load(id); ok {
+		return *why.(*error)
 	}
 	return nil
 }

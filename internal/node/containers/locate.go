@@ -49,10 +49,7 @@ func (cs *Containers) locate(ctx context.Context, text string) (location, error)
 // Running returns the network namespace and the owner ID of a target, which must be running.
 func (cs *Containers) Running(ctx context.Context, text string) (runtime.Target, string, error) {
 	p, err := cs.locateRunning(ctx, text)
-	if err != nil {
-		return runtime.Target{}, "", err
-	}
-	return p.target, p.owner, nil
+	return p.target, p.owner, err
 }
 
 // locateRunning is like locate but fails for a stopped container. Its errors have passed UserError.

@@ -32,8 +32,8 @@ func (cs *Containers) Alive() func(owner string) bool {
 	}
 }
 
-// ownName returns the host name of a target if that name has a domain.
-func (cs *Containers) ownName(target string) []string {
+// hostName returns the host name of a target if that name has a domain.
+func hostName(target string) []string {
 	host, err := netlink.Hostname(target)
 	if err != nil || !strings.Contains(host, ".") {
 		return nil
@@ -97,7 +97,7 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	case req.Name == "" && p.container != nil:
 		names = cs.Names.Qualify([]string{qualified(*p.container)})
 	case req.Name == "":
-		names = cs.ownName(req.Target)
+		names = hostName(req.Target)
 	}
 	addrs := req.Addrs
 	if len(addrs) == 0 {

@@ -6,7 +6,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
@@ -56,62 +55,45 @@ func (r *record) aliases(c runtime.Container) []string {
 	return slices.DeleteFunc(slices.Clone(c.Aliases), func(alias string) bool { return r.Renamed && alias == c.Hostname })
 }
 
-// records holds the records of containers, by container ID.
-type records struct {
-	store *store.Store
-	touch func(id string) // called after a record has changed
-
-	mu  sync.Mutex
-	all map[string]record
-}
-
-// load reads the records from the store.
-func (rs *records) load() error {
-	return store.Load(rs.store, recordPrefix, func(id string, r record) bool {
-		rs.all[id] = r
-		return true
-	})
-}
-
 // recordOf returns a copy of a container's record.
-func (rs *records) recordOf(id string) (record, bool) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	r, ok := rs.all[id]
+func (cs *Containers) recordOf(id string) (record, bool) {
+	cs.recording.Lock()
+	defer cs.recording.Unlock()
+	r, ok := cs.records[id]
 	r.Places, r.Names = slices.Clone(r.Places), slices.Clone(r.Names)
 	return r, ok
 }
 
 // saveRecord stores a record without waiting for the disk. The allocator has already made its addresses durable.
-func (rs *records) saveRecord(id string, r record) {
-	if was, ok := rs.recordOf(id); ok && reflect.DeepEqual(was, r) {
+func (cs *Containers) saveRecord(id string, r record) {
+	if was, ok := cs.recordOf(id); ok && reflect.DeepEqual(was, r) {
 		return
 	}
-	rs.store.KeepJSON(recordPrefix+id, r)
-	rs.mu.Lock()
-	rs.all[id] = r
-	rs.mu.Unlock()
-	rs.touch(id)
+	cs.Store.KeepJSON(recordPrefix+id, r)
+	cs.recording.Lock()
+	cs.records[id] = r
+	cs.recording.Unlock()
+	cs.Ports.Changed(id)
 }
 
-func (rs *records) deleteRecord(id string) {
-	rs.mu.Lock()
-	_, ok := rs.all[id]
-	delete(rs.all, id)
-	rs.mu.Unlock()
+func (cs *Containers) deleteRecord(id string) {
+	cs.recording.Lock()
+	_, ok := cs.records[id]
+	delete(cs.records, id)
+	cs.recording.Unlock()
 	if !ok {
 		return
 	}
-	rs.store.Keep(store.Save{Key: recordPrefix + id})
-	rs.touch(id)
+	cs.Store.Keep(store.Save{Key: recordPrefix + id})
+	cs.Ports.Changed(id)
 }
 
 // containersOf returns the IDs of an engine's recorded containers.
-func (rs *records) containersOf(engine string) []string {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
+func (cs *Containers) containersOf(engine string) []string {
+	cs.recording.Lock()
+	defer cs.recording.Unlock()
 	var out []string
-	for id, r := range rs.all {
+	for id, r := range cs.records {
 		if r.Engine == engine {
 			out = append(out, id)
 		}
