@@ -12,16 +12,8 @@
 //	RequestAddress ─► CreateEndpoint ─► Join (its network namespace is there, its program does not run yet)
 //	Leave ─► DeleteEndpoint ─► ReleaseAddress
 //
-// # Time
-//
 // dockerd holds locks during a call. It retries a dead socket for half a minute, and waits for an answer without limit. A socket therefore
 // lives no longer than its Server, and every request is answered within a timeout, if necessary with an error.
 //
-// # Who may call what
-//
 // A Server calls its Driver's methods concurrently. It starts goroutines only inside Run.
-//
-// # What does not belong here
-//
-// How networks are implemented: addresses, interfaces, names.
 package plugin

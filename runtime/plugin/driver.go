@@ -22,8 +22,7 @@ type Driver interface {
 	// CreateEndpoint returns the endpoint's MAC address, which it chooses if e has none.
 	CreateEndpoint(ctx context.Context, e Endpoint) (runtime.MAC, error)
 	DeleteEndpoint(ctx context.Context, network, id string) error
-	// Join gives an endpoint its interface. It creates the interface in the network namespace at the path sandbox, or returns the name of
-	// one for dockerd to move there.
+	// Join gives an endpoint its interface. dockerd moves it into the network namespace at the path sandbox.
 	Join(ctx context.Context, network, id, sandbox string) (Joined, error)
 	Leave(ctx context.Context, network, id string) error
 }
@@ -53,17 +52,10 @@ type Pool struct {
 
 // Network is a network that dockerd creates. dockerd does not send its name.
 type Network struct {
-	ID       string
-	Subnets  []Subnet
-	Options  map[string]string // driver options: --opt
-	Internal bool
-	IPv6     bool // IPv6 was requested, with or without a subnet
-}
-
-// Subnet is a subnet of a network. Ours is set if it came from this IPAM driver; by default Docker uses its own.
-type Subnet struct {
-	Prefix netip.Prefix
-	Ours   bool
+	ID      string
+	Subnets []netip.Prefix
+	Options map[string]string // driver options: --opt
+	IPv6    bool              // IPv6 was requested, with or without a subnet
 }
 
 // Endpoint is a container's membership in a network.
@@ -75,7 +67,6 @@ type Endpoint struct {
 
 // Joined tells dockerd how an endpoint gets its interface.
 type Joined struct {
-	Move   string         // the host interface that dockerd moves into the sandbox; "" if it is already there
-	Prefix string         // of the name in the sandbox; dockerd appends a number
+	Move   string         // the host interface that dockerd moves into the sandbox
 	Routes []netip.Prefix // through that interface
 }

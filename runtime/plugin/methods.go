@@ -7,20 +7,20 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 
 	"weave.example/weave/runtime"
 )
 
-// addressSpace is the driver's only address space. It identifies the subnets that this driver allocated.
+// addressSpace is the driver's only address space.
 const addressSpace = "weavemesh"
 
 // Option keys of libnetwork (moby/moby, libnetwork/netlabel).
 const (
-	labelGeneric  = "com.docker.network.generic"
-	labelInternal = "com.docker.network.internal"
-	labelIPv6     = "com.docker.network.enable_ipv6"
-	labelGateway  = "com.docker.network.gateway"
-	requestType   = "RequestAddressType"
+	labelGeneric = "com.docker.network.generic"
+	labelIPv6    = "com.docker.network.enable_ipv6"
+	labelGateway = "com.docker.network.gateway"
+	requestType  = "RequestAddressType"
 )
 
 // routeConnected is libnetwork's route type for a subnet that is reached without a gateway.
@@ -43,7 +43,7 @@ type (
 	}
 	addressReply struct{ Address string }
 
-	ipamData struct{ AddressSpace, Pool string }
+	ipamData struct{ Pool string }
 
 	networkRequest struct {
 		NetworkID          string
@@ -71,22 +71,19 @@ type (
 		RouteType   int
 	}
 	joinReply struct {
-		InterfaceName *interfaceName `json:",omitempty"`
-		StaticRoutes  []staticRoute  `json:",omitempty"`
+		InterfaceName interfaceName
+		StaticRoutes  []staticRoute `json:",omitempty"`
 	}
 )
 
 func (s *Server) routes() http.Handler {
 	mux := http.NewServeMux()
-	fixed := func(path string, reply any) {
-		mux.HandleFunc("POST /"+path, func(w http.ResponseWriter, _ *http.Request) { answer(w, reply) })
-	}
-	fixed("Plugin.Activate", map[string][]string{"Implements": {"NetworkDriver", "IpamDriver"}})
-	fixed("NetworkDriver.GetCapabilities", map[string]string{"Scope": "local", "ConnectivityScope": "global"})
-	fixed("IpamDriver.GetCapabilities", none{})
-	fixed("IpamDriver.GetDefaultAddressSpaces", map[string]string{"LocalDefaultAddressSpace": addressSpace, "GlobalDefaultAddressSpace": addressSpace})
+	fixed(mux, "Plugin.Activate", map[string][]string{"Implements": {"NetworkDriver", "IpamDriver"}})
+	fixed(mux, "NetworkDriver.GetCapabilities", map[string]string{"Scope": "local", "ConnectivityScope": "global"})
+	fixed(mux, "IpamDriver.GetCapabilities", none{})
+	fixed(mux, "IpamDriver.GetDefaultAddressSpaces", map[string]string{"LocalDefaultAddressSpace": addressSpace, "GlobalDefaultAddressSpace": addressSpace})
 	for _, path := range []string{"EndpointOperInfo", "DiscoverNew", "DiscoverDelete", "ProgramExternalConnectivity", "RevokeExternalConnectivity"} {
-		fixed("NetworkDriver."+path, none{})
+		fixed(mux, "NetworkDriver."+path, none{})
 	}
 	if s.yield != nil {
 		mux.HandleFunc("POST "+yieldPath, func(w http.ResponseWriter, _ *http.Request) {
@@ -146,10 +143,7 @@ func (s *Server) requestAddress(ctx context.Context, r addressRequest) (addressR
 		return addressReply{netip.PrefixFrom(want, want.BitLen()).String()}, nil
 	}
 	got, err := s.driver.RequestAddress(ctx, r.PoolID, want.Unmap())
-	if err != nil {
-		return addressReply{}, err
-	}
-	return addressReply{got.String()}, nil
+	return addressReply{got.String()}, err
 }
 
 func (s *Server) releaseAddress(ctx context.Context, r addressRequest) (none, error) {
@@ -162,7 +156,6 @@ func (s *Server) releaseAddress(ctx context.Context, r addressRequest) (none, er
 
 func (s *Server) createNetwork(ctx context.Context, r networkRequest) (none, error) {
 	n := Network{ID: r.NetworkID, Options: map[string]string{}}
-	n.Internal, _ = r.Options[labelInternal].(bool)
 	n.IPv6, _ = r.Options[labelIPv6].(bool)
 	options, _ := r.Options[labelGeneric].(map[string]any)
 	for key, value := range options {
@@ -214,10 +207,10 @@ func (s *Server) deleteEndpoint(ctx context.Context, r endpointRequest) (none, e
 
 func (s *Server) join(ctx context.Context, r endpointRequest) (joinReply, error) {
 	j, err := s.driver.Join(ctx, r.NetworkID, r.EndpointID, r.SandboxKey)
-	if err != nil || j.Move == "" {
+	if err != nil {
 		return joinReply{}, err
 	}
-	reply := joinReply{InterfaceName: &interfaceName{SrcName: j.Move, DstPrefix: j.Prefix}}
+	reply := joinReply{InterfaceName: interfaceName{SrcName: j.Move, DstPrefix: runtime.Inner}} // dockerd appends a number
 	for _, p := range j.Routes {
 		reply.StaticRoutes = append(reply.StaticRoutes, staticRoute{Destination: p.String(), RouteType: routeConnected})
 	}
@@ -229,10 +222,9 @@ func (s *Server) leave(ctx context.Context, r endpointRequest) (none, error) {
 }
 
 // optional parses text, or returns the zero value if text is empty.
-func optional[T any](text string, parse func(string) (T, error)) (T, error) {
+func optional[T any](text string, parse func(string) (T, error)) (zero T, err error) {
 	if text == "" {
-		var nothing T
-		return nothing, nil
+		return zero, nil
 	}
 	return parse(text)
 }
@@ -253,16 +245,13 @@ func (s *Server) addSwarmRoutes(mux *http.ServeMux, d Swarm) {
 }
 
 // subnets parses a network's IPv4 and IPv6 subnets.
-func subnets(lists ...[]ipamData) ([]Subnet, error) {
-	var out []Subnet
-	for _, list := range lists {
-		for _, d := range list {
-			p, err := netip.ParsePrefix(d.Pool)
-			if err != nil {
-				return nil, fmt.Errorf("invalid subnet %q: %w", d.Pool, err)
-			}
-			out = append(out, Subnet{Prefix: p, Ours: d.AddressSpace == addressSpace})
+func subnets(v4, v6 []ipamData) (out []netip.Prefix, err error) {
+	for _, d := range slices.Concat(v4, v6) {
+		p, err := netip.ParsePrefix(d.Pool)
+		if err != nil {
+			return nil, fmt.Errorf("invalid subnet %q: %w", d.Pool, err)
 		}
+		out = append(out, p)
 	}
 	return out, nil
 }

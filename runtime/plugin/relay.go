@@ -37,25 +37,13 @@ type Relay struct {
 
 // Run answers until ctx ends.
 func (r *Relay) Run(ctx context.Context, l net.Listener) error {
-	srv := &http.Server{
-		Handler: r.routes(), ReadHeaderTimeout: Timeout,
-		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: slog.NewLogLogger(r.Log.Handler(), slog.LevelDebug),
-	}
-	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
-	if err := srv.Serve(l); ctx.Err() == nil {
-		return err
-	}
-	return nil
+	return run(ctx, &http.Server{Handler: r.routes()}, r.Log, l)
 }
 
 func (r *Relay) routes() http.Handler {
 	mux := http.NewServeMux()
-	for path, reply := range map[string]any{
-		"Plugin.Activate":               map[string][]string{"Implements": {"NetworkDriver"}},
-		"NetworkDriver.GetCapabilities": map[string]string{"Scope": "global", "ConnectivityScope": "global"},
-	} {
-		mux.HandleFunc("POST /"+path, func(w http.ResponseWriter, _ *http.Request) { answer(w, reply) })
-	}
+	fixed(mux, "Plugin.Activate", map[string][]string{"Implements": {"NetworkDriver"}})
+	fixed(mux, "NetworkDriver.GetCapabilities", map[string]string{"Scope": "global", "ConnectivityScope": "global"})
 	for _, path := range []string{"DiscoverNew", "DiscoverDelete"} {
 		mux.HandleFunc("POST /NetworkDriver."+path, func(w http.ResponseWriter, _ *http.Request) {
 			r.Changed()

@@ -74,7 +74,7 @@ func TestRelay(t *testing.T) {
 	}
 	want("NetworkDriver.FreeNetwork", `{"NetworkID":"n"}`, `{}`)
 	want("NetworkDriver.AllocateNetwork", `{"IPv4Data":[{"Pool":"x"}]}`, "invalid subnet")
-	if got := strings.Join(f.heard, "; "); got != "allocate n [{10.0.1.0/24 false}] map[a:b]; free n" {
+	if got := strings.Join(f.heard, "; "); got != "allocate n [10.0.1.0/24] map[a:b]; free n" {
 		t.Errorf("the driver heard %s", got)
 	}
 	cancel()

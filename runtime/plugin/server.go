@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -96,29 +98,29 @@ func RemoveStale(path string) error {
 
 // Run serves the sockets until ctx ends, and removes them. It returns when all calls have finished.
 func (s *Server) Run(ctx context.Context, sockets ...net.Listener) error {
-	srv := &http.Server{
-		Handler: s.routes(), ReadHeaderTimeout: Timeout, ReadTimeout: Timeout,
-		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
-	}
-	ended := make(chan error, len(sockets))
+	defer s.calls.Wait()
+	return run(ctx, &http.Server{Handler: s.routes(), ReadTimeout: Timeout}, s.log, sockets...)
+}
+
+// run serves until ctx ends or a socket fails. It then closes the sockets, which removes them, and all connections.
+func run(ctx context.Context, srv *http.Server, log *slog.Logger, sockets ...net.Listener) error {
+	srv.ReadHeaderTimeout, srv.ErrorLog = Timeout, slog.NewLogLogger(log.Handler(), slog.LevelDebug)
+	srv.BaseContext = func(net.Listener) context.Context { return ctx }
+	all, serving := errgroup.WithContext(ctx)
 	for _, l := range sockets {
-		go func() { ended <- srv.Serve(l) }()
+		all.Go(func() error { return srv.Serve(l) })
 	}
-	var err error
-	select {
-	case <-ctx.Done():
-	case err = <-ended:
-		ended <- err
+	<-serving.Done()
+	_ = srv.Close()
+	if err := all.Wait(); ctx.Err() == nil {
+		return err
 	}
-	_ = srv.Close() // closing the sockets removes them
-	for range sockets {
-		<-ended
-	}
-	s.calls.Wait()
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
+	return nil
+}
+
+// fixed registers a method whose reply is always the same.
+func fixed(mux *http.ServeMux, method string, reply any) {
+	mux.HandleFunc("POST /"+method, func(w http.ResponseWriter, _ *http.Request) { answer(w, reply) })
 }
 
 // serve returns the handler for a method. It answers within the timeout even if the method does not return.
@@ -129,8 +131,7 @@ func serve[Request, Reply any](s *Server, timeout time.Duration, do func(context
 			refuse(w, fmt.Errorf("unreadable request: %w", err))
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout-margin)
-		stop := context.AfterFunc(r.Context(), cancel)
+		ctx, cancel := context.WithTimeout(r.Context(), timeout-margin)
 		type result struct {
 			reply Reply
 			err   error
@@ -138,7 +139,6 @@ func serve[Request, Reply any](s *Server, timeout time.Duration, do func(context
 		done := make(chan result, 1)
 		s.calls.Go(func() {
 			defer cancel()
-			defer stop()
 			reply, err := do(ctx, req)
 			done <- result{reply, err}
 		})

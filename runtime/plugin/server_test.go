@@ -55,7 +55,7 @@ func (f *fakeDriver) ReleaseAddress(ctx context.Context, pool string, a netip.Ad
 }
 
 func (f *fakeDriver) CreateNetwork(ctx context.Context, n Network) error {
-	return f.hear(ctx, "network %s %v %v %v", n.ID, n.Subnets, n.Options, n.Internal)
+	return f.hear(ctx, "network %s %v %v", n.ID, n.Subnets, n.Options)
 }
 
 func (f *fakeDriver) CreateEndpoint(ctx context.Context, e Endpoint) (runtime.MAC, error) {
@@ -63,7 +63,7 @@ func (f *fakeDriver) CreateEndpoint(ctx context.Context, e Endpoint) (runtime.MA
 }
 
 func (f *fakeDriver) Join(ctx context.Context, network, id, sandbox string) (Joined, error) {
-	return Joined{Move: "veth1", Prefix: "ethwe", Routes: []netip.Prefix{netip.MustParsePrefix("224.0.0.0/4")}}, f.hear(ctx, "join %s %s %s", network, id, sandbox)
+	return Joined{Move: "veth1", Routes: []netip.Prefix{netip.MustParsePrefix("224.0.0.0/4")}}, f.hear(ctx, "join %s %s %s", network, id, sandbox)
 }
 
 func (f *fakeDriver) Leave(ctx context.Context, network, id string) error {
@@ -135,11 +135,11 @@ func TestProtocol(t *testing.T) {
 			"NetworkDriver.CreateNetwork",
 			`{"NetworkID":"n","Options":{"com.docker.network.enable_ipv6":false,"com.docker.network.internal":true,"com.docker.network.generic":{"a":"b"}},
 			"IPv4Data":[{"AddressSpace":"weavemesh","Gateway":"10.32.0.0/12","Pool":"10.32.0.0/12"}],"IPv6Data":[]}`,
-			`{}`, "network n [{10.32.0.0/12 true}] map[a:b] true",
+			`{}`, "network n [10.32.0.0/12] map[a:b]",
 		},
 		{
 			"NetworkDriver.CreateNetwork", `{"NetworkID":"m","Options":{},"IPv4Data":[{"AddressSpace":"LocalDefault","Pool":"172.18.0.0/16"}]}`,
-			`{}`, "network m [{172.18.0.0/16 false}] map[] false",
+			`{}`, "network m [172.18.0.0/16] map[]",
 		},
 		{"IpamDriver.RequestAddress", `{"PoolID":"p","Address":"","Options":null}`, `{"Address":"10.32.0.1/12"}`, "address p invalid IP"},
 		{"IpamDriver.RequestAddress", `{"PoolID":"p","Address":"10.32.0.7"}`, `{"Address":"10.32.0.1/12"}`, "address p 10.32.0.7"},
@@ -233,7 +233,7 @@ func TestSockets(t *testing.T) {
 type busyDriver struct{ fakeDriver }
 
 func (b *busyDriver) Join(ctx context.Context, network, id, _ string) (Joined, error) {
-	return Joined{Move: "veth1", Prefix: "ethwe"}, b.Leave(ctx, network, id)
+	return Joined{Move: "veth1"}, b.Leave(ctx, network, id)
 }
 
 func (b *busyDriver) Leave(ctx context.Context, _, _ string) error {

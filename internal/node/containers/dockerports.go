@@ -27,7 +27,7 @@ const (
 // dockerPorts implements enginenets.Wiring.
 type dockerPorts struct {
 	*Containers
-	ctx context.Context // for work that continues after Lend has returned
+	ctx context.Context // for work that continues after Lease has returned
 	g   *errgroup.Group
 }
 
@@ -36,8 +36,8 @@ func (w dockerPorts) Reserve(e ports.Endpoint, mac runtime.MAC) error {
 	return w.Ports.Reserve(e, e.ID, mac)
 }
 
-// Lend creates the interface that dockerd moves into a container. dockerd may call before the namespace exists.
-func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined, err error) {
+// Lease creates the interface that dockerd moves into a container. dockerd may call before the namespace exists.
+func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined, err error) {
 	p, known := w.Ports.Endpoint(id)
 	if !known {
 		return j, fmt.Errorf("weave does not know the endpoint %s: start the container again, or connect it to the network again", id)
@@ -60,7 +60,6 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	if ctx.Err() != nil { // dockerd has given up
 		return j, errors.Join(ctx.Err(), w.Leave(w.ctx, "", id))
 	}
-	j.Prefix = runtime.Inner
 	free, routed := j.Move, slices.Contains(j.Routes, runtime.ServiceRange())
 	to := ports.Placement{Routed: routed, Resolvers: w.resolversOf(p)}
 	early := routed && w.redirectEarly(t, to.Resolvers)
@@ -79,7 +78,7 @@ func (w dockerPorts) Lend(ctx context.Context, id, sandbox string, segment uint1
 	return j, nil
 }
 
-// resolversOf returns the name servers whose queries are redirected to weave in a lent port's container, until that container is known.
+// resolversOf returns the name servers whose queries are redirected to weave in a leased port's container, until that container is known.
 func (cs *Containers) resolversOf(p ports.Port) []netip.Addr {
 	if cs.Cfg.Engines.WithoutDNS || p.Endpoint.Driver == ports.Swarm {
 		return nil
@@ -150,7 +149,7 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 	return nil
 }
 
-// awaitSandbox configures a lent interface as soon as dockerd has moved it, and returns its namespace. It polls, because the container is
+// awaitSandbox configures a leased interface as soon as dockerd has moved it, and returns its namespace. It polls, because the container is
 // reported only after its program has started. free is the interface's name before the move.
 func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free string, to ports.Placement) (t runtime.Target, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, sandboxTimeout)
@@ -187,18 +186,12 @@ func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free strin
 // announceMoved announces the addresses of an interface that an engine has moved into a container, because they may just have been on
 // another host. It announces twice, as RFC 5227 (section 2.3) requires.
 func (cs *Containers) announceMoved(ctx context.Context, t runtime.Target, mac runtime.MAC) {
-	for again := range 2 {
-		if again > 0 {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(announceInterval):
-			}
-		}
-		if err := cs.Bridge.AnnounceIn(t, mac); err != nil {
-			cs.Log.Debug("addresses were not announced", "target", t.Text, "err", err)
-			return
-		}
+	err := cs.Bridge.AnnounceIn(t, mac)
+	if err == nil && sleep(ctx, announceInterval) {
+		err = cs.Bridge.AnnounceIn(t, mac)
+	}
+	if err != nil {
+		cs.Log.Debug("addresses were not announced", "target", t.Text, "err", err)
 	}
 }
 

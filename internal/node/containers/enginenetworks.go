@@ -46,7 +46,7 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 	log := cs.Log.With("part", "networks")
 	nets, err := enginenets.Open(enginenets.Config{
 		Range: cs.Cfg.Addresses.Range, Default: cs.Cfg.Addresses.DefaultSubnet, Subnets: cs.Subnets,
-		Wiring: dockerPorts{cs, ctx, g}, Catalogue: cs.Catalogue, Engine: engine, Drivers: cs.Cfg.Plugin.Drivers, Local: enginenets.CommonName,
+		Wiring: dockerPorts{cs, ctx, g}, Catalogue: cs.Catalogue, Engine: engine, Drivers: cs.Cfg.Plugin.Drivers,
 		Overlap: hostRoute, SetAside: cs.Bridge.SetAside, Store: cs.Store, Log: log,
 	})
 	if err != nil {
@@ -55,23 +55,18 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 	}
 	cs.networks.Store(nets)
 	cs.ReportUse()
-	if cs.dockerExpected(l) {
+	expected := cs.dockerExpected(l)
+	if expected {
 		cs.serveNetworks(ctx, g, nets, log)
-	} else {
-		g.Go(func() error {
-			select {
-			case <-ctx.Done():
-			case <-l.reached:
-				cs.serveNetworks(ctx, g, nets, log)
-			}
-			return nil
-		})
 	}
 	g.Go(func() error {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-l.reached:
+		}
+		if !expected {
+			cs.serveNetworks(ctx, g, nets, log)
 		}
 		cs.Store.Keep(store.Save{Key: keyDockerSeen, Value: []byte{1}})
 		if err := cs.writeDockerNote(); err != nil {

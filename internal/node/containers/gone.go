@@ -44,7 +44,7 @@ func (cs *Containers) released(ctx context.Context, p ports.Port, again bool) (e
 	default:
 		cs.Names.UnregisterNames(ctx, p.OwnerID(), runtime.Remove(p.Addresses, addressesOf(cs.Ports.Of(p.OwnerID()))))
 	}
-	if p.Endpoint.Leased {
+	if p.Endpoint.OwnsAddresses {
 		err = errors.Join(err, cs.Subnets.Free(ctx, p.Endpoint.Addresses...))
 	}
 	return err
@@ -101,7 +101,7 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 	return nil
 }
 
-// settle frees leased addresses that no port uses.
+// settle frees the addresses of engines' networks that no port uses.
 func (cs *Containers) settle(ctx context.Context) error {
 	if cs.ReportUse(); cs.Subnets == nil {
 		return nil
@@ -119,8 +119,8 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 	for _, at := range cs.Ports.All() {
 		alive[at.OwnerID()] = true
 		for _, p := range at.Addresses {
-			leased := (at.Endpoint.Leased || at.Endpoint.Driver == ports.Docker) && slices.Contains(at.Endpoint.Addresses, p)
-			if at.Segment != 0 || leased || !p.Addr().Is4() && cs.Cfg.Addresses.V6.IsValid() && cs.Cfg.Addresses.V6.Contains(p.Addr()) {
+			fromSubnets := (at.Endpoint.OwnsAddresses || at.Endpoint.Driver == ports.Docker) && slices.Contains(at.Endpoint.Addresses, p)
+			if at.Segment != 0 || fromSubnets || !p.Addr().Is4() && cs.Cfg.Addresses.V6.IsValid() && cs.Cfg.Addresses.V6.Contains(p.Addr()) {
 				continue
 			}
 			if err := cs.Addresses.ClaimFor(ctx, at.OwnerID(), p, true, true); err != nil {

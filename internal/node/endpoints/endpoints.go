@@ -57,7 +57,7 @@ type Wiring interface {
 	JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error
 	// AdoptMAC lets a port use the MAC address that its interface has now.
 	AdoptMAC(ctx context.Context, p ports.Port, mac runtime.MAC) error
-	// ReleasePort removes an endpoint's port with its names and leased addresses, if there is one.
+	// ReleasePort removes an endpoint's port with its names and the addresses that it owns, if there is one.
 	ReleasePort(ctx context.Context, id string) error
 	// NameServers returns the name servers and search domains for containers.
 	NameServers() (servers []netip.Addr, search []string)

@@ -40,7 +40,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	p := ports.Port{
 		Attachment: runtime.Attachment{ID: ownerIDOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
 		Endpoint: ports.Endpoint{
-			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, Leased: len(req.Assigned) == 0, Request: sha256.Sum256(text),
+			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, OwnsAddresses: len(req.Assigned) == 0, Request: sha256.Sum256(text),
 			Reply: api.Endpoint{EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace, Addresses: req.Assigned},
 		},
 	}
@@ -56,7 +56,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {
 		return api.Endpoint{}, err
 	}
-	if err = e.join(ctx, req, &p); p.Endpoint.Leased {
+	if err = e.join(ctx, req, &p); p.Endpoint.OwnsAddresses {
 		e.Subnets.Unpin(p.Endpoint.Reply.Addresses...)
 	}
 	if err == nil {
@@ -67,7 +67,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	}
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
-	if _, made := e.Ports.Endpoint(p.Endpoint.ID); !made && p.Endpoint.Leased {
+	if _, made := e.Ports.Endpoint(p.Endpoint.ID); !made && p.Endpoint.OwnsAddresses {
 		return api.Endpoint{}, errors.Join(err, e.Subnets.Free(undo, p.Endpoint.Reply.Addresses...))
 	}
 	return api.Endpoint{}, errors.Join(err, e.Wiring.ReleasePort(undo, p.Endpoint.ID))
@@ -113,7 +113,7 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 		return api.BadRequest(fmt.Sprintf("an interface on this network has an MTU of %d to %d bytes, not %d", runtime.MinMTU, e.MTU(), req.MTU))
 	}
 	reply := &p.Endpoint.Reply
-	if p.Endpoint.Leased {
+	if p.Endpoint.OwnsAddresses {
 		if err := e.take(ctx, req, network, reply); err != nil {
 			return err
 		}
@@ -175,11 +175,10 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 		if part.IsValid() && !s.Prefix.Contains(part.Addr()) {
 			return api.BadRequest(fmt.Sprintf("%s is not within %s, the subnet of the network %s", part, s.Prefix, network.Name))
 		}
-		within := func(a netip.Addr) bool { return s.Prefix.Contains(a) }
-		mine := slices.DeleteFunc(slices.Clone(wanted), func(a netip.Addr) bool { return !within(a) })
-		wanted = slices.DeleteFunc(wanted, within)
+		mine := slices.DeleteFunc(slices.Clone(wanted), func(a netip.Addr) bool { return !s.Prefix.Contains(a) })
+		wanted = slices.DeleteFunc(wanted, s.Prefix.Contains)
 		if len(mine) == 0 {
-			mine = []netip.Addr{{}}
+			mine = []netip.Addr{{}} // any address
 		}
 		for _, want := range mine {
 			got, err := e.Subnets.Take(ctx, ports.Plugin, s.Prefix, part, want)
@@ -222,8 +221,9 @@ func (e *Endpoints) addRoutes(ctx context.Context, req api.EndpointRequest, netw
 		}
 	}
 	for _, r := range req.Routes {
-		if r.NeedsGateway() {
-			r.Via = gatewayFor(reply.Gateways, r.To.Addr())
+		sameFamily := func(g netip.Addr) bool { return g.Is4() == r.To.Addr().Is4() }
+		if i := slices.IndexFunc(reply.Gateways, sameFamily); i >= 0 && r.NeedsGateway() {
+			r.Via = reply.Gateways[i]
 		}
 		reply.Routes = append(reply.Routes, r)
 	}
@@ -239,13 +239,4 @@ func (e *Endpoints) addRoutes(ctx context.Context, req api.EndpointRequest, netw
 		}
 	}
 	return nil
-}
-
-func gatewayFor(all []netip.Addr, a netip.Addr) netip.Addr {
-	for _, g := range all {
-		if g.Is4() == a.Is4() {
-			return g
-		}
-	}
-	return netip.Addr{}
 }

@@ -17,10 +17,10 @@
 //	                                                                                       │ Catalogue.Create: a segment
 //	another host: the Catalogue has changed ─► sync: N is created in its dockerd too   ◄───┘
 //
-// # Who owns what
+// # Ownership of addresses
 //
 // The engine knows which containers exist, also across restarts. It owns an address from RequestAddress to ReleaseAddress. Releases are
-// lost while no daemon runs, so the next daemon calls Settle to free the unused addresses.
+// lost while no daemon runs, so the next daemon calls FreeUnused to free the unused addresses.
 //
 // A release names only the address, and may come late or twice. An address is therefore freed only if no port has it and it is not pinned.
 // A pin lasts from before the allocator is asked until a port has the address.

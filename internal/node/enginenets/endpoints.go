@@ -25,32 +25,31 @@ func IsShared(options map[string]string) bool {
 
 // CreateNetwork implements plugin.Driver. It makes the checks that do not depend on the network's name, which only Sync learns.
 func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
-	if own := n.creating.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0].Prefix == *own { // the catalogue has accepted it
+	if own := n.creating.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0] == *own { // the catalogue has accepted it
 		return nil
 	}
 	if _, err := runtime.ParseNetworkOptions(net.Options, net.IPv6); err != nil {
 		return err
 	}
 	shared := IsShared(net.Options)
-	if net.IPv6 && !slices.ContainsFunc(net.Subnets, func(s plugin.Subnet) bool { return s.Prefix.Addr().Is6() }) { // before Docker 27
-		some, err := subnet6(netip.Prefix{})
-		return errors.Join(fmt.Errorf("this release of Docker chooses no IPv6 subnet: add one, such as --subnet %s", some), err)
+	if net.IPv6 && !slices.ContainsFunc(net.Subnets, func(s netip.Prefix) bool { return s.Addr().Is6() }) { // before Docker 27
+		return fmt.Errorf("this release of Docker chooses no IPv6 subnet: add one, such as --subnet %s", randomSubnet6())
 	}
 	for _, s := range net.Subnets {
-		if !s.Prefix.Addr().Is4() {
+		if !s.Addr().Is4() {
 			continue
 		}
-		switch ours := n.cfg.Range.Overlaps(s.Prefix); {
+		switch ours := n.cfg.Range.Overlaps(s); {
 		case shared && !ours:
 			return fmt.Errorf("a network on the common Ethernet (--opt %s) has addresses of %s: add --subnet %s, or a part of it", OptionShared, n.cfg.Range, n.cfg.Default)
-		case ours && s.Prefix.Bits() < n.cfg.Range.Bits():
-			return fmt.Errorf("the subnet %s overlaps %s, which addresses on the common Ethernet are from: choose a part of that range, or one beside it", s.Prefix, n.cfg.Range)
+		case ours && s.Bits() < n.cfg.Range.Bits():
+			return fmt.Errorf("the subnet %s overlaps %s, which addresses on the common Ethernet are from: choose a part of that range, or one beside it", s, n.cfg.Range)
 		}
 		for _, o := range n.cfg.Catalogue.List() {
 			for _, theirs := range o.Subnets {
 				// An equal subnet may belong to the same network, unless the engine already has that network.
-				if !shared && !IsShared(o.Options) && theirs.Prefix.Overlaps(s.Prefix) && (theirs.Prefix != s.Prefix || o.Swarm || n.has(o.ID)) {
-					return fmt.Errorf("the subnet %s overlaps %s of the network %s: choose another one with --subnet", s.Prefix, theirs.Prefix, o.Name)
+				if !shared && !IsShared(o.Options) && theirs.Prefix.Overlaps(s) && (theirs.Prefix != s || o.Swarm || n.has(o.ID)) {
+					return fmt.Errorf("the subnet %s overlaps %s of the network %s: choose another one with --subnet", s, theirs.Prefix, o.Name)
 				}
 			}
 		}
@@ -104,7 +103,7 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 		pinned = append(pinned, p)
 	}
 	if err = cmp.Or(err, ctx.Err()); err == nil { // dockerd does not delete an endpoint that it gave up on
-		err = n.Reserve(ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, Leased: !k.Ours}, e.MAC)
+		err = n.Reserve(ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours}, e.MAC)
 	}
 	if n.cfg.Subnets.Unpin(pinned...); err != nil {
 		err = errors.Join(err, n.cfg.Subnets.Free(ctx, pinned...))
@@ -130,5 +129,5 @@ func (n *Nets) await(ctx context.Context, id string) (k known, err error) {
 // Join implements plugin.Driver.
 func (n *Nets) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {
 	k, _ := n.lookup(network)
-	return n.Lend(ctx, id, sandbox, k.Segment, k.Options)
+	return n.Lease(ctx, id, sandbox, k.Segment, k.Options)
 }

@@ -156,7 +156,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 	var errs []error
 	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
-		if net.Name == n.cfg.Local {
+		if net.Name == CommonName {
 			n.record(net, Common{})
 			continue
 		}
@@ -167,8 +167,8 @@ func (n *Nets) Sync(ctx context.Context) error {
 	for _, name := range n.forgetUnlisted(there) {
 		has[name] = true
 	}
-	if n.cfg.Local != "" && !n.shadowed(n.cfg.Local, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == n.cfg.Local }) {
-		local := runtime.Network{Name: n.cfg.Local, Subnets: []runtime.NetworkSubnet{{Prefix: n.cfg.Default}}, Options: map[string]string{OptionShared: "true"}}
+	if !n.shadowed(CommonName, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == CommonName }) {
+		local := runtime.Network{Name: CommonName, Subnets: []runtime.NetworkSubnet{{Prefix: n.cfg.Default}}, Options: map[string]string{OptionShared: "true"}}
 		_, err := n.createInEngine(ctx, Common{Network: local})
 		errs = append(errs, err)
 	}
@@ -214,8 +214,10 @@ func (n *Nets) reconcile(ctx context.Context, net runtime.Network, common map[st
 		return false, nil
 	}
 	c, there := common[k.Common]
-	if w, won := winner(c, common); won && sameSubnets(w.Network, net) { // both were created during a partition
-		c = w
+	for _, winner := range common { // two hosts may have created the same network during a partition
+		if c.Fault != "" && winner.Fault == "" && winner.Name == c.Name && sameSubnets(winner.Network, net) {
+			c = winner
+		}
 	}
 	if there && !(c.Loses && k.Chosen) {
 		n.record(net, c)
@@ -269,19 +271,6 @@ func (n *Nets) isDeleted(id string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.deleted[id]
-}
-
-// winner returns the usable network with the same name as c, if c has a fault.
-func winner(c Common, common map[string]Common) (Common, bool) {
-	if c.Fault == "" {
-		return c, false
-	}
-	for _, o := range common {
-		if o.Name == c.Name && o.Fault == "" {
-			return o, true
-		}
-	}
-	return c, false
 }
 
 // autoSubnet reports whether weave or Docker chose a network's subnet, so that another subnet would do as well. Docker does not report
@@ -350,7 +339,7 @@ func (n *Nets) Withdraw(ctx context.Context) {
 	n.mu.Unlock()
 	for id, k := range all {
 		used, err := n.cfg.Engine.NetworkUsed(ctx, id)
-		if used || err != nil || k.Common == "" && k.Name != n.cfg.Local {
+		if used || err != nil || k.Common == "" && k.Name != CommonName {
 			continue
 		}
 		if err := n.remove(ctx, id); err != nil {

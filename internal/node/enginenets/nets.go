@@ -30,8 +30,8 @@ type Addresses interface {
 // Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
 type Wiring interface {
 	Reserve(e ports.Endpoint, mac runtime.MAC) error
-	// Lend gives a reserved endpoint its interface in a segment, as the network's options describe it.
-	Lend(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (plugin.Joined, error)
+	// Lease gives a reserved endpoint its interface in a segment, as the network's options describe it.
+	Lease(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (plugin.Joined, error)
 	Leave(ctx context.Context, network, id string) error
 	DeleteEndpoint(ctx context.Context, network, id string) error
 	// ReportUse tells the catalogue how many containers each network has on this host.
@@ -44,9 +44,8 @@ type Config struct {
 	Subnets        *Subnets
 	Wiring         Wiring
 	Catalogue      Catalogue
-	Engine         Engine   // nil: only the driver is served
+	Engine         Engine
 	Drivers        []string // the names of this driver in the engine, the usual one first
-	Local          string   // the network on the common Ethernet that each host creates for itself
 	// Overlap returns a route of the host that overlaps a subnet, or "".
 	Overlap func(netip.Prefix) string
 	// SetAside keeps the engine from choosing these subnets for networks.

@@ -170,7 +170,7 @@ func (d *docker) CreateNetwork(ctx context.Context, n runtime.Network) (string, 
 			}
 			n.Subnets[i].Prefix = p.Subnet
 		}
-		asked.Subnets = append(asked.Subnets, plugin.Subnet{Prefix: n.Subnets[i].Prefix, Ours: n.IPAM != "default"})
+		asked.Subnets = append(asked.Subnets, n.Subnets[i].Prefix)
 	}
 	d.made++
 	n.ID = fmt.Sprintf("%s-%d-%p", n.Name, d.made, d)
@@ -216,7 +216,7 @@ func (w wires) Reserve(e ports.Endpoint, mac runtime.MAC) error {
 	return nil
 }
 
-func (w wires) Lend(_ context.Context, id, _ string, segment uint16, o runtime.NetworkOptions) (plugin.Joined, error) {
+func (w wires) Lease(_ context.Context, id, _ string, segment uint16, o runtime.NetworkOptions) (plugin.Joined, error) {
 	p := w.ports[id]
 	p.Segment, p.MTU = segment, o.MTU
 	w.ports[id] = p
@@ -253,7 +253,7 @@ func hosts(t *testing.T) (one, two host) {
 		h.cfg = Config{
 			Range: span, Default: common, Subnets: &Subnets{Range: span, Addresses: mine, Reserved: func(netip.Addr) bool { return false }, Log: slog.New(slog.DiscardHandler)},
 			Wiring: h.wires, Catalogue: c, Engine: h.docker,
-			Drivers: []string{"weavemesh", "weave"}, Local: "weave",
+			Drivers: []string{"weavemesh", "weave"},
 			Overlap: func(netip.Prefix) string { return "" }, SetAside: func([]netip.Prefix) error { return nil }, Store: st, Log: slog.New(slog.DiscardHandler),
 		}
 		h.cfg.Subnets.Endpoints = func() []ports.Port { return slices.Collect(maps.Values(h.wires.ports)) }
@@ -406,7 +406,7 @@ func TestRefusedNetworks(t *testing.T) {
 			t.Errorf("%s: %v, want %q", subnet, err, want)
 		}
 	}
-	six := plugin.Network{ID: "six", IPv6: true, Subnets: []plugin.Subnet{{Prefix: netip.MustParsePrefix("10.7.0.0/24"), Ours: true}}}
+	six := plugin.Network{ID: "six", IPv6: true, Subnets: []netip.Prefix{netip.MustParsePrefix("10.7.0.0/24")}}
 	if err := one.CreateNetwork(t.Context(), six); err == nil || !strings.Contains(err.Error(), "add one, such as --subnet fd") {
 		t.Error(err)
 	}

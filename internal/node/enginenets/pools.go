@@ -39,11 +39,13 @@ func (n *Nets) RequestPool(_ context.Context, r plugin.PoolRequest) (plugin.Pool
 	p := pool{r.Subnet.Masked(), r.Range.Masked()}
 	var err error
 	switch {
-	case r.V6:
-		p.subnet, err = subnet6(p.subnet)
+	case r.V6 && !r.Subnet.IsValid():
+		p.subnet = randomSubnet6()
+	case r.V6 && p.subnet.Bits() > 64:
+		err = errors.New("an IPv6 subnet has a prefix of 64 bits at most: addresses are chosen at random, so that they are unique on all hosts")
 	case !r.Subnet.IsValid():
 		p.subnet, err = n.choose()
-	case p.subnet.Bits() > 30:
+	case !r.V6 && p.subnet.Bits() > 30:
 		err = fmt.Errorf("the subnet %s is too small: it has no two addresses to give", p.subnet)
 	}
 	if err != nil {
@@ -82,17 +84,11 @@ func (n *Nets) choose() (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("all of %s is in use, by networks and routes of this host: choose a subnet with --subnet", places)
 }
 
-// subnet6 validates an IPv6 subnet, or generates one (RFC 4193) if p is invalid.
-func subnet6(p netip.Prefix) (netip.Prefix, error) {
-	if p.IsValid() {
-		if p.Bits() > 64 {
-			return p, errors.New("an IPv6 subnet has a prefix of 64 bits at most: addresses are chosen at random, so that they are unique on all hosts")
-		}
-		return p, nil
-	}
+// randomSubnet6 returns a subnet of unique local addresses (RFC 4193).
+func randomSubnet6() netip.Prefix {
 	b := [16]byte{0xfd}
 	_, _ = rand.Read(b[1:8]) // crypto/rand never fails
-	return netip.PrefixFrom(netip.AddrFrom16(b), 64), nil
+	return netip.PrefixFrom(netip.AddrFrom16(b), 64)
 }
 
 // ReleasePool implements plugin.Driver.

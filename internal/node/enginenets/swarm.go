@@ -105,10 +105,8 @@ func (s *Swarm) removeFreed(ctx context.Context) {
 
 // AllocateNetwork implements plugin.Swarm. A new leader asks again for all networks.
 func (s *Swarm) AllocateNetwork(ctx context.Context, n plugin.Network) (map[string]string, error) {
-	out := maps.Clone(n.Options)
-	if out == nil {
-		out = map[string]string{}
-	}
+	out := map[string]string{}
+	maps.Copy(out, n.Options)
 	delete(out, optionFault)
 	c, err := s.allocate(ctx, n)
 	if ctx.Err() != nil { // the swarm retries
@@ -132,7 +130,7 @@ func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (Common, error) 
 	}
 	wanted := runtime.Network{Name: n.ID}
 	for _, sub := range n.Subnets {
-		wanted.Subnets = append(wanted.Subnets, runtime.NetworkSubnet{Prefix: sub.Prefix})
+		wanted.Subnets = append(wanted.Subnets, runtime.NetworkSubnet{Prefix: sub})
 	}
 	c, err := s.cfg.Catalogue.Create(ctx, wanted)
 	if err != nil && s.clear(ctx, wanted) {
@@ -233,7 +231,7 @@ func (s *Swarm) Join(ctx context.Context, network, id, sandbox string) (plugin.J
 		return plugin.Joined{}, errors.New(n.Fault)
 	}
 	defer queue.Wake(s.Joined)
-	return s.Lend(ctx, id, sandbox, n.Segment, n.Options)
+	return s.Lease(ctx, id, sandbox, n.Segment, n.Options)
 }
 
 var errAddresses = errors.New("a swarm's managers give out addresses of its networks: leave out --ipam-driver")

@@ -64,7 +64,7 @@ func (n *node) open(t *testing.T) {
 }
 
 func network(id, subnet string, options map[string]string) plugin.Network {
-	return plugin.Network{ID: id, Subnets: []plugin.Subnet{{Prefix: netip.MustParsePrefix(subnet)}}, Options: options}
+	return plugin.Network{ID: id, Subnets: []netip.Prefix{netip.MustParsePrefix(subnet)}, Options: options}
 }
 
 // A manager gets a segment for a network. Each node uses it for its tasks, even before the catalogue has reached the node.

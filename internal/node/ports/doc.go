@@ -7,7 +7,7 @@
 //   - An owner is the container or plain namespace that a port belongs to. Its ID also keys addresses and names.
 //   - A segment is an Ethernet that spans the hosts, with the same number on all of them. Segment 0 is the common Ethernet.
 //   - A Wiring implements one segment on this host: a bridge and veths for root, TAPs for an ordinary user.
-//   - A lent port is a port that Docker moves into the container itself. Its Target is known once it is moved.
+//   - A leased port is a port that Docker moves into the container itself. Its Target is known once it is moved.
 //
 // # Life cycle
 //
@@ -23,5 +23,5 @@
 //
 // All methods may be called concurrently. Changes are serialised, and lookups do not wait for them.
 //
-// What does not belong here: assigning segment numbers, allocating addresses, naming containers.
+// Callers assign segment numbers, allocate addresses and name containers.
 package ports

@@ -15,7 +15,7 @@ func (ps *Ports) Reserve(e Endpoint, ownerID string, mac runtime.MAC) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	p := unwired(e, ownerID, mac)
-	if !p.lent() { // Lease saves a lent port synchronously later
+	if !p.leased() { // Lease saves a leased port synchronously later
 		if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
 			return err
 		}
@@ -47,14 +47,14 @@ func (ps *Ports) Lease(ctx context.Context, p Port) (free string, err error) {
 	})
 }
 
-// Placement describes where Docker has moved a lent port.
+// Placement describes where Docker has moved a leased port.
 type Placement struct {
 	Target    runtime.Target // the namespace
 	Routed    bool           // Docker adds routes as well
 	Resolvers []netip.Addr   // name servers to redirect, if this is the namespace's first port
 }
 
-// Moved completes a lent port in its container. It returns false while Docker is still configuring the interface.
+// Moved completes a leased port in its container. It returns false while Docker is still configuring the interface.
 func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done bool, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -89,7 +89,7 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done
 	return true, nil
 }
 
-// Assign records the container of a lent port.
+// Assign records the container of a leased port.
 func (ps *Ports) Assign(endpoint, ownerID string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -56,7 +56,7 @@ func (ps *Ports) lives(p Port) bool {
 	case time.Since(p.since) < reserveTimeout:
 		return true
 	case p.Endpoint.Sandbox == "":
-		return !p.lent()
+		return !p.leased()
 	}
 	_, err := ps.Common.Resolve(p.Endpoint.Sandbox)
 	return err == nil

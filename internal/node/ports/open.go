@@ -51,11 +51,11 @@ func (ps *Ports) warnTakeOver(err error) {
 	}
 }
 
-// releaseReturned releases the lent ports that Docker moved back to the host because their containers left while no daemon ran.
+// releaseReturned releases the leased ports that Docker moved back to the host because their containers left while no daemon ran.
 func (ps *Ports) releaseReturned(ctx context.Context) error {
 	var errs []error
 	for _, p := range ps.All() {
-		if free, _ := p.lease().Names(); p.lent() && netlink.HasLink(free) {
+		if free, _ := p.lease().Names(); p.leased() && netlink.HasLink(free) {
 			_, err := ps.openSegment(p.Segment)
 			if err == nil {
 				_, err = ps.Release(ctx, p.Endpoint.ID)

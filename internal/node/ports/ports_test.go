@@ -158,8 +158,8 @@ func at(inode uint64, segment uint16, addr string) Port {
 	}}
 }
 
-// lend does what Docker's CreateEndpoint and Join do.
-func lend(t *testing.T, ps *Ports, id string, segment uint16) error {
+// lease does what Docker's CreateEndpoint and Join do.
+func lease(t *testing.T, ps *Ports, id string, segment uint16) error {
 	t.Helper()
 	if err := ps.Reserve(Endpoint{Driver: Docker, ID: id, Addresses: at(0, 0, "10.3.1.1/24").Addresses}, id, NewMAC()); err != nil {
 		t.Fatal(err)
@@ -194,7 +194,7 @@ func TestPortsOutliveTheDaemon(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := lend(t, ps, "endpoint", 3); err != nil {
+	if err := lease(t, ps, "endpoint", 3); err != nil {
 		t.Fatal(err)
 	}
 	before, _ := ps.in(at(1, 1, "10.1.1.1/24").Target.ID, 1)
@@ -239,14 +239,14 @@ func TestPortsOutliveTheDaemon(t *testing.T) {
 	}
 }
 
-// A lent port belongs to its endpoint until its container is known. Once moved, it is configured like any other port.
-func TestLentPorts(t *testing.T) {
+// A leased port belongs to its endpoint until its container is known. Once moved, it is configured like any other port.
+func TestLeasedPorts(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)
 	space := at(1, 0, "10.32.0.1/12").Target
 	for segment := range uint16(2) {
 		endpoint := strings.Repeat(string(rune('c'+segment)), 64)
-		if err := lend(t, ps, endpoint, segment); err != nil {
+		if err := lease(t, ps, endpoint, segment); err != nil {
 			t.Fatal(err)
 		}
 		if !ps.Has(endpoint) {
@@ -268,7 +268,7 @@ func TestLentPorts(t *testing.T) {
 		t.Errorf("after a restart: %+v", got)
 	}
 	second := strings.Repeat("e", 64)
-	if err := lend(t, again, second, 0); err != nil {
+	if err := lease(t, again, second, 0); err != nil {
 		t.Fatal(err)
 	}
 	again.Assign(second, web)
@@ -285,7 +285,7 @@ func TestPortsRefuse(t *testing.T) {
 	if _, err := ps.Attach(t.Context(), at(1, 1, "10.1.1.1/24")); !errors.Is(err, k.refuses) {
 		t.Error(err)
 	}
-	if err := lend(t, ps, "x", 1); !errors.Is(err, k.refuses) {
+	if err := lease(t, ps, "x", 1); !errors.Is(err, k.refuses) {
 		t.Error(err)
 	}
 	if p, err := ps.Release(t.Context(), "x"); err != nil || !p.Unwired {
@@ -370,7 +370,7 @@ func TestLost(t *testing.T) {
 	plugged := at(1, 1, "10.1.1.1/24")
 	plugged.Endpoint = Endpoint{Driver: Plugin, ID: "plugged"}
 	_, err := ps.Attach(t.Context(), plugged)
-	err = errors.Join(err, lend(t, ps, "lent", 1), lend(t, ps, "alive", 0))
+	err = errors.Join(err, lease(t, ps, "leased", 1), lease(t, ps, "alive", 0))
 	for _, e := range []Endpoint{
 		{Driver: Swarm, ID: "never joined"},
 		{Driver: Plugin, ID: "address", Sandbox: "/there"},
@@ -396,7 +396,7 @@ func TestLost(t *testing.T) {
 	}
 	loses()
 	clear(k.made[1])
-	loses("lent", "plugged")
+	loses("leased", "plugged")
 	for key, p := range ps.list {
 		p.since = p.since.Add(-reserveTimeout)
 		ps.list[key] = p

@@ -18,14 +18,14 @@ import (
 const (
 	prefixCommon   = "attachment/"       // DEV-INODE
 	prefixAttached = "segment/attached/" // NUMBER/DEV-INODE
-	prefixLent     = "segment/lent/"     // ENDPOINT, in a segment other than 0
+	prefixLeased   = "segment/lent/"     // ENDPOINT, for a leased port in a segment other than 0
 	infixEndpoint  = "/endpoint/"        // between a Driver and an endpoint's ID
 )
 
 type savedInterface struct {
 	Boot string
 	runtime.Attachment
-	Container string `json:",omitempty"` // under prefixLent, where ID is the endpoint's
+	Container string `json:",omitempty"` // under prefixLeased, where ID is the endpoint's
 	Interface string `json:",omitempty"` // the previous release's Target.Link
 	Guarded   bool
 }
@@ -59,9 +59,9 @@ func (ps *Ports) records(p Port) map[string]any {
 	out, e := map[string]any{}, p.Endpoint
 	v := savedInterface{Boot: ps.Boot, Attachment: p.Attachment, Guarded: ps.guarded(p)}
 	switch space := fmt.Sprintf("%d-%d", p.Target.ID.Dev, p.Target.ID.Inode); {
-	case p.Segment != 0 && p.lent():
+	case p.Segment != 0 && p.leased():
 		v.ID, v.Container = e.ID, p.ID
-		out[prefixLent+e.ID] = v
+		out[prefixLeased+e.ID] = v
 	case p.Unplaced():
 	case p.Segment != 0:
 		out[fmt.Sprintf("%s%d/%s", prefixAttached, p.Segment, space)] = v
@@ -70,10 +70,10 @@ func (ps *Ports) records(p Port) map[string]any {
 	}
 	switch key := string(e.Driver) + infixEndpoint + e.ID; e.Driver {
 	case Docker, Swarm:
-		out[key] = savedDockerEndpoint{ps.Boot, e.Network, e.Sandbox, p.MAC, e.Addresses, e.Leased, !p.MulticastRoute}
+		out[key] = savedDockerEndpoint{ps.Boot, e.Network, e.Sandbox, p.MAC, e.Addresses, e.OwnsAddresses, !p.MulticastRoute}
 	case Plugin:
 		port := savedPluginPort{p.ID, e.Reply.Interface, p.Target, p.Segment, p.MAC, e.Addresses}
-		out[key] = savedPluginEndpoint{ps.Boot, e.Reply, e.Network, port, !e.Leased, p.Unwired, e.Request}
+		out[key] = savedPluginEndpoint{ps.Boot, e.Reply, e.Network, port, !e.OwnsAddresses, p.Unwired, e.Request}
 	}
 	return out
 }
@@ -96,7 +96,7 @@ func (ps *Ports) saves(was, now Port) (out []store.Save) {
 // load reads the ports of this boot.
 func (ps *Ports) load() error {
 	var errs []error
-	for _, prefix := range []string{prefixCommon, prefixAttached, prefixLent} {
+	for _, prefix := range []string{prefixCommon, prefixAttached, prefixLeased} {
 		errs = append(errs, store.Load(ps.Store, prefix, func(id string, v savedInterface) bool {
 			if v.Boot != ps.Boot {
 				return false
@@ -105,7 +105,7 @@ func (ps *Ports) load() error {
 			if v.Interface != "" {
 				p.Target.Link, p.Target.Port = v.Interface, p.Target.HostPort()
 			}
-			if prefix == prefixLent {
+			if prefix == prefixLeased {
 				p.ID, p.Endpoint = cmp.Or(v.Container, id), Endpoint{Driver: Docker, ID: id}
 				_, p.Target.Port = p.lease().Names()
 			}
@@ -129,7 +129,7 @@ func (ps *Ports) load() error {
 			if p.Unplaced() {
 				p.MulticastRoute = !v.NoMulticastRoute
 			}
-			p.Endpoint = Endpoint{Driver: d, ID: id, Network: v.Network, Sandbox: v.Sandbox, Addresses: v.Addresses, Leased: v.Claimed}
+			p.Endpoint = Endpoint{Driver: d, ID: id, Network: v.Network, Sandbox: v.Sandbox, Addresses: v.Addresses, OwnsAddresses: v.Claimed}
 			ps.put(p)
 			return true
 		}))

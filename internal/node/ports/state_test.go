@@ -41,7 +41,7 @@ func TestStateOfPreviousRelease(t *testing.T) {
 	var got []string
 	for _, p := range ps.list {
 		e := p.Endpoint
-		got = append(got, fmt.Sprintf("%v driver=%s link=%s apart=%v leased=%v unwired=%v", slices.Concat(p.Addresses, e.Addresses)[0], e.Driver, p.Target.Link, p.Segment != 0, e.Leased, p.Unwired))
+		got = append(got, fmt.Sprintf("%v driver=%s link=%s apart=%v owns=%v unwired=%v", slices.Concat(p.Addresses, e.Addresses)[0], e.Driver, p.Target.Link, p.Segment != 0, e.OwnsAddresses, p.Unwired))
 		for _, s := range ps.saves(Port{}, p) {
 			if records[s.Key] == nil {
 				t.Errorf("%s is a new key", s.Key)
@@ -57,13 +57,13 @@ func TestStateOfPreviousRelease(t *testing.T) {
 	}
 	slices.Sort(got)
 	if diff := cmp.Diff([]string{
-		"10.32.1.50/12 driver=engine link=ethwe0 apart=false leased=false unwired=false",
-		"10.32.2.50/12 driver=plugin link=eth0 apart=false leased=true unwired=false",
-		"10.32.3.50/12 driver= link= apart=false leased=false unwired=false",
-		"10.32.4.50/12 driver=plugin link= apart=false leased=true unwired=true",
-		"10.7.0.50/24 driver=swarm link= apart=true leased=false unwired=false",
-		"10.8.0.50/24 driver=engine link= apart=true leased=true unwired=false",
-		"10.9.0.50/24 driver=plugin link=eth0 apart=true leased=true unwired=false",
+		"10.32.1.50/12 driver=engine link=ethwe0 apart=false owns=false unwired=false",
+		"10.32.2.50/12 driver=plugin link=eth0 apart=false owns=true unwired=false",
+		"10.32.3.50/12 driver= link= apart=false owns=false unwired=false",
+		"10.32.4.50/12 driver=plugin link= apart=false owns=true unwired=true",
+		"10.7.0.50/24 driver=swarm link= apart=true owns=false unwired=false",
+		"10.8.0.50/24 driver=engine link= apart=true owns=true unwired=false",
+		"10.9.0.50/24 driver=plugin link=eth0 apart=true owns=true unwired=false",
 	}, got); diff != "" || len(records) > 0 {
 		t.Errorf("%s\nrecords without a port: %v", diff, records)
 	}
