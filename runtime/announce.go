@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"net/netip"
+	"slices"
 )
 
 // MACOf derives a MAC address from a network and an IP address, as Docker's own networks do. A container that restarts or moves with the
@@ -31,14 +32,9 @@ func Announcement(mac MAC, addr netip.Addr) []byte {
 //	|ff:…:ff     | mac  | 0806 | hw 1  | 0800  | 6  | 4  | 1  | mac        | addr | zero   | addr |
 //	+------------+------+------+-------+-------+----+----+----+------------+------+--------+------+
 func arpAnnouncement(mac MAC, addr [4]byte) []byte {
-	f := make([]byte, 0, 42)
-	f = append(f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)
-	f = append(f, mac[:]...)
-	f = append(f, 0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0, 1)
-	f = append(f, mac[:]...)
-	f = append(f, addr[:]...)
-	f = append(f, 0, 0, 0, 0, 0, 0)
-	return append(f, addr[:]...)
+	broadcast, unknown := MAC{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, MAC{}
+	request := []byte{0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0, 1}
+	return slices.Concat(broadcast[:], mac[:], request, mac[:], addr[:], unknown[:], addr[:])
 }
 
 // neighbourAdvertisement returns this frame:
@@ -47,20 +43,11 @@ func arpAnnouncement(mac MAC, addr [4]byte) []byte {
 //	type 136, code 0, checksum, flags (override), target addr | option 2 (target link-layer address), length 1, mac
 func neighbourAdvertisement(mac MAC, addr [16]byte) []byte {
 	allNodes := [16]byte{0: 0xff, 1: 0x02, 15: 0x01}
-	icmp := make([]byte, 0, 32)
-	icmp = append(icmp, 136, 0, 0, 0, 0x20, 0, 0, 0)
-	icmp = append(icmp, addr[:]...)
-	icmp = append(icmp, 2, 1)
-	icmp = append(icmp, mac[:]...)
+	icmp := slices.Concat([]byte{136, 0, 0, 0, 0x20, 0, 0, 0}, addr[:], []byte{2, 1}, mac[:])
 	binary.BigEndian.PutUint16(icmp[2:], icmpv6Sum(addr, allNodes, icmp))
-
-	f := make([]byte, 0, 86)
-	f = append(f, 0x33, 0x33, 0, 0, 0, 1)
-	f = append(f, mac[:]...)
-	f = append(f, 0x86, 0xdd, 0x60, 0, 0, 0, 0, byte(len(icmp)), 58, 255)
-	f = append(f, addr[:]...)
-	f = append(f, allNodes[:]...)
-	return append(f, icmp...)
+	ethernet := slices.Concat([]byte{0x33, 0x33, 0, 0, 0, 1}, mac[:], []byte{0x86, 0xdd})
+	ip := slices.Concat([]byte{0x60, 0, 0, 0, 0, byte(len(icmp)), 58, 255}, addr[:], allNodes[:])
+	return slices.Concat(ethernet, ip, icmp)
 }
 
 // icmpv6Sum returns the checksum of the pseudo-header and the message (RFC 8200, section 8.1).

@@ -175,7 +175,7 @@ func TestForwardRulesShare(t *testing.T) {
 			f.Targets = append(f.Targets, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 1, byte(i)}), 80))
 		}
 		left := 1.0
-		for _, r := range f.rules() {
+		for _, r := range (PortChain{Forwardings: []Forwarding{f}}).Rules() {
 			share := left / float64(max(r.Port.OneIn, 1))
 			if share < 0.999/float64(n) || share > 1.001/float64(n) {
 				t.Fatalf("%v gets %v of %d", r.To, share, n)

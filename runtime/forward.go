@@ -94,22 +94,13 @@ func (c PortChain) Len() (n int) {
 	return n
 }
 
-// Rules returns the chain's rules, in order.
-func (c PortChain) Rules() (rules []Rule) {
-	for _, f := range c.Forwardings {
-		rules = append(rules, f.rules()...)
-	}
-	return rules
-}
-
 var loopback4 = netip.MustParsePrefix("127.0.0.0/8")
 
-// rules returns one rule for each of the n targets. The first takes one connection in n, the second one in n-1 of the rest, and so on, so
-// that all targets get the same share.
-func (f Forwarding) rules() []Rule {
-	var out []Rule
-	for i, t := range f.Targets {
-		r := Rule{Place: PerPort, Port: PortMatch{Proto: f.Proto, Port: f.At.Port(), OneIn: len(f.Targets) - i}, To: t, Verdict: DNAT}
+// Rules returns the chain's rules, in order: one for each of the n targets of a forwarding. The first takes one connection in n, the second
+// one in n-1 of the rest, and so on, so that all targets get the same share.
+func (c PortChain) Rules() (rules []Rule) {
+	for _, f := range c.Forwardings {
+		r := Rule{Place: PerPort, Port: PortMatch{Proto: f.Proto, Port: f.At.Port()}, Verdict: DNAT}
 		switch at := f.At.Addr(); {
 		case !at.IsUnspecified():
 			r.Destination = netip.PrefixFrom(at, at.BitLen())
@@ -118,10 +109,13 @@ func (f Forwarding) rules() []Rule {
 		default:
 			r.Port.Local, r.NotDest = true, netip.PrefixFrom(netip.IPv6Loopback(), 128)
 		}
-		r.Label = fmt.Sprintf("%s %v to %v (1 in %d)", f.Proto, f.At, t, r.Port.OneIn)
-		out = append(out, r)
+		for i, t := range f.Targets {
+			r.To, r.Port.OneIn = t, len(f.Targets)-i
+			r.Label = fmt.Sprintf("%s %v to %v (1 in %d)", f.Proto, f.At, t, r.Port.OneIn)
+			rules = append(rules, r)
+		}
 	}
-	return out
+	return rules
 }
 
 // VirtualService is an address that no interface has. A container's connections to it go to one of the targets.

@@ -27,11 +27,9 @@ type Hook struct {
 // the engine. Annotations count as labels too, but a label of the same name wins.
 func ParseHook(state, config []byte, name string, labels map[string]string) (Hook, error) {
 	var st struct {
-		ID          string            `json:"id"`
-		Status      string            `json:"status"`
-		PID         int               `json:"pid"`
-		Bundle      string            `json:"bundle"`
-		Annotations map[string]string `json:"annotations"`
+		ID, Status, Bundle string
+		PID                int
+		Annotations        map[string]string
 	}
 	if err := json.Unmarshal(state, &st); err != nil {
 		return Hook{}, fmt.Errorf("read the runtime's state: %w", err)
@@ -40,23 +38,11 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 		return Hook{}, fmt.Errorf("read the runtime's state: it has no id")
 	}
 	var cfg struct {
-		Hostname string `json:"hostname"`
-		Root     struct {
-			Path string `json:"path"`
-		} `json:"root"`
-		Process struct {
-			Env []string `json:"env"`
-		} `json:"process"`
-		Mounts []struct {
-			Destination string `json:"destination"`
-			Source      string `json:"source"`
-		} `json:"mounts"`
-		Linux struct {
-			Namespaces []struct {
-				Type string `json:"type"`
-				Path string `json:"path"`
-			} `json:"namespaces"`
-		} `json:"linux"`
+		Hostname string
+		Root     struct{ Path string }
+		Process  struct{ Env []string }
+		Mounts   []struct{ Destination, Source string }
+		Linux    struct{ Namespaces []struct{ Type, Path string } }
 	}
 	if err := json.Unmarshal(config, &cfg); err != nil {
 		return Hook{}, fmt.Errorf("read the bundle's config.json: %w", err)

@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"net/netip"
+	"slices"
 	"strconv"
 )
 
@@ -64,12 +65,7 @@ func GuardRules(bridge string, exposed []Exposure, names []NamePort) []Rule {
 
 // guardFamily returns the rules that depend on whether the host is exposed in one IP version.
 func guardFamily(bridge string, exposed []Exposure, all, linkScope netip.Prefix, dhcp uint16) []Rule {
-	var own []Exposure
-	for _, e := range exposed {
-		if e.Prefix.Addr().Is4() == all.Addr().Is4() {
-			own = append(own, e)
-		}
-	}
+	own := slices.DeleteFunc(slices.Clone(exposed), func(e Exposure) bool { return e.Prefix.Addr().Is4() != all.Addr().Is4() })
 	if len(own) == 0 {
 		return []Rule{{Place: Forward, Label: "nothing from " + all.String(), In: bridge, NotOut: bridge, Source: all, Verdict: Drop}}
 	}

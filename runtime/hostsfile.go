@@ -107,10 +107,8 @@ func (n Naming) Hostname(name string, labels map[string]string) (string, bool) {
 	if n.Domain == "" {
 		return "", false
 	}
-	if n.FromLabel != "" {
-		if value, ok := labels[n.FromLabel]; ok {
-			name = value
-		}
+	if value, ok := labels[n.FromLabel]; ok && n.FromLabel != "" {
+		name = value
 	}
 	if n.Match != nil {
 		name = n.Match.ReplaceAllString(name, n.Replacement)

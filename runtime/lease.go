@@ -64,10 +64,4 @@ func PlanLease(l Lease, bridge string, mtu int, ns Identity) []Step {
 }
 
 // PlanTuning returns the steps that restore the sysctls that an interface loses when an engine moves it.
-func PlanTuning(t Target) []Step {
-	var steps []Step
-	for _, s := range innerTuning {
-		steps = append(steps, Step{Op: Tune, Namespace: t.ID, Link: t.Interface(), Key: s[0], Value: s[1]})
-	}
-	return steps
-}
+func PlanTuning(t Target) []Step { return tuning(t.ID, t.Interface(), innerTuning) }

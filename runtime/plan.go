@@ -110,23 +110,36 @@ func (p *plan) create() {
 	}
 	// A bridge port needs no addresses, and must not send packets of its own.
 	p.add(Step{Op: Tune, Link: p.host, Key: "net/ipv6/conf/%/disable_ipv6", Value: "1"})
-	for _, t := range innerTuning {
-		p.add(Step{Op: Tune, Namespace: p.ns, Link: p.inside, Key: t[0], Value: t[1]})
-	}
+	p.steps = append(p.steps, tuning(p.ns, p.inside, innerTuning)...)
 }
 
-// innerTuning holds the sysctls of a container's interface. It ignores router advertisements (CVE-2020-13597). It finds an address that has
-// moved to another host within seconds. Removing one address of a subnet keeps the others.
-var innerTuning = [][2]string{
+// linkTuning holds the sysctls of the bridge and of a container's interface. Both ignore router advertisements (CVE-2020-13597), and find
+// an address that has moved to another host within seconds.
+var linkTuning = [][2]string{
 	{"net/ipv6/conf/%/accept_ra", "0"},
 	{"net/ipv4/neigh/%/base_reachable_time_ms", "5000"},
 	{"net/ipv4/neigh/%/delay_first_probe_time", "2"},
 	{"net/ipv4/neigh/%/ucast_solicit", "1"},
+}
+
+// innerTuning holds all sysctls of a container's interface. With the last one, removing an address keeps the others of its subnet.
+var innerTuning = slices.Concat(linkTuning, [][2]string{
 	{"net/ipv6/neigh/%/base_reachable_time_ms", "5000"},
 	{"net/ipv6/neigh/%/delay_first_probe_time", "2"},
 	{"net/ipv6/neigh/%/ucast_solicit", "1"},
 	{"net/ipv4/conf/%/promote_secondaries", "1"},
+})
+
+// tuning returns the steps that set sysctls of an interface.
+func tuning(ns Identity, link string, sysctls [][2]string) (steps []Step) {
+	for _, s := range sysctls {
+		steps = append(steps, Step{Op: Tune, Namespace: ns, Link: link, Key: s[0], Value: s[1]})
+	}
+	return steps
 }
+
+// BridgeTuning returns the steps that set the sysctls of a bridge.
+func BridgeTuning(name string) []Step { return tuning(Identity{}, name, linkTuning) }
 
 // port adds the steps for the host's end.
 func (p *plan) port() {
@@ -264,21 +277,10 @@ func bridgeSteps(want, seen Bridge) []Step {
 	}
 	// The bridge is new or just adopted. Its sysctls are set before it goes up, so that it never accepts a router advertisement.
 	last := len(p.steps) - 1
-	var tuning []Step
-	for _, t := range bridgeTuning {
-		tuning = append(tuning, Step{Op: Tune, Link: want.Name, Key: t[0], Value: t[1]})
-	}
 	if p.steps[last].Op != SetUp {
 		last++
 	}
-	return slices.Insert(p.steps, last, tuning...)
-}
-
-var bridgeTuning = [][2]string{
-	{"net/ipv6/conf/%/accept_ra", "0"},
-	{"net/ipv4/neigh/%/base_reachable_time_ms", "5000"},
-	{"net/ipv4/neigh/%/delay_first_probe_time", "2"},
-	{"net/ipv4/neigh/%/ucast_solicit", "1"},
+	return slices.Insert(p.steps, last, BridgeTuning(want.Name)...)
 }
 
 // uplinkSteps returns the steps that join the uplink to the bridge. The owner of the TAP's descriptor has created it.

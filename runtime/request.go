@@ -59,13 +59,10 @@ func RequestOf(c Container, all bool) (Request, error) {
 	default:
 		w.Wanted = c.Shimmed() || (all && !c.Shares() && !c.OnHost())
 	}
-	if w.Wanted && c.OnHost() {
-		if asked || marked {
-			return Request{}, fmt.Errorf("%s asks for the network but has the host's (--net=host)", c.Name)
-		}
-		return Request{}, nil
+	if w.Wanted && c.OnHost() && (asked || marked) {
+		return Request{}, fmt.Errorf("%s asks for the network but has the host's (--net=host)", c.Name)
 	}
-	if !w.Wanted {
+	if !w.Wanted || c.OnHost() {
 		return Request{}, nil
 	}
 	var err error

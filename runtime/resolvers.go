@@ -104,12 +104,7 @@ func outside(list []netip.Addr) []netip.Addr {
 
 // resolversText formats name servers for a RedirectDNS step.
 func resolversText(list []netip.Addr) string {
-	texts := make([]string, 0, len(list))
-	for _, a := range list {
-		texts = append(texts, a.String())
-	}
-	slices.Sort(texts)
-	return strings.Join(texts, ",")
+	return strings.Join(slices.Sorted(slices.Values(texts(list))), ",")
 }
 
 // ParseResolvers parses the servers of a RedirectDNS step.
@@ -148,8 +143,7 @@ func (r Resolver) Merge(was string) string {
 	for line := range strings.Lines(was) {
 		fields := strings.Fields(line)
 		switch {
-		case len(fields) == 0:
-		case fields[0] == "nameserver":
+		case len(fields) == 0 || fields[0] == "nameserver":
 		case fields[0] == "search" || fields[0] == "domain":
 			for _, d := range fields[1:] {
 				if d != "." && !slices.Contains(search, d) {
@@ -162,3 +156,31 @@ func (r Resolver) Merge(was string) string {
 	}
 	return "nameserver " + r.Server.String() + "\nsearch " + strings.Join(search, " ") + "\n" + rest.String()
 }
+
+// Service addresses are IPv4 link-local addresses (RFC 3927), outside the ranges that clouds and node-local resolvers use. They are local
+// to each host: a container's own host answers on all of them, and no packet for them passes between hosts.
+var (
+	serviceRange   = netip.MustParsePrefix("169.254.64.0/18")
+	serviceAddress = netip.MustParseAddr("169.254.64.53")
+)
+
+// ServiceRange returns the prefix of all service addresses.
+func ServiceRange() netip.Prefix { return serviceRange }
+
+// ServiceAddress returns the name server's address for containers. It is the same on every host, so it stays valid if a container moves or
+// its host is reset. Containers created by earlier releases use other addresses of the range.
+func ServiceAddress() netip.Addr { return serviceAddress }
+
+// HostServiceAddress returns the address at which the host's own programs reach the daemon with the number slot. They cannot use
+// ServiceAddress, which all daemons on a host share, each on its own bridge.
+func HostServiceAddress(slot int) netip.Addr {
+	a := serviceAddress.As4()
+	a[3] += byte(max(slot, 1))
+	return netip.AddrFrom4(a)
+}
+
+// OutletSubnet returns the subnet of the gateway bridge through which Podman's containers on a weave network reach the outside. It is
+// adjacent to that of Docker's docker_gwbridge, and likewise outside the engines' own pools.
+func OutletSubnet() netip.Prefix { return outletSubnet }
+
+var outletSubnet = netip.MustParsePrefix("10.63.224.0/20")

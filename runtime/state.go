@@ -2,9 +2,11 @@ package runtime
 
 import (
 	"cmp"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // DefaultMTU is the default MTU of containers' interfaces, in bytes. It is Weave Net's: 1460, the smallest common underlay, less VXLAN and
@@ -136,4 +138,64 @@ func Add(addresses, more []netip.Prefix) []netip.Prefix {
 // Remove returns a copy of addresses without the elements of less.
 func Remove(addresses, less []netip.Prefix) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(addresses), func(p netip.Prefix) bool { return slices.Contains(less, p) })
+}
+
+// Filter says which IPv4 multicast a container accepts on its interface. With On it accepts only packets from Sources, IGMP, and packets
+// without a source address (DHCP). Sources are masked, sorted and distinct, or nil.
+type Filter struct {
+	On      bool
+	Sources []netip.Prefix
+}
+
+const noSources = "none"
+
+// FilterFor returns the filter that restricts multicast to the subnets of these addresses.
+func FilterFor(addresses []netip.Prefix) Filter {
+	f := Filter{On: true}
+	for _, a := range addresses {
+		if a.Addr().Is4() {
+			f.Sources = append(f.Sources, a.Masked())
+		}
+	}
+	slices.SortFunc(f.Sources, netip.Prefix.Compare)
+	f.Sources = slices.Compact(f.Sources)
+	return f
+}
+
+// String returns the filter as FilterMulticast steps hold it: "off", "none", or the sources separated by commas.
+func (f Filter) String() string {
+	if !f.On {
+		return off
+	}
+	if len(f.Sources) == 0 {
+		return noSources
+	}
+	return strings.Join(texts(f.Sources), ",")
+}
+
+// texts formats each element of a list.
+func texts[T fmt.Stringer](list []T) (out []string) {
+	for _, v := range list {
+		out = append(out, v.String())
+	}
+	return out
+}
+
+// ParseFilter parses the result of Filter.String.
+func ParseFilter(text string) (Filter, error) {
+	switch text {
+	case off:
+		return Filter{}, nil
+	case noSources:
+		return Filter{On: true}, nil
+	}
+	var sources []netip.Prefix
+	for s := range strings.SplitSeq(text, ",") {
+		p, err := netip.ParsePrefix(s)
+		if err != nil || !p.Addr().Is4() {
+			return Filter{}, fmt.Errorf("parse filter: %q is no IPv4 prefix", s)
+		}
+		sources = append(sources, p)
+	}
+	return FilterFor(sources), nil
 }

@@ -91,32 +91,28 @@ func (s Step) Optional() bool {
 	return s.Op == Tune || s.Op == Announce || s.Op == FilterMulticast || s.Op == RedirectDNS || s.Op == Isolate || s.Op == OpenPort
 }
 
+// opposites pairs the operations that undo each other.
+var opposites = map[Op]Op{
+	CreateBridge: DeleteBridge, DeleteBridge: CreateBridge, CreateVeth: DeleteVeth, DeleteVeth: CreateVeth,
+	AddAddress: RemoveAddress, RemoveAddress: AddAddress, AddRoute: RemoveRoute, RemoveRoute: AddRoute,
+}
+
+// replaces reports whether the operation replaces Was by Value.
+func (o Op) replaces() bool {
+	return slices.Contains([]Op{SetMAC, SetMTU, JoinBridge, SetHairpin, SetUp, SetPreferred, FilterMulticast, RedirectDNS}, o)
+}
+
 // Undo returns the step that reverts s, or false if there is nothing to revert.
 func (s Step) Undo() (Step, bool) {
-	u := s
-	switch s.Op {
-	case CreateBridge:
-		u.Op = DeleteBridge
-	case DeleteBridge:
-		u.Op = CreateBridge
-	case CreateVeth:
-		u.Op = DeleteVeth
-	case DeleteVeth:
-		u.Op = CreateVeth
-	case AddAddress:
-		u.Op = RemoveAddress
-	case RemoveAddress:
-		u.Op = AddAddress
-	case AddRoute:
-		u.Op = RemoveRoute
-	case RemoveRoute:
-		u.Op = AddRoute
-	case SetMAC, SetMTU, JoinBridge, SetHairpin, SetUp, SetPreferred, FilterMulticast, RedirectDNS:
-		u.Value, u.Was = s.Was, s.Value
+	switch {
+	case opposites[s.Op] != 0:
+		s.Op = opposites[s.Op]
+	case s.Op.replaces():
+		s.Value, s.Was = s.Was, s.Value
 	default:
 		return Step{}, false
 	}
-	return u, true
+	return s, true
 }
 
 // Undo returns the steps that revert done, in the order to perform them.
@@ -153,10 +149,9 @@ func (s Step) String() string {
 		word("prefix", s.Prefix.String())
 	}
 	word("key", s.Key)
-	switch s.Op {
-	case SetMAC, SetMTU, JoinBridge, SetHairpin, SetUp, SetPreferred, FilterMulticast, RedirectDNS:
+	if s.Op.replaces() {
 		fmt.Fprintf(&b, " %q -> %q", s.Was, s.Value)
-	default:
+	} else {
 		word("value", s.Value)
 	}
 	return b.String()
