@@ -87,8 +87,7 @@ func IPsecOf(s IPsec, generations []Generation, now time.Time) IPsec {
 		if s.Out != nil && now.Sub(g.Since) < espSettle+espSpent {
 			s.Spent = append(s.Spent, *s.Out)
 		}
-		out := g.Out
-		s.Out = &out
+		s.Out = &g.Out
 	}
 	return s
 }
@@ -99,10 +98,12 @@ func Adopting(generations []Generation, now time.Time) bool {
 }
 
 // ESPFit returns the largest container packet that VXLAN in ESP carries in an IP packet of size bytes.
-func ESPFit(size int, v6 bool) int {
-	head := 20
+func ESPFit(size int, v6 bool) int { return (ipPayload(size, v6)-espAround)&^3 - espInside }
+
+// ipPayload returns the space after the header in an IP packet of size bytes.
+func ipPayload(size int, v6 bool) int {
 	if v6 {
-		head = 40
+		return size - 40
 	}
-	return (size-head-espAround)&^3 - espInside
+	return size - 20
 }

@@ -81,11 +81,7 @@ const (
 
 // String names the operation in errors.
 func (o IPsecOp) String() string {
-	names := [...]string{"", "add policy", "add state", "remove state", "remove policy"}
-	if int(o) < len(names) {
-		return names[o]
-	}
-	return "unknown"
+	return [...]string{"", "add policy", "add state", "remove state", "remove policy"}[o]
 }
 
 // IPsecStep changes one policy or one state.
@@ -112,89 +108,56 @@ func (s IPsecStep) String() string {
 //
 // A state that is neither wanted nor adopted, such as one left by a crashed daemon, is removed.
 func PlanIPsec(port uint16, want []IPsec, seen IPsecSeen) []IPsecStep {
-	w := wantedIPsec(port, want)
-	var steps []IPsecStep
-	for _, p := range w.policies {
-		if !slices.Contains(seen.Policies, p) {
-			steps = append(steps, IPsecStep{Op: AddPolicy, Peer: p.Peer, Policy: p})
+	var policies []IPsecPolicy
+	var inward, outward []IPsecStep
+	peers, needed := map[netip.Addr]bool{}, map[IPsecState]bool{}
+	adopts := map[[2]netip.Addr]bool{} // by source and destination
+	for _, s := range want {
+		if !peers[s.Peer] { // one peer may be paired with several local addresses
+			policies = append(policies, IPsecPolicy{s.Peer, port, Outward}, IPsecPolicy{s.Peer, port, Inward})
+		}
+		peers[s.Peer] = true
+		adopts[[2]netip.Addr{s.Peer, s.Local}], adopts[[2]netip.Addr{s.Local, s.Peer}] = s.Adopt, s.Adopt
+		for _, k := range s.In {
+			inward = append(inward, IPsecStep{Op: AddState, Peer: s.Peer, State: IPsecState{s.Peer, s.Local, k.SPI}, Key: k.Key})
+		}
+		if k := s.Out; k != nil {
+			outward = append(outward, IPsecStep{Op: AddState, Peer: s.Peer, State: IPsecState{s.Local, s.Peer, k.SPI}, Key: k.Key})
+		}
+		for _, k := range s.Spent {
+			needed[IPsecState{s.Local, s.Peer, k.SPI}] = true
 		}
 	}
-	for _, s := range w.inward {
-		if !slices.Contains(seen.States, s.state) {
-			steps = append(steps, IPsecStep{Op: AddState, Peer: s.state.From, State: s.state, Key: s.key})
+	steps := policySteps(AddPolicy, policies, seen.Policies)
+	for _, s := range slices.Concat(inward, outward) {
+		needed[s.State] = true
+		if !slices.Contains(seen.States, s.State) {
+			steps = append(steps, s)
 		}
 	}
-	for _, s := range w.outward {
-		if !slices.Contains(seen.States, s.state) {
-			steps = append(steps, IPsecStep{Op: AddState, Peer: s.state.To, State: s.state, Key: s.key})
+	var last []IPsecStep // inbound states are removed after outbound ones
+	for _, s := range seen.States {
+		switch {
+		case needed[s], adopts[[2]netip.Addr{s.From, s.To}]:
+		case peers[s.To]:
+			steps = append(steps, IPsecStep{Op: RemoveState, Peer: s.To, State: s})
+		case peers[s.From]:
+			last = append(last, IPsecStep{Op: RemoveState, Peer: s.From, State: s})
+		default:
+			last = append(last, IPsecStep{Op: RemoveState, State: s})
 		}
 	}
-	steps = append(steps, w.surplus(seen.States)...)
-	for _, p := range seen.Policies {
-		if !slices.Contains(w.policies, p) {
-			steps = append(steps, IPsecStep{Op: RemovePolicy, Peer: p.Peer, Policy: p})
+	return slices.Concat(steps, last, policySteps(RemovePolicy, seen.Policies, policies))
+}
+
+// policySteps returns a step for each policy in list that is not in except.
+func policySteps(op IPsecOp, list, except []IPsecPolicy) (steps []IPsecStep) {
+	for _, p := range list {
+		if !slices.Contains(except, p) {
+			steps = append(steps, IPsecStep{Op: op, Peer: p.Peer, Policy: p})
 		}
 	}
 	return steps
-}
-
-// keyedState is a state with its key.
-type keyedState struct {
-	state IPsecState
-	key   [ESPKeyLen]byte
-}
-
-// ipsecWanted is the desired state of the kernel.
-type ipsecWanted struct {
-	policies        []IPsecPolicy
-	inward, outward []keyedState
-	spent           []IPsecState
-	peers           map[netip.Addr]bool
-	adopts          map[[2]netip.Addr]bool // by source and destination
-}
-
-func wantedIPsec(port uint16, want []IPsec) ipsecWanted {
-	w := ipsecWanted{peers: map[netip.Addr]bool{}, adopts: map[[2]netip.Addr]bool{}}
-	for _, s := range want {
-		if !w.peers[s.Peer] { // one peer may be paired with several local addresses
-			w.policies = append(w.policies, IPsecPolicy{s.Peer, port, Outward}, IPsecPolicy{s.Peer, port, Inward})
-		}
-		w.peers[s.Peer] = true
-		w.adopts[[2]netip.Addr{s.Peer, s.Local}] = s.Adopt
-		w.adopts[[2]netip.Addr{s.Local, s.Peer}] = s.Adopt
-		for _, k := range s.In {
-			w.inward = append(w.inward, keyedState{IPsecState{s.Peer, s.Local, k.SPI}, k.Key})
-		}
-		for _, k := range s.Spent {
-			w.spent = append(w.spent, IPsecState{s.Local, s.Peer, k.SPI})
-		}
-		if s.Out != nil {
-			w.outward = append(w.outward, keyedState{IPsecState{s.Local, s.Peer, s.Out.SPI}, s.Out.Key})
-		}
-	}
-	return w
-}
-
-// surplus returns the steps that remove unwanted states, outbound ones first.
-func (w ipsecWanted) surplus(seen []IPsecState) []IPsecStep {
-	var out, in []IPsecStep
-	for _, s := range seen {
-		switch {
-		case w.has(s), w.adopts[[2]netip.Addr{s.From, s.To}]:
-		case w.peers[s.To]:
-			out = append(out, IPsecStep{Op: RemoveState, Peer: s.To, State: s})
-		case w.peers[s.From]:
-			in = append(in, IPsecStep{Op: RemoveState, Peer: s.From, State: s})
-		default:
-			in = append(in, IPsecStep{Op: RemoveState, State: s})
-		}
-	}
-	return append(out, in...)
-}
-
-func (w ipsecWanted) has(s IPsecState) bool {
-	is := func(k keyedState) bool { return k.state == s }
-	return slices.ContainsFunc(w.inward, is) || slices.ContainsFunc(w.outward, is) || slices.Contains(w.spent, s)
 }
 
 // IPsecSupport holds, for each IP version, the reason why this kernel cannot encrypt, or "" if it can.

@@ -60,13 +60,7 @@ func TunnelPSK(shared []byte, a, b [32]byte) (psk [32]byte, err error) {
 func TunnelMTU(mtu int) int { return mtu + wireGuardInside }
 
 // TunnelFit returns the largest container packet that VXLAN in WireGuard carries in an IP packet of size bytes.
-func TunnelFit(size int, v6 bool) int {
-	head := 20
-	if v6 {
-		head = 40
-	}
-	return size - head - wireGuardAround - wireGuardInside
-}
+func TunnelFit(size int, v6 bool) int { return ipPayload(size, v6) - wireGuardAround - wireGuardInside }
 
 // TunnelPeer is one peer of the WireGuard device.
 type TunnelPeer struct {

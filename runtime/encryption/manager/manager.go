@@ -64,12 +64,32 @@ type sessionKeys struct {
 
 // encrypted is the state of a peer's address that is protected by IPsec.
 type encrypted struct {
-	peer   session.PublicKey // zero for an adopted address whose peer is not known yet
-	local  netip.Addr
-	left   time.Time // when it left the kernel path; zero while it is on it
-	broken bool      // the last attempt to set it up failed
+	peer  session.PublicKey // zero for an adopted address whose peer is not known yet
+	local netip.Addr
+	left  time.Time // when it left the kernel path; zero while it is on it
+	attempt
+}
+
+// attempt records failures to set up the encryption for an address.
+type attempt struct {
+	broken bool      // the last attempt failed
 	failed time.Time // time of the last failure
 	why    string    // reason for the last failure
+}
+
+// trouble returns the reason for a failure within the last retryAfter, or "".
+func (a attempt) trouble() string {
+	if time.Since(a.failed) < retryAfter {
+		return a.why
+	}
+	return ""
+}
+
+// record notes whether the kernel has refused the address with err.
+func (a *attempt) record(refused bool, err error, now time.Time) {
+	if a.broken = refused; refused {
+		a.failed, a.why = now, "encrypted, and the kernel refuses: "+err.Error()
+	}
 }
 
 // New returns a Manager that adopts the IPsec policies of an earlier daemon. If they cannot be listed, IPsec is disabled.
@@ -112,7 +132,7 @@ func (s *Manager) Place(n Peer, direct []netip.Addr) (froms []netip.Addr, why st
 	switch kind {
 	case methodESP:
 		for _, a := range all {
-			if on := s.on[a]; on != nil && on.why != "" && time.Since(on.failed) < retryAfter {
+			if on := s.on[a]; on != nil && on.trouble() != "" {
 				why = on.why // no fallback to WireGuard: the other end would not know of it
 			} else {
 				froms = append(froms, a)
@@ -120,9 +140,10 @@ func (s *Manager) Place(n Peer, direct []netip.Addr) (froms []netip.Addr, why st
 		}
 	case methodWireGuard:
 		a := encryption.TunnelAddr(n.Tunnel)
-		if why = s.Tunnels.trouble(a); why == "" {
-			froms = []netip.Addr{a}
+		if on := s.Tunnels.on[a]; on != nil && on.trouble() != "" {
+			return nil, on.why
 		}
+		froms = []netip.Addr{a}
 	case methodNone:
 		if len(direct) > 0 {
 			why = "encrypted, and " + s.noESP(direct[0]) + "; " + s.Tunnels.refuses(n.Tunnel)
@@ -200,8 +221,8 @@ func (s *Manager) Fit(a netip.Addr, mtu int, v6 bool) int {
 
 // Has reports whether an address is encrypted and has not been lowered.
 func (s *Manager) Has(a netip.Addr) bool {
-	on := s.on[a]
-	return on != nil && on.left.IsZero() || s.Tunnels.has(a)
+	on, tunnel := s.on[a], s.Tunnels.on[a]
+	return on != nil && on.left.IsZero() || tunnel != nil && !tunnel.left
 }
 
 // Learn derives the keys of a new keypair.
@@ -264,12 +285,14 @@ func (s *Manager) Raise(a netip.Addr, p *Peer) {
 	}
 }
 
-// Lower ends the encryption for an address. IPsec policies stay for linger.
+// Lower ends the encryption for an address. IPsec policies stay for linger; a tunnel is removed at the next Apply.
 func (s *Manager) Lower(a netip.Addr, now time.Time) {
 	if on := s.on[a]; on != nil && on.left.IsZero() {
 		on.left = now
 	}
-	s.Tunnels.lower(a)
+	if tunnel := s.Tunnels.on[a]; tunnel != nil {
+		tunnel.left = true
+	}
 }
 
 // Keep lowers all addresses that are not in list.
@@ -315,9 +338,7 @@ func (s *Manager) Apply(now time.Time) {
 		s.log.Warn("VXLAN with some peers cannot be encrypted by the kernel", "peers", failed, "err", err)
 	}
 	for a, on := range s.on {
-		if on.broken = slices.Contains(failed, a); on.broken {
-			on.failed, on.why = now, "encrypted, and the kernel refuses: "+err.Error()
-		}
+		on.record(slices.Contains(failed, a), err, now)
 	}
 }
 
@@ -339,7 +360,7 @@ func (s *Manager) encrypt(a netip.Addr, on *encrypted, now time.Time) encryption
 // Without returns list without the addresses whose encryption could not be set up.
 func (s *Manager) Without(list []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(list), func(a netip.Addr) bool {
-		on := s.on[a]
-		return on != nil && (on.broken || !on.local.IsValid()) || s.Tunnels.broken(a)
+		on, tunnel := s.on[a], s.Tunnels.on[a]
+		return on != nil && (on.broken || !on.local.IsValid()) || tunnel != nil && tunnel.broken
 	})
 }

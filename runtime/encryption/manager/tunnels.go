@@ -42,13 +42,11 @@ type Tunnels struct {
 
 // tunnelled is one peer of the device.
 type tunnelled struct {
-	peer   session.PublicKey // zero for an adopted entry whose peer is not known yet
-	want   encryption.TunnelPeer
-	keyed  time.Time // when it last had a session
-	left   bool      // it has left the kernel path
-	broken bool      // the last attempt to add it failed
-	failed time.Time // time of the last failure
-	why    string    // reason for the last failure
+	peer  session.PublicKey // zero for an adopted entry whose peer is not known yet
+	want  encryption.TunnelPeer
+	keyed time.Time // when it last had a session
+	left  bool      // it has left the kernel path
+	attempt
 }
 
 // NoTunnels returns the Tunnels of a host that has no WireGuard, for the given reason.
@@ -94,20 +92,6 @@ func (t *Tunnels) refuses(key peer.TunnelKey) string {
 	return ""
 }
 
-// trouble returns why adding a peer failed within the last retryAfter, or "".
-func (t *Tunnels) trouble(a netip.Addr) string {
-	if on := t.on[a]; on != nil && on.why != "" && time.Since(on.failed) < retryAfter {
-		return on.why
-	}
-	return ""
-}
-
-// has reports whether an address has a tunnel and has not been lowered.
-func (t *Tunnels) has(a netip.Addr) bool {
-	on := t.on[a]
-	return on != nil && !on.left
-}
-
 // Raise adds a peer to the device at the next Apply. p is nil if the peer is gone.
 func (t *Tunnels) Raise(a netip.Addr, p *Peer, endpoint netip.AddrPort, now time.Time) {
 	on := &tunnelled{keyed: now}
@@ -149,13 +133,6 @@ func (t *Tunnels) claim(a netip.Addr, p Peer) {
 	}
 }
 
-// lower removes a peer at the next apply.
-func (t *Tunnels) lower(a netip.Addr) {
-	if on := t.on[a]; on != nil {
-		on.left = true
-	}
-}
-
 // apply passes the desired peers to the kernel if they have changed. live reports whether a peer has a session.
 func (t *Tunnels) apply(live func(session.PublicKey) bool, now time.Time) {
 	if t.kernel == nil {
@@ -183,17 +160,8 @@ func (t *Tunnels) apply(live func(session.PublicKey) bool, now time.Time) {
 		t.log.Warn("cannot update the peers of the WireGuard device", "peers", failed, "err", err)
 	}
 	for a, on := range t.on {
-		if on.want.Valid() != nil {
-			continue
-		}
-		if on.broken = slices.Contains(failed, a); on.broken {
-			on.failed, on.why = now, "encrypted, and the kernel refuses: "+err.Error()
+		if on.want.Valid() == nil {
+			on.record(slices.Contains(failed, a), err, now)
 		}
 	}
-}
-
-// broken reports whether the tunnel to an address could not be set up.
-func (t *Tunnels) broken(a netip.Addr) bool {
-	on := t.on[a]
-	return on != nil && on.broken
 }

@@ -51,13 +51,10 @@ func Open(host *netns.NS, bridge, path string, port, mtu int) (*Device, error) {
 	return w, nil
 }
 
-// wireGuardType is the device's kind in rtnetlink (drivers/net/wireguard/device.c).
-const wireGuardType = "wireguard"
-
 func (w *Device) open(host *netns.NS, port, mtu int) error {
 	link, err := w.NS.LinkByName(w.Name)
 	if netns.IsGone(err) {
-		made := &vnl.GenericLink{LinkAttrs: vnl.NewLinkAttrs(), LinkType: wireGuardType}
+		made := &vnl.Wireguard{LinkAttrs: vnl.NewLinkAttrs()}
 		made.Name, made.Namespace = w.Name, vnl.NsFd(w.NS.FD())
 		if err := host.LinkAdd(made); err != nil {
 			return fmt.Errorf("create %s: %w", w.Name, err)
@@ -154,7 +151,7 @@ func Support() string {
 		return fmt.Sprintf("cannot try it: %v", err)
 	}
 	defer s.Close()
-	link := &vnl.GenericLink{LinkAttrs: vnl.NewLinkAttrs(), LinkType: wireGuardType}
+	link := &vnl.Wireguard{LinkAttrs: vnl.NewLinkAttrs()}
 	link.Name = "wg"
 	switch err := s.LinkAdd(link); {
 	case errors.Is(err, unix.EOPNOTSUPP):

@@ -1,6 +1,7 @@
 package xfrm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -29,14 +30,10 @@ func (k *Kernel) IPsecSupport() encryption.IPsecSupport {
 		return encryption.IPsecSupport{IPv4: reason, IPv6: reason}
 	}
 	defer s.Close()
-	support := encryption.IPsecSupport{IPv4: probe(s, probes[0]), IPv6: probe(s, probes[1])}
-	if support.IPv4 == "" {
-		support.IPv4 = exempt(k.ns, "ipv4")
+	return encryption.IPsecSupport{
+		IPv4: cmp.Or(probe(s, probes[0]), exempt(k.ns, "ipv4")),
+		IPv6: cmp.Or(probe(s, probes[1]), exempt(k.ns, "ipv6")),
 	}
-	if support.IPv6 == "" {
-		support.IPv6 = exempt(k.ns, "ipv6")
-	}
-	return support
 }
 
 // probe returns why ipsec cannot be set up in a namespace, or "" if it can.

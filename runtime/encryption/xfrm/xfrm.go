@@ -10,11 +10,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/nftables/expr"
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 const (
@@ -88,27 +90,29 @@ func (k *Kernel) IPsec(port uint16, want []encryption.IPsec) (failed []netip.Add
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var errs []error
-	want = slices.DeleteFunc(slices.Clone(want), func(s encryption.IPsec) bool {
-		err := s.Valid()
-		if err != nil {
+	var valid []encryption.IPsec
+	for _, s := range want {
+		if err := s.Valid(); err != nil {
 			failed, errs = append(failed, s.Peer), append(errs, err)
+		} else {
+			valid = append(valid, s)
 		}
-		return err != nil
-	})
-	more, err := k.ipsecValid(port, want)
+	}
+	more, err := k.apply(port, valid)
 	return append(failed, more...), errors.Join(append(errs, err)...)
 }
 
-func (k *Kernel) ipsecValid(port uint16, want []encryption.IPsec) (failed []netip.Addr, err error) {
+// apply is IPsec for valid peers. The table lists a peer for as long as it may have a policy.
+func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Addr, err error) {
 	var peers []netip.Addr
 	for _, s := range want {
 		peers = append(peers, s.Peer)
 	}
 	x, err := open(k.ns, k.bridge)
+	if len(want) == 0 && missing(err) {
+		return nil, nil // a kernel without IPsec has nothing to remove
+	}
 	if err != nil {
-		if len(want) == 0 && missing(err) {
-			return nil, nil // a kernel without IPsec has nothing to remove
-		}
 		return peers, fmt.Errorf("IPsec: %w", err)
 	}
 	defer x.Close()
@@ -166,8 +170,7 @@ func (x conn) perform(steps []encryption.IPsecStep, port uint16) (failed []netip
 			continue
 		}
 		if err := x.step(s, port); err != nil {
-			err = fmt.Errorf("IPsec: %s: %w", s, err)
-			all = append(all, err)
+			all = append(all, fmt.Errorf("IPsec: %s: %w", s, err))
 			if s.Peer.IsValid() {
 				failed = append(failed, s.Peer)
 			}
@@ -187,8 +190,6 @@ func (x conn) step(s encryption.IPsecStep, port uint16) error {
 		err = x.XfrmStateDel(x.state(s.State))
 	case encryption.RemovePolicy:
 		err = x.XfrmPolicyDel(x.policy(s.Policy))
-	default:
-		err = fmt.Errorf("operation %d", s.Op)
 	}
 	if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.ENOENT) {
 		return nil // already gone
@@ -288,4 +289,68 @@ func (k *Kernel) SourceTo(peer netip.Addr) (netip.Addr, error) {
 // missing reports whether err means that the kernel has no IPsec or denies access to it.
 func missing(err error) bool {
 	return errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EAFNOSUPPORT)
+}
+
+// Table returns the nftables table that backs up the IPsec policies. If another program flushes the policies or exempts an interface from
+// IPsec, the table still drops clear text:
+//
+//	table inet weave-esp {
+//		set peers4 { type ipv4_addr; elements = { the peers with IPsec policies } }
+//		set peers6 { type ipv6_addr; ... }
+//		chain input  { type filter hook input priority raw;  udp dport 6784 ip saddr @peers4 meta ipsec missing counter drop; ... }
+//		chain output { type filter hook output priority raw; udp dport 6784 ip daddr @peers4 rt ipsec missing counter drop; ... }
+//	}
+func Table(bridge string) nft.Table { return nft.Table{Family: nft.FamilyInet, Name: bridge + "-esp"} }
+
+// NFT_META_SECPATH and NFT_RT_XFRM (include/uapi/linux/netfilter/nf_tables.h).
+const metaSecpath, rtXfrm = 25, 4
+
+// guardIPsec makes the table list exactly these peers. If the kernel lacks the expressions, the IPsec policies are the only protection.
+func (k *Kernel) guardIPsec(port uint16, peers []netip.Addr) {
+	peers = slices.Compact(slices.SortedFunc(slices.Values(peers), netip.Addr.Compare))
+	if k.peers != nil && k.port == port && slices.Equal(k.peers, peers) {
+		return
+	}
+	err := nft.Commit(k.ns, k.table(port, peers))
+	if err != nil && !k.warned && len(peers) > 0 {
+		k.warned = true
+		k.log.Warn("cannot write the rules that drop unencrypted VXLAN; only the IPsec policies protect it", "err", err)
+	}
+	k.port, k.peers = port, append([]netip.Addr{}, peers...) // never nil
+}
+
+// RepairIPsecRules rewrites the table if another program has removed a part of it.
+func (k *Kernel) RepairIPsecRules() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.peers) == 0 {
+		return nil
+	}
+	b := k.table(k.port, k.peers)
+	if intact, err := nft.Intact(k.ns, b); intact || err != nil {
+		return err
+	}
+	k.log.Info("restored the rules that drop unencrypted VXLAN")
+	return nft.Commit(k.ns, b)
+}
+
+// table returns the batch that replaces the table atomically. Without peers it removes the table.
+func (k *Kernel) table(port uint16, peers []netip.Addr) *nft.Batch {
+	b := Table(k.bridge).Batch()
+	b.DropTable()
+	if len(peers) == 0 {
+		return b
+	}
+	b.AddTable()
+	b.AddAddrSets("peers", peers)
+	chain := func(name string, hook uint32, loadProtected nft.Expr) {
+		b.AddBaseChain(name, nft.Hook{Num: hook, Priority: nft.PriorityRaw})
+		for _, ip := range nft.IPs {
+			peer := nft.Seq(ip.UDPPeer(port, hook == nft.Input), nft.InSet("peers"+ip.Suffix, nft.R0))
+			b.Rule(name, peer, loadProtected, nft.Is(nft.R0, 0), nft.Count(), nft.Drop())
+		}
+	}
+	chain("input", nft.Input, nft.Meta(metaSecpath, nft.R0))
+	chain("output", nft.Output, nft.Expr{&expr.Rt{Key: rtXfrm, Register: nft.R0}})
+	return b
 }
