@@ -59,6 +59,7 @@ func (s *NS) DeleteLink(name string) error {
 	return err
 }
 
+// IsUp reports whether an interface is administratively up.
 func IsUp(a *vnl.LinkAttrs) bool { return a.Flags&net.FlagUp != 0 }
 
 // IsGone reports whether err means that an interface does not exist.
@@ -68,30 +69,26 @@ func IsGone(err error) bool {
 }
 
 // Retry calls list again while its dump is interrupted by concurrent changes, up to 20 times.
-func Retry[T any](list func() (T, error)) (T, error) {
-	const attempts = 20
-	var out T
-	var err error
-	for range attempts {
+func Retry[T any](list func() (T, error)) (out T, err error) {
+	for range 20 {
 		if out, err = list(); !errors.Is(err, vnl.ErrDumpInterrupted) {
-			return out, err
+			break
 		}
 	}
 	return out, err
 }
 
+// Prefix converts n, which may be nil, and reports whether it is valid.
 func Prefix(n *net.IPNet) (netip.Prefix, bool) {
 	if n == nil {
 		return netip.Prefix{}, false
 	}
 	addr, ok := netip.AddrFromSlice(n.IP)
 	bits, _ := n.Mask.Size()
-	if !ok {
-		return netip.Prefix{}, false
-	}
-	return netip.PrefixFrom(addr.Unmap(), bits), true
+	return netip.PrefixFrom(addr.Unmap(), bits), ok
 }
 
+// IPNet is the inverse of Prefix.
 func IPNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
@@ -105,6 +102,33 @@ func Everything(v6 bool) *net.IPNet {
 		return IPNet(netip.PrefixFrom(netip.IPv6Unspecified(), 0))
 	}
 	return IPNet(netip.PrefixFrom(netip.IPv4Unspecified(), 0))
+}
+
+// Flow is a connection that the kernel tracks.
+type Flow struct {
+	UDP    bool
+	To     netip.AddrPort // the destination of its first packet
+	Target netip.AddrPort // the destination after NAT
+}
+
+// flowFilter implements vnl.CustomConntrackFilter.
+type flowFilter func(Flow) bool
+
+func (match flowFilter) MatchConntrackFlow(f *vnl.ConntrackFlow) bool {
+	to, _ := netip.AddrFromSlice(f.Forward.DstIP)
+	target, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
+	return match(Flow{
+		UDP: f.Forward.Protocol == unix.IPPROTO_UDP,
+		To:  netip.AddrPortFrom(to.Unmap(), f.Forward.DstPort), Target: netip.AddrPortFrom(target.Unmap(), f.Reverse.SrcPort),
+	})
+}
+
+// DeleteFlows deletes the flows of an address family that match, so that NAT translates their next packet afresh.
+func (s *NS) DeleteFlows(family vnl.InetFamily, match func(Flow) bool) error {
+	return s.Do(func() error {
+		_, err := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, family, flowFilter(match))
+		return err
+	})
 }
 
 // ErrTorn reports that an interface with open sockets has been removed. The daemon must restart.

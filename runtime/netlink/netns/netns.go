@@ -110,6 +110,7 @@ func Unmount(path string) error {
 // FD returns the descriptor of the namespace file.
 func (s *NS) FD() int { return int(s.file.Fd()) }
 
+// Close closes the sockets and the namespace file.
 func (s *NS) Close() {
 	if s.Handle != nil {
 		s.Handle.Close()
@@ -186,10 +187,7 @@ func cookieHere() uint64 {
 		return 0
 	}
 	defer unix.Close(fd)
-	cookie, err := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
-	if err != nil {
-		return 0
-	}
+	cookie, _ := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
 	return cookie
 }
 

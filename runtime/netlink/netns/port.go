@@ -96,13 +96,11 @@ func flagsOfPort(index int) (map[uint16]byte, error) {
 	if err != nil || len(messages) == 0 {
 		return nil, err
 	}
-	at := messages[0][info.Len():]
-	for _, kind := range []uint16{unix.IFLA_LINKINFO, nl.IFLA_INFO_SLAVE_DATA} {
-		if at = Attribute(at, kind); at == nil {
-			return nil, nil
-		}
+	flags := Attribute(Attribute(messages[0][info.Len():], unix.IFLA_LINKINFO), nl.IFLA_INFO_SLAVE_DATA)
+	if flags == nil {
+		return nil, nil
 	}
-	return readFlags(at)
+	return readFlags(flags)
 }
 
 func readFlags(data []byte) (map[uint16]byte, error) {
@@ -129,15 +127,8 @@ func portFlags() (PortFlags, error) {
 	out := PortFlags{}
 	for _, m := range messages {
 		info := nl.DeserializeIfInfomsg(m)
-		attrs, err := nl.ParseRouteAttr(m[info.Len():])
-		if err != nil {
-			return nil, err
-		}
-		for _, a := range attrs {
-			if a.Attr.Type != unix.IFLA_PROTINFO|unix.NLA_F_NESTED {
-				continue
-			}
-			if out[int(info.Index)], err = readFlags(a.Value); err != nil {
+		if flags := Attribute(m[info.Len():], unix.IFLA_PROTINFO); flags != nil {
+			if out[int(info.Index)], err = readFlags(flags); err != nil {
 				return nil, err
 			}
 		}

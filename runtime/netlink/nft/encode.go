@@ -22,16 +22,10 @@ func (a *attrs) bytes(kind uint16, data []byte) {
 func (a *attrs) text(kind uint16, s string) { a.bytes(kind, append([]byte(s), 0)) }
 
 func (a *attrs) u32(kind uint16, v uint32) {
-	var b [4]byte
-	binary.BigEndian.PutUint32(b[:], v)
-	a.bytes(kind, b[:])
+	a.bytes(kind, binary.BigEndian.AppendUint32(make([]byte, 0, 4), v))
 }
 
-func (a *attrs) u64(kind uint16, v uint64) {
-	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], v)
-	a.bytes(kind, b[:])
-}
+func (a *attrs) u64(kind uint16, v uint64) { a.bytes(kind, binary.BigEndian.AppendUint64(nil, v)) }
 
 // nest appends an attribute that contains those that inner appends.
 func (a *attrs) nest(kind uint16, inner func()) {

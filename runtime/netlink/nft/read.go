@@ -1,7 +1,6 @@
 package nft
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -63,23 +62,13 @@ func (c *Conn) Addrs(t Table, name string) (addrs []netip.Addr, err error) {
 
 // ChainUses returns the use count of each chain of a table: its own rules, plus the rules and map elements that name it.
 func (c *Conn) ChainUses(t Table) (map[string]int, error) {
+	list, err := c.dump(t, unix.NFT_MSG_GETCHAIN)
 	out := map[string]int{}
-	err := c.dump(t, unix.NFT_MSG_GETCHAIN, func(ad *mnl.AttributeDecoder) {
-		table, name, uses := "", "", 0
-		for ad.Next() {
-			switch ad.Type() {
-			case unix.NFTA_CHAIN_TABLE:
-				table = ad.String()
-			case unix.NFTA_CHAIN_NAME:
-				name = ad.String()
-			case unix.NFTA_CHAIN_USE:
-				uses = int(ad.Uint32())
-			}
+	for _, chain := range list {
+		if chain.text(unix.NFTA_CHAIN_TABLE) == t.Name { // the kernel sends the chains of all tables of the family
+			out[chain.text(unix.NFTA_CHAIN_NAME)] = int(chain.number(unix.NFTA_CHAIN_USE))
 		}
-		if table == t.Name { // the kernel sends the chains of all tables of the family
-			out[name] = uses
-		}
-	})
+	}
 	return out, err
 }
 
@@ -97,41 +86,20 @@ func Counters(ns *netns.NS, t Table) (map[string]Counter, error) {
 }
 
 func (c *Conn) counters(t Table) (map[string]Counter, error) {
+	list, err := c.dump(t, unix.NFT_MSG_GETOBJ)
 	out := map[string]Counter{}
-	err := c.dump(t, unix.NFT_MSG_GETOBJ, func(ad *mnl.AttributeDecoder) {
-		var name string
-		var count Counter
-		for ad.Next() {
-			switch ad.Type() {
-			case unix.NFTA_OBJ_NAME:
-				name = ad.String()
-			case unix.NFTA_OBJ_DATA:
-				ad.Nested(func(in *mnl.AttributeDecoder) error {
-					for in.Next() {
-						switch in.Type() {
-						case unix.NFTA_COUNTER_BYTES:
-							count.Bytes = in.Uint64()
-						case unix.NFTA_COUNTER_PACKETS:
-							count.Packets = in.Uint64()
-						}
-					}
-					return nil
-				})
-			}
-		}
-		out[name] = count
-	})
+	for _, o := range list {
+		data := object(netns.Attribute(o, unix.NFTA_OBJ_DATA))
+		out[o.text(unix.NFTA_OBJ_NAME)] = Counter{Packets: data.number(unix.NFTA_COUNTER_PACKETS), Bytes: data.number(unix.NFTA_COUNTER_BYTES)}
+	}
 	return out, err
 }
 
 func (c *Conn) sets(t Table) (names []string, err error) {
-	err = c.dump(t, unix.NFT_MSG_GETSET, func(ad *mnl.AttributeDecoder) {
-		for ad.Next() {
-			if ad.Type() == unix.NFTA_SET_NAME {
-				names = append(names, ad.String())
-			}
-		}
-	})
+	list, err := c.dump(t, unix.NFT_MSG_GETSET)
+	for _, set := range list {
+		names = append(names, set.text(unix.NFTA_SET_NAME))
+	}
 	return names, err
 }
 
@@ -177,9 +145,8 @@ func Intact(ns *netns.NS, b *Batch) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	rules := 0
-	err = c.dump(b.Table, unix.NFT_MSG_GETRULE, func(*mnl.AttributeDecoder) { rules++ })
-	return err == nil && rules == b.count(unix.NFT_MSG_NEWRULE) && len(sets) == b.count(unix.NFT_MSG_NEWSET), err
+	rules, err := c.dump(b.Table, unix.NFT_MSG_GETRULE)
+	return err == nil && len(rules) == b.count(unix.NFT_MSG_NEWRULE) && len(sets) == b.count(unix.NFT_MSG_NEWSET), err
 }
 
 // Remove deletes a table if it exists. Otherwise it starts no transaction, which every listener would be notified of.
@@ -197,22 +164,29 @@ func Remove(ns *netns.NS, t Table) error {
 	return c.Commit(b)
 }
 
-// dump calls take for each object of one kind in a table.
-func (c *Conn) dump(t Table, kind int, take func(*mnl.AttributeDecoder)) error {
+// object holds the attributes of a chain, set, rule or counter.
+type object []byte
+
+func (o object) text(kind uint16) string { return unix.ByteSliceToString(netns.Attribute(o, kind)) }
+
+// number decodes a big-endian attribute of any size.
+func (o object) number(kind uint16) (n uint64) {
+	for _, b := range netns.Attribute(o, kind) {
+		n = n<<8 | uint64(b)
+	}
+	return n
+}
+
+// dump lists the objects of one kind in a table.
+func (c *Conn) dump(t Table, kind int) (list []object, err error) {
 	got, err := c.sock.Execute(t.message(kind, mnl.Dump, nil))
 	if err != nil {
-		return fmt.Errorf("list the contents of table %s: %w", t.Name, err)
+		return nil, fmt.Errorf("list the contents of table %s: %w", t.Name, err)
 	}
 	for _, m := range got {
-		if len(m.Data) < 4 {
-			continue
+		if len(m.Data) >= 4 {
+			list = append(list, m.Data[4:])
 		}
-		ad, err := mnl.NewAttributeDecoder(m.Data[4:])
-		if err != nil {
-			return err
-		}
-		ad.ByteOrder = binary.BigEndian
-		take(ad)
 	}
-	return nil
+	return list, nil
 }
