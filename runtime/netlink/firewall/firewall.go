@@ -30,7 +30,7 @@ type Firewall struct {
 	names       []runtime.NamePort   // see AnswerNames
 	servesNames bool                 // see AllowNames
 	redirected  redirection
-	guards      map[string]guard // by port name
+	guards      map[string]*guard // by port name
 	policy      *policyTable
 	pods        map[podTable]*policyTable
 	segments    map[uint16]*Firewall
@@ -48,7 +48,7 @@ type Firewall struct {
 func New(ns *netns.NS, bridge string, flowLimit uint32, log *slog.Logger) *Firewall {
 	fw := &Firewall{
 		ns: ns, bridge: bridge, flowLimit: cmp.Or(flowLimit, flowSetSize), log: log, changed: make(chan struct{}, 1),
-		guards: map[string]guard{}, pods: map[podTable]*policyTable{}, segments: map[uint16]*Firewall{},
+		guards: map[string]*guard{}, pods: map[podTable]*policyTable{}, segments: map[uint16]*Firewall{},
 	}
 	fw.policy = &policyTable{fw: fw, log: log}
 	return fw

@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -33,8 +34,8 @@ type guard struct {
 	addrs []netip.Addr
 }
 
-func guardOf(mac runtime.MAC, list []netip.Prefix) guard {
-	g := guard{mac: mac, addrs: []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified(), runtime.LinkLocal(mac)}}
+func guardOf(mac runtime.MAC, list []netip.Prefix) *guard {
+	g := &guard{mac: mac, addrs: []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified(), runtime.LinkLocal(mac)}}
 	for _, p := range list {
 		g.addrs = append(g.addrs, p.Addr())
 	}
@@ -50,7 +51,7 @@ var guardSets = []nft.Set{
 }
 
 // elements returns the guard's elements for one of the guardSets.
-func (g guard) elements(port, set string) []nft.Element {
+func (g *guard) elements(port, set string) []nft.Element {
 	name := nft.IfName(port)
 	with := func(b []byte) nft.Element { return nft.Element{Key: append(slices.Clone(name), b...)} }
 	var out []nft.Element
@@ -71,20 +72,17 @@ func (g guard) elements(port, set string) []nft.Element {
 func portChain(port string) string { return "port-" + port }
 
 // guardFastPath adds a port's own chain. It accepts only frames that the chain "guard" would accept too.
-func guardFastPath(b *nft.Batch, port string, g guard) {
+func guardFastPath(b *nft.Batch, port string, g *guard) {
 	chain := portChain(port)
 	b.AddChain(chain)
 	for _, a := range g.addrs {
 		if !a.IsGlobalUnicast() {
 			continue
 		}
-		etherType, source := uint16(unix.ETH_P_IP), nft.Network(nft.IPv4.Source, 4, nft.R0)
-		if a.Is6() {
-			etherType, source = unix.ETH_P_IPV6, nft.Network(nft.IPv6.Source, 16, nft.R0)
-		}
+		f := familyOf(a)
 		b.Rule(
-			chain, nft.EtherType(etherType), nft.Link(6, 6, nft.R0), nft.Is(nft.R0, g.mac[:]...),
-			source, nft.Is(nft.R0, a.AsSlice()...), nft.MetaIsNot(unix.NFT_META_L4PROTO, unix.IPPROTO_ICMPV6), nft.Accept(),
+			chain, nft.EtherType(f.etherType), nft.Link(6, 6, nft.R0), nft.Is(nft.R0, g.mac[:]...),
+			nft.Network(f.Source, f.Size, nft.R0), nft.Is(nft.R0, a.AsSlice()...), nft.MetaIsNot(unix.NFT_META_L4PROTO, unix.IPPROTO_ICMPV6), nft.Accept(),
 		)
 	}
 	b.Rule(chain, nft.Goto("guard"))
@@ -92,27 +90,27 @@ func guardFastPath(b *nft.Batch, port string, g guard) {
 
 // guardPort sets the guard of a port, or removes it if want is nil.
 func (fw *Firewall) guardPort(port string, want *guard) error {
-	had, there := fw.guards[port]
-	if want == nil && !there || want != nil && there && want.mac == had.mac && slices.Equal(want.addrs, had.addrs) {
+	had := fw.guards[port]
+	if want == had || want != nil && had != nil && want.mac == had.mac && slices.Equal(want.addrs, had.addrs) {
 		return nil
 	}
 	first, last := len(fw.guards) == 0, want == nil && len(fw.guards) == 1
 	delete(fw.guards, port)
 	if want != nil {
-		fw.guards[port] = *want
+		fw.guards[port] = want
 	}
 	if first || last {
 		return fw.writeGuards()
 	}
 	b := fw.guardTable().Batch()
-	if there {
+	if had != nil {
 		for _, s := range guardSets {
 			b.DelElements(s.Name, had.elements(port, s.Name)...)
 		}
 		b.DelChain(portChain(port))
 	}
 	if want != nil {
-		guardFastPath(b, port, *want)
+		guardFastPath(b, port, want)
 		for _, s := range guardSets {
 			b.AddElements(s.Name, want.elements(port, s.Name)...)
 		}
@@ -129,17 +127,10 @@ func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warn
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	port := a.Target.HostPort()
-	var before, want *guard
-	if had, ok := fw.guards[port]; ok {
-		before = &had
-	}
-	mac := a.MAC
-	if mac.IsZero() {
-		mac = seen.MAC
-	}
-	if a.Guarded && !mac.IsZero() {
-		g := guardOf(mac, runtime.Add(seen.Addresses, a.Addresses))
-		want = &g
+	before := fw.guards[port]
+	var want *guard
+	if mac := cmp.Or(a.MAC, seen.MAC); a.Guarded && !mac.IsZero() {
+		want = guardOf(mac, runtime.Add(seen.Addresses, a.Addresses))
 	}
 	if err := fw.guardPort(port, want); err != nil {
 		warnings = append(warnings, fmt.Sprintf("%s can use addresses of others: nf_tables of the kernel is needed to keep it from that (%v)", a.Target, err))
@@ -164,8 +155,7 @@ func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
 	}
 	var want *guard
 	if len(left) > 0 {
-		g := guardOf(had.mac, left)
-		want = &g
+		want = guardOf(had.mac, left)
 	}
 	if err := fw.guardPort(port, want); err != nil {
 		fw.log.Warn("a port's guard was not changed", "port", port, "err", err)
@@ -236,13 +226,11 @@ func (fw *Firewall) guardBatch(b *nft.Batch) {
 	}
 	b.Rule("guard", own("macs", nft.Link(6, 6, nft.Reg(4))))
 	guardTags(b)
-	kind := nft.Meta(unix.NFT_META_PROTOCOL, nft.R0) // the type after one VLAN tag, which the kernel has removed
-	for _, next := range []struct {
-		etherType uint16
-		chain     string
-	}{{unix.ETH_P_ARP, "arp"}, {unix.ETH_P_IP, "ip4"}, {unix.ETH_P_IPV6, "ip6"}} {
-		b.Rule("guard", kind, nft.Is(nft.R0, nft.U16(next.etherType)...), nft.Goto(next.chain))
-	}
+	// This is the type after one VLAN tag, which the kernel has removed.
+	kind := func(etherType uint16) nft.Expr { return nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(etherType)...) }
+	b.Rule("guard", kind(unix.ETH_P_ARP), nft.Goto("arp"))
+	b.Rule("guard", kind(unix.ETH_P_IP), nft.Goto("ip4"))
+	b.Rule("guard", kind(unix.ETH_P_IPV6), nft.Goto("ip6"))
 	// RFC 826: types and lengths, then the sender's MAC at 8 and address at 14.
 	b.Rule("arp", nft.Network(0, 6, nft.R0), nft.IsNot(nft.R0, 0, 1, 8, 0, 6, 4), nft.Goto("drop"))
 	b.Rule("arp", own("macs", nft.Network(8, 6, nft.Reg(4))))
@@ -253,11 +241,13 @@ func (fw *Firewall) guardBatch(b *nft.Batch) {
 	b.Rule("drop", nft.CountIn("spoofed"), nft.Drop())
 }
 
+// vlanTags are the EtherTypes of tagged frames.
+var vlanTags = []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD}
+
 // guardTags drops frames with two VLAN tags. It reads the frame's bytes, because newer kernels report the protocol after both tags.
 func guardTags(b *nft.Batch) {
-	tags := []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD}
-	for _, outer := range tags {
-		for _, inner := range tags {
+	for _, outer := range vlanTags {
+		for _, inner := range vlanTags {
 			b.Rule("guard", nft.EtherType(outer), nft.Link(16, 2, nft.R0), nft.Is(nft.R0, nft.U16(inner)...), nft.Goto("drop"))
 		}
 	}
@@ -266,9 +256,7 @@ func guardTags(b *nft.Batch) {
 // guardNeighbours adds the rules for neighbour discovery. The target is at byte 8 and the first option at 24 (RFC 4861, section 4).
 func guardNeighbours(b *nft.Batch, name nft.Expr) {
 	message := func(kind byte) nft.Expr {
-		return nft.Seq(
-			nft.Proto(unix.IPPROTO_ICMPV6), nft.Transport(0, 1, nft.R0), nft.Is(nft.R0, kind),
-		)
+		return nft.Seq(nft.Proto(unix.IPPROTO_ICMPV6), nft.Transport(0, 1, nft.R0), nft.Is(nft.R0, kind))
 	}
 	const routerAdvert, ask, advert, redirect = 134, 135, 136, 137
 	for _, kind := range []byte{routerAdvert, redirect} {

@@ -37,13 +37,7 @@ var PodPolicies = []string{"ingress", "egress"}
 
 // SetPodPolicy is like SetPolicy for one of the PodPolicies. p.About is the side with the selected pods.
 func (fw *Firewall) SetPodPolicy(name string, p *runtime.Policy) error {
-	fw.mu.Lock()
-	defer fw.mu.Unlock()
-	var errs []error
-	for _, t := range fw.podTables(name) {
-		errs = append(errs, t.set(clonePolicy(p)))
-	}
-	if err := errors.Join(errs...); err != nil {
+	if err := fw.withPodTables(name, func(t *policyTable) error { return t.set(clonePolicy(p)) }); err != nil {
 		return fmt.Errorf("pods' %s: set policy: %w", name, err)
 	}
 	return nil
@@ -51,25 +45,21 @@ func (fw *Firewall) SetPodPolicy(name string, p *runtime.Policy) error {
 
 // ChangePodMembers is like ChangeMembers for one of the PodPolicies.
 func (fw *Firewall) ChangePodMembers(name string, list []runtime.PolicyChange) error {
-	fw.mu.Lock()
-	defer fw.mu.Unlock()
-	var errs []error
-	for _, t := range fw.podTables(name) {
-		errs = append(errs, t.changeMembers(list))
-	}
-	return errors.Join(errs...)
+	return fw.withPodTables(name, func(t *policyTable) error { return t.changeMembers(list) })
 }
 
 // PodPolicyCounts is like PolicyCounts for one of the PodPolicies.
 func (fw *Firewall) PodPolicyCounts(name string) (map[string]runtime.PolicyCount, error) {
+	sum := map[string]runtime.PolicyCount{}
+	return sum, fw.withPodTables(name, func(t *policyTable) error { return t.addCounts(sum) })
+}
+
+// withPodTables takes the mutex and calls do for both tables of one of the PodPolicies.
+func (fw *Firewall) withPodTables(name string, do func(*policyTable) error) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	sum := map[string]runtime.PolicyCount{}
-	var errs []error
-	for _, t := range fw.podTables(name) {
-		errs = append(errs, t.addCounts(sum))
-	}
-	return sum, errors.Join(errs...)
+	tables := fw.podTables(name)
+	return errors.Join(do(tables[0]), do(tables[1]))
 }
 
 // podTables returns the two tables of one of the PodPolicies.
@@ -89,12 +79,7 @@ func (t podTable) ofPods() bool { return t.suffix != "" }
 
 // isPodTable reports whether a table name belongs to one of the PodPolicies.
 func (fw *Firewall) isPodTable(table string) bool {
-	for _, name := range PodPolicies {
-		if table == fw.bridge+"-"+name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(PodPolicies, func(name string) bool { return table == fw.bridge+"-"+name })
 }
 
 // selves returns the set that pairs each selected pod's address with itself. nftables cannot compare two fields of a packet directly.
@@ -110,13 +95,11 @@ func (m memberID) itself() nft.Element {
 // podHooks adds the rules by which packets enter a table for pods.
 func (p *program) podHooks() {
 	if p.routed {
-		p.rule("forward", nft.MetaIsNot(unix.NFT_META_IIFNAME, nft.IfName(p.bridge)...),
-			nft.MetaIsNot(unix.NFT_META_OIFNAME, nft.IfName(p.bridge)...), nft.Accept())
+		p.rule("forward", nft.MetaIsNot(unix.NFT_META_IIFNAME, nft.IfName(p.fw.bridge)...),
+			nft.MetaIsNot(unix.NFT_META_OIFNAME, nft.IfName(p.fw.bridge)...), nft.Accept())
 	} else {
 		p.skipOtherBridges("forward")
-		for _, tag := range []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD} {
-			p.rule("forward", nft.EtherType(tag), nft.CountIn(countTagged), nft.Drop())
-		}
+		p.dropTagged("forward")
 	}
 	for _, f := range families {
 		match := nft.EtherType(f.etherType)
@@ -153,7 +136,7 @@ const (
 // beginTracking starts those periods, unless the table has tracked connections before.
 func (p *program) beginTracking(seen nft.Contents) {
 	for _, f := range families {
-		if f := f; !slices.Contains(seen.Sets, f.set("midway")) {
+		if !slices.Contains(seen.Sets, f.set("midway")) {
 			p.AddElements(f.set("midway"), nft.Element{Key: []byte{unix.IPPROTO_TCP}})
 			p.AddElements(f.set("inflight"), nft.Element{Key: []byte{unix.IPPROTO_UDP}}, nft.Element{Key: []byte{unix.IPPROTO_SCTP}})
 		}
@@ -178,12 +161,6 @@ func (p *program) midway(f *family, c string) {
 		p.rule(c, unknown, isReply(f.spare()), nft.Goto(f.set("redo")))
 	}
 	p.rule(c, unknown, f.mayAnswer("midway"), f.key(true), nft.Change(nft.SetAdd, flows, flowTCP), nft.Goto(f.set("redo")))
-}
-
-// inFlight accepts an allowed datagram that may be a reply, without recording a flow. A flow would let the real client's packets pass as
-// replies.
-func (p *program) inFlight(f *family, c string) {
-	p.rule(c, f.mayAnswer("inflight"), nft.Accept())
 }
 
 // isReply matches a packet that connection tracking sees in the reply direction.

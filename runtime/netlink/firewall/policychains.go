@@ -53,13 +53,17 @@ func (p *program) entry(chain string) {
 		p.rule(chain, nft.EtherType(f.etherType), nft.Goto(f.set("known")))
 	}
 	p.rule(chain, nft.EtherType(unix.ETH_P_ARP), nft.Accept())
-	for _, tag := range []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD} {
-		p.rule(chain, nft.EtherType(tag), nft.CountIn(countTagged), nft.Drop())
-	}
+	p.dropTagged(chain)
 	if p.policy.Allow {
 		p.rule(chain, nft.CountIn(countOther), nft.Accept())
 	} else {
 		p.rule(chain, nft.CountIn(countOther), nft.Drop())
+	}
+}
+
+func (p *program) dropTagged(chain string) {
+	for _, tag := range vlanTags {
+		p.rule(chain, nft.EtherType(tag), nft.CountIn(countTagged), nft.Drop())
 	}
 }
 
@@ -103,7 +107,7 @@ func (p *program) fragments(f *family) {
 func (p *program) first(f *family) {
 	c := f.set("first")
 	p.needs(f, c)
-	for _, kind := range f.errorTypes() {
+	for _, kind := range f.errorTypes {
 		p.rule(c, f.icmpIs(kind), nft.Jump(f.set("error")))
 	}
 	p.rule(c, f.opens(), nft.Goto(f.set("rules"))) // a SYN is never a reply
@@ -119,14 +123,6 @@ func (p *program) first(f *family) {
 	}
 	p.rule(c, nft.Jump(f.set("whole")))
 	p.rule(c, nft.Goto(f.set("rules")))
-}
-
-// errorTypes returns the ICMP types that quote a packet.
-func (f *family) errorTypes() []byte {
-	if f.Size == 16 {
-		return []byte{1, 2, 3, 4} // RFC 4443
-	}
-	return []byte{3, 11, 12} // RFC 792: unreachable, time exceeded, parameter problem
 }
 
 func (f *family) noPorts() nft.Expr {
@@ -177,11 +173,11 @@ func (p *program) needs(f *family, c string) {
 
 // names accepts DNS to and from this host's service addresses. A packet from such an address that arrives over the kernel path is forged.
 func (p *program) names(f *family, c string) {
-	if !p.service {
+	if !p.fw.servesNames || p.ofPods() {
 		return
 	}
 	from, to := nft.From(runtime.ServiceRange()), nft.To(runtime.ServiceRange())
-	p.rule(c, from, nft.MetaIs(unix.NFT_META_IIFNAME, []byte(p.tunnels)...), nft.Drop())
+	p.rule(c, from, nft.MetaIs(unix.NFT_META_IIFNAME, []byte(fastdp.DevicePrefix(p.fw.bridge))...), nft.Drop())
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
 		p.rule(c, f.protoIs(proto), nft.Transport(2, 2, f.spare()), nft.Is(f.spare(), 0, 53), to, nft.Goto(f.set("needed")))
 		p.rule(c, f.protoIs(proto), nft.Transport(0, 2, f.spare()), nft.Is(f.spare(), 0, 53), from, nft.Goto(f.set("needed")))
@@ -201,37 +197,28 @@ func (f *family) plainInside() nft.Expr {
 
 // errors accepts ICMP errors that quote a packet of a known flow, in either direction, and go to that packet's sender.
 func (p *program) errors(f *family) {
-	c := f.set("error")
-	at, plain := uint32(errorHead), f.plainInside()
-	sent := func(from, to, sport, dport uint32) nft.Expr {
-		return nft.Seq(
-			nft.Network(f.Dest, f.Size, from), nft.Transport(at+f.Dest, f.Size, to), nft.Transport(at+f.innerProto, 1, f.keyProto()),
-			nft.Transport(at+f.inner, 2, sport), nft.Transport(at+f.inner+2, 2, dport),
-		)
+	c, plain := f.set("error"), f.plainInside()
+	accept := nft.Seq(nft.InSet(f.set("fast"), nft.R0), nft.Accept())
+	quotedProto := func(to uint32) nft.Expr { return nft.Transport(errorHead+f.innerProto, 1, to) }
+	quotedPayload := func(offset, length, to uint32) nft.Expr { return nft.Transport(errorHead+f.inner+offset, length, to) }
+	ends := func(from, to uint32) nft.Expr {
+		return nft.Seq(nft.Network(f.Dest, f.Size, from), nft.Transport(errorHead+f.Dest, f.Size, to), quotedProto(f.keyProto()))
 	}
-	for _, key := range []nft.Expr{
-		sent(f.keySource(), f.keyDest(), f.keySport(), f.keyDport()),
-		sent(f.keyDest(), f.keySource(), f.keyDport(), f.keySport()),
-	} {
-		p.rule(c, plain, key, nft.InSet(f.set("fast"), nft.R0), nft.Accept())
-	}
-	for i, ends := range [][2]uint32{{f.keySource(), f.keyDest()}, {f.keyDest(), f.keySource()}} {
-		kind := []byte{f.echo, f.echoReply}[i]
-		key := nft.Seq(sent(ends[0], ends[1], 0, 0)[:3], nft.Transport(at+f.inner+4, 2, f.keySport()), nft.Constant(f.keyDport(), 0, 0, 0, 0))
-		isEcho := nft.Seq(
-			nft.Transport(at+f.innerProto, 1, f.spare()), nft.Is(f.spare(), f.icmp),
-			nft.Transport(at+f.inner, 1, f.spare()), nft.Is(f.spare(), kind),
-		)
-		p.rule(c, plain, isEcho, key, nft.InSet(f.set("fast"), nft.R0), nft.Accept())
-	}
-	bare := nft.Seq(nft.Transport(at+f.innerProto, 1, f.spare()))
+	forth, back := ends(f.keySource(), f.keyDest()), ends(f.keyDest(), f.keySource())
+	p.rule(c, plain, forth, quotedPayload(0, 2, f.keySport()), quotedPayload(2, 2, f.keyDport()), accept)
+	p.rule(c, plain, back, quotedPayload(0, 2, f.keyDport()), quotedPayload(2, 2, f.keySport()), accept)
+
+	isICMP := nft.Seq(quotedProto(f.spare()), nft.Is(f.spare(), f.icmp), quotedPayload(0, 1, f.spare()))
+	echoID := nft.Seq(quotedPayload(4, 2, f.keySport()), zero(f.keyDport()))
+	p.rule(c, plain, isICMP, nft.Is(f.spare(), f.echo), forth, echoID, accept)
+	p.rule(c, plain, isICMP, nft.Is(f.spare(), f.echoReply), back, echoID, accept)
+
+	isOther := quotedProto(f.spare())
 	for _, proto := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP, f.icmp} {
-		bare = nft.Seq(bare, nft.IsNot(f.spare(), proto))
+		isOther = nft.Seq(isOther, nft.IsNot(f.spare(), proto))
 	}
-	for _, ends := range [][2]uint32{{f.keySource(), f.keyDest()}, {f.keyDest(), f.keySource()}} {
-		key := nft.Seq(sent(ends[0], ends[1], 0, 0)[:3], nft.Constant(f.keySport(), 0, 0, 0, 0), nft.Constant(f.keyDport(), 0, 0, 0, 0))
-		p.rule(c, plain, bare, key, nft.InSet(f.set("fast"), nft.R0), nft.Accept())
-	}
+	p.rule(c, plain, isOther, forth, zero(f.keySport()), zero(f.keyDport()), accept)
+	p.rule(c, plain, isOther, back, zero(f.keySport()), zero(f.keyDport()), accept)
 }
 
 // note records a first fragment and the flow, and accepts the packet. If the flow sets are full, it falls back to crowd.
@@ -243,12 +230,13 @@ func (p *program) note(f *family, c string, back bool) {
 		}
 		p.rule(c, match, key, nft.Change(nft.SetUpdate, f.set("fast"), fast), nft.Accept())
 	}
-	once := flowOnce
+	once, echo := flowOnce, f.echo
 	if back { // the flow has had a reply
-		once = flowNew
+		once, echo = flowNew, f.echoReply
 	} else {
 		if p.ofPods() {
-			p.inFlight(f, c)
+			// A datagram that may be a reply records no flow, which would let the real client's packets pass as replies.
+			p.rule(c, f.mayAnswer("inflight"), nft.Accept())
 		}
 		// A new connection replaces one in the other direction between the same ports.
 		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, f.set("fast"), 0))
@@ -259,14 +247,8 @@ func (p *program) note(f *family, c string, back bool) {
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
 		remember(f.protoIs(proto), f.key(back), nft.SetUpdate, once, once)
 	}
-	echo := f.echo
-	if back {
-		echo = f.echoReply
-	}
 	remember(f.icmpIs(echo), f.keyWith(back, true), nft.SetUpdate, once, once)
-	others := nft.Seq(
-		nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), f.icmp),
-	)
+	others := nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), f.icmp))
 	remember(others, f.keyWith(back, false), nft.SetUpdate, once, once)
 	if !back {
 		p.crowd(f, c)

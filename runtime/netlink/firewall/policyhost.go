@@ -56,7 +56,8 @@ func (f *family) reachMap() nft.Set {
 
 // host judges packets for the host before its NAT changes them.
 func (p *program) host() {
-	p.rule("prerouting", nft.Link(0, 6, nft.R0), nft.Is(nft.R0, p.mac[:]...), nft.Goto("host"))
+	mac := p.fw.bridgeMAC()
+	p.rule("prerouting", nft.Link(0, 6, nft.R0), nft.Is(nft.R0, mac[:]...), nft.Goto("host"))
 	p.rule("host", nft.SetPriority(judged))
 	p.entry("host")
 	p.rule("input", isJudged(), nft.SetPriority(0), nft.Accept())
@@ -86,7 +87,7 @@ func isJudged() nft.Expr {
 func (p *program) hairpinReplies(f *family, c string) {
 	later := nft.Seq(nft.InSet(f.set("turned"), nft.R0), nft.SetPriority(0), nft.Accept())
 	p.rule(c, isJudged(), f.serviceKey(true), later)
-	for _, kind := range f.errorTypes() {
+	for _, kind := range f.errorTypes {
 		about := nft.Seq(
 			nft.Transport(errorHead+f.Dest, f.Size, nft.R0), nft.Transport(errorHead+f.innerProto, 1, nft.Reg(f.Size/4)),
 			nft.Transport(errorHead+f.inner+2, 2, nft.Reg(f.Size/4+1)),
@@ -111,11 +112,11 @@ func (p *program) skipOtherBridges(chain string) {
 	case "output":
 		bridge, ports = unix.NFT_META_BRI_OIFNAME, []uint32{unix.NFT_META_OIFNAME}
 	}
-	match := nft.MetaIsNot(bridge, nft.IfName(p.bridge)...)
+	match := nft.MetaIsNot(bridge, nft.IfName(p.fw.bridge)...)
 	if p.byName {
 		match = nil
 		for _, key := range ports {
-			match = nft.Seq(match, nft.MetaIsNot(key, []byte(runtime.HostPrefix)...), nft.IsNot(nft.R0, []byte(p.bridge+"-")...))
+			match = nft.Seq(match, nft.MetaIsNot(key, []byte(runtime.HostPrefix)...), nft.IsNot(nft.R0, []byte(p.fw.bridge+"-")...))
 		}
 	}
 	p.rule(chain, match, nft.Accept())

@@ -59,13 +59,14 @@ type family struct {
 	etherType       uint16
 	icmp            byte   // protocol number
 	echo, echoReply byte   // ICMP types
+	errorTypes      []byte // ICMP types that quote a packet (RFC 792, RFC 4443)
 	inner           uint32 // length of the IP header that an ICMP error quotes
 	innerProto      uint32 // offset of the protocol in that header
 }
 
 var families = []*family{
-	{nft.IPv4, unix.ETH_P_IP, unix.IPPROTO_ICMP, 8, 0, 20, ipProtocol},
-	{nft.IPv6, unix.ETH_P_IPV6, unix.IPPROTO_ICMPV6, 128, 129, 40, 6},
+	{nft.IPv4, unix.ETH_P_IP, unix.IPPROTO_ICMP, 8, 0, []byte{3, 11, 12}, 20, ipProtocol},
+	{nft.IPv6, unix.ETH_P_IPV6, unix.IPPROTO_ICMPV6, 128, 129, []byte{1, 2, 3, 4}, 40, 6},
 }
 
 func familyOf(a netip.Addr) *family {
@@ -98,22 +99,25 @@ func (f *family) key(back bool) nft.Expr {
 	)
 }
 
+// zero clears a part of a key.
+func zero(register uint32) nft.Expr { return nft.Constant(register, 0, 0, 0, 0) }
+
 // keyWith is like key for protocols without ports. With echo, the ICMP identifier takes the place of the source port.
 func (f *family) keyWith(back, echo bool) nft.Expr {
-	sport := nft.Constant(f.keySport(), 0, 0, 0, 0)
+	sport := zero(f.keySport())
 	if echo {
 		sport = nft.Transport(4, 2, f.keySport())
 	}
-	return nft.Seq(f.key(back)[:3], sport, nft.Constant(f.keyDport(), 0, 0, 0, 0))
+	return nft.Seq(f.key(back)[:3], sport, zero(f.keyDport()))
 }
 
 // fragmentKey loads the fields that all fragments of a packet share.
 func (f *family) fragmentKey() nft.Expr {
 	out := nft.Seq(nft.Network(f.Source, f.Size, f.keySource()), nft.Network(f.Dest, f.Size, f.keyDest()))
 	if f.Size == 4 {
-		return nft.Seq(out, nft.Network(ipProtocol, 1, f.keyProto()), nft.Network(4, 2, f.keySport()), nft.Constant(f.keyDport(), 0, 0, 0, 0))
+		return nft.Seq(out, nft.Network(ipProtocol, 1, f.keyProto()), nft.Network(4, 2, f.keySport()), zero(f.keyDport()))
 	}
-	return nft.Seq(out, nft.Constant(f.keyProto(), 0, 0, 0, 0), nft.FragmentHeader(4, 4, f.keySport()), nft.Constant(f.keyDport(), 0, 0, 0, 0))
+	return nft.Seq(out, zero(f.keyProto()), nft.FragmentHeader(4, 4, f.keySport()), zero(f.keyDport()))
 }
 
 // fragment matches packets that have any of the masked bits set in their fragment offset and flags.
@@ -171,7 +175,7 @@ func (p *program) dynamicSets() {
 		for _, kind := range dynamicKinds {
 			s := nft.Set{
 				Name: f.set(kind), KeyType: nft.Concat(f.Type, f.Type, nft.TypeProto, nft.TypePort, nft.TypePort), KeyLen: f.keyLen(),
-				Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Size: p.limit, Timeout: flowNew,
+				Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Size: p.fw.flowLimit, Timeout: flowNew,
 			}
 			switch kind {
 			case "crowd":
@@ -208,12 +212,7 @@ const fewNets = 4
 
 // intervals converts the family's subnets to the elements of an interval set: sorted, disjoint, and each followed by the address after it.
 func (f *family) intervals(nets []netip.Prefix) []nft.Element {
-	var own []netip.Prefix
-	for _, n := range nets {
-		if familyOf(n.Addr()) == f {
-			own = append(own, n)
-		}
-	}
+	own := slices.DeleteFunc(slices.Clone(nets), func(n netip.Prefix) bool { return familyOf(n.Addr()) != f })
 	slices.SortFunc(own, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
 	var out []nft.Element
 	var last netip.Addr // end of the previous interval

@@ -103,10 +103,9 @@ func contentName(b []byte) string {
 // run returns the name of a chain with these parts, and generates the chain if necessary. The name is a hash of the content.
 func (p *program) run(w variant, in *runtime.PolicyLeaf, parts []runtime.PolicyPart) string {
 	name := w.set("run") + "-" + contentName(p.content(w, in, parts))
-	if p.made[name] {
+	if _, kept := p.after.chains[name]; kept || p.fresh[name] != nil {
 		return name
 	}
-	p.made[name] = true
 	if old, ok := p.before.chains[name]; ok { // the kernel has the chain already
 		p.after.chains[name] = old
 		p.nested(w, in, parts)
@@ -135,7 +134,7 @@ func (p *program) content(w variant, in *runtime.PolicyLeaf, parts []runtime.Pol
 	number := func(side int) {
 		n := ^uint32(0)
 		if side != runtime.NoSide {
-			n = p.numbers[side]
+			n = p.after.numbers[side]
 		}
 		b = binary.BigEndian.AppendUint32(b, n)
 	}
@@ -169,9 +168,9 @@ func (p *program) oneRule(w variant, chain string, in *runtime.PolicyLeaf, numbe
 func (w variant) ending(counter string, allow bool) nft.Expr {
 	switch {
 	case w.back && allow:
-		return nft.Seq(nft.Goto(w.set("answer")))
+		return nft.Goto(w.set("answer"))
 	case w.back:
-		return nft.Seq(nft.Goto(w.set("forget")))
+		return nft.Goto(w.set("forget"))
 	case allow:
 		return nft.Seq(nft.CountIn(counter), nft.Goto(w.set("allowed")))
 	}
@@ -190,7 +189,7 @@ func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 	}
 	var out []nft.Expr
 	if s.Dynamic {
-		number := nft.Constant(nft.R0, binary.BigEndian.AppendUint32(nil, p.numbers[side])...)
+		number := nft.Constant(nft.R0, binary.BigEndian.AppendUint32(nil, p.after.numbers[side])...)
 		out = append(out, nft.Seq(number, nft.Network(at, f.Size, nft.Reg(1)), nft.InSet(memberSet(f), nft.R0)))
 	}
 	list := p.nets[f][side]
@@ -224,7 +223,7 @@ func (p *program) netSets() {
 }
 
 func (p *program) netSet(f *family, side int) string {
-	return fmt.Sprintf("nets%d-%s", p.numbers[side], f.Suffix)
+	return fmt.Sprintf("nets%d-%s", p.after.numbers[side], f.Suffix)
 }
 
 // proto maps a rule's protocol to the family: 1 stands for both ICMP and ICMPv6.
@@ -294,11 +293,11 @@ func (p *program) membersOf() {
 		}
 	}
 	for i := range p.policy.Sides {
-		add(p.numbers[i], i)
+		add(p.after.numbers[i], i)
 	}
 	for i, sides := range p.plan.Unions {
 		for _, s := range sides {
-			add(p.numbers[len(p.policy.Sides)+i], s)
+			add(p.after.numbers[len(p.policy.Sides)+i], s)
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/nft"
 )
 
@@ -42,20 +41,14 @@ type constantSet struct {
 type program struct {
 	*nft.Batch
 	podTable
+	fw        *Firewall
 	policy    *runtime.Policy
 	plan      runtime.PolicyPlan
-	bridge    string
-	mac       runtime.MAC // the bridge's
 	byName    bool
 	sides     []runtime.Side // including unions
-	numbers   []uint32
-	service   bool   // the host serves DNS
-	tunnels   string // name prefix of the kernel path's devices
-	limit     uint32 // size of the flow sets
 	before    *written
 	after     *written
 	fresh     map[string]*nft.Batch // generated chains, by name
-	made      map[string]bool
 	constants map[string]constantSet
 	nets      map[*family][][]nft.Element // intervals of each side, by family
 }
@@ -66,12 +59,9 @@ var policyHooks = map[string]uint32{"prerouting": nft.Prerouting, "input": nft.I
 // newProgram generates the desired contents of the table. before is what the table has, or empty if that is unknown.
 func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *program {
 	p := &program{
-		Batch: t.table().Batch(), policy: t.policy, plan: plan,
-		service: t.fw.servesNames && !t.ofPods(), tunnels: fastdp.DevicePrefix(t.fw.bridge),
-		podTable: t.podTable, limit: t.fw.flowLimit, before: before,
-		bridge: t.fw.bridge, mac: t.fw.bridgeMAC(), byName: t.byName,
+		Batch: t.table().Batch(), podTable: t.podTable, fw: t.fw, policy: t.policy, plan: plan, byName: t.byName, before: before,
 		after: &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}},
-		fresh: map[string]*nft.Batch{}, made: map[string]bool{}, constants: map[string]constantSet{}, nets: map[*family][][]nft.Element{},
+		fresh: map[string]*nft.Batch{}, constants: map[string]constantSet{}, nets: map[*family][][]nft.Element{},
 	}
 	p.number(&t.sides)
 	p.netSets()
@@ -80,11 +70,10 @@ func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *prog
 		p.after.chains[name] = chainMark{c.Digest(), c.Len(), c.Jumps()}
 	}
 	for name, s := range p.constants {
-		calls := 0
+		p.after.constants[name] = 0
 		if s.spec.Flags&unix.NFT_SET_MAP != 0 {
-			calls = len(s.elements)
+			p.after.constants[name] = len(s.elements)
 		}
-		p.after.constants[name] = calls
 	}
 	for _, name := range []string{countDefault, countOther, countTagged, countMalformed, countFragments, countUntracked} {
 		p.after.counters[name] = true
@@ -116,7 +105,7 @@ func (p *program) number(all *sideNumbers) {
 			n = all.last
 		}
 		now[key] = n
-		p.numbers = append(p.numbers, n)
+		p.after.numbers = append(p.after.numbers, n)
 		return n
 	}
 	p.sides = slices.Clone(p.policy.Sides)
@@ -130,7 +119,7 @@ func (p *program) number(all *sideNumbers) {
 		for _, s := range list {
 			union.Dynamic = union.Dynamic || p.sides[s].Dynamic
 			union.Nets = append(union.Nets, p.sides[s].Nets...)
-			parts = append(parts, p.numbers[s])
+			parts = append(parts, p.after.numbers[s])
 		}
 		slices.Sort(parts)
 		n := give(fmt.Sprint("union ", parts))
@@ -139,9 +128,9 @@ func (p *program) number(all *sideNumbers) {
 		}
 		p.sides, p.after.parts = append(p.sides, union), append(p.after.parts, append(parts, n))
 	}
-	p.after.numbers, all.known = p.numbers, now
+	all.known = now
 	if p.ofPods() {
-		p.after.about = p.numbers[p.policy.About]
+		p.after.about = p.after.numbers[p.policy.About]
 	}
 }
 
@@ -172,11 +161,10 @@ func (p *program) writeAll(seen nft.Contents) {
 			p.DelChain(name)
 		}
 	}
-	counters := map[string]bool{}
+	p.before = &written{counters: map[string]bool{}}
 	for name := range seen.Counters {
-		counters[name] = true
+		p.before.counters[name] = true
 	}
-	p.before = &written{counters: counters}
 	for name := range p.after.chains {
 		if hook, base := policyHooks[name]; base {
 			p.AddBaseChain(name, nft.Hook{Num: hook, Priority: policyPriority})

@@ -4,15 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
-	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
 )
 
@@ -32,10 +31,7 @@ func (fw *Firewall) Forward(list []runtime.Forwarding) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	fw.forwardings = slices.Clone(list)
-	if !fw.exposing {
-		return nil
-	}
-	if fw.switchPorts() && fw.policy.updateReach() == nil {
+	if !fw.exposing || fw.switchPorts() && fw.policy.updateReach() == nil {
 		return nil
 	}
 	if _, err := fw.assertRules(); err != nil {
@@ -171,45 +167,32 @@ func (fw *Firewall) writePorts(b *nft.Batch, d portDiff) {
 	}
 }
 
-// staleFlows are the tracked UDP flows that a change of the forwarded ports leaves with the wrong target, or with none. The kernel translates a
-// flow at its first packet, and a client that keeps sending keeps the flow alive.
-type staleFlows struct{ was, now []runtime.Forwarding }
-
-// removeStaleFlows deletes the stale flows after the rules have changed from fw.forwarded to fw.forwardings.
+// removeStaleFlows deletes the tracked UDP flows that the change from fw.forwarded to fw.forwardings has left with the wrong target, or
+// with none. The kernel translates a flow at its first packet, and a client that keeps sending keeps the flow alive.
 func (fw *Firewall) removeStaleFlows() {
-	if err := fw.ns.Do(staleFlows{was: fw.forwarded, now: fw.forwardings}.remove); err != nil {
+	udp := func(f runtime.Forwarding) bool { return f.Proto == "udp" }
+	if !slices.ContainsFunc(fw.forwarded, udp) && !slices.ContainsFunc(fw.forwardings, udp) {
+		return
+	}
+	if err := errors.Join(fw.ns.DeleteFlows(unix.AF_INET, fw.isStale), fw.ns.DeleteFlows(unix.AF_INET6, fw.isStale)); err != nil {
 		fw.log.Warn("UDP clients may stay with a former target of their port", "err", err)
 	}
 }
 
-// remove deletes the flows in the calling thread's namespace.
-func (s staleFlows) remove() error {
-	udp := func(f runtime.Forwarding) bool { return f.Proto == "udp" }
-	if !slices.ContainsFunc(s.was, udp) && !slices.ContainsFunc(s.now, udp) {
-		return nil
-	}
-	_, err4 := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, s)
-	_, err6 := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET6, s)
-	return errors.Join(err4, err6)
-}
-
-// MatchConntrackFlow implements vnl.CustomConntrackFilter.
-func (s staleFlows) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
-	to, _ := netip.AddrFromSlice(flow.Forward.DstIP)
-	from, _ := netip.AddrFromSlice(flow.Reverse.SrcIP)
-	port, target := netip.AddrPortFrom(to.Unmap(), flow.Forward.DstPort), netip.AddrPortFrom(from.Unmap(), flow.Reverse.SrcPort)
+// isStale reports whether removeStaleFlows deletes a flow.
+func (fw *Firewall) isStale(flow netns.Flow) bool {
 	covers := func(f runtime.Forwarding) bool {
-		return f.Proto == "udp" && (f.At == port || f.At.Addr().IsUnspecified() && f.At.Port() == port.Port())
+		return f.Proto == "udp" && (f.At == flow.To || f.At.Addr().IsUnspecified() && f.At.Port() == flow.To.Port())
 	}
-	leads := func(f runtime.Forwarding) bool { return covers(f) && slices.Contains(f.Targets, target) }
+	leads := func(f runtime.Forwarding) bool { return covers(f) && slices.Contains(f.Targets, flow.Target) }
 	switch {
-	case flow.Forward.Protocol != unix.IPPROTO_UDP:
+	case !flow.UDP:
 		return false
-	case target != port:
-		return slices.ContainsFunc(s.was, leads) && !slices.ContainsFunc(s.now, leads)
-	case !slices.ContainsFunc(s.now, covers):
+	case flow.Target != flow.To:
+		return slices.ContainsFunc(fw.forwarded, leads) && !slices.ContainsFunc(fw.forwardings, leads)
+	case !slices.ContainsFunc(fw.forwardings, covers):
 		return false
 	}
-	routes, _ := vnl.RouteGet(flow.Forward.DstIP) // flows to that port of other hosts stay
+	routes, _ := fw.ns.RouteGet(flow.To.Addr().AsSlice()) // flows to that port of other hosts stay
 	return len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL
 }
