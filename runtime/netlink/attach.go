@@ -221,16 +221,9 @@ func (h *Host) repairPort(ctx context.Context, a runtime.Attachment) bool {
 	if err != nil {
 		return true
 	}
-	a.MTU = port.MTU
-	seen := runtime.Seen{
-		Present: true, Up: true, MAC: a.MAC, MTU: a.MTU, Addresses: a.Addresses, MulticastRoute: a.MulticastRoute, Resolvers: a.Resolvers, Port: port,
-	}
-	var steps []runtime.Step
-	for _, s := range runtime.Plan(a, h.cfg.Bridge, seen) {
-		if s.Namespace.IsZero() {
-			steps = append(steps, s)
-		}
-	}
+	bridge := runtime.Bridge{Present: true, Up: true, Name: h.cfg.Bridge, MTU: port.MTU} // the same on both sides, so that it gets no steps
+	seen := runtime.State{Bridge: bridge, Seen: map[runtime.Identity]runtime.Seen{a.Target.ID: {Port: port}}}
+	steps := runtime.HostSide(runtime.Want{Bridge: bridge, Attachments: []runtime.Attachment{a}}, seen)
 	if _, err := h.perform(ctx, steps, nil, nil); err != nil {
 		h.log.Warn("cannot repair the host's side", "target", a.Target, "err", err)
 	}

@@ -75,20 +75,9 @@ func (h *Host) ForgetQueries(t runtime.Target, servers []netip.Addr) error {
 	if count, _ := s.Sysctl("net/netfilter/nf_conntrack_count"); count == "0" { // a dump walks the table of all namespaces
 		return nil
 	}
-	return s.Do(func() error {
-		_, err := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, strayQueries(servers))
-		return err
+	return s.DeleteFlows(unix.AF_INET, func(f netns.Flow) bool {
+		return f.UDP && f.To.Port() == 53 && slices.Contains(servers, f.To.Addr()) && f.Target.Addr() != runtime.ServiceAddress()
 	})
-}
-
-// strayQueries matches UDP flows to these name servers that were not redirected.
-type strayQueries []netip.Addr
-
-// MatchConntrackFlow implements vnl.CustomConntrackFilter.
-func (q strayQueries) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
-	to, _ := netip.AddrFromSlice(flow.Forward.DstIP)
-	from, _ := netip.AddrFromSlice(flow.Reverse.SrcIP)
-	return flow.Forward.Protocol == unix.IPPROTO_UDP && flow.Forward.DstPort == 53 && slices.Contains(q, to.Unmap()) && from.Unmap() != runtime.ServiceAddress()
 }
 
 // routeServers adds a route through link to each redirected server that has none. Without a route, programs could not send a query.
@@ -105,11 +94,7 @@ func (s *namespace) routeServers(was, want []netip.Addr, link vnl.Link) error {
 		}
 	}
 	for _, a := range want {
-		if a.IsLoopback() {
-			continue
-		}
-		_, err := s.RouteGet(net.IP(a.AsSlice()))
-		if err == nil {
+		if _, err := s.RouteGet(a.AsSlice()); err == nil || a.IsLoopback() {
 			continue
 		}
 		if err := s.RouteAdd(route(a)); err != nil && !errors.Is(err, unix.EEXIST) {
@@ -129,10 +114,13 @@ func (h *Host) SetVirtualServices(t runtime.Target, services []runtime.VirtualSe
 	if err := firewall.SetVirtual(s.NS, services); err != nil {
 		return fmt.Errorf("lead virtual addresses: %w", err)
 	}
-	if err := s.Do(func() error {
-		_, err := vnl.ConntrackDeleteFilters(vnl.ConntrackTable, unix.AF_INET, staleVirtualFlows(services))
-		return errors.Join(err, s.releaseWaiting(services))
-	}); err != nil {
+	// These flows would now go elsewhere and are safe to delete: those that began before there was a rule, and UDP to a former target.
+	stale := func(f netns.Flow) bool {
+		to, target := f.To.Addr(), f.Target.Addr()
+		i := slices.IndexFunc(services, func(v runtime.VirtualService) bool { return v.Address == to })
+		return i >= 0 && (target == to || f.UDP && !slices.Contains(services[i].Targets, target))
+	}
+	if err := errors.Join(s.DeleteFlows(unix.AF_INET, stale), s.releaseWaiting(services)); err != nil {
 		h.log.Debug("connections that began before their service was known will fail", "target", t.Text, "err", err)
 	}
 	return nil
@@ -159,21 +147,4 @@ func (s *namespace) releaseWaiting(services []runtime.VirtualService) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
-}
-
-// staleVirtualFlows matches the flows that the new rules would send elsewhere and that are safe to delete: those that began before there
-// was a rule, and UDP flows to a former target. The kernel translates their next packet afresh.
-type staleVirtualFlows []runtime.VirtualService
-
-// MatchConntrackFlow implements vnl.CustomConntrackFilter.
-func (m staleVirtualFlows) MatchConntrackFlow(flow *vnl.ConntrackFlow) bool {
-	to, _ := netip.AddrFromSlice(flow.Forward.DstIP)
-	who, _ := netip.AddrFromSlice(flow.Reverse.SrcIP)
-	to, who = to.Unmap(), who.Unmap()
-	for _, v := range m {
-		if v.Address == to {
-			return who == to || flow.Forward.Protocol == unix.IPPROTO_UDP && !slices.Contains(v.Targets, who)
-		}
-	}
-	return false
 }

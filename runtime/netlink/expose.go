@@ -71,8 +71,6 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 			return nil, fmt.Errorf("remove address %s: %w", p, err)
 		}
 	}
-	var mac runtime.MAC
-	copy(mac[:], link.Attrs().HardwareAddr)
 	var warnings []string
 	for _, p := range want {
 		// Existing addresses are added again: without promote_secondaries, removing a subnet's first address has removed its others.
@@ -88,7 +86,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 		if err != nil {
 			return nil, fmt.Errorf("add address %s: %w", p, err)
 		}
-		if err := h.ns.Send(link.Attrs().Index, runtime.Announcement(mac, p.Addr())); err != nil {
+		if err := h.ns.Send(link.Attrs().Index, runtime.Announcement(macOf(link), p.Addr())); err != nil {
 			h.log.Debug("an address was not announced", "address", p, "err", err)
 		}
 	}

@@ -236,10 +236,7 @@ func (h *Host) bridge() (runtime.Bridge, error) {
 		return runtime.Bridge{}, fmt.Errorf("%w: %s is a %s and no bridge; remove it (ip link delete %[2]s) or choose another name for the bridge",
 			ErrForeign, h.cfg.Bridge, link.Type())
 	}
-	a := link.Attrs()
-	b := runtime.Bridge{Present: true, Name: h.cfg.Bridge, Up: netns.IsUp(a), MTU: a.MTU}
-	copy(b.MAC[:], a.HardwareAddr)
-	return b, nil
+	return runtime.Bridge{Present: true, Name: h.cfg.Bridge, Up: netns.IsUp(link.Attrs()), MTU: link.Attrs().MTU, MAC: macOf(link)}, nil
 }
 
 func (h *Host) needBridge() error {

@@ -89,12 +89,7 @@ func (h *Host) observeDirect(name string) (runtime.Seen, error) {
 	if err != nil {
 		return seen, fmt.Errorf("look for %s: %w", name, err)
 	}
-	attrs := link.Attrs()
-	seen.Present, seen.Up, seen.MTU = true, netns.IsUp(attrs), attrs.MTU
-	copy(seen.MAC[:], attrs.HardwareAddr)
-	seen.Port = runtime.Port{Present: true, Up: true, Hairpin: true, MTU: attrs.MTU}
-	if seen.Addresses, seen.Deprecated, err = h.ns.allAddresses(link); err != nil {
-		return seen, err
-	}
-	return seen, h.observeRoutes(h.ns, link, &seen)
+	seen.Port = runtime.Port{Present: true, Up: true, Hairpin: true, MTU: link.Attrs().MTU}
+	err = h.ns.observeLink(link, &seen)
+	return seen, err
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	vnl "github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -38,16 +39,14 @@ func (h *Host) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, e
 	}
 	defer inside.Close()
 	link, err := h.inner(inside)
+	if netns.IsGone(err) {
+		return runtime.MAC{}, nil, false, nil
+	}
 	if err != nil {
-		if netns.IsGone(err) {
-			err = nil
-		}
 		return runtime.MAC{}, nil, false, err
 	}
-	var mac runtime.MAC
-	copy(mac[:], link.Attrs().HardwareAddr)
 	addresses, err := inside.addresses(link)
-	return mac, addresses, err == nil, err
+	return macOf(link), addresses, err == nil, err
 }
 
 // Bridge returns the bridge's MAC address and addresses, except IPv6 link-local ones. It reports false if there is no bridge.
@@ -98,15 +97,11 @@ func (h *Host) observe(inside *namespace) (runtime.Seen, error) {
 		return seen, fmt.Errorf("%w: %s in this container; if no other weave daemon needs it, remove it with: ip link delete %[2]s",
 			ErrForeign, inside.inner)
 	}
-	seen.Present, seen.Up, seen.MTU = true, netns.IsUp(a), a.MTU
 	if h.segment != 0 {
 		seen.Interface = a.Name
 	}
-	copy(seen.MAC[:], a.HardwareAddr)
-	if seen.Addresses, seen.Deprecated, err = inside.allAddresses(link); err != nil {
-		return seen, err
-	}
-	return seen, h.observeRoutes(inside, link, &seen)
+	err = inside.observeLink(link, &seen)
+	return seen, err
 }
 
 // inner returns the container's end of the veth. On the common Ethernet it looks up the name. In a segment it follows the port, because an
@@ -134,13 +129,21 @@ func (h *Host) observeRules(inside *namespace, seen *runtime.Seen) {
 	}
 }
 
-// observeRoutes records which of weave's routes an interface has.
-func (h *Host) observeRoutes(inside *namespace, link vnl.Link, seen *runtime.Seen) error {
-	var err error
-	if seen.MulticastRoute, err = inside.hasRoute(link, runtime.Multicast()); err == nil {
-		seen.Service, err = inside.hasRoute(link, runtime.ServiceRange())
+// observeLink records the state of an interface, with its addresses and which of weave's routes it has.
+func (s *namespace) observeLink(link vnl.Link, seen *runtime.Seen) (err error) {
+	seen.Present, seen.Up, seen.MTU, seen.MAC = true, netns.IsUp(link.Attrs()), link.Attrs().MTU, macOf(link)
+	if seen.Addresses, seen.Deprecated, err = s.allAddresses(link); err != nil {
+		return err
 	}
+	routes, err := s.routesBy(link)
+	seen.MulticastRoute, seen.Service = slices.Contains(routes, runtime.Multicast()), slices.Contains(routes, runtime.ServiceRange())
 	return err
+}
+
+// macOf returns an interface's MAC address, or zero if it has none.
+func macOf(link vnl.Link) (mac runtime.MAC) {
+	copy(mac[:], link.Attrs().HardwareAddr)
+	return mac
 }
 
 func (h *Host) port(link vnl.Link) (runtime.Port, error) {
@@ -180,18 +183,18 @@ func (s *namespace) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix,
 	return all, deprecated, nil
 }
 
-func (s *namespace) hasRoute(link vnl.Link, to netip.Prefix) (bool, error) {
+// routesBy returns the destinations of the main table's IPv4 routes through an interface.
+func (s *namespace) routesBy(link vnl.Link) (to []netip.Prefix, err error) {
 	filter := &vnl.Route{LinkIndex: link.Attrs().Index, Table: unix.RT_TABLE_MAIN}
 	list, err := netns.Retry(func() ([]vnl.Route, error) {
 		return s.RouteListFiltered(vnl.FAMILY_V4, filter, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TABLE)
 	})
 	if err != nil {
-		return false, fmt.Errorf("list routes of %s: %w", link.Attrs().Name, err)
+		return nil, fmt.Errorf("list routes of %s: %w", link.Attrs().Name, err)
 	}
 	for _, r := range list {
-		if p, ok := netns.Prefix(r.Dst); ok && p == to {
-			return true, nil
-		}
+		p, _ := netns.Prefix(r.Dst)
+		to = append(to, p)
 	}
-	return false, nil
+	return to, nil
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 
 	vnl "github.com/vishvananda/netlink"
@@ -147,12 +148,13 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 		return "", err
 	}
 	// A change would disturb the engine until the interface has its name, is up, and has its last route.
-	done := !strings.HasPrefix(inner.Attrs().Name, runtime.HostPrefix) && netns.IsUp(inner.Attrs())
-	if done && routed && h.service.IsValid() {
-		done, err = inside.hasRoute(inner, runtime.ServiceRange())
+	if strings.HasPrefix(inner.Attrs().Name, runtime.HostPrefix) || !netns.IsUp(inner.Attrs()) {
+		return "", nil
 	}
-	if err != nil || !done {
-		return "", err
+	if routed && h.service.IsValid() {
+		if routes, err := inside.routesBy(inner); !slices.Contains(routes, runtime.ServiceRange()) {
+			return "", err
+		}
 	}
 	t.Link = inner.Attrs().Name
 	_, err = h.perform(ctx, runtime.PlanTuning(t), inside, nil)
@@ -163,11 +165,6 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 // host, other networks and published ports. path is a container's namespace and inner its interface. bridge is in the process's own
 // namespace.
 func KeepApart(path, inner, bridge string) error {
-	host, err := vnl.NewHandle(unix.NETLINK_ROUTE)
-	if err != nil {
-		return err
-	}
-	defer host.Close()
 	s, err := netns.Open(path)
 	if err != nil {
 		return err
@@ -177,11 +174,11 @@ func KeepApart(path, inner, bridge string) error {
 	if err != nil {
 		return fmt.Errorf("find %s in the container: %w", inner, err)
 	}
-	port, err := host.LinkByIndex(link.Attrs().ParentIndex)
+	port, err := vnl.LinkByIndex(link.Attrs().ParentIndex)
 	if err != nil {
 		return fmt.Errorf("find the other end of %s: %w", inner, err)
 	}
-	if err := host.LinkSetIsolated(port, true); err != nil {
+	if err := vnl.LinkSetIsolated(port, true); err != nil {
 		return fmt.Errorf("isolate %s: %w", port.Attrs().Name, err)
 	}
 	return firewall.SetApart(bridge, true)

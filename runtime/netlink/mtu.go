@@ -1,6 +1,7 @@
 package netlink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,9 +70,6 @@ func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error 
 	if _, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, nil); err != nil {
 		return fmt.Errorf("resize %s: %w", a.Target, err)
 	}
-	if seen.Interface == "" {
-		seen.Interface = inside.inner
-	}
-	h.fitSuperFrames(inside, seen.Interface, a.MTU)
+	h.fitSuperFrames(inside, cmp.Or(seen.Interface, inside.inner), a.MTU)
 	return nil
 }

@@ -120,8 +120,27 @@ func (h *Host) step(ctx context.Context, s runtime.Step, inside *namespace) erro
 		return at.SetPort(link.Attrs().Index, openPort...)
 	case runtime.Isolate:
 		return at.SetPort(link.Attrs().Index, uplinkPort...)
+	case runtime.SetMAC:
+		mac, err := net.ParseMAC(s.Value)
+		if err != nil {
+			return err
+		}
+		return at.LinkSetHardwareAddr(link, mac)
+	case runtime.SetMTU:
+		mtu, err := strconv.Atoi(s.Value)
+		if err != nil {
+			return err
+		}
+		return at.LinkSetMTU(link, mtu)
+	case runtime.SetHairpin:
+		return at.LinkSetHairpin(link, s.Value == "on")
+	case runtime.SetUp:
+		if s.Value == "on" {
+			return at.LinkSetUp(link)
+		}
+		return at.LinkSetDown(link)
 	}
-	return at.set(s, link)
+	return fmt.Errorf("unknown step %v", s.Op)
 }
 
 var (
@@ -183,40 +202,11 @@ func (h *Host) join(s runtime.Step, link vnl.Link) error {
 	return h.ns.LinkSetMaster(link, bridge)
 }
 
-func (s *namespace) set(step runtime.Step, link vnl.Link) error {
-	switch step.Op {
-	case runtime.SetMAC:
-		mac, err := net.ParseMAC(step.Value)
-		if err != nil {
-			return err
-		}
-		return s.LinkSetHardwareAddr(link, mac)
-	case runtime.SetMTU:
-		mtu, err := strconv.Atoi(step.Value)
-		if err != nil {
-			return err
-		}
-		return s.LinkSetMTU(link, mtu)
-	case runtime.SetHairpin:
-		return s.LinkSetHairpin(link, step.Value == "on")
-	case runtime.SetUp:
-		if step.Value == "on" {
-			return s.LinkSetUp(link)
-		}
-		return s.LinkSetDown(link)
-	}
-	return fmt.Errorf("unknown step %v", step.Op)
-}
-
 // address adds or removes an address. IPv6 addresses skip duplicate address detection, because the allocator guarantees uniqueness.
 func (s *namespace) address(step runtime.Step, link vnl.Link) error {
 	a := &vnl.Addr{IPNet: netns.IPNet(step.Prefix)}
 	if step.Op == runtime.RemoveAddress {
-		err := s.AddrDel(link, a)
-		if errors.Is(err, unix.EADDRNOTAVAIL) {
-			return nil // it was removed with another address, or when the interface went down
-		}
-		return err
+		return unless(s.AddrDel(link, a), unix.EADDRNOTAVAIL) // it went with another address, or when the interface went down
 	}
 	if step.Value == runtime.Deprecated {
 		return s.setPreferred(step.Prefix, link, false)
@@ -224,8 +214,12 @@ func (s *namespace) address(step runtime.Step, link vnl.Link) error {
 	if step.Prefix.Addr().Is6() {
 		a.Flags = unix.IFA_F_NODAD
 	}
-	err := s.AddrAdd(link, a)
-	if errors.Is(err, unix.EEXIST) {
+	return unless(s.AddrAdd(link, a), unix.EEXIST)
+}
+
+// unless returns err, or nil if it is the harmless one.
+func unless(err error, harmless unix.Errno) error {
+	if errors.Is(err, harmless) {
 		return nil
 	}
 	return err
@@ -247,11 +241,7 @@ func (s *namespace) setPreferred(p netip.Prefix, link vnl.Link, on bool) error {
 func (s *namespace) route(step runtime.Step, link vnl.Link) error {
 	r := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(step.Prefix), Scope: vnl.SCOPE_LINK}
 	if step.Op == runtime.RemoveRoute {
-		err := s.RouteDel(r)
-		if errors.Is(err, unix.ESRCH) {
-			return nil
-		}
-		return err
+		return unless(s.RouteDel(r), unix.ESRCH)
 	}
 	if step.Link == runtime.Inner {
 		if err := s.RouteAdd(r); !errors.Is(err, unix.EEXIST) {
@@ -271,9 +261,7 @@ func (h *Host) announce(ctx context.Context, s runtime.Step, link vnl.Link, at *
 			return err
 		}
 	}
-	var mac runtime.MAC
-	copy(mac[:], link.Attrs().HardwareAddr)
-	return at.Send(link.Attrs().Index, runtime.Announcement(mac, s.Prefix.Addr()))
+	return at.Send(link.Attrs().Index, runtime.Announcement(macOf(link), s.Prefix.Addr()))
 }
 
 func (h *Host) awaitForwarding(ctx context.Context, port string) error {

@@ -20,19 +20,18 @@ import (
 func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	side, err := h.hostSide(wanted)
+	side, bridge, err := h.hostSide(wanted)
 	if err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
-	bridge := side.links[h.cfg.Bridge]
 	if bridge == nil {
 		return nil, fmt.Errorf("%w: %s", ErrTorn, h.cfg.Bridge)
 	}
 	want := runtime.Want{Bridge: runtime.Bridge{Name: h.cfg.Bridge, MTU: h.MTU()}, Uplink: runtime.Uplink{Name: h.uplink, MTU: h.MTU()}, Attachments: wanted}
 	copy(want.Bridge.MAC[:], h.cfg.MAC)
-	did, err := h.performAll(ctx, runtime.HostSide(want, side.State))
+	did, err := h.performAll(ctx, runtime.HostSide(want, side))
 	errs := []error{err}
-	for _, a := range runtime.Gone(wanted, side.State) {
+	for _, a := range runtime.Gone(wanted, side) {
 		if _, err := h.attach(ctx, a); err == nil {
 			did = append(did, "interface of "+a.Target.String())
 		} else if !errors.Is(err, ErrNoTarget) { // a vanished namespace is the caller's clean-up loop's job
@@ -60,59 +59,48 @@ func (h *Host) performAll(ctx context.Context, steps []runtime.Step) (did []stri
 	return did, errors.Join(errs...)
 }
 
-// hostSide is the state of the host's interfaces.
-type hostSide struct {
-	runtime.State
-	links map[string]vnl.Link
-}
-
-// hostSide reads the state of the bridge, the uplink and the ports of these attachments.
-func (h *Host) hostSide(wanted []runtime.Attachment) (hostSide, error) {
-	side := hostSide{State: runtime.State{Seen: map[runtime.Identity]runtime.Seen{}}, links: map[string]vnl.Link{}}
+// hostSide reads the state of the bridge, the uplink and the ports of these attachments. bridge is nil if the bridge is missing.
+func (h *Host) hostSide(wanted []runtime.Attachment) (side runtime.State, bridge vnl.Link, err error) {
 	list, err := h.linksOf(wanted)
 	if err != nil {
-		return side, fmt.Errorf("list interfaces: %w", err)
+		return side, nil, fmt.Errorf("list interfaces: %w", err)
 	}
-	names := map[int]string{}
+	links, names := map[string]vnl.Link{}, map[int]string{}
 	for _, l := range list {
-		side.links[l.Attrs().Name], names[l.Attrs().Index] = l, l.Attrs().Name
+		links[l.Attrs().Name], names[l.Attrs().Index] = l, l.Attrs().Name
 	}
 	for _, l := range list {
 		if at := l.Attrs().MasterIndex; at != 0 && names[at] == "" {
 			if names[at], err = h.master(l); err != nil {
-				return side, err
+				return side, nil, err
 			}
 		}
 	}
 	flags, err := h.ns.PortFlags(list...)
 	if err != nil {
-		return side, fmt.Errorf("list ports of bridges: %w", err)
+		return side, nil, fmt.Errorf("list ports of bridges: %w", err)
 	}
-	if side.Bridge, err = h.bridge(); err != nil {
-		return side, err
-	}
-	if l := side.links[h.uplink]; l != nil {
+	if l := links[h.uplink]; l != nil {
 		a := l.Attrs()
 		side.Uplink = runtime.Uplink{
 			Present: true, Name: h.uplink, Up: netns.IsUp(a), MTU: a.MTU, Master: names[a.MasterIndex],
 			Loose: flags.Has(a.Index, nl.IFLA_BRPORT_ISOLATED, 0),
 		}
 	}
+	side.Seen = map[runtime.Identity]runtime.Seen{}
 	for _, w := range wanted {
-		l := side.links[w.Target.HostPort()]
+		l := links[w.Target.HostPort()]
 		if l == nil {
 			continue
 		}
 		a := l.Attrs()
-		port := runtime.Port{
+		side.Seen[w.Target.ID] = runtime.Seen{Port: runtime.Port{
 			Present: true, Up: netns.IsUp(a), MTU: a.MTU, Master: names[a.MasterIndex], Hairpin: flags.Has(a.Index, nl.IFLA_BRPORT_MODE, 1),
-		}
-		for _, f := range openPort {
-			port.Cut = port.Cut || flags.Has(a.Index, f.Attr, 1-f.Value)
-		}
-		side.Seen[w.Target.ID] = runtime.Seen{Port: port}
+			Cut: slices.ContainsFunc(openPort, func(f netns.PortFlag) bool { return flags.Has(a.Index, f.Attr, 1-f.Value) }),
+		}}
 	}
-	return side, nil
+	side.Bridge, err = h.bridge()
+	return side, links[h.cfg.Bridge], err
 }
 
 // linksOf returns the bridge, the uplink and the ports of these attachments, as far as they exist. It may return other links too.
@@ -240,11 +228,7 @@ func (h *Host) forwards() [2]string {
 
 // restoreSysctls resets the bridge's sysctls to those of a new bridge.
 func (h *Host) restoreSysctls(vnl.Link) (did []string, err error) {
-	fresh := runtime.Diff(runtime.Want{Bridge: runtime.Bridge{Name: h.cfg.Bridge}}, runtime.State{Bridge: runtime.Bridge{Present: true}})
-	for _, s := range fresh {
-		if s.Op != runtime.Tune {
-			continue
-		}
+	for _, s := range runtime.BridgeTuning(h.cfg.Bridge) {
 		key := strings.ReplaceAll(s.Key, "%", s.Link)
 		if now, err := h.ns.Sysctl(key); err == nil && now != s.Value && h.ns.SetSysctl(key, s.Value) == nil {
 			did = append(did, "sysctl "+key)

@@ -37,14 +37,7 @@ func RoutesInto(p netip.Prefix) ([]netip.Prefix, error) {
 }
 
 // ownRoutes lists the routes of the calling thread's namespace.
-func ownRoutes() ([]runtime.Route, error) {
-	h, err := vnl.NewHandle(unix.NETLINK_ROUTE)
-	if err != nil {
-		return nil, fmt.Errorf("list the host's routes: %w", err)
-	}
-	defer h.Close()
-	return routesOf(h)
-}
+func ownRoutes() ([]runtime.Route, error) { return routesOf(&vnl.Handle{}) }
 
 // overlaps returns a warning for each address whose subnet the host also reaches by another interface.
 func (h *Host) overlaps(addresses []netip.Prefix) []string {
@@ -218,13 +211,9 @@ func (h *Host) Locals() ([]netip.Prefix, error) {
 	}
 	var out []netip.Prefix
 	for _, a := range addrs {
-		p, ok := netns.Prefix(a.IPNet)
-		if !ok {
-			continue
-		}
-		if inside[a.LinkIndex] {
+		if p, ok := netns.Prefix(a.IPNet); ok && inside[a.LinkIndex] {
 			out = append(out, p.Masked())
-		} else {
+		} else if ok {
 			out = append(out, netns.Single(p.Addr()))
 		}
 	}

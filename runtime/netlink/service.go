@@ -102,7 +102,7 @@ func (h *Host) AnnounceService(addr netip.Addr) error {
 	if err != nil {
 		return fmt.Errorf("announce %s: %w", addr, err)
 	}
-	return h.ns.Send(link.Attrs().Index, runtime.Announcement(runtime.MAC(link.Attrs().HardwareAddr), addr))
+	return h.ns.Send(link.Attrs().Index, runtime.Announcement(macOf(link), addr))
 }
 
 // ServiceAddresses lists the service addresses that the bridge has.

@@ -88,8 +88,7 @@ func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 		}
 		if err != nil && Tunnel(i) == TunnelWireGuard {
 			d.log.Warn("no VXLAN over WireGuard", "err", err)
-			err = d.removeWireGuard()
-			if err == nil {
+			if err = d.removeWireGuard(); err == nil {
 				continue
 			}
 		}
@@ -118,7 +117,7 @@ func (d *Devices) openTunnel(spec vxlanSpec) (*tunnel, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tunnel{name: spec.name, link: link}
+	t := &tunnel{name: spec.name, link: link, targets: map[netip.Addr]bool{}}
 	if err := d.wireTunnel(t); err != nil {
 		return nil, err
 	}

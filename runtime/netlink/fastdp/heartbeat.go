@@ -25,9 +25,6 @@ const (
 // SetHeartbeat adds an address to the receivers of heartbeats, or removes it.
 func (p *Path) SetHeartbeat(to netip.Addr, on bool) error {
 	if t := p.of(to); t != nil && on {
-		if t.targets == nil {
-			t.targets = map[netip.Addr]bool{}
-		}
 		t.targets[to] = true
 	} else if t != nil {
 		delete(t.targets, to)

@@ -1,6 +1,7 @@
 package fastdp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -148,9 +149,6 @@ func (p *Path) LearnIn(segment uint16, mac [6]byte, to netip.Addr) error {
 
 // allowed returns the addresses of the last Allow, including tunnel addresses.
 func (p *Path) allowed() []netip.Addr {
-	root := p
-	if p.main != nil {
-		root = p.main
-	}
+	root := cmp.Or(p.main, p)
 	return append(slices.Clone(root.d.rules.allowed), root.inside...)
 }

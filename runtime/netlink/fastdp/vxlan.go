@@ -1,8 +1,8 @@
 package fastdp
 
 import (
+	"cmp"
 	"encoding/binary"
-	"net"
 	"net/netip"
 	"os"
 
@@ -64,10 +64,8 @@ func (s vxlanSpec) create(mtu int, in *netns.NS) error {
 	}
 	data.AddRtAttr(vxlanDF, nl.Uint8Attr(vxlanDFSet))
 	switch {
-	case s.v6 && s.local.IsValid():
-		data.AddRtAttr(nl.IFLA_VXLAN_LOCAL6, s.local.AsSlice())
 	case s.v6:
-		data.AddRtAttr(nl.IFLA_VXLAN_LOCAL6, net.IPv6unspecified)
+		data.AddRtAttr(nl.IFLA_VXLAN_LOCAL6, cmp.Or(s.local, netip.IPv6Unspecified()).AsSlice())
 	case s.local.IsValid():
 		data.AddRtAttr(nl.IFLA_VXLAN_LOCAL, s.local.AsSlice())
 	}
