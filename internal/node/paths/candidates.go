@@ -49,7 +49,7 @@ func (l *SessionLoop) tickPeer(ctx context.Context, p *peerState, now time.Time)
 		l.initiate(p, now)
 	}
 	if from := p.Origin.Load(); from != nil {
-		p.paths.Heard(datapath.CandidateOf(*from), l.DP.Started.Add(time.Duration(p.LastReceived.Load())*time.Millisecond))
+		p.paths.Heard(datapath.CandidateOf(*from), l.lastHeard(p))
 	}
 	before := p.paths.Link()
 	due := p.paths.Tick(now, now.Sub(p.trafficAt) < trafficFor)
@@ -67,11 +67,15 @@ func (l *SessionLoop) tickPeer(ctx context.Context, p *peerState, now time.Time)
 	l.sweep(p, now)
 }
 
+// lastHeard returns when the last message from a peer arrived.
+func (l *SessionLoop) lastHeard(p *peerState) time.Time {
+	return l.DP.Started.Add(time.Duration(p.LastReceived.Load()) * time.Millisecond)
+}
+
 // rest handles a distant peer without traffic, which gets no heartbeats. Its paths are kept for as long as it sends, so that replies can
 // use them.
 func (l *SessionLoop) rest(p *peerState, now time.Time) {
-	heard := l.DP.Started.Add(time.Duration(p.LastReceived.Load()) * time.Millisecond)
-	if !p.paths.Best().IsZero() && now.Sub(heard) > l.Idle {
+	if !p.paths.Best().IsZero() && now.Sub(l.lastHeard(p)) > l.Idle {
 		p.paths = peer.Paths{} // its address may change before it is needed again
 		l.apply(p)
 	}
@@ -180,22 +184,18 @@ func (l *SessionLoop) apply(p *peerState) {
 
 // set stores the path for a candidate in slot, or nil if the candidate is unusable.
 func (l *SessionLoop) set(p *peerState, slot *atomic.Pointer[datapath.Path], w peer.Candidate) {
-	next := (*datapath.Path)(nil)
+	var next *datapath.Path
 	if !w.IsZero() {
 		next = l.pathOf(p, w)
 	}
 	at := slot.Load()
-	switch {
-	case next == nil:
-		if at != nil {
-			slot.Store(nil)
-		}
-	case at == nil || *at != *next:
-		if at != nil && at.Candidate == next.Candidate && at.MTU != next.MTU {
-			l.Log.Info("path MTU changed", "peer", p.Name, "way", w.Kind, "to", w.Addr, "was", at.MTU, "is", next.MTU)
-		}
-		slot.Store(next)
+	if at == next || at != nil && next != nil && *at == *next {
+		return
 	}
+	if at != nil && next != nil && at.Candidate == next.Candidate && at.MTU != next.MTU {
+		l.Log.Info("path MTU changed", "peer", p.Name, "way", w.Kind, "to", w.Addr, "was", at.MTU, "is", next.MTU)
+	}
+	slot.Store(next)
 }
 
 // pathOf returns the path for a candidate, or nil if the candidate is unusable now. It reuses an equal path that is in use.
@@ -209,8 +209,7 @@ func (l *SessionLoop) pathOf(p *peerState, w peer.Candidate) *datapath.Path {
 	if next.Candidate.IsZero() {
 		return nil
 	}
-	made := next
-	return &made
+	return new(next) // a copy, so that the cases above allocate nothing
 }
 
 // plan computes the path for a candidate. It returns the zero Path if the candidate is unusable now.
@@ -304,10 +303,8 @@ func (l *SessionLoop) linkOf(p *peerState) linkState {
 		in.Address, in.Clear = at.Candidate.Addr, p.desired.clear
 		r, _ := p.paths.Report(at.Candidate)
 		in.RTT = r.Least // the minimum is stable on busy hosts, and every reported change causes work on all peers
-		if l.Fast != nil {
-			if on, _ := l.Fast.carries(p.Name); on {
-				in.Overlay, in.MTU = OverlayFast, l.Fast.Host.MTU()
-			}
+		if on, _ := l.Fast.carries(p.Name); on {
+			in.Overlay, in.MTU = OverlayFast, l.Fast.Host.MTU()
 		}
 	}
 	return in

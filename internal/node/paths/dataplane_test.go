@@ -58,7 +58,7 @@ func newSide(t *testing.T, queue datapath.TapQueue) *side {
 	s.sessions = &SessionLoop{
 		DP: s.dp, Machine: s.machine, Self: s.machine.PublicKey(), Out: datapath.NewOutput(s.dp, s.dp.Sockets[0], datapath.ReplyArena, datapath.NumberSessions),
 		Log: slog.New(slog.DiscardHandler), Report: s.reports, Wake: make(chan struct{}, 1),
-		Book: NewPeerBook(), Idle: EngagedFor,
+		Book: NewPeerBook(), Idle: EngagedFor, Fast: &Fastdp{},
 	}
 	s.sessions.Accept(nil)
 	s.up = datapath.NewTransmitter(s.dp, s.dp.Sockets[0], 0)

@@ -79,8 +79,8 @@ type FastRules struct {
 	Auto    bool           // the MTU follows the paths
 }
 
-// active reports whether the host has a kernel path. f may be nil.
-func (f *Fastdp) active() bool { return f != nil && f.Core != nil }
+// active reports whether the host has a kernel path.
+func (f *Fastdp) active() bool { return f.Core != nil }
 
 // Run is the worker. It executes jobs until ctx ends.
 func (f *Fastdp) Run(ctx context.Context) error {
@@ -90,7 +90,7 @@ func (f *Fastdp) Run(ctx context.Context) error {
 	return nil
 }
 
-// Close closes the daemon's sockets. The kernel keeps forwarding.
+// Close closes the daemon's sockets. The kernel keeps forwarding. f may be nil.
 func (f *Fastdp) Close() {
 	if f != nil && f.Kernel != nil {
 		f.Kernel.Close()

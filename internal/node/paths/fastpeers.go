@@ -43,7 +43,7 @@ func (l *SessionLoop) fastNews(ctx context.Context) {
 func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	in := peer.FastPeer{
 		Name: p.Name, Incarnation: p.desired.uid, Trusted: p.desired.clear, Encrypt: l.Sealed() && !p.desired.clear, Connected: p.gone.IsZero() && p.desired.conn != 0,
-		Heard: l.DP.Started.Add(time.Duration(p.LastReceived.Load()) * time.Millisecond),
+		Heard: l.lastHeard(p),
 		Tie:   peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
 	switch {
@@ -124,13 +124,9 @@ func (l *SessionLoop) fastDirect(p *peerState) (direct []netip.Addr, others []ui
 func (l *SessionLoop) fastFroms(p *peerState, encrypted bool, direct []netip.Addr) (froms []netip.Addr, refused string) {
 	if encrypted {
 		froms, refused = l.Fast.Encryption.Place(*p.forEncryption(), direct)
-	}
-	for _, a := range direct {
-		switch {
-		case encrypted:
-		case l.Fast.clearAt(a, l.Sealed()):
-			froms = append(froms, a)
-		default:
+	} else {
+		froms = slices.DeleteFunc(slices.Clone(direct), func(a netip.Addr) bool { return !l.Fast.clearAt(a, l.Sealed()) })
+		if len(froms) < len(direct) {
 			refused = "it is not at a trusted address"
 		}
 	}

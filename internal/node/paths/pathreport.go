@@ -83,7 +83,7 @@ func (p *peerState) shown() bool {
 
 // showFast adds to a report that the peer is on the kernel path, or why it is not.
 func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
-	if l.Fast == nil || r.Kind == 0 {
+	if r.Kind == 0 {
 		return
 	}
 	on, why := l.Fast.carries(p.Name)
@@ -155,14 +155,9 @@ func (p *peerState) whyIndirect(now time.Time) string {
 		return "the direct way is slower"
 	case known == 0:
 		return "no address known"
+	case known == 1:
+		return "no answer by UDP at 1 address"
 	default:
-		return fmt.Sprintf("no answer by UDP at %d %s", known, plural(known, "address", "addresses"))
+		return fmt.Sprintf("no answer by UDP at %d addresses", known)
 	}
-}
-
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
 }

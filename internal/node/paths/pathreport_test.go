@@ -13,7 +13,7 @@ import (
 // Reports are updated in place. Those of removed peers disappear, a copy that was read does not change, and an update without changes
 // allocates nothing.
 func TestPathReportsInPlace(t *testing.T) {
-	l := &SessionLoop{Book: NewPeerBook()}
+	l := &SessionLoop{Book: NewPeerBook(), Fast: &Fastdp{}}
 	l.secrets.Store(&[]peer.Secret{})
 	if l.Reports.Read() != nil {
 		t.Fatal("reports before the first")

@@ -86,13 +86,12 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		n := *wanted
 		seen[n.key] = true
 		p := l.Book.peers[n.key]
+		if p != nil && p.desired.clear != n.clear {
+			l.remove(p, now) // keys in use must not outlive the change
+			p = nil
+		}
 		switch {
 		case p == nil:
-			if p = l.add(n, now); p == nil {
-				continue
-			}
-		case p.desired.clear != n.clear:
-			l.remove(p, now) // keys in use must not outlive the change
 			if p = l.add(n, now); p == nil {
 				continue
 			}
@@ -122,9 +121,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		}
 	}
 	l.route(w)
-	if l.Fast != nil {
-		l.Fast.spread(l, w.sparse)
-	}
+	l.Fast.spread(l, w.sparse)
 	l.publish()
 	roused := l.roused.Swap(false)
 	for _, p := range l.Book.peers {
@@ -275,10 +272,7 @@ func (l *SessionLoop) joinSegments(p *peerState, known bool) {
 func (l *SessionLoop) freePort() stack.Port {
 	b := &l.Book
 	for {
-		b.nextPort++
-		if b.nextPort < datapath.FirstRemotePort {
-			b.nextPort = datapath.FirstRemotePort
-		}
+		b.nextPort = max(b.nextPort+1, datapath.FirstRemotePort)
 		if b.ports[b.nextPort] == nil {
 			return b.nextPort
 		}

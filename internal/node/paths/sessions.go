@@ -56,15 +56,11 @@ type SessionLoop struct {
 	Book      peerBook
 	Idle      time.Duration // see EngagedFor
 	Returning bool          // an earlier daemon had peers
-	timers
-	Fast   *Fastdp // nil in tests
-	probes *rate.Limiter
-}
+	Fast      *Fastdp
 
-// timers records when periodic work was last done.
-type timers struct {
-	aged, shown time.Time
-	tickNow     bool // a tick is due at once
+	probes      *rate.Limiter
+	aged, shown time.Time // when the switches were last aged, and the reports last updated
+	tickNow     bool      // a tick is due at once
 }
 
 // peerBook indexes the peers. The data plane's table is built from it.
@@ -140,9 +136,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 		case r := <-l.DP.FastReports:
 			l.fastReported(l.Book.ports[r.Port], r.Plain, false, l.now())
 		case s := <-l.DP.MovedStations:
-			if l.Fast != nil {
-				l.Fast.movedStation(l, s, l.now())
-			}
+			l.Fast.movedStation(l, s, l.now())
 		case <-l.fastReady():
 			l.fastDone(ctx, l.now())
 		case <-l.DP.Stirred:
@@ -217,13 +211,13 @@ func (l *SessionLoop) tick(ctx context.Context, now time.Time) {
 		l.tickPeer(ctx, p, now)
 	}
 	l.fastTick(ctx, now)
-	if now.Sub(l.timers.aged) > ageInterval {
-		l.timers.aged = now
+	if now.Sub(l.aged) > ageInterval {
+		l.aged = now
 		l.DP.Switch.Age(l.DP.Stamp())
 		l.DP.Segments.Age(l.DP.Stamp())
 	}
-	if now.Sub(l.timers.shown) > reportInterval {
-		l.timers.shown = now
+	if now.Sub(l.shown) > reportInterval {
+		l.shown = now
 		l.show(now)
 	}
 }
