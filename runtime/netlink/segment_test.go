@@ -13,6 +13,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -201,6 +202,19 @@ func TestSegmentsBridgeWithoutIptables(t *testing.T) {
 		must(t, s.ns.SetSysctl(key, "1"))
 		h.CloseSegment(1)
 		s = segment(t, h, 1)
+	}
+}
+
+// A segment that is opened after a reset, while the daemon still has its kernel path open, gets no VXLAN devices.
+func TestSegmentAfterKernelPathIsRemoved(t *testing.T) {
+	h := segmentedHost(t, newNamespace(t), t.TempDir())
+	path, err := h.OpenFast(fastdp.Config{Port: fastPort})
+	must(t, err)
+	defer path.Close()
+	h.RemoveFast()
+	s := segment(t, h, 1)
+	if got := links(t, s.ns); s.Path() != nil || !slices.Equal(got, []string{"weave"}) {
+		t.Errorf("the segment has %v", got)
 	}
 }
 

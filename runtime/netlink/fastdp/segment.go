@@ -41,7 +41,7 @@ func (d *Devices) DropFastSegment(number uint16) {
 // openShared creates or adopts the devices of a segment. The caller holds d.mu.
 func (d *Devices) openShared(s *Devices) error {
 	p := d.path
-	if p == nil { // an earlier daemon may have left devices
+	if p == nil || !d.rules.guarded { // there is no path, or a reset has removed it; an earlier daemon may have left devices
 		for _, name := range DeviceNames(s.bridge) {
 			if err := s.ns.DeleteLink(name); err != nil {
 				return err
