@@ -25,15 +25,12 @@ func withCredentials(ctx context.Context, c net.Conn) context.Context {
 	if err != nil {
 		return ctx
 	}
-	var cred *unix.Ucred
-	var credErr error
-	err = raw.Control(func(fd uintptr) {
-		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	_ = raw.Control(func(fd uintptr) { // without credentials, onlyOwner refuses the caller
+		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+			ctx = context.WithValue(ctx, credentialsKey{}, *cred)
+		}
 	})
-	if err != nil || credErr != nil {
-		return ctx
-	}
-	return context.WithValue(ctx, credentialsKey{}, *cred)
+	return ctx
 }
 
 // onlyOwner refuses callers other than the daemon's user and root. The socket's mode does the same, but it may have been changed, or the

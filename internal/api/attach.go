@@ -1,6 +1,9 @@
 package api
 
 import (
+	"cmp"
+	"context"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"strconv"
@@ -13,18 +16,50 @@ const NoAllocation = "IP address allocation must be enabled to use 'net:'"
 // lastNetwork is the highest network number.
 const lastNetwork = 4094
 
+func (s *Server) addAttachRoutes(mux router) {
+	mux.add("POST /attach", addressRoute(parseAttach, s.backends.Attacher.Attach))
+	mux.add("DELETE /attach", addressRoute(parseAttach, s.backends.Attacher.Detach))
+	mux.add("GET /ps", s.ps)
+}
+
+// addressRoute returns a handler that adds or removes addresses and responds with them.
+func addressRoute[R any](parse func(url.Values) (R, error), act func(context.Context, R) (AttachReply, error)) handler {
+	return func(r *http.Request) (response, error) {
+		req, err := parse(r.Form)
+		if err != nil {
+			return response{}, err
+		}
+		reply, err := act(r.Context(), req)
+		return asText(renderAddresses(reply.Addresses)).with(reply.Warnings), err
+	}
+}
+
+func (s *Server) ps(r *http.Request) (response, error) {
+	names := r.Form["name"]
+	containers, err := s.backends.Attacher.Containers(r.Context(), names)
+	if r.Form.Get("show") != "names" {
+		for i := range containers {
+			containers[i].Name = ""
+		}
+	}
+	out := asText(RenderContainers(containers, len(names) > 0))
+	if s.backends.Reporter != nil { // as warnings, because scripts parse the list
+		out.warnings = sharedTexts(s.backends.Reporter.Report().IPAM, names)
+	}
+	return out, err
+}
+
 // parseAttach parses the parameters of /attach.
-func parseAttach(form url.Values) (AttachRequest, error) {
-	req := AttachRequest{Target: form.Get("target")}
+func parseAttach(form url.Values) (req AttachRequest, err error) {
+	req = AttachRequest{
+		Target: form.Get("target"), Names: form["name"], MAC: form.Get("mac"), MTU: form.Get("mtu"),
+		WithoutDNS: form.Get("without-dns") == "true", RewriteHosts: form.Get("rewrite-hosts") == "true", AddHosts: form["add-host"],
+	}
 	if req.Target == "" || len(form["target"]) != 1 {
 		return req, BadRequest("error: must supply one target parameter")
 	}
-	if text := form.Get("no-multicast-route"); text != "" {
-		off, err := strconv.ParseBool(text)
-		if err != nil {
-			return req, BadRequest("error: no-multicast-route is true or false, not " + strconv.Quote(text))
-		}
-		req.NoMulticastRoute = off
+	if req.NoMulticastRoute, err = parseBool(form, "no-multicast-route"); err != nil {
+		return req, err
 	}
 	if text := form.Get("network"); text != "" {
 		number, err := strconv.ParseUint(text, 10, 12)
@@ -33,29 +68,37 @@ func parseAttach(form url.Values) (AttachRequest, error) {
 		}
 		req.Network = uint16(number)
 	}
-	req.Names, req.MAC, req.MTU = form["name"], form.Get("mac"), form.Get("mtu")
-	req.WithoutDNS = form.Get("without-dns") == "true"
-	req.RewriteHosts = form.Get("rewrite-hosts") == "true"
-	req.AddHosts = form["add-host"]
-	var err error
 	req.Addresses, err = ParseAddresses(form["addr"])
 	return req, err
 }
 
-// ParseAddresses parses address arguments. An empty list requests one address from the default subnet.
-func ParseAddresses(texts []string) ([]AddressSpec, error) {
-	var out []AddressSpec
+// parseBool parses a parameter that is false by default.
+func parseBool(form url.Values, key string) (bool, error) {
+	on, err := strconv.ParseBool(cmp.Or(form.Get(key), "false"))
+	if err != nil {
+		return false, BadRequest("error: " + key + " is true or false, not " + strconv.Quote(form.Get(key)))
+	}
+	return on, nil
+}
+
+// parseEach parses texts in order and stops at the first error.
+func parseEach[T any](texts []string, parse func(string) (T, error)) (list []T, err error) {
 	for _, text := range texts {
-		spec, err := parseAddr(text)
+		v, err := parse(text)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, spec)
+		list = append(list, v)
 	}
-	if len(out) == 0 {
-		out = []AddressSpec{{Allocate: true}}
+	return list, nil
+}
+
+// ParseAddresses parses address arguments. An empty list requests one address from the default subnet.
+func ParseAddresses(texts []string) ([]AddressSpec, error) {
+	if len(texts) == 0 {
+		return []AddressSpec{{Allocate: true}}, nil
 	}
-	return out, nil
+	return parseEach(texts, parseAddr)
 }
 
 // parseAddr parses one address argument: [ip:]ADDRESS/LENGTH, net:SUBNET or net:default.

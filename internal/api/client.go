@@ -19,7 +19,8 @@ import (
 
 const (
 	connectTimeout = 3 * time.Second
-	maxReply       = 256 << 20 // bytes
+	maxReply       = 256 << 20            // bytes
+	notFoundText   = "404 page not found" // as net/http writes it
 )
 
 // Client calls a daemon's control socket. Most methods return the daemon's response text. They fail with ErrNotRunning if no daemon
@@ -67,7 +68,7 @@ func (c *Client) Status(ctx context.Context, sub string) (string, error) {
 
 // Report fetches the report as JSON.
 func (c *Client) Report(ctx context.Context) (string, error) {
-	return c.send(ctx, http.MethodGet, "/report", http.Header{"Accept": {"application/json"}}, nil)
+	return c.send(ctx, http.MethodGet, "/report", http.Header{"Accept": {typeJSON}}, nil)
 }
 
 // Format executes a template on the daemon's report.
@@ -75,16 +76,7 @@ func (c *Client) Format(ctx context.Context, format string) (string, error) {
 	return c.do(ctx, http.MethodGet, "/report", url.Values{"format": {format}})
 }
 
-// Attach attaches a namespace. addrs use the syntax of the command line.
-func (c *Client) Attach(ctx context.Context, target string, addrs []string, noMulticastRoute bool) (string, error) {
-	form := url.Values{"target": {target}, "addr": addrs}
-	if noMulticastRoute {
-		form.Set("no-multicast-route", "true")
-	}
-	return c.AttachWith(ctx, form)
-}
-
-// AttachWith is like Attach, but takes any parameters of /attach, such as name and without-dns.
+// AttachWith attaches a namespace. form holds the parameters that parseAttach reads.
 func (c *Client) AttachWith(ctx context.Context, form url.Values) (string, error) {
 	return c.post(ctx, "/attach", form)
 }
@@ -184,6 +176,24 @@ func (c *Client) Reset(ctx context.Context) error {
 	return errorOf(c.post(ctx, "/reset", nil))
 }
 
+// Backup writes a copy of the daemon's state.
+func (c *Client) Backup(ctx context.Context, w io.Writer) error {
+	body, err := c.open(ctx, http.MethodGet, "/backup", nil, nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	if _, err := io.Copy(w, body); err != nil {
+		return fmt.Errorf("api: read the daemon's answer: %w", err)
+	}
+	return nil
+}
+
+// Restart restarts the daemon with a restored state.
+func (c *Client) Restart(ctx context.Context) error {
+	return errorOf(c.post(ctx, "/restart", nil))
+}
+
 // Hook passes an OCI hook's input to the daemon.
 func (c *Client) Hook(ctx context.Context, hook HookRequest) (HookReply, error) {
 	return decode[HookReply](c.sendJSON(ctx, "/hook", hook))
@@ -225,11 +235,12 @@ func (c *Client) do(ctx context.Context, method, path string, query url.Values) 
 	return c.send(ctx, method, path, nil, nil)
 }
 
+// post sends a form in the request body, which can hold long texts.
 func (c *Client) post(ctx context.Context, path string, form url.Values) (string, error) {
 	return c.submit(ctx, http.MethodPost, path, form)
 }
 
-// submit sends a form in the request body, which can hold long texts.
+// submit is like post, with any method.
 func (c *Client) submit(ctx context.Context, method, path string, form url.Values) (string, error) {
 	return c.send(ctx, method, path, http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}, strings.NewReader(form.Encode()))
 }
@@ -239,7 +250,7 @@ func (c *Client) sendJSON(ctx context.Context, path string, value any) (string, 
 	if err != nil {
 		return "", fmt.Errorf("api: %w", err)
 	}
-	return c.send(ctx, http.MethodPost, path, http.Header{"Content-Type": {"application/json"}}, bytes.NewReader(body))
+	return c.send(ctx, http.MethodPost, path, http.Header{"Content-Type": {typeJSON}}, bytes.NewReader(body))
 }
 
 // send sends a request and returns the text of a successful response.
@@ -269,13 +280,12 @@ func (c *Client) open(ctx context.Context, method, path string, header http.Head
 	}
 	maps.Copy(req.Header, header)
 	resp, err := c.http.Do(req)
-	if err != nil {
-		if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
-			return nil, ErrNotRunning
-		}
-		if errors.Is(err, syscall.EACCES) {
-			return nil, fmt.Errorf("weave serves only the user who launched it, and root (%w)", os.ErrPermission)
-		}
+	switch {
+	case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.ECONNREFUSED):
+		return nil, ErrNotRunning
+	case errors.Is(err, syscall.EACCES):
+		return nil, fmt.Errorf("weave serves only the user who launched it, and root (%w)", os.ErrPermission)
+	case err != nil:
 		return nil, err
 	}
 	if c.Warn != nil {
@@ -297,7 +307,7 @@ func (c *Client) open(ctx context.Context, method, path string, header http.Head
 // unknown route by the cause and the remedy.
 func statusError(req *http.Request, code int, body string) *StatusError {
 	text := strings.TrimSuffix(body, "\n")
-	if code == http.StatusNotFound && text == "404 page not found" || code == http.StatusMethodNotAllowed && text == http.StatusText(code) {
+	if code == http.StatusNotFound && text == notFoundText || code == http.StatusMethodNotAllowed && text == http.StatusText(code) {
 		return &StatusError{Code: code, Text: whyNoRoute(req.URL.Path), NoRoute: true}
 	}
 	return &StatusError{Code: code, Text: text}

@@ -163,7 +163,7 @@ func wrap(text string, width int, indent string) string {
 	var b strings.Builder
 	line := ""
 	for word := range strings.FieldsSeq(text) {
-		for len(line) > 0 && utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width {
+		if line != "" && utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width {
 			b.WriteString(indent + line + "\n")
 			line = ""
 		}

@@ -16,15 +16,7 @@ import (
 )
 
 // Endpoints gives containers interfaces on behalf of CNI and netavark plugins. A plugin is a short-lived process that runs as root and
-// needs only a Client:
-//
-//	c := api.NewClient(socket)
-//	got, err := c.JoinEndpoint(ctx, api.EndpointRequest{
-//		EndpointID: api.EndpointID{Container: id, Interface: "eth0"}, Owner: "netavark", Namespace: "/run/netns/…", Network: "shop",
-//		Name: "web", Aliases: []string{"www"}, Labels: labels,
-//	})
-//	…
-//	err = c.LeaveEndpoint(ctx, api.EndpointID{Container: id, Interface: "eth0"})
+// calls the Client methods of the same names.
 //
 // When JoinEndpoint returns, the interface is up in the namespace with its addresses and routes, and its names resolve. JoinEndpoint and
 // LeaveEndpoint are idempotent, and LeaveEndpoint also works after the namespace is gone. The errors are those of any Client. A
@@ -115,21 +107,18 @@ type EndpointList struct {
 	Live  []EndpointID
 }
 
-func (s *Server) addEndpointRoutes(mux *http.ServeMux) {
+func (s *Server) addEndpointRoutes(mux router) {
 	b := s.backends.Endpoints
-	if b == nil {
-		return
-	}
-	mux.HandleFunc("POST /endpoint", jsonRoute(b.JoinEndpoint))
-	mux.HandleFunc("POST /endpoint/keep", jsonRoute(func(ctx context.Context, list EndpointList) (struct{}, error) {
+	mux.add("POST /endpoint", jsonRoute(b.JoinEndpoint))
+	mux.add("POST /endpoint/keep", jsonRoute(func(ctx context.Context, list EndpointList) (struct{}, error) {
 		return struct{}{}, b.KeepEndpoints(ctx, list)
 	}))
-	mux.HandleFunc("GET /endpoint", func(w http.ResponseWriter, r *http.Request) {
+	mux.add("GET /endpoint", func(r *http.Request) (response, error) {
 		reply, err := b.CheckEndpoint(r.Context(), endpointID(r), r.Form.Get("mac"))
-		answerJSON(w, reply, err)
+		return asJSON(reply, "\n"), err
 	})
-	mux.HandleFunc("DELETE /endpoint", func(w http.ResponseWriter, r *http.Request) {
-		answerJSON(w, struct{}{}, b.LeaveEndpoint(r.Context(), endpointID(r)))
+	mux.add("DELETE /endpoint", func(r *http.Request) (response, error) {
+		return asJSON(struct{}{}, "\n"), b.LeaveEndpoint(r.Context(), endpointID(r))
 	})
 }
 

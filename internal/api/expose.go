@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -41,53 +40,41 @@ type ExposeRequest struct {
 	Ports []PortService
 }
 
-func (s *Server) addExposeRoutes(mux *http.ServeMux) {
+func (s *Server) addExposeRoutes(mux router) {
 	b := s.backends.Exposer
-	if b == nil {
-		return
-	}
-	mux.HandleFunc("POST /expose", addressRoute(parseExpose, b.Expose))
-	mux.HandleFunc("DELETE /expose", s.hide)
-	s.addHostRoutes(mux, b)
-	mux.HandleFunc("POST /expose/{ip}/{len}", s.exposeOne)
+	mux.add("POST /expose", addressRoute(parseExpose, b.Expose))
+	mux.add("DELETE /expose", s.hide)
+	mux.add("POST /expose/{ip}/{len}", s.exposeOne)
+	addHostRoutes(mux, b)
 }
 
-func (s *Server) hide(w http.ResponseWriter, r *http.Request) {
+func (s *Server) hide(r *http.Request) (response, error) {
 	req, err := parseHide(r.Form)
-	var reply AttachReply
-	if err == nil {
-		reply, err = s.backends.Exposer.Hide(r.Context(), req)
+	if err != nil {
+		return response{}, err
 	}
-	switch {
-	case err != nil:
-		fail(w, err)
-	case len(req.Addresses) == 0: // only ports were hidden
-		noContent(w, r)
-	default:
-		warn(w, reply.Warnings)
-		writeText(w, renderAddresses(reply.Addresses))
+	reply, err := s.backends.Exposer.Hide(r.Context(), req)
+	if len(req.Addresses) == 0 { // only ports were hidden
+		return noContent, err
 	}
+	return asText(renderAddresses(reply.Addresses)).with(reply.Warnings), err
 }
 
 // exposeOne serves the request that Weave Net's script makes after it has allocated the address.
-func (s *Server) exposeOne(w http.ResponseWriter, r *http.Request) {
+func (s *Server) exposeOne(r *http.Request) (response, error) {
 	spec, err := parseAddr(r.PathValue("ip") + "/" + r.PathValue("len"))
 	if err != nil {
-		fail(w, BadRequest("unable to parse ip addr: "+err.Error()))
-		return
+		return response{}, badIP(err)
 	}
-	req := ExposeRequest{Addresses: []AddressSpec{spec}}
-	if text := r.Form.Get("skipNAT"); text != "" {
-		if req.WithoutMasquerade, err = strconv.ParseBool(text); err != nil {
-			fail(w, BadRequest("error: skipNAT is true or false, not "+strconv.Quote(text)))
-			return
-		}
+	plain, err := parseBool(r.Form, "skipNAT")
+	if err != nil {
+		return response{}, err
 	}
-	reply, err := s.backends.Exposer.Expose(r.Context(), req)
+	reply, err := s.backends.Exposer.Expose(r.Context(), ExposeRequest{Addresses: []AddressSpec{spec}, WithoutMasquerade: plain})
 	if _, known := errors.AsType[*StatusError](err); err != nil && !known {
 		err = fmt.Errorf("unable to expose: %w", err)
 	}
-	answerDone(w, reply.Warnings, err)
+	return noContent.with(reply.Warnings), err
 }
 
 func parseExpose(form url.Values) (ExposeRequest, error) {

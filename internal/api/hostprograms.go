@@ -20,31 +20,30 @@ const upgradeStream = "weave-stream"
 // headerAddress is the response header with a stream's remote IP:PORT.
 const headerAddress = "Weave-Address"
 
-func (s *Server) addHostRoutes(mux *http.ServeMux, b HostPrograms) {
-	mux.HandleFunc("POST /hostproxy", func(w http.ResponseWriter, r *http.Request) {
+func addHostRoutes(mux router, b HostPrograms) {
+	mux.add("POST /hostproxy", func(r *http.Request) (response, error) {
 		at := r.Form.Get("at")
 		if _, err := netip.ParseAddrPort(at); err != nil && at != "" {
-			fail(w, BadRequest("invalid address "+strconv.Quote(at)+", should be IP:PORT"))
-			return
+			return response{}, BadRequest("invalid address " + strconv.Quote(at) + ", should be IP:PORT")
 		}
 		at, err := b.HostProxy(r.Context(), at)
-		answerText(w, at+"\n", err)
+		return asText(at + "\n"), err
 	})
-	mux.HandleFunc("GET /ping/{host}", func(w http.ResponseWriter, r *http.Request) {
+	mux.add("GET /ping/{host}", func(r *http.Request) (response, error) {
 		addr, took, err := b.Ping(r.Context(), r.PathValue("host"))
-		answerText(w, fmt.Sprintf("%s %.3f ms\n", addr, float64(took)/float64(time.Millisecond)), err)
+		return asText(fmt.Sprintf("%s %.3f ms\n", addr, float64(took)/float64(time.Millisecond))), err
 	})
 	mux.HandleFunc("POST /dial/{host}/{port}", func(w http.ResponseWriter, r *http.Request) { serveDial(w, r, b) })
 }
 
 // serveDial upgrades the request's connection and relays it to a TCP port on the network.
 func serveDial(w http.ResponseWriter, r *http.Request, b HostPrograms) {
-	port, err := strconv.ParseUint(r.PathValue("port"), 10, 16)
-	if err != nil || port == 0 || r.Header.Get("Upgrade") != upgradeStream {
+	port, ok := parsePort(r.PathValue("port"))
+	if !ok || r.Header.Get("Upgrade") != upgradeStream {
 		fail(w, BadRequest("invalid port "+strconv.Quote(r.PathValue("port"))))
 		return
 	}
-	far, err := b.Dial(r.Context(), r.PathValue("host"), uint16(port))
+	far, err := b.Dial(r.Context(), r.PathValue("host"), port)
 	if err != nil {
 		fail(w, err)
 		return

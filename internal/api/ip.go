@@ -51,124 +51,76 @@ type OwnedAddresses struct {
 	Addrs       []string `json:"addrs"`
 }
 
-// addSpaceRoutes adds the routes for address allocation, if that is enabled.
-func (s *Server) addSpaceRoutes(mux *http.ServeMux) {
-	if s.backends.Holders != nil {
-		mux.HandleFunc("POST /ip/{id}", s.ipAllocate)
-		mux.HandleFunc("POST /ip/{id}/{ip}/{len}", s.ipAllocate)
-		mux.HandleFunc("GET /ip/{id}", s.ipLookup)
-		mux.HandleFunc("GET /ip/{id}/{ip}/{len}", s.ipLookup)
-		mux.HandleFunc("PUT /ip/{id}/{ip}/{len}", s.ipClaim)
-		mux.HandleFunc("DELETE /ip/{id}/{ip}", s.ipFree)
-		mux.HandleFunc("DELETE /ip/{id}", s.ipFree)
+// badIP returns the error for a malformed address. Its text is Weave Net's.
+func badIP(err error) error { return BadRequest("unable to parse ip addr: " + err.Error()) }
+
+// onSubnet returns a handler for routes with {id} and, optionally, {ip}/{len}. Without these, do gets an invalid prefix.
+func onSubnet(do func(r *http.Request, id string, p netip.Prefix) (response, error)) handler {
+	return func(r *http.Request) (response, error) {
+		p, err := netip.ParsePrefix(r.PathValue("ip") + "/" + r.PathValue("len"))
+		if err != nil && r.PathValue("ip") != "" {
+			return response{}, badIP(err)
+		}
+		return do(r, r.PathValue("id"), p)
 	}
+}
+
+func (s *Server) addHolderRoutes(mux router) {
+	b := s.backends.Holders
+	for _, path := range []string{"/ip/{id}", "/ip/{id}/{ip}/{len}"} {
+		mux.add("POST "+path, onSubnet(func(r *http.Request, id string, subnet netip.Prefix) (response, error) {
+			got, err := b.Allocate(r.Context(), id, subnet)
+			return asText(got.String()), err
+		}))
+		mux.add("GET "+path, onSubnet(func(r *http.Request, id string, subnet netip.Prefix) (response, error) {
+			all, err := b.Lookup(r.Context(), id, subnet)
+			return asText(strings.Join(texts(all), " ")), err
+		}))
+	}
+	mux.add("PUT /ip/{id}/{ip}/{len}", onSubnet(func(r *http.Request, id string, cidr netip.Prefix) (response, error) {
+		return noContent, b.Claim(r.Context(), id, cidr, r.Form.Get("noErrorOnUnknown") == "true")
+	}))
+	free := func(r *http.Request) (response, error) {
+		addr, err := netip.ParseAddr(r.PathValue("ip"))
+		if err != nil && r.PathValue("ip") != "" {
+			return response{}, badIP(err)
+		}
+		return noContent, b.Free(r.Context(), r.PathValue("id"), addr)
+	}
+	mux.add("DELETE /ip/{id}/{ip}", free)
+	mux.add("DELETE /ip/{id}", free)
+}
+
+func (s *Server) addSpaceRoutes(mux router) {
+	b := s.backends.Space
+	mux.add("GET /ip", func(r *http.Request) (response, error) {
+		owned, err := b.Owned(r.Context())
+		return asJSON(map[string]any{"owned": append([]OwnedAddresses{}, owned...)}, ""), err // never null
+	})
+	mux.add("GET /ring", func(r *http.Request) (response, error) { return response{}, b.Prime(r.Context()) })
+	mux.addText("GET /ipinfo/defaultsubnet", func() string {
+		_, subnet := b.Waiting()
+		return subnet.String()
+	})
+	mux.addText("GET /ipinfo/tracker", func() string { return "\n" })
+	mux.addText("GET /ipinfo/waiting", func() string {
+		reasons, _ := b.Waiting()
+		return lines(reasons)
+	})
+	mux.add("POST /ipinfo/repair", func(r *http.Request) (response, error) {
+		text, err := b.Settle(r.Context(), Repair{})
+		return asText(text), err
+	})
+	mux.add("DELETE /peer/{peer}", func(r *http.Request) (response, error) {
+		text, err := b.Settle(r.Context(), RemovePeer{r.PathValue("peer")})
+		return asText(text), err
+	})
+}
+
+// handOver serves the first request of a reset, which must succeed without an allocator too.
+func (s *Server) handOver(r *http.Request) (response, error) {
 	if s.backends.Space == nil {
-		// A reset starts with a handover, which must succeed without an allocator too.
-		mux.HandleFunc("DELETE /peer", noContent)
-		return
+		return noContent, nil
 	}
-	mux.HandleFunc("GET /ip", s.ipList)
-	mux.HandleFunc("GET /ring", func(w http.ResponseWriter, r *http.Request) {
-		if err := s.backends.Space.Prime(r.Context()); err != nil {
-			fail(w, err)
-		}
-	})
-	mux.HandleFunc("GET /ipinfo/defaultsubnet", func(w http.ResponseWriter, _ *http.Request) {
-		_, subnet := s.backends.Space.Waiting()
-		writeText(w, subnet.String())
-	})
-	mux.HandleFunc("GET /ipinfo/tracker", func(w http.ResponseWriter, _ *http.Request) { writeText(w, "\n") })
-	mux.HandleFunc("GET /ipinfo/waiting", func(w http.ResponseWriter, _ *http.Request) {
-		reasons, _ := s.backends.Space.Waiting()
-		writeText(w, strings.Join(append(reasons, ""), "\n"))
-	})
-	mux.HandleFunc("POST /ipinfo/repair", s.settle(func(*http.Request) any { return Repair{} }))
-	mux.HandleFunc("DELETE /peer/{peer}", s.settle(func(r *http.Request) any { return RemovePeer{r.PathValue("peer")} }))
-	mux.HandleFunc("DELETE /peer", func(w http.ResponseWriter, r *http.Request) {
-		if _, err := s.backends.Space.Settle(r.Context(), HandOver{}); err != nil {
-			fail(w, err)
-			return
-		}
-		noContent(w, r)
-	})
-}
-
-func (s *Server) settle(what func(*http.Request) any) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		text, err := s.backends.Space.Settle(r.Context(), what(r))
-		answerText(w, text, err)
-	}
-}
-
-// pathPrefix parses {ip}/{len}. It returns an invalid prefix if the route has neither.
-func pathPrefix(r *http.Request) (netip.Prefix, error) {
-	ip, length := r.PathValue("ip"), r.PathValue("len")
-	if ip == "" && length == "" {
-		return netip.Prefix{}, nil
-	}
-	prefix, err := netip.ParsePrefix(ip + "/" + length)
-	if err != nil {
-		return prefix, BadRequest("unable to parse ip addr: " + err.Error())
-	}
-	return prefix, nil
-}
-
-func (s *Server) ipAllocate(w http.ResponseWriter, r *http.Request) {
-	subnet, err := pathPrefix(r)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	got, err := s.backends.Holders.Allocate(r.Context(), r.PathValue("id"), subnet)
-	answerText(w, got.String(), err)
-}
-
-func (s *Server) ipLookup(w http.ResponseWriter, r *http.Request) {
-	subnet, err := pathPrefix(r)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	all, err := s.backends.Holders.Lookup(r.Context(), r.PathValue("id"), subnet)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	text := make([]string, len(all))
-	for i, p := range all {
-		text[i] = p.String()
-	}
-	writeText(w, strings.Join(text, " "))
-}
-
-func (s *Server) ipClaim(w http.ResponseWriter, r *http.Request) {
-	cidr, err := pathPrefix(r)
-	if err == nil {
-		err = s.backends.Holders.Claim(r.Context(), r.PathValue("id"), cidr, r.Form.Get("noErrorOnUnknown") == "true")
-	}
-	answerDone(w, nil, err)
-}
-
-func (s *Server) ipFree(w http.ResponseWriter, r *http.Request) {
-	var addr netip.Addr
-	if text := r.PathValue("ip"); text != "" {
-		var err error
-		if addr, err = netip.ParseAddr(text); err != nil {
-			fail(w, BadRequest("unable to parse ip addr: "+err.Error()))
-			return
-		}
-	}
-	answerDone(w, nil, s.backends.Holders.Free(r.Context(), r.PathValue("id"), addr))
-}
-
-func (s *Server) ipList(w http.ResponseWriter, r *http.Request) {
-	owned, err := s.backends.Space.Owned(r.Context())
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	if owned == nil {
-		owned = []OwnedAddresses{}
-	}
-	answerList(w, map[string]any{"owned": owned})
+	return noContent, errorOf(s.backends.Space.Settle(r.Context(), HandOver{}))
 }

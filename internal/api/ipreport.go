@@ -88,7 +88,6 @@ func sharedTexts(i *IPAM, names []string) (texts []string) {
 
 // renderSpace writes the ipam section of status.
 func renderSpace(line func(label, value string), i *IPAM) {
-	line("Service", "ipam")
 	line("Status", i.Status)
 	line("Range", i.Range)
 	line("DefaultSubnet", i.DefaultSubnet)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"io/fs"
 	"net"
 	"os"
@@ -22,23 +23,27 @@ const lastingInterval = time.Second
 type lasting struct {
 	path, spare string
 
-	mode fs.FileMode // of path's directory; used only by keep
-	done chan struct{}
+	mode fs.FileMode     // of path's directory; used only by renew
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
 
-	mu     sync.Mutex // guards now and closed
-	now    *net.UnixListener
-	closed bool
+	mu  sync.Mutex // guards now
+	now *net.UnixListener
 }
 
 // listenLasting is like listenUnix, but returns a lasting socket. spare may be "".
 func listenLasting(path, spare string) (*lasting, error) {
-	l := &lasting{path: path, spare: spare, mode: 0o700, done: make(chan struct{})}
 	s, err := listenUnix(path)
 	if err != nil {
 		return nil, err
 	}
-	l.now = s.(*net.UnixListener)
-	go l.keep()
+	ctx, stop := context.WithCancel(context.Background())
+	l := &lasting{path: path, spare: spare, mode: 0o700, now: s, ctx: ctx, stop: stop}
+	go func() {
+		for range ticker.Every(ctx, lastingInterval) {
+			l.renew(l.current())
+		}
+	}()
 	return l, nil
 }
 
@@ -49,20 +54,6 @@ func (l *lasting) Accept() (net.Conn, error) {
 		c, err := s.Accept()
 		if err == nil || l.current() == s { // otherwise the socket was replaced
 			return c, err
-		}
-	}
-}
-
-// keep checks the socket periodically until Close.
-func (l *lasting) keep() {
-	tick := ticker.New(lastingInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-l.done:
-			return
-		case <-tick.C:
-			l.renew(l.current())
 		}
 	}
 }
@@ -87,7 +78,7 @@ func (l *lasting) renew(old *net.UnixListener) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed {
+	if l.ctx.Err() != nil {
 		s.Close()
 		return
 	}
@@ -113,21 +104,14 @@ func (l *lasting) reopen() (*net.UnixListener, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := listenUnix(path)
-	if err != nil {
-		return nil, err
-	}
-	return s.(*net.UnixListener), nil
+	return listenUnix(path)
 }
 
 // Close implements net.Listener.
 func (l *lasting) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.closed {
-		l.closed = true
-		close(l.done)
-	}
+	l.stop()
 	return l.now.Close()
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 )
 
@@ -16,23 +17,19 @@ type Members interface {
 	Admit(ctx context.Context, peer string) (string, error)
 }
 
-func (s *Server) addMemberRoutes(mux *http.ServeMux) {
-	if s.backends.Members == nil {
-		return
-	}
-	mux.HandleFunc("POST /expel", decideOn(s.backends.Members.Expel))
-	mux.HandleFunc("POST /admit", decideOn(s.backends.Members.Admit))
+func (s *Server) addMemberRoutes(mux router) {
+	mux.add("POST /expel", decideOn(s.backends.Members.Expel))
+	mux.add("POST /admit", decideOn(s.backends.Members.Admit))
 }
 
-func decideOn(decide func(context.Context, string) (string, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+func decideOn(decide func(context.Context, string) (string, error)) handler {
+	return func(r *http.Request) (response, error) {
 		who := r.PostForm.Get("peer")
 		if who == "" {
-			http.Error(w, "peer is missing", http.StatusBadRequest)
-			return
+			return response{}, BadRequest("peer is missing")
 		}
 		name, err := decide(r.Context(), who)
-		answerText(w, name, err)
+		return asText(name), err
 	}
 }
 
@@ -58,35 +55,25 @@ type Inviter interface {
 	CancelInvitations() error
 }
 
-func (s *Server) addInviteRoutes(mux *http.ServeMux) {
-	if s.backends.Inviter == nil {
-		return
-	}
-	mux.HandleFunc("POST /invite", s.invite)
-	mux.HandleFunc("DELETE /invite", func(w http.ResponseWriter, _ *http.Request) {
-		if err := s.backends.Inviter.CancelInvitations(); err != nil {
-			fail(w, err)
-		}
-	})
+func (s *Server) addInviteRoutes(mux router) {
+	mux.add("POST /invite", s.invite)
+	mux.add("DELETE /invite", func(*http.Request) (response, error) { return response{}, s.backends.Inviter.CancelInvitations() })
 }
 
-func (s *Server) invite(w http.ResponseWriter, r *http.Request) {
+func (s *Server) invite(r *http.Request) (_ response, err error) {
 	var many time.Duration
 	if text := r.PostForm.Get("for"); text != "" {
-		var err error
 		if many, err = time.ParseDuration(text); err != nil || many < time.Second || many > MaxInvitation {
-			http.Error(w, fmt.Sprintf("invalid time %q, should be 1s to %gh, such as 30m", text, MaxInvitation.Hours()), http.StatusBadRequest)
-			return
+			return response{}, BadRequest(fmt.Sprintf("invalid time %q, should be 1s to %gh, such as 30m", text, MaxInvitation.Hours()))
 		}
 	}
 	for _, address := range r.PostForm["address"] {
 		if _, _, err := ParseTarget(address); err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
+			return response{}, BadRequest(err.Error())
 		}
 	}
 	invitation, err := s.backends.Inviter.Invite(r.Context(), r.PostForm["address"], many)
-	answerText(w, invitation, err)
+	return asText(invitation), err
 }
 
 // Invite returns an invitation for one host or, if many is a duration, for all hosts that join within it.
@@ -101,4 +88,65 @@ func (c *Client) Invite(ctx context.Context, addresses []string, many string) (s
 // CancelInvitations withdraws all invitations of the host.
 func (c *Client) CancelInvitations(ctx context.Context) error {
 	return errorOf(c.do(ctx, http.MethodDelete, "/invite", nil))
+}
+
+// Secrets changes the passwords of a running daemon.
+type Secrets interface {
+	// AddPassword accepts another password. The daemon tries it last when it dials.
+	AddPassword(ctx context.Context, password string) error
+	// RetirePassword stops accepting a password, given as itself or by its ID. It warns about peers that this locks out.
+	RetirePassword(ctx context.Context, which string) (warnings []string, err error)
+	// FollowPasswords adds the passwords of an externally managed list. With only, it retires all others once every reachable peer accepts
+	// one from the list. It returns the peers that do not yet.
+	FollowPasswords(ctx context.Context, list []string, only bool) (waiting []string, err error)
+	// Refusals returns a warning for each target that refuses the passwords. nil means all targets. It waits up to two seconds for their
+	// answers.
+	Refusals(ctx context.Context, targets []string) []string
+	Passwords() []Password
+	// LaunchWarnings returns the warnings for launch: targets that refuse the passwords or are unreachable, targets of an earlier run if
+	// there are none now, and a network that strangers can join. It waits like Refusals.
+	LaunchWarnings(ctx context.Context) []string
+}
+
+// Password describes a password without revealing it.
+type Password struct {
+	ID       string // 16 hex digits, the same on all peers
+	Accepted int    // reachable peers that accept it, including this one
+	Peers    int    // reachable peers, including this one
+}
+
+func (s *Server) addPasswordRoutes(mux router) {
+	b := s.backends.Secrets
+	mux.addText("GET /password", func() string { return renderPasswords(b.Passwords()) })
+	mux.add("POST /password/add", passwordRoute(func(ctx context.Context, password string) ([]string, error) {
+		return nil, b.AddPassword(ctx, password)
+	}))
+	mux.add("POST /password/retire", passwordRoute(b.RetirePassword))
+	mux.add("POST /password/follow", func(r *http.Request) (response, error) {
+		waiting, err := b.FollowPasswords(r.Context(), r.PostForm["password"], r.PostForm.Has("only"))
+		return asText(strings.Join(waiting, "\n")), err
+	})
+	mux.add("GET /password/refusals", func(r *http.Request) (response, error) {
+		return response{warnings: b.LaunchWarnings(r.Context())}, nil
+	})
+}
+
+func passwordRoute(change func(context.Context, string) ([]string, error)) handler {
+	return func(r *http.Request) (response, error) {
+		password := r.PostForm.Get("password")
+		if password == "" || strings.ContainsAny(password, "\r\n") {
+			return response{}, BadRequest("a password is needed, on one line")
+		}
+		warnings, err := change(r.Context(), password)
+		return response{warnings: warnings}, err
+	}
+}
+
+// renderPasswords returns the output of `weave password list`.
+func renderPasswords(all []Password) string {
+	var b strings.Builder
+	for _, p := range all {
+		fmt.Fprintf(&b, "%s accepted by %d of %d peers\n", p.ID, p.Accepted, p.Peers)
+	}
+	return b.String()
 }

@@ -62,80 +62,54 @@ type DNSEntry struct {
 	Tombstone   int64 // time of removal in seconds since 1970; 0 = live
 }
 
-func (s *Server) addNameRoutes(mux *http.ServeMux) {
+func (s *Server) addNameRoutes(mux router) {
 	b := s.backends.Names
-	if b == nil {
-		return
+	address := func() netip.AddrPort {
+		_, at := b.NameServer()
+		return at
 	}
-	mux.HandleFunc("GET /domain", func(w http.ResponseWriter, _ *http.Request) {
+	mux.addText("GET /domain", func() string {
 		domain, _ := b.NameServer()
-		writeText(w, domain)
+		return domain
 	})
-	mux.HandleFunc("GET /dns-address", func(w http.ResponseWriter, _ *http.Request) {
-		_, at := b.NameServer()
-		writeText(w, at.Addr().String())
-	})
-	mux.HandleFunc("GET /dns-address-port", func(w http.ResponseWriter, _ *http.Request) {
-		_, at := b.NameServer()
-		writeText(w, at.String())
-	})
-	mux.HandleFunc("GET /dns-host-address-port", func(w http.ResponseWriter, _ *http.Request) {
-		writeText(w, b.HostNameServer().String())
-	})
-	mux.HandleFunc("GET /lookup/{name}", func(w http.ResponseWriter, r *http.Request) {
+	mux.addText("GET /dns-address", func() string { return address().Addr().String() })
+	mux.addText("GET /dns-address-port", func() string { return address().String() })
+	mux.addText("GET /dns-host-address-port", func() string { return b.HostNameServer().String() })
+	mux.add("GET /lookup/{name}", func(r *http.Request) (response, error) {
 		addrs, ok := b.Lookup(r.Context(), r.PathValue("name"))
 		if !ok {
-			http.NotFound(w, r)
-			return
+			return response{}, &StatusError{Code: http.StatusNotFound, Text: notFoundText}
 		}
-		for _, a := range addrs {
-			_, _ = fmt.Fprintln(w, a)
-		}
+		return asText(lines(texts(addrs))), nil
 	})
-	mux.HandleFunc("PUT /name", s.name(b.AddName))
-	mux.HandleFunc("PUT /name/{container}/{ip}", s.name(b.AddName))
+	mux.add("PUT /name", nameRoute(b.AddName))
+	mux.add("PUT /name/{container}/{ip}", nameRoute(b.AddName))
 	for _, path := range []string{"", "/{container}", "/{container}/{ip}"} {
-		mux.HandleFunc("DELETE /name"+path, s.name(b.RemoveName))
+		mux.add("DELETE /name"+path, nameRoute(b.RemoveName))
 	}
-	mux.HandleFunc("GET /name", s.nameList)
+	mux.add("GET /name", s.nameList)
 }
 
-func (s *Server) name(act func(context.Context, NameRequest) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		req, err := parseName(r)
-		if err == nil {
-			err = act(r.Context(), req)
+// nameRoute returns a handler that takes a request from its path, or from the parameters target, fqdn, addr (repeatable) and service
+// (repeatable, NAME/PROTO/PORT).
+func nameRoute(act func(context.Context, NameRequest) error) handler {
+	return func(r *http.Request) (_ response, err error) {
+		req := NameRequest{Target: r.PathValue("container"), Name: r.Form.Get("fqdn")}
+		if req.Target == "" {
+			req.Target, req.Known = r.Form.Get("target"), true
 		}
-		answerDone(w, nil, err)
-	}
-}
-
-// parseName parses a request from its path, or from the parameters target, fqdn, addr (repeatable) and service (repeatable,
-// NAME/PROTO/PORT).
-func parseName(r *http.Request) (NameRequest, error) {
-	req := NameRequest{Target: r.PathValue("container"), Name: r.Form.Get("fqdn")}
-	addrs := slices.Clone(r.Form["addr"])
-	if ip := r.PathValue("ip"); ip != "" {
-		addrs = append(addrs, ip)
-	}
-	if req.Target == "" {
-		req.Target, req.Known = r.Form.Get("target"), true
-	}
-	for _, text := range addrs {
-		a, err := netip.ParseAddr(text)
-		if err != nil {
-			return req, BadRequest("unable to parse ip addr: " + err.Error())
+		addrs := slices.Clone(r.Form["addr"])
+		if ip := r.PathValue("ip"); ip != "" {
+			addrs = append(addrs, ip)
 		}
-		req.Addrs = append(req.Addrs, a)
-	}
-	for _, text := range r.Form["service"] {
-		spec, err := ParseService(text)
-		if err != nil {
-			return req, err
+		if req.Addrs, err = parseEach(addrs, netip.ParseAddr); err != nil {
+			return response{}, badIP(err)
 		}
-		req.Services = append(req.Services, spec)
+		if req.Services, err = parseEach(r.Form["service"], ParseService); err != nil {
+			return response{}, err
+		}
+		return noContent, act(r.Context(), req)
 	}
-	return req, nil
 }
 
 // ParseService parses NAME/PROTO/PORT or PROTO/PORT.
@@ -145,21 +119,21 @@ func ParseService(text string) (ServiceSpec, error) {
 		parts = append([]string{""}, parts...)
 	}
 	if len(parts) == 3 {
-		if port, err := strconv.ParseUint(parts[2], 10, 16); err == nil && port > 0 {
-			return ServiceSpec{Name: parts[0], Proto: parts[1], Port: uint16(port)}, nil
+		if port, ok := parsePort(parts[2]); ok {
+			return ServiceSpec{Name: parts[0], Proto: parts[1], Port: port}, nil
 		}
 	}
 	return ServiceSpec{}, BadRequest("invalid service " + strconv.Quote(text) + ", should be [NAME/]PROTO/PORT such as http/tcp/80")
 }
 
-func (s *Server) nameList(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) nameList(*http.Request) (response, error) {
 	entries := []DNSEntry{}
 	if s.backends.Reporter != nil {
 		if d := s.backends.Reporter.Report().DNS; d != nil {
 			entries = append(entries, d.Entries...)
 		}
 	}
-	answerList(w, entries)
+	return asJSON(entries, ""), nil
 }
 
 // renderNames writes the dns section of status.
@@ -170,7 +144,6 @@ func renderNames(line func(label, value string), d *DNS) {
 			alive++
 		}
 	}
-	line("Service", "dns")
 	line("Domain", d.Domain)
 	line("Upstream", list(d.Upstream))
 	line("TTL", fmt.Sprint(d.TTL))
@@ -218,7 +191,7 @@ func (c *Client) nameServer(ctx context.Context, path string) (address, domain s
 	return address, domain, err
 }
 
-// AddNames registers names. params are the form values that parseName reads.
+// AddNames registers names. params are the form values that nameRoute reads.
 func (c *Client) AddNames(ctx context.Context, params map[string][]string) error {
 	return errorOf(c.do(ctx, http.MethodPut, "/name", params))
 }

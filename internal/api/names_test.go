@@ -37,7 +37,7 @@ func (n *fakeNames) HostNameServer() netip.AddrPort {
 func TestNameRoutes(t *testing.T) {
 	n := &fakeNames{}
 	s := &Server{backends: Backends{Names: n}}
-	mux := http.NewServeMux()
+	mux := router{http.NewServeMux()}
 	s.addNameRoutes(mux)
 	for _, c := range []struct {
 		method, path, query string

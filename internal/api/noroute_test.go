@@ -12,7 +12,7 @@ import (
 // A client explains why the daemon lacks a route, and passes on a handler's own 404.
 func TestMissingRoutes(t *testing.T) {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /invite", noContent)
+	mux.HandleFunc("POST /invite", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /proxyaddrs", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no Docker", http.StatusNotFound) })
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)

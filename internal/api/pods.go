@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strings"
 	"text/tabwriter"
 )
@@ -76,6 +77,9 @@ func (v PodVerdict) String() string {
 
 // renderPods returns the Kubernetes part of `weave policy status`.
 func renderPods(s *PodPolicyStatus) string {
+	if s == nil {
+		return ""
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nnetwork policies of Kubernetes at %s\n", s.Server)
 	switch {
@@ -99,34 +103,25 @@ func renderPods(s *PodPolicyStatus) string {
 	return b.String()
 }
 
-func (s *Server) addPodRoutes(mux *http.ServeMux) {
-	p := s.backends.Pods
-	if p == nil {
-		return
-	}
-	mux.HandleFunc("POST /pod", func(w http.ResponseWriter, r *http.Request) {
+func (s *Server) addPodRoutes(mux router) {
+	mux.add("POST /pod", func(r *http.Request) (response, error) {
 		pod := PodAddresses{Namespace: r.Form.Get("namespace"), Name: r.Form.Get("name"), UID: r.Form.Get("uid")}
 		for _, text := range r.Form["address"] {
 			a, err := netip.ParseAddr(text)
 			if err != nil {
-				fail(w, BadRequest("error: invalid address of a pod: "+err.Error()))
-				return
+				return response{}, BadRequest("error: invalid address of a pod: " + err.Error())
 			}
 			pod.Addresses = append(pod.Addresses, a.Unmap())
 		}
 		if pod.Namespace == "" || pod.Name == "" || len(pod.Addresses) == 0 {
-			fail(w, BadRequest("error: a pod has a namespace, a name and addresses"))
-			return
+			return response{}, BadRequest("error: a pod has a namespace, a name and addresses")
 		}
-		answerDone(w, nil, p.AwaitPod(r.Context(), pod))
+		return noContent, s.backends.Pods.AwaitPod(r.Context(), pod)
 	})
 }
 
 // AwaitPod returns once the policies of a new pod are in force.
 func (c *Client) AwaitPod(ctx context.Context, pod PodAddresses) error {
-	values := map[string][]string{"namespace": {pod.Namespace}, "name": {pod.Name}, "uid": {pod.UID}}
-	for _, a := range pod.Addresses {
-		values["address"] = append(values["address"], a.String())
-	}
-	return errorOf(c.submit(ctx, http.MethodPost, "/pod", values))
+	form := url.Values{"namespace": {pod.Namespace}, "name": {pod.Name}, "uid": {pod.UID}, "address": texts(pod.Addresses)}
+	return errorOf(c.post(ctx, "/pod", form))
 }

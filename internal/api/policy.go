@@ -121,14 +121,7 @@ func (v PolicyVerdict) String() string {
 	return b.String()
 }
 
-// RenderPolicy returns the output of `weave policy status`.
-func RenderPolicy(s PolicyStatus) string {
-	if s.Pods == nil {
-		return renderPolicy(s)
-	}
-	return renderPolicy(s) + renderPods(s.Pods)
-}
-
+// renderPolicy returns the part of `weave policy status` about weave's own policy.
 func renderPolicy(s PolicyStatus) string {
 	if s.Default == "" && s.Fault == "" {
 		return "no policy: everything is allowed\n"
@@ -163,34 +156,27 @@ func renderPolicy(s PolicyStatus) string {
 	return b.String()
 }
 
-func (s *Server) addPolicyRoutes(mux *http.ServeMux) {
-	p := s.backends.Policies
-	if p == nil {
-		return
-	}
-	mux.HandleFunc("PUT /policy", func(w http.ResponseWriter, r *http.Request) {
-		warnings, err := p.SetPolicy(r.Context(), r.Form.Get("text"))
-		answerDone(w, warnings, err)
+func (s *Server) addPolicyRoutes(mux router) {
+	b := s.backends.Policies
+	mux.add("PUT /policy", func(r *http.Request) (response, error) {
+		warnings, err := b.SetPolicy(r.Context(), r.Form.Get("text"))
+		return noContent.with(warnings), err
 	})
-	mux.HandleFunc("DELETE /policy", func(w http.ResponseWriter, r *http.Request) {
-		warnings, err := p.ClearPolicy(r.Context())
-		answerDone(w, warnings, err)
+	mux.add("DELETE /policy", func(r *http.Request) (response, error) {
+		warnings, err := b.ClearPolicy(r.Context())
+		return noContent.with(warnings), err
 	})
-	show := func(write func(http.ResponseWriter, string), render func(PolicyStatus) string) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			status, err := p.PolicyStatus(r.Context())
-			if err != nil {
-				fail(w, err)
-				return
-			}
-			write(w, render(status))
-		}
-	}
-	mux.HandleFunc("GET /policy", show(writeRaw, func(s PolicyStatus) string { return s.Text }))
-	mux.HandleFunc("GET /policy/status", show(writeText, RenderPolicy))
-	mux.HandleFunc("GET /policy/test", func(w http.ResponseWriter, r *http.Request) {
-		v, err := p.TestPolicy(r.Context(), r.Form.Get("from"), r.Form.Get("to"), r.Form.Get("service"))
-		answerJSON(w, v, err)
+	mux.add("GET /policy", func(r *http.Request) (response, error) {
+		status, err := b.PolicyStatus(r.Context())
+		return asRaw(status.Text), err
+	})
+	mux.add("GET /policy/status", func(r *http.Request) (response, error) {
+		status, err := b.PolicyStatus(r.Context())
+		return asText(renderPolicy(status) + renderPods(status.Pods)), err
+	})
+	mux.add("GET /policy/test", func(r *http.Request) (response, error) {
+		v, err := b.TestPolicy(r.Context(), r.Form.Get("from"), r.Form.Get("to"), r.Form.Get("service"))
+		return asJSON(v, "\n"), err
 	})
 }
 

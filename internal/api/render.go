@@ -6,6 +6,9 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // ConnectionInfo returns Connection.Info for a pending or established connection. If a password is set, it says whether this connection is
@@ -27,10 +30,13 @@ func ConnectionInfo(password, encrypted bool, overlay, peer string) string {
 func RenderStatus(r Report) string {
 	var b strings.Builder
 	line := func(label, value string) { fmt.Fprintf(&b, "%15s: %s\n", label, value) }
-	line("Version", r.Version+" ("+versionCheck(r.VersionCheck)+")")
-	b.WriteByte('\n')
+	section := func(service string) {
+		b.WriteByte('\n')
+		line("Service", service)
+	}
+	line("Version", r.Version+" (version check update disabled)")
 	rt := r.Router
-	line("Service", "router")
+	section("router")
 	line("Protocol", rt.Protocol+" "+protocolRange(rt.ProtocolMinVersion, rt.ProtocolMaxVersion))
 	line("Name", rt.Name+"("+rt.NickName+")")
 	line("Encryption", enabled(rt.Encryption))
@@ -52,24 +58,23 @@ func RenderStatus(r Report) string {
 		line("DiskFault", r.DiskFault)
 	}
 	if r.IPAM != nil {
-		b.WriteByte('\n')
+		section("ipam")
 		renderSpace(line, r.IPAM)
 	}
 	if r.DNS != nil {
-		b.WriteByte('\n')
+		section("dns")
 		renderNames(line, r.DNS)
 	}
 	if r.Proxy != nil {
-		b.WriteByte('\n')
-		renderProxy(line, r.Proxy)
+		section("proxy")
+		line("Address", list(r.Proxy.Addresses))
 	}
 	if r.Runtime != nil {
-		b.WriteByte('\n')
+		section("runtime")
 		renderRuntime(line, r.Runtime)
 	}
 	if r.Containers > 0 || len(r.Networks) > 0 {
-		b.WriteByte('\n')
-		line("Service", "containers")
+		section("containers")
 		line("Attached", fmt.Sprint(r.Containers))
 		line("Networks", fmt.Sprint(len(r.Networks)))
 	}
@@ -77,13 +82,7 @@ func RenderStatus(r Report) string {
 }
 
 // RenderTargets returns the output of `weave status targets`: one target per line, as the user typed it.
-func RenderTargets(r Report) string {
-	var b strings.Builder
-	for _, target := range r.Router.Targets {
-		b.WriteString(target + "\n")
-	}
-	return b.String()
-}
+func RenderTargets(r Report) string { return lines(r.Router.Targets) }
 
 // RenderConnections returns the output of `weave status connections`. As in Weave Net, a space precedes the attributes even if there are
 // none. The path, which Weave Net does not show, follows them. Peers without a connection come last, marked "--".
@@ -104,25 +103,23 @@ func RenderConnections(r Report) string {
 
 // text describes a path on one line: its kind, its quality, and why there is no better one.
 func (p *Path) text() string {
-	var parts []string
+	text := p.Kind
 	switch {
 	case p.Address != "":
-		parts = append(parts, p.Kind+" "+p.Address)
+		text += " " + p.Address
 	case p.Via != "":
-		parts = append(parts, p.Kind+" via "+p.Via)
-	default:
-		parts = append(parts, p.Kind)
+		text += " via " + p.Via
 	}
 	if p.RTT > 0 {
-		parts = append(parts, fmt.Sprintf("rtt=%.3gms loss=%.0f%% mtu=%d", p.RTT, p.Loss, p.MTU))
+		text += fmt.Sprintf(" rtt=%.3gms loss=%.0f%% mtu=%d", p.RTT, p.Loss, p.MTU)
 	}
 	if p.Shield != "" {
-		parts = append(parts, "shield="+p.Shield)
+		text += " shield=" + p.Shield
 	}
 	if p.Reason != "" {
-		parts = append(parts, "("+p.Reason+")")
+		text += " (" + p.Reason + ")"
 	}
-	return strings.Join(parts, " ")
+	return text
 }
 
 // RenderPeers returns the output of `weave status peers`: each peer, with its connections indented below it.
@@ -131,11 +128,7 @@ func RenderPeers(r Report) string {
 	for _, p := range r.Router.Peers {
 		fmt.Fprintf(&b, "%s(%s)\n", p.Name, p.NickName)
 		for _, c := range p.Connections {
-			state := StatePending
-			if c.Established {
-				state = StateEstablished
-			}
-			fmt.Fprintf(&b, "   %s %-21s %-37s %s\n", arrow(c.Outbound), c.Address, c.Name+"("+c.NickName+")", state)
+			fmt.Fprintf(&b, "   %s %-21s %-37s %s\n", arrow(c.Outbound), c.Address, c.Name+"("+c.NickName+")", stateOf(c))
 		}
 	}
 	return b.String()
@@ -153,11 +146,8 @@ func RenderContainers(containers []Container, asked bool) string {
 		if c.Name != "" {
 			id += "(" + c.Name + ")"
 		}
-		b.WriteString(id + " " + c.MAC.String())
-		for _, a := range c.Addresses {
-			b.WriteString(" " + a.String())
-		}
-		b.WriteByte('\n')
+		fields := append([]string{id, c.MAC.String()}, texts(c.Addresses)...)
+		b.WriteString(strings.Join(fields, " ") + "\n")
 	}
 	return b.String()
 }
@@ -169,20 +159,6 @@ func renderAddresses(prefixes []netip.Prefix) string {
 		parts[i] = p.Addr().String()
 	}
 	return strings.Join(parts, " ") + "\n"
-}
-
-func versionCheck(v VersionCheck) string {
-	const when = "2006/01/02 15:04:05"
-	switch {
-	case !v.Enabled:
-		return "version check update disabled"
-	case !v.Success:
-		return "failed to check latest version - see logs; next check at " + v.NextCheckAt.Format(when)
-	case v.NewVersion != "":
-		return "version " + v.NewVersion + " available - please upgrade!"
-	default:
-		return "up to date; next check at " + v.NextCheckAt.Format(when)
-	}
 }
 
 func protocolRange(lowest, highest int) string {
@@ -198,8 +174,7 @@ func connectionCounts(connections []Connection) string {
 		counts[c.State]++
 	}
 	text := fmt.Sprint(len(connections))
-	states := []string{StateEstablished, StatePending, StateRetrying, StateFailed, StateConnecting}
-	if detail := countList(counts, states); detail != "" {
+	if detail := countList(counts); detail != "" {
 		text += " (" + detail + ")"
 	}
 	return text
@@ -209,23 +184,27 @@ func peerCounts(peers []Peer) string {
 	counts := make(map[string]int)
 	for _, p := range peers {
 		for _, c := range p.Connections {
-			if c.Established {
-				counts[StateEstablished]++
-			} else {
-				counts[StatePending]++
-			}
+			counts[stateOf(c)]++
 		}
 	}
 	text := fmt.Sprint(len(peers))
-	if detail := countList(counts, []string{StateEstablished, StatePending}); detail != "" {
+	if detail := countList(counts); detail != "" {
 		text += " (with " + detail + " connections)"
 	}
 	return text
 }
 
-func countList(counts map[string]int, order []string) string {
+func stateOf(c PeerConnection) string {
+	if c.Established {
+		return StateEstablished
+	}
+	return StatePending
+}
+
+// countList formats the number of connections in each state, such as "2 established, 1 failed".
+func countList(counts map[string]int) string {
 	var parts []string
-	for _, key := range order {
+	for _, key := range []string{StateEstablished, StatePending, StateRetrying, StateFailed, StateConnecting} {
 		if n := counts[key]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, key))
 		}
@@ -266,4 +245,39 @@ func list(items []string) string {
 	return strings.Join(items, ", ")
 }
 
+// lines ends each item with a newline.
+func lines(items []string) string { return strings.Join(append(slices.Clip(items), ""), "\n") }
+
+func texts[T fmt.Stringer](items []T) (out []string) {
+	for _, item := range items {
+		out = append(out, item.String())
+	}
+	return out
+}
+
 func isEngineID(id string) bool { return len(id) == 64 && strings.Trim(id, "0123456789abcdef") == "" }
+
+// Visible escapes control characters for display on a terminal. Names, labels and policies come from other hosts and from containers, and
+// could otherwise move the cursor, or recolour or hide text. It uses JSON's escapes, so JSON keeps its meaning. Newlines and tabs are kept.
+func Visible(text string) string {
+	if utf8.ValidString(text) && strings.IndexFunc(text, hidden) < 0 {
+		return text
+	}
+	var b strings.Builder
+	for i, r := range text {
+		switch {
+		case r == utf8.RuneError && !strings.HasPrefix(text[i:], string(utf8.RuneError)):
+			fmt.Fprintf(&b, `\x%02x`, text[i])
+		case !hidden(r):
+			b.WriteRune(r)
+		default:
+			for _, unit := range utf16.Encode([]rune{r}) {
+				fmt.Fprintf(&b, `\u%04x`, unit)
+			}
+		}
+	}
+	return b.String()
+}
+
+// hidden reports whether r is invisible or affects how other characters are shown.
+func hidden(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' }

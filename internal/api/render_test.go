@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -108,20 +107,6 @@ func TestStatusColumn(t *testing.T) {
 	for line := range strings.Lines(RenderStatus(busyReport())) {
 		if line != "\n" && strings.Index(line, ": ") != 15 {
 			t.Errorf("colon not in column 16: %q", line)
-		}
-	}
-}
-
-func TestVersionCheckText(t *testing.T) {
-	next := time.Date(2022, 2, 3, 4, 5, 6, 0, time.UTC)
-	for want, check := range map[string]VersionCheck{
-		"version check update disabled": {},
-		"failed to check latest version - see logs; next check at 2022/02/03 04:05:06": {Enabled: true, NextCheckAt: next},
-		"version 9.9 available - please upgrade!":                                      {Enabled: true, Success: true, NewVersion: "9.9"},
-		"up to date; next check at 2022/02/03 04:05:06":                                {Enabled: true, Success: true, NextCheckAt: next},
-	} {
-		if got := versionCheck(check); got != want {
-			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -3,10 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -19,8 +16,8 @@ const (
 )
 
 // readRoutes returns the read-only routes, which any local user may call.
-func (s *Server) readRoutes() *http.ServeMux {
-	mux := http.NewServeMux()
+func (s *Server) readRoutes() router {
+	mux := router{http.NewServeMux()}
 	s.addReadRoutes(mux)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
@@ -32,21 +29,21 @@ func (s *Server) readRoutes() *http.ServeMux {
 	return mux
 }
 
-func (s *Server) addReadRoutes(mux *http.ServeMux) {
+func (s *Server) addReadRoutes(mux router) {
 	if s.backends.Reporter != nil {
-		mux.HandleFunc("GET /status", s.status(RenderStatus))
-		mux.HandleFunc("GET /status/targets", s.status(RenderTargets))
-		mux.HandleFunc("GET /status/connections", s.status(RenderConnections))
-		mux.HandleFunc("GET /status/peers", s.status(RenderPeers))
-		mux.HandleFunc("GET /status/networks", s.status(RenderNetworks))
+		mux.add("GET /status", s.status(RenderStatus))
+		mux.add("GET /status/targets", s.status(RenderTargets))
+		mux.add("GET /status/connections", s.status(RenderConnections))
+		mux.add("GET /status/peers", s.status(RenderPeers))
+		mux.add("GET /status/networks", s.status(RenderNetworks))
 		if s.backends.Space != nil {
-			mux.HandleFunc("GET /status/ipam", s.status(RenderSpace))
-			mux.HandleFunc("GET /status/ipam/check", s.status(RenderSpaceCheck))
+			mux.add("GET /status/ipam", s.status(RenderSpace))
+			mux.add("GET /status/ipam/check", s.status(RenderSpaceCheck))
 		}
 		if s.backends.Names != nil {
-			mux.HandleFunc("GET /status/dns", s.status(RenderNames))
+			mux.add("GET /status/dns", s.status(RenderNames))
 		}
-		mux.HandleFunc("GET /report", s.report)
+		mux.add("GET /report", s.report)
 	}
 	if s.backends.Metrics != nil {
 		mux.Handle("GET /metrics", s.backends.Metrics)
@@ -54,165 +51,95 @@ func (s *Server) addReadRoutes(mux *http.ServeMux) {
 }
 
 // writeRoutes returns all routes.
-func (s *Server) writeRoutes() *http.ServeMux {
-	mux := http.NewServeMux()
+func (s *Server) writeRoutes() router {
+	mux, b := router{http.NewServeMux()}, s.backends
 	s.addReadRoutes(mux)
-	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) { writeText(w, Version+"\n") })
-	mux.HandleFunc("GET /instance", func(w http.ResponseWriter, _ *http.Request) { writeText(w, s.cfg.Instance+"\n") })
-	if s.backends.Peers != nil {
-		mux.HandleFunc("POST /connect", s.connect)
-		mux.HandleFunc("POST /forget", s.forget)
+	mux.addText("GET /version", func() string { return Version + "\n" })
+	mux.addText("GET /instance", func() string { return s.cfg.Instance + "\n" })
+	mux.add("DELETE /peer", s.handOver)
+	for _, group := range []struct {
+		backend any
+		add     func(router)
+	}{
+		{b.Peers, s.addPeerRoutes},
+		{b.Attacher, s.addAttachRoutes},
+		{b.Secrets, s.addPasswordRoutes},
+		{b.Lifecycle, s.addLifecycleRoutes},
+		{b.Members, s.addMemberRoutes},
+		{b.Inviter, s.addInviteRoutes},
+		{b.Holders, s.addHolderRoutes},
+		{b.Space, s.addSpaceRoutes},
+		{b.Names, s.addNameRoutes},
+		{b.Hooks, s.addHookRoutes},
+		{b.Networks, s.addNetworkRoutes},
+		{b.Proxies, s.addProxyRoutes},
+		{b.Exposer, s.addExposeRoutes},
+		{b.Services, s.addServiceRoutes},
+		{b.Policies, s.addPolicyRoutes},
+		{b.Pods, s.addPodRoutes},
+		{b.States, s.addStateRoutes},
+		{b.Endpoints, s.addEndpointRoutes},
+	} {
+		if group.backend != nil {
+			group.add(mux)
+		}
 	}
-	if s.backends.Attacher != nil {
-		mux.HandleFunc("POST /attach", addressRoute(parseAttach, s.backends.Attacher.Attach))
-		mux.HandleFunc("DELETE /attach", addressRoute(parseAttach, s.backends.Attacher.Detach))
-		mux.HandleFunc("GET /ps", s.ps)
-	}
-	if s.backends.Secrets != nil {
-		s.addPasswordRoutes(mux)
-	}
-	if s.backends.Lifecycle != nil {
-		mux.HandleFunc("POST /stop", s.stop)
-		mux.HandleFunc("POST /reset", s.reset)
-	}
-	s.addMemberRoutes(mux)
-	s.addInviteRoutes(mux)
-	s.addSpaceRoutes(mux)
-	s.addNameRoutes(mux)
-	s.addHookRoutes(mux)
-	s.addNetworkRoutes(mux)
-	s.addProxyRoutes(mux)
-	s.addExposeRoutes(mux)
-	s.addServiceRoutes(mux)
-	s.addPolicyRoutes(mux)
-	s.addPodRoutes(mux)
-	s.addStateRoutes(mux)
-	s.addEndpointRoutes(mux)
 	return mux
-}
-
-// guard limits the body, parses the form, and turns a panic into an error response. One bad request must not take the switch down.
-func (s *Server) guard(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer func() {
-			if p := recover(); p != nil && p != http.ErrAbortHandler { // net/http compares with == too
-				s.cfg.Log.Error("request panicked", "method", r.Method, "path", r.URL.Path, "panic", p)
-				http.Error(w, "internal error; see the log", http.StatusInternalServerError)
-			}
-		}()
-		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-		if err := r.ParseForm(); err != nil {
-			http.Error(w, "cannot read the request: "+err.Error(), http.StatusBadRequest)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
-}
-
-// jsonRoute returns a handler whose request and response are JSON.
-func jsonRoute[Q, R any](do func(context.Context, Q) (R, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var req Q
-		if err := json.NewDecoder(r.Body).Decode(&req); err != nil {
-			fail(w, BadRequest("error: the request is no JSON that is known here: "+err.Error()))
-			return
-		}
-		reply, err := do(r.Context(), req)
-		answerJSON(w, reply, err)
-	}
-}
-
-// answerJSON writes reply as JSON, or err if it is not nil.
-func answerJSON(w http.ResponseWriter, reply any, err error) {
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(reply)
-}
-
-// answerList writes a list as JSON. Unlike answerJSON, it adds no trailing newline.
-func answerList(w http.ResponseWriter, list any) {
-	text, _ := json.Marshal(list) // plain data
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(text)
-}
-
-// answerText writes text, or err if it is not nil.
-func answerText(w http.ResponseWriter, text string, err error) {
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	writeText(w, text)
-}
-
-// answerDone writes status 204 with the warnings, or err if it is not nil.
-func answerDone(w http.ResponseWriter, warnings []string, err error) {
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	warn(w, warnings)
-	w.WriteHeader(http.StatusNoContent)
 }
 
 // status serves a rendered report. Until the daemon is ready, it sends the same text with status 503, so a waiting client sees the reason
 // without a second request.
-func (s *Server) status(render func(Report) string) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) status(render func(Report) string) handler {
+	return func(*http.Request) (response, error) {
 		report := s.backends.Reporter.Report()
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		out := asText(render(report))
 		if !report.Ready {
-			w.WriteHeader(http.StatusServiceUnavailable)
+			out.code = http.StatusServiceUnavailable
 		}
-		_, _ = io.WriteString(w, Visible(render(report)))
+		return out, nil
 	}
 }
 
-func (s *Server) report(w http.ResponseWriter, r *http.Request) {
-	if slices.Contains(r.Header.Values("Accept"), "application/json") {
+func (s *Server) report(r *http.Request) (response, error) {
+	if slices.Contains(r.Header.Values("Accept"), typeJSON) {
 		text, err := json.MarshalIndent(s.backends.Reporter.Report(), "", "    ")
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_, _ = io.WriteString(w, Visible(string(text))+"\n")
-		return
+		return response{contentType: typeJSON, body: Visible(string(text)) + "\n"}, err
 	}
 	formats := r.Form["format"]
 	if len(formats) != 1 {
-		http.Error(w, "error: must supply one format parameter", http.StatusBadRequest)
-		return
+		return response{}, BadRequest("error: must supply one format parameter")
 	}
 	ctx, cancel := context.WithTimeoutCause(r.Context(), templateTime, errTemplateTime)
 	defer cancel()
 	text, err := executeTemplate(ctx, formats[0], s.backends.Reporter.Report())
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
+		return response{}, BadRequest(err.Error())
 	}
-	writeRaw(w, text)
+	return asRaw(text), nil
+}
+
+func (s *Server) addPeerRoutes(mux router) {
+	mux.add("POST /connect", s.connect)
+	mux.add("POST /forget", func(r *http.Request) (response, error) {
+		return response{}, s.backends.Peers.Forget(r.Context(), r.Form["peer"])
+	})
 }
 
 // connect adds the targets that are valid and resolve. If any do not, it answers 400 with one line for each.
-func (s *Server) connect(w http.ResponseWriter, r *http.Request) {
+func (s *Server) connect(r *http.Request) (out response, err error) {
 	good, problems := s.checkTargets(r.Context(), r.Form["peer"])
+	if len(problems) > 0 { // a response rather than an error, so that it can carry warnings
+		out = asText(lines(problems))
+		out.code = http.StatusBadRequest
+	}
 	replace := r.Form.Get("replace") == "true"
 	if len(good) > 0 || (replace && len(problems) == 0) {
-		if err := s.backends.Peers.Connect(r.Context(), good, replace); err != nil {
-			fail(w, err)
-			return
-		}
-		if len(good) > 0 && s.backends.Secrets != nil {
-			warn(w, s.backends.Secrets.Refusals(r.Context(), good))
-		}
+		err = s.backends.Peers.Connect(r.Context(), good, replace)
 	}
-	if len(problems) > 0 {
-		http.Error(w, strings.Join(problems, "\n"), http.StatusBadRequest)
+	if err == nil && len(good) > 0 && s.backends.Secrets != nil {
+		out.warnings = s.backends.Secrets.Refusals(r.Context(), good)
 	}
+	return out, err
 }
 
 // checkTargets resolves the targets concurrently, so that a slow name server delays the request only once.
@@ -235,86 +162,27 @@ func (s *Server) checkTargets(ctx context.Context, targets []string) (good, prob
 	return good, problems
 }
 
-func (s *Server) forget(w http.ResponseWriter, r *http.Request) {
-	if err := s.backends.Peers.Forget(r.Context(), r.Form["peer"]); err != nil {
-		fail(w, err)
-	}
-}
-
-// addressRoute returns a handler that adds or removes addresses and responds with them.
-func addressRoute[R any](parse func(url.Values) (R, error), act func(context.Context, R) (AttachReply, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		req, err := parse(r.Form)
-		if err != nil {
-			fail(w, err)
-			return
+func (s *Server) addLifecycleRoutes(mux router) {
+	b := s.backends.Lifecycle
+	mux.add("POST /stop", func(*http.Request) (response, error) {
+		b.Stop()
+		return noContent, nil
+	})
+	mux.add("POST /reset", func(r *http.Request) (response, error) {
+		err := b.Reset(r.Context())
+		if err == nil {
+			b.Stop()
 		}
-		reply, err := act(r.Context(), req)
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		warn(w, reply.Warnings)
-		writeText(w, renderAddresses(reply.Addresses))
-	}
+		return noContent, err
+	})
 }
 
-// warningHeader is the response header for warnings to the user, one value per warning.
-const warningHeader = "Weave-Warning"
-
-func warn(w http.ResponseWriter, warnings []string) {
-	for _, text := range warnings {
-		w.Header().Add(warningHeader, strings.Join(strings.Fields(text), " "))
-	}
-}
-
-func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
-	names := r.Form["name"]
-	containers, err := s.backends.Attacher.Containers(r.Context(), names)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	if r.Form.Get("show") != "names" {
-		for i := range containers {
-			containers[i].Name = ""
-		}
-	}
-	if s.backends.Reporter != nil { // as warnings, because scripts parse the list
-		warn(w, sharedTexts(s.backends.Reporter.Report().IPAM, names))
-	}
-	writeText(w, RenderContainers(containers, len(names) > 0))
-}
-
-func (s *Server) stop(w http.ResponseWriter, r *http.Request) {
-	noContent(w, r)
-	s.backends.Lifecycle.Stop()
-}
-
-func (s *Server) reset(w http.ResponseWriter, r *http.Request) {
-	if err := s.backends.Lifecycle.Reset(r.Context()); err != nil {
-		fail(w, err)
-		return
-	}
-	noContent(w, r)
-	s.backends.Lifecycle.Stop()
-}
-
-func noContent(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
-
-// writeText writes text for a terminal, with control characters escaped.
-func writeText(w http.ResponseWriter, text string) { writeRaw(w, Visible(text)) }
-
-// writeRaw writes text without escaping, for content that the user wrote or formatted.
-func writeRaw(w http.ResponseWriter, text string) {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, _ = io.WriteString(w, strings.ToValidUTF8(text, "\ufffd"))
-}
-
-func fail(w http.ResponseWriter, err error) {
-	code := http.StatusInternalServerError
-	if se, ok := errors.AsType[*StatusError](err); ok && se.Code >= 200 && se.Code <= 599 {
-		code = se.Code
-	}
-	http.Error(w, Visible(err.Error()), code)
+func (s *Server) addStateRoutes(mux router) {
+	b := s.backends.States
+	mux.add("GET /backup", func(*http.Request) (response, error) {
+		var state strings.Builder // buffered, so that a failure cannot look like a short backup
+		err := b.Backup(&state)
+		return response{contentType: "application/octet-stream", body: state.String()}, err
+	})
+	mux.add("POST /restart", func(*http.Request) (response, error) { return noContent, b.Restart() })
 }

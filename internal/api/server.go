@@ -10,11 +10,11 @@ import (
 	"net/http"
 	"os"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/net/netutil"
+	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/diskfault"
 )
@@ -26,6 +26,7 @@ const (
 	maxBody        = 1 << 20         // bytes of a request's body
 	maxHeader      = 64 << 10        // bytes of a request's header, query included
 	maxReaders     = 64              // concurrent connections per TCP listener
+	maxSocketPath  = 107             // bytes; sockaddr_un has 108 including the NUL, see unix(7)
 	headerTimeout  = 5 * time.Second // for the request's header
 	requestTimeout = 15 * time.Second
 	replyTimeout   = 30 * time.Second // TCP listeners only; other requests may wait for slow work
@@ -52,7 +53,7 @@ type Config struct {
 type Server struct {
 	cfg       Config
 	backends  Backends
-	frontends []frontend
+	frontends []frontend    // the control socket first
 	turn      chan struct{} // semaphore for reports on TCP listeners
 }
 
@@ -60,7 +61,6 @@ type Server struct {
 type frontend struct {
 	listener net.Listener
 	server   *http.Server
-	control  bool // the control socket, which the daemon cannot run without
 }
 
 // Listen opens the sockets of cfg. It fails if the control socket cannot be opened. Other listeners are logged and skipped on failure, so
@@ -74,54 +74,50 @@ func Listen(cfg Config, backends Backends) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("api: %w", diskfault.Explain(err, cfg.Socket, "WEAVE_RUN_DIR"))
 	}
-	s.add(control, cfg.Socket, true, true)
+	s.add(control, cfg.Socket, true)
 	s.listenExtra("http-addr", cfg.HTTPAddr, true)
 	s.listenExtra("status-addr", cfg.StatusAddr, false)
 	return s, nil
 }
 
+// listenExtra opens an optional listener. It serves all routes only if write is set and addr is a unix socket.
 func (s *Server) listenExtra(flag, addr string, write bool) {
+	var l net.Listener
+	var err error
 	switch {
 	case addr == "":
+		return
 	case strings.HasPrefix(addr, "/"):
-		l, err := listenUnix(addr)
-		if err != nil {
-			s.cfg.Log.Warn("cannot listen; going on without it", "flag", flag, "addr", addr, "err", err)
-			return
-		}
-		s.add(l, addr, write, false)
+		l, err = listenUnix(addr)
 	default:
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			s.cfg.Log.Warn("cannot listen; going on without it", "flag", flag, "addr", addr, "err", err)
-			return
-		}
-		s.add(netutil.LimitListener(l, maxReaders), addr, false, false)
+		l, err = net.Listen("tcp", addr)
 	}
+	if err != nil {
+		s.cfg.Log.Warn("cannot listen; going on without it", "flag", flag, "addr", addr, "err", err)
+		return
+	}
+	s.add(l, addr, write)
 }
 
 // add creates the frontend for a listener. addr is the configured address.
-func (s *Server) add(l net.Listener, addr string, write, control bool) {
-	h := http.Handler(s.readRoutes())
-	if write {
-		h = s.writeRoutes()
-	}
+func (s *Server) add(l net.Listener, addr string, write bool) {
 	srv := &http.Server{
-		Handler:           s.guard(h),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       requestTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeader,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
-	if l.Addr().Network() == "unix" {
-		srv.ConnContext = withCredentials
-		srv.Handler = onlyOwner(srv.Handler)
-	} else {
-		srv.WriteTimeout = replyTimeout
-		srv.Handler = onlyOwnNames(addr, s.oneReport(srv.Handler))
+	switch {
+	case l.Addr().Network() != "unix":
+		l, srv.WriteTimeout = netutil.LimitListener(l, maxReaders), replyTimeout
+		srv.Handler = onlyOwnNames(addr, s.oneReport(s.guard(s.readRoutes())))
+	case write:
+		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.writeRoutes()))
+	default:
+		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.readRoutes()))
 	}
-	s.frontends = append(s.frontends, frontend{listener: l, server: srv, control: control})
+	s.frontends = append(s.frontends, frontend{listener: l, server: srv})
 }
 
 // oneReport serves one report at a time. Any local user can request one, and a large network or a template takes much memory.
@@ -154,56 +150,40 @@ func (s *Server) Addrs() []net.Addr {
 // Run serves until ctx ends, then waits a few seconds for requests in flight. It returns an error only when the
 // control socket failed.
 func (s *Server) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	failed := make(chan error, 1) // the control socket's error
 	// Requests outlive ctx by the grace period, so that a stop is still answered.
 	base, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
-	var serving sync.WaitGroup
-	for _, f := range s.frontends {
+	g, ctx := errgroup.WithContext(ctx)
+	for i, f := range s.frontends {
 		f.server.BaseContext = func(net.Listener) context.Context { return base }
-		serving.Go(func() {
+		g.Go(func() error {
 			err := f.server.Serve(f.listener)
 			if errors.Is(err, http.ErrServerClosed) {
-				return
+				return nil
 			}
 			s.cfg.Log.Error("listener failed", "addr", f.listener.Addr().String(), "err", err)
-			if f.control {
-				failed <- fmt.Errorf("api: serve %s: %w", f.listener.Addr(), err)
-				cancel()
+			if i > 0 { // the daemon can run without all but the control socket
+				return nil
 			}
+			return fmt.Errorf("api: serve %s: %w", f.listener.Addr(), err)
 		})
-	}
-	<-ctx.Done()
-	s.shutdown(abandon)
-	serving.Wait()
-	select {
-	case err := <-failed:
-		return err
-	default:
-		return nil
-	}
-}
-
-func (s *Server) shutdown(abandon context.CancelFunc) {
-	grace, done := context.WithTimeout(context.Background(), shutdownGrace)
-	defer done()
-	var closing sync.WaitGroup
-	for _, f := range s.frontends {
-		closing.Go(func() {
+		g.Go(func() error {
+			<-ctx.Done()
+			grace, done := context.WithTimeout(context.Background(), shutdownGrace)
+			defer done()
 			if f.server.Shutdown(grace) != nil {
 				abandon()
 				f.server.Close()
 			}
+			return nil
 		})
 	}
-	closing.Wait()
+	return g.Wait()
 }
 
 // listenUnix opens a socket that only the daemon's user and root can connect to. It replaces a stale socket, but not a live one or another
 // kind of file.
-func listenUnix(path string) (net.Listener, error) {
+func listenUnix(path string) (*net.UnixListener, error) {
 	if len(path) > maxSocketPath {
 		return nil, fmt.Errorf("socket path %s has %d bytes, the kernel takes %d: choose a shorter WEAVE_RUN_DIR",
 			path, len(path), maxSocketPath)
@@ -223,7 +203,7 @@ func listenUnix(path string) (net.Listener, error) {
 			return nil, err
 		}
 	}
-	l, err := net.Listen("unix", path)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		return nil, err
 	}
@@ -233,6 +213,3 @@ func listenUnix(path string) (net.Listener, error) {
 	}
 	return l, nil
 }
-
-// maxSocketPath is the longest path in a sockaddr_un (unix(7)), which has 108 bytes including the NUL.
-const maxSocketPath = 107

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -175,7 +176,7 @@ func TestConnectAndForget(t *testing.T) {
 func TestAttach(t *testing.T) {
 	c, _, node := serveAll(t)
 	ctx := t.Context()
-	got, err := c.Attach(ctx, "/run/netns/c1", []string{"10.2.1.1/24", "ip:10.3.1.1/24", "fd00::1/64"}, true)
+	got, err := c.AttachWith(ctx, url.Values{"target": {"/run/netns/c1"}, "addr": {"10.2.1.1/24", "ip:10.3.1.1/24", "fd00::1/64"}, "no-multicast-route": {"true"}})
 	if want := "10.2.1.1 10.3.1.1 fd00::1\n"; err != nil || got != want {
 		t.Errorf("attach: %q, %v; want %q", got, err, want)
 	}
@@ -190,30 +191,30 @@ func TestAttach(t *testing.T) {
 		t.Errorf("ps of one not attached: %q, %v", got, err)
 	}
 	for _, addrs := range [][]string{nil, {"net:default"}, {"10.2.1.1/24", "net:10.3.0.0/16"}} {
-		_, err := c.Attach(ctx, "c1", addrs, false)
+		_, err := c.AttachWith(ctx, url.Values{"target": {"c1"}, "addr": addrs})
 		wantStatus(t, err, http.StatusBadRequest, "IP address allocation must be enabled to use 'net:'")
 	}
 	for _, addr := range []string{"10.2.1.1", "ip:10.2.1.1", "10.2.1.1/33", "x/24", "224.0.0.1/24", "127.0.0.1/8", "0.0.0.0/0", "::ffff:1.2.3.4/120"} {
-		_, err := c.Attach(ctx, "c1", []string{addr}, false)
+		_, err := c.AttachWith(ctx, url.Values{"target": {"c1"}, "addr": {addr}})
 		wantStatus(t, err, http.StatusBadRequest, "invalid address "+fmt.Sprintf("%q", addr))
 	}
-	_, err = c.Attach(ctx, "", []string{"10.2.1.1/24"}, false)
+	_, err = c.AttachWith(ctx, url.Values{"target": {""}, "addr": {"10.2.1.1/24"}})
 	wantStatus(t, err, http.StatusBadRequest, "target")
 	got, err = c.Detach(ctx, "/run/netns/c1", []string{"10.2.1.1/24"})
 	if err != nil || got != "10.2.1.1\n" {
 		t.Errorf("detach: %q, %v", got, err)
 	}
 	node.setFault(&StatusError{Code: http.StatusConflict, Text: "Container c1 died"})
-	_, err = c.Attach(ctx, "c1", []string{"10.2.1.1/24"}, false)
+	_, err = c.AttachWith(ctx, url.Values{"target": {"c1"}, "addr": {"10.2.1.1/24"}})
 	wantStatus(t, err, http.StatusConflict, "Container c1 died")
 }
 
 // A failing request does not affect others.
 func TestPanicAndSize(t *testing.T) {
 	c, _, _ := serveAll(t)
-	_, err := c.Attach(t.Context(), "panic", []string{"10.2.1.1/24"}, false)
+	_, err := c.AttachWith(t.Context(), url.Values{"target": {"panic"}, "addr": {"10.2.1.1/24"}})
 	wantStatus(t, err, http.StatusInternalServerError, "internal error")
-	_, err = c.Attach(t.Context(), strings.Repeat("x", maxBody), []string{"10.2.1.1/24"}, false)
+	_, err = c.AttachWith(t.Context(), url.Values{"target": {strings.Repeat("x", maxBody)}, "addr": {"10.2.1.1/24"}})
 	wantStatus(t, err, http.StatusBadRequest, "too large")
 	if _, err := c.Status(t.Context(), ""); err != nil {
 		t.Error(err)

@@ -81,8 +81,8 @@ func ParseServiceID(text string) (ServiceID, error) {
 	if id.Proto != "tcp" && id.Proto != "udp" {
 		return id, invalid
 	}
-	if port, err := strconv.ParseUint(rest, 10, 16); err == nil && port > 0 {
-		id.Port = uint16(port)
+	if port, ok := parsePort(rest); ok {
+		id.Port = port
 		return id, nil
 	}
 	if at, err := netip.ParseAddrPort(rest); err == nil {
@@ -92,77 +92,64 @@ func ParseServiceID(text string) (ServiceID, error) {
 		return id, nil
 	}
 	name, text, given := strings.Cut(rest, ":")
-	if given {
-		port, err := strconv.ParseUint(text, 10, 16)
-		if err != nil || port == 0 {
-			return id, invalid
-		}
-		id.Port = uint16(port)
+	port, ok := parsePort(text)
+	if given && !ok {
+		return id, invalid
 	}
 	if _, isAddress := parseIP(name); isAddress || !validHost(name) || strings.Trim(name, "0123456789") == "" {
 		return id, invalid
 	}
-	id.Name = name
+	id.Name, id.Port = name, port
 	return id, nil
 }
 
 // CheckServiceTarget returns an error unless text is a valid HOST:PORT.
 func CheckServiceTarget(text string) error {
 	host, port, err := net.SplitHostPort(text)
-	if n, numErr := strconv.ParseUint(port, 10, 16); err != nil || numErr != nil || n == 0 || !validHost(host) {
+	if _, ok := parsePort(port); err != nil || !ok || !validHost(host) {
 		return BadRequest("invalid target " + strconv.Quote(text) + ", should be CONTAINER:PORT, NAME:PORT or ADDRESS:PORT")
 	}
 	return nil
 }
 
-func parsePortService(form url.Values) (PortService, error) {
-	id, err := ParseServiceID(form.Get("service"))
-	if err != nil {
-		return PortService{}, err
-	}
-	targets := form["target"]
-	for i, text := range targets {
-		if err := CheckServiceTarget(text); err != nil {
-			return PortService{}, err
+// serviceRoute returns a handler that takes the parameters service and target (repeatable).
+func serviceRoute(change func(context.Context, PortService) ([]string, error)) handler {
+	return func(r *http.Request) (response, error) {
+		id, err := ParseServiceID(r.Form.Get("service"))
+		if err != nil {
+			return response{}, err
 		}
-		if slices.Contains(targets[:i], text) {
-			return PortService{}, BadRequest("target " + text + " is given twice")
+		targets := r.Form["target"]
+		if len(targets) == 0 {
+			return response{}, BadRequest("error: must supply a target parameter")
 		}
+		for i, text := range targets {
+			if err := CheckServiceTarget(text); err != nil {
+				return response{}, err
+			}
+			if slices.Contains(targets[:i], text) {
+				return response{}, BadRequest("target " + text + " is given twice")
+			}
+		}
+		warnings, err := change(r.Context(), PortService{ServiceID: id, Targets: targets})
+		return noContent.with(warnings), err
 	}
-	if len(targets) == 0 {
-		return PortService{}, BadRequest("error: must supply a target parameter")
-	}
-	return PortService{ServiceID: id, Targets: targets}, nil
 }
 
-func (s *Server) addServiceRoutes(mux *http.ServeMux) {
+func (s *Server) addServiceRoutes(mux router) {
 	b := s.backends.Services
-	if b == nil {
-		return
-	}
-	change := func(act func(context.Context, PortService) ([]string, error)) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			req, err := parsePortService(r.Form)
-			var warnings []string
-			if err == nil {
-				warnings, err = act(r.Context(), req)
-			}
-			answerDone(w, warnings, err)
-		}
-	}
-	mux.HandleFunc("POST /service", change(b.AddService))
-	mux.HandleFunc("PUT /service", change(b.BindService))
-	mux.HandleFunc("DELETE /service", func(w http.ResponseWriter, r *http.Request) {
+	mux.add("POST /service", serviceRoute(b.AddService))
+	mux.add("PUT /service", serviceRoute(b.BindService))
+	mux.add("DELETE /service", func(r *http.Request) (response, error) {
 		id, err := ParseServiceID(r.Form.Get("service"))
-		if err == nil {
-			err = b.RemoveService(r.Context(), id)
+		if err != nil {
+			return response{}, err
 		}
-		answerDone(w, nil, err)
+		return noContent, b.RemoveService(r.Context(), id)
 	})
-	mux.HandleFunc("GET /service", func(w http.ResponseWriter, r *http.Request) {
+	mux.add("GET /service", func(r *http.Request) (response, error) {
 		list, warnings := b.SurveyServices(r.Context())
-		warn(w, warnings)
-		writeText(w, RenderServices(list))
+		return asText(RenderServices(list)).with(warnings), nil
 	})
 }
 

@@ -27,10 +27,8 @@ func ParseTarget(target string) (host, port string, err error) {
 	}
 	host = target
 	if strings.Contains(target, ":") {
-		if host, port, err = net.SplitHostPort(target); err != nil {
-			return "", "", invalid
-		}
-		if n, numErr := strconv.ParseUint(port, 10, 16); numErr != nil || n == 0 {
+		host, port, err = net.SplitHostPort(target)
+		if _, ok := parsePort(port); err != nil || !ok {
 			return "", "", invalid
 		}
 	}
@@ -76,12 +74,11 @@ func parseIP(text string) (netip.Addr, bool) {
 
 // plain reports whether text has only letters, digits, hyphens, dots and underscores.
 func plain(text string) bool {
-	for _, r := range text {
-		switch {
-		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '-', r == '.', r == '_':
-		default:
-			return false
-		}
-	}
-	return true
+	return strings.Trim(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._") == ""
+}
+
+// parsePort parses a port from 1 to 65535.
+func parsePort(text string) (uint16, bool) {
+	n, err := strconv.ParseUint(text, 10, 16)
+	return uint16(n), err == nil && n > 0
 }
