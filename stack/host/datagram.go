@@ -55,10 +55,11 @@ func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 	}
 }
 
-// Retarget ends the UDP sessions that are not connected to one of targets. A client's next datagram starts a new session.
+// Retarget replaces the targets. TCP connections stay. UDP sessions that are not connected to one of targets end, and a client's next
+// datagram starts a new one.
 func (f *Forward) Retarget(targets []netip.AddrPort) {
-	s := f.clients.Load()
-	if s == nil {
+	was, s := f.targets.Swap(&targets), f.clients.Load()
+	if s == nil || slices.Equal(*was, targets) {
 		return
 	}
 	s.mu.Lock()
@@ -102,7 +103,6 @@ func (s *sessions) session(from net.Addr) *session {
 	one := &session{client: from, cancel: cancel, first: make(chan []byte, pending)}
 	one.last.Store(time.Now().UnixNano())
 	s.of[key] = one
-	s.f.c.count.sessions.Add(1)
 	s.wg.Go(func() {
 		defer cancel()
 		s.run(ctx, key, one)
@@ -130,7 +130,6 @@ func (s *sessions) evict() {
 	}
 	s.of[oldest].cancel()
 	delete(s.of, oldest)
-	s.f.c.count.sessionsEvicted.Add(1)
 }
 
 // run connects a session and relays replies until it is idle.
@@ -138,7 +137,6 @@ func (s *sessions) run(ctx context.Context, key netip.AddrPort, one *session) {
 	defer s.forget(key, one)
 	c, err := s.f.connect(ctx)
 	if err != nil {
-		s.f.c.count.connsFailed.Add(1)
 		return
 	}
 	defer c.Close()

@@ -254,10 +254,6 @@ func (l *listener) Close() error {
 
 // Addr implements net.Listener.
 func (l *listener) Addr() net.Addr {
-	a, err := l.ep.GetLocalAddress()
-	if err != nil {
-		return &net.TCPAddr{}
-	}
-	addr := fromAddress(a.Addr)
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr, a.Port))
+	a, _ := l.ep.GetLocalAddress() // cannot fail for TCP
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(fromAddress(a.Addr), a.Port))
 }

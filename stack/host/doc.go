@@ -18,10 +18,10 @@
 //
 // # Concurrency
 //
-// Only one goroutine at a time may call Port.TryRead. Everything else is safe for concurrent use, and fails with ErrClosed once the Host
-// is closed. New starts netstack's goroutines, so the caller must call Run or Close; all goroutines have ended when these return.
+// Only one goroutine at a time may call Port.TryRead or use a Pinger. Everything else is safe for concurrent use, and fails with ErrClosed
+// once the Host is closed. New starts netstack's goroutines, so the caller must call Run or Close; all have ended when these return.
 //
-// Every table is bounded (Limits). Excess load and malformed frames are refused or dropped, and counted (Stats).
+// Every table is bounded (Limits). Excess connections are refused. Dropped frames are counted (Stats).
 //
 // The package does not switch frames (package stack), choose names or addresses, configure the kernel's interfaces, or log.
 package host

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -17,13 +18,14 @@ import (
 var (
 	machine  = netip.MustParseAddr("198.51.100.1") // stands for this machine
 	machine6 = netip.MustParseAddr("2001:db8::1")
+	standIns = map[netip.Addr]netip.Addr{machine: loopback.Addr(), machine6: netip.IPv6Loopback()}
 )
 
 // withEgress returns a host with the egress enabled, and a container whose default routes lead to it.
 func withEgress(t testing.TB, limits Limits, cfg EgressConfig) (gateway, container *Host) {
 	t.Helper()
 	a, b, _ := pair(t, Config{Limits: limits})
-	cfg.Loopback = []netip.Addr{machine, machine6}
+	cfg.standIns = standIns
 	if err := a.EnableEgress(cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -35,6 +37,19 @@ func withEgress(t testing.TB, limits Limits, cfg EgressConfig) (gateway, contain
 // routeVia gives a host that plays a container a default route.
 func routeVia(h *Host, gateway netip.Addr) {
 	h.stack.AddRoute(tcpip.Route{Destination: subnet(netip.PrefixFrom(gateway, 0)), Gateway: toAddress(gateway), NIC: nicID})
+}
+
+// limit changes the limit per owner.
+func (t *tally) limit(each int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.each = each
+}
+
+func (t *tally) inUse() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.total
 }
 
 func at(a netip.Addr, port uint16) netip.AddrPort { return netip.AddrPortFrom(a, port) }
@@ -77,8 +92,8 @@ func TestEgressUDP(t *testing.T) {
 	defer conn.Close()
 	askDatagram(t, conn, randomBytes(1200))
 	askDatagram(t, conn, randomBytes(8000)) // in fragments
-	if n := g.Stats().Sessions; n != 1 {
-		t.Errorf("%d sessions, want 1", n)
+	if n := g.egress.Load().udps.inUse(); n > 1 {
+		t.Errorf("%d sessions for one client", n)
 	}
 	eventually(t, "the idle session to end", func() bool { return len(g.egress.Load().stack.RegisteredEndpoints()) == 0 })
 	askDatagram(t, conn, []byte("and a new one"))
@@ -91,21 +106,20 @@ func TestEgressRefuses(t *testing.T) {
 		DeniedPorts: []uint16{open.Port()},
 		Allow:       func(_, _ string, to netip.AddrPort) bool { return to.Addr() != netip.MustParseAddr("203.0.113.9") },
 	})
-	before := g.Stats().ConnsRefused
-	for i, to := range []netip.AddrPort{
+	g.egress.Load().sources.put(addrB.Addr(), source{owner: "web"})
+	for _, to := range []netip.AddrPort{
 		at(machine, open.Port()),                   // a denied port
 		at(netip.MustParseAddr("203.0.113.9"), 80), // Allow
 		at(netip.MustParseAddr("240.0.0.1"), 80),   // reserved
 	} {
+		if _, _, ok := g.egress.Load().allowed("tcp", addrB.Addr(), to.Addr(), to.Port()); ok {
+			t.Fatalf("%v is let through", to)
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-		if conn, err := c.DialTCP(ctx, to); err == nil {
-			t.Errorf("%v: connected", to)
-			conn.Close()
+		if _, err := c.DialTCP(ctx, to); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("%v: %v, want a refusal", to, err)
 		}
 		cancel()
-		if i == 2 && g.Stats().ConnsRefused != before+3 {
-			t.Errorf("%d refused, want 3", g.Stats().ConnsRefused-before)
-		}
 	}
 	for _, a := range []string{"127.0.0.1", "::1", "0.0.0.0", "::", "169.254.169.254", "fe80::1", "224.0.0.1", "0.1.2.3", "255.255.255.255", "::ffff:127.0.0.1"} {
 		e := g.egress.Load()
@@ -162,7 +176,6 @@ func TestEgressKnowsOwners(t *testing.T) {
 	port := listenReal(t, echo).Port()
 	var asked string
 	g, c := withEgress(t, Limits{}, EgressConfig{
-		Conns: 1,
 		Owner: func(src netip.Addr, mac net.HardwareAddr) (string, bool) {
 			if src == addrB.Addr() {
 				asked = mac.String()
@@ -171,6 +184,7 @@ func TestEgressKnowsOwners(t *testing.T) {
 			return "", false
 		},
 	})
+	g.egress.Load().conns.limit(1)
 	first, err := c.DialTCP(testContext(t), at(machine, port))
 	if err != nil {
 		t.Fatal(err)
@@ -195,9 +209,6 @@ func TestEgressKnowsOwners(t *testing.T) {
 		}
 		return err == nil
 	})
-	if g.Stats().ConnsRefused == 0 {
-		t.Error("nothing counted")
-	}
 }
 
 func TestEgressPassesRefusalOn(t *testing.T) {
@@ -228,17 +239,8 @@ func TestEgressIsApart(t *testing.T) {
 	if _, err := c.DialTCP(ctx, at(netip.MustParseAddr("10.47.0.9"), 8080)); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("an address of the overlay that nobody has: %v", err)
 	}
-	g.DisableEgress()
-	ctx, cancel = context.WithTimeout(context.Background(), 100*time.Millisecond)
-	defer cancel()
-	if _, err := c.DialTCP(ctx, at(machine, 8080)); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("after disabling: %v", err)
-	}
-	if err := g.EnableEgress(EgressConfig{Loopback: []netip.Addr{addrA.Addr()}}); err == nil {
-		t.Error("an overlay address stands for the machine: no error")
-	}
-	if err := g.EnableEgress(EgressConfig{}); err != nil {
-		t.Errorf("enable again: %v", err)
+	if err := g.EnableEgress(EgressConfig{}); err == nil {
+		t.Error("enable twice: no error")
 	}
 }
 
@@ -246,7 +248,7 @@ func TestEgressIsApart(t *testing.T) {
 func TestEgressEndsAmidHandshake(t *testing.T) {
 	port := listenReal(t, echo).Port()
 	a, b, w := pair(t, Config{})
-	if err := a.EnableEgress(EgressConfig{Loopback: []netip.Addr{machine}}); err != nil {
+	if err := a.EnableEgress(EgressConfig{standIns: standIns}); err != nil {
 		t.Fatal(err)
 	}
 	routeVia(b, addrA.Addr())
@@ -280,7 +282,8 @@ func TestEgressPing(t *testing.T) {
 		}
 		return
 	}
-	g, c := withEgress(t, Limits{}, EgressConfig{Pings: 2})
+	g, c := withEgress(t, Limits{}, EgressConfig{})
+	g.egress.Load().pings.tally.limit(2)
 	for _, a := range []netip.Addr{machine, machine6} {
 		p, err := c.NewPinger(a)
 		if err != nil {
@@ -303,7 +306,7 @@ func TestEgressPing(t *testing.T) {
 	if _, err := p.Echo(ctx, 56); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("nobody there: %v", err) // in particular, the gateway must not answer itself
 	}
-	if s := g.Stats(); s.Sessions < 2 {
-		t.Errorf("counted %+v", s)
+	if n := g.egress.Load().pings.tally.inUse(); n != 2 {
+		t.Errorf("%d sessions, want 2", n)
 	}
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
@@ -40,25 +41,19 @@ func translated(a netip.Addr) netip.Addr {
 
 // allowed reports whether src may connect to dst. It returns the source's owner and the address to dial.
 func (e *egress) allowed(network string, src, dst netip.Addr, port uint16) (owner string, to netip.AddrPort, ok bool) {
-	owner, ok = e.sources.owner(src)
+	from, ok := e.sources.get(src)
 	if !ok {
 		return "", to, false
 	}
 	dst = dst.Unmap()
-	mine := slices.Contains(e.cfg.Loopback, dst)
-	if meant := translated(dst); !mine && (outOfReach(meant) || givesCredentials(meant, port) || e.h.addrs.Load().onLink(dst)) {
+	if meant := translated(dst); outOfReach(meant) || givesCredentials(meant, port) || e.h.addrs.Load().onLink(dst) {
 		return "", to, false
 	}
-	if mine && dst.Is4() {
-		dst = netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	} else if mine {
-		dst = netip.IPv6Loopback()
-	}
-	to = netip.AddrPortFrom(dst, port)
-	if network != "icmp" && slices.Contains(e.cfg.DeniedPorts, port) && (mine || ofThisMachine(dst)) {
+	to = netip.AddrPortFrom(cmp.Or(e.cfg.standIns[dst], dst), port)
+	if network != "icmp" && slices.Contains(e.cfg.DeniedPorts, port) && ofThisMachine(to.Addr()) {
 		return "", to, false
 	}
-	return owner, to, e.cfg.Allow == nil || e.cfg.Allow(owner, network, to)
+	return from.owner, to, e.cfg.Allow == nil || e.cfg.Allow(from.owner, network, to)
 }
 
 // outOfReach reports whether an address refers to this machine or its links, or is reserved. 0.0.0.0/8 is "this host" (RFC 6890), and

@@ -35,7 +35,7 @@ type pings struct {
 type pingSession struct {
 	key      pingKey
 	mac      tcpip.LinkAddress
-	to       netip.Addr // key.dst, or the loopback address that it maps to
+	to       netip.Addr // the address to send to
 	requests chan []byte
 	last     atomic.Int64 // time of the last message in either direction, in Unix nanoseconds
 }
@@ -79,11 +79,11 @@ func (p *pings) take(frame []byte) bool {
 	s := p.of[key]
 	if s == nil {
 		if !ok || !p.tally.take(owner) {
-			p.e.h.count.sessionsRefused.Add(1)
+			p.e.h.count.droppedOthers.Add(1)
 			return true
 		}
 		s = &pingSession{key: key, mac: linkAddress(frame[6:12]), to: to.Addr(), requests: make(chan []byte, 16)}
-		if !p.e.h.start(func(context.Context) { p.run(p.e.ctx, s, owner) }) {
+		if !p.e.h.start(func(ctx context.Context) { p.run(ctx, s, owner) }) {
 			p.tally.release(owner)
 			return true
 		}
@@ -101,9 +101,7 @@ func (p *pings) run(ctx context.Context, s *pingSession, owner string) {
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.of[s.key] == s {
-			delete(p.of, s.key)
-		}
+		delete(p.of, s.key)
 	}()
 	network, wildcard := "udp4", "0.0.0.0"
 	if s.to.Is6() {
@@ -111,10 +109,8 @@ func (p *pings) run(ctx context.Context, s *pingSession, owner string) {
 	}
 	c, err := icmp.ListenPacket(network, wildcard)
 	if err != nil {
-		p.e.h.count.sessionsRefused.Add(1)
 		return
 	}
-	p.e.h.count.sessions.Add(1)
 	s.last.Store(time.Now().UnixNano())
 	done := make(chan struct{})
 	go func() {

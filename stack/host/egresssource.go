@@ -35,11 +35,6 @@ func (s *sources) get(a netip.Addr) (source, bool) {
 	return src, ok
 }
 
-func (s *sources) owner(a netip.Addr) (string, bool) {
-	src, ok := s.get(a)
-	return src.owner, ok
-}
-
 func (s *sources) put(a netip.Addr, src source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
@@ -10,33 +11,31 @@ import (
 	"time"
 )
 
-// Resolver returns the addresses of a name. It must be safe for concurrent use.
-type Resolver func(ctx context.Context, name string) ([]netip.Addr, error)
-
-// Target returns the addresses that a Forward connects to; the first that answers is used. It is called for each connection and must be
-// safe for concurrent use.
-type Target func(ctx context.Context) ([]netip.AddrPort, error)
-
 // Dialer connects on one side of the Host.
 type Dialer func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
 
-// Forward listens on one side of the Host and connects to the other. It is safe for concurrent use.
+// Forward listens on one side of the Host and connects each client to one of its targets on the other. It is safe for concurrent use.
 type Forward struct {
 	task
 	c       *carrier
 	network string // "tcp" or "udp"
+	v4      bool   // the family that it listens in
 	addr    netip.AddrPort
-	target  Target
+	targets atomic.Pointer[[]netip.AddrPort]
 	dial    Dialer
 	slots   chan struct{}            // semaphore that limits connections
 	clients atomic.Pointer[sessions] // UDP only
 }
 
-// forward starts a Forward. It opens the socket with listenTCP or listenUDP, depending on network.
-func (c *carrier) forward(network string, at netip.AddrPort, target Target, dial Dialer,
+// forward starts a Forward to at least one target. It opens the socket with listenTCP or listenUDP, depending on network.
+func (c *carrier) forward(network string, at netip.AddrPort, targets []netip.AddrPort, dial Dialer,
 	listenTCP func(netip.AddrPort) (net.Listener, error), listenUDP func(netip.AddrPort) (net.PacketConn, error),
 ) (*Forward, error) {
-	f := &Forward{c: c, network: network, target: target, dial: dial, slots: make(chan struct{}, c.limits.Conns)}
+	if !at.IsValid() {
+		return nil, errors.New("address is missing")
+	}
+	f := &Forward{c: c, network: network, v4: at.Addr().Is4(), dial: dial, slots: make(chan struct{}, c.limits.Conns)}
+	f.targets.Store(&targets)
 	switch network {
 	case "tcp":
 		l, err := listenTCP(at)
@@ -59,15 +58,20 @@ func (c *carrier) forward(network string, at netip.AddrPort, target Target, dial
 // Addr returns the listening address.
 func (f *Forward) Addr() netip.AddrPort { return f.addr }
 
-// connect dials the target's addresses in turn.
+// connect dials the targets in random order, those of the other address family last.
 func (f *Forward) connect(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.c.limits.DialTimeout)
 	defer cancel()
-	addrs, err := f.target(ctx)
-	if err != nil {
-		return nil, err
+	var same, other []netip.AddrPort
+	targets := *f.targets.Load()
+	for _, i := range rand.Perm(len(targets)) {
+		if t := targets[i]; t.Addr().Is4() == f.v4 {
+			same = append(same, t)
+		} else {
+			other = append(other, t)
+		}
 	}
-	return DialFirst(ctx, f.network, addrs, f.dial)
+	return DialFirst(ctx, f.network, append(same, other...), f.dial)
 }
 
 // DialFirst dials addresses in turn and returns the first connection. Each attempt gets an equal share of the remaining time.
@@ -85,6 +89,14 @@ func DialFirst(ctx context.Context, network string, addrs []netip.AddrPort, dial
 	return nil, errors.Join(errs...)
 }
 
+// WithPort joins each address with a port.
+func WithPort(addrs []netip.Addr, port uint16) (out []netip.AddrPort) {
+	for _, a := range addrs {
+		out = append(out, netip.AddrPortFrom(a, port))
+	}
+	return out
+}
+
 // shareOfTime returns a context with 1/n of the time that ctx has left.
 func shareOfTime(ctx context.Context, n int) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
@@ -96,14 +108,12 @@ func shareOfTime(ctx context.Context, n int) (context.Context, context.CancelFun
 
 // serveTCP accepts connections and relays each to the target. When ctx ends, it resets them.
 func (f *Forward) serveTCP(ctx context.Context, l net.Listener) {
-	acceptUntil(ctx, l, f.slots, &f.c.count, func(in net.Conn) {
+	acceptUntil(ctx, l, f.slots, func(in net.Conn) {
 		out, err := f.connect(ctx)
 		if err != nil {
-			f.c.count.connsFailed.Add(1)
 			abort(in)
 			return
 		}
-		f.c.count.conns.Add(1)
 		if s, ok := out.(*shortcut); ok {
 			s.carry(ctx, in.(*net.TCPConn))
 			return
@@ -113,7 +123,7 @@ func (f *Forward) serveTCP(ctx context.Context, l net.Listener) {
 }
 
 // acceptUntil serves each connection in a goroutine until ctx ends, then waits for them. It resets connections that find no free slot.
-func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, count *counters, serve func(c net.Conn)) {
+func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, serve func(c net.Conn)) {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
 	defer l.Close()
@@ -135,7 +145,6 @@ func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, count
 				serve(c)
 			})
 		default:
-			count.connsRefused.Add(1)
 			abort(c)
 		}
 	}
@@ -143,11 +152,9 @@ func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, count
 
 // pause sleeps for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
-	case <-t.C:
+	case <-time.After(d):
 	}
 }
 

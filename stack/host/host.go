@@ -41,7 +41,6 @@ type Limits struct {
 	Sessions    int           // UDP clients per Forward; default 1024. A new one evicts the longest idle
 	UDPIdle     time.Duration // idle timeout of a UDP session; default 1 minute
 	DialTimeout time.Duration // for relayed connections; default 10 seconds
-	TCPBuffer   int           // maximum bytes per direction of an overlay connection; default 4 MiB
 }
 
 func (l Limits) withDefaults() Limits {
@@ -49,7 +48,6 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.Sessions, 1024)
 	setDefault(&l.UDPIdle, time.Minute)
 	setDefault(&l.DialTimeout, 10*time.Second)
-	setDefault(&l.TCPBuffer, 4<<20)
 	return l
 }
 
@@ -66,6 +64,7 @@ type Host struct {
 	link    link
 	out     *queue
 	port    Port
+	count   counters
 	addrs   atomic.Pointer[addressSet]
 	egress  atomic.Pointer[egress]
 	heard   struct{ second, count atomic.Int64 } // rate limit for ARP announcements
@@ -95,7 +94,7 @@ func New(cfg Config) (*Host, error) {
 	h.link = link{
 		mac: linkAddress(cfg.MAC), mtu: uint32(cfg.MTU), gso: !cfg.NoGSO, out: out, dropped: &h.count.droppedQueueFull,
 	}
-	h.stack, err = newStack(&h.link, h.limits)
+	h.stack, err = newStack(&h.link)
 	if err == nil {
 		err = h.addLinkLocal()
 	}
@@ -107,7 +106,7 @@ func New(cfg Config) (*Host, error) {
 }
 
 // newStack creates a netstack with one interface.
-func newStack(l *link, limits Limits) (*stack.Stack, error) {
+func newStack(l *link) (*stack.Stack, error) {
 	s := stack.New(stack.Options{
 		NetworkProtocols: []stack.NetworkProtocolFactory{arp.NewProtocol, ipv4.NewProtocol, ipv6.NewProtocol},
 		TransportProtocols: []stack.TransportProtocolFactory{
@@ -115,7 +114,7 @@ func newStack(l *link, limits Limits) (*stack.Stack, error) {
 		},
 		HandleLocal: l.resolve == nil, // not for the egress, to which every address is local
 	})
-	if err := configure(s, limits); err != nil {
+	if err := configure(s); err != nil {
 		s.Destroy()
 		return nil, err
 	}
@@ -129,22 +128,21 @@ func newStack(l *link, limits Limits) (*stack.Stack, error) {
 // configure enables large windows and selective acknowledgements, which netstack's defaults lack. It avoids RACK and CUBIC. At the version
 // in go.mod, RACK stalls under loss (gvisor issue 9778, reproduced by this package's loss test), and CUBIC may overflow or shrink the
 // window without cause (tailscale pull 21303, gvisor pull 13958).
-func configure(s *stack.Stack, limits Limits) error {
-	initial := min(limits.TCPBuffer, 256<<10)
+func configure(s *stack.Stack) error {
+	const least, initial, most = 4096, 256 << 10, 4 << 20 // bytes of a socket's buffer, per direction
 	sack, moderate := tcpip.TCPSACKEnabled(true), tcpip.TCPModerateReceiveBufferOption(true)
 	recovery, control := tcpip.TCPRecovery(0), tcpip.CongestionControlOption("reno")
-	send := tcpip.TCPSendBufferSizeRangeOption{Min: 4096, Default: initial, Max: limits.TCPBuffer}
-	receive := tcpip.TCPReceiveBufferSizeRangeOption{Min: 4096, Default: initial, Max: limits.TCPBuffer}
+	send := tcpip.TCPSendBufferSizeRangeOption{Min: least, Default: initial, Max: most}
+	receive := tcpip.TCPReceiveBufferSizeRangeOption{Min: least, Default: initial, Max: most}
 	for _, opt := range []tcpip.SettableTransportProtocolOption{&sack, &moderate, &recovery, &control, &send, &receive} {
 		if err := s.SetTransportProtocolOption(tcp.ProtocolNumber, opt); err != nil {
 			return fmt.Errorf("set %T: %v", opt, err)
 		}
 	}
-	const datagrams = 256 << 10
-	if err := s.SetOption(tcpip.ReceiveBufferSizeOption{Min: 4096, Default: datagrams, Max: limits.TCPBuffer}); err != nil {
+	if err := s.SetOption(tcpip.ReceiveBufferSizeOption{Min: least, Default: initial, Max: most}); err != nil {
 		return fmt.Errorf("set receive buffer: %v", err)
 	}
-	if err := s.SetOption(tcpip.SendBufferSizeOption{Min: 4096, Default: datagrams, Max: limits.TCPBuffer}); err != nil {
+	if err := s.SetOption(tcpip.SendBufferSizeOption{Min: least, Default: initial, Max: most}); err != nil {
 		return fmt.Errorf("set send buffer: %v", err)
 	}
 	return nil
@@ -169,7 +167,9 @@ func (h *Host) Run(ctx context.Context) error {
 // Close stops everything that was created from the Host and waits for it. Call it if Run is never called. It is idempotent.
 func (h *Host) Close() {
 	first := h.end()
-	h.DisableEgress() // before the wait: a pending handshake ends only with its stack
+	if e := h.egress.Swap(nil); e != nil {
+		e.stack.Destroy() // before the wait: a pending handshake ends only with its stack
+	}
 	h.wg.Wait()
 	if !first {
 		return

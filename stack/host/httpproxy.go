@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 )
 
 // httpTarget returns a request's destination. CONNECT names a host and port (RFC 9110 section 9.3.6); other methods have an absolute
@@ -27,11 +26,8 @@ func httpTarget(r *http.Request) (host string, port uint16, err error) {
 		}
 	}
 	host, service, err := net.SplitHostPort(target)
-	if err != nil {
-		return "", 0, fmt.Errorf("%q is no host:port", target)
-	}
-	n, err := strconv.ParseUint(service, 10, 16)
-	if err != nil || n == 0 || host == "" {
+	n, numErr := strconv.ParseUint(service, 10, 16)
+	if err != nil || numErr != nil || n == 0 || host == "" {
 		return "", 0, fmt.Errorf("%q is no host:port", target)
 	}
 	return host, uint16(n), nil
@@ -48,7 +44,6 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 	}
 	host, port, err := httpTarget(r)
 	if err != nil {
-		p.h.count.connsRefused.Add(1)
 		refuseHTTP(b, http.StatusBadRequest, err.Error())
 		return
 	}
@@ -58,24 +53,23 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 		return
 	}
 	if r.Method != http.MethodConnect {
-		p.request(ctx, b, r, out)
+		forwardHTTP(ctx, b, r, out)
 		return
 	}
 	if _, err := io.WriteString(b, "HTTP/1.1 200 Connection established\r\n\r\n"); err != nil {
 		out.Abort()
 		return
 	}
-	p.relay(ctx, b, out)
+	b.connected()
+	splice(ctx, b, out)
 }
 
-// request forwards a plain HTTP request and its response.
-func (p *Proxy) request(ctx context.Context, b *buffered, r *http.Request, out *Conn) {
+// forwardHTTP forwards a plain HTTP request and its response.
+func forwardHTTP(ctx context.Context, b *buffered, r *http.Request, out *Conn) {
 	stop := context.AfterFunc(ctx, out.Abort)
 	defer stop()
 	defer out.Close()
-	_ = b.SetDeadline(time.Time{})
-	b.limit.N = 1<<63 - 1
-	p.h.count.conns.Add(1)
+	b.connected()
 	for _, name := range hopByHop(r.Header) {
 		r.Header.Del(name)
 	}

@@ -97,34 +97,15 @@ func (l *link) SupportedGSO() stack.SupportedGSO {
 	return stack.GSONotSupported
 }
 
-// GSOMaxSize implements stack.GSOEndpoint.
-func (l *link) GSOMaxSize() uint32 { return maxSuper }
+// The remaining methods of the two interfaces are trivial: MTU and MAC are fixed, and a link has no goroutines.
 
-// MTU implements stack.NetworkLinkEndpoint.
-func (l *link) MTU() uint32 { return l.mtu }
-
-// MaxHeaderLength implements stack.NetworkLinkEndpoint.
-func (l *link) MaxHeaderLength() uint16 { return etherLen }
-
-// LinkAddress implements stack.NetworkLinkEndpoint.
-func (l *link) LinkAddress() tcpip.LinkAddress { return l.mac }
-
-// ARPHardwareType implements stack.NetworkLinkEndpoint.
+func (l *link) GSOMaxSize() uint32                      { return maxSuper }
+func (l *link) MTU() uint32                             { return l.mtu }
+func (l *link) MaxHeaderLength() uint16                 { return etherLen }
+func (l *link) LinkAddress() tcpip.LinkAddress          { return l.mac }
 func (l *link) ARPHardwareType() header.ARPHardwareType { return header.ARPHardwareEther }
-
-// The remaining methods of stack.NetworkLinkEndpoint do nothing: MTU and MAC are fixed, and there are no goroutines.
-
-// SetMTU implements stack.NetworkLinkEndpoint.
-func (l *link) SetMTU(uint32) {}
-
-// SetLinkAddress implements stack.NetworkLinkEndpoint.
-func (l *link) SetLinkAddress(tcpip.LinkAddress) {}
-
-// SetOnCloseAction implements stack.NetworkLinkEndpoint.
-func (l *link) SetOnCloseAction(func()) {}
-
-// Wait implements stack.NetworkLinkEndpoint.
-func (l *link) Wait() {}
-
-// Close implements stack.NetworkLinkEndpoint.
-func (l *link) Close() {}
+func (l *link) SetMTU(uint32)                           {}
+func (l *link) SetLinkAddress(tcpip.LinkAddress)        {}
+func (l *link) SetOnCloseAction(func())                 {}
+func (l *link) Wait()                                   {}
+func (l *link) Close()                                  {}

@@ -1,41 +1,31 @@
 package host
 
 import (
+	"bytes"
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
-	"sync"
 	"time"
 
+	"golang.org/x/net/icmp"
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
-	"gvisor.dev/gvisor/pkg/tcpip/transport/icmp"
 	"gvisor.dev/gvisor/pkg/waiter"
 )
-
-// MaxPing is the largest payload in bytes of an echo request.
-const MaxPing = 65000
 
 // echoHeader is the length of the header of an echo message, the same in both families.
 const echoHeader = header.ICMPv4MinimumSize
 
-// Reply is the answer to an echo request.
-type Reply struct {
-	Seq   uint16
-	Bytes int // of the payload
-	RTT   time.Duration
-}
-
-// Pinger sends echo requests to one address (RFC 792, RFC 4443 section 4). It is safe for concurrent use and sends one request at a time.
+// Pinger sends echo requests to one address, one at a time.
 type Pinger struct {
 	to   netip.Addr
 	conn *gonet.UDPConn // wraps an ICMP endpoint, which has the same interface as a UDP one
-
-	mu  sync.Mutex
-	seq uint16
-	buf []byte
+	seq  uint16
 }
 
 // NewPinger returns a Pinger. The caller must close it.
@@ -48,9 +38,9 @@ func (h *Host) NewPinger(to netip.Addr) (*Pinger, error) {
 		return fail(errors.New("address is missing"))
 	}
 	to = to.Unmap()
-	proto := icmp.ProtocolNumber4
+	proto := header.ICMPv4ProtocolNumber
 	if to.Is6() {
-		proto = icmp.ProtocolNumber6
+		proto = header.ICMPv6ProtocolNumber
 	}
 	wq := new(waiter.Queue)
 	ep, err := h.stack.NewEndpoint(proto, protocolOf(to), wq)
@@ -64,51 +54,52 @@ func (h *Host) NewPinger(to netip.Addr) (*Pinger, error) {
 	return &Pinger{to: to, conn: gonet.NewUDPConn(wq, ep)}, nil
 }
 
-// Echo sends a request with size bytes of payload and waits for the reply. If ctx ends first, the error wraps ctx.Err(). Sequence numbers
-// start at 1.
-func (p *Pinger) Echo(ctx context.Context, size int) (Reply, error) {
-	if size < 0 || size > MaxPing {
-		return Reply{}, fmt.Errorf("ping %v: payload of %d bytes is not between 0 and %d", p.to, size, MaxPing)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_ = p.conn.SetReadDeadline(time.Time{})
-	stop := context.AfterFunc(ctx, func() { _ = p.conn.SetReadDeadline(time.Unix(1, 0)) })
-	defer stop()
+// Echo sends a request with size bytes of payload and returns the round-trip time. If ctx ends first, the error wraps ctx.Err().
+func (p *Pinger) Echo(ctx context.Context, size int) (time.Duration, error) {
 	p.seq++
-	start := time.Now()
-	if _, err := p.conn.Write(p.request(size)); err != nil {
-		return Reply{}, fmt.Errorf("ping %v: %w", p.to, err)
+	request := icmp.Echo{Seq: int(p.seq), Data: make([]byte, size)} // netstack fills in the identifier
+	for i := range request.Data {
+		request.Data[i] = byte(i)
 	}
-	for {
-		n, err := p.conn.Read(p.buf)
-		if err != nil {
-			if ctx.Err() != nil {
-				err = ctx.Err()
-			}
-			return Reply{}, fmt.Errorf("ping %v: %w", p.to, err)
-		}
-		if n == echoHeader+size && binary.BigEndian.Uint16(p.buf[6:]) == p.seq {
-			return Reply{Seq: p.seq, Bytes: size, RTT: time.Since(start)}, nil
-		}
+	took, err := Echo(ctx, p.conn, nil, p.to.Is6(), request)
+	if err != nil {
+		return 0, fmt.Errorf("ping %v: %w", p.to, err)
 	}
+	return took, nil
 }
 
-// request builds an echo request; netstack fills in the identifier and checksum. p.mu must be held.
-func (p *Pinger) request(size int) []byte {
-	if len(p.buf) < echoHeader+size {
-		p.buf = make([]byte, echoHeader+size)
+// Echo sends a request on an ICMP socket (RFC 792, RFC 4443 section 4) and waits for the reply with the same sequence number and data, or
+// until ctx ends. It returns the round-trip time. to is nil for a connected socket of netstack.
+func Echo(ctx context.Context, c net.PacketConn, to net.Addr, v6 bool, request icmp.Echo) (time.Duration, error) {
+	var ask, answer icmp.Type = ipv4.ICMPTypeEcho, ipv4.ICMPTypeEchoReply
+	if v6 {
+		ask, answer = ipv6.ICMPTypeEchoRequest, ipv6.ICMPTypeEchoReply
 	}
-	msg := make([]byte, echoHeader+size)
-	msg[0] = byte(header.ICMPv4Echo)
-	if p.to.Is6() {
-		msg[0] = byte(header.ICMPv6EchoRequest)
+	msg, err := (&icmp.Message{Type: ask, Body: &request}).Marshal(nil)
+	if err != nil {
+		return 0, err
 	}
-	binary.BigEndian.PutUint16(msg[6:], p.seq)
-	for i := range msg[echoHeader:] {
-		msg[echoHeader+i] = byte(i)
+	_ = c.SetReadDeadline(time.Time{})
+	stop := context.AfterFunc(ctx, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
+	defer stop()
+	began := time.Now()
+	if _, err := c.WriteTo(msg, to); err != nil {
+		return 0, err
 	}
-	return msg
+	buf := make([]byte, len(msg)+header.IPv4MaximumHeaderSize) // a raw socket reads the IPv4 header too, then strips it
+	for {
+		n, _, err := c.ReadFrom(buf)
+		if err != nil {
+			return 0, cmp.Or(ctx.Err(), err)
+		}
+		m, err := icmp.ParseMessage(answer.Protocol(), buf[:n])
+		if err != nil || m.Type != answer {
+			continue
+		}
+		if got, ok := m.Body.(*icmp.Echo); ok && got.Seq == request.Seq && bytes.Equal(got.Data, request.Data) {
+			return time.Since(began), nil
+		}
+	}
 }
 
 // Close releases the Pinger and interrupts a waiting Echo.

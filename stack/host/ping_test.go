@@ -17,9 +17,9 @@ func TestPing(t *testing.T) {
 		}
 		defer p.Close()
 		for i, size := range []int{0, 56, 1300, 20000} {
-			r, err := p.Echo(testContext(t), size)
-			if err != nil || r.Bytes != size || int(r.Seq) != i+1 || r.RTT <= 0 {
-				t.Errorf("%s, %d bytes: %+v, %v", f.name, size, r, err)
+			took, err := p.Echo(testContext(t), size)
+			if err != nil || int(p.seq) != i+1 || took <= 0 {
+				t.Errorf("%s, %d bytes: %v, %v", f.name, size, took, err)
 			}
 		}
 	}
@@ -34,11 +34,11 @@ func TestPing(t *testing.T) {
 		t.Errorf("dead wire: %v", err)
 	}
 	w.setHook(nil)
-	if r, err := p.Echo(testContext(t), 56); err != nil || r.Seq != 2 {
-		t.Errorf("after a lost one: %+v, %v", r, err)
+	if _, err := p.Echo(testContext(t), 56); err != nil || p.seq != 2 {
+		t.Errorf("after a lost one: number %d, %v", p.seq, err)
 	}
-	if _, err := p.Echo(ctx, MaxPing+1); err == nil {
-		t.Error("too large a payload: no error")
+	if _, err := p.Echo(testContext(t), 1<<16); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("too large a payload: %v", err)
 	}
 	if _, err := a.NewPinger(netip.MustParseAddr("192.0.2.1")); err == nil {
 		t.Error("no route: no error")

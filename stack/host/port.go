@@ -3,6 +3,7 @@ package host
 import (
 	"fmt"
 	"os"
+	"sync/atomic"
 
 	"gvisor.dev/gvisor/pkg/buffer"
 	"gvisor.dev/gvisor/pkg/tcpip"
@@ -147,4 +148,31 @@ func linkAddress(mac []byte) tcpip.LinkAddress { return tcpip.LinkAddress(mac) }
 // etherHeader writes an Ethernet header.
 func etherHeader(b []byte, to, from tcpip.LinkAddress, typ tcpip.NetworkProtocolNumber) {
 	header.Ethernet(b).Encode(&header.EthernetFields{SrcAddr: from, DstAddr: to, Type: typ})
+}
+
+// Stats counts the frames of a Host's Port. "Received" means from the switch, and "sent" means to it.
+type Stats struct {
+	ReceivedPackets, ReceivedBytes uint64
+	SentPackets, SentBytes         uint64
+
+	DroppedMalformed uint64 // malformed frames, and super-frames of an unsupported kind
+	DroppedOthers    uint64 // frames for other MACs or addresses, unsupported protocols, and refused pings
+	DroppedQueueFull uint64 // the switch did not read fast enough
+	DroppedTooBig    uint64 // the switch's buffer was too small
+}
+
+type counters struct {
+	receivedPackets, receivedBytes, sentPackets, sentBytes           atomic.Uint64
+	droppedMalformed, droppedOthers, droppedQueueFull, droppedTooBig atomic.Uint64
+}
+
+// Stats returns a snapshot of the counters.
+func (h *Host) Stats() Stats {
+	c := &h.count
+	return Stats{
+		ReceivedPackets: c.receivedPackets.Load(), ReceivedBytes: c.receivedBytes.Load(),
+		SentPackets: c.sentPackets.Load(), SentBytes: c.sentBytes.Load(),
+		DroppedMalformed: c.droppedMalformed.Load(), DroppedOthers: c.droppedOthers.Load(),
+		DroppedQueueFull: c.droppedQueueFull.Load(), DroppedTooBig: c.droppedTooBig.Load(),
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/netip"
 	"strings"
@@ -15,6 +16,9 @@ import (
 // handshakeTimeout limits the time for a client's request.
 const handshakeTimeout = 10 * time.Second
 
+// Resolver returns the addresses of a name. It must be safe for concurrent use.
+type Resolver func(ctx context.Context, name string) ([]netip.Addr, error)
+
 // Proxy lets the host's programs connect to the overlay. It speaks SOCKS5 (RFC 1928, CONNECT only) and HTTP (CONNECT, and plain requests
 // for http:// URLs), and distinguishes them by the first byte.
 //
@@ -22,7 +26,7 @@ const handshakeTimeout = 10 * time.Second
 type Proxy struct {
 	task
 	h      *Host
-	lookup Resolver // if nil, clients must give addresses
+	lookup Resolver
 	addr   net.Addr
 }
 
@@ -32,7 +36,7 @@ func (h *Host) Proxy(l net.Listener, lookup Resolver) (*Proxy, error) {
 	p := &Proxy{h: h, lookup: lookup, addr: l.Addr()}
 	slots := make(chan struct{}, h.limits.Conns)
 	err := h.startTask(&p.task, l, func(ctx context.Context) {
-		acceptUntil(ctx, l, slots, &h.count, func(c net.Conn) { p.serve(ctx, c) })
+		acceptUntil(ctx, l, slots, func(c net.Conn) { p.serve(ctx, c) })
 	})
 	if err != nil {
 		return nil, fmt.Errorf("serve proxy: %w", err)
@@ -69,37 +73,26 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 	}
 }
 
-// relay relays between a client and its destination after the handshake.
-func (p *Proxy) relay(ctx context.Context, b *buffered, out stream) {
-	_ = b.SetDeadline(time.Time{})
-	b.limit.N = 1<<63 - 1
-	p.h.count.conns.Add(1)
-	splice(ctx, b, out)
-}
-
 // dial connects to a name or address on the overlay.
 func (p *Proxy) dial(ctx context.Context, host string, port uint16) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.h.limits.DialTimeout)
 	defer cancel()
-	addrs, err := p.resolve(ctx, host, port)
-	if err == nil {
-		var c net.Conn
-		if c, err = DialFirst(ctx, "tcp", addrs, p.h.dialOverlay); err == nil {
-			return c.(*Conn), nil
-		}
+	addrs, err := p.resolve(ctx, host)
+	if err != nil {
+		return nil, err
 	}
-	p.h.count.connsFailed.Add(1)
-	return nil, err
+	c, err := DialFirst(ctx, "tcp", WithPort(addrs, port), p.h.Dial)
+	if err != nil {
+		return nil, err
+	}
+	return c.(*Conn), nil
 }
 
 var errNoName = errors.New("no such name on the overlay")
 
-func (p *Proxy) resolve(ctx context.Context, host string, port uint16) ([]netip.AddrPort, error) {
+func (p *Proxy) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
-		return []netip.AddrPort{netip.AddrPortFrom(a.Unmap(), port)}, nil
-	}
-	if p.lookup == nil {
-		return nil, fmt.Errorf("%q: %w", host, errNoName)
+		return []netip.Addr{a.Unmap()}, nil
 	}
 	addrs, err := p.lookup(ctx, strings.TrimSuffix(host, "."))
 	if err != nil {
@@ -108,11 +101,7 @@ func (p *Proxy) resolve(ctx context.Context, host string, port uint16) ([]netip.
 	if len(addrs) == 0 {
 		return nil, fmt.Errorf("%q: %w", host, errNoName)
 	}
-	var out []netip.AddrPort
-	for _, a := range addrs {
-		out = append(out, netip.AddrPortFrom(a, port))
-	}
-	return out, nil
+	return addrs, nil
 }
 
 // maxHead limits the bytes that a proxy client may send before it is connected.
@@ -127,3 +116,9 @@ type buffered struct {
 
 // Read implements io.Reader.
 func (b *buffered) Read(p []byte) (int, error) { return b.r.Read(p) }
+
+// connected lifts the handshake's limits on time and bytes.
+func (b *buffered) connected() {
+	_ = b.SetDeadline(time.Time{})
+	b.limit.N = math.MaxInt64
+}

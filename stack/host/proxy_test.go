@@ -86,7 +86,7 @@ func talk(t testing.TB, addr string, send []byte) []byte {
 
 func TestSOCKSRefuses(t *testing.T) {
 	a, _, _ := pair(t, Config{})
-	open := newProxy(t, a, nil)
+	open := newProxy(t, a, weaveNames)
 	for name, c := range map[string]struct {
 		send, want []byte
 	}{

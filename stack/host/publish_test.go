@@ -2,12 +2,12 @@ package host
 
 import (
 	"bytes"
-	"context"
 	"errors"
-	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -79,9 +79,9 @@ func dialTCP4(t testing.TB, to netip.AddrPort) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-func publish(t testing.TB, h *Host, network string, target Target) *Forward {
+func publish(t testing.TB, h *Host, network string, targets []netip.AddrPort) *Forward {
 	t.Helper()
-	f, err := h.Publish(network, loopback, target)
+	f, err := h.Publish(network, loopback, targets)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,8 +147,6 @@ func TestPublishFailures(t *testing.T) {
 	}
 	reset(publish(t, a, "tcp", To(netip.AddrPortFrom(addrB.Addr(), 9))))    // refused
 	reset(publish(t, a, "tcp", To(netip.MustParseAddrPort("10.32.7.7:9")))) // no such host
-	nameless := func(context.Context, string) ([]netip.Addr, error) { return nil, errors.New("no such name") }
-	reset(publish(t, a, "tcp", Named(nameless, "nobody", 80)))
 
 	at := listenOverlay(t, b, addrB.Addr(), echo)
 	f := publish(t, a, "tcp", To(at))
@@ -156,9 +154,7 @@ func TestPublishFailures(t *testing.T) {
 	_, _ = first.Write([]byte("x"))
 	_, _ = first.Read(make([]byte, 1))
 	reset(f) // the limit is one
-	if s := a.Stats(); s.ConnsRefused != 1 || s.ConnsFailed != 3 || s.Conns != 1 {
-		t.Errorf("counted %+v", s)
-	}
+	exchange(t, first, []byte("still there"))
 	_, err := a.Publish("tcp", f.Addr(), To(at))
 	if err == nil || !strings.Contains(err.Error(), "another program") {
 		t.Errorf("taken port: %v", err)
@@ -171,20 +167,45 @@ func TestPublishFailures(t *testing.T) {
 	}
 }
 
-// A name is resolved for every connection, and the next address is tried if one fails.
-func TestPublishName(t *testing.T) {
+// The next target is tried if one fails.
+func TestPublishTriesAllTargets(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	at := listenOverlay(t, b, addrB6.Addr(), echo)
-	var asked string
-	resolve := func(_ context.Context, name string) ([]netip.Addr, error) {
-		asked = name
-		return []netip.Addr{addrB.Addr(), addrB6.Addr()}, nil
-	}
-	f := publish(t, a, "tcp", Named(resolve, "web", at.Port()))
+	f := publish(t, a, "tcp", To(netip.AddrPortFrom(addrB.Addr(), at.Port()), at))
 	exchange(t, dialTCP4(t, f.Addr()), []byte("hello"))
-	if asked != "web" {
-		t.Errorf("asked for %q", asked)
+}
+
+// Connections are spread over the targets of the listener's family, and follow a change of targets.
+func TestPublishChoosesTargets(t *testing.T) {
+	a, b, _ := pair(t, Config{})
+	says := func(a netip.Addr, word string) netip.AddrPort {
+		return listenOverlay(t, b, a, func(c net.Conn) { _, _ = io.WriteString(c, word) })
 	}
+	one, two, six := says(addrB.Addr(), "one"), says(addrB.Addr(), "two"), says(addrB6.Addr(), "six")
+	f := publish(t, a, "tcp", To(six, one, two))
+	ask := func() string {
+		word, _ := io.ReadAll(dialTCP4(t, f.Addr()))
+		return string(word)
+	}
+	heard := map[string]bool{}
+	for range 40 {
+		heard[ask()] = true
+	}
+	if len(heard) != 2 || !heard["one"] || !heard["two"] {
+		t.Errorf("heard %v", heard)
+	}
+	f.Retarget(To(six))
+	if word := ask(); word != "six" {
+		t.Errorf("after the change: %q", word)
+	}
+}
+
+// clientsOf returns the addresses of the UDP clients that have a session.
+func clientsOf(f *Forward) []netip.AddrPort {
+	s := f.clients.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.of))
 }
 
 // A reset is propagated to the other side and leaks nothing.
@@ -244,9 +265,9 @@ func TestPublishUDP(t *testing.T) {
 			askDatagram(t, c, randomBytes(1200))
 			askDatagram(t, c, []byte("again"))
 		}
-	}
-	if n := a.Stats().Sessions; n != 6 {
-		t.Errorf("%d sessions, want 6", n)
+		if got := clientsOf(f); len(got) != 3 {
+			t.Errorf("sessions of %v, want 3", got)
+		}
 	}
 }
 
@@ -285,9 +306,6 @@ func TestUDPSessionsEnd(t *testing.T) {
 		askDatagram(t, c, []byte("hello"))
 		clients = append(clients, c)
 	}
-	if got := a.Stats(); got.Sessions < 3 {
-		t.Errorf("counted %+v", got)
-	}
 	eventually(t, "idle sessions to end", func() bool { return len(a.stack.RegisteredEndpoints()) == 0 })
 	askDatagram(t, clients[0], []byte("and a new one"))
 }
@@ -299,6 +317,7 @@ func TestUDPSessionsAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := publish(t, a, "udp", To(echoDatagrams(t, pc)))
+	var clients []netip.AddrPort
 	for range 5 {
 		c, err := net.Dial("udp", f.Addr().String())
 		if err != nil {
@@ -306,31 +325,12 @@ func TestUDPSessionsAreBounded(t *testing.T) {
 		}
 		defer c.Close()
 		askDatagram(t, c, []byte("hello"))
+		clients = append(clients, addrPort(c.LocalAddr()))
 	}
-	if got := a.Stats().SessionsEvicted; got != 3 {
-		t.Errorf("%d sessions evicted, want 3", got)
+	if got := clientsOf(f); len(got) != 2 || !slices.Contains(got, clients[3]) || !slices.Contains(got, clients[4]) {
+		t.Errorf("sessions of %v, want the last two of %v", got, clients)
 	}
 }
 
-// To returns a Target with a fixed address.
-func To(a netip.AddrPort) Target {
-	return func(context.Context) ([]netip.AddrPort, error) { return []netip.AddrPort{a}, nil }
-}
-
-// Named returns a Target that resolves a name.
-func Named(resolve Resolver, name string, port uint16) Target {
-	return func(ctx context.Context) ([]netip.AddrPort, error) {
-		addrs, err := resolve(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		if len(addrs) == 0 {
-			return nil, fmt.Errorf("%s has no address", name)
-		}
-		var out []netip.AddrPort
-		for _, a := range addrs {
-			out = append(out, netip.AddrPortFrom(a, port))
-		}
-		return out, nil
-	}
-}
+// To lists the targets of a Forward.
+func To(targets ...netip.AddrPort) []netip.AddrPort { return targets }

@@ -41,7 +41,7 @@ func (h *Host) dialPublished(ctx context.Context, network string, to netip.AddrP
 			return s, err
 		}
 	}
-	return h.dialOverlay(ctx, network, to)
+	return h.Dial(ctx, network, to)
 }
 
 // dialShortcut connects by a shortcut. It returns nil and no error if the caller should use the stack instead. If the policy forbids the

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,8 +83,7 @@ func (s *shortcut) carry(ctx context.Context, client *net.TCPConn) {
 			cancel()
 		}
 	}
-	idle := s.keepAlive(cancel, &moved)
-	defer idle.Stop()
+	go s.keepAlive(ctx, cancel, slices.Clone(s.to), slices.Clone(s.of), &moved)
 	var wg sync.WaitGroup
 	wg.Go(func() { half(s.TCPConn, client, s.to) })
 	half(client, s.TCPConn, s.of)
@@ -125,26 +125,19 @@ func (s *shortcut) half(ctx context.Context, to, from *net.TCPConn, of segments,
 	}
 }
 
-// keepAlive keeps an idle connection in the policy's flow table. It calls end if the policy has long forbidden the connection.
-func (s *shortcut) keepAlive(end func(), moved *atomic.Uint64) *time.Timer {
-	to, of := append(segments(nil), s.to...), append(segments(nil), s.of...)
+// keepAlive keeps an idle connection in the policy's flow table until ctx ends. It calls end if the policy has long forbidden the
+// connection.
+func (s *shortcut) keepAlive(ctx context.Context, end func(), to, of segments, moved *atomic.Uint64) {
 	var last uint64
-	lost := 0
-	var t *time.Timer
-	var set sync.Mutex // held until t is assigned
-	set.Lock()
-	defer set.Unlock()
-	t = time.AfterFunc(keepAliveTime, func() {
-		set.Lock()
-		defer set.Unlock()
-		now := moved.Load()
-		if now != last || s.h.shortcuts.Permits(to.next(tcpACK, 0)) && s.h.shortcuts.Permits(of.next(tcpACK, 0)) {
-			last, lost = now, 0
-		} else if lost++; lost >= keepAlivesLost {
-			end()
+	for lost := 0; lost < keepAlivesLost; {
+		if pause(ctx, keepAliveTime); ctx.Err() != nil {
 			return
 		}
-		t.Reset(keepAliveTime)
-	})
-	return t
+		if now := moved.Load(); now != last || s.h.shortcuts.Permits(to.next(tcpACK, 0)) && s.h.shortcuts.Permits(of.next(tcpACK, 0)) {
+			last, lost = now, 0
+		} else {
+			lost++
+		}
+	}
+	end()
 }

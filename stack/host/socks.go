@@ -1,13 +1,14 @@
 package host
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net/netip"
+	"slices"
 	"syscall"
 )
 
@@ -34,94 +35,84 @@ const (
 	socksBadAddress      = 8
 )
 
-// socksError is a rejected request with its reply code.
-type socksError struct {
-	code byte
-	why  string
-}
+// socksError is the reply code for a rejected request.
+type socksError byte
 
-func (e *socksError) Error() string { return e.why }
+func (e socksError) Error() string { return fmt.Sprintf("SOCKS reply %d", byte(e)) }
 
 // readSOCKSMethods reads the greeting:
 //
 //	version (1) | number of methods (1) | methods
 func readSOCKSMethods(r io.Reader) ([]byte, error) {
-	var head [2]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	if err := readSOCKSHead(r, make([]byte, 1)); err != nil {
 		return nil, err
 	}
-	if head[0] != socksVersion {
-		return nil, fmt.Errorf("SOCKS version %d, want 5", head[0])
-	}
-	methods := make([]byte, head[1])
-	_, err := io.ReadFull(r, methods)
-	return methods, err
+	return readShort(r)
 }
 
-// readShort reads a string with a one-byte length prefix.
-func readShort(r io.Reader) (string, error) {
+// readSOCKSHead fills head with the start of a message and checks its version.
+func readSOCKSHead(r io.Reader, head []byte) error {
+	_, err := io.ReadFull(r, head)
+	if err == nil && head[0] != socksVersion {
+		return fmt.Errorf("SOCKS version %d, want 5", head[0])
+	}
+	return err
+}
+
+// readShort reads a field with a one-byte length prefix.
+func readShort(r io.Reader) ([]byte, error) {
 	var n [1]byte
 	if _, err := io.ReadFull(r, n[:]); err != nil {
-		return "", err
+		return nil, err
 	}
 	b := make([]byte, n[0])
 	_, err := io.ReadFull(r, b)
-	return string(b), err
+	return b, err
 }
 
-// readSOCKSRequest reads the destination. If the error is a *socksError, the caller must reply with its code.
+// readSOCKSRequest reads the destination. If the error is a socksError, the caller must reply with it.
 //
 //	version (1) | command (1) | 0 (1) | type (1) | address: 4, 16, or length (1) and name | port (2)
 func readSOCKSRequest(r io.Reader) (host string, port uint16, err error) {
 	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	if err := readSOCKSHead(r, head[:]); err != nil {
 		return "", 0, err
-	}
-	if head[0] != socksVersion {
-		return "", 0, fmt.Errorf("SOCKS version %d, want 5", head[0])
 	}
 	switch head[3] {
-	case socksIPv4, socksIPv6:
-		b := make([]byte, 4)
-		if head[3] == socksIPv6 {
-			b = make([]byte, 16)
-		}
-		if _, err := io.ReadFull(r, b); err != nil {
-			return "", 0, err
-		}
-		a, _ := netip.AddrFromSlice(b)
-		host = a.String()
+	case socksIPv4:
+		var b [4]byte
+		_, err = io.ReadFull(r, b[:])
+		host = netip.AddrFrom4(b).String()
+	case socksIPv6:
+		var b [16]byte
+		_, err = io.ReadFull(r, b[:])
+		host = netip.AddrFrom16(b).String()
 	case socksDomain:
-		if host, err = readShort(r); err != nil {
-			return "", 0, err
-		}
-		if host == "" || bytes.IndexByte([]byte(host), 0) >= 0 {
-			return "", 0, &socksError{socksFailed, "the name is no name"}
+		var name []byte
+		name, err = readShort(r)
+		if host = string(name); err == nil && (host == "" || slices.Contains(name, 0)) {
+			err = socksError(socksFailed)
 		}
 	default:
-		return "", 0, &socksError{socksBadAddress, fmt.Sprintf("address of type %d", head[3])}
+		err = socksError(socksBadAddress)
 	}
-	var p [2]byte
-	if _, err := io.ReadFull(r, p[:]); err != nil {
-		return "", 0, err
+	if err == nil {
+		err = binary.Read(r, binary.BigEndian, &port)
 	}
-	if head[1] != socksConnect {
-		return "", 0, &socksError{socksBadCommand, fmt.Sprintf("command %d: only CONNECT is served", head[1])}
+	if err == nil && head[1] != socksConnect {
+		err = socksError(socksBadCommand)
 	}
-	return host, binary.BigEndian.Uint16(p[:]), nil
+	return host, port, err
 }
 
 // serveSOCKS serves one SOCKS5 client.
 func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
 	if !socksHello(b) {
-		p.h.count.connsRefused.Add(1)
 		return
 	}
 	host, port, err := readSOCKSRequest(b)
-	var refused *socksError
-	if errors.As(err, &refused) {
-		p.h.count.connsRefused.Add(1)
-		_, _ = b.Write(socksReply(refused.code, netip.AddrPort{}))
+	if code, refused := errors.AsType[socksError](err); refused {
+		_, _ = b.Write(socksReply(byte(code), netip.AddrPort{}))
 	}
 	if err != nil {
 		return
@@ -135,7 +126,8 @@ func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
 		out.Abort()
 		return
 	}
-	p.relay(ctx, b, out)
+	b.connected()
+	splice(ctx, b, out)
 }
 
 // socksHello negotiates the method "no authentication" and reports whether the client offers it.
@@ -144,7 +136,7 @@ func socksHello(b *buffered) bool {
 	if err != nil {
 		return false
 	}
-	if bytes.IndexByte(methods, socksNoAuth) < 0 {
+	if !slices.Contains(methods, socksNoAuth) {
 		_, _ = b.Write([]byte{socksVersion, socksNoMethod})
 		return false
 	}
@@ -154,17 +146,11 @@ func socksHello(b *buffered) bool {
 
 // socksReply builds a reply. bound is the connection's local address; an invalid one is sent as 0.0.0.0.
 func socksReply(code byte, bound netip.AddrPort) []byte {
-	out := []byte{socksVersion, code, 0, socksIPv4}
-	switch {
-	case !bound.IsValid():
-		out = append(out, 0, 0, 0, 0)
-	case bound.Addr().Is4():
-		out = append(out, bound.Addr().AsSlice()...)
-	default:
-		out[3] = socksIPv6
-		out = append(out, bound.Addr().AsSlice()...)
+	addr, kind := cmp.Or(bound.Addr(), netip.IPv4Unspecified()), byte(socksIPv4)
+	if addr.Is6() {
+		kind = socksIPv6
 	}
-	return binary.BigEndian.AppendUint16(out, bound.Port())
+	return binary.BigEndian.AppendUint16(append([]byte{socksVersion, code, 0, kind}, addr.AsSlice()...), bound.Port())
 }
 
 // socksCode returns the reply code for a dial error.

@@ -1,13 +1,9 @@
 package expose
 
 import (
-	"cmp"
-	"context"
 	"errors"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
-	"sync/atomic"
 	"syscall"
 
 	"weave.example/weave/internal/api"
@@ -23,8 +19,8 @@ type forwarder interface {
 
 // relayedPorts forwards ports in user space: this process listens and relays each connection. Services.mu guards it.
 type relayedPorts struct {
-	listen func(key relayKey, to overlay.Target) (*overlay.Forward, error)
-	open   map[relayKey]*relayedPort
+	listen func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error)
+	open   map[relayKey]*overlay.Forward
 }
 
 type relayKey struct {
@@ -32,21 +28,15 @@ type relayKey struct {
 	at    netip.AddrPort
 }
 
-type relayedPort struct {
-	forward *overlay.Forward
-	at      netip.Addr
-	targets atomic.Pointer[[]netip.AddrPort]
-}
-
 // newStackPorts returns the forwarder for a host without a bridge.
 func newStackPorts(host *overlay.Host) *relayedPorts {
-	return &relayedPorts{open: map[relayKey]*relayedPort{}, listen: func(key relayKey, to overlay.Target) (*overlay.Forward, error) {
-		own := func(p netip.Prefix) bool { return p.Addr() == key.at.Addr() }
-		if slices.ContainsFunc(host.Addresses(), own) { // an overlay address
-			return host.Import(key.proto, key.at, to)
+	listen := func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error) {
+		if slices.ContainsFunc(host.Addresses(), func(p netip.Prefix) bool { return p.Addr() == at.Addr() }) { // an overlay address
+			return host.Import(proto, at, targets)
 		}
-		return host.Publish(key.proto, key.at, to)
-	}}
+		return host.Publish(proto, at, targets)
+	}
+	return &relayedPorts{listen: listen, open: map[relayKey]*overlay.Forward{}}
 }
 
 // Forward implements forwarder. If a port fails on several addresses, only the first error is returned.
@@ -59,26 +49,17 @@ func (u *relayedPorts) Forward(list []runtime.Forwarding) error {
 	for key, p := range u.open {
 		if !wanted[key] {
 			delete(u.open, key)
-			errs = append(errs, p.forward.Close())
+			errs = append(errs, p.Close())
 		}
 	}
 	for _, f := range list {
 		key := relayKey{f.Proto, f.At}
 		if p := u.open[key]; p != nil {
-			if !slices.Equal(*p.targets.Load(), f.Targets) {
-				p.targets.Store(new(f.Targets))
-				p.forward.Retarget(f.Targets)
-			}
-			continue
-		}
-		p := &relayedPort{at: key.at.Addr()}
-		p.targets.Store(new(f.Targets))
-		var err error
-		port := portKey(f)
-		if p.forward, err = u.listen(key, p.target); err == nil {
+			p.Retarget(f.Targets)
+		} else if p, err := u.listen(f.Proto, f.At, f.Targets); err == nil {
 			u.open[key] = p
-		} else if !lacksIPv6(key.at.Addr(), err) && !reported[port] {
-			reported[port] = true
+		} else if !lacksIPv6(f.At.Addr(), err) && !reported[portKey(f)] {
+			reported[portKey(f)] = true
 			errs = append(errs, api.BadRequest(err.Error()))
 		}
 	}
@@ -90,36 +71,17 @@ func lacksIPv6(at netip.Addr, err error) bool {
 	return at.Is6() && (at.IsUnspecified() || at.IsLoopback()) && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
 
-// target returns the targets for one connection in random order, with those of the other address family last.
-func (p *relayedPort) target(context.Context) ([]netip.AddrPort, error) {
-	list := slices.Clone(*p.targets.Load()) // never empty: a port without targets is closed
-	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
-	slices.SortStableFunc(list, func(a, b netip.AddrPort) int { return cmp.Compare(p.otherFamily(a), p.otherFamily(b)) })
-	return list, nil
-}
-
-// otherFamily returns 1 if t is not in the port's address family, else 0.
-func (p *relayedPort) otherFamily(t netip.AddrPort) int {
-	if t.Addr().Is4() == p.at.Is4() {
-		return 0
-	}
-	return 1
-}
-
 // bridgePorts forwards ports on a host with a bridge. The kernel cannot forward from or to loopback addresses, so this process relays
 // those. Its listeners also keep other programs from binding a forwarded port.
 type bridgePorts struct {
 	kernel  forwarder
 	relay   *overlay.Relay
-	relayed *relayedPorts
+	relayed relayedPorts
 }
 
 func newBridgePorts(kernel forwarder) *bridgePorts {
-	b := &bridgePorts{kernel: kernel, relay: overlay.NewRelay(overlay.Limits{})}
-	b.relayed = &relayedPorts{open: map[relayKey]*relayedPort{}, listen: func(key relayKey, to overlay.Target) (*overlay.Forward, error) {
-		return b.relay.Publish(key.proto, key.at, to)
-	}}
-	return b
+	relay := overlay.NewRelay()
+	return &bridgePorts{kernel: kernel, relay: relay, relayed: relayedPorts{listen: relay.Publish, open: map[relayKey]*overlay.Forward{}}}
 }
 
 // Forward implements forwarder.

@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"golang.org/x/net/icmp"
-	"golang.org/x/net/ipv4"
-	"golang.org/x/net/ipv6"
 
 	"weave.example/weave/internal/api"
 	overlay "weave.example/weave/stack/host"
@@ -34,14 +32,9 @@ type destination struct {
 // connect opens a TCP connection from this host.
 func (e *Exposure) connect(ctx context.Context, to destination) (net.Conn, error) {
 	if e.Presence == nil || to.outside {
-		var d net.Dialer
-		return d.DialContext(ctx, "tcp", to.at.String())
+		return overlay.DialKernel(ctx, "tcp", to.at)
 	}
-	c, err := e.Presence.DialTCP(ctx, to.at)
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
+	return e.Presence.Dial(ctx, "tcp", to.at)
 }
 
 // forPrograms resolves a host name or address for a program on this host. Without a bridge it exposes the host if that is needed.
@@ -67,10 +60,7 @@ func (e *Exposure) Dial(ctx context.Context, host string, port uint16) (net.Conn
 	if err != nil {
 		return nil, err
 	}
-	var to []netip.AddrPort
-	for _, a := range addrs {
-		to = append(to, netip.AddrPortFrom(a, port))
-	}
+	to := overlay.WithPort(addrs, port)
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	c, err := overlay.DialFirst(ctx, "tcp", to, func(ctx context.Context, _ string, at netip.AddrPort) (net.Conn, error) {
@@ -101,51 +91,27 @@ func (e *Exposure) Ping(ctx context.Context, host string) (netip.Addr, time.Dura
 		return addrs[0], 0, api.BadRequest(err.Error())
 	}
 	defer p.Close()
-	reply, err := p.Echo(ctx, pingSize)
-	return addrs[0], reply.RTT, err
+	took, err := p.Echo(ctx, pingSize)
+	return addrs[0], took, err
 }
 
-// pingByKernel sends one echo request (RFC 792, RFC 4443) from a raw socket and waits for the reply until ctx ends.
+// pingByKernel sends one echo request from a raw socket. That receives all replies to this host, so the request has random data.
 func pingByKernel(ctx context.Context, to netip.Addr) (time.Duration, error) {
-	network, wildcard, protocol := "ip4:icmp", "0.0.0.0", ipv4.ICMPTypeEchoReply.Protocol()
-	var request, reply icmp.Type = ipv4.ICMPTypeEcho, ipv4.ICMPTypeEchoReply
+	network, wildcard := "ip4:icmp", "0.0.0.0"
 	if to.Is6() {
-		network, wildcard, protocol = "ip6:ipv6-icmp", "::", ipv6.ICMPTypeEchoReply.Protocol()
-		request, reply = ipv6.ICMPTypeEchoRequest, ipv6.ICMPTypeEchoReply
+		network, wildcard = "ip6:ipv6-icmp", "::"
 	}
 	c, err := icmp.ListenPacket(network, wildcard)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
-	stop := context.AfterFunc(ctx, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
-	defer stop()
-	ours := icmp.Echo{ID: int(rand.Uint32() & 0xffff), Seq: 1, Data: binary.BigEndian.AppendUint64(make([]byte, pingSize-8), rand.Uint64())}
-	text, err := (&icmp.Message{Type: request, Body: &ours}).Marshal(nil)
+	request := icmp.Echo{ID: rand.IntN(1 << 16), Seq: 1, Data: binary.BigEndian.AppendUint64(make([]byte, pingSize-8), rand.Uint64())}
+	took, err := overlay.Echo(ctx, c, &net.IPAddr{IP: to.AsSlice()}, to.Is6(), request)
 	if err != nil {
-		return 0, err
-	}
-	began := time.Now()
-	if _, err := c.WriteTo(text, &net.IPAddr{IP: to.AsSlice()}); err != nil {
 		return 0, api.BadRequest(err.Error())
 	}
-	buf := make([]byte, 1500)
-	for {
-		size, _, err := c.ReadFrom(buf)
-		if ctx.Err() != nil {
-			return 0, ctx.Err()
-		}
-		if err != nil {
-			return 0, err
-		}
-		m, err := icmp.ParseMessage(protocol, buf[:size])
-		if err != nil || m.Type != reply {
-			continue
-		}
-		if got, ok := m.Body.(*icmp.Echo); ok && got.ID == ours.ID && string(got.Data) == string(ours.Data) {
-			return time.Since(began), nil
-		}
-	}
+	return took, nil
 }
 
 // exposeTimeout bounds the wait for the host's first address in ensureExposed.

@@ -15,6 +15,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime"
+	overlay "weave.example/weave/stack/host"
 )
 
 const (
@@ -212,10 +213,7 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 			addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !reachable(a) })
 		}
 	}
-	var out []netip.AddrPort
-	for _, a := range addrs {
-		out = append(out, netip.AddrPortFrom(a, uint16(port)))
-	}
+	out := overlay.WithPort(addrs, uint16(port))
 	slices.SortFunc(out, netip.AddrPort.Compare)
 	return slices.Compact(out)
 }
