@@ -3,6 +3,7 @@ package expose
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -18,6 +19,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
@@ -70,7 +72,7 @@ type Exposure struct {
 	Host
 	Services *Services
 
-	sem   *semaphore.Weighted // guards state and proxy
+	sem   *semaphore.Weighted // guards state and proxy; unlike a mutex, waiting for it ends with a context
 	state exposed
 	proxy *overlay.Proxy
 
@@ -107,14 +109,6 @@ func (e *Exposure) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// lock waits until no other change runs, or ctx ends. The caller must call done.
-func (e *Exposure) lock(ctx context.Context) (done func(), err error) {
-	if err := e.sem.Acquire(ctx, 1); err != nil {
-		return nil, err
-	}
-	return func() { e.sem.Release(1) }, nil
-}
-
 // Expose implements api.Exposer. If publishing the ports fails, it removes the addresses that this call added.
 func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
 	if err := e.Names.Check(req.Names); err != nil {
@@ -130,8 +124,7 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.Attac
 		reply.Warnings = append(reply.Warnings, warnings...)
 		return reply, nil
 	}
-	fresh := slices.DeleteFunc(reply.Addresses, func(p netip.Prefix) bool { return slices.Contains(had, p) })
-	if _, again := e.hide(context.WithoutCancel(ctx), fresh); again != nil {
+	if _, again := e.hide(context.WithoutCancel(ctx), runtime.Remove(reply.Addresses, had)); again != nil {
 		e.Log.Warn("what was exposed before could not be restored", "err", again)
 	}
 	return api.AttachReply{}, err
@@ -139,23 +132,18 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.Attac
 
 // exposeAddresses adds addresses and names to the host. It rolls back on failure.
 func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
-	done, err := e.lock(ctx)
-	if err != nil {
+	if err := e.sem.Acquire(ctx, 1); err != nil {
 		return api.AttachReply{}, err
 	}
-	defer done()
+	defer e.sem.Release(1)
 	before := e.state
 	places := slices.Clone(before.Places)
 	places.Ask(req.Addresses)
 	fresh, err := e.Addresses.Fill(ctx, OwnerID, places)
 	var warnings []string
 	if err == nil {
-		e.state = exposed{
-			Places: places, Named: slices.Clone(before.Named), Plain: slices.Clone(before.Plain),
-			Shown: slices.Clone(before.Shown), Proxy: before.Proxy,
-		}
 		got := places.Given(req.Addresses)
-		e.state.Plain = slices.DeleteFunc(e.state.Plain, func(p netip.Prefix) bool { return slices.Contains(got, p) })
+		e.state.Places, e.state.Named, e.state.Plain = places, slices.Clone(before.Named), runtime.Remove(before.Plain, got)
 		if req.WithoutMasquerade {
 			e.state.Plain = append(e.state.Plain, got...)
 		}
@@ -182,8 +170,13 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 
 // Hide implements api.Exposer.
 func (e *Exposure) Hide(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
-	if err := e.Services.unpublish(ctx, req.Ports); err != nil || len(req.Addresses) == 0 {
-		return api.AttachReply{}, err
+	for _, p := range req.Ports {
+		if err := e.Services.RemoveService(ctx, p.ServiceID); err != nil {
+			return api.AttachReply{}, err
+		}
+	}
+	if len(req.Addresses) == 0 {
+		return api.AttachReply{}, nil
 	}
 	list, err := e.Addresses.Held(ctx, OwnerID, req.Addresses)
 	if err != nil {
@@ -198,17 +191,16 @@ func (e *Exposure) Hide(ctx context.Context, req api.ExposeRequest) (api.AttachR
 
 // hide removes those addresses in list that are exposed.
 func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachReply, error) {
-	done, err := e.lock(ctx)
-	if err != nil {
+	if err := e.sem.Acquire(ctx, 1); err != nil {
 		return api.AttachReply{}, err
 	}
-	defer done()
+	defer e.sem.Release(1)
 	list = slices.DeleteFunc(list, func(p netip.Prefix) bool {
 		return !slices.ContainsFunc(e.state.Places, func(had allocator.Place) bool { return had.Got == p })
 	})
 	e.state.Places = slices.Clone(e.state.Places)
 	e.state.Places.Drop(list)
-	e.state.Plain = slices.DeleteFunc(slices.Clone(e.state.Plain), func(p netip.Prefix) bool { return slices.Contains(list, p) })
+	e.state.Plain = runtime.Remove(e.state.Plain, list)
 	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual(list))
 	e.state.Named = slices.DeleteFunc(slices.Clone(e.state.Named), func(x named) bool { return slices.Contains(list, x.At) })
 	warnings, err := e.apply(ctx)
@@ -219,8 +211,19 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 	return api.AttachReply{Addresses: list, Warnings: warnings}, nil
 }
 
-func (e *Exposure) saveExposed(state exposed) error {
-	return saveJSON(e.Store, keyExpose, state, len(state.Places) == 0 && len(state.Shown) == 0 && state.Proxy == "")
+func (e *Exposure) save() error {
+	return saveJSON(e.Store, keyExpose, e.state, len(e.state.Places) == 0 && len(e.state.Shown) == 0 && e.state.Proxy == "")
+}
+
+// loadJSON reads the record of saveJSON, if there is one. It deletes an unreadable record and logs the warning.
+func loadJSON[T any](h *Host, key string, v *T, warning string) error {
+	text, ok, err := h.Store.Get(key)
+	if err != nil || !ok || json.Unmarshal(text, v) == nil {
+		return err
+	}
+	h.Log.Warn(warning)
+	*v = *new(T)
+	return h.Store.Delete(key)
 }
 
 // saveJSON stores v under key, or deletes the key if v is empty.
@@ -241,11 +244,11 @@ func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
 	all := e.Cfg.Addresses.Dual(e.state.Places.Addresses())
 	had := e.state.Shown
 	e.state.Shown = runtime.Add(had, all)
-	if err := e.saveExposed(e.state); err != nil {
+	if err := e.save(); err != nil {
 		return nil, err
 	}
 	if e.Bridge != nil {
-		warnings, err = e.applyBridge(e.state.Places.Addresses(), e.state.Plain, had)
+		warnings, err = e.applyBridge(had)
 	} else {
 		err = e.Presence.SetAddresses(all)
 	}
@@ -254,100 +257,37 @@ func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
 	}
 	e.state.Shown = all
 	e.addresses.Store(&all)
-	if err := e.saveExposed(e.state); err != nil {
+	if err := e.save(); err != nil {
 		return nil, err
 	}
-	e.Services.wake() // imported services' names point to these addresses
+	queue.Wake(e.Services.kick) // imported services' names point to these addresses
 	e.Containers.Ports.Changed(OwnerID)
 	if err := e.openHostProxy(ctx); err != nil {
 		return nil, err
 	}
-	return warnings, e.nameExposed(ctx, e.state.Named)
+	return warnings, e.nameExposed(ctx)
+}
+
+// applyAndLog is apply for changes that no user waits for.
+func (e *Exposure) applyAndLog(ctx context.Context) error {
+	warnings, err := e.apply(ctx)
+	for _, w := range warnings {
+		e.Log.Warn(w, "part", "expose")
+	}
+	return err
 }
 
 // nameExposed registers the host's names.
-func (e *Exposure) nameExposed(ctx context.Context, all []named) error {
+func (e *Exposure) nameExposed(ctx context.Context) error {
 	if e.Names == nil {
 		return nil
 	}
-	for _, x := range all {
+	for _, x := range e.state.Named {
 		if err := e.Names.Register(ctx, OwnerID, e.Names.Qualify([]string{x.Name}), e.Cfg.Addresses.Dual([]netip.Prefix{x.At})); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// openHostProxy starts, moves or stops the proxy for the host's programs, as e.state requires.
-func (e *Exposure) openHostProxy(ctx context.Context) error {
-	if e.proxy != nil && (e.state.Proxy == "" || e.proxy.Addr().String() != e.state.Proxy) {
-		err := e.proxy.Close()
-		if e.proxy = nil; err != nil {
-			return err
-		}
-	}
-	if e.proxy != nil || e.state.Proxy == "" {
-		return nil
-	}
-	var err error
-	e.proxy, err = e.Presence.ServeProxy(ctx, e.state.Proxy, e.forPrograms)
-	return err
-}
-
-// HostProxy implements api.Exposer.
-func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
-	if e.Presence == nil {
-		return "", errOnNetwork
-	}
-	if at != "" {
-		if err := e.ensureExposed(ctx); err != nil {
-			return "", err
-		}
-	}
-	done, err := e.lock(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer done()
-	before := e.state.Proxy
-	e.state.Proxy = at
-	if err := e.openHostProxy(ctx); err != nil {
-		e.state.Proxy = before
-		return "", api.BadRequest(err.Error())
-	}
-	return at, e.saveExposed(e.state)
-}
-
-// errOnNetwork refuses the proxy on a host with a bridge, which does not need it.
-var errOnNetwork = api.BadRequest("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
-
-// lookup resolves an address, or a name in the network's catalogue to IPv4 addresses, for the host's programs.
-func (e *Exposure) lookup(_ context.Context, name string) ([]netip.Addr, error) {
-	if a, err := netip.ParseAddr(name); err == nil {
-		return []netip.Addr{a}, nil
-	}
-	if e.Names == nil {
-		return nil, fmt.Errorf("names are switched off (--no-dns): give an address")
-	}
-	var out []netip.Addr
-	for _, r := range e.Names.Lookup(name) {
-		if r.Addr.Is4() {
-			out = append(out, r.Addr)
-		}
-	}
-	if len(out) == 0 {
-		return nil, fmt.Errorf("no container is called %s", name)
-	}
-	return out, nil
-}
-
-// Lookup implements api.Names.
-func (e *Exposure) Lookup(ctx context.Context, name string) ([]netip.Addr, bool) {
-	if e.Presence == nil {
-		return nil, false
-	}
-	addrs, _ := e.lookup(ctx, name) // an empty list is a valid answer
-	return addrs, true
 }
 
 // Shown returns the host's line of `weave ps`. With a bridge there is one even if nothing is exposed.
@@ -387,11 +327,10 @@ func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
 
 // readdress implements Readdress for an address of the host.
 func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
-	done, err := e.lock(ctx)
-	if err != nil {
+	if err := e.sem.Acquire(ctx, 1); err != nil {
 		return netip.Prefix{}, err
 	}
-	defer done()
+	defer e.sem.Release(1)
 	i := slices.IndexFunc(e.state.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
 	if i < 0 || !e.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {
 		return h.CIDR, nil
@@ -402,11 +341,7 @@ func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix,
 	}
 	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR}))
 	e.state.readdress(i, got)
-	warnings, err := e.apply(ctx)
-	for _, w := range warnings {
-		e.Log.Warn(w, "part", "expose")
-	}
-	return got, err
+	return got, e.applyAndLog(ctx)
 }
 
 // Exposed returns the host's IPv4 and IPv6 addresses on the network. It never blocks.
@@ -435,4 +370,70 @@ func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
 		return e.Containers.Endpoint(ownerID)
 	}
 	return policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Addrs: containers.SortedAddrs(e.Exposed())}
+}
+
+const (
+	// watchRetry is the delay before watching the rules again after an error.
+	watchRetry = time.Minute
+	// claimTimeout bounds the wait for other peers when saved addresses are claimed at the start.
+	claimTimeout = 5 * time.Second
+)
+
+// Restore loads and applies the saved exposure. It also installs the rules that let the bridge's containers reach each other.
+func (e *Exposure) Restore(ctx context.Context) error {
+	if err := e.sem.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer e.sem.Release(1)
+	if err := loadJSON(&e.Host, keyExpose, &e.state, "what was exposed is unreadable and forgotten"); err != nil {
+		return err
+	}
+	return errors.Join(e.claimExposed(ctx), e.applyAndLog(ctx))
+}
+
+// claimExposed claims the saved addresses from the allocator. An address that cannot be claimed now stays exposed and is reported in the
+// error.
+func (e *Exposure) claimExposed(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+	defer cancel()
+	var errs []error
+	for i, p := range e.state.Places {
+		if e.Addresses != nil && e.Addresses.ClaimFor(ctx, OwnerID, p.Got, true, true) == nil {
+			continue
+		}
+		got, err := e.Addresses.FillOne(ctx, OwnerID, p)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("claim %s: %w", p.Got, err))
+			continue
+		}
+		e.state.readdress(i, got)
+	}
+	return errors.Join(errs...)
+}
+
+// applyBridge sets the bridge's addresses and rules. had lists the addresses that were set before.
+func (e *Exposure) applyBridge(had []netip.Prefix) ([]string, error) {
+	var want []runtime.Exposure
+	for _, p := range e.state.Places.Addresses() {
+		for _, one := range e.Cfg.Addresses.Dual([]netip.Prefix{p}) {
+			want = append(want, runtime.Exposure{Prefix: one, Masquerade: !slices.Contains(e.state.Plain, p), Beside: one != p, KeepSource: e.Cfg.KeepSources})
+		}
+	}
+	return e.Bridge.Expose(want, had)
+}
+
+// watchRules restores the host's rules whenever the kernel reports a change, until ctx ends.
+func (e *Exposure) watchRules(ctx context.Context) error {
+	for {
+		err := e.Bridge.WatchRules(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		e.Log.Warn("rules that somebody flushes are not noticed for now", "err", err)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(watchRetry):
+		}
+	}
 }

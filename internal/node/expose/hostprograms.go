@@ -1,6 +1,7 @@
 package expose
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -44,7 +45,7 @@ func (e *Exposure) forPrograms(ctx context.Context, host string) ([]netip.Addr, 
 			return nil, err
 		}
 	}
-	addrs, err := e.lookup(ctx, host)
+	addrs, err := e.lookup(host)
 	if err != nil {
 		return nil, api.BadRequest(err.Error())
 	}
@@ -130,29 +131,18 @@ func (e *Exposure) ensureExposed(ctx context.Context) error {
 	case e.Addresses == nil:
 		return api.BadRequest(none + "'weave expose ADDRESS/LENGTH' first, with a free one (addresses are not allocated here)")
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	done := make(chan error, 1)
-	go func() {
-		_, err := e.Expose(ctx, api.ExposeRequest{Addresses: []api.AddressSpec{{Allocate: true}}})
-		done <- err
-	}()
-	late := time.NewTimer(exposeTimeout)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	late := time.AfterFunc(exposeTimeout, func() { // not a deadline: there are reasons only while the request waits
+		reason := cmp.Or(strings.Join(e.Addresses.Reasons(OwnerID), "; "), "the other peers have not answered yet")
+		cancel(api.BadRequest(none + reason + "; 'weave expose' waits for that"))
+	})
 	defer late.Stop()
-	select {
-	case err := <-done:
-		return err
-	case <-late.C:
+	_, err := e.Expose(ctx, api.ExposeRequest{Addresses: []api.AddressSpec{{Allocate: true}}})
+	if timeout, ok := errors.AsType[*api.StatusError](context.Cause(ctx)); ok && err != nil {
+		return timeout
 	}
-	reason := "the other peers have not answered yet" // read before cancel: there are reasons only while the request waits
-	if all := e.Addresses.Reasons(OwnerID); len(all) > 0 {
-		reason = strings.Join(all, "; ")
-	}
-	cancel()
-	if <-done == nil { // it succeeded just before the cancellation
-		return nil
-	}
-	return api.BadRequest(none + reason + "; 'weave expose' waits for that")
+	return err
 }
 
 // reachableAddrs returns the addresses whose replies can reach a host without a bridge. It exposes the host if some need that.
@@ -179,4 +169,72 @@ func (e *Exposure) reachable(exposed []netip.Prefix, a netip.Addr) bool {
 		return true
 	}
 	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Masked().Contains(a) })
+}
+
+// openHostProxy starts, moves or stops the proxy for the host's programs, as e.state requires.
+func (e *Exposure) openHostProxy(ctx context.Context) error {
+	if e.proxy != nil && (e.state.Proxy == "" || e.proxy.Addr().String() != e.state.Proxy) {
+		err := e.proxy.Close()
+		if e.proxy = nil; err != nil {
+			return err
+		}
+	}
+	if e.proxy != nil || e.state.Proxy == "" {
+		return nil
+	}
+	var err error
+	e.proxy, err = e.Presence.ServeProxy(ctx, e.state.Proxy, e.forPrograms)
+	return err
+}
+
+// HostProxy implements api.Exposer.
+func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
+	if e.Presence == nil {
+		return "", api.BadRequest("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
+	}
+	if at != "" {
+		if err := e.ensureExposed(ctx); err != nil {
+			return "", err
+		}
+	}
+	if err := e.sem.Acquire(ctx, 1); err != nil {
+		return "", err
+	}
+	defer e.sem.Release(1)
+	before := e.state.Proxy
+	e.state.Proxy = at
+	if err := e.openHostProxy(ctx); err != nil {
+		e.state.Proxy = before
+		return "", api.BadRequest(err.Error())
+	}
+	return at, e.save()
+}
+
+// lookup resolves an address, or a name in the network's catalogue to IPv4 addresses, for the host's programs.
+func (e *Exposure) lookup(name string) ([]netip.Addr, error) {
+	if a, err := netip.ParseAddr(name); err == nil {
+		return []netip.Addr{a}, nil
+	}
+	if e.Names == nil {
+		return nil, fmt.Errorf("names are switched off (--no-dns): give an address")
+	}
+	var out []netip.Addr
+	for _, r := range e.Names.Lookup(name) {
+		if r.Addr.Is4() {
+			out = append(out, r.Addr)
+		}
+	}
+	if len(out) == 0 {
+		return nil, fmt.Errorf("no container is called %s", name)
+	}
+	return out, nil
+}
+
+// Lookup implements api.Names.
+func (e *Exposure) Lookup(_ context.Context, name string) ([]netip.Addr, bool) {
+	if e.Presence == nil {
+		return nil, false
+	}
+	addrs, _ := e.lookup(name) // an empty list is a valid answer
+	return addrs, true
 }

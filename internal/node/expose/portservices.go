@@ -2,7 +2,6 @@ package expose
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -15,7 +14,6 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
 )
@@ -68,25 +66,14 @@ func newServices(host *Exposure) *Services {
 func (s *Services) Restore() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	text, ok, err := s.host.Store.Get(keyServices)
-	if err != nil {
+	if err := loadJSON(&s.host.Host, keyServices, &s.saved, "the services of this host are unreadable and forgotten"); err != nil {
 		return err
-	}
-	if ok && json.Unmarshal(text, &s.saved) != nil {
-		s.host.Log.Warn("the services of this host are unreadable and forgotten")
-		s.saved = savedServices{}
-		if err := s.host.Store.Delete(keyServices); err != nil {
-			return err
-		}
 	}
 	if err := s.migratePublished(); err != nil {
 		return err
 	}
-	if s.host.Bridge == nil { // forwarding ended with the previous process
-		s.saved.Forwarded = nil
-		return nil
-	}
-	if s.forward.Forward(s.saved.Forwarded) != nil { // an address may not be exposed yet; the first refresh retries
+	// Without a bridge, forwarding ended with the previous process. With one, an address may not be exposed yet. The first refresh retries.
+	if s.host.Bridge == nil || s.forward.Forward(s.saved.Forwarded) != nil {
 		s.saved.Forwarded = nil
 	}
 	return nil
@@ -130,11 +117,6 @@ func (s *Services) run(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-}
-
-// wake schedules a refresh.
-func (s *Services) wake() {
-	queue.Wake(s.kick)
 }
 
 func (s *Services) refresh(ctx context.Context) error {

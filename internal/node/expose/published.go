@@ -39,16 +39,6 @@ func (s *Services) publish(ctx context.Context, ports []api.PortService) ([]stri
 	return s.change(ctx, list, ports...)
 }
 
-// unpublish removes ports one by one, and stops at the first error.
-func (s *Services) unpublish(ctx context.Context, ports []api.PortService) error {
-	for _, p := range ports {
-		if err := s.RemoveService(ctx, p.ServiceID); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // withdraw removes all published ports. It is called when the host has no address left.
 func (s *Services) withdraw(ctx context.Context) error {
 	s.mu.Lock()
