@@ -2,10 +2,13 @@ package rootless
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -114,4 +117,31 @@ func (p *Pool) Close() {
 	if filling != nil {
 		<-filling
 	}
+}
+
+// MakeSockets creates n unconnected TCP sockets. They stay in the caller's network namespace, whichever process holds them. They can bind
+// to foreign addresses, and their packets carry mark. They stay open until the process exits.
+func MakeSockets(n int, v6 bool, mark uint32) ([]int, error) {
+	family, level, transparent := unix.AF_INET, unix.SOL_IP, unix.IP_TRANSPARENT
+	if v6 {
+		family, level, transparent = unix.AF_INET6, unix.SOL_IPV6, unix.IPV6_TRANSPARENT
+	}
+	out := make([]int, 0, n)
+	for range n {
+		fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, unix.IPPROTO_TCP)
+		if err != nil {
+			return nil, fmt.Errorf("make a socket: %w", err)
+		}
+		out = append(out, fd)
+		for _, option := range [][3]int{{level, transparent, 1}, {unix.SOL_SOCKET, unix.SO_MARK, int(mark)}, {unix.SOL_SOCKET, unix.SO_REUSEADDR, 1}} {
+			if err := unix.SetsockoptInt(fd, option[0], option[1], option[2]); err != nil {
+				return nil, fmt.Errorf("set option %d of a socket: %w", option[1], err)
+			}
+		}
+		// The host's default congestion control may pace packets, which only helps on real links.
+		if err := unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno"); err != nil {
+			return nil, fmt.Errorf("set a socket's congestion control: %w", err)
+		}
+	}
+	return out, nil
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,31 +23,22 @@ const (
 	childTimeout = 20 * time.Second
 )
 
-// Request is work for a child in a container's user and network namespaces.
-type Request struct {
-	PID  int      // a process in these namespaces
-	Args []string // the child's command line, beginning with the program's path
-	Body []byte   // the child's input
-}
-
-// Run starts a child for a request. It returns the reply and the files that came with it, which the caller must close. An error contains
-// what the child wrote to stderr.
-func Run(ctx context.Context, r Request) (reply []byte, files []*os.File, err error) {
+// Run starts the command args in the user and network namespaces of process pid, and sends it a request. It returns the reply and the
+// files that came with it, which the caller must close. An error contains what the child wrote to stderr.
+func Run(ctx context.Context, pid int, args []string, request []byte) (reply []byte, files []*os.File, err error) {
 	ctx, cancel := context.WithTimeout(ctx, childTimeout)
 	defer cancel()
+	flags, err := credentials(pid)
+	if err != nil {
+		return nil, nil, err
+	}
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("socketpair: %w", err)
 	}
 	parentEnd, childEnd := os.NewFile(uintptr(pair[0]), "child"), os.NewFile(uintptr(pair[1]), "parent")
 	defer parentEnd.Close()
-	flags, err := credentials(r.PID)
-	if err != nil {
-		childEnd.Close()
-		return nil, nil, err
-	}
-	args := append([]string{"-t", strconv.Itoa(r.PID), "-U", "-n"}, flags...)
-	cmd := exec.CommandContext(ctx, "nsenter", append(append(args, "--"), r.Args...)...)
+	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat([]string{"-t", strconv.Itoa(pid), "-U", "-n"}, flags, []string{"--"}, args)...)
 	var stderr bytes.Buffer
 	cmd.Stderr, cmd.ExtraFiles = &stderr, []*os.File{childEnd}
 	err = cmd.Start()
@@ -57,7 +49,7 @@ func Run(ctx context.Context, r Request) (reply []byte, files []*os.File, err er
 	if err != nil {
 		return nil, nil, fmt.Errorf("enter the container: %w", err)
 	}
-	if err = unix.Send(pair[0], r.Body, unix.MSG_NOSIGNAL); err == nil {
+	if err = unix.Send(pair[0], request, unix.MSG_NOSIGNAL); err == nil {
 		reply, files, err = receive(pair[0])
 	}
 	if waited := cmd.Wait(); waited != nil || err != nil {
@@ -115,10 +107,7 @@ func receive(fd int) ([]byte, []*os.File, error) {
 	}
 	var files []*os.File
 	for _, m := range messages {
-		fds, err := unix.ParseUnixRights(&m)
-		if err != nil {
-			continue
-		}
+		fds, _ := unix.ParseUnixRights(&m) // other kinds of message have none
 		for _, fd := range fds {
 			files = append(files, os.NewFile(uintptr(fd), "received"))
 		}
@@ -126,36 +115,18 @@ func receive(fd int) ([]byte, []*os.File, error) {
 	return body[:n], files, nil
 }
 
-// Descriptor gives access to a file descriptor, which stays open while f runs.
-type Descriptor interface {
-	Control(f func(fd uintptr)) error
-}
-
-// Serve is the child's side of Run. It passes the request's body to do, and sends the reply and descriptors that do returns. It does not
-// close them.
-func Serve(do func(body []byte) (reply []byte, files []Descriptor, err error)) error {
+// ReadRequest returns the request of Run. The child calls it first.
+func ReadRequest() ([]byte, error) {
 	body := make([]byte, replyLimit)
 	n, err := unix.Read(childFD, body)
 	if err != nil {
-		return fmt.Errorf("read the request: %w (this command is internal to weave)", err)
+		return nil, fmt.Errorf("read the request: %w (this command is internal to weave)", err)
 	}
-	reply, files, err := do(body[:n])
-	if err != nil {
-		return err
-	}
-	return answer(reply, files, nil)
+	return body[:n], nil
 }
 
-// answer sends the reply with fds and the descriptors of files. It recurses so that all of them stay open until they are sent.
-func answer(reply []byte, files []Descriptor, fds []int) error {
-	if len(files) > 0 {
-		var sent error
-		err := files[0].Control(func(fd uintptr) { sent = answer(reply, files[1:], append(fds, int(fd))) })
-		if err != nil {
-			return fmt.Errorf("send the descriptor: %w", err)
-		}
-		return sent
-	}
+// Reply sends the child's reply and descriptors to Run.
+func Reply(reply []byte, fds ...int) error {
 	var rights []byte
 	if len(fds) > 0 {
 		rights = unix.UnixRights(fds...)

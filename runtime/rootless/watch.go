@@ -43,16 +43,10 @@ func (w *Watch) Lives() bool {
 	if !w.ended() && identity(w.pid) == w.id {
 		return true
 	}
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return false
-	}
+	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if err != nil || identity(pid) != w.id {
-			continue
-		}
-		if w.follow(pid) == nil && identity(pid) == w.id {
+		if err == nil && identity(pid) == w.id && w.follow(pid) == nil && identity(pid) == w.id { // again: the PID may have been reused
 			return true
 		}
 	}

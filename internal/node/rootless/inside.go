@@ -3,52 +3,147 @@ package rootless
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/netip"
+	"os"
+	"slices"
 
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/rootless"
 	"weave.example/weave/tun"
 )
 
-// Inside is the main function of the child process. As the daemon requests, it configures the interface of its namespace or creates sockets
-// there.
-func Inside() error {
-	return rootless.Serve(func(body []byte) ([]byte, []rootless.Descriptor, error) {
-		var req insideRequest
-		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, nil, fmt.Errorf("read the request: %w", err)
-		}
-		if req.Sockets > 0 {
-			return makeShortcuts(req)
-		}
-		var tap []rootless.Descriptor
-		if req.MakeTap {
-			a := req.Attachment
-			device, err := tun.Open(tun.Config{Name: a.Name(), MTU: a.MTU, MAC: a.MAC[:], Backend: tun.Kernel, LeaveDown: true})
-			if err != nil {
-				return nil, nil, err
-			}
-			tap = append(tap, device.Queues()[0])
-		}
-		req.Attachment.Service, req.Attachment.Beside = req.Service.IsValid(), req.Beside
-		warnings, err := netlink.Inside(context.Background(), req.Attachment, req.Gateways, nil)
-		if err != nil {
-			return nil, nil, err
-		}
-		reply, err := json.Marshal(insideReply{warnings})
-		return reply, tap, err
-	})
+// InsideVerb is the subcommand that runs Inside in a container's namespaces.
+const InsideVerb = "inside"
+
+// insideRequest is the daemon's request to the child. After an upgrade, the child may be of a later release.
+type insideRequest struct {
+	Attachment runtime.Attachment
+	Beside     []netip.Prefix // carries Attachment.Beside
+	MakeTap    bool
+	Service    netip.Addr
+	Gateways   []netip.Addr
+
+	Sockets int  // if positive, only create this many sockets
+	IPv6    bool // the sockets' family
 }
 
-// makeShortcuts creates sockets for connections that bypass the switch.
-func makeShortcuts(req insideRequest) ([]byte, []rootless.Descriptor, error) {
-	if err := netlink.AllowShortcuts(req.Attachment.Target.ID); err != nil {
-		return nil, nil, err
-	}
-	sockets, err := rootless.MakeSockets(req.Sockets, req.IPv6, netlink.ShortcutMark)
+type insideReply struct {
+	Warnings []string
+}
+
+// inside runs a child in the namespaces of process pid, and returns its warnings and descriptors.
+func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]string, []*os.File, error) {
+	req.Beside = req.Attachment.Beside
+	body, _ := json.Marshal(req) // plain data
+	text, files, err := rootless.Run(ctx, pid, []string{h.program, InsideVerb}, body)
 	if err != nil {
 		return nil, nil, err
 	}
-	reply, err := json.Marshal(insideReply{})
-	return reply, sockets, err
+	var reply insideReply
+	if err := json.Unmarshal(text, &reply); err != nil {
+		rootless.CloseAll(files)
+		return nil, nil, fmt.Errorf("the child in the container answered nonsense: %w", err)
+	}
+	return reply.Warnings, files, nil
+}
+
+// Inside is the main function of the child process. As the daemon requests, it configures the interface of its namespace or creates sockets
+// there.
+func Inside() error {
+	body, err := rootless.ReadRequest()
+	if err != nil {
+		return err
+	}
+	var req insideRequest
+	if err := json.Unmarshal(body, &req); err != nil {
+		return fmt.Errorf("read the request: %w", err)
+	}
+	if req.Sockets > 0 {
+		return makeShortcuts(req)
+	}
+	a := req.Attachment
+	var device *tun.Device
+	if req.MakeTap {
+		if device, err = tun.Open(tun.Config{Name: a.Name(), MTU: a.MTU, MAC: a.MAC[:], Backend: tun.Kernel, LeaveDown: true}); err != nil {
+			return err
+		}
+	}
+	a.Service, a.Beside = req.Service.IsValid(), req.Beside
+	warnings, err := netlink.Inside(context.Background(), a, req.Gateways, nil)
+	if err != nil {
+		return err
+	}
+	if device == nil {
+		return reply(warnings)
+	}
+	var sent error
+	err = device.Queues()[0].Control(func(fd uintptr) { sent = reply(warnings, int(fd)) })
+	return errors.Join(err, sent)
+}
+
+func reply(warnings []string, fds ...int) error {
+	body, _ := json.Marshal(insideReply{warnings}) // plain data
+	return rootless.Reply(body, fds...)
+}
+
+// makeShortcuts creates sockets for connections that bypass the switch.
+func makeShortcuts(req insideRequest) error {
+	if err := netlink.AllowShortcuts(req.Attachment.Target.ID); err != nil {
+		return err
+	}
+	sockets, err := rootless.MakeSockets(req.Sockets, req.IPv6, netlink.ShortcutMark)
+	if err != nil {
+		return err
+	}
+	return reply(nil, sockets...)
+}
+
+// setShortcuts opens pools of sockets for these addresses of an interface and closes its other pools.
+func (h *Wiring) setShortcuts(tap *containerTap, addrs []netip.Addr) {
+	h.shortcutsMu.Lock()
+	defer h.shortcutsMu.Unlock()
+	for a, pool := range tap.pools {
+		if slices.Contains(addrs, a) {
+			continue
+		}
+		pool.Close()
+		delete(tap.pools, a)
+		if h.shortcuts[a] == pool {
+			delete(h.shortcuts, a)
+		}
+	}
+	id := tap.at.Target.ID
+	for _, a := range addrs {
+		if tap.pools[a] == nil {
+			tap.pools[a] = rootless.NewPool(func(ctx context.Context, n int) ([]*os.File, error) { return h.makeSockets(ctx, tap, id, n, a.Is6()) })
+		}
+		h.shortcuts[a] = tap.pools[a]
+	}
+}
+
+// Socket implements host.Shortcuts.
+func (h *Wiring) Socket(at netip.Addr) (*os.File, context.Context) {
+	h.shortcutsMu.RLock()
+	defer h.shortcutsMu.RUnlock()
+	if pool := h.shortcuts[at]; pool != nil {
+		return pool.Take()
+	}
+	return nil, nil
+}
+
+// Permits implements host.Shortcuts.
+func (h *Wiring) Permits(frame []byte, size int) bool { return h.dp.Permits(frame, size) }
+
+// makeSockets runs a child that creates sockets for shortcuts. It needs no lock: setShortcuts waits for it before closing a shortcut.
+func (h *Wiring) makeSockets(ctx context.Context, tap *containerTap, id runtime.Identity, n int, v6 bool) ([]*os.File, error) {
+	req := insideRequest{Sockets: n, IPv6: v6}
+	req.Attachment.Target.ID = id // the child verifies it, since the PID may have been reused
+	_, files, err := h.inside(ctx, int(tap.pid.Load()), req)
+	if err != nil && ctx.Err() == nil {
+		h.log.Debug("connections to a container's published ports pass the switch", "in", id, "why", err)
+	}
+	return files, err
 }

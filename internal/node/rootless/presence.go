@@ -2,22 +2,23 @@ package rootless
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack"
 	overlay "weave.example/weave/stack/host"
 )
 
 // Presence gives a host without a bridge addresses on the overlay. It is a TCP/IP stack in this process, attached as a port of the switch.
-type Presence struct {
-	*overlay.Host
-	service netip.Addr // reachable by local containers from any subnet
-}
+type Presence struct{ *overlay.Host }
 
 // Config configures a host without root.
 type Config struct {
@@ -41,12 +42,12 @@ func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
 	}
 	dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{p.Port()}, Vital: true})
 	if cfg.Names || cfg.Egress != nil {
-		wired.service = p.service
+		wired.service = runtime.ServiceAddress()
 	}
 	if cfg.Egress == nil {
 		return wired, p, nil
 	}
-	wired.egress = []netip.Addr{p.service, p.LinkLocal()}
+	wired.egress = []netip.Addr{runtime.ServiceAddress(), p.LinkLocal()}
 	egress := *cfg.Egress
 	egress.Owner = wired.owner
 	if err := p.EnableEgress(egress); err != nil {
@@ -56,18 +57,17 @@ func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
 	return wired, p, nil
 }
 
-// openPresence creates the stack with its service address.
+// openPresence creates the stack with the service address, which local containers reach from any subnet.
 func openPresence(cfg Config, shortcuts overlay.Shortcuts) (*Presence, error) {
 	h, err := overlay.New(overlay.Config{MAC: cfg.MAC, MTU: cfg.MTU, Shortcuts: shortcuts})
 	if err != nil {
 		return nil, fmt.Errorf("the host's presence: %w", err)
 	}
-	p := &Presence{Host: h, service: runtime.ServiceAddress()}
-	if err := h.AddService(p.service); err != nil {
+	if err := h.AddService(runtime.ServiceAddress()); err != nil {
 		h.Close()
 		return nil, err
 	}
-	return p, nil
+	return &Presence{h}, nil
 }
 
 // ListenNames opens sockets for a name server at a service address.
@@ -103,4 +103,58 @@ func (p *Presence) ServeProxy(ctx context.Context, at string, resolve overlay.Re
 		return nil, fmt.Errorf("serve the proxy for programs: %w", err)
 	}
 	return p.Proxy(l, resolve)
+}
+
+// Segment is an isolated network without root: TAP devices in containers, and a TCP/IP stack that serves names to them.
+type Segment struct {
+	*Wiring
+	presence *Presence // nil if names are not served
+	port     *datapath.LocalPort
+	serve    func(context.Context, *Presence) error
+}
+
+// OpenSegment creates a segment. Run calls serve, which must serve names on the stack until its context ends.
+func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(context.Context, *Presence) error) (*Segment, error) {
+	h, err := newWiring(dp, cfg)
+	if err != nil {
+		return nil, err
+	}
+	h.segment = number
+	s := &Segment{Wiring: h, serve: serve}
+	if !cfg.Names {
+		return s, nil
+	}
+	if s.presence, err = openPresence(cfg, nil); err != nil {
+		return nil, err
+	}
+	s.port = &datapath.LocalPort{Segment: stack.SegmentID(number), Queues: []datapath.TapQueue{s.presence.Port()}}
+	if !dp.AddNext(s.port) {
+		s.presence.Close()
+		return nil, errors.New("no room for one more network")
+	}
+	h.service = runtime.ServiceAddress()
+	return s, nil
+}
+
+// Run implements ports.Segment.
+func (s *Segment) Run(ctx context.Context) error {
+	if s.presence == nil {
+		return nil
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.serve(ctx, s.presence) })
+	g.Go(func() error { return s.presence.Run(ctx) })
+	return g.Wait()
+}
+
+// Close implements ports.Segment.
+func (s *Segment) Close() { _ = s.Remove() }
+
+// Remove implements ports.Segment.
+func (s *Segment) Remove() error {
+	if s.presence != nil {
+		s.dp.RemoveLocal(s.port.Port)
+		s.presence.Close()
+	}
+	return s.Reset()
 }

@@ -2,7 +2,6 @@ package rootless
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -27,9 +26,6 @@ import (
 	"weave.example/weave/tun"
 )
 
-// InsideVerb is the subcommand that runs Inside in a container's namespaces.
-const InsideVerb = "inside"
-
 // Wiring attaches containers without root. A child process creates a TAP device in each namespace, and each device is a port of the switch.
 // The devices disappear when this process exits.
 type Wiring struct {
@@ -45,7 +41,9 @@ type Wiring struct {
 	mu   sync.Mutex // serialises changes; guards taps
 	taps map[runtime.Identity]*containerTap
 	past tun.Stats // counters of removed interfaces
-	shortcuts
+
+	shortcutsMu sync.RWMutex // separate from mu, so that a connection never waits for an attach
+	shortcuts   map[netip.Addr]*rootless.Pool
 }
 
 // containerTap is a namespace's interface.
@@ -55,23 +53,7 @@ type containerTap struct {
 	port   *datapath.LocalPort
 	watch  *rootless.Watch
 	pid    atomic.Int64                  // a process in the namespace, as watch last found it
-	ways   map[netip.Addr]*rootless.Pool // shortcuts to its addresses
-}
-
-// insideRequest is the daemon's request to the child.
-type insideRequest struct {
-	Attachment runtime.Attachment
-	Beside     []netip.Prefix // carries Attachment.Beside
-	MakeTap    bool
-	Service    netip.Addr
-	Gateways   []netip.Addr
-
-	Sockets int  // if positive, only create this many sockets
-	IPv6    bool // the sockets' family
-}
-
-type insideReply struct {
-	Warnings []string
+	pools  map[netip.Addr]*rootless.Pool // shortcuts to its addresses
 }
 
 func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
@@ -79,8 +61,10 @@ func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Wiring{dp: dp, program: program, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log, taps: map[runtime.Identity]*containerTap{}}
-	return h, checkUser()
+	return &Wiring{
+		dp: dp, program: program, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log,
+		taps: map[runtime.Identity]*containerTap{}, shortcuts: map[netip.Addr]*rootless.Pool{},
+	}, checkUser()
 }
 
 // checkUser returns an error if ordinary users cannot create TAP devices or user namespaces here.
@@ -168,7 +152,7 @@ func (h *Wiring) makeTap(ctx context.Context, a runtime.Attachment) (*containerT
 		watch.Close()
 		return nil, nil, err
 	}
-	tap := &containerTap{at: a, port: &datapath.LocalPort{}, watch: watch}
+	tap := &containerTap{at: a, port: &datapath.LocalPort{}, watch: watch, pools: map[netip.Addr]*rootless.Pool{}}
 	tap.pid.Store(int64(pid))
 	if tap.device, err = adopt(files); err != nil {
 		watch.Close()
@@ -186,7 +170,7 @@ func (h *Wiring) add(tap *containerTap) (err error) {
 	tap.port.Segment = stack.SegmentID(h.segment)
 	if !h.dp.AddNext(tap.port) {
 		err = fmt.Errorf("this daemon has %d interfaces already, which is all it can have", datapath.LastLocalPort)
-		h.shortcuts.follow(tap, nil, nil)
+		h.setShortcuts(tap, nil)
 		return errors.Join(err, tap.device.Close(), tap.watch.Close())
 	}
 	h.taps[tap.at.Target.ID] = tap
@@ -200,7 +184,7 @@ func (h *Wiring) syncAddresses(t *containerTap) {
 		addrs[i] = p.Addr()
 	}
 	if h.segment == 0 {
-		h.shortcuts.follow(t, addrs, h.makeSockets)
+		h.setShortcuts(t, addrs)
 	}
 	if !t.at.Guarded || t.at.MAC.IsZero() {
 		t.port.Guard.Store(nil)
@@ -222,25 +206,6 @@ func adopt(files []*os.File) (*tun.Device, error) {
 	return tun.FromFile(fd)
 }
 
-// inside runs a child in the namespaces of process pid, and returns its warnings and descriptors.
-func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]string, []*os.File, error) {
-	req.Beside = req.Attachment.Beside
-	body, err := json.Marshal(req)
-	if err != nil {
-		return nil, nil, err
-	}
-	text, files, err := rootless.Run(ctx, rootless.Request{PID: pid, Args: []string{h.program, InsideVerb}, Body: body})
-	if err != nil {
-		return nil, nil, err
-	}
-	var reply insideReply
-	if err := json.Unmarshal(text, &reply); err != nil {
-		rootless.CloseAll(files)
-		return nil, nil, fmt.Errorf("the child in the container answered nonsense: %w", err)
-	}
-	return reply.Warnings, files, nil
-}
-
 // Detach implements ports.Wiring.
 func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip.Prefix) error {
 	h.mu.Lock()
@@ -258,7 +223,7 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 		return nil
 	}
 	if len(left.Addresses) == 0 {
-		h.shortcuts.follow(tap, nil, nil) // first, or a refill would install the shortcut rules again
+		h.setShortcuts(tap, nil) // first, or a refill would install the shortcut rules again
 	}
 	_, _, err := h.inside(ctx, tap.watch.PID(), insideRequest{Attachment: left, Service: h.service})
 	if len(left.Addresses) == 0 {
@@ -276,7 +241,7 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 func (h *Wiring) drop(id runtime.Identity) {
 	tap := h.taps[id]
 	delete(h.taps, id)
-	h.shortcuts.follow(tap, nil, nil)
+	h.setShortcuts(tap, nil)
 	h.dp.RemoveLocal(tap.port.Port)
 	h.past = h.past.Add(tap.device.Stats())
 	if err := errors.Join(tap.device.Close(), tap.watch.Close()); err != nil {
