@@ -74,7 +74,7 @@ func (s *Server) addHolderRoutes(mux router) {
 		}))
 		mux.add("GET "+path, onSubnet(func(r *http.Request, id string, subnet netip.Prefix) (response, error) {
 			all, err := b.Lookup(r.Context(), id, subnet)
-			return asText(strings.Join(texts(all), " ")), err
+			return asText(strings.Join(Texts(all), " ")), err
 		}))
 	}
 	mux.add("PUT /ip/{id}/{ip}/{len}", onSubnet(func(r *http.Request, id string, cidr netip.Prefix) (response, error) {

@@ -80,7 +80,7 @@ func (s *Server) addNameRoutes(mux router) {
 		if !ok {
 			return response{}, &StatusError{Code: http.StatusNotFound, Text: notFoundText}
 		}
-		return asText(lines(texts(addrs))), nil
+		return asText(lines(Texts(addrs))), nil
 	})
 	mux.add("PUT /name", nameRoute(b.AddName))
 	mux.add("PUT /name/{container}/{ip}", nameRoute(b.AddName))

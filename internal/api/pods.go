@@ -122,6 +122,6 @@ func (s *Server) addPodRoutes(mux router) {
 
 // AwaitPod returns once the policies of a new pod are in force.
 func (c *Client) AwaitPod(ctx context.Context, pod PodAddresses) error {
-	form := url.Values{"namespace": {pod.Namespace}, "name": {pod.Name}, "uid": {pod.UID}, "address": texts(pod.Addresses)}
+	form := url.Values{"namespace": {pod.Namespace}, "name": {pod.Name}, "uid": {pod.UID}, "address": Texts(pod.Addresses)}
 	return errorOf(c.post(ctx, "/pod", form))
 }

@@ -146,7 +146,7 @@ func RenderContainers(containers []Container, asked bool) string {
 		if c.Name != "" {
 			id += "(" + c.Name + ")"
 		}
-		fields := append([]string{id, c.MAC.String()}, texts(c.Addresses)...)
+		fields := append([]string{id, c.MAC.String()}, Texts(c.Addresses)...)
 		b.WriteString(strings.Join(fields, " ") + "\n")
 	}
 	return b.String()
@@ -248,9 +248,11 @@ func list(items []string) string {
 // lines ends each item with a newline.
 func lines(items []string) string { return strings.Join(append(slices.Clip(items), ""), "\n") }
 
-func texts[T fmt.Stringer](items []T) (out []string) {
-	for _, item := range items {
-		out = append(out, item.String())
+// Texts formats each item. The result is never nil, so JSON shows an empty list as [].
+func Texts[T fmt.Stringer](items []T) []string {
+	out := make([]string, len(items))
+	for i, item := range items {
+		out[i] = item.String()
 	}
 	return out
 }

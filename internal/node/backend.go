@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -13,14 +15,18 @@ import (
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 )
 
 // backends returns the implementations of the API's interfaces.
 func (n *node) backends() api.Backends {
-	b := api.Backends{Reporter: n, Peers: n, Members: n.mesh, Attacher: n, Lifecycle: n, Secrets: n.secrets, Inviter: n.secrets, Hooks: n.engines, Networks: n.podman, Exposer: n.exposure, Services: n.exposure.Services, Policies: n.policy, States: n, Metrics: n.metricsHandler()}
-	b.Pods, b.Endpoints = awaitPods{n.pods}, n.endpoints
+	b := api.Backends{
+		Reporter: n, Peers: n, Attacher: n, Lifecycle: n, States: n, Members: n.mesh, Secrets: n.secrets, Inviter: n.secrets,
+		Hooks: n.engines, Networks: n.podman, Endpoints: n.endpoints, Exposer: n.exposure, Services: n.exposure.Services,
+		Policies: n.policy, Pods: awaitPods{n.pods}, Metrics: n.metricsHandler(),
+	}
 	if n.pods != nil {
 		b.Policies = bothPolicies{n.policy, n.pods}
 	}
@@ -116,7 +122,7 @@ func Reset(_ context.Context, stateDir, runDir string, rootless bool) error {
 			return err
 		}
 	}
-	if err := removeState(stateDir); err != nil {
+	if err := store.Remove(config.Paths{State: stateDir}.Store()); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(runDir, api.SocketName)); !os.IsNotExist(err) {
@@ -132,4 +138,30 @@ func resetHost(names links.Names, paths config.Paths) error {
 	}
 	defer h.Close()
 	return h.Reset()
+}
+
+// errRestored makes the daemon exit with an error, so that its supervisor restarts it.
+var errRestored = errors.New("weave starts again, with the restored state")
+
+// Backup implements api.States.
+func (n *node) Backup(w io.Writer) error { return n.store.Backup(w) }
+
+// Restart implements api.States.
+func (n *node) Restart() error {
+	if !store.RestorePending(n.cfg.Paths.Store()) {
+		return api.BadRequest("no state waits to take the place of the present one: use 'weave restore'")
+	}
+	n.restoring.Store(true)
+	n.stop()
+	return nil
+}
+
+// Backup writes a copy of the state file to w. It is for a daemon that is not running.
+func Backup(stateDir string, w io.Writer) error {
+	return store.BackupFile(config.Paths{State: stateDir}.Store(), w)
+}
+
+// Restore stages a backup, which replaces the state file when the daemon next starts.
+func Restore(stateDir string, backup io.Reader) error {
+	return store.Restore(config.Paths{State: stateDir}.Store(), backup)
 }

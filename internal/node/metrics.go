@@ -8,12 +8,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"
+	"weave.example/weave/runtime/netlink/firewall"
 	"weave.example/weave/stack"
 )
 
@@ -31,6 +33,14 @@ var (
 		"Bytes of Ethernet frames exchanged with a peer.", []string{"peer", "direction"}, nil)
 	descPeerFrames = prometheus.NewDesc("weave_peer_frames_total",
 		"Ethernet frames exchanged with a peer; a super-frame counts as one.", []string{"peer", "direction"}, nil)
+
+	descPolicyVersion = prometheus.NewDesc("weave_policy_version", "Version of the policy of the network.", nil, nil)
+	descPolicyPackets = prometheus.NewDesc("weave_policy_packets_total",
+		"Packets that the policy decided about on this host; of an allowed flow the first one.", []string{"rule"}, nil)
+	descPolicyBytes = prometheus.NewDesc("weave_policy_bytes_total", "Bytes of these packets.", []string{"rule"}, nil)
+	descPodPackets  = prometheus.NewDesc("weave_network_policy_packets_total",
+		"Packets that network policies of Kubernetes decided about on this host; of an allowed flow the first one.", []string{"direction", "verdict"}, nil)
+	descSpoofed = prometheus.NewDesc("weave_spoofed_total", "Frames of containers dropped because they had addresses of others.", nil, nil)
 )
 
 // metrics is the node's Prometheus collector. It reads only snapshots and atomics.
@@ -40,7 +50,6 @@ func (n *node) metricsHandler() http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(metrics{n}, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	r.MustRegister(policyMetrics{n})
 	r.MustRegister(expose.Metrics{Services: n.exposure.Services})
 	if n.ipam != nil {
 		r.MustRegister(allocator.Metrics{Loop: n.ipam})
@@ -55,6 +64,7 @@ func (n *node) metricsHandler() http.Handler {
 func (m metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descConnections, descTerminations, descDropped, descLongFrames, descMACs, descPeerBytes, descPeerFrames,
+		descPolicyVersion, descPolicyPackets, descPolicyBytes, descPodPackets, descSpoofed,
 	} {
 		ch <- d
 	}
@@ -64,6 +74,7 @@ func (m metrics) Describe(ch chan<- *prometheus.Desc) {
 func (m metrics) Collect(ch chan<- prometheus.Metric) {
 	m.connections(ch)
 	m.drops(ch)
+	m.policy(ch)
 	if long := m.n.dp.Long; long != nil {
 		ch <- prometheus.MustNewConstMetric(descLongFrames, prometheus.CounterValue, float64(long.Sent.Load()))
 	}
@@ -165,4 +176,54 @@ func (m metrics) drops(ch chan<- prometheus.Metric) {
 			count("switch_"+stack.DropReason(r).String(), n)
 		}
 	}
+}
+
+// policy reports the counters as the policy loop last read them.
+func (m metrics) policy(ch chan<- prometheus.Metric) {
+	ch <- prometheus.MustNewConstMetric(descSpoofed, prometheus.CounterValue, float64(m.n.spoofed()))
+	if m.n.pods != nil {
+		collectPods(ch, m.n.pods.Status())
+	}
+	s := m.n.policy.Shown.Load()
+	if s == nil {
+		return
+	}
+	ch <- prometheus.MustNewConstMetric(descPolicyVersion, prometheus.GaugeValue, float64(s.Version))
+	seen := map[string]bool{} // rules with the same text share a counter
+	show := func(c api.PolicyCount) {
+		if !seen[c.Text] {
+			seen[c.Text] = true
+			ch <- prometheus.MustNewConstMetric(descPolicyPackets, prometheus.CounterValue, float64(c.Packets), c.Text)
+			ch <- prometheus.MustNewConstMetric(descPolicyBytes, prometheus.CounterValue, float64(c.Bytes), c.Text)
+		}
+	}
+	for _, r := range s.Rules {
+		show(r.PolicyCount)
+	}
+	for _, c := range s.Other {
+		show(c)
+	}
+}
+
+// collectPods reports the totals that network policies allowed and denied. `weave policy status` has the counts per rule.
+func collectPods(ch chan<- prometheus.Metric, s api.PodPolicyStatus) {
+	for _, direction := range firewall.PodPolicies {
+		count := map[bool]uint64{}
+		for _, r := range s.Rules {
+			if r.Direction == direction {
+				count[r.Denies] += r.Packets
+			}
+		}
+		ch <- prometheus.MustNewConstMetric(descPodPackets, prometheus.CounterValue, float64(count[false]), direction, "allowed")
+		ch <- prometheus.MustNewConstMetric(descPodPackets, prometheus.CounterValue, float64(count[true]), direction, "denied")
+	}
+}
+
+// spoofed returns the number of containers' frames that were dropped for a forged source address.
+func (n *node) spoofed() uint64 {
+	count := n.dp.Counters.Drops[datapath.DropSpoofed].N.Load()
+	if n.bridge != nil {
+		count += n.bridge.Spoofed()
+	}
+	return count
 }

@@ -13,34 +13,33 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weave.example/weave/internal/node/containers"
-	"weave.example/weave/internal/node/endpoints"
-	"weave.example/weave/internal/node/expose"
-	"weave.example/weave/internal/node/links"
-	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/node/rootless"
-	"weave.example/weave/ipam"
-	"weave.example/weave/runtime"
-
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/endpoints"
 	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/podmannets"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/resident"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 	"weave.example/weave/peer/session"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 	overlay "weave.example/weave/stack/host"
@@ -62,13 +61,6 @@ type node struct {
 	transport *control.Transport
 	secrets   *mesh.Secrets
 
-	loops
-	phase
-	stop context.CancelFunc
-}
-
-// loops are the parts of the daemon that own state.
-type loops struct {
 	mesh       *mesh.Loop
 	sessions   *paths.SessionLoop
 	containers *containers.Containers
@@ -85,13 +77,9 @@ type loops struct {
 	catalogue  *networks.Loop
 	podman     *podmannets.Networks
 	endpoints  *endpoints.Endpoints
-}
 
-// phase records where the daemon is in its life cycle.
-type phase struct {
-	ready     atomic.Bool
-	resetting atomic.Bool
-	restoring atomic.Bool
+	ready, resetting, restoring atomic.Bool
+	stop                        context.CancelFunc
 }
 
 // Run runs the daemon. It returns nil after ctx or the API has stopped it, and an error if it cannot start or continue. An error of the
@@ -243,7 +231,7 @@ func (n *node) rootlessConfig() rootless.Config {
 }
 
 // openUserHost creates the wiring and the TCP/IP stack of a daemon without root.
-func (n *node) openUserHost() error {
+func (n *node) openUserHost() (err error) {
 	cfg := n.rootlessConfig()
 	if n.cfg.Egress {
 		cfg.Egress = &overlay.EgressConfig{
@@ -254,12 +242,9 @@ func (n *node) openUserHost() error {
 			},
 		}
 	}
-	wired, p, err := rootless.Open(n.dp, cfg)
-	if err != nil {
-		return err
-	}
-	n.host, n.rootless, n.presence = wired, wired, p
-	return nil
+	n.rootless, n.presence, err = rootless.Open(n.dp, cfg)
+	n.host = n.rootless
+	return err
 }
 
 // openControl creates the control listeners and the mesh.
@@ -267,9 +252,8 @@ func (n *node) openControl() error {
 	if err := n.listenTCP(); err != nil {
 		return err
 	}
-	core := peer.NewMesh(n.meshConfig())
 	n.mesh = &mesh.Loop{
-		Mesh: core, Transport: n.transport, Store: n.store, Sessions: n.sessions,
+		Mesh: peer.NewMesh(n.meshConfig()), Transport: n.transport, Store: n.store, Sessions: n.sessions,
 		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: mesh.RefusedLog{},
 	}
 	n.sessions.Report = n.mesh.In
@@ -277,8 +261,7 @@ func (n *node) openControl() error {
 	if n.secrets, err = n.mesh.OpenSecrets(n.memory, n.addresses()); err != nil {
 		return err
 	}
-	targets := peer.Connect{Targets: n.memory.Targets(n.cfg), Replace: true}
-	n.mesh.Step(targets)
+	n.mesh.Step(peer.Connect{Targets: n.memory.Targets(n.cfg), Replace: true})
 	return nil
 }
 
@@ -596,6 +579,6 @@ func (n *node) close() {
 		n.log.Warn("the last changes of the state are lost", "err", err)
 	}
 	if n.resetting.Load() {
-		removeState(n.cfg.Paths.State)
+		_ = store.Remove(n.cfg.Paths.Store())
 	}
 }

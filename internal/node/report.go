@@ -29,10 +29,7 @@ func (n *node) Report() api.Report {
 	}
 	r.Router.CaptureStats = n.captureStats()
 	r.Router.MACs = n.macs(v, nicks)
-	r.Router.TrustedSubnets = []string{}
-	for _, p := range n.cfg.TrustedSubnets {
-		r.Router.TrustedSubnets = append(r.Router.TrustedSubnets, p.String())
-	}
+	r.Router.TrustedSubnets = api.Texts(n.cfg.TrustedSubnets)
 	if n.ipam != nil {
 		r.IPAM = n.ipam.Report()
 	}
@@ -89,7 +86,7 @@ func (n *node) meshReport(v *peer.View, nicks map[peer.Name]string) api.Mesh {
 			continue
 		}
 		if to, ok := v.Broadcast(p.Name); ok {
-			m.BroadcastRoutes = append(m.BroadcastRoutes, broadcastReport(p.Name, to))
+			m.BroadcastRoutes = append(m.BroadcastRoutes, api.BroadcastRoute{Source: p.Name.String(), Via: api.Texts(to)})
 		}
 	}
 	paths := n.sessions.Reports.Read()
@@ -126,14 +123,6 @@ func peerReport(p *peer.PeerView, nicks map[peer.Name]string) api.Peer {
 		})
 	}
 	return out
-}
-
-func broadcastReport(source peer.Name, to []peer.Name) api.BroadcastRoute {
-	r := api.BroadcastRoute{Source: source.String(), Via: []string{}}
-	for _, t := range to {
-		r.Via = append(r.Via, t.String())
-	}
-	return r
 }
 
 func connReport(c peer.ConnView, password bool) api.Connection {

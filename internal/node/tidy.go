@@ -29,34 +29,43 @@ const (
 // tidy returns memory to the system after bursts of allocation, such as a join, a partition or a status request. The data plane produces no
 // garbage, so the collector might otherwise not run for hours.
 func tidy(ctx context.Context) error {
-	t := tidier{sample: []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}}
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
+	var (
+		sample       = []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+		seen, tidied uint64 // total bytes allocated at the last check and at the last release
+		waited       time.Duration
+		burst        bool // there was a burst since the last release
+		once         bool // a second release is pending
+	)
 	for range ticker.Every(ctx, tidyInterval) {
-		t.check()
+		runtimemetrics.Read(sample)
+		now := sample[0].Value.Uint64()
+		since := now - seen
+		seen, burst, waited = now, burst || since > tidyBurst, waited+tidyInterval
+		over, again := burst && since < tidyQuiet, once && waited >= tidyAgain
+		if over || again || waited >= tidyAtLatest && now-tidied > tidyGarbage {
+			tidied, waited, burst, once = now, 0, false, !again
+			resident.GiveBack()
+		}
 	}
 	return nil
 }
 
-// tidier holds the state of tidy between intervals.
-type tidier struct {
-	sample       []runtimemetrics.Sample
-	seen, tidied uint64 // total bytes allocated at the last check and at the last release
-	waited       time.Duration
-	burst        bool // there was a burst since the last release
-	once         bool // a second release is pending
-}
+// diskInterval is how often watchDisk checks the store.
+const diskInterval = 5 * time.Second
 
-func (t *tidier) check() {
-	runtimemetrics.Read(t.sample)
-	now := t.sample[0].Value.Uint64()
-	t.waited += tidyInterval
-	since := now - t.seen
-	t.seen, t.burst = now, t.burst || since > tidyBurst
-	over, garbage := t.burst && since < tidyQuiet, now-t.tidied
-	again := t.once && t.waited >= tidyAgain
-	if !over && !again && !(t.waited >= tidyAtLatest && garbage > tidyGarbage) {
-		return
+// watchDisk logs when the state can no longer be saved, and when saving works again.
+func (n *node) watchDisk(ctx context.Context) error {
+	failing := false
+	for range ticker.Every(ctx, diskInterval) {
+		switch err := n.store.Fault(); {
+		case err != nil && !failing:
+			n.log.Warn("the state cannot be saved; containers stay connected, but requests that change something fail", "err", err)
+			failing = true
+		case err == nil && failing:
+			n.log.Info("the state is saved again")
+			failing = false
+		}
 	}
-	t.tidied, t.waited, t.burst, t.once = now, 0, false, !again
-	resident.GiveBack()
+	return nil
 }
