@@ -10,35 +10,25 @@ import (
 	"time"
 )
 
-// pending is the number of datagrams queued while a session connects.
-const pending = 8
-
 // sessions holds the UDP clients of one Forward. Each has its own socket to the target, so that replies can be mapped back to it.
 type sessions struct {
-	f   *Forward
-	ctx context.Context
-	in  net.PacketConn
-	wg  sync.WaitGroup
+	f  *Forward
+	in net.PacketConn
+	wg sync.WaitGroup
 
 	mu sync.Mutex
 	of map[netip.AddrPort]*session
 }
 
-// session is one client.
-//
-//	connecting ──► connected ──► gone: idle, failed, or evicted
-//	 first fills    conn is set
+// session is one client's socket to the target. Closing the socket ends the session.
 type session struct {
-	client net.Addr
-	last   atomic.Int64 // time of the last datagram in either direction, in Unix nanoseconds
-	cancel context.CancelFunc
-	first  chan []byte // queues datagrams until conn is set
-	conn   atomic.Pointer[net.Conn]
+	net.Conn
+	last atomic.Int64 // time of the last datagram in either direction, in Unix nanoseconds
 }
 
 // serveUDP relays datagrams between the clients of pc and the target until ctx ends.
 func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
-	s := &sessions{f: f, ctx: ctx, in: pc, of: map[netip.AddrPort]*session{}}
+	s := &sessions{f: f, in: pc, of: map[netip.AddrPort]*session{}}
 	f.clients.Store(s)
 	stop := context.AfterFunc(ctx, func() { _ = pc.Close() })
 	defer stop()
@@ -51,7 +41,10 @@ func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 			pause(ctx, 5*time.Millisecond)
 			continue
 		}
-		s.forward(from, buf[:n])
+		if one, err := s.session(ctx, from); err == nil {
+			one.last.Store(time.Now().UnixNano())
+			_, _ = one.Write(buf[:n])
+		}
 	}
 }
 
@@ -64,98 +57,58 @@ func (f *Forward) Retarget(targets []netip.AddrPort) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, one := range s.of {
-		if c := one.conn.Load(); c == nil || !slices.Contains(targets, addrPort((*c).RemoteAddr())) {
-			one.cancel()
+	for key, one := range s.of {
+		if !slices.Contains(targets, addrPort(one.RemoteAddr())) {
+			s.end(key)
 		}
 	}
 }
 
-// forward sends a client's datagram to the target.
-func (s *sessions) forward(from net.Addr, data []byte) {
-	one := s.session(from)
-	one.last.Store(time.Now().UnixNano())
-	if c := one.conn.Load(); c != nil {
-		_, _ = (*c).Write(data)
-		return
-	}
-	select {
-	case one.first <- slices.Clone(data):
-	default: // queue full: drop
-	}
-	if c := one.conn.Load(); c != nil {
-		one.drain(*c) // run connected meanwhile and may have drained before the send
-	}
-}
-
-// session returns a client's session, creating it if needed.
-func (s *sessions) session(from net.Addr) *session {
-	key := addrPort(from)
+// session returns a client's session, creating it if needed. Connecting a UDP socket does not block.
+func (s *sessions) session(ctx context.Context, client net.Addr) (*session, error) {
+	key := addrPort(client)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if one := s.of[key]; one != nil {
-		return one
+		return one, nil
 	}
 	if len(s.of) >= s.f.c.limits.Sessions {
-		s.evict()
+		s.end(s.idlest())
 	}
-	ctx, cancel := context.WithCancel(s.ctx)
-	one := &session{client: from, cancel: cancel, first: make(chan []byte, pending)}
+	c, err := s.f.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	one := &session{Conn: c}
 	one.last.Store(time.Now().UnixNano())
 	s.of[key] = one
 	s.wg.Go(func() {
-		defer cancel()
-		s.run(ctx, key, one)
+		stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+		defer stop()
+		receiveUntilIdle(c, s.f.c.limits.UDPIdle, &one.last, func(b []byte) { _, _ = s.in.WriteTo(b, client) })
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.of[key] == one {
+			s.end(key)
+		}
 	})
-	return one
+	return one, nil
 }
 
-// forget makes the client's next datagram start a new session.
-func (s *sessions) forget(key netip.AddrPort, one *session) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.of[key] == one {
-		delete(s.of, key)
-	}
+// end ends a client's session, so that its next datagram starts a new one. s.mu must be held.
+func (s *sessions) end(client netip.AddrPort) {
+	_ = s.of[client].Close()
+	delete(s.of, client)
 }
 
-// evict ends the session that has been idle the longest. s.mu must be held.
-func (s *sessions) evict() {
-	var oldest netip.AddrPort
+// idlest returns the client that has been idle the longest. s.mu must be held.
+func (s *sessions) idlest() (client netip.AddrPort) {
 	var at int64
 	for key, one := range s.of {
-		if last := one.last.Load(); !oldest.IsValid() || last < at {
-			oldest, at = key, last
+		if last := one.last.Load(); !client.IsValid() || last < at {
+			client, at = key, last
 		}
 	}
-	s.of[oldest].cancel()
-	delete(s.of, oldest)
+	return client
 }
 
-// run connects a session and relays replies until it is idle.
-func (s *sessions) run(ctx context.Context, key netip.AddrPort, one *session) {
-	defer s.forget(key, one)
-	c, err := s.f.connect(ctx)
-	if err != nil {
-		return
-	}
-	defer c.Close()
-	defer s.forget(key, one) // before the connection closes
-	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-	defer stop()
-	one.drain(c)
-	one.conn.Store(&c)
-	one.drain(c) // datagrams queued in between
-	receiveUntilIdle(c, s.f.c.limits.UDPIdle, &one.last, func(b []byte) { _, _ = s.in.WriteTo(b, one.client) })
-}
-
-func (o *session) drain(c net.Conn) {
-	for {
-		select {
-		case b := <-o.first:
-			_, _ = c.Write(b)
-		default:
-			return
-		}
-	}
-}

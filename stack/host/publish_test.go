@@ -310,6 +310,33 @@ func TestUDPSessionsEnd(t *testing.T) {
 	askDatagram(t, clients[0], []byte("and a new one"))
 }
 
+// A change of targets ends only the sessions whose target is gone.
+func TestUDPRetarget(t *testing.T) {
+	a, b, _ := pair(t, Config{})
+	var targets []netip.AddrPort
+	for _, port := range []uint16{5000, 5001} {
+		pc, err := b.ListenUDP(netip.AddrPortFrom(addrB.Addr(), port))
+		if err != nil {
+			t.Fatal(err)
+		}
+		targets = append(targets, echoDatagrams(t, pc))
+	}
+	f := publish(t, a, "udp", targets[:1])
+	c, err := net.Dial("udp", f.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	askDatagram(t, c, []byte("hello"))
+	if f.Retarget(targets); len(clientsOf(f)) != 1 {
+		t.Error("a session ended although its target stays")
+	}
+	if f.Retarget(targets[1:]); len(clientsOf(f)) != 0 {
+		t.Error("a session stays although its target is gone")
+	}
+	askDatagram(t, c, []byte("again"))
+}
+
 func TestUDPSessionsAreBounded(t *testing.T) {
 	a, b, _ := pair(t, Config{Limits: Limits{Sessions: 2}})
 	pc, err := b.ListenUDP(netip.AddrPortFrom(addrB.Addr(), 5000))
