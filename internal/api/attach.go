@@ -17,9 +17,9 @@ const NoAllocation = "IP address allocation must be enabled to use 'net:'"
 const lastNetwork = 4094
 
 func (s *Server) addAttachRoutes(mux router) {
-	mux.add("POST /attach", addressRoute(parseAttach, s.backends.Attacher.Attach))
-	mux.add("DELETE /attach", addressRoute(parseAttach, s.backends.Attacher.Detach))
-	mux.add("GET /ps", s.ps)
+	mux.Handle("POST /attach", addressRoute(parseAttach, s.backends.Attacher.Attach))
+	mux.Handle("DELETE /attach", addressRoute(parseAttach, s.backends.Attacher.Detach))
+	mux.Handle("GET /ps", s.ps)
 }
 
 // addressRoute returns a handler that adds or removes addresses and responds with them.

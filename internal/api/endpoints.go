@@ -109,15 +109,15 @@ type EndpointList struct {
 
 func (s *Server) addEndpointRoutes(mux router) {
 	b := s.backends.Endpoints
-	mux.add("POST /endpoint", jsonRoute(b.JoinEndpoint))
-	mux.add("POST /endpoint/keep", jsonRoute(func(ctx context.Context, list EndpointList) (struct{}, error) {
+	mux.Handle("POST /endpoint", jsonRoute(b.JoinEndpoint))
+	mux.Handle("POST /endpoint/keep", jsonRoute(func(ctx context.Context, list EndpointList) (struct{}, error) {
 		return struct{}{}, b.KeepEndpoints(ctx, list)
 	}))
-	mux.add("GET /endpoint", func(r *http.Request) (response, error) {
+	mux.Handle("GET /endpoint", func(r *http.Request) (response, error) {
 		reply, err := b.CheckEndpoint(r.Context(), endpointID(r), r.Form.Get("mac"))
 		return asJSON(reply, "\n"), err
 	})
-	mux.add("DELETE /endpoint", func(r *http.Request) (response, error) {
+	mux.Handle("DELETE /endpoint", func(r *http.Request) (response, error) {
 		return asJSON(struct{}{}, "\n"), b.LeaveEndpoint(r.Context(), endpointID(r))
 	})
 }

@@ -22,7 +22,7 @@ type Proxy struct {
 }
 
 func (s *Server) addProxyRoutes(mux router) {
-	mux.add("GET /proxyaddrs", func(*http.Request) (response, error) {
+	mux.Handle("GET /proxyaddrs", func(*http.Request) (response, error) {
 		addresses, err := s.backends.Proxies.ProxyAddresses()
 		if err != nil {
 			return response{}, &StatusError{Code: http.StatusNotFound, Text: err.Error()}
@@ -104,9 +104,9 @@ type HookRequest struct {
 
 func (s *Server) addHookRoutes(mux router) {
 	b := s.backends.Hooks
-	mux.add("POST /hook", jsonRoute(b.Hook))
-	mux.add("GET /hook/{id}", func(r *http.Request) (response, error) { return asJSON(b.Remembered(r.PathValue("id")), "\n"), nil })
-	mux.add("POST /hook/trouble", func(r *http.Request) (response, error) {
+	mux.Handle("POST /hook", jsonRoute(b.Hook))
+	mux.Handle("GET /hook/{id}", func(r *http.Request) (response, error) { return asJSON(b.Remembered(r.PathValue("id")), "\n"), nil })
+	mux.Handle("POST /hook/trouble", func(r *http.Request) (response, error) {
 		var trouble HookTrouble
 		if err := json.NewDecoder(r.Body).Decode(&trouble); err != nil {
 			return response{}, BadRequest("error: the hook's trouble is no JSON: " + err.Error())
@@ -173,7 +173,7 @@ func RenderNetworks(r Report) string {
 }
 
 func (s *Server) addNetworkRoutes(mux router) {
-	mux.add("POST /network", jsonRoute(s.backends.Networks.JoinNetwork))
+	mux.Handle("POST /network", jsonRoute(s.backends.Networks.JoinNetwork))
 }
 
 // JoinNetwork creates a network on all hosts; see Networks.

@@ -42,9 +42,9 @@ type ExposeRequest struct {
 
 func (s *Server) addExposeRoutes(mux router) {
 	b := s.backends.Exposer
-	mux.add("POST /expose", addressRoute(parseExpose, b.Expose))
-	mux.add("DELETE /expose", s.hide)
-	mux.add("POST /expose/{ip}/{len}", s.exposeOne)
+	mux.Handle("POST /expose", addressRoute(parseExpose, b.Expose))
+	mux.Handle("DELETE /expose", s.hide)
+	mux.Handle("POST /expose/{ip}/{len}", s.exposeOne)
 	addHostRoutes(mux, b)
 }
 

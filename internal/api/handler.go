@@ -52,7 +52,8 @@ func (r response) with(warnings []string) response {
 // router is a ServeMux for handlers.
 type router struct{ *http.ServeMux }
 
-func (mux router) add(pattern string, h handler) {
+// Handle registers h and writes its responses and errors.
+func (mux router) Handle(pattern string, h handler) {
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		out, err := h(r)
 		if err != nil {
@@ -70,9 +71,9 @@ func (mux router) add(pattern string, h handler) {
 	})
 }
 
-// addText adds a route that takes no parameters and cannot fail.
-func (mux router) addText(pattern string, text func() string) {
-	mux.add(pattern, func(*http.Request) (response, error) { return asText(text()), nil })
+// textRoute returns a handler that takes no parameters and cannot fail.
+func textRoute(text func() string) handler {
+	return func(*http.Request) (response, error) { return asText(text()), nil }
 }
 
 // jsonRoute returns a handler whose request and response are JSON.

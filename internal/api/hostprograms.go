@@ -21,7 +21,7 @@ const upgradeStream = "weave-stream"
 const headerAddress = "Weave-Address"
 
 func addHostRoutes(mux router, b HostPrograms) {
-	mux.add("POST /hostproxy", func(r *http.Request) (response, error) {
+	mux.Handle("POST /hostproxy", func(r *http.Request) (response, error) {
 		at := r.Form.Get("at")
 		if _, err := netip.ParseAddrPort(at); err != nil && at != "" {
 			return response{}, BadRequest("invalid address " + strconv.Quote(at) + ", should be IP:PORT")
@@ -29,7 +29,7 @@ func addHostRoutes(mux router, b HostPrograms) {
 		at, err := b.HostProxy(r.Context(), at)
 		return asText(at + "\n"), err
 	})
-	mux.add("GET /ping/{host}", func(r *http.Request) (response, error) {
+	mux.Handle("GET /ping/{host}", func(r *http.Request) (response, error) {
 		addr, took, err := b.Ping(r.Context(), r.PathValue("host"))
 		return asText(fmt.Sprintf("%s %.3f ms\n", addr, float64(took)/float64(time.Millisecond))), err
 	})

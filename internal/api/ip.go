@@ -67,19 +67,17 @@ func onSubnet(do func(r *http.Request, id string, p netip.Prefix) (response, err
 
 func (s *Server) addHolderRoutes(mux router) {
 	b := s.backends.Holders
-	for _, path := range []string{"/ip/{id}", "/ip/{id}/{ip}/{len}"} {
-		mux.add("POST "+path, onSubnet(func(r *http.Request, id string, subnet netip.Prefix) (response, error) {
-			got, err := b.Allocate(r.Context(), id, subnet)
-			return asText(got.String()), err
-		}))
-		mux.add("GET "+path, onSubnet(func(r *http.Request, id string, subnet netip.Prefix) (response, error) {
-			all, err := b.Lookup(r.Context(), id, subnet)
-			return asText(strings.Join(Texts(all), " ")), err
-		}))
-	}
-	mux.add("PUT /ip/{id}/{ip}/{len}", onSubnet(func(r *http.Request, id string, cidr netip.Prefix) (response, error) {
+	allocate := onSubnet(func(r *http.Request, id string, subnet netip.Prefix) (response, error) {
+		got, err := b.Allocate(r.Context(), id, subnet)
+		return asText(got.String()), err
+	})
+	lookup := onSubnet(func(r *http.Request, id string, subnet netip.Prefix) (response, error) {
+		all, err := b.Lookup(r.Context(), id, subnet)
+		return asText(strings.Join(Texts(all), " ")), err
+	})
+	claim := onSubnet(func(r *http.Request, id string, cidr netip.Prefix) (response, error) {
 		return noContent, b.Claim(r.Context(), id, cidr, r.Form.Get("noErrorOnUnknown") == "true")
-	}))
+	})
 	free := func(r *http.Request) (response, error) {
 		addr, err := netip.ParseAddr(r.PathValue("ip"))
 		if err != nil && r.PathValue("ip") != "" {
@@ -87,31 +85,36 @@ func (s *Server) addHolderRoutes(mux router) {
 		}
 		return noContent, b.Free(r.Context(), r.PathValue("id"), addr)
 	}
-	mux.add("DELETE /ip/{id}/{ip}", free)
-	mux.add("DELETE /ip/{id}", free)
+	mux.Handle("POST /ip/{id}", allocate)
+	mux.Handle("POST /ip/{id}/{ip}/{len}", allocate)
+	mux.Handle("GET /ip/{id}", lookup)
+	mux.Handle("GET /ip/{id}/{ip}/{len}", lookup)
+	mux.Handle("PUT /ip/{id}/{ip}/{len}", claim)
+	mux.Handle("DELETE /ip/{id}/{ip}", free)
+	mux.Handle("DELETE /ip/{id}", free)
 }
 
 func (s *Server) addSpaceRoutes(mux router) {
 	b := s.backends.Space
-	mux.add("GET /ip", func(r *http.Request) (response, error) {
+	mux.Handle("GET /ip", func(r *http.Request) (response, error) {
 		owned, err := b.Owned(r.Context())
 		return asJSON(map[string]any{"owned": append([]OwnedAddresses{}, owned...)}, ""), err // never null
 	})
-	mux.add("GET /ring", func(r *http.Request) (response, error) { return response{}, b.Prime(r.Context()) })
-	mux.addText("GET /ipinfo/defaultsubnet", func() string {
+	mux.Handle("GET /ring", func(r *http.Request) (response, error) { return response{}, b.Prime(r.Context()) })
+	mux.Handle("GET /ipinfo/defaultsubnet", textRoute(func() string {
 		_, subnet := b.Waiting()
 		return subnet.String()
-	})
-	mux.addText("GET /ipinfo/tracker", func() string { return "\n" })
-	mux.addText("GET /ipinfo/waiting", func() string {
+	}))
+	mux.Handle("GET /ipinfo/tracker", textRoute(func() string { return "\n" }))
+	mux.Handle("GET /ipinfo/waiting", textRoute(func() string {
 		reasons, _ := b.Waiting()
 		return lines(reasons)
-	})
-	mux.add("POST /ipinfo/repair", func(r *http.Request) (response, error) {
+	}))
+	mux.Handle("POST /ipinfo/repair", func(r *http.Request) (response, error) {
 		text, err := b.Settle(r.Context(), Repair{})
 		return asText(text), err
 	})
-	mux.add("DELETE /peer/{peer}", func(r *http.Request) (response, error) {
+	mux.Handle("DELETE /peer/{peer}", func(r *http.Request) (response, error) {
 		text, err := b.Settle(r.Context(), RemovePeer{r.PathValue("peer")})
 		return asText(text), err
 	})

@@ -18,8 +18,8 @@ type Members interface {
 }
 
 func (s *Server) addMemberRoutes(mux router) {
-	mux.add("POST /expel", decideOn(s.backends.Members.Expel))
-	mux.add("POST /admit", decideOn(s.backends.Members.Admit))
+	mux.Handle("POST /expel", decideOn(s.backends.Members.Expel))
+	mux.Handle("POST /admit", decideOn(s.backends.Members.Admit))
 }
 
 func decideOn(decide func(context.Context, string) (string, error)) handler {
@@ -56,8 +56,8 @@ type Inviter interface {
 }
 
 func (s *Server) addInviteRoutes(mux router) {
-	mux.add("POST /invite", s.invite)
-	mux.add("DELETE /invite", func(*http.Request) (response, error) { return response{}, s.backends.Inviter.CancelInvitations() })
+	mux.Handle("POST /invite", s.invite)
+	mux.Handle("DELETE /invite", func(*http.Request) (response, error) { return response{}, s.backends.Inviter.CancelInvitations() })
 }
 
 func (s *Server) invite(r *http.Request) (_ response, err error) {
@@ -117,16 +117,16 @@ type Password struct {
 
 func (s *Server) addPasswordRoutes(mux router) {
 	b := s.backends.Secrets
-	mux.addText("GET /password", func() string { return renderPasswords(b.Passwords()) })
-	mux.add("POST /password/add", passwordRoute(func(ctx context.Context, password string) ([]string, error) {
+	mux.Handle("GET /password", textRoute(func() string { return renderPasswords(b.Passwords()) }))
+	mux.Handle("POST /password/add", passwordRoute(func(ctx context.Context, password string) ([]string, error) {
 		return nil, b.AddPassword(ctx, password)
 	}))
-	mux.add("POST /password/retire", passwordRoute(b.RetirePassword))
-	mux.add("POST /password/follow", func(r *http.Request) (response, error) {
+	mux.Handle("POST /password/retire", passwordRoute(b.RetirePassword))
+	mux.Handle("POST /password/follow", func(r *http.Request) (response, error) {
 		waiting, err := b.FollowPasswords(r.Context(), r.PostForm["password"], r.PostForm.Has("only"))
 		return asText(strings.Join(waiting, "\n")), err
 	})
-	mux.add("GET /password/refusals", func(r *http.Request) (response, error) {
+	mux.Handle("GET /password/refusals", func(r *http.Request) (response, error) {
 		return response{warnings: b.LaunchWarnings(r.Context())}, nil
 	})
 }

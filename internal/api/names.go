@@ -68,26 +68,26 @@ func (s *Server) addNameRoutes(mux router) {
 		_, at := b.NameServer()
 		return at
 	}
-	mux.addText("GET /domain", func() string {
+	mux.Handle("GET /domain", textRoute(func() string {
 		domain, _ := b.NameServer()
 		return domain
-	})
-	mux.addText("GET /dns-address", func() string { return address().Addr().String() })
-	mux.addText("GET /dns-address-port", func() string { return address().String() })
-	mux.addText("GET /dns-host-address-port", func() string { return b.HostNameServer().String() })
-	mux.add("GET /lookup/{name}", func(r *http.Request) (response, error) {
+	}))
+	mux.Handle("GET /dns-address", textRoute(func() string { return address().Addr().String() }))
+	mux.Handle("GET /dns-address-port", textRoute(func() string { return address().String() }))
+	mux.Handle("GET /dns-host-address-port", textRoute(func() string { return b.HostNameServer().String() }))
+	mux.Handle("GET /lookup/{name}", func(r *http.Request) (response, error) {
 		addrs, ok := b.Lookup(r.Context(), r.PathValue("name"))
 		if !ok {
 			return response{}, &StatusError{Code: http.StatusNotFound, Text: notFoundText}
 		}
 		return asText(lines(Texts(addrs))), nil
 	})
-	mux.add("PUT /name", nameRoute(b.AddName))
-	mux.add("PUT /name/{container}/{ip}", nameRoute(b.AddName))
+	mux.Handle("PUT /name", nameRoute(b.AddName))
+	mux.Handle("PUT /name/{container}/{ip}", nameRoute(b.AddName))
 	for _, path := range []string{"", "/{container}", "/{container}/{ip}"} {
-		mux.add("DELETE /name"+path, nameRoute(b.RemoveName))
+		mux.Handle("DELETE /name"+path, nameRoute(b.RemoveName))
 	}
-	mux.add("GET /name", s.nameList)
+	mux.Handle("GET /name", s.nameList)
 }
 
 // nameRoute returns a handler that takes a request from its path, or from the parameters target, fqdn, addr (repeatable) and service

@@ -104,7 +104,7 @@ func renderPods(s *PodPolicyStatus) string {
 }
 
 func (s *Server) addPodRoutes(mux router) {
-	mux.add("POST /pod", func(r *http.Request) (response, error) {
+	mux.Handle("POST /pod", func(r *http.Request) (response, error) {
 		pod := PodAddresses{Namespace: r.Form.Get("namespace"), Name: r.Form.Get("name"), UID: r.Form.Get("uid")}
 		for _, text := range r.Form["address"] {
 			a, err := netip.ParseAddr(text)

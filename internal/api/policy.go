@@ -158,23 +158,23 @@ func renderPolicy(s PolicyStatus) string {
 
 func (s *Server) addPolicyRoutes(mux router) {
 	b := s.backends.Policies
-	mux.add("PUT /policy", func(r *http.Request) (response, error) {
+	mux.Handle("PUT /policy", func(r *http.Request) (response, error) {
 		warnings, err := b.SetPolicy(r.Context(), r.Form.Get("text"))
 		return noContent.with(warnings), err
 	})
-	mux.add("DELETE /policy", func(r *http.Request) (response, error) {
+	mux.Handle("DELETE /policy", func(r *http.Request) (response, error) {
 		warnings, err := b.ClearPolicy(r.Context())
 		return noContent.with(warnings), err
 	})
-	mux.add("GET /policy", func(r *http.Request) (response, error) {
+	mux.Handle("GET /policy", func(r *http.Request) (response, error) {
 		status, err := b.PolicyStatus(r.Context())
 		return asRaw(status.Text), err
 	})
-	mux.add("GET /policy/status", func(r *http.Request) (response, error) {
+	mux.Handle("GET /policy/status", func(r *http.Request) (response, error) {
 		status, err := b.PolicyStatus(r.Context())
 		return asText(renderPolicy(status) + renderPods(status.Pods)), err
 	})
-	mux.add("GET /policy/test", func(r *http.Request) (response, error) {
+	mux.Handle("GET /policy/test", func(r *http.Request) (response, error) {
 		v, err := b.TestPolicy(r.Context(), r.Form.Get("from"), r.Form.Get("to"), r.Form.Get("service"))
 		return asJSON(v, "\n"), err
 	})

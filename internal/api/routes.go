@@ -31,22 +31,22 @@ func (s *Server) readRoutes() router {
 
 func (s *Server) addReadRoutes(mux router) {
 	if s.backends.Reporter != nil {
-		mux.add("GET /status", s.status(RenderStatus))
-		mux.add("GET /status/targets", s.status(RenderTargets))
-		mux.add("GET /status/connections", s.status(RenderConnections))
-		mux.add("GET /status/peers", s.status(RenderPeers))
-		mux.add("GET /status/networks", s.status(RenderNetworks))
+		mux.Handle("GET /status", s.status(RenderStatus))
+		mux.Handle("GET /status/targets", s.status(RenderTargets))
+		mux.Handle("GET /status/connections", s.status(RenderConnections))
+		mux.Handle("GET /status/peers", s.status(RenderPeers))
+		mux.Handle("GET /status/networks", s.status(RenderNetworks))
 		if s.backends.Space != nil {
-			mux.add("GET /status/ipam", s.status(RenderSpace))
-			mux.add("GET /status/ipam/check", s.status(RenderSpaceCheck))
+			mux.Handle("GET /status/ipam", s.status(RenderSpace))
+			mux.Handle("GET /status/ipam/check", s.status(RenderSpaceCheck))
 		}
 		if s.backends.Names != nil {
-			mux.add("GET /status/dns", s.status(RenderNames))
+			mux.Handle("GET /status/dns", s.status(RenderNames))
 		}
-		mux.add("GET /report", s.report)
+		mux.Handle("GET /report", s.report)
 	}
 	if s.backends.Metrics != nil {
-		mux.Handle("GET /metrics", s.backends.Metrics)
+		mux.HandleFunc("GET /metrics", s.backends.Metrics.ServeHTTP)
 	}
 }
 
@@ -54,9 +54,9 @@ func (s *Server) addReadRoutes(mux router) {
 func (s *Server) writeRoutes() router {
 	mux, b := router{http.NewServeMux()}, s.backends
 	s.addReadRoutes(mux)
-	mux.addText("GET /version", func() string { return Version + "\n" })
-	mux.addText("GET /instance", func() string { return s.cfg.Instance + "\n" })
-	mux.add("DELETE /peer", s.handOver)
+	mux.Handle("GET /version", textRoute(func() string { return Version + "\n" }))
+	mux.Handle("GET /instance", textRoute(func() string { return s.cfg.Instance + "\n" }))
+	mux.Handle("DELETE /peer", s.handOver)
 	for _, group := range []struct {
 		backend any
 		add     func(router)
@@ -119,8 +119,8 @@ func (s *Server) report(r *http.Request) (response, error) {
 }
 
 func (s *Server) addPeerRoutes(mux router) {
-	mux.add("POST /connect", s.connect)
-	mux.add("POST /forget", func(r *http.Request) (response, error) {
+	mux.Handle("POST /connect", s.connect)
+	mux.Handle("POST /forget", func(r *http.Request) (response, error) {
 		return response{}, s.backends.Peers.Forget(r.Context(), r.Form["peer"])
 	})
 }
@@ -164,11 +164,11 @@ func (s *Server) checkTargets(ctx context.Context, targets []string) (good, prob
 
 func (s *Server) addLifecycleRoutes(mux router) {
 	b := s.backends.Lifecycle
-	mux.add("POST /stop", func(*http.Request) (response, error) {
+	mux.Handle("POST /stop", func(*http.Request) (response, error) {
 		b.Stop()
 		return noContent, nil
 	})
-	mux.add("POST /reset", func(r *http.Request) (response, error) {
+	mux.Handle("POST /reset", func(r *http.Request) (response, error) {
 		err := b.Reset(r.Context())
 		if err == nil {
 			b.Stop()
@@ -179,10 +179,10 @@ func (s *Server) addLifecycleRoutes(mux router) {
 
 func (s *Server) addStateRoutes(mux router) {
 	b := s.backends.States
-	mux.add("GET /backup", func(*http.Request) (response, error) {
+	mux.Handle("GET /backup", func(*http.Request) (response, error) {
 		var state strings.Builder // buffered, so that a failure cannot look like a short backup
 		err := b.Backup(&state)
 		return response{contentType: "application/octet-stream", body: state.String()}, err
 	})
-	mux.add("POST /restart", func(*http.Request) (response, error) { return noContent, b.Restart() })
+	mux.Handle("POST /restart", func(*http.Request) (response, error) { return noContent, b.Restart() })
 }

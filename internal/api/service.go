@@ -138,16 +138,16 @@ func serviceRoute(change func(context.Context, PortService) ([]string, error)) h
 
 func (s *Server) addServiceRoutes(mux router) {
 	b := s.backends.Services
-	mux.add("POST /service", serviceRoute(b.AddService))
-	mux.add("PUT /service", serviceRoute(b.BindService))
-	mux.add("DELETE /service", func(r *http.Request) (response, error) {
+	mux.Handle("POST /service", serviceRoute(b.AddService))
+	mux.Handle("PUT /service", serviceRoute(b.BindService))
+	mux.Handle("DELETE /service", func(r *http.Request) (response, error) {
 		id, err := ParseServiceID(r.Form.Get("service"))
 		if err != nil {
 			return response{}, err
 		}
 		return noContent, b.RemoveService(r.Context(), id)
 	})
-	mux.add("GET /service", func(r *http.Request) (response, error) {
+	mux.Handle("GET /service", func(r *http.Request) (response, error) {
 		list, warnings := b.SurveyServices(r.Context())
 		return asText(RenderServices(list)).with(warnings), nil
 	})

@@ -111,4 +111,3 @@ func (s *sessions) idlest() (client netip.AddrPort) {
 	}
 	return client
 }
-
