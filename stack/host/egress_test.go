@@ -306,7 +306,7 @@ func TestEgressPing(t *testing.T) {
 	if _, err := p.Echo(ctx, 56); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("nobody there: %v", err) // in particular, the gateway must not answer itself
 	}
-	if n := g.egress.Load().pings.tally.inUse(); n != 2 {
-		t.Errorf("%d sessions, want 2", n)
+	if n := g.egress.Load().pings.tally.inUse(); n != 3 {
+		t.Errorf("%d sessions, want one for each of 3 destinations", n)
 	}
 }
