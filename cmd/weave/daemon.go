@@ -21,6 +21,7 @@ import (
 func (inv *invocation) daemon(opts options, supervised bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	inv.dirs.own = true
 	return inv.daemonUntil(ctx, opts, supervised)
 }
 

@@ -19,6 +19,8 @@ import (
 type dirs struct {
 	state string // survives a reboot: identity, targets, attachments, log
 	run   string // lasts until a reboot: sockets, lock
+
+	own bool // this process is the daemon, which would lose its locks by reading the lock files
 }
 
 // stateFile is the name of the daemon's database in the state directory. It exists from the first launch until a reset.
@@ -184,7 +186,7 @@ func (d dirs) lockPath() string { return filepath.Join(d.run, "weave.lock") }
 // socketPath returns the daemon's socket: in the run directory, or in the state directory if the daemon could not use the run directory.
 func (d dirs) socketPath() string {
 	path, spare := filepath.Join(d.run, api.SocketName), filepath.Join(d.ownRun(), api.SocketName)
-	if _, err := os.Lstat(path); os.IsNotExist(err) && heldNote(d.stateLockPath()) == d.run {
+	if _, err := os.Lstat(path); os.IsNotExist(err) && !d.own && heldNote(d.stateLockPath()) == d.run {
 		return spare
 	}
 	return path

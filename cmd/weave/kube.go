@@ -83,6 +83,7 @@ func (inv *invocation) kube(c *cli.Context) error {
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	began := time.Now()
+	inv.dirs.own = true
 	k := &kubePod{inv: inv, c: c, log: log, probe: &addon.Probe{}, memory: addon.Cache{Dir: filepath.Join(inv.dirs.state, "kubernetes")}}
 	var beside sync.WaitGroup
 	besides, end := context.WithCancel(context.WithoutCancel(ctx))

@@ -132,3 +132,19 @@ func TestServiceManagerWaits(t *testing.T) {
 		t.Errorf("the daemon should run all the same: %v", err)
 	}
 }
+
+// A daemon keeps the lock in its state directory although it polls its own socket while that is missing.
+func TestServiceKeepsItsLock(t *testing.T) {
+	w := listenForNotify(t)
+	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=30000")
+	w.expect(notifyReady)
+	d := dirs{state: filepath.Join(filepath.Dir(w.socket), "state"), run: filepath.Dir(w.socket)}
+	for word := notifyReady; word != ""; word = w.next(300 * time.Millisecond) { // the notifications end when the polls miss the socket
+		if err := removeExisting(filepath.Join(d.run, api.SocketName)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if pids, err := lockHolders(d.stateLockPath()); len(pids) != 1 || pids[0] != daemon.Process.Pid {
+		t.Errorf("holders %v, %v, want %d", pids, err, daemon.Process.Pid)
+	}
+}
