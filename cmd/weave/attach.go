@@ -58,15 +58,6 @@ func (inv *invocation) ps(c *cli.Context) error {
 	return inv.print(text, err)
 }
 
-func attachNameFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; without a dot it is one of the domain"},
-		&cli.StringFlag{Name: "h", Usage: "full `name` to register, such as web.weave.local"},
-		&cli.BoolFlag{Name: "without-dns", Usage: "register no name"},
-		&cli.BoolFlag{Name: "resolv-conf", Usage: "write a resolv.conf for 'ip netns exec'"},
-	}
-}
-
 // attachForm returns the form of an attach request.
 func attachForm(c *cli.Context, target string, addrs []string) url.Values {
 	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name")}

@@ -17,16 +17,6 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-func checkFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "json", Usage: "print findings as JSON"},
-		&cli.IntFlag{Name: "port", Usage: "`port` that launch is to get", Value: config.DefaultPort},
-		&cli.StringFlag{Name: "ipalloc-range", Usage: "`subnet` that launch is to get", Value: config.DefaultRange},
-		&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` to try with the peers", DefaultText: "$WEAVE_PASSWORD"},
-		&cli.StringFlag{Name: "password-file", Usage: "`file` with such passwords; - is standard input"},
-	}
-}
-
 // hostCheck prints the findings of `weave check` for this host and the named peers, one per line.
 func (inv *invocation) hostCheck(c *cli.Context) error {
 	asked, err := inv.asked(c)
@@ -67,7 +57,7 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 	if asked.Port < 1 || asked.Port > 65534 {
 		return asked, fmt.Errorf("invalid --port %d, should be 1 to 65534", asked.Port)
 	}
-	engines, err := config.ParseEngineFlags(config.EngineFlags{Runtime: "auto", Docker: dockerEndpoint(os.Getenv)})
+	engines, err := config.ParseEngineFlags("auto", map[string]string{config.EngineDocker: dockerEndpoint()})
 	if err != nil {
 		return asked, err
 	}

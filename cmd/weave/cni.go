@@ -68,15 +68,6 @@ type cniAddresses struct {
 	Range string `json:"range"`
 }
 
-func setupCNIFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "remove", Usage: "undo it"},
-		&cli.StringFlag{Name: "bin-dir", Usage: "put the plugins into this `directory`", Value: cniBinDir},
-		&cli.StringFlag{Name: "conf-dir", Usage: "write the network's configuration to this `directory`", Value: cniConfDir},
-		&cli.BoolFlag{Name: "copy", Usage: "copy the program, where the runtime does not see it: from a container"},
-	}
-}
-
 // setupCNI installs the CNI plugins and their configuration, or removes them with --remove.
 func (inv *invocation) setupCNI(c *cli.Context) error {
 	bin, conf := c.String("bin-dir"), c.String("conf-dir")

@@ -62,7 +62,7 @@ func (row option) given(c *cli.Context) bool {
 		return true
 	case name == "docker-api": // DOCKER_HOST does not count if it names weave's own proxy
 		host := os.Getenv(envDockerHost)
-		return host == dockerEndpoint(func(v string) string { return map[string]string{envDockerHost: host}[v] })
+		return host != "" && !namesProxy(host)
 	}
 	return row.env != "" && os.Getenv(row.env) != ""
 }

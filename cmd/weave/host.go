@@ -15,24 +15,6 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-func exposeFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "publish", Usage: "forward a port of this host into the network, by a `mapping`"},
-		&cli.StringSliceFlag{Name: "import", Usage: "forward a port in the network to one of this host, by a `mapping`"},
-		&cli.StringSliceFlag{Name: "h", Usage: "full `name` to register for these addresses, such as gate.weave.local"},
-		&cli.BoolFlag{Name: "without-masquerade", Usage: "route packets in and out of the network without NAT"},
-		waitFlag(),
-	}
-}
-
-// portFlags returns the flags of hide, which name ports without their targets.
-func portFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
-		&cli.StringSliceFlag{Name: "import", Usage: "the same of an imported `port`"},
-	}
-}
-
 // exposeForm returns the form of an expose or hide request. All arguments must be addresses.
 func exposeForm(c *cli.Context) (url.Values, error) {
 	for _, arg := range c.Args().Slice() {

@@ -140,8 +140,7 @@ func (k *kubePod) run(ctx context.Context) error {
 	}
 	opts.node.KeepSources = true   // network policies match on source addresses
 	opts.node.KeepPasswords = true // a changed Secret does not reach all nodes at once
-	opts.node.FollowNetworkPolicies(k.api, k.cluster.Node)
-	opts.node.Pods.Only = true
+	opts.node.Pods = config.PodConfig{API: k.api, Node: k.cluster.Node, Only: true}
 	opts.node.Addresses.NodeV6 = k.v6
 	beside, end := context.WithCancel(ctx)
 	var all sync.WaitGroup

@@ -38,7 +38,7 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 		}
 		return managed.Refuse(ctx, l, err, log)
 	}
-	engine, err := docker.Open(config.EngineDocker, dockerEndpoint(os.Getenv))
+	engine, err := docker.Open(config.EngineDocker, dockerEndpoint())
 	if err != nil {
 		return err
 	}

@@ -278,19 +278,33 @@ func nameOptions(cfg *config.NameConfig) optionGroup {
 	}}
 }
 
-// containerOptions takes its flags from engines.go.
 func containerOptions(cfg *config.Config) optionGroup {
-	g := optionGroup{heading: "Containers", finish: func(c *cli.Context) (err error) {
-		cfg.AllowSpoof, cfg.Egress = c.Bool("allow-spoof"), c.Bool("egress")
-		if cfg.Engines, err = config.ParseEngineFlags(readEngineFlags(c)); err != nil {
+	rows := []option{
+		{flag: &cli.StringFlag{Name: "runtime", Usage: "container `engines`: " + config.EngineChoices() + ", none or auto", Value: "auto"}},
+	}
+	for _, e := range config.Engines {
+		endpoint := &cli.StringFlag{Name: e.Name + "-api", Usage: "`endpoint` of " + e.Title + "'s API", DefaultText: e.Title + "'s default"}
+		if e.Name == config.EngineDocker {
+			endpoint.Value, endpoint.DefaultText = dockerEndpoint(), ""
+		}
+		rows = append(rows, option{flag: endpoint})
+	}
+	return optionGroup{heading: "Containers", options: append(rows, []option{
+		{flag: &cli.BoolFlag{Name: "allow-spoof", Usage: "let containers send from addresses that are not theirs"}, read: into(&cfg.AllowSpoof)},
+		{flag: &cli.StringFlag{Name: "network-policies", Usage: "`kubeconfig` of a cluster whose network policies hold for its pods here"}},
+		{flag: &cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"}},
+		{flag: &cli.BoolFlag{Name: "egress", Usage: "without root: give containers a default route through this host"}, read: into(&cfg.Egress)},
+	}...), finish: func(c *cli.Context) (err error) {
+		endpoints := map[string]string{}
+		for _, e := range config.Engines {
+			endpoints[e.Name] = c.String(e.Name + "-api")
+		}
+		if cfg.Engines, err = config.ParseEngineFlags(c.String("runtime"), endpoints); err != nil {
 			return err
 		}
-		return readPodFlags(c, cfg)
+		cfg.Pods, err = readPodConfig(c.String("network-policies"), c.String("kubernetes-node"))
+		return err
 	}}
-	for _, f := range engineFlags() {
-		g.options = append(g.options, option{flag: f})
-	}
-	return g
 }
 
 func proxyOptions(cfg *config.Config) optionGroup {

@@ -21,6 +21,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // A reader checks the value of the named flag and stores it.
@@ -278,4 +279,20 @@ func parseHostnameMatch(text string) (*regexp.Regexp, error) {
 func isPluginSocket(path string) bool {
 	name, ok := strings.CutSuffix(filepath.Base(path), ".sock")
 	return path == "" || filepath.IsAbs(path) && ok && name != ""
+}
+
+// readPodConfig returns the configuration of network policies. Without a kubeconfig they are off.
+func readPodConfig(kubeconfig, node string) (pods config.PodConfig, err error) {
+	if kubeconfig == "" {
+		return pods, nil
+	}
+	if pods.API, err = client.Kubeconfig(kubeconfig); err != nil {
+		return pods, fmt.Errorf("--network-policies: %w", err)
+	}
+	host, err := os.Hostname()
+	if err != nil && node == "" {
+		return pods, fmt.Errorf("--kubernetes-node: %w", err)
+	}
+	pods.Node = cmp.Or(node, strings.ToLower(host)) // in lower case, as kubelets do
+	return pods, nil
 }

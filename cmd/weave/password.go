@@ -46,10 +46,6 @@ func (inv *invocation) notePassword(cfg config.Config) {
 	}
 }
 
-func passwordFlags() []cli.Flag {
-	return []cli.Flag{&cli.StringFlag{Name: "file", Usage: "`file` with the password to add or retire; - is standard input"}}
-}
-
 // passwordVerbs returns the subcommands of password. They take --file because other local users can see a password on the command line.
 func (inv *invocation) passwordVerbs() []*cli.Command {
 	change := func(call func(context.Context, string) error) cli.ActionFunc {
@@ -172,13 +168,6 @@ func readInput(path string, limit int64) ([]byte, error) {
 		err = fmt.Errorf("%s has more than %d bytes", path, limit)
 	}
 	return raw, err
-}
-
-func inviteFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{Name: "for", Usage: "let in any number of hosts for this `time`, such as 2h", DefaultText: "one host, within a day"},
-		&cli.BoolFlag{Name: "cancel", Usage: "withdraw this host's invitations"},
-	}
 }
 
 // stepBackNote is printed when invite generates the network's password. A release without invitations needs a password that the user knows.

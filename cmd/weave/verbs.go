@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
 )
 
 // verbs returns all commands, in the order of the help.
@@ -40,7 +41,14 @@ func (inv *invocation) daemonVerbs() []*cli.Command {
 			Before: inv.readConfigFile, Action: inv.launch,
 		},
 		{
-			Name: "check", ArgsUsage: "[<peer> ...]", Usage: "find out what keeps weave from working here, and with other hosts", Flags: checkFlags(),
+			Name: "check", ArgsUsage: "[<peer> ...]", Usage: "find out what keeps weave from working here, and with other hosts",
+			Flags: []cli.Flag{
+				&cli.BoolFlag{Name: "json", Usage: "print findings as JSON"},
+				&cli.IntFlag{Name: "port", Usage: "`port` that launch is to get", Value: config.DefaultPort},
+				&cli.StringFlag{Name: "ipalloc-range", Usage: "`subnet` that launch is to get", Value: config.DefaultRange},
+				&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` to try with the peers", DefaultText: "$WEAVE_PASSWORD"},
+				&cli.StringFlag{Name: "password-file", Usage: "`file` with such passwords; - is standard input"},
+			},
 			Description: "Before or after launch. Nothing is changed. Only <peer>, or the hosts that this one connects to, are sent anything.",
 			Action:      inv.hostCheck,
 		},
@@ -68,7 +76,11 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "replace", Usage: "replace the list of peers"}},
 		},
 		{
-			Name: "invite", ArgsUsage: "[<address> ...]", Usage: "print the command with which another host joins", Flags: inviteFlags(),
+			Name: "invite", ArgsUsage: "[<address> ...]", Usage: "print the command with which another host joins",
+			Flags: []cli.Flag{
+				&cli.StringFlag{Name: "for", Usage: "let in any number of hosts for this `time`, such as 2h", DefaultText: "one host, within a day"},
+				&cli.BoolFlag{Name: "cancel", Usage: "withdraw this host's invitations"},
+			},
 			Description: "<address> is where it finds this host, if not at its own. A network without a password gets one by this,\n" +
 				"and all its hosts leave the clear kernel path.",
 			Action: inv.invite,
@@ -89,7 +101,10 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Flags:       []cli.Flag{&cli.BoolFlag{Name: "repair", Usage: "settle disagreements first"}},
 			Subcommands: []*cli.Command{{Name: "check", Usage: "show the shares, and what is wrong with them", Action: inv.checkSpace}},
 		},
-		{Name: "password", Usage: "change the network's password while it works", Flags: passwordFlags(), Subcommands: inv.passwordVerbs()},
+		{
+			Name: "password", Usage: "change the network's password while it works", Subcommands: inv.passwordVerbs(),
+			Flags: []cli.Flag{&cli.StringFlag{Name: "file", Usage: "`file` with the password to add or retire; - is standard input"}},
+		},
 		{Name: "policy", Usage: "say who may talk to whom on the network", Subcommands: inv.policyVerbs()},
 	}
 }
@@ -98,11 +113,17 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "attach", ArgsUsage: "[<addr> ...] <target>", Usage: "connect a container to the network and print its addresses",
-			Flags: slices.Concat(attachNameFlags(), attachHostFlags(), []cli.Flag{
+			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; without a dot it is one of the domain"},
+				&cli.StringFlag{Name: "h", Usage: "full `name` to register, such as web.weave.local"},
+				&cli.BoolFlag{Name: "without-dns", Usage: "register no name"},
+				&cli.BoolFlag{Name: "resolv-conf", Usage: "write a resolv.conf for 'ip netns exec'"},
+				&cli.BoolFlag{Name: "rewrite-hosts", Usage: "write the container's /etc/hosts"},
+				&cli.StringSliceFlag{Name: "add-host", Usage: "`name:IP` to add there"},
 				&cli.StringFlag{Name: "mac", Usage: "MAC `address` of its interface", DefaultText: "a random one"},
 				&cli.StringFlag{Name: "mtu", Usage: "MTU of its interface in `bytes`, at most the network's"},
 				&cli.BoolFlag{Name: "no-multicast-route", Usage: "give it no route for multicast"}, waitFlag(),
-			}),
+			},
 			Description: "Without <addr> weave allocates one. More addresses can be added later.", Action: inv.attach,
 		},
 		{
@@ -124,7 +145,13 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 			},
 		},
 		{
-			Name: "setup-cni", Usage: "install weave's plugins for container runtimes that use CNI", Flags: setupCNIFlags(), Action: inv.setupCNI,
+			Name: "setup-cni", Usage: "install weave's plugins for container runtimes that use CNI", Action: inv.setupCNI,
+			Flags: []cli.Flag{
+				&cli.BoolFlag{Name: "remove", Usage: "undo it"},
+				&cli.StringFlag{Name: "bin-dir", Usage: "put the plugins into this `directory`", Value: cniBinDir},
+				&cli.StringFlag{Name: "conf-dir", Usage: "write the network's configuration to this `directory`", Value: cniConfDir},
+				&cli.BoolFlag{Name: "copy", Usage: "copy the program, where the runtime does not see it: from a container"},
+			},
 			Description: "These are containerd, CRI-O, Podman with its CNI backend, and Kubernetes with them.",
 		},
 	}
@@ -137,8 +164,23 @@ func allFlag() cli.Flag {
 
 func (inv *invocation) hostVerbs() []*cli.Command {
 	return []*cli.Command{
-		{Name: "expose", ArgsUsage: "[<addr> ...]", Usage: "give this host addresses in the network and print them", Flags: exposeFlags(), Action: inv.expose},
-		{Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove these addresses", Flags: portFlags(), Action: inv.hide},
+		{
+			Name: "expose", ArgsUsage: "[<addr> ...]", Usage: "give this host addresses in the network and print them", Action: inv.expose,
+			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "publish", Usage: "forward a port of this host into the network, by a `mapping`"},
+				&cli.StringSliceFlag{Name: "import", Usage: "forward a port in the network to one of this host, by a `mapping`"},
+				&cli.StringSliceFlag{Name: "h", Usage: "full `name` to register for these addresses, such as gate.weave.local"},
+				&cli.BoolFlag{Name: "without-masquerade", Usage: "route packets in and out of the network without NAT"},
+				waitFlag(),
+			},
+		},
+		{
+			Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove these addresses", Action: inv.hide,
+			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
+				&cli.StringSliceFlag{Name: "import", Usage: "the same of an imported `port`"},
+			},
+		},
 		{Name: "service", Usage: "forward ports into the network and out of it", Subcommands: inv.serviceVerbs()},
 		{
 			Name: "proxy", ArgsUsage: "[<ip>:<port>]", Usage: "start a SOCKS5 and HTTP proxy into the network", Action: inv.proxyVerb,

@@ -79,32 +79,22 @@ func ParseAddressFlags(f AddressFlags) (AddressConfig, error) {
 	if c.ReclaimAfter = f.ReclaimAfter; c.ReclaimAfter < 0 || c.ReclaimAfter > 0 && c.ReclaimAfter < minReclaim {
 		return c, fmt.Errorf("invalid --reclaim-after %v, should be %v at least, or 0 for never", f.ReclaimAfter, minReclaim)
 	}
-	return c, c.chooseV6(f)
+	c.V6 = ipam.DeriveV6(c.Range)
+	if f.RangeV6 != "" {
+		c.V6, err = ipam.ParseV6(f.RangeV6)
+	}
+	if f.NoIPv6 {
+		c.V6 = netip.Prefix{}
+	}
+	return c, err
 }
 
 // minReclaim is the least --reclaim-after, so that a restarting peer is not mistaken for a dead one.
 const minReclaim = time.Minute
 
-func (c *AddressConfig) chooseV6(f AddressFlags) error {
-	var err error
-	switch {
-	case f.RangeV6 != "":
-		c.V6, err = ipam.ParseV6(f.RangeV6)
-	default:
-		c.V6 = ipam.DeriveV6(c.Range)
-	}
-	if f.NoIPv6 {
-		c.V6 = netip.Prefix{}
-	}
-	return err
-}
-
 // WithoutV6 turns IPv6 addresses off if the kernel has no IPv6, and reports whether it did.
 func (c AddressConfig) WithoutV6() (AddressConfig, bool) {
-	if !c.V6.IsValid() {
-		return c, false
-	}
-	if _, err := os.Stat("/proc/sys/net/ipv6"); err == nil {
+	if _, err := os.Stat("/proc/sys/net/ipv6"); err == nil || !c.V6.IsValid() {
 		return c, false
 	}
 	c.V6 = netip.Prefix{}
@@ -121,6 +111,7 @@ func OverlappingRoute(r netip.Prefix) (string, error) {
 	return route.Prefix.String(), nil
 }
 
+// BridgeName is the name of weave's bridge.
 const BridgeName = "weave"
 
 // Dual returns list followed by the IPv6 addresses that accompany its addresses in the range. A node of a dual-stack cluster has two for

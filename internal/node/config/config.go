@@ -1,13 +1,14 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
-	goruntime "runtime"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -107,82 +108,33 @@ type Config struct {
 	Instance       string // 64 hex digits that identify this launch
 }
 
-// PodConfig configures access to the network policies of a Kubernetes cluster.
+// PodConfig makes the daemon enforce the network policies of a Kubernetes cluster on this host's pods. The account in API needs permission
+// to list and watch pods, namespaces and networkpolicies.networking.k8s.io.
 type PodConfig struct {
 	API  client.Config
 	Node string // this host's name in the cluster; empty: no cluster
 	Only bool   // all containers are pods: no address is allocated until the cluster has listed those in use
 }
 
-// FollowNetworkPolicies makes the daemon enforce the cluster's network policies on this host's pods from its start:
-//
-//	where, err := client.ServiceAccount(client.ServiceAccountDir)
-//	…
-//	cfg.FollowNetworkPolicies(where, os.Getenv("NODE_NAME"))
-//	err = node.Run(ctx, cfg)
-//
-// The account needs permission to list and watch pods, namespaces and networkpolicies.networking.k8s.io. While the API server is
-// unreachable, the last known policies stay in force, even across restarts of the daemon. A CNI plugin calls api.Client.AwaitPod before it
-// returns.
-func (c *Config) FollowNetworkPolicies(where client.Config, node string) {
-	c.Pods = PodConfig{API: where, Node: node}
-}
-
-// WithDefaults returns c with defaults for unset fields, or an error if c is invalid.
+// WithDefaults returns c with defaults for unset fields. It returns an error if an option does not suit the user that runs the daemon.
+// Launch has checked each option by itself.
 func (c Config) WithDefaults() (Config, error) {
-	if c.Port == 0 {
-		c.Port = DefaultPort
-	}
-	if c.Port < 1 || c.Port > 65535 {
-		return c, fmt.Errorf("port %d is out of range 1..65535", c.Port)
-	}
-	if c.AutoMTU && c.Rootless {
+	switch {
+	case c.AutoMTU && c.Rootless:
 		return c, errors.New("--mtu auto needs root: without it interfaces that are there cannot be changed")
-	}
-	if c.MTU == 0 {
-		c.MTU = DefaultMTU
-	}
-	if c.MTU < MinMTU || c.MTU > MaxMTU {
-		return c, fmt.Errorf("mtu %d is out of range %d..%d", c.MTU, MinMTU, MaxMTU)
-	}
-	if c.FastEncryption == "" {
-		c.FastEncryption = EncryptAuto
-	}
-	if c.Cipher == "" {
-		c.Cipher = CipherAuto
-	}
-	if err := CheckCipher(c.Cipher); err != nil {
-		return c, err
-	}
-	if err := CheckEncryption(c.FastEncryption); err != nil {
-		return c, err
-	}
-	if c.Queues == 0 {
-		c.Queues = max(1, min(4, goruntime.NumCPU()/2))
-	}
-	if c.Queues < 1 || c.Queues > MaxQueues {
-		return c, fmt.Errorf("%d queues are out of range 1..%d", c.Queues, MaxQueues)
-	}
-	if c.ConnLimit < 0 {
-		return c, fmt.Errorf("connection limit %d is negative; use 0 for no limit", c.ConnLimit)
-	}
-	if c.Resume && len(c.Peers) > 0 {
-		return c, errors.New("an initial peer list and resumption exclude each other")
-	}
-	if c.Pods.Node != "" && c.Rootless {
+	case c.Pods.Node != "" && c.Rootless:
 		return c, errors.New("network policies of Kubernetes need root: without it there is no bridge to enforce them on")
-	}
-	if c.Egress && !c.Rootless {
+	case c.Egress && !c.Rootless:
 		return c, errors.New("--egress is for hosts without root: here 'weave expose' and the kernel lead containers out")
 	}
+	c.Port = cmp.Or(c.Port, DefaultPort)
+	c.MTU = cmp.Or(c.MTU, DefaultMTU)
+	c.FastEncryption = cmp.Or(c.FastEncryption, EncryptAuto)
+	c.Cipher = cmp.Or(c.Cipher, CipherAuto)
+	c.Queues = cmp.Or(c.Queues, max(1, min(4, runtime.NumCPU()/2)))
+	c.Log = cmp.Or(c.Log, slog.Default())
 	if c.Nickname == "" {
 		c.Nickname, _ = os.Hostname()
-	}
-	if c.Log == nil {
-		c.Log = slog.Default()
-	}
-	if c.Paths.State == "" || c.Paths.Run == "" {
-		return c, fmt.Errorf("state and run directories are not set")
 	}
 	return c, nil
 }

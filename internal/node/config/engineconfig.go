@@ -71,13 +71,6 @@ func EngineChoices() string {
 	return strings.Join(names, ", ") + ", " + strings.Join(names, ",")
 }
 
-// EngineFlags holds the engine options of launch, as typed.
-type EngineFlags struct {
-	Runtime string            // comma-separated names, "auto" or "none"
-	Docker  string            // endpoint; "" turns Docker off
-	Others  map[string]string // endpoints of the other engines, by name
-}
-
 // EngineConfig selects the engines whose containers join the network. An engine without an endpoint is not used.
 type EngineConfig struct {
 	Auto   bool              // do not mention engines that have never answered
@@ -98,30 +91,30 @@ func (c EngineConfig) Endpoint(name string) string {
 	return c.Others[name]
 }
 
-// ParseEngineFlags validates the options and fills in default endpoints.
-func ParseEngineFlags(f EngineFlags) (EngineConfig, error) {
-	wanted := strings.Split(f.Runtime, ",")
+// ParseEngineFlags validates the engine options of launch and fills in default endpoints. choice is --runtime: comma-separated names,
+// "auto" or "none". typed holds each --NAME-api, by the engine's name.
+func ParseEngineFlags(choice string, typed map[string]string) (EngineConfig, error) {
+	wanted := strings.Split(choice, ",")
 	c := EngineConfig{Auto: wanted[0] == "auto", Others: map[string]string{}}
 	for _, name := range wanted {
 		if name == "auto" || name == "none" {
 			if len(wanted) > 1 {
-				return c, fmt.Errorf("invalid --runtime %q: %s stands alone", f.Runtime, name)
+				return c, fmt.Errorf("invalid --runtime %q: %s stands alone", choice, name)
 			}
 		} else if !slices.ContainsFunc(Engines, func(e Engine) bool { return e.Name == name }) {
-			return c, fmt.Errorf("invalid --runtime %q, should be %s, auto or none", f.Runtime, EngineChoices())
+			return c, fmt.Errorf("invalid --runtime %q, should be %s, auto or none", choice, EngineChoices())
 		}
 	}
-	typed := EngineConfig{Docker: f.Docker, Others: f.Others}
 	for _, e := range Engines {
 		if !c.Auto && !slices.Contains(wanted, e.Name) {
 			continue
 		}
-		endpoint := typed.Endpoint(e.Name)
+		endpoint := typed[e.Name]
 		if e.Default != nil {
 			endpoint = cmp.Or(endpoint, e.Default())
 		}
 		if endpoint == "" && !c.Auto {
-			return c, fmt.Errorf("--runtime=%s needs an endpoint in --%s-api", f.Runtime, e.Name)
+			return c, fmt.Errorf("--runtime=%s needs an endpoint in --%s-api", choice, e.Name)
 		}
 		if err := e.checkEndpoint(endpoint); err != nil {
 			return c, err

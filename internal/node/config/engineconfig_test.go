@@ -22,7 +22,7 @@ func TestParseEngineFlags(t *testing.T) {
 		{"auto", "", "unix://p", `invalid --podman-api "unix://p", should be unix:///path or tcp://host:port`},
 		{"auto", "", "ssh://localhost", "invalid --podman-api: an ssh endpoint should be ssh://user@host[:port]/path/of/the.sock"},
 	} {
-		cfg, err := ParseEngineFlags(EngineFlags{Runtime: c.runtime, Docker: c.docker, Others: map[string]string{EnginePodman: c.podman}})
+		cfg, err := ParseEngineFlags(c.runtime, map[string]string{EngineDocker: c.docker, EnginePodman: c.podman})
 		got := cfg.Endpoint(EngineDocker) + " " + cfg.Endpoint(EnginePodman)
 		if err != nil {
 			got = err.Error()

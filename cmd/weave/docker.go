@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
 )
 
 // The variable that points the docker client at a daemon, and the one in which `weave env` saves its previous value.
@@ -20,6 +22,20 @@ const (
 	envDockerHost   = "DOCKER_HOST"
 	envOriginalHost = "ORIG_DOCKER_HOST"
 )
+
+// dockerEndpoint returns the endpoint of the user's Docker. If DOCKER_HOST points at weave's proxy, ORIG_DOCKER_HOST has the original.
+func dockerEndpoint() string {
+	endpoint := os.Getenv(envDockerHost)
+	if namesProxy(endpoint) {
+		endpoint = os.Getenv(envOriginalHost)
+	}
+	return cmp.Or(endpoint, config.DefaultDocker)
+}
+
+// namesProxy reports whether endpoint looks like a default endpoint of weave's proxy.
+func namesProxy(endpoint string) bool {
+	return strings.HasSuffix(endpoint, "/"+config.ProxySocket) || strings.HasSuffix(endpoint, ":"+config.ProxyPort)
+}
 
 // env prints shell commands that point the docker client at the proxy. Without a proxy it prints nothing and succeeds, as scripts expect.
 func (inv *invocation) env(c *cli.Context) error {
@@ -58,7 +74,7 @@ func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 	if err == nil && len(all) > 0 {
 		return reachable(all[0]), true
 	}
-	if usesRootsDocker(dockerEndpoint(os.Getenv)) {
+	if usesRootsDocker(dockerEndpoint()) {
 		if address := rootsProxy(ctx); address != "" {
 			return address, true
 		}
@@ -115,4 +131,18 @@ func (inv *invocation) warnProxied(ctx context.Context) {
 			"Stopping it will break this and subsequent docker invocations. To restore your\n"+
 			"environment, run 'eval $(weave env --restore)'.")
 	}
+}
+
+// dockerBridgeIP prints the IPv4 address of Docker's bridge. It needs no daemon.
+func (inv *invocation) dockerBridgeIP(*cli.Context) error {
+	name := cmp.Or(os.Getenv("DOCKER_BRIDGE"), "docker0")
+	if bridge, err := net.InterfaceByName(name); err == nil {
+		addresses, _ := bridge.Addrs()
+		for _, a := range addresses {
+			if p, ok := a.(*net.IPNet); ok && p.IP.To4() != nil {
+				return inv.print(p.IP.String()+"\n", nil)
+			}
+		}
+	}
+	return fmt.Errorf("there is no bridge %s with an IPv4 address: start Docker, or name its bridge in DOCKER_BRIDGE", name)
 }
