@@ -105,18 +105,8 @@ func (inv *invocation) restore(c *cli.Context) error {
 func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	poll := time.NewTicker(pollInterval)
-	defer poll.Stop()
 	var met time.Time // when the daemon first had a connection
-	for {
-		select {
-		case <-ctx.Done():
-			if !met.IsZero() || inv.answersNow() {
-				return nil
-			}
-			return &exitError{codeFailed, "the daemon has ended, and nobody starts it again: 'weave launch --resume' goes on with the restored state"}
-		case <-poll.C:
-		}
+	for sleep(ctx, pollInterval) {
 		text, err := inv.client().Format(ctx, incarnationTemplate+" {{.Ready}} {{len .Router.Targets}} {{len .Router.Connections}} {{.Router.CloneOf}}")
 		f := strings.SplitN(text, " ", 5)
 		switch {
@@ -132,9 +122,8 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 			return nil
 		}
 	}
-}
-
-func (inv *invocation) answersNow() bool {
-	_, err := inv.client().Version(context.Background())
-	return err == nil
+	if !met.IsZero() || inv.running(context.Background()) {
+		return nil
+	}
+	return &exitError{codeFailed, "the daemon has ended, and nobody starts it again: 'weave launch --resume' goes on with the restored state"}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,9 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/signal"
 	"strconv"
-	"syscall"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -19,7 +18,7 @@ import (
 // daemon runs node.Run in this process until it is stopped. A supervised daemon writes the log file. One in the foreground logs to stderr,
 // for systemd or the user.
 func (inv *invocation) daemon(opts options, supervised bool) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := untilSignal(context.Background())
 	defer stop()
 	inv.dirs.own = true
 	return inv.daemonUntil(ctx, opts, supervised)
@@ -31,22 +30,20 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	if supervised {
 		place, instance = lockDaemon, os.Getenv(envInstance)
 	}
-	lock, err := takeLocks(inv.dirs, place)
+	release, err := takeLocks(inv.dirs, place)
 	if errors.Is(err, errLocked) {
 		return &exitError{codeFailed, startingOrStopping}
 	}
 	if err != nil {
 		return err
 	}
-	defer lock.release()
-	if opts.node.PortFound && !supervised {
-		if err := inv.keepPort(opts.node.Port); err != nil {
+	defer release()
+	if opts.Node.PortFound && !supervised {
+		if err := inv.keepPort(opts.Node.Port); err != nil {
 			return err
 		}
 	}
-	if instance == "" {
-		instance = newInstance()
-	}
+	instance = cmp.Or(instance, newInstance())
 	out, last := inv.stderr, io.Discard
 	if supervised {
 		words, err := keepStderr()
@@ -62,17 +59,16 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 		defer file.Close()
 		out = file
 	}
-	log, err := newLogger(out, opts.level)
-	if err != nil {
-		return err
-	}
-	cfg := opts.node
+	log := newLogger(out, opts.Level)
+	cfg := opts.Node
 	cfg.Log, cfg.Instance = log, instance
 	left := make(chan struct{}, 1)
 	cfg.LeavesNetworks = func() { left <- struct{}{} }
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
 	if !supervised {
-		defer inv.informManager(ctx, instance, log)()
+		if manager, watchdog := findServiceManager(log); manager != nil {
+			defer alongside(ctx, func(ctx context.Context) { inv.informManager(ctx, manager, watchdog, instance) })()
+		}
 	}
 	if err := inv.dirs.explain(inv.runNode(ctx, cfg)); err != nil {
 		log.Error("weave failed", "err", err)
@@ -92,12 +88,9 @@ type failure struct{ cause error }
 func (f *failure) Error() string { return f.cause.Error() }
 func (f *failure) Unwrap() error { return &exitError{codeFailed, ""} }
 
-func newLogger(w io.Writer, level string) (*slog.Logger, error) {
-	l, err := parseLevel(level)
-	if err != nil {
-		return nil, err
-	}
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l})), nil
+// newLogger returns a logger for a level that has passed checkLevel.
+func newLogger(w io.Writer, level string) *slog.Logger {
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: logLevels[level]}))
 }
 
 // A service manager such as systemd (Type=notify, WatchdogSec=) expects notifications when the daemon is ready, while it is alive, and when
@@ -111,76 +104,41 @@ const (
 	checksPerWatchdog = 3 // so that one late check does not trigger the watchdog
 )
 
-// A serviceManager is the connection to the service manager that started this process.
-type serviceManager struct {
-	conn net.Conn
-	// watchdog is how long the manager waits for a notification before it considers the daemon dead; 0 means no watchdog.
-	watchdog time.Duration
-}
-
-// findServiceManager connects to the service manager, or returns nil if there is none. It removes the manager's variables from the
-// environment, so that child processes do not inherit them.
-func findServiceManager(log *slog.Logger) *serviceManager {
+// findServiceManager connects to the service manager, or returns nil if there is none. watchdog is how long the manager waits for a
+// notification before it considers the daemon dead; 0 means no watchdog. The manager's variables are removed from the environment, so that
+// child processes do not inherit them.
+func findServiceManager(log *slog.Logger) (manager net.Conn, watchdog time.Duration) {
 	socket, usec, pid := os.Getenv("NOTIFY_SOCKET"), os.Getenv("WATCHDOG_USEC"), os.Getenv("WATCHDOG_PID")
 	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"} {
 		os.Unsetenv(name)
 	}
 	if socket == "" {
-		return nil
+		return nil, 0
 	}
-	conn, err := net.Dial("unixgram", socket)
+	manager, err := net.Dial("unixgram", socket)
 	if err != nil {
 		log.Warn("cannot tell the service manager that weave runs; it may stop weave", "socket", socket, "err", err)
-		return nil
+		return nil, 0
 	}
-	m := &serviceManager{conn: conn}
 	if n, err := strconv.ParseInt(usec, 10, 64); err == nil && n > 0 && (pid == "" || pid == strconv.Itoa(os.Getpid())) {
-		m.watchdog = time.Duration(n) * time.Microsecond
+		watchdog = time.Duration(n) * time.Microsecond
 	}
-	return m
+	return manager, watchdog
 }
 
-// inform reports readiness as soon as the daemon answers, and then feeds the watchdog until ctx ends. If the daemon stops answering, the
-// notifications stop and the manager restarts it.
-func (m *serviceManager) inform(ctx context.Context, answers func(context.Context) bool) {
-	defer m.conn.Close()
-	defer m.say(notifyStopping)
-	every, word := pollInterval, notifyReady
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(every):
-		}
-		if !answers(ctx) {
-			continue
-		}
-		m.say(word)
-		if m.watchdog == 0 {
-			<-ctx.Done()
-			return
-		}
-		every, word = m.watchdog/checksPerWatchdog, notifyWatchdog
+// informManager reports readiness as soon as the daemon answers, and then feeds the watchdog. If the daemon stops answering, the
+// notifications stop and the manager restarts it. When ctx ends, informManager reports that the daemon stops, and returns.
+func (inv *invocation) informManager(ctx context.Context, manager net.Conn, watchdog time.Duration, instance string) {
+	defer manager.Close()
+	notify := func(word string) { _, _ = io.WriteString(manager, word) } // an error means that the manager is gone
+	if pollUntil(ctx, pollInterval, func() bool { return inv.answers(ctx, instance) }) {
+		notify(notifyReady)
 	}
-}
-
-// say sends a notification. It ignores errors, which mean that the manager is gone.
-func (m *serviceManager) say(word string) { _, _ = m.conn.Write([]byte(word)) }
-
-// informManager starts notifying the service manager, if there is one. The returned function reports that the daemon stops.
-func (inv *invocation) informManager(ctx context.Context, instance string, log *slog.Logger) (end func()) {
-	m := findServiceManager(log)
-	if m == nil {
-		return func() {}
+	for watchdog > 0 && sleep(ctx, watchdog/checksPerWatchdog) {
+		if inv.answers(ctx, instance) {
+			notify(notifyWatchdog)
+		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		m.inform(ctx, func(ctx context.Context) bool { return inv.answers(ctx, instance) })
-	}()
-	return func() {
-		cancel()
-		<-ended
-	}
+	<-ctx.Done()
+	notify(notifyStopping)
 }

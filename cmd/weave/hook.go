@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hook"
@@ -140,15 +139,10 @@ func (inv *invocation) hook(ctx context.Context, req api.HookRequest) (reply api
 	look := time.AfterFunc(addressTimeout-2*progressInterval, func() { reasons <- inv.waitReason(ctx) })
 	defer look.Stop()
 	booting := inv.booting()
-	reply, err = inv.client().Hook(limited, req)
-	for booting && errors.Is(err, api.ErrNotRunning) {
-		select {
-		case <-limited.Done():
-			return reply, "", err
-		case <-time.After(hookPoll):
-		}
+	pollUntil(limited, hookPoll, func() bool {
 		reply, err = inv.client().Hook(limited, req)
-	}
+		return !booting || !errors.Is(err, api.ErrNotRunning)
+	})
 	if errors.Is(err, context.DeadlineExceeded) {
 		why = <-reasons
 	}
@@ -163,16 +157,8 @@ func (inv *invocation) reportTrouble(h *hookContainer, text string) {
 	ctx, cancel := context.WithTimeout(context.Background(), labelsTimeout)
 	defer cancel()
 	t := api.HookTrouble{ID: h.ID, Name: h.request.Name, Text: text}
-	if inv.client().HookFailed(ctx, t) == nil {
-		return
-	}
-	f, err := os.OpenFile(inv.dirs.logPath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	if err != nil {
-		return // no daemon ever ran
-	}
-	defer f.Close()
-	if log, err := newLogger(f, "warning"); err == nil {
-		log.Warn(hook.ProblemMessage, "container", t.Name, "id", t.ID, "why", t.Text)
+	if inv.client().HookFailed(ctx, t) != nil {
+		newLogger(appender(inv.dirs.logPath()), "warning").Warn(hook.ProblemMessage, "container", t.Name, "id", t.ID, "why", t.Text)
 	}
 }
 
@@ -231,16 +217,12 @@ func (inv *invocation) startLater(task laterTask) error {
 	if err != nil {
 		return err
 	}
-	fd, err := unix.MemfdCreate("weave-hook", unix.MFD_CLOEXEC) // the state may not fit in a pipe's buffer
+	input, err := memoryFile("weave-hook") // the state may not fit in a pipe's buffer
 	if err != nil {
-		return os.NewSyscallError("memfd_create", err)
-	}
-	input := os.NewFile(uintptr(fd), "weave-hook")
-	defer input.Close()
-	if _, err := input.Write(text); err != nil {
 		return err
 	}
-	if _, err := input.Seek(0, io.SeekStart); err != nil {
+	defer input.Close()
+	if _, err := input.WriteAt(text, 0); err != nil { // leaves the offset at the start, where the process reads
 		return err
 	}
 	cmd := exec.Command(executable(), "oci-hook", "--stage", stageLater)
@@ -309,10 +291,7 @@ func (inv *invocation) attachLater(ctx context.Context, h *hookContainer, unseen
 			inv.reportTrouble(h, "it started without the network that its labels ask for, and gets it as soon as it can: "+err.Error())
 		}
 		reported, err = true, nil
-		select {
-		case <-ctx.Done():
-		case <-time.After(laterRetryInterval):
-		}
+		sleep(ctx, laterRetryInterval)
 		if !h.alive() {
 			return nil
 		}

@@ -139,12 +139,8 @@ func (inv *invocation) ping(c *cli.Context) error {
 	}
 	lost := 0
 	for i := range c.Int("c") {
-		if i > 0 {
-			select {
-			case <-c.Context.Done():
-				return c.Context.Err()
-			case <-time.After(pingInterval):
-			}
+		if i > 0 && !sleep(c.Context, pingInterval) {
+			return c.Context.Err()
 		}
 		ctx, cancel := context.WithTimeout(c.Context, pingTimeout)
 		text, err := inv.client().Ping(ctx, c.Args().First())
@@ -154,10 +150,7 @@ func (inv *invocation) ping(c *cli.Context) error {
 			lost++
 			continue
 		}
-		if err != nil {
-			return err
-		}
-		if err := inv.print(text, nil); err != nil {
+		if err := inv.print(text, err); err != nil {
 			return err
 		}
 	}

@@ -9,8 +9,11 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -234,16 +237,38 @@ func isAbsent(err error) bool {
 	return ok && se.Code == http.StatusNotFound
 }
 
-// pollUntil calls done at once and then at every interval, until it returns true or ctx ends. It returns the last result of done.
+// pollUntil calls done at once and then after every interval, until it returns true or ctx ends. It returns the last result of done.
 func pollUntil(ctx context.Context, interval time.Duration, done func() bool) bool {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
 	for !done() {
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, interval) {
 			return false
-		case <-tick.C:
 		}
 	}
 	return true
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// alongside calls run in a goroutine. stop cancels the context of run and waits until run has returned.
+func alongside(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { run(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// untilSignal returns a context that ends on SIGINT or SIGTERM.
+func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
+	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -76,11 +75,11 @@ func (inv *invocation) kube(c *cli.Context) error {
 	if what := c.String("probe"); what != "" {
 		return addon.QueryProbe(socket, what)
 	}
-	log, err := newLogger(inv.stderr, c.String("log-level"))
-	if err != nil {
+	if err := checkLevel(c.String("log-level")); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, syscall.SIGTERM)
+	log := newLogger(inv.stderr, c.String("log-level"))
+	ctx, stop := untilSignal(c.Context)
 	defer stop()
 	began := time.Now()
 	inv.dirs.own = true
@@ -92,7 +91,8 @@ func (inv *invocation) kube(c *cli.Context) error {
 			log.Warn("the kubelet cannot ask how this pod is", "err", err)
 		}
 	})
-	if err = k.find(); err == nil {
+	err := k.find()
+	if err == nil {
 		beside.Go(func() {
 			if err := k.removal.Run(besides); err != nil && besides.Err() == nil {
 				log.Warn("'kubectl delete' of the DaemonSet will leave weave's interfaces on this node; 'weave reset' there removes them", "err", err)
@@ -103,10 +103,7 @@ func (inv *invocation) kube(c *cli.Context) error {
 	if err != nil && ctx.Err() == nil {
 		log.Error("this node has no network of weave's", "err", err)
 		k.probe.Set("start", err.Error())
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Until(began.Add(retryDelay))):
-		}
+		sleep(ctx, retryDelay-time.Since(began))
 	}
 	end()
 	beside.Wait()
@@ -138,14 +135,10 @@ func (k *kubePod) run(ctx context.Context) error {
 	if err != nil {
 		return k.inv.file.locate(err)
 	}
-	opts.node.KeepSources = true   // network policies match on source addresses
-	opts.node.KeepPasswords = true // a changed Secret does not reach all nodes at once
-	opts.node.Pods = config.PodConfig{API: k.api, Node: k.cluster.Node, Only: true}
-	opts.node.Addresses.NodeV6 = k.v6
-	beside, end := context.WithCancel(ctx)
-	var all sync.WaitGroup
-	defer all.Wait()
-	defer end()
+	opts.Node.KeepSources = true   // network policies match on source addresses
+	opts.Node.KeepPasswords = true // a changed Secret does not reach all nodes at once
+	opts.Node.Pods = config.PodConfig{API: k.api, Node: k.cluster.Node, Only: true}
+	opts.Node.Addresses.NodeV6 = k.v6
 	if err := k.inv.awaitLocks(ctx); err != nil {
 		return err
 	}
@@ -157,13 +150,13 @@ func (k *kubePod) run(ctx context.Context) error {
 			return err
 		}
 	}
-	all.Go(func() { k.runAlongside(beside) })
-	all.Go(func() {
-		if k.planner.Outdated(beside) {
+	defer alongside(ctx, k.followCluster)()
+	defer alongside(ctx, func(ctx context.Context) {
+		if k.planner.Outdated(ctx) {
 			k.log.Info("the cluster has other ranges for this node than at the last start; starting again")
 			restart()
 		}
-	})
+	})()
 	until, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	defer context.AfterFunc(ctx, func() {
@@ -174,7 +167,7 @@ func (k *kubePod) run(ctx context.Context) error {
 	})()
 	err = k.inv.daemonUntil(until, opts, false)
 	if err != nil && ctx.Err() == nil {
-		err = errors.Join(err, hostProblems(ctx, opts.node))
+		err = errors.Join(err, hostProblems(ctx, opts.Node))
 	}
 	return err
 }
@@ -281,8 +274,8 @@ func (k *kubePod) set(plan addon.Plan) error {
 	return errors.Join(errs...)
 }
 
-// runAlongside waits until the daemon answers. Then it follows the cluster and sets up CNI until ctx ends.
-func (k *kubePod) runAlongside(ctx context.Context) {
+// followCluster waits until the daemon answers. Then it follows the cluster and sets up CNI until ctx ends.
+func (k *kubePod) followCluster(ctx context.Context) {
 	client := k.inv.client()
 	alive := func(ctx context.Context) error {
 		_, err := client.Instance(ctx)
@@ -295,10 +288,8 @@ func (k *kubePod) runAlongside(ctx context.Context) {
 	k.probe.Watch(alive)
 	defer k.probe.Watch(nil)
 	k.probe.Set("start", "")
-	var all sync.WaitGroup
-	defer all.Wait()
 	watch := addon.Watch{Cluster: k.cluster, Daemon: client, Probe: k.probe, Passwords: k.c.String("secret"), Cache: k.memory, Log: k.log.With("part", "kubernetes")}
-	all.Go(func() { watch.Run(ctx) })
+	defer alongside(ctx, watch.Run)()
 	if k.fresh {
 		addon.AwaitPeers(ctx, client, k.peers)
 	}
@@ -334,9 +325,9 @@ func (k *kubePod) installPlugin() error {
 func (inv *invocation) awaitLocks(ctx context.Context) error {
 	var err error
 	free := pollUntil(ctx, exitPollInterval, func() bool {
-		var lock *locks
-		if lock, err = takeLocks(inv.dirs, lockOwner); err == nil {
-			lock.release()
+		var release func()
+		if release, err = takeLocks(inv.dirs, lockOwner); err == nil {
+			release()
 		}
 		return !errors.Is(err, errLocked)
 	})

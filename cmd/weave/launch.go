@@ -72,7 +72,7 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err != nil {
 		return inv.file.locate(err)
 	}
-	for _, address := range opts.node.Proxy.Open() {
+	for _, address := range opts.Node.Proxy.Open() {
 		inv.warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
 	}
 	for _, row := range launchOptions() {
@@ -80,17 +80,17 @@ func (inv *invocation) start(c *cli.Context) error {
 			inv.warn("--%s is ignored: %s", row.name(), row.ignored)
 		}
 	}
-	for _, problem := range unresolved(c.Context, opts.node.Peers) {
+	for _, problem := range unresolved(c.Context, opts.Node.Peers) {
 		inv.warn("%v; weave starts, and tries it again and again", problem)
 	}
-	if err := inv.checkRange(c, opts.node.Addresses); err != nil {
+	if err := inv.checkRange(c, opts.Node.Addresses); err != nil {
 		return err
 	}
 	if err := inv.dirs.prepare(); err != nil {
 		return err
 	}
 	inv.warnRuntimeDir()
-	inv.warnRootsDocker(c.Context, opts.node.Engines.Docker)
+	inv.warnRootsDocker(c.Context, opts.Node.Engines.Docker)
 	if c.Bool("foreground") {
 		if c.IsSet("password") && !inv.file.has("password") {
 			inv.warn("every user of this machine can read the password on the command line (ps) while weave runs: use --password-file FILE")
@@ -117,7 +117,7 @@ func (inv *invocation) runRole(role string) error {
 
 // refuseSecond fails if a daemon is running or about to run.
 func (inv *invocation) refuseSecond(ctx context.Context) error {
-	if _, err := inv.client().Instance(ctx); err == nil {
+	if inv.running(ctx) {
 		return &exitError{codeRunning, alreadyRunning}
 	}
 	holders, err := inv.dirs.holders()
@@ -149,8 +149,6 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 		}
 		verdict <- strings.TrimSpace(line)
 	}()
-	poll := time.NewTicker(pollInterval)
-	defer poll.Stop()
 	for {
 		select {
 		case <-ctx.Done(): // closing the link stops the supervisor and the daemon
@@ -160,7 +158,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 				return &exitError{codeFailed, startingOrStopping}
 			}
 			return inv.died(strings.TrimPrefix(word, msgDied), logStart)
-		case <-poll.C:
+		case <-time.After(pollInterval):
 			if !inv.answers(ctx, instance) {
 				continue
 			}
@@ -172,7 +170,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 			if clone, err := inv.client().Format(ctx, "{{.Router.CloneOf}}"); err == nil && strings.TrimSpace(clone) != "" {
 				inv.warn("%s", strings.TrimSpace(clone))
 			}
-			inv.notePassword(opts.node)
+			inv.notePassword(opts.Node)
 			return inv.print(instance+"\n", nil)
 		}
 	}
@@ -186,6 +184,12 @@ func (inv *invocation) died(cause string, logStart int64) error {
 		inv.say(words)
 	}
 	return &exitError{codeFailed, "weave died as it started. 'weave log' shows its log, " + inv.dirs.logPath() + "\n'weave check' finds what this host lacks"}
+}
+
+// running reports whether a daemon answers, even if it is not ready yet.
+func (inv *invocation) running(ctx context.Context) bool {
+	_, err := inv.client().Instance(ctx)
+	return err == nil
 }
 
 // answers reports whether the daemon with the given instance ID is ready.

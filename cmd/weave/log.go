@@ -159,22 +159,14 @@ func (inv *invocation) log(ctx context.Context, lines int, follow bool) error {
 	if err := inv.print(string(lastLines(text, lines)), nil); err != nil || !follow {
 		return err
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(followEvery):
-		}
+	for sleep(ctx, followEvery) {
 		next, err := os.Open(path) // a different file after a rotation
 		if err == nil && sameFile(next, file) {
 			next.Close()
 			next = nil
 		}
-		text, readErr := io.ReadAll(file)
-		if readErr != nil {
-			return readErr
-		}
-		if err := inv.print(string(text), nil); err != nil {
+		text, err := io.ReadAll(file)
+		if err := inv.print(string(text), err); err != nil {
 			return err
 		}
 		if next != nil {
@@ -182,6 +174,7 @@ func (inv *invocation) log(ctx context.Context, lines int, follow bool) error {
 			file = next
 		}
 	}
+	return nil
 }
 
 // noLog explains why the log file is missing, and where it would be.
@@ -190,7 +183,7 @@ func (inv *invocation) noLog(ctx context.Context) string {
 	if inv.foreground(ctx) {
 		return text + ": weave runs in the foreground and logs to its standard error"
 	}
-	if _, err := inv.client().Instance(ctx); err == nil {
+	if inv.running(ctx) {
 		return text
 	}
 	return text + "\n" + inv.absence()
@@ -199,11 +192,7 @@ func (inv *invocation) noLog(ctx context.Context) string {
 // foreground reports whether a daemon runs without a supervisor. Only one process holds a lock then.
 func (inv *invocation) foreground(ctx context.Context) bool {
 	holders, err := inv.dirs.holders()
-	if err != nil || len(holders) != 1 {
-		return false
-	}
-	_, err = inv.client().Instance(ctx)
-	return err == nil
+	return err == nil && len(holders) == 1 && inv.running(ctx)
 }
 
 // readLog returns the contents of the rotated log at older, followed by those of file.

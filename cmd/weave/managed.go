@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -25,11 +23,12 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	log, err := newLogger(inv.stderr, envOr("LOG_LEVEL", "info"))
-	if err != nil {
+	level := envOr("LOG_LEVEL", "info")
+	if err := checkLevel(level); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, syscall.SIGTERM)
+	log := newLogger(inv.stderr, level)
+	ctx, stop := untilSignal(c.Context)
 	defer stop()
 	if l == nil {
 		l, err := managed.EnterHost()

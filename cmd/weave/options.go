@@ -17,7 +17,7 @@ import (
 
 // Every option of launch is one row in a table below: its flag, its help, its check, and the field that receives its value. The command
 // line, the configuration file, the help and `weave kube` all use these rows. The supervisor and the daemon get the filled fields as JSON
-// (see handover), so a new option needs only a row and a field of config.Config.
+// (see options.pack), so a new option needs only a row and a field of config.Config.
 
 // Default addresses of the read-only listeners, which every local user can reach.
 const (
@@ -27,9 +27,9 @@ const (
 
 // options holds the checked options of launch.
 type options struct {
-	node      config.Config // without Log and Instance
-	level     string
-	noRestart bool
+	Node      config.Config // without Log and Instance
+	Level     string        // a key of logLevels
+	NoRestart bool
 }
 
 // An option is one row of the table.
@@ -52,7 +52,7 @@ type optionGroup struct {
 
 // groups returns the table, with rows that write to o. A group may use the results of the groups before it.
 func (o *options) groups() []optionGroup {
-	cfg := &o.node
+	cfg := &o.Node
 	return []optionGroup{
 		peerOptions(cfg), trafficOptions(cfg), addressOptions(cfg), nameOptions(&cfg.Names), containerOptions(cfg), proxyOptions(cfg),
 		pluginOptions(cfg), daemonOptions(o),
@@ -83,7 +83,7 @@ func (row option) name() string { return row.flag.Names()[0] }
 
 // readOptions reads the options of launch, and checks all that can be checked without starting anything.
 func readOptions(c *cli.Context, d dirs) (options, error) {
-	o := options{node: config.Config{Rootless: os.Geteuid() != 0, Paths: config.Paths{State: d.state, Run: d.run}}}
+	o := options{Node: config.Config{Rootless: os.Geteuid() != 0, Paths: config.Paths{State: d.state, Run: d.run}}}
 	for _, g := range o.groups() {
 		if g.off != "" && c.Bool(g.off) {
 			continue
@@ -392,30 +392,30 @@ func daemonOptions(o *options) optionGroup {
 	return optionGroup{heading: "The daemon", options: []option{
 		{flag: &cli.StringFlag{Name: configFlag, Usage: "`file` with options, one a line, for what is not given here"}},
 		{flag: &cli.BoolFlag{Name: "foreground", Usage: "stay in the foreground, and log to standard error"}},
-		{flag: &cli.BoolFlag{Name: "no-restart", Usage: "do not restart a daemon that died"}, read: into(&o.noRestart)},
+		{flag: &cli.BoolFlag{Name: "no-restart", Usage: "do not restart a daemon that died"}, read: into(&o.NoRestart)},
 		{
 			flag: &cli.StringFlag{Name: "log-level", Usage: "least `level` to log: debug, info, warning or error", Value: "info"},
-			read: into(&o.level, checkLevel),
+			read: into(&o.Level, checkLevel),
 		},
 		{
 			flag: &cli.StringFlag{
 				Name: "http-addr", Usage: "status and report at `IP:port`", DefaultText: defaultHTTP + " or $WEAVE_HTTP_ADDR",
 				Value: envOr("WEAVE_HTTP_ADDR", defaultHTTP),
 			},
-			env: "WEAVE_HTTP_ADDR", read: listenAddr(&o.node.Listeners.HTTP),
+			env: "WEAVE_HTTP_ADDR", read: listenAddr(&o.Node.Listeners.HTTP),
 		},
 		{
 			flag: &cli.StringFlag{
 				Name: "status-addr", Usage: "status and metrics at `IP:port`", DefaultText: defaultStatus + " or $WEAVE_STATUS_ADDR",
 				Value: envOr("WEAVE_STATUS_ADDR", defaultStatus),
 			},
-			env: "WEAVE_STATUS_ADDR", read: listenAddr(&o.node.Listeners.Status),
+			env: "WEAVE_STATUS_ADDR", read: listenAddr(&o.Node.Listeners.Status),
 		},
 		{flag: &cli.StringFlag{Name: "token", Hidden: true}, ignored: serviceGone},
 		{flag: &cli.StringFlag{Name: "peer-discovery-url", Hidden: true}, ignored: serviceGone},
 		{flag: &cli.BoolFlag{Name: "no-detect-tls", Hidden: true}, ignored: "the flags of dockerd never are looked at"},
 	}, finish: func(c *cli.Context) error {
-		chooseListeners(c, &o.node)
+		chooseListeners(c, &o.Node)
 		return nil
 	}}
 }

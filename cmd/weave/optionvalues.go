@@ -203,25 +203,15 @@ func splitGroups(text string) []string {
 	return strings.Split(text, ":")
 }
 
-func parseLevel(text string) (slog.Level, error) {
-	switch text {
-	case "debug":
-		return slog.LevelDebug, nil
-	case "info":
-		return slog.LevelInfo, nil
-	case "warning":
-		return slog.LevelWarn, nil
-	case "error":
-		return slog.LevelError, nil
-	}
-	return 0, fmt.Errorf("invalid --log-level %q, should be debug, info, warning or error", text)
-}
-
 func envOr(name, fallback string) string { return cmp.Or(os.Getenv(name), fallback) }
 
+var logLevels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warning": slog.LevelWarn, "error": slog.LevelError}
+
 func checkLevel(text string) error {
-	_, err := parseLevel(text)
-	return err
+	if _, known := logLevels[text]; !known {
+		return fmt.Errorf("invalid --log-level %q, should be debug, info, warning or error", text)
+	}
+	return nil
 }
 
 // parseAddrPort parses an IP address with an optional port.

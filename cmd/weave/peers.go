@@ -77,32 +77,21 @@ func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Contex
 		ctx, cancel = context.WithTimeout(c.Context, limit)
 	}
 	defer cancel()
-	type answer struct {
-		text string
-		err  error
-	}
-	done := make(chan answer, 1)
-	go func() {
-		text, err := call(ctx)
-		done <- answer{text, err}
-	}()
-	reason, next := "", time.NewTimer(progressDelay)
-	defer next.Stop()
-	for {
-		select {
-		case a := <-done:
-			if limit > 0 && ctx.Err() != nil && errors.Is(a.err, context.DeadlineExceeded) {
-				return "", &exitError{codeFailed, fmt.Sprintf("gave up after %v%s", limit, inv.waitReason(c.Context))}
-			}
-			return a.text, a.err
-		case <-next.C:
-			next.Reset(progressInterval)
-			if now := inv.waitReason(ctx); now != reason {
+	stop := alongside(ctx, func(ctx context.Context) {
+		reason := ""
+		for pause := progressDelay; sleep(ctx, pause); pause = progressInterval {
+			if now := inv.waitReason(ctx); now != reason && ctx.Err() == nil {
 				reason = now
 				inv.say("waiting" + reason)
 			}
 		}
+	})
+	text, err := call(ctx)
+	stop()
+	if limit > 0 && ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded) {
+		return "", &exitError{codeFailed, fmt.Sprintf("gave up after %v%s", limit, inv.waitReason(c.Context))}
 	}
+	return text, err
 }
 
 // waitReason returns what the daemon's pending requests wait for, prefixed by ": ", or "" if that is unknown.

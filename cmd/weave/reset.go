@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
@@ -73,7 +72,7 @@ func (inv *invocation) removeFiles() error {
 		if err != nil {
 			return fmt.Errorf("reset: %w", err)
 		}
-		defer lock.release()
+		defer lock.Close()
 	}
 	// A current daemon releases the shim during its reset, but an older one does not.
 	released := shim.Release(inv.dirs.state)
@@ -115,7 +114,7 @@ func (inv *invocation) resetDocker(ctx context.Context) {
 	}
 	inv.warn("a small weave process answers Docker until the containers and networks are removed: %s", remedy)
 	standIn := config.Config{Nickname: "reset", Port: config.DefaultPort, Plugin: note.Plugin, Engines: config.EngineConfig{Docker: note.Endpoint}}
-	inv.leaveStandIn(options{node: standIn}, slog.New(slog.NewTextHandler(inv.stderr, nil)))
+	inv.leaveStandIn(options{Node: standIn}, newLogger(inv.stderr, "info"))
 }
 
 // dockerNote returns the Docker in which the daemon created networks. Earlier releases wrote no note, so the defaults are assumed for the
@@ -138,8 +137,8 @@ const standInTimeout = 5 * time.Second
 // leaveStandIn starts a small process that answers Docker's driver requests after this one has ended. Docker still has containers in
 // weave's networks, and would wait a long time for each answer about them.
 func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
-	all := opts.node
-	opts.node = config.Config{Nickname: all.Nickname, Port: all.Port, Plugin: all.Plugin, Engines: config.EngineConfig{Docker: all.Engines.Docker}}
+	all := opts.Node
+	opts.Node = config.Config{Nickname: all.Nickname, Port: all.Port, Plugin: all.Plugin, Engines: config.EngineConfig{Docker: all.Engines.Docker}}
 	cmd := exec.Command(executable())
 	cmd.Args = opts.commandLine()
 	cmd.Env = inv.environment(opts, roleStandIn, "")
@@ -162,9 +161,9 @@ func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 // standIn is the process that leaveStandIn starts. It writes no log, which would recreate files that a reset removed. dockerd reports its
 // refusals to the user.
 func (inv *invocation) standIn(opts options) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := untilSignal(context.Background())
 	defer stop()
-	cfg := opts.node
+	cfg := opts.Node
 	cfg.Log = slog.New(slog.DiscardHandler)
 	resident.GiveBack()
 	return node.StandIn(ctx, cfg)

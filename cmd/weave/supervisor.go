@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -19,7 +18,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/resident"
 )
 
@@ -77,22 +75,19 @@ func (inv *invocation) supervise(opts options) error {
 }
 
 func (inv *invocation) superviseWith(opts options, link *os.File) error {
-	lock, err := takeLocks(inv.dirs, lockOwner)
+	release, err := takeLocks(inv.dirs, lockOwner)
 	if err != nil {
 		return err
 	}
-	defer lock.release()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer release()
+	ctx, stop := untilSignal(context.Background())
 	defer stop()
-	log, err := newLogger(appender(inv.dirs.logPath()), opts.level)
-	if err != nil {
-		return err
-	}
+	log := newLogger(appender(inv.dirs.logPath()), opts.Level)
 	instance := os.Getenv(envInstance)
 	ready := make(chan struct{})
 	go listen(link, ready, stop)
 	s := supervisor{
-		ready: ready, noRestart: opts.noRestart, log: log, now: time.Now, after: time.After,
+		ready: ready, noRestart: opts.NoRestart, log: log, now: time.Now, after: time.After,
 		command: func(again bool) *exec.Cmd { return inv.daemonCommand(opts, again, instance) },
 	}
 	return s.run(ctx)
@@ -102,12 +97,12 @@ func (inv *invocation) superviseWith(opts options, link *os.File) error {
 // on the command line by then.
 func (inv *invocation) daemonCommand(opts options, again bool, instance string) *exec.Cmd {
 	if again {
-		opts.node.Resume, opts.node.Peers = true, nil
+		opts.Node.Resume, opts.Node.Peers = true, nil
 	}
 	cmd := exec.Command(executable())
 	cmd.Args = opts.commandLine()
 	cmd.Env = inv.environment(opts, roleDaemon, instance)
-	if f, err := newStderrFile(); err == nil {
+	if f, err := memoryFile("weave-last-words"); err == nil {
 		cmd.Stderr = f
 	}
 	return cmd
@@ -160,23 +155,11 @@ func runProcess(ctx context.Context, cmd *exec.Cmd) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- exitReason(words, cmd.Wait()) }()
-	select {
-	case err := <-ended:
-		return err
-	case <-ctx.Done():
-	}
-	_ = cmd.Process.Signal(syscall.SIGTERM)
-	grace := time.NewTimer(stopGrace)
-	defer grace.Stop()
-	select {
-	case err := <-ended:
-		return err
-	case <-grace.C:
-		_ = cmd.Process.Kill()
-		return <-ended
-	}
+	defer context.AfterFunc(ctx, func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		time.AfterFunc(stopGrace, func() { _ = cmd.Process.Kill() }) // no effect after Wait
+	})()
+	return exitReason(words, cmd.Wait())
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -203,34 +186,26 @@ func (a appender) Write(p []byte) (int, error) {
 // The processes of a launch get its options through the environment, because the options include passwords and only their user can read it.
 // Their command line only identifies the daemon in a process list.
 
-// envConfig holds a handover, as JSON.
+// envConfig holds the options, as JSON.
 const envConfig = "WEAVE_LAUNCH_CONFIG"
-
-// A handover is the JSON form of options. Its field names, and those of config.Config, are the format.
-type handover struct {
-	Node      config.Config
-	Level     string
-	NoRestart bool
-}
 
 // pack returns the environment entry that hands the options over.
 func (o options) pack() string {
-	text, _ := json.Marshal(handover{o.node, o.level, o.noRestart}) // plain data, cannot fail
+	text, _ := json.Marshal(o) // plain data, cannot fail
 	return envConfig + "=" + string(text)
 }
 
 // readHandover returns the options that pack put in the environment.
-func readHandover() (options, error) {
-	var h handover
-	if err := json.Unmarshal([]byte(os.Getenv(envConfig)), &h); err != nil {
-		return options{}, fmt.Errorf("started by hand: use 'weave launch' (%w)", err)
+func readHandover() (o options, err error) {
+	if err := json.Unmarshal([]byte(os.Getenv(envConfig)), &o); err != nil {
+		return o, fmt.Errorf("started by hand: use 'weave launch' (%w)", err)
 	}
-	return options{node: h.Node, level: h.Level, noRestart: h.NoRestart}, nil
+	return o, nil
 }
 
 // commandLine returns the arguments that process lists show.
 func (o options) commandLine() []string {
-	return []string{filepath.Base(os.Args[0]), "launch", "--nickname=" + o.node.Nickname, "--port=" + strconv.Itoa(o.node.Port)}
+	return []string{filepath.Base(os.Args[0]), "launch", "--nickname=" + o.Node.Nickname, "--port=" + strconv.Itoa(o.Node.Port)}
 }
 
 // The supervisor and the launch command must learn why a daemon died even if there is no log, because the disk may be the cause. So the
@@ -238,12 +213,13 @@ func (o options) commandLine() []string {
 
 const maxExitMessage = 4 << 10 // bytes
 
-func newStderrFile() (*os.File, error) {
-	fd, err := unix.MemfdCreate("weave-last-words", unix.MFD_CLOEXEC)
+// memoryFile returns a new file that exists only in memory. The name appears in /proc.
+func memoryFile(name string) (*os.File, error) {
+	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("memfd_create", err)
 	}
-	return os.NewFile(uintptr(fd), "last words"), nil
+	return os.NewFile(uintptr(fd), name), nil
 }
 
 // exitReason replaces the error of a failed process by what the process wrote to f, if it wrote anything.

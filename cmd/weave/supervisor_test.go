@@ -201,7 +201,7 @@ func TestLock(t *testing.T) {
 	if said != "locked" {
 		t.Errorf("the daemon below it: %q", said)
 	}
-	own.release()
+	own.Close()
 	// The supervisor is gone, its daemon lives on.
 	pids, err := lockHolders(path)
 	if len(pids) != 1 || pids[0] == os.Getpid() || err != nil {

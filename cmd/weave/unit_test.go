@@ -117,7 +117,7 @@ func TestHandover(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, b := got.pack(), want.pack(); a != b || !strings.Contains(a, "a secret") || !strings.Contains(a, "^(x+)$") || !got.node.Engines.Naming.Match.MatchString("xx") {
+	if a, b := got.pack(), want.pack(); a != b || !strings.Contains(a, "a secret") || !strings.Contains(a, "^(x+)$") || !got.Node.Engines.Naming.Match.MatchString("xx") {
 		t.Errorf("got  %s\nwant %s", a, b)
 	}
 	if line := strings.Join(want.commandLine(), " "); strings.Contains(line, "secret") || !strings.Contains(line, "launch") {
@@ -134,7 +134,7 @@ func TestPasswordSources(t *testing.T) {
 		var got string
 		launch := &cli.Command{Name: "launch", Flags: launchFlags(), Action: func(c *cli.Context) error {
 			opts, err := readOptions(c, dirs{})
-			got = strings.Join(opts.node.Passwords, "|")
+			got = strings.Join(opts.Node.Passwords, "|")
 			return err
 		}}
 		err := runCommand(t, launch, args...)
