@@ -52,12 +52,12 @@ func fullName(v *cli.Command) string { return cmp.Or(v.HelpName, "weave "+v.Name
 
 // misused returns a usage error with the reason and the command's synopsis.
 func misused(v *cli.Command, reason string) error {
-	return &usageError{fullName(v) + ": " + reason, synopsis(v)}
+	return usageError(fullName(v)+": "+reason, synopsis(v))
 }
 
 // unknownVerb returns the error for an unknown command. Its first line is the same as Weave Net's.
 func unknownVerb(app *cli.App, verb string) error {
-	return &usageError{"Unknown weave command '" + verb + "'", didYouMean("", verb, app.VisibleCommands()) + "'weave help' lists the commands."}
+	return usageError("Unknown weave command '"+verb+"'", didYouMean("", verb, app.VisibleCommands())+"'weave help' lists the commands.")
 }
 
 // didYouMean returns a sentence that suggests the command closest to word, or "" if none is close.
@@ -193,7 +193,7 @@ func badValue(c *cli.Context, err error, _ bool) error {
 		return misused(v, text)
 	}
 	left, right := describe(f)
-	return &usageError{fullName(v) + ": " + text, "Usage: " + left + ": " + right}
+	return usageError(fullName(v)+": "+text, "Usage: "+left+": "+right)
 }
 
 func unknownFlag(v *cli.Command, name string) error {
@@ -208,7 +208,5 @@ func unknownFlag(v *cli.Command, name string) error {
 	if best := closest(name, known); best != "" {
 		proposal = "Did you mean " + dashed(best) + "? "
 	}
-	return &usageError{
-		fullName(v) + ": unknown option " + dashed(name), proposal + "'weave " + v.Name + " --help' lists the options.",
-	}
+	return usageError(fullName(v)+": unknown option "+dashed(name), proposal+"'weave "+v.Name+" --help' lists the options.")
 }

@@ -60,7 +60,7 @@ func (inv *invocation) ps(c *cli.Context) error {
 
 // attachForm returns the form of an attach request.
 func attachForm(c *cli.Context, target string, addrs []string) url.Values {
-	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name")}
+	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name"), "add-host": c.StringSlice("add-host")}
 	if h := c.String("h"); h != "" {
 		form.Add("name", h)
 	}
@@ -69,7 +69,6 @@ func attachForm(c *cli.Context, target string, addrs []string) url.Values {
 			form.Set(flag, c.String(flag))
 		}
 	}
-	form["add-host"] = c.StringSlice("add-host")
 	for _, flag := range []string{"no-multicast-route", "without-dns", "rewrite-hosts"} {
 		if c.Bool(flag) {
 			form.Set(flag, "true")
@@ -115,7 +114,7 @@ func checkAddresses(c *cli.Context, addrs []string, rest ...string) error {
 
 // suggestLine returns a usage error that suggests a corrected command line.
 func suggestLine(v *cli.Command, reason string, args []string) error {
-	return &usageError{fullName(v) + ": " + reason, "Did you mean '" + fullName(v) + " " + strings.Join(args, " ") + "'?"}
+	return usageError(fullName(v)+": "+reason, "Did you mean '"+fullName(v)+" "+strings.Join(args, " ")+"'?")
 }
 
 // looksLikeAddress reports whether arg is meant as an address, even a malformed one, rather than as a container's name or a path.

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node"
 )
 
 const (
@@ -24,12 +25,6 @@ const (
 
 // incarnationTemplate prints the daemon's incarnation, which changes with every start.
 const incarnationTemplate = "{{range .Router.Peers}}{{if eq .Name $.Router.Name}}{{.UID}}{{end}}{{end}}"
-
-// stateFuncs holds node.Backup and node.Restore, which work on the state directory without a daemon.
-type stateFuncs struct {
-	backup  func(stateDir string, w io.Writer) error
-	restore func(stateDir string, backup io.Reader) error
-}
 
 // backup writes the state to standard output, or atomically to a file.
 func (inv *invocation) backup(c *cli.Context) error {
@@ -63,20 +58,17 @@ func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	case !errors.Is(err, api.ErrNotRunning), !inv.dirs.launched():
 		return err
 	}
-	return inv.stateFuncs.backup(inv.dirs.state, w)
+	return node.Backup(inv.dirs.state, w)
 }
 
 // restore replaces the state by a backup. It changes nothing if the backup is invalid.
 func (inv *invocation) restore(c *cli.Context) error {
-	path, in := c.Args().First(), io.Reader(os.Stdin)
-	if path != "-" {
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		in = f
+	path := c.Args().First()
+	in, err := openInput(path)
+	if err != nil {
+		return err
 	}
+	defer in.Close()
 	was, err := inv.client().Format(c.Context, incarnationTemplate)
 	running := err == nil
 	if err != nil && !errors.Is(err, api.ErrNotRunning) {
@@ -85,7 +77,7 @@ func (inv *invocation) restore(c *cli.Context) error {
 	if err := inv.dirs.prepare(); err != nil {
 		return inv.dirs.explain(err)
 	}
-	if err := inv.stateFuncs.restore(inv.dirs.state, in); err != nil {
+	if err := node.Restore(inv.dirs.state, in); err != nil {
 		return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
 	}
 	if !running {

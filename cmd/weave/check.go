@@ -23,26 +23,19 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	found, problems := []check.Finding{}, 0
+	var found []check.Finding
 	check.Run(c.Context, asked, func(f check.Finding) {
 		found = append(found, f)
-		if f.Level == check.Problem {
-			problems++
-		}
 		if !c.Bool("json") {
 			_ = inv.print(fmt.Sprintf("%-7s  %s: %s\n", f.Level, f.Topic, f.Text), nil) // the reader may have closed the pipe
 		}
 	})
 	if c.Bool("json") {
-		text, err := json.MarshalIndent(found, "", "  ")
-		if err != nil {
-			return err
-		}
-		if err := inv.print(string(text)+"\n", nil); err != nil {
+		if err := inv.print(indentedJSON(found), nil); err != nil {
 			return err
 		}
 	}
-	if problems > 0 {
+	if slices.ContainsFunc(found, func(f check.Finding) bool { return f.Level == check.Problem }) {
 		return &exitError{codeFailed, ""}
 	}
 	return nil

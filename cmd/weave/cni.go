@@ -90,7 +90,11 @@ func (inv *invocation) setupCNI(c *cli.Context) error {
 	if err := inv.writeCNI(bin, conf, netip.Prefix{}); err != nil { // last, so that the plugins it names exist
 		return err
 	}
-	return inv.warnOfCNI(conf)
+	preceding, err := precedingCNIConfigs(conf)
+	for _, path := range preceding {
+		inv.warn("%s comes before %s: container runtimes use the first. Remove it if containers are to be on weave's network", path, cniFile)
+	}
+	return err
 }
 
 // installCNI installs both plugins: as symbolic links to this program or, if copied is set, as one copy with two hard links.
@@ -120,12 +124,9 @@ func installCNI(dir string, copied bool) error {
 
 // sameInode reports whether two paths name the same file, without following symbolic links.
 func sameInode(a, b string) bool {
-	x, err := os.Lstat(a)
-	if err != nil {
-		return false
-	}
-	y, err := os.Lstat(b)
-	return err == nil && os.SameFile(x, y)
+	x, errX := os.Lstat(a)
+	y, errY := os.Lstat(b)
+	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
 // writeCNI writes the configuration, unless the user has edited it. If part is valid, this host's containers get their addresses from it.
@@ -144,11 +145,7 @@ func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 	} else {
 		inv.warn("there is no portmap in %s: ports of the host do not lead to containers. It comes with the reference plugins of CNI; run this again then", bin)
 	}
-	text, err := json.MarshalIndent(list, "", "  ")
-	if err != nil {
-		return err
-	}
-	path, wanted := filepath.Join(conf, cniFile), string(text)+"\n"
+	path, wanted := filepath.Join(conf, cniFile), indentedJSON(list)
 	was, err := os.ReadFile(path)
 	// A file that names another socket, as Weave Net's does, is replaced.
 	if err == nil && string(was) != wanted && !isGeneratedCNI(was) && strings.Contains(string(was), net.Socket) {
@@ -164,20 +161,7 @@ func (inv *invocation) writeCNI(bin, conf string, part netip.Prefix) error {
 // isGeneratedCNI reports whether text is a configuration that setup-cni could have written, with any list of plugins.
 func isGeneratedCNI(text []byte) bool {
 	var list cniList
-	if json.Unmarshal(text, &list) != nil {
-		return false
-	}
-	again, err := json.MarshalIndent(list, "", "  ")
-	return err == nil && string(again)+"\n" == string(text)
-}
-
-// warnOfCNI warns of configurations that runtimes would use instead of weave's.
-func (inv *invocation) warnOfCNI(dir string) error {
-	preceding, err := precedingCNIConfigs(dir)
-	for _, path := range preceding {
-		inv.warn("%s comes before %s: container runtimes use the first. Remove it if containers are to be on weave's network", path, cniFile)
-	}
-	return err
+	return json.Unmarshal(text, &list) == nil && indentedJSON(list) == string(text)
 }
 
 // precedingCNIConfigs returns the configurations that sort before weave's. Runtimes use only the first. As a side effect it removes

@@ -39,9 +39,6 @@ func (s settings) has(name string) bool {
 
 // locate adds the file name and line number to err for each option from the file that err mentions.
 func (s settings) locate(err error) error {
-	if err == nil {
-		return nil
-	}
 	var at []string
 	for _, one := range s.used {
 		_, rest, named := strings.Cut(err.Error(), dashed(one.name))
@@ -146,7 +143,8 @@ func parseSettings(text string, flags []cli.Flag) ([]setting, error) {
 		}
 		for _, one := range some {
 			one.line = n
-			if i := slices.IndexFunc(all, func(s setting) bool { return s.name == one.name }); i >= 0 && !isList(flags, one.name) {
+			_, repeats := findFlag(flags, one.name).(*cli.StringSliceFlag)
+			if i := slices.IndexFunc(all, func(s setting) bool { return s.name == one.name }); i >= 0 && !repeats {
 				return nil, fmt.Errorf("line %d: %s stands in line %d already, and takes one value", n, one.name, all[i].line)
 			}
 			all = append(all, one)
@@ -275,10 +273,4 @@ func parseSwitch(text string) (string, error) {
 		return "false", nil
 	}
 	return "", fmt.Errorf("%q, should be true or false", text)
-}
-
-// isList reports whether an option takes several values.
-func isList(flags []cli.Flag, name string) bool {
-	_, list := findFlag(flags, name).(*cli.StringSliceFlag)
-	return list
 }

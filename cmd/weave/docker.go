@@ -107,13 +107,11 @@ func reachable(address string) string {
 
 // proxyHost returns the name under which the docker client reaches this machine.
 func proxyHost() string {
-	if host := os.Getenv("PROXY_HOST"); host != "" {
-		return host
+	host := ""
+	if u, err := url.Parse(os.Getenv(envDockerHost)); err == nil && u.Scheme == "tcp" {
+		host = u.Hostname()
 	}
-	if u, err := url.Parse(os.Getenv(envDockerHost)); err == nil && u.Scheme == "tcp" && u.Hostname() != "" {
-		return u.Hostname()
-	}
-	return "127.0.0.1"
+	return cmp.Or(os.Getenv("PROXY_HOST"), host, "127.0.0.1")
 }
 
 // warnProxied warns before a stop if DOCKER_HOST still points at the proxy.
@@ -123,10 +121,7 @@ func (inv *invocation) warnProxied(ctx context.Context) {
 		return
 	}
 	all, err := inv.client().ProxyAddresses(ctx)
-	for i, address := range all {
-		all[i] = reachable(address)
-	}
-	if err == nil && slices.Contains(all, now) {
+	if err == nil && slices.ContainsFunc(all, func(address string) bool { return reachable(address) == now }) {
 		fmt.Fprintln(inv.stderr, "WARNING: It appears that your environment is configured to use the Weave Docker API proxy.\n"+
 			"Stopping it will break this and subsequent docker invocations. To restore your\n"+
 			"environment, run 'eval $(weave env --restore)'.")

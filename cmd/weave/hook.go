@@ -37,9 +37,6 @@ type hookContainer struct {
 	request            api.HookRequest
 }
 
-// ended reports whether the container has stopped, as opposed to being about to start.
-func (h *hookContainer) ended() bool { return h.Status == "stopped" || h.PID == 0 }
-
 // ociHook is the hook that an OCI runtime runs before a container's process starts and after it has ended.
 func (inv *invocation) ociHook(c *cli.Context) error {
 	if c.String("stage") == stageLater {
@@ -54,7 +51,7 @@ func (inv *invocation) ociHook(c *cli.Context) error {
 	if !hook.IsContainerID(h.ID) {
 		return nil // a step of podman build
 	}
-	if h.ended() {
+	if h.Status == "stopped" || h.PID == 0 { // the container has ended
 		if _, err = inv.client().Hook(ctx, h.request); errors.Is(err, api.ErrNotRunning) {
 			return nil
 		}
@@ -75,14 +72,14 @@ func (inv *invocation) ociHook(c *cli.Context) error {
 // hookStart attaches a container that asks for the network or was attached before. It leaves other containers alone.
 func (inv *invocation) hookStart(ctx context.Context, h *hookContainer) (api.HookReply, error) {
 	var none api.HookReply
-	known := inv.findLabels(ctx, h)
+	known, unseen := inv.findLabels(ctx, h)
 	h.request.Name, h.request.Labels = known.Name, known.Labels
 	wanted, err := hook.Wanted(h.request)
 	switch {
 	case err != nil:
 		return none, err
-	case !wanted && known.Unseen != "":
-		return none, inv.startLater(laterTask{State: h.request, Unseen: known.Unseen})
+	case !wanted && unseen != nil:
+		return none, inv.startLater(laterTask{State: h.request, Unseen: unseen.Error()})
 	case !wanted && !known.Known:
 		return inv.sharedNetworkReply(ctx, h), nil
 	}
@@ -253,7 +250,10 @@ func (inv *invocation) hookLater(ctx context.Context, stdin io.Reader) error {
 	if task.Unseen != "" {
 		ctx, cancel := context.WithTimeout(ctx, laterLabelsTimeout)
 		defer cancel()
-		return inv.attachLater(ctx, h, task.Unseen)
+		if trouble := inv.attachLater(ctx, h, task.Unseen); trouble != "" {
+			inv.reportTrouble(h, trouble)
+		}
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, laterFilesTimeout)
 	defer cancel()
@@ -266,36 +266,32 @@ func (inv *invocation) hookLater(ctx context.Context, stdin io.Reader) error {
 // alive reports whether the container's first process still exists.
 func (h *hookContainer) alive() bool { return exists("/proc/" + strconv.Itoa(h.PID)) }
 
-// attachLater reads the labels that the hook could not read, and attaches the running container if they ask for the network.
-func (inv *invocation) attachLater(ctx context.Context, h *hookContainer, unseen string) (err error) {
+// attachLater reads the labels that the hook could not read, and attaches the running container if they ask for the network. It returns
+// the text for the log, or "" if there is nothing to report.
+func (inv *invocation) attachLater(ctx context.Context, h *hookContainer, unseen string) string {
+	const failed = "it runs without the network that its labels ask for: "
+	var err error
 	if h.request.Name, h.request.Labels, err = podmanInspect(ctx, h.ID); err != nil {
-		inv.reportTrouble(h, fmt.Sprintf("if a label of it asks for the network, it did not get it: %s; %v. An annotation is always seen", unseen, err))
-		return nil
+		return fmt.Sprintf("if a label of it asks for the network, it did not get it: %s; %v. An annotation is always seen", unseen, err)
 	}
 	wanted, err := hook.Wanted(h.request)
-	if err == nil && !wanted {
-		return nil
+	if err != nil {
+		return failed + err.Error()
 	}
-	for reported := false; err == nil; {
-		var reply api.HookReply
-		if reply, _, err = inv.hook(ctx, h.request); err == nil {
-			if _, err = hook.WriteFiles(h.request, reply); err == nil {
-				inv.reportTrouble(h, "it got the network after it had started, as its labels could not be read before: "+unseen)
-				return nil
-			}
+	for first := true; wanted && (first || h.alive()); first = false {
+		reply, _, err := inv.hook(ctx, h.request)
+		if err == nil {
+			_, err = hook.WriteFiles(h.request, reply)
 		}
-		if !errors.Is(err, api.ErrNotRunning) && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
-			break
-		}
-		if !reported {
+		switch {
+		case err == nil:
+			return "it got the network after it had started, as its labels could not be read before: " + unseen
+		case !errors.Is(err, api.ErrNotRunning) && !errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil:
+			return failed + err.Error()
+		case first:
 			inv.reportTrouble(h, "it started without the network that its labels ask for, and gets it as soon as it can: "+err.Error())
 		}
-		reported, err = true, nil
 		sleep(ctx, laterRetryInterval)
-		if !h.alive() {
-			return nil
-		}
 	}
-	inv.reportTrouble(h, "it runs without the network that its labels ask for: "+err.Error())
-	return nil
+	return ""
 }

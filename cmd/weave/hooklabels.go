@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,25 +19,16 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// containerLabels holds what is known about a container that is about to start.
-type containerLabels struct {
-	api.HookMemory
-	Unseen string // why its labels are not known
-}
-
-// findLabels asks the daemon, which remembers containers that were attached before, and then looks in Podman's events.
-func (inv *invocation) findLabels(ctx context.Context, h *hookContainer) (found containerLabels) {
+// findLabels asks the daemon, which remembers containers that were attached before, and then looks in Podman's events. The error says why
+// the labels are not known.
+func (inv *invocation) findLabels(ctx context.Context, h *hookContainer) (found api.HookMemory, err error) {
 	limited, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
-	found.HookMemory, _ = inv.client().Remembered(limited, h.ID) // the attach request reports the same error, if it matters
-	if found.Known {
-		return found
+	found, _ = inv.client().Remembered(limited, h.ID) // the attach request reports the same error, if it matters
+	if !found.Known {
+		found.Name, found.Labels, err = podmanLabels(ctx, h.ID, createdAt(h.Bundle))
 	}
-	var err error
-	if found.Name, found.Labels, err = podmanLabels(ctx, h.ID, createdAt(h.Bundle)); err != nil {
-		found.Unseen = err.Error()
-	}
-	return found
+	return found, err
 }
 
 // createdAt returns the birth time of a container's bundle directory, or a time long ago if the file system does not record it.
@@ -193,17 +185,14 @@ func eventInFile(path, id string, since time.Time) (ev createEvent, found bool) 
 // podmanInspect returns a container's name and labels. It blocks until Podman has started the container.
 func podmanInspect(ctx context.Context, id string) (name string, labels map[string]string, err error) {
 	out, err := exec.CommandContext(ctx, "podman", "inspect", "--type", "container", id).Output()
-	if err != nil {
-		if failed, ok := errors.AsType[*exec.ExitError](err); ok {
-			err = fmt.Errorf("%w: %s", err, bytes.TrimSpace(failed.Stderr))
-		}
-		return "", nil, fmt.Errorf("podman inspect: %w", err)
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
+		return "", nil, fmt.Errorf("podman inspect: %w: %s", err, bytes.TrimSpace(failed.Stderr))
 	}
 	var found []struct {
 		Name   string
 		Config struct{ Labels map[string]string }
 	}
-	if err := json.Unmarshal(out, &found); err != nil {
+	if err := cmp.Or(err, json.Unmarshal(out, &found)); err != nil {
 		return "", nil, fmt.Errorf("podman inspect: %w", err)
 	}
 	if len(found) != 1 {

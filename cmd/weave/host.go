@@ -57,18 +57,11 @@ func (inv *invocation) hide(c *cli.Context) error {
 // exposed address to targets outside the network.
 func (inv *invocation) serviceVerbs() []*cli.Command {
 	return []*cli.Command{
-		{
-			Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network",
-			Action: inv.exportService,
-		},
-		{
-			Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside",
-			Action: inv.importService,
-		},
-		{
-			Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service",
-			Action: inv.changeService((*api.Client).BindService),
-		},
+		{Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network", Action: inv.addService},
+		{Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside", Action: inv.addService},
+		{Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service", Action: func(c *cli.Context) error {
+			return inv.client().BindService(c.Context, c.Args().First(), c.Args().Tail())
+		}},
 		{Name: "remove", ArgsUsage: "<service> ...", Usage: "remove services", Action: func(c *cli.Context) error {
 			for _, text := range c.Args().Slice() {
 				if err := inv.client().RemoveService(c.Context, text); err != nil {
@@ -83,31 +76,17 @@ func (inv *invocation) serviceVerbs() []*cli.Command {
 	}
 }
 
-func (inv *invocation) exportService(c *cli.Context) error {
-	id, err := api.ParseServiceID(c.Args().First())
-	if err == nil && id.Name != "" {
-		err = &exitError{codeFailed, "an export has a port of the host, [ADDRESS:]PORT, and not the name " + id.Name}
-	}
-	if err != nil {
+// addService adds an export or an import. The daemon tells them apart by their first argument: only an import has a name.
+func (inv *invocation) addService(c *cli.Context) error {
+	switch id, err := api.ParseServiceID(c.Args().First()); {
+	case err != nil:
 		return err
+	case c.Command.Name == "export" && id.Name != "":
+		return &exitError{codeFailed, "an export has a port of the host, [ADDRESS:]PORT, and not the name " + id.Name}
+	case c.Command.Name == "import" && id.Name == "":
+		return &exitError{codeFailed, "an import has a name, NAME[:PORT], and not only a port"}
 	}
-	return inv.changeService((*api.Client).AddService)(c)
-}
-
-func (inv *invocation) importService(c *cli.Context) error {
-	id, err := api.ParseServiceID(c.Args().First())
-	if err == nil && id.Name == "" {
-		err = &exitError{codeFailed, "an import has a name, NAME[:PORT], and not only a port"}
-	}
-	if err != nil {
-		return err
-	}
-	return inv.changeService((*api.Client).AddService)(c)
-}
-
-// changeService returns an action that passes a service and its targets to call.
-func (inv *invocation) changeService(call func(*api.Client, context.Context, string, []string) error) cli.ActionFunc {
-	return func(c *cli.Context) error { return call(inv.client(), c.Context, c.Args().First(), c.Args().Tail()) }
+	return inv.client().AddService(c.Context, c.Args().First(), c.Args().Tail())
 }
 
 const (

@@ -48,7 +48,6 @@ type invocation struct {
 	file           settings // what launch took from its configuration file
 	runNode        runNode
 	resetNode      resetNode
-	stateFuncs     stateFuncs
 }
 
 // The signatures of node.Run and node.Reset, which tests replace.
@@ -65,10 +64,8 @@ type exitError struct {
 
 func (e *exitError) Error() string { return e.text }
 
-// A usageError reports an invalid command line: what is wrong, and what to write instead.
-type usageError struct{ reason, remedy string }
-
-func (e *usageError) Error() string { return e.reason + "\n" + e.remedy }
+// usageError returns the error for an invalid command line: what is wrong, and what to write instead.
+func usageError(reason, remedy string) error { return errors.New(reason + "\n" + remedy) }
 
 // removedVerbs lists the commands that Weave Net 2.0 removed. Users still type them.
 var removedVerbs = []string{
@@ -171,8 +168,7 @@ func (inv *invocation) outcome(err error) (code int, text string) {
 // absence explains why no daemon answers: it is restarting, it was stopped, or none was launched since the last reset. It also mentions
 // another user's daemon, because the user may have forgotten sudo.
 func (inv *invocation) absence() string {
-	holders, err := inv.dirs.holders()
-	if err == nil && len(holders) > 0 {
+	if holders, _ := inv.dirs.holders(); len(holders) > 0 {
 		return inv.describe(restarting)
 	}
 	other := inv.otherDaemonHint()

@@ -238,12 +238,9 @@ func (inv *invocation) environment(opts options, role, instance string) []string
 func executable() string {
 	const self = "/proc/self/exe"
 	path, err := os.Executable()
-	if err != nil {
-		return self
-	}
 	named, errNamed := os.Stat(path)
 	running, errRunning := os.Stat(self)
-	if errNamed != nil || errRunning != nil || !os.SameFile(named, running) {
+	if err != nil || errNamed != nil || errRunning != nil || !os.SameFile(named, running) {
 		return self
 	}
 	return path
@@ -279,8 +276,7 @@ func tail(path string, start int64) string {
 	if err != nil {
 		return ""
 	}
-	lines := strings.SplitAfter(string(text), "\n")
-	return strings.Join(lines[max(0, len(lines)-logTailLines-1):], "")
+	return string(lastLines(text, logTailLines))
 }
 
 // resolveTimeout limits how long launch waits for the names of peers to resolve.

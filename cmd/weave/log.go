@@ -58,18 +58,13 @@ func (l *logFile) open() error {
 	if err != nil {
 		return err
 	}
-	info, err := f.Stat()
-	if err != nil {
-		f.Close()
-		return err
-	}
 	if l.capture {
 		if err := unix.Dup3(int(f.Fd()), unix.Stderr, 0); err != nil {
 			f.Close()
 			return err
 		}
 	}
-	l.file, l.size = f, info.Size()
+	l.file, l.size = f, fileSize(l.path)
 	return nil
 }
 
@@ -98,18 +93,13 @@ func (l *logFile) run() {
 		n, _ := l.file.Write(p) // a full disk may have space again later
 		l.size += int64(n)
 	}
-	if l.file != nil {
-		l.file.Close()
-	}
+	l.file.Close() // safe on a nil file
 }
 
 // rotate starts a new file. If that fails, it keeps the old one: an oversized log is better than none.
 func (l *logFile) rotate() {
 	old := l.file
-	if os.Rename(l.path, l.path+".1") != nil {
-		return
-	}
-	if l.open() == nil {
+	if os.Rename(l.path, l.path+".1") == nil && l.open() == nil {
 		old.Close()
 	}
 }
@@ -149,14 +139,11 @@ func (inv *invocation) log(ctx context.Context, lines int, follow bool) error {
 	if inv.foreground(ctx) {
 		inv.warn("this log is of an earlier run: weave runs in the foreground and logs to its standard error")
 	}
-	text, err := readLog(file, path+".1")
-	if err != nil {
-		return err
-	}
 	if lines < 0 && follow {
 		lines = followedLines
 	}
-	if err := inv.print(string(lastLines(text, lines)), nil); err != nil || !follow {
+	text, err := readLog(file, path+".1")
+	if err := inv.print(string(lastLines(text, lines)), err); err != nil || !follow {
 		return err
 	}
 	for sleep(ctx, followEvery) {

@@ -25,7 +25,7 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == rootless.InsideVerb {
 		os.Exit(inside())
 	}
-	os.Exit(mainWith(node.Run, node.Reset, stateFuncs{node.Backup, node.Restore}))
+	os.Exit(mainWith(node.Run, node.Reset))
 }
 
 // keepMainThread reserves the main thread for main, which calls it before any other goroutine exists. A goroutine that enters a namespace
@@ -43,9 +43,9 @@ func inside() int {
 }
 
 // mainWith runs the command line with the given node functions, which tests replace.
-func mainWith(run runNode, reset resetNode, st stateFuncs) int {
+func mainWith(run runNode, reset resetNode) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	inv := invocation{stdout: os.Stdout, stderr: os.Stderr, runNode: run, resetNode: reset, stateFuncs: st}
+	inv := invocation{stdout: os.Stdout, stderr: os.Stderr, runNode: run, resetNode: reset}
 	return inv.run(ctx, os.Args[1:])
 }

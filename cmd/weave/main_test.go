@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("GORACE", noExitPause)
 	testscript.Main(m, map[string]func(){
 		"weave":      main,
-		"weave-fake": func() { os.Exit(mainWith(runFakeNode, resetFakeNode, stateFuncs{})) },
+		"weave-fake": func() { os.Exit(mainWith(runFakeNode, resetFakeNode)) },
 		"helper":     helperMain,
 	})
 }

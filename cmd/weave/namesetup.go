@@ -47,11 +47,10 @@ func writeGenerated(path, text string) error {
 	switch {
 	case err == nil && !strings.HasPrefix(string(old), generatedMark):
 		return &exitError{codeFailed, path + " exists and is not ours; remove it, or add to it:\n" + text}
-	case err != nil && !errors.Is(err, os.ErrNotExist):
-		return err
-	}
-	if err != nil {
+	case errors.Is(err, os.ErrNotExist):
 		return replaceFile(path, generatedMark+text, 0o644)
+	case err != nil:
+		return err
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0) // keep the inode, because `ip netns exec` has mounted it
 	if err != nil {

@@ -92,12 +92,8 @@ func usesRootsDocker(endpoint string) bool {
 	if !isUnix || os.Geteuid() == 0 {
 		return false
 	}
-	info, err := os.Stat(path)
-	if err != nil {
-		return false
-	}
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && stat.Uid == 0 && unix.Access(path, unix.W_OK) == nil
+	owner, ok := ownerOf(path)
+	return ok && owner == 0 && unix.Access(path, unix.W_OK) == nil
 }
 
 // warnRootsDocker warns an ordinary user that a daemon without root cannot attach the containers of root's Docker.

@@ -31,15 +31,12 @@ func (inv *invocation) expel(c *cli.Context) error {
 		}
 		name = strings.TrimSpace(name)
 		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, name) })
-		switch {
-		case isAbsent(err): // this daemon does not allocate addresses
-		case err != nil:
+		if err != nil && !isAbsent(err) { // absent: this daemon does not allocate addresses
 			_, message := inv.outcome(err)
 			return &exitError{codeFailed, fmt.Sprintf("%s is expelled, but its addresses are not taken over: %s\nTry 'weave rmpeer %s'", peer, message, name)}
-		default:
-			if err := inv.print(text, nil); err != nil {
-				return err
-			}
+		}
+		if err := inv.print(text, nil); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -113,22 +110,17 @@ func (inv *invocation) prime(c *cli.Context) error {
 
 // rmpeer takes over the address ranges of dead peers. After a failure it continues with the next peer.
 func (inv *invocation) rmpeer(c *cli.Context) error {
-	failed := false
+	var result error
 	for _, peer := range c.Args().Slice() {
-		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, peer) })
-		if err := inv.print(text, err); err != nil {
-			code, message := inv.outcome(err)
-			if code != codeFailed {
-				return err
-			}
+		err := inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, peer) }))
+		if code, message := inv.outcome(err); code == codeFailed {
 			inv.say(message)
-			failed = true
+			result = &exitError{codeFailed, ""}
+		} else if err != nil {
+			return err
 		}
 	}
-	if failed {
-		return &exitError{codeFailed, ""}
-	}
-	return nil
+	return result
 }
 
 // checkSpace prints how the address range is divided and any inconsistencies. With --repair it repairs them first.

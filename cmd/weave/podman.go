@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -40,16 +41,20 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	files, err := inv.podmanFiles(self, c.Bool("all"), c.String("hooks-dir"))
+	base, err := podmanConfig()
 	if err != nil {
 		return err
 	}
-	driver, err := inv.netavarkFiles(self)
-	if err != nil {
+	var files []generatedFile
+	hooks := c.String("hooks-dir")
+	if hooks == "" {
+		hooks = filepath.Join(base, "oci", "hooks.d")
+		files = []generatedFile{hooksDirFile(base, hooks)}
+	} else if hooks, err = filepath.Abs(hooks); err != nil {
 		return err
 	}
-	files = append(files, driver...)
-	for _, f := range files {
+	hook := generatedFile{filepath.Join(hooks, hookName), inv.hookText(self, c.Bool("all")), 0o644}
+	for _, f := range slices.Concat([]generatedFile{hook}, files, inv.netavarkFiles(self, base)) {
 		if c.Bool("remove") {
 			if err := removeExisting(f.path); err != nil {
 				return err
@@ -57,20 +62,13 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 			continue
 		}
 		err := os.MkdirAll(filepath.Dir(f.path), 0o755)
-		if err != nil && filepath.Base(f.path) == hookName {
+		if err != nil && f == hook {
 			return fmt.Errorf("%w: --hooks-dir chooses another directory", err)
 		}
 		if err != nil {
 			return err
 		}
-		mode := fs.FileMode(0o644)
-		if f.program {
-			mode = 0o755
-		}
-		if err := replaceFile(f.path, f.text, mode); err != nil {
-			return err
-		}
-		if err := inv.print(f.path+"\n", nil); err != nil {
+		if err := inv.print(f.path+"\n", replaceFile(f.path, f.text, f.mode)); err != nil {
 			return err
 		}
 	}
@@ -79,7 +77,7 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 
 type generatedFile struct {
 	path, text string
-	program    bool
+	mode       fs.FileMode
 }
 
 // podmanConfig returns the directory of Podman's configuration for the current user.
@@ -109,39 +107,30 @@ const hookName = "weave.json"
 // systemHooks is where packages install their hooks. Podman looks there by default.
 const systemHooks = "/usr/share/containers/oci/hooks.d"
 
-// podmanFiles returns the files that make Podman run the hook. If dir is empty, these are the hook in a default directory and a
-// configuration that adds that directory to hooks_dir. Otherwise the hook in dir is enough.
-func (inv *invocation) podmanFiles(self string, all bool, dir string) ([]generatedFile, error) {
-	hook, err := inv.hookText(self, all)
-	if err != nil {
-		return nil, err
-	}
-	if dir != "" {
-		if dir, err = filepath.Abs(dir); err != nil {
-			return nil, err
-		}
-		return []generatedFile{{path: filepath.Join(dir, hookName), text: hook}}, nil
-	}
-	base, err := podmanConfig()
-	if err != nil {
-		return nil, err
-	}
-	dir = filepath.Join(base, "oci", "hooks.d")
-	dirs := strconv.Quote(dir)
+// hooksDirFile returns the configuration that makes Podman run the hooks in dir.
+func hooksDirFile(base, dir string) generatedFile {
+	dirs := []string{dir}
 	if isDir(systemHooks) { // Podman runs no hooks at all if one of the directories is missing
-		dirs = strconv.Quote(systemHooks) + ", " + dirs
+		dirs = []string{systemHooks, dir}
 	}
-	return []generatedFile{
-		{path: filepath.Join(dir, hookName), text: hook},
-		{path: filepath.Join(base, "containers.conf.d", "50-weave.conf"), text: "# Made by weave setup-podman.\n[engine]\nhooks_dir = [" + dirs + "]\n"},
-	}, nil
+	return podmanSetting(base, "50-weave.conf", "engine", "hooks_dir", dirs)
+}
+
+// podmanSetting returns a containers.conf(5) file below base that sets one key to a list.
+func podmanSetting(base, name, section, key string, values []string) generatedFile {
+	var list []string
+	for _, v := range values {
+		list = append(list, strconv.Quote(v))
+	}
+	text := fmt.Sprintf("# Made by weave setup-podman.\n[%s]\n%s = [%s]\n", section, key, strings.Join(list, ", "))
+	return generatedFile{filepath.Join(base, "containers.conf.d", name), text, 0o644}
 }
 
 // envRootlessUID holds the real user's ID when Podman runs as root of that user's namespace.
 const envRootlessUID = "_CONTAINERS_ROOTLESS_UID"
 
 // hookText returns the hook's configuration. It includes the environment, because runtimes pass none of their own to a hook.
-func (inv *invocation) hookText(self string, all bool) (string, error) {
+func (inv *invocation) hookText(self string, all bool) string {
 	h := hookFile{Version: "1.0.0", Stages: []string{"createRuntime", "poststop"}}
 	h.When.Always = true // hook conditions cannot match labels
 	h.Hook = hookEntry{Path: self, Args: []string{"weave", "oci-hook"}, Timeout: hookTimeout, Env: []string{
@@ -162,8 +151,7 @@ func (inv *invocation) hookText(self string, all bool) (string, error) {
 	if all {
 		h.Hook.Args = append(h.Hook.Args, "--all")
 	}
-	text, err := json.MarshalIndent(h, "", "  ")
-	return string(text) + "\n", err
+	return indentedJSON(h)
 }
 
 // replaceFile writes a file atomically, unless it already has that text.
@@ -198,7 +186,7 @@ func (inv *invocation) netavark(c *cli.Context) error {
 	if len(args) == 2 && args[0] == "hold" {
 		return podmanplugin.Hold(args[1], os.Stdout)
 	}
-	uid := rootlessUID()
+	uid, _ := strconv.Atoi(os.Getenv(envRootlessUID)) // 0 for root's Podman
 	if uid != 0 && os.Getenv("WEAVE_RUN_DIR") == "" { // root installed the driver for all users, and each has a separate daemon
 		state, err := findState(os.Getenv, uid)
 		if err != nil {
@@ -216,40 +204,27 @@ func (inv *invocation) netavark(c *cli.Context) error {
 	return nil
 }
 
-// rootlessUID returns the user for whom rootless Podman runs this process, or 0 for root's Podman.
-func rootlessUID() int {
-	uid, _ := strconv.Atoi(os.Getenv(envRootlessUID))
-	return uid
-}
-
 // netavarkFiles returns the files that make Podman find the network drivers.
-func (inv *invocation) netavarkFiles(self string) ([]generatedFile, error) {
+func (inv *invocation) netavarkFiles(self, base string) []generatedFile {
 	text := "#!/bin/sh\n# Made by weave setup-podman: Podman runs this for its networks with the driver weave.\n"
-	environment := fmt.Sprintf("export WEAVE_RUN_DIR=%s WEAVE_STATE_DIR=%s\n", shellQuote(inv.dirs.run), shellQuote(inv.dirs.state))
-	base, err := podmanConfig()
-	if err != nil {
-		return nil, err
+	if os.Geteuid() == 0 { // other users also read root's files, but have their own daemons
+		text += `[ -n "$` + envRootlessUID + `" ] || `
 	}
-	if os.Geteuid() == 0 {
-		// Other users also read root's files, but have their own daemons.
-		environment = "[ -n \"$" + envRootlessUID + "\" ] || " + environment
-	}
-	text += environment
-	dir := filepath.Join(base, "netavark")
-	quoted := []string{strconv.Quote(dir)}
-	for _, d := range netavarkDirs {
-		quoted = append(quoted, strconv.Quote(d))
-	}
-	files := []generatedFile{{
-		path: filepath.Join(base, "containers.conf.d", "50-weave-networks.conf"),
-		text: "# Made by weave setup-podman.\n[network]\nnetavark_plugin_dirs = [" + strings.Join(quoted, ", ") + "]\n",
-	}}
+	text += fmt.Sprintf("export WEAVE_RUN_DIR=%s WEAVE_STATE_DIR=%s\n", shellQuote(inv.dirs.run), shellQuote(inv.dirs.state))
 	text += "exec " + shellQuote(self) + " " + netavarkVerb + " \"$@\"\n"
+	dir := filepath.Join(base, "netavark")
+	files := []generatedFile{podmanSetting(base, "50-weave-networks.conf", "network", "netavark_plugin_dirs", append([]string{dir}, netavarkDirs...))}
 	for _, driver := range podmanDrivers {
-		files = append(files, generatedFile{path: filepath.Join(dir, driver), text: text, program: true})
+		files = append(files, generatedFile{filepath.Join(dir, driver), text, 0o755})
 	}
-	return files, nil
+	return files
 }
 
 // shellQuote quotes text as one shell word.
 func shellQuote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
+
+// indentedJSON returns the text of a JSON file for v, which must be plain data.
+func indentedJSON(v any) string {
+	text, _ := json.MarshalIndent(v, "", "  ")
+	return string(text) + "\n"
+}

@@ -36,7 +36,10 @@ func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 			first = was
 		}
 	}
-	if d.launched() && portFreed(ctx, host, first) {
+	// Other hosts know this one by its port, so the port must not change just because the previous daemon is still exiting.
+	limited, cancel := context.WithTimeout(ctx, portTimeout)
+	defer cancel()
+	if d.launched() && pollUntil(limited, pollInterval, func() bool { return portFree(limited, host, first) }) {
 		return first
 	}
 	for port := first; port < first+portStep*portTries && port < 65535; port += portStep {
@@ -45,14 +48,6 @@ func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 		}
 	}
 	return first // the daemon reports the error
-}
-
-// portFreed waits for a port to become free and reports whether it did. Other hosts know this one by its port, so the port must not change
-// just because the previous daemon is still exiting.
-func portFreed(ctx context.Context, host netip.Addr, port int) bool {
-	ctx, cancel := context.WithTimeout(ctx, portTimeout)
-	defer cancel()
-	return pollUntil(ctx, pollInterval, func() bool { return portFree(ctx, host, port) })
 }
 
 // portFree reports whether a port is free for both TCP and UDP.

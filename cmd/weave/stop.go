@@ -27,14 +27,11 @@ const (
 func (inv *invocation) stop(c *cli.Context) error {
 	inv.warnProxied(c.Context)
 	running, err := inv.ensureStopped(c.Context)
-	if err != nil {
-		return err
-	}
-	if !running {
+	if err == nil && !running {
 		fmt.Fprintln(inv.stderr, notRunning)
 		inv.printOtherDaemon()
 	}
-	return nil
+	return err
 }
 
 // printOtherDaemon mentions another user's daemon after a command found nothing to do.
@@ -49,10 +46,7 @@ func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 	ask, cancel := context.WithTimeout(ctx, stopRequestTimeout)
 	defer cancel()
 	err := inv.client().Stop(ask)
-	if e, ok := errors.AsType[*api.StatusError](err); ok {
-		return true, e // the daemon refused the request
-	}
-	if errors.Is(err, os.ErrPermission) {
+	if _, refused := errors.AsType[*api.StatusError](err); refused || errors.Is(err, os.ErrPermission) {
 		return true, err
 	}
 	holders, lockErr := inv.dirs.holders()
@@ -69,7 +63,12 @@ func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 		signal syscall.Signal
 		grace  time.Duration
 	}{{syscall.SIGTERM, stopTimeout}, {syscall.SIGKILL, killTimeout}} {
-		inv.signalHolders(step.signal)
+		pids, _ := inv.dirs.holders() // the supervisor first, which passes SIGTERM on
+		for _, pid := range pids {
+			if pid > 1 {
+				_ = syscall.Kill(pid, step.signal)
+			}
+		}
 		if inv.waitGone(ctx, step.grace) {
 			return true, nil
 		}
@@ -85,17 +84,4 @@ func (inv *invocation) waitGone(ctx context.Context, grace time.Duration) bool {
 		holders, err := inv.dirs.holders()
 		return err == nil && len(holders) == 0
 	})
-}
-
-// signalHolders signals the processes of the daemon, the supervisor first, which passes SIGTERM on.
-func (inv *invocation) signalHolders(sig syscall.Signal) {
-	holders, err := inv.dirs.holders()
-	if err != nil {
-		return
-	}
-	for _, pid := range holders {
-		if pid > 1 {
-			_ = syscall.Kill(pid, sig)
-		}
-	}
 }

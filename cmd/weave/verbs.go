@@ -248,7 +248,7 @@ func (inv *invocation) status(c *cli.Context) error {
 	}
 	code, message := inv.outcome(err)
 	if code == codeNotFound && sub != "" && sub != "networks" { // a 404 for networks means an older daemon, not a wrong subcommand
-		return &usageError{"Invalid 'weave status' sub-command: " + sub, synopsis(c.Command)}
+		return usageError("Invalid 'weave status' sub-command: "+sub, synopsis(c.Command))
 	}
 	return &exitError{codeFailed, message}
 }
