@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 
 	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // restored is the suffix of a file that replaces the state file at the next Open.
@@ -31,14 +30,11 @@ func BackupFile(path string, w io.Writer) error {
 	if _, err := os.Stat(path); err != nil {
 		return err
 	}
-	d := &database{path: path}
-	if err := d.open(lockTimeout, true); err != nil {
+	d, _, err := openDatabase(path, lockTimeout, true)
+	if err != nil {
 		return explain(path, err)
 	}
 	defer d.close()
-	if _, err := d.read(); err != nil {
-		return explain(path, err)
-	}
 	return d.copy(w)
 }
 
@@ -47,11 +43,9 @@ func (d *database) copy(w io.Writer) error {
 		return errors.Join(d.broken, errClosed)
 	}
 	defer func(file *os.File) { d.file = file }(d.file) // bbolt reopens the file through OpenFile, which overwrites d.file
-	return guard(func() error {
-		return d.db.View(func(tx *bbolt.Tx) error {
-			_, err := tx.WriteTo(w)
-			return err
-		})
+	return d.view(func(tx *bbolt.Tx) error {
+		_, err := tx.WriteTo(w)
+		return err
 	})
 }
 
@@ -85,28 +79,18 @@ func check(path string, size int64) error {
 	if size == 0 {
 		return errors.New("it is empty")
 	}
-	d := &database{path: path}
-	err := d.open(lockTimeout, true)
+	d, values, err := openDatabase(path, lockTimeout, true)
+	if badHeader(err) {
+		return errors.New("it is no backup of weave, or its beginning is damaged")
+	}
 	if err != nil {
-		if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrVersionMismatch) || errors.Is(err, bolterrors.ErrChecksum) {
-			return errors.New("it is no backup of weave, or its beginning is damaged")
-		}
 		return err
 	}
 	defer d.close()
-	values, err := d.read()
-	if err == nil && len(values) == 0 {
-		err = errors.New("it holds nothing")
+	if len(values) == 0 {
+		return errors.New("it holds nothing")
 	}
-	return err
-}
-
-// replace moves a staged backup, if any, to path.
-func replace(path string) error {
-	if !RestorePending(path) { // on a read-only disk, even renaming a missing file fails with EROFS
-		return nil
-	}
-	return os.Rename(path+restored, path)
+	return nil
 }
 
 // RestorePending reports whether a staged backup will replace path at the next Open.

@@ -35,16 +35,17 @@ type database struct {
 	broken error     // set after db panicked
 }
 
-// openDatabase opens or creates the file and returns all its values. Reading everything detects damage at the start rather than when a
-// value is needed.
-func openDatabase(path string, timeout time.Duration) (*database, map[string][]byte, error) {
+// openDatabase opens the file and returns all its values. Reading everything detects damage at the start rather than when a value is
+// needed. Unless readOnly is set, a missing file is created.
+func openDatabase(path string, timeout time.Duration, readOnly bool) (*database, map[string][]byte, error) {
 	d := &database{path: path}
 	_, statErr := os.Stat(path)
-	if err := d.open(timeout, false); err != nil {
+	if err := d.open(timeout, readOnly); err != nil {
 		return nil, nil, err
 	}
-	values, err := d.read()
-	if err == nil {
+	values := map[string][]byte{}
+	err := d.view(func(tx *bbolt.Tx) error { return d.readAll(tx, values) })
+	if err == nil && !readOnly {
 		err = d.prepare(errors.Is(statErr, fs.ErrNotExist))
 	}
 	if err != nil {
@@ -52,17 +53,6 @@ func openDatabase(path string, timeout time.Duration) (*database, map[string][]b
 		return nil, nil, err
 	}
 	return d, values, nil
-}
-
-// readDatabase reads the file without write access, and leaves it closed.
-func readDatabase(path string, timeout time.Duration) (*database, map[string][]byte, error) {
-	d := &database{path: path}
-	if err := d.open(timeout, true); err != nil {
-		return nil, nil, err
-	}
-	values, err := d.read()
-	d.close()
-	return &database{path: path}, values, err
 }
 
 func (d *database) open(timeout time.Duration, readOnly bool) error {
@@ -106,21 +96,19 @@ func (d *database) forceClose() {
 func (d *database) write(saves []Save) error {
 	if d.db == nil && d.broken == nil {
 		if err := d.open(lockTimeout, false); err != nil {
-			d.db = nil
 			return err
 		}
 	}
 	return d.change(func(tx *bbolt.Tx) error {
 		b := tx.Bucket(dataBucket)
 		for _, save := range saves {
-			key := []byte(save.Key)
-			if save.Value == nil {
-				if err := b.Delete(key); err != nil {
-					return fmt.Errorf("%q: %w", save.Key, err)
-				}
-				continue
+			var err error
+			if key := []byte(save.Key); save.Value == nil {
+				err = b.Delete(key)
+			} else {
+				err = b.Put(key, seal(key, save.Value))
 			}
-			if err := b.Put(key, seal(key, save.Value)); err != nil {
+			if err != nil {
 				return fmt.Errorf("%q: %w", save.Key, err)
 			}
 		}
@@ -134,13 +122,8 @@ func (d *database) change(do func(*bbolt.Tx) error) error {
 	if d.broken != nil {
 		return d.broken
 	}
-	returned := false
-	err := guard(func() error {
-		err := d.db.Update(do)
-		returned = true
-		return err
-	})
-	if !returned {
+	err := guard(func() error { return d.db.Update(do) })
+	if errors.Is(err, ErrCorrupt) { // only guard returns this
 		d.broken = err
 	}
 	return err
@@ -177,14 +160,12 @@ func (d *database) prepare(fresh bool) error {
 	return syncDir(filepath.Dir(d.path))
 }
 
-// read returns all values.
-func (d *database) read() (map[string][]byte, error) {
-	values := map[string][]byte{}
-	return values, guard(func() error {
-		return d.db.View(func(tx *bbolt.Tx) error { return d.readAll(tx, values) })
-	})
+// view runs a read transaction.
+func (d *database) view(do func(*bbolt.Tx) error) error {
+	return guard(func() error { return d.db.View(do) })
 }
 
+// readAll checks the file and adds all its values to values.
 func (d *database) readAll(tx *bbolt.Tx, values map[string][]byte) error {
 	if info, err := os.Stat(d.path); err != nil || info.Size() < tx.Size() {
 		return errors.Join(err, fmt.Errorf("%w: cut short", ErrCorrupt))
@@ -252,9 +233,7 @@ func (d *database) close() error {
 
 // seal prepends a checksum to the value, because bbolt has none for data.
 func seal(key, value []byte) []byte {
-	out := make([]byte, sumLen, sumLen+len(value))
-	binary.BigEndian.PutUint32(out, checksum(key, value))
-	return append(out, value...)
+	return append(binary.BigEndian.AppendUint32(nil, checksum(key, value)), value...)
 }
 
 // unseal verifies the checksum and returns a copy of the value.
@@ -276,8 +255,7 @@ func explain(path string, err error) error {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return fmt.Errorf("state file %s is %w by another weave: stop that one, or give this one its own "+
 			"WEAVE_STATE_DIR", path, ErrInUse)
-	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrVersionMismatch),
-		errors.Is(err, bolterrors.ErrChecksum):
+	case badHeader(err):
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if errors.Is(err, ErrCorrupt) {
@@ -288,6 +266,11 @@ func explain(path string, err error) error {
 		return fault
 	}
 	return fmt.Errorf("%s: %w", path, err)
+}
+
+// badHeader reports whether bbolt refused a file because of its first pages.
+func badHeader(err error) bool {
+	return errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrVersionMismatch) || errors.Is(err, bolterrors.ErrChecksum)
 }
 
 // prepareDir creates the directory and checks that other users cannot write to it.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,13 +74,19 @@ func open(path, version string, timeout time.Duration) (*Store, error) {
 	if err := prepareDir(filepath.Dir(path)); err != nil {
 		return nil, fmt.Errorf("store: %w", err)
 	}
-	if err := replace(path); err != nil {
-		return nil, fmt.Errorf("store: %w", explain(path, err))
+	if RestorePending(path) { // on a read-only disk, even renaming a missing file fails with EROFS
+		if err := os.Rename(path+restored, path); err != nil {
+			return nil, fmt.Errorf("store: %w", explain(path, err))
+		}
 	}
-	db, values, err := openDatabase(path, timeout)
+	db, values, err := openDatabase(path, timeout, false)
 	if errors.Is(err, syscall.EROFS) {
 		var again error
-		if db, values, again = readDatabase(path, timeout); !errors.Is(again, fs.ErrNotExist) {
+		if db, values, again = openDatabase(path, timeout, true); again == nil {
+			db.close()
+			db = &database{path: path} // the first write opens it for writing
+		}
+		if !errors.Is(again, fs.ErrNotExist) {
 			err = again
 		}
 	}
@@ -143,7 +150,7 @@ func (s *Store) Update(saves []Save) error {
 	if there {
 		return nil
 	}
-	if err := s.write(saves, s.timeouts.update); err != nil {
+	if err := s.do(&job{saves: saves}, s.timeouts.update); err != nil {
 		return fmt.Errorf("cannot save state: %w", err)
 	}
 	return nil
@@ -171,7 +178,7 @@ func (s *Store) Keep(saves ...Save) {
 	healthy := s.fault == nil
 	s.mu.Unlock()
 	if len(changes) > 0 && healthy {
-		_ = s.write(nil, s.timeouts.keep) // the writer retries
+		_ = s.do(&job{}, s.timeouts.keep) // the writer retries
 	}
 }
 

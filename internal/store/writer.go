@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/google/btree"
@@ -25,12 +26,13 @@ type unsaved struct {
 
 // writer is the state of the goroutine that writes the file.
 type writer struct {
-	queue   []*job
-	since   time.Time // start of the write in progress; zero if there is none
-	wake    chan struct{}
-	closing chan struct{}
-	ended   chan struct{}
-	result  error // error from closing the file
+	queue     []*job
+	since     time.Time // start of the write in progress; zero if there is none
+	wake      chan struct{}
+	closing   chan struct{}
+	closeOnce sync.Once
+	ended     chan struct{}
+	result    error // error from closing the file
 }
 
 // job is a write that a caller waits for.
@@ -84,12 +86,7 @@ func (s *Store) markDirty(saves []Save) {
 	}
 }
 
-// write writes all dirty keys and then saves. It waits for at most limit.
-func (s *Store) write(saves []Save, limit time.Duration) error {
-	return s.do(&job{saves: saves}, limit)
-}
-
-// do queues a job for the writer and waits for at most limit.
+// do queues a job for the writer and waits for at most limit. Every job also writes all dirty keys.
 func (s *Store) do(j *job, limit time.Duration) error {
 	j.done = make(chan error, 1)
 	s.mu.Lock()
@@ -103,14 +100,12 @@ func (s *Store) do(j *job, limit time.Duration) error {
 	case s.wake <- struct{}{}:
 	default:
 	}
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case err := <-j.done:
 		return err
 	case <-s.ended:
 		return errClosed
-	case <-timer.C:
+	case <-time.After(limit):
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,13 +214,7 @@ func (s *Store) finish(j *job, db disk) {
 
 // Close writes the pending changes if possible and releases the file. If changes are lost, the error says why.
 func (s *Store) Close() error {
-	s.mu.Lock()
-	select {
-	case <-s.closing:
-	default:
-		close(s.closing)
-	}
-	s.mu.Unlock()
+	s.closeOnce.Do(func() { close(s.closing) })
 	select {
 	case <-s.ended:
 	case <-time.After(s.timeouts.update):
