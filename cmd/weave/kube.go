@@ -288,7 +288,7 @@ func (k *kubePod) followCluster(ctx context.Context) {
 	k.probe.Watch(alive)
 	defer k.probe.Watch(nil)
 	k.probe.Set("start", "")
-	watch := addon.Watch{Cluster: k.cluster, Daemon: client, Probe: k.probe, Passwords: k.c.String("secret"), Cache: k.memory, Log: k.log.With("part", "kubernetes")}
+	watch := addon.Watch{Cluster: k.cluster, Daemon: client, Passwords: k.c.String("secret"), Cache: k.memory, Log: k.log.With("part", "kubernetes")}
 	defer alongside(ctx, watch.Run)()
 	if k.fresh {
 		addon.AwaitPeers(ctx, client, k.peers)

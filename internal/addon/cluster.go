@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/runtime/kubernetes"
@@ -64,7 +65,7 @@ func (c *Cluster) Plan(ctx context.Context, wanted netip.Prefix) (Plan, error) {
 		p.Range, err = c.agreed(ctx, facts)
 	}
 	for _, n := range nodes.Items {
-		if part := podRange(n); n.Name == c.Node && part.IsValid() && p.Range.Contains(part.Addr()) && p.Range.Bits() < part.Bits() {
+		if part := first4(podRanges(n)); n.Name == c.Node && part.IsValid() && p.Range.Contains(part.Addr()) && p.Range.Bits() < part.Bits() {
 			p.Part = part
 		}
 	}
@@ -119,7 +120,7 @@ func (c *Cluster) facts(ctx context.Context, nodes []*kubernetes.Node) (Facts, e
 		if a, ok := address(n); ok {
 			f.Nodes = append(f.Nodes, a)
 		}
-		if p := podRange(n); p.IsValid() {
+		if p := first4(podRanges(n)); p.IsValid() {
 			parts = append(parts, p)
 		}
 	}
@@ -155,15 +156,22 @@ func (c *Cluster) optional(ctx context.Context, path string, into any) error {
 // await is like Client.Get but retries until the API server is available.
 func (c *Cluster) await(ctx context.Context, path string, into any) error {
 	for {
-		err := c.Client.Get(ctx, path, into)
-		if !unavailable(err) {
+		if err := c.Client.Get(ctx, path, into); !unavailable(err) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, pollInterval) {
 			return ctx.Err()
-		case <-time.After(pollInterval):
 		}
+	}
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
 	}
 }
 
@@ -180,10 +188,7 @@ func unavailable(err error) bool {
 func address(n *kubernetes.Node) (netip.Addr, bool) {
 	for _, kind := range []string{"InternalIP", "ExternalIP"} {
 		for _, a := range n.Status.Addresses {
-			if a.Type != kind {
-				continue
-			}
-			if ip, err := netip.ParseAddr(a.Address); err == nil {
+			if ip, err := netip.ParseAddr(a.Address); err == nil && a.Type == kind {
 				return ip.Unmap(), true
 			}
 		}
@@ -206,4 +211,51 @@ func targets(nodes []*kubernetes.Node, self string) []string {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// Removal detects whether this pod's DaemonSet has been deleted. That distinguishes the removal of the add-on from the end of one pod.
+//
+// It watches in advance, because the same command often deletes the service account. The API server could not be asked when the pod stops.
+type Removal struct {
+	Cluster *Cluster
+	Pod     string // name of this pod
+
+	deleted atomic.Bool
+}
+
+// Deleted reports whether the DaemonSet is gone and has not been replaced by one of the same name.
+func (r *Removal) Deleted() bool { return r.deleted.Load() }
+
+// controlled is an object with its owners and deletion time.
+type controlled struct {
+	Meta struct {
+		kubernetes.Meta
+		DeletionTimestamp string
+		OwnerReferences   []struct{ Kind, Name string }
+	} `json:"metadata"`
+}
+
+func (c *controlled) Metadata() *kubernetes.Meta { return &c.Meta.Meta }
+
+// Run watches the DaemonSet until ctx ends. After an error, weave's interfaces and files stay on the node when the pod ends.
+func (r *Removal) Run(ctx context.Context) error {
+	namespace := r.Cluster.Client.Namespace()
+	var pod controlled
+	if err := r.Cluster.await(ctx, "/api/v1/namespaces/"+namespace+"/pods/"+r.Pod, &pod); err != nil {
+		return err
+	}
+	for _, o := range pod.Meta.OwnerReferences {
+		if o.Kind != "DaemonSet" {
+			continue
+		}
+		feed := client.Feed[*controlled]{
+			Client: r.Cluster.Client, Path: "/apis/apps/v1/namespaces/" + namespace + "/daemonsets", Fields: "metadata.name=" + o.Name,
+			OnUpdate: func(u client.Update[*controlled]) {
+				r.deleted.Store(!slices.ContainsFunc(u.Put, func(d *controlled) bool { return d.Meta.DeletionTimestamp == "" }))
+			},
+		}
+		feed.Run(ctx)
+		return nil
+	}
+	return fmt.Errorf("pod %s belongs to no DaemonSet", r.Pod)
 }

@@ -79,10 +79,8 @@ func (p *Planner) fetch(ctx context.Context, onRetry func(error)) (Plan, error) 
 			return plan, err
 		}
 		onRetry(err)
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, apiRetry) {
 			return plan, err
-		case <-time.After(apiRetry):
 		}
 	}
 }

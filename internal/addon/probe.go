@@ -2,6 +2,7 @@ package addon
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,10 +96,7 @@ func (p *Probe) status(ctx context.Context, what string) string {
 	} else if what == "alive" {
 		lines = nil
 	}
-	if len(lines) == 0 {
-		return "ok"
-	}
-	return strings.Join(lines, "\n")
+	return cmp.Or(strings.Join(lines, "\n"), "ok")
 }
 
 // QueryProbe sends the probe "ready" or "alive" to the socket at path.

@@ -3,6 +3,7 @@ package addon
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"sigs.k8s.io/yaml"
@@ -21,15 +22,12 @@ type Facts struct {
 
 // Check returns an error if r overlaps the services' range or contains a node's address.
 func (f Facts) Check(r netip.Prefix) error {
-	for _, s := range f.Services {
-		if s.Overlaps(r) {
-			return fmt.Errorf("the range %s of pods overlaps that of services, %s: choose another in the ConfigMap weave, or by --ipalloc-range", r, s)
-		}
+	const remedy = "choose another in the ConfigMap weave, or by --ipalloc-range"
+	if i := slices.IndexFunc(f.Services, r.Overlaps); i >= 0 {
+		return fmt.Errorf("the range %s of pods overlaps that of services, %s: %s", r, f.Services[i], remedy)
 	}
-	for _, n := range f.Nodes {
-		if r.Contains(n) {
-			return fmt.Errorf("the range %s of pods contains the address of a node, %s: choose another in the ConfigMap weave, or by --ipalloc-range", r, n)
-		}
+	if i := slices.IndexFunc(f.Nodes, r.Contains); i >= 0 {
+		return fmt.Errorf("the range %s of pods contains the address of a node, %s: %s", r, f.Nodes[i], remedy)
 	}
 	return nil
 }
@@ -95,9 +93,6 @@ func parsePrefixes(texts []string) (out []netip.Prefix) {
 	}
 	return out
 }
-
-// podRange returns a node's IPv4 podCIDR, if it has one.
-func podRange(n *kubernetes.Node) netip.Prefix { return first4(podRanges(n)) }
 
 // podRanges returns a node's podCIDRs of both families.
 func podRanges(n *kubernetes.Node) []netip.Prefix {

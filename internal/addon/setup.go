@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -32,24 +33,11 @@ const peersTimeout = 10 * time.Second
 func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
 	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
 	defer cancel()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if report, err := fetchReport(ctx, daemon); err == nil {
-			established := 0
-			for _, c := range report.Router.Connections {
-				if c.State == api.StateEstablished {
-					established++
-				}
-			}
-			if established >= count {
-				return
-			}
-		}
-		select {
-		case <-ctx.Done():
+	for ; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
+		report, err := fetchReport(ctx, daemon)
+		established := slices.DeleteFunc(report.Router.Connections, func(c api.Connection) bool { return c.State != api.StateEstablished })
+		if err == nil && len(established) >= count {
 			return
-		case <-tick.C:
 		}
 	}
 }
@@ -58,27 +46,13 @@ func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
 // restarts.
 func (p *CNIInstaller) Run(ctx context.Context) {
 	p.Probe.Set("cni", "the plugin for containers is not installed yet")
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		why := ""
-		if err := p.ensure(ctx); err != nil {
-			why = err.Error()
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if p.Probe.Set("cni", why) {
-			if why == "" {
-				p.Log.Info("pods of this node get their network from weave")
-			} else {
-				p.Log.Error("pods of this node get no network from weave", "err", why)
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
+	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
+		switch err := p.ensure(ctx); {
+		case ctx.Err() != nil:
+		case err == nil && p.Probe.Set("cni", ""):
+			p.Log.Info("pods of this node get their network from weave")
+		case err != nil && p.Probe.Set("cni", err.Error()):
+			p.Log.Error("pods of this node get no network from weave", "err", err.Error())
 		}
 	}
 }

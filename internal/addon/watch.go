@@ -6,10 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,7 +32,6 @@ const (
 type Watch struct {
 	Cluster   *Cluster
 	Daemon    *api.Client
-	Probe     *Probe
 	Passwords string // optional file with one password per line; it may change
 	Cache     Cache
 	Log       *slog.Logger
@@ -75,9 +77,9 @@ func (w *Watch) followNodes(ctx context.Context) {
 		OnError: func(err error) {
 			if err != nil {
 				w.Log.Warn("the API server is away; everything stays as it is", "err", err)
-				return
+			} else {
+				w.Log.Info("the API server is back")
 			}
-			w.Log.Info("the API server is back")
 		},
 	}
 	feed.Run(ctx)
@@ -140,10 +142,8 @@ func (w *Watch) reclaim(ctx context.Context, nodes []*kubernetes.Node) error {
 	}
 	var errs []error
 	for _, o := range gone(owners, w.everSeen, nodes) {
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, rand.N(min(reclaimSpread, w.Every))) {
 			return ctx.Err()
-		case <-time.After(rand.N(min(reclaimSpread, w.Every))):
 		}
 		text, err := w.Daemon.RemovePeer(ctx, o.Peer)
 		if err != nil {
@@ -202,4 +202,58 @@ func gone(owners []owner, everSeen map[string]bool, nodes []*kubernetes.Node) []
 		}
 		return isNode[o.Nickname] && !here[o.Nickname] // it is rebooting or partitioned
 	})
+}
+
+// ReadPasswords reads a Secret's file with one password per line. A missing file means no passwords.
+func ReadPasswords(file string) ([]string, error) {
+	text, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the Secret with the password: %w", err)
+	}
+	var out []string
+	for line := range strings.Lines(string(text)) {
+		if line = strings.TrimSpace(line); line != "" {
+			out = append(out, line)
+		}
+	}
+	return out, nil
+}
+
+// followPasswords makes the daemon accept the file's passwords in addition to its current ones. It retires the old ones once the other
+// nodes accept the new ones too. It waits before that, because a daemon that has just started has yet to connect to those nodes.
+func (w *Watch) followPasswords(ctx context.Context) {
+	var want []string
+	var since time.Time
+	sent, settled := false, true
+	for ; ctx.Err() == nil; sleep(ctx, w.Every) {
+		switch now, err := ReadPasswords(w.Passwords); {
+		case err != nil || slices.Equal(now, want):
+		case len(now) == 0:
+			want, settled = nil, true
+			w.Log.Warn("the Secret has no password any more: the one before stays, as a network does not go back to clear text")
+		default:
+			want, since, sent, settled = now, time.Now(), false, false
+		}
+		if only := time.Since(since) > passwordsKept*w.Every; !settled && (only || !sent) {
+			waiting, err := w.follow(ctx, want, only)
+			sent = sent || err == nil
+			settled = only && err == nil && waiting == ""
+		}
+	}
+}
+
+// passwordsKept is the minimum number of polls for which a password is still accepted after its removal from the file.
+const passwordsKept = 6
+
+func (w *Watch) follow(ctx context.Context, want []string, only bool) (waiting string, err error) {
+	call, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	waiting, err = w.Daemon.FollowPasswords(call, want, only)
+	if err != nil && ctx.Err() == nil {
+		w.Log.Warn("the password is not changed yet", "err", err)
+	}
+	return waiting, err
 }

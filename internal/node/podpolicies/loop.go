@@ -33,12 +33,12 @@ type Bridge interface {
 
 // Loop follows a cluster and enforces its network policies. mu guards the fields below it.
 type Loop struct {
-	bridge  Bridge
-	api     *client.Client
-	log     *slog.Logger
-	retry   time.Duration
-	inputs  chan input
-	refused chan struct{} // signals that the kernel rejected an update
+	bridge Bridge
+	api    *client.Client
+	log    *slog.Logger
+	retry  time.Duration
+	inputs chan input
+	again  *time.Timer // fires when an update that the kernel rejected is to be repeated
 
 	mu         sync.Mutex
 	core       *netpolicy.Core
@@ -71,8 +71,10 @@ func Open(bridge Bridge, where client.Config, node string, log *slog.Logger) (*L
 	if err != nil {
 		return nil, fmt.Errorf("network policies: %w", err)
 	}
+	again := time.NewTimer(retryAfter)
+	again.Stop()
 	return &Loop{
-		bridge: bridge, retry: retryAfter, api: c, log: log, inputs: make(chan input), refused: make(chan struct{}, 1), core: netpolicy.New(node),
+		bridge: bridge, retry: retryAfter, api: c, log: log, inputs: make(chan input), again: again, core: netpolicy.New(node),
 		listed: map[string]bool{}, feedErrors: map[string]string{}, progress: make(chan struct{}),
 	}, nil
 }
@@ -97,16 +99,13 @@ func (l *Loop) Run(ctx context.Context) error {
 			return netpolicy.Input{Policies: u.Put, GonePolicies: u.Gone}
 		})
 	})
-	var retry <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case in := <-l.inputs:
 			l.apply(in)
-		case <-l.refused:
-			retry = time.After(l.retry)
-		case <-retry:
+		case <-l.again.C:
 			l.retryEnforce()
 		}
 	}
@@ -202,10 +201,7 @@ func (l *Loop) enforce(fx netpolicy.Effects) {
 	}
 	if l.fault = ""; err != nil {
 		l.fault = err.Error()
-		select {
-		case l.refused <- struct{}{}:
-		default: // a retry is already pending
-		}
+		l.again.Reset(l.retry)
 		return
 	}
 	l.written = true
