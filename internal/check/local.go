@@ -128,13 +128,9 @@ func versionOf(ctx context.Context, path string) (string, error) {
 
 // older reports whether a version's major and minor numbers are below than. It returns false if it cannot parse them.
 func older(version string, than [2]int) bool {
-	parts := strings.SplitN(version, ".", 3)
-	if len(parts) < 2 {
-		return false
-	}
-	major, err := strconv.Atoi(parts[0])
-	minor, err2 := strconv.Atoi(parts[1])
-	return err == nil && err2 == nil && slices.Compare([]int{major, minor}, than[:]) < 0
+	var major, minor int
+	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
+	return err == nil && slices.Compare([]int{major, minor}, than[:]) < 0
 }
 
 // names checks that resolv.conf lists a name server. It sends no query, since Run contacts only the hosts in Options.

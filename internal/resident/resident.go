@@ -21,15 +21,11 @@ type mapping struct {
 }
 
 // GiveBack returns free heap memory and the executable's clean pages to the operating system.
+//
+// Most of these pages are needed only at the start: package initialization runs through the whole file, and the kernel maps sixteen pages
+// for each one touched. Pages that are still needed are faulted back in from the page cache. A failure is harmless.
 func GiveBack() {
 	debug.FreeOSMemory()
-	unmapProgram()
-}
-
-// unmapProgram drops the executable's clean pages from the address space. Most are needed only at the start: package initialization runs
-// through the whole file, and the kernel maps sixteen pages for each one touched. Pages that are still needed are faulted back in from the
-// page cache. A failure is harmless.
-func unmapProgram() {
 	for _, m := range programParts() {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, m.from, m.to-m.from, unix.MADV_DONTNEED)
 	}
@@ -64,11 +60,7 @@ func addMapping(all []mapping, line string) []mapping {
 	fields := strings.Fields(line)
 	if len(fields) >= 5 && strings.Contains(fields[0], "-") {
 		from, to, _ := strings.Cut(fields[0], "-")
-		m := mapping{writable: strings.Contains(fields[1], "w")}
-		m.from, m.to = address(from), address(to)
-		if len(fields) > 5 {
-			m.file = strings.Join(fields[5:], " ")
-		}
+		m := mapping{from: address(from), to: address(to), writable: strings.Contains(fields[1], "w"), file: strings.Join(fields[5:], " ")}
 		return append(all, m)
 	}
 	if n := len(all); n > 0 && len(fields) > 1 && fields[0] == "Anonymous:" {

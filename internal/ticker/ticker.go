@@ -39,7 +39,13 @@ func (t *Ticker) Stop() {
 		t.timer.Stop()
 		return
 	}
-	all.remove(t)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.list = slices.DeleteFunc(all.list, func(o *Ticker) bool { return o == t })
+	if len(all.list) == 0 && all.clock != nil {
+		_ = all.clock.file.Close() // ends run
+		all.clock = nil
+	}
 }
 
 // Reset changes the period and restarts it.
@@ -48,7 +54,10 @@ func (t *Ticker) Reset(period time.Duration) {
 		t.timer.Reset(period)
 		return
 	}
-	all.reset(t, period)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	t.period = period
+	all.schedule(t)
 }
 
 // Every yields a tick each period until ctx ends.
@@ -98,13 +107,6 @@ func (a *tickers) add(t *Ticker) bool {
 	return true
 }
 
-func (a *tickers) reset(t *Ticker, period time.Duration) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	t.period = period
-	a.schedule(t)
-}
-
 // schedule computes a ticker's next tick and arms the clock if that is the earliest.
 func (a *tickers) schedule(t *Ticker) {
 	now := time.Since(a.began)
@@ -117,16 +119,6 @@ func (a *tickers) schedule(t *Ticker) {
 func (a *tickers) arm(now, at time.Duration) {
 	a.armed = at
 	a.clock.set(max(at-now, 1))
-}
-
-func (a *tickers) remove(t *Ticker) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.list = slices.DeleteFunc(a.list, func(o *Ticker) bool { return o == t })
-	if len(a.list) == 0 && a.clock != nil {
-		_ = a.clock.file.Close() // ends run
-		a.clock = nil
-	}
 }
 
 // run sends ticks until the clock is closed.

@@ -73,16 +73,7 @@ func loadKubeconfig(file string) (*kubeconfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("kubeconfig: %w", err)
 	}
-	k, err := parseKubeconfig(text)
-	if err != nil {
-		return nil, fmt.Errorf("kubeconfig %s: %w", file, err)
-	}
-	return k, nil
-}
-
-func parseKubeconfig(text []byte) (*kubeconfig, error) {
 	var k *kubeconfig
-	var err error
 	if json.Valid(text) { // the YAML parser rejects some JSON, such as the escape \/
 		err = json.Unmarshal(text, &k)
 	} else {
@@ -91,7 +82,10 @@ func parseKubeconfig(text []byte) (*kubeconfig, error) {
 	if err == nil && k == nil {
 		err = errors.New("it is empty")
 	}
-	return k, err
+	if err != nil {
+		return nil, fmt.Errorf("kubeconfig %s: %w", file, err)
+	}
+	return k, nil
 }
 
 // user returns the credentials of a user; they are empty if there is no such user.

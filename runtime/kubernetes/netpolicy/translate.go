@@ -27,13 +27,10 @@ type translator struct {
 // everybody is the text of the operand that matches everything.
 const everybody = "*"
 
-// translate builds the document of a direction, without members. It returns the zero Side if no policy selects a local pod.
-func (c *Core) translate(d Direction) Side {
-	return (&translator{Core: c, direction: d, operands: map[string]int{}, rules: map[string]int{}}).side()
-}
-
-func (t *translator) side() Side {
-	c, d := t.Core, t.direction
+// translate builds the document of a direction, without members: for one pod or, if only is nil, for all local pods. It returns the zero
+// Side if no policy selects any of them.
+func (c *Core) translate(d Direction, only *pod) Side {
+	t := &translator{Core: c, direction: d, only: only, operands: map[string]int{}, rules: map[string]int{}}
 	t.doc.Default = filter.Allow
 	t.doc.Hosts = t.operand(filter.Operand{Text: "hosts"}) // empty: pods do not use DHCP
 	var selected []filter.Term
