@@ -87,7 +87,7 @@ func TestChangesLeadWhereObjectsDo(t *testing.T) {
 					if rapid.IntRange(0, 3).Draw(t, "goes") == 0 {
 						delete(policies, one.Key())
 						in.GonePolicies = append(in.GonePolicies, one.Key())
-					} else if _, twice := policies[one.Key()]; !twice {
+					} else if _, twice := policies[one.Key()]; !twice && !slices.Contains(in.GonePolicies, one.Key()) {
 						policies[one.Key()], in.Policies = &one, append(in.Policies, &one)
 					}
 				}
