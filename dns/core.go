@@ -83,14 +83,14 @@ func (c *Core) Index() *Index { return c.index }
 // Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
 	var news gossip.Input[key, *Record]
-	var reply *Reply
+	var fx Effects
 	switch in := in.(type) {
 	case Tick:
 	case Add:
-		reply = &Reply{ID: in.ID}
-		news.Own, reply.Fault = c.added(in)
+		fx.Reply = &Reply{}
+		news.Own, fx.Reply.Fault = c.added(in)
 	case Remove:
-		reply = &Reply{ID: in.ID}
+		fx.Reply = &Reply{}
 		news.Own = c.removed(in)
 	case Reachable:
 		news.Reachable = in.Peers
@@ -108,16 +108,14 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.apply(now, ch)
 	}
 	c.forget(now)
-	var fx Effects
 	if v := (View{Own: c.log.Len(), Counters: *c.log.Counters()}); c.shown == nil || *c.shown != v {
 		c.shown, fx.Publish = &v, &v
 	}
 	for _, s := range did.Send {
-		fx.Send = append(fx.Send, Send{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
+		fx.Send = append(fx.Send, peer.SendMessage{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
 	}
-	if reply != nil {
-		reply.Count = len(did.Changes)
-		fx.Replies = append(fx.Replies, *reply)
+	if fx.Reply != nil {
+		fx.Reply.Count = len(did.Changes)
 	}
 	return fx
 }

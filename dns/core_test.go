@@ -257,8 +257,8 @@ func TestAddAndRemove(t *testing.T) {
 		{Remove{}, 2, 0},
 	} {
 		fx := c.Step(start, step.in)
-		if len(fx.Replies) != 1 || fx.Replies[0].Count != step.count || fx.Replies[0].Fault != "" || c.Index().Len() != step.alive {
-			t.Errorf("%+v: %+v, %d alive", step.in, fx.Replies, c.Index().Len())
+		if fx.Reply == nil || fx.Reply.Count != step.count || fx.Reply.Fault != "" || c.Index().Len() != step.alive {
+			t.Errorf("%+v: %+v, %d alive", step.in, fx.Reply, c.Index().Len())
 		}
 		if err := c.Check(); err != nil {
 			t.Fatal(err)
@@ -275,7 +275,7 @@ func TestAddAndRemove(t *testing.T) {
 		t.Fatal(err)
 	}
 	bad := Record{Name: "x y.weave.local", OwnerID: "c", Addr: rec("a", "b", "10.0.0.1").Addr}
-	if fx := c.Step(start.Add(tombstoneTime), Add{Records: []Record{bad}}); fx.Replies[0].Fault == "" {
+	if fx := c.Step(start.Add(tombstoneTime), Add{Records: []Record{bad}}); fx.Reply.Fault == "" {
 		t.Error("a strange name is taken")
 	}
 }

@@ -7,9 +7,6 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// ReqID matches a Reply to its request. The driver chooses it.
-type ReqID uint64
-
 // Input is an event or request for Core.Step.
 type Input interface{ input() }
 
@@ -17,14 +14,10 @@ type Input interface{ input() }
 type Tick struct{}
 
 // Add registers local records atomically. As in Weave Net, records outside the domain are silently skipped.
-type Add struct {
-	ID      ReqID
-	Records []Record
-}
+type Add struct{ Records []Record }
 
 // Remove removes the local records that match all given fields.
 type Remove struct {
-	ID      ReqID
 	OwnerID string     // "" = any
 	Addr    netip.Addr // invalid = any
 	Name    string     // "" = any
@@ -48,20 +41,13 @@ func (Message) input()   {}
 // Effects are the results of a Step, which the driver performs in field order. The Index is already updated. Nothing is saved: after a
 // restart, the driver registers its names again.
 type Effects struct {
-	Publish *View // nil = unchanged
-	Send    []Send
-	Replies []Reply
-}
-
-// Send is a message for another peer's Core, or for all reachable peers if To is zero. It may get lost.
-type Send struct {
-	To   peer.Name
-	Data []byte
+	Publish *View              // nil = unchanged
+	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
+	Reply   *Reply             // to Add and Remove
 }
 
 // Reply answers a request. Fault is an error text for the user, and empty on success.
 type Reply struct {
-	ID    ReqID
 	Fault string
 	Count int // records added or removed
 }

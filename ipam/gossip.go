@@ -76,7 +76,7 @@ func (c *Core) send(to peer.Name, m *WireMessage) {
 		m.Genesis, m.Sum = c.ring.genesis.ID(), c.ring.sum
 		m.Free = c.space.free()
 	}
-	c.out.Send = append(c.out.Send, Send{To: to, Data: marshal(m)})
+	c.out.Send = append(c.out.Send, peer.SendMessage{To: to, Data: marshal(m)})
 }
 
 func (c *Core) wireDelta(d Delta) *WireDelta { return d.wire(c.peers.nicks) }

@@ -132,8 +132,8 @@ func (Message) input()   {}
 // keeps no reference to them. The driver may concatenate the effects of several Steps field by field.
 type Effects struct {
 	Save    []Save
-	Publish *View // nil = unchanged
-	Send    []Send
+	Publish *View              // nil = unchanged
+	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
 	Replies []Reply
 	Events  []Event
 	// Readdress lists containers that share their address with an older one and must get a new address before their next start.
@@ -144,12 +144,6 @@ type Effects struct {
 type Save struct {
 	Key   string
 	Value []byte
-}
-
-// Send is a message for another peer's Core, or for all reachable peers if To is zero. It may get lost.
-type Send struct {
-	To   peer.Name
-	Data []byte
 }
 
 // Fault is the reason why a request failed. It is empty on success.

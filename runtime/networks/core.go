@@ -141,7 +141,7 @@ func (c *Core) step(update gossip.Input[key, *item]) {
 	update.Own, c.own = c.own, nil
 	out := c.log.Step(c.now, update)
 	for _, s := range out.Send {
-		c.fx.Send = append(c.fx.Send, Send{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
+		c.fx.Send = append(c.fx.Send, peer.SendMessage{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
 	}
 	for _, ch := range out.Changes {
 		switch {

@@ -115,21 +115,15 @@ func (Message) input()   {}
 // Effects are what the caller does after a Step. It follows the order of the fields, so that state is durable before it is visible.
 type Effects struct {
 	Save    []Save
-	Publish *View // nil = unchanged
-	Send    []Send
-	Reply   *Reply // to Create and Remove
+	Publish *View              // nil = unchanged
+	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
+	Reply   *Reply             // to Create and Remove
 }
 
 // Save stores a record for Restore. A nil Value deletes it.
 type Save struct {
 	ID    string
 	Value []byte
-}
-
-// Send is a message for the Core of another peer, or of all reachable peers if To is zero. Delivery is not guaranteed.
-type Send struct {
-	To   peer.Name
-	Data []byte
 }
 
 // Reply answers a request.

@@ -27,7 +27,7 @@ type Core struct {
 	log  *gossip.Log[string, Endpoint] // endpoints by ID
 	now  time.Time
 	save *Document
-	send []Send
+	send []peer.SendMessage
 }
 
 type (
@@ -81,7 +81,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		if s.To == news.From {
 			w.Document, reply = reply, nil
 		}
-		fx.Send = append(fx.Send, Send{To: s.To, Data: gossip.MarshalProto(w)})
+		fx.Send = append(fx.Send, peer.SendMessage{To: s.To, Data: gossip.MarshalProto(w)})
 	}
 	return fx
 }
@@ -116,7 +116,7 @@ func (c *Core) set(in Set) {
 		panic(fmt.Sprintf("policy: a text of %d bytes", len(in.Text)))
 	}
 	c.adopt(c.Next(c.now, in.Text))
-	c.send = append(c.send, Send{Data: gossip.MarshalProto(&WireMessage{Document: c.doc.wire()})})
+	c.send = append(c.send, peer.SendMessage{Data: gossip.MarshalProto(&WireMessage{Document: c.doc.wire()})})
 }
 
 func (c *Core) adopt(d Document) {

@@ -91,21 +91,15 @@ func (Message) input()   {}
 
 // Effects are the actions that the caller performs after a Step, in the order of the fields.
 type Effects struct {
-	Save    *Document // nil if unchanged
-	Changes []Change  // includes local endpoints
-	Send    []Send
+	Save    *Document          // nil if unchanged
+	Changes []Change           // includes local endpoints
+	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
 }
 
 // Change is the new state of an endpoint. An endpoint without addresses was removed.
 type Change struct {
 	Origin peer.Name
 	Endpoint
-}
-
-// Send is a message for another peer's Core. The zero Name means all reachable peers. Delivery is not guaranteed.
-type Send struct {
-	To   peer.Name
-	Data []byte
 }
 
 // linger is how long the endpoints of an unreachable peer are kept.

@@ -79,7 +79,7 @@ func (l *Loop) claim(ctx context.Context, id string, cidr netip.Prefix, assume, 
 // request an address that it already has.
 func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
 	v := l.mesh.View.Load()
-	if v == nil || v.CloneOf == "" {
+	if v.CloneOf == "" {
 		return nil
 	}
 	held, err := l.Lookup(ctx, id, netip.Prefix{})
@@ -147,7 +147,7 @@ func (l *Loop) Settle(ctx context.Context, what any) (string, error) {
 		}
 		return fmt.Sprintf("%d IPs taken over from %s\n", r.Counts[0], what.Peer), nil
 	case api.HandOver:
-		if v := l.mesh.View.Load(); v != nil && v.CloneOf != "" {
+		if l.mesh.View.Load().CloneOf != "" {
 			return "", nil // a clone's space belongs to the original
 		}
 		r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.HandOver{ID: req} })
@@ -165,11 +165,9 @@ func (l *Loop) Settle(ctx context.Context, what any) (string, error) {
 // Waiting implements api.Space.
 func (l *Loop) Waiting() ([]string, netip.Prefix) {
 	var out []string
-	if v := l.View(); v != nil {
-		for _, p := range v.Pending {
-			if p.Reason != "" && !slices.Contains(out, p.Reason) {
-				out = append(out, p.Reason)
-			}
+	for _, p := range l.View().Pending {
+		if p.Reason != "" && !slices.Contains(out, p.Reason) {
+			out = append(out, p.Reason)
 		}
 	}
 	return out, l.Cfg.DefaultSubnet
@@ -177,18 +175,15 @@ func (l *Loop) Waiting() ([]string, netip.Prefix) {
 
 // Report returns the allocator's part of status and report.
 func (l *Loop) Report() *api.IPAM {
+	v := l.View()
 	out := &api.IPAM{
 		Range: l.Cfg.Range.String(), RangeNumIPs: 1 << (32 - l.Cfg.Range.Bits()), DefaultSubnet: l.Cfg.DefaultSubnet.String(),
-		PendingClaims: []api.PendingClaim{}, PendingAllocates: []string{}, Status: "idle",
+		PendingClaims: []api.PendingClaim{}, PendingAllocates: []string{},
+		Status: v.Status, ActiveIPs: v.Active, Disagreements: v.Faults, Removed: v.Removed,
 	}
 	if l.Cfg.V6.IsValid() {
 		out.RangeIPv6 = cmp.Or(l.Cfg.NodeV6.Masked(), l.Cfg.V6).String()
 	}
-	v := l.View()
-	if v == nil {
-		return out
-	}
-	out.Status, out.ActiveIPs, out.Disagreements, out.Removed = v.Status, v.Active, v.Faults, v.Removed
 	if v.Paxos != nil {
 		out.Paxos = &api.Paxos{Elector: v.Paxos.Elector, KnownNodes: v.Paxos.Known, Quorum: v.Paxos.Quorum}
 	}
@@ -222,7 +217,7 @@ func (l *Loop) Report() *api.IPAM {
 // Yields releases an address if a container on another host has had it longer, and reports whether it did.
 func (l *Loop) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bool {
 	shared := func(s ipam.SharedView) bool { return s.Yields && s.OwnerID == ownerID && s.CIDR.Addr() == cidr.Addr() }
-	if v := l.View(); v == nil || !slices.ContainsFunc(v.Shared, shared) {
+	if !slices.ContainsFunc(l.View().Shared, shared) {
 		return false
 	}
 	_, err := l.ask(ctx, func(id ipam.ReqID) ipam.Input {
@@ -232,18 +227,12 @@ func (l *Loop) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bo
 }
 
 // Reasons returns why a holder is waiting for an address.
-func (l *Loop) Reasons(ownerID string) []string {
-	v := l.View()
-	if v == nil {
-		return nil
-	}
-	return v.Reasons(ownerID)
-}
+func (l *Loop) Reasons(ownerID string) []string { return l.View().Reasons(ownerID) }
 
 // Owner reports whether this host owns an address of the range, and whether its owner is unreachable.
 func (l *Loop) Owner(a netip.Addr) (self, away bool) {
 	v, m := l.View(), l.mesh.View.Load()
-	if v == nil || m == nil || !a.Is4() {
+	if !a.Is4() {
 		return false, false
 	}
 	i, _ := slices.BinarySearchFunc(v.Segments, a, func(s ipam.SegmentView, a netip.Addr) int {
@@ -274,7 +263,7 @@ func (l *Loop) Shortage(ctx context.Context) string {
 		return strings.Join(reasons, "; ")
 	}
 	v := l.View()
-	if v == nil || !v.HasRing || v.Owned < 1<<(32-l.Cfg.Range.Bits()) || uint64(v.LocalUsed)+2 < v.Owned {
+	if !v.HasRing || v.Owned < 1<<(32-l.Cfg.Range.Bits()) || uint64(v.LocalUsed)+2 < v.Owned {
 		return "" // another peer may have free addresses, or this one has some besides the unusable first and last
 	}
 	return fmt.Sprintf("all addresses of %s are in use", l.Cfg.Range)

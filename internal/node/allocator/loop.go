@@ -2,11 +2,9 @@ package allocator
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"log/slog"
 	"maps"
-	mathrand "math/rand/v2"
 	"net"
 	"net/http"
 	"strconv"
@@ -53,10 +51,7 @@ type (
 
 // Open creates the allocator for the peer named in self and restores its saved state.
 func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) (*Loop, error) {
-	self.Range, self.Init, self.ReclaimAfter = cfg.Range, cfg.Init, cfg.ReclaimAfter
-	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // never fails, crypto/rand
-	self.Rand = mathrand.NewChaCha8(seed)
+	self.Range, self.Init, self.ReclaimAfter, self.Rand = cfg.Range, cfg.Init, cfg.ReclaimAfter, coreloop.NewRand()
 	saves, err := st.List(ipamPrefix)
 	if err != nil {
 		return nil, err
@@ -72,7 +67,7 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 		Message: func(from peer.Name, data []byte) ipam.Input { return ipam.Message{From: from, Data: data} },
 		Cancel:  func(id uint64) ipam.Input { return ipam.Cancel{ID: ipam.ReqID(id)} },
 	}, m, peer.ChannelIPAM, st)
-	l.Feed(ipam.Tick{})
+	l.Feed(ipam.Tick{}) // publishes the first view
 	return l, nil
 }
 
@@ -85,12 +80,9 @@ func (l *Loop) Run(ctx context.Context) error {
 
 func (l *Loop) step(now time.Time, in ipam.Input) effects {
 	fx := l.core.Step(now, in)
-	out := effects{Publish: fx.Publish}
+	out := effects{Publish: fx.Publish, Send: fx.Send}
 	for _, s := range fx.Save {
 		out.Save = append(out.Save, store.Save{Key: ipamPrefix + s.Key, Value: s.Value})
-	}
-	for _, s := range fx.Send {
-		out.Send = append(out.Send, coreloop.Message(s))
 	}
 	for _, r := range fx.Replies {
 		out.Replies = append(out.Replies, coreloop.Answer[ipam.Reply]{ID: uint64(r.ID), Reply: r})
@@ -127,9 +119,6 @@ func (l *Loop) event(e ipam.Event) {
 // look returns a Reachable input if the reachable peers or the electors have changed.
 func (l *Loop) look() []ipam.Input {
 	v := l.mesh.View.Load()
-	if v == nil {
-		return nil
-	}
 	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: electors(v)}
 	for _, p := range v.Peers {
 		if p.Name != v.Self.Name {

@@ -21,21 +21,11 @@ var (
 type Metrics struct{ Loop *Loop }
 
 // Describe implements prometheus.Collector.
-func (m Metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
-		descIPs, descMax, descUnreachable, descUnreachableShare, descPendingAllocates, descPendingClaims, descStrays,
-		descDisagreements, descIPAMDropped,
-	} {
-		ch <- d
-	}
-}
+func (m Metrics) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, ch) }
 
 // Collect implements prometheus.Collector.
 func (m Metrics) Collect(ch chan<- prometheus.Metric) {
 	v := m.Loop.View()
-	if v == nil {
-		return
-	}
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
@@ -47,8 +37,7 @@ func (m Metrics) Collect(ch chan<- prometheus.Metric) {
 			lost += float64(s.Size)
 		}
 	}
-	claims := 0
-	allocates := 0
+	claims, allocates := 0, 0
 	for _, p := range v.Pending {
 		switch {
 		case p.Claim:

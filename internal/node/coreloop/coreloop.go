@@ -2,6 +2,8 @@ package coreloop
 
 import (
 	"context"
+	"crypto/rand"
+	mathrand "math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -38,16 +40,11 @@ type Driver[In, View, Reply any] struct {
 // Effects are the results of a step. They are performed in field order.
 type Effects[View, Reply any] struct {
 	Save    []store.Save
-	Publish *View // nil: unchanged
-	Send    []Message
-	Replies []Answer[Reply]
+	Publish *View                   // nil: unchanged
+	Send    []peer.SendMessage      // the loop sets the Channel
+	Reply   *Reply                  // to the input of this step
+	Replies []Answer[Reply]         // to any requests, for a core that lets them wait
 	After   []func(context.Context) // must not block
-}
-
-// Message is a message for another peer's core, or for all reachable peers if To is zero. It may get lost.
-type Message struct {
-	To   peer.Name
-	Data []byte
 }
 
 // Answer is a reply with the ID of its request.
@@ -80,7 +77,14 @@ type call[In, Reply any] struct {
 	reply chan<- Reply // buffered; nil if no reply is expected
 }
 
-// New returns the loop for a core and subscribes it to a channel of the mesh.
+// NewRand returns an unpredictable source of randomness for a core.
+func NewRand() mathrand.Source {
+	var seed [32]byte
+	_, _ = rand.Read(seed[:]) // crypto/rand never fails
+	return mathrand.NewChaCha8(seed)
+}
+
+// New returns the loop for a core and subscribes it to a channel of the mesh. The mesh must have published its first view.
 func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channel peer.Channel, st *store.Store) *Loop[In, View, Reply] {
 	l := &Loop[In, View, Reply]{
 		core: core, channel: channel, mesh: m, store: st,
@@ -124,7 +128,7 @@ func (l *Loop[In, View, Reply]) Run(ctx context.Context) error {
 			}
 			l.batch(&fx, c)
 		case <-timer.C:
-			l.step(&fx, l.core.Tick)
+			l.step(&fx, l.core.Tick, 0)
 		}
 		l.perform(ctx, fx)
 		wait := mesh.IdleTick
@@ -138,13 +142,13 @@ func (l *Loop[In, View, Reply]) Run(ctx context.Context) error {
 // Feed gives the core an input and performs the effects before it returns.
 func (l *Loop[In, View, Reply]) Feed(in In) {
 	var fx Effects[View, Reply]
-	l.step(&fx, in)
+	l.step(&fx, in, 0)
 	l.perform(context.Background(), fx)
 }
 
 func (l *Loop[In, View, Reply]) look(fx *Effects[View, Reply]) {
 	for _, in := range l.core.Look() {
-		l.step(fx, in)
+		l.step(fx, in, 0)
 	}
 }
 
@@ -154,7 +158,7 @@ func (l *Loop[In, View, Reply]) batch(fx *Effects[View, Reply], c call[In, Reply
 		if c.reply != nil {
 			l.waiting[c.id] = c.reply
 		}
-		l.step(fx, c.in)
+		l.step(fx, c.in, c.id)
 		if n == batch {
 			return
 		}
@@ -166,13 +170,17 @@ func (l *Loop[In, View, Reply]) batch(fx *Effects[View, Reply], c call[In, Reply
 	}
 }
 
-func (l *Loop[In, View, Reply]) step(fx *Effects[View, Reply], in In) {
+// step adds the effects of an input to fx. id is 0 unless the input is a request.
+func (l *Loop[In, View, Reply]) step(fx *Effects[View, Reply], in In, id uint64) {
 	next := l.core.Step(time.Now(), in)
 	fx.Save = append(fx.Save, next.Save...)
 	if next.Publish != nil {
 		fx.Publish = next.Publish
 	}
 	fx.Send = append(fx.Send, next.Send...)
+	if next.Reply != nil {
+		fx.Replies = append(fx.Replies, Answer[Reply]{id, *next.Reply})
+	}
 	fx.Replies = append(fx.Replies, next.Replies...)
 	fx.After = append(fx.After, next.After...)
 }
@@ -191,7 +199,8 @@ func (l *Loop[In, View, Reply]) perform(ctx context.Context, fx Effects[View, Re
 		l.view.Store(fx.Publish)
 	}
 	for _, s := range fx.Send {
-		if !queue.Offer[peer.Input](l.mesh.In, peer.SendMessage{Channel: l.channel, To: s.To, Data: s.Data}) {
+		s.Channel = l.channel
+		if !queue.Offer[peer.Input](l.mesh.In, s) {
 			l.dropped.Add(1) // the mesh is overloaded and must not block the core
 		}
 	}
@@ -232,7 +241,12 @@ func (l *Loop[In, View, Reply]) put(ctx context.Context, c call[In, Reply]) erro
 	}
 }
 
-// Ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
+// Call sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
+func (l *Loop[In, View, Reply]) Call(ctx context.Context, in In) (Reply, error) {
+	return l.Ask(ctx, func(uint64) In { return in })
+}
+
+// Ask is like Call, for a request that contains its own ID.
 func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64) In) (r Reply, err error) {
 	id := l.ids.Add(1)
 	replies := make(chan Reply, 1)

@@ -13,22 +13,17 @@ var (
 type Metrics struct{ Loop *Loop }
 
 // Describe implements prometheus.Collector.
-func (m Metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descNames, descAllNames, descNameQueries, descNameDropped} {
-		ch <- d
-	}
-}
+func (m Metrics) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, ch) }
 
 // Collect implements prometheus.Collector.
 func (m Metrics) Collect(ch chan<- prometheus.Metric) {
 	count := func(d *prometheus.Desc, n uint64, label string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), label)
 	}
-	if v := m.Loop.View(); v != nil {
-		ch <- prometheus.MustNewConstMetric(descNames, prometheus.GaugeValue, float64(v.Own))
-		count(descNameDropped, v.Counters.Bad, "malformed")
-		count(descNameDropped, v.Counters.Stale, "stale")
-	}
+	v := m.Loop.View()
+	ch <- prometheus.MustNewConstMetric(descNames, prometheus.GaugeValue, float64(v.Own))
+	count(descNameDropped, v.Counters.Bad, "malformed")
+	count(descNameDropped, v.Counters.Stale, "stale")
 	count(descNameDropped, m.Loop.Dropped(), "queue_full")
 	ch <- prometheus.MustNewConstMetric(descAllNames, prometheus.GaugeValue, float64(m.Loop.Len()))
 	s := m.Loop.server.Stats()

@@ -2,11 +2,8 @@ package names
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"log/slog"
 	"maps"
-	mathrand "math/rand/v2"
 	"net"
 	"net/netip"
 	"time"
@@ -70,41 +67,19 @@ type Stack interface {
 
 // Open creates the catalogue and opens the server's sockets.
 func Open(ctx context.Context, host Host) (*Loop, error) {
-	l, err := newLoop(host)
-	if err != nil {
-		return nil, err
+	self := host.Mesh.View.Load().Self
+	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand()})
+	step := func(now time.Time, in dns.Input) effects {
+		fx := core.Step(now, in)
+		return effects{Publish: fx.Publish, Send: fx.Send, Reply: fx.Reply}
 	}
-	return l, l.open(ctx)
-}
-
-// newLoop creates the catalogue, without a server.
-func newLoop(host Host) (*Loop, error) {
-	v := host.Mesh.View.Load()
-	if v == nil {
-		return nil, errors.New("names: the mesh has no view of itself")
-	}
-	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // never fails, crypto/rand
-	core := dns.New(dns.Config{Name: host.Name, Incarnation: v.Self.Incarnation, Domain: host.Cfg.Domain, Rand: mathrand.NewChaCha8(seed)})
 	l := &Loop{Host: host, index: core.Index(), Changed: func(...string) {}}
 	l.loop = coreloop.New(driver{
-		Step: func(now time.Time, in dns.Input) effects { return effectsOf(core.Step(now, in)) }, Deadline: core.Deadline,
-		Look: l.look, Tick: dns.Tick{},
+		Step: step, Deadline: core.Deadline, Look: l.look, Tick: dns.Tick{},
 		Message: func(from peer.Name, data []byte) dns.Input { return dns.Message{From: from, Data: data} },
 	}, host.Mesh, peer.ChannelDNS, host.Store)
-	l.Feed(dns.Tick{})
-	return l, nil
-}
-
-func effectsOf(fx dns.Effects) effects {
-	out := effects{Publish: fx.Publish}
-	for _, s := range fx.Send {
-		out.Send = append(out.Send, coreloop.Message(s))
-	}
-	for _, r := range fx.Replies {
-		out.Replies = append(out.Replies, coreloop.Answer[dns.Reply]{ID: uint64(r.ID), Reply: r})
-	}
-	return out
+	l.Feed(dns.Tick{}) // publishes the first view
+	return l, l.open(ctx)
 }
 
 // Run runs the core and the server until ctx ends.
@@ -125,9 +100,6 @@ func (l *Loop) Run(ctx context.Context) error {
 // look returns a Reachable input if the reachable peers have changed.
 func (l *Loop) look() []dns.Input {
 	v := l.Mesh.View.Load()
-	if v == nil {
-		return nil
-	}
 	now := make(map[peer.Name]uint64, len(v.Peers))
 	for _, p := range v.Peers {
 		now[p.Name] = p.Incarnation

@@ -129,7 +129,7 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 			l.Changed(r.OwnerID)
 		}
 	}()
-	r, err := l.Ask(ctx, func(id uint64) dns.Input { return dns.Add{ID: dns.ReqID(id), Records: records} })
+	r, err := l.Call(ctx, dns.Add{Records: records})
 	if err == nil && r.Fault != "" {
 		for i := range saves {
 			saves[i].Value = nil
@@ -172,9 +172,7 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 		l.Store.Keep(gone...)
 		defer l.Changed(ownerIDs...)
 	}
-	_, err = l.Ask(ctx, func(id uint64) dns.Input {
-		return dns.Remove{ID: dns.ReqID(id), OwnerID: ownerID, Name: name, Addr: addr}
-	})
+	_, err = l.Call(ctx, dns.Remove{OwnerID: ownerID, Name: name, Addr: addr})
 	return err
 }
 

@@ -2,12 +2,10 @@ package networks
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	mathrand "math/rand/v2"
 	"sync"
 	"time"
 
@@ -38,16 +36,10 @@ type Loop struct {
 }
 
 type (
-	loop    = coreloop.Loop[input, networks.View, reply]
-	driver  = coreloop.Driver[input, networks.View, reply]
+	loop    = coreloop.Loop[networks.Input, networks.View, reply]
+	driver  = coreloop.Driver[networks.Input, networks.View, reply]
 	effects = coreloop.Effects[networks.View, reply]
 )
-
-// input is an input of the core, with its request ID if it is a request.
-type input struct {
-	networks.Input
-	id uint64
-}
 
 // reply is a reply of the core. creates is set if it confirms a new network.
 type reply struct {
@@ -57,14 +49,8 @@ type reply struct {
 
 // Open loads the saved networks and returns the Loop. It takes the host's identity from the mesh, and only the ranges from cfg.
 func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) (*Loop, error) {
-	v := m.View.Load()
-	if v == nil {
-		return nil, errors.New("networks: the mesh has no view of itself")
-	}
-	cfg.Name, cfg.Nickname, cfg.Incarnation = v.Self.Name, v.Self.Nickname, v.Self.Incarnation
-	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // crypto/rand never fails
-	cfg.Rand = mathrand.NewChaCha8(seed)
+	self := m.View.Load().Self
+	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, coreloop.NewRand()
 	l := &Loop{
 		core: networks.New(cfg), mesh: m, log: log,
 		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{},
@@ -78,29 +64,24 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 			log.Warn("a saved network is not used; other hosts may have it", "key", s.Key, "err", err)
 		}
 	}
-	tick := input{Input: networks.Tick{}}
 	l.loop = coreloop.New(driver{
-		Step: l.step, Deadline: l.core.Deadline, Look: l.poll, Tick: tick, Refuse: l.refuse,
-		Message: func(from peer.Name, data []byte) input { return input{Input: networks.Message{From: from, Data: data}} },
-		Cancel:  func(uint64) input { return tick }, // the core has replied by then; Create undoes the request
+		Step: l.step, Deadline: l.core.Deadline, Look: l.poll, Tick: networks.Tick{}, Refuse: l.refuse,
+		Message: func(from peer.Name, data []byte) networks.Input { return networks.Message{From: from, Data: data} },
+		Cancel:  func(uint64) networks.Input { return networks.Tick{} }, // the core has replied by then; Create undoes the request
 	}, m, peer.ChannelNetworks, st)
-	l.Feed(tick)
+	l.Feed(networks.Tick{}) // publishes the first view
 	return l, nil
 }
 
-func (l *Loop) step(now time.Time, in input) effects {
-	fx := l.core.Step(now, in.Input)
-	out := effects{Publish: fx.Publish}
+func (l *Loop) step(now time.Time, in networks.Input) effects {
+	fx := l.core.Step(now, in)
+	out := effects{Publish: fx.Publish, Send: fx.Send}
 	for _, s := range fx.Save {
 		out.Save = append(out.Save, store.Save{Key: savePrefix + s.ID, Value: s.Value})
 	}
-	for _, s := range fx.Send {
-		out.Send = append(out.Send, coreloop.Message(s))
-	}
 	if fx.Reply != nil {
-		_, creates := in.Input.(networks.Create)
-		r := reply{*fx.Reply, creates && fx.Reply.Fault == "" && !fx.Reply.Joined}
-		out.Replies = append(out.Replies, coreloop.Answer[reply]{ID: in.id, Reply: r})
+		_, creates := in.(networks.Create)
+		out.Reply = &reply{*fx.Reply, creates && fx.Reply.Fault == "" && !fx.Reply.Joined}
 	}
 	if fx.Publish != nil {
 		out.After = append(out.After, func(context.Context) { l.published(fx.Publish) })
@@ -119,23 +100,23 @@ func (l *Loop) refuse(r reply, err error) reply {
 }
 
 // poll returns inputs for what has changed: reachable peers, networks to remove, and numbers of containers.
-func (l *Loop) poll() (out []input) {
+func (l *Loop) poll() (out []networks.Input) {
 	now := map[peer.Name]networks.Peer{}
 	for _, p := range l.mesh.View.Load().Peers {
 		now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
 	}
 	if !maps.Equal(now, l.reported) {
 		l.reported = now
-		out = append(out, input{Input: networks.Reachable{Peers: now}})
+		out = append(out, networks.Reachable{Peers: now})
 	}
 	for _, id := range l.undo {
-		out = append(out, input{Input: networks.Remove{ID: id}})
+		out = append(out, networks.Remove{ID: id})
 	}
 	l.undo = nil
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, n := range l.uses {
-		out = append(out, input{Input: networks.Use{ID: id, Containers: n}})
+		out = append(out, networks.Use{ID: id, Containers: n})
 	}
 	clear(l.uses)
 	return out
@@ -209,7 +190,7 @@ func (l *Loop) SetUse(id string, containers int) {
 
 // ask passes a request to the core and waits for the reply.
 func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
-	r, err := l.Ask(ctx, func(id uint64) input { return input{in, id} })
+	r, err := l.Call(ctx, in)
 	if err == nil && r.Fault != "" {
 		err = api.BadRequest(r.Fault)
 	}

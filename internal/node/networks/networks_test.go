@@ -66,7 +66,7 @@ func connect(t *testing.T, a, b *host) {
 			for {
 				select {
 				case in := <-c.from.mesh.In:
-					_ = c.to.Send(t.Context(), input{Input: networks.Message{From: name, Data: in.(peer.SendMessage).Data}}) // fails at the end only
+					_ = c.to.Send(t.Context(), networks.Message{From: name, Data: in.(peer.SendMessage).Data}) // fails at the end only
 				case <-t.Context().Done():
 					return
 				}

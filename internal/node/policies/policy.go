@@ -2,12 +2,9 @@ package policies
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"log/slog"
 	"maps"
-	mathrand "math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -94,20 +91,16 @@ type policyUser struct {
 }
 
 type (
-	loop    = coreloop.Loop[request, struct{}, policyReply]
-	driver  = coreloop.Driver[request, struct{}, policyReply]
+	loop    = coreloop.Loop[any, struct{}, policyReply]
+	driver  = coreloop.Driver[any, struct{}, policyReply]
 	effects = coreloop.Effects[struct{}, policyReply]
 )
 
-// request is an input for the core or a query. With neither, it asks for the status.
-type request struct {
-	id  uint64 // identifies the reply; 0 if none is wanted
-	in  policy.Input
-	ask *policyQuestion
-}
-
-// policyQuestion holds the arguments of `weave policy test`.
-type policyQuestion struct{ from, to, service string }
+// The loop's inputs are those of the core, and these questions.
+type (
+	statusQuestion struct{}
+	testQuestion   struct{ from, to, service string } // the arguments of `weave policy test`
+)
 
 type policyReply struct {
 	status  api.PolicyStatus
@@ -167,21 +160,27 @@ func (l *Loop) deadline() time.Time {
 	return first
 }
 
-// step feeds a request to the core, runs due work and replies.
-func (l *Loop) step(now time.Time, r request) effects {
-	var fx effects
-	var refused error
-	if set, ok := r.in.(policy.Set); ok {
-		fx, refused = l.set(now, set)
-	} else if r.in != nil {
-		fx = l.feed(now, r.in)
+// step feeds an input to the core, runs due work and replies.
+func (l *Loop) step(now time.Time, in any) (fx effects) {
+	var r policyReply
+	if set, ok := in.(policy.Set); ok { // saved first: if that fails, nothing changes and no peer is notified
+		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set.Text))})
+	}
+	if in, ok := in.(policy.Input); ok && r.err == nil {
+		fx.Send = l.feed(now, in)
 	}
 	l.runDue(now)
-	if r.id != 0 {
-		reply := l.answer(r)
-		reply.err = errors.Join(refused, reply.err)
-		fx.Replies = append(fx.Replies, coreloop.Answer[policyReply]{ID: r.id, Reply: reply})
+	switch in := in.(type) {
+	case policy.Set:
+		r.status.Fault = l.fault
+	case statusQuestion:
+		r.status = l.Show()
+	case testQuestion:
+		r.verdict, r.err = l.test(in)
+	default:
+		return fx
 	}
+	fx.Reply = &r
 	return fx
 }
 
@@ -198,28 +197,16 @@ func (l *Loop) runDue(now time.Time) {
 	}
 }
 
-// set makes a text the policy. It saves the document first; if that fails, nothing changes and no peer is notified.
-func (l *Loop) set(now time.Time, in policy.Set) (effects, error) {
-	if err := l.Store.Update([]store.Save{savePolicy(l.core.Next(now, in.Text))}); err != nil {
-		return effects{}, err
-	}
-	return l.feed(now, in), nil
-}
-
-// feed passes an input to the core and applies the effects. It does not wait for the disk, because data from other hosts can be requested
-// again.
-func (l *Loop) feed(now time.Time, in policy.Input) effects {
+// feed passes an input to the core, applies the changes and returns the messages to send. It does not wait for the disk, because data from
+// other hosts can be requested again.
+func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 	fx := l.core.Step(now, in)
 	if fx.Save != nil {
 		l.Store.Keep(savePolicy(*fx.Save))
 		l.applyDocument()
 	}
 	l.changed(fx.Changes)
-	var out effects
-	for _, s := range fx.Send {
-		out.Send = append(out.Send, coreloop.Message(s))
-	}
-	return out
+	return fx.Send
 }
 
 func savePolicy(d policy.Document) store.Save {
@@ -246,20 +233,17 @@ func (l *Loop) save() {
 }
 
 // poll returns inputs for changes of the mesh and of this host's endpoints.
-func (l *Loop) poll() []request {
+func (l *Loop) poll() []any {
 	all := l.pollMesh()
 	if l.touched.some() {
-		all = append(all, request{in: l.ownChanges()})
+		all = append(all, l.ownChanges())
 	}
 	return all
 }
 
 // pollMesh applies changed nicknames, and returns an input if the set of reachable peers has changed.
-func (l *Loop) pollMesh() []request {
+func (l *Loop) pollMesh() []any {
 	v := l.Mesh.View.Load()
-	if v == nil {
-		return nil
-	}
 	now := make(map[peer.Name]uint64, len(v.Peers))
 	var renamed []policy.Change
 	for _, p := range v.Peers {
@@ -279,20 +263,15 @@ func (l *Loop) pollMesh() []request {
 		return nil
 	}
 	l.reported = now
-	return []request{{in: policy.Reachable{Peers: now}}}
+	return []any{policy.Reachable{Peers: now}}
 }
 
 // Open restores the saved policy and enforces it. It must be called before frames are forwarded.
 func Open(host Host, log *slog.Logger) (*Loop, error) {
-	v := host.Mesh.View.Load()
-	if v == nil {
-		return nil, errors.New("policy: the mesh has no view of itself")
-	}
-	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // crypto/rand never fails
+	self := host.Mesh.View.Load().Self
 	l := &Loop{
 		Host: host, log: log,
-		core:      policy.New(policy.Config{Name: host.Name, Incarnation: v.Self.Incarnation, Rand: mathrand.NewChaCha8(seed)}),
+		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
 		known:     map[endKey]policy.Endpoint{},
 		nicknames: map[peer.Name]string{},
 		dirty:     map[peer.Name]bool{},
@@ -304,10 +283,10 @@ func Open(host Host, log *slog.Logger) (*Loop, error) {
 		return nil, err
 	}
 	l.loop = coreloop.New(driver{
-		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: request{in: policy.Tick{}},
-		Message: func(from peer.Name, data []byte) request { return request{in: policy.Message{From: from, Data: data}} },
+		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: policy.Tick{},
+		Message: func(from peer.Name, data []byte) any { return policy.Message{From: from, Data: data} },
 	}, l.Mesh, peer.ChannelPolicy, l.Store)
-	for _, r := range append(l.pollMesh(), request{in: policy.Own{Endpoints: l.Ends.Endpoints()}}, request{in: was}) {
+	for _, r := range append(l.pollMesh(), policy.Own{Endpoints: l.Ends.Endpoints()}, was) {
 		l.loop.Feed(r)
 	}
 	l.applyDocument()

@@ -1,8 +1,8 @@
 package policies
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,8 +43,8 @@ func (l *Loop) ClearPolicy(ctx context.Context) (warnings []string, err error) {
 }
 
 func (l *Loop) setText(ctx context.Context, text string) ([]string, error) {
-	r, err := l.ask(ctx, request{in: policy.Set{Text: text}})
-	if err = errors.Join(err, r.err); err != nil {
+	r, err := l.ask(ctx, policy.Set{Text: text})
+	if err != nil {
 		return nil, err
 	}
 	if r.status.Fault != "" {
@@ -55,37 +55,20 @@ func (l *Loop) setText(ctx context.Context, text string) ([]string, error) {
 
 // PolicyStatus implements api.Policies.
 func (l *Loop) PolicyStatus(ctx context.Context) (api.PolicyStatus, error) {
-	r, err := l.ask(ctx, request{})
+	r, err := l.ask(ctx, statusQuestion{})
 	return r.status, err
 }
 
 // TestPolicy implements api.Policies.
 func (l *Loop) TestPolicy(ctx context.Context, from, to, service string) (api.PolicyVerdict, error) {
-	r, err := l.ask(ctx, request{ask: &policyQuestion{from: from, to: to, service: service}})
-	if err == nil {
-		err = r.err
-	}
+	r, err := l.ask(ctx, testQuestion{from, to, service})
 	return r.verdict, err
 }
 
 // ask submits a request to the loop and waits for the reply.
-func (l *Loop) ask(ctx context.Context, r request) (policyReply, error) {
-	return l.loop.Ask(ctx, func(id uint64) request {
-		r.id = id
-		return r
-	})
-}
-
-// answer builds the reply to a request. The reply to a change says only whether the policy is enforced.
-func (l *Loop) answer(r request) policyReply {
-	switch {
-	case r.ask != nil:
-		verdict, err := l.test(*r.ask)
-		return policyReply{verdict: verdict, err: err}
-	case r.in != nil:
-		return policyReply{status: api.PolicyStatus{Fault: l.fault}}
-	}
-	return policyReply{status: l.Show()}
+func (l *Loop) ask(ctx context.Context, in any) (policyReply, error) {
+	r, err := l.loop.Call(ctx, in)
+	return r, cmp.Or(err, r.err)
 }
 
 // Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.
@@ -161,7 +144,7 @@ func (l *Loop) peerName(n peer.Name) string {
 }
 
 // test returns the verdict for the first packet of a flow.
-func (l *Loop) test(q policyQuestion) (api.PolicyVerdict, error) {
+func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	var v api.PolicyVerdict
 	var proto uint8
 	var port uint16

@@ -41,7 +41,7 @@ func (t *touched) some() bool {
 // CatchUp processes touched endpoints at once and returns how many it read. It must not be called while Run runs.
 func (l *Loop) CatchUp() int {
 	in := l.ownChanges()
-	l.loop.Feed(request{in: in})
+	l.loop.Feed(in)
 	if some, ok := in.(policy.Changed); ok {
 		return len(some.Endpoints)
 	}
