@@ -1,6 +1,7 @@
 package server
 
 import (
+	"container/list"
 	"sync"
 	"time"
 
@@ -61,7 +62,7 @@ func (f *upstreamAnswer) weight() int { return entryBytes + cap(f.wire) + 2*cap(
 // lifetime returns how long an answer may be cached. For a positive answer that is the lowest TTL. A negative answer uses the zone's SOA
 // record (RFC 2308, 5) and is not cached without one.
 func lifetime(m *mdns.Msg) time.Duration {
-	if m.Truncated || (m.Rcode != mdns.RcodeSuccess && m.Rcode != mdns.RcodeNameError) {
+	if m.Truncated || !aboutName(m) {
 		return 0
 	}
 	shortest, positive := uint32(maxPositive/time.Second), false
@@ -79,4 +80,55 @@ func lifetime(m *mdns.Msg) time.Duration {
 		}
 	}
 	return 0
+}
+
+// lru is a map that tracks its least recently used key. All operations take constant time. The zero value is empty and ready to use. It is
+// not safe for concurrent use.
+type lru[K comparable, V any] struct {
+	order list.List // of pair[K, V], most recently used first
+	at    map[K]*list.Element
+}
+
+type pair[K comparable, V any] struct {
+	key   K
+	value V
+}
+
+func (r *lru[K, V]) len() int { return r.order.Len() }
+
+// get returns the value of k and marks k as used.
+func (r *lru[K, V]) get(k K) (v V, ok bool) {
+	e := r.at[k]
+	if e == nil {
+		return v, false
+	}
+	r.order.MoveToFront(e)
+	return e.Value.(pair[K, V]).value, true
+}
+
+// put adds k, which must not be in the map.
+func (r *lru[K, V]) put(k K, v V) {
+	if r.at == nil {
+		r.at = map[K]*list.Element{}
+	}
+	r.at[k] = r.order.PushFront(pair[K, V]{k, v})
+}
+
+// remove deletes k and returns its value.
+func (r *lru[K, V]) remove(k K) (v V, ok bool) {
+	e := r.at[k]
+	if e == nil {
+		return v, false
+	}
+	delete(r.at, k)
+	return r.order.Remove(e).(pair[K, V]).value, true
+}
+
+// evict removes the key that was used least recently.
+func (r *lru[K, V]) evict() (v V, ok bool) {
+	e := r.order.Back()
+	if e == nil {
+		return v, false
+	}
+	return r.remove(e.Value.(pair[K, V]).key)
 }

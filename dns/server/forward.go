@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -82,8 +83,7 @@ func (u *Upstreams) answer(ctx context.Context, q *query) (*upstreamAnswer, erro
 }
 
 // ask queries the upstream servers in order. It adds the next server after each stagger interval and after each failure. The first NOERROR
-// or NXDOMAIN wins; other codes say nothing about the name and count as failures. A truncated answer is returned only if no server gives a
-// complete one.
+// or NXDOMAIN wins. A truncated answer is returned only if no server gives a complete one.
 func (u *Upstreams) ask(ctx context.Context, q *mdns.Msg) (*mdns.Msg, error) {
 	servers := u.Servers()
 	if len(servers) == 0 {
@@ -140,16 +140,21 @@ func (u *Upstreams) ask(ctx context.Context, q *mdns.Msg) (*mdns.Msg, error) {
 
 // try queries one server. Any code other than NOERROR or NXDOMAIN is an error.
 func (u *Upstreams) try(ctx context.Context, q *mdns.Msg, at netip.AddrPort) (*mdns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, u.timeout())
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(max(u.Fallback, 0), defaultFallback))
 	defer cancel()
 	m, err := exchange(ctx, q, at)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", at, err)
 	}
-	if m.Rcode != mdns.RcodeSuccess && m.Rcode != mdns.RcodeNameError {
+	if !aboutName(m) {
 		return nil, fmt.Errorf("%s: answers %s", at, mdns.RcodeToString[m.Rcode])
 	}
 	return m, nil
+}
+
+// aboutName reports whether m is a NOERROR or NXDOMAIN. Other codes say nothing about the name.
+func aboutName(m *mdns.Msg) bool {
+	return m.Rcode == mdns.RcodeSuccess || m.Rcode == mdns.RcodeNameError
 }
 
 // exchange queries one server over UDP, and again over TCP if the answer is truncated.
@@ -210,7 +215,7 @@ func answers(m, ask *mdns.Msg) bool {
 		return false
 	}
 	if len(m.Question) == 0 {
-		return m.Rcode != mdns.RcodeSuccess && m.Rcode != mdns.RcodeNameError
+		return !aboutName(m)
 	}
 	return len(m.Question) == 1 && m.Question[0].Qtype == ask.Question[0].Qtype && strings.EqualFold(m.Question[0].Name, ask.Question[0].Name)
 }

@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // Per-client limits, in queries per second and burst size. Clients on the host itself are not limited.
@@ -19,34 +21,13 @@ const (
 // one.
 type limiter struct {
 	mu      sync.Mutex
-	clients lru[netip.Addr, *client]
+	clients lru[netip.Addr, client]
 }
 
-type client struct {
-	locals, upstreams bucket
-}
-
-type bucket struct {
-	tokens float64
-	at     time.Time
-}
-
-func (b *bucket) take(now time.Time, rate, burst float64) bool {
-	if b.at.IsZero() {
-		b.tokens = burst
-	} else {
-		b.tokens = min(burst, b.tokens+now.Sub(b.at).Seconds()*rate)
-	}
-	b.at = now
-	if b.tokens < 1 {
-		return false
-	}
-	b.tokens--
-	return true
-}
+type client struct{ locals, upstreams *rate.Limiter }
 
 // find returns the state of a client. If the table is full, it evicts the least recently seen client.
-func (l *limiter) find(a netip.Addr) *client {
+func (l *limiter) find(a netip.Addr) client {
 	c, ok := l.clients.get(a)
 	if ok {
 		return c
@@ -54,7 +35,7 @@ func (l *limiter) find(a netip.Addr) *client {
 	if l.clients.len() >= maxClients {
 		l.clients.evict()
 	}
-	c = &client{}
+	c = client{rate.NewLimiter(localRate, localBurst), rate.NewLimiter(upstreamRate, upstreamBurst)}
 	l.clients.put(a, c)
 	return c
 }
@@ -65,7 +46,7 @@ func (l *limiter) local(a netip.Addr) bool { return ownHost(a) || l.localAt(a, t
 func (l *limiter) localAt(a netip.Addr, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.find(a).locals.take(now, localRate, localBurst)
+	return l.find(a).locals.AllowN(now, 1)
 }
 
 // upstream reports whether another query of a client may be forwarded.
@@ -74,7 +55,7 @@ func (l *limiter) upstream(a netip.Addr) bool { return ownHost(a) || l.upstreamA
 func (l *limiter) upstreamAt(a netip.Addr, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.find(a).upstreams.take(now, upstreamRate, upstreamBurst)
+	return l.find(a).upstreams.AllowN(now, 1)
 }
 
 func ownHost(a netip.Addr) bool { return a.IsLoopback() || !a.IsValid() }

@@ -17,14 +17,14 @@ const portAttempts = 8
 // Listen opens n UDP sockets and one TCP listener on an address of the host. Port 0 picks one port for all of them. The kernel spreads
 // clients over the UDP sockets. If another server has bound the port on all addresses with address reuse, these UDP sockets still get the
 // queries for this address. The caller must close the sockets.
-func Listen(ctx context.Context, at netip.AddrPort, n int) (packets []net.PacketConn, streams []net.Listener, err error) {
-	return ListenAt(ctx, at, n, "")
-}
-
-// ListenAt is like Listen, but opens a set of sockets for each device and binds them to it. They receive what arrives on that device and
+//
+// If devices are given, Listen opens a set of sockets for each and binds them to it. They receive what arrives on that device and
 // answer through it regardless of the routing table, on-link if there is no route to the client. The sockets for the device "" receive
 // everything else. A device need not have the address yet, so a caller can listen first and no early client is refused.
-func ListenAt(ctx context.Context, at netip.AddrPort, n int, devices ...string) (packets []net.PacketConn, streams []net.Listener, err error) {
+func Listen(ctx context.Context, at netip.AddrPort, n int, devices ...string) (packets []net.PacketConn, streams []net.Listener, err error) {
+	if len(devices) == 0 {
+		devices = []string{""}
+	}
 	for range portAttempts {
 		packets, streams, err = listen(ctx, at, n, devices)
 		if at.Port() != 0 || !errors.Is(err, syscall.EADDRINUSE) {
@@ -140,10 +140,8 @@ type sender struct {
 func newPort(c net.PacketConn) *port {
 	p := &port{conn: c}
 	p.udp, _ = c.(*net.UDPConn)
-	if p.udp != nil {
-		if at, ok := p.udp.LocalAddr().(*net.UDPAddr); ok && at.IP.IsUnspecified() && wantDestination(p.udp) == nil {
-			p.oob = make([]byte, 128)
-		}
+	if at, ok := c.LocalAddr().(*net.UDPAddr); ok && p.udp != nil && at.IP.IsUnspecified() && wantDestination(p.udp) == nil {
+		p.oob = make([]byte, 128)
 	}
 	return p
 }
@@ -161,9 +159,10 @@ func (p *port) read(buf []byte) (int, sender, error) {
 	return n, sender{addr: from, oob: p.oob[:oobn]}, err
 }
 
-// write sends an answer. A send error is treated like packet loss.
+// write sends an answer, unless it is nil. A send error is treated like packet loss.
 func (p *port) write(msg []byte, to sender) {
 	switch {
+	case msg == nil:
 	case p.udp == nil:
 		_, _ = p.conn.WriteTo(msg, to.any)
 	case len(to.oob) > 0:

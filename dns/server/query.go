@@ -1,6 +1,10 @@
 package server
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/dns"
+)
 
 // Constants of RFC 1035 and 6891.
 const (
@@ -174,13 +178,18 @@ func (q *query) fail(out []byte, code byte) []byte {
 	return q.appendOPT(q.replyHead(out, code), code)
 }
 
+// addrLen returns the size of an address in an A or AAAA record.
+func addrLen(qtype uint16) int {
+	if qtype == dns.TypeAAAA {
+		return 16
+	}
+	return 4
+}
+
 // addresses builds an answer with as many of addrs as fit in limit bytes. order lists indexes into addrs, at least as many as a message can
 // hold.
 func (q *query) addresses(out, addrs []byte, ttl uint32, limit int, order []uint16) []byte {
-	width := 4
-	if q.qtype != 1 {
-		width = 16
-	}
+	width := addrLen(q.qtype)
 	out = q.replyHead(out, 0)
 	room := limit - len(out)
 	if q.edns {

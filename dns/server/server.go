@@ -1,12 +1,14 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -123,7 +125,6 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		w.s.counters.failed.Add(1)
 		w.out = w.q.fail(w.out, code)
 		return w.out, false
-	case fateAnswer:
 	}
 	w.s.counters.queries.Add(1)
 	if limit == 0 {
@@ -179,11 +180,7 @@ func (w *worker) cached(limit int) (out []byte, forward bool) {
 // shuffle returns the indexes of the addresses in random order, because most clients use the first. It considers only the first
 // maxAddresses.
 func (w *worker) shuffle(addrs []byte) []uint16 {
-	n := len(addrs) / 4
-	if w.q.qtype == dns.TypeAAAA {
-		n = len(addrs) / 16
-	}
-	n = min(n, maxAddresses)
+	n := min(len(addrs)/addrLen(w.q.qtype), maxAddresses)
 	for i := range n {
 		j := rand.IntN(i + 1)
 		w.order[i] = w.order[j]
@@ -201,11 +198,7 @@ func (s *Server) servePackets(ctx context.Context, g *errgroup.Group, c net.Pack
 	for {
 		n, from, err := p.read(buf)
 		if err != nil {
-			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
-				return nil
-			}
-			s.cfg.Log.Debug("reading a query failed", "err", err) // an ICMP error for an earlier answer
-			if !pause(ctx, readErrors) {
+			if !s.recovers(ctx, "reading a query failed", err) { // usually an ICMP error for an earlier answer
 				return nil
 			}
 			continue
@@ -215,29 +208,23 @@ func (s *Server) servePackets(ctx context.Context, g *errgroup.Group, c net.Pack
 			continue
 		}
 		if selective && !s.cfg.Serves(from.ip()) {
-			if out := w.refuse(buf[:n]); out != nil {
-				p.write(out, from)
-			}
+			p.write(w.refuse(buf[:n]), from)
 			continue
 		}
 		w.client = from.ip()
 		out, forward := w.respond(buf[:n], 0)
 		if !forward {
-			if out != nil {
-				p.write(out, from)
-			}
+			p.write(out, from)
 			continue
 		}
 		if !s.admit(from.ip()) {
 			p.write(w.q.fail(w.out, rcodeRefused), from)
 			continue
 		}
-		msg, size, back := append([]byte(nil), buf[:n]...), w.q.size, from.keep()
+		msg, size, back := bytes.Clone(buf[:n]), w.q.size, from.keep()
 		g.Go(func() error {
 			defer s.waiting.give(back.ip())
-			if reply := s.forward(ctx, msg, size); reply != nil {
-				p.write(reply, back)
-			}
+			p.write(s.forward(ctx, msg, size), back)
 			return nil
 		})
 	}
@@ -258,14 +245,48 @@ func (s *Server) admit(from netip.Addr) bool {
 	return true
 }
 
-// pause sleeps for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
+// recovers logs a socket's error and reports, after a short pause, whether the socket should be served further.
+func (s *Server) recovers(ctx context.Context, what string, err error) bool {
+	if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+		return false
+	}
+	s.cfg.Log.Debug(what, "err", err)
 	select {
-	case <-t.C:
+	case <-time.After(readErrors):
 		return true
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// filter removes the addresses that the client may not see from an answer. It allocates only if it removes one.
+func (s *Server) filter(client netip.Addr, a dns.Answer, qtype uint16) dns.Answer {
+	if s.cfg.Visible == nil || a.Verdict != dns.Answered {
+		return a
+	}
+	hidden := func(t dns.Target) bool { return !s.cfg.Visible(client, t.Addr) }
+	if slices.ContainsFunc(a.Targets, hidden) {
+		if a.Targets = slices.DeleteFunc(slices.Clone(a.Targets), hidden); len(a.Targets) == 0 {
+			return dns.Answer{Verdict: dns.Unknown}
+		}
+	}
+	size := addrLen(qtype)
+	var kept []byte
+	for i := 0; i+size <= len(a.Addrs); i += size {
+		one, _ := netip.AddrFromSlice(a.Addrs[i : i+size])
+		switch visible := s.cfg.Visible(client, one); {
+		case visible && kept != nil:
+			kept = append(kept, a.Addrs[i:i+size]...)
+		case !visible && kept == nil:
+			kept = append(make([]byte, 0, len(a.Addrs)), a.Addrs[:i]...)
+		}
+	}
+	switch {
+	case kept == nil:
+		return a
+	case len(kept) == 0:
+		return dns.Answer{Verdict: dns.Unknown}
+	}
+	a.Addrs = kept
+	return a
 }

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"io"
 	"net"
 	"net/netip"
@@ -19,11 +18,7 @@ func (s *Server) serveStreams(ctx context.Context, g *errgroup.Group, l net.List
 	for {
 		c, err := l.Accept()
 		if err != nil {
-			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
-				return nil
-			}
-			s.cfg.Log.Debug("accepting a connection failed", "err", err)
-			if !pause(ctx, readErrors) {
+			if !s.recovers(ctx, "accepting a connection failed", err) {
 				return nil
 			}
 			continue
@@ -74,11 +69,8 @@ func (s *Server) serveStream(ctx context.Context, c net.Conn) {
 			return
 		}
 		out, forward := w.respond(msg, maxMessage)
-		if out == nil && !forward {
-			return
-		}
 		if !forward {
-			if !send(out) {
+			if out == nil || !send(out) {
 				return
 			}
 			continue

@@ -40,13 +40,6 @@ type Upstreams struct {
 	list     []netip.AddrPort // replaced, never modified
 }
 
-func (u *Upstreams) timeout() time.Duration {
-	if u.Fallback > 0 {
-		return u.Fallback
-	}
-	return defaultFallback
-}
-
 // Servers returns the servers in query order. It is safe for concurrent use and accepts a nil receiver. The caller must not modify the
 // result.
 func (u *Upstreams) Servers() []netip.AddrPort {

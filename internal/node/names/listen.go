@@ -144,7 +144,7 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 
 // listen adds kernel sockets.
 func (l *listening) listen(ctx context.Context, at netip.AddrPort, n int, devices ...string) error {
-	packets, streams, err := server.ListenAt(ctx, at, n, devices...)
+	packets, streams, err := server.Listen(ctx, at, n, devices...)
 	l.packets, l.streams = append(l.packets, packets...), append(l.streams, streams...)
 	return err
 }
@@ -198,7 +198,7 @@ func (l *Loop) ServeSegment(ctx context.Context, number uint16, segment *netlink
 	var streams []net.Listener
 	err := segment.Within(func() (err error) {
 		at := netip.AddrPortFrom(runtime.ServiceAddress(), config.PortDNS)
-		packets, streams, err = server.ListenAt(ctx, at, 1, segment.Name())
+		packets, streams, err = server.Listen(ctx, at, 1, segment.Name())
 		return err
 	})
 	if err != nil {
