@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -69,9 +68,6 @@ func (i *item) size() int {
 
 // New returns an empty Core. Calls of Restore must precede the first Step.
 func New(cfg Config) *Core {
-	if !cfg.Pool.IsValid() {
-		cfg.Pool = netip.MustParsePrefix(DefaultPool)
-	}
 	cfg.Nickname = strings.ToValidUTF8(cfg.Nickname[:min(len(cfg.Nickname), MaxName)], "")
 	r := rand.New(cfg.Rand)
 	return &Core{
@@ -144,14 +140,12 @@ func (c *Core) step(update gossip.Input[key, *item]) {
 		c.fx.Send = append(c.fx.Send, peer.SendMessage{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
 	}
 	for _, ch := range out.Changes {
-		switch {
-		case ch.Key.use:
+		if ch.Key.use {
 			c.changed = true
-		case ch.Origin == c.cfg.Name:
-		case !ch.Removed:
-			c.merge(ch.Value.record)
-			fallthrough
-		default:
+		} else if ch.Origin != c.cfg.Name {
+			if !ch.Removed {
+				c.merge(ch.Value.record)
+			}
 			c.sweepSoon()
 		}
 	}
@@ -339,7 +333,7 @@ func freeSegment(text string, taken map[uint16]bool) uint16 {
 
 // view builds the View to publish.
 func (c *Core) view() *View {
-	v := &View{Counters: *c.log.Counters()}
+	v := &View{}
 	live := c.live()
 	for i, r := range live {
 		s := Status{Network: r.Network, Use: r.use}

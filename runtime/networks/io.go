@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weave.example/weave/peer"
-	"weave.example/weave/peer/gossip"
 )
 
 // DefaultPool is the range for subnets that the user does not choose. Each has the prefix length PoolBits, which gives 256 networks of
@@ -30,7 +29,6 @@ type Config struct {
 
 	Range  netip.Prefix // the allocator's range; only shared networks may be in it
 	Shared netip.Prefix // default subnet of shared networks
-	Pool   netip.Prefix // range for the default subnets of other networks; invalid: DefaultPool
 }
 
 // Network is a network of an engine, the same on all hosts.
@@ -136,7 +134,6 @@ type Reply struct {
 // View is an immutable snapshot of the catalogue.
 type View struct {
 	Networks []Status // the oldest first
-	Counters gossip.Counters
 }
 
 // Get returns the network with this ID, or else the usable network with this name. It returns nil if there is none.

@@ -56,14 +56,20 @@ func older(a, b *record) int {
 	return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
 }
 
-// change returns the next revision of the record, modified by how.
-func (r *record) change(how func(*WireNetwork)) *record {
-	var w WireNetwork
-	if err := proto.Unmarshal([]byte(r.data), &w); err != nil {
+// decode returns the record as a new message.
+func (r *record) decode() *WireNetwork {
+	w := &WireNetwork{}
+	if err := proto.Unmarshal([]byte(r.data), w); err != nil {
 		panic(fmt.Sprintf("networks: own record cannot be read: %v", err))
 	}
+	return w
+}
+
+// change returns the next revision of the record, modified by how.
+func (r *record) change(how func(*WireNetwork)) *record {
+	w := r.decode()
 	w.Revision = min(w.Revision+1, maxRevision)
-	how(&w)
+	how(w)
 	next, err := w.record()
 	if err != nil {
 		panic(fmt.Sprintf("networks: own change makes a bad record: %v", err))
@@ -223,13 +229,12 @@ func (n *Network) differs(wanted *Network) string {
 
 func writeEntry(e entry) []byte {
 	w := &WireEntry{Version: e.Version, Removed: e.Removed, Id: e.Key.id, Containers: uint32(e.Value.containers)}
-	if !e.Key.use {
-		w.Network = &WireNetwork{}
-	}
-	if !e.Removed && !e.Key.use {
-		if err := proto.Unmarshal([]byte(e.Value.data), w.Network); err != nil {
-			panic(fmt.Sprintf("networks: own record cannot be read: %v", err))
-		}
+	switch {
+	case e.Key.use:
+	case e.Removed:
+		w.Network = &WireNetwork{} // distinguishes it from a use
+	default:
+		w.Network = e.Value.decode()
 	}
 	return gossip.MarshalProto(w)
 }

@@ -71,15 +71,15 @@ func (c *Core) freeSubnet(n *Network, avoid []netip.Prefix, live []*network) net
 	if n.Shared {
 		return c.cfg.Shared
 	}
-	bits := max(PoolBits, c.cfg.Pool.Bits())
-	count := uint64(1) << (bits - c.cfg.Pool.Bits())
+	pool := netip.MustParsePrefix(DefaultPool)
+	count := uint64(1) << (PoolBits - pool.Bits())
 	first := gossip.Hash(31, []byte(n.Name))
-	base := c.cfg.Pool.Masked().Addr().As4()
+	base := pool.Addr().As4()
 	for i := range count {
 		var a [4]byte
-		binary.BigEndian.PutUint32(a[:], binary.BigEndian.Uint32(base[:])+uint32((first+i)%count)<<(32-bits))
+		binary.BigEndian.PutUint32(a[:], binary.BigEndian.Uint32(base[:])+uint32((first+i)%count)<<(32-PoolBits))
 		try := *n
-		try.Subnet = netip.PrefixFrom(netip.AddrFrom4(a), bits)
+		try.Subnet = netip.PrefixFrom(netip.AddrFrom4(a), PoolBits)
 		if slices.ContainsFunc(avoid, try.Subnet.Overlaps) {
 			continue
 		}

@@ -22,12 +22,10 @@ type Config struct {
 
 // Core is one peer's copy of the policy and of all endpoints.
 type Core struct {
-	cfg  Config
-	doc  Document
-	log  *gossip.Log[string, Endpoint] // endpoints by ID
-	now  time.Time
-	save *Document
-	send []peer.SendMessage
+	cfg Config
+	doc Document
+	log *gossip.Log[string, Endpoint] // endpoints by ID
+	now time.Time
 }
 
 type (
@@ -47,14 +45,21 @@ func New(cfg Config) *Core {
 // Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
 	c.now = now
+	var fx Effects
+	had := c.doc
 	var news gossip.Input[string, Endpoint]
 	var reply *WireDocument // attached to the next message for the sender
 	switch in := in.(type) {
 	case Tick:
 	case Set:
-		c.set(in)
+		if len(in.Text) > MaxText {
+			panic(fmt.Sprintf("policy: a text of %d bytes", len(in.Text)))
+		}
+		c.doc = c.Next(now, in.Text)
+		fx.Send = []peer.SendMessage{{Data: gossip.MarshalProto(&WireMessage{Document: c.doc.wire()})}}
 	case Recall:
 		c.recall(in)
+		had = c.doc // it is saved already
 	case Own:
 		news.Own = c.difference(in.Endpoints)
 	case Changed:
@@ -67,9 +72,10 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	default:
 		panic(fmt.Sprintf("policy: unknown input %T", in))
 	}
+	if c.doc != had {
+		fx.Save = new(c.doc)
+	}
 	did := c.log.Step(now, news)
-	fx := Effects{Save: c.save, Send: c.send}
-	c.save, c.send = nil, nil
 	for _, ch := range did.Changes {
 		if ch.Removed {
 			ch.Value = Endpoint{ID: ch.Key}
@@ -109,19 +115,6 @@ func (c *Core) Deadline() time.Time { return c.log.Deadline() }
 
 // Check returns the first violated invariant.
 func (c *Core) Check() error { return c.log.Check() }
-
-// set creates a new version and broadcasts it.
-func (c *Core) set(in Set) {
-	if len(in.Text) > MaxText {
-		panic(fmt.Sprintf("policy: a text of %d bytes", len(in.Text)))
-	}
-	c.adopt(c.Next(c.now, in.Text))
-	c.send = append(c.send, peer.SendMessage{Data: gossip.MarshalProto(&WireMessage{Document: c.doc.wire()})})
-}
-
-func (c *Core) adopt(d Document) {
-	c.doc, c.save = d, &d
-}
 
 func (c *Core) recall(in Recall) {
 	if !c.plausible(in.Document.Version) { // saved before versions were limited; it would block all updates

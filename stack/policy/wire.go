@@ -56,7 +56,7 @@ func (c *Core) merge(w *WireDocument) error {
 	}
 	d := Document{Version: w.Version, Author: author, Text: w.Text, Time: time.Unix(w.Time, 0)}
 	if d.newer(&c.doc) {
-		c.adopt(d)
+		c.doc = d
 	}
 	return nil
 }
