@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,17 +13,6 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/ipam"
 )
-
-// faultOf converts a reply's Fault to an error with the HTTP status that scripts expect.
-func faultOf(r ipam.Reply) error {
-	switch r.Fault {
-	case "":
-		return nil
-	case ipam.ErrCancelled:
-		return &api.StatusError{Code: http.StatusOK, Text: string(r.Fault)}
-	}
-	return api.BadRequest(string(r.Fault))
-}
 
 // Allocate implements api.Holders.
 func (l *Loop) Allocate(ctx context.Context, id string, subnet netip.Prefix) (netip.Prefix, error) {
@@ -107,22 +95,16 @@ func (l *Loop) Free(ctx context.Context, id string, addr netip.Addr) error {
 // Owned implements api.Space.
 func (l *Loop) Owned(ctx context.Context) ([]api.OwnedAddresses, error) {
 	all, err := l.Holdings(ctx)
-	if err != nil {
-		return nil, err
-	}
-	index := map[string]int{}
+	slices.SortStableFunc(all, func(a, b ipam.Holding) int { return cmp.Compare(a.OwnerID, b.OwnerID) })
 	var out []api.OwnedAddresses
-	for _, h := range all {
-		i, there := index[h.OwnerID]
-		if !there {
-			i = len(out)
-			index[h.OwnerID] = i
+	for i, h := range all {
+		if i == 0 || h.OwnerID != all[i-1].OwnerID {
 			out = append(out, api.OwnedAddresses{ContainerID: h.OwnerID})
 		}
-		out[i].Addrs = append(out[i].Addrs, h.CIDR.String())
+		last := &out[len(out)-1]
+		last.Addrs = append(last.Addrs, h.CIDR.String())
 	}
-	slices.SortFunc(out, func(a, b api.OwnedAddresses) int { return cmp.Compare(a.ContainerID, b.ContainerID) })
-	return out, nil
+	return out, err
 }
 
 // Holdings returns all addresses in use on this host.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync"
@@ -33,8 +34,8 @@ type Loop struct {
 	reported ipam.Reachable
 
 	Callbacks
-	moving sync.WaitGroup // running calls of Readdress
-	pods   podAddresses
+	background sync.WaitGroup // followPods and calls of Readdress
+	pods       podAddresses
 }
 
 // Callbacks are the functions that the Loop calls in other packages. Set them before Run.
@@ -73,8 +74,10 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 
 // Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
-	defer l.moving.Wait()
-	defer l.followPods(ctx)()
+	defer l.background.Wait()
+	if l.pods.follow != nil {
+		l.background.Go(func() { l.followPods(ctx) })
+	}
 	return l.loop.Run(ctx)
 }
 
@@ -94,7 +97,7 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 		return out
 	}
 	for _, h := range fx.Readdress {
-		out.After = append(out.After, func(ctx context.Context) { l.moving.Go(func() { l.Readdress(ctx, h) }) })
+		out.After = append(out.After, func(ctx context.Context) { l.background.Go(func() { l.Readdress(ctx, h) }) })
 	}
 	return out
 }
@@ -150,14 +153,60 @@ func electors(v *peer.View) int {
 	return n
 }
 
-// ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
+// ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request. Errors have the HTTP status
+// that scripts expect.
 func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (ipam.Reply, error) {
 	r, err := l.Ask(ctx, func(id uint64) ipam.Input { return input(ipam.ReqID(id)) })
-	if err != nil {
+	switch {
+	case err != nil || r.Fault == "":
 		return r, err
-	}
-	if r.Fault == ipam.ErrCancelled && r.Text != "" && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	case r.Fault != ipam.ErrCancelled:
+		return r, api.BadRequest(string(r.Fault))
+	case r.Text != "" && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return r, &api.StatusError{Code: http.StatusServiceUnavailable, Text: r.Text}
 	}
-	return r, faultOf(r)
+	return r, &api.StatusError{Code: http.StatusOK, Text: string(r.Fault)}
+}
+
+// podsTimeout is how long an allocation waits for the first list of pods' addresses.
+const podsTimeout = 10 * time.Second
+
+// podAddresses is the source of the pods' addresses, as listed by the cluster.
+type podAddresses struct {
+	follow func(ctx context.Context, report func([]netip.Addr))
+	wait   bool
+	known  chan struct{} // closed once the core has the first list
+}
+
+// AvoidPods keeps the addresses of a cluster's pods from being allocated. Pods can outlive the state file, and then their addresses have no
+// holding. follow must report all addresses after each change, until ctx ends. If wait is set, nothing is allocated before the first
+// report. AvoidPods must be called before Run.
+func (l *Loop) AvoidPods(follow func(ctx context.Context, report func([]netip.Addr)), wait bool) {
+	l.pods = podAddresses{follow, wait, make(chan struct{})}
+}
+
+// followPods passes the reports to the core until ctx ends.
+func (l *Loop) followPods(ctx context.Context) {
+	known := sync.OnceFunc(func() { close(l.pods.known) })
+	l.pods.follow(ctx, func(list []netip.Addr) {
+		if l.Send(ctx, ipam.Avoid{Addrs: list}) == nil {
+			known()
+		}
+	})
+}
+
+// awaitPods waits for the first report, if AvoidPods asked for that.
+func (l *Loop) awaitPods(ctx context.Context) error {
+	if !l.pods.wait {
+		return nil
+	}
+	select {
+	case <-l.pods.known:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(podsTimeout):
+		const text = "the API server has not listed the pods yet, so their addresses are unknown: see 'weave policy status'"
+		return &api.StatusError{Code: http.StatusServiceUnavailable, Text: text}
+	}
 }

@@ -87,6 +87,8 @@ func (l *Loop) Fill(ctx context.Context, ownerID string, places Places) (fresh [
 // FillOne gets the address for one place. It prefers the address that the place had before.
 func (l *Loop) FillOne(ctx context.Context, ownerID string, p Place) (netip.Prefix, error) {
 	switch {
+	case l == nil && p.Got.IsValid():
+		return p.Got, nil
 	case p.Got.IsValid():
 		return l.claimAgain(ctx, ownerID, p)
 	case l == nil && p.Allocate:
@@ -113,9 +115,6 @@ func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) 
 
 // claimAgain claims a container's previous address. If that was allocated and has been taken since, it allocates another.
 func (l *Loop) claimAgain(ctx context.Context, ownerID string, p Place) (netip.Prefix, error) {
-	if l == nil {
-		return p.Got, nil
-	}
 	err := l.claimChosen(ctx, ownerID, p.Got)
 	if err == nil || !p.Allocate || ctx.Err() != nil {
 		return p.Got, err

@@ -8,12 +8,15 @@ import (
 	"net/netip"
 	goruntime "runtime"
 	"slices"
+	"sync"
 	"syscall"
+	"time"
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/stack"
 )
 
 // listening holds the server's sockets. A bridge has at least two service addresses. The one for containers is the same on every host and
@@ -51,10 +54,10 @@ func (l *Loop) open(ctx context.Context) (err error) {
 	var serves func(netip.Addr) bool
 	switch {
 	case at.IsValid() && at.Addr().IsUnspecified():
-		serves = newLocalClients(l.Bridge).has
+		serves = localClients(l.Bridge)
 		err = l.listenEverywhere(ctx)
 	case at.IsValid():
-		l.packets, l.streams, err = server.Listen(ctx, at, socketsForNames())
+		err = l.listen(ctx, at, socketsForNames())
 	case l.Stack != nil:
 		if err = l.listenIn(l.Stack, runtime.ServiceAddress()); err != nil {
 			err = fmt.Errorf("serve names on the overlay: %w", err)
@@ -85,7 +88,7 @@ func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.S
 // listenEverywhere listens on all addresses of the host. The bridge gets separate sockets, which distinguish containers from other clients.
 func (l *Loop) listenEverywhere(ctx context.Context) error {
 	var alone listening // probe first: the real sockets share their port and would not detect another server
-	if err := alone.listen(ctx, l.Cfg.Listen, 1, ""); err != nil {
+	if err := alone.listen(ctx, l.Cfg.Listen, 1); err != nil {
 		return err
 	}
 	alone.Close()
@@ -194,17 +197,14 @@ func (l *Loop) ServeSegment(ctx context.Context, number uint16, segment *netlink
 	if !runtime.ServiceRange().Contains(l.address.Addr()) {
 		return nil
 	}
-	var packets []net.PacketConn
-	var streams []net.Listener
-	err := segment.Within(func() (err error) {
-		at := netip.AddrPortFrom(runtime.ServiceAddress(), config.PortDNS)
-		packets, streams, err = server.Listen(ctx, at, 1, segment.Name())
-		return err
+	var own listening
+	err := segment.Within(func() error {
+		return own.listen(ctx, netip.AddrPortFrom(runtime.ServiceAddress(), config.PortDNS), 1, segment.Name())
 	})
 	if err != nil {
 		return err
 	}
-	return l.newServer(number, nil).Run(ctx, packets, streams)
+	return l.newServer(number, nil).Run(ctx, own.packets, own.streams)
 }
 
 // ServeStack is like ServeSegment, for a user-space network stack.
@@ -214,4 +214,108 @@ func (l *Loop) ServeStack(ctx context.Context, number uint16, s Stack) error {
 		return err
 	}
 	return l.newServer(number, nil).Run(ctx, own.packets, own.streams)
+}
+
+const (
+	// askedPerStation limits the service addresses that one MAC can activate, so that a scan cannot exhaust the sockets.
+	askedPerStation = 2
+	maxService      = 64
+)
+
+// serveAsked starts serving names on any service address that a container looks for. Containers created under an earlier release use an
+// address derived from the host's name at that time, which may now belong to another host or to none.
+func (l *Loop) serveAsked(ctx context.Context) error {
+	if l.Cfg.Listen.IsValid() && !l.Cfg.Listen.Addr().IsUnspecified() {
+		return nil
+	}
+	served := map[netip.Addr]bool{}
+	for _, at := range l.listens() {
+		served[at.Addr()] = true
+	}
+	asked := map[stack.MAC]int{}
+	var servers sync.WaitGroup
+	defer servers.Wait()
+	for {
+		a, by, ok := l.Asked(ctx)
+		if !ok {
+			return nil
+		}
+		if served[a] || !runtime.ServiceRange().Contains(a) || asked[by] >= askedPerStation || len(served) >= maxService {
+			continue
+		}
+		served[a] = true
+		asked[by]++
+		l.Log.Info("a container asks for names at an address of before; it is answered there", "address", a)
+		if err := l.serveAlso(ctx, a, &servers); err != nil {
+			l.Log.Warn("names are not served at an address that a container asks", "address", a, "err", err)
+		}
+	}
+}
+
+// serveAlso serves names on another service address until ctx ends. It listens before it makes the address reachable.
+func (l *Loop) serveAlso(ctx context.Context, a netip.Addr, servers *sync.WaitGroup) error {
+	var more listening
+	if l.Stack != nil {
+		if err := more.listenIn(l.Stack, a); err != nil {
+			return err
+		}
+	} else if !l.redirected && !l.Cfg.Listen.IsValid() {
+		if err := more.listen(ctx, netip.AddrPortFrom(a, config.PortDNS), 1, l.Bridge.Name()); err != nil {
+			return err
+		}
+	}
+	if l.Bridge != nil {
+		if err := l.Bridge.AddService(a); err != nil {
+			more.Close()
+			return err
+		}
+	}
+	if len(more.packets) > 0 {
+		servers.Go(func() {
+			if err := l.server.Run(ctx, more.packets, more.streams); err != nil && ctx.Err() == nil {
+				l.Log.Warn("names are no longer served at one address", "address", a, "err", err)
+			}
+		})
+	}
+	if l.Bridge == nil {
+		return nil
+	}
+	return l.Bridge.AnnounceService(a)
+}
+
+// lookLocals is the minimum interval between two listings of the host's interfaces, whatever the query rate.
+const lookLocals = time.Second
+
+// localClients returns a function that reports whether an address belongs to this host or to a container on it. It takes the addresses
+// from the bridge's host or, without a bridge, from the daemon's own interfaces.
+func localClients(bridge *netlink.Host) func(netip.Addr) bool {
+	look := ownAddresses
+	if bridge != nil {
+		look = bridge.Locals
+	}
+	var mu sync.Mutex
+	var looked time.Time
+	var locals []netip.Prefix
+	return func(a netip.Addr) bool {
+		if a = a.Unmap().WithZone(""); a.IsLoopback() {
+			return true
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if now := time.Now(); now.Sub(looked) >= lookLocals {
+			looked = now
+			if list, err := look(); err == nil { // on error, keep the last known addresses
+				locals = list
+			}
+		}
+		return slices.ContainsFunc(locals, func(p netip.Prefix) bool { return p.Contains(a) })
+	}
+}
+
+func ownAddresses() (out []netip.Prefix, err error) {
+	addrs, err := server.HostAddrs()
+	for _, a := range addrs {
+		out = append(out, netip.PrefixFrom(a, a.BitLen()))
+	}
+	return out, err
 }

@@ -23,45 +23,17 @@ type savedName struct {
 	dns.Record
 }
 
-// key identifies a record in the state file. NUL separates the parts, which never contain one.
-type key struct {
-	ownerID, name string // name is canonical
-	addr          netip.Addr
+// keyOf returns the key of a record in the state file. NUL separates the parts, which never contain one.
+func keyOf(r dns.Record) string {
+	return namePrefix + r.OwnerID + "\x00" + dns.Canonical(r.Name) + "\x00" + r.Addr.String()
 }
 
-func keyOf(r dns.Record) key { return key{r.OwnerID, dns.Canonical(r.Name), r.Addr} }
-
-func (k key) String() string { return keysOf(k.ownerID) + k.name + "\x00" + k.addr.String() }
-
-// keysOf returns the key prefix of an owner ID.
-func keysOf(ownerID string) string { return namePrefix + ownerID + "\x00" }
-
-func parseKey(text string) (key, bool) {
-	parts := strings.Split(strings.TrimPrefix(text, namePrefix), "\x00")
-	if len(parts) != 3 {
-		return key{}, false
-	}
-	addr, err := netip.ParseAddr(parts[2])
-	return key{parts[0], parts[1], addr}, err == nil
-}
-
-// Record is a name that is registered on this host.
-type Record struct {
-	Name string // canonical
-	Addr netip.Addr
-}
-
-// Registered returns the local names of an owner ID.
-func (l *Loop) Registered(ownerID string) ([]Record, error) {
+// Registered returns the local records of an owner ID, with canonical names and without services.
+func (l *Loop) Registered(ownerID string) ([]dns.Record, error) {
 	if l == nil {
 		return nil, nil
 	}
-	keys, err := l.saved(ownerID, "")
-	out := make([]Record, 0, len(keys))
-	for _, k := range keys {
-		out = append(out, Record{k.name, k.addr})
-	}
-	return out, err
+	return l.saved(ownerID, "")
 }
 
 // Of returns the local names of an owner ID, both with and without the domain.
@@ -77,7 +49,7 @@ func (l *Loop) Of(ownerID string) []string {
 			continue
 		}
 		out = append(out, r.Name)
-		if short, ok := strings.CutSuffix(r.Name, "."+dns.Canonical(l.Cfg.Domain.String())); ok {
+		if short, ok := strings.CutSuffix(r.Name, "."+string(l.Cfg.Domain)); ok {
 			out = append(out, short)
 		}
 	}
@@ -85,41 +57,38 @@ func (l *Loop) Of(ownerID string) []string {
 	return out
 }
 
-// saved returns the stored keys with the given owner ID and canonical name. An empty string matches everything.
-func (l *Loop) saved(ownerID, name string) ([]key, error) {
+// saved returns the stored records with the given owner ID and canonical name, from their keys. An empty string matches everything.
+func (l *Loop) saved(ownerID, name string) (out []dns.Record, err error) {
 	prefix := namePrefix
 	if ownerID != "" {
-		prefix = keysOf(ownerID) + name
+		prefix += ownerID + "\x00" + name
 	}
 	if ownerID != "" && name != "" {
 		prefix += "\x00"
 	}
 	saves, err := l.Store.List(prefix)
-	if err != nil {
-		return nil, err
-	}
-	var out []key
 	for _, s := range saves {
-		if k, ok := parseKey(s.Key); ok && (name == "" || k.name == name) {
-			out = append(out, k)
+		parts := strings.Split(strings.TrimPrefix(s.Key, namePrefix), "\x00")
+		if len(parts) != 3 || name != "" && parts[1] != name {
+			continue
+		}
+		if addr, err := netip.ParseAddr(parts[2]); err == nil {
+			out = append(out, dns.Record{OwnerID: parts[0], Name: parts[1], Addr: addr})
 		}
 	}
-	return out, nil
+	return out, err
 }
 
 // Add saves records and then registers them.
 func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	records = slices.DeleteFunc(records, func(r dns.Record) bool { return !l.Cfg.Domain.Holds(dns.Canonical(r.Name)) })
-	saves := make([]store.Save, 0, len(records))
-	for i := range records {
-		value, err := json.Marshal(savedName{l.Boot, records[i]})
-		if err != nil {
-			return err
-		}
-		saves = append(saves, store.Save{Key: keyOf(records[i]).String(), Value: value})
-	}
 	if len(records) == 0 {
 		return nil
+	}
+	saves := make([]store.Save, len(records))
+	for i, r := range records {
+		saves[i].Key = keyOf(r)
+		saves[i].Value, _ = json.Marshal(savedName{l.Boot, r}) // cannot fail
 	}
 	if err := l.Store.Update(saves); err != nil {
 		return err
@@ -163,9 +132,9 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 	}
 	var gone []store.Save
 	var ownerIDs []string
-	for _, k := range all {
-		if !addr.IsValid() || k.addr == addr {
-			gone, ownerIDs = append(gone, store.Save{Key: k.String()}), append(ownerIDs, k.ownerID)
+	for _, r := range all {
+		if !addr.IsValid() || r.Addr == addr {
+			gone, ownerIDs = append(gone, store.Save{Key: keyOf(r)}), append(ownerIDs, r.OwnerID)
 		}
 	}
 	if len(gone) > 0 {
@@ -181,15 +150,11 @@ func (l *Loop) UnregisterNames(ctx context.Context, ownerID string, list []netip
 	if l == nil || ownerID == "" {
 		return
 	}
-	gone := make([]netip.Addr, 0, len(list))
-	for _, p := range list {
-		gone = append(gone, p.Addr())
-	}
 	if list == nil {
-		gone = append(gone, netip.Addr{})
+		list = []netip.Prefix{{}} // its invalid address matches all
 	}
-	for _, a := range gone {
-		if err := l.Unregister(ctx, ownerID, "", a); err != nil && ctx.Err() == nil {
+	for _, p := range list {
+		if err := l.Unregister(ctx, ownerID, "", p.Addr()); err != nil && ctx.Err() == nil {
 			l.Log.Warn("names were not removed", "ident", ownerID, "err", err)
 		}
 	}
@@ -200,18 +165,16 @@ func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) err
 	if l == nil {
 		return nil
 	}
-	all, err := l.Store.List(namePrefix)
+	var records []dns.Record
+	err := store.Load(l.Store, namePrefix, func(_ string, r savedName) bool {
+		keep := r.Boot == l.Boot && alive(r.OwnerID)
+		if keep {
+			records = append(records, r.Record)
+		}
+		return keep
+	})
 	if err != nil {
 		return err
-	}
-	var records []dns.Record
-	for _, s := range all {
-		var r savedName
-		if err := json.Unmarshal(s.Value, &r); err != nil || r.Boot != l.Boot || !alive(r.OwnerID) {
-			l.Store.Keep(store.Save{Key: s.Key})
-			continue
-		}
-		records = append(records, r.Record)
 	}
 	return l.Add(ctx, records)
 }
@@ -295,10 +258,7 @@ func (l *Loop) HostNameServer() netip.AddrPort { return l.host }
 
 // Report returns the DNS part of status and report.
 func (l *Loop) Report() *api.DNS {
-	d := &api.DNS{
-		Domain: l.Cfg.Domain.String(), Upstream: []string{}, TTL: int(l.Cfg.TTL.Seconds()),
-		Entries: []api.DNSEntry{},
-	}
+	d := &api.DNS{Domain: l.Cfg.Domain.String(), Upstream: []string{}, TTL: int(l.Cfg.TTL.Seconds()), Entries: []api.DNSEntry{}}
 	if l.address.IsValid() {
 		d.Address = l.address.String()
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -108,9 +109,7 @@ type policyReply struct {
 	err     error
 }
 
-// savedPolicy is the stored form of the document, and savedOrigin that of another peer's endpoints.
-type savedPolicy struct{ policy.Document }
-
+// savedOrigin is the stored form of another peer's endpoints.
 type savedOrigin struct {
 	Nickname  string
 	Endpoints []policy.Endpoint
@@ -122,11 +121,9 @@ func (l *Loop) load() (policy.Recall, error) {
 	if err != nil {
 		return was, err
 	}
-	var doc savedPolicy
-	if ok && json.Unmarshal(text, &doc) != nil {
+	if ok && json.Unmarshal(text, &was.Document) != nil {
 		l.log.Warn("the policy in the state file is unreadable and forgotten; other hosts may have it")
 	}
-	was.Document = doc.Document
 	saves, err := l.Store.List(policyOrigin)
 	if err != nil {
 		return was, err
@@ -210,7 +207,7 @@ func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 }
 
 func savePolicy(d policy.Document) store.Save {
-	text, _ := json.Marshal(savedPolicy{d}) // cannot fail
+	text, _ := json.Marshal(d) // cannot fail
 	return store.Save{Key: keyPolicy, Value: text}
 }
 
@@ -230,15 +227,6 @@ func (l *Loop) save() {
 	}
 	l.Store.Keep(saves...)
 	clear(l.dirty)
-}
-
-// poll returns inputs for changes of the mesh and of this host's endpoints.
-func (l *Loop) poll() []any {
-	all := l.pollMesh()
-	if l.touched.some() {
-		all = append(all, l.ownChanges())
-	}
-	return all
 }
 
 // pollMesh applies changed nicknames, and returns an input if the set of reachable peers has changed.
@@ -291,4 +279,71 @@ func Open(host Host, log *slog.Logger) (*Loop, error) {
 	}
 	l.applyDocument()
 	return l, nil
+}
+
+// touched holds the owner IDs whose addresses, names or labels may have changed since the loop last read them.
+type touched struct {
+	mu     sync.Mutex
+	owners map[string]bool // nil until Touch is called
+	all    bool            // read all endpoints: at the start, and while there are more than MaxEndpoints; owned by the loop
+}
+
+// Touch makes the loop read the endpoints with these owner IDs again. It does nothing on a nil Loop.
+func (l *Loop) Touch(owners ...string) {
+	if l == nil {
+		return
+	}
+	t := &l.touched
+	t.mu.Lock()
+	if t.owners == nil {
+		t.owners = map[string]bool{}
+	}
+	for _, id := range owners {
+		t.owners[id] = true
+	}
+	t.mu.Unlock()
+	l.loop.Wake()
+}
+
+// poll returns inputs for changes of the mesh and of this host's endpoints.
+func (l *Loop) poll() []any {
+	all := l.pollMesh()
+	if owners := l.touched.take(); owners != nil {
+		all = append(all, l.ownChanges(owners))
+	}
+	return all
+}
+
+// take returns the touched owner IDs and forgets them.
+func (t *touched) take() map[string]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	owners := t.owners
+	t.owners = nil
+	return owners
+}
+
+// CatchUp processes touched endpoints at once and returns how many it read. It must not be called while Run runs.
+func (l *Loop) CatchUp() int {
+	in := l.ownChanges(l.touched.take())
+	l.loop.Feed(in)
+	if some, ok := in.(policy.Changed); ok {
+		return len(some.Endpoints)
+	}
+	return len(in.(policy.Own).Endpoints)
+}
+
+// ownChanges returns the changes of this host's endpoints. At policy.MaxEndpoints it reads all of them, because a removal makes room for
+// one that was not announced.
+func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
+	if l.touched.all || l.Ends.Count() >= policy.MaxEndpoints {
+		all := l.Ends.Endpoints()
+		l.touched.all = len(all) > policy.MaxEndpoints
+		return policy.Own{Endpoints: all}
+	}
+	var in policy.Changed
+	for id := range owners {
+		in.Endpoints = append(in.Endpoints, l.Ends.Endpoint(id))
+	}
+	return in
 }

@@ -44,13 +44,10 @@ func (l *Loop) ClearPolicy(ctx context.Context) (warnings []string, err error) {
 
 func (l *Loop) setText(ctx context.Context, text string) ([]string, error) {
 	r, err := l.ask(ctx, policy.Set{Text: text})
-	if err != nil {
+	if err != nil || r.status.Fault == "" {
 		return nil, err
 	}
-	if r.status.Fault != "" {
-		return []string{"the policy is not enforced on this host yet: " + r.status.Fault}, nil
-	}
-	return nil, nil
+	return []string{"the policy is not enforced on this host yet: " + r.status.Fault}, nil
 }
 
 // PolicyStatus implements api.Policies.

@@ -79,10 +79,8 @@ const (
 )
 
 func distanceOf(a, b end) distance {
-	if a.link == nil || b.link == nil {
-		return direct
-	}
 	switch {
+	case a.link == nil || b.link == nil:
 	case a.link.Segment != b.link.Segment:
 		return apart
 	case !netip.PrefixFrom(a.addr, int(a.link.Bits)).Contains(b.addr) || !netip.PrefixFrom(b.addr, int(b.link.Bits)).Contains(a.addr):

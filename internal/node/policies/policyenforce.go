@@ -116,10 +116,9 @@ func (l *Loop) changed(list []policy.Change) {
 			}
 		}
 	}
-	if len(all) == 0 {
-		return
+	if len(all) > 0 {
+		l.noteResult(l.enforceChanges(all))
 	}
-	l.noteResult(l.enforceChanges(all))
 }
 
 // KernelChanges converts changes for runtime/netlink. An addition and a removal of the same address cancel out, as when it moves.
