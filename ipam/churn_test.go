@@ -125,7 +125,7 @@ func (n *churner) bury(h *simHost) {
 	for range 2 {
 		o := n.anyHost()
 		if o.core != nil {
-			n.step(o, Remove{ID: n.id(), Peers: []string{h.name.String()}})
+			n.step(o, Remove{ID: n.id(), Peer: h.name.String()})
 		}
 	}
 	n.run(time.Minute)

@@ -76,10 +76,10 @@ type (
 	Gone struct{ OwnerID string }
 )
 
-// Remove takes over the space of dead peers, given by name or nickname. The Reply has one count per peer.
+// Remove takes over the space of a dead peer, given by name or nickname.
 type Remove struct {
-	ID    ReqID
-	Peers []string
+	ID   ReqID
+	Peer string
 }
 
 // HandOver gives all of this peer's space to another peer, before a reset.
@@ -159,7 +159,7 @@ type Reply struct {
 	CIDRs    []netip.Prefix // Allocate, Claim, Lookup
 	Holder   string         // Claim: the local holder, if the address is taken
 	Holdings []Holding      // List
-	Counts   []uint64       // Remove
+	Count    uint64         // Remove: the addresses taken over
 	Text     string         // Repair: the actions; HandOver: the successor; ErrCancelled: what the request waited for
 }
 

@@ -93,7 +93,7 @@ func TestSavedState(t *testing.T) {
 	n.must(0, claimOf(2, "b", "10.2.1.1/24"), 2)
 	n.run(time.Minute)
 	n.kill(2)
-	n.must(0, Remove{ID: 3, Peers: []string{"host3"}}, 3)
+	n.must(0, Remove{ID: 3, Peer: "host3"}, 3)
 	before := n.hosts[0].core
 	load := func(cfg Config) *Core {
 		cfg.Rand = rand.NewPCG(1, 1)

@@ -13,80 +13,33 @@ import (
 // space. The peer counts as dead because a user says so, or because a majority has not reached it for --reclaim-after. The result is
 // recorded as a tombstone in the ring.
 
-// removal refers to one of the peers in a Remove request.
-type removal struct {
-	req   *removeRequest
-	index int
-}
-
-type removeRequest struct {
-	id     ReqID
-	counts []uint64
-	left   int
-}
-
-// remove starts taking over the space of the named peers.
+// remove starts taking over the space of the named peer. This peer and peers without space count as removed already.
 func (c *Core) remove(in Remove) {
-	req := &removeRequest{id: in.ID, counts: make([]uint64, len(in.Peers)), left: len(in.Peers)}
-	var found []Member
-	for _, text := range in.Peers {
-		m, known := c.findOwner(text)
-		if known && c.peers.reachable[m.Name] {
-			c.fail(in.ID, Fault(fmt.Sprintf("peer %s is reachable, so its addresses are in use: stop it first, or run 'weave reset' there", c.label(m.Name))))
-			return
-		}
-		found = append(found, m)
-	}
-	for i, m := range found {
-		if m.IsZero() || slices.Contains(found[:i], m) {
-			c.removed(removal{req, i}, 0)
-			continue
-		}
-		d := c.beginRemoval(m, false)
-		d.requests = append(d.requests, removal{req, i})
-	}
-	if len(found) == 0 {
-		c.reply(Reply{ID: in.ID, Counts: req.counts})
-	}
-}
-
-// findOwner returns the owner with the given name or nickname. It never returns this peer.
-func (c *Core) findOwner(text string) (Member, bool) {
-	n, err := peer.ParseName(text)
-	isName := err == nil
-	for _, s := range c.segs {
-		o := s.Owner
-		if o.Name == c.cfg.Name {
-			continue
-		}
-		if isName && o.Name == n || c.peers.nicks[o.Name] == text {
-			return o, true
-		}
-	}
-	return Member{}, false
-}
-
-func (c *Core) removed(r removal, count uint64) {
-	if r.req.left <= 0 { // the request already failed
+	name, err := peer.ParseName(in.Peer)
+	i := slices.IndexFunc(c.segs, func(s Segment) bool {
+		n := s.Owner.Name
+		return n != c.cfg.Name && (err == nil && n == name || c.peers.nicks[n] == in.Peer)
+	})
+	if i < 0 {
+		c.reply(Reply{ID: in.ID})
 		return
 	}
-	r.req.counts[r.index] = count
-	if r.req.left--; r.req.left == 0 {
-		c.reply(Reply{ID: r.req.id, Counts: r.req.counts})
+	gone := c.segs[i].Owner
+	if c.peers.reachable[gone.Name] {
+		c.fail(in.ID, Fault(fmt.Sprintf("peer %s is reachable, so its addresses are in use: stop it first, or run 'weave reset' there", c.label(gone.Name))))
+		return
 	}
+	d := c.beginRemoval(gone, false)
+	d.requests = append(d.requests, in.ID)
 }
 
 // cancelRemoval cancels a Remove request. The election continues.
 func (c *Core) cancelRemoval(id ReqID) {
-	known := false
 	for _, d := range c.elections {
-		d.requests = slices.DeleteFunc(d.requests, func(r removal) bool {
-			known = known || r.req.id == id
-			return r.req.id == id
-		})
-	}
-	if known {
-		c.fail(id, ErrCancelled)
+		if i := slices.Index(d.requests, id); i >= 0 {
+			d.requests = slices.Delete(d.requests, i, i+1)
+			c.fail(id, ErrCancelled)
+		}
 	}
 }
 
@@ -169,8 +122,8 @@ func (c *Core) endElection(gone Member) {
 	if c.ring.Successor(gone) == c.self {
 		count = c.ownedBy(gone)
 	}
-	for _, r := range d.requests {
-		c.removed(r, count)
+	for _, id := range d.requests {
+		c.reply(Reply{ID: id, Count: count})
 		count = 0 // only the first request counts the addresses
 	}
 	c.dropElection(gone)
@@ -193,11 +146,8 @@ func (c *Core) ownedBy(gone Member) uint64 {
 // endRemoval abandons a removal and fails its requests. The votes are kept, because other peers may rely on them.
 func (c *Core) endRemoval(gone Member, d *election, why string) {
 	d.wants, d.retry, d.required, d.own = false, time.Time{}, nil, ballot{}
-	for _, r := range d.requests {
-		if r.req.left > 0 {
-			r.req.left = 0
-			c.fail(r.req.id, Fault(why))
-		}
+	for _, id := range d.requests {
+		c.fail(id, Fault(why))
 	}
 	d.requests = nil
 	c.event(LevelInfo, "a removal came to nothing", "peer", c.label(gone.Name), "reason", why)

@@ -28,7 +28,7 @@ func TestRemoveOnSeveralPeersAtOnce(t *testing.T) {
 		n.kill(3)
 		n.hosts[3].removed = true
 		for i := range 3 {
-			n.step(n.hosts[i], Remove{ID: 7, Peers: []string{"host4"}})
+			n.step(n.hosts[i], Remove{ID: 7, Peer: "host4"})
 			n.run(time.Duration(n.rng.IntN(30)) * time.Millisecond)
 		}
 		n.run(time.Minute)
@@ -36,10 +36,10 @@ func TestRemoveOnSeveralPeersAtOnce(t *testing.T) {
 		var sum uint64
 		for i := range 3 {
 			r, done := n.hosts[i].replies[7]
-			if !done || r.Fault != "" || len(r.Counts) != 1 {
+			if !done || r.Fault != "" {
 				n.fail("host%d: %+v, answered %t", i+1, r, done)
 			}
-			got, sum = append(got, r.Counts[0]), sum+r.Counts[0]
+			got, sum = append(got, r.Count), sum+r.Count
 		}
 		if sum != size {
 			n.fail("%v taken over, want %d in one piece", got, size)
@@ -47,8 +47,8 @@ func TestRemoveOnSeveralPeersAtOnce(t *testing.T) {
 		n.verify()
 		n.verifyWhole()
 		for i := range 3 {
-			if r := n.must(i, Remove{ID: 8, Peers: []string{"02:00:00:00:00:04"}}, 8); r.Counts[0] != 0 {
-				n.fail("removed twice: %v", r.Counts)
+			if r := n.must(i, Remove{ID: 8, Peer: "02:00:00:00:00:04"}, 8); r.Count != 0 {
+				n.fail("removed twice: %v", r.Count)
 			}
 		}
 	}
@@ -58,13 +58,15 @@ func TestRemoveRefusesWhoCanBeReached(t *testing.T) {
 	n := quiet(t, 3, "10.32.0.0/24")
 	n.alloc(1, "a", "10.32.0.0/24")
 	n.run(time.Minute)
-	n.expectFault(0, time.Second, Remove{ID: 2, Peers: []string{"host2"}}, 2, "peer 02:00:00:00:00:02(host2) is reachable")
-	if r := n.must(0, Remove{ID: 3, Peers: []string{"host1", "nobody", "8a:3e:3e:3e:3e:3e"}}, 3); fmt.Sprint(r.Counts) != "[0 0 0]" {
-		t.Errorf("removing nobody: %v", r.Counts)
+	n.expectFault(0, time.Second, Remove{ID: 2, Peer: "host2"}, 2, "peer 02:00:00:00:00:02(host2) is reachable")
+	for _, name := range []string{"host1", "nobody", "8a:3e:3e:3e:3e:3e"} {
+		if r := n.must(0, Remove{ID: 3, Peer: name}, 3); r.Count != 0 {
+			t.Errorf("removing %s: %v", name, r.Count)
+		}
 	}
 	// host1 cannot reach host2, but host3 can.
 	n.step(n.hosts[0], Reachable{Peers: map[peer.Name]string{simName(2): "host3"}, Electors: 3})
-	n.expectFault(0, time.Minute, Remove{ID: 4, Peers: []string{"host2"}}, 4, "can be reached from 02:00:00:00:00:0")
+	n.expectFault(0, time.Minute, Remove{ID: 4, Peer: "host2"}, 4, "can be reached from 02:00:00:00:00:0")
 }
 
 // A peer that was removed while it was unreachable starts a new incarnation, logs that, and claims its containers' addresses.
@@ -79,7 +81,7 @@ func TestRemovedPeerReturns(t *testing.T) {
 	n.hosts[2].group = 1
 	n.announce()
 	n.run(time.Second)
-	if r := n.must(0, Remove{ID: 2, Peers: []string{"host3"}}, 2); r.Counts[0] == 0 {
+	if r := n.must(0, Remove{ID: 2, Peer: "host3"}, 2); r.Count == 0 {
 		t.Fatal("nothing taken over")
 	}
 	// The successor gives one of the addresses away meanwhile.
@@ -195,8 +197,10 @@ func TestReclaimNeedsMostPeers(t *testing.T) {
 		t.Error("one of three removed the others")
 	}
 	n.hosts[1].removed, n.hosts[2].removed = true, true
-	if r := n.must(0, Remove{ID: 2, Peers: []string{"host2", "host3"}}, 2); r.Counts[0] == 0 || r.Counts[1] == 0 {
-		t.Errorf("a person may: %v", r.Counts)
+	for _, name := range []string{"host2", "host3"} {
+		if r := n.must(0, Remove{ID: 2, Peer: name}, 2); r.Count == 0 {
+			t.Errorf("a person may remove %s, but nothing was taken over", name)
+		}
 	}
 	n.alloc(0, "a", "10.32.0.0/24")
 }
@@ -241,7 +245,7 @@ func TestCarelessOperatorsConverge(t *testing.T) {
 		for range 150 {
 			if n.rng.IntN(10) == 0 {
 				h, o := c.anyHost(), c.anyHost()
-				n.step(h, Remove{ID: c.id(), Peers: []string{o.name.String()}})
+				n.step(h, Remove{ID: c.id(), Peer: o.name.String()})
 			}
 			c.act()
 			n.run(time.Duration(n.rng.IntN(2000)) * time.Millisecond)

@@ -123,11 +123,11 @@ func (l *Loop) Prime(ctx context.Context) error {
 func (l *Loop) Settle(ctx context.Context, what any) (string, error) {
 	switch what := what.(type) {
 	case api.RemovePeer:
-		r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Remove{ID: req, Peers: []string{what.Peer}} })
+		r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Remove{ID: req, Peer: what.Peer} })
 		if err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("%d IPs taken over from %s\n", r.Counts[0], what.Peer), nil
+		return fmt.Sprintf("%d IPs taken over from %s\n", r.Count, what.Peer), nil
 	case api.HandOver:
 		if l.mesh.View.Load().CloneOf != "" {
 			return "", nil // a clone's space belongs to the original
