@@ -1,6 +1,9 @@
 package ipam
 
-import "math/bits"
+import (
+	"iter"
+	"math/bits"
+)
 
 // bitmap is a sparse set of addresses, stored in chunks of 65,536 addresses (8 KiB). Empty chunks take no memory.
 type bitmap struct {
@@ -35,17 +38,14 @@ func (b *bitmap) add(a uint32) {
 }
 
 func (b *bitmap) remove(a uint32) {
-	c := b.chunks[a>>16]
-	if c == nil {
+	if !b.has(a) {
 		return
 	}
-	if w, bit := &c.word[a>>6&1023], uint64(1)<<(a&63); *w&bit != 0 {
-		*w &^= bit
-		c.n--
-		b.n--
-		if c.n == 0 {
-			delete(b.chunks, a>>16)
-		}
+	c := b.chunks[a>>16]
+	c.word[a>>6&1023] &^= 1 << (a & 63)
+	b.n--
+	if c.n--; c.n == 0 {
+		delete(b.chunks, a>>16)
 	}
 }
 
@@ -88,36 +88,40 @@ func (c *chunk) next(a, last uint32, in bool) (uint32, bool) {
 	}
 }
 
-// count returns the number of addresses of s that are in the set.
-func (b *bitmap) count(s span) int {
-	n := 0
-	for a := s.first; ; {
-		c := b.chunks[a>>16]
-		end := min(s.last, a|(1<<16-1))
-		switch {
-		case c == nil:
-		case a&(1<<16-1) == 0 && end == a|(1<<16-1):
-			n += c.n
-		default:
-			n += c.count(a, end)
+// runs yields the longest runs of addresses within s that are in the set or, if in is false, that are not.
+func (b *bitmap) runs(s span, in bool) iter.Seq[span] {
+	return func(yield func(span) bool) {
+		for at := s.first; ; {
+			first, found := b.next(at, s.last, in)
+			if !found {
+				return
+			}
+			end, more := b.next(first, s.last, !in)
+			if !more {
+				yield(span{first, s.last})
+				return
+			}
+			if at = end; !yield(span{first, end - 1}) {
+				return
+			}
 		}
-		if end == s.last {
-			return n
-		}
-		a = end + 1
 	}
 }
 
-// count is like bitmap.count, for a and last within the chunk.
-func (c *chunk) count(a, last uint32) int {
-	n := 0
-	for {
-		w := c.word[a>>6&1023] >> (a & 63) << (a & 63)
-		end := a | 63
-		if end >= last {
-			return n + bits.OnesCount64(w<<(63-last&63))
+// members yields the addresses of s that are in the set.
+func (b *bitmap) members(s span) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		a, found := b.next(s.first, s.last, true)
+		for found && yield(a) && a < s.last {
+			a, found = b.next(a+1, s.last, true)
 		}
-		n += bits.OnesCount64(w)
-		a = end + 1
 	}
+}
+
+// count returns the number of addresses of s that are in the set.
+func (b *bitmap) count(s span) (n int) {
+	for run := range b.runs(s, true) {
+		n += int(run.size())
+	}
+	return n
 }

@@ -2,8 +2,10 @@ package ipam
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"weave.example/weave/peer"
 )
@@ -31,6 +33,11 @@ type Entry struct {
 	Version     uint32 // of two entries with the same start, the higher version wins
 	Owner       Member
 }
+
+func (e Entry) span() span { return span{e.Start, e.Last} }
+
+// Size returns the number of addresses.
+func (e Entry) Size() uint64 { return e.span().size() }
 
 // An owner increments an entry's version with each change. A successor adds versionLeap when it changes an inherited entry, so that it wins
 // over a former owner that has not learned of its removal. Versions above maxVersion are rejected: no honest peer reaches them, and an
@@ -74,17 +81,49 @@ func (s span) intersect(o span) (span, bool) {
 	return m, m.first <= m.last
 }
 
-// Segment is the effective form of an Entry: it ends before the next entry, and a removed owner is replaced by its successor.
-type Segment struct {
-	Start, Last uint32
-	Version     uint32
-	Owner       Member
+// without returns runs minus gone, which must be sorted and disjoint. The result may be runs itself.
+func without(runs []span, gone ...span) []span {
+	if len(gone) == 0 {
+		return runs
+	}
+	var left []span
+	for _, r := range runs {
+		next := uint64(r.first)
+		for i, _ := slices.BinarySearchFunc(gone, r.first, span.locate); i < len(gone) && gone[i].first <= r.last; i++ {
+			if next < uint64(gone[i].first) {
+				left = append(left, span{uint32(next), gone[i].first - 1})
+			}
+			next = uint64(gone[i].last) + 1
+		}
+		if next <= uint64(r.last) {
+			left = append(left, span{uint32(next), r.last})
+		}
+	}
+	return left
 }
 
-// Size returns the number of addresses.
-func (s Segment) Size() uint64 { return span{s.Start, s.Last}.size() }
+// disjoint returns a sorted copy of runs, with adjacent and overlapping runs merged.
+func disjoint(runs []span) []span {
+	runs = slices.Clone(runs)
+	slices.SortFunc(runs, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+	var out []span
+	for _, r := range runs {
+		out = extend(out, r, 0)
+	}
+	return out
+}
 
-func (s Segment) span() span { return span{s.Start, s.Last} }
+// extend appends r to sorted runs. It merges r into the last run if at most slack addresses lie between them.
+func extend(runs []span, r span, slack uint64) []span {
+	if n := len(runs) - 1; n >= 0 && uint64(r.first) <= uint64(runs[n].last)+1+slack {
+		runs[n].last = max(runs[n].last, r.last)
+		return runs
+	}
+	return append(runs, r)
+}
+
+// Segment is the effective form of an Entry: it ends before the next entry, and a removed owner is replaced by its successor.
+type Segment = Entry
 
 // spanOf returns the addresses of an IPv4 prefix.
 func spanOf(p netip.Prefix) span {
@@ -94,7 +133,7 @@ func spanOf(p netip.Prefix) span {
 
 func toUint(a netip.Addr) uint32 {
 	b := a.As4()
-	return uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
+	return binary.BigEndian.Uint32(b[:])
 }
 
 func toAddr(a uint32) netip.Addr {

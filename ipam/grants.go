@@ -1,11 +1,6 @@
 package ipam
 
-import (
-	"cmp"
-	"slices"
-
-	"weave.example/weave/peer"
-)
+import "weave.example/weave/peer"
 
 // sharesRing reports whether peer n, whose ring has the given genesis, has this ring, has none, or is joining this ring.
 func (c *Core) sharesRing(n peer.Name, genesis uint64) bool {
@@ -49,27 +44,9 @@ func (c *Core) noteGifts(from peer.Name, news []Entry) {
 	}
 	for _, e := range news {
 		if was, known := ownerAt(c.segs, e.Start); e.Owner == c.self && known && was.Owner.Name == from {
-			o.used = without(o.used, span{e.Start, e.Last})
+			o.used = without(o.used, e.span())
 		}
 	}
-}
-
-// without returns runs minus gone.
-func without(runs []span, gone span) []span {
-	var out []span
-	for _, r := range runs {
-		if _, some := r.intersect(gone); !some {
-			out = append(out, r)
-			continue
-		}
-		if r.first < gone.first {
-			out = append(out, span{r.first, gone.first - 1})
-		}
-		if r.last > gone.last {
-			out = append(out, span{gone.last + 1, r.last})
-		}
-	}
-	return out
 }
 
 // runGrants grants other peers the addresses that they use in newly acquired space.
@@ -106,19 +83,4 @@ func (c *Core) giveFree(to Member, runs []span) {
 		d.Entries = d.Entries[chunkEntries:]
 	}
 	c.broadcast(d)
-}
-
-// disjoint returns a sorted copy of runs, with adjacent and overlapping runs merged.
-func disjoint(runs []span) []span {
-	runs = slices.Clone(runs)
-	slices.SortFunc(runs, func(a, b span) int { return cmp.Compare(a.first, b.first) })
-	var out []span
-	for _, r := range runs {
-		if n := len(out) - 1; n >= 0 && uint64(r.first) <= uint64(out[n].last)+1 {
-			out[n].last = max(out[n].last, r.last)
-			continue
-		}
-		out = append(out, r)
-	}
-	return out
 }

@@ -30,7 +30,7 @@ func (c *Core) joinReservations() []Entry {
 		out = append(out, Entry{Start: s.Start, Last: s.Last, Version: 1, Owner: owner})
 	}
 	for i := len(c.reservations); i < len(out); i++ {
-		out[i].Last = out[i].Start + uint32((span{out[i].Start, out[i].Last}.size()-1)/2)
+		out[i].Last = out[i].Start + uint32((out[i].Size()-1)/2)
 	}
 	return out[:min(len(out), maxReservations)]
 }
@@ -50,7 +50,7 @@ func (c *Core) grantReservations(w *WireDelta) {
 		owner := d.Entries[0].Owner
 		var owned []span
 		for len(d.Entries) > 0 && d.Entries[0].Owner == owner {
-			owned = append(owned, span{d.Entries[0].Start, d.Entries[0].Last})
+			owned = append(owned, d.Entries[0].span())
 			d.Entries = d.Entries[1:]
 		}
 		if c.isReachable(owner.Name) || c.ring.Removed(owner) {

@@ -168,10 +168,7 @@ func (r *Ring) mergeEntries(in []Entry) (news []Entry) {
 	out := make([]Entry, 0, max(len(r.entries), len(in)))
 	old := r.entries
 	for _, e := range in {
-		for len(old) > 0 && old[0].Start < e.Start {
-			out, old = append(out, old[0]), old[1:]
-		}
-		if len(old) > 0 && old[0].Start == e.Start {
+		for len(old) > 0 && old[0].Start <= e.Start {
 			out, old = append(out, old[0]), old[1:]
 		}
 		switch last := len(out) - 1; {
@@ -300,3 +297,92 @@ func (e Entry) hash() uint64 {
 }
 
 func tombHash(gone, successor Member) uint64 { return mix(gone.hash() ^ mix(successor.hash())<<1) }
+
+// Segments returns the ring's parts in order, each with its current owner. If only part of the ring is known, the result has gaps.
+func (r *Ring) Segments() []Segment {
+	out := slices.Clone(r.entries)
+	successors := map[Member]Member{} // saves following a chain of tombstones again
+	for i, e := range out {
+		out[i].Last = r.segment(i).last
+		if !r.Removed(e.Owner) {
+			continue
+		}
+		if _, known := successors[e.Owner]; !known {
+			successors[e.Owner] = r.Successor(e.Owner)
+		}
+		out[i].Owner = successors[e.Owner]
+	}
+	return out
+}
+
+// spansOf returns the space of m, with adjacent segments merged.
+func spansOf(segments []Segment, m Member) []span {
+	var out []span
+	for _, s := range segments {
+		if s.Owner == m {
+			out = extend(out, s.span(), 0)
+		}
+	}
+	return out
+}
+
+// ownerAt returns the segment that contains a.
+func ownerAt(segments []Segment, a uint32) (Segment, bool) {
+	if i, found := slices.BinarySearchFunc(segments, a, func(s Segment, a uint32) int { return s.span().locate(a) }); found {
+		return segments[i], true
+	}
+	return Segment{}, false
+}
+
+// give transfers block to the member to, and returns the changed entries. The caller must ensure that from owns the whole block. The
+// entries describe the block and the remainder behind it completely, so they are safe for a peer that has missed earlier changes. No
+// address outside block changes its owner.
+func (r *Ring) give(from, to Member, block span) []Entry {
+	end := block.last // end of the segment in which the block ends
+	first, last := r.covering(block.first), r.covering(block.last)
+	if s := r.segment(last); s.has(block.last) {
+		end = s.last
+	}
+	e := Entry{Start: block.first, Last: block.last, Version: 1, Owner: to}
+	if old := r.entries[first]; old.Start == block.first {
+		e.Version = r.nextVersion(old)
+	}
+	changed := []Entry{e}
+	for _, e := range r.entries[first+1 : last+1] {
+		e.Version, e.Owner, e.Last = r.nextVersion(e), to, min(e.Last, block.last)
+		changed = append(changed, e)
+	}
+	if end > block.last {
+		changed = append(changed, Entry{Start: block.last + 1, Last: end, Version: 1, Owner: from})
+	}
+	for _, e := range changed {
+		r.put(e)
+	}
+	return changed
+}
+
+// covering returns the index of the last entry that starts at or before a.
+func (r *Ring) covering(a uint32) int {
+	i, found := r.find(a)
+	if !found {
+		i--
+	}
+	return i
+}
+
+// segment returns the addresses that entry i effectively covers.
+func (r *Ring) segment(i int) span {
+	s := r.entries[i].span()
+	if i+1 < len(r.entries) {
+		s.last = min(s.last, r.entries[i+1].Start-1)
+	}
+	return s
+}
+
+// nextVersion returns a version that supersedes every other peer's copy of e.
+func (r *Ring) nextVersion(e Entry) uint32 {
+	if r.Removed(e.Owner) {
+		return e.Version + versionLeap
+	}
+	return e.Version + 1
+}

@@ -98,34 +98,19 @@ func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 
 // findConflicts updates the conflicts, the holdings in other peers' space, after a change of the ring.
 func (c *Core) findConflicts() {
-	if c.ring == nil {
-		return
-	}
 	for a := range c.work.conflicts {
 		if c.space.owns(toUint(a)) {
 			delete(c.work.conflicts, a)
 		}
 	}
-	at := uint64(c.space.ranges.first)
-	check := func(end uint64) { // end is exclusive
-		for at < end {
-			a, found := c.space.held.next(uint32(at), uint32(end-1), true)
-			if !found {
-				break
-			}
-			at = uint64(a) + 1
-			addr := toAddr(a)
-			if c.work.conflicts[addr] == nil {
-				h, _ := c.held.get(addr, true)
-				c.work.conflicts[addr] = &request{kind: kindClaim, hold: h, conflict: true}
+	for _, foreign := range without([]span{c.space.ranges}, c.space.own...) {
+		for a := range c.space.held.members(foreign) {
+			if c.work.conflicts[toAddr(a)] == nil {
+				h, _ := c.held.get(toAddr(a), true)
+				c.work.conflicts[toAddr(a)] = &request{kind: kindClaim, hold: h, conflict: true}
 			}
 		}
 	}
-	for _, o := range c.space.own {
-		check(uint64(o.first))
-		at = uint64(o.last) + 1
-	}
-	check(uint64(c.space.ranges.last) + 1)
 }
 
 // claimFault returns the Fault for a claim of another peer's address.

@@ -15,18 +15,18 @@ type space struct {
 	ranges span
 
 	excluded []netip.Prefix
-	avoided  []uint32 // sorted
+	avoided  []span // sorted and disjoint
 }
 
 // avoid replaces the avoided addresses.
 func (s *space) avoid(list []netip.Addr) {
-	s.avoided = s.avoided[:0]
+	var all []span
 	for _, a := range list {
 		if a.Is4() {
-			s.avoided = append(s.avoided, toUint(a))
+			all = append(all, span{toUint(a), toUint(a)})
 		}
 	}
-	slices.Sort(s.avoided)
+	s.avoided = disjoint(all)
 }
 
 // setOwn replaces the owned addresses.
@@ -86,47 +86,15 @@ func (s *space) usable(spans []span, subnet netip.Prefix) []span {
 			spans = without(spans, spanOf(p))
 		}
 	}
-	return withoutAddrs(spans, s.avoided)
-}
-
-// withoutAddrs returns spans minus the sorted addrs.
-func withoutAddrs(spans []span, addrs []uint32) []span {
-	if len(addrs) == 0 {
-		return spans
-	}
-	var left []span
-	for _, o := range spans {
-		next := uint64(o.first)
-		for i, _ := slices.BinarySearch(addrs, o.first); i < len(addrs) && addrs[i] <= o.last; i++ {
-			if next < uint64(addrs[i]) {
-				left = append(left, span{uint32(next), addrs[i] - 1})
-			}
-			next = uint64(addrs[i]) + 1
-		}
-		if next <= uint64(o.last) {
-			left = append(left, span{uint32(next), o.last})
-		}
-	}
-	return left
+	return without(spans, s.avoided...)
 }
 
 // gaps returns the free runs of owned addresses in within.
 func (s *space) gaps(within span) []span {
 	var out []span
 	for _, o := range s.own {
-		m, some := o.intersect(within)
-		for some {
-			first, found := s.held.next(m.first, m.last, false)
-			if !found {
-				break
-			}
-			end, more := s.held.next(first, m.last, true)
-			if !more {
-				out = append(out, span{first, m.last})
-				break
-			}
-			out = append(out, span{first, end - 1})
-			m.first = end
+		if m, some := o.intersect(within); some {
+			out = slices.AppendSeq(out, s.held.runs(m, false))
 		}
 	}
 	return out

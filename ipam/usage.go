@@ -188,35 +188,13 @@ const maxRuns = 1 << 13
 // smallest gaps.
 func (c *Core) usedRuns() []span {
 	for slack := uint64(0); ; slack = slack*2 + 1 {
-		runs := c.space.used(slack)
+		var runs []span
+		for r := range c.space.held.runs(c.space.ranges, true) {
+			runs = extend(runs, r, slack)
+		}
 		if len(runs) <= maxRuns {
 			return runs
 		}
-	}
-}
-
-// used returns the runs of addresses in use. It merges runs that at most slack free addresses separate.
-func (s *space) used(slack uint64) []span {
-	var out []span
-	for at := s.ranges.first; ; {
-		first, found := s.held.next(at, s.ranges.last, true)
-		if !found {
-			return out
-		}
-		end, more := s.held.next(first, s.ranges.last, false)
-		last := end - 1
-		if !more {
-			last = s.ranges.last
-		}
-		if n := len(out) - 1; n >= 0 && uint64(first)-uint64(out[n].last) <= slack+1 {
-			out[n].last = last
-		} else {
-			out = append(out, span{first, last})
-		}
-		if !more {
-			return out
-		}
-		at = end
 	}
 }
 

@@ -189,17 +189,10 @@ func (c *Core) noteUsed(n peer.Name, runs []span) {
 	}
 	for _, r := range runs {
 		for _, o := range c.space.own {
-			m, some := o.intersect(r)
-			for some {
-				a, found := c.space.held.next(m.first, m.last, true)
-				if !found {
-					break
+			if m, some := o.intersect(r); some {
+				for a := range c.space.held.members(m) {
+					c.noteUser(a, user{peer: n, since: c.now.UnixMilli()}) // its request for the address brings the details
 				}
-				c.noteUser(a, user{peer: n, since: c.now.UnixMilli()}) // its request for the address brings the details
-				if a == m.last {
-					break
-				}
-				m.first = a + 1
 			}
 		}
 	}
