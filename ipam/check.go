@@ -13,8 +13,8 @@ func (c *Core) Check() error {
 }
 
 func (c *Core) checkHoldings() error {
-	if c.held.inside.n != c.space.held.n {
-		return fmt.Errorf("%d holdings in the range, %d addresses in use", c.held.inside.n, c.space.held.n)
+	if c.held.inside.byAddr.n != c.space.held.n {
+		return fmt.Errorf("%d holdings in the range, %d addresses in use", c.held.inside.byAddr.n, c.space.held.n)
 	}
 	n, used := 0, 0
 	for _, h := range c.held.all() {
@@ -88,7 +88,7 @@ func (r *Ring) check() error {
 
 func (c *Core) checkWork() error {
 	for a, r := range c.work.conflicts {
-		if h, there := c.held.get(a, true); !there || r.hold.CIDR.Addr() != a || h.OwnerID == "" {
+		if h, there := c.held.get(a); !there || r.hold.CIDR.Addr() != a || h.OwnerID == "" {
 			return fmt.Errorf("conflicting address %s is not held", a)
 		}
 	}

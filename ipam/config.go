@@ -147,7 +147,7 @@ func New(cfg Config) *Core {
 	slices.SortFunc(cfg.Init.Seeds, peer.Name.Compare)
 	cfg.Init.Seeds = slices.Compact(cfg.Init.Seeds)
 	c := &Core{
-		cfg: cfg, rng: rand.New(cfg.Rand), self: Member{cfg.Name, 1}, held: newHoldings(),
+		cfg: cfg, rng: rand.New(cfg.Rand), self: Member{cfg.Name, 1}, held: newHoldings(cfg.Range),
 		peers: newPeerTable(), work: newWork(), elections: map[Member]*election{},
 		users: map[uint32][]user{}, holders: map[string]holderInfo{},
 		gossip: gossip{stateSent: map[peer.Name]time.Time{}, reclaimed: map[Member]time.Time{}},

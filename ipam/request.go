@@ -124,12 +124,12 @@ func (c *Core) tryAllocate(r *request) bool {
 func (c *Core) hold(h Holding) {
 	a := h.CIDR.Addr()
 	in := c.inRange(a)
-	if old, there := c.held.get(a, in); there && old.OwnerID == h.OwnerID {
+	if old, there := c.held.get(a); there && old.OwnerID == h.OwnerID {
 		h.Chosen = old.Chosen
 	} else {
 		c.work.reportDue = c.work.reportDue || in && (c.join != nil || c.ring != nil && !c.space.owns(toUint(a)))
 	}
-	c.held.set(h, in)
+	c.held.set(h)
 	if _, known := c.holders[h.OwnerID]; !known && h.Container {
 		c.holders[h.OwnerID] = holderInfo{since: c.now.UnixMilli()}
 	}
@@ -166,7 +166,7 @@ func (c *Core) describeHolder(in Describe) {
 			continue
 		}
 		h.Chosen = chosen
-		c.held.set(h, c.inRange(h.CIDR.Addr()))
+		c.held.set(h)
 		c.saveHolding(h)
 		c.out.stale = true
 	}
@@ -174,16 +174,15 @@ func (c *Core) describeHolder(in Describe) {
 
 // release ends a holding.
 func (c *Core) release(a netip.Addr) {
-	in := c.inRange(a)
-	old, _ := c.held.get(a, in)
-	c.held.remove(a, in)
+	old, _ := c.held.get(a)
+	c.held.remove(a)
 	if len(c.held.of(old.OwnerID)) == 0 {
 		delete(c.holders, old.OwnerID)
 	}
 	c.save(holdingPrefix+a.String(), nil)
 	c.out.count.Freed++
 	c.out.stale, c.work.woken = true, true
-	if !in {
+	if !c.inRange(a) {
 		return
 	}
 	c.space.remove(toUint(a))
@@ -215,8 +214,7 @@ func (c *Core) claim(in Claim) {
 // tryClaim grants or refuses r if that needs no other peer, and reports whether it did.
 func (c *Core) tryClaim(r *request) bool {
 	a := r.hold.CIDR.Addr()
-	in := c.inRange(a)
-	old, taken := c.held.get(a, in)
+	old, taken := c.held.get(a)
 	_, dying := c.held.dying[old.OwnerID]
 	switch {
 	case taken && old.OwnerID != r.hold.OwnerID && !r.anon && !dying:
@@ -231,7 +229,7 @@ func (c *Core) tryClaim(r *request) bool {
 		return true
 	}
 	switch {
-	case taken || !in:
+	case taken || !c.inRange(a):
 	case c.ring == nil:
 		if !r.assume {
 			return false
@@ -282,7 +280,7 @@ func (c *Core) free(in Free) {
 		c.reply(Reply{ID: in.ID})
 		return
 	}
-	h, there := c.held.get(in.Addr, c.inRange(in.Addr))
+	h, there := c.held.get(in.Addr)
 	if !there || h.OwnerID != in.OwnerID {
 		c.fail(in.ID, Fault(fmt.Sprintf("Unable to free: Free: address %s not found for %s", in.Addr, in.OwnerID)))
 		return

@@ -152,7 +152,7 @@ func (c *Core) restore(s Saved) {
 	c.restoreRing(s)
 	maps.Copy(c.holders, s.holders)
 	for _, h := range s.holdings {
-		c.held.set(h, c.inRange(h.CIDR.Addr()))
+		c.held.set(h)
 		if c.inRange(h.CIDR.Addr()) {
 			c.space.held.add(toUint(h.CIDR.Addr()))
 		}

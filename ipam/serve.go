@@ -106,7 +106,7 @@ func (c *Core) findConflicts() {
 	for _, foreign := range without([]span{c.space.ranges}, c.space.own...) {
 		for a := range c.space.held.members(foreign) {
 			if c.work.conflicts[toAddr(a)] == nil {
-				h, _ := c.held.get(toAddr(a), true)
+				h, _ := c.held.get(toAddr(a))
 				c.work.conflicts[toAddr(a)] = &request{kind: kindClaim, hold: h, conflict: true}
 			}
 		}

@@ -318,7 +318,7 @@ func (n *network) verifyGrant(h *simHost, key string) {
 		if o == h || o.core == nil || o.core.left || o.group != h.group {
 			continue
 		}
-		if w, used := o.core.held.get(a, true); used && n.now.Sub(o.assumed[a]) > time.Second {
+		if w, used := o.core.held.get(a); used && n.now.Sub(o.assumed[a]) > time.Second {
 			n.fail("%s gave %s out, which %s uses for %s", h.name, a, o.name, w.OwnerID)
 		}
 	}

@@ -121,12 +121,12 @@ func TestSpareAndLowest(t *testing.T) {
 // The table behaves like a map from addresses to owner IDs.
 func TestTableEqualsMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		h := newHoldings()
+		h := newHoldings(netip.MustParsePrefix("0.0.0.0/24"))
 		want := map[netip.Addr]Holding{}
 		for range rapid.IntRange(0, 300).Draw(t, "changes") {
 			a := toAddr(rapid.Uint32Range(0, 60).Draw(t, "address"))
 			if rapid.IntRange(0, 2).Draw(t, "what") == 0 {
-				h.remove(a, true)
+				h.remove(a)
 				delete(want, a)
 				continue
 			}
@@ -134,14 +134,14 @@ func TestTableEqualsMap(t *testing.T) {
 				OwnerID: strings.Repeat("x", rapid.IntRange(0, 200).Draw(t, "length")) + rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "ident"),
 				CIDR:    netip.PrefixFrom(a, rapid.IntRange(8, 30).Draw(t, "bits")), Container: rapid.Bool().Draw(t, "container"),
 			}
-			h.set(w, true)
+			h.set(w)
 			want[a] = w
 		}
 		if h.len() != len(want) || len(h.all()) != len(want) {
 			t.Fatalf("%d and %d holdings, want %d", h.len(), len(h.all()), len(want))
 		}
 		for a, w := range want {
-			if got, there := h.get(a, true); !there || got != w || !slices.Contains(h.of(w.OwnerID), w) {
+			if got, there := h.get(a); !there || got != w || !slices.Contains(h.of(w.OwnerID), w) {
 				t.Fatalf("%s: %v, of its ident %v, want %v", a, got, h.of(w.OwnerID), w)
 			}
 		}

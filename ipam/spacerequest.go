@@ -250,7 +250,7 @@ func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
 		a.Ident = r.hold.OwnerID
 	}
 	if r != nil && r.conflict {
-		h, _ := c.held.get(r.hold.CIDR.Addr(), true)
+		h, _ := c.held.get(r.hold.CIDR.Addr())
 		a.User = c.localUser(h).wire()
 	}
 	c.send(n, &WireMessage{Ask: a})
@@ -327,7 +327,7 @@ const inUse = "in use by "
 
 // oneAddress handles a request for the single address a. It returns the block to grant, or the reason to refuse and the current user.
 func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) (span, string, *WireUser) {
-	h, taken := c.held.get(toAddr(a), true)
+	h, taken := c.held.get(toAddr(a))
 	conflict := c.work.conflicts[toAddr(a)]
 	switch {
 	case conflict != nil && q.GetUser() != nil: // both peers use the address, and its owner is unreachable

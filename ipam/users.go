@@ -116,7 +116,7 @@ type shared struct {
 
 // sharedBy returns the pairs that the local holder of a forms with remote users.
 func (c *Core) sharedBy(a uint32) []shared {
-	h, held := c.held.get(toAddr(a), true)
+	h, held := c.held.get(toAddr(a))
 	others := c.usersOf(a)
 	if !held || len(others) == 0 {
 		return nil
