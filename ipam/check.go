@@ -70,12 +70,10 @@ func (c *Core) checkRing() error {
 // check verifies that the entries are sorted and that the checksum matches the content.
 func (r *Ring) check() error {
 	other := emptyRing(r.genesis)
-	var last uint64
 	for i, e := range r.entries {
-		if i > 0 && uint64(e.Start) <= last {
+		if i > 0 && e.Start <= r.entries[i-1].Start {
 			return fmt.Errorf("entry at %s out of order", toAddr(e.Start))
 		}
-		last = uint64(e.Start)
 	}
 	if _, err := other.Merge(r.Snapshot()); err != nil {
 		return err

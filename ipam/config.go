@@ -134,7 +134,6 @@ type Counters struct {
 	Freed       uint64
 	Asked       uint64 // requests for space sent
 	Given       uint64 // addresses given to other peers
-	Got         uint64 // addresses received from other peers
 }
 
 // New returns a Core with the state in cfg.Saved. It drops state that was saved under another peer name or range. New panics if a required

@@ -135,8 +135,7 @@ func (c *Core) ringChanged() {
 	c.findConflicts()
 	for a := range c.users {
 		if !c.space.owns(a) {
-			c.users[a] = nil
-			c.saveUsers(a)
+			c.setUsers(a, nil)
 		}
 	}
 	c.out.stale, c.out.table = true, nil
@@ -195,12 +194,8 @@ func (c *Core) noteLosses(before []span, from peer.Name) {
 	}
 }
 
-func (c *Core) event(l Level, text string, attrs ...string) {
-	e := Event{Level: l, Text: text}
-	for i := 0; i+1 < len(attrs); i += 2 {
-		e.Attrs = append(e.Attrs, Attr{attrs[i], attrs[i+1]})
-	}
-	c.out.Events = append(c.out.Events, e)
+func (c *Core) event(level int, text string, attrs ...any) {
+	c.out.Events = append(c.out.Events, Event{level, text, attrs})
 }
 
 func (c *Core) reply(r Reply) { c.out.Replies = append(c.out.Replies, r) }

@@ -24,7 +24,7 @@ func (c *Core) waitForRing() {
 		d.retry = time.Time{}
 		return
 	}
-	if d.retry.IsZero() || !c.now.Before(d.retry) {
+	if !c.now.Before(d.retry) {
 		c.send(peer.Name{}, &WireMessage{Wanted: true, Digest: true})
 		d.retry = c.now.Add(retryEvery)
 	}
@@ -54,12 +54,10 @@ func (c *Core) quorum() int { return c.electors()/2 + 1 }
 
 // election returns the election about gone, and creates it if necessary.
 func (c *Core) election(gone Member) *election {
-	d := c.elections[gone]
-	if d == nil {
-		d = newElection()
-		c.elections[gone] = d
+	if c.elections[gone] == nil {
+		c.elections[gone] = newElection()
 	}
-	return d
+	return c.elections[gone]
 }
 
 // runElections advances all elections.
@@ -184,11 +182,10 @@ func (c *Core) ownPart() Delta {
 
 // ownVotes returns this peer's vote on the first ring, if that election is open.
 func (c *Core) ownVotes() []*WireVote {
-	var out []*WireVote
 	if d := c.elections[Member{}]; d != nil && d.votes[c.cfg.Name].promise != (ballot{}) {
-		out = append(out, d.wire(Member{}, c.cfg.Name))
+		return []*WireVote{d.wire(Member{}, c.cfg.Name)}
 	}
-	return out
+	return nil
 }
 
 // takeVotes processes the votes in a message.

@@ -57,13 +57,8 @@ func (c *Core) runGossip() {
 
 // pickSome returns up to n random reachable peers from names.
 func (c *Core) pickSome(names []peer.Name, n int) []peer.Name {
-	var out []peer.Name
-	for _, name := range names {
-		if c.peers.reachable[name] && !slices.Contains(out, name) {
-			out = append(out, name)
-		}
-	}
-	slices.SortFunc(out, peer.Name.Compare)
+	out := slices.Compact(slices.SortedFunc(slices.Values(names), peer.Name.Compare))
+	out = slices.DeleteFunc(out, func(name peer.Name) bool { return !c.peers.reachable[name] })
 	c.rng.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 	return out[:max(0, min(n, len(out)))]
 }
@@ -215,18 +210,14 @@ func (c *Core) compare(from peer.Name, m *WireMessage) {
 
 // fault records a disagreement with a peer. An empty text clears it.
 func (c *Core) fault(from peer.Name, text string) {
-	old := c.peers.faults[from]
-	if old == text {
+	if c.peers.faults[from] == text {
 		return
 	}
 	c.out.stale = true
 	if text == "" {
 		delete(c.peers.faults, from)
-		return
+	} else if c.peers.reachable[from] {
+		c.peers.faults[from] = text
+		c.event(LevelWarn, text, "peer", c.label(from))
 	}
-	if !c.peers.reachable[from] {
-		return
-	}
-	c.peers.faults[from] = text
-	c.event(LevelWarn, text, "peer", c.label(from))
 }

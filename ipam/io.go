@@ -163,25 +163,15 @@ type Reply struct {
 	Text     string         // Repair: the actions; HandOver: the successor; ErrCancelled: what the request waited for
 }
 
-// Level is the severity of an Event.
-type Level uint8
-
-// Levels of events.
-const (
-	LevelDebug Level = iota
-	LevelInfo
-	LevelWarn
-)
+// Levels of events, with the values of log/slog.
+const LevelDebug, LevelInfo, LevelWarn = -4, 0, 4
 
 // Event is a log entry.
 type Event struct {
-	Level Level
+	Level int
 	Text  string
-	Attrs []Attr
+	Attrs []any // alternating keys and values
 }
-
-// Attr is one key and value of an Event.
-type Attr struct{ Key, Value string }
 
 // Timeouts and intervals. They equal Weave Net's where it has a counterpart.
 const (

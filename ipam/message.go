@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -52,41 +53,31 @@ func prefixOf(start, bits uint32) (netip.Prefix, error) {
 	return p, nil
 }
 
-// memberTable assigns indexes to members while a delta is encoded.
-type memberTable struct {
-	index map[Member]uint32
-	w     *WireDelta
-	nicks map[peer.Name]string
-}
-
-func (t *memberTable) of(m Member) uint32 {
-	i, there := t.index[m]
-	if !there {
-		i = uint32(len(t.index))
-		t.index[m] = i
-		t.w.Names = append(t.w.Names, m.Name[:])
-		t.w.Incarnations = append(t.w.Incarnations, m.Incarnation)
-		t.w.Nicknames = append(t.w.Nicknames, t.nicks[m.Name])
-	}
-	return i
-}
-
 // wire encodes a delta, with the members' nicknames from nicks.
 func (d Delta) wire(nicks map[peer.Name]string) *WireDelta {
 	w := &WireDelta{Settled: d.Settled}
 	for _, s := range d.Genesis.Seeds {
 		w.Seeds = append(w.Seeds, s[:])
 	}
-	t := memberTable{index: map[Member]uint32{}, w: w, nicks: nicks}
+	indexes := map[Member]uint32{}
+	index := func(m Member) uint32 { // adds m to the delta's members if it is new
+		if _, there := indexes[m]; !there {
+			indexes[m] = uint32(len(w.Names))
+			w.Names = append(w.Names, m.Name[:])
+			w.Incarnations = append(w.Incarnations, m.Incarnation)
+			w.Nicknames = append(w.Nicknames, nicks[m.Name])
+		}
+		return indexes[m]
+	}
 	for _, e := range d.Entries {
 		w.Start = append(w.Start, e.Start)
 		w.Last = append(w.Last, e.Last)
 		w.Version = append(w.Version, e.Version)
-		w.Owner = append(w.Owner, t.of(e.Owner))
+		w.Owner = append(w.Owner, index(e.Owner))
 	}
 	for gone, successor := range d.Tombs {
-		w.Gone = append(w.Gone, t.of(gone))
-		w.Successor = append(w.Successor, t.of(successor))
+		w.Gone = append(w.Gone, index(gone))
+		w.Successor = append(w.Successor, index(successor))
 	}
 	return w
 }
@@ -106,45 +97,26 @@ func (w *WireDelta) delta(r netip.Prefix) (Delta, map[peer.Name]string, error) {
 		len(w.GetGone()) != len(w.GetSuccessor()) {
 		return Delta{}, nil, fmt.Errorf("%w: lists of different lengths", errMessage)
 	}
-	member := func(i uint32) (Member, error) {
+	for _, i := range slices.Concat(w.Owner, w.Gone, w.Successor) {
 		if int64(i) >= int64(len(names)) {
-			return Member{}, fmt.Errorf("%w: member %d of %d", errMessage, i, len(names))
+			return Delta{}, nil, fmt.Errorf("%w: member %d of %d", errMessage, i, len(names))
 		}
-		return Member{names[i], w.GetIncarnations()[i]}, nil
 	}
-	d := Delta{Genesis: Genesis{Range: r, Seeds: seeds}, Settled: append([]uint64(nil), w.GetSettled()...), Entries: make([]Entry, n)}
+	member := func(i uint32) Member { return Member{names[i], w.Incarnations[i]} }
+	d := Delta{Genesis: Genesis{Range: r, Seeds: seeds}, Entries: make([]Entry, n), Tombs: map[Member]Member{}, Settled: slices.Clone(w.Settled)}
 	for i := range n {
-		owner, err := member(w.Owner[i])
-		if err != nil {
-			return Delta{}, nil, err
-		}
-		d.Entries[i] = Entry{w.Start[i], w.Last[i], w.Version[i], owner}
+		d.Entries[i] = Entry{w.Start[i], w.Last[i], w.Version[i], member(w.Owner[i])}
 	}
-	for i := range w.GetGone() {
-		gone, err := member(w.Gone[i])
-		if err != nil {
-			return Delta{}, nil, err
-		}
-		successor, err := member(w.Successor[i])
-		if err != nil {
-			return Delta{}, nil, err
-		}
-		if d.Tombs == nil {
-			d.Tombs = map[Member]Member{}
-		}
-		d.Tombs[gone] = successor
+	for i, gone := range w.Gone {
+		d.Tombs[member(gone)] = member(w.Successor[i])
 	}
-	return d, nicknames(names, w.GetNicknames()), nil
-}
-
-func nicknames(names []peer.Name, nicks []string) map[peer.Name]string {
-	out := map[peer.Name]string{}
-	for i, nick := range nicks {
+	nicks := map[peer.Name]string{}
+	for i, nick := range w.Nicknames {
 		if i < len(names) && nick != "" {
-			out[names[i]] = printable(nick, maxNick)
+			nicks[names[i]] = printable(nick, maxNick)
 		}
 	}
-	return out
+	return d, nicks, nil
 }
 
 // maxNick is the maximum length of a nickname in bytes.
@@ -152,9 +124,7 @@ const maxNick = 255
 
 // printable truncates untrusted text to limit bytes and makes it safe for terminals and logs.
 func printable(s string, limit int) string {
-	if len(s) > limit {
-		s = s[:limit]
-	}
+	s = s[:min(len(s), limit)]
 	if utf8.ValidString(s) && !strings.ContainsFunc(s, unprintable) {
 		return s
 	}

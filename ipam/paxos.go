@@ -26,18 +26,6 @@ type vote struct {
 	value             []Member
 }
 
-// join merges another vote of the same peer, older or newer, into v. It reports whether v changed.
-func (v *vote) join(o vote) bool {
-	changed := false
-	if o.promise.compare(v.promise) > 0 {
-		v.promise, changed = o.promise, true
-	}
-	if o.accepted.compare(v.accepted) > 0 {
-		v.accepted, v.value, changed = o.accepted, o.value, true
-	}
-	return changed
-}
-
 // election is an instance of single-decree Paxos (Lamport, "Paxos Made Simple", 2001). The votes are its only messages: each peer
 // broadcasts its vote when it changes, and derives promises, proposals and decisions from the votes it knows. A vote only grows, so lost,
 // duplicated and reordered messages are harmless.
@@ -60,12 +48,17 @@ type election struct {
 
 func newElection() *election { return &election{votes: map[peer.Name]vote{}} }
 
-// joinVote merges a vote of peer n and reports whether anything changed.
-func (d *election) joinVote(n peer.Name, v vote) bool {
-	mine := d.votes[n]
-	changed := mine.join(v)
+// joinVote merges a vote of peer n, older or newer than the known one, and reports whether anything changed.
+func (d *election) joinVote(n peer.Name, o vote) (changed bool) {
+	v := d.votes[n]
+	if o.promise.compare(v.promise) > 0 {
+		v.promise, changed = o.promise, true
+	}
+	if o.accepted.compare(v.accepted) > 0 {
+		v.accepted, v.value, changed = o.accepted, o.value, true
+	}
 	if changed {
-		d.votes[n] = mine
+		d.votes[n] = v
 	}
 	return changed
 }

@@ -62,6 +62,8 @@ func (c *Core) setReachable(in Reachable) {
 		if !w.reachable[n] {
 			fresh = append(fresh, n)
 		}
+		w.reachable[n], w.met[n] = true, true
+		delete(w.away, n)
 		c.learnNick(n, nick)
 	}
 	for n := range w.reachable {
@@ -73,13 +75,6 @@ func (c *Core) setReachable(in Reachable) {
 			}
 			delete(w.faults, n)
 			delete(w.awaited, n)
-		}
-	}
-	for n := range in.Peers {
-		if n != c.cfg.Name {
-			w.reachable[n] = true
-			w.met[n] = true
-			delete(w.away, n)
 		}
 	}
 	if in.Electors != w.electors || len(fresh) > 0 {
@@ -123,9 +118,14 @@ func sortedNames[V any](m map[peer.Name]V) []peer.Name {
 	return slices.SortedFunc(maps.Keys(m), peer.Name.Compare)
 }
 
+// reachableOwners returns the owners that are reachable, this peer included, sorted.
+func (c *Core) reachableOwners() []peer.Name {
+	return slices.DeleteFunc(c.owners(), func(n peer.Name) bool { return !c.isReachable(n) })
+}
+
 // watchAbsence records when owners became unreachable.
-func (c *Core) watchAbsence(owners []peer.Name) {
-	for _, n := range owners {
+func (c *Core) watchAbsence() {
+	for _, n := range c.owners() {
 		if _, known := c.peers.away[n]; !known && !c.isReachable(n) {
 			c.peers.away[n] = c.now
 		}
@@ -164,4 +164,14 @@ func (w *peerTable) foreign() int {
 		}
 	}
 	return n
+}
+
+// withGenesis returns the reachable peers whose ring has the given genesis ID, which is 0 if they have no ring.
+func (w *peerTable) withGenesis(id uint64) (out []peer.Name) {
+	for n, o := range w.heard {
+		if o.genesis == id {
+			out = append(out, n)
+		}
+	}
+	return out
 }

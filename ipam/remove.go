@@ -49,24 +49,15 @@ func (c *Core) beginRemoval(gone Member, reclaim bool) *election {
 	if d.wants && d.reclaim == reclaim {
 		return d
 	}
-	d.wants, d.reclaim, d.retry = true, reclaim, c.now
-	d.own = ballot{} // discard an earlier ballot; the new one is higher
+	d.wants, d.reclaim, d.retry = true, reclaim, c.now.Add(ballotTime+c.jitter(ballotTime))
 	d.until = c.now.Add(removeTime)
 	d.required = map[peer.Name]bool{c.cfg.Name: true}
-	for _, n := range c.owners() {
-		if c.isReachable(n) {
-			d.required[n] = true
-		}
-	}
-	for n := range c.peers.heard {
-		if c.isReachable(n) {
-			d.required[n] = true
-		}
+	for _, n := range slices.AppendSeq(c.reachableOwners(), maps.Keys(c.peers.heard)) {
+		d.required[n] = true
 	}
 	d.propose(c.cfg.Name)
 	c.save(voteKey(gone), marshal(d.wire(gone, c.cfg.Name)))
 	c.broadcastVote(gone, d)
-	d.retry = c.now.Add(ballotTime + c.jitter(ballotTime))
 	return d
 }
 
@@ -84,23 +75,16 @@ func (c *Core) runRemoval(gone Member, d *election) {
 			c.endRemoval(gone, d, "not all peers answered")
 			return
 		}
-		for n := range d.required { // stop waiting for peers that became unreachable
-			if !c.isReachable(n) {
-				delete(d.required, n)
-			}
-		}
+		maps.DeleteFunc(d.required, func(n peer.Name, _ bool) bool { return !c.isReachable(n) }) // stop waiting for them
 		d.until = c.now.Add(removeTime)
 	}
 	all := func(has func(peer.Name) bool) bool {
-		if len(d.required) == 0 {
-			return false // only a proposer decides
-		}
 		for n := range d.required {
 			if !has(n) {
 				return false
 			}
 		}
-		return true
+		return len(d.required) > 0 // only a proposer decides
 	}
 	c.runBallots(gone, d, all, func() []Member { return []Member{c.self} })
 	value, done := d.decided(all)
@@ -206,16 +190,20 @@ func (c *Core) reclaimAt() time.Time {
 		return next
 	}
 	for _, gone := range c.absentOwners() {
-		at := c.peers.away[gone.Name].Add(c.cfg.ReclaimAfter)
-		if d := c.elections[gone]; d != nil && d.wants {
-			continue
+		if d := c.elections[gone]; d == nil || !d.wants {
+			next = earliest(next, c.reclaimDue(gone, 0))
 		}
-		if tried := c.gossip.reclaimed[gone]; tried.After(at) {
-			at = tried
-		}
-		next = earliest(next, at)
 	}
 	return next
+}
+
+// reclaimDue returns when gone has been unreachable for ReclaimAfter plus delay, or the time of the next attempt if that is later.
+func (c *Core) reclaimDue(gone Member, delay time.Duration) time.Time {
+	due := c.peers.away[gone.Name].Add(c.cfg.ReclaimAfter + delay)
+	if next := c.gossip.reclaimed[gone]; next.After(due) {
+		return next
+	}
+	return due
 }
 
 func (c *Core) absentOwners() []Member {
@@ -235,19 +223,14 @@ func (c *Core) startReclaims() {
 	if at.IsZero() || c.now.Before(at) {
 		return
 	}
-	owners := c.owners()
-	reachable := slices.DeleteFunc(slices.Clone(owners), func(n peer.Name) bool { return !c.isReachable(n) })
+	owners, reachable := c.owners(), c.reachableOwners()
 	rank := time.Duration(max(0, slices.Index(reachable, c.cfg.Name)))
 	absent := c.absentOwners()
 	recent := slices.ContainsFunc(absent, func(m Member) bool {
 		return c.now.Sub(c.peers.away[m.Name]) < c.cfg.ReclaimAfter
 	})
 	for _, gone := range absent {
-		due := c.peers.away[gone.Name].Add(c.cfg.ReclaimAfter + rank*ballotTime)
-		if tried := c.gossip.reclaimed[gone]; tried.After(due) {
-			due = tried
-		}
-		if c.now.Before(due) {
+		if due := c.reclaimDue(gone, rank*ballotTime); c.now.Before(due) {
 			c.gossip.reclaimed[gone] = due
 			continue
 		}
@@ -255,5 +238,75 @@ func (c *Core) startReclaims() {
 		if !recent && len(reachable) > len(owners)/2 {
 			c.beginRemoval(gone, true)
 		}
+	}
+}
+
+// handover is a HandOver request that waits for the successor's acknowledgement.
+type handover struct {
+	id        ReqID
+	successor Member
+	next      time.Time
+	until     time.Time
+}
+
+// handOver gives all local space to a successor. It prefers a reachable owner, then any reachable peer, then any owner.
+func (c *Core) handOver(id ReqID) {
+	successor, found := c.chooseSuccessor()
+	if !found {
+		c.reply(Reply{ID: id})
+		return
+	}
+	c.left = true
+	c.dropRequests(func(*request) bool { return true }, "this peer hands its addresses over; it is to be reset")
+	c.mergeRing(c.cfg.Name, Delta{Genesis: c.ring.genesis, Tombs: map[Member]Member{c.self: successor}})
+	c.event(LevelInfo, "handed all addresses over", "heir", c.label(successor.Name))
+	c.sendAll()
+	c.work.handover = &handover{id: id, successor: successor, next: c.now, until: c.now.Add(handoverTime)}
+}
+
+func (c *Core) chooseSuccessor() (Member, bool) {
+	if c.ring == nil || c.space.size == 0 || c.left {
+		return Member{}, false
+	}
+	var best Member
+	rank := 0
+	consider := func(m Member, r int) {
+		if m.Name != c.cfg.Name && r > rank {
+			best, rank = m, r
+		}
+	}
+	for _, s := range c.segs {
+		r := 1
+		if c.isReachable(s.Owner.Name) {
+			r = 3
+		}
+		consider(s.Owner, r)
+	}
+	for _, n := range c.pickSome(slices.Concat(c.peers.withGenesis(c.ring.genesis.ID()), c.peers.withGenesis(0)), 1) {
+		consider(Member{n, c.ring.nextIncarnation(n)}, 2)
+	}
+	return best, rank > 0
+}
+
+// runHandover resends the ring until the successor has it, becomes unreachable, or the time is up.
+func (c *Core) runHandover() {
+	h := c.work.handover
+	if h == nil {
+		return
+	}
+	o := c.peers.heard[h.successor.Name]
+	done := o != nil && o.sum == c.ring.sum
+	if done || !c.now.Before(h.until) || !c.isReachable(h.successor.Name) {
+		c.work.handover = nil
+		c.reply(Reply{ID: h.id, Text: h.successor.Name.String()})
+		if !done {
+			c.event(LevelWarn, "the heir has not said that it knows", "heir", c.label(h.successor.Name))
+		}
+		return
+	}
+	if !c.now.Before(h.next) {
+		delete(c.gossip.stateSent, h.successor.Name)
+		c.sendState(h.successor.Name, true)
+		h.next = c.now.Add(handoverTime / 6)
 	}
 }

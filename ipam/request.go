@@ -235,17 +235,15 @@ func (c *Core) tryClaim(r *request) bool {
 			return false
 		}
 		c.conflicting(r)
-	case !c.space.owns(toUint(a)):
-		return false
-	case c.left || c.paused() && !r.assume:
+	case !c.space.owns(toUint(a)), c.left, c.paused() && !r.assume:
 		return false
 	}
-	c.hold(r.hold)
-	c.granted(r)
+	c.grantClaim(r)
 	return true
 }
 
-func (c *Core) granted(r *request) {
+func (c *Core) grantClaim(r *request) {
+	c.hold(r.hold)
 	c.out.count.Claimed++
 	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{r.hold.CIDR}})
 }
@@ -259,10 +257,9 @@ func (c *Core) conflicting(r *request) {
 func (c *Core) lookup(in Lookup) {
 	out := []netip.Prefix{}
 	for _, h := range c.held.of(in.OwnerID) {
-		if in.Subnet.IsValid() && !in.Subnet.Contains(h.CIDR.Addr()) {
-			continue
+		if !in.Subnet.IsValid() || in.Subnet.Contains(h.CIDR.Addr()) {
+			out = append(out, h.CIDR)
 		}
-		out = append(out, h.CIDR)
 	}
 	c.reply(Reply{ID: in.ID, CIDRs: out})
 }
@@ -312,11 +309,8 @@ func (c *Core) dropRequests(which func(*request) bool, f Fault) {
 // died cancels a container's requests and keeps its addresses for holdTime.
 func (c *Core) died(ownerID string) {
 	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.OwnerID == ownerID }, ErrCancelled)
-	for _, h := range c.held.of(ownerID) {
-		if h.Container {
-			c.held.dying[ownerID] = c.now.Add(holdTime)
-			return
-		}
+	if slices.ContainsFunc(c.held.of(ownerID), func(h Holding) bool { return h.Container }) {
+		c.held.dying[ownerID] = c.now.Add(holdTime)
 	}
 }
 

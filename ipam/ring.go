@@ -70,7 +70,7 @@ type Ring struct {
 	entries []Entry // sorted by start, which is unique
 	tombs   map[Member]Member
 	settled []uint64 // sorted
-	sum     uint64   // checksum of the content
+	sum     uint64   // checksum of the content; different rings have the same one with probability 2^-64
 }
 
 // NewRing returns the initial ring of a genesis. It halves the range at CIDR boundaries until each seed has a part, with the same result on
@@ -108,13 +108,9 @@ func (r *Ring) Merge(d Delta) (news Delta, err error) {
 	if err := r.validate(d); err != nil {
 		return Delta{}, err
 	}
-	news.Genesis = r.genesis
-	news.Entries = r.mergeEntries(d.Entries)
+	news = Delta{Genesis: r.genesis, Entries: r.mergeEntries(d.Entries), Tombs: map[Member]Member{}}
 	for gone, successor := range d.Tombs {
 		if r.remove(gone, successor) {
-			if news.Tombs == nil {
-				news.Tombs = map[Member]Member{}
-			}
 			news.Tombs[gone] = successor
 		}
 	}
@@ -234,13 +230,8 @@ func (r *Ring) settle(id uint64) bool {
 
 // Snapshot returns a copy of the whole ring.
 func (r *Ring) Snapshot() Delta {
-	return Delta{
-		Genesis: r.genesis, Entries: slices.Clone(r.entries), Tombs: maps.Clone(r.tombs), Settled: slices.Clone(r.settled),
-	}
+	return Delta{Genesis: r.genesis, Entries: slices.Clone(r.entries), Tombs: maps.Clone(r.tombs), Settled: slices.Clone(r.settled)}
 }
-
-// Sum returns the ring's checksum. Different rings have the same one with probability 2^-64.
-func (r *Ring) Sum() uint64 { return r.sum }
 
 // Removed reports whether m has a tombstone.
 func (r *Ring) Removed(m Member) bool {

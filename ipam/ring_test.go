@@ -52,7 +52,7 @@ func merged(t *rapid.T, deltas ...Delta) *Ring {
 
 func same(a, b *Ring) bool {
 	x, y := a.Snapshot(), b.Snapshot()
-	return fmt.Sprint(x) == fmt.Sprint(y) && a.Sum() == b.Sum()
+	return fmt.Sprint(x) == fmt.Sprint(y) && a.sum == b.sum
 }
 
 func TestRingIsAJoin(t *testing.T) {

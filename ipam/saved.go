@@ -42,6 +42,10 @@ type Saved struct {
 
 // Restore adds one saved record to s. It ignores unknown keys. For an unreadable value it returns an error and restores nothing.
 func (s *Saved) Restore(key string, value []byte) error {
+	if s.keys == nil {
+		s.tombs, s.nicks = map[Member]Member{}, map[peer.Name]string{}
+		s.holders, s.users = map[string]holderInfo{}, map[uint32][]user{}
+	}
 	s.keys = append(s.keys, key)
 	var err error
 	switch prefix, name, _ := strings.Cut(key, "/"); prefix + "/" {
@@ -51,7 +55,10 @@ func (s *Saved) Restore(key string, value []byte) error {
 			s.meta = meta
 		}
 	case entryPrefix, tombPrefix:
-		err = s.restoreDelta(value)
+		var d Delta
+		d, err = unmarshalDelta(value)
+		s.entries = append(s.entries, d.Entries...)
+		maps.Copy(s.tombs, d.Tombs)
 	case holdingPrefix:
 		err = s.restoreHolding(name, value)
 	case usersPrefix:
@@ -68,31 +75,12 @@ func (s *Saved) Restore(key string, value []byte) error {
 	case nickPrefix:
 		var n peer.Name
 		if n, err = peer.ParseName(name); err == nil {
-			if s.nicks == nil {
-				s.nicks = map[peer.Name]string{}
-			}
 			s.nicks[n] = printable(string(value), maxNick)
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("restore %s: %w", key, err)
 	}
-	return nil
-}
-
-// Empty reports whether nothing was saved.
-func (s *Saved) Empty() bool { return len(s.keys) == 0 }
-
-func (s *Saved) restoreDelta(value []byte) error {
-	d, err := unmarshalDelta(value)
-	if err != nil {
-		return err
-	}
-	if s.tombs == nil {
-		s.tombs = map[Member]Member{}
-	}
-	maps.Copy(s.tombs, d.Tombs)
-	s.entries = append(s.entries, d.Entries...)
 	return nil
 }
 
@@ -119,14 +107,9 @@ func (s *Saved) restoreHolding(name string, value []byte) error {
 		return errSaved
 	}
 	if v.GetContainer() {
-		if s.holders == nil {
-			s.holders = map[string]holderInfo{}
-		}
 		s.holders[v.GetIdent()] = holderInfo{printable(v.GetName(), maxNick), int64(min(v.GetSince(), 1<<50))}
 	}
-	s.holdings = append(s.holdings, Holding{
-		OwnerID: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen(),
-	})
+	s.holdings = append(s.holdings, Holding{OwnerID: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen()})
 	return nil
 }
 

@@ -14,7 +14,7 @@ import (
 func (c *Core) serve() {
 	if c.work.recheck && c.ring != nil {
 		c.work.recheck = false
-		c.watchAbsence(c.owners())
+		c.watchAbsence()
 	}
 	if !c.work.woken && !c.requestsDue() {
 		return
@@ -42,11 +42,7 @@ func (c *Core) serve() {
 			wanted[r.target()] = r
 		}
 	}
-	for target := range c.work.spaceRequests {
-		if wanted[target] == nil {
-			delete(c.work.spaceRequests, target)
-		}
-	}
+	maps.DeleteFunc(c.work.spaceRequests, func(target netip.Prefix, _ *spaceRequest) bool { return wanted[target] == nil })
 	for _, target := range slices.SortedFunc(maps.Keys(wanted), netip.Prefix.Compare) {
 		c.requestSpace(target, wanted[target])
 	}
@@ -73,10 +69,7 @@ func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 			return true
 		}
 	case kindAllocate:
-		if c.ring == nil {
-			break
-		}
-		if !dry[r.hold.CIDR] || len(c.held.of(r.hold.OwnerID)) > 0 {
+		if c.ring != nil && (!dry[r.hold.CIDR] || len(c.held.of(r.hold.OwnerID)) > 0) {
 			if c.tryAllocate(r) {
 				return true
 			}
@@ -113,29 +106,23 @@ func (c *Core) findConflicts() {
 	}
 }
 
-// claimFault returns the Fault for a claim of another peer's address.
-func (c *Core) claimFault(r *request, owner Member, reason string) Fault {
+// endClaims answers the claims for an address whose owner refused it or is unreachable.
+func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, unreachable bool) {
 	if reason != "" {
 		reason = " - " + reason
 	}
-	return Fault(fmt.Sprintf("Unable to claim: address %s is owned by other peer %s (%s)%s",
-		r.hold.CIDR, owner.Name, c.peers.nicks[owner.Name], reason))
-}
-
-// endClaims answers the claims for an address whose owner refused it or is unreachable.
-func (c *Core) endClaims(target netip.Prefix, owner Member, reason string, unreachable bool) {
 	c.work.pending = slices.DeleteFunc(c.work.pending, func(r *request) bool {
 		if r.kind != kindClaim || r.target() != target {
 			return false
 		}
 		c.out.stale = true
 		if unreachable && r.assume {
-			c.hold(r.hold)
+			c.grantClaim(r)
 			c.conflicting(r)
-			c.granted(r)
-			return true
+		} else {
+			c.fail(r.id, Fault(fmt.Sprintf("Unable to claim: address %s is owned by other peer %s (%s)%s",
+				r.hold.CIDR, owner, c.peers.nicks[owner], reason)))
 		}
-		c.fail(r.id, c.claimFault(r, owner, reason))
 		return true
 	})
 }

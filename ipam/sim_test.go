@@ -393,7 +393,7 @@ func (n *network) verifyWhole() {
 		if first == nil {
 			first = h
 		}
-		if h.core.ring.Sum() != first.core.ring.Sum() {
+		if h.core.ring.sum != first.core.ring.sum {
 			n.fail("the rings of %s and %s differ after all is well:\n%v\n%v", first.name, h.name, first.core.ring.Snapshot(), h.core.ring.Snapshot())
 		}
 		if !h.core.left {

@@ -215,7 +215,7 @@ func (c *Core) requestAddress(h *spaceRequest, r *request) {
 	h.tries++
 	if h.tries >= claimTries || r.assume {
 		h.tries = 0
-		c.endClaims(h.target, owner.Owner, "not reachable", true)
+		c.endClaims(h.target, owner.Owner.Name, "not reachable", true)
 	}
 }
 
@@ -274,7 +274,7 @@ func (c *Core) answered(from peer.Name, a *WireAnswer) {
 		if target.Bits() == 32 {
 			h.rest(c.now)
 			if owner, known := ownerAt(c.segs, toUint(target.Addr())); !known || owner.Owner.Name == from {
-				c.endClaims(target, Member{Name: from}, printable(a.GetReason(), maxNick), false)
+				c.endClaims(target, from, printable(a.GetReason(), maxNick), false)
 			}
 			c.refused(target, from, a)
 		}
@@ -311,11 +311,8 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 		}
 	}
 	if refusal != "" {
-		m := &WireMessage{Answer: &WireAnswer{Id: q.GetId(), Refused: true, Reason: refusal, User: other}}
-		if c.ring != nil { // the requester's ring may be out of date
-			m.Digest = true
-		}
-		c.send(from, m)
+		a := &WireAnswer{Id: q.GetId(), Refused: true, Reason: refusal, User: other}
+		c.send(from, &WireMessage{Answer: a, Digest: c.ring != nil}) // the requester's ring may be out of date
 		return
 	}
 	to := Member{from, max(c.ring.nextIncarnation(from), min(q.GetIncarnation(), maxIncarnation))}
@@ -328,12 +325,14 @@ const inUse = "in use by "
 // oneAddress handles a request for the single address a. It returns the block to grant, or the reason to refuse and the current user.
 func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) (span, string, *WireUser) {
 	h, taken := c.held.get(toAddr(a))
-	conflict := c.work.conflicts[toAddr(a)]
-	switch {
+	asks := user{peer: from, ownerID: printable(q.GetIdent(), maxOwnerID), fixed: true} // release 0 never gives an address up
+	if q.GetUser() != nil {
+		asks = userOf(from, q.GetUser())
+		asks.peer = from
+	}
+	switch conflict := c.work.conflicts[toAddr(a)]; {
 	case conflict != nil && q.GetUser() != nil: // both peers use the address, and its owner is unreachable
-		other := userOf(from, q.GetUser())
-		other.peer = from
-		c.noteOther(conflict, other)
+		c.noteOther(conflict, asks)
 		return span{}, inUse + h.OwnerID, c.localUser(h).wire()
 	case !c.space.owns(a):
 		return span{}, "it has another owner now", nil
@@ -341,11 +340,6 @@ func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) 
 		return span{a, a}, "", nil
 	}
 	who := []user{c.localUser(h)}
-	asks := user{peer: from, ownerID: printable(q.GetIdent(), maxOwnerID), fixed: true} // release 0 never gives an address up
-	if q.GetUser() != nil {
-		asks = userOf(from, q.GetUser())
-		asks.peer = from
-	}
 	if q.GetUser() != nil || release == 0 && c.askedAgain(a, asks) {
 		c.noteUser(a, asks)
 	}
@@ -366,5 +360,5 @@ func (c *Core) donate(id uint64, to Member, block span) {
 	c.out.count.Given += block.size()
 	c.event(LevelDebug, "gave addresses away", "peer", c.label(to.Name), "first", toAddr(block.first).String(), "count", fmt.Sprint(block.size()))
 	c.send(to.Name, &WireMessage{Delta: c.wireDelta(d), Answer: &WireAnswer{Id: id}})
-	c.send(peer.Name{}, &WireMessage{Delta: c.wireDelta(d)})
+	c.broadcast(d)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -86,17 +87,17 @@ func (c *Core) yields(h Holding) bool {
 // noteUser records a remote user of an address that is in use here.
 func (c *Core) noteUser(a uint32, u user) {
 	u.seen = c.now
-	i := slices.IndexFunc(c.users[a], func(o user) bool { return o.peer == u.peer })
-	switch {
+	users := c.users[a]
+	switch i := slices.IndexFunc(users, func(o user) bool { return o.peer == u.peer }); {
 	case i < 0:
-		c.users[a] = append(c.users[a], u)
-	case u.ownerID == "" || c.users[a][i].same(u):
-		c.users[a][i].seen = c.now
+		users = append(users, u)
+	case u.ownerID == "" || users[i].same(u):
+		users[i].seen = c.now
 		return
 	default:
-		c.users[a][i] = u
+		users[i] = u
 	}
-	c.saveUsers(a)
+	c.setUsers(a, users)
 	if u.ownerID != "" {
 		c.logShared(a, u.peer)
 	}
@@ -201,11 +202,9 @@ func (c *Core) noteUsed(n peer.Name, runs []span) {
 // dropUser removes peer n from the users of a.
 func (c *Core) dropUser(a uint32, n peer.Name) {
 	left := slices.DeleteFunc(slices.Clone(c.users[a]), func(u user) bool { return u.peer == n })
-	if len(left) == len(c.users[a]) {
-		return
+	if len(left) < len(c.users[a]) {
+		c.setUsers(a, left)
 	}
-	c.users[a] = left
-	c.saveUsers(a)
 }
 
 // passOn grants a freed address to its oldest remote user, if it has one.
@@ -214,33 +213,24 @@ func (c *Core) passOn(a uint32) {
 	if len(others) == 0 {
 		return
 	}
-	c.users[a] = nil
-	c.saveUsers(a)
+	c.setUsers(a, nil)
 	if c.ring != nil && !c.left {
 		n := oldest(others).peer
 		c.giveFree(Member{n, c.ring.nextIncarnation(n)}, []span{{a, a}})
 	}
 }
 
-// forgetUsers drops all remote users, when this peer switches rings.
-func (c *Core) forgetUsers() {
-	for a := range c.users {
-		c.users[a] = nil
-		c.saveUsers(a)
-	}
-}
-
-// saveUsers saves the remote users of a, so that the address is not allocated to a third holder after a restart.
-func (c *Core) saveUsers(a uint32) {
-	c.out.stale = true
+// setUsers replaces the remote users of a. It saves them, so that the address is not allocated to a third holder after a restart.
+func (c *Core) setUsers(a uint32, users []user) {
+	c.users[a], c.out.stale = users, true
 	key := usersPrefix + toAddr(a).String()
-	if len(c.users[a]) == 0 {
+	if len(users) == 0 {
 		delete(c.users, a)
 		c.save(key, nil)
 		return
 	}
 	w := &SavedUsers{}
-	for _, u := range c.users[a] {
+	for _, u := range users {
 		w.Users = append(w.Users, u.wire())
 	}
 	c.save(key, marshal(w))
@@ -254,9 +244,6 @@ func (s *Saved) restoreUsers(name string, value []byte) error {
 	w := &SavedUsers{}
 	if err := proto.Unmarshal(value, w); err != nil {
 		return err
-	}
-	if s.users == nil {
-		s.users = map[uint32][]user{}
 	}
 	for _, u := range w.GetUsers() {
 		if n, err := nameOf(u.GetPeer()); err == nil {
@@ -292,8 +279,7 @@ func (c *Core) runUsers() {
 	}
 }
 
-func (c *Core) usersDue() time.Time {
-	var next time.Time
+func (c *Core) usersDue() (next time.Time) {
 	for _, list := range c.users {
 		for _, u := range list {
 			if c.peers.reachable[u.peer] {
@@ -302,4 +288,77 @@ func (c *Core) usersDue() time.Time {
 		}
 	}
 	return next
+}
+
+// repair is a Repair request that waits for containers to be readdressed.
+type repair struct {
+	id    ReqID
+	until time.Time
+	did   []string
+}
+
+// repair starts a Repair request.
+func (c *Core) repair(id ReqID) {
+	r := repair{id: id, until: c.now.Add(repairTime)}
+	for _, s := range c.allShared() {
+		if !s.yields.fixed {
+			r.did = append(r.did, fmt.Sprintf("%s gets another address instead of %s", c.userLabel(s.yields), s.hold.CIDR.Addr()))
+		}
+	}
+	if len(c.allShared()) > 0 {
+		c.send(peer.Name{}, &WireMessage{Readdress: true})
+		c.readdress()
+	}
+	for a, s := range c.work.conflicts {
+		if s.other == nil {
+			r.did = append(r.did, fmt.Sprintf("asking the owner of %s, in use by %s, for it again", a, s.hold.OwnerID))
+		}
+		s.reason = ""
+		delete(c.work.spaceRequests, s.target())
+	}
+	for n, f := range c.peers.faults {
+		if strings.HasPrefix(f, incompatible) {
+			r.did = append(r.did, c.label(n)+" has another range: launch it again with --ipalloc-range "+c.cfg.Range.String())
+		}
+	}
+	slices.Sort(r.did)
+	c.work.woken = true
+	c.gossip.soon(c.now)
+	c.work.repairs = append(c.work.repairs, r)
+}
+
+// readdress opens a period in which local containers that share an address with an older one are readdressed. A period is needed because,
+// of three containers with one address, two may learn of each other only after the third has moved.
+func (c *Core) readdress() {
+	c.work.readdress, c.work.moved = c.now.Add(repairTime), map[netip.Addr]bool{}
+}
+
+// runRepairs emits Readdress effects, and answers Repair requests that are complete or have timed out.
+func (c *Core) runRepairs() {
+	if c.now.Before(c.work.readdress) {
+		for _, s := range c.allShared() {
+			if a := s.hold.CIDR.Addr(); s.yields.peer == c.cfg.Name && !s.yields.fixed && !c.work.moved[a] {
+				c.work.moved[a] = true
+				c.out.Readdress = append(c.out.Readdress, s.hold)
+			}
+		}
+	}
+	if len(c.work.repairs) == 0 {
+		return
+	}
+	done := !slices.ContainsFunc(c.allShared(), func(s shared) bool { return !s.yields.fixed })
+	c.work.repairs = slices.DeleteFunc(c.work.repairs, func(r repair) bool {
+		if !done && c.now.Before(r.until) {
+			return false
+		}
+		c.reply(Reply{ID: r.id, Text: strings.Join(slices.Compact(r.did), "\n")})
+		return true
+	})
+}
+
+func (c *Core) repairsDue() time.Time {
+	if len(c.work.repairs) == 0 {
+		return time.Time{}
+	}
+	return c.work.repairs[0].until
 }

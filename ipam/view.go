@@ -89,7 +89,7 @@ func (c *Core) view() *View {
 		}
 		v.Conflicts = append(v.Conflicts, s)
 	}
-	slices.SortFunc(v.Conflicts, func(x, y ConflictView) int { return x.CIDR.Addr().Compare(y.CIDR.Addr()) })
+	slices.SortFunc(v.Conflicts, func(x, y ConflictView) int { return byAddress(x.Holding, y.Holding) })
 	for _, s := range c.allShared() {
 		v.Shared = append(v.Shared, SharedView{
 			Holding: s.hold, Name: c.userLabel(c.localUser(s.hold)), Other: c.userLabel(s.other), Yields: s.yields.peer == c.cfg.Name, Text: c.describe(s),
@@ -135,13 +135,8 @@ func (c *Core) status() (string, *PaxosView) {
 		return "idle", nil
 	}
 	if slices.ContainsFunc(c.work.pending, func(r *request) bool { return r.kind == kindAllocate }) {
-		others := 0
-		for _, n := range c.owners() {
-			if n != c.cfg.Name && c.isReachable(n) {
-				others++
-			}
-		}
-		if others == 0 && len(c.owners()) > 1 {
+		otherReachable := slices.ContainsFunc(c.segs, func(s Segment) bool { return c.peers.reachable[s.Owner.Name] })
+		if !otherReachable && len(c.owners()) > 1 {
 			return "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead", nil
 		}
 		return "waiting for IP(s) to become available", nil

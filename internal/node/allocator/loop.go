@@ -91,7 +91,7 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 		out.Replies = append(out.Replies, coreloop.Answer[ipam.Reply]{ID: uint64(r.ID), Reply: r})
 	}
 	for _, e := range fx.Events {
-		out.After = append(out.After, func(context.Context) { l.event(e) })
+		out.After = append(out.After, func(ctx context.Context) { l.log.Log(ctx, slog.Level(e.Level), e.Text, e.Attrs...) })
 	}
 	if l.Readdress == nil { // the daemon has not set the callback yet
 		return out
@@ -108,15 +108,6 @@ func refuse(r ipam.Reply, err error) ipam.Reply {
 		return r
 	}
 	return ipam.Reply{ID: r.ID, Fault: ipam.Fault(err.Error())}
-}
-
-func (l *Loop) event(e ipam.Event) {
-	level := [...]slog.Level{ipam.LevelDebug: slog.LevelDebug, ipam.LevelInfo: slog.LevelInfo, ipam.LevelWarn: slog.LevelWarn}[e.Level]
-	attrs := make([]slog.Attr, len(e.Attrs))
-	for i, a := range e.Attrs {
-		attrs[i] = slog.String(a.Key, a.Value)
-	}
-	l.log.LogAttrs(context.Background(), level, e.Text, attrs...)
 }
 
 // look returns a Reachable input if the reachable peers or the electors have changed.
