@@ -346,3 +346,15 @@ func TestAvoid(t *testing.T) {
 		t.Errorf("after 10.32.0.5 became free: %+v", r)
 	}
 }
+
+// A dead container is forgotten when another claims its last address.
+func TestReplacedHolderIsForgotten(t *testing.T) {
+	n := quiet(t, 1, "10.32.0.0/24")
+	h, cidr := n.hosts[0], netip.MustParsePrefix(n.alloc(0, "old", "10.32.0.0/24"))
+	n.step(h, Died{OwnerID: "old"})
+	n.must(0, Claim{ID: 2, OwnerID: "new", CIDR: cidr, Container: true}, 2)
+	n.step(h, Gone{OwnerID: "old"})
+	if _, known := h.core.holders["old"]; known {
+		t.Errorf("the holders are %v", h.core.holders)
+	}
+}

@@ -124,12 +124,16 @@ func (c *Core) tryAllocate(r *request) bool {
 func (c *Core) hold(h Holding) {
 	a := h.CIDR.Addr()
 	in := c.inRange(a)
-	if old, there := c.held.get(a); there && old.OwnerID == h.OwnerID {
+	old, there := c.held.get(a)
+	if there && old.OwnerID == h.OwnerID {
 		h.Chosen = old.Chosen
 	} else {
 		c.work.reportDue = c.work.reportDue || in && (c.join != nil || c.ring != nil && !c.space.owns(toUint(a)))
 	}
 	c.held.set(h)
+	if there && len(c.held.of(old.OwnerID)) == 0 { // h replaced the last holding of a dead container
+		delete(c.holders, old.OwnerID)
+	}
 	if _, known := c.holders[h.OwnerID]; !known && h.Container {
 		c.holders[h.OwnerID] = holderInfo{since: c.now.UnixMilli()}
 	}
