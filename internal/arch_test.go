@@ -17,10 +17,10 @@ import (
 
 // A rule lists what a package may import from this module, and whether it is a core.
 type rule struct {
-	pure  bool
-	knows []string // exceptions from bannedInCores
-	may   []string // packages of this module
-	tests []string // packages that only its tests may import
+	pure   bool
+	knows  []string // exceptions from bannedInCores
+	may    []string // packages of this module
+	tests  []string // packages that only its tests may import
 	reason string   // why other imports are banned
 }
 
@@ -86,7 +86,7 @@ var rules = map[string]rule{
 	"internal/nstest":              {reason: "test helpers are independent of the code under test"},
 	"internal/ticker":              {reason: "timers are independent of their users"},
 	"internal/node/config": {
-		may:   []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
+		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
 		reason: "configuration is data of the parts that it is for",
 	},
 	"internal/node/datapath": {
@@ -100,7 +100,7 @@ var rules = map[string]rule{
 			"internal/ticker", "internal/node/config", "internal/node/datapath", "internal/node/queue", "internal/api", "internal/store",
 			"peer", "peer/wire", "peer/session", "stack", "runtime", "runtime/netlink", "runtime/encryption", "runtime/encryption/manager", "runtime/encryption/wireguard", "runtime/netlink/fastdp",
 		},
-		tests: []string{"peer/link", "stack/filter", "stack/host", "tun/tuntest"},
+		tests:  []string{"peer/link", "stack/filter", "stack/host", "tun/tuntest"},
 		reason: "the mesh decides membership",
 	},
 	"internal/node/mesh": {
@@ -111,7 +111,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/queue": {reason: "queues are independent of their contents"},
 	"internal/node/coreloop": {
-		may:   []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
+		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",
 	},
 	"internal/node/policies": {
@@ -119,38 +119,38 @@ var rules = map[string]rule{
 			"internal/node/coreloop", "internal/node/mesh", "internal/node/datapath", "internal/api", "internal/store", "internal/textfile",
 			"peer", "stack/policy", "runtime", "runtime/netlink", "stack", "stack/filter",
 		},
-		tests: []string{"internal/nstest"},
+		tests:  []string{"internal/nstest"},
 		reason: "policies are about endpoints, wherever these come from",
 	},
 	"internal/node/allocator": {
-		may:   []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
+		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
 		reason: "the allocator knows holders only by their owner IDs",
 	},
 	"internal/node/enginenets": {
-		may:   []string{"internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "ipam", "runtime", "runtime/plugin"},
+		may:    []string{"internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "ipam", "runtime", "runtime/plugin"},
 		reason: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
 	},
 	"internal/node/endpoints": {
-		may:   []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
+		may:    []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
 		reason: "plugins request interfaces; other packages create and filter them",
 	},
 	"internal/node/cniplugin": {
-		may:   []string{"internal/api", "runtime/cni", "runtime/netlink"},
+		may:    []string{"internal/api", "runtime/cni", "runtime/netlink"},
 		reason: "it runs for a container's runtime, beside the daemon",
 	},
 	"runtime/kubernetes/netpolicy/policytest": {
-		may:   []string{"runtime/kubernetes"},
+		may:    []string{"runtime/kubernetes"},
 		reason: "test cases are independent of their implementations",
 	},
 	"internal/node/podpolicies": {
 		may: []string{
 			"internal/node/policies", "internal/api", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/kubernetes/netpolicy", "runtime", "runtime/netlink", "stack/filter",
 		},
-		tests: []string{"internal/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
+		tests:  []string{"internal/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/check": {
-		may:   []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink"},
+		may:    []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink"},
 		reason: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
@@ -161,15 +161,15 @@ var rules = map[string]rule{
 		reason: "names know their holders only by their owner IDs",
 	},
 	"internal/node/hook": {
-		may:   []string{"internal/api", "internal/textfile", "runtime"},
+		may:    []string{"internal/api", "internal/textfile", "runtime"},
 		reason: "it runs in an engine's hook, beside the daemon",
 	},
 	"internal/node/podmanplugin": {
-		may:   []string{"internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
+		may:    []string{"internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
 		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
 	"internal/node/podmannets": {
-		may:   []string{"internal/api", "internal/store", "internal/ticker", "internal/node/enginenets", "runtime/networks", "peer", "runtime"},
+		may:    []string{"internal/api", "internal/store", "internal/ticker", "internal/node/enginenets", "runtime/networks", "peer", "runtime"},
 		reason: "Podman's networks are independent of their containers",
 	},
 	"internal/node/containers": {
@@ -178,7 +178,7 @@ var rules = map[string]rule{
 			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "ipam", "stack/policy", "peer/wire",
 			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/plugin", "runtime/proxy", "runtime/shim",
 		},
-		tests: []string{"stack"},
+		tests:  []string{"stack"},
 		reason: "attaching is independent of the data plane",
 	},
 	"internal/node/expose": {
@@ -189,15 +189,15 @@ var rules = map[string]rule{
 		reason: "the host is one more endpoint of the network, and leads to others",
 	},
 	"internal/node/rootless": {
-		may:   []string{"internal/node/datapath", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun"},
+		may:    []string{"internal/node/datapath", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun"},
 		reason: "it creates interfaces; its callers allocate addresses",
 	},
 	"internal/node/ports": {
-		may:   []string{"internal/api", "peer/wire", "internal/node/datapath", "internal/store", "runtime", "runtime/netlink", "stack", "tun"},
+		may:    []string{"internal/api", "peer/wire", "internal/node/datapath", "internal/store", "runtime", "runtime/netlink", "stack", "tun"},
 		reason: "its callers assign network numbers and addresses",
 	},
 	"internal/node/networks": {
-		may:   []string{"internal/node/coreloop", "internal/node/queue", "internal/node/mesh", "internal/api", "internal/store", "runtime/networks", "peer"},
+		may:    []string{"internal/node/coreloop", "internal/node/queue", "internal/node/mesh", "internal/api", "internal/store", "runtime/networks", "peer"},
 		reason: "which networks there are has nothing to do with how engines use them",
 	},
 	"internal/node/links": {
@@ -224,7 +224,7 @@ var rules = map[string]rule{
 		reason: "Kubernetes is another module",
 	},
 	"netns-tests/vm/guest": {
-		may:   []string{"netns-tests/lab", "runtime", "runtime/netlink", "runtime/encryption", "runtime/netlink/fastdp"},
+		may:    []string{"netns-tests/lab", "runtime", "runtime/netlink", "runtime/encryption", "runtime/netlink/fastdp"},
 		reason: "the edge to the kernel and the built binary are tested on a kernel with IPsec and WireGuard",
 	},
 	"bench":               {may: []string{"netns-tests/lab"}, reason: "the bench measures the built binary"},

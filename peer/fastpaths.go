@@ -187,7 +187,7 @@ type FastSend struct {
 }
 
 // NewFastPaths returns a FastPaths without peers. It reads nonces from random, which must not fail.
-func NewFastPaths(_ Name, random io.Reader) *FastPaths {
+func NewFastPaths(random io.Reader) *FastPaths {
 	return &FastPaths{rand: random, peers: map[Name]*fastPeer{}}
 }
 

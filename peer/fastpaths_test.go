@@ -55,7 +55,7 @@ func newFastWorld(t rapid.TB) *fastWorld {
 // start starts a daemon. After a restart it adopts the kernel's state.
 func (w *fastWorld) start(i int) {
 	e := w.ends[i]
-	e.f = NewFastPaths(e.name, rand.NewChaCha8([32]byte{byte(i), byte(e.incarnation)}))
+	e.f = NewFastPaths(rand.NewChaCha8([32]byte{byte(i), byte(e.incarnation)}))
 	e.up = true
 	e.incarnation++
 	w.step(i, FastAdopt{Saved: e.saved, Flooded: slices.Clone(e.flooded)})
@@ -266,7 +266,7 @@ func TestFastPathsSealed(t *testing.T) {
 	w = newFastWorld(t)
 	w.run(4 * time.Second)
 	e := w.ends[0]
-	e.f = NewFastPaths(e.name, rand.NewChaCha8([32]byte{9}))
+	e.f = NewFastPaths(rand.NewChaCha8([32]byte{9}))
 	w.step(0, FastAdopt{Saved: e.saved, Flooded: slices.Clone(e.flooded), Barred: slices.Clone(e.flooded), Sealed: true})
 	if len(e.flooded) != 0 || len(e.allow) != 0 {
 		t.Errorf("floods in clear to %v, lets in %v", e.flooded, e.allow)

@@ -130,7 +130,7 @@ func (m *Mesh) messageReceived(c *conn, t *wire.SubsystemMessage) {
 	}
 	if !s.Record.Key.verifies(append([]byte(messagePrefix), t.GetContent()...), t.GetSignature()) {
 		m.counters.BadSignatures++
-		m.penalise(c, "passes on letters that are not signed by their sender")
+		m.penalise(c, "passes on messages that are not signed by their sender")
 		return
 	}
 	w.note(l.GetUid(), l.GetSeq())

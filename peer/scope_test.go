@@ -35,7 +35,7 @@ func TestFastPathsAdoptWithinScope(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.in.Saved, c.in.Flooded = saved, []netip.Addr{at}
-		eff := NewFastPaths(Name{2}, rand.NewChaCha8([32]byte{})).Step(epoch, c.in)
+		eff := NewFastPaths(rand.NewChaCha8([32]byte{})).Step(epoch, c.in)
 		if slices.Contains(eff.Allow, at) != c.taken || (len(eff.Moves) == 0) != c.taken {
 			t.Errorf("%s: %+v", what, eff)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/netip"
 	"slices"
 	"strings"
 )
@@ -32,10 +31,9 @@ type Container struct {
 
 // Endpoint is a container's membership in one of its engine's networks.
 type Endpoint struct {
-	ID        string // "" unless the container runs
-	Network   string // name
-	Addresses []netip.Prefix
-	Aliases   []string
+	ID      string // "" unless the container runs
+	Network string // name
+	Aliases []string
 }
 
 // OnHost reports whether the container uses the host's network namespace, which cannot be attached.

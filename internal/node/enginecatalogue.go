@@ -16,9 +16,9 @@ import (
 )
 
 // openCatalogue opens the catalogue of networks, which all hosts share.
-func (n *node) openCatalogue() (err error) {
-	n.catalogue, err = networkloop.Open(networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}, n.store, n.mesh, n.log.With("part", "networks"))
-	return err
+func (n *node) openCatalogue() error {
+	n.catalogue = networkloop.Open(networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}, n.store, n.mesh, n.log.With("part", "networks"))
+	return nil
 }
 
 // engineSwarm is the engine name of swarm networks. The swarm's managers distribute those to the nodes; weave does not.
@@ -126,9 +126,9 @@ func (n *node) excludeNetworks(ctx context.Context) error {
 }
 
 // openPodman restores the records of Podman's networks.
-func (n *node) openPodman() (err error) {
+func (n *node) openPodman() error {
 	log := n.log.With("part", "networks")
-	n.podman, err = podmannets.Open(podmannets.Config{
+	n.podman = podmannets.Open(podmannets.Config{
 		Self: n.memory.Name, Common: enginenets.CommonName, Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogue, Store: n.store, Log: log,
 		Avoid: func() []netip.Prefix {
 			list, err := netlink.RoutesInto(netip.MustParsePrefix(networks.DefaultPool))
@@ -138,5 +138,5 @@ func (n *node) openPodman() (err error) {
 			return list
 		},
 	})
-	return err
+	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/endpoints"
 	"weave.example/weave/internal/node/enginenets"
@@ -257,10 +258,7 @@ func (n *node) openControl() error {
 		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: mesh.RefusedLog{},
 	}
 	n.sessions.Report = n.mesh.In
-	var err error
-	if n.secrets, err = n.mesh.OpenSecrets(n.memory, n.addresses()); err != nil {
-		return err
-	}
+	n.secrets = n.mesh.OpenSecrets(n.memory, n.addresses())
 	n.mesh.Step(peer.Connect{Targets: n.memory.Targets(n.cfg), Replace: true})
 	return nil
 }
@@ -285,14 +283,12 @@ func (n *node) meshConfig() peer.Config {
 	if n.memory.Crashed || n.cfg.Resume {
 		cfg.KnownAddresses = n.memory.Mesh.Addresses
 	}
-	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // crypto/rand never fails
-	cfg.Rand = mathrand.NewChaCha8(seed)
+	cfg.Rand = coreloop.NewRand()
 	return cfg
 }
 
 // openAddresses opens the allocator, if a range is configured.
-func (n *node) openAddresses() (err error) {
+func (n *node) openAddresses() error {
 	if !n.cfg.Addresses.Range.IsValid() {
 		return nil
 	}
@@ -300,8 +296,8 @@ func (n *node) openAddresses() (err error) {
 	if n.cfg.Addresses, lacks = n.cfg.Addresses.WithoutV6(); lacks {
 		n.log.Info("this kernel has no IPv6: containers get IPv4 addresses only")
 	}
-	n.ipam, err = allocator.Open(n.cfg.Addresses, ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname}, n.store, n.mesh, n.log.With("part", "ipam"))
-	return err
+	n.ipam = allocator.Open(n.cfg.Addresses, ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname}, n.store, n.mesh, n.log.With("part", "ipam"))
+	return nil
 }
 
 // openNames opens the name catalogue and the name server, if a domain is configured.
@@ -355,13 +351,10 @@ func (n *node) openContainers() (err error) {
 }
 
 // openPolicy restores the saved policy and enforces it.
-func (n *node) openPolicy() (err error) {
-	n.policy, err = policies.Open(policies.Host{
+func (n *node) openPolicy() error {
+	n.policy = policies.Open(policies.Host{
 		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.OwnerID,
 	}, n.log.With("part", "policy"))
-	if err != nil {
-		return err
-	}
 	n.ports.Changed = func(ownerID string) { n.policy.Touch(ownerID) }
 	if n.names != nil {
 		n.names.Changed = n.policy.Touch

@@ -53,7 +53,7 @@ func TestBackupAndRestore(t *testing.T) {
 		if err := Restore(path, backup); err != nil {
 			t.Fatal(err)
 		}
-		if v, _, _ := other.Get("x"); string(v) != "other" || !RestorePending(path) {
+		if v, _ := other.Get("x"); string(v) != "other" || !RestorePending(path) {
 			t.Errorf("%s: an open store has %q", name, v)
 		}
 		if err := other.Close(); err != nil {

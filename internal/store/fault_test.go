@@ -71,7 +71,7 @@ func onDisk(p timeouts) (*Store, *badDisk) {
 
 func shown(s *Store) map[string]string {
 	out := map[string]string{}
-	all, _ := s.List("")
+	all := s.List("")
 	for _, one := range all {
 		out[one.Key] = string(one.Value)
 	}
@@ -135,11 +135,11 @@ func TestSlowDisk(t *testing.T) {
 	if err := s.Put("a", []byte("1")); !errors.Is(err, ErrSlow) {
 		t.Fatalf("a disk that hangs: %v", err)
 	}
-	if _, ok, _ := s.Get("a"); ok {
+	if _, ok := s.Get("a"); ok {
 		t.Error("a failed change counts")
 	}
 	s.Keep(Save{Key: "b", Value: []byte("2")})
-	if v, _, _ := s.Get("b"); !bytes.Equal(v, []byte("2")) {
+	if v, _ := s.Get("b"); !bytes.Equal(v, []byte("2")) {
 		t.Errorf("b is %q", v)
 	}
 	soon(t, func() bool { return errors.Is(s.Fault(), ErrSlow) })

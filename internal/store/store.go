@@ -100,16 +100,16 @@ func open(path, version string, timeout time.Duration) (*Store, error) {
 }
 
 // Get returns a copy of the value of key and reports whether the key exists.
-func (s *Store) Get(key string) (value []byte, ok bool, err error) {
+func (s *Store) Get(key string) (value []byte, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	value, ok = s.values[key]
-	return bytes.Clone(value), ok, nil
+	return bytes.Clone(value), ok
 }
 
 // List returns copies of all records whose key starts with prefix, sorted by key. Its cost depends on the matches, not on the size of the
 // store.
-func (s *Store) List(prefix string) ([]Save, error) {
+func (s *Store) List(prefix string) []Save {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var found []Save
@@ -120,7 +120,7 @@ func (s *Store) List(prefix string) ([]Save, error) {
 		found = append(found, Save{Key: key, Value: bytes.Clone(s.values[key])})
 		return true
 	})
-	return found, nil
+	return found
 }
 
 // Put calls Update to set one key.
@@ -200,15 +200,13 @@ func (s *Store) Path() string { return s.path }
 
 // Load decodes the JSON records under prefix and passes each to use, with the rest of its key. It deletes records that are unreadable or
 // for which use returns false.
-func Load[T any](s *Store, prefix string, use func(id string, v T) bool) error {
-	saves, err := s.List(prefix)
-	for _, one := range saves {
+func Load[T any](s *Store, prefix string, use func(id string, v T) bool) {
+	for _, one := range s.List(prefix) {
 		var v T
 		if json.Unmarshal(one.Value, &v) != nil || !use(strings.TrimPrefix(one.Key, prefix), v) {
 			s.Keep(Save{Key: one.Key})
 		}
 	}
-	return err
 }
 
 // KeepJSON calls Keep with the JSON encoding of v, which must be plain data.

@@ -37,16 +37,16 @@ func TestPutGetListDelete(t *testing.T) {
 	if err := s.Put("nil", nil); err != nil {
 		t.Fatal(err)
 	}
-	if v, ok, err := s.Get("nil"); len(v) != 0 || !ok || err != nil {
-		t.Errorf("an empty value: %q %v %v", v, ok, err)
+	if v, ok := s.Get("nil"); len(v) != 0 || !ok {
+		t.Errorf("an empty value: %q %v", v, ok)
 	}
-	if _, ok, err := s.Get("peer/"); ok || err != nil {
-		t.Errorf("a prefix is no key: %v %v", ok, err)
+	if _, ok := s.Get("peer/"); ok {
+		t.Error("a prefix is no key")
 	}
-	got, err := s.List("peer/")
+	got := s.List("peer/")
 	want := []Save{{"peer/a", []byte("1")}, {"peer/b", []byte("2")}}
-	if diff := cmp.Diff(want, got); diff != "" || err != nil {
-		t.Errorf("list: %v\n%s", err, diff)
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("list: %s", diff)
 	}
 	if err := s.Update([]Save{{"peer/a", nil}, {"peer/b", []byte("20")}, {"never", nil}}); err != nil {
 		t.Fatal(err)
@@ -58,10 +58,10 @@ func TestPutGetListDelete(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := mustOpen(t, path)
-	all, err := again.List("")
+	all := again.List("")
 	want = []Save{{"attach/x", []byte{}}, {"nil", []byte{}}, {"peer/b", []byte("20")}}
-	if diff := cmp.Diff(want, all); diff != "" || err != nil {
-		t.Errorf("after reopening: %v\n%s", err, diff)
+	if diff := cmp.Diff(want, all); diff != "" {
+		t.Errorf("after reopening: %s", diff)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestUpdateFailsWhole(t *testing.T) {
 	if err := s.Update([]Save{{"", []byte("2")}}); err == nil {
 		t.Fatal("an empty key was saved")
 	}
-	if _, ok, _ := s.Get("a"); ok {
+	if _, ok := s.Get("a"); ok {
 		t.Error("half of a failed update was saved")
 	}
 }
@@ -319,10 +319,7 @@ func TestAgainstMap(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := map[string]string{}
-		all, err := s.List("")
-		if err != nil {
-			t.Fatal(err)
-		}
+		all := s.List("")
 		for _, save := range all {
 			got[save.Key] = string(save.Value)
 		}

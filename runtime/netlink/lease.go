@@ -45,7 +45,7 @@ func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err err
 	}
 	if err != nil {
 		restore()
-		return "", fmt.Errorf("lend an interface: %w", err)
+		return "", fmt.Errorf("lease an interface: %w", err)
 	}
 	return free, nil
 }

@@ -37,10 +37,7 @@ func newStoredLoop(tb testing.TB, prepare ...func(*Loop)) (*Loop, *store.Store) 
 	}
 	mesh := &mesh.Loop{In: make(chan peer.Input, 256)}
 	mesh.View.Store(&peer.View{Self: peer.PeerView{}})
-	l, err := Open(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, mesh, slog.New(slog.DiscardHandler))
-	if err != nil {
-		tb.Fatal(err)
-	}
+	l := Open(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, mesh, slog.New(slog.DiscardHandler))
 	for _, f := range prepare {
 		f(l)
 	}
@@ -74,7 +71,7 @@ func TestAllocationsAreDurable(t *testing.T) {
 				t.Error(err)
 				return
 			}
-			if _, there, err := st.Get(ipamPrefix + "holding/" + p.Addr().String()); err != nil || !there {
+			if _, there := st.Get(ipamPrefix + "holding/" + p.Addr().String()); !there {
 				t.Errorf("%s is not on the disk: %v", p, err)
 			}
 		})

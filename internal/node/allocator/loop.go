@@ -51,13 +51,9 @@ type (
 )
 
 // Open creates the allocator for the peer named in self and restores its saved state.
-func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) (*Loop, error) {
+func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) *Loop {
 	self.Range, self.Init, self.ReclaimAfter, self.Rand = cfg.Range, cfg.Init, cfg.ReclaimAfter, coreloop.NewRand()
-	saves, err := st.List(ipamPrefix)
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range saves {
+	for _, s := range st.List(ipamPrefix) {
 		if err := self.Saved.Restore(strings.TrimPrefix(s.Key, ipamPrefix), s.Value); err != nil {
 			log.Warn("part of what was saved about addresses is unreadable and ignored", "err", err)
 		}
@@ -69,7 +65,7 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 		Cancel:  func(id uint64) ipam.Input { return ipam.Cancel{ID: ipam.ReqID(id)} },
 	}, m, peer.ChannelIPAM, st)
 	l.Feed(ipam.Tick{}) // publishes the first view
-	return l, nil
+	return l
 }
 
 // Run runs the loop until ctx ends.

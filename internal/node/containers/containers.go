@@ -74,12 +74,10 @@ func Open(host Host) (*Containers, error) {
 			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
 		}
 	}
-	if err := store.Load(cs.Store, recordPrefix, func(id string, r record) bool {
+	store.Load(cs.Store, recordPrefix, func(id string, r record) bool {
 		cs.records[id] = r
 		return true
-	}); err != nil {
-		return nil, err
-	}
+	})
 	for id, r := range cs.records {
 		if r.Container != "" { // the previous release had a record for each endpoint
 			cs.Ports.Assign(id, r.Container)

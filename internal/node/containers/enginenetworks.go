@@ -44,15 +44,11 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		return
 	}
 	log := cs.Log.With("part", "networks")
-	nets, err := enginenets.Open(enginenets.Config{
+	nets := enginenets.Open(enginenets.Config{
 		Range: cs.Cfg.Addresses.Range, Default: cs.Cfg.Addresses.DefaultSubnet, Subnets: cs.Subnets,
 		Wiring: dockerPorts{cs, ctx, g}, Catalogue: cs.Catalogue, Engine: engine, Drivers: cs.Cfg.Plugin.Drivers,
 		Overlap: hostRoute, SetAside: cs.Bridge.SetAside, Store: cs.Store, Log: log,
 	})
-	if err != nil {
-		log.Warn("Docker's networks are left out", "err", err)
-		return
-	}
 	cs.networks.Store(nets)
 	cs.ReportUse()
 	expected := cs.dockerExpected(l)
@@ -105,7 +101,7 @@ const keyDockerSeen = "docker/seen"
 
 // dockerExpected reports whether Docker is running or is expected to start.
 func (cs *Containers) dockerExpected(l *engine) bool {
-	_, seen, _ := cs.Store.Get(keyDockerSeen)
+	_, seen := cs.Store.Get(keyDockerSeen)
 	path, isUnix := strings.CutPrefix(l.endpoint, "unix://")
 	return seen || !cs.Cfg.Engines.Auto || isUnix && listens(path)
 }
@@ -190,13 +186,10 @@ func (cs *Containers) StartSwarm(ctx context.Context, g *errgroup.Group) {
 		return
 	}
 	log := cs.Log.With("part", "swarm")
-	swarm, err := enginenets.OpenSwarm(enginenets.SwarmConfig{
+	swarm := enginenets.OpenSwarm(enginenets.SwarmConfig{
 		Catalogue: cs.SwarmCatalogue, Wiring: dockerPorts{cs, ctx, g}, Store: cs.Store, Log: log,
 	})
-	var l net.Listener
-	if err == nil {
-		l, err = plugin.Listen(filepath.Join(cs.Cfg.Paths.Run, config.SwarmSocket))
-	}
+	l, err := plugin.Listen(filepath.Join(cs.Cfg.Paths.Run, config.SwarmSocket))
 	if err != nil {
 		log.Warn("networks of a Docker swarm are left out", "err", err)
 		return

@@ -164,7 +164,7 @@ func (cs *Containers) nameLocation(ctx context.Context, req api.NameRequest) (lo
 		owner := cs.Ports.Named(target)
 		if owner == "" {
 			owner = target
-			if saved, _ := cs.Names.Registered(target); req.Known && len(saved) == 0 {
+			if req.Known && len(cs.Names.Registered(target)) == 0 {
 				return location{}, UserError(err)
 			}
 		}
@@ -231,8 +231,8 @@ func (cs *Containers) rename(ctx context.Context, e *engine, c runtime.Container
 		if slices.ContainsFunc(r.Names, isOld) {
 			r.Names = append(slices.DeleteFunc(r.Names, isOld), now...)
 		}
-		all, err := cs.Names.Registered(c.ID)
-		for _, had := range all {
+		var err error
+		for _, had := range cs.Names.Registered(c.ID) {
 			if err == nil && isOld(had.Name) {
 				err = cs.Names.Register(ctx, c.ID, now, []netip.Prefix{netip.PrefixFrom(had.Addr, 0)})
 			}

@@ -78,17 +78,18 @@ type Nets struct {
 const networkPrefix = "engine/network/"
 
 // Open loads the saved networks and returns the driver.
-func Open(cfg Config) (*Nets, error) {
+func Open(cfg Config) *Nets {
 	n := &Nets{
 		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
 		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
 	}
-	return n, load(cfg.Store, networkPrefix, n.known)
+	load(cfg.Store, networkPrefix, n.known)
+	return n
 }
 
 // load reads the records under a prefix into a map.
-func load[T any](from *store.Store, prefix string, into map[string]T) error {
-	return store.Load(from, prefix, func(id string, v T) bool {
+func load[T any](from *store.Store, prefix string, into map[string]T) {
+	store.Load(from, prefix, func(id string, v T) bool {
 		into[id] = v
 		return true
 	})

@@ -257,9 +257,7 @@ func hosts(t *testing.T) (one, two host) {
 			Overlap: func(netip.Prefix) string { return "" }, SetAside: func([]netip.Prefix) error { return nil }, Store: st, Log: slog.New(slog.DiscardHandler),
 		}
 		h.cfg.Subnets.Endpoints = func() []ports.Port { return slices.Collect(maps.Values(h.wires.ports)) }
-		if h.Nets, err = Open(h.cfg); err != nil {
-			t.Fatal(err)
-		}
+		h.Nets = Open(h.cfg)
 		h.docker.driver = h.Nets
 		return h
 	}
@@ -436,10 +434,7 @@ func TestRestart(t *testing.T) {
 	}
 	subnets := one.cfg.Subnets
 	subnets.pins = nil
-	again, err := Open(one.cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := Open(one.cfg)
 	if got := again.CommonID(one.docker.network("shop").ID); got != "common-shop" {
 		t.Errorf("the network is %q", got)
 	}

@@ -65,9 +65,11 @@ type SwarmConfig struct {
 }
 
 // OpenSwarm loads the saved networks and returns the driver.
-func OpenSwarm(cfg SwarmConfig) (*Swarm, error) {
+func OpenSwarm(cfg SwarmConfig) *Swarm {
 	s := &Swarm{Wiring: cfg.Wiring, Joined: make(chan struct{}, 1), cfg: cfg, poke: make(chan struct{}, 1), networks: map[string]swarmNetwork{}, freed: map[string]bool{}}
-	return s, errors.Join(load(cfg.Store, swarmFreedPrefix, s.freed), load(cfg.Store, swarmNetworkPrefix, s.networks))
+	load(cfg.Store, swarmFreedPrefix, s.freed)
+	load(cfg.Store, swarmNetworkPrefix, s.networks)
+	return s
 }
 
 // Run removes freed networks from the catalogue once their last containers have gone.

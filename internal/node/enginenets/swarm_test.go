@@ -57,10 +57,7 @@ func newNode(t *testing.T, c Catalogue) *node {
 
 func (n *node) open(t *testing.T) {
 	t.Helper()
-	var err error
-	if n.Swarm, err = OpenSwarm(n.cfg); err != nil {
-		t.Fatal(err)
-	}
+	n.Swarm = OpenSwarm(n.cfg)
 }
 
 func network(id, subnet string, options map[string]string) plugin.Network {

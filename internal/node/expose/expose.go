@@ -217,9 +217,8 @@ func (e *Exposure) save() error {
 
 // loadJSON reads the record of saveJSON, if there is one. It deletes an unreadable record and logs the warning.
 func loadJSON[T any](h *Host, key string, v *T, warning string) error {
-	text, ok, err := h.Store.Get(key)
-	if err != nil || !ok || json.Unmarshal(text, v) == nil {
-		return err
+	if text, ok := h.Store.Get(key); !ok || json.Unmarshal(text, v) == nil {
+		return nil
 	}
 	h.Log.Warn(warning)
 	*v = *new(T)

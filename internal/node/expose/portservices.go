@@ -80,21 +80,17 @@ func (s *Services) Restore() error {
 }
 
 // loadNames reads the registered names, so that obsolete ones can be removed. The name catalogue must be restored first.
-func (s *Services) loadNames() error {
+func (s *Services) loadNames() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, err := s.host.Names.Registered(serviceOwner)
-	for _, r := range all {
+	for _, r := range s.host.Names.Registered(serviceOwner) {
 		s.named = append(s.named, namedAddress{r.Name, r.Addr})
 	}
-	return err
 }
 
 // run refreshes the services periodically until ctx ends.
 func (s *Services) run(ctx context.Context) error {
-	if err := s.loadNames(); err != nil {
-		return err
-	}
+	s.loadNames()
 	if b, ok := s.forward.(*bridgePorts); ok {
 		defer b.Close()
 	}

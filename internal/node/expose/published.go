@@ -53,10 +53,7 @@ func (s *Services) withdraw(ctx context.Context) error {
 
 // migratePublished imports ports that an earlier release saved under keyExpose.
 func (s *Services) migratePublished() error {
-	text, ok, err := s.host.Store.Get(keyExpose)
-	if err != nil || !ok {
-		return err
-	}
+	text, _ := s.host.Store.Get(keyExpose)
 	var kept struct {
 		Publish []struct {
 			Network string

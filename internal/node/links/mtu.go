@@ -44,11 +44,8 @@ type MTU struct {
 
 // FirstMTU returns the initial value for --mtu auto: the saved one, or else an estimate from the host's interfaces.
 func FirstMTU(st *store.Store) (int, error) {
-	text, ok, err := st.Get(keyMTU)
-	if err != nil {
-		return 0, err
-	}
-	if mtu, err := strconv.Atoi(string(text)); ok && err == nil && mtu >= config.MinMTU && mtu <= config.MaxMTU {
+	text, _ := st.Get(keyMTU)
+	if mtu, err := strconv.Atoi(string(text)); err == nil && mtu >= config.MinMTU && mtu <= config.MaxMTU {
 		return mtu, nil
 	}
 	ifaces, err := net.Interfaces()

@@ -60,8 +60,8 @@ func OpenTap(st *store.Store, c config.Config) (Names, *tun.Device, error) {
 }
 
 func slotOf(st *store.Store) (int, bool) {
-	v, ok, err := st.Get(keySlot)
-	if err != nil || !ok || len(v) != 1 || v[0] < '1' || v[0] > '0'+lastSlot {
+	v, _ := st.Get(keySlot)
+	if len(v) != 1 || v[0] < '1' || v[0] > '0'+lastSlot {
 		return 0, false
 	}
 	return int(v[0] - '0'), true

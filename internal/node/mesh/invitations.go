@@ -89,16 +89,15 @@ func (s *Secrets) publishInvitations() {
 	s.mesh.Transport.SetInvitations(psks)
 }
 
-func (s *Secrets) recallInvitations() error {
-	value, ok, err := s.mesh.Store.Get(keyInvitations)
-	if err != nil || !ok {
-		return err
+func (s *Secrets) recallInvitations() {
+	value, ok := s.mesh.Store.Get(keyInvitations)
+	if !ok {
+		return
 	}
 	if err := json.Unmarshal(value, &s.invitations); err != nil {
 		s.log.Warn("the invitations given out are unreadable and ignored", "err", err)
 	}
 	s.publishInvitations()
-	return nil
 }
 
 // Grant returns the credentials for a host that presents a valid invitation, or nil. The first byte is 1 if hosts share their passwords with
@@ -138,10 +137,7 @@ func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config
 	}
 	psk := in.PSK()
 	mark := hex.EncodeToString(psk[:8]) + "@"
-	joined, _, err := st.Get(keyJoined)
-	if err != nil {
-		return err
-	}
+	joined, _ := st.Get(keyJoined)
 	if at, again := strings.CutPrefix(string(joined), mark); again && m.Password() {
 		invitedBy(cfg, at)
 		return nil

@@ -28,10 +28,7 @@ type machine struct {
 // has moved always gets a later time than it had before, whatever the clocks say, so that the original of two copies can be identified
 // (peer.Tenure).
 func settle(st *store.Store, now machine) (since time.Time, brought bool, _ error) {
-	raw, _, err := st.Get(keyMachine)
-	if err != nil {
-		return since, false, err
-	}
+	raw, _ := st.Get(keyMachine)
 	var before machine
 	known := json.Unmarshal(raw, &before) == nil && !before.Settled.IsZero()
 	switch {

@@ -73,7 +73,7 @@ func (s *Secrets) learn(ctx context.Context, news []peer.Secret) error {
 
 // learntAlone returns the change that stops this host from sending its passwords to hosts without one.
 func (s *Secrets) learntAlone() []store.Save {
-	if _, learnt, err := s.mesh.Store.Get(keyLearnt); err != nil || !learnt {
+	if _, learnt := s.mesh.Store.Get(keyLearnt); !learnt {
 		return nil
 	}
 	return []store.Save{{Key: keyLearnt, Value: []byte(learntByGuest)}}
@@ -157,11 +157,8 @@ func (s *Secrets) spread(ctx context.Context, sent map[peer.Name]resend) error {
 	if paths.Sealed(s.list) || slices.ContainsFunc(v.Peers, lack) {
 		return nil
 	}
-	saved, err := savedMesh(s.mesh.Store, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
-	if err != nil {
-		return err
-	}
-	s.guests = keysOf(saved.Pins) // all hosts that have been in the network
+	saved := savedMesh(s.mesh.Store, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
+	s.guests = keysOf(saved.Pins)                                   // all hosts that have been in the network
 	s.log.Info("the network has a password now", "peers", len(v.Peers))
 	return s.change(ctx, own)
 }

@@ -37,14 +37,12 @@ type Secrets struct {
 }
 
 // OpenSecrets returns the Secrets for the passwords in m and the stored invitations.
-func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
+func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	s := &Secrets{
 		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
 		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), list: m.Secrets, earlier: m.Mesh.Targets,
 	}
-	if mark, _, err := l.Store.Get(keyLearnt); err != nil {
-		return nil, err
-	} else if string(mark) == learntByAll {
+	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {
 		s.guests = keysOf(m.Mesh.Pins)
 	}
 	l.Transport.SetPSKs(PSKsOf(s.list), s.guests)
@@ -56,7 +54,8 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) (*Secrets, error) {
 	}
 	l.Subscribe(peer.ChannelSecret, s.received)
 	l.Watchers = append(l.Watchers, func(*peer.View) { queue.Wake(s.look) })
-	return s, s.recallInvitations()
+	s.recallInvitations()
+	return s
 }
 
 // realSecrets returns the list without peer.NoPassword.
@@ -72,15 +71,11 @@ func recallSecrets(st *store.Store, cfg config.Config, crashed bool) ([]peer.Sec
 	if err != nil {
 		return nil, err
 	}
-	stored, err := read(st, keySecrets, keySecretsCopy, keyLaunchSecrets, keyLearnt)
-	if err != nil {
-		return nil, err
-	}
-	kept := stored[keySecrets]
-	before, known := stored[keyLaunchSecrets]
-	if _, learnt := stored[keyLearnt]; learnt && len(given) == 0 {
+	kept, _ := st.Get(keySecrets)
+	before, known := st.Get(keyLaunchSecrets)
+	if _, learnt := st.Get(keyLearnt); learnt && len(given) == 0 {
 		if len(kept) == 0 {
-			kept = stored[keySecretsCopy]
+			kept, _ = st.Get(keySecretsCopy)
 		}
 		return peer.UnmarshalSecrets(kept)
 	}

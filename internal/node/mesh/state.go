@@ -46,26 +46,20 @@ func (m *Memory) Password() bool { return paths.Sealed(m.Secrets) }
 
 // Recall reads the state file, and creates the identity if there is none.
 func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
-	kept, err := read(st, keySeed, keyName, keyRunning, keyLaunchPeers)
-	if err != nil {
-		return m, err
-	}
-	seed, old := kept[keySeed]
+	seed, old := st.Get(keySeed)
 	if m.Identity, err = identity(st, seed, old); err != nil {
 		return m, err
 	}
-	if m.Name, err = name(st, cfg.Name, kept[keyName], m.Identity); err != nil {
+	if m.Name, err = name(st, cfg.Name, m.Identity); err != nil {
 		return m, err
 	}
 	if m.Settled, m.MaybeCopied, err = settle(st, thisMachine()); err != nil {
 		return m, err
 	}
 	m.MaybeCopied = m.MaybeCopied && old
-	if m.Mesh, err = savedMesh(st, cfg.Log); err != nil {
-		return m, err
-	}
-	_, m.Crashed = kept[keyRunning]
-	if peers := kept[keyLaunchPeers]; len(peers) > 0 {
+	m.Mesh = savedMesh(st, cfg.Log)
+	_, m.Crashed = st.Get(keyRunning)
+	if peers, _ := st.Get(keyLaunchPeers); len(peers) > 0 {
 		m.launched = strings.Split(string(peers), "\n")
 	}
 	if m.Secrets, err = recallSecrets(st, cfg, m.Crashed); err != nil {
@@ -75,30 +69,14 @@ func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
 	return m, nil
 }
 
-// read returns the values of those keys that are in the state file.
-func read(st *store.Store, keys ...string) (map[string][]byte, error) {
-	values := make(map[string][]byte)
-	for _, key := range keys {
-		value, ok, err := st.Get(key)
-		if err != nil {
-			return nil, err
-		}
-		if ok {
-			values[key] = value
-		}
-	}
-	return values, nil
-}
-
 // savedMesh returns what the mesh has saved. It logs and skips unreadable entries.
-func savedMesh(st *store.Store, log *slog.Logger) (saved peer.Saved, err error) {
-	saves, err := st.List(meshPrefix)
-	for _, s := range saves {
+func savedMesh(st *store.Store, log *slog.Logger) (saved peer.Saved) {
+	for _, s := range st.List(meshPrefix) {
 		if err := saved.Restore(strings.TrimPrefix(s.Key, meshPrefix), s.Value); err != nil {
 			log.Warn("part of the state is unreadable and ignored", "err", err)
 		}
 	}
-	return saved, err
+	return saved
 }
 
 // identity returns the identity with the stored seed. If no seed is stored, it creates and stores one.
@@ -118,7 +96,8 @@ func identity(st *store.Store, seed []byte, stored bool) (peer.Identity, error) 
 }
 
 // name returns the given name, else the stored one, else the one derived from the key.
-func name(st *store.Store, given string, stored []byte, id peer.Identity) (n peer.Name, err error) {
+func name(st *store.Store, given string, id peer.Identity) (n peer.Name, err error) {
+	stored, _ := st.Get(keyName)
 	switch {
 	case given != "":
 		if n, err = peer.ParseName(given); err != nil {

@@ -29,20 +29,16 @@ func keyOf(r dns.Record) string {
 }
 
 // Registered returns the local records of an owner ID, with canonical names and without services.
-func (l *Loop) Registered(ownerID string) ([]dns.Record, error) {
+func (l *Loop) Registered(ownerID string) []dns.Record {
 	if l == nil {
-		return nil, nil
+		return nil
 	}
 	return l.saved(ownerID, "")
 }
 
 // Of returns the local names of an owner ID, both with and without the domain.
 func (l *Loop) Of(ownerID string) []string {
-	all, err := l.Registered(ownerID)
-	if err != nil {
-		l.Log.Warn("names cannot be listed", "err", err)
-		return nil
-	}
+	all := l.Registered(ownerID)
 	var out []string
 	for _, r := range all {
 		if slices.Contains(out, r.Name) {
@@ -58,7 +54,7 @@ func (l *Loop) Of(ownerID string) []string {
 }
 
 // saved returns the stored records with the given owner ID and canonical name, from their keys. An empty string matches everything.
-func (l *Loop) saved(ownerID, name string) (out []dns.Record, err error) {
+func (l *Loop) saved(ownerID, name string) (out []dns.Record) {
 	prefix := namePrefix
 	if ownerID != "" {
 		prefix += ownerID + "\x00" + name
@@ -66,8 +62,7 @@ func (l *Loop) saved(ownerID, name string) (out []dns.Record, err error) {
 	if ownerID != "" && name != "" {
 		prefix += "\x00"
 	}
-	saves, err := l.Store.List(prefix)
-	for _, s := range saves {
+	for _, s := range l.Store.List(prefix) {
 		parts := strings.Split(strings.TrimPrefix(s.Key, namePrefix), "\x00")
 		if len(parts) != 3 || name != "" && parts[1] != name {
 			continue
@@ -76,7 +71,7 @@ func (l *Loop) saved(ownerID, name string) (out []dns.Record, err error) {
 			out = append(out, dns.Record{OwnerID: parts[0], Name: parts[1], Addr: addr})
 		}
 	}
-	return out, err
+	return out
 }
 
 // Add saves records and then registers them.
@@ -126,13 +121,9 @@ func (l *Loop) Register(ctx context.Context, ownerID string, names []string, lis
 // Unregister removes the matching local records. An empty string or an invalid address matches everything.
 func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.Addr) error {
 	name = dns.Canonical(name)
-	all, err := l.saved(ownerID, name)
-	if err != nil {
-		return err
-	}
 	var gone []store.Save
 	var ownerIDs []string
-	for _, r := range all {
+	for _, r := range l.saved(ownerID, name) {
 		if !addr.IsValid() || r.Addr == addr {
 			gone, ownerIDs = append(gone, store.Save{Key: keyOf(r)}), append(ownerIDs, r.OwnerID)
 		}
@@ -141,7 +132,7 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 		l.Store.Keep(gone...)
 		defer l.Changed(ownerIDs...)
 	}
-	_, err = l.Call(ctx, dns.Remove{OwnerID: ownerID, Name: name, Addr: addr})
+	_, err := l.Call(ctx, dns.Remove{OwnerID: ownerID, Name: name, Addr: addr})
 	return err
 }
 
@@ -166,16 +157,13 @@ func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) err
 		return nil
 	}
 	var records []dns.Record
-	err := store.Load(l.Store, namePrefix, func(_ string, r savedName) bool {
+	store.Load(l.Store, namePrefix, func(_ string, r savedName) bool {
 		keep := r.Boot == l.Boot && alive(r.OwnerID)
 		if keep {
 			records = append(records, r.Record)
 		}
 		return keep
 	})
-	if err != nil {
-		return err
-	}
 	return l.Add(ctx, records)
 }
 

@@ -48,18 +48,14 @@ type reply struct {
 }
 
 // Open loads the saved networks and returns the Loop. It takes the host's identity from the mesh, and only the ranges from cfg.
-func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) (*Loop, error) {
+func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) *Loop {
 	self := m.View.Load().Self
 	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, coreloop.NewRand()
 	l := &Loop{
 		core: networks.New(cfg), mesh: m, log: log,
 		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{},
 	}
-	saves, err := st.List(savePrefix)
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range saves {
+	for _, s := range st.List(savePrefix) {
 		if err := l.core.Restore(s.Value); err != nil {
 			log.Warn("a saved network is not used; other hosts may have it", "key", s.Key, "err", err)
 		}
@@ -70,7 +66,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 		Cancel:  func(uint64) networks.Input { return networks.Tick{} }, // the core has replied by then; Create undoes the request
 	}, m, peer.ChannelNetworks, st)
 	l.Feed(networks.Tick{}) // publishes the first view
-	return l, nil
+	return l
 }
 
 func (l *Loop) step(now time.Time, in networks.Input) effects {

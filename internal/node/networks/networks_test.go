@@ -38,10 +38,7 @@ func newHost(t *testing.T, self int, dir string) *host {
 		}
 	}
 	m.View.Store(v)
-	l, err := Open(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := Open(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {

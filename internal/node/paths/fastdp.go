@@ -364,10 +364,7 @@ func NotToBeUsed(what string) string { return what + " is not to be used (--fast
 
 // Adopt takes over the kernel path of an earlier daemon. The caller sets Sealed, Scope, Secrets and SameTargets in in.
 func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
-	saved, _, err := f.Store.Get(keyFast)
-	if err != nil {
-		return err
-	}
+	saved, _ := f.Store.Get(keyFast)
 	flooded, err := f.Kernel.Flooded()
 	if err != nil {
 		return err
@@ -384,7 +381,7 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 			in.Barred = append(in.Barred, a)
 		}
 	}
-	f.Core, f.queue = peer.NewFastPaths(f.Self, rand.Reader), newFastQueue()
+	f.Core, f.queue = peer.NewFastPaths(rand.Reader), newFastQueue()
 	f.fastMemory = newFastMemory()
 	f.heartbeats = flooded // every address in the flood list has had heartbeats too
 	for _, a := range flooded {

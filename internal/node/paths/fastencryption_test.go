@@ -26,7 +26,7 @@ func TestEncryptionOutlastsSlowWorker(t *testing.T) {
 	there := netip.MustParseAddr("192.0.2.2")
 	m := manager.New(fakeIPsec{}, encryption.IPsecSupport{}, 6784, netip.Addr{}, slog.New(slog.DiscardHandler))
 	f := &Fastdp{
-		Core: peer.NewFastPaths(peer.Name{1}, rand.Reader), Encryption: m,
+		Core: peer.NewFastPaths(rand.Reader), Encryption: m,
 		queue: newFastQueue(), fastMemory: newFastMemory(),
 	}
 	l, now := &SessionLoop{Book: NewPeerBook()}, time.Now()

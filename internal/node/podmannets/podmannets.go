@@ -71,12 +71,13 @@ type file struct {
 const prefix = "podman/network"
 
 // Open loads the known networks from the store.
-func Open(cfg Config) (*Networks, error) {
+func Open(cfg Config) *Networks {
 	n := &Networks{cfg: cfg, now: time.Now, files: map[string]file{}}
-	return n, store.Load(cfg.Store, prefix, func(path string, f file) bool {
+	store.Load(cfg.Store, prefix, func(path string, f file) bool {
 		n.files[path] = file{ID: f.ID, seen: true}
 		return true
 	})
+	return n
 }
 
 // Run watches for deleted files until ctx ends.

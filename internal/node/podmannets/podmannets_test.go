@@ -79,13 +79,10 @@ func newRig(t *testing.T) *rig {
 	}
 	t.Cleanup(func() { st.Close() })
 	r := &rig{catalogue: c, dir: t.TempDir(), clock: time.Unix(1e9, 0)}
-	r.Networks, err = Open(Config{
+	r.Networks = Open(Config{
 		Self: peer.Name{1}, Common: "weave", Default: shared, Catalogue: c, Store: st, Log: slog.New(slog.DiscardHandler),
 		Avoid: func() []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix("10.48.0.0/13")} },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	r.now = func() time.Time { return r.clock }
 	return r
 }
@@ -148,10 +145,7 @@ func TestOpenAgain(t *testing.T) {
 	if _, err := r.create(t, "shop", ""); err != nil {
 		t.Fatal(err)
 	}
-	again, err := Open(r.cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := Open(r.cfg)
 	again.mu.Lock()
 	defer again.mu.Unlock()
 	again.prune(t.Context())

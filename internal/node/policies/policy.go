@@ -115,20 +115,13 @@ type savedOrigin struct {
 	Endpoints []policy.Endpoint
 }
 
-func (l *Loop) load() (policy.Recall, error) {
+func (l *Loop) load() policy.Recall {
 	was := policy.Recall{Origins: map[peer.Name][]policy.Endpoint{}}
-	text, ok, err := l.Store.Get(keyPolicy)
-	if err != nil {
-		return was, err
-	}
+	text, ok := l.Store.Get(keyPolicy)
 	if ok && json.Unmarshal(text, &was.Document) != nil {
 		l.log.Warn("the policy in the state file is unreadable and forgotten; other hosts may have it")
 	}
-	saves, err := l.Store.List(policyOrigin)
-	if err != nil {
-		return was, err
-	}
-	for _, s := range saves {
+	for _, s := range l.Store.List(policyOrigin) {
 		name, err := peer.ParseName(strings.TrimPrefix(s.Key, policyOrigin))
 		var o savedOrigin
 		if err != nil || json.Unmarshal(s.Value, &o) != nil {
@@ -136,7 +129,7 @@ func (l *Loop) load() (policy.Recall, error) {
 		}
 		was.Origins[name], l.nicknames[name] = o.Endpoints, o.Nickname
 	}
-	return was, nil
+	return was
 }
 
 // Run runs the loop until ctx ends.
@@ -255,7 +248,7 @@ func (l *Loop) pollMesh() []any {
 }
 
 // Open restores the saved policy and enforces it. It must be called before frames are forwarded.
-func Open(host Host, log *slog.Logger) (*Loop, error) {
+func Open(host Host, log *slog.Logger) *Loop {
 	self := host.Mesh.View.Load().Self
 	l := &Loop{
 		Host: host, log: log,
@@ -266,10 +259,7 @@ func Open(host Host, log *slog.Logger) (*Loop, error) {
 		user:      policyUser{counts: filter.NewCounts()},
 	}
 	l.touched.all = true
-	was, err := l.load()
-	if err != nil {
-		return nil, err
-	}
+	was := l.load()
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: policy.Tick{},
 		Message: func(from peer.Name, data []byte) any { return policy.Message{From: from, Data: data} },
@@ -278,7 +268,7 @@ func Open(host Host, log *slog.Logger) (*Loop, error) {
 		l.loop.Feed(r)
 	}
 	l.applyDocument()
-	return l, nil
+	return l
 }
 
 // touched holds the owner IDs whose addresses, names or labels may have changed since the loop last read them.

@@ -14,9 +14,7 @@ import (
 // restore.
 func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	ps := &Ports{Config: cfg, Changed: func(string) {}, table: newTable(), segments: map[uint16]*segment{}}
-	if err := ps.load(); err != nil {
-		return nil, err
-	}
+	ps.load()
 	ps.warnTakeOver(ps.releaseReturned(ctx))
 	if ps.Persistent {
 		ps.forgetGone()

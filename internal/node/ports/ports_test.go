@@ -174,11 +174,7 @@ func lease(t *testing.T, ps *Ports, id string, segment uint16) error {
 func keys(t *testing.T, st *store.Store) (out []string) {
 	t.Helper()
 	for _, prefix := range []string{prefixCommon, "engine/endpoint/", "plugin/", "segment/", "swarm/endpoint/"} {
-		saves, err := st.List(prefix)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, s := range saves {
+		for _, s := range st.List(prefix) {
 			out = append(out, s.Key)
 		}
 	}

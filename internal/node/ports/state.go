@@ -3,7 +3,6 @@ package ports
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/netip"
 
@@ -94,10 +93,9 @@ func (ps *Ports) saves(was, now Port) (out []store.Save) {
 }
 
 // load reads the ports of this boot.
-func (ps *Ports) load() error {
-	var errs []error
+func (ps *Ports) load() {
 	for _, prefix := range []string{prefixCommon, prefixAttached, prefixLeased} {
-		errs = append(errs, store.Load(ps.Store, prefix, func(id string, v savedInterface) bool {
+		store.Load(ps.Store, prefix, func(id string, v savedInterface) bool {
 			if v.Boot != ps.Boot {
 				return false
 			}
@@ -111,10 +109,10 @@ func (ps *Ports) load() error {
 			}
 			ps.put(p)
 			return true
-		}))
+		})
 	}
 	for _, d := range []Driver{Docker, Swarm} {
-		errs = append(errs, store.Load(ps.Store, string(d)+infixEndpoint, func(id string, v savedDockerEndpoint) bool {
+		store.Load(ps.Store, string(d)+infixEndpoint, func(id string, v savedDockerEndpoint) bool {
 			if v.Boot != ps.Boot {
 				return false
 			}
@@ -132,9 +130,9 @@ func (ps *Ports) load() error {
 			p.Endpoint = Endpoint{Driver: d, ID: id, Network: v.Network, Sandbox: v.Sandbox, Addresses: v.Addresses, OwnsAddresses: v.Claimed}
 			ps.put(p)
 			return true
-		}))
+		})
 	}
-	return errors.Join(append(errs, store.Load(ps.Store, string(Plugin)+infixEndpoint, func(id string, v savedPluginEndpoint) bool {
+	store.Load(ps.Store, string(Plugin)+infixEndpoint, func(id string, v savedPluginEndpoint) bool {
 		p, _ := ps.in(v.Port.Target.ID, v.Port.Segment)
 		if v.Boot != ps.Boot || !v.AddressOnly && p.ID != v.Port.Ident {
 			return false
@@ -143,5 +141,5 @@ func (ps *Ports) load() error {
 		p.Endpoint = Endpoint{Plugin, id, v.NetworkID, v.Namespace, v.Addresses, !v.Assigned, v.Request, v.Endpoint}
 		ps.put(p)
 		return true
-	}))...)
+	})
 }

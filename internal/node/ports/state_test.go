@@ -31,13 +31,11 @@ func TestStateOfPreviousRelease(t *testing.T) {
 	records := map[string]map[string]any{}
 	ps := &Ports{Config: Config{Store: st, Guard: true}, table: newTable()}
 	for _, key := range keys(t, st) {
-		text, _, _ := st.Get(key)
+		text, _ := st.Get(key)
 		records[key] = decode(t, text)
 		ps.Boot = records[key]["Boot"].(string)
 	}
-	if err := ps.load(); err != nil {
-		t.Fatal(err)
-	}
+	ps.load()
 	var got []string
 	for _, p := range ps.list {
 		e := p.Endpoint
