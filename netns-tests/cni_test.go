@@ -165,7 +165,7 @@ func TestCNICalls(t *testing.T) {
 	fails(2, "IP Masquerading functionality not supported", "ADD", config("1.0.0", `,"ipMasq":true`), env...)
 	fails(4, "CNI_IFNAME is missing", "ADD", config("1.0.0", ""), env[0], env[2])
 	fails(4, "no command", "RUN", config("1.0.0", ""))
-	fails(6, "no JSON", "ADD", "{", env...)
+	fails(6, "cannot decode", "ADD", "{", env...)
 	fails(7, "10.32.0.0/16", "ADD", config("1.0.0", `,"ipam":{"subnet":"x"}`), env...)
 	fails(7, "no network none", "ADD", config("1.0.0", `,"network":"none"`), env...)
 	fails(7, "no plugin \"none\"", "ADD", config("1.0.0", `,"ipam":{"type":"none"}`), env...)

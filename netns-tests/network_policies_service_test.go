@@ -146,7 +146,7 @@ func TestPodsAreClosedFromTheStart(t *testing.T) {
 	ns, err := c.Hosts[0].NewContainer()
 	must(t, err)
 	args := "CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=x;K8S_POD_NAME=new"
-	if _, r := cni.tool(t, "add", "weave", ns.Path(), args); r.RC == 0 || !strings.Contains(r.String(), "not told yet of this pod") {
+	if _, r := cni.tool(t, "add", "weave", ns.Path(), args); r.RC == 0 || !strings.Contains(r.String(), "not reported this pod yet") {
 		t.Errorf("a pod that the cluster does not know starts: %v", r)
 	}
 	c.api.Put(fmt.Sprintf(podPath, "x", "new"), kubernetes.Pod{Meta: kubernetes.Meta{Labels: map[string]string{"pod": "new"}}, Spec: kubernetes.PodSpec{NodeName: "node1"}})

@@ -183,7 +183,7 @@ func (m *Mesh) receivedOfSelf(s *Signed) {
 	if s.Record.Incarnation != m.cfg.Incarnation {
 		m.meetRival(s, false)
 	} else if s.Record.Version >= m.own.version {
-		m.event(LevelInfo, "the network holds a newer record of ourselves; publishing above it")
+		m.event(LevelInfo, "the network holds a newer record of this peer; publishing a higher version")
 		m.own.outbid(m.now, s.Record.Version)
 	}
 }

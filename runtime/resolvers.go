@@ -116,7 +116,7 @@ func ParseResolvers(text string) ([]netip.Addr, error) {
 		}
 		a, err := netip.ParseAddr(word)
 		if err != nil || !a.Is4() {
-			return nil, fmt.Errorf("parse name servers: %q is no IPv4 address", word)
+			return nil, fmt.Errorf("parse name servers: %q is not an IPv4 address", word)
 		}
 		out = append(out, a)
 	}

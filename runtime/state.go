@@ -193,7 +193,7 @@ func ParseFilter(text string) (Filter, error) {
 	for s := range strings.SplitSeq(text, ",") {
 		p, err := netip.ParsePrefix(s)
 		if err != nil || !p.Addr().Is4() {
-			return Filter{}, fmt.Errorf("parse filter: %q is no IPv4 prefix", s)
+			return Filter{}, fmt.Errorf("parse filter: %q is not an IPv4 prefix", s)
 		}
 		sources = append(sources, p)
 	}

@@ -235,7 +235,7 @@ func (t *macTable) check() error {
 		live++
 		behind[Port(e)]++
 		if mac := macFromBits(e >> 16); mac.IsMulticast() || e>>16 == 0 {
-			return fmt.Errorf("table: learnt %v, which is no station", mac)
+			return fmt.Errorf("table: learnt %v, which is not a unicast address", mac)
 		}
 		if t.first(e>>16) != &t.slots[i] {
 			return fmt.Errorf("table: %v is out of reach", macFromBits(e>>16))

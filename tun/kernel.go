@@ -104,7 +104,7 @@ func attach(fd int, name string, more uint16) (string, error) {
 	case errors.Is(err, unix.EPERM):
 		return "", fmt.Errorf("TUNSETIFF: %w (CAP_NET_ADMIN is needed in the user namespace that owns the network namespace)", err)
 	case errors.Is(err, unix.EINVAL) && exists(name):
-		return "", fmt.Errorf("TUNSETIFF: %w (an interface %s exists and is no TAP of this kind; remove it first)", err, name)
+		return "", fmt.Errorf("TUNSETIFF: %w (an interface %s exists and is not a TAP of this kind; remove it first)", err, name)
 	case errors.Is(err, unix.EINVAL):
 		return "", fmt.Errorf("TUNSETIFF with IFF_VNET_HDR: %w: %w", ErrRefused, err)
 	}

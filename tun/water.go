@@ -29,7 +29,7 @@ func openWater(cfg Config) (*Device, error) {
 	if ok {
 		err = closeOnExec(file)
 	} else {
-		err = errors.New("water: its interface is no file")
+		err = errors.New("water: its interface is not a file")
 	}
 	syscall.ForkLock.RUnlock()
 	if err != nil {

@@ -117,7 +117,7 @@ func findServiceManager(log *slog.Logger) (manager net.Conn, watchdog time.Durat
 	}
 	manager, err := net.Dial("unixgram", socket)
 	if err != nil {
-		log.Warn("cannot tell the service manager that weave runs; it may stop weave", "socket", socket, "err", err)
+		log.Warn("cannot notify the service manager; it may stop weave", "socket", socket, "err", err)
 		return nil, 0
 	}
 	if n, err := strconv.ParseInt(usec, 10, 64); err == nil && n > 0 && (pid == "" || pid == strconv.Itoa(os.Getpid())) {

@@ -196,7 +196,7 @@ func podmanInspect(ctx context.Context, id string) (name string, labels map[stri
 		return "", nil, fmt.Errorf("podman inspect: %w", err)
 	}
 	if len(found) != 1 {
-		return "", nil, fmt.Errorf("podman inspect tells of %d containers", len(found))
+		return "", nil, fmt.Errorf("podman inspect returned %d containers", len(found))
 	}
 	return found[0].Name, found[0].Config.Labels, nil
 }

@@ -101,7 +101,7 @@ func (w *Watch) reconcile(ctx context.Context) {
 			continue // the API server has not answered yet
 		}
 		if err := w.connect(ctx, nodes); err != nil && ctx.Err() == nil {
-			w.Log.Warn("the daemon was not told of all nodes; it will be", "err", err)
+			w.Log.Warn("cannot pass all nodes to the daemon; trying again", "err", err)
 		}
 		if err := w.reclaim(ctx, nodes); err != nil && ctx.Err() == nil {
 			w.Log.Warn("the addresses of a deleted node are not taken over yet", "err", err)

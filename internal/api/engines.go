@@ -109,7 +109,7 @@ func (s *Server) addHookRoutes(mux router) {
 	mux.Handle("POST /hook/trouble", func(r *http.Request) (response, error) {
 		var trouble HookTrouble
 		if err := json.NewDecoder(r.Body).Decode(&trouble); err != nil {
-			return response{}, BadRequest("error: the hook's trouble is no JSON: " + err.Error())
+			return response{}, BadRequest("error: the hook's report is not valid JSON: " + err.Error())
 		}
 		b.HookFailed(trouble)
 		return response{}, nil

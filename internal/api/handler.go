@@ -81,7 +81,7 @@ func jsonRoute[Q, R any](do func(context.Context, Q) (R, error)) handler {
 	return func(r *http.Request) (response, error) {
 		var req Q
 		if err := json.NewDecoder(r.Body).Decode(&req); err != nil {
-			return response{}, BadRequest("error: the request is no JSON that is known here: " + err.Error())
+			return response{}, BadRequest("error: cannot decode the request: " + err.Error())
 		}
 		reply, err := do(r.Context(), req)
 		return asJSON(reply, "\n"), err

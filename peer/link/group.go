@@ -75,7 +75,7 @@ func openLight(cfg Config, group []*Socket) error {
 		}
 	}
 	if err := onFD(group[0].raw, func(fd int) error { return attachSelector(fd, len(group), group[0].v6) }); err != nil {
-		return fmt.Errorf("tell light datagrams from others: %w", err)
+		return fmt.Errorf("attach the selector for light datagrams: %w", err)
 	}
 	return nil
 }

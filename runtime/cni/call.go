@@ -185,14 +185,14 @@ func read(env []string, input io.Reader) (*Call, error) {
 		return c, Errorf(CodeIO, "read the configuration: %v", err)
 	}
 	if err := json.Unmarshal(c.input, &c.Config); err != nil && !(c.Command == commandVersion && len(c.input) == 0) {
-		return c, Errorf(CodeDecode, "the configuration is no JSON that is known here: %v", err)
+		return c, Errorf(CodeDecode, "cannot decode the configuration: %v", err)
 	}
 	c.Config.CNIVersion = cmp.Or(c.Config.CNIVersion, withoutVersion)
 	for pair := range strings.SplitSeq(get("CNI_ARGS"), ";") {
 		if name, value, ok := strings.Cut(pair, "="); ok {
 			c.Args[name] = value
 		} else if pair != "" {
-			return c, Errorf(CodeEnvironment, "CNI_ARGS has %q, which is no NAME=VALUE", pair)
+			return c, Errorf(CodeEnvironment, "CNI_ARGS has %q, which is not NAME=VALUE", pair)
 		}
 	}
 	if len(c.Config.Previous) > 0 && c.Command != commandDel { // DEL must work even with a damaged result

@@ -73,7 +73,7 @@ func FindCaller() (Caller, error) {
 func callerOf(program string, args []string) (Caller, error) {
 	command := slices.IndexFunc(args, func(arg string) bool { return arg == "setup" || arg == "teardown" })
 	if command < 1 || filepath.Base(program) != "netavark" {
-		return Caller{}, fmt.Errorf("%s %s is no netavark that sets up a network", program, strings.Join(args, " "))
+		return Caller{}, fmt.Errorf("%s %s is not a netavark setup call", program, strings.Join(args, " "))
 	}
 	flags := args[1:command]
 	return Caller{program, flags, outletsOf(slices.Contains(flags, "--rootless=true"))}, nil

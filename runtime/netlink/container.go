@@ -112,7 +112,7 @@ func (h *Host) SetVirtualServices(t runtime.Target, services []runtime.VirtualSe
 	}
 	defer s.Close()
 	if err := firewall.SetVirtual(s.NS, services); err != nil {
-		return fmt.Errorf("lead virtual addresses: %w", err)
+		return fmt.Errorf("forward virtual addresses: %w", err)
 	}
 	// These flows would now go elsewhere and are safe to delete: those that began before there was a rule, and UDP to a former target.
 	stale := func(f netns.Flow) bool {

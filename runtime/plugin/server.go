@@ -86,7 +86,7 @@ func RemoveStale(path string) error {
 	case err != nil:
 		return err
 	case info.Mode()&fs.ModeSocket == 0:
-		return fmt.Errorf("%s is no socket: remove it, or choose another path", path)
+		return fmt.Errorf("%s is not a socket: remove it, or choose another path", path)
 	case Answers(path):
 		return nil
 	}

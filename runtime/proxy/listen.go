@@ -240,7 +240,7 @@ func makeRoom(path string) error {
 		return err
 	case info.Mode()&os.ModeSymlink != 0:
 	case info.Mode()&os.ModeSocket == 0:
-		return fmt.Errorf("%s is there and is no socket; remove it, or choose another with -H", path)
+		return fmt.Errorf("%s exists and is not a socket; remove it, or choose another with -H", path)
 	default:
 		conn, err := net.Dial("unix", path)
 		if err == nil {

@@ -107,7 +107,7 @@ func TestSockets(t *testing.T) {
 	if err := os.WriteFile(at("file"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Listen(Endpoints{Socket: at("s"), List: []string{at("file")}}); err == nil || !strings.Contains(err.Error(), "is no socket") {
+	if _, err := Listen(Endpoints{Socket: at("s"), List: []string{at("file")}}); err == nil || !strings.Contains(err.Error(), "not a socket") {
 		t.Errorf("a file: %v", err)
 	}
 	only := open(t, Endpoints{Socket: at("s"), List: []string{"127.0.0.1:0"}})

@@ -58,7 +58,7 @@ func (h *Host) LinkLocal() netip.Addr { return h.addrs.Load().linkLocal }
 // already, only a different prefix length changes anything.
 func (h *Host) AddAddress(p netip.Prefix) error {
 	if !p.IsValid() || p.Addr().Is4In6() || p.Addr().IsMulticast() || p.Addr().IsUnspecified() || p.Addr().IsLoopback() {
-		return fmt.Errorf("add address %v: it is no address that a host can have", p)
+		return fmt.Errorf("add address %v: it is not a host address", p)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -135,7 +135,7 @@ func (h *Host) listenUDP(at netip.AddrPort) (net.PacketConn, error) {
 // refused.
 func (h *Host) ListenService(at netip.AddrPort) (net.PacketConn, net.Listener, error) {
 	if !at.Addr().Is4() || !at.Addr().IsLinkLocalUnicast() { // netstack binds only link-local addresses before it has them
-		return nil, nil, fmt.Errorf("listen at %v: it is no IPv4 link-local address", at)
+		return nil, nil, fmt.Errorf("listen at %v: it is not an IPv4 link-local address", at)
 	}
 	packets, err := h.listenUDP(at)
 	if err != nil {

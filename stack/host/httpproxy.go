@@ -28,7 +28,7 @@ func httpTarget(r *http.Request) (host string, port uint16, err error) {
 	host, service, err := net.SplitHostPort(target)
 	n, numErr := strconv.ParseUint(service, 10, 16)
 	if err != nil || numErr != nil || n == 0 || host == "" {
-		return "", 0, fmt.Errorf("%q is no host:port", target)
+		return "", 0, fmt.Errorf("%q is not host:port", target)
 	}
 	return host, uint16(n), nil
 }

@@ -144,7 +144,7 @@ func addresses(c *cni.Call, req *api.EndpointRequest) error {
 		address, _, _ := strings.Cut(text, "/") // the subnet determines the prefix length
 		a, err := netip.ParseAddr(address)
 		if err != nil {
-			return cni.Errorf(cni.CodeConfig, "the runtime asks for the address %q, which is none", text)
+			return cni.Errorf(cni.CodeConfig, "the runtime asks for %q, which is not an address", text)
 		}
 		req.Addresses = append(req.Addresses, a)
 	}
@@ -297,7 +297,7 @@ func leave(ctx context.Context, socket string, c *cni.Call, wired bool) error {
 		return cniError(err)
 	}
 	if err := api.LeaveLater(socket, id); err != nil {
-		return cni.Errorf(cni.CodeLater, "weave is not running on this host, and cannot be told later that the container has gone: %v", err)
+		return cni.Errorf(cni.CodeLater, "weave is not running on this host, and cannot be notified later that the container has gone: %v", err)
 	}
 	if !wired || c.Namespace == "" {
 		return nil

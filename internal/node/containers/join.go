@@ -122,7 +122,7 @@ func (es *Engines) announce(t runtime.Target) (done func()) {
 		return func() {}
 	}
 	if err := pending.Begin(t.ID.Inode); err != nil {
-		es.log.Warn("a container is not told that it is being attached; it may start without the network", "target", t.Text, "err", err)
+		es.log.Warn("cannot notify a container that it is being attached; it may start without the network", "target", t.Text, "err", err)
 	}
 	return func() { _ = pending.End(t.ID.Inode) }
 }
@@ -188,7 +188,7 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 		return reply, api.BadRequest(err.Error())
 	}
 	if !runtime.IsEngineID(h.Container.ID) {
-		return reply, api.BadRequest(fmt.Sprintf("the hook's container has the id %q, which is none of an engine", h.Container.ID))
+		return reply, api.BadRequest(fmt.Sprintf("the hook's container has the id %q, which is not an engine's container ID", h.Container.ID))
 	}
 	if !h.Container.Running {
 		return reply, es.ended(ctx, h.Container.ID, h.AutoRemove)

@@ -95,7 +95,7 @@ func readResolv(pid int) (string, error) {
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return "", fmt.Errorf("it is no plain file (%w)", err)
+		return "", fmt.Errorf("it is not a regular file (%w)", err)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxResolv))
 	decoded, _ := textfile.Decode(text)

@@ -215,7 +215,7 @@ func (e *Endpoints) addRoutes(ctx context.Context, req api.EndpointRequest, netw
 		for _, s := range network.Subnets {
 			list, err := e.Gateway(ctx, s.Prefix)
 			if err != nil {
-				return fmt.Errorf("give the host an address that leads out: %w", err)
+				return fmt.Errorf("give the host a gateway address: %w", err)
 			}
 			reply.Gateways = append(reply.Gateways, list...)
 		}

@@ -29,7 +29,7 @@ func parsePool(id string) (p pool, err error) {
 		p.part, err = netip.ParsePrefix(part)
 	}
 	if err != nil {
-		return p, fmt.Errorf("the pool %q is none of weave's", id)
+		return p, fmt.Errorf("the pool %q is not one of weave's", id)
 	}
 	return p, nil
 }

@@ -428,7 +428,7 @@ func (e *Exposure) watchRules(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		e.Log.Warn("rules that somebody flushes are not noticed for now", "err", err)
+		e.Log.Warn("cannot watch the rules; a flush will go unnoticed for now", "err", err)
 		select {
 		case <-ctx.Done():
 			return nil

@@ -174,7 +174,7 @@ func (l *Loop) redirectPort(ctx context.Context, taken error) error {
 		return fmt.Errorf("%w; %w (another name server has port %d of all addresses; have it listen on single ones, or use --dns-listen-address)", taken, err, config.PortDNS)
 	}
 	l.redirected = true
-	l.Log.Info("another name server has port 53 of all addresses: names are served at another port, and nftables leads there", "port", to.Port())
+	l.Log.Info("another name server has port 53 of all addresses: names are served at another port, and nftables redirects to it", "port", to.Port())
 	return nil
 }
 

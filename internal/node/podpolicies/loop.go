@@ -259,7 +259,7 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 		}
 		done, progress, why := ready && l.fault == "", l.progress, l.fault
 		if !ready {
-			why = "the API server has not told yet of this pod"
+			why = "the API server has not reported this pod yet"
 			for _, t := range l.feedErrors {
 				why = t
 			}

@@ -324,7 +324,7 @@ func (h *Wiring) living(id runtime.Identity) *containerTap {
 // Resize implements ports.Wiring. It does nothing: without a bridge the MTU is fixed at launch.
 func (h *Wiring) Resize(context.Context, runtime.Attachment, int) error { return nil }
 
-var errNoLease = errors.New("without the rights of root a container's interface is made in its network namespace: there is none to lend")
+var errNoLease = errors.New("without root, an interface is created in the container's namespace and cannot be leased")
 
 // Lease implements ports.Wiring.
 func (h *Wiring) Lease(context.Context, runtime.Lease) (string, error) { return "", errNoLease }

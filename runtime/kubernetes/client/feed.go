@@ -146,7 +146,7 @@ func (f *Feed[T]) list(ctx context.Context) error {
 		all = append(all, page.Items...)
 		if page.Metadata.Continue == "" {
 			if page.Metadata.ResourceVersion == "" {
-				return errors.New("the answer is no list of the Kubernetes API")
+				return errors.New("the response is not a Kubernetes list")
 			}
 			f.replace(all)
 			f.version = page.Metadata.ResourceVersion
