@@ -12,7 +12,7 @@
 //   - A kernel without IPv6 or nf_tables, or with read-only sysctls, is not an error.
 //   - Weave owns the namespaces of WireGuard and of the segments entirely. In a container it owns its interface, the tables that package
 //     firewall lists, and the routing rule and table of shortcut.go.
-//   - All methods of a Host are safe for concurrent use.
+//   - All methods of a Host except Close are safe for concurrent use.
 //
 // The package makes no decisions (package runtime), opens no TAPs (package tun), and does not talk to engines.
 //

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -228,7 +229,9 @@ func TestFastLearns(t *testing.T) {
 func TestFastGuardKept(t *testing.T) {
 	s := pair(t)
 	addrs := onPath(t, s, false)
-	go func() { _ = s[1].WatchRules(t.Context()) }()
+	var watching sync.WaitGroup
+	watching.Go(func() { _ = s[1].WatchRules(t.Context()) })
+	t.Cleanup(watching.Wait) // before the host closes
 	conn := library(t, s[1].ns.NS)
 	conn.FlushRuleset()
 	must(t, conn.Flush())

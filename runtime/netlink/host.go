@@ -95,7 +95,7 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 	return h, nil
 }
 
-// Close closes the namespace's descriptors. It touches no interface.
+// Close closes the namespace's descriptors. It touches no interface. All other calls, including the watches, must have returned.
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -215,7 +216,9 @@ func TestWatchRules(t *testing.T) {
 func TestExposeTracksForDockerOnly(t *testing.T) {
 	h := host(t)
 	expose(t, h)
-	go func() { _ = h.Watch(t.Context(), h.RepairRules) }()
+	var watching sync.WaitGroup
+	watching.Go(func() { _ = h.Watch(t.Context(), h.RepairRules) })
+	t.Cleanup(watching.Wait) // before the namespace closes
 	labels := func() []string {
 		conn := library(t, h.ns)
 		rules, err := conn.GetRules(libraryTable(h.table()), &nftables.Chain{Table: libraryTable(h.table()), Name: "forward"})
