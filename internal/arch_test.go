@@ -60,6 +60,7 @@ var rules = map[string]rule{
 	"runtime/cni":                  {reason: edgeReason},
 	"runtime/shim":                 {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/rootless":             {may: []string{"runtime"}, reason: edgeReason},
+	"runtime/sandbox":              {reason: edgeReason},
 	"runtime/enginetest":           {may: []string{"runtime"}, reason: "the tests that every engine passes"},
 	"tun":                          {tests: []string{"stack"}, reason: edgeReason},
 	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
@@ -150,7 +151,7 @@ var rules = map[string]rule{
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/check": {
-		may:    []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink"},
+		may:    []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
@@ -208,7 +209,7 @@ var rules = map[string]rule{
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
 	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
-	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker"}, reason: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
+	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox"}, reason: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
 	"internal":         {},
 	"netns-tests":      {may: append([]string{"runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
 	"netns-tests/lab":  {reason: "the harness must build hosts without the code it tests"},
