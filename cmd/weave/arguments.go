@@ -33,16 +33,29 @@ func newApp(verbs []*cli.Command, stderr io.Writer) *cli.App {
 // normalize checks the arguments of a command and returns the command line in the order that package cli needs: commands, flags, "--",
 // positional arguments. It returns flag.ErrHelp if the arguments ask for help.
 func normalize(v *cli.Command, args []string) ([]string, error) {
+	line := []string{"weave", v.Name}
+	if len(v.Subcommands) > 0 {
+		first, rest, err := leadingFlags(v, args)
+		switch {
+		case err != nil:
+			return nil, err
+		case v.Action != nil && (len(rest) == 0 || rest[0] == "--"):
+			v.Subcommands = nil // a program may have the name of one
+		default:
+			if len(rest) > 0 && rest[0] == "--" {
+				first, rest = append(first, "--"), rest[1:]
+			}
+			sub, err := subcommand(v, rest)
+			if err != nil {
+				_, _, wrongFlag := sortArgs(v, args) // such as --help
+				return nil, cmp.Or(wrongFlag, err)
+			}
+			v, line, args = sub, append(line, sub.Name), slices.Concat(first, rest[1:])
+		}
+	}
 	flags, positionals, err := sortArgs(v, args)
 	if err != nil {
 		return nil, err
-	}
-	line := []string{"weave", v.Name}
-	if len(v.Subcommands) > 0 {
-		if v, err = subcommand(v, positionals); err != nil {
-			return nil, err
-		}
-		line, positionals = append(line, v.Name), positionals[1:]
 	}
 	return slices.Concat(line, flags, []string{"--"}, positionals), checkCount(v, positionals)
 }
@@ -88,7 +101,7 @@ func closest(word string, known []string) string {
 	return slices.MinFunc(near, func(a, b string) int { return cmp.Compare(distance(a), distance(b)) })
 }
 
-// subcommand returns the subcommand of v that the first argument names. It inherits the flags of v.
+// subcommand returns the subcommand of v that the first argument names. Unless it has flags of its own, it inherits those of v.
 func subcommand(v *cli.Command, args []string) (*cli.Command, error) {
 	if len(args) == 0 {
 		return nil, misused(v, "the command is missing")
@@ -97,7 +110,9 @@ func subcommand(v *cli.Command, args []string) (*cli.Command, error) {
 	if sub == nil {
 		return nil, misused(v, strings.TrimSpace("unknown command '"+args[0]+"'. "+didYouMean(v.Name+" ", args[0], v.Subcommands)))
 	}
-	sub.HelpName, sub.Flags = fullName(v)+" "+sub.Name, v.Flags
+	if sub.HelpName = fullName(v) + " " + sub.Name; sub.Flags == nil {
+		sub.Flags = v.Flags
+	}
 	return sub, nil
 }
 
@@ -126,33 +141,44 @@ func checkCount(v *cli.Command, args []string) error {
 }
 
 // sortArgs separates flags from positional arguments. The flag parser stops at the first positional argument, but users write `weave launch
-// HOST --password x`. Everything after "--" is positional. sortArgs returns flag.ErrHelp if the arguments ask for help.
+// HOST --password x`. Everything after "--" is positional, and so are the arguments of a <program>. sortArgs returns flag.ErrHelp if the
+// arguments ask for help.
 func sortArgs(v *cli.Command, args []string) (flags, positionals []string, err error) {
-	for i := 0; i < len(args); i++ {
-		arg := args[i]
-		if arg == "--" {
-			return flags, append(positionals, args[i+1:]...), nil
+	program := slices.IndexFunc(strings.Fields(v.ArgsUsage), func(field string) bool { return strings.Contains(field, "<program>") })
+	for {
+		more, rest, err := leadingFlags(v, args)
+		flags = append(flags, more...)
+		switch {
+		case err != nil || len(rest) == 0:
+			return flags, positionals, err
+		case rest[0] == "--":
+			return flags, append(positionals, rest[1:]...), nil
+		case len(positionals) == program:
+			return flags, append(positionals, rest...), nil
 		}
-		if len(arg) < 2 || arg[0] != '-' {
-			positionals = append(positionals, arg)
-			continue
-		}
-		name, _, complete := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+		positionals, args = append(positionals, rest[0]), rest[1:]
+	}
+}
+
+// leadingFlags splits args before "--" or the first positional argument.
+func leadingFlags(v *cli.Command, args []string) (flags, rest []string, err error) {
+	for len(args) > 0 && len(args[0]) > 1 && args[0][0] == '-' && args[0] != "--" {
+		name, _, complete := strings.Cut(strings.TrimLeft(args[0], "-"), "=")
 		f := findFlag(v.Flags, name)
 		if f == nil {
 			return nil, nil, unknownFlag(v, name)
 		}
-		flags = append(flags, strings.Replace(arg, name, f.Names()[0], 1)) // package cli refuses two names of one flag
+		flags, args = append(flags, strings.Replace(args[0], name, f.Names()[0], 1)), args[1:] // package cli refuses two names of one flag
 		if !takesValue(f) || complete {
 			continue
 		}
-		if i++; i == len(args) {
+		if len(args) == 0 {
 			left, _ := describe(f)
 			return nil, nil, misused(v, "a value is missing: "+left)
 		}
-		flags = append(flags, args[i])
+		flags, args = append(flags, args[0]), args[1:]
 	}
-	return flags, positionals, nil
+	return flags, args, nil
 }
 
 // findFlag returns the flag with the given name or alias, or nil.
@@ -208,5 +234,5 @@ func unknownFlag(v *cli.Command, name string) error {
 	if best := closest(name, known); best != "" {
 		proposal = "Did you mean " + dashed(best) + "? "
 	}
-	return usageError(fullName(v)+": unknown option "+dashed(name), proposal+"'weave "+v.Name+" --help' lists the options.")
+	return usageError(fullName(v)+": unknown option "+dashed(name), proposal+"'"+strings.Join(strings.Fields(fullName(v))[:2], " ")+" --help' lists the options.")
 }

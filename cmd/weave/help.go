@@ -46,6 +46,7 @@ var terms = [][2]string{
 	{"<end>", "name or id of a container, or an address in the network"},
 	{"<mode>", "consensus[=count]: a majority of that many peers decides; seed=name,...: these peers do;\nobserver: wait for the others"},
 	{"<mapping>", "[IP:]port:host:port[/udp]: where to listen, and where that leads"},
+	{"<nodes>", "names of nodes, separated by commas: n1,n2"},
 	{"<exported>", "[ip:]port[/udp] of this host"},
 	{"<imported>", "name[:port][/udp] in the network"},
 }
@@ -117,6 +118,9 @@ func parts(v *cli.Command) [][]list {
 
 // synopsis returns the usage line of a command.
 func synopsis(v *cli.Command) string {
+	if v.UsageText != "" {
+		return "Usage: " + v.UsageText
+	}
 	parts := []string{"Usage:", fullName(v)}
 	if len(v.Subcommands) > 0 {
 		var subs []string

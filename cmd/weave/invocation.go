@@ -20,7 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/lab"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // Exit codes that scripts rely on.
@@ -64,6 +66,20 @@ type exitError struct {
 
 func (e *exitError) Error() string { return e.text }
 
+// exitWith converts the outcome of running a user's program to an error with its exit code.
+func exitWith(code int, err error) error {
+	if failed, ok := errors.AsType[*sandbox.ProgramError](err); ok {
+		return &exitError{failed.Code, "weave: " + failed.Error()}
+	}
+	if err != nil || code == 0 {
+		return err
+	}
+	return &exitError{code, ""}
+}
+
+// innerVerbs are the internal commands that continue another command in new namespaces. They return the exit code of the user's program.
+var innerVerbs = map[string]func(args []string) (int, error){lab.InitVerb: lab.Serve, lab.ExecVerb: lab.Joined}
+
 // usageError returns the error for an invalid command line: what is wrong, and what to write instead.
 func usageError(reason, remedy string) error { return errors.New(reason + "\n" + remedy) }
 
@@ -97,12 +113,15 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	case "--version":
 		verb = "version"
 	}
+	if inner := innerVerbs[verb]; inner != nil {
+		return exitWith(inner(rest))
+	}
 	if slices.Contains(removedVerbs, verb) {
 		return &exitError{codeFailed, "The 'weave " + verb + "' command has been removed as of Weave Net version 2.0\n" +
 			"Please see release notes for further information"}
 	}
 	var err error
-	if inv.dirs, err = findDirs(); err != nil {
+	if inv.dirs, err = findDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err
 	}
 	v := app.Command(verb)

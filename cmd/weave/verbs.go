@@ -19,6 +19,7 @@ func (inv *invocation) verbs() []*cli.Command {
 		under("Containers", inv.containerVerbs()...),
 		under("Host and network", inv.hostVerbs()...),
 		under("Names", inv.nameVerbs()...),
+		under("Testing", inv.labVerb(applyToLab)),
 		under("Status", inv.reportVerbs()...),
 		inv.completionVerbs(),
 		[]*cli.Command{

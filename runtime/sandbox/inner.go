@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"syscall"
 	"time"
@@ -55,8 +56,9 @@ func Inner() (*Parent, error) {
 	return p, nil
 }
 
-// Signalled waits for a signal or for the death of the outer process. It is for an inner process that has no program.
-func (p *Parent) Signalled() {
+// Idle waits for a signal or for the death of the outer process. It is Supervise for an inner process without a program.
+func (p *Parent) Idle() {
+	signal.Ignore(unix.SIGCHLD) // the kernel then reaps children
 	select {
 	case <-p.caught:
 	case <-p.relayed:

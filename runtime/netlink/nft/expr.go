@@ -169,6 +169,9 @@ func DNAT(to netip.AddrPort) Expr {
 // Masquerade changes the source to an address of the outgoing interface.
 func Masquerade() Expr { return Expr{&expr.Masq{}} }
 
+// MasqueradeRandomly is Masquerade with a random source port for each flow.
+func MasqueradeRandomly() Expr { return Expr{&expr.Masq{FullyRandom: true}} }
+
 // NoTrack exempts a packet from connection tracking.
 func NoTrack() Expr { return Expr{&expr.Notrack{}} }
 

@@ -1,0 +1,181 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/lab"
+	"weave.example/weave/internal/textfile"
+)
+
+const defaultLabNodes = 3
+
+// labVerb returns the command lab. It passes each fault to apply.
+func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.Command {
+	name := &cli.StringFlag{Name: "name", Usage: "`name` of the lab to start or to control", DefaultText: "a random one; $WEAVE_LAB, or the only lab"}
+	asJSON := &cli.BoolFlag{Name: "json", Usage: "print the status as JSON; at the start, once the lab is ready"}
+	start := under[cli.Flag]("Options to start a lab",
+		&cli.StringFlag{Name: "nodes", Usage: "`number` of nodes, n1 to nN, or their names with commas", DefaultText: "3, or none with --hosts"},
+		&cli.StringFlag{Name: "hosts", Usage: "`number` of nodes that run weave, h1 to hN, or their names"},
+		&cli.StringSliceFlag{Name: "nat", Usage: "put each of these `nodes` behind a NAT router that keeps ports"},
+		&cli.StringSliceFlag{Name: "symmetric-nat", Usage: "put each of these `nodes` behind one that chooses random ports"},
+		&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "read nodes, hosts and faults from a topology `file`"},
+		&cli.Uint64Flag{Name: "seed", Usage: "`number` that repeats the choices of loss and jitter", DefaultText: "a random one"},
+		&cli.StringFlag{Name: "pcap", Usage: "write what each node sends and receives into this `directory`"},
+	)
+	faults, faultFlags := faultVerbs(apply)
+	signal := func(sig unix.Signal) cli.ActionFunc {
+		return func(c *cli.Context) error { return labClient(c).Signal(c.Args().Slice(), sig) }
+	}
+	verbs := slices.Concat([]*cli.Command{{
+		Name: "exec", ArgsUsage: "<node> <program> ...", Usage: "run a program in a node",
+		Action: func(c *cli.Context) error { return exitWith(labClient(c).Exec(c.Args().First(), c.Args().Tail())) },
+	}}, faults, []*cli.Command{
+		{Name: "kill", ArgsUsage: "<nodes> ...", Usage: "kill all processes of nodes", Action: signal(unix.SIGKILL)},
+		{Name: "pause", ArgsUsage: "<nodes> ...", Usage: "stop all processes of nodes", Action: signal(unix.SIGSTOP)},
+		{Name: "resume", ArgsUsage: "<nodes> ...", Usage: "let them go on", Action: signal(unix.SIGCONT)},
+		{Name: "status", Usage: "show nodes, faults and dropped frames", Flags: []cli.Flag{asJSON}, Action: inv.labStatus},
+	})
+	for _, v := range verbs {
+		v.Flags = append(v.Flags, name)
+	}
+	common := []cli.Flag{name, asJSON}
+	return &cli.Command{
+		Name: "lab", ArgsUsage: "[<program> ...]", Usage: "test a distributed system in a network with faults, without root",
+		UsageText: "weave lab [options] [-- <program> ...]\n       weave lab <command> [options] [arguments]",
+		Description: "The first form starts nodes, runs <program> in one more node named tester, removes everything, and exits with\n" +
+			"the program's code. Without <program> the lab lasts until it is interrupted. A lab needs no daemon.\n" +
+			"A fault applies between the groups that it names, or between one group and all other nodes.",
+		Flags: slices.Concat(common, start, faultFlags), Subcommands: verbs,
+		Action: func(c *cli.Context) error {
+			if i := slices.IndexFunc(faultFlags, func(f cli.Flag) bool { return c.IsSet(f.Names()[0]) }); i >= 0 {
+				return misused(c.Command, dashed(faultFlags[i].Names()[0])+" belongs to a fault: set it with 'weave lab link', cut or flap, or in a --file")
+			}
+			cfg, err := inv.labConfig(c)
+			if err != nil {
+				return err
+			}
+			return exitWith(lab.Run(cfg, c.Args().Slice()))
+		},
+	}
+}
+
+func labClient(c *cli.Context) lab.Client {
+	return lab.Client{Lab: cmp.Or(c.String("name"), os.Getenv(lab.EnvLab))}
+}
+
+func applyToLab(c *cli.Context, f lab.Fault) error { return labClient(c).Apply(f) }
+
+func (inv *invocation) labStatus(c *cli.Context) error {
+	status, err := labClient(c).Status()
+	switch {
+	case err != nil:
+		return err
+	case c.Bool("json"):
+		return inv.print(indentedJSON(status), nil)
+	}
+	return inv.print(status.String(), nil)
+}
+
+// labConfig returns the lab that the options describe. They take precedence over the topology file.
+func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
+	var t lab.Topology
+	path := c.String("file")
+	if c.IsSet("file") {
+		if t, err = readTopology(path); err != nil {
+			return cfg, err
+		}
+	} else if !c.IsSet("hosts") {
+		t.Nodes.Count = defaultLabNodes
+	}
+	for flag, names := range map[string]*lab.Names{"nodes": &t.Nodes, "hosts": &t.Hosts} {
+		if n, err := strconv.Atoi(c.String(flag)); err == nil {
+			*names = lab.Names{Count: n}
+		} else if c.IsSet(flag) {
+			*names = lab.Names{List: strings.Split(c.String(flag), ",")}
+		}
+	}
+	if cfg, err = t.Config(); err != nil {
+		return cfg, err
+	}
+	for flag, kind := range map[string]lab.NAT{"nat": lab.Cone, "symmetric-nat": lab.Symmetric} {
+		for _, list := range c.StringSlice(flag) {
+			if err := cfg.SetNAT(list, kind); err != nil {
+				return cfg, fmt.Errorf("--%s: %w", flag, err)
+			}
+		}
+	}
+	cfg.Name, cfg.Capture, cfg.JSON = cmp.Or(c.String("name"), fmt.Sprintf("%08x", rand.Uint32())), c.String("pcap"), c.Bool("json")
+	switch {
+	case c.IsSet("seed"):
+		cfg.Seed = c.Uint64("seed")
+	case t.Seed != nil:
+		cfg.Seed = *t.Seed
+	default:
+		cfg.Seed = uint64(rand.Uint32()) // short to type, and exact in every JSON parser
+	}
+	if err := cfg.Check(); err != nil {
+		return cfg, err
+	}
+	for _, line := range t.Faults {
+		f, err := inv.parseFault(c.Context, line)
+		if err != nil {
+			return cfg, fmt.Errorf("%s: the fault %q: %w", path, line, err)
+		}
+		cfg.Faults = append(cfg.Faults, f)
+	}
+	if i, err := cfg.CheckFaults(); err != nil {
+		return cfg, fmt.Errorf("%s: the fault %q: %w", path, t.Faults[i], err)
+	}
+	return cfg, nil
+}
+
+// parseFault parses a fault of a topology file, which is written as on the command line.
+func (inv *invocation) parseFault(ctx context.Context, text string) (fault lab.Fault, err error) {
+	words := strings.Fields(text)
+	known, _ := faultVerbs(nil)
+	if len(words) == 0 || !slices.ContainsFunc(known, func(v *cli.Command) bool { return v.Name == words[0] }) {
+		return fault, errors.New("a fault starts with cut, heal, link or flap")
+	}
+	v := inv.labVerb(func(_ *cli.Context, f lab.Fault) error {
+		fault = f
+		return nil
+	})
+	app := newApp([]*cli.Command{v}, io.Discard)
+	line, err := normalize(v, words)
+	if err == nil {
+		err = app.RunContext(ctx, line)
+	}
+	return fault, err
+}
+
+// readTopology reads a topology from a file, or from standard input for "-".
+func readTopology(path string) (t lab.Topology, err error) {
+	const limit = 1 << 20
+	raw, err := readInput(path, limit)
+	if len(raw) > limit {
+		return t, fmt.Errorf("%s is too large for a topology file: the limit is 1 MiB", path)
+	}
+	if err != nil {
+		return t, err
+	}
+	text, err := textfile.Decode(raw)
+	if err == nil {
+		t, err = lab.ParseTopology(text)
+	}
+	if err != nil {
+		return t, fmt.Errorf("%s: %w", path, err)
+	}
+	return t, nil
+}

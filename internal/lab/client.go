@@ -1,0 +1,149 @@
+package lab
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/sandbox"
+)
+
+// A Client controls a running lab of this user.
+type Client struct {
+	Lab string // its name; "" selects the only one
+}
+
+// Apply changes links. When it returns, the change applies to every frame that has not arrived yet.
+func (c Client) Apply(f Fault) error {
+	_, _, err := c.call(request{Fault: &f})
+	return err
+}
+
+// Signal sends SIGKILL, SIGSTOP or SIGCONT to all processes of nodes, and waits until they have died or stopped.
+func (c Client) Signal(nodes []string, sig unix.Signal) error {
+	_, _, err := c.call(request{Signal: &signalRequest{strings.Join(nodes, ","), sig}})
+	return err
+}
+
+// Status returns the state of all nodes and links.
+func (c Client) Status() (*Status, error) {
+	out, _, err := c.call(request{Status: true})
+	return out.Status, err
+}
+
+// ExecVerb is the hidden command that calls Joined.
+const ExecVerb = "lab-exec"
+
+// Exec runs a command in a node and returns its exit code. Inside the lab the command replaces this process, so that the caller can signal
+// it directly. Outside, it must be a descendant, because no process can move into another PID namespace.
+func (c Client) Exec(node string, command []string) (int, error) {
+	out, files, err := c.call(request{Enter: &node})
+	if err != nil {
+		return 0, err
+	}
+	p, user, pid := out.Place, files[0], files[1]
+	if p.namespaces = files[2:]; sandbox.Within(user, "user") && sandbox.Within(pid, "pid") {
+		return 0, p.do(func() error { return sandbox.Exec(command, p.environment()) })
+	}
+	child, err := sandbox.Join(append([]string{ExecVerb, out.Lab, node}, command...), user)
+	if err != nil {
+		return 0, err
+	}
+	return child.Wait(), nil
+}
+
+// Joined continues Exec in the lab's user namespace. Its arguments are the lab, the node and the command.
+func Joined(args []string) (int, error) {
+	parent, err := sandbox.Inner()
+	if err != nil {
+		return 0, err
+	}
+	out, files, err := Client{args[0]}.call(request{Enter: &args[1]})
+	if err != nil {
+		return 0, err
+	}
+	out.Place.namespaces = files[1:]
+	child, err := out.Place.spawn(args[2:])
+	if err != nil {
+		return 0, err
+	}
+	return parent.Supervise(child), nil
+}
+
+// call sends a request. The files in the reply are closed when the process executes a program.
+func (c Client) call(req request) (out reply, files []*os.File, err error) {
+	conn, err := c.dial()
+	if err != nil {
+		return out, nil, err
+	}
+	defer conn.Close()
+	ended := func(err error) error { return fmt.Errorf("the lab has ended: %w", err) }
+	if err := json.NewEncoder(conn).Encode(req); err != nil {
+		return out, nil, ended(err)
+	}
+	oob := make([]byte, unix.CmsgSpace(4*(2+len(namespaceKinds))))
+	_, n, _, _, err := conn.ReadMsgUnix([]byte{0}, oob)
+	if err != nil {
+		return out, nil, ended(err)
+	}
+	messages, _ := unix.ParseSocketControlMessage(oob[:n]) // the kernel wrote them
+	for _, m := range messages {
+		fds, _ := unix.ParseUnixRights(&m)
+		for _, fd := range fds {
+			files = append(files, os.NewFile(uintptr(fd), "namespace"))
+		}
+	}
+	switch err := json.NewDecoder(conn).Decode(&out); {
+	case err != nil:
+		return out, nil, ended(err)
+	case out.Error != "":
+		return out, nil, errors.New(out.Error)
+	case req.Enter != nil && len(files) != 2+len(namespaceKinds):
+		return out, nil, errors.New("cannot receive the node's namespaces: raise the limit of open files (ulimit -n)")
+	}
+	return out, files, nil
+}
+
+// dial connects to the lab. A node's network namespace has only its own lab's socket.
+func (c Client) dial() (*net.UnixConn, error) {
+	table, err := os.ReadFile("/proc/net/unix")
+	if err != nil {
+		return nil, fmt.Errorf("look for labs: %w", err)
+	}
+	labs := map[string]*net.UnixConn{}
+	for socket := range strings.FieldsSeq(string(table)) {
+		name := path.Base(socket)
+		if !strings.HasPrefix(socket, socketPrefix) || labs[name] != nil || c.Lab != "" && name != c.Lab {
+			continue
+		}
+		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
+		switch {
+		case err != nil:
+		case sameUser(conn):
+			labs[name] = conn
+		default:
+			conn.Close()
+		}
+	}
+	names := slices.Sorted(maps.Keys(labs))
+	switch {
+	case len(names) == 1:
+		return labs[names[0]], nil
+	case len(names) == 0 && c.Lab != "":
+		return nil, fmt.Errorf("no lab named %s is running for this user: check --name and %s", c.Lab, EnvLab)
+	case len(names) == 0:
+		return nil, errors.New("no lab is running for this user: 'weave lab --nodes 3' starts one")
+	}
+	for _, conn := range labs {
+		conn.Close()
+	}
+	return nil, fmt.Errorf("several labs are running: choose one of %s with --name or %s", strings.Join(names, ", "), EnvLab)
+}

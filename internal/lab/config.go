@@ -1,0 +1,157 @@
+package lab
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Tester is the name of the node that runs the lab's command.
+const Tester = "tester"
+
+// MaxNodes is how many nodes and hosts fit into the lab's subnet.
+const MaxNodes = 250
+
+// NAT is the behaviour of the router in front of a node.
+type NAT string
+
+// Kinds of NAT. Both pass only replies inward.
+const (
+	Cone      NAT = "cone"      // keeps source ports, so hole punching works
+	Symmetric NAT = "symmetric" // chooses a random port for each destination
+)
+
+// Node describes a node.
+type Node struct {
+	Name string `json:"name"`
+	Host bool   `json:"host,omitempty"` // it runs weave
+	NAT  NAT    `json:"nat,omitempty"`
+}
+
+// Config describes a lab.
+type Config struct {
+	Name    string
+	Nodes   []Node
+	Faults  []Fault // applied before the command starts
+	Seed    uint64
+	Capture string // directory for pcap files, or ""
+	JSON    bool   // print the status once the lab is ready
+}
+
+// numbered returns the names prefix1 to prefixN.
+func numbered(prefix string, n int) ([]string, error) {
+	if n < 0 || n > MaxNodes {
+		return nil, fmt.Errorf("a lab has 1 to %d nodes and hosts, not %d", MaxNodes, n)
+	}
+	names := make([]string, n)
+	for i := range names {
+		names[i] = prefix + strconv.Itoa(i+1)
+	}
+	return names, nil
+}
+
+// SetNAT puts the nodes in a comma-separated list behind routers of a kind.
+func (c *Config) SetNAT(list string, kind NAT) error {
+	if kind != Cone && kind != Symmetric {
+		return fmt.Errorf("unknown kind of NAT %q: it is %s or %s", kind, Cone, Symmetric)
+	}
+	group, err := findNodes(c.Nodes, list)
+	for _, i := range group {
+		c.Nodes[i].NAT = kind
+	}
+	return err
+}
+
+var (
+	labName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
+	nodeName = regexp.MustCompile(`^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
+)
+
+// Check returns an error if the lab cannot be built as described.
+func (c Config) Check() error {
+	switch {
+	case !labName.MatchString(c.Name):
+		return fmt.Errorf("invalid name %q for a lab: use up to 63 letters, digits, dots, dashes and underscores", c.Name)
+	case len(c.Nodes) == 0 || len(c.Nodes) > MaxNodes:
+		return fmt.Errorf("a lab has 1 to %d nodes and hosts, not %d", MaxNodes, len(c.Nodes))
+	case c.hasHosts() && len(c.publicHosts()) == 0:
+		return errors.New("all hosts are behind NAT, so none can reach another: leave one without")
+	}
+	for i, n := range c.Nodes {
+		switch {
+		case !nodeName.MatchString(n.Name):
+			return fmt.Errorf("invalid name %q for a node: use lower-case letters, digits and dashes, and start with a letter", n.Name)
+		case n.Name == Tester || n.Name == "localhost":
+			return fmt.Errorf("the name %s is reserved: give the node another", n.Name)
+		case indexOf(c.Nodes, n.Name) != i:
+			return fmt.Errorf("two nodes are named %s: give each its own name", n.Name)
+		}
+	}
+	return nil
+}
+
+func (c Config) hasHosts() bool { return slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Host }) }
+
+// publicHosts returns the names of the hosts without NAT.
+func (c Config) publicHosts() (names []string) {
+	for _, n := range c.Nodes {
+		if n.Host && n.NAT == "" {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+// all returns the nodes and the tester, in the order of the switch's ports.
+func (c Config) all() []Node { return append(slices.Clone(c.Nodes), Node{Name: Tester}) }
+
+func indexOf(nodes []Node, name string) int {
+	return slices.IndexFunc(nodes, func(n Node) bool { return n.Name == name })
+}
+
+// findNodes returns the indexes of the nodes in a comma-separated list.
+func findNodes(nodes []Node, list string) (group []int, err error) {
+	for name := range strings.SplitSeq(list, ",") {
+		i := indexOf(nodes, name)
+		if i < 0 {
+			return nil, fmt.Errorf("the lab has no node %q: it has %s", name, summary(nodes))
+		}
+		group = append(group, i)
+	}
+	return group, nil
+}
+
+// summary lists the names of nodes, and omits the middle of a long list.
+func summary(nodes []Node) string {
+	var names []string
+	for _, n := range nodes {
+		names = append(names, n.Name)
+	}
+	if len(names) > 12 {
+		names = slices.Replace(names, 3, len(names)-2, "…")
+	}
+	return strings.Join(names, ", ")
+}
+
+// addresses are those of a port of the switch. The subnets overlap none of weave's defaults.
+type addresses struct {
+	mac      [6]byte
+	ip, ipv6 netip.Prefix
+}
+
+// addressesOf returns the addresses that end in the port's number plus one. The tester's end in 254.
+func addressesOf(port int, n Node) addresses {
+	last := byte(port + 1)
+	if n.Name == Tester {
+		last = 254
+	}
+	return addresses{
+		mac:  [6]byte{0x02, 0, 10, 200, 0, last},
+		ip:   netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 200, 0, last}), 24),
+		ipv6: netip.MustParsePrefix(fmt.Sprintf("fd00:200::%d/64", last)),
+	}
+}

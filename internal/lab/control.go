@@ -1,0 +1,146 @@
+package lab
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/stack/faults"
+)
+
+// A connection carries one request and its reply, both as JSON. One byte precedes the reply, and carries its descriptors.
+
+// A request has at most one of its fields set.
+type request struct {
+	Fault  *Fault
+	Signal *signalRequest
+	Enter  *string // a node's name
+	Status bool
+}
+
+type signalRequest struct {
+	Nodes  string // comma-separated
+	Signal unix.Signal
+}
+
+type reply struct {
+	Lab    string
+	Error  string
+	Status *Status
+	Place  place // its descriptors are the user and PID namespaces, and then those of the node
+}
+
+const socketPrefix = "@weave-lab/"
+
+func socketName(uid int, lab string) string { return fmt.Sprintf("%s%d/%s", socketPrefix, uid, lab) }
+
+// sameUser reports whether the other end of a connection belongs to this process's user. An abstract socket has no permissions.
+func sameUser(conn *net.UnixConn) bool {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return false
+	}
+	var peer *unix.Ucred
+	_ = raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	return peer != nil && err == nil && int(peer.Uid) == os.Geteuid()
+}
+
+// serve answers the requests of the lab's owner.
+func (s *server) serve(l net.Listener) {
+	for {
+		conn, err := l.Accept()
+		switch {
+		case err != nil: // too many open files
+			time.Sleep(50 * time.Millisecond)
+		case sameUser(conn.(*net.UnixConn)):
+			go s.answer(conn.(*net.UnixConn))
+		default:
+			conn.Close()
+		}
+	}
+}
+
+func (s *server) answer(conn *net.UnixConn) {
+	defer conn.Close()
+	var req request
+	if json.NewDecoder(conn).Decode(&req) != nil {
+		return
+	}
+	out := reply{Lab: s.Name}
+	var err error
+	var fds []int
+	switch {
+	case req.Fault != nil:
+		err = s.apply(*req.Fault)
+	case req.Signal != nil:
+		err = s.signal(*req.Signal)
+	case req.Enter != nil:
+		out.Place, fds, err = s.enter(*req.Enter)
+	case req.Status:
+		out.Status = s.status()
+	default:
+		err = errors.New("the lab was started by another version of weave: use that one")
+	}
+	if err != nil {
+		out.Error = err.Error()
+	}
+	if _, _, err := conn.WriteMsgUnix([]byte{0}, unix.UnixRights(fds...), nil); err == nil {
+		_ = json.NewEncoder(conn).Encode(out) // the client may be gone
+	}
+}
+
+func (s *server) apply(f Fault) (err error) {
+	s.network.settled(func(fabric *faults.Switch) {
+		var changes []faults.Change
+		if changes, err = f.changes(s.all(), fabric); err == nil {
+			fabric.Apply(time.Now(), changes...)
+			s.random = s.random || f.Loss != nil || f.Jitter != nil
+		}
+	})
+	return err
+}
+
+func (s *server) signal(req signalRequest) error {
+	group, err := findNodes(s.all(), req.Nodes)
+	if err != nil {
+		return err
+	}
+	s.processes.Lock()
+	defer s.processes.Unlock()
+	var nodes []*node
+	for _, i := range group {
+		if s.nodes[i].Name == Tester {
+			return errors.New("the tester runs the lab's command, and cannot be killed or paused: name a node")
+		}
+		nodes = append(nodes, s.nodes[i])
+	}
+	for _, n := range nodes {
+		n.paused = req.Signal == unix.SIGSTOP
+	}
+	return signalAll(nodes, req.Signal)
+}
+
+func (s *server) enter(name string) (p place, fds []int, err error) {
+	group, err := findNodes(s.all(), name)
+	if err != nil {
+		return p, nil, err
+	}
+	if len(group) > 1 {
+		return p, nil, errors.New("a command runs in one node: repeat 'weave lab exec' for each")
+	}
+	n := s.nodes[group[0]]
+	s.processes.Lock()
+	defer s.processes.Unlock()
+	if n.paused {
+		return p, nil, fmt.Errorf("%s is paused: 'weave lab resume %[1]s' lets it go on", n.Name)
+	}
+	for _, f := range append(s.shared[:], n.namespaces...) {
+		fds = append(fds, int(f.Fd()))
+	}
+	return s.place(n), fds, nil
+}

@@ -1,0 +1,19 @@
+// Package lab runs weave lab: nodes on one machine, joined by a switch with faulty links.
+//
+// A node is a network, a UTS and a mount namespace, and needs no process of its own. Its one interface is a TAP device without offloads, so
+// the switch (package faults) sees packets of at most the MTU. A host is a node that runs a weave daemon. The tester is one more node, which
+// runs the user's command; faults apply to it only if they name it.
+//
+//	weave lab (Run) ──► weave lab-init (Serve) ──► the command, in the tester
+//	                      ▲    first process of a PID namespace; holds the nodes and the switch
+//	                      │ abstract unix socket, in the caller's network namespace and in every node
+//	weave lab cut, status, exec … (Client)
+//
+// A lab creates no file except captures. Its namespaces are open only in lab-init, and the kernel kills all processes of a PID namespace
+// with its first. Nothing therefore remains, however the lab ends.
+//
+// Every node has permanent neighbour entries for all others. With ARP, a one-way cut would soon block the other direction too, and a cut
+// would be reported as "no route to host". Also, 33 nodes would fill the kernel's neighbour table, which all namespaces share.
+//
+// The server handles requests concurrently, and network.mu orders changes against frames.
+package lab

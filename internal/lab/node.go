@@ -1,0 +1,166 @@
+package lab
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/sandbox"
+	"weave.example/weave/tun"
+)
+
+const (
+	interfaceName = "eth0"
+	// tapQueue is how many frames a node can send before the switch reads them. It holds the largest TCP window that Linux uses by default.
+	tapQueue = 10000
+)
+
+// namespaceKinds lists a node's namespaces, by their names in /proc/PID/ns.
+var namespaceKinds = []string{"net", "uts", "mnt"}
+
+// A node is a running Node.
+type node struct {
+	Node
+	addresses
+	namespaces []*os.File  // as in namespaceKinds
+	tap        *tun.Device // in the router, if the node has one
+	tapLinks   *vnl.Handle // in the namespace of tap
+	control    net.Listener
+	paused     bool // guarded by server.processes
+}
+
+// hostsFile returns the /etc/hosts of all nodes. Names have only IPv4 addresses, because many servers listen only on those.
+func hostsFile(nodes []*node) string {
+	var b strings.Builder
+	b.WriteString("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n")
+	for _, n := range nodes {
+		fmt.Fprintf(&b, "%v\t%s\n", n.ip.Addr(), n.Name)
+	}
+	return b.String()
+}
+
+// create creates the node's namespaces and its interface. It moves the calling thread there.
+func (n *node) create(all []*node, socket string) (err error) {
+	if err := unix.Unshare(unix.CLONE_NEWUTS | unix.CLONE_NEWNS); err != nil {
+		return explainUnshare(err)
+	}
+	if err := unix.Sethostname([]byte(n.Name)); err != nil {
+		return os.NewSyscallError("sethostname", err)
+	}
+	if err := newNamespace(); err != nil {
+		return err
+	}
+	if err := n.plugIn(all); err != nil {
+		return err
+	}
+	if n.NAT != "" {
+		if err := hideBehindRouter(n.NAT); err != nil {
+			return fmt.Errorf("set up NAT: %w", err)
+		}
+	}
+	if n.Host { // for the daemon's state and sockets, and for named namespaces
+		if err := unix.Mount("tmpfs", "/run", "tmpfs", 0, "mode=755"); err != nil {
+			return fmt.Errorf("mount /run: %w", err)
+		}
+	}
+	_ = sandbox.ShowInterfaces() // it fails where /proc does, for which Serve warns
+	for _, kind := range namespaceKinds {
+		f, err := os.Open("/proc/thread-self/ns/" + kind)
+		if err != nil {
+			return err
+		}
+		n.namespaces = append(n.namespaces, f)
+	}
+	n.control, err = net.Listen("unix", socket)
+	return err
+}
+
+func explainUnshare(err error) error {
+	if errors.Is(err, unix.ENOSPC) {
+		return errors.New("this user has reached the limit of namespaces. Use fewer nodes, or have an administrator raise user.max_net_namespaces, " +
+			"user.max_mnt_namespaces and user.max_uts_namespaces")
+	}
+	return os.NewSyscallError("unshare", err)
+}
+
+// newNamespace moves the calling thread into a new network namespace. There lo is up, and programs need no capabilities.
+func newNamespace() error {
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		return explainUnshare(err)
+	}
+	for _, s := range [][2]string{
+		{"ipv4/ip_forward", "0"}, // inherited from the machine
+		{"ipv4/ip_unprivileged_port_start", "0"},
+		{"ipv4/ping_group_range", fmt.Sprintf("%d %[1]d", os.Getegid())},
+		{"ipv6/conf/default/accept_dad", "0"},
+		{"ipv6/conf/default/router_solicitations", "0"},
+	} {
+		// A kernel may lack IPv6, and a container's /proc/sys may be read-only. The defaults work too.
+		if err := setSysctl(s[0], s[1]); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.EROFS) {
+			return err
+		}
+	}
+	return vnl.LinkSetUp(&vnl.Device{LinkAttrs: vnl.LinkAttrs{Index: 1}})
+}
+
+func setSysctl(key, value string) error { return os.WriteFile("/proc/sys/net/"+key, []byte(value), 0) }
+
+// plugIn creates the TAP device in the calling thread's network namespace, with addresses, routes and neighbours.
+func (n *node) plugIn(all []*node) (err error) {
+	if n.tap, err = tun.Open(tun.Config{Name: interfaceName, MAC: n.mac[:], TxQueueLen: tapQueue, Backend: tun.Water}); err != nil {
+		return err
+	}
+	if n.tapLinks, err = vnl.NewHandle(unix.NETLINK_ROUTE); err != nil {
+		return err
+	}
+	h := n.tapLinks
+	link, err := h.LinkByName(interfaceName)
+	if err != nil {
+		return err
+	}
+	index := link.Attrs().Index
+	if err := h.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(n.ip)}); err != nil {
+		return fmt.Errorf("add the address: %w", err)
+	}
+	hasIPv6 := n.NAT == "" && h.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(n.ipv6), Flags: unix.IFA_F_NODAD}) == nil
+	if !hasIPv6 {
+		n.ipv6 = netip.Prefix{}
+	}
+	// Programs look for a default route to choose their address, and broadcasts to 255.255.255.255 need one.
+	for _, to := range []*net.IPNet{netns.IPNet(multicast), netns.Everything(false)} {
+		if err := h.RouteAdd(&vnl.Route{LinkIndex: index, Dst: to, Scope: vnl.SCOPE_LINK}); err != nil {
+			return fmt.Errorf("add the route to %v: %w", to, err)
+		}
+	}
+	for port, other := range all {
+		at := addressesOf(port, other.Node)
+		for _, ip := range []netip.Addr{at.ip.Addr(), at.ipv6.Addr()} {
+			if other == n || ip.Is6() && !hasIPv6 {
+				continue
+			}
+			if err := h.NeighSet(&vnl.Neigh{LinkIndex: index, State: vnl.NUD_PERMANENT, IP: ip.AsSlice(), HardwareAddr: at.mac[:]}); err != nil {
+				return fmt.Errorf("add the neighbour %v: %w", ip, err)
+			}
+		}
+	}
+	return nil
+}
+
+var multicast = netip.MustParsePrefix("224.0.0.0/4")
+
+// overrun returns how many frames the node's kernel dropped because the switch read too slowly.
+func (n *node) overrun() uint64 {
+	link, err := n.tapLinks.LinkByName(interfaceName)
+	if err != nil || link.Attrs().Statistics == nil { // the user may have renamed it
+		return 0
+	}
+	return link.Attrs().Statistics.TxDropped
+}

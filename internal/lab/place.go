@@ -1,0 +1,88 @@
+package lab
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/sandbox"
+)
+
+// Variables that programs in a lab get.
+const (
+	EnvLab   = "WEAVE_LAB"       // the lab's name. It also selects the lab for commands outside
+	EnvNode  = "WEAVE_LAB_NODE"  // the node's name
+	EnvNodes = "WEAVE_LAB_NODES" // the names of all nodes and hosts, separated by spaces
+)
+
+// A place is all that a process needs to enter a node.
+type place struct {
+	Variables []string
+	Host      bool
+
+	namespaces []*os.File // as in namespaceKinds
+}
+
+func (s *server) place(n *node) place {
+	var names []string
+	for _, n := range s.Nodes {
+		names = append(names, n.Name)
+	}
+	p := place{[]string{EnvLab + "=" + s.Name, EnvNode + "=" + n.Name, EnvNodes + "=" + strings.Join(names, " ")}, n.Host, n.namespaces}
+	if n.Host {
+		p.Variables = append(p.Variables, hostVariables...)
+	}
+	return p
+}
+
+// environment returns the environment of this process with the node's variables. On a host it omits weave's other variables, which are meant
+// for the machine's own daemon.
+func (p place) environment() []string {
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return p.Host && strings.HasPrefix(name, "WEAVE_") || slices.ContainsFunc(p.Variables, func(own string) bool { return strings.HasPrefix(own, name+"=") })
+	})
+	return append(env, p.Variables...)
+}
+
+// do calls f on a thread in the node, in the caller's working directory.
+//
+// Programs that f starts can configure and capture on the network, and can run weave lab exec. They get no other capabilities, so file
+// permissions apply as outside.
+func (p place) do(f func() error) error {
+	dir, err := os.Getwd()
+	if err != nil {
+		return fmt.Errorf("find the working directory: %w", err)
+	}
+	return sandbox.OnThread(func() error {
+		for _, ns := range p.namespaces {
+			err := unix.Setns(int(ns.Fd()), 0)
+			if errors.Is(err, unix.EPERM) {
+				return errors.New("this process has lost the lab's capabilities and cannot enter a node: run the command from the test itself, or from outside the lab")
+			}
+			if err != nil {
+				return os.NewSyscallError("setns", err)
+			}
+		}
+		if err := os.Chdir(dir); err != nil {
+			return fmt.Errorf("%w: the node does not see the working directory; change to another", err)
+		}
+		if err := sandbox.PassOn(unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_NET_BIND_SERVICE, unix.CAP_SYS_ADMIN, unix.CAP_SYS_CHROOT); err != nil {
+			return err
+		}
+		return f()
+	})
+}
+
+// spawn starts a command in the node.
+func (p place) spawn(command []string) (child *os.Process, err error) {
+	err = p.do(func() (err error) {
+		child, err = sandbox.Spawn(command, p.environment(), nil)
+		return err
+	})
+	return child, err
+}
