@@ -22,6 +22,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/lab"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/run"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -78,14 +79,14 @@ func exitWith(code int, err error) error {
 }
 
 // innerVerbs are the internal commands that continue another command in new namespaces. They return the exit code of the user's program.
-var innerVerbs = map[string]func(args []string) (int, error){lab.InitVerb: lab.Serve, lab.ExecVerb: lab.Joined}
+var innerVerbs = map[string]func(args []string) (int, error){lab.InitVerb: lab.Serve, lab.ExecVerb: lab.Joined, run.InitVerb: run.Serve}
 
 // usageError returns the error for an invalid command line: what is wrong, and what to write instead.
 func usageError(reason, remedy string) error { return errors.New(reason + "\n" + remedy) }
 
 // removedVerbs lists the commands that Weave Net 2.0 removed. Users still type them.
 var removedVerbs = []string{
-	"run", "start", "restart", "launch-router", "stop-router", "launch-proxy", "stop-proxy", "launch-plugin",
+	"start", "restart", "launch-router", "stop-router", "launch-proxy", "stop-proxy", "launch-plugin",
 	"stop-plugin",
 }
 
@@ -116,9 +117,12 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	if inner := innerVerbs[verb]; inner != nil {
 		return exitWith(inner(rest))
 	}
-	if slices.Contains(removedVerbs, verb) {
-		return &exitError{codeFailed, "The 'weave " + verb + "' command has been removed as of Weave Net version 2.0\n" +
-			"Please see release notes for further information"}
+	if slices.Contains(removedVerbs, verb) || verb == "run" && isOldRun(rest) {
+		text := "The 'weave " + verb + "' command has been removed as of Weave Net version 2.0\nPlease see release notes for further information"
+		if verb == "run" && isTerminal(inv.stderr) {
+			text += "\nTo run a program of this host in the network, put -- before it: weave run --name NAME -- PROGRAM"
+		}
+		return &exitError{codeFailed, text}
 	}
 	var err error
 	if inv.dirs, err = findDirs(); err != nil && verb != "lab" { // a lab has no directories

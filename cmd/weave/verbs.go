@@ -131,6 +131,7 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 			Name: "detach", ArgsUsage: "[<addr> ...] <target>", Usage: "remove addresses from a container, and its interface with the last",
 			Flags: []cli.Flag{waitFlag()}, Action: inv.detach,
 		},
+		inv.runVerb(),
 		{Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps},
 		{
 			Name: "env", Usage: "print shell commands that point docker to the proxy: eval $(weave env)", Action: inv.env,

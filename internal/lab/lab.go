@@ -90,6 +90,7 @@ func Serve(args []string) (code int, err error) {
 		code = parent.Supervise(child)
 	}
 	s.network.mu.Lock() // for good, so that the captures end with a whole frame
+	s.dismantle()
 	if code != 0 && s.random {
 		fmt.Fprintf(os.Stderr, "weave lab: --seed %d repeats the choices of loss and jitter\n", s.Seed)
 	}
@@ -142,6 +143,18 @@ func (s *server) start() error {
 		go s.serve(n.control)
 	}
 	return nil
+}
+
+// dismantle does at once what the end of this process would do in turn. The kernel takes some 30 ms to remove each interface.
+func (s *server) dismantle() {
+	if os.Getpid() == 1 {
+		_ = unix.Kill(-1, unix.SIGKILL) // all other processes of the PID namespace, if any
+	}
+	var closing sync.WaitGroup
+	for _, n := range s.nodes {
+		closing.Go(func() { n.tap.Close() })
+	}
+	closing.Wait()
 }
 
 // mount prepares the files that all nodes see.

@@ -11,6 +11,7 @@ import (
 
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // Every router has the same private network, as home routers do.
@@ -35,13 +36,13 @@ func hideBehindRouter(kind NAT) error {
 		return err
 	}
 	defer outer.Close()
-	if err := setSysctl("ipv4/ip_forward", "1"); err != nil {
+	if err := sandbox.SetSysctl("ipv4/ip_forward", "1"); err != nil {
 		return err
 	}
 	if err := nft.Commit(nil, natRules(kind)); err != nil {
 		return fmt.Errorf("%w: the kernel needs the modules nft_masq and nft_chain_nat", err)
 	}
-	if err := newNamespace(); err != nil {
+	if err := sandbox.NewNetwork(); err != nil {
 		return err
 	}
 	pair := vnl.NewVeth(vnl.NewLinkAttrs())

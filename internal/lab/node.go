@@ -1,9 +1,7 @@
 package lab
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/netip"
 	"os"
@@ -49,13 +47,13 @@ func hostsFile(nodes []*node) string {
 
 // create creates the node's namespaces and its interface. It moves the calling thread there.
 func (n *node) create(all []*node, socket string) (err error) {
-	if err := unix.Unshare(unix.CLONE_NEWUTS | unix.CLONE_NEWNS); err != nil {
-		return explainUnshare(err)
+	if err := sandbox.Unshare(unix.CLONE_NEWUTS | unix.CLONE_NEWNS); err != nil {
+		return err
 	}
 	if err := unix.Sethostname([]byte(n.Name)); err != nil {
 		return os.NewSyscallError("sethostname", err)
 	}
-	if err := newNamespace(); err != nil {
+	if err := sandbox.NewNetwork(); err != nil {
 		return err
 	}
 	if err := n.plugIn(all); err != nil {
@@ -82,36 +80,6 @@ func (n *node) create(all []*node, socket string) (err error) {
 	n.control, err = net.Listen("unix", socket)
 	return err
 }
-
-func explainUnshare(err error) error {
-	if errors.Is(err, unix.ENOSPC) {
-		return errors.New("this user has reached the limit of namespaces. Use fewer nodes, or have an administrator raise user.max_net_namespaces, " +
-			"user.max_mnt_namespaces and user.max_uts_namespaces")
-	}
-	return os.NewSyscallError("unshare", err)
-}
-
-// newNamespace moves the calling thread into a new network namespace. There lo is up, and programs need no capabilities.
-func newNamespace() error {
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return explainUnshare(err)
-	}
-	for _, s := range [][2]string{
-		{"ipv4/ip_forward", "0"}, // inherited from the machine
-		{"ipv4/ip_unprivileged_port_start", "0"},
-		{"ipv4/ping_group_range", fmt.Sprintf("%d %[1]d", os.Getegid())},
-		{"ipv6/conf/default/accept_dad", "0"},
-		{"ipv6/conf/default/router_solicitations", "0"},
-	} {
-		// A kernel may lack IPv6, and a container's /proc/sys may be read-only. The defaults work too.
-		if err := setSysctl(s[0], s[1]); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.EROFS) {
-			return err
-		}
-	}
-	return vnl.LinkSetUp(&vnl.Device{LinkAttrs: vnl.LinkAttrs{Index: 1}})
-}
-
-func setSysctl(key, value string) error { return os.WriteFile("/proc/sys/net/"+key, []byte(value), 0) }
 
 // plugIn creates the TAP device in the calling thread's network namespace, with addresses, routes and neighbours.
 func (n *node) plugIn(all []*node) (err error) {

@@ -17,8 +17,9 @@ func Check() error { return errors.Join(CheckNamespaces(), CheckTun()) }
 
 // CheckNamespaces is the part of Check that tries to create namespaces and to use its capabilities there.
 func CheckNamespaces() error {
-	attr := attributes(unix.CLONE_NEWNET|unix.CLONE_NEWNS|unix.CLONE_NEWPID, true)
-	// The child mounts before it executes, which takes a capability. It then fails to execute the empty path.
+	attr := attributes(unix.CLONE_NEWNET|unix.CLONE_NEWPID, true)
+	// The child unshares and mounts before it executes, which takes a capability. It then fails to execute the empty path.
+	attr.Unshareflags = unix.CLONE_NEWNS
 	_, err := syscall.ForkExec("", nil, &syscall.ProcAttr{Sys: attr})
 	if errors.Is(err, unix.ENOENT) {
 		return nil
@@ -54,8 +55,7 @@ func explainNamespaces(err error, proc fs.FS, program string) error {
 	}
 	switch {
 	case errors.Is(err, unix.ENOSPC):
-		return errors.New("this user has reached the limit of namespaces. An administrator raises it with:\n" +
-			"  sysctl -w user.max_user_namespaces=15000 user.max_net_namespaces=15000")
+		return errLimit
 	case errors.Is(err, unix.EINVAL):
 		return fmt.Errorf("create namespaces: %w: the kernel needs CONFIG_USER_NS and CONFIG_NET_NS, and / must be a mount point", err)
 	case !errors.Is(err, fs.ErrPermission):

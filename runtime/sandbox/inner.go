@@ -35,9 +35,14 @@ type Parent struct {
 
 // Inner connects the inner process to the outer one. It must be called before any other process is started.
 func Inner() (*Parent, error) {
-	var conn, relay int
-	if _, err := fmt.Sscanf(os.Getenv(envLinks), "%d,%d", &conn, &relay); err != nil {
+	var conn, relay, namespaces int
+	if _, err := fmt.Sscanf(os.Getenv(envLinks), "%d,%d,%d", &conn, &relay, &namespaces); err != nil {
 		return nil, errors.New("this command is internal to weave")
+	}
+	if namespaces&unix.CLONE_NEWNS != 0 { // the machine's later mounts still appear, as an automounter needs
+		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
+			return nil, fmt.Errorf("keep mounts from the machine: %w", err)
+		}
 	}
 	os.Unsetenv(envLinks)
 	unix.CloseOnExec(conn)

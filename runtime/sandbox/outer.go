@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// envLinks tells the inner process the descriptors of its connection and of the pipe for signals. They are not renumbered, because the
-// program inherits all of the caller's descriptors.
+// envLinks tells the inner process the descriptors of its connection and of the pipe for signals, and its new namespaces. The
+// descriptors are not renumbered, because the program inherits all of the caller's.
 const envLinks = "WEAVE_SANDBOX"
 
 // A Child is the inner process, as the outer process sees it.
@@ -26,19 +26,19 @@ type Child struct {
 // Start runs this executable with args in new namespaces, given as CLONE_NEW flags. Unless the caller is root with the necessary
 // capabilities, it adds a user namespace. There the caller keeps its user and group IDs, or is root if root is set.
 func Start(args []string, namespaces uintptr, root bool) (*Child, error) {
-	return start(func(env []string) (int, error) {
+	return start(namespaces, func(env []string) (int, error) {
 		return syscall.ForkExec(Executable(), commandLine(args), &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}, Sys: attributes(namespaces, root)})
 	})
 }
 
 // Join runs this executable with args in an existing user namespace that the caller owns. That may be the caller's own.
 func Join(args []string, user *os.File) (*Child, error) {
-	if Within(user, "user") {
-		return start(func(env []string) (int, error) {
+	return start(0, func(env []string) (int, error) {
+		if Within(user, "user") {
 			return syscall.ForkExec(Executable(), commandLine(args), &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}})
-		})
-	}
-	return start(func(env []string) (int, error) { return forkInto(user, Executable(), commandLine(args), env) })
+		}
+		return forkInto(user, Executable(), commandLine(args), env)
+	})
 }
 
 // Within reports whether this process is in the namespace ns. The kind is a name in /proc/self/ns.
@@ -50,7 +50,7 @@ func Within(ns *os.File, kind string) bool {
 
 func commandLine(args []string) []string { return append([]string{os.Args[0]}, args...) }
 
-func start(fork func(env []string) (pid int, err error)) (*Child, error) {
+func start(namespaces uintptr, fork func(env []string) (pid int, err error)) (*Child, error) {
 	var links [2][2]int // the connection and the pipe for signals; each has the outer end first
 	for i := range links {
 		pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
@@ -63,22 +63,19 @@ func start(fork func(env []string) (pid int, err error)) (*Child, error) {
 	}
 	c := &Child{Conn: os.NewFile(uintptr(links[0][0]), "inner"), relay: os.NewFile(uintptr(links[1][0]), "signals"), caught: catchSignals()}
 	var err error
-	if c.Pid, err = fork(append(os.Environ(), fmt.Sprintf("%s=%d,%d", envLinks, links[0][1], links[1][1]))); err != nil {
-		c.close()
+	if c.Pid, err = fork(append(os.Environ(), fmt.Sprintf("%s=%d,%d,%d", envLinks, links[0][1], links[1][1], namespaces))); err != nil {
+		signal.Stop(c.caught)
+		c.Conn.Close()
+		c.relay.Close()
 		return nil, fmt.Errorf("start a process in the namespaces: %w", err)
 	}
 	return c, nil
 }
 
-func (c *Child) close() {
-	signal.Stop(c.caught)
-	c.Conn.Close()
-	c.relay.Close()
-}
-
 // Wait relays signals until the inner process has ended, and returns its exit code.
 func (c *Child) Wait() int {
-	defer c.close()
+	defer signal.Stop(c.caught)
+	defer c.relay.Close()
 	ended := make(chan int)
 	go func() { ended <- waitFor(c.Pid, c.Pid) }()
 	for {
@@ -121,8 +118,7 @@ func catchSignals() chan os.Signal {
 
 // attributes returns the attributes of a process in new namespaces. See Start.
 func attributes(namespaces uintptr, root bool) *syscall.SysProcAttr {
-	// Package syscall makes all mounts private only if it unshares the mount namespace.
-	attr := &syscall.SysProcAttr{Cloneflags: namespaces &^ unix.CLONE_NEWNS, Unshareflags: namespaces & unix.CLONE_NEWNS}
+	attr := &syscall.SysProcAttr{Cloneflags: namespaces}
 	if Privileged() {
 		return attr
 	}

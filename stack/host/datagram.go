@@ -75,7 +75,7 @@ func (s *sessions) session(ctx context.Context, client net.Addr) (*session, erro
 	if len(s.of) >= s.f.c.limits.Sessions {
 		s.end(s.idlest())
 	}
-	c, err := s.f.connect(ctx)
+	c, err := s.f.connect(ctx, client)
 	if err != nil {
 		return nil, err
 	}

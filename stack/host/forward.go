@@ -58,9 +58,17 @@ func (c *carrier) forward(network string, at netip.AddrPort, targets []netip.Add
 // Addr returns the listening address.
 func (f *Forward) Addr() netip.AddrPort { return f.addr }
 
+type clientKey struct{}
+
+// Client returns the address of the client for which a Forward calls its Dialer with ctx.
+func Client(ctx context.Context) netip.AddrPort {
+	client, _ := ctx.Value(clientKey{}).(netip.AddrPort)
+	return client
+}
+
 // connect dials the targets in random order, those of the other address family last.
-func (f *Forward) connect(ctx context.Context) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.c.limits.DialTimeout)
+func (f *Forward) connect(ctx context.Context, client net.Addr) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, clientKey{}, addrPort(client)), f.c.limits.DialTimeout)
 	defer cancel()
 	var same, other []netip.AddrPort
 	targets := *f.targets.Load()
@@ -109,7 +117,7 @@ func shareOfTime(ctx context.Context, n int) (context.Context, context.CancelFun
 // serveTCP accepts connections and relays each to the target. When ctx ends, it resets them.
 func (f *Forward) serveTCP(ctx context.Context, l net.Listener) {
 	acceptUntil(ctx, l, f.slots, func(in net.Conn) {
-		out, err := f.connect(ctx)
+		out, err := f.connect(ctx, in.RemoteAddr())
 		if err != nil {
 			abort(in)
 			return

@@ -98,6 +98,11 @@ func (r *Relay) Publish(network string, at netip.AddrPort, targets []netip.AddrP
 	return r.publish(network, at, targets, DialKernel)
 }
 
+// PublishWith is Publish with another way to reach the targets.
+func (r *Relay) PublishWith(network string, at netip.AddrPort, targets []netip.AddrPort, dial Dialer) (*Forward, error) {
+	return r.publish(network, at, targets, dial)
+}
+
 // Close stops all Forwards of the Relay and waits for them.
 func (r *Relay) Close() {
 	r.end()
