@@ -240,6 +240,7 @@ var rules = map[string]rule{
 	"bench":               {may: []string{"netns-tests/lab"}, reason: "the bench measures the built binary"},
 	"bench/wireguard":     {reason: "a contender of the bench"},
 	"bench/relay":         {may: []string{"netns-tests/lab"}, reason: "the wire of the bench; its test has a lab"},
+	"examples/replica":    {reason: "it stands for a user's program"},
 	"packaging":           {reason: "packages are made of the built binary"},
 	"packaging/ociimage":  {reason: "packages are made of the built binary"},
 	"scripts/testsummary": {reason: "a filter of go test's output"},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -23,7 +24,7 @@ const defaultLabNodes = 3
 
 // labVerb returns the command lab. It passes each fault to apply.
 func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.Command {
-	name := &cli.StringFlag{Name: "name", Usage: "`name` of the lab to start or to control", DefaultText: "a random one; $WEAVE_LAB, or the only lab"}
+	name := &cli.StringFlag{Name: "name", Usage: "`name` of the lab", DefaultText: "a random one to start; $WEAVE_LAB or the only lab to control"}
 	asJSON := &cli.BoolFlag{Name: "json", Usage: "print the status as JSON; at the start, once the lab is ready"}
 	start := under[cli.Flag]("Options to start a lab",
 		&cli.StringFlag{Name: "nodes", Usage: "`number` of nodes, n1 to nN, or their names with commas", DefaultText: "3, or none with --hosts"},
@@ -99,20 +100,20 @@ func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
 	} else if !c.IsSet("hosts") {
 		t.Nodes.Count = defaultLabNodes
 	}
-	for flag, names := range map[string]*lab.Names{"nodes": &t.Nodes, "hosts": &t.Hosts} {
-		if n, err := strconv.Atoi(c.String(flag)); err == nil {
+	for option, names := range map[string]*lab.Names{"nodes": &t.Nodes, "hosts": &t.Hosts} {
+		if n, err := strconv.Atoi(c.String(option)); err == nil {
 			*names = lab.Names{Count: n}
-		} else if c.IsSet(flag) {
-			*names = lab.Names{List: strings.Split(c.String(flag), ",")}
+		} else if c.IsSet(option) {
+			*names = lab.Names{List: strings.Split(c.String(option), ",")}
 		}
 	}
 	if cfg, err = t.Config(); err != nil {
 		return cfg, err
 	}
-	for flag, kind := range map[string]lab.NAT{"nat": lab.Cone, "symmetric-nat": lab.Symmetric} {
-		for _, list := range c.StringSlice(flag) {
+	for option, kind := range map[string]lab.NAT{"nat": lab.Cone, "symmetric-nat": lab.Symmetric} {
+		for _, list := range c.StringSlice(option) {
 			if err := cfg.SetNAT(list, kind); err != nil {
-				return cfg, fmt.Errorf("--%s: %w", flag, err)
+				return cfg, fmt.Errorf("--%s: %w", option, err)
 			}
 		}
 	}
@@ -154,9 +155,13 @@ func (inv *invocation) parseFault(ctx context.Context, text string) (fault lab.F
 	})
 	app := newApp([]*cli.Command{v}, io.Discard)
 	line, err := normalize(v, words)
-	if err == nil {
-		err = app.RunContext(ctx, line)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		return fault, errors.New("'weave lab --help' explains the options")
+	case err != nil:
+		return fault, err
 	}
+	err = app.RunContext(ctx, line)
 	return fault, err
 }
 

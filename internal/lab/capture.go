@@ -14,8 +14,8 @@ import (
 // captures writes a file for each node, with the frames that it sent and those that reached it. The format is pcap with timestamps in
 // nanoseconds; see pcap-savefile(5).
 type captures struct {
-	files  []*bufio.Writer // by port; nil without a directory
-	dirty  []*bufio.Writer
+	files []*bufio.Writer // by port; nil without a directory
+	dirty []*bufio.Writer
 }
 
 func openCaptures(dir string, nodes []*node) (*captures, error) {

@@ -94,7 +94,9 @@ func (c Config) Check() error {
 	return nil
 }
 
-func (c Config) hasHosts() bool { return slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Host }) }
+func (c Config) hasHosts() bool {
+	return slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Host })
+}
 
 // publicHosts returns the names of the hosts without NAT.
 func (c Config) publicHosts() (names []string) {

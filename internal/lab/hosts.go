@@ -2,12 +2,15 @@ package lab
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/sandbox"
 )
@@ -20,6 +23,36 @@ const (
 
 // hostVariables keep a host's daemon in the host's own /run.
 var hostVariables = []string{"WEAVE_STATE_DIR=/run/weave-state", "WEAVE_RUN_DIR=/run/weave"}
+
+// mountRun gives the calling thread an empty /run, for a daemon's state and sockets and for named namespaces. It also hides the machine's
+// container engines. The directories of /run that hold the working directory or programs stay, as /run/user and NixOS need.
+func mountRun() error {
+	dir, _ := os.Getwd() // place.do reports an error
+	kept := map[string]*os.File{}
+	for _, path := range append(filepath.SplitList(os.Getenv("PATH")), dir, filepath.Dir(sandbox.Executable())) {
+		rest, below := strings.CutPrefix(path, "/run/")
+		name, _, _ := strings.Cut(rest, "/")
+		if !below || name == "" || strings.HasPrefix(name, "weave") || kept[name] != nil {
+			continue
+		}
+		if f, err := os.OpenFile("/run/"+name, unix.O_PATH|unix.O_DIRECTORY, 0); err == nil {
+			defer f.Close()
+			kept[name] = f
+		}
+	}
+	if err := unix.Mount("tmpfs", "/run", "tmpfs", 0, "mode=755"); err != nil {
+		return err
+	}
+	for name, f := range kept {
+		if err := os.Mkdir("/run/"+name, 0o755); err != nil {
+			return err
+		}
+		if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), "/run/"+name, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // launchHosts launches weave on all hosts, and waits until each knows all the others. Every host dials the first public one.
 func (s *server) launchHosts() error {

@@ -49,10 +49,10 @@ type handover struct {
 // server is a running lab.
 type server struct {
 	handover
-	nodes     []*node // as in Config.all
+	nodes     []*node     // as in Config.all
 	shared    [2]*os.File // the user and PID namespaces
 	network   *network
-	random    bool // loss or jitter has been set; guarded by network.mu
+	random    bool       // loss or jitter has been set; guarded by network.mu
 	processes sync.Mutex // held while processes are searched or signalled; guards node.paused and node.tapLinks
 }
 
@@ -68,7 +68,7 @@ func Serve(args []string) (code int, err error) {
 		return 0, err
 	}
 	s.Capture = args[0]
-	if err := s.start(); err != nil {
+	if err := parent.Interruptible(s.start); err != nil {
 		return 0, fmt.Errorf("weave lab cannot start: %w", err)
 	}
 	switch {
@@ -166,5 +166,5 @@ func (s *server) mount() error {
 	if err := sandbox.Cover("/etc/hosts", hostsFile(s.nodes)); err != nil {
 		return err
 	}
-	return sandbox.ResolveWith("nameserver 127.0.0.1\n", "files") // other names fail at once
+	return sandbox.ResolveWith("nameserver 127.0.0.1\n") // other names fail at once
 }

@@ -64,8 +64,8 @@ func (n *node) create(all []*node, socket string) (err error) {
 			return fmt.Errorf("set up NAT: %w", err)
 		}
 	}
-	if n.Host { // for the daemon's state and sockets, and for named namespaces
-		if err := unix.Mount("tmpfs", "/run", "tmpfs", 0, "mode=755"); err != nil {
+	if n.Host {
+		if err := mountRun(); err != nil {
 			return fmt.Errorf("mount /run: %w", err)
 		}
 	}

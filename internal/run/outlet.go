@@ -108,7 +108,7 @@ var lingerLimits = map[string]time.Duration{
 
 // linger waits for the connections that the program has closed. A program can write and exit at once, and its last data needs the
 // interfaces and relays.
-func linger() {
+func linger() error {
 	for start := time.Now(); ; time.Sleep(5 * time.Millisecond) {
 		v4, _ := os.ReadFile("/proc/self/net/tcp")
 		v6, _ := os.ReadFile("/proc/self/net/tcp6") // missing without IPv6
@@ -119,7 +119,7 @@ func linger() {
 			}
 		}
 		if time.Since(start) >= limit {
-			return
+			return nil
 		}
 	}
 }

@@ -110,8 +110,9 @@ func Serve(command []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer linger()
-	return parent.Supervise(child), nil
+	code := parent.Supervise(child)
+	_ = parent.Interruptible(linger) // the program's exit code counts
+	return code, nil
 }
 
 // enter moves the calling thread into a new network namespace, and publishes its ports.
@@ -120,7 +121,7 @@ func (h handover) enter() (*publisher, error) {
 		return nil, os.NewSyscallError("sethostname", err)
 	}
 	if h.ResolvConf != "" {
-		if err := sandbox.ResolveWith(h.ResolvConf, "files dns"); err != nil {
+		if err := sandbox.ResolveWith(h.ResolvConf); err != nil {
 			return nil, err
 		}
 	}

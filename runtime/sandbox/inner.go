@@ -61,6 +61,21 @@ func Inner() (*Parent, error) {
 	return p, nil
 }
 
+// Interruptible calls f in a goroutine and returns its error. If a signal arrives first, or the outer process dies, it returns a
+// *ProgramError at once. The caller must then exit.
+func (p *Parent) Interruptible(f func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	var sig os.Signal
+	select {
+	case err := <-done:
+		return err
+	case sig = <-p.caught:
+	case sig = <-p.relayed:
+	}
+	return &ProgramError{codeSignal + int(sig.(syscall.Signal)), "interrupted"}
+}
+
 // Idle waits for a signal or for the death of the outer process. It is Supervise for an inner process without a program.
 func (p *Parent) Idle() {
 	signal.Ignore(unix.SIGCHLD) // the kernel then reaps children

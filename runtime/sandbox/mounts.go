@@ -40,13 +40,13 @@ func Cover(path, text string) error {
 }
 
 // ResolveWith replaces /etc/resolv.conf, and keeps the C library from asking nscd or systemd-resolved. Both would answer for the host's
-// network. sources is the new value of "hosts:" in nsswitch.conf(5).
-func ResolveWith(resolvConf, sources string) error {
+// network.
+func ResolveWith(resolvConf string) error {
 	const nsswitch = "/etc/nsswitch.conf"
 	old, _ := os.ReadFile(nsswitch) // Cover reports a missing file
 	others := regexp.MustCompile(`(?m)^\s*hosts:.*$`).ReplaceAllString(string(old), "")
 	for _, err := range []error{
-		Cover("/etc/resolv.conf", resolvConf), Cover(nsswitch, others+"\nhosts: "+sources+"\n"), hideNameCache(),
+		Cover("/etc/resolv.conf", resolvConf), Cover(nsswitch, others+"\nhosts: files dns\n"), hideNameCache(),
 	} {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
