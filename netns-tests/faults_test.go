@@ -44,25 +44,23 @@ func TestHeavyLoss(t *testing.T) {
 //
 //	c1 ── host1 ══100 ms══ host2 ── c2
 func TestLatency(t *testing.T) {
-	l := newLab(t, lab.Config{Hosts: 2})
-	must(t, l.Hosts[1].Delay(100*time.Millisecond))
-	launch(t, l.Hosts[0], "--no-fastdp")
-	launch(t, l.Hosts[1], l.Hosts[0].IP, "--no-fastdp")
-	waitMesh(t, l.Hosts...)
-	p := pair{l, container(t, l.Hosts[0], "10.2.1.1/24"), container(t, l.Hosts[1], "10.2.1.2/24")}
+	l := usersLab(t, "--hosts 2")
+	l.do("link h1 h2 --delay 100ms")
+	l.do("exec h1 sh -ec 'weave stop; weave launch --no-fastdp --runtime=none h2'")
+	c1, c2 := l.idle("weave lab exec h1 weave run --addr 10.2.1.1/24 --"), l.idle("weave lab exec h2 weave run --addr 10.2.1.2/24 --")
 	eventually(t, settle, func() error {
-		took, err := p.c1.Ping("10.2.1.2", 56, time.Second)
+		took, err := c1.Ping("10.2.1.2", 56, time.Second)
 		if err == nil && took < 200*time.Millisecond {
 			return fmt.Errorf("a ping took only %v", took)
 		}
 		return err
 	})
-	shows(t, l.Hosts[0], settle, "(host2)", "direct", "rtt=2")
-	tcp := hold(t, p.c1.NS, p.c2.NS, "10.2.1.2:7")
+	l.until("weave lab exec h1 weave status connections | grep 'sleeve.*(h2).* direct .* rtt=2[0-9][0-9]'")
+	tcp := hold(t, c1.NS, c2.NS, "10.2.1.2:7")
 	for range 5 {
 		tcp.asks(t, settle)
 	}
-	done, err := lab.Transfer(p.c1.NS, p.c2.NS, "10.2.1.2:5001", 4<<20, time.Minute)
+	done, err := lab.Transfer(c1.NS, c2.NS, "10.2.1.2:5001", 4<<20, time.Minute)
 	must(t, err)
 	t.Logf("transfer at 200 ms: %.3f Gb/s", done.Gbps())
 }

@@ -20,5 +20,7 @@
 //
 // One goroutine must build a Lab and its parts. NS.Do, the traffic functions and Host.Weave are safe for concurrent use.
 //
+// The harness does not use weave lab, so that a fault of the program cannot hide in it. Tests that need delay use that command.
+//
 // Assertions about weave belong in the tests of the parent folder. This package does not duplicate helpers of package testing.
 package lab

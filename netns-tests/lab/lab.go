@@ -34,7 +34,6 @@ type Lab struct {
 	boxes []*Box
 
 	machines []*Machine
-	wires    []*os.File // sockets opened by Host.Delay
 }
 
 // New builds the underlay and its hosts; nothing runs in them yet.
@@ -139,9 +138,6 @@ func (l *Lab) Close() error {
 	}
 	for _, b := range l.boxes {
 		errs = append(errs, b.Close())
-	}
-	for _, w := range l.wires {
-		errs = append(errs, w.Close())
 	}
 	for _, h := range l.Hosts {
 		for _, u := range h.users {
