@@ -112,6 +112,18 @@ func TestLabSignals(t *testing.T) {
 	})
 }
 
+// A script can read from its terminal again after an interactive shell in a lab.
+func TestLabGivesTheTerminalBack(t *testing.T) {
+	needs(t, "script", "bash")
+	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
+	o.write("test.sh", "#!/bin/sh\nweave lab -- bash --norc -ic 'sleep 0; true'\nread word && echo got $word\n")
+	j := o.start("exec script -qec ./test.sh /dev/null")
+	fmt.Fprintln(j.stdin, "this")
+	for !strings.Contains(j.line(), "got this") {
+	}
+	good(t, j.wait())
+}
+
 // However a lab ends, its processes end too, even one that has left its session.
 func TestLabLeavesNothing(t *testing.T) {
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {

@@ -69,6 +69,9 @@ func Serve(args []string) (code int, err error) {
 	}
 	s.Capture = args[0]
 	if err := parent.Interruptible(s.start); err != nil {
+		if errors.Is(err, unix.EMFILE) {
+			err = fmt.Errorf("%w: each node takes about ten; raise the limit with ulimit -n", err)
+		}
 		return 0, fmt.Errorf("weave lab cannot start: %w", err)
 	}
 	switch {

@@ -83,8 +83,23 @@ func (c *Child) Wait() int {
 		case sig := <-c.caught:
 			_, _ = c.relay.Write([]byte{byte(sig.(syscall.Signal))}) // the inner process may have just ended
 		case code := <-ended:
+			reclaimTerminal()
 			return code
 		}
+	}
+}
+
+// reclaimTerminal makes this process group the terminal's foreground again if that has no processes. An interactive shell in a PID namespace
+// takes the foreground, but cannot name this group to give it back. A script that ran the shell would be stopped at its next read.
+func reclaimTerminal() {
+	tty, err := unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return
+	}
+	defer unix.Close(tty)
+	if group, err := unix.IoctlGetInt(tty, unix.TIOCGPGRP); err == nil && group > 0 && unix.Kill(-group, 0) == unix.ESRCH {
+		signal.Ignore(unix.SIGTTOU)                                      // the kernel stops a background process that tries
+		_ = unix.IoctlSetPointerInt(tty, unix.TIOCSPGRP, unix.Getpgrp()) // then the user's shell takes it back
 	}
 }
 
