@@ -78,11 +78,17 @@ func tunUsable() error {
 // peerWarnings matches launch's warnings about peers that are down, slow to answer, or left out. Tests launch hosts in any order.
 var peerWarnings = regexp.MustCompile(`(?m)^WARNING: (.* cannot be reached|this host starts without peers).*\n`)
 
+// launchNotes matches what launch says when nothing is wrong: that the network has no password, and how containers join.
+var launchNotes = regexp.MustCompile(`(?m)^(WARNING: this network has no password|Containers join with): .*\n`)
+
+// complaints returns a command's standard error without launchNotes.
+func complaints(r lab.Result) string { return launchNotes.ReplaceAllString(r.Stderr, "") }
+
 // run runs a weave command that must succeed and returns its output.
 func run(t *testing.T, h *lab.Host, args ...string) string {
 	t.Helper()
 	r := h.Weave(args...)
-	if r.RC != 0 || r.Err != nil || r.Held || peerWarnings.ReplaceAllString(r.Stderr, "") != "" {
+	if r.RC != 0 || r.Err != nil || r.Held || peerWarnings.ReplaceAllString(complaints(r), "") != "" {
 		t.Fatalf("on host%d: %v", h.Index, r)
 	}
 	return r.Stdout

@@ -105,27 +105,30 @@ func refusedInvitation(t *testing.T, h *lab.Host, command []string, why string) 
 	}
 }
 
-// launch warns if it listens on a public address without a password.
+// launch says in one line that a network without a password is open. It names the host's public address, if there is one.
 func TestLaunchWarnsOfAnOpenNetwork(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
-	// A public address from a deprecated range (RFC 7526), so that it belongs to no real host.
-	warning := "whoever reaches 192.88.99.7:6783 can join it"
+	const public = "192.88.99.7" // from a deprecated range (RFC 7526), so that it belongs to no real host
 	for _, c := range []struct {
 		address string
 		args    []string
-		warned  bool
+		open    string
 	}{
-		{address: "100.64.0.7/24"},
-		{address: "192.88.99.7/24", warned: true},
-		{address: "192.88.99.7/24", args: []string{"--password", "x"}},
-		{address: "192.88.99.7/24", args: []string{"--host", "127.0.0.1"}},
+		{address: "100.64.0.7/24", open: "port 6783"},
+		{address: public + "/24", open: public + ":6783"},
+		{address: public + "/24", args: []string{"--password", "x"}},
+		{address: public + "/24", args: []string{"--host", "127.0.0.1", "--port", "7783"}, open: "port 7783"}, // to the host's other users
 	} {
 		must(t, h.AddAddr("eth0", c.address))
-		r := h.Weave(append([]string{"launch"}, c.args...)...)
+		r := h.Weave(append([]string{"launch", "--runtime=none"}, c.args...)...)
 		good(t, r)
-		if got := strings.Contains(r.Stderr, warning); got != c.warned || strings.Count(r.Stderr, "\n") > 1 {
-			t.Errorf("with %s, launch %q says %q, want the warning: %v", c.address, c.args, r.Stderr, c.warned)
+		want := ""
+		if c.open != "" {
+			want = "WARNING: this network has no password: anyone who reaches " + c.open + " can join it. 'weave invite' closes it\n"
+		}
+		if r.Stderr != want {
+			t.Errorf("with %s, launch %q says %q, want %q", c.address, c.args, r.Stderr, want)
 		}
 		run(t, h, "stop")
 		must(t, h.DelAddr("eth0", c.address))

@@ -218,7 +218,7 @@ func TestLaunchWarnsOfPeers(t *testing.T) {
 		{[]string{"--resume"}, "'weave check " + down + "'"},
 	} {
 		r := h.Weave(append([]string{"launch"}, c.args...)...)
-		if r.RC != 0 || !instanceID.MatchString(r.Stdout) || !strings.Contains(r.Stderr, c.warning) || strings.Count(r.Stderr, "\n") != min(len(c.warning), 1) {
+		if r.RC != 0 || !instanceID.MatchString(r.Stdout) || !strings.Contains(r.Stderr, c.warning) || strings.Count(complaints(r), "\n") != min(len(c.warning), 1) {
 			t.Errorf("want a daemon and the warning %q: %v", c.warning, r)
 		}
 		run(t, h, "stop")

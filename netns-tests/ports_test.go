@@ -20,7 +20,7 @@ func TestSecondLaunchFindsPorts(t *testing.T) {
 	must(t, err)
 	two, err := h.NewUser()
 	must(t, err)
-	if r := one.Weave("launch"); r.RC != 0 || r.Stderr != "" {
+	if r := one.Weave("launch"); r.RC != 0 || complaints(r) != "" {
 		t.Fatal(r)
 	}
 	if r := two.Weave("launch", "--port", "6784"); r.RC != 1 || !strings.Contains(r.Stderr, "--port chooses another port") {

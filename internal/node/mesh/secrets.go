@@ -21,11 +21,11 @@ import (
 // Secrets holds the passwords that this peer accepts, and passes them to the control transport, the session loop and the mesh. A change
 // applies to future handshakes and does not itself close any connection.
 type Secrets struct {
-	mesh    *Loop
-	port    uint16 // for targets without a port
-	log     *slog.Logger
-	host    HostAddresses
-	earlier []string // the targets of the last run that had any
+	mesh  *Loop
+	port  uint16 // for targets without a port
+	log   *slog.Logger
+	host  HostAddresses
+	offer string // see resumeOffer
 
 	look chan struct{} // capacity 1; signals a new view, in which a peer may need a password
 	got  chan []peer.Secret
@@ -40,17 +40,19 @@ type Secrets struct {
 func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	s := &Secrets{
 		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
-		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), list: m.Secrets, earlier: m.Mesh.Targets,
+		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), list: m.Secrets, offer: resumeOffer(m, host.Cfg),
 	}
 	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {
 		s.guests = keysOf(m.Mesh.Pins)
 	}
 	l.Transport.SetPSKs(PSKsOf(s.list), s.guests)
-	if open := s.Openness(); open != "" {
-		s.log.Warn(open)
+	if s.offer != "" {
+		s.log.Warn(s.offer)
 	}
-	if len(m.Targets(host.Cfg)) == 0 && len(s.earlier) > 0 {
-		s.log.Warn(earlierTargetsText(s.earlier))
+	if open, public := s.openness(); public {
+		s.log.Warn(open)
+	} else if open != "" {
+		s.log.Info(open)
 	}
 	l.Subscribe(peer.ChannelSecret, s.received)
 	l.Watchers = append(l.Watchers, func(*peer.View) { queue.Wake(s.look) })

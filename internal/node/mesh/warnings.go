@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 )
@@ -17,22 +18,30 @@ const maxUnreached = 5
 
 // LaunchWarnings implements api.Secrets.
 func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
-	warnings := s.Refusals(ctx, nil)
+	refusals := s.Refusals(ctx, nil)
 	v := s.mesh.View.Load()
-	warnings = append(warnings, unreachedIn(v, s.port, s.host.Cfg.Resume)...)
-	if len(v.Targets) == 0 && len(s.earlier) > 0 {
-		warnings = append(warnings, earlierTargetsText(s.earlier))
+	var warnings []string
+	if len(v.Targets) == 0 && s.offer != "" {
+		warnings = append(warnings, s.offer)
 	}
-	if open := s.Openness(); open != "" {
+	warnings = slices.Concat(warnings, refusals, unreachedIn(v, s.port, s.host.Cfg.Resume))
+	if open, _ := s.openness(); open != "" {
 		warnings = append(warnings, open)
 	}
 	return warnings
 }
 
-// earlierTargetsText names the targets of an earlier run to a user who launched without any.
-func earlierTargetsText(targets []string) string {
-	return fmt.Sprintf("this host starts without peers, but an earlier run had some: 'weave connect %s' adds them now, 'weave launch --resume' starts with them",
-		strings.Join(targets, " "))
+// resumeOffer returns the warning for a launch without peers on a host that had some in an earlier run, or "".
+func resumeOffer(m Memory, cfg config.Config) string {
+	const alone = "this host starts without peers, but an earlier run had some: "
+	switch {
+	case len(m.Targets(cfg)) > 0:
+	case len(m.Mesh.Targets) > 0:
+		return fmt.Sprintf(alone+"'weave connect %s' adds them now, 'weave launch --resume' starts with them", strings.Join(m.Mesh.Targets, " "))
+	case len(m.Mesh.Addresses) > 0 && !cfg.Resume && !m.Crashed && !cfg.NoDiscovery: // the others dialled this host
+		return alone + "it waits until they connect, 'weave launch --resume' dials them"
+	}
+	return ""
 }
 
 // unreachedIn returns warnings about the targets that have not answered. It leaves out those that refuse the password, which refusalsIn
@@ -182,15 +191,16 @@ func isPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// Openness returns a warning if strangers can join the network, or "" if they cannot, as far as is known.
-func (s *Secrets) Openness() string {
+// openness returns a warning if the network has no password, and reports whether this host has a public address.
+func (s *Secrets) openness() (warning string, public bool) {
 	if s.mesh.Sessions.Sealed() {
-		return ""
+		return "", false
 	}
+	const format = "this network has no password: anyone who reaches %v can join it. 'weave invite' closes it"
 	for _, text := range s.host.Candidates() {
 		if at, err := netip.ParseAddrPort(text); err == nil && isPublic(at.Addr()) {
-			return fmt.Sprintf("this network has no password: whoever reaches %s can join it. 'weave invite' gives it one", at)
+			return fmt.Sprintf(format, at), true
 		}
 	}
-	return ""
+	return fmt.Sprintf(format, fmt.Sprint("port ", s.port)), false
 }
