@@ -116,6 +116,10 @@ func (e *engine) disconnected(err error) {
 		err = errors.New("the engine closed the connection")
 	}
 	was := e.state.Load()
+	if e.NoService != nil && was.version == "" && e.absent() { // the usual way to run such an engine
+		e.state.Store(&engineState{reason: "its service is not started, which only 'weave attach NAME' needs"})
+		return
+	}
 	if was.connected || (!e.quiet && was.reason != err.Error()) {
 		e.log.Warn("container engine is not reachable; trying again", "endpoint", e.endpoint, "err", err)
 	}
