@@ -2,25 +2,22 @@ package check
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	goruntime "runtime"
 	"strings"
-	"syscall"
 
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // kernel checks that root can create the needed interface types, or that a user can create namespaces.
-func kernel(ctx context.Context, asked Options) []Finding {
+func kernel(_ context.Context, asked Options) []Finding {
 	const topic = "kernel"
 	if !asked.Root {
-		return userNamespaces(ctx)
+		return userNamespaces()
 	}
 	missing, err := missingDevices()
 	switch {
@@ -63,33 +60,21 @@ func missingDevices() (missing []string, err error) {
 	return missing, err
 }
 
-// userNamespaces starts a process in new user and network namespaces, as a rootless engine does.
-func userNamespaces(ctx context.Context) []Finding {
+// userNamespaces checks that a user can create namespaces, as a rootless engine does.
+func userNamespaces() []Finding {
 	const topic = "user namespaces"
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "version")
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNET,
-		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+	if err := sandbox.CheckNamespaces(); err != nil {
+		return problem(topic, err.Error())
 	}
-	if err := cmd.Start(); err != nil {
-		return problem(topic, fmt.Sprintf("users cannot have them: %v. An administrator allows it: sysctl -w user.max_user_namespaces=15000 "+
-			"and, where they exist, kernel.unprivileged_userns_clone=1 and kernel.apparmor_restrict_unprivileged_userns=0", err))
-	}
-	_ = cmd.Wait() // only the start matters
 	return fine(topic, "users can have them")
 }
 
 // tunnels checks /dev/net/tun and, for root, whether IPsec or WireGuard can encrypt the kernel path.
 func tunnels(_ context.Context, asked Options) []Finding {
 	const topic, device = "TUN", "/dev/net/tun"
-	f, err := os.OpenFile(device, os.O_RDWR, 0)
-	switch {
-	case errors.Is(err, os.ErrPermission) && !asked.Root:
-		return problem(topic, "users may not open "+device+": an administrator allows it with chmod 0666 "+device)
-	case err != nil:
-		return problem(topic, fmt.Sprintf("%v: modprobe tun; in a container, give it the device (--device %s)", err, device))
+	if err := sandbox.CheckTun(); err != nil {
+		return problem(topic, err.Error())
 	}
-	f.Close()
 	found := fine(topic, device+" can be opened")
 	if !asked.Root {
 		return found

@@ -98,7 +98,7 @@ func engines(ctx context.Context, asked Options) []Finding {
 		}
 	}
 	if found == nil {
-		return fine("engines", "neither Docker nor Podman's service runs here; 'weave attach' joins any namespace, 'weave setup-podman' Podman's containers")
+		return fine("engines", "neither Docker nor Podman's service runs here; 'weave attach' joins any namespace, 'weave launch --runtime=podman' Podman's containers")
 	}
 	return found
 }
