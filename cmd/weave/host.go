@@ -42,8 +42,19 @@ func (inv *invocation) expose(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().Expose(ctx, form) }))
+	text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().Expose(ctx, form) })
+	if err := inv.print(text, err); err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 && !c.IsSet("publish") && !c.IsSet("import") {
+		inv.say(exposedWithoutRoot)
+	}
+	return nil
 }
+
+// exposedWithoutRoot says from where a user's exposed address answers. It belongs to the daemon's own TCP/IP stack, not to the kernel's.
+const exposedWithoutRoot = "Without root, this address answers in the network's containers, but not on this host.\n" +
+	"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'."
 
 func (inv *invocation) hide(c *cli.Context) error {
 	form, err := exposeForm(c)
