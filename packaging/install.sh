@@ -39,7 +39,10 @@ files() {
 644 copyright $prefix/share/doc/weave/copyright
 644 systemd/user/weave.service $units/user/weave.service
 END
-  [ -n "$user" ] || echo "644 systemd/system/weave.service $units/system/weave.service"
+  [ -n "$user" ] || cat <<END
+644 systemd/system/weave.service $units/system/weave.service
+644 apparmor-profile $prefix/share/weave/apparmor-profile
+END
 }
 
 # step runs one of the packages' scripts on this host.
@@ -53,7 +56,7 @@ install_all() {
     mkdir -p "$destdir$(dirname "$to")"
     rm -f "$destdir$to.new"
     case $from in
-      systemd/*) sed "s|@bindir@|$bindir|g" "$from" >"$destdir$to.new" ;;
+      systemd/* | apparmor-profile) sed "s|@bindir@|$bindir|g" "$from" >"$destdir$to.new" ;;
       *) cp "$from" "$destdir$to.new" ;;
     esac
     chmod "$mode" "$destdir$to.new"
@@ -81,7 +84,7 @@ remove_all() {
   files | while read -r _ _ to; do
     rm -f "$destdir$to"
   done
-  rmdir "$destdir$prefix/share/doc/weave" 2>/dev/null || true
+  rmdir "$destdir$prefix/share/doc/weave" "$destdir$prefix/share/weave" 2>/dev/null || true
 }
 
 case ${1:-install} in

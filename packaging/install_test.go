@@ -71,6 +71,7 @@ func TestInstallAndUninstall(t *testing.T) {
 		"-rw-r--r-- /opt/weave/share/doc/weave/copyright",
 		"-rw-r--r-- /opt/weave/share/fish/vendor_completions.d/weave.fish",
 		"-rw-r--r-- /opt/weave/share/man/man1/weave.1",
+		"-rw-r--r-- /opt/weave/share/weave/apparmor-profile",
 		"-rw-r--r-- /opt/weave/share/zsh/site-functions/_weave",
 		"-rwxr-xr-x /opt/weave/bin/weave",
 	}
@@ -94,6 +95,10 @@ func TestInstallAndUninstall(t *testing.T) {
 			t.Errorf("%s unit (%v) does not start what was installed:\n%s", kind, err, text)
 		}
 		verify(t, kind, unit, filepath.Join(root, "opt/weave/bin/weave"))
+	}
+	profile, err := os.ReadFile(filepath.Join(root, "opt/weave/share/weave/apparmor-profile"))
+	if err != nil || !strings.Contains(string(profile), `profile weave "/opt/weave/bin/weave" `) {
+		t.Errorf("the AppArmor profile (%v) is not for what was installed:\n%s", err, profile)
 	}
 
 	// An upgrade keeps the configuration, and so does a removal.
@@ -152,7 +157,7 @@ func TestConfigurationIsValid(t *testing.T) {
 	}
 	dir := stage(t)
 	file := filepath.Join(t.TempDir(), "weave.conf")
-	examples := strings.NewReplacer("\n#peer", "\npeer", "\n#password-file", "\npassword-file").Replace(string(text))
+	examples := strings.NewReplacer("\n#peer", "\npeer", "\n#runtime", "\nruntime", "\n#password-file", "\npassword-file").Replace(string(text))
 	for _, text := range []string{string(text), examples} {
 		if err := os.WriteFile(file, []byte(text+"\nlog-level = wrong-on-purpose\n"), 0o600); err != nil {
 			t.Fatal(err)

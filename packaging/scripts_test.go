@@ -25,6 +25,11 @@ esac`,
 esac`,
 	"deb-systemd-invoke": `[ ! -e "$ROOT/forbidden" ] && [ "$1" != start -o -e "$ROOT/enabled" ] || exit 0
 VIA=invoke systemctl "$@"`,
+	"aa-enabled": `[ -e "$ROOT/apparmor-on" ]`,
+	"apparmor_parser": `case $1 in
+  --skip-kernel-load) [ -e "$ROOT/apparmor-4" ] ;;
+  *) echo "apparmor_parser $1" >>"$ROOT/log" ;;
+esac`,
 }
 
 // absolute matches the directories of the host in a script.
@@ -44,44 +49,94 @@ func TestMaintainerScripts(t *testing.T) {
 		{"rpm", "enabled active not-debian", "postinstall 2, preremove 0", "systemctl try-restart, systemctl stop"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			root := t.TempDir()
-			write := func(name, text string) {
-				t.Helper()
-				path := filepath.Join(root, name)
-				if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755)); err != nil {
-					t.Fatal(err)
-				}
-			}
-			for name, text := range fakes {
-				if name != "deb-systemd-invoke" || !strings.Contains(c.state, "not-debian") {
-					write("bin/"+name, "#!/bin/sh\n"+text+"\n")
-				}
-			}
-			for _, name := range []string{"cat", "grep", "rm"} { // the only real programs in PATH
-				path, err := exec.LookPath(name)
-				if err := errors.Join(err, os.Symlink(path, filepath.Join(root, "bin", name))); err != nil {
-					t.Fatal(err)
-				}
-			}
-			for _, name := range append(strings.Fields(c.state), "log", "run/systemd/system/unit") {
-				write(name, "")
-			}
+			root := fakeHost(t, c.state)
 			if c.state == "hook" {
-				write("etc/containers/oci/hooks.d/weave.json", `"`+root+`/bin/weave" "--all"`)
+				write(t, root, "etc/containers/oci/hooks.d/weave.json", `"`+root+`/bin/weave" "--all"`)
 			}
-			for step := range strings.SplitSeq(c.steps, ", ") {
-				name, arg, _ := strings.Cut(step, " ")
-				text, err := os.ReadFile("scripts/" + name + ".sh")
-				if err != nil {
-					t.Fatal(err)
-				}
-				script := strings.ReplaceAll(absolute.ReplaceAllString(string(text), root+"$0"), "@bindir@", root+"/bin")
-				run(t, []string{"ROOT=" + root, "PATH=" + root + "/bin"}, "sh", "-c", script, name, arg)
-			}
-			log, err := os.ReadFile(filepath.Join(root, "log"))
-			if got := strings.ReplaceAll(strings.TrimSpace(string(log)), "\n", ", "); err != nil || got != c.want {
-				t.Errorf("calls: %q, %v; want %q", got, err, c.want)
+			if got := runScripts(t, root, c.steps); got != c.want {
+				t.Errorf("calls: %q; want %q", got, c.want)
 			}
 		})
 	}
+}
+
+// The profile is active only where AppArmor's parser accepts it, and only while weave is installed.
+func TestAppArmorProfileIsActivated(t *testing.T) {
+	const (
+		active  = "etc/apparmor.d/weave"
+		written = "# written by weave; removed with it\npackaged\n"
+		loaded  = "apparmor_parser --replace, invoke try-restart"
+	)
+	for _, c := range []struct{ name, state, before, steps, calls, after string }{
+		{"AppArmor 4", "apparmor-4 apparmor-on", "", "postinstall configure", loaded, written},
+		{"switched off", "apparmor-4", "", "postinstall configure", "invoke try-restart", written},
+		{"AppArmor 3", "apparmor-on", "", "postinstall configure", "invoke try-restart", ""},
+		{"upgrade by dpkg", "apparmor-4 apparmor-on", written + "old", "postremove upgrade, postinstall configure", loaded, written},
+		{"upgrade by rpm", "apparmor-4 apparmor-on", written + "old", "postinstall 2, postremove 1", loaded, written},
+		{"removal by dpkg", "apparmor-4 apparmor-on", written, "postremove remove", "apparmor_parser --remove", ""},
+		{"removal by rpm", "apparmor-4", written, "postremove 0", "", ""},
+		{"administrator's", "apparmor-4 apparmor-on", "own", "postinstall configure, postremove remove", "invoke try-restart", "own"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			root := fakeHost(t, c.state+" etc/apparmor.d/other")
+			write(t, root, "share/weave/apparmor-profile", "packaged\n")
+			if c.before != "" {
+				write(t, root, active, c.before)
+			}
+			if got := runScripts(t, root, c.steps); got != c.calls {
+				t.Errorf("calls: %q; want %q", got, c.calls)
+			}
+			if got, err := os.ReadFile(filepath.Join(root, active)); string(got) != c.after || (err != nil) != (c.after == "") {
+				t.Errorf("the active profile is %q, %v; want %q", got, err, c.after)
+			}
+		})
+	}
+}
+
+func write(t *testing.T, root, name, text string) {
+	t.Helper()
+	path := filepath.Join(root, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// fakeHost returns the root of a host with the fakes, and with an empty file for each word of state.
+func fakeHost(t *testing.T, state string) string {
+	t.Helper()
+	root := t.TempDir()
+	for name, text := range fakes {
+		if name != "deb-systemd-invoke" || !strings.Contains(state, "not-debian") {
+			write(t, root, "bin/"+name, "#!/bin/sh\n"+text+"\n")
+		}
+	}
+	for _, name := range []string{"cat", "grep", "rm"} { // the only real programs in PATH
+		path, err := exec.LookPath(name)
+		if err := errors.Join(err, os.Symlink(path, filepath.Join(root, "bin", name))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range append(strings.Fields(state), "log", "run/systemd/system/unit") {
+		write(t, root, name, "")
+	}
+	return root
+}
+
+// runScripts runs maintainer scripts on a fake host, and returns the calls that the fakes logged.
+func runScripts(t *testing.T, root, steps string) string {
+	t.Helper()
+	for step := range strings.SplitSeq(steps, ", ") {
+		name, arg, _ := strings.Cut(step, " ")
+		text, err := os.ReadFile("scripts/" + name + ".sh")
+		if err != nil {
+			t.Fatal(err)
+		}
+		script := strings.ReplaceAll(absolute.ReplaceAllString(string(text), root+"$0"), "@bindir@", root+"/bin")
+		run(t, []string{"ROOT=" + root, "PATH=" + root + "/bin"}, "sh", "-c", script, name, arg)
+	}
+	log, err := os.ReadFile(filepath.Join(root, "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.ReplaceAll(strings.TrimSpace(string(log)), "\n", ", ")
 }

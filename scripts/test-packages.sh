@@ -14,7 +14,7 @@ cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
 root=${ROOT:-$cache/packages/trixie}
 if [ -z "${ROOT:-}" ]; then
   scripts/tools.sh debootstrap unshare ip
-  scripts/debian-root.sh trixie "$root" systemd systemd-sysv dbus-user-session libpam-systemd iproute2 iputils-ping procps podman busybox-static rpm
+  scripts/debian-root.sh trixie "$root" systemd systemd-sysv dbus-user-session libpam-systemd iproute2 iputils-ping procps podman busybox-static rpm apparmor
 fi
 
 tmp=$(mktemp -d "$cache/run.XXXXXX")
@@ -132,6 +132,7 @@ for n in 1 2; do shell "host$n" "ip addr add 10.99.0.$n/24 dev eth0; ip link set
 for h in host1 host2; do
   check "$h: apt installs the package" shell "$h" 'apt-get install -y /packages/old/*.deb'
   check "$h: it starts nothing by itself" not on "$h" systemctl is-active weave
+  check "$h: AppArmor has a valid profile" on "$h" apparmor_parser --skip-kernel-load --skip-cache /etc/apparmor.d/weave
   check "$h: the units are valid" shell "$h" 'systemd-analyze verify --man=no weave.service && XDG_RUNTIME_DIR=/run systemd-analyze verify --man=no --user /usr/lib/systemd/user/weave.service'
   shell "$h" 'systemctl enable --now podman.socket; umask 077; cp /packages/password /etc/weave/password; echo "password-file = /etc/weave/password" >>/etc/weave/weave.conf'
 done
@@ -193,6 +194,7 @@ on host1 rm /usr/sbin/policy-rc.d
 name=$(on host1 weave report -f '{{.Router.Name}}')
 check "host1: apt removes the package" shell host1 'apt-get remove -y weave'
 check "host1: the daemon is stopped" not on host1 pgrep -x weave
+check "host1: AppArmor's profile is gone" not on host1 test -e /etc/apparmor.d/weave
 check "host1: configuration and state stay" on host1 test -s /etc/weave/weave.conf -a -s /var/lib/weave/weave.db
 check "host1: apt installs it again" shell host1 'apt-get install -y /packages/new/*_'"$arch"'.deb && systemctl start weave'
 check "host1: it is the same host" says "$name" on host1 weave status
@@ -204,11 +206,15 @@ check "host2: the .deb makes way for the .rpm" shell host2 'apt-get remove -y we
 shell host2 'printf "%s\n" "password-file = /etc/weave/password" "log-level = debug" >/etc/weave/weave.conf'
 check "host2: its unit starts" shell host2 'systemctl enable --now weave && weave status'
 check "host2: rpm upgrades it" shell host2 'rpm -U --nodeps /packages/new/*.'"$(uname -m)"'.rpm'
+check "host2: AppArmor's profile is kept" on host2 grep -qF '"/usr/bin/weave"' /etc/apparmor.d/weave
 check "host2: the configuration is kept" on host2 grep -qx "log-level = debug" /etc/weave/weave.conf
 check "host2: the new daemon runs" says "$version" on host2 weave report -f '{{.Version}}'
-check "host2: rpm removes it" shell host2 'rpm -e weave && ! pgrep -x weave && ! systemctl is-enabled weave'
+check "host2: rpm removes it" shell host2 'rpm -e weave && ! pgrep -x weave && ! systemctl is-enabled weave && ! test -e /etc/apparmor.d/weave'
 
 check "host2: the archive installs itself" shell host2 'tar -C /tmp -xf /packages/new/*-linux-'"$arch"'.tar.gz && /tmp/weave-*/install.sh && systemctl start weave && weave status'
+check "host2: with AppArmor's profile" on host2 grep -qF '"/usr/local/bin/weave"' /etc/apparmor.d/weave
+check "host2: the unit sets Podman up" shell host2 'echo "runtime = podman" >>/etc/weave/weave.conf && systemctl restart weave &&
+  podman run --rm --cgroups=disabled --network=none --label weave=true --rootfs /srv/c2 /bin/busybox ip link show ethwe'
 check "host2: and removes itself" shell host2 '/tmp/weave-*/install.sh purge && ! pgrep -x weave && ! ls -d /usr/local/bin/weave /var/lib/weave/weave.db 2>/dev/null'
 check "host2: Podman runs the image" says "weave $version" shell host2 'podman load -q -i /packages/new/*-linux-'"$arch"'.oci.tar &&
   podman run --rm --cgroups=disabled --network=host "$(podman images -q localhost/weave)" version'

@@ -11,6 +11,19 @@ invoke=$(command -v deb-systemd-invoke) || invoke=systemctl # the first obeys po
 removed=$(cat /run/weave.removed 2>/dev/null) || removed=   # by preremove.sh
 rm -f /run/weave.removed /var/lib/weave/program-for-purge /var/lib/weave/name-for-purge
 
+# Ubuntu lets only programs with an AppArmor profile use user namespaces. Parsers before AppArmor 4 reject the profile and would fail at
+# every boot, so it is activated only if the parser accepts it. A file without the mark is the administrator's.
+profile=${weave%/bin/weave}/share/weave/apparmor-profile
+active=/etc/apparmor.d/weave
+mark='# written by weave; removed with it'
+if [ -d /etc/apparmor.d ] && { [ ! -e $active ] || grep -qxF "$mark" $active; } &&
+  apparmor_parser --skip-kernel-load --skip-cache "$profile" >/dev/null 2>&1; then
+  { echo "$mark" && cat "$profile"; } >$active
+  if aa-enabled --quiet 2>/dev/null; then
+    apparmor_parser --replace --skip-cache $active || echo "AppArmor has not loaded $active: users may lack user namespaces, see 'weave check'" >&2
+  fi
+fi
+
 if [ $action = start ]; then
   case $removed in
     *podman-all*) "$weave" setup-podman --all >/dev/null || true ;;

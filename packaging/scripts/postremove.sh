@@ -5,6 +5,17 @@ rm -f /run/weave.removed
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
 fi
+case "$1" in
+  remove | purge | 0) ;;
+  *) exit 0 ;;
+esac
+active=/etc/apparmor.d/weave # by postinstall.sh
+if grep -qs '^# written by weave' $active; then
+  if aa-enabled --quiet 2>/dev/null; then
+    apparmor_parser --remove $active || true
+  fi
+  rm -f $active
+fi
 [ "$1" = purge ] || exit 0
 state=/var/lib/weave
 if [ -x $state/program-for-purge ]; then
