@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
@@ -60,8 +59,8 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 		}
 	}
 	subnet := c.String("ipalloc-range")
-	var report api.Report
-	if text, err := inv.client().Report(c.Context); err == nil && json.Unmarshal([]byte(text), &report) == nil {
+	report, running := inv.daemonReport(c.Context)
+	if running {
 		asked.Running, asked.Port, asked.Encrypted = true, report.Router.Port, report.Router.Encryption
 		if report.IPAM != nil {
 			subnet = report.IPAM.Range

@@ -66,9 +66,17 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	cfg.LeavesNetworks = func() { left <- struct{}{} }
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
 	if !supervised {
-		if manager, watchdog := findServiceManager(log); manager != nil {
-			defer alongside(ctx, func(ctx context.Context) { inv.informManager(ctx, manager, watchdog, instance) })()
-		}
+		manager, watchdog := findServiceManager(log)
+		defer alongside(ctx, func(ctx context.Context) {
+			if pollUntil(ctx, pollInterval, func() bool { return inv.answers(ctx, instance) }) {
+				if report, ok := inv.daemonReport(ctx); ok {
+					inv.prepareEngines(ctx, opts.Node, report, manager != nil)
+				}
+			}
+			if manager != nil {
+				inv.informManager(ctx, manager, watchdog, instance)
+			}
+		})()
 	}
 	if err := inv.dirs.explain(inv.runNode(ctx, cfg)); err != nil {
 		log.Error("weave failed", "err", err)

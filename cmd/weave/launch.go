@@ -2,15 +2,16 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -21,6 +22,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // The processes of a launch learn their role from the environment, which only their user can read.
@@ -42,21 +44,8 @@ const (
 	startingOrStopping = "weave is created, paused, or restarting; you can stop it with 'weave stop'."
 )
 
-// launch starts the daemon. If it had to choose a port other than the default, it prints and saves that port.
-func (inv *invocation) launch(c *cli.Context) error {
-	if err := inv.dirs.explain(inv.start(c)); err != nil || c.IsSet("port") || c.Bool("foreground") {
-		return err
-	}
-	text, err := inv.client().Format(c.Context, "{{.Router.Port}}")
-	if err != nil {
-		return nil // the launch succeeded, but the daemon has stopped since
-	}
-	port, err := strconv.Atoi(strings.TrimSpace(text))
-	if err != nil {
-		return err
-	}
-	return inv.keepPort(port)
-}
+// launch starts the daemon, in the background unless --foreground is given.
+func (inv *invocation) launch(c *cli.Context) error { return inv.dirs.explain(inv.start(c)) }
 
 func (inv *invocation) start(c *cli.Context) error {
 	if role := os.Getenv(envRole); role != "" {
@@ -72,6 +61,35 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err != nil {
 		return inv.file.locate(err)
 	}
+	if c.Bool("foreground") {
+		if err := inv.checkHost(c, opts); err != nil {
+			return err
+		}
+		if c.IsSet("password") && !inv.file.has("password") {
+			inv.warn("every user of this machine can read the password on the command line (ps) while weave runs: use --password-file FILE")
+		}
+		return inv.daemon(opts, false)
+	}
+	// Hold these warnings back: the daemon's begin with the offer of --resume, which must be the first line.
+	var held bytes.Buffer
+	early := *inv
+	early.stderr = &held
+	instance := newInstance()
+	if err = early.checkHost(c, opts); err == nil {
+		err = inv.background(c.Context, opts, instance)
+	}
+	if err == nil {
+		_ = inv.client().LaunchWarnings(c.Context) // a failure here does not fail the launch
+	}
+	_, _ = held.WriteTo(inv.stderr)
+	if err != nil {
+		return err
+	}
+	return inv.conclude(c.Context, opts.Node, instance)
+}
+
+// checkHost warns of options and settings of the host that may not work as the user expects, and creates the directories.
+func (inv *invocation) checkHost(c *cli.Context, opts options) error {
 	for _, address := range opts.Node.Proxy.Open() {
 		inv.warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
 	}
@@ -91,13 +109,39 @@ func (inv *invocation) start(c *cli.Context) error {
 	}
 	inv.warnRuntimeDir()
 	inv.warnRootsDocker(c.Context, opts.Node.Engines.Docker)
-	if c.Bool("foreground") {
-		if c.IsSet("password") && !inv.file.has("password") {
-			inv.warn("every user of this machine can read the password on the command line (ps) while weave runs: use --password-file FILE")
+	if opts.Node.Rootless {
+		if err := sandbox.Restricted(); err != nil {
+			inv.warn("%v", err)
 		}
-		return inv.daemon(opts, false)
 	}
-	return inv.background(c.Context, opts)
+	return nil
+}
+
+// conclude ends a launch whose daemon runs in the background. It prints the ID, saves a port that launch had to choose, and prepares the
+// engines.
+func (inv *invocation) conclude(ctx context.Context, cfg config.Config, instance string) error {
+	report, running := inv.daemonReport(ctx)
+	if report.Router.CloneOf != "" {
+		inv.warn("%s", report.Router.CloneOf)
+	}
+	inv.notePassword(cfg)
+	if err := inv.print(instance+"\n", nil); err != nil || !running { // the launch succeeded, even if the daemon has stopped since
+		return err
+	}
+	if cfg.PortFound {
+		if err := inv.keepPort(cfg.Port); err != nil {
+			return err
+		}
+	}
+	inv.prepareEngines(ctx, cfg, report, false)
+	return nil
+}
+
+// daemonReport returns the report of the running daemon.
+func (inv *invocation) daemonReport(ctx context.Context) (report api.Report, ok bool) {
+	text, err := inv.client().Report(ctx)
+	ok = err == nil && json.Unmarshal([]byte(text), &report) == nil
+	return report, ok
 }
 
 // runRole runs this process as the supervisor, the stand-in or the daemon of a launch.
@@ -131,8 +175,7 @@ func (inv *invocation) refuseSecond(ctx context.Context) error {
 }
 
 // background starts the supervisor and waits until the daemon answers, or has died.
-func (inv *invocation) background(ctx context.Context, opts options) error {
-	instance := newInstance()
+func (inv *invocation) background(ctx context.Context, opts options, instance string) error {
 	logStart := fileSize(inv.dirs.logPath())
 	link, err := inv.startSupervisor(opts, instance)
 	if err != nil {
@@ -166,12 +209,7 @@ func (inv *invocation) background(ctx context.Context, opts options) error {
 			if word := <-verdict; word != msgWatching {
 				return inv.died(strings.TrimPrefix(word, msgDied), logStart)
 			}
-			_ = inv.client().LaunchWarnings(ctx) // a failure here does not fail the launch
-			if clone, err := inv.client().Format(ctx, "{{.Router.CloneOf}}"); err == nil && strings.TrimSpace(clone) != "" {
-				inv.warn("%s", strings.TrimSpace(clone))
-			}
-			inv.notePassword(opts.Node)
-			return inv.print(instance+"\n", nil)
+			return nil
 		}
 	}
 }

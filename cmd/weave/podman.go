@@ -48,13 +48,20 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 	var files []generatedFile
 	hooks := c.String("hooks-dir")
 	if hooks == "" {
-		hooks = filepath.Join(base, "oci", "hooks.d")
-		files = []generatedFile{hooksDirFile(base, hooks)}
+		hooks = defaultHooksDir(base)
+		files = []generatedFile{hooksDirFile(base, hooks, bySetup)}
 	} else if hooks, err = filepath.Abs(hooks); err != nil {
 		return err
 	}
-	hook := generatedFile{filepath.Join(hooks, hookName), inv.hookText(self, c.Bool("all")), 0o644}
-	for _, f := range slices.Concat([]generatedFile{hook}, files, inv.netavarkFiles(self, base)) {
+	command := hookEntry{Path: self, Args: []string{"weave", "oci-hook"}}
+	if c.Bool("all") {
+		command.Args = append(command.Args, "--all")
+	}
+	hook := generatedFile{filepath.Join(hooks, hookName), inv.hookText(command), 0o644}
+	if c.Bool("remove") && exists(filepath.Join(base, "netavark", podmanDrivers[0])) {
+		_, _ = removeLaunchNetwork(c.Context) // the files must go even if Podman fails
+	}
+	for _, f := range slices.Concat([]generatedFile{hook}, files, inv.netavarkFiles(self, base, bySetup)) {
 		if c.Bool("remove") {
 			if err := removeExisting(f.path); err != nil {
 				return err
@@ -74,6 +81,12 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 	}
 	return nil
 }
+
+// Marks in the generated files, which name the command that made them.
+const (
+	bySetup  = "Made by weave setup-podman"
+	byLaunch = "Made by weave launch"
+)
 
 type generatedFile struct {
 	path, text string
@@ -107,33 +120,35 @@ const hookName = "weave.json"
 // systemHooks is where packages install their hooks. Podman looks there by default.
 const systemHooks = "/usr/share/containers/oci/hooks.d"
 
+func defaultHooksDir(base string) string { return filepath.Join(base, "oci", "hooks.d") }
+
 // hooksDirFile returns the configuration that makes Podman run the hooks in dir.
-func hooksDirFile(base, dir string) generatedFile {
+func hooksDirFile(base, dir, mark string) generatedFile {
 	dirs := []string{dir}
 	if isDir(systemHooks) { // Podman runs no hooks at all if one of the directories is missing
 		dirs = []string{systemHooks, dir}
 	}
-	return podmanSetting(base, "50-weave.conf", "engine", "hooks_dir", dirs)
+	return podmanSetting(base, "50-weave.conf", mark, "engine", "hooks_dir", dirs)
 }
 
 // podmanSetting returns a containers.conf(5) file below base that sets one key to a list.
-func podmanSetting(base, name, section, key string, values []string) generatedFile {
+func podmanSetting(base, name, mark, section, key string, values []string) generatedFile {
 	var list []string
 	for _, v := range values {
 		list = append(list, strconv.Quote(v))
 	}
-	text := fmt.Sprintf("# Made by weave setup-podman.\n[%s]\n%s = [%s]\n", section, key, strings.Join(list, ", "))
+	text := fmt.Sprintf("# %s.\n[%s]\n%s = [%s]\n", mark, section, key, strings.Join(list, ", "))
 	return generatedFile{filepath.Join(base, "containers.conf.d", name), text, 0o644}
 }
 
 // envRootlessUID holds the real user's ID when Podman runs as root of that user's namespace.
 const envRootlessUID = "_CONTAINERS_ROOTLESS_UID"
 
-// hookText returns the hook's configuration. It includes the environment, because runtimes pass none of their own to a hook.
-func (inv *invocation) hookText(self string, all bool) string {
+// hookText returns the configuration of a hook that runs command. It includes the environment, because runtimes pass none of their own to a hook.
+func (inv *invocation) hookText(command hookEntry) string {
 	h := hookFile{Version: "1.0.0", Stages: []string{"createRuntime", "poststop"}}
 	h.When.Always = true // hook conditions cannot match labels
-	h.Hook = hookEntry{Path: self, Args: []string{"weave", "oci-hook"}, Timeout: hookTimeout, Env: []string{
+	h.Hook = hookEntry{Path: command.Path, Args: command.Args, Timeout: hookTimeout, Env: []string{
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 		"WEAVE_RUN_DIR=" + inv.dirs.run, "WEAVE_STATE_DIR=" + inv.dirs.state,
 	}}
@@ -147,9 +162,6 @@ func (inv *invocation) hookText(self string, all bool) string {
 		// pkg/unshare). Without them it looks for root's containers.
 		h.Hook.Env = append(h.Hook.Env, "_CONTAINERS_USERNS_CONFIGURED=done",
 			envRootlessUID+"="+strconv.Itoa(os.Geteuid()), "_CONTAINERS_ROOTLESS_GID="+strconv.Itoa(os.Getegid()))
-	}
-	if all {
-		h.Hook.Args = append(h.Hook.Args, "--all")
 	}
 	return indentedJSON(h)
 }
@@ -205,15 +217,16 @@ func (inv *invocation) netavark(c *cli.Context) error {
 }
 
 // netavarkFiles returns the files that make Podman find the network drivers.
-func (inv *invocation) netavarkFiles(self, base string) []generatedFile {
-	text := "#!/bin/sh\n# Made by weave setup-podman: Podman runs this for its networks with the driver weave.\n"
+func (inv *invocation) netavarkFiles(self, base, mark string) []generatedFile {
+	text := "#!/bin/sh\n# " + mark + ": Podman runs this for its networks with the driver weave.\n"
 	if os.Geteuid() == 0 { // other users also read root's files, but have their own daemons
 		text += `[ -n "$` + envRootlessUID + `" ] || `
 	}
 	text += fmt.Sprintf("export WEAVE_RUN_DIR=%s WEAVE_STATE_DIR=%s\n", shellQuote(inv.dirs.run), shellQuote(inv.dirs.state))
 	text += "exec " + shellQuote(self) + " " + netavarkVerb + " \"$@\"\n"
 	dir := filepath.Join(base, "netavark")
-	files := []generatedFile{podmanSetting(base, "50-weave-networks.conf", "network", "netavark_plugin_dirs", append([]string{dir}, netavarkDirs...))}
+	dirs := append([]string{dir}, netavarkDirs...)
+	files := []generatedFile{podmanSetting(base, "50-weave-networks.conf", mark, "network", "netavark_plugin_dirs", dirs)}
 	for _, driver := range podmanDrivers {
 		files = append(files, generatedFile{filepath.Join(dir, driver), text, 0o755})
 	}

@@ -49,6 +49,7 @@ func (inv *invocation) reset(c *cli.Context) error {
 		return err
 	}
 	inv.resetDocker(ctx)
+	inv.resetPodman(ctx)
 	return nil
 }
 
