@@ -15,6 +15,14 @@ import (
 // needsDrivers skips the test if Podman is older than 4.5 and so has no network plugins.
 func needsDrivers(t *testing.T) {
 	t.Helper()
+	if !hasDrivers(t) {
+		t.Skip("Podman before 4.5 knows its own networks only: make test-engines has a newer one")
+	}
+}
+
+// hasDrivers reports whether Podman is 4.5 or later.
+func hasDrivers(t *testing.T) bool {
+	t.Helper()
 	needs(t, "podman", "runc", "busybox")
 	out, err := exec.Command("podman", "--version").Output() // podman version 5.4.2
 	must(t, err)
@@ -24,9 +32,7 @@ func needsDrivers(t *testing.T) {
 	must(t, err)
 	minor, err := strconv.Atoi(parts[1])
 	must(t, err)
-	if major < 4 || major == 4 && minor < 5 {
-		t.Skipf("Podman %d.%d knows its own networks only: make test-engines has a newer one", major, minor)
-	}
+	return major > 4 || major == 4 && minor >= 5
 }
 
 // podmanServes returns the image and command of a container that answers every HTTP request with word.

@@ -113,6 +113,7 @@ func TestPodmanPage(t *testing.T) {
 	}
 	path := "PATH=" + bin + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	for _, c := range all {
+		c.command = forThisPodman(t, c.command)
 		eventually(t, settle, func() error { // names take a moment to reach other hosts
 			r := ms[c.host].RunEnv([]string{path}, "", "sh", "-c", addressed(c.command))
 			if r.RC != 0 || r.Err != nil || strings.Contains(c.command, "wget") && r.Stdout != "hello\n" {

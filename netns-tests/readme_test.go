@@ -19,7 +19,7 @@ func TestDockerReadme(t *testing.T) {
 	}
 	dir := t.TempDir()
 	must(t, os.Symlink(weaveCommand(t, hosts[0])[0], filepath.Join(dir, "weave")))
-	if n := followsWithDocker(t, "../README.md", dir, hosts); n < 6 {
+	if n := followsWithDocker(t, "../README.md#Two hosts with Docker", dir, hosts); n < 6 {
 		t.Errorf("README.md shows only %d commands", n)
 	}
 }

@@ -63,7 +63,9 @@ func TestSciencePage(t *testing.T) {
 		t.Errorf("the page shows only %d commands", len(commands))
 	}
 	token := regexp.MustCompile(`token=(\w+)`)
+	var invitation pageInvitation
 	for _, c := range commands {
+		c = invitation.adapt(c)
 		var wait time.Duration
 		if strings.HasPrefix(c.command, "podman exec ") { // the server in the container may still be starting
 			wait = 3 * time.Minute
@@ -77,6 +79,7 @@ func TestSciencePage(t *testing.T) {
 			}
 			return nil
 		})
+		invitation.note(r)
 		t.Logf("%v host%d$ %s\n%s", r.Took.Round(time.Second), c.host+1, c.command, r.Stdout)
 		if listsToken { // start a kernel through the published port, as a browser does
 			answer := good(t, shell(0, "curl -sSf -X POST http://127.0.0.1:8888/api/kernels?"+token.FindString(r.Stdout)))
