@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"syscall"
 	"time"
@@ -34,9 +35,14 @@ type Parent struct {
 
 // Inner connects the inner process to the outer one. It must be called before any other process is started.
 func Inner() (*Parent, error) {
-	var conn, relay int
-	if _, err := fmt.Sscanf(os.Getenv(envLinks), "%d,%d", &conn, &relay); err != nil {
+	var conn, relay, namespaces int
+	if _, err := fmt.Sscanf(os.Getenv(envLinks), "%d,%d,%d", &conn, &relay, &namespaces); err != nil {
 		return nil, errors.New("this command is internal to weave")
+	}
+	if namespaces&unix.CLONE_NEWNS != 0 { // the machine's later mounts still appear, as an automounter needs
+		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
+			return nil, fmt.Errorf("keep mounts from the machine: %w", err)
+		}
 	}
 	os.Unsetenv(envLinks)
 	unix.CloseOnExec(conn)
@@ -55,8 +61,24 @@ func Inner() (*Parent, error) {
 	return p, nil
 }
 
-// Signalled waits for a signal or for the death of the outer process. It is for an inner process that has no program.
-func (p *Parent) Signalled() {
+// Interruptible calls f in a goroutine and returns its error. If a signal arrives first, or the outer process dies, it returns a
+// *ProgramError at once. The caller must then exit.
+func (p *Parent) Interruptible(f func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	var sig os.Signal
+	select {
+	case err := <-done:
+		return err
+	case sig = <-p.caught:
+	case sig = <-p.relayed:
+	}
+	return &ProgramError{codeSignal + int(sig.(syscall.Signal)), "interrupted"}
+}
+
+// Idle waits for a signal or for the death of the outer process. It is Supervise for an inner process without a program.
+func (p *Parent) Idle() {
+	signal.Ignore(unix.SIGCHLD) // the kernel then reaps children
 	select {
 	case <-p.caught:
 	case <-p.relayed:

@@ -1,0 +1,134 @@
+package lab
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/sandbox"
+	"weave.example/weave/tun"
+)
+
+const (
+	interfaceName = "eth0"
+	// tapQueue is how many frames a node can send before the switch reads them. It holds the largest TCP window that Linux uses by default.
+	tapQueue = 10000
+)
+
+// namespaceKinds lists a node's namespaces, by their names in /proc/PID/ns.
+var namespaceKinds = []string{"net", "uts", "mnt"}
+
+// A node is a running Node.
+type node struct {
+	Node
+	addresses
+	namespaces []*os.File  // as in namespaceKinds
+	tap        *tun.Device // in the router, if the node has one
+	tapLinks   *vnl.Handle // in the namespace of tap
+	control    net.Listener
+	paused     bool // guarded by server.processes
+}
+
+// hostsFile returns the /etc/hosts of all nodes. Names have only IPv4 addresses, because many servers listen only on those.
+func hostsFile(nodes []*node) string {
+	var b strings.Builder
+	b.WriteString("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n")
+	for _, n := range nodes {
+		fmt.Fprintf(&b, "%v\t%s\n", n.ip.Addr(), n.Name)
+	}
+	return b.String()
+}
+
+// create creates the node's namespaces and its interface. It moves the calling thread there.
+func (n *node) create(all []*node, socket string) (err error) {
+	if err := sandbox.Unshare(unix.CLONE_NEWUTS | unix.CLONE_NEWNS); err != nil {
+		return err
+	}
+	if err := unix.Sethostname([]byte(n.Name)); err != nil {
+		return os.NewSyscallError("sethostname", err)
+	}
+	if err := sandbox.NewNetwork(); err != nil {
+		return err
+	}
+	if err := n.plugIn(all); err != nil {
+		return err
+	}
+	if n.NAT != "" {
+		if err := hideBehindRouter(n.NAT); err != nil {
+			return fmt.Errorf("set up NAT: %w", err)
+		}
+	}
+	if n.Host {
+		if err := mountRun(); err != nil {
+			return fmt.Errorf("mount /run: %w", err)
+		}
+	}
+	_ = sandbox.ShowInterfaces() // it fails where /proc does, for which Serve warns
+	for _, kind := range namespaceKinds {
+		f, err := os.Open("/proc/thread-self/ns/" + kind)
+		if err != nil {
+			return err
+		}
+		n.namespaces = append(n.namespaces, f)
+	}
+	n.control, err = net.Listen("unix", socket)
+	return err
+}
+
+// plugIn creates the TAP device in the calling thread's network namespace, with addresses, routes and neighbours.
+func (n *node) plugIn(all []*node) (err error) {
+	if n.tap, err = tun.Open(tun.Config{Name: interfaceName, MAC: n.mac[:], TxQueueLen: tapQueue, Backend: tun.Water}); err != nil {
+		return err
+	}
+	if n.tapLinks, err = vnl.NewHandle(unix.NETLINK_ROUTE); err != nil {
+		return err
+	}
+	h := n.tapLinks
+	link, err := h.LinkByName(interfaceName)
+	if err != nil {
+		return err
+	}
+	index := link.Attrs().Index
+	if err := h.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(n.ip)}); err != nil {
+		return fmt.Errorf("add the address: %w", err)
+	}
+	hasIPv6 := n.NAT == "" && h.AddrAdd(link, &vnl.Addr{IPNet: netns.IPNet(n.ipv6), Flags: unix.IFA_F_NODAD}) == nil
+	if !hasIPv6 {
+		n.ipv6 = netip.Prefix{}
+	}
+	// Programs look for a default route to choose their address, and broadcasts to 255.255.255.255 need one.
+	for _, to := range []*net.IPNet{netns.IPNet(multicast), netns.Everything(false)} {
+		if err := h.RouteAdd(&vnl.Route{LinkIndex: index, Dst: to, Scope: vnl.SCOPE_LINK}); err != nil {
+			return fmt.Errorf("add the route to %v: %w", to, err)
+		}
+	}
+	for port, other := range all {
+		at := addressesOf(port, other.Node)
+		for _, ip := range []netip.Addr{at.ip.Addr(), at.ipv6.Addr()} {
+			if other == n || ip.Is6() && !hasIPv6 {
+				continue
+			}
+			if err := h.NeighSet(&vnl.Neigh{LinkIndex: index, State: vnl.NUD_PERMANENT, IP: ip.AsSlice(), HardwareAddr: at.mac[:]}); err != nil {
+				return fmt.Errorf("add the neighbour %v: %w", ip, err)
+			}
+		}
+	}
+	return nil
+}
+
+var multicast = netip.MustParsePrefix("224.0.0.0/4")
+
+// overrun returns how many frames the node's kernel dropped because the switch read too slowly.
+func (n *node) overrun() uint64 {
+	link, err := n.tapLinks.LinkByName(interfaceName)
+	if err != nil || link.Attrs().Statistics == nil { // the user may have renamed it
+		return 0
+	}
+	return link.Attrs().Statistics.TxDropped
+}
