@@ -64,16 +64,21 @@ func missingDevices() (missing []string, err error) {
 func userNamespaces() []Finding {
 	const topic = "user namespaces"
 	if err := sandbox.CheckNamespaces(); err != nil {
-		return problem(topic, err.Error())
+		return problem(topic, oneLine(err))
 	}
 	return fine(topic, "users can have them")
+}
+
+// oneLine joins the lines of an explanation from package sandbox, because scripts expect one line per finding.
+func oneLine(err error) string {
+	return strings.NewReplacer(":\n  ", ": ", "\n", " ; ").Replace(err.Error())
 }
 
 // tunnels checks /dev/net/tun and, for root, whether IPsec or WireGuard can encrypt the kernel path.
 func tunnels(_ context.Context, asked Options) []Finding {
 	const topic, device = "TUN", "/dev/net/tun"
 	if err := sandbox.CheckTun(); err != nil {
-		return problem(topic, err.Error())
+		return problem(topic, oneLine(err))
 	}
 	found := fine(topic, device+" can be opened")
 	if !asked.Root {

@@ -65,10 +65,11 @@ func explainNamespaces(err error, proc fs.FS, program string) error {
 	case strings.HasPrefix(setting(proc, "self/attr/current"), "docker-default"):
 		return errors.New("the seccomp and AppArmor profiles of Docker forbid namespaces in this container. Start it with:\n  " + DockerOptions)
 	case setting(proc, appArmorSwitch) == "1" && !filtered(proc):
+		line := strings.NewReplacer("\n  ", " ", "\n\n", " ", "\n", " ").Replace(profile("weave-local", program))
 		return fmt.Errorf("%w. The packages of weave bring a profile that allows it. For this copy, an administrator runs:\n"+
-			"cat >/etc/apparmor.d/weave-local <<'END'\n%sEND\napparmor_parser -r /etc/apparmor.d/weave-local\n"+
+			"  echo '%s' >/etc/apparmor.d/weave-local && apparmor_parser -r /etc/apparmor.d/weave-local\n"+
 			"On a disposable machine, such as a CI runner, this is enough:\n  sysctl -w kernel.apparmor_restrict_unprivileged_userns=0",
-			ErrAppArmor, profile("weave-local", program))
+			ErrAppArmor, strings.ReplaceAll(line, "'", `'\''`))
 	case filtered(proc):
 		return errors.New("a seccomp profile, such as Docker's, forbids namespaces here. Start the container with:\n  " + DockerOptions)
 	}

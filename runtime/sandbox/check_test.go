@@ -21,7 +21,7 @@ func TestExplainNamespaces(t *testing.T) {
 		{unix.ENOSPC, map[string]string{"sys/user/max_net_namespaces": "0\n"}, "sysctl -w user.max_net_namespaces=15000"},
 		{unix.ENOSPC, map[string]string{"sys/user/max_user_namespaces": "10\n"}, "has reached a limit"},
 		{unix.EPERM, map[string]string{"sys/kernel/unprivileged_userns_clone": "0\n"}, "sysctl -w kernel.unprivileged_userns_clone=1"},
-		{unix.EACCES, map[string]string{appArmorSwitch: "1\n"}, `profile weave-local "/home/my files/weave" flags=(unconfined) {` + "\n  userns,"},
+		{unix.EACCES, map[string]string{appArmorSwitch: "1\n"}, `profile weave-local "/home/o'\''x y/weave" flags=(unconfined) { userns, }`},
 		{unix.EPERM, map[string]string{appArmorSwitch: "1\n"}, "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"},
 		{unix.EPERM, map[string]string{appArmorSwitch: "1\n", "self/status": seccomp}, "seccomp=unconfined"},
 		{unix.EACCES, map[string]string{appArmorSwitch: "1\n", "self/attr/current": "docker-default (enforce)\n"}, "apparmor=unconfined"},
@@ -33,7 +33,7 @@ func TestExplainNamespaces(t *testing.T) {
 		for name, text := range c.settings {
 			proc[name] = &fstest.MapFile{Data: []byte(text)}
 		}
-		err := explainNamespaces(c.err, proc, "/home/my files/weave")
+		err := explainNamespaces(c.err, proc, "/home/o'x y/weave")
 		if !strings.Contains(err.Error(), c.want) || errors.Is(err, ErrAppArmor) != strings.Contains(err.Error(), "apparmor_parser") {
 			t.Errorf("%v with %q: got %q, want %q", c.err, c.settings, err, c.want)
 		}
