@@ -17,6 +17,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hook"
+	"weave.example/weave/runtime/sandbox"
 )
 
 const (
@@ -222,7 +223,7 @@ func (inv *invocation) startLater(task laterTask) error {
 	if _, err := input.WriteAt(text, 0); err != nil { // leaves the offset at the start, where the process reads
 		return err
 	}
-	cmd := exec.Command(executable(), "oci-hook", "--stage", stageLater)
+	cmd := exec.Command(sandbox.Executable(), "oci-hook", "--stage", stageLater)
 	cmd.Dir, cmd.Stdin, cmd.SysProcAttr = "/", input, &syscall.SysProcAttr{Setsid: true}
 	watching, err := cmd.StdoutPipe()
 	if err == nil {

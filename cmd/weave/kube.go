@@ -22,6 +22,7 @@ import (
 	"weave.example/weave/internal/check"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/sandbox"
 )
 
 const (
@@ -115,7 +116,7 @@ func (inv *invocation) kube(c *cli.Context) error {
 	}
 	// Restart in place instead of exiting. After an exit the kubelet backs off, and no process would be here to clean up if the add-on is
 	// deleted meanwhile.
-	return syscall.Exec(executable(), os.Args, os.Environ())
+	return syscall.Exec(sandbox.Executable(), os.Args, os.Environ())
 }
 
 // run runs the daemon until ctx ends or the plan becomes outdated.

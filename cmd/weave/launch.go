@@ -249,7 +249,7 @@ func (inv *invocation) startSupervisor(opts options, instance string) (*os.File,
 	}
 	ours, theirs := os.NewFile(uintptr(fds[0]), "link"), os.NewFile(uintptr(fds[1]), "link")
 	defer theirs.Close()
-	cmd := exec.Command(executable())
+	cmd := exec.Command(sandbox.Executable())
 	cmd.Args, cmd.Dir = opts.commandLine(), "/"
 	cmd.Env = inv.environment(opts, roleSupervisor, instance)
 	cmd.ExtraFiles = []*os.File{theirs}
@@ -269,19 +269,6 @@ func (inv *invocation) environment(opts options, role, instance string) []string
 		opts.pack(),
 		"WEAVE_STATE_DIR="+inv.dirs.state,
 		"WEAVE_RUN_DIR="+inv.dirs.run)
-}
-
-// executable returns a path that starts the running binary. It prefers the real path, so that process lists show the program's name, and
-// returns /proc/self/exe if the file has been replaced.
-func executable() string {
-	const self = "/proc/self/exe"
-	path, err := os.Executable()
-	named, errNamed := os.Stat(path)
-	running, errRunning := os.Stat(self)
-	if err != nil || errNamed != nil || errRunning != nil || !os.SameFile(named, running) {
-		return self
-	}
-	return path
 }
 
 // newInstance returns the ID that scripts expect launch to print: 64 hex digits, like a container ID.

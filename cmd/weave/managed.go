@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/managed"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/docker"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // managedPlugin is the entry point of Docker's managed plugin.
@@ -61,7 +62,7 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 // dockerd waits for them while it starts, and the plugin waits for dockerd.
 func launchAsPlugin(ctx context.Context) (started bool, err error) {
 	args := append([]string{"launch", "--plugin=false", "--proxy=false"}, pluginSettings(os.Getenv)...)
-	cmd := exec.CommandContext(ctx, executable(), args...)
+	cmd := exec.CommandContext(ctx, sandbox.Executable(), args...)
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	err = cmd.Run()

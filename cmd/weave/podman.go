@@ -15,6 +15,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/podmanplugin"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // hookFile is an oci-hooks(5) configuration, version 1.0.0.
@@ -208,7 +209,7 @@ func (inv *invocation) netavark(c *cli.Context) error {
 	}
 	p := podmanplugin.Plugin{
 		Client: inv.client(), Version: api.Version, Booting: inv.booting, Rootless: uid != 0, Socket: filepath.Join(inv.dirs.run, api.SocketName),
-		Holder: []string{executable(), netavarkVerb, "hold"}, Labels: labelsWithoutPodman,
+		Holder: []string{sandbox.Executable(), netavarkVerb, "hold"}, Labels: labelsWithoutPodman,
 	}
 	if code := p.Run(c.Context, args, os.Stdin, os.Stdout); code != 0 {
 		return &exitError{code, ""}

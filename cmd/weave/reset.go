@@ -19,6 +19,7 @@ import (
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/resident"
+	"weave.example/weave/runtime/sandbox"
 	"weave.example/weave/runtime/shim"
 )
 
@@ -140,7 +141,7 @@ const standInTimeout = 5 * time.Second
 func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
 	all := opts.Node
 	opts.Node = config.Config{Nickname: all.Nickname, Port: all.Port, Plugin: all.Plugin, Engines: config.EngineConfig{Docker: all.Engines.Docker}}
-	cmd := exec.Command(executable())
+	cmd := exec.Command(sandbox.Executable())
 	cmd.Args = opts.commandLine()
 	cmd.Env = inv.environment(opts, roleStandIn, "")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

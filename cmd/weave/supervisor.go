@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/resident"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // Messages on the link between the launch command and the supervisor, one per line.
@@ -99,7 +100,7 @@ func (inv *invocation) daemonCommand(opts options, again bool, instance string) 
 	if again {
 		opts.Node.Resume, opts.Node.Peers = true, nil
 	}
-	cmd := exec.Command(executable())
+	cmd := exec.Command(sandbox.Executable())
 	cmd.Args = opts.commandLine()
 	cmd.Env = inv.environment(opts, roleDaemon, instance)
 	if f, err := memoryFile("weave-last-words"); err == nil {

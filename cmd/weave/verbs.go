@@ -38,6 +38,7 @@ func (inv *invocation) daemonVerbs() []*cli.Command {
 		{
 			Name: "launch", ArgsUsage: "[<peer> ...]", Usage: "start weave on this host and connect to peers", Flags: launchFlags(),
 			Description: "Prints the daemon's id. One peer that is already in the network is enough.\n" +
+				"With --runtime=podman it also sets Podman up; 'weave reset' takes that back.\n" +
 				"With a password the whole network leaves the clear kernel path: traffic is encrypted, which is slower.",
 			Before: inv.readConfigFile, Action: inv.launch,
 		},
