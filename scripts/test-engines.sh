@@ -57,7 +57,7 @@ inside() {
     echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)" >&2
     exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$@"
 }
-flags=(-test.v=test2json -test.run='Round|DockerSwarm|DockerNetworks|PodmanNetworks|PodmanLabel')
+flags=(-test.v=test2json -test.run='Round|DockerSwarm|DockerNetworks|PodmanNetworks|PodmanLabel|PodmanLaunch')
 for f in "$@"; do flags+=("${f/#-/-test.}"); done
 shown() { if [ "${JSON:-}" = yes ]; then cat; else "$tmp/testsummary" -no-skips netns-tests; fi; }
 inside "${flags[@]}" | "$GO" tool test2json -t -p "${PACKAGE:-netns-tests/$suite}" | shown

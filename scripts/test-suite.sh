@@ -52,7 +52,7 @@ netns-tests/engines)
   ;;
 netns-tests/newer)
   [ -n "$TEST_NEWER" ] || exit 0
-  PACKAGE=$module/$suite JSON=yes scripts/test-engines.sh -timeout "$limit" -run "${pattern:-$TEST_NEWER|PodmanLabelHabits|DockerNetworks(Habits|OfComposeTiers)}" | tee "$TEST_DIR/newer.json"
+  PACKAGE=$module/$suite JSON=yes scripts/test-engines.sh -timeout "$limit" -run "${pattern:-$TEST_NEWER|PodmanLabelHabits|PodmanLaunch|DockerNetworks(Habits|OfComposeTiers)}" | tee "$TEST_DIR/newer.json"
   if ! grep -q '"Action"' "$TEST_DIR/newer.json"; then # the engines could not be had
     echo "Tests of Podman's networks are left out: they need Podman 4.5, or a root file system with newer engines."
     [ "${CI:-}" != true ] || fail
