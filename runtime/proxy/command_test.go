@@ -100,24 +100,28 @@ func TestStartMissing(t *testing.T) {
 }
 
 // TestStartMissed checks the same for a container that exited before the proxy looked. If its own program exited with that code, the start
-// succeeded.
+// succeeded. A container that the engine removes meanwhile does not count as lacking its program.
 func TestStartMissed(t *testing.T) {
-	looked := 0
+	looked := map[string]int{}
 	socket := run(t, settings(t), engineOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		name := strings.Split(r.URL.Path, "/")[2]
 		switch {
 		case r.Method == http.MethodHead && r.URL.Query().Get("path") == "/bin/sh":
 			w.Header().Set("X-Docker-Container-Path-Stat", base64.StdEncoding.EncodeToString([]byte(`{"name":"sh","mode":134218239,"linkTarget":"/bin/dash"}`)))
-		case r.Method == http.MethodHead:
+		case r.Method == http.MethodHead, r.Method == http.MethodGet && name == "removed" && looked[name] == 3:
 			w.WriteHeader(http.StatusNotFound)
 		case r.Method == http.MethodGet:
-			looked++
-			fmt.Fprintf(w, `{"Config":{"Entrypoint":["/w/w"],"Cmd":[%q],"Env":["PATH=/usr/bin:/bin"]},"Mounts":[{"Destination":"/w"}],"State":{"Running":%v,"ExitCode":127}}`,
-				strings.Split(r.URL.Path, "/")[2], looked%3 != 0)
+			status := "exited"
+			if looked[name]++; name == "removing" && looked[name] > 3 {
+				status = name
+			}
+			fmt.Fprintf(w, `{"Config":{"Entrypoint":["/w/w"],"Cmd":[%q],"Env":["PATH=/usr/bin:/bin"]},"Mounts":[{"Destination":"/w"}],`+
+				`"State":{"Status":%q,"Running":%v,"ExitCode":127}}`, name, status, looked[name] < 3)
 		default:
 			w.WriteHeader(http.StatusNoContent)
 		}
 	})))
-	for name, want := range map[string]int{"sh": http.StatusNoContent, "nosuch": http.StatusBadRequest} {
+	for name, want := range map[string]int{"sh": http.StatusNoContent, "nosuch": http.StatusBadRequest, "removed": http.StatusNoContent, "removing": http.StatusNoContent} {
 		if code, text := post(t, socket, "/containers/"+name+"/start", ""); code != want {
 			t.Errorf("%s: %d %s", name, code, text)
 		}

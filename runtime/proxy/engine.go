@@ -180,6 +180,7 @@ type container struct {
 	Volumes    map[string]string
 	HostConfig struct{ NetworkMode string }
 	State      struct {
+		Status        string
 		Running       bool
 		Pid, ExitCode int
 	}

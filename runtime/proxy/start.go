@@ -46,6 +46,10 @@ func (p *Proxy) checkCommand(ctx context.Context, c call) *reply {
 		}
 		command := append(info.Config.Entrypoint[1:], info.Config.Cmd...)
 		why = missing(command, info.Config.Env, func(name string) (uint32, error) { return p.engine.stat(ctx, c, name) })
+		// With --rm the container may be gone by now, and the engine reports that like a missing file.
+		if info, ok = p.engine.container(ctx, c); !ok || info.State.Status == "removing" || info.State.Status == "dead" {
+			return nil
+		}
 		break
 	}
 	if why == "" {
