@@ -57,7 +57,7 @@ func (v podmanVersion) String() string { return fmt.Sprintf("%d.%d", v[0], v[1])
 
 func (v podmanVersion) before(w podmanVersion) bool { return slices.Compare(v[:], w[:]) < 0 }
 
-// installedPodman returns the version of the podman command. The error wraps exec.ErrNotFound if there is none.
+// installedPodman returns the version of the podman command. The error wraps exec.ErrNotFound if Podman is not installed.
 func installedPodman(ctx context.Context) (v podmanVersion, err error) {
 	out, err := runPodman(ctx, "--version")
 	if err != nil {
