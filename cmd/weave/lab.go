@@ -20,7 +20,10 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-const defaultLabNodes = 3
+const (
+	defaultLabNodes = 3
+	maxTopologyFile = 1 << 20 // bytes
+)
 
 // labVerb returns the command lab. It passes each fault to apply.
 func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.Command {
@@ -167,11 +170,7 @@ func (inv *invocation) parseFault(ctx context.Context, text string) (fault lab.F
 
 // readTopology reads a topology from a file, or from standard input for "-".
 func readTopology(path string) (t lab.Topology, err error) {
-	const limit = 1 << 20
-	raw, err := readInput(path, limit)
-	if len(raw) > limit {
-		return t, fmt.Errorf("%s is too large for a topology file: the limit is 1 MiB", path)
-	}
+	raw, err := readInput(path, maxTopologyFile)
 	if err != nil {
 		return t, err
 	}

@@ -27,15 +27,15 @@ func CheckNamespaces() error {
 	return explainNamespaces(err, os.DirFS("/proc"), Executable())
 }
 
-// ErrAppArmor is wrapped by the error of CheckNamespaces if AppArmor's restriction of user namespaces is the cause.
-var ErrAppArmor = errors.New("AppArmor keeps weave from using user namespaces")
+// errAppArmor is wrapped by the error of CheckNamespaces if AppArmor's restriction of user namespaces is the cause.
+var errAppArmor = errors.New("AppArmor keeps weave from using user namespaces")
 
-// Restricted returns the error of CheckNamespaces if it wraps ErrAppArmor, and otherwise nil.
+// Restricted returns the error of CheckNamespaces if AppArmor's restriction is its cause, and otherwise nil.
 func Restricted() error {
 	if setting(os.DirFS("/proc"), appArmorSwitch) != "1" {
 		return nil
 	}
-	if err := CheckNamespaces(); errors.Is(err, ErrAppArmor) {
+	if err := CheckNamespaces(); errors.Is(err, errAppArmor) {
 		return err
 	}
 	return nil
@@ -43,8 +43,8 @@ func Restricted() error {
 
 const appArmorSwitch = "sys/kernel/apparmor_restrict_unprivileged_userns"
 
-// DockerOptions are the options of docker run that let a container's processes create namespaces.
-const DockerOptions = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined"
+// dockerOptions are the options of docker run that let a container's processes create namespaces.
+const dockerOptions = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined"
 
 // explainNamespaces finds the cause of err in the settings below proc. The kernel reports most causes alike, as EPERM.
 func explainNamespaces(err error, proc fs.FS, program string) error {
@@ -63,15 +63,15 @@ func explainNamespaces(err error, proc fs.FS, program string) error {
 	case setting(proc, "sys/kernel/unprivileged_userns_clone") == "0":
 		return errors.New("user namespaces are switched off. An administrator allows them with:\n  sysctl -w kernel.unprivileged_userns_clone=1")
 	case strings.HasPrefix(setting(proc, "self/attr/current"), "docker-default"):
-		return errors.New("the seccomp and AppArmor profiles of Docker forbid namespaces in this container. Start it with:\n  " + DockerOptions)
+		return errors.New("the seccomp and AppArmor profiles of Docker forbid namespaces in this container. Start it with:\n  " + dockerOptions)
 	case setting(proc, appArmorSwitch) == "1" && !filtered(proc):
 		line := strings.NewReplacer("\n  ", " ", "\n\n", " ", "\n", " ").Replace(profile("weave-local", program))
 		return fmt.Errorf("%w. The packages of weave bring a profile that allows it. For this copy, an administrator runs:\n"+
 			"  echo '%s' >/etc/apparmor.d/weave-local && apparmor_parser -r /etc/apparmor.d/weave-local\n"+
 			"On a disposable machine, such as a CI runner, this is enough:\n  sysctl -w kernel.apparmor_restrict_unprivileged_userns=0",
-			ErrAppArmor, strings.ReplaceAll(line, "'", `'\''`))
+			errAppArmor, strings.ReplaceAll(line, "'", `'\''`))
 	case filtered(proc):
-		return errors.New("a seccomp profile, such as Docker's, forbids namespaces here. Start the container with:\n  " + DockerOptions)
+		return errors.New("a seccomp profile, such as Docker's, forbids namespaces here. Start the container with:\n  " + dockerOptions)
 	}
 	return fmt.Errorf("create namespaces: %w: a chroot or a security module forbids them; run weave outside of it, or as root", err)
 }

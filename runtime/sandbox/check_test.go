@@ -34,7 +34,7 @@ func TestExplainNamespaces(t *testing.T) {
 			proc[name] = &fstest.MapFile{Data: []byte(text)}
 		}
 		err := explainNamespaces(c.err, proc, "/home/o'x y/weave")
-		if !strings.Contains(err.Error(), c.want) || errors.Is(err, ErrAppArmor) != strings.Contains(err.Error(), "apparmor_parser") {
+		if !strings.Contains(err.Error(), c.want) || errors.Is(err, errAppArmor) != strings.Contains(err.Error(), "apparmor_parser") {
 			t.Errorf("%v with %q: got %q, want %q", c.err, c.settings, err, c.want)
 		}
 	}
