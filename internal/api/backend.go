@@ -70,6 +70,7 @@ type Backends struct {
 	States    States
 	Pods      Pods
 	Endpoints Endpoints
+	Clients   Clients
 	Metrics   http.Handler // GET /metrics
 }
 

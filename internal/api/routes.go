@@ -79,6 +79,7 @@ func (s *Server) writeRoutes() router {
 		{b.Pods, s.addPodRoutes},
 		{b.States, s.addStateRoutes},
 		{b.Endpoints, s.addEndpointRoutes},
+		{b.Clients, s.addClientRoutes},
 	} {
 		if group.backend != nil {
 			group.add(mux)

@@ -1,0 +1,104 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+	"time"
+)
+
+// RenderClients returns the output of `weave client list`: a row for each client. Indented lines below a row give what the client routes,
+// and its fault.
+func RenderClients(list []ClientStatus, now time.Time) string {
+	var table strings.Builder
+	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NAME\tADDRESS\tSTATE\tHOST\tENDPOINT\tHANDSHAKE\tRECEIVED\tSENT\tEXPIRES")
+	for _, c := range list {
+		cells := clientRow(c, now)
+		for i, text := range cells {
+			cells[i] = cmp.Or(oneLine(text), "-")
+		}
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
+	}
+	w.Flush()
+
+	// The notes are added afterwards, because a line without cells would end tabwriter's columns.
+	rows := strings.SplitAfter(table.String(), "\n")
+	var b strings.Builder
+	b.WriteString(rows[0])
+	for i, c := range list {
+		b.WriteString(rows[i+1])
+		for _, note := range []string{clientRouting(c), oneLine(c.Fault)} {
+			if note != "" {
+				b.WriteString(noteIndent + note + "\n")
+			}
+		}
+	}
+	return b.String()
+}
+
+// clientRow returns the cells of a client's row.
+func clientRow(c ClientStatus, now time.Time) []string {
+	var address, handshake, expires string
+	if len(c.Addresses) > 0 {
+		address = c.Addresses[0].String()
+	}
+	if !c.LastHandshake.IsZero() {
+		handshake = roughly(max(0, now.Sub(c.LastHandshake))) + " ago" // another host's clock may be ahead
+	}
+	switch {
+	case c.Expires.After(now):
+		expires = "in " + roughly(c.Expires.Sub(now))
+	case !c.Expires.IsZero():
+		expires = roughly(now.Sub(c.Expires)) + " ago"
+	}
+	return []string{c.Name, address, string(c.State), c.Host, c.Endpoint, handshake, byteSize(c.Received), byteSize(c.Sent), expires}
+}
+
+// clientRouting describes the options --route and --exit of a client. It returns "" if it has neither.
+func clientRouting(c ClientStatus) string {
+	var routes, parts []string
+	for _, route := range c.Routes {
+		routes = append(routes, route.String())
+	}
+	if len(routes) > 0 {
+		parts = append(parts, "routes: "+strings.Join(routes, ", "))
+	}
+	if c.Exit {
+		parts = append(parts, "exit: reaches the outside through its host")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// oneLine is like Visible, but also escapes newlines and tabs, with which a text could forge rows and cells.
+func oneLine(text string) string {
+	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(Visible(text))
+}
+
+// roughly rounds d to the largest unit of which it has at least two.
+func roughly(d time.Duration) string {
+	const day = 24 * time.Hour
+	unit, symbol := time.Second, "s"
+	switch {
+	case d >= 2*day:
+		unit, symbol = day, "d"
+	case d >= 2*time.Hour:
+		unit, symbol = time.Hour, "h"
+	case d >= 2*time.Minute:
+		unit, symbol = time.Minute, "m"
+	}
+	return fmt.Sprintf("%d%s", d.Round(unit)/unit, symbol)
+}
+
+// byteSize returns n in the binary units that wg(8) uses.
+func byteSize(n uint64) string {
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	size, prefixes := float64(n)/1024, "KMGTPE"
+	for size >= 1023.95 { // would be printed as 1024.0
+		size, prefixes = size/1024, prefixes[1:]
+	}
+	return fmt.Sprintf("%.1f %ciB", size, prefixes[0])
+}
