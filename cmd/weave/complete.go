@@ -98,6 +98,9 @@ func (inv *invocation) candidates(ctx context.Context, app *cli.App, before []st
 	if v == nil || v.Hidden {
 		return nil
 	}
+	if i := slices.IndexFunc(given, func(word string) bool { return v.Command(word) != nil }); i >= 0 {
+		v, _ = subcommand(v, given[i:])
+	}
 	if strings.HasPrefix(last, "-") {
 		if f := findFlag(v.VisibleFlags(), strings.TrimLeft(last, "-")); f != nil && takesValue(f) {
 			usage := f.(cli.DocGenerationFlag).GetUsage()
@@ -110,11 +113,6 @@ func (inv *invocation) candidates(ctx context.Context, app *cli.App, before []st
 	}
 	if len(v.Subcommands) == 0 {
 		return inv.arguments(ctx, v.ArgsUsage)
-	}
-	for _, sub := range v.Subcommands {
-		if slices.Contains(given, sub.Name) {
-			return inv.arguments(ctx, sub.ArgsUsage)
-		}
 	}
 	return commandProposals(v.Subcommands)
 }
@@ -141,7 +139,7 @@ func flagProposals(v *cli.Command) []proposal {
 // not end up in the user's command line.
 var safeWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@,-]*$`)
 
-// arguments returns the known values for the placeholders in usage. It asks the daemon for peers and containers.
+// arguments returns the known values for the placeholders in usage. It asks the daemon for peers, containers and clients.
 func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 	var out []proposal
 	for _, field := range strings.Fields(usage) {
@@ -155,6 +153,11 @@ func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 		case "<target>", "<end>":
 			names, err = inv.client().Containers(ctx, nil, true)
 			names = strings.ReplaceAll(names, " ", "\t")
+		case "<client>":
+			list, _ := inv.client().ListClients(ctx)
+			for _, c := range list {
+				names += c.Name + "\t" + string(c.State) + "\n"
+			}
 		case "...":
 			continue
 		default:

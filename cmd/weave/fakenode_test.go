@@ -46,11 +46,14 @@ func runFakeNode(ctx context.Context, cfg config.Config) error {
 	return s.Run(ctx)
 }
 
-// backends includes a proxy only for the nickname "proxied".
+// backends includes a proxy only for the nickname "proxied", and clients only for "gateway".
 func backends(n *fakeNode) api.Backends {
 	b := api.Backends{Reporter: n, Peers: n, Attacher: n, Lifecycle: n, Policies: n}
 	if n.cfg.Nickname == "proxied" {
 		b.Proxies = n
+	}
+	if n.cfg.Nickname == "gateway" {
+		b.Clients = &fakeClients{}
 	}
 	return b
 }

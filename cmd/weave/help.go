@@ -102,7 +102,7 @@ func explanation(v *cli.Command) string {
 	return text
 }
 
-// parts returns the lists in a command's help: its subcommands, its options, and the terms that it uses.
+// parts returns the lists in a command's help: its subcommands, its options and theirs, and the terms that it uses.
 func parts(v *cli.Command) [][]list {
 	subcommands := grouped(v.Subcommands, func(s *cli.Command) (group, left, right string) {
 		return "Commands", strings.TrimSpace(s.Name + " " + s.ArgsUsage), s.Usage
@@ -111,6 +111,13 @@ func parts(v *cli.Command) [][]list {
 		left, right = describe(f)
 		return cmp.Or(f.(cli.CategorizableFlag).GetCategory(), "Options"), left, right
 	})
+	for _, s := range v.Subcommands {
+		own := slices.DeleteFunc(s.VisibleFlags(), func(f cli.Flag) bool { return findFlag(v.Flags, f.Names()[0]) != nil })
+		options = append(options, grouped(own, func(f cli.Flag) (group, left, right string) {
+			left, right = describe(f)
+			return "Options of " + s.Name, left, right
+		})...)
+	}
 	text := synopsis(v) + explanation(v) + fmt.Sprint(subcommands, options)
 	used := slices.DeleteFunc(slices.Clone(terms), func(t [2]string) bool { return !strings.Contains(text, t[0]) })
 	return [][]list{subcommands, options, grouped(used, func(t [2]string) (group, left, right string) { return "Where", t[0], t[1] })}

@@ -108,6 +108,7 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Flags: []cli.Flag{&cli.StringFlag{Name: "file", Usage: "`file` with the password to add or retire; - is standard input"}},
 		},
 		{Name: "policy", Usage: "say who may talk to whom on the network", Subcommands: inv.policyVerbs()},
+		inv.clientVerb(),
 	}
 }
 
