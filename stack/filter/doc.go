@@ -1,9 +1,10 @@
 // Package filter parses network policies, computes which addresses they apply to, and filters packets.
 //
 // A Document is a parsed policy: groups, rules and a default. An Operand is one side of a rule; it matches everything, or whatever one of
-// its Terms matches. An Endpoint is a container or host with addresses, names and labels. Members maps operands to addresses and reports
-// how they change with an endpoint. A Filter is a policy compiled for packets. Flows remembers allowed flows, so that replies pass. A Guard
-// restricts one port to its own MAC and IP addresses.
+// its Terms matches. An Endpoint is a container, a host or a WireGuard client, with addresses, names and labels. A site is the subnets
+// behind a client; Document.WithSites adds them. Members maps operands to addresses and reports how they change with an endpoint. A Filter
+// is a policy compiled for packets. Flows remembers allowed flows, so that replies pass. A Guard restricts one port to its own MAC and IP
+// addresses.
 //
 // Filter.Judge evaluates a packet once on each host that it passes, in this order:
 //

@@ -43,6 +43,7 @@ type Group struct {
 type Term struct {
 	Names   []string       // globs; one must match one of the endpoint's names
 	Peers   []string       // globs of a peer's name or nickname
+	Clients []string       // globs of a WireGuard client's name, in lower case
 	Labels  []Label        // all must be present
 	Either  [][]Label      // one of each list must be present; has no syntax in Parse
 	Without []Label        // none may be present; has no syntax in Parse
@@ -55,7 +56,7 @@ type Label struct{ Key, Value string }
 
 // OnlySubnets reports whether the term matches by address alone, regardless of the endpoint.
 func (t Term) OnlySubnets() bool {
-	return len(t.Names)+len(t.Peers)+len(t.Labels)+len(t.Either)+len(t.Without) == 0 && !t.hosts
+	return len(t.Names)+len(t.Peers)+len(t.Clients)+len(t.Labels)+len(t.Either)+len(t.Without) == 0 && !t.hosts
 }
 
 // Operand is one side of a rule.

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Endpoint is a container or host with addresses. It must not be modified after Put.
+// Endpoint is a container, a host or a WireGuard client with addresses. It must not be modified after Put.
 type Endpoint struct {
 	ID       string
 	Peer     string // peer name of its host
@@ -15,7 +15,8 @@ type Endpoint struct {
 	Names    []string
 	Labels   map[string]string
 	Addrs    []netip.Addr
-	Host     bool // the endpoint is the host itself
+	Host     bool   // the endpoint is the host itself
+	Client   string // the name of a WireGuard client, in lower case; "" for containers and hosts
 }
 
 // Change is the addition of an address to an operand, or its removal.
@@ -100,6 +101,9 @@ func termKeys(t *Term) []string {
 	if keys := plain(t.Names, "name "); keys != nil {
 		return keys
 	}
+	if keys := plain(t.Clients, "client "); keys != nil {
+		return keys
+	}
 	for _, l := range t.Labels {
 		if keys := plain([]string{l.Value}, "label "+l.Key+"="); keys != nil {
 			return keys
@@ -122,6 +126,9 @@ func (m *Members) candidates(e *Endpoint) []termOf {
 	out := slices.Clone(m.others)
 	for _, n := range e.Names {
 		out = append(out, m.index["name "+n]...)
+	}
+	if e.Client != "" {
+		out = append(out, m.index["client "+e.Client]...)
 	}
 	for k, v := range e.Labels {
 		out = append(out, m.index["label "+k+"="+v]...)
@@ -230,6 +237,12 @@ func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
 		return false
 	}
 	if len(t.Names) > 0 && !anyGlob(t.Names, e.Names...) {
+		return false
+	}
+	if len(t.Clients) > 0 && !anyGlob(t.Clients, e.Client) {
+		return false
+	}
+	if e.Client != "" && len(t.Peers)+len(t.Labels) > 0 { // a client belongs to no host, and has no labels
 		return false
 	}
 	if len(t.Peers) > 0 && !anyGlob(t.Peers, e.Peer, e.Nickname) {

@@ -70,7 +70,7 @@ type pendingRule struct {
 // Parse parses a policy:
 //
 //	# a comment
-//	group NAME  name|label|subnet|peer VALUE,... ...
+//	group NAME  name|label|subnet|peer|client VALUE,... ...
 //	allow|deny FROM -> TO [PROTOCOL,... [PORT,...]]
 //	default allow|deny
 //
@@ -151,7 +151,7 @@ func (p *parser) setDefault(words []string) {
 
 func (p *parser) group(words []string) {
 	if len(words) < 3 || len(words)%2 == 0 {
-		p.fault("should be 'group NAME', then pairs of name, label, subnet or peer and a value")
+		p.fault("should be 'group NAME', then pairs of name, label, subnet, peer or client and a value")
 		if len(words) > 0 && validName(words[0]) {
 			p.enter(words[0]) // so that rules that use it cause no further errors
 		}
@@ -223,6 +223,10 @@ func (p *parser) term(words []string) (Term, bool) {
 			t.Names = append(t.Names, values...)
 		case "peer":
 			t.Peers = append(t.Peers, values...)
+		case "client":
+			for _, v := range values {
+				t.Clients = append(t.Clients, strings.ToLower(v)) // as `weave client add` does
+			}
 		case "label":
 			for _, v := range values {
 				key, value, given := strings.Cut(v, "=")
@@ -243,7 +247,7 @@ func (p *parser) term(words []string) (Term, bool) {
 				t.Subnets = append(t.Subnets, s)
 			}
 		default:
-			bad("unknown criterion %q, should be name, label, subnet or peer", kind)
+			bad("unknown criterion %q, should be name, label, subnet, peer or client", kind)
 		}
 	}
 	return t, good
@@ -362,6 +366,9 @@ func (p *parser) operand(text string) (int, bool) {
 		case strings.ContainsAny(part, "/:"):
 			good = false
 			p.fault("%v", err)
+		case part == "client":
+			good = false
+			p.fault("there is no group %q; for WireGuard clients, define one: 'group NAME client *'", part)
 		default:
 			good = false
 			p.fault("there is no group %q", part)

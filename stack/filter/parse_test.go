@@ -52,12 +52,14 @@ default maybe
 default deny
 default deny
 group e name a,,b
+group c client a client b
+allow client -> *
 `)
 	want := strings.TrimSpace(`
 line 1: unknown word "grup", should be group, allow, deny or default
-line 2: unknown criterion "colour", should be name, label, subnet or peer
+line 2: unknown criterion "colour", should be name, label, subnet, peer or client
 line 3: invalid name of a group "1web": letters, digits, '-', '_' and '.', with a letter first
-line 4: should be 'group NAME', then pairs of name, label, subnet or peer and a value
+line 4: should be 'group NAME', then pairs of name, label, subnet, peer or client and a value
 line 5: name stands twice; values are separated by commas
 line 6: subnet 10.0.0.1/8 has host bits, should be 10.0.0.0/8
 line 7: invalid subnet "300.0.0.0/8", should be like 10.32.1.0/24 or fd00:1::/64
@@ -70,7 +72,9 @@ line 13: invalid port "0", should be like 80 or 8000-8100
 line 14: * stands for everybody, and alone
 line 15: should be 'default allow' or 'default deny'
 line 17: the default stands in line 16 already
-line 18: name has an empty value`)
+line 18: name has an empty value
+line 19: client stands twice; values are separated by commas
+line 20: there is no group "client"; for WireGuard clients, define one: 'group NAME client *'`)
 	if err == nil || err.Error() != want {
 		t.Errorf("faults:\n%v\nwant\n%s", err, want)
 	}
@@ -91,6 +95,7 @@ line 18: name has an empty value`)
 func FuzzParse(f *testing.F) {
 	f.Add(sample)
 	f.Add("group a name x label k=v subnet 10.0.0.0/8 peer p\nallow a -> *,a tcp,udp 1-2,3\ndeny 10.0.0.1 -> fd00::/8 icmp\ndefault allow\n")
+	f.Add("group client client phone,laptop-* subnet 10.0.0.0/8\ngroup r client *\nallow client -> r\ndefault deny\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		d, err := Parse(text)
 		if err != nil {
