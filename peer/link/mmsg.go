@@ -2,6 +2,7 @@ package link
 
 import (
 	"encoding/binary"
+	"net/netip"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -46,7 +47,9 @@ func newSlots(n int) slots {
 //
 // level is SOL_UDP; type is UDP_SEGMENT with a 16-bit size when sending,
 // UDP_GRO with a C int when receiving. Both are in the host's byte order.
-const controlLen = 32 // ≥ CmsgSpace(4) on every platform
+//
+// A second message, IP_PKTINFO or IPV6_PKTINFO, may carry this host's address (ip(7), ipv6(7)).
+const controlLen = 64 // ≥ CmsgSpace(4) + CmsgSpace(SizeofInet6Pktinfo) on every platform
 
 type control [controlLen / 8]uint64 // aligned as cmsghdr wants
 
@@ -60,26 +63,62 @@ func (c *control) putSegment(size uint16) int {
 	return unix.CmsgSpace(2)
 }
 
+// putSource appends a message to the first n bytes of c that selects the source address, and returns the new length.
+func (c *control) putSource(n int, from netip.Addr) int {
+	b := (*[controlLen]byte)(unsafe.Pointer(c))[n:]
+	h, data := (*unix.Cmsghdr)(unsafe.Pointer(&b[0])), unsafe.Pointer(&b[unix.CmsgLen(0)])
+	size := unix.SizeofInet4Pktinfo
+	if from.Is4() {
+		h.Level, h.Type = unix.IPPROTO_IP, unix.IP_PKTINFO
+		*(*unix.Inet4Pktinfo)(data) = unix.Inet4Pktinfo{Spec_dst: from.As4()}
+	} else {
+		h.Level, h.Type, size = unix.IPPROTO_IPV6, unix.IPV6_PKTINFO, unix.SizeofInet6Pktinfo
+		*(*unix.Inet6Pktinfo)(data) = unix.Inet6Pktinfo{Addr: from.As16()}
+	}
+	h.SetLen(unix.CmsgLen(size))
+	return n + unix.CmsgSpace(size)
+}
+
+// destination returns the local address in the first n bytes of c, or the zero value.
+func (c *control) destination(n int) netip.Addr {
+	b := (*[controlLen]byte)(unsafe.Pointer(c))[:min(n, controlLen)]
+	if data := findControl(b, unix.IPPROTO_IP, unix.IP_PKTINFO); len(data) >= unix.SizeofInet4Pktinfo {
+		return netip.AddrFrom4([4]byte(data[unsafe.Offsetof(unix.Inet4Pktinfo{}.Spec_dst):]))
+	}
+	if data := findControl(b, unix.IPPROTO_IPV6, unix.IPV6_PKTINFO); len(data) >= unix.SizeofInet6Pktinfo {
+		return netip.AddrFrom16([16]byte(data))
+	}
+	return netip.Addr{}
+}
+
 // segment returns the GRO segment size in the first n bytes of c, or 0.
 func (c *control) segment(n int) int {
 	b := (*[controlLen]byte)(unsafe.Pointer(c))
 	return parseSegment(b[:min(n, controlLen)])
 }
 
-// parseSegment walks control messages in b.
+// parseSegment returns the GRO segment size in the control messages b, or 0.
 func parseSegment(b []byte) int {
+	if data := findControl(b, unix.IPPROTO_UDP, unix.UDP_GRO); len(data) >= 4 {
+		return int(int32(binary.NativeEndian.Uint32(data)))
+	}
+	return 0
+}
+
+// findControl returns the data of the first control message of a level and kind in b, or nil.
+func findControl(b []byte, level, kind int) []byte {
 	head := unix.CmsgLen(0)
 	for len(b) >= head {
 		h := cmsgHeader(b)
 		if h.len < head || h.len > len(b) {
-			return 0
+			return nil
 		}
-		if h.level == unix.IPPROTO_UDP && h.kind == unix.UDP_GRO && h.len >= unix.CmsgLen(4) {
-			return int(int32(binary.NativeEndian.Uint32(b[head:])))
+		if h.level == level && h.kind == kind {
+			return b[head:h.len]
 		}
 		b = b[min(unix.CmsgSpace(h.len-head), len(b)):]
 	}
-	return 0
+	return nil
 }
 
 type cmsg struct{ len, level, kind int }

@@ -80,6 +80,12 @@ func (r *Receiver) Message(i int) (from netip.AddrPort, data []byte, segment int
 	return m.from, r.data[start : start+m.len : start+m.len], m.segment
 }
 
+// Destination returns the address of this host to which run i was sent. It is invalid before Socket.ReportDestinations.
+func (r *Receiver) Destination(i int) netip.Addr {
+	slot := r.runs[i].slot
+	return r.slots.controls[slot].destination(int(r.slots.hdrs[slot].hdr.Controllen))
+}
+
 // readFD makes one recvmmsg.
 func (r *Receiver) readFD(fd uintptr) {
 	for i := range r.used {

@@ -46,6 +46,7 @@ type Sender struct {
 
 // note describes a queued run.
 type note struct {
+	from    netip.Addr // invalid if the kernel chooses
 	to      netip.AddrPort
 	data    []byte
 	segment int // bytes per datagram
@@ -92,8 +93,13 @@ func (s *Socket) newSender(n int, gso bool) *Sender {
 // takes are split. When all slots are full they are sent at once; the outcome
 // is part of the next Flush.
 func (x *Sender) Add(to netip.AddrPort, data []byte, segment int) {
+	x.AddFrom(netip.Addr{}, to, data, segment)
+}
+
+// AddFrom is like Add, with one of this host's addresses as the source. If from is invalid, the kernel chooses.
+func (x *Sender) AddFrom(from netip.Addr, to netip.AddrPort, data []byte, segment int) {
 	if segment <= 0 || segment >= len(data) {
-		x.add(to, data, len(data), 1)
+		x.add(from, to, data, len(data), 1)
 		return
 	}
 	perRun := 1
@@ -106,12 +112,12 @@ func (x *Sender) Add(to netip.AddrPort, data []byte, segment int) {
 	}
 	for len(data) > 0 {
 		n := min(perRun*segment, len(data))
-		x.add(to, data[:n], min(segment, n), (n+segment-1)/segment)
+		x.add(from, to, data[:n], min(segment, n), (n+segment-1)/segment)
 		data = data[n:]
 	}
 }
 
-func (x *Sender) add(to netip.AddrPort, data []byte, segment, count int) {
+func (x *Sender) add(from netip.Addr, to netip.AddrPort, data []byte, segment, count int) {
 	if x.n == len(x.slots.hdrs) {
 		x.drain()
 	}
@@ -121,16 +127,21 @@ func (x *Sender) add(to netip.AddrPort, data []byte, segment, count int) {
 		x.fail(count, unix.EAFNOSUPPORT)
 		return
 	}
-	x.notes[i] = note{to: to, data: data, segment: segment, count: count}
+	x.notes[i] = note{from: from, to: to, data: data, segment: segment, count: count}
 	x.slots.iovs[i].Base = unsafe.SliceData(data)
 	x.slots.iovs[i].SetLen(len(data))
 	h := &x.slots.hdrs[i].hdr
 	h.Namelen = namelen
-	h.Control = nil
-	h.SetControllen(0)
+	c, used := &x.slots.controls[i], 0
 	if count > 1 {
-		h.Control = (*byte)(unsafe.Pointer(&x.slots.controls[i]))
-		h.SetControllen(x.slots.controls[i].putSegment(uint16(segment)))
+		used = c.putSegment(uint16(segment))
+	}
+	if from.IsValid() {
+		used = c.putSource(used, from)
+	}
+	h.Control = nil
+	if h.SetControllen(used); used > 0 {
+		h.Control = (*byte)(unsafe.Pointer(c))
 	}
 	x.n++
 }
@@ -243,7 +254,7 @@ func (x *Sender) sendPlain(m *note) {
 	if x.plain == nil {
 		x.plain = x.sock.newSender(maxSegments, false)
 	}
-	x.plain.Add(m.to, m.data, m.segment)
+	x.plain.AddFrom(m.from, m.to, m.data, m.segment)
 	r := x.plain.Flush()
 	x.result.Sent += r.Sent
 	x.result.Errors += r.Errors

@@ -176,6 +176,20 @@ func haveFamily(network string) bool {
 	return false
 }
 
+// ReportDestinations enables Receiver.Destination for the socket and its Light. It is off by default, because it costs the kernel a route
+// lookup for some datagrams.
+func (s *Socket) ReportDestinations() (err error) {
+	level, option := unix.IPPROTO_IP, unix.IP_PKTINFO
+	if s.v6 {
+		level, option = unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO
+	}
+	closed := s.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) })
+	if err = errors.Join(closed, err); err != nil || s.light == nil {
+		return err
+	}
+	return s.light.ReportDestinations()
+}
+
 // LocalPort returns the port that the socket is bound to.
 func (s *Socket) LocalPort() uint16 { return s.bind.Port() }
 
