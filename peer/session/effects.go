@@ -12,7 +12,12 @@ type AddPeer struct {
 	PSK   [32]byte // zero means none, as in WireGuard
 	Suite Suite    // used when we are the initiator
 	Clear bool     // the peer may choose SuiteClear
+	// Newest is the timestamp of an initiation that another Machine with our key has accepted. Initiations up to it are replays.
+	Newest Timestamp
 }
+
+// Timestamp is the TAI64N label in an initiation. Later ones compare greater as bytes.
+type Timestamp = [12]byte
 
 // RemovePeer forgets a peer, zeroes its keys and retires their indexes.
 type RemovePeer struct{ Key PublicKey }
@@ -58,6 +63,7 @@ type Send struct {
 type Install struct {
 	Peer    PublicKey
 	Keypair *Keypair
+	Newest  Timestamp // of the peer's latest initiation
 }
 
 // Retire announces that the keypair with this receiver index is zeroed and opens no more messages.

@@ -47,7 +47,7 @@ func (s *Keys) Sending() *Keypair {
 	return nil
 }
 
-// Current returns the current keypair, or nil. It is meant for tests.
+// Current returns the current keypair, or nil. Unlike Sending, it also returns one that has expired.
 func (s *Keys) Current() *Keypair { return s.current.Load() }
 
 // sent records that an authenticated message was sent. data is false for keepalives and handshakes.

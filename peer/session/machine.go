@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"golang.org/x/crypto/curve25519"
+	"golang.zx2c4.com/wireguard/tai64n"
 )
 
 // Config configures a Machine.
@@ -135,6 +136,16 @@ func New(cfg Config) (*Machine, error) {
 // PublicKey returns our public key.
 func (m *Machine) PublicKey() PublicKey { return m.public }
 
+// Addressee returns a function that reports whether a datagram is an initiation or a response for the holder of a public key. The function
+// costs one hash and is safe for concurrent use. It lets several Machines share a port.
+func Addressee(key PublicKey) func(msg []byte) bool {
+	macs := newMACKeys(key)
+	return func(msg []byte) bool {
+		_, err := parseHandshake(msg)
+		return err == nil && macs.validMAC1(msg)
+	}
+}
+
 // Keys returns the keypairs of a peer for the data plane, or nil for an unknown peer. The pointer stays the same until the peer is removed.
 func (m *Machine) Keys(key PublicKey) *Keys {
 	if p := m.peers[key]; p != nil {
@@ -212,6 +223,9 @@ func (t step) addPeer(in AddPeer) {
 		t.m.order = append(t.m.order, p)
 	}
 	p.psk, p.suite, p.clear = in.PSK, in.Suite, in.Clear
+	if tai64n.Timestamp(in.Newest).After(p.newest) {
+		p.newest = in.Newest
+	}
 }
 
 func (t step) removePeer(p *peer) {

@@ -122,7 +122,7 @@ func (t step) install(p *peer, id keypairID, keys *transport) {
 		panic("session: " + err.Error())
 	}
 	p.keys.install(k)
-	t.e.Install = append(t.e.Install, Install{Peer: p.key, Keypair: k})
+	t.e.Install = append(t.e.Install, Install{Peer: p.key, Keypair: k, Newest: p.newest})
 	t.service(p)
 }
 
