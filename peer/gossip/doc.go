@@ -1,5 +1,5 @@
-// Package gossip replicates one versioned log per peer to all peers. It carries DNS names, the endpoints of policies, and networks. It is a
-// pure core: it uses no socket, clock, file or goroutine.
+// Package gossip replicates one versioned log per peer to all peers. It carries DNS names, the endpoints of policies, networks and clients.
+// It is a pure core: it uses no socket, clock, file or goroutine.
 //
 // Terms:
 //   - Origin: the peer that a log belongs to. Only the origin changes its entries and numbers the versions, so clocks do not matter.

@@ -193,41 +193,22 @@ func (c *Core) sweepSoon() {
 	}
 }
 
-// sweep drops expired records and ensures that each other record is in the log of one reachable host. If several hosts have it, the one
-// with the lowest name keeps it.
+// sweep drops expired records and ensures that each other record is in the log of one reachable host.
 func (c *Core) sweep() {
 	if c.sweepAt.IsZero() || c.now.Before(c.sweepAt) {
 		return
 	}
 	c.sweepAt = time.Time{}
-	publisher := map[string]peer.Name{}
-	note := func(n peer.Name) {
-		for k, v := range c.log.Entries(n) {
-			if r := c.records[k.id]; !k.use && r != nil && r.data == v.data && (publisher[k.id].IsZero() || n.Compare(publisher[k.id]) < 0) {
-				publisher[k.id] = n
-			}
-		}
-	}
-	note(c.cfg.Name)
-	for n := range c.peers {
-		note(n)
-	}
+	kept := make(map[key]*item, len(c.records))
 	for id, r := range c.records {
 		if c.expired(r) {
 			delete(c.records, id)
 			c.fx.Save = append(c.fx.Save, Save{ID: id})
+		} else {
+			kept[key{id: id}] = &item{record: r}
 		}
 	}
-	for k := range c.log.Entries(c.cfg.Name) {
-		if !k.use && (c.records[k.id] == nil || publisher[k.id] != c.cfg.Name && !publisher[k.id].IsZero()) {
-			c.own = append(c.own, entry{Key: k, Value: &item{}, Removed: true})
-		}
-	}
-	for id, r := range c.records {
-		if publisher[id].IsZero() {
-			c.own = append(c.own, entry{Key: key{id: id}, Value: &item{record: r}})
-		}
-	}
+	c.own = append(c.own, c.log.Adopt(kept, func(k key) bool { return k.use })...)
 }
 
 // uses returns the number of containers by network ID and host.
