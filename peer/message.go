@@ -21,6 +21,7 @@ const (
 	ChannelPolicy   Channel = 3
 	ChannelSecret   Channel = 4 // a password for a network that had none, see MarshalSecrets
 	ChannelNetworks Channel = 5
+	ChannelClients  Channel = 6
 )
 
 // Limits of messages.

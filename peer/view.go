@@ -27,6 +27,15 @@ type View struct {
 	routes *routeCache
 }
 
+// Incarnations returns the incarnation of each reachable peer, including this one.
+func (v *View) Incarnations() map[Name]uint64 {
+	all := make(map[Name]uint64, len(v.Peers))
+	for _, p := range v.Peers {
+		all[p.Name] = p.Incarnation
+	}
+	return all
+}
+
 // PeerView is one peer as its record describes it.
 type PeerView struct {
 	Name         Name
