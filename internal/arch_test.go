@@ -36,6 +36,8 @@ var engineSuite = []string{"netns-tests/lab", "runtime", "runtime/docker", "runt
 var rules = map[string]rule{
 	"stack":                        {pure: true, reason: coreReason},
 	"stack/filter":                 {pure: true, reason: coreReason},
+	"stack/gateway":                {pure: true, may: []string{"stack", "peer/wire"}, reason: coreReason},
+	"peer/clients":                 {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"stack/faults":                 {pure: true, reason: coreReason},
 	"stack/host":                   {may: []string{"stack"}, reason: edgeReason},
 	"peer/wire":                    {pure: true, reason: coreReason},
@@ -93,7 +95,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/datapath": {
 		may: []string{
-			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
+			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "stack/gateway", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
 		},
 		reason: "frames are moved by what package paths publishes",
 	},
@@ -166,7 +168,7 @@ var rules = map[string]rule{
 	"internal/node/names": {
 		may: []string{
 			"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
-			"dns", "dns/server", "peer", "runtime", "runtime/netlink", "stack",
+			"dns", "dns/server", "peer", "runtime", "runtime/netlink", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
@@ -209,6 +211,13 @@ var rules = map[string]rule{
 	"internal/node/networks": {
 		may:    []string{"internal/node/coreloop", "internal/node/queue", "internal/node/mesh", "internal/api", "internal/store", "runtime/networks", "peer"},
 		reason: "which networks there are has nothing to do with how engines use them",
+	},
+	"internal/node/clients": {
+		may: []string{
+			"internal/node/allocator", "internal/node/coreloop", "internal/node/datapath", "internal/node/mesh", "internal/node/names", "internal/node/queue",
+			"internal/api", "internal/store", "dns", "ipam", "peer", "peer/clients", "peer/session", "peer/wire", "runtime", "runtime/netlink", "stack/gateway", "stack/host", "tun",
+		},
+		reason: "clients are stations of the Ethernet, and know nothing of containers and policies",
 	},
 	"internal/node/links": {
 		may: []string{

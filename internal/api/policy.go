@@ -69,7 +69,7 @@ type PolicyVerdict struct {
 	Pods     []PodVerdict // verdicts of Kubernetes network policies, which must all allow it too
 }
 
-// PolicyEnd is one end of a connection. Peer is empty if no known endpoint has the address.
+// PolicyEnd is one end of a connection. Peer is empty for a client. Name is empty too if no known endpoint has the address.
 type PolicyEnd struct {
 	Name, Address, Peer string
 	Groups              []string
@@ -82,6 +82,8 @@ func (v PolicyVerdict) String() string {
 		fmt.Fprintf(&b, "%-5s %s", label, e.Address)
 		if e.Peer != "" {
 			fmt.Fprintf(&b, ", %s on %s", e.Name, e.Peer)
+		} else if e.Name != "" {
+			fmt.Fprintf(&b, ", client %s", e.Name)
 		}
 		if len(e.Groups) == 0 {
 			b.WriteString(", in no group\n")

@@ -23,9 +23,9 @@ import (
 // backends returns the implementations of the API's interfaces.
 func (n *node) backends() api.Backends {
 	b := api.Backends{
-		Reporter: n, Peers: n, Attacher: n, Lifecycle: n, States: n, Members: n.mesh, Secrets: n.secrets, Inviter: n.secrets,
+		Reporter: n, Peers: n, Attacher: n, Lifecycle: n, States: n, Members: n.mesh, Secrets: passwords{n.secrets, n.clients}, Inviter: n.secrets,
 		Hooks: n.engines, Networks: n.podman, Endpoints: n.endpoints, Exposer: n.exposure, Services: n.exposure.Services,
-		Policies: n.policy, Pods: awaitPods{n.pods}, Metrics: n.metricsHandler(),
+		Clients: n.clients, Policies: n.policy, Pods: awaitPods{n.pods}, Metrics: n.metricsHandler(),
 	}
 	if n.pods != nil {
 		b.Policies = bothPolicies{n.policy, n.pods}

@@ -102,15 +102,17 @@ func (n *node) reserved(a netip.Addr) bool {
 	return slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
 }
 
-// excludeNetworks keeps the allocator from handing out the subnets and addresses that networks have reserved. It runs until ctx ends.
-func (n *node) excludeNetworks(ctx context.Context) error {
+// excludeAddresses keeps the allocator from handing out what networks have reserved, and the addresses of clients. It runs until ctx ends.
+func (n *node) excludeAddresses(ctx context.Context) error {
 	changed, stop := n.catalogue.Watch()
 	defer stop()
-	for {
+	var had []netip.Prefix
+	for clients := n.clients.Watch(); ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-clients:
 		}
 		var in ipam.Exclude
 		for _, s := range n.catalogue.List() {
@@ -121,7 +123,13 @@ func (n *node) excludeNetworks(ctx context.Context) error {
 				in.Prefixes = append(in.Prefixes, netip.PrefixFrom(a, a.BitLen()))
 			}
 		}
-		_ = n.ipam.Send(ctx, in) // fails only when ctx ends
+		for _, s := range n.clients.All() {
+			in.Prefixes = append(in.Prefixes, netip.PrefixFrom(s.Addrs[0].Addr(), 32))
+		}
+		if !slices.Equal(had, in.Prefixes) {
+			had = in.Prefixes
+			_ = n.ipam.Send(ctx, in) // fails only when ctx ends
+		}
 	}
 }
 

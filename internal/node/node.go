@@ -17,6 +17,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
+	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/coreloop"
@@ -38,6 +39,7 @@ import (
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/clients"
 	"weave.example/weave/peer/control"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/runtime"
@@ -78,6 +80,10 @@ type node struct {
 	catalogue  *networks.Loop
 	podman     *podmannets.Networks
 	endpoints  *endpoints.Endpoints
+
+	clients       *clientloop.Catalogue
+	clientGateway *clientloop.Gateway
+	locals        func() []netip.Prefix // see netlink.Host.Locals; nil without root
 
 	ready, resetting, restoring atomic.Bool
 	stop                        context.CancelFunc
@@ -132,6 +138,7 @@ func (n *node) open(ctx context.Context) error {
 		{"load Podman's networks", n.openPodman},
 		{"open the name server", func() error { return n.openNames(ctx) }},
 		{"load the containers", n.openContainers},
+		{"load the clients", n.openClients},
 		{"load the policy", n.openPolicy},
 		{"follow Kubernetes network policies", n.openPods},
 		{"open the Docker proxy", func() (err error) { n.proxy, err = containers.OpenProxy(n.engines); return err }},
@@ -354,6 +361,7 @@ func (n *node) openContainers() (err error) {
 func (n *node) openPolicy() error {
 	n.policy = policies.Open(policies.Host{
 		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.OwnerID,
+		Clients: n.policyClients,
 	}, n.log.With("part", "policy"))
 	n.ports.Changed = func(ownerID string) { n.policy.Touch(ownerID) }
 	if n.names != nil {
@@ -419,10 +427,16 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 	spawn(ctx, g, "enforce the policy", n.policy.Run)
 	spawn(ctx, g, "manage passwords", n.secrets.Run)
 	spawn(ctx, g, "manage networks", n.catalogue.Run)
+	spawn(ctx, g, "manage clients", n.clients.Run)
+	spawn(ctx, g, "serve clients", n.clientGateway.Run)
+	spawn(ctx, g, "register clients", n.clients.Register)
+	spawn(ctx, g, "apply the policy to clients", func(ctx context.Context) error {
+		return n.clients.Follow(ctx, func([]clients.Status) { n.policy.Wake() })
+	})
 	spawn(ctx, g, "watch the host's addresses", func(ctx context.Context) error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
 	if n.ipam != nil {
 		spawn(ctx, g, "allocate addresses", n.ipam.Run)
-		spawn(ctx, g, "reserve networks' addresses", n.excludeNetworks)
+		spawn(ctx, g, "reserve the addresses of networks and clients", n.excludeAddresses)
 	}
 	if n.names != nil {
 		spawn(ctx, g, "serve names", n.names.Run)
@@ -451,6 +465,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 		if n.proxy != nil {
 			spawn(ctx, g, "serve the Docker proxy", n.proxy.Run)
 		}
+		spawn(ctx, g, "route to sites", n.routeSites)
 		spawn(ctx, g, "maintain services", n.exposure.Run)
 		if n.presence != nil {
 			spawn(ctx, g, "run the host's stack", n.presence.Run)

@@ -76,8 +76,10 @@ func (t *Table) Remote(p stack.Port) *Remote { return t.Remotes.Of(p) }
 
 // Datagram is a handshake message on its way to the session loop.
 type Datagram struct {
-	From  netip.AddrPort
-	Bytes []byte // owned by the receiver of the message
+	From     netip.AddrPort
+	To       netip.Addr // this host's address, if it has clients
+	Bytes    []byte     // owned by the receiver of the message
+	Stranger bool       // the Allowlist forbids a reply, unless the sender is a client
 }
 
 // moved reports that a peer's authenticated messages come from a new origin.
@@ -138,6 +140,7 @@ type Dataplane struct {
 	flows    maphash.Seed    // seeds the hash that spreads flows over the TAP's queues
 	OwnStack bool            // the process runs a TCP/IP stack for a rootless host; see internal/node/rootless
 	Table    atomic.Pointer[Table]
+	Clients  atomic.Pointer[Clients] // nil while this host serves none
 	Clock    *session.Clock
 	Started  time.Time
 	Millis   atomic.Uint64 // milliseconds since Started, as of the last Advance
@@ -208,6 +211,10 @@ type eventQueues struct {
 
 	FastReports   chan reported
 	MovedStations chan MovedStation
+
+	// These two lead to package clients.
+	ClientHandshakes chan Datagram
+	ClientEvents     chan struct{} // a Client's Path, Using or Wanted has changed
 }
 
 // segmentMACs is the size of the MAC table in each segment above 0. An entry takes 32 bytes, used or not.
@@ -235,6 +242,9 @@ func NewDataplane(sw *stack.Switch, clock *session.Clock) *Dataplane {
 
 			FastReports:   make(chan reported, 256),
 			MovedStations: make(chan MovedStation, 64),
+
+			ClientHandshakes: make(chan Datagram, 512),
+			ClientEvents:     make(chan struct{}, 1),
 		},
 	}
 	sw.HostOnly(runtime.ServiceRange())

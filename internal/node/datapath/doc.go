@@ -51,4 +51,10 @@
 //
 // Each local port belongs to one segment, and only that segment's switch sees its frames. Frames of segments above 0 carry the segment's
 // number, and go only to peers that support segments (Remote.Segments).
+//
+// # Clients
+//
+// Stock WireGuard clients share the sockets. A data message whose index belongs to no peer is looked up in Clients, and stack/gateway turns
+// its IP packet into a frame for one of two links. Workers poll these links like local ports, and seal what arrives there for the clients.
+// Unlike a frame between peers, such a packet takes one shared lock, for the MAC of its destination.
 package datapath

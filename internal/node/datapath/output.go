@@ -257,14 +257,18 @@ func (o *Output) Raw(to netip.AddrPort, msg []byte) {
 	case candidate.Kind == peer.CandidateRelay:
 		o.relayRaw(NameBehind(to), msg)
 	default:
-		hop := NewPath(to, DefaultUnderlayMTU)
-		if o.senders.of(hop) == nil || !o.room(len(msg)) {
-			return
-		}
-		start := o.used
-		o.used += copy(o.arena[start:], msg)
-		o.emit(hop, false, start, o.used)
+		o.RawOver(NewPath(to, DefaultUnderlayMTU), msg)
 	}
+}
+
+// RawOver sends an already sealed handshake message over a direct path.
+func (o *Output) RawOver(hop *Path, msg []byte) {
+	if !o.passable(hop) || !o.room(len(msg)) {
+		return
+	}
+	start := o.used
+	o.used += copy(o.arena[start:], msg)
+	o.emit(hop, false, start, o.used)
 }
 
 // relayRaw sends a sealed message to dst through the next hop on its route.
@@ -358,7 +362,7 @@ func (o *Output) endBatch() {
 		if light := o.light.of(r.hop); r.light && light != nil {
 			by = light
 		}
-		by.Add(r.hop.Candidate.Addr, o.arena[r.start:r.end], r.stride)
+		by.AddFrom(r.hop.source, r.hop.Candidate.Addr, o.arena[r.start:r.end], r.stride)
 	}
 	o.batch = gsoBatch{}
 }

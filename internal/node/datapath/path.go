@@ -29,8 +29,9 @@ const (
 // replaces it.
 type Path struct {
 	Candidate peer.Candidate
-	Via       *Remote // relayed paths: the neighbour that relays
-	conn      uint64  // stream paths: the control connection
+	Via       *Remote    // relayed paths: the neighbour that relays
+	conn      uint64     // stream paths: the control connection
+	source    netip.Addr // this host's address; invalid if the kernel chooses
 	V6        bool
 	MTU       int // as peer.PathMTU counts; for relays and streams as if the datagram were IPv4
 	Limit     int // largest plaintext of one data message

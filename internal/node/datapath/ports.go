@@ -9,6 +9,7 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/stack"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/gateway"
 )
 
 // Port numbers of the switch, local ports first. A host with a bridge has one local port per segment: the TAP, with all containers behind
@@ -31,6 +32,7 @@ type LocalPort struct {
 	Tunnel  tunnel                       // the segment's kernel path; nil if it has none, and in segment 0
 	Vital   bool                         // a failure of this port stops the worker
 	Guard   atomic.Pointer[filter.Guard] // checks source addresses; nil allows any
+	Gateway gateway.Link                 // if set, its frames are for clients, and it is no port of the switch
 
 	sw *stack.Switch // the segment's; set by AddLocal
 }
@@ -47,7 +49,7 @@ func (l localPorts) Of(p stack.Port) *LocalPort {
 
 // in is like Of, but returns nil unless the port is in segment. The number may have been reused since the switch returned it.
 func (l localPorts) in(segment stack.SegmentID, p stack.Port) *LocalPort {
-	if to := l.Of(p); to != nil && to.Segment == segment {
+	if to := l.Of(p); to != nil && to.Segment == segment && to.Gateway == 0 {
 		return to
 	}
 	return nil
@@ -55,9 +57,11 @@ func (l localPorts) in(segment stack.SegmentID, p stack.Port) *LocalPort {
 
 // AddLocal makes a port known to the switch and to the workers.
 func (dp *Dataplane) AddLocal(p *LocalPort) {
-	if p.Segment != 0 {
+	switch {
+	case p.Gateway != 0:
+	case p.Segment != 0:
 		p.sw = dp.Segments.AddLocal(p.Segment, p.Port)
-	} else {
+	default:
 		p.sw = dp.Switch
 		dp.Switch.AddPort(p.Port, stack.Local)
 	}

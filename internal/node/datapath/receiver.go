@@ -31,10 +31,13 @@ type receiver struct {
 	table *Table
 
 	quiet quiet // of the socket
+
+	clients clientRelay
+	local   netip.Addr // the destination of the current run, if this host has clients
 }
 
 func newReceiver(dp *Dataplane, s *link.Socket, out *Output, plain bool) *receiver {
-	d := &receiver{dp: dp, out: out}
+	d := &receiver{dp: dp, out: out, clients: clientRelay{dp: dp, out: out}}
 	if s != nil {
 		d.recv = s.NewReceiver(receiveSlots)
 	}
@@ -52,13 +55,16 @@ func (d *receiver) turn() (int, error) {
 		return 0, err
 	}
 	d.setTable(d.dp.Table.Load())
-	total := 0
+	total, clients := 0, d.dp.Clients.Load() != nil
 	for i := range n {
 		from, data, segment := d.recv.Message(i)
 		total += len(data)
 		if IsSynthetic(from) {
 			d.dp.Counters.Add(DropShort, 1)
 			continue
+		}
+		if d.local = (netip.Addr{}); clients {
+			d.local = d.recv.Destination(i)
 		}
 		for len(data) > 0 {
 			size := min(segment, len(data))
@@ -73,6 +79,7 @@ func (d *receiver) turn() (int, error) {
 // finish ends a batch.
 func (d *receiver) finish() {
 	d.joiner.Flush()
+	d.clients.relay.Flush()
 	d.count(DropEvicted, d.joiner.Evicted(), &d.evicted)
 	d.count(dropOutdated, d.joiner.Outdated(), &d.outdated)
 	d.out.Flush()
@@ -109,11 +116,12 @@ func (d *receiver) message(from netip.AddrPort, msg []byte, inner bool) {
 		d.dp.Counters.Add(DropShort, 1)
 		return
 	}
-	if d.table.stranger(from, nil) {
-		d.dp.Counters.Add(dropStranger, 1)
+	stranger := d.table.stranger(from, nil)
+	if stranger && d.dp.Clients.Load() == nil {
+		d.dp.Counters.Add(DropStranger, 1)
 		return
 	}
-	if !queue.Offer(d.dp.Handshakes, Datagram{From: from, Bytes: append([]byte(nil), msg...)}) {
+	if !queue.Offer(d.dp.Handshakes, Datagram{From: from, To: d.local, Bytes: append([]byte(nil), msg...), Stranger: stranger}) {
 		d.dp.Counters.Add(dropHandshakeQueue, 1)
 	}
 }
@@ -127,7 +135,9 @@ func (d *receiver) data(from netip.AddrPort, msg []byte, inner bool) {
 	index, _ := wire.ReceiverIndex(msg)
 	e, ok := d.lookup(index)
 	if !ok {
-		d.dp.Counters.Add(dropUnknownIndex, 1)
+		if IsSynthetic(from) || !d.clients.open(from, d.local, index, msg) {
+			d.dp.Counters.Add(dropUnknownIndex, 1)
+		}
 		return
 	}
 	plain, joined, err := d.joiner.Open(uint32(e.From.Port), e.Pair, msg)
@@ -203,7 +213,7 @@ func (d *receiver) heartbeat(by *Remote, from netip.AddrPort, plain []byte) {
 		return
 	}
 	if d.table.stranger(from, by) {
-		d.dp.Counters.Add(dropStranger, 1)
+		d.dp.Counters.Add(DropStranger, 1)
 		return
 	}
 	hb.Reply = true

@@ -27,7 +27,8 @@ type Transmitter struct {
 	plain []byte    // plaintext of a flood
 	one   [1][]byte // a packet for a local port
 
-	from *LocalPort // source of the packet being forwarded
+	from    *LocalPort // source of the packet being forwarded
+	clients clientRelay
 
 	number   uint8 // Out's number
 	uplink   uplink
@@ -36,8 +37,9 @@ type Transmitter struct {
 }
 
 func NewTransmitter(dp *Dataplane, socks SocketPair, number uint8) *Transmitter {
+	out := NewOutput(dp, socks, bulkArena, number)
 	return &Transmitter{
-		dp: dp, Out: NewOutput(dp, socks, bulkArena, number), number: number,
+		dp: dp, Out: out, number: number, clients: clientRelay{dp: dp, out: out},
 		Buf: make([]byte, packetBuffer), copy: make([]byte, packetBuffer), plain: make([]byte, floodLimit),
 	}
 }
@@ -53,7 +55,11 @@ func (u *Transmitter) turn(in *inlet) (int, error) {
 		if n == 0 || err != nil {
 			break
 		}
-		u.Forward(n, in.port)
+		if in.port.Gateway == 0 {
+			u.Forward(n, in.port)
+		} else if u.clients.refresh() {
+			u.clients.relay.FromLink(in.port.Gateway, u.Buf[wire.Headroom:][:n])
+		}
 		total += n
 	}
 	if total > 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strings"
 	"syscall"
 
 	"weave.example/weave/internal/node/config"
@@ -31,6 +32,9 @@ func namesAt(slot int) Names {
 	}
 	return Names{Bridge: fmt.Sprintf("%s%d", config.BridgeName, slot), Tap: fmt.Sprintf("%s%d", TapName, slot)}
 }
+
+// ClientTap returns the name of the TAP for WireGuard clients, given the name of the same daemon's uplink.
+func ClientTap(uplink string) string { return strings.Replace(uplink, "tap", "wg", 1) }
 
 // OpenTap opens the TAP device of the saved slot, or else the first that no other daemon holds.
 func OpenTap(st *store.Store, c config.Config) (Names, *tun.Device, error) {

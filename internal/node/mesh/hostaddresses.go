@@ -101,11 +101,33 @@ func (l *Loop) WatchAddresses(ctx context.Context, host HostAddresses) error {
 // addressInterval is how often the host's addresses are checked.
 const addressInterval = 3 * time.Second
 
-// inviting returns the addresses of this host to put in an invitation, likeliest first.
-func (h HostAddresses) inviting() []string {
+// likely returns the addresses at which newcomers may reach this host, likeliest first.
+func (h HostAddresses) likely() []string {
 	found := h.own(enginePrefixes)
 	slices.SortStableFunc(found, func(a, b netip.Addr) int { return cmp.Compare(a.BitLen(), b.BitLen()) })
-	out := slices.Concat(h.Cfg.Advertise, h.withPort(found))
+	return slices.Concat(h.Cfg.Advertise, h.withPort(found))
+}
+
+// Likeliest returns the HOST:PORT at which a device elsewhere most likely reaches this host, or "". It prefers a public address.
+func (h HostAddresses) Likeliest() string {
+	all := h.likely()
+	if len(h.Cfg.Advertise) > 0 {
+		if a, err := netip.ParseAddr(all[0]); err == nil {
+			return h.withPort([]netip.Addr{a})[0]
+		}
+		return all[0]
+	}
+	for _, text := range all {
+		if at, err := netip.ParseAddrPort(text); err == nil && at.Addr().Is4() && !at.Addr().IsPrivate() {
+			return text
+		}
+	}
+	return cmp.Or(all...)
+}
+
+// inviting returns the addresses of this host to put in an invitation, likeliest first.
+func (h HostAddresses) inviting() []string {
+	out := h.likely()
 	for i, text := range out {
 		if at, err := netip.ParseAddrPort(text); err == nil && at.Port() == control.DefaultPort {
 			out[i] = at.Addr().String()

@@ -201,7 +201,7 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 	}
 	if lost := s.strangers(next); len(lost) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s accepts none of the passwords left here, so traffic with it ends within two minutes:"+
-			" add one of them there, or the retired one here again, by 'weave password add'", listed(lost)))
+			" add one of them there, or the retired one here again, by 'weave password add'", Listed(lost)))
 	}
 	s.guests = nil // or they would be sent the new password
 	return warnings, s.change(ctx, next, s.learntAlone()...)
@@ -218,8 +218,8 @@ func (s *Secrets) strangers(list []peer.Secret) (names []string) {
 	return names
 }
 
-// listed joins the first few names and counts the rest.
-func listed(names []string) string {
+// Listed joins the first few names and counts the rest.
+func Listed(names []string) string {
 	const most = 5
 	if more := len(names) - most; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), more)

@@ -59,7 +59,7 @@ func unreachedIn(v *peer.View, port uint16, resumed bool) (warnings []string) {
 		}
 	}
 	if len(others) > 0 {
-		warnings = append(warnings, listed(others)+" cannot be reached either: see 'weave status connections'")
+		warnings = append(warnings, Listed(others)+" cannot be reached either: see 'weave status connections'")
 	}
 	return warnings
 }

@@ -10,13 +10,13 @@ import (
 	"slices"
 	"sync"
 	"syscall"
-	"time"
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
+	overlay "weave.example/weave/stack/host"
 )
 
 // listening holds the server's sockets. A bridge has at least two service addresses. The one for containers is the same on every host and
@@ -216,6 +216,22 @@ func (l *Loop) ServeStack(ctx context.Context, number uint16, s Stack) error {
 	return l.newServer(number, nil).Run(ctx, own.packets, own.streams)
 }
 
+// ListenForClients opens sockets at an address of the stack that WireGuard clients reach. serve answers there until its context ends.
+func (l *Loop) ListenForClients(s *overlay.Host, a netip.Addr) (serve func(context.Context) error, err error) {
+	at := netip.AddrPortFrom(a, config.PortDNS)
+	packets, err := s.ListenUDP(at)
+	if err != nil {
+		return nil, err
+	}
+	streams, err := s.ListenTCP(at)
+	if err != nil {
+		return nil, errors.Join(err, packets.Close())
+	}
+	return func(ctx context.Context) error {
+		return l.server.Run(ctx, []net.PacketConn{packets}, []net.Listener{streams})
+	}, nil
+}
+
 const (
 	// askedPerStation limits the service addresses that one MAC can activate, so that a scan cannot exhaust the sockets.
 	askedPerStation = 2
@@ -283,9 +299,6 @@ func (l *Loop) serveAlso(ctx context.Context, a netip.Addr, servers *sync.WaitGr
 	return l.Bridge.AnnounceService(a)
 }
 
-// lookLocals is the minimum interval between two listings of the host's interfaces, whatever the query rate.
-const lookLocals = time.Second
-
 // localClients returns a function that reports whether an address belongs to this host or to a container on it. It takes the addresses
 // from the bridge's host or, without a bridge, from the daemon's own interfaces.
 func localClients(bridge *netlink.Host) func(netip.Addr) bool {
@@ -293,22 +306,10 @@ func localClients(bridge *netlink.Host) func(netip.Addr) bool {
 	if bridge != nil {
 		look = bridge.Locals
 	}
-	var mu sync.Mutex
-	var looked time.Time
-	var locals []netip.Prefix
+	locals := netlink.Cached(look)
 	return func(a netip.Addr) bool {
-		if a = a.Unmap().WithZone(""); a.IsLoopback() {
-			return true
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		if now := time.Now(); now.Sub(looked) >= lookLocals {
-			looked = now
-			if list, err := look(); err == nil { // on error, keep the last known addresses
-				locals = list
-			}
-		}
-		return slices.ContainsFunc(locals, func(p netip.Prefix) bool { return p.Contains(a) })
+		a = a.Unmap().WithZone("")
+		return a.IsLoopback() || slices.ContainsFunc(locals(), func(p netip.Prefix) bool { return p.Contains(a) })
 	}
 }
 

@@ -100,11 +100,7 @@ func (l *Loop) Run(ctx context.Context) error {
 
 // look returns a Reachable input if the reachable peers have changed.
 func (l *Loop) look() []dns.Input {
-	v := l.Mesh.View.Load()
-	now := make(map[peer.Name]uint64, len(v.Peers))
-	for _, p := range v.Peers {
-		now[p.Name] = p.Incarnation
-	}
+	now := l.Mesh.View.Load().Incarnations()
 	if maps.Equal(now, l.reported) {
 		return nil
 	}

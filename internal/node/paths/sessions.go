@@ -98,6 +98,9 @@ func (l *SessionLoop) Accept(list []peer.Secret) {
 	queue.Wake(l.Wake)
 }
 
+// Secrets returns the list of the last Accept. It is safe for concurrent use.
+func (l *SessionLoop) Secrets() []peer.Secret { return *l.secrets.Load() }
+
 // Rouse makes the loop probe all candidates at once, because this host's addresses may have changed. It is safe for concurrent use and
 // never blocks.
 func (l *SessionLoop) Rouse() {
@@ -242,6 +245,13 @@ func (l *SessionLoop) initiate(p *peerState, now time.Time) {
 }
 
 func (l *SessionLoop) handshake(d datapath.Datagram) {
+	if l.DP.OfferToClients(d) {
+		return
+	}
+	if d.Stranger {
+		l.DP.Counters.Add(datapath.DropStranger, 1)
+		return
+	}
 	if typ, _, _ := wire.MessageType(d.Bytes); typ == wire.TypeProbe {
 		l.answerProbe(d)
 		return

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,6 +51,8 @@ type Loop struct {
 	due       policyTimes
 	user      policyUser
 	members   *filter.Members
+	clients   map[string]bool           // by name
+	sites     map[string][]netip.Prefix // by the client's name
 
 	untracked struct { // the counter's last value, and the earliest time for the next warning
 		count uint64
@@ -65,7 +68,8 @@ type Host struct {
 	Bridge      *netlink.Host       // enforces the policy in the kernel; nil without root
 	Data        *datapath.Dataplane // enforces the policy if Bridge is nil
 	Ends        Endpoints
-	HostOwnerID string // owner ID of the host's own endpoint
+	HostOwnerID string          // owner ID of the host's own endpoint
+	Clients     func() []Client // may be nil; call Wake when the result changes
 }
 
 // Endpoints provides this host's endpoints.
@@ -81,6 +85,9 @@ type endKey struct {
 	origin peer.Name
 	id     string
 }
+
+// remote reports whether another peer has announced the endpoint.
+func (l *Loop) remote(k endKey) bool { return k.origin != l.Name && !k.origin.IsZero() }
 
 // policyTimes holds the deadlines of periodic work. A zero time means that nothing is due.
 type policyTimes struct{ save, retry, count time.Time }
@@ -225,10 +232,9 @@ func (l *Loop) save() {
 // pollMesh applies changed nicknames, and returns an input if the set of reachable peers has changed.
 func (l *Loop) pollMesh() []any {
 	v := l.Mesh.View.Load()
-	now := make(map[peer.Name]uint64, len(v.Peers))
+	now := v.Incarnations()
 	var renamed []policy.Change
 	for _, p := range v.Peers {
-		now[p.Name] = p.Incarnation
 		if l.nicknames[p.Name] == p.Nickname {
 			continue
 		}
@@ -267,6 +273,7 @@ func Open(host Host, log *slog.Logger) *Loop {
 	for _, r := range append(l.pollMesh(), policy.Own{Endpoints: l.Ends.Endpoints()}, was) {
 		l.loop.Feed(r)
 	}
+	l.pollClients()
 	l.applyDocument()
 	return l
 }
@@ -295,8 +302,12 @@ func (l *Loop) Touch(owners ...string) {
 	l.loop.Wake()
 }
 
-// poll returns inputs for changes of the mesh and of this host's endpoints.
+// Wake makes the loop read the clients again.
+func (l *Loop) Wake() { l.loop.Wake() }
+
+// poll applies changes of the clients, and returns inputs for changes of the mesh and of this host's endpoints.
 func (l *Loop) poll() []any {
+	l.pollClients()
 	all := l.pollMesh()
 	if owners := l.touched.take(); owners != nil {
 		all = append(all, l.ownChanges(owners))

@@ -109,6 +109,9 @@ func (l *Loop) describe(e end) api.PolicyEnd {
 	out := api.PolicyEnd{Address: e.addr.String()}
 	if known, ok := l.known[e.holder]; ok {
 		out.Peer, out.Name = l.peerName(e.holder.origin), e.holder.id
+		if e.holder.origin.IsZero() {
+			out.Peer = ""
+		}
 		if len(known.Names) > 0 {
 			out.Name = known.Names[0]
 		}

@@ -28,10 +28,11 @@ func (l *Loop) applyDocument() {
 		l.Show()
 		return
 	}
+	doc = doc.WithSites(l.sites)
 	l.doc, l.members = doc, filter.NewMembers(doc)
 	for k, e := range l.known {
 		l.members.Put(l.endpoint(k, e))
-		if k.origin != l.Name {
+		if l.remote(k) {
 			l.dirty[k.origin] = true
 		}
 	}
@@ -86,6 +87,9 @@ func (l *Loop) noteResult(err error) {
 
 // endpoint converts an endpoint for package filter.
 func (l *Loop) endpoint(k endKey, e policy.Endpoint) filter.Endpoint {
+	if k.origin.IsZero() {
+		return filter.Endpoint{ID: "client/" + k.id, Client: k.id, Names: e.Names, Addrs: e.Addrs}
+	}
 	return filter.Endpoint{
 		ID: k.origin.String() + "/" + k.id, Peer: k.origin.String(), Nickname: l.nicknames[k.origin],
 		Names: e.Names, Labels: e.Labels, Addrs: e.Addrs, Host: k.id == l.HostOwnerID,
@@ -109,7 +113,7 @@ func (l *Loop) changed(list []policy.Change) {
 		} else {
 			all = append(all, l.members.Put(e)...)
 		}
-		if c.Origin != l.Name {
+		if l.remote(k) {
 			l.dirty[c.Origin] = true
 			if l.due.save.IsZero() {
 				l.due.save = time.Now().Add(policySaving)

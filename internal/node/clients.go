@@ -1,0 +1,108 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	clientloop "weave.example/weave/internal/node/clients"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
+	overlay "weave.example/weave/stack/host"
+	"weave.example/weave/tun"
+)
+
+// openClients loads the network's WireGuard clients and creates the gateway for them.
+func (n *node) openClients() error {
+	n.clients = clientloop.Open(clientloop.Host{
+		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names,
+		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, Log: n.log.With("part", "clients"),
+	})
+	wiring := clientloop.Wiring{
+		Data: n.dp, MTU: func() int { return n.cfg.MTU },
+		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(n.cfg.Port)}, Allow: func(_, _ string, to netip.AddrPort) bool { return n.outside(to.Addr()) }},
+	}
+	if n.bridge != nil {
+		wiring.Bridge, wiring.MTU = n.bridge, n.bridge.MTU
+		wiring.Tap = tun.Config{Name: links.ClientTap(n.tap.Name()), MTU: config.MaxMTU, Backend: n.tap.Backend(), LeaveDown: true}
+		n.locals = netlink.Cached(n.bridge.Locals)
+	}
+	n.clientGateway = clientloop.NewGateway(n.clients, wiring)
+	return nil
+}
+
+// containerSubnets returns the subnets that containers' addresses are from, or may be in future.
+func (n *node) containerSubnets() []netip.Prefix {
+	c := n.cfg.Addresses
+	all := slices.Concat([]netip.Prefix{c.Range, c.V6, c.NodeV6, netip.MustParsePrefix(networks.DefaultPool)}, n.exposure.Exposed())
+	for _, s := range n.catalogue.List() {
+		all = append(all, s.Subnet, s.Subnet6)
+	}
+	return slices.DeleteFunc(all, func(p netip.Prefix) bool { return !p.IsValid() })
+}
+
+// outside reports whether a client's exit may lead to an address. It must not lead to containers, which would bypass the policy.
+func (n *node) outside(a netip.Addr) bool {
+	inside := n.containerSubnets()
+	if n.locals != nil { // the engines' own bridges, but not the host's addresses
+		inside = append(inside, slices.DeleteFunc(slices.Clone(n.locals()), netip.Prefix.IsSingleIP)...)
+	}
+	return !slices.ContainsFunc(inside, func(p netip.Prefix) bool { return p.Contains(a) })
+}
+
+// policyClients returns the clients that a policy can name.
+func (n *node) policyClients() (out []policies.Client) {
+	for _, s := range n.clients.All() {
+		if s.Fault != "" {
+			continue
+		}
+		c := policies.Client{Name: s.Name, Addrs: s.Addrs, Routes: s.Routes}
+		if n.names != nil {
+			c.FullName = n.names.Cfg.Domain.Qualify(s.Name)
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// routeSites keeps the routes to the sites behind clients until ctx ends.
+func (n *node) routeSites(ctx context.Context) error {
+	var had []runtime.Site
+	return n.clients.Follow(ctx, func(all []clients.Status) {
+		sites := []runtime.Site{}
+		for _, s := range all {
+			for _, subnet := range s.Routes {
+				if i := slices.IndexFunc(s.Addrs, func(p netip.Prefix) bool { return p.Addr().Is4() == subnet.Addr().Is4() }); s.Fault == "" {
+					sites = append(sites, runtime.Site{Subnet: subnet, Via: s.Addrs[i].Addr()})
+				}
+			}
+		}
+		if had == nil || !slices.Equal(had, sites) {
+			had = sites
+			n.setSites(ctx, sites)
+		}
+	})
+}
+
+// passwords implements api.Secrets.
+type passwords struct {
+	*mesh.Secrets
+	clients *clientloop.Catalogue
+}
+
+// RetirePassword also warns about the clients that it cuts off.
+func (p passwords) RetirePassword(ctx context.Context, which string) ([]string, error) {
+	warnings, err := p.Secrets.RetirePassword(ctx, which)
+	if lost := p.clients.Retired(); err == nil && len(lost) > 0 {
+		warnings = append(warnings, fmt.Sprintf("clients that were added under a retired password cannot connect to this host: %s."+
+			" Remove them and add them again", mesh.Listed(lost)))
+	}
+	return warnings, err
+}

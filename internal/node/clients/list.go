@@ -1,0 +1,73 @@
+package clients
+
+import (
+	"cmp"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/clients"
+)
+
+// connectedFor is how long a client counts as connected after a handshake. With keepalives it starts the next one within 145 seconds.
+const connectedFor = 3 * time.Minute
+
+// ListClients implements api.Clients.
+func (c *Catalogue) ListClients() []api.ClientStatus {
+	hosts := map[peer.Name]string{}
+	for _, p := range c.Mesh.View.Load().Peers {
+		hosts[p.Name] = p.Nickname
+	}
+	live, out := *c.live.Load(), []api.ClientStatus{}
+	for _, s := range c.All() {
+		if v, ok := live[s.ID]; ok && v.Compare(s.Visit.Claim) >= 0 {
+			s.Visit = v
+		}
+		line := api.ClientStatus{
+			Name: s.Name, PublicKey: base64.StdEncoding.EncodeToString(s.Key[:]), Addresses: addressesOf(&s.Client), Routes: s.Routes, Exit: s.Exit,
+			Expires: s.Expires, LastHandshake: s.Visit.Handshake, Received: s.Visit.Received, Sent: s.Visit.Sent,
+		}
+		nickname, reachable := hosts[s.Visit.Host]
+		if !s.Visit.Host.IsZero() {
+			line.Host, line.Endpoint = cmp.Or(nickname, s.Visit.Host.String()), s.Visit.Endpoint.String()
+		}
+		switch {
+		case s.Fault != "":
+			line.State, line.Fault = api.ClientUnusable, "it was added while hosts were apart, and "+s.Fault
+		case s.Disabled:
+			line.State = api.ClientDisabled
+		case s.Expired:
+			line.State = api.ClientExpired
+		case c.retired(&s.Client):
+			line.State = api.ClientUnusable
+			line.Fault = fmt.Sprintf("it was added under the password %s, which this host does not accept: remove the client and add it again", s.Secret)
+		case reachable && s.Visit.Era == s.Era && time.Since(s.Visit.Handshake) < connectedFor:
+			line.State = api.ClientConnected
+		default:
+			line.State = api.ClientOffline
+		}
+		out = append(out, line)
+	}
+	slices.SortStableFunc(out, func(a, b api.ClientStatus) int { return strings.Compare(a.Name, b.Name) })
+	return out
+}
+
+// retired reports whether a client was added under a password that this host does not accept.
+func (c *Catalogue) retired(client *clients.Client) bool {
+	_, ok := c.secretOf(client.Identity())
+	return !ok && client.Secret != 0
+}
+
+// Retired returns the names of the clients that were added under a password that this host does not accept.
+func (c *Catalogue) Retired() (names []string) {
+	for _, s := range c.All() {
+		if c.retired(&s.Client) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}

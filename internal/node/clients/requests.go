@@ -1,0 +1,208 @@
+package clients
+
+import (
+	"cmp"
+	"context"
+	"crypto/ecdh"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/ipam"
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/clients"
+	"weave.example/weave/stack/gateway"
+)
+
+// addressTimeout limits the wait for an address. Unlike a container, a client does not wait until one becomes free.
+const addressTimeout = 5 * time.Second
+
+// AddClient implements api.Clients.
+func (c *Catalogue) AddClient(ctx context.Context, req api.ClientRequest) (api.ClientConfig, error) {
+	var id [16]byte
+	_, _ = rand.Read(id[:]) // crypto/rand never fails
+	client := clients.Client{
+		ID: hex.EncodeToString(id[:]), Name: strings.ToLower(req.Name), Key: req.PublicKey, Routes: req.Routes, Exit: req.Exit,
+		Secret: c.commonSecret(), Expires: expiry(req.Lifetime),
+	}
+	if err := c.check(&client); err != nil {
+		return api.ClientConfig{}, api.BadRequest(err.Error())
+	}
+	owner := OwnerID(client.ID)
+	c.adding.Store(owner, true)
+	defer c.wake(ctx) // frees the address if the client was not added
+	defer c.adding.Delete(owner)
+	address, err := c.allocate(ctx, owner, client.Name, req.Subnet)
+	if err != nil {
+		return api.ClientConfig{}, err
+	}
+	client.Addrs, client.Resolver = c.Addresses.Cfg.PodDual([]netip.Prefix{address}), c.Addresses.Cfg.Range.Masked().Addr()
+	r, err := c.loop.Call(context.WithoutCancel(ctx), clients.Add{Client: client})
+	if err = refusal(r, err); err != nil {
+		return api.ClientConfig{}, err
+	}
+	config, err := c.configOf(&r.Client)
+	if err = errors.Join(err, c.Store.Update(nil), ctx.Err()); err != nil { // nobody gets the private key
+		_, _ = c.loop.Call(context.WithoutCancel(ctx), clients.Remove{Name: client.Name})
+		return api.ClientConfig{}, fmt.Errorf("the client was not added: %w", err)
+	}
+	return config, nil
+}
+
+// check returns an error for the user if a client cannot be added.
+func (c *Catalogue) check(client *clients.Client) error {
+	if err := cmp.Or(clients.CheckName(client.Name), clients.CheckRoutes(client.Routes)); err != nil {
+		return err
+	}
+	if c.Addresses == nil {
+		return errors.New("this host allocates no addresses: add the client on a host with an --ipalloc-range")
+	}
+	if why := c.loop.View().Conflict(client); why != "" {
+		return errors.New(why)
+	}
+	if slices.ContainsFunc(c.Names.Lookup(client.Name), isForeign) {
+		return fmt.Errorf("a container or host is called %s already: choose another name", client.Name)
+	}
+	theirs, _ := ecdh.X25519().NewPublicKey(client.Key[:]) // these two fail only for other lengths
+	ours, _ := ecdh.X25519().NewPrivateKey(c.Private[:])
+	if _, err := ours.ECDH(theirs); err != nil {
+		return errors.New("this is not a usable public key: 'wg genkey | tee private | wg pubkey' makes one")
+	}
+	for _, subnet := range c.Subnets() {
+		if i := slices.IndexFunc(client.Routes, subnet.Overlaps); i >= 0 {
+			return fmt.Errorf("the route %s overlaps %s, which containers' addresses are from: a site needs other subnets", client.Routes[i], subnet)
+		}
+	}
+	return nil
+}
+
+// allocate returns an address for a new client.
+func (c *Catalogue) allocate(ctx context.Context, owner, name string, subnet netip.Prefix) (netip.Prefix, error) {
+	waiting, cancel := context.WithTimeout(ctx, addressTimeout)
+	defer cancel()
+	address, err := c.Addresses.Allocate(waiting, owner, subnet)
+	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+		return address, api.BadRequest(fmt.Sprintf("no address for the client: %v; see 'weave status ipam', and remove a client or a container, or give another --subnet", err))
+	}
+	if err != nil {
+		return address, err
+	}
+	// The address is in the client's file, so it must never be replaced.
+	return address, c.Addresses.Send(ctx, ipam.Describe{OwnerID: owner, Name: "client " + name, Chosen: []netip.Addr{address.Addr()}})
+}
+
+// commonSecret returns the first of the passwords that most hosts accept, or 0 if there is none.
+func (c *Catalogue) commonSecret() (best peer.SecretID) {
+	most := -1
+	for _, s := range c.Mesh.Sessions.Secrets() {
+		hosts := 0
+		for _, p := range c.Mesh.View.Load().Peers {
+			if slices.Contains(p.Secrets, s.ID) {
+				hosts++
+			}
+		}
+		if s != peer.NoPassword && hosts > most {
+			best, most = s.ID, hosts
+		}
+	}
+	return best
+}
+
+// configOf returns the configuration of a client.
+func (c *Catalogue) configOf(client *clients.Client) (api.ClientConfig, error) {
+	private, ok := c.privateKey(client.Identity())
+	if !ok {
+		return api.ClientConfig{}, errors.New("the password has just changed: try again")
+	}
+	key, _ := ecdh.X25519().NewPrivateKey(private[:]) // fails only for other lengths
+	out := api.ClientConfig{
+		Name: client.Name, Addresses: addressesOf(client), MTU: gateway.MTU, HostKey: [32]byte(key.PublicKey().Bytes()),
+		Endpoint: c.Endpoint(), Port: c.Mesh.View.Load().Self.Port,
+	}
+	if c.Names != nil {
+		out.DNS, out.Domain = client.Resolver, strings.TrimSuffix(c.Names.Cfg.Domain.String(), ".")
+	}
+	out.AllowedIPs = allowedIPs(client, out.DNS, c.All())
+	if client.Secret == 0 {
+		out.Warnings = append(out.Warnings, "the network has no password, so only this host answers the client: after 'weave invite', all hosts answer new clients")
+	}
+	return out, nil
+}
+
+// allowedIPs returns the destinations that a client sends through the tunnel: its subnets, the name server, and the sites in its subnet.
+func allowedIPs(client *clients.Client, dns netip.Addr, all []clients.Status) (out []netip.Prefix) {
+	if client.Exit { // also without an IPv6 address, or IPv6 would bypass the tunnel
+		return []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
+	}
+	for _, p := range client.Addrs {
+		out = append(out, p.Masked())
+	}
+	if dns.IsValid() && !out[0].Contains(dns) {
+		out = append(out, netip.PrefixFrom(dns, dns.BitLen()))
+	}
+	for _, s := range all {
+		if s.ID != client.ID && s.Fault == "" && out[0].Contains(s.Addrs[0].Addr()) {
+			out = append(out, s.Routes...)
+		}
+	}
+	return out
+}
+
+// RemoveClient implements api.Clients.
+func (c *Catalogue) RemoveClient(ctx context.Context, name string) error {
+	return c.change(ctx, clients.Remove{Name: strings.ToLower(name)})
+}
+
+// DisableClient implements api.Clients.
+func (c *Catalogue) DisableClient(ctx context.Context, name string) error {
+	return c.change(ctx, clients.Disable{Name: strings.ToLower(name)})
+}
+
+// EnableClient implements api.Clients.
+func (c *Catalogue) EnableClient(ctx context.Context, name string, lifetime *time.Duration) error {
+	in := clients.Enable{Name: strings.ToLower(name)}
+	if lifetime != nil {
+		in.Expires = new(expiry(*lifetime))
+	}
+	return c.change(ctx, in)
+}
+
+// change passes a request to the core and waits until its result is on disk.
+func (c *Catalogue) change(ctx context.Context, in clients.Input) error {
+	if err := refusal(c.loop.Call(ctx, in)); err != nil {
+		return err
+	}
+	if err := c.Store.Update(nil); err != nil {
+		return fmt.Errorf("the change is in force, but this host may forget it when it restarts: %w", err)
+	}
+	return nil
+}
+
+// refusal returns the error in a reply.
+func refusal(r clients.Reply, err error) error {
+	if err == nil && r.Fault != "" {
+		return api.BadRequest(r.Fault)
+	}
+	return err
+}
+
+// expiry returns the end of a lifetime that starts now. Zero means never for both.
+func expiry(lifetime time.Duration) time.Time {
+	if lifetime == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(lifetime)
+}
+
+func addressesOf(client *clients.Client) (out []netip.Addr) {
+	for _, p := range client.Addrs {
+		out = append(out, p.Addr())
+	}
+	return out
+}

@@ -1,0 +1,58 @@
+package policies
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"weave.example/weave/stack/policy"
+)
+
+// Client is a WireGuard client. Every host knows all clients, so their endpoints are not gossiped. Their origin is the zero name.
+type Client struct {
+	Name     string
+	FullName string // in the domain; "" if names are off
+	Addrs    []netip.Prefix
+	Routes   []netip.Prefix // the site behind it
+}
+
+func (c *Client) endpoint() policy.Endpoint {
+	e := policy.Endpoint{ID: c.Name, Names: []string{c.Name}}
+	if c.FullName != "" {
+		e.Names = append(e.Names, strings.TrimSuffix(c.FullName, "."))
+	}
+	for _, p := range c.Addrs {
+		e.Addrs, e.Links = append(e.Addrs, p.Addr()), append(e.Links, policy.Link{Bits: uint8(p.Bits())})
+	}
+	return e
+}
+
+// pollClients applies the changes of the clients and of their sites.
+func (l *Loop) pollClients() {
+	if l.Clients == nil {
+		return
+	}
+	var changes []policy.Change
+	gone, sites := l.clients, map[string][]netip.Prefix{}
+	l.clients = map[string]bool{}
+	for _, c := range l.Clients() {
+		if e := c.endpoint(); !slices.Equal(e.Addrs, l.known[endKey{id: c.Name}].Addrs) {
+			changes = append(changes, policy.Change{Endpoint: e})
+		}
+		if len(c.Routes) > 0 {
+			sites[c.Name] = c.Routes
+		}
+		l.clients[c.Name] = true
+		delete(gone, c.Name)
+	}
+	for name := range gone {
+		changes = append(changes, policy.Change{Endpoint: policy.Endpoint{ID: name}})
+	}
+	l.changed(changes)
+	if !maps.EqualFunc(sites, l.sites, slices.Equal) {
+		if l.sites = sites; l.doc != nil {
+			l.applyDocument()
+		}
+	}
+}
