@@ -63,6 +63,7 @@ type Rule struct {
 	NotIn, NotOut        string
 	Established          bool // ct state established,related
 	FromHost             bool // the source is an address of the host
+	Routed               bool // in Postrouting: neither bridged nor sent by the host; old kernels cannot tell, and match nothing
 	Source, NotSource    netip.Prefix
 	Destination, NotDest netip.Prefix // set at most one of these, and one of Source and NotSource
 	Port                 PortMatch

@@ -208,6 +208,9 @@ func (r Rule) String() string {
 	if r.Established {
 		parts = append(parts, "ct state established,related")
 	}
+	if r.Routed {
+		parts = append(parts, "iif != 0")
+	}
 	if r.FromHost {
 		parts = append(parts, "fib saddr type local")
 	}

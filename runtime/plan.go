@@ -181,6 +181,7 @@ func (p *plan) inner() {
 		p.add(Step{Op: AddRoute, Namespace: p.ns, Link: p.inside, Prefix: serviceRange})
 	}
 	p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), resolversText(w.Resolvers))
+	p.steps = append(p.steps, PlanSites(p.ns, p.inside, SitesFor(w.Addresses, w.Sites), s.Sites)...)
 	switch { // this route must be the last, because the wait shim waits for it
 	case w.MulticastRoute && !s.MulticastRoute:
 		p.add(Step{Op: AddRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})
@@ -229,6 +230,7 @@ func (p *plan) remove() {
 		if s.MulticastRoute {
 			p.add(Step{Op: RemoveRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})
 		}
+		p.steps = append(p.steps, PlanSites(p.ns, p.inside, nil, s.Sites)...)
 		// The addresses go first. The kernel drops IPv6 addresses when the interface goes down, and an undo could not restore them.
 		for _, a := range slices.Backward(s.Addresses) {
 			p.add(Step{Op: RemoveAddress, Namespace: p.ns, Link: p.inside, Prefix: a, Value: valueIn(s.Deprecated, a)})

@@ -38,6 +38,7 @@ type Attachment struct {
 	Resolvers      []netip.Addr   `json:",omitempty"` // name servers whose queries are redirected to weave's
 	Segment        uint16         `json:",omitempty"` // 0 is the common Ethernet; a namespace may be in several
 	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that were added automatically to IPv4 ones
+	Sites          []Site         `json:"-"`          // gets routes to these, see SitesFor
 	PortMTU        int            `json:"-"`          // a larger MTU for the port, because a bridge follows its smallest port
 	NoHairpin      bool           `json:",omitempty"` // the bridge sends no frame back out of its ingress port
 }
@@ -86,6 +87,7 @@ type Seen struct {
 	Deprecated     []netip.Prefix // those of Addresses that programs choose last
 	MulticastRoute bool
 	Service        bool         // there is a route to service addresses
+	Sites          []Site       // those that weave has added routes to
 	Filter         Filter       // exists independently of the interface
 	Resolvers      []netip.Addr // redirected name servers; exist independently of the interface
 	Port           Port

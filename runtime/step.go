@@ -41,6 +41,9 @@ const (
 	// AddRoute and RemoveRoute change a link-scope route to Prefix through Link.
 	AddRoute
 	RemoveRoute
+	// AddSite and RemoveSite change weave's route to the site Prefix through the router Value on Link. They are optional.
+	AddSite
+	RemoveSite
 	// FilterMulticast sets the multicast Filter for Link to Value. The filter belongs to the namespace and matches Link by name, so it can
 	// exist without Link. It is optional.
 	FilterMulticast
@@ -58,7 +61,7 @@ var opNames = [...]string{
 	CreateBridge: "create-bridge", DeleteBridge: "delete-bridge", CreateVeth: "create-veth", DeleteVeth: "delete-veth",
 	SetMAC: "set-mac", SetMTU: "set-mtu", JoinBridge: "join-bridge", Isolate: "isolate", OpenPort: "open-port", SetHairpin: "set-hairpin", SetUp: "set-up",
 	AddAddress: "add-address", RemoveAddress: "remove-address", SetPreferred: "set-preferred", AddRoute: "add-route", RemoveRoute: "remove-route",
-	FilterMulticast: "filter-multicast", RedirectDNS: "redirect-dns", Tune: "tune", Announce: "announce",
+	AddSite: "add-site", RemoveSite: "remove-site", FilterMulticast: "filter-multicast", RedirectDNS: "redirect-dns", Tune: "tune", Announce: "announce",
 }
 
 // Deprecated is the Value of addresses that programs choose last.
@@ -88,13 +91,13 @@ type Step struct {
 
 // Optional reports whether a plan continues if the step fails.
 func (s Step) Optional() bool {
-	return s.Op == Tune || s.Op == Announce || s.Op == FilterMulticast || s.Op == RedirectDNS || s.Op == Isolate || s.Op == OpenPort
+	return slices.Contains([]Op{Tune, Announce, FilterMulticast, RedirectDNS, Isolate, OpenPort, AddSite, RemoveSite}, s.Op)
 }
 
 // opposites pairs the operations that undo each other.
 var opposites = map[Op]Op{
 	CreateBridge: DeleteBridge, DeleteBridge: CreateBridge, CreateVeth: DeleteVeth, DeleteVeth: CreateVeth,
-	AddAddress: RemoveAddress, RemoveAddress: AddAddress, AddRoute: RemoveRoute, RemoveRoute: AddRoute,
+	AddAddress: RemoveAddress, RemoveAddress: AddAddress, AddRoute: RemoveRoute, RemoveRoute: AddRoute, AddSite: RemoveSite, RemoveSite: AddSite,
 }
 
 // replaces reports whether the operation replaces Was by Value.
