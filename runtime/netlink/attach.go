@@ -118,6 +118,7 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 	}
 	t.ID = inside.ID
 	want := runtime.Attachment{Target: t, Segment: h.segment, MTU: seen.MTU, PortMTU: seen.Port.MTU, MulticastRoute: seen.MulticastRoute, Resolvers: seen.Resolvers}
+	want.Sites = seen.Sites
 	if addresses != nil {
 		want.Addresses = runtime.Remove(seen.Addresses, addresses)
 		if len(want.Addresses) == len(seen.Addresses) {

@@ -36,6 +36,9 @@ func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string,
 	if err != nil {
 		return nil, fmt.Errorf("expose: %w", err)
 	}
+	if err := h.restoreSites(); err != nil {
+		more = append(more, err.Error())
+	}
 	return slices.Concat(warnings, more, h.enableForwarding(want)), nil
 }
 

@@ -70,6 +70,8 @@ type Host struct {
 	bound    bool         // see EnsureService
 	direct   bool         // attachments have no bridge, see Inside
 	exposed  []runtime.Exposure
+	sites    []hostSite
+	underlay func() []netip.Addr // see RouteSites
 	segments map[uint16]*Host
 }
 
@@ -192,7 +194,7 @@ func (h *Host) Reset() error {
 	h.resetFilters(links)
 	h.RemoveFast()
 	h.ResetRules()
-	h.exposed, h.services = nil, nil
+	h.exposed, h.services, h.sites = nil, nil, nil
 	errs := []error{h.resetSegments()}
 	for _, l := range links {
 		if l.Type() == "bridge" {

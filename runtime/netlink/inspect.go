@@ -135,7 +135,8 @@ func (s *namespace) observeLink(link vnl.Link, seen *runtime.Seen) (err error) {
 	if seen.Addresses, seen.Deprecated, err = s.allAddresses(link); err != nil {
 		return err
 	}
-	routes, err := s.routesBy(link)
+	routes, sites, err := s.routesBy(link)
+	seen.Sites = sites
 	seen.MulticastRoute, seen.Service = slices.Contains(routes, runtime.Multicast()), slices.Contains(routes, runtime.ServiceRange())
 	return err
 }
@@ -183,18 +184,22 @@ func (s *namespace) allAddresses(link vnl.Link) (all, deprecated []netip.Prefix,
 	return all, deprecated, nil
 }
 
-// routesBy returns the destinations of the main table's IPv4 routes through an interface.
-func (s *namespace) routesBy(link vnl.Link) (to []netip.Prefix, err error) {
+// routesBy returns the destinations of the main table's routes through an interface. It returns weave's routes to sites separately.
+func (s *namespace) routesBy(link vnl.Link) (to []netip.Prefix, sites []runtime.Site, err error) {
 	filter := &vnl.Route{LinkIndex: link.Attrs().Index, Table: unix.RT_TABLE_MAIN}
 	list, err := netns.Retry(func() ([]vnl.Route, error) {
-		return s.RouteListFiltered(vnl.FAMILY_V4, filter, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TABLE)
+		return s.RouteListFiltered(vnl.FAMILY_ALL, filter, vnl.RT_FILTER_OIF|vnl.RT_FILTER_TABLE)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list routes of %s: %w", link.Attrs().Name, err)
+		return nil, nil, fmt.Errorf("list routes of %s: %w", link.Attrs().Name, err)
 	}
 	for _, r := range list {
 		p, _ := netns.Prefix(r.Dst)
-		to = append(to, p)
+		if via, ok := netip.AddrFromSlice(r.Gw); ok && r.Protocol == siteProtocol && r.Priority == siteMetric {
+			sites = append(sites, runtime.Site{Subnet: p, Via: via.Unmap()})
+		} else {
+			to = append(to, p)
+		}
 	}
-	return to, nil
+	return to, sites, nil
 }

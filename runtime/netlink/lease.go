@@ -152,7 +152,7 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 		return "", nil
 	}
 	if routed && h.service.IsValid() {
-		if routes, err := inside.routesBy(inner); !slices.Contains(routes, runtime.ServiceRange()) {
+		if routes, _, err := inside.routesBy(inner); !slices.Contains(routes, runtime.ServiceRange()) {
 			return "", err
 		}
 	}

@@ -44,6 +44,10 @@ func (h *Host) perform(
 				warnings = append(warnings, unfiltered(s, err))
 			case runtime.RedirectDNS:
 				warnings = append(warnings, fmt.Sprintf("%s %s: nf_tables of the kernel is needed to redirect its questions (%v)", s.Namespace, runtime.NamesUnknown, err))
+			case runtime.AddSite, runtime.RemoveSite:
+				if !noIPv6(err) { // the address has had its warning
+					warnings = append(warnings, fmt.Sprintf("the route to the site %s via %s was not changed: %v", s.Prefix, s.Value, err))
+				}
 			}
 			continue
 		case ctx.Err() == nil && tolerate != nil:
@@ -112,6 +116,8 @@ func (h *Host) step(ctx context.Context, s runtime.Step, inside *namespace) erro
 		return at.setPreferred(s.Prefix, link, s.Value == "on")
 	case runtime.AddRoute, runtime.RemoveRoute:
 		return at.route(s, link)
+	case runtime.AddSite, runtime.RemoveSite:
+		return at.site(s, link)
 	case runtime.Announce:
 		return h.announce(ctx, s, link, at)
 	case runtime.JoinBridge:

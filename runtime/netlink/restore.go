@@ -42,7 +42,7 @@ func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]stri
 		more, err := part(bridge)
 		did, errs = append(did, more...), append(errs, err)
 	}
-	return did, errors.Join(errs...)
+	return did, errors.Join(append(errs, h.restoreSites())...)
 }
 
 // performAll executes steps and continues after failures. It undoes nothing.

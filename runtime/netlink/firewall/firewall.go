@@ -25,6 +25,7 @@ type Firewall struct {
 	mu          sync.Mutex // serializes changes and guards the fields below
 	exposing    bool       // the host table is wanted: from EnableRules until ResetRules
 	exposed     []runtime.Exposure
+	sites       []runtime.Site
 	forwardings []runtime.Forwarding // desired
 	forwarded   []runtime.Forwarding // in the kernel
 	names       []runtime.NamePort   // see AnswerNames

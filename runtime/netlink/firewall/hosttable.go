@@ -86,6 +86,18 @@ func (fw *Firewall) SetExposed(exposed []runtime.Exposure) (warnings []string, e
 	return append(warnings, fw.legacyWarnings()...), nil
 }
 
+// PassSites lets packets from these sites cross the bridge unchanged, see runtime.SiteRules. It writes nothing before the host table is
+// wanted.
+func (fw *Firewall) PassSites(sites []runtime.Site) (err error) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	changed := !slices.Equal(fw.sites, sites)
+	if fw.sites = slices.Clone(sites); changed && fw.exposing {
+		_, err = fw.assertRules() // the warnings are those of SetExposed
+	}
+	return err
+}
+
 // assertRules adds missing rules and removes unwanted ones, in the host table first. The warnings name foreign chains that cannot be read
 // or changed.
 func (fw *Firewall) assertRules() (warnings []string, err error) {
@@ -94,7 +106,8 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	if fw.exposing {
 		ports = runtime.PortChains(fw.forwardings)
 		// The rules for forwarded ports come first, before another rule drops or masquerades their packets.
-		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.ExposeRules(fw.bridge, fw.exposed)...)
+		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
+		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)...)
 		rules = slices.DeleteFunc(rules, fw.needless)

@@ -28,6 +28,7 @@ func ruleExpr(r runtime.Rule, inet bool) nft.Expr {
 	add(r.Out != "", nft.MetaIs(unix.NFT_META_OIFNAME, []byte(r.Out+"\x00")...))
 	add(r.NotOut != "", nft.MetaIsNot(unix.NFT_META_OIFNAME, []byte(r.NotOut+"\x00")...))
 	add(r.Established, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED))
+	add(r.Routed, nft.MetaIsNot(unix.NFT_META_IIF, 0, 0, 0, 0))
 	add(r.FromHost, isLocal(true))
 	for i, p := range []netip.Prefix{r.Source, r.NotSource, r.Destination, r.NotDest} {
 		if ip := nft.IPOf(p.Addr()); p.IsValid() {

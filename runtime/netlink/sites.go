@@ -1,0 +1,149 @@
+package netlink
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+const (
+	// siteProtocol marks weave's routes to sites. It is unassigned in include/uapi/linux/rtnetlink.h.
+	siteProtocol = 'w'
+	// siteMetric is so high that other routes to the same subnet win.
+	siteMetric = 1_000_000
+)
+
+// site adds or removes a route to a site. It touches no route of another program.
+func (s *namespace) site(step runtime.Step, link vnl.Link) error {
+	via, err := netip.ParseAddr(step.Value)
+	if err != nil {
+		return err
+	}
+	r := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(step.Prefix), Gw: via.AsSlice(), Protocol: siteProtocol, Priority: siteMetric}
+	if step.Op == runtime.RemoveSite {
+		return unless(s.RouteDel(r), unix.ESRCH)
+	}
+	return unless(s.RouteAdd(r), unix.EEXIST)
+}
+
+// hostSite is a site, with what the host has learned about it.
+type hostSite struct {
+	runtime.Site
+	peer    netip.Addr // an address of the underlay that has been seen in the subnet
+	refused bool       // the log says why the host has no route
+}
+
+// RouteSites gives the host routes to the sites behind its exposed subnets, and removes those to other sites. Expose and Restore keep the
+// routes up to date.
+//
+// A site gets no route if it overlaps a route of the host, or if it contains an address that underlay returns. Such an address counts for
+// as long as the site exists, because the route would keep a peer that has left from coming back. Calls of underlay are serialized.
+func (h *Host) RouteSites(sites []runtime.Site, underlay func() []netip.Addr) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	had := h.sites
+	h.sites, h.underlay = make([]hostSite, len(sites)), underlay
+	for i, s := range sites {
+		if k := slices.IndexFunc(had, func(old hostSite) bool { return old.Subnet == s.Subnet }); k >= 0 {
+			h.sites[i] = had[k]
+		}
+		h.sites[i].Site = s
+	}
+	return h.routeSites()
+}
+
+// CheckUnderlay removes the routes to the sites in which the underlay has an address by now. It is cheap if there are none.
+func (h *Host) CheckUnderlay() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.findPeers() {
+		return nil
+	}
+	return h.routeSites()
+}
+
+// findPeers records the sites that contain an address of the underlay, and reports whether it found new ones.
+func (h *Host) findPeers() (found bool) {
+	if len(h.sites) == 0 {
+		return false
+	}
+	list := h.underlay()
+	for i, s := range h.sites {
+		if k := slices.IndexFunc(list, s.Subnet.Contains); k >= 0 && !s.peer.IsValid() {
+			h.sites[i].peer, found = list[k], true
+		}
+	}
+	return found
+}
+
+// restoreSites repairs the host's routes to sites. Those of an earlier daemon stay until RouteSites.
+func (h *Host) restoreSites() error {
+	if len(h.sites) == 0 {
+		return nil
+	}
+	return h.routeSites()
+}
+
+func (h *Host) routeSites() error {
+	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
+	if err != nil {
+		return fmt.Errorf("route to sites: %w", err)
+	}
+	_, seen, err := h.ns.routesBy(bridge)
+	if err != nil {
+		return fmt.Errorf("route to sites: %w", err)
+	}
+	want, err := h.safeSites(bridge, seen)
+	warnings, failed := h.perform(context.Background(), runtime.PlanSites(runtime.Identity{}, h.cfg.Bridge, want, seen), nil, nil)
+	for _, w := range warnings {
+		h.log.Warn(w)
+	}
+	return errors.Join(err, failed)
+}
+
+// safeSites returns the sites that the host should have routes to, and logs why it leaves one out. seen are those that it has routes to.
+func (h *Host) safeSites(bridge vnl.Link, seen []runtime.Site) ([]runtime.Site, error) {
+	h.findPeers()
+	if len(h.sites) == 0 || len(h.exposed) == 0 {
+		return nil, nil
+	}
+	there, err := h.ns.addresses(bridge)
+	routes, routesErr := h.ns.routes()
+	if err := errors.Join(err, routesErr); err != nil {
+		return nil, fmt.Errorf("route to sites: %w", err)
+	}
+	for _, s := range seen { // only one each: another program may have added the same route
+		if i := slices.Index(routes, runtime.Route{Prefix: s.Subnet, Device: h.cfg.Bridge}); i >= 0 {
+			routes = slices.Delete(routes, i, i+1)
+		}
+	}
+	exposed, _ := prefixesOf(h.exposed)
+	exposed = runtime.Remove(exposed, runtime.Remove(exposed, there)) // a host without IPv6 lacks some
+	var safe []runtime.Site
+	for i, s := range h.sites {
+		r, overlaps := runtime.Overlap(s.Subnet, routes, func(string) bool { return false })
+		why := ""
+		switch {
+		case runtime.SitesFor(exposed, []runtime.Site{s.Site}) == nil:
+		case overlaps:
+			why = fmt.Sprintf("it overlaps with the host's route %s via %s", r.Prefix, r.Device)
+		case s.peer.IsValid():
+			why = fmt.Sprintf("it contains %s, an address of a peer", s.peer)
+		default:
+			safe = append(safe, s.Site)
+		}
+		if why != "" && !s.refused {
+			h.log.Warn("this host gets no route to a site, but its containers do", "site", s.Subnet, "why", why)
+		}
+		h.sites[i].refused = why != ""
+	}
+	return runtime.SitesFor(exposed, safe), nil
+}
