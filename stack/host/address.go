@@ -21,6 +21,13 @@ type addressSet struct {
 	addrs     map[netip.Addr]struct{}
 	linkLocal netip.Addr
 	service   netip.Addr // see AddService; invalid if there is none
+	sites     []Site
+}
+
+// Site is a subnet behind a router on the overlay.
+type Site struct {
+	Subnet netip.Prefix
+	Via    netip.Addr // the router's address, of the same IP version
 }
 
 func (s *addressSet) own(a netip.Addr) bool {
@@ -40,7 +47,7 @@ func (s *addressSet) neighbour(a netip.Addr) bool {
 
 // with returns a copy of the set with other prefixes.
 func (s *addressSet) with(prefixes []netip.Prefix) *addressSet {
-	next := &addressSet{prefixes: prefixes, addrs: map[netip.Addr]struct{}{}, linkLocal: s.linkLocal, service: s.service}
+	next := &addressSet{prefixes: prefixes, addrs: map[netip.Addr]struct{}{}, linkLocal: s.linkLocal, service: s.service, sites: s.sites}
 	for _, p := range prefixes {
 		next.addrs[p.Addr()] = struct{}{}
 	}
@@ -113,6 +120,16 @@ func (h *Host) AddService(a netip.Addr) error {
 	return nil
 }
 
+// SetSites replaces the sites. The Host has a route to a site while it has an address in the router's subnet.
+func (h *Host) SetSites(sites []Site) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	next := *h.addrs.Load()
+	next.sites = slices.Clone(sites)
+	h.addrs.Store(&next)
+	h.setRoutes()
+}
+
 // RemoveAddress removes an address and breaks its connections.
 func (h *Host) RemoveAddress(a netip.Addr) error {
 	h.mu.Lock()
@@ -137,17 +154,22 @@ func (h *Host) removeAddress(a netip.Addr) error {
 	return nil
 }
 
-// setRoutes derives the stack's routes from the addresses. Each route names its source address, because a neighbour may have no route back
-// to another one. Among equal routes the first wins. h.mu must be held.
+// setRoutes derives the stack's routes from the addresses and sites. Each route names its source address, because a neighbour may have no
+// route back to another one. Among equal routes the first wins. h.mu must be held.
 func (h *Host) setRoutes() {
 	set := h.addrs.Load()
 	table := []tcpip.Route{{Destination: header.IPv6LinkLocalPrefix.Subnet(), NIC: nicID}}
 	for _, p := range set.prefixes {
 		table = append(table, tcpip.Route{Destination: subnet(p), NIC: nicID, SourceHint: toAddress(p.Addr())})
 	}
-	if set.service.IsValid() { // last, so that subnets take precedence
+	if set.service.IsValid() { // after the subnets, so that they take precedence
 		table = append(table, tcpip.Route{Destination: header.IPv4EmptySubnet, NIC: nicID, SourceHint: toAddress(set.service)},
 			tcpip.Route{Destination: header.IPv6EmptySubnet, NIC: nicID})
+	}
+	for _, s := range set.sites {
+		if i := slices.IndexFunc(set.prefixes, func(p netip.Prefix) bool { return p.Contains(s.Via) }); i >= 0 {
+			table = append(table, tcpip.Route{Destination: subnet(s.Subnet), Gateway: toAddress(s.Via), NIC: nicID, SourceHint: toAddress(set.prefixes[i].Addr())})
+		}
 	}
 	h.stack.SetRouteTable(table)
 }
