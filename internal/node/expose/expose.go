@@ -22,6 +22,7 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/ticker"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -99,12 +100,13 @@ func New(host Host) *Exposure {
 	return e
 }
 
-// Run keeps services and the host's rules up to date until ctx ends.
+// Run keeps services and the host's rules and routes up to date until ctx ends.
 func (e *Exposure) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return e.Services.run(ctx) })
 	if e.Bridge != nil {
 		g.Go(func() error { return e.watchRules(ctx) })
+		g.Go(func() error { return e.watchUnderlay(ctx) })
 	}
 	return g.Wait()
 }
@@ -374,6 +376,8 @@ func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
 const (
 	// watchRetry is the delay before watching the rules again after an error.
 	watchRetry = time.Minute
+	// underlayInterval is how often the routes to sites are checked against the peers' addresses.
+	underlayInterval = 3 * time.Second
 	// claimTimeout bounds the wait for other peers when saved addresses are claimed at the start.
 	claimTimeout = 5 * time.Second
 )
@@ -387,7 +391,11 @@ func (e *Exposure) Restore(ctx context.Context) error {
 	if err := loadJSON(&e.Host, keyExpose, &e.state, "what was exposed is unreadable and forgotten"); err != nil {
 		return err
 	}
-	return errors.Join(e.claimExposed(ctx), e.applyAndLog(ctx))
+	var err error
+	if e.Bridge != nil { // first, so that the rules are never written without the sites
+		err = e.Bridge.PassSites(e.Containers.Ports.Sites())
+	}
+	return errors.Join(err, e.claimExposed(ctx), e.applyAndLog(ctx))
 }
 
 // claimExposed claims the saved addresses from the allocator. An address that cannot be claimed now stays exposed and is reported in the
@@ -435,4 +443,14 @@ func (e *Exposure) watchRules(ctx context.Context) error {
 		case <-time.After(watchRetry):
 		}
 	}
+}
+
+// watchUnderlay removes the host's route to a site when a peer appears in its subnet, until ctx ends.
+func (e *Exposure) watchUnderlay(ctx context.Context) error {
+	for range ticker.Every(ctx, underlayInterval) {
+		if err := e.Bridge.CheckUnderlay(); err != nil {
+			e.Log.Warn("cannot remove the host's route to a site that contains a peer", "err", err)
+		}
+	}
+	return nil
 }

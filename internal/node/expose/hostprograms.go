@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/icmp"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
 	overlay "weave.example/weave/stack/host"
 )
 
@@ -166,6 +167,10 @@ func (e *Exposure) reachableAddrs(ctx context.Context, addrs []netip.Addr) ([]ne
 // reachable reports whether replies from a can reach this host at one of the exposed addresses.
 func (e *Exposure) reachable(exposed []netip.Prefix, a netip.Addr) bool {
 	if e.Wiring != nil && e.Wiring.Has(a) { // local containers have a route to the host
+		return true
+	}
+	within := func(s runtime.Site) bool { return s.Subnet.Contains(a) }
+	if e.Presence != nil && slices.ContainsFunc(runtime.SitesFor(exposed, e.Containers.Ports.Sites()), within) {
 		return true
 	}
 	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Masked().Contains(a) })

@@ -15,6 +15,7 @@ import (
 func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	ps := &Ports{Config: cfg, Changed: func(string) {}, table: newTable(), segments: map[uint16]*segment{}}
 	ps.load()
+	ps.loadSites()
 	ps.warnTakeOver(ps.releaseReturned(ctx))
 	if ps.Persistent {
 		ps.forgetGone()

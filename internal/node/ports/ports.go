@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/store"
@@ -64,6 +65,8 @@ type Ports struct {
 	// Changed is called when an owner's port is added, changed or removed. It must not block.
 	Changed func(ownerID string)
 
+	sites atomic.Pointer[[]runtime.Site] // changed under mu
+
 	mu sync.Mutex // serialises changes and guards the fields below
 	table
 	segments map[uint16]*segment
@@ -80,6 +83,7 @@ func (ps *Ports) desired(p Port) runtime.Attachment {
 	if !ps.Names {
 		a.Resolvers = nil
 	}
+	a.Sites = p.sitesOf(ps.Sites())
 	return a
 }
 

@@ -20,10 +20,11 @@ import (
 
 // kernel fakes the state that outlives a daemon: the interfaces of each segment, by port name.
 type kernel struct {
-	made    map[uint16]map[string]runtime.Attachment
-	refuses error
-	entered int                        // namespaces, by Reconcile
-	long    map[runtime.Identity]error // namespaces that take long frames
+	made     map[uint16]map[string]runtime.Attachment
+	refuses  error
+	entered  int                        // namespaces, by Reconcile
+	attached int                        // calls of Attach
+	long     map[runtime.Identity]error // namespaces that take long frames
 }
 
 // wired is a segment of a kernel.
@@ -57,7 +58,7 @@ func (k *kernel) Drop(number uint16) error {
 func (w *wired) all() map[string]runtime.Attachment { return w.k.made[w.number] }
 
 func (w *wired) Attach(_ context.Context, a runtime.Attachment) ([]string, error) {
-	if w.k.refuses == nil {
+	if w.k.attached++; w.k.refuses == nil {
 		w.all()[a.Target.HostPort()] = a
 	}
 	return nil, w.k.refuses

@@ -22,6 +22,7 @@ const InsideVerb = "inside"
 type insideRequest struct {
 	Attachment runtime.Attachment
 	Beside     []netip.Prefix // carries Attachment.Beside
+	Sites      []runtime.Site // carries Attachment.Sites
 	MakeTap    bool
 	Service    netip.Addr
 	Gateways   []netip.Addr
@@ -36,7 +37,7 @@ type insideReply struct {
 
 // inside runs a child in the namespaces of process pid, and returns its warnings and descriptors.
 func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]string, []*os.File, error) {
-	req.Beside = req.Attachment.Beside
+	req.Beside, req.Sites = req.Attachment.Beside, req.Attachment.Sites
 	body, _ := json.Marshal(req) // plain data
 	text, files, err := rootless.Run(ctx, pid, []string{h.program, InsideVerb}, body)
 	if err != nil {
@@ -71,7 +72,7 @@ func Inside() error {
 			return err
 		}
 	}
-	a.Service, a.Beside = req.Service.IsValid(), req.Beside
+	a.Service, a.Beside, a.Sites = req.Service.IsValid(), req.Beside, req.Sites
 	warnings, err := netlink.Inside(context.Background(), a, req.Gateways, nil)
 	if err != nil {
 		return err
