@@ -11,8 +11,6 @@ import (
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/peer/clients"
-	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
 	overlay "weave.example/weave/stack/host"
@@ -70,25 +68,6 @@ func (n *node) policyClients() (out []policies.Client) {
 		out = append(out, c)
 	}
 	return out
-}
-
-// routeSites keeps the routes to the sites behind clients until ctx ends.
-func (n *node) routeSites(ctx context.Context) error {
-	var had []runtime.Site
-	return n.clients.Follow(ctx, func(all []clients.Status) {
-		sites := []runtime.Site{}
-		for _, s := range all {
-			for _, subnet := range s.Routes {
-				if i := slices.IndexFunc(s.Addrs, func(p netip.Prefix) bool { return p.Addr().Is4() == subnet.Addr().Is4() }); s.Fault == "" {
-					sites = append(sites, runtime.Site{Subnet: subnet, Via: s.Addrs[i].Addr()})
-				}
-			}
-		}
-		if had == nil || !slices.Equal(had, sites) {
-			had = sites
-			n.setSites(ctx, sites)
-		}
-	})
 }
 
 // passwords implements api.Secrets.

@@ -7,9 +7,29 @@ import (
 	"slices"
 
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime"
 	overlay "weave.example/weave/stack/host"
 )
+
+// routeSites keeps the routes to the sites behind clients until ctx ends.
+func (n *node) routeSites(ctx context.Context) error {
+	var had []runtime.Site
+	return n.clients.Follow(ctx, func(all []clients.Status) {
+		sites := []runtime.Site{}
+		for _, s := range all {
+			for _, subnet := range s.Routes {
+				if i := slices.IndexFunc(s.Addrs, func(p netip.Prefix) bool { return p.Addr().Is4() == subnet.Addr().Is4() }); s.Fault == "" {
+					sites = append(sites, runtime.Site{Subnet: subnet, Via: s.Addrs[i].Addr()})
+				}
+			}
+		}
+		if had == nil || !slices.Equal(had, sites) {
+			had = sites
+			n.setSites(ctx, sites)
+		}
+	})
+}
 
 // setSites gives this host and its containers routes to these sites, and to no others. It logs failures. Calls must not overlap, and ctx
 // must last as long as the daemon.
@@ -29,8 +49,8 @@ func (n *node) setSites(ctx context.Context, sites []runtime.Site) {
 	}
 }
 
-// underlay returns a function that lists the addresses of peers and connections. The list includes those of the previous run, whose peers
-// may not be back yet. The function is not safe for concurrent use.
+// underlay returns a function that lists the addresses of peers, connections and this host's clients. The list includes those of the
+// previous run, whose peers may not be back yet. The function is not safe for concurrent use.
 func (n *node) underlay() func() []netip.Addr {
 	var last *peer.View
 	var list []netip.Addr
@@ -38,7 +58,13 @@ func (n *node) underlay() func() []netip.Addr {
 		if v := n.mesh.View.Load(); v != last {
 			last, list = v, underlayOf(v, n.memory.Mesh.Addresses)
 		}
-		return list
+		all := slices.Clip(list)
+		for _, s := range n.clients.All() {
+			if s.Visit.Host == n.memory.Name {
+				all = append(all, s.Visit.Endpoint.Addr())
+			}
+		}
+		return all
 	}
 }
 
