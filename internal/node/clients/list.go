@@ -13,8 +13,9 @@ import (
 	"weave.example/weave/peer/clients"
 )
 
-// connectedFor is how long a client counts as connected after a handshake. With keepalives it starts the next one within 145 seconds.
-const connectedFor = 3 * time.Minute
+// connectedFor is how long a client counts as connected after a handshake. Its keys last 180 seconds, and a keepalive
+// renews them 25 seconds later at the latest.
+const connectedFor = 210 * time.Second
 
 // ListClients implements api.Clients.
 func (c *Catalogue) ListClients() []api.ClientStatus {

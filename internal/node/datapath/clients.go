@@ -119,9 +119,8 @@ func (c *clientRelay) open(from netip.AddrPort, local netip.Addr, index uint32, 
 	}
 	k, ok := c.all.Keys[index]
 	if !ok {
-		if stray := c.all.Strays[from]; stray != nil && !stray.Station.Present.Load() && c.want(stray) {
-			stray.Path.Store(NewClientPath(from, local))
-			queue.Wake(c.dp.ClientEvents)
+		if stray := c.all.Strays[from]; stray != nil && !stray.Station.Present.Load() {
+			c.want(stray, from, local)
 		}
 		return false
 	}
@@ -139,14 +138,17 @@ func (c *clientRelay) open(from netip.AddrPort, local netip.Addr, index uint32, 
 	return true
 }
 
-// want marks a client for a handshake, at most once a second. It reports whether it did.
-func (c *clientRelay) want(client *Client) bool {
+// want asks for a handshake with a client, at most once a second. If from is valid, it becomes the client's path.
+func (c *clientRelay) want(client *Client, from netip.AddrPort, local netip.Addr) {
 	second := 1 + c.dp.Millis.Load()/1000
 	if client.wantedAt.Swap(second) == second {
-		return false
+		return
+	}
+	if from.IsValid() {
+		client.Path.Store(NewClientPath(from, local))
 	}
 	client.Wanted.Store(true)
-	return true
+	queue.Wake(c.dp.ClientEvents)
 }
 
 // ToLink implements gateway.Sink.
@@ -168,8 +170,8 @@ func (c *clientRelay) ToClient(s *gateway.Station, ip []byte) {
 	if to != nil && c.out.ToClient(to, ip) {
 		return
 	}
-	if c.dp.Counters.Add(dropNoSession, 1); to != nil && c.want(to) {
-		queue.Wake(c.dp.ClientEvents)
+	if c.dp.Counters.Add(dropNoSession, 1); to != nil {
+		c.want(to, netip.AddrPort{}, netip.Addr{})
 	}
 }
 
