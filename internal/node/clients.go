@@ -11,6 +11,7 @@ import (
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
 	overlay "weave.example/weave/stack/host"
@@ -25,7 +26,9 @@ func (n *node) openClients() error {
 	})
 	wiring := clientloop.Wiring{
 		Data: n.dp, MTU: func() int { return n.cfg.MTU },
-		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(n.cfg.Port)}, Allow: func(_, _ string, to netip.AddrPort) bool { return n.outside(to.Addr()) }},
+		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(n.cfg.Port)}, Allow: func(_, network string, to netip.AddrPort) bool {
+			return n.outside(to.Addr()) && !isTunnel(n.mesh.View.Load(), network, to)
+		}},
 	}
 	if n.bridge != nil {
 		wiring.Bridge, wiring.MTU = n.bridge, n.bridge.MTU
@@ -53,6 +56,16 @@ func (n *node) outside(a netip.Addr) bool {
 		inside = append(inside, slices.DeleteFunc(slices.Clone(n.locals()), netip.Prefix.IsSingleIP)...)
 	}
 	return !slices.ContainsFunc(inside, func(p netip.Prefix) bool { return p.Contains(a) })
+}
+
+// tunnelPorts is the number of UDP ports that a host uses, from its own port on.
+const tunnelPorts = 3
+
+// isTunnel reports whether a destination may be one of the UDP ports between hosts. What this host relays there has its source address, so
+// the receiver would take it for a frame from a peer.
+func isTunnel(v *peer.View, network string, to netip.AddrPort) bool {
+	uses := func(p *peer.PeerView) bool { return to.Port()-p.Port < tunnelPorts }
+	return network == "udp" && slices.ContainsFunc(v.Peers, uses) && slices.Contains(underlayOf(v, nil), to.Addr())
 }
 
 // policyClients returns the clients that a policy can name.

@@ -244,9 +244,10 @@ func (n *node) openUserHost() (err error) {
 	if n.cfg.Egress {
 		cfg.Egress = &overlay.EgressConfig{
 			DeniedPorts: []uint16{uint16(n.cfg.Port)},
-			Allow: func(_, _ string, to netip.AddrPort) bool { // overlay addresses must not be dialled outside
+			Allow: func(_, network string, to netip.AddrPort) bool { // overlay addresses must not be dialled outside
 				c := n.cfg.Addresses
-				return !(c.Range.IsValid() && c.Range.Contains(to.Addr())) && !(c.V6.IsValid() && c.V6.Contains(to.Addr()))
+				return !(c.Range.IsValid() && c.Range.Contains(to.Addr())) && !(c.V6.IsValid() && c.V6.Contains(to.Addr())) &&
+					!isTunnel(n.mesh.View.Load(), network, to)
 			},
 		}
 	}

@@ -52,14 +52,14 @@ type Clients struct {
 	Hairpin TapQueue
 }
 
-// OfferToClients passes a handshake message to package clients if it is meant for that, and reports whether it is. The queue is separate,
-// so a flood with the clients' key does not delay the handshakes of peers.
+// OfferToClients passes a copy of a handshake message to package clients if it is meant for that, and reports whether it is. The queue is
+// separate, so a flood with the clients' key does not delay the handshakes of peers.
 func (dp *Dataplane) OfferToClients(d Datagram) bool {
 	all := dp.Clients.Load()
 	if all == nil || IsSynthetic(d.From) || !slices.ContainsFunc(all.Addressees, func(is func([]byte) bool) bool { return is(d.Bytes) }) {
 		return false
 	}
-	if !queue.Offer(dp.ClientHandshakes, d) {
+	if d.Bytes = slices.Clone(d.Bytes); !queue.Offer(dp.ClientHandshakes, d) {
 		dp.Counters.Add(dropHandshakeQueue, 1)
 	}
 	return true

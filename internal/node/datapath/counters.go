@@ -31,7 +31,7 @@ const (
 	dropTunnel                        // the kernel's VXLAN refused a packet
 	DropSpoofed                       // a container used a source address that is not its own
 	dropPolicy                        // the policy forbids it
-	DropStranger                      // --no-discovery forbids a reply to the source
+	dropStranger                      // --no-discovery forbids a reply to the source
 	dropSegment                       // the segment has no local port, or the peer does not support segments
 	dropOutdated                      // a later TCP acknowledgement in the same batch supersedes it
 	dropQueue                         // the fair queue dropped it to slow its flow down

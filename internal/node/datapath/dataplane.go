@@ -76,10 +76,9 @@ func (t *Table) Remote(p stack.Port) *Remote { return t.Remotes.Of(p) }
 
 // Datagram is a handshake message on its way to the session loop.
 type Datagram struct {
-	From     netip.AddrPort
-	To       netip.Addr // this host's address, if it has clients
-	Bytes    []byte     // owned by the receiver of the message
-	Stranger bool       // the Allowlist forbids a reply, unless the sender is a client
+	From  netip.AddrPort
+	To    netip.Addr // this host's address, if it has clients
+	Bytes []byte     // owned by the receiver of the message
 }
 
 // moved reports that a peer's authenticated messages come from a new origin.

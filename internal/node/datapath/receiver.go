@@ -3,6 +3,7 @@ package datapath
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"time"
 
 	"weave.example/weave/internal/node/queue"
@@ -116,12 +117,14 @@ func (d *receiver) message(from netip.AddrPort, msg []byte, inner bool) {
 		d.dp.Counters.Add(DropShort, 1)
 		return
 	}
-	stranger := d.table.stranger(from, nil)
-	if stranger && d.dp.Clients.Load() == nil {
-		d.dp.Counters.Add(DropStranger, 1)
+	handshake := Datagram{From: from, To: d.local, Bytes: msg}
+	if d.table.stranger(from, nil) {
+		if !d.dp.OfferToClients(handshake) {
+			d.dp.Counters.Add(dropStranger, 1)
+		}
 		return
 	}
-	if !queue.Offer(d.dp.Handshakes, Datagram{From: from, To: d.local, Bytes: append([]byte(nil), msg...), Stranger: stranger}) {
+	if handshake.Bytes = slices.Clone(msg); !queue.Offer(d.dp.Handshakes, handshake) {
 		d.dp.Counters.Add(dropHandshakeQueue, 1)
 	}
 }
@@ -213,7 +216,7 @@ func (d *receiver) heartbeat(by *Remote, from netip.AddrPort, plain []byte) {
 		return
 	}
 	if d.table.stranger(from, by) {
-		d.dp.Counters.Add(DropStranger, 1)
+		d.dp.Counters.Add(dropStranger, 1)
 		return
 	}
 	hb.Reply = true

@@ -248,10 +248,6 @@ func (l *SessionLoop) handshake(d datapath.Datagram) {
 	if l.DP.OfferToClients(d) {
 		return
 	}
-	if d.Stranger {
-		l.DP.Counters.Add(datapath.DropStranger, 1)
-		return
-	}
 	if typ, _, _ := wire.MessageType(d.Bytes); typ == wire.TypeProbe {
 		l.answerProbe(d)
 		return
