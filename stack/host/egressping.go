@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/net/icmp"
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/checksum"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
@@ -23,7 +21,7 @@ type pingKey struct {
 	id       uint16
 }
 
-// pings relays containers' echo requests through unprivileged ping sockets (icmp(7)).
+// pings relays containers' echo requests through the kernel's sockets.
 type pings struct {
 	e     *egress
 	tally *tally
@@ -103,11 +101,7 @@ func (p *pings) run(ctx context.Context, s *pingSession, owner string) {
 		defer p.mu.Unlock()
 		delete(p.of, s.key)
 	}()
-	network, wildcard := "udp4", "0.0.0.0"
-	if s.to.Is6() {
-		network, wildcard = "udp6", "::"
-	}
-	c, err := icmp.ListenPacket(network, wildcard)
+	c, err := dialPing(s.to)
 	if err != nil {
 		return
 	}
@@ -115,21 +109,20 @@ func (p *pings) run(ctx context.Context, s *pingSession, owner string) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		receiveUntilIdle(pingConn{c}, pingIdle, &s.last, func(msg []byte) { p.e.reply(s, msg) })
+		receiveUntilIdle(c, pingIdle, &s.last, func(msg []byte) { p.e.reply(s, msg) })
 	}()
 	s.send(ctx, c, done)
 	c.Close()
 	<-done
 }
 
-// send writes requests to the socket until ctx ends or the session is idle. The kernel replaces the identifier.
-func (s *pingSession) send(ctx context.Context, c *icmp.PacketConn, idle <-chan struct{}) {
-	to := &net.UDPAddr{IP: s.to.AsSlice()}
+// send writes requests to the socket until ctx ends or the session is idle.
+func (s *pingSession) send(ctx context.Context, c net.Conn, idle <-chan struct{}) {
 	for {
 		select {
 		case msg := <-s.requests:
 			s.last.Store(time.Now().UnixNano())
-			_, _ = c.WriteTo(msg, to)
+			_, _ = c.Write(msg)
 		case <-idle:
 			return
 		case <-ctx.Done():
@@ -137,17 +130,6 @@ func (s *pingSession) send(ctx context.Context, c *icmp.PacketConn, idle <-chan 
 		}
 	}
 }
-
-// pingConn adapts a ping socket to net.Conn. The socket receives only replies with its own identifier.
-type pingConn struct{ *icmp.PacketConn }
-
-func (c pingConn) Read(b []byte) (int, error) {
-	n, _, err := c.ReadFrom(b)
-	return n, err
-}
-
-func (c pingConn) Write([]byte) (int, error) { return 0, errors.ErrUnsupported }
-func (c pingConn) RemoteAddr() net.Addr      { return nil }
 
 // reply sends an echo reply from the socket to the container.
 func (e *egress) reply(s *pingSession, msg []byte) {
