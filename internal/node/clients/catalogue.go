@@ -41,8 +41,8 @@ type Catalogue struct {
 	core     *clients.Core
 	reported map[peer.Name]uint64
 
-	live   atomic.Pointer[map[string]clients.Visit] // this host's visits with current counters, by client ID
-	adding sync.Map                                 // the owner IDs of clients that have an address but no record yet
+	live   atomic.Pointer[map[string]hosting] // the visits to this host, by client ID
+	adding sync.Map                           // the owner IDs of clients that have an address but no record yet
 
 	mu       sync.Mutex
 	watchers []chan struct{}
@@ -52,7 +52,7 @@ type Catalogue struct {
 func Open(host Host) *Catalogue {
 	self := host.Mesh.View.Load().Self
 	c := &Catalogue{Host: host, core: clients.New(clients.Config{Name: self.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()})}
-	c.live.Store(&map[string]clients.Visit{})
+	c.live.Store(&map[string]hosting{})
 	for _, s := range c.Store.List(savePrefix) {
 		if err := c.core.Restore(s.Value); err != nil {
 			c.Log.Warn("a saved client is not used; other hosts may have it", "key", s.Key, "err", err)

@@ -26,7 +26,7 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 	live, out := *c.live.Load(), []api.ClientStatus{}
 	for _, s := range c.All() {
 		if v, ok := live[s.ID]; ok && v.Compare(s.Visit.Claim) >= 0 {
-			s.Visit = v
+			s.Visit = v.current()
 		}
 		line := api.ClientStatus{
 			Name: s.Name, PublicKey: base64.StdEncoding.EncodeToString(s.Key[:]), Addresses: addressesOf(&s.Client), Routes: s.Routes, Exit: s.Exit,

@@ -38,10 +38,23 @@ type guest struct {
 	using       *session.Keypair // Client.Using as last seen
 	ignoreUntil time.Time        // see lateMessages
 
-	own                    clients.Visit // zero until the client is present
-	reported               clients.Visit
-	reportedAt             time.Time
-	receivedBase, sentBase uint64 // the counters of earlier visits
+	own        hosting // zero until the client is present
+	reported   clients.Visit
+	reportedAt time.Time
+}
+
+// hosting is a client's visit to this host.
+type hosting struct {
+	clients.Visit // its counters are those of earlier visits
+	client        *datapath.Client
+}
+
+// current returns the visit with the client's endpoint and counters as they are now. It is safe for concurrent use.
+func (h hosting) current() clients.Visit {
+	h.Endpoint = h.client.Path.Load().Candidate.Addr
+	h.Received += h.client.Received.Bytes.Load()
+	h.Sent += h.client.Sent.Bytes.Load()
+	return h.Visit
 }
 
 // movedAway reports whether another host's claim supersedes this host's handshakes with the client.
@@ -115,7 +128,7 @@ func (g *Gateway) tick(ctx context.Context, now time.Time) {
 
 // visit acts on what the workers have seen of the guests, and reports their sessions to the catalogue.
 func (g *Gateway) visit(ctx context.Context, now time.Time) {
-	live, due := map[string]clients.Visit{}, map[string]clients.Visit{}
+	live, due := map[string]hosting{}, map[string]clients.Visit{}
 	count := now.Sub(g.counted) >= countEvery
 	if count {
 		g.counted = now
@@ -127,13 +140,14 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 			}
 			g.step(c.identity, now, session.Want{Key: c.Key}, nil)
 		}
-		if g.follow(c); c.own.Host.IsZero() {
+		if g.follow(c); c.using == nil {
 			continue
 		}
-		changed := c.own.Claim != c.reported.Claim || c.own.Endpoint != c.reported.Endpoint
-		if changed && now.Sub(c.reportedAt) >= reportGap || count && c.own.Received+c.own.Sent > c.reported.Received+c.reported.Sent+idleBytes {
-			c.own.Update++
-			due[c.ID], c.reported, c.reportedAt = c.own, c.own, now
+		v, was := c.own.current(), &c.reported
+		changed := v.Claim != was.Claim || v.Endpoint != was.Endpoint
+		if changed && now.Sub(c.reportedAt) >= reportGap || count && v.Received+v.Sent > was.Received+was.Sent+idleBytes {
+			v.Update = was.Update + 1
+			due[c.ID], c.reported, c.reportedAt = v, v, now
 		}
 		live[c.ID] = c.own
 	}
@@ -144,18 +158,16 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 
 // follow updates a guest's own visit, and announces a client that has just become present.
 func (g *Gateway) follow(c *guest) {
-	if pair := c.Using.Load(); pair != nil && pair != c.using {
-		if c.using == nil {
-			g.links.announce(c.Station)
-			g.Log.Info("a client has connected", "name", c.Name, "endpoint", c.Path.Load().Candidate.Addr)
-		}
-		if c.own.Host.IsZero() {
-			c.receivedBase, c.sentBase = c.known.Received, c.known.Sent
-		}
-		c.using, c.own.Claim, c.own.Handshake = pair, c.stake, c.shaken
+	pair := c.Using.Load()
+	if pair == nil || pair == c.using {
+		return
 	}
-	if c.using != nil {
-		c.own.Endpoint = c.Path.Load().Candidate.Addr
-		c.own.Received, c.own.Sent = c.receivedBase+c.Received.Bytes.Load(), c.sentBase+c.Sent.Bytes.Load()
+	if c.using == nil {
+		g.links.announce(c.Station)
+		g.Log.Info("a client has connected", "name", c.Name, "endpoint", c.Path.Load().Candidate.Addr)
 	}
+	if c.own.client == nil {
+		c.own = hosting{clients.Visit{Received: c.known.Received, Sent: c.known.Sent}, c.Client}
+	}
+	c.using, c.own.Claim, c.own.Handshake = pair, c.stake, c.shaken
 }
