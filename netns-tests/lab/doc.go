@@ -15,6 +15,8 @@
 //	+------------+   +------------+   +------------+
 //	  c1   c2            c3                c4               (containers)
 //
+// A Device is a namespace on the underlay without weave. With a Tunnel it is a stock WireGuard client.
+//
 // Main re-executes the program in new mount, network and PID namespaces. The lab therefore changes nothing on the machine, and everything
 // in it, including daemons, ends with the process. Root is not needed if the kernel allows user namespaces.
 //

@@ -20,6 +20,7 @@ const (
 	stageVar       = "WEAVE_LAB_STAGE"
 	stageInit      = "init"
 	stageRun       = "run"
+	stageWireGuard = "wireguard" // a child of the run stage; see StartTunnel
 	unavailableVar = "WEAVE_LAB_UNAVAILABLE"
 )
 
@@ -35,6 +36,8 @@ func Main(run func() int) int {
 		return run()
 	case stageInit:
 		return initStage()
+	case stageWireGuard:
+		return wireGuardStage()
 	}
 	cleanup, err := ensureBinary()
 	defer cleanup()

@@ -34,6 +34,8 @@ type Lab struct {
 	boxes []*Box
 
 	machines []*Machine
+	others   []*NS // devices and the machines behind them
+	devices  int   // how many addresses devices have taken
 }
 
 // New builds the underlay and its hosts; nothing runs in them yet.
@@ -138,6 +140,9 @@ func (l *Lab) Close() error {
 	}
 	for _, b := range l.boxes {
 		errs = append(errs, b.Close())
+	}
+	for _, n := range l.others {
+		errs = append(errs, n.Close())
 	}
 	for _, h := range l.Hosts {
 		for _, u := range h.users {
