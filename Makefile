@@ -42,8 +42,8 @@ test: ## everything, with the race detector; ends with "N passed, N failed, N sk
 test-kube: ## the network of real Kubernetes clusters: installed by micromamba, or else built from the sources once (KUBE="-run TestAddon")
 	@GO=$(GO) scripts/test-kube.sh $(KUBE)
 
-test-vm: build ## tests of encrypted fastdp, in guests with kernels that have IPsec and WireGuard (VM="-v -run Rekey")
-	@scripts/tools.sh nft ip linux.uml modprobe qemu-system-x86_64
+test-vm: build ## tests of encrypted fastdp and of clients, in guests with kernels that have IPsec and WireGuard (VM="-v -run Rekey")
+	@scripts/tools.sh nft ip linux.uml modprobe qemu-system-x86_64 wg-quick
 	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) run ./netns-tests/vm -kernel uml,debian $(VM)
 
 test-engines: build ## commands of Docker and Podman with and without weave, on the engines of Debian's next release (SUITE=sid, ENGINES="-run Podman")
