@@ -267,7 +267,7 @@ func threeHosts(t *testing.T) (*lab.Lab, []station) {
 		must(t, l.Close())
 	})
 	for _, h := range l.Hosts {
-		weave(t, h, "launch", "--password", "word", "--no-restart", l.Hosts[0].IP, l.Hosts[1].IP, l.Hosts[2].IP)
+		weave(t, h, "launch", "--password", "word", "--runtime", "none", "--no-restart", l.Hosts[0].IP, l.Hosts[1].IP, l.Hosts[2].IP)
 	}
 	var webs []station
 	for _, h := range l.Hosts {
