@@ -54,12 +54,15 @@ func codeBlock(t *testing.T, page, language string) string {
 	return code
 }
 
-// commandsOf returns the commands in a page's console blocks.
+// commandsOf returns the commands in a page's console blocks. The prompt "laptop$" stands for host4.
 func commandsOf(t *testing.T, page string) []typed {
 	t.Helper()
 	var out []typed
 	console, input := false, false
 	for n, line := range strings.Split(pageText(t, page), "\n") {
+		if rest, ok := strings.CutPrefix(line, "laptop$ "); ok {
+			line = "host4$ " + rest
+		}
 		m := consoleLine.FindStringSubmatch(line)
 		switch {
 		case strings.HasPrefix(line, "```"):
