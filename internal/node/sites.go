@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime"
+	overlay "weave.example/weave/stack/host"
+)
+
+// routeSites keeps the routes to the sites behind clients until ctx ends.
+func (n *node) routeSites(ctx context.Context) error {
+	var had []runtime.Site
+	return n.clients.Follow(ctx, func(all []clients.Status) {
+		sites := []runtime.Site{}
+		for _, s := range all {
+			for _, subnet := range s.Routes {
+				if i := slices.IndexFunc(s.Addrs, func(p netip.Prefix) bool { return p.Addr().Is4() == subnet.Addr().Is4() }); s.Fault == "" {
+					sites = append(sites, runtime.Site{Subnet: subnet, Via: s.Addrs[i].Addr()})
+				}
+			}
+		}
+		if had == nil || !slices.Equal(had, sites) {
+			had = sites
+			n.setSites(ctx, sites)
+		}
+	})
+}
+
+// setSites gives this host and its containers routes to these sites, and to no others. It logs failures. Calls must not overlap, and ctx
+// must last as long as the daemon.
+func (n *node) setSites(ctx context.Context, sites []runtime.Site) {
+	var err error
+	if n.bridge != nil {
+		err = errors.Join(n.bridge.PassSites(sites), n.bridge.RouteSites(sites, n.underlay()))
+	} else {
+		list := make([]overlay.Site, len(sites))
+		for i, s := range sites {
+			list[i] = overlay.Site(s)
+		}
+		n.presence.SetSites(list)
+	}
+	if err = errors.Join(err, n.ports.SetSites(ctx, sites)); err != nil && ctx.Err() == nil {
+		n.log.Warn("not every route to a site could be set", "err", err)
+	}
+}
+
+// underlay returns a function that lists the addresses of peers, connections and this host's clients. The list includes those of the
+// previous run, whose peers may not be back yet. The function is not safe for concurrent use.
+func (n *node) underlay() func() []netip.Addr {
+	var last *peer.View
+	var list []netip.Addr
+	return func() []netip.Addr {
+		if v := n.mesh.View.Load(); v != last {
+			last, list = v, underlayOf(v, n.memory.Mesh.Addresses)
+		}
+		all := slices.Clip(list)
+		for _, s := range n.clients.All() {
+			if s.Visit.Host == n.memory.Name {
+				all = append(all, s.Visit.Endpoint.Addr())
+			}
+		}
+		return all
+	}
+}
+
+// underlayOf returns the IP addresses in a view and in more, which has the form host:port.
+func underlayOf(v *peer.View, more []string) (list []netip.Addr) {
+	add := func(texts ...string) {
+		for _, text := range texts {
+			if at, err := netip.ParseAddrPort(text); err == nil {
+				list = append(list, at.Addr().Unmap())
+			}
+		}
+	}
+	add(more...)
+	for _, c := range v.Connections {
+		add(c.Address)
+	}
+	for _, nb := range v.Neighbours {
+		list = append(list, nb.Remote.Addr().Unmap())
+	}
+	for _, p := range v.Peers {
+		add(p.Addresses...)
+		for link := range p.Connections.All() {
+			add(link.Address, link.Observed)
+		}
+	}
+	slices.SortFunc(list, netip.Addr.Compare)
+	return slices.Compact(list)
+}
