@@ -21,9 +21,10 @@ const (
 	responseSize   = 92
 )
 
-// A client behind NAT knows only a floating address. Its connections survive restarts of daemons and the death of hosts.
+// A client behind NAT and a site's router know only a floating address. Their connections survive restarts of daemons and the death of hosts.
 //
-//	phone ── NAT ┄┄ 10.99.0.50 ┄┄ host1 ═══ host2 ═══ host3 (a user's)
+//	phone ── NAT    ┄┄ 10.99.0.50 ┄┄ host1 ═══ host2 ═══ host3 (a user's)
+//	desk ── office  ┄┄┄┄┄┄┘
 func TestClientFailover(t *testing.T) {
 	const floating = "10.99.0.50"
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
@@ -32,6 +33,7 @@ func TestClientFailover(t *testing.T) {
 	must(t, g1.Float(floating))
 	phone := n.install(t, n.add(t, g1, "phone", "--endpoint", floating), n.NewDeviceBehindNAT)
 	phone.tap(t)
+	n.openSite(t, g1, "--endpoint", floating)
 	n.talks(t, phone.name, n.gates...)
 	tcp := hold(t, phone.NS, n.parties["web2"].ns, n.parties["web2"].ip+":7")
 	resumes := func(t *testing.T, at *gate, alive ...*gate) {
@@ -41,6 +43,8 @@ func TestClientFailover(t *testing.T) {
 		t.Logf("traffic resumed after %v", time.Since(began).Round(time.Millisecond))
 		tcp.asks(t, soon)
 		n.talks(t, phone.name, alive...)
+		n.pass(t, "desk web2 icmp") // a host learns of a client from the client's datagrams
+		n.talks(t, "desk", alive...)
 		findsAt(t, phone.NS, phone.config.DNS[0].String(), "web2.weave.local.", mdns.TypeA, n.parties["web2"].ip)
 		findsAt(t, n.parties["web2"].ns, g2.resolver(t), "phone.weave.local.", mdns.TypeA, phone.ip)
 		host := fmt.Sprint("host", at.Index)
@@ -90,10 +94,13 @@ func TestClientMovesAndReplays(t *testing.T) {
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
 	n.onKernelPath(t)
 	phone := n.connect(t, n.gates[0], "phone")
+	office, _, _ := n.openSite(t, n.gates[0])
 	var recorded [][]byte
 	for _, i := range []int{1, 2, 0} {
 		recorded = append(recorded, phone.initiation(t, func() { phone.tapTo(t, n.gates[i]) }))
+		office.tapTo(t, n.gates[i])
 		n.talks(t, phone.name, n.gates...)
+		n.talks(t, "desk", n.gates...)
 		host := fmt.Sprint("host", i+1)
 		for _, g := range n.gates {
 			g.lists(t, phone.name, "connected to "+host, func(c listedClient) bool { return c.State == "connected" && c.Host == host })

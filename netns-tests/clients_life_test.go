@@ -24,6 +24,10 @@ import (
 //	client ┄┄ host1 ═══ host2 ═══ host3 (a user's) ┄┄ client
 func TestClientCommands(t *testing.T) {
 	n := newClientNet(t, "root root user", "--password", "word", "--ipalloc-default-subnet", "10.32.0.0/16")
+	busy := n.connect(t, n.gates[0], "busy")
+	n.gates[1].shows(t, busy.name, "connected")
+	n.bulk(t, busy.name, "web1")
+	reported := time.Now().Add(10 * time.Second)
 	t.Run("file", n.printsFile)
 	t.Run("own key", n.takesPublicKey)
 	t.Run("refusals", n.refusesClients)
@@ -34,6 +38,14 @@ func TestClientCommands(t *testing.T) {
 	})
 	t.Run("disable", n.disables)
 	t.Run("expire", n.expires)
+	t.Run("counters on other hosts", func(t *testing.T) { // late, so that the subtests above fill the wait
+		eventually(t, time.Until(reported)+time.Second, func() error {
+			if c := n.gates[1].shows(t, busy.name, "connected"); c.Received < 4<<20 || c.Sent < 4<<20 {
+				return fmt.Errorf("after 4 MiB each way: %+v", c)
+			}
+			return nil
+		})
+	})
 	t.Run("retire", n.retires)
 	n.keptNoKey(t)
 }
@@ -271,7 +283,7 @@ func TestClientOutlivesAddingHost(t *testing.T) {
 	}
 	last, err := g.NewContainer()
 	must(t, err)
-	refused(t, g.Host, 1, "10.50.0.0/28", "attach", last.Name)
+	refused(t, g.Host, 1, "10.50.0.0/28", "attach", "--wait", "300ms", last.Name)
 	for _, c := range orphans {
 		n.install(t, c, n.NewDevice).tapTo(t, g)
 		n.talks(t, c.name, g)

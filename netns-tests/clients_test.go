@@ -141,10 +141,13 @@ func (n *clientNet) reports(t *testing.T, g *gate, c *stock) {
 	const size = 1000
 	_, err := c.Ping(n.parties[g.web].ip, size, soon)
 	must(t, err)
-	got := g.shows(t, c.name, "connected")
-	if got.Received < before.Received+size || got.Sent < before.Sent+size {
-		t.Errorf("a ping of %d bytes leads from %+v to %+v", size, before, got)
-	}
+	var got listedClient
+	eventually(t, 2*time.Second, func() error {
+		if got = g.shows(t, c.name, "connected"); got.Received < before.Received+size || got.Sent < before.Sent+size {
+			return fmt.Errorf("a ping of %d bytes leads from %+v to %+v", size, before, got)
+		}
+		return nil
+	})
 	host := fmt.Sprint("host", g.Index)
 	if got.Host != host || !strings.HasPrefix(got.Endpoint, c.IP+":") || !slices.Equal(got.Addresses, []string{c.ip, c.ip6}) ||
 		time.Since(got.LastHandshake).Abs() > 3*time.Minute || got.Exit || !got.Expires.IsZero() {
@@ -349,9 +352,6 @@ func (n *clientNet) letsOut(t *testing.T, g *gate, _ *stock) {
 	}
 	n.talks(t, c.name, n.gates...)
 	n.pass(t, c.name+" outside 80", c.name+" outside udp")
-	if !lab.Ordinary() {
-		n.pass(t, c.name+" outside icmp")
-	}
 	seen := serves(t, n.parties["outside"].ns, lab.OutsideIP+":82")
 	comesFrom(t, c.NS, lab.OutsideIP+":82", seen, g.IP)
 	_, err := lab.Transfer(c.NS, n.parties["outside"].ns, lab.OutsideIP+":5001", 4<<20, settle)
@@ -362,6 +362,9 @@ func (n *clientNet) letsOut(t *testing.T, g *gate, _ *stock) {
 	editor.tap(t)
 	n.flows(t, editor, g, soon)
 	n.fail(t, editor.name+" outside 80", editor.name+" outside udp", editor.name+" outside icmp")
+	if g.user == nil || !lab.Ordinary() { // an ordinary user's lab has no group that could be allowed to ping
+		n.pass(t, c.name+" outside icmp")
+	}
 }
 
 // echoes serves TCP's echo at addr until the test ends, and returns addr.
@@ -373,15 +376,22 @@ func echoes(t *testing.T, n *lab.NS, addr string) string {
 	return addr
 }
 
-// routesSite joins a site by its router:
+// openSite joins a site by its router, and adds the party "desk". It returns the router, and the beginnings of the site's addresses.
 //
 //	desk ── office ┄┄ host
-func (n *clientNet) routesSite(t *testing.T, g *gate, _ *stock) {
-	v4, v6 := fmt.Sprintf("192.168.%d.", 6+g.Index), fmt.Sprintf("fd07:%d::", g.Index)
-	office := n.connect(t, g, fmt.Sprint("office", g.Index), "--route", v4+"0/24", "--route", v6+"/64")
+func (n *clientNet) openSite(t *testing.T, g *gate, flags ...string) (office *stock, v4, v6 string) {
+	t.Helper()
+	v4, v6 = fmt.Sprintf("192.168.%d.", 6+g.Index), fmt.Sprintf("fd07:%d::", g.Index)
+	office = n.connect(t, g, fmt.Sprint("office", g.Index), append(flags, "--route", v4+"0/24", "--route", v6+"/64")...)
 	desk, err := office.LAN(v4+"1/24", v4+"2/24", v6+"1/64", v6+"2/64")
 	must(t, err)
 	n.admit(t, "desk", party{desk, v4 + "2", v6 + "2"})
+	return office, v4, v6
+}
+
+func (n *clientNet) routesSite(t *testing.T, g *gate, _ *stock) {
+	office, v4, v6 := n.openSite(t, g)
+	desk := n.parties["desk"].ns
 	n.talks(t, "desk", n.gates...)
 	n.bulk(t, "desk", "web2")
 	web := n.parties["web2"]
