@@ -20,7 +20,7 @@ type Clients interface {
 	ListClients() []ClientStatus
 }
 
-// ClientRequest describes a new client. The daemon checks the name, the subnet and the routes.
+// ClientRequest describes a new client. The server has checked the key; the backend checks the name, the subnet and the routes.
 type ClientRequest struct {
 	Name      string
 	PublicKey [32]byte

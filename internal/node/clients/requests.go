@@ -69,11 +69,6 @@ func (c *Catalogue) check(client *clients.Client) error {
 	if slices.ContainsFunc(c.Names.Lookup(client.Name), isForeign) {
 		return fmt.Errorf("a container or host is called %s already: choose another name", client.Name)
 	}
-	theirs, _ := ecdh.X25519().NewPublicKey(client.Key[:]) // these two fail only for other lengths
-	ours, _ := ecdh.X25519().NewPrivateKey(c.Private[:])
-	if _, err := ours.ECDH(theirs); err != nil {
-		return errors.New("this is not a usable public key: 'wg genkey | tee private | wg pubkey' makes one")
-	}
 	for _, subnet := range c.Subnets() {
 		if i := slices.IndexFunc(client.Routes, subnet.Overlaps); i >= 0 {
 			return fmt.Errorf("the route %s overlaps %s, which containers' addresses are from: a site needs other subnets", client.Routes[i], subnet)
