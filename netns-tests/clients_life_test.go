@@ -283,7 +283,7 @@ func TestClientOutlivesAddingHost(t *testing.T) {
 	}
 	last, err := g.NewContainer()
 	must(t, err)
-	refused(t, g.Host, 1, "10.50.0.0/28", "attach", "--wait", "300ms", last.Name)
+	refused(t, g.Host, 1, "gave up", "attach", "--wait", "300ms", last.Name)
 	for _, c := range orphans {
 		n.install(t, c, n.NewDevice).tapTo(t, g)
 		n.talks(t, c.name, g)
