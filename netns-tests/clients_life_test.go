@@ -32,6 +32,15 @@ func TestClientCommands(t *testing.T) {
 	t.Run("own key", n.takesPublicKey)
 	t.Run("refusals", n.refusesClients)
 	t.Run("other subnets", n.keepsToSubnet)
+	t.Run("exposed hosts", func(t *testing.T) {
+		office, v4, _ := n.openSite(t, n.gates[0])
+		for _, g := range n.gates[:2] {
+			ip := strings.TrimSpace(g.does(t, "expose"))
+			reaches(t, g.NS, office.ip)
+			reaches(t, g.NS, v4+"2")
+			reaches(t, n.parties["desk"].ns, ip)
+		}
+	})
 	t.Run("remove", func(t *testing.T) {
 		n.removes(t, n.gates[0], n.gates[2])
 		n.removes(t, n.gates[2], n.gates[1])

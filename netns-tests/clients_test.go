@@ -141,13 +141,10 @@ func (n *clientNet) reports(t *testing.T, g *gate, c *stock) {
 	const size = 1000
 	_, err := c.Ping(n.parties[g.web].ip, size, soon)
 	must(t, err)
-	var got listedClient
-	eventually(t, 2*time.Second, func() error {
-		if got = g.shows(t, c.name, "connected"); got.Received < before.Received+size || got.Sent < before.Sent+size {
-			return fmt.Errorf("a ping of %d bytes leads from %+v to %+v", size, before, got)
-		}
-		return nil
-	})
+	got := g.shows(t, c.name, "connected")
+	if got.Received < before.Received+size || got.Sent < before.Sent+size {
+		t.Errorf("a ping of %d bytes leads from %+v to %+v", size, before, got)
+	}
 	host := fmt.Sprint("host", g.Index)
 	if got.Host != host || !strings.HasPrefix(got.Endpoint, c.IP+":") || !slices.Equal(got.Addresses, []string{c.ip, c.ip6}) ||
 		time.Since(got.LastHandshake).Abs() > 3*time.Minute || got.Exit || !got.Expires.IsZero() {
@@ -345,7 +342,8 @@ func (n *clientNet) letsOut(t *testing.T, g *gate, _ *stock) {
 	if g.user != nil && !lab.Ordinary() {
 		must(t, g.Sysctl("net/ipv4/ping_group_range", "0 2147483647"))
 	}
-	c := n.connect(t, g, fmt.Sprint("exit", g.Index), "--exit")
+	c := n.install(t, n.add(t, g, fmt.Sprint("exit", g.Index), "--exit"), n.NewDeviceBehindNAT) // so that it reaches hosts by the tunnel
+	c.tap(t)
 	everything := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 	if !slices.Equal(c.config.AllowedIPs, everything) {
 		t.Errorf("AllowedIPs = %v", c.config.AllowedIPs)
@@ -357,6 +355,8 @@ func (n *clientNet) letsOut(t *testing.T, g *gate, _ *stock) {
 	_, err := lab.Transfer(c.NS, n.parties["outside"].ns, lab.OutsideIP+":5001", 4<<20, settle)
 	must(t, err, c.AskTCP(echoes(t, n.parties["outside"].ns, lab.OutsideIP+":7"), make([]byte, 4<<20), settle))
 
+	n.sparesHostPorts(t, c)
+
 	editor := n.install(t, n.add(t, g, fmt.Sprint("editor", g.Index)), n.NewDevice)
 	editor.config.AllowedIPs = everything
 	editor.tap(t)
@@ -365,6 +365,33 @@ func (n *clientNet) letsOut(t *testing.T, g *gate, _ *stock) {
 	if g.user == nil || !lab.Ordinary() { // an ordinary user's lab has no group that could be allowed to ping
 		n.pass(t, c.name+" outside icmp")
 	}
+}
+
+// sparesHostPorts checks that a client cannot send from its host's address to the UDP ports between hosts, which trust that address. A
+// capture on host2 sees the datagrams whether or not something listens.
+func (n *clientNet) sparesHostPorts(t *testing.T, c *stock) {
+	t.Helper()
+	const marker = "for a port between hosts"
+	h := n.Hosts[1]
+	sniffer, err := h.Sniff("eth0", marker)
+	must(t, err)
+	defer sniffer.Stop()
+	for _, ip := range []string{h.IP, h.IP6} {
+		for _, port := range []string{"6783", "6784", "6785"} {
+			must(t, c.Send("", net.JoinHostPort(ip, port), marker))
+		}
+		other := net.JoinHostPort(ip, "6786")
+		echo, err := h.EchoUDP(other)
+		must(t, err)
+		defer echo.Close()
+		eventually(t, soon, func() error { return c.AskUDP(other, []byte("question"), time.Second) })
+	}
+	must(t, lab.Steadily(100*time.Millisecond, func() error {
+		if seen := sniffer.Seen(); seen.Marked > 0 {
+			return fmt.Errorf("host2 got % x", seen.Sample)
+		}
+		return nil
+	}))
 }
 
 // echoes serves TCP's echo at addr until the test ends, and returns addr.
