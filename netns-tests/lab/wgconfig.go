@@ -92,7 +92,7 @@ func (c *WGConfig) set(key, value string) (err error) {
 	case "[Peer] PersistentKeepalive":
 		c.Keepalive, err = parseUint16(value)
 	default:
-		err = errors.New("Apple's app rejects this key")
+		err = errors.New("not a key that Apple's app accepts")
 	}
 	return err
 }
