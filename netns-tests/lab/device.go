@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+
+	"github.com/vishvananda/netlink"
 )
 
 // Device is a phone, a laptop or a router: a namespace on the underlay bridge that runs no weave. Devices have the addresses from
@@ -88,7 +90,11 @@ func (d *Device) Roam() error {
 	}
 	d.lab.devices++
 	d.IP = fmt.Sprint("10.99.0.", 100+d.lab.devices)
-	return d.uplink.AddAddr("eth0", d.IP+"/24")
+	if err := d.uplink.AddAddr("eth0", d.IP+"/24"); err != nil || d.uplink == d.NS {
+		return err
+	}
+	// The kernel removes the old address's mappings in the background. Until then a ping would still pass by the old address.
+	return d.uplink.WithLink("eth0", func(h *netlink.Handle, _ netlink.Link) error { return h.ConntrackTableFlush(netlink.ConntrackTable) })
 }
 
 // Float moves a secondary IPv4 address of the underlay to the host and announces it, as keepalived does.
