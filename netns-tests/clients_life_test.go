@@ -313,6 +313,12 @@ func TestClientBesidePreviousRelease(t *testing.T) {
 	n.talks(t, c.name, n.gates...)
 	n.bulk(t, c.name, "web2")
 	findsAt(t, c.NS, c.config.DNS[0].String(), "web2.weave.local.", mdns.TypeA, n.parties["web2"].ip)
+	eventually(t, settle, func() error {
+		if names := n.gates[1].does(t, "status", "dns"); !strings.Contains(names, c.name) {
+			return fmt.Errorf("the previous release lacks the client's name:\n%s", names)
+		}
+		return nil
+	})
 	c.tapTo(t, n.gates[2])
 	n.talks(t, c.name, n.gates...)
 	n.gates[0].does(t, "client", "remove", c.name)
