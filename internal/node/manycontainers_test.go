@@ -53,7 +53,7 @@ func newManyNode(tb testing.TB) *node {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { st.Close() })
-	n := &node{host: manySpaces{}, store: st, log: quiet, dp: &datapath.Dataplane{}, memory: mesh.Memory{Name: peer.Name{2, 1}}}
+	n := &node{host: manySpaces{}, store: st, log: quiet, dp: &datapath.Dataplane{}, memory: mesh.Memory{Name: peer.Name{2, 1}, Identity: peer.IdentityFromSeed([peer.KeyLen]byte{1})}}
 	if n.cfg.Addresses, err = config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange}); err != nil {
 		tb.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func newManyNode(tb testing.TB) *node {
 	n.mesh.View.Store(&peer.View{Self: peer.PeerView{}})
 	for _, open := range []func(context.Context) error{
 		n.openPorts, func(context.Context) error { return n.openAddresses() }, n.openNames,
-		func(context.Context) error { return errors.Join(n.openContainers(), n.openPolicy()) },
+		func(context.Context) error { return errors.Join(n.openContainers(), n.openClients(), n.openPolicy()) },
 	} {
 		if err := open(tb.Context()); err != nil {
 			tb.Fatal(err)
