@@ -86,7 +86,7 @@ func (m *Mesh) checkOverlay() error {
 		return errors.New("we are among the chosen peers")
 	}
 	for _, c := range m.conns.byPeer {
-		if c.flow.work.level > workBurst {
+		if c.flow.work.level > WorkBurst {
 			return fmt.Errorf("work budget of %s is %f, above the burst", c.peer, c.flow.work.level)
 		}
 		if len(c.flow.pending) > 0 && !c.flow.lazy && !m.gossip.waiting || len(c.flow.pending) > 0 && c.flow.lazy && m.gossip.announceAt.IsZero() {

@@ -120,7 +120,7 @@ func (m *Mesh) join(c *conn, s *Signed) {
 	c.joined, c.joinedAt = true, m.now
 	c.peer, c.incarnation, c.record = s.Record.Name, s.Record.Incarnation, s
 	c.usage = usage{reported: need{overlay: true}, theirs: need{overlay: true}}
-	c.flow = flow{pending: make(map[Name]bool), work: bucket{level: workBurst, at: m.now}}
+	c.flow = flow{pending: make(map[Name]bool), work: bucket{level: WorkBurst, at: m.now}}
 	m.conns.byPeer[c.peer] = c
 	if v := &m.own.rivalry; v.joined.IsZero() {
 		v.joined = m.now

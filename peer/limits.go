@@ -10,8 +10,8 @@ import (
 // beyond the budget are dropped and counted, and the next comparison recovers their content. Records that we requested are free, so that a
 // new peer can learn a large network at once.
 const (
-	workRate  = 2000 // per second
-	workBurst = 40000
+	WorkRate  = 2000 // per second
+	WorkBurst = 40000
 
 	costMessage = 1
 	costRecord  = 5
@@ -46,7 +46,7 @@ func (b *bucket) take(now time.Time, n, rate, burst float64) bool {
 
 // charge deducts cost from a neighbour's budget. If it returns false, the work must not be done.
 func (m *Mesh) charge(c *conn, cost float64) bool {
-	if c.flow.work.take(m.now, cost, workRate, workBurst) {
+	if c.flow.work.take(m.now, cost, WorkRate, WorkBurst) {
 		return true
 	}
 	m.counters.Throttled++
@@ -73,7 +73,7 @@ func (m *Mesh) affordable(c *conn, msg *wire.Control) bool {
 	case *wire.Control_Summary:
 		cost = costPart
 	case *wire.Control_SubsystemMessage:
-		cost = costSubsystem + len(k.SubsystemMessage.GetContent())/perBytes
+		cost = MessageCost(len(k.SubsystemMessage.GetContent()))
 	}
 	if listed > maxListed {
 		m.counters.TooMany++

@@ -59,7 +59,7 @@ func TestForgeriesCostTheForger(t *testing.T) {
 			Records: []*wire.SignedRecord{{Record: w.Record, Signature: sig}},
 		}}}})
 	}
-	if got := b.m.counters.Verified - checked; got > workBurst/costBad+10 {
+	if got := b.m.counters.Verified - checked; got > WorkBurst/costBad+10 {
 		t.Errorf("%d signatures looked at", got)
 	}
 	if b.m.counters.Throttled == 0 {
@@ -87,7 +87,7 @@ func TestRequestsAreThrottled(t *testing.T) {
 	for range 10000 {
 		b.step(Received{Conn: 1, Message: &wire.Control{Kind: &wire.Control_Want{Want: &want}}})
 	}
-	if got := len(sent[*wire.Control_Records](b.all, 1)); got > workBurst/(costMessage+100/perListed) {
+	if got := len(sent[*wire.Control_Records](b.all, 1)); got > WorkBurst/(costMessage+100/perListed) {
 		t.Errorf("%d answers", got)
 	}
 }

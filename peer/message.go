@@ -22,6 +22,7 @@ const (
 	ChannelSecret   Channel = 4 // a password for a network that had none, see MarshalSecrets
 	ChannelNetworks Channel = 5
 	ChannelClients  Channel = 6
+	ChannelCalls    Channel = 7
 )
 
 // Limits of messages.
@@ -38,6 +39,9 @@ const (
 
 	messagePrefix = "weave tell v1\x00" // prepended to the signed bytes, like recordPrefix
 )
+
+// MessageCost returns the work that a message of size bytes causes at each host on its way. See WorkRate.
+func MessageCost(size int) int { return costSubsystem + size/perBytes }
 
 // SendMessage sends a subsystem's message to one peer or to all reachable peers, hop by hop over the control connections. Delivery is at
 // most once. A message is lost if a connection breaks at the wrong moment, so subsystems must reconcile their state periodically. Recent

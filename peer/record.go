@@ -35,6 +35,8 @@ const (
 	CapSegments
 	// CapLight means that the peer accepts light data messages (wire.LightBit).
 	CapLight
+	// CapCalls means that the peer answers calls on ChannelCalls.
+	CapCalls
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

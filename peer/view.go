@@ -27,6 +27,15 @@ type View struct {
 	routes *routeCache
 }
 
+// Peer returns a reachable peer, or nil.
+func (v *View) Peer(name Name) *PeerView {
+	at, found := slices.BinarySearchFunc(v.Peers, name, func(p *PeerView, n Name) int { return p.Name.Compare(n) })
+	if !found {
+		return nil
+	}
+	return v.Peers[at]
+}
+
 // Incarnations returns the incarnation of each reachable peer, including this one.
 func (v *View) Incarnations() map[Name]uint64 {
 	all := make(map[Name]uint64, len(v.Peers))
