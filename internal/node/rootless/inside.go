@@ -29,6 +29,8 @@ type insideRequest struct {
 
 	Sockets int  // if positive, only create this many sockets
 	IPv6    bool // the sockets' family
+
+	Kinds []runtime.SocketKind // if set, only create these sockets
 }
 
 type insideReply struct {
@@ -65,6 +67,13 @@ func Inside() error {
 	if req.Sockets > 0 {
 		return makeShortcuts(req)
 	}
+	if len(req.Kinds) > 0 {
+		fds, err := netlink.SocketsInside(req.Attachment.Target.ID, req.Kinds)
+		if err != nil {
+			return err
+		}
+		return reply(nil, fds...)
+	}
 	a := req.Attachment
 	var device *tun.Device
 	if req.MakeTap {
@@ -88,6 +97,20 @@ func Inside() error {
 func reply(warnings []string, fds ...int) error {
 	body, _ := json.Marshal(insideReply{warnings}) // plain data
 	return rootless.Reply(body, fds...)
+}
+
+// Sockets implements ports.Observer. Each call starts a child process.
+func (h *Wiring) Sockets(ctx context.Context, t runtime.Target, kinds []runtime.SocketKind) ([]*os.File, error) {
+	h.mu.Lock()
+	tap := h.living(t.ID)
+	h.mu.Unlock()
+	if tap == nil {
+		return nil, fmt.Errorf("%w: %s", netlink.ErrNoTarget, t)
+	}
+	req := insideRequest{Kinds: kinds}
+	req.Attachment.Target.ID = t.ID // the child verifies it, since the PID may have been reused
+	_, files, err := h.inside(ctx, int(tap.pid.Load()), req)
+	return files, err
 }
 
 // makeShortcuts creates sockets for connections that bypass the switch.

@@ -1,0 +1,7 @@
+package runtime
+
+// SocketKind holds the arguments of socket(2).
+type SocketKind struct{ Domain, Type, Protocol int }
+
+// Traffic counts the bytes of Ethernet frames that a container has sent and received.
+type Traffic struct{ Sent, Received uint64 }
