@@ -113,6 +113,7 @@ var rules = map[string]rule{
 		},
 		reason: "membership is independent of containers and names",
 	},
+	"internal/node/calls": {may: []string{"internal/node/queue", "peer"}, reason: "calls are independent of their methods"},
 	"internal/node/queue": {reason: "queues are independent of their contents"},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"net/url"
 	"os"
@@ -39,23 +38,6 @@ func (inv *invocation) detach(c *cli.Context) error {
 	return inv.print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
 		return inv.client().Detach(ctx, target, addrs)
 	}))
-}
-
-// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. If one name is unknown, it prints the others
-// and then fails.
-func (inv *invocation) ps(c *cli.Context) error {
-	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
-	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 1 {
-		for _, name := range c.Args().Slice() {
-			if known, err := inv.client().Containers(c.Context, []string{name}, false); err == nil {
-				_ = inv.print(known, nil)
-			}
-		}
-	}
-	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherDaemonHint() == "" {
-		return nil
-	}
-	return inv.print(text, err)
 }
 
 // attachForm returns the form of an attach request.

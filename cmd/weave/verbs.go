@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -134,7 +133,7 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 			Flags: []cli.Flag{waitFlag()}, Action: inv.detach,
 		},
 		inv.runVerb(),
-		{Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps},
+		inv.psVerb(),
 		{
 			Name: "env", Usage: "print shell commands that point docker to the proxy: eval $(weave env)", Action: inv.env,
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "restore", Usage: "print commands that undo this"}},
@@ -218,7 +217,11 @@ func (inv *invocation) nameVerbs() []*cli.Command {
 
 func (inv *invocation) reportVerbs() []*cli.Command {
 	return []*cli.Command{
-		{Name: "status", ArgsUsage: "[targets|connections|peers|dns|ipam|networks]", Usage: "show a summary, or one part in detail", Action: inv.status},
+		inv.statusVerb(),
+		inv.uiVerb(),
+		inv.topVerb(),
+		inv.traceVerb(),
+		inv.captureVerb(),
 		{
 			Name: "report", Usage: "show everything, as JSON", Action: inv.report,
 			Flags: []cli.Flag{&cli.StringFlag{Name: "f", Usage: "fill in a Go `template` instead, such as '{{.Router.Name}}'"}},
@@ -234,27 +237,6 @@ func (inv *invocation) reportVerbs() []*cli.Command {
 		{Name: "version", Usage: "show the version of this program and of the daemon", Action: inv.version},
 		{Name: "help", ArgsUsage: "[<command>]", Usage: "explain weave, or a command"},
 	}
-}
-
-// status prints the daemon's status. The summary has an empty line before and after it. Every failure has exit code 1.
-func (inv *invocation) status(c *cli.Context) error {
-	sub := strings.Join(c.Args().Slice(), " ")
-	fetch := func() (string, error) { return inv.client().Status(c.Context, sub) }
-	if sub == "connections" && inv.onTerminal() {
-		fetch = func() (string, error) { return inv.client().ConnectionTable(c.Context) }
-	}
-	text, err := fetch()
-	if err == nil {
-		if sub == "" {
-			text = "\n" + text + "\n"
-		}
-		return inv.print(text, nil)
-	}
-	code, message := inv.outcome(err)
-	if code == codeNotFound && sub != "" && sub != "networks" { // a 404 for networks means an older daemon, not a wrong subcommand
-		return usageError("Invalid 'weave status' sub-command: "+sub, synopsis(c.Command))
-	}
-	return &exitError{codeFailed, message}
 }
 
 func (inv *invocation) report(c *cli.Context) error {

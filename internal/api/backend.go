@@ -71,6 +71,10 @@ type Backends struct {
 	Pods      Pods
 	Endpoints Endpoints
 	Clients   Clients
+	Surveyor  Surveyor
+	Capturer  Capturer
+	Tracer    Tracer
+	AllHosts  AllHosts
 	Metrics   http.Handler // GET /metrics
 }
 

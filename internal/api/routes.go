@@ -80,6 +80,10 @@ func (s *Server) writeRoutes() router {
 		{b.States, s.addStateRoutes},
 		{b.Endpoints, s.addEndpointRoutes},
 		{b.Clients, s.addClientRoutes},
+		{b.Surveyor, s.addSurveyRoutes},
+		{b.Capturer, s.addCaptureRoutes},
+		{b.Tracer, s.addTraceRoutes},
+		{b.AllHosts, s.addAllHostsRoutes},
 	} {
 		if group.backend != nil {
 			group.add(mux)

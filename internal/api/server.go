@@ -53,8 +53,9 @@ type Config struct {
 type Server struct {
 	cfg       Config
 	backends  Backends
-	frontends []frontend    // the control socket first
-	turn      chan struct{} // semaphore for reports on TCP listeners
+	frontends []frontend      // the control socket first
+	turn      chan struct{}   // semaphore for reports on TCP listeners
+	stopping  context.Context // ends when Run starts to shut down
 }
 
 // frontend is a listener and its HTTP server.
@@ -69,7 +70,7 @@ func Listen(cfg Config, backends Backends) (*Server, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{cfg: cfg, backends: backends, turn: make(chan struct{}, 1)}
+	s := &Server{cfg: cfg, backends: backends, turn: make(chan struct{}, 1), stopping: context.Background()}
 	control, err := listenLasting(cfg.Socket, cfg.Spare)
 	if err != nil {
 		return nil, fmt.Errorf("api: %w", diskfault.Explain(err, cfg.Socket, "WEAVE_RUN_DIR"))
@@ -154,6 +155,7 @@ func (s *Server) Run(ctx context.Context) error {
 	base, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	g, ctx := errgroup.WithContext(ctx)
+	s.stopping = ctx
 	for i, f := range s.frontends {
 		f.server.BaseContext = func(net.Listener) context.Context { return base }
 		g.Go(func() error {

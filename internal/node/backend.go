@@ -26,6 +26,7 @@ func (n *node) backends() api.Backends {
 		Reporter: n, Peers: n, Attacher: n, Lifecycle: n, States: n, Members: n.mesh, Secrets: passwords{n.secrets, n.clients}, Inviter: n.secrets,
 		Hooks: n.engines, Networks: n.podman, Endpoints: n.endpoints, Exposer: n.exposure, Services: n.exposure.Services,
 		Clients: n.clients, Policies: n.policy, Pods: awaitPods{n.pods}, Metrics: n.metricsHandler(),
+		Surveyor: n.survey, Capturer: n.captures, Tracer: n.traces, AllHosts: n.allHosts,
 	}
 	if n.pods != nil {
 		b.Policies = bothPolicies{n.policy, n.pods}

@@ -169,6 +169,7 @@ func (m metrics) drops(ch chan<- prometheus.Metric) {
 		count("truncated_"+family, n)
 	}
 	m.control(count)
+	count("call_message", m.n.calls.Dropped())
 	others := m.n.dp.Segments.Counters()
 	for r, n := range m.n.dp.Switch.Counters().Drops {
 		n += others.Drops[r]

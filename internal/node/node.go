@@ -17,6 +17,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/calls"
 	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
@@ -85,6 +86,12 @@ type node struct {
 	clientGateway *clientloop.Gateway
 	locals        func() []netip.Prefix // see netlink.Host.Locals; nil without root
 
+	calls    *calls.Calls
+	survey   api.Surveyor
+	captures api.Capturer
+	traces   api.Tracer
+	allHosts api.AllHosts
+
 	ready, resetting, restoring atomic.Bool
 	stop                        context.CancelFunc
 }
@@ -141,6 +148,7 @@ func (n *node) open(ctx context.Context) error {
 		{"load the clients", n.openClients},
 		{"load the policy", n.openPolicy},
 		{"follow Kubernetes network policies", n.openPods},
+		{"open calls between hosts", n.openCalls},
 		{"open the Docker proxy", func() (err error) { n.proxy, err = containers.OpenProxy(n.engines); return err }},
 	} {
 		if err := step.run(); err != nil {
@@ -273,7 +281,7 @@ func (n *node) openControl() error {
 
 func (n *node) meshConfig() peer.Config {
 	cfg := peer.Config{
-		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight,
+		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight | peer.CapCalls,
 		Identity:     n.memory.Identity, Name: n.memory.Name, Nickname: n.cfg.Nickname,
 		Incarnation: mathrand.Uint64(), Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, Addresses: n.addresses().Candidates(),
 		NoDiscovery: n.cfg.NoDiscovery, ConnLimit: n.cfg.ConnLimit, Password: n.memory.Password(),
@@ -475,6 +483,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 		resident.GiveBack() // frees the memory used during the start
 		n.ready.Store(true)
 		n.log.Info("running", "name", n.memory.Name, "nickname", n.cfg.Nickname, "port", n.cfg.Port, "instance", n.cfg.Instance)
+		spawn(ctx, g, "answer other hosts", n.calls.Run)
 		spawn(ctx, g, "serve the API", server.Run)
 		return nil
 	})
