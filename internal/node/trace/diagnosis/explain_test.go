@@ -1,0 +1,150 @@
+package diagnosis
+
+import (
+	"encoding/json"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"weave.example/weave/internal/api"
+)
+
+// working returns the facts of a TCP connection from web to db that works.
+func working() Facts {
+	end := func(name, host, address, mac, otherMAC string) End {
+		p := netip.MustParsePrefix(address)
+		return End{
+			Kind: Container, Name: name, ID: name, Host: host, Peer: host, Network: api.CommonNetwork, Address: p,
+			Inside: &Inside{
+				Device: "ethwe", MAC: mac, MTU: 1376, Up: true, Carrier: true, Addresses: []netip.Prefix{p}, Route: Route{Device: "ethwe", Source: p.Addr()},
+				Listeners: []Listener{{Address: netip.IPv6Unspecified()}}, ListenersKnown: true, Policy: &api.PolicyVerdict{Allowed: true, NoPolicy: true},
+			},
+			Seen: &Seen{Request: true, Answer: true, SentTo: otherMAC, Claims: []string{otherMAC}},
+		}
+	}
+	return Facts{
+		Asked: "db", Naming: Registered, Choices: 1, Service: Service{TCP, 80}, Link: &api.Link{Path: "kernel"},
+		From: end("web", "h1", "10.32.0.1/12", "aa", "bb"), To: end("db", "h2", "10.32.0.2/12", "bb", "aa"),
+		Probe: &Probe{Outcome: Answered, Size: 1376, Passed: 1376},
+	}
+}
+
+type change func(*Facts)
+
+// lostAt makes the probe stop at a stage.
+func lostAt(s stage) change {
+	return func(f *Facts) {
+		f.Probe = &Probe{Outcome: Silent}
+		f.From.Seen.Request, f.To.Seen.Request, f.To.Seen.Answer, f.From.Seen.Answer = s > inSource, s > onTheWay, s > inDestination, s > onTheWayBack
+		if s == unresolved {
+			f.From.Seen.Claims, f.From.Seen.SentTo = nil, ""
+		}
+	}
+}
+
+func refused(f *Facts) {
+	f.Probe, f.From.Seen.Rejection, f.To.Seen.Rejection = &Probe{Outcome: Refused}, true, true
+}
+func unsent(f *Facts)   { f.Probe, f.From.Seen, f.To.Seen = nil, nil, nil }
+func closed(f *Facts)   { f.To.Inside.Listeners = nil }
+func udp(f *Facts)      { f.Service.Protocol = UDP }
+func hidden(f *Facts)   { f.To.Inside, f.To.Seen, f.To.Hidden = nil, nil, "h2 is old" }
+func denied(f *Facts)   { f.To.Inside.Policy = &api.PolicyVerdict{Line: 3, Rule: "deny * -> db"} }
+func twin(f *Facts)     { f.From.Seen.Claims = []string{"bb", "cc"} }
+func firewall(f *Facts) { f.To.Inside.Firewalls = []string{"ip filter"} }
+
+func listening(l Listener) change { return func(f *Facts) { f.To.Inside.Listeners = []Listener{l} } }
+
+func TestExplain(t *testing.T) {
+	const passed, unexplained = "the probe got past", "no step before the probe fails"
+	for _, c := range []struct {
+		name         string
+		changes      []change
+		cause        api.Cause
+		says         string
+		disagreement string
+	}{
+		{"works", nil, api.CauseNone, "tcp/80 from web arrives at db", ""},
+		{"unknown name", []change{func(f *Facts) {
+			*f = Facts{Asked: "x", From: f.From, Service: f.Service, Unreachable: []string{"h3"}}
+		}}, api.CauseUnknownName, "not reachable: h3", ""},
+		{"stopped", []change{lostAt(unresolved), hidden, func(f *Facts) { f.To.Stopped = true }}, api.CauseContainerStopped, "db has stopped", ""},
+		{"no address of the family", []change{unsent, func(f *Facts) { f.From.Address = netip.Prefix{} }}, api.CauseAddressMissing, "no IPv4 address", ""},
+		{"no carrier", []change{lostAt(unresolved), func(f *Facts) { f.To.Inside.Carrier = false }}, api.CauseInterfaceDown, "no carrier", ""},
+		{"first fault wins without a probe", []change{unsent, closed, func(f *Facts) { f.From.Inside.Route.Refusal = "none" }}, api.CauseNoRoute, "", ""},
+		{"policy before listener", []change{lostAt(onTheWay), denied, closed}, api.CausePolicy, "on h2 denies tcp/80 by line 3", ""},
+		{"Kubernetes", []change{lostAt(onTheWay), func(f *Facts) {
+			f.To.Inside.Policy.Pods = []api.PodVerdict{{Direction: "ingress", Pod: "shop/db", Policies: []string{"shop/closed"}}}
+		}}, api.CausePolicy, "shop/closed", ""},
+		{"policy is not enforced", []change{denied}, api.CauseNone, "", passed},
+		{"policy is not enforced, and the port is closed", []change{denied, closed, refused}, api.CauseNotListening, "", passed},
+		{"firewall before the policy", []change{lostAt(inSource), denied}, api.CauseFirewallSource, "", ""},
+		{"firewall before a closed port", []change{lostAt(inDestination), closed}, api.CauseFirewallDestination, "drops", ""},
+		{"rejection by a firewall", []change{refused, firewall}, api.CauseFirewallDestination, "tables ip filter", unexplained},
+		{"IPv6 only", []change{refused, listening(Listener{Address: netip.IPv6Unspecified(), V6Only: true})}, api.CauseWrongBinding, "for IPv6", ""},
+		{"other interface", []change{refused, listening(Listener{Address: netip.IPv4Unspecified(), OtherDevice: true})}, api.CauseWrongBinding, "", ""},
+		{"no path", []change{lostAt(unresolved), func(f *Facts) { f.Link.Path = "none" }}, api.CauseNoPath, "h1 has no path to h2", ""},
+		{"path has just failed", []change{lostAt(unresolved)}, api.CauseNoPath, "between h1 and h2", unexplained},
+		{"between the hosts", []change{lostAt(onTheWayBack)}, api.CauseFirewallBetween, "drops the answer", unexplained},
+		{"on a host", []change{lostAt(onTheWay), func(f *Facts) {
+			f.From.Seen.HostWatched, f.From.Seen.HostRequest = true, Passage{In: true, Out: true}
+			f.To.Seen.HostWatched, f.To.Seen.HostRequest = true, Passage{In: true}
+		}}, api.CauseFirewallHost, "the host h2", unexplained},
+		{"twin answers", []change{twin, func(f *Facts) { f.From.Seen.SentTo, f.To.Seen = "cc", &Seen{} }}, api.CauseDuplicateAddress, "something else answered", ""},
+		{"twin is slower", []change{twin}, api.CauseNone, "more than once", passed},
+		{"large packets are lost", []change{func(f *Facts) { f.Probe.Passed = 1200 }}, api.CauseMTU, "--mtu 1200", ""},
+		{"UDP without an answer", []change{udp, lostAt(inDestination)}, api.CauseNone, "did not answer", ""},
+		{"UDP without an answer behind a firewall", []change{udp, lostAt(inDestination), firewall}, api.CauseUnknown, "ip filter", ""},
+		{"UDP without a socket or a refusal", []change{udp, lostAt(inDestination), closed}, api.CauseNotListening, "", ""},
+		{"hidden end answers", []change{hidden}, api.CauseNone, "h2 is old", ""},
+		{"hidden end is silent", []change{lostAt(onTheWay), hidden}, api.CauseUnknown, "cannot be watched: h2 is old", ""},
+		{"hidden end refuses", []change{refused, hidden}, api.CauseNotListening, "or a firewall rejects it", unexplained},
+		{"host is down", []change{lostAt(onTheWay), hidden, func(f *Facts) { f.To.HostDown = true }}, api.CauseHostUnreachable, "h2", ""},
+		{"daemon is down and the kernel forwards", []change{hidden, func(f *Facts) { f.To.HostDown = true }}, api.CauseNone, "", passed},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := working()
+			for _, change := range c.changes {
+				change(&f)
+			}
+			got := Explain(f)
+			v := got.Verdict
+			if v.Cause != c.cause || v.Arrives != (c.cause == api.CauseNone) || v.Arrives != (v.Remedy == "") || !strings.Contains(got.String(), c.says) {
+				t.Errorf("want the cause %s and %q, got\n%s", c.cause, c.says, got)
+			}
+			if !strings.HasPrefix(v.Disagreement, c.disagreement) || c.disagreement == "" && v.Disagreement != "" {
+				t.Errorf("want the disagreement %q, got\n%s", c.disagreement, got)
+			}
+			if want := f.Probe != nil && c.cause != api.CauseUnknown; v.Confirmed != want {
+				t.Errorf("Confirmed = %t, want %t", v.Confirmed, want)
+			}
+		})
+	}
+}
+
+func TestText(t *testing.T) {
+	f := working()
+	f.To.Name = "db\nVerdict: \x1b[2J"
+	closed(&f)
+	refused(&f)
+	if got := Explain(f).String(); strings.Count(got, "\nVerdict: ") != 1 || strings.Contains(got, "\x1b") {
+		t.Errorf("a name forges output:\n%s", got)
+	}
+}
+
+// FuzzExplain overwrites working facts, as another host's reply could.
+func FuzzExplain(f *testing.F) {
+	for _, seed := range []string{
+		`{}`, `{"Probe":null}`, `{"From":{"Inside":null}}`, `{"To":{"Inside":null,"Kind":4}}`, `{"From":{"Seen":null},"Probe":{"Outcome":"?"}}`,
+		`{"To":{"Inside":{"Policy":null,"Listeners":[{}],"Addresses":[""]}},"Probe":{"Size":9,"Passed":-1}}`, `{"Link":null,"To":{"Address":""}}`,
+	} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		facts := working()
+		_ = json.Unmarshal([]byte(text), &facts) // a part may have been applied
+		if v := Explain(facts).Verdict; v.Cause == "" || v.Arrives != (v.Cause == api.CauseNone) || v.Arrives && facts.Probe == nil {
+			t.Errorf("%+v", v)
+		}
+	})
+}

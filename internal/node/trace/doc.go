@@ -1,0 +1,15 @@
+// Package trace implements `weave trace`. It gathers facts at both ends of a connection, and package diagnosis explains them.
+//
+// The host on which the command is typed finds the ends in a survey, and then makes two calls to the host of each:
+//
+//	open at the source ─► open at the destination ─► finish at the source ─► finish at the destination
+//
+// Open creates sockets inside the container, reads its kernel's state, and starts to watch. The source chooses the probe's port, which the
+// destination needs for its packet filter. Finish sends the probe if the end is the source, returns what was seen, and closes the sockets.
+// The kernel queues the frames in between, so no goroutine runs. An end that is never finished closes by itself.
+//
+// The caller may be another host. It chooses only the container, the destination and the port. A probe has fixed contents, goes to one
+// unicast address in the network, and is bound to weave's interface. Each host limits the rate of the ends that it opens, and logs them.
+//
+// A Tracer is safe for concurrent use.
+package trace

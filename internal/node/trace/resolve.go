@@ -1,0 +1,248 @@
+package trace
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/trace/diagnosis"
+)
+
+// resolve finds the ends of a trace. A destination that does not exist is a fact and no error.
+func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f diagnosis.Facts, err error) {
+	sources, err := t.sources(ctx, s, from)
+	if err != nil {
+		return f, err
+	}
+	f.Asked, f.From, f.To = to, sources[0], diagnosis.End{Name: to}
+	var destinations []diagnosis.End
+	if a, err := netip.ParseAddr(strings.Trim(to, "[]")); err == nil {
+		if a = a.Unmap(); !a.IsGlobalUnicast() || a.Zone() != "" {
+			return f, api.BadRequest(fmt.Sprintf("%s is not the address of one container; 'weave ps --all-hosts' lists theirs", a))
+		}
+		f.Naming, destinations = diagnosis.Literal, t.holders(ctx, s, a)
+	} else {
+		f.Naming, destinations = t.named(ctx, s, to)
+	}
+	if len(destinations) > 0 {
+		f.From, f.To = closest(sources, destinations)
+	}
+	if f.From.ID != "" && f.From.ID == f.To.ID && f.From.Peer == f.To.Peer {
+		return f, api.BadRequest(fmt.Sprintf("%q and %q are the same container, so no packet enters the network; give two containers", from, to))
+	}
+	for _, d := range destinations {
+		if d.Address.Addr().BitLen() == f.To.Address.Addr().BitLen() && d.Segment == f.To.Segment {
+			f.Choices++
+		}
+	}
+	f.Link, f.Unreachable = linkOf(s, f.From.Peer, f.To.Peer), t.unreachable(s)
+	f.Owners = map[string]string{}
+	for _, h := range s.Hosts {
+		for _, c := range h.Containers {
+			f.Owners[c.MAC] = c.Name + " on " + h.Label()
+		}
+	}
+	return f, nil
+}
+
+// sources returns an end for each address of the container that text names.
+func (t *Tracer) sources(ctx context.Context, s api.Survey, text string) ([]diagnosis.End, error) {
+	placed, err := s.FindContainer(text)
+	if err == nil {
+		return endsOf(placed, text), nil
+	}
+	if len(s.FindContainers(text)) > 0 {
+		return nil, err
+	}
+	_, found := t.named(ctx, s, text)
+	if a, err := netip.ParseAddr(text); err == nil {
+		found = t.holders(ctx, s, a)
+	}
+	switch {
+	case len(found) == 0 || found[0].Kind == diagnosis.Nobody:
+		return nil, err
+	case found[0].Kind != diagnosis.Container:
+		return nil, api.BadRequest(fmt.Sprintf("%q is not a container, so weave cannot send a probe from it; trace the opposite direction", text))
+	}
+	return found, nil
+}
+
+// endsOf returns an end for each address of a container, or only for text if that is an address. It returns at least one.
+func endsOf(p api.Placed, text string) (ends []diagnosis.End) {
+	only, _ := netip.ParseAddr(text)
+	var e diagnosis.End
+	for _, c := range p.Interfaces {
+		e = diagnosis.End{
+			Kind: diagnosis.Container, Name: shortName(p.Host, c), ID: c.ID, Host: p.Host.Label(), Peer: p.Host.Name,
+			Network: c.Network, Segment: c.Segment,
+		}
+		for _, a := range c.Addresses {
+			if e.Address = a; !only.IsValid() || a.Addr() == only {
+				ends = append(ends, e)
+			}
+		}
+	}
+	if ends == nil {
+		return []diagnosis.End{e}
+	}
+	return ends
+}
+
+// shortName returns a container's name. It prefers a registered name to a process ID or a path.
+func shortName(h *api.Host, c api.Interface) string {
+	if strings.Trim(c.Name, "0123456789") == "" || strings.HasPrefix(c.Name, "/") {
+		if i := slices.IndexFunc(h.Names, func(n api.HostedName) bool { return n.Owner == c.ID }); i >= 0 {
+			label, _, _ := strings.Cut(h.Names[i].Name, ".")
+			return label
+		}
+	}
+	return c.Name
+}
+
+// named returns the ends that a name stands for. The name server comes first, since that is what programs ask.
+func (t *Tracer) named(ctx context.Context, s api.Survey, name string) (_ diagnosis.Naming, ends []diagnosis.End) {
+	for _, r := range t.host.Lookup(name) {
+		ends = append(ends, t.holders(ctx, s, r.Addr)...)
+	}
+	if ends != nil {
+		return diagnosis.Registered, ends
+	}
+	for _, p := range s.FindContainers(name) {
+		ends = append(ends, endsOf(p, name)...)
+	}
+	if ends != nil {
+		return diagnosis.Unregistered, ends
+	}
+	// The policy also knows the containers of hosts that the survey lacks, and pods by NAMESPACE/NAME.
+	if v, err := t.host.Policies.TestPolicy(ctx, name, name, ""); err == nil {
+		if a, err := netip.ParseAddr(v.To.Address); err == nil {
+			return diagnosis.Unregistered, t.holders(ctx, s, a)
+		}
+	}
+	return diagnosis.Unresolved, nil
+}
+
+// holders returns the ends that have an address. It returns at least one, which may be nobody.
+func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends []diagnosis.End) {
+	for _, p := range s.FindContainers(a.String()) {
+		if e := endsOf(p, a.String())[0]; e.Address.Addr() == a {
+			ends = append(ends, e)
+		}
+	}
+	if ends != nil {
+		return ends
+	}
+	e := diagnosis.End{Name: a.String(), Address: netip.PrefixFrom(a, a.BitLen())}
+	for _, h := range s.Hosts {
+		if i := slices.IndexFunc(h.Addresses, func(p netip.Prefix) bool { return p.Addr() == a }); i >= 0 {
+			e.Kind, e.Name, e.Host, e.Peer, e.Address, e.Network = diagnosis.Host, h.Label(), h.Label(), h.Name, h.Addresses[i], api.CommonNetwork
+			e.Hidden = "weave does not look into a host's own sockets"
+			return []diagnosis.End{e}
+		}
+	}
+	for _, c := range s.Clients {
+		site := slices.ContainsFunc(c.Routes, func(p netip.Prefix) bool { return p.Contains(a) })
+		if !site && !slices.Contains(c.Addresses, a) {
+			continue
+		}
+		e.Kind, e.Client, e.Network, e.Hidden = diagnosis.Site, &c, api.CommonNetwork, a.String()+" runs no weave"
+		if !site {
+			e.Kind, e.Name, e.Hidden = diagnosis.Client, c.Name, c.Name+" runs no weave"
+		}
+		if hosts := s.FindHosts(c.Host); len(hosts) == 1 && c.State == api.ClientConnected {
+			e.Host, e.Peer = hosts[0].Label(), hosts[0].Name
+		}
+		return []diagnosis.End{e}
+	}
+	if v, err := t.host.Policies.TestPolicy(ctx, a.String(), a.String(), ""); err == nil && v.To.Peer != "" {
+		name, _, _ := strings.Cut(v.To.Peer, "(")
+		if hosts := s.FindHosts(name); len(hosts) == 1 && hosts[0].Silent != "" {
+			h := hosts[0]
+			e.Kind, e.Name, e.Host, e.Peer, e.Hidden, e.HostDown = diagnosis.Container, v.To.Name, h.Label(), h.Name, h.Silent, isDown(h.Silent)
+			return []diagnosis.End{e}
+		}
+	}
+	e.Hidden = "no container, host or client has " + a.String()
+	if r := t.rangeOf(a); r != nil && !r.IsKnownPeer {
+		e.Host, e.HostDown = cmp.Or(r.Nickname, r.Peer), true
+		e.Hidden = fmt.Sprintf("%s is in the address range of %s, which is not reachable", a, e.Host)
+	}
+	return []diagnosis.End{e}
+}
+
+// closest returns the pair of ends that is likeliest to work. It prefers IPv4, and two containers to one.
+func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
+	var best []bool
+	for _, s := range sources {
+		for _, d := range destinations {
+			a, b := s.Address.Addr(), d.Address.Addr()
+			faults := []bool{s.ID == d.ID && s.Peer == d.Peer, a.BitLen() != b.BitLen(), s.Segment != d.Segment, !s.Address.Contains(b), !a.Is4()}
+			if best == nil || fewer(faults, best) {
+				from, to, best = s, d, faults
+			}
+		}
+	}
+	if from.Address.Addr().BitLen() != to.Address.Addr().BitLen() && to.Address.IsValid() {
+		from.Address = netip.Prefix{}
+	}
+	return from, to
+}
+
+// fewer reports whether b has the first fault in which a and b differ.
+func fewer(a, b []bool) bool {
+	for i := range a {
+		if a[i] != b[i] {
+			return b[i]
+		}
+	}
+	return false
+}
+
+// linkOf returns how one host reaches another, or nil if it has not said.
+func linkOf(s api.Survey, from, to string) *api.Link {
+	for _, h := range s.Hosts {
+		if i := slices.IndexFunc(h.Links, func(l api.Link) bool { return l.Peer == to }); h.Name == from && to != "" && i >= 0 {
+			return &h.Links[i]
+		}
+	}
+	return nil
+}
+
+func (t *Tracer) ranges() []api.IPAMEntry {
+	if t.host.Ranges == nil {
+		return nil
+	}
+	return t.host.Ranges().Entries
+}
+
+// rangeOf returns the allocator's range that has an IPv4 address, or nil.
+func (t *Tracer) rangeOf(a netip.Addr) *api.IPAMEntry {
+	number := func(a netip.Addr) uint32 { return binary.BigEndian.Uint32(a.AsSlice()) }
+	for _, r := range t.ranges() {
+		if start, _ := netip.ParseAddr(r.Token); a.Is4() && start.Is4() && number(a)-number(start) < r.Size {
+			return &r
+		}
+	}
+	return nil
+}
+
+// unreachable returns the hosts that may have containers which the survey lacks because they are down.
+func (t *Tracer) unreachable(s api.Survey) (hosts []string) {
+	for _, h := range s.Hosts {
+		if isDown(h.Silent) {
+			hosts = append(hosts, h.Label())
+		}
+	}
+	for _, r := range t.ranges() {
+		if !r.IsKnownPeer {
+			hosts = append(hosts, cmp.Or(r.Nickname, r.Peer))
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}

@@ -1,0 +1,157 @@
+package trace
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
+
+	"weave.example/weave/dns"
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/calls"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/trace/diagnosis"
+	"weave.example/weave/peer"
+	"weave.example/weave/stack/filter"
+)
+
+const (
+	methodOpen   = "trace.open"
+	methodFinish = "trace.finish"
+
+	callTimeout = 10 * time.Second
+)
+
+// Host is what a Tracer needs of the daemon.
+type Host struct {
+	Calls    *calls.Calls
+	Surveyor api.Surveyor
+	Policies api.Policies
+	Ports    *ports.Ports
+	Lookup   func(name string) []dns.Record
+	Ranges   func() *api.IPAM // nil if addresses are not allocated
+	Bridged  bool             // the common network's frames cross a bridge in the daemon's namespace
+	Log      *slog.Logger
+}
+
+// Tracer implements api.Tracer, and serves the ends of other hosts' traces.
+type Tracer struct {
+	host  Host
+	opens *rate.Limiter
+
+	mu   sync.Mutex
+	ends map[endID]*end
+}
+
+// New returns a Tracer and registers its methods with h.Calls.
+func New(h Host) *Tracer {
+	t := &Tracer{host: h, opens: rate.NewLimiter(openRate, openBurst), ends: map[endID]*end{}}
+	calls.Answer(h.Calls, methodOpen, t.open)
+	calls.Answer(h.Calls, methodFinish, t.finish)
+	return t
+}
+
+// Trace implements api.Tracer.
+func (t *Tracer) Trace(ctx context.Context, from, to, service string) (api.Trace, error) {
+	s, err := parseService(service)
+	if err != nil {
+		return api.Trace{}, err
+	}
+	if strings.TrimSpace(from) == "" || strings.TrimSpace(to) == "" {
+		return api.Trace{}, api.BadRequest("an end of the trace is empty; give two containers, such as 'weave trace web db 5432'")
+	}
+	survey, err := t.host.Surveyor.Survey(ctx, false)
+	if err != nil {
+		return api.Trace{}, err
+	}
+	f, err := t.resolve(ctx, survey, from, to)
+	if err != nil {
+		return api.Trace{}, err
+	}
+	if f.Service = s; f.From.Address.IsValid() && f.To.Address.IsValid() {
+		t.gather(ctx, &f)
+	}
+	return diagnosis.Explain(f), ctx.Err()
+}
+
+func parseService(text string) (diagnosis.Service, error) {
+	if text == "" {
+		text = "icmp"
+	}
+	proto, port, err := filter.ParseService(text)
+	switch {
+	case proto == unix.IPPROTO_SCTP:
+		return diagnosis.Service{}, api.BadRequest("trace cannot send SCTP; trace icmp instead, and ask 'weave policy test' about the port")
+	case err != nil:
+		return diagnosis.Service{}, api.BadRequest(strings.Replace(err.Error(), ", sctp/PORT", "", 1))
+	}
+	return diagnosis.Service{Protocol: proto, Port: port}, nil
+}
+
+// gather examines both ends and sends the probe.
+func (t *Tracer) gather(ctx context.Context, f *diagnosis.Facts) {
+	from, to := &f.From, &f.To
+	source := t.examine(ctx, from, openRequest{Source: true, Other: to.Address.Addr(), Service: f.Service})
+	own := from.Address.Addr()
+	if from.Inside != nil && from.Inside.Route.Source.IsValid() && source.Token != 0 {
+		own = from.Inside.Route.Source
+	}
+	destination := t.examine(ctx, to, openRequest{Other: own, Service: f.Service, Mark: source.Mark})
+	if from.Inside == nil && to.Inside == nil { // this host's copy of the policy stands in for theirs
+		if v, err := t.host.Policies.TestPolicy(ctx, own.String(), to.Address.Addr().String(), f.Service.String()); err == nil {
+			f.Policy = &v
+		}
+	}
+	if source.Token != 0 {
+		if done, err := ask[finishReply](ctx, t, from, methodFinish, source.Token); err != nil {
+			from.Hidden = err.Error()
+		} else {
+			f.Probe, from.Seen = done.Probe, done.Seen
+		}
+	}
+	if destination.Token != 0 {
+		if done, err := ask[finishReply](ctx, t, to, methodFinish, destination.Token); err != nil {
+			to.Hidden = err.Error()
+		} else {
+			to.Seen = done.Seen
+		}
+	}
+}
+
+// examine opens an end, and records in e what its host says or why it does not.
+func (t *Tracer) examine(ctx context.Context, e *diagnosis.End, r openRequest) openReply {
+	if e.ID == "" {
+		return openReply{}
+	}
+	r.ID, r.Segment, r.Own = e.ID, e.Segment, e.Address.Addr()
+	reply, err := ask[openReply](ctx, t, e, methodOpen, r)
+	switch {
+	case err != nil:
+		e.Hidden, e.HostDown = err.Error(), isDown(err.Error())
+		return openReply{}
+	case reply.Stopped:
+		e.Stopped, e.Hidden = true, e.Name+" has stopped"
+	default:
+		e.Inside = &reply.Inside
+	}
+	return reply
+}
+
+func ask[R any](ctx context.Context, t *Tracer, e *diagnosis.End, method string, request any) (reply R, err error) {
+	host, err := peer.ParseName(e.Peer)
+	if err != nil {
+		return reply, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return calls.Ask[R](ctx, t.host.Calls, host, method, request)
+}
+
+// isDown reports whether the text of a call's error says that the host cannot be reached. A survey keeps only the text.
+func isDown(text string) bool {
+	return strings.HasSuffix(text, calls.ErrSilent.Error()) || strings.HasSuffix(text, calls.ErrUnreachable.Error())
+}
