@@ -94,6 +94,7 @@ func (s *ruleState) chains() []guardChain {
 
 // startGuard creates the guard table or adopts that of an earlier daemon. The peers in an adopted table stay allowed.
 func (d *Devices) startGuard() error {
+	d.removeMeter() // a daemon that crashed may have left it
 	d.rules.guarded = true
 	d.rules.tracked = d.ns.TracksConnections()
 	seen, err := d.readGuard()
@@ -112,6 +113,7 @@ func (d *Devices) startGuard() error {
 // stopGuard removes the guard table and the scope table. A kernel without nf_tables has neither.
 func (d *Devices) stopGuard() {
 	d.rules = ruleState{}
+	d.removeMeter()
 	if err := errors.Join(nft.Remove(d.ns, scopeTable(d.bridge)), nft.Remove(d.ns, guardTable(d.bridge))); err != nil {
 		d.log.Debug("cannot remove the kernel path's rules", "err", err)
 	}

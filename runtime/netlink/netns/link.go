@@ -5,10 +5,15 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
+	"strconv"
+	"strings"
 	"unsafe"
 
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
 )
 
 // HasLink reports whether an interface exists. Callers poll it, so it uses a raw system call, see package ticker.
@@ -133,3 +138,23 @@ func (s *NS) DeleteFlows(family vnl.InetFamily, match func(Flow) bool) error {
 
 // ErrTorn reports that an interface with open sockets has been removed. The daemon must restart.
 var ErrTorn = errors.New("an interface that weave needs was removed")
+
+// LinkTraffic returns the counters of all interfaces by name. It reads /proc/net/dev, which costs a fraction of a netlink dump.
+func (s *NS) LinkTraffic() (map[string]runtime.Traffic, error) {
+	var text []byte
+	if err := s.Do(func() (err error) { text, err = os.ReadFile("/proc/thread-self/net/dev"); return err }); err != nil {
+		return nil, err
+	}
+	const receivedBytes, sentBytes = 0, 8 // columns, see proc_net(5)
+	all := map[string]runtime.Traffic{}
+	for line := range strings.Lines(string(text)) {
+		name, rest, _ := strings.Cut(line, ":")
+		if columns := strings.Fields(rest); len(columns) > sentBytes {
+			var t runtime.Traffic
+			t.Received, _ = strconv.ParseUint(columns[receivedBytes], 10, 64)
+			t.Sent, _ = strconv.ParseUint(columns[sentBytes], 10, 64)
+			all[strings.TrimSpace(name)] = t
+		}
+	}
+	return all, nil
+}

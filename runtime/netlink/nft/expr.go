@@ -144,6 +144,11 @@ func Change(op uint32, set string, timeout time.Duration) Expr {
 	return Expr{&expr.Dynset{Operation: op, SetName: set, SrcRegKey: R0, Timeout: timeout}}
 }
 
+// CountBy counts a packet in the element of a dynamic set whose key begins at R0. It adds the element if necessary.
+func CountBy(set string) Expr {
+	return Expr{&expr.Dynset{Operation: SetAdd, SetName: set, SrcRegKey: R0, Exprs: Count()}}
+}
+
 // SetPriority sets the packet's priority. It can serve as a mark until the packet is queued.
 func SetPriority(to uint32) Expr {
 	return append(Constant(R0, Native32(to)...), &expr.Meta{Key: expr.MetaKeyPRIORITY, SourceRegister: true, Register: R0})

@@ -89,10 +89,30 @@ func (c *Conn) counters(t Table) (map[string]Counter, error) {
 	list, err := c.dump(t, unix.NFT_MSG_GETOBJ)
 	out := map[string]Counter{}
 	for _, o := range list {
-		data := object(netns.Attribute(o, unix.NFTA_OBJ_DATA))
-		out[o.text(unix.NFTA_OBJ_NAME)] = Counter{Packets: data.number(unix.NFTA_COUNTER_PACKETS), Bytes: data.number(unix.NFTA_COUNTER_BYTES)}
+		out[o.text(unix.NFTA_OBJ_NAME)] = object(netns.Attribute(o, unix.NFTA_OBJ_DATA)).counter()
 	}
 	return out, err
+}
+
+// AddrCounters returns the counters that CountBy keeps in the two sets of addresses with this name.
+func (c *Conn) AddrCounters(t Table, name string) (map[netip.Addr]Counter, error) {
+	out := map[netip.Addr]Counter{}
+	for _, ip := range IPs {
+		got, err := c.sock.Execute(t.message(unix.NFT_MSG_GETSETELEM, mnl.Dump, func(a *attrs) { a.text(unix.NFTA_SET_ELEM_LIST_SET, name+ip.Suffix) }))
+		if err != nil {
+			return nil, fmt.Errorf("list set %s: %w", name+ip.Suffix, err)
+		}
+		for _, m := range got {
+			elements, _ := mnl.UnmarshalAttributes(netns.Attribute(m.Data[min(4, len(m.Data)):], unix.NFTA_SET_ELEM_LIST_ELEMENTS))
+			for _, e := range elements {
+				key := netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_KEY), unix.NFTA_DATA_VALUE)
+				if a, ok := netip.AddrFromSlice(key); ok {
+					out[a] = object(netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_EXPR), unix.NFTA_EXPR_DATA)).counter()
+				}
+			}
+		}
+	}
+	return out, nil
 }
 
 func (c *Conn) sets(t Table) (names []string, err error) {
@@ -175,6 +195,10 @@ func (o object) number(kind uint16) (n uint64) {
 		n = n<<8 | uint64(b)
 	}
 	return n
+}
+
+func (o object) counter() Counter {
+	return Counter{Packets: o.number(unix.NFTA_COUNTER_PACKETS), Bytes: o.number(unix.NFTA_COUNTER_BYTES)}
 }
 
 // dump lists the objects of one kind in a table.

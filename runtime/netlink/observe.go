@@ -11,6 +11,17 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
+// Traffic returns what each target has sent and received by its interface.
+func (h *Host) Traffic(targets []runtime.Target) ([]runtime.Traffic, error) {
+	links, err := h.ns.LinkTraffic()
+	out := make([]runtime.Traffic, len(targets))
+	for i, t := range targets {
+		port := links[t.HostPort()]
+		out[i] = runtime.Traffic{Sent: port.Received, Received: port.Sent}
+	}
+	return out, err
+}
+
 // Sockets creates non-blocking sockets in a target's network namespace.
 func (h *Host) Sockets(_ context.Context, t runtime.Target, kinds []runtime.SocketKind) (files []*os.File, err error) {
 	err = h.WithinTarget(t, func() error {
