@@ -99,6 +99,17 @@ func renderSpace(line func(label, value string), i *IPAM) {
 	}
 }
 
+// Problems lists what keeps this host from allocating addresses, or needs `weave ipam check`.
+func (i *IPAM) Problems() (all []string) {
+	for _, text := range i.Waiting {
+		all = append(all, "waiting for an address: "+text)
+	}
+	for _, text := range slices.Concat(sharedTexts(i, nil), i.Disagreements) {
+		all = append(all, text+"; see 'weave ipam check'")
+	}
+	return all
+}
+
 // share is the address space of one peer.
 type share struct {
 	name, nick string

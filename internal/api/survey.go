@@ -1,8 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/netip"
+	"strings"
 	"time"
 )
 
@@ -49,7 +52,7 @@ type SurveyNetwork struct {
 type Host struct {
 	Name     string // the peer's name, such as 02:42:ac:11:00:02
 	NickName string
-	// Silent is why the host has not described itself. Only its names and its links' peers are known then. It is "" while the first
+	// Silent is why the host has not described itself. Only its name and nickname are known then. It is "" while the first
 	// answer is awaited, and Version is empty too.
 	Silent   string   `json:",omitempty"`
 	Version  string   `json:",omitempty"`
@@ -98,6 +101,42 @@ type Link struct {
 	Rate       Rate
 	Reason     string `json:",omitempty"` // why there is no faster path
 	Problem    string `json:",omitempty"` // set if the link needs attention: it is down, loses packets, or takes a detour
+}
+
+// PathKernel is the Path of a link that the kernel carries.
+const PathKernel = "kernel"
+
+// troublingLoss is the loss in percent from which a link needs attention. One lost heartbeat stays below it.
+const troublingLoss = 10
+
+// Trouble returns why a link's path needs attention, or "".
+func (l Link) Trouble() string {
+	var text string
+	switch {
+	case l.Peer == "":
+		return ""
+	case l.Path == "relayed":
+		_, nick, _ := strings.Cut(strings.TrimSuffix(l.Via, ")"), "(")
+		text = "relayed by " + cmp.Or(nick, l.Via)
+	case l.Path == "tcp":
+		text = "frames travel inside TCP"
+	case l.Path == "none" && l.Reason != "":
+		text = "no data path"
+	case l.Loss >= troublingLoss:
+		return fmt.Sprintf("%.0f%% of heartbeats are lost", l.Loss)
+	default:
+		return ""
+	}
+	if l.Reason != "" {
+		text += ": " + l.Reason
+	}
+	return text
+}
+
+// WhyFailed returns the error in a Connection's Info, without the time of the next attempt.
+func WhyFailed(info string) string {
+	why, _, _ := strings.Cut(info, retryMark)
+	return why
 }
 
 // HostedName is a name with one address.

@@ -18,10 +18,7 @@ func (n *node) Report() api.Report {
 	if v == nil {
 		return r
 	}
-	nicks := make(map[peer.Name]string, len(v.Peers))
-	for _, p := range v.Peers {
-		nicks[p.Name] = p.Nickname
-	}
+	nicks := nicknames(v)
 	r.Router.Mesh = n.meshReport(v, nicks)
 	r.Router.Interface = n.interfaceText()
 	if n.guard != nil {
@@ -48,6 +45,14 @@ func (n *node) Report() api.Report {
 		r.DiskFault = err.Error()
 	}
 	return r
+}
+
+func nicknames(v *peer.View) map[peer.Name]string {
+	nicks := make(map[peer.Name]string, len(v.Peers))
+	for _, p := range v.Peers {
+		nicks[p.Name] = p.Nickname
+	}
+	return nicks
 }
 
 func (n *node) networksReport(nicks map[peer.Name]string) (out []api.NetworkStatus) {

@@ -11,6 +11,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime"
 )
 
 // connectedFor is how long a client counts as connected after a handshake. Its keys last 180 seconds, and a keepalive
@@ -54,6 +55,18 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 		out = append(out, line)
 	}
 	slices.SortStableFunc(out, func(a, b api.ClientStatus) int { return strings.Compare(a.Name, b.Name) })
+	return out
+}
+
+// Traffic returns what each client that is connected to this host has sent and received here, by name.
+func (c *Catalogue) Traffic() map[string]runtime.Traffic {
+	live, out := *c.live.Load(), map[string]runtime.Traffic{}
+	for _, s := range c.All() {
+		if v, ok := live[s.ID]; ok && v.Compare(s.Visit.Claim) >= 0 {
+			now := v.current()
+			out[s.Name] = runtime.Traffic{Sent: now.Received, Received: now.Sent}
+		}
+	}
 	return out
 }
 

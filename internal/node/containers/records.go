@@ -64,6 +64,13 @@ func (cs *Containers) recordOf(id string) (record, bool) {
 	return r, ok
 }
 
+// NameOf returns the engine's name for a container, or "".
+func (cs *Containers) NameOf(id string) string {
+	cs.recording.Lock()
+	defer cs.recording.Unlock()
+	return cs.records[id].Name
+}
+
 // saveRecord stores a record without waiting for the disk. The allocator has already made its addresses durable.
 func (cs *Containers) saveRecord(id string, r record) {
 	if was, ok := cs.recordOf(id); ok && reflect.DeepEqual(was, r) {

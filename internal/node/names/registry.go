@@ -74,6 +74,14 @@ func (l *Loop) saved(ownerID, name string) (out []dns.Record) {
 	return out
 }
 
+// Hosted returns the names that this host has registered.
+func (l *Loop) Hosted() (all []api.HostedName) {
+	for _, r := range l.saved("", "") {
+		all = append(all, api.HostedName{Name: r.Name, Address: r.Addr, Owner: r.OwnerID})
+	}
+	return all
+}
+
 // Add saves records and then registers them.
 func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	records = slices.DeleteFunc(records, func(r dns.Record) bool { return !l.Cfg.Domain.Holds(dns.Canonical(r.Name)) })

@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -24,16 +25,17 @@ type PathReports map[peer.Name]pathReport
 
 // pathReport is the path to one peer as users see it.
 type pathReport struct {
-	Kind  peer.CandidateKind // 0 if there is no path
-	addr  netip.AddrPort     // of a direct path
-	via   peer.Name          // of a relayed path
-	rtt   time.Duration
-	loss  float64       // 0 to 1
-	mtu   int           // largest container packet that is sent unfragmented, in bytes
-	Fit   int           // largest suitable MTU for containers; 0 until probing has settled
-	suite session.Suite // cipher of the daemon's packets
-	seal  string        // encryption in the kernel: "ipsec", "wireguard" or ""
-	why   string        // why no better kind of path is in use, or ""
+	Kind   peer.CandidateKind // 0 if there is no path
+	addr   netip.AddrPort     // of a direct path
+	via    peer.Name          // of a relayed path
+	rtt    time.Duration
+	loss   float64       // 0 to 1
+	mtu    int           // largest container packet that is sent unfragmented, in bytes
+	Fit    int           // largest suitable MTU for containers; 0 until probing has settled
+	suite  session.Suite // cipher of the daemon's packets
+	seal   string        // encryption in the kernel: "ipsec", "wireguard" or ""
+	Kernel netip.Addr    // the peer's address on the kernel path, while it is on it
+	why    string        // why no better kind of path is in use, or ""
 }
 
 // shownPaths holds the reports for the API. The map is updated in place, because a new one every second would be most of an idle daemon's
@@ -93,7 +95,7 @@ func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 	switch {
 	case on:
 		r.why, r.seal = "", l.Fast.Encryption.Kind(l.Fast.Core.At(p.Name))
-		r.mtu = l.Fast.Host.MTU()
+		r.mtu, r.Kernel = l.Fast.Host.MTU(), l.Fast.Core.At(p.Name)
 	case r.Kind == peer.CandidateDirect && r.why == "" && why != "":
 		r.why = "no " + OverlayFast + ": " + why
 	}
@@ -144,6 +146,21 @@ func (r pathReport) Show(name peer.Name, nicks map[peer.Name]string) api.Path {
 		out.Via = peer.Label(r.via, nicks[r.via])
 	}
 	return out
+}
+
+// Describe adds the path to a link of the survey.
+func (r pathReport) Describe(l *api.Link, nicks map[peer.Name]string) {
+	p := r.Show(peer.Name{}, nicks)
+	l.Path, l.Via, l.Reason, l.RTT, l.Loss, l.MTU = p.Kind, p.Via, p.Reason, p.RTT, p.Loss, p.MTU
+	l.Address = cmp.Or(p.Address, l.Address)
+	switch {
+	case r.Kernel.IsValid():
+		l.Path, l.Encryption = api.PathKernel, cmp.Or(p.Shield, "none")
+	case r.suite == session.SuiteClear:
+		l.Encryption = "none"
+	case r.Kind != 0:
+		l.Encryption = p.Cipher
+	}
 }
 
 // whyIndirect returns why no direct path is in use, or "" while that is not known yet.

@@ -348,6 +348,20 @@ func (h *Wiring) Stats() tun.Stats {
 	return sum
 }
 
+// Traffic implements ports.Observer.
+func (h *Wiring) Traffic(targets []runtime.Target) ([]runtime.Traffic, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	out := make([]runtime.Traffic, len(targets))
+	for i, t := range targets {
+		if tap := h.taps[t.ID]; tap != nil {
+			s := tap.device.Stats()
+			out[i] = runtime.Traffic{Sent: s.ReadBytes, Received: s.WrittenBytes}
+		}
+	}
+	return out, nil
+}
+
 // owner returns the owner ID of the container with this address and MAC, for the egress.
 func (h *Wiring) owner(addr netip.Addr, mac net.HardwareAddr) (string, bool) {
 	h.mu.Lock()

@@ -1,0 +1,152 @@
+package survey
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/calls"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/peer"
+)
+
+const (
+	maxDescription = 8 << 20         // bytes of one host's
+	maxAsking      = 8               // surveys that run at once; any local user can ask for one
+	patience       = 3 * time.Second // for a host's first answer
+)
+
+// Host holds the dependencies of a Survey.
+type Host struct {
+	Calls *calls.Calls
+	View  func() *peer.View
+	// Describe returns this host's description without rates. The caller may change it.
+	Describe func(context.Context) api.Host
+	// Count reads the counters. Those of the kernel path run only between a call of Meter and a call of its result.
+	Count     func() Counts
+	Meter     func() (stop func())
+	Catalogue func() api.Catalogue
+}
+
+// Survey implements api.Surveyor, and describes this host to others.
+type Survey struct {
+	Host
+	changes signals // of this host's description
+	members signals // of the mesh's view
+	asking  chan struct{}
+
+	mu    sync.Mutex
+	board *board // nil while nobody watches
+}
+
+// New returns the survey of a host and registers its method.
+func New(host Host) *Survey {
+	s := &Survey{Host: host, asking: make(chan struct{}, maxAsking)}
+	host.Calls.Handle(method, s.describe)
+	return s
+}
+
+// Changed reports that this host's containers or names have changed. It does not block.
+func (s *Survey) Changed() { s.changes.send() }
+
+// ViewChanged reports that the mesh has a new view. It does not block.
+func (s *Survey) ViewChanged(*peer.View) { s.members.send() }
+
+// Survey implements api.Surveyor.
+func (s *Survey) Survey(ctx context.Context, rates bool) (api.Survey, error) {
+	select {
+	case s.asking <- struct{}{}:
+		defer func() { <-s.asking }()
+	case <-ctx.Done():
+		return api.Survey{}, ctx.Err()
+	}
+	limit := patience
+	if rates {
+		limit += firstRates
+	}
+	asked, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	v := s.View()
+	out := api.Survey{Self: v.Self.Name.String(), Hosts: make([]api.Host, len(v.Peers)), Catalogue: s.Catalogue()}
+	var all sync.WaitGroup
+	for i, p := range v.Peers {
+		all.Go(func() {
+			err := s.read(asked, p, request{Once: true, Rates: rates}, func(h api.Host) { out.Hosts[i] = h })
+			if out.Hosts[i].Name == "" {
+				out.Hosts[i] = silent(p, err)
+			}
+		})
+	}
+	all.Wait()
+	return out, ctx.Err()
+}
+
+// read passes a host's descriptions to take, and returns why they ended.
+func (s *Survey) read(ctx context.Context, p *peer.PeerView, req request, take func(api.Host)) error {
+	text, _ := json.Marshal(req) // plain data
+	hold := calls.DefaultHold
+	if !req.Once {
+		hold += s.interval(p.Name)
+	}
+	r := s.Calls.Open(ctx, p.Name, method, text, hold)
+	defer r.Close()
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, maxDescription)
+	for lines.Scan() {
+		var h api.Host
+		if err := json.Unmarshal(lines.Bytes(), &h); err != nil {
+			if lines.Err() != nil { // the line is cut short
+				break
+			}
+			return fmt.Errorf("%s sends a description that this host cannot read: %w", named(p).Label(), err)
+		}
+		h.Name, h.NickName = p.Name.String(), p.Nickname // a host speaks only for itself
+		take(h)
+	}
+	if err := lines.Err(); err != nil && ctx.Err() == nil {
+		return err
+	}
+	return fmt.Errorf("%s %w", named(p).Label(), calls.ErrSilent)
+}
+
+func named(p *peer.PeerView) api.Host { return api.Host{Name: p.Name.String(), NickName: p.Nickname} }
+
+// silent returns the entry of a host that has not described itself.
+func silent(p *peer.PeerView, why error) api.Host {
+	h := named(p)
+	h.Silent = why.Error()
+	return h
+}
+
+// signals wakes any number of goroutines. Signals are coalesced.
+type signals struct {
+	mu sync.Mutex
+	to map[chan struct{}]bool
+}
+
+func (s *signals) subscribe() (signal <-chan struct{}, stop func()) {
+	ch := make(chan struct{}, 1)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.to == nil {
+		s.to = map[chan struct{}]bool{}
+	}
+	s.to[ch] = true
+	return ch, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.to, ch)
+	}
+}
+
+func (s *signals) send() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ch := range s.to {
+		queue.Wake(ch)
+	}
+}
