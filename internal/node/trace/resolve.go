@@ -35,6 +35,7 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f 
 	if f.From.ID != "" && f.From.ID == f.To.ID && f.From.Peer == f.To.Peer {
 		return f, api.BadRequest(fmt.Sprintf("%q and %q are the same container, so no packet enters the network; give two containers", from, to))
 	}
+	f.From.Name, f.To.Name = called(f.From, from), called(f.To, to)
 	for _, d := range destinations {
 		if d.Address.Addr().BitLen() == f.To.Address.Addr().BitLen() && d.Segment == f.To.Segment {
 			f.Choices++
@@ -48,6 +49,14 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f 
 		}
 	}
 	return f, nil
+}
+
+// called returns the name for an end in the output. That is the user's own word for a container, unless it is an address or an ID.
+func called(e diagnosis.End, typed string) string {
+	if _, err := netip.ParseAddr(strings.Trim(typed, "[]")); err == nil || e.Kind != diagnosis.Container || strings.HasPrefix(e.ID, typed) {
+		return e.Name
+	}
+	return strings.TrimSuffix(typed, "@"+e.Host)
 }
 
 // sources returns an end for each address of the container that text names.
@@ -78,7 +87,7 @@ func endsOf(p api.Placed, text string) (ends []diagnosis.End) {
 	var e diagnosis.End
 	for _, c := range p.Interfaces {
 		e = diagnosis.End{
-			Kind: diagnosis.Container, Name: shortName(p.Host, c), ID: c.ID, Host: p.Host.Label(), Peer: p.Host.Name,
+			Kind: diagnosis.Container, Name: c.Name, ID: c.ID, Host: p.Host.Label(), Peer: p.Host.Name,
 			Network: c.Network, Segment: c.Segment,
 		}
 		for _, a := range c.Addresses {
@@ -91,17 +100,6 @@ func endsOf(p api.Placed, text string) (ends []diagnosis.End) {
 		return []diagnosis.End{e}
 	}
 	return ends
-}
-
-// shortName returns a container's name. It prefers a registered name to a process ID or a path.
-func shortName(h *api.Host, c api.Interface) string {
-	if strings.Trim(c.Name, "0123456789") == "" || strings.HasPrefix(c.Name, "/") {
-		if i := slices.IndexFunc(h.Names, func(n api.HostedName) bool { return n.Owner == c.ID }); i >= 0 {
-			label, _, _ := strings.Cut(h.Names[i].Name, ".")
-			return label
-		}
-	}
-	return c.Name
 }
 
 // named returns the ends that a name stands for. The name server comes first, since that is what programs ask.

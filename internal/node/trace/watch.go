@@ -1,7 +1,6 @@
 package trace
 
 import (
-	"cmp"
 	"encoding/binary"
 	"net"
 	"os"
@@ -127,14 +126,13 @@ func (e *end) collect() *diagnosis.Seen {
 
 // solicit asks who has the next hop's address. It polls until claimed reports true, and a little longer for a second claim.
 func (e *end) solicit(claimed func() bool) {
-	_, err := e.frames.Write(solicitation(e.link.mac, e.Own, e.nextHop))
+	if _, err := e.frames.Write(solicitation(e.link.mac, e.Own, e.nextHop)); err != nil { // the interface is down
+		return
+	}
 	tick := time.NewTicker(claimGrace)
 	defer tick.Stop()
 	for range claimTimeout / claimGrace {
 		had := claimed()
-		if cmp.Or(err, e.frames.SetDeadline(time.Time{})) != nil { // fails once the socket is closed
-			return
-		}
 		if <-tick.C; had {
 			break
 		}

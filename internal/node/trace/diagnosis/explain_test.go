@@ -56,7 +56,7 @@ func firewall(f *Facts) { f.To.Inside.Firewalls = []string{"ip filter"} }
 func listening(l Listener) change { return func(f *Facts) { f.To.Inside.Listeners = []Listener{l} } }
 
 func TestExplain(t *testing.T) {
-	const passed, unexplained = "the probe got past", "no step before the probe fails"
+	const passed, unexplained = "the probe got past", "the other steps find no fault"
 	for _, c := range []struct {
 		name         string
 		changes      []change
@@ -98,7 +98,7 @@ func TestExplain(t *testing.T) {
 		{"UDP without a socket or a refusal", []change{udp, lostAt(inDestination), closed}, api.CauseNotListening, "", ""},
 		{"hidden end answers", []change{hidden}, api.CauseNone, "h2 is old", ""},
 		{"hidden end is silent", []change{lostAt(onTheWay), hidden}, api.CauseUnknown, "cannot be watched: h2 is old", ""},
-		{"hidden end refuses", []change{refused, hidden}, api.CauseNotListening, "or a firewall rejects it", unexplained},
+		{"hidden end refuses", []change{refused, hidden}, api.CauseNotListening, "or a firewall rejects it", ""},
 		{"host is down", []change{lostAt(onTheWay), hidden, func(f *Facts) { f.To.HostDown = true }}, api.CauseHostUnreachable, "h2", ""},
 		{"daemon is down and the kernel forwards", []change{hidden, func(f *Facts) { f.To.HostDown = true }}, api.CauseNone, "", passed},
 	} {

@@ -168,8 +168,10 @@ func (t *tracing) network() {
 		from.Segment, from.Network = to.Segment, to.Network
 	}
 	switch {
-	case from.Network == "" || to.Network == "":
-		t.add("network", api.Unknown, "the network of %s is not known", map[bool]string{true: from.Name, false: to.Name}[from.Network == ""])
+	case from.Network == "":
+		t.add("network", api.Unknown, "the network of %s is not known", from.Name)
+	case to.Network == "":
+		t.add("network", api.Unknown, "the network of %s is not known", to.Name)
 	case from.Segment != to.Segment:
 		t.fail("network", api.Computed, finding{
 			api.CauseOtherNetwork, beforeDestination,
@@ -186,7 +188,7 @@ func (t *tracing) network() {
 		t.fail("network", api.Computed, finding{
 			api.CauseOtherSubnet, beforeDestination,
 			fmt.Sprintf("%s is outside the subnet %s of %s, and nothing routes between them", to.Address.Addr(), from.Address.Masked(), from.Name),
-			fmt.Sprintf("give %s an address in that subnet: 'weave attach net:%s %s' on %s", to.Name, from.Address.Masked(), to.Name, to.Host),
+			fmt.Sprintf("give %s an address in that subnet, with 'weave attach net:%s' on its host", to.Name, from.Address.Masked()),
 		})
 	}
 }
@@ -374,7 +376,7 @@ func (t *tracing) mtu() {
 
 func (t *tracing) mtuRemedy() string {
 	if from, to := t.From.Inside, t.To.Inside; from != nil && to != nil && from.MTU != to.MTU {
-		return fmt.Sprintf("%s has the MTU %d and %s has %d; give both weave's MTU with 'ip link set %s mtu'", t.From.Name, from.MTU, t.To.Name, to.MTU, to.Device)
+		return fmt.Sprintf("%s has the MTU %d and %s has %d; set the changed one back with 'ip link', or restart it", t.From.Name, from.MTU, t.To.Name, to.MTU)
 	}
 	return fmt.Sprintf("raise the MTU on the way to %s, or launch weave with --mtu %d on all hosts", t.To.Name, t.Probe.Passed)
 }

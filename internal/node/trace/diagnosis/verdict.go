@@ -72,7 +72,7 @@ func (t *tracing) verdict() api.TraceVerdict {
 	v := api.TraceVerdict{Confirmed: true}
 	// A finding is refuted if the probe has passed every place at which it could stop a packet.
 	if i := slices.IndexFunc(t.findings, func(f finding) bool { return f.stops < s&-s }); i >= 0 {
-		v.Disagreement = "the probe got past a step that fails, and the probe counts: " + t.findings[i].text
+		v.Disagreement = "the probe got past a step that fails, and the probe decides: " + t.findings[i].text
 	}
 	f, found := t.explanation(s)
 	switch {
@@ -84,8 +84,8 @@ func (t *tracing) verdict() api.TraceVerdict {
 		}
 		return v
 	default:
-		if f = t.locate(s); len(t.findings) == 0 && f.cause != api.CauseUnknown {
-			v.Disagreement = "no step before the probe fails, but the probe does, and the probe counts"
+		if f = t.locate(s); len(t.findings) == 0 && f.cause != api.CauseUnknown && f.cause != api.CauseNotListening {
+			v.Disagreement = "the other steps find no fault, but the probe fails, and the probe decides"
 		}
 	}
 	v.Cause, v.Text, v.Remedy, v.Confirmed = f.cause, f.text, f.remedy, f.cause != api.CauseUnknown
@@ -122,7 +122,7 @@ func (t *tracing) locate(s stage) finding {
 			remedy: fmt.Sprintf("check that %s is running, and that no firewall drops ARP or neighbour discovery", to.Name),
 		}
 	case inSource:
-		return firewallIn(from, api.CauseFirewallSource, fmt.Sprintf("%s outgoing %s", verb, probe))
+		return firewallIn(from, api.CauseFirewallSource, "blocks outgoing "+probe)
 	case backInSource:
 		return firewallIn(from, api.CauseFirewallSource, "drops the answer of "+to.Name)
 	case onTheWay:
@@ -137,6 +137,7 @@ func (t *tracing) locate(s stage) finding {
 		case verb == "rejects":
 			f = firewallIn(to, f.cause, "rejects "+probe)
 		case t.Service.Protocol == UDP:
+			f.remedy = "if the program's own clients get no answer, " + f.remedy
 			f.cause, f.text = api.CauseUnknown, fmt.Sprintf("%s reaches the interface of %s, where a firewall may drop it or the program may ignore it", probe, to.Name)
 		case t.Service.Protocol == ICMP:
 			f.remedy += "; the sysctl icmp_echo_ignore_all has the same effect"
