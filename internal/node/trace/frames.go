@@ -40,9 +40,9 @@ const (
 	rejection // a TCP reset or an ICMP error
 )
 
-// filter returns a program that accepts the flow's frames, ICMP errors, and the frames by which a station claims the address neighbour. It
+// filter returns a program that accepts the flow's frames, ICMP errors, and address resolution for some neighbours. It
 // keeps other traffic from filling the socket's queue; classify decides.
-func (f flow) filter(neighbour []byte) []unix.SockFilter {
+func (f flow) filter(neighbours ...netip.Addr) []unix.SockFilter {
 	type field struct{ offset, size, value uint32 }
 	var program []bpf.Instruction
 	accept := func(fields ...field) { // if all match
@@ -65,11 +65,12 @@ func (f flow) filter(neighbour []byte) []unix.SockFilter {
 		accept(family, field{protocolAt, 1, uint32(f.service.Protocol)}, field{payload, 4, uint32(f.service.Port)<<16 | mark})
 	}
 	accept(family, isICMP, field{payload, 1, uint32(unreachableOf(f.to))})
-	switch len(neighbour) {
-	case net.IPv4len:
-		accept(field{12, 2, unix.ETH_P_ARP}, field{ethernetLen + 14, 4, big.Uint32(neighbour)})
-	case net.IPv6len:
-		accept(family, isICMP, field{payload, 1, uint32(ipv6.ICMPTypeNeighborAdvertisement)}, field{payload + 20, 4, big.Uint32(neighbour[12:])})
+	for _, a := range neighbours {
+		if a.Is4() { // as the sender
+			accept(field{12, 2, unix.ETH_P_ARP}, field{ethernetLen + 14, 4, big.Uint32(a.AsSlice())})
+		} else if a.Is6() { // as the target
+			accept(family, isICMP, field{payload + 20, 4, big.Uint32(a.AsSlice()[12:])})
+		}
 	}
 	raw, _ := bpf.Assemble(append(program, bpf.RetConstant{})) // fails only for other sizes of fields
 	filter := make([]unix.SockFilter, len(raw))
@@ -155,7 +156,21 @@ func claimed(frame []byte) netip.Addr {
 	if len(frame) >= ethernetLen+arpLen && big.Uint16(frame[12:]) == unix.ETH_P_ARP && big.Uint16(frame[ethernetLen+6:]) == reply {
 		return netip.AddrFrom4([4]byte(frame[ethernetLen+14:]))
 	}
-	if p := parseFrame(frame); p.protocol == diagnosis.ICMP && len(p.payload) >= 24 && p.payload[0] == byte(ipv6.ICMPTypeNeighborAdvertisement) {
+	return targetOf(frame, ipv6.ICMPTypeNeighborAdvertisement)
+}
+
+// solicited returns the address that an ARP request or a neighbour solicitation asks for, or the zero Addr.
+func solicited(frame []byte) netip.Addr {
+	const question = 1
+	if len(frame) >= ethernetLen+arpLen && big.Uint16(frame[12:]) == unix.ETH_P_ARP && big.Uint16(frame[ethernetLen+6:]) == question {
+		return netip.AddrFrom4([4]byte(frame[ethernetLen+24:]))
+	}
+	return targetOf(frame, ipv6.ICMPTypeNeighborSolicitation)
+}
+
+// targetOf returns the target of a neighbour discovery message of one type, or the zero Addr.
+func targetOf(frame []byte, kind ipv6.ICMPType) netip.Addr {
+	if p := parseFrame(frame); p.protocol == diagnosis.ICMP && len(p.payload) >= 24 && p.payload[0] == byte(kind) {
 		return netip.AddrFrom16([16]byte(p.payload[8:]))
 	}
 	return netip.Addr{}

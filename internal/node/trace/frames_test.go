@@ -48,7 +48,7 @@ func unhex(t testing.TB, text string) []byte {
 
 func TestFrames(t *testing.T) {
 	var program []bpf.Instruction
-	for _, i := range testFlow.filter(testFlow.to.AsSlice()) {
+	for _, i := range testFlow.filter(testFlow.to) {
 		program = append(program, bpf.RawInstruction{Op: i.Code, Jt: i.Jt, Jf: i.Jf, K: i.K}.Disassemble())
 	}
 	vm, err := bpf.NewVM(program)
@@ -72,7 +72,7 @@ func TestSolicitation(t *testing.T) {
 			"8700 7d97 00000000 fd000000000000000000000000000002 0101 020000000001"},
 	} {
 		got := solicitation(net.HardwareAddr{2, 0, 0, 0, 0, 1}, netip.MustParseAddr(c.own), netip.MustParseAddr(c.target))
-		if string(got) != string(unhex(t, c.want)) {
+		if string(got) != string(unhex(t, c.want)) || solicited(got).String() != c.target {
 			t.Errorf("for %s: %x", c.target, got)
 		}
 	}
@@ -83,7 +83,7 @@ func FuzzFrames(f *testing.F) {
 		f.Add(unhex(f, c.hex))
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		if (testFlow.classify(frame) != unrelated || claimed(frame).IsValid()) && len(frame) < ethernetLen+arpLen {
+		if (testFlow.classify(frame) != unrelated || claimed(frame).IsValid() || solicited(frame).IsValid()) && len(frame) < ethernetLen+arpLen {
 			t.Errorf("accepted %d bytes", len(frame))
 		}
 	})

@@ -29,6 +29,9 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f 
 	} else {
 		f.Naming, destinations = t.named(ctx, s, to)
 	}
+	if len(destinations) == 0 && len(s.FindHosts(to)) > 0 {
+		return f, api.BadRequest(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
+	}
 	if len(destinations) > 0 {
 		f.From, f.To = closest(sources, destinations)
 	}
@@ -112,6 +115,13 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string) (_ diagno
 	}
 	for _, p := range s.FindContainers(name) {
 		ends = append(ends, endsOf(p, name)...)
+	}
+	if ends == nil {
+		for _, h := range s.FindHosts(name) {
+			for _, p := range h.Addresses {
+				ends = append(ends, t.holders(ctx, s, p.Addr())...)
+			}
+		}
 	}
 	if ends != nil {
 		return diagnosis.Unregistered, ends

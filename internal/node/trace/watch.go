@@ -36,11 +36,11 @@ func (e *end) watch(host bool) error {
 		}
 		e.hostFrames = os.NewFile(uintptr(fd), "socket")
 		e.files = append(e.files, e.hostFrames)
-		if err := listen(e.hostFrames, 0, e.flow().filter(nil)); err != nil {
+		if err := listen(e.hostFrames, 0, e.flow().filter()); err != nil {
 			return err
 		}
 	}
-	return listen(e.frames, e.link.index, e.flow().filter(e.nextHop.AsSlice()))
+	return listen(e.frames, e.link.index, e.flow().filter(e.nextHop, e.Own))
 }
 
 // listen attaches a filter to a packet socket, and binds it to an interface or, for index 0, to all.
@@ -95,6 +95,10 @@ func (e *end) collect() *diagnosis.Seen {
 			if s.Answer, s.Rejection = true, what == rejection; out {
 				s.SentTo = net.HardwareAddr(frame[:6]).String()
 			}
+		case !out && solicited(frame) == e.Own:
+			s.Solicited = true
+		case out && claimed(frame) == e.Own:
+			s.Advertised = true
 		case !out && e.nextHop.IsValid() && claimed(frame) == e.nextHop:
 			if mac := net.HardwareAddr(frame[6:12]).String(); !slices.Contains(s.Claims, mac) && len(s.Claims) < maxClaims {
 				s.Claims = append(s.Claims, mac)

@@ -85,6 +85,7 @@ func TestExplain(t *testing.T) {
 		{"other interface", []change{refused, listening(Listener{Address: netip.IPv4Unspecified(), OtherDevice: true})}, api.CauseWrongBinding, "", ""},
 		{"no path", []change{lostAt(unresolved), func(f *Facts) { f.Link.Path = "none" }}, api.CauseNoPath, "h1 has no path to h2", ""},
 		{"path has just failed", []change{lostAt(unresolved)}, api.CauseNoPath, "between h1 and h2", unexplained},
+		{"solicitation is ignored", []change{lostAt(unresolved), func(f *Facts) { f.To.Seen.Solicited = true }}, api.CauseFirewallDestination, "ARP", unexplained},
 		{"between the hosts", []change{lostAt(onTheWayBack)}, api.CauseFirewallBetween, "drops the answer", unexplained},
 		{"on a host", []change{lostAt(onTheWay), func(f *Facts) {
 			f.From.Seen.HostWatched, f.From.Seen.HostRequest = true, Passage{In: true, Out: true}

@@ -32,7 +32,7 @@ const (
 	Unresolved   Naming = iota
 	Literal             // it is an address
 	Registered          // the name server knows it
-	Unregistered        // it names a container, but not in DNS
+	Unregistered        // it names a container or a host, but not in DNS
 )
 
 // The protocols of a Service. ICMP stands for ICMPv6 too.
@@ -154,10 +154,11 @@ type Probe struct {
 
 // Seen is what one end's interface has carried of the probe.
 type Seen struct {
-	Request, Answer bool
-	Rejection       bool     // the answer was a reset or an ICMP error
-	SentTo          string   // the MAC address to which this end sent its part
-	Claims          []string // the MAC addresses that answered for the next hop
+	Request, Answer       bool
+	Rejection             bool     // the answer was a reset or an ICMP error
+	SentTo                string   // the MAC address to which this end sent its part
+	Claims                []string // the MAC addresses that answered for the next hop
+	Solicited, Advertised bool     // a station asked for this end's address, and this end answered
 
 	HostWatched             bool // the host's interfaces were watched too
 	HostRequest, HostAnswer Passage

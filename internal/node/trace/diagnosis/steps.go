@@ -97,7 +97,7 @@ func (t *tracing) name() {
 		t.add("name", api.Computed, "%s is an address, and needs no lookup", a)
 	case t.Naming == Unresolved:
 		f := finding{
-			cause: api.CauseUnknownName, text: fmt.Sprintf("no running container, host or client is called %q", t.Asked),
+			cause: api.CauseUnknownName, text: fmt.Sprintf("no running container is called %q, and the name server does not know it", t.Asked),
 			remedy: "start the container, or compare the name with 'weave status dns' and 'weave ps --all-hosts'",
 		}
 		if len(t.Unreachable) > 0 {
@@ -105,7 +105,7 @@ func (t *tracing) name() {
 		}
 		t.fail("name", api.Computed, f)
 	case t.Naming == Unregistered:
-		t.add("name", api.Computed, "%s is a container, but programs cannot look it up by that name", t.Asked)
+		t.add("name", api.Computed, "weave knows %s, but programs cannot look it up by that name", t.Asked)
 	case t.Choices > 1:
 		t.add("name", api.Computed, "%s has %d addresses; this trace follows %s", t.Asked, t.Choices, a)
 	default:

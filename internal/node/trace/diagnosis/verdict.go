@@ -114,6 +114,9 @@ func (t *tracing) locate(s stage) finding {
 	}
 	switch s {
 	case unresolved:
+		if to.Seen != nil && to.Seen.Solicited && !to.Seen.Advertised {
+			return firewallIn(to, api.CauseFirewallDestination, "drops ARP or neighbour discovery")
+		}
 		if to.Inside != nil && to.Peer != from.Peer && from.Inside != nil && !from.Inside.Route.Gateway.IsValid() {
 			return t.noPath(fmt.Sprintf("address resolution gets no answer from %s: frames are lost between %s and %s, or filtered", to.Name, from.Host, to.Host))
 		}
