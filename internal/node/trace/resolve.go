@@ -44,7 +44,7 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f 
 			f.Choices++
 		}
 	}
-	f.Link, f.Unreachable = linkOf(s, f.From.Peer, f.To.Peer), t.unreachable(s)
+	f.Link, f.Unreachable = linkOf(s, f.From.Peer, f.To.Peer), unreachable(s)
 	f.Owners = map[string]string{}
 	for _, h := range s.Hosts {
 		for _, c := range h.Containers {
@@ -221,17 +221,13 @@ func linkOf(s api.Survey, from, to string) *api.Link {
 	return nil
 }
 
-func (t *Tracer) ranges() []api.IPAMEntry {
+// rangeOf returns the allocator's range that has an IPv4 address, or nil.
+func (t *Tracer) rangeOf(a netip.Addr) *api.IPAMEntry {
 	if t.host.Ranges == nil {
 		return nil
 	}
-	return t.host.Ranges().Entries
-}
-
-// rangeOf returns the allocator's range that has an IPv4 address, or nil.
-func (t *Tracer) rangeOf(a netip.Addr) *api.IPAMEntry {
 	number := func(a netip.Addr) uint32 { return binary.BigEndian.Uint32(a.AsSlice()) }
-	for _, r := range t.ranges() {
+	for _, r := range t.host.Ranges().Entries {
 		if start, _ := netip.ParseAddr(r.Token); a.Is4() && start.Is4() && number(a)-number(start) < r.Size {
 			return &r
 		}
@@ -240,17 +236,11 @@ func (t *Tracer) rangeOf(a netip.Addr) *api.IPAMEntry {
 }
 
 // unreachable returns the hosts that may have containers which the survey lacks because they are down.
-func (t *Tracer) unreachable(s api.Survey) (hosts []string) {
+func unreachable(s api.Survey) (hosts []string) {
 	for _, h := range s.Hosts {
 		if isDown(h.Silent) {
 			hosts = append(hosts, h.Label())
 		}
 	}
-	for _, r := range t.ranges() {
-		if !r.IsKnownPeer {
-			hosts = append(hosts, cmp.Or(r.Nickname, r.Peer))
-		}
-	}
-	slices.Sort(hosts)
-	return slices.Compact(hosts)
+	return hosts
 }

@@ -151,7 +151,7 @@ func ask[R any](ctx context.Context, t *Tracer, e *diagnosis.End, method string,
 	return calls.Ask[R](ctx, t.host.Calls, host, method, request)
 }
 
-// isDown reports whether the text of a call's error says that the host cannot be reached. A survey keeps only the text.
+// isDown reports whether a call's error, or the reason why a survey lacks a host, says that the host cannot be reached.
 func isDown(text string) bool {
-	return strings.HasSuffix(text, calls.ErrSilent.Error()) || strings.HasSuffix(text, calls.ErrUnreachable.Error())
+	return strings.HasSuffix(text, calls.ErrSilent.Error()) || strings.Contains(text, " is not reachable; ")
 }
