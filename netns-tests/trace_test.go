@@ -99,7 +99,10 @@ func traceCases(n *clientNet) []traceCase {
 			p.Cleanup(func() { first.Close() })
 		}},
 		// The cause depends on whether the host has noticed the container's end.
-		{name: "stopped container", cause: "container-stopped unknown-name unused-address", hosts: "13", plant: func(p *tracePair) {
+		{name: "stopped container", cause: "container-stopped unused-address", hosts: "13", plant: func(p *tracePair) {
+			p.asked, p.ip = "10.47.255.5", "10.47.255.5" // no other case's container gets this address once it is free
+			p.to.gate.does(p.T, "attach", p.ip+"/12", p.to.target)
+			p.works()
 			p.stopListening()
 			must(p.T, p.to.stop())
 		}},
@@ -123,6 +126,10 @@ func traceCases(n *clientNet) []traceCase {
 		{name: "source rejects", cause: "firewall-source", hosts: "31", plant: sourceFilter("output", "tcp dport 80 reject")},
 		{name: "source drops the answer", cause: "firewall-source", says: "drops the answer", port: "icmp", plant: sourceFilter("input", "ip saddr $TO drop")},
 		{name: "destination drops", cause: "firewall-destination", says: "which has the tables inet end", plant: destinationFilter("input", "tcp dport 80 drop")},
+		{name: "destination drops neighbour discovery", cause: "firewall-destination", says: "neighbour discovery", v6: true, hosts: "13", plant: func(p *tracePair) {
+			p.filter(p.to.NS, "inet", "input", "drop")
+			p.sh(p.from.NS, "ip neighbour flush all")
+		}},
 		{name: "destination resets", cause: "firewall-destination", says: "rejects", plant: destinationFilter("input", "tcp dport 80 reject with tcp reset")},
 		{name: "destination rejects UDP", cause: "firewall-destination", port: "udp/90", v6: true, plant: destinationFilter("input", "udp dport 90 reject")},
 		{name: "destination drops UDP", cause: "unknown", says: "a firewall may drop it", port: "udp/90", hosts: "13", plant: destinationFilter("input", "udp dport 90 drop")},
@@ -145,7 +152,7 @@ func TestTrace(t *testing.T) {
 	t.Run("faults", func(t *testing.T) {
 		n.rule(t, "deny * -> * tcp 81\ndefault allow\n")
 		var cases errgroup.Group
-		cases.SetLimit(32) // they mostly wait for lost packets
+		cases.SetLimit(24) // they mostly wait for lost packets
 		for i, c := range traceCases(n) {
 			for hosts := range strings.FieldsSeq(cmp.Or(c.hosts, "13 31")) {
 				test := func(t *testing.T) {
@@ -206,6 +213,7 @@ func TestTrace(t *testing.T) {
 		refused(t, n.Hosts[0], 1, `no container is called "nosuch"`, "trace", "nosuch", "web2")
 		refused(t, n.Hosts[0], 1, "the same container", "trace", "web1", n.parties["web1"].ip)
 		refused(t, n.Hosts[0], 1, "is not the address of one container", "trace", "web1", "127.0.0.1")
+		refused(t, n.Hosts[0], 1, "'weave expose' gives it one", "trace", "web1", "host2")
 		refused(t, n.Hosts[0], 1, "should be PORT", "trace", "web1", "web2", "http")
 		refused(t, n.Hosts[0], 1, "cannot send SCTP", "trace", "web1", "web2", "sctp/9")
 	})
@@ -234,7 +242,7 @@ func TestTraceFarEnds(t *testing.T) {
 	host := &traceEnd{NS: n.Hosts[1].NS}
 	host.serve(t)
 	p.ip, _, _ = strings.Cut(strings.TrimSpace(n.gates[1].does(t, "expose")), "/")
-	p.asked = p.ip
+	p.asked = "host2"
 	p.expect("none", "the host host2 is exposed", "listener unknown")
 	p.port = "82"
 	p.expect("not-listening")
@@ -292,7 +300,9 @@ func TestTraceRelayed(t *testing.T) {
 		return nil
 	})
 	p.asked = p.ip
-	p.expect("host-unreachable", "in the address range of host3")
+	p.expect("host-unreachable", "host3, the host of")
+	p.asked = p.to.name
+	p.expect("unknown-name host-unreachable", "host3")
 }
 
 func TestTracePreviousRelease(t *testing.T) {
@@ -306,4 +316,18 @@ func TestTracePreviousRelease(t *testing.T) {
 	if v := p.trace().Verdict; v.Cause != "unknown" || !strings.Contains(v.Text, "earlier release") {
 		t.Errorf("from the previous release: %+v", v)
 	}
+}
+
+// Docker names the interfaces of these containers, which may use only their own addresses. web is in two networks.
+func TestTraceDocker(t *testing.T) {
+	m := dockers(t, 1)[0]
+	good(t, m.Docker("network", "create", "-d", "weavemesh", "back"))
+	good(t, m.Docker("run", "-d", "--name", "db", "--net", "back", lab.ImageName, "httpd", "-f"))
+	good(t, m.Docker("run", "-d", "--name", "web", "--net", "weave", lab.ImageName))
+	if r := m.Weave("trace", "web", "db", "80"); r.RC != 2 || !strings.Contains(r.Stdout, "db in the network back [other-network]") {
+		t.Error(r)
+	}
+	good(t, m.Docker("network", "connect", "back", "web"))
+	succeeds(t, m.Docker, "exec", "web", "nc", "-w1", "db", "80")
+	prints(t, "Verdict: tcp/80 from web arrives at db", m.Weave, "trace", "web", "db", "80")
 }
