@@ -116,6 +116,11 @@ var rules = map[string]rule{
 	"internal/node/calls":  {may: []string{"internal/node/queue", "peer"}, reason: "calls are independent of their methods"},
 	"internal/node/survey": {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, reason: "hosts describe themselves"},
 	"internal/node/queue":  {reason: "queues are independent of their contents"},
+	"internal/node/trace": {
+		may:    []string{"internal/api", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis", "dns", "peer", "runtime", "runtime/netlink", "stack/filter"},
+		reason: "a trace looks at containers through their ports, and changes nothing",
+	},
+	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api"}, reason: coreReason},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",

@@ -29,7 +29,7 @@ import (
 // Exit codes that scripts rely on.
 const (
 	codeFailed   = 1
-	codeDenied   = 2 // policy test: the connection is denied
+	codeDenied   = 2 // policy test: the connection is denied; trace: the packet does not arrive
 	codeRunning  = 3 // launch: a daemon is running already
 	codeNotFound = 4 // the daemon answered 404
 	codeNoDaemon = 7 // no daemon answers
