@@ -113,9 +113,10 @@ var rules = map[string]rule{
 		},
 		reason: "membership is independent of containers and names",
 	},
-	"internal/node/calls":  {may: []string{"internal/node/queue", "peer"}, reason: "calls are independent of their methods"},
-	"internal/node/survey": {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, reason: "hosts describe themselves"},
-	"internal/node/queue":  {reason: "queues are independent of their contents"},
+	"internal/node/calls/callstest": {may: []string{"internal/node/calls", "peer"}, reason: "it stands in for the mesh"},
+	"internal/node/calls":           {may: []string{"internal/node/queue", "peer"}, tests: []string{"internal/node/calls", "internal/node/calls/callstest"}, reason: "calls are independent of their methods"},
+	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
+	"internal/node/queue":           {reason: "queues are independent of their contents"},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",

@@ -77,7 +77,7 @@ type Rate struct {
 // Interface is a container's interface in one network.
 type Interface struct {
 	ID        string // of the container or namespace: the owner ID of its addresses and names
-	Name      string // the engine's name for it, or else the name that it was attached by
+	Name      string // the engine's name for it, or else its namespace's, or a registered one
 	Network   string // a SurveyNetwork's name
 	Segment   uint16 `json:",omitempty"` // that network's number
 	MAC       string

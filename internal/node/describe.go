@@ -5,28 +5,30 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
 // describe returns this host's part of the survey, without rates.
 func (n *node) describe(ctx context.Context) api.Host {
 	h := api.Host{
-		Version: api.Version, Rootless: n.cfg.Rootless, Problems: n.problems(), Addresses: n.cfg.Addresses.Dual(n.exposure.Exposed()),
+		Version: api.Version, Rootless: n.cfg.Rootless, Problems: n.problems(), Addresses: n.exposure.Exposed(),
 		Links: n.describeLinks(), Services: n.exposure.Services.ListServices(),
+	}
+	if n.names != nil {
+		h.Names = n.names.Hosted()
 	}
 	known := n.catalogue.List()
 	for _, p := range n.ports.All() {
 		h.Containers = append(h.Containers, api.Interface{
-			ID: p.OwnerID(), Name: cmp.Or(n.containers.NameOf(p.ID), p.Target.Text, p.ID), Network: networkOf(p, known), Segment: p.Segment,
+			ID: p.OwnerID(), Name: cmp.Or(n.containers.NameOf(p.ID), nameOfNamespace(p, h.Names)), Network: networkOf(p, known), Segment: p.Segment,
 			MAC: p.MAC.String(), Addresses: p.Addresses,
 		})
-	}
-	if n.names != nil {
-		h.Names = n.names.Hosted()
 	}
 	if n.policy.Shown.Load() != nil {
 		if status, err := n.policy.PolicyStatus(ctx); err == nil {
@@ -40,6 +42,18 @@ func (n *node) describe(ctx context.Context) api.Host {
 		h.Clients[name] = api.Rate{}
 	}
 	return h
+}
+
+// nameOfNamespace returns a name for a port that no engine has named. A registered name says more than a PID or a path.
+func nameOfNamespace(p ports.Port, names []api.HostedName) string {
+	if p.Target.Kind != runtime.ByName {
+		owner := p.OwnerID()
+		if at := slices.IndexFunc(names, func(n api.HostedName) bool { return n.Owner == owner }); at >= 0 {
+			label, _, _ := strings.Cut(names[at].Name, ".")
+			return label
+		}
+	}
+	return cmp.Or(p.Target.Text, p.ID)
 }
 
 // networkOf returns the name of a port's network. Engines' networks on the common Ethernet differ by their subnets.
