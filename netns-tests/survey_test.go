@@ -17,13 +17,10 @@ import (
 // surveyedHost is an element of Hosts in the answer of GET /survey.
 type surveyedHost struct {
 	NickName, Silent string
-	Containers       []struct {
-		Name, Network string
-		Rate          surveyedRate
-	}
-	Links []struct {
-		NickName, Path, Encryption string
-		Rate                       surveyedRate
+	Containers       []struct{ Rate surveyedRate }
+	Links            []struct {
+		NickName, Path string
+		Rate           surveyedRate
 	}
 }
 
@@ -69,7 +66,7 @@ func TestSurveyRates(t *testing.T) {
 			hosts = n.gates[0].survey(t)
 			for name, h := range hosts {
 				for _, c := range h.Containers {
-					shown[c.Name] = append(shown[c.Name], max(c.Rate.Sent, c.Rate.Received))
+					shown[name+" container"] = append(shown[name+" container"], max(c.Rate.Sent, c.Rate.Received))
 				}
 				for _, l := range h.Links {
 					key := fmt.Sprint(name, " ", l.Path, " ", l.NickName)
@@ -84,8 +81,8 @@ func TestSurveyRates(t *testing.T) {
 			if r.err != nil {
 				failed = r.err
 			}
-			want["web1"] += r.bits
-			for _, format := range []string{"web%[1]d", "host1 %[2]s host%[1]d sent", "host%[1]d %[2]s host1 received"} {
+			want["host1 container"] += r.bits
+			for _, format := range []string{"host%[1]d container", "host1 %[2]s host%[1]d sent", "host%[1]d %[2]s host1 received"} {
 				want[fmt.Sprintf(format, r.host, paths[r.host])] = r.bits
 			}
 		}
