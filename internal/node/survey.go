@@ -20,7 +20,7 @@ func (n *node) openCalls() error {
 
 func (n *node) openSurvey() {
 	host := survey.Host{
-		Calls: n.calls, View: n.mesh.View.Load, Describe: n.describe, Count: n.count, Catalogue: n.describeCatalogue,
+		Calls: n.calls, View: n.mesh.View.Load, Describe: n.describe, Count: n.count, Catalogue: n.describeCatalogue, Members: n.rangeOwners,
 		Meter: func() func() { return func() {} },
 	}
 	if n.bridge != nil {
@@ -35,6 +35,17 @@ func (n *node) openSurvey() {
 		namesChanged := n.names.Changed
 		n.names.Changed = func(ownerIDs ...string) { namesChanged(ownerIDs...); s.Changed() }
 	}
+}
+
+// rangeOwners returns the nicknames of the hosts that own a part of the address range. They keep it while they are down.
+func (n *node) rangeOwners() map[peer.Name]string {
+	owners := map[peer.Name]string{}
+	if n.ipam != nil {
+		for _, s := range n.ipam.View().Segments {
+			owners[s.Owner] = s.Nickname
+		}
+	}
+	return owners
 }
 
 // count reads the counters of containers, peers and clients.

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,13 +32,15 @@ type Host struct {
 	Count     func() Counts
 	Meter     func() (stop func())
 	Catalogue func() api.Catalogue
+	// Members returns the nicknames of hosts that belong to the network even while they are not reachable.
+	Members func() map[peer.Name]string
 }
 
 // Survey implements api.Surveyor, and describes this host to others.
 type Survey struct {
 	Host
 	changes signals // of this host's description
-	members signals // of the mesh's view
+	views   signals // of the mesh's view
 	asking  chan struct{}
 
 	mu    sync.Mutex
@@ -54,7 +58,7 @@ func New(host Host) *Survey {
 func (s *Survey) Changed() { s.changes.send() }
 
 // ViewChanged reports that the mesh has a new view. It does not block.
-func (s *Survey) ViewChanged(*peer.View) { s.members.send() }
+func (s *Survey) ViewChanged(*peer.View) { s.views.send() }
 
 // Survey implements api.Surveyor.
 func (s *Survey) Survey(ctx context.Context, rates bool) (api.Survey, error) {
@@ -82,7 +86,20 @@ func (s *Survey) Survey(ctx context.Context, rates bool) (api.Survey, error) {
 		})
 	}
 	all.Wait()
-	return out, ctx.Err()
+	return out.With(api.SurveyUpdate{Self: out.Self, Hosts: slices.Collect(maps.Values(s.absent(v)))}), ctx.Err()
+}
+
+// absent returns the entries of the members that a view lacks.
+func (s *Survey) absent(v *peer.View) map[peer.Name]api.Host {
+	all := map[peer.Name]api.Host{}
+	for name, nickname := range s.Members() {
+		if v.Peer(name) == nil {
+			h := api.Host{Name: name.String(), NickName: nickname}
+			h.Silent = fmt.Sprintf("%s is not reachable; if it is gone for good, run 'weave rmpeer %s'", h.Label(), name)
+			all[name] = h
+		}
+	}
+	return all
 }
 
 // read passes a host's descriptions to take, and returns why they ended.

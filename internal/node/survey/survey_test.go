@@ -20,6 +20,7 @@ type network struct {
 	*callstest.Mesh
 	surveys         []*Survey
 	samples, meters atomic.Int64
+	removed         atomic.Bool  // the last host is no member
 	name            atomic.Value // of the containers
 }
 
@@ -35,6 +36,12 @@ func newNetwork(t *testing.T, hosts int) *network {
 			Count: func() Counts {
 				n.samples.Add(1)
 				return Counts{{Container: "c"}: {Sent: uint64(i) * uint64(time.Since(start).Milliseconds())}}
+			},
+			Members: func() map[peer.Name]string {
+				if last := n.Hosts[hosts-1]; !n.removed.Load() {
+					return map[peer.Name]string{last.Name: last.Nickname}
+				}
+				return nil
 			},
 			Meter: func() func() { n.meters.Add(1); return func() { n.meters.Add(-1) } },
 		}))
@@ -138,7 +145,11 @@ func TestHostsComeAndGo(t *testing.T) {
 		checkRates(t, after(10*time.Second), 3)
 
 		show(n.Hosts[:2]...)
-		checkRates(t, after(time.Second), 2)
+		silent(after(time.Second), 2, "host2 is not reachable; if it is gone for good, run 'weave rmpeer 02:00:00:00:00:02'")
+		once, _ = n.surveys[0].Survey(t.Context(), false)
+		silent(once, 2, "host2 is not reachable")
+		n.removed.Store(true)
+		checkRates(t, after(checkMembers+time.Second), 2)
 		n.Hosts[2].Capabilities = 0
 		show(n.Hosts...)
 		silent(after(time.Second), 2, "host2 runs an earlier release")

@@ -19,6 +19,8 @@ const (
 	gather = 50 * time.Millisecond
 	// askAgain is the wait after a host's stream has failed.
 	askAgain = time.Second
+	// checkMembers is how often the members are read. A removal changes no view.
+	checkMembers = 5 * time.Second
 )
 
 // board holds the latest description of each host while somebody watches.
@@ -106,7 +108,7 @@ func (s *Survey) fill(ctx context.Context, b *board) {
 	defer close(b.stopped)
 	var all sync.WaitGroup
 	defer all.Wait()
-	changed, stop := s.members.subscribe()
+	changed, stop := s.views.subscribe()
 	defer stop()
 	type follower struct {
 		incarnation uint64
@@ -121,7 +123,7 @@ func (s *Survey) fill(ctx context.Context, b *board) {
 				delete(following, name)
 			}
 		}
-		b.keep(v)
+		b.keep(v, s.absent(v))
 		for _, p := range v.Peers {
 			if _, is := following[p.Name]; !is {
 				ctx, stop := context.WithCancel(ctx)
@@ -132,6 +134,7 @@ func (s *Survey) fill(ctx context.Context, b *board) {
 		select {
 		case <-changed:
 			pause(ctx, settle, changed)
+		case <-time.After(checkMembers):
 		case <-ctx.Done():
 		}
 	}
@@ -159,13 +162,19 @@ func (b *board) post(ctx context.Context, name peer.Name, h api.Host) {
 	}
 }
 
-// keep removes the hosts that a view lacks.
-func (b *board) keep(v *peer.View) {
+// keep removes the hosts that a view lacks, and posts the absent ones.
+func (b *board) keep(v *peer.View, absent map[peer.Name]api.Host) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for name := range b.hosts {
-		if v.Peer(name) == nil {
+		if _, stays := absent[name]; !stays && v.Peer(name) == nil {
 			delete(b.hosts, name)
+			b.changes.send()
+		}
+	}
+	for name, h := range absent {
+		if was := b.hosts[name]; was == nil || was.Silent != h.Silent {
+			b.hosts[name] = &h
 			b.changes.send()
 		}
 	}
