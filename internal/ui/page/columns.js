@@ -1,0 +1,130 @@
+// columns.js defines the kinds of tables; table.js explains their fields.
+
+import { badge, bytes, lines, link, millis, number, percent, quiet, rate } from './format.js';
+
+export const hostLink = host => host && link(host.label, 'host', host.Name);
+export const containerLink = c => link(c.label, 'container', c.host.Name, c.ID);
+export const networkLink = name => link(name, 'network', name);
+const peerLink = l => (l.Peer ? link(l.label, 'host', l.Peer) : l.label);
+const serviceLink = s => link(s.label, 'service', s.host.Name, s.Kind, s.Proto, s.At);
+const clientLink = c => link(c.label, 'client', c.Name);
+export const linkPath = l => ['link', l.host.Name, l.Peer ?? l.Address];
+
+// nickname returns the nickname in a text of the form name(nickname).
+export const nickname = text => text.replace(/^[0-9a-f:]{17}\((.+)\)$/s, '$1');
+export const pathText = l => (l.Via ? `${l.Path} via ${nickname(l.Via)}` : l.Path);
+
+const text = (id, title, value, cell) => ({ id, title, value, cell });
+
+// numeric returns a column whose zeros are faint. value returns undefined for what is not known.
+const numeric = (id, title, value, format = number) => ({
+  id, title, value, numeric: true,
+  cell: row => (value(row) === undefined ? null : value(row) ? format(value(row)) : quiet(format(0))),
+});
+
+const state = { ...text('state', 'State', row => row.state, badge), rank: row => row.level };
+const note = title => ({ ...text('note', title, row => row.note), optional: true });
+const name = (title, cell) => text('name', title, row => row.label, cell);
+const host = text('host', 'Host', row => row.host?.label, row => hostLink(row.host));
+const list = (id, title, items) => text(id, title, row => items(row)?.join(' '), row => lines(items(row)));
+const addresses = list('address', 'Addresses', row => row.Addresses);
+const rates = (known = () => true) => [
+  numeric('sent', 'Sent', row => (known(row) ? row.Rate.Sent : undefined), rate),
+  numeric('received', 'Received', row => (known(row) ? row.Rate.Received : undefined), rate),
+];
+const counters = [numeric('packets', 'Packets', row => row.Packets), numeric('bytes', 'Bytes', row => row.Bytes, bytes)];
+const established = l => l.State === 'established';
+
+export const hosts = {
+  id: 'hosts', title: 'Hosts', order: ['state', 'name'], also: h => [h.Name, h.Addresses],
+  columns: [
+    name('Host', hostLink), state,
+    text('version', 'Version', h => h.Version && h.Version + (h.Rootless ? ', rootless' : '')),
+    numeric('containers', 'Containers', h => (h.known ? h.containerCount : undefined)),
+    numeric('links', 'Links', h => (h.known ? h.links.length : undefined)),
+    ...rates(h => h.known), note('Problem'),
+  ],
+};
+
+export const containers = {
+  id: 'containers', title: 'Containers', order: ['network', 'name', 'host'], also: c => [c.ID, c.MAC],
+  columns: [
+    name('Container', containerLink), text('network', 'Network', c => c.Network, c => networkLink(c.Network)), host, addresses,
+    { ...text('names', 'Names', c => c.names.join(' '), c => lines(c.names.map(n => link(n, 'name', n)))), optional: true }, ...rates(),
+  ],
+};
+
+export const interfaces = {
+  id: 'interfaces', title: 'Interfaces',
+  columns: [containers.columns[1], addresses, text('mac', 'MAC', c => c.MAC), ...rates()],
+};
+
+export const links = {
+  id: 'links', title: 'Links', order: ['state', 'host', 'name'], also: l => [l.Peer, l.Address],
+  columns: [
+    { ...host, title: 'From' }, name('To', peerLink), state,
+    text('path', 'Path', pathText, l => link(pathText(l) || 'none', ...linkPath(l))), text('encryption', 'Encryption', l => l.Encryption),
+    numeric('rtt', 'Round trip', l => l.RTT, millis), numeric('loss', 'Loss', l => (established(l) ? l.Loss ?? 0 : undefined), percent),
+    ...rates(established), note('Reason'),
+  ],
+};
+
+export const networks = {
+  id: 'networks', title: 'Networks', order: ['state', 'name'],
+  columns: [
+    name('Network', n => networkLink(n.Name)), state, list('address', 'Subnets', n => n.Subnets),
+    numeric('hosts', 'Hosts', n => n.hosts.length), numeric('containers', 'Containers', n => n.containers.length), ...rates(), note('Problem'),
+  ],
+};
+
+export const clients = {
+  id: 'clients', title: 'Clients', order: ['state', 'name'], also: c => [c.PublicKey, c.Routes],
+  columns: [
+    name('Client', clientLink), state, host, addresses, text('endpoint', 'Endpoint', c => c.Endpoint),
+    ...rates(c => c.State === 'connected'), note('Problem'),
+  ],
+};
+
+export const services = {
+  id: 'services', title: 'Services', order: ['state', 'name', 'host'], also: s => s.targets.map(t => t.Address),
+  columns: [
+    name('Service', serviceLink), state, text('kind', 'Kind', s => s.Kind), host,
+    list('targets', 'Targets', s => [...new Set(s.targets.map(t => t.Target))]), note('Problem'),
+  ],
+};
+
+const owner = text('container', 'Container', row => row.container?.label, row => row.container && containerLink(row.container));
+const address = text('address', 'Address', row => row.Address);
+
+export const targets = {
+  id: 'targets', title: 'Targets', order: ['state', 'name', 'address'],
+  columns: [text('name', 'Target', t => t.Target), state, address, owner],
+};
+
+export const names = {
+  id: 'names', title: 'Names', order: ['name', 'address'],
+  columns: [text('name', 'Name', n => n.Name, n => link(n.Name, 'name', n.Name)), address, owner, host],
+};
+
+export const rules = {
+  id: 'rules', title: 'Rules', order: ['line'],
+  columns: [{ ...text('line', 'Line', r => r.Line), rank: r => r.order }, name('Rule', r => link(r.label, 'rule', r.Text)), ...counters],
+};
+
+export const counts = { id: 'counts', title: 'Counters by host', columns: [host, ...counters] };
+
+export const groups = {
+  id: 'groups', title: 'Groups',
+  columns: [text('name', 'Group', g => g.Name), numeric('size', 'Addresses', g => g.Addresses)],
+};
+
+const subject = ({ kind, row }) => (kind === 'link' ? `${row.host.label} → ${row.label}` : row.label);
+const subjectLinks = {
+  host: hostLink, service: serviceLink, client: clientLink, network: n => networkLink(n.Name),
+  link: row => link(subject({ kind: 'link', row }), ...linkPath(row)),
+};
+
+export const problems = {
+  id: 'problems', title: 'Problems', order: ['state', 'kind', 'name'],
+  columns: [text('name', 'Where', subject, p => subjectLinks[p.kind](p.row)), state, text('kind', 'Kind', p => p.kind), note('Problem')],
+};

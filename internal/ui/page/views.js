@@ -1,0 +1,70 @@
+// views.js has the overview and the lists. A view takes the model and the route, and returns a title and content.
+
+import * as kinds from './columns.js';
+import { h } from './dom.js';
+import { WARN, count, number, rate, time } from './format.js';
+import { sum } from './model.js';
+import { href } from './route.js';
+import { table } from './table.js';
+
+// facts returns a list of labelled values. It leaves out those that are empty.
+export function facts(values) {
+  const given = Object.entries(values).filter(([, value]) => (Array.isArray(value) ? value.length : value));
+  return h('dl', { class: 'card facts' }, given.map(([label, value]) => h('div', { key: label }, h('dt', null, label), h('dd', null, value))));
+}
+
+function tile(view, label, value, detail, alarm) {
+  return h('a', { class: 'card tile', href: href(view) },
+    h('span', { class: 'quiet' }, label), h('strong', null, value), h('span', { class: alarm ? 'badge warn' : 'quiet' }, detail));
+}
+
+function healthTile(view, label, rows) {
+  const ill = sum(rows, row => row.level <= WARN);
+  return tile(view, label, number(rows.length), ill ? count(ill, 'problem') : 'no problems', ill > 0);
+}
+
+function overview(model, route) {
+  const searching = route.words.length > 0;
+  const lists = ['problems', 'hosts', 'containers', 'clients', 'links', ...searching ? ['networks', 'services', 'names', 'rules'] : []];
+  const tables = lists.map(id => table(kinds[id], model[id], route, { preview: id === 'problems' ? 5 : 10 }));
+  return {
+    title: 'Overview',
+    content: [
+      !searching && h('div', { class: 'tiles' },
+        healthTile('hosts', 'Hosts', model.hosts),
+        tile('containers', 'Containers', number(sum(model.hosts, host => host.containerCount)), `in ${count(model.networks.length, 'network')}`),
+        healthTile('links', 'Links', model.links),
+        tile('map', 'Traffic', rate(sum(model.hosts, host => host.Rate.Sent)), 'between hosts')),
+      tables.some(Boolean) ? tables : h('p', { class: 'card empty' }, 'Nothing matches the search.'),
+    ],
+  };
+}
+
+const listOf = (id, empty) => (model, route) => ({ title: kinds[id].title, content: table(kinds[id], model[id], route, { empty }) });
+
+function policy(model, route) {
+  const p = model.policy;
+  return {
+    title: 'Policy',
+    content: [
+      p && facts({ Version: p.Version, 'Set on': kinds.nickname(p.Author), 'Set at': time(p.SetAt), Default: p.Default }),
+      table(kinds.rules, model.rules, route, { empty: 'There is no policy, so everything is allowed. “weave policy set” sets one.' }),
+      p && h('p', { class: 'quiet' }, 'Counters are the sums of all hosts. Of an allowed connection, only the first packet counts.'),
+      table(kinds.groups, p?.Groups?.map(g => ({ ...g, key: g.Name })) ?? [], route),
+    ],
+  };
+}
+
+export const views = {
+  '': overview,
+  problems: listOf('problems', 'Nothing needs attention.'),
+  hosts: listOf('hosts', 'No host has answered yet.'),
+  containers: listOf('containers', 'No container is attached. “weave attach” attaches one.'),
+  links: listOf('links', 'This host is alone. “weave invite” prints how another joins.'),
+  networks: listOf('networks', 'There is no network yet.'),
+  clients: listOf('clients', 'There are no WireGuard clients. “weave client add” adds one.'),
+  services: listOf('services', 'There are no services. “weave service export” adds one.'),
+  names: listOf('names', 'No name is registered. “weave dns-add” registers one.'),
+  policy,
+  rules: policy,
+};
