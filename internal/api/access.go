@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -82,6 +83,28 @@ func isOwnName(header string, names ...string) bool {
 		}
 		own, _, _ := strings.Cut(name, ".")
 		return own != "" && strings.EqualFold(own, label)
+	})
+}
+
+const foreignSiteText = "other web sites may not use this address; open it in the browser itself"
+
+// onlyOwnSite refuses what a browser requests for another site. That site could not read the answer, but it would make all hosts measure.
+// A link to the page is allowed. The Host header must name this host exactly, because anybody can register this host's name in a domain.
+func onlyOwnSite(listen string, next http.Handler) http.Handler {
+	flagged, _, _ := net.SplitHostPort(listen)
+	hostname, _ := os.Hostname()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
+		origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+		followsLink := r.URL.Path == "/" && r.Header.Get("Sec-Fetch-Dest") == "document"
+		switch {
+		case !isOwnName(r.Host) && !strings.EqualFold(host, flagged) && !strings.EqualFold(host, hostname):
+			http.Error(w, foreignHostText, http.StatusForbidden)
+		case origin != "" && !strings.EqualFold(origin, "http://"+r.Host), site != "" && site != "same-origin" && site != "none" && !followsLink:
+			http.Error(w, foreignSiteText, http.StatusForbidden)
+		default:
+			next.ServeHTTP(w, r)
+		}
 	})
 }
 

@@ -41,7 +41,7 @@ type Config struct {
 	// Spare is the control socket's path while the directory of Socket cannot be created. It may be empty.
 	Spare string
 	// HTTPAddr and StatusAddr are host:port for a read-only TCP listener, an absolute path for a unix socket, or "" for none. A unix socket
-	// at HTTPAddr serves all routes, and one at StatusAddr only the read-only routes.
+	// at HTTPAddr serves all routes, and one at StatusAddr only the read-only routes. Only a TCP listener at HTTPAddr serves the page.
 	HTTPAddr   string
 	StatusAddr string
 	Instance   string   // served at /instance
@@ -56,6 +56,8 @@ type Server struct {
 	frontends []frontend      // the control socket first
 	turn      chan struct{}   // semaphore for reports on TCP listeners
 	stopping  context.Context // ends when Run starts to shut down
+	page      *net.TCPAddr    // where the page is served; nil = nowhere
+	httpErr   error           // why the listener at HTTPAddr could not be opened
 }
 
 // frontend is a listener and its HTTP server.
@@ -76,18 +78,18 @@ func Listen(cfg Config, backends Backends) (*Server, error) {
 		return nil, fmt.Errorf("api: %w", diskfault.Explain(err, cfg.Socket, "WEAVE_RUN_DIR"))
 	}
 	s.add(control, cfg.Socket, true)
-	s.listenExtra("http-addr", cfg.HTTPAddr, true)
-	s.listenExtra("status-addr", cfg.StatusAddr, false)
+	s.httpErr = s.listenExtra("http-addr", cfg.HTTPAddr, true)
+	_ = s.listenExtra("status-addr", cfg.StatusAddr, false)
 	return s, nil
 }
 
-// listenExtra opens an optional listener. It serves all routes only if write is set and addr is a unix socket.
-func (s *Server) listenExtra(flag, addr string, write bool) {
+// listenExtra opens an optional listener, and logs the error that it returns.
+func (s *Server) listenExtra(flag, addr string, full bool) error {
 	var l net.Listener
 	var err error
 	switch {
 	case addr == "":
-		return
+		return nil
 	case strings.HasPrefix(addr, "/"):
 		l, err = listenUnix(addr)
 	default:
@@ -95,13 +97,15 @@ func (s *Server) listenExtra(flag, addr string, write bool) {
 	}
 	if err != nil {
 		s.cfg.Log.Warn("cannot listen; going on without it", "flag", flag, "addr", addr, "err", err)
-		return
+		return err
 	}
-	s.add(l, addr, write)
+	s.add(l, addr, full)
+	return nil
 }
 
-// add creates the frontend for a listener. addr is the configured address.
-func (s *Server) add(l net.Listener, addr string, write bool) {
+// add creates the frontend for a listener. addr is the configured address. With full set, a unix socket serves all routes, and a TCP
+// listener serves the page besides the read-only routes.
+func (s *Server) add(l net.Listener, addr string, full bool) {
 	srv := &http.Server{
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       requestTimeout,
@@ -111,10 +115,14 @@ func (s *Server) add(l net.Listener, addr string, write bool) {
 	}
 	switch {
 	case l.Addr().Network() != "unix":
+		routes := s.readRoutes()
+		if full && s.backends.Surveyor != nil {
+			routes, s.page = s.withPage(routes), l.Addr().(*net.TCPAddr)
+		}
 		l, srv.WriteTimeout = netutil.LimitListener(l, maxReaders), replyTimeout
-		srv.Handler = onlyOwnNames(addr, s.oneReport(s.guard(s.readRoutes())))
-	case write:
-		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.writeRoutes()))
+		srv.Handler = onlyOwnNames(addr, s.oneReport(s.guard(routes)))
+	case full:
+		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.withPageAddress(s.writeRoutes())))
 	default:
 		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.readRoutes()))
 	}
