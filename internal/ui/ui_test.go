@@ -1,0 +1,203 @@
+package ui_test
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/netns-tests/browser"
+)
+
+const (
+	firstRow = " tbody tr:first-child "
+	// seats is an expression for the position on the screen of each node of the map.
+	seats = `$$('.node').map(n => { const r = n.querySelector('rect').getBoundingClientRect();
+		return n.querySelector('title').textContent + '@' + Math.round(r.x + scrollX) + '/' + Math.round(r.y + scrollY); }).join(' ')`
+)
+
+func TestThreeHundredHosts(t *testing.T) {
+	const n = 300
+	f := newFleet(n)
+	f.first.Hosts[250].Problems = []string{"the disk is full"}
+	slow := &f.first.Hosts[0].Links[198]
+	slow.Path, slow.Via, slow.Problem, slow.Reason = "relayed", peerName(5)+"(node-5)", "takes a detour", "UDP does not arrive"
+	b, address := f.show(t)
+
+	b.Shows(".tile strong", "300", "3,000", "89,700", "44.9 Gbit/s")
+	b.Shows("#problems td.name", "node-250", "node-0 → node-199")
+	b.Shows("#hosts"+firstRow+".name", "node-250")
+	b.Shows("#links"+firstRow+":is(.path, .note)", "relayed via node-5", "takes a detour; UDP does not arrive")
+
+	b.Click("#links footer a", "All 89,700 links")
+	b.Shows("#links footer span", "Page 1 of 1,794")
+	b.Click("th button", "Round trip")
+	b.Shows("#links"+firstRow+":is(.host, .name, .rtt)", "node-299", "node-298", "90 ms")
+	b.Click("footer button", "Next")
+	b.Shows("#links"+firstRow+".name", "node-248")
+	b.Wait("$$('tbody tr').length", "50")
+	b.Press("/")
+	b.Type("relayed")
+	b.Shows("#links td.name", "node-199")
+
+	b.Click("nav a", "Policy")
+	b.Shows("#rules td.packets", "44,850", "0")
+	b.Click("#rules a", "allow web -> db tcp 5432")
+	b.Click("th button", "Packets")
+	b.Shows("#counts"+firstRow+"td", "node-299", "299", "60 B")
+
+	b.Click("nav a", "Map")
+	b.Wait("[$$('.node').length, $$('#map .line').length, texts('.caption text:first-child')]", "12,66,relayed, degraded")
+	b.Wait("texts('.node .label').includes('node-250') && texts('figcaption').includes('leaves out 288 hosts')", "true")
+	b.Open(address + "#/map/host/" + peerName(0))
+	b.Wait("[$$('.node').length, $$('#map .line').length, $$('#map .detour').length]", "13,12,1")
+
+	b.Open(address + "#/?q=newcomer")
+	b.Shows(".empty", "Nothing matches the search.")
+	h := inventHost(7, n)
+	h.Containers[0].Name = "newcomer"
+	f.send(h)
+	b.Shows("#containers td.name", "newcomer")
+}
+
+func TestPage(t *testing.T) {
+	f := newFleet(3)
+	tab, address := f.show(t)
+	subtest := func(name, fragment string, test func(*testing.T, *browser.Tab)) {
+		t.Run(name, func(t *testing.T) {
+			b := tab.For(t)
+			f.updates <- api.SurveyUpdate{Self: f.first.Self, Gone: []string{peerName(3), peerName(4)}, Hosts: f.first.Hosts, Catalogue: f.first.Catalogue}
+			b.Open(address + "#/")
+			b.Shows("#hosts td.name", "node-0", "node-1", "node-2")
+			b.Open(address + fragment)
+			test(t, b)
+		})
+	}
+
+	subtest("keyboard", "#/hosts", func(_ *testing.T, b *browser.Tab) {
+		b.Shows("h2", "Hosts 3")
+		b.Press("/")
+		b.Type("NODE-1")
+		b.Shows("td.name", "node-1")
+		b.Press("Enter", "Enter")
+		b.Shows("h1", "node-1")
+		b.Eval("history.back()")
+		b.Wait("[$('#search').value, texts('h2')]", "NODE-1,Hosts 1 of 3")
+		b.Press("Escape", "/")
+		for range 10 + 7 { // the tabs, then the headings up to Received
+			b.Press("Tab")
+		}
+		b.Wait("document.activeElement.textContent", "Received")
+		b.Press("Enter")
+		b.Wait("[document.activeElement.textContent, texts('[aria-sort=descending]'), location.hash]", "Received,Received,#/hosts?hosts=-received")
+	})
+
+	subtest("focus and selection survive a new order", "#/hosts?hosts=-sent", func(_ *testing.T, b *browser.Tab) {
+		b.Shows("td.name", "node-2", "node-1", "node-0")
+		b.Eval("[$$('td.name a')[2].focus(), getSelection().selectAllChildren($$('td.version')[2])]")
+		h := inventHost(0, 3)
+		for _, step := range []struct {
+			sent  uint64
+			order string
+		}{{1e9, "node-0,node-2,node-1"}, {15e5, "node-2,node-0,node-1"}, {0, "node-2,node-1,node-0"}} {
+			h.Rate.Sent = step.sent
+			f.send(h)
+			b.Shows("td.name", step.order)
+			b.Wait("[document.activeElement.textContent, getSelection()]", "node-0,1.0")
+		}
+	})
+
+	subtest("nodes stay still", "#/map", func(t *testing.T, b *browser.Tab) {
+		b.Wait("$$('#map .line').length", "3")
+		before := strings.Fields(b.Eval(seats))
+		f.updates <- api.SurveyUpdate{Self: f.first.Self, Gone: []string{peerName(1)}}
+		b.Shows(".node .label", "node-0", "node-2")
+		early := inventHost(3, 5)
+		early.NickName = "a-first"
+		f.send(early, inventHost(4, 5))
+		b.Wait("$$('.node').length", "4")
+		if after := b.Eval(seats) + " "; !strings.Contains(after, before[0]+" ") || !strings.Contains(after, before[2]+" ") {
+			t.Errorf("the nodes were at %s, and are at %s", before, after)
+		}
+		b.Eval("$('select').focus()")
+		b.Press("ArrowDown")
+		b.Shows("h1", "Neighbours of a-first")
+	})
+
+	subtest("odd names stay text in every view", "#/", func(t *testing.T, b *browser.Tab) {
+		odd := "<img src=x onerror=alert(1)>/?#%\u202e" + strings.Repeat("w", 100)
+		addr := netip.MustParseAddr("10.1.1.1")
+		f.updates <- api.SurveyUpdate{
+			Self: f.first.Self,
+			Hosts: []api.Host{{
+				Name: peerName(0), NickName: odd, Version: "1.0", Problems: []string{odd},
+				Containers: []api.Interface{{ID: odd, Name: odd, Network: odd, Addresses: []netip.Prefix{netip.PrefixFrom(addr, 8)}}},
+				Links:      []api.Link{{Address: odd, State: api.StateFailed, Problem: odd}},
+				Names:      []api.HostedName{{Name: odd, Address: addr, Owner: odd}},
+				Services:   []api.ServiceTarget{{Kind: "export", Proto: "tcp", At: odd, Target: odd, Address: "10.1.1.1:80", State: "down"}},
+				Policy:     &api.PolicyStatus{Version: 2, Default: "deny", Author: odd, Rules: []api.PolicyRule{{Line: 1, PolicyCount: api.PolicyCount{Text: odd}}}},
+			}, {Name: peerName(1), Silent: odd}, {Name: peerName(2)}},
+			Catalogue: &api.Catalogue{
+				Networks: []api.SurveyNetwork{{Name: odd, Problem: odd}}, Clients: []api.ClientStatus{{Name: odd, State: api.ClientUnusable, Fault: odd}},
+			},
+		}
+		b.Shows("#containers td.name", strings.Replace(odd, "\u202e", `\u202e`, 1))
+		defer b.Resize(1280, 800)
+		for _, width := range []int{1280, 820, 360} {
+			b.Resize(width, 800)
+			// Follow every link, and return the kinds of views and the faults.
+			got := b.Eval(`(async () => {
+				const seen = new Set(['#/']), faults = [];
+				for (const hash of seen) {
+					if (location.hash !== hash) await new Promise(done => { addEventListener('hashchange', done, {once: true}); location.hash = hash; });
+					if ($('main img') || document.title.startsWith('Not found') || /undefined|NaN|\[object/.test(texts('main'))) faults.push(hash);
+					if (document.documentElement.scrollWidth > innerWidth) faults.push('too wide: ' + hash);
+					$$('a[href]').forEach(a => seen.add(a.getAttribute('href')));
+				}
+				return [...new Set([...seen].map(hash => hash.split('/')[1])), ...faults].sort().join(' ').trim();
+			})()`)
+			if want := "client clients container containers host hosts link links map name names network networks policy problems rule service services"; got != want {
+				t.Errorf("at %d pixels:\n%s\nwant\n%s", width, got, want)
+			}
+		}
+	})
+
+	subtest("wrong addresses", "#/", func(_ *testing.T, b *browser.Tab) {
+		for _, fragment := range []string{"#/nosuch", "#/constructor", "#/host/%ff", "#/container", "#/map/host/nosuch", "#/link/a/b"} {
+			b.Open(address + "#/hosts?hosts=nosuch&hosts.page=-7")
+			b.Shows("td.name", "node-0", "node-1", "node-2")
+			b.Open(address + fragment)
+			b.Wait("document.title", "Not found · node-0 · weave")
+		}
+	})
+
+	subtest("dark and light", "#/", func(_ *testing.T, b *browser.Tab) {
+		for scheme, bright := range map[string]bool{"dark": false, "light": true} {
+			b.Prefer(scheme)
+			b.Wait(`getComputedStyle(document.documentElement).backgroundColor.match(/\d+/)[0] > 128`, fmt.Sprint(bright))
+		}
+	})
+
+	subtest("a hidden tab does not watch", "#/", func(t *testing.T, b *browser.Tab) {
+		// A headless browser has no windows to hide.
+		const hide = "[Object.defineProperty(document, 'hidden', {value: %v, configurable: true}), document.dispatchEvent(new Event('visibilitychange'))]"
+		b.Eval(fmt.Sprintf(hide, true))
+		b.Shows("#status .badge", "paused")
+		for tick, limit := time.Tick(10*time.Millisecond), time.After(time.Minute); f.watchers.Load() > 0; {
+			select {
+			case <-tick:
+			case <-limit:
+				t.Fatal("the stream is still open")
+			}
+		}
+		b.Eval(fmt.Sprintf(hide, false))
+		b.Shows("#status .badge", "live")
+	})
+
+	subtest("the browser enforces the content security policy", "#/", func(_ *testing.T, b *browser.Tab) {
+		b.Expect("TrustedHTML")
+		b.Wait("(() => { try { $('main').innerHTML = '<b>'; } catch (e) { return e.name; } })()", "TypeError")
+	})
+}
