@@ -45,11 +45,12 @@ func TestThreeHundredHosts(t *testing.T) {
 	b.Click("nav a", "Policy")
 	b.Shows("#rules td.packets", "44,850", "0")
 	b.Click("#rules a", "allow web -> db tcp 5432")
+	b.Shows("dd", "3", "44,850", "18 kB")
 	b.Click("th button", "Packets")
 	b.Shows("#counts"+firstRow+"td", "node-299", "299", "60 B")
 
 	b.Click("nav a", "Map")
-	b.Wait("[$$('.node').length, $$('#map .line').length, texts('.caption text:first-child')]", "12,66,relayed, degraded")
+	b.Wait("[$$('.node').length, $$('#map .line').length, texts('.caption text:first-of-type')]", "12,66,relayed, degraded")
 	b.Wait("texts('.node .label').includes('node-250') && texts('figcaption').includes('leaves out 288 hosts')", "true")
 	b.Open(address + "#/map/host/" + peerName(0))
 	b.Wait("[$$('.node').length, $$('#map .line').length, $$('#map .detour').length]", "13,12,1")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -21,6 +22,9 @@ import (
 const patience = 40 * time.Second
 
 var programs = []string{"chromium-headless-shell", "chrome-headless-shell", "chromium", "chromium-browser", "google-chrome"}
+
+// networkChanged is the error with which Chromium aborts new connections when an address of its host changes, as after a daemon's start.
+const networkChanged = "net::ERR_NETWORK_CHANGED"
 
 // Tab is a browser with one tab.
 type Tab struct {
@@ -36,6 +40,7 @@ type log struct {
 	origin     string
 	expected   []string
 	complaints []string
+	aborted    atomic.Bool // a request has failed with networkChanged
 }
 
 type params = map[string]any
@@ -130,6 +135,10 @@ func (l *log) note(event *cdp.Event) {
 	_ = json.Unmarshal(event.Params, &p) // other events have other fields
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if bytes.Contains(event.Params, []byte(networkChanged)) {
+		l.aborted.Store(true)
+		return
+	}
 	var bad bool
 	switch event.Method {
 	case "Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Page.javascriptDialogOpening":
@@ -137,7 +146,7 @@ func (l *log) note(event *cdp.Event) {
 	case "Log.entryAdded":
 		bad = p.Entry.Level == "error" || p.Entry.Level == "warning"
 	case "Network.requestWillBeSent":
-		bad = !strings.HasPrefix(p.Request.URL, l.origin)
+		bad = !strings.HasPrefix(p.Request.URL, l.origin) && !strings.HasPrefix(p.Request.URL, "data:") // of the browser's error page
 	}
 	if bad && !slices.ContainsFunc(l.expected, func(text string) bool { return bytes.Contains(event.Params, []byte(text)) }) {
 		l.complaints = append(l.complaints, event.Method+" "+string(event.Params))

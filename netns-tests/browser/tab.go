@@ -25,9 +25,13 @@ func (b *Tab) Open(address string) {
 	b.log.mu.Lock()
 	b.log.origin = u.Scheme + "://" + u.Host + "/"
 	b.log.mu.Unlock()
-	var result struct{ ErrorText string }
-	if b.call("Page.navigate", params{"url": address}, &result); result.ErrorText != "" {
-		b.t.Fatalf("open %s: %s", address, result.ErrorText)
+	for again := true; again; again = b.log.aborted.Load() {
+		b.log.aborted.Store(false)
+		var result struct{ ErrorText string }
+		if b.call("Page.navigate", params{"url": address}, &result); result.ErrorText != "" && result.ErrorText != networkChanged {
+			b.t.Fatalf("open %s: %s", address, result.ErrorText)
+		}
+		b.Wait("document.readyState", "complete")
 	}
 }
 
@@ -85,27 +89,44 @@ func (b *Tab) Wait(expression, want string) {
 // Shows waits until the texts of the selected elements are the wanted ones.
 func (b *Tab) Shows(selector string, want ...string) {
 	b.t.Helper()
-	b.Wait("texts("+Quote(selector)+")", strings.Join(want, ","))
+	b.Wait("texts("+quote(selector)+")", strings.Join(want, ","))
 }
 
-// Quote returns a text as a JavaScript literal.
-func Quote(text string) string {
+// quote returns a text as a JavaScript literal.
+func quote(text string) string {
 	literal, _ := json.Marshal(text)
 	return string(literal)
 }
 
-// Click waits for the first selected element with a text, and clicks on it with the mouse.
+// aim is a function that scrolls to an element and returns its middle. It cancels the next click if that misses the element.
+const aim = `e => {
+	window.hit = false;
+	addEventListener('click', click => {
+		window.hit = e.contains(click.target);
+		if (!window.hit) { click.preventDefault(); click.stopPropagation(); }
+	}, {capture: true, once: true});
+	e.scrollIntoView({block: 'center'});
+	const r = e.getClientRects()[0];
+	return [r.x + r.width / 2, r.y + r.height / 2];
+}`
+
+// Click waits for the first selected element with a text, and clicks on it with the mouse. It tries again if an update moves the element.
 func (b *Tab) Click(selector, text string) {
 	b.t.Helper()
-	element := fmt.Sprintf("$$(%s).find(e => e.textContent === %s)", Quote(selector), Quote(text))
-	b.Wait("Boolean("+element+")", "true")
-	var x, y float64
-	_, err := fmt.Sscan(b.Eval("(e => { e.scrollIntoView({block: 'center'}); const r = e.getClientRects()[0]; "+
-		"return `${r.x + r.width / 2} ${r.y + r.height / 2}`; })("+element+")"), &x, &y)
-	check(b.t, err)
-	for _, kind := range []string{"mousePressed", "mouseReleased"} {
-		b.call("Input.dispatchMouseEvent", params{"type": kind, "x": x, "y": y, "button": "left", "clickCount": 1}, nil)
+	element := fmt.Sprintf("$$(%s).find(e => e.textContent === %s)", quote(selector), quote(text))
+	for range 5 {
+		b.Wait("Boolean("+element+")", "true")
+		var x, y float64
+		_, err := fmt.Sscanf(b.Eval("("+aim+")("+element+")"), "%g,%g", &x, &y)
+		check(b.t, err)
+		for _, kind := range []string{"mousePressed", "mouseReleased"} {
+			b.call("Input.dispatchMouseEvent", params{"type": kind, "x": x, "y": y, "button": "left", "clickCount": 1}, nil)
+		}
+		if b.Eval("window.hit") == "true" {
+			return
+		}
 	}
+	b.t.Fatalf("clicks miss %s", element)
 }
 
 var namedKeys = map[string]struct {

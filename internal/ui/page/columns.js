@@ -1,6 +1,7 @@
 // columns.js defines the kinds of tables; table.js explains their fields.
 
-import { badge, bytes, lines, link, millis, number, percent, quiet, rate } from './format.js';
+import { h } from './dom.js';
+import { OK, badge, bytes, lines, link, millis, number, percent, quiet, rate } from './format.js';
 
 export const hostLink = host => host && link(host.label, 'host', host.Name);
 export const containerLink = c => link(c.label, 'container', c.host.Name, c.ID);
@@ -23,7 +24,8 @@ const numeric = (id, title, value, format = number) => ({
 });
 
 const state = { ...text('state', 'State', row => row.state, badge), rank: row => row.level };
-const note = title => ({ ...text('note', title, row => row.note), optional: true });
+const noteCell = row => (row.note && row.level === OK ? h('div', { class: 'brief', title: row.note }, row.note) : row.note);
+const note = title => ({ ...text('note', title, row => row.note, noteCell), optional: true });
 const name = (title, cell) => text('name', title, row => row.label, cell);
 const host = text('host', 'Host', row => row.host?.label, row => hostLink(row.host));
 const list = (id, title, items) => text(id, title, row => items(row)?.join(' '), row => lines(items(row)));
@@ -36,13 +38,13 @@ const counters = [numeric('packets', 'Packets', row => row.Packets), numeric('by
 const established = l => l.State === 'established';
 
 export const hosts = {
-  id: 'hosts', title: 'Hosts', order: ['state', 'name'], also: h => [h.Name, h.Addresses],
+  id: 'hosts', title: 'Hosts', order: ['state', 'name'], also: it => [it.Name, it.Addresses],
   columns: [
     name('Host', hostLink), state,
-    text('version', 'Version', h => h.Version && h.Version + (h.Rootless ? ', rootless' : '')),
-    numeric('containers', 'Containers', h => (h.known ? h.containerCount : undefined)),
-    numeric('links', 'Links', h => (h.known ? h.links.length : undefined)),
-    ...rates(h => h.known), note('Problem'),
+    text('version', 'Version', it => it.Version && it.Version + (it.Rootless ? ', rootless' : '')),
+    numeric('containers', 'Containers', it => (it.known ? it.containerCount : undefined)),
+    numeric('links', 'Links', it => (it.known ? it.links.length : undefined)),
+    ...rates(it => it.known), note('Problem'),
   ],
 };
 
@@ -107,7 +109,7 @@ export const names = {
 };
 
 export const rules = {
-  id: 'rules', title: 'Rules', order: ['line'],
+  id: 'rules', title: 'Rules and other counters', order: ['line'],
   columns: [{ ...text('line', 'Line', r => r.Line), rank: r => r.order }, name('Rule', r => link(r.label, 'rule', r.Text)), ...counters],
 };
 

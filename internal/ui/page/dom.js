@@ -19,18 +19,20 @@ const present = value => value != null && value !== false;
 
 // patch makes children the content of parent.
 export function patch(parent, ...children) {
-  const old = new Map([...parent.childNodes].map(node => [keys.get(node) ?? node, node]));
+  const stale = new Set(parent.childNodes);
+  const old = new Map([...stale].map(node => [keys.get(node), node]));
   const nodes = [];
   children.flat(Infinity).forEach((child, position) => {
     if (!present(child) || child === '') return;
     const key = `${child.tag} ${child.key === undefined ? position : '=' + child.key}`;
     const node = old.get(key) ?? create(parent, child.tag);
-    old.delete(key);
+    old.delete(key); // a second child with this key gets a node of its own
+    stale.delete(node);
     keys.set(node, key);
     update(node, child);
     nodes.push(node);
   });
-  old.forEach(node => node.remove());
+  stale.forEach(node => node.remove());
   arrange(parent, nodes);
 }
 

@@ -20,12 +20,13 @@ const ring = [
 const centre = { x: 590, y: 324 };
 
 // A layout places seats, of which -1 is the centre. curve returns the four points of the cubic Bézier curve between two nodes.
+// tight says that a seat after the first six is taken, so that a straight line could pass under a card.
 const wide = {
   width: 2 * centre.x,
   place: seat => ({ x: centre.x + (ring[seat]?.[0] ?? 0), y: centre.y + (ring[seat]?.[1] ?? 0) }),
-  curve(a, b) {
+  curve(a, b, tight) {
     const distance = Math.hypot(a.x - b.x, a.y - b.y);
-    const pull = a.seat < 0 ? 0 : distance < 460 ? 0.5 : b.seat >= 6 ? 0.35 : 0; // towards the centre, to clear the cards in between
+    const pull = a.seat < 0 || !tight ? 0 : distance < 460 ? 0.5 : b.seat >= 6 ? 0.35 : 0; // towards the centre
     return [a, between(between(a, b, 1 / 3), centre, pull), between(between(a, b, 2 / 3), centre, pull), b];
   },
 };
@@ -104,8 +105,9 @@ function drawCaptions(lines) {
     if (!at) return null;
     taken.push(at);
     const [upper, lower] = words(l);
+    const width = 6.2 * Math.max(upper.length, lower.length) + 14;
     return h('g', { key, class: `caption ${levelClass[l.level]}`, transform: `translate(${at.x} ${at.y})` },
-      h('text', { y: -3 }, upper), h('text', { y: 13, class: 'rest' }, lower));
+      h('rect', { x: -width / 2, y: -18, width, height: lower ? 38 : 22, rx: 8 }), h('text', { y: -3 }, upper), h('text', { y: 13, class: 'rest' }, lower));
   });
 }
 
@@ -119,9 +121,10 @@ function draw(id, middle, nodes, links) {
   const placed = new Map();
   [middle, ...seat(id, nodes)].forEach((node, i) => node && placed.set(node.name, { ...node, seat: i - 1, ...layout.place(i - 1, Boolean(middle)) }));
   const shown = links.filter(l => placed.has(l.host.Name) && placed.has(l.Peer ?? l.Address));
+  const tight = [...placed.values()].some(node => node.seat >= 6);
   const ways = shown.map(l => {
     const [a, b] = [placed.get(l.host.Name), placed.get(l.Peer ?? l.Address)].sort((p, q) => p.seat - q.seat);
-    return { l, a, b, key: `${a.name} ${b.name}`, points: layout.curve(a, b) };
+    return { l, a, b, key: `${a.name} ${b.name}`, points: layout.curve(a, b, tight) };
   }).sort((p, q) => p.a.seat - q.a.seat || p.b.seat - q.b.seat || p.l.level - q.l.level);
   const lines = [...group(ways, way => way.key).values()].map(([worse]) => worse);
   const crowded = lines.length > calmLines;

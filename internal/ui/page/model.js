@@ -51,7 +51,7 @@ function hostRow(h) {
   const byID = group(host.containers, c => c.ID);
   host.containerCount = byID.size;
   host.links = (h.Links ?? []).map(l => ({
-    ...l, ...linkState(l), host, key: keyOf(h.Name, l.Peer ?? l.Address), label: l.NickName || l.Peer || l.Address,
+    ...l, ...linkState(l), host, key: keyOf(h.Name, l.Peer, l.Address), label: l.NickName || l.Peer || l.Address,
   }));
   host.names = (h.Names ?? []).map(n => ({ ...n, host, key: keyOf(h.Name, n.Name, n.Address, n.Owner), container: byID.get(n.Owner)?.[0] }));
   host.services = [...group(h.Services ?? [], s => keyOf(h.Name, s.Kind, s.Proto, s.At))].map(([key, targets]) => serviceRow(host, key, targets));
