@@ -1,0 +1,96 @@
+package netnstests
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"weave.example/weave/netns-tests/browser"
+	"weave.example/weave/netns-tests/lab"
+)
+
+const markup = "<img src=x onerror=alert(1)>"
+
+// namedNS creates a network namespace that `weave attach` finds by its name.
+func namedNS(t *testing.T, name string) *lab.NS {
+	t.Helper()
+	ns, err := lab.NewNS(name, "container")
+	must(t, err)
+	t.Cleanup(func() { must(t, ns.Close()) })
+	return ns
+}
+
+// showsWithinASecond checks how soon the page lists a container after start has returned. A busy machine gets three attempts.
+func showsWithinASecond(t *testing.T, b *browser.Tab, prefix string, start func(name string)) {
+	t.Helper()
+	var took time.Duration
+	for i := range 3 {
+		name := prefix + strconv.Itoa(i)
+		start(name)
+		began := time.Now()
+		b.Wait(fmt.Sprintf("texts('#containers tbody').includes(%q)", name), "true")
+		if took = time.Since(began); took < time.Second {
+			t.Logf("%s showed after %v", name, took)
+			return
+		}
+	}
+	t.Errorf("the container showed after %v", took)
+}
+
+func TestPageFollowsTheNetwork(t *testing.T) {
+	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
+		other := l.Hosts[1]
+		launch(t, other, "--nickname", markup)
+		want := "http://127.0.0.1:6784/"
+		if o.user != nil { // root's daemon has the usual ports
+			launch(t, o.host, "--nickname", "root")
+			want = "http://127.0.0.1:6794/"
+		}
+		o.does("weave launch --nickname here " + other.IP)
+		o.prints("weave ui", want)
+		b := browser.New(t, o.host.Start)
+		b.Open(want)
+		b.Shows("#hosts td.name", markup, "here")
+		b.Shows("#hosts td.state", "ok", "ok")
+		b.Shows("#links td.state", "ok", "ok")
+
+		showsWithinASecond(t, b, "near", func(name string) { o.idle("weave run --name " + name + " --") })
+		showsWithinASecond(t, b, "far", func(name string) { run(t, other, "attach", namedNS(t, name).Name) })
+
+		run(t, other, "attach", "10.40.0.9/24", namedNS(t, markup).Name)
+		b.Click("#containers td.name a", markup)
+		b.Shows("h1, dd a, #interfaces td.address :first-child", markup, markup, "10.40.0.9/24")
+		b.Wait("$$('main img').length", "0")
+
+		b.Expect("net::ERR_") // the browser logs each request that fails
+		b.Eval("window.kept = true")
+		o.does("weave stop")
+		b.Shows("#status .badge", "away")
+		b.Shows("h1", markup)
+		run(t, other, "detach", markup)
+		o.does("weave launch --resume")
+		b.Shows("#status .badge, #notice p", "live")
+		b.Click("nav a", "Overview")
+		b.Shows("#hosts td.state", "ok", "ok")
+		b.Wait("[window.kept, texts('#containers td.name').includes('far0'), texts('#containers td.name').includes('<img')]", "true,true,false")
+	})
+}
+
+func TestUICommand(t *testing.T) {
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	o := rootOf(t, h)
+	listens(t, h.NS, "127.0.0.1:7000")
+	for addr, reason := range map[string]string{"": "--http-addr is empty", "127.0.0.1:7000": "address already in use"} {
+		o.does("weave launch --http-addr=" + addr)
+		refused(t, h, 1, reason+"; launch weave with a free address", "ui")
+		o.does("weave stop")
+	}
+	o.does("weave launch --http-addr 0.0.0.0:7001")
+	o.write("opener", "#!/bin/sh\necho \"$@\" >opened\n")
+	o.prints("BROWSER=./opener weave ui --open && cat opened", "http://127.0.0.1:7001/\nhttp://127.0.0.1:7001/")
+	if r := o.try("BROWSER=nosuch weave ui --open"); r.RC != 1 || !strings.Contains(r.Stderr, "cannot open a browser with nosuch") {
+		t.Error(r)
+	}
+}
