@@ -9,7 +9,7 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
 MODULE := $(shell $(GO) list -m)
 LDFLAGS := -s -w $(if $(VERSION),-X $(MODULE)/internal/api.Version=$(VERSION))
 
-.PHONY: all build install uninstall packages image plugin demo test test-kube test-vm test-engines test-science test-packages test-arm64 lint bench sim soak fuzz clean help
+.PHONY: all build install uninstall packages image plugin demo pictures test test-kube test-vm test-engines test-science test-packages test-arm64 lint bench sim soak fuzz clean help
 
 all: build
 
@@ -35,6 +35,11 @@ plugin: ## Docker's managed plugin for a swarm, for amd64 and arm64: directories
 
 demo: build ## three hosts and six containers on this machine, under a minute
 	@WEAVE_BIN=$(BIN) $(GO) run ./netns-tests/demo
+
+pictures: ## the pictures of the page in docs/, from four hosts with traffic (the font is Inter, if installed)
+	@scripts/tools.sh nft chromium-headless-shell
+	@$(MAKE) --no-print-directory build VERSION=
+	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) test -count=1 -run '^TestPageOfAShop$$' ./netns-tests -pictures $(CURDIR)/docs
 
 test: ## everything, with the race detector; ends with "N passed, N failed, N skipped"
 	@GO=$(GO) scripts/test.sh

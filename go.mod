@@ -8,6 +8,7 @@ require (
 	github.com/containers/common v0.57.5
 	github.com/containers/podman/v4 v4.9.5
 	github.com/flynn/noise v1.1.0
+	github.com/go-rod/rod v0.116.2
 	github.com/google/btree v1.1.2
 	github.com/google/go-cmp v0.7.0
 	github.com/google/nftables v0.3.0
@@ -57,6 +58,7 @@ require (
 	github.com/pkg/sftp v1.13.6 // indirect
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
 	github.com/syndtr/gocapability v0.0.0-20200815063812-42c35b437635 // indirect
+	github.com/ysmood/gson v0.7.3 // indirect
 	golang.org/x/term v0.47.0 // indirect
 	tags.cncf.io/container-device-interface v0.6.2 // indirect
 )

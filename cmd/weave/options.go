@@ -399,7 +399,7 @@ func daemonOptions(o *options) optionGroup {
 		},
 		{
 			flag: &cli.StringFlag{
-				Name: "http-addr", Usage: "status and report at `IP:port`", DefaultText: defaultHTTP + " or $WEAVE_HTTP_ADDR",
+				Name: "http-addr", Usage: "page, status and report at `IP:port`", DefaultText: defaultHTTP + " or $WEAVE_HTTP_ADDR",
 				Value: envOr("WEAVE_HTTP_ADDR", defaultHTTP),
 			},
 			env: "WEAVE_HTTP_ADDR", read: listenAddr(&o.Node.Listeners.HTTP),
