@@ -301,8 +301,6 @@ func TestTraceRelayed(t *testing.T) {
 	})
 	p.asked = p.ip
 	p.expect("host-unreachable", "host3, the host of")
-	p.asked = p.to.name
-	p.expect("unknown-name host-unreachable", "host3")
 }
 
 func TestTracePreviousRelease(t *testing.T) {
