@@ -55,6 +55,7 @@ type Host struct {
 	// Silent is why the host has not described itself. Only its name and nickname are known then. It is "" while the first
 	// answer is awaited, and Version is empty too.
 	Silent   string   `json:",omitempty"`
+	Down     bool     `json:",omitempty"` // it is Silent because it cannot be reached
 	Version  string   `json:",omitempty"`
 	Rootless bool     `json:",omitempty"`
 	Problems []string `json:",omitempty"` // of the host itself; links, networks and services have their own

@@ -46,6 +46,9 @@ var (
 	ErrSilent      = errors.New("does not answer; see 'weave status connections'")
 )
 
+// IsDown reports whether a call failed because its host cannot be reached.
+func IsDown(err error) bool { return errors.Is(err, ErrUnreachable) || errors.Is(err, ErrSilent) }
+
 // A Handler serves a call from a host, which may be this one. It writes the reply, and must return when ctx ends. Writes block while the
 // caller is behind. The caller gets the text of the error after all bytes.
 type Handler func(ctx context.Context, from peer.Name, request []byte, reply io.Writer) error

@@ -94,7 +94,7 @@ func (s *Survey) absent(v *peer.View) map[peer.Name]api.Host {
 	all := map[peer.Name]api.Host{}
 	for name, nickname := range s.Members() {
 		if v.Peer(name) == nil {
-			h := api.Host{Name: name.String(), NickName: nickname}
+			h := api.Host{Name: name.String(), NickName: nickname, Down: true}
 			h.Silent = fmt.Sprintf("%s is not reachable; if it is gone for good, run 'weave rmpeer %s'", h.Label(), name)
 			all[name] = h
 		}
@@ -135,7 +135,7 @@ func named(p *peer.PeerView) api.Host { return api.Host{Name: p.Name.String(), N
 // silent returns the entry of a host that has not described itself.
 func silent(p *peer.PeerView, why error) api.Host {
 	h := named(p)
-	h.Silent = why.Error()
+	h.Silent, h.Down = why.Error(), calls.IsDown(why)
 	return h
 }
 

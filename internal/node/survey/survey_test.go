@@ -128,7 +128,7 @@ func TestHostsComeAndGo(t *testing.T) {
 		defer stop()
 		silent := func(s api.Survey, host int, want string) {
 			t.Helper()
-			if h := s.Hosts[host]; !strings.HasPrefix(h.Silent, want) || h.Containers != nil {
+			if h := s.Hosts[host]; !strings.HasPrefix(h.Silent, want) || h.Containers != nil || h.Down == strings.Contains(want, "release") {
 				t.Errorf("got %+v, want %q", h, want)
 			}
 		}

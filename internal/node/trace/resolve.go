@@ -171,7 +171,7 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 		name, _, _ := strings.Cut(v.To.Peer, "(")
 		if hosts := s.FindHosts(name); len(hosts) == 1 && hosts[0].Silent != "" {
 			h := hosts[0]
-			e.Kind, e.Name, e.Host, e.Peer, e.Hidden, e.HostDown = diagnosis.Container, v.To.Name, h.Label(), h.Name, h.Silent, isDown(h.Silent)
+			e.Kind, e.Name, e.Host, e.Peer, e.Hidden, e.HostDown = diagnosis.Container, v.To.Name, h.Label(), h.Name, h.Silent, h.Down
 			return []diagnosis.End{e}
 		}
 	}
@@ -238,7 +238,7 @@ func (t *Tracer) rangeOf(a netip.Addr) *api.IPAMEntry {
 // unreachable returns the hosts that may have containers which the survey lacks because they are down.
 func unreachable(s api.Survey) (hosts []string) {
 	for _, h := range s.Hosts {
-		if isDown(h.Silent) {
+		if h.Down {
 			hosts = append(hosts, h.Label())
 		}
 	}

@@ -131,7 +131,7 @@ func (t *Tracer) examine(ctx context.Context, e *diagnosis.End, r openRequest) o
 	reply, err := ask[openReply](ctx, t, e, methodOpen, r)
 	switch {
 	case err != nil:
-		e.Hidden, e.HostDown = err.Error(), isDown(err.Error())
+		e.Hidden, e.HostDown = err.Error(), calls.IsDown(err)
 		return openReply{}
 	case reply.Stopped:
 		e.Stopped, e.Hidden = true, e.Name+" has stopped"
@@ -149,9 +149,4 @@ func ask[R any](ctx context.Context, t *Tracer, e *diagnosis.End, method string,
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return calls.Ask[R](ctx, t.host.Calls, host, method, request)
-}
-
-// isDown reports whether a call's error, or the reason why a survey lacks a host, says that the host cannot be reached.
-func isDown(text string) bool {
-	return strings.HasSuffix(text, calls.ErrSilent.Error()) || strings.Contains(text, " is not reachable; ")
 }
