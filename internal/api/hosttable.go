@@ -1,0 +1,203 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+)
+
+// Awaited reports whether a survey still waits for the host's first answer.
+func (h Host) Awaited() bool { return h.Silent == "" && h.Version == "" }
+
+// Label returns the name by which users know a link's other end.
+func (l Link) Label() string { return cmp.Or(l.NickName, l.Peer, l.Address) }
+
+// AllProblems lists why a host is silent, its own problems, and those of its links and services.
+func (h Host) AllProblems() []string {
+	list := []string{}
+	if h.Silent != "" {
+		list = append(list, h.Silent)
+	}
+	list = append(list, h.Problems...)
+	for _, l := range h.Links {
+		if l.Problem != "" {
+			list = append(list, "link to "+l.Label()+": "+l.Problem)
+		}
+	}
+	for _, t := range h.Services {
+		if t.State == "down" {
+			list = append(list, fmt.Sprintf("service %s/%s: the target %s is down", t.At, t.Proto, t.Target))
+		}
+	}
+	return list
+}
+
+// HostSummary is a row of `weave status --all-hosts`.
+type HostSummary struct {
+	Name, NickName string
+	Error          string `json:",omitempty"` // why the host has not described itself; the numbers are 0 then
+	Version        string
+	Rootless       bool
+	Containers     int
+	Links          int
+	Established    int // of the links
+	Problems       []string
+}
+
+// Summary counts a host's containers and links.
+func (h Host) Summary() HostSummary {
+	s := HostSummary{Name: h.Name, NickName: h.NickName, Error: h.absence(), Version: h.Version, Rootless: h.Rootless, Problems: h.AllProblems()}
+	if s.Error != "" {
+		return s
+	}
+	ids := map[string]bool{}
+	for _, c := range h.Containers {
+		ids[c.ID] = true
+	}
+	s.Containers, s.Links = len(ids), len(h.Links)
+	for _, l := range h.Links {
+		if l.State == StateEstablished {
+			s.Established++
+		}
+	}
+	return s
+}
+
+// absence says why a host has not described itself, or returns "".
+func (h Host) absence() string {
+	if h.Awaited() {
+		return h.Label() + " has not answered yet"
+	}
+	return h.Silent
+}
+
+// byLabel returns the hosts in the order of their nicknames.
+func (s Survey) byLabel() []Host {
+	return slices.SortedStableFunc(slices.Values(s.Hosts), func(a, b Host) int { return strings.Compare(a.Label(), b.Label()) })
+}
+
+// Summaries returns the data of `weave status --all-hosts`.
+func (s Survey) Summaries() []HostSummary {
+	list := []HostSummary{}
+	for _, h := range s.byLabel() {
+		list = append(list, h.Summary())
+	}
+	return list
+}
+
+// RenderHosts returns the output of `weave status --all-hosts`: a row for each host, with its problems below it.
+func RenderHosts(list []HostSummary) string {
+	rows := []notedRow{{cells: []string{"HOST", "NAME", "VERSION", "CONTAINERS", "LINKS", "PROBLEMS"}}}
+	for _, h := range list {
+		containers, links := "", ""
+		if h.Error == "" {
+			containers, links = strconv.Itoa(h.Containers), fmt.Sprintf("%d/%d", h.Established, h.Links)
+		}
+		rows = append(rows, notedRow{[]string{h.NickName, h.Name, h.Version, containers, links, strconv.Itoa(len(h.Problems))}, h.Problems})
+	}
+	return notedTable(rows)
+}
+
+// HostContainers is one host's part of `weave ps --all-hosts`.
+type HostContainers struct {
+	Name, NickName string
+	Error          string `json:",omitempty"` // why the host has not described itself
+	Containers     []ListedInterface
+}
+
+// ListedInterface is an Interface without its rate.
+type ListedInterface struct {
+	ID, Name, Network, MAC string
+	Addresses              []netip.Prefix
+}
+
+// ListContainers returns the containers of each host, sorted by name. With names, it returns only the containers that FindContainers finds,
+// and the names for which it finds none.
+func (s Survey) ListContainers(names []string) (list []HostContainers, unknown []string) {
+	type key struct{ host, id, mac string }
+	asked := map[key]bool{}
+	for _, name := range names {
+		found := s.FindContainers(name)
+		if found == nil {
+			unknown = append(unknown, name)
+		}
+		for _, p := range found {
+			for _, c := range p.Interfaces {
+				asked[key{p.Host.Name, c.ID, c.MAC}] = true
+			}
+		}
+	}
+	list = []HostContainers{}
+	for _, h := range s.byLabel() {
+		own := []ListedInterface{}
+		for _, c := range h.Containers {
+			if len(names) == 0 || asked[key{h.Name, c.ID, c.MAC}] {
+				own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, orEmpty(c.Addresses)})
+			}
+		}
+		slices.SortStableFunc(own, func(a, b ListedInterface) int { return strings.Compare(a.Name, b.Name) })
+		list = append(list, HostContainers{h.Name, h.NickName, h.absence(), own})
+	}
+	return list, unknown
+}
+
+// RenderHostContainers returns the output of `weave ps --all-hosts`: a row for each interface, and one for each host that does not answer.
+func RenderHostContainers(list []HostContainers) string {
+	names := peerNames{}
+	for _, h := range list {
+		names[h.NickName]++
+	}
+	rows := []notedRow{{cells: []string{"HOST", "CONTAINER", "ID", "NETWORK", "MAC", "ADDRESSES"}}}
+	for _, h := range list {
+		host := names.of(h.Name, h.NickName)
+		if h.Error != "" {
+			rows = append(rows, notedRow{[]string{host, "", "", "", "", ""}, []string{h.Error}})
+		}
+		for _, c := range h.Containers {
+			if isEngineID(c.ID) {
+				c.ID = c.ID[:12]
+			}
+			rows = append(rows, notedRow{cells: []string{host, c.Name, c.ID, c.Network, c.MAC, strings.Join(Texts(c.Addresses), " ")}})
+		}
+	}
+	return notedTable(rows)
+}
+
+// notedRow is a row of a table, and the lines below it.
+type notedRow struct{ cells, notes []string }
+
+// notedTable aligns the cells of rows, shows empty ones as "-", and indents the notes. It escapes all texts.
+func notedTable(rows []notedRow) string {
+	var table strings.Builder
+	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	for _, row := range rows {
+		cells := make([]string, len(row.cells))
+		for i, text := range row.cells {
+			cells[i] = cmp.Or(OneLine(text), "-")
+		}
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
+	}
+	_ = w.Flush() // a Builder does not fail
+
+	// The notes are added afterwards, because a line without cells would end tabwriter's columns.
+	aligned := strings.SplitAfter(table.String(), "\n")
+	var b strings.Builder
+	for i, row := range rows {
+		b.WriteString(aligned[i])
+		for _, note := range row.notes {
+			if note != "" {
+				b.WriteString(noteIndent + OneLine(note) + "\n")
+			}
+		}
+	}
+	return b.String()
+}
+
+// OneLine is like Visible, but also escapes newlines and tabs, with which a text could forge rows and cells.
+func OneLine(text string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(Visible(text), "\n", `\n`), "\t", `\t`)
+}
