@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -10,16 +13,38 @@ import (
 )
 
 func (inv *invocation) statusVerb() *cli.Command {
-	return &cli.Command{Name: "status", ArgsUsage: "[targets|connections|peers|dns|ipam|networks]", Usage: "show a summary, or one part in detail", Action: inv.status}
+	return &cli.Command{
+		Name: "status", ArgsUsage: "[targets|connections|peers|dns|ipam|networks]", Usage: "show a summary, or one part in detail", Action: inv.status,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "all-hosts", Usage: "ask every host; the summary is one row per host"},
+			&cli.BoolFlag{Name: "json", Usage: "print JSON; with --watch, one value per line"},
+			&cli.BoolFlag{Name: "watch", Usage: "show each change until Ctrl-C"},
+		},
+	}
 }
 
 func (inv *invocation) psVerb() *cli.Command {
-	return &cli.Command{Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps}
+	return &cli.Command{
+		Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "all-hosts", Usage: "list those of every host; <target> may also be an address, or end in @HOST"},
+			&cli.BoolFlag{Name: "json", Usage: "print JSON"},
+		},
+	}
 }
 
 // status prints the daemon's status. The summary has an empty line before and after it. Every failure has exit code 1.
 func (inv *invocation) status(c *cli.Context) error {
 	sub := strings.Join(c.Args().Slice(), " ")
+	if c.Bool("all-hosts") || c.Bool("json") || c.Bool("watch") {
+		if !api.IsStatusPart(sub) {
+			return invalidPart(c, sub)
+		}
+		if code, message := inv.outcome(inv.statusWithOptions(c, sub)); code != 0 {
+			return &exitError{codeFailed, message}
+		}
+		return nil
+	}
 	fetch := func() (string, error) { return inv.client().Status(c.Context, sub) }
 	if sub == "connections" && inv.onTerminal() {
 		fetch = func() (string, error) { return inv.client().ConnectionTable(c.Context) }
@@ -33,14 +58,102 @@ func (inv *invocation) status(c *cli.Context) error {
 	}
 	code, message := inv.outcome(err)
 	if code == codeNotFound && sub != "" && sub != "networks" { // a 404 for networks means an older daemon, not a wrong subcommand
-		return usageError("Invalid 'weave status' sub-command: "+sub, synopsis(c.Command))
+		return invalidPart(c, sub)
 	}
 	return &exitError{codeFailed, message}
+}
+
+func invalidPart(c *cli.Context, part string) error {
+	return usageError("Invalid 'weave status' sub-command: "+part, synopsis(c.Command))
+}
+
+// statusWithOptions prints a part of the status, of one host or of all, once or at each change.
+func (inv *invocation) statusWithOptions(c *cli.Context, part string) error {
+	s := statusQuery{client: inv.client(), PartRequest: api.PartRequest{Part: part, Form: api.FormText}, allHosts: c.Bool("all-hosts")}
+	switch {
+	case c.Bool("json"):
+		s.Form, s.indent = api.FormJSON, inv.onTerminal() || !c.Bool("watch")
+	case inv.onTerminal():
+		s.Form = api.FormTable
+	}
+	if c.Bool("watch") {
+		return inv.watchStatus(c.Context, s)
+	}
+	text, _, err := s.fetch(c.Context)
+	return inv.print(text, err)
+}
+
+// A statusQuery is what the user asked `weave status` for.
+type statusQuery struct {
+	client *api.Client
+	api.PartRequest
+	allHosts bool
+	indent   bool // JSON
+}
+
+// fetch returns the output, and the number of hosts that were asked.
+func (s statusQuery) fetch(ctx context.Context) (text string, hosts int, err error) {
+	switch {
+	case !s.allHosts:
+		if text, err = s.client.Part(ctx, s.PartRequest); s.Form == api.FormJSON {
+			text = s.json(json.RawMessage(text))
+		}
+		return text, 1, err
+	case s.Part == "":
+		survey, err := s.client.Survey(ctx, false)
+		return s.summaries(survey), len(survey.Hosts), err
+	}
+	parts, err := s.client.Parts(ctx, s.PartRequest)
+	if s.Form == api.FormJSON {
+		return s.json(parts), len(parts), err
+	}
+	return api.RenderParts(parts, s.Form), len(parts), err
+}
+
+// follow calls show with the output again and again, until ctx ends or the daemon fails to answer.
+func (s statusQuery) follow(ctx context.Context, show func(string)) error {
+	if s.allHosts && s.Part == "" {
+		complete := false
+		return s.client.WatchSurvey(ctx, func(survey api.Survey) error {
+			if complete = complete || !slices.ContainsFunc(survey.Hosts, api.Host.Awaited); complete {
+				show(s.summaries(survey))
+			}
+			return nil
+		})
+	}
+	for {
+		text, hosts, err := s.fetch(ctx)
+		if err != nil {
+			return err
+		}
+		show(text)
+		if !sleep(ctx, api.SurveyInterval(hosts)) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (s statusQuery) summaries(survey api.Survey) string {
+	if s.Form == api.FormJSON {
+		return s.json(survey.Summaries())
+	}
+	return api.RenderHosts(survey.Summaries())
+}
+
+func (s statusQuery) json(v any) string {
+	if s.indent {
+		return indentedJSON(v)
+	}
+	text, _ := json.Marshal(v) // plain data
+	return string(text) + "\n"
 }
 
 // ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. If one name is unknown, it prints the others
 // and then fails.
 func (inv *invocation) ps(c *cli.Context) error {
+	if c.Bool("all-hosts") || c.Bool("json") {
+		return inv.psFromSurvey(c)
+	}
 	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
 	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 1 {
 		for _, name := range c.Args().Slice() {
@@ -53,4 +166,26 @@ func (inv *invocation) ps(c *cli.Context) error {
 		return nil
 	}
 	return inv.print(text, err)
+}
+
+// psFromSurvey lists the containers of all hosts, or those of this one as JSON. Like ps, it fails at the end if a name is unknown.
+func (inv *invocation) psFromSurvey(c *cli.Context) error {
+	survey, err := inv.client().Survey(c.Context, false)
+	if err != nil {
+		return err
+	}
+	if !c.Bool("all-hosts") {
+		survey.Hosts = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Name != survey.Self })
+	}
+	list, unknown := survey.ListContainers(c.Args().Slice())
+	text := api.RenderHostContainers(list)
+	if c.Bool("json") {
+		text = indentedJSON(list)
+	}
+	errs := []error{inv.print(text, nil)}
+	for _, name := range unknown {
+		_, err := survey.FindContainer(name)
+		errs = append(errs, errors.New(err.Error())) // outcome would show the first StatusError only
+	}
+	return errors.Join(errs...)
 }
