@@ -117,6 +117,7 @@ func (inv *invocation) redrawChanges(ctx context.Context, u update[string], upda
 		}
 		select {
 		case <-ctx.Done():
+			_, _ = io.WriteString(inv.stdout, "\r"+eraseLine) // the echo of Ctrl-C
 			return nil
 		case <-resized:
 			drawn = ""

@@ -15,7 +15,7 @@ import (
 type order string
 
 const (
-	byRate order = "rate" // sent plus received
+	byRate order = "rate"
 	byRTT  order = "rtt"
 	byLoss order = "loss"
 	byName order = "name"
@@ -23,11 +23,15 @@ const (
 
 var orders = []order{byRate, byRTT, byLoss, byName}
 
+// load returns the number that byRate compares. Received traffic counts a little less, or the two ends of a transfer would swap places with
+// every survey.
+func load(r api.Rate) float64 { return float64(r.Sent) + 0.9*float64(r.Received) }
+
 func (o order) compare(a, b *row) int {
 	var c int
 	switch o {
 	case byRate:
-		c = cmp.Compare(b.rate.Sent+b.rate.Received, a.rate.Sent+a.rate.Received)
+		c = cmp.Compare(load(b.rate), load(a.rate))
 	case byRTT:
 		c = cmp.Compare(b.rtt, a.rtt)
 	case byLoss:

@@ -81,10 +81,10 @@ func wrap(text string, cells, indent int) (lines []string) {
 	}
 }
 
-// Page escapes and wraps text for a screen. If the text is too long, the last line says how much is missing.
+// Page escapes and clips text for a screen. If the text is too long, the last line says how much is missing.
 func Page(text string, width, height int) (lines []string) {
 	for line := range strings.Lines(text) {
-		lines = append(lines, wrap(api.OneLine(strings.TrimSuffix(line, "\n")), width, 4)...)
+		lines = append(lines, clip(api.OneLine(strings.TrimSuffix(line, "\n")), width))
 	}
 	if height = max(height, 1); len(lines) > height {
 		lines = append(lines[:height-1], clip(fmt.Sprintf("… and %d more lines", len(lines)-height+1), width))

@@ -286,8 +286,11 @@ func TestTexts(t *testing.T) {
 			t.Errorf("pad(%q) = %q, want %q", text, got, want)
 		}
 	}
-	want := []string{"one two three four", "    five", "", `\u001b[2J`, "… and 2 more lines"}
-	if got := Page("one two three four five\n\n\x1b[2J\nsix\nseven\n", 20, 5); !slices.Equal(got, want) {
+	if got := wrap("one two three four five", 20, 4); !slices.Equal(got, []string{"one two three four", "    five"}) {
+		t.Errorf("wrap returned %q", got)
+	}
+	want := []string{"one two three four …", "", `\u001b[2J`, "… and 2 more lines"}
+	if got := Page("one two three four five\n\n\x1b[2J\nsix\nseven\n", 20, 4); !slices.Equal(got, want) {
 		t.Errorf("Page returned %q", got)
 	}
 }
