@@ -48,9 +48,9 @@ type metrics struct{ n *node }
 
 func (n *node) metricsHandler() http.Handler {
 	r := prometheus.NewRegistry()
-	r.MustRegister(metrics{n}, collectors.NewGoCollector(),
+	r.MustRegister(metrics{n}, health{n}, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	r.MustRegister(expose.Metrics{Services: n.exposure.Services})
+	r.MustRegister(expose.Metrics{Services: n.exposure.Services}, newTrafficTotal(n.trafficSources))
 	if n.ipam != nil {
 		r.MustRegister(allocator.Metrics{Loop: n.ipam})
 	}
