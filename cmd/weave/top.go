@@ -95,11 +95,11 @@ const (
 )
 
 // interact passes keys and updates to the model and draws it.
-func (inv *invocation) interact(ctx context.Context, d *display, model *top.Model, updates <-chan update[api.Survey]) error {
+func (inv *invocation) interact(ctx context.Context, d *display, model *top.Model, updates <-chan delivery[api.Survey]) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGWINCH, syscall.SIGCONT)
 	defer signal.Stop(signals)
-	var waiting *update[api.Survey] // the latest update, if the model does not have it yet
+	var waiting *delivery[api.Survey] // the latest update, if the model does not have it yet
 	typed, rested := d.typed(), time.After(firstRest)
 	for changed := true; ; {
 		if waiting != nil && rested == nil {

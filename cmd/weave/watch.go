@@ -15,25 +15,25 @@ import (
 
 const reconnectInterval = 500 * time.Millisecond
 
-// An update is a value from the daemon, or the reason why there is none.
-type update[T any] struct {
+// A delivery is a value from the daemon, or the reason why there is none.
+type delivery[T any] struct {
 	value T
 	err   error
 }
 
 // subscribe runs follow in a goroutine, and again whenever it fails, until stop is called. The channel gets each value and each failure.
-func subscribe[T any](ctx context.Context, follow func(context.Context, func(T)) error) (_ <-chan update[T], stop func()) {
-	updates := make(chan update[T])
+func subscribe[T any](ctx context.Context, follow func(context.Context, func(T)) error) (_ <-chan delivery[T], stop func()) {
+	updates := make(chan delivery[T])
 	return updates, alongside(ctx, func(ctx context.Context) {
-		send := func(u update[T]) {
+		send := func(u delivery[T]) {
 			select {
 			case updates <- u:
 			case <-ctx.Done():
 			}
 		}
 		pollUntil(ctx, reconnectInterval, func() bool {
-			if err := follow(ctx, func(value T) { send(update[T]{value: value}) }); ctx.Err() == nil {
-				send(update[T]{err: err})
+			if err := follow(ctx, func(value T) { send(delivery[T]{value: value}) }); ctx.Err() == nil {
+				send(delivery[T]{err: err})
 			}
 			return ctx.Err() != nil
 		})
@@ -53,7 +53,7 @@ func (inv *invocation) watchStatus(ctx context.Context, s statusQuery) error {
 	defer cancel()
 	updates, stop := subscribe(ctx, s.follow)
 	defer stop()
-	var u update[string]
+	var u delivery[string]
 	select {
 	case <-ctx.Done():
 		return nil
@@ -69,7 +69,7 @@ func (inv *invocation) watchStatus(ctx context.Context, s statusQuery) error {
 }
 
 // printChanges prints u and each update that differs from the one before. With stamped set, a line with the time precedes each.
-func (inv *invocation) printChanges(ctx context.Context, u update[string], updates <-chan update[string], stamped bool) error {
+func (inv *invocation) printChanges(ctx context.Context, u delivery[string], updates <-chan delivery[string], stamped bool) error {
 	var last *string
 	for warned := false; ; {
 		switch {
@@ -95,7 +95,7 @@ func (inv *invocation) printChanges(ctx context.Context, u update[string], updat
 }
 
 // redrawChanges keeps the latest update on the terminal. The last one stays there when the command ends.
-func (inv *invocation) redrawChanges(ctx context.Context, u update[string], updates <-chan update[string]) error {
+func (inv *invocation) redrawChanges(ctx context.Context, u delivery[string], updates <-chan delivery[string]) error {
 	resized := make(chan os.Signal, 1)
 	signal.Notify(resized, syscall.SIGWINCH, syscall.SIGCONT)
 	defer signal.Stop(resized)
