@@ -2,6 +2,7 @@ package netnstests
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -90,6 +91,12 @@ func TestAllHosts(t *testing.T) {
 		run(t, h2, "stop")
 		top.shows("Out of date: weave is")
 		watch.shows("weave is (not running|restarting)")
+		eventually(t, soon, func() error {
+			if text, _ := os.ReadFile(targets.stderr); len(text) == 0 {
+				return errors.New("status --watch does not warn of the stop")
+			}
+			return nil
+		})
 		launch(t, h2, append(second, h3.IP)...)
 		late := container(t, h2, "10.2.1.3/24")
 		top.shows(late.Name + " +host2")
