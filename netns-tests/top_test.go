@@ -34,6 +34,7 @@ func TestAllHosts(t *testing.T) {
 	waitMesh(t, l.Hosts...)
 	web, db := container(t, h1, "10.2.1.1/24"), container(t, h2, "10.2.1.2/24")
 	pings(t, web, "10.2.1.2", soon)
+	run(t, h2, "expose") // it now owns addresses, and so is missed while it is down
 
 	const old = "host3 runs an earlier release of weave; upgrade it"
 	t.Run("status and ps", func(t *testing.T) {
@@ -90,6 +91,7 @@ func TestAllHosts(t *testing.T) {
 
 		run(t, h2, "stop")
 		top.shows("Out of date: weave is")
+		matches(t, h1, []string{"targets", "--all-hosts"}, `(?m)^host2: error: .* is not reachable`)
 		watch.shows("weave is (not running|restarting)")
 		eventually(t, soon, func() error {
 			if text, _ := os.ReadFile(targets.stderr); len(text) == 0 {

@@ -13,7 +13,7 @@ import (
 
 // AllHosts fetches the status of every host.
 type AllHosts interface {
-	// Parts asks each reachable host for a part of its status. It returns one entry per host, also for those that fail.
+	// Parts asks each host for a part of its status. It returns one entry per host, also for those that fail.
 	Parts(ctx context.Context, q PartRequest) []HostPart
 }
 

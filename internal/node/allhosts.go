@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -34,13 +36,15 @@ func (n *node) openAllHosts() {
 func (a allHosts) Parts(ctx context.Context, q api.PartRequest) []api.HostPart {
 	ctx, cancel := context.WithTimeout(ctx, statusTime)
 	defer cancel()
-	peers := a.n.mesh.View.Load().Peers
-	parts := make([]api.HostPart, len(peers))
+	nicks := a.n.rangeOwners() // a call to one that is down fails at once
+	maps.Copy(nicks, nicknames(a.n.mesh.View.Load()))
+	hosts := slices.SortedFunc(maps.Keys(nicks), peer.Name.Compare)
+	parts := make([]api.HostPart, len(hosts))
 	var askers errgroup.Group
 	askers.SetLimit(statusAskers)
-	for i, p := range peers {
+	for i, name := range hosts {
 		askers.Go(func() error {
-			parts[i] = a.ask(ctx, p, q)
+			parts[i] = a.ask(ctx, name, nicks[name], q)
 			return nil
 		})
 	}
@@ -48,9 +52,9 @@ func (a allHosts) Parts(ctx context.Context, q api.PartRequest) []api.HostPart {
 	return parts
 }
 
-func (a allHosts) ask(ctx context.Context, p *peer.PeerView, q api.PartRequest) api.HostPart {
-	part := api.HostPart{Name: p.Name.String(), NickName: p.Nickname}
-	text, err := calls.Ask[string](ctx, a.n.calls, p.Name, methodStatus, q)
+func (a allHosts) ask(ctx context.Context, name peer.Name, nickname string, q api.PartRequest) api.HostPart {
+	part := api.HostPart{Name: name.String(), NickName: nickname}
+	text, err := calls.Ask[string](ctx, a.n.calls, name, methodStatus, q)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		part.Error = fmt.Sprintf("its answer did not arrive within %v; run the command on that host", statusTime)
