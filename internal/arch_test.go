@@ -166,6 +166,7 @@ var rules = map[string]rule{
 		may:    []string{"stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
 		reason: "it runs beside the daemon; its caller attaches the namespace",
 	},
+	"internal/top": {may: []string{"internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/check": {
 		may:    []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
@@ -232,7 +233,7 @@ var rules = map[string]rule{
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
 	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
-	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox", "internal/lab", "internal/run"}, reason: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
+	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox", "internal/lab", "internal/run", "internal/top"}, reason: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
 	"internal":         {},
 	"netns-tests":      {may: append([]string{"netns-tests/browser", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
 	"netns-tests/lab":  {reason: "the harness must build hosts without the code it tests"},

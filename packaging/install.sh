@@ -37,6 +37,8 @@ files() {
 644 completion/weave.zsh ${ZSHDIR:-$prefix/share/zsh/site-functions}/_weave
 644 completion/weave.fish $prefix/share/fish/vendor_completions.d/weave.fish
 644 copyright $prefix/share/doc/weave/copyright
+644 monitoring/grafana-dashboard.json $prefix/share/weave/grafana-dashboard.json
+644 monitoring/prometheus-alerts.yml $prefix/share/weave/prometheus-alerts.yml
 644 systemd/user/weave.service $units/user/weave.service
 END
   [ -n "$user" ] || cat <<END

@@ -72,6 +72,8 @@ func TestInstallAndUninstall(t *testing.T) {
 		"-rw-r--r-- /opt/weave/share/fish/vendor_completions.d/weave.fish",
 		"-rw-r--r-- /opt/weave/share/man/man1/weave.1",
 		"-rw-r--r-- /opt/weave/share/weave/apparmor-profile",
+		"-rw-r--r-- /opt/weave/share/weave/grafana-dashboard.json",
+		"-rw-r--r-- /opt/weave/share/weave/prometheus-alerts.yml",
 		"-rw-r--r-- /opt/weave/share/zsh/site-functions/_weave",
 		"-rwxr-xr-x /opt/weave/bin/weave",
 	}

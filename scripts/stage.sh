@@ -9,7 +9,7 @@ weave=$1 dir=$2
 runnable=$(realpath "${RUNNABLE:-$weave}")
 rm -rf "$dir"
 mkdir -p "$dir/completion"
-cp -R packaging/install.sh packaging/weave.conf packaging/apparmor-profile packaging/systemd packaging/scripts "$dir"
+cp -R packaging/install.sh packaging/weave.conf packaging/apparmor-profile packaging/systemd packaging/scripts packaging/monitoring "$dir"
 [ "$weave" != /dev/null ] || exit 0 # to uninstall
 install -m 755 "$weave" "$dir/weave"
 says() { env -i HOME='~' "$runnable" "$@"; } # defaults in the help depend on the environment

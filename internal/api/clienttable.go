@@ -1,41 +1,19 @@
 package api
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
-	"text/tabwriter"
 	"time"
 )
 
 // RenderClients returns the output of `weave client list`: a row for each client. Indented lines below a row give what the client routes,
 // and its fault.
 func RenderClients(list []ClientStatus, now time.Time) string {
-	var table strings.Builder
-	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tADDRESS\tSTATE\tHOST\tENDPOINT\tHANDSHAKE\tRECEIVED\tSENT\tEXPIRES")
+	rows := []notedRow{{cells: []string{"NAME", "ADDRESS", "STATE", "HOST", "ENDPOINT", "HANDSHAKE", "RECEIVED", "SENT", "EXPIRES"}}}
 	for _, c := range list {
-		cells := clientRow(c, now)
-		for i, text := range cells {
-			cells[i] = cmp.Or(oneLine(text), "-")
-		}
-		fmt.Fprintln(w, strings.Join(cells, "\t"))
+		rows = append(rows, notedRow{clientRow(c, now), []string{clientRouting(c), c.Fault}})
 	}
-	w.Flush()
-
-	// The notes are added afterwards, because a line without cells would end tabwriter's columns.
-	rows := strings.SplitAfter(table.String(), "\n")
-	var b strings.Builder
-	b.WriteString(rows[0])
-	for i, c := range list {
-		b.WriteString(rows[i+1])
-		for _, note := range []string{clientRouting(c), oneLine(c.Fault)} {
-			if note != "" {
-				b.WriteString(noteIndent + note + "\n")
-			}
-		}
-	}
-	return b.String()
+	return notedTable(rows)
 }
 
 // clientRow returns the cells of a client's row.
@@ -69,11 +47,6 @@ func clientRouting(c ClientStatus) string {
 		parts = append(parts, "exit: reaches the outside through its host")
 	}
 	return strings.Join(parts, "; ")
-}
-
-// oneLine is like Visible, but also escapes newlines and tabs, with which a text could forge rows and cells.
-func oneLine(text string) string {
-	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(Visible(text))
 }
 
 // roughly rounds d to the largest unit of which it has at least two.
