@@ -291,6 +291,7 @@ func containerOptions(cfg *config.Config) optionGroup {
 	}
 	return optionGroup{heading: "Containers", options: append(rows, []option{
 		{flag: &cli.BoolFlag{Name: "allow-spoof", Usage: "let containers send from addresses that are not theirs"}, read: into(&cfg.AllowSpoof)},
+		{flag: &cli.BoolFlag{Name: "allow-capture", Usage: "let other hosts capture the packets of containers here"}, read: into(&cfg.AllowCapture)},
 		{flag: &cli.StringFlag{Name: "network-policies", Usage: "`kubeconfig` of a cluster whose network policies hold for its pods here"}},
 		{flag: &cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"}},
 		{flag: &cli.BoolFlag{Name: "egress", Usage: "without root: give containers a default route through this host"}, read: into(&cfg.Egress)},

@@ -95,6 +95,8 @@ type Config struct {
 	// KeepSources preserves the source address of packets that enter exposed subnets from outside. It is for hosts that are the default
 	// gateway of all their containers.
 	KeepSources bool
+	// AllowCapture lets every host of the network capture the packets of this host's containers.
+	AllowCapture bool
 
 	AllowSpoof bool // containers of engines may send from MAC and IP addresses that are not theirs
 	Rootless   bool // the daemon runs without root; see internal/node/rootless

@@ -1,0 +1,185 @@
+package capture
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"strings"
+	"sync"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/peer"
+)
+
+// callHold is how often a quiet capture checks that the other host is there. A host ends a capture 9 s after it has lost its caller.
+const callHold = 2 * time.Second
+
+// Collector runs the captures that this host's control socket asks for. It implements api.Capturer.
+type Collector struct {
+	Source *Source
+	Survey api.Surveyor
+	Open   func(ctx context.Context, to peer.Name, method string, request []byte, hold time.Duration) io.ReadCloser // see package calls
+}
+
+// AllowCaptures implements api.Capturer.
+func (c *Collector) AllowCaptures(d time.Duration) { c.Source.Allow(d) }
+
+// Capture implements api.Capturer. A host that fails causes a warning while others go on, and an error if it is the only one.
+func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func([]api.CaptureEvent) error) error {
+	survey, err := c.Survey.Survey(ctx, false)
+	if err != nil {
+		return err
+	}
+	hosts, req, err := plan(survey, r)
+	if err != nil {
+		return api.BadRequest(err.Error())
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	names := newDirectory(survey)
+	running.Go(func() { _ = c.Survey.WatchSurvey(ctx, names.update) }) // without it, later containers have no names
+	m := newMerger(req.Snaplen, r.BothEnds)
+	text, _ := json.Marshal(req) // plain data
+	starts, ends := make(chan error, len(hosts)), make(chan error, len(hosts))
+	for _, h := range hosts {
+		running.Go(func() {
+			f := &feed{merger: m, host: h.Label(), started: func() { starts <- nil }}
+			err := c.call(ctx, h, text, f)
+			if f.started != nil {
+				starts <- cmp.Or(err, fmt.Errorf("%s has not started to capture", f.host))
+				err = nil
+			}
+			ends <- err
+		})
+	}
+	if err := awaitStart(m.backlog, starts, len(hosts)); err != nil {
+		return err
+	}
+	var failure error
+	running.Go(func() {
+		defer m.backlog.close()
+		for range hosts {
+			if err := <-ends; len(hosts) == 1 {
+				failure = err
+			} else if err != nil {
+				m.backlog.announce(api.CaptureEvent{Warning: err.Error()})
+			}
+		}
+	})
+	if err := m.backlog.drain(ctx, func(events []api.CaptureEvent) error { return send(names.annotate(ctx, events)) }); err != nil {
+		return err
+	}
+	return failure
+}
+
+// call passes a host's events to a feed until its capture ends.
+func (c *Collector) call(ctx context.Context, h *api.Host, request []byte, f *feed) error {
+	if h.Silent != "" {
+		return errors.New(h.Silent)
+	}
+	name, err := peer.ParseName(h.Name)
+	if err != nil {
+		return err
+	}
+	reply := c.Open(ctx, name, Method, request, callHold)
+	defer reply.Close()
+	return f.read(reply)
+}
+
+// awaitStart waits until each host has started or failed. It returns an error if all have failed.
+func awaitStart(b *backlog, starts <-chan error, hosts int) error {
+	var failures []error
+	for range hosts {
+		if err := <-starts; err != nil {
+			failures = append(failures, err)
+			b.announce(api.CaptureEvent{Warning: err.Error()})
+		}
+	}
+	if len(failures) == hosts {
+		return errors.Join(failures...)
+	}
+	b.announce(api.CaptureEvent{Started: true})
+	return nil
+}
+
+// plan returns the hosts of a capture and the request for them, or an error for users.
+func plan(s api.Survey, r api.CaptureRequest) (hosts []*api.Host, req request, err error) {
+	req = request{Filter: r.Filter, Snaplen: cmp.Or(r.Snaplen, api.MaxSnaplen), Duration: r.Duration, Names: map[string][]netip.Addr{}}
+	if hosts, req.Container, err = findTarget(s, r.Target); err != nil {
+		return nil, req, err
+	}
+	_, err = req.compile(func(name string) ([]netip.Addr, error) {
+		if req.Names[name] = addressesOf(s, name); req.Names[name] == nil {
+			return nil, fmt.Errorf("%q is no address, and names no container, client or exposed host", name)
+		}
+		return req.Names[name], nil
+	})
+	return hosts, req, err
+}
+
+// findTarget returns the hosts that a user's text names, or a container and its host.
+func findTarget(s api.Survey, text string) (hosts []*api.Host, container string, err error) {
+	if text == "all" {
+		for i := range s.Hosts {
+			hosts = append(hosts, &s.Hosts[i])
+		}
+		return hosts, "", nil
+	}
+	hosts = s.FindHosts(text)
+	if len(hosts) == 0 {
+		found, err := s.FindContainer(text)
+		if err != nil {
+			return nil, "", err
+		}
+		return []*api.Host{found.Host}, found.Interfaces[0].ID, nil
+	}
+	choices := api.Texts(s.FindContainers(text))
+	for _, h := range hosts {
+		choices = append(choices, h.Name+" (a host)")
+	}
+	if len(choices) > 1 {
+		return nil, "", fmt.Errorf("%q is ambiguous; choose one of: %s", text, strings.Join(choices, ", "))
+	}
+	return hosts, "", nil
+}
+
+// addressesOf returns the addresses of the containers with a name. Without any, it tries hosts, clients and registered names.
+func addressesOf(s api.Survey, name string) (found []netip.Addr) {
+	add := func(prefixes []netip.Prefix) {
+		for _, p := range prefixes {
+			found = append(found, p.Addr())
+		}
+	}
+	for _, c := range s.FindContainers(name) {
+		for _, i := range c.Interfaces {
+			add(i.Addresses)
+		}
+	}
+	if found != nil {
+		return found
+	}
+	for _, h := range s.FindHosts(name) {
+		add(h.Addresses)
+	}
+	for _, c := range s.Clients {
+		if c.Name == name {
+			found = append(found, c.Addresses...)
+		}
+	}
+	for _, h := range s.Hosts {
+		for _, n := range h.Names {
+			if label, _, _ := strings.Cut(n.Name, "."); strings.EqualFold(n.Name, name) || strings.EqualFold(label, name) {
+				found = append(found, n.Address)
+			}
+		}
+	}
+	return found
+}
