@@ -60,6 +60,17 @@ func (o operator) tsharkReads(file, fields string, want ...string) {
 	}
 }
 
+// awaitPackets waits until a running capture has written so many packets to a file.
+func (o operator) awaitPackets(file string, n int) {
+	o.t.Helper()
+	eventually(o.t, settle, func() error {
+		if data, _ := os.ReadFile(filepath.Join(o.dir, file)); strings.Count(string(data), " -> ") < n {
+			return fmt.Errorf("%s has fewer than %d packets: %q", file, n, data)
+		}
+		return nil
+	})
+}
+
 // refusesCapture checks that a capture fails with a text, and writes nothing.
 func (o operator) refusesCapture(args, text string) {
 	o.t.Helper()
@@ -88,13 +99,13 @@ func TestCapture(t *testing.T) {
 	launch(t, root.host, "--nickname", "h1")
 	good(t, user.user.Launch("--nickname", "h2", "--allow-capture", root.host.IP))
 	launch(t, third.host, "--nickname", "h3", root.host.IP)
-	named := func(h *lab.Host, name, ip string) *lab.Container {
+	named := func(t *testing.T, h *lab.Host, name, ip string) *lab.Container {
 		c, err := h.NewContainer()
 		must(t, err)
 		run(t, h, "attach", "--name", name, ip+"/24", c.Name)
 		return c
 	}
-	web, _, _ := named(root.host, "web", webIP), named(root.host, "cache", cacheIP), named(third.host, "mail", mailIP)
+	web, _, _ := named(t, root.host, "web", webIP), named(t, root.host, "cache", cacheIP), named(t, third.host, "mail", mailIP)
 	db, err := user.user.NewBox()
 	must(t, err)
 	user.does(fmt.Sprintf("weave attach --name db %s/24 %d", dbIP, db.PID))
@@ -121,6 +132,7 @@ func TestCapture(t *testing.T) {
 		ofRoot, ofUser := root.capturing("web -w web.pcapng icmp and host db"), user.capturing("db -c 2 -s 60 icmp >db.pcapng")
 		ping(t, web.NS, cacheIP)
 		ping(t, web.NS, dbIP)
+		root.awaitPackets("web.pcapng", 2)
 		ofRoot.interrupted("2 packets captured, 0 dropped")
 		ofUser.endsWith("2 packets captured, 0 dropped")
 		const fields = "frame.interface_name frame.packet_flags_direction frame.cap_len frame.len icmp.type ip.src_host frame.comment"
@@ -164,6 +176,8 @@ func TestCapture(t *testing.T) {
 			ping(t, web.NS, ip)
 		}
 		ping(t, db.NS, webIP)
+		root.awaitPackets("twice.pcapng", 14)
+		user.awaitPackets("once.pcapng", 8)
 		twice.interrupted("14 packets captured")
 		root.does("weave capture --allow 0")
 		once.says("WARNING: h1 does not allow captures")
@@ -175,12 +189,12 @@ func TestCapture(t *testing.T) {
 
 	step("containers start and end", func(t *testing.T, root, user operator) {
 		ofHost := root.capturing("h1 -c 2 -w late.pcapng icmp")
-		root.does("ip netns add late && weave attach --name late " + lateIP + "/24 late")
+		late := named(t, root.host, "late", lateIP)
 		ofLate := root.capturing("late -w /dev/null")
-		root.does("ip netns exec late ping -qc1 " + dbIP)
+		ping(t, late.NS, dbIP)
 		ofHost.endsWith("2 packets captured")
 		root.tsharkReads("late.pcapng", "frame.interface_name frame.comment", "late@h1|late@h1 -> db@h2", "late@h1|db@h2 -> late@h1")
-		root.does("ip netns del late")
+		must(t, late.Close())
 		ofLate.endsWith("the container has ended")
 
 		box, err := user.user.NewBox()
@@ -189,6 +203,12 @@ func TestCapture(t *testing.T) {
 		ofBox := user.capturing("brief -w /dev/null")
 		must(t, box.Close())
 		ofBox.endsWith("the container has ended")
+		eventually(t, settle, func() error { // its port ends only with its namespace
+			if ps := root.does("weave ps"); strings.Contains(ps, lateIP) {
+				return fmt.Errorf("the namespace lives on:\n%s", ps)
+			}
+			return nil
+		})
 	})
 
 	step("limits", func(t *testing.T, root, _ operator) {
@@ -219,4 +239,18 @@ func TestCapture(t *testing.T) {
 		root.write("stalled.pcapng", r.Stdout)
 		root.prints("capinfos -TrcM stalled.pcapng | cut -f2", counts[1])
 	})
+}
+
+// TestCaptureDocker captures in a network of Docker's, whose interfaces the engine moves and names.
+func TestCaptureDocker(t *testing.T) {
+	m := dockers(t, 1)[0]
+	good(t, m.Docker("network", "create", "-d", "weavemesh", "back"))
+	good(t, m.Docker("run", "-d", "--name", "db", "--net", "back", lab.ImageName))
+	good(t, m.Docker("run", "-d", "--name", "web", "--net", "back", lab.ImageName, "ping", "db"))
+	file := good(t, m.Weave("capture", "db", "-c", "2", "--for", "30s", "icmp and host web"))
+	for _, want := range []string{`db@\S+ ethwe0`, `web@\S+ -> db@`, `db@\S+ -> web@`} {
+		if !regexp.MustCompile(want).MatchString(file) {
+			t.Errorf("no %s in %q", want, file)
+		}
+	}
 }

@@ -73,7 +73,7 @@ func (inv *invocation) capture(c *cli.Context) error {
 	case path == "" && inv.onTerminal():
 		return misused(c.Command, "a capture is no text for a terminal: add -w FILE, or a reader such as '| wireshark -k -i -' or '| tshark -i -'")
 	}
-	file := &captureFile{request: req, maxPackets: uint64(c.Int("c")), maxSize: size, path: path, out: inv.stdout, say: inv.say}
+	file := &captureFile{request: req, asked: time.Now(), maxPackets: uint64(c.Int("c")), maxSize: size, path: path, out: inv.stdout, say: inv.say}
 	return inv.record(c.Context, file)
 }
 

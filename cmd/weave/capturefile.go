@@ -22,6 +22,7 @@ func (l captureLimit) Error() string { return string(l) }
 // A captureFile writes the events of a capture as pcapng. It writes whole blocks only.
 type captureFile struct {
 	request    api.CaptureRequest
+	asked      time.Time
 	maxPackets uint64         // 0: no limit
 	maxSize    int64          // bytes; 0: no limit
 	path       string         // of the file to create; "": out is set
@@ -33,7 +34,6 @@ type captureFile struct {
 	failed     bool // a write
 	pending    []byte
 	written    int64
-	started    time.Time
 	names      []string // of the interfaces
 	statistics []pcapng.Statistics
 	packets    uint64
@@ -86,7 +86,6 @@ func (f *captureFile) encode(e api.CaptureEvent) error {
 		}
 		f.names, f.statistics = append(f.names, name), append(f.statistics, pcapng.Statistics{Interface: i.Index})
 	case e.Started:
-		f.started = time.Now()
 		f.announce()
 	case p != nil:
 		p.Comment = api.Visible(p.Comment)
@@ -146,7 +145,7 @@ func (f *captureFile) finish(err error) error {
 	switch {
 	case limit != "":
 		f.say(string(limit))
-	case err == nil && f.request.Duration > 0 && time.Since(f.started) > f.request.Duration*9/10:
+	case err == nil && f.request.Duration > 0 && time.Since(f.asked) >= f.request.Duration:
 		f.say("The capture has reached its time limit; --for sets another.")
 	}
 	if limited || errors.Is(err, context.Canceled) {

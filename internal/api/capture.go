@@ -66,6 +66,7 @@ func (s *Server) capture(w http.ResponseWriter, r *http.Request) {
 	switch err := s.backends.Capturer.Capture(ctx, req, send); {
 	case err == nil:
 		_ = send([]CaptureEvent{{End: true}})
+	case ctx.Err() != nil && started: // the daemon stops, or the client has left
 	case started:
 		_ = send([]CaptureEvent{{End: true, Warning: err.Error()}})
 	default:
@@ -74,7 +75,7 @@ func (s *Server) capture(w http.ResponseWriter, r *http.Request) {
 }
 
 // Capture calls handle with each event of a capture, until the capture or ctx ends or handle fails. more reports whether further events
-// have arrived already. Capture passes warnings to c.Warn, and returns ErrNotRunning when the daemon stops.
+// have arrived already. Capture passes warnings to c.Warn.
 func (c *Client) Capture(ctx context.Context, r CaptureRequest, handle func(e CaptureEvent, more bool) error) error {
 	text, _ := json.Marshal(r) // plain data
 	body, err := c.open(ctx, http.MethodPost, "/capture", http.Header{"Content-Type": {typeJSON}}, bytes.NewReader(text))
@@ -86,7 +87,7 @@ func (c *Client) Capture(ctx context.Context, r CaptureRequest, handle func(e Ca
 		e, err := ReadCaptureEvent(in)
 		switch {
 		case err != nil:
-			return cmp.Or(ctx.Err(), ErrNotRunning)
+			return cmp.Or(ctx.Err(), errors.New("the capture has ended, because weave has stopped on this host"))
 		case e.End && e.Warning != "":
 			return errors.New(e.Warning)
 		case e.End:

@@ -8,7 +8,7 @@ import (
 // openCapture lets this host serve captures and ask for them.
 func (n *node) openCapture() {
 	source := &capture.Source{
-		Self: n.memory.Name, Ports: n.ports, Bridge: n.bridge, Always: n.cfg.AllowCapture, Log: n.log.With("part", "capture"),
+		Self: n.memory.Name, Ports: n.ports, Bridge: n.bridge, Always: n.cfg.AllowCapture, NameOf: n.containers.NameOf, Log: n.log.With("part", "capture"),
 		Label: func(host peer.Name) string {
 			if p := n.mesh.View.Load().Peer(host); p != nil && p.Nickname != "" {
 				return p.Nickname
@@ -22,5 +22,5 @@ func (n *node) openCapture() {
 		source.Wake()
 	}
 	n.calls.Handle(capture.Method, source.Serve)
-	n.captures = &capture.Collector{Source: source, Survey: n.survey, Open: n.calls.Open}
+	n.captures = &capture.Collector{Source: source, Survey: n.survey, Open: n.calls.Open, Dual: n.cfg.Addresses.Dual}
 }

@@ -94,7 +94,8 @@ func TestComments(t *testing.T) {
 
 		// A new container has the address of an old one.
 		time.AfterFunc(time.Second, func() {
-			_ = d.update(api.SurveyUpdate{Hosts: []api.Host{{NickName: "h2", Containers: []api.Interface{{Name: "new", MAC: "02:00:00:00:00:03", Addresses: prefixes("10.32.0.2")}}}}})
+			c := api.Interface{Name: "new", MAC: "02:00:00:00:00:03", Addresses: prefixes("10.32.0.2")}
+			d.update([]api.Host{{NickName: "h2", Containers: []api.Interface{c}}}, nil)
 		})
 		check(frame(3, 1, "10.32.0.2", "10.32.0.1"), "new@h2 -> web@h1", time.Second)
 
@@ -151,7 +152,7 @@ func (fixedSurvey) WatchSurvey(context.Context, func(api.SurveyUpdate) error) er
 func TestHostsThatFailCauseWarnings(t *testing.T) {
 	survey := testSurvey()
 	survey.Hosts = append(survey.Hosts, api.Host{Name: "02:00:00:00:00:a3", Silent: "h3 runs an earlier release"})
-	c := &Collector{Survey: fixedSurvey(survey), Open: func(_ context.Context, to peer.Name, _ string, _ []byte, _ time.Duration) io.ReadCloser {
+	c := &Collector{Survey: fixedSurvey(survey), Dual: slices.Clone[[]netip.Prefix], Open: func(_ context.Context, to peer.Name, _ string, _ []byte, _ time.Duration) io.ReadCloser {
 		r, w := io.Pipe()
 		go func() {
 			if to[5] == 0xa1 {
@@ -171,10 +172,10 @@ func TestHostsThatFailCauseWarnings(t *testing.T) {
 		return nil
 	}
 	err := c.Capture(t.Context(), api.CaptureRequest{Target: "all"}, send)
-	if slices.Sort(warnings); err != nil || !slices.Equal(warnings, []string{"a1 fails", "a2 fails", "h3 runs an earlier release"}) {
+	if slices.Sort(warnings); err != nil || !slices.Equal(warnings, []string{"capture on h1: a1 fails", "capture on h2: a2 fails", "h3 runs an earlier release"}) {
 		t.Errorf("all: %q, %v", warnings, err)
 	}
-	if err := c.Capture(t.Context(), api.CaptureRequest{Target: "h1"}, send); err == nil || err.Error() != "a1 fails" {
+	if err := c.Capture(t.Context(), api.CaptureRequest{Target: "h1"}, send); err == nil || err.Error() != "capture on h1: a1 fails" {
 		t.Errorf("one host: %v", err)
 	}
 }

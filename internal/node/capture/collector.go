@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,14 +17,19 @@ import (
 	"weave.example/weave/peer"
 )
 
-// callHold is how often a quiet capture checks that the other host is there. A host ends a capture 9 s after it has lost its caller.
-const callHold = 2 * time.Second
+const (
+	// callHold is how often a quiet capture checks that the other host is there. A host ends a capture 9 s after it has lost its caller.
+	callHold = 2 * time.Second
+	// startTimeout limits how long a host may take to open its interfaces.
+	startTimeout = 30 * time.Second
+)
 
 // Collector runs the captures that this host's control socket asks for. It implements api.Capturer.
 type Collector struct {
 	Source *Source
 	Survey api.Surveyor
 	Open   func(ctx context.Context, to peer.Name, method string, request []byte, hold time.Duration) io.ReadCloser // see package calls
+	Dual   func([]netip.Prefix) []netip.Prefix                                                                      // adds the IPv6 addresses that accompany IPv4 ones
 }
 
 // AllowCaptures implements api.Capturer.
@@ -35,6 +41,7 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 	if err != nil {
 		return err
 	}
+	survey.Hosts = c.complete(survey.Hosts)
 	hosts, req, err := plan(survey, r)
 	if err != nil {
 		return api.BadRequest(err.Error())
@@ -45,7 +52,12 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 	defer cancel()
 
 	names := newDirectory(survey)
-	running.Go(func() { _ = c.Survey.WatchSurvey(ctx, names.update) }) // without it, later containers have no names
+	running.Go(func() {
+		_ = c.Survey.WatchSurvey(ctx, func(u api.SurveyUpdate) error { // if it fails, later containers have no names
+			names.update(c.complete(u.Hosts), u.Catalogue)
+			return nil
+		})
+	})
 	m := newMerger(req.Snaplen, r.BothEnds)
 	text, _ := json.Marshal(req) // plain data
 	starts, ends := make(chan error, len(hosts)), make(chan error, len(hosts))
@@ -80,6 +92,19 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 	return failure
 }
 
+// complete returns a copy of hosts whose containers have their IPv6 addresses too.
+func (c *Collector) complete(hosts []api.Host) []api.Host {
+	hosts = slices.Clone(hosts)
+	for i := range hosts {
+		list := slices.Clone(hosts[i].Containers)
+		for j := range list {
+			list[j].Addresses = c.Dual(list[j].Addresses)
+		}
+		hosts[i].Containers = list
+	}
+	return hosts
+}
+
 // call passes a host's events to a feed until its capture ends.
 func (c *Collector) call(ctx context.Context, h *api.Host, request []byte, f *feed) error {
 	if h.Silent != "" {
@@ -89,9 +114,20 @@ func (c *Collector) call(ctx context.Context, h *api.Host, request []byte, f *fe
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	late, started := time.AfterFunc(startTimeout, cancel), f.started
+	defer late.Stop()
+	f.started = func() { late.Stop(); started() }
 	reply := c.Open(ctx, name, Method, request, callHold)
 	defer reply.Close()
-	return f.read(reply)
+	switch err = f.read(reply); {
+	case ctx.Err() != nil && f.started != nil:
+		return fmt.Errorf("%s takes too long to start a capture; name one container", f.host)
+	case err != nil && !strings.HasPrefix(err.Error(), f.host+" "):
+		return fmt.Errorf("capture on %s: %w", f.host, err)
+	}
+	return err
 }
 
 // awaitStart waits until each host has started or failed. It returns an error if all have failed.

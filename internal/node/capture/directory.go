@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -53,29 +55,34 @@ func newDirectory(s api.Survey) *directory {
 		changed: make(chan struct{}, 1), stations: map[station]string{}, addresses: map[address]owner{},
 		announced: map[netip.Addr]string{}, awaited: map[station]bool{}, patience: rate.NewLimiter(rate.Every(20*surveyDelay), 3),
 	}
-	_ = d.update(api.SurveyUpdate{Hosts: s.Hosts, Catalogue: &s.Catalogue})
+	d.update(s.Hosts, &s.Catalogue)
 	return d
 }
 
-// update learns the names in a change of the survey. It never fails.
-func (d *directory) update(u api.SurveyUpdate) error {
+// update learns the names in a change of the survey. The catalogue may be nil.
+func (d *directory) update(hosts []api.Host, catalogue *api.Catalogue) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, h := range u.Hosts {
+	for _, h := range hosts {
 		d.learn(h.Label(), 0, h.Name, h.Addresses) // a host's name is its MAC address
+		registered := map[string]string{}          // a namespace is better known by such a name than by its path or process
+		for _, n := range slices.Backward(h.Names) {
+			if !runtime.IsEngineID(n.Owner) {
+				registered[n.Owner], _, _ = strings.Cut(n.Name, ".")
+			}
+		}
 		for _, c := range h.Containers {
-			d.learn(c.Name+"@"+h.Label(), c.Segment, c.MAC, c.Addresses)
+			d.learn(cmp.Or(registered[c.ID], c.Name)+"@"+h.Label(), c.Segment, c.MAC, c.Addresses)
 		}
 	}
-	if u.Catalogue != nil {
-		for _, c := range u.Catalogue.Clients {
+	if catalogue != nil {
+		for _, c := range catalogue.Clients {
 			for _, ip := range c.Addresses {
 				put(d.addresses, address{0, ip}, owner{name: limited(c.Name)})
 			}
 		}
 	}
 	queue.Wake(d.changed)
-	return nil
 }
 
 func (d *directory) learn(name string, segment uint16, mac string, prefixes []netip.Prefix) {

@@ -127,15 +127,16 @@ func (m *merger) forget(in input) {
 	}
 }
 
-// duplicate reports whether a packet is left out because its sender's interface is captured too.
+// duplicate reports whether a packet is left out because its sender's interface is captured too. That includes the broadcasts
+// that a bridge reflects to their sender.
 func (m *merger) duplicate(in input, p *api.CapturedPacket) bool {
 	if m.bothEnds || p.Outbound || len(p.Data) < 12 {
 		return false
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	sender, captured := m.senders[station{in.segment, [6]byte(p.Data[6:])}]
-	return captured && sender != in.index
+	_, captured := m.senders[station{in.segment, [6]byte(p.Data[6:])}]
+	return captured
 }
 
 // limited returns a copy of the start of text.

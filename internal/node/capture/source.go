@@ -59,6 +59,7 @@ func (r request) compile(resolve pcapfilter.Resolver) ([]bpf.RawInstruction, err
 type Source struct {
 	Self   peer.Name
 	Label  func(peer.Name) string // returns the name by which users know a host
+	NameOf func(id string) string // returns an engine's name for a container, or ""
 	Ports  *ports.Ports
 	Bridge *netlink.Host // nil without root
 	Log    *slog.Logger
@@ -71,7 +72,7 @@ type Source struct {
 
 // Allow lets other hosts capture for a time from now. Their captures end with the permission.
 func (s *Source) Allow(d time.Duration) {
-	s.Log.Info("other hosts may capture packets here", "for", d)
+	s.Log.Info("the time for which other hosts may capture here is set", "time", d)
 	s.mu.Lock()
 	s.Always, s.until = false, time.Now().Add(d)
 	s.mu.Unlock()
@@ -135,7 +136,11 @@ func (s *Source) Serve(ctx context.Context, from peer.Name, text []byte, reply i
 		return err
 	}
 	defer s.leave(c)
-	log = log.With("container", cmp.Or(c.Container, "all"))
+	target := cmp.Or(limited(c.Container), "all")
+	for _, p := range s.Ports.Of(c.Container) {
+		target = cmp.Or(s.NameOf(p.ID), p.Target.Text)
+	}
+	log = log.With("container", target)
 	log.Info("a capture starts", "filter", c.Filter, "snaplen", c.Snaplen, "time", c.Duration)
 
 	ctx, cancel := context.WithCancel(ctx)
