@@ -81,7 +81,8 @@ func (f *captureFile) encode(e api.CaptureEvent) error {
 	switch i, p := e.Opened, e.Packet; {
 	case i != nil:
 		name := api.Visible(i.Name)
-		if err := f.put(pcapng.Interface{Name: name, Description: name + " " + api.Visible(i.Link), Filter: f.request.Filter, Snaplen: f.request.Snaplen}, 1); err != nil {
+		block := pcapng.Interface{Name: name, Description: name + " " + api.Visible(i.Link), Filter: f.request.Filter, Snaplen: f.request.Snaplen}
+		if err := f.put(block, 1); err != nil {
 			return err
 		}
 		f.names, f.statistics = append(f.names, name), append(f.statistics, pcapng.Statistics{Interface: i.Index})

@@ -152,7 +152,8 @@ func (fixedSurvey) WatchSurvey(context.Context, func(api.SurveyUpdate) error) er
 func TestHostsThatFailCauseWarnings(t *testing.T) {
 	survey := testSurvey()
 	survey.Hosts = append(survey.Hosts, api.Host{Name: "02:00:00:00:00:a3", Silent: "h3 runs an earlier release"})
-	c := &Collector{Survey: fixedSurvey(survey), Dual: slices.Clone[[]netip.Prefix], Open: func(_ context.Context, to peer.Name, _ string, _ []byte, _ time.Duration) io.ReadCloser {
+	c := &Collector{Survey: fixedSurvey(survey), Dual: slices.Clone[[]netip.Prefix]}
+	c.Open = func(_ context.Context, to peer.Name, _ string, _ []byte, _ time.Duration) io.ReadCloser {
 		r, w := io.Pipe()
 		go func() {
 			if to[5] == 0xa1 {
@@ -161,7 +162,7 @@ func TestHostsThatFailCauseWarnings(t *testing.T) {
 			w.CloseWithError(errors.New(to.String()[15:] + " fails"))
 		}()
 		return r
-	}}
+	}
 	var warnings []string
 	send := func(events []api.CaptureEvent) error {
 		for _, e := range events {
