@@ -102,7 +102,7 @@ func TestCapture(t *testing.T) {
 	named := func(t *testing.T, h *lab.Host, name, ip string) *lab.Container {
 		c, err := h.NewContainer()
 		must(t, err)
-		run(t, h, "attach", "--name", name, ip+"/24", c.Name)
+		run(t, h, "attach", "--name", name, ip+"/24", c.Path())
 		return c
 	}
 	web, _, _ := named(t, root.host, "web", webIP), named(t, root.host, "cache", cacheIP), named(t, third.host, "mail", mailIP)

@@ -22,5 +22,5 @@ func (n *node) openCapture() {
 		source.Wake()
 	}
 	n.calls.Handle(capture.Method, source.Serve)
-	n.captures = &capture.Collector{Source: source, Survey: n.survey, Open: n.calls.Open, Dual: n.cfg.Addresses.Dual}
+	n.captures = &capture.Collector{Source: source, Survey: n.survey, Open: n.calls.Open}
 }

@@ -152,7 +152,7 @@ func (fixedSurvey) WatchSurvey(context.Context, func(api.SurveyUpdate) error) er
 func TestHostsThatFailCauseWarnings(t *testing.T) {
 	survey := testSurvey()
 	survey.Hosts = append(survey.Hosts, api.Host{Name: "02:00:00:00:00:a3", Silent: "h3 runs an earlier release"})
-	c := &Collector{Survey: fixedSurvey(survey), Dual: slices.Clone[[]netip.Prefix]}
+	c := &Collector{Survey: fixedSurvey(survey)}
 	c.Open = func(_ context.Context, to peer.Name, _ string, _ []byte, _ time.Duration) io.ReadCloser {
 		r, w := io.Pipe()
 		go func() {

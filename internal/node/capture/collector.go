@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,7 +28,6 @@ type Collector struct {
 	Source *Source
 	Survey api.Surveyor
 	Open   func(ctx context.Context, to peer.Name, method string, request []byte, hold time.Duration) io.ReadCloser // see package calls
-	Dual   func([]netip.Prefix) []netip.Prefix                                                                      // adds the IPv6 addresses that accompany IPv4 ones
 }
 
 // AllowCaptures implements api.Capturer.
@@ -41,7 +39,6 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 	if err != nil {
 		return err
 	}
-	survey.Hosts = c.complete(survey.Hosts)
 	hosts, req, err := plan(survey, r)
 	if err != nil {
 		return api.BadRequest(err.Error())
@@ -54,7 +51,7 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 	names := newDirectory(survey)
 	running.Go(func() {
 		_ = c.Survey.WatchSurvey(ctx, func(u api.SurveyUpdate) error { // if it fails, later containers have no names
-			names.update(c.complete(u.Hosts), u.Catalogue)
+			names.update(u.Hosts, u.Catalogue)
 			return nil
 		})
 	})
@@ -90,19 +87,6 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 		return err
 	}
 	return failure
-}
-
-// complete returns a copy of hosts whose containers have their IPv6 addresses too.
-func (c *Collector) complete(hosts []api.Host) []api.Host {
-	hosts = slices.Clone(hosts)
-	for i := range hosts {
-		list := slices.Clone(hosts[i].Containers)
-		for j := range list {
-			list[j].Addresses = c.Dual(list[j].Addresses)
-		}
-		hosts[i].Containers = list
-	}
-	return hosts
 }
 
 // call passes a host's events to a feed until its capture ends.

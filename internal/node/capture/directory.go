@@ -6,8 +6,6 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -65,14 +63,8 @@ func (d *directory) update(hosts []api.Host, catalogue *api.Catalogue) {
 	defer d.mu.Unlock()
 	for _, h := range hosts {
 		d.learn(h.Label(), 0, h.Name, h.Addresses) // a host's name is its MAC address
-		registered := map[string]string{}          // a namespace is better known by such a name than by its path or process
-		for _, n := range slices.Backward(h.Names) {
-			if !runtime.IsEngineID(n.Owner) {
-				registered[n.Owner], _, _ = strings.Cut(n.Name, ".")
-			}
-		}
 		for _, c := range h.Containers {
-			d.learn(cmp.Or(registered[c.ID], c.Name)+"@"+h.Label(), c.Segment, c.MAC, c.Addresses)
+			d.learn(c.Name+"@"+h.Label(), c.Segment, c.MAC, c.Addresses)
 		}
 	}
 	if catalogue != nil {
