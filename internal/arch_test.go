@@ -84,6 +84,8 @@ var rules = map[string]rule{
 	"internal/store":               {may: []string{"internal/diskfault"}, reason: edgeReason},
 	"internal/diskfault":           {reason: "disk errors are independent of the stored data"},
 	"internal/resident":            {reason: "releasing memory is independent of the program"},
+	"internal/pcapfilter":          {pure: true, reason: "a filter is independent of where it runs"},
+	"internal/pcapng":              {pure: true, reason: "a file format is independent of its writers"},
 	"internal/textfile":            {reason: "text encodings are independent of file formats"},
 	"internal/managed":             {may: []string{"runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
 	"internal/sim":                 {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
@@ -150,6 +152,10 @@ var rules = map[string]rule{
 	"runtime/kubernetes/netpolicy/policytest": {
 		may:    []string{"runtime/kubernetes"},
 		reason: "test cases are independent of their implementations",
+	},
+	"internal/node/capture": {
+		may:    []string{"internal/api", "internal/node/ports", "internal/node/queue", "internal/pcapfilter", "peer", "runtime", "runtime/netlink", "runtime/netlink/netns"},
+		reason: "a capture watches containers' interfaces, and never the data path; calls and the survey are given to it",
 	},
 	"internal/node/podpolicies": {
 		may: []string{
@@ -232,7 +238,7 @@ var rules = map[string]rule{
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
 	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
-	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox", "internal/lab", "internal/run"}, reason: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
+	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox", "internal/lab", "internal/run", "internal/pcapng"}, reason: "the command line makes one API call, or runs the node, its child in a container, an engine's hook, or Docker's managed plugin"},
 	"internal":         {},
 	"netns-tests":      {may: append([]string{"netns-tests/browser", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
 	"netns-tests/lab":  {reason: "the harness must build hosts without the code it tests"},

@@ -11,7 +11,7 @@ cd "$(dirname "$0")/.."
 export PATH=$PATH:/usr/sbin:/sbin
 export RAPID_SEED=1 # a fixed seed, so that property tests fail because of a change and not by chance; make fuzz picks new seeds
 
-if ! scripts/tools.sh nft ip ping curl python3 jq tcpdump pytest-3 zsh fish groff wg-quick chromium-headless-shell; then
+if ! scripts/tools.sh nft ip ping curl python3 jq tcpdump tshark pytest-3 zsh fish groff wg-quick chromium-headless-shell; then
   [ "$(id -u)" -ne 0 ] || exit 1
   echo "Going on without; what needs them is skipped."
 fi
