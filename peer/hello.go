@@ -10,7 +10,7 @@ import (
 
 // Reasons for refusing a connection, shown to users.
 const (
-	TextOurself = "cannot connect to ourself"
+	textOurself = "cannot connect to ourself"
 	textNoKey   = "the record in its hello is not of the key its connection was made with"
 )
 
@@ -77,7 +77,7 @@ func (m *Mesh) checkHello(c *conn, h *wire.Hello) (*Signed, verdict) {
 	}
 	r := &s.Record
 	if r.Key == m.cfg.Identity.PublicKey() && r.Incarnation == m.cfg.Incarnation {
-		return s, verdict{refuse: TextOurself, never: true}
+		return s, verdict{refuse: textOurself, never: true}
 	}
 	if m.sameSelf(r) {
 		return s, verdict{refuse: m.meetClone(c, s)}

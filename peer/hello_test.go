@@ -18,7 +18,7 @@ func TestConnectToOurself(t *testing.T) {
 	b.up(2, self, "")
 	b.step(Received{Conn: 1, Message: self.hello(0)})
 	b.step(Received{Conn: 2, Message: self.hello(0)})
-	if c := b.conn(addr); c.State != StateFailed || c.Info != "cannot connect to ourself, retry: never" {
+	if c := b.conn(addr); c.State != StateFailed || c.Info != "cannot connect to ourself, retry: never" || !c.Needless {
 		t.Fatalf("%+v", c)
 	}
 	b.run(time.Hour)

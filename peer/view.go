@@ -93,6 +93,7 @@ type ConnView struct {
 	Attrs    ConnAttrs
 	Trouble  string    // how the other end misbehaves, if it does
 	Retry    time.Time // next attempt after a failure; zero = never
+	Needless bool      // the address is this host's own, or its peer is reached another way: its failure is no fault
 	Refused  string    // why the other end refused our password, if it did
 }
 
@@ -171,7 +172,7 @@ func (m *Mesh) liveView(c *conn) ConnView {
 // attemptView describes an address that is being dialled, and reports whether to show it. For example, it hides discovered addresses that
 // turned out to be our own.
 func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
-	v := ConnView{Address: addr, Outbound: true, State: StateConnecting}
+	v := ConnView{Address: addr, Outbound: true, State: StateConnecting, Needless: a.reason == textOurself || a.reason == textSurplus}
 	if a.refused {
 		v.Refused = a.reason
 	}
@@ -186,7 +187,7 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 	case a.never:
 		v.State, v.Info = StateFailed, a.reason+", retry: never"
 	case m.settled(a):
-		v.State, v.Info = StateFailed, a.reason+", retry: when no other way leads there"
+		v.State, v.Info, v.Needless = StateFailed, a.reason+", retry: when no other way leads there", true
 	default:
 		v.State, v.Retry = StateFailed, a.next
 		v.Info = a.reason + ", retry: " + a.next.Round(0).String()

@@ -113,8 +113,8 @@ func (n *node) describeLinks() []api.Link {
 		all = append(all, l)
 	}
 	for _, c := range v.Connections {
-		if why := api.WhyFailed(c.Info); why != peer.TextOurself { // the same targets on all hosts are a common habit
-			add(api.Link{NickName: c.Nickname, Address: c.Address, State: string(c.State), Problem: cmp.Or(why, c.Trouble)}, c.Peer)
+		if !c.Needless {
+			add(api.Link{NickName: c.Nickname, Address: c.Address, State: string(c.State), Problem: cmp.Or(api.WhyFailed(c.Info), c.Trouble)}, c.Peer)
 		}
 	}
 	for _, p := range v.Peers {

@@ -74,8 +74,7 @@ func (h health) Collect(ch chan<- prometheus.Metric) {
 func (h health) mesh(set gauge, v *peer.View) {
 	failing := 0.0
 	for _, c := range v.Connections {
-		// A failed address without a next attempt is this host's own, or one of a peer that is reached another way.
-		failing += oneIf(c.State == peer.StateRetrying || !c.Retry.IsZero())
+		failing += oneIf(!c.Needless && (c.State == peer.StateRetrying || !c.Retry.IsZero()))
 	}
 	set(descPeers, float64(len(v.Peers)))
 	set(descFailing, failing)
