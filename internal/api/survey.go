@@ -147,9 +147,9 @@ type HostedName struct {
 	Owner   string // an Interface's ID, if the name is a container's
 }
 
-// SurveyInterval returns how often each host of a network reports its rates to one that watches. The interval grows with the network, so
-// that the cost of watching does not.
+// SurveyInterval returns the least time between two reports of a host to one that watches. It grows with the network, so that the cost of
+// watching does not.
 func SurveyInterval(hosts int) time.Duration {
-	const hostsPerSecond = 5
+	const hostsPerSecond = 3
 	return time.Duration(max(1, (hosts+hostsPerSecond-1)/hostsPerSecond)) * time.Second
 }

@@ -17,6 +17,10 @@ const (
 	firstRates = time.Second
 	// settle is how long a change waits for those that belong to it, such as a new container's names.
 	settle = 100 * time.Millisecond
+
+	// These limits keep the cost of watching below 1% of a processor. A row is a container's interface or a link.
+	rowsDescribed = 25  // per second, by one host
+	rowsReceived  = 150 // per second, by a watching host
 )
 
 // Counter identifies what traffic is counted for. One of Container, Peer and Client is set.
@@ -60,6 +64,7 @@ func (s *Survey) describe(ctx context.Context, from peer.Name, text []byte, w io
 		return err
 	}
 	for {
+		measured := false
 		select {
 		case <-ctx.Done():
 			return nil
@@ -67,20 +72,26 @@ func (s *Survey) describe(ctx context.Context, from peer.Name, text []byte, w io
 			pause(ctx, settle, changed)
 		case <-due.C:
 			m.measure(time.Now(), s.Count())
-			due.Reset(s.interval(from))
+			measured = true
 		}
-		if err := out.Encode(m.rated(s.Describe(ctx))); err != nil || req.Once {
+		h := m.rated(s.Describe(ctx))
+		if measured {
+			due.Reset(s.interval(from, len(h.Containers)+len(h.Links)))
+		}
+		if err := out.Encode(h); err != nil || req.Once {
 			return err
 		}
 	}
 }
 
-// interval returns the time between the rates that this host and another exchange.
-func (s *Survey) interval(other peer.Name) time.Duration {
+// interval returns the time between the rates that this host and another exchange, for a description with so many rows.
+func (s *Survey) interval(other peer.Name, rows int) time.Duration {
+	hosts := 1
 	if v := s.View(); other != v.Self.Name {
-		return api.SurveyInterval(len(v.Peers))
+		hosts = len(v.Peers)
 	}
-	return api.SurveyInterval(1)
+	perRow := max(time.Second/rowsDescribed, time.Duration(hosts)*time.Second/rowsReceived)
+	return max(api.SurveyInterval(hosts), time.Duration(rows)*perRow)
 }
 
 // pause waits for a while, and then drops the signal that has arrived meanwhile.

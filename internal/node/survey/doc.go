@@ -1,11 +1,11 @@
 // Package survey collects what all hosts say about themselves, for the page, `weave top` and the commands that span hosts.
 //
 // Each host answers one method of package calls with a stream of api.Host values. It sends one at once, one whenever its containers or
-// names change, and one with new rates every api.SurveyInterval. It computes the rates from its own counters and its own clock, so delays
+// names change, and one with new rates at intervals. It computes the rates from its own counters and its own clock, so delays
 // between the hosts do not distort them.
 //
 // All watchers on a host share one stream from each host. The streams exist only while somebody watches; otherwise nothing is sampled or
-// sent. The interval grows with the number of hosts, so a watching host handles about as many messages a second in any network.
+// sent. The interval grows with the hosts and their containers, so watching costs about the same in any network.
 //
 // A Survey is safe for concurrent use.
 package survey

@@ -107,7 +107,7 @@ func (s *Survey) read(ctx context.Context, p *peer.PeerView, req request, take f
 	text, _ := json.Marshal(req) // plain data
 	hold := calls.DefaultHold
 	if !req.Once {
-		hold += s.interval(p.Name)
+		hold += 3 * s.interval(p.Name, 0) // its rows are not known yet
 	}
 	r := s.Calls.Open(ctx, p.Name, method, text, hold)
 	defer r.Close()

@@ -97,7 +97,7 @@ func TestWatch(t *testing.T) {
 
 			before := n.Messages.Load()
 			checkRates(t, after(3*time.Minute), hosts)
-			if perSecond := (n.Messages.Load() - before) / 180; perSecond > 10 {
+			if perSecond := (n.Messages.Load() - before) / 180; perSecond > 6 {
 				t.Errorf("%d hosts cause %d messages a second", hosts, perSecond)
 			}
 
@@ -135,7 +135,7 @@ func TestHostsComeAndGo(t *testing.T) {
 		checkRates(t, after(2*time.Second), 3)
 
 		cut.Store(true)
-		silent(after(10*time.Second), 1, "host1 does not answer")
+		silent(after(20*time.Second), 1, "host1 does not answer")
 		start := time.Now()
 		once, err := n.surveys[0].Survey(t.Context(), false)
 		if silent(once, 1, "host1 does not answer"); err != nil || once.Hosts[2].Silent != "" || time.Since(start) > patience {
@@ -160,6 +160,16 @@ func TestHostsComeAndGo(t *testing.T) {
 		once, _ = n.surveys[0].Survey(t.Context(), true)
 		checkRates(t, once, 3)
 	})
+}
+
+func TestIntervalGrowsWithRows(t *testing.T) {
+	for _, c := range []struct{ hosts, rows, seconds int }{{3, 10, 1}, {3, 100, 4}, {30, 50, 10}, {300, 20, 100}, {300, 60, 120}} {
+		m := callstest.New(c.hosts)
+		s := New(Host{Calls: m.Hosts[0].Calls, View: m.Hosts[0].View})
+		if got := s.interval(m.Hosts[1].Name, c.rows); got != time.Duration(c.seconds)*time.Second {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
 }
 
 func TestResetCounterHasNoRate(t *testing.T) {
