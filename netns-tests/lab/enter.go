@@ -3,12 +3,14 @@ package lab
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	goruntime "runtime"
 	"strings"
 	"syscall"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -33,6 +35,7 @@ const exitNoProc = 97
 func Main(run func() int) int {
 	switch os.Getenv(stageVar) {
 	case stageRun:
+		detectIPv6()
 		return run()
 	case stageInit:
 		return initStage()
@@ -50,6 +53,24 @@ func Main(run func() int) int {
 	}
 	_ = os.Setenv(unavailableVar, err.Error())
 	return run()
+}
+
+// detectIPv6 makes package net detect IPv6 now. It does so once, by binding ::1 in the namespace of its first listener. If the loopback
+// interface is down there, all later listeners on a wildcard address would serve IPv4 only.
+func detectIPv6() {
+	_ = onOwnThread(func() error { // after a failure the first test decides, as without this function
+		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return err
+		}
+		if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
+			return err
+		}
+		l, err := net.Listen("tcp", ":0")
+		if err != nil {
+			return err
+		}
+		return l.Close()
+	})
 }
 
 // Available returns nil inside the lab's namespaces. Otherwise its error says why they are unavailable and how to fix that.
