@@ -18,7 +18,7 @@ const (
 	// settle is how long a change waits for those that belong to it, such as a new container's names.
 	settle = 100 * time.Millisecond
 
-	// These limits keep the cost of watching below 1% of a processor. A row is a container's interface or a link.
+	// These limits keep the cost of watching at about 1% of a processor or less. A row is a container's interface or a link.
 	rowsDescribed = 25  // per second, by one host
 	rowsReceived  = 150 // per second, by a watching host
 )
