@@ -93,6 +93,9 @@ func TestAlerts(t *testing.T) {
 		}}})
 	}
 	if _, err := exec.LookPath("promtool"); err != nil {
+		if os.Getenv("CI") == "true" && os.Geteuid() == 0 {
+			t.Fatal(err)
+		}
 		t.Skipf("%v: make test installs it when it is root", err)
 	}
 	text, _ := json.Marshal(object{"rule_files": []string{path}, "evaluation_interval": "1m", "tests": tests}) // JSON is YAML
