@@ -15,7 +15,7 @@ import (
 
 const reconnectInterval = 500 * time.Millisecond
 
-// A delivery is a value from the daemon, or the reason why there is none.
+// A delivery holds a value from the daemon, or an error.
 type delivery[T any] struct {
 	value T
 	err   error

@@ -32,7 +32,7 @@ const (
 	maxServed  = 512       // calls that a host serves at once
 	maxKeys    = 2048      // cached keys
 
-	// DefaultHold is how long a host waits for more of a reply before it answers that there is none yet.
+	// DefaultHold is how long a host waits for more of a reply before it sends an empty Data.
 	DefaultHold = 500 * time.Millisecond
 	maxHold     = 5 * time.Minute
 	roundTrip   = time.Second // allowed for a Read and its Data, beyond the hold
@@ -246,7 +246,7 @@ func (c *Calls) spend(ctx context.Context, size int) error {
 	}
 }
 
-// unseal returns the packet in a message, or nil if there is none.
+// unseal decrypts and parses a message. It returns nil if the message is invalid.
 func (c *Calls) unseal(m message) *Packet {
 	key, err := c.keyFor(m.from)
 	if err != nil || len(m.data) < key.NonceSize() {

@@ -185,7 +185,7 @@ func (t *Tracer) judge(ctx context.Context, e *end, in *diagnosis.Inside) {
 	in.Outside = e.Source && v.To.Name == "" && !site && !onLink
 }
 
-// take removes an open end from the table. It returns nil if there is none.
+// take removes an open end from the table. It returns nil if the end is not open.
 func (t *Tracer) take(id endID) *end {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -76,7 +76,7 @@ type End struct {
 	Host, Peer string // the label and the name of its host
 	Network    string // "" if unknown
 	Segment    uint16
-	Address    netip.Prefix // as weave has recorded it; invalid if there is none of the other end's family
+	Address    netip.Prefix // as weave has recorded it; invalid if it has no address of the other end's family
 	Client     *api.ClientStatus
 
 	Inside   *Inside // nil if it was not examined
@@ -113,7 +113,7 @@ func (in *Inside) CanSend() bool { return in.Up && in.Routed() && !in.Outside &&
 
 // Route is the kernel's choice of a route.
 type Route struct {
-	Refusal         string // why there is none
+	Refusal         string // why the kernel has no route
 	Local           bool   // the container has the address itself
 	Device          string
 	Gateway, Source netip.Addr
