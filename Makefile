@@ -63,7 +63,7 @@ test-packages: ## packages on two hosts with Debian 13 and systemd: install, joi
 test-arm64: build ## unit tests and two hosts with the program for arm64, in QEMU's emulation
 	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-arm64.sh
 
-lint: ## gofumpt, go vet with and without the tag and for arm64, staticcheck
+lint: ## gofumpt, go vet with the tags of tests and for arm64, staticcheck
 	@GO=$(GO) GOFUMPT=$(GOFUMPT) STATICCHECK=$(STATICCHECK) scripts/lint.sh
 
 bench: build ## weave beside other tunnels; writes docs/benchmarks.md, or takes BENCH="flags"

@@ -28,8 +28,8 @@ allow data -> data tcp 5432
 default deny
 `
 
-// streams sends TCP data at a steady rate until the test ends.
-func streams(t *testing.T, from *lab.NS, to string, megabits float64) {
+// keepStreaming sends TCP data at a steady rate until the test ends.
+func keepStreaming(t *testing.T, from *lab.NS, to string, megabits float64) {
 	t.Helper()
 	var conn net.Conn
 	eventually(t, settle, func() (err error) {
@@ -78,11 +78,11 @@ func busyShop(t *testing.T) *lab.Host {
 	tunnel, err := phone.StartTunnel(config)
 	must(t, err)
 	t.Cleanup(func() { must(t, tunnel.Close()) })
-	streams(t, phone.NS, addrs["web-1"], 0.4)
-	streams(t, spaces["web-2"], addrs["api"], 12)
-	streams(t, spaces["api"], addrs["db"], 31)
-	streams(t, spaces["api"], addrs["cache"], 4)
-	streams(t, spaces["db"], addrs["db-replica"], 7)
+	keepStreaming(t, phone.NS, addrs["web-1"], 0.4)
+	keepStreaming(t, spaces["web-2"], addrs["api"], 12)
+	keepStreaming(t, spaces["api"], addrs["db"], 31)
+	keepStreaming(t, spaces["api"], addrs["cache"], 4)
+	keepStreaming(t, spaces["db"], addrs["db-replica"], 7)
 	return berlin
 }
 
