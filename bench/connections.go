@@ -70,7 +70,7 @@ func connectOnce(addr string) error {
 	if err := readFull(s, one); err != nil {
 		return err
 	}
-	if n, err := restart(func() (int, error) { return unix.Read(s, one) }); n != 0 || err != nil {
+	if n, err := read(s, one); n != 0 || err != nil {
 		return fmt.Errorf("no end of the connection: %d bytes, %w", n, err)
 	}
 	return nil

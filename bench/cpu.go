@@ -120,3 +120,15 @@ func memory(pid int, name string) (float64, error) {
 	}
 	return 0, fmt.Errorf("no %s of process %d", name, pid)
 }
+
+// stolen returns how long the hypervisor has kept the processors waiting since boot, or 0 if that is unknown (proc_stat(5)).
+func stolen() time.Duration {
+	const column, tick = 8, 10 * time.Millisecond
+	text, _ := os.ReadFile("/proc/stat")
+	fields := strings.Fields(string(text))
+	if len(fields) <= column {
+		return 0
+	}
+	ticks, _ := strconv.Atoi(fields[column])
+	return time.Duration(ticks) * tick
+}

@@ -59,6 +59,10 @@ func (c *contender) dockered(network func([]*lab.Machine) error, name string) er
 	if err := network(all); err != nil {
 		return err
 	}
+	c.engine, c.network = all[0], name
+	if _, err := output(c.engine.Docker("network", "create", ownBridge)); err != nil {
+		return err
+	}
 	c.dev = "" // the interface's name differs between networks
 	for i := range 2 {
 		if err := c.run(all[i%len(all)], name, i); err != nil {
@@ -90,6 +94,32 @@ func (c *contender) run(m *lab.Machine, network string, i int) error {
 	c.ends(i, n)
 	c.addr = addr
 	return nil
+}
+
+// ownBridge is a network of Docker's bridge driver. Like all networks but the default one, it gives containers Docker's name server.
+const ownBridge = "own"
+
+// starts measures how much longer `docker run --rm` takes in the contender's network, and in ownBridge, than in Docker's default bridge.
+func starts(c *contender, _ options, _ *meter) (figures, error) {
+	if c.engine == nil {
+		return nil, nil
+	}
+	more := map[string][]float64{}
+	networks := []string{"bridge", ownBridge, c.network}
+	for round := range networks {
+		took := map[string]float64{}
+		for _, network := range rotated(networks, round) {
+			began := time.Now()
+			if _, err := output(c.engine.Docker("run", "--rm", "--net", network, lab.ImageName, "true")); err != nil {
+				return nil, err
+			}
+			took[network] = micro(time.Since(began)) / 1000
+		}
+		for network, ms := range took {
+			more[network] = append(more[network], ms-took["bridge"])
+		}
+	}
+	return figures{"start": median(more[c.network]), "start.own": median(more[ownBridge])}, nil
 }
 
 // overlay forms a swarm and creates a Docker overlay network in it.

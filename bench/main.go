@@ -131,12 +131,12 @@ func bench(o options) error {
 	fmt.Fprintf(os.Stderr, "%s; this takes about %v\n", p, p.duration().Round(10*time.Second))
 	m := newMeter()
 	defer m.close()
-	began := time.Now()
+	began, stolenBefore := time.Now(), stolen()
 	var results []result
 	for _, u := range p.underlays {
 		results = append(results, p.measure(u, m))
 	}
-	head := heading(p, m, time.Since(began))
+	head := heading(p, m, time.Since(began), stolen()-stolenBefore)
 	fmt.Print("\n" + head + renderAll(p, results))
 	if o.write == "" {
 		return nil

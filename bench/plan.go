@@ -80,7 +80,7 @@ func newPlan(o options) (*plan, error) {
 func (p *plan) worksFor(u underlay) []work {
 	chosen, _ := choose("work", u.works, works()) // both lists are known to be valid
 	if p.works == "" {
-		return chosen
+		return slices.DeleteFunc(chosen, func(w work) bool { return w.asked })
 	}
 	asked, _ := choose("work", p.works, works())
 	both := slices.DeleteFunc(slices.Clone(asked), func(w work) bool {

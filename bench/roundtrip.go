@@ -15,7 +15,7 @@ import (
 const (
 	pingPongPort = 5003
 	pingPongSize = 64
-	pingPongs    = 10_000
+	pingPongMost = 10_000
 	pingPongFor  = 3 * time.Second // at most
 	warmUp       = 50 * time.Millisecond
 	fewest       = 1000 // minimum of round trips for a 99.9th percentile
@@ -27,25 +27,13 @@ func roundTrips(c *contender, _ options, _ *meter) (figures, error) {
 }
 
 func roundTripsFor(c *contender, atMost time.Duration) (figures, error) {
-	ready := make(chan error, 1)
-	var server sync.WaitGroup
-	server.Go(func() { answer(c.to, ready) })
-	defer server.Wait() // the next measurement listens on the same port
-	if err := <-ready; err != nil {
+	trips, err := pingPongs(c, pingPongMost, atMost)
+	if err != nil {
 		return nil, err
 	}
 	var times []time.Duration
-	err := c.from.Do(func() error {
-		s, err := dialTCP(c.addr, pingPongPort)
-		if err != nil {
-			return err
-		}
-		defer unix.Close(s)
-		times, err = pingPong(s, atMost)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("round trips: %w", err)
+	for _, t := range trips {
+		times = append(times, t.to-t.from)
 	}
 	slices.Sort(times)
 	got := figures{"p50": micro(quantile(times, 0.5)), "p99": micro(quantile(times, 0.99))}
@@ -55,25 +43,52 @@ func roundTripsFor(c *contender, atMost time.Duration) (figures, error) {
 	return got, nil
 }
 
-func pingPong(s int, atMost time.Duration) ([]time.Duration, error) {
-	times := make([]time.Duration, 0, pingPongs)
+// trip is the start and the end of a round trip, by monotonic.
+type trip struct{ from, to time.Duration }
+
+// pingPongs makes count round trips between a contender's containers, or as many as fit in atMost.
+func pingPongs(c *contender, count int, atMost time.Duration) (trips []trip, err error) {
+	ready := make(chan error, 1)
+	var server sync.WaitGroup
+	server.Go(func() { answer(c.to, ready) })
+	defer server.Wait() // the next measurement listens on the same port
+	if err := <-ready; err != nil {
+		return nil, err
+	}
+	err = c.from.Do(func() error {
+		s, err := dialTCP(c.addr, pingPongPort)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(s)
+		trips, err = pingPong(s, count, atMost)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("round trips: %w", err)
+	}
+	return trips, nil
+}
+
+func pingPong(s, count int, atMost time.Duration) ([]trip, error) {
+	trips := make([]trip, 0, count)
 	buf := make([]byte, pingPongSize)
-	for start := time.Now(); len(times) < pingPongs && time.Since(start) < atMost; {
-		began := time.Now()
+	for start, zero := time.Now(), monotonic(); len(trips) < count && time.Since(start) < atMost; {
+		began := time.Since(start)
 		if err := write(s, buf); err != nil {
 			return nil, err
 		}
 		if err := readFull(s, buf); err != nil {
 			return nil, err
 		}
-		if began.Sub(start) > warmUp {
-			times = append(times, time.Since(began))
+		if began > warmUp {
+			trips = append(trips, trip{zero + began, zero + time.Since(start)})
 		}
 	}
-	if len(times) == 0 {
+	if len(trips) == 0 {
 		return nil, fmt.Errorf("no answer after warming up")
 	}
-	return times, nil
+	return trips, nil
 }
 
 func micro(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }

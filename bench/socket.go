@@ -1,8 +1,11 @@
 package main
 
 import (
+	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -10,6 +13,16 @@ import (
 // This file uses plain blocking sockets on dedicated threads, so that Go's scheduler does not affect the measurements. Every call has a
 // timeout, so a broken contender cannot stall the others.
 const timeout = 5 // seconds
+
+// raw makes a system call that Go's scheduler does not see. Otherwise its monitor thread would wake every 20 µs to hand over processors,
+// and would compete with the contender. A signal interrupts the call, because the socket has a timeout.
+func raw(call uintptr, s int, p unsafe.Pointer, size int, flags uintptr) (int, error) {
+	n, _, errno := unix.RawSyscall6(call, uintptr(s), uintptr(p), uintptr(size), flags, 0, 0)
+	if errno != 0 {
+		return -1, errno
+	}
+	return int(n), nil
+}
 
 func listenTCP(port int) (int, error) {
 	s, err := tcpSocket()
@@ -34,7 +47,9 @@ func dialTCP(addr string, port int) (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	err = unix.Connect(s, &unix.SockaddrInet4{Port: port, Addr: netip.MustParseAddr(addr).As4()})
+	to := unix.RawSockaddrInet4{Family: unix.AF_INET, Addr: netip.MustParseAddr(addr).As4()}
+	to.Port = binary.NativeEndian.Uint16([]byte{byte(port >> 8), byte(port)})
+	_, err = raw(unix.SYS_CONNECT, s, unsafe.Pointer(&to), unix.SizeofSockaddrInet4, 0)
 	if err == unix.EINTR {
 		err = connected(s)
 	}
@@ -63,24 +78,27 @@ func connected(s int) error {
 	return err
 }
 
-// restart retries a system call on EINTR. The kernel does not restart calls on a socket that has a timeout.
+// restart retries a system call on EINTR. The kernel does not restart calls on a socket that has a timeout. Go interrupts a raw call
+// every 10 ms, so the socket's timeout never ends it.
 func restart(call func() (int, error)) (int, error) {
-	for {
+	for began := time.Now(); time.Since(began) < timeout*time.Second; {
 		if n, err := call(); err != unix.EINTR {
 			return n, err
 		}
 	}
+	return -1, unix.ETIMEDOUT
 }
 
 func accept(l int) (int, error) {
-	return restart(func() (int, error) {
-		s, _, err := unix.Accept4(l, unix.SOCK_CLOEXEC)
-		return s, err
-	})
+	return restart(func() (int, error) { return raw(unix.SYS_ACCEPT4, l, nil, 0, unix.SOCK_CLOEXEC) })
+}
+
+func read(s int, buf []byte) (int, error) {
+	return restart(func() (int, error) { return raw(unix.SYS_READ, s, unsafe.Pointer(&buf[0]), len(buf), 0) })
 }
 
 func write(s int, buf []byte) error {
-	_, err := restart(func() (int, error) { return unix.Write(s, buf) })
+	_, err := restart(func() (int, error) { return raw(unix.SYS_WRITE, s, unsafe.Pointer(&buf[0]), len(buf), 0) })
 	return err
 }
 
@@ -102,7 +120,7 @@ func tcpSocket() (int, error) {
 // readFull blocks until buf is full.
 func readFull(s int, buf []byte) error {
 	for got := 0; got < len(buf); {
-		n, err := restart(func() (int, error) { return unix.Read(s, buf[got:]) })
+		n, err := read(s, buf[got:])
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"debug/buildinfo"
 	"fmt"
 	"maps"
@@ -21,7 +22,7 @@ const (
 )
 
 // heading describes the run: command, duration, machine and versions.
-func heading(p *plan, m *meter, took time.Duration) string {
+func heading(p *plan, m *meter, took, stolen time.Duration) string {
 	var u unix.Utsname
 	_ = unix.Uname(&u)
 	versions := []string{"Linux " + unix.ByteSliceToString(u.Release[:]), goruntime.Version(), firstLine("iperf3", "--version")}
@@ -43,9 +44,9 @@ func heading(p *plan, m *meter, took time.Duration) string {
 		command += fmt.Sprintf(" BENCH=%q", p.flags[1:])
 	}
 	text := fmt.Sprintf("`%s` (medians of %d interleaved rounds, %d s per TCP measurement, cubic; %v in all).\n"+
-		"%d processors, %s; processor time from: %s.\n",
+		"%d processors, %s; processor time from: %s. The hypervisor withheld %.0f %% of it.\n",
 		command, p.rounds, p.seconds, took.Round(time.Second),
-		goruntime.NumCPU(), strings.Join(versions, ", "), m.how)
+		goruntime.NumCPU(), strings.Join(versions, ", "), m.how, 100*stolen.Seconds()/took.Seconds()/float64(goruntime.NumCPU()))
 	for _, line := range p.missing {
 		text += "Left out: " + line + ".\n"
 	}
@@ -93,12 +94,15 @@ func columns() []column {
 		{"udp64", "≤1 %", "%.0f", false},
 		{"udp1200.noloss", "1,200 B kpps ≤0.1 %", "%.0f", false},
 		{"udp1200", "≤1 %", "%.0f", false},
+		{"way", "a datagram's way, µs", "%.2f", false},
 		{"p50", "RR p50 µs", "%.0f", false},
 		{"p99", "p99", "%.0f", false},
 		{"p999", "p99.9", "%.0f", false},
 		{"beside", "RR beside a stream, ms", "%.2f", false},
 		{"beside.p99", "p99", "%.2f", false},
 		{"cps", "conn/s", "%.0f", false},
+		{"start", "`docker run`, ms more", "%.0f", false},
+		{"start.own", "in a user's bridge", "%.0f", false},
 		{"idle", "RSS idle MB", "%.0f", false},
 		{"after", "after", "%.0f", false},
 	}
@@ -120,7 +124,7 @@ func renderUnderlay(p *plan, r result) string {
 	if r.special != nil {
 		b.WriteString(r.underlay.show(r.special))
 	} else {
-		b.WriteString(render(p, r))
+		b.WriteString(cmp.Or(render(p, r)+renderTail(r), "Nothing could be measured.\n\n"))
 	}
 	for _, n := range r.notes {
 		fmt.Fprintf(&b, "- %s\n", strings.ReplaceAll(strings.TrimSpace(n), "\n", " "))
@@ -142,7 +146,7 @@ func render(p *plan, r result) string {
 		return !slices.ContainsFunc(r.contenders, func(c *contender) bool { return len(c.figures[col.figure]) > 0 })
 	})
 	if len(cols) == 0 {
-		return "Nothing could be measured.\n\n"
+		return ""
 	}
 	var against []*contender
 	for _, name := range []string{"veth", "vxlan", "wireguard-go", "nebula"} {

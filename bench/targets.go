@@ -20,13 +20,16 @@ const bestPeer = "best peer"
 
 func targets() []target {
 	all := []target{
-		{"TCP one stream", "N1500", "tcp1", false, 2.5, "wireguard-go", ""},
+		{"TCP one stream", "N1500", "tcp1", false, 3.5, "wireguard-go", ""},
 		{"TCP one stream", "N1500", "tcp1", false, 1.8, "nebula", ""},
 		{"TCP one stream", "N1500", "tcp1", false, 0.7, "vxlan", ""},
 	}
-	for _, w := range []struct{ what, figure string }{{"TCP one stream", "tcp1"}, {"TCP four streams", "tcp4"}} {
+	for _, w := range []struct {
+		what, figure string
+		factor       float64
+	}{{"TCP one stream", "tcp1", 4}, {"TCP four streams", "tcp4", 3}} {
 		all = append(all,
-			target{w.what, "V1500", w.figure, false, 3.0, "wireguard-go", ""},
+			target{w.what, "V1500", w.figure, false, w.factor, "wireguard-go", ""},
 			target{w.what, "V1500", w.figure, false, 2.2, "nebula", ""},
 			target{w.what, "V1500", w.figure, false, 12, "tinc", ""})
 	}
@@ -41,12 +44,18 @@ func targets() []target {
 			target{"request/response p50", u, "p50", true, 1.1, "nebula", ""},
 			target{"request/response p99", u, "p99", true, 0.6, "wireguard-go", ""},
 			target{"request/response p99", u, "p99", true, 1.1, "nebula", ""},
+			target{"request/response p50", u, "p50", true, 0.8, bestPeer, ""},
 			target{"request/response p99", u, "p99", true, 0.8, bestPeer, ""},
 			target{"request/response beside a stream, p50", u, "beside", true, 0.5, bestPeer, ""},
 			target{"UDP 64 B without loss", u, "udp64.noloss", false, 1.0, bestPeer, ""},
 			target{"UDP 1,200 B without loss", u, "udp1200.noloss", false, 1.5, bestPeer, ""},
 			target{"connections a second", u, "cps", false, 1.5, bestPeer, ""},
 			target{"CPU-seconds per GB", u, "tcp1.cpu", true, 0.45, "wireguard-go", ""},
+			target{"Docker's containers, one stream", u, "tcp1", false, 1, "docker-overlay", "docker-weave"},
+			target{"Docker's containers, four streams", u, "tcp4", false, 1, "docker-overlay", "docker-weave"},
+			target{"Docker's containers, UDP 1,200 B without loss", u, "udp1200.noloss", false, 1, "docker-overlay", "docker-weave"},
+			target{"Docker's containers, a datagram's way", u, "way", true, 1, "docker-overlay", "docker-weave"},
+			target{"`docker run`, beside the default bridge", u, "start", true, 50, "ms", "docker-weave"},
 			target{"RSS idle", u, "idle", true, 30, "MB", ""},
 			target{"RSS after the load", u, "after", true, 60, "MB", ""})
 	}
@@ -54,9 +63,6 @@ func targets() []target {
 		target{"TCP one stream", "N1500", "tcp1", false, 0.8, "weave-fastdp", ""},
 		target{"four workers, request/response p50", "N1500", "p50", true, 1.5, "weave", "weave-queues2"},
 		target{"request/response beside a stream, p50", "slow", "beside", true, 0.5, bestPeer, ""},
-		target{"Docker's containers, one stream", "N1500", "tcp1", false, 1, "docker-overlay", "docker-weave"},
-		target{"Docker's containers, four streams", "N1500", "tcp4", false, 1, "docker-overlay", "docker-weave"},
-		target{"Docker's containers, UDP 1,200 B without loss", "N1500", "udp1200.noloss", false, 1, "docker-overlay", "docker-weave"},
 		target{"Docker's containers on one host, one stream", "one-host", "tcp1", false, 0.97, "docker0", "docker-weave"},
 		target{"Docker's containers on one host, four streams", "one-host", "tcp4", false, 0.97, "docker0", "docker-weave"},
 		target{"without root, published port", "one-user", "tcp1", false, 1, "pasta", "weave-publish"},
@@ -105,7 +111,7 @@ func (t target) measured(r result) (got float64, against string, ok bool) {
 	if w == nil || len(w.figures[t.figure]) == 0 {
 		return 0, "", false
 	}
-	if t.against == "MB" {
+	if t.against == "MB" || t.against == "ms" {
 		return median(w.figures[t.figure]), t.against, true
 	}
 	other := r.find(t.against)

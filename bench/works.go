@@ -7,6 +7,7 @@ type work struct {
 	name  string
 	takes func(options) time.Duration // roughly
 	do    func(*contender, options, *meter) (figures, error)
+	asked bool // measured only if it is named
 }
 
 func (w work) key() string { return w.name }
@@ -32,8 +33,11 @@ func works() []work {
 		stream("bidir", 1, "--bidir"),
 		{name: "udp64", takes: always(5500 * time.Millisecond), do: datagrams("udp64", 64)},
 		{name: "udp1200", takes: always(5500 * time.Millisecond), do: datagrams("udp1200", 1200)},
+		{name: "way", takes: always(costFor), do: oneWay, asked: true},
 		{name: "rr", takes: always(2500 * time.Millisecond), do: roundTrips},
 		{name: "beside", takes: always(2600 * time.Millisecond), do: besideStream},
 		{name: "cps", takes: always(connectFor + 200*time.Millisecond), do: connections},
+		{name: "start", takes: always(3 * time.Second), do: starts, asked: true},
+		{name: "tail", takes: always(40 * time.Second), do: tail, asked: true},
 	}
 }

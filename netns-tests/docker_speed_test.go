@@ -52,35 +52,6 @@ func middle(list []float64) float64 {
 	return sorted[len(sorted)/2]
 }
 
-// Measures how much longer `docker run` takes in weave's networks than in Docker's default bridge and in a user-defined bridge, which has
-// Docker's name server. The networks take turns in each round.
-func TestDockerNetworksStart(t *testing.T) {
-	m := besideBridge(t, 1)[0]
-	good(t, m.Docker("network", "create", "own"))
-	took := map[string][]float64{}
-	all := []string{"bridge", "own", "weave", "front"}
-	for _, network := range all {
-		good(t, m.Docker("run", "--rm", "--net", network, lab.ImageName, "true"))
-	}
-	for i := range dockerRounds(t) {
-		for j := range all {
-			network := all[(i+j)%len(all)]
-			began := time.Now()
-			good(t, m.Docker("run", "--rm", "--net", network, lab.ImageName, "true"))
-			took[network] = append(took[network], time.Since(began).Seconds()*1000)
-		}
-	}
-	for j, than := range all[:2] {
-		for _, network := range all[j+1:] {
-			var more []float64
-			for i, ms := range took[network] {
-				more = append(more, ms-took[than][i])
-			}
-			t.Logf("%s %.0f ms, %s %.0f ms, median of differences %.0f ms", network, middle(took[network]), than, middle(took[than]), middle(more))
-		}
-	}
-}
-
 // A hundred containers that start at once all have their network when their program begins.
 func TestDockerNetworksCrowd(t *testing.T) {
 	m := besideBridge(t, 1)[0]
