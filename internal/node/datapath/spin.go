@@ -3,85 +3,89 @@ package datapath
 import "time"
 
 const (
-	// spinLimit is how long a worker busy-polls before it sleeps. On a virtual machine, waking a thread on an idle processor takes about a
-	// third of that.
-	spinLimit = 100 * time.Microsecond
 	// A turn that moves bulkBytes indicates bulk traffic. Throughput then matters more than latency, and spinning only wastes time.
 	bulkBytes = 4096
 	// shortPollLimit is the longest sleep that bypasses Go's scheduler. It is well below the 10 ms after which the scheduler preempts.
 	shortPollLimit = 2 * time.Millisecond
-	// soonEnough is the number of consecutive short sleeps after which the worker uses short polls.
+	// soonEnough is the number of short waits after which the worker spins and uses short polls.
 	soonEnough = 8
-	// Spinning stops after spinCredit consecutive failures. It is then retried once in spinProbe idle periods.
-	spinCredit = 4
-	spinProbe  = 32
-	// A spinning worker yields its processor at once and then every yieldEvery, because the application that sends the next frame may be
-	// waiting for that processor. A yield that lasts longer than yieldLost went to a busy task, and suspends yielding for yieldPause.
-	yieldEvery = 10 * time.Microsecond
-	yieldLost  = 1500 * time.Microsecond
-	yieldPause = 300 * time.Millisecond
+
+	// spinWorth is the polling time that a frame earns if it finds the worker spinning. On a virtual machine, waking a thread on an idle
+	// processor takes between a third of that and twice as long.
+	spinWorth = 100 * time.Microsecond
+	// A sleep earns one part in spinIncome of its length.
+	spinIncome = 128
+	// The worker saves up to spinSavings, and spends at most one part in spinShare on one wait.
+	spinSavings = 16 * time.Millisecond
+	spinShare   = 8
+	// pollTime is the most that one poll costs. If it takes longer, another task has had the processor.
+	pollTime = 10 * time.Microsecond
+
+	// A yield that lasts longer than yieldLost suspends yielding for minYieldPause. The pause doubles up to maxYieldPause while yields are
+	// lost again at once, as they are beside a busy task. A processor that the hypervisor has stalled causes only the shortest pause.
+	yieldLost     = 1500 * time.Microsecond
+	minYieldPause = 2 * time.Millisecond
+	maxYieldPause = 300 * time.Millisecond
 )
 
-// spin decides whether an idle worker busy-polls or sleeps. Spinning makes a quick exchange of small frames several times faster. It stops
-// when replies take longer than spinLimit.
+// spin decides whether an idle worker busy-polls or sleeps.
 //
-// The kernel need not reschedule between polls, so the worker calls sched_yield(2) now and then. Since Linux 6.18 a yield can cost a whole
-// time slice of several milliseconds, so the worker stops yielding beside a busy task. A task in another scheduling group (a cgroup or a
-// session's autogroup) gains from a yield only if its group is due.
+// Spinning makes a quick exchange of small frames several times faster. Sleeping makes it so slow that a short spin would never see a
+// reply, so the exchange would stay slow. The worker therefore has a budget: it spends at most spinWorth per frame on average, but may save
+// up to outlast a slow start or a stall. If replies stay slow, the budget runs out and the worker sleeps.
 //
-//	          work                     nothing
-//	busy ◄───────────── spinning ──────────────────► asleep
-//	  │   credit + 1       ▲        credit - 1          ▲
-//	  └────────────────────┘ small frames, credit left  │
-//	  └─────────────────────────────────────────────────┘ else
+// A spinning worker calls sched_yield(2) between polls, because the application that sends the next frame may be waiting for its processor.
+// Since Linux 6.18 a yield can cost a whole time slice of several milliseconds, so the worker stops yielding beside a busy task.
 type spin struct {
-	spinning bool
-	bulk     bool
-	loaded   bool // the last non-empty turn moved at least bulkBytes
-	soon     int  // consecutive sleeps no longer than shortPollLimit
-	since    time.Time
-	credit   int
-	empty    uint      // number of idle periods
-	yield    time.Time // time of the next yield
+	loaded bool // the last non-empty turn moved at least bulkBytes
+	soon   int  // short waits, less the length of long ones in units of shortPollLimit
+
+	budget time.Duration
+	left   time.Duration // the part of the budget for this wait
+	polled time.Time     // time of the last poll; zero unless spinning
+
+	pause time.Duration // length of the last pause of yields
+	yield time.Time     // its end
 }
 
 // worked records a turn that moved bytes.
 func (s *spin) worked(bytes int) {
-	if s.spinning {
-		s.credit = min(s.credit+1, spinCredit)
+	if !s.polled.IsZero() {
+		s.earn(spinWorth)
+		s.slept(0)
 	}
-	s.loaded = bytes >= bulkBytes
-	s.spinning, s.bulk = false, s.loaded
+	s.loaded, s.polled, s.left = bytes >= bulkBytes, time.Time{}, s.budget/spinShare
+	if s.loaded || !s.often() || s.left < spinWorth {
+		s.left = 0
+	}
 }
 
 // slept records the duration of a sleep.
 func (s *spin) slept(d time.Duration) {
-	s.soon++
-	if d > shortPollLimit {
-		s.soon = 0
+	s.earn(d / spinIncome)
+	if d <= shortPollLimit {
+		s.soon = min(s.soon+1, 2*soonEnough)
+	} else {
+		s.soon -= int(min(d/shortPollLimit, time.Duration(s.soon)))
 	}
 }
 
-// often reports whether recent sleeps were all short. One request and its reply on an idle network must not count, because Go's monitor
-// thread wakes every 20 µs during a short poll.
+func (s *spin) earn(d time.Duration) { s.budget = min(s.budget+d, spinSavings) }
+
+// often reports whether recent waits were short. One request and its reply on an idle network must not count, because Go's monitor thread
+// wakes every 20 µs during a short poll.
 func (s *spin) often() bool { return s.soon >= soonEnough }
 
 // again reports whether to keep polling after an empty turn.
 func (s *spin) again(now time.Time) bool {
-	if s.spinning {
-		if now.Sub(s.since) < spinLimit {
-			return true
-		}
-		s.spinning, s.bulk = false, true // do not spin again before the next work
-		s.credit = max(s.credit-1, 0)
-		return false
+	if !s.polled.IsZero() {
+		cost := min(now.Sub(s.polled), pollTime)
+		s.budget, s.left = s.budget-cost, s.left-cost
 	}
-	s.empty++
-	if s.bulk || s.credit == 0 && s.empty%spinProbe != 0 {
-		return false
+	if s.polled = now; s.left <= 0 {
+		s.polled = time.Time{}
 	}
-	s.spinning, s.since = true, now
-	return true
+	return s.left > 0
 }
 
 // yields reports whether to yield the processor before the next poll.
@@ -89,8 +93,12 @@ func (s *spin) yields(now time.Time) bool { return !now.Before(s.yield) }
 
 // yielded records the start and end of a yield.
 func (s *spin) yielded(from, to time.Time) {
-	s.yield = to.Add(yieldEvery)
-	if to.Sub(from) > yieldLost {
-		s.yield = to.Add(yieldPause)
+	if to.Sub(from) <= yieldLost {
+		return
 	}
+	if from.Sub(s.yield) > yieldLost {
+		s.pause = 0
+	}
+	s.pause = min(max(2*s.pause, minYieldPause), maxYieldPause)
+	s.yield = to.Add(s.pause)
 }

@@ -5,20 +5,31 @@ import (
 	"time"
 )
 
-// exchange simulates small frames that arrive gap apart, and returns the fraction of time spent spinning.
-func exchange(s *spin, frames int, gap time.Duration, bytes int) float64 {
-	const look = 5 * time.Microsecond
-	now := time.Unix(0, 0)
-	var looking time.Duration
+// exchange simulates frames that arrive gap apart, and returns the fraction of time spent spinning and of frames that found the worker so.
+func exchange(s *spin, frames int, gap time.Duration, bytes int) (spinning, caught float64) {
+	const poll = 2 * time.Microsecond
+	now := time.Unix(1, 0)
 	for range frames {
 		s.worked(bytes)
-		next := now.Add(gap)
+		began, next := now, now.Add(gap)
 		for now.Before(next) && s.again(now) {
-			now, looking = now.Add(look), looking+look
+			now = now.Add(poll)
 		}
-		now = next // asleep until then
+		if spinning += float64(now.Sub(began)); now.Before(next) {
+			s.slept(next.Sub(now))
+		} else {
+			caught++
+		}
+		now = next
 	}
-	return float64(looking) / float64(time.Duration(frames)*gap)
+	return spinning / float64(time.Duration(frames)*gap), caught / float64(frames)
+}
+
+// rested returns the state of a worker after an idle minute.
+func rested() *spin {
+	s := &spin{}
+	s.slept(time.Minute)
+	return s
 }
 
 // A worker spins while frames arrive quickly, and sleeps otherwise.
@@ -30,56 +41,67 @@ func TestSpinPays(t *testing.T) {
 		from, to float64
 	}{
 		{"quick answers", 60 * time.Microsecond, 100, 0.9, 1.1},
-		{"slow answers", time.Millisecond, 100, 0, 0.01},
+		{"slow answers", 300 * time.Microsecond, 100, 0, 0.02},
+		{"slower answers", time.Millisecond, 100, 0, 0.01},
+		{"rare frames", 5 * time.Millisecond, 100, 0, 0},
 		{"bulk", 60 * time.Microsecond, 64 << 10, 0, 0},
 	} {
-		var s spin
-		exchange(&s, 100, c.gap, c.bytes) // learns
-		if got := exchange(&s, 10_000, c.gap, c.bytes); got < c.from || got > c.to {
-			t.Errorf("%s: looking %.3f of the time, want %.2f to %.2f", c.name, got, c.from, c.to)
+		s := rested()
+		exchange(s, 1000, c.gap, c.bytes) // spends its savings
+		if got, _ := exchange(s, 10_000, c.gap, c.bytes); got < c.from || got > c.to {
+			t.Errorf("%s: spinning %.3f of the time, want %.2f to %.2f", c.name, got, c.from, c.to)
 		}
 	}
-	var s spin
-	exchange(&s, 1000, time.Millisecond, 100)
-	exchange(&s, spinProbe*spinCredit, 60*time.Microsecond, 100)
-	if got := exchange(&s, 100, 60*time.Microsecond, 100); got < 0.9 {
-		t.Errorf("after slow answers quick ones are looked for %.2f of the time", got)
+	s := rested()
+	exchange(s, 1000, time.Millisecond, 100)
+	exchange(s, 500, 60*time.Microsecond, 100)
+	if got, _ := exchange(s, 100, 60*time.Microsecond, 100); got < 0.9 {
+		t.Errorf("after slow answers it spins for quick ones %.2f of the time", got)
 	}
 }
 
-// A worker yields regularly, but pauses after a yield that cost a time slice.
+// Savings carry a worker through a slow start, and through stalls of a quick exchange.
+func TestSpinOutlasts(t *testing.T) {
+	s := rested()
+	exchange(s, soonEnough, time.Millisecond, 100)
+	if _, caught := exchange(s, 8, time.Millisecond, 100); caught < 1 {
+		t.Errorf("it spins for %.2f of the frames of a slow start", caught)
+	}
+	for stall := range 3 {
+		exchange(s, 2, 5*time.Millisecond, 100)
+		if _, caught := exchange(s, 200, 40*time.Microsecond, 100); caught < 1 {
+			t.Errorf("after stall %d it spins for %.2f of the frames", stall+1, caught)
+		}
+	}
+}
+
+// A worker yields between polls. It pauses briefly after one lost yield, and for long beside a busy task.
 func TestSpinYields(t *testing.T) {
 	var s spin
-	now := time.Unix(0, 0)
-	offers := func(d, taken time.Duration) (n int) {
-		for end := now.Add(d); now.Before(end); now = now.Add(time.Microsecond) {
-			s.worked(100)
-			s.again(now)
-			for range 20 { // microseconds until the next frame
-				if s.again(now) && s.yields(now) {
-					n++
-					s.yielded(now, now.Add(taken))
-					now = now.Add(taken)
-				}
-				now = now.Add(time.Microsecond)
+	now := time.Unix(1, 0)
+	yields := func(d, taken time.Duration) (n int) {
+		for end := now.Add(d); now.Before(end); now = now.Add(10 * time.Microsecond) {
+			if s.yields(now) {
+				n++
+				s.yielded(now, now.Add(taken))
+				now = now.Add(taken)
 			}
 		}
 		return n
 	}
-	if n := offers(10*time.Millisecond, time.Microsecond); n < 400 || n > 1000 {
-		t.Errorf("%d offers in 10 ms", n)
+	for range 3 {
+		yields(time.Microsecond, 3*time.Millisecond)
+		if n := yields(10*time.Millisecond, 0); n < 750 {
+			t.Errorf("%d yields in 1,000 polls after a stall", n)
+		}
 	}
-	now = now.Add(time.Millisecond)
-	s.worked(100)
-	if !s.again(now) || !s.yields(now) {
-		t.Error("the first look that finds nothing does not offer the processor to whom the lane has woken")
+	yields(time.Second, 3*time.Millisecond)
+	if n := yields(time.Second, 3*time.Millisecond); n < 1 || n > 4 {
+		t.Errorf("%d yields in a second, each of which costs a time slice", n)
 	}
-	if n := offers(time.Second, 3*time.Millisecond); n < 1 || n > 4 {
-		t.Errorf("%d offers in a second, each of which costs a turn", n)
-	}
-	offers(yieldPause, time.Microsecond)
-	if n := offers(10*time.Millisecond, time.Microsecond); n < 400 {
-		t.Errorf("%d offers in 10 ms, once nobody else is busy", n)
+	yields(maxYieldPause, 0)
+	if n := yields(10*time.Millisecond, 0); n < 1000 {
+		t.Errorf("%d yields in 1,000 polls once nobody else is busy", n)
 	}
 }
 
@@ -100,7 +122,7 @@ func TestLoaded(t *testing.T) {
 			if !l.shortPolls() || own.shortPolls() != c.want {
 				t.Errorf("after %d bytes: dozes: %v; with a stack of its own: %v, want %v", c.bytes, l.shortPolls(), own.shortPolls(), c.want)
 			}
-			now = now.Add(2 * spinLimit)
+			now = now.Add(2 * spinWorth)
 		}
 	}
 }

@@ -148,25 +148,28 @@ func (l *Worker) Run(ctx context.Context) error {
 		}
 		switch now := time.Now(); {
 		case !l.spin.again(now):
-			if !l.shortPolls() || !l.Waiter.shortPoll(shortPollLimit) {
-				if l.up != nil && l.up.held != nil {
-					l.up.held.queue.trim()
-				}
-				l.Waiter.wait()
-				if l.several {
-					handOffPoller()
-				}
-				woke := time.Now()
-				l.spin.slept(woke.Sub(now))
-				l.dp.Advance(woke)
-			}
-			l.turns = 0 // a quiet device may have woken it
+			l.sleep(now)
 		case l.spin.yields(now):
 			_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // it cannot fail
 			l.spin.yielded(now, time.Now())
 		}
 	}
 	return nil
+}
+
+// sleep waits until a device is readable.
+func (l *Worker) sleep(now time.Time) {
+	if !l.shortPolls() || !l.Waiter.shortPoll(shortPollLimit) {
+		if l.up != nil && l.up.held != nil {
+			l.up.held.queue.trim()
+		}
+		l.Waiter.wait()
+		if l.several {
+			handOffPoller()
+		}
+	}
+	l.spin.slept(time.Since(now))
+	l.turns = 0 // a quiet device may have woken it; the next turn also advances the clocks
 }
 
 // handOffPoller makes another thread take over the runtime's network poller. Only one thread polls, and it runs the goroutine that it wakes. The
