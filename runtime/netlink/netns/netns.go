@@ -116,7 +116,7 @@ func (s *NS) Close() {
 		s.Handle.Close()
 	}
 	if s.packets != 0 {
-		unix.Close(s.packets)
+		go unix.Close(s.packets) // it takes long, see Send
 	}
 	if s.ioctlFD > 0 {
 		unix.Close(s.ioctlFD)

@@ -49,8 +49,8 @@ func Open(ns *netns.NS) (*Conn, error) {
 	return c, nil
 }
 
-// Close closes the socket.
-func (c *Conn) Close() { _ = c.sock.Close() }
+// Close closes the socket in the background. After a deletion, closing waits about 10 ms for the kernel to free the deleted objects.
+func (c *Conn) Close() { go c.sock.Close() }
 
 // extend restarts the timeout.
 func (c *Conn) extend() error { return c.sock.SetDeadline(time.Now().Add(timeout)) }
