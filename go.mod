@@ -4,6 +4,7 @@ go 1.26.3
 
 require (
 	filippo.io/edwards25519 v1.2.0
+	github.com/cilium/ebpf v0.20.0
 	github.com/containerd/errdefs v1.0.0
 	github.com/containers/common v0.57.5
 	github.com/containers/podman/v4 v4.9.5

@@ -18,6 +18,7 @@ type Lease struct {
 	Addresses []netip.Prefix // that the engine will add
 	MTU       int            // bytes; 0: the network's
 	Guarded   bool           // it may use only this MAC address and these addresses
+	Cached    bool           // see Attachment
 }
 
 const (

@@ -35,6 +35,7 @@ type Attachment struct {
 	Service        bool           `json:"-"` // route the service addresses through the interface
 	MTU            int            // bytes; 0 is DefaultMTU
 	Guarded        bool           `json:"-"`          // it may use only its own MAC address and addresses
+	Cached         bool           `json:"-"`          // its busy flows may skip the bridge
 	Resolvers      []netip.Addr   `json:",omitempty"` // name servers whose queries are redirected to weave's
 	Segment        uint16         `json:",omitempty"` // 0 is the common Ethernet; a namespace may be in several
 	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that were added automatically to IPv4 ones

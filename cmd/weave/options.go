@@ -201,6 +201,10 @@ func trafficOptions(cfg *config.Config) optionGroup {
 			env: "WEAVE_NO_FASTDP", read: into(&cfg.NoFast),
 		},
 		{
+			flag: &cli.BoolFlag{Name: "no-flow-cache", Usage: "pass every frame through the bridge and its rules"},
+			read: into(&cfg.NoFlowCache),
+		},
+		{
 			flag: &cli.StringFlag{Name: "fastdp-encryption", Usage: "`method` on the kernel path: ipsec, wireguard or auto", Value: config.EncryptAuto},
 			read: into(&cfg.FastEncryption, config.CheckEncryption),
 		},

@@ -26,7 +26,8 @@ type wiring interface {
 // openPorts opens the registry of containers' interfaces, with those that an earlier daemon recorded.
 func (n *node) openPorts(ctx context.Context) (err error) {
 	cfg := ports.Config{
-		Common: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(), Guard: !n.cfg.AllowSpoof, Names: n.cfg.Names.ServesContainers(),
+		Common: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(),
+		Guard: !n.cfg.AllowSpoof, Cache: !n.cfg.NoFlowCache, Names: n.cfg.Names.ServesContainers(),
 		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}
 	if n.bridge != nil {

@@ -1,6 +1,7 @@
 package netlink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,13 +56,16 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	}
 	fresh := runtime.Remove(a.Addresses, seen.Addresses)
 	a.Service, a.Segment = h.service.IsValid(), h.segment
-	a.Target.ID = inside.ID
+	a.Target.ID, inside.cached = inside.ID, a.Cached
 	unguarded, restore := h.GuardAttached(a, seen) // first, so that no frame passes unguarded
 	a.Addresses = runtime.Add(seen.Addresses, a.Addresses)
 	warnings, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, tolerance(a))
 	if err != nil {
 		restore()
 		return warnings, err
+	}
+	if a.Cached {
+		h.cacheFlows(inside.port, cmp.Or(a.MAC, seen.MAC))
 	}
 	return slices.Concat(unguarded, warnings, h.overlaps(fresh)), nil
 }

@@ -4,11 +4,12 @@
 // A Host is the network namespace that the daemon started in: the machine's own, one made by `ip netns`, or one in a user namespace. "Host"
 // always means that namespace here. A Host also embeds the packet filter (package firewall) and the kernel path (package fastdp), and
 // coordinates them where a change concerns all parts: a reset, a new MTU, a segment. Packages netns and nft are their common base.
+// It also adds containers' ports to the flow cache (package flowcache).
 //
 // # Guarantees
 //
 //   - Every operation is idempotent. If a step fails, the steps before it are undone.
-//   - Closing a Host or its kernel path removes nothing from the kernel.
+//   - Closing a Host or its kernel path removes nothing from the kernel, but switches the flow cache off.
 //   - A kernel without IPv6 or nf_tables, or with read-only sysctls, is not an error.
 //   - Weave owns the namespaces of WireGuard and of the segments entirely. In a container it owns its interface, the tables that package
 //     firewall lists, the routing rule and table of shortcut.go, and the routes of sites.go.

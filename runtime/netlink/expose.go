@@ -33,6 +33,7 @@ func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string,
 	}
 	h.exposed = slices.Clone(exposed)
 	more, err := h.SetExposed(exposed)
+	h.updateFlows()
 	if err != nil {
 		return nil, fmt.Errorf("expose: %w", err)
 	}

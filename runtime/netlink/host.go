@@ -73,6 +73,7 @@ type Host struct {
 	sites    []hostSite
 	underlay func() []netip.Addr // see RouteSites
 	segments map[uint16]*Host
+	flows    flows
 }
 
 // Open opens the host's namespace. It changes nothing. log may be nil.
@@ -101,6 +102,10 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.flows.cache != nil {
+		h.flows.cache.Close()
+		h.flows.cache = nil
+	}
 	h.ns.Close()
 }
 
@@ -178,7 +183,13 @@ func (h *Host) addUplink(ctx context.Context) error {
 // WatchRules repairs the rules of the packet filter and of the kernel path whenever another program changes them, see Firewall.Watch.
 func (h *Host) WatchRules(ctx context.Context) error { return h.Watch(ctx, h.repairAllRules) }
 
-func (h *Host) repairAllRules() error { return errors.Join(h.RepairRules(), h.RepairFastRules()) }
+func (h *Host) repairAllRules() error {
+	err := errors.Join(h.RepairRules(), h.RepairFastRules())
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.updateFlows()
+	return err
+}
 
 // Reset removes the bridge, the uplink, the containers' veths, the segments, the kernel path and all rules. It continues after errors and
 // joins them. It removes the multicast filter from the namespaces that have a process or a name under /run/netns. Elsewhere the filter

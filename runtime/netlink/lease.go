@@ -47,6 +47,9 @@ func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err err
 		restore()
 		return "", fmt.Errorf("lease an interface: %w", err)
 	}
+	if l.Cached { // now, while the port carries nothing
+		h.cacheFlows(port, l.MAC)
+	}
 	return free, nil
 }
 

@@ -42,6 +42,7 @@ func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]stri
 		more, err := part(bridge)
 		did, errs = append(did, more...), append(errs, err)
 	}
+	h.updateFlows()
 	return did, errors.Join(append(errs, h.restoreSites())...)
 }
 

@@ -81,6 +81,7 @@ type Config struct {
 	MTU            int            // of the containers' interfaces, bytes; 0: DefaultMTU
 	AutoMTU        bool           // use the largest MTU that all paths carry; see internal/node/links
 	NoFast         bool           // no kernel path: frames go through user space only
+	NoFlowCache    bool           // every frame crosses the bridge
 	FastEncryption string         // encryption of the kernel path; see EncryptAuto
 	Cipher         string         // cipher of data messages; see CipherAuto
 	Tap            string         // type of TAP device, see tun.ParseBackend; empty: the best available

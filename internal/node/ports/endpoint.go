@@ -40,7 +40,8 @@ func (ps *Ports) Lease(ctx context.Context, p Port) (free string, err error) {
 	was, _ := ps.Endpoint(p.Endpoint.ID)
 	l := p.lease()
 	free, port := l.Names()
-	p.Unwired, p.Target, l.Guarded = false, runtime.Target{Text: port, Port: port}, ps.guarded(p)
+	p.Unwired, p.Target = false, runtime.Target{Text: port, Port: port}
+	l.Guarded, l.Cached = ps.guarded(p), ps.cached(p)
 	return free, ps.commit(was, p, func(w Wiring) error {
 		_, err := w.Lease(ctx, l)
 		return err

@@ -54,6 +54,7 @@ type Config struct {
 	Boot       string                              // the kernel's boot ID
 	Persistent bool                                // interfaces work without a daemon: Open leaves their repair to TakeOver
 	Guard      bool                                // containers of engines may use only their own addresses
+	Cache      bool                                // their busy flows may skip the bridge
 	Names      bool                                // weave's name server answers containers
 	Beside     func([]netip.Prefix) []netip.Prefix // returns the IPv6 addresses that were added for IPv4 ones
 	Log        *slog.Logger
@@ -76,10 +77,16 @@ type Ports struct {
 // guarded reports whether a port may use only its own addresses. Plain namespaces are exempt, since they may be bridges or routers.
 func (ps *Ports) guarded(p Port) bool { return ps.Guard && runtime.IsEngineID(p.OwnerID()) }
 
+// cached reports whether a port is in the flow cache. Plain namespaces and the ports of CNI are not: their users and chained plugins add
+// qdiscs of their own, and kube-proxy needs to see all frames.
+func (ps *Ports) cached(p Port) bool {
+	return ps.Cache && runtime.IsEngineID(p.OwnerID()) && p.Endpoint.Driver != Plugin
+}
+
 // desired returns a port's desired state, for its Wiring.
 func (ps *Ports) desired(p Port) runtime.Attachment {
 	a := p.Attachment
-	a.Guarded, a.Beside = ps.guarded(p), ps.Beside(a.Addresses)
+	a.Guarded, a.Cached, a.Beside = ps.guarded(p), ps.cached(p), ps.Beside(a.Addresses)
 	if !ps.Names {
 		a.Resolvers = nil
 	}

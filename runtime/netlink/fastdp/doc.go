@@ -13,6 +13,5 @@
 // Devices, entries and rules outlive the daemon. Which peers use the path is decided by peer.FastPaths, and how it is encrypted by package
 // encryption.
 //
-// Frames pass the bridge rather than nftables fwd rules, which would be faster. The kernel drops frames that are forwarded to a vanished
-// interface, so a moved container would be cut off until the daemon noticed. The bridge would also stop learning.
+// The bridge decides where frames go. Package flowcache lets busy flows skip it.
 package fastdp

@@ -1,0 +1,60 @@
+package netnstests
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+// A stream between Docker's containers on two hosts skips both bridges, also under a policy and after a restart of the daemons. It crosses
+// a bridge while tcpdump listens there, while no daemon runs, and with --no-flow-cache.
+func TestDockerFlowCache(t *testing.T) {
+	needs(t, "nft", "tcpdump")
+	const size = 50 << 20
+	ms := dockers(t, 2)
+	one, two := ms[0], ms[1]
+	good(t, one.Docker("run", "-d", "--net", "weave", "--name", "source", lab.ImageName))
+	good(t, two.Docker("run", "-d", "--net", "weave", "--name", "sink", lab.ImageName, "nc", "-ll", "-p", "5000", "-e", "wc", "-c"))
+	sink := addressIn(t, two, "weave", "sink")
+	for _, m := range ms {
+		good(t, m.Run("nft", "add table bridge t; add counter bridge t n; add chain bridge t c { type filter hook forward priority -400; }; "+
+			"add rule bridge t c tcp dport 5000 counter name n"))
+	}
+	skips := func(when string, want ...bool) {
+		t.Helper()
+		eventually(t, settle, func() error {
+			r := one.Docker("exec", "source", "sh", "-c", fmt.Sprintf("dd if=/dev/zero bs=64k count=%d | nc -w 5 %s 5000", size>>16, sink))
+			var skipped []bool
+			for _, m := range ms {
+				counted := regexp.MustCompile(`bytes (\d+)`).FindStringSubmatch(good(t, m.Run("nft", "reset counter bridge t n")))
+				crossed, _ := strconv.Atoi(counted[1])
+				skipped = append(skipped, crossed < size)
+			}
+			if strings.TrimSpace(r.Stdout) != strconv.Itoa(size) || fmt.Sprint(skipped) != fmt.Sprint(want) {
+				return fmt.Errorf("%s: the stream skips the bridges: %v, want %v; %v", when, skipped, want, r)
+			}
+			return nil
+		})
+	}
+	skips("at first", true, true)
+
+	good(t, one.Policy("group sink name sink\nallow * -> sink tcp 5000\ndefault deny\n"))
+	skips("under a policy", true, true)
+
+	tcpdump, err := two.Serve("tcpdump", "tcpdump", "-i", "weave", "-w", "/dev/null", "arp")
+	must(t, err)
+	skips("beside tcpdump", true, false)
+	tcpdump.Stop()
+
+	good(t, one.Weave("stop"))
+	skips("without a daemon", false, true)
+	good(t, one.Weave("launch", "--no-flow-cache", two.Host.IP))
+	skips("with --no-flow-cache", false, true)
+	good(t, one.Weave("stop"))
+	good(t, one.Weave("launch", two.Host.IP))
+	skips("after a restart", true, true)
+}

@@ -1,0 +1,27 @@
+// Package flowcache lets the frames of a busy flow skip the bridge and its rules.
+//
+// Two eBPF programs on each port share a table of flows:
+//
+//	port ─► ingress: is the flow in the table? ── no ──► bridge and rules ─► egress: record the flow ─► port
+//	                 └─ yes ─────────────────────────────────────────────────────────────────────────►─┘
+//
+// The cache decides nothing. It repeats for 20 ms what the bridge did with a frame from the same port with the same addresses, protocol and
+// ports. The flow's next frame then crosses the bridge again. The bridge therefore keeps learning, and the guard, the policy and the rules
+// of other programs still decide which flows pass.
+//
+// These frames always cross the bridge: all but TCP and UDP, multicast, fragments, VLAN tags, IP options and extension headers, and TCP's
+// SYN, FIN and RST.
+//
+// Connection tracking would take the few segments that it still sees for invalid, so the caller must switch the cache off wherever bridged
+// frames are tracked.
+//
+// # Design
+//
+//   - The programs are tc filters, which every kernel has. TCX needs Linux 6.6, and blocks all changes of interfaces while it detaches.
+//   - The filters stay when the process exits, but do nothing: ingress is a tail call, and the kernel empties its array when the last
+//     descriptor is closed.
+//   - Frames are redirected to the port rather than to its peer, so that the port's counters, queues and packet sockets see them.
+//   - nftables' fwd statement could do the same, but its lookups cost most of the gain.
+//   - Moving the bridge to a network namespace of its own would avoid only iptables, and not the bridge. It would also hide replies from
+//     kube-proxy, and put one more veth between the host and its containers.
+package flowcache

@@ -1,0 +1,175 @@
+package flowcache
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+)
+
+// lease is how long a flow skips the bridge. It bounds the delay of a changed rule and of a moved container.
+const lease = 20 * time.Millisecond
+
+// The programs' variables, as offsets from the frame pointer. A key is the ingress port, two bytes of padding, and the frame up to the end
+// of its ports. Lengths, ID and checksum are zero in it.
+const (
+	keySize, valueSize = 64, 16
+
+	keyAt   = -keySize
+	frameAt = keyAt + 6
+	ipAt    = frameAt + ethernetLen
+	valueAt = keyAt - valueSize
+	flagsAt = valueAt - 8
+
+	valueExpiry, valuePort = 0, 8 // offsets in a value
+)
+
+// Offsets in struct __sk_buff (include/uapi/linux/bpf.h).
+const (
+	skbProtocol    = 16
+	skbVLANPresent = 20
+	skbIngress     = 36
+	skbIfindex     = 40
+	skbTCIndex     = 44
+)
+
+const (
+	ethernetLen = 14
+	portsLen    = 4
+	tcpFlags    = 13   // offset in the TCP header
+	finSynRst   = 0x07 // flags
+
+	missed     = 0x5765 // "We": the tc_index of a frame that ingress has left to the bridge
+	nextFilter = -1     // TC_ACT_UNSPEC
+
+	skb = asm.R6 // holds the context across calls
+)
+
+// entry returns the ingress filter. It runs the program in gate, if there is one.
+func entry(gate *ebpf.Map) asm.Instructions {
+	return program(asm.Instructions{asm.LoadMapPtr(asm.R2, gate.FD()), asm.Mov.Imm(asm.R3, 0), asm.FnTailCall.Call()})
+}
+
+// lookup returns the program that redirects the frames of recorded flows, and marks the others for record.
+func lookup(flows *ebpf.Map) asm.Instructions {
+	return program(mark(0), readKey(), mark(missed), withKey(flows), asm.Instructions{
+		asm.FnMapLookupElem.Call(),
+		asm.JEq.Imm(asm.R0, 0, "pass"),
+		asm.LoadMem(asm.R7, asm.R0, valueExpiry, asm.DWord),
+		asm.LoadMem(asm.R8, asm.R0, valuePort, asm.DWord),
+		asm.FnKtimeGetNs.Call(),
+		asm.JGT.Reg(asm.R0, asm.R7, "pass"),
+	}, mark(0), asm.Instructions{
+		asm.Mov.Reg(asm.R1, asm.R8),
+		asm.Mov.Imm(asm.R2, 0),
+		asm.FnRedirect.Call(),
+		asm.Return(),
+	})
+}
+
+// record returns the egress filter of a port, which records the flows that the bridge sends there. It ignores frames for other addresses
+// than station, which the bridge has only flooded. station is zero for a port that gets no such frames.
+func record(flows *ebpf.Map, station runtime.MAC) asm.Instructions {
+	var addressed asm.Instructions
+	for i := 0; i < len(station) && !station.IsZero(); i += 2 {
+		addressed = append(addressed, asm.LoadMem(asm.R1, asm.RFP, int16(frameAt+i), asm.Half), asm.JNE.Imm(asm.R1, raw16(station[i:]...), "pass"))
+	}
+	return program(asm.Instructions{
+		asm.LoadMem(asm.R1, skb, skbTCIndex, asm.Word),
+		asm.JNE.Imm(asm.R1, missed, "pass"),
+	}, mark(0), readKey(), addressed, asm.Instructions{
+		asm.FnKtimeGetNs.Call(),
+		asm.Add.Imm(asm.R0, int32(lease)),
+		asm.StoreMem(asm.RFP, valueAt+valueExpiry, asm.R0, asm.DWord),
+		asm.LoadMem(asm.R1, skb, skbIfindex, asm.Word),
+		asm.StoreMem(asm.RFP, valueAt+valuePort, asm.R1, asm.DWord),
+	}, withKey(flows), address(asm.R3, valueAt), asm.Instructions{
+		asm.Mov.Imm(asm.R4, unix.BPF_ANY),
+		asm.FnMapUpdateElem.Call(),
+	})
+}
+
+// program joins the parts of a program. They end at the label "pass", which leaves the frame alone.
+func program(parts ...asm.Instructions) asm.Instructions {
+	return slices.Concat(asm.Instructions{asm.Mov.Reg(skb, asm.R1)}, slices.Concat(parts...),
+		asm.Instructions{asm.Mov.Imm(asm.R0, nextFilter).WithSymbol("pass"), asm.Return()})
+}
+
+// readKey builds the frame's key. It jumps to "pass" if the frame must cross the bridge.
+func readKey() asm.Instructions {
+	start := asm.Instructions{asm.LoadMem(asm.R1, skb, skbVLANPresent, asm.Word), asm.JNE.Imm(asm.R1, 0, "pass")}
+	for at := int16(keyAt); at < 0; at += 8 {
+		start = append(start, asm.StoreMem(asm.RFP, at, asm.R1, asm.DWord))
+	}
+	start = append(start, asm.LoadMem(asm.R1, skb, skbIngress, asm.Word), asm.StoreMem(asm.RFP, keyAt, asm.R1, asm.Word))
+	plain4 := asm.Instructions{ // RFC 791, section 3.1
+		asm.LoadMem(asm.R1, asm.RFP, ipAt, asm.Byte),
+		asm.JNE.Imm(asm.R1, 0x45, "pass"), // options
+		asm.LoadMem(asm.R1, asm.RFP, ipAt+6, asm.Half),
+		asm.JSet.Imm(asm.R1, raw16(0x3f, 0xff), "pass"), // a fragment
+	}
+	return slices.Concat(
+		start,
+		readHeaders(ipHeader{etherType: unix.ETH_P_IP, size: 20, protocol: 9, varying: []int16{2, 4, 10}, checks: plain4}, "ip4", "ip6"),
+		readHeaders(ipHeader{etherType: unix.ETH_P_IPV6, size: 40, protocol: 6, varying: []int16{4}}, "ip6", "pass"),
+		asm.Instructions{asm.LoadMem(asm.R1, asm.RFP, frameAt, asm.Byte).WithSymbol("read"), asm.JSet.Imm(asm.R1, 1, "pass")}, // multicast
+	)
+}
+
+// ipHeader describes the header of IPv4 or IPv6.
+type ipHeader struct {
+	etherType uint16
+	size      int32
+	protocol  int16            // offset
+	varying   []int16          // offsets of the 16-bit fields that differ within a flow
+	checks    asm.Instructions // jump to "pass" if no ports follow the header
+}
+
+// readHeaders copies the headers of one IP version to the key and jumps to "read". It jumps to otherwise if the frame has another type.
+func readHeaders(ip ipHeader, label, otherwise string) asm.Instructions {
+	out := slices.Concat(asm.Instructions{
+		asm.LoadMem(asm.R1, skb, skbProtocol, asm.Word).WithSymbol(label),
+		asm.JNE.Imm(asm.R1, raw16(byte(ip.etherType>>8), byte(ip.etherType)), otherwise),
+	}, load(frameAt, 0, ethernetLen+ip.size+portsLen), ip.checks)
+	for _, at := range ip.varying {
+		out = append(out, asm.StoreImm(asm.RFP, ipAt+at, 0, asm.Half))
+	}
+	return slices.Concat(out, asm.Instructions{
+		asm.LoadMem(asm.R1, asm.RFP, ipAt+ip.protocol, asm.Byte),
+		asm.JEq.Imm(asm.R1, unix.IPPROTO_UDP, "read"),
+		asm.JNE.Imm(asm.R1, unix.IPPROTO_TCP, "pass"),
+	}, load(flagsAt, ethernetLen+ip.size+tcpFlags, 1), asm.Instructions{
+		asm.LoadMem(asm.R1, asm.RFP, flagsAt, asm.Byte),
+		asm.JSet.Imm(asm.R1, finSynRst, "pass"),
+		asm.Ja.Label("read"),
+	})
+}
+
+// load copies size bytes of the frame to a variable. It jumps to "pass" if the frame is too short.
+func load(to, from, size int32) asm.Instructions {
+	return append(address(asm.R3, to),
+		asm.Mov.Reg(asm.R1, skb), asm.Mov.Imm(asm.R2, from), asm.Mov.Imm(asm.R4, size), asm.FnSkbLoadBytes.Call(), asm.JNE.Imm(asm.R0, 0, "pass"))
+}
+
+// withKey loads the first two arguments of a lookup or an update.
+func withKey(flows *ebpf.Map) asm.Instructions {
+	return append(address(asm.R2, keyAt), asm.LoadMapPtr(asm.R1, flows.FD()))
+}
+
+// address loads the address of a variable.
+func address(r asm.Register, at int32) asm.Instructions {
+	return asm.Instructions{asm.Mov.Reg(r, asm.RFP), asm.Add.Imm(r, at)}
+}
+
+// mark sets the frame's tc_index.
+func mark(index int32) asm.Instructions {
+	return asm.Instructions{asm.Mov.Imm(asm.R1, index), asm.StoreMem(skb, skbTCIndex, asm.R1, asm.Word)}
+}
+
+// raw16 returns the value that a 16-bit load of these bytes yields.
+func raw16(b ...byte) int32 { return int32(binary.NativeEndian.Uint16(b)) }

@@ -1,0 +1,316 @@
+package netlink
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+const (
+	flowPacket = 200 // length of the tests' IP packets; the kernel sends none like it
+	flowBurst  = 100
+
+	tcpFIN, tcpSYN, tcpRST, tcpACK = 0x01, 0x02, 0x04, 0x10
+)
+
+var crossingTable = nft.Table{Family: nft.FamilyBridge, Name: "crossing"}
+
+// countCrossings returns a function that reports how many of the tests' packets have entered a bridge since its last call.
+func countCrossings(t *testing.T, h *Host) func() int {
+	t.Helper()
+	b := crossingTable.Batch()
+	b.AddTable()
+	b.AddCounter("frames")
+	b.AddBaseChain("in", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityFirst - 1})
+	b.Rule("in", nft.MetaIs(unix.NFT_META_LEN, nft.Native32(flowPacket)...), nft.CountIn("frames"))
+	must(t, nft.Commit(h.ns.NS, b))
+	ns := inside(t, h.Namespace()) // outlives the Host
+	var last uint64
+	return func() int {
+		t.Helper()
+		counters, err := nft.Counters(ns.NS, crossingTable)
+		must(t, err)
+		n := counters["frames"].Packets - last
+		last += n
+		return int(n)
+	}
+}
+
+// flowRig has three containers in the flow cache. The first sends, and the second receives.
+type flowRig struct {
+	t       *testing.T
+	host    *Host
+	wanted  []runtime.Attachment
+	from    *namespace
+	link    int
+	fd      int
+	crossed func() int
+}
+
+func newFlowRig(t *testing.T, h *Host) *flowRig {
+	t.Helper()
+	r := &flowRig{t: t, host: h, crossed: countCrossings(t, h)}
+	expose(t, h, nil)
+	for i := range byte(3) {
+		a := attachment(resolved(t, h, newNamespace(t)), fmt.Sprintf("10.2.1.%d/24", i+1))
+		a.MAC, a.Cached = runtime.MAC{2, 0, 0, 0, 0, i + 1}, true
+		attach(t, h, a)
+		r.wanted = append(r.wanted, a)
+	}
+	must(t, h.flows.refused)
+	r.from = inside(t, r.wanted[0].Target.Path)
+	link, err := r.from.LinkByName(runtime.InnerOf(h.segment))
+	must(t, err)
+	r.link = link.Attrs().Index
+	r.fd = listenPackets(t, inside(t, r.wanted[1].Target.Path), runtime.InnerOf(h.segment))
+	return r
+}
+
+// flowFrame returns a frame from the rig's first container to its second. It is for an address that nobody has, so nothing replies.
+func flowFrame(v6 bool, proto, flags byte) []byte {
+	f := []byte{2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1}
+	if v6 {
+		f = append(f, 0x86, 0xdd, 0x60, 0, 0, 0, 0, flowPacket-40, proto, 64)
+		f = slices.Concat(f, netip.MustParseAddr("fd00:1::1").AsSlice(), netip.MustParseAddr("fd00:1::99").AsSlice())
+	} else {
+		f = append(f, 0x08, 0, 0x45, 0, 0, flowPacket, 0, 0, 0x40, 0, 64, proto, 0, 0, 10, 2, 1, 1, 10, 2, 1, 99)
+	}
+	f = append(f, 0x80, 0, 0, 80, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, flags)
+	return changed(append(f, make([]byte, 14+flowPacket-len(f))...), 0)
+}
+
+// changed returns a copy of a frame with other bytes at an offset, and with the right checksum if it is IPv4.
+func changed(frame []byte, at int, to ...byte) []byte {
+	f := slices.Clone(frame)
+	if copy(f[at:], to); f[12] == 0x08 {
+		f[24], f[25] = 0, 0
+		binary.BigEndian.PutUint16(f[24:], checksum(f[14:][:4*int(f[14]&0x0f)]))
+	}
+	return f
+}
+
+// arrives sends a frame and reports whether it has arrived unchanged. A marker follows it.
+func (r *flowRig) arrives(frame []byte) bool {
+	r.t.Helper()
+	must(r.t, r.from.Send(r.link, frame))
+	marker := append(slices.Clone(flowFrame(false, 0, 0)[:12]), append([]byte{0x88, 0xb5}, make([]byte, 46)...)...)
+	must(r.t, r.from.Send(r.link, marker))
+	buf, arrived := make([]byte, 2000), false
+	for {
+		n, err := readPacket(r.fd, buf)
+		must(r.t, err)
+		if bytes.Equal(buf[:n], marker) {
+			return arrived
+		}
+		arrived = arrived || n == 14+flowPacket && bytes.HasSuffix(frame, buf[14:n])
+	}
+}
+
+// skips sends a burst of one frame, and reports whether any has skipped the bridge. All must arrive.
+func (r *flowRig) skips(frame []byte) bool {
+	r.t.Helper()
+	r.crossed()
+	for i := range flowBurst {
+		if frame[12] == 0x08 {
+			frame = changed(frame, 19, byte(i)) // the ID
+		}
+		if !r.arrives(frame) {
+			r.t.Fatalf("frame %d did not arrive: %x", i, frame)
+		}
+	}
+	return r.crossed() < flowBurst
+}
+
+// until repeats a check until it succeeds.
+func until(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(timeout); !ok(); {
+		if time.Now().After(end) {
+			t.Fatal(what)
+		}
+	}
+}
+
+// Only plain TCP and UDP for a known container skips the bridge, and all frames arrive.
+func TestFlowsThatSkipTheBridge(t *testing.T) {
+	r := newFlowRig(t, host(t))
+	udp4, udp6 := flowFrame(false, unix.IPPROTO_UDP, 0), flowFrame(true, unix.IPPROTO_UDP, 0)
+	for _, c := range []struct {
+		name  string
+		frame []byte
+		skips bool
+	}{
+		{"UDP", udp4, true},
+		{"UDP over IPv6", udp6, true},
+		{"TCP", flowFrame(false, unix.IPPROTO_TCP, tcpACK), true},
+		{"SYN", flowFrame(false, unix.IPPROTO_TCP, tcpSYN), false},
+		{"FIN", flowFrame(false, unix.IPPROTO_TCP, tcpFIN|tcpACK), false},
+		{"RST", flowFrame(false, unix.IPPROTO_TCP, tcpRST), false},
+		{"TCP over IPv6", flowFrame(true, unix.IPPROTO_TCP, tcpACK), true},
+		{"FIN over IPv6", flowFrame(true, unix.IPPROTO_TCP, tcpFIN|tcpACK), false},
+		{"ICMP", flowFrame(false, unix.IPPROTO_ICMP, 0), false},
+		{"ICMPv6", flowFrame(true, unix.IPPROTO_ICMPV6, 0), false},
+		{"first fragment", changed(udp4, 20, 0x20, 0), false},
+		{"later fragment", changed(udp4, 20, 0, 1), false},
+		{"IP options", changed(changed(udp4, 34, 1, 1, 1, 0), 14, 0x46), false},
+		{"extension header", changed(udp6, 20, unix.IPPROTO_DSTOPTS), false},
+		{"VLAN", slices.Concat(udp4[:12], []byte{0x81, 0, 0, 5}, udp4[12:]), false},
+		{"broadcast", changed(udp4, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff), false},
+		{"flooded", changed(udp4, 5, 0xee), false},
+	} {
+		if got := r.skips(c.frame); got != c.skips {
+			t.Errorf("%s skips the bridge: %v, want %v", c.name, got, c.skips)
+		}
+	}
+}
+
+// A frame that differs from a cached flow in any address, port or protocol, or comes from another port, crosses the bridge and its rules.
+func TestFlowsAreExact(t *testing.T) {
+	r := newFlowRig(t, host(t))
+	for v6, varying := range map[bool][]int{false: {16, 17, 18, 19, 24, 25}, true: {18, 19}} {
+		flow, end := flowFrame(v6, unix.IPPROTO_UDP, 0), map[bool]int{false: 38, true: 58}[v6]
+		for at := range end {
+			if slices.Contains(varying, at) {
+				continue
+			}
+			must(t, r.from.Send(r.link, flow))
+			r.crossed()
+			must(t, r.from.Send(r.link, changed(flow, at, flow[at]^2)))
+			until(t, fmt.Sprintf("a frame with another byte %d has skipped the bridge: %x", at, flow), func() bool { return r.crossed() == 1 })
+		}
+		third := inside(t, r.wanted[2].Target.Path)
+		link, err := third.LinkByName(runtime.Inner)
+		must(t, err)
+		must(t, r.from.Send(r.link, flow))
+		r.crossed()
+		must(t, third.Send(link.Attrs().Index, flow))
+		until(t, "another container has used the flow", func() bool { return r.crossed() == 1 })
+	}
+}
+
+// A new rule ends a flow that never pauses, and a flow that the rules drop is never cached.
+func TestFlowsObeyRules(t *testing.T) {
+	r := newFlowRig(t, host(t))
+	flow := flowFrame(false, unix.IPPROTO_UDP, 0)
+	if !r.skips(flow) {
+		t.Fatal("the flow is not cached")
+	}
+	b := crossingTable.Batch()
+	b.AddBaseChain("out", nft.Hook{Num: nft.Postrouting})
+	b.Rule("out", nft.Proto(unix.IPPROTO_UDP), nft.DestPort(80), nft.Drop())
+	committed := make(chan error, 1)
+	go func() { committed <- nft.Commit(r.host.ns.NS, b) }()
+	until(t, "the flow outlives the rule that drops it", func() bool { return !r.arrives(flow) })
+	must(t, <-committed)
+	for range flowBurst {
+		if r.arrives(flow) {
+			t.Fatal("a dropped flow has come back")
+		}
+	}
+	if !r.skips(changed(flow, 37, 81)) {
+		t.Error("a flow to another port is not cached")
+	}
+}
+
+// The cache is off while the bridge is promiscuous, while bridged packets are tracked, and while no daemon runs.
+func TestFlowsSwitch(t *testing.T) {
+	h, err := Open(Config{MAC: bridgeMAC, Namespace: newNamespace(t)}, nil)
+	must(t, err)
+	must(t, h.EnsureBridge())
+	r := newFlowRig(t, h)
+	flow := flowFrame(false, unix.IPPROTO_UDP, 0)
+	is := func(want bool, when string) {
+		t.Helper()
+		_, err := h.Restore(t.Context(), nil)
+		if must(t, err); r.skips(flow) != want {
+			t.Errorf("%s: the flow skips the bridge: %v", when, !want)
+		}
+	}
+	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
+	must(t, err)
+	must(t, h.ns.SetPromiscOn(bridge))
+	is(false, "promiscuous")
+	must(t, h.ns.SetPromiscOff(bridge))
+	is(true, "no longer promiscuous")
+
+	tracked := h.ns.SetSysctl("net/bridge/bridge-nf-call-iptables", "1") == nil // the kernel has br_netfilter
+	is(true, "not exposed")
+	expose(t, h, nil, "10.2.1.9/24")
+	if r.skips(flow) == tracked {
+		t.Errorf("exposed: the flow skips the bridge: %v", tracked)
+	}
+	bypassIptables(h.ns.NS)
+	is(true, "exposed without bridge-nf-call-iptables")
+
+	next, err := Open(h.cfg, nil)
+	must(t, err)
+	t.Cleanup(next.Close)
+	h.Close()
+	until(t, "the cache outlives its Host", func() bool { return !r.skips(flow) })
+	_, err = next.Reconcile(t.Context(), r.wanted)
+	if must(t, err); !r.skips(flow) {
+		t.Error("the next Host has no cache")
+	}
+}
+
+// A segment has a cache of its own.
+func TestFlowsInSegment(t *testing.T) {
+	r := newFlowRig(t, segment(t, segmentedHost(t, newNamespace(t), t.TempDir()), 7))
+	if !r.skips(flowFrame(false, unix.IPPROTO_UDP, 0)) {
+		t.Error("the flow is not cached")
+	}
+}
+
+// A flow on the kernel path skips the bridges of both hosts.
+func TestFlowsAcrossHosts(t *testing.T) {
+	s := pair(t)
+	var crossed [2]func() int
+	for i, at := range s {
+		a := attachment(resolved(t, at.Host, at.path), fmt.Sprintf("10.2.1.%d/24", i+1))
+		a.Cached, crossed[i] = true, countCrossings(t, at.Host)
+		attach(t, at.Host, a)
+		expose(t, at.Host, nil)
+	}
+	if onPath(t, s, false); !crosses(t, s[0], s[1], "10.2.1.2", timeout) {
+		t.Fatal("nothing crosses")
+	}
+	in, out := listenUDP(t, s[1].in, "0.0.0.0"), listenUDP(t, s[0].in, "0.0.0.0")
+	buf := make([]byte, flowPacket-28)
+	for range flowBurst {
+		_, err := out.WriteToUDP(buf, &net.UDPAddr{IP: net.IPv4(10, 2, 1, 2), Port: 7000})
+		must(t, err)
+		_, _, err = in.ReadFromUDP(make([]byte, flowPacket))
+		must(t, err)
+	}
+	for i := range s {
+		if n := crossed[i](); n == flowBurst {
+			t.Errorf("%d of %d datagrams crossed the bridge of host %d", n, flowBurst, i+1)
+		}
+	}
+}
+
+// A port with another program's ingress qdisc stays as it is, and works.
+func TestFlowsBesideIngressQdisc(t *testing.T) {
+	r := newFlowRig(t, host(t))
+	port, err := r.host.ns.LinkByName(r.wanted[0].Target.HostPort())
+	must(t, err)
+	attrs := vnl.QdiscAttrs{LinkIndex: port.Attrs().Index, Handle: vnl.MakeHandle(0xffff, 0), Parent: vnl.HANDLE_INGRESS}
+	must(t, r.host.ns.QdiscDel(&vnl.Clsact{QdiscAttrs: attrs}))
+	must(t, r.host.ns.QdiscAdd(&vnl.Ingress{QdiscAttrs: attrs}))
+	attach(t, r.host, r.wanted[0])
+	filters, err := r.host.ns.FilterList(port, vnl.HANDLE_MIN_INGRESS)
+	if must(t, err); len(filters) > 0 || r.skips(flowFrame(false, unix.IPPROTO_UDP, 0)) {
+		t.Errorf("the port is in the cache, with the filters %v", filters)
+	}
+}
