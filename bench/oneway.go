@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	costPort = 5005
-	costSize = 1200
-	costFor  = 100 * time.Millisecond
+	wayPort = 5005
+	waySize = 1200
+	wayFor  = 100 * time.Millisecond
 )
 
 // oneWay measures the median time of a datagram's way, with one thread that both sends and receives. On a kernel path that thread does all
-// the work and nothing sleeps, so the figure repeats within a per cent where rates vary by a fifth.
+// the work and nothing sleeps, so the figure varies far less than rates do.
 func oneWay(c *contender, _ options, _ *meter) (figures, error) {
-	at := &unix.SockaddrInet4{Port: costPort, Addr: netip.MustParseAddr(c.addr).As4()}
-	in, err := udpSocket(c.to, func(s int) error { return unix.Bind(s, &unix.SockaddrInet4{Port: costPort}) })
+	at := &unix.SockaddrInet4{Port: wayPort, Addr: netip.MustParseAddr(c.addr).As4()}
+	in, err := udpSocket(c.to, func(s int) error { return unix.Bind(s, &unix.SockaddrInet4{Port: wayPort}) })
 	if err != nil {
 		return nil, err
 	}
@@ -32,8 +32,8 @@ func oneWay(c *contender, _ options, _ *meter) (figures, error) {
 	}
 	defer unix.Close(out)
 	var times []time.Duration
-	buf := make([]byte, costSize)
-	for start := time.Now(); time.Since(start) < costFor; {
+	buf := make([]byte, waySize)
+	for start := time.Now(); time.Since(start) < wayFor; {
 		began := time.Now()
 		if err = write(out, buf); err == nil {
 			err = readFull(in, buf)

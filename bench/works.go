@@ -33,7 +33,7 @@ func works() []work {
 		stream("bidir", 1, "--bidir"),
 		{name: "udp64", takes: always(5500 * time.Millisecond), do: datagrams("udp64", 64)},
 		{name: "udp1200", takes: always(5500 * time.Millisecond), do: datagrams("udp1200", 1200)},
-		{name: "way", takes: always(costFor), do: oneWay, asked: true},
+		{name: "way", takes: always(wayFor), do: oneWay, asked: true},
 		{name: "rr", takes: always(2500 * time.Millisecond), do: roundTrips},
 		{name: "beside", takes: always(2600 * time.Millisecond), do: besideStream},
 		{name: "cps", takes: always(connectFor + 200*time.Millisecond), do: connections},

@@ -14,7 +14,7 @@ const (
 )
 
 // fitSuperFrames limits a container's super-frames to what fits one send between hosts. By default they are a packet or two longer, and
-// each remainder costs its own send, datagram and frame. That saves about 3% of processor time, so failures on older kernels or without permission are
+// each remainder costs its own send, datagram and frame. That saves about 4% of processor time, so failures on older kernels or without permission are
 // ignored.
 //
 // It does nothing if there is a kernel path. Frames of up to 64 KiB travel whole there and between local containers. Shorter ones would

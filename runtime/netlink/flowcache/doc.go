@@ -17,7 +17,7 @@
 //
 // # Design
 //
-//   - The programs are tc filters, which every kernel has. TCX needs Linux 6.6, and blocks all changes of interfaces while it detaches.
+//   - The programs are tc filters, which older kernels have too. TCX needs Linux 6.6, and blocks all changes of interfaces while it detaches.
 //   - The filters stay when the process exits, but do nothing: ingress is a tail call, and the kernel empties its array when the last
 //     descriptor is closed.
 //   - Frames are redirected to the port rather than to its peer, so that the port's counters, queues and packet sockets see them.
