@@ -2,7 +2,7 @@
 # test-engines.sh [FLAG…]: tests with the Docker and Podman of another Debian release. It compares their commands with and without weave,
 # and tests the networks of both.
 #
-# SUITE names the release (default trixie). ROOT is an existing root file system with engines, used instead of building one in the cache.
+# SUITE names the release (default forky). ROOT is an existing root file system with engines, used instead of building one in the cache.
 # Flags go to the test binary: -run Podman, -v. WEAVE_BIN is the binary to test. JSON=yes prints events instead of a summary.
 set -euo pipefail
 GO=${GO:-go}
@@ -11,14 +11,9 @@ if [ "$(id -u)" -ne 0 ]; then
   echo "Container engines need root: run make test-engines as root." >&2
   exit 1
 fi
-suite=${SUITE:-trixie}
+suite=${SUITE:-forky}
 cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
-root=${ROOT:-$cache/engines/$suite}
-if [ -z "${ROOT:-}" ]; then
-  scripts/tools.sh debootstrap unshare
-  scripts/debian-root.sh "$suite" "$root" docker.io docker-cli docker-compose podman runc netavark aardvark-dns uidmap slirp4netns passt \
-    fuse-overlayfs busybox-static iproute2 iptables nftables procps curl
-fi
+root=$(scripts/current-root.sh)
 
 mkdir -p "$cache"
 tmp=$(mktemp -d "$cache/run.XXXXXX") # on a disk, as the engines' storage requires
