@@ -12,6 +12,7 @@ import (
 //
 //	c1 ── host1
 func TestNoRange(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--ipalloc-range", "")
 	c, err := h.NewContainer()
@@ -33,6 +34,7 @@ func TestNoRange(t *testing.T) {
 //
 //	c1 ── host1
 func TestWrongAddresses(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	for _, s := range []struct {
 		what string
@@ -78,6 +80,7 @@ func TestWrongAddresses(t *testing.T) {
 
 // A range that overlaps a route of the host is refused if it is the default. An explicit range only causes a warning.
 func TestOverlappingRange(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, h.AddAddr("eth0", "10.40.0.1/16"))
 	refused(t, h, 1, "Network 10.32.0.0/12 overlaps with existing route 10.40.0.0/16 on host.\n"+
@@ -92,6 +95,7 @@ func TestOverlappingRange(t *testing.T) {
 // A VPN's catch-all routes do not count as overlapping the range: neither two /1 routes (OpenVPN) nor a default route in a separate table
 // (wg-quick). A specific network behind the VPN does count, even if it is only in that table.
 func TestLaunchBesideVPN(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	for _, command := range []string{
 		"tuntap add tun0 mode tun", "address add 10.8.0.2/24 dev tun0", "link set tun0 up", "route add 0.0.0.0/1 dev tun0", "route add 128.0.0.0/1 dev tun0",
@@ -113,6 +117,7 @@ func TestLaunchBesideVPN(t *testing.T) {
 //
 //	host1 (of three, of which two do not exist)
 func TestWaitingSaysWhy(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--ipalloc-init", "consensus=3")
 	c, err := h.NewContainer()

@@ -35,6 +35,7 @@ func attachTo(t *testing.T, h *lab.Host, c *lab.Container, args ...string) strin
 //
 //	c, c ── host1 ═══ host2 ── c, c        (host3 as well)
 func TestAddressesOnThreeHosts(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3}, "--ipalloc-range", "10.32.0.0/16")
 	seen := map[string]*lab.Container{}
 	var last *lab.Container
@@ -108,6 +109,7 @@ func checkShares(t *testing.T, hosts []*lab.Host) {
 //
 //	c1, c2 ── host1
 func TestAddressLife(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--ipalloc-range", "10.32.0.0/16", "--ipalloc-default-subnet", "10.32.1.0/24")
 	c1, ip := attached(t, h)
@@ -170,6 +172,7 @@ func v6Of(t *testing.T, c *lab.Container, ip string) string {
 //
 //	c1 † ── host1
 func TestAddressOfDeadContainer(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	proc := exec.Command("unshare", "-n", "sleep", "infinity")
@@ -203,6 +206,7 @@ func TestAddressOfDeadContainer(t *testing.T) {
 //
 //	c1 ── host1 (stopped, killed, launched) ═══ host2 ── c2
 func TestAddressesSurviveRestart(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--ipalloc-range", "10.32.0.0/16")
 	h1, h2 := l.Hosts[0], l.Hosts[1]
 	c1, ip1 := attached(t, h1)
@@ -238,6 +242,7 @@ func TestAddressesSurviveRestart(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ═══ host3 (†, back) ── c3
 func TestRmpeer(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3}, "--ipalloc-range", "10.32.0.0/24")
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	for _, h := range l.Hosts {
@@ -287,6 +292,7 @@ func TestRmpeer(t *testing.T) {
 //
 //	host1 ═══ host2 ╳ host3
 func TestAddressesInPartition(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3}, "--ipalloc-range", "10.32.0.0/16")
 	seen := map[string]bool{}
 	give := func() {
@@ -312,6 +318,7 @@ func TestAddressesInPartition(t *testing.T) {
 //
 //	host1 (reset) ═══ host2
 func TestResetHandsOver(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--ipalloc-range", "10.32.0.0/16")
 	h1, h2 := l.Hosts[0], l.Hosts[1]
 	for _, h := range l.Hosts {
@@ -330,6 +337,7 @@ func TestResetHandsOver(t *testing.T) {
 //
 //	host1 (seed)   host2 (seed)   host3 (observer)
 func TestSeedsAndObserver(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	seed := []string{"--ipalloc-range", "10.32.0.0/16", "--ipalloc-init", "seed=::1,::2", "--ipv6=false"}

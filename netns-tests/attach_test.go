@@ -16,6 +16,7 @@ import (
 //
 //	host1 ── by name, by path, by the id of a process in it
 func TestAttachTargets(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	for i, way := range []func(*lab.Container) string{
@@ -43,6 +44,7 @@ func TestAttachTargets(t *testing.T) {
 //
 //	host1 ── c1
 func TestAttachAndDetachAddresses(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	c, err := h.NewContainer()
@@ -81,6 +83,7 @@ func TestAttachAndDetachAddresses(t *testing.T) {
 //
 //	host1 ── c1
 func TestAttachRefusals(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	c, err := h.NewContainer()
@@ -102,6 +105,7 @@ func TestAttachRefusals(t *testing.T) {
 //
 //	c1 10.2.1.1 ── host1 ═══ host2 ── c2 gets 10.2.1.2
 func TestAttachAnnouncesItself(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	onFast(t, l.Hosts...) // an announcement may miss a peer that is just switching to the kernel path
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
@@ -127,6 +131,7 @@ func gratuitous(ip ...byte) func([]byte) bool {
 //
 //	c1 10.2.1.1/24 ── host1 ═══ host2 ── c2 10.2.2.1/24
 func TestSubnetsAreIsolated(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
 	c2 := container(t, l.Hosts[1], "10.2.2.1/24")
@@ -144,6 +149,7 @@ func TestSubnetsAreIsolated(t *testing.T) {
 //
 //	c1 10.2.1.1 ── host1 ═══ host2 ── c2 10.2.1.2, c3 10.2.2.3 (all in the group)
 func TestMulticastStaysInItsSubnet(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
 	c2 := container(t, l.Hosts[1], "10.2.1.2/24")
@@ -167,6 +173,7 @@ func TestMulticastStaysInItsSubnet(t *testing.T) {
 
 // Linux limits the number of ports on a bridge. Attaching one more container fails with a clear error.
 func TestFullBridge(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	c, err := h.NewContainer()

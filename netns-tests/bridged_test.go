@@ -13,6 +13,7 @@ import (
 // Packets that only cross the host's bridge bypass connection tracking, even though Docker enables bridge-nf-call-iptables. They are
 // tracked once the host is exposed and may route them.
 func TestBridgedPacketsAreNotTracked(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one := l.Hosts[0]
 	if err := one.Sysctl("net/bridge/bridge-nf-call-iptables", "1"); errors.Is(err, fs.ErrNotExist) {

@@ -92,6 +92,7 @@ func (o operator) capturesEnd() {
 
 // TestCapture has web and cache on root's h1, db on a user's h2, which allows captures, and mail on root's h3.
 func TestCapture(t *testing.T) {
+	t.Parallel()
 	needs(t, "tshark", "capinfos", "tcpdump")
 	const webIP, cacheIP, dbIP, mailIP, lateIP, hostIP = "10.2.0.1", "10.2.0.2", "10.2.0.3", "10.2.0.4", "10.2.0.5", "10.2.0.6"
 	l := newLab(t, lab.Config{Hosts: 3})
@@ -243,6 +244,7 @@ func TestCapture(t *testing.T) {
 
 // TestCaptureDocker captures in a network of Docker's, whose interfaces the engine moves and names.
 func TestCaptureDocker(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Docker("network", "create", "-d", "weavemesh", "back"))
 	good(t, m.Docker("run", "-d", "--name", "db", "--net", "back", lab.ImageName))

@@ -30,6 +30,7 @@ func checked(t *testing.T, h *lab.Host, code int, args []string, want ...string)
 //
 //	host1 (not launched) ═══ host2        host3: behind a firewall, nothing runs
 func TestCheck(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3, Plain: true})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	launch(t, h2)
@@ -86,6 +87,7 @@ func TestCheck(t *testing.T) {
 
 // Probe packets find a small path MTU, both when it is reported and when large packets are silently dropped.
 func TestCheckPath(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2, MTU: 1400})
 	h1, h2 := l.Hosts[0], l.Hosts[1]
 	launch(t, h2)
@@ -100,6 +102,7 @@ func TestCheckPath(t *testing.T) {
 
 // weave check detects NAT before launch.
 func TestCheckNAT(t *testing.T) {
+	t.Parallel()
 	one, two := newLab(t, lab.Config{Hosts: 1}), newLab(t, lab.Config{Hosts: 1})
 	wan, err := lab.NewWAN(one)
 	must(t, err)
@@ -113,6 +116,7 @@ func TestCheckNAT(t *testing.T) {
 
 // weave check finds the rules that drop weave's ports, and no others.
 func TestCheckFirewall(t *testing.T) {
+	t.Parallel()
 	needs(t, "nft", "iptables-nft-restore", "iptables-legacy-restore")
 	h := newLab(t, lab.Config{Hosts: 1, Plain: true}).Hosts[0]
 	try := func(program, rules, want string) {
@@ -178,6 +182,7 @@ func TestCheckFirewall(t *testing.T) {
 
 // weave check finds a host that refuses the password, before and after launch.
 func TestCheckPassword(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h, shut, open := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	launch(t, shut, "--password", "right")

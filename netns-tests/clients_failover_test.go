@@ -26,6 +26,7 @@ const (
 //	phone ── NAT    ┄┄ 10.99.0.50 ┄┄ host1 ═══ host2 ═══ host3 (a user's)
 //	desk ── office  ┄┄┄┄┄┄┘
 func TestClientFailover(t *testing.T) {
+	t.Parallel()
 	const floating = "10.99.0.50"
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
 	n.onKernelPath(t)
@@ -91,6 +92,7 @@ func TestClientFailover(t *testing.T) {
 //
 //	phone ┄┄ host1 ═══ host2 ═══ host3 (a user's)
 func TestClientMovesAndReplays(t *testing.T) {
+	t.Parallel()
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
 	n.onKernelPath(t)
 	phone := n.connect(t, n.gates[0], "phone")

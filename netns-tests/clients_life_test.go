@@ -23,6 +23,7 @@ import (
 //
 //	client ┄┄ host1 ═══ host2 ═══ host3 (a user's) ┄┄ client
 func TestClientCommands(t *testing.T) {
+	t.Parallel()
 	n := newClientNet(t, "root root user", "--password", "word", "--ipalloc-default-subnet", "10.32.0.0/16")
 	busy := n.connect(t, n.gates[0], "busy")
 	n.gates[1].shows(t, busy.name, "connected")
@@ -266,6 +267,7 @@ func (n *clientNet) keptNoKey(t *testing.T) {
 //
 //	host1 ═══ host2 (removed) ═══ host3 (reset)
 func TestClientOutlivesAddingHost(t *testing.T) {
+	t.Parallel()
 	n := newClientNet(t, "root root root", "--password", "word", "--ipalloc-range", "10.50.0.0/28")
 	g := n.gates[0]
 	orphans := []*stock{n.add(t, n.gates[1], "of-removed"), n.add(t, n.gates[2], "of-reset")}
@@ -308,6 +310,7 @@ func TestClientOutlivesAddingHost(t *testing.T) {
 //
 //	client ┄┄ host1 ═══ host2 (previous release) ═══ host3
 func TestClientBesidePreviousRelease(t *testing.T) {
+	t.Parallel()
 	n := newClientNet(t, "root previous root", "--password", "word")
 	c := n.connect(t, n.gates[0], "phone")
 	n.talks(t, c.name, n.gates...)

@@ -23,6 +23,7 @@ import (
 //	client ┄┄ host1 ═══ host2 ═══ host3 (a user's) ┄┄ client
 //	           web1      web2      web3
 func TestClientTraffic(t *testing.T) {
+	t.Parallel()
 	upstream := []string{"--dns-upstream", lab.OutsideIP}
 	t.Run("password", func(t *testing.T) {
 		n := newClientNet(t, "root root user", append(upstream, "--password", "word", "--no-fastdp")...)

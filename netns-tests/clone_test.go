@@ -37,6 +37,7 @@ func isClone(t *testing.T, clone, original *lab.Host) {
 //
 //	c1 ── host1 ═══ host2 ── c2        host3: a clone of host1
 func TestClonedHostKeepsOut(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[1])
@@ -112,6 +113,7 @@ func TestClonedHostKeepsOut(t *testing.T) {
 //
 //	host1 ═══ host2
 func TestRestoredHostIsNoClone(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[1])
@@ -141,6 +143,7 @@ func TestRestoredHostIsNoClone(t *testing.T) {
 //
 //	host1 ═══ host2        host3: a clone of host1
 func TestCloneIsToldToConnect(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	launch(t, h[1])
 	launch(t, h[0], h[1].IP)
@@ -181,6 +184,7 @@ func TestCloneIsToldToConnect(t *testing.T) {
 //
 //	host1 ═══ host2        host3: gets a backup of host1
 func TestBackupAndRestore(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[1])

@@ -10,6 +10,7 @@ import (
 
 // Podman's CNI backend can use the network "weave", with static addresses, aliases and published ports.
 func TestPodmanWithCNI(t *testing.T) {
+	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "iptables")
 	ms := machines(t, 2)
 	for i, m := range ms {

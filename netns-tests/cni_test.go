@@ -84,6 +84,7 @@ func (c cniHost) call(t *testing.T, plugin, command, config string, env ...strin
 
 // CNI containers on two hosts reach each other, and reach the outside through their hosts.
 func TestCNI(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := withCNI(t, l.Hosts[0]), withCNI(t, l.Hosts[1])
 	a, err := one.NewContainer()
@@ -128,6 +129,7 @@ func linkAll(dir string, files []string) error {
 
 // Each CNI version gets results in its own format. Every call gets an answer, and every error has a CNI error code.
 func TestCNICalls(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
 	ns, err := h.NewContainer()
@@ -258,6 +260,7 @@ echo $CNI_COMMAND >>`+commands+`
 
 // Other plugins can use weave-ipam, weave-net can use other IPAM plugins, and chained plugins work on weave-net's interface.
 func TestCNIWithOtherPlugins(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
 	launch(t, l.Hosts[0])
@@ -299,6 +302,7 @@ func TestCNIWithOtherPlugins(t *testing.T) {
 
 // A MAC address set by a chained plugin is accepted. One set by the container itself counts as forged.
 func TestCNITunedMAC(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
 	const tuned, checked, forged = "02:11:22:33:44:01", "02:11:22:33:44:02", "02:11:22:33:44:03"
@@ -339,6 +343,7 @@ func TestCNITunedMAC(t *testing.T) {
 
 // setup-cni keeps existing configuration files and mentions them.
 func TestSetupCNI(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
 	setup := func(more ...string) lab.Result {

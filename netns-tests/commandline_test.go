@@ -10,6 +10,7 @@ import (
 
 // A command run with or without sudo by mistake says which user's daemon is running.
 func TestForgottenSudo(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	u := user(t, h)
 	root, other := "root's weave runs here", fmt.Sprintf("user %d's weave runs here", u.UID)
@@ -33,6 +34,7 @@ func TestForgottenSudo(t *testing.T) {
 
 // A command fails with a clear error if the container is unknown.
 func TestUnknownContainer(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	refused(t, h, 1, "nosuch", "attach", "10.2.1.1/24", "nosuch")

@@ -60,6 +60,7 @@ func composeHosts(t *testing.T, file string) (hosts []*lab.Machine, compose func
 
 // A compose file that does not mention weave works across two hosts, which share its default network.
 func TestDockerNetworksOfCompose(t *testing.T) {
+	t.Parallel()
 	hosts, compose := composeHosts(t, plainCompose)
 	one, two := hosts[0], hosts[1]
 	driver := func(m *lab.Machine, network string) string {
@@ -144,6 +145,7 @@ networks:
 
 // A compose file gives the same result with Docker's own networks on one host as with weave's on two.
 func TestDockerNetworksOfComposeTiers(t *testing.T) {
+	t.Parallel()
 	hosts, compose := composeHosts(t, tiersCompose)
 	writeOn(t, hosts[0], "/run/compose.yaml", tiersCompose)
 	plain := func(args ...string) lab.Result {

@@ -12,6 +12,7 @@ import (
 
 // The Compose file that uses the proxy and labels works on two hosts as the page shows.
 func TestDockerComposePage(t *testing.T) {
+	t.Parallel()
 	needs(t, "docker-compose")
 	const page = "../docs/docker.md#Compose with the proxy"
 	dir, hosts := composers(t, page)
@@ -27,6 +28,7 @@ func TestDockerComposePage(t *testing.T) {
 
 // The Compose file that uses weave's driver needs no proxy: its network spans both hosts.
 func TestDockerNetworksPage(t *testing.T) {
+	t.Parallel()
 	needs(t, "docker-compose")
 	const page = "../docs/docker.md#Compose"
 	dir, hosts := composers(t, page)

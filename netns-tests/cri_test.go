@@ -114,6 +114,7 @@ func (c cri) end(id string) {
 // Pods started through CRI on two hosts reach each other, and have names, labels and host ports. They can be stopped while weave is not
 // running.
 func TestEnginePods(t *testing.T) {
+	t.Parallel()
 	needs(t, "containerd", "ctr", "runc", "busybox", "iptables", "curl")
 	ms := machines(t, 2)
 	var runtimes []cri

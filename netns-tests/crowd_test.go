@@ -20,6 +20,7 @@ const crowd = 36
 //
 //	host1 … host36, each on its own link to one router; containers on every fifth
 func TestCrowd(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: crowd, Routed: true})
 	began := time.Now()
 	launchAll(t, l.Hosts)

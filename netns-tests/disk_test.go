@@ -39,6 +39,7 @@ func smallDisk(t *testing.T, h *lab.Host) (fill func()) {
 //
 //	c1 ── host1 (its disk is full) ═══ host2 ── c2
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	fill := smallDisk(t, h[0])
@@ -98,6 +99,7 @@ func TestFullDisk(t *testing.T) {
 //
 //	c1 ── host1 (read-only) ═══ host2 ── c2
 func TestReadOnlyDisk(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	smallDisk(t, h[0])

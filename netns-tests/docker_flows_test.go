@@ -13,6 +13,7 @@ import (
 // A stream between Docker's containers on two hosts skips both bridges, also under a policy and after a restart of the daemons. It crosses
 // a bridge while tcpdump listens there, while no daemon runs, and with --no-flow-cache.
 func TestDockerFlowCache(t *testing.T) {
+	t.Parallel()
 	needs(t, "nft", "tcpdump")
 	const size = 50 << 20
 	ms := dockers(t, 2)

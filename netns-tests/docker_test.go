@@ -10,6 +10,7 @@ import (
 
 // Containers started through the proxy on two hosts reach each other by name at once. Other Docker commands work as without the proxy.
 func TestDockerProxy(t *testing.T) {
+	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
 	if got := good(t, one.Weave("env")); got != "export DOCKER_HOST=unix:///run/weave/weave.sock ORIG_DOCKER_HOST=" {
@@ -117,6 +118,7 @@ func proxyRefusals(t *testing.T, m *lab.Machine) {
 // A restarted container gets its addresses and names back, regardless of how it was attached and restarted. This also holds if weave or the
 // engine was down meanwhile.
 func TestDockerRestarts(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Proxied("run", "-d", "--name", "proxied", "--restart", "always", lab.ImageName))
 	good(t, m.Docker("run", "-d", "--name", "env", "--restart", "always", "--net", "none", "-e", "WEAVE_CIDR=10.2.1.5/24 net:default", lab.ImageName))
@@ -174,6 +176,7 @@ func TestDockerRestarts(t *testing.T) {
 
 // A subnet of 14 addresses serves any number of containers, one after the other.
 func TestDockerShortLives(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	script := `for i in $(seq 50); do
 		docker -H unix:///run/weave/weave.sock run --rm -e WEAVE_CIDR=net:10.40.0.0/28 ` + lab.ImageName + ` true || exit 1
@@ -189,6 +192,7 @@ func TestDockerShortLives(t *testing.T) {
 
 // An engine may start after weave, stop and return. weave reports its state and misses no container.
 func TestEnginesComeAndGo(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
 	good(t, m.Weave("launch", "--runtime=docker"))

@@ -67,6 +67,7 @@ func leaves(t *testing.T, h *lab.Host, id, dev string) {
 
 // Containers that a plugin attaches to the common Ethernet reach each other across hosts, reach their gateway, and have names.
 func TestPluginEndpoints(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
 	web, err := one.NewContainer()
@@ -120,6 +121,7 @@ func TestPluginEndpoints(t *testing.T) {
 
 // A plugin's containers share networks with Docker's containers, get unique addresses, and may be in several networks.
 func TestPluginEndpointsInNetworks(t *testing.T) {
+	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
 	ask := func(method, path, body string) (reply endpoint, refused string) {

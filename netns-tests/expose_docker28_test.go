@@ -29,6 +29,7 @@ func docker28Rules(t *testing.T, h *lab.Host) *lab.Container {
 
 // From Docker 28 on, weave's containers reach those on docker0 only through published ports, unless Docker allows direct routing.
 func TestExposeBesideDocker28(t *testing.T) {
+	t.Parallel()
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	d := docker28Rules(t, one)
 	launch(t, one)

@@ -20,6 +20,7 @@ func nft(t *testing.T, h *lab.Host, args ...string) string {
 // An exposed host and the containers of all hosts reach each other, also by name, until the host is hidden. The exposure and its options
 // survive a daemon crash. Reset leaves other programs' rules as they were.
 func TestExpose(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
 	nft(t, one, "add table ip theirs; add chain ip theirs passing { type filter hook forward priority 0; policy drop; }; add rule ip theirs passing counter")
@@ -107,6 +108,7 @@ func TestExpose(t *testing.T) {
 
 // Traffic that leaves the network through an exposed host is masqueraded to the host's address.
 func TestExposeMasquerades(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
 	c := container(t, one, "10.2.1.1/24")
@@ -144,6 +146,7 @@ func TestExposeMasquerades(t *testing.T) {
 
 // ping, dial and nc also work on a host with root, once it is exposed.
 func TestHostPrograms(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
 	launch(t, one)
@@ -178,6 +181,7 @@ func TestHostPrograms(t *testing.T) {
 
 // expose works without root, including ports forwarded from the host to containers and back.
 func TestRootlessExpose(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
 	two := user(t, l.Hosts[1], one.Address())
@@ -229,6 +233,7 @@ func TestRootlessExpose(t *testing.T) {
 // With --egress, containers reach the outside through the user's daemon, but reach neither the daemon itself nor the host's loopback.
 // Programs on the host reach containers through the daemon.
 func TestRootlessEgress(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0], "--egress")
 	a, addr := box(t, one)

@@ -41,6 +41,7 @@ func vxlan(t *testing.T, from *lab.NS, to string, frame []byte) {
 //	c1 ── host1 ═══ host2
 //	         ╚═ ✗ ═ host3, which runs no weave
 func TestFastdpSpoofed(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		what string
 		args []string
@@ -125,6 +126,7 @@ func encryptsInKernel(h *lab.Host) bool {
 //
 //	host1 ═══ host2
 func TestFastdpPassword(t *testing.T) {
+	t.Parallel()
 	const all = "10.99.0.0/24,fd99::/64"
 	for _, c := range []struct {
 		what         string
@@ -171,6 +173,7 @@ func TestFastdpPassword(t *testing.T) {
 //	c1 ── host1 ═══ host2 ── c2
 //	       †↺        †↺
 func TestFastdpOutlivesDaemon(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--no-restart")
 	launch(t, l.Hosts[1], "--no-restart", l.Hosts[0].IP)
@@ -263,6 +266,7 @@ func knownByKernel(t *testing.T, h *lab.Host, mac string) error {
 //
 //	host1 ═══ host2
 func TestFastdpRefused(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	var taken net.PacketConn

@@ -22,6 +22,7 @@ func sniffed(t *testing.T, l *lab.Lab, marker string, do func()) lab.Sniffed {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdpPasswordLater(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{})
 	onFast(t, p.Hosts...)
 	const marker = "MARKER-of-a-time-with-a-password"

@@ -16,6 +16,7 @@ import (
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ── c3     a full mesh at first
 func TestFastdpOnlyWithPeers(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	c1, c2, _ := container(t, h[0], "10.2.1.1/24"), container(t, h[1], "10.2.1.2/24"), container(t, h[2], "10.2.1.3/24")

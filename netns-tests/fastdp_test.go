@@ -54,6 +54,7 @@ func overlays(h *lab.Host, overlay string, n int) error {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdp(t *testing.T) {
+	t.Parallel()
 	for _, family := range []string{"IPv4", "IPv6"} {
 		t.Run(family, func(t *testing.T) {
 			l := newLab(t, lab.Config{Hosts: 2})
@@ -99,6 +100,7 @@ func TestFastdp(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdpFallsBack(t *testing.T) {
+	t.Parallel()
 	for _, fault := range []struct {
 		what, why string
 		on, off   func(l *lab.Lab) error
@@ -273,6 +275,7 @@ func (c *chatter) end() int {
 //	c1 ── host1 ═══ host2 ── c2
 //	         ╚══════ ╩═════ host3 ── c3
 func TestFastdpFlapping(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[0])

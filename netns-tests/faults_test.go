@@ -16,6 +16,7 @@ import (
 //
 //	c1 ── host1 ══5%══ host2 ── c2
 func TestLoss(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{Plain: true}, "--no-fastdp")
 	for _, h := range p.Hosts {
 		must(t, h.Loss(5))
@@ -29,6 +30,7 @@ func TestLoss(t *testing.T) {
 //
 //	c1 ── host1 ══20%══ host2 ── c2
 func TestHeavyLoss(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{Plain: true}, "--no-fastdp")
 	for _, h := range p.Hosts {
 		must(t, h.Loss(20))
@@ -44,6 +46,7 @@ func TestHeavyLoss(t *testing.T) {
 //
 //	c1 ── host1 ══100 ms══ host2 ── c2
 func TestLatency(t *testing.T) {
+	t.Parallel()
 	l := usersLab(t, "--hosts 2")
 	l.do("link h1 h2 --delay 100ms")
 	l.do("exec h1 sh -ec 'weave stop; weave launch --no-fastdp --runtime=none h2'")
@@ -69,6 +72,7 @@ func TestLatency(t *testing.T) {
 //
 //	c1 ── host1 ══1400══ host2 ── c2
 func TestSmallUnderlay(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		what string
 		set  func(*lab.Lab) error
@@ -123,6 +127,7 @@ func fullSize(t *testing.T, p pair) {
 //
 //	c1 ── host1 ═══ host2 ── c2   |   host3 ── c3
 func TestPartitionAndHeal(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	var c []*lab.Container
@@ -151,6 +156,7 @@ func TestPartitionAndHeal(t *testing.T) {
 //	c1 ── host1 ═══ ✂ ═══ host2 ── c2
 //	        ╚═══ host3 ═══╝      host4 (frozen), connected with all
 func TestControlConnectionDropped(t *testing.T) {
+	t.Parallel()
 	const noticed = 25 * time.Second // 15 s are promised, and the machine may be busy
 	l := mesh(t, lab.Config{Hosts: 4})
 	h := l.Hosts
@@ -193,6 +199,7 @@ func lostConnection(h, with *lab.Host) bool {
 //
 //	c1 ── host1 ═══ ✂ host2 ── c2
 func TestCableOutAndIn(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{})
 	must(t, p.Hosts[1].Cut(true))
 	if _, err := p.c1.Ping("10.2.1.2", 56, 500*time.Millisecond); err == nil {
@@ -206,6 +213,7 @@ func TestCableOutAndIn(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     net.ipv6.conf.*.disable_ipv6 = 1
 func TestWithoutIPv6(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, h := range l.Hosts {
 		must(t, h.Sysctl("net/ipv6/conf/all/disable_ipv6", "1"), h.Sysctl("net/ipv6/conf/default/disable_ipv6", "1"))
@@ -229,6 +237,7 @@ func TestWithoutIPv6(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     fd99::1, fd99::2
 func TestOverIPv6(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, h := range l.Hosts {
 		r := h.Run(t.Context(), nil, "", "ip", "-4", "addr", "flush", "dev", "eth0")

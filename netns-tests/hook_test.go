@@ -8,6 +8,7 @@ import (
 
 // A container whose hook has stopped waiting for an address still gets one when an address becomes free.
 func TestHookWithoutAddress(t *testing.T) {
+	t.Parallel()
 	m := machines(t, 1)[0]
 	good(t, m.Weave("launch", "--ipalloc-range", "10.32.0.0/30"))
 	for _, name := range []string{"one", "two"} {

@@ -53,6 +53,7 @@ func open(t *testing.T, from *lab.NS, addr string) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestHostIsClosedUntilExposed(t *testing.T) {
+	t.Parallel()
 	for name, flags := range map[string][]string{"fastdp": nil, "sleeve": {"--no-fastdp"}} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t, lab.Config{Hosts: 2})

@@ -24,6 +24,7 @@ const (
 // An idle host rarely wakes up and uses little memory, on either path. The test counts context switches instead of time, so a busy machine
 // does not affect it.
 func TestIdleHostsSleep(t *testing.T) {
+	t.Parallel()
 	for _, path := range []string{"sleeve", "fastdp"} {
 		t.Run(path, func(t *testing.T) {
 			l := newLab(t, lab.Config{Hosts: 2})

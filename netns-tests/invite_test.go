@@ -31,6 +31,7 @@ func invited(t *testing.T, h *lab.Host, args ...string) []string {
 //
 //	host1 ═══ host2 ═══ host3   host3 is away meanwhile; host4 is a stranger, and then invited
 func TestInvitationClosesANetwork(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	h := l.Hosts
 	launch(t, h[0])
@@ -78,6 +79,7 @@ func TestInvitationClosesANetwork(t *testing.T) {
 //
 //	host1 ═══ host2   never both up when one invites
 func TestPasswordsOfTwoHalves(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	launch(t, h[0])
@@ -107,6 +109,7 @@ func refusedInvitation(t *testing.T, h *lab.Host, command []string, why string) 
 
 // launch says in one line that a network without a password is open. It names the host's public address, if there is one.
 func TestLaunchWarnsOfAnOpenNetwork(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
 	const public = "192.88.99.7" // from a deprecated range (RFC 7526), so that it belongs to no real host

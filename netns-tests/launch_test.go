@@ -20,6 +20,7 @@ import (
 //	host1 ── underlay
 
 func TestLaunchTwice(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	r := h.Weave("launch")
@@ -33,6 +34,7 @@ func TestLaunchTwice(t *testing.T) {
 }
 
 func TestFlagsAfterPositionals(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "10.99.0.2", "--name", "::7", "10.99.0.3", "--nickname=left", "--password", "s3cret-word")
 	got := run(t, h, "report", "-f", "{{.Router.Name}} {{.Router.NickName}} {{.Router.Encryption}} {{len .Router.Targets}}")
@@ -45,6 +47,7 @@ func TestFlagsAfterPositionals(t *testing.T) {
 }
 
 func TestPasswordFromTheEnvironment(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	h.Env = []string{"WEAVE_PASSWORD=from-env"}
 	launch(t, h)
@@ -54,6 +57,7 @@ func TestPasswordFromTheEnvironment(t *testing.T) {
 }
 
 func TestForegroundStaysAndStopsOnSIGTERM(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	bin, err := lab.Binary()
 	must(t, err)
@@ -91,6 +95,7 @@ func TestForegroundStaysAndStopsOnSIGTERM(t *testing.T) {
 }
 
 func TestCommandsWithoutADaemon(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	const absent = "weave container is not present. Have you launched it?"
 	for _, c := range []struct {
@@ -132,6 +137,7 @@ func TestCommandsWithoutADaemon(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	check := func(when string) {
 		t.Helper()
@@ -147,6 +153,7 @@ func TestVersion(t *testing.T) {
 }
 
 func TestLogIsBounded(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	// An oversized log, as an earlier version could leave it.
 	old := filepath.Join(h.StateDir, "weave.log")
@@ -164,6 +171,7 @@ func TestLogIsBounded(t *testing.T) {
 }
 
 func TestUnwritableStateDirectorySaysSo(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, os.WriteFile(filepath.Join(h.StateDir, "file"), nil, 0o600))
 	r := h.WeaveEnv([]string{"WEAVE_STATE_DIR=" + filepath.Join(h.StateDir, "file", "below")}, "launch")
@@ -177,6 +185,7 @@ func TestUnwritableStateDirectorySaysSo(t *testing.T) {
 //	c1 ── host1, port 6783 ═══ host2 ── c2
 //	c3 ── host1, port 7783 ══════╯
 func TestTwoDaemonsInOneNamespace(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{})
 	h1 := p.Hosts[0]
 	second := []string{"WEAVE_STATE_DIR=" + h1.StateDir + "b", "WEAVE_RUN_DIR=" + h1.RunDir + "b"}
@@ -206,6 +215,7 @@ func TestTwoDaemonsInOneNamespace(t *testing.T) {
 //
 //	host1 ─── host2, where no weave runs
 func TestLaunchWarnsOfPeers(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, down := l.Hosts[0], l.Hosts[1].IP
 	for _, c := range []struct {
@@ -227,6 +237,7 @@ func TestLaunchWarnsOfPeers(t *testing.T) {
 
 // launch falls back to another run directory if the usual one is unavailable. As root of a user namespace, it requires WEAVE_STATE_DIR.
 func TestLaunchWithoutUsualDirectories(t *testing.T) {
+	t.Parallel()
 	needs(t, "unshare")
 	u, err := newLab(t, lab.Config{Hosts: 1}).Hosts[0].NewUser()
 	if errors.Is(err, lab.ErrNoUsers) {

@@ -81,6 +81,7 @@ func multicastRoute(t *testing.T, c *lab.Container) bool {
 //
 //	c1 ── host1 (3 queues) ═══ host2 (1 queue) ── c2
 func TestQueues(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--queues", "3", "--no-fastdp")
 	launch(t, l.Hosts[1], "--queues", "1", "--no-fastdp", l.Hosts[0].IP)

@@ -17,6 +17,7 @@ import (
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestLongFrames(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	long := func() int {
 		n, _ := metric(t, p.Hosts[1], "weave_long_frames_total")

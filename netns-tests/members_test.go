@@ -14,6 +14,7 @@ import (
 //
 //	host1 ═══ host2 ═══ host3   host3 is expelled, let in again, then reinstalled with the same --name
 func TestExpelledAndReinstalledHost(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	const name = "02:00:00:00:00:33"

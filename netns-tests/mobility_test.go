@@ -36,6 +36,7 @@ func answersAs(t *testing.T, n *lab.NS, addr, word string) {
 //
 //	asker (host3), neighbour (host1) ── 10.32.0.99 on host1, host2, host1, …
 func TestAddressMoves(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[0])

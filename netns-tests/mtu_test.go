@@ -42,6 +42,7 @@ func passesWhole(t *testing.T, p pair, mtu int) {
 //
 //	c1 ── host1 ══1500, then 1400, then 1500══ host2 ── c2
 func TestMTUAuto(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{{"--mtu", "auto"}, {"--mtu", "auto", "--no-fastdp"}} {
 		t.Run(fmt.Sprint(args[1:]), func(t *testing.T) {
 			l := mesh(t, lab.Config{Hosts: 2, Plain: true}, args...)
@@ -73,6 +74,7 @@ func TestMTUAuto(t *testing.T) {
 //
 //	c1 ── host1 ══9000══ host2 ── c2,   host3 ══1500══
 func TestMTUAutoJumbo(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3, MTU: 9000, Plain: true})
 	launch(t, l.Hosts[0], "--mtu", "auto")
 	launch(t, l.Hosts[1], "--mtu", "auto", l.Hosts[0].IP)
@@ -99,6 +101,7 @@ func TestMTUAutoJumbo(t *testing.T) {
 //
 //	c1 1376 ── host1 ═══ host2 ── 1280 c2
 func TestMTUTold(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0])
 	launch(t, l.Hosts[1], "--mtu", "1280", l.Hosts[0].IP)
@@ -143,6 +146,7 @@ func TestMTUTold(t *testing.T) {
 //
 //	c1 (1500) ── host1 ══1500, then 1300══ host2 ── (1500) c2
 func TestMTURaisedInside(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2, Plain: true})
 	onFast(t, l.Hosts...)
 	p := joinPair(t, l)

@@ -33,6 +33,7 @@ func nameAt(t *testing.T, n *lab.NS, server, name string, want ...string) {
 //
 //	c ── host1
 func TestNameServerAddressStays(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
 	launch(t, h)
@@ -77,6 +78,7 @@ func TestNameServerAddressStays(t *testing.T) {
 
 // The name server's addresses also work without root.
 func TestNameServerAddressOfUsers(t *testing.T) {
+	t.Parallel()
 	u := user(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	b, _ := box(t, u, "10.2.1.1/24", "--name", "web")
 	for _, text := range []string{"default allow\n", "default deny\n"} {
@@ -91,6 +93,7 @@ func TestNameServerAddressOfUsers(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestNameServerAddressStaysOnHost(t *testing.T) {
+	t.Parallel()
 	for name, flags := range map[string][]string{"fastdp": nil, "sleeve": {"--no-fastdp"}} {
 		t.Run(name, func(t *testing.T) {
 			l := mesh(t, lab.Config{Hosts: 2}, flags...)
@@ -140,6 +143,7 @@ func TestNameServerAddressStaysOnHost(t *testing.T) {
 //
 //	a ── one, host1, two ── b
 func TestNameServersOfTwoDaemons(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	system(t, h.NS, "sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1") // strict mode needs a return route to each daemon's containers
 	second := []string{"WEAVE_STATE_DIR=" + t.TempDir(), "WEAVE_RUN_DIR=" + t.TempDir()}

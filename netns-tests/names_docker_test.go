@@ -19,6 +19,7 @@ import (
 //	plain, lonely (--net=none) ┐
 //	member, db (network app) ──┴─ host1, with a name server
 func TestNamesOfDockersContainers(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1, "--bip", "172.30.0.1/24", "--ip6tables=false")[0]
 	answers(t, m.Host, "192.0.2.80")
 	good(t, m.Run("sh", "-c", "echo nameserver "+m.Host.IP+" >/etc/resolv.conf"))
@@ -113,6 +114,7 @@ func answers(t *testing.T, h *lab.Host, addr string) {
 
 // A process in its own network namespace resolves the network's names through the host's resolv.conf, also with rootless weave.
 func TestNamesOfUsersProcesses(t *testing.T) {
+	t.Parallel()
 	needs(t, "busybox")
 	m := machines(t, 1)[0]
 	answers(t, m.Host, "192.0.2.80")

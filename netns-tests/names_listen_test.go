@@ -13,6 +13,7 @@ import (
 
 // A daemon that listens on all addresses must not forward queries to itself, whichever of the host's addresses resolv.conf names.
 func TestNamesAtAllAddresses(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
 	file := filepath.Join(l.Dir, "resolv.conf")
@@ -61,6 +62,7 @@ func TestNamesAtAllAddresses(t *testing.T) {
 
 // With a specific listen address, the name server answers every machine that reaches it.
 func TestNamesForOtherMachines(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
 	launch(t, h, "--dns-listen-address", h.IP+":53")

@@ -89,6 +89,7 @@ func named(t *testing.T, h *lab.Host, cidr string, flags ...string) *lab.Contain
 //	web 10.2.1.1 ── host1 ═══ host2 ── web 10.2.1.2
 //	                  ╚══════ host3 ── db  10.2.1.3
 func TestNamesAcrossHosts(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	c1 := named(t, h1, "10.2.1.1/24", "--name", "web")
@@ -141,6 +142,7 @@ func TestNamesAcrossHosts(t *testing.T) {
 //
 //	web ── host1 (restarted) ═══ host2 ── c2
 func TestNamesOverRestarts(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h1 := l.Hosts[0]
 	c1 := named(t, h1, "10.2.1.1/24", "--name", "web")
@@ -179,6 +181,7 @@ func TestNamesOverRestarts(t *testing.T) {
 //
 //	c1, c2 ── host1
 func TestHotSwap(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	c1, c2 := named(t, h, "10.2.1.1/24"), named(t, h, "10.2.1.2/24")
@@ -217,6 +220,7 @@ func TestHotSwap(t *testing.T) {
 //
 //	c1 ── host1, dual-stack
 func TestNamesAsResolversAsk(t *testing.T) {
+	t.Parallel()
 	if lab.Ordinary() {
 		t.Skip("/etc/netns is root's")
 	}
@@ -311,6 +315,7 @@ func getent(t *testing.T, h *lab.Host, c *lab.Container) {
 //
 //	upstream 10.99.0.254:53 ── host1 ── c1
 func TestUpstreamAndNeighbours(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
 	asked := make(chan string, 100)
@@ -367,6 +372,7 @@ func TestUpstreamAndNeighbours(t *testing.T) {
 //
 //	c1 ── host1 (another server at *:53)
 func TestBesideAnotherNameServer(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, h.Do(func() error {
 		udp, err := net.ListenPacket("udp4", ":53")
@@ -397,6 +403,7 @@ func TestBesideAnotherNameServer(t *testing.T) {
 
 // With --no-dns, all name features are off.
 func TestNoNames(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--no-dns")
 	if out := run(t, h, "dns-args"); out != "" {

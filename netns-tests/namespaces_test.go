@@ -44,6 +44,7 @@ func newSpace(t *testing.T, h *lab.Host) space {
 //
 //	c1 † ── host1 ── c2, with c1's number
 func TestNumberOfANamespaceUsedAgain(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	old := newSpace(t, h)

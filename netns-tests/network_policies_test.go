@@ -221,6 +221,7 @@ func (c *podCluster) holds(t *testing.T, test *policytest.Case) {
 
 // The cases of package policytest hold for real traffic, on the kernel path and in user space.
 func TestNetworkPolicies(t *testing.T) {
+	t.Parallel()
 	t.Run("kernel", func(t *testing.T) {
 		c := newPodCluster(t)
 		for _, test := range policytest.Cases() {
@@ -258,6 +259,7 @@ func awaitPod(h *lab.Host, namespace, name string, a netip.Addr) error {
 // A policy change takes effect within a second, and a new pod is isolated from its first packet. Policies stay in force without the API
 // server, even if the daemon stops or restarts.
 func TestNetworkPoliciesThroughLife(t *testing.T) {
+	t.Parallel()
 	c := newPodCluster(t)
 	closed := &policytest.Case{Name: "x is closed but for b"}
 	for _, test := range policytest.Cases() {

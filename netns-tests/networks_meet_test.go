@@ -12,6 +12,7 @@ import (
 //
 //	a ── host1     host2 ── b     then host1 ═══ host2
 func TestNetworksThatMeetBecomeOne(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h1, h2 := l.Hosts[0], l.Hosts[1]
 	launch(t, h1, "--ipalloc-range", "10.32.0.0/16")

@@ -102,6 +102,7 @@ func picture(t *testing.T, b *browser.Tab, name string) {
 
 // TestPageOfAShop follows the page's links through a network with real traffic. `make pictures` runs it for the pictures in docs.
 func TestPageOfAShop(t *testing.T) {
+	t.Parallel()
 	b := browser.New(t, busyShop(t).Start)
 	b.Open("http://127.0.0.1:6784/")
 	b.Shows("#hosts td.name", "berlin", "dublin", "oslo", "paris")

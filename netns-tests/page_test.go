@@ -40,6 +40,7 @@ func showsWithinASecond(t *testing.T, b *browser.Tab, prefix string, start func(
 }
 
 func TestPageFollowsTheNetwork(t *testing.T) {
+	t.Parallel()
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
 		other := l.Hosts[1]
 		launch(t, other, "--nickname", markup)
@@ -79,6 +80,7 @@ func TestPageFollowsTheNetwork(t *testing.T) {
 }
 
 func TestUICommand(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	o := rootOf(t, h)
 	listens(t, h.NS, "127.0.0.1:7000")

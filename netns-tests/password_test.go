@@ -38,6 +38,7 @@ func acceptedBy(t *testing.T, h *lab.Host, peers int, counts ...int) (ids []stri
 //
 //	c1 ── host1 ═══ host2 ── c2,  host3 joins with the new one; host4 knows only the old one
 func TestRollingPassword(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	h := l.Hosts
 	launch(t, h[0], "--password", "old, with a comma")
@@ -78,6 +79,7 @@ func TestRollingPassword(t *testing.T) {
 
 // Hosts that follow a list of passwords can switch to a new password in any order, and always have one in common.
 func TestFollowedPasswords(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	launch(t, h[0], "--password", "old")
@@ -124,6 +126,7 @@ func launchRefused(t *testing.T, h *lab.Host, warning string, args ...string) {
 //
 //	host1 (one) ◄── host2 (two), host3 (none), host4 (three)
 func TestWrongPassword(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	h := l.Hosts
 	launch(t, h[0], "--password", "one ")
@@ -169,6 +172,7 @@ func gone(h *lab.Host) error {
 }
 
 func TestPasswordRefusals(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	with, without := l.Hosts[0], l.Hosts[1]
 	launch(t, with, "--password", "one")

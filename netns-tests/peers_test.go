@@ -16,6 +16,7 @@ import (
 //	host2 ──► host1 ◄── host3       their targets
 //	host1 ═ host2 ═ host3 ═ host1   the resulting connections
 func TestOneAddressMakesAFullMesh(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	for _, h := range l.Hosts {
 		matches(t, h, nil, `(?s)    Connections: 2 \(2 established\)\n          Peers: 3 \(with 6 established connections\)\n`)
@@ -26,6 +27,7 @@ func TestOneAddressMakesAFullMesh(t *testing.T) {
 //
 //	host1   host2   host3      no targets, no discovery
 func TestConnectForgetReplace(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	for _, x := range h {
@@ -66,6 +68,7 @@ func TestConnectForgetReplace(t *testing.T) {
 //
 //	host1 ──► host2, nonsense
 func TestBadPeerNames(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	launch(t, h[0])
@@ -81,6 +84,7 @@ func TestBadPeerNames(t *testing.T) {
 //	  ▲
 //	host3                  another password, or none
 func TestStrangersStayOutside(t *testing.T) {
+	t.Parallel()
 	for what, c := range map[string]struct {
 		password []string
 		text     string // expected on one of the two sides
@@ -122,6 +126,7 @@ func TestStrangersStayOutside(t *testing.T) {
 //
 //	host1 ──► host1, host2      host2 ──► host1, host2
 func TestOwnAddressAmongThePeers(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, h := range l.Hosts {
 		launch(t, h, l.Hosts[0].IP, l.Hosts[1].IP)
@@ -138,6 +143,7 @@ func TestOwnAddressAmongThePeers(t *testing.T) {
 //	host1 (::1) ──X── host2 (::1)
 //	      ╚═══ host3
 func TestNameCollision(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[0], "--name", "::1")
@@ -156,6 +162,7 @@ func TestNameCollision(t *testing.T) {
 //
 //	host1, launched three times
 func TestNameSurvives(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	first := name(t, h)
@@ -178,6 +185,7 @@ func TestNameSurvives(t *testing.T) {
 //
 //	c1 ── host1 ═══ host3 ═══ host2 ── c2
 func TestNoDiscovery(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[2], "--no-discovery")
@@ -198,6 +206,7 @@ func TestNoDiscovery(t *testing.T) {
 //
 //	c1 ── host1 ═══ host3 ═══ host2 ── c2
 func TestNoDiscoveryIsSilent(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	addresses := func(from, to *lab.Host) string { // source and destination, as they appear in an IPv4 header
@@ -228,6 +237,7 @@ func TestNoDiscoveryIsSilent(t *testing.T) {
 //
 //	host1 ═══ host2 ═══ host3     host1: one connection at most
 func TestConnLimit(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	launch(t, h[0], "--conn-limit", "1")
@@ -245,6 +255,7 @@ func TestConnLimit(t *testing.T) {
 //
 //	host1   host2
 func TestResume(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	launch(t, h[0])

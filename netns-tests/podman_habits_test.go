@@ -24,6 +24,7 @@ func survivesRestarts(t *testing.T, h engineHost, flags string) {
 }
 
 func TestPodmanLabelHabits(t *testing.T) {
+	t.Parallel()
 	eachPodman(t, func(t *testing.T, h engineHost) {
 		t.Run("restarts", func(t *testing.T) { survivesRestarts(t, h, "--label weave=true") })
 		t.Run("lingering namespace", func(t *testing.T) { // as Podman's service holds it
@@ -64,6 +65,7 @@ func TestPodmanLabelHabits(t *testing.T) {
 
 // An attach right after the launch waits for a service that is slow to answer.
 func TestPodmanAttachAfterLaunch(t *testing.T) {
+	t.Parallel()
 	m := podmans(t, 1)[0]
 	good(t, m.Weave("stop"))
 	good(t, m.Podman("run", "-d", "--name", "web", "--network", "none", lab.ImageName))
@@ -78,6 +80,7 @@ func TestPodmanAttachAfterLaunch(t *testing.T) {
 }
 
 func TestPodmanNetworksHabits(t *testing.T) {
+	t.Parallel()
 	needsDrivers(t)
 	eachPodman(t, func(t *testing.T, h engineHost) {
 		bad(t, h.client(words("network create -d weave -o mtu=big inner")...), "an MTU is a number")

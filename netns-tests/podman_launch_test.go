@@ -128,6 +128,7 @@ func followTop(t *testing.T, page string, count int, shells []podmanShell) {
 
 // launch, connect and expose are all that root's or a user's Podman needs on two hosts, and reset takes it back.
 func TestPodmanLaunch(t *testing.T) {
+	t.Parallel()
 	for _, who := range []string{"root", "user"} {
 		t.Run(who, func(t *testing.T) {
 			shells := podmanShells(t, 2, who == "user")
@@ -166,6 +167,7 @@ func TestPodmanLaunch(t *testing.T) {
 
 // The first commands of docs/rootless.md work, and so does --resume after a logout. The README shows the same commands.
 func TestPodmanLaunchInvited(t *testing.T) {
+	t.Parallel()
 	const page = "../docs/rootless.md"
 	for i, c := range commandsOf(t, "../README.md#Two hosts with Podman, without root") {
 		if want := commandsOf(t, page)[i]; c.host != want.host || c.command != want.command {
@@ -192,6 +194,7 @@ func TestPodmanLaunchInvited(t *testing.T) {
 
 // launch changes nothing in Podman that it was not asked to change, or that others have set up. It warns and starts the daemon.
 func TestPodmanLaunchKeepsOthersSetup(t *testing.T) {
+	t.Parallel()
 	const launch, unset = "weave launch --runtime=podman", "WARNING: Podman is not set up for this weave: "
 	s := podmanShells(t, 1, true)[0]
 	joins := forThisPodman(t, "podman run --network weave ...")
@@ -247,6 +250,7 @@ func TestPodmanLaunchKeepsOthersSetup(t *testing.T) {
 
 // The hook of root's launch, here in the foreground, disturbs neither other users' containers nor root's once weave is uninstalled.
 func TestPodmanLaunchHarmsNobody(t *testing.T) {
+	t.Parallel()
 	root := podmanShells(t, 1, false)[0]
 	user := podmanShell{root.Machine, true, root.bin}
 	user.importImages(t)
@@ -264,6 +268,7 @@ func TestPodmanLaunchHarmsNobody(t *testing.T) {
 
 // With Docker, launch ends with the line for Docker.
 func TestDockerLaunchSaysHowToJoin(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker")
 	s := newPodmanShell(t, machines(t, 1)[0], false)
 	must(t, s.StartDocker())

@@ -52,6 +52,7 @@ func podmanAddress(t *testing.T, m *lab.Machine, name, network string) string {
 
 // A network that Podman creates on one host has the same addresses, names and restrictions on the other.
 func TestPodmanNetworks(t *testing.T) {
+	t.Parallel()
 	needsDrivers(t)
 	ms := podmans(t, 2)
 	one, two := ms[0], ms[1]
@@ -158,6 +159,7 @@ func TestPodmanNetworks(t *testing.T) {
 
 // Networks are connected and disconnected, and weave stops and starts, while containers run.
 func TestPodmanNetworksChange(t *testing.T) {
+	t.Parallel()
 	needsDrivers(t)
 	ms := podmans(t, 2)
 	one, two := ms[0], ms[1]
@@ -223,6 +225,7 @@ func TestPodmanNetworksChange(t *testing.T) {
 
 // A network that Podman creates also appears in Docker on another host, and the containers of both reach each other.
 func TestPodmanNetworksDocker(t *testing.T) {
+	t.Parallel()
 	needsDrivers(t)
 	needs(t, "dockerd", "docker")
 	ms := podmans(t, 2)
@@ -247,6 +250,7 @@ func TestPodmanNetworksDocker(t *testing.T) {
 
 // Quadlet files and `podman kube play` can use weave's networks.
 func TestPodmanNetworksFiles(t *testing.T) {
+	t.Parallel()
 	needsDrivers(t)
 	m := podmans(t, 1)[0]
 	write := func(path, text string) { good(t, m.RunEnv(nil, text, "sh", "-c", "mkdir -p /run/q && cat >"+path)) }
@@ -277,6 +281,7 @@ func TestPodmanNetworksFiles(t *testing.T) {
 
 // Rootless Podman and a rootless daemon share a network with root's Podman on another host.
 func TestPodmanNetworksOfUser(t *testing.T) {
+	t.Parallel()
 	needsDrivers(t)
 	needs(t, "newuidmap")
 	ms := podmans(t, 2)

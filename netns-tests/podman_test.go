@@ -31,6 +31,7 @@ func podmans(t *testing.T, n int) []*lab.Machine {
 
 // Without a proxy and without Podman's service: the hook attaches before the process starts.
 func TestPodmanHook(t *testing.T) {
+	t.Parallel()
 	ms := podmans(t, 2)
 	one, two := ms[0], ms[1]
 	good(t, one.Podman("run", "-d", "--name", "web", "--network", "none", "--label", "weave.cidr=net:default", lab.ImageName))
@@ -95,6 +96,7 @@ func TestPodmanHook(t *testing.T) {
 
 // The commands in docs/podman.md work. The test image stands in for nginx and busybox.
 func TestPodmanPage(t *testing.T) {
+	t.Parallel()
 	needs(t, "podman", "runc", "busybox")
 	ms := machines(t, 2)
 	binary, err := lab.Binary()
@@ -126,6 +128,7 @@ func TestPodmanPage(t *testing.T) {
 
 // Labels are found although Podman has many events, or has forgotten those about the container.
 func TestPodmanEvents(t *testing.T) {
+	t.Parallel()
 	m := podmans(t, 1)[0]
 	const events = "/run/libpod/events/events.log"
 	good(t, m.RunEnv(nil, "[engine]\nevents_logfile_max_size = \"1g\"\n", "sh", "-c", "cat >/etc/containers/containers.conf.d/events.conf"))
@@ -161,6 +164,7 @@ func TestPodmanEvents(t *testing.T) {
 
 // With Podman's service, containers are known by name and are attached again after a restart.
 func TestPodmanService(t *testing.T) {
+	t.Parallel()
 	needs(t, "podman", "runc", "busybox")
 	m := machines(t, 1)[0]
 	must(t, m.Import("podman", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`), m.StartPodman())
@@ -196,6 +200,7 @@ func TestPodmanService(t *testing.T) {
 
 // Tests rootless Podman with rootless weave on two machines: the hook, user namespace modes, names and restarts.
 func TestRootlessPodman(t *testing.T) {
+	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns")
 	ms := machines(t, 2)
 	image, err := lab.Image()

@@ -10,6 +10,7 @@ import (
 
 // weave policy test knows which networks the containers of all hosts are in.
 func TestPolicyTestOfNetworks(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
 	enter := func(h *lab.Host, network int, addr string) {

@@ -136,6 +136,7 @@ func (s *shop) routed(t *testing.T) {
 
 // Policies apply to published ports and imported services, with or without bridge-nf-call-iptables.
 func TestPolicyOfServices(t *testing.T) {
+	t.Parallel()
 	s, hosts := openShop(t)
 	one := hosts[0]
 	groups := "group gate subnet " + s.gateway + "/32," + s.gateway6 + "/128\ngroup clients name near,far\ngroup far name far\ngroup web name web\ngroup db name db\n" +
@@ -171,6 +172,7 @@ func TestPolicyOfServices(t *testing.T) {
 
 // A policy does not affect traffic on the host's other bridges.
 func TestPolicyLeavesOtherBridges(t *testing.T) {
+	t.Parallel()
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, one)
 	must(t, lab.Bridge(one.NS, dockerBridge, 1500), one.AddAddr(dockerBridge, "172.17.0.1/16"))

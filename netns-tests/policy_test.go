@@ -333,6 +333,7 @@ func speaksLater(t *testing.T, n *lab.NS, addr string) chan<- string {
 
 // With root, the kernel enforces the policy.
 func TestPolicy(t *testing.T) {
+	t.Parallel()
 	s, hosts := rootScene(t)
 	plays(t, s)
 	t.Run("table", func(t *testing.T) {
@@ -343,4 +344,7 @@ func TestPolicy(t *testing.T) {
 }
 
 // Without root, the daemon enforces the policy.
-func TestPolicyOfUsers(t *testing.T) { plays(t, userScene(t)) }
+func TestPolicyOfUsers(t *testing.T) {
+	t.Parallel()
+	plays(t, userScene(t))
+}

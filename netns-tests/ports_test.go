@@ -11,6 +11,7 @@ import (
 
 // A second weave on one machine picks free ports, reports them and keeps them. Its nickname distinguishes it from the first.
 func TestSecondLaunchFindsPorts(t *testing.T) {
+	t.Parallel()
 	if lab.Ordinary() {
 		t.Skip("it takes root to be two users")
 	}

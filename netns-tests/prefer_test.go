@@ -35,6 +35,7 @@ func globalIPv6(t *testing.T, n *lab.NS) (addr string, deprecated bool) {
 //	c1 ── host1 ── c2 ── another network
 //	        └───── c3, fd99::3
 func TestIPv4ComesFirst(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	var c [3]*lab.Container

@@ -18,6 +18,7 @@ func unproxied(t *testing.T, r lab.Result, why string) {
 
 // The proxy starts once Docker is available, even if weave was launched first.
 func TestProxyComesWithDocker(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
 	unproxied(t, m.Weave("env"), "weave launch")
@@ -41,6 +42,7 @@ func TestProxyComesWithDocker(t *testing.T) {
 // A rootless weave starts beside root's Docker and leaves its containers alone. A user with access to that Docker gets a warning, and
 // `weave env` points to the proxy of root's weave.
 func TestUserBesideRootsDocker(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
 	must(t, m.StartDocker())
@@ -71,6 +73,7 @@ func TestUserBesideRootsDocker(t *testing.T) {
 
 // If Docker is reached by TCP, the proxy listens only on Docker's address and on loopback.
 func TestProxyBesideEngine(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
 	ip := m.Host.IP
@@ -93,6 +96,7 @@ func TestProxyBesideEngine(t *testing.T) {
 
 // Containers in user namespaces start, with their names, although they cannot have a domain name.
 func TestProxyUserNamespaces(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1, "--bridge=none", "--iptables=false", "--ip6tables=false", "--userns-remap="+lab.MachineUser)[0]
 	good(t, m.Proxied("run", "-d", "--name", "web", lab.ImageName))
 	names(t, m, "web", address(t, m, "web"))

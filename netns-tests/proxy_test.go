@@ -47,6 +47,7 @@ func upgraded(t *testing.T, m *lab.Machine, request string) net.Conn {
 
 // Every kind of stream in Docker's API passes the proxy promptly and completely.
 func TestProxyStreams(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Proxied("run", "-d", "-i", "--name", "echo", lab.ImageName, "cat"))
 	t.Run("terminal", func(t *testing.T) {
@@ -144,6 +145,7 @@ func proxyFollows(t *testing.T, m *lab.Machine) {
 
 // The proxy's flags control what it rewrites.
 func TestProxyFlags(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Weave("stop"))
 	good(t, m.Weave("launch", "--rewrite-inspect", "--without-dns", "--no-default-ipalloc", "-H", "unix://"+proxySocket, "-H", "unix:///run/other/w.sock",
@@ -189,6 +191,7 @@ func weaveCommand(t *testing.T, m *lab.Machine) []string {
 
 // Containers that start all at once are all attached, each with an address of its own.
 func TestProxyCrowd(t *testing.T) {
+	t.Parallel()
 	const crowd = 30
 	m := dockers(t, 1)[0]
 	var all sync.WaitGroup
@@ -214,6 +217,7 @@ func TestProxyCrowd(t *testing.T) {
 
 // docker-compose works through the proxy. Its services are attached unless they opt out.
 func TestProxyCompose(t *testing.T) {
+	t.Parallel()
 	needs(t, "docker-compose")
 	m := dockers(t, 2)
 	const file = `
@@ -259,6 +263,7 @@ services:
 
 // The proxy works between the docker client and Podman's Docker-compatible socket.
 func TestProxyPodman(t *testing.T) {
+	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "docker")
 	m := machines(t, 1)[0]
 	must(t, m.StartPodman(), m.Import("podman", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))

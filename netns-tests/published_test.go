@@ -13,6 +13,7 @@ import (
 // A published port listens on the same addresses as with Podman's -p. It can be listed, changed and removed individually, by the same
 // commands with and without root.
 func TestPublishedPorts(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]
 	t.Run("user", func(t *testing.T) {
@@ -96,6 +97,7 @@ func publishedPorts(t *testing.T, h, outside *lab.Host, weave func(args ...strin
 
 // A UDP client with a fixed source port reaches a service's target when it appears, and the new target after a change.
 func TestPublishedUDPFollowsItsTarget(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]
 	follows := func(t *testing.T, weave func(...string) lab.Result, attach func(name string) *lab.NS) {
@@ -135,6 +137,7 @@ func TestPublishedUDPFollowsItsTarget(t *testing.T) {
 
 // A target's addresses in subnets that the host is not in are left out.
 func TestServiceTargetInTwoSubnets(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	run(t, h, "expose", "10.2.2.9/24")

@@ -10,6 +10,7 @@ import (
 
 // The README's Docker commands work. The test image stands in for nginx and busybox.
 func TestDockerReadme(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	hosts := machines(t, 2)
 	for _, m := range hosts {
@@ -24,6 +25,7 @@ func TestDockerReadme(t *testing.T) {
 
 // The commands in docs/get-started.md work: attaching, published ports and a policy on three hosts.
 func TestGetStartedPage(t *testing.T) {
+	t.Parallel()
 	if n := follows(t, "../docs/get-started.md", newLab(t, lab.Config{Hosts: 3}).Hosts); n < 40 {
 		t.Errorf("the page shows only %d commands", n)
 	}

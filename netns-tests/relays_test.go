@@ -92,6 +92,7 @@ func (h held) asks(t *testing.T, limit time.Duration) {
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ═══ host4 ── c4
 func TestChain(t *testing.T) {
+	t.Parallel()
 	l, c := joined(t, lab.Config{}, 4, [][2]int{{1, 2}, {2, 3}, {3, 4}}, "--password", "word")
 	for i, from := range c {
 		for k := range c {
@@ -124,6 +125,7 @@ func TestChain(t *testing.T) {
 //	  ║         ║
 //	host4 ═══ host3
 func TestBroadcastInARing(t *testing.T) {
+	t.Parallel()
 	l, c := joined(t, lab.Config{}, 4, [][2]int{{1, 2}, {2, 3}, {3, 4}, {1, 4}})
 	for _, h := range l.Hosts { // a broadcast may miss a peer while that moves to the kernel path
 		eventually(t, comeBack, func() error { return overlays(h, "fastdp", 2) })
@@ -158,6 +160,7 @@ func TestBroadcastInARing(t *testing.T) {
 //	c1 ── host1   host4 ── c4
 //	          host3
 func TestRelayDies(t *testing.T) {
+	t.Parallel()
 	for what, end := range map[string]func(*testing.T, *lab.Host){
 		"killed": func(t *testing.T, h *lab.Host) {
 			pid, err := h.DaemonPID()
@@ -199,6 +202,7 @@ func pathTo(t *testing.T, h *lab.Host, peer string) string {
 //
 //	c1 ── host1 ✂udp═══ host2 ── c2
 func TestUDPBlocked(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	must(t, l.Hosts[0].BlockUDP(true))
 	launch(t, l.Hosts[0])
@@ -223,6 +227,7 @@ func TestUDPBlocked(t *testing.T) {
 //
 //	c1 ── host1 ✂udp═══ host2 ── c2,   host3 with both
 func TestRelayIsBetterThanTCP(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	p := joinPair(t, l)
 	must(t, l.BlockUDPBetween(l.Hosts[0], l.Hosts[1]))
@@ -234,6 +239,7 @@ func TestRelayIsBetterThanTCP(t *testing.T) {
 //
 //	c1 ── host1 ═ NAT ═══ host3 ═══ NAT ═ host2 ── c2
 func TestTwoNATs(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	for _, x := range h { // IPv6 would bypass the NATs and need no hole punching
@@ -258,6 +264,7 @@ func TestTwoNATs(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     host2: 10.99.0.2, then 10.99.0.77
 func TestAddressChanges(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, x := range l.Hosts { // the IPv6 addresses would not change
 		must(t, x.Sysctl("net/ipv6/conf/all/disable_ipv6", "1"))
@@ -278,6 +285,7 @@ func TestAddressChanges(t *testing.T) {
 //
 //	c1 ── host1 ══700══ host2 ── c2
 func TestBlackHoleOf700Bytes(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{Plain: true}, "--no-fastdp")
 	for _, h := range p.Hosts {
 		must(t, h.BlackHole(728))
@@ -317,6 +325,7 @@ func metric(t *testing.T, h *lab.Host, name string) (n int, text string) {
 //
 //	c1 ── host1 ═══ host2 ── c2,  host3 knows host1's address from host2's gossip only
 func TestAdvertiseAddress(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--advertise-address", "192.0.2.7,10.99.0.99:7777")
 	launch(t, l.Hosts[1], l.Hosts[0].IP)
@@ -330,6 +339,7 @@ func TestAdvertiseAddress(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 (--ipalloc-range "") ═══ host3 ── c3
 func TestRelayWithoutAddresses(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	must(t, l.Join([2]int{1, 2}, [2]int{2, 3}))

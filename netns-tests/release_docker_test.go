@@ -10,7 +10,10 @@ import (
 
 // Docker containers that were attached by an earlier release keep their addresses and names: across an upgrade, a container restart and a
 // downgrade.
-func TestEngineContainersOfEarlierRelease(t *testing.T) { eachRelease(t, containersOfRelease) }
+func TestEngineContainersOfEarlierRelease(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, containersOfRelease)
+}
 
 func containersOfRelease(t *testing.T, release string) {
 	needs(t, "dockerd", "docker", "busybox")
@@ -52,6 +55,7 @@ func containersOfRelease(t *testing.T, release string) {
 // Containers attached through any driver of the previous release keep their interfaces, addresses and names across an upgrade and a
 // downgrade. Another host stays on that release throughout.
 func TestEngineNetworksOfPreviousRelease(t *testing.T) {
+	t.Parallel()
 	previous := releaseBinary(t, previousRelease)
 	dir, ms := plugins(t, 2)
 	m, peer := ms[0], ms[1]

@@ -195,7 +195,10 @@ func series(t *testing.T, h *lab.Host) []string {
 
 // The current output contains all lines of an earlier release's output, in the same order; new lines may appear between them. All of that
 // release's metric series still exist.
-func TestAnswersOfEarlierRelease(t *testing.T) { eachRelease(t, answersOf) }
+func TestAnswersOfEarlierRelease(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, answersOf)
+}
 
 func answersOf(t *testing.T, release string) {
 	l := newLab(t, lab.Config{Hosts: 2})
@@ -247,7 +250,10 @@ func keptBy(h *lab.Host, want ...[2]string) error {
 
 // A state file that an earlier release left at a power failure loads completely after a reboot. Only names for external addresses expire
 // with the boot.
-func TestStateOfEarlierRelease(t *testing.T) { eachRelease(t, stateOf) }
+func TestStateOfEarlierRelease(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, stateOf)
+}
 
 func stateOf(t *testing.T, release string) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
@@ -278,7 +284,10 @@ func stateOf(t *testing.T, release string) {
 // Hosts of an earlier release and of this one share a network. A host can be upgraded and downgraded without losing state.
 //
 //	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
-func TestReleasesShareANetwork(t *testing.T) { eachRelease(t, shareANetwork) }
+func TestReleasesShareANetwork(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, shareANetwork)
+}
 
 func shareANetwork(t *testing.T, release string) {
 	earlier := releaseBinary(t, release)
@@ -363,7 +372,10 @@ func shareANetwork(t *testing.T, release string) {
 // added beforehand. Commands that the older daemon lacks fail with a clear error.
 //
 //	c1 ── host1 (now) ═══ host2 (now, earlier, now) ── c2
-func TestStepBackAfterInvitation(t *testing.T) { eachRelease(t, stepBackAfterInvitation) }
+func TestStepBackAfterInvitation(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, stepBackAfterInvitation)
+}
 
 func stepBackAfterInvitation(t *testing.T, release string) {
 	earlier := releaseBinary(t, release)

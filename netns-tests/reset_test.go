@@ -68,6 +68,7 @@ func sameAs(before, after string) error {
 // A reset removes all of weave's devices, addresses, routes, rules and sets, on the host and in its containers. It leaves those of Docker
 // and other programs alone.
 func TestResetLeavesWhatWasThere(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
 	dockerRules(t, one)
@@ -125,6 +126,7 @@ func TestResetLeavesWhatWasThere(t *testing.T) {
 
 // A reset removes weave's networks from Docker and leaves no process, or names the containers that prevent it.
 func TestDockerReset(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	reset := func(left string, flags ...string) (warnings string) {
 		t.Helper()

@@ -32,6 +32,7 @@ func flowsAgain(t *testing.T, c *lab.Container, addr string) {
 //	c1 ── host1 ═══ host2 ── c2
 //	       †
 func TestKilledAndLaunchedAgain(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-restart")
 	h1 := p.Hosts[0]
 	before, ps := ethwe(t, p.c1), run(t, h1, "ps")
@@ -70,6 +71,7 @@ func equal(a, b link) bool {
 //	c1 ── host1 ═══ host2 ── c2
 //	                  †↺
 func TestSupervisorStartsAgain(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{}, "--password", "kept")
 	h2 := p.Hosts[1]
 	first, me := ethwe(t, p.c2), name(t, h2)
@@ -110,6 +112,7 @@ func TestSupervisorStartsAgain(t *testing.T) {
 //
 //	c1, c3 ── host1 (stopped, launched) ═══ host2 ── c2
 func TestStopLeavesInterfaces(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{})
 	h1 := p.Hosts[0]
 	c3 := container(t, h1, "10.2.1.3/24")
@@ -131,6 +134,7 @@ func TestStopLeavesInterfaces(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 (stopped, launched) ── c2 and 20 others
 func TestPeersBeforeContainers(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	h := p.Hosts[1]
 	for i := range 20 {
@@ -152,6 +156,7 @@ func TestPeersBeforeContainers(t *testing.T) {
 //
 //	c1, c3 ── host1 (reset) ═══ host2 ── c2
 func TestResetRemovesEverything(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h1, h2 := l.Hosts[0], l.Hosts[1]
 	rules := func() string { return h1.Run(t.Context(), nil, "", "nft", "list", "ruleset").Stdout }

@@ -19,6 +19,7 @@ import (
 //
 //	c1 ── host1 (another program interferes) ═══ host2 ── c2
 func TestInterfacesAreRestored(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
 	c1 := named(t, h, "10.2.1.1/24")
@@ -57,6 +58,7 @@ func TestInterfacesAreRestored(t *testing.T) {
 
 // If another program keeps changing the interfaces, weave reports that instead of repairing them forever.
 func TestInterfacesAreFoughtFor(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	eventually(t, settle, func() error {

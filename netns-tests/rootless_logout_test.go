@@ -12,6 +12,7 @@ import (
 // The end of a user's last login session removes the run directory. The daemon and its containers keep running, and commands still find
 // them.
 func TestRootlessLogout(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	u := user(t, l.Hosts[0])
 	box(t, u, "10.2.1.1/24")

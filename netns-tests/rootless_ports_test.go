@@ -104,6 +104,7 @@ func shortcutPort(t *testing.T, h *lab.Host, b *lab.Box) held {
 // Without root, a published port bypasses the switch for containers on the same host. This shortcut preserves the data, half-closed
 // connections and the source address.
 func TestRootlessPortShortcut(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
 	b := published(t, one)
@@ -157,6 +158,7 @@ func TestRootlessPortShortcut(t *testing.T) {
 // A policy also applies to connections that bypass the switch. Forbidden ones cannot start, and a stalled one resumes when it is allowed
 // again.
 func TestRootlessPortPolicy(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
 	b := published(t, one)
@@ -196,6 +198,7 @@ func TestRootlessPortPolicy(t *testing.T) {
 
 // Prepared sockets do not keep a container's network namespace alive. The next container with the same address gets its own.
 func TestRootlessPortRestart(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
 	userRun(t, one.Weave("expose", portHost+"/24"))
@@ -234,6 +237,7 @@ func TestRootlessPortRestart(t *testing.T) {
 
 // IPv6 has shortcuts too. The source is the host's address of that family.
 func TestRootlessPortIPv6(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
 	b, _ := box(t, one)
@@ -275,6 +279,7 @@ func TestRootlessPortIPv6(t *testing.T) {
 
 // A container with a firewall gets no shortcut. Its connections would arrive on lo, which a firewall may trust.
 func TestRootlessPortFirewall(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h, "--log-level=debug")
 	b := published(t, one)

@@ -11,6 +11,7 @@ import (
 // A rootless host gets an address on the network only when it needs one. A request for a remote container either succeeds or fails at once
 // with the reason.
 func TestRootlessTakesPart(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
 	two := user(t, l.Hosts[1], one.Address())
@@ -61,6 +62,7 @@ func TestRootlessTakesPart(t *testing.T) {
 
 // If the peers have not yet agreed on addresses, ping fails and says so.
 func TestRootlessTakesPartLater(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	one := user(t, l.Hosts[0], "10.99.0.77", "10.99.0.78")
 	if r := one.Weave("ping", "-c", "1", "10.32.0.1"); r.RC != 1 || !strings.Contains(r.Stderr, "the peers have to agree first") {

@@ -74,6 +74,7 @@ func capabilities(t *testing.T, pid int) string {
 // Two ordinary users on two hosts and root on a third, in one network: containers reach each other, and no process of a
 // user's daemon has any capability.
 func TestUsersAndRootInOneNetwork(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	one := user(t, l.Hosts[0])
 	two := user(t, l.Hosts[1], one.Address())
@@ -108,6 +109,7 @@ func TestUsersAndRootInOneNetwork(t *testing.T) {
 
 // A rootless daemon restores its containers' interfaces and addresses after a stop or a kill, and they reach each other again.
 func TestRootlessRelaunch(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	u := user(t, l.Hosts[0])
 	a, addrA := box(t, u, "10.2.1.1/24")
@@ -172,6 +174,7 @@ func TestUsersWithoutTUN(t *testing.T) {
 
 // Users of one machine cannot access each other's containers, sockets or state. Each refusal gives a reason.
 func TestUsersAreKeptApart(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	if lab.Ordinary() {
 		t.Skip("it takes root to be two users")

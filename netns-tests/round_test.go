@@ -169,6 +169,7 @@ func prepared(t *testing.T, engine string, all ...*lab.Machine) {
 
 // Docker's commands give the same exit codes and output through weave as without it.
 func TestDockerRound(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "docker-compose", "busybox", "script", "iptables")
 	plain, woven := twins(t)
 	for _, m := range []*lab.Machine{plain, woven} {
@@ -195,6 +196,7 @@ func podmanRound(t *testing.T) (plain, woven *lab.Machine) {
 
 // Docker's commands give the same results with and without weave on Podman's Docker-compatible socket.
 func TestPodmanSocketRound(t *testing.T) {
+	t.Parallel()
 	plain, woven := podmanRound(t)
 	const engine = "unix:///run/podman/podman.sock"
 	good(t, woven.Weave("launch", "--runtime=docker", "--docker-api="+engine))
@@ -206,6 +208,7 @@ func TestPodmanSocketRound(t *testing.T) {
 
 // Podman's own commands are the same with weave's hook.
 func TestPodmanRound(t *testing.T) {
+	t.Parallel()
 	plain, woven := podmanRound(t)
 	good(t, woven.Weave("launch"))
 	good(t, woven.Weave("setup-podman", "--all"))

@@ -65,6 +65,7 @@ func TestRunProgram(t *testing.T) {
 
 // A program reaches what its host reaches, with a daemon that has no --egress and a host that is not exposed. Its last data arrives.
 func TestRunWayOut(t *testing.T) {
+	t.Parallel()
 	needs(t, "python3")
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
 		o.launch()
@@ -93,6 +94,7 @@ func TestRunWayOut(t *testing.T) {
 
 // Published ports lead to the program. One that listens on its loopback stays closed to other hosts.
 func TestRunPublishes(t *testing.T) {
+	t.Parallel()
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
 		o.launch()
 		program := o.idle("weave run -p 8888 -p 8080:80 -p 127.0.0.1:8081:80 -p 5353:53/udp --")

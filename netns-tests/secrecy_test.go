@@ -19,6 +19,7 @@ import (
 //	            ▲            ▲
 //	     wire: never   control: always
 func TestNothingInClear(t *testing.T) {
+	t.Parallel()
 	for what, args := range map[string][]string{"with a password": {"--password", "word"}, "without": {"--no-fastdp"}} {
 		t.Run(what, func(t *testing.T) {
 			p := newPair(t, lab.Config{}, args...)
@@ -58,6 +59,7 @@ func TestNothingInClear(t *testing.T) {
 //
 //	host1
 func TestStateIsPrivate(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--password", "word")
 	must(t, privateFiles(h.StateDir))
@@ -83,6 +85,7 @@ func privateFiles(dir string) error {
 
 // All users of a machine can read command lines, so passwords and invitations must not appear in those of the daemon's processes.
 func TestSecretsAreOnNoCommandLine(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--password", "in confidence")
 	command := invited(t, l.Hosts[0])
@@ -107,6 +110,7 @@ func TestSecretsAreOnNoCommandLine(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     host2 trusts host1; host1 trusts host2 or not
 func TestTrustedSubnets(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		trusts, word string
 		clear        bool
@@ -146,6 +150,7 @@ func TestTrustedSubnets(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestCiphers(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ first, second, used string }{
 		"one end wants ChaCha20": {"auto", "chacha20", "chacha20-poly1305"},
 		"either way of AES":      {"aes-gcm", "aes-gcm-std", "aes-256-gcm"},

@@ -178,6 +178,7 @@ func (p *plugged) listen(t *testing.T, all []*plugged) {
 //	network 2   10.2.1.1 ═══ 10.2.1.2
 //	1 and 4094  10.4.1.1     10.4.1.2      one container on each host, 10.3.1.x in 4094
 func TestSegments(t *testing.T) {
+	t.Parallel()
 	for _, fast := range []bool{true, false} {
 		t.Run(map[bool]string{true: "kernel path", false: "user space"}[fast], func(t *testing.T) {
 			var args []string
@@ -296,6 +297,7 @@ func inClear(t *testing.T, l *lab.Lab, from, to *plugged, fast bool) {
 
 // The host is unreachable from a separate network: none of its addresses answers and it forwards nothing. Only its name server answers.
 func TestSegmentsHideTheHost(t *testing.T) {
+	t.Parallel()
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
 	run(t, h, "expose", "10.2.1.100/24")
 	c, err := h.NewContainer()
@@ -323,6 +325,7 @@ func TestSegmentsHideTheHost(t *testing.T) {
 
 // A policy holds in every network, on the bridge and between hosts.
 func TestSegmentsHavePolicy(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	var c []*lab.Container
 	for i, h := range []*lab.Host{l.Hosts[0], l.Hosts[0], l.Hosts[1]} {
@@ -354,6 +357,7 @@ func TestSegmentsHavePolicy(t *testing.T) {
 
 // Rootless hosts share networks with hosts that run as root, and isolate them too.
 func TestSegmentsOfUsers(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	launch(t, l.Hosts[0])
 	var all []*plugged
@@ -393,6 +397,7 @@ func TestSegmentsOfUsers(t *testing.T) {
 
 // A host of an earlier release shares the common Ethernet with all others, and receives no frames of other networks.
 func TestSegmentsBesideEarlierRelease(t *testing.T) {
+	t.Parallel()
 	old := releaseBinary(t, firstRelease)
 	l := newLab(t, lab.Config{Hosts: 3})
 	l.Hosts[2].Bin = old

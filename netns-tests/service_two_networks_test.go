@@ -11,6 +11,7 @@ import (
 //
 //	a 10.32.0.x ── host1, one │ host1, two ── b 10.32.0.x
 func TestServiceOfACommonHost(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	one, two := user(t, l.Hosts[0]), user(t, l.Hosts[0])
 	a, addrA := box(t, one)
@@ -34,6 +35,7 @@ func TestServiceOfACommonHost(t *testing.T) {
 //
 //	a 10.32.0.x ── host1, root │ host1, a user ── b 10.32.0.x
 func TestServiceOfACommonHostWithRoot(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
 	launch(t, h)

@@ -27,6 +27,7 @@ func firstProcess(m *lab.Machine, name string) string {
 // Containers created through the proxy start in any state of weave. They start at once if they will not be attached, and wait if weave may
 // come back.
 func TestProxiedWithoutWeave(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	// With no timeout, a container that wrongly waits for weave never runs its program.
 	const patient = "WEAVE_WAIT=0"
@@ -61,6 +62,7 @@ func TestProxiedWithoutWeave(t *testing.T) {
 // Creating a container while no address is free prints a warning. The container is attached once an address is free, even if the client has
 // stopped waiting.
 func TestProxiedWithoutAddress(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Weave("reset"))
 	good(t, m.Weave("launch", "--ipalloc-range", "10.32.0.0/30"))

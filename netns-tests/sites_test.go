@@ -16,6 +16,7 @@ import (
 //	                     ║
 //	site 2 ═ NAT ════════╬════════ NAT ═ site 3: the same, behind NATs
 func TestSites(t *testing.T) {
+	t.Parallel()
 	const sites = 3
 	var labs []*lab.Lab
 	for range sites {

@@ -13,6 +13,7 @@ import (
 //	 |                      |
 //	host1 ═══════════════ host2     (═ weave, over the underlay)
 func TestSmoke(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--password", "smoke")
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
 	c2 := container(t, l.Hosts[1], "10.2.1.2/24")

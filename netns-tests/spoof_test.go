@@ -59,6 +59,7 @@ func (i impostor) tries(t *testing.T, guarded bool) {
 // Containers of engines may use only their own addresses, unless weave has --allow-spoof. The guard follows address changes, survives
 // restarts and flushes, and is removed by reset.
 func TestSpoofDocker(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	start := func(name string, args ...string) string {
 		t.Helper()
@@ -134,6 +135,7 @@ func policyByLabel(t *testing.T, m *lab.Machine, start func(string, ...string) s
 
 // A plain namespace may be a router or a bridge: it is not guarded.
 func TestSpoofPlain(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	victim, ip := attached(t, h)
@@ -152,6 +154,7 @@ func addressOnly(cidr string) string {
 
 // With rootless Podman, the daemon itself prevents spoofing.
 func TestSpoofPodmanOfUser(t *testing.T) {
+	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "newuidmap")
 	m := machines(t, 1)[0]
 	image, err := lab.Image()

@@ -27,6 +27,7 @@ func name(t *testing.T, h *lab.Host) string {
 }
 
 func TestStatusTexts(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ encryption, password, info, attrs, why string }{
 		{"disabled", "", "", "", `( \(no fastdp: .*\))?`},
 		{"enabled", "--password=word", "encrypted   ", "encrypted=true", `( \(no fastdp: encrypted, and .*\))?`},
@@ -76,6 +77,7 @@ func matches(t *testing.T, h *lab.Host, what []string, pattern string) {
 }
 
 func TestTargetsAsTyped(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "10.99.0.8:6783", "10.99.0.9")
 	lines := strings.Fields(run(t, h, "status", "targets"))
@@ -119,6 +121,7 @@ type reportJSON struct {
 }
 
 func TestReport(t *testing.T) {
+	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
 	var text string
@@ -151,6 +154,7 @@ func TestReport(t *testing.T) {
 }
 
 func TestHTTPListeners(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "10.99.0.8")
 	eventually(t, soon, func() error { // a connection, for the metrics to count
@@ -206,6 +210,7 @@ func httpIn(n *lab.NS) *http.Client {
 }
 
 func TestPs(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--no-dns") // so that the bridge has no address at all
 	bridge, _ := look(t, h.NS, "weave")

@@ -44,6 +44,7 @@ func (g *gate) survey(t *testing.T) map[string]surveyedHost {
 // The rates of containers and links agree with iperf3's within 5 %, at both ends, on the kernel path and in user space. A host of the
 // previous release is listed with the reason for its silence.
 func TestSurveyRates(t *testing.T) {
+	t.Parallel()
 	needs(t, "iperf3")
 	n := newClientNet(t, "root root user previous")
 	paths := map[int]string{2: "kernel", 3: "direct"}

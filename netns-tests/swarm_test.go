@@ -158,6 +158,7 @@ func resolved(m *lab.Machine, from, name string) []string {
 
 // Tests swarm services on two nodes that have only the plugin installed.
 func TestDockerSwarm(t *testing.T) {
+	t.Parallel()
 	ms := swarm(t, 2)
 	one, two := ms[0], ms[1]
 	good(t, one.Docker("network", "create", "-d", "weave/net:latest", "--attachable", "front"))
@@ -234,6 +235,7 @@ func TestDockerSwarm(t *testing.T) {
 
 // The stack in docs/docker.md works on two nodes as the page shows.
 func TestDockerSwarmPage(t *testing.T) {
+	t.Parallel()
 	const page = "../docs/docker.md#Swarm"
 	dir, ms := plugins(t, 2)
 	must(t, os.WriteFile(filepath.Join(dir, "stack.yaml"), []byte(codeBlock(t, page, "yaml")), 0o644))
@@ -259,6 +261,7 @@ func TestDockerSwarmPage(t *testing.T) {
 
 // The plugin uses the host's daemon if there is one, and reports problems to the client that starts a container.
 func TestDockerSwarmOnHostWithWeave(t *testing.T) {
+	t.Parallel()
 	dir, ms := plugins(t, 1)
 	m := ms[0]
 	good(t, m.Weave("launch"))

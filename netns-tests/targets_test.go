@@ -46,6 +46,7 @@ func TestNameThatGetsAnAddressLater(t *testing.T) {
 //
 //	host1 ──► host2
 func TestForgottenHostStaysAway(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 2}).Hosts
 	launch(t, h[1])
 	launch(t, h[0], h[1].IP)
@@ -69,6 +70,7 @@ func TestForgottenHostStaysAway(t *testing.T) {
 //
 //	host1:7783 ──► host2:7783      host1:7783 ──► host3:6783
 func TestTargetsWithoutPort(t *testing.T) {
+	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	launch(t, h[1], "--port", "7783", "--no-discovery")
 	launch(t, h[2], "--no-discovery")
@@ -81,6 +83,7 @@ func TestTargetsWithoutPort(t *testing.T) {
 //
 //	host1: two users ──► host2
 func TestSecondUserJoinsTheSameNetwork(t *testing.T) {
+	t.Parallel()
 	if lab.Ordinary() {
 		t.Skip("it takes root to be two users")
 	}

@@ -95,6 +95,7 @@ func (w *wire) await(n int) (got []arrival) {
 //
 //	n1 ── n2 ─╳─ n3
 func TestLabCut(t *testing.T) {
+	t.Parallel()
 	l := usersLab(t, "")
 	n1, n2, n3, tester := l.node("n1"), l.node("n2"), l.node("n3"), l.node("tester")
 	tcp := hold(t, n1.NS, n3.NS, "10.200.0.3:7")
@@ -159,6 +160,7 @@ func TestLabCut(t *testing.T) {
 
 // A cut applies from the moment that the command returns, also to delayed frames. Every frame is counted.
 func TestLabCutIsImmediate(t *testing.T) {
+	t.Parallel()
 	l := usersLab(t, "")
 	w := newWire(t, l.node("n1").NS, l.node("n2").NS, "10.200.0.2")
 	l.do("link n1 n2 --delay 50ms")
@@ -200,6 +202,7 @@ func TestLabCutIsImmediate(t *testing.T) {
 }
 
 func TestLabFlap(t *testing.T) {
+	t.Parallel()
 	l := usersLab(t, "")
 	w := newWire(t, l.node("n2").NS, l.node("n1").NS, "10.200.0.1")
 	l.do("flap n1 --every 100ms")
@@ -221,6 +224,7 @@ func TestLabFlap(t *testing.T) {
 
 // The same seed loses the same packets, and a failed run names it.
 func TestLabSeed(t *testing.T) {
+	t.Parallel()
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	survivors := func(seed string) (numbers []int) {
 		l := o.startLab("--seed " + seed)
@@ -240,6 +244,7 @@ func TestLabSeed(t *testing.T) {
 
 // With -v, this test prints the table in docs/testing.md. A measurement is repeated if it is off, because other tests share the machine.
 func TestLabAccuracy(t *testing.T) {
+	t.Parallel()
 	l := usersLab(t, "")
 	n1, n2 := l.node("n1"), l.node("n2")
 	measure := func(options, what string, want, tolerance float64, value func() float64) {

@@ -16,6 +16,7 @@ const testingPage = "../docs/testing.md"
 
 // The commands in docs/testing.md work for an ordinary user. They run as one script, without retries, as a reader's test would run them.
 func TestLabPage(t *testing.T) {
+	t.Parallel()
 	needs(t, "jq", "ping")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	commands := commandsOf(t, testingPage)
@@ -44,6 +45,7 @@ func TestLabPage(t *testing.T) {
 
 // The three examples pass for an ordinary user.
 func TestLabExamples(t *testing.T) {
+	t.Parallel()
 	needs(t, "go", "jq", "curl", "pytest-3")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	const examples = testingPage + "#Examples"
@@ -67,6 +69,7 @@ func TestLabExamples(t *testing.T) {
 
 // A lab in a container names what Docker withholds, and works with the options in docs/testing.md.
 func TestLabInDocker(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
 	must(t, m.StartDocker(), m.Import("docker", lab.ImageName))

@@ -83,6 +83,7 @@ func (l testLab) link(from, to string) labLink {
 
 // A node has a name, one interface, routes and the names of all nodes. Its programs are the caller's, from inside the lab and from outside.
 func TestLabNodes(t *testing.T) {
+	t.Parallel()
 	needs(t, "ip", "ping")
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		const own = `id -u; pwd; umask`
@@ -105,6 +106,7 @@ ping -c 1 n1 >/dev/null; ping -c 1 fd00:200::5 >/dev/null; ip link set eth0 mtu 
 }
 
 func TestLabSignals(t *testing.T) {
+	t.Parallel()
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		o.passesSignals("weave lab --")
 		o.startLab("")
@@ -114,6 +116,7 @@ func TestLabSignals(t *testing.T) {
 
 // A script can read from its terminal again after an interactive shell in a lab.
 func TestLabGivesTheTerminalBack(t *testing.T) {
+	t.Parallel()
 	needs(t, "script", "bash")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	o.write("test.sh", "#!/bin/sh\nweave lab -- bash --norc -ic 'sleep 0; true'\nread word && echo got $word\n")
@@ -126,6 +129,7 @@ func TestLabGivesTheTerminalBack(t *testing.T) {
 
 // However a lab ends, its processes end too, even one that has left its session.
 func TestLabLeavesNothing(t *testing.T) {
+	t.Parallel()
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		for how, end := range map[string]func(testLab) error{
 			"its command's exit": func(l testLab) error { return l.stdin.Close() },
@@ -151,6 +155,7 @@ func TestLabLeavesNothing(t *testing.T) {
 
 // Labs are independent, and belong to their users.
 func TestLabsSideBySide(t *testing.T) {
+	t.Parallel()
 	a := usersLab(t, "--name a")
 	b := a.startLab("--name b")
 	bad(t, a.try("weave lab --name a -- true"), "a lab named a is running already")
@@ -174,6 +179,7 @@ except OSError: print("refused")`, a.user.UID))
 }
 
 func TestLabKillAndPause(t *testing.T) {
+	t.Parallel()
 	l := usersLab(t, "")
 	one, nested, other := l.node("n1"), l.idle("weave lab exec n1 unshare -n"), l.node("n2")
 	states := func(want string) {
@@ -200,6 +206,7 @@ func TestLabKillAndPause(t *testing.T) {
 
 // The best of a few starts counts, because other tests share the machine.
 func TestLabStartsQuickly(t *testing.T) {
+	t.Parallel()
 	needs(t, "ping")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	for nodes, limit := range map[int]time.Duration{3: 500 * time.Millisecond, 100: 10 * time.Second} {
@@ -219,6 +226,7 @@ func TestLabStartsQuickly(t *testing.T) {
 
 // A lab names everything that the machine lacks, and does not run its command.
 func TestLabSaysWhatIsMissing(t *testing.T) {
+	t.Parallel()
 	needs(t, "unshare", "setpriv")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	r := o.try(`unshare -Urm sh -ec 'echo 0 >/proc/sys/user/max_user_namespaces; mount -t tmpfs none /dev/net
@@ -232,6 +240,7 @@ exec setpriv --bounding-set=-all weave lab -- echo ran'`)
 
 // A capture holds what a node sent and what reached it.
 func TestLabCaptures(t *testing.T) {
+	t.Parallel()
 	needs(t, "tcpdump", "ping")
 	l := usersLab(t, "--pcap out/caps")
 	l.do("exec n1 ping -c 1 n2")
@@ -250,6 +259,7 @@ func TestLabCaptures(t *testing.T) {
 //	h3 ── cone ──┼── h1
 //	h4 ── symmetric
 func TestLabHosts(t *testing.T) {
+	t.Parallel()
 	needs(t, "ping")
 	l := usersLab(t, "--hosts 4 --nat h2,h3 --symmetric-nat h4")
 	l.idle("weave lab exec h2 weave run --name web --")

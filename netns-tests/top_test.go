@@ -21,6 +21,7 @@ import (
 // TestAllHosts tries status, ps, top and the monitoring files on one network. host1 has the container web. host2 has db, and is restarted.
 // host3 runs the previous release.
 func TestAllHosts(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	h3.Bin = releaseBinary(t, previousRelease)

@@ -145,6 +145,7 @@ func traceCases(n *clientNet) []traceCase {
 
 // Each verdict must name the fault that was planted, and agree with a real connection.
 func TestTrace(t *testing.T) {
+	t.Parallel()
 	needs(t, "nft", "ip")
 	n := newClientNet(t, "root root user")
 	traceAwaitKernelPath(t, n.gates[0], n.gates[1])
@@ -233,6 +234,7 @@ func traceAwaitKernelPath(t *testing.T, gates ...*gate) {
 
 // The far end is not a container, or is gone.
 func TestTraceFarEnds(t *testing.T) {
+	t.Parallel()
 	n := newClientNet(t, "root root user")
 	g := n.gates[0]
 	p := newTracePair(t, g, n.gates[1])
@@ -273,6 +275,7 @@ func TestTraceFarEnds(t *testing.T) {
 
 // Hosts 1 and 3 reach each other only through host 2, whose link has a small MTU that no ICMP reports.
 func TestTraceRelayed(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	must(t, l.Join([2]int{1, 2}, [2]int{2, 3}), l.Hosts[1].SetMTU(1300))
 	var gates []*gate
@@ -304,6 +307,7 @@ func TestTraceRelayed(t *testing.T) {
 }
 
 func TestTracePreviousRelease(t *testing.T) {
+	t.Parallel()
 	n := newClientNet(t, "root previous")
 	p := newTracePair(t, n.gates[0], n.gates[1])
 	p.typeOn(n.gates[0])
@@ -318,6 +322,7 @@ func TestTracePreviousRelease(t *testing.T) {
 
 // Docker names the interfaces of these containers, which may use only their own addresses. web is in two networks.
 func TestTraceDocker(t *testing.T) {
+	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Docker("network", "create", "-d", "weavemesh", "back"))
 	good(t, m.Docker("run", "-d", "--name", "db", "--net", "back", lab.ImageName, "httpd", "-f"))

@@ -42,6 +42,7 @@ func (p pair) both() [][2]*lab.Container {
 
 // TestTraffic runs the traffic checks of TestFastdp on the user-space path.
 func TestTraffic(t *testing.T) {
+	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	testKinds(t, p)
 	t.Run("spanning tree stays", func(t *testing.T) { testSpanningTree(t, p) })
@@ -256,6 +257,7 @@ func testBulk(t *testing.T, p pair) {
 //	c1 ── host1 ═══ host2 ── c2: 02:…:99 is here first
 //	         ╚═════ host3 ── c3: then here
 func TestMovingMAC(t *testing.T) {
+	t.Parallel()
 	t.Run("sleeve", func(t *testing.T) { testMovingMAC(t, mesh(t, lab.Config{Hosts: 3}, "--no-fastdp")) })
 	t.Run("fastdp", func(t *testing.T) {
 		l := mesh(t, lab.Config{Hosts: 3})
@@ -297,6 +299,7 @@ func testMovingMAC(t *testing.T, l *lab.Lab) {
 //
 //	c1 ── host1 (--tap water) ═══ host2 ── c2
 func TestWithoutOffloads(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--tap", "water")
 	launch(t, l.Hosts[1], l.Hosts[0].IP)

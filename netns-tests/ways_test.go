@@ -113,6 +113,7 @@ func cniNetworks(t *testing.T, hosts []engineHost) {
 
 // Every feature works with every method of attaching. Docker networks, swarm networks and CNI need root.
 func TestEngineWaysIn(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns")
 	tryWays(t,
 		way{"attach", engineHost{engine: "docker"}, nil, byAttach},
@@ -126,11 +127,13 @@ func TestEngineWaysIn(t *testing.T) {
 }
 
 func TestDockerNetworksWaysIn(t *testing.T) {
+	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	tryWays(t, way{"network", engineHost{engine: "docker"}, dockerNetworks, byNetwork}, way{"swarm", engineHost{engine: "docker"}, swarmNetworks, byNetwork})
 }
 
 func TestPodmanNetworksWaysIn(t *testing.T) {
+	t.Parallel()
 	needsDrivers(t)
 	tryWays(t,
 		way{"network", engineHost{engine: "podman"}, podmanNetworks, byNetwork},
