@@ -9,7 +9,7 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
 MODULE := $(shell $(GO) list -m)
 LDFLAGS := -s -w $(if $(VERSION),-X $(MODULE)/internal/api.Version=$(VERSION))
 
-.PHONY: all build install uninstall packages image plugin demo pictures test test-kube test-vm test-engines test-science test-packages test-arm64 lint bench sim soak fuzz clean help
+.PHONY: all build install uninstall packages image plugin demo pictures test test-more test-all test-kube test-vm test-engines test-science test-packages test-arm64 lint bench sim soak fuzz clean help
 
 all: build
 
@@ -41,8 +41,13 @@ pictures: ## the pictures of the page in docs/, from four hosts with traffic (th
 	@$(MAKE) --no-print-directory build VERSION=
 	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) test -count=1 -run '^TestPageOfAShop$$' ./netns-tests -pictures $(CURDIR)/docs
 
-test: ## everything, with the race detector; ends with "N passed, N failed, N skipped"
+test: ## units with the race detector, hosts, and current Docker and Podman; ends with "N passed, N failed, N skipped"
 	@GO=$(GO) scripts/test.sh
+
+test-more: ## what CI runs after make test: all commands of engines, older engines, earlier releases, packages, Kubernetes, 36 hosts
+	@GO=$(GO) NFPM=$(NFPM) scripts/test.sh more
+
+test-all: test test-more ## both
 
 test-kube: ## the network of real Kubernetes clusters: installed by micromamba, or else built from the sources once (KUBE="-run TestAddon")
 	@GO=$(GO) scripts/test-kube.sh $(KUBE)
@@ -51,7 +56,7 @@ test-vm: build ## tests of encrypted fastdp and of clients, in guests with kerne
 	@scripts/tools.sh nft ip linux.uml modprobe qemu-system-x86_64 wg-quick
 	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) run ./netns-tests/vm -kernel uml,debian $(VM)
 
-test-engines: build ## commands of Docker and Podman with and without weave, on the engines of Debian's next release (SUITE=sid, ENGINES="-run Podman")
+test-engines: build ## the tests on current Docker and Podman alone (ENGINES="-run Podman"; SUITE=sid for another Debian release)
 	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-engines.sh $(ENGINES)
 
 test-science: build ## the commands of docs/science.md, in rootless Podman on two hosts (SCIENCE=-v)
@@ -63,7 +68,7 @@ test-packages: ## packages on two hosts with Debian 13 and systemd: install, joi
 test-arm64: build ## unit tests and two hosts with the program for arm64, in QEMU's emulation
 	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-arm64.sh
 
-lint: ## gofumpt, go vet with the tags of tests and for arm64, staticcheck
+lint: ## gofumpt, go vet with the tags of tests and for arm64, staticcheck, shellcheck
 	@GO=$(GO) GOFUMPT=$(GOFUMPT) STATICCHECK=$(STATICCHECK) scripts/lint.sh
 
 bench: build ## weave beside other tunnels; writes docs/benchmarks.md, or takes BENCH="flags"

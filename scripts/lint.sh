@@ -2,7 +2,8 @@
 # lint.sh: runs all checks, and fails at the end if any of them failed.
 set -uo pipefail
 GO=${GO:-go}
-export CGO_ENABLED=0 # as weave is built, so that both share the build cache
+GOFLAGS="$("$GO" env GOFLAGS) -trimpath"
+export CGO_ENABLED=0 GOFLAGS # as weave is built, so that both share the build cache
 bad=0
 
 step() { # name, command...
@@ -21,8 +22,9 @@ step() { # name, command...
   fi
 }
 
-gofumpt=$(scripts/gotool.sh "$GOFUMPT") || exit 1
-staticcheck=$(scripts/gotool.sh "$STATICCHECK") || exit 1
+gofumpt=$(scripts/gotool.sh "${GOFUMPT:?}") || exit 1
+staticcheck=$(scripts/gotool.sh "${STATICCHECK:?}") || exit 1
+scripts/tools.sh shellcheck || exit 1
 
 mapfile -t files < <(find . -name '*.go' -not -path './.*' -not -name '*.pb.go')
 step gofumpt "$gofumpt" -l "${files[@]}"
@@ -31,4 +33,7 @@ step "go vet for arm64" env GOARCH=arm64 "$GO" vet ./...
 step staticcheck "$staticcheck" ./...
 step "go vet in bench" "$GO" -C bench vet ./...
 step "staticcheck in bench" env -C bench "../$staticcheck" ./...
+older='/(vm/init|debian-root|gotool|kubernetes|test-as-user)\.sh$' # than this check
+mapfile -t files < <(find . -name '*.sh' -not -path './.*' -not -path './bin/*' -not -path './dist/*' | grep -Ev "$older")
+step shellcheck shellcheck .ci/run "${files[@]}"
 exit $bad

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # test-as-user.sh DIR PATTERN: runs the matching namespace tests as an ordinary user, and prints events as `go test -json` does.
+# NETNS_TESTS is the compiled netns-tests, below DIR.
 # Without root it does nothing, as the tests have then run as a user already. It does not change the machine: the /dev/net/tun that users
 # may open exists only in a private mount namespace.
 set -uo pipefail
@@ -21,7 +22,6 @@ skip() {
 
 [ "$(id -u)" -eq 0 ] || exit 0
 command -v setpriv >/dev/null && command -v unshare >/dev/null || skip "setpriv and unshare are needed (package util-linux)"
-CGO_ENABLED=0 "$GO" test -c -o "$dir/netns.test" ./netns-tests >&2 || skip "the tests do not compile"
 tool=$("$GO" tool -n test2json 2>/dev/null) || skip "go tool test2json is missing"
 chmod -R a+rX "$dir"
 install -d -m 700 -o $user -g $user "$dir/home" "$dir/dev"
@@ -37,7 +37,7 @@ if [ "$(stat -c %a /dev/net/tun 2>/dev/null)" != 666 ]; then
 fi
 cd /
 exec setpriv --reuid='$user' --regid='$user' --clear-groups env HOME="$1/home" TMPDIR="$1/home" WEAVE_BIN="$WEAVE_BIN" \
-  "$1/netns.test" -test.v=test2json -test.run "$2" -test.timeout 5m'
+  "$NETNS_TESTS" -test.v=test2json -test.run "$2" -test.timeout 5m'
 if ! unshare --mount --propagation private true 2>/dev/null; then
   skip "no mount namespace can be made here"
 fi

@@ -1,86 +1,117 @@
 #!/usr/bin/env bash
-# test-suite.sh SUITE [PATTERN]: runs one suite of make test, or those of its tests that match, and prints the events of `go test -json`.
+# test-suite.sh SUITE [PATTERN]: runs one suite of test.sh, or those of its tests that match, and prints the events of `go test -json`.
 #
 # SUITE is a name below, or a package as the events name it. test.sh calls this script, with:
 #
-#   TEST_DIR       a directory for what is built
-#   TEST_RACE      1 to use the race detector, or 0
-#   TEST_NEWER     a pattern of the tests that need newer engines than this machine has; empty for none
-#   TEST_LEFT_OUT  a pattern of the tests that cannot run here
-#   TEST_TIMEOUT   optional: how long one package may run. The default leaves room for a busy machine
+#   TEST_DIR      a directory for what is built
+#   NETNS_TESTS   the compiled netns-tests
+#   TEST_RACE     1 to use the race detector, or 0
+#   TEST_TIMEOUT  optional: how long one package may run. The default leaves room for a busy machine
 set -uo pipefail
 GO=${GO:-go}
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit
 module=$("$GO" list -m)
-suite=${1#"$module"/} pattern=${2:-} limit=${TEST_TIMEOUT:-90m}
+suite=${1#"$module"/} only=${2:-} limit=${TEST_TIMEOUT:-40m}
+package=$module/$suite
 
-# Tests with real engines. They measure no time.
-engines='Engine|Docker|Podman|Proxy'
-# In these packages nothing can race: no goroutine is started there.
-pure='internal/sim|ipam|stack/policy'
+engine=$(scripts/test-group.sh engine)
+release=$(scripts/test-group.sh release)
+crowd=$(scripts/test-group.sh crowd)
+# These tests on engines try every command or every combination, and take as long as all others together.
+exhaustive='Round$|WaysIn$|DockerSwarm'
+# Podman has network plugins from 4.5 on, and a CNI backend before 5.
+newPodman='^TestPodmanNetworks' oldPodman='^TestPodmanWithCNI'
+# Cores use nothing outside their process, so the go command may reuse their results. Nothing can race in those that start no goroutine.
+cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')
+sequential='internal/sim|ipam|stack/policy'
 
-# make lint runs go vet, so that the tests need not.
-plain() { CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout "$limit" -json -run "$pattern" "$@"; }
-raced() {
-  if [ "$TEST_RACE" = 1 ]; then
-    CGO_ENABLED=1 "$GO" test -vet=off -count=1 -timeout "$limit" -json -run "$pattern" -race "$@"
-  else
-    plain "$@"
-  fi
+# units tests packages of the current directory's module. make lint runs go vet, so that the tests need not.
+units() { # race, flag or package…
+  local race=$(($1 && TEST_RACE))
+  shift
+  CGO_ENABLED=$race "$GO" test -vet=off -race=$race -timeout "$limit" -json -run "$only" "$@"
 }
-# named gives the events of netns-tests the suite's name, so that the summary keeps the suites apart.
-named() { sed -u 's#"Package":"'"$module"'/netns-tests"#"Package":"'"$module/$suite"'"#'; }
-fail() { printf '{"Action":"fail","Package":"%s"}\n' "$module/$suite"; }
+packages() { "$GO" list ./... | sed "s#^$module/#./#" | grep -Evx '\./netns-tests(/kube|/vm/guest)?'; }
+
+# netns runs netns-tests on this machine's own programs.
+netns() { # pattern, flag…
+  local pattern=${only:-$1}
+  shift
+  (cd netns-tests && exec "$GO" tool test2json -t -p "$package" "$NETNS_TESTS" -test.v=test2json -test.timeout="$limit" -test.run="$pattern" "$@")
+}
+
+# current runs netns-tests on current engines.
+current() { # pattern, pattern to skip
+  asRoot "the tests on current engines" || return 0
+  events env PACKAGE="$package" scripts/test-engines.sh -timeout "$limit" -parallel "$(($(nproc) * 2))" -run "${only:-$1}" -skip "$2"
+}
+
+# leftOut reports the suite as one skipped test. Where skips are not allowed, the summary counts it as failed.
+leftOut() {
+  local event='{"Action":"%s","Package":"%s","Test":"all","Output":"%s"}\n'
+  # shellcheck disable=SC2059 # the format is above
+  printf "$event" run "$package" "" output "$package" "$1\\n" skip "$package" ""
+  return 1
+}
+asRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
+
+# events runs a script that prints events. It fails the suite if the script fails without naming a test.
+events() {
+  local copy=$TEST_DIR/${suite//\//-}.json
+  JSON=yes "$@" | tee "$copy" || grep -q '"Action":"fail"' "$copy" || printf '{"Action":"fail","Package":"%s"}\n' "$package"
+}
 
 case $suite in
 units)
-  mapfile -t packages < <("$GO" list ./... | grep -Ev "/(netns-tests|netns-tests/kube|$pure)\$")
-  raced "${packages[@]}"
-  mapfile -t packages < <("$GO" list ./... | grep -E "/($pure)\$")
-  plain "${packages[@]}"
-  (cd bench && raced ./...)
+  mapfile -t list < <(packages | grep -Evx "\./($cores|$sequential)")
+  units 1 -count=1 "${list[@]}"
+  mapfile -t list < <(packages | grep -Ex "\./($cores)" | grep -Evx "\./($sequential)")
+  units 1 "${list[@]}"
+  mapfile -t list < <(packages | grep -Ex "\./($sequential)")
+  units 0 "${list[@]}"
+  cd bench && units 1 -count=1 ./...
   ;;
 bench | bench/*) # a module of its own
-  cd "$suite" && raced .
+  cd "$suite" && units 1 -count=1 .
   ;;
 netns-tests)
-  raced -skip "$engines|$TEST_LEFT_OUT" ./netns-tests
+  netns . -test.skip="$engine|$release|$crowd"
   ;;
-netns-tests/engines)
-  pattern=${pattern:-$engines}
-  raced -skip "${TEST_NEWER:-^$}|$TEST_LEFT_OUT" ./netns-tests | named
+netns-tests/current)
+  current "$engine" "$exhaustive|$release|$oldPodman"
   ;;
-netns-tests/newer)
-  [ -n "$TEST_NEWER" ] || exit 0
-  PACKAGE=$module/$suite JSON=yes scripts/test-engines.sh -timeout "$limit" -run "${pattern:-$TEST_NEWER|PodmanLabelHabits|PodmanLaunch|DockerNetworks(Habits|OfComposeTiers)}" | tee "$TEST_DIR/newer.json"
-  if ! grep -q '"Action"' "$TEST_DIR/newer.json"; then # the engines could not be had
-    echo "Tests of Podman's networks are left out: they need Podman 4.5, or a root file system with newer engines."
-    [ "${CI:-}" != true ] || fail
-  fi
+netns-tests/exhaustive)
+  current "$exhaustive" "$release|$oldPodman"
+  ;;
+netns-tests/older) # on the engines of this machine's distribution
+  asRoot "the tests on the distribution's engines" || exit 0
+  echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
+  netns "$engine" -test.skip="$release|$newPodman" -test.parallel="$(($(nproc) * 2))"
+  ;;
+netns-tests/releases)
+  netns "$release"
+  ;;
+netns-tests/crowd)
+  netns "$crowd"
   ;;
 netns-tests/kube) # one cluster; make test-kube has the others
-  if [ "$(id -u)" -ne 0 ]; then
-    echo "The test of a Kubernetes cluster is left out: it needs root."
-  elif ! scripts/tools.sh containerd runc busybox nsenter iptables portmap pkill >&2; then
-    echo "The test of a Kubernetes cluster is left out: it needs containerd and its tools."
-    [ "${CI:-}" != true ] || fail
-  elif ! scripts/kubernetes.sh --no-build >/dev/null; then
-    echo "The test of a Kubernetes cluster is left out: it needs Kubernetes, which micromamba installs or make test-kube builds."
-    if [ "${CI:-}" = true ] && command -v micromamba >/dev/null; then fail; fi
-  elif ! JSON=yes scripts/test-kube.sh -timeout "$limit" -run "${pattern:-^TestDualStack$}" | tee "$TEST_DIR/kube.json"; then
-    grep -q '"Action":"fail"' "$TEST_DIR/kube.json" || fail
+  asRoot "the tests of a Kubernetes cluster" || exit 0
+  if scripts/kubernetes.sh --no-build >/dev/null; then
+    events scripts/test-kube.sh -timeout "$limit" -run "${only:-^TestDualStack$}"
+  else
+    leftOut "the tests of a cluster need Kubernetes, which micromamba installs or make test-kube builds"
   fi
   ;;
 netns-tests-race) # the daemons themselves under the race detector, where most of their goroutines have work; its reports fail the tests
   [ "$TEST_RACE" = 1 ] || exit 0
-  pattern=${pattern:-'^(TestTraffic|TestKilledAndLaunchedAgain|TestAttachAndDetachAddresses|TestLoss|TestOneAddressMakesAFullMesh)$'}
   export WEAVE_BIN=$TEST_DIR/weave-race
-  if CGO_ENABLED=1 "$GO" build -race -o "$WEAVE_BIN" ./cmd/weave; then plain ./netns-tests | named; else fail; fi
+  events env CGO_ENABLED=1 "$GO" build -race -o "$WEAVE_BIN" ./cmd/weave
+  [ ! -e "$WEAVE_BIN" ] || netns '^(TestTraffic|TestKilledAndLaunchedAgain|TestAttachAndDetachAddresses|TestLoss|TestOneAddressMakesAFullMesh)$'
   ;;
 netns-tests-as-user)
-  scripts/test-as-user.sh "$TEST_DIR" "${pattern:-^Test(Smoke|UsersAndRoot.*|RootlessRelaunch|RootlessExpose|RootlessEgress)$}"
+  scripts/test-as-user.sh "$TEST_DIR" "${only:-^Test(Smoke|UsersAndRoot.*|RootlessRelaunch|RootlessExpose|RootlessEgress)$}"
   ;;
 *)
-  if [[ $suite =~ ^($pure)$ ]]; then plain "./$suite"; else raced "./$suite"; fi
+  if [[ $suite =~ ^($sequential)$ ]]; then units 0 -count=1 "./$suite"; else units 1 -count=1 "./$suite"; fi
   ;;
 esac
