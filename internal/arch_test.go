@@ -81,7 +81,7 @@ var rules = map[string]rule{
 	"runtime/encryption/manager":   {may: []string{"runtime/encryption", "peer", "peer/session"}, reason: "it turns the keys of sessions into plans, and reaches the kernel through interfaces"},
 	"internal/api":                 {may: []string{"internal/diskfault", "internal/ticker", "internal/ui"}, tests: []string{"internal/nstest"}, reason: edgeReason},
 	"internal/ui":                  {tests: []string{"internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
-	"netns-tests/browser":          {reason: "a browser knows nothing of weave"},
+	"netns-tests/browser":          {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
 	"internal/store":               {may: []string{"internal/diskfault"}, reason: edgeReason},
 	"internal/diskfault":           {reason: "disk errors are independent of the stored data"},
 	"internal/resident":            {reason: "releasing memory is independent of the program"},
@@ -92,7 +92,8 @@ var rules = map[string]rule{
 	"internal/sim":                 {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
 	"internal/sim/report":          {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
 	"runtime/netavark":             {may: []string{"runtime"}, reason: edgeReason},
-	"internal/nstest":              {reason: "test helpers are independent of the code under test"},
+	"internal/nstest":              {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
+	"internal/skip":                {reason: "every test may import it"},
 	"internal/ticker":              {reason: "timers are independent of their users"},
 	"internal/node/config": {
 		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
@@ -355,7 +356,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
 	if ours, ok := strings.CutPrefix(name, module); ok && !allowed(r.may, ours) {
-		if !test || ours != pkg && !allowed(r.tests, ours) { // an external test imports its own package
+		if !test || ours != pkg && ours != "internal/skip" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -17,7 +18,7 @@ func TestBridgedPacketsAreNotTracked(t *testing.T) {
 	l := mesh(t, lab.Config{Hosts: 2})
 	one := l.Hosts[0]
 	if err := one.Sysctl("net/bridge/bridge-nf-call-iptables", "1"); errors.Is(err, fs.ErrNotExist) {
-		t.Skip("this kernel has no br_netfilter")
+		skip.Because(t, "this kernel has no br_netfilter")
 	}
 	system(t, one.NS, "nft", "add table ip others; add chain ip others c { type nat hook postrouting priority 100; }; add rule ip others c oifname nowhere masquerade") // NAT enables tracking
 	c1 := container(t, one, "10.2.1.1/24")

@@ -14,6 +14,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -133,7 +134,7 @@ func (g *gate) becomeUser(t *testing.T) {
 	t.Helper()
 	u, err := g.NewUser()
 	if errors.Is(err, lab.ErrNoUsers) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	must(t, err)
 	g.user = u

@@ -9,7 +9,7 @@ import (
 )
 
 // The commands in docs/clients.md work, with the real wg-quick on a laptop without weave. All machines share one working directory.
-func TestClientsPage(t *testing.T) {
+func TestClientsPage(t *testing.T) { // serial: it changes the directory
 	needs(t, "wg-quick", "ping", "curl", "unshare")
 	page, err := filepath.Abs("../docs/clients.md")
 	must(t, err)

@@ -5,13 +5,23 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
+
+// needsCNI skips the test if Podman is 5 or later and so has no CNI backend.
+func needsCNI(t *testing.T) {
+	t.Helper()
+	needs(t, "iptables")
+	if podmanSince(t, 5, 0) {
+		skip.Because(t, "Podman 5 has no CNI backend")
+	}
+}
 
 // Podman's CNI backend can use the network "weave", with static addresses, aliases and published ports.
 func TestPodmanWithCNI(t *testing.T) {
 	t.Parallel()
-	needs(t, "podman", "runc", "busybox", "iptables")
+	needsCNI(t)
 	ms := machines(t, 2)
 	for i, m := range ms {
 		bin := t.TempDir()

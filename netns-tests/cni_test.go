@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -50,7 +51,7 @@ func withCNI(t *testing.T, h *lab.Host) cniHost {
 	c := cniHost{h, filepath.Join(dir, "bin"), filepath.Join(dir, "net.d")}
 	must(t, os.Mkdir(c.bin, 0o755))
 	if err := linkPlugins(c.bin); err != nil {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	run(t, h, "setup-cni", "--bin-dir", c.bin, "--conf-dir", c.conf)
 	return c
@@ -61,7 +62,7 @@ func (c cniHost) tool(t *testing.T, command, network, namespace string, env ...s
 	t.Helper()
 	path := os.Getenv("CNITOOL")
 	if path == "" {
-		t.Skip("CNITOOL names no " + cnitool + ": make test builds it")
+		skip.Because(t, "CNITOOL names no "+cnitool+": make test builds it")
 	}
 	r := c.Run(t.Context(), append(env, "CNI_PATH="+c.bin, "NETCONFPATH="+c.conf, "WEAVE_RUN_DIR="+c.RunDir, "WEAVE_STATE_DIR="+c.StateDir), "", path, command, network, namespace)
 	var out cniResult

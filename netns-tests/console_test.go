@@ -115,12 +115,8 @@ func follows(t *testing.T, page string, hosts []*lab.Host) int {
 // namespace does what `ip netns add` does, except that it leaves the mounts of /run/netns as the lab made them.
 func namespace(t *testing.T, name string) {
 	t.Helper()
-	n, err := lab.NewNS(name, name)
-	must(t, err)
-	t.Cleanup(func() {
-		_ = exec.Command("sh", "-c", "kill $(ip netns pids "+name+")").Run() // usually there are none
-		must(t, n.Close())
-	})
+	namedNS(t, name)
+	t.Cleanup(func() { _ = exec.Command("sh", "-c", "kill $(ip netns pids "+name+")").Run() }) // usually there are none
 }
 
 // addressed replaces the names host1 to host3 by the hosts' addresses.

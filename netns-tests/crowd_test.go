@@ -21,6 +21,7 @@ const crowd = 36
 //	host1 … host36, each on its own link to one router; containers on every fifth
 func TestCrowd(t *testing.T) {
 	t.Parallel()
+	inGroup(t, crowdTests, "the test of many daemons runs in make test-more")
 	l := newLab(t, lab.Config{Hosts: crowd, Routed: true})
 	began := time.Now()
 	launchAll(t, l.Hosts)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -18,7 +19,7 @@ import (
 func smallDisk(t *testing.T, h *lab.Host) (fill func()) {
 	t.Helper()
 	if err := syscall.Mount("tmpfs", h.StateDir, "tmpfs", 0, "size=1m,mode=700"); err != nil {
-		t.Skip("no tmpfs can be mounted here: ", err)
+		skip.Because(t, "no tmpfs can be mounted here: ", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(h.StateDir, syscall.MNT_DETACH) })
 	return func() {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -24,7 +25,7 @@ func machines(t *testing.T, n int) []*lab.Machine {
 		t.Cleanup(func() { _ = os.RemoveAll(disk) })
 		m, err := h.NewMachine(disk)
 		if errors.Is(err, lab.ErrNoEngines) {
-			t.Skip(err)
+			skip.Because(t, err)
 		}
 		must(t, err)
 		t.Cleanup(func() {
@@ -43,8 +44,11 @@ func machines(t *testing.T, n int) []*lab.Machine {
 func needs(t *testing.T, programs ...string) {
 	t.Helper()
 	for _, p := range programs {
+		if p == "dockerd" || p == "podman" || p == "containerd" {
+			inGroup(t, engineTests, "tests on container engines run in make test")
+		}
 		if _, err := exec.LookPath(p); err != nil {
-			t.Skipf("%v: make test installs it when it is root", err)
+			skip.Because(t, p, "is missing: make test installs it when it is root")
 		}
 	}
 }

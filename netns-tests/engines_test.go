@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
@@ -30,7 +31,7 @@ func TestEngines(t *testing.T) {
 		rig, m := podmanRig(t, 12)
 		open := func() (*podman.Engine, error) { return podman.Open("podman", "unix://"+m.PodmanSocket()) }
 		if _, err := open(); err != nil && strings.Contains(err.Error(), "built without") {
-			t.Skip(err)
+			skip.Because(t, err)
 		}
 		rig.Open = func() (runtime.Engine, error) { return open() }
 		rig.Close = func(e runtime.Engine) { e.(*podman.Engine).Close() }

@@ -13,6 +13,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -23,7 +24,7 @@ const dockerBridge = "docker0"
 func system(t *testing.T, n *lab.NS, words ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath(words[0]); errors.Is(err, exec.ErrNotFound) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), soon)
 	defer cancel()

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 
 	"golang.org/x/sys/unix"
@@ -25,21 +26,20 @@ const (
 	overlayMTU = 1376
 )
 
-func TestMain(m *testing.M) { os.Exit(lab.Main(m.Run)) }
-
 // newLab builds hosts on which nothing runs yet. After a failed test it shows
 // the end of every daemon's log.
 func newLab(t *testing.T, cfg lab.Config) *lab.Lab {
 	t.Helper()
 	if err := lab.Available(); err != nil {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	if err := tunUsable(); err != nil {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	if _, err := lab.Binary(); err != nil {
 		t.Fatal(err)
 	}
+	dependOnSources()
 	l, err := lab.New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -194,7 +194,7 @@ func must(t *testing.T, errs ...error) {
 	t.Helper()
 	err := errors.Join(errs...)
 	if errors.Is(err, exec.ErrNotFound) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -21,7 +22,7 @@ func linkLocal(t *testing.T, n *lab.NS, dev string) string {
 			return netip.MustParsePrefix(fields[i+1]).Addr().String()
 		}
 	}
-	t.Skip("no IPv6 here")
+	skip.Because(t, "no IPv6 here")
 	return ""
 }
 

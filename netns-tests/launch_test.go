@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 
 	"golang.org/x/sys/unix"
@@ -241,7 +242,7 @@ func TestLaunchWithoutUsualDirectories(t *testing.T) {
 	needs(t, "unshare")
 	u, err := newLab(t, lab.Config{Hosts: 1}).Hosts[0].NewUser()
 	if errors.Is(err, lab.ErrNoUsers) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	must(t, err)
 	launches := func(command ...string) lab.Result {

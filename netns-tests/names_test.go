@@ -14,6 +14,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -222,7 +223,7 @@ func TestHotSwap(t *testing.T) {
 func TestNamesAsResolversAsk(t *testing.T) {
 	t.Parallel()
 	if lab.Ordinary() {
-		t.Skip("/etc/netns is root's")
+		skip.Because(t, "/etc/netns is root's")
 	}
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

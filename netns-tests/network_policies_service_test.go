@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/netpolicy/policytest"
@@ -35,7 +36,7 @@ func TestNetworkPoliciesBehindServices(t *testing.T) {
 	for _, h := range c.Hosts {
 		for _, key := range []string{"iptables", "ip6tables"} {
 			if err := h.Sysctl("net/bridge/bridge-nf-call-"+key, "1"); err != nil {
-				t.Skip("the kernel shows no bridged packets to iptables:", err)
+				skip.Because(t, "the kernel shows no bridged packets to iptables:", err)
 			}
 		}
 	}
@@ -126,7 +127,7 @@ func TestNetworkPoliciesOfRoutedPackets(t *testing.T) {
 
 	// A request to x/b arrives through node1 and the bridge. Its reply leaves through node2.
 	if err := c.Hosts[1].Sysctl("net/bridge/bridge-nf-call-iptables", "1"); err != nil {
-		t.Skip("the kernel shows no bridged packets to iptables:", err)
+		skip.Because(t, "the kernel shows no bridged packets to iptables:", err)
 	}
 	b := c.end("x/b")
 	for i, h := range c.Hosts {

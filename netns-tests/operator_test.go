@@ -11,10 +11,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -39,7 +41,7 @@ func userOf(t *testing.T, h *lab.Host) operator {
 	t.Helper()
 	u, err := h.NewUser()
 	if errors.Is(err, lab.ErrNoUsers) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	must(t, err)
 	return operator{t, h, u, u.Home}
@@ -138,11 +140,10 @@ func (o operator) prints(line, want string) {
 // write creates an executable file in the working directory.
 func (o operator) write(name, text string) {
 	o.t.Helper()
-	path := filepath.Join(o.dir, name)
-	must(o.t, os.WriteFile(path, []byte(text), 0o755), os.Chmod(path, 0o755))
+	must(o.t, lab.WriteProgram(filepath.Join(o.dir, name), []byte(text)))
 }
 
-var markers int
+var markers atomic.Int32
 
 // An idler is an idle process that a weave command has started.
 type idler struct {
@@ -154,8 +155,7 @@ type idler struct {
 // idle starts an idle process with a command such as "weave run --", and opens its namespaces.
 func (o operator) idle(prefix string) idler {
 	o.t.Helper()
-	markers++
-	marker := fmt.Sprintf("idler-%d", markers)
+	marker := fmt.Sprintf("idler-%d", markers.Add(1))
 	r := idler{job: o.start("exec " + prefix + " sh -c 'echo; read x' " + marker)}
 	r.line()
 	all, _ := filepath.Glob("/proc/[0-9]*")

@@ -13,15 +13,6 @@ import (
 
 const markup = "<img src=x onerror=alert(1)>"
 
-// namedNS creates a network namespace that `weave attach` finds by its name.
-func namedNS(t *testing.T, name string) *lab.NS {
-	t.Helper()
-	ns, err := lab.NewNS(name, "container")
-	must(t, err)
-	t.Cleanup(func() { must(t, ns.Close()) })
-	return ns
-}
-
 // showsWithinASecond checks how soon the page lists a container after start has returned. A busy machine gets three attempts.
 func showsWithinASecond(t *testing.T, b *browser.Tab, prefix string, start func(name string)) {
 	t.Helper()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,12 +17,15 @@ import (
 func needsDrivers(t *testing.T) {
 	t.Helper()
 	if !hasDrivers(t) {
-		t.Skip("Podman before 4.5 knows its own networks only: make test-engines has a newer one")
+		skip.Because(t, "Podman before 4.5 knows its own networks only: make test-engines has a newer one")
 	}
 }
 
 // hasDrivers reports whether Podman is 4.5 or later.
-func hasDrivers(t *testing.T) bool {
+func hasDrivers(t *testing.T) bool { return podmanSince(t, 4, 5) }
+
+// podmanSince reports whether Podman has this version or a later one.
+func podmanSince(t *testing.T, wantMajor, wantMinor int) bool {
 	t.Helper()
 	needs(t, "podman", "runc", "busybox")
 	out, err := exec.Command("podman", "--version").Output() // podman version 5.4.2
@@ -32,7 +36,7 @@ func hasDrivers(t *testing.T) bool {
 	must(t, err)
 	minor, err := strconv.Atoi(parts[1])
 	must(t, err)
-	return major > 4 || major == 4 && minor >= 5
+	return major > wantMajor || major == wantMajor && minor >= wantMinor
 }
 
 // podmanServes returns the image and command of a container that answers every HTTP request with word.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,7 +17,7 @@ func bridged(t *testing.T, h *lab.Host, on bool) {
 	t.Helper()
 	for _, key := range []string{"iptables", "ip6tables"} {
 		if err := h.Sysctl("net/bridge/bridge-nf-call-"+key, map[bool]string{true: "1", false: "0"}[on]); err != nil {
-			t.Skip("bridged packets are not shown to iptables here: ", err)
+			skip.Because(t, "bridged packets are not shown to iptables here: ", err)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -13,7 +14,7 @@ import (
 func TestSecondLaunchFindsPorts(t *testing.T) {
 	t.Parallel()
 	if lab.Ordinary() {
-		t.Skip("it takes root to be two users")
+		skip.Because(t, "it takes root to be two users")
 	}
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]

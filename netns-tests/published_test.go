@@ -141,7 +141,7 @@ func TestServiceTargetInTwoSubnets(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	run(t, h, "expose", "10.2.2.9/24")
-	greets(t, resident(t, "w"), "0.0.0.0:80", "web.")
+	greets(t, namedNS(t, "w"), "0.0.0.0:80", "web.")
 	run(t, h, "attach", "10.2.1.1/24", "10.2.2.1/24", "w")
 	run(t, h, "service", "export", "8080", "w:80")
 	prints(t, `^export tcp 8080 w:80 10.2.2.1:80 up$`, h.Weave, "service", "list")

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -183,7 +184,7 @@ func TestRootlessFloods(t *testing.T) {
 func TestUsersOfOneMachine(t *testing.T) {
 	t.Parallel()
 	if lab.Ordinary() {
-		t.Skip("it takes root to be three users")
+		skip.Because(t, "it takes root to be three users")
 	}
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -18,7 +19,7 @@ func user(t *testing.T, h *lab.Host, args ...string) *lab.User {
 	t.Helper()
 	u, err := h.NewUser()
 	if errors.Is(err, lab.ErrNoUsers) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	must(t, err)
 	t.Cleanup(func() {
@@ -155,9 +156,9 @@ func TestRootlessRelaunch(t *testing.T) {
 }
 
 // If users may not open /dev/net/tun, launch says so and how to fix it.
-func TestUsersWithoutTUN(t *testing.T) {
+func TestUsersWithoutTUN(t *testing.T) { // serial: it mounts over /dev/net
 	if lab.Ordinary() {
-		t.Skip("it takes root to close a device")
+		skip.Because(t, "it takes root to close a device")
 	}
 	l := newLab(t, lab.Config{Hosts: 1})
 	u, err := l.Hosts[0].NewUser()
@@ -177,7 +178,7 @@ func TestUsersAreKeptApart(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	if lab.Ordinary() {
-		t.Skip("it takes root to be two users")
+		skip.Because(t, "it takes root to be two users")
 	}
 	one := user(t, l.Hosts[0])
 	two := user(t, l.Hosts[0])

@@ -35,7 +35,7 @@ func (o operator) until(line string) {
 // Programs find each other by name across hosts, keep the caller's user and files, and leave nothing.
 //
 //	web ── host1 ══ host2 ── client
-func TestRunProgram(t *testing.T) {
+func TestRunProgram(t *testing.T) { // serial: it counts mounts
 	needs(t, "ping", "ip")
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
 		if r := o.try("weave run -- echo ran"); r.RC != 7 || r.Stdout != "" || !strings.Contains(r.Stderr, "weave is not running") {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 
 	"golang.org/x/sys/unix"
@@ -27,7 +28,7 @@ func hostsFile(t *testing.T, l *lab.Lab) (write func(text string)) {
 // changes.
 //
 //	host1 ──► seed.example: no address, then host2, then host3
-func TestNameThatGetsAnAddressLater(t *testing.T) {
+func TestNameThatGetsAnAddressLater(t *testing.T) { // serial: it mounts over /etc/hosts
 	l := newLab(t, lab.Config{Hosts: 3})
 	h, write := l.Hosts, hostsFile(t, l)
 	launch(t, h[1], "--no-discovery")
@@ -85,7 +86,7 @@ func TestTargetsWithoutPort(t *testing.T) {
 func TestSecondUserJoinsTheSameNetwork(t *testing.T) {
 	t.Parallel()
 	if lab.Ordinary() {
-		t.Skip("it takes root to be two users")
+		skip.Because(t, "it takes root to be two users")
 	}
 	h := newLab(t, lab.Config{Hosts: 2}).Hosts
 	launch(t, h[1])

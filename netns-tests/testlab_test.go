@@ -82,8 +82,7 @@ func (l testLab) link(from, to string) labLink {
 }
 
 // A node has a name, one interface, routes and the names of all nodes. Its programs are the caller's, from inside the lab and from outside.
-func TestLabNodes(t *testing.T) {
-	t.Parallel()
+func TestLabNodes(t *testing.T) { // serial: it counts mounts
 	needs(t, "ip", "ping")
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		const own = `id -u; pwd; umask`
@@ -205,8 +204,7 @@ func TestLabKillAndPause(t *testing.T) {
 }
 
 // The best of a few starts counts, because other tests share the machine.
-func TestLabStartsQuickly(t *testing.T) {
-	t.Parallel()
+func TestLabStartsQuickly(t *testing.T) { // serial: it measures time
 	needs(t, "ping")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	for nodes, limit := range map[int]time.Duration{3: 500 * time.Millisecond, 100: 10 * time.Second} {

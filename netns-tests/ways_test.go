@@ -122,8 +122,13 @@ func TestEngineWaysIn(t *testing.T) {
 		way{"proxy as user", engineHost{engine: "docker", proxied: true, user: true}, nil, byLabel},
 		way{"label", engineHost{engine: "podman"}, nil, byLabel},
 		way{"label as user", engineHost{engine: "podman", user: true}, nil, byLabel},
-		way{"CNI", engineHost{engine: "podman"}, cniNetworks, byNetwork},
 	)
+}
+
+func TestPodmanWithCNIWaysIn(t *testing.T) {
+	t.Parallel()
+	needsCNI(t)
+	tryWays(t, way{"CNI", engineHost{engine: "podman"}, cniNetworks, byNetwork})
 }
 
 func TestDockerNetworksWaysIn(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"weave.example/weave/internal/skip"
 )
 
 // alertCases holds, for each alert, the samples of a host on which it must fire and of one on which it must not. They are in promtool's
@@ -96,7 +98,7 @@ func TestAlerts(t *testing.T) {
 		if os.Getenv("CI") == "true" && os.Geteuid() == 0 {
 			t.Fatal(err)
 		}
-		t.Skipf("%v: make test installs it when it is root", err)
+		skip.Because(t, "promtool is missing: make test installs it when it is root")
 	}
 	text, _ := json.Marshal(object{"rule_files": []string{path}, "evaluation_interval": "1m", "tests": tests}) // JSON is YAML
 	cases := filepath.Join(t.TempDir(), "cases.yml")

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
 )
 
 // reflect turns a frame read from a TAP into the same packet coming back: Ethernet and IP addresses swapped. TCP and UDP
@@ -76,7 +78,7 @@ func serve(t *testing.T, q *Queue, answer func(p []byte) []byte) {
 func TestPing(t *testing.T) {
 	ping, err := exec.LookPath("ping")
 	if err != nil {
-		t.Skip("there is no ping on this machine")
+		skip.Because(t, "there is no ping on this machine")
 	}
 	backends(t, func(t *testing.T, b Backend) {
 		ns := newNamespace(t)
@@ -237,7 +239,7 @@ func TestUDPSuperFrame(t *testing.T) {
 	ns := newNamespace(t)
 	d := open(t, Config{Backend: Kernel, Namespace: ns})
 	if !d.UDPSegmentation() {
-		t.Skip("this kernel's TAP has no UDP segmentation offload")
+		skip.Because(t, "this kernel's TAP has no UDP segmentation offload")
 	}
 	conn := udpSocket(t, ns)
 	raw, err := conn.SyscallConn()

@@ -14,6 +14,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
 )
 
 // timeout bounds every wait for the kernel.
@@ -38,7 +40,7 @@ func newNamespace(t testing.TB) string {
 	}()
 	r := <-made
 	if errors.Is(r.err, unix.EPERM) {
-		t.Skip("network namespaces need root, or a run inside unshare -Urnm:", r.err)
+		skip.Because(t, "network namespaces need root, or a run inside unshare -Urnm:", r.err)
 	}
 	if r.err != nil {
 		t.Fatal(r.err)
@@ -62,7 +64,7 @@ func open(t testing.TB, cfg Config) *Device {
 		cfg.Namespace = newNamespace(t)
 	}
 	if _, err := os.Stat(devicePath); errors.Is(err, os.ErrNotExist) {
-		t.Skip("this machine has no ", devicePath)
+		skip.Because(t, "this machine has no ", devicePath)
 	}
 	cfg.Name, cfg.MAC = "tap0", tapMAC
 	must(t, inNamespace(cfg.Namespace, func() error {
@@ -70,7 +72,7 @@ func open(t testing.TB, cfg Config) *Device {
 	}))
 	d, err := Open(cfg)
 	if errors.Is(err, os.ErrPermission) {
-		t.Skip("opening a TAP needs rights that this user does not have:", err)
+		skip.Because(t, "opening a TAP needs rights that this user does not have:", err)
 	}
 	must(t, err)
 	t.Cleanup(func() { d.Close() })

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/skip"
 )
 
 func TestPrivate(t *testing.T) {
@@ -29,7 +31,7 @@ func TestPrivate(t *testing.T) {
 func TestPrivateOfAnotherUser(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Chown(dir, 12345, -1); err != nil {
-		t.Skip("only root gives directories away: ", err)
+		skip.Because(t, "only root gives directories away: ", err)
 	}
 	if err := Private(dir); err == nil || !strings.Contains(err.Error(), "belongs to user 12345") || !strings.Contains(err.Error(), "chown") {
 		t.Errorf("it belongs to another user: %v", err)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
 )
 
 // New makes a network namespace, calls fn in it unless it is nil, and returns the namespace's path. The test is skipped without root.
@@ -31,7 +33,7 @@ func New(t testing.TB, fn func() error) string {
 	}()
 	m := <-done
 	if m.err != nil {
-		t.Skip("network namespaces need root:", m.err)
+		skip.Because(t, "network namespaces need root:", m.err)
 	}
 	t.Cleanup(func() { m.file.Close() })
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), m.file.Fd())

@@ -15,6 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/net/bpf"
 	"pgregory.net/rapid"
+
+	"weave.example/weave/internal/skip"
 )
 
 var primitives = []string{
@@ -121,7 +123,7 @@ func agree(t rapid.TB, ours, theirs string, frames [][]byte) int {
 	t.Helper()
 	want, err := byTcpdump(theirs, frames)
 	if errors.Is(err, exec.ErrNotFound) {
-		t.Skip(err)
+		skip.Because(t, err)
 	} else if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +153,7 @@ func TestPrimitivesAgreeWithTcpdump(t *testing.T) {
 
 func TestExpressionsAgreeWithTcpdump(t *testing.T) {
 	if _, err := exec.LookPath("tcpdump"); err != nil {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	frames := frames()
 	var expression func(t *rapid.T, depth int) string

@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"weave.example/weave/internal/skip"
 )
 
 // Tickers whose periods are multiples of each other tick together. A stopped ticker is silent, and stopping the last closes the clock.
@@ -11,7 +13,7 @@ func TestTicksComeTogether(t *testing.T) {
 	const period = 20 * time.Millisecond
 	short, long, stopped := New(period), New(3*period), New(period)
 	if short.timer != nil {
-		t.Skip("no timerfd here")
+		skip.Because(t, "no timerfd here")
 	}
 	stopped.Stop()
 	var before time.Time

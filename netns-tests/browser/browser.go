@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/go-rod/rod/lib/cdp"
+
+	"weave.example/weave/internal/skip"
 )
 
 // patience is the timeout for the browser and the page, allowing for a busy machine.
@@ -50,7 +52,7 @@ func New(t *testing.T, start func(*exec.Cmd) error) *Tab {
 	t.Helper()
 	found := slices.IndexFunc(programs, func(name string) bool { _, err := exec.LookPath(name); return err == nil })
 	if found < 0 {
-		t.Skipf("none of %v is installed: make test installs the first when it is root", programs)
+		skip.Because(t, "none of", programs, "is installed: make test installs the first when it is root")
 	}
 	home := t.TempDir()
 	cmd := exec.Command(programs[found], "--headless", "--remote-debugging-pipe", "--user-data-dir="+home, "--no-first-run", "--no-proxy-server",

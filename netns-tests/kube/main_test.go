@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -17,7 +18,7 @@ const soon = 2 * time.Minute
 
 func TestMain(m *testing.M) {
 	if Programs() == "" {
-		fmt.Println("these tests need the programs of Kubernetes: run make test-kube")
+		skip.Note("these tests need the programs of Kubernetes: run make test-kube")
 		return
 	}
 	os.Exit(lab.Main(m.Run))

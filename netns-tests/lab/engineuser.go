@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"syscall"
 )
 
 // MachineUser is the ordinary user that every machine has. It has subordinate IDs for containers; see subuid(5).
@@ -111,5 +112,13 @@ func copyFile(to, from string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(to, text, 0o755)
+	return WriteProgram(to, text)
+}
+
+// WriteProgram writes a file that all users may execute. It keeps other goroutines from forking meanwhile: a child would hold the file open
+// for writing, and executing it would fail with ETXTBSY.
+func WriteProgram(path string, text []byte) error {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	return errors.Join(os.WriteFile(path, text, 0o755), os.Chmod(path, 0o755))
 }

@@ -5,23 +5,26 @@ import (
 	"time"
 )
 
-// pollEvery is the interval between two checks of a condition.
-const pollEvery = 20 * time.Millisecond
+// Bounds of the interval between two checks of a condition.
+const (
+	pollEvery   = 20 * time.Millisecond
+	slowestPoll = 200 * time.Millisecond
+)
 
-// Eventually polls check until it returns nil. After limit it gives up and returns the last error.
+// Eventually polls check until it returns nil. After limit it gives up and returns the last error. Most checks start a process, so
+// the pause between them grows with the time already spent.
 func Eventually(limit time.Duration, check func() error) error {
-	deadline := time.Now().Add(limit)
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
+	began := time.Now()
 	for {
 		err := check()
 		if err == nil {
 			return nil
 		}
-		if time.Now().After(deadline) {
+		spent := time.Since(began)
+		if spent > limit {
 			return fmt.Errorf("not so within %v: %w", limit, err)
 		}
-		<-tick.C
+		<-time.After(min(max(spent/4, pollEvery), slowestPoll))
 	}
 }
 

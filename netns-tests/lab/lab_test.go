@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -20,13 +21,13 @@ func TestMain(m *testing.M) {
 	if os.Getenv("WEAVE_BIN") == "" {
 		_ = os.Setenv("WEAVE_BIN", "/bin/false")
 	}
-	os.Exit(lab.Main(m.Run))
+	os.Exit(skip.Relay(func() int { return lab.Main(m.Run) }))
 }
 
 func newLab(t *testing.T, cfg lab.Config) *lab.Lab {
 	t.Helper()
 	if err := lab.Available(); err != nil {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	l, err := lab.New(cfg)
 	if err != nil {

@@ -42,7 +42,7 @@ func NewNS(name, hostname string) (*NS, error) {
 		if err := unix.Sethostname([]byte(hostname)); err != nil {
 			return fmt.Errorf("set hostname: %w", err)
 		}
-		f, err := os.Create(n.Path())
+		f, err := os.OpenFile(n.Path(), os.O_CREATE|os.O_EXCL, 0o644) // tests that run in parallel share the names
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -116,7 +117,7 @@ func (u *User) install() error {
 }
 
 // openTUN makes /dev/net/tun accessible to all users. If necessary, it replaces the device node in the lab's mount namespace.
-func openTUN() error {
+var openTUN = sync.OnceValue(func() error {
 	const device = "/dev/net/tun"
 	info, err := os.Stat(device)
 	if err == nil && info.Mode().Perm() == 0o666 {
@@ -129,7 +130,7 @@ func openTUN() error {
 		return fmt.Errorf("%w (make %s: %w)", ErrNoUsers, device, err)
 	}
 	return os.Chmod(device, 0o666) // whatever the umask is
-}
+})
 
 // CloseTUN restricts /dev/net/tun in the lab to root until reopen is called.
 func CloseTUN() (reopen func() error, err error) {

@@ -137,7 +137,7 @@ func QuickTools(dir string) error {
 		return err
 	}
 	script := func(name, text string) error {
-		return os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text+"\n"), 0o755)
+		return WriteProgram(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text+"\n"))
 	}
 	return errors.Join(
 		script("wireguard-go", fmt.Sprintf(`{ %s=%s '%s' "$1" 2>/dev/null </dev/null & } | read ready`, stageVar, stageWireGuard, self)),

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -66,7 +67,7 @@ func TestWGConfigIsStrict(t *testing.T) {
 // A device behind NAT with default routes into its tunnel reaches a host's tunnel, also after roaming.
 func TestTunnel(t *testing.T) {
 	if f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0); err != nil {
-		t.Skip(err)
+		skip.Because(t, err)
 	} else {
 		f.Close()
 	}

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/peer/wire"
 )
 
@@ -53,7 +54,7 @@ func TestIPv6(t *testing.T) {
 	}
 	addr, err := tr.Listen(netip.MustParseAddrPort("[::1]:0"))
 	if err != nil {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &node{Transport: tr, t: t, addr: addr, events: make(chan Event, 64)}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/peer/wire"
 )
 
@@ -19,7 +20,7 @@ func openGroup(t *testing.T, network string, n int) []*Socket {
 	}
 	group, err := ListenGroup(Config{Network: network, Bind: netip.AddrPortFrom(at, 0), RecvBuffer: 8 << 20, SendBuffer: 8 << 20}, n)
 	if errors.Is(err, ErrFamily) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
 )
 
 // networks are the two families every test runs over.
@@ -32,7 +34,7 @@ func open(t testing.TB, network string, cfg Config) *Socket {
 	}
 	s, err := Listen(cfg)
 	if errors.Is(err, ErrFamily) {
-		t.Skip(err)
+		skip.Because(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -130,13 +132,13 @@ func isolated(t *testing.T) bool {
 	out, err := cmd.CombinedOutput()
 	var failed *exec.ExitError
 	if err != nil && !errors.As(err, &failed) {
-		t.Skipf("no network namespaces here: %v", err)
+		skip.Because(t, "no network namespaces here:", err)
 	}
 	if err != nil {
 		t.Fatalf("in a namespace: %v\n%s", err, out)
 	}
 	if bytes.Contains(out, []byte("--- SKIP")) {
-		t.Skipf("in a namespace:\n%s", out)
+		skip.Because(t, "in a namespace:\n"+string(out))
 	}
 	return false
 }

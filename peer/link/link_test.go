@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
+
+	"weave.example/weave/internal/skip"
 )
 
 // With any combination of offloads, the same datagrams arrive in the same order.
@@ -68,7 +70,7 @@ func TestSplitsToKernelLimits(t *testing.T) {
 		t.Run(network, func(t *testing.T) {
 			a, b := open(t, network, Config{}), open(t, network, Config{})
 			if !a.Stats().GSO {
-				t.Skip("the kernel has no UDP_SEGMENT")
+				skip.Because(t, "the kernel has no UDP_SEGMENT")
 			}
 			x, r := a.NewSender(128), b.NewReceiver(16)
 			for _, c := range []struct{ bytes, segment, runs int }{
@@ -169,7 +171,7 @@ func TestRefusedPortIsIgnored(t *testing.T) {
 func TestGSORefusedFallsBack(t *testing.T) {
 	a, b := open(t, "udp4", Config{}), open(t, "udp4", Config{})
 	if !a.Stats().GSO {
-		t.Skip("the kernel has no UDP_SEGMENT")
+		skip.Because(t, "the kernel has no UDP_SEGMENT")
 	}
 	// The kernel refuses segmentation on a socket without checksums.
 	if err := onFD(a.raw, func(fd int) error {

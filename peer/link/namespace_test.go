@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
 )
 
 // On a path of 1500 bytes, datagrams that fit are sent. Larger ones are not fragmented, but reported with the kernel's MTU, once per
@@ -62,7 +64,7 @@ func TestFullSendBufferDoesNotBlock(t *testing.T) {
 	loopback(t, 65536)
 	veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "quiet0"}, PeerName: "quiet1"}
 	if err := netlink.LinkAdd(veth); err != nil {
-		t.Skipf("no veth here: %v", err)
+		skip.Because(t, "no veth here:", err)
 	}
 	addr, _ := netlink.ParseAddr("192.0.2.1/24")
 	if err := netlink.AddrAdd(veth, addr); err != nil {
@@ -104,7 +106,7 @@ func TestMissingFamily(t *testing.T) {
 	for _, scope := range []string{"all", "lo"} {
 		path := "/proc/sys/net/ipv6/conf/" + scope + "/disable_ipv6"
 		if err := os.WriteFile(path, []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
-			t.Skip(err)
+			skip.Because(t, err)
 		}
 	}
 	s, err := Listen(Config{Network: "udp6", Bind: netip.MustParseAddrPort("[::1]:0")})

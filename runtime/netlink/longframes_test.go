@@ -11,6 +11,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -129,7 +130,7 @@ func passAll(t *testing.T) int {
 	goruntime.KeepAlive(&program)
 	goruntime.KeepAlive(&license)
 	if errno == unix.EPERM {
-		t.Skip("programs for the kernel need root")
+		skip.Because(t, "programs for the kernel need root")
 	}
 	if errno != 0 {
 		t.Fatal("load a program:", errno)

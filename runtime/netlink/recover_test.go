@@ -12,6 +12,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/netns"
@@ -73,7 +74,7 @@ func addTAP(t *testing.T, s *namespace, name string) {
 		return unix.IoctlSetInt(fd, unix.TUNSETPERSIST, 1)
 	})
 	if errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrNotExist) {
-		t.Skip("making a TAP needs /dev/net/tun open to this user:", err)
+		skip.Because(t, "making a TAP needs /dev/net/tun open to this user:", err)
 	}
 	must(t, err)
 }

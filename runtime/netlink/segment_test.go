@@ -12,6 +12,7 @@ import (
 
 	vnl "github.com/vishvananda/netlink"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/netns"
@@ -193,7 +194,7 @@ func TestSegmentsBridgeWithoutIptables(t *testing.T) {
 	const key = "net/bridge/bridge-nf-call-iptables"
 	s := segment(t, h, 1)
 	if _, err := s.ns.Sysctl(key); errors.Is(err, fs.ErrNotExist) {
-		t.Skip("this kernel has no br_netfilter")
+		skip.Because(t, "this kernel has no br_netfilter")
 	}
 	for range 2 {
 		if got, err := s.ns.Sysctl(key); err != nil || got != "0" {

@@ -13,6 +13,7 @@ import (
 
 	vnl "github.com/vishvananda/netlink"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -157,7 +158,7 @@ func TestSitesPassTheBridge(t *testing.T) {
 			h := host(t)
 			for _, key := range []string{"net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"} {
 				if err := h.ns.SetSysctl(key, "1"); err != nil {
-					t.Skip("no br_netfilter: ", err)
+					skip.Because(t, "no br_netfilter: ", err)
 				}
 			}
 			for _, device := range []string{"all", "default", "weave"} { // routing would wait for the link-local addresses

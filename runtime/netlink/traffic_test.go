@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 )
 
@@ -190,7 +191,7 @@ func TestConcurrent(t *testing.T) {
 func TestOwnNamespaceIsHost(t *testing.T) {
 	h, err := Open(Config{}, nil)
 	if errors.Is(err, os.ErrPermission) {
-		t.Skip("entering network namespaces needs root, or a run inside unshare -Urnm:", err)
+		skip.Because(t, "entering network namespaces needs root, or a run inside unshare -Urnm:", err)
 	}
 	must(t, err)
 	defer h.Close()

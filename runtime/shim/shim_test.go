@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 )
 
@@ -62,7 +63,7 @@ func start(t *testing.T, dir string, env []string, args ...string) *held {
 	w.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID}
 	err := w.Start()
 	if errors.Is(err, syscall.EPERM) {
-		t.Skip("namespaces need root, or a run inside unshare -Urn:", err)
+		skip.Because(t, "namespaces need root, or a run inside unshare -Urn:", err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
+
+	"weave.example/weave/internal/skip"
 )
 
 var (
@@ -67,7 +69,7 @@ func TestEgressTCP(t *testing.T) {
 func TestEgressTCP6(t *testing.T) {
 	l, err := net.Listen("tcp6", "[::1]:0")
 	if err != nil {
-		t.Skip("this machine has no IPv6: ", err)
+		skip.Because(t, "this machine has no IPv6: ", err)
 	}
 	serve(t, l, echo)
 	_, c := withEgress(t, Limits{}, EgressConfig{})
@@ -275,7 +277,7 @@ func TestEgressPing(t *testing.T) {
 		cmd.Env = append(os.Environ(), pingEnv+"=1")
 		out, err := cmd.CombinedOutput()
 		if err != nil && strings.Contains(string(out), "unshare") {
-			t.Skipf("no user namespaces here: %s", out)
+			skip.Because(t, "no user namespaces here:", string(out))
 		}
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)

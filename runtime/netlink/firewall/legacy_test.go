@@ -11,6 +11,8 @@ import (
 	"github.com/google/nftables"
 	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
 )
 
 // A table that another program owns causes a warning, and other chains are still changed.
@@ -80,7 +82,7 @@ func TestExposeBesideOldTables(t *testing.T) {
 			return err
 		})
 		if err != nil {
-			t.Skip(err) // the command or the kernel's support is missing
+			skip.Because(t, err) // the command or the kernel's support is missing
 		}
 	}
 	if w := expose(t, h); len(w) != 0 {

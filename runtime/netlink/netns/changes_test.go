@@ -3,6 +3,8 @@ package netns
 import (
 	"testing"
 	"time"
+
+	"weave.example/weave/internal/skip"
 )
 
 // Without a notification, Any reports true only once a minute. If notifications are unavailable, it always does.
@@ -17,7 +19,7 @@ func TestHostChanges(t *testing.T) {
 	h := WatchHost()
 	defer h.Close()
 	if h.fd < 0 {
-		t.Skip("the kernel does not tell of changes of addresses")
+		skip.Because(t, "the kernel does not tell of changes of addresses")
 	}
 	if !h.Any(now) {
 		t.Error("never looked yet")

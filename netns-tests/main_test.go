@@ -1,0 +1,83 @@
+package netnstests
+
+import (
+	"flag"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"weave.example/weave/internal/skip"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// Patterns for the names of slow groups of tests. scripts/test-group.sh parses these constants.
+const (
+	engineTests  = "Engine|Docker|Podman|Prox"
+	releaseTests = "Release"
+	crowdTests   = "^TestCrowd$"
+)
+
+func TestMain(m *testing.M) {
+	// These tests wait more than they compute. Run parses the command line later, so -parallel overrides this.
+	_ = flag.Set("test.parallel", strconv.Itoa(min(4*runtime.GOMAXPROCS(0), 24)))
+	os.Exit(skip.Relay(func() int { return lab.Main(m.Run) }))
+}
+
+// topName returns the name of the top-level test.
+func topName(t *testing.T) string {
+	name, _, _ := strings.Cut(t.Name(), "/")
+	return name
+}
+
+// inGroup checks that the test's name places it in a slow group, and skips it unless -run selects tests. All groups together would exceed
+// the default timeout of go test.
+func inGroup(t *testing.T, group, where string) {
+	t.Helper()
+	if !regexp.MustCompile(group).MatchString(topName(t)) {
+		t.Fatalf("the test's name must match %q, by which make selects it", group)
+	}
+	if flag.Lookup("test.run").Value.String() == "" {
+		skip.Because(t, where+", or with -run '"+group+"'")
+	}
+}
+
+// dependOnSources reads the module's directories. The go command does not know that these tests build weave, and would otherwise keep
+// their cached results after a change to it.
+var dependOnSources = sync.OnceFunc(func() {
+	_ = filepath.WalkDir("..", func(_ string, d fs.DirEntry, err error) error {
+		if err == nil && d.Name() == ".git" && d.IsDir() {
+			return fs.SkipDir
+		}
+		return nil
+	})
+})
+
+// fixedNames admits one top-level test at a time to namespace names that no lab has made unique.
+var fixedNames struct {
+	sync.Mutex
+	holder atomic.Value // the top-level test's name
+}
+
+// namedNS creates a network namespace that `weave attach` finds by its name. It first waits for other tests with such namespaces to end.
+func namedNS(t *testing.T, name string) *lab.NS {
+	t.Helper()
+	if fixedNames.holder.Load() != topName(t) {
+		fixedNames.Lock()
+		fixedNames.holder.Store(topName(t))
+		t.Cleanup(func() {
+			fixedNames.holder.Store("")
+			fixedNames.Unlock()
+		})
+	}
+	n, err := lab.NewNS(name, name)
+	must(t, err)
+	t.Cleanup(func() { _ = n.Close() }) // the test may have closed it
+	return n
+}
