@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,42 +14,60 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/check"
+	"weave.example/weave/internal/lab"
 )
 
-// testdata/promises.txt lists the interface of the releases 29f4466 and 2e03614, one item per line, in the format of the functions below.
+// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.3.0, one item per line, in the format of the functions below.
 // No line may be removed; new items are added with the release that has them. Package api checks the routes, and netns-tests checks the
 // metrics against a running daemon.
 
 func TestPromises(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("testdata/promises.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	offered := slices.Concat(offeredCommands((&invocation{}).verbs()), offeredFields("", reflect.TypeFor[api.Report]()), offeredVariables(t))
+	offered := slices.Concat(offeredCommands("", (&invocation{}).verbs()), offeredWords(t))
+	for name, output := range jsonOutputs {
+		offered = append(offered, offeredFields(name, output)...)
+	}
 	kinds := map[string]int{}
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		kind, _, _ := strings.Cut(line, " ")
-		if !slices.Contains([]string{"command", "flag", "field", "variable"}, kind) {
+		if kind == "route" {
 			continue
 		}
 		if kinds[kind]++; !slices.Contains(offered, line) {
 			t.Errorf("%s: users were promised that", line)
 		}
 	}
-	if len(kinds) != 4 {
-		t.Errorf("the list has only %v", kinds)
+	if len(kinds) != 5 {
+		t.Errorf("the list has only %v, want commands, flags, fields, labels and variables", kinds)
 	}
 }
 
-// offeredCommands lists the commands, their flags, and the kind of value of each flag.
-func offeredCommands(verbs []*cli.Command) []string {
+// jsonOutputs holds the types that commands print as JSON, by the word that precedes their fields in the list. The report has none.
+var jsonOutputs = map[string]reflect.Type{
+	"":       reflect.TypeFor[api.Report](),
+	"check":  reflect.TypeFor[check.Finding](),
+	"client": reflect.TypeFor[api.ClientStatus](),
+	"hosts":  reflect.TypeFor[api.HostSummary](),
+	"lab":    reflect.TypeFor[lab.Status](),
+	"ps":     reflect.TypeFor[api.HostContainers](),
+	"survey": reflect.TypeFor[api.Survey](),
+	"trace":  reflect.TypeFor[api.Trace](),
+}
+
+// offeredCommands lists the commands and their subcommands with all names, their flags, and the kind of value of each flag.
+func offeredCommands(parent string, verbs []*cli.Command) []string {
 	var out []string
 	for _, v := range verbs {
-		out = append(out, "command "+v.Name)
-		for _, sub := range v.Subcommands {
-			out = append(out, "command "+v.Name+" "+sub.Name)
+		for _, name := range v.Names() {
+			out = append(out, "command "+parent+name)
 		}
+		out = append(out, offeredCommands(parent+v.Name+" ", v.Subcommands)...)
 		for _, f := range v.Flags {
 			kind := "value"
 			switch f.(type) {
@@ -58,14 +77,14 @@ func offeredCommands(verbs []*cli.Command) []string {
 				kind = "values"
 			}
 			for _, name := range f.Names() {
-				out = append(out, fmt.Sprintf("flag %s -%s %s", v.Name, name, kind))
+				out = append(out, fmt.Sprintf("flag %s -%s %s", parent+v.Name, name, kind))
 			}
 		}
 	}
 	return out
 }
 
-// offeredFields lists the fields of a report, by their names in templates and in JSON.
+// offeredFields lists the fields of a type, by their names in templates and in JSON.
 func offeredFields(at string, t reflect.Type) []string {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice:
@@ -74,12 +93,15 @@ func offeredFields(at string, t reflect.Type) []string {
 	default:
 		return []string{"field " + at + " " + t.Kind().String()}
 	}
-	if t.PkgPath() == "time" {
+	if t.PkgPath() == "time" || t.PkgPath() == "net/netip" {
 		return []string{"field " + at + " " + t.String()}
 	}
 	var out []string
 	for i := range t.NumField() {
 		f := t.Field(i)
+		if !f.IsExported() && !f.Anonymous {
+			continue
+		}
 		name := at + "." + f.Name
 		if f.Anonymous {
 			name = at
@@ -92,8 +114,13 @@ func offeredFields(at string, t reflect.Type) []string {
 	return out
 }
 
-// offeredVariables lists the environment variables that the source code mentions.
-func offeredVariables(t *testing.T) []string {
+var (
+	variablePattern = regexp.MustCompile(`^[A-Z]+(_[A-Z]+)+$`)
+	labelPattern    = regexp.MustCompile(`^(works\.)?weave(\.[a-z-]+)*$`)
+)
+
+// offeredWords lists the strings in the source code that have the form of an environment variable, or of a label of a container or network.
+func offeredWords(t *testing.T) []string {
 	var out []string
 	for _, dir := range []string{"../../cmd", "../../internal", "../../runtime"} {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -102,10 +129,11 @@ func offeredVariables(t *testing.T) []string {
 			}
 			text, err := os.ReadFile(path)
 			for _, word := range strings.Split(string(text), `"`) {
-				for _, prefix := range []string{"WEAVE_", "DOCKER_", "ORIG_DOCKER", "PROXY_HOST", "XDG_"} {
-					if strings.HasPrefix(word, prefix) && strings.Trim(word, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") == "" {
-						out = append(out, "variable "+word)
-					}
+				switch {
+				case variablePattern.MatchString(word):
+					out = append(out, "variable "+word)
+				case labelPattern.MatchString(word):
+					out = append(out, "label "+word)
 				}
 			}
 			return err

@@ -20,9 +20,10 @@ func TestPromisedRoutes(t *testing.T) {
 		Lifecycle: struct{ Lifecycle }{}, Secrets: struct{ Secrets }{}, Inviter: struct{ Inviter }{}, Holders: struct{ Holders }{},
 		Space: struct{ Space }{}, Names: struct{ Names }{}, Hooks: struct{ Hooks }{}, Proxies: struct{ Proxies }{},
 		Endpoints: struct{ Endpoints }{}, Networks: struct{ Networks }{}, Pods: struct{ Pods }{},
+		Clients: struct{ Clients }{}, Surveyor: struct{ Surveyor }{}, Capturer: struct{ Capturer }{}, Tracer: struct{ Tracer }{}, AllHosts: struct{ AllHosts }{},
 		Exposer: struct{ Exposer }{}, Services: struct{ PortServices }{}, Policies: struct{ Policies }{}, States: struct{ States }{}, Metrics: http.NotFoundHandler(),
 	}}
-	mux := s.writeRoutes()
+	mux := s.withPageAddress(s.writeRoutes())
 	count := 0
 	for line := range strings.Lines(string(text)) {
 		route, ok := strings.CutPrefix(strings.TrimSpace(line), "route ")
