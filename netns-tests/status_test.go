@@ -225,5 +225,5 @@ func TestPs(t *testing.T) {
 	if out := run(t, h, "ps", c.Name); out != c.Name+" "+line {
 		t.Errorf("ps %s printed %q, want the name, then %q", c.Name, out, line)
 	}
-	refused(t, h, 1, "nobody", "ps", "nobody")
+	refused(t, h, 0, "nobody", "ps", "nobody")
 }

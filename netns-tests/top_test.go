@@ -50,10 +50,10 @@ func TestAllHosts(t *testing.T) {
 		o.prints(`for p in '' targets connections peers ipam networks; do weave status $p --json; done | jq -sc 'map(type), [.. | nulls]'`,
 			`["object","array","array","array","array","array"]`+"\n[]")
 		o.prints(`weave ps --all-hosts | awk '{print $1, $2, $6}'`,
-			fmt.Sprintf("HOST CONTAINER ADDRESSES\nhost1 %s 10.2.1.1/24\nhost2 %s 10.2.1.2/24\nhost3 - -\nhost3 runs of", web.Name, db.Name))
+			fmt.Sprintf("HOST CONTAINER ADDRESSES\nhost1 %s 10.2.1.1/24\nhost2 %s 10.2.1.2/24", web.Name, db.Name))
 		o.prints(`weave ps 10.2.1.1 --all-hosts --json | jq -r '.[].Containers[].Name'`, web.Name)
 		o.prints(`weave ps --json | jq -r '.[].Containers[].Name'`, db.Name)
-		if r := o.try("weave ps --all-hosts nosuch " + web.Name); r.RC != 1 || !strings.Contains(r.Stdout, web.Name) || !strings.Contains(r.Stderr, `"nosuch"`) {
+		if r := o.try("weave ps --all-hosts nosuch " + web.Name); r.RC != 0 || !strings.Contains(r.Stdout, web.Name) || !strings.Contains(r.Stderr, `"nosuch"`) {
 			t.Errorf("with an unknown name: %v", r)
 		}
 	})

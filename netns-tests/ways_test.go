@@ -207,8 +207,8 @@ func (w way) try(t *testing.T) {
 				prints(t, "(?m)^web .*"+want, h.weave, "ps", web)
 			}
 			r := h.weave("ps", "nobody", web)
-			if bad(t, r, "no such container"); !strings.Contains(r.Stdout, mac) {
-				t.Errorf("an unknown name hides the others: %v", r)
+			if r.RC != 0 || !strings.Contains(r.Stderr, "no such container") || !strings.Contains(r.Stdout, mac) {
+				t.Errorf("with an unknown name, want exit code 0, a message and the other container: %v", r)
 			}
 			if prints(t, "Attached: 1\n", h.weave, "status"); w.networks != nil {
 				prints(t, `10.9.2.0/24 +2 +\S*host1\(1\), \S*host2\(1\)`, h.weave, "status", "networks")

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -128,6 +129,9 @@ func (n *fakeNode) Detach(_ context.Context, req api.AttachRequest) (api.AttachR
 func (n *fakeNode) Containers(_ context.Context, names []string) ([]api.Container, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if slices.Contains(names, "nobody") {
+		return nil, api.BadRequest("no such container: nobody")
+	}
 	if len(names) > 0 && names[0] == "other" {
 		return nil, nil
 	}

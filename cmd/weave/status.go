@@ -148,19 +148,15 @@ func (s statusQuery) json(v any) string {
 	return string(text) + "\n"
 }
 
-// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. If one name is unknown, it prints the others
-// and then fails.
+// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. An unknown name is reported on standard
+// error and is no failure, because scripts use ps to ask whether a container is attached.
 func (inv *invocation) ps(c *cli.Context) error {
 	if c.Bool("all-hosts") || c.Bool("json") {
 		return inv.psFromSurvey(c)
 	}
 	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
-	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 1 {
-		for _, name := range c.Args().Slice() {
-			if known, err := inv.client().Containers(c.Context, []string{name}, false); err == nil {
-				_ = inv.print(known, nil)
-			}
-		}
+	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 0 {
+		return inv.psOfEach(c.Context, c.Args().Slice())
 	}
 	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherDaemonHint() == "" {
 		return nil
@@ -168,7 +164,20 @@ func (inv *invocation) ps(c *cli.Context) error {
 	return inv.print(text, err)
 }
 
-// psFromSurvey lists the containers of all hosts, or those of this one as JSON. Like ps, it fails at the end if a name is unknown.
+// psOfEach asks for one name at a time, because the daemon refuses a whole request for one name that it cannot resolve.
+func (inv *invocation) psOfEach(ctx context.Context, names []string) error {
+	for _, name := range names {
+		text, err := inv.client().Containers(ctx, []string{name}, false)
+		if refusal, ok := errors.AsType[*api.StatusError](err); ok {
+			inv.say(refusal.Text)
+		} else if err := inv.print(text, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// psFromSurvey lists the containers of all hosts, or those of this one as JSON. It treats unknown names as ps does.
 func (inv *invocation) psFromSurvey(c *cli.Context) error {
 	survey, err := inv.client().Survey(c.Context, false)
 	if err != nil {
@@ -182,10 +191,10 @@ func (inv *invocation) psFromSurvey(c *cli.Context) error {
 	if c.Bool("json") {
 		text = indentedJSON(list)
 	}
-	errs := []error{inv.print(text, nil)}
+	err = inv.print(text, nil)
 	for _, name := range unknown {
-		_, err := survey.FindContainer(name)
-		errs = append(errs, errors.New(err.Error())) // outcome would show the first StatusError only
+		_, why := survey.FindContainer(name)
+		inv.say(why.Error())
 	}
-	return errors.Join(errs...)
+	return err
 }
