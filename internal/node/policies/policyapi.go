@@ -162,7 +162,7 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	if err != nil {
 		return v, err
 	}
-	a, b, ok := pair(from, to)
+	a, b, d, ok := pair(from, to)
 	if !ok {
 		return v, api.BadRequest(fmt.Sprintf("%s and %s have no addresses of the same family", q.from, q.to))
 	}
@@ -174,7 +174,6 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 			v.Line, v.Rule = l.doc.Rules[verdict.Rule].Line, l.doc.RuleText(verdict.Rule)
 		}
 	}
-	d := distanceOf(a, b)
 	v.Apart, v.Routed = d == apart, d == routed
 	v.Allowed = v.Allowed && !v.Apart
 	return v, nil

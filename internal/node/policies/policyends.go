@@ -89,19 +89,27 @@ func distanceOf(a, b end) distance {
 	return direct
 }
 
-// pair returns the closest two ends of the same family. It prefers IPv4.
-func pair(from, to []end) (a, b end, ok bool) {
+// pair returns the two ends that a test is about, and the least distance between any two ends. It takes the first ends of one family,
+// preferably IPv4, because scripts rely on that choice. If those are apart, it takes the closest ones.
+func pair(from, to []end) (a, b end, least distance, ok bool) {
+	var all [][2]end
 	for _, x := range from {
 		for _, y := range to {
-			if x.addr.Is4() != y.addr.Is4() {
-				continue
-			}
-			if !ok || cmp.Or(cmp.Compare(distanceOf(x, y), distanceOf(a, b)), cmp.Compare(x.addr.BitLen(), a.addr.BitLen())) < 0 {
-				a, b, ok = x, y, true
+			if x.addr.Is4() == y.addr.Is4() {
+				all = append(all, [2]end{x, y})
 			}
 		}
 	}
-	return a, b, ok
+	if len(all) == 0 {
+		return a, b, apart, false
+	}
+	slices.SortStableFunc(all, func(p, q [2]end) int { return cmp.Compare(p[0].addr.BitLen(), q[0].addr.BitLen()) })
+	closest := slices.MinFunc(all, func(p, q [2]end) int { return cmp.Compare(distanceOf(p[0], p[1]), distanceOf(q[0], q[1])) })
+	chosen := all[0]
+	if distanceOf(chosen[0], chosen[1]) == apart {
+		chosen = closest
+	}
+	return chosen[0], chosen[1], distanceOf(closest[0], closest[1]), true
 }
 
 // describe converts an end for the API.

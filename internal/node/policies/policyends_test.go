@@ -1,0 +1,40 @@
+package policies
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"weave.example/weave/stack/policy"
+)
+
+func TestPair(t *testing.T) {
+	// An end is ADDRESS/LENGTH. It is in segment 1 if "+" precedes it.
+	ends := func(text string) (list []end) {
+		for word := range strings.FieldsSeq(text) {
+			p := netip.MustParsePrefix(strings.TrimPrefix(word, "+"))
+			list = append(list, end{addr: p.Addr(), link: &policy.Link{Segment: uint16(strings.Count(word, "+")), Bits: uint8(p.Bits())}})
+		}
+		return list
+	}
+	for _, c := range []struct {
+		name, from, to, want string
+		least                distance
+	}{
+		{"the first of two addresses", "10.44.0.0/12", "10.2.1.1/24 10.32.0.2/12", "10.44.0.0 10.2.1.1", direct},
+		{"the first of the source", "10.2.1.1/24 10.32.0.2/12", "10.44.0.0/12", "10.2.1.1 10.44.0.0", direct},
+		{"IPv4 before IPv6", "fd00::1/64 10.2.1.1/24", "fd00::2/64 10.2.2.1/24", "10.2.1.1 10.2.2.1", direct},
+		{"the common family", "fd00::1/64", "10.2.2.1/24 fd00::2/64", "fd00::1 fd00::2", direct},
+		{"no common subnet", "10.2.1.1/24", "10.2.2.1/24 10.2.3.1/24", "10.2.1.1 10.2.2.1", routed},
+		{"the common network", "+10.9.0.1/24", "10.2.1.1/24 +10.8.0.2/24 +10.9.0.2/24", "10.9.0.1 10.9.0.2", direct},
+		{"no common network", "+10.9.0.1/24", "10.2.1.1/24 10.9.0.2/24", "10.9.0.1 10.2.1.1", apart},
+	} {
+		a, b, least, ok := pair(ends(c.from), ends(c.to))
+		if got := a.addr.String() + " " + b.addr.String(); !ok || got != c.want || least != c.least {
+			t.Errorf("%s: got %s at distance %d (%t), want %s at distance %d", c.name, got, least, ok, c.want, c.least)
+		}
+	}
+	if a, b, _, ok := pair(ends("10.2.1.1/24"), ends("fd00::2/64")); ok {
+		t.Errorf("without a common family: got %v and %v, want no pair", a.addr, b.addr)
+	}
+}
