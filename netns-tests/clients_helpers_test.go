@@ -98,7 +98,7 @@ type clientNet struct {
 	keys  [][]byte // the private keys that were printed
 }
 
-// newClientNet launches a daemon with flags for each word of kinds: "root", "user", or "previous" for root's of the previous release.
+// newClientNet launches a daemon with flags for each word of kinds: "root", "user", or an earlier release's commit, which root runs.
 func newClientNet(t *testing.T, kinds string, flags ...string) *clientNet {
 	t.Helper()
 	n := &clientNet{Lab: newLab(t, lab.Config{Hosts: len(strings.Fields(kinds))}), scene: &scene{parties: map[string]party{}}}
@@ -112,10 +112,11 @@ func newClientNet(t *testing.T, kinds string, flags ...string) *clientNet {
 			}
 		}
 		switch kind {
+		case "root":
 		case "user":
 			g.becomeUser(t)
-		case "previous":
-			g.Bin = releaseBinary(t, previousRelease)
+		default:
+			g.Bin = releaseBinary(t, kind)
 		}
 		g.launch(t)
 		n.gates = append(n.gates, g)

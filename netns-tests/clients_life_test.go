@@ -306,19 +306,19 @@ func TestClientOutlivesAddingHost(t *testing.T) {
 	}
 }
 
-// A host of the previous release knows nothing of clients. Its containers reach them all the same.
+// A host of the second release knows nothing of clients. Its containers reach them all the same.
 //
-//	client ┄┄ host1 ═══ host2 (previous release) ═══ host3
-func TestClientBesidePreviousRelease(t *testing.T) {
+//	client ┄┄ host1 ═══ host2 (second release) ═══ host3
+func TestClientBesideSecondRelease(t *testing.T) {
 	t.Parallel()
-	n := newClientNet(t, "root previous root", "--password", "word")
+	n := newClientNet(t, "root "+secondRelease+" root", "--password", "word")
 	c := n.connect(t, n.gates[0], "phone")
 	n.talks(t, c.name, n.gates...)
 	n.bulk(t, c.name, "web2")
 	findsAt(t, c.NS, c.config.DNS[0].String(), "web2.weave.local.", mdns.TypeA, n.parties["web2"].ip)
 	eventually(t, settle, func() error {
 		if names := n.gates[1].does(t, "status", "dns"); !strings.Contains(names, c.name) {
-			return fmt.Errorf("the previous release lacks the client's name:\n%s", names)
+			return fmt.Errorf("the second release lacks the client's name:\n%s", names)
 		}
 		return nil
 	})

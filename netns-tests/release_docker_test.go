@@ -52,15 +52,24 @@ func containersOfRelease(t *testing.T, release string) {
 	}
 }
 
-// Containers attached through any driver of the previous release keep their interfaces, addresses and names across an upgrade and a
+// Containers attached through any driver of an earlier release keep their interfaces, addresses and names across an upgrade and a
 // downgrade. Another host stays on that release throughout.
-func TestEngineNetworksOfPreviousRelease(t *testing.T) {
+func TestEngineNetworksOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	previous := releaseBinary(t, previousRelease)
+	for _, release := range []string{secondRelease, previousRelease} { // the first release has no drivers
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			networksOfRelease(t, release)
+		})
+	}
+}
+
+func networksOfRelease(t *testing.T, release string) {
+	earlier := releaseBinary(t, release)
 	dir, ms := plugins(t, 2)
 	m, peer := ms[0], ms[1]
 	now := m.Host.Bin
-	m.Host.Bin, peer.Host.Bin = previous, previous
+	m.Host.Bin, peer.Host.Bin = earlier, earlier
 	good(t, m.Weave("launch"))
 	good(t, peer.Weave("launch", m.Host.IP))
 	enable(t, m, dir)
@@ -116,13 +125,13 @@ func TestEngineNetworksOfPreviousRelease(t *testing.T) {
 		post(t, m, "/endpoint", fmt.Sprintf(request, "ipam", "ipam", "weave", "10.32.4.50", true))
 		check()
 		must(t, m.Crash())
-		recordState(t, m.StateFile(), previousRelease, "engines.db")
+		recordState(t, m.StateFile(), release, "engines.db")
 		return
 	}
 	change(now)
 	populate(60)
-	change(previous)
-	good(t, m.Docker("rm", "-f", "common60", "docker60")) // the previous release frees what this one allocated
+	change(earlier)
+	good(t, m.Docker("rm", "-f", "common60", "docker60")) // the earlier release frees what this one allocated
 	members = slices.Delete(members, 5, 7)
 	good(t, peer.Docker("run", "--rm", "--net", "front", "--ip", "10.8.0.60", lab.ImageName, "true"))
 	change(now)

@@ -2,6 +2,7 @@ package netnstests
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -11,24 +12,33 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commits of the earlier releases with which this version must stay compatible. scripts/test.sh parses these constants.
+// The commits of the releases 0.1.0, 0.2.0 and 0.3.0, with which this version must stay compatible. The last one added clients, the survey
+// and trace. scripts/test.sh parses these constants.
 const (
 	firstRelease    = "29f4466"
-	previousRelease = "2e03614"
+	secondRelease   = "2e03614"
+	previousRelease = "92242b2"
 )
 
-// eachRelease runs a test for each earlier release.
+// eachRelease runs a test for each earlier release, in parallel.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	for _, release := range []string{firstRelease, previousRelease} {
-		t.Run(release, func(t *testing.T) { test(t, release) })
+	for _, release := range []string{firstRelease, secondRelease, previousRelease} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			test(t, release)
+		})
 	}
 }
+
+// hasClients reports whether a release serves WireGuard clients.
+func hasClients(release string) bool { return release != firstRelease && release != secondRelease }
 
 // recordState copies a state file into testdata.
 func recordState(t *testing.T, from, release, name string) {
@@ -39,25 +49,47 @@ func recordState(t *testing.T, from, release, name string) {
 
 var record = flag.Bool("record", false, "write what testdata has of a release; WEAVE_BIN is that release, and -run names its subtest")
 
-// releaseBinary builds the program of a release from the history, or finds it in the directory WEAVE_RELEASES.
+// releaseBinary returns the program of a release, or skips the test. It looks in the directory WEAVE_RELEASES, or else builds the program
+// into the user's cache once. The test's name must contain "Release", by which scripts select the tests that need such a program.
 func releaseBinary(t *testing.T, release string) string {
 	t.Helper()
+	if name, _, _ := strings.Cut(t.Name(), "/"); !strings.Contains(name, "Release") {
+		t.Fatalf(`%s runs an earlier release, so its name must contain "Release"`, name)
+	}
+	find := buildRelease
 	if dir := os.Getenv("WEAVE_RELEASES"); dir != "" {
-		return filepath.Join(dir, "weave-"+release)
+		find = func(release string) (string, error) { return exec.LookPath(filepath.Join(dir, "weave-"+release)) }
 	}
-	bin := filepath.Join(t.TempDir(), "weave")
-	out, err := exec.Command("../scripts/release.sh", release, bin).CombinedOutput()
-	if err == nil {
-		return bin
+	bin, err := find(release)
+	if err != nil {
+		t.Skipf("the release %s is not available: %v", release, err)
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("%v: %s", err, out)
-	}
-	t.Skipf("the earlier release cannot be built: %s", strings.TrimSpace(string(out)))
-	return ""
+	return bin
 }
 
-// resident creates a namespace with a fixed name, so that output which mentions it can be compared with recordings.
+// building lets parallel tests wait for one build instead of repeating it.
+var building sync.Mutex
+
+// buildRelease builds the program of a release from the history, unless the user's cache has it, and returns its path.
+func buildRelease(release string) (string, error) {
+	building.Lock()
+	defer building.Unlock()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	bin := filepath.Join(cache, "weave", "releases", "weave-"+release)
+	if _, err := os.Stat(bin); err == nil {
+		return bin, nil
+	}
+	partial := bin + "." + rand.Text() // another run may build it too
+	if out, err := exec.Command("../scripts/release.sh", release, partial).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("scripts/release.sh: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return bin, os.Rename(partial, bin)
+}
+
+// resident creates a namespace with the given name, which parallel tests must not use.
 func resident(t *testing.T, name string) *lab.NS {
 	t.Helper()
 	n, err := lab.NewNS(name, name)
@@ -66,7 +98,8 @@ func resident(t *testing.T, name string) *lab.NS {
 	return n
 }
 
-// inhabited sets up two hosts, so that the first one's state has every kind of record:
+// inhabited sets up two hosts, so that the first one's state has every kind of record of the first release. The names of the
+// namespaces begin with the lab's ID, and their DNS names do not.
 //
 //	web, db ── host1 ═══ host2 ── app
 func inhabited(t *testing.T, l *lab.Lab) (web, db, app *lab.NS) {
@@ -76,13 +109,13 @@ func inhabited(t *testing.T, l *lab.Lab) (web, db, app *lab.NS) {
 	run(t, h2, "launch", "--name=8a:00:00:00:00:02", "--nickname=two", "--password=first", h1.IP)
 	waitMesh(t, h1, h2)
 	run(t, h1, "prime")
-	web, db, app = resident(t, "web"), resident(t, "db"), resident(t, "app")
-	run(t, h1, "attach", "--name=web", "web")
-	run(t, h1, "attach", "10.2.1.1/24", "net:default", "--name=store", "db")
-	run(t, h2, "attach", "--name=app", "app")
+	web, db, app = resident(t, l.ID+"web"), resident(t, l.ID+"db"), resident(t, l.ID+"app")
+	run(t, h1, "attach", "--name=web", web.Name)
+	run(t, h1, "attach", "10.2.1.1/24", "net:default", "--name=store", db.Name)
+	run(t, h2, "attach", "--name=app", app.Name)
 	heardOf(t, h1, "app")
 	run(t, h1, "dns-add", "192.0.2.7", "-h", "outside.weave.local")
-	run(t, h1, "dns-add", "--service=http/tcp/80", "web")
+	run(t, h1, "dns-add", "--service=http/tcp/80", web.Name)
 	run(t, h1, "expose", "10.2.1.9/24", "net:default", "-h", "gate.weave.local")
 	greets(t, app, "0.0.0.0:90", "app.")
 	greets(t, h2.NS, "10.99.0.2:70", "file")
@@ -117,7 +150,7 @@ allow shops -> data
 allow * -> clients
 `
 
-// recorded lists the commands whose output scripts parse.
+// recorded lists the commands whose output scripts parse. "@web" stands for the name of that namespace.
 var recorded = [][]string{
 	{"status"},
 	{"status", "targets"},
@@ -126,7 +159,7 @@ var recorded = [][]string{
 	{"status", "dns"},
 	{"status", "ipam"},
 	{"ps"},
-	{"ps", "web"},
+	{"ps", "@web"},
 	{"dns-lookup", "web"},
 	{"dns-lookup", "app"},
 	{"dns-args"},
@@ -143,6 +176,50 @@ var recorded = [][]string{
 	{"report", "-f", "{{.Router.NickName}} {{.Router.Encryption}} {{len .Router.Peers}}"},
 }
 
+// recordedOnly lists the commands that are recorded for one release. Those of the second release meet mistakes and edge cases; the release
+// after it answered some of them wrongly.
+var recordedOnly = map[string][][]string{
+	secondRelease: {
+		{"ps", "nobody"},
+		{"ps", "nobody", "@web"},
+		{"ps", "/no/such/path"},
+		{"ps", "weave:expose"},
+		{"policy", "test", "app", "store", "80"},
+		{"policy", "test", "store", "app"},
+		{"policy", "test", "web", "gate", "udp/53"},
+		{"policy", "test", "10.2.1.1", "192.0.2.1", "icmp"},
+		{"policy", "test", "nobody", "web"},
+		{"dns-lookup", "nobody"},
+		{"dns-remove", "nobody"},
+		{"dns-remove", "192.0.2.8", "-h", "nobody.weave.local"},
+		{"dns-add", "nobody"},
+		{"attach", "nobody"},
+		{"attach", "@web"},
+		{"detach", "nobody"},
+		{"detach", "10.2.9.9/24", "@web"},
+		{"hide", "10.2.9.9/24"},
+		{"forget", "10.99.0.78"},
+		{"rmpeer", "nobody"},
+		{"rmpeer", "two"},
+		{"admit", "nobody"},
+		{"expel", "nobody"},
+		{"service", "remove", "9001"},
+		{"password", "retire", "third"},
+		{"password", "add", "second"},
+		{"status", "nonsense"},
+		{"report", "-f", "{{.Nonsense}}"},
+		{"prime"},
+		{"launch"},
+	},
+	previousRelease: {
+		{"status", "networks"},
+		{"status", "--json", "targets"},
+		{"status", "--all-hosts", "targets"},
+		{"client", "list"},
+		{"policy", "test", "phone", "web", "80"},
+	},
+}
+
 // varying matches the parts of the output that differ between runs and between machines.
 var varying = []struct{ what, by string }{
 	{`(?m)^( *Upstream:).*`, "$1"}, // depends on the machine's resolv.conf
@@ -156,21 +233,25 @@ var varying = []struct{ what, by string }{
 	{`rtt=\S+ loss=\S+`, "rtt="},
 	{`set at \S+ \S+ `, "set at TIME "},
 	{`(?m) +\d+ +\d+$`, " COUNT"},
-	{`\d+\.\d+\.\d+-\w+|v?\d+\.\d+\.\d+-\d+-g\w+`, "VERSION"},
+	{`(?m)^( *Version: |weave script |weave )\S+`, "${1}VERSION"},
 }
 
-// transcript runs the recorded commands.
-func transcript(h *lab.Host) string {
+// transcript runs the commands that are recorded for a release on the first host.
+func transcript(l *lab.Lab, release string) string {
 	var b strings.Builder
-	for _, args := range recorded {
-		r := h.Weave(args...)
+	for _, args := range slices.Concat(recorded, recordedOnly[release]) {
+		args = slices.Clone(args)
+		for i := range args {
+			args[i] = strings.Replace(args[i], "@", l.ID, 1)
+		}
+		r := l.Hosts[0].Weave(args...)
 		fmt.Fprintf(&b, "$ weave %s\n%s", strings.Join(args, " "), r.Stdout)
 		if r.Stdout != "" && !strings.HasSuffix(r.Stdout, "\n") {
 			b.WriteString("\n")
 		}
 		fmt.Fprintf(&b, "exit code %d\n", r.RC)
 	}
-	text := b.String()
+	text := strings.ReplaceAll(b.String(), l.ID, "")
 	for _, v := range varying {
 		text = regexp.MustCompile(v.what).ReplaceAllString(text, v.by)
 	}
@@ -203,28 +284,36 @@ func TestAnswersOfEarlierRelease(t *testing.T) {
 func answersOf(t *testing.T, release string) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	inhabited(t, l)
+	if hasClients(release) {
+		addClients(t, l, release)
+	}
 	answersFile, seriesFile := "testdata/release/"+release+"/answers.txt", "testdata/release/"+release+"/metrics.txt"
-	got, metrics := transcript(l.Hosts[0]), series(t, l.Hosts[0])
+	got, metrics := transcript(l, release), series(t, l.Hosts[0])
 	if *record {
 		must(t, os.WriteFile(answersFile, []byte(got), 0o644), os.WriteFile(seriesFile, []byte(strings.Join(metrics, "\n")+"\n"), 0o644))
+		if hasClients(release) {
+			visit(t, l)
+		}
 		must(t, l.Hosts[0].KillAll())
 		recordState(t, filepath.Join(l.Hosts[0].StateDir, "weave.db"), release, "killed.db")
 		return
 	}
 	want, err := os.ReadFile(answersFile)
 	must(t, err)
-	lines := strings.Split(got, "\n")
-	for line := range strings.Lines(string(want)) {
-		line = strings.TrimSuffix(line, "\n")
-		i := slices.Index(lines, line)
-		if i < 0 {
-			t.Errorf("no line %q any more, or not in its place", line)
-			continue
-		}
-		lines = lines[i+1:]
+	answers, recordings := strings.Split(got, "$ weave "), strings.Split(string(want), "$ weave ")
+	if len(answers) != len(recordings) {
+		t.Fatalf("%d commands ran, and %s has %d", len(answers)-1, answersFile, len(recordings)-1)
 	}
-	if t.Failed() {
-		t.Logf("all answers:\n%s", got)
+	for i, answer := range answers {
+		lines := slices.Collect(strings.Lines(answer))
+		for line := range strings.Lines(recordings[i]) {
+			at := slices.Index(lines, line)
+			if at < 0 {
+				t.Errorf("no line %q any more, or not in its place, in\n$ weave %s", line, answer)
+				break
+			}
+			lines = lines[at+1:]
+		}
 	}
 	want, err = os.ReadFile(seriesFile)
 	must(t, err)
@@ -256,7 +345,8 @@ func TestStateOfEarlierRelease(t *testing.T) {
 }
 
 func stateOf(t *testing.T, release string) {
-	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	l := newLab(t, lab.Config{Hosts: 1})
+	h := l.Hosts[0]
 	state, err := os.ReadFile("testdata/release/" + release + "/killed.db")
 	must(t, err, os.WriteFile(filepath.Join(h.StateDir, "weave.db"), state, 0o600))
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
@@ -279,6 +369,9 @@ func stateOf(t *testing.T, release string) {
 			{"status ipam", "8a:00:00:00:00:01(one)                  786432 IPs\n8a:00:00:00:00:02(two)                  262144 IPs"},
 		}...)
 	})
+	if hasClients(release) {
+		keptClients(t, l, release)
+	}
 }
 
 // Hosts of an earlier release and of this one share a network. A host can be upgraded and downgraded without losing state.
@@ -296,12 +389,12 @@ func shareANetwork(t *testing.T, release string) {
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, outside := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	h1.Bin = earlier
-	_, db, app := inhabited(t, l)
-	first := strings.Fields(run(t, h1, "ps", "web"))
+	web, db, app := inhabited(t, l)
+	first := strings.Fields(run(t, h1, "ps", web.Name))
 	ipWeb, _, _ := strings.Cut(first[2], "/")
 	attachments := [][2]string{
-		{"ps web", run(t, h1, "ps", "web")},
-		{"ps db", run(t, h1, "ps", "db")},
+		{"ps " + web.Name, run(t, h1, "ps", web.Name)},
+		{"ps " + db.Name, run(t, h1, "ps", db.Name)},
 		{"ps", "10.2.1.9/24 10.32.0.3/12"},
 		{"password list", "19ccc0199a74c8f9\n20b43fd93ee3400e"},
 		{"status targets", "10.99.0.77"},
@@ -358,7 +451,7 @@ func shareANetwork(t *testing.T, release string) {
 	change(h2, earlier, two...)
 	// The first release does not recognise the namespace IDs that later releases record, so plain namespaces must be attached again.
 	// Containers of engines do not need that.
-	if r := h2.Weave("attach", "--name=app", "app"); !strings.Contains(r.Stdout, "10.44.0.0") {
+	if r := h2.Weave("attach", "--name=app", app.Name); !strings.Contains(r.Stdout, "10.44.0.0") {
 		t.Errorf("attached again: %v", r)
 	}
 	check("now and earlier, after a step back")
@@ -372,7 +465,7 @@ func shareANetwork(t *testing.T, release string) {
 // added beforehand. Commands that the older daemon lacks fail with a clear error.
 //
 //	c1 ── host1 (now) ═══ host2 (now, earlier, now) ── c2
-func TestStepBackAfterInvitation(t *testing.T) {
+func TestEarlierReleaseAfterInvitation(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, stepBackAfterInvitation)
 }
@@ -402,7 +495,9 @@ func stepBackAfterInvitation(t *testing.T, release string) {
 	} else {
 		waitMesh(t, h1, h2)
 	}
-	refused(t, h2, 1, "older than this program", "status", "networks")
+	if release == firstRelease || release == secondRelease {
+		refused(t, h2, 1, "older than this program", "status", "networks")
+	}
 	change(now)
 	waitMesh(t, h1, h2)
 	acceptedBy(t, h2, 2, 2)

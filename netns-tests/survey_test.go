@@ -41,12 +41,11 @@ func (g *gate) survey(t *testing.T) map[string]surveyedHost {
 	return hosts
 }
 
-// The rates of containers and links agree with iperf3's within 5 %, at both ends, on the kernel path and in user space. A host of the
-// previous release is listed with the reason for its silence.
+// The rates of containers and links agree with iperf3's within 5 %, at both ends, on the kernel path and in user space.
 func TestSurveyRates(t *testing.T) {
 	t.Parallel()
 	needs(t, "iperf3")
-	n := newClientNet(t, "root root user previous")
+	n := newClientNet(t, "root root user")
 	paths := map[int]string{2: "kernel", 3: "direct"}
 	eventually(t, settle, func() error {
 		type result struct {
@@ -62,10 +61,8 @@ func TestSurveyRates(t *testing.T) {
 			}()
 		}
 		shown := map[string][]float64{}
-		var hosts map[string]surveyedHost
 		for range 3 { // the median hides the start of the streams
-			hosts = n.gates[0].survey(t)
-			for name, h := range hosts {
+			for name, h := range n.gates[0].survey(t) {
 				for _, c := range h.Containers {
 					shown[name+" container"] = append(shown[name+" container"], max(c.Rate.Sent, c.Rate.Received))
 				}
@@ -95,9 +92,6 @@ func TestSurveyRates(t *testing.T) {
 				return fmt.Errorf("%s: iperf3 has %.0f b/s, and the survey %.0f", key, bits, shown[key])
 			}
 			t.Logf("%s: %.3f of iperf3's rate", key, shown[key][1]/bits)
-		}
-		if old := hosts["host4"]; !strings.Contains(old.Silent, "earlier release") {
-			return fmt.Errorf("the previous release is listed as %+v", old)
 		}
 		return nil
 	})

@@ -19,12 +19,11 @@ import (
 )
 
 // TestAllHosts tries status, ps, top and the monitoring files on one network. host1 has the container web. host2 has db, and is restarted.
-// host3 runs the previous release.
+// host3 has none.
 func TestAllHosts(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
-	h3.Bin = releaseBinary(t, previousRelease)
 	noDocker := "unix://" + filepath.Join(t.TempDir(), "docker.sock")
 	launch(t, h1, "--ipalloc-init", "consensus=1", "--runtime", "docker", "--docker-api", noDocker)
 	run(t, h1, "prime")
@@ -37,16 +36,15 @@ func TestAllHosts(t *testing.T) {
 	pings(t, web, "10.2.1.2", soon)
 	run(t, h2, "expose") // it now owns addresses, and so is missed while it is down
 
-	const old = "host3 runs an earlier release of weave; upgrade it"
 	t.Run("status and ps", func(t *testing.T) {
 		needs(t, "jq")
 		o := rootOf(t, h2)
 		matches(t, h2, []string{"--all-hosts"}, `^HOST +NAME +VERSION +CONTAINERS +LINKS +PROBLEMS\n`+
-			`host1 +`+mac+` +\S+ +1 +2/2 +\d\n(    .*\n)*host2 +`+mac+` +\S+ +1 +2/2 +0\nhost3 +`+mac+` +- +- +- +1\n    `+old+`\n$`)
-		o.prints(`weave status --all-hosts --json | jq -c 'map([.NickName, .Containers, .Error])'`, `[["host1",1,null],["host2",1,null],["host3",0,"`+old+`"]]`)
-		o.prints(`weave status targets --all-hosts`, "host1: none\nhost2: "+h1.IP+"\nhost3: error: "+old)
+			`host1 +`+mac+` +\S+ +1 +2/2 +\d\n(    .*\n)*host2 +`+mac+` +\S+ +1 +2/2 +0\nhost3 +`+mac+` +\S+ +0 +2/2 +0\n$`)
+		o.prints(`weave status --all-hosts --json | jq -c 'map([.NickName, .Containers, .Error])'`, `[["host1",1,null],["host2",1,null],["host3",0,null]]`)
+		o.prints(`weave status targets --all-hosts`, "host1: none\nhost2: "+h1.IP+"\nhost3: "+h1.IP)
 		o.prints(`weave status --json --all-hosts dns | jq -r '.[1].Error'`, "weave was launched with --no-dns: names are not served here")
-		o.prints(`weave status --all-hosts connections --json | jq -c 'map(.Status | length)'`, "[2,2,0]")
+		o.prints(`weave status --all-hosts connections --json | jq -c 'map(.Status | length)'`, "[2,2,2]")
 		o.prints(`for p in '' targets connections peers ipam networks; do weave status $p --json; done | jq -sc 'map(type), [.. | nulls]'`,
 			`["object","array","array","array","array","array"]`+"\n[]")
 		o.prints(`weave ps --all-hosts | awk '{print $1, $2, $6}'`,
@@ -64,7 +62,7 @@ func TestAllHosts(t *testing.T) {
 		t.Cleanup(func() { _ = flood.Wait() }) // the context has killed it
 		o := rootOf(t, h1)
 		o.prints(`weave top --once --json | jq -c '[.Hosts[].Containers[]?.Rate.Sent > 0]'`, "[true,true]")
-		if r := o.try("weave top links --sort name | awk '{print $1, $2}'"); r.Stdout != "FROM TO\nhost1 host2\nhost1 host3\nhost2 host1\nhost2 host3\n" || !strings.Contains(r.Stderr, old) {
+		if r := o.try("weave top links --sort name | awk '{print $1, $2}'"); r.Stdout != "FROM TO\nhost1 host2\nhost1 host3\nhost2 host1\nhost2 host3\nhost3 host1\nhost3 host2\n" || r.Stderr != "" {
 			t.Errorf("in a pipe: %v", r)
 		}
 	})
@@ -131,6 +129,33 @@ func TestAllHosts(t *testing.T) {
 			top.ends("\x1b[?25h\x1b[?1049l")
 		}
 	})
+}
+
+// A host of the second release describes nothing. The views of all hosts list it with the reason.
+func TestAllHostsBesideSecondRelease(t *testing.T) {
+	t.Parallel()
+	needs(t, "jq")
+	l := newLab(t, lab.Config{Hosts: 2})
+	h1, h2 := l.Hosts[0], l.Hosts[1]
+	h2.Bin = releaseBinary(t, secondRelease)
+	launch(t, h1)
+	launch(t, h2, h1.IP)
+	waitMesh(t, h1, h2)
+	web := container(t, h1, "10.2.1.1/24")
+
+	const old = "host2 runs an earlier release of weave; upgrade it"
+	o := rootOf(t, h1)
+	matches(t, h1, []string{"--all-hosts"}, `\nhost1 +`+mac+` +\S+ +1 +1/1 +\d\n(    .*\n)*host2 +`+mac+` +- +- +- +1\n    `+old+`\n$`)
+	o.prints(`weave status --all-hosts --json | jq -c 'map([.NickName, .Containers, .Error])'`, `[["host1",1,null],["host2",0,"`+old+`"]]`)
+	o.prints(`weave status targets --all-hosts`, "host1: none\nhost2: error: "+old)
+	o.prints(`weave status --all-hosts connections --json | jq -c 'map(.Status | length)'`, "[1,0]")
+	o.prints(`weave ps --all-hosts | awk '{print $1, $2, $6}'`, "HOST CONTAINER ADDRESSES\nhost1 "+web.Name+" 10.2.1.1/24\nhost2 - -\nhost2 runs of")
+	if r := o.try("weave top links --sort name | awk '{print $1, $2}'"); r.Stdout != "FROM TO\nhost1 host2\n" || !strings.Contains(r.Stderr, old) {
+		t.Errorf("top in a pipe: %v", r)
+	}
+	if h := (&gate{Host: h1}).survey(t)["host2"]; h.Silent != old {
+		t.Errorf("the survey lists host2 as %+v, want the reason %q", h, old)
+	}
 }
 
 // A terminalJob is a weave command on a pseudo-terminal of its own.

@@ -306,9 +306,10 @@ func TestTraceRelayed(t *testing.T) {
 	p.expect("host-unreachable", "host3, the host of")
 }
 
-func TestTracePreviousRelease(t *testing.T) {
+// A host of the second release cannot take part in a trace. The steps on that host are unknown.
+func TestTraceBesideSecondRelease(t *testing.T) {
 	t.Parallel()
-	n := newClientNet(t, "root previous")
+	n := newClientNet(t, "root "+secondRelease)
 	p := newTracePair(t, n.gates[0], n.gates[1])
 	p.typeOn(n.gates[0])
 	p.expect("none", "address unknown failed=false: host2 runs an earlier release", "listener unknown")
@@ -316,7 +317,7 @@ func TestTracePreviousRelease(t *testing.T) {
 	p.expect("not-listening")
 	p.from, p.asked, p.port = p.to, "web1", "80"
 	if v := p.trace().Verdict; v.Cause != "unknown" || !strings.Contains(v.Text, "earlier release") {
-		t.Errorf("from the previous release: %+v", v)
+		t.Errorf("from the second release: %+v", v)
 	}
 }
 

@@ -15,11 +15,18 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// The state of release 2e03614, with a container of each driver, loads as one port per interface. The ports are written back under the same
-// keys, with all that release needs after a downgrade.
-func TestStateOfPreviousRelease(t *testing.T) {
+// The state of an earlier release, with a container of each driver, loads as one port per interface. The ports are written back under the
+// same keys, with all that the release needs after a downgrade.
+func TestStateOfEarlierRelease(t *testing.T) {
+	for release, link := range map[string]string{"2e03614": "", "92242b2": "ethwe0"} {
+		t.Run(release, func(t *testing.T) { stateOf(t, release, link) })
+	}
+}
+
+// stateOf checks one release. link is the name that it recorded for Docker's interfaces in separate networks.
+func stateOf(t *testing.T, release, link string) {
 	path := filepath.Join(t.TempDir(), "db")
-	state, err := os.ReadFile("../../../netns-tests/testdata/release/2e03614/engines.db")
+	state, err := os.ReadFile("../../../netns-tests/testdata/release/" + release + "/engines.db")
 	if err = errors.Join(err, os.WriteFile(path, state, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -59,8 +66,8 @@ func TestStateOfPreviousRelease(t *testing.T) {
 		"10.32.2.50/12 driver=plugin link=eth0 apart=false owns=true unwired=false",
 		"10.32.3.50/12 driver= link= apart=false owns=false unwired=false",
 		"10.32.4.50/12 driver=plugin link= apart=false owns=true unwired=true",
-		"10.7.0.50/24 driver=swarm link= apart=true owns=false unwired=false",
-		"10.8.0.50/24 driver=engine link= apart=true owns=true unwired=false",
+		"10.7.0.50/24 driver=swarm link=" + link + " apart=true owns=false unwired=false",
+		"10.8.0.50/24 driver=engine link=" + link + " apart=true owns=true unwired=false",
 		"10.9.0.50/24 driver=plugin link=eth0 apart=true owns=true unwired=false",
 	}, got); diff != "" || len(records) > 0 {
 		t.Errorf("%s\nrecords without a port: %v", diff, records)
