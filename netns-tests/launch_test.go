@@ -104,9 +104,6 @@ func TestCommandsWithoutADaemon(t *testing.T) {
 		text string
 	}{
 		{nil, 1, "Usage:"},
-		{[]string{"help"}, 0, "Usage:"},
-		{[]string{"--help"}, 0, "Usage:"},
-		{[]string{"attach", "--help"}, 0, "Usage:"},
 		{[]string{"frobnicate"}, 1, "Unknown weave command 'frobnicate'"},
 		{[]string{"run"}, 1, "The 'weave run' command has been removed as of Weave Net version 2.0"},
 		{[]string{"launch-router"}, 1, "Please see release notes for further information"},
@@ -125,6 +122,11 @@ func TestCommandsWithoutADaemon(t *testing.T) {
 				t.Errorf("want rc %d and %q on standard error: %v", c.rc, c.text, r)
 			}
 		})
+	}
+	for _, args := range [][]string{{"help"}, {"--help"}, {"attach", "--help"}} {
+		if out := run(t, h, args...); !strings.HasPrefix(out, "Usage:") {
+			t.Errorf("weave %s printed %q, want the help", args, out)
+		}
 	}
 	launch(t, h)
 	refused(t, h, 1, "Invalid 'weave status' sub-command: bogus", "status", "bogus")

@@ -39,6 +39,8 @@ func normalize(v *cli.Command, args []string) ([]string, error) {
 		switch {
 		case err != nil:
 			return nil, err
+		case len(rest) > 0 && rest[0] == "help":
+			return nil, flag.ErrHelp
 		case v.Action != nil && (len(rest) == 0 || rest[0] == "--"):
 			v.Subcommands = nil // a program may have the name of one
 		default:
@@ -59,6 +61,9 @@ func normalize(v *cli.Command, args []string) ([]string, error) {
 	}
 	return slices.Concat(line, flags, []string{"--"}, positionals), checkCount(v, positionals)
 }
+
+// isHelpFlag reports whether an argument asks for help.
+func isHelpFlag(arg string) bool { return arg == "--help" || arg == "-h" }
 
 // fullName returns the words that call a command, such as "weave policy set".
 func fullName(v *cli.Command) string { return cmp.Or(v.HelpName, "weave "+v.Name) }

@@ -54,6 +54,9 @@ var terms = [][2]string{
 // The help templates of package cli are replaced, because they sort headings and flags by name and have another layout.
 const (
 	overviewTemplate = `Usage: weave <command> [options] [arguments]
+
+weave joins containers on any number of hosts into one network.
+Run 'weave launch' on the first host, and 'weave launch <first host>' on the others.
 {{template "lists" commandLists .VisibleCommands}}
 'weave <command> --help' explains a command and its options.
 
@@ -84,9 +87,24 @@ func renderHelp(template string, data any) string {
 	return b.String()
 }
 
-// commandLists returns one row for each command, grouped by category.
+// commonVerbs lists the commands that the overview begins with, in the order in which a new user needs them.
+var commonVerbs = []string{"launch", "invite", "status", "env", "attach", "ps", "expose", "ui", "check", "trace", "stop", "reset"}
+
+// commandLists returns one row for each command: first those of commonVerbs, then the others by category.
 func commandLists(verbs []*cli.Command) []list {
-	return grouped(verbs, func(v *cli.Command) (group, left, right string) { return v.Category, v.Name, v.Usage })
+	rank := func(v *cli.Command) int {
+		if i := slices.Index(commonVerbs, v.Name); i >= 0 {
+			return i
+		}
+		return len(commonVerbs)
+	}
+	sorted := slices.SortedStableFunc(slices.Values(verbs), func(a, b *cli.Command) int { return cmp.Compare(rank(a), rank(b)) })
+	return grouped(sorted, func(v *cli.Command) (group, left, right string) {
+		if slices.Contains(commonVerbs, v.Name) {
+			return "Common commands", v.Name, v.Usage
+		}
+		return v.Category, v.Name, v.Usage
+	})
 }
 
 const directoriesHelp = `State is kept in WEAVE_STATE_DIR (/var/lib/weave for root, else ~/.local/state/weave), sockets in

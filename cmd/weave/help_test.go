@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +41,58 @@ func TestHelp(t *testing.T) {
 			if s.Usage == "" || s.Action == nil {
 				t.Errorf("weave %s %s has no Usage or no Action", v.Name, s.Name)
 			}
+		}
+	}
+}
+
+// The overview begins with the common commands.
+func TestOverviewOrder(t *testing.T) {
+	lists := commandLists(newApp((&invocation{}).verbs(), nil).VisibleCommands())
+	var first []string
+	for _, r := range lists[0].Rows {
+		first = append(first, r.Left)
+	}
+	if !slices.Equal(first, commonVerbs) {
+		t.Errorf("the overview begins with %v, want %v", first, commonVerbs)
+	}
+	for _, l := range lists {
+		for _, r := range l.Rows {
+			if (r.Left == "policy" || r.Left == "client") && l.Heading != "Access" {
+				t.Errorf("%s is listed under %q, want Access", r.Left, l.Heading)
+			}
+		}
+	}
+}
+
+// Every way to ask for help prints it to standard output and succeeds, also where weave finds no state directory.
+func TestRequestedHelp(t *testing.T) {
+	t.Setenv("HOME", "")
+	asks := func(want string, args ...string) {
+		t.Helper()
+		var out, errs strings.Builder
+		inv := invocation{stdout: &out, stderr: &errs}
+		if code := inv.run(t.Context(), args); code != 0 || errs.Len() > 0 || out.String() != want {
+			t.Errorf("weave %s: exit code %d, standard error %.80q, standard output %.80q; want 0, nothing and %.80q", args, code, &errs, &out, want)
+		}
+	}
+	app := newApp((&invocation{}).verbs(), nil)
+	for _, line := range []string{"help", "--help", "-h", "help --help", "help -h"} {
+		asks(overview(app), strings.Fields(line)...)
+	}
+	for _, v := range app.Commands {
+		want := helpOn(v)
+		if asks(want, "help", v.Name); v.Name == "help" {
+			continue
+		}
+		if asks(want, v.Name, "--help"); findFlag(v.Flags, "h") == nil { // -h may be the option for a host name
+			asks(want, v.Name, "-h")
+		}
+		if len(v.Subcommands) > 0 {
+			asks(want, v.Name, "help")
+		}
+		for _, s := range v.Subcommands {
+			asks(want, v.Name, s.Name, "--help")
+			asks(want, "help", v.Name, s.Name)
 		}
 	}
 }

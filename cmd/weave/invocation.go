@@ -124,45 +124,33 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 		}
 		return &exitError{codeFailed, text}
 	}
-	var err error
-	if inv.dirs, err = findDirs(); err != nil && verb != "lab" { // a lab has no directories
-		return err
-	}
 	v := app.Command(verb)
 	if v == nil {
 		return unknownVerb(app, verb)
 	}
 	line, err := normalize(v, rest)
 	if errors.Is(err, flag.ErrHelp) {
-		return inv.showHelp(helpOn(v))
+		return inv.print(helpOn(v), nil)
 	}
 	if err != nil {
+		return err
+	}
+	if inv.dirs, err = findDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err
 	}
 	return app.RunContext(ctx, line)
 }
 
-// help prints the help of the named command, or the overview.
+// help prints the help of the named command, or the overview, to standard output.
 func (inv *invocation) help(app *cli.App, args []string) error {
-	if len(args) == 0 {
-		return inv.showHelp(overview(app))
+	if len(args) == 0 || isHelpFlag(args[0]) {
+		return inv.print(overview(app), nil)
 	}
 	v := app.Command(args[0])
 	if v == nil {
 		return unknownVerb(app, args[0])
 	}
-	return inv.showHelp(helpOn(v))
-}
-
-// showHelp writes help to standard error, as Weave Net's script did. If a user at a terminal pipes the output to a pager or grep, the help
-// goes to standard output instead.
-func (inv *invocation) showHelp(text string) error {
-	out := inv.stderr
-	if isTerminal(inv.stderr) && !isTerminal(inv.stdout) {
-		out = inv.stdout
-	}
-	_, err := io.WriteString(out, text)
-	return err
+	return inv.print(helpOn(v), nil)
 }
 
 // outcome maps an error to the exit code and the text on stderr that Weave Net's users expect.

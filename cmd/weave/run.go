@@ -37,7 +37,7 @@ func (inv *invocation) runVerb() *cli.Command {
 
 // isOldRun reports whether the arguments of run are those of Weave Net's removed command, which ran a container.
 func isOldRun(args []string) bool {
-	return !slices.Contains(args, "--") && !slices.Equal(args, []string{"--help"})
+	return !slices.Contains(args, "--") && (len(args) != 1 || !isHelpFlag(args[0]))
 }
 
 func (inv *invocation) runProgram(c *cli.Context) error {

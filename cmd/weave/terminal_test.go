@@ -90,17 +90,3 @@ func TestMessagesByReader(t *testing.T) {
 		t.Errorf("a terminal got %q, %v", got, err)
 	}
 }
-
-// `weave help | less` shows the help, and a script finds it on standard error.
-func TestHelpForAPager(t *testing.T) {
-	_, terminal := openTerminal(t)
-	var out, errs strings.Builder
-	inv := invocation{stdout: &out, stderr: terminal}
-	if err := inv.showHelp("help"); err != nil || out.String() != "help" {
-		t.Errorf("a pager got %q, %v", &out, err)
-	}
-	inv = invocation{stdout: &out, stderr: &errs}
-	if err := inv.showHelp("help"); err != nil || errs.String() != "help" || out.String() != "help" {
-		t.Errorf("a script got %q and %q, %v", &out, &errs, err)
-	}
-}

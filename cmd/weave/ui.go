@@ -19,7 +19,7 @@ const openerTimeout = 2 * time.Second
 
 func (inv *invocation) uiVerb() *cli.Command {
 	return &cli.Command{
-		Name: "ui", Usage: "print the address of the page that shows the network", Action: inv.ui,
+		Name: "ui", Usage: "print the address of the web page that shows the network", Action: inv.ui,
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "open", Usage: "open it with $BROWSER or xdg-open"},
 			&cli.BoolFlag{Name: "no-open", Usage: "only print it"},

@@ -17,6 +17,7 @@ func (inv *invocation) verbs() []*cli.Command {
 		under("Peers", inv.peerVerbs()...),
 		under("Containers", inv.containerVerbs()...),
 		under("Host and network", inv.hostVerbs()...),
+		under("Access", inv.accessVerbs()...),
 		under("Names", inv.nameVerbs()...),
 		under("Testing", inv.labVerb(applyToLab)),
 		under("Status", inv.reportVerbs()...),
@@ -56,7 +57,7 @@ func (inv *invocation) daemonVerbs() []*cli.Command {
 		inv.kubeVerb(),
 		{Name: "stop", Usage: "stop the daemon; containers keep their interfaces", Action: inv.stop},
 		{
-			Name: "reset", Usage: "stop it, and remove everything that weave made on this host", Action: inv.reset,
+			Name: "reset", Usage: "stop the daemon, and remove everything that weave made on this host", Action: inv.reset,
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "force", Usage: "even if the daemon is down and cannot hand over its addresses"}},
 		},
 		{
@@ -106,8 +107,6 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Name: "password", Usage: "change the network's password while it works", Subcommands: inv.passwordVerbs(),
 			Flags: []cli.Flag{&cli.StringFlag{Name: "file", Usage: "`file` with the password to add or retire; - is standard input"}},
 		},
-		{Name: "policy", Usage: "say who may talk to whom on the network", Subcommands: inv.policyVerbs()},
-		inv.clientVerb(),
 	}
 }
 
@@ -138,7 +137,7 @@ func (inv *invocation) containerVerbs() []*cli.Command {
 			Name: "env", Usage: "print shell commands that point docker to the proxy: eval $(weave env)", Action: inv.env,
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "restore", Usage: "print commands that undo this"}},
 		},
-		{Name: "config", Usage: "print the option that does the same: docker $(weave config) ps", Action: inv.config},
+		{Name: "config", Usage: "print the option that points docker to the proxy: docker $(weave config) ps", Action: inv.config},
 		{Name: "docker-bridge-ip", Usage: "print the address of Docker's bridge", Action: inv.dockerBridgeIP},
 		{
 			Name: "setup-podman", Usage: "make Podman attach its containers, and know networks of weave", Action: inv.setupPodman,
@@ -178,7 +177,7 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 			},
 		},
 		{
-			Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove these addresses", Action: inv.hide,
+			Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove the addresses that 'weave expose' gave this host", Action: inv.hide,
 			Flags: []cli.Flag{
 				&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
 				&cli.StringSliceFlag{Name: "import", Usage: "the same of an imported `port`"},
@@ -196,6 +195,13 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 		},
 		{Name: "dial", ArgsUsage: "<name>|<ip> <port>", Usage: "check whether a TCP port in the network answers", Action: inv.dial},
 		{Name: "nc", ArgsUsage: "<name>|<ip> <port>", Usage: "connect standard input and output to a TCP port in the network", Action: inv.nc},
+	}
+}
+
+func (inv *invocation) accessVerbs() []*cli.Command {
+	return []*cli.Command{
+		{Name: "policy", Usage: "say who may talk to whom on the network", Subcommands: inv.policyVerbs()},
+		inv.clientVerb(),
 	}
 }
 
