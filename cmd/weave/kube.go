@@ -127,7 +127,7 @@ func (k *kubePod) run(ctx context.Context) error {
 		return err
 	}
 	if err := k.inv.dirs.prepare(); err != nil {
-		return err
+		return explainDenial(err)
 	}
 	if err := k.plan(ctx); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (k *kubePod) run(ctx context.Context) error {
 		// that still have their old MAC addresses cached could not reach them for half a minute.
 		k.fresh = true
 		if err := removeExisting(filepath.Join(cniConfDir, cniFile)); err != nil {
-			return err
+			return explainDenial(err)
 		}
 	}
 	defer alongside(ctx, k.followCluster)()
@@ -294,7 +294,8 @@ func (k *kubePod) followCluster(ctx context.Context) {
 	if k.fresh {
 		addon.AwaitPeers(ctx, client, k.peers)
 	}
-	plumbing := addon.CNIInstaller{Daemon: client, Cluster: k.cluster, Probe: k.probe, Log: k.log.With("part", "cni"), Install: k.installPlugin}
+	install := func() error { return explainDenial(k.installPlugin()) }
+	plumbing := addon.CNIInstaller{Daemon: client, Cluster: k.cluster, Probe: k.probe, Log: k.log.With("part", "cni"), Install: install}
 	plumbing.Run(ctx)
 }
 
@@ -320,6 +321,15 @@ func (k *kubePod) installPlugin() error {
 			"or the add-on that writes it from the cluster", preceding[0])
 	}
 	return err
+}
+
+// explainDenial adds the remedy to an error about the permissions of a node's directory. It returns other errors unchanged.
+func explainDenial(err error) error {
+	if !errors.Is(err, syscall.EACCES) {
+		return err
+	}
+	return fmt.Errorf("%w: if the directory does not belong to root, the container needs the capability DAC_OVERRIDE, "+
+		"which packaging/kubernetes/weave.yaml grants", err)
 }
 
 // awaitLocks waits until no other daemon holds the locks. During an update the previous pod runs until this one is ready.

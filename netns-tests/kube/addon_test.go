@@ -11,6 +11,7 @@ import (
 // One command installs the add-on in a cluster, and another removes it.
 func TestAddon(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "iptables"})
+	c.Nodes[1].disown(t)
 	before := c.traces(t)
 	c.install(t)
 	pods := c.deploy(t)

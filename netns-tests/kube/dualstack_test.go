@@ -10,16 +10,36 @@ import (
 )
 
 // This is the cluster that make test runs: dual-stack, with policies, and with a kube-proxy that masquerades sources outside the pod
-// ranges.
+// ranges. The second node's directories do not belong to root.
 func TestDualStack(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "nftables", PodRange: "10.244.0.0/16", PodRange6: "fd00:10:244::/56"})
 	old := c.leftOver(t, "10.244.0.1") // the first that would be allocated
+	c.Nodes[1].disown(t)
 	c.install(t)
 	friends, web := c.run(t, "friend"), c.run(t, "web")
 	t.Run("no address twice", func(t *testing.T) { c.distinct(t, slices.Concat([]pod{old}, friends, web)) })
 	t.Run("podCIDRs", func(t *testing.T) { c.inPodCIDRs(t, append(friends, web...)) })
 	t.Run("policy", func(t *testing.T) { c.friendsOnly(t, friends, web) })
 	t.Run("refused by the API server", c.refused)
+	t.Run("directories keep their owner", c.Nodes[1].disowned)
+}
+
+// nodeDirs lists the directories of a node that the add-on mounts.
+const nodeDirs = "/opt/cni/bin /etc/cni/net.d /var/lib/cni /run/netns"
+
+// disown gives the node's directories to another user, as Kubespray does with those of CNI. Their mode admits no other user.
+func (n *Node) disown(t *testing.T) {
+	t.Helper()
+	must(t, outcome(n.Run("sh", "-ec", "mkdir -p $0; chown -R 990:990 $0; chmod 700 $0", nodeDirs)))
+}
+
+// disowned checks that the directories still have the owner and the mode that disown set.
+func (n *Node) disowned(t *testing.T) {
+	for dir := range strings.FieldsSeq(nodeDirs) {
+		if r := n.Run("stat", "-c", "%u:%g %a", dir); r.Stdout != "990:990 700\n" {
+			t.Errorf("want the owner 990:990 and the mode 700: %v", r)
+		}
+	}
 }
 
 // leftOver registers a pod that holds ip, as if it had outlived an earlier installation. No node runs it; TestReinstall uses real pods.

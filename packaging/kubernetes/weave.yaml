@@ -151,8 +151,9 @@ spec:
             capabilities:
               drop: [ALL]
               # NET_ADMIN for interfaces, routes and the packet filter; NET_RAW to send raw packets; SYS_ADMIN for pods' network namespaces
-              # and sysctls.
-              add: [NET_ADMIN, NET_RAW, SYS_ADMIN]
+              # and sysctls; DAC_OVERRIDE for CNI directories that do not belong to root, as with Kubespray. An init container would not
+              # do: weave writes there once the node is connected, when a file goes missing, and when the add-on is deleted.
+              add: [NET_ADMIN, NET_RAW, SYS_ADMIN, DAC_OVERRIDE]
             appArmorProfile: {type: Unconfined} # other profiles forbid the mount that makes sysctls writable
             seLinuxOptions: {type: spc_t}
           volumeMounts:
