@@ -20,10 +20,11 @@ import (
 //go:embed completion
 var completionScripts embed.FS
 
-const (
-	completionTimeout = time.Second // for the daemon's answer, while the user waits
-	completeFiles     = ":files"    // makes the shell complete file names
-)
+// completionTimeout bounds the wait for the daemon's answer, because the user waits too. Tests raise it.
+var completionTimeout = time.Second
+
+// completeFiles makes the shell complete file names.
+const completeFiles = ":files"
 
 // A proposal is a candidate word with its description.
 type proposal struct{ word, meaning string }

@@ -25,8 +25,10 @@ const (
 	hookTimeout    = 30                     // seconds that the runtime waits for the hook
 	addressTimeout = 10 * time.Second       // for an address; meanwhile Podman locks the container, which blocks `podman ps`
 	hookPoll       = 200 * time.Millisecond // between attempts to reach the daemon during boot
-	labelsTimeout  = 2 * time.Second        // for the engine's answer, while the container waits
 )
+
+// labelsTimeout bounds the wait for the engine's answer, because the container waits too. Tests raise it.
+var labelsTimeout = 2 * time.Second
 
 // stageLater is not an OCI stage. It selects the detached process that continues after the hook has ended.
 const stageLater = "later"

@@ -10,6 +10,7 @@ import (
 )
 
 func TestEventInFile(t *testing.T) {
+	t.Parallel()
 	id, other := strings.Repeat("ab", 32), strings.Repeat("cd", 32)
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	at := func(n int) time.Time { return began.Add(time.Duration(n) * time.Second) }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 )
@@ -18,6 +20,7 @@ import (
 func TestMain(m *testing.M) {
 	keepMainThread()
 	os.Setenv("GORACE", noExitPause)
+	completionTimeout, labelsTimeout = testTimeout, testTimeout
 	testscript.Main(m, map[string]func(){
 		"weave":      main,
 		"weave-fake": func() { os.Exit(mainWith(runFakeNode, resetFakeNode)) },
@@ -35,6 +38,7 @@ const noExitPause = "atexit_sleep_ms=0"
 //	unexposed WORD        fail when the command line of the daemon or its supervisor has the word
 //	await LINE ARG…       repeat `weave-fake ARG…` until its output is that line
 func TestScript(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", "script"),
 		Setup: func(env *testscript.Env) error {
@@ -109,14 +113,26 @@ func scriptUnexposed(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// scriptAwait polls: each try is a process, so there is no sleep.
 func scriptAwait(ts *testscript.TestScript, _ bool, args []string) {
-	for range 1000 {
-		if err := ts.Exec("weave-fake", args[1:]...); err == nil && ts.ReadFile("stdout") == args[0]+"\n" {
-			return
+	await(ts, func(context.Context) error {
+		if err := ts.Exec("weave-fake", args[1:]...); err != nil || ts.ReadFile("stdout") != args[0]+"\n" {
+			return fmt.Errorf("got %q, %v; want %q", ts.ReadFile("stdout"), err, args[0])
 		}
+		return nil
+	})
+}
+
+// testTimeout bounds the wait for something that must happen. It allows for a busy machine, and costs nothing in a test that passes.
+const testTimeout = time.Minute
+
+// await calls check until it returns nil. It fails the test or the script after testTimeout.
+func await(t interface{ Fatalf(string, ...any) }, check func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	var err error
+	if !pollUntil(ctx, pollInterval, func() bool { err = check(ctx); return err == nil }) {
+		t.Fatalf("after %v: %v", testTimeout, err)
 	}
-	ts.Fatalf("never said %q", args[0])
 }
 
 // stopAll ends what a failed script left running.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"net"
 	"os"
 	"os/exec"
@@ -55,7 +56,7 @@ func (w words) next(timeout time.Duration) string {
 
 func (w words) expect(want string) {
 	w.t.Helper()
-	if got := w.next(20 * time.Second); got != want {
+	if got := w.next(testTimeout); got != want {
 		w.t.Fatalf("the service manager heard %q, want %q", got, want)
 	}
 }
@@ -87,6 +88,7 @@ func underManager(t *testing.T, w words, nickname string, env ...string) *exec.C
 
 // The daemon notifies the service manager when it is ready, while it is alive, and when it stops.
 func TestServiceManagerIsInformed(t *testing.T) {
+	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=300000")
 	w.expect(notifyReady)
@@ -95,9 +97,9 @@ func TestServiceManagerIsInformed(t *testing.T) {
 	if err := daemon.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	word := w.next(20 * time.Second)
+	word := w.next(testTimeout)
 	for word == notifyWatchdog {
-		word = w.next(20 * time.Second)
+		word = w.next(testTimeout)
 	}
 	if word != notifyStopping {
 		t.Errorf("at its end the daemon said %q", word)
@@ -109,6 +111,7 @@ func TestServiceManagerIsInformed(t *testing.T) {
 
 // Without a watchdog the daemon reports READY once. It ignores a watchdog that is meant for another process.
 func TestServiceManagerWithoutWatchdog(t *testing.T) {
+	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=3000", "WATCHDOG_PID=1")
 	w.expect(notifyReady)
@@ -123,18 +126,26 @@ func TestServiceManagerWithoutWatchdog(t *testing.T) {
 
 // A daemon does not report READY before it is ready.
 func TestServiceManagerWaits(t *testing.T) {
+	t.Parallel()
 	w := listenForNotify(t)
-	underManager(t, w, "unready")
-	if word := w.next(time.Second); word != "" {
+	daemon := underManager(t, w, "unready")
+	client := api.NewClient(filepath.Join(filepath.Dir(w.socket), api.SocketName))
+	await(t, func(ctx context.Context) error {
+		_, err := client.Instance(ctx)
+		return err
+	})
+	if word := w.next(5 * pollInterval); word != "" {
 		t.Errorf("a daemon that is not ready said %q", word)
 	}
-	if _, err := api.NewClient(filepath.Join(filepath.Dir(w.socket), api.SocketName)).Instance(t.Context()); err != nil {
-		t.Errorf("the daemon should run all the same: %v", err)
+	if err := daemon.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
 	}
+	w.expect(notifyStopping)
 }
 
 // A daemon keeps the lock in its state directory although it polls its own socket while that is missing.
 func TestServiceKeepsItsLock(t *testing.T) {
+	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=30000")
 	w.expect(notifyReady)

@@ -69,6 +69,7 @@ func times(n int, args ...string) [][]string {
 }
 
 func TestSupervisorBacksOff(t *testing.T) {
+	t.Parallel()
 	s := newStage(true, append(times(11, "exit", "1"), []string{"exit", "0"})...)
 	if err := s.run(t.Context()); err != nil {
 		t.Fatal(err)
@@ -84,6 +85,7 @@ func TestSupervisorBacksOff(t *testing.T) {
 }
 
 func TestSupervisorForgivesSteadyDaemons(t *testing.T) {
+	t.Parallel()
 	s := newStage(true, append(times(3, "exit", "1"), []string{"exit", "0"})...)
 	s.lasted = []time.Duration{0, 0, steadyTime}
 	if err := s.run(t.Context()); err != nil {
@@ -95,6 +97,7 @@ func TestSupervisorForgivesSteadyDaemons(t *testing.T) {
 }
 
 func TestSupervisorGivesUp(t *testing.T) {
+	t.Parallel()
 	before := newStage(false, []string{"exit", "3"})
 	if err := before.run(t.Context()); err == nil || len(before.again) != 1 {
 		t.Errorf("death before ready: %v, %d runs", err, len(before.again))
@@ -114,6 +117,7 @@ func TestSupervisorGivesUp(t *testing.T) {
 
 // A cancelled supervisor stops its daemon first.
 func TestSupervisorStops(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	s := newStage(true)
 	s.command = func(bool) *exec.Cmd {
@@ -184,6 +188,7 @@ func lockInChild(t *testing.T, path, place string) (said string, release func())
 }
 
 func TestLock(t *testing.T) {
+	t.Parallel()
 	path := t.TempDir() + "/weave.lock"
 	if pids, err := lockHolders(path); len(pids) != 0 || err != nil {
 		t.Fatalf("no file: %v, %v", pids, err)
@@ -218,6 +223,7 @@ func TestLock(t *testing.T) {
 
 // Commands find the run directory of the daemon that holds the state directory. A second daemon does not use the first one's.
 func TestDaemonRun(t *testing.T) {
+	t.Parallel()
 	base := t.TempDir()
 	d := dirs{state: base + "/state", run: base + "/run"}
 	for _, dir := range []string{d.state, d.run} {

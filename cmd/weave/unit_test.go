@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/urfave/cli/v2"
@@ -170,6 +169,7 @@ func TestPasswordSources(t *testing.T) {
 }
 
 func TestLogIsBounded(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "weave.log")
 	const limit = 1000
 	log, err := openLog(path, limit, false)
@@ -243,13 +243,14 @@ func TestListening(t *testing.T) {
 
 // log -f continues in the new file after a rotation.
 func TestFollowLog(t *testing.T) {
+	t.Parallel()
 	d := dirs{state: t.TempDir(), run: t.TempDir()}
 	l, err := openLog(d.logPath(), 10, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	ctx, stop := context.WithTimeout(context.Background(), time.Minute)
+	ctx, stop := context.WithTimeout(context.Background(), testTimeout)
 	defer stop()
 	in, out := io.Pipe()
 	ended := make(chan error, 1)
