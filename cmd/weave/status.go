@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"strings"
 
@@ -148,33 +147,16 @@ func (s statusQuery) json(v any) string {
 	return string(text) + "\n"
 }
 
-// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. An unknown name is reported on standard
-// error and is no failure, because scripts use ps to ask whether a container is attached.
+// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. An unknown name is only a warning.
 func (inv *invocation) ps(c *cli.Context) error {
 	if c.Bool("all-hosts") || c.Bool("json") {
 		return inv.psFromSurvey(c)
 	}
 	text, err := inv.client().Containers(c.Context, c.Args().Slice(), inv.onTerminal())
-	if _, refused := errors.AsType[*api.StatusError](err); refused && c.NArg() > 0 {
-		return inv.psOfEach(c.Context, c.Args().Slice())
-	}
 	if code, _ := inv.outcome(err); code == codeNoDaemon && !inv.dirs.launched() && inv.otherDaemonHint() == "" {
 		return nil
 	}
 	return inv.print(text, err)
-}
-
-// psOfEach asks for one name at a time, because the daemon refuses a whole request for one name that it cannot resolve.
-func (inv *invocation) psOfEach(ctx context.Context, names []string) error {
-	for _, name := range names {
-		text, err := inv.client().Containers(ctx, []string{name}, false)
-		if refusal, ok := errors.AsType[*api.StatusError](err); ok {
-			inv.say(refusal.Text)
-		} else if err := inv.print(text, err); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // psFromSurvey lists the containers of all hosts, or those of this one as JSON. It treats unknown names as ps does.
@@ -194,7 +176,7 @@ func (inv *invocation) psFromSurvey(c *cli.Context) error {
 	err = inv.print(text, nil)
 	for _, name := range unknown {
 		_, why := survey.FindContainer(name)
-		inv.say(why.Error())
+		inv.warn("%v", why)
 	}
 	return err
 }

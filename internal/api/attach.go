@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -34,17 +35,36 @@ func addressRoute[R any](parse func(url.Values) (R, error), act func(context.Con
 	}
 }
 
+// containersNamed returns the containers of each name, and the reason for each name that is refused.
+func (s *Server) containersNamed(ctx context.Context, names []string) (all []Container, refusals []string, err error) {
+	if len(names) == 0 {
+		all, err = s.backends.Attacher.Containers(ctx, nil)
+		return all, nil, err
+	}
+	for _, name := range names {
+		found, err := s.backends.Attacher.Containers(ctx, []string{name})
+		if refusal, ok := errors.AsType[*StatusError](err); ok {
+			refusals = append(refusals, refusal.Text)
+		} else if err != nil {
+			return nil, nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, refusals, nil
+}
+
+// ps lists containers. An unknown name is a warning and no failure, because scripts ask this way whether a container is attached.
 func (s *Server) ps(r *http.Request) (response, error) {
 	names := r.Form["name"]
-	containers, err := s.backends.Attacher.Containers(r.Context(), names)
+	containers, refusals, err := s.containersNamed(r.Context(), names)
 	if r.Form.Get("show") != "names" {
 		for i := range containers {
 			containers[i].Name = ""
 		}
 	}
-	out := asText(RenderContainers(containers, len(names) > 0))
+	out := asText(RenderContainers(containers, len(names) > 0)).with(refusals)
 	if s.backends.Reporter != nil { // as warnings, because scripts parse the list
-		out.warnings = sharedTexts(s.backends.Reporter.Report().IPAM, names)
+		out.warnings = append(out.warnings, sharedTexts(s.backends.Reporter.Report().IPAM, names)...)
 	}
 	return out, err
 }
