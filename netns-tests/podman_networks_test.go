@@ -265,7 +265,7 @@ func TestPodmanNetworksFiles(t *testing.T) {
 	generated := good(t, m.RunEnv([]string{"QUADLET_UNIT_DIRS=/run/q"}, "", "/usr/libexec/podman/quadlet", "--dryrun"))
 	for line := range strings.Lines(generated) { // run the generated commands without systemd
 		if command, ok := strings.CutPrefix(strings.TrimSpace(line), "ExecStart="); ok {
-			command = strings.NewReplacer("%t", "/run", "%N", "web", "--sdnotify=conmon", "", "--cgroups=split", "").Replace(command)
+			command = strings.NewReplacer("%t", "/run", "%N", "web", "--sdnotify=conmon", "", "--cgroups=split", "", `\x20`, " ").Replace(command)
 			good(t, m.Run("sh", "-c", command))
 		}
 	}

@@ -93,7 +93,7 @@ func process(b *bench) {
 			b.Errorf("%s: the network namespace of process %d is %s, want %s", name, c.PID, got, inside)
 		}
 		if c.Sandbox != "" {
-			if got := "net:[" + b.host("stat", "-c", "%i", c.Sandbox) + "]"; got != inside {
+			if got := "net:[" + b.host("stat", "-L", "-c", "%i", c.Sandbox) + "]"; got != inside {
 				b.Errorf("%s: %s is %s, want %s", name, c.Sandbox, got, inside)
 			}
 		}
