@@ -3,7 +3,6 @@
 //
 //	go test ./netns-tests                     builds weave and runs everything
 //	WEAVE_BIN=bin/weave go test ./netns-tests -run TestTraffic -v
-//	WEAVE_RELEASES=DIR go test ./netns-tests  finds earlier releases as DIR/weave-COMMIT instead of building them
 //	WEAVE_LAB_RACE=1 go test ./netns-tests    with the race detector in the daemons too
 //
 // The tests need user namespaces and access to /dev/net/tun, but neither root nor a network. A test that lacks a prerequisite is skipped

@@ -76,8 +76,5 @@ func namedNS(t *testing.T, name string) *lab.NS {
 			fixedNames.Unlock()
 		})
 	}
-	n, err := lab.NewNS(name, name)
-	must(t, err)
-	t.Cleanup(func() { _ = n.Close() }) // the test may have closed it
-	return n
+	return resident(t, name)
 }

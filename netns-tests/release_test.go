@@ -2,7 +2,6 @@ package netnstests
 
 import (
 	"bytes"
-	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -12,10 +11,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -49,44 +48,18 @@ func recordState(t *testing.T, from, release, name string) {
 
 var record = flag.Bool("record", false, "write what testdata has of a release; WEAVE_BIN is that release, and -run names its subtest")
 
-// releaseBinary returns the program of a release, or skips the test. It looks in the directory WEAVE_RELEASES, or else builds the program
-// into the user's cache once. The test's name must contain "Release", by which scripts select the tests that need such a program.
+// releaseBinary returns the program of a release, or skips the test if it cannot be built.
 func releaseBinary(t *testing.T, release string) string {
 	t.Helper()
-	if name, _, _ := strings.Cut(t.Name(), "/"); !strings.Contains(name, "Release") {
-		t.Fatalf(`%s runs an earlier release, so its name must contain "Release"`, name)
-	}
-	find := buildRelease
-	if dir := os.Getenv("WEAVE_RELEASES"); dir != "" {
-		find = func(release string) (string, error) { return exec.LookPath(filepath.Join(dir, "weave-"+release)) }
-	}
-	bin, err := find(release)
+	inGroup(t, releaseTests, "tests with earlier releases run in make test-more")
+	var stderr bytes.Buffer
+	cmd := exec.Command("../scripts/release.sh", release)
+	cmd.Stderr = &stderr
+	path, err := cmd.Output()
 	if err != nil {
-		t.Skipf("the release %s is not available: %v", release, err)
+		skip.Because(t, "the release", release, "cannot be built:", stderr.String())
 	}
-	return bin
-}
-
-// building lets parallel tests wait for one build instead of repeating it.
-var building sync.Mutex
-
-// buildRelease builds the program of a release from the history, unless the user's cache has it, and returns its path.
-func buildRelease(release string) (string, error) {
-	building.Lock()
-	defer building.Unlock()
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
-	}
-	bin := filepath.Join(cache, "weave", "releases", "weave-"+release)
-	if _, err := os.Stat(bin); err == nil {
-		return bin, nil
-	}
-	partial := bin + "." + rand.Text() // another run may build it too
-	if out, err := exec.Command("../scripts/release.sh", release, partial).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("scripts/release.sh: %w: %s", err, bytes.TrimSpace(out))
-	}
-	return bin, os.Rename(partial, bin)
+	return strings.TrimSpace(string(path))
 }
 
 // resident creates a namespace with the given name, which parallel tests must not use.

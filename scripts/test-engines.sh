@@ -13,7 +13,7 @@ fi
 cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
 root=$(scripts/current-root.sh)
 
-mkdir -p "$cache"
+mkdir -p "$cache/releases"
 tmp=$(mktemp -d "$cache/run.XXXXXX") # on a disk, as the engines' storage requires
 trap 'rm -rf --one-file-system "$tmp"' EXIT
 mkdir "$tmp/root" "$tmp/disk"
@@ -42,12 +42,14 @@ inside() {
     mount --bind "$tmp/disk" var/tmp
     mount --bind "$tree" weave
     mount -o remount,bind,ro weave
-    mkdir run/bin
+    mkdir -p run/bin root/.cache/weave/releases
+    mount --bind "$tmp/../releases" root/.cache/weave/releases
     cp "$tests" opt/tests
     cp "$weave" opt/weave
     pivot_root . old
     cd /weave/netns-tests
     umount -l /old
+    unset XDG_CACHE_HOME
     export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/tmp WEAVE_BIN=/opt/weave WEAVE_ROUND=all
     echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)" >&2
     exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$@"

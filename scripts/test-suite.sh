@@ -18,7 +18,7 @@ engine=$(scripts/test-group.sh engine)
 release=$(scripts/test-group.sh release)
 crowd=$(scripts/test-group.sh crowd)
 # These tests on engines try every command or every combination, and take as long as all others together.
-exhaustive='Round$|WaysIn$|DockerSwarm'
+exhaustive='Round$|WaysIn$|DockerSwarm|^TestEngines$'
 # Podman has network plugins from 4.5 on, and a CNI backend before 5.
 newPodman='^TestPodmanNetworks' oldPodman='^TestPodmanWithCNI'
 # Cores use nothing outside their process, so the go command may reuse their results. Nothing can race in those that start no goroutine.

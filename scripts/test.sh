@@ -51,9 +51,8 @@ more)
   first=(netns-tests/exhaustive netns-tests/crowd) second=(netns-tests/older netns-tests/releases netns-tests/kube)
   [ "$(id -u)" -ne 0 ] || install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit
   # The tests' namespaces have no network to fetch modules from. The tests of a release that cannot be built are skipped.
-  export WEAVE_RELEASES=$tmp
   while read -r release; do
-    scripts/release.sh "$release" "$tmp/weave-$release"
+    scripts/release.sh "$release" >/dev/null
   done < <(sed -n 's/^\t[a-z]*Release *= "\(.*\)".*$/\1/p' netns-tests/release_test.go)
   ;;
 *)
