@@ -50,7 +50,7 @@ func inCode(t *testing.T, dir string, pattern *regexp.Regexp) map[string]bool {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && slices.Contains([]string{"netns-tests", "bench", "scripts", "enginetest", ".git"}, d.Name()) {
+		if d.IsDir() && slices.Contains([]string{"netns-tests", "bench", "scripts", "enginetest", "skip", ".git"}, d.Name()) {
 			return filepath.SkipDir
 		}
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
