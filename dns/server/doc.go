@@ -12,7 +12,10 @@
 //	query ─► cache ─► waitSlots ─► flights ─► Upstreams ─► servers
 //	                               (identical questions share one upstream query)
 //
-// A Server starts goroutines only inside Run, which waits for them. Its other methods are safe for concurrent use.
+// RunRelay serves one client that has a name server of its own. It answers the network's names, and passes all other messages to that server
+// unchanged.
+//
+// A Server starts goroutines only inside Run and RunRelay, which wait for them. Its other methods are safe for concurrent use.
 //
 // Package dns decides which names exist, and internal/node which addresses to listen on.
 package server

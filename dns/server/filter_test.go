@@ -12,6 +12,7 @@ import (
 func TestTold(t *testing.T) {
 	client := netip.MustParseAddr("10.48.0.9")
 	s := &Server{cfg: Config{Visible: func(client, a netip.Addr) bool { return netip.PrefixFrom(client, 20).Contains(a) }}}
+	w := &worker{s: s, client: client}
 	here, there := []byte{10, 48, 0, 1}, []byte{10, 32, 0, 1}
 	for _, c := range []struct {
 		name        string
@@ -23,16 +24,16 @@ func TestTold(t *testing.T) {
 		{"the last", bytes.Join([][]byte{there, here}, nil), here, dns.Answered},
 		{"none", there, nil, dns.Unknown},
 	} {
-		got := s.filter(client, dns.Answer{Verdict: dns.Answered, Addrs: c.addrs}, dns.TypeA)
+		got := w.filter(dns.Answer{Verdict: dns.Answered, Addrs: c.addrs}, dns.TypeA)
 		if got.Verdict != c.verdict || !bytes.Equal(got.Addrs, c.want) {
 			t.Errorf("%s: %+v", c.name, got)
 		}
 	}
 	targets := []dns.Target{{Name: "a", Addr: netip.AddrFrom4([4]byte(there))}, {Name: "b", Addr: netip.AddrFrom4([4]byte(here))}}
-	if got := s.filter(client, dns.Answer{Verdict: dns.Answered, Targets: targets}, dns.TypeSRV); len(got.Targets) != 1 || got.Targets[0].Name != "b" {
+	if got := w.filter(dns.Answer{Verdict: dns.Answered, Targets: targets}, dns.TypeSRV); len(got.Targets) != 1 || got.Targets[0].Name != "b" {
 		t.Errorf("targets: %+v", got)
 	}
-	if got := (&Server{}).filter(client, dns.Answer{Verdict: dns.Answered, Addrs: there}, dns.TypeA); len(got.Addrs) != 4 {
+	if got := (&worker{s: &Server{}}).filter(dns.Answer{Verdict: dns.Answered, Addrs: there}, dns.TypeA); len(got.Addrs) != 4 {
 		t.Errorf("without a rule: %+v", got)
 	}
 }

@@ -106,11 +106,12 @@ func (s *Server) Run(ctx context.Context, packets []net.PacketConn, streams []ne
 
 // worker holds one goroutine's buffers for answering queries.
 type worker struct {
-	s      *Server
-	client netip.Addr
-	q      query
-	out    []byte
-	order  [maxAddresses]uint16
+	s       *Server
+	client  netip.Addr
+	visible func(client, a netip.Addr) bool // replaces Config.Visible, unless it is nil
+	q       query
+	out     []byte
+	order   [maxAddresses]uint16
 }
 
 // respond answers one message in at most limit bytes. A limit of 0 means the client's UDP size. If forward is true, the answer is not
@@ -135,7 +136,7 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		return w.out, false
 	}
 	all := w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype)
-	a := w.s.filter(w.client, all, w.q.qtype)
+	a := w.filter(all, w.q.qtype)
 	if a.Verdict != all.Verdict { // hidden from the client, but names below it may exist
 		a.Verdict = w.s.cfg.Index.Absent(w.s.cfg.Domain, w.q.name)
 	}
@@ -260,11 +261,15 @@ func (s *Server) recovers(ctx context.Context, what string, err error) bool {
 }
 
 // filter removes the addresses that the client may not see from an answer. It allocates only if it removes one.
-func (s *Server) filter(client netip.Addr, a dns.Answer, qtype uint16) dns.Answer {
-	if s.cfg.Visible == nil || a.Verdict != dns.Answered {
+func (w *worker) filter(a dns.Answer, qtype uint16) dns.Answer {
+	client, sees := w.client, w.visible
+	if sees == nil {
+		sees = w.s.cfg.Visible
+	}
+	if sees == nil || a.Verdict != dns.Answered {
 		return a
 	}
-	hidden := func(t dns.Target) bool { return !s.cfg.Visible(client, t.Addr) }
+	hidden := func(t dns.Target) bool { return !sees(client, t.Addr) }
 	if slices.ContainsFunc(a.Targets, hidden) {
 		if a.Targets = slices.DeleteFunc(slices.Clone(a.Targets), hidden); len(a.Targets) == 0 {
 			return dns.Answer{Verdict: dns.Unknown}
@@ -274,7 +279,7 @@ func (s *Server) filter(client netip.Addr, a dns.Answer, qtype uint16) dns.Answe
 	var kept []byte
 	for i := 0; i+size <= len(a.Addrs); i += size {
 		one, _ := netip.AddrFromSlice(a.Addrs[i : i+size])
-		switch visible := s.cfg.Visible(client, one); {
+		switch visible := sees(client, one); {
 		case visible && kept != nil:
 			kept = append(kept, a.Addrs[i:i+size]...)
 		case !visible && kept == nil:

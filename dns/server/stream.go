@@ -55,9 +55,7 @@ func (s *Server) serveStream(ctx context.Context, c net.Conn) {
 	send := func(msg []byte) bool {
 		mu.Lock()
 		defer mu.Unlock()
-		_ = c.SetWriteDeadline(time.Now().Add(streamIdle))
-		_, err := c.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(msg))), msg...))
-		return err == nil
+		return writeFrame(c, msg) == nil
 	}
 	for {
 		msg, err := readFrame(c)
@@ -86,6 +84,13 @@ func (s *Server) serveStream(ctx context.Context, c net.Conn) {
 			}
 		})
 	}
+}
+
+// writeFrame sends a message with its length. It calls Write once, so concurrent messages on a kernel socket do not interleave.
+func writeFrame(c net.Conn, msg []byte) error {
+	_ = c.SetWriteDeadline(time.Now().Add(streamIdle))
+	_, err := c.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(msg))), msg...))
+	return err
 }
 
 func readFrame(c net.Conn) ([]byte, error) {
