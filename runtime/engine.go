@@ -36,6 +36,11 @@ type Endpoint struct {
 	Aliases []string
 }
 
+// Predefined reports whether a network is one of those that Docker always has. Docker resolves no names in them.
+func Predefined(network string) bool {
+	return network == "bridge" || network == "host" || network == "none"
+}
+
 // OnHost reports whether the container uses the host's network namespace, which cannot be attached.
 func (c Container) OnHost() bool { return c.NetworkMode == "host" }
 
@@ -84,10 +89,12 @@ const (
 	Removed
 	// Renamed means that the container has a new name.
 	Renamed
-	// Connected means that the container has joined one of the engine's networks that has a third-party driver.
+	// Connected means that the container has joined one of the engine's user-defined networks.
 	Connected
-	// NetworksChanged means that such a network has been created or removed. ID is the network's.
+	// NetworksChanged means that a network with a third-party driver has been created or removed. ID is the network's.
 	NetworksChanged
+	// Disconnected means that the container has left a user-defined network with one of the engine's own drivers.
+	Disconnected
 )
 
 // Event is a change of one container.
@@ -95,6 +102,7 @@ type Event struct {
 	Change  Change
 	ID      string
 	OldName string // of Renamed, if the engine reports it
+	Network string // of Disconnected: the name
 }
 
 // ErrNoContainer is wrapped in the error of Inspect and Kill if the engine does not know the container.

@@ -81,12 +81,13 @@ func (s *stream) subscribe(ctx context.Context) (none runtime.Stream[events.Mess
 
 // networkChanges maps the events of networks.
 var networkChanges = map[events.Action]runtime.Change{
-	events.ActionConnect: runtime.Connected,
-	events.ActionCreate:  runtime.NetworksChanged,
-	events.ActionDestroy: runtime.NetworksChanged,
+	events.ActionConnect:    runtime.Connected,
+	events.ActionDisconnect: runtime.Disconnected,
+	events.ActionCreate:     runtime.NetworksChanged,
+	events.ActionDestroy:    runtime.NetworksChanged,
 }
 
-// builtin lists the engines' own network drivers. Their events are ignored, because every container start causes one.
+// builtin lists the engines' own network drivers.
 var builtin = []string{"", "bridge", "host", "null", "none", "overlay", "macvlan", "ipvlan"}
 
 func filters() client.Filters {
@@ -103,12 +104,18 @@ func filters() client.Filters {
 // event converts a message. It returns false for irrelevant messages and duplicates.
 func (s *stream) event(m events.Message) (runtime.Event, bool) {
 	change, known := changes[m.Action]
-	id := m.Actor.ID
+	id, network := m.Actor.ID, ""
 	if m.Type == events.NetworkEventType {
-		if change, known = networkChanges[m.Action]; change == runtime.Connected {
-			id = m.Actor.Attributes["container"]
+		name, own := m.Actor.Attributes["name"], slices.Contains(builtin, m.Actor.Attributes["type"])
+		userDefined := name != "" && !runtime.Predefined(name)
+		switch change, known = networkChanges[m.Action]; change {
+		case runtime.Connected:
+			id, known = m.Actor.Attributes["container"], !own || userDefined
+		case runtime.Disconnected:
+			id, network, known = m.Actor.Attributes["container"], name, own && userDefined
+		default:
+			known = known && !own
 		}
-		known = known && !slices.Contains(builtin, m.Actor.Attributes["type"])
 	} else if m.Type != events.ContainerEventType {
 		known = false
 	}
@@ -122,5 +129,5 @@ func (s *stream) event(m events.Message) (runtime.Event, bool) {
 		}
 		s.seen[key] = true
 	}
-	return runtime.Event{Change: change, ID: id, OldName: strings.TrimPrefix(m.Actor.Attributes["oldName"], "/")}, true
+	return runtime.Event{Change: change, ID: id, Network: network, OldName: strings.TrimPrefix(m.Actor.Attributes["oldName"], "/")}, true
 }

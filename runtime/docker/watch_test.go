@@ -57,6 +57,28 @@ func TestWatchTellsWhatMatters(t *testing.T) {
 	}
 }
 
+func TestWatchNetworks(t *testing.T) {
+	t.Parallel()
+	var all []string
+	for _, action := range []string{"create", "connect", "disconnect"} {
+		for _, n := range [][2]string{{"bridge", "bridge"}, {"app", "bridge"}, {"front", "weavemesh"}} {
+			const format = `{"Type":"network","Action":%q,"Actor":{"ID":"n","Attributes":{"name":%q,"type":%q,"container":"in %[2]s"}},"timeNano":%[4]d}`
+			all = append(all, fmt.Sprintf(format+"\n", action, n[0], n[1], time.Now().Add(time.Hour).UnixNano()))
+		}
+	}
+	got, _ := enginetest.Collect(t.Context(), t, serve(t, &wire{answer: stream(all...)}))
+	want := []runtime.Event{
+		{Change: runtime.Watching, ID: "20.10"},
+		{Change: runtime.NetworksChanged, ID: "n"},
+		{Change: runtime.Connected, ID: "in app"},
+		{Change: runtime.Connected, ID: "in front"},
+		{Change: runtime.Disconnected, ID: "in app", Network: "app"},
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 // Docker answers before it subscribes the client, so the request must ask for past events.
 func TestWatchAsksForThePast(t *testing.T) {
 	before := time.Now()
