@@ -73,10 +73,16 @@ func TestProxiedWithoutAddress(t *testing.T) {
 	if r.RC != 0 || !strings.Contains(r.Stderr, "all addresses of 10.32.0.0/30 are in use") {
 		t.Error(r)
 	}
-	m.Run("timeout", "-s", "KILL", "1", "docker", "-H", "unix://"+proxySocket, "start", "late")
-	if line := firstProcess(m, "late"); !strings.HasPrefix(line, "/w/w") {
-		t.Errorf("without an address the container runs %q", line)
+	pid := good(t, m.Run("sh", "-c", "docker -H unix://"+proxySocket+" start late >/dev/null 2>&1 & echo $!"))
+	waits := func() error {
+		if line := firstProcess(m, "late"); !strings.HasPrefix(line, "/w/w") {
+			return fmt.Errorf("without an address the container runs %q", line)
+		}
+		return nil
 	}
+	eventually(t, settle, waits)
+	m.Run("kill", "-KILL", pid) // on a slow machine the proxy has already let the client go
+	must(t, waits())
 	good(t, m.Docker("rm", "-f", "second"))
 	runsProgram(t, m, "late")
 	if got := address(t, m, "late"); got != "10.32.0.2" && got != "10.32.0.1" {
