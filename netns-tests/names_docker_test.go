@@ -2,12 +2,9 @@ package netnstests
 
 import (
 	"fmt"
-	"net"
 	"regexp"
 	"strings"
 	"testing"
-
-	mdns "github.com/miekg/dns"
 
 	"weave.example/weave/netns-tests/lab"
 )
@@ -83,33 +80,28 @@ func TestNamesOfDockersContainers(t *testing.T) {
 	if r := m.Docker("exec", "plain", "nslookup", "member.weave.local"); strings.Contains(r.Stdout, "Name:") {
 		t.Errorf("a container that is to ask others finds names: %v", r)
 	}
-	good(t, m.Docker("run", "-d", "--name", "apart", "--dns", "10.99.0.77", lab.ImageName))
-	if r := m.Weave("attach", "apart"); r.RC != 0 || !strings.Contains(r.Stderr, "10.99.0.77") {
+	serveOutside(t, m.Host, "172.30.0.1", "192.0.2.81")
+	good(t, m.Docker("run", "-d", "--name", "apart", "--dns", "172.30.0.1", lab.ImageName))
+	if r := m.Weave("attach", "apart"); r.RC != 0 || r.Stderr != "" {
 		t.Errorf("attach of a container that asks another server: %v", r)
 	}
+	asked(map[string]string{"www.example.com": "192.0.2.81", "member.weave.local": names["member.weave.local"]}, "apart")
+	good(t, m.Docker("run", "-d", "--name", "cut", "--net", "none", "--dns", "10.99.0.77", lab.ImageName))
+	if r := m.Weave("attach", "cut"); r.RC != 0 || !strings.Contains(r.Stderr, "10.99.0.77") {
+		t.Errorf("attach of a container that asks a server without a route to it: %v", r)
+	}
+	good(t, m.Docker("run", "-d", "--name", "moved", "--label", "weave=true", lab.ImageName))
+	delete(names, "plain.weave.local") // it has no name any more
+	asked(names, "moved")
+	good(t, m.Docker("network", "connect", "app", "moved")) // switches it to Docker's embedded server
+	asked(names, "moved")
+	asked(map[string]string{"store": "172."}, "moved")
 }
 
 // answers runs a name server on a host. It resolves every name under example.com to addr, and no other names.
 func answers(t *testing.T, h *lab.Host, addr string) {
 	t.Helper()
-	var up net.PacketConn
-	must(t, h.Do(func() (err error) {
-		up, err = net.ListenPacket("udp4", h.IP+":53")
-		return err
-	}))
-	server := &mdns.Server{PacketConn: up, Handler: mdns.HandlerFunc(func(w mdns.ResponseWriter, q *mdns.Msg) {
-		r := new(mdns.Msg).SetReply(q)
-		switch {
-		case !strings.HasSuffix(q.Question[0].Name, ".example.com."):
-			r.Rcode = mdns.RcodeNameError
-		case q.Question[0].Qtype == mdns.TypeA:
-			rr, _ := mdns.NewRR(q.Question[0].Name + " 1 IN A " + addr)
-			r.Answer = []mdns.RR{rr}
-		}
-		_ = w.WriteMsg(r)
-	})}
-	go func() { _ = server.ActivateAndServe() }()
-	t.Cleanup(func() { _ = server.Shutdown() })
+	serveOutside(t, h, h.IP, addr)
 }
 
 // A process in its own network namespace resolves the network's names through the host's resolv.conf, also with rootless weave.

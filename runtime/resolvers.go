@@ -9,8 +9,8 @@ import (
 
 // Name servers that engines put into a container's resolv.conf.
 var (
-	// embedded is Docker's own server on user-defined networks. It forwards unknown names to the container's other servers, from within the
-	// container's namespace.
+	// embedded is Docker's own server on user-defined networks. It forwards unknown names to the container's other servers. Since Docker 28
+	// it asks the inherited ones from the host's namespace, where no rule in the container sees the queries.
 	embedded = netip.AddrFrom4([4]byte{127, 0, 0, 11})
 	// public servers replace the host's if those are loopback addresses, which a container cannot reach.
 	public = []netip.Addr{netip.AddrFrom4([4]byte{8, 8, 8, 8}), netip.AddrFrom4([4]byte{8, 8, 4, 4})}
@@ -21,11 +21,29 @@ var (
 // NamesUnknown is the warning for a container whose queries weave's name server cannot answer.
 const NamesUnknown = "does not find names of the network"
 
-// AsksHost is the reason given if Docker's embedded server forwards a container's queries from the host's namespace.
-const AsksHost = "its engine asks the host's own resolver, which learns the names by 'weave dns-setup'"
+// asksHost is the reason given if Docker's embedded server forwards a container's queries from the host's namespace.
+const asksHost = "its engine asks the host's own resolver, which learns the names by 'weave dns-setup'"
 
 // Embedded returns the address of Docker's embedded name server.
 func Embedded() netip.Addr { return embedded }
+
+// Relayable returns the IPv4 name servers in a container's resolv.conf(5), other than weave's.
+func Relayable(container string) (servers []netip.Addr) {
+	for _, a := range nameServers(container) {
+		if a.Is4() && !serviceRange.Contains(a) && !slices.Contains(servers, a) && len(servers) < maxServers {
+			servers = append(servers, a)
+		}
+	}
+	return servers
+}
+
+// maxServers is the number of servers in a resolv.conf that resolvers use.
+const maxServers = 3
+
+// Relayed reports whether weave relays the queries for an attachment's Resolvers: it answers the network's names, and passes the rest on to
+// the server that was asked. Otherwise weave's server answers all queries in their place. A list is relayed if it has Docker's embedded
+// server.
+func Relayed(resolvers []netip.Addr) bool { return slices.Contains(resolvers, embedded) }
 
 // Redirectable returns the name servers that a container has inherited from its host. Weave's server can answer in their place, because it
 // forwards unknown names to the host's servers. container is the container's resolv.conf(5), and hosts are the files that its engine may
@@ -45,7 +63,7 @@ func Redirectable(container string, hosts ...string) (servers []netip.Addr, why 
 			asked = host
 		}
 		if len(outside(asked)) == 0 {
-			return nil, AsksHost
+			return nil, asksHost
 		}
 	}
 	if len(host) == 0 {

@@ -36,7 +36,7 @@ type Attachment struct {
 	MTU            int            // bytes; 0 is DefaultMTU
 	Guarded        bool           `json:"-"`          // it may use only its own MAC address and addresses
 	Cached         bool           `json:"-"`          // its busy flows may skip the bridge
-	Resolvers      []netip.Addr   `json:",omitempty"` // name servers whose queries are redirected to weave's
+	Resolvers      []netip.Addr   `json:",omitempty"` // name servers whose queries weave gets first; see Relayed
 	Segment        uint16         `json:",omitempty"` // 0 is the common Ethernet; a namespace may be in several
 	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that were added automatically to IPv4 ones
 	Sites          []Site         `json:"-"`          // gets routes to these, see SitesFor

@@ -3,7 +3,6 @@ package netlink
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -35,51 +34,6 @@ func (s *namespace) redirect(step runtime.Step) error {
 	return s.routeServers(was, want, link)
 }
 
-// RedirectEarly redirects the queries of a namespace for these name servers before it has its interface. It reports false and changes
-// nothing if the namespace has another interface that is up: its programs may be using their servers.
-func (h *Host) RedirectEarly(t runtime.Target, servers []netip.Addr) (bool, error) {
-	s, err := h.enter(t)
-	if err != nil {
-		return false, err
-	}
-	defer s.Close()
-	links, err := netns.Retry(s.LinkList)
-	if err != nil || slices.ContainsFunc(links, func(l vnl.Link) bool { return l.Attrs().Flags&(net.FlagUp|net.FlagLoopback) == net.FlagUp }) {
-		return false, err
-	}
-	err = firewall.RedirectDNS(s.NS, nil, servers)
-	return err == nil, err
-}
-
-// UndoRedirect reverts RedirectEarly if the interface was never attached.
-func (h *Host) UndoRedirect(t runtime.Target, servers []netip.Addr) error {
-	s, err := h.enter(t)
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	return firewall.RedirectDNS(s.NS, servers, nil)
-}
-
-// ForgetQueries deletes a namespace's tracked UDP flows to these name servers that are not redirected. The kernel translates a flow at its
-// first packet, and resolvers retry from the same port.
-func (h *Host) ForgetQueries(t runtime.Target, servers []netip.Addr) error {
-	if len(servers) == 0 {
-		return nil
-	}
-	s, err := h.enter(t)
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	if count, _ := s.Sysctl("net/netfilter/nf_conntrack_count"); count == "0" { // a dump walks the table of all namespaces
-		return nil
-	}
-	return s.DeleteFlows(unix.AF_INET, func(f netns.Flow) bool {
-		return f.UDP && f.To.Port() == 53 && slices.Contains(servers, f.To.Addr()) && f.Target.Addr() != runtime.ServiceAddress()
-	})
-}
-
 // routeServers adds a route through link to each redirected server that has none. Without a route, programs could not send a query.
 func (s *namespace) routeServers(was, want []netip.Addr, link vnl.Link) error {
 	route := func(a netip.Addr) *vnl.Route {
@@ -94,7 +48,7 @@ func (s *namespace) routeServers(was, want []netip.Addr, link vnl.Link) error {
 		}
 	}
 	for _, a := range want {
-		if _, err := s.RouteGet(a.AsSlice()); err == nil || a.IsLoopback() {
+		if _, err := s.RouteGet(a.AsSlice()); err == nil {
 			continue
 		}
 		if err := s.RouteAdd(route(a)); err != nil && !errors.Is(err, unix.EEXIST) {

@@ -28,6 +28,7 @@ import (
 type Containers struct {
 	Host
 	holds
+	local    localNames
 	engines  []*engine
 	networks atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
 
@@ -60,6 +61,9 @@ type Host struct {
 func Open(host Host) (*Containers, error) {
 	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
+	if cs.Names != nil && cs.Bridge != nil {
+		cs.Ports.Relay = cs.relay
+	}
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)
 		if endpoint == "" {

@@ -23,5 +23,8 @@
 //
 // A container that starts is attached as its record says, or else as its labels and variables request (runtime.RequestOf).
 //
+// Weave gets an attached container's DNS queries first (redirect.go). For a port of Docker's driver that begins as soon as the namespace
+// exists, and for a container of the proxy before its interface exists. Neither waits for an event of the engine.
+//
 // Package allocator chooses addresses, package names serves names, and package expose attaches the host itself.
 package containers

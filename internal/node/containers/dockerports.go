@@ -60,50 +60,26 @@ func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint
 	if ctx.Err() != nil { // dockerd has given up
 		return j, errors.Join(ctx.Err(), w.Leave(w.ctx, "", id))
 	}
-	free, routed := j.Move, slices.Contains(j.Routes, runtime.ServiceRange())
-	to := ports.Placement{Routed: routed, Resolvers: w.resolversOf(p)}
-	early := routed && w.redirectEarly(t, to.Resolvers)
+	// Since Docker 28 the namespace exists by now, and dockerd waits. Earlier versions create it after Join.
+	w.enter(ctx, p, t)
+	free, to := j.Move, ports.Placement{Routed: slices.Contains(j.Routes, runtime.ServiceRange())}
 	w.g.Go(func() error {
-		switch placed, ok := w.awaitSandbox(w.ctx, p, free, to); {
-		case ok:
-			if !early {
-				w.forgetQueries(placed, to.Resolvers)
-			}
+		if placed, ok := w.awaitSandbox(w.ctx, p, free, to); ok {
 			w.announceMoved(w.ctx, placed, p.MAC)
-		case early && len(w.Ports.In(t)) == 0:
-			_ = w.Bridge.UndoRedirect(t, to.Resolvers) // the namespace is usually gone
 		}
 		return nil
 	})
 	return j, nil
 }
 
-// resolversOf returns the name servers whose queries are redirected to weave in a leased port's container, until that container is known.
-func (cs *Containers) resolversOf(p ports.Port) []netip.Addr {
-	if cs.Cfg.Engines.WithoutDNS || p.Endpoint.Driver == ports.Swarm {
-		return nil
+// enter puts weave in front of Docker's embedded name server in the namespace of a leased port, if that namespace exists. Every container in
+// a network of the driver asks that server, so enter need not know the container.
+func (cs *Containers) enter(ctx context.Context, p ports.Port, t runtime.Target) {
+	if t.ID.IsZero() || cs.Cfg.Engines.WithoutDNS || p.Endpoint.Driver == ports.Swarm {
+		return
 	}
-	servers, _ := cs.redirectable("nameserver "+runtime.Embedded().String(), true)
-	return servers
-}
-
-// redirectEarly redirects a new container's queries while dockerd still waits for Join, and reports whether it did. dockerd starts the
-// program without waiting for awaitSandbox. Before Docker 28 the namespace does not exist yet.
-func (cs *Containers) redirectEarly(t runtime.Target, servers []netip.Addr) bool {
-	if t.ID.IsZero() || len(servers) == 0 {
-		return false
-	}
-	done, err := cs.Bridge.RedirectEarly(t, servers)
-	if err != nil {
-		cs.Log.Debug("a container's first queries may go to others", "target", t.Text, "err", err)
-	}
-	return done
-}
-
-// forgetQueries clears the state of queries sent before the redirection, so that their retries reach weave.
-func (cs *Containers) forgetQueries(t runtime.Target, servers []netip.Addr) {
-	if err := cs.Bridge.ForgetQueries(t, servers); err != nil {
-		cs.Log.Debug("a container's first queries may stay with others", "target", t.Text, "err", err)
+	if _, err := cs.Ports.Enter(ctx, p.Endpoint.ID, t, []netip.Addr{runtime.Embedded()}); err != nil {
+		cs.Log.Debug("cannot remove an earlier DNS redirection", "target", t.Text, "err", err)
 	}
 }
 
@@ -133,10 +109,11 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 		}
 		cs.identify(c)
 		cs.Ports.Assign(e.ID, c.ID)
-		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t, Resolvers: cs.resolversOf(p)}); err != nil {
+		cs.enter(ctx, p, t)
+		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {
 			return err
 		}
-		if p.Endpoint.Driver == ports.Swarm || c.Labels[runtime.LabelDNS] == "false" { // only Docker knows a swarm's names
+		if r, _ := cs.recordOf(c.ID); !cs.usesNames(c, r) {
 			if _, err := cs.Ports.RedirectDNS(ctx, t, nil); err != nil {
 				return err
 			}
@@ -165,11 +142,15 @@ func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free strin
 		if now, _ := cs.Ports.Endpoint(p.Endpoint.ID); now.Endpoint.Sandbox == "" { // the start has failed
 			return t, false
 		}
-		if netlink.HasLink(free) { // not moved yet; the steps below would delay dockerd
-			continue
+		if to.Target.ID.IsZero() {
+			found, err := cs.Resolve(p.Endpoint.Sandbox)
+			if err != nil {
+				continue
+			}
+			to.Target = found
+			cs.enter(ctx, p, found) // dockerd has yet to start its name server and to move the interfaces
 		}
-		var err error
-		if to.Target, err = cs.Resolve(p.Endpoint.Sandbox); err != nil {
+		if netlink.HasLink(free) { // not moved yet; the steps below would delay dockerd
 			continue
 		}
 		there, err := cs.Ports.Moved(ctx, p.Endpoint.ID, to)
@@ -193,12 +174,4 @@ func (cs *Containers) announceMoved(ctx context.Context, t runtime.Target, mac r
 	if err != nil {
 		cs.Log.Debug("addresses were not announced", "target", t.Text, "err", err)
 	}
-}
-
-// onlyHere reports whether weave serves the names of all of a container's networks.
-func (cs *Containers) onlyHere(c runtime.Container) bool {
-	return len(c.Endpoints) > 0 && !slices.ContainsFunc(c.Endpoints, func(e runtime.Endpoint) bool {
-		p, _ := cs.Ports.Endpoint(e.ID)
-		return p.Endpoint.Driver != ports.Docker
-	})
 }

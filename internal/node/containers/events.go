@@ -91,6 +91,8 @@ func (es *Engines) event(e *engine, ev runtime.Event) {
 			}
 			es.cs.followRename(es.base, e, ev.ID, ev.OldName)
 		})
+	case runtime.Disconnected:
+		es.cs.local.leave(ev.ID, ev.Network)
 	case runtime.NetworksChanged:
 		if nets := es.cs.networks.Load(); nets != nil {
 			nets.Poke()
@@ -239,6 +241,9 @@ func (es *Engines) resync(ctx context.Context, e *engine, running []runtime.Cont
 		alive[c.ID] = true
 		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.joinWithRetry(ctx, e, c) })
 	}
+	if e.Name == config.EngineDocker {
+		es.cs.local.keep(alive)
+	}
 	for _, id := range es.cs.containersOf(e.Name) {
 		if alive[id] {
 			continue
@@ -275,6 +280,7 @@ func (es *Engines) joinWithRetry(ctx context.Context, e *engine, c runtime.Conta
 // died unregisters a container's names, and releases its addresses once its namespace is gone. If the container has already restarted, died
 // attaches it again.
 func (es *Engines) died(ctx context.Context, e *engine, id string) error {
+	es.cs.local.set(id, nil)
 	r, ok := es.cs.recordOf(id)
 	if !ok {
 		return nil
@@ -309,6 +315,7 @@ func (es *Engines) awaitVanished(ctx context.Context, owner string) error {
 
 // removed deletes a container's record and frees its addresses at once.
 func (es *Engines) removed(ctx context.Context, id string) error {
+	es.cs.local.set(id, nil)
 	r, ok := es.cs.recordOf(id)
 	if !ok {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -55,13 +56,14 @@ func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 	if r, known := es.cs.recordOf(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
 		es.cs.followRename(ctx, es.cs.engine(c.Engine), c.ID, r.Name)
 	}
+	es.cs.noteLocalNames(c)
 	if err := es.cs.assignEndpoints(ctx, c); err != nil {
 		return err
 	}
 	if err := es.joinContainer(ctx, c, false); err != nil {
 		return err
 	}
-	if r, attached := es.cs.recordOf(c.ID); !attached || r.WithoutDNS || c.Shimmed() || es.cs.uses(c.ID, ports.Swarm) || es.cs.Cfg.Engines.WithoutDNS {
+	if r, attached := es.cs.recordOf(c.ID); !attached || !es.cs.usesNames(c, r) {
 		return nil
 	}
 	p, err := es.cs.locationOf(ctx, c)
@@ -136,11 +138,15 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 		cs.describe(ctx, p, *r)
 		had, _ := cs.commonPort(cs.ownerOf(p.target))
 		r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
-		if p.container != nil { // first, because the program starts as soon as the interface exists
-			cs.rewriteHosts(*p.container, *r)
+		var resolvers []netip.Addr
+		if c := p.container; c != nil { // first, because the program starts as soon as the interface exists
+			if cs.rewriteHosts(*c, *r); c.Shimmed() && cs.usesNames(*c, *r) {
+				resolvers, _, _ = cs.resolversAt(*c, p.target)
+			}
 		}
 		err = cs.attach(ctx, ports.Port{Attachment: runtime.Attachment{
 			ID: p.owner, Target: p.target, MAC: r.MAC, MTU: r.MTU, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), MulticastRoute: !r.NoMulticastRoute,
+			Resolvers: resolvers,
 		}})
 	}
 	if err != nil {

@@ -197,6 +197,7 @@ func (cs *Containers) followRename(ctx context.Context, e *engine, id, was strin
 	defer release()
 	c, err := e.client.Inspect(ctx, id)
 	if err == nil {
+		cs.noteLocalNames(c)
 		err = cs.rename(ctx, e, c, was)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {

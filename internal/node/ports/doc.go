@@ -11,12 +11,15 @@
 //
 // # Life cycle
 //
-//	Attach ─────────────────────────────────────► Detach, Release
-//	Reserve ─► Lease ─► Moved ─► Reclaim ───────► Release
+//	Attach ────────────────────────────────────────► Detach, Release
+//	Reserve ─► Lease ─► Enter ─► Moved ─► Reclaim ─► Release
 //
 // A port is saved before its interface is created, and outlives the daemon. It ends with its namespace, or with the last process of its
 // container; Lost finds the ports whose end was not reported. A segment stays a few seconds longer than its last port, so that restarting a
 // container does not rebuild it.
+//
+// A namespace has a DNS relay as long as one of its ports asks for one (runtime.Relayed). The relay keeps the namespace alive, so only the
+// ports of containers, whose end is noticed without it, may ask.
 //
 // A daemon starts in two steps, so that forwarding need not wait for hundreds of namespaces. Open does what forwarding needs, and TakeOver
 // does the rest.

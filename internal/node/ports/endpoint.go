@@ -3,7 +3,6 @@ package ports
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"slices"
 
 	"weave.example/weave/runtime"
@@ -50,9 +49,8 @@ func (ps *Ports) Lease(ctx context.Context, p Port) (free string, err error) {
 
 // Placement describes where Docker has moved a leased port.
 type Placement struct {
-	Target    runtime.Target // the namespace
-	Routed    bool           // Docker adds routes as well
-	Resolvers []netip.Addr   // name servers to redirect, if this is the namespace's first port
+	Target runtime.Target // the namespace
+	Routed bool           // Docker adds routes as well
 }
 
 // Moved completes a leased port in its container. It returns false while Docker is still configuring the interface.
@@ -65,14 +63,10 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done
 		return true, nil
 	}
 	now := was
-	others := ps.In(to.Target)
-	if slices.ContainsFunc(others, func(p Port) bool { return p.Segment == now.Segment }) {
+	if slices.ContainsFunc(ps.In(to.Target), func(p Port) bool { return p.Segment == now.Segment }) {
 		return true, nil // already complete, or a second interface in one segment, which is left as Docker made it
 	}
-	now.Target, now.Resolvers = inherit(to.Target, was.Target), to.Resolvers
-	if len(others) > 0 {
-		now.Resolvers = others[0].Resolvers
-	}
+	now.Target, now.entered, now.Resolvers = inherit(to.Target, was.Target), runtime.Target{}, ps.Redirected(to.Target)
 	if now.Target.Link, err = w.Moved(ctx, to.Target, now.Target.Port, to.Routed); err != nil || now.Target.Link == "" {
 		return false, err
 	}

@@ -17,7 +17,8 @@ type Port struct {
 	Endpoint Endpoint // zero: no driver asked for it
 	Unwired  bool     // it has only addresses: Docker asks for the interface later, or another CNI plugin creates it
 
-	since time.Time // of the last change
+	since   time.Time      // of the last change
+	entered runtime.Target // the namespace of a leased port, from Enter until Moved
 }
 
 // Driver is the protocol by which an engine asked for a port.
@@ -94,6 +95,7 @@ type indexKey struct {
 	text     string // the user's name for the target
 	addr     netip.Addr
 	space    runtime.Identity
+	entered  runtime.Identity
 	endpoint string
 }
 
@@ -105,7 +107,7 @@ func newTable() table {
 func indexKeysOf(p Port) []indexKey {
 	all := []indexKey{{endpoint: p.Endpoint.ID}}
 	if !p.Unwired {
-		all = append(all, indexKey{ownerID: p.OwnerID()}, indexKey{text: p.Target.Text}, indexKey{space: p.Target.ID})
+		all = append(all, indexKey{ownerID: p.OwnerID()}, indexKey{text: p.Target.Text}, indexKey{space: p.Target.ID}, indexKey{entered: p.entered.ID})
 	}
 	for _, a := range p.Addresses {
 		all = append(all, indexKey{addr: a.Addr()})

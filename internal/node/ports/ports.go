@@ -8,10 +8,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
@@ -65,13 +63,17 @@ type Ports struct {
 	Config
 	// Changed is called when an owner's port is added, changed or removed. It must not block.
 	Changed func(ownerID string)
+	// Relay starts to relay a namespace's queries for these name servers. It must be set before TakeOver; nil relays nothing. Relay and stop
+	// may look up ports, but must not change them.
+	Relay func(t runtime.Target, servers []netip.Addr) (stop func(), err error)
 
 	sites atomic.Pointer[[]runtime.Site] // changed under mu
 
 	mu sync.Mutex // serialises changes and guards the fields below
 	table
 	segments map[uint16]*segment
-	run      context.Context // nil until Run
+	relays   map[runtime.Identity]relay // nil before TakeOver and after SuspendRedirects
+	run      context.Context            // nil until Run
 }
 
 // guarded reports whether a port may use only its own addresses. Plain namespaces are exempt, since they may be bridges or routers.
@@ -87,7 +89,7 @@ func (ps *Ports) cached(p Port) bool {
 func (ps *Ports) desired(p Port) runtime.Attachment {
 	a := p.Attachment
 	a.Guarded, a.Cached, a.Beside = ps.guarded(p), ps.cached(p), ps.Beside(a.Addresses)
-	if !ps.Names {
+	if !ps.Names || runtime.Relayed(a.Resolvers) {
 		a.Resolvers = nil
 	}
 	a.Sites = p.sitesOf(ps.Sites())
@@ -95,7 +97,8 @@ func (ps *Ports) desired(p Port) runtime.Attachment {
 }
 
 // Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. now.ID is the container's ID, or any
-// other text for a plain namespace. An existing interface keeps its MAC address.
+// other text for a plain namespace. An existing interface keeps its MAC address. A new one gets the relay for now.Resolvers, if they need
+// one, before it exists.
 func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err error) {
 	want := now.Attachment
 	if err := check(want); err != nil {
@@ -117,10 +120,16 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 		now.ID = want.Target.Text
 	}
 	now.MAC, now.MTU, now.Resolvers = cmp.Or(now.MAC, NewMAC()), cmp.Or(want.MTU, now.MTU), ps.Redirected(want.Target)
+	undo := func() {}
+	if !known && runtime.Relayed(want.Resolvers) {
+		now.Resolvers = want.Resolvers
+		undo = ps.relayFirst(now)
+	}
 	if err := ps.commit(was, now, func(w Wiring) (err error) {
 		warnings, err = w.Attach(ctx, ps.desired(now))
 		return err
 	}); err != nil {
+		undo()
 		return nil, err
 	}
 	for _, other := range ps.Of(now.OwnerID()) { // from an earlier start of the container, whose namespace may linger
@@ -161,6 +170,9 @@ func (ps *Ports) publish(was, now Port) {
 	if ps.put(now); was.key() != now.key() {
 		ps.drop(was.key())
 	}
+	if ps.syncRelay(now.Namespace()); was.Namespace().ID != now.Namespace().ID {
+		ps.syncRelay(was.Namespace())
+	}
 	if ps.Changed(now.OwnerID()); was.ID != "" && was.OwnerID() != now.OwnerID() {
 		ps.Changed(was.OwnerID())
 	}
@@ -189,6 +201,7 @@ func inherit(t, was runtime.Target) runtime.Target {
 func (ps *Ports) forget(p Port) {
 	ps.Store.Keep(ps.saves(p, Port{})...)
 	ps.drop(p.key())
+	ps.syncRelay(p.Namespace())
 	ps.Changed(p.OwnerID())
 }
 
@@ -286,66 +299,5 @@ func (ps *Ports) Follow(t runtime.Target) {
 	for _, p := range ps.In(t) {
 		p.Target.Kind, p.Target.Text, p.Target.Path = t.Kind, t.Text, t.Path
 		ps.replace(p, p)
-	}
-}
-
-// suspendTimeout limits SuspendRedirects, which delays the daemon's stop.
-const suspendTimeout = 5 * time.Second
-
-// RedirectDNS redirects a namespace's queries for these name servers to weave's. All ports of a namespace record the same servers.
-func (ps *Ports) RedirectDNS(ctx context.Context, t runtime.Target, servers []netip.Addr) (warnings []string, err error) {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	for _, was := range ps.In(t) {
-		if now := was; !slices.Equal(was.Resolvers, servers) {
-			now.Resolvers = servers
-			ps.replace(was, now)
-			warnings, err = ps.rewire(ctx, now)
-		}
-	}
-	return warnings, err
-}
-
-// rewire applies a port's desired state to the kernel.
-func (ps *Ports) rewire(ctx context.Context, p Port) (warnings []string, err error) {
-	w, err := ps.openSegment(p.Segment)
-	if err != nil {
-		return nil, err
-	}
-	return w.Attach(ctx, ps.desired(p))
-}
-
-// restoreRedirect restores the DNS redirection in a namespace that has lost one of its ports.
-func (ps *Ports) restoreRedirect(ctx context.Context, t runtime.Target) {
-	if left := ps.In(t); len(left) > 0 && len(left[0].Resolvers) > 0 {
-		if _, err := ps.rewire(context.WithoutCancel(ctx), left[0]); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
-			ps.Log.Info("cannot restore the DNS redirection of a container", "target", t.Text, "err", err)
-		}
-	}
-}
-
-// Redirected returns the name servers whose queries are redirected in a namespace.
-func (ps *Ports) Redirected(t runtime.Target) []netip.Addr {
-	for _, p := range ps.In(t) {
-		return p.Resolvers
-	}
-	return nil
-}
-
-// SuspendRedirects removes the DNS redirections, so that containers use their own name servers while no daemon runs. The records stay, and the next
-// daemon restores the redirections.
-func (ps *Ports) SuspendRedirects() {
-	ctx, cancel := context.WithTimeout(context.Background(), suspendTimeout)
-	defer cancel()
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	for _, p := range ps.list {
-		if len(p.Resolvers) == 0 {
-			continue
-		}
-		p.Resolvers = nil
-		if _, err := ps.rewire(ctx, p); err != nil {
-			ps.Log.Warn("cannot remove the DNS redirection of a container", "target", p.Target.Text, "err", err)
-		}
 	}
 }

@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -25,15 +26,6 @@ import (
 //			type nat hook postrouting priority srcnat; policy accept;
 //			ip daddr 169.254.64.53 masquerade          the source was chosen for another interface
 //		}
-//	}
-//
-// Docker's embedded server has its own rules there, and forwards unknown names from this namespace. If it would forward from the host
-// instead, weave's server answers in its place at 127.0.0.11. Those queries can leave only with route_localnet, which also admits incoming
-// packets for loopback addresses. One more chain drops these:
-//
-//	chain strangers {
-//		type filter hook prerouting priority raw; policy accept;
-//		iifname != "lo" ip daddr 127.0.0.0/8 drop
 //	}
 var namesTable = nft.Table{Family: nft.FamilyIPv4, Name: "weave-names"}
 
@@ -66,27 +58,16 @@ func RedirectDNS(ns *netns.NS, was, want []netip.Addr) error {
 		return err
 	}
 	defer conn.Close()
+	if slices.ContainsFunc(was, netip.Addr.IsLoopback) { // release 0.3.0 set it, and its table guarded the loopback addresses
+		if err := ns.SetSysctl("net/ipv4/conf/all/route_localnet", "0"); err != nil {
+			return err
+		}
+	}
 	b := namesTable.Batch()
 	b.DropTable()
-	// route_localnet is on only while the chain "strangers" exists, so that the loopback addresses are never open to the network.
-	const routeLocalnet = "net/ipv4/conf/all/route_localnet"
-	switch {
-	case slices.ContainsFunc(want, netip.Addr.IsLoopback):
-		b.AddTable()
-		b.AddBaseChain("strangers", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityRaw})
-		b.Rule("strangers", notFromLoopback(), nft.To(netip.MustParsePrefix("127.0.0.0/8")), nft.Drop())
-		if err = conn.Commit(b); err == nil {
-			b, err = namesTable.Batch(), ns.SetSysctl(routeLocalnet, "1")
-		}
-	case slices.ContainsFunc(was, netip.Addr.IsLoopback):
-		err = ns.SetSysctl(routeLocalnet, "0")
-	}
-	if err != nil {
-		return err
-	}
 	if len(want) > 0 {
 		b.AddTable()
-		b.AddBaseChain("output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT - 1}) // before Docker's rules
+		b.AddBaseChain("output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT - 1})
 		b.AddBaseChain("postrouting", nft.Hook{NAT: true, Num: nft.Postrouting, Priority: nft.PrioritySNAT})
 		to := redirection{port: 53, to: netip.AddrPortFrom(runtime.ServiceAddress(), 53)}
 		for _, a := range want {
@@ -96,6 +77,65 @@ func RedirectDNS(ns *netns.NS, was, want []netip.Addr) error {
 		b.Rule("postrouting", nft.To(netns.Single(runtime.ServiceAddress())), nft.Masquerade())
 	}
 	return conn.Commit(b)
+}
+
+// relayTable, in a container's namespace, diverts queries for the container's name servers to the daemon's sockets in that namespace:
+//
+//	table ip weave-relay {
+//		flags owner
+//		chain output {
+//			type nat hook output priority dstnat - 2; policy accept;
+//			meta mark 0x77650035 accept                the daemon passes a query on
+//			ip daddr 127.0.0.11 ip protocol udp udp dport 53 dnat to 127.0.0.11:40053
+//			...                                     tcp
+//		}
+//	}
+//
+// The kernel removes the table when the daemon ends, however it ends. Before Linux 5.12 the table of a killed daemon stays until the next
+// daemon replaces it.
+var relayTable = nft.Table{Family: nft.FamilyIPv4, Name: "weave-relay"}
+
+// RelayMark is the mark of the sockets whose queries Divert leaves alone.
+const RelayMark = 0x77650035
+
+// Divert sends a namespace's queries for each name server to the given socket, until undo is called or the process ends.
+func Divert(ns *netns.NS, sockets map[netip.Addr]netip.AddrPort) (undo func() error, err error) {
+	conn, err := divert(ns, sockets, (*nft.Batch).AddOwnedTable)
+	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINVAL) {
+		conn, err = divert(ns, sockets, (*nft.Batch).AddTable)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return func() error {
+		defer conn.Close()
+		b := relayTable.Batch()
+		b.DelTable()
+		return conn.Commit(b)
+	}, nil
+}
+
+// divert replaces the table by one that create adds, and returns the connection that did so.
+func divert(ns *netns.NS, sockets map[netip.Addr]netip.AddrPort, create func(*nft.Batch)) (*nft.Conn, error) {
+	conn, err := nft.Open(ns)
+	if err != nil {
+		return nil, err
+	}
+	b := relayTable.Batch()
+	b.DropTable()
+	create(b)
+	b.AddBaseChain("output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT - 2}) // before namesTable and Docker's rules
+	b.Rule("output", nft.MetaIs(unix.NFT_META_MARK, nft.Native32(RelayMark)...), nft.Accept())
+	for server, socket := range sockets {
+		to := redirection{port: 53, to: socket}
+		b.Rule("output", to.rule(netns.Single(server), unix.IPPROTO_UDP))
+		b.Rule("output", to.rule(netns.Single(server), unix.IPPROTO_TCP))
+	}
+	if err := conn.Commit(b); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
 }
 
 // virtualTable, in a container's namespace, sends connections to virtual addresses to their targets:
