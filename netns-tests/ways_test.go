@@ -232,7 +232,12 @@ func (w way) try(t *testing.T) {
 			peer.resolves(t, "guest", "web")
 		}},
 		{"restart of the container", func(t *testing.T) {
-			good(t, h.client("restart", "-t", "1", web))
+			if w.name == "swarm" { // Docker may remove the node's last use of a network while the container is starting again
+				good(t, h.client("stop", "-t", "1", web))
+				succeeds(t, h.client, "start", web)
+			} else {
+				good(t, h.client("restart", "-t", "1", web))
+			}
 			intact(t)
 			peer.resolves(t, "guest", "web")
 		}},
