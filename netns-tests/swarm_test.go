@@ -215,6 +215,8 @@ func TestDockerSwarm(t *testing.T) {
 		if len(heard) < 6 {
 			t.Errorf("only %d tasks answered: the update came too late for this test", len(heard))
 		}
+		// Docker 28 leaves a task out of its service's name if the node failed while that task was starting.
+		prints(t, "^completed$", one.Docker, "service", "inspect", "-f", "{{.UpdateStatus.State}}", "web")
 	})
 	t.Run("return", func(t *testing.T) { // a node fails and comes back
 		must(t, two.Crash())
