@@ -41,7 +41,7 @@ func known(on, plain, weave, why string) gap {
 }
 
 var (
-	runByShim = known(proxied, `(?m)2> docker: Error response from daemon: [^\n]*(unable to start container process: )(exec: [^\n]*?)(?:: unknown[^\n.]*(\.?)|$)`,
+	runByShim = known(proxied, `(?m)2> docker: Error response from daemon: [^\n]*(unable to start container process: )(?:error during container init: )?(exec: [^\n]*?)(?:: unknown[^\n.]*(\.?)|$)`,
 		"2> docker: Error response from daemon: $1$2$3", "weave's shim looks for the command, the runtime does not say more")
 	saidTwice = gap{
 		on: proxied, plain: regexp.MustCompile(`(?m)^2> exec: .*\n(2> docker: )`), weave: "$1", both: true,
