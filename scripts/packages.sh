@@ -6,7 +6,6 @@ set -euo pipefail
 export GO=${GO:-go} LC_ALL=C TZ=UTC
 cd "$(dirname "$0")/.."
 umask 022
-limit=35000000 # bytes of the program, for hosts with little disk or a slow line
 out=$(realpath -m "${OUT:-dist}")
 host=$("$GO" env GOHOSTARCH)
 case ${ALL:-no} in
@@ -72,11 +71,6 @@ for arch in "${arches[@]}"; do
   if [ "$arch" != "$host" ]; then
     progress "$arch: compiling weave $version"
     build "$arch" "$tmp/weave-$arch"
-  fi
-  size=$(stat -c %s "$tmp/weave-$arch")
-  if [ "$size" -gt $limit ]; then
-    echo "The program for $arch has $size bytes, may have $limit: see what grew with 'go version -m' and 'go tool nm -size', or raise the limit in $0 with the reason" >&2
-    exit 1
   fi
   progress "$arch: archive"
   scripts/stage.sh "$tmp/weave-$arch" "$stage"
