@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"debug/elf"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/api"
 )
 
 // command runs a program with additional environment variables and returns its output.
@@ -42,7 +45,7 @@ func repository(t *testing.T) string {
 }
 
 // `go install` works as soon as the module path leads to a repository. Here git finds the repository on this machine, and a proxy answers
-// for the host in the module path.
+// for the host in the module path. The go command decides on cgo as it does for a user: it enables it if there is a C compiler.
 func TestGoInstall(t *testing.T) {
 	if err := exec.Command("git", "rev-parse", "--git-dir").Run(); err != nil {
 		t.Skipf("this is no git repository, or git is missing: %v", err)
@@ -64,13 +67,25 @@ func TestGoInstall(t *testing.T) {
 	env := []string{
 		"HTTP_PROXY=" + proxy.URL, "HTTPS_PROXY=" + proxy.URL, "http_proxy=", "https_proxy=", "NO_PROXY=", "no_proxy=",
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url." + repository(t) + ".insteadOf", "GIT_CONFIG_VALUE_0=" + remote,
-		"GOPRIVATE=" + host, "GOINSECURE=" + host, "GOPROXY=file://" + cache + "/cache/download", "GOSUMDB=off", "GOFLAGS=-modcacherw",
-		"GOBIN=" + bin, "CGO_ENABLED=0",
+		"GOPRIVATE=" + host, "GOINSECURE=" + host, "GOPROXY=file://" + cache + "/cache/download", "GOSUMDB=off",
+		"GOFLAGS=-modcacherw " + command(t, ".", nil, "go", "env", "GOFLAGS"), "GOBIN=" + bin, "CGO_ENABLED=",
 	}
 	program := filepath.Join(bin, "weave")
-	command(t, bin, env, "go", "install", module+"/cmd/weave@latest")
-	if out := command(t, bin, nil, program, "--version"); !strings.HasPrefix(out, "weave ") {
-		t.Errorf("it says %q", out)
+	if out := command(t, bin, env, "go", "install", module+"/cmd/weave@latest"); strings.Contains(out, "warning") {
+		t.Errorf("go install warns:\n%s", out)
+	}
+	if out, want := command(t, bin, nil, program, "--version"), "weave "+api.Version; out != want {
+		t.Errorf("it says %q; want %q", out, want)
+	}
+	file, err := elf.Open(program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	for _, p := range file.Progs {
+		if p.Type == elf.PT_INTERP {
+			t.Error("the program needs a dynamic loader, which containers of the proxy may lack")
+		}
 	}
 }
 
