@@ -181,22 +181,3 @@ func missing(command, environ []string, stat func(string) (mode uint32, err erro
 }
 
 func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }
-
-// stat returns the mode of a file in the container. Symbolic links are resolved within the container's root.
-func (p process) stat(name string) (mode uint32, err error) {
-	root, err := unix.Open(filepath.Join(string(p), "root"), unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return 0, errNoRoot
-	}
-	defer unix.Close(root)
-	fd, err := unix.Openat2(root, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
-	if err != nil {
-		return 0, err
-	}
-	defer unix.Close(fd)
-	var st unix.Stat_t
-	err = unix.Fstat(fd, &st)
-	return st.Mode, err
-}
-
-var errNoRoot = errors.New("cannot open the container's root")
