@@ -5,7 +5,8 @@ BIN := bin/weave
 GOFUMPT := mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 NFPM := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.43.0
-VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
+# The number of the release is in internal/api/version.go. VERSION on the command line replaces it.
+VERSION :=
 MODULE := $(shell $(GO) list -m)
 LDFLAGS := -s -w $(if $(VERSION),-X $(MODULE)/internal/api.Version=$(VERSION))
 
@@ -36,9 +37,8 @@ plugin: ## Docker's managed plugin for a swarm, for amd64 and arm64: directories
 demo: build ## three hosts and six containers on this machine, under a minute
 	@WEAVE_BIN=$(BIN) $(GO) run ./netns-tests/demo
 
-pictures: ## the pictures of the page in docs/, from four hosts with traffic (the font is Inter, if installed)
+pictures: build ## the pictures of the page in docs/, from four hosts with traffic (the font is Inter, if installed)
 	@scripts/tools.sh nft chromium-headless-shell
-	@$(MAKE) --no-print-directory build VERSION=
 	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) test -count=1 -run '^TestPageOfAShop$$' ./netns-tests -pictures $(CURDIR)/docs
 
 test: ## everything, with the race detector; ends with "N passed, N failed, N skipped"

@@ -157,6 +157,7 @@ var varying = []struct{ what, by string }{
 	{`set at \S+ \S+ `, "set at TIME "},
 	{`(?m) +\d+ +\d+$`, " COUNT"},
 	{`\d+\.\d+\.\d+-\w+|v?\d+\.\d+\.\d+-\d+-g\w+`, "VERSION"},
+	{`(?m)(Version: |^weave |^weave script )\d+\.\d+\.\d+( |$)`, "${1}VERSION$2"},
 }
 
 // transcript runs the recorded commands.

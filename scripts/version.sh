@@ -1,13 +1,17 @@
 #!/usr/bin/env bash
-# version.sh: prints the package version, derived from git. Both dpkg and rpm sort the version of a later commit higher.
+# version.sh [revision]: prints the number of the release, as 'weave version' does.
+#
+# With "revision" it prints what follows that number in the version of a .deb or an .rpm: the time and name of the commit, or 0 without
+# git. Both dpkg and rpm sort the revision of a later commit higher.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-described=$(git describe --tags --match 'v[0-9]*' --dirty=+dirty 2>/dev/null || true)
-if [ -n "$described" ]; then # v1.2.3-rc1-5-gabcdef0 is 1.2.3~rc1+5.gabcdef0
-  sed -E 's/^v//; s/-([0-9]+)-(g[0-9a-f]+)/+\1.\2/; s/-/~/g' <<<"$described"
-  exit
-fi
-next=$(sed -n 's/^var Version = "\(.*\)-dev"$/\1/p' internal/api/version.go)
-commit=$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h --abbrev=7 2>/dev/null || echo dev)
-[ "$commit" = dev ] || [ -z "$(git status --porcelain --untracked-files=no)" ] || commit+=.dirty
-echo "$next~$commit"
+case ${1:-} in
+"") sed -n 's/^var Version = "\(.*\)"$/\1/p' internal/api/version.go | grep . ;;
+revision)
+  if [ -e .git ] && commit=$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h --abbrev=7 2>/dev/null); then
+    [ -z "$(git status --porcelain --untracked-files=no)" ] || commit+=.dirty
+  fi
+  echo "${commit:-0}"
+  ;;
+*) echo "usage: version.sh [revision]" >&2 && exit 1 ;;
+esac
