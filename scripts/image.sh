@@ -19,5 +19,6 @@ for arch in "${arches[@]}"; do
   programs+=("$arch=$tmp/weave-$arch")
 done
 mkdir -p "$(dirname "$out")"
-"$GO" run ./packaging/ociimage -version "$version" -name localhost/weave:latest -o "$out" "${programs[@]}"
+scripts/notices.sh >"$tmp/copyright"
+CGO_ENABLED=0 "$GO" run ./packaging/ociimage -version "$version" -notices "$tmp/copyright" -name localhost/weave:latest -o "$out" "${programs[@]}"
 echo "$out: localhost/weave:latest for ${arches[*]}"

@@ -5,17 +5,19 @@
 # OUT overrides the directory, ARCHES the architectures. PROGRAM is an existing binary to use instead of building one; ARCHES must then
 # name only its architecture.
 set -euo pipefail
-GO=${GO:-go}
+export GO=${GO:-go}
 cd "$(dirname "$0")/.."
 umask 022
 out=$(realpath -m "${OUT:-dist/plugin}")
 read -ra arches <<<"${ARCHES:-amd64 arm64}"
 version=${VERSION:-$(scripts/version.sh)}
 epoch=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
+notices=$(scripts/notices.sh)
 for arch in "${arches[@]}"; do
   dir=$out/$arch
   rm -rf "$dir"
-  mkdir -p "$dir/rootfs/etc" "$dir/rootfs/run/docker/plugins"
+  mkdir -p "$dir/rootfs/etc" "$dir/rootfs/run/docker/plugins" "$dir/rootfs/usr/share/doc/weave"
+  printf '%s\n' "$notices" >"$dir/rootfs/usr/share/doc/weave/copyright"
   cp packaging/plugin/config.json "$dir"
   if [ -n "${PROGRAM:-}" ]; then
     install -m 755 "$PROGRAM" "$dir/rootfs/weave"

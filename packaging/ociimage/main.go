@@ -1,4 +1,5 @@
-// Command ociimage writes an image that contains only the program, as an archive that podman, docker, skopeo and containerd can load.
+// Command ociimage writes an image that contains only the program and its libraries' notices. The image is an archive that podman, docker,
+// skopeo and containerd can load.
 //
 //	ociimage -arch amd64 weave                        an image for one architecture
 //	ociimage -name localhost/weave:latest amd64=weave arm64=weave-arm64     one image for several
@@ -27,6 +28,7 @@ import (
 
 const (
 	program      = "usr/bin/weave"
+	notices      = "usr/share/doc/weave/copyright"
 	typeIndex    = "application/vnd.oci.image.index.v1+json"
 	typeManifest = "application/vnd.oci.image.manifest.v1+json"
 	typeConfig   = "application/vnd.oci.image.config.v1+json"
@@ -38,21 +40,28 @@ func main() {
 	version := flag.String("version", "dev", "version of the program")
 	out := flag.String("o", "weave.oci.tar", "file to write")
 	name := flag.String("name", "", "another name of the image, beside localhost/weave:VERSION")
+	noticesFile := flag.String("notices", "", "`file` with the output of scripts/notices.sh; an image that is passed on needs it")
+	level := flag.Int("level", gzip.BestCompression, "level of compression, from 0 to 9")
 	flag.Parse()
-	if err := run(*arch, *version, *name, *out, flag.Args()); err != nil {
+	if err := run(*arch, *version, *name, *noticesFile, *out, *level, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "ociimage:", err)
 		os.Exit(1)
 	}
 }
 
-func run(arch, version, name, out string, args []string) error {
+func run(arch, version, name, noticesFile, out string, level int, args []string) error {
 	seconds, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)
 	if err != nil {
 		return fmt.Errorf("SOURCE_DATE_EPOCH should be seconds since 1970: %w", err)
 	}
-	i := image{version: version, at: time.Unix(seconds, 0).UTC(), names: []string{"localhost/weave:" + strings.NewReplacer("~", "-", "+", "-").Replace(version)}}
+	i := image{version: version, level: level, at: time.Unix(seconds, 0).UTC(), names: []string{"localhost/weave:" + strings.NewReplacer("~", "-", "+", "-").Replace(version)}}
 	if name != "" {
 		i.names = append(i.names, name)
+	}
+	if noticesFile != "" {
+		if i.notices, err = os.ReadFile(noticesFile); err != nil {
+			return err
+		}
 	}
 	if len(args) == 0 {
 		return fmt.Errorf("which program? Give its path, or ARCHITECTURE=PATH for each")
@@ -124,6 +133,8 @@ type image struct {
 	version string
 	names   []string
 	at      time.Time
+	notices []byte // nil if the image has none
+	level   int    // of gzip
 
 	blobs     []entry
 	manifests []descriptor // one for each architecture
@@ -145,14 +156,18 @@ func (i *image) blob(mediaType string, content any) (descriptor, error) {
 
 // add adds the program for an architecture.
 func (i *image) add(binary []byte, arch string) error {
-	layer, err := archive([]entry{
-		{"tmp/", 0o1777, nil}, {"usr/", 0o755, nil}, {"usr/bin/", 0o755, nil}, {program, 0o755, binary},
-	}, i.at)
+	files := []entry{{"tmp/", 0o1777, nil}, {"usr/", 0o755, nil}, {"usr/bin/", 0o755, nil}, {program, 0o755, binary}}
+	if i.notices != nil {
+		files = append(files, []entry{
+			{"usr/share/", 0o755, nil}, {"usr/share/doc/", 0o755, nil}, {"usr/share/doc/weave/", 0o755, nil}, {notices, 0o644, i.notices},
+		}...)
+	}
+	layer, err := archive(files, i.at)
 	if err != nil {
 		return err
 	}
 	var packed bytes.Buffer
-	z, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
+	z, err := gzip.NewWriterLevel(&packed, i.level)
 	if err != nil {
 		return err
 	}
