@@ -89,6 +89,12 @@ remove_all() {
   rmdir "$destdir$prefix/share/doc/weave" "$destdir$prefix/share/weave" 2>/dev/null || true
 }
 
+# TeX Live also has a program named weave. It must not be replaced, run or removed.
+if [ -e "$destdir$bindir/weave" ] && ! grep -qF 'weave script' "$destdir$bindir/weave"; then
+  echo "$destdir$bindir/weave is another program, probably TeX's: choose another PREFIX" >&2
+  exit 1
+fi
+
 case ${1:-install} in
   install) install_all ;;
   uninstall)

@@ -177,7 +177,7 @@ func TestConfigurationIsValid(t *testing.T) {
 // The scripts must be valid for plain sh, because they run on any distribution.
 func TestScriptsAreShell(t *testing.T) {
 	scripts, err := filepath.Glob("scripts/*.sh")
-	if err != nil || len(scripts) != 3 {
+	if err != nil || len(scripts) != 4 {
 		t.Fatalf("scripts: %q, %v", scripts, err)
 	}
 	for _, script := range append(scripts, "install.sh") {

@@ -2,6 +2,7 @@
 # packages.sh: builds the packages of this commit into dist/. The same commit and version of nfpm give the same bytes.
 #
 # It builds for this machine's architecture, or with ALL=yes for amd64 and arm64. ARCHES lists the architectures instead. OUT replaces dist.
+# FAST=yes compresses as little as each format allows, for tests. VERSION and REVISION replace the results of version.sh.
 set -euo pipefail
 export GO=${GO:-go} LC_ALL=C TZ=UTC
 cd "$(dirname "$0")/.."
@@ -14,12 +15,16 @@ yes) default="amd64 arm64" ;;
 *) echo "ALL is yes or no, not \"$ALL\"" >&2 && exit 1 ;;
 esac
 read -ra arches <<<"${ARCHES:-$default}"
+level=9 deb_compression=gzip rpm_compression=gzip
+[ "${FAST:-no}" != yes ] || level=1 deb_compression=none rpm_compression=gzip:1
 progress() { printf '[%3d s] %s\n' $SECONDS "$*"; }
 if ! nfpm=$(command -v nfpm); then
+  NFPM=${NFPM:-$(sed -n 's/^NFPM := //p' Makefile)}
   progress "nfpm is not installed: using $NFPM, which is compiled once"
-  nfpm=$PWD/$(scripts/gotool.sh "$NFPM")
+  nfpm=$PWD/$(CGO_ENABLED=0 scripts/gotool.sh "$NFPM")
 fi
 version=${VERSION:-$(scripts/version.sh)}
+revision=${REVISION:-$(scripts/version.sh revision)}
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
@@ -32,11 +37,12 @@ build() { # architecture, file
 }
 
 # config prints nfpm's configuration for a package of all files in a tree, with their modes.
-config() { # architecture, tree, stage
+config() { # architecture, tree, stage, kind
   cat <<END
 name: weave
 arch: $1
 version: "$version"
+release: "$revision"
 version_schema: none
 section: net
 priority: optional
@@ -45,10 +51,14 @@ description: |
   Container network that joins hosts into one Ethernet switch
   One program on each host joins containers on any number of hosts as if they
   were plugged into one switch: no controller, no store, no kernel module.
+deb:
+  compression: $deb_compression
 rpm:
+  compression: $rpm_compression
   buildhost: weave.example
   group: System Environment/Daemons
 scripts:
+  preinstall: $([ "$4" != deb ] || echo "$3/scripts/preinstall.sh")
   postinstall: $3/scripts/postinstall.sh
   preremove: $3/scripts/preremove.sh
   postremove: $3/scripts/postremove.sh
@@ -75,7 +85,7 @@ for arch in "${arches[@]}"; do
   progress "$arch: archive"
   scripts/stage.sh "$tmp/weave-$arch" "$stage"
   find "$stage" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
-  tar -C "$tmp/$arch" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$name" | gzip -9n >"$out/$name.tar.gz"
+  tar -C "$tmp/$arch" --format=ustar --sort=name --owner=0 --group=0 --numeric-owner -c "$name" | gzip -$level -n >"$out/$name.tar.gz"
 
   for kind in deb rpm; do # Debian and Fedora keep zsh's completions in different places
     progress "$arch: .$kind"
@@ -86,11 +96,11 @@ for arch in "${arches[@]}"; do
     gzip -9n "$tree/usr/share/man/man1/weave.1"
     find "$tree" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
     sed -i 's|@bindir@|/usr/bin|g' "$stage"/scripts/*.sh
-    config "$arch" "$tree" "$stage" >"$tmp/$kind.yaml"
+    config "$arch" "$tree" "$stage" $kind >"$tmp/$kind.yaml"
     "$nfpm" package --config "$tmp/$kind.yaml" --packager $kind --target "$out/" >/dev/null
   done
   progress "$arch: OCI image"
-  "$tmp/ociimage" -arch "$arch" -version "$version" -o "$out/$name.oci.tar" "$tmp/weave-$arch"
+  "$tmp/ociimage" -arch "$arch" -version "$version" -notices "$stage/copyright" -level $level -o "$out/$name.oci.tar" "$tmp/weave-$arch"
   {
     echo "weave $version for $arch: files"
     (cd "$tree" && find . -type f -printf '%M %9s /%P\n' | sort -k 3)

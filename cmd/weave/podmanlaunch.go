@@ -54,8 +54,14 @@ func (inv *invocation) findPodmanSetup() (s podmanSetup, err error) {
 
 // guardedHook returns the command of the hook that launch installs. Podman starts no container while a hook fails, and users' Podman also
 // runs root's hooks. So this hook does nothing once weave is uninstalled, and nothing for the containers of other users.
+//
+// When the package is removed, TeX's weave may take the program's path. The hook of an installed program therefore also tests for the
+// installation's data directory.
 func guardedHook(self string) hookEntry {
 	script := `[ -x "$0" ] && [ -O "$WEAVE_STATE_DIR" ] || exit 0; exec "$0" oci-hook # ` + byLaunch
+	if data := filepath.Join(self, "../../share/weave"); isDir(data) {
+		script = "[ -d " + shellQuote(data) + " ] && " + script
+	}
 	return hookEntry{Path: "/bin/sh", Args: []string{"sh", "-c", script, self}}
 }
 

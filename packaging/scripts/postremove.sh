@@ -5,6 +5,23 @@ rm -f /run/weave.removed
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
 fi
+
+# undivert ends the diversions of preinstall.sh.
+undivert() { # --rename or --no-rename
+  dpkg-divert --quiet --package weave --remove "$1" --divert /usr/bin/weave.texlive /usr/bin/weave
+  dpkg-divert --quiet --package weave --remove "$1" --divert /usr/share/man/man1/weave.texlive.1.gz /usr/share/man/man1/weave.1.gz
+}
+if [ "${DPKG_MAINTSCRIPT_PACKAGE:-}" = weave ]; then
+  case "$1" in
+    remove | abort-install | disappear) undivert --rename ;;
+    upgrade | abort-upgrade) # $2 is the version that stays. Those before 0.4.0 would never end the diversions, so they keep only needed ones.
+      if dpkg --compare-versions "$2" lt 0.4.0 && [ ! -e /usr/bin/weave.texlive ]; then
+        undivert --no-rename
+      fi
+      ;;
+  esac
+fi
+
 case "$1" in
   remove | purge | 0) ;;
   *) exit 0 ;;
