@@ -1,228 +1,426 @@
 #!/usr/bin/env bash
-# test-packages.sh: tests the packages on realistic hosts: Debian 13, booted by systemd, in namespaces on this machine.
+# test-packages.sh [all|ci|readme]: tests the packages on two hosts with systemd and current engines, in namespaces of this machine.
 #
-# Two hosts install the .deb of an earlier version and connect, and their containers reach each other. Then one host upgrades, removes,
-# reinstalls and purges the package. The other switches to the .rpm, then to the archive. ROOT is an existing root file system to use.
+#   readme  installs the .deb and types the README's examples, each command once
+#   ci      also tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
+#   all     also builds for both architectures, twice, and types the examples for a build with cgo and for the image (the default)
+#
+# ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
+# shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
 set -euo pipefail
-export GO=${GO:-go} SYSTEMD_COLORS=0
+export GO=${GO:-go}
 cd "$(dirname "$0")/.."
+mode=${1:-all}
+case $mode in
+all | ci | readme) ;;
+*) echo "usage: test-packages.sh [all|ci|readme]" >&2 && exit 1 ;;
+esac
+if [ "${JSON:-no}" = yes ]; then
+  JSON=text scripts/test-packages.sh "$mode" 2>&1 | CGO_ENABLED=0 "$GO" tool test2json -t -p "$("$GO" list -m)/packaging/installed"
+  exit
+fi
+
+passed=0 failed=0 tmp=
+finish() {
+  local code=$?
+  if declare -F halt_hosts >/dev/null; then halt_hosts || code=1; fi
+  [ -z "$tmp" ] || rm -rf --one-file-system "$tmp"
+  [ $failed -eq 0 ] || code=1
+  [ $code -eq 0 ] || [ $failed -gt 0 ] || failed=1 # a step between the checks
+  if [ "${JSON:-no}" != text ]; then
+    echo "$passed passed, $failed failed, 0 skipped"
+  elif [ $code -eq 0 ]; then
+    echo PASS
+  else
+    echo FAIL
+  fi
+  exit $code
+}
+trap finish EXIT
+
+check() { # description, command…: runs the command with errexit, and reports the result
+  local what=$1 name began=$SECONDS code result=PASS
+  name=${what//[ \/]/_}
+  shift
+  [ "${JSON:-no}" != text ] || echo "=== RUN   $name"
+  set +e
+  (
+    set -e
+    "$@"
+  ) >"$tmp/output" 2>&1
+  code=$?
+  set -e
+  if [ $code -eq 0 ]; then passed=$((passed + 1)); else failed=$((failed + 1)) result=FAIL; fi
+  [ "${JSON:-no}" = text ] || printf '%-5s %s\n' "${result/PASS/ok}" "$what"
+  [ $code -eq 0 ] || { tail -80 "$tmp/output" && echo "exit code $code of: $*"; } | sed 's/^/      /'
+  [ "${JSON:-no}" != text ] || echo "--- $result: $name ($((SECONDS - began)).00s)"
+}
+require() { # like check, but ends the run after a failure
+  local before=$failed
+  check "$@"
+  [ $failed -eq $before ] || exit 1
+}
+not() { ! "$@"; }
+says() { # text, command…: succeeds if the command does, and its output contains text
+  local text=$1 out code=0
+  shift
+  out=$("$@" 2>&1) || code=$?
+  printf '%s\nwant: %s\n' "$out" "$text"
+  [ $code -eq 0 ] && [[ $out == *"$text"* ]]
+}
+
 if [ "$(id -u)" -ne 0 ]; then
   echo "Hosts with systemd need root: run make test-packages as root." >&2
   exit 1
 fi
-cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
-root=${ROOT:-$cache/packages/trixie}
-if [ -z "${ROOT:-}" ]; then
-  scripts/tools.sh debootstrap unshare ip
-  scripts/debian-root.sh trixie "$root" systemd systemd-sysv dbus-user-session libpam-systemd iproute2 iputils-ping procps podman busybox-static rpm apparmor
-fi
-
-tmp=$(mktemp -d "$cache/run.XXXXXX")
-declare -A starter=() init=()
-cleanup() {
-  local pid
-  for pid in "${starter[@]}"; do kill -KILL "$pid" 2>/dev/null || true; done # systemd dies with it
-  for pid in "${starter[@]}"; do while kill -0 "$pid" 2>/dev/null; do sleep 0.1; done; done
-  rm -rf --one-file-system "$tmp"
-}
-trap cleanup EXIT
-
-passed=0 failed=0
-check() { # description, command…
-  local what=$1 out
-  shift
-  if out=$("$@" 2>&1); then
-    echo "ok    $what"
-    passed=$((passed + 1))
-  else
-    echo "FAIL  $what"
-    sed 's/^/      /' <<<"$out" | tail -30
-    failed=$((failed + 1))
-  fi
-}
-not() { ! "$@"; }
-await() { # command…: retries it for up to a minute
-  local n
-  for n in {1..120}; do
-    if "$@" >/dev/null 2>&1; then return 0; fi
-    sleep 0.5
-  done
-  "$@"
-}
-
-boot() { # name: boots a host with its own systemd, network and in-memory file system
-  local name=$1
-  mkdir "$tmp/$name"
-  # shellcheck disable=SC2016 # for the inner shell
-  unshare --mount --propagation private --pid --fork --uts --ipc --cgroup --net --kill-child bash -ec '
-    lower=$1 dir=$2 name=$3 packages=$4
-    mount -t tmpfs tmpfs "$dir"
-    mkdir "$dir/upper" "$dir/work" "$dir/all"
-    mount -t overlay -o "lowerdir=$lower,upperdir=$dir/upper,workdir=$dir/work" overlay "$dir/all"
-    cd "$dir/all"
-    rm -f usr/sbin/policy-rc.d
-    mkdir -p old packages
-    mount --bind "$packages" packages
-    mount -t proc proc proc
-    mount -t sysfs sysfs sys
-    mount -t cgroup2 cgroup2 sys/fs/cgroup
-    mount -t tmpfs -o mode=755 tmpfs dev
-    mkdir dev/net dev/pts dev/shm
-    for f in null zero full random urandom tty fuse; do
-      touch "dev/$f"
-      mount --bind "/dev/$f" "dev/$f"
-    done
-    mknod dev/net/tun c 10 200
-    chmod 666 dev/net/tun # as distributions have it
-    mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
-    ln -s pts/ptmx dev/ptmx
-    mount -t tmpfs tmpfs dev/shm
-    mount -t tmpfs tmpfs run
-    echo "$name" >etc/hostname
-    hostname "$name"
-    printf "[storage]\ndriver = \"vfs\"\nrunroot = \"/run/containers/storage\"\ngraphroot = \"/var/lib/containers/storage\"\n" >etc/containers/storage.conf
-    pivot_root . old
-    umount -l /old
-    exec env -i container=weave-test PATH=/usr/sbin:/usr/bin /lib/systemd/systemd --unit=multi-user.target' \
-    bash "$root" "$tmp/$name" "$name" "$tmp/packages" </dev/null >"$tmp/$name.log" 2>&1 &
-  starter[$name]=$!
-  disown # so that bash does not report its death
-  await pgrep -P "$!"
-  init[$name]=$(pgrep -P "$!")
-  await on "$name" systemctl is-active --quiet multi-user.target
-}
-
-on() { # name, command…
-  local name=$1
-  shift
-  nsenter -t "${init[$name]}" -a env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive LC_ALL=C "$@"
-}
-shell() { on "$1" bash -ec "$2"; }
-says() { # text, command…: succeeds if the command's output contains text
-  local text=$1
-  shift
-  "$@" 2>&1 | tee /dev/stderr | grep -F -- "$text" >/dev/null
-}
+scripts/tools.sh unshare ip pkill
+root=$(scripts/current-root.sh)
+tmp=$(mktemp -d /var/tmp/weave-packages.XXXXXX)
+# shellcheck source=scripts/systemd-hosts.sh
+. scripts/systemd-hosts.sh
 
 arch=$("$GO" env GOHOSTARCH)
-mkdir "$tmp/packages" "$tmp/again"
-echo "Making packages, twice …"
 version=$(scripts/version.sh)
-export VERSION=$version ALL=yes
-OUT=$tmp/packages/new scripts/packages.sh >/dev/null
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
-export SOURCE_DATE_EPOCH
-git ls-files -z | tar --null --files-from=- -c | tar -C "$tmp/again" -x
-mkdir "$tmp/again/bin"
-command -v nfpm >/dev/null || cp bin/nfpm-* "$tmp/again/bin"
-(umask 077 && cd "$tmp/again" && TZ=Asia/Tokyo OUT=$tmp/packages/again scripts/packages.sh >/dev/null)
-check "the same commit gives the same bytes in another directory" cmp "$tmp/packages/new/SHA256SUMS" "$tmp/packages/again/SHA256SUMS"
-rm -rf "$tmp/packages/again"
-ARCHES=$arch VERSION=0.0.9 OUT=$tmp/packages/old scripts/packages.sh >/dev/null
-chmod -R a+rX "$tmp"
+REVISION=$(scripts/version.sh revision)
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || echo 0)
+export REVISION SOURCE_DATE_EPOCH
+install_new="apt-get install -y /packages/new/*_$arch.deb"
 
-echo "a password" >"$tmp/packages/password"
-chmod 644 "$tmp/packages/password"
-echo "Booting two hosts …"
-boot host1
-boot host2
-ip link add eth0 netns "${init[host1]}" type veth peer name eth0 netns "${init[host2]}"
-for n in 1 2; do shell "host$n" "ip addr add 10.99.0.$n/24 dev eth0; ip link set eth0 up"; done
-
-for h in host1 host2; do
-  check "$h: apt installs the package" shell "$h" 'apt-get install -y /packages/old/*.deb'
-  check "$h: it starts nothing by itself" not on "$h" systemctl is-active weave
-  check "$h: AppArmor has a valid profile" on "$h" apparmor_parser --skip-kernel-load --skip-cache /etc/apparmor.d/weave
-  check "$h: the units are valid" shell "$h" 'systemd-analyze verify --man=no weave.service && XDG_RUNTIME_DIR=/run systemd-analyze verify --man=no --user /usr/lib/systemd/user/weave.service'
-  shell "$h" 'systemctl enable --now podman.socket; umask 077; cp /packages/password /etc/weave/password; echo "password-file = /etc/weave/password" >>/etc/weave/weave.conf'
-done
-shell host2 'echo "peer = 10.99.0.1" >>/etc/weave/weave.conf'
-for h in host1 host2; do
-  check "$h: the unit starts, and says when weave works" shell "$h" 'systemctl enable --now weave && weave status'
-done
-check "the hosts join" await says "established" on host2 weave status connections
-
-# A rootless daemon, beside root's.
-anna() { shell host2 "runuser -u anna -- env HOME=/home/anna XDG_RUNTIME_DIR=/run/user/\$(id -u anna) bash -ec '$1'"; }
-shell host2 'useradd -m anna && loginctl enable-linger anna'
-await anna 'systemctl --user is-active default.target'
-check "host2: a user's unit starts" anna 'mkdir -p ~/.config/weave; echo "peer = 127.0.0.1:6783" >~/.config/weave/weave.conf
-  cp /packages/password ~/.config/weave/password; echo "password-file = $HOME/.config/weave/password" >>~/.config/weave/weave.conf
-  systemctl --user enable --now weave && weave status'
-check "host2: a user's container joins" anna 'unshare -Urn sleep 1000 >/dev/null 2>&1 & sleep 1; weave attach $!; weave status connections'
-anna 'systemctl --user disable --now weave'
-
-container() { # host, name: starts and attaches a Podman container that has only busybox
-  shell "$1" "mkdir -p /srv/$2/bin && cp /bin/busybox /srv/$2/bin && cd / &&
-    podman run -d --name $2 --cgroups=disabled --network=none --rootfs /srv/$2 /bin/busybox sleep 100000 && weave attach $2"
+build() { # builds into $tmp/packages
+  if [ "$mode" = all ]; then
+    ALL=yes OUT=$tmp/packages/new scripts/packages.sh
+  else
+    FAST=yes ARCHES=$arch OUT=$tmp/packages/new scripts/packages.sh
+  fi
+  [ "$mode" = readme ] || FAST=yes ARCHES=$arch VERSION=0.0.9 OUT=$tmp/packages/old scripts/packages.sh
 }
-check "host1: a container joins" container host1 c1
-check "host2: a container joins" container host2 c2
-address() { on "$1" weave ps "$2" | awk '{ sub("/.*", "", $3); print $3 }'; }
-c1=$(address host1 c1) c2=$(address host2 c2)
-reach() { # host, container, address
-  shell "$1" "nsenter -t \$(podman inspect -f '{{.State.Pid}}' $2) -n ping -c 1 -W 2 $3"
+
+build_again() {
+  mkdir -p "$tmp/again/bin"
+  git ls-files -z | tar --null --files-from=- -c | tar -C "$tmp/again" -x
+  command -v nfpm >/dev/null || cp bin/nfpm-* "$tmp/again/bin"
+  (umask 077 && cd "$tmp/again" && TZ=Asia/Tokyo ALL=yes scripts/packages.sh)
+  diff "$tmp/packages/new/SHA256SUMS" "$tmp/again/dist/SHA256SUMS"
 }
-check "host1's container reaches host2's" await reach host1 c1 "$c2"
-check "host2's container reaches host1's" await reach host2 c2 "$c1"
 
-check "host1: apt upgrades the package" shell host1 'apt-get install -y /packages/new/*_'"$arch"'.deb'
-check "host1: the configuration is kept" shell host1 'grep -qx "password-file = /etc/weave/password" /etc/weave/weave.conf'
-check "host1: the new daemon runs" says "$version" on host1 weave report -f '{{.Version}}'
-check "the containers still reach each other" await reach host2 c2 "$c1"
-check "host1: the container has its address" test "$(address host1 c1)" = "$c1"
+stand_in() { # name, version: builds a .deb with a program and a manual page named weave, which print and contain the name
+  local dir=$tmp/stand-in/$1
+  mkdir -p "$dir"/{DEBIAN,usr/bin,usr/share/man/man1}
+  printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: nobody <nobody@weave.example>\nDescription: stand-in\n' "$1" "$2" >"$dir/DEBIAN/control"
+  printf '#!/bin/sh\necho stand-in for %s\n[ $# -eq 0 ]\n' "$1" >"$dir/usr/bin/weave"
+  echo "stand-in for $1" | gzip >"$dir/usr/share/man/man1/weave.1.gz"
+  chmod -R u=rwX,go=rX "$dir"
+  chmod 755 "$dir/usr/bin/weave"
+  dpkg-deb -Znone --build "$dir" "$tmp/packages/$1.deb" >/dev/null
+}
 
+# There is no registry, so busybox stands in for the README's images.
+import_images='set -o pipefail
+  tar -C /packages/busybox -c . | $engine import --change "ENV PATH=/bin" - busybox
+  tar -C /packages/busybox -c . | $engine import --change "ENV PATH=/bin" --change "CMD [\"httpd\",\"-f\",\"-h\",\"/www\"]" - nginx'
+busybox_files() {
+  local dir=$tmp/packages/busybox applet
+  mkdir -p "$dir"/{bin,etc,www}
+  cp "$root/usr/bin/busybox" "$dir/bin"
+  for applet in sh httpd wget sleep; do ln -s busybox "$dir/bin/$applet"; done
+  echo "hello from web" >"$dir/www/index.html"
+}
+
+# type_readme types the console block of a section of the README. It stops at the first command that fails. What a command really prints
+# replaces the line that the README shows, also in later commands.
+type_readme() { # heading, shell or anna
+  local line host command out shown='' real='' commands=0
+  for host in host1 host2; do "$2" $host ': >~/exported'; done
+  while IFS= read -r line; do
+    if [[ $line != host[12]'$ '* ]]; then
+      shown=$line real=$out
+      continue
+    fi
+    host=${line%%\$ *} command=${line#*\$ }
+    [ -z "$shown" ] || command=${command/"$shown"/"$real"}
+    echo "$host\$ $command"
+    if ! out=$("$2" "$host" ". ~/exported; $command"$'\n''export -p >~/exported'); then
+      echo "$out"
+      for host in host1 host2; do "$2" $host 'weave status connections; weave status dns; weave log | tail -25' || true; done
+      return 1
+    fi
+    echo "$out"
+    commands=$((commands + 1))
+  done < <(awk -v heading="## $1" '/^## / { here = $0 == heading } /^```/ { block = $0 == "```console"; next } here && block' README.md)
+  echo "want: at least 5 commands, and web's page from the last"
+  [ $commands -ge 5 ] && [ "$out" = "hello from web" ]
+}
+
+docker_example() { # description
+  check "$1" type_readme "Two hosts with Docker" shell
+  { shell host1 'docker rm -f web; weave reset --force' && shell host2 'weave reset --force'; } >"$tmp/output" 2>&1 || { cat "$tmp/output" && return 1; }
+}
+
+podman_example() { # description
+  check "$1" type_readme "Two hosts with Podman, without root" anna
+  { anna host1 'podman rm -f -t 0 web; weave reset --force' && anna host2 'weave reset --force'; } >"$tmp/output" 2>&1 || { cat "$tmp/output" && return 1; }
+}
+
+has_version() { says "weave script $version"$'\n'"weave $version" "$@"; } # command…
+is_ours() { # host
+  has_version on "$1" weave version
+  says ".TH WEAVE 1" on "$1" zcat /usr/share/man/man1/weave.1.gz
+}
+is_tex() { # host, name
+  says "stand-in for texlive-binaries" on "$1" "/usr/bin/$2"
+  says "stand-in for texlive-binaries" on "$1" zcat "/usr/share/man/man1/$2.1.gz"
+}
+both_installed() { # host
+  is_ours "$1"
+  is_tex "$1" weave.texlive
+}
+undiverted() { shell "$1" '! dpkg-divert --list | grep weave && ! ls /usr/bin/weave.* && ! ls /usr/share/man/man1/weave.texlive*'; } # host
+tex_alone() { # host
+  is_tex "$1" weave
+  undiverted "$1"
+}
+after() { # host, script, condition
+  shell "$1" "$2"
+  "$3" "$1"
+}
 # dpkg runs postinst with abort-remove when prerm fails. This one fails after it has stopped weave.
 abort_removal() {
   shell host1 'prerm=/var/lib/dpkg/info/weave.prerm; cp $prerm /tmp/prerm; echo "exit 1" >>$prerm
     if dpkg -r weave; then exit 1; fi; cp /tmp/prerm $prerm; echo weave install | dpkg --set-selections'
 }
-shell host1 'weave setup-podman --all >/dev/null'
-check "host1: a removal is aborted" abort_removal
-check "host1: weave runs again, with Podman's hook" shell host1 'systemctl is-active weave && grep -e --all /etc/containers/oci/hooks.d/weave.json'
-shell host1 'weave setup-podman --remove; systemctl disable --quiet weave'
-check "host1: a removal is aborted while the unit is not enabled" abort_removal
-check "host1: weave runs again" shell host1 'systemctl is-active weave && systemctl enable weave'
-check "host1: abort-deconfigure starts weave" shell host1 'systemctl stop weave && /var/lib/dpkg/info/weave.postinst abort-deconfigure && systemctl is-active weave'
-daemon=$(on host1 systemctl show -P MainPID weave)
-shell host1 'printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d'
-check "host1: dpkg reinstalls the package under a policy-rc.d" shell host1 'dpkg -i /packages/new/*_'"$arch"'.deb'
-check "host1: a removal is aborted under it" abort_removal
-check "host1: neither has touched the daemon" test "$(on host1 systemctl show -P MainPID weave)" = "$daemon"
-on host1 rm /usr/sbin/policy-rc.d
 
-name=$(on host1 weave report -f '{{.Router.Name}}')
-check "host1: apt removes the package" shell host1 'apt-get remove -y weave'
-check "host1: the daemon is stopped" not on host1 pgrep -x weave
-check "host1: AppArmor's profile is gone" not on host1 test -e /etc/apparmor.d/weave
-check "host1: configuration and state stay" on host1 test -s /etc/weave/weave.conf -a -s /var/lib/weave/weave.db
-check "host1: apt installs it again" shell host1 'apt-get install -y /packages/new/*_'"$arch"'.deb && systemctl start weave'
-check "host1: it is the same host" says "$name" on host1 weave status
-check "the containers reach each other again" await reach host2 c2 "$c1"
-check "host1: apt purges the package, and says how to free its addresses" says "weave rmpeer $name" shell host1 'apt-get purge -y weave'
-check "host1: nothing is left" shell host1 '! ls -d /etc/weave/weave.conf /var/lib/weave /run/weave* /etc/systemd/system/*/weave.service 2>/dev/null && ! ip link show weave'
+test_readme() {
+  local h round
+  for h in host1 host2; do
+    require "$h: it boots" booted $h
+    add_anna $h
+  done
+  require "host1: apt installs TeX, then the package" after host1 "apt-get install -y /packages/texlive-binaries.deb; $install_new" both_installed
+  require "host2: apt installs the package, then TeX" after host2 "$install_new; apt-get install -y /packages/texlive-binaries.deb" both_installed
+  for h in host1 host2; do
+    require "$h: Docker has the images" shell $h "systemctl start docker; engine=docker; $import_images"
+    require "$h: a user's Podman has the images" anna $h "engine=podman; $import_images"
+  done
+  for ((round = 1; round <= ${ROUNDS:-1}; round++)); do
+    docker_example "README: two hosts with Docker, round $round"
+    podman_example "README: two hosts with Podman, without root, round $round"
+  done
+}
 
-check "host2: the .deb makes way for the .rpm" shell host2 'apt-get remove -y weave && rm -f /etc/weave/weave.conf && rpm -i --nodeps /packages/old/*.rpm'
-shell host2 'printf "%s\n" "password-file = /etc/weave/password" "log-level = debug" >/etc/weave/weave.conf'
-check "host2: its unit starts" shell host2 'systemctl enable --now weave && weave status'
-check "host2: rpm upgrades it" shell host2 'rpm -U --nodeps /packages/new/*.'"$(uname -m)"'.rpm'
-check "host2: AppArmor's profile is kept" on host2 grep -qF '"/usr/bin/weave"' /etc/apparmor.d/weave
-check "host2: the configuration is kept" on host2 grep -qx "log-level = debug" /etc/weave/weave.conf
-check "host2: the new daemon runs" says "$version" on host2 weave report -f '{{.Version}}'
-check "host2: rpm removes it" shell host2 'rpm -e weave && ! pgrep -x weave && ! systemctl is-enabled weave && ! test -e /etc/apparmor.d/weave'
+test_other_ways() {
+  local h
+  require "go builds the program with cgo" env CGO_ENABLED=1 "$GO" build -o "$tmp/packages/with-cgo" ./cmd/weave
+  for h in host1 host2; do shell $h 'install /packages/with-cgo /usr/local/bin/weave'; done
+  check "the build with cgo has the version" has_version on host1 weave version
+  docker_example "README: two hosts with Docker, built with cgo"
+  podman_example "README: two hosts with Podman, built with cgo"
+  for h in host1 host2; do shell $h 'rm /usr/local/bin/weave'; done
+  check "containers of the proxy reach each other when the daemons run in the image" image_example
+}
 
-check "host2: the archive installs itself" shell host2 'tar -C /tmp -xf /packages/new/*-linux-'"$arch"'.tar.gz && /tmp/weave-*/install.sh && systemctl start weave && weave status'
-check "host2: with AppArmor's profile" on host2 grep -qF '"/usr/local/bin/weave"' /etc/apparmor.d/weave
-check "host2: the unit sets Podman up" shell host2 'echo "runtime = podman" >>/etc/weave/weave.conf && systemctl restart weave &&
-  podman run --rm --cgroups=disabled --network=none --label weave=true --rootfs /srv/c2 /bin/busybox ip link show ethwe'
-check "host2: and removes itself" shell host2 '/tmp/weave-*/install.sh purge && ! pgrep -x weave && ! ls -d /usr/local/bin/weave /var/lib/weave/weave.db 2>/dev/null'
-check "host2: Podman runs the image" says "weave $version" shell host2 'podman load -q -i /packages/new/*-linux-'"$arch"'.oci.tar &&
-  podman run --rm --cgroups=disabled --network=host "$(podman images -q localhost/weave)" version'
-# --pids-limit=0, because this machine may lack the pids cgroup controller.
-check "host2: a daemon in a container attaches another one" shell host2 'mkdir -p /var/lib/weave; podman run -d --name weave --pids-limit=0 --privileged --network host --pid host \
-    -v /var/lib/weave:/var/lib/weave -v /run:/run "$(podman images -q localhost/weave)"
-  for n in {1..60}; do podman exec weave weave status >/dev/null 2>&1 && break; sleep 0.5; done
-  podman exec weave weave attach c2'
+image_example() {
+  local h
+  for h in host1 host2; do
+    shell $h "docker load -q -i /packages/new/*-linux-$arch.oci.tar; mkdir -p /var/lib/weave
+      docker run -d --name weave --privileged --network host --pid host -v /var/lib/weave:/var/lib/weave -v /run:/run \
+        localhost/weave:$version launch --foreground host1"
+    await on $h docker exec weave weave env
+  done
+  shell host1 'eval $(docker exec weave weave env); docker run -d --name web nginx'
+  says "hello from web" shell host2 'eval $(docker exec weave weave env); docker run --rm busybox wget -qO- web'
+  for h in host1 host2; do shell $h 'docker rm -f web weave; weave reset --force'; done
+}
 
-echo "$passed passed, $failed failed, 0 skipped"
-[ $failed -eq 0 ]
+refuses_typo() { # host
+  says 'exec: "nosuchcmd": executable file not found in $PATH' shell "$1" 'eval $(weave env); ! docker run -d busybox nosuchcmd'
+}
+
+# The units' sandboxes must allow all that the daemon does.
+test_units() {
+  local h
+  shell host2 'printf "%s\n" "peer = host1" "runtime = docker,podman" >>/etc/weave/weave.conf'
+  for h in host1 host2; do require "$h: the unit starts beside Docker" shell $h 'systemctl start podman.socket weave'; done
+  check "unit: docker run of a missing command fails" refuses_typo host1
+  check "unit: the hosts take the kernel path" await says "established fastdp" on host2 weave status connections
+  check "unit: the proxy starts a container" shell host1 'eval $(weave env); docker run -d --name web nginx'
+  check "unit: another host reaches it by name" says "hello from web" shell host2 'eval $(weave env); docker run --rm busybox wget -qO- web'
+  check "unit: the flow cache is loaded" await says weave on host1 tc filter show dev weave-vx4 ingress
+  check "unit: a container of Podman joins" says "hello from web" shell host2 "engine=podman; $import_images
+    podman run --rm --label weave=true busybox wget -qO- web"
+  check "unit: trace enters the containers" shell host2 'eval $(weave env); docker run -d --name idle busybox sleep 1000; weave trace idle web 80'
+  check "unit: capture sees packets" shell host2 'docker exec -d idle sh -c "while wget -qO- web; do sleep 0.2; done"; weave capture -c 1 -w /tmp/pcap idle'
+  check "unit: the exposed host reaches a container" says "hello from web" shell host2 'weave expose; curl -sSm 10 "$(weave dns-lookup web | head -1)"'
+  for h in host1 host2; do
+    check "$h: the unit's daemon was denied nothing" shell $h \
+      'journalctl -u weave >/tmp/log; grep -q "weave starts" /tmp/log
+      ! grep -iE "not permitted|permission denied|not implemented|family not supported" /tmp/log'
+  done
+  # This setting refuses openat2, as kernels before 5.6 do.
+  shell host1 'mkdir /run/systemd/system/weave.service.d; printf "[Service]\nRestrictSUIDSGID=yes\n" >/run/systemd/system/weave.service.d/old.conf
+    systemctl daemon-reload; systemctl restart weave'
+  check "unit: docker run of a missing command fails without openat2" refuses_typo host1
+  for h in host1 host2; do shell $h 'docker rm -f $(docker ps -aq); systemctl stop weave; weave reset --force' >/dev/null; done
+
+  anna host1 'mkdir -p ~/.config/weave; echo "runtime = podman" >~/.config/weave/weave.conf'
+  check "a user's unit sets Podman up" says "hello from web" anna host1 'systemctl --user start weave
+    podman run -d --label weave=true --name web nginx; podman run --rm --label weave=true busybox wget -qO- web'
+  anna host1 'podman rm -f -t 0 web; systemctl --user stop weave' >/dev/null
+}
+
+test_tex() {
+  local earlier='apt-get install -y --allow-downgrades /packages/weave.deb'
+  check "TeX: an upgrade of weave keeps both" after host1 "dpkg -i /packages/new/*_$arch.deb" both_installed
+  check "TeX: an upgrade of TeX keeps both" after host1 'dpkg -i /packages/texlive-binaries.deb' both_installed
+  check "TeX: a removal is aborted" abort_removal
+  check "TeX: that keeps both" both_installed host1
+  check "TeX: a removal gives the files back" after host1 'apt-get remove -y weave' tex_alone
+  check "TeX: the hook that a user's launch left does not run TeX" anna host1 'test -e ~/.config/containers/oci/hooks.d/weave.json
+    podman run --rm --network none busybox sleep 0'
+  check "TeX: a purge leaves the files" after host1 'apt-get purge -y weave' tex_alone
+  check "TeX: a failed installation gives the files back" after host1 \
+    "head -c 1000000 /packages/new/*_$arch.deb >/tmp/cut.deb; ! dpkg -i /tmp/cut.deb" tex_alone
+  check "TeX: install.sh does not replace the files" after host1 \
+    "tar -C /tmp -xf /packages/new/*-linux-$arch.tar.gz; ! PREFIX=/usr /tmp/weave-*/install.sh && ! PREFIX=/usr /tmp/weave-*/install.sh purge" tex_alone
+  check "TeX: rpm refuses to replace the files" says "conflicts with file from package texlive" shell host1 \
+    "mkdir /tmp/rpm; rpm --root /tmp/rpm -i --nodeps /packages/texlive.rpm; ! rpm --root /tmp/rpm -i --nodeps --noscripts /packages/new/*.$(uname -m).rpm"
+  check "TeX: its removal keeps weave" after host2 'apt-get remove -y texlive-binaries; ! test -e /usr/bin/weave.texlive' is_ours
+  check "TeX: a downgrade to a release without diversions ends them" after host2 "$earlier; weave | grep stand-in" undiverted
+  check "TeX: an upgrade from that release makes room" after host2 "$install_new; apt-get install -y /packages/texlive-binaries.deb" both_installed
+}
+
+has_notices() { # command…: it prints the notices
+  "$@" >"$tmp/notices"
+  on host2 cat /usr/share/doc/weave/copyright | cmp - "$tmp/notices"
+}
+
+test_image_and_plugin() {
+  local plugin=$tmp/plugin/$arch/rootfs
+  check "the package says where the source of MPL libraries is" says "go mod download" on host2 cat /usr/share/doc/weave/copyright
+  check "the image has the version" has_version shell host2 \
+    "docker load -q -i /packages/new/*-linux-$arch.oci.tar; docker run --name image --network none localhost/weave:$version version"
+  check "the image has the notices" has_notices shell host2 'docker cp image:/usr/share/doc/weave/copyright - | tar -xO'
+  check "the archive has the package's program" shell host2 "tar -xOf /packages/new/*-linux-$arch.tar.gz weave-$version-linux-$arch/weave | cmp - /usr/bin/weave"
+  check "plugin.sh builds the plugin" env OUT="$tmp/plugin" ARCHES="$arch" PROGRAM="/proc/${init[host2]}/root/usr/bin/weave" scripts/plugin.sh
+  check "the plugin has the notices" has_notices cat "$plugin/usr/share/doc/weave/copyright"
+}
+
+container() { # host, name: starts and attaches a Podman container that has only busybox
+  shell "$1" "mkdir -p /srv/$2/bin && cp /bin/busybox /srv/$2/bin && cd / &&
+    podman run -d --name $2 --network=none --rootfs /srv/$2 /bin/busybox sleep 100000 && weave attach $2"
+}
+address() { on "$1" weave ps "$2" | awk '{ sub("/.*", "", $3); print $3 }'; }
+reach() { # host, container, address
+  shell "$1" "nsenter -t \$(podman inspect -f '{{.State.Pid}}' $2) -n ping -c 1 -W 2 $3"
+}
+
+# Two hosts install the .deb of an earlier version and connect, and their containers reach each other. Then one host upgrades, removes,
+# reinstalls and purges the package. The other switches to the .rpm, then to the archive.
+test_life_cycle() {
+  local h c1 c2 daemon name
+  for h in host1 host2; do require "$h: it boots afresh" booted $h; done
+  for h in host1 host2; do
+    check "$h: apt installs the package" shell "$h" 'apt-get install -y /packages/old/*.deb'
+    check "$h: it starts nothing by itself" not on "$h" systemctl is-active weave
+    check "$h: AppArmor has a valid profile" on "$h" apparmor_parser --skip-kernel-load --skip-cache /etc/apparmor.d/weave
+    check "$h: the units are valid" shell "$h" 'systemd-analyze verify --man=no weave.service && XDG_RUNTIME_DIR=/run systemd-analyze verify --man=no --user /usr/lib/systemd/user/weave.service'
+    shell "$h" 'systemctl enable --quiet --now podman.socket; umask 077; cp /packages/password /etc/weave/password; echo "password-file = /etc/weave/password" >>/etc/weave/weave.conf'
+  done
+  shell host2 'echo "peer = 10.99.0.1" >>/etc/weave/weave.conf'
+  for h in host1 host2; do
+    check "$h: the unit starts, and says when weave works" shell "$h" 'systemctl enable --now weave && weave status'
+  done
+  check "the hosts join" await says "established" on host2 weave status connections
+
+  # A rootless daemon, beside root's.
+  add_anna host2
+  check "host2: a user's unit starts" anna host2 'mkdir -p ~/.config/weave; echo "peer = 127.0.0.1:6783" >~/.config/weave/weave.conf
+    cp /packages/password ~/.config/weave/password; echo "password-file = $HOME/.config/weave/password" >>~/.config/weave/weave.conf
+    systemctl --user enable --now weave && weave status'
+  check "host2: a user's container joins" anna host2 'unshare -Urn sleep 1000 >/dev/null 2>&1 & until grep -qx sleep /proc/$!/comm; do sleep 0.05; done
+    weave attach $!; weave status connections'
+  anna host2 'systemctl --user disable --quiet --now weave'
+
+  require "host1: a container joins" container host1 c1
+  require "host2: a container joins" container host2 c2
+  c1=$(address host1 c1) c2=$(address host2 c2)
+  check "host1's container reaches host2's" await reach host1 c1 "$c2"
+  check "host2's container reaches host1's" await reach host2 c2 "$c1"
+
+  check "host1: apt upgrades the package" shell host1 'apt-get install -y /packages/new/*_'"$arch"'.deb'
+  check "host1: the configuration is kept" shell host1 'grep -qx "password-file = /etc/weave/password" /etc/weave/weave.conf'
+  check "host1: the new daemon runs" says "$version" on host1 weave report -f '{{.Version}}'
+  check "the containers still reach each other" await reach host2 c2 "$c1"
+  check "host1: the container has its address" test "$(address host1 c1)" = "$c1"
+
+  shell host1 'weave setup-podman --all >/dev/null'
+  check "host1: a removal is aborted" abort_removal
+  check "host1: weave runs again, with Podman's hook" shell host1 'systemctl is-active weave && grep -e --all /etc/containers/oci/hooks.d/weave.json'
+  shell host1 'weave setup-podman --remove; systemctl disable --quiet weave'
+  check "host1: a removal is aborted while the unit is not enabled" abort_removal
+  check "host1: weave runs again" shell host1 'systemctl is-active weave && systemctl enable weave'
+  check "host1: abort-deconfigure starts weave" shell host1 'systemctl stop weave && /var/lib/dpkg/info/weave.postinst abort-deconfigure && systemctl is-active weave'
+  daemon=$(on host1 systemctl show -P MainPID weave)
+  shell host1 'printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d'
+  check "host1: dpkg reinstalls the package under a policy-rc.d" shell host1 'dpkg -i /packages/new/*_'"$arch"'.deb'
+  check "host1: a removal is aborted under it" abort_removal
+  check "host1: neither has touched the daemon" test "$(on host1 systemctl show -P MainPID weave)" = "$daemon"
+  on host1 rm /usr/sbin/policy-rc.d
+
+  name=$(on host1 weave report -f '{{.Router.Name}}')
+  check "host1: apt removes the package" shell host1 'apt-get remove -y weave'
+  check "host1: the daemon is stopped" not on host1 pgrep -x weave
+  check "host1: AppArmor's profile is gone" not on host1 test -e /etc/apparmor.d/weave
+  check "host1: configuration and state stay" on host1 test -s /etc/weave/weave.conf -a -s /var/lib/weave/weave.db
+  check "host1: apt installs it again" shell host1 'apt-get install -y /packages/new/*_'"$arch"'.deb && systemctl start weave'
+  check "host1: it is the same host" says "$name" on host1 weave status
+  check "the containers reach each other again" await reach host2 c2 "$c1"
+  check "host1: apt purges the package, and says how to free its addresses" says "weave rmpeer $name" shell host1 'apt-get purge -y weave'
+  check "host1: nothing is left" shell host1 '! ls -d /etc/weave/weave.conf /var/lib/weave /run/weave* /etc/systemd/system/*/weave.service 2>/dev/null && ! ip link show weave'
+
+  check "host2: the .deb makes way for the .rpm" shell host2 'apt-get remove -y weave && rm -f /etc/weave/weave.conf && rpm -i --nodeps /packages/old/*.rpm'
+  shell host2 'printf "%s\n" "password-file = /etc/weave/password" "log-level = debug" >/etc/weave/weave.conf'
+  check "host2: its unit starts" shell host2 'systemctl enable --now weave && weave status'
+  check "host2: rpm upgrades it" shell host2 'rpm -U --nodeps /packages/new/*.'"$(uname -m)"'.rpm'
+  check "host2: AppArmor's profile is kept" on host2 grep -qF '"/usr/bin/weave"' /etc/apparmor.d/weave
+  check "host2: the configuration is kept" on host2 grep -qx "log-level = debug" /etc/weave/weave.conf
+  check "host2: the new daemon runs" says "$version" on host2 weave report -f '{{.Version}}'
+  check "host2: rpm removes it" shell host2 'rpm -e weave && ! pgrep -x weave && ! systemctl is-enabled weave && ! test -e /etc/apparmor.d/weave'
+
+  check "host2: the archive installs itself" shell host2 'tar -C /tmp -xf /packages/new/*-linux-'"$arch"'.tar.gz && /tmp/weave-*/install.sh && systemctl start weave && weave status'
+  check "host2: with AppArmor's profile" on host2 grep -qF '"/usr/local/bin/weave"' /etc/apparmor.d/weave
+  check "host2: the unit sets Podman up" shell host2 'echo "runtime = podman" >>/etc/weave/weave.conf && systemctl restart weave &&
+    podman run --rm --network=none --label weave=true --rootfs /srv/c2 /bin/busybox ip link show ethwe'
+  check "host2: and removes itself" shell host2 '/tmp/weave-*/install.sh purge && ! pgrep -x weave && ! ls -d /usr/local/bin/weave /var/lib/weave/weave.db 2>/dev/null'
+  check "host2: Podman runs the image" says "weave $version" shell host2 'podman load -q -i /packages/new/*-linux-'"$arch"'.oci.tar &&
+    podman run --rm --network=host "$(podman images -q localhost/weave)" version'
+  check "host2: a daemon in a container attaches another one" shell host2 'mkdir -p /var/lib/weave; podman run -d --name weave --privileged --network host --pid host \
+      -v /var/lib/weave:/var/lib/weave -v /run:/run "$(podman images -q localhost/weave)"
+    for n in {1..60}; do podman exec weave weave status >/dev/null 2>&1 && break; sleep 0.5; done
+    podman exec weave weave attach c2'
+}
+
+mkdir "$tmp/packages"
+require "packages.sh builds the packages" build
+[ "$mode" != all ] || check "the same commit gives the same bytes in another directory" build_again
+check "the version sorts above those of earlier releases" dpkg --compare-versions \
+  "$(dpkg-deb -f "$tmp/packages/new/"*_"$arch".deb Version)" gt 0.1.0~99999999999999.fffffff
+stand_in texlive-binaries 9999 # other packages break earlier versions
+stand_in weave 0.1.0~20260101000000.0000000
+printf '{name: texlive, arch: %s, version: "1", contents: [{src: %s, dst: /usr/bin/weave}]}\n' "$arch" "$tmp/stand-in/texlive-binaries/usr/bin/weave" \
+  >"$tmp/texlive.yaml"
+nfpm=$(command -v nfpm || scripts/gotool.sh "${NFPM:-$(sed -n 's/^NFPM := //p' Makefile)}")
+"$nfpm" package --config "$tmp/texlive.yaml" --target "$tmp/packages/texlive.rpm" >/dev/null
+busybox_files
+echo "a password" >"$tmp/packages/password"
+chmod -R a+rX "$tmp/packages"
+
+boot_hosts
+test_readme
+[ "$mode" != readme ] || exit 0
+[ "$mode" != all ] || test_other_ways
+test_units
+test_image_and_plugin
+test_tex
+halt_hosts
+boot_hosts
+test_life_cycle
