@@ -86,12 +86,14 @@ func run(arch, version, name, noticesFile, out string, level int, args []string)
 	return os.WriteFile(out, data, 0o644)
 }
 
-// entry is a file of an archive, or a directory if its name ends in a slash.
+// entry is a file of an archive, or a directory if its name ends in a slash. With the mode symlink, data is the link's target.
 type entry struct {
 	name string
 	mode int64
 	data []byte
 }
+
+const symlink = 0o120777
 
 func archive(entries []entry, at time.Time) ([]byte, error) {
 	var b bytes.Buffer
@@ -100,6 +102,9 @@ func archive(entries []entry, at time.Time) ([]byte, error) {
 		h := &tar.Header{Name: e.name, Mode: e.mode, Size: int64(len(e.data)), ModTime: at, Typeflag: tar.TypeReg, Format: tar.FormatUSTAR}
 		if strings.HasSuffix(e.name, "/") {
 			h.Typeflag = tar.TypeDir
+		}
+		if e.mode == symlink {
+			h.Typeflag, h.Mode, h.Linkname, h.Size, e.data = tar.TypeSymlink, 0o777, string(e.data), 0, nil
 		}
 		if err := w.WriteHeader(h); err != nil {
 			return nil, err
@@ -156,7 +161,12 @@ func (i *image) blob(mediaType string, content any) (descriptor, error) {
 
 // add adds the program for an architecture.
 func (i *image) add(binary []byte, arch string) error {
-	files := []entry{{"tmp/", 0o1777, nil}, {"usr/", 0o755, nil}, {"usr/bin/", 0o755, nil}, {program, 0o755, binary}}
+	files := []entry{
+		{"tmp/", 0o1777, nil}, {"usr/", 0o755, nil}, {"usr/bin/", 0o755, nil}, {program, 0o755, binary},
+		// Docker's paths begin with /var/run. That is no link itself, because Kubernetes mounts below both /run and /var/run.
+		{"var/", 0o755, nil}, {"var/run/", 0o755, nil},
+		{"var/run/docker", symlink, []byte("../../run/docker")}, {"var/run/docker.sock", symlink, []byte("../../run/docker.sock")},
+	}
 	if i.notices != nil {
 		files = append(files, []entry{
 			{"usr/share/", 0o755, nil}, {"usr/share/doc/", 0o755, nil}, {"usr/share/doc/weave/", 0o755, nil}, {notices, 0o644, i.notices},
