@@ -31,6 +31,7 @@ boot() { # name: starts a host with its own systemd, network, cgroup and in-memo
     mount -t overlay -o "lowerdir=$lower,upperdir=$dir/upper,workdir=$dir/work" overlay "$dir/all"
     cd "$dir/all"
     rm -f usr/sbin/policy-rc.d etc/resolv.conf
+    rm -f var/lib/apt/lists/*_dists_* var/cache/apt/*.bin # apt would spend seconds on them at each call
     mkdir -p old packages
     mount --bind "$packages" packages
     mount -t proc proc proc

@@ -3,7 +3,7 @@
 #
 #   readme  installs the .deb and types the README's examples, each command once
 #   ci      also tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
-#   all     also builds for both architectures, twice, and types the examples for a build with cgo and for the image (the default)
+#   all     also builds for both architectures, twice, and types the examples for a build with cgo (the default)
 #
 # ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
 # shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
@@ -207,7 +207,7 @@ test_readme() {
   done
 }
 
-test_other_ways() {
+test_cgo() {
   local h
   require "go builds the program with cgo" env CGO_ENABLED=1 "$GO" build -o "$tmp/packages/with-cgo" ./cmd/weave
   for h in host1 host2; do shell $h 'install /packages/with-cgo /usr/local/bin/weave'; done
@@ -215,7 +215,6 @@ test_other_ways() {
   docker_example "README: two hosts with Docker, built with cgo"
   podman_example "README: two hosts with Podman, built with cgo"
   for h in host1 host2; do shell $h 'rm /usr/local/bin/weave'; done
-  check "containers of the proxy reach each other when the daemons run in the image" image_example
 }
 
 image_example() {
@@ -228,7 +227,6 @@ image_example() {
   done
   shell host1 'eval $(docker exec weave weave env); docker run -d --name web nginx'
   says "hello from web" shell host2 'eval $(docker exec weave weave env); docker run --rm busybox wget -qO- web'
-  for h in host1 host2; do shell $h 'docker rm -f web weave; weave reset --force'; done
 }
 
 refuses_typo() { # host
@@ -294,11 +292,13 @@ has_notices() { # command…: it prints the notices
 }
 
 test_image_and_plugin() {
-  local plugin=$tmp/plugin/$arch/rootfs
+  local h plugin=$tmp/plugin/$arch/rootfs
   check "the package says where the source of MPL libraries is" says "go mod download" on host2 cat /usr/share/doc/weave/copyright
   check "the image has the version" has_version shell host2 \
     "docker load -q -i /packages/new/*-linux-$arch.oci.tar; docker run --name image --network none localhost/weave:$version version"
   check "the image has the notices" has_notices shell host2 'docker cp image:/usr/share/doc/weave/copyright - | tar -xO'
+  check "containers of the proxy reach each other when the daemons run in the image" image_example
+  for h in host1 host2; do shell $h 'docker rm -f web weave 2>&1; weave reset --force' >/dev/null; done
   check "the archive has the package's program" shell host2 "tar -xOf /packages/new/*-linux-$arch.tar.gz weave-$version-linux-$arch/weave | cmp - /usr/bin/weave"
   check "plugin.sh builds the plugin" env OUT="$tmp/plugin" ARCHES="$arch" PROGRAM="/proc/${init[host2]}/root/usr/bin/weave" scripts/plugin.sh
   check "the plugin has the notices" has_notices cat "$plugin/usr/share/doc/weave/copyright"
@@ -417,7 +417,7 @@ chmod -R a+rX "$tmp/packages"
 boot_hosts
 test_readme
 [ "$mode" != readme ] || exit 0
-[ "$mode" != all ] || test_other_ways
+[ "$mode" != all ] || test_cgo
 test_units
 test_image_and_plugin
 test_tex
