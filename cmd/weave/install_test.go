@@ -27,7 +27,8 @@ func command(t *testing.T, dir string, env []string, name string, args ...string
 	return strings.TrimSpace(string(out))
 }
 
-// repository makes a git repository of the working tree's tracked files, as they are now.
+// repository makes a git repository of the working tree's tracked files, as they are now. Its tag is always the same, so that the build
+// cache serves the packages that have not changed.
 func repository(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -40,7 +41,7 @@ func repository(t *testing.T) string {
 	}
 	commit := git("commit-tree", "-m", "the tree under test", now+"^{tree}")
 	git("init", "-q", "--bare", "--initial-branch=main", dir)
-	git("push", "-q", dir, commit+":refs/heads/main")
+	git("push", "-q", dir, commit+":refs/heads/main", commit+":refs/tags/v0.0.1")
 	return dir
 }
 
@@ -62,6 +63,7 @@ func TestGoInstall(t *testing.T) {
 	}))
 	defer proxy.Close()
 	cache := command(t, ".", nil, "go", "env", "GOMODCACHE")
+	forget(t, cache, module) // a run that was killed leaves its tree under the same tag
 	t.Cleanup(func() { forget(t, cache, module) })
 	bin := t.TempDir()
 	env := []string{
@@ -74,7 +76,7 @@ func TestGoInstall(t *testing.T) {
 	if out := command(t, bin, env, "go", "install", module+"/cmd/weave@latest"); strings.Contains(out, "warning") {
 		t.Errorf("go install warns:\n%s", out)
 	}
-	if out, want := command(t, bin, nil, program, "--version"), "weave "+api.Version; out != want {
+	if out, want := command(t, bin, []string{"WEAVE_RUN_DIR=" + bin, "WEAVE_STATE_DIR=" + bin}, program, "--version"), "weave script "+api.Version+"\nweave "+api.Version; out != want {
 		t.Errorf("it says %q; want %q", out, want)
 	}
 	file, err := elf.Open(program)
