@@ -162,10 +162,15 @@ func (i *image) blob(mediaType string, content any) (descriptor, error) {
 // add adds the program for an architecture.
 func (i *image) add(binary []byte, arch string) error {
 	files := []entry{
-		{"tmp/", 0o1777, nil}, {"usr/", 0o755, nil}, {"usr/bin/", 0o755, nil}, {program, 0o755, binary},
+		{"tmp/", 0o1777, nil},
+		{"usr/", 0o755, nil},
+		{"usr/bin/", 0o755, nil},
+		{program, 0o755, binary},
 		// Docker's paths begin with /var/run. That is no link itself, because Kubernetes mounts below both /run and /var/run.
-		{"var/", 0o755, nil}, {"var/run/", 0o755, nil},
-		{"var/run/docker", symlink, []byte("../../run/docker")}, {"var/run/docker.sock", symlink, []byte("../../run/docker.sock")},
+		{"var/", 0o755, nil},
+		{"var/run/", 0o755, nil},
+		{"var/run/docker", symlink, []byte("../../run/docker")},
+		{"var/run/docker.sock", symlink, []byte("../../run/docker.sock")},
 	}
 	if i.notices != nil {
 		files = append(files, []entry{
