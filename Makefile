@@ -62,7 +62,7 @@ test-engines: build ## the tests on current Docker and Podman alone (ENGINES="-r
 test-science: build ## the commands of docs/science.md, in rootless Podman on two hosts (SCIENCE=-v)
 	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-science.sh $(SCIENCE)
 
-test-packages: ## packages on two hosts with Debian 13 and systemd: install, join, upgrade, remove, purge
+test-packages: ## packages on two hosts with systemd: install, the README, upgrade, remove; also arm64 and reproducibility
 	@GO=$(GO) NFPM=$(NFPM) scripts/test-packages.sh
 
 test-arm64: build ## unit tests and two hosts with the program for arm64, in QEMU's emulation

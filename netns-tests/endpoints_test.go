@@ -120,7 +120,7 @@ func TestPluginEndpoints(t *testing.T) {
 }
 
 // A plugin's containers share networks with Docker's containers, get unique addresses, and may be in several networks.
-func TestPluginEndpointsInNetworks(t *testing.T) {
+func TestPluginEndpointsInDockerNetworks(t *testing.T) {
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]

@@ -27,6 +27,7 @@ func TestIdleHostsSleep(t *testing.T) {
 	t.Parallel()
 	for _, path := range []string{"sleeve", "fastdp"} {
 		t.Run(path, func(t *testing.T) {
+			t.Parallel()
 			l := newLab(t, lab.Config{Hosts: 2})
 			var ends []*lab.Container
 			for i, h := range l.Hosts {

@@ -30,7 +30,7 @@ func pluginDir(t *testing.T) (dir string) {
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	cmd := exec.Command("bash", "../scripts/plugin.sh")
-	cmd.Env = append(os.Environ(), "OUT="+dir+"/dist/plugin", "ARCHES=amd64", "PROGRAM="+bin, "VERSION=test", "SOURCE_DATE_EPOCH=1")
+	cmd.Env = append(os.Environ(), "OUT="+dir+"/dist/plugin", "ARCHES=amd64", "PROGRAM="+bin, "NOTICES=/dev/null", "VERSION=test", "SOURCE_DATE_EPOCH=1")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}

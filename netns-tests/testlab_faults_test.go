@@ -243,8 +243,7 @@ func TestLabSeed(t *testing.T) {
 }
 
 // With -v, this test prints the table in docs/testing.md. A measurement is repeated if it is off, because other tests share the machine.
-func TestLabAccuracy(t *testing.T) {
-	t.Parallel()
+func TestLabAccuracy(t *testing.T) { // serial: it measures time
 	l := usersLab(t, "")
 	n1, n2 := l.node("n1"), l.node("n2")
 	measure := func(options, what string, want, tolerance float64, value func() float64) {

@@ -42,8 +42,7 @@ func outage(t *testing.T, c *lab.Container, addr string, limit time.Duration, du
 // second, or longer on a busy machine.
 //
 //	c1 ── host1 (stopped and launched) ═══ host2 ── c2
-func TestUpgradeOutage(t *testing.T) {
-	t.Parallel()
+func TestUpgradeOutage(t *testing.T) { // serial: it measures time
 	for _, path := range []struct {
 		name   string
 		flags  []string
@@ -51,6 +50,7 @@ func TestUpgradeOutage(t *testing.T) {
 		answer time.Duration // timeout for one ping
 	}{{"fastdp", nil, 0, time.Second}, {"sleeve", []string{"--no-fastdp"}, 1500 * time.Millisecond, 50 * time.Millisecond}} {
 		t.Run(path.name, func(t *testing.T) {
+			t.Parallel()
 			p := newPair(t, lab.Config{}, path.flags...)
 			h1, h2 := p.Hosts[0], p.Hosts[1]
 			for _, h := range p.Hosts {

@@ -12,8 +12,7 @@ import (
 // queue, which the stream would otherwise fill.
 //
 //	c1, other ── host1 ══ 100 Mbit/s ══ host2 ── c2
-func TestUploadLeavesOthersRoom(t *testing.T) {
-	t.Parallel()
+func TestUploadLeavesOthersRoom(t *testing.T) { // serial: it measures time
 	const queue = 60 * time.Millisecond
 	l := newLab(t, lab.Config{Hosts: 2, Plain: true})
 	h1, h2 := l.Hosts[0], l.Hosts[1]

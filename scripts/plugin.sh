@@ -3,7 +3,7 @@
 # needs no Docker. The output is reproducible.
 #
 # OUT overrides the directory, ARCHES the architectures. PROGRAM is an existing binary to use instead of building one; ARCHES must then
-# name only its architecture.
+# name only its architecture. NOTICES is a file with the output of notices.sh. With both, Go is not needed.
 set -euo pipefail
 export GO=${GO:-go}
 cd "$(dirname "$0")/.."
@@ -12,7 +12,7 @@ out=$(realpath -m "${OUT:-dist/plugin}")
 read -ra arches <<<"${ARCHES:-amd64 arm64}"
 version=${VERSION:-$(scripts/version.sh)}
 epoch=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
-notices=$(scripts/notices.sh)
+notices=$(if [ -n "${NOTICES:-}" ]; then cat "$NOTICES"; else scripts/notices.sh; fi)
 for arch in "${arches[@]}"; do
   dir=$out/$arch
   rm -rf "$dir"

@@ -94,6 +94,10 @@ netns-tests/releases)
 netns-tests/crowd)
   netns "$crowd"
   ;;
+packaging/installed) # gets no second run: the README must work at the first try
+  [ -z "$only" ] && asRoot "the tests of installed packages" || exit 0
+  events scripts/test-packages.sh ci
+  ;;
 netns-tests/kube) # one cluster; make test-kube has the others
   asRoot "the tests of a Kubernetes cluster" || exit 0
   if scripts/kubernetes.sh --no-build >/dev/null; then

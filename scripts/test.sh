@@ -41,14 +41,14 @@ CGO_ENABLED=0 "$GO" test -c -vet=off -o "$NETNS_TESTS" ./netns-tests || fail
 # The suites of a lane run one after the other. Two lanes keep the processors busy while one of them waits.
 case ${1:-} in
 "")
-  first=(netns-tests netns-tests-race netns-tests-as-user) second=(netns-tests/current units)
+  first=(netns-tests netns-tests/current) second=(units netns-tests-race netns-tests-as-user)
   # cnitool calls CNI plugins as a runtime does. If it cannot be installed, its tests are skipped.
   if CGO_ENABLED=0 GOBIN=$tmp "$GO" install "$(sed -n 's/^const cnitool = "\(.*\)"$/\1/p' netns-tests/cni_test.go)"; then
     export CNITOOL=$tmp/cnitool
   fi
   ;;
 more)
-  first=(netns-tests/exhaustive netns-tests/crowd) second=(netns-tests/older netns-tests/releases netns-tests/kube)
+  first=(netns-tests/exhaustive netns-tests/older) second=(packaging/installed netns-tests/kube netns-tests/releases netns-tests/crowd)
   [ "$(id -u)" -ne 0 ] || install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit
   # The tests' namespaces have no network to fetch modules from. The tests of a release that cannot be built are skipped.
   while read -r release; do
@@ -66,5 +66,11 @@ if [ "$(id -u)" -eq 0 ] && [ "${CI:-}" = true ]; then # nothing prevents these t
   module=$("$GO" list -m)
   strict=(-no-skips "$module/netns-tests,$module/tun,$module/runtime,$module/peer,$module/bench,$module/internal,$module/packaging")
 fi
-lane() { for suite; do scripts/test-suite.sh "$suite"; done; }
+lane() {
+  for suite; do
+    local began=$SECONDS
+    scripts/test-suite.sh "$suite"
+    echo "done  $suite after $((SECONDS - began)) s"
+  done
+}
 "$tmp/testsummary" "${strict[@]}" -again scripts/test-suite.sh <(lane "${first[@]}") <(lane "${second[@]}")

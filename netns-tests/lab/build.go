@@ -47,7 +47,7 @@ func ensureBinary() (cleanup func(), err error) {
 	}
 	cleanup = func() { _ = os.RemoveAll(dir) }
 	out := filepath.Join(dir, "weave")
-	args := []string{"build", "-o", out}
+	args := []string{"build", "-trimpath", "-o", out}
 	cgo := "CGO_ENABLED=0"
 	if os.Getenv(raceVar) == "1" {
 		args, cgo = append(args, "-race"), "CGO_ENABLED=1"

@@ -44,12 +44,13 @@ func (n *NS) ping(addr string, size int, limit time.Duration, control func(strin
 		return 0, fmt.Errorf("ping %s: %w", addr, err)
 	}
 	defer pc.Close()
-	began := time.Now()
-	_ = pc.SetDeadline(began.Add(limit))
 	msg := echoRequest(request, size)
+	began := time.Now()
+	_ = pc.SetWriteDeadline(began.Add(max(limit, time.Second))) // on a busy machine a short limit can pass before the request is sent
 	if _, err := pc.WriteTo(msg, dst); err != nil {
 		return 0, fmt.Errorf("ping %s: %w", addr, err)
 	}
+	_ = pc.SetReadDeadline(time.Now().Add(limit))
 	buf := make([]byte, 65536)
 	for {
 		got, from, err := pc.ReadFrom(buf)
