@@ -45,7 +45,7 @@ func needs(t *testing.T, programs ...string) {
 	t.Helper()
 	for _, p := range programs {
 		if p == "dockerd" || p == "podman" || p == "containerd" {
-			inGroup(t, engineTests, "tests on container engines run in make test")
+			inGroup(t, engineTests, "tests on container engines run in make test-all")
 		}
 		if _, err := exec.LookPath(p); err != nil {
 			skip.Because(t, p, "is missing: make test installs it when it is root")

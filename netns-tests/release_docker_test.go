@@ -3,6 +3,7 @@ package netnstests
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"weave.example/weave/netns-tests/lab"
@@ -108,6 +109,9 @@ func networksOfRelease(t *testing.T, release string) {
 				continue
 			}
 			prints(t, "from "+c.addr, peer.Docker, "exec", "in-"+c.network, "ping", "-4", "-c1", "-W1", c.name)
+			if m.Host.Bin == now && (strings.HasPrefix(c.name, "common") || strings.HasPrefix(c.name, "docker")) { // its own queries
+				succeeds(t, m.Docker, "exec", c.name, "ping", "-4", "-c1", "-W1", "in-"+c.network)
+			}
 			bad(t, peer.Docker("run", "--rm", "--net", c.network, "--ip", c.addr, lab.ImageName, "true"), "in use")
 		}
 	}

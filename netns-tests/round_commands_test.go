@@ -11,7 +11,7 @@ import "regexp"
 type exchange struct {
 	name  string
 	on    string // the engines, separated by spaces; "" means all
-	core  bool   // make test also runs it with Podman; make test-engines runs all
+	core  bool   // it also runs with older versions of Podman; current ones run all
 	lines string
 	file  string // the text of ./file
 	known []gap

@@ -16,8 +16,14 @@ const notesVar = "WEAVE_TEST_SKIPS"
 
 var noted sync.Map // of reasons
 
+// Test is the part of testing.TB that Because needs. Property tests have it too.
+type Test interface {
+	Helper()
+	Skip(args ...any)
+}
+
 // Because is like t.Skip, and also notes the reason.
-func Because(t testing.TB, reason ...any) {
+func Because(t Test, reason ...any) {
 	t.Helper()
 	if !testing.Verbose() {
 		Note(strings.TrimSpace(fmt.Sprintln(reason...)))

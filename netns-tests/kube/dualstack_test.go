@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// This is the cluster that make test runs: dual-stack, with policies, and with a kube-proxy that masquerades sources outside the pod
+// This is the cluster that CI runs: dual-stack, with policies, and with a kube-proxy that masquerades sources outside the pod
 // ranges. The second node's directories do not belong to root.
 func TestDualStack(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "nftables", PodRange: "10.244.0.0/16", PodRange6: "fd00:10:244::/56"})

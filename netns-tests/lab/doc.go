@@ -20,7 +20,8 @@
 // Main re-executes the program in new mount, network and PID namespaces. The lab therefore changes nothing on the machine, and everything
 // in it, including daemons, ends with the process. Root is not needed if the kernel allows user namespaces.
 //
-// One goroutine must build a Lab and its parts. NS.Do, the traffic functions and Host.Weave are safe for concurrent use.
+// One goroutine must build a Lab and its parts. NS.Do, the traffic functions and Host.Weave are safe for concurrent use. Several Labs
+// may exist at once. They share the process, its mounts and the names of namespaces.
 //
 // The harness does not use weave lab, so that a fault of the program cannot hide in it. Tests that need delay use that command.
 //
