@@ -43,8 +43,7 @@ func newSpace(t *testing.T, h *lab.Host) space {
 // MAC and address.
 //
 //	c1 † ── host1 ── c2, with c1's number
-func TestNumberOfANamespaceUsedAgain(t *testing.T) {
-	t.Parallel()
+func TestNumberOfANamespaceUsedAgain(t *testing.T) { // serial: other tests would take the number
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	old := newSpace(t, h)
@@ -52,8 +51,11 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 	before := strings.Fields(run(t, h, "ps", old.pid))
 	old.end()
 	var now space
-	eventually(t, soon, func() error {
-		if now = newSpace(t, h); now.inode != old.inode {
+	eventually(t, settle, func() error {
+		for now = newSpace(t, h); now.inode < old.inode; now = newSpace(t, h) { // the kernel takes the lowest free number
+			t.Cleanup(now.end)
+		}
+		if now.inode != old.inode {
 			now.end()
 			return fmt.Errorf("the kernel has not given %d to another namespace yet", old.inode)
 		}

@@ -19,17 +19,37 @@ release=$(scripts/test-group.sh release)
 crowd=$(scripts/test-group.sh crowd)
 # These tests on engines try every command or every combination, and take as long as all others together.
 exhaustive='Round$|WaysIn$|DockerSwarm|^TestEngines$'
-# Podman has network plugins from 4.5 on, and a CNI backend before 5.
-newPodman='^TestPodmanNetworks' oldPodman='^TestPodmanWithCNI'
-# Cores use nothing outside their process, so the go command may reuse their results. Nothing can race in those that start no goroutine.
+# Networks, names and the proxy are also tested on older engines. Podman before 4.5 joins by the hook, and only before 5 has it CNI.
+cni='^TestPodmanWithCNI'
+older="DockerNetworks|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
+# Cores use nothing outside their process, so the go command may reuse their results.
 cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')
+# The race detector finds nothing in packages that start no goroutine. It would make the tests of sizes and bounds ten times as slow.
 sequential='internal/sim|ipam|stack/policy'
+large='Test(TemplateMemory|ThousandContainers|ThreeHundredHosts|LargeClusterInTheKernel|LargeCatalogueArrives|FormingIsLinear|Memory'
+large+='|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded|PolicyDifferences|GoInstall)'
 
-# units tests packages of the current directory's module. make lint runs go vet, so that the tests need not.
-units() { # race, flag or package…
+# gotest tests packages of the current directory's module. make lint runs go vet, so that the tests need not.
+gotest() { # race, flag or package…
   local race=$(($1 && TEST_RACE))
   shift
-  CGO_ENABLED=$race "$GO" test -vet=off -race=$race -timeout "$limit" -json -run "$only" "$@"
+  CGO_ENABLED=$race GORACE=atexit_sleep_ms=0 "$GO" test -vet=off -race=$race -timeout "$limit" -json -run "$only" "$@"
+}
+
+# units tests the packages that standard input lists: first all tests but the large ones with the race detector, then the rest without.
+units() { # flag…
+  local dir raced=() withLarge=() plain=()
+  while read -r dir; do
+    if [[ $dir =~ ^\./($sequential)$ ]]; then
+      plain+=("$dir")
+    else
+      raced+=("$dir")
+      if grep -Eqs "^func $large\(" "$dir"/*_test.go; then withLarge+=("$dir"); fi
+    fi
+  done
+  [ ${#raced[@]} -eq 0 ] || gotest 1 "$@" -skip "^$large\$" "${raced[@]}"
+  [ ${#withLarge[@]} -eq 0 ] || only="^$large\$" gotest 0 "$@" "${withLarge[@]}"
+  [ ${#plain[@]} -eq 0 ] || gotest 0 "$@" "${plain[@]}"
 }
 packages() { "$GO" list ./... | sed "s#^$module/#./#" | grep -Evx '\./netns-tests(/kube|/vm/guest)?'; }
 
@@ -63,30 +83,26 @@ events() {
 
 case $suite in
 units)
-  mapfile -t list < <(packages | grep -Evx "\./($cores|$sequential)")
-  units 1 -count=1 "${list[@]}"
-  mapfile -t list < <(packages | grep -Ex "\./($cores)" | grep -Evx "\./($sequential)")
-  units 1 "${list[@]}"
-  mapfile -t list < <(packages | grep -Ex "\./($sequential)")
-  units 0 "${list[@]}"
-  cd bench && units 1 -count=1 ./...
+  packages | grep -Evx "\./($cores|$sequential)" | units -count=1
+  packages | grep -Ex "\./($cores|$sequential)" | units
+  cd bench && gotest 1 -count=1 ./...
   ;;
 bench | bench/*) # a module of its own
-  cd "$suite" && units 1 -count=1 .
+  cd "$suite" && gotest 1 -count=1 .
   ;;
 netns-tests)
   netns . -test.skip="$engine|$release|$crowd"
   ;;
 netns-tests/current)
-  current "$engine" "$exhaustive|$release|$oldPodman"
+  current "$engine" "$exhaustive|$release|$cni"
   ;;
 netns-tests/exhaustive)
-  current "$exhaustive" "$release|$oldPodman"
+  current "$exhaustive|($engine).*$release" "$cni"
   ;;
 netns-tests/older) # on the engines of this machine's distribution
   asRoot "the tests on the distribution's engines" || exit 0
   echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
-  netns "$engine" -test.skip="$release|$newPodman" -test.parallel="$(($(nproc) * 2))"
+  netns "$older" -test.parallel="$(($(nproc) * 2))"
   ;;
 netns-tests/releases)
   netns "$release"
@@ -108,7 +124,7 @@ netns-tests/kube) # one cluster; make test-kube has the others
   ;;
 netns-tests-race) # the daemons themselves under the race detector, where most of their goroutines have work; its reports fail the tests
   [ "$TEST_RACE" = 1 ] || exit 0
-  export WEAVE_BIN=$TEST_DIR/weave-race
+  export WEAVE_BIN=$TEST_DIR/weave-race GORACE=atexit_sleep_ms=0
   events env CGO_ENABLED=1 "$GO" build -race -o "$WEAVE_BIN" ./cmd/weave
   [ ! -e "$WEAVE_BIN" ] || netns '^(TestTraffic|TestKilledAndLaunchedAgain|TestAttachAndDetachAddresses|TestLoss|TestOneAddressMakesAFullMesh)$'
   ;;
@@ -116,6 +132,7 @@ netns-tests-as-user)
   scripts/test-as-user.sh "$TEST_DIR" "${only:-^Test(Smoke|UsersAndRoot.*|RootlessRelaunch|RootlessExpose|RootlessEgress)$}"
   ;;
 *)
-  if [[ $suite =~ ^($sequential)$ ]]; then units 0 -count=1 "./$suite"; else units 1 -count=1 "./$suite"; fi
+  if [[ $suite =~ ^($sequential)$ || ${only//[\^$]/} =~ ^$large$ ]]; then race=0; else race=1; fi
+  gotest $race -count=1 "./$suite"
   ;;
 esac

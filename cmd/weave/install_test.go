@@ -71,6 +71,7 @@ func TestGoInstall(t *testing.T) {
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url." + repository(t) + ".insteadOf", "GIT_CONFIG_VALUE_0=" + remote,
 		"GOPRIVATE=" + host, "GOINSECURE=" + host, "GOPROXY=file://" + cache + "/cache/download", "GOSUMDB=off",
 		"GOFLAGS=-modcacherw " + command(t, ".", nil, "go", "env", "GOFLAGS"), "GOBIN=" + bin, "CGO_ENABLED=",
+		"GODEBUG=goindex=0", // the index would list the files of an earlier tree with the same tag
 	}
 	program := filepath.Join(bin, "weave")
 	if out := command(t, bin, env, "go", "install", module+"/cmd/weave@latest"); strings.Contains(out, "warning") {
