@@ -14,8 +14,7 @@ import (
 )
 
 // TestEngines tests the engine clients against real engines, without weave's daemon.
-func TestEngines(t *testing.T) {
-	t.Parallel()
+func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
 	t.Run("docker", func(t *testing.T) {
 		needs(t, "dockerd", "docker", "busybox")
 		m := machines(t, 1)[0]
