@@ -240,7 +240,7 @@ func series(t *testing.T, h *lab.Host) []string {
 	for line := range strings.Lines(r.Stdout) {
 		name := line[:max(0, strings.LastIndexByte(line, ' '))]
 		if strings.HasPrefix(name, "weave_") && !strings.Contains(name, `type="unknown"`) && !strings.Contains(name, `"handshake_re`) { // these series come and go
-			out = append(out, name)
+			out = append(out, regexp.MustCompile(`version="[^"]*"`).ReplaceAllString(name, `version="VERSION"`))
 		}
 	}
 	slices.Sort(out)

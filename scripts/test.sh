@@ -39,6 +39,7 @@ CGO_ENABLED=0 "$GO" build -o "$tmp/" ./scripts/testsummary ./cmd/weave || fail
 CGO_ENABLED=0 "$GO" test -c -vet=off -o "$NETNS_TESTS" ./netns-tests || fail
 
 # The suites of a lane run one after the other. Two lanes keep the processors busy while one of them waits.
+last=()
 case ${1:-} in
 "")
   first=(netns-tests netns-tests/current) second=(units netns-tests-race netns-tests-as-user)
@@ -48,7 +49,8 @@ case ${1:-} in
   fi
   ;;
 more)
-  first=(netns-tests/exhaustive netns-tests/older) second=(packaging/installed netns-tests/kube netns-tests/releases netns-tests/crowd)
+  first=(netns-tests/exhaustive netns-tests/older) second=(packaging/installed netns-tests/kube netns-tests/releases)
+  last=(netns-tests/crowd) # it leaves no processor time to others
   [ "$(id -u)" -ne 0 ] || install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit
   # The tests' namespaces have no network to fetch modules from. The tests of a release that cannot be built are skipped.
   while read -r release; do
@@ -73,4 +75,10 @@ lane() {
     echo "done  $suite after $((SECONDS - began)) s"
   done
 }
-"$tmp/testsummary" "${strict[@]}" -again scripts/test-suite.sh <(lane "${first[@]}") <(lane "${second[@]}")
+mkfifo "$tmp/second"
+{
+  lane "${second[@]}" >"$tmp/second" &
+  lane "${first[@]}"
+  wait
+  lane "${last[@]}"
+} | "$tmp/testsummary" "${strict[@]}" -again scripts/test-suite.sh /dev/stdin "$tmp/second"
