@@ -157,6 +157,7 @@ func tryWays(t *testing.T, ways ...way) {
 //	peer: guest ── front ──┐
 //	      db ───── back ───┴── h: web
 func (w way) try(t *testing.T) {
+	t.Parallel()
 	hosts := []engineHost{w.host, w.host}
 	launch := func(t *testing.T, h engineHost) { good(t, h.launch(hosts[0].Host.IP)) }
 	for i, m := range machines(t, 2) {
