@@ -17,7 +17,7 @@ import (
 func needsDrivers(t *testing.T) {
 	t.Helper()
 	if !hasDrivers(t) {
-		skip.Because(t, "Podman before 4.5 knows its own networks only: make test-engines has a newer one")
+		skip.Because(t, "Podman before 4.5 knows its own networks only: make test has a newer one")
 	}
 }
 

@@ -17,8 +17,7 @@ import (
 //
 // WEAVE_SCIENCE_IMAGE is a tar file that stands in for Debian's image. It already holds the page's packages and has no package sources,
 // so the Containerfile builds unchanged without a network.
-func TestSciencePage(t *testing.T) {
-	t.Parallel()
+func TestPodmanSciencePage(t *testing.T) {
 	const page = "../docs/science.md"
 	image := os.Getenv("WEAVE_SCIENCE_IMAGE")
 	if image == "" {

@@ -24,4 +24,4 @@ trap 'rm -f "$image"' EXIT
 chmod 644 "$image"
 tar -C "$root" -cf "$image" --numeric-owner --exclude='./dev/*' --exclude='./etc/apt/sources.list*' --exclude='./var/lib/apt/lists/*' \
   --exclude='./usr/share/doc/*' .
-WEAVE_SCIENCE_IMAGE=$image CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout 30m -tags science -run '^TestSciencePage$' "$@" ./netns-tests
+WEAVE_SCIENCE_IMAGE=$image CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout 30m -tags science -run '^TestPodmanSciencePage$' "$@" ./netns-tests
