@@ -212,10 +212,12 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 	return err
 }
 
-// hasExited reports whether a container that was reported as running has exited.
+// hasExited reports whether a container that was reported as running has exited. Its process may also be hidden in another PID
+// namespace, so the engine must confirm the exit, unless weave has attached the container before.
 func (es *Engines) hasExited(ctx context.Context, e *engine, c runtime.Container) bool {
 	_, err := es.cs.resolvePID(c.PID)
-	return errors.Is(err, netlink.ErrNoTarget) && stopped(ctx, e.client, c.ID)
+	_, seen := es.cs.recordOf(c.ID)
+	return errors.Is(err, netlink.ErrNoTarget) && (seen || stopped(ctx, e.client, c.ID))
 }
 
 // stopped waits until the engine has noticed that a container's process is gone, or until ctx ends. It returns false if the engine has not

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 )
 
 // slowEngine reports its container as running a number of times, and then returns last.
@@ -73,4 +74,19 @@ func TestRefusedContainerIsExplained(t *testing.T) {
 	if err := es.started(t.Context(), e, "id"); err != nil {
 		t.Errorf("one that has run since: %v", err)
 	}
+}
+
+// A busy engine may report a short-lived container as running for many seconds after its end. That is no failure to attach it, unless
+// weave has never seen its process.
+func TestExitBeforeTheEngineNotices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gone := func(string) (runtime.Target, error) { return runtime.Target{}, netlink.ErrNoTarget }
+		es := &Engines{cs: &Containers{Host: Host{Resolve: gone}, records: map[string]record{"attached": {}}}}
+		e := &engine{client: &slowEngine{running: 1e9}}
+		for id, want := range map[string]bool{"attached": true, "unseen": false} {
+			if got := es.hasExited(t.Context(), e, runtime.Container{ID: id, PID: 7}); got != want {
+				t.Errorf("%s has exited: %v, want %v", id, got, want)
+			}
+		}
+	})
 }
