@@ -54,7 +54,7 @@ inside() {
     echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)" >&2
     exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$@"
 }
-flags=(-test.v=test2json -test.run="$(scripts/test-group.sh engine)" -test.skip="$(scripts/test-group.sh release)|WithCNI")
+flags=(-test.v=test2json -test.run="$(scripts/test-group.sh engine)" -test.skip=WithCNI)
 for f in "$@"; do flags+=("${f/#-/-test.}"); done
 shown() { if [ "${JSON:-}" = yes ]; then cat; else "$GO" run ./scripts/testsummary -no-skips netns-tests; fi; }
 inside "${flags[@]}" | "$GO" tool test2json -t -p "${PACKAGE:-netns-tests/current}" | shown

@@ -6,7 +6,7 @@
 #   TEST_DIR      a directory for what is built
 #   NETNS_TESTS   the compiled netns-tests
 #   TEST_RACE     1 to use the race detector, or 0
-#   TEST_TIMEOUT  optional: how long one package may run. The default leaves room for a busy machine
+#   TEST_TIMEOUT  optional: how long one suite of netns-tests may run. The default leaves room for a busy machine
 set -uo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.." || exit
@@ -17,8 +17,8 @@ package=$module/$suite
 engine=$(scripts/test-group.sh engine)
 release=$(scripts/test-group.sh release)
 crowd=$(scripts/test-group.sh crowd)
-# These tests on engines try every command or every combination, and take as long as all others together.
-exhaustive='Round$|WaysIn$|DockerSwarm|^TestEngines$'
+# make test runs these tests on current engines, and make test-more all others.
+basic='DockerReadme|NamesOfDocker|^TestDocker(Proxy|ComposePage|Networks(Page|NamesFirst|OfCompose)?)$|^TestPodman(Page|Hook|Launch(Invited)?|Networks(OfUser)?)$'
 # Networks, names and the proxy are also tested on older engines. Podman before 4.5 joins by the hook, and only before 5 has it CNI.
 cni='^TestPodmanWithCNI'
 older="DockerNetworks|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
@@ -33,7 +33,7 @@ large+='|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded|PolicyDifferen
 gotest() { # race, flag or package…
   local race=$(($1 && TEST_RACE))
   shift
-  CGO_ENABLED=$race GORACE=atexit_sleep_ms=0 "$GO" test -vet=off -race=$race -timeout "$limit" -json -run "$only" "$@"
+  CGO_ENABLED=$race GORACE=atexit_sleep_ms=0 "$GO" test -vet=off -race=$race -json -run "$only" "$@"
 }
 
 # units tests the packages that standard input lists: first all tests but the large ones with the race detector, then the rest without.
@@ -94,10 +94,10 @@ netns-tests)
   netns . -test.skip="$engine|$release|$crowd"
   ;;
 netns-tests/current)
-  current "$engine" "$exhaustive|$release|$cni"
+  current "$basic" "$cni"
   ;;
-netns-tests/exhaustive)
-  current "$exhaustive|($engine).*$release" "$cni"
+netns-tests/current-more)
+  current "$engine" "$basic|$cni"
   ;;
 netns-tests/older) # on the engines of this machine's distribution
   asRoot "the tests on the distribution's engines" || exit 0

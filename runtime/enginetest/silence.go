@@ -36,17 +36,32 @@ func Silence(t *testing.T, e runtime.Engine, left <-chan struct{}) {
 		"list":    func(ctx context.Context) error { _, err := e.List(ctx); return err },
 		"kill":    func(ctx context.Context) error { return e.Kill(ctx, "x") },
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if err := call(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: %v, want the deadline", name, err)
+		abandon(t, name, left, func(ctx context.Context) {
+			if err := call(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: %v, want the deadline", name, err)
+			}
+		})
+	}
+	abandon(t, "watch", left, func(ctx context.Context) {
+		if all, err := Collect(ctx, t, e); err != nil || len(all) > 0 {
+			t.Errorf("watch: %v, %v; want nothing", all, err)
 		}
+	})
+}
+
+// abandon makes a call with a deadline, and waits for the service to see the client disconnect. On a busy machine the deadline can pass
+// before the request arrives, so abandon repeats the call with later ones.
+func abandon(t *testing.T, name string, left <-chan struct{}, call func(context.Context)) {
+	t.Helper()
+	for limit := 50 * time.Millisecond; limit < 5*time.Second; limit *= 4 {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		call(ctx)
 		cancel()
-		<-left
+		select {
+		case <-left:
+			return
+		case <-time.After(2 * time.Second):
+		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if all, err := Collect(ctx, t, e); err != nil || len(all) > 0 {
-		t.Errorf("watch: %v, %v; want nothing", all, err)
-	}
-	<-left
+	t.Errorf("%s: the service has not seen the client disconnect", name)
 }
