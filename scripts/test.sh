@@ -49,7 +49,7 @@ case ${1:-} in
   fi
   ;;
 more)
-  first=(netns-tests/current-more netns-tests/older) second=(packaging/installed netns-tests/kube netns-tests/releases)
+  first=(netns-tests/current-more) second=(packaging/installed netns-tests/kube netns-tests/releases netns-tests/older)
   last=(netns-tests/crowd) # it leaves no processor time to others
   [ "$(id -u)" -ne 0 ] || install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit
   # The tests' namespaces have no network to fetch modules from. The tests of a release that cannot be built are skipped.
