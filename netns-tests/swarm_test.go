@@ -201,22 +201,22 @@ func TestDockerSwarm(t *testing.T) {
 	t.Run("update", func(t *testing.T) { // no request fails
 		asked := make(chan lab.Result, 1)
 		go func() {
-			asked <- two.Docker("exec", "asks", "sh", "-c", "for i in $(seq 120); do nc -w2 web 80 </dev/null || echo FAILED; sleep 0.1; done")
+			asked <- two.Docker("exec", "asks", "sh", "-c", "until [ -e /updated ]; do nc -w2 web 80 </dev/null || echo FAILED; sleep 0.1; done")
 		}()
 		good(t, one.Docker("service", "update", "-d", "--no-resolve-image", "--update-parallelism", "2", "--env-add", "NEW=1", "web"))
-		answers := good(t, <-asked)
-		if n := strings.Count(answers, "FAILED"); n > 0 {
-			t.Errorf("%d of 120 connections failed", n)
+		prints(t, "^completed$", one.Docker, "service", "inspect", "-f", "{{.UpdateStatus.State}}", "web")
+		good(t, two.Docker("exec", "asks", "touch", "/updated"))
+		answers := strings.Fields(good(t, <-asked))
+		heard := map[string]int{}
+		for _, name := range answers {
+			heard[name]++
 		}
-		heard := map[string]bool{}
-		for _, name := range strings.Fields(answers) {
-			heard[name] = true
+		if heard["FAILED"] > 0 {
+			t.Errorf("%d of %d connections failed", heard["FAILED"], len(answers))
 		}
 		if len(heard) < 6 {
-			t.Errorf("only %d tasks answered: the update came too late for this test", len(heard))
+			t.Errorf("%d tasks answered, want at least 6 of the 4 old and 4 new ones", len(heard))
 		}
-		// Docker 28 leaves a task out of its service's name if the node failed while that task was starting.
-		prints(t, "^completed$", one.Docker, "service", "inspect", "-f", "{{.UpdateStatus.State}}", "web")
 	})
 	t.Run("return", func(t *testing.T) { // a node fails and comes back
 		must(t, two.Crash())
