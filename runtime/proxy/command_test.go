@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // sleeper runs this test's program as a shim that waits, with these arguments, until the test ends.
@@ -100,9 +101,11 @@ func TestStartMissing(t *testing.T) {
 }
 
 // TestStartMissed checks the same for a container that exited before the proxy looked. If its own program exited with that code, the start
-// succeeded. A container that the engine removes meanwhile does not count as lacking its program.
+// succeeded. A container that the engine removes meanwhile does not count as lacking its program. The engine may be slow to notice the exit,
+// or be about to restart the container.
 func TestStartMissed(t *testing.T) {
-	looked := map[string]int{}
+	const gone = 1 << 30 // above every PID
+	looked, began := map[string]int{}, time.Now()
 	socket := run(t, settings(t), engineOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := strings.Split(r.URL.Path, "/")[2]
 		switch {
@@ -115,13 +118,20 @@ func TestStartMissed(t *testing.T) {
 			if looked[name]++; name == "removing" && looked[name] > 3 {
 				status = name
 			}
+			pid := 0
+			if looked[name] < 3 || name == "slow" && time.Since(began) < 1500*time.Millisecond {
+				pid = gone
+			}
 			fmt.Fprintf(w, `{"Config":{"Entrypoint":["/w/w"],"Cmd":[%q],"Env":["PATH=/usr/bin:/bin"]},"Mounts":[{"Destination":"/w"}],`+
-				`"State":{"Status":%q,"Running":%v,"ExitCode":127}}`, name, status, looked[name] < 3)
+				`"State":{"Status":%q,"Running":%v,"Pid":%d,"ExitCode":127}}`, name, status, pid != 0 || name == "restarting", pid)
 		default:
 			w.WriteHeader(http.StatusNoContent)
 		}
 	})))
-	for name, want := range map[string]int{"sh": http.StatusNoContent, "nosuch": http.StatusBadRequest, "removed": http.StatusNoContent, "removing": http.StatusNoContent} {
+	for name, want := range map[string]int{
+		"sh": http.StatusNoContent, "removed": http.StatusNoContent, "removing": http.StatusNoContent,
+		"nosuch": http.StatusBadRequest, "slow": http.StatusBadRequest, "restarting": http.StatusBadRequest,
+	} {
 		if code, text := post(t, socket, "/containers/"+name+"/start", ""); code != want {
 			t.Errorf("%s: %d %s", name, code, text)
 		}

@@ -18,7 +18,7 @@ import (
 
 const (
 	killTimeout = 20 * time.Second // for ending a container that cannot run or be attached
-	exitTimeout = time.Second      // for the engine to notice that a container has exited
+	exitTimeout = 10 * time.Second // for a busy engine to notice that a container has exited
 	exitPoll    = 5 * time.Millisecond
 
 	codeNoExec, codeNotFound = 126, 127 // the shim's exit codes if its command cannot run
@@ -38,7 +38,9 @@ func (p *Proxy) checkCommand(ctx context.Context, c call) *reply {
 		if info, ok = p.engine.container(ctx, c); !ok || time.Since(began) > exitTimeout {
 			return nil
 		}
-		if info.State.Running {
+		if info.State.Running && info.State.Pid != 0 { // a container that awaits its restart counts as running, but has no process
+			main = processOf(info.State.Pid)
+			why = main.missing()
 			continue
 		}
 		if code := info.State.ExitCode; code != codeNoExec && code != codeNotFound {
