@@ -39,7 +39,7 @@ func tellDocker(t *testing.T, m *lab.Machine, path, body string) {
 func findsByName(t *testing.T, m *lab.Machine, from, to string) {
 	t.Helper()
 	eventually(t, settle, func() error {
-		if r := m.Docker("exec", from, "ping", "-c1", "-W2", to); r.RC != 0 {
+		if r := m.Inside(from, "ping", "-c1", "-W2", to); r.RC != 0 {
 			return fmt.Errorf("%s does not reach %s: %v", from, to, r)
 		}
 		return nil
@@ -353,7 +353,7 @@ func TestDockerNetworksIPv6(t *testing.T) {
 				from, to string
 			}{{one, "web", "web2"}, {two, "web2", "web"}, {one, "db2", "db"}, {one, "web", web2}, {two, "web2", web}, {one, "db2", db}} {
 				eventually(t, settle, func() error {
-					if r := c.m.Docker("exec", c.from, "ping6", "-c1", "-W2", c.to); r.RC != 0 {
+					if r := c.m.Inside(c.from, "ping6", "-c1", "-W2", c.to); r.RC != 0 {
 						return fmt.Errorf("%s does not reach %s: %v", c.from, c.to, r)
 					}
 					return nil
@@ -413,7 +413,7 @@ func TestDockerNetworksPolicy(t *testing.T) {
 						if network == "weave" && ping == "ping6" {
 							continue
 						}
-						if r := m.Docker("exec", from, ping, "-c1", "-W1", "db"); (r.RC == 0) != passes {
+						if r := m.Inside(from, ping, "-c1", "-W1", "db"); (r.RC == 0) != passes {
 							return fmt.Errorf("%s to db should pass: %v, but %v", from, passes, r)
 						}
 					}

@@ -102,10 +102,11 @@ docker run --rm localhost/rich`},
 ! docker run --rm --entrypoint "" localhost/entry`},
 	{name: "commands that cannot run", on: notBySocket, lines: `
 ! docker run --name nofile localhost/bare foo --bar
-! docker run --rm localhost/bare /no/such/file
-! docker run --rm localhost/bare /etc/passwd
-! docker run -d --name nofile2 localhost/bare foo
-docker rm nofile; docker rm nofile2`, known: []gap{runByShim, saidTwice}},
+! docker run --name nofile1 localhost/bare /no/such/file
+! docker run --name nofile2 localhost/bare /etc/passwd
+! docker run -d --name nofile3 localhost/bare foo
+! docker run --rm localhost/bare foo 2>/dev/null
+docker rm nofile; docker rm nofile1; docker rm nofile2; docker rm nofile3`, known: []gap{runByShim, saidTwice}},
 	{name: "missing image", lines: `
 ! docker run --rm --pull never localhost/missing true`, known: []gap{
 		known(bySocket, `no such image: (localhost/missing): image not known`, "failed to find image $1: $1: No such image",
@@ -189,7 +190,7 @@ docker logs tries
 docker rm tries`},
 	{name: "copy", lines: `
 docker create --name holds localhost/sleeps
-echo text >from; docker cp from holds:/tmp/to
+echo text >from; touch -t 200102030405 from; docker cp from holds:/tmp/to
 docker cp holds:/tmp/to - | tar -tv | cut -c 1-10,40-
 ! docker cp holds:/missing .
 docker rm holds`},
@@ -257,7 +258,7 @@ docker network rm mine`, known: []gap{
 	{name: "published port", lines: `
 docker run -d --name published -p 8098:80 localhost/bare nc -ll -p 80 -e echo answer
 docker port published 80
-until busybox nc 127.0.0.1 8098 | grep answer; do :; done
+until busybox nc 127.0.0.1 8098 | grep answer; do sleep 0.1; done
 docker rm -f published`},
 	{name: "volumes", lines: `
 docker volume create kept
@@ -280,7 +281,7 @@ docker run --rm --add-host there:10.1.2.3 --dns 10.1.2.3 --dns-search corp.examp
 	}}},
 	{name: "id file and removal", lines: `
 docker run -d --rm --cidfile id localhost/bare true; wc -c <id
-until ! docker inspect $(cat id) >/dev/null 2>&1; do :; done`},
+until ! docker inspect $(cat id) >/dev/null 2>&1; do sleep 0.1; done`},
 	{name: "healthcheck", on: byDocker, lines: `
 docker run -d --name healthy --health-cmd 'test -e /tmp/ok' --health-interval 200ms --health-retries 1 localhost/bare sh -c 'touch /tmp/ok; sleep 1000'
 becomes healthy '{{.State.Health.Status}}' healthy

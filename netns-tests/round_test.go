@@ -15,8 +15,8 @@ import (
 // roundHelpers defines the shell functions that the lines of an exchange may call.
 const roundHelpers = `
 direct() { DOCKER_HOST=$ENGINE docker "$@"; }
-says() { for _ in $(seq 600); do docker logs "$1" 2>&1 | grep -q "$2" && return; sleep 0.05; done; return 1; }
-becomes() { for _ in $(seq 600); do [ "$(docker inspect -f "$2" "$1")" = "$3" ] && return; sleep 0.05; done; docker inspect -f "$2" "$1"; return 1; }
+says() { for _ in $(seq 150); do docker logs "$1" 2>&1 | grep -q "$2" && return; sleep 0.2; done; return 1; }
+becomes() { for _ in $(seq 150); do [ "$(docker inspect -f "$2" "$1")" = "$3" ] && return; sleep 0.2; done; docker inspect -f "$2" "$1"; return 1; }
 `
 
 // side is one of the two hosts of a round.

@@ -94,15 +94,25 @@ func eachPodman(t *testing.T, test func(t *testing.T, h engineHost)) {
 	}
 }
 
+// in returns a function that runs commands in a container.
+func (h engineHost) in(container string) func(...string) lab.Result {
+	return func(args ...string) lab.Result {
+		if h.Serves() {
+			return h.Inside(container, args...)
+		}
+		return h.client(append([]string{"exec", container}, args...)...)
+	}
+}
+
 // reaches waits until a container can fetch another's page by name or address.
 func (h engineHost) reaches(t *testing.T, from, to string) {
 	t.Helper()
-	prints(t, "^hello$", h.client, "exec", from, "timeout", "2", "wget", "-qO-", "http://"+to)
+	prints(t, "^hello$", h.in(from), "timeout", "2", "wget", "-qO-", "http://"+to)
 }
 
 // resolves waits until a container finds exactly these IPv4 addresses under a name.
 func (h engineHost) resolves(t *testing.T, from, name string, want ...string) {
 	t.Helper()
 	const script = `timeout 2 nslookup -type=a "$0" | sed -n 's/^Address: //p' | sort -u | xargs`
-	prints(t, "^"+strings.Join(want, " ")+"$", h.client, "exec", from, "sh", "-c", script, name)
+	prints(t, "^"+strings.Join(want, " ")+"$", h.in(from), "sh", "-c", script, name)
 }

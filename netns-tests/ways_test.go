@@ -182,7 +182,7 @@ func (w way) try(t *testing.T) {
 	}
 	link := func(t *testing.T, want string) {
 		t.Helper()
-		prints(t, want, h.client, "exec", web, "sh", "-c", "ip link show $(ip -o addr | awk '/ "+front+"/ { print $2 }')")
+		prints(t, want, h.in(web), "sh", "-c", "ip link show $(ip -o addr | awk '/ "+front+"/ { print $2 }')")
 	}
 	intact := func(t *testing.T) {
 		link(t, "(?s)mtu 1300 .*"+mac)
@@ -202,7 +202,7 @@ func (w way) try(t *testing.T) {
 		{"MTU", func(t *testing.T) { link(t, "mtu 1300 ") }},
 		{"names in several networks", intact},
 		{"multicast", func(t *testing.T) {
-			prints(t, "from 10.9.1.88", h.client, "exec", web, "ping", "-c1", "-W1", "224.0.0.1")
+			prints(t, "from 10.9.1.88", h.in(web), "ping", "-c1", "-W1", "224.0.0.1")
 		}},
 		{"published port", func(t *testing.T) {
 			prints(t, "^hello$", peer.Run, "timeout", "2", "busybox", "wget", "-qO-", "http://"+h.Host.IP+":8080")
@@ -223,7 +223,7 @@ func (w way) try(t *testing.T) {
 		{"policy", func(t *testing.T) {
 			writeOn(t, h.Machine, "/run/policy", "default allow\ngroup guests name guest\ngroup shops name web\ndeny guests -> shops\n")
 			good(t, h.weave("policy", "set", "/run/policy"))
-			succeeds(t, peer.client, "exec", "guest", "sh", "-c", "! ping -c1 -W1 "+front)
+			succeeds(t, peer.in("guest"), "sh", "-c", "! ping -c1 -W1 "+front)
 			peer.reaches(t, "db", back)
 			good(t, h.weave("policy", "clear"))
 		}},

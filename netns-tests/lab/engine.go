@@ -31,7 +31,7 @@ type Machine struct {
 	pid    int // of its init process, in the lab's PID namespace
 	docker *exec.Cmd
 	podman *exec.Cmd
-	flags  []string // of dockerd
+	socket string // of the engine that was started last
 }
 
 // ErrNoEngines is returned where the lab cannot run container engines.
@@ -164,7 +164,8 @@ func (m *Machine) Crash() error {
 func (m *Machine) command(ctx context.Context, args ...string) *exec.Cmd {
 	at := []string{"-t", strconv.Itoa(m.pid), "-m", "-u", "-n", "-p", "-r", "-w", "--"}
 	cmd := exec.CommandContext(ctx, "nsenter", append(at, args...)...)
-	cmd.Env = append(withoutStage(os.Environ()), "HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+	cmd.Env = append(withoutStage(os.Environ()), "HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"GOGC=400") // the engines' many short-lived processes would spend a fifth of their time collecting garbage
 	return cmd
 }
 
@@ -223,7 +224,6 @@ func (m *Machine) StartDocker(flags ...string) error {
 	if len(flags) == 0 {
 		flags = []string{"--bridge=none", "--iptables=false", "--ip6tables=false"}
 	}
-	m.flags = flags
 	args := append([]string{
 		"dockerd", "--data-root", m.disk + "/docker", "--exec-root", "/run/docker", "--pidfile", "/run/docker.pid",
 		"-H", "unix://" + dockerSocket, "--cgroup-parent", "/" + m.cgroup(),
@@ -261,8 +261,11 @@ func (m *Machine) background(log string, args ...string) (*exec.Cmd, error) {
 
 // answers waits until an engine answers pings at a socket of the machine.
 func (m *Machine) answers(log, socket string) error {
-	path := fmt.Sprintf("/proc/%d/root%s", m.pid, socket)
-	err := Eventually(engineStart, func() error { return pingEngine(path) })
+	m.socket = socket
+	err := Eventually(engineStart, func() error {
+		_, err := m.askEngine("/_ping", time.Second)
+		return err
+	})
 	if err != nil {
 		text, _ := os.ReadFile(filepath.Join(m.disk, log))
 		return fmt.Errorf("%w\n%s", err, text[max(0, len(text)-4000):])

@@ -3,17 +3,12 @@ package lab
 import (
 	"archive/tar"
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path"
 	"strings"
-	"time"
 )
 
 // Image returns the root file system of a container image as a tar file. It contains busybox and a link for each applet.
@@ -69,29 +64,6 @@ func (m *Machine) Import(engine, name string, changes ...string) error {
 	r := m.RunEnv(nil, string(image), append(args, "-", name)...)
 	if r.RC != 0 || r.Err != nil {
 		return fmt.Errorf("%v", r)
-	}
-	return nil
-}
-
-// pingEngine sends GET /_ping to an engine's socket. Docker and Podman both support it.
-func pingEngine(socket string) error {
-	client := http.Client{Timeout: time.Second, Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "unix", socket)
-		},
-	}}
-	resp, err := client.Get("http://engine/_ping")
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
-		return err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the engine answers %s", resp.Status)
 	}
 	return nil
 }
