@@ -165,7 +165,10 @@ func TestExpressionsAgreeWithTcpdump(t *testing.T) {
 			if text += rapid.SampledFrom([]string{"", "", "not ", "!"}).Draw(t, "negation"); depth < 2 && rapid.Bool().Draw(t, "nested") {
 				text += "(" + expression(t, depth+1) + ")"
 			} else {
-				text += rapid.SampledFrom(primitives).Draw(t, "primitive")
+				primitive := rapid.SampledFrom(primitives).Draw(t, "primitive")
+				if text += primitive; strings.Contains(primitive, `\`) {
+					text += " " // tcpdump takes "||" for a part of an escaped name
+				}
 			}
 		}
 		return text
