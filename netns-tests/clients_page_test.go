@@ -21,7 +21,7 @@ func TestClientsPage(t *testing.T) { // serial: it changes the directory
 	for name, script := range map[string]string{"sudo": `exec "$@"`, "scp": "", "curl": resolving, "ping": resolving} {
 		must(t, os.WriteFile(filepath.Join(tools, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 	}
-	laptop.Env = []string{"PATH=" + tools + ":" + os.Getenv("PATH") + ":/usr/sbin:/sbin"}
+	laptop.Env = []string{"PATH=" + tools + ":" + os.Getenv("PATH")}
 	t.Cleanup(func() { shell(laptop, tools, `for dev in $(wg show interfaces); do ip link delete "$dev"; done`) })
 	t.Chdir(t.TempDir())
 	if n := follows(t, page, hosts); n < 5 {

@@ -133,7 +133,7 @@ func shell(h *lab.Host, bin, line string) lab.Result {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	env := append([]string{
-		"PATH=" + bin + ":" + os.Getenv("PATH") + ":/usr/sbin:/sbin",
+		"PATH=" + bin + ":" + os.Getenv("PATH"),
 		"WEAVE_STATE_DIR=" + h.StateDir, "WEAVE_RUN_DIR=" + h.RunDir,
 	}, h.Env...)
 	return h.Run(ctx, env, "", "sh", "-c", line)

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/skip"
 )
 
 // The scripts, make and the changelog agree on one number.
@@ -26,7 +28,7 @@ func TestVersion(t *testing.T) {
 		t.Errorf("the changelog begins with %q; want %s", first, version)
 	}
 	if _, err := exec.LookPath("make"); err != nil {
-		t.Skip("make is missing")
+		skip.Because(t, "make is missing")
 	}
 	if commands := run(t, []string{"MAKEFLAGS="}, "make", "--dry-run", "build"); strings.Contains(commands, "api.Version") {
 		t.Errorf("make replaces the version:\n%s", commands)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/skip"
 )
 
 // command runs a program with additional environment variables and returns its output.
@@ -35,6 +36,7 @@ func repository(t *testing.T) string {
 	git := func(args ...string) string {
 		return command(t, ".", nil, "git", append([]string{"-c", "user.name=t", "-c", "user.email=t@localhost"}, args...)...)
 	}
+	git("status") // refreshes the index: stash fails if files differ only in their times or owners
 	now := git("stash", "create")
 	if now == "" { // nothing differs from the last commit
 		now = "HEAD"
@@ -49,7 +51,7 @@ func repository(t *testing.T) string {
 // for the host in the module path. The go command decides on cgo as it does for a user: it enables it if there is a C compiler.
 func TestGoInstall(t *testing.T) {
 	if err := exec.Command("git", "rev-parse", "--git-dir").Run(); err != nil {
-		t.Skipf("this is no git repository, or git is missing: %v", err)
+		skip.Because(t, "this is no git repository, or git is missing:", err)
 	}
 	module := command(t, ".", nil, "go", "list", "-m")
 	host, _, _ := strings.Cut(module, "/")

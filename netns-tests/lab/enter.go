@@ -42,6 +42,7 @@ func Main(run func() int) int {
 	case stageWireGuard:
 		return wireGuardStage()
 	}
+	_ = os.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin") // users' PATH may lack nft, which they can use in the lab
 	cleanup, err := ensureBinary()
 	defer cleanup()
 	if err != nil {

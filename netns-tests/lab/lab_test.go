@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +23,13 @@ func TestMain(m *testing.M) {
 		_ = os.Setenv("WEAVE_BIN", "/bin/false")
 	}
 	os.Exit(skip.Relay(func() int { return lab.Main(m.Run) }))
+}
+
+func needsNft(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("nft"); err != nil {
+		skip.Because(t, "nft is missing: make test installs it when it is root")
+	}
 }
 
 func newLab(t *testing.T, cfg lab.Config) *lab.Lab {
@@ -150,6 +158,7 @@ func TestRawFramesAndVLANTags(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
+	needsNft(t)
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
 	ping := func(a, b *lab.Host, size int) error {
@@ -194,6 +203,7 @@ func TestFaults(t *testing.T) {
 }
 
 func TestBlockUDPLeavesTCP(t *testing.T) {
+	needsNft(t)
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
 	u, err1 := h[1].EchoUDP("10.99.0.2:9")

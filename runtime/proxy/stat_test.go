@@ -9,6 +9,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
 )
 
 // refuseOpenat2 makes openat2 fail on the calling goroutine's thread, which ends with the goroutine.
@@ -26,7 +28,7 @@ func refuseOpenat2(t *testing.T, errno unix.Errno) {
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	if _, _, e := unix.RawSyscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&program))); e != 0 {
-		t.Skipf("seccomp filters are missing: %v", e)
+		skip.Because(t, "seccomp filters are missing:", e)
 	}
 }
 

@@ -63,7 +63,7 @@ func start(t *testing.T, dir string, env []string, args ...string) *held {
 	w.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID}
 	err := w.Start()
 	if errors.Is(err, syscall.EPERM) {
-		skip.Because(t, "namespaces need root, or a run inside unshare -Urn:", err)
+		skip.Because(t, "namespaces need root, or a run inside unshare -Urn:", syscall.EPERM)
 	}
 	if err != nil {
 		t.Fatal(err)
