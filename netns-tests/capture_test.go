@@ -221,7 +221,9 @@ func TestCapture(t *testing.T) {
 		if info, err := os.Stat(filepath.Join(root.dir, "size.pcapng")); err != nil || info.Size() > 300e3 || info.Size() < 100e3 {
 			t.Errorf("the file: %+v, %v", info, err)
 		}
-		root.does("tcpdump -nr - <size.pcapng >/dev/null 2>&1 && tcpdump -nr - <time.pcapng >/dev/null 2>&1")
+		for _, file := range []string{"size.pcapng", "time.pcapng"} {
+			root.does("unshare -U tcpdump -nr - <" + file + " >/dev/null 2>&1") // as root it changes its user, which a user's lab forbids
+		}
 	})
 
 	step("a stalled reader", func(t *testing.T, root, _ operator) {
