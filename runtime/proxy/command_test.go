@@ -9,7 +9,9 @@ import (
 	"os"
 	osexec "os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -67,6 +69,20 @@ func TestMissing(t *testing.T) {
 	}
 	if got := processOf(sleeper(t, "nosuch")).missing() + process("/proc/none").missing(); got != "" {
 		t.Errorf("one that does not wait: %s", got)
+	}
+}
+
+// TestProcessOfWaits checks that a process is examined only after its exec, however late that is. A subshell stands in for the runtime.
+func TestProcessOfWaits(t *testing.T) {
+	cmd := osexec.Command("sh", "-c", "(sleep 0.3; exec sleep 60) >/dev/null 2>&1 & echo $!")
+	out, err := cmd.Output()
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(out)))
+	if err != nil || pid <= 0 {
+		t.Fatalf("sh printed %q: %v", out, err)
+	}
+	defer func() { _ = syscall.Kill(pid, syscall.SIGKILL) }()
+	if got := strings.Join(processOf(pid).words("cmdline"), " "); got != "sleep 60" {
+		t.Errorf("the process runs %q, want sleep 60", got)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -96,10 +97,30 @@ func (p *Proxy) awaitAttach(ctx context.Context, c call, status int) *reply {
 // itself, later.
 type process string
 
-func processOf(pid int) process { return process(fmt.Sprintf("/proc/%d", pid)) }
+// An engine reports a container as started while its process still runs the runtime's code. These times govern the wait for the exec.
+const execTimeout, execPoll = 5 * time.Second, time.Millisecond
 
-// An engine reports a container as started while its process is still "runc init". These times govern the wait for the exec.
-const execTimeout, execPoll = 100 * time.Millisecond, time.Millisecond
+// processOf returns a container's main process, as soon as that has executed its first program.
+func processOf(pid int) process {
+	p := process(fmt.Sprintf("/proc/%d", pid))
+	for began := time.Now(); p.starting() && time.Since(began) < execTimeout; {
+		time.Sleep(execPoll)
+	}
+	return p
+}
+
+// starting reports whether the process has yet to complete an exec. See proc_pid_stat(5).
+func (p process) starting() bool {
+	const exiting, forkedWithoutExec = 0x4, 0x40 // the kernel's PF_EXITING and PF_FORKNOEXEC
+	text, _ := os.ReadFile(filepath.Join(string(p), "stat"))
+	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])) // from the third on
+	if len(fields) < 24 {
+		return false
+	}
+	flags, _ := strconv.ParseUint(fields[9-3], 10, 64)
+	loading := fields[26-3] == "0" // startcode, which exec sets after the arguments and the environment
+	return flags&exiting == 0 && (flags&forkedWithoutExec != 0 || loading)
+}
 
 // words returns the NUL-terminated strings of one of the process's files.
 func (p process) words(file string) []string {
@@ -114,9 +135,6 @@ func (p process) words(file string) []string {
 // child.
 func (p process) waiting() (command []string, known bool) {
 	all := p.words("cmdline")
-	for began := time.Now(); len(all) == 2 && all[1] == "init" && time.Since(began) < execTimeout; all = p.words("cmdline") {
-		time.Sleep(execPoll)
-	}
 	for i, w := range all {
 		if w != shimPath {
 			continue
