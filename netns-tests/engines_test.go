@@ -2,6 +2,7 @@ package netnstests
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -41,6 +42,23 @@ func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
 		throughDocker(&rig, m.PodmanSocket)
 		enginetest.Run(t, rig)
 	})
+}
+
+// A machine's crash removes the cgroups of its containers.
+func TestEngineCgroupsEndWithMachine(t *testing.T) {
+	t.Parallel()
+	_, m := podmanRig(t, 0)
+	id := good(t, m.Podman("run", "-d", "--network", "none", lab.ImageName))
+	groups := func() []string {
+		v1, _ := filepath.Glob("/sys/fs/cgroup/*/libpod_parent/libpod-" + id)
+		v2, _ := filepath.Glob("/sys/fs/cgroup/libpod_parent/libpod-" + id)
+		return append(v1, v2...)
+	}
+	before := groups()
+	must(t, m.Crash())
+	if after := groups(); len(before) == 0 || len(after) > 0 {
+		t.Errorf("the container had the cgroups %v and left %v, want some and then none", before, after)
+	}
 }
 
 func engineRig(m *lab.Machine, command string, crowd int) enginetest.Rig {

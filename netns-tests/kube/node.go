@@ -199,7 +199,7 @@ func (n *Node) powerFails() error {
 	return errors.Join(n.Crash(), outcome(n.Host.Run(ctx, nil, "", "sh", "-c", forget)))
 }
 
-// close stops the node. Its containers' cgroups remain.
+// close stops the node.
 func (n *Node) close() error {
 	err := n.Crash()
 	for _, s := range n.serving {

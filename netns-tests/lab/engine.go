@@ -148,6 +148,7 @@ func (m *Machine) Crash() error {
 	if m.init == nil {
 		return nil
 	}
+	defer removeCgroups(m.containerCgroups())
 	_ = m.init.Process.Kill() // this kills its child, the machine's init process
 	_ = unix.Kill(m.pid, unix.SIGKILL)
 	_ = m.init.Wait()
@@ -371,14 +372,6 @@ func (m *Machine) end(cmd **exec.Cmd, signal syscall.Signal, pidfile string) err
 // close stops the machine and removes its cgroups.
 func (m *Machine) close() error {
 	err := m.Crash()
-	dirs, _ := filepath.Glob("/sys/fs/cgroup/*/" + m.cgroup())
-	more, _ := filepath.Glob("/sys/fs/cgroup/" + m.cgroup())
-	for _, d := range append(dirs, more...) {
-		subs, _ := filepath.Glob(d + "/*/")
-		for _, s := range subs {
-			_ = os.Remove(s)
-		}
-		_ = os.Remove(d)
-	}
+	removeCgroups([]string{m.CgroupParent()})
 	return err
 }
