@@ -17,7 +17,7 @@ import (
 
 const (
 	engineStart  = 2 * time.Minute // for an engine to answer, on a busy machine
-	commandLong  = 2 * time.Minute
+	commandLong  = 5 * time.Minute // for one command, or a script of them
 	dockerSocket = "/run/docker.sock"
 	podmanSocket = "/run/podman/podman.sock"
 )

@@ -110,7 +110,7 @@ func (w *held) listens(t *testing.T) {
 	t.Helper()
 	for deadline := time.Now().Add(testPatience); ; {
 		sockets, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/netlink", w.Process.Pid))
-		if err == nil && strings.Contains(string(sockets), fmt.Sprintf("%08x", groups)) {
+		if err == nil && strings.Contains(string(sockets), fmt.Sprintf(" %08x ", groups)) { // not a part of a socket's address
 			return
 		}
 		if time.Now().After(deadline) {
