@@ -42,8 +42,8 @@ func cgroupsOf(file string) (paths []string) {
 	return paths
 }
 
-// removeCgroups removes cgroups and those below them from all hierarchies, as soon as their killed processes are gone. No namespace takes
-// them along, and thousands of them slow the whole machine down.
+// removeCgroups removes cgroups and those below them from all hierarchies, as soon as their killed processes are gone. They would
+// otherwise outlive the lab's namespaces.
 func removeCgroups(paths []string) {
 	hierarchies := []string{"/sys/fs/cgroup"}
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.procs"); err != nil { // cgroup v1

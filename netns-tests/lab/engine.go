@@ -166,7 +166,7 @@ func (m *Machine) command(ctx context.Context, args ...string) *exec.Cmd {
 	at := []string{"-t", strconv.Itoa(m.pid), "-m", "-u", "-n", "-p", "-r", "-w", "--"}
 	cmd := exec.CommandContext(ctx, "nsenter", append(at, args...)...)
 	cmd.Env = append(withoutStage(os.Environ()), "HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-		"GOGC=400") // the engines' many short-lived processes would spend a fifth of their time collecting garbage
+		"GOGC=400") // saves up to a quarter of the start-up time of the engines' short-lived processes
 	return cmd
 }
 

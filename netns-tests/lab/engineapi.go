@@ -35,7 +35,7 @@ func (m *Machine) askEngine(path string, limit time.Duration) ([]byte, error) {
 // Serves reports whether the lab has started an engine's service on the machine.
 func (m *Machine) Serves() bool { return m.socket != "" }
 
-// Inside runs a command in the namespaces of a container of the engine that was started last. It takes a tenth of the processor time of the
+// Inside runs a command in the namespaces of a container of the engine that was started last. It starts fewer processes than the
 // engine's exec, but does not apply the container's user, capabilities and limits.
 func (m *Machine) Inside(container string, args ...string) Result {
 	var c struct{ State struct{ Pid int } }
