@@ -2,7 +2,6 @@ package netnstests
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -21,24 +20,21 @@ const vni = 0x776561
 // vxlan sends a frame in VXLAN from a namespace to a host, as any machine on the underlay could.
 func vxlan(t *testing.T, from *lab.NS, to string, frame []byte) {
 	t.Helper()
-	head := make([]byte, 8)
-	head[0] = 8 // the flag for a valid VNI (RFC 7348, section 5)
-	binary.BigEndian.PutUint32(head[4:], vni<<8)
 	must(t, from.Do(func() error {
 		c, err := net.Dial("udp", net.JoinHostPort(to, fmt.Sprint(vxlanPort)))
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		_, err = c.Write(append(head, frame...))
+		_, err = c.Write(lab.VXLAN(vni, frame))
 		return err
 	}))
 }
 
-// VXLAN packets enter the overlay only from peers on the kernel path. As a control, the same frame from such a peer does arrive. A network
+// VXLAN packets enter the overlay only from peers on the kernel path. As a control, the frame of a peer's container does arrive. A network
 // with a password accepts no unencrypted VXLAN at all:
 //
-//	c1 ── host1 ═══ host2
+//	c1 ── host1 ═══ host2 ── c2
 //	         ╚═ ✗ ═ host3, which runs no weave
 func TestFastdpSpoofed(t *testing.T) {
 	t.Parallel()
@@ -56,53 +52,37 @@ func TestFastdpSpoofed(t *testing.T) {
 			if c.fast {
 				onFast(t, h[:2]...)
 			}
-			c1 := container(t, h[0], "10.2.1.1/24")
-			got := count(t, c1)
-			mac := net.HardwareAddr{0x02, 1, 2, 3, 4, 5}
+			got := count(t, container(t, h[0], "10.2.1.1/24"))
+			c2, err := container(t, h[1], "10.2.1.2/24").OpenTap("ethwe")
+			must(t, err)
+			defer c2.Close()
 			frame := func(text string) []byte {
-				return lab.Frame(lab.Broadcast(), mac, countedType, append([]byte(text), make([]byte, 40)...))
+				return lab.Frame(lab.Broadcast(), net.HardwareAddr{0x02, 1, 2, 3, 4, 5}, countedType, append([]byte(text), make([]byte, 40)...))
 			}
-			for _, to := range []string{h[0].IP, h[0].IP6} {
-				vxlan(t, h[2].NS, to, frame("from a stranger "))
-			}
-			if c.fast {
-				eventually(t, soon, func() error { // the peer's other address may be allowed a moment later
-					vxlan(t, h[1].NS, h[0].IP, frame("from a peer     "))
-					if got.of("from a peer     ") == 0 {
-						return errors.New("the frame of a peer on the path did not come")
-					}
-					return nil
-				})
-			} else if encryptsInKernel(h[0]) {
-				t.Log("what host2 sends is encrypted by its kernel, and may come in")
-			} else if err := lab.Steadily(time.Second, func() error {
-				vxlan(t, h[1].NS, h[0].IP, frame("from a peer     "))
-				if got.of("from a peer     ") != 0 {
-					return errors.New("a frame in clear came in")
+			keepsOut := func(from *lab.NS, forged, control string) {
+				t.Helper()
+				for _, to := range []string{h[0].IP, h[0].IP6} {
+					vxlan(t, from, to, frame(forged))
 				}
-				return nil
-			}); err != nil {
-				t.Error(err)
-			}
-			if got.of("from a stranger ") != 0 {
-				t.Error("a stranger's frame came in")
-			}
-			run(t, h[0], "stop") // the rules outlive the daemon
-			for _, to := range []string{h[0].IP, h[0].IP6} {
-				vxlan(t, h[2].NS, to, frame("again a stranger"))
-			}
-			if c.fast {
-				vxlan(t, h[1].NS, h[0].IP, frame("again a peer    "))
 				eventually(t, soon, func() error {
-					if got.of("again a peer    ") != 1 {
-						return errors.New("without a daemon the frame of a peer did not come")
+					if must(t, c2.Send(frame(control))); got.of(control) == 0 {
+						return errors.New("the frame of a peer's container did not come")
 					}
 					return nil
 				})
+				if got.of(forged) != 0 {
+					t.Errorf("a frame came in: %s", forged)
+				}
 			}
-			if got.of("again a stranger") != 0 {
-				t.Error("without a daemon a stranger's frame came in")
+			keepsOut(h[2].NS, "from a stranger ", "from a peer     ")
+			if c.fast {
+				run(t, h[0], "stop") // the rules outlive the daemon
+				keepsOut(h[2].NS, "again a stranger", "again a peer    ")
+				return
 			}
+			must(t, h[2].Sysctl("net/ipv4/conf/all/arp_ignore", "1"), h[2].Sysctl("net/ipv4/conf/all/arp_announce", "2"), h[2].AddAddr("lo", h[1].IP+"/32"))
+			good(t, h[2].Run(t.Context(), nil, "", "ip", "route", "add", h[0].IP, "dev", "eth0", "src", h[1].IP))
+			keepsOut(h[2].NS, "as from a peer  ", "again a peer    ")
 		})
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	vxlanPort = 6784
+	vxlanPort = lab.VXLANPort
 	// fallBack is the time allowed for leaving a broken kernel path. The promise is 3 s, but the machine may be busy.
 	fallBack = 6 * time.Second
 	// comeBack is the time allowed for returning to the kernel path, including a back-off.
@@ -163,12 +163,18 @@ const countedType = 0x88b6
 // count counts the numbered frames that a container receives until the test ends.
 func count(t *testing.T, c *lab.Container) *copies {
 	t.Helper()
-	tap, err := c.OpenTap("ethwe")
+	self, err := net.ParseMAC(ethwe(t, c).MAC)
+	must(t, err)
+	return countOn(t, c.NS, "ethwe", self)
+}
+
+// countOn is like count for any interface. It ignores the frames from self.
+func countOn(t *testing.T, n *lab.NS, dev string, self net.HardwareAddr) *copies {
+	t.Helper()
+	tap, err := n.OpenTap(dev)
 	must(t, err)
 	t.Cleanup(func() { tap.Close() })
 	k := &copies{got: map[string]int{}}
-	self, err := net.ParseMAC(ethwe(t, c).MAC)
-	must(t, err)
 	go func() {
 		for {
 			f, err := tap.Next(time.Now().Add(time.Hour))

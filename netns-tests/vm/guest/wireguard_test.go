@@ -144,7 +144,7 @@ func TestDebianWireGuard(t *testing.T) {
 	}
 }
 
-// keepsStrangersOut sends clear VXLAN with weave's VNI, from the peer and from a host with its address, and checks that it is dropped. A
+// keepsStrangersOut sends clear VXLAN with weave's VNI from a host with the peer's address, and checks that it is dropped. A
 // container's broadcast is the control case.
 func (d *daemons) keepsStrangersOut(t *testing.T) {
 	t.Helper()
@@ -154,13 +154,11 @@ func (d *daemons) keepsStrangersOut(t *testing.T) {
 	must(t, strangerAs(stranger, d.b))
 	clear := d.wire.now().clear
 	const count = 5
-	for _, h := range []*lab.Host{stranger, d.b.Host} {
-		for range count {
-			must(t, h.Do(func() error { return sendPayload(d.b, d.a, weaveVxlan()) }))
-		}
+	for range count {
+		must(t, stranger.Do(func() error { return sendPayload(d.b, d.a, weaveVxlan()) }))
 	}
 	eventually(t, func() error {
-		if n := d.wire.now().clear - clear; n < 2*count {
+		if n := d.wire.now().clear - clear; n < count {
 			return fmt.Errorf("%d of the strangers' packets were on the wire", n)
 		}
 		return nil

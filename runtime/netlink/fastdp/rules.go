@@ -32,6 +32,7 @@ type ruleState struct {
 	guarded   bool // the guard table is wanted
 	tracked   bool // the host tracks connections, or did so earlier
 	noNotrack bool // the kernel refuses notrack
+	noSenders bool // the kernel cannot tell weave's devices from other senders
 	allowed   []netip.Addr
 	scoped    bool // the scope table is wanted
 }
@@ -46,20 +47,29 @@ type ruleState struct {
 //			meta nfproto ipv4 udp dport 6784 ip saddr != @on4 counter drop
 //			meta nfproto ipv6 udp dport 6784 ip6 saddr != @on6 counter drop
 //		}
-//		chain prerouting {                                     only if the host tracks connections and has peers
+//		chain postrouting {
+//			type filter hook postrouting priority srcnat + 100; policy accept;
+//			iifname != "weave-vx*" udp dport 6784 meta skuid >= 0 counter drop
+//			iifname != "weave-vx*" udp dport 6784 fib saddr type local counter drop
+//		}
+//		chain prerouting {                                     only if the host has peers; likewise for IPv6
 //			type filter hook prerouting priority raw; policy accept;
-//			meta nfproto ipv4 udp dport 6784 ip saddr @on4 counter notrack
-//			meta nfproto ipv6 udp dport 6784 ip6 saddr @on6 counter notrack
+//			meta iifkind "bridge" udp dport 6784 ip saddr @on4 fib saddr . iif oif missing counter drop
+//			udp dport 6784 ip saddr @on4 counter notrack       only if it also tracks connections
 //		}
 //		chain output {                                         likewise
 //			type filter hook output priority raw; policy accept;
-//			meta nfproto ipv4 udp dport 6784 ip daddr @on4 counter notrack
-//			meta nfproto ipv6 udp dport 6784 ip6 daddr @on6 counter notrack
+//			udp dport 6784 ip daddr @on4 counter notrack
 //		}
 //	}
 //
+// Peers trust this host's address, and IPsec encrypts whatever the host sends to their port. The chain postrouting therefore lets only the
+// VXLAN devices send there, and no socket or masqueraded container. It names no destination, because a peer listens on all of its
+// addresses. It reads no payload, because a sender can hide a datagram behind another one with UDP_SEGMENT. Packets that the host routes or
+// bridges for other machines pass, unless a container on a bridge has forged a peer's address.
+//
 // If the host has any NAT, as for services and published ports, the kernel tracks connections. VXLAN gives each container flow its own
-// source port, so each would take a useless entry. Without tracking the two chains are omitted, which saves 5% of a round trip.
+// source port, so each would take a useless entry.
 //
 // The table does not authenticate senders. If hosts on the underlay can spoof addresses, the network needs a password; clear text then goes
 // only to trusted subnets.
@@ -67,29 +77,55 @@ func guardTable(bridge string) nft.Table {
 	return nft.Table{Family: nft.FamilyInet, Name: bridge + "-fastdp"}
 }
 
-// guardChain is a chain of the guard table, with one rule for each IP version.
+// guardChain is a base chain of the guard table.
 type guardChain struct {
 	name  string
-	hook  uint32
+	hook  nft.Hook
 	rules []nft.Expr
 }
 
-// chains returns the chains that the guard table needs and the kernel supports.
-func (s *ruleState) chains() []guardChain {
-	chain := func(name string, hook uint32, lookup func(string, uint32) nft.Expr, action nft.Expr) guardChain {
-		c := guardChain{name: name, hook: hook}
-		for _, ip := range nft.IPs {
-			c.rules = append(c.rules, nft.Seq(ip.UDPPeer(uint16(s.port), hook != nft.Output), lookup("on"+ip.Suffix, nft.R0), nft.Count(), action))
+// guardChains returns the chains that the guard table needs and the kernel supports.
+func (d *Devices) guardChains() []guardChain {
+	s, port := &d.rules, uint16(d.rules.port)
+	raw := func(hook uint32) nft.Hook { return nft.Hook{Num: hook, Priority: nft.PriorityRaw} }
+	var input, prerouting, output, postrouting []nft.Expr
+	for _, ip := range nft.IPs {
+		from, to, peers := ip.UDPPeer(port, true), ip.UDPPeer(port, false), "on"+ip.Suffix
+		input = append(input, nft.Seq(from, nft.NotInSet(peers, nft.R0), nft.Count(), nft.Drop()))
+		if len(s.allowed) > 0 && !s.noSenders {
+			prerouting = append(prerouting, nft.Seq(nft.FromKind("bridge"), from, nft.InSet(peers, nft.R0), nft.NoWayBack(), nft.Count(), nft.Drop()))
 		}
-		return c
+		if len(s.allowed) > 0 && s.tracked && !s.noNotrack {
+			prerouting = append(prerouting, nft.Seq(from, nft.InSet(peers, nft.R0), nft.Count(), nft.NoTrack()))
+			output = append(output, nft.Seq(to, nft.InSet(peers, nft.R0), nft.Count(), nft.NoTrack()))
+		}
 	}
-	input := chain("input", nft.Input, nft.NotInSet, nft.Drop())
-	if s.noNotrack || !s.tracked || len(s.allowed) == 0 {
-		return []guardChain{input}
+	if !s.noSenders {
+		other := nft.Seq(nft.MetaIsNot(unix.NFT_META_IIFNAME, []byte(DevicePrefix(d.bridge))...), nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port))
+		postrouting = []nft.Expr{nft.Seq(other, nft.FromSocket(), nft.Count(), nft.Drop()), nft.Seq(other, nft.FromOwnAddress(), nft.Count(), nft.Drop())}
 	}
-	return []guardChain{
-		input, chain("prerouting", nft.Prerouting, nft.InSet, nft.NoTrack()), chain("output", nft.Output, nft.InSet, nft.NoTrack()),
+	return slices.DeleteFunc([]guardChain{
+		{"input", raw(nft.Input), input},
+		{"prerouting", raw(nft.Prerouting), prerouting},
+		{"output", raw(nft.Output), output},
+		{"postrouting", nft.Hook{Num: nft.Postrouting, Priority: nft.PrioritySNAT + 100}, postrouting},
+	}, func(c guardChain) bool { return len(c.rules) == 0 })
+}
+
+// namesSender reports whether the kernel tells the hook postrouting which device a packet came from, as it does since Linux 5.5.
+func namesSender() bool {
+	var u unix.Utsname
+	var major, minor int
+	if unix.Uname(&u) == nil {
+		_, _ = fmt.Sscanf(unix.ByteSliceToString(u.Release[:]), "%d.%d", &major, &minor)
 	}
+	return major > 5 || major == 5 && minor >= 5
+}
+
+// admitSenders leaves out the rules about this host's senders, which the kernel does not support.
+func (d *Devices) admitSenders(why any) {
+	d.rules.noSenders = true
+	d.log.Warn("users and containers of this host can forge frames on the kernel path: upgrade the kernel, or launch with --no-fastdp", "why", why)
 }
 
 // startGuard creates the guard table or adopts that of an earlier daemon. The peers in an adopted table stay allowed.
@@ -97,6 +133,9 @@ func (d *Devices) startGuard() error {
 	d.removeMeter() // a daemon that crashed may have left it
 	d.rules.guarded = true
 	d.rules.tracked = d.ns.TracksConnections()
+	if !namesSender() {
+		d.admitSenders("Linux 5.5 is needed")
+	}
 	seen, err := d.readGuard()
 	if err != nil {
 		return err
@@ -138,7 +177,7 @@ func (d *Devices) readGuard() (seen guardSeen, err error) {
 	}
 	table := guardTable(d.bridge)
 	seen.intact = true
-	for _, g := range d.rules.chains() {
+	for _, g := range d.guardChains() {
 		if !slices.ContainsFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name == table.Name && c.Name == g.name }) {
 			seen.intact = false
 			continue
@@ -175,14 +214,14 @@ func (d *Devices) repairGuard() error {
 	return d.writeGuard()
 }
 
-// writeGuard replaces the guard table atomically. If that fails while connections are tracked, it tries again without notrack.
+// writeGuard replaces the guard table atomically. If the kernel lacks an expression, it tries again without the rules that need it.
 func (d *Devices) writeGuard() error {
 	b := guardTable(d.bridge).Batch()
 	b.DropTable()
 	b.AddTable()
 	b.AddAddrSets("on", d.rules.allowed)
-	for _, g := range d.rules.chains() {
-		b.AddBaseChain(g.name, nft.Hook{Num: g.hook, Priority: nft.PriorityRaw})
+	for _, g := range d.guardChains() {
+		b.AddBaseChain(g.name, g.hook)
 		for _, rule := range g.rules {
 			b.Rule(g.name, rule)
 		}
@@ -192,11 +231,18 @@ func (d *Devices) writeGuard() error {
 		return err
 	}
 	defer conn.Close()
-	if err = conn.Commit(b); err != nil && d.rules.tracked && !d.rules.noNotrack {
+	switch err = conn.Commit(b); {
+	case err == nil:
+		return nil
+	case d.rules.tracked && !d.rules.noNotrack:
 		d.rules.noNotrack = true
-		return d.writeGuard()
+	case !d.rules.noSenders && errors.Is(err, unix.ENOENT):
+		d.rules.noNotrack = false
+		d.admitSenders("the module nft_fib_inet is needed")
+	default:
+		return err
 	}
-	return err
+	return d.writeGuard()
 }
 
 // scopeTable returns the table that keeps ARP for service addresses off the kernel path. These addresses are the same on every host.

@@ -128,6 +128,25 @@ func From(p netip.Prefix) Expr { return Subnet(unix.NFT_CMP_EQ, IPOf(p.Addr()).S
 // To matches the destination address.
 func To(p netip.Prefix) Expr { return Subnet(unix.NFT_CMP_EQ, IPOf(p.Addr()).Dest, p) }
 
+// metaIifKind is NFT_META_IIFKIND (include/uapi/linux/netfilter/nf_tables.h).
+const metaIifKind = 26
+
+// FromKind matches packets that came in by a kind of interface, such as "bridge".
+func FromKind(kind string) Expr { return MetaIs(metaIifKind, IfName(kind)...) }
+
+// FromSocket matches packets that a program has sent by a socket of this namespace.
+func FromSocket() Expr { return Seq(Meta(unix.NFT_META_SKUID, R0), Compare(unix.NFT_CMP_GTE, R0, 0, 0, 0, 0)) }
+
+// FromOwnAddress matches packets whose source address belongs to this namespace.
+func FromOwnAddress() Expr {
+	return Seq(Expr{&expr.Fib{Register: R0, FlagSADDR: true, ResultADDRTYPE: true}}, Is(R0, Native32(unix.RTN_LOCAL)...))
+}
+
+// NoWayBack matches packets whose source address has no route through the interface that they came in by.
+func NoWayBack() Expr {
+	return Seq(Expr{&expr.Fib{Register: R0, FlagSADDR: true, FlagIIF: true, ResultOIF: true}}, Is(R0, Native32(0)...))
+}
+
 // OneIn matches one packet in n at random, and every packet if n is less than 2.
 func OneIn(n int) Expr {
 	if n < 2 {

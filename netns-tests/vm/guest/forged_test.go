@@ -1,0 +1,63 @@
+package guest
+
+import (
+	"errors"
+	"net"
+	"testing"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+// Users and containers of a member put no frame on an encrypted kernel path, in the network weave or a created one, with or without a
+// daemon.
+func TestDebianForged(t *testing.T) {
+	for _, c := range []struct {
+		name, by string
+		v6       bool
+	}{{"IPsec", "ipsec", false}, {"IPsec over IPv6", "ipsec", true}, {"WireGuard", "wireguard", false}} {
+		t.Run(c.name, func(t *testing.T) {
+			d := newDaemons(t, c.v6, "--fastdp-encryption", c.by)
+			forger, err := d.h[0].NewForger()
+			must(t, err)
+			plug(t, d.h[0], d.c1, "10.3.1.1/24")
+			plug(t, d.h[1], d.c2, "10.3.1.2/24")
+			d.onFast(t)
+			frame := func(text string) []byte {
+				return lab.Frame(lab.Broadcast(), net.HardwareAddr{2, 0, 0, 0, 0, 9}, 0x88b6, append([]byte(text), make([]byte, 40)...))
+			}
+			sniff := func(c *lab.Container, dev, text string) *lab.Sniffer {
+				s, err := c.Sniff(dev, text)
+				must(t, err)
+				return s
+			}
+			forge := func(when string) {
+				for dev, vni := range map[string]uint32{"ethwe": 0x776561, "ethwe7": 0x577007} {
+					here, there, control := sniff(d.c1, dev, marker), sniff(d.c2, dev, marker), sniff(d.c2, dev, "control")
+					tap, err := d.c1.OpenTap(dev)
+					must(t, err)
+					for range 3 { // the first may wait for a neighbour
+						_, err = forger.Send(d.h[1], c.v6, func(way string) []byte { return lab.VXLAN(vni, frame(marker+" "+way)) })
+						must(t, err)
+						before := control.Seen().Marked
+						eventually(t, func() error {
+							if must(t, tap.Send(frame("control"))); control.Seen().Marked == before {
+								return errors.New("the frame of a container did not come")
+							}
+							return nil
+						})
+					}
+					must(t, tap.Close())
+					control.Stop()
+					for _, s := range []*lab.Sniffer{here, there} {
+						if seen := s.Stop(); seen.Marked > 0 {
+							t.Errorf("%s: %d frames came in on %s, such as %q", when, seen.Marked, dev, seen.Sample)
+						}
+					}
+				}
+			}
+			forge("with a daemon")
+			weave(t, d.h[0], "stop")
+			forge("without a daemon")
+		})
+	}
+}
