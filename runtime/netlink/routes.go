@@ -93,7 +93,7 @@ func routesOf(h *vnl.Handle) ([]runtime.Route, error) {
 	var out []runtime.Route
 	for _, r := range list {
 		to, ok := netns.Prefix(r.Dst)
-		if !ok || r.Type != unix.RTN_UNICAST || r.Tos == asideTOS || to.Addr().IsLinkLocalUnicast() {
+		if !ok || r.Type != unix.RTN_UNICAST || r.Tos == asideTOS || backsSite(r) || to.Addr().IsLinkLocalUnicast() {
 			continue
 		}
 		for _, of := range tables[r.Table] {

@@ -22,17 +22,33 @@ const (
 )
 
 // site adds or removes a route to a site. It touches no route of another program.
+//
+// IPv6 passes over a route whose router does not answer, and would send the site's packets by the default route. A second route without
+// a router keeps them on the link.
 func (s *namespace) site(step runtime.Step, link vnl.Link) error {
 	via, err := netip.ParseAddr(step.Value)
 	if err != nil {
 		return err
 	}
-	r := &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(step.Prefix), Gw: via.AsSlice(), Protocol: siteProtocol, Priority: siteMetric}
-	if step.Op == runtime.RemoveSite {
-		return unless(s.RouteDel(r), unix.ESRCH)
+	r := vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(step.Prefix), Gw: via.AsSlice(), Protocol: siteProtocol, Priority: siteMetric}
+	routes := []vnl.Route{r}
+	if via.Is6() {
+		r.Gw, r.Priority = nil, siteMetric+1
+		routes = append(routes, r)
+		_ = s.SetSysctl("net/ipv6/conf/"+link.Attrs().Name+"/router_probe_interval", "1") // or the router's return takes a minute
 	}
-	return unless(s.RouteAdd(r), unix.EEXIST)
+	for _, r := range routes {
+		if step.Op == runtime.RemoveSite {
+			err = errors.Join(err, unless(s.RouteDel(&r), unix.ESRCH))
+		} else if err == nil {
+			err = unless(s.RouteAdd(&r), unix.EEXIST)
+		}
+	}
+	return err
 }
+
+// backsSite reports whether a route is the second one to a site.
+func backsSite(r vnl.Route) bool { return r.Protocol == siteProtocol && r.Priority == siteMetric+1 }
 
 // hostSite is a site, with what the host has learned about it.
 type hostSite struct {

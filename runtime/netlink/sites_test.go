@@ -94,6 +94,28 @@ func TestSitesOfContainer(t *testing.T) {
 	hasSites(t, in, "ethwe", office)
 }
 
+// Packets for a site whose router does not answer stay on the link, also after the site has moved. The routes go with the site.
+func TestSiteWithoutRouter(t *testing.T) {
+	h := host(t)
+	a := attachment(resolved(t, h, newNamespace(t)), "fd00:1::1/64")
+	in := inside(t, a.Target.Path)
+	must(t, in.LinkAdd(&vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: "out"}}))
+	addAddress(t, in, "out", "fd00:9::1/64")
+	addRoute(t, in, "out", site("::/0", "fd00:9::2"))
+	for _, sites := range [][]runtime.Site{{office6}, {site("fd07::/64", "fd00:1::10")}, nil} {
+		a.Sites = sites
+		attach(t, h, a)
+		want, err := in.LinkByName(map[bool]string{true: "ethwe", false: "out"}[sites != nil])
+		must(t, err)
+		for _, s := range sites {
+			must(t, in.NeighSet(&vnl.Neigh{LinkIndex: want.Attrs().Index, IP: s.Via.AsSlice(), State: vnl.NUD_FAILED}))
+		}
+		if got, err := in.RouteGet(office6.Subnet.Addr().Next().AsSlice()); err != nil || got[0].LinkIndex != want.Attrs().Index {
+			t.Errorf("with the sites %v the route is %v, %v", sites, got, err)
+		}
+	}
+}
+
 // The host's routes follow its exposure, and yield to its own routes and to the underlay.
 func TestSitesOfHost(t *testing.T) {
 	h := host(t)
