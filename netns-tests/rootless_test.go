@@ -108,7 +108,7 @@ func TestUsersAndRootInOneNetwork(t *testing.T) {
 	}
 }
 
-// A rootless daemon restores its containers' interfaces and addresses after a stop or a kill, and they reach each other again.
+// A rootless daemon takes over its containers' interfaces and addresses after a stop or a kill, and they reach each other again.
 func TestRootlessRelaunch(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
@@ -118,9 +118,6 @@ func TestRootlessRelaunch(t *testing.T) {
 	boxPings(t, b, addrA)
 	before := userRun(t, u.Weave("ps"))
 	userRun(t, u.Weave("stop"))
-	if r := a.RunInside("ip", "link", "show", "ethwe"); r.RC == 0 {
-		t.Errorf("an interface outlived the daemon: %v", r)
-	}
 	userRun(t, u.Launch())
 	if after := userRun(t, u.Weave("ps")); after != before {
 		t.Errorf("before\n%safter\n%s", before, after)

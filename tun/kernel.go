@@ -125,6 +125,17 @@ func enableOffloads(fd int) (uint, error) {
 	return 0, fmt.Errorf("TUNSETOFFLOAD: %w: %w", ErrRefused, err)
 }
 
+// Persist sets whether the interface outlives its descriptors. It then keeps its addresses and routes without a carrier, until Open
+// attaches to it again.
+func (d *Device) Persist(on bool) (err error) {
+	value := 0
+	if on {
+		value = 1
+	}
+	closed := d.queues[0].Control(func(fd uintptr) { err = unix.IoctlSetInt(int(fd), unix.TUNSETPERSIST, value) })
+	return errors.Join(closed, os.NewSyscallError("TUNSETPERSIST", err))
+}
+
 // adopt wraps a descriptor that already has its interface.
 func adopt(fd int) (*Device, error) {
 	fail := func(err error) (*Device, error) {

@@ -181,7 +181,7 @@ func (s Stats) Add(o Stats) Stats {
 	return s
 }
 
-// Close closes every queue and removes the interface. It does not wake a goroutine that is blocked in poll(2).
+// Close closes every queue, and removes the interface unless it persists. It does not wake a goroutine that is blocked in poll(2).
 // A second call returns os.ErrClosed.
 func (d *Device) Close() error {
 	var errs []error

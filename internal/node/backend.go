@@ -112,24 +112,28 @@ func (n *node) Stop() { n.stop() }
 func (n *node) Reset(context.Context) error {
 	n.resetting.Store(true)
 	n.ports.SuspendRedirects() // also in containers whose engine renamed the interface, which host.Reset cannot find
+	if n.bridge == nil {
+		n.ports.RemoveSegments()
+	}
 	return n.host.Reset()
 }
 
-// Reset removes the interfaces, rules, state file and socket of a daemon that is not running. A rootless daemon leaves no interfaces or
-// rules. It is no error if nothing is there.
-func Reset(_ context.Context, stateDir, runDir string, rootless bool) error {
-	if !rootless {
-		if err := resetHost(links.NamesOf(stateDir), config.Paths{Run: runDir}); err != nil {
-			return err
-		}
+// Reset removes the interfaces, rules, state file and socket of a daemon that is not running. It is no error if nothing is there.
+func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
+	state := config.Paths{State: stateDir}.Store()
+	var left error // a container that refuses must not keep the user from a reset
+	if rootless {
+		left = removeTaps(ctx, state)
+	} else if err := resetHost(links.NamesOf(stateDir), config.Paths{Run: runDir}); err != nil {
+		return err
 	}
-	if err := store.Remove(config.Paths{State: stateDir}.Store()); err != nil {
+	if err := store.Remove(state); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(runDir, api.SocketName)); !os.IsNotExist(err) {
-		return err
+		return errors.Join(left, err)
 	}
-	return nil
+	return left
 }
 
 func resetHost(names links.Names, paths config.Paths) error {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/netip"
+	"os"
 	"slices"
 
 	"weave.example/weave/internal/api"
@@ -11,6 +12,7 @@ import (
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/tun"
@@ -54,7 +56,21 @@ func (n *node) serveSegment(ctx context.Context, number uint16, segment *netlink
 	return n.names.ServeSegment(ctx, number, segment)
 }
 
-// userSegments creates segments without root. They do not outlive the daemon.
+// removeTaps removes the interfaces that a user's daemon has left in containers. Without a readable state file they stay until their
+// containers end.
+func removeTaps(ctx context.Context, path string) error {
+	if _, err := os.Stat(path); err != nil {
+		return nil
+	}
+	st, err := store.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer st.Close()
+	return rootless.Remove(ctx, ports.Saved(st, containers.BootID()))
+}
+
+// userSegments creates segments without root. Only the containers' interfaces outlive the daemon.
 type userSegments struct{ *node }
 
 // Left implements ports.Opener.

@@ -36,7 +36,7 @@ var (
 // openOutlet gives the calling thread's network namespace default routes through the host's sockets. It returns the outlet's IPv4 address.
 //
 // The outlet repeats the program's addresses in weave's network. Programs that take their own address from the default route thus announce
-// one that others can reach. The outlet also keeps that address while a user's daemon is down.
+// one that others can reach.
 func openOutlet(addrs []netip.Addr) (own netip.Addr, err error) {
 	tap, err := tun.Open(tun.Config{Name: outletName, MTU: outletMTU})
 	if err != nil {

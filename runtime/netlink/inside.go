@@ -47,6 +47,9 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	warnings, err := h.perform(ctx, runtime.Plan(a, "", seen), h.ns, tolerance(a))
 	if err == nil && len(a.Addresses) > 0 {
 		h.fitSuperFrames(h.ns, a.Name(), a.MTU)
+		for _, of := range []string{"ipv4/conf/all", "ipv4/conf/" + a.Name(), "ipv6/conf/" + a.Name()} { // the routes must hold without a daemon
+			_ = h.ns.SetSysctl("net/"+of+"/ignore_routes_with_linkdown", "0")
+		}
 		for _, g := range gateways {
 			ours := func(p netip.Prefix) bool { return p.Addr().Is4() == g.Is4() }
 			if slices.ContainsFunc(a.Addresses, ours) {

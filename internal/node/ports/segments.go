@@ -124,11 +124,25 @@ func (ps *Ports) removeIdle(now time.Time) {
 		if now.Sub(s.used) < linger {
 			continue
 		}
-		s.end()
-		delete(ps.segments, number)
-		if err := s.Remove(); err != nil {
-			ps.Log.Warn("cannot remove an unused segment", "segment", number, "err", err)
-		}
+		ps.removeSegment(number)
+	}
+}
+
+func (ps *Ports) removeSegment(number uint16) {
+	s := ps.segments[number]
+	s.end()
+	delete(ps.segments, number)
+	if err := s.Remove(); err != nil {
+		ps.Log.Warn("cannot remove a segment", "segment", number, "err", err)
+	}
+}
+
+// RemoveSegments removes the open segments with their interfaces, for a reset.
+func (ps *Ports) RemoveSegments() {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for number := range ps.segments {
+		ps.removeSegment(number)
 	}
 }
 

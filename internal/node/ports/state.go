@@ -92,6 +92,18 @@ func (ps *Ports) saves(was, now Port) (out []store.Save) {
 	return out
 }
 
+// Saved returns the interfaces of this boot that a store records.
+func Saved(st *store.Store, boot string) (list []runtime.Attachment) {
+	ps := &Ports{Config: Config{Store: st, Boot: boot}, table: newTable()}
+	ps.load()
+	for _, p := range ps.All() {
+		if !p.Unplaced() {
+			list = append(list, p.Attachment)
+		}
+	}
+	return list
+}
+
 // load reads the ports of this boot.
 func (ps *Ports) load() {
 	for _, prefix := range []string{prefixCommon, prefixAttached, prefixLeased} {

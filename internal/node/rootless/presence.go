@@ -148,13 +148,18 @@ func (s *Segment) Run(ctx context.Context) error {
 }
 
 // Close implements ports.Segment.
-func (s *Segment) Close() { _ = s.Remove() }
+func (s *Segment) Close() { s.end(true) }
 
 // Remove implements ports.Segment.
 func (s *Segment) Remove() error {
+	s.end(false)
+	return nil
+}
+
+func (s *Segment) end(interfacesStay bool) {
 	if s.presence != nil {
 		s.dp.RemoveLocal(s.port.Port)
 		s.presence.Close()
 	}
-	return s.Reset()
+	s.releaseAll(interfacesStay)
 }

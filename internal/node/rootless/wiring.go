@@ -27,7 +27,7 @@ import (
 )
 
 // Wiring attaches containers without root. A child process creates a TAP device in each namespace, and each device is a port of the switch.
-// The devices disappear when this process exits.
+// The devices outlive this process. Without them, packets for the network would follow the container's default route.
 type Wiring struct {
 	dp      *datapath.Dataplane
 	program string // path of this executable
@@ -171,9 +171,12 @@ func (h *Wiring) add(tap *containerTap) (err error) {
 	if !h.dp.AddNext(tap.port) {
 		err = fmt.Errorf("this daemon has %d interfaces already, which is all it can have", datapath.LastLocalPort)
 		h.setShortcuts(tap, nil)
-		return errors.Join(err, tap.device.Close(), tap.watch.Close())
+		return errors.Join(err, tap.close(false))
 	}
 	h.taps[tap.at.Target.ID] = tap
+	if err := tap.device.Persist(true); err != nil {
+		h.log.Warn("a container loses its interface when the daemon ends", "target", tap.at.Target, "err", err)
+	}
 	return nil
 }
 
@@ -237,27 +240,36 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 	return nil
 }
 
+// close closes the descriptors of an interface, and removes the interface unless it stays.
+func (t *containerTap) close(stays bool) error {
+	if !stays {
+		_ = t.device.Persist(false) // fails if the interface is gone
+	}
+	return errors.Join(t.device.Close(), t.watch.Close())
+}
+
 // drop removes an interface. h.mu must be held.
-func (h *Wiring) drop(id runtime.Identity) {
+func (h *Wiring) drop(id runtime.Identity) { h.release(id, false) }
+
+// release takes an interface off the switch and closes it. h.mu must be held.
+func (h *Wiring) release(id runtime.Identity, stays bool) {
 	tap := h.taps[id]
 	delete(h.taps, id)
 	h.setShortcuts(tap, nil)
 	h.dp.RemoveLocal(tap.port.Port)
 	h.past = h.past.Add(tap.device.Stats())
-	if err := errors.Join(tap.device.Close(), tap.watch.Close()); err != nil {
+	if err := tap.close(stays); err != nil {
 		h.log.Debug("an interface was closed twice", "err", err)
 	}
 }
 
-// Reconcile implements ports.Wiring. It is called once, when the daemon starts and no interface exists.
+// Reconcile implements ports.Wiring. It is called once, when the daemon starts and holds no interface.
 func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var alive []runtime.Attachment
 	for _, a := range wanted {
-		t, err := netlink.Resolve(a.Target.Path)
-		reused, known := a.Target.Reused(t)
-		if errors.Is(err, netlink.ErrNoTarget) || err == nil && (t.ID != a.Target.ID || reused && known) {
+		if isGone(a.Target) {
 			lost = append(lost, a)
 			continue
 		}
@@ -285,7 +297,14 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 	return lost, errors.Join(errs...)
 }
 
-// childrenAtOnce limits the children that recreate interfaces in parallel when the daemon starts.
+// isGone reports whether a target's namespace has ended.
+func isGone(target runtime.Target) bool {
+	t, err := netlink.Resolve(target.Path)
+	reused, known := target.Reused(t)
+	return errors.Is(err, netlink.ErrNoTarget) || err == nil && (t.ID != target.ID || reused && known)
+}
+
+// childrenAtOnce limits the children that open interfaces in parallel when the daemon starts.
 const childrenAtOnce = 4
 
 // Interface implements ports.Wiring. It answers from memory, since only this process configures its TAP devices.
@@ -334,7 +353,7 @@ func (h *Wiring) Moved(context.Context, runtime.Target, string, bool) (string, e
 	return "", errNoLease
 }
 
-// RemovePort implements ports.Wiring. It does nothing: an interface disappears when its descriptor is closed.
+// RemovePort implements ports.Wiring. It does nothing: a TAP device has no other end.
 func (h *Wiring) RemovePort(string) error { return nil }
 
 // Stats returns the sum of all interfaces' counters, including removed ones.
@@ -389,10 +408,35 @@ func (h *Wiring) Has(addr netip.Addr) bool {
 
 // Reset removes all interfaces.
 func (h *Wiring) Reset() error {
+	h.releaseAll(false)
+	return nil
+}
+
+func (h *Wiring) releaseAll(stay bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for id := range h.taps {
-		h.drop(id)
+		h.release(id, stay)
 	}
-	return nil
+}
+
+// Remove removes the interfaces that a daemon has left when it ended.
+func Remove(ctx context.Context, left []runtime.Attachment) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	for _, a := range left {
+		if a.Addresses = nil; isGone(a.Target) {
+			continue
+		}
+		tap, _, failed := (&Wiring{program: program}).makeTap(ctx, a)
+		if failed == nil {
+			failed = tap.close(false)
+		}
+		if failed != nil {
+			err = errors.Join(err, fmt.Errorf("remove the interface of %s: %w", a.Target, failed))
+		}
+	}
+	return err
 }
