@@ -11,7 +11,7 @@ import (
 )
 
 // A stream between Docker's containers on two hosts skips both bridges, also under a policy and after a restart of the daemons. It crosses
-// a bridge while tcpdump listens there, while no daemon runs, and with --no-flow-cache.
+// a bridge while tcpdump listens there or a rule limits frames, while no daemon runs, and with --no-flow-cache.
 func TestDockerFlowCache(t *testing.T) {
 	t.Parallel()
 	needs(t, "nft", "tcpdump")
@@ -22,18 +22,19 @@ func TestDockerFlowCache(t *testing.T) {
 	good(t, two.Docker("run", "-d", "--net", "weave", "--name", "sink", lab.ImageName, "nc", "-ll", "-p", "5000", "-e", "wc", "-c"))
 	sink := addressIn(t, two, "weave", "sink")
 	for _, m := range ms {
-		good(t, m.Run("nft", "add table bridge t; add counter bridge t n; add chain bridge t c { type filter hook forward priority -400; }; "+
-			"add rule bridge t c tcp dport 5000 counter name n"))
+		good(t, m.Run("nft", "add table bridge t; add chain bridge t c { type filter hook forward priority -400; }; "+
+			"add rule bridge t c tcp dport 5000 counter accept"))
 	}
+	before := make([]int, len(ms))
 	skips := func(when string, want ...bool) {
 		t.Helper()
 		eventually(t, settle, func() error {
 			r := one.Docker("exec", "source", "sh", "-c", fmt.Sprintf("dd if=/dev/zero bs=64k count=%d | nc -w 5 %s 5000", size>>16, sink))
 			var skipped []bool
-			for _, m := range ms {
-				counted := regexp.MustCompile(`bytes (\d+)`).FindStringSubmatch(good(t, m.Run("nft", "reset counter bridge t n")))
+			for i, m := range ms {
+				counted := regexp.MustCompile(`bytes (\d+)`).FindStringSubmatch(good(t, m.Run("nft", "list chain bridge t c")))
 				crossed, _ := strconv.Atoi(counted[1])
-				skipped = append(skipped, crossed < size)
+				skipped, before[i] = append(skipped, crossed-before[i] < size), crossed
 			}
 			if strings.TrimSpace(r.Stdout) != strconv.Itoa(size) || fmt.Sprint(skipped) != fmt.Sprint(want) {
 				return fmt.Errorf("%s: the stream skips the bridges: %v, want %v; %v", when, skipped, want, r)
@@ -50,6 +51,11 @@ func TestDockerFlowCache(t *testing.T) {
 	must(t, err)
 	skips("beside tcpdump", true, false)
 	tcpdump.Stop()
+
+	good(t, two.Run("nft", "add rule bridge t c limit rate over 1/second udp dport 9 drop"))
+	skips("beside a rule that limits", true, false)
+	good(t, two.Run("nft", "flush chain bridge t c; add rule bridge t c tcp dport 5000 counter accept"))
+	before[1] = 0
 
 	good(t, one.Weave("stop"))
 	skips("without a daemon", false, true)

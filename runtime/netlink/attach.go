@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/flowcache"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -56,7 +57,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	}
 	fresh := runtime.Remove(a.Addresses, seen.Addresses)
 	a.Service, a.Segment = h.service.IsValid(), h.segment
-	a.Target.ID, inside.cached = inside.ID, a.Cached
+	a.Target.ID = inside.ID
 	unguarded, restore := h.GuardAttached(a, seen) // first, so that no frame passes unguarded
 	a.Addresses = runtime.Add(seen.Addresses, a.Addresses)
 	warnings, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, tolerance(a))
@@ -174,6 +175,9 @@ func (h *Host) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost
 func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if err := flowcache.RemoveFilters(h.ns.NS); err != nil {
+		h.log.Info("cannot remove the flow cache of an earlier release", "err", err)
+	}
 	if err := h.GuardAll(wanted); err != nil {
 		h.log.Warn("ports of containers are not guarded", "err", err)
 	}

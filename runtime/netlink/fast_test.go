@@ -252,7 +252,7 @@ func TestFastGuardKept(t *testing.T) {
 	}
 }
 
-// VXLAN is exempt from connection tracking. If nothing is tracked, the chains for that do not exist.
+// VXLAN is exempt from connection tracking. If nothing is tracked, the chain for outgoing packets does not exist.
 func TestFastKeptOutOfTracking(t *testing.T) {
 	s := pair(t)
 	onPath(t, s, false)
@@ -268,7 +268,7 @@ func TestFastKeptOutOfTracking(t *testing.T) {
 		return slices.Sorted(slices.Values(names))
 	}
 	must(t, s[0].repairAllRules())
-	if got := chains(); !slices.Equal(got, []string{"input"}) {
+	if got := chains(); !slices.Equal(got, []string{"input", "postrouting", "prerouting"}) {
 		t.Errorf("where nothing is tracked: %q", got)
 	}
 	expose(t, s[0].Host, nil, "10.2.1.9/24") // translates addresses
@@ -276,11 +276,11 @@ func TestFastKeptOutOfTracking(t *testing.T) {
 		t.Fatal("nothing crosses")
 	}
 	must(t, s[0].repairAllRules())
-	if got := chains(); !slices.Equal(got, []string{"input", "output", "prerouting"}) {
+	if got := chains(); !slices.Equal(got, []string{"input", "output", "postrouting", "prerouting"}) {
 		t.Errorf("where connections are tracked: %q", got)
 	}
 	must(t, s[0].fast.Allow(nil))
-	if got := chains(); !slices.Equal(got, []string{"input"}) {
+	if got := chains(); !slices.Equal(got, []string{"input", "postrouting"}) {
 		t.Errorf("without peers: %q", got)
 	}
 }

@@ -2,8 +2,12 @@ package netlink
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"slices"
+
+	mnl "github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
@@ -14,18 +18,65 @@ import (
 // flows is the state of a Host's flow cache. The first attachment that wants the cache loads it.
 type flows struct {
 	cache   *flowcache.Cache
-	refused error  // why the kernel has not loaded it
-	off     string // why it is switched off, or ""
-	tunnels []int  // indexes of the kernel path's devices in the cache
+	refused error     // why the kernel has not loaded it
+	changes *mnl.Conn // notifications for watchFlows
+	off     string    // why it is switched off, or ""
+	tunnels []int     // indexes of the kernel path's devices in the cache
+}
+
+func (f *flows) close() {
+	if f.cache != nil {
+		f.cache.Close()
+		_ = f.changes.Close()
+		f.cache = nil
+	}
+}
+
+// loadFlows loads the flow cache, and starts the goroutine that watches its ports until Close.
+func (h *Host) loadFlows() (err error) {
+	f := &h.flows
+	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
+	if err != nil {
+		return err
+	}
+	if f.changes, err = mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.ns.FD(), Groups: unix.RTMGRP_LINK | unix.RTMGRP_TC}); err != nil {
+		return err
+	}
+	if f.cache, err = flowcache.New(h.ns.NS); err != nil {
+		return errors.Join(err, f.changes.Close())
+	}
+	go h.watchFlows(f.changes, bridge.Attrs().Index)
+	return nil
+}
+
+// watchFlows calls updateFlows when a qdisc, a tc filter or the bridge changes, until changes is closed.
+func (h *Host) watchFlows(changes *mnl.Conn, bridge int) {
+	relevant := func(m mnl.Message) bool {
+		isLink := m.Header.Type == unix.RTM_NEWLINK || m.Header.Type == unix.RTM_DELLINK
+		return !isLink || len(m.Data) >= unix.SizeofIfInfomsg && int(binary.NativeEndian.Uint32(m.Data[4:])) == bridge
+	}
+	for {
+		messages, err := changes.Receive()
+		lost := errors.Is(err, unix.ENOBUFS)
+		if err != nil && !lost {
+			return
+		}
+		if lost || slices.ContainsFunc(messages, relevant) {
+			h.mu.Lock()
+			h.updateFlows()
+			h.mu.Unlock()
+		}
+	}
 }
 
 // cacheFlows adds a container's port to the flow cache. A failure only costs speed.
 func (h *Host) cacheFlows(port string, station runtime.MAC) {
 	f := &h.flows
 	if f.cache == nil && f.refused == nil {
-		if f.cache, f.refused = flowcache.New(h.ns.NS); f.refused != nil {
+		if f.refused = h.loadFlows(); f.refused != nil {
 			h.log.Info("all frames cross the bridge", "err", f.refused)
 		}
+		defer h.updateFlows()
 	}
 	if f.cache == nil || station.IsZero() {
 		return
@@ -37,7 +88,6 @@ func (h *Host) cacheFlows(port string, station runtime.MAC) {
 	if err != nil && !netns.IsGone(err) {
 		h.log.Info("a container's frames all cross the bridge", "err", err)
 	}
-	h.updateFlows()
 }
 
 // updateFlows adds the kernel path's devices to the flow cache, and switches the cache on unless something needs to see all frames.
@@ -53,7 +103,7 @@ func (h *Host) updateFlows() {
 			errs = append(errs, f.cache.Add(link, runtime.MAC{}))
 		}
 	}
-	if why := h.watcher(); why != f.off {
+	if why := h.onlooker(); why != f.off {
 		h.log.Info("switching the flow cache", "on", why == "", "reason", cmp.Or(why, "nothing needs to see all frames"))
 		f.off = why
 	}
@@ -62,13 +112,19 @@ func (h *Host) updateFlows() {
 	}
 }
 
-// watcher says what needs to see all frames on the bridge. It returns "" if nothing does.
-func (h *Host) watcher() string {
-	if h.TracksBridged() {
-		return "iptables may track bridged packets, as on an exposed host"
-	}
+// onlooker says what needs to see all frames on the bridge. It returns "" if nothing does.
+func (h *Host) onlooker() string {
 	if link, err := h.ns.LinkByName(h.cfg.Bridge); err == nil && link.Attrs().Promisc > 0 {
 		return "a program captures packets on " + h.cfg.Bridge
 	}
-	return ""
+	return cmp.Or(h.flows.cache.Onlooker(), h.Onlooker())
+}
+
+// updateSegmentFlows calls updateFlows for each segment, whose rules nobody watches.
+func (h *Host) updateSegmentFlows() {
+	for _, s := range h.segments {
+		s.mu.Lock()
+		s.updateFlows()
+		s.mu.Unlock()
+	}
 }

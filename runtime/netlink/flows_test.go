@@ -3,16 +3,18 @@ package netlink
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
-	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/nft"
 )
@@ -24,7 +26,8 @@ const (
 	tcpFIN, tcpSYN, tcpRST, tcpACK = 0x01, 0x02, 0x04, 0x10
 )
 
-var crossingTable = nft.Table{Family: nft.FamilyBridge, Name: "crossing"}
+// crossingTable has the name of one of weave's tables, because the cache steps aside for another program's counter.
+var crossingTable = nft.Table{Family: nft.FamilyBridge, Name: "weave-egress"}
 
 // countCrossings returns a function that reports how many of the tests' packets have entered a bridge since its last call.
 func countCrossings(t *testing.T, h *Host) func() int {
@@ -60,13 +63,21 @@ type flowRig struct {
 
 func newFlowRig(t *testing.T, h *Host) *flowRig {
 	t.Helper()
+	return flowRigWith(t, h, true)
+}
+
+func flowRigWith(t *testing.T, h *Host, cached bool) *flowRig {
+	t.Helper()
 	r := &flowRig{t: t, host: h, crossed: countCrossings(t, h)}
 	expose(t, h, nil)
 	for i := range byte(3) {
 		a := attachment(resolved(t, h, newNamespace(t)), fmt.Sprintf("10.2.1.%d/24", i+1))
-		a.MAC, a.Cached = runtime.MAC{2, 0, 0, 0, 0, i + 1}, true
+		a.MAC, a.Cached = runtime.MAC{2, 0, 0, 0, 0, i + 1}, cached
 		attach(t, h, a)
 		r.wanted = append(r.wanted, a)
+	}
+	if errors.Is(h.flows.refused, unix.EINVAL) {
+		skip.Because(t, h.flows.refused)
 	}
 	must(t, h.flows.refused)
 	r.from = inside(t, r.wanted[0].Target.Path)
@@ -166,6 +177,9 @@ func TestFlowsThatSkipTheBridge(t *testing.T) {
 		{"IP options", changed(changed(udp4, 34, 1, 1, 1, 0), 14, 0x46), false},
 		{"extension header", changed(udp6, 20, unix.IPPROTO_DSTOPTS), false},
 		{"VLAN", slices.Concat(udp4[:12], []byte{0x81, 0, 0, 5}, udp4[12:]), false},
+		{"link-local", changed(udp4, 30, 169, 254), false},
+		{"to link-local IPv6", changed(udp6, 38, 0xfe, 0x80), false},
+		{"from link-local IPv6", changed(udp6, 22, 0xfe, 0xbf), false},
 		{"broadcast", changed(udp4, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff), false},
 		{"flooded", changed(udp4, 5, 0xee), false},
 	} {
@@ -223,7 +237,7 @@ func TestFlowsObeyRules(t *testing.T) {
 	}
 }
 
-// The cache is off while the bridge is promiscuous, while bridged packets are tracked, and while no daemon runs.
+// The cache is off while the bridge is promiscuous, while the host is exposed, and while no daemon runs.
 func TestFlowsSwitch(t *testing.T) {
 	h, err := Open(Config{MAC: bridgeMAC, Namespace: newNamespace(t)}, nil)
 	must(t, err)
@@ -244,22 +258,21 @@ func TestFlowsSwitch(t *testing.T) {
 	must(t, h.ns.SetPromiscOff(bridge))
 	is(true, "no longer promiscuous")
 
-	tracked := h.ns.SetSysctl("net/bridge/bridge-nf-call-iptables", "1") == nil // the kernel has br_netfilter
-	is(true, "not exposed")
 	expose(t, h, nil, "10.2.1.9/24")
-	if r.skips(flow) == tracked {
-		t.Errorf("exposed: the flow skips the bridge: %v", tracked)
+	if r.skips(flow) {
+		t.Error("exposed: the flow skips the bridge")
 	}
-	bypassIptables(h.ns.NS)
-	is(true, "exposed without bridge-nf-call-iptables")
+	expose(t, h, exposures("10.2.1.9/24"))
+	is(true, "no longer exposed")
 
-	next, err := Open(h.cfg, nil)
+	next, err := Open(h.cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	must(t, err)
 	t.Cleanup(next.Close)
 	h.Close()
 	until(t, "the cache outlives its Host", func() bool { return !r.skips(flow) })
 	_, err = next.Reconcile(t.Context(), r.wanted)
-	if must(t, err); !r.skips(flow) {
+	must(t, err)
+	if expose(t, next, nil); !r.skips(flow) {
 		t.Error("the next Host has no cache")
 	}
 }
@@ -297,20 +310,5 @@ func TestFlowsAcrossHosts(t *testing.T) {
 		if n := crossed[i](); n == flowBurst {
 			t.Errorf("%d of %d datagrams crossed the bridge of host %d", n, flowBurst, i+1)
 		}
-	}
-}
-
-// A port with another program's ingress qdisc stays as it is, and works.
-func TestFlowsBesideIngressQdisc(t *testing.T) {
-	r := newFlowRig(t, host(t))
-	port, err := r.host.ns.LinkByName(r.wanted[0].Target.HostPort())
-	must(t, err)
-	attrs := vnl.QdiscAttrs{LinkIndex: port.Attrs().Index, Handle: vnl.MakeHandle(0xffff, 0), Parent: vnl.HANDLE_INGRESS}
-	must(t, r.host.ns.QdiscDel(&vnl.Clsact{QdiscAttrs: attrs}))
-	must(t, r.host.ns.QdiscAdd(&vnl.Ingress{QdiscAttrs: attrs}))
-	attach(t, r.host, r.wanted[0])
-	filters, err := r.host.ns.FilterList(port, vnl.HANDLE_MIN_INGRESS)
-	if must(t, err); len(filters) > 0 || r.skips(flowFrame(false, unix.IPPROTO_UDP, 0)) {
-		t.Errorf("the port is in the cache, with the filters %v", filters)
 	}
 }

@@ -102,10 +102,7 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.flows.cache != nil {
-		h.flows.cache.Close()
-		h.flows.cache = nil
-	}
+	h.flows.close()
 	h.ns.Close()
 }
 

@@ -47,7 +47,7 @@ func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err err
 		restore()
 		return "", fmt.Errorf("lease an interface: %w", err)
 	}
-	if l.Cached { // now, while the port carries nothing
+	if l.Cached {
 		h.cacheFlows(port, l.MAC)
 	}
 	return free, nil

@@ -22,8 +22,6 @@ type namespace struct {
 	mtu   int    // the network's, for the MSS clamp; 0: no clamp
 	inner string // the interface in the namespace
 	port  string // its peer on the bridge
-
-	cached bool // a new port will be added to the flow cache
 }
 
 func openNamespace(path string) (*namespace, error) {

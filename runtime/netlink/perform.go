@@ -193,9 +193,6 @@ func (h *Host) createVeth(s runtime.Step, inside *namespace) error {
 	if err := h.ns.LinkAdd(v); err != nil {
 		return err
 	}
-	if inside.cached {
-		_ = h.ns.AddClsact(v) // cacheFlows reports a failure
-	}
 	h.fitSuperFrames(inside, s.Peer, s.MTU)
 	return nil
 }

@@ -166,9 +166,6 @@ func (d *Devices) adoptTunnel(spec vxlanSpec) (vnl.Link, error) {
 		return nil, fmt.Errorf("create %s: %w", spec.name, err)
 	}
 	link, err := d.ns.LinkByName(made.name)
-	if err == nil {
-		_ = d.ns.AddClsact(link) // for the flow cache, which reports a failure
-	}
 	if err != nil || made.name == spec.name {
 		return link, err
 	}

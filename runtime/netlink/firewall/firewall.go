@@ -24,6 +24,7 @@ type Firewall struct {
 
 	mu          sync.Mutex // serializes changes and guards the fields below
 	exposing    bool       // the host table is wanted: from EnableRules until ResetRules
+	untracks    bool       // the host table has the rules that exempt bridged packets from tracking
 	exposed     []runtime.Exposure
 	sites       []runtime.Site
 	forwardings []runtime.Forwarding // desired
@@ -40,6 +41,7 @@ type Firewall struct {
 	monitor  atomic.Pointer[mnl.Conn]
 	changed  chan struct{}                    // requests a check of the rules
 	watched  atomic.Pointer[map[chainID]bool] // the foreign chains of the last check
+	watchAll atomic.Bool                      // every foreign rule matters, see Onlooker
 	tampered atomic.Bool                      // another program has changed elements of weave's sets
 	wrote    senders
 }

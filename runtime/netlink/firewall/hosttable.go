@@ -114,24 +114,11 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	}
 	for try := range ruleAttempts {
 		if warnings, err = fw.changeRules(rules, ports, try == ruleAttempts-1); err == nil {
+			fw.untracks = slices.ContainsFunc(rules, func(r runtime.Rule) bool { return r.Place == runtime.Raw && r.Verdict == runtime.NoTrack })
 			return warnings, fw.policy.updateReach()
 		}
 	}
 	return nil, err
-}
-
-// TracksBridged reports whether the host may track the connections that only cross the bridge, see runtime.BridgedRules. Until
-// SetExposed it assumes that an earlier daemon has left the host exposed.
-func (fw *Firewall) TracksBridged() bool {
-	fw.mu.Lock()
-	defer fw.mu.Unlock()
-	if fw.exposing && len(runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)) > 0 {
-		return false
-	}
-	return slices.ContainsFunc([]string{"iptables", "ip6tables"}, func(family string) bool {
-		on, _ := fw.ns.Sysctl("net/bridge/bridge-nf-call-" + family) // missing without br_netfilter
-		return on == "1"
-	})
 }
 
 // needless reports whether a rule has no use at present. A notrack rule has none while nothing is tracked. The rule for replies from

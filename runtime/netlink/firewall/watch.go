@@ -181,6 +181,9 @@ func (fw *Firewall) concerns(m mnl.Message) bool {
 			hooked = kind == unix.NFT_MSG_NEWCHAIN
 		}
 	}
+	if (ofRule || kind == unix.NFT_MSG_DELTABLE) && fw.watchAll.Load() && !fw.owns(id.table) {
+		return true
+	}
 	ofPods, ofKernelPath := fw.isPodTable(id.table.Name), slices.Contains(fastdp.Tables(fw.bridge), id.table)
 	if id.table.Family == nft.FamilyBridge || ofPods {
 		if !ofPods && !ofKernelPath && id.table != fw.guardTable() && id.table != fw.policy.table() {

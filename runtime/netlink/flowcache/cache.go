@@ -7,18 +7,13 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	vnl "github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-const (
-	// flowLimit is the size of the table. Only the flows of the last lease count, and the oldest make room.
-	flowLimit = 2048
-	// filterPriority places weave's filters after those of other programs.
-	filterPriority = 0xff00
-)
+// flowLimit is the size of the table. Only the flows of the last lease count, and the oldest make room.
+const flowLimit = 2048
 
 // Cache is the flow cache of one bridge. It is not safe for concurrent use.
 type Cache struct {
@@ -26,21 +21,26 @@ type Cache struct {
 	flows, gate   *ebpf.Map
 	entry, lookup *ebpf.Program
 	on            bool
+	ports         map[int]string // names by index
 }
 
-// New loads a cache for the ports in a namespace. It is off until Switch. New fails in a user namespace and if the kernel has no eBPF.
+// New loads a cache for the ports in a namespace. It is off until Switch. New fails in a user namespace and before Linux 6.6.
 func New(ns *netns.NS) (*Cache, error) {
-	c := &Cache{ns: ns}
-	var err error
+	const loopback = 1 // the index of an interface that every namespace has
+	c := &Cache{ns: ns, ports: map[int]string{}}
+	_, err := attached(loopback, ebpf.AttachTCXIngress)
+	if err != nil {
+		return nil, fmt.Errorf("the flow cache needs root and Linux 6.6: %w", err)
+	}
 	c.flows, err = ebpf.NewMap(&ebpf.MapSpec{Name: "weave_flows", Type: ebpf.LRUHash, KeySize: keySize, ValueSize: valueSize, MaxEntries: flowLimit})
 	if err == nil {
 		c.gate, err = ebpf.NewMap(&ebpf.MapSpec{Name: "weave_gate", Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 1})
 	}
 	if err == nil {
-		c.entry, err = newProgram("weave_entry", entry(c.gate))
+		c.entry, err = newProgram("entry", entry(c.gate))
 	}
 	if err == nil {
-		c.lookup, err = newProgram("weave_lookup", lookup(c.flows))
+		c.lookup, err = newProgram("lookup", lookup(c.flows))
 	}
 	if err != nil {
 		c.Close()
@@ -50,7 +50,7 @@ func New(ns *netns.NS) (*Cache, error) {
 }
 
 func newProgram(name string, code asm.Instructions) (*ebpf.Program, error) {
-	return ebpf.NewProgram(&ebpf.ProgramSpec{Name: name, Type: ebpf.SchedCLS, Instructions: code})
+	return ebpf.NewProgram(&ebpf.ProgramSpec{Name: namePrefix + name, Type: ebpf.SchedCLS, Instructions: code})
 }
 
 // Close switches the cache off for good.
@@ -74,29 +74,20 @@ func (c *Cache) Switch(on bool) (err error) {
 	return nil
 }
 
-// Add includes a port of the bridge, and replaces the filters of an earlier Cache. station is the only MAC address behind the port. It may
-// be zero if the bridge floods no unicast frames to the port. The port should have had its netns.NS.AddClsact before it came up.
+// Add includes a port of the bridge, and replaces the programs of an earlier Cache. station is the only MAC address behind the port. It
+// may be zero if the bridge floods no unicast frames to the port.
 func (c *Cache) Add(port vnl.Link, station runtime.MAC) error {
-	egress, err := newProgram("weave_record", record(c.flows, station))
+	egress, err := newProgram("record", record(c.flows, station))
 	if err != nil {
 		return fmt.Errorf("load the flow cache: %w", err)
 	}
 	defer egress.Close()
-	if err = c.ns.AddClsact(port); err == nil {
-		err = c.filter(port, vnl.HANDLE_MIN_EGRESS, egress)
-	}
-	if err == nil {
-		err = c.filter(port, vnl.HANDLE_MIN_INGRESS, c.entry)
-	}
-	if err != nil {
-		return fmt.Errorf("add %s to the flow cache: %w", port.Attrs().Name, err)
+	a := port.Attrs()
+	c.ports[a.Index] = a.Name
+	if err := c.ns.Do(func() error {
+		return errors.Join(attach(a.Index, ebpf.AttachTCXEgress, egress), attach(a.Index, ebpf.AttachTCXIngress, c.entry))
+	}); err != nil {
+		return fmt.Errorf("add %s to the flow cache: %w", a.Name, err)
 	}
 	return nil
-}
-
-func (c *Cache) filter(port vnl.Link, parent uint32, p *ebpf.Program) error {
-	return c.ns.FilterReplace(&vnl.BpfFilter{
-		FilterAttrs: vnl.FilterAttrs{LinkIndex: port.Attrs().Index, Parent: parent, Handle: 1, Priority: filterPriority, Protocol: unix.ETH_P_ALL},
-		Fd:          p.FD(), Name: "weave", DirectAction: true,
-	})
 }

@@ -9,17 +9,17 @@
 // ports. The flow's next frame then crosses the bridge again. The bridge therefore keeps learning, and the guard, the policy and the rules
 // of other programs still decide which flows pass.
 //
-// These frames always cross the bridge: all but TCP and UDP, multicast, fragments, VLAN tags, IP options and extension headers, and TCP's
-// SYN, FIN and RST.
+// These frames always cross the bridge: all but TCP and UDP, multicast, link-local addresses, fragments, VLAN tags, IP options and extension
+// headers, and TCP's SYN, FIN and RST.
 //
-// Connection tracking would take the few segments that it still sees for invalid, so the caller must switch the cache off wherever bridged
-// frames are tracked.
+// The cache must change no outcome. The caller switches it off while anything needs to see every frame: a filter on a port (see Onlooker),
+// a rule that limits, counts or changes frames, or connection tracking, which would take the few segments that it still sees for invalid.
 //
 // # Design
 //
-//   - The programs are tc filters, which older kernels have too. TCX needs Linux 6.6, and blocks all changes of interfaces while it detaches.
-//   - The filters stay when the process exits, but do nothing: ingress is a tail call, and the kernel empties its array when the last
-//     descriptor is closed.
+//   - The programs use TCX, which needs Linux 6.6. A tc filter would need a qdisc in the place where users put theirs to limit uploads.
+//   - They are attached without a link, because each link blocks all changes of interfaces while it detaches. They therefore stay when the
+//     process exits, but do nothing: ingress is a tail call, and the kernel empties its array when the last descriptor is closed.
 //   - Frames are redirected to the port rather than to its peer, so that the port's counters, queues and packet sockets see them.
 //   - nftables' fwd statement could do the same, but its lookups cost most of the gain.
 //   - Moving the bridge to a network namespace of its own would avoid only iptables, and not the bridge. It would also hide replies from

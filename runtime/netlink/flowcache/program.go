@@ -2,6 +2,8 @@ package flowcache
 
 import (
 	"encoding/binary"
+	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -45,12 +47,12 @@ const (
 	finSynRst   = 0x07 // flags
 
 	missed     = 0x5765 // "We": the tc_index of a frame that ingress has left to the bridge
-	nextFilter = -1     // TC_ACT_UNSPEC
+	nextFilter = -1     // TCX_NEXT
 
 	skb = asm.R6 // holds the context across calls
 )
 
-// entry returns the ingress filter. It runs the program in gate, if there is one.
+// entry returns the ingress program. It runs the program in gate, if there is one.
 func entry(gate *ebpf.Map) asm.Instructions {
 	return program(asm.Instructions{asm.LoadMapPtr(asm.R2, gate.FD()), asm.Mov.Imm(asm.R3, 0), asm.FnTailCall.Call()})
 }
@@ -72,7 +74,7 @@ func lookup(flows *ebpf.Map) asm.Instructions {
 	})
 }
 
-// record returns the egress filter of a port, which records the flows that the bridge sends there. It ignores frames for other addresses
+// record returns the egress program of a port, which records the flows that the bridge sends there. It ignores frames for other addresses
 // than station, which the bridge has only flooded. station is zero for a port that gets no such frames.
 func record(flows *ebpf.Map, station runtime.MAC) asm.Instructions {
 	var addressed asm.Instructions
@@ -115,8 +117,14 @@ func readKey() asm.Instructions {
 	}
 	return slices.Concat(
 		start,
-		readHeaders(ipHeader{etherType: unix.ETH_P_IP, size: 20, protocol: 9, varying: []int16{2, 4, 10}, checks: plain4}, "ip4", "ip6"),
-		readHeaders(ipHeader{etherType: unix.ETH_P_IPV6, size: 40, protocol: 6, varying: []int16{4}}, "ip6", "pass"),
+		readHeaders(ipHeader{
+			etherType: unix.ETH_P_IP, size: 20, protocol: 9, addresses: []int16{12, 16}, linkLocal: netip.MustParsePrefix("169.254.0.0/16"),
+			varying: []int16{2, 4, 10}, checks: plain4,
+		}, "ip4", "ip6"),
+		readHeaders(ipHeader{
+			etherType: unix.ETH_P_IPV6, size: 40, protocol: 6, addresses: []int16{8, 24}, linkLocal: netip.MustParsePrefix("fe80::/10"),
+			varying: []int16{4},
+		}, "ip6", "pass"),
 		asm.Instructions{asm.LoadMem(asm.R1, asm.RFP, frameAt, asm.Byte).WithSymbol("read"), asm.JSet.Imm(asm.R1, 1, "pass")}, // multicast
 	)
 }
@@ -126,6 +134,8 @@ type ipHeader struct {
 	etherType uint16
 	size      int32
 	protocol  int16            // offset
+	addresses []int16          // offsets
+	linkLocal netip.Prefix     // of at most 16 bits
 	varying   []int16          // offsets of the 16-bit fields that differ within a flow
 	checks    asm.Instructions // jump to "pass" if no ports follow the header
 }
@@ -136,6 +146,10 @@ func readHeaders(ip ipHeader, label, otherwise string) asm.Instructions {
 		asm.LoadMem(asm.R1, skb, skbProtocol, asm.Word).WithSymbol(label),
 		asm.JNE.Imm(asm.R1, raw16(byte(ip.etherType>>8), byte(ip.etherType)), otherwise),
 	}, load(frameAt, 0, ethernetLen+ip.size+portsLen), ip.checks)
+	for _, at := range ip.addresses { // the host tracks packets to link-local addresses, see runtime.BridgedRules
+		out = append(out, asm.LoadMem(asm.R1, asm.RFP, ipAt+at, asm.Half), asm.And.Imm(asm.R1, raw16(net.CIDRMask(ip.linkLocal.Bits(), 32)...)),
+			asm.JEq.Imm(asm.R1, raw16(ip.linkLocal.Addr().AsSlice()...), "pass"))
+	}
 	for _, at := range ip.varying {
 		out = append(out, asm.StoreImm(asm.RFP, ipAt+at, 0, asm.Half))
 	}

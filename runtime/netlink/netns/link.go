@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"unsafe"
@@ -158,18 +157,4 @@ func (s *NS) LinkTraffic() (map[string]runtime.Traffic, error) {
 		}
 	}
 	return all, nil
-}
-
-// AddClsact gives an interface the hooks for tc filters, unless it has them. An interface that is up drops its frames during the change.
-func (s *NS) AddClsact(link vnl.Link) error {
-	attrs := vnl.QdiscAttrs{LinkIndex: link.Attrs().Index, Handle: vnl.MakeHandle(0xffff, 0), Parent: vnl.HANDLE_CLSACT}
-	err := s.QdiscAdd(&vnl.Clsact{QdiscAttrs: attrs})
-	if !errors.Is(err, unix.EEXIST) {
-		return err
-	}
-	list, err := Retry(func() ([]vnl.Qdisc, error) { return s.QdiscList(link) })
-	if slices.ContainsFunc(list, func(q vnl.Qdisc) bool { return q.Type() == "ingress" }) { // it would run egress filters on ingress
-		return errors.New("another program has given it an ingress qdisc")
-	}
-	return err
 }

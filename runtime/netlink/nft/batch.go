@@ -29,6 +29,9 @@ type Table struct {
 	Name   string
 }
 
+// Compare orders tables by family and name.
+func (t Table) Compare(o Table) int { return cmp.Or(cmp.Compare(t.Family, o.Family), cmp.Compare(t.Name, o.Name)) }
+
 // Hook is the place of a base chain in the packet's way.
 type Hook struct {
 	NAT      bool // the chain's type is nat, not filter

@@ -46,6 +46,49 @@ func (c *Conn) Rules(t Table, chain string) ([]*nftables.Rule, error) {
 	return rules, nil
 }
 
+// RawExpr is an expression as the kernel lists it. Its methods read attributes.
+type RawExpr struct {
+	Name string
+	data object
+}
+
+// Bytes returns an attribute, or nil.
+func (e RawExpr) Bytes(kind uint16) []byte { return netns.Attribute(e.data, kind) }
+
+// Has reports whether the expression has an attribute.
+func (e RawExpr) Has(kind uint16) bool { return e.Bytes(kind) != nil }
+
+// Number returns an attribute that is a number.
+func (e RawExpr) Number(kind uint16) uint64 { return e.data.number(kind) }
+
+// Text returns an attribute that is a string.
+func (e RawExpr) Text(kind uint16) string { return e.data.text(kind) }
+
+// Chain returns the chain that the expression jumps or goes to, or "".
+func (e RawExpr) Chain() string {
+	if e.Name != "immediate" {
+		return ""
+	}
+	return object(netns.Attribute(e.Bytes(unix.NFTA_IMMEDIATE_DATA), unix.NFTA_DATA_VERDICT)).text(unix.NFTA_VERDICT_CHAIN)
+}
+
+// RawRules is like Rules, which omits the expressions that the library does not know.
+func (c *Conn) RawRules(t Table, chain string) (rules [][]RawExpr, err error) {
+	got, err := c.sock.Execute(t.message(unix.NFT_MSG_GETRULE, mnl.Dump, func(a *attrs) { a.text(unix.NFTA_RULE_CHAIN, chain) }))
+	if err != nil {
+		return nil, fmt.Errorf("list rules of %s %s: %w", t.Name, chain, err)
+	}
+	for _, m := range got {
+		list, _ := mnl.UnmarshalAttributes(netns.Attribute(m.Data[min(4, len(m.Data)):], unix.NFTA_RULE_EXPRESSIONS))
+		var rule []RawExpr
+		for _, e := range list {
+			rule = append(rule, RawExpr{object(e.Data).text(unix.NFTA_EXPR_NAME), netns.Attribute(e.Data, unix.NFTA_EXPR_DATA)})
+		}
+		rules = append(rules, rule)
+	}
+	return rules, nil
+}
+
 // Addrs returns the addresses in the sets that AddAddrSets created. After an error it returns those that it could read.
 func (c *Conn) Addrs(t Table, name string) (addrs []netip.Addr, err error) {
 	for _, ip := range IPs {

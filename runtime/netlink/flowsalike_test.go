@@ -1,0 +1,255 @@
+package netlink
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/link"
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/skip"
+)
+
+// sh runs a script in a namespace of the rig. PORT and SINK are the ports of its first and second container.
+func (r *flowRig) sh(in *namespace, script string) (out string) {
+	r.t.Helper()
+	script = strings.NewReplacer("PORT", r.wanted[0].Target.HostPort(), "SINK", r.wanted[1].Target.HostPort()).Replace(script)
+	must(r.t, in.Do(func() error {
+		text, err := exec.Command("sh", "-ec", script).CombinedOutput()
+		if out = string(text); err != nil {
+			return fmt.Errorf("%s: %w: %s", script, err, text)
+		}
+		return nil
+	}))
+	return out
+}
+
+// watched starts the repair of the rules, as the daemon does.
+func (r *flowRig) watched() {
+	ctx, cancel := context.WithCancel(r.t.Context())
+	done := make(chan error)
+	go func() { done <- r.host.WatchRules(ctx) }()
+	r.t.Cleanup(func() { cancel(); must(r.t, <-done) })
+}
+
+// settles waits until the cache is on or off.
+func (r *flowRig) settles(on bool) {
+	r.t.Helper()
+	until(r.t, fmt.Sprintf("the cache is not switched to %v", on), func() bool {
+		r.host.mu.Lock()
+		defer r.host.mu.Unlock()
+		return r.host.flows.cache == nil || (r.host.flows.off == "") == on
+	})
+}
+
+// burst sends frames of one flow that differ in their ID and TCP flags, and returns which have arrived.
+func (r *flowRig) burst() (arrived []int) {
+	for i := range flowBurst {
+		if r.arrives(changed(flowFrame(false, unix.IPPROTO_TCP, tcpACK|byte(i&1)<<3), 19, byte(i))) {
+			arrived = append(arrived, i)
+		}
+	}
+	return arrived
+}
+
+// needsBridgeFilter skips the test unless the machine has these programs and br_netfilter.
+func needsBridgeFilter(t *testing.T, h *Host, programs ...string) {
+	t.Helper()
+	for _, name := range programs {
+		if _, err := exec.LookPath(name); err != nil {
+			skip.Because(t, err)
+		}
+	}
+	if h.ns.SetSysctl("net/bridge/bridge-nf-call-iptables", "1") != nil {
+		skip.Because(t, "this kernel has no br_netfilter")
+	}
+}
+
+// Whatever users put on a container's interface, on its port or on the host acts alike with and without the cache.
+func TestFlowsActAlike(t *testing.T) {
+	chain := func(family, hook, rule string) string {
+		return fmt.Sprintf("nft 'add table %s t; add chain %[1]s t c { type filter hook %s priority 0; }; add rule %[1]s t c %[3]s'", family, hook, rule)
+	}
+	const (
+		half   = "tcp dport 80 numgen inc mod 2 == 1 drop"
+		oddIDs = " protocol ip u32 match u8 1 1 at 5 action mirred egress redirect dev lo"
+	)
+	for _, c := range []struct {
+		name, host, inside, show string
+		on                       bool // the cache stays on
+	}{
+		{name: "rule by flow", host: chain("inet", "forward", "ip saddr 10.2.1.1 tcp dport { 80, 443 } counter accept"), on: true},
+		{name: "iptables by flow", host: "iptables-nft -A FORWARD -p tcp -m multiport --dports 22,23 -m comment --comment no -j REJECT", on: true},
+		{name: "limit for the host", host: chain("inet", "input", "limit rate 1/second accept"), on: true},
+		{name: "ingress qdisc", host: "tc qdisc add dev PORT ingress; tc qdisc del dev PORT ingress; tc qdisc add dev PORT clsact", on: true},
+		{name: "egress filter", host: "tc qdisc add dev SINK clsact; tc filter add dev SINK egress" + oddIDs, on: true},
+		{name: "filter inside", inside: "tc qdisc add dev ethwe ingress; tc filter add dev ethwe parent ffff:" + oddIDs, on: true},
+		{name: "ingress filter", host: "tc qdisc add dev PORT ingress; tc filter add dev PORT parent ffff:" + oddIDs},
+		{name: "netdev rule", host: chain("netdev", "ingress device PORT", half)},
+		{name: "bridge rule", host: chain("bridge", "forward", half)},
+		{name: "forward rule", host: chain("ip", "forward", half)},
+		{name: "behind a map", host: "nft 'add table ip t; add chain ip t far; add rule ip t far " + half + "'; " + chain("ip", "forward", "tcp dport vmap { 80 : jump far }")},
+		{name: "quota", host: chain("inet", "postrouting", "tcp dport 80 quota over 2100 bytes drop")},
+		{name: "flags", host: chain("inet", "prerouting", "tcp flags & psh == psh drop")},
+		{name: "ID", host: chain("inet", "forward", "ip id > 9 drop")},
+		{name: "counter", host: chain("inet", "forward", "tcp dport 80 counter"), show: "nft list chain inet t c"},
+		{name: "iptables limit", host: "iptables-nft -N own; iptables-nft -A FORWARD -j own; iptables-nft -A own -m limit --limit 1/hour -j ACCEPT; iptables-nft -A own -j DROP"},
+		{name: "iptables flags", host: "iptables-nft -A FORWARD -p tcp --tcp-flags PSH PSH -j DROP"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			outcome := map[bool]string{}
+			for _, cached := range []bool{false, true} {
+				r := flowRigWith(t, host(t), cached)
+				needsBridgeFilter(t, r.host, "nft", "tc", "iptables-nft")
+				r.watched()
+				r.sh(r.host.ns, c.host)
+				r.sh(inside(t, r.wanted[1].Target.Path), c.inside)
+				if c.on {
+					must(t, r.host.repairAllRules())
+				}
+				r.settles(c.on)
+				r.crossed()
+				outcome[cached] = fmt.Sprint(r.burst(), r.sh(r.host.ns, c.show))
+				if n := r.crossed(); cached && c.on && n == flowBurst {
+					t.Errorf("%d frames have crossed the bridge", n)
+				}
+			}
+			if outcome[true] != outcome[false] {
+				t.Errorf("with the cache: %s\nwithout: %s", outcome[true], outcome[false])
+			}
+		})
+	}
+}
+
+// TCP passes a host that drops invalid packets, whichever connections the host tracks.
+func TestFlowsBesideTracking(t *testing.T) {
+	for _, c := range []struct {
+		name, to string
+		exposed  []string
+	}{{"not exposed", "10.2.1.2", nil}, {"link-local", "fe80::2", nil}, {"exposed", "10.2.1.2", []string{"10.2.1.9/24"}}} {
+		t.Run(c.name, func(t *testing.T) {
+			r := newFlowRig(t, host(t))
+			needsBridgeFilter(t, r.host, "nft", "ip")
+			bypassIptables(r.host.ns.NS)
+			sink := inside(t, r.wanted[1].Target.Path)
+			r.sh(r.from, "ip address add fe80::1/64 dev ethwe nodad")
+			r.sh(sink, "ip address add fe80::2/64 dev ethwe nodad")
+			r.sh(r.host.ns, "ip link set lo up; nft 'add table inet t; add chain inet t c { type filter hook forward priority 0; }; add rule inet t c ct state invalid drop'")
+			stream(t, r.host.ns, r.host.ns, "127.0.0.1", 1) // the daemon notices tracking by its first connection
+			expose(t, r.host, nil, c.exposed...)
+			for _, family := range []string{"iptables", "ip6tables"} { // the kernel does not report this
+				must(t, r.host.ns.SetSysctl("net/bridge/bridge-nf-call-"+family, "1"))
+			}
+			r.settles(c.exposed == nil)
+			stream(t, r.from, sink, c.to, 20<<20)
+		})
+	}
+}
+
+// stream sends so many bytes by TCP.
+func stream(t *testing.T, from, to *namespace, addr string, size int) {
+	t.Helper()
+	var l *net.TCPListener
+	must(t, to.Do(func() (err error) {
+		l, err = net.ListenTCP(map[bool]string{false: "tcp4", true: "tcp6"}[strings.Contains(addr, ":")], &net.TCPAddr{})
+		return err
+	}))
+	defer l.Close()
+	target := &net.TCPAddr{IP: net.ParseIP(addr), Port: l.Addr().(*net.TCPAddr).Port}
+	if target.IP.IsLinkLocalUnicast() {
+		dev, err := from.LinkByName("ethwe")
+		must(t, err)
+		target.Zone = fmt.Sprint(dev.Attrs().Index)
+	}
+	var out net.Conn
+	must(t, from.Do(func() (err error) {
+		out, err = net.DialTimeout("tcp", target.String(), timeout)
+		return err
+	}))
+	defer out.Close()
+	in, err := l.Accept()
+	must(t, err)
+	defer in.Close()
+	go func() { _, _ = out.Write(make([]byte, size)) }() // the reader notices a failure
+	must(t, in.SetDeadline(time.Now().Add(timeout)))
+	if n, err := io.CopyN(io.Discard, in, int64(size)); err != nil {
+		t.Fatalf("after %d bytes: %v", n, err)
+	}
+}
+
+// idleProgram returns an eBPF program that leaves frames to the next one.
+func idleProgram(t *testing.T) *ebpf.Program {
+	t.Helper()
+	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, -1), asm.Return()}})
+	must(t, err)
+	t.Cleanup(func() { p.Close() })
+	return p
+}
+
+// The cache steps aside for another eBPF program on a port, and for a tc filter in a segment. It returns when they are gone.
+func TestFlowsBesideFilters(t *testing.T) {
+	h := segmentedHost(t, newNamespace(t), t.TempDir())
+	r := newFlowRig(t, segment(t, h, 7))
+	port, err := r.host.ns.LinkByName(r.wanted[0].Target.HostPort())
+	must(t, err)
+	addFilter(t, r, port, "theirs")
+	r.settles(false)
+	must(t, r.host.ns.QdiscDel(clsactOf(port)))
+	r.settles(true)
+	var theirs link.Link
+	must(t, r.host.ns.Do(func() (err error) {
+		theirs, err = link.AttachTCX(link.TCXOptions{Interface: port.Attrs().Index, Program: idleProgram(t), Attach: ebpf.AttachTCXIngress})
+		return err
+	}))
+	for _, on := range []bool{false, true} {
+		_, err = h.Restore(t.Context(), nil)
+		if must(t, err); r.skips(flowFrame(false, unix.IPPROTO_UDP, 0)) != on {
+			t.Errorf("the flow skips the bridge: %v", !on)
+		}
+		must(t, theirs.Close())
+	}
+}
+
+func clsactOf(port vnl.Link) vnl.Qdisc {
+	return &vnl.Clsact{QdiscAttrs: vnl.QdiscAttrs{LinkIndex: port.Attrs().Index, Handle: vnl.MakeHandle(0xffff, 0), Parent: vnl.HANDLE_CLSACT}}
+}
+
+// addFilter gives a port an eBPF filter for incoming frames.
+func addFilter(t *testing.T, r *flowRig, port vnl.Link, name string) {
+	t.Helper()
+	if err := r.host.ns.QdiscAdd(clsactOf(port)); !errors.Is(err, unix.EEXIST) {
+		must(t, err)
+	}
+	attrs := vnl.FilterAttrs{LinkIndex: port.Attrs().Index, Parent: vnl.HANDLE_MIN_INGRESS, Handle: 1, Protocol: unix.ETH_P_ALL}
+	must(t, r.host.ns.FilterAdd(&vnl.BpfFilter{FilterAttrs: attrs, Fd: idleProgram(t).FD(), Name: name, DirectAction: true}))
+}
+
+// A new daemon removes the filters of release 0.3.0 with their qdisc, and keeps those of other programs.
+func TestFlowsOfEarlierRelease(t *testing.T) {
+	r := flowRigWith(t, host(t), false)
+	var ports []vnl.Link
+	for _, a := range r.wanted[:2] {
+		port, err := r.host.ns.LinkByName(a.Target.HostPort())
+		must(t, err)
+		addFilter(t, r, port, "weave")
+		ports = append(ports, port)
+	}
+	addFilter(t, r, ports[1], "theirs")
+	_, err := r.host.Reconcile(t.Context(), r.wanted)
+	must(t, err)
+	must(t, r.host.ns.QdiscAdd(&vnl.Ingress{QdiscAttrs: *clsactOf(ports[0]).Attrs()}))
+	left, err := r.host.ns.FilterList(ports[1], vnl.HANDLE_MIN_INGRESS)
+	if must(t, err); len(left) != 1 || left[0].(*vnl.BpfFilter).Name != "theirs" {
+		t.Errorf("the filters %v are left", left)
+	}
+}
