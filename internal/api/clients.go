@@ -66,6 +66,7 @@ type ClientStatus struct {
 	State     ClientState
 	Fault     string    `json:",omitempty"` // why it is unusable, and the remedy
 	Expires   time.Time `json:",omitzero"`
+	AddedBy   string    `json:",omitempty"` // peer name of the host that added it
 
 	Host          string    `json:",omitempty"` // nickname of the host of its latest session
 	Endpoint      string    `json:",omitempty"` // its address as that host sees it
