@@ -22,7 +22,7 @@ func (inv *invocation) forget(c *cli.Context) error {
 	return inv.client().Forget(c.Context, c.Args().Slice())
 }
 
-// expel cuts hosts off from the network, and then takes over their address ranges.
+// expel cuts hosts off from the network, names their clients, and then takes over their address ranges.
 func (inv *invocation) expel(c *cli.Context) error {
 	for _, peer := range c.Args().Slice() {
 		name, err := inv.client().Expel(c.Context, peer)
@@ -30,6 +30,7 @@ func (inv *invocation) expel(c *cli.Context) error {
 			return err
 		}
 		name = strings.TrimSpace(name)
+		inv.warnOfClients(c.Context, peer, name)
 		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.client().RemovePeer(ctx, name) })
 		if err != nil && !isAbsent(err) { // absent: this daemon does not allocate addresses
 			_, message := inv.outcome(err)
@@ -40,6 +41,24 @@ func (inv *invocation) expel(c *cli.Context) error {
 		}
 	}
 	return nil
+}
+
+// warnOfClients lists the clients that an expelled host added. They stay in the network, and that host may have their keys. peer is the
+// host as the user typed it, and name its peer name.
+func (inv *invocation) warnOfClients(ctx context.Context, peer, name string) {
+	all, err := inv.client().ListClients(ctx)
+	if err != nil && !isAbsent(err) { // absent: the daemon's release has no clients
+		inv.warn("cannot list the clients that %s added (%v): see 'weave client list --json'", peer, err)
+	}
+	var commands strings.Builder
+	for _, client := range all {
+		if client.AddedBy == name {
+			commands.WriteString("\n  weave client remove " + client.Name)
+		}
+	}
+	if commands.Len() > 0 {
+		inv.warn("the clients that %s added stay in the network, and it may have their keys. To remove them:%s", peer, &commands)
+	}
 }
 
 func (inv *invocation) admit(c *cli.Context) error {
