@@ -24,6 +24,7 @@ const peerFlag = "peer"
 type setting struct {
 	name, value string
 	line        int
+	quoted      bool
 }
 
 // settings records which options launch took from its configuration file.
@@ -170,11 +171,10 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 		return nil, err
 	}
 	one := setting{name: f.Names()[0]}
-	var quoted bool
-	if one.value, quoted, err = parseValue(strings.TrimSpace(rest), one.name); err != nil {
+	if one.value, one.quoted, err = parseValue(strings.TrimSpace(rest), one.name); err != nil {
 		return nil, err
 	}
-	bare := one.value == "" && !quoted
+	bare := one.value == "" && !one.quoted
 	if !takesValue(f) {
 		if bare && !equals && !colon {
 			one.value = "true"
