@@ -12,6 +12,7 @@ import (
 const (
 	textOurself = "cannot connect to ourself"
 	textNoKey   = "the record in its hello is not of the key its connection was made with"
+	textShunned = " was launched without the network's password: 'weave stop' there, and launch it with the password"
 )
 
 func (m *Mesh) hello(c *conn) *wire.Control {
@@ -91,6 +92,9 @@ func (m *Mesh) checkHello(c *conn, h *wire.Hello) (*Signed, verdict) {
 	}
 	if m.isSecondDaemon(c, r) {
 		return s, verdict{refuse: textSecondDaemon}
+	}
+	if slices.ContainsFunc(r.Secrets, func(id SecretID) bool { return slices.Contains(m.cfg.Shunned, id) }) {
+		return s, verdict{refuse: "peer " + Label(m.cfg.Name, m.cfg.Nickname) + textShunned}
 	}
 	if text := m.pin(r); text != "" {
 		m.noteRejected(r)

@@ -91,8 +91,9 @@ type PathChanged struct {
 // LocalAddresses replaces the candidate addresses ("ip:port") of our record.
 type LocalAddresses struct{ Addresses []string }
 
-// Secrets replaces the sorted password IDs in our record. Addresses that refused our previous passwords are redialled at once.
-type Secrets struct{ IDs []SecretID }
+// Secrets replaces the sorted password IDs in our record, and Config.Shunned. Addresses that refused our previous passwords are redialled at
+// once.
+type Secrets struct{ IDs, Shunned []SecretID }
 
 // MTU replaces the MTU in our record: the largest packet that our containers accept, in bytes.
 type MTU struct{ MTU uint16 }

@@ -32,6 +32,7 @@ type Config struct {
 	Password       bool           // shown to users as "encrypted"
 	TrustedSubnets []netip.Prefix // peers in these subnets exchange unencrypted data with us if they trust us too
 	Secrets        []SecretID     // of the accepted passwords, sorted
+	Shunned        []SecretID     // peers that accept one of these passwords are refused
 	Rand           rand.Source
 	Records        *RecordCache         // shared by the meshes of a simulation; nil = none
 	Pins           map[Name]PublicKey   // as saved, see Saved.Restore
@@ -158,7 +159,7 @@ func (m *Mesh) handle(in Input) {
 		m.cfg.MTU = in.MTU
 		m.ownGained()
 	case Secrets:
-		m.cfg.Secrets, m.cfg.Password = in.IDs, !Passwordless(in.IDs)
+		m.cfg.Secrets, m.cfg.Shunned, m.cfg.Password = in.IDs, in.Shunned, !Passwordless(in.IDs)
 		m.ownLost() // publish at once: data sessions are keyed by these passwords
 		m.topo.touch(m.now, 0)
 		m.dialler.retry(func(a *attempt) bool { return a.refused })
