@@ -67,6 +67,7 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
 	if !supervised {
 		manager, watchdog := findServiceManager(log)
+		cfg.Service = manager != nil
 		defer alongside(ctx, func(ctx context.Context) {
 			if pollUntil(ctx, pollInterval, func() bool { return inv.answers(ctx, instance) }) {
 				if report, ok := inv.daemonReport(ctx); ok {

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -64,8 +65,9 @@ type kubePod struct {
 	memory  addon.Cache
 	planner *addon.Planner
 
-	part      netip.Prefix // this node's part of the range; invalid if the cluster assigns none
-	v6        netip.Prefix // see addon.Plan.V6
+	part      netip.Prefix   // this node's part of the range; invalid if the cluster assigns none
+	v6        netip.Prefix   // see addon.Plan.V6
+	doubts    []config.Doubt // about the Secret
 	installed bool
 	fresh     bool // weave's bridge did not exist at the start
 	peers     int  // number of other nodes
@@ -136,6 +138,7 @@ func (k *kubePod) run(ctx context.Context) error {
 	if err != nil {
 		return k.inv.file.locate(err)
 	}
+	opts.Node.Doubts = slices.Concat(opts.Node.Doubts, k.inv.file.doubts(), k.doubts)
 	opts.Node.KeepSources = true   // network policies match on source addresses
 	opts.Node.KeepPasswords = true // a changed Secret does not reach all nodes at once
 	opts.Node.Pods = config.PodConfig{API: k.api, Node: k.cluster.Node, Only: true}
@@ -269,6 +272,7 @@ func (k *kubePod) set(plan addon.Plan) error {
 	}
 	words, err := addon.ReadPasswords(k.c.String("secret"))
 	errs = append(errs, err)
+	words, k.doubts = config.SiftPasswords(config.SecretSource, words)
 	for _, p := range words {
 		errs = append(errs, k.c.Set("password", p))
 	}

@@ -61,6 +61,7 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err != nil {
 		return inv.file.locate(err)
 	}
+	opts.Node.Doubts = append(opts.Node.Doubts, inv.file.doubts()...)
 	if c.Bool("foreground") {
 		if err := inv.checkHost(c, opts); err != nil {
 			return err

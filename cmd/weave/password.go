@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/textfile"
 )
@@ -80,45 +81,75 @@ func onePassword(c *cli.Context) (string, error) {
 	case c.NArg() > 0:
 		return "", misused(c.Command, "either <password> or --file, not both")
 	}
-	words, err := readPasswords(c, c.String("file"))
+	lines, err := readPasswords(c, c.String("file"))
 	if err != nil {
 		return "", err
 	}
+	words, doubts := config.SiftPasswords(c.String("file"), lines)
 	if len(words) != 1 {
 		return "", fmt.Errorf("%s holds %d passwords, should be one", c.String("file"), len(words))
+	}
+	for _, d := range doubts {
+		if !d.Comment && c.Command.Name == "add" {
+			fmt.Fprintln(c.App.ErrWriter, "WARNING:", api.Visible(d.Warning))
+		}
 	}
 	return words[0], nil
 }
 
 const maxPasswordFile = 64 << 10 // bytes
 
-// launchPasswords returns the passwords from --password and --password-file or, without those, from WEAVE_PASSWORD.
+// launchPasswords is like givenPasswords, without the doubts.
 func launchPasswords(c *cli.Context) ([]string, error) {
-	var out []string
+	passwords, _, err := givenPasswords(c)
+	return passwords, err
+}
+
+// givenPasswords returns the passwords from --password and --password-file or, without those, from WEAVE_PASSWORD.
+func givenPasswords(c *cli.Context) (passwords []string, doubts []config.Doubt, err error) {
 	for _, p := range c.StringSlice("password") {
 		lines := passwordLines(p)
 		switch {
 		case len(lines) > 1:
-			return nil, errors.New("a password must be one line")
+			return nil, nil, errors.New("a password must be one line")
 		case len(lines) == 0:
-			return nil, errors.New("--password is empty: is the variable set that it comes from? Without a password leave the flag out")
+			return nil, nil, errors.New("--password is empty: is the variable set that it comes from? Without a password leave the flag out")
 		}
-		out = append(out, lines...)
+		passwords = append(passwords, lines...)
 	}
 	if c.IsSet("password-file") {
-		more, err := readPasswords(c, c.String("password-file"))
+		path := c.String("password-file")
+		lines, err := readPasswords(c, path)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		out = append(out, more...)
+		if path == "-" {
+			path = "standard input"
+		}
+		lines, doubts = config.SiftPasswords(path, lines)
+		passwords = append(passwords, lines...)
 	}
-	if len(out) == 0 {
-		out = passwordLines(os.Getenv("WEAVE_PASSWORD"))
+	if len(passwords) > 0 {
+		return passwords, doubts, nil
 	}
-	return out, nil
+	if passwords = passwordLines(os.Getenv("WEAVE_PASSWORD")); len(passwords) > 1 { // the text of a file
+		passwords, doubts = config.SiftPasswords("WEAVE_PASSWORD", passwords)
+	}
+	return passwords, doubts, nil
 }
 
-// readPasswords reads one password per line from a file, or from standard input for "-". It fails if there is none.
+// doubts returns a doubt for each password in the configuration file that seems to end in a comment.
+func (s settings) doubts() (all []config.Doubt) {
+	for _, one := range s.used {
+		if one.name == "password" && !one.quoted && config.HasComment(one.value) {
+			all = append(all, config.Doubt{Text: one.value, Warning: fmt.Sprintf(
+				"%s line %d: what looks like a comment is part of the password. To keep it so, put the whole value in quotes", s.path, one.line)})
+		}
+	}
+	return all
+}
+
+// readPasswords returns the lines of a password file, or of standard input for "-", that are not blank. It fails if there is none.
 func readPasswords(c *cli.Context, path string) ([]string, error) {
 	raw, err := readInput(path, maxPasswordFile)
 	if err != nil {

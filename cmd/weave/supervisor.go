@@ -98,6 +98,7 @@ func (inv *invocation) superviseWith(opts options, link *os.File) error {
 // on the command line by then.
 func (inv *invocation) daemonCommand(opts options, again bool, instance string) *exec.Cmd {
 	if again {
+		opts.Node.Restarted = !opts.Node.Resume
 		opts.Node.Resume, opts.Node.Peers = true, nil
 	}
 	cmd := exec.Command(sandbox.Executable())

@@ -96,15 +96,15 @@ type Secrets interface {
 	AddPassword(ctx context.Context, password string) error
 	// RetirePassword stops accepting a password, given as itself or by its ID. It warns about peers that this locks out.
 	RetirePassword(ctx context.Context, which string) (warnings []string, err error)
-	// FollowPasswords adds the passwords of an externally managed list. With only, it retires all others once every reachable peer accepts
-	// one from the list. It returns the peers that do not yet.
+	// FollowPasswords adds the passwords among the lines of an externally managed file. With only, it retires all others once every
+	// reachable peer accepts one from the list. It returns the peers that do not yet.
 	FollowPasswords(ctx context.Context, list []string, only bool) (waiting []string, err error)
 	// Refusals returns a warning for each target that refuses the passwords. nil means all targets. It waits up to two seconds for their
 	// answers.
 	Refusals(ctx context.Context, targets []string) []string
 	Passwords() []Password
 	// LaunchWarnings returns the warnings for launch: targets that refuse the passwords or are unreachable, targets of an earlier run if
-	// there are none now, and a network that strangers can join. It waits like Refusals.
+	// there are none now, passwords that may be mistakes, and a network that strangers can join. It waits like Refusals.
 	LaunchWarnings(ctx context.Context) []string
 }
 

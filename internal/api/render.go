@@ -51,6 +51,9 @@ func RenderStatus(r Report) string {
 	if rt.CloneOf != "" {
 		line("Warning", rt.CloneOf)
 	}
+	for _, text := range rt.PasswordWarnings {
+		line("Warning", text)
+	}
 	if rt.Interference != "" {
 		line("Interference", rt.Interference)
 	}

@@ -48,6 +48,7 @@ type Mesh struct {
 	Connections        []Connection // of the local peer, in any state
 	Paths              []Path       `json:",omitempty"` // to peers that exchange frames with this one but have no connection to it
 	CloneOf            string       `json:",omitempty"` // if this host stays off the network as another's clone: both names and the remedy
+	PasswordWarnings   []string     `json:",omitempty"` // each with its remedy
 	TerminationCount   int          // connections ended since the start
 	Targets            []string     // as the user typed them
 }

@@ -97,6 +97,7 @@ func summaryData(r Report) any {
 		Warnings:       slices.DeleteFunc([]string{rt.CloneOf, rt.Interference, r.DiskFault}, func(text string) bool { return text == "" }),
 		ProxyAddresses: []string{}, Engines: []Engine{},
 	}
+	s.Warnings = append(s.Warnings, rt.PasswordWarnings...)
 	for _, c := range rt.Connections {
 		s.Connections[c.State]++
 	}

@@ -22,7 +22,7 @@ import (
 func (n *node) openClients() error {
 	n.clients = clientloop.Open(clientloop.Host{
 		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names,
-		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, Log: n.log.With("part", "clients"),
+		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, Secrets: n.secrets.ForClients, Log: n.log.With("part", "clients"),
 	})
 	wiring := clientloop.Wiring{
 		Data: n.dp, MTU: func() int { return n.cfg.MTU },
@@ -87,6 +87,23 @@ func (n *node) policyClients() (out []policies.Client) {
 type passwords struct {
 	*mesh.Secrets
 	clients *clientloop.Catalogue
+}
+
+// LaunchWarnings also warns about the clients that depend on a comment line.
+func (p passwords) LaunchWarnings(ctx context.Context) []string {
+	return append(p.Secrets.LaunchWarnings(ctx), p.commentWarnings()...)
+}
+
+// Warnings also warns about the clients that depend on a comment line.
+func (p passwords) Warnings() []string { return append(p.Secrets.Warnings(), p.commentWarnings()...) }
+
+func (p passwords) commentWarnings() []string {
+	names := p.clients.UnderComments()
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"clients that were added under the comment line work only while it is there: " + mesh.Listed(names) +
+		". Remove them and add them again first"}
 }
 
 // RetirePassword also warns about the clients that it cuts off.

@@ -20,6 +20,7 @@ func (n *node) Report() api.Report {
 	}
 	nicks := nicknames(v)
 	r.Router.Mesh = n.meshReport(v, nicks)
+	r.Router.PasswordWarnings = passwords{n.secrets, n.clients}.Warnings()
 	r.Router.Interface = n.interfaceText()
 	if n.guard != nil {
 		r.Router.Interference = n.guard.Interference()

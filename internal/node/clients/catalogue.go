@@ -31,6 +31,8 @@ type Host struct {
 	Endpoint  func() string   // returns the HOST:PORT at which clients most likely reach this host, or ""
 	// Subnets returns the subnets that containers may be in. A site must not overlap them.
 	Subnets func() []netip.Prefix
+	// Secrets returns the passwords under which clients may have been added.
+	Secrets func() []peer.Secret
 	Log     *slog.Logger
 }
 
@@ -139,7 +141,7 @@ func (c *Catalogue) secretOf(id clients.Identity) (secret [32]byte, ok bool) {
 	if id.Secret == 0 {
 		return c.Private, id.Home == c.Mesh.View.Load().Self.Name
 	}
-	for _, s := range c.Mesh.Sessions.Secrets() {
+	for _, s := range c.Secrets() {
 		if s.ID == id.Secret {
 			return s.PSK, true
 		}

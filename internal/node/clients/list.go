@@ -31,7 +31,7 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 		}
 		line := api.ClientStatus{
 			Name: s.Name, PublicKey: base64.StdEncoding.EncodeToString(s.Key[:]), Addresses: addressesOf(&s.Client), Routes: s.Routes, Exit: s.Exit,
-			Expires: s.Expires, LastHandshake: s.Visit.Handshake, Received: s.Visit.Received, Sent: s.Visit.Sent,
+			Expires: s.Expires, AddedBy: s.Creator.String(), LastHandshake: s.Visit.Handshake, Received: s.Visit.Received, Sent: s.Visit.Sent,
 		}
 		nickname, reachable := hosts[s.Visit.Host]
 		if !s.Visit.Host.IsZero() {
@@ -74,6 +74,17 @@ func (c *Catalogue) Traffic() map[string]runtime.Traffic {
 func (c *Catalogue) retired(client *clients.Client) bool {
 	_, ok := c.secretOf(client.Identity())
 	return !ok && client.Secret != 0
+}
+
+// UnderComments returns the names of the clients that were added under a comment line, which an earlier release took for a password.
+func (c *Catalogue) UnderComments() (names []string) {
+	accepted := peer.IDsOf(c.Mesh.Sessions.Secrets())
+	for _, s := range c.All() {
+		if s.Secret != 0 && !slices.Contains(accepted, s.Secret) && !c.retired(&s.Client) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }
 
 // Retired returns the names of the clients that were added under a password that this host does not accept.

@@ -64,6 +64,8 @@ type Config struct {
 	Name      string   // peer name, six bytes as a MAC address; empty: derived from the key
 	Nickname  string   // shown beside the name; empty: the host's name
 	Passwords []string // all are accepted, the first is used to dial; none: still encrypted, but any host may join
+	// Doubts are the parts of files that look like comments but are, or were, passwords.
+	Doubts []Doubt
 	// KeepPasswords also accepts the passwords of the last run, until api.Secrets.FollowPasswords changes them.
 	KeepPasswords bool
 	// Invitation is used to fetch the passwords from the host that issued it; see peer.Invitation.
@@ -76,6 +78,8 @@ type Config struct {
 	Host           netip.Addr     // local address to bind; invalid: all
 	Peers          []string       // targets, host[:port]
 	Resume         bool           // use the persisted targets
+	Restarted      bool           // the supervisor set Resume, for a launch that did not have it
+	Service        bool           // a service manager started the daemon
 	NoDiscovery    bool           // connect only to targets
 	ConnLimit      int            // connections made and accepted; 0: no limit
 	MTU            int            // of the containers' interfaces, bytes; 0: DefaultMTU

@@ -37,12 +37,12 @@ func TestKeepPasswords(t *testing.T) {
 		{"another one", []string{"b"}, append(secrets("b", "a"), peer.NoPassword)},
 		{"none any more", nil, append(secrets("b", "a"), peer.NoPassword)},
 	} {
-		got, err := recallSecrets(st, config.Config{Passwords: c.given, KeepPasswords: true}, false)
+		got, err := recallSecrets(st, config.Config{Passwords: c.given, KeepPasswords: true}, secrets(c.given...), false)
 		if err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, %v; want %v", c.what, peer.IDsOf(got), err, peer.IDsOf(c.want))
 		}
 	}
-	if got, err := recallSecrets(st, config.Config{Passwords: []string{"b"}}, false); err != nil || !slices.Equal(got, secrets("b")) {
+	if got, err := recallSecrets(st, config.Config{Passwords: []string{"b"}}, secrets("b"), false); err != nil || !slices.Equal(got, secrets("b")) {
 		t.Errorf("who keeps none has %v, %v", peer.IDsOf(got), err)
 	}
 }

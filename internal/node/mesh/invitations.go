@@ -138,7 +138,8 @@ func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config
 	psk := in.PSK()
 	mark := hex.EncodeToString(psk[:8]) + "@"
 	joined, _ := st.Get(keyJoined)
-	if at, again := strings.CutPrefix(string(joined), mark); again && m.Password() {
+	_, stillLearnt := st.Get(keyLearnt)
+	if at, again := strings.CutPrefix(string(joined), mark); again && stillLearnt && m.Password() {
 		invitedBy(cfg, at)
 		return nil
 	}
@@ -164,6 +165,7 @@ func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config
 	invitedBy(cfg, at)
 	return st.Update(append(secretSaves(list),
 		store.Save{Key: keyLearnt, Value: []byte(learnt)},
+		doubts(nil).save(),
 		store.Save{Key: keyJoined, Value: []byte(mark + at)},
 	))
 }

@@ -38,6 +38,12 @@ type resend struct {
 	wait time.Duration
 }
 
+// gift holds the passwords that a peer sent, or that the operator of this host set.
+type gift struct {
+	from peer.Name
+	list []peer.Secret
+}
+
 // shared reports whether hosts send each other their passwords. They stop once an operator retires one.
 func (s *Secrets) shared() bool { return s.guests != nil || !paths.Sealed(s.list) }
 
@@ -53,19 +59,20 @@ func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
 		return api.BadRequest(fmt.Sprintf("%s would be cut off: its release of weave cannot be given a password while it runs. Upgrade it first,"+
 			" or stop all hosts and launch them with --password", Listed(old)))
 	}
-	return s.learn(ctx, []peer.Secret{first})
+	return s.learn(ctx, gift{from: s.mesh.View.Load().Self.Name, list: []peer.Secret{first}})
 }
 
 // learn adds passwords to the accepted ones and spreads them. An open network stays open for now. The caller holds s.mu.
-func (s *Secrets) learn(ctx context.Context, news []peer.Secret) error {
-	next := addSpellings(realSecrets(s.list), news)
+func (s *Secrets) learn(ctx context.Context, news gift) error {
+	next := addSpellings(realSecrets(s.list), s.doubts.Load().without(news.list))
 	if len(next) == len(realSecrets(s.list)) {
 		return nil
 	}
 	if !paths.Sealed(s.list) {
 		next = append(next, peer.NoPassword)
 	}
-	if err := s.change(ctx, next, store.Save{Key: keyLearnt, Value: []byte(learntByAll)}); err != nil {
+	saves := append(s.moveOn(news.from), store.Save{Key: keyLearnt, Value: []byte(learntByAll)})
+	if err := s.change(ctx, next, saves...); err != nil {
 		return err
 	}
 	return s.spread(ctx, map[peer.Name]resend{})
@@ -80,12 +87,12 @@ func (s *Secrets) learntAlone() []store.Save {
 }
 
 // received queues the passwords that a peer sent.
-func (s *Secrets) received(_ peer.Name, data []byte) {
+func (s *Secrets) received(from peer.Name, data []byte) {
 	list, err := peer.UnmarshalSecrets(data)
 	if err != nil || len(list) == 0 || slices.Contains(list, peer.NoPassword) {
 		return
 	}
-	queue.Offer(s.got, list) // if this drops them, the peer resends
+	queue.Offer(s.got, gift{from, list}) // if this drops them, the peer resends
 }
 
 // Run learns and spreads passwords until ctx ends.
@@ -94,7 +101,7 @@ func (s *Secrets) Run(ctx context.Context) error {
 	again := time.NewTimer(0)
 	defer again.Stop()
 	for {
-		var news []peer.Secret
+		var news gift
 		select {
 		case <-ctx.Done():
 			return nil
@@ -104,7 +111,7 @@ func (s *Secrets) Run(ctx context.Context) error {
 		}
 		s.mu.Lock()
 		var err error
-		if len(news) > 0 && s.shared() {
+		if len(news.list) > 0 && s.shared() {
 			err = s.learn(ctx, news)
 		}
 		if err == nil {
@@ -157,8 +164,8 @@ func (s *Secrets) spread(ctx context.Context, sent map[peer.Name]resend) error {
 	if paths.Sealed(s.list) || slices.ContainsFunc(v.Peers, lack) {
 		return nil
 	}
-	saved := savedMesh(s.mesh.Store, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
-	s.guests = keysOf(saved.Pins)                                   // all hosts that have been in the network
+	saved := savedMesh(s.mesh.Store, meshPrefix, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
+	s.guests = keysOf(saved.Pins)                                               // all hosts that have been in the network
 	s.log.Info("the network has a password now", "peers", len(v.Peers))
 	return s.change(ctx, own)
 }

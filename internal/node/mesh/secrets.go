@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
@@ -26,28 +27,38 @@ type Secrets struct {
 	log   *slog.Logger
 	host  HostAddresses
 	offer string // see resumeOffer
+	note  string // see Memory
 
 	look chan struct{} // capacity 1; signals a new view, in which a peer may need a password
-	got  chan []peer.Secret
+	got  chan gift
 
 	mu          sync.Mutex
 	list        []peer.Secret     // peer.NoPassword comes last
 	guests      map[[32]byte]bool // keys of hosts that may connect without a password, see newpassword.go
 	invitations []invitation
+
+	// These are written under mu.
+	aside  atomic.Pointer[[]peer.Secret] // see Memory
+	doubts atomic.Pointer[doubts]
 }
 
 // OpenSecrets returns the Secrets for the passwords in m and the stored invitations.
 func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	s := &Secrets{
 		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
-		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), list: m.Secrets, offer: resumeOffer(m, host.Cfg),
+		host: host, look: make(chan struct{}, 1), got: make(chan gift, 16), list: m.Secrets, offer: resumeOffer(m, host.Cfg), note: m.note,
 	}
+	s.aside.Store(&m.Aside)
+	s.doubts.Store(new(recallDoubts(l.Store)))
 	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {
 		s.guests = keysOf(m.Mesh.Pins)
 	}
 	l.Transport.SetPSKs(PSKsOf(s.list), s.guests)
 	if s.offer != "" {
 		s.log.Warn(s.offer)
+	}
+	for _, text := range s.startWarnings() {
+		s.log.Warn(text)
 	}
 	if open, public := s.openness(); public {
 		s.log.Warn(open)
@@ -65,34 +76,62 @@ func realSecrets(list []peer.Secret) []peer.Secret {
 	return slices.DeleteFunc(slices.Clone(list), func(s peer.Secret) bool { return s == peer.NoPassword })
 }
 
-// recallSecrets returns the passwords to accept at start, normally those in the configuration. It uses the last run's passwords instead
-// after a crash, if launch was given the same passwords as then. It also does so if launch was given none, and either --resume is set or
-// the passwords were learnt from the network.
-func recallSecrets(st *store.Store, cfg config.Config, crashed bool) ([]peer.Secret, error) {
-	given, err := secretsOf(cfg.Passwords)
-	if err != nil {
-		return nil, err
-	}
+// wantsStored reports whether a launch that is given no password asks for the stored ones. A service does, unless its configuration has had
+// a password: then somebody removed it.
+func wantsStored(st *store.Store, cfg config.Config) bool {
+	_, removed := st.Get(keyService)
+	return cfg.Resume && !cfg.Restarted || cfg.KeepPasswords || cfg.Invitation != "" || cfg.Service && !removed
+}
+
+// recallSecrets returns the passwords to accept at start, normally those given to launch. It uses the last run's passwords instead after a
+// crash, if launch was given the same passwords as then. It also does so if launch was given none, and either asks for the stored ones or
+// they were learnt from the network. Otherwise a launch without passwords sets the state of the closed network aside.
+func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, crashed bool) ([]peer.Secret, error) {
 	kept, _ := st.Get(keySecrets)
 	before, known := st.Get(keyLaunchSecrets)
-	if _, learnt := st.Get(keyLearnt); learnt && len(given) == 0 {
-		if len(kept) == 0 {
-			kept, _ = st.Get(keySecretsCopy)
-		}
+	_, learnt := st.Get(keyLearnt)
+	if learnt && len(kept) == 0 {
+		kept, _ = st.Get(keySecretsCopy)
+	}
+	if len(given) == 0 && (learnt || cfg.Restarted || wantsStored(st, cfg)) && len(kept) > 0 {
 		return peer.UnmarshalSecrets(kept)
 	}
-	if known && cfg.KeepPasswords {
+	doubts := doubtsOf(cfg.Doubts, given)
+	launched := marshalIDs(slices.Concat(given, doubts.comments()))
+	same := !known || bytes.Equal(before, launched) // earlier releases did not store it
+	list, saves := given, []store.Save{{Key: keyLearnt}}
+	switch {
+	case known && cfg.KeepPasswords, len(given) > 0 && crashed && same && len(kept) > 0:
 		last, err := peer.UnmarshalSecrets(kept)
 		if err != nil {
 			return nil, err
 		}
-		return resumeSecrets(st, given, last)
+		if usable := doubts.without(last); cfg.KeepPasswords {
+			list, saves[0] = resumeSecrets(given, usable, paths.Sealed(last))
+		} else if len(usable) > 0 {
+			list, saves = usable, nil
+		}
+	case len(given) == 0 && len(kept) > 0:
+		saves = append(setAside(st), saves...)
 	}
-	same := !known || bytes.Equal(before, marshalIDs(given)) // earlier releases did not store it
-	if len(kept) > 0 && (crashed && len(given) > 0 && same || cfg.Resume && len(given) == 0) {
-		return peer.UnmarshalSecrets(kept)
+	saves = append(saves, store.Save{Key: keySecrets, Value: peer.MarshalSecrets(list)}, store.Save{Key: keyLaunchSecrets, Value: launched})
+	if err := st.Update(saves); err != nil {
+		return nil, err
 	}
-	return given, rememberSecrets(st, given, given, store.Save{Key: keyLearnt})
+	st.Keep(doubts.save())
+	return list, nil
+}
+
+// storedSecrets returns the passwords under a key, or none if they are unreadable.
+func storedSecrets(st *store.Store, key string) []peer.Secret {
+	value, _ := st.Get(key)
+	list, _ := peer.UnmarshalSecrets(value)
+	return realSecrets(list)
+}
+
+// overlap reports whether two lists have a secret in common.
+func overlap(a, b []peer.Secret) bool {
+	return slices.ContainsFunc(a, func(s peer.Secret) bool { return slices.Contains(b, s) })
 }
 
 // secretsOf derives the secrets of several passwords. Alternative spellings come last, as far as there is room.
@@ -143,13 +182,17 @@ func secretSaves(list []peer.Secret) []store.Save {
 
 // change replaces the accepted passwords. It stores them, together with more, before it uses them.
 func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.Save) error {
+	aside := *s.aside.Load()
+	if overlap(next, aside) {
+		return errAside
+	}
 	if err := s.mesh.Store.Update(append(more, secretSaves(next)...)); err != nil {
 		return err
 	}
 	s.list = next
 	s.mesh.Transport.SetPSKs(PSKsOf(next), s.guests)
 	s.mesh.Sessions.Accept(next)
-	return s.mesh.Apply(ctx, peer.Secrets{IDs: peer.IDsOf(next)})
+	return s.mesh.Apply(ctx, peer.Secrets{IDs: peer.IDsOf(next), Shunned: peer.IDsOf(aside)})
 }
 
 // AddPassword implements api.Secrets.
@@ -186,6 +229,9 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 	ids := s.find(which)
 	if len(ids) == 0 {
 		return nil, errBlank
+	}
+	if slices.Contains(peer.IDsOf(*s.aside.Load()), ids[0]) {
+		return nil, s.forgetAside(ctx)
 	}
 	if len(s.list) > 0 && !paths.Sealed(s.list) {
 		return nil, api.BadRequest("the network is being given a password: try again once 'weave password list' shows that all peers accept it")
@@ -230,7 +276,7 @@ func Listed(names []string) string {
 // find returns the IDs that which stands for. which is a password, or an ID as Passwords shows it.
 func (s *Secrets) find(which string) (ids []peer.SecretID) {
 	if n, err := strconv.ParseUint(which, 16, 64); err == nil && len(which) == 16 {
-		for _, have := range s.list {
+		for _, have := range slices.Concat(s.list, *s.aside.Load()) {
 			if have.ID == peer.SecretID(n) {
 				return []peer.SecretID{have.ID}
 			}
@@ -264,7 +310,8 @@ func (s *Secrets) Passwords() []api.Password {
 // With config.Config.KeepPasswords they therefore keep accepting the old passwords until FollowPasswords is called with only set.
 
 // FollowPasswords implements api.Secrets.
-func (s *Secrets) FollowPasswords(ctx context.Context, passwords []string, only bool) (waiting []string, err error) {
+func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool) (waiting []string, err error) {
+	passwords, found := config.SiftPasswords(config.SecretSource, lines)
 	wanted, err := secretsOf(passwords)
 	if err != nil {
 		return nil, api.BadRequest(err.Error())
@@ -274,6 +321,9 @@ func (s *Secrets) FollowPasswords(ctx context.Context, passwords []string, only 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	doubts := doubtsOf(found, wanted)
+	s.doubts.Store(&doubts)
+	s.mesh.Store.Keep(doubts.save())
 	if len(s.list) == 0 {
 		return []string{"the network"}, s.introduce(ctx, wanted[0])
 	}
@@ -293,19 +343,12 @@ func (s *Secrets) FollowPasswords(ctx context.Context, passwords []string, only 
 	return waiting, s.change(ctx, next, more...)
 }
 
-// resumeSecrets accepts the last run's passwords in addition to the given ones. If the network had none, it gets its first password, which
-// is then sent to the hosts that lack it.
-func resumeSecrets(st *store.Store, given, before []peer.Secret) ([]peer.Secret, error) {
+// resumeSecrets returns the given passwords and those of the last run, and the change of keyLearnt. Unless the network was sealed, it gets
+// its first password, which is then sent to the hosts that lack it.
+func resumeSecrets(given, before []peer.Secret, sealed bool) ([]peer.Secret, store.Save) {
 	list, mark := addSpellings(slices.Clone(given), realSecrets(before)), store.Save{Key: keyLearnt}
-	if len(list) > 0 && !paths.Sealed(before) {
+	if len(list) > 0 && !sealed {
 		list, mark.Value = peer.WithNone(list), []byte(learntByAll)
 	}
-	return list, rememberSecrets(st, given, list, mark)
-}
-
-// rememberSecrets stores the passwords given to launch and the accepted ones.
-func rememberSecrets(st *store.Store, given, accepted []peer.Secret, learnt store.Save) error {
-	return st.Update([]store.Save{
-		{Key: keySecrets, Value: peer.MarshalSecrets(accepted)}, {Key: keyLaunchSecrets, Value: marshalIDs(given)}, learnt,
-	})
+	return list, mark
 }

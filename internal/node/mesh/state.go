@@ -22,10 +22,12 @@ const (
 	keySecretsCopy   = "secrets/copy"   // the same; the first release erases keySecrets when launched without a password
 	keyLaunchSecrets = "launch/secrets" // the IDs of the passwords that launch was given
 	keyLearnt        = "secrets/learnt" // present if the passwords came from the network, see learntByAll
+	keyDoubts        = "secrets/doubts" // see doubt; as JSON
 	keyInvitations   = "invitations"    // the open invitations, as JSON
 	keyJoined        = "joined"         // the invitation that this host joined with, see Memory.Redeem
 	keyRunning       = "running"        // present while the daemon runs; at start it indicates a crash
 	keyLaunchPeers   = "launch/peers"   // the peers that launch was given, one per line
+	keyService       = "launch/service" // present once a service manager has started the daemon with a password
 	meshPrefix       = "mesh/"
 )
 
@@ -39,6 +41,8 @@ type Memory struct {
 	Settled     time.Time // when the state arrived on this machine
 	MaybeCopied bool      // the state was created elsewhere, and this is its first run here
 	Secrets     []peer.Secret
+	Aside       []peer.Secret // the passwords of the network whose state is set aside, see aside.go
+	note        string        // how this start differs from the last run, or from what its options say
 }
 
 // Password reports whether the network has a password.
@@ -57,22 +61,50 @@ func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
 		return m, err
 	}
 	m.MaybeCopied = m.MaybeCopied && old
-	m.Mesh = savedMesh(st, cfg.Log)
 	_, m.Crashed = st.Get(keyRunning)
 	if peers, _ := st.Get(keyLaunchPeers); len(peers) > 0 {
 		m.launched = strings.Split(string(peers), "\n")
 	}
-	if m.Secrets, err = recallSecrets(st, cfg, m.Crashed); err != nil {
+	if err := m.recallNetwork(st, cfg); err != nil {
 		return m, err
 	}
-	st.Keep(secretSaves(m.Secrets)...)
+	m.Mesh = savedMesh(st, meshPrefix, cfg.Log)
 	return m, nil
 }
 
-// savedMesh returns what the mesh has saved. It logs and skips unreadable entries.
-func savedMesh(st *store.Store, log *slog.Logger) (saved peer.Saved) {
-	for _, s := range st.List(meshPrefix) {
-		if err := saved.Restore(strings.TrimPrefix(s.Key, meshPrefix), s.Value); err != nil {
+// recallNetwork chooses the passwords, and leaves the state of their network in the store.
+func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
+	given, err := secretsOf(cfg.Passwords)
+	if err != nil {
+		return err
+	}
+	back, err := settleAside(st, cfg, given)
+	if err != nil {
+		return err
+	}
+	m.Crashed = m.Crashed && !back
+	had := storedSecrets(st, keySecrets)
+	if m.Secrets, err = recallSecrets(st, cfg, given, m.Crashed); err != nil {
+		return err
+	}
+	st.Keep(secretSaves(m.Secrets)...)
+	m.Aside = storedSecrets(st, asidePrefix+keySecrets)
+	_, learnt := st.Get(keyLearnt)
+	switch {
+	case back:
+		m.note = textBack
+	case len(had) > 0 && len(m.Secrets) == 0:
+		m.note = textOpened
+	case len(had) > 0 && len(given) == 0 && !learnt && cfg.Service && !cfg.Resume && cfg.Invitation == "":
+		m.note = textServiceKeeps
+	}
+	return nil
+}
+
+// savedMesh returns what the mesh has saved under a prefix. It logs and skips unreadable entries.
+func savedMesh(st *store.Store, prefix string, log *slog.Logger) (saved peer.Saved) {
+	for _, s := range st.List(prefix) {
+		if err := saved.Restore(strings.TrimPrefix(s.Key, prefix), s.Value); err != nil {
 			log.Warn("part of the state is unreadable and ignored", "err", err)
 		}
 	}
@@ -126,6 +158,9 @@ func Begin(st *store.Store, cfg config.Config) {
 		store.Save{Key: keyRunning, Value: []byte(cfg.Instance)},
 		store.Save{Key: keyLaunchPeers, Value: []byte(strings.Join(cfg.Peers, "\n"))},
 	)
+	if cfg.Service && len(cfg.Passwords) > 0 {
+		st.Keep(store.Save{Key: keyService, Value: []byte{1}})
+	}
 }
 
 // End records an orderly shutdown, as opposed to a crash or a fatal error.

@@ -24,11 +24,30 @@ func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
 	if len(v.Targets) == 0 && s.offer != "" {
 		warnings = append(warnings, s.offer)
 	}
-	warnings = slices.Concat(warnings, refusals, unreachedIn(v, s.port, s.host.Cfg.Resume))
+	warnings = slices.Concat(warnings, s.startWarnings(), refusals, unreachedIn(v, s.port, s.host.Cfg.Resume))
 	if open, _ := s.openness(); open != "" {
 		warnings = append(warnings, open)
 	}
 	return warnings
+}
+
+// startWarnings returns the warnings about this host's passwords at start. Only the daemon's owner may see them: they name a password's ID.
+func (s *Secrets) startWarnings() (all []string) {
+	if s.note != "" {
+		all = append(all, s.note)
+	}
+	if aside := *s.aside.Load(); len(aside) > 0 {
+		all = append(all, s.asideWarning(aside[0].ID.String()))
+	}
+	return append(all, s.doubtWarnings()...)
+}
+
+// Warnings returns the warnings about this host's passwords for `weave status`. They reveal nothing of a password.
+func (s *Secrets) Warnings() (all []string) {
+	if len(*s.aside.Load()) > 0 {
+		all = append(all, s.asideWarning("--file FILE"))
+	}
+	return append(all, s.doubtWarnings()...)
 }
 
 // resumeOffer returns the warning for a launch without peers on a host that had some in an earlier run, or "".

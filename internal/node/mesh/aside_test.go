@@ -1,0 +1,135 @@
+package mesh
+
+import (
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/peer"
+)
+
+func newStore(t *testing.T) *store.Store {
+	t.Helper()
+	st, err := store.Open(filepath.Join(t.TempDir(), "state"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { st.Close() })
+	return st
+}
+
+// start begins a run that ends as by a crash, and returns its passwords.
+func start(t *testing.T, st *store.Store, cfg config.Config) []peer.Secret {
+	t.Helper()
+	cfg.Log = slog.New(slog.DiscardHandler)
+	m, err := Recall(st, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	Begin(st, cfg)
+	return m.Secrets
+}
+
+// After a closed run and an open one, a launch gets either the closed run's state or the open one's, and always the host's latest.
+func TestLaunchAfterOpenRun(t *testing.T) {
+	old, next := []peer.Secret{peer.SecretOf("old")}, []peer.Secret{peer.SecretOf("next")}
+	network := []string{
+		"policy/document", "policy/origin/a", "client/a", "network/a", "ipam/meta", "ipam/entry/a", "ipam/tomb/a", "mesh/pin/a", "mesh/ruling/a",
+		"mesh/targets", keyInvitations,
+	}
+	host := []string{"mesh/version", "ipam/holding/a", "attachment/a", "container/a", "name/a", "expose"}
+	stranger := append(secretSaves(next), store.Save{Key: keyLearnt, Value: []byte(learntByAll)})
+	member := append(slices.Clone(stranger), store.Save{Key: keyMovedOn, Value: []byte{1}})
+	type launch = config.Config
+	for _, c := range []struct {
+		name      string
+		service   bool         // the closed run was a service
+		meanwhile []store.Save // in the open run
+		launch    launch
+		secrets   []peer.Secret
+		state     string
+		aside     bool
+	}{
+		{name: "plain", state: "open", aside: true},
+		{name: "restart", launch: launch{Resume: true, Restarted: true}, state: "open", aside: true},
+		{name: "resume", launch: launch{Resume: true}, secrets: old, state: "closed"},
+		{name: "password", launch: launch{Passwords: []string{"old"}}, secrets: old, state: "closed"},
+		{name: "changed password", launch: launch{Passwords: []string{"next"}}, secrets: next, state: "closed"},
+		{name: "invitation", launch: launch{Invitation: "any"}, secrets: old, state: "closed"},
+		{name: "Kubernetes", launch: launch{KeepPasswords: true}, secrets: old, state: "closed"},
+		{name: "service", launch: launch{Service: true}, secrets: old, state: "closed"},
+		{name: "service whose password was removed", service: true, launch: launch{Service: true}, state: "open", aside: true},
+		{name: "resume after a stranger's password", meanwhile: stranger, launch: launch{Resume: true}, secrets: old, state: "closed"},
+		{name: "resume in a new network", meanwhile: member, launch: launch{Resume: true}, secrets: next, state: "open", aside: true},
+		{name: "the new network's password", meanwhile: member, launch: launch{Passwords: []string{"next"}}, secrets: next, state: "open"},
+		{name: "back from a new network", meanwhile: member, launch: launch{Passwords: []string{"old"}}, secrets: old, state: "closed"},
+		{name: "closed by an earlier release", meanwhile: secretSaves(old), launch: launch{Resume: true}, secrets: old, state: "open"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			st := newStore(t)
+			write := func(value string, keys ...string) {
+				var saves []store.Save
+				for _, key := range keys {
+					saves = append(saves, store.Save{Key: key, Value: []byte(value)})
+				}
+				st.Keep(saves...)
+			}
+			check := func(want string, keys ...string) {
+				t.Helper()
+				for _, key := range keys {
+					if got, _ := st.Get(key); string(got) != want {
+						t.Errorf("%s is %q, want %q", key, got, want)
+					}
+				}
+			}
+			start(t, st, launch{Passwords: []string{"old"}, Service: c.service})
+			write("closed", slices.Concat(network, host)...)
+			if got := start(t, st, launch{}); len(got) > 0 {
+				t.Fatal("a plain launch is not open")
+			}
+			check("closed", network...)
+			write("open", slices.Concat(network, host, []string{"client/new"})...)
+			st.Keep(c.meanwhile...)
+
+			if got := start(t, st, c.launch); !slices.Equal(got, c.secrets) {
+				t.Errorf("passwords %v, want %v", peer.IDsOf(got), peer.IDsOf(c.secrets))
+			}
+			check(c.state, network...)
+			check("open", host...)
+			if _, ok := st.Get("client/new"); ok != (c.state == "open") {
+				t.Errorf("a record of the open run is there: %v", ok)
+			}
+			if got := len(st.List(asidePrefix)) > 0; got != c.aside {
+				t.Errorf("a copy is set aside: %v", got)
+			}
+		})
+	}
+}
+
+// A comment that an earlier release stored as a password is dropped by every launch that reads the file. Other launches warn.
+func TestStoredComment(t *testing.T) {
+	comment, word, added := peer.SecretOf("# office"), peer.SecretOf("word"), peer.SecretOf("added")
+	passwords, found := config.SiftPasswords("file", []string{"# office", "word"})
+	for name, c := range map[string]struct {
+		launch config.Config
+		want   []peer.Secret
+	}{
+		"crash":      {config.Config{Passwords: passwords, Doubts: found}, []peer.Secret{word, added}},
+		"Kubernetes": {config.Config{Passwords: passwords, Doubts: found, KeepPasswords: true}, []peer.Secret{word, added}},
+		"resume":     {config.Config{Resume: true}, []peer.Secret{comment, word, added}},
+	} {
+		st := newStore(t)
+		st.Keep(append(secretSaves([]peer.Secret{comment, word, added}),
+			store.Save{Key: keyLaunchSecrets, Value: marshalIDs([]peer.Secret{comment, word})}, store.Save{Key: keyRunning, Value: []byte{1}})...)
+		if got := start(t, st, c.launch); !slices.Equal(got, c.want) {
+			t.Errorf("%s: passwords %v, want %v", name, peer.IDsOf(got), peer.IDsOf(c.want))
+		}
+		if ds := recallDoubts(st); len(ds) != 1 {
+			t.Errorf("%s: %d doubts, want one", name, len(ds))
+		}
+	}
+}
