@@ -121,7 +121,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 			},
 			env: "WEAVE_PASSWORD", choice: "secret",
 			read: func(c *cli.Context, _ string) (err error) {
-				cfg.Passwords, err = launchPasswords(c)
+				cfg.Passwords, cfg.Doubts, err = givenPasswords(c)
 				return err
 			},
 		},

@@ -72,7 +72,7 @@ func networkOf(p ports.Port, known []networks.Status) string {
 
 // problems lists what `weave status` warns of, apart from connections.
 func (n *node) problems() []string {
-	all := []string{n.mesh.View.Load().CloneOf}
+	all := append([]string{n.mesh.View.Load().CloneOf}, passwords{n.secrets, n.clients}.Warnings()...)
 	if n.guard != nil {
 		all = append(all, n.guard.Interference())
 	}
