@@ -1,0 +1,238 @@
+package netnstests
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+// relaunch stops a host's daemon and launches it again. It returns the warnings, which must contain want.
+func relaunch(t *testing.T, h *lab.Host, want string, args ...string) string {
+	t.Helper()
+	run(t, h, "stop")
+	r := h.Weave(append([]string{"launch"}, args...)...)
+	if good(t, r); !strings.Contains(r.Stderr, want) {
+		t.Errorf("want the warning %q; on host%d: %v", want, h.Index, r)
+	}
+	return r.Stderr
+}
+
+// outputHas waits until the presence of text in the output of a command equals want.
+func outputHas(t *testing.T, h *lab.Host, command, text string, want bool) {
+	t.Helper()
+	eventually(t, soon, func() error {
+		if r := h.Weave(strings.Fields(command)...); r.RC != 0 || strings.Contains(r.Stdout, text) != want {
+			return fmt.Errorf("want %q: %v; on host%d: %v", text, want, h.Index, r)
+		}
+		return nil
+	})
+}
+
+// crashDaemon kills a host's daemon and waits until the supervisor's next one is ready.
+func crashDaemon(t *testing.T, h *lab.Host) {
+	t.Helper()
+	pid, err := h.DaemonPID()
+	must(t, err, kill(pid))
+	eventually(t, soon, func() error {
+		if now, err := h.DaemonPID(); err != nil || now == pid || h.Weave("status").RC != 0 {
+			return errors.New("no new daemon")
+		}
+		return nil
+	})
+}
+
+// passwordFile writes a private file and returns its path.
+func passwordFile(t *testing.T, h *lab.Host, name, text string) string {
+	t.Helper()
+	path := filepath.Join(h.StateDir, name)
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+	return path
+}
+
+// Nothing that a stranger decides while a host runs without its password reaches the closed network:
+//
+//	host1 ═══ host2 (closed, open, closed again) ─── host3, a stranger
+func TestOpenRunLeavesNoTrace(t *testing.T) {
+	t.Parallel()
+	for _, back := range []string{"password", "resume"} {
+		t.Run(back, func(t *testing.T) {
+			t.Parallel()
+			l := newLab(t, lab.Config{Hosts: 3})
+			h1, h2, stranger := l.Hosts[0], l.Hosts[1], l.Hosts[2]
+			const name1 = "02:00:00:00:00:11"
+			launch(t, h1, "--password", "ours", "--name", name1)
+			closed := []string{"--password-file", passwordFile(t, h2, "password", "ours\n"), h1.IP}
+			launch(t, h2, closed...)
+			waitMesh(t, h1, h2)
+			c1, _ := attached(t, h1)
+			_, before := attached(t, h2)
+			good(t, h1.Policy("# ours\ndefault allow\n"))
+			good(t, h1.Weave("client", "add", "laptop"))
+			outputHas(t, h2, "policy show", "# ours", true)
+			outputHas(t, h2, "client list", "laptop", true)
+
+			relaunch(t, h2, "the last run had a password")
+			crashDaemon(t, h2)
+			outputHas(t, h2, "status", "Encryption: disabled", true)
+			launch(t, stranger, h2.IP)
+			outputHas(t, stranger, "client list", "laptop", true)
+			outputHas(t, stranger, "status ipam", name1, true)
+			_, during := attached(t, h2)
+			good(t, h2.Weave("expel", name1)) // also takes over its addresses
+			good(t, stranger.Policy("# theirs\ndefault deny\n"))
+			good(t, stranger.Weave("client", "add", "intruder"))
+			good(t, stranger.Weave("client", "remove", "laptop"))
+			outputHas(t, h2, "policy show", "# theirs", true)
+			outputHas(t, h2, "client list", "intruder", true)
+			outputHas(t, h2, "client list", "laptop", false)
+			if r := h2.Weave("password", "add", "ours"); r.RC == 0 || !strings.Contains(r.Stderr, "launch it with the password") {
+				t.Errorf("the open run takes the closed network's password: %v", r)
+			}
+			if back == "resume" { // not with the stranger's password
+				closed = []string{"--resume"}
+				good(t, stranger.Weave("password", "add", "theirs"))
+				outputHas(t, h2, "status", "Encryption: enabled", true)
+			}
+
+			relaunch(t, h2, "are dropped", closed...)
+			waitMesh(t, h1, h2)
+			good(t, h2.Weave("client", "add", "marker")) // once host1 has it, it has heard host2
+			outputHas(t, h1, "client list", "marker", true)
+			for _, h := range []*lab.Host{h1, h2} {
+				outputHas(t, h, "policy show", "# ours", true)
+				outputHas(t, h, "client list", "laptop", true)
+				outputHas(t, h, "client list", "intruder", false)
+				outputHas(t, h, "status ipam", name1, true)
+				outputHas(t, h, "status ipam", "host3", false)
+				outputHas(t, h, "status", "Warning", false)
+			}
+			pings(t, c1, before, soon)
+			pings(t, c1, during, soon)
+			if _, next := attached(t, h2); next == before || next == during {
+				t.Errorf("%s is given out twice", next)
+			}
+		})
+	}
+}
+
+// A network that got its password while it ran admits its earlier members by their keys. One that is launched without the password stays
+// out all the same, because strangers can join it.
+func TestOpenRunIsNoGuest(t *testing.T) {
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 2})
+	h1, h2 := l.Hosts[0], l.Hosts[1]
+	good(t, h1.Weave("password", "add", "ours"))
+	outputHas(t, h1, "status", "Encryption: enabled", true)
+	relaunch(t, h2, "", "--password", "ours", h1.IP)
+	relaunch(t, h2, "", h1.IP)
+	outputHas(t, h2, "status connections", "was launched without the network's password", true)
+	outputHas(t, h2, "password list", "accepted", false)
+}
+
+// A network that is opened on purpose keeps its state. It stays open once the password is retired, or goes on with a new one.
+func TestNetworkOpenedOnPurpose(t *testing.T) {
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 2}, "--password", "ours")
+	h1, h2 := l.Hosts[0], l.Hosts[1]
+	c1, _ := attached(t, h1)
+	_, ip2 := attached(t, h2)
+	good(t, h1.Policy("# closed\ndefault allow\n"))
+	outputHas(t, h2, "policy show", "# closed", true)
+	said := relaunch(t, h1, "'weave launch --resume'")
+	relaunch(t, h2, "", h1.IP)
+	waitMesh(t, h1, h2)
+	outputHas(t, h2, "policy show", "# closed", true)
+	pings(t, c1, ip2, soon)
+	good(t, h1.Policy("# open\ndefault allow\n"))
+
+	retire := regexp.MustCompile(`'weave (password retire \w+)'`).FindStringSubmatch(said)
+	if retire == nil {
+		t.Fatalf("no way to stay open in %q", said)
+	}
+	run(t, h1, strings.Fields(retire[1])...)
+	run(t, h1, "stop")
+	launch(t, h1, "--resume")
+	outputHas(t, h1, "status", "Encryption: disabled", true)
+	waitMesh(t, h1, h2)
+
+	invited(t, h1)
+	outputHas(t, h2, "status", "Encryption: enabled", true)
+	relaunch(t, h2, "a launch with that password", "--resume")
+	waitMesh(t, h1, h2)
+	outputHas(t, h2, "policy show", "# open", true)
+}
+
+// A comment in a password file admits no host, and no network that runs with one is cut off:
+//
+//	host1 (a comment and a password) ◄── host2 (both as passwords, like an earlier release), host3 (the comment alone)
+func TestCommentsInPasswordFiles(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 3})
+	h := l.Hosts
+	const comment = "# office network"
+	both := []string{"--password", comment, "--password", "s3cret"}
+	launch(t, h[0], both...)
+	good(t, h[0].Weave("client", "add", "laptop")) // under the comment
+	launch(t, h[1], append(both, h[0].IP)...)
+	launch(t, h[2], "--password", comment)
+	warns := func(h *lab.Host, want string, args ...string) {
+		t.Helper()
+		said := relaunch(t, h, want, args...) + run(t, h, "status") + run(t, h, "report") + h.Log()
+		if strings.Contains(said, "office") || strings.Contains(said, "s3cret") {
+			t.Errorf("a password is shown: %s", said)
+		}
+		outputHas(t, h, "status", want, true)
+	}
+
+	warns(h[0], "has a line that begins with #", "--password-file", passwordFile(t, h[0], "password", comment+"\ns3cret\n"), h[1].IP)
+	warns(h[0], "has a line that begins with #", "--resume")
+	waitMesh(t, h[:2]...)
+	outputHas(t, h[0], "status", "still a password on host2", true)
+	outputHas(t, h[0], "client list", "offline", true)
+	outputHas(t, h[0], "status", "while it is there: laptop", true)
+	good(t, h[1].Weave("password", "retire", comment))
+	outputHas(t, h[0], "status", "still a password", false)
+
+	warns(h[2], "has only what looks like a comment", "--password-file", passwordFile(t, h[2], "password", comment+"\n"))
+	if r := h[2].Weave("connect", h[0].IP); !strings.Contains(r.Stderr, "does not accept this host's password") {
+		t.Errorf("the comment admits a host: %v", r)
+	}
+
+	run(t, h[0], "password", "add", "--file", passwordFile(t, h[0], "new", "# next\nfresh\n"))
+	run(t, h[0], "password", "add", "s3cret ; ours")
+	warns(h[2], "weave.conf line 2: what looks like a comment", "--config", passwordFile(t, h[2], "weave.conf", "\npassword = s3cret ; ours\n"), h[0].IP)
+	waitConnected(t, h[2], 1)
+	run(t, h[2], "stop")
+	launch(t, h[2], "--config", passwordFile(t, h[2], "weave.conf", `password = "s3cret ; ours"`), h[0].IP)
+	waitConnected(t, h[2], 1)
+}
+
+// expel names the clients that the host added, with commands that remove them.
+func TestExpelNamesClients(t *testing.T) {
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 2}, "--password", "ours")
+	h1, h2 := l.Hosts[0], l.Hosts[1]
+	good(t, h1.Weave("client", "add", "laptop"))
+	for _, name := range []string{"phone", "tablet"} {
+		good(t, h2.Weave("client", "add", name))
+		outputHas(t, h1, "client list", name, true)
+	}
+	r := h1.Weave("expel", "host2")
+	good(t, r)
+	commands := regexp.MustCompile(`(?m)^  weave (.*)$`).FindAllStringSubmatch(r.Stderr, -1)
+	if len(commands) != 2 {
+		t.Fatalf("want two commands: %v", r)
+	}
+	for _, command := range commands {
+		run(t, h1, strings.Fields(command[1])...)
+	}
+	if list := run(t, h1, "client", "list"); !strings.Contains(list, "laptop") || strings.Contains(list, "phone") || strings.Contains(list, "tablet") {
+		t.Errorf("left: %s", list)
+	}
+}
