@@ -120,8 +120,8 @@ func TestLaunchWarnsOfAnOpenNetwork(t *testing.T) {
 	}{
 		{address: "100.64.0.7/24", open: "port 6783"},
 		{address: public + "/24", open: public + ":6783"},
-		{address: public + "/24", args: []string{"--password", "x"}},
 		{address: public + "/24", args: []string{"--host", "127.0.0.1", "--port", "7783"}, open: "port 7783"}, // to the host's other users
+		{address: public + "/24", args: []string{"--password", "x"}},
 	} {
 		must(t, h.AddAddr("eth0", c.address))
 		r := h.Weave(append([]string{"launch", "--runtime=none"}, c.args...)...)
