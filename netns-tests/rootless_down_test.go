@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
@@ -32,7 +33,9 @@ func TestRootlessDownLeaksNothing(t *testing.T) {
 
 	crash := func() {
 		for _, pid := range o.user.Daemons() {
-			must(t, kill(pid))
+			if lab.Listening(pid, int(netip.MustParseAddrPort(o.user.Address()).Port())) { // not `weave run`
+				must(t, kill(pid))
+			}
 		}
 	}
 	for _, end := range []func(){func() { o.does("weave stop") }, crash} {
