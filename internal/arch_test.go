@@ -88,6 +88,7 @@ var rules = map[string]rule{
 	"internal/pcapfilter":          {pure: true, reason: "a filter is independent of where it runs"},
 	"internal/pcapng":              {pure: true, reason: "a file format is independent of its writers"},
 	"internal/textfile":            {reason: "text encodings are independent of file formats"},
+	"internal/spelling":            {pure: true, reason: "every package may import it"},
 	"internal/managed":             {may: []string{"runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
 	"internal/sim":                 {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
 	"internal/sim/report":          {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
@@ -355,7 +356,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
-	if ours, ok := strings.CutPrefix(name, module); ok && !allowed(r.may, ours) {
+	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && !allowed(r.may, ours) {
 		if !test || ours != pkg && ours != "internal/skip" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
