@@ -47,14 +47,19 @@ type NetworkOptions struct {
 // ParseNetworkOptions parses Docker's and Podman's MTU options and Weave Net's multicast option. With an error it still returns the valid
 // options.
 func ParseNetworkOptions(options map[string]string, ipv6 bool) (o NetworkOptions, err error) {
-	const multicast = "works.weave.multicast"
-	o.MTU, err = ParseMTU(cmp.Or(options["com.docker.network.driver.mtu"], options["mtu"]))
+	key := optionDockerMTU
+	if options[key] == "" {
+		key = optionMTU
+	}
+	if o.MTU, err = ParseMTU(options[key]); err != nil {
+		err = fmt.Errorf("the option %s: %w", key, err)
+	}
 	if ipv6 && o.MTU != 0 && o.MTU < MinIPv6MTU {
 		o.MTU, err = 0, fmt.Errorf("a network with IPv6 needs an MTU of %d or more, not %d", MinIPv6MTU, o.MTU)
 	}
-	on, invalid := strconv.ParseBool(cmp.Or(options[multicast], "true"))
+	on, invalid := strconv.ParseBool(cmp.Or(options[optionMulticast], "true"))
 	if invalid != nil {
-		return o, fmt.Errorf("the option %s is true or false, not %q", multicast, options[multicast])
+		return o, fmt.Errorf("the option %s is true or false, not %q", optionMulticast, options[optionMulticast])
 	}
 	o.NoMulticastRoute = !on
 	return o, err

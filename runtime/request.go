@@ -49,11 +49,8 @@ func RequestOf(c Container, all bool) (Request, error) {
 	case asked:
 		w.Wanted, w.Addresses = true, strings.Fields(text)
 	case marked:
-		switch strings.ToLower(strings.TrimSpace(mark)) {
-		case "", "true", "yes", "1", "on":
-			w.Wanted = true
-		case "false", "no", "0", "off", none:
-		default:
+		var ok bool
+		if w.Wanted, ok = parseAttach(mark); !ok {
 			return Request{}, fmt.Errorf("label %s=%q is neither true nor false", LabelAttach, mark)
 		}
 	default:

@@ -19,7 +19,7 @@ import (
 const (
 	// EnvTimeout names the variable that makes the network a requirement for a container. Its value is how long to wait before failing, in
 	// the format of time.ParseDuration; 0 means no limit.
-	EnvTimeout = "WEAVE_WAIT"
+	EnvTimeout = runtime.EnvWait
 	// EnvExec names the variable with which the proxy marks a command that is executed in a running container. The shim removes it.
 	EnvExec = "WEAVE_EXEC"
 

@@ -1,0 +1,78 @@
+package runtime
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/spelling"
+)
+
+// EnvWait is the variable with which a container says how long it waits for the network.
+const EnvWait = "WEAVE_WAIT"
+
+var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS}
+
+// KeepsResolvers reports whether the labels of a container forbid changing its name servers.
+func KeepsResolvers(labels map[string]string) bool {
+	on, ok := spelling.Switch(labels[LabelDNS])
+	return ok && !on
+}
+
+// IgnoredSettings explains each label and variable of a container that seems meant for weave and has no effect. They cannot be refused,
+// because they may come from an image, and a container that has them must still restart. all is as for [RequestOf].
+func IgnoredSettings(c Container, all bool) (why []string) {
+	ignored := func(format string, args ...any) { why = append(why, "weave ignores the "+fmt.Sprintf(format, args...)) }
+	dotted := strings.NewReplacer("-", ".", "_", ".", "/", ".")
+	for _, key := range slices.Sorted(maps.Keys(c.Labels)) {
+		plain := strings.ToLower(strings.TrimSpace(spelling.Plain(key)))
+		if !slices.Contains(ownLabels, key) && (strings.HasPrefix(plain, LabelAttach+".") || slices.Contains(ownLabels, dotted.Replace(plain))) {
+			ignored("label %q: %s", key, spelling.Advice(key, ownLabels))
+		}
+	}
+	for _, variable := range c.Env {
+		// Other programs have such variables too, so only a near miss counts.
+		name, _, _ := strings.Cut(variable, "=")
+		rest, ours := strings.CutPrefix(strings.ToUpper(name), "WEAVE_")
+		if best := spelling.Closest(rest, []string{"CIDR", "WAIT"}); ours && best != "" && name != EnvAddresses && name != EnvWait {
+			ignored("variable %q: did you mean WEAVE_%s?", name, best)
+		}
+	}
+	if text, given := c.Labels[LabelDNS]; given {
+		if _, ok := spelling.Switch(text); !ok {
+			ignored("label %s=%q: it is true or false", LabelDNS, text)
+		}
+	}
+	variable, hasVariable := c.Getenv(EnvAddresses)
+	label, hasLabel := c.Labels[LabelAddresses]
+	mark, marked := c.Labels[LabelAttach]
+	if hasVariable && hasLabel && variable != label {
+		ignored("label %s: the variable %s takes precedence", LabelAddresses, EnvAddresses)
+	}
+	switch w, err := RequestOf(c, all); {
+	case err != nil:
+	case marked && (hasVariable || hasLabel):
+		if wanted, _ := parseAttach(mark); wanted != w.Wanted {
+			ignored("label %s=%q: %s and %s take precedence", LabelAttach, mark, EnvAddresses, LabelAddresses)
+		}
+	case !w.Wanted && !marked && !hasVariable && !hasLabel:
+		for _, key := range []string{LabelHostname, LabelMAC, LabelMTU} {
+			if _, given := c.Labels[key]; given {
+				ignored("label %s: it is for containers that labels attach; add %s=true, or use the engine's own option in a network", key, LabelAttach)
+			}
+		}
+	}
+	return why
+}
+
+// parseAttach parses the value of LabelAttach.
+func parseAttach(text string) (wanted, ok bool) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "":
+		return true, true
+	case none:
+		return false, true
+	}
+	return spelling.Switch(text)
+}

@@ -1,0 +1,69 @@
+package runtime
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/spelling"
+)
+
+// The driver options of networks.
+const (
+	OptionShared    = "works.weave.shared" // puts a network on the common Ethernet
+	optionMulticast = "works.weave.multicast"
+	optionMTU       = "mtu"
+	optionDockerMTU = "com.docker.network.driver.mtu"
+)
+
+var networkOptions = []string{optionMTU, optionDockerMTU, optionMulticast, OptionShared}
+
+// IsEngineOption reports whether an option is in Docker's namespace. Engines and Compose pass such options to any driver.
+func IsEngineOption(key string) bool { return strings.HasPrefix(key, "com.docker.") }
+
+// CheckNewNetwork returns an error if a part of a network would not take effect. It is for networks that a user creates. Those that exist
+// must keep working, and get [IgnoredOptions] instead.
+func CheckNewNetwork(n Network) error {
+	for _, key := range slices.Sorted(maps.Keys(n.Options)) {
+		if !slices.Contains(networkOptions, key) && (!IsEngineOption(key) || spelling.Closest(key, networkOptions) != "") {
+			return errors.New(unknownOption(key))
+		}
+	}
+	if _, err := ParseNetworkOptions(n.Options, n.IPv6); err != nil {
+		return err
+	}
+	if a, b := n.Options[optionMTU], n.Options[optionDockerMTU]; a != "" && b != "" && a != b {
+		return fmt.Errorf("the options %s=%s and %s=%s contradict each other: give one of them", optionMTU, a, optionDockerMTU, b)
+	}
+	// Hosts of all releases must agree on it, and they take every value but "false" for true.
+	if text := n.Options[OptionShared]; text != "" && text != "false" {
+		if on, _ := spelling.Switch(text); !on {
+			return fmt.Errorf("the option %s is true or false, not %q", OptionShared, text)
+		}
+	}
+	for i, s := range n.Subnets {
+		if j := slices.IndexFunc(n.Subnets, func(o NetworkSubnet) bool { return o.Prefix.Addr().Is4() == s.Prefix.Addr().Is4() }); j < i {
+			return fmt.Errorf("a network has one subnet of IPv4 and one of IPv6, not %s as well as %s", s.Prefix, n.Subnets[j].Prefix)
+		}
+	}
+	return nil
+}
+
+// IgnoredOptions explains each of a network's driver options that has no effect.
+func IgnoredOptions(options map[string]string, ipv6 bool) (why []string) {
+	for _, key := range slices.Sorted(maps.Keys(options)) {
+		if !slices.Contains(networkOptions, key) {
+			why = append(why, unknownOption(key))
+		}
+	}
+	if _, err := ParseNetworkOptions(options, ipv6); err != nil {
+		why = append(why, err.Error())
+	}
+	return why
+}
+
+func unknownOption(key string) string {
+	return fmt.Sprintf("unknown option %q of a network: %s", key, spelling.Advice(key, networkOptions))
+}
