@@ -148,6 +148,8 @@ func TestDockerNetworksHabits(t *testing.T) {
 		}
 		bad(t, create("-o works.weave.multicast=perhaps quiet"), "is true or false")
 		bad(t, create("-o com.docker.network.driver.mtu=big quiet"), "an MTU is a number")
+		bad(t, create("-o mut=1200 quiet"), "did you mean mtu?")
+		bad(t, create("--ipam-driver weavemesh --ipam-opt size=24 quiet"), "leave out --ipam-opt size")
 		good(t, create("-o works.weave.multicast=false quiet"))
 		routes(good(t, start(one, "--net quiet")), "0")
 		proxied := good(t, one.Proxied("run", "-d", lab.ImageName))

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"weave.example/weave/runtime"
 )
@@ -32,6 +34,7 @@ type (
 	poolRequest struct {
 		Pool, SubPool string
 		V6            bool
+		Options       map[string]string
 	}
 	poolReply struct {
 		PoolID, Pool string
@@ -61,6 +64,7 @@ type (
 	endpointRequest struct {
 		NetworkID, EndpointID, SandboxKey string
 		Interface                         *interfaceData
+		Options                           map[string]any
 	}
 	endpointReply struct {
 		Interface *interfaceData `json:",omitempty"`
@@ -114,6 +118,9 @@ func (s *Server) routes() http.Handler {
 }
 
 func (s *Server) requestPool(ctx context.Context, r poolRequest) (reply poolReply, err error) {
+	if keys := usersKeys(r.Options); len(keys) > 0 {
+		return reply, fmt.Errorf("weave's IPAM driver has no options: leave out --ipam-opt %s", strings.Join(keys, ", "))
+	}
 	req := PoolRequest{V6: r.V6}
 	if req.Subnet, err = optional(r.Pool, netip.ParsePrefix); err != nil {
 		return reply, fmt.Errorf("invalid subnet %q: %w", r.Pool, err)
@@ -176,6 +183,10 @@ func (s *Server) createEndpoint(ctx context.Context, r endpointRequest) (endpoin
 	if r.Interface == nil {
 		return endpointReply{}, errors.New("an endpoint without an interface")
 	}
+	if keys := usersKeys(r.Options); len(keys) > 0 { // a refusal would keep a container that has them from restarting
+		s.log.Warn("weave has no options for a container's connection to a network, and ignores --driver-opt",
+			"options", strings.Join(keys, ", "), "network", r.NetworkID, "address", r.Interface.Address)
+	}
 	e := Endpoint{ID: r.EndpointID, Network: r.NetworkID}
 	for _, text := range []string{r.Interface.Address, r.Interface.AddressIPv6} {
 		if text == "" {
@@ -219,6 +230,11 @@ func (s *Server) join(ctx context.Context, r endpointRequest) (joinReply, error)
 
 func (s *Server) leave(ctx context.Context, r endpointRequest) (none, error) {
 	return none{}, s.driver.Leave(ctx, r.NetworkID, r.EndpointID)
+}
+
+// usersKeys returns the sorted keys of the options that dockerd does not pass by itself.
+func usersKeys[T any](options map[string]T) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(options)), runtime.IsEngineOption)
 }
 
 // optional parses text, or returns the zero value if text is empty.

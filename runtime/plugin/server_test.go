@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -253,5 +254,23 @@ func TestBusyStart(t *testing.T) {
 	}
 	if _, reply := d.ask("NetworkDriver.Join", `{"EndpointID":"e"}`+"\n"); !strings.Contains(reply, "veth1") {
 		t.Errorf("a start that takes long: %s", reply)
+	}
+}
+
+// --ipam-opt is refused. --driver-opt is only logged, because dockerd sends it again whenever the container starts.
+func TestUsersOptions(t *testing.T) {
+	var log strings.Builder
+	routes := New(&fakeDriver{}, slog.New(slog.NewTextHandler(&log, nil))).routes()
+	for _, c := range []struct{ method, body, reply, logged string }{
+		{"IpamDriver.RequestPool", `{"Options":{"com.docker.network.ipam.serial":"true"}}`, `"PoolID"`, ""},
+		{"NetworkDriver.CreateEndpoint", `{"Interface":{},"Options":{"com.docker.network.portmap":[]}}`, "MacAddress", ""},
+		{"NetworkDriver.CreateEndpoint", `{"Interface":{},"Options":{"mtu":"1200"}}`, "MacAddress", "options=mtu"},
+		{"IpamDriver.RequestPool", `{"Options":{"size":"24"}}`, "leave out --ipam-opt size", "refused"},
+	} {
+		w := httptest.NewRecorder()
+		routes.ServeHTTP(w, httptest.NewRequest("POST", "/"+c.method, strings.NewReader(c.body)))
+		if got := log.String(); !strings.Contains(w.Body.String(), c.reply) || !strings.Contains(got, c.logged) || c.logged == "" && got != "" {
+			t.Errorf("%s: %s, logged %s", c.body, w.Body, got)
+		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // OptionShared is the driver option that puts a network on the common Ethernet.
-const OptionShared = "works.weave.shared"
+const OptionShared = runtime.OptionShared
 
 // IsShared reports whether OptionShared is set. The option needs no value.
 func IsShared(options map[string]string) bool {
@@ -28,7 +28,7 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 	if own := n.creating.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0] == *own { // the catalogue has accepted it
 		return nil
 	}
-	if _, err := runtime.ParseNetworkOptions(net.Options, net.IPv6); err != nil {
+	if err := runtime.CheckNewNetwork(described(net)); err != nil {
 		return err
 	}
 	shared := IsShared(net.Options)
@@ -56,6 +56,15 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 	}
 	n.Poke()
 	return nil
+}
+
+// described returns what the driver is told about a network.
+func described(net plugin.Network) runtime.Network {
+	out := runtime.Network{Options: net.Options, IPv6: net.IPv6}
+	for _, s := range net.Subnets {
+		out.Subnets = append(out.Subnets, runtime.NetworkSubnet{Prefix: s})
+	}
+	return out
 }
 
 // has reports whether the engine has the network with this catalogue ID.

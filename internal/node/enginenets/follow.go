@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -367,6 +368,9 @@ func (n *Nets) record(net runtime.Network, c Common) {
 		delete(n.chosen, s.Prefix)
 	}
 	n.mu.Unlock()
+	if why := runtime.IgnoredOptions(net.Options, net.IPv6); len(why) > 0 && (!ok || n.unlisted == nil) { // once in each daemon
+		n.cfg.Log.Warn("options of a network have no effect", "network", net.Name, "why", strings.Join(why, "; "))
+	}
 	if !ok || had != k {
 		n.cfg.Store.KeepJSON(networkPrefix+net.ID, k)
 		n.ReportUse()

@@ -46,6 +46,9 @@ func (n *Nets) Provide(ctx context.Context, net runtime.Network) (id string, err
 		return id, nil
 	}
 	joins := n.exists(net.Name)
+	if err := runtime.CheckNewNetwork(net); err != nil && !joins {
+		return "", err
+	}
 	c, err := n.cfg.Catalogue.Create(ctx, net)
 	if err != nil {
 		return "", err

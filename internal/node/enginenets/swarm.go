@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"weave.example/weave/internal/node/ports"
@@ -127,13 +129,19 @@ func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (Common, error) 
 	if IsShared(n.Options) {
 		return Common{}, fmt.Errorf("a swarm gives out addresses itself, so that its networks cannot be on the common Ethernet: create it again without --opt %s", OptionShared)
 	}
-	if _, err := runtime.ParseNetworkOptions(n.Options, n.IPv6); err != nil {
+	_, exists := n.Options[optionSegment] // a new leader asks again, with the options that the last one returned
+	exists = exists || slices.ContainsFunc(s.cfg.Catalogue.List(), func(c Common) bool { return c.Swarm && c.Name == n.ID })
+	asked := described(n)
+	asked.Options = maps.Clone(n.Options)
+	delete(asked.Options, optionSegment)
+	delete(asked.Options, optionFault)
+	if err := runtime.CheckNewNetwork(asked); err != nil && !exists {
 		return Common{}, err
 	}
-	wanted := runtime.Network{Name: n.ID}
-	for _, sub := range n.Subnets {
-		wanted.Subnets = append(wanted.Subnets, runtime.NetworkSubnet{Prefix: sub})
+	if why := runtime.IgnoredOptions(asked.Options, n.IPv6); len(why) > 0 {
+		s.cfg.Log.Warn("options of a network have no effect", "network", n.ID, "why", strings.Join(why, "; "))
 	}
+	wanted := runtime.Network{Name: n.ID, Subnets: asked.Subnets}
 	c, err := s.cfg.Catalogue.Create(ctx, wanted)
 	if err != nil && s.clear(ctx, wanted) {
 		c, err = s.cfg.Catalogue.Create(ctx, wanted)
