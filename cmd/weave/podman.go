@@ -209,7 +209,7 @@ func (inv *invocation) netavark(c *cli.Context) error {
 	}
 	p := podmanplugin.Plugin{
 		Client: inv.client(), Version: api.Version, Booting: inv.booting, Rootless: uid != 0, Socket: filepath.Join(inv.dirs.run, api.SocketName),
-		Holder: []string{sandbox.Executable(), netavarkVerb, "hold"}, Labels: labelsWithoutPodman,
+		Holder: []string{sandbox.Executable(), netavarkVerb, "hold"}, Labels: labelsWithoutPodman, Stderr: inv.stderr,
 	}
 	if code := p.Run(c.Context, args, os.Stdin, os.Stdout); code != 0 {
 		return &exitError{code, ""}

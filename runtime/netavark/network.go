@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"weave.example/weave/runtime"
 )
@@ -80,6 +81,19 @@ func (n *Network) UnmarshalJSON(text []byte) error {
 		n.Subnets = append(n.Subnets, out)
 	}
 	return json.Unmarshal(text, &n.fields)
+}
+
+// CheckNew returns an error if a network that a user creates asks for addresses in a way that would have no effect.
+func (n *Network) CheckNew() error {
+	if !slices.Contains([]string{"", "default", "host-local", ipamDriver, "weavemesh"}, n.IPAM) {
+		return fmt.Errorf("weave allocates the addresses of its networks: leave out --ipam-driver %s", n.IPAM)
+	}
+	for _, s := range n.Subnets {
+		if s.Prefix.Addr().Is6() && s.Range.IsValid() {
+			return fmt.Errorf("IPv6 addresses come from the whole subnet: leave out --ip-range %s", s.Range)
+		}
+	}
+	return nil
 }
 
 // prefix converts the range back to the prefix of --ip-range. Podman leaves out its first address and, for IPv4, its last.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -29,6 +30,7 @@ type Request struct {
 	MAC       runtime.MAC // zero: any
 	Aliases   []string
 	Ports     json.RawMessage // published ports, in Podman's format
+	Ignored   []string        // keys of the options in --network NAME:KEY=VALUE that Podman leaves to the driver, which has none
 }
 
 type wireRequest struct {
@@ -37,10 +39,11 @@ type wireRequest struct {
 	PortMappings   json.RawMessage `json:"port_mappings"`
 	Network        Network         `json:"network"`
 	NetworkOptions struct {
-		Aliases       []string     `json:"aliases"`
-		InterfaceName string       `json:"interface_name"`
-		StaticIPs     []netip.Addr `json:"static_ips"`
-		StaticMAC     string       `json:"static_mac"`
+		Aliases       []string          `json:"aliases"`
+		InterfaceName string            `json:"interface_name"`
+		StaticIPs     []netip.Addr      `json:"static_ips"`
+		StaticMAC     string            `json:"static_mac"`
+		Options       map[string]string `json:"options"`
 	} `json:"network_options"`
 }
 
@@ -55,6 +58,7 @@ func ReadRequest(r io.Reader) (Request, error) {
 	}
 	o := w.NetworkOptions
 	req := Request{Container: w.ContainerID, Name: w.ContainerName, Network: w.Network, Interface: o.InterfaceName, Aliases: o.Aliases}
+	req.Ignored = slices.DeleteFunc(slices.Sorted(maps.Keys(o.Options)), runtime.IsEngineOption)
 	if string(w.PortMappings) != "null" && string(w.PortMappings) != "[]" {
 		req.Ports = w.PortMappings
 	}

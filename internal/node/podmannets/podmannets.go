@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -125,7 +126,7 @@ func (n *Networks) prune(ctx context.Context) {
 
 // JoinNetwork implements api.Networks.
 func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api.Network, error) {
-	if _, err := runtime.ParseNetworkOptions(req.Options, req.IPv6); err != nil && req.New {
+	if err := n.check(req); err != nil {
 		return api.Network{}, api.BadRequest(err.Error())
 	}
 	if req.Name == n.cfg.Common {
@@ -153,6 +154,18 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 		out.Subnets = append(out.Subnets, api.NetworkSubnet{Prefix: made.Subnet6})
 	}
 	return out, nil
+}
+
+// check refuses options that would have no effect in a new network. It only logs those of a network that exists, here or on other hosts.
+func (n *Networks) check(req api.NetworkRequest) error {
+	exists := slices.ContainsFunc(n.cfg.Catalogue.List(), func(s networks.Status) bool { return s.Name == req.Name && maps.Equal(s.Options, req.Options) })
+	if err := runtime.CheckNewNetwork(runtime.Network{Options: req.Options, IPv6: req.IPv6}); err != nil && req.New && !exists {
+		return err
+	}
+	if why := runtime.IgnoredOptions(req.Options, req.IPv6); len(why) > 0 {
+		n.cfg.Log.Warn("options of a network have no effect", "network", req.Name, "why", strings.Join(why, "; "))
+	}
+	return nil
 }
 
 // track records which network a file belongs to. A request for a joining container names no file, so the file is found by the network's

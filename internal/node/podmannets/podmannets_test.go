@@ -215,3 +215,15 @@ func TestTwoSubnets(t *testing.T) {
 		t.Errorf("two subnets of IPv4: %v", err)
 	}
 }
+
+// A misspelt option is refused only in a network that no host has yet.
+func TestUnknownOptions(t *testing.T) {
+	r := newRig(t)
+	req := api.NetworkRequest{Name: "shop", Options: map[string]string{"mut": "1200"}}
+	for _, step := range []struct{ create, refused bool }{{true, true}, {false, false}, {true, false}} {
+		req.New = step.create
+		if _, err := r.JoinNetwork(t.Context(), req); (err != nil) != step.refused {
+			t.Errorf("%+v: %v", step, err)
+		}
+	}
+}

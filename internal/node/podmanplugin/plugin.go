@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netavark"
 	"weave.example/weave/runtime/netlink"
@@ -29,10 +30,14 @@ const (
 // owner identifies this plugin in endpoint requests.
 const owner = "netavark"
 
+// containerOptions are the options in --network NAME:KEY=VALUE that take effect. Podman parses them itself.
+var containerOptions = []string{"alias", "interface_name", "ip", "ip6", "mac"}
+
 // Plugin handles one invocation.
 type Plugin struct {
 	Client   *api.Client
 	Version  string
+	Stderr   io.Writer   // for warnings, which Podman shows
 	Booting  func() bool // reports whether weave is expected on this host but has not started since the boot
 	Rootless bool
 	Socket   string   // the daemon's socket; teardowns while no daemon runs are recorded next to it
@@ -85,6 +90,9 @@ func (p Plugin) create(ctx context.Context, in io.Reader) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := net.CheckNew(); err != nil {
+		return nil, err
+	}
 	req := networkRequest(net)
 	req.New, req.File, req.Labels = true, filepath.Join(networkDir(), net.Name+".json"), net.Labels
 	made, err := p.join(ctx, req)
@@ -134,6 +142,9 @@ func notRunning(err error) error {
 
 // setup connects a container to a network.
 func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (any, error) {
+	for _, key := range req.Ignored { // a refusal would keep a container that has them from restarting
+		fmt.Fprintf(p.Stderr, "WARNING: weave ignores the option %q in --network %s: %s\n", key, req.Network.Name, spelling.Advice(key, containerOptions))
+	}
 	net := networkRequest(req.Network)
 	for i := range net.Subnets { // Podman adds a default gateway that does not exist
 		if s := &net.Subnets[i]; s.Gateway == s.Prefix.Addr().Next() {
@@ -182,7 +193,7 @@ func endpointOf(req netavark.Request) api.EndpointID {
 
 func statusOf(req netavark.Request, got api.Endpoint, labels map[string]string) netavark.Status {
 	s := netavark.Status{Interface: req.Interface, MAC: got.MAC, Addresses: got.Addresses}
-	if req.Network.NoDNS || labels[runtime.LabelDNS] == "false" {
+	if req.Network.NoDNS || runtime.KeepsResolvers(labels) {
 		return s
 	}
 	s.NameServers = got.NameServers

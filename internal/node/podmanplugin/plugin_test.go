@@ -27,6 +27,7 @@ func TestAnswers(t *testing.T) {
 	}{
 		{"info", "", 0, `{"api_version":"1.0.0","version":"1.2.3"}`},
 		{"create", network, 1, `{"error":"weave is not running: start it with 'weave launch'"}`},
+		{"create", `{"name":"n","id":"i","ipam_options":{"driver":"dhcp"}}`, 1, `{"error":"weave allocates the addresses of its networks: leave out --ipam-driver dhcp"}`},
 		{"create", "", 1, `{"error":"read what Podman says (is this run by Podman?): EOF"}`},
 		{"setup", network, 1, `{"error":"this is run by Podman, with info, create, setup NETNS or teardown NETNS, not \"setup\""}`},
 		{"", "", 1, `{"error":"this is run by Podman, with info, create, setup NETNS or teardown NETNS, not \"\""}`},
@@ -72,5 +73,16 @@ func TestNetworkDir(t *testing.T) {
 		if out, err := exec.Command(netavark, "-c", script, "netavark", os.Args[0], "-test.run=^TestNetworkDir$").CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", script, err, out)
 		}
+	}
+}
+
+func TestOptionsWithoutEffect(t *testing.T) {
+	var out strings.Builder
+	p := without(t)
+	p.Stderr = &out
+	p.Run(t.Context(), []string{"setup", "/n"}, strings.NewReader(`{"container_id":"c","network":{"name":"n","id":"i"},
+		"network_options":{"interface_name":"eth0","options":{"alais":"db"}}}`), &out)
+	if want := `weave ignores the option "alais" in --network n: did you mean alias?`; !strings.Contains(out.String(), want) {
+		t.Errorf("%s, want %s", &out, want)
 	}
 }
