@@ -77,6 +77,9 @@ func (inv *invocation) hookStart(ctx context.Context, h *hookContainer) (api.Hoo
 	var none api.HookReply
 	known, unseen := inv.findLabels(ctx, h)
 	h.request.Name, h.request.Labels = known.Name, known.Labels
+	for _, why := range hook.Ignored(h.request) {
+		inv.reportTrouble(h, why)
+	}
 	wanted, err := hook.Wanted(h.request)
 	switch {
 	case err != nil:

@@ -360,3 +360,17 @@ func TestInspectCall(t *testing.T) {
 		}
 	}
 }
+
+// The client is told of labels that have no effect, and the container is created nevertheless.
+func TestIgnoredLabels(t *testing.T) {
+	socket := run(t, settings(t), engineOf(t, &fakeDocker{}))
+	for labels, want := range map[string]string{
+		`{"weave.cdir":"10.2.1.1/24"}`: "did you mean weave.cidr?",
+		`{"weave":"ture"}`:             "weave does not attach this container: label weave=",
+	} {
+		code, text := post(t, socket, "/v1.41/containers/create", `{"Image":"reg.example:5000/a/web:1","Labels":`+labels+`}`)
+		if code != 201 || !strings.Contains(text, want) {
+			t.Errorf("%s: %d %s", labels, code, text)
+		}
+	}
+}

@@ -65,7 +65,7 @@ func (x *exchange) create(body []byte) ([]byte, *reply) {
 	}
 	if request.Allocates() {
 		if why := x.cfg.Network.Shortage(x.ctx); why != "" {
-			x.warning = "weave has no address for this container yet, and it waits for one when it starts: " + why
+			x.warnings = append(x.warnings, "weave has no address for this container yet, and it waits for one when it starts: "+why)
 		}
 	}
 	return changed, nil
@@ -89,15 +89,19 @@ func (cr *creation) read() (wanted runtime.Container, imageName string, err erro
 	return wanted, imageName, cr.host.read("NetworkMode", &wanted.NetworkMode)
 }
 
-// request returns what a container asks of weave. The container's variables and labels override the image's.
-func (p *Proxy) request(c runtime.Container, img image) runtime.Request {
+// request returns what a container asks of weave. The container's variables and labels override the image's. It adds
+// warnings for those that have no effect.
+func (x *exchange) request(c runtime.Container, img image) runtime.Request {
 	labels := map[string]string{}
 	maps.Copy(labels, img.Labels)
 	maps.Copy(labels, c.Labels)
 	c.Env, c.Labels = slices.Concat(img.Env, c.Env), labels
-	request, err := runtime.RequestOf(c, !p.cfg.NoDefaultAllocation && defaultModes[c.NetworkMode])
+	all := !x.cfg.NoDefaultAllocation && defaultModes[c.NetworkMode]
+	x.warnings = runtime.IgnoredSettings(c, all)
+	request, err := runtime.RequestOf(c, all)
 	if err != nil {
-		p.cfg.Log.Warn("a container is left alone", "name", c.Name, "err", err)
+		x.cfg.Log.Warn("a container is left alone", "name", c.Name, "err", err)
+		x.warnings = append(x.warnings, "weave does not attach this container: "+err.Error())
 		return runtime.Request{}
 	}
 	return request

@@ -95,7 +95,7 @@ func (p *Proxy) rewriteFor(t testing.TB, name string, request, imageJSON []byte)
 	if err != nil {
 		return nil, err
 	}
-	if wish.OnHost() || wish.Shares() || !p.request(wish, img).Wanted {
+	if wish.OnHost() || wish.Shares() || !(&exchange{session: &session{Proxy: p}}).request(wish, img).Wanted {
 		return request, nil
 	}
 	return cr.rewrite(p.cfg, wish, img)

@@ -54,11 +54,11 @@ func (s *session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // exchange is one request and its response.
 type exchange struct {
 	*session
-	ctx     context.Context // ends when the handler returns; r.Context() ends as soon as the client stops sending
-	w       http.ResponseWriter
-	r       *http.Request
-	call    call
-	warning string // added to the response to a create
+	ctx      context.Context // ends when the handler returns; r.Context() ends as soon as the client stops sending
+	w        http.ResponseWriter
+	r        *http.Request
+	call     call
+	warnings []string // added to the response to a create
 }
 
 // tunnel sends the request's header to the engine and then copies raw bytes both ways until both directions have ended.
@@ -167,8 +167,8 @@ func (x *exchange) rewriteResponse(resp *http.Response) error {
 			_ = resp.Body.Close()
 			*resp = *instead.response()
 		}
-	case kind == create && x.warning != "" && resp.StatusCode == http.StatusCreated:
-		rewrite = x.addWarning
+	case kind == create && len(x.warnings) > 0 && resp.StatusCode == http.StatusCreated:
+		rewrite = x.addWarnings
 	case kind == inspect && inspected:
 		rewrite = x.inspect
 	case kind == execInspect && inspected:

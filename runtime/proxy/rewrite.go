@@ -131,12 +131,12 @@ func (x *exchange) commit(body []byte) []byte {
 	return marshal(config)
 }
 
-// addWarning adds x.warning to the response to a create. docker prints it.
-func (x *exchange) addWarning(created object) bool {
+// addWarnings adds x.warnings to the response to a create. docker prints them.
+func (x *exchange) addWarnings(created object) bool {
 	var warnings []string
 	if created.read("Warnings", &warnings) != nil {
 		return false
 	}
-	created.set("Warnings", append(warnings, x.warning))
+	created.set("Warnings", append(warnings, x.warnings...))
 	return true
 }
