@@ -20,7 +20,7 @@ import (
 
 // File names under which the program acts as a CNI plugin.
 const (
-	cniNet  = "weave-net"
+	cniNet  = cni.OurNet
 	cniIPAM = cni.OurIPAM
 )
 

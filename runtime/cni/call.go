@@ -3,6 +3,7 @@ package cni
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/netip"
@@ -154,7 +155,11 @@ func (i *IPAM) UnmarshalJSON(text []byte) error {
 	if *i = (IPAM{Type: named.Type}); !i.Ours() {
 		return nil
 	}
-	return json.Unmarshal(text, (*plain)(i))
+	err := json.Unmarshal(text, (*plain)(i))
+	if _, placed := errors.AsType[*json.UnmarshalTypeError](err); err != nil && !placed {
+		return fmt.Errorf(`an address in "ipam": %w`, err)
+	}
+	return err
 }
 
 // Attachment identifies a container's interface.
@@ -185,7 +190,7 @@ func read(env []string, input io.Reader) (*Call, error) {
 		return c, Errorf(CodeIO, "read the configuration: %v", err)
 	}
 	if err := json.Unmarshal(c.input, &c.Config); err != nil && !(c.Command == commandVersion && len(c.input) == 0) {
-		return c, Errorf(CodeDecode, "cannot decode the configuration: %v", err)
+		return c, Errorf(CodeDecode, "cannot decode the configuration: %s", explainJSON(c.input, err))
 	}
 	c.Config.CNIVersion = cmp.Or(c.Config.CNIVersion, withoutVersion)
 	for pair := range strings.SplitSeq(get("CNI_ARGS"), ";") {

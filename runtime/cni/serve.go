@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -54,6 +55,9 @@ func Serve(ctx context.Context, p Plugin, env []string, in io.Reader, out io.Wri
 func answer(ctx context.Context, p Plugin, c *Call) (reply any, err error) {
 	switch c.Command {
 	case commandAdd:
+		for _, why := range c.Ignored() { // runtimes log a plugin's standard error
+			fmt.Fprintln(os.Stderr, "WARNING:", why)
+		}
 		r, err := p.Add(ctx, c)
 		return r.encode(c.Config.CNIVersion), err
 	case commandDel:
