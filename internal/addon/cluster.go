@@ -5,20 +5,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
 // mapName is the name of the ConfigMap that holds the settings shared by all nodes.
 const mapName = "weave"
+
+// keyRange is the key of the pods' IPv4 range in the ConfigMap.
+const keyRange = "range"
 
 // Cluster reads the cluster's state from the API server.
 type Cluster struct {
@@ -81,6 +87,22 @@ func (c *Cluster) mapPath() string {
 	return "/api/v1/namespaces/" + c.Client.Namespace() + "/configmaps/" + mapName
 }
 
+// Ignored explains the settings in the ConfigMap that have no effect. wanted is as for Plan.
+func (c *Cluster) Ignored(ctx context.Context, wanted netip.Prefix) (why []string) {
+	var m configMap
+	_ = c.Client.Get(ctx, c.mapPath(), &m) // Plan reports the error, if it matters
+	known := []string{keyRange, keyRange6}
+	for _, key := range slices.Sorted(maps.Keys(m.Data)) {
+		switch text := strings.TrimSpace(m.Data[key]); {
+		case !slices.Contains(known, key):
+			why = append(why, fmt.Sprintf("unknown key %q: %s", key, spelling.Advice(key, known)))
+		case key == keyRange && text != "" && wanted.IsValid() && text != wanted.String():
+			why = append(why, fmt.Sprintf("--ipalloc-range %s takes precedence over the %s %s", wanted, key, text))
+		}
+	}
+	return why
+}
+
 // agreed returns the IPv4 range that all nodes share. The first node chooses it, unless the user did.
 func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error) {
 	for {
@@ -88,7 +110,7 @@ func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error)
 		if err := c.Client.Get(ctx, c.mapPath(), &m); err != nil {
 			return netip.Prefix{}, err
 		}
-		if text := m.Data["range"]; text != "" {
+		if text := strings.TrimSpace(m.Data[keyRange]); text != "" {
 			r, err := netip.ParsePrefix(text)
 			if err != nil {
 				return r, fmt.Errorf("the ConfigMap %s in %s has the range %q, should look like 10.32.0.0/12", mapName, c.Client.Namespace(), text)
@@ -99,7 +121,7 @@ func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error)
 		if err != nil {
 			return r, err
 		}
-		if lost, err := c.propose(ctx, m, "range", r); !lost {
+		if lost, err := c.propose(ctx, m, keyRange, r); !lost {
 			return r, err
 		}
 	}

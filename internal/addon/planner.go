@@ -50,6 +50,9 @@ func (p *Planner) First(ctx context.Context) (Plan, error) {
 		p.saved = &last
 		return last, nil
 	}
+	for _, why := range p.Cluster.Ignored(asking, p.Wanted) {
+		p.Log.Warn("a setting in the ConfigMap "+mapName+" has no effect", "why", why)
+	}
 	return plan, err
 }
 

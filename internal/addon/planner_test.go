@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"strings"
 	"testing"
 )
 
@@ -34,5 +35,17 @@ func TestStartWithoutAPIServer(t *testing.T) {
 	}
 	if saved, _ := p.Cache.Plan(); saved.Range.String() != "10.176.0.0/12" {
 		t.Errorf("saved is %+v", saved)
+	}
+}
+
+// A misspelt key in the ConfigMap is logged, and a range may end with a line break, as one from a file does.
+func TestConfigMapAsTyped(t *testing.T) {
+	t.Parallel()
+	fake, c, _, _ := cluster(t)
+	fake.Put(c.mapPath(), map[string]any{"data": map[string]string{"range": "10.176.0.0/12\n", "range_v6": "fd00:1::/56"}})
+	var log strings.Builder
+	p := &Planner{Cluster: c, Cache: Cache{t.TempDir()}, Probe: &Probe{}, Log: slog.New(slog.NewTextHandler(&log, nil))}
+	if got, err := p.First(t.Context()); err != nil || got.Range.String() != "10.176.0.0/12" || !strings.Contains(log.String(), "did you mean range-v6?") {
+		t.Errorf("%+v, %v, logged %s", got, err, &log)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"weave.example/weave/runtime/kubernetes"
 )
@@ -111,7 +112,7 @@ func (c *Cluster) agreed6(ctx context.Context, facts Facts, range4 netip.Prefix)
 		if err := c.optional(ctx, c.mapPath(), &m); err != nil { // --ipalloc-range works without the ConfigMap
 			return netip.Prefix{}, err
 		}
-		if text := m.Data[keyRange6]; text != "" {
+		if text := strings.TrimSpace(m.Data[keyRange6]); text != "" {
 			r, err := netip.ParsePrefix(text)
 			if a := r.Masked().Addr(); err != nil || !a.Is6() || a.Is4In6() || !a.IsGlobalUnicast() {
 				return r, fmt.Errorf("the ConfigMap %s in %s has the %s %q, should look like fd00:10:244::/56", mapName, c.Client.Namespace(), keyRange6, text)
