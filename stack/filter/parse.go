@@ -2,11 +2,14 @@ package filter
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"weave.example/weave/internal/spelling"
 )
 
 // Limits of a policy.
@@ -59,12 +62,17 @@ type parser struct {
 	terms     int
 	line      int
 	faults    Faults
+
+	text   string // of the line, without its comment
+	typed  bool   // see ParseNew
+	doubts Faults
 }
 
 // pendingRule is a rule whose operands are not resolved yet.
 type pendingRule struct {
 	rule     Rule
 	from, to string
+	text     string // of its line
 }
 
 // Parse parses a policy:
@@ -75,8 +83,20 @@ type pendingRule struct {
 //	default allow|deny
 //
 // A non-nil error has type Faults.
-func Parse(text string) (*Document, error) {
-	p := &parser{noDefault: true, groups: map[string]int{}, operands: map[string]int{}}
+func Parse(text string) (*Document, error) { return new(parser).parse(text) }
+
+// ParseNew is like Parse, for a policy that a user sets. It also refuses names that nothing can have, and warns of values that may not be
+// what the user meant. Parse cannot do that: a policy that any release has accepted must stay in force.
+func ParseNew(text string) (d *Document, warnings []string, err error) {
+	p := &parser{typed: true}
+	if d, err = p.parse(text); len(p.doubts) > 0 {
+		warnings = strings.Split(p.doubts.Error(), "\n")
+	}
+	return d, warnings, err
+}
+
+func (p *parser) parse(text string) (*Document, error) {
+	p.noDefault, p.groups, p.operands = true, map[string]int{}, map[string]int{}
 	if len(text) > MaxText {
 		return nil, Faults{{0, fmt.Sprintf("a policy has at most %d bytes, this one has %d", MaxText, len(text))}}
 	}
@@ -85,15 +105,21 @@ func Parse(text string) (*Document, error) {
 	}
 	for line := range strings.Lines(text) {
 		p.line++
-		line, _, _ = strings.Cut(line, "#")
-		if words := strings.Fields(line); len(words) > 0 {
-			p.statement(words)
+		var commented bool
+		p.text, _, commented = strings.Cut(line, "#")
+		words := strings.Fields(p.text)
+		if len(words) == 0 {
+			continue
 		}
+		if last := words[len(words)-1]; commented && words[0] == "group" && strings.HasSuffix(p.text, last) {
+			p.doubt("the value ends at %q, because # starts a comment: put a space before a comment, or write ? for a # in a value", last)
+		}
+		p.statement(words)
 	}
 	for _, one := range p.pending {
 		p.resolve(one)
 	}
-	p.line = 0
+	p.line, p.text = 0, ""
 	if p.noDefault {
 		p.fault("there is no 'default allow' or 'default deny'")
 	}
@@ -115,7 +141,27 @@ func order(line int) int {
 }
 
 func (p *parser) fault(format string, args ...any) {
-	p.faults = append(p.faults, Fault{p.line, fmt.Sprintf(format, args...)})
+	p.faults = append(p.faults, Fault{p.line, fmt.Sprintf(format, args...) + hint(p.text)})
+}
+
+func (p *parser) doubt(format string, args ...any) {
+	p.doubts = append(p.doubts, Fault{p.line, fmt.Sprintf(format, args...)})
+}
+
+// hint returns the likely cause of an error in a line, after a semicolon, or "".
+func hint(line string) string {
+	line = strings.Join(strings.Fields(line), " ") // any white space separates words
+	switch why := spelling.Lookalike(line); {
+	case strings.ContainsAny(spelling.Plain(line), `"'`):
+		return "; a policy has no quotes"
+	case why != "":
+		return "; " + why
+	case strings.Contains(line, ";") || strings.Contains(line, "//"):
+		return "; a statement ends with its line, and a comment starts with #"
+	case strings.Contains(line, ", ") || strings.Contains(line, " ,"):
+		return "; a list has no spaces around its commas"
+	}
+	return ""
 }
 
 func (p *parser) statement(words []string) {
@@ -218,6 +264,14 @@ func (p *parser) term(words []string) (Term, bool) {
 			bad("%s has an empty value", kind)
 			continue
 		}
+		if p.typed && (strings.ContainsAny(words[1], `"';`) || spelling.Lookalike(words[1]) != "") {
+			switch kind {
+			case "name", "client":
+				bad("%s %q can match nothing", kind, words[1])
+			case "label", "peer": // these may contain any character
+				p.doubt("%s %q is matched character for character%s", kind, words[1], hint(words[1]))
+			}
+		}
 		switch kind {
 		case "name":
 			t.Names = append(t.Names, values...)
@@ -273,7 +327,7 @@ func (p *parser) ruleLine(a Action, words []string) {
 		p.fault("should be '%s FROM -> TO [PROTOCOLS [PORTS]]'", a)
 		return
 	}
-	one := pendingRule{rule: Rule{Line: p.line, Action: a}, from: words[0], to: words[2]}
+	one := pendingRule{rule: Rule{Line: p.line, Action: a}, from: words[0], to: words[2], text: p.text}
 	if len(words) > 3 && !p.protocols(&one.rule, words[3]) {
 		return
 	}
@@ -336,7 +390,7 @@ func (p *parser) ports(r *Rule, text string) bool {
 
 // resolve resolves the operands of a rule, once all groups are known.
 func (p *parser) resolve(one pendingRule) {
-	p.line = one.rule.Line
+	p.line, p.text = one.rule.Line, one.text
 	var okFrom, okTo bool
 	one.rule.From, okFrom = p.operand(one.from)
 	one.rule.To, okTo = p.operand(one.to)
@@ -371,7 +425,7 @@ func (p *parser) operand(text string) (int, bool) {
 			p.fault("there is no group %q; for WireGuard clients, define one: 'group NAME client *'", part)
 		default:
 			good = false
-			p.fault("there is no group %q", part)
+			p.fault("there is no group %q%s", part, p.suggestGroup(part))
 		}
 	}
 	if !good {
@@ -381,4 +435,15 @@ func (p *parser) operand(text string) (int, bool) {
 	p.doc.Operands = append(p.doc.Operands, o)
 	p.operands[text] = i
 	return i, true
+}
+
+// suggestGroup returns a question that names the group closest to an unknown one, or "".
+func (p *parser) suggestGroup(name string) string {
+	if len(p.faults) >= maxFaults || len(name) > maxNameSize { // bounds the work
+		return ""
+	}
+	if best := spelling.Closest(name, slices.Sorted(maps.Keys(p.groups))); best != "" {
+		return " (did you mean " + best + "?)"
+	}
+	return ""
 }

@@ -140,3 +140,19 @@ func TestGlob(t *testing.T) {
 		}
 	}
 }
+
+func TestParseHints(t *testing.T) {
+	for line, want := range map[string]string{
+		"allow web –> *":             "– is an en dash (U+2013): type -",
+		"allow web → *":              "→ is an arrow (U+2192): type ->",
+		"allow web -> * tcp 80–90":   "– is an en dash (U+2013): type -",
+		"allow web -> * tcp 80, 443": "a list has no spaces around its commas",
+		"allow web -> * ; all":       "a comment starts with #",
+		"allow “web” -> *":           "a policy has no quotes",
+		"allow wbe -> *":             "(did you mean web?)",
+	} {
+		if _, err := Parse(line + "\ngroup web name web\ndefault deny"); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", line, err, want)
+		}
+	}
+}
