@@ -9,7 +9,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
-	"github.com/xrash/smetrics"
+
+	"weave.example/weave/internal/spelling"
 )
 
 // newApp returns the application that runs the given commands. Its errors are returned to the caller, never printed.
@@ -84,26 +85,11 @@ func didYouMean(parent, word string, commands []*cli.Command) string {
 	for _, c := range commands {
 		known = append(known, c.Names()...)
 	}
-	best := closest(word, known)
+	best := spelling.Closest(word, known)
 	if best == "" {
 		return ""
 	}
 	return "Did you mean 'weave " + parent + best + "'? "
-}
-
-// closest returns the known word that is most similar to a mistyped one, or "" if none is similar enough.
-func closest(word string, known []string) string {
-	distance := func(candidate string) int {
-		if len(word) > 2 && strings.HasPrefix(candidate, word) {
-			return 1
-		}
-		return smetrics.WagnerFischer(word, candidate, 1, 1, 1)
-	}
-	near := slices.DeleteFunc(slices.Clone(known), func(candidate string) bool { return distance(candidate) > min(len(word), len(candidate), 6)/2 })
-	if len(near) == 0 {
-		return ""
-	}
-	return slices.MinFunc(near, func(a, b string) int { return cmp.Compare(distance(a), distance(b)) })
 }
 
 // subcommand returns the subcommand of v that the first argument names. Unless it has flags of its own, it inherits those of v.
@@ -183,6 +169,12 @@ func leadingFlags(v *cli.Command, args []string) (flags, rest []string, err erro
 		}
 		flags, args = append(flags, args[0]), args[1:]
 	}
+	if len(args) > 0 { // a flag whose dashes a word processor has changed would pass for a positional argument
+		typed, _, _ := strings.Cut(args[0], "=")
+		if plain := spelling.Plain(typed); strings.HasPrefix(plain, "-") && findFlag(v.Flags, strings.TrimLeft(plain, "-")) != nil {
+			return nil, nil, usageError(fullName(v)+": unknown option "+typed, "Did you mean "+dashed(strings.TrimLeft(plain, "-"))+"?")
+		}
+	}
 	return flags, args, nil
 }
 
@@ -236,7 +228,7 @@ func unknownFlag(v *cli.Command, name string) error {
 		known = append(known, f.Names()...)
 	}
 	proposal := ""
-	if best := closest(name, known); best != "" {
+	if best := spelling.Closest(name, known); best != "" {
 		proposal = "Did you mean " + dashed(best) + "? "
 	}
 	return usageError(fullName(v)+": unknown option "+dashed(name), proposal+"'"+strings.Join(strings.Fields(fullName(v))[:2], " ")+" --help' lists the options.")

@@ -82,6 +82,7 @@ func (inv *invocation) allowCaptures(c *cli.Context) error {
 	if c.NArg() > 0 || d < 0 {
 		return misused(c.Command, "--allow takes a time such as 30m, or 0, and no arguments: run it on the host that is to allow captures")
 	}
+	inv.warnIdle(c, "with --allow", "w", "c", "size", "for", "s", "both-ends")
 	if err := inv.client().AllowCaptures(c.Context, d); err != nil {
 		return err
 	}

@@ -65,6 +65,12 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 		if report.IPAM != nil {
 			subnet = report.IPAM.Range
 		}
+		if c.Int("port") != asked.Port {
+			inv.warnIdle(c, "while weave runs with another", "port")
+		}
+		if c.String("ipalloc-range") != subnet {
+			inv.warnIdle(c, "while weave runs with another", "ipalloc-range")
+		}
 	}
 	// A running daemon's passwords take precedence over the environment.
 	if !asked.Running || c.IsSet("password") || c.IsSet("password-file") {

@@ -4,12 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/textfile"
 )
 
@@ -20,13 +23,14 @@ const configFlag = "config"
 // peerFlag is the option that names peers in a configuration file. On the command line they are positional arguments.
 const peerFlag = "peer"
 
-// A setting is one option from a configuration file.
+// A setting is one option from a configuration file or the environment.
 type setting struct {
 	name, value string
 	line        int
+	variable    string // "" if it is from the file
 }
 
-// settings records which options launch took from its configuration file.
+// settings records which options launch took from its configuration file and the environment.
 type settings struct {
 	path string
 	used []setting
@@ -34,22 +38,32 @@ type settings struct {
 
 // has reports whether an option came from the file.
 func (s settings) has(name string) bool {
-	return slices.ContainsFunc(s.used, func(one setting) bool { return one.name == name })
+	return slices.ContainsFunc(s.used, func(one setting) bool { return one.name == name && one.variable == "" })
 }
 
-// locate adds the file name and line number to err for each option from the file that err mentions.
+// place says where a setting is from.
+func (s settings) place(one setting) string {
+	if one.variable != "" {
+		return "the variable " + one.variable
+	}
+	return fmt.Sprintf("%s line %d", s.path, one.line)
+}
+
+// locate adds to err the place of each setting whose name or value it mentions.
 func (s settings) locate(err error) error {
-	var at []string
+	var at, values []string
 	for _, one := range s.used {
-		_, rest, named := strings.Cut(err.Error(), dashed(one.name))
-		if named && !strings.HasPrefix(rest, "-") {
-			at = append(at, fmt.Sprintf("%s is from %s line %d", dashed(one.name), s.path, one.line))
+		named := regexp.MustCompile(dashed(one.name) + `([^\w-]|$)`).MatchString(err.Error())
+		shown := one.value != "" && (strings.Contains(err.Error(), strconv.Quote(one.value)) || strings.Contains(err.Error(), " "+one.value+": "))
+		if named || shown && one.name != "password" {
+			at, values = append(at, dashed(one.name)+" is from "+s.place(one)), append(values, one.value)
 		}
 	}
 	if len(at) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w\n%s", err, strings.Join(slices.Compact(at), "\n"))
+	places := strings.Join(slices.Compact(at), "\n")
+	return fmt.Errorf("%w%s", err, strings.TrimPrefix(spelling.Explain(err.Error()+"\n"+places, strings.Join(values, " ")), err.Error()))
 }
 
 // given reports whether the command line or the environment sets the option.
@@ -100,7 +114,8 @@ func (inv *invocation) readConfigFile(c *cli.Context) error {
 			continue
 		}
 		if err := c.Set(one.name, one.value); err != nil {
-			return fmt.Errorf("%s line %d: invalid %s %q: %s", path, one.line, one.name, one.value, valueHint(findFlag(c.Command.Flags, one.name)))
+			reason := fmt.Sprintf("%s: invalid %s %q: %s", inv.file.place(one), one.name, one.value, valueHint(findFlag(c.Command.Flags, one.name)))
+			return errors.New(spelling.Explain(reason, one.value))
 		}
 		inv.file.used = append(inv.file.used, one)
 	}
@@ -139,7 +154,7 @@ func parseSettings(text string, flags []cli.Flag) ([]setting, error) {
 		}
 		some, err := parseSetting(line, flags)
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", n, err)
+			return nil, fmt.Errorf("line %d: %s", n, spelling.Explain(err.Error(), line))
 		}
 		for _, one := range some {
 			one.line = n
@@ -158,18 +173,23 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 	if line[0] == '[' {
 		return nil, fmt.Errorf("there are no sections: remove %s", line)
 	}
-	end := strings.IndexFunc(line, func(r rune) bool { return r == '=' || r == '#' || unicode.IsSpace(r) })
+	end := strings.IndexFunc(line, func(r rune) bool { return r == '=' || r == ':' || r == '#' || unicode.IsSpace(r) })
 	if end < 0 {
 		end = len(line)
 	}
-	word, rest := line[:end], strings.TrimSpace(line[end:])
-	word, colon := strings.CutSuffix(word, ":")
-	rest, equals := strings.CutPrefix(rest, "=")
-	f, err := findSetting(word, flags)
+	f, err := findSetting(line[:end], flags)
 	if err != nil {
 		return nil, err
 	}
 	one := setting{name: f.Names()[0]}
+	rest, colon := strings.CutPrefix(line[end:], ":")
+	rest, equals := strings.CutPrefix(strings.TrimSpace(rest), "=")
+	switch first := append(strings.Fields(rest), "")[0]; {
+	case first == ":" && !colon && !equals && one.name != "password": // a value may start with a colon, as in ::1
+		rest, colon = rest[1:], true
+	case strings.HasPrefix(first, ";") && !takesValue(f):
+		rest = ""
+	}
 	var quoted bool
 	if one.value, quoted, err = parseValue(strings.TrimSpace(rest), one.name); err != nil {
 		return nil, err
@@ -179,9 +199,11 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 		if bare && !equals && !colon {
 			one.value = "true"
 		}
-		if one.value, err = parseSwitch(one.value); err != nil {
-			return nil, fmt.Errorf("invalid %s %w", one.name, err)
+		on, ok := spelling.Switch(one.value)
+		if !ok {
+			return nil, fmt.Errorf("invalid %s %q, should be true or false", one.name, one.value)
 		}
+		one.value = strconv.FormatBool(on)
 		return []setting{one}, nil
 	}
 	if bare {
@@ -197,14 +219,10 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 	return peers, nil
 }
 
-// findSetting returns the flag that word names. It ignores case and leading dashes, and accepts underscores and Unicode dashes.
+// findSetting returns the flag that word names. It ignores case and leading dashes, and accepts underscores and characters that look
+// like ASCII.
 func findSetting(word string, flags []cli.Flag) (cli.Flag, error) {
-	name := strings.TrimLeft(strings.Map(func(r rune) rune {
-		if r == '_' || unicode.Is(unicode.Pd, r) {
-			return '-'
-		}
-		return r
-	}, word), "-")
+	name := strings.TrimLeft(strings.ReplaceAll(spelling.Plain(word), "_", "-"), "-")
 	var known []string
 	for _, f := range flags {
 		if f.Names()[0] == configFlag {
@@ -223,7 +241,7 @@ func findSetting(word string, flags []cli.Flag) (cli.Flag, error) {
 	if name == configFlag {
 		return nil, errors.New("a configuration file cannot name another")
 	}
-	if best := closest(strings.ToLower(name), known); best != "" {
+	if best := spelling.Closest(name, known); best != "" {
 		proposal = "did you mean " + best + "?"
 	}
 	return nil, fmt.Errorf("unknown option %s: %s", word, proposal)
@@ -234,6 +252,10 @@ var quotes = map[rune]string{'"': `"`, '\'': "'", '“': "”“", '„': "“�
 
 // parseValue removes the quotes and a trailing comment from a value.
 func parseValue(text, name string) (value string, quoted bool, err error) {
+	comment := "#;"
+	if name == "password" { // running networks have passwords with " ;"
+		comment = "#"
+	}
 	for open, ends := range quotes {
 		inner, ok := strings.CutPrefix(text, string(open))
 		if !ok {
@@ -244,7 +266,7 @@ func parseValue(text, name string) (value string, quoted bool, err error) {
 			return "", false, fmt.Errorf("the quote at the beginning of the value of %s has no end", name)
 		}
 		rest := strings.TrimLeftFunc(inner[end:], func(r rune) bool { return strings.ContainsRune(ends, r) })
-		if rest = strings.TrimSpace(rest); rest != "" && rest[0] != '#' {
+		if rest = strings.TrimSpace(rest); rest != "" && !strings.Contains(comment, rest[:1]) {
 			return "", false, fmt.Errorf("%q follows the quoted value of %s: put all of it between quotes of the other kind", rest, name)
 		}
 		return inner[:end], true, nil
@@ -254,7 +276,7 @@ func parseValue(text, name string) (value string, quoted bool, err error) {
 	}
 	for i, r := range text {
 		before := strings.TrimRightFunc(text[:i], unicode.IsSpace)
-		if r != '#' || len(before) == i {
+		if !strings.ContainsRune(comment, r) || len(before) == i {
 			continue
 		}
 		if name == "password" {
@@ -263,14 +285,4 @@ func parseValue(text, name string) (value string, quoted bool, err error) {
 		return before, false, nil
 	}
 	return text, false, nil
-}
-
-func parseSwitch(text string) (string, error) {
-	switch strings.ToLower(text) {
-	case "true", "yes", "on", "1", "y", "t":
-		return "true", nil
-	case "false", "no", "off", "0", "n", "f":
-		return "false", nil
-	}
-	return "", fmt.Errorf("%q, should be true or false", text)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -8,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"github.com/urfave/cli/v2"
 )
 
 // plainConfig has one option of every kind. plainSettings is its parsed form.
@@ -76,6 +79,9 @@ func TestConfigFileForms(t *testing.T) {
 		"UTF-16":           wide(plainConfig),
 		"peers in a line":  strings.Replace(plainConfig, "peer = host1\npeer = host2:7000", "peer = host1, host2:7000", 1),
 		"comments":         "; of another kind\n" + strings.ReplaceAll(plainConfig, "6793", "6793 # port") + "#",
+		"semicolons":       strings.NewReplacer("6793", "6793 ; port", "Büro", "Büro\t; ours", "no-fastdp", "no-fastdp ; slow", "false", "'false' ; off").Replace(plainConfig),
+		"spaced colons":    strings.NewReplacer("nickname =", "nickname :", "port =", "port :", "proxy = ", "proxy:").Replace(plainConfig),
+		"invisible":        lines(func(n, v string) string { return "\u200b" + n + "\u00a0=\u00a0" + v }),
 		"switches":         strings.NewReplacer("no-fastdp", "no-fastdp yes", "false", "Off").Replace(plainConfig),
 	} {
 		if got := settingsOf(t, text); !maps.EqualFunc(got, plainSettings, slices.Equal) {
@@ -93,6 +99,7 @@ func TestConfigFileErrors(t *testing.T) {
 		"[weave]\nport = 1":              "line 1: there are no sections",
 		"port = 1\nmtu = 900\nport = 2":  "line 3: port stands in line 1 already",
 		"iprange = \"\"\nipalloc-range=": "line 2: ipalloc-range has no value",
+		"port＝1":                         "＝ is a full-width character",
 		"port =":                         "port has no value",
 		"no-fastdp = perhaps":            `invalid no-fastdp "perhaps", should be true or false`,
 		"no-fastdp =":                    "invalid no-fastdp",
@@ -104,7 +111,10 @@ func TestConfigFileErrors(t *testing.T) {
 			t.Errorf("%q: %v, %v, want %q", text, all, err, want)
 		}
 	}
-	for text, want := range map[string]string{`password = "one #1"`: "one #1", "password = o#e": "o#e", "ipalloc-range = ''": ""} {
+	for text, want := range map[string]string{
+		`password = "one #1"`: "one #1", "password = o#e": "o#e", "ipalloc-range = ''": "",
+		"password = a ; b": "a ; b", "password : a": ": a", "host ::1": "::1", "http-addr :80": ":80",
+	} {
 		all, err := parseSettings(text, launchFlags())
 		if err != nil || len(all) != 1 || all[0].value != want {
 			t.Errorf("%q: %+v, %v", text, all, err)
@@ -119,4 +129,24 @@ func wide(text string) string {
 		out = append(out, byte(u), byte(u>>8))
 	}
 	return string(out)
+}
+
+// Every option that refuses a value names the line that it is from.
+func TestConfigFileErrorsHaveLines(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "weave.conf")
+	for _, row := range launchOptions() {
+		if err := os.WriteFile(path, []byte("\n"+row.name()+" = ((:/ x"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		inv := &invocation{stderr: io.Discard}
+		err := runCommand(t, &cli.Command{Name: "launch", Flags: launchFlags(), Before: inv.readConfigFile, Action: func(c *cli.Context) error {
+			if _, err := readOptions(c, dirs{state: t.TempDir()}); err != nil {
+				return inv.file.locate(err)
+			}
+			return nil
+		}}, "--config", path, map[bool]string{true: "--resume=false", false: "--port=7000"}[row.name() == "port"])
+		if err != nil && !strings.Contains(err.Error(), "weave.conf line 2") {
+			t.Errorf("%s: %v", row.name(), err)
+		}
+	}
 }

@@ -144,14 +144,3 @@ func TestCheckCount(t *testing.T) {
 		}
 	}
 }
-
-func TestClosest(t *testing.T) {
-	known := []string{"launch", "status", "stop", "ps", "attach", "detach"}
-	for in, want := range map[string]string{
-		"lauch": "launch", "stauts": "status", "atach": "attach", "statsu": "status", "det": "detach", "p": "", "frobnicate": "", "": "", "x": "",
-	} {
-		if got := closest(in, known); got != want {
-			t.Errorf("%q: %q, want %q", in, got, want)
-		}
-	}
-}

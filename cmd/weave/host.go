@@ -111,7 +111,9 @@ func (inv *invocation) proxyVerb(c *cli.Context) error {
 	at := defaultHostProxy
 	switch {
 	case c.Bool("off"):
-		at = ""
+		if at = ""; c.NArg() > 0 {
+			inv.warn("the address has no effect with --off, which stops the proxy wherever it listens")
+		}
 	case c.NArg() == 1:
 		at = c.Args().First()
 	}

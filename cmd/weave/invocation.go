@@ -23,6 +23,7 @@ import (
 	"weave.example/weave/internal/lab"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/run"
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -48,7 +49,7 @@ var (
 type invocation struct {
 	stdout, stderr io.Writer
 	dirs           dirs
-	file           settings // what launch took from its configuration file
+	file           settings // what launch took from its configuration file and the environment
 	runNode        runNode
 	resetNode      resetNode
 }
@@ -97,7 +98,7 @@ func (inv *invocation) run(ctx context.Context, args []string) int {
 	}
 	code, text := inv.outcome(inv.dispatch(ctx, args))
 	if text != "" {
-		inv.say(text)
+		inv.say(spelling.Explain(text, strings.Join(args, " ")))
 	}
 	return code
 }
@@ -134,6 +135,9 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	}
 	if err != nil {
 		return err
+	}
+	for _, why := range doubtfulFlags(v, line) {
+		inv.warn("%s", why)
 	}
 	if inv.dirs, err = findDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err

@@ -95,9 +95,8 @@ func (inv *invocation) labStatus(c *cli.Context) error {
 // labConfig returns the lab that the options describe. They take precedence over the topology file.
 func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
 	var t lab.Topology
-	path := c.String("file")
 	if c.IsSet("file") {
-		if t, err = readTopology(path); err != nil {
+		if t, err = readTopology(c.String("file")); err != nil {
 			return cfg, err
 		}
 	} else if !c.IsSet("hosts") {
@@ -107,18 +106,31 @@ func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
 		if n, err := strconv.Atoi(c.String(option)); err == nil {
 			*names = lab.Names{Count: n}
 		} else if c.IsSet(option) {
-			*names = lab.Names{List: strings.Split(c.String(option), ",")}
+			*names = lab.Names{}
+			for name := range strings.SplitSeq(c.String(option), ",") {
+				names.List = append(names.List, lab.Entry{Text: name})
+			}
 		}
 	}
 	if cfg, err = t.Config(); err != nil {
 		return cfg, err
 	}
+	if len(cfg.Nodes) == 0 && c.IsSet("file") {
+		return cfg, fmt.Errorf("%s has no nodes or hosts: add a line such as \"nodes: 3\"", c.String("file"))
+	}
+	given := lab.Config{Nodes: slices.Clone(cfg.Nodes)} // the options may contradict the file, but not each other
+	for i := range given.Nodes {
+		given.Nodes[i].NAT = ""
+	}
 	for option, kind := range map[string]lab.NAT{"nat": lab.Cone, "symmetric-nat": lab.Symmetric} {
 		for _, list := range c.StringSlice(option) {
-			if err := cfg.SetNAT(list, kind); err != nil {
+			if err := given.SetNAT(list, kind); err != nil {
 				return cfg, fmt.Errorf("--%s: %w", option, err)
 			}
 		}
+	}
+	for i, n := range given.Nodes {
+		cfg.Nodes[i].NAT = cmp.Or(n.NAT, cfg.Nodes[i].NAT)
 	}
 	cfg.Name, cfg.Capture, cfg.JSON = cmp.Or(c.String("name"), fmt.Sprintf("%08x", rand.Uint32())), c.String("pcap"), c.Bool("json")
 	switch {
@@ -135,25 +147,27 @@ func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
 	for _, line := range t.Faults {
 		f, err := inv.parseFault(c.Context, line)
 		if err != nil {
-			return cfg, fmt.Errorf("%s: the fault %q: %w", path, line, err)
+			return cfg, line.Errorf("%q: %v", line.Text, err)
 		}
 		cfg.Faults = append(cfg.Faults, f)
 	}
 	if i, err := cfg.CheckFaults(); err != nil {
-		return cfg, fmt.Errorf("%s: the fault %q: %w", path, t.Faults[i], err)
+		return cfg, t.Faults[i].Errorf("%q: %v", t.Faults[i].Text, err)
 	}
 	return cfg, nil
 }
 
 // parseFault parses a fault of a topology file, which is written as on the command line.
-func (inv *invocation) parseFault(ctx context.Context, text string) (fault lab.Fault, err error) {
-	words := strings.Fields(text)
+func (inv *invocation) parseFault(ctx context.Context, entry lab.Entry) (fault lab.Fault, err error) {
+	words := strings.Fields(entry.Text)
 	known, _ := faultVerbs(nil)
 	if len(words) == 0 || !slices.ContainsFunc(known, func(v *cli.Command) bool { return v.Name == words[0] }) {
 		return fault, errors.New("a fault starts with cut, heal, link or flap")
 	}
-	v := inv.labVerb(func(_ *cli.Context, f lab.Fault) error {
-		fault = f
+	v := inv.labVerb(func(c *cli.Context, f lab.Fault) error {
+		if fault = f; c.IsSet("name") {
+			return errors.New("the faults of a file apply to its own lab: leave out --name")
+		}
 		return nil
 	})
 	app := newApp([]*cli.Command{v}, io.Discard)
@@ -163,6 +177,9 @@ func (inv *invocation) parseFault(ctx context.Context, text string) (fault lab.F
 		return fault, errors.New("'weave lab --help' explains the options")
 	case err != nil:
 		return fault, err
+	}
+	for _, why := range doubtfulFlags(v, line) {
+		inv.warn("%v", entry.Errorf("%s", why))
 	}
 	err = app.RunContext(ctx, line)
 	return fault, err
@@ -175,11 +192,8 @@ func readTopology(path string) (t lab.Topology, err error) {
 		return t, err
 	}
 	text, err := textfile.Decode(raw)
-	if err == nil {
-		t, err = lab.ParseTopology(text)
-	}
 	if err != nil {
 		return t, fmt.Errorf("%s: %w", path, err)
 	}
-	return t, nil
+	return lab.ParseTopology(path, text)
 }

@@ -138,7 +138,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 			flag: &cli.IntFlag{
 				Name: "port", Usage: "TCP and UDP `port`; UDP uses the next one, too", Value: config.DefaultPort, EnvVars: []string{"WEAVE_PORT"},
 			},
-			read: checked(&cfg.Port, between(1, 65534), "1 to 65534 (the port after it is used too)"),
+			env: "WEAVE_PORT", read: checked(&cfg.Port, between(1, 65534), "1 to 65534 (the port after it is used too)"),
 		},
 		{
 			flag: &cli.StringFlag{Name: "host", Usage: "listen on this `IP` address only", DefaultText: "all"},

@@ -40,7 +40,7 @@ func (inv *invocation) daemonVerbs() []*cli.Command {
 			Description: "Prints the daemon's id. One peer that is already in the network is enough.\n" +
 				"With --runtime=podman it also sets Podman up; 'weave reset' takes that back.\n" +
 				"With a password the whole network leaves the clear kernel path: traffic is encrypted, which is slower.",
-			Before: inv.readConfigFile, Action: inv.launch,
+			Before: inv.prepareLaunch, Action: inv.launch,
 		},
 		{
 			Name: "check", ArgsUsage: "[<peer> ...]", Usage: "find out what keeps weave from working here, and with other hosts",

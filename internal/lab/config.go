@@ -61,6 +61,9 @@ func (c *Config) SetNAT(list string, kind NAT) error {
 	}
 	group, err := findNodes(c.Nodes, list)
 	for _, i := range group {
+		if had := c.Nodes[i].NAT; had != "" && had != kind {
+			return fmt.Errorf("%s is given both %s and %s NAT: choose one", c.Nodes[i].Name, had, kind)
+		}
 		c.Nodes[i].NAT = kind
 	}
 	return err
@@ -81,15 +84,23 @@ func (c Config) Check() error {
 	case c.hasHosts() && len(c.publicHosts()) == 0:
 		return errors.New("all hosts are behind NAT, so none can reach another: leave one without")
 	}
-	for i, n := range c.Nodes {
-		switch {
-		case !nodeName.MatchString(n.Name):
-			return fmt.Errorf("invalid name %q for a node: use lower-case letters, digits and dashes, and start with a letter", n.Name)
-		case n.Name == Tester || n.Name == "localhost":
-			return fmt.Errorf("the name %s is reserved: give the node another", n.Name)
-		case indexOf(c.Nodes, n.Name) != i:
-			return fmt.Errorf("two nodes are named %s: give each its own name", n.Name)
+	for _, n := range c.Nodes {
+		if err := c.checkName(n.Name); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// checkName checks the name of one of the nodes.
+func (c Config) checkName(name string) error {
+	switch {
+	case !nodeName.MatchString(name):
+		return fmt.Errorf("invalid name %q for a node: use lower-case letters, digits and dashes, and start with a letter", name)
+	case name == Tester || name == "localhost":
+		return fmt.Errorf("the name %s is reserved: give the node another", name)
+	case indexOf(c.Nodes[indexOf(c.Nodes, name)+1:], name) >= 0:
+		return fmt.Errorf("two nodes are named %s: give each its own name", name)
 	}
 	return nil
 }

@@ -3,50 +3,50 @@ package lab
 import (
 	"errors"
 	"fmt"
-	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v2"
+	"weave.example/weave/internal/spelling"
 )
 
 // A Topology is the content of a topology file.
 type Topology struct {
-	Nodes  Names          `yaml:"nodes"`
-	Hosts  Names          `yaml:"hosts"`
-	NAT    map[string]NAT `yaml:"nat"` // by a comma-separated list of names
-	Seed   *uint64        `yaml:"seed"`
-	Faults []string       `yaml:"faults"` // command lines, without "weave lab"
+	Nodes, Hosts Names
+	Seed         *uint64
+	Faults       []Entry // command lines, without "weave lab"
+
+	nat []natEntry
 }
 
 // Names is a number of nodes, or a list of their names.
 type Names struct {
 	Count int
-	List  []string
+	List  []Entry
 }
 
-// UnmarshalYAML implements yaml.Unmarshaler.
-func (n *Names) UnmarshalYAML(decode func(any) error) error {
-	var text string
-	if decode(&n.List) != nil && (decode(&text) != nil || decode(&n.Count) != nil || text != fmt.Sprint(n.Count)) {
-		return errors.New("nodes and hosts are a number, or a list of names such as [a, b, c]")
-	}
-	return nil
+// An Entry is a text of a topology.
+type Entry struct {
+	Text  string
+	Place string // the file, line and key that it is from; "" for an option
 }
 
-// ParseTopology parses a topology file, which is YAML or JSON.
-func ParseTopology(text string) (Topology, error) {
-	var t Topology
-	err := yaml.UnmarshalStrict([]byte(text), &t)
-	if err == nil {
-		return t, nil
+// Errorf returns an error about the entry that starts with its place.
+func (e Entry) Errorf(format string, args ...any) error {
+	reason := fmt.Sprintf(format, args...)
+	if e.Place == "" {
+		return errors.New(reason)
 	}
-	reason := strings.TrimPrefix(err.Error(), "yaml: ")
-	if wrong, ok := errors.AsType[*yaml.TypeError](err); ok { // its texts name Go's types
-		reason = regexp.MustCompile(`field (.*) not found in type .*`).ReplaceAllString(wrong.Errors[0], "unknown key $1")
-		reason = regexp.MustCompile(`cannot unmarshal .*`).ReplaceAllString(reason, "a value of the wrong kind")
-	}
-	return t, fmt.Errorf("%s\nA topology file looks like this:\n%s", reason, exampleTopology)
+	return errors.New(e.Place + ": " + spelling.Explain(reason, e.Text))
 }
+
+// A natEntry puts the nodes in a comma-separated list behind routers.
+type natEntry struct {
+	Entry
+	kind NAT
+}
+
+var topologyKeys = []string{"nodes", "hosts", "nat", "seed", "faults"}
 
 const exampleTopology = `  nodes: [a, b, c]
   hosts: 2
@@ -54,6 +54,128 @@ const exampleTopology = `  nodes: [a, b, c]
   seed: 7
   faults:
     - link a b --delay 40ms`
+
+// ParseTopology parses the text of a topology file, which is YAML or JSON. Its errors, and those of Config, name the file and the line.
+func ParseTopology(file, text string) (Topology, error) {
+	var t Topology
+	err := t.parse(file, text)
+	if at, ok := errors.AsType[lineError](err); ok {
+		if why := spelling.Lookalike(uncommented(text, at.line)); why != "" {
+			err = fmt.Errorf("%w\n%s", err, why)
+		}
+		err = fmt.Errorf("%s: %w\nA topology file looks like this:\n%s", file, err, exampleTopology)
+	}
+	return t, err
+}
+
+func (t *Topology) parse(file, text string) error {
+	root, err := parseYAML(text)
+	switch {
+	case err != nil:
+		return err
+	case root == nil:
+		return nil
+	case root.pairs == nil:
+		return lineError{root.line, "a line should have a key, a colon, a space and a value"}
+	}
+	keys, err := root.keys()
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		s := section{file, key, root.pairs[key]}
+		switch {
+		case !slices.Contains(topologyKeys, key.text):
+			err = lineError{key.line, fmt.Sprintf("unknown key %s: %s", key.text, spelling.Advice(spelling.Plain(key.text), topologyKeys))}
+		case s.value == nil:
+		case key.text == "nodes":
+			t.Nodes, err = s.names()
+		case key.text == "hosts":
+			t.Hosts, err = s.names()
+		case key.text == "nat":
+			t.nat, err = s.nat()
+		case key.text == "seed":
+			t.Seed, err = s.seed()
+		case key.text == "faults":
+			t.Faults, err = s.entries(`a list of lines such as "- cut a b"`)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A section is a key of a topology file with its value.
+type section struct {
+	file       string
+	key, value *value
+}
+
+func (s section) entry(v *value) Entry {
+	return Entry{v.text, fmt.Sprintf("%s: line %d: %s", s.file, v.line, s.key.text)}
+}
+
+// invalid returns the error for a part of the value that is not what it should be.
+func (s section) invalid(v *value, should string) error {
+	if v.isScalar() {
+		should += fmt.Sprintf(", not %q", v.text)
+	}
+	return lineError{v.line, s.key.text + " should be " + should}
+}
+
+// entries reads a list of scalars.
+func (s section) entries(should string) (list []Entry, err error) {
+	if s.value.list == nil {
+		return nil, s.invalid(s.value, should)
+	}
+	for i, item := range s.value.list {
+		switch {
+		case item == nil:
+			return nil, lineError{s.key.line, fmt.Sprintf("item %d of %s is empty: remove it", i+1, s.key.text)}
+		case !item.isScalar():
+			return nil, s.invalid(item, should+", without colons or brackets in an item")
+		}
+		list = append(list, s.entry(item))
+	}
+	return list, nil
+}
+
+func (s section) names() (n Names, err error) {
+	should := fmt.Sprintf("a number up to %d, or a list of names such as [a, b, c]", MaxNodes)
+	if n.Count, err = strconv.Atoi(s.value.text); err != nil {
+		n.List, err = s.entries(should)
+		return Names{List: n.List}, err
+	}
+	if n.Count < 0 || n.Count > MaxNodes {
+		return n, s.invalid(s.value, should)
+	}
+	return n, nil
+}
+
+func (s section) seed() (*uint64, error) {
+	seed, err := strconv.ParseUint(s.value.text, 0, 64)
+	if err != nil {
+		return nil, s.invalid(s.value, "a whole number from 0")
+	}
+	return &seed, nil
+}
+
+func (s section) nat() (list []natEntry, err error) {
+	const should = "a kind for each node, such as {h2: cone, h3: symmetric}"
+	if s.value.pairs == nil {
+		return nil, s.invalid(s.value, should)
+	}
+	keys, err := s.value.keys()
+	for _, key := range keys {
+		kind := s.value.pairs[key]
+		if !kind.isScalar() {
+			return nil, s.invalid(key, should)
+		}
+		list = append(list, natEntry{s.entry(key), NAT(kind.text)})
+	}
+	return list, err
+}
 
 // Config returns a lab with the topology's nodes and hosts.
 func (t Topology) Config() (Config, error) {
@@ -67,13 +189,21 @@ func (t Topology) Config() (Config, error) {
 		if err != nil {
 			return c, err
 		}
-		for _, name := range append(names, kind.List...) {
+		for _, name := range names {
 			c.Nodes = append(c.Nodes, Node{Name: name, Host: kind.host})
 		}
+		for _, name := range kind.List {
+			c.Nodes = append(c.Nodes, Node{Name: name.Text, Host: kind.host})
+		}
 	}
-	for list, kind := range t.NAT {
-		if err := c.SetNAT(list, kind); err != nil {
-			return c, err
+	for _, name := range slices.Concat(t.Nodes.List, t.Hosts.List) {
+		if err := c.checkName(name.Text); err != nil {
+			return c, name.Errorf("%v", err)
+		}
+	}
+	for _, e := range t.nat {
+		if err := c.SetNAT(strings.ReplaceAll(e.Text, ", ", ","), e.kind); err != nil {
+			return c, e.Errorf("%v", err)
 		}
 	}
 	return c, nil

@@ -10,22 +10,40 @@ var topologies = map[string]string{
 	exampleTopology:      "[{a false } {b false } {c false } {h1 true } {h2 true cone}]",
 	"nodes: [y, no, on]": "[{y false } {no false } {on false }]", // booleans in YAML 1.1
 	`{"nodes": 2, "nat": {"n1,n2": "symmetric"}}`: "[{n1 false symmetric} {n2 false symmetric}]",
-	"node: 3":                       "line 1: unknown key node",
-	"nodes: 2.5":                    "nodes and hosts are a number, or a list of names",
-	"nodes: 251":                    "a lab has 1 to 250 nodes and hosts, not 251",
-	"nodes: 200\nhosts: 51":         "a lab has 1 to 250 nodes and hosts, not 251",
-	"":                              "a lab has 1 to 250 nodes and hosts, not 0",
-	"nodes: 1\nfaults: [{cut: n1}]": "line 2: a value of the wrong kind",
-	`nodes: ["a\n1.2.3.4 b"]`:       "invalid name",
-	"nodes: [../a]":                 "invalid name",
-	"nodes: [tester]":               "the name tester is reserved",
-	"nodes: [h1]\nhosts: 1":         "two nodes are named h1",
-	"hosts: 1\nnat: {h1: cone}":     "all hosts are behind NAT",
-	"hosts: 2\nnat: {h1: full}":     `unknown kind of NAT "full"`,
+	"---\nnodes: 1\t# – one\nfaults:\n---\n":      "[{n1 false }]",
+	"nodes: &all [a]\nnat: {<<: {a: cone}}":       "[{a false cone}]",
+
+	"nodes: 200\nhosts: 51":     "a lab has 1 to 250 nodes and hosts, not 251",
+	"":                          "a lab has 1 to 250 nodes and hosts, not 0",
+	"hosts: 1\nnat: {h1: cone}": "all hosts are behind NAT",
+
+	"node: 3":                                        "f: line 1: unknown key node: did you mean nodes?",
+	"nodes:3":                                        "f: line 1: a line should have a key, a colon, a space and a value",
+	"nodes: 1\nseed: 1\nnodes: 2":                    "f: line 3: nodes stands in line 1 already",
+	"nodes: 1\n---\nhosts: 2":                        "f: line 3: a second document",
+	"nodes: 2.5":                                     `f: line 1: nodes should be a number up to 250, or a list of names such as [a, b, c], not "2.5"`,
+	"\nhosts: 251":                                   "f: line 2: hosts should be a number up to 250",
+	"nodes: 1\nseed: 7.5":                            `f: line 2: seed should be a whole number from 0, not "7.5"`,
+	"nodes: 1\nfaults: [{cut: n1}]":                  "f: line 2: faults should be a list of lines",
+	"nodes: 1\nfaults:\n  -\n":                       "f: line 2: item 1 of faults is empty",
+	"nodes: 1\nnat: [n1]":                            "f: line 2: nat should be a kind for each node",
+	"nodes: 2\nnat: {n1, n2: cone}":                  "f: line 2: nat should be a kind for each node",
+	"nodes: 1\nfaults:\n\t- cut n1":                  "f: line 3: a tab indents this line",
+	"nodes: 1\nfaults:\n  - cut n1\n\t- heal":        "f: line 4: a tab indents this line",
+	"nodes: 1\nfaults:\n  – cut n1":                  "f: line 3: faults should be a list of lines such as \"- cut a b\", not \"– cut n1\"\n– is an en dash",
+	"nodes:\n  - a\n  – b":                           "f: line 3: could not find expected ':'\n– is an en dash",
+	"nodes:\u00a03":                                  "f: line 1: a line should have a key, a colon, a space and a value\nthere is a non-breaking space",
+	"nodes:\n  - a\n  - “b”":                         "f: line 3: nodes: invalid name \"“b”\" for a node: use lower-case letters, digits and dashes, and start with a letter\n“ is a curly",
+	`nodes: ["a\n1.2.3.4 b"]`:                        "f: line 1: nodes: invalid name",
+	"nodes: [../a]":                                  "f: line 1: nodes: invalid name",
+	"nodes: [tester]":                                "f: line 1: nodes: the name tester is reserved",
+	"nodes: [h1]\nhosts: 1":                          "f: line 1: nodes: two nodes are named h1",
+	"hosts: 2\nnat: {h1: full}":                      `f: line 2: nat: unknown kind of NAT "full"`,
+	"nodes: 2\nnat:\n  n1,n2: cone\n  n2: symmetric": "f: line 4: nat: n2 is given both cone and symmetric NAT",
 }
 
 func configOf(text string) (Config, error) {
-	topology, err := ParseTopology(text)
+	topology, err := ParseTopology("f", text)
 	if err != nil {
 		return Config{}, err
 	}
