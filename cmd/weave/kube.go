@@ -46,7 +46,7 @@ func (inv *invocation) kubeVerb() *cli.Command {
 		&cli.StringFlag{Name: "probe", Usage: "do nothing but say whether the one that runs here is `ready` or alive"},
 	}
 	return &cli.Command{
-		Name: "kube", Usage: "be the network of a Kubernetes node; packaging/kubernetes/weave.yaml runs it", Before: inv.readConfigFile, Action: inv.kube,
+		Name: "kube", Usage: "be the network of a Kubernetes node; packaging/kubernetes/weave.yaml runs it", Before: inv.prepareLaunch, Action: inv.kube,
 		Description: "Takes the options of 'weave launch', too, such as --ipalloc-range and --mtu.",
 		Flags:       append(flags, hidden(launchFlags())...),
 	}

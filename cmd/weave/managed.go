@@ -2,9 +2,11 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +16,7 @@ import (
 
 	"weave.example/weave/internal/managed"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/sandbox"
 )
@@ -48,7 +51,7 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 			id, _ := inv.client().Instance(ctx)
 			return id
 		},
-		Launch: launchAsPlugin,
+		Launch: func(ctx context.Context) (bool, error) { return launchAsPlugin(ctx, log) },
 		Stop: func(ctx context.Context) error {
 			_, err := inv.ensureStopped(ctx)
 			return err
@@ -60,7 +63,7 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 
 // launchAsPlugin runs 'weave launch' with the plugin's settings. It turns off the network driver and the proxy, which could deadlock:
 // dockerd waits for them while it starts, and the plugin waits for dockerd.
-func launchAsPlugin(ctx context.Context) (started bool, err error) {
+func launchAsPlugin(ctx context.Context, log *slog.Logger) (started bool, err error) {
 	args := append([]string{"launch", "--plugin=false", "--proxy=false"}, pluginSettings(os.Getenv)...)
 	cmd := exec.CommandContext(ctx, sandbox.Executable(), args...)
 	var said bytes.Buffer
@@ -72,6 +75,9 @@ func launchAsPlugin(ctx context.Context) (started bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("%s (%w)", strings.TrimSpace(said.String()), err)
 	}
+	for _, why := range pluginWarnings(os.Getenv, said.String()) {
+		log.Warn(why)
+	}
 	return true, nil
 }
 
@@ -82,8 +88,24 @@ func pluginSettings(getenv func(string) string) (flags []string) {
 			flags = append(flags, "--"+s.flag+"="+value)
 		}
 	}
-	if m := getenv("WEAVE_MULTICAST"); m == "0" || m == "false" {
+	if on, ok := spelling.Switch(getenv("WEAVE_MULTICAST")); ok && !on {
 		flags = append(flags, "--no-multicast-route")
 	}
 	return append(flags, strings.Fields(getenv("EXTRA_ARGS"))...)
+}
+
+// pluginWarnings returns the warnings among what launch said, and those about the plugin's own settings.
+func pluginWarnings(getenv func(string) string, said string) (why []string) {
+	for line := range strings.Lines(said) {
+		if text, ok := strings.CutPrefix(strings.TrimSpace(line), "WARNING: "); ok {
+			why = append(why, text)
+		}
+	}
+	if _, ok := spelling.Switch(cmp.Or(getenv("WEAVE_MULTICAST"), "1")); !ok {
+		why = append(why, fmt.Sprintf("WEAVE_MULTICAST=%q is ignored: it is 1 or 0", getenv("WEAVE_MULTICAST")))
+	}
+	if strings.ContainsAny(spelling.Plain(getenv("EXTRA_ARGS")), `"'`) {
+		why = append(why, "EXTRA_ARGS is split at spaces, and its quotes become part of the values")
+	}
+	return why
 }
