@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/hook"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/ipam"
@@ -55,6 +56,11 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) e
 func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 	if r, known := es.cs.recordOf(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
 		es.cs.followRename(ctx, es.cs.engine(c.Engine), c.ID, r.Name)
+	}
+	if c.Engine == config.EngineDocker { // Podman's hook reports them
+		for _, why := range runtime.IgnoredSettings(c, false) {
+			es.log.Warn(why, "container", c.Name)
+		}
 	}
 	es.cs.noteLocalNames(c)
 	if err := es.cs.assignEndpoints(ctx, c); err != nil {
@@ -216,7 +222,7 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 		t, err := es.cs.resolvePID(h.Container.PID)
 		attached = err == nil && es.cs.ownerOf(t) != ""
 	}
-	if es.cs.Names == nil || !attached || h.Container.Labels[runtime.LabelDNS] == "false" {
+	if es.cs.Names == nil || !attached || runtime.KeepsResolvers(h.Container.Labels) {
 		return reply, nil
 	}
 	if domain, at := es.cs.Names.NameServer(); at.IsValid() {

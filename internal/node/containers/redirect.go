@@ -55,12 +55,12 @@ func (cs *Containers) redirectDNS(ctx context.Context, p location) (why string, 
 
 // usesNames reports whether a container with the record r is to get its answers from weave. Only Docker knows a swarm's names.
 func (cs *Containers) usesNames(c runtime.Container, r record) bool {
-	return !r.WithoutDNS && !cs.Cfg.Engines.WithoutDNS && c.Labels[runtime.LabelDNS] != "false" && !cs.uses(c.ID, ports.Swarm)
+	return !r.WithoutDNS && !cs.Cfg.Engines.WithoutDNS && !runtime.KeepsResolvers(c.Labels) && !cs.uses(c.ID, ports.Swarm)
 }
 
 // resolversAt returns the Resolvers for the namespace t of a running container, or false if they are to stay as they are.
 func (cs *Containers) resolversAt(c runtime.Container, t runtime.Target) (servers []netip.Addr, why string, ok bool) {
-	if !cs.Cfg.Names.ServesContainers() || c.Labels[runtime.LabelDNS] == "false" {
+	if !cs.Cfg.Names.ServesContainers() || runtime.KeepsResolvers(c.Labels) {
 		return nil, "", false
 	}
 	own, err := readResolv(c.PID)
