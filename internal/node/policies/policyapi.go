@@ -27,14 +27,14 @@ func (l *Loop) SetPolicy(ctx context.Context, text string) (warnings []string, e
 	if strings.TrimSpace(text) == "" {
 		return nil, api.BadRequest("the policy is empty; 'weave policy clear' takes it away")
 	}
-	doc, err := filter.Parse(text)
+	doc, doubts, err := filter.ParseNew(text)
 	if err != nil {
 		return nil, api.BadRequest(err.Error())
 	}
 	if warnings, err = l.setText(ctx, text); err != nil {
 		return nil, err
 	}
-	return append(warnings, l.emptyGroupWarnings(doc)...), nil
+	return slices.Concat(doubts, warnings, l.emptyGroupWarnings(doc)), nil
 }
 
 // ClearPolicy implements api.Policies.
