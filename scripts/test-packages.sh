@@ -242,7 +242,7 @@ test_units() {
   check "unit: the hosts take the kernel path" await says "established fastdp" on host2 weave status connections
   check "unit: the proxy starts a container" shell host1 'eval $(weave env); docker run -d --name web nginx'
   check "unit: another host reaches it by name" says "hello from web" shell host2 'eval $(weave env); docker run --rm busybox wget -qO- web'
-  check "unit: the flow cache is loaded" await says weave on host1 tc filter show dev weave-vx4 ingress
+  check "unit: the flow cache is loaded" says bpf-map shell host1 'ls -l "/proc/$(systemctl show -P MainPID weave)/fd"'
   check "unit: a container of Podman joins" says "hello from web" shell host2 "engine=podman; $import_images
     podman run --rm --label weave=true busybox wget -qO- web"
   check "unit: trace enters the containers" shell host2 'eval $(weave env); docker run -d --name idle busybox sleep 1000; weave trace idle web 80'
