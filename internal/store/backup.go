@@ -102,7 +102,7 @@ func RestorePending(path string) bool {
 // Remove removes the file at path and any staged backup.
 func Remove(path string) error {
 	var errs []error
-	for _, name := range []string{path + restored, path} {
+	for _, name := range []string{path + restored, path + unfinished, path} {
 		if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}

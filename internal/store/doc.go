@@ -14,5 +14,7 @@
 // A Store is safe for concurrent use, and performs one write at a time. Callers must not change the same key concurrently. Only one
 // process can open the file: a second Open fails after a short wait.
 //
+// A new file appears complete or not at all. Open refuses an empty file like any other damaged one, and leaves it unchanged.
+//
 // Backup copies the file while it is in use. Restore stages a copy, which replaces the file at the next Open.
 package store

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -25,6 +26,7 @@ var (
 	dataBucket = []byte("state")
 	schemaKey  = []byte("schema")
 	writerKey  = []byte("writer") // version of the program that last opened the file; earlier releases do not update it
+	countKey   = []byte("count")  // the ID of a transaction and the number of values after it, 8 bytes each, big endian
 )
 
 // database wraps the bbolt file. It is not safe for concurrent use.
@@ -39,14 +41,18 @@ type database struct {
 // needed. Unless readOnly is set, a missing file is created.
 func openDatabase(path string, timeout time.Duration, readOnly bool) (*database, map[string][]byte, error) {
 	d := &database{path: path}
-	_, statErr := os.Stat(path)
+	if !readOnly {
+		if err := create(path); err != nil {
+			return nil, nil, err
+		}
+	}
 	if err := d.open(timeout, readOnly); err != nil {
 		return nil, nil, err
 	}
 	values := map[string][]byte{}
 	err := d.view(func(tx *bbolt.Tx) error { return d.readAll(tx, values) })
 	if err == nil && !readOnly {
-		err = d.prepare(errors.Is(statErr, fs.ErrNotExist))
+		err = d.prepare()
 	}
 	if err != nil {
 		d.close()
@@ -55,7 +61,44 @@ func openDatabase(path string, timeout time.Duration, readOnly bool) (*database,
 	return d, values, nil
 }
 
+// unfinished is the suffix of a state file while it is being created.
+const unfinished = ".new"
+
+// create creates the file at path if there is none. The file appears complete or not at all, so an empty or short one is always damaged.
+func create(path string) error {
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	_ = unix.Flock(int(dir.Fd()), unix.LOCK_EX) // against another first start; not every file system locks directories
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	d := &database{path: path + unfinished}
+	defer os.Remove(d.path) // no effect after the rename
+	if d.file, err = os.OpenFile(d.path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+		return err
+	}
+	if d.db, err = bbolt.Open(d.path, 0o600, &bbolt.Options{OpenFile: func(string, int, os.FileMode) (*os.File, error) { return d.file, nil }}); err != nil {
+		return err
+	}
+	if err := errors.Join(d.prepare(), d.close()); err != nil {
+		return err
+	}
+	if err := os.Rename(d.path, path); err != nil {
+		return err
+	}
+	return dir.Sync()
+}
+
+// open opens the existing file.
 func (d *database) open(timeout time.Duration, readOnly bool) error {
+	if info, err := os.Stat(d.path); err != nil {
+		return err
+	} else if info.Size() == 0 { // bbolt would initialize it
+		return fmt.Errorf("%w: it is empty", ErrCorrupt)
+	}
 	err := guard(func() (err error) {
 		d.db, err = bbolt.Open(d.path, 0o600, &bbolt.Options{
 			Timeout:      timeout,
@@ -71,8 +114,13 @@ func (d *database) open(timeout time.Duration, readOnly bool) error {
 	if err != nil && d.file != nil {
 		d.forceClose()
 	}
+	if err != nil && strings.HasPrefix(err.Error(), "file size too small") { // bbolt has no value for this error
+		return errCutShort
+	}
 	return err
 }
+
+var errCutShort = fmt.Errorf("%w: cut short", ErrCorrupt)
 
 // guard runs do and turns a panic into ErrCorrupt. bbolt panics on damaged pages, and a page beyond the end of a truncated file causes a
 // memory fault.
@@ -99,21 +147,43 @@ func (d *database) write(saves []Save) error {
 			return err
 		}
 	}
-	return d.change(func(tx *bbolt.Tx) error {
-		b := tx.Bucket(dataBucket)
-		for _, save := range saves {
-			var err error
-			if key := []byte(save.Key); save.Value == nil {
-				err = b.Delete(key)
-			} else {
-				err = b.Put(key, seal(key, save.Value))
-			}
-			if err != nil {
-				return fmt.Errorf("%q: %w", save.Key, err)
-			}
+	return d.change(func(tx *bbolt.Tx) error { return applySaves(tx, saves) })
+}
+
+// applySaves applies saves and records the number of values. Checksums cannot reveal that a damaged page has lost some.
+func applySaves(tx *bbolt.Tx, saves []Save) error {
+	b := tx.Bucket(dataBucket)
+	count, known := countAfter(tx, tx.ID()-1)
+	if !known {
+		_ = b.ForEach(func(_, _ []byte) error { count++; return nil })
+	}
+	for _, save := range saves {
+		key := []byte(save.Key)
+		if b.Get(key) != nil {
+			count--
 		}
-		return nil
-	})
+		var err error
+		if save.Value == nil {
+			err = b.Delete(key)
+		} else {
+			err = b.Put(key, seal(key, save.Value))
+			count++
+		}
+		if err != nil {
+			return fmt.Errorf("%q: %w", save.Key, err)
+		}
+	}
+	record := binary.BigEndian.AppendUint64(nil, uint64(tx.ID()))
+	return tx.Bucket(metaBucket).Put(countKey, binary.BigEndian.AppendUint64(record, count))
+}
+
+// countAfter returns the number of values after the transaction id, if that recorded it. Those of earlier releases do not.
+func countAfter(tx *bbolt.Tx, id int) (count uint64, known bool) {
+	record := tx.Bucket(metaBucket).Get(countKey)
+	if len(record) != 16 || binary.BigEndian.Uint64(record) != uint64(id) {
+		return 0, false
+	}
+	return binary.BigEndian.Uint64(record[8:]), true
 }
 
 // change runs a write transaction. After a panic, for example from a damaged free list, bbolt may hold its locks forever, so all later
@@ -131,7 +201,7 @@ func (d *database) change(do func(*bbolt.Tx) error) error {
 
 // prepare sets the file's mode and creates the buckets. It writes nothing to an initialized file, which can therefore be opened on a full
 // disk.
-func (d *database) prepare(fresh bool) error {
+func (d *database) prepare() error {
 	if info, err := os.Stat(d.path); err != nil || info.Mode().Perm() != 0o600 {
 		if err := os.Chmod(d.path, 0o600); err != nil {
 			return err
@@ -144,7 +214,7 @@ func (d *database) prepare(fresh bool) error {
 	}); err != nil || ours {
 		return err
 	}
-	err := d.change(func(tx *bbolt.Tx) error {
+	return d.change(func(tx *bbolt.Tx) error {
 		meta, err := tx.CreateBucketIfNotExists(metaBucket)
 		if err != nil {
 			return err
@@ -154,10 +224,6 @@ func (d *database) prepare(fresh bool) error {
 		}
 		return meta.Put(schemaKey, strconv.AppendInt(nil, schema, 10))
 	})
-	if err != nil || !fresh {
-		return err
-	}
-	return syncDir(filepath.Dir(d.path))
 }
 
 // view runs a read transaction.
@@ -168,14 +234,16 @@ func (d *database) view(do func(*bbolt.Tx) error) error {
 // readAll checks the file and adds all its values to values.
 func (d *database) readAll(tx *bbolt.Tx, values map[string][]byte) error {
 	if info, err := os.Stat(d.path); err != nil || info.Size() < tx.Size() {
-		return errors.Join(err, fmt.Errorf("%w: cut short", ErrCorrupt))
+		return errors.Join(err, errCutShort)
 	}
 	meta, data := tx.Bucket(metaBucket), tx.Bucket(dataBucket)
 	if meta == nil && data == nil {
 		if name, _ := tx.Cursor().First(); name != nil {
 			return fmt.Errorf("%w: it belongs to another program", ErrCorrupt)
 		}
-		return nil // a new file
+		if tx.ID() <= 1 { // never written: an earlier release was killed during its first start
+			return nil
+		}
 	}
 	if meta == nil || data == nil {
 		return fmt.Errorf("%w: a part is missing", ErrCorrupt)
@@ -183,10 +251,14 @@ func (d *database) readAll(tx *bbolt.Tx, values map[string][]byte) error {
 	if err := checkSchema(meta.Get(schemaKey), meta.Get(writerKey)); err != nil {
 		return err
 	}
-	return data.ForEach(func(k, v []byte) (err error) {
+	err := data.ForEach(func(k, v []byte) (err error) {
 		values[string(k)], err = unseal(k, v)
 		return err
 	})
+	if count, known := countAfter(tx, tx.ID()); err == nil && known && count != uint64(len(values)) {
+		return fmt.Errorf("%w: it has %d of %d values", ErrCorrupt, len(values), count)
+	}
+	return err
 }
 
 // sign records the program's version in the file. A failed write is ignored.
@@ -200,7 +272,9 @@ func (d *database) sign(version string) {
 		return nil
 	})
 	if !signed {
-		_ = d.change(func(tx *bbolt.Tx) error { return tx.Bucket(metaBucket).Put(writerKey, []byte(version)) })
+		_ = d.change(func(tx *bbolt.Tx) error {
+			return errors.Join(tx.Bucket(metaBucket).Put(writerKey, []byte(version)), applySaves(tx, nil))
+		})
 	}
 }
 
@@ -259,8 +333,8 @@ func explain(path string, err error) error {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if errors.Is(err, ErrCorrupt) {
-		return fmt.Errorf("%s is %w; restore it from a backup, or move it away (or 'weave reset --force') to start "+
-			"afresh under a new identity", path, err)
+		return fmt.Errorf("%s is %w; restore it from a backup ('weave restore FILE'), or move it away (or 'weave reset --force') "+
+			"to start afresh under a new identity", path, err)
 	}
 	if fault, ok := errors.AsType[*diskfault.Fault](diskfault.Explain(err, path, stateVariable)); ok {
 		return fault

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -143,15 +144,22 @@ func TestDamage(t *testing.T) {
 		return bad
 	}
 	value := bytes.Index(good, bytes.Repeat([]byte{42}, 100))
+	fewer := bytes.Clone(good)
+	fewer[value/page*page+10]-- // the number of entries in the page's header
 	for name, content := range map[string][]byte{
-		"text":        []byte(strings.Repeat("this is no database\n", 1000)),
-		"short text":  []byte("hello"),
-		"zeroes":      make([]byte, 64<<10),
-		"both metas":  spoil(0, 2*page),
-		"all but":     spoil(2*page, len(good)),
-		"truncated":   good[:len(good)/2],
-		"three pages": good[:3*page],
-		"one byte":    spoil(value+10, value+11),
+		"one value less":  fewer,
+		"empty":           {},
+		"one page":        good[:page],
+		"page and a half": good[:page+page/2],
+		"two pages":       good[:2*page],
+		"text":            []byte(strings.Repeat("this is no database\n", 1000)),
+		"short text":      []byte("hello"),
+		"zeroes":          make([]byte, 64<<10),
+		"both metas":      spoil(0, 2*page),
+		"all but":         spoil(2*page, len(good)),
+		"truncated":       good[:len(good)/2],
+		"three pages":     good[:3*page],
+		"one byte":        spoil(value+10, value+11),
 	} {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
@@ -164,6 +172,12 @@ func TestDamage(t *testing.T) {
 		}
 		if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "move it away") {
 			t.Errorf("%s: %v", name, err)
+		}
+		if err := BackupFile(path, io.Discard); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%s: backup: %v", name, err)
+		}
+		if err := Restore(path, bytes.NewReader(content)); err == nil || strings.Contains(err.Error(), "too small") {
+			t.Errorf("%s: as a backup: %v", name, err)
 		}
 		if after, err := os.ReadFile(path); err != nil || !bytes.Equal(after, content) {
 			t.Errorf("%s: the file was changed", name)
@@ -281,8 +295,48 @@ func TestForeign(t *testing.T) {
 	if _, err := Open(later); err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "later version") {
 		t.Errorf("of a later version: %v", err)
 	}
-	foreign(t, none, func(*bbolt.Tx) error { return nil })
-	mustOpen(t, none)
+	mustOpen(t, none).Close()
+	foreign(t, none, func(tx *bbolt.Tx) error { return errors.Join(tx.DeleteBucket(metaBucket), tx.DeleteBucket(dataBucket)) })
+	if _, err := Open(none); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("without its contents: %v", err)
+	}
+}
+
+// Earlier releases change the values without counting them.
+func TestChangedByEarlierRelease(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "weave.db")
+	filled(t, path)
+	foreign(t, path, func(tx *bbolt.Tx) error { return tx.Bucket(dataBucket).Delete([]byte("peer/1")) })
+	for _, key := range []string{"peer/2", "peer/3"} {
+		s := mustOpen(t, path)
+		if err := errors.Join(s.Delete(key), s.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A first start that was killed while it created the file does not hinder the next.
+func TestInterruptedFirstStart(t *testing.T) {
+	good := filled(t, filepath.Join(t.TempDir(), "weave.db"))
+	for _, size := range []int{0, 100, os.Getpagesize(), len(good)} {
+		path := filepath.Join(t.TempDir(), "weave.db")
+		if err := os.WriteFile(path+".new", good[:size], 0o600); err != nil {
+			t.Fatal(err)
+		}
+		all := mustOpen(t, path).List("")
+		if files, _ := os.ReadDir(filepath.Dir(path)); len(all) > 0 || len(files) != 1 {
+			t.Errorf("after %d bytes: %d values, files %v", size, len(all), files)
+		}
+	}
+	path := filepath.Join(t.TempDir(), "weave.db") // as earlier releases leave it
+	db, err := bbolt.Open(path, 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	db.Close()
+	if err := mustOpen(t, path).Put("a", nil); err != nil {
+		t.Error(err)
+	}
 }
 
 // A store behaves like a map over any sequence of operations and reopenings.
