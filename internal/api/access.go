@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -52,14 +51,74 @@ func allowed(uid, own uint32) bool { return uid == own || uid == 0 }
 
 const foreignHostText = "this host does not answer to that name here; use its IP address or its host name"
 
-// onlyOwnNames refuses requests whose Host header names another host. This defeats DNS rebinding, by which a web page could read the report
-// through a visitor's browser. Metrics are served under any name on non-loopback addresses, because monitoring systems use many names for a
-// host.
-func onlyOwnNames(listen string, next http.Handler) http.Handler {
+// OwnNames are the names by which an HTTP request may address this host. Refusing all others defeats DNS rebinding, by which a web page
+// could use a listener through a visitor's browser. Names must match whole: anybody can put this host's name in front of a domain.
+type OwnNames []string
+
+// NewOwnNames returns localhost, the host's name, its forms in /etc/hosts, and the name in a listening address, which may be empty.
+func NewOwnNames(listen string) OwnNames {
 	flagged, _, _ := net.SplitHostPort(listen)
 	hostname, _ := os.Hostname()
+	hosts, _ := os.ReadFile("/etc/hosts") // it may be missing
+	return append(formsOf(hostname, string(hosts)), "localhost", hostname, flagged)
+}
+
+// formsOf returns a host's other names from the lines of a hosts(5) file that list it: the canonical name, which `hostname -f` prints, and
+// the aliases that differ from the host's name only in the domain.
+func formsOf(hostname, hosts string) (forms OwnNames) {
+	own, _, _ := strings.Cut(hostname, ".")
+	for line := range strings.Lines(hosts) {
+		line, _, _ = strings.Cut(line, "#")
+		fields := strings.Fields(line)
+		if len(fields) < 2 || !OwnNames(fields[1:]).has(hostname) {
+			continue
+		}
+		for i, name := range fields[1:] {
+			if label, _, _ := strings.Cut(name, "."); i == 0 || strings.EqualFold(label, own) {
+				forms = append(forms, name)
+			}
+		}
+	}
+	return forms
+}
+
+func (own OwnNames) has(name string) bool {
+	return slices.ContainsFunc(own, func(n string) bool {
+		return n != "" && strings.EqualFold(strings.TrimSuffix(n, "."), strings.TrimSuffix(name, "."))
+	})
+}
+
+// match reports whether a Host header is an IP address or one of the names.
+func (own OwnNames) match(header string) bool {
+	host := header
+	if h, _, err := net.SplitHostPort(header); err == nil {
+		host = h
+	}
+	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	return err == nil || host == "" || own.has(host) // HTTP/1.0 may omit Host, but browsers never do
+}
+
+// RefuseBrowser refuses a browser's request for another name, and reports whether it did. It suits listeners that programs know by names
+// that the host cannot know.
+func (own OwnNames) RefuseBrowser(w http.ResponseWriter, r *http.Request) bool {
+	if own.match(r.Host) || !fromBrowser(r) {
+		return false
+	}
+	http.Error(w, foreignHostText, http.StatusForbidden)
+	return true
+}
+
+// fromBrowser reports whether a request has a header that browsers send and monitoring systems and Docker's clients do not.
+func fromBrowser(r *http.Request) bool {
+	return r.Header["Origin"] != nil || r.Header["Accept-Language"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/")
+}
+
+// onlyOwnNames refuses requests whose Host header names another host. On non-loopback addresses, programs other than browsers get the
+// metrics under any name, because monitoring systems use many names for a host.
+func onlyOwnNames(listen string, next http.Handler) http.Handler {
+	own := NewOwnNames(listen)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isOwnName(r.Host, flagged, hostname) || r.URL.Path == "/metrics" && !onLoopback(r) {
+		if own.match(r.Host) || r.URL.Path == "/metrics" && !onLoopback(r) && !fromBrowser(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -67,44 +126,19 @@ func onlyOwnNames(listen string, next http.Handler) http.Handler {
 	})
 }
 
-// isOwnName reports whether a Host header is an IP address, localhost, or one of names in any domain.
-func isOwnName(header string, names ...string) bool {
-	host := header
-	if h, _, err := net.SplitHostPort(header); err == nil {
-		host = h
-	}
-	if _, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil || host == "" { // HTTP/1.0 may omit Host, but browsers never do
-		return true
-	}
-	label, _, _ := strings.Cut(host, ".")
-	return strings.EqualFold(strings.TrimSuffix(host, "."), "localhost") || slices.ContainsFunc(names, func(name string) bool {
-		if _, err := netip.ParseAddr(name); err == nil {
-			return false
-		}
-		own, _, _ := strings.Cut(name, ".")
-		return own != "" && strings.EqualFold(own, label)
-	})
-}
-
 const foreignSiteText = "other web sites may not use this address; open it in the browser itself"
 
 // onlyOwnSite refuses what a browser requests for another site. That site could not read the answer, but it would make all hosts measure.
-// A link to the page is allowed. The Host header must name this host exactly, because anybody can register this host's name in a domain.
-func onlyOwnSite(listen string, next http.Handler) http.Handler {
-	flagged, _, _ := net.SplitHostPort(listen)
-	hostname, _ := os.Hostname()
+// A link to the page is allowed.
+func onlyOwnSite(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
 		origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 		followsLink := r.URL.Path == "/" && r.Header.Get("Sec-Fetch-Dest") == "document"
-		switch {
-		case !isOwnName(r.Host) && !strings.EqualFold(host, flagged) && !strings.EqualFold(host, hostname):
-			http.Error(w, foreignHostText, http.StatusForbidden)
-		case origin != "" && !strings.EqualFold(origin, "http://"+r.Host), site != "" && site != "same-origin" && site != "none" && !followsLink:
+		if origin != "" && !strings.EqualFold(origin, "http://"+r.Host) || site != "" && site != "same-origin" && site != "none" && !followsLink {
 			http.Error(w, foreignSiteText, http.StatusForbidden)
-		default:
-			next.ServeHTTP(w, r)
+			return
 		}
+		next.ServeHTTP(w, r)
 	})
 }
 

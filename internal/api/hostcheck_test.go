@@ -1,23 +1,45 @@
 package api
 
 import (
+	"context"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
 )
 
-func TestIsOwnName(t *testing.T) {
-	names := []string{"0.0.0.0", "node1", "Store.corp.example"}
+func TestOwnNames(t *testing.T) {
+	const hosts = `127.0.0.1 localhost
+127.0.1.1	Store.corp.example node1 node1.lan ads.example # node1.old.example
+192.0.2.9 node1.other.example
+# 192.0.2.8 gone.example node1
+`
+	names := append(formsOf("node1", hosts), "localhost", "node1", "0.0.0.0", "")
 	for header, own := range map[string]bool{
 		"127.0.0.1:6782": true, "[::1]:6782": true, "::1": true, "192.0.2.7": true, "": true,
 		"localhost:6782": true, "LOCALHOST": true, "localhost.": true,
-		"node1:6782": true, "node1.corp.example:6782": true, "store": true, "store.corp.example.": true,
+		"node1:6782": true, "node1.lan:6782": true, "store.corp.example.": true,
+		"node1.example.org": false, "node1.other.example": false, "node1.old.example": false, "gone.example": false, "ads.example": false,
 		"rebound.example:6782": false, "node1x": false, "localhost.rebound.example": false, "0.rebound.example": false, ".": false,
 	} {
-		if got := isOwnName(header, names...); got != own {
+		if got := names.match(header); got != own {
 			t.Errorf("Host %q: own is %v", header, got)
+		}
+	}
+}
+
+// On a public address, monitoring systems get the metrics under any name, but browsers do not.
+func TestMetricsUnderOtherNames(t *testing.T) {
+	h := onlyOwnNames(":6782", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)})
+	for agent, code := range map[string]int{"Prometheus/3.0": 200, "Mozilla/5.0": 403} {
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "http://other.example/metrics", nil)
+		r.Header.Set("User-Agent", agent)
+		if h.ServeHTTP(w, r); w.Code != code {
+			t.Errorf("%s: %d, want %d", agent, w.Code, code)
 		}
 	}
 }
@@ -30,8 +52,8 @@ func TestReboundNameReadsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, addr := range s.Addrs()[1:] {
-		for host, code := range map[string]int{"rebound.example": 403, addr.String(): 200, hostname: 200} {
-			for _, path := range []string{"/status", "/metrics"} {
+		for host, code := range map[string]int{"rebound.example": 403, hostname + ".example.org": 403, addr.String(): 200, hostname: 200} {
+			for _, path := range []string{"/status", "/report?format=x", "/metrics"} {
 				req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addr.String()+path, nil)
 				if err != nil {
 					t.Fatal(err)

@@ -22,7 +22,7 @@ func (s *Server) withPage(mux router) router {
 	for pattern, h := range map[string]http.Handler{
 		"GET /{$}": http.HandlerFunc(ui.Serve), "GET /ui/": http.HandlerFunc(ui.Serve), "GET /survey": limited, "GET /survey/events": limited,
 	} {
-		mux.ServeMux.Handle(pattern, withPageHeaders(onlyOwnSite(s.cfg.HTTPAddr, h)))
+		mux.ServeMux.Handle(pattern, withPageHeaders(onlyOwnSite(h)))
 	}
 	return mux
 }
