@@ -54,6 +54,13 @@ func (p *Proxy) serve(ctx context.Context, conn net.Conn) {
 		Handler: s, BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog: slog.NewLogLogger(p.cfg.Log.Handler(), slog.LevelWarn),
 	}
+	if _, clear := conn.(*net.TCPConn); clear && p.cfg.Refuse != nil {
+		server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !p.cfg.Refuse(w, r) {
+				s.ServeHTTP(w, r)
+			}
+		})
+	}
 	switch {
 	case !strings.HasPrefix(read, prefaceHead):
 		server.ReadHeaderTimeout = headerTimeout

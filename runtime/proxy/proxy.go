@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"syscall"
 	"time"
@@ -50,6 +51,9 @@ type Config struct {
 	// CreateNetwork finds or creates a network for a client and returns the engine's ID. If it is nil or returns "", the request goes to
 	// the engine.
 	CreateNetwork func(ctx context.Context, n NewNetwork) (id string, err error)
+
+	// Refuse may answer a request over TCP without TLS in place of the proxy, and reports whether it did. It may be nil.
+	Refuse func(http.ResponseWriter, *http.Request) bool
 
 	UserNamespace       bool // the host is in a user namespace, so containers cannot have a domain name
 	NoDefaultAllocation bool // attach only containers that ask for addresses

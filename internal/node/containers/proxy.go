@@ -69,7 +69,7 @@ func (s *Proxy) open() error {
 		Upstream: cs.Cfg.Engines.Docker, Network: s.to, Naming: cs.Cfg.Engines.Naming, DNS: cs.containerDNS(), ResolvConf: cs.Cfg.Names.ResolvConf,
 		Shim: proxy.Shim{Dir: dirs.Wait, NoWait: dirs.NoWait, Relabel: selinux()}, Log: cs.Log.With("part", "proxy"),
 		NoDefaultAllocation: cfg.NoDefaultAllocation || cs.Addresses == nil, RewriteInspect: cfg.RewriteInspect,
-		UserNamespace: inUserNamespace(), CreateNetwork: cs.createNetwork,
+		UserNamespace: inUserNamespace(), CreateNetwork: cs.createNetwork, Refuse: api.NewOwnNames("").RefuseBrowser,
 	})
 	if err != nil {
 		return err
