@@ -24,7 +24,7 @@ type Policies interface {
 
 // PolicyStatus is the state of the policy on this host. Default is empty if there is no policy.
 type PolicyStatus struct {
-	Version   uint64
+	Version   uint64    // grows with each command, usually as its time in hundredths of a second since 1970
 	Author    string    // the peer at which it was set
 	SetAt     time.Time // by that peer's clock
 	Text      string    `json:"-"`
@@ -35,6 +35,24 @@ type PolicyStatus struct {
 	Rules     []PolicyRule
 	Other     []PolicyCount    // packets that matched no rule
 	Pods      *PodPolicyStatus `json:",omitempty"` // nil unless this is a Kubernetes node
+	Overruled []PolicyCommand  `json:",omitempty"` // commands that lost to this policy, which was set without knowledge of them
+}
+
+// PolicyCommand is one use of `weave policy set` or `weave policy clear`.
+type PolicyCommand struct {
+	Version uint64
+	Author  string
+	SetAt   time.Time // by the author's clock
+	Cleared bool
+}
+
+// String describes the command.
+func (c PolicyCommand) String() string {
+	verb := "set"
+	if c.Cleared {
+		verb = "clear"
+	}
+	return fmt.Sprintf("'policy %s' at %s on %s", verb, c.SetAt.UTC().Format(time.DateTime), c.Author)
 }
 
 // PolicyGroup is a group with the number of known addresses in it.
@@ -126,14 +144,14 @@ func (v PolicyVerdict) String() string {
 // renderPolicy returns the part of `weave policy status` about weave's own policy.
 func renderPolicy(s PolicyStatus) string {
 	if s.Default == "" && s.Fault == "" {
-		return "no policy: everything is allowed\n"
+		return "no policy: everything is allowed\n" + renderOverruled(s)
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "version %d, set at %s on %s\n", s.Version, s.SetAt.UTC().Format(time.DateTime), s.Author)
 	if s.Fault != "" {
 		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
 	}
-	b.WriteByte('\n')
+	b.WriteString(renderOverruled(s) + "\n")
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, g := range s.Groups {
 		fmt.Fprintf(w, "group\t%s\t%d addresses\n", g.Name, g.Addresses)
@@ -155,6 +173,15 @@ func renderPolicy(s PolicyStatus) string {
 		fmt.Fprintf(w, "-\t%s\t%d\t%d\n", text, c.Packets, c.Bytes)
 	}
 	_ = w.Flush()
+	return b.String()
+}
+
+// renderOverruled returns a line for each overruled command.
+func renderOverruled(s PolicyStatus) string {
+	var b strings.Builder
+	for _, c := range s.Overruled {
+		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, PolicyCommand{s.Version, s.Author, s.SetAt, s.Text == ""})
+	}
 	return b.String()
 }
 

@@ -23,7 +23,7 @@ func TestVersionsDoNotEnd(t *testing.T) {
 		}
 	}
 	forged(math.MaxUint64)
-	if d := w.cores[one].Document(); d.Version != 1 {
+	if d := w.cores[one].Document(); d.Text != "default allow\n" {
 		t.Fatalf("version %d is believed", d.Version)
 	}
 	forged(plainVersions + 1.8e9*versionsPerSecond) // the highest now

@@ -46,7 +46,6 @@ func New(cfg Config) *Core {
 func (c *Core) Step(now time.Time, in Input) Effects {
 	c.now = now
 	var fx Effects
-	had := c.doc
 	var news gossip.Input[string, Endpoint]
 	var reply *WireDocument // attached to the next message for the sender
 	switch in := in.(type) {
@@ -56,10 +55,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 			panic(fmt.Sprintf("policy: a text of %d bytes", len(in.Text)))
 		}
 		c.doc = c.Next(now, in.Text)
-		fx.Send = []peer.SendMessage{{Data: gossip.MarshalProto(&WireMessage{Document: c.doc.wire()})}}
+		fx.Save, fx.Send = new(c.doc), []peer.SendMessage{c.doc.broadcast()}
 	case Recall:
 		c.recall(in)
-		had = c.doc // it is saved already
 	case Own:
 		news.Own = c.difference(in.Endpoints)
 	case Changed:
@@ -68,12 +66,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		news.Reachable = in.Peers
 	case Message:
 		news.From = in.From
-		news.Message, reply = c.receive(in.Data)
+		news.Message, reply = c.receive(in.Data, &fx)
 	default:
 		panic(fmt.Sprintf("policy: unknown input %T", in))
-	}
-	if c.doc != had {
-		fx.Save = new(c.doc)
 	}
 	did := c.log.Step(now, news)
 	for _, ch := range did.Changes {
@@ -94,11 +89,6 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 
 // Document returns this peer's current policy.
 func (c *Core) Document() Document { return c.doc }
-
-// Next returns the document that Set would create, so that the caller can save it first.
-func (c *Core) Next(now time.Time, text string) Document {
-	return Document{Version: c.doc.Version + 1, Author: c.cfg.Name, Text: text, Time: now}
-}
 
 // Endpoints returns the known endpoints of a peer, sorted by ID.
 func (c *Core) Endpoints(of peer.Name) []Endpoint {

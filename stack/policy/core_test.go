@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -84,7 +85,11 @@ func (w *world) step(n peer.Name, in Input) {
 		w.t.Fatalf("%v", err)
 	}
 	if fx.Save != nil {
-		w.saved[n] = *fx.Save
+		var d Document
+		if text, err := json.Marshal(fx.Save); err != nil || json.Unmarshal(text, &d) != nil {
+			w.t.Fatalf("%s cannot be saved and read again: %v", text, err)
+		}
+		w.saved[n] = d
 	}
 	for _, ch := range fx.Changes {
 		if w.seen[n][ch.Origin] == nil {
@@ -216,13 +221,13 @@ func TestSetAtOnce(t *testing.T) {
 	w.step(peerName(3), Set{Text: "three"})
 	w.deliver()
 	w.agree()
-	if d := w.cores[peerName(2)].Document(); d.Text != "three" || d.Version != 1 {
+	if d := w.cores[peerName(2)].Document(); d.Text != "three" || len(d.Overruled) != 1 {
 		t.Errorf("%v is left", d)
 	}
 	w.step(peerName(2), Set{})
 	w.deliver()
 	w.agree()
-	if d := w.cores[peerName(1)].Document(); d.Text != "" || d.Version != 2 {
+	if d := w.cores[peerName(1)].Document(); d.Text != "" || len(d.Overruled) != 0 {
 		t.Errorf("%v is left", d)
 	}
 }
@@ -336,14 +341,14 @@ func talk() (names, messages []string) {
 	return names, messages
 }
 
-// The format on the wire is that of earlier releases.
+// The format on the wire is that of earlier releases, which skip what a document knew.
 func TestGoldenMessages(t *testing.T) {
 	golden := []string{
 		"1a110907000000000000002206000000000000",
-		"0a0f080112060200000000011a01782001",
+		"0a1b086412060200000000011a017820012a0a0a060200000000011064",
 		"122d0901000000000000001001180322150a01321a016222070a0269641201322a040a00000222050a013110013003",
-		"0a0f080112060200000000011a017820011226090100000000000000180322150a01321a016222070a0269641201322a040a00000228013003",
-		"0a0f080112060200000000011a01782001222009538d092b0d4cf932100122130a060200000000011101000000000000001803",
+		"0a1b086412060200000000011a017820012a0a0a0602000000000110641226090100000000000000180322150a01321a016222070a0269641201322a040a00000228013003",
+		"0a1b086412060200000000011a017820012a0a0a0602000000000110642220097824ca0ef8f04e9b106422130a060200000000011101000000000000001803",
 	}
 	names, messages := talk()
 	for i, m := range messages {

@@ -13,6 +13,25 @@ type Document struct {
 	Author  peer.Name
 	Text    string // "" if the policy was cleared
 	Time    time.Time
+	Knew    []Known `json:",omitempty"` // the documents that its author knew, and itself; nil from earlier releases
+
+	// These fields are not replicated.
+	Adopted   time.Time `json:",omitzero"`  // by this peer's clock
+	Overruled []Command `json:",omitempty"` // what lost to it although its author did not know of it
+}
+
+// Known stands for the documents of an author up to a version. The zero Author stands for all authors.
+type Known struct {
+	Author  peer.Name `json:",omitzero"`
+	Version uint64
+}
+
+// Command identifies a document without its text.
+type Command struct {
+	Version uint64
+	Author  peer.Name
+	Time    time.Time
+	Cleared bool `json:",omitempty"`
 }
 
 // newer reports whether d supersedes than.
@@ -49,6 +68,9 @@ const (
 	MaxAddrs     = 64
 	MaxEndpoints = 20000
 	MaxText      = 192 << 10
+
+	maxKnown     = 64 // entries of Document.Knew
+	maxOverruled = 8
 )
 
 // Input is an event for Core.Step.
@@ -91,9 +113,10 @@ func (Message) input()   {}
 
 // Effects are the actions that the caller performs after a Step, in the order of the fields.
 type Effects struct {
-	Save    *Document          // nil if unchanged
-	Changes []Change           // includes local endpoints
-	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
+	Save      *Document          // nil if unchanged
+	Overruled []Command          // newly added to the document's Overruled
+	Changes   []Change           // includes local endpoints
+	Send      []peer.SendMessage // for other peers' cores; the driver sets the Channel
 }
 
 // Change is the new state of an endpoint. An endpoint without addresses was removed.

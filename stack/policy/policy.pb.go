@@ -98,7 +98,8 @@ type WireDocument struct {
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Author        []byte                 `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"` // peer name
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`     // empty if the policy was cleared
-	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`    // when it was set, in seconds since 1970; for display only
+	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`    // when it was set, in seconds since 1970; it does not decide which document wins
+	Knew          []*WireKnown           `protobuf:"bytes,5,rep,name=knew,proto3" json:"knew,omitempty"`     // what its author knew; earlier releases neither send nor pass it on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -161,6 +162,66 @@ func (x *WireDocument) GetTime() int64 {
 	return 0
 }
 
+func (x *WireDocument) GetKnew() []*WireKnown {
+	if x != nil {
+		return x.Knew
+	}
+	return nil
+}
+
+// WireKnown stands for the documents of an author up to a version.
+type WireKnown struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Author        []byte                 `protobuf:"bytes,1,opt,name=author,proto3" json:"author,omitempty"` // peer name; all zeros for every author
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireKnown) Reset() {
+	*x = WireKnown{}
+	mi := &file_stack_policy_policy_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireKnown) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireKnown) ProtoMessage() {}
+
+func (x *WireKnown) ProtoReflect() protoreflect.Message {
+	mi := &file_stack_policy_policy_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireKnown.ProtoReflect.Descriptor instead.
+func (*WireKnown) Descriptor() ([]byte, []int) {
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *WireKnown) GetAuthor() []byte {
+	if x != nil {
+		return x.Author
+	}
+	return nil
+}
+
+func (x *WireKnown) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // WireDelta holds the changes of the sender's own endpoints after version since, up to version.
 type WireDelta struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -177,7 +238,7 @@ type WireDelta struct {
 
 func (x *WireDelta) Reset() {
 	*x = WireDelta{}
-	mi := &file_stack_policy_policy_proto_msgTypes[2]
+	mi := &file_stack_policy_policy_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -189,7 +250,7 @@ func (x *WireDelta) String() string {
 func (*WireDelta) ProtoMessage() {}
 
 func (x *WireDelta) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[2]
+	mi := &file_stack_policy_policy_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -202,7 +263,7 @@ func (x *WireDelta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireDelta.ProtoReflect.Descriptor instead.
 func (*WireDelta) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{2}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WireDelta) GetIncarnation() uint64 {
@@ -268,7 +329,7 @@ type WireEndpoint struct {
 
 func (x *WireEndpoint) Reset() {
 	*x = WireEndpoint{}
-	mi := &file_stack_policy_policy_proto_msgTypes[3]
+	mi := &file_stack_policy_policy_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -280,7 +341,7 @@ func (x *WireEndpoint) String() string {
 func (*WireEndpoint) ProtoMessage() {}
 
 func (x *WireEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[3]
+	mi := &file_stack_policy_policy_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -293,7 +354,7 @@ func (x *WireEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireEndpoint.ProtoReflect.Descriptor instead.
 func (*WireEndpoint) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{3}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WireEndpoint) GetId() string {
@@ -349,7 +410,7 @@ type WireLink struct {
 
 func (x *WireLink) Reset() {
 	*x = WireLink{}
-	mi := &file_stack_policy_policy_proto_msgTypes[4]
+	mi := &file_stack_policy_policy_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -361,7 +422,7 @@ func (x *WireLink) String() string {
 func (*WireLink) ProtoMessage() {}
 
 func (x *WireLink) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[4]
+	mi := &file_stack_policy_policy_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -374,7 +435,7 @@ func (x *WireLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireLink.ProtoReflect.Descriptor instead.
 func (*WireLink) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{4}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WireLink) GetSegment() uint32 {
@@ -405,7 +466,7 @@ type WireAsk struct {
 
 func (x *WireAsk) Reset() {
 	*x = WireAsk{}
-	mi := &file_stack_policy_policy_proto_msgTypes[5]
+	mi := &file_stack_policy_policy_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +478,7 @@ func (x *WireAsk) String() string {
 func (*WireAsk) ProtoMessage() {}
 
 func (x *WireAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[5]
+	mi := &file_stack_policy_policy_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +491,7 @@ func (x *WireAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireAsk.ProtoReflect.Descriptor instead.
 func (*WireAsk) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{5}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WireAsk) GetIncarnation() uint64 {
@@ -481,7 +542,7 @@ type WireDigest struct {
 
 func (x *WireDigest) Reset() {
 	*x = WireDigest{}
-	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	mi := &file_stack_policy_policy_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -493,7 +554,7 @@ func (x *WireDigest) String() string {
 func (*WireDigest) ProtoMessage() {}
 
 func (x *WireDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	mi := &file_stack_policy_policy_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -506,7 +567,7 @@ func (x *WireDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireDigest.ProtoReflect.Descriptor instead.
 func (*WireDigest) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{6}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WireDigest) GetSum() uint64 {
@@ -548,7 +609,7 @@ type WireHeld struct {
 
 func (x *WireHeld) Reset() {
 	*x = WireHeld{}
-	mi := &file_stack_policy_policy_proto_msgTypes[7]
+	mi := &file_stack_policy_policy_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +621,7 @@ func (x *WireHeld) String() string {
 func (*WireHeld) ProtoMessage() {}
 
 func (x *WireHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[7]
+	mi := &file_stack_policy_policy_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +634,7 @@ func (x *WireHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireHeld.ProtoReflect.Descriptor instead.
 func (*WireHeld) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{7}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WireHeld) GetOrigin() []byte {
@@ -606,12 +667,16 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\bdocument\x18\x01 \x01(\v2\x1d.weave.policy.v1.WireDocumentR\bdocument\x120\n" +
 	"\x05delta\x18\x02 \x01(\v2\x1a.weave.policy.v1.WireDeltaR\x05delta\x12*\n" +
 	"\x03ask\x18\x03 \x01(\v2\x18.weave.policy.v1.WireAskR\x03ask\x123\n" +
-	"\x06digest\x18\x04 \x01(\v2\x1b.weave.policy.v1.WireDigestR\x06digest\"h\n" +
+	"\x06digest\x18\x04 \x01(\v2\x1b.weave.policy.v1.WireDigestR\x06digest\"\x98\x01\n" +
 	"\fWireDocument\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\fR\x06author\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
-	"\x04time\x18\x04 \x01(\x03R\x04time\"\xda\x01\n" +
+	"\x04time\x18\x04 \x01(\x03R\x04time\x12.\n" +
+	"\x04knew\x18\x05 \x03(\v2\x1a.weave.policy.v1.WireKnownR\x04knew\"=\n" +
+	"\tWireKnown\x12\x16\n" +
+	"\x06author\x18\x01 \x01(\fR\x06author\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xda\x01\n" +
 	"\tWireDelta\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x18\n" +
@@ -662,32 +727,34 @@ func file_stack_policy_policy_proto_rawDescGZIP() []byte {
 	return file_stack_policy_policy_proto_rawDescData
 }
 
-var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_stack_policy_policy_proto_goTypes = []any{
 	(*WireMessage)(nil),  // 0: weave.policy.v1.WireMessage
 	(*WireDocument)(nil), // 1: weave.policy.v1.WireDocument
-	(*WireDelta)(nil),    // 2: weave.policy.v1.WireDelta
-	(*WireEndpoint)(nil), // 3: weave.policy.v1.WireEndpoint
-	(*WireLink)(nil),     // 4: weave.policy.v1.WireLink
-	(*WireAsk)(nil),      // 5: weave.policy.v1.WireAsk
-	(*WireDigest)(nil),   // 6: weave.policy.v1.WireDigest
-	(*WireHeld)(nil),     // 7: weave.policy.v1.WireHeld
-	nil,                  // 8: weave.policy.v1.WireEndpoint.LabelsEntry
+	(*WireKnown)(nil),    // 2: weave.policy.v1.WireKnown
+	(*WireDelta)(nil),    // 3: weave.policy.v1.WireDelta
+	(*WireEndpoint)(nil), // 4: weave.policy.v1.WireEndpoint
+	(*WireLink)(nil),     // 5: weave.policy.v1.WireLink
+	(*WireAsk)(nil),      // 6: weave.policy.v1.WireAsk
+	(*WireDigest)(nil),   // 7: weave.policy.v1.WireDigest
+	(*WireHeld)(nil),     // 8: weave.policy.v1.WireHeld
+	nil,                  // 9: weave.policy.v1.WireEndpoint.LabelsEntry
 }
 var file_stack_policy_policy_proto_depIdxs = []int32{
 	1, // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
-	2, // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta
-	5, // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
-	6, // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
-	3, // 4: weave.policy.v1.WireDelta.endpoints:type_name -> weave.policy.v1.WireEndpoint
-	8, // 5: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
-	4, // 6: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
-	7, // 7: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	3, // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta
+	6, // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
+	7, // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
+	2, // 4: weave.policy.v1.WireDocument.knew:type_name -> weave.policy.v1.WireKnown
+	4, // 5: weave.policy.v1.WireDelta.endpoints:type_name -> weave.policy.v1.WireEndpoint
+	9, // 6: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
+	5, // 7: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
+	8, // 8: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_stack_policy_policy_proto_init() }
@@ -701,7 +768,7 @@ func file_stack_policy_policy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_stack_policy_policy_proto_rawDesc), len(file_stack_policy_policy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/peer"
 	"weave.example/weave/peer/gossip"
 )
 
@@ -15,7 +16,16 @@ import (
 const hashFactor = 0x100000001b3
 
 func (d *Document) wire() *WireDocument {
-	return &WireDocument{Version: d.Version, Author: d.Author[:], Text: d.Text, Time: d.Time.Unix()}
+	w := &WireDocument{Version: d.Version, Author: d.Author[:], Text: d.Text, Time: d.Time.Unix()}
+	for _, k := range d.Knew {
+		w.Knew = append(w.Knew, &WireKnown{Author: k.Author[:], Version: k.Version})
+	}
+	return w
+}
+
+// broadcast returns the message that takes the document to all peers.
+func (d *Document) broadcast() peer.SendMessage {
+	return peer.SendMessage{Data: gossip.MarshalProto(&WireMessage{Document: d.wire()})}
 }
 
 // sum returns the document's contribution to a digest's sum.
@@ -24,14 +34,14 @@ func (d *Document) sum() uint64 {
 }
 
 // receive decodes a message and merges its document. It returns the part for the log, and the local document if the sender needs it.
-func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
+func (c *Core) receive(data []byte, fx *Effects) (m *message, due *WireDocument) {
 	var w WireMessage
 	err := proto.Unmarshal(data, &w)
 	if err == nil {
 		m, err = w.message()
 	}
 	if err == nil && w.Document != nil {
-		err = c.merge(w.Document)
+		err = c.merge(w.Document, fx)
 	}
 	if err != nil {
 		c.log.Counters().Bad++
@@ -49,15 +59,19 @@ func (c *Core) receive(data []byte) (m *message, due *WireDocument) {
 }
 
 // merge validates a received document and adopts it if it is newer.
-func (c *Core) merge(w *WireDocument) error {
+func (c *Core) merge(w *WireDocument, fx *Effects) error {
 	author, err := gossip.ReadName(w.Author)
-	if err != nil || !c.plausible(w.Version) || len(w.Text) > MaxText {
+	if err != nil || !c.plausible(w.Version) || len(w.Text) > MaxText || len(w.Knew) > maxKnown {
 		return fmt.Errorf("%w: document %d", gossip.ErrMessage, w.Version)
 	}
 	d := Document{Version: w.Version, Author: author, Text: w.Text, Time: time.Unix(w.Time, 0)}
-	if d.newer(&c.doc) {
-		c.doc = d
+	for _, k := range w.Knew {
+		if len(k.Author) != len(author) || k.Version > d.Version {
+			return fmt.Errorf("%w: what document %d knew", gossip.ErrMessage, w.Version)
+		}
+		d.Knew = append(d.Knew, Known{peer.Name(k.Author), k.Version})
 	}
+	c.weigh(d, fx)
 	return nil
 }
 

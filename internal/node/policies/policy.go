@@ -197,10 +197,19 @@ func (l *Loop) runDue(now time.Time) {
 // feed passes an input to the core, applies the changes and returns the messages to send. It does not wait for the disk, because data from
 // other hosts can be requested again.
 func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
+	had := l.core.Document()
 	fx := l.core.Step(now, in)
-	if fx.Save != nil {
-		l.Store.Keep(savePolicy(*fx.Save))
-		l.applyDocument()
+	if d := fx.Save; d != nil {
+		l.Store.Keep(savePolicy(*d))
+		if d.Version != had.Version || d.Author != had.Author || d.Text != had.Text {
+			l.applyDocument()
+		} else {
+			l.Show()
+		}
+		for _, c := range fx.Overruled {
+			l.log.Warn("a policy command was overruled by one that was given without knowledge of it; repeat it if it should apply",
+				"overruled", l.command(c), "by", l.command(d.Command()))
+		}
 	}
 	l.changed(fx.Changes)
 	return fx.Send

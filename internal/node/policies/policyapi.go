@@ -75,6 +75,9 @@ func (l *Loop) Show() api.PolicyStatus {
 	if d.Version > 0 {
 		s.Author, s.SetAt = l.peerName(d.Author), d.Time
 	}
+	for _, c := range d.Overruled {
+		s.Overruled = append(s.Overruled, l.command(c))
+	}
 	if l.doc == nil {
 		return s
 	}
@@ -130,6 +133,11 @@ func (l *Loop) counts() map[string]runtime.PolicyCount {
 		counts[filter.CountUntracked] = runtime.PolicyCount{Packets: l.user.flows.Evicted()}
 	}
 	return counts
+}
+
+// command converts a command for the API.
+func (l *Loop) command(c policy.Command) api.PolicyCommand {
+	return api.PolicyCommand{Version: c.Version, Author: l.peerName(c.Author), SetAt: c.Time, Cleared: c.Cleared}
 }
 
 // peerName formats a peer's name and nickname.
