@@ -30,11 +30,61 @@ func (s Survey) FindHosts(text string) (found []*Host) {
 	return found
 }
 
-// minIDPrefix is the length from which a text may be the start of a container's ID. Shorter ones are likely names.
-const minIDPrefix = 6
+// Candidate is something that a user's text may mean. One without an ID is no container, but keeps its names from being taken for the
+// start of an ID.
+type Candidate struct {
+	ID         string
+	Names      []string // given by its engine or its user
+	Registered []string // in the name server, in every form that may be typed
+}
 
-// FindContainers returns the containers that a user's text names, optionally followed by @HOST. The text is a container's name, ID or
-// address, or else a registered name with or without its domain, or the start of an ID. An address selects its interface only.
+// Match is the way in which a text means a Candidate. A greater one takes precedence.
+type Match int
+
+// The matches.
+const (
+	NoMatch Match = iota
+	ByIDPrefix
+	ByRegisteredName
+	ByName
+	ByID
+)
+
+// MinIDPrefix is the length from which a text may be the start of an ID if it is looked up on all hosts, or again and again. A shorter one
+// is more likely the name of a container that is not there at the moment.
+const MinIDPrefix = 6
+
+func (c Candidate) match(text string, minPrefix int) Match {
+	switch {
+	case text == "":
+	case c.ID == text:
+		return ByID
+	case slices.Contains(c.Names, text):
+		return ByName
+	case slices.ContainsFunc(c.Registered, func(name string) bool { return strings.EqualFold(name, strings.TrimSuffix(text, ".")) }):
+		return ByRegisteredName
+	case len(text) >= minPrefix && strings.HasPrefix(c.ID, text):
+		return ByIDPrefix
+	}
+	return NoMatch
+}
+
+// Choose decides for all verbs what a user's text means. It returns the items with the best match, in their order: a full ID, or else a
+// name, or else a registered name, and only then the start of an ID with at least minPrefix characters.
+func Choose[T any](text string, minPrefix int, items []T, describe func(T) Candidate) (chosen []T, by Match) {
+	for _, item := range items {
+		switch m := describe(item).match(text, minPrefix); {
+		case m > by:
+			chosen, by = []T{item}, m
+		case m == by && m != NoMatch:
+			chosen = append(chosen, item)
+		}
+	}
+	return chosen, by
+}
+
+// FindContainers returns the containers that a user's text means, optionally followed by @HOST. The text is an address, which selects its
+// interface only, or what Choose accepts. A registered name may lack its domain.
 func (s Survey) FindContainers(text string) []Placed {
 	hosts := make([]*Host, len(s.Hosts))
 	for i := range s.Hosts {
@@ -45,23 +95,43 @@ func (s Survey) FindContainers(text string) []Placed {
 			text, hosts = text[:at], named
 		}
 	}
-	addr, _ := netip.ParseAddr(text)
-	exact := func(_ *Host, c Interface) bool {
-		return c.Name == text || c.ID == text || slices.ContainsFunc(c.Addresses, func(p netip.Prefix) bool { return p.Addr() == addr })
-	}
-	registered := func(h *Host, c Interface) bool {
-		return slices.ContainsFunc(h.Names, func(n HostedName) bool {
-			label, _, _ := strings.Cut(n.Name, ".")
-			return n.Owner == c.ID && (strings.EqualFold(n.Name, strings.TrimSuffix(text, ".")) || strings.EqualFold(label, text))
-		})
-	}
-	prefix := func(_ *Host, c Interface) bool { return len(text) >= minIDPrefix && strings.HasPrefix(c.ID, text) }
-	for _, matches := range []func(*Host, Interface) bool{exact, registered, prefix} {
-		if found := place(hosts, matches); found != nil {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		has := func(_ *Host, c Interface) bool {
+			return slices.ContainsFunc(c.Addresses, func(p netip.Prefix) bool { return p.Addr() == addr })
+		}
+		if found := place(hosts, has); found != nil {
 			return found
 		}
 	}
-	return nil
+	type owner struct {
+		host *Host
+		id   string
+	}
+	registered := map[owner][]string{}
+	var others []string // names that need not be a container's
+	for _, h := range hosts {
+		others = append(others, h.NickName)
+		for _, n := range h.Names {
+			label, _, _ := strings.Cut(n.Name, ".")
+			registered[owner{h, n.Owner}] = append(registered[owner{h, n.Owner}], n.Name, label)
+			others = append(others, n.Name, label)
+		}
+	}
+	for _, c := range s.Clients {
+		others = append(others, c.Name)
+	}
+	all := append(place(hosts, func(*Host, Interface) bool { return true }), Placed{})
+	found, _ := Choose(text, MinIDPrefix, all, func(p Placed) Candidate {
+		if p.Host == nil {
+			return Candidate{Registered: others}
+		}
+		c := p.Interfaces[0]
+		return Candidate{ID: c.ID, Names: []string{c.Name}, Registered: registered[owner{p.Host, c.ID}]}
+	})
+	if found = slices.DeleteFunc(found, func(p Placed) bool { return p.Host == nil }); len(found) == 0 {
+		return nil
+	}
+	return found
 }
 
 func place(hosts []*Host, matches func(*Host, Interface) bool) (found []Placed) {

@@ -40,6 +40,10 @@ func TestFindContainer(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}
+	s.Hosts[1].Names = []HostedName{{Name: "abcdef.weave.local", Owner: Extern}}
+	if got := s.FindContainers("abcdef"); got != nil {
+		t.Errorf("the name of a machine outside the network means %v", got)
+	}
 	s.Hosts = append(s.Hosts, Host{Silent: "c runs an earlier release"})
 	if got := find("mail"); !strings.HasSuffix(got, "on the hosts that answer: c runs an earlier release") {
 		t.Errorf("beside a silent host: %q", got)

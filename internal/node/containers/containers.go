@@ -150,7 +150,7 @@ func UserError(err error) error {
 	if errors.Is(err, unix.EXFULL) {
 		return api.BadRequest("the bridge is full: Linux lets it have 1,024 ports, so that a host can have some 1,020 containers on the network")
 	}
-	for _, known := range []error{netlink.ErrNoTarget, netlink.ErrForeign, netlink.ErrNoBridge, netlink.ErrConflict} {
+	for _, known := range []error{netlink.ErrNoTarget, netlink.ErrForeign, netlink.ErrNoBridge, netlink.ErrConflict, errAmbiguous} {
 		if errors.Is(err, known) {
 			return api.BadRequest(err.Error())
 		}

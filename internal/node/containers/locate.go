@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"net/netip"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 
+	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -23,27 +25,118 @@ type location struct {
 	container *runtime.Container // nil for a plain namespace
 }
 
-// locate resolves a user's target. It tries a path, a container's name or ID, and then a namespace's name or a pid.
+// meaning is one thing that a user's target may mean.
+type meaning struct {
+	api.Candidate
+	container *runtime.Container // an engine's answer
+	owner     string             // or an owner ID with a port here
+	elsewhere bool               // or a registered name without a container here; with none of these, a namespace
+}
+
+// locate resolves a user's target: a path, or what api.Choose selects among containers, namespaces and pids.
 func (cs *Containers) locate(ctx context.Context, text string) (location, error) {
 	if strings.Contains(text, "/") {
 		return cs.locateNamespace(ctx, text)
 	}
-	c, asked, err := cs.findContainer(ctx, text)
+	found, by, asked := cs.meanings(ctx, text, 1)
+	return cs.locateAmong(ctx, text, found, by, asked)
+}
+
+// meanings returns the best meanings of a target, containers first. asked is as in askEngines.
+func (cs *Containers) meanings(ctx context.Context, text string, minPrefix int) (found []meaning, by api.Match, asked string) {
+	all, asked := cs.askEngines(ctx, text)
+	if _, ref, named := strings.Cut(text, ":"); named && len(all) > 0 {
+		text = ref
+	} else {
+		all = append(all, cs.otherMeanings(text)...)
+	}
+	found, by = api.Choose(text, minPrefix, all, func(m meaning) api.Candidate { return m.Candidate })
+	return found, by, asked
+}
+
+// otherMeanings returns what a target may mean besides the engines' containers.
+func (cs *Containers) otherMeanings(text string) (all []meaning) {
+	if id := cs.recorded("", text); id != "" { // attached by a network plugin
+		all = append(all, meaning{Candidate: api.Candidate{ID: id, Names: []string{cs.NameOf(id)}}, owner: id})
+	}
+	if cs.isNamespace(text) || len(cs.Names.Registered(text)) > 0 && !cs.Ports.Has(text) { // dns-add accepts any word as an owner
+		all = append(all, meaning{Candidate: api.Candidate{Names: []string{text}}})
+	}
+	for _, r := range cs.Names.Lookup(text) {
+		m := meaning{Candidate: api.Candidate{Registered: []string{text}}}
+		same := func(own dns.Record) bool { return own.Addr == r.Addr }
+		if cs.Alive()(r.OwnerID) && slices.ContainsFunc(cs.Names.Registered(r.OwnerID), same) && (runtime.IsEngineID(r.OwnerID) || cs.Ports.Has(r.OwnerID)) {
+			m.owner = r.OwnerID
+		} else {
+			m.elsewhere = true
+		}
+		if !slices.ContainsFunc(all, func(had meaning) bool { return had.Registered != nil && had.owner == m.owner }) {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// isNamespace reports whether text is the name of a namespace, or the pid of a process outside the host's. It may have gone since it was
+// attached.
+func (cs *Containers) isNamespace(text string) bool {
+	t, err := cs.Resolve(text)
 	if err != nil {
-		return location{}, err
+		return cs.Ports.Named(text) != ""
 	}
-	if c != nil {
-		return cs.locationOf(ctx, *c)
-	}
-	for _, p := range cs.Ports.Of(cs.pluginContainer(text)) {
-		p.Target.Link, p.Target.Port = "", ""
-		return location{target: p.Target, owner: p.ID, nameOwner: p.ID}, nil
+	host, _ := netlink.Resolve("/proc/self/ns/net")
+	return t.ID != host.ID
+}
+
+// locateAmong returns the location for the result of meanings.
+func (cs *Containers) locateAmong(ctx context.Context, text string, found []meaning, by api.Match, asked string) (location, error) {
+	found = slices.DeleteFunc(found, func(m meaning) bool { return m.elsewhere })
+	switch {
+	case len(found) == 0:
+	case by == api.ByRegisteredName && len(found) > 1:
+		return location{}, fmt.Errorf("%w: %s names %d containers on this host; give the ID of one", errAmbiguous, text, len(found))
+	case by == api.ByRegisteredName && runtime.IsEngineID(found[0].owner):
+		return cs.locate(ctx, found[0].owner)
+	case found[0].container != nil:
+		c, err := oneContainer(text, found)
+		if err != nil {
+			return location{}, err
+		}
+		return cs.locationOf(ctx, c)
+	case found[0].owner != "":
+		for _, p := range cs.Ports.Of(found[0].owner) {
+			p.Target.Link, p.Target.Port = "", ""
+			return location{target: p.Target, owner: p.OwnerID(), nameOwner: p.OwnerID()}, nil
+		}
 	}
 	p, err := cs.locateNamespace(ctx, text)
-	if errors.Is(err, netlink.ErrNoTarget) && asked != "" {
-		return p, fmt.Errorf("unable to inspect container %s: no such container (%s), and %w", text, asked, err)
+	if !errors.Is(err, netlink.ErrNoTarget) {
+		return p, err
+	}
+	if asked != "" {
+		err = fmt.Errorf("unable to inspect container %s: no such container (%s), and %w", text, asked, err)
+	}
+	if by == api.ByRegisteredName {
+		err = fmt.Errorf("%w; the name %s belongs to no container of this host, see 'weave status dns'", err, text)
 	}
 	return p, err
+}
+
+var errAmbiguous = errors.New("ambiguous name")
+
+// oneContainer chooses among the engines' containers that match equally well. It prefers a running one.
+func oneContainer(text string, found []meaning) (runtime.Container, error) {
+	one := *found[0].container
+	for _, m := range found[1:] {
+		switch c := m.container; {
+		case c == nil:
+		case c.ID == one.ID, c.Running && !one.Running:
+			one = *c
+		case c.Running == one.Running:
+			return one, api.BadRequest(fmt.Sprintf("both %s and %s have a container %s: say %[1]s:%[3]s or %[2]s:%[3]s", one.Engine, c.Engine, text))
+		}
+	}
+	return one, nil
 }
 
 // Running returns the network namespace and the owner ID of a target, which must be running.
@@ -58,13 +151,18 @@ func (cs *Containers) locateRunning(ctx context.Context, text string) (location,
 	return p, UserError(cmp.Or(err, p.notRunning()))
 }
 
-// AddressesOf returns the addresses of a target, or none if it is not attached.
-func (cs *Containers) AddressesOf(ctx context.Context, text string) []netip.Addr {
-	p, err := cs.locate(ctx, text)
-	if err != nil {
-		return nil
+// AddressesOf returns the addresses of a service's target: those of a container here, or else those of a name on all hosts. The target is
+// looked up again and again, so a short word is never the start of an ID.
+func (cs *Containers) AddressesOf(ctx context.Context, text string) (out []netip.Addr) {
+	if found, by, asked := cs.meanings(ctx, text, api.MinIDPrefix); by != api.ByRegisteredName {
+		if p, err := cs.locateAmong(ctx, text, found, by, asked); err == nil && cs.Ports.Has(p.owner) {
+			return addrsOf(addressesOf(cs.Ports.Of(p.owner)))
+		}
 	}
-	return addrsOf(addressesOf(cs.Ports.Of(p.owner)))
+	for _, r := range cs.Names.Lookup(text) {
+		out = append(out, r.Addr)
+	}
+	return out
 }
 
 // locateNamespace resolves a namespace without asking the engines.
@@ -99,8 +197,9 @@ func (cs *Containers) resolveOwner(ctx context.Context, t runtime.Target, want s
 	return held, err
 }
 
-// findContainer looks ref up in the engines. asked summarizes their negative answers for the user; it is "" if no engine was asked.
-func (cs *Containers) findContainer(ctx context.Context, ref string) (found *runtime.Container, asked string, err error) {
+// askEngines looks ref up in the engines, which take even one character for the start of an ID. asked summarizes their negative answers
+// for the user; it is "" if no engine was asked.
+func (cs *Containers) askEngines(ctx context.Context, ref string) (found []meaning, asked string) {
 	only, rest, named := strings.Cut(ref, ":")
 	var answers []string
 	for _, e := range cs.engines {
@@ -127,18 +226,11 @@ func (cs *Containers) findContainer(ctx context.Context, ref string) (found *run
 			answers = append(answers, "asked "+e.Name)
 		case err != nil:
 			answers = append(answers, err.Error())
-		case found != nil && found.ID != c.ID && found.Running != c.Running: // prefer the running container
-			if c.Running {
-				found = &c
-			}
-		case found != nil && found.ID != c.ID:
-			return nil, "", api.BadRequest(fmt.Sprintf("both %s and %s have a container %s: say %s:%s or %s:%s",
-				found.Engine, e.Name, ref, found.Engine, ref, e.Name, ref))
 		default:
-			found = &c
+			found = append(found, meaning{Candidate: api.Candidate{ID: c.ID, Names: []string{c.Name}}, container: &c})
 		}
 	}
-	return found, strings.Join(answers, "; "), nil
+	return found, strings.Join(answers, "; ")
 }
 
 // installed reports whether the engine is installed and can run containers without its service.
@@ -160,11 +252,8 @@ func (e *engine) advice(s *engineState, ref string) string {
 
 // attachedAs finds a container that the engine's hook has attached. It uses only the records, so it works while the service is down.
 func (cs *Containers) attachedAs(e *engine, ref string) (runtime.Container, error) {
-	for _, id := range cs.containersOf(e.Name) {
-		r, ok := cs.recordOf(id)
-		if !ok || !r.matches(id, ref) {
-			continue
-		}
+	id := cs.recorded(e.Name, ref)
+	if r, ok := cs.recordOf(id); ok {
 		at, _ := cs.commonPort(r.Owner)
 		if pid, err := strconv.Atoi(at.Target.Text); err == nil {
 			return runtime.Container{ID: id, Name: r.Name, Engine: r.Engine, Labels: r.Labels, Running: true, PID: pid}, nil

@@ -86,16 +86,6 @@ func (cs *Containers) joinedByPlugin(c runtime.Container) bool {
 	return err == nil && cs.uses(cs.ownerOf(t), ports.Plugin)
 }
 
-// pluginContainer finds a container that a network plugin attached, by name or ID prefix. It returns its ID, or "".
-func (cs *Containers) pluginContainer(ref string) string {
-	for _, id := range cs.containersOf("") {
-		if r, ok := cs.recordOf(id); ok && r.matches(id, ref) && cs.Ports.Has(id) {
-			return id
-		}
-	}
-	return ""
-}
-
 // uses reports whether a container has a port of the driver d.
 func (cs *Containers) uses(id string, d ports.Driver) bool {
 	return slices.ContainsFunc(cs.Ports.Of(id), func(p ports.Port) bool { return p.Endpoint.Driver == d })

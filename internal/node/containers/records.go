@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
@@ -45,9 +44,22 @@ func (r *record) add(specs []api.AddressSpec, names []string) {
 	}
 }
 
-// matches reports whether ref is the name of the container with this ID, or at least the 12 digits of the ID that engines display.
-func (r *record) matches(id, ref string) bool {
-	return r.Name == ref || len(ref) >= 12 && strings.HasPrefix(id, ref)
+// shownID is the number of digits of an ID that engines display.
+const shownID = 12
+
+// recorded returns the ID of an engine's attached container that ref means, or "". The records do not know the engine's other containers,
+// which a short ref may mean, so the start of an ID counts only from shownID digits.
+func (cs *Containers) recorded(engine, ref string) string {
+	ids, _ := api.Choose(ref, shownID, cs.containersOf(engine), func(id string) api.Candidate {
+		if r, _ := cs.recordOf(id); cs.Ports.Has(cmp.Or(r.Owner, id)) {
+			return api.Candidate{ID: id, Names: []string{r.Name}}
+		}
+		return api.Candidate{}
+	})
+	if len(ids) == 0 {
+		return ""
+	}
+	return ids[0]
 }
 
 // aliases returns a container's aliases. Docker 26 lists its host name among them, which is left out if it stems from an earlier name.

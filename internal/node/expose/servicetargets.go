@@ -207,7 +207,7 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 	case t.imported:
 		addrs = h.hosts[host].addrs
 	default:
-		addrs = h.host.lookupInside(ctx, host)
+		addrs = h.host.Containers.AddressesOf(ctx, host)
 		reachable := func(a netip.Addr) bool { return h.host.reachable(h.host.Exposed(), a) }
 		if slices.ContainsFunc(addrs, reachable) { // drop its addresses in subnets that the host is not in
 			addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !reachable(a) })
@@ -256,18 +256,6 @@ func lookupHost(ctx context.Context, host string, was hostLookup) hostLookup {
 		addrs[i] = addrs[i].Unmap()
 	}
 	return hostLookup{addrs: addrs, until: time.Now().Add(lookupTTL)}
-}
-
-// lookupInside returns the addresses of a container, or else of a name on the overlay.
-func (e *Exposure) lookupInside(ctx context.Context, host string) []netip.Addr {
-	out := e.Containers.AddressesOf(ctx, host)
-	if len(out) > 0 {
-		return out
-	}
-	for _, r := range e.Names.Lookup(host) {
-		out = append(out, r.Addr)
-	}
-	return out
 }
 
 // usable returns the addresses that are not down. If all are down it returns all, because a wrong probe must not cut a service off.

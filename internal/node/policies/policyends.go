@@ -3,9 +3,9 @@ package policies
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/stack/policy"
@@ -40,12 +40,9 @@ func (l *Loop) find(text string) ([]end, error) {
 	if a, err := netip.ParseAddr(text); err == nil {
 		return l.findAddress(a.Unmap().WithZone("")), nil
 	}
-	var found []endKey
-	for k, e := range l.known {
-		if k.id == text || slices.Contains(e.Names, text) || len(text) >= 12 && strings.HasPrefix(k.id, text) {
-			found = append(found, k)
-		}
-	}
+	found, _ := api.Choose(text, api.MinIDPrefix, slices.Collect(maps.Keys(l.known)), func(k endKey) api.Candidate {
+		return api.Candidate{ID: k.id, Names: l.known[k].Names}
+	})
 	switch len(found) {
 	case 0:
 		return nil, api.BadRequest(fmt.Sprintf("there is no container %q on this network: give its name or an address", text))

@@ -38,3 +38,20 @@ func TestPair(t *testing.T) {
 		t.Errorf("without a common family: got %v and %v, want no pair", a.addr, b.addr)
 	}
 }
+
+// A name wins over the start of another container's ID.
+func TestFindPrefersNames(t *testing.T) {
+	l := &Loop{known: map[endKey]policy.Endpoint{
+		{id: "0123456789abcdef"}: {Addrs: []netip.Addr{netip.MustParseAddr("10.32.0.1")}},
+		{id: "fedcba9876543210"}: {Addrs: []netip.Addr{netip.MustParseAddr("10.32.0.2")}, Names: []string{"0123456789ab"}},
+	}}
+	for text, want := range map[string]string{"0123456789ab": "10.32.0.2", "0123456789abc": "10.32.0.1", "fedcba": "10.32.0.2", "fed": ""} {
+		got := ""
+		if ends, err := l.find(text); err == nil {
+			got = ends[0].addr.String()
+		}
+		if got != want {
+			t.Errorf("%s is %q, want %q", text, got, want)
+		}
+	}
+}
