@@ -72,7 +72,7 @@ func ReadRequest(r io.Reader) (Request, error) {
 		req.MAC = runtime.MAC(mac)
 	}
 	// Podman adds the container's short ID as an alias.
-	req.Aliases = slices.DeleteFunc(req.Aliases, func(a string) bool { return strings.HasPrefix(req.Container, a) })
+	req.Aliases = slices.DeleteFunc(req.Aliases, func(a string) bool { return len(a) >= 12 && strings.HasPrefix(req.Container, a) })
 	return req, nil
 }
 
