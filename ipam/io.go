@@ -38,6 +38,8 @@ type Claim struct {
 	Assume bool
 	// Starts marks a restarting container. If another holder has had the address longer, the container gives it up and the claim fails.
 	Starts bool
+	// From is another holder on this host from which the address may be taken over.
+	From string
 }
 
 // Describe sets a holder's display name and lists the addresses that a user chose for it. A chosen address is never replaced.

@@ -53,6 +53,7 @@ type request struct {
 	anon     bool
 	assume   bool
 	starts   bool
+	from     string // see Claim.From
 	reason   string // what the request waits for
 	conflict bool   // a background claim for a holding that its owner has not granted
 	other    *user  // the remote user of a conflicting address, if known
@@ -212,7 +213,7 @@ func (c *Core) claim(in Claim) {
 		c.fail(in.ID, Fault(fmt.Sprintf("Unable to claim: invalid address %s", in.CIDR)))
 		return
 	}
-	c.enqueue(&request{id: in.ID, kind: kindClaim, hold: h, anon: in.Anonymous, assume: in.Assume, starts: in.Starts})
+	c.enqueue(&request{id: in.ID, kind: kindClaim, hold: h, anon: in.Anonymous, assume: in.Assume, starts: in.Starts, from: in.From})
 }
 
 // tryClaim grants or refuses r if that needs no other peer, and reports whether it did.
@@ -221,10 +222,10 @@ func (c *Core) tryClaim(r *request) bool {
 	old, taken := c.held.get(a)
 	_, dying := c.held.dying[old.OwnerID]
 	switch {
-	case taken && old.OwnerID != r.hold.OwnerID && !r.anon && !dying:
+	case taken && old.OwnerID != r.hold.OwnerID && old.OwnerID != r.from && !r.anon && !dying:
 		c.reply(Reply{ID: r.id, Holder: old.OwnerID, Fault: Fault(fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, old.OwnerID))})
 		return true
-	case taken && r.anon: // the current holder keeps the address
+	case taken && r.anon && old.OwnerID != r.from: // the current holder keeps the address
 		r.hold = old
 	case taken && r.starts && old.OwnerID == r.hold.OwnerID && c.yields(old):
 		other := c.userLabel(oldest(c.usersOf(toUint(a))))

@@ -165,7 +165,7 @@ func TestRenderSpace(t *testing.T) {
 	golden(t, "ipam.txt", RenderSpace(spaceReport()))
 	golden(t, "ipam-check.txt", RenderSpaceCheck(spaceReport()))
 	shared := spaceReport().IPAM.Shared[0].Text
-	for name, want := range map[string]string{"": shared, "web": shared, "c3": shared, "db": ""} {
+	for name, want := range map[string]string{"": shared, "web": shared, "c3": shared, "c": "", "db": ""} {
 		if got := strings.Join(sharedTexts(spaceReport().IPAM, strings.Fields(name)), "\n"); got != want {
 			t.Errorf("ps %s warns %q, want %q", name, got, want)
 		}

@@ -18,12 +18,21 @@ type IPAM struct {
 	PendingClaims    []PendingClaim
 	PendingAllocates []string // "id cidr"
 	Status           string
-	RangeIPv6        string   `json:",omitempty"`
-	Waiting          []string `json:",omitempty"` // why requests are waiting
-	Disagreements    []string `json:",omitempty"` // with other peers
-	Strays           []Stray  `json:",omitempty"`
-	Shared           []Shared `json:",omitempty"`
-	Removed          []string `json:",omitempty"` // removed peers, with their successors
+	RangeIPv6        string       `json:",omitempty"`
+	Waiting          []string     `json:",omitempty"` // why requests are waiting
+	Disagreements    []string     `json:",omitempty"` // with other peers
+	Strays           []Stray      `json:",omitempty"`
+	Shared           []Shared     `json:",omitempty"`
+	Removed          []string     `json:",omitempty"` // removed peers, with their successors
+	Unrecorded       []Unrecorded `json:",omitempty"`
+}
+
+// Unrecorded is an address on an interface of this host that does not agree with weave's records.
+type Unrecorded struct {
+	CIDR      string
+	Interface string // the bridge, or its port
+	Segment   uint16 `json:",omitempty"`
+	Fault     string `json:",omitempty"` // "" if the address is in use once, and kept from allocation
 }
 
 // Paxos shows the progress of the election of the first ring.
@@ -79,7 +88,8 @@ func sharedTexts(i *IPAM, names []string) (texts []string) {
 		return nil
 	}
 	for _, s := range i.Shared {
-		if len(names) == 0 || slices.ContainsFunc(names, func(n string) bool { return n == s.Name || strings.HasPrefix(s.Ident, n) }) {
+		c := Candidate{ID: s.Ident, Names: []string{s.Name}}
+		if len(names) == 0 || slices.ContainsFunc(names, func(n string) bool { return c.match(n, MinIDPrefix) != NoMatch }) {
 			texts = append(texts, s.Text)
 		}
 	}
@@ -185,11 +195,21 @@ func RenderSpaceCheck(r Report) string {
 		strays = append(strays, fmt.Sprintf("%s, used by %s, belongs to %s: %s", s.CIDR, s.Ident, s.Owner, cmp.Or(s.Reason, "asking")))
 	}
 	list("Addresses in use here that belong to other peers:", strays)
+	var kept, faulty []string
+	for _, u := range i.Unrecorded {
+		if text := u.CIDR + " on " + u.Interface; u.Fault == "" {
+			kept = append(kept, text)
+		} else {
+			faulty = append(faulty, text+": "+u.Fault)
+		}
+	}
+	list("Addresses on interfaces without a record, not allocated while they are there (attach or restart their containers):", kept)
+	list("Addresses on interfaces that contradict the records (detach or restart their containers):", faulty)
 	list("Disagreements:", i.Disagreements)
-	if len(twice)+len(strays)+len(i.Disagreements) == 0 {
-		b.WriteString("No disagreement.\n")
-	} else {
+	if len(twice)+len(strays)+len(i.Disagreements) > 0 {
 		b.WriteString("'weave ipam check --repair' settles what can be settled; connections and all other addresses work meanwhile.\n")
+	} else if len(faulty) == 0 {
+		b.WriteString("No disagreement.\n")
 	}
 	return b.String()
 }

@@ -30,6 +30,7 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 	if err := l.awaitPods(ctx); err != nil {
 		return netip.Prefix{}, err
 	}
+	l.Refresh(ctx)
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
 		return ipam.Allocate{ID: req, OwnerID: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous}
 	})
@@ -39,26 +40,28 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 	return r.CIDRs[0], nil
 }
 
-// Claim implements api.Holders.
+// Claim implements api.Holders. It takes over a found address, which the caller may have put on an interface itself.
 func (l *Loop) Claim(ctx context.Context, id string, cidr netip.Prefix, assume bool) error {
-	return l.ClaimFor(ctx, id, cidr, assume, false)
-}
-
-// ClaimFor is like Claim. If container is set, the address is released when the container ends.
-func (l *Loop) ClaimFor(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) error {
-	_, err := l.claim(ctx, id, cidr, assume, container)
+	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Assume: assume, From: l.found.holder(cidr.Addr())})
 	return err
 }
 
-// claim is like ClaimFor, and also returns the local holder if the address is taken.
-func (l *Loop) claim(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) (holder string, err error) {
-	if l.Cfg.Range.Contains(cidr.Addr()) {
-		if err := l.refuseOnClone(ctx, id, func(a netip.Addr) bool { return a == cidr.Addr() }); err != nil {
+// ClaimFor is like Claim, but fails for a found address. If container is set, the address is released when the container ends.
+func (l *Loop) ClaimFor(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) error {
+	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Container: container, Assume: assume})
+	return err
+}
+
+// claim completes a claim and submits it. It returns the local holder if the address is taken.
+func (l *Loop) claim(ctx context.Context, in ipam.Claim) (holder string, err error) {
+	if l.Cfg.Range.Contains(in.CIDR.Addr()) {
+		if err := l.refuseOnClone(ctx, in.OwnerID, func(a netip.Addr) bool { return a == in.CIDR.Addr() }); err != nil {
 			return "", err
 		}
 	}
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
-		return ipam.Claim{ID: req, OwnerID: id, CIDR: cidr, Container: container, Anonymous: id == api.Anonymous, Assume: assume}
+		in.ID, in.Anonymous = req, in.OwnerID == api.Anonymous
+		return in
 	})
 	return r.Holder, err
 }
@@ -193,6 +196,7 @@ func (l *Loop) Report() *api.IPAM {
 	for _, s := range v.Conflicts {
 		out.Strays = append(out.Strays, api.Stray{Ident: s.OwnerID, CIDR: s.CIDR.String(), Owner: s.Owner, Reason: s.Reason})
 	}
+	out.Unrecorded = l.found.report()
 	return out
 }
 

@@ -19,6 +19,9 @@
 // Two networks that started separately have a ring each. When they connect, the hosts of the lower-ranking ring report the addresses that
 // they use, fetch the other ring, and adopt it in one write. Package ipam has the rules and the reasons.
 //
+// The state file may be older than the interfaces, for example after a restore. An address that is found on an interface without a record
+// is held for the interface's port until it disappears, or until its container is attached again: see KeepFound and Inherit.
+//
 // On a node of a Kubernetes cluster, the allocator skips all addresses that the cluster lists for pods: see AvoidPods.
 //
 // The package does not know what an address is for. It knows a holder only by its owner ID.

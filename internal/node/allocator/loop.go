@@ -36,12 +36,14 @@ type Loop struct {
 	Callbacks
 	background sync.WaitGroup // followPods and calls of Readdress
 	pods       podAddresses
+	found      foundAddresses
 }
 
 // Callbacks are the functions that the Loop calls in other packages. Set them before Run.
 type Callbacks struct {
 	Readdress func(context.Context, ipam.Holding)     // gives a container another address
 	Reap      func(ctx context.Context) (bool, error) // releases the addresses of vanished namespaces; reports whether there were any
+	Inspect   func(ctx context.Context)               // calls KeepFound with the addresses on this host's interfaces; may be nil
 }
 
 type (

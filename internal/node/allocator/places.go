@@ -103,7 +103,7 @@ func (l *Loop) FillOne(ctx context.Context, ownerID string, p Place) (netip.Pref
 
 // claimChosen claims an address that the user chose. If the address is taken, it releases vanished namespaces and retries.
 func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) error {
-	holder, err := l.claim(ctx, ownerID, p, false, true)
+	holder, err := l.claim(ctx, ipam.Claim{OwnerID: ownerID, CIDR: p, Container: true})
 	if holder == "" {
 		return err
 	}

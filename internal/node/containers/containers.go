@@ -28,9 +28,10 @@ import (
 type Containers struct {
 	Host
 	holds
-	local    localNames
-	engines  []*engine
-	networks atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
+	local      localNames
+	inspection inspection
+	engines    []*engine
+	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
 
 	recording sync.Mutex        // guards records
 	records   map[string]record // by container ID
@@ -63,6 +64,12 @@ func Open(host Host) (*Containers, error) {
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
 	if cs.Names != nil && cs.Bridge != nil {
 		cs.Ports.Relay = cs.relay
+	}
+	if cs.Addresses != nil {
+		cs.Addresses.Inspect = func(ctx context.Context) { cs.inspect(ctx, false) }
+	}
+	if cs.Subnets != nil {
+		cs.Subnets.Refresh = cs.Addresses.Refresh
 	}
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)

@@ -91,7 +91,8 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 	settled := time.Now()
 	for range ticker.Every(ctx, reapInterval) {
 		_, err := cs.Reap(ctx, "")
-		if time.Since(settled) >= settleInterval {
+		due := time.Since(settled) >= settleInterval
+		if cs.inspect(ctx, !due); due {
 			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))
 		}
 		if err != nil && ctx.Err() == nil {
@@ -109,12 +110,22 @@ func (cs *Containers) settle(ctx context.Context) error {
 	return cs.Subnets.FreeUnused(ctx)
 }
 
-// Adopt claims the addresses of all attached ports and releases those of namespaces that vanished while no daemon ran. host is the owner ID
-// of the host's own addresses. Adopt must be called before any attach.
+// Adopt claims the addresses of all attached ports, with or without a record, and releases those of namespaces that vanished while no
+// daemon ran. host is the owner ID of the host's own addresses. Adopt must be called before any attach.
 func (cs *Containers) Adopt(ctx context.Context, host string) error {
-	if err := cs.settle(ctx); err != nil || cs.Addresses == nil {
-		return err
+	if cs.Addresses == nil {
+		return cs.settle(ctx)
 	}
+	err := errors.Join(cs.settle(ctx), cs.adoptRecorded(ctx, host))
+	cs.inspection.mu.Lock()
+	cs.inspection.host = host
+	cs.inspection.mu.Unlock()
+	cs.inspect(ctx, false)
+	return err
+}
+
+// adoptRecorded is the part of Adopt that follows from the records.
+func (cs *Containers) adoptRecorded(ctx context.Context, host string) error {
 	alive := map[string]bool{}
 	for _, at := range cs.Ports.All() {
 		alive[at.OwnerID()] = true

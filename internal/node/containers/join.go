@@ -133,6 +133,7 @@ func (es *Engines) announce(t runtime.Target) (done func()) {
 // addresses.
 func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 	cs.giveUpShared(ctx, p, r)
+	cs.Addresses.Inherit(ctx, p.target.HostPort(), p.owner, r.Places)
 	fresh, err := cs.Addresses.Fill(ctx, p.owner, r.Places)
 	if err == nil {
 		cs.describe(ctx, p, *r)

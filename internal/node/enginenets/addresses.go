@@ -36,13 +36,15 @@ type Subnets struct {
 	Addresses Addresses
 	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
 	Endpoints func() []ports.Port   // lists the ports that use such addresses
+	Refresh   func(context.Context) // calls KeepFound before an address is taken; may be nil
 	Log       *slog.Logger
 
 	picking sync.Mutex // one choice of a ticket at a time
 	freeing sync.Mutex // one release at a time
 
-	mu   sync.Mutex
-	pins map[string]pin // by holder
+	mu    sync.Mutex
+	pins  map[string]pin  // by holder
+	found map[string]bool // keys from KeepFound; true once the ticket is held or needless
 }
 
 // newHolder returns a new owner ID for the allocator. The holder of a ticket contains the address, which tells hosts of all releases that
@@ -62,6 +64,7 @@ type request struct {
 	tickets
 	driver ports.Driver
 	part   netip.Prefix
+	found  bool // the address is on an interface already
 }
 
 // keyOf returns the address that a holding stands for, in the format of tickets.key.
@@ -103,7 +106,10 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	if want.IsValid() && !p.subnet.Contains(want) {
 		return netip.Prefix{}, fmt.Errorf("the address %s is not within the network's subnet %s", want, p.subnet)
 	}
-	t := request{tickets{p.subnet, s.Range}, d, p.part}
+	t := request{tickets: tickets{p.subnet, s.Range}, driver: d, part: p.part}
+	if s.Refresh != nil {
+		s.Refresh(ctx)
+	}
 	var got netip.Addr
 	var err error
 	switch {
@@ -164,6 +170,9 @@ var errInUse = errors.New("in use")
 func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	key, holder := t.key(a), t.newHolder("")
 	taken := fmt.Errorf("the address %s is %w, by another container of the network", a, errInUse)
+	if !t.found && s.isFound(key) {
+		return taken
+	}
 	if !t.own() {
 		holder = t.newHolder(key)
 		// The address may be held by a later ticket even though its first ticket is free again.
@@ -174,7 +183,7 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	for after := range uint32(tries) {
 		ticket := t.try(a, after)
 		_, err := s.pinned(ctx, holder, func(holder string) (netip.Addr, string, error) {
-			return ticket, key, s.Addresses.ClaimFor(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()), false, false)
+			return ticket, key, s.Addresses.ClaimFor(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()), t.found, false)
 		})
 		switch {
 		case err == nil || ctx.Err() != nil:

@@ -112,7 +112,7 @@ func (s *Subnets) FreeUnused(ctx context.Context) error {
 	return err
 }
 
-// release frees the addresses that match, are not pinned and belong to no port. It returns their keys.
+// release frees the addresses that match, are neither pinned nor found, and belong to no port. It returns their keys.
 // It reads holders, pins and ports in this order: an address is pinned before it is held, and has its port before it is unpinned.
 func (s *Subnets) release(ctx context.Context, match func(key string) bool) (freed []string, err error) {
 	s.freeing.Lock()
@@ -126,7 +126,8 @@ func (s *Subnets) release(ctx context.Context, match func(key string) bool) (fre
 	maps.DeleteFunc(s.pins, func(_ string, p pin) bool { return p.offered() && now.After(p.until) })
 	maps.DeleteFunc(held, func(key string, h ipam.Holding) bool {
 		_, pinned := s.pins[h.OwnerID]
-		return pinned || !match(key)
+		_, found := s.found[key]
+		return pinned || found || !match(key)
 	})
 	s.mu.Unlock()
 	for _, port := range s.Endpoints() {

@@ -141,6 +141,7 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 	before := e.state
 	places := slices.Clone(before.Places)
 	places.Ask(req.Addresses)
+	e.inherit(ctx, places)
 	fresh, err := e.Addresses.Fill(ctx, OwnerID, places)
 	var warnings []string
 	if err == nil {
@@ -168,6 +169,13 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 		return api.AttachReply{}, containers.UserError(err)
 	}
 	return api.AttachReply{Addresses: places.Given(req.Addresses), Warnings: warnings}, nil
+}
+
+// inherit takes over the addresses for places that are on the bridge without a record.
+func (e *Exposure) inherit(ctx context.Context, places allocator.Places) {
+	if e.Bridge != nil {
+		e.Addresses.Inherit(ctx, e.Bridge.Name(), OwnerID, places)
+	}
 }
 
 // Hide implements api.Exposer.
@@ -403,6 +411,7 @@ func (e *Exposure) Restore(ctx context.Context) error {
 func (e *Exposure) claimExposed(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
+	e.inherit(ctx, e.state.Places)
 	var errs []error
 	for i, p := range e.state.Places {
 		if e.Addresses != nil && e.Addresses.ClaimFor(ctx, OwnerID, p.Got, true, true) == nil {
