@@ -24,7 +24,7 @@ type Policies interface {
 
 // PolicyStatus is the state of the policy on this host. Default is empty if there is no policy.
 type PolicyStatus struct {
-	Version   uint64    // grows with each command, usually as its time in hundredths of a second since 1970
+	Version   uint64    // counts the commands that led to it
 	Author    string    // the peer at which it was set
 	SetAt     time.Time // by that peer's clock
 	Text      string    `json:"-"`
@@ -40,7 +40,6 @@ type PolicyStatus struct {
 
 // PolicyCommand is one use of `weave policy set` or `weave policy clear`.
 type PolicyCommand struct {
-	Version uint64
 	Author  string
 	SetAt   time.Time // by the author's clock
 	Cleared bool
@@ -180,7 +179,7 @@ func renderPolicy(s PolicyStatus) string {
 func renderOverruled(s PolicyStatus) string {
 	var b strings.Builder
 	for _, c := range s.Overruled {
-		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, PolicyCommand{s.Version, s.Author, s.SetAt, s.Text == ""})
+		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, PolicyCommand{s.Author, s.SetAt, s.Text == ""})
 	}
 	return b.String()
 }

@@ -111,6 +111,7 @@ func (c *Core) recall(in Recall) {
 		in.Document.Version = min(in.Document.Version, 1)
 	}
 	if in.Document.newer(&c.doc) {
+		in.Document.Number = c.numberOf(in.Document)
 		c.doc = in.Document
 	}
 	for n, list := range in.Origins {

@@ -6,7 +6,7 @@
 //
 // A version is the time of its command, or higher if it must be to exceed the version before it. So the later of two commands wins even if
 // neither peer knew of the other's. Clocks may be wrong, so a document also lists what its author knew, and a Core reports the commands
-// that were overruled unseen.
+// that were overruled unseen. Users see a document's Number, which counts commands.
 //
 // Endpoints are entries in their origin's log (package gossip). The document is attached to the log's messages for peers that lack it. The
 // endpoints of an unreachable peer are kept for a while, so that their connections survive a restart of that peer.

@@ -13,6 +13,7 @@ type Document struct {
 	Author  peer.Name
 	Text    string // "" if the policy was cleared
 	Time    time.Time
+	Number  uint64  `json:",omitempty"` // counts commands; users see it as the version
 	Knew    []Known `json:",omitempty"` // the documents that its author knew, and itself; nil from earlier releases
 
 	// These fields are not replicated.

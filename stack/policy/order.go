@@ -12,13 +12,15 @@ const (
 	// versionTick is the time for one step of the version. It is coarse enough to keep versions below plainVersions, which every release
 	// accepts whatever its clock says.
 	versionTick = 10 * time.Millisecond
+	// firstClockVersion separates counted versions from those of a clock.
+	firstClockVersion = 1 << 32
 	// lastClockVersion is the highest version that a clock yields, in the year 2144.
 	lastClockVersion = plainVersions / 2
 )
 
 // Next returns the document that Set would create, so that the caller can save it first.
 func (c *Core) Next(now time.Time, text string) Document {
-	d := Document{Version: c.nextVersion(now), Author: c.cfg.Name, Text: text, Time: now, Adopted: now}
+	d := Document{Version: c.nextVersion(now), Author: c.cfg.Name, Text: text, Time: now, Number: c.doc.Number + 1, Adopted: now}
 	d.Knew = slices.Clone(c.doc.Knew)
 	if d.Knew == nil && c.doc.Version > 0 { // there is no telling what an earlier release knew
 		d.Knew = []Known{{Version: c.doc.Version}}
@@ -41,6 +43,17 @@ func (c *Core) nextVersion(now time.Time) uint64 {
 		return c.doc.Version + 1
 	}
 	return c.doc.Version + max(ticks(c.doc.Adopted), 1)
+}
+
+// numberOf returns the Number of a document that replaces the present one. Earlier releases drop it, and count in the version.
+func (c *Core) numberOf(d Document) uint64 {
+	switch {
+	case d.Number != 0:
+		return d.Number
+	case d.Version < firstClockVersion:
+		return d.Version
+	}
+	return c.doc.Number + 1
 }
 
 // condensed keeps the highest version of each author. Beyond maxKnown authors, one entry for all replaces the oldest.
@@ -78,7 +91,7 @@ func (d *Document) overrules(lost Command) bool {
 // weigh keeps the newer of d and the present document, and notes if the other is overruled.
 func (c *Core) weigh(d Document, fx *Effects) {
 	if d.newer(&c.doc) {
-		d.Adopted = c.now
+		d.Number, d.Adopted = c.numberOf(d), c.now
 		d.Overruled = slices.DeleteFunc(slices.Clone(c.doc.Overruled), func(o Command) bool { return !d.overrules(o) })
 		c.doc, d = d, c.doc
 		fx.Save = new(c.doc)

@@ -118,4 +118,7 @@ func TestDocumentsOfEarlierReleases(t *testing.T) {
 		t.Errorf("a peer without a clock refuses version %d", next)
 	}
 	w.expect(fmt.Sprint("old ", next))
+	if d := w.saved[peerName(2)]; d.Number != 9 {
+		t.Errorf("the ninth command has the number %d", d.Number)
+	}
 }

@@ -96,10 +96,11 @@ func (x *WireMessage) GetDigest() *WireDigest {
 type WireDocument struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	Author        []byte                 `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"` // peer name
-	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`     // empty if the policy was cleared
-	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`    // when it was set, in seconds since 1970; it does not decide which document wins
-	Knew          []*WireKnown           `protobuf:"bytes,5,rep,name=knew,proto3" json:"knew,omitempty"`     // what its author knew; earlier releases neither send nor pass it on
+	Author        []byte                 `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`  // peer name
+	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`      // empty if the policy was cleared
+	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`     // when it was set, in seconds since 1970; it does not decide which document wins
+	Knew          []*WireKnown           `protobuf:"bytes,5,rep,name=knew,proto3" json:"knew,omitempty"`      // what its author knew; earlier releases neither send nor pass it on
+	Number        uint64                 `protobuf:"varint,6,opt,name=number,proto3" json:"number,omitempty"` // counts commands, for display only; like knew, it may be missing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +168,13 @@ func (x *WireDocument) GetKnew() []*WireKnown {
 		return x.Knew
 	}
 	return nil
+}
+
+func (x *WireDocument) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
 }
 
 // WireKnown stands for the documents of an author up to a version.
@@ -667,13 +675,14 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\bdocument\x18\x01 \x01(\v2\x1d.weave.policy.v1.WireDocumentR\bdocument\x120\n" +
 	"\x05delta\x18\x02 \x01(\v2\x1a.weave.policy.v1.WireDeltaR\x05delta\x12*\n" +
 	"\x03ask\x18\x03 \x01(\v2\x18.weave.policy.v1.WireAskR\x03ask\x123\n" +
-	"\x06digest\x18\x04 \x01(\v2\x1b.weave.policy.v1.WireDigestR\x06digest\"\x98\x01\n" +
+	"\x06digest\x18\x04 \x01(\v2\x1b.weave.policy.v1.WireDigestR\x06digest\"\xb0\x01\n" +
 	"\fWireDocument\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\fR\x06author\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x12.\n" +
-	"\x04knew\x18\x05 \x03(\v2\x1a.weave.policy.v1.WireKnownR\x04knew\"=\n" +
+	"\x04knew\x18\x05 \x03(\v2\x1a.weave.policy.v1.WireKnownR\x04knew\x12\x16\n" +
+	"\x06number\x18\x06 \x01(\x04R\x06number\"=\n" +
 	"\tWireKnown\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\fR\x06author\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\"\xda\x01\n" +

@@ -16,7 +16,7 @@ import (
 const hashFactor = 0x100000001b3
 
 func (d *Document) wire() *WireDocument {
-	w := &WireDocument{Version: d.Version, Author: d.Author[:], Text: d.Text, Time: d.Time.Unix()}
+	w := &WireDocument{Version: d.Version, Author: d.Author[:], Text: d.Text, Time: d.Time.Unix(), Number: d.Number}
 	for _, k := range d.Knew {
 		w.Knew = append(w.Knew, &WireKnown{Author: k.Author[:], Version: k.Version})
 	}
@@ -64,7 +64,7 @@ func (c *Core) merge(w *WireDocument, fx *Effects) error {
 	if err != nil || !c.plausible(w.Version) || len(w.Text) > MaxText || len(w.Knew) > maxKnown {
 		return fmt.Errorf("%w: document %d", gossip.ErrMessage, w.Version)
 	}
-	d := Document{Version: w.Version, Author: author, Text: w.Text, Time: time.Unix(w.Time, 0)}
+	d := Document{Version: w.Version, Author: author, Text: w.Text, Time: time.Unix(w.Time, 0), Number: w.Number}
 	for _, k := range w.Knew {
 		if len(k.Author) != len(author) || k.Version > d.Version {
 			return fmt.Errorf("%w: what document %d knew", gossip.ErrMessage, w.Version)

@@ -71,7 +71,7 @@ func (l *Loop) ask(ctx context.Context, in any) (policyReply, error) {
 // Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.
 func (l *Loop) Show() api.PolicyStatus {
 	d := l.core.Document()
-	s := api.PolicyStatus{Version: d.Version, Text: d.Text, Fault: l.fault, Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
+	s := api.PolicyStatus{Version: d.Number, Text: d.Text, Fault: l.fault, Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
 	if d.Version > 0 {
 		s.Author, s.SetAt = l.peerName(d.Author), d.Time
 	}
@@ -137,7 +137,7 @@ func (l *Loop) counts() map[string]runtime.PolicyCount {
 
 // command converts a command for the API.
 func (l *Loop) command(c policy.Command) api.PolicyCommand {
-	return api.PolicyCommand{Version: c.Version, Author: l.peerName(c.Author), SetAt: c.Time, Cleared: c.Cleared}
+	return api.PolicyCommand{Author: l.peerName(c.Author), SetAt: c.Time, Cleared: c.Cleared}
 }
 
 // peerName formats a peer's name and nickname.

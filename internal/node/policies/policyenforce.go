@@ -38,7 +38,7 @@ func (l *Loop) applyDocument() {
 	}
 	l.due.save = time.Now().Add(policySaving)
 	l.noteResult(l.enforce())
-	l.log.Info("policy", "version", d.Version, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups))
+	l.log.Info("policy", "version", d.Number, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups))
 	l.Show()
 }
 
