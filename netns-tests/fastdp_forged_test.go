@@ -110,3 +110,13 @@ func TestFastdpPassesRouter(t *testing.T) {
 		return nil
 	})
 }
+
+// The daemon reaches a peer by UDP although NAT has given that peer the number of the kernel path's port.
+func TestFastdpPortOfPeer(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 2})
+	must(t, l.Hosts[1].NAT(vxlanPort))
+	launch(t, l.Hosts[0], "--host", l.Hosts[0].IP)
+	launch(t, l.Hosts[1], l.Hosts[0].IP)
+	shows(t, l.Hosts[0], settle, "established", fmt.Sprintf("direct %s:%d", l.Hosts[1].IP, vxlanPort))
+}

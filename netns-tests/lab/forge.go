@@ -62,7 +62,7 @@ func (f *Forger) Send(peer *Host, v6 bool, payload func(way string) []byte) (way
 	} {
 		ways = append(ways, w.name)
 		failed := w.in.Do(func() error { return sendAs(w.from, netip.MustParseAddr(w.to), payload(w.name), w.hidden) })
-		if failed != nil && !errors.Is(failed, unix.EPERM) {
+		if failed != nil && !errors.Is(failed, unix.EPERM) && !errors.Is(failed, unix.EIO) { // EIO: older kernels cannot segment for IPsec
 			err = errors.Join(err, fmt.Errorf("%s: %w", w.name, failed))
 		}
 	}

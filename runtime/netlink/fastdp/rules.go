@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 
 	"github.com/google/nftables"
@@ -49,6 +50,7 @@ type ruleState struct {
 //		}
 //		chain postrouting {
 //			type filter hook postrouting priority srcnat + 100; policy accept;
+//			iifname != "weave-vx*" udp dport 6784 udp sport 6783 meta skuid 0 accept
 //			iifname != "weave-vx*" udp dport 6784 meta skuid >= 0 counter drop
 //			iifname != "weave-vx*" udp dport 6784 fib saddr type local counter drop
 //		}
@@ -64,9 +66,9 @@ type ruleState struct {
 //	}
 //
 // Peers trust this host's address, and IPsec encrypts whatever the host sends to their port. The chain postrouting therefore lets only the
-// VXLAN devices send there, and no socket or masqueraded container. It names no destination, because a peer listens on all of its
-// addresses. It reads no payload, because a sender can hide a datagram behind another one with UDP_SEGMENT. Packets that the host routes or
-// bridges for other machines pass, unless a container on a bridge has forged a peer's address.
+// VXLAN devices send there, and the daemon, because NAT may have given a peer that port. It names no destination, because a peer listens on
+// all of its addresses. It reads no payload, because a sender can hide a datagram behind another one with UDP_SEGMENT. Packets that the
+// host routes or bridges for other machines pass, unless a container on a bridge has forged a peer's address.
 //
 // If the host has any NAT, as for services and published ports, the kernel tracks connections. VXLAN gives each container flow its own
 // source port, so each would take a useless entry.
@@ -102,7 +104,12 @@ func (d *Devices) guardChains() []guardChain {
 	}
 	if !s.noSenders {
 		other := nft.Seq(nft.MetaIsNot(unix.NFT_META_IIFNAME, []byte(DevicePrefix(d.bridge))...), nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port))
-		postrouting = []nft.Expr{nft.Seq(other, nft.FromSocket(), nft.Count(), nft.Drop()), nft.Seq(other, nft.FromOwnAddress(), nft.Count(), nft.Drop())}
+		daemon := nft.Seq(nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, nft.U16(port-1)...), nft.MetaIs(unix.NFT_META_SKUID, nft.Native32(uint32(os.Geteuid()))...))
+		postrouting = []nft.Expr{
+			nft.Seq(other, daemon, nft.Accept()),
+			nft.Seq(other, nft.FromSocket(), nft.Count(), nft.Drop()),
+			nft.Seq(other, nft.FromOwnAddress(), nft.Count(), nft.Drop()),
+		}
 	}
 	return slices.DeleteFunc([]guardChain{
 		{"input", raw(nft.Input), input},
