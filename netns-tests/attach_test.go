@@ -186,3 +186,16 @@ func TestFullBridge(t *testing.T) {
 	}
 	refused(t, h, 1, "the bridge is full", "attach", c.Path())
 }
+
+// attach warns of options that have no effect.
+func TestAttachWarnsOfIdleOptions(t *testing.T) {
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	launch(t, h)
+	c, err := h.NewContainer()
+	must(t, err)
+	r := h.Weave("attach", "--mtu", "9000", "--add-host", "db:10.2.1.2", "10.2.1.1/24", c.Name)
+	if r.RC != 0 || !strings.Contains(h.Log(), "the MTU 9000 has no effect") || !strings.Contains(r.Stderr, "--add-host have no effect") {
+		t.Error(r)
+	}
+}

@@ -55,6 +55,14 @@ func (a Attachment) FitMTU(network int) int {
 	return min(a.MTU, network)
 }
 
+// MTUWarnings returns a warning if the attachment asks for a larger MTU than the network has.
+func (a Attachment) MTUWarnings(network int) []string {
+	if a.MTU <= network {
+		return nil
+	}
+	return []string{fmt.Sprintf("the MTU %d has no effect, because the network carries %d bytes: see --mtu of 'weave launch'", a.MTU, network)}
+}
+
 // ToDeprecate returns the addresses that programs should choose last (RFC 6724, sections 5 and 6): the automatic IPv6 addresses in beside.
 // A client that tries only IPv6 would otherwise miss a service that listens only on IPv4. It returns none if the user asked for another
 // IPv6 address, which would become the source of all packets.

@@ -47,6 +47,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	if err != nil {
 		return nil, err
 	}
+	lowered := a.MTUWarnings(h.MTU())
 	if a.MTU == 0 {
 		a.MTU = h.MTU()
 		if seen.Present {
@@ -68,7 +69,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	if a.Cached {
 		h.cacheFlows(inside.port, cmp.Or(a.MAC, seen.MAC))
 	}
-	return slices.Concat(unguarded, warnings, h.overlaps(fresh)), nil
+	return slices.Concat(lowered, unguarded, warnings, h.overlaps(fresh)), nil
 }
 
 // tolerance returns a function that turns the failure to add an IPv6 address into a warning, if the attachment also has an IPv4 one.

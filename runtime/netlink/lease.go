@@ -32,9 +32,9 @@ func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err err
 		host = h.parent.ns
 	}
 	free, port := l.Names()
-	leased := runtime.Attachment{Target: runtime.Target{Text: port, Port: port}, MAC: l.MAC, Addresses: l.Addresses, Guarded: l.Guarded}
+	leased := runtime.Attachment{Target: runtime.Target{Text: port, Port: port}, MAC: l.MAC, MTU: l.MTU, Addresses: l.Addresses, Guarded: l.Guarded}
 	warnings, restore := h.GuardAttached(leased, runtime.Seen{})
-	for _, w := range warnings {
+	for _, w := range append(warnings, leased.MTUWarnings(h.MTU())...) {
 		h.log.Warn(w, "endpoint", l.ID)
 	}
 	if host.HasLink(free) && h.ns.HasLink(port) {

@@ -54,6 +54,9 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		return api.AttachReply{}, err
 	}
 	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: cs.Names.Foreign(req.Names)}
+	if p.container == nil && (req.RewriteHosts || len(req.AddHosts) > 0) {
+		reply.Warnings = append(reply.Warnings, "--rewrite-hosts and --add-host have no effect: weave rewrites /etc/hosts only in an engine's container")
+	}
 	if req.WithoutDNS {
 		_, err := cs.Ports.RedirectDNS(ctx, p.target, nil)
 		return reply, err

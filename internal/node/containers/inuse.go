@@ -32,7 +32,7 @@ type inspection struct {
 }
 
 // inspect keeps the addresses that are on the bridge or its ports without a record from being allocated. Without a bridge there are none,
-// because interfaces end with the daemon. With onlyKnown set, it does nothing unless the last inspection found some.
+// because an interface without a record has no carrier. With onlyKnown set, it does nothing unless the last inspection found some.
 //
 // At the start it keeps all of them, because the state may be older than the interfaces. Those that appear later were added by other
 // programs. They count only if this host could allocate them, so that a container cannot take the addresses of other hosts.

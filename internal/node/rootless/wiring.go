@@ -114,7 +114,7 @@ func (h *Wiring) Attach(ctx context.Context, a runtime.Attachment) ([]string, er
 	if err != nil {
 		return nil, fmt.Errorf("attach %s: %w", a.Target, err)
 	}
-	return warnings, nil
+	return append(warnings, a.MTUWarnings(h.mtu)...), nil
 }
 
 func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, error) {
