@@ -120,8 +120,10 @@ func (h *Host) onlooker() string {
 	return cmp.Or(h.flows.cache.Onlooker(), h.Onlooker())
 }
 
-// updateSegmentFlows calls updateFlows for each segment, whose rules nobody watches.
-func (h *Host) updateSegmentFlows() {
+// CheckSegmentFlows switches the flow cache of each segment as its rules and programs require, whose changes nobody watches.
+func (h *Host) CheckSegmentFlows() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	for _, s := range h.segments {
 		s.mu.Lock()
 		s.updateFlows()

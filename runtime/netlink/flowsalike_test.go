@@ -212,8 +212,7 @@ func TestFlowsBesideFilters(t *testing.T) {
 		return err
 	}))
 	for _, on := range []bool{false, true} {
-		_, err = h.Restore(t.Context(), nil)
-		if must(t, err); r.skips(flowFrame(false, unix.IPPROTO_UDP, 0)) != on {
+		if h.CheckSegmentFlows(); r.skips(flowFrame(false, unix.IPPROTO_UDP, 0)) != on {
 			t.Errorf("the flow skips the bridge: %v", !on)
 		}
 		must(t, theirs.Close())

@@ -43,7 +43,6 @@ func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]stri
 		did, errs = append(did, more...), append(errs, err)
 	}
 	h.updateFlows()
-	h.updateSegmentFlows()
 	return did, errors.Join(append(errs, h.restoreSites())...)
 }
 

@@ -281,6 +281,7 @@ func (ps *Ports) Restore(ctx context.Context, host *netlink.Host, what netlink.D
 		}
 	}
 	if what.All {
+		host.CheckSegmentFlows()
 		for _, p := range ps.list {
 			add(p)
 		}

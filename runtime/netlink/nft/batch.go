@@ -30,7 +30,9 @@ type Table struct {
 }
 
 // Compare orders tables by family and name.
-func (t Table) Compare(o Table) int { return cmp.Or(cmp.Compare(t.Family, o.Family), cmp.Compare(t.Name, o.Name)) }
+func (t Table) Compare(o Table) int {
+	return cmp.Or(cmp.Compare(t.Family, o.Family), cmp.Compare(t.Name, o.Name))
+}
 
 // Hook is the place of a base chain in the packet's way.
 type Hook struct {

@@ -135,7 +135,9 @@ const metaIifKind = 26
 func FromKind(kind string) Expr { return MetaIs(metaIifKind, IfName(kind)...) }
 
 // FromSocket matches packets that a program has sent by a socket of this namespace.
-func FromSocket() Expr { return Seq(Meta(unix.NFT_META_SKUID, R0), Compare(unix.NFT_CMP_GTE, R0, 0, 0, 0, 0)) }
+func FromSocket() Expr {
+	return Seq(Meta(unix.NFT_META_SKUID, R0), Compare(unix.NFT_CMP_GTE, R0, 0, 0, 0, 0))
+}
 
 // FromOwnAddress matches packets whose source address belongs to this namespace.
 func FromOwnAddress() Expr {
