@@ -28,7 +28,7 @@ import (
 //	}
 //
 // An accept in one chain does not stop another from dropping. The accepting rules are therefore also put at the head of every foreign
-// forward or input chain that drops by default. They are encoded as iptables would encode them, because iptables otherwise refuses to touch
+// forward or input chain that drops by default, but behind the jump to the administrator's DOCKER-USER. They are encoded as iptables would encode them, because iptables otherwise refuses to touch
 // its table. A comment marks weave's rules in all tables.
 const ruleAttempts = 3 // tries to read and change the rules while other programs change them too
 
@@ -42,6 +42,7 @@ type packetFilter struct {
 	runtime.PacketFilter
 	chains []*nftables.Chain  // parallel to Others
 	ours   [][]*nftables.Rule // weave's rules in each of them
+	behind []uint64           // handle of the rule that must stay ahead of them, or 0
 	ports  map[string]int     // use counts of the port chains, by name
 
 	warnings []string
@@ -151,7 +152,7 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 	fw.forwarded = fw.forwardings
 	for _, i := range repair.Others {
 		c := seen.chains[i]
-		err := fw.writeForeign(c, seen.ours[i], seen.Others[i].Wanted(rules))
+		err := fw.writeForeign(c, seen.ours[i], seen.behind[i], seen.Others[i].Wanted(rules))
 		if errors.Is(err, unix.EPERM) { // the table has the owner flag, so only its creator may change it
 			warnings = append(warnings, fmt.Sprintf("chain %s of the nftables table %s drops what passes the host or is for it, and the table belongs to "+
 				"another program, which has to let pass what comes from interface %s or goes there", c.Name, c.Table.Name, fw.bridge))
@@ -212,9 +213,20 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 		ours, theirs := fw.split(rules)
 		seen.Others = append(seen.Others, runtime.Chain{Place: place, Family: family, Closed: closed(c, theirs), Ours: fw.labels(ours)})
 		seen.chains, seen.ours = append(seen.chains, c), append(seen.ours, ours)
+		seen.behind = append(seen.behind, jumpToUsers(theirs))
 	}
 	fw.watched.Store(&watched)
 	return seen, nil
+}
+
+// jumpToUsers returns the handle of the first rule if it leads to the chain in which Docker's users filter, and otherwise 0. Docker moves
+// that rule to the head at every start.
+func jumpToUsers(rules []*nftables.Rule) uint64 {
+	jumps := func(e expr.Any) bool { v, ok := e.(*expr.Verdict); return ok && v.Chain == "DOCKER-USER" }
+	if len(rules) == 0 || !slices.ContainsFunc(rules[0].Exprs, jumps) {
+		return 0
+	}
+	return rules[0].Handle
 }
 
 // foreignPlace returns Foreign for a forward filter chain, ForeignInput for an input filter chain, and otherwise 0.
@@ -349,13 +361,13 @@ func (fw *Firewall) writeHooks(b *nft.Batch, rules []runtime.Rule) {
 }
 
 // writeForeign replaces weave's rules in a chain of another program.
-func (fw *Firewall) writeForeign(c *nftables.Chain, ours []*nftables.Rule, want []runtime.Rule) error {
+func (fw *Firewall) writeForeign(c *nftables.Chain, ours []*nftables.Rule, behind uint64, want []runtime.Rule) error {
 	b := tableOf(c).Batch()
 	for _, r := range ours {
 		b.DelRule(c.Name, r.Handle)
 	}
 	for _, r := range slices.Backward(want) { // each goes to the head
-		b.InsertRule(c.Name, fw.comment(r.Label), ruleExpr(r, c.Table.Family == nft.FamilyInet))
+		b.InsertRule(c.Name, behind, fw.comment(r.Label), ruleExpr(r, c.Table.Family == nft.FamilyInet))
 	}
 	return nft.Commit(fw.ns, b)
 }

@@ -72,6 +72,22 @@ var (
 	letPass = []expr.Any{&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept}}
 )
 
+// The administrator's rules in DOCKER-USER come before weave's, and Docker's own after them.
+func TestExposeBehindDockerUser(t *testing.T) {
+	h := host(t)
+	conn := library(t, h.ns)
+	conn.AddChain(&nftables.Chain{Table: conn.AddTable(&nftables.Table{Name: "filter", Family: nftables.TableFamilyIPv4}), Name: "DOCKER-USER"})
+	must(t, conn.Flush())
+	jump := []expr.Any{&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictJump, Chain: "DOCKER-USER"}}
+	c := stranger(t, h, nftables.TableFamilyIPv4, "filter", "FORWARD", nftables.ChainPolicyDrop, jump, letPass)
+	expose(t, h, "10.2.1.10/24")
+	rules, err := conn.GetRules(c.Table, c)
+	must(t, err)
+	if got := h.labels(rules); !slices.Equal(got, []string{"", "within", "from 10.2.1.0/24", "to 10.2.1.0/24", ""}) {
+		t.Errorf("the chain has %q", got)
+	}
+}
+
 // Chains that drop by policy or by their last rule get weave's rules, and other chains are left alone. A reset restores all of them.
 func TestExposeBesideOthers(t *testing.T) {
 	h := host(t)

@@ -176,20 +176,29 @@ func (b *Batch) DelChain(name string) {
 }
 
 // Rule appends a rule to a chain.
-func (b *Batch) Rule(chain string, parts ...Expr) { b.rule(unix.NLM_F_APPEND, chain, "", parts) }
+func (b *Batch) Rule(chain string, parts ...Expr) { b.rule(unix.NLM_F_APPEND, chain, 0, "", parts) }
 
 // CommentedRule appends a rule with a comment.
 func (b *Batch) CommentedRule(chain, comment string, parts ...Expr) {
-	b.rule(unix.NLM_F_APPEND, chain, comment, parts)
+	b.rule(unix.NLM_F_APPEND, chain, 0, comment, parts)
 }
 
-// InsertRule puts a rule with a comment at the head of a chain.
-func (b *Batch) InsertRule(chain, comment string, parts ...Expr) { b.rule(0, chain, comment, parts) }
+// InsertRule puts a rule with a comment behind the rule with a handle, or at the head of the chain if that is 0.
+func (b *Batch) InsertRule(chain string, behind uint64, comment string, parts ...Expr) {
+	if behind == 0 {
+		b.rule(0, chain, 0, comment, parts)
+	} else {
+		b.rule(unix.NLM_F_APPEND, chain, behind, comment, parts)
+	}
+}
 
-func (b *Batch) rule(flags mnl.HeaderFlags, chain, comment string, parts []Expr) {
+func (b *Batch) rule(flags mnl.HeaderFlags, chain string, position uint64, comment string, parts []Expr) {
 	b.add(unix.NFT_MSG_NEWRULE, mnl.Create|flags, func(a *attrs) {
 		var proto uint32 // of an iptables match
 		a.text(unix.NFTA_RULE_CHAIN, chain)
+		if position != 0 {
+			a.u64(unix.NFTA_RULE_POSITION, position)
+		}
 		a.nest(unix.NFTA_RULE_EXPRESSIONS, func() {
 			for _, e := range Seq(parts...) {
 				b.err = cmp.Or(b.err, a.expr(b.Table.Family, e))
