@@ -202,7 +202,9 @@ func TestHotSwap(t *testing.T) {
 	resolves(t, c1, "foo.sub.weave.local.", "10.2.1.9")
 	run(t, h, "dns-remove", "10.2.1.9", "-h", "foo.sub.weave.local")
 	resolves(t, c1, "foo.sub.weave.local.")
-	run(t, h, "dns-add", "10.2.1.9", "-h", "elsewhere.example.com") // silently ignored
+	if r := h.Weave("dns-add", "10.2.1.9", "-h", "elsewhere.example.com"); r.RC != 0 || !strings.Contains(r.Stderr, "is not registered") {
+		t.Error(r)
+	}
 	if out := run(t, h, "status", "dns"); out != "" {
 		t.Errorf("status dns prints %q", out)
 	}

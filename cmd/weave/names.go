@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/spelling"
 )
 
 // lookupTimeout is longer than the daemon's timeout for upstream name servers.
@@ -69,7 +70,16 @@ func (inv *invocation) dnsAdd(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return inv.client().AddNames(c.Context, form)
+	if err := inv.client().AddNames(c.Context, form); err != nil {
+		return err
+	}
+	// The route ignores a name outside the domain, as Weave Net's did.
+	if name := strings.TrimSuffix(c.String("h"), "."); strings.Contains(name, ".") {
+		if _, domain, _ := inv.nameServer(c.Context); domain != "" && !strings.HasSuffix(strings.ToLower("."+name+"."), strings.ToLower("."+domain)) {
+			inv.warn("%s", spelling.Explain(fmt.Sprintf("the name %s is not registered: names of this network end in %s", name, domain), name))
+		}
+	}
+	return nil
 }
 
 func (inv *invocation) dnsRemove(c *cli.Context) error {
