@@ -203,7 +203,7 @@ func RenderSpaceCheck(r Report) string {
 			faulty = append(faulty, text+": "+u.Fault)
 		}
 	}
-	list("Addresses on interfaces without a record, not allocated while they are there (attach or restart their containers):", kept)
+	list("Addresses on interfaces without a record, not allocated while they are there (restart their containers, or repeat the attach):", kept)
 	list("Addresses on interfaces that contradict the records (detach or restart their containers):", faulty)
 	list("Disagreements:", i.Disagreements)
 	if len(twice)+len(strays)+len(i.Disagreements) > 0 {
