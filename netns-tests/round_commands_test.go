@@ -218,7 +218,7 @@ docker commit -c 'ENTRYPOINT ["echo"]' -c 'CMD ["changed"]' origin localhost/cha
 direct run --rm --network none localhost/changed
 docker rm origin`},
 	{name: "inspect", lines: `
-docker run -d --name shown --restart unless-stopped --user 3:4 -w /tmp -l a=b -l weave.test= --memory 64m --tmpfs /scratch -v named:/data:ro -p 127.0.0.1:8099:80 localhost/sleeps
+docker run -d --name shown --restart unless-stopped --user 3:4 -w /tmp -l a=b -l example.test= --memory 64m --tmpfs /scratch -v named:/data:ro -p 127.0.0.1:8099:80 localhost/sleeps
 docker inspect -f '{{.Name}} {{.State.Status}} {{.State.Running}} {{.State.ExitCode}} {{.Config.Image}} {{.Driver}}' shown
 docker inspect -f '{{json .Config.Labels}} {{.Config.User}} {{.Config.WorkingDir}} {{json .Config.Cmd}} {{.Config.Tty}}' shown
 docker inspect -f '{{.HostConfig.RestartPolicy.Name}} {{.HostConfig.NetworkMode}} {{.HostConfig.Memory}} {{json .HostConfig.PortBindings}} {{json .HostConfig.Tmpfs}}' shown
@@ -226,8 +226,8 @@ docker inspect -f '{{range .Mounts}}{{if ne .Destination "/w"}}{{.Type}} {{.Name
 docker inspect -f '{{json .Config.Entrypoint}} {{.Path}} {{json .Args}}' shown
 docker inspect -f '{{range $k, $v := .NetworkSettings.Networks}}{{$k}} {{$v.IPAddress}} {{end}}{{json .NetworkSettings.Ports}}' shown
 docker inspect -f '{{.Config.Hostname}}' shown
-docker ps --filter label=weave.test --format '{{.Names}} {{.Image}} {{.Ports}} {{.Label "a"}} {{.Status}}'
-docker ps --filter label=weave.test --format '{{.Command}}'
+docker ps --filter label=example.test --format '{{.Names}} {{.Image}} {{.Ports}} {{.Label "a"}} {{.Status}}'
+docker ps --filter label=example.test --format '{{.Command}}'
 docker port shown
 docker top shown -o pid,args | grep -o 'sh -c.*'
 docker rm -f shown

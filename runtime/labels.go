@@ -28,7 +28,7 @@ func IgnoredSettings(c Container, all bool) (why []string) {
 	for _, key := range slices.Sorted(maps.Keys(c.Labels)) {
 		plain := strings.ToLower(strings.TrimSpace(spelling.Plain(key)))
 		if !slices.Contains(ownLabels, key) && (strings.HasPrefix(plain, LabelAttach+".") || slices.Contains(ownLabels, dotted.Replace(plain))) {
-			ignored("label %q: %s", key, spelling.Advice(key, ownLabels))
+			ignored("label %q: %s", key, labelAdvice(key))
 		}
 	}
 	for _, variable := range c.Env {
@@ -64,6 +64,18 @@ func IgnoredSettings(c Container, all bool) (why []string) {
 		}
 	}
 	return why
+}
+
+// labelAdvice is like spelling.Advice, but does not count the common prefix of weave's labels as a similarity.
+func labelAdvice(key string) string {
+	var rests []string
+	for _, label := range ownLabels[1:] {
+		rests = append(rests, strings.TrimPrefix(label, LabelAttach+"."))
+	}
+	if rest, ok := strings.CutPrefix(key, LabelAttach+"."); ok && spelling.Closest(rest, rests) == "" {
+		return "weave knows " + strings.Join(ownLabels, ", ")
+	}
+	return spelling.Advice(key, ownLabels)
 }
 
 // parseAttach parses the value of LabelAttach.

@@ -52,6 +52,7 @@ func TestIgnoredSettings(t *testing.T) {
 		{"weave=false weave.name=a", "", ""},
 		{"weave=true weave.cidr=net:default", "", ""},
 		{"weave.cdir=10.2.1.1/24", "", `label "weave.cdir": did you mean weave.cidr?`},
+		{"weave.test=", "", `label "weave.test": weave knows weave, weave.cidr`},
 		{"weave_cidr=10.2.1.1/24", "", "did you mean weave.cidr?"},
 		{"Weave=true", "", "did you mean weave?"},
 		{"weave.dns=never", "", `label weave.dns="never": it is true or false`},
