@@ -149,7 +149,7 @@ func (s settings) doubts() (all []config.Doubt) {
 	return all
 }
 
-// readPasswords returns the lines of a password file, or of standard input for "-", that are not blank. It fails if there is none.
+// readPasswords returns the non-blank lines of a password file. The path "-" means standard input. A blank file is an error.
 func readPasswords(c *cli.Context, path string) ([]string, error) {
 	raw, err := readInput(path, maxPasswordFile)
 	if err != nil {

@@ -108,7 +108,7 @@ func (own OwnNames) RefuseBrowser(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// fromBrowser reports whether a request has a header that browsers send and monitoring systems and Docker's clients do not.
+// fromBrowser reports whether a request has a header typical of browsers. Monitoring systems and Docker's clients omit these headers.
 func fromBrowser(r *http.Request) bool {
 	return r.Header["Origin"] != nil || r.Header["Accept-Language"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 }

@@ -49,8 +49,8 @@ func Advice(word string, known []string) string {
 	return "weave knows " + strings.Join(known, ", ")
 }
 
-// Lookalike describes the first character of text that looks like ASCII but is not, and says what to type instead. It returns "" if there
-// is none. Letters of other languages do not count.
+// Lookalike describes the first character of text that looks like ASCII but is not, and says what to type instead. It returns "" for
+// plain text, and ignores letters of other languages.
 func Lookalike(text string) string {
 	for _, r := range text {
 		switch ascii, name := imitated(r); {

@@ -64,7 +64,7 @@ func openDatabase(path string, timeout time.Duration, readOnly bool) (*database,
 // unfinished is the suffix of a state file while it is being created.
 const unfinished = ".new"
 
-// create creates the file at path if there is none. The file appears complete or not at all, so an empty or short one is always damaged.
+// create creates a missing state file atomically. An empty or short file therefore always means damage.
 func create(path string) error {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {

@@ -133,7 +133,7 @@ var (
 )
 
 // notByFlow returns the name of the first part of a rule that may treat two frames of one flow differently, or that changes or records a
-// frame. It returns "" if there is none. A counter passes beside a verdict, because iptables gives every rule one.
+// frame. It returns "" for a rule that judges by flow. It allows a counter before a verdict, because iptables adds one to every rule.
 func notByFlow(rule []nft.RawExpr, untracked bool) string {
 	for i, e := range rule {
 		name, ok := e.Name, false

@@ -52,8 +52,8 @@ func attach(index int, hook ebpf.AttachType, p *ebpf.Program) error {
 	return nil
 }
 
-// Onlooker names a port at which another program filters incoming frames, which the cache would lead past that filter. It returns "" if
-// there is none. It forgets the ports that are gone.
+// Onlooker names a port on which another program filters incoming frames, or returns "". Cached frames would bypass that filter.
+// Onlooker also forgets deleted ports.
 func (c *Cache) Onlooker() (why string) {
 	qdiscs, err := ingressQdiscs(c.ns)
 	if err != nil {
