@@ -119,7 +119,7 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 			}
 		}
 		c.Aliases = e.Aliases
-		if err := cs.Names.Register(ctx, c.ID, cs.Names.Qualify(cs.namesOf(c)), p.Addresses); err != nil {
+		if err := cs.register(ctx, c.ID, &c, cs.namesOf(c), p.Addresses); err != nil {
 			return err
 		}
 	}

@@ -238,13 +238,11 @@ func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
 
 // resync processes the events that were missed while the engine was disconnected. It compares the running containers with the records.
 func (es *Engines) resync(ctx context.Context, e *engine, running []runtime.Container) {
+	es.cs.noteRunning(e, running)
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
 		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.joinWithRetry(ctx, e, c) })
-	}
-	if e.Name == config.EngineDocker {
-		es.cs.local.keep(alive)
 	}
 	for _, id := range es.cs.containersOf(e.Name) {
 		if alive[id] {

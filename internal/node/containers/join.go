@@ -164,7 +164,7 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 		r.Owner, r.Name, r.Labels = p.owner, p.container.Name, p.container.Labels
 		cs.saveRecord(p.container.ID, *r)
 	}
-	return cs.Names.Register(ctx, p.nameOwner, cs.Names.Qualify(r.Names), cs.Cfg.Addresses.Dual(r.Places.Addresses()))
+	return cs.register(ctx, p.nameOwner, p.container, r.Names, cs.Cfg.Addresses.Dual(r.Places.Addresses()))
 }
 
 // attach creates a namespace's interface, or adds to an existing one.

@@ -32,6 +32,19 @@ func (cs *Containers) noteLocalNames(c runtime.Container) {
 	cs.local.set(c.ID, networks)
 }
 
+// noteRunning replaces all local names by those of an engine's running containers.
+func (cs *Containers) noteRunning(e *engine, running []runtime.Container) {
+	if e.Name != config.EngineDocker {
+		return
+	}
+	alive := map[string]bool{}
+	for _, c := range running {
+		alive[c.ID] = true
+		cs.noteLocalNames(c)
+	}
+	cs.local.keep(alive)
+}
+
 // set replaces a container's names.
 func (l *localNames) set(id string, networks map[string][]string) {
 	l.mu.Lock()

@@ -32,6 +32,11 @@ func (cs *Containers) Alive() func(owner string) bool {
 	}
 }
 
+// register registers an owner's names for its addresses. c is nil for a plain namespace.
+func (cs *Containers) register(ctx context.Context, owner string, _ *runtime.Container, names []string, list []netip.Prefix) error {
+	return cs.Names.Register(ctx, owner, cs.Names.Qualify(names), list)
+}
+
 // hostName returns the host name of a target if that name has a domain.
 func hostName(target string) []string {
 	host, err := netlink.Hostname(target)

@@ -51,7 +51,7 @@ func (cs *Containers) JoinPort(ctx context.Context, p ports.Port, req api.Endpoi
 	if err := cs.Bridge.AddRoutes(p.Target, req.Interface, routes); err != nil || req.NoNames {
 		return err
 	}
-	return cs.Names.Register(ctx, p.ID, cs.Names.Qualify(cs.namesOf(c)), p.Addresses)
+	return cs.register(ctx, p.ID, &c, cs.namesOf(c), p.Addresses)
 }
 
 // AdoptMAC implements endpoints.Wiring.

@@ -76,15 +76,6 @@ func (l *Loop) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// newServer returns a server for the clients in a segment.
-func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
-	cfg := server.Config{Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Log: l.Log}
-	if l.Visible != nil {
-		cfg.Visible = func(client, a netip.Addr) bool { return l.Visible(segment, client.Unmap(), a) }
-	}
-	return server.New(cfg)
-}
-
 // listenEverywhere listens on all addresses of the host. The bridge gets separate sockets, which distinguish containers from other clients.
 func (l *Loop) listenEverywhere(ctx context.Context) error {
 	var alone listening // probe first: the real sockets share their port and would not detect another server

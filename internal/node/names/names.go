@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,6 +35,7 @@ type Loop struct {
 	// Changed is called with the owner IDs whose names have changed. It must not block.
 	Changed func(ownerIDs ...string)
 
+	known     atomic.Bool
 	upstreams *server.Upstreams
 	listening
 }
@@ -79,6 +81,7 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 		Step: step, Deadline: core.Deadline, Look: l.look, Tick: dns.Tick{},
 		Message: func(from peer.Name, data []byte) dns.Input { return dns.Message{From: from, Data: data} },
 	}, host.Mesh, peer.ChannelDNS, host.Store)
+	l.known.Store(true)
 	l.Feed(dns.Tick{}) // publishes the first view
 	return l, l.open(ctx)
 }
@@ -97,6 +100,9 @@ func (l *Loop) Run(ctx context.Context) error {
 	})
 	return g.Wait()
 }
+
+// Known reports whether the catalogue is complete enough to deny a name. That is soon after the start, and for good.
+func (l *Loop) Known() bool { return l.known.Load() }
 
 // look returns a Reachable input if the reachable peers have changed.
 func (l *Loop) look() []dns.Input {

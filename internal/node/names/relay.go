@@ -90,3 +90,12 @@ func (l *Loop) sees(c Client, a netip.Addr) bool {
 	}
 	return false
 }
+
+// newServer returns a server for the clients in a segment.
+func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
+	cfg := server.Config{Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Log: l.Log}
+	if l.Visible != nil {
+		cfg.Visible = func(client, a netip.Addr) bool { return l.Visible(segment, client.Unmap(), a) }
+	}
+	return server.New(cfg)
+}

@@ -1,0 +1,44 @@
+package dns
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"weave.example/weave/peer/gossip"
+)
+
+// sizeOf returns the bytes that a record counts against its origin's limit.
+func sizeOf(r *Record) int { return 32 + len(r.Name) + len(r.OwnerID) + 16*len(r.Services) }
+
+// sameValue reports whether two records with one key are equal.
+func sameValue(a, b *Record) bool { return a.Name == b.Name && slices.Equal(a.Services, b.Services) }
+
+func writeEntry(e entry) []byte {
+	r := e.Value
+	w := &WireEntry{Name: r.Name, Ident: r.OwnerID, Address: r.Addr.AsSlice(), Version: e.Version, Dead: e.Removed}
+	for _, s := range r.Services {
+		w.Services = append(w.Services, &WireService{Name: s.Name, Proto: s.Proto, Port: uint32(s.Port)})
+	}
+	return gossip.MarshalProto(w)
+}
+
+// readEntry decodes and validates an entry from another peer.
+func (c *Core) readEntry(data []byte) (entry, error) {
+	var w WireEntry
+	if err := proto.Unmarshal(data, &w); err != nil {
+		return entry{}, fmt.Errorf("%w: %w", gossip.ErrMessage, err)
+	}
+	r := &Record{Name: w.Name, OwnerID: w.Ident}
+	r.Addr, _ = netip.AddrFromSlice(w.Address) // check rejects an invalid address
+	for _, s := range w.Services {
+		// A port above 65535 becomes 0, which check rejects.
+		r.Services = append(r.Services, Service{Name: s.Name, Proto: s.Proto, Port: uint16(min(s.Port, 65536))})
+	}
+	if !c.cfg.Domain.Holds(Canonical(r.Name)) {
+		return entry{}, fmt.Errorf("%w: %q is not in %s", ErrRecord, r.Name, c.cfg.Domain)
+	}
+	return entry{Key: r.key(), Value: r, Version: w.Version, Removed: w.Dead}, r.check()
+}
