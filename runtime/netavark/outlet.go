@@ -89,7 +89,7 @@ func (c Caller) StateDir() string {
 			return c.flags[i+1]
 		}
 	}
-	return "/run/containers/networks"
+	return defaultStateDir
 }
 
 type (
