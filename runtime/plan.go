@@ -106,7 +106,7 @@ func (p *plan) create() {
 	}
 	p.add(Step{Op: CreateVeth, Namespace: p.ns, Link: p.host, Peer: p.inside, MAC: p.want.MAC, MTU: p.want.MTU})
 	p.seen = Seen{
-		Present: true, MAC: p.want.MAC, MTU: p.want.MTU, Filter: p.seen.Filter, Resolvers: p.seen.Resolvers, Port: Port{Present: true, MTU: p.want.MTU},
+		Present: true, MAC: p.want.MAC, MTU: p.want.MTU, Filter: p.seen.Filter, QueryRoute: p.seen.QueryRoute, Port: Port{Present: true, MTU: p.want.MTU},
 	}
 	// A bridge port needs no addresses, and must not send packets of its own.
 	p.add(Step{Op: Tune, Link: p.host, Key: "net/ipv6/conf/%/disable_ipv6", Value: "1"})
@@ -180,7 +180,7 @@ func (p *plan) inner() {
 	if w.Service && !s.Service {
 		p.add(Step{Op: AddRoute, Namespace: p.ns, Link: p.inside, Prefix: serviceRange})
 	}
-	p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), resolversText(w.Resolvers))
+	p.set(RouteQueries, p.ns, p.inside, onOff(s.QueryRoute), onOff(w.QueryRoute))
 	p.steps = append(p.steps, PlanSites(p.ns, p.inside, SitesFor(w.Addresses, w.Sites), s.Sites)...)
 	switch { // this route must be the last, because the wait shim waits for it
 	case w.MulticastRoute && !s.MulticastRoute:
@@ -225,7 +225,7 @@ func valueIn(deprecated []netip.Prefix, a netip.Prefix) string {
 // remove takes the interface apart in steps that can each be undone. The filter is removed last.
 func (p *plan) remove() {
 	s := p.seen
-	p.set(RedirectDNS, p.ns, p.inside, resolversText(s.Resolvers), "")
+	p.set(RouteQueries, p.ns, p.inside, onOff(s.QueryRoute), off)
 	if s.Present {
 		if s.MulticastRoute {
 			p.add(Step{Op: RemoveRoute, Namespace: p.ns, Link: p.inside, Prefix: multicast})

@@ -56,8 +56,7 @@ func TestGolden(t *testing.T) {
 	younger := older
 	younger.Deprecated = dual.Beside
 	asks, led := want("10.2.1.5/24"), attached("10.2.1.5/24")
-	asks.Resolvers = []netip.Addr{netip.MustParseAddr("192.168.1.1"), netip.MustParseAddr("192.168.1.2")}
-	led.Resolvers = asks.Resolvers
+	asks.QueryRoute, led.QueryRoute = true, true
 	orphan := Seen{Filter: FilterFor(prefixes("10.2.1.5/24"))}
 	cases := map[string]struct {
 		want Want
@@ -83,8 +82,8 @@ func TestGolden(t *testing.T) {
 		"attach-dual":            {Want{Bridge: bridge, Attachments: []Attachment{dual}}, State{Bridge: there}},
 		"still-preferred":        {Want{Bridge: bridge, Attachments: []Attachment{dual}}, State{Bridge: there, Seen: map[Identity]Seen{box: older}}},
 		"own-ipv6-later":         {Want{Bridge: bridge, Attachments: []Attachment{later}}, State{Bridge: there, Seen: map[Identity]Seen{box: younger}}},
-		"redirected":             {Want{Bridge: bridge, Attachments: []Attachment{asks}}, State{Bridge: there, Seen: map[Identity]Seen{box: attached("10.2.1.5/24")}}},
-		"redirected-no-more":     {Want{Bridge: bridge, Attachments: []Attachment{want()}}, State{Bridge: there, Seen: map[Identity]Seen{box: led}}},
+		"query-route":            {Want{Bridge: bridge, Attachments: []Attachment{asks}}, State{Bridge: there, Seen: map[Identity]Seen{box: attached("10.2.1.5/24")}}},
+		"query-route-no-more":    {Want{Bridge: bridge, Attachments: []Attachment{want()}}, State{Bridge: there, Seen: map[Identity]Seen{box: led}}},
 		"same-subnet":            {Want{Bridge: bridge, Attachments: []Attachment{want("10.2.1.5/24", "10.2.1.6/24")}}, State{Bridge: there, Seen: map[Identity]Seen{box: attached("10.2.1.5/24")}}},
 		"stale-port":             {Want{Bridge: bridge, Attachments: []Attachment{want("10.2.1.5/24")}}, State{Bridge: there, Seen: map[Identity]Seen{box: stale}}},
 	}
@@ -279,7 +278,7 @@ func fulfilled(t *rapid.T, a Attachment, s Seen) {
 // In a segment the interface has the segment's default name or a requested one, and the multicast filter is not touched.
 func TestPlanInSegment(t *testing.T) {
 	a := Attachment{Target: Target{ID: Identity{Dev: 4, Inode: 7}}, Segment: 12, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}}
-	others := Seen{Filter: FilterFor(a.Addresses), Resolvers: []netip.Addr{netip.MustParseAddr("10.9.9.9")}}
+	others := Seen{Filter: FilterFor(a.Addresses), QueryRoute: true}
 	check := func(steps []Step, name string) {
 		t.Helper()
 		if len(steps) == 0 {

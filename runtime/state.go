@@ -36,12 +36,15 @@ type Attachment struct {
 	MTU            int            // bytes; 0 is DefaultMTU
 	Guarded        bool           `json:"-"`          // it may use only its own MAC address and addresses
 	Cached         bool           `json:"-"`          // its busy flows may skip the bridge
-	Resolvers      []netip.Addr   `json:",omitempty"` // name servers whose queries weave gets first; see Relayed
+	Intercepted    bool           `json:",omitempty"` // weave gets the namespace's DNS queries first
+	QueryRoute     bool           `json:",omitempty"` // also those for servers to which the namespace has no route
 	Segment        uint16         `json:",omitempty"` // 0 is the common Ethernet; a namespace may be in several
 	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that were added automatically to IPv4 ones
 	Sites          []Site         `json:"-"`          // gets routes to these, see SitesFor
 	PortMTU        int            `json:"-"`          // a larger MTU for the port, because a bridge follows its smallest port
 	NoHairpin      bool           `json:",omitempty"` // the bridge sends no frame back out of its ingress port
+
+	Redirected []netip.Addr `json:"Resolvers,omitempty"` // name servers whose queries an earlier release has redirected
 }
 
 // Name returns the interface's name in the namespace.
@@ -95,10 +98,10 @@ type Seen struct {
 	Addresses      []netip.Prefix // without link-local ones
 	Deprecated     []netip.Prefix // those of Addresses that programs choose last
 	MulticastRoute bool
-	Service        bool         // there is a route to service addresses
-	Sites          []Site       // those that weave has added routes to
-	Filter         Filter       // exists independently of the interface
-	Resolvers      []netip.Addr // redirected name servers; exist independently of the interface
+	Service        bool   // there is a route to service addresses
+	Sites          []Site // those that weave has added routes to
+	Filter         Filter // exists independently of the interface
+	QueryRoute     bool   // exists independently of the interface
 	Port           Port
 }
 

@@ -47,9 +47,8 @@ const (
 	// FilterMulticast sets the multicast Filter for Link to Value. The filter belongs to the namespace and matches Link by name, so it can
 	// exist without Link. It is optional.
 	FilterMulticast
-	// RedirectDNS redirects the queries for the servers in Value, separated by commas, to weave's name server. It applies to Link's
-	// namespace, and is optional.
-	RedirectDNS
+	// RouteQueries switches the route for DNS queries to servers that have no other. It applies to Link's namespace, and is optional.
+	RouteQueries
 	// Tune writes Value to the sysctl Key, in which % stands for Link. It is optional. It is not undone, because an interface's sysctls
 	// vanish with it.
 	Tune
@@ -61,7 +60,7 @@ var opNames = [...]string{
 	CreateBridge: "create-bridge", DeleteBridge: "delete-bridge", CreateVeth: "create-veth", DeleteVeth: "delete-veth",
 	SetMAC: "set-mac", SetMTU: "set-mtu", JoinBridge: "join-bridge", Isolate: "isolate", OpenPort: "open-port", SetHairpin: "set-hairpin", SetUp: "set-up",
 	AddAddress: "add-address", RemoveAddress: "remove-address", SetPreferred: "set-preferred", AddRoute: "add-route", RemoveRoute: "remove-route",
-	AddSite: "add-site", RemoveSite: "remove-site", FilterMulticast: "filter-multicast", RedirectDNS: "redirect-dns", Tune: "tune", Announce: "announce",
+	AddSite: "add-site", RemoveSite: "remove-site", FilterMulticast: "filter-multicast", RouteQueries: "route-queries", Tune: "tune", Announce: "announce",
 }
 
 // Deprecated is the Value of addresses that programs choose last.
@@ -91,7 +90,7 @@ type Step struct {
 
 // Optional reports whether a plan continues if the step fails.
 func (s Step) Optional() bool {
-	return slices.Contains([]Op{Tune, Announce, FilterMulticast, RedirectDNS, Isolate, OpenPort, AddSite, RemoveSite}, s.Op)
+	return slices.Contains([]Op{Tune, Announce, FilterMulticast, RouteQueries, Isolate, OpenPort, AddSite, RemoveSite}, s.Op)
 }
 
 // opposites pairs the operations that undo each other.
@@ -102,7 +101,7 @@ var opposites = map[Op]Op{
 
 // replaces reports whether the operation replaces Was by Value.
 func (o Op) replaces() bool {
-	return slices.Contains([]Op{SetMAC, SetMTU, JoinBridge, SetHairpin, SetUp, SetPreferred, FilterMulticast, RedirectDNS}, o)
+	return slices.Contains([]Op{SetMAC, SetMTU, JoinBridge, SetHairpin, SetUp, SetPreferred, FilterMulticast, RouteQueries}, o)
 }
 
 // Undo returns the step that reverts s, or false if there is nothing to revert.

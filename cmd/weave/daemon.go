@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime/sandbox"
 )
 
 // daemon runs node.Run in this process until it is stopped. A supervised daemon writes the log file. One in the foreground logs to stderr,
@@ -61,7 +62,7 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	}
 	log := newLogger(out, opts.Level)
 	cfg := opts.Node
-	cfg.Log, cfg.Instance = log, instance
+	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
 	left := make(chan struct{}, 1)
 	cfg.LeavesNetworks = func() { left <- struct{}{} }
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)

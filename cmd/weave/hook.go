@@ -118,7 +118,7 @@ func (inv *invocation) sharedNetworkReply(ctx context.Context, h *hookContainer)
 	}
 	reply, err := inv.client().Hook(ctx, h.request)
 	if err != nil && !errors.Is(err, api.ErrNotRunning) {
-		inv.reportTrouble(h, "its resolv.conf does not name weave's name server: "+err.Error())
+		inv.reportTrouble(h, "its resolv.conf lacks weave's domain: "+err.Error())
 	}
 	return reply
 }

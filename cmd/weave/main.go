@@ -10,6 +10,7 @@ import (
 
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/runtime/shim"
 )
@@ -22,8 +23,8 @@ func main() {
 	if name := filepath.Base(os.Args[0]); name == cniNet || name == cniIPAM {
 		os.Exit(cniMain(context.Background(), name, os.Stdin, os.Stdout))
 	}
-	if len(os.Args) == 2 && os.Args[1] == rootless.InsideVerb {
-		os.Exit(inside())
+	if len(os.Args) == 2 && children[os.Args[1]] != nil {
+		os.Exit(child(children[os.Args[1]]))
 	}
 	os.Exit(mainWith(node.Run, node.Reset))
 }
@@ -33,9 +34,12 @@ func main() {
 // sockets, because it shows those of the main thread.
 func keepMainThread() { runtime.LockOSThread() }
 
-// inside runs the daemon's child process in a container's namespaces, and returns the exit code.
-func inside() int {
-	if err := rootless.Inside(); err != nil {
+// children are the main functions of the daemon's child processes, by verb.
+var children = map[string]func() error{rootless.InsideVerb: rootless.Inside, names.KeepVerb: names.Keep}
+
+// child runs one of them, and returns the exit code.
+func child(run func() error) int {
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return codeFailed
 	}

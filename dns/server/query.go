@@ -79,6 +79,9 @@ func (q *query) parse(msg []byte) (f fate, code byte) {
 	return fateAnswer, 0
 }
 
+// recursive reports whether the query has the bit RD.
+func (q *query) recursive() bool { return q.head[2]&1 != 0 }
+
 // readName converts the name after the header to canonical text. The first name of a message cannot be compressed.
 func (q *query) readName(msg []byte) (end int, ok bool) {
 	n, at := 0, headerLen

@@ -27,7 +27,11 @@ type Config struct {
 	Serves func(netip.Addr) bool
 	// Visible reports whether a client may see the address a in answers for the network's names. Nil allows all.
 	Visible func(client, a netip.Addr) bool
-	Log     *slog.Logger // nil disables logging
+	// Forwards reports whether upstream servers may be asked for a client. For other clients their names do not exist. Nil allows all.
+	Forwards func(client netip.Addr) bool
+	// Known reports whether the Index is complete. Until then queries wait that would be denied. Nil means that it is.
+	Known func() bool
+	Log   *slog.Logger // nil disables logging
 }
 
 // Limits.
@@ -108,13 +112,14 @@ type worker struct {
 	s       *Server
 	client  netip.Addr
 	visible func(client, a netip.Addr) bool // replaces Config.Visible, unless it is nil
+	sealed  bool                            // overrides Config.Forwards
 	q       query
 	out     []byte
 	order   [maxAddresses]uint16
 }
 
 // respond answers one message in at most limit bytes. A limit of 0 means the client's UDP size. If forward is true, the answer is not
-// cached and the caller must forward the query.
+// known yet and the caller must call finish.
 func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 	f, code := w.q.parse(msg)
 	switch f {
@@ -127,22 +132,32 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		return w.out, false
 	}
 	w.s.counters.queries.Add(1)
-	if limit == 0 {
-		limit = w.q.size
-	}
 	if w.q.qclass != classINET {
 		w.out = w.q.fail(w.out, rcodeRefused)
 		return w.out, false
 	}
-	all := w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype)
+	return w.resolve(w.q.name, limit)
+}
+
+// resolve is like respond for the parsed query, whose name stands for the given one.
+func (w *worker) resolve(name []byte, limit int) (out []byte, forward bool) {
+	cfg := &w.s.cfg
+	if limit == 0 {
+		limit = w.q.size
+	}
+	all := cfg.Index.Resolve(cfg.Domain, name, w.q.qtype)
 	a := w.filter(all, w.q.qtype)
-	if a.Verdict != all.Verdict { // hidden from the client, but names below it may exist
-		a.Verdict = w.s.cfg.Index.Absent(w.s.cfg.Domain, w.q.name)
+	if a.Verdict != all.Verdict { // hidden from the client, but other addresses or names below it may exist
+		if a.Verdict = dns.Nothing; !cfg.Index.Shows(cfg.Domain, string(name), w.sees) {
+			a.Verdict = cfg.Index.Absent(cfg.Domain, name)
+		}
 	}
 	switch {
-	case a.Verdict == dns.Forward:
+	case a.Verdict == dns.Forward && !w.sealed && (w.visible != nil || cfg.Forwards == nil || cfg.Forwards(w.client)):
 		return w.cached(limit)
-	case a.Verdict == dns.Unknown:
+	case a.Verdict == dns.Unknown && w.visible == nil && !w.s.known():
+		return nil, true
+	case a.Verdict == dns.Unknown || a.Verdict == dns.Forward:
 		w.out = w.q.negative(w.out, rcodeNXDomain, w.s.cfg.Domain, w.s.ttl)
 	case a.Verdict == dns.Nothing:
 		w.out = w.q.negative(w.out, 0, w.s.cfg.Domain, w.s.ttl)
@@ -152,6 +167,32 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		w.out = w.s.rare(&w.q, w.out, a, limit)
 	}
 	return w.out, false
+}
+
+// sees reports whether the client may see an address.
+func (w *worker) sees(a netip.Addr) bool {
+	if w.visible != nil {
+		return w.visible(w.client, a)
+	}
+	return w.s.cfg.Visible == nil || w.s.cfg.Visible(w.client, a)
+}
+
+func (s *Server) known() bool { return s.cfg.Known == nil || s.cfg.Known() }
+
+// finish returns the answer to a client's query for which respond had none.
+func (s *Server) finish(ctx context.Context, client netip.Addr, msg []byte, limit int) []byte {
+	var q query
+	q.parse(msg)
+	if s.cfg.Index.Resolve(s.cfg.Domain, q.name, q.qtype).Verdict == dns.Forward {
+		return s.forward(ctx, msg, limit)
+	}
+	await(ctx, s.known)
+	w := &worker{s: s, client: client}
+	w.q.parse(msg)
+	if out, forward := w.resolve(w.q.name, limit); !forward {
+		return out
+	}
+	return q.fail(nil, rcodeServFail)
 }
 
 // refuse builds the response for a client that is not served.
@@ -224,7 +265,7 @@ func (s *Server) servePackets(ctx context.Context, g *errgroup.Group, c net.Pack
 		msg, size, back := bytes.Clone(buf[:n]), w.q.size, from.keep()
 		g.Go(func() error {
 			defer s.waiting.give(back.ip())
-			p.write(s.forward(ctx, msg, size), back)
+			p.write(s.finish(ctx, back.ip(), msg, size), back)
 			return nil
 		})
 	}

@@ -42,6 +42,17 @@ func (s *Server) serveStreams(ctx context.Context, g *errgroup.Group, l net.List
 	}
 }
 
+// Accept calls serve on a new goroutine for each connection, until ctx ends or the listener is closed.
+func (s *Server) Accept(ctx context.Context, l net.Listener, serve func(net.Conn)) {
+	for {
+		if c, err := l.Accept(); err == nil {
+			go serve(c)
+		} else if !s.recovers(ctx, "accepting a connection failed", err) {
+			return
+		}
+	}
+}
+
 // serveStream answers the queries on one connection, possibly out of order, until the connection is idle.
 func (s *Server) serveStream(ctx context.Context, c net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
@@ -79,7 +90,7 @@ func (s *Server) serveStream(ctx context.Context, c net.Conn) {
 		}
 		waiting.Go(func() {
 			defer s.waiting.give(from)
-			if reply := s.forward(ctx, msg, maxMessage); reply != nil {
+			if reply := s.finish(ctx, from, msg, maxMessage); reply != nil {
 				send(reply)
 			}
 		})

@@ -99,6 +99,7 @@ type Endpoint struct {
 
 	NameServers []netip.Addr // empty if DNS is off
 	Search      []string     // domains
+	Intercepted bool         `json:",omitempty"` // weave gets the container's queries whichever server it asks
 }
 
 // EndpointList lists all live endpoints of an owner.

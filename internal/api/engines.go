@@ -87,8 +87,8 @@ type HookTrouble struct {
 
 // HookReply lists the changes to the container's files. The hook writes them itself, because rootless engines have their own mounts.
 type HookReply struct {
-	NameServer string       // for the container's resolv.conf; "" leaves the file unchanged
-	Domain     string       // search domain
+	NameServer string       // for the container's resolv.conf; "" keeps its servers
+	Domain     string       // search domain; "" leaves the file unchanged
 	Addresses  []netip.Addr `json:",omitempty"` // for its host name in /etc/hosts; empty leaves the file unchanged
 }
 

@@ -111,7 +111,7 @@ func (n *node) Stop() { n.stop() }
 // state file as it exits.
 func (n *node) Reset(context.Context) error {
 	n.resetting.Store(true)
-	n.ports.SuspendRedirects() // also in containers whose engine renamed the interface, which host.Reset cannot find
+	n.ports.StopIntercepting()
 	if n.bridge == nil {
 		n.ports.RemoveSegments()
 	}

@@ -11,7 +11,7 @@
 // The mesh loop never waits for the session loop, and the data plane waits for neither. The loops for addresses, names and policies
 // (package coreloop) receive messages from the mesh and never block it.
 //
-// The loops in the picture start before existing containers are taken over, and stop after ports.Ports.SuspendRedirects.
+// The loops in the picture start before existing containers are taken over, and stop after names.Loop.Bequeath.
 //
 // Only one Run may use a state directory and network namespace. Reset must be called only while no daemon runs.
 //

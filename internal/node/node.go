@@ -405,8 +405,11 @@ func (n *node) run(ctx context.Context) error {
 	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
 	err = n.serve(ctx, server)
 	if err == nil && carrying.Err() == nil && !n.resetting.Load() {
-		n.ports.SuspendRedirects()
+		if err := n.names.Bequeath(n.cfg.Program, n.cfg.Paths.Run); err != nil {
+			n.log.Warn("containers get no names of the network until weave runs again", "err", err)
+		}
 	}
+	n.ports.StopIntercepting()
 	stop()
 	return errors.Join(carriers.Wait(), err)
 }
@@ -457,6 +460,9 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 		spawn(ctx, g, "follow Kubernetes network policies", n.pods.Run)
 	}
 	g.Go(func() error {
+		done := n.names.Inherit(n.cfg.Paths.Run)
+		n.ports.StartIntercepting()
+		done()
 		n.ports.TakeOver(ctx)
 		n.watchInterfaces(ctx, g)
 		n.takeOver(ctx)

@@ -29,7 +29,7 @@ type wiring interface {
 func (n *node) openPorts(ctx context.Context) (err error) {
 	cfg := ports.Config{
 		Common: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(),
-		Guard: !n.cfg.AllowSpoof, Cache: !n.cfg.NoFlowCache, Names: n.cfg.Names.ServesContainers(),
+		Guard: !n.cfg.AllowSpoof, Cache: !n.cfg.NoFlowCache, Names: n.cfg.Names.Domain != "",
 		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}
 	if n.bridge != nil {

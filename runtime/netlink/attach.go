@@ -120,10 +120,10 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 		return err
 	}
 	if !seen.Present { // the filter may have outlived the interface
-		seen, addresses = runtime.Seen{Filter: seen.Filter, Resolvers: seen.Resolvers}, nil
+		seen, addresses = runtime.Seen{Filter: seen.Filter, QueryRoute: seen.QueryRoute}, nil
 	}
 	t.ID = inside.ID
-	want := runtime.Attachment{Target: t, Segment: h.segment, MTU: seen.MTU, PortMTU: seen.Port.MTU, MulticastRoute: seen.MulticastRoute, Resolvers: seen.Resolvers}
+	want := runtime.Attachment{Target: t, Segment: h.segment, MTU: seen.MTU, PortMTU: seen.Port.MTU, MulticastRoute: seen.MulticastRoute, QueryRoute: seen.QueryRoute}
 	want.Sites = seen.Sites
 	if addresses != nil {
 		want.Addresses = runtime.Remove(seen.Addresses, addresses)

@@ -14,50 +14,6 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-func (s *namespace) redirect(step runtime.Step) error {
-	was, err := runtime.ParseResolvers(step.Was)
-	if err != nil {
-		return err
-	}
-	want, err := runtime.ParseResolvers(step.Value)
-	if err != nil {
-		return err
-	}
-	link, err := s.LinkByName(step.Link)
-	gone := netns.IsGone(err)
-	if err != nil && !gone {
-		return err
-	}
-	if err := firewall.RedirectDNS(s.NS, was, want); err != nil || gone {
-		return err
-	}
-	return s.routeServers(was, want, link)
-}
-
-// routeServers adds a route through link to each redirected server that has none. Without a route, programs could not send a query.
-func (s *namespace) routeServers(was, want []netip.Addr, link vnl.Link) error {
-	route := func(a netip.Addr) *vnl.Route {
-		return &vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(netns.Single(a)), Scope: vnl.SCOPE_LINK}
-	}
-	for _, a := range was {
-		if a.IsLoopback() {
-			continue
-		}
-		if err := s.RouteDel(route(a)); err != nil && !errors.Is(err, unix.ESRCH) {
-			return fmt.Errorf("remove the route to %s: %w", a, err)
-		}
-	}
-	for _, a := range want {
-		if _, err := s.RouteGet(a.AsSlice()); err == nil {
-			continue
-		}
-		if err := s.RouteAdd(route(a)); err != nil && !errors.Is(err, unix.EEXIST) {
-			return fmt.Errorf("add a route to %s: %w", a, err)
-		}
-	}
-	return nil
-}
-
 // SetVirtualServices replaces the virtual services that a namespace can reach.
 func (h *Host) SetVirtualServices(t runtime.Target, services []runtime.VirtualService) error {
 	s, err := h.enter(t)

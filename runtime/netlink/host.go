@@ -301,7 +301,7 @@ func (h *Host) resetFilters(links []vnl.Link) {
 	}
 }
 
-// resetFilter removes the multicast filter and the DNS redirection from a namespace that has weave's interface.
+// resetFilter removes the multicast filter and the rules for DNS from a namespace that has weave's interface.
 func (h *Host) resetFilter(path string) error {
 	inside, err := h.enter(runtime.Target{Text: path, Path: path})
 	if err != nil {
@@ -312,8 +312,8 @@ func (h *Host) resetFilter(path string) error {
 	if err != nil || !seen.Present {
 		return err
 	}
-	if len(seen.Resolvers) > 0 {
-		err = firewall.RedirectDNS(inside.NS, nil, nil)
+	if err = firewall.EndRedirect(inside.NS); seen.QueryRoute {
+		err = errors.Join(err, inside.routeQueries(false))
 	}
 	if seen.Filter.On {
 		err = errors.Join(err, firewall.SetFilter(inside.NS, inside.inner, inside.mtu, runtime.Filter{}))

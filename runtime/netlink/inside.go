@@ -40,7 +40,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 				h.log.Debug("cannot remove the rules for shortcuts", "err", err)
 			}
 		}
-		seen = runtime.Seen{Filter: seen.Filter, Resolvers: seen.Resolvers}
+		seen = runtime.Seen{Filter: seen.Filter, QueryRoute: seen.QueryRoute}
 	} else if !seen.Present {
 		return nil, fmt.Errorf("there is no interface %s", a.Name())
 	}

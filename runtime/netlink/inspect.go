@@ -117,15 +117,15 @@ func (h *Host) inner(inside *namespace) (vnl.Link, error) {
 	return inside.LinkByIndex(port.Attrs().ParentIndex)
 }
 
-// observeRules reads the namespace's multicast filter and DNS redirection. It only logs a failure: on a kernel without nf_tables, the step
-// that changes them will report it.
+// observeRules reads the namespace's multicast filter and its route for queries. It only logs a failure: on a kernel without nf_tables, the
+// step that changes them will report it.
 func (h *Host) observeRules(inside *namespace, seen *runtime.Seen) {
 	var err error
 	if seen.Filter, err = firewall.Filter(inside.NS, inside.inner, inside.mtu); err != nil {
 		h.log.Debug("cannot read the multicast filter", "in", inside.ID, "err", err)
 	}
-	if seen.Resolvers, err = firewall.Resolvers(inside.NS); err != nil {
-		h.log.Debug("cannot read the DNS redirection", "in", inside.ID, "err", err)
+	if seen.QueryRoute, err = inside.routesQueries(); err != nil {
+		h.log.Debug("cannot read the route for queries", "in", inside.ID, "err", err)
 	}
 }
 

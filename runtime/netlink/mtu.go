@@ -63,7 +63,7 @@ func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error 
 		a.PortMTU = h.MTU()
 	}
 	a.Target.ID, a.MTU, a.Service, a.Segment = inside.ID, mtu, h.service.IsValid(), h.segment
-	a.Addresses, a.MulticastRoute, a.Resolvers, a.Sites = seen.Addresses, seen.MulticastRoute, seen.Resolvers, seen.Sites
+	a.Addresses, a.MulticastRoute, a.QueryRoute, a.Sites = seen.Addresses, seen.MulticastRoute, seen.QueryRoute, seen.Sites
 	if len(a.Addresses) == 0 {
 		return nil
 	}

@@ -85,6 +85,12 @@ func Deserted(t runtime.Target) bool {
 	return len(all) > 0 && !slices.ContainsFunc(append(threads, all...), inhabits)
 }
 
+// Unnamed reports whether a target's path no longer leads to its namespace.
+func Unnamed(t runtime.Target) bool {
+	id, err := netns.Stat(t.Path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && id != t.ID
+}
+
 // enter opens a target's namespace. It returns ErrNoTarget if the path now leads to another namespace than was resolved.
 func (h *Host) enter(t runtime.Target) (*namespace, error) {
 	s, err := openNamespace(t.Path)

@@ -42,8 +42,8 @@ func (h *Host) perform(
 			switch s.Op {
 			case runtime.FilterMulticast:
 				warnings = append(warnings, unfiltered(s, err))
-			case runtime.RedirectDNS:
-				warnings = append(warnings, fmt.Sprintf("%s %s: nf_tables of the kernel is needed to redirect its questions (%v)", s.Namespace, runtime.NamesUnknown, err))
+			case runtime.RouteQueries:
+				warnings = append(warnings, fmt.Sprintf("the route of %s for DNS queries was not changed: %v", s.Namespace, err))
 			case runtime.AddSite, runtime.RemoveSite:
 				if !noIPv6(err) { // the address has had its warning
 					warnings = append(warnings, fmt.Sprintf("the route to the site %s via %s was not changed: %v", s.Prefix, s.Value, err))
@@ -102,8 +102,8 @@ func (h *Host) step(ctx context.Context, s runtime.Step, inside *namespace) erro
 			return err
 		}
 		return firewall.SetFilter(at.NS, at.inner, at.mtu, want)
-	case runtime.RedirectDNS:
-		return at.redirect(s)
+	case runtime.RouteQueries:
+		return at.routeQueries(s.Value == "on")
 	}
 	link, err := at.LinkByName(s.Link)
 	if err != nil {

@@ -23,7 +23,7 @@ type creation struct {
 	config, host object
 	name         string
 	command      command
-	noDomain     bool // the container cannot have a domain name
+	engine       engineTraits
 }
 
 // command is what a container runs.
@@ -55,7 +55,9 @@ func (x *exchange) create(body []byte) ([]byte, *reply) {
 	if !request.Wanted {
 		return body, nil
 	}
-	cr.noDomain = x.cfg.DNS.IsValid() && (x.cfg.UserNamespace || !x.domains.possible(x.ctx, x.engine))
+	if x.cfg.DNS.IsValid() {
+		cr.engine = x.traits.of(x.ctx, x.engine)
+	}
 	changed, err := cr.rewrite(x.cfg, asked, img)
 	if errors.Is(err, errNoCommand) {
 		return body, nil // the engine reports the error

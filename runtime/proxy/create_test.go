@@ -57,6 +57,13 @@ func createGolden(t *testing.T, file string) {
 			if err := os.WriteFile(p.cfg.ResolvConf, []byte("domain old.example\nnameserver 10.1.1.1\nsearch "+value+"\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
+		case "unheard":
+			p.cfg.Unheard = func() bool { return true }
+		case "loopback":
+			p.cfg.ResolvConf, p.traits.old = filepath.Join(t.TempDir(), "resolv.conf"), value == "old"
+			if err := os.WriteFile(p.cfg.ResolvConf, []byte("nameserver 127.0.0.53\n"), 0o600); err != nil {
+				t.Fatal(err)
+			}
 		case "relabel":
 			p.cfg.Shim.Relabel = true
 		}
@@ -90,7 +97,7 @@ func (p *Proxy) rewriteFor(t testing.TB, name string, request, imageJSON []byte)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cr := creation{config: config, name: name}
+	cr := creation{config: config, name: name, engine: p.traits.engineTraits}
 	wish, _, err := cr.read()
 	if err != nil {
 		return nil, err

@@ -3,8 +3,10 @@ package proxy
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -13,7 +15,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// names sets the container's host name, domain and name server.
+// names sets the container's host name, domain and search domains.
 func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error {
 	var uts string
 	if err := cr.host.read("UTSMode", &uts); err != nil {
@@ -30,7 +32,7 @@ func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error
 			cr.config.set("Hostname", derived)
 			if wanted.Domain == "" {
 				wanted.Domain = strings.TrimSuffix(cfg.Naming.Domain, ".")
-				if !cr.noDomain {
+				if !cfg.UserNamespace && !cr.engine.remaps {
 					cr.config.set("Domainname", wanted.Domain)
 				}
 			}
@@ -38,18 +40,22 @@ func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error
 			cfg.Log.Warn("the container's name is too long for a host name", "name", derived, "limit", runtime.MaxHostname)
 		}
 	}
-	return cfg.resolve(cr.host, wanted.Hostname+"."+wanted.Domain)
+	return cfg.resolve(cr.host, wanted.Hostname+"."+wanted.Domain, cr.engine)
 }
 
-// resolve adds weave's name server and, unless the request has its own, the search domains for a container with this name.
-func (cfg Config) resolve(host object, name string) error {
+// resolve adds the search domains for a container with this name, unless the request has its own.
+func (cfg Config) resolve(host object, name string, engine engineTraits) error {
 	var servers, given []string
 	if err := cmp.Or(host.read("Dns", &servers), host.read("DnsSearch", &given)); err != nil {
 		return err
 	}
-	host.set("Dns", append(servers, cfg.DNS.String()))
-	if len(given) == 0 {
-		host.set("DnsSearch", search(name, cfg.Naming.Domain, cfg.ResolvConf))
+	if cfg.Unheard != nil && cfg.Unheard() {
+		servers = append(servers, cfg.DNS.String())
+		host.set("Dns", servers)
+	}
+	domains, loopback := readResolvConf(cfg.ResolvConf)
+	if len(given) == 0 && (len(servers) > 0 || !loopback || !engine.old) {
+		host.set("DnsSearch", search(name, cfg.Naming.Domain, domains))
 	}
 	return nil
 }
@@ -58,9 +64,9 @@ const maxResolvConf = 64 << 10
 
 // search returns a container's search domains: the domain of its host name, weave's domain, and the host's search domains. Docker adds the
 // last only if the request has none.
-func search(host, domain, resolvConf string) (all []string) {
+func search(host, domain string, hosts []string) (all []string) {
 	_, own, _ := strings.Cut(host, ".")
-	for _, name := range append([]string{own, domain}, searchDomains(resolvConf)...) {
+	for _, name := range append([]string{own, domain}, hosts...) {
 		if name = strings.Trim(name, "."); name != "" && !slices.Contains(all, name) {
 			all = append(all, name)
 		}
@@ -68,50 +74,61 @@ func search(host, domain, resolvConf string) (all []string) {
 	return all
 }
 
-// searchDomains returns the search domains of a resolv.conf(5). The last search or domain line wins.
-func searchDomains(path string) []string {
+// readResolvConf returns the search domains of a resolv.conf(5), and whether it has a loopback server. The last search or domain line wins.
+func readResolvConf(path string) (domains []string, loopback bool) {
 	raw, err := os.ReadFile(path)
 	if err != nil || len(raw) > maxResolvConf {
-		return nil // the host's resolver has none either
+		return nil, false // the host's resolver has none either
 	}
 	text, err := textfile.Decode(raw)
 	if err != nil {
-		return nil
+		return nil, false
 	}
-	var domains []string
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 1 && (f[0] == "search" || f[0] == "domain") {
 			domains = f[1:]
+		} else if len(f) > 1 && f[0] == "nameserver" {
+			a, _ := netip.ParseAddr(f[1])
+			loopback = loopback || a.IsLoopback()
 		}
 	}
-	return domains
+	return domains, loopback
 }
 
 // infoTTL is how long the engine's settings are cached. They can change when it restarts.
 const infoTTL = time.Minute
 
-// domains caches whether the engine's containers can have a domain name. Only the initial user namespace may write
-// /proc/sys/kernel/domainname, so a container with a domain name fails to start in any other (--userns-remap, rootless Docker, Docker in an
-// unprivileged LXC container).
-type domains struct {
+// engineTraits are the properties of an engine that limit the DNS settings of its containers.
+type engineTraits struct {
+	// remaps is set if it puts containers in user namespaces, or runs in one. Only the initial user namespace may write
+	// /proc/sys/kernel/domainname, so a container with a domain name fails to start in any other.
+	remaps bool
+	// old is set before Docker 26. A container with search domains of its own then asks the host's loopback servers on its own loopback.
+	old bool
+}
+
+// traits caches an engine's traits.
+type traits struct {
 	mu    sync.Mutex
 	asked time.Time
-	can   bool
+	engineTraits
 }
 
-func (d *domains) possible(ctx context.Context, e *engine) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if time.Since(d.asked) > infoTTL {
-		d.asked, d.can = time.Now(), !e.remaps(ctx)
+func (t *traits) of(ctx context.Context, e *engine) engineTraits {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.asked) > infoTTL {
+		var info struct {
+			ServerVersion   string
+			SecurityOptions []string // name=userns, name=rootless
+		}
+		e.get(ctx, "/info", &info)
+		major, _, _ := strings.Cut(info.ServerVersion, ".")
+		version, _ := strconv.Atoi(major)
+		t.asked, t.old = time.Now(), version >= 17 && version < 26 // Podman has lower numbers
+		t.remaps = slices.ContainsFunc(info.SecurityOptions, func(option string) bool {
+			return strings.Contains(option, "userns") || strings.Contains(option, "rootless")
+		})
 	}
-	return d.can
-}
-
-// remaps reports whether the engine puts containers in user namespaces, or runs in one.
-func (e *engine) remaps(ctx context.Context) bool {
-	var info struct{ SecurityOptions []string } // name=userns, name=rootless
-	return e.get(ctx, "/info", &info) && slices.ContainsFunc(info.SecurityOptions, func(option string) bool {
-		return strings.Contains(option, "userns") || strings.Contains(option, "rootless")
-	})
+	return t.engineTraits
 }

@@ -45,6 +45,8 @@ type Config struct {
 	Shim     Shim
 	Naming   runtime.Naming // its Domain is the one that weave serves
 	DNS      netip.Addr     // the name server for containers; if invalid, they get no DNS settings or host names
+	// Unheard reports whether weave cannot get containers' queries first. Only then they are given DNS. Nil means that it can.
+	Unheard func() bool
 
 	ResolvConf string // the host's resolv.conf, whose search domains containers inherit; "": none
 
@@ -66,7 +68,7 @@ type Config struct {
 type Proxy struct {
 	cfg    Config
 	engine *engine
-	domains
+	traits traits
 }
 
 // New returns a Proxy. The engine need not be running yet.

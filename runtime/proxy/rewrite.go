@@ -49,7 +49,7 @@ func (x *exchange) startOld(host object) bool {
 	if bind(host, x.cfg.Shim.Dir, x.cfg.Shim.Relabel) != nil {
 		return false
 	}
-	return !x.cfg.DNS.IsValid() || x.cfg.resolve(host, info.Config.Hostname+"."+info.Config.Domainname) == nil
+	return !x.cfg.DNS.IsValid() || x.cfg.resolve(host, info.Config.Hostname+"."+info.Config.Domainname, x.traits.of(x.ctx, x.engine)) == nil
 }
 
 // execInspect is like inspect for the container that old API versions include in an exec.

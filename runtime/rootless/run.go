@@ -66,6 +66,16 @@ func CloseAll(files []*os.File) {
 	}
 }
 
+// Descriptors returns the descriptors of files, which stay non-blocking. They are valid until the files are closed.
+func Descriptors(files []*os.File) (fds []int) {
+	for _, f := range files {
+		if raw, err := f.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { fds = append(fds, int(fd)) })
+		}
+	}
+	return fds
+}
+
 // failed returns the most helpful error for a child that gave no reply.
 func failed(ctx context.Context, stderr string, errs ...error) error {
 	if ctx.Err() != nil {
@@ -101,18 +111,19 @@ func receive(fd int) ([]byte, []*os.File, error) {
 	if n == 0 {
 		return nil, nil, io.ErrUnexpectedEOF
 	}
-	messages, err := unix.ParseSocketControlMessage(oob[:oobn])
-	if err != nil {
-		return nil, nil, fmt.Errorf("receive descriptors: %w", err)
-	}
-	var files []*os.File
+	return body[:n], Files(oob[:oobn]), nil
+}
+
+// Files returns the files that came with a message.
+func Files(oob []byte) (files []*os.File) {
+	messages, _ := unix.ParseSocketControlMessage(oob) // the kernel has encoded them
 	for _, m := range messages {
 		fds, _ := unix.ParseUnixRights(&m) // other kinds of message have none
 		for _, fd := range fds {
 			files = append(files, os.NewFile(uintptr(fd), "received"))
 		}
 	}
-	return body[:n], files, nil
+	return files
 }
 
 // ReadRequest returns the request of Run. The child calls it first.

@@ -110,6 +110,8 @@ type Config struct {
 	Listeners  Listeners
 
 	Log *slog.Logger `json:"-"`
+	// Program is the path of this program, for the process that keeps DNS queries during a restart. "" starts none.
+	Program string `json:"-"`
 	// LeavesNetworks, if not nil, is called when the daemon ends while Docker still has networks of weave.
 	LeavesNetworks func() `json:"-"`
 	Instance       string // 64 hex digits that identify this launch
@@ -234,9 +236,4 @@ func ParseDomain(text string) (dns.Domain, error) {
 		return "", fmt.Errorf("invalid --dns-domain %q, should look like %s", text, DefaultDomain)
 	}
 	return domain, nil
-}
-
-// ServesContainers reports whether the name server listens where every container can reach it.
-func (c NameConfig) ServesContainers() bool {
-	return c.Domain != "" && (!c.Listen.IsValid() || c.Listen.Addr().IsUnspecified() && c.Listen.Port() == PortDNS)
 }

@@ -58,22 +58,17 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		reply.Warnings = append(reply.Warnings, "--rewrite-hosts and --add-host have no effect: weave rewrites /etc/hosts only in an engine's container")
 	}
 	if req.WithoutDNS {
-		_, err := cs.Ports.RedirectDNS(ctx, p.target, nil)
-		return reply, err
+		return reply, cs.Ports.LeaveQueries(ctx, p.target)
 	}
-	why, err := cs.redirectDNS(ctx, p)
-	if err != nil {
-		cs.Log.Warn("a container's questions for names are not redirected", "target", req.Target, "err", err)
-	}
-	if why != "" {
-		reply.Warnings = append(reply.Warnings, why)
+	if _, err := cs.Ports.Intercepts(p.target); err != nil {
+		reply.Warnings = append(reply.Warnings, fmt.Sprintf("%s does not find names of the network: %v. Create it with the options that 'weave dns-args' prints", req.Target, err))
 	}
 	return reply, nil
 }
 
 // recordFor returns the record of p with the request's additions.
 func (cs *Containers) recordFor(p location, req api.AttachRequest) record {
-	r := record{NoMulticastRoute: req.NoMulticastRoute}
+	r := record{NoMulticastRoute: req.NoMulticastRoute, WithoutDNS: req.WithoutDNS}
 	names := req.Names
 	if p.container != nil {
 		was, again := cs.recordOf(p.container.ID)

@@ -62,8 +62,8 @@ type Host struct {
 func Open(host Host) (*Containers, error) {
 	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
-	if cs.Names != nil && cs.Bridge != nil {
-		cs.Ports.Relay = cs.relay
+	if cs.Names != nil {
+		cs.Ports.Intercept, cs.Names.Forwards = cs.intercept, cs.forwards
 	}
 	if cs.Addresses != nil {
 		cs.Addresses.Inspect = func(ctx context.Context) { cs.inspect(ctx, false) }
@@ -84,6 +84,9 @@ func Open(host Host) (*Containers, error) {
 		default:
 			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
 		}
+	}
+	if cs.engine(config.EngineDocker) != nil {
+		cs.local.awaited = time.Now().Add(listWait)
 	}
 	store.Load(cs.Store, recordPrefix, func(id string, r record) bool {
 		cs.records[id] = r

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -61,7 +60,7 @@ func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint
 		return j, errors.Join(ctx.Err(), w.Leave(w.ctx, "", id))
 	}
 	// Since Docker 28 the namespace exists by now, and dockerd waits. Earlier versions create it after Join.
-	w.enter(ctx, p, t)
+	w.enter(p, t)
 	free, to := j.Move, ports.Placement{Routed: slices.Contains(j.Routes, runtime.ServiceRange())}
 	w.g.Go(func() error {
 		if placed, ok := w.awaitSandbox(w.ctx, p, free, to); ok {
@@ -72,14 +71,10 @@ func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint
 	return j, nil
 }
 
-// enter puts weave in front of Docker's embedded name server in the namespace of a leased port, if that namespace exists. Every container in
-// a network of the driver asks that server, so enter need not know the container.
-func (cs *Containers) enter(ctx context.Context, p ports.Port, t runtime.Target) {
-	if t.ID.IsZero() || cs.Cfg.Engines.WithoutDNS || p.Endpoint.Driver == ports.Swarm {
-		return
-	}
-	if _, err := cs.Ports.Enter(ctx, p.Endpoint.ID, t, []netip.Addr{runtime.Embedded()}); err != nil {
-		cs.Log.Debug("cannot remove an earlier DNS redirection", "target", t.Text, "err", err)
+// enter intercepts the queries in the namespace of a leased port, if that namespace exists. The container is not known yet.
+func (cs *Containers) enter(p ports.Port, t runtime.Target) {
+	if !t.ID.IsZero() && !cs.Cfg.Engines.WithoutDNS && p.Endpoint.Driver != ports.Swarm {
+		cs.Ports.Enter(p.Endpoint.ID, t)
 	}
 }
 
@@ -109,12 +104,12 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 		}
 		cs.identify(c)
 		cs.Ports.Assign(e.ID, c.ID)
-		cs.enter(ctx, p, t)
+		cs.enter(p, t)
 		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {
 			return err
 		}
 		if r, _ := cs.recordOf(c.ID); !cs.usesNames(c, r) {
-			if _, err := cs.Ports.RedirectDNS(ctx, t, nil); err != nil {
+			if err := cs.Ports.LeaveQueries(ctx, t); err != nil {
 				return err
 			}
 		}
@@ -148,7 +143,7 @@ func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free strin
 				continue
 			}
 			to.Target = found
-			cs.enter(ctx, p, found) // dockerd has yet to start its name server and to move the interfaces
+			cs.enter(p, found) // dockerd has yet to start its name server and to move the interfaces
 		}
 		if netlink.HasLink(free) { // not moved yet; the steps below would delay dockerd
 			continue

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"strings"
 	"time"
 
@@ -52,7 +51,7 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) e
 	return es.cs.join(ctx, p, &r)
 }
 
-// joinStarted attaches a container that its engine has fully started, and redirects its DNS queries.
+// joinStarted attaches a container that its engine has fully started.
 func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 	if r, known := es.cs.recordOf(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
 		es.cs.followRename(ctx, es.cs.engine(c.Engine), c.ID, r.Name)
@@ -66,21 +65,7 @@ func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 	if err := es.cs.assignEndpoints(ctx, c); err != nil {
 		return err
 	}
-	if err := es.joinContainer(ctx, c, false); err != nil {
-		return err
-	}
-	if r, attached := es.cs.recordOf(c.ID); !attached || !es.cs.usesNames(c, r) {
-		return nil
-	}
-	p, err := es.cs.locationOf(ctx, c)
-	var why string
-	if err == nil {
-		why, err = es.cs.redirectDNS(ctx, p)
-	}
-	if why != "" || err != nil && ctx.Err() == nil {
-		es.log.Info("a container asks others for names", "container", c.Name, "why", why, "err", err)
-	}
-	return nil
+	return es.joinContainer(ctx, c, false)
 }
 
 // joinLater attaches a container once an address is available, if it is still running then. It runs outside Engines.begin, because the
@@ -145,15 +130,13 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 		cs.describe(ctx, p, *r)
 		had, _ := cs.commonPort(cs.ownerOf(p.target))
 		r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
-		var resolvers []netip.Addr
-		if c := p.container; c != nil { // first, because the program starts as soon as the interface exists
-			if cs.rewriteHosts(*c, *r); c.Shimmed() && cs.usesNames(*c, *r) {
-				resolvers, _, _ = cs.resolversAt(*c, p.target)
-			}
+		if p.container != nil { // first, because the program starts as soon as the interface exists
+			cs.rewriteHosts(*p.container, *r)
 		}
+		first, route := cs.intercepts(p, *r)
 		err = cs.attach(ctx, ports.Port{Attachment: runtime.Attachment{
 			ID: p.owner, Target: p.target, MAC: r.MAC, MTU: r.MTU, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), MulticastRoute: !r.NoMulticastRoute,
-			Resolvers: resolvers,
+			Intercepted: first, QueryRoute: first && route,
 		}})
 	}
 	if err != nil {
@@ -209,7 +192,10 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	if t, err := es.cs.resolvePID(h.Container.PID); err == nil && es.cs.Bridge == nil && es.cs.uses(h.Container.ID, ports.Plugin) {
 		es.cs.Ports.Follow(t) // without root, a namespace is tracked through one of its processes, so far the plugin's
 	}
-	if es.cs.joinedByPlugin(h.Container) { // the plugin has already passed weave's name server to the engine
+	if es.cs.joinedByPlugin(h.Container) { // the engine has weave's search domain, but may put it before that of a local network
+		if es.cs.containerDNS().IsValid() && es.cs.usesNames(h.Container, record{}) && es.cs.podmanNames()[h.Container.ID] != nil {
+			reply.Domain = es.cs.Cfg.Names.Domain.String()
+		}
 		return reply, nil
 	}
 	if err := es.joinContainer(ctx, h.Container, req.All); err != nil {
@@ -219,15 +205,13 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	if wanted, _ := hook.Wanted(req); wanted && !es.cs.Cfg.Engines.NoRewriteHosts {
 		reply.Addresses = addrsOf(es.cs.Cfg.Addresses.Dual(r.Places.Addresses()))
 	}
-	if !attached && h.Joins {
-		t, err := es.cs.resolvePID(h.Container.PID)
-		attached = err == nil && es.cs.ownerOf(t) != ""
-	}
-	if es.cs.Names == nil || !attached || runtime.KeepsResolvers(h.Container.Labels) {
-		return reply, nil
-	}
-	if domain, at := es.cs.Names.NameServer(); at.IsValid() {
-		reply.NameServer, reply.Domain = at.Addr().String(), domain
+	t, err := es.cs.resolvePID(h.Container.PID)
+	attached = attached || h.Joins && err == nil && es.cs.ownerOf(t) != ""
+	if at := es.cs.containerDNS(); at.IsValid() && attached && es.cs.usesNames(h.Container, r) {
+		reply.Domain = es.cs.Cfg.Names.Domain.String()
+		if first, _ := es.cs.Ports.Intercepts(t); !first || h.Container.ResolvPath == "" { // the engine gives none without a network
+			reply.NameServer = at.String()
+		}
 	}
 	return reply, nil
 }

@@ -43,7 +43,10 @@ func (cs *Containers) JoinPort(ctx context.Context, p ports.Port, req api.Endpoi
 		return api.BadRequest("routes of a network need the rights of root: create it again without them")
 	}
 	c := runtime.Container{ID: p.ID, Name: req.Name, Aliases: req.Aliases, Labels: req.Labels}
-	cs.identify(c) // first: policies select by name and labels
+	cs.identify(c)                       // first: policies select by name and labels
+	_, pod := api.PodOf(req.Labels, nil) // a cluster has its own names
+	p.Intercepted = !req.NoNames && !pod && cs.usesNames(c, record{})
+	p.QueryRoute = p.Intercepted && cs.networkOf(p).Internal
 	if err := cs.attach(ctx, p); err != nil {
 		cs.forgetUnowned(p.ID)
 		return err

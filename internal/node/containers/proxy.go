@@ -66,7 +66,7 @@ func (s *Proxy) open() error {
 		return err
 	}
 	p, err := proxy.New(proxy.Config{
-		Upstream: cs.Cfg.Engines.Docker, Network: s.to, Naming: cs.Cfg.Engines.Naming, DNS: cs.containerDNS(), ResolvConf: cs.Cfg.Names.ResolvConf,
+		Upstream: cs.Cfg.Engines.Docker, Network: s.to, Naming: cs.Cfg.Engines.Naming, DNS: cs.containerDNS(), Unheard: cs.Ports.Refused, ResolvConf: cs.Cfg.Names.ResolvConf,
 		Shim: proxy.Shim{Dir: dirs.Wait, NoWait: dirs.NoWait, Relabel: selinux()}, Log: cs.Log.With("part", "proxy"),
 		NoDefaultAllocation: cfg.NoDefaultAllocation || cs.Addresses == nil, RewriteInspect: cfg.RewriteInspect,
 		UserNamespace: inUserNamespace(), CreateNetwork: cs.createNetwork, Refuse: api.NewOwnNames("").RefuseBrowser,

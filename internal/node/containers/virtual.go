@@ -150,7 +150,7 @@ func (v *virtual) tasks(ctx context.Context, t runtime.Target, service string) (
 	defer cancel()
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 		err = v.host.WithinTarget(t, func() (err error) {
-			conn, err = new(net.Dialer).DialContext(ctx, network, netip.AddrPortFrom(runtime.Embedded(), 53).String())
+			conn, err = new(net.Dialer).DialContext(ctx, network, "127.0.0.11:53")
 			return err
 		})
 		return conn, err

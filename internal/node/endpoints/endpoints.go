@@ -45,6 +45,7 @@ type Registry interface {
 	In(t runtime.Target) []ports.Port
 	Endpoints() []ports.Port
 	Interface(p ports.Port) (mac runtime.MAC, addresses []netip.Prefix, there bool, err error)
+	Intercepts(t runtime.Target) (bool, error)
 }
 
 // Wiring creates ports and registers their containers' names and labels.

@@ -93,6 +93,8 @@ func (h *host) Endpoint(id string) (ports.Port, bool) {
 
 func (h *host) Endpoints() []ports.Port { return slices.Collect(maps.Values(h.ports)) }
 
+func (*host) Intercepts(runtime.Target) (bool, error) { return false, nil }
+
 func (h *host) In(t runtime.Target) []ports.Port {
 	return slices.DeleteFunc(h.Endpoints(), func(p ports.Port) bool { return p.Target.ID != t.ID })
 }

@@ -51,7 +51,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		p.Target.Link, p.Target.Port = req.Interface, p.Target.HostPort()
 	}
 	if was, _ := e.Ports.Endpoint(p.Endpoint.ID); was.Endpoint.Request == p.Endpoint.Request && was.Target.OwnerID() == p.Target.OwnerID() {
-		return was.Endpoint.Reply, nil // a retry: the plugin died before it got the reply
+		return e.replyFor(was), nil // a retry: the plugin died before it got the reply
 	}
 	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {
 		return api.Endpoint{}, err
@@ -63,7 +63,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		if req.ResultFile != "" {
 			go e.awaitChain(context.WithoutCancel(ctx), req.ResultFile, p)
 		}
-		return p.Endpoint.Reply, nil
+		return e.replyFor(p), nil
 	}
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
@@ -71,6 +71,12 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		return api.Endpoint{}, errors.Join(err, e.Subnets.Free(undo, p.Endpoint.Reply.Addresses...))
 	}
 	return api.Endpoint{}, errors.Join(err, e.Wiring.ReleasePort(undo, p.Endpoint.ID))
+}
+
+// replyFor returns the reply to the request for a port.
+func (e *Endpoints) replyFor(p ports.Port) api.Endpoint {
+	p.Endpoint.Reply.Intercepted, _ = e.Ports.Intercepts(p.Target)
+	return p.Endpoint.Reply
 }
 
 // check validates a request and returns its MAC address.

@@ -2,107 +2,32 @@ package hook
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"strings"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/textfile"
 	"weave.example/weave/runtime"
 )
 
-const (
-	resolvConf = "resolv.conf" // the engine's name for the file that a container mounts at /etc/resolv.conf
-	// ownResolvConf is weave's file in the same directory. From 4.4 on, Podman writes resolv.conf after the hooks, which would drop weave's
-	// name server.
-	ownResolvConf = "weave-" + resolvConf
-)
-
+// writeResolvConf adds weave's settings to a container's resolv.conf. later is true if the engine has yet to write the file, as Podman does
+// from 4.4 on.
 func writeResolvConf(h runtime.Hook, r runtime.Resolver) (later bool, err error) {
 	path := h.Container.ResolvPath
 	if path == "" {
-		return false, writeInRoot(h.Root, "etc/"+resolvConf, r)
+		return false, writeInRoot(h.Root, "etc/resolv.conf", r)
 	}
 	was, err := os.ReadFile(path)
-	if err != nil {
-		return false, err
+	old, _ := textfile.Decode(was)
+	if err != nil || strings.TrimSpace(old) == "" {
+		return err == nil, err
 	}
-	if old, _ := textfile.Decode(was); strings.TrimSpace(old) != "" {
-		return false, textfile.Overwrite(path, string(was), r.Merge(old))
-	}
-	// By default the engine gives a container the host's search domains.
-	host, _ := os.ReadFile("/etc/" + resolvConf)
-	search, _ := textfile.Decode(host)
-	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", h.Container.PID))
-	if err != nil {
-		return false, err
-	}
-	return true, keepMounted(string(mounts), path, r.Merge(search))
+	return false, textfile.Overwrite(path, string(was), r.Merge(old))
 }
 
-// keepMounted writes text to the file that the container has mounted and renames it, so that the engine writes to a new file at path. If
-// mounts (proc_pid_mountinfo(5)) does not list the file yet, all work is left to FinishFiles.
-func keepMounted(mounts, path, text string) error {
-	own := filepath.Join(filepath.Dir(path), ownResolvConf)
-	if err := os.Remove(own); err != nil && !errors.Is(err, fs.ErrNotExist) { // left by an earlier start
-		return err
-	}
-	if !mountedThere(mounts, path) {
-		return nil
-	}
-	next := path + ".weave"
-	if err := makeLike(next, path); err != nil {
-		return err
-	}
-	if err := errors.Join(os.Rename(path, own), os.Rename(next, path)); err != nil {
-		return err
-	}
-	return textfile.Overwrite(own, "", text)
-}
-
-// mountedThere reports whether path is mounted as the container's resolv.conf.
-func mountedThere(mounts, path string) bool {
-	dir := filepath.Dir(path)
-	// mountinfo shows the path from the root of its file system.
-	end := filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), resolvConf)
-	for line := range strings.Lines(mounts) {
-		f := strings.Fields(line)
-		if len(f) > 4 && strings.HasSuffix(f[3], "/"+end) && strings.HasSuffix(f[4], "/etc/"+resolvConf) {
-			return true
-		}
-	}
-	return false
-}
-
-// makeLike creates an empty file with the owner and SELinux label of like, so that the container can read it.
-func makeLike(path, like string) error {
-	if err := os.WriteFile(path, nil, 0o644); err != nil {
-		return err
-	}
-	info, err := os.Stat(like)
-	if err != nil {
-		return err
-	}
-	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		if err := os.Lchown(path, int(st.Uid), int(st.Gid)); err != nil {
-			return err
-		}
-	}
-	const label = "security.selinux" // xattr(7); absent without SELinux
-	value := make([]byte, 4096)
-	if n, err := unix.Getxattr(like, label, value); err == nil {
-		return os.NewSyscallError("setxattr", unix.Setxattr(path, label, value[:n], 0))
-	}
-	return nil
-}
-
-// resolverOf returns the settings for a container's resolv.conf. An invalid Server means that the file stays unchanged.
+// resolverOf returns the settings for a container's resolv.conf. Without a Domain the file stays unchanged.
 func resolverOf(req api.HookRequest, reply api.HookReply) (runtime.Hook, runtime.Resolver, error) {
 	r := runtime.Resolver{Domain: reply.Domain}
 	h, err := Parse(req)

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -50,7 +49,7 @@ func Joins(req api.HookRequest) bool {
 // later is true, the engine writes its files after the hooks, and the caller must run FinishFiles.
 func WriteFiles(req api.HookRequest, reply api.HookReply) (later bool, err error) {
 	h, r, err := resolverOf(req, reply)
-	if err == nil && r.Server.IsValid() {
+	if err == nil && r.Domain != "" {
 		later, err = writeResolvConf(h, r)
 	}
 	path, hosts := hostsOf(h, reply)
@@ -78,7 +77,7 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 		}
 		resume()
 	}
-	if err != nil || engines == "" || !r.Server.IsValid() {
+	if err != nil || engines == "" || r.Domain == "" {
 		return err
 	}
 	was, err := awaitWritten(ctx, engines, watching)
@@ -86,15 +85,7 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 		return err
 	}
 	old, _ := textfile.Decode(was)
-	own := filepath.Join(filepath.Dir(engines), ownResolvConf)
-	before, err := os.ReadFile(own)
-	switch {
-	case err == nil:
-		err = textfile.Overwrite(own, string(before), r.Merge(old))
-	case errors.Is(err, fs.ErrNotExist):
-		err = nil
-	}
-	return errors.Join(err, textfile.Overwrite(engines, string(was), r.Merge(old))) // for the other containers of a pod
+	return textfile.Overwrite(engines, string(was), r.Merge(old))
 }
 
 // awaitWritten waits until a file has been written completely and returns its content.

@@ -9,7 +9,7 @@ import (
 )
 
 func TestStall(t *testing.T) {
-	path := filepath.Join(t.TempDir(), resolvConf)
+	path := filepath.Join(t.TempDir(), "resolv.conf")
 	write := func(flags int) error {
 		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|flags, 0o644)
 		if err != nil {

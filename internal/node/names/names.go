@@ -38,6 +38,7 @@ type Loop struct {
 	known     atomic.Bool
 	upstreams *server.Upstreams
 	listening
+	interceptions interceptions
 }
 
 type (
@@ -60,7 +61,9 @@ type Host struct {
 	Asked func(ctx context.Context) (address netip.Addr, by stack.MAC, ok bool)
 	// Visible reports whether a client in a segment may see the address a. Nil allows all.
 	Visible func(segment uint16, client, a netip.Addr) bool
-	Log     *slog.Logger
+	// Forwards reports whether upstream servers may be asked for such a client. Nil allows all.
+	Forwards func(segment uint16, client netip.Addr) bool
+	Log      *slog.Logger
 }
 
 // Stack is the host's user-space network stack, used when there is no bridge.

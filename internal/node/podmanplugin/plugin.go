@@ -196,7 +196,9 @@ func statusOf(req netavark.Request, got api.Endpoint, labels map[string]string) 
 	if req.Network.NoDNS || runtime.KeepsResolvers(labels) {
 		return s
 	}
-	s.NameServers = got.NameServers
+	if !got.Intercepted { // a network's servers replace those of the host and of --dns
+		s.NameServers = got.NameServers
+	}
 	for _, domain := range got.Search {
 		s.Search = append(s.Search, strings.TrimSuffix(domain, "."))
 	}

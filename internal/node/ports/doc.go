@@ -18,8 +18,8 @@
 // container; Lost finds the ports whose end was not reported. A segment stays a few seconds longer than its last port, so that restarting a
 // container does not rebuild it.
 //
-// A namespace has a DNS relay as long as one of its ports asks for one (runtime.Relayed). The relay keeps the namespace alive, so only the
-// ports of containers, whose end is noticed without it, may ask.
+// A namespace's DNS queries are intercepted as long as one of its ports asks for that. The interception keeps the namespace alive, so Lost
+// ends it when the namespace has lost its name or its last process.
 //
 // A daemon starts in two steps, so that forwarding need not wait for hundreds of namespaces. Open does what forwarding needs, and TakeOver
 // does the rest.

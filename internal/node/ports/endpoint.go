@@ -66,7 +66,7 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done
 	if slices.ContainsFunc(ps.In(to.Target), func(p Port) bool { return p.Segment == now.Segment }) {
 		return true, nil // already complete, or a second interface in one segment, which is left as Docker made it
 	}
-	now.Target, now.entered, now.Resolvers = inherit(to.Target, was.Target), runtime.Target{}, ps.Redirected(to.Target)
+	now.Target, now.entered = inherit(to.Target, was.Target), runtime.Target{}
 	if now.Target.Link, err = w.Moved(ctx, to.Target, now.Target.Port, to.Routed); err != nil || now.Target.Link == "" {
 		return false, err
 	}
@@ -121,7 +121,7 @@ func (ps *Ports) unwire(ctx context.Context, endpoint string, record func(Port))
 		return p, err
 	}
 	record(p)
-	ps.restoreRedirect(ctx, p.Target)
+	ps.restoreQueryRoute(ctx, p.Target)
 	return p, nil
 }
 

@@ -44,6 +44,8 @@ func (ps *Ports) Lost(ownerID string) (lost []Port) {
 			ps.Log.Info("a container is gone", "target", p.Target.Text, "ident", p.OwnerID(), "segment", p.Segment)
 			ps.forget(p)
 			lost = append(lost, p)
+		} else {
+			ps.releaseAbandoned(p)
 		}
 	}
 	return lost
@@ -67,7 +69,7 @@ func (ps *Ports) lives(p Port) bool {
 // themselves.
 func (ps *Ports) removeDeserted(p Port) bool {
 	w := ps.wiring(p.Segment)
-	return w != nil && p.Endpoint.ID == "" && runtime.IsEngineID(p.ID) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
+	return w != nil && p.Endpoint.ID == "" && (runtime.IsEngineID(p.ID) || p.Intercepted) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
 }
 
 // ForgetReused forgets the ports of a dead namespace whose inode t has reused. Without namespace cookies, it assumes reuse if t lacks the

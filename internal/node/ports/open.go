@@ -34,7 +34,6 @@ func (ps *Ports) TakeOver(ctx context.Context) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	began := time.Now()
-	ps.startRelays()
 	err := ps.reconcile(ctx)
 	if ctx.Err() != nil {
 		return

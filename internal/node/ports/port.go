@@ -223,6 +223,9 @@ func (t *table) In(space runtime.Target) []Port {
 	})
 }
 
+// At lists the ports that have an address, in any segment.
+func (t *table) At(a netip.Addr) []Port { return t.find(indexKey{addr: a}) }
+
 // Named returns the owner ID of the target that was attached under this name, or "".
 func (t *table) Named(text string) string {
 	for _, p := range t.find(indexKey{text: text}) {

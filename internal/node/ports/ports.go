@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"os"
 	"sync"
 	"sync/atomic"
 
@@ -31,6 +32,9 @@ type Wiring interface {
 	Lives(t runtime.Target) bool
 	// Interface returns an interface's MAC address and IP addresses from the kernel, or false if it does not exist.
 	Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error)
+	// Intercept returns the files of queries.Open for an attachment's namespace, or with streams set those of queries.Listen. The interface
+	// need not exist.
+	Intercept(ctx context.Context, a runtime.Attachment, streams bool) ([]*os.File, error)
 
 	// Lease creates an interface with a free end for an engine, and returns the free end's name.
 	Lease(ctx context.Context, l runtime.Lease) (free string, err error)
@@ -53,7 +57,7 @@ type Config struct {
 	Persistent bool                                // interfaces work without a daemon: Open leaves their repair to TakeOver
 	Guard      bool                                // containers of engines may use only their own addresses
 	Cache      bool                                // their busy flows may skip the bridge
-	Names      bool                                // weave's name server answers containers
+	Names      bool                                // names are served
 	Beside     func([]netip.Prefix) []netip.Prefix // returns the IPv6 addresses that were added for IPv4 ones
 	Log        *slog.Logger
 }
@@ -63,17 +67,18 @@ type Ports struct {
 	Config
 	// Changed is called when an owner's port is added, changed or removed. It must not block.
 	Changed func(ownerID string)
-	// Relay starts to relay a namespace's queries for these name servers. It must be set before TakeOver; nil relays nothing. Relay and stop
-	// may look up ports, but must not change them.
-	Relay func(t runtime.Target, servers []netip.Addr) (stop func(), err error)
+	// Intercept starts to serve a namespace's DNS queries. It may call open for the files of Wiring.Intercept. It must be set before
+	// StartIntercepting; nil intercepts nothing. Intercept and stop may look up ports, but must not change them.
+	Intercept func(t runtime.Target, open func() ([]*os.File, error), space Namespace) (stop func(), err error)
 
-	sites atomic.Pointer[[]runtime.Site] // changed under mu
+	refused atomic.Bool                    // see Refused
+	sites   atomic.Pointer[[]runtime.Site] // changed under mu
 
 	mu sync.Mutex // serialises changes and guards the fields below
 	table
-	segments map[uint16]*segment
-	relays   map[runtime.Identity]relay // nil before TakeOver and after SuspendRedirects
-	run      context.Context            // nil until Run
+	segments    map[uint16]*segment
+	intercepted map[runtime.Identity]interception // nil before StartIntercepting and after StopIntercepting
+	run         context.Context                   // nil until Run
 }
 
 // guarded reports whether a port may use only its own addresses. Plain namespaces are exempt, since they may be bridges or routers.
@@ -89,16 +94,13 @@ func (ps *Ports) cached(p Port) bool {
 func (ps *Ports) desired(p Port) runtime.Attachment {
 	a := p.Attachment
 	a.Guarded, a.Cached, a.Beside = ps.guarded(p), ps.cached(p), ps.Beside(a.Addresses)
-	if !ps.Names || runtime.Relayed(a.Resolvers) {
-		a.Resolvers = nil
-	}
-	a.Sites = p.sitesOf(ps.Sites())
+	a.Sites, a.QueryRoute = p.sitesOf(ps.Sites()), ps.routesQueries(p)
 	return a
 }
 
 // Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. now.ID is the container's ID, or any
-// other text for a plain namespace. An existing interface keeps its MAC address. A new one gets the relay for now.Resolvers, if they need
-// one, before it exists.
+// other text for a plain namespace. An existing interface keeps its MAC address. If now asks for it, the namespace's queries are
+// intercepted before the interface exists.
 func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err error) {
 	want := now.Attachment
 	if err := check(want); err != nil {
@@ -119,11 +121,11 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 	case !runtime.IsEngineID(want.ID):
 		now.ID = want.Target.Text
 	}
-	now.MAC, now.MTU, now.Resolvers = cmp.Or(now.MAC, NewMAC()), cmp.Or(want.MTU, now.MTU), ps.Redirected(want.Target)
+	now.MAC, now.MTU = cmp.Or(now.MAC, NewMAC()), cmp.Or(want.MTU, now.MTU)
+	now.Intercepted, now.QueryRoute = now.Intercepted || want.Intercepted, now.QueryRoute || want.QueryRoute
 	undo := func() {}
-	if !known && runtime.Relayed(want.Resolvers) {
-		now.Resolvers = want.Resolvers
-		undo = ps.relayFirst(now)
+	if !known && now.Intercepted {
+		undo = ps.interceptFirst(now)
 	}
 	if err := ps.commit(was, now, func(w Wiring) (err error) {
 		warnings, err = w.Attach(ctx, ps.desired(now))
@@ -170,8 +172,8 @@ func (ps *Ports) publish(was, now Port) {
 	if ps.put(now); was.key() != now.key() {
 		ps.drop(was.key())
 	}
-	if ps.syncRelay(now.Namespace()); was.Namespace().ID != now.Namespace().ID {
-		ps.syncRelay(was.Namespace())
+	if ps.syncQueries(now.Namespace()); was.Namespace().ID != now.Namespace().ID {
+		ps.syncQueries(was.Namespace())
 	}
 	if ps.Changed(now.OwnerID()); was.ID != "" && was.OwnerID() != now.OwnerID() {
 		ps.Changed(was.OwnerID())
@@ -201,7 +203,7 @@ func inherit(t, was runtime.Target) runtime.Target {
 func (ps *Ports) forget(p Port) {
 	ps.Store.Keep(ps.saves(p, Port{})...)
 	ps.drop(p.key())
-	ps.syncRelay(p.Namespace())
+	ps.syncQueries(p.Namespace())
 	ps.Changed(p.OwnerID())
 }
 
@@ -230,7 +232,7 @@ func (ps *Ports) Detach(ctx context.Context, t runtime.Target, segment uint16, a
 		return nil
 	}
 	ps.forget(p)
-	ps.restoreRedirect(ctx, t)
+	ps.restoreQueryRoute(ctx, t)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,6 +25,7 @@ type kernel struct {
 	refuses  error
 	entered  int                        // namespaces, by Reconcile
 	attached int                        // calls of Attach
+	opened   []runtime.Attachment       // by Intercept
 	long     map[runtime.Identity]error // namespaces that take long frames
 }
 
@@ -115,6 +117,11 @@ func (w *wired) RemovePort(port string) error {
 func (w *wired) Reconcile(_ context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
 	w.k.entered += len(wanted)
 	return slices.DeleteFunc(slices.Clone(wanted), func(a runtime.Attachment) bool { return w.Lives(a.Target) }), nil
+}
+
+func (w *wired) Intercept(_ context.Context, a runtime.Attachment, _ bool) ([]*os.File, error) {
+	w.k.opened = append(w.k.opened, a)
+	return nil, nil
 }
 
 func (w *wired) Run(ctx context.Context) error { <-ctx.Done(); return nil }

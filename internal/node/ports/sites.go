@@ -68,9 +68,5 @@ func (ps *Ports) reroute(ctx context.Context, k key) error {
 	if p.Unplaced() || !ps.Common.Lives(p.Target) {
 		return nil
 	}
-	warnings, err := ps.rewire(ctx, p)
-	for _, text := range warnings {
-		ps.Log.Warn(text, "target", p.Target.Text)
-	}
-	return err
+	return ps.rewire(ctx, p)
 }

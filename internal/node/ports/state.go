@@ -112,6 +112,7 @@ func (ps *Ports) load() {
 				return false
 			}
 			p := Port{Attachment: v.Attachment}
+			p.Intercepted = p.Intercepted || len(p.Redirected) > 0
 			if v.Interface != "" {
 				p.Target.Link, p.Target.Port = v.Interface, p.Target.HostPort()
 			}

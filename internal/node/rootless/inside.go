@@ -31,6 +31,8 @@ type insideRequest struct {
 	IPv6    bool // the sockets' family
 
 	Kinds []runtime.SocketKind // if set, only create these sockets
+
+	Intercept, Streams bool // only intercept the namespace's queries, see netlink.InterceptInside
 }
 
 type insideReply struct {
@@ -75,6 +77,9 @@ func Inside() error {
 		return reply(nil, fds...)
 	}
 	a := req.Attachment
+	if req.Intercept {
+		return intercept(a, req.Streams)
+	}
 	var device *tun.Device
 	if req.MakeTap {
 		if device, err = tun.Open(tun.Config{Name: a.Name(), MTU: a.MTU, MAC: a.MAC[:], Backend: tun.Kernel, LeaveDown: true}); err != nil {
@@ -111,6 +116,33 @@ func (h *Wiring) Sockets(ctx context.Context, t runtime.Target, kinds []runtime.
 	req.Attachment.Target.ID = t.ID // the child verifies it, since the PID may have been reused
 	_, files, err := h.inside(ctx, int(tap.pid.Load()), req)
 	return files, err
+}
+
+// Intercept implements ports.Wiring. Each call starts a child process.
+func (h *Wiring) Intercept(ctx context.Context, a runtime.Attachment, streams bool) ([]*os.File, error) {
+	pid, err := pidOf(a.Target)
+	h.mu.Lock()
+	if tap := h.living(a.Target.ID); tap != nil {
+		pid, err = tap.watch.PID(), nil
+	} else if isGone(a.Target) {
+		err = fmt.Errorf("%w: %s", netlink.ErrNoTarget, a.Target)
+	}
+	h.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	_, files, err := h.inside(ctx, pid, insideRequest{Attachment: a, Intercept: true, Streams: streams})
+	return files, err
+}
+
+// intercept is the child's side of Intercept.
+func intercept(a runtime.Attachment, streams bool) error {
+	files, err := netlink.InterceptInside(a, streams)
+	if err != nil {
+		return err
+	}
+	defer rootless.CloseAll(files)
+	return reply(nil, rootless.Descriptors(files)...)
 }
 
 // makeShortcuts creates sockets for connections that bypass the switch.

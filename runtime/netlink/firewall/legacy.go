@@ -16,6 +16,7 @@ import (
 
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
+	"weave.example/weave/runtime/netlink/queries"
 )
 
 // iptables-legacy has its own tables, which nf_tables does not show. A change would mean rewriting a whole table in a race with other
@@ -150,7 +151,7 @@ func ForeignRules(ns *netns.NS) (string, error) {
 		return "", err
 	}
 	for _, t := range tables {
-		if t.Name != filterTable.Name && t.Name != namesTable.Name {
+		if t.Name != filterTable.Name && !strings.HasPrefix(t.Name, queries.TablePrefix) {
 			return "nftables has a table " + t.Name, nil
 		}
 	}

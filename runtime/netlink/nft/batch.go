@@ -119,9 +119,8 @@ func (b *Batch) addNamed(kind int, flags mnl.HeaderFlags, attr uint16, name stri
 // AddTable creates the table unless it exists.
 func (b *Batch) AddTable() { b.add(unix.NFT_MSG_NEWTABLE, mnl.Create, nil) }
 
-// AddOwnedTable creates a table that only the committing Conn can change, and that the kernel deletes when that Conn is closed. Linux has
-// such tables since 5.12.
-func (b *Batch) AddOwnedTable() {
+// addOwnedTable creates a table that only the committing Conn can change, and that the kernel deletes when that Conn is closed.
+func (b *Batch) addOwnedTable() {
 	const owner = 2 // NFT_TABLE_F_OWNER
 	b.add(unix.NFT_MSG_NEWTABLE, mnl.Create, func(a *attrs) { a.u32(unix.NFTA_TABLE_FLAGS, owner) })
 }

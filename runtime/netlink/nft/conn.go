@@ -3,6 +3,7 @@ package nft
 import (
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/google/nftables"
@@ -84,6 +85,38 @@ func Commit(ns *netns.NS, b *Batch) error {
 	}
 	defer c.Close()
 	return c.Commit(b)
+}
+
+// CommitOwned creates a table with the content of a batch. No other program can change the table, and the kernel deletes it when owner is
+// closed. Before Linux 5.12 it is an ordinary table, which replaces an earlier one.
+func CommitOwned(ns *netns.NS, content *Batch) (owner *os.File, err error) {
+	for _, create := range []func(*Batch){(*Batch).addOwnedTable, func(b *Batch) { b.DropTable(); b.AddTable() }} {
+		b := content.Table.Batch()
+		create(b)
+		b.Append(content)
+		if owner, err = commitAndKeep(ns, b); !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EINVAL) {
+			break
+		}
+	}
+	return owner, err
+}
+
+// commitAndKeep is like Commit, but returns the connection's socket.
+func commitAndKeep(ns *netns.NS, b *Batch) (socket *os.File, err error) {
+	c, err := Open(ns)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	if err := c.Commit(b); err != nil {
+		return nil, err
+	}
+	err = c.control(func(fd int) error {
+		fd, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+		socket = os.NewFile(uintptr(fd), "nf_tables") // nil after an error
+		return err
+	})
+	return socket, err
 }
 
 // Commit applies a batch atomically. Only if the socket cannot hold the batch is it split, at the places that AllowSplit marked.

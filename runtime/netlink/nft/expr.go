@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/google/nftables/xt"
 	"golang.org/x/sys/unix"
 )
 
@@ -200,6 +201,20 @@ func MasqueradeRandomly() Expr { return Expr{&expr.Masq{FullyRandom: true}} }
 
 // NoTrack exempts a packet from connection tracking.
 func NoTrack() Expr { return Expr{&expr.Notrack{}} }
+
+// Queue hands the packet to the program that reads a queue. Without one, the packet goes on.
+func Queue(number uint16) Expr {
+	return Expr{&expr.Queue{Num: number, Total: 1, Flag: expr.QueueFlagBypass}}
+}
+
+// QueueTarget is Queue by the target of iptables, for kernels that lack the module nft_queue.
+func QueueTarget(number uint16) Expr {
+	var info xt.Unknown // struct xt_NFQ_info_v3, aligned
+	for _, field := range []uint16{number, 1, uint16(expr.QueueFlagBypass), 0} {
+		info = binary.NativeEndian.AppendUint16(info, field)
+	}
+	return Expr{&expr.Target{Name: "NFQUEUE", Rev: 3, Info: &info}}
+}
 
 // Accept ends the base chain. Other base chains may still drop the packet.
 func Accept() Expr { return Expr{&expr.Verdict{Kind: expr.VerdictAccept}} }

@@ -1,0 +1,215 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"weave.example/weave/dns"
+)
+
+const (
+	dialTimeout = 15 * time.Second // for a client's own server; resolvers give up earlier
+	// patience bounds the wait of a query whose answer is not known yet. It is less than the time after which resolvers ask again.
+	patience     = 4 * time.Second
+	patiencePoll = 5 * time.Millisecond
+)
+
+// Client is a container whose queries weave gets before its own servers do.
+type Client interface {
+	dns.Asker
+	// Addr identifies it for the limits. An open connection counts as a pending query.
+	Addr() netip.Addr
+	// Suffixes returns the suffixes for which Means may hold.
+	Suffixes() []string
+	// Settled reports whether the results of Means for a single-label name are reliable yet.
+	Settled(name string) bool
+	// Served reports whether weave's server takes the place of a server that the client asks from an address.
+	Served(from, server netip.Addr) bool
+	// Forwards reports whether weave's server may ask upstream servers for it.
+	Forwards() bool
+}
+
+// Front stands between a Client and its servers. It is not safe for concurrent use.
+type Front struct {
+	s    *Server
+	c    Client
+	addr netip.Addr
+	w    *worker
+}
+
+// Front returns a Front for a client.
+func (s *Server) Front(c Client) *Front { return &Front{s, c, c.Addr(), &worker{s: s}} }
+
+// A Verdict says what becomes of a query.
+type Verdict uint8
+
+// Verdicts.
+const (
+	Pass    Verdict = iota // it goes to the server that it is for
+	Answer                 // weave has answered it; no answer means that it is dropped
+	Pending                // Finish must be called for it
+)
+
+// Query is a message from one of the client's addresses to a server.
+type Query struct {
+	From, Server netip.Addr
+	Message      []byte
+}
+
+// Handle decides on a UDP query without blocking. The answer is valid until the next call.
+func (f *Front) Handle(q Query) (answer []byte, v Verdict) { return f.handle(q, 0) }
+
+func (f *Front) handle(q Query, limit int) (answer []byte, v Verdict) {
+	if answer, v = f.decide(q, limit, true); v == Pending && !f.s.admit(f.addr) {
+		return f.w.q.fail(f.w.out, rcodeRefused), Answer
+	}
+	return answer, v
+}
+
+// Finish completes a UDP query that is Pending, and may be called concurrently. The query is still Pending if ctx ends first.
+func (f *Front) Finish(ctx context.Context, q Query) (answer []byte, v Verdict) {
+	return (&Front{f.s, f.c, f.addr, &worker{s: f.s}}).finish(ctx, q, 0)
+}
+
+func (f *Front) finish(ctx context.Context, q Query, limit int) (answer []byte, v Verdict) {
+	defer f.s.waiting.give(f.addr)
+	f.w.q.parse(q.Message)
+	await(ctx, func() bool { return !f.early() })
+	if answer, v = f.decide(q, limit, false); v == Pending {
+		answer, v = f.s.forward(ctx, q.Message, max(limit, f.w.q.size)), Answer
+	}
+	if ctx.Err() != nil {
+		return nil, Pending
+	}
+	return answer, v
+}
+
+// await waits until done holds, ctx ends or patience is lost.
+func await(ctx context.Context, done func() bool) {
+	for until := time.Now().Add(patience); !done() && ctx.Err() == nil && time.Now().Before(until); {
+		time.Sleep(patiencePoll)
+	}
+}
+
+// early reports whether the verdict on the parsed query may change once this host knows more.
+func (f *Front) early() bool {
+	cfg, name := &f.s.cfg, f.w.q.name
+	if bytes.IndexByte(name, '.') < 0 && !f.c.Settled(string(name)) {
+		return true
+	}
+	if f.s.known() {
+		return false
+	}
+	full, visible := cfg.Index.Claim(cfg.Domain, string(name), f.w.q.qtype, f.c)
+	found := visible != nil && cfg.Index.Shows(cfg.Domain, full, visible)
+	return !found && dns.MayClaim(string(name), append(f.c.Suffixes(), string(cfg.Domain)))
+}
+
+// decide answers a query in at most limit bytes, where 0 means the client's UDP size. Unless it is patient, Pending means that upstream
+// servers must be asked.
+func (f *Front) decide(q Query, limit int, patient bool) (answer []byte, v Verdict) {
+	s, w := f.s, f.w
+	served := f.c.Served(q.From, q.Server)
+	w.visible, w.sealed = func(_, a netip.Addr) bool { return f.c.Sees(a) }, served && !f.c.Forwards()
+	// A resolver that iterates does not ask for recursion, and means the top-level domain by a single label.
+	if fate, _ := w.q.parse(q.Message); fate == fateAnswer && w.q.qclass == classINET && (w.q.recursive() || s.cfg.Domain.Holds(string(w.q.name))) {
+		if patient && f.early() {
+			return nil, Pending
+		}
+		if full, visible := s.cfg.Index.Claim(s.cfg.Domain, string(w.q.name), w.q.qtype, f.c); visible != nil {
+			if !s.limit.local(f.addr) {
+				s.counters.limited.Add(1)
+				return nil, Answer
+			}
+			s.counters.queries.Add(1)
+			w.visible = func(_, a netip.Addr) bool { return visible(a) }
+			if answer, _ = w.resolve([]byte(full), limit); answer != nil { // nil if the address has just lost its name
+				return answer, Answer
+			}
+		}
+	}
+	if !served {
+		s.counters.queries.Add(1)
+		s.counters.foreign.Add(1)
+		return nil, Pass
+	}
+	answer, forward := w.respond(q.Message, limit)
+	if forward {
+		return nil, Pending
+	}
+	return answer, Answer
+}
+
+// MayClaim reports whether dns.MayClaim holds for the name in a query.
+func MayClaim(msg []byte, suffixes []string) bool {
+	var q query
+	fate, _ := q.parse(msg)
+	return fate == fateAnswer && q.recursive() && dns.MayClaim(string(q.name), suffixes)
+}
+
+// ServeStream serves a client's connection to a server until ctx ends, and closes it. It calls dial when the first message must pass, and
+// copies every message from there: a zone transfer has many.
+func (s *Server) ServeStream(ctx context.Context, client Client, c net.Conn, server netip.Addr, dial func(context.Context) (net.Conn, error)) {
+	defer c.Close()
+	f := s.Front(client)
+	if !s.waiting.take(f.addr) {
+		s.counters.dropped.Add(1)
+		return
+	}
+	defer s.waiting.give(f.addr)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { _ = c.Close() })
+	var copying sync.WaitGroup
+	defer copying.Wait()
+	var own net.Conn
+	for {
+		msg, err := readFrame(c)
+		if err != nil {
+			if half, ok := own.(interface{ CloseWrite() error }); ok && err == io.EOF {
+				_ = half.CloseWrite()
+			}
+			return
+		}
+		q := Query{addrOf(c.RemoteAddr()), server, msg}
+		answer, v := f.handle(q, maxMessage)
+		if v == Pending {
+			answer, v = f.finish(ctx, q, maxMessage)
+		}
+		if v != Pass {
+			if answer == nil || writeFrame(c, answer) != nil {
+				return
+			}
+			continue
+		}
+		if own == nil {
+			limited, stop := context.WithTimeout(ctx, dialTimeout)
+			own, err = dial(limited)
+			if stop(); err != nil {
+				return
+			}
+			context.AfterFunc(ctx, func() { _ = own.Close() })
+			copying.Go(func() {
+				defer cancel()
+				copyFrames(c, own)
+			})
+		}
+		if writeFrame(own, msg) != nil {
+			return
+		}
+	}
+}
+
+// copyFrames copies messages until one of the connections fails or from is idle.
+func copyFrames(to, from net.Conn) {
+	for {
+		if msg, err := readFrame(from); err != nil || writeFrame(to, msg) != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,152 @@
+package containers
+
+import (
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
+)
+
+// usesNames reports whether a container with the record r is to get its answers from weave. Only Docker knows a swarm's names.
+func (cs *Containers) usesNames(c runtime.Container, r record) bool {
+	return !r.WithoutDNS && !cs.Cfg.Engines.WithoutDNS && !runtime.KeepsResolvers(c.Labels) && !cs.uses(c.ID, ports.Swarm)
+}
+
+// intercepts reports whether weave is to get the queries of a location first, and whether it lacks a route to its servers. A namespace that
+// is attached by its name is left alone, because the queue would keep it alive when that name is deleted.
+func (cs *Containers) intercepts(p location, r record) (first, route bool) {
+	if c := p.container; c != nil {
+		return cs.usesNames(*c, r), c.NetworkMode == "none"
+	}
+	return p.target.Kind == runtime.ByPID && cs.usesNames(runtime.Container{}, r), true
+}
+
+// intercept implements ports.Ports.Intercept.
+func (cs *Containers) intercept(t runtime.Target, open func() ([]*os.File, error), space ports.Namespace) (stop func(), err error) {
+	return cs.Names.Intercept(t.ID, open, space, asker{cs, t})
+}
+
+// asker is an intercepted namespace. It implements server.Client.
+type asker struct {
+	*Containers
+	target runtime.Target
+}
+
+func (c asker) ports() []ports.Port { return c.Ports.Around(c.target) }
+
+func (c asker) Addr() netip.Addr {
+	for _, p := range c.ports() {
+		return p.Addresses[0].Addr()
+	}
+	return netip.Addr{}
+}
+
+func (c asker) Sees(a netip.Addr) bool { return c.through(c.ports())(a) }
+
+// through returns the addresses that some ports see. Those without IPv6 see no IPv6 addresses.
+func (c asker) through(list []ports.Port) func(netip.Addr) bool {
+	return func(a netip.Addr) bool {
+		return slices.ContainsFunc(list, func(p ports.Port) bool {
+			usable := a.Is4() || slices.ContainsFunc(p.Addresses, func(own netip.Prefix) bool { return own.Addr().Is6() })
+			return usable && c.Names.Shows(p.Segment, netip.Addr{}, a)
+		})
+	}
+}
+
+func (c asker) Means(name, suffix string) func(netip.Addr) bool {
+	return c.through(slices.DeleteFunc(c.ports(), func(p ports.Port) bool {
+		switch {
+		case suffix != "" && suffix != runtime.PodmanDomain:
+			return !slices.Contains(c.networkNames(p), suffix)
+		case strings.Contains(name, ".") && p.Segment == 0: // on the common Ethernet, a container's name must not hide a site for all
+			return true
+		}
+		return c.isLocal(p.OwnerID(), name)
+	}))
+}
+
+func (c asker) Suffixes() []string {
+	all := []string{runtime.PodmanDomain}
+	for _, p := range c.ports() {
+		all = append(all, c.networkNames(p)...)
+	}
+	return all
+}
+
+// Settled holds unless the asker is a container of Docker whose local networks are not known yet, and may have the name too.
+func (c asker) Settled(name string) bool {
+	return !slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
+		if !c.local.unsure(p.OwnerID(), name) || len(c.Names.Lookup(name)) == 0 {
+			return false
+		}
+		r, _ := c.recordOf(p.OwnerID())
+		return p.Endpoint.Driver == ports.Docker || r.Engine == config.EngineDocker
+	})
+}
+
+// Served holds for weave's own address, and where weave's networks take the place of those with a resolver of the engine: for a server that
+// cannot be reached or that the engine has put in for the host's.
+func (c asker) Served(from, server netip.Addr) bool {
+	if server == runtime.ServiceAddress() {
+		return true
+	}
+	unrouted := from.IsLoopback() && !server.IsLoopback()
+	return (unrouted || c.Names.Substitute(server)) && slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
+		return p.QueryRoute || p.Endpoint.Driver == ports.Plugin
+	})
+}
+
+func (c asker) Forwards() bool { return !c.sealed(c.ports()) }
+
+// forwards implements names.Host.Forwards.
+func (cs *Containers) forwards(segment uint16, client netip.Addr) bool {
+	for _, p := range cs.Ports.At(client) {
+		if p.Segment == segment {
+			return !cs.sealed(cs.Ports.Around(p.Namespace()))
+		}
+	}
+	return !cs.sealed([]ports.Port{{Attachment: runtime.Attachment{Segment: segment}}})
+}
+
+// sealed reports whether all of the ports are in internal networks.
+func (cs *Containers) sealed(list []ports.Port) bool {
+	return !slices.ContainsFunc(list, func(p ports.Port) bool { return !cs.networkOf(p).Internal })
+}
+
+// networkOf returns the created network of a port, or the zero value.
+func (cs *Containers) networkOf(p ports.Port) enginenets.Common {
+	for _, n := range cs.Catalogue.List() {
+		if n.Segment != p.Segment {
+			continue
+		}
+		// On the common Ethernet only a driver's ports belong to a network, which has a subnet of its own or shares all.
+		if p.Segment != 0 || p.Endpoint.Network != "" && n.ID == cs.commonID(p.Endpoint) {
+			return n
+		}
+	}
+	return enginenets.Common{}
+}
+
+// commonID returns the catalogue's ID for the network of an endpoint.
+func (cs *Containers) commonID(e ports.Endpoint) string {
+	if nets := cs.networks.Load(); e.Driver == ports.Docker && nets != nil {
+		return nets.CommonID(e.Network)
+	}
+	return e.Network
+}
+
+// networkNames returns the names of a port's network, in lower case.
+func (cs *Containers) networkNames(p ports.Port) (names []string) {
+	if n := cs.networkOf(p); n.Name != "" {
+		names = append(names, strings.ToLower(n.Name))
+	}
+	if p.Segment == 0 {
+		names = append(names, enginenets.CommonName)
+	}
+	return names
+}

@@ -1,0 +1,231 @@
+package names
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/dns/server"
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/queries"
+)
+
+// Namespace opens files in a network namespace, with or without root.
+type Namespace interface {
+	// Listen returns the files of queries.Listen.
+	Listen(ctx context.Context) ([]*os.File, error)
+	// Socket returns a non-blocking socket.
+	Socket(ctx context.Context, kind runtime.SocketKind) (*os.File, error)
+}
+
+// interception serves the queries of one namespace.
+type interception struct {
+	*Loop
+	space  Namespace
+	client server.Client
+	files  []*os.File // of queries.Open
+	queue  *queries.Queue
+
+	end     context.CancelFunc
+	working sync.WaitGroup // the goroutines that use the queue
+
+	listening sync.Mutex
+	listens   bool // guarded by listening
+}
+
+// interceptions are the namespaces whose queries this host gets first.
+type interceptions struct {
+	mu        sync.Mutex
+	running   map[runtime.Identity]*interception
+	closing   map[runtime.Identity]chan struct{} // closed when a stopped interception has released its queue
+	inherited map[runtime.Identity][]*os.File    // from the keeper
+}
+
+// Intercept puts the name server between a namespace and its servers, until stop is called. It calls open for the files of queries.Open,
+// unless the previous daemon has left them. They keep the namespace alive.
+func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), space Namespace, c server.Client) (stop func(), err error) {
+	all := &l.interceptions
+	all.mu.Lock()
+	before, files := all.closing[id], all.inherited[id]
+	delete(all.inherited, id)
+	all.mu.Unlock()
+	if before != nil {
+		<-before
+	}
+	if files == nil {
+		if files, err = open(); err != nil {
+			return nil, err
+		}
+	}
+	x := &interception{Loop: l, space: space, client: c, files: files}
+	if x.queue, err = queries.New(files); err != nil {
+		queries.Close(files)
+		return nil, err
+	}
+	var ctx context.Context
+	ctx, x.end = context.WithCancel(context.Background())
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.running == nil {
+		all.running, all.closing = map[runtime.Identity]*interception{}, map[runtime.Identity]chan struct{}{}
+	}
+	all.running[id] = x
+	x.working.Go(func() { x.serve(ctx) })
+	return func() {
+		closed := make(chan struct{})
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		delete(all.running, id)
+		all.closing[id] = closed
+		go func() {
+			x.pause()
+			queries.Close(files)
+			all.mu.Lock()
+			defer all.mu.Unlock()
+			delete(all.closing, id)
+			close(closed)
+		}()
+	}, nil
+}
+
+// pause stops serving. Unanswered queries stay in the queue.
+func (x *interception) pause() {
+	x.queue.Stop()
+	x.end()
+	x.working.Wait()
+}
+
+func (x *interception) serve(ctx context.Context) {
+	for front := x.server.Front(x.client); ; {
+		m, err := x.queue.Read()
+		if err != nil {
+			if !errors.Is(err, os.ErrDeadlineExceeded) {
+				x.Log.Error("cannot read a container's queries any more; restart it or weave", "container", x.client.Addr(), "err", err)
+			}
+			return
+		}
+		q := server.Query{From: m.From.Addr(), Server: m.To.Addr(), Message: m.Message}
+		switch {
+		case q.Server != runtime.ServiceAddress() && runtime.ServiceRange().Contains(q.Server), // another weave may run in the namespace
+			m.Stream && q.Server.Is6() && q.Server.IsLinkLocalUnicast(): // queries.Dial cannot reach it
+			x.queue.Pass(m)
+		case m.Stream:
+			go func() {
+				x.listen(ctx)
+				x.queue.Divert(m)
+			}()
+		default:
+			if answer, v := front.Handle(q); v != server.Pending {
+				x.conclude(m, answer, v)
+				continue
+			}
+			q.Message = bytes.Clone(q.Message)
+			x.working.Go(func() {
+				answer, v := front.Finish(ctx, q)
+				x.conclude(m, answer, v)
+			})
+		}
+	}
+}
+
+func (x *interception) conclude(m queries.Query, answer []byte, v server.Verdict) {
+	switch v {
+	case server.Pass:
+		x.queue.Pass(m)
+	case server.Answer:
+		x.queue.Answer(m, answer)
+	case server.Pending:
+		x.queue.PutBack(m)
+	}
+}
+
+// listen starts to serve the namespace's connections until ctx ends, unless it has done so before.
+func (x *interception) listen(ctx context.Context) {
+	x.listening.Lock()
+	defer x.listening.Unlock()
+	if x.listens || ctx.Err() != nil {
+		return
+	}
+	x.listens = true // also after a failure, so that the container cannot make the daemon try without end
+	files, err := x.space.Listen(ctx)
+	if err != nil {
+		x.Log.Warn("a container's queries by TCP go to its own servers only", "container", x.client.Addr(), "err", err)
+		return
+	}
+	context.AfterFunc(ctx, func() { queries.Close(files) })
+	for _, f := range files[1:] {
+		if l, err := net.FileListener(f); err == nil {
+			context.AfterFunc(ctx, func() { _ = l.Close() })
+			go x.server.Accept(ctx, l, func(c net.Conn) { x.serveStream(ctx, c.(*net.TCPConn)) })
+		}
+	}
+}
+
+func (x *interception) serveStream(ctx context.Context, c *net.TCPConn) {
+	to, err := queries.Server(c)
+	if err != nil {
+		_ = c.Close()
+		return
+	}
+	x.server.ServeStream(ctx, x.client, c, to, func(ctx context.Context) (net.Conn, error) {
+		kind := runtime.SocketKind{Domain: unix.AF_INET, Type: unix.SOCK_STREAM}
+		if to.Is6() {
+			kind.Domain = unix.AF_INET6
+		}
+		socket, err := x.space.Socket(ctx, kind)
+		if err != nil {
+			return nil, err
+		}
+		return queries.Dial(ctx, socket, to)
+	})
+}
+
+// newServer returns a server for the clients in a segment.
+func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
+	return server.New(server.Config{
+		Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Known: l.Known, Log: l.Log,
+		Visible:  func(client, a netip.Addr) bool { return l.Shows(segment, client.Unmap(), a) },
+		Forwards: func(client netip.Addr) bool { return l.Forwards == nil || l.Forwards(segment, client.Unmap()) },
+	})
+}
+
+// Shows reports whether a client in a segment may be given an address. An address that has only the names of `weave dns-add ADDRESS` counts
+// as part of every network, unless it is in one that was created.
+func (l *Loop) Shows(segment uint16, client, a netip.Addr) bool {
+	if l.Visible == nil || l.Visible(segment, client, a) {
+		return true
+	}
+	for o := range l.index.At(a) {
+		if o.OwnerID != api.Extern {
+			return false
+		}
+	}
+	return l.Visible(0, netip.Addr{}, a)
+}
+
+// resolvedUpstreams are the servers of systemd-resolved.
+var resolvedUpstreams = &server.Upstreams{File: "/run/systemd/resolve/resolv.conf"}
+
+// Substitute reports whether engines give their containers a server in place of the host's loopback ones: slirp4netns's forwarder, the
+// servers behind systemd-resolved, or else public ones.
+func (l *Loop) Substitute(a netip.Addr) bool {
+	hosts := l.upstreams.Servers()
+	switch {
+	case a == netip.AddrFrom4([4]byte{10, 0, 2, 3}):
+		return true
+	case a.IsLoopback() || slices.ContainsFunc(hosts, func(at netip.AddrPort) bool { return !at.Addr().IsLoopback() }):
+		return false
+	case slices.Contains(hosts, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 53}), config.PortDNS)):
+		return slices.Contains(resolvedUpstreams.Servers(), netip.AddrPortFrom(a, config.PortDNS))
+	}
+	return a == netip.AddrFrom4([4]byte{8, 8, 8, 8}) || a == netip.AddrFrom4([4]byte{8, 8, 4, 4})
+}

@@ -1,0 +1,72 @@
+package ports
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"weave.example/weave/runtime"
+)
+
+// Queries are intercepted from before a namespace's first interface until its last one is gone, and again under the next daemon.
+func TestInterception(t *testing.T) {
+	t.Parallel()
+	k, st := newKernel(t)
+	running := 0
+	next := func() *Ports {
+		ps := daemon(t, k, st)
+		ps.Names = true
+		ps.Intercept = func(space runtime.Target, open func() ([]*os.File, error), _ Namespace) (func(), error) {
+			if running++; len(ps.Around(space)) == 0 {
+				t.Error("an interception starts before its port is known")
+			}
+			_, err := open()
+			return func() { running-- }, err
+		}
+		ps.StartIntercepting()
+		return ps
+	}
+	check := func(after string, err error, wantRunning, wantStarted int) {
+		t.Helper()
+		if err != nil || running != wantRunning || len(k.opened) != wantStarted {
+			t.Fatalf("after %s: %v, %d run and %d were started; want %d and %d", after, err, running, len(k.opened), wantRunning, wantStarted)
+		}
+	}
+	ps, endpoint, port := next(), strings.Repeat("c", 64), at(1, 0, "10.32.0.1/12")
+	check("Lease", lease(t, ps, endpoint, 0), 0, 0)
+	ps.Enter(endpoint, port.Target)
+	check("Enter", nil, 1, 1)
+	_, err := ps.Moved(t.Context(), endpoint, Placement{Target: port.Target})
+	check("Moved", err, 1, 1)
+	ps.StopIntercepting()
+	check("StopIntercepting", nil, 0, 1)
+	ps = next()
+	check("StartIntercepting", nil, 1, 2)
+	_, err = ps.Reclaim(t.Context(), endpoint)
+	check("Reclaim", err, 0, 2)
+
+	port.Intercepted, port.QueryRoute, k.refuses = true, true, errors.New("refused")
+	if _, err := ps.Attach(t.Context(), port); err == nil || ps.Has(web) {
+		t.Errorf("a refused Attach: %v, ports %v", err, ps.Of(web))
+	}
+	check("a refused Attach", nil, 0, 3)
+	k.refuses = nil
+	_, err = ps.Attach(t.Context(), port)
+	check("Attach", err, 1, 4)
+	routed := k.made[0][port.Target.HostPort()].QueryRoute
+	check("LeaveQueries", ps.LeaveQueries(t.Context(), port.Target), 0, 4)
+	if still := k.made[0][port.Target.HostPort()].QueryRoute; !routed || still {
+		t.Errorf("the route for queries: %v after Attach and %v after LeaveQueries", routed, still)
+	}
+
+	// The wiring learns what an earlier release has redirected.
+	port.Intercepted, port.Redirected = false, []netip.Addr{netip.MustParseAddr("192.0.2.1")}
+	ps.replace(port, port)
+	next()
+	if check("an upgrade", nil, 1, 5); !slices.Equal(k.opened[4].Redirected, port.Redirected) {
+		t.Errorf("the wiring got %v", k.opened[4])
+	}
+}

@@ -1,0 +1,56 @@
+package queries
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+const ipv4Size, ipv6Size, udpSize = 20, 40, 8
+
+// parse fills m from an IP packet. It reports false for a packet that is cut short, or has IPv6 extension headers.
+func (m *Query) parse(p []byte) bool {
+	var addrs []byte
+	var proto byte
+	switch {
+	case len(p) >= ipv4Size && p[0]>>4 == 4:
+		addrs, proto, p = p[12:20], p[9], p[min(int(p[0]&0x0f)*4, len(p)):]
+	case len(p) >= ipv6Size && p[0]>>4 == 6:
+		addrs, proto, p = p[8:40], p[6], p[ipv6Size:]
+	}
+	if addrs == nil || len(p) < udpSize {
+		return false
+	}
+	from, _ := netip.AddrFromSlice(addrs[:len(addrs)/2])
+	to, _ := netip.AddrFromSlice(addrs[len(addrs)/2:])
+	m.From, m.To = netip.AddrPortFrom(from, binary.BigEndian.Uint16(p)), netip.AddrPortFrom(to, binary.BigEndian.Uint16(p[2:]))
+	if m.Stream = proto == unix.IPPROTO_TCP; m.Stream {
+		return true
+	}
+	m.Message = p[udpSize:]
+	return proto == unix.IPPROTO_UDP && int(binary.BigEndian.Uint16(p[4:])) == len(p)
+}
+
+// datagram returns a UDP packet for a raw socket, which completes the IPv4 header.
+func datagram(from, to netip.AddrPort, payload []byte) []byte {
+	const hops = 64
+	size := uint16(udpSize + len(payload))
+	addrs := slices.Concat(from.Addr().AsSlice(), to.Addr().AsSlice())
+	header := []byte{0x45, 0, 0, 0, 0, 0, 0, 0, hops, unix.IPPROTO_UDP, 0, 0}
+	if to.Addr().Is6() {
+		header = []byte{0x60, 0, 0, 0, byte(size >> 8), byte(size), unix.IPPROTO_UDP, hops}
+	}
+	p := slices.Concat(header, addrs, make([]byte, udpSize), payload)
+	udp := p[len(p)-int(size):]
+	binary.BigEndian.PutUint16(udp, from.Port())
+	binary.BigEndian.PutUint16(udp[2:], to.Port())
+	binary.BigEndian.PutUint16(udp[4:], size)
+	sum := unix.IPPROTO_UDP + uint32(size) // with the addresses, the pseudo-header of RFC 768 and 8200
+	for i, b := range p[len(header):] {
+		sum += uint32(b) << (8 - 8*(i%2))
+	}
+	binary.BigEndian.PutUint16(udp[6:], 0xffff-uint16(sum%0xffff)) // never 0, which means that there is no checksum
+	return p
+}
