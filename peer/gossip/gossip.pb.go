@@ -30,6 +30,7 @@ type WireMessage struct {
 	Delta         *WireDelta             `protobuf:"bytes,1,opt,name=delta,proto3" json:"delta,omitempty"`
 	Ask           *WireAsk               `protobuf:"bytes,2,opt,name=ask,proto3" json:"ask,omitempty"`
 	Digest        *WireDigest            `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Gone          []byte                 `protobuf:"bytes,4,opt,name=gone,proto3" json:"gone,omitempty"` // name of a peer that leaves, or has left, for good
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,6 +82,13 @@ func (x *WireMessage) GetAsk() *WireAsk {
 func (x *WireMessage) GetDigest() *WireDigest {
 	if x != nil {
 		return x.Digest
+	}
+	return nil
+}
+
+func (x *WireMessage) GetGone() []byte {
+	if x != nil {
+		return x.Gone
 	}
 	return nil
 }
@@ -356,11 +364,12 @@ var File_peer_gossip_gossip_proto protoreflect.FileDescriptor
 
 const file_peer_gossip_gossip_proto_rawDesc = "" +
 	"\n" +
-	"\x18peer/gossip/gossip.proto\x12\x0fweave.gossip.v1\"\xa0\x01\n" +
+	"\x18peer/gossip/gossip.proto\x12\x0fweave.gossip.v1\"\xb4\x01\n" +
 	"\vWireMessage\x120\n" +
 	"\x05delta\x18\x01 \x01(\v2\x1a.weave.gossip.v1.WireDeltaR\x05delta\x12*\n" +
 	"\x03ask\x18\x02 \x01(\v2\x18.weave.gossip.v1.WireAskR\x03ask\x123\n" +
-	"\x06digest\x18\x03 \x01(\v2\x1b.weave.gossip.v1.WireDigestR\x06digest\"\xa1\x01\n" +
+	"\x06digest\x18\x03 \x01(\v2\x1b.weave.gossip.v1.WireDigestR\x06digest\x12\x12\n" +
+	"\x04gone\x18\x04 \x01(\fR\x04gone\"\xa1\x01\n" +
 	"\tWireDelta\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x18\n" +

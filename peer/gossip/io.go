@@ -21,6 +21,11 @@ type Config[V any] struct {
 	// Linger is how long the entries of an unreachable origin are kept. If it is 0, an origin's entries are also dropped when it restarts;
 	// otherwise they stay until it has listed its new ones.
 	Linger time.Duration
+	// Hold keeps this peer's log from other peers until Input.Release, so that they do not take a part of it for the whole.
+	Hold bool
+	// Hurry repeats the first ask to an origin as soon as that origin asks too. Of two peers that meet, one sees the other first, and
+	// its ask is dropped as stale.
+	Hurry bool
 	// HashFactor enters the checksums in digests. Each kind of log keeps its own value for compatibility.
 	HashFactor uint64
 }
@@ -37,6 +42,7 @@ type Entry[K comparable, V any] struct {
 type Input[K comparable, V any] struct {
 	Own       []Entry[K, V]        // changes to this peer's entries; Step assigns the versions
 	Reachable map[peer.Name]uint64 // all reachable peers with their incarnations; nil if unchanged
+	Release   bool                 // ends Config.Hold
 	From      peer.Name            // the sender of Message
 	Message   *Message[K, V]
 }
@@ -64,6 +70,7 @@ type Message[K comparable, V any] struct {
 	Delta  *Delta[K, V]
 	Ask    *Ask
 	Digest *Digest
+	Gone   peer.Name // a peer that leaves for good; a Log ignores it, the embedding core may not
 }
 
 // Delta holds every entry of the sender whose last change is in the versions (Since, Version].

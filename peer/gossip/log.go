@@ -16,6 +16,7 @@ type Log[K comparable, V any] struct {
 	own     own[K, V]
 	origins map[peer.Name]*origin[K, V] // the other peers
 
+	holding  bool // see Config.Hold
 	now      time.Time
 	digestAt time.Time
 	others   []peer.Name // reachable, sorted
@@ -38,13 +39,14 @@ type origin[K comparable, V any] struct {
 
 	next      time.Time // when to ask the origin; zero if nothing is missing
 	wait      time.Duration
+	hurried   bool      // see Config.Hurry
 	lostSince time.Time // zero while it is reachable
 	served    served
 }
 
 // New returns an empty log.
 func New[K comparable, V any](cfg Config[V]) *Log[K, V] {
-	return &Log[K, V]{cfg: cfg, own: own[K, V]{entries: map[K]*Entry[K, V]{}}, origins: map[peer.Name]*origin[K, V]{}}
+	return &Log[K, V]{cfg: cfg, holding: cfg.Hold, own: own[K, V]{entries: map[K]*Entry[K, V]{}}, origins: map[peer.Name]*origin[K, V]{}}
 }
 
 // Step handles an input and returns the effects. now must not decrease between calls.
@@ -58,6 +60,9 @@ func (l *Log[K, V]) Step(now time.Time, in Input[K, V]) Effects[K, V] {
 		l.receive(in.From, in.Message)
 	}
 	l.forget()
+	if in.Release {
+		l.release()
+	}
 	l.announce()
 	l.ask()
 	l.compare()
@@ -97,6 +102,17 @@ func (l *Log[K, V]) Origins() iter.Seq[peer.Name] {
 			maps.Keys(l.origins)(yield)
 		}
 	}
+}
+
+// Listed reports whether a peer is reachable and has listed all its entries.
+func (l *Log[K, V]) Listed(n peer.Name) bool {
+	o := l.origins[n]
+	return o != nil && o.lostSince.IsZero() && o.listed == nil
+}
+
+// Complete reports whether all reachable peers have listed their entries.
+func (l *Log[K, V]) Complete() bool {
+	return !slices.ContainsFunc(l.others, func(n peer.Name) bool { return !l.Listed(n) })
 }
 
 // Own returns the value of one of this peer's entries.

@@ -59,9 +59,17 @@ func (o *own[K, V]) forget(n int) {
 	}
 }
 
+// release ends Config.Hold. It broadcasts a listing, even an empty one, in place of the answers that were withheld.
+func (l *Log[K, V]) release() {
+	if l.holding {
+		l.holding, l.own.sent = false, l.own.version
+		l.send(peer.Name{}, Message[K, V]{Delta: l.delta(0)})
+	}
+}
+
 // announce broadcasts the new changes, as many as fit in one delta. Peers ask for the rest.
 func (l *Log[K, V]) announce() {
-	if l.own.sent == l.own.version {
+	if l.holding || l.own.sent == l.own.version {
 		return
 	}
 	since := l.own.sent

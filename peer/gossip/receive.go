@@ -140,6 +140,12 @@ func (l *Log[K, V]) answer(to peer.Name, o *origin[K, V], ask *Ask) {
 		l.counters.Stale++
 		return
 	}
+	if l.cfg.Hurry && !o.hurried && o.listed != nil && o.applied == 0 {
+		o.hurried, o.next, o.wait = true, l.now, askAgain
+	}
+	if l.holding {
+		return
+	}
 	since, s := ask.Since, &o.served
 	if since > l.own.version || max(since, ask.Listing) < l.own.floor {
 		since = 0

@@ -24,6 +24,9 @@ func MarshalProto(m proto.Message) []byte {
 // Marshal encodes a message, using entry to encode each entry.
 func Marshal[K comparable, V any](m Message[K, V], entry func(Entry[K, V]) []byte) []byte {
 	w := &WireMessage{}
+	if !m.Gone.IsZero() {
+		w.Gone = m.Gone[:]
+	}
 	if d := m.Delta; d != nil {
 		w.Delta = &WireDelta{Incarnation: d.Incarnation, Since: d.Since, Version: d.Version, Head: d.Head, Floor: d.Floor}
 		for _, e := range d.Entries {
@@ -49,6 +52,12 @@ func Unmarshal[K comparable, V any](data []byte, entry func([]byte) (Entry[K, V]
 		return nil, fmt.Errorf("%w: %w", ErrMessage, err)
 	}
 	m := &Message[K, V]{}
+	if len(w.Gone) > 0 {
+		var err error
+		if m.Gone, err = ReadName(w.Gone); err != nil {
+			return nil, err
+		}
+	}
 	if d := w.Delta; d != nil {
 		m.Delta = &Delta[K, V]{Incarnation: d.Incarnation, Since: d.Since, Version: d.Version, Head: d.Head, Floor: d.Floor}
 		for _, b := range d.Entries {
