@@ -32,6 +32,7 @@ type Config struct {
 	Incarnation uint64 // the incarnation that the mesh announces
 	Domain      Domain
 	Rand        rand.Source
+	Restoring   bool // other peers learn no local records before Restored
 }
 
 // Core is one peer's replica of the catalogue.
@@ -41,6 +42,9 @@ type Core struct {
 	index      *Index
 	held       *btree.BTreeG[*Record] // local records, by owner ID
 	tombstones []Owned                // removed entries still in the index, oldest first
+	absences   map[peer.Name]*absence
+	peers      map[peer.Name]uint64 // of the last Reachable
+	dismissed  map[peer.Name]uint64 // reachable peers that will get no grace, with their incarnations
 	shown      *View
 }
 
@@ -67,15 +71,19 @@ func New(cfg Config) *Core {
 	r := rand.New(cfg.Rand)
 	return &Core{
 		cfg: cfg, index: newIndex(r.Uint64()), held: btree.NewG(treeDegree, byOwnerID),
+		absences: map[peer.Name]*absence{}, dismissed: map[peer.Name]uint64{},
 		log: gossip.New[key](gossip.Config[*Record]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 1 << 8, MaxEntries: MaxEntries, MaxBytes: maxBytes,
-			Size: sizeOf, Equal: sameValue,
+			Size: sizeOf, Equal: sameValue, Hold: cfg.Restoring, Hurry: true,
 		}),
 	}
 }
 
 // Index returns the index for lookups, which is safe for concurrent use.
 func (c *Core) Index() *Index { return c.index }
+
+// Complete reports whether the Index has the records of all reachable peers.
+func (c *Core) Complete() bool { return c.log.Complete() }
 
 // Step processes one input and returns its effects. now must not decrease between calls.
 func (c *Core) Step(now time.Time, in Input) Effects {
@@ -89,12 +97,20 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Remove:
 		fx.Reply = &Reply{}
 		news.Own = c.removed(in)
+	case Restored:
+		fx.Reply, news.Release = &Reply{}, true
+	case Dismiss:
+		fx.Reply = &Reply{}
+		fx.Send = append(fx.Send, peer.SendMessage{Data: gossip.Marshal(gossip.Message[key, *Record]{Gone: in.Peer}, writeEntry)})
+		c.dismiss(in.Peer)
 	case Reachable:
 		news.Reachable = in.Peers
 	case Message:
 		var err error
 		if news.Message, err = gossip.Unmarshal(in.Data, c.readEntry); err != nil {
 			c.log.Counters().Bad++
+		} else {
+			c.dismiss(news.Message.Gone)
 		}
 		news.From = in.From
 	default:
@@ -102,8 +118,14 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	}
 	did := c.log.Step(now, news)
 	for _, ch := range did.Changes {
-		c.apply(now, ch)
+		if news.Reachable == nil || !c.keep(now, ch) { // a change of the peers only drops entries
+			c.apply(now, ch)
+		}
 	}
+	if news.Reachable != nil {
+		c.meet(news.Reachable)
+	}
+	c.expire(now)
 	c.forget(now)
 	if v := (View{Own: c.log.Len(), Counters: *c.log.Counters()}); c.shown == nil || *c.shown != v {
 		c.shown, fx.Publish = &v, &v
@@ -120,10 +142,16 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 // Deadline returns the latest time for the next Tick, or the zero time if none is needed.
 func (c *Core) Deadline() time.Time {
 	at := c.log.Deadline()
-	if len(c.tombstones) > 0 {
-		if t := c.tombstones[0].Died.Add(tombstoneTime); at.IsZero() || t.Before(at) {
-			return t
+	sooner := func(t time.Time) {
+		if at.IsZero() || t.Before(at) {
+			at = t
 		}
+	}
+	if len(c.tombstones) > 0 {
+		sooner(c.tombstones[0].Died.Add(tombstoneTime))
+	}
+	for _, a := range c.absences {
+		sooner(a.until)
 	}
 	return at
 }
@@ -193,6 +221,9 @@ func (c *Core) apply(now time.Time, ch gossip.Change[key, *Record]) {
 	default:
 		c.index.remove(o)
 	}
+	if a := c.absences[ch.Origin]; a != nil {
+		delete(a.kept, ch.Key)
+	}
 	if ch.Origin != c.cfg.Name {
 		return
 	}
@@ -213,7 +244,7 @@ func (c *Core) forget(now time.Time) {
 
 // Check verifies the invariants and returns the first violation.
 func (c *Core) Check() error {
-	alive, ours, held := 0, 0, c.held.Len()
+	alive, ours, away, held := 0, 0, 0, c.held.Len()
 	for _, o := range c.index.Entries() {
 		if o.Dead {
 			continue
@@ -221,6 +252,9 @@ func (c *Core) Check() error {
 		alive++
 		if o.Origin == c.cfg.Name {
 			ours++
+		}
+		if a := c.absences[o.Origin]; a != nil && a.kept[o.key()] == o {
+			away++
 		}
 		if at, _ := c.index.addresses.first(placed{o.Addr, o}); at.Owned != o {
 			return fmt.Errorf("dns: %v cannot be found by its address", o.Record)
@@ -234,6 +268,12 @@ func (c *Core) Check() error {
 	}
 	if alive != c.index.Len() || ours != c.log.Len() || ours != held {
 		return fmt.Errorf("dns: %d entries are alive, counted as %d; %d are ours, of %d, found as %d", alive, c.index.Len(), ours, c.log.Len(), held)
+	}
+	for _, a := range c.absences {
+		away -= len(a.kept)
+	}
+	if away != 0 {
+		return fmt.Errorf("dns: %d entries that are away are not in the index", -away)
 	}
 	return c.log.Check()
 }

@@ -156,6 +156,8 @@ func (w *world) trouble() {
 		case k == 1:
 			w.apart[n] = !w.apart[n]
 			w.look()
+		case k == 2:
+			w.step(n, Dismiss{Peer: w.anybody()})
 		case k < 12:
 			w.step(n, Add{Records: []Record{r}})
 		default:
@@ -211,33 +213,14 @@ func TestQuestionsAreAnsweredNowAndThen(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		answers += len(w.step(nth(0), Message{From: nth(1), Data: data}).Send)
+		for _, s := range w.step(nth(0), Message{From: nth(1), Data: data}).Send {
+			if m, err := gossip.Unmarshal(s.Data, w.cores[nth(0)].readEntry); err != nil || m.Delta != nil {
+				answers++
+			}
+		}
 	}
 	if answers != 1 {
 		t.Errorf("20 questions at once have %d answers", answers)
-	}
-}
-
-// A departing peer's names disappear at once, and its next run starts empty.
-func TestNamesGoWithTheirPeer(t *testing.T) {
-	w := newWorld(t, 2, 1)
-	w.loss = 0
-	w.step(alice, Add{Records: []Record{rec("a.weave.local", "c", "10.0.0.1")}})
-	w.pass(time.Second)
-	w.verify("replicated")
-	w.apart[alice] = true
-	w.look()
-	if n := w.cores[bob].Index().Len(); n != 0 {
-		t.Errorf("%d names of a peer that is gone", n)
-	}
-	w.apart[alice] = false
-	w.look()
-	w.pass(time.Second)
-	w.verify("back")
-	w.boot(alice)
-	w.look()
-	if n := w.cores[bob].Index().Len(); n != 0 {
-		t.Errorf("%d names of an earlier run", n)
 	}
 }
 

@@ -23,6 +23,13 @@ type Remove struct {
 	Name    string     // "" = any
 }
 
+// Restored says that the local records of the previous run are registered again. It ends Config.Restoring.
+type Restored struct{}
+
+// Dismiss tells all peers that a peer is gone for good, so that they do not keep its records. It may be this peer, just before it leaves.
+// The records of a reachable peer stay while it is reachable.
+type Dismiss struct{ Peer peer.Name }
+
 // Reachable lists the other reachable peers with their incarnations. Send it whenever that changes.
 type Reachable struct{ Peers map[peer.Name]uint64 }
 
@@ -35,6 +42,8 @@ type Message struct {
 func (Tick) input()      {}
 func (Add) input()       {}
 func (Remove) input()    {}
+func (Restored) input()  {}
+func (Dismiss) input()   {}
 func (Reachable) input() {}
 func (Message) input()   {}
 
@@ -43,7 +52,7 @@ func (Message) input()   {}
 type Effects struct {
 	Publish *View              // nil = unchanged
 	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
-	Reply   *Reply             // to Add and Remove
+	Reply   *Reply             // to Add, Remove, Restored and Dismiss
 }
 
 // Reply answers a request. Fault is an error text for the user, and empty on success.

@@ -1,0 +1,82 @@
+package dns
+
+import (
+	"maps"
+	"time"
+
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
+)
+
+const (
+	// Grace is how long the entries of a peer stay after it has left. It covers a restart of several seconds and the back-off of the
+	// peers that dial it again. A longer one would only make clients of a dead host wait for time-outs.
+	Grace = 20 * time.Second
+	// lateListing is how long they stay once the peer is back and has listed its records without them. A daemon of an earlier release
+	// sends its first listing before it has restored its names.
+	lateListing = 3 * time.Second
+)
+
+// absence holds the entries of one origin that are away. They are in the index, but not in the log.
+type absence struct {
+	kept  map[key]Owned
+	until time.Time
+	back  bool // the origin has listed its records again
+}
+
+// keep marks an entry as away that the log has dropped with its origin. It returns false if the entry must go at once.
+func (c *Core) keep(now time.Time, ch gossip.Change[key, *Record]) bool {
+	if _, dismissed := c.dismissed[ch.Origin]; dismissed {
+		return false
+	}
+	a := c.absences[ch.Origin]
+	if a == nil {
+		a = &absence{kept: map[key]Owned{}}
+		c.absences[ch.Origin] = a
+	}
+	if len(a.kept) >= MaxEntries {
+		return false
+	}
+	o := Owned{ch.Origin, &Entry{Record: ch.Value}}
+	a.kept[ch.Key], a.until, a.back = o, now.Add(Grace), false
+	c.index.add(o)
+	return true
+}
+
+// meet records the reachable peers. A dismissal ends with the connection that it was meant for.
+func (c *Core) meet(peers map[peer.Name]uint64) {
+	c.peers = peers
+	maps.DeleteFunc(c.dismissed, func(n peer.Name, was uint64) bool {
+		incarnation, there := peers[n]
+		return !there || incarnation != was
+	})
+}
+
+// expire drops the entries whose time is up.
+func (c *Core) expire(now time.Time) {
+	for n, a := range c.absences {
+		if !a.back && c.log.Listed(n) {
+			a.back, a.until = true, now.Add(lateListing)
+		}
+		if len(a.kept) == 0 || !now.Before(a.until) {
+			c.dropAway(n)
+		}
+	}
+}
+
+// dismiss drops a peer's entries that are away, and denies the others their grace.
+func (c *Core) dismiss(n peer.Name) {
+	c.dropAway(n)
+	if incarnation, there := c.peers[n]; there {
+		c.dismissed[n] = incarnation
+	}
+}
+
+func (c *Core) dropAway(n peer.Name) {
+	if a := c.absences[n]; a != nil {
+		for _, o := range a.kept {
+			c.index.remove(o)
+		}
+		delete(c.absences, n)
+	}
+}
