@@ -32,7 +32,7 @@ func (n *node) backends() api.Backends {
 		b.Policies = bothPolicies{n.policy, n.pods}
 	}
 	if n.ipam != nil {
-		b.Holders, b.Space = n.ipam, n.ipam
+		b.Holders, b.Space = n.ipam, space{n.ipam, n.names}
 	}
 	if n.names != nil {
 		b.Names = nameServer{n.containers, n.names, n.exposure}
@@ -104,13 +104,29 @@ func (s nameServer) Lookup(ctx context.Context, name string) ([]netip.Addr, bool
 	return s.exposure.Lookup(ctx, name)
 }
 
+// space implements api.Space.
+type space struct {
+	api.Space
+	names *names.Loop
+}
+
+// Settle also drops the names of a peer that it removes.
+func (s space) Settle(ctx context.Context, what any) (string, error) {
+	text, err := s.Space.Settle(ctx, what)
+	if r, ok := what.(api.RemovePeer); ok && err == nil {
+		s.names.Dismiss(ctx, r.Peer)
+	}
+	return text, err
+}
+
 // Stop implements api.Lifecycle.
 func (n *node) Stop() { n.stop() }
 
 // Reset implements api.Lifecycle. It removes weave's interfaces and rules at once. The API server then stops the daemon, which removes the
 // state file as it exits.
-func (n *node) Reset(context.Context) error {
+func (n *node) Reset(ctx context.Context) error {
 	n.resetting.Store(true)
+	n.names.Leave(ctx)
 	n.ports.SuspendRedirects() // also in containers whose engine renamed the interface, which host.Reset cannot find
 	if n.bridge == nil {
 		n.ports.RemoveSegments()

@@ -323,6 +323,7 @@ func (n *node) openNames(ctx context.Context) (err error) {
 	}
 	host := names.Host{
 		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
+		Joined: len(n.memory.Mesh.Addresses) > 0,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
 			case q := <-n.dp.Questions:
@@ -438,7 +439,6 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 	spawn(ctx, g, "manage networks", n.catalogue.Run)
 	spawn(ctx, g, "manage clients", n.clients.Run)
 	spawn(ctx, g, "serve clients", n.clientGateway.Run)
-	spawn(ctx, g, "register clients", n.clients.Register)
 	spawn(ctx, g, "apply the policy to clients", func(ctx context.Context) error {
 		return n.clients.Follow(ctx, func([]clients.Status) { n.policy.Wake() })
 	})
@@ -457,6 +457,8 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 		spawn(ctx, g, "follow Kubernetes network policies", n.pods.Run)
 	}
 	g.Go(func() error {
+		n.restoreNames(ctx)
+		spawn(ctx, g, "register clients", n.clients.Register)
 		n.ports.TakeOver(ctx)
 		n.watchInterfaces(ctx, g)
 		n.takeOver(ctx)
@@ -511,7 +513,17 @@ func (n *node) allowLongFrames() {
 	}
 }
 
-// takeOver restores the addresses, services, exposure and names of the previous run. Failures are logged.
+// restoreNames registers the names of the previous run, and then lets other hosts learn them. Queries wait for it, so it comes before the
+// work that enters every container.
+func (n *node) restoreNames(ctx context.Context) {
+	if err := n.names.Restore(ctx, n.containers.Alive()); err != nil {
+		n.log.Warn("not every name could be taken over", "err", err)
+	}
+	n.clients.RestoreNames(ctx)
+	n.names.Announce(ctx)
+}
+
+// takeOver restores the addresses, services and exposure of the previous run. Failures are logged.
 func (n *node) takeOver(ctx context.Context) {
 	if err := n.containers.Adopt(ctx, expose.OwnerID); err != nil {
 		n.log.Warn("not every address could be taken over", "err", err)
@@ -522,9 +534,7 @@ func (n *node) takeOver(ctx context.Context) {
 	if err := n.exposure.Restore(ctx); err != nil {
 		n.log.Warn("not everything that was exposed could be taken over", "err", err)
 	}
-	if err := n.names.Restore(ctx, n.containers.Alive()); err != nil {
-		n.log.Warn("not every name could be taken over", "err", err)
-	}
+	n.names.Prune(ctx, n.containers.Alive()) // ports.TakeOver may have found more containers gone
 }
 
 // noOffloads reports whether frames for local ports must be segmented and checksummed first.

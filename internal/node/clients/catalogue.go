@@ -42,6 +42,7 @@ type Catalogue struct {
 	loop     *coreloop.Loop[clients.Input, clients.View, clients.Reply]
 	core     *clients.Core
 	reported map[peer.Name]uint64
+	named    map[string]bool // the owner IDs whose names are registered
 
 	live   atomic.Pointer[map[string]hosting] // the visits to this host, by client ID
 	adding sync.Map                           // the owner IDs of clients that have an address but no record yet
@@ -54,6 +55,7 @@ type Catalogue struct {
 func Open(host Host) *Catalogue {
 	self := host.Mesh.View.Load().Self
 	c := &Catalogue{Host: host, core: clients.New(clients.Config{Name: self.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()})}
+	c.named = map[string]bool{}
 	c.live.Store(&map[string]hosting{})
 	for _, s := range c.Store.List(savePrefix) {
 		if err := c.core.Restore(s.Value); err != nil {

@@ -18,12 +18,18 @@ func OwnerID(id string) string { return ownerPrefix + id }
 // isForeign reports whether a name belongs to something other than a client.
 func isForeign(r dns.Record) bool { return !strings.HasPrefix(r.OwnerID, ownerPrefix) }
 
+// RestoreNames registers the names of the saved clients. It must return before Register is called.
+func (c *Catalogue) RestoreNames(ctx context.Context) {
+	if c.Names != nil {
+		c.registerNames(ctx, c.All())
+	}
+}
+
 // Register keeps the names of clients registered and frees the addresses of removed ones, until ctx ends.
 func (c *Catalogue) Register(ctx context.Context) error {
-	named := map[string]bool{}
 	return c.Follow(ctx, func(all []clients.Status) {
 		if c.Names != nil {
-			c.registerNames(ctx, all, named)
+			c.registerNames(ctx, all)
 		}
 		if c.Addresses != nil {
 			c.freeAddresses(ctx)
@@ -31,27 +37,26 @@ func (c *Catalogue) Register(ctx context.Context) error {
 	})
 }
 
-// registerNames registers the names of the admitted clients that this host speaks for, and removes the others. named holds the owner IDs
-// that are registered.
-func (c *Catalogue) registerNames(ctx context.Context, all []clients.Status, named map[string]bool) {
-	gone := maps.Clone(named)
+// registerNames registers the names of the admitted clients that this host speaks for, and removes the others.
+func (c *Catalogue) registerNames(ctx context.Context, all []clients.Status) {
+	gone := maps.Clone(c.named)
 	var records []dns.Record
 	for _, s := range all {
 		owner := OwnerID(s.ID)
 		if !s.Keeper || !s.Admitted() {
 			continue
 		}
-		if delete(gone, owner); named[owner] {
+		if delete(gone, owner); c.named[owner] {
 			continue
 		}
-		named[owner] = true
+		c.named[owner] = true
 		for _, a := range addressesOf(&s.Client) {
 			records = append(records, dns.Record{Name: c.Names.Cfg.Domain.Qualify(s.Name), OwnerID: owner, Addr: a})
 		}
 	}
 	for owner := range gone {
 		c.Names.UnregisterNames(ctx, owner, nil)
-		delete(named, owner)
+		delete(c.named, owner)
 	}
 	if len(records) == 0 {
 		return

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,12 +29,13 @@ type Loop struct {
 	Host
 	index    *dns.Index
 	reported map[peer.Name]uint64
+	seen     seenPeers
 	server   *server.Server
 
 	// Changed is called with the owner IDs whose names have changed. It must not block.
 	Changed func(ownerIDs ...string)
 
-	known     atomic.Bool
+	start     start
 	upstreams *server.Upstreams
 	listening
 }
@@ -50,6 +50,7 @@ type (
 type Host struct {
 	Name   peer.Name
 	Boot   string // the kernel's boot ID; namespaces and their names do not survive a reboot
+	Joined bool   // an earlier run had peers
 	Cfg    config.NameConfig
 	Store  *store.Store
 	Mesh   *mesh.Loop
@@ -71,23 +72,29 @@ type Stack interface {
 // Open creates the catalogue and opens the server's sockets.
 func Open(ctx context.Context, host Host) (*Loop, error) {
 	self := host.Mesh.View.Load().Self
-	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand()})
+	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand(), Restoring: true})
+	l := &Loop{Host: host, index: core.Index(), Changed: func(...string) {}}
+	l.begin(core.Complete)
 	step := func(now time.Time, in dns.Input) effects {
 		fx := core.Step(now, in)
+		if _, ok := in.(dns.Restored); ok {
+			l.start.restored = true
+		}
+		l.review(now)
 		return effects{Publish: fx.Publish, Send: fx.Send, Reply: fx.Reply}
 	}
-	l := &Loop{Host: host, index: core.Index(), Changed: func(...string) {}}
 	l.loop = coreloop.New(driver{
 		Step: step, Deadline: core.Deadline, Look: l.look, Tick: dns.Tick{},
 		Message: func(from peer.Name, data []byte) dns.Input { return dns.Message{From: from, Data: data} },
 	}, host.Mesh, peer.ChannelDNS, host.Store)
-	l.known.Store(true)
 	l.Feed(dns.Tick{}) // publishes the first view
 	return l, l.open(ctx)
 }
 
 // Run runs the core and the server until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
+	l.start.until = time.Now().Add(awaitPeers)
+	defer time.AfterFunc(awaitPeers, l.Wake).Stop()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return l.loop.Run(ctx) })
 	g.Go(func() error { return l.serveAsked(ctx) })
@@ -102,15 +109,24 @@ func (l *Loop) Run(ctx context.Context) error {
 }
 
 // Known reports whether the catalogue is complete enough to deny a name. That is soon after the start, and for good.
-func (l *Loop) Known() bool { return l.known.Load() }
+func (l *Loop) Known() bool { return l.start.known.Load() }
 
 // look returns a Reachable input if the reachable peers have changed.
 func (l *Loop) look() []dns.Input {
-	now := l.Mesh.View.Load().Incarnations()
+	v := l.Mesh.View.Load()
+	now := v.Incarnations()
+	if !l.Known() {
+		l.start.met = l.start.meets(v)
+	}
 	if maps.Equal(now, l.reported) {
+		l.review(time.Now())
 		return nil
 	}
 	l.reported = now
+	l.seen.note(v, time.Now())
+	if l.Known() {
+		l.savePeers()
+	}
 	return []dns.Input{dns.Reachable{Peers: now}}
 }
 
