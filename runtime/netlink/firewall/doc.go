@@ -3,7 +3,7 @@
 // A Firewall owns these tables in the namespace of a bridge, here "weave":
 //
 //	inet weave                          exposed subnets, forwarded ports, access to the host   hosttable.go, ports.go
-//	ip weave-service                    redirection to a name server on another port           redirect.go
+//	ip weave-service                    redirection of DNS to the name server                  redirect.go, dockernames.go
 //	bridge weave                        guards against spoofed addresses                       guard.go
 //	bridge weave-policy                 the network's policy                                   policy*.go
 //	bridge, inet weave-ingress, -egress policies of pods                                       podpolicy.go

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -32,6 +33,7 @@ type Firewall struct {
 	names       []runtime.NamePort   // see AnswerNames
 	servesNames bool                 // see AllowNames
 	redirected  redirection
+	dockerNames netip.AddrPort    // see AnswerDocker
 	guards      map[string]*guard // by port name
 	policy      *policyTable
 	pods        map[podTable]*policyTable
@@ -104,7 +106,7 @@ func (fw *Firewall) repairBridgeTables() error {
 func (fw *Firewall) ResetRules() {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	fw.redirected = redirection{}
+	fw.redirected, fw.dockerNames = redirection{}, netip.AddrPort{}
 	if err := fw.writeRedirect(); err != nil {
 		fw.log.Debug("cannot remove the DNS redirection", "err", err)
 	}

@@ -110,6 +110,7 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
 		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
+		rules = append(rules, fw.dockerRules()...)
 		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)...)
 		rules = slices.DeleteFunc(rules, fw.needless)
 	}

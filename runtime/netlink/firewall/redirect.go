@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 
@@ -11,8 +12,8 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// redirectTable returns the table that redirects DNS. It is needed if another program listens on port 53 of all addresses, so that the name
-// server must use another port:
+// redirectTable returns the table that redirects DNS. It has these chains if another program listens on port 53 of all addresses, so that
+// the name server must use another port. See also dockerChain.
 //
 //	table ip weave-service {
 //		chain containers {
@@ -53,13 +54,22 @@ func (fw *Firewall) RedirectService(port uint16, to netip.AddrPort) error {
 	return nil
 }
 
-// redirectBatch returns the batch that replaces the table. There must be a redirection.
+// redirectBatch returns the batch that replaces the table, or nil if no table is wanted.
 func (fw *Firewall) redirectBatch() *nft.Batch {
-	r := fw.redirected
-	own, common := netns.Single(r.to.Addr()), netns.Single(runtime.ServiceAddress())
+	r, docker := fw.redirected, fw.servesDocker()
+	if !r.to.IsValid() && !docker {
+		return nil
+	}
 	b := fw.redirectTable().Batch()
 	b.DropTable()
 	b.AddTable()
+	if docker {
+		dockerChain(b, fw.dockerNames)
+	}
+	if !r.to.IsValid() {
+		return b
+	}
+	own, common := netns.Single(r.to.Addr()), netns.Single(runtime.ServiceAddress())
 	b.AddBaseChain("containers", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT})
 	b.AddBaseChain("host", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT})
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
@@ -71,23 +81,34 @@ func (fw *Firewall) redirectBatch() *nft.Batch {
 	return b
 }
 
-// writeRedirect replaces the table, or removes it if there is no redirection.
+// writeRedirect replaces the table, or removes it if none is wanted.
 func (fw *Firewall) writeRedirect() error {
-	if !fw.redirected.to.IsValid() {
+	b := fw.redirectBatch()
+	if b == nil {
 		return nft.Remove(fw.ns, fw.redirectTable())
 	}
-	return nft.Commit(fw.ns, fw.redirectBatch())
+	err := nft.Commit(fw.ns, b)
+	if fw.servesDocker() && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP)) {
+		fw.log.Warn("names are not served at the address of "+runtime.DockerBridge+": the kernel lacks nft_socket or nft_fib_ipv4", "err", err)
+		fw.dockerNames = netip.AddrPort{}
+		return fw.writeRedirect()
+	}
+	return err
 }
 
-// repairRedirect rewrites the table if another program has removed a part of it.
+// repairRedirect rewrites the table if another program has removed a part of it, or if Docker's bridge has come or gone.
 func (fw *Firewall) repairRedirect() error {
-	if !fw.redirected.to.IsValid() {
+	if !fw.redirected.to.IsValid() && !fw.dockerNames.IsValid() {
 		return nil
 	}
-	if intact, err := nft.Intact(fw.ns, fw.redirectBatch()); intact || err != nil {
+	b := fw.redirectBatch()
+	if b == nil {
+		return nft.Remove(fw.ns, fw.redirectTable())
+	}
+	if intact, err := nft.Intact(fw.ns, b); intact || err != nil {
 		return err
 	}
-	fw.log.Info("restored the DNS redirection")
+	fw.log.Info("wrote the DNS redirection")
 	return fw.writeRedirect()
 }
 
