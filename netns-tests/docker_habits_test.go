@@ -80,7 +80,14 @@ func TestDockerNetworksHabits(t *testing.T) {
 			prints(t, "^later\nweave$", m.Docker, "network", "ls", "--filter", "driver=weavemesh", "--format", "{{.Name}}")
 		}
 	})
-	t.Run("docker-bridge-ip", func(t *testing.T) { prints(t, `^172\.17\.0\.7$`, one.Weave, "docker-bridge-ip") })
+	t.Run("docker-bridge-ip", func(t *testing.T) {
+		prints(t, `^172\.17\.0\.7$`, one.Weave, "docker-bridge-ip")
+		good(t, one.Weave("dns-add", "192.0.2.1", "-h", "printer.weave.local"))
+		good(t, start(one, "--name asks --dns 172.17.0.7"))
+		prints(t, `192\.0\.2\.1`, one.Docker, "exec", "asks", "nslookup", "printer.weave.local")
+		good(t, one.Weave("attach", "asks"))
+		prints(t, `192\.0\.2\.1`, one.Docker, "exec", "asks", "nslookup", "printer.weave.local")
+	})
 	t.Run("swarm leave", func(t *testing.T) {
 		good(t, start(two, "--name stays --net weave"))
 		good(t, two.Docker("network", "connect", "later", "stays"))

@@ -2,9 +2,13 @@ package netnstests
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	mdns "github.com/miekg/dns"
 
@@ -71,5 +75,97 @@ func TestNamesForOtherMachines(t *testing.T) {
 		if m, err := query(l.Hosts[1].NS, network, h.IP, "web.weave.local.", mdns.TypeA); err != nil || len(m.Answer) != 1 {
 			t.Errorf("%s: %v, %v", network, m, err)
 		}
+	}
+}
+
+// The name server answers containers on Docker's bridge at that bridge's address, unless another server would:
+//
+//	d ── docker0 ── host1 ── host2 (the LAN)
+func TestNamesAtDockersBridge(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 2})
+	h, lan := l.Hosts[0], l.Hosts[1]
+	serveOutside(t, lan, lan.IP, "192.0.2.1")
+	launch(t, h, "--dns-upstream", lan.IP)
+	named(t, h, "10.2.1.1/24", "--name", "web")
+	hasTable := func() bool {
+		return strings.Contains(h.Run(t.Context(), nil, "", "nft", "list", "tables").Stdout, "ip weave-service")
+	}
+	if hasTable() {
+		t.Error("a host without Docker has a redirection")
+	}
+	d := dockerRules(t, h)
+	system(t, h.NS, "iptables", "-P", "INPUT", "DROP")
+	system(t, h.NS, "iptables", "-A", "INPUT", "!", "-i", dockerBridge, "-j", "ACCEPT")
+	gets := func(network, at, name, want string) {
+		t.Helper()
+		eventually(t, settle, func() error {
+			if m, err := query(d.NS, network, at, name, mdns.TypeA); err != nil || !slices.Equal(addresses(m), []string{want}) {
+				return fmt.Errorf("%s by %s at %s: %v, %w", name, network, at, m, err)
+			}
+			return nil
+		})
+	}
+	unanswered := func(n *lab.NS, at string) {
+		t.Helper()
+		for _, network := range []string{"udp", "tcp"} {
+			if m, err := query(n, network, at, "web.weave.local.", mdns.TypeA); err == nil {
+				t.Errorf("%s is answered by %s at %s: %v", n.Name, network, at, m)
+			}
+		}
+	}
+	eventually(t, settle, func() error { // a dropped query would take long to fail
+		if r := h.Run(t.Context(), nil, "", "iptables", "-S", "INPUT"); !strings.Contains(r.Stdout, "names for docker0") {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
+	gets("udp", "172.17.0.1", "web.weave.local.", "10.2.1.1")
+	gets("tcp", "172.17.0.1", "web.weave.local.", "10.2.1.1")
+	gets("udp", "172.17.0.1", "www.example.com.", "192.0.2.1")
+	system(t, h.NS, "iptables", "-P", "INPUT", "ACCEPT")
+	must(t, h.AddAddr(dockerBridge, "172.18.0.1/16"))
+	gets("udp", "172.18.0.1", "web.weave.local.", "10.2.1.1")
+	unanswered(d.NS, h.IP)
+	system(t, lan.NS, "ip", "route", "add", "172.17.0.0/16", "via", h.IP)
+	unanswered(lan.NS, "172.17.0.1")
+
+	// Other servers: a published port, and sockets at one address and at all.
+	system(t, h.NS, "iptables", "-I", "FORWARD", "-j", "ACCEPT")
+	must(t, h.Sysctl("net/ipv4/ip_forward", "1"))
+	publish := strings.Fields("DOCKER -t nat -d 172.17.0.1 -p udp --dport 53 -j DNAT --to-destination " + lan.IP)
+	system(t, h.NS, append([]string{"iptables", "-A"}, publish...)...)
+	system(t, lan.NS, "ip", "route", "del", "172.17.0.0/16")
+	if m, err := query(d.NS, "udp", "172.17.0.1", "web.weave.local.", mdns.TypeA); err != nil || m.Rcode != mdns.RcodeNameError {
+		t.Errorf("a published port: %v, %v", m, err)
+	}
+	system(t, h.NS, append([]string{"iptables", "-D"}, publish...)...)
+	t.Run("one address", func(t *testing.T) {
+		serveOutside(t, h, "172.17.0.1", "192.0.2.2")
+		gets("udp", "172.17.0.1", "www.example.com.", "192.0.2.2")
+		gets("udp", "172.18.0.1", "www.example.com.", "192.0.2.1")
+		other := listens(t, h.NS, "172.17.0.1:53")
+		must(t, d.Do(func() error {
+			c, err := net.Dial("tcp", "172.17.0.1:53")
+			if err == nil {
+				t.Cleanup(func() { _ = c.Close() })
+			}
+			return err
+		}))
+		must(t, other.(*net.TCPListener).SetDeadline(time.Now().Add(soon)))
+		c, err := other.Accept()
+		must(t, err)
+		must(t, c.Close(), other.Close())
+	})
+	gets("udp", "172.17.0.1", "web.weave.local.", "10.2.1.1")
+	run(t, h, "stop")
+	unanswered(d.NS, "172.17.0.1")
+	serveOutside(t, h, "0.0.0.0", "192.0.2.3")
+	launch(t, h, "--dns-upstream", lan.IP)
+	gets("udp", "172.17.0.1", "www.example.com.", "192.0.2.3")
+	gets("tcp", "172.17.0.1", "web.weave.local.", "10.2.1.1") // the other server has no TCP
+	run(t, h, "reset")
+	if hasTable() {
+		t.Error("reset left the redirection")
 	}
 }

@@ -33,6 +33,7 @@ type listening struct {
 // the host. Call it before attaching containers, which get a route to these addresses.
 func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) error {
 	if cfg.Domain == "" {
+		_ = bridge.RedirectService(config.PortDNS, netip.AddrPort{}) // of an earlier daemon; a kernel without nf_tables has none
 		return nil
 	}
 	bridge.AnswerNames(cfg.Listen)
@@ -68,12 +69,29 @@ func (l *Loop) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	l.answerDocker()
 	l.upstreams = &server.Upstreams{
 		File: l.Cfg.ResolvConf, Fixed: l.Cfg.Upstreams, Fallback: l.Cfg.Fallback, Own: l.listens(),
 		OwnRange: runtime.ServiceRange(),
 	}
 	l.server = l.newServer(0, serves)
 	return nil
+}
+
+// answerDocker serves the containers on Docker's bridge at that bridge's address, as Weave Net did. Only the host's first daemon does so,
+// and only if the kernel can redirect their queries to its sockets.
+func (l *Loop) answerDocker() {
+	to := l.host
+	if l.redirected {
+		to = l.streams[0].Addr().(*net.TCPAddr).AddrPort()
+	}
+	a := to.Addr().Unmap()
+	if l.Bridge == nil || l.Bridge.Name() != config.BridgeName || !a.Is4() || a.IsLoopback() {
+		return
+	}
+	if err := l.Bridge.AnswerDocker(netip.AddrPortFrom(a, to.Port())); err != nil {
+		l.Log.Warn("names are not served at the address of Docker's bridge", "err", err)
+	}
 }
 
 // listenEverywhere listens on all addresses of the host. The bridge gets separate sockets, which distinguish containers from other clients.
