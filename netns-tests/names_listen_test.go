@@ -81,7 +81,7 @@ func TestNamesForOtherMachines(t *testing.T) {
 // The name server answers containers on Docker's bridge at that bridge's address, unless another server would:
 //
 //	d ── docker0 ── host1 ── host2 (the LAN)
-func TestNamesAtDockersBridge(t *testing.T) {
+func TestNamesAtDefaultBridge(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, lan := l.Hosts[0], l.Hosts[1]
