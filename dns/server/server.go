@@ -136,7 +136,7 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 	}
 	all := w.s.cfg.Index.Resolve(w.s.cfg.Domain, w.q.name, w.q.qtype)
 	a := w.filter(all, w.q.qtype)
-	if a.Verdict != all.Verdict { // hidden from the client, but names below it may exist
+	if a.Verdict == dns.Unknown && all.Verdict != dns.Unknown { // hidden from the client, but names below it may exist
 		a.Verdict = w.s.cfg.Index.Absent(w.s.cfg.Domain, w.q.name)
 	}
 	switch {
