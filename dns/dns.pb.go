@@ -31,6 +31,9 @@ type WireEntry struct {
 	Version       uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	Dead          bool                   `protobuf:"varint,5,opt,name=dead,proto3" json:"dead,omitempty"`
 	Services      []*WireService         `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
+	Health        string                 `protobuf:"bytes,7,opt,name=health,proto3" json:"health,omitempty"` // empty if the holder is fit
+	Role          uint32                 `protobuf:"varint,8,opt,name=role,proto3" json:"role,omitempty"`
+	Hosts         []string               `protobuf:"bytes,9,rep,name=hosts,proto3" json:"hosts,omitempty"` // without the trailing dot
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -107,6 +110,27 @@ func (x *WireEntry) GetServices() []*WireService {
 	return nil
 }
 
+func (x *WireEntry) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+func (x *WireEntry) GetRole() uint32 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *WireEntry) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
 type WireService struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -171,14 +195,17 @@ var File_dns_dns_proto protoreflect.FileDescriptor
 
 const file_dns_dns_proto_rawDesc = "" +
 	"\n" +
-	"\rdns/dns.proto\x12\fweave.dns.v1\"\xb4\x01\n" +
+	"\rdns/dns.proto\x12\fweave.dns.v1\"\xf6\x01\n" +
 	"\tWireEntry\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05ident\x18\x02 \x01(\tR\x05ident\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\fR\aaddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04dead\x18\x05 \x01(\bR\x04dead\x125\n" +
-	"\bservices\x18\x06 \x03(\v2\x19.weave.dns.v1.WireServiceR\bservices\"K\n" +
+	"\bservices\x18\x06 \x03(\v2\x19.weave.dns.v1.WireServiceR\bservices\x12\x16\n" +
+	"\x06health\x18\a \x01(\tR\x06health\x12\x12\n" +
+	"\x04role\x18\b \x01(\rR\x04role\x12\x14\n" +
+	"\x05hosts\x18\t \x03(\tR\x05hosts\"K\n" +
 	"\vWireService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05proto\x18\x02 \x01(\tR\x05proto\x12\x12\n" +

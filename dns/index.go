@@ -26,10 +26,34 @@ type Owned struct {
 	*Entry // immutable
 }
 
-// Set holds the live entries of one name. It is immutable.
+// Addresses holds distinct addresses of 4 and 16 bytes, concatenated.
+type Addresses struct{ V4, V6 []byte }
+
+// Of returns the addresses for a query of TypeA or TypeAAAA.
+func (as *Addresses) Of(qtype uint16) []byte {
+	switch qtype {
+	case TypeA:
+		return as.V4
+	case TypeAAAA:
+		return as.V6
+	}
+	return nil
+}
+
+func (as *Addresses) add(a netip.Addr) {
+	if a.Is4() {
+		as.V4 = append(as.V4, a.AsSlice()...)
+	} else {
+		as.V6 = append(as.V6, a.AsSlice()...)
+	}
+}
+
+// Set holds the live entries of one name, including those that have it as a host name. It is immutable.
 type Set struct {
-	V4, V6  []byte  // distinct addresses of 4 and 16 bytes, concatenated
-	Entries []Owned // sorted by origin, owner ID and address
+	Addresses
+	Fit     *Addresses // those that have no unfit holder; nil if that is all of them
+	Entries []Owned    // sorted by name, origin, owner ID and address
+	name    string
 }
 
 // Index holds all entries by name and by address. Only the Core writes it. Its exported methods are safe for concurrent use.
@@ -84,12 +108,27 @@ func (x *Index) Name(name []byte) *Set {
 	return s
 }
 
-// Pointer returns the name of an address for a PTR query. If there are several, it returns the first in the order of At.
+// Pointer returns the name of an address for a PTR query: one that was added by hand, or else the holder's own, or else an alias that no
+// other holder has. Among equals it returns the first in the order of At.
 func (x *Index) Pointer(a netip.Addr) (name string, ok bool) {
+	var own, alias string
 	for o := range x.At(a) {
-		return o.Name, true
+		switch {
+		case o.Role == Added:
+			return o.Name, true
+		case o.Role != Alias:
+			own = cmp.Or(own, o.Name)
+		case own == "" && alias == "" && !x.shared(o):
+			alias = o.Name
+		}
 	}
-	return "", false
+	name = cmp.Or(own, alias)
+	return name, name != ""
+}
+
+// shared reports whether another holder has the name of an entry.
+func (x *Index) shared(o Owned) bool {
+	return slices.ContainsFunc(x.under(Canonical(o.Name)), func(other Owned) bool { return other.OwnerID != o.OwnerID })
 }
 
 // At yields the live entries of an address, sorted by name, origin and owner ID.
@@ -115,7 +154,13 @@ func (x *Index) anyBelow(name []byte) bool {
 // Entries returns all entries, including tombstones, sorted by name.
 func (x *Index) Entries() []Owned {
 	out := make([]Owned, 0, x.Len())
-	x.names.each(func(s *Set) { out = append(out, s.Entries...) })
+	x.names.each(func(s *Set) {
+		for _, o := range s.Entries {
+			if strings.EqualFold(o.Name, s.name) {
+				out = append(out, o)
+			}
+		}
+	})
 	x.dead.each(func(s []Owned) { out = append(out, s...) })
 	slices.SortFunc(out, compareOwned)
 	return out
@@ -144,38 +189,55 @@ func (x *Index) under(name string) []Owned {
 
 // add inserts an entry and replaces any earlier entry of the same record.
 func (x *Index) add(o Owned) {
-	x.remove(o)
-	name := Canonical(o.Name)
 	if o.Dead {
+		x.remove(o)
+		name := Canonical(o.Name)
 		list, _ := x.dead.get([]byte(name))
 		x.dead.set(name, with(list, o))
 		return
 	}
-	x.suffixes.add(name)
-	x.names.set(name, newSet(with(x.under(name), o)))
+	names := o.names() // these change in one step, so that no lookup misses a record that stays
+	if !x.drop(o, names) {
+		x.alive.Add(1)
+	}
+	for _, name := range names {
+		x.suffixes.add(name)
+		x.names.set(name, newSet(name, with(without(x.under(name), o), o)))
+	}
 	x.addresses.add(placed{o.Addr, o})
-	x.alive.Add(1)
 }
 
 // remove deletes the entry of a record, whether live or dead.
 func (x *Index) remove(o Owned) {
+	if x.drop(o, nil) {
+		x.addresses.remove(placed{o.Addr, o})
+		x.alive.Add(-1)
+	}
+}
+
+// drop deletes a record's tombstone, and takes its live entry from all names except keep. It reports whether there was a live entry.
+func (x *Index) drop(o Owned, keep []string) bool {
 	name := Canonical(o.Name)
 	if list, ok := x.dead.get([]byte(name)); ok {
 		change(&x.dead, name, without(list, o))
 	}
 	had := x.under(name)
-	left := without(had, o)
-	if len(left) == len(had) {
-		return
+	i, found := slices.BinarySearchFunc(had, o, compareOwned)
+	if !found {
+		return false
 	}
-	if len(left) > 0 {
-		x.names.set(name, newSet(left))
-	} else {
-		x.names.remove(name)
-		x.suffixes.remove(name)
+	for _, name := range had[i].names() {
+		if slices.Contains(keep, name) {
+			continue
+		}
+		if left := without(x.under(name), o); len(left) > 0 {
+			x.names.set(name, newSet(name, left))
+		} else {
+			x.names.remove(name)
+			x.suffixes.remove(name)
+		}
 	}
-	x.addresses.remove(placed{o.Addr, o})
-	x.alive.Add(-1)
+	return true
 }
 
 // forget deletes a tombstone, unless a later entry has replaced it.
@@ -208,23 +270,26 @@ func without(list []Owned, o Owned) []Owned {
 	return slices.Concat(list[:i], list[i+1:])
 }
 
-func newSet(list []Owned) *Set {
-	s := &Set{Entries: list}
-	var seen map[netip.Addr]bool
-	if len(list) > 1 {
-		seen = make(map[netip.Addr]bool, len(list))
+func newSet(name string, list []Owned) *Set {
+	s := &Set{Entries: list, name: name}
+	unfit := make(map[netip.Addr]bool, len(list))
+	for _, o := range list {
+		was, seen := unfit[o.Addr]
+		if !seen {
+			s.add(o.Addr)
+		}
+		unfit[o.Addr] = was || o.Health != ""
+		if o.Health != "" && s.Fit == nil {
+			s.Fit = &Addresses{}
+		}
+	}
+	if s.Fit == nil {
+		return s
 	}
 	for _, o := range list {
-		switch {
-		case seen[o.Addr]:
-			continue
-		case o.Addr.Is4():
-			s.V4 = append(s.V4, o.Addr.AsSlice()...)
-		default:
-			s.V6 = append(s.V6, o.Addr.AsSlice()...)
-		}
-		if seen != nil {
-			seen[o.Addr] = true
+		if !unfit[o.Addr] {
+			s.Fit.add(o.Addr)
+			unfit[o.Addr] = true // add it once
 		}
 	}
 	return s

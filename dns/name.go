@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -13,6 +14,8 @@ const (
 	MaxLabel    = 63
 	MaxOwnerID  = 128 // bytes
 	MaxServices = 64  // per record
+	MaxHosts    = 8   // per record
+	maxHealth   = 16  // bytes
 )
 
 // ErrRecord is wrapped by all errors about invalid records.
@@ -93,12 +96,39 @@ type Service struct {
 	Port  uint16
 }
 
+// Role is what a name is to its holder. It decides which name a reverse look-up gives.
+type Role uint8
+
+// Roles. One that a later release adds counts as Own.
+const (
+	Own   Role = iota
+	Alias      // a further name, which other holders may have too
+	Added      // given by hand
+)
+
 // Record is a name with one address.
 type Record struct {
 	Name     string // without the trailing dot, in its original case
 	OwnerID  string `json:"Ident"` // the holder's owner ID; the tag is its name in the state file
 	Addr     netip.Addr
 	Services []Service
+	Role     Role `json:",omitempty"`
+	// Hosts are the holder's host names. They resolve like Name, but are no entries of their own, and no reverse look-up gives them.
+	Hosts []string `json:",omitempty"`
+	// Health is "" if the holder is fit, and otherwise a word for the reason, such as "unhealthy". Clients get an unfit holder's address
+	// only if they see no fit one under the name. It is not saved with the record.
+	Health string `json:"-"`
+}
+
+// names returns the canonical names that resolve to the record.
+func (r *Record) names() []string {
+	all := []string{Canonical(r.Name)}
+	for _, host := range r.Hosts {
+		if host = Canonical(host); !slices.Contains(all, host) {
+			all = append(all, host)
+		}
+	}
+	return all
 }
 
 func (r Record) check() error {
@@ -113,6 +143,17 @@ func (r Record) check() error {
 	}
 	if len(r.Services) > MaxServices {
 		return fmt.Errorf("%w: more than %d services", ErrRecord, MaxServices)
+	}
+	if len(r.Health) > maxHealth || strings.ContainsFunc(r.Health, func(c rune) bool { return c < 'a' || c > 'z' }) {
+		return fmt.Errorf("%w: health is a word of at most %d small letters", ErrRecord, maxHealth)
+	}
+	if len(r.Hosts) > MaxHosts {
+		return fmt.Errorf("%w: more than %d host names", ErrRecord, MaxHosts)
+	}
+	for _, host := range r.Hosts {
+		if err := checkName(host); err != nil {
+			return err
+		}
 	}
 	for _, s := range r.Services {
 		if err := s.check(); err != nil {

@@ -39,16 +39,18 @@ const (
 // Answer is the result of Resolve.
 type Answer struct {
 	Verdict Verdict
-	Addrs   []byte // TypeA and TypeAAAA: 4 or 16 bytes each
-	Pointer string // TypePTR, without the trailing dot
+	Addrs   []byte     // TypeA and TypeAAAA: 4 or 16 bytes each
+	Fit     *Addresses // with Addrs: as in Set
+	Pointer string     // TypePTR, without the trailing dot
 	Targets []Target
 }
 
 // Target is one endpoint of a service.
 type Target struct {
-	Name string // without the trailing dot
-	Addr netip.Addr
-	Port uint16
+	Name  string // without the trailing dot
+	Addr  netip.Addr
+	Port  uint16
+	Unfit bool // see Record.Health
 }
 
 // Resolve answers a query for a canonical name. A single-label name is looked up in the domain, except for delegation types, where it means
@@ -149,10 +151,8 @@ func (x *Index) ours(name []byte, qtype uint16) Answer {
 	switch {
 	case s == nil:
 		return x.service(name, qtype)
-	case qtype == TypeA && len(s.V4) > 0:
-		return Answer{Verdict: Answered, Addrs: s.V4}
-	case qtype == TypeAAAA && len(s.V6) > 0:
-		return Answer{Verdict: Answered, Addrs: s.V6}
+	case len(s.Of(qtype)) > 0:
+		return Answer{Verdict: Answered, Addrs: s.Of(qtype), Fit: s.Fit}
 	}
 	return Answer{Verdict: Nothing}
 }
@@ -172,7 +172,7 @@ func (x *Index) service(name []byte, qtype uint16) Answer {
 	for _, o := range s.Entries {
 		for _, v := range o.Services {
 			if v.Proto == proto && (strings.EqualFold(v.Name, want) || strconv.Itoa(int(v.Port)) == want) {
-				targets = append(targets, Target{Name: o.Name, Addr: o.Addr, Port: v.Port})
+				targets = append(targets, Target{Name: o.Name, Addr: o.Addr, Port: v.Port, Unfit: o.Health != ""})
 			}
 		}
 	}

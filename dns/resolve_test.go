@@ -81,7 +81,7 @@ func TestResolve(t *testing.T) {
 		}
 	}
 	a := x.Resolve(local, []byte("_http._tcp.web.weave.local"), TypeSRV)
-	if len(a.Targets) != 1 || a.Targets[0] != (Target{"Web.weave.local", netip.MustParseAddr("10.0.0.1"), 80}) {
+	if len(a.Targets) != 1 || a.Targets[0] != (Target{"Web.weave.local", netip.MustParseAddr("10.0.0.1"), 80, false}) {
 		t.Errorf("SRV: %+v", a.Targets)
 	}
 }

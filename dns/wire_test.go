@@ -34,6 +34,8 @@ func TestMessageRefuses(t *testing.T) {
 		"no holder":        func(r *Record) { r.OwnerID = "" },
 		"no address":       func(r *Record) { r.Addr = netip.Addr{} },
 		"port 0":           func(r *Record) { r.Services = []Service{{Proto: "tcp"}} },
+		"a strange health": func(r *Record) { r.Health = "ill\n" },
+		"a strange host":   func(r *Record) { r.Hosts = []string{"a b.weave.local"} },
 		"nothing":          nil,
 	} {
 		c := newCore(bob, 1)

@@ -7,38 +7,73 @@ import (
 	"weave.example/weave/dns"
 )
 
-// filter removes the addresses that the client may not see from an answer. It allocates only if it removes one.
+// filter removes from an answer the addresses that the client may not see, and those of unfit holders if it sees a fit one. For addresses
+// it allocates only if it hides one.
 func (w *worker) filter(a dns.Answer, qtype uint16) dns.Answer {
-	client, sees := w.client, w.visible
-	if sees == nil {
-		sees = w.s.cfg.Visible
-	}
-	if sees == nil || a.Verdict != dns.Answered {
+	if a.Verdict != dns.Answered {
 		return a
 	}
-	hidden := func(t dns.Target) bool { return !sees(client, t.Addr) }
-	if slices.ContainsFunc(a.Targets, hidden) {
-		if a.Targets = slices.DeleteFunc(slices.Clone(a.Targets), hidden); len(a.Targets) == 0 {
-			return dns.Answer{Verdict: dns.Unknown}
-		}
+	if len(a.Targets) > 0 {
+		a.Targets = w.targets(a.Targets)
 	}
-	size := addrLen(qtype)
-	var kept []byte
-	for i := 0; i+size <= len(a.Addrs); i += size {
-		one, _ := netip.AddrFromSlice(a.Addrs[i : i+size])
-		switch visible := sees(client, one); {
-		case visible && kept != nil:
-			kept = append(kept, a.Addrs[i:i+size]...)
-		case !visible && kept == nil:
-			kept = append(make([]byte, 0, len(a.Addrs)), a.Addrs[:i]...)
+	if fit := a.Fit; fit != nil && (w.seesAny(fit.V4, 4) || w.seesAny(fit.V6, 16)) {
+		// A fit holder in the other family counts too, or the client would get an unfit one by asking for both.
+		if a.Addrs = w.seen(fit.Of(qtype), addrLen(qtype)); len(a.Addrs) == 0 {
+			return dns.Answer{Verdict: dns.Nothing}
 		}
-	}
-	switch {
-	case kept == nil:
 		return a
-	case len(kept) == 0:
+	}
+	if a.Addrs = w.seen(a.Addrs, addrLen(qtype)); len(a.Addrs) == 0 && len(a.Targets) == 0 && a.Pointer == "" {
 		return dns.Answer{Verdict: dns.Unknown}
 	}
-	a.Addrs = kept
 	return a
+}
+
+// sees reports whether the client may see an address.
+func (w *worker) sees(a netip.Addr) bool {
+	visible := w.visible
+	if visible == nil {
+		visible = w.s.cfg.Visible
+	}
+	return visible == nil || visible(w.client, a)
+}
+
+// seesAny reports whether the client may see one of the concatenated addresses of size bytes.
+func (w *worker) seesAny(addrs []byte, size int) bool {
+	for i := 0; i+size <= len(addrs); i += size {
+		if one, _ := netip.AddrFromSlice(addrs[i : i+size]); w.sees(one) {
+			return true
+		}
+	}
+	return false
+}
+
+// seen returns those of the concatenated addresses of size bytes that the client may see.
+func (w *worker) seen(addrs []byte, size int) []byte {
+	if w.visible == nil && w.s.cfg.Visible == nil {
+		return addrs
+	}
+	var kept []byte
+	for i := 0; i+size <= len(addrs); i += size {
+		one, _ := netip.AddrFromSlice(addrs[i : i+size])
+		switch visible := w.sees(one); {
+		case visible && kept != nil:
+			kept = append(kept, addrs[i:i+size]...)
+		case !visible && kept == nil:
+			kept = append(make([]byte, 0, len(addrs)), addrs[:i]...)
+		}
+	}
+	if kept == nil {
+		return addrs
+	}
+	return kept
+}
+
+// targets returns the fit targets that the client may see, or else all that it may see.
+func (w *worker) targets(all []dns.Target) []dns.Target {
+	seen := slices.DeleteFunc(slices.Clone(all), func(t dns.Target) bool { return !w.sees(t.Addr) })
+	if !slices.ContainsFunc(seen, func(t dns.Target) bool { return !t.Unfit }) {
+		return seen
+	}
+	return slices.DeleteFunc(seen, func(t dns.Target) bool { return t.Unfit })
 }

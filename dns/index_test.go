@@ -1,0 +1,92 @@
+package dns
+
+import (
+	"bytes"
+	"net/netip"
+	"testing"
+)
+
+// replica returns a function that makes a change at alice, and returns bob's index once that has the change.
+func replica(t *testing.T) func(Input) *Index {
+	a, b := newCore(alice, 1), newCore(bob, 1)
+	a.Step(start, Reachable{Peers: peersOf(bob, 1)})
+	b.Step(start, Reachable{Peers: peersOf(alice, 1)})
+	now := start
+	return func(in Input) *Index {
+		t.Helper()
+		now = now.Add(tombstoneTime / 100)
+		for _, m := range append(a.Step(now, in).Send, a.Step(now, Tick{}).Send...) {
+			b.Step(now, Message{From: alice, Data: m.Data})
+		}
+		for _, c := range []*Core{a, b} {
+			if err := c.Check(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return b.Index()
+	}
+}
+
+func TestHealthReachesPeers(t *testing.T) {
+	change := replica(t)
+	one, two := rec("api.weave.local", "c1", "10.0.0.1"), rec("api.weave.local", "c2", "10.0.0.2")
+	two.Health = "starting"
+	a := change(Add{Records: []Record{one, two, rec("api.weave.local", "pod", "10.0.0.2")}}).Resolve(local, []byte("api"), TypeA)
+	if len(a.Addrs) != 8 || a.Fit == nil || !bytes.Equal(a.Fit.V4, one.Addr.AsSlice()) {
+		t.Errorf("with an unfit holder: %+v", a)
+	}
+	two.Health = ""
+	x := change(Add{Records: []Record{two}})
+	if a := x.Resolve(local, []byte("api"), TypeA); len(a.Addrs) != 8 || a.Fit != nil || x.Len() != 3 {
+		t.Errorf("after its recovery: %+v of %d entries", a, x.Len())
+	}
+}
+
+// Host names resolve as long as their record has them, and are not listed.
+func TestHostNames(t *testing.T) {
+	change := replica(t)
+	web := rec("web.weave.local", "c1", "10.0.0.1")
+	with := func(hosts ...string) Input {
+		web.Hosts = hosts
+		return Add{Records: []Record{web}}
+	}
+	for i, c := range []struct {
+		in              Input
+		box, db, listed int
+	}{
+		{Add{Records: []Record{rec("db.weave.local", "c2", "10.0.0.2")}}, 0, 1, 1},
+		{with("Box.weave.local", "db.weave.local", "web.weave.local", "box.example.com"), 1, 2, 2},
+		{with("box.weave.local"), 1, 1, 2},
+		{Remove{Name: "box.weave.local"}, 1, 1, 2},
+		{Remove{OwnerID: "c1"}, 0, 1, 2}, // and its tombstone
+	} {
+		x := change(c.in)
+		count := func(name string) int { return len(x.Resolve(local, []byte(name), TypeA).Addrs) / 4 }
+		if count("box") != c.box || count("db") != c.db || len(x.Entries()) != c.listed || x.Name([]byte("box.example.com")) != nil {
+			t.Errorf("step %d: box has %d addresses and db %d, with %d entries", i, count("box"), count("db"), len(x.Entries()))
+		}
+	}
+}
+
+func TestPointerByRole(t *testing.T) {
+	change := replica(t)
+	add := func(name, ownerID, addr string, role Role) Input {
+		r := rec(name+".weave.local", ownerID, addr)
+		r.Role = role
+		return Add{Records: []Record{r}}
+	}
+	for i, c := range []struct {
+		in   Input
+		want string
+	}{
+		{add("api", "c1", "10.0.0.1", Alias), "api.weave.local"},
+		{add("api", "c2", "10.0.0.2", Alias), ""},
+		{add("web", "c1", "10.0.0.1", Own), "web.weave.local"},
+		{add("www", "c1", "10.0.0.1", Added), "www.weave.local"},
+		{add("www", "c1", "10.0.0.1", Alias), "web.weave.local"},
+	} {
+		if got, _ := change(c.in).Pointer(netip.MustParseAddr("10.0.0.1")); got != c.want {
+			t.Errorf("step %d: %q, want %q", i, got, c.want)
+		}
+	}
+}
