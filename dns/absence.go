@@ -8,6 +8,9 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
+// Away is the Record.Health of an entry that is kept from before its origin left or restarted. Its holder may be dead.
+const Away = "away"
+
 const (
 	// Grace is how long the entries of a peer stay after it has left. It covers a restart of several seconds and the back-off of the
 	// peers that dial it again. A longer one would only make clients of a dead host wait for time-outs.
@@ -37,7 +40,9 @@ func (c *Core) keep(now time.Time, ch gossip.Change[key, *Record]) bool {
 	if len(a.kept) >= MaxEntries {
 		return false
 	}
-	o := Owned{ch.Origin, &Entry{Record: ch.Value}}
+	r := *ch.Value
+	r.Health = Away
+	o := Owned{ch.Origin, &Entry{Record: &r}}
 	a.kept[ch.Key], a.until, a.back = o, now.Add(Grace), false
 	c.index.add(o)
 	return true

@@ -1,7 +1,9 @@
 package netnstests
 
 import (
+	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -9,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -132,14 +135,22 @@ func TestNamesAcrossHosts(t *testing.T) {
 	if len(first) != 2 {
 		t.Errorf("of two addresses only %v comes first", first)
 	}
-	// A name disappears when its address is detached, and when its host dies.
+	// An address leaves a name when its host dies, and when it is detached. The dead host's is then better than none, until rmpeer.
+	must(t, h1.KillAll())
+	resolves(t, c3, "web.weave.local.", "10.2.1.2")
 	run(t, h2, "detach", "10.2.1.2/24", c2.Name)
 	resolves(t, c3, "web.weave.local.", "10.2.1.1")
-	must(t, h1.KillAll())
+	eventually(t, soon, func() error {
+		r := h2.Weave("rmpeer", "host1") // host2 may not have noticed the loss yet
+		if out := run(t, h2, "dns-lookup", "web"); out != "" {
+			return fmt.Errorf("dns-lookup prints %q after %v", out, r)
+		}
+		return nil
+	})
 	resolves(t, c3, "web.weave.local.")
 }
 
-// Names survive a restart and a crash of the daemon. They disappear with their container:
+// Names resolve without a gap through a restart and a crash of their daemon. They disappear with their container, and with a reset:
 //
 //	web ── host1 (restarted) ═══ host2 ── c2
 func TestNamesOverRestarts(t *testing.T) {
@@ -154,12 +165,14 @@ func TestNamesOverRestarts(t *testing.T) {
 	for name, addr := range names {
 		resolves(t, c2, name, addr)
 	}
+	run(t, h1, "expose", "10.2.1.100/24", "-h", "host.weave.local")
+	names["host."] = "10.2.1.100"
+	resolves(t, c2, "host.", "10.2.1.100")
+	end := keepsResolving(t, c2, names)
 	run(t, h1, "stop")
-	resolves(t, c2, "web.")
+	waitConnected(t, l.Hosts[1], 0)
 	launch(t, h1, l.Hosts[1].IP)
-	for name, addr := range names {
-		resolves(t, c2, name, addr)
-	}
+	waitMesh(t, l.Hosts...)
 	pid, err := h1.DaemonPID()
 	must(t, err, kill(pid))
 	eventually(t, settle, func() error {
@@ -168,7 +181,10 @@ func TestNamesOverRestarts(t *testing.T) {
 		}
 		return nil
 	})
-	resolves(t, c2, "web.", "10.2.1.1")
+	waitMesh(t, l.Hosts...)
+	run(t, h1, "dns-add", "192.0.2.2", "-h", "later.weave.local")
+	resolves(t, c2, "later.", "192.0.2.2")
+	end()
 	must(t, c1.Close())
 	eventually(t, settle, func() error {
 		if out := run(t, l.Hosts[1], "status", "dns"); strings.Contains(out, "web") || !strings.Contains(out, "outside") {
@@ -176,6 +192,79 @@ func TestNamesOverRestarts(t *testing.T) {
 		}
 		return nil
 	})
+	run(t, h1, "reset")
+	resolves(t, c2, "outside.")
+}
+
+// keepsResolving queries names from a container until end is called, and fails the test at the first wrong answer.
+func keepsResolving(t *testing.T, c *lab.Container, names map[string]string) (end func()) {
+	t.Helper()
+	server := nameServer(t, c.Host)
+	ctx, cancel := context.WithCancel(t.Context())
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		tick := time.NewTicker(5 * time.Millisecond)
+		defer tick.Stop()
+		for ; ctx.Err() == nil; <-tick.C {
+			for name, want := range names {
+				if m, err := query(c.NS, "udp", server, name, mdns.TypeA); err != nil || !slices.Equal(addresses(m), []string{want}) {
+					t.Errorf("%s on host%d: %v, %v", name, c.Host.Index, m, err)
+					return
+				}
+			}
+		}
+	})
+	end = func() { cancel(); asking.Wait() }
+	t.Cleanup(end)
+	return end
+}
+
+// A restarted daemon knows the catalogue once it has its peers' names, whoever dials. It does not wait for a peer that is gone:
+//
+//	host1 ═══ host2 ═══ host3
+func TestNamesKnownAfterLaunch(t *testing.T) {
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 3})
+	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
+	run(t, h3, "dns-add", "192.0.2.1", "-h", "far.weave.local")
+	line := regexp.MustCompile(`names are known.*complete=(\w+) took=(\S+)`)
+	relaunch := func(h *lab.Host, targets ...string) (complete bool) {
+		t.Helper()
+		var before, now [][]string
+		eventually(t, soon, func() error {
+			if before = line.FindAllStringSubmatch(h.Log(), -1); before == nil {
+				return errors.New("the names are not known")
+			}
+			return nil
+		})
+		run(t, h, "stop")
+		launch(t, h, targets...)
+		eventually(t, soon, func() error {
+			if now = line.FindAllStringSubmatch(h.Log(), -1); len(now) == len(before) {
+				return errors.New("the names are not known again")
+			}
+			return nil
+		})
+		last := now[len(now)-1]
+		t.Logf("host%d: %s", h.Index, last[0])
+		return last[1] == "true"
+	}
+	for _, h := range []*lab.Host{h1, h2} {
+		var targets []string
+		if h != h1 {
+			targets = []string{h1.IP}
+		}
+		// A busy machine may exceed the limit of the wait.
+		if relaunch(h, targets...) && run(t, h, "dns-lookup", "far") != "192.0.2.1\n" {
+			t.Errorf("host%d knows the names without that of host3", h.Index)
+		}
+		waitMesh(t, l.Hosts...)
+	}
+	must(t, h2.KillAll(), h3.KillAll())
+	matches(t, h1, nil, `(?s)Peers: 1\s`)
+	if !relaunch(h1) {
+		t.Error("host1 has waited for peers that had left")
+	}
 }
 
 // A name moves from one container to another. Names can also exist without a container:
