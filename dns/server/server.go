@@ -147,7 +147,7 @@ func (w *worker) resolve(name []byte, limit int) (out []byte, forward bool) {
 	}
 	all := cfg.Index.Resolve(cfg.Domain, name, w.q.qtype)
 	a := w.filter(all, w.q.qtype)
-	if a.Verdict != all.Verdict { // hidden from the client, but other addresses or names below it may exist
+	if a.Verdict == dns.Unknown && all.Verdict != dns.Unknown { // hidden from the client, but other addresses or names below it may exist
 		if a.Verdict = dns.Nothing; !cfg.Index.Shows(cfg.Domain, string(name), w.sees) {
 			a.Verdict = cfg.Index.Absent(cfg.Domain, name)
 		}
@@ -167,14 +167,6 @@ func (w *worker) resolve(name []byte, limit int) (out []byte, forward bool) {
 		w.out = w.s.rare(&w.q, w.out, a, limit)
 	}
 	return w.out, false
-}
-
-// sees reports whether the client may see an address.
-func (w *worker) sees(a netip.Addr) bool {
-	if w.visible != nil {
-		return w.visible(w.client, a)
-	}
-	return w.s.cfg.Visible == nil || w.s.cfg.Visible(w.client, a)
 }
 
 func (s *Server) known() bool { return s.cfg.Known == nil || s.cfg.Known() }
