@@ -208,7 +208,7 @@ var rules = map[string]rule{
 	"internal/node/containers": {
 		may: []string{
 			"internal/node/config", "internal/node/allocator", "internal/node/names", "internal/node/hook", "internal/node/enginenets", "internal/node/ports",
-			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "ipam", "stack/policy", "peer/wire",
+			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "dns/server", "ipam", "stack/policy", "peer/wire",
 			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/netavark", "runtime/plugin", "runtime/proxy", "runtime/shim",
 		},
 		tests:  []string{"stack"},

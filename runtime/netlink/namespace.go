@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	goruntime "runtime"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -83,6 +84,27 @@ func Deserted(t runtime.Target) bool {
 	threads, _ := filepath.Glob("/proc/" + t.Text + "/task/*") // a process may outlive its first thread
 	all, _ := filepath.Glob("/proc/[0-9]*")
 	return len(all) > 0 && !slices.ContainsFunc(append(threads, all...), inhabits)
+}
+
+// AfterExit calls f on its own goroutine when the process that names a target has exited, unless cancel is called first. It does nothing
+// for other targets, or before Linux 5.10.
+func AfterExit(t runtime.Target, f func()) (cancel func()) {
+	pid, _ := strconv.Atoi(t.Text)
+	fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
+	if err != nil {
+		return func() {}
+	}
+	process := os.NewFile(uintptr(fd), "pidfd")
+	exited := func(fd uintptr) bool {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		return n > 0
+	}
+	go func() {
+		if raw, err := process.SyscallConn(); err == nil && raw.Read(exited) == nil {
+			f()
+		}
+	}()
+	return func() { _ = process.Close() }
 }
 
 // Unnamed reports whether a target's path no longer leads to its namespace.

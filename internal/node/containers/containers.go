@@ -29,6 +29,7 @@ type Containers struct {
 	Host
 	holds
 	local      localNames
+	servers    *hostServers
 	inspection inspection
 	engines    []*engine
 	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
@@ -61,6 +62,7 @@ type Host struct {
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
 	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
+	cs.servers = newHostServers(cs.Cfg.Names.ResolvConf)
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
 	if cs.Names != nil {
 		cs.Ports.Intercept, cs.Names.Forwards = cs.intercept, cs.forwards

@@ -89,15 +89,18 @@ func (c asker) Settled(name string) bool {
 	})
 }
 
-// Served holds for weave's own address, and where weave's networks take the place of those with a resolver of the engine: for a server that
-// cannot be reached or that the engine has put in for the host's.
+// Served holds for weave's own address. Two kinds of containers also have weave as their resolver, unless they chose another that they can
+// reach: those without a network of their engine, and those in a plugin's network, which lacks the resolver of Podman's own networks.
 func (c asker) Served(from, server netip.Addr) bool {
 	if server == runtime.ServiceAddress() {
 		return true
 	}
-	unrouted := from.IsLoopback() && !server.IsLoopback()
-	return (unrouted || c.Names.Substitute(server)) && slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
-		return p.QueryRoute || p.Endpoint.Driver == ports.Plugin
+	useless := from.IsLoopback() && !server.IsLoopback() || c.servers.substitute(server) // the first has only the route for queries
+	return slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
+		if p.Endpoint.Driver == ports.Plugin {
+			return useless
+		}
+		return p.QueryRoute && (useless || c.servers.has(server))
 	})
 }
 

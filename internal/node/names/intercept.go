@@ -7,14 +7,12 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/queries"
 )
@@ -210,22 +208,4 @@ func (l *Loop) Shows(segment uint16, client, a netip.Addr) bool {
 		}
 	}
 	return l.Visible(0, netip.Addr{}, a)
-}
-
-// resolvedUpstreams are the servers of systemd-resolved.
-var resolvedUpstreams = &server.Upstreams{File: "/run/systemd/resolve/resolv.conf"}
-
-// Substitute reports whether engines give their containers a server in place of the host's loopback ones: slirp4netns's forwarder, the
-// servers behind systemd-resolved, or else public ones.
-func (l *Loop) Substitute(a netip.Addr) bool {
-	hosts := l.upstreams.Servers()
-	switch {
-	case a == netip.AddrFrom4([4]byte{10, 0, 2, 3}):
-		return true
-	case a.IsLoopback() || slices.ContainsFunc(hosts, func(at netip.AddrPort) bool { return !at.Addr().IsLoopback() }):
-		return false
-	case slices.Contains(hosts, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 53}), config.PortDNS)):
-		return slices.Contains(resolvedUpstreams.Servers(), netip.AddrPortFrom(a, config.PortDNS))
-	}
-	return a == netip.AddrFrom4([4]byte{8, 8, 8, 8}) || a == netip.AddrFrom4([4]byte{8, 8, 4, 4})
 }

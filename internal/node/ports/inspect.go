@@ -69,7 +69,7 @@ func (ps *Ports) lives(p Port) bool {
 // themselves.
 func (ps *Ports) removeDeserted(p Port) bool {
 	w := ps.wiring(p.Segment)
-	return w != nil && p.Endpoint.ID == "" && (runtime.IsEngineID(p.ID) || p.Intercepted) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
+	return w != nil && p.Endpoint.ID == "" && runtime.IsEngineID(p.ID) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
 }
 
 // ForgetReused forgets the ports of a dead namespace whose inode t has reused. Without namespace cookies, it assumes reuse if t lacks the

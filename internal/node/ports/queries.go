@@ -79,6 +79,16 @@ func (ps *Ports) syncQueries(t runtime.Target) {
 		}
 		return w.Intercept(context.Background(), a, false)
 	}, Namespace{ps, a.Target})
+	if stop := now.stop; stop != nil && ps.Persistent && !runtime.IsEngineID(a.ID) { // no engine reports its end
+		unwatch := netlink.AfterExit(a.Target, func() {
+			ps.mu.Lock()
+			defer ps.mu.Unlock()
+			for _, p := range ps.In(a.Target) {
+				ps.releaseAbandoned(p)
+			}
+		})
+		now.stop = func() { unwatch(); stop() }
+	}
 	if ps.intercepted[t.ID] = now; !errors.Is(now.err, netlink.ErrNoTarget) {
 		if ps.refused.Store(now.err != nil); now.err != nil && had.err == nil {
 			ps.Log.Warn("cannot get a container's DNS queries", "target", t.Text, "err", now.err)

@@ -1,0 +1,123 @@
+package netnstests
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	mdns "github.com/miekg/dns"
+
+	"weave.example/weave/internal/skip"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// The queries of a process follow the daemon's life, with and without root. Its own server runs in its namespace, and denies all names.
+func TestQueriesFollowTheDaemon(t *testing.T) {
+	t.Parallel()
+	needs(t, "nft")
+	for _, who := range []string{"root", "user"} {
+		t.Run(who, func(t *testing.T) {
+			t.Parallel()
+			h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+			u, err := h.NewUser()
+			if errors.Is(err, lab.ErrNoUsers) {
+				skip.Because(t, err)
+			}
+			must(t, err)
+			weave, start := u.Weave, func() { userRun(t, u.Launch()) }
+			if who == "root" {
+				weave, start = h.Weave, func() { launch(t, h) }
+			}
+			start()
+			b, err := u.NewBox()
+			must(t, err)
+			pid := strconv.Itoa(b.PID)
+			attach := func() { userRun(t, weave("attach", "--name", "web", "10.2.1.1/24", pid)) }
+			attach()
+			const own, theirs = "127.0.0.53", mdns.RcodeNotAuth
+			serveCode(t, b.NS, own, theirs)
+			check := func(when string, want map[string]int) {
+				t.Helper()
+				for name, rcode := range want {
+					for _, network := range []string{"udp", "tcp"} {
+						if m, err := query(b.NS, network, own, name, mdns.TypeA); err != nil || m.Rcode != rcode {
+							t.Errorf("%s, %s by %s: %v, %v; want the code %d", when, name, network, m, err, rcode)
+						}
+					}
+				}
+			}
+			with := map[string]int{"web.": 0, "web.weave.": 0, "db.weave.local.": mdns.RcodeNameError, "db.": theirs, "example.com.": theirs}
+			without := map[string]int{"web.": theirs, "example.com.": theirs}
+			check("at first", with)
+			nameAt(t, b.NS, "192.0.2.53", "web.", "10.2.1.1") // it has no route there
+			system(t, b.NS, "nft", "flush", "ruleset")
+			check("after a flush", with)
+
+			// A query that meets no daemon waits for the next one, while others pass.
+			ask := func() *mdns.Conn {
+				var c *mdns.Conn
+				must(t, b.Do(func() (err error) { c, err = mdns.Dial("udp", own+":53"); return err }))
+				t.Cleanup(func() { c.Close() })
+				must(t, c.WriteMsg(new(mdns.Msg).SetQuestion("web.", mdns.TypeA)), c.SetReadDeadline(time.Now().Add(settle)))
+				return c
+			}
+			userRun(t, weave("stop"))
+			waiting := ask()
+			check("during a restart", map[string]int{"example.com.": theirs})
+			start()
+			if m, err := waiting.ReadMsg(); err != nil || !slices.Equal(addresses(m), []string{"10.2.1.1"}) {
+				t.Errorf("the query during a restart: %v, %v", m, err)
+			}
+			check("after a restart", with)
+			userRun(t, weave("stop"))
+			if m, err := ask().ReadMsg(); err != nil || m.Rcode != theirs {
+				t.Errorf("the query after a stop: %v, %v", m, err)
+			}
+			clean := func(commands ...string) {
+				t.Helper()
+				eventually(t, soon, func() error {
+					if left := system(t, b.NS, "sh", "-c", strings.Join(commands, ";")); strings.Contains(left, "weave-names") || strings.Contains(left, "53053") {
+						return fmt.Errorf("the namespace has %s", left)
+					}
+					return nil
+				})
+			}
+			clean("nft list tables")
+			start()
+			check("after a launch", with)
+			must(t, h.KillAll())
+			clean("nft list tables")
+			check("after a crash", without)
+
+			start()
+			userRun(t, weave("detach", "10.2.1.1/24", pid))
+			clean("nft list tables", "ip rule")
+			attach()
+			check("after another attach", with)
+			userRun(t, weave("attach", "--without-dns", "10.2.1.1/24", pid))
+			clean("nft list tables", "ip rule")
+
+			// The queue does not keep the namespace alive.
+			attach()
+			must(t, b.Close())
+			prints(t, "^0$", weave, "report", "-f", "{{.Containers}}")
+		})
+	}
+}
+
+// serveCode runs a name server in a namespace that answers every query with a code.
+func serveCode(t *testing.T, n *lab.NS, at string, rcode int) {
+	t.Helper()
+	var packets net.PacketConn
+	must(t, n.Do(func() (err error) { packets, err = net.ListenPacket("udp", at+":53"); return err }))
+	handle := mdns.HandlerFunc(func(w mdns.ResponseWriter, q *mdns.Msg) { _ = w.WriteMsg(new(mdns.Msg).SetRcode(q, rcode)) })
+	t.Cleanup(func() { packets.Close() })
+	streams := listens(t, n, at+":53")
+	go func() { _ = mdns.ActivateAndServe(nil, packets, handle) }()
+	go func() { _ = mdns.ActivateAndServe(streams, nil, handle) }()
+}
