@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Container is an engine's description of a container at one moment.
@@ -27,6 +28,35 @@ type Container struct {
 	Entrypoint  []string
 	Aliases     []string // its aliases in the engine's networks
 	Endpoints   []Endpoint
+
+	// Only Inspect and List report the following.
+	Health      Health
+	Started     time.Time     // of its first process
+	StopSignal  int           // by which the engine asks it to end; 0 if the engine does not report Signalled
+	StopTimeout time.Duration // from that signal until the engine kills it, unless the user gives another time
+}
+
+// Health says whether a running container is fit for requests. The zero value means that the engine has not been asked.
+type Health string
+
+// The states of a container.
+const (
+	Healthy   Health = "healthy"  // also without a health check
+	Starting  Health = "starting" // its health check has not passed yet
+	Unhealthy Health = "unhealthy"
+	Paused    Health = "paused"
+	Stopping  Health = "stopping" // it has got its stop signal; no Inspect reports this
+)
+
+// HealthOf returns the Health for an engine's status of a health check, which is empty without a check.
+func HealthOf(status string, paused bool) Health {
+	switch h := Health(status); {
+	case paused:
+		return Paused
+	case h == Starting, h == Unhealthy:
+		return h
+	}
+	return Healthy
 }
 
 // Endpoint is a container's membership in one of its engine's networks.
@@ -95,14 +125,20 @@ const (
 	NetworksChanged
 	// Disconnected means that the container has left a user-defined network with one of the engine's own drivers.
 	Disconnected
+	// HealthChanged means that the container's Health may have changed.
+	HealthChanged
+	// Signalled means that the engine has sent the container a signal that it can catch.
+	Signalled
 )
 
 // Event is a change of one container.
 type Event struct {
 	Change  Change
 	ID      string
-	OldName string // of Renamed, if the engine reports it
-	Network string // of Disconnected: the name
+	OldName string    // of Renamed, if the engine reports it
+	Network string    // of Disconnected: the name
+	Signal  int       // of Signalled
+	At      time.Time // of Signalled
 }
 
 // ErrNoContainer is wrapped in the error of Inspect and Kill if the engine does not know the container.

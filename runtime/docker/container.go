@@ -1,16 +1,20 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/enginelist"
@@ -134,9 +138,15 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	}
 	if s := in.State; s != nil && s.Running && !s.Restarting && s.Pid > 0 {
 		c.Running, c.PID = true, s.Pid
+		c.Health = runtime.HealthOf(string(cmp.Or(s.Health, &container.Health{}).Status), s.Paused)
+		c.Started, _ = time.Parse(time.RFC3339Nano, s.StartedAt)
 	}
 	if conf := in.Config; conf != nil {
 		c.Hostname, c.Domain, c.Env, c.Labels = conf.Hostname, conf.Domainname, conf.Env, conf.Labels
+		c.StopSignal, c.StopTimeout = signalNumber(cmp.Or(conf.StopSignal, "TERM")), defaultStopTimeout
+		if t := conf.StopTimeout; t != nil && *t >= 0 {
+			c.StopTimeout = time.Duration(*t) * time.Second
+		}
 	}
 	if host := in.HostConfig; host != nil {
 		c.NetworkMode = string(host.NetworkMode)
@@ -155,6 +165,23 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	slices.Sort(c.Aliases)
 	c.Aliases = slices.Compact(c.Aliases)
 	return c
+}
+
+// defaultStopTimeout is how long `docker stop` waits for a container without a timeout of its own.
+const defaultStopTimeout = 10 * time.Second
+
+// signalNumber returns the number of a signal in one of Docker's notations, such as 3, QUIT or SIGRTMIN+3. It returns 0 for other texts.
+func signalNumber(text string) int {
+	name, base := strings.TrimPrefix(strings.ToUpper(text), "SIG"), 0
+	if offset, ok := strings.CutPrefix(name, "RTMIN"); ok {
+		name, base = cmp.Or(offset, "0"), 34
+	} else if offset, ok := strings.CutPrefix(name, "RTMAX"); ok {
+		name, base = cmp.Or(offset, "0"), 64
+	}
+	if n, err := strconv.Atoi(name); err == nil {
+		return base + n
+	}
+	return int(unix.SignalNum("SIG" + name))
 }
 
 // aliases returns the names that the user gave a container on a network. Which of the two lists has them depends on the engine's version.

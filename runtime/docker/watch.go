@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/moby/moby/api/types/events"
@@ -29,6 +30,11 @@ var changes = map[events.Action]runtime.Change{
 	events.ActionDestroy: runtime.Removed,
 	events.ActionRemove:  runtime.Removed,
 	events.ActionRename:  runtime.Renamed,
+
+	events.ActionHealthStatus: runtime.HealthChanged,
+	events.ActionPause:        runtime.HealthChanged,
+	events.ActionUnPause:      runtime.HealthChanged,
+	events.ActionKill:         runtime.Signalled,
 }
 
 // Watch implements runtime.Engine.
@@ -103,7 +109,8 @@ func filters() client.Filters {
 
 // event converts a message. It returns false for irrelevant messages and duplicates.
 func (s *stream) event(m events.Message) (runtime.Event, bool) {
-	change, known := changes[m.Action]
+	action, _, _ := strings.Cut(string(m.Action), ":") // as in "health_status: healthy"
+	change, known := changes[events.Action(action)]
 	id, network := m.Actor.ID, ""
 	if m.Type == events.NetworkEventType {
 		name, own := m.Actor.Attributes["name"], slices.Contains(builtin, m.Actor.Attributes["type"])
@@ -128,6 +135,10 @@ func (s *stream) event(m events.Message) (runtime.Event, bool) {
 			return runtime.Event{}, false
 		}
 		s.seen[key] = true
+	}
+	if change == runtime.Signalled {
+		signal := signalNumber(m.Actor.Attributes["signal"])
+		return runtime.Event{Change: change, ID: id, Signal: signal, At: time.Unix(0, m.TimeNano)}, signal != 0 && signal != int(syscall.SIGKILL)
 	}
 	return runtime.Event{Change: change, ID: id, Network: network, OldName: strings.TrimPrefix(m.Actor.Attributes["oldName"], "/")}, true
 }

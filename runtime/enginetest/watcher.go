@@ -48,11 +48,11 @@ func (w *watcher) next() runtime.Event {
 	return runtime.Event{}
 }
 
-// of waits for an event of one container.
+// of waits for an event of one container. It skips signals, which not every engine reports.
 func (w *watcher) of(id string) runtime.Change {
 	w.Helper()
 	for {
-		if e := w.next(); e.ID == id {
+		if e := w.next(); e.ID == id && e.Change != runtime.Signalled {
 			return e.Change
 		}
 	}

@@ -156,6 +156,7 @@ type inspected struct {
 	State          struct {
 		Running, Paused bool
 		Pid             int
+		Health          struct{ Status string }
 	}
 	Config struct {
 		Hostname, Domainname string
@@ -183,6 +184,7 @@ func (in *inspected) convert(engine string) runtime.Container {
 	}
 	if (in.State.Running || in.State.Paused) && in.State.Pid > 0 {
 		c.Running, c.PID = true, in.State.Pid
+		c.Health = runtime.HealthOf(in.State.Health.Status, in.State.Paused)
 		if visible(in.NetworkSettings.SandboxKey) {
 			c.Sandbox = in.NetworkSettings.SandboxKey
 		}

@@ -134,11 +134,11 @@ func TestConvert(t *testing.T) {
 		`{}`: {},
 		`{"Id":"` + id + `","Name":"n","Path":"sh","Args":["sh"],"State":{"Paused":true,"Pid":7},"NetworkSettings":{
 			"SandboxKey":"/run/netns/x","Networks":{"p":{"Aliases":["al","abababababab","n"]},"q":null}}}`: {
-			ID: id, Name: "n", Running: true, PID: 7, Sandbox: "/run/netns/x", Entrypoint: []string{"sh"}, Aliases: []string{"al"},
+			ID: id, Name: "n", Running: true, PID: 7, Sandbox: "/run/netns/x", Entrypoint: []string{"sh"}, Aliases: []string{"al"}, Health: runtime.Paused,
 		},
-		`{"Id":"` + id + `","State":{"Running":true,"Pid":7},"Path":"a","Args":["b","c"],"NetworkSettings":{
+		`{"Id":"` + id + `","State":{"Running":true,"Pid":7,"Health":{"Status":"starting"}},"Path":"a","Args":["b","c"],"NetworkSettings":{
 			"SandboxKey":"/run/user/1/netns/x"},"HostConfig":{"NetworkMode":"slirp4netns"}}`: {
-			ID: id, Running: true, PID: 7, Entrypoint: []string{"a", "b", "c"}, NetworkMode: "slirp4netns",
+			ID: id, Running: true, PID: 7, Entrypoint: []string{"a", "b", "c"}, NetworkMode: "slirp4netns", Health: runtime.Starting,
 		},
 		`{"Id":"` + id + `","State":{"Pid":7},"NetworkSettings":{"SandboxKey":"/run/netns/x"}}`: {ID: id},
 	} {

@@ -19,17 +19,29 @@ var errTimeout = errors.New("the service does not answer")
 // See https://docs.podman.io/en/latest/markdown/podman-events.1.html.
 var changes = map[string]runtime.Change{
 	"start": runtime.Started, "died": runtime.Died, "remove": runtime.Removed, "rename": runtime.Renamed,
+	"health_status": runtime.HealthChanged, "pause": runtime.HealthChanged, "unpause": runtime.HealthChanged,
 }
 
 // message is an event of libpod, or the error that ends the stream.
 type message struct {
 	Type, Action string
 	Actor        struct{ ID string }
+	HealthStatus string
 	Message      string `json:"message"`
 }
 
-func (m message) event() (runtime.Event, bool) {
+// checks holds the last status of containers' health checks, by ID. Podman reports every run of a check.
+type checks map[string]string
+
+// event converts a message. It returns false for irrelevant messages, and for a check whose status has not changed.
+func (last checks) event(m message) (runtime.Event, bool) {
 	change, known := changes[m.Action]
+	if m.HealthStatus == "" {
+		delete(last, m.Actor.ID)
+	} else if m.Action == "health_status" {
+		known = last[m.Actor.ID] != m.HealthStatus
+		last[m.Actor.ID] = m.HealthStatus
+	}
 	return runtime.Event{Change: change, ID: m.Actor.ID}, known && m.Type == "container" && m.Actor.ID != ""
 }
 
@@ -39,7 +51,7 @@ func (m message) event() (runtime.Event, bool) {
 // to the current time, so that no event in between is lost. Podman polls the file, which can delay an event by 250 ms.
 func (e *Engine) Watch(ctx context.Context, out chan<- runtime.Event) error {
 	defer e.Close() // the service may have been replaced
-	return enginelist.Source[message]{Subscribe: e.subscribe, Event: message.event, Timeout: errTimeout}.Watch(ctx, e.name, out)
+	return enginelist.Source[message]{Subscribe: e.subscribe, Event: checks{}.event, Timeout: errTimeout}.Watch(ctx, e.name, out)
 }
 
 func (e *Engine) subscribe(ctx context.Context) (none runtime.Stream[message], err error) {
@@ -47,7 +59,7 @@ func (e *Engine) subscribe(ctx context.Context) (none runtime.Stream[message], e
 	if err := e.get(ctx, &engine, "/version", nil); err != nil {
 		return none, err
 	}
-	const filters = `{"type":["container"],"event":["start","died","remove","rename"]}`
+	const filters = `{"type":["container"],"event":["start","died","remove","rename","health_status","pause","unpause"]}`
 	body, err := e.open(ctx, http.MethodGet, "/events", url.Values{
 		"stream": {"true"}, "since": {time.Now().Format(time.RFC3339Nano)}, "filters": {filters},
 	})
