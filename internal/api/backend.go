@@ -113,6 +113,7 @@ type Container struct {
 	Name      string // the engine's name for it, if any
 	MAC       net.HardwareAddr
 	Addresses []netip.Prefix
+	Health    string // as in Interface
 }
 
 // StatusError is an error with an HTTP status. Its text is shown to the user unchanged. Any other backend error is answered with 500.

@@ -113,6 +113,7 @@ type HostContainers struct {
 type ListedInterface struct {
 	ID, Name, Network, MAC string
 	Addresses              []netip.Prefix
+	Health                 string `json:",omitempty"`
 }
 
 // ListContainers returns the containers of each host, sorted by name. With names, it returns only the containers that FindContainers finds,
@@ -136,7 +137,7 @@ func (s Survey) ListContainers(names []string) (list []HostContainers, unknown [
 		own := []ListedInterface{}
 		for _, c := range h.Containers {
 			if len(names) == 0 || asked[key{h.Name, c.ID, c.MAC}] {
-				own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, orEmpty(c.Addresses)})
+				own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, orEmpty(c.Addresses), c.Health})
 			}
 		}
 		slices.SortStableFunc(own, func(a, b ListedInterface) int { return strings.Compare(a.Name, b.Name) })
@@ -161,7 +162,7 @@ func RenderHostContainers(list []HostContainers) string {
 			if isEngineID(c.ID) {
 				c.ID = c.ID[:12]
 			}
-			rows = append(rows, notedRow{cells: []string{host, c.Name, c.ID, c.Network, c.MAC, strings.Join(Texts(c.Addresses), " ")}})
+			rows = append(rows, notedRow{cells: []string{host, c.Name, c.ID, c.Network, c.MAC, strings.Join(Texts(c.Addresses), " ") + healthMark(c.Health)}})
 		}
 	}
 	return notedTable(rows)

@@ -59,7 +59,8 @@ type DNSEntry struct {
 	ContainerID string
 	Address     string
 	Version     int
-	Tombstone   int64 // time of removal in seconds since 1970; 0 = live
+	Tombstone   int64  // time of removal in seconds since 1970; 0 = live
+	Health      string `json:",omitempty"` // of the container, as in Interface
 }
 
 func (s *Server) addNameRoutes(mux router) {
@@ -167,7 +168,7 @@ func RenderNames(r Report) string {
 		if cut := len(host) + 1 - len(r.DNS.Domain); cut > 0 && strings.EqualFold(host[cut:]+".", r.DNS.Domain) {
 			host = host[:cut-1]
 		}
-		fmt.Fprintf(&b, "%-12s %-15s %-12.12s %s\n", host, e.Address, e.ContainerID, e.Origin)
+		fmt.Fprintf(&b, "%-12s %-15s %-12.12s %s%s\n", host, e.Address, e.ContainerID, e.Origin, healthMark(e.Health))
 	}
 	return b.String()
 }

@@ -76,9 +76,11 @@ func TestRenderNames(t *testing.T) {
 		{Hostname: "db.weave.local.", Origin: "8a:3e:3e:3e:3e:3e", ContainerID: "0123456789abcdef", Address: "10.2.1.3"},
 		{Hostname: "gone.weave.local.", Tombstone: 1},
 		{Hostname: "foo.SUB.Weave.Local.", Origin: "8a:3e:3e:3e:3e:3e", ContainerID: Extern, Address: "fd00::1"},
+		{Hostname: "web.weave.local.", Origin: "8a:3e:3e:3e:3e:3e", ContainerID: "0123456789abcdef", Address: "10.2.1.3", Health: "paused"},
 	}}}
 	const want = "db           10.2.1.3        0123456789ab 8a:3e:3e:3e:3e:3e\n" +
-		"foo.SUB      fd00::1         weave:extern 8a:3e:3e:3e:3e:3e\n"
+		"foo.SUB      fd00::1         weave:extern 8a:3e:3e:3e:3e:3e\n" +
+		"web          10.2.1.3        0123456789ab 8a:3e:3e:3e:3e:3e (paused)\n"
 	if got := RenderNames(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}

@@ -138,7 +138,8 @@ func RenderPeers(r Report) string {
 }
 
 // RenderContainers returns the output of `weave ps`: ID, MAC and addresses, separated by single spaces. It shortens a container ID of 64
-// hex digits to 12, unless asked is set because the caller named the containers. A Name follows the ID in parentheses.
+// hex digits to 12, unless asked is set because the caller named the containers. A Name follows the ID in parentheses, and so
+// does a Health the addresses.
 func RenderContainers(containers []Container, asked bool) string {
 	var b strings.Builder
 	for _, c := range containers {
@@ -150,9 +151,17 @@ func RenderContainers(containers []Container, asked bool) string {
 			id += "(" + c.Name + ")"
 		}
 		fields := append([]string{id, c.MAC.String()}, Texts(c.Addresses)...)
-		b.WriteString(strings.Join(fields, " ") + "\n")
+		b.WriteString(strings.Join(fields, " ") + healthMark(c.Health) + "\n")
 	}
 	return b.String()
+}
+
+// healthMark returns what ends the line of a container that is not healthy.
+func healthMark(health string) string {
+	if health == "" {
+		return ""
+	}
+	return " (" + health + ")"
 }
 
 // renderAddresses returns the output of attach and detach: bare addresses on one line.

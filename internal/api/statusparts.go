@@ -148,10 +148,13 @@ func liveNames(d *DNS) []DNSEntry {
 }
 
 func nameData(r Report) any {
-	type entry struct{ Hostname, Address, ContainerID, Origin string }
+	type entry struct {
+		Hostname, Address, ContainerID, Origin string
+		Health                                 string `json:",omitempty"`
+	}
 	list := []entry{}
 	for _, e := range liveNames(r.DNS) {
-		list = append(list, entry{e.Hostname, e.Address, e.ContainerID, e.Origin})
+		list = append(list, entry{e.Hostname, e.Address, e.ContainerID, e.Origin, e.Health})
 	}
 	return list
 }

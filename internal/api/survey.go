@@ -84,6 +84,8 @@ type Interface struct {
 	MAC       string
 	Addresses []netip.Prefix `json:",omitempty"`
 	Rate      Rate           // Sent is what the container sends
+	// Health is "starting", "unhealthy", "paused" or "stopping". It is "" for a container that is healthy or has no health check.
+	Health string `json:",omitempty"`
 }
 
 // Link is how a host reaches another, or fails to.

@@ -130,7 +130,7 @@ func containerRows(s api.Survey) (rows []row) {
 		for j := range h.Containers {
 			c := &h.Containers[j]
 			address, _, _ := strings.Cut(first(c.Addresses), "/")
-			fault := faults[c.Network]
+			fault := cmp.Or(faults[c.Network], c.Health)
 			rows = append(rows, row{
 				id: h.Name + c.ID + c.MAC, texts: []string{c.Name, h.Label(), c.Network, address, fault}, rate: c.Rate, problem: fault != "",
 				describe: func() ([]field, any) { return describeContainer(h, *c, fault) },

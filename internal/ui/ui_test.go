@@ -110,6 +110,14 @@ func TestPage(t *testing.T) {
 		}
 	})
 
+	subtest("health", "#/containers", func(_ *testing.T, b *browser.Tab) {
+		b.Wait("[$$('td.name').length, $$('td.health').length]", "30,0")
+		h := inventHost(0, 3)
+		h.Containers[0].Health = "unhealthy"
+		f.send(h)
+		b.Shows("td.health .badge", "unhealthy")
+	})
+
 	subtest("nodes stay still", "#/map", func(t *testing.T, b *browser.Tab) {
 		b.Wait("$$('#map .line').length", "3")
 		before := strings.Fields(b.Eval(seats))

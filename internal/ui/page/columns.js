@@ -24,6 +24,10 @@ const numeric = (id, title, value, format = number) => ({
 });
 
 const state = { ...text('state', 'State', row => row.state, badge), rank: row => row.level };
+// health returns a column for the state of a row's container. It appears only if some container is not healthy.
+const health = of => ({
+  ...text('health', 'Health', row => of(row)?.state, row => of(row)?.state && badge(of(row))), rank: row => of(row)?.level ?? OK, optional: true,
+});
 const noteCell = row => (row.note && row.level === OK ? h('div', { class: 'brief', title: row.note }, row.note) : row.note);
 const note = title => ({ ...text('note', title, row => row.note, noteCell), optional: true });
 const name = (title, cell) => text('name', title, row => row.label, cell);
@@ -51,14 +55,14 @@ export const hosts = {
 export const containers = {
   id: 'containers', title: 'Containers', order: ['network', 'name', 'host'], also: c => [c.ID, c.MAC],
   columns: [
-    name('Container', containerLink), text('network', 'Network', c => c.Network, c => networkLink(c.Network)), host, addresses,
+    name('Container', containerLink), health(c => c), text('network', 'Network', c => c.Network, c => networkLink(c.Network)), host, addresses,
     { ...text('names', 'Names', c => c.names.join(' '), c => lines(c.names.map(n => link(n, 'name', n)))), optional: true }, ...rates(),
   ],
 };
 
 export const interfaces = {
   id: 'interfaces', title: 'Interfaces',
-  columns: [containers.columns[1], addresses, text('mac', 'MAC', c => c.MAC), ...rates()],
+  columns: [containers.columns[2], addresses, text('mac', 'MAC', c => c.MAC), ...rates()],
 };
 
 export const links = {
@@ -105,7 +109,7 @@ export const targets = {
 
 export const names = {
   id: 'names', title: 'Names', order: ['name', 'address'],
-  columns: [text('name', 'Name', n => n.Name, n => link(n.Name, 'name', n.Name)), address, owner, host],
+  columns: [text('name', 'Name', n => n.Name, n => link(n.Name, 'name', n.Name)), address, owner, health(n => n.container), host],
 };
 
 export const rules = {

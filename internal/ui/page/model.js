@@ -32,6 +32,9 @@ function linkState(l) {
   return l.Path === 'none' ? { level: BAD, state: 'down', note } : { level: WARN, state: 'degraded', note };
 }
 
+// healthState returns no state for a container that is healthy or has no health check.
+const healthState = c => ({ state: c.Health, level: c.Health ? { unhealthy: BAD }[c.Health] ?? IDLE : OK });
+
 function serviceRow(host, key, targets) {
   const down = targets.filter(t => t.State === 'down');
   const row = { ...targets[0], key, host, targets, label: `${targets[0].At}/${targets[0].Proto}` };
@@ -46,7 +49,7 @@ function hostRow(h) {
   const host = { ...h, ...hostState(h), key: h.Name, label: h.NickName || h.Name, known: Boolean(h.Version) && !h.Silent };
   const owned = group(h.Names ?? [], n => n.Owner);
   host.containers = (h.Containers ?? []).map(c => ({
-    ...c, host, key: keyOf(h.Name, c.ID, c.Network, c.MAC), label: c.Name || c.ID, names: [...new Set(owned.get(c.ID)?.map(n => n.Name))],
+    ...c, ...healthState(c), host, key: keyOf(h.Name, c.ID, c.Network, c.MAC), label: c.Name || c.ID, names: [...new Set(owned.get(c.ID)?.map(n => n.Name))],
   }));
   const byID = group(host.containers, c => c.ID);
   host.containerCount = byID.size;
