@@ -35,6 +35,7 @@ type Loop struct {
 	// Changed is called with the owner IDs whose names have changed. It must not block.
 	Changed func(ownerIDs ...string)
 
+	registry
 	known     atomic.Bool
 	upstreams *server.Upstreams
 	listening

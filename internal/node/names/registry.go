@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
@@ -16,6 +17,26 @@ import (
 
 // namePrefix is the key prefix of local names in the state file. Names outlive a restart of the daemon, as containers do.
 const namePrefix = "name/"
+
+// New is the health of a container that its engine is still starting, so that it is not known whether it has a health check. Users do not
+// see it.
+const New = "new"
+
+// Shown returns a health as users see it.
+func Shown(health string) string {
+	if health == New {
+		return ""
+	}
+	return health
+}
+
+// registry is the Loop's state for local names.
+type registry struct {
+	// HealthOf returns the dns.Record.Health for an owner's records. It must be set before names are registered; nil means that all are fit.
+	HealthOf func(ownerID string) string
+
+	publishing sync.Mutex // keeps Refresh from bringing back a removed record, and Add from bringing back an earlier health
+}
 
 // savedName is the stored form of a record.
 type savedName struct {
@@ -101,7 +122,9 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 			l.Changed(r.OwnerID)
 		}
 	}()
-	r, err := l.Call(ctx, dns.Add{Records: records})
+	l.publishing.Lock()
+	defer l.publishing.Unlock()
+	r, err := l.publish(ctx, records)
 	if err == nil && r.Fault != "" {
 		for i := range saves {
 			saves[i].Value = nil
@@ -110,6 +133,37 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 		err = api.BadRequest(r.Fault)
 	}
 	return err
+}
+
+// publish passes records to the core, with their owners' health. l.publishing must be held.
+func (l *Loop) publish(ctx context.Context, records []dns.Record) (dns.Reply, error) {
+	for i := 0; l.HealthOf != nil && i < len(records); i++ {
+		records[i].Health = l.HealthOf(records[i].OwnerID)
+	}
+	return l.Call(ctx, dns.Add{Records: records})
+}
+
+// Refresh publishes an owner's records again after its health has changed.
+func (l *Loop) Refresh(ctx context.Context, ownerID string) error {
+	if l == nil {
+		return nil
+	}
+	l.publishing.Lock()
+	defer l.publishing.Unlock()
+	_, err := l.publish(ctx, l.Records(ownerID))
+	return err
+}
+
+// Records is like Registered, but returns the records as they were added.
+func (l *Loop) Records(ownerID string) (out []dns.Record) {
+	if l == nil {
+		return nil
+	}
+	store.Load(l.Store, namePrefix+ownerID+"\x00", func(_ string, r savedName) bool {
+		out = append(out, r.Record)
+		return true
+	})
+	return out
 }
 
 // Register registers each name for each address.
@@ -131,6 +185,8 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 	name = dns.Canonical(name)
 	var gone []store.Save
 	var ownerIDs []string
+	l.publishing.Lock()
+	defer l.publishing.Unlock()
 	for _, r := range l.saved(ownerID, name) {
 		if !addr.IsValid() || r.Addr == addr {
 			gone, ownerIDs = append(gone, store.Save{Key: keyOf(r)}), append(ownerIDs, r.OwnerID)
@@ -232,6 +288,18 @@ func (l *Loop) Lookup(name string) []dns.Record {
 	return out
 }
 
+// Fit returns those of a name's addresses whose holders are fit, or all if there are none.
+func (l *Loop) Fit(name string, addrs []netip.Addr) []netip.Addr {
+	unfit := map[netip.Addr]bool{}
+	for _, r := range l.Lookup(name) {
+		unfit[r.Addr] = unfit[r.Addr] || r.Health != ""
+	}
+	if fit := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return unfit[a] }); len(fit) > 0 {
+		return fit
+	}
+	return addrs
+}
+
 // At returns a holder's names for an address.
 func (l *Loop) At(ownerID string, a netip.Addr) []string {
 	if l == nil {
@@ -268,6 +336,7 @@ func (l *Loop) Report() *api.DNS {
 	for _, e := range l.index.Entries() {
 		out := api.DNSEntry{
 			Hostname: e.Name + ".", Origin: e.Origin.String(), ContainerID: e.OwnerID, Address: e.Addr.String(), Version: int(e.Version),
+			Health: Shown(e.Health),
 		}
 		if e.Dead {
 			out.Tombstone = e.Died.Unix()
