@@ -27,7 +27,7 @@ func (n *node) describe(ctx context.Context) api.Host {
 	for _, p := range n.ports.All() {
 		h.Containers = append(h.Containers, api.Interface{
 			ID: p.OwnerID(), Name: cmp.Or(n.containers.NameOf(p.ID), nameOfNamespace(p, h.Names)), Network: networkOf(p, known), Segment: p.Segment,
-			MAC: p.MAC.String(), Addresses: p.Addresses,
+			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.containers.HealthOf(p.OwnerID()),
 		})
 	}
 	if n.policy.Shown.Load() != nil {

@@ -29,6 +29,7 @@ type Containers struct {
 	Host
 	holds
 	local      localNames
+	health     healths
 	inspection inspection
 	engines    []*engine
 	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
@@ -95,6 +96,7 @@ func Open(host Host) (*Containers, error) {
 		}
 		cs.forgetUnowned(id)
 	}
+	cs.loadHealth()
 	return cs, nil
 }
 

@@ -78,6 +78,9 @@ func (e *engine) run(ctx context.Context, es *Engines) {
 			return
 		}
 		e.disconnected(err)
+		if e.NoService != nil {
+			es.cs.forgetPauses(ctx, e)
+		}
 		e.markTried()
 		if time.Since(began) > engineSteady {
 			wait = engineRetryMin

@@ -43,7 +43,7 @@ func TestEngineOverSSH(t *testing.T) {
 		defer cancel()
 		client := &goneEngine{}
 		e := newEngine(config.Engines[1], "ssh://core@localhost/s", client, config.Config{}, slog.New(slog.DiscardHandler))
-		e.run(ctx, nil)
+		e.run(ctx, &Engines{cs: &Containers{}})
 		if client.asked > 80 {
 			t.Errorf("%d logins in an hour, want about one a minute", client.asked)
 		}

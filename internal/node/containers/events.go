@@ -56,7 +56,9 @@ func (es *Engines) Run(ctx context.Context) error {
 	es.mu.Lock()
 	es.base = ctx
 	es.mu.Unlock()
+	es.cs.nameUnnamed(ctx)
 	var loops sync.WaitGroup
+	loops.Go(func() { es.cs.followHealth(ctx) })
 	for _, e := range es.cs.engines {
 		loops.Go(func() { e.run(ctx, es) })
 	}
@@ -84,6 +86,9 @@ func (es *Engines) event(e *engine, ev runtime.Event) {
 	switch ev.Change {
 	case runtime.Started, runtime.Connected: // Connected also precedes Started, so the two must not share a job
 		es.begin(ev.ID, ev.Change, func(ctx context.Context) error { return es.started(ctx, e, ev.ID) })
+		es.cs.checkHealth(e, ev)
+	case runtime.HealthChanged, runtime.Signalled:
+		es.cs.checkHealth(e, ev)
 	case runtime.Renamed: // not a job, which the next event would cancel: only this event has the old name
 		es.running.Go(func() {
 			if w := es.latest(ev.ID); w != nil { // it may still register the old name
@@ -242,6 +247,7 @@ func (es *Engines) resync(ctx context.Context, e *engine, running []runtime.Cont
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
+		es.cs.noteHealth(ctx, c)
 		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.joinWithRetry(ctx, e, c) })
 	}
 	for _, id := range es.cs.containersOf(e.Name) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 
@@ -33,8 +34,85 @@ func (cs *Containers) Alive() func(owner string) bool {
 }
 
 // register registers an owner's names for its addresses. c is nil for a plain namespace.
-func (cs *Containers) register(ctx context.Context, owner string, _ *runtime.Container, names []string, list []netip.Prefix) error {
-	return cs.Names.Register(ctx, owner, cs.Names.Qualify(names), list)
+func (cs *Containers) register(ctx context.Context, owner string, c *runtime.Container, names []string, list []netip.Prefix) error {
+	had := cs.Names.Records(owner)
+	if c != nil && len(had) == 0 {
+		defer cs.firstHealth(*c)()
+	}
+	if cs.Names == nil {
+		cs.noteUnnamed(c, names, list)
+		return nil
+	}
+	var records []dns.Record
+	absent := cs.absentIPv6(owner)
+	for _, r := range cs.recordsOf(owner, c, cs.Names.Qualify(names)) {
+		for _, p := range runtime.Remove(list, absent) {
+			r.Addr = p.Addr()
+			records = append(records, merged(r, had))
+		}
+	}
+	cs.unregisterAbsent(ctx, owner, absent)
+	return cs.Names.Add(ctx, records)
+}
+
+// recordsOf returns a record without an address for each qualified name in the domain. The first has the container's host names.
+func (cs *Containers) recordsOf(owner string, c *runtime.Container, names []string) (records []dns.Record) {
+	for _, name := range names {
+		if cs.Cfg.Names.Domain.Holds(dns.Canonical(name)) {
+			records = append(records, dns.Record{Name: name, OwnerID: owner})
+		}
+	}
+	if c == nil || len(records) == 0 {
+		return records
+	}
+	r, _ := cs.recordOf(c.ID)
+	own, aliases := cs.ownName(*c, r), cs.aliasesOf(*c, r)
+	for i := range records {
+		switch name := records[i].Name; {
+		case cs.hasName(r.Added, name):
+			records[i].Role = dns.Added
+		case cs.sameName(own, name):
+		case cs.hasName(names, own), cs.hasName(aliases, name): // the user may have chosen a name in place of its own
+			records[i].Role = dns.Alias
+		}
+	}
+	// A host name that is also a name must end with that name, after dns-remove or a rename.
+	records[0].Hosts = slices.DeleteFunc(cs.hostNames(*c, r), func(host string) bool { return cs.sameName(own, host) || cs.hasName(names, host) })
+	return records
+}
+
+// hostNames returns the qualified names under which engines also resolve a container: its short ID, and a host name without a domain.
+func (cs *Containers) hostNames(c runtime.Container, r record) (hosts []string) {
+	var labels []string
+	if runtime.IsEngineID(c.ID) {
+		labels = append(labels, c.ID[:shownID])
+	}
+	if machine, _ := os.Hostname(); qualified(c) == "" && !r.Renamed && c.Hostname != machine { // it may share the host's UTS namespace
+		labels = append(labels, c.Hostname)
+	}
+	return slices.DeleteFunc(cs.Names.Qualify(slices.Compact(labels)), func(host string) bool {
+		_, err := dns.ParseDomain(host)
+		return err != nil
+	})
+}
+
+// merged returns r with what only an earlier registration of the same name and address knew.
+func merged(r dns.Record, had []dns.Record) dns.Record {
+	for _, was := range had {
+		if was.Addr != r.Addr || !strings.EqualFold(was.Name, r.Name) {
+			continue
+		}
+		if was.Role == dns.Added {
+			r.Role = dns.Added
+		}
+		if len(r.Services) == 0 {
+			r.Services = was.Services
+		}
+		if len(r.Hosts) < len(was.Hosts) { // not every caller knows the host name
+			r.Hosts = was.Hosts
+		}
+	}
+	return r
 }
 
 // hostName returns the host name of a target if that name has a domain.
@@ -60,17 +138,29 @@ func (cs *Containers) ownNames(c runtime.Container) []string {
 	if cs.Names == nil {
 		return nil
 	}
-	domain := cs.Cfg.Names.Domain
-	names := []string{qualified(c)}
 	r, _ := cs.recordOf(c.ID)
-	if names[0] == "" || r.Renamed {
-		names = nil
-		if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {
-			names = append(names, domain.Complete(name))
-		}
+	names := cs.aliasesOf(c, r)
+	if own := cs.ownName(c, r); own != "" {
+		return append([]string{own}, names...)
 	}
+	return names
+}
+
+// ownName returns the first of ownNames, or "" if the container has only aliases.
+func (cs *Containers) ownName(c runtime.Container, r record) string {
+	if name := qualified(c); name != "" && !r.Renamed {
+		return name
+	}
+	if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {
+		return cs.Cfg.Names.Domain.Complete(name)
+	}
+	return ""
+}
+
+// aliasesOf returns the rest of ownNames.
+func (cs *Containers) aliasesOf(c runtime.Container, r record) (names []string) {
 	for _, alias := range r.aliases(c) {
-		name := domain.Complete(alias)
+		name := cs.Cfg.Names.Domain.Complete(alias)
 		if _, err := dns.ParseDomain(name); err != nil {
 			cs.Log.Info("an alias of a container cannot be a name here", "container", c.Name, "alias", alias, "err", err)
 			continue
@@ -110,9 +200,10 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 		if len(list) == 0 {
 			return api.BadRequest(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
 		}
-		addrs = addrsOf(addressesOf(list))
+		addrs = addrsOf(runtime.Remove(addressesOf(list), cs.absentIPv6(p.owner)))
 		if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil { // keep the name for the container's next start
 			r.add(nil, names)
+			r.Added = append(slices.DeleteFunc(r.Added, func(had string) bool { return cs.hasName(names, had) }), names...)
 			cs.saveRecord(p.nameOwner, r)
 		}
 	}
@@ -120,10 +211,15 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	for _, s := range req.Services {
 		services = append(services, dns.Service(s))
 	}
-	var records []dns.Record
+	var had, records []dns.Record
+	if p.container != nil { // its host names stay
+		had = cs.Names.Records(p.nameOwner)
+	}
 	for _, name := range names {
 		for _, a := range addrs {
-			records = append(records, dns.Record{Name: name, OwnerID: p.nameOwner, Addr: a.Unmap(), Services: services})
+			r := merged(dns.Record{Name: name, OwnerID: p.nameOwner, Addr: a.Unmap(), Role: dns.Added}, had)
+			r.Services = services
+			records = append(records, r)
 		}
 	}
 	return cs.Names.Add(ctx, records)
@@ -142,7 +238,8 @@ func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error
 		}
 		owner = p.nameOwner
 		if r, ok := cs.recordOf(owner); ok && p.container != nil && len(req.Addrs) == 0 {
-			r.Names = slices.DeleteFunc(r.Names, func(had string) bool { return name == "" || cs.sameName(had, name) })
+			removed := func(had string) bool { return name == "" || cs.sameName(had, name) }
+			r.Names, r.Added = slices.DeleteFunc(r.Names, removed), slices.DeleteFunc(r.Added, removed)
 			cs.saveRecord(owner, r)
 		}
 	}
@@ -183,11 +280,17 @@ func (cs *Containers) sameName(a, b string) bool {
 	return dns.Canonical(cs.Cfg.Names.Domain.Qualify(a)) == dns.Canonical(b)
 }
 
+// hasName reports whether the qualified name is among the short or qualified names of list.
+func (cs *Containers) hasName(list []string, name string) bool {
+	return slices.ContainsFunc(list, func(a string) bool { return cs.sameName(a, name) })
+}
+
 // stopNames unregisters the names of a container that has exited. Names from a plugin are removed with their ports instead, because on a
 // restart Podman sets up the new ports before it reports the exit.
 func (cs *Containers) stopNames(ctx context.Context, id string) {
 	if !cs.uses(id, ports.Plugin) {
 		cs.Names.UnregisterNames(ctx, id, nil)
+		cs.forgetHealth(id)
 	}
 }
 
@@ -237,12 +340,13 @@ func (cs *Containers) rename(ctx context.Context, e *engine, c runtime.Container
 		if slices.ContainsFunc(r.Names, isOld) {
 			r.Names = append(slices.DeleteFunc(r.Names, isOld), now...)
 		}
-		var err error
-		for _, had := range cs.Names.Registered(c.ID) {
-			if err == nil && isOld(had.Name) {
-				err = cs.Names.Register(ctx, c.ID, now, []netip.Prefix{netip.PrefixFrom(had.Addr, 0)})
+		var records []dns.Record
+		for _, had := range cs.Names.Records(c.ID) {
+			if isOld(had.Name) && len(now) > 0 {
+				records = append(records, dns.Record{Name: now[0], OwnerID: c.ID, Addr: had.Addr, Hosts: had.Hosts})
 			}
 		}
+		err := cs.Names.Add(ctx, records)
 		if err == nil && !slices.ContainsFunc(r.aliases(c), isOld) {
 			err = cs.Names.Unregister(ctx, c.ID, old, netip.Addr{})
 		}

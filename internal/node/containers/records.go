@@ -26,9 +26,11 @@ type record struct {
 	MAC              runtime.MAC
 	MTU              int `json:",omitempty"` // 0 means the network's MTU
 	Places           allocator.Places
-	Names            []string // for DNS
-	Renamed          bool     `json:",omitempty"` // its host name stems from an earlier name
-	WithoutDNS       bool     `json:",omitempty"` // it keeps its engine's name servers
+	Names            []string  // for DNS
+	Added            []string  `json:",omitempty"` // those of Names that are from dns-add
+	Unnamed          []unnamed `json:",omitempty"` // what could not be registered, because names were off
+	Renamed          bool      `json:",omitempty"` // its host name stems from an earlier name
+	WithoutDNS       bool      `json:",omitempty"` // it keeps its engine's name servers
 	NoMulticastRoute bool
 	RewriteHosts     bool
 	ExtraHosts       []string // NAME:ADDRESS
@@ -72,7 +74,7 @@ func (cs *Containers) recordOf(id string) (record, bool) {
 	cs.recording.Lock()
 	defer cs.recording.Unlock()
 	r, ok := cs.records[id]
-	r.Places, r.Names = slices.Clone(r.Places), slices.Clone(r.Names)
+	r.Places, r.Names, r.Added, r.Unnamed = slices.Clone(r.Places), slices.Clone(r.Names), slices.Clone(r.Added), slices.Clone(r.Unnamed)
 	return r, ok
 }
 
@@ -104,6 +106,7 @@ func (cs *Containers) deleteRecord(id string) {
 		return
 	}
 	cs.Store.Keep(store.Save{Key: recordPrefix + id})
+	cs.forgetHealth(id)
 	cs.Ports.Changed(id)
 }
 
