@@ -167,7 +167,7 @@ func (cs *Containers) show(list []ports.Port, name string) []api.Container {
 			if err != nil || !there {
 				return nil
 			}
-			one := api.Container{ID: name, MAC: net.HardwareAddr(mac[:]), Addresses: addresses}
+			one := api.Container{ID: name, MAC: net.HardwareAddr(mac[:]), Addresses: addresses, Health: cs.HealthOf(p.OwnerID())}
 			if name == "" {
 				r, _ := cs.recordOf(p.ID)
 				one.ID, one.Name = p.ID, r.Name

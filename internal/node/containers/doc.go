@@ -26,5 +26,7 @@
 // Weave gets an attached container's DNS queries first (redirect.go). For a port of Docker's driver that begins as soon as the namespace
 // exists, and for a container of the proxy before its interface exists. Neither waits for an event of the engine.
 //
+// A container's names carry its health (health.go), so that every host can leave it out of its answers.
+//
 // Package allocator chooses addresses, package names serves names, and package expose attaches the host itself.
 package containers

@@ -206,6 +206,7 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	if !h.Container.Running {
 		return reply, es.ended(ctx, h.Container.ID, h.AutoRemove)
 	}
+	defer es.cs.hooked(h.Container)
 	if t, err := es.cs.resolvePID(h.Container.PID); err == nil && es.cs.Bridge == nil && es.cs.uses(h.Container.ID, ports.Plugin) {
 		es.cs.Ports.Follow(t) // without root, a namespace is tracked through one of its processes, so far the plugin's
 	}
