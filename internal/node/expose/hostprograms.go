@@ -232,7 +232,7 @@ func (e *Exposure) lookup(name string) ([]netip.Addr, error) {
 	if len(out) == 0 {
 		return nil, fmt.Errorf("no container is called %s", name)
 	}
-	return out, nil
+	return e.Names.Fit(name, out), nil
 }
 
 // Lookup implements api.Names.

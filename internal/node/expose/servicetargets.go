@@ -212,6 +212,7 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 		if slices.ContainsFunc(addrs, reachable) { // drop its addresses in subnets that the host is not in
 			addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !reachable(a) })
 		}
+		addrs = h.host.Names.Fit(host, addrs)
 	}
 	out := overlay.WithPort(addrs, uint16(port))
 	slices.SortFunc(out, netip.AddrPort.Compare)
