@@ -30,6 +30,7 @@ type Containers struct {
 	holds
 	local      localNames
 	servers    *hostServers
+	health     healths
 	inspection inspection
 	engines    []*engine
 	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
@@ -100,6 +101,7 @@ func Open(host Host) (*Containers, error) {
 		}
 		cs.forgetUnowned(id)
 	}
+	cs.loadHealth()
 	return cs, nil
 }
 

@@ -35,7 +35,8 @@ type Loop struct {
 	// Changed is called with the owner IDs whose names have changed. It must not block.
 	Changed func(ownerIDs ...string)
 
-	start     start
+	start start
+	registry
 	upstreams *server.Upstreams
 	listening
 	interceptions interceptions
