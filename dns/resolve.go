@@ -63,21 +63,6 @@ func (x *Index) Resolve(d Domain, name []byte, qtype uint16) Answer {
 	return a
 }
 
-// Claims reports whether a query is about the network, for a client that has another server for all other names. That holds for every name
-// in the domain, and for the single-label name and the PTR record of an address that the client may see.
-func (x *Index) Claims(d Domain, name []byte, qtype uint16, visible func(netip.Addr) bool) bool {
-	text := string(name)
-	if !strings.Contains(text, ".") && text != string(d) {
-		s := x.Name([]byte(text + "." + string(d)))
-		return s != nil && !aboutZones(qtype) && slices.ContainsFunc(s.Entries, func(o Owned) bool { return visible(o.Addr) })
-	}
-	if subnet, ok := parseReverseZone(text); ok && subnet.IsSingleIP() && qtype == TypePTR {
-		_, named := x.Pointer(subnet.Addr())
-		return named && visible(subnet.Addr())
-	}
-	return text == string(d) || d.Holds(text)
-}
-
 // Absent returns the verdict on a name in the domain that has no records: Nothing if there are names below it, otherwise Unknown. The
 // difference matters because NXDOMAIN also denies all names below (RFC 8020).
 func (x *Index) Absent(d Domain, name []byte) Verdict {

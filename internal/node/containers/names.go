@@ -187,12 +187,9 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	if err := cmp.Or(err, p.notRunning()); err != nil {
 		return err
 	}
-	names := []string{cs.Cfg.Names.Domain.Qualify(req.Name)}
-	switch {
-	case req.Name == "" && p.container != nil:
-		names = cs.Names.Qualify([]string{qualified(*p.container)})
-	case req.Name == "":
-		names = hostName(req.Target)
+	names, role := []string{cs.Cfg.Names.Domain.Qualify(req.Name)}, dns.Added
+	if req.Name == "" {
+		names, role = cs.defaultNames(p, req.Target), dns.Own
 	}
 	addrs := req.Addrs
 	if len(addrs) == 0 {
@@ -202,8 +199,9 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 		}
 		addrs = addrsOf(runtime.Remove(addressesOf(list), cs.absentIPv6(p.owner)))
 		if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil { // keep the name for the container's next start
-			r.add(nil, names)
-			r.Added = append(slices.DeleteFunc(r.Added, func(had string) bool { return cs.hasName(names, had) }), names...)
+			if r.add(nil, names); role == dns.Added && !cs.hasName(r.Added, names[0]) {
+				r.Added = append(r.Added, names[0])
+			}
 			cs.saveRecord(p.nameOwner, r)
 		}
 	}
@@ -217,12 +215,29 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	}
 	for _, name := range names {
 		for _, a := range addrs {
-			r := merged(dns.Record{Name: name, OwnerID: p.nameOwner, Addr: a.Unmap(), Role: dns.Added}, had)
+			r := merged(dns.Record{Name: name, OwnerID: p.nameOwner, Addr: a.Unmap(), Role: role}, had)
 			r.Services = services
 			records = append(records, r)
 		}
 	}
 	return cs.Names.Add(ctx, records)
+}
+
+// defaultNames returns the names that AddName takes if it is given none: a container's own name, or else the target's host name, or else
+// the names that it has.
+func (cs *Containers) defaultNames(p location, target string) []string {
+	if c := p.container; c != nil {
+		r, _ := cs.recordOf(c.ID)
+		return cs.Names.Qualify([]string{cs.ownName(*c, r)})
+	}
+	if names := hostName(target); names != nil || p.nameOwner == api.Extern {
+		return names
+	}
+	var names []string
+	for _, r := range cs.Names.Registered(p.nameOwner) {
+		names = append(names, r.Name)
+	}
+	return slices.Compact(names)
 }
 
 // RemoveName implements api.Names.
