@@ -24,7 +24,7 @@ func kernel(_ context.Context, asked Options) []Finding {
 	case err != nil:
 		return problem(topic, fmt.Sprintf("no network namespaces: %v. In a container, give it the rights (--privileged)", err))
 	case len(missing) == 0:
-		return fine(topic, "bridges, veth pairs and VXLAN work")
+		return append(fine(topic, "bridges, veth pairs and VXLAN work"), queues()...)
 	}
 	text := fmt.Sprintf("it makes no interfaces of type %s: modprobe %[1]s, or install the package with all modules", strings.Join(missing, " "))
 	if len(missing) == 1 && missing[0] == "vxlan" {
@@ -58,6 +58,14 @@ func missingDevices() (missing []string, err error) {
 	}()
 	<-done
 	return missing, err
+}
+
+// queues checks that weave can get a container's DNS queries. It has no finding if so.
+func queues() []Finding {
+	if err := netlink.CheckIntercept(); err != nil {
+		return warning("kernel", fmt.Sprintf("%v. Until it is there, create containers with the options that 'weave dns-args' prints", err))
+	}
+	return nil
 }
 
 // userNamespaces checks that a user can create namespaces, as a rootless engine does.

@@ -11,8 +11,8 @@
 //   - Every operation is idempotent. If a step fails, the steps before it are undone.
 //   - Closing a Host or its kernel path removes nothing from the kernel, but switches the flow cache off.
 //   - A kernel without IPv6 or nf_tables, or with read-only sysctls, is not an error.
-//   - Weave owns the namespaces of WireGuard and of the segments entirely. In a container it owns its interface, the tables that package
-//     firewall lists, the routing rule and table of shortcut.go, and the routes of sites.go.
+//   - Weave owns the namespaces of WireGuard and of the segments entirely. In a container it owns its interface, the tables that packages
+//     firewall and queries list, the routing rules and tables of shortcut.go and queries.go, and the routes of sites.go.
 //   - All methods of a Host except Close are safe for concurrent use.
 //
 // The package makes no decisions (package runtime), opens no TAPs (package tun), and does not talk to engines.

@@ -9,8 +9,7 @@
 //	bridge, inet weave-ingress, -egress policies of pods                                       podpolicy.go
 //
 // It also puts rules with its own comment at the head of other programs' chains that drop by default, because an accept in one table does
-// not undo a drop in another. In a container it writes the tables weave (multicast.go), weave-names, weave-relay and weave-virtual
-// (container.go).
+// not undo a drop in another. In a container it writes the tables weave (multicast.go) and weave-virtual (container.go).
 //
 // Policies track flows in dynamic sets. Many kernels lack nf_conntrack_bridge, and it would send every frame through the host's connection
 // tracking.
