@@ -12,10 +12,10 @@
 //	query ─► cache ─► waitSlots ─► flights ─► Upstreams ─► servers
 //	                               (identical questions share one upstream query)
 //
-// RunRelay serves one client that has a name server of its own. It answers the network's names, and passes all other messages to that server
-// unchanged.
+// A Front serves one client that has name servers of its own. It answers the names of the client's networks, and leaves all other messages to
+// those servers.
 //
-// A Server starts goroutines only inside Run and RunRelay, which wait for them. Its other methods are safe for concurrent use.
+// A Server starts goroutines only inside Run, Accept and ServeStream. Its methods are safe for concurrent use.
 //
 // Package dns decides which names exist, and internal/node which addresses to listen on.
 package server

@@ -23,8 +23,8 @@
 //
 // A container that starts is attached as its record says, or else as its labels and variables request (runtime.RequestOf).
 //
-// Weave gets an attached container's DNS queries first (redirect.go). For a port of Docker's driver that begins as soon as the namespace
-// exists, and for a container of the proxy before its interface exists. Neither waits for an event of the engine.
+// Weave gets an attached container's DNS queries first. That begins before its interface exists, or for a port of Docker's driver as soon
+// as the namespace does. queries.go decides which names and addresses a container means.
 //
 // A container's names carry its health (health.go), so that every host can leave it out of its answers.
 //

@@ -132,7 +132,7 @@ func (cs *Containers) namesOf(c runtime.Container) []string {
 	return cs.ownNames(c)
 }
 
-// ownNames returns a container's DNS names. The first is its host name if that has a domain, or else the name that the proxy would have
+// ownNames returns a container's DNS names. The first is its host name if that is in the domain, or else the name that the proxy would have
 // given it. The others are its aliases in its engine's networks.
 func (cs *Containers) ownNames(c runtime.Container) []string {
 	if cs.Names == nil {
@@ -148,7 +148,7 @@ func (cs *Containers) ownNames(c runtime.Container) []string {
 
 // ownName returns the first of ownNames, or "" if the container has only aliases.
 func (cs *Containers) ownName(c runtime.Container, r record) string {
-	if name := qualified(c); name != "" && !r.Renamed {
+	if name := qualified(c); cs.Cfg.Names.Domain.Holds(dns.Canonical(name)) && !r.Renamed {
 		return name
 	}
 	if name, ok := cs.Cfg.Engines.Naming.Hostname(c.Name, c.Labels); ok {

@@ -8,9 +8,11 @@
 // in the user-space network stack. --dns-listen-address overrides both. If another name server has bound port 53 on all addresses, weave
 // listens on another port and nftables redirects its queries there.
 //
-// A container with name servers of its own, such as Docker's embedded one, gets a relay: sockets in its namespace, to which nftables diverts
-// its queries. The relay answers the names of the container's networks, and passes the rest on from within that namespace. It needs no
-// interface, so it can start before the container has one. Its rules end with the daemon, so a dead daemon hides no other names.
+// Containers need not ask that server. Intercept reads all their queries from a queue in their namespace (runtime/netlink/queries), answers
+// the names of their networks, and lets the rest go on. The queue ends with the daemon, so a dead daemon hides no other names. Only across an
+// orderly stop does a keeper process hold it for a few seconds, so that a restart denies no name:
+//
+//	daemon ── Bequeath ─► Keep ── Inherit ─► next daemon
 //
 // After Open returns, all methods are safe for concurrent use. A nil Loop serves no names.
 //

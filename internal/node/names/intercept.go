@@ -36,8 +36,8 @@ type interception struct {
 	end     context.CancelFunc
 	working sync.WaitGroup // the goroutines that use the queue
 
-	listening sync.Mutex
-	listens   bool // guarded by listening
+	entering sync.Mutex // serialises the calls of space, each of which may start a process
+	listens  bool       // guarded by entering
 }
 
 // interceptions are the namespaces whose queries this host gets first.
@@ -148,8 +148,8 @@ func (x *interception) conclude(m queries.Query, answer []byte, v server.Verdict
 
 // listen starts to serve the namespace's connections until ctx ends, unless it has done so before.
 func (x *interception) listen(ctx context.Context) {
-	x.listening.Lock()
-	defer x.listening.Unlock()
+	x.entering.Lock()
+	defer x.entering.Unlock()
 	if x.listens || ctx.Err() != nil {
 		return
 	}
@@ -179,7 +179,9 @@ func (x *interception) serveStream(ctx context.Context, c *net.TCPConn) {
 		if to.Is6() {
 			kind.Domain = unix.AF_INET6
 		}
+		x.entering.Lock()
 		socket, err := x.space.Socket(ctx, kind)
+		x.entering.Unlock()
 		if err != nil {
 			return nil, err
 		}
