@@ -17,7 +17,7 @@ func (m *Machine) askEngine(path string, limit time.Duration) ([]byte, error) {
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
-			return d.DialContext(ctx, "unix", fmt.Sprintf("/proc/%d/root%s", m.pid, m.socket))
+			return d.DialContext(ctx, "unix", m.Path(m.socket))
 		},
 	}}
 	resp, err := client.Get("http://engine" + path)
@@ -49,5 +49,10 @@ func (m *Machine) Inside(container string, args ...string) Result {
 	if err != nil {
 		return Result{Args: args, RC: -1, Err: err}
 	}
-	return m.Run(append([]string{"nsenter", "-t", strconv.Itoa(c.State.Pid), "-m", "-u", "-n", "-p", "-r", "-w", "--"}, args...)...)
+	return m.Beside(c.State.Pid, args...)
+}
+
+// Beside runs a command in the namespaces of a process of the machine.
+func (m *Machine) Beside(pid int, args ...string) Result {
+	return m.Run(append([]string{"nsenter", "-t", strconv.Itoa(pid), "-m", "-u", "-n", "-p", "-r", "-w", "--"}, args...)...)
 }
