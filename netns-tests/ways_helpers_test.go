@@ -32,11 +32,12 @@ func (h engineHost) weave(args ...string) lab.Result {
 
 const userDocker = "unix://" + lab.MachineUserRun + "/docker.sock"
 
-func (h engineHost) launch(peer string) lab.Result {
+func (h engineHost) launch(args ...string) lab.Result {
+	command := []string{"launch"}
 	if h.user && h.engine == "docker" {
-		return h.weave("launch", "--docker-api", userDocker, peer)
+		command = append(command, "--docker-api", userDocker)
 	}
-	return h.weave("launch", peer)
+	return h.weave(append(command, args...)...)
 }
 
 // client runs the engine's client.

@@ -18,10 +18,10 @@ engine=$(scripts/test-group.sh engine)
 release=$(scripts/test-group.sh release)
 crowd=$(scripts/test-group.sh crowd)
 # make test runs these tests on current engines, and make test-more all others.
-basic='DockerReadme|NamesOfDocker|^TestDocker(Proxy|ComposePage|Networks(Page|NamesFirst|OfCompose)?)$|^TestPodman(Page|Hook|Launch(Invited)?|Networks(OfUser)?)$'
+basic='DockerReadme|^TestEngineNames$|^TestDocker(Proxy|ComposePage|Networks(Page|OfCompose)?)$|^TestPodman(Page|Hook|Launch(Invited)?|Networks(OfUser)?)$'
 # Networks, names and the proxy are also tested on older engines. Podman before 4.5 joins by the hook, and only before 5 has it CNI.
 cni='^TestPodmanWithCNI'
-older="DockerNetworks|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
+older="DockerNetworks|EngineNames|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
 # Cores use nothing outside their process, so the go command may reuse their results.
 cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')
 # The race detector finds nothing in packages that start no goroutine. It would make the tests of sizes and bounds ten times as slow.
