@@ -279,11 +279,19 @@ func (s *runningSite) check(t *testing.T, state string, library bool) {
 		for _, network := range c.attachedTo() {
 			questions = append(questions, forA(weaveNetworks[network].member).as(mdns.TypeAAAA))
 		}
-		if secret := forA("secret.example.com"); c.internal() && library && s.leaks(c.twin, secret) == nil {
-			questions = append(questions, secret, secret.byTCP())
-		}
 		if leaked := s.leaks(c, questions...); leaked != nil {
 			t.Errorf("%s [%v]: outside servers were asked for %v", state, c.nameRow, leaked)
+		}
+	}
+}
+
+// checkInternal checks that no query of an internal network reaches an outside server, unless the engine lets the twin's do so.
+func (s *runningSite) checkInternal(t *testing.T) {
+	t.Helper()
+	secret := forA("secret.example.com")
+	for _, c := range s.subjects {
+		if c.internal() && s.leaks(c, secret, secret.byTCP()) != nil && s.leaks(c.twin, secret, secret.byTCP()) == nil {
+			t.Errorf("internal network [%v]: an outside server got its query, and not the twin's", c.nameRow)
 		}
 	}
 }

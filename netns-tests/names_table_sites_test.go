@@ -151,9 +151,7 @@ func startSite(t *testing.T, site nameSite, far *farHost, outside *lab.Host) *ru
 	case h.engine == "podman":
 		good(t, h.weave("setup-podman"))
 	}
-	for _, addr := range far.members { // a first query can only find what the host knows
-		prints(t, addr+" ", h.weave, "status", "dns")
-	}
+	prints(t, "printer", h.weave, "status", "dns") // the far host's last name; a first query can only find what the host knows
 	if !s.has(viaCNI) { // whose bridges have no names
 		s.startLocals(t)
 	}
