@@ -92,7 +92,7 @@ func startFarHost(t *testing.T, m *lab.Machine, sites []*lab.Machine) *farHost {
 
 		good(t, h.weave("dns-add", n.member, "--service", "http/tcp/80"))
 		full := n.member + ".weave.local"
-		far.answers[network][forA("_http._tcp."+full).as(mdns.TypeSRV)] = "0 0 80 " + full + "."
+		far.answers[network][forA("_http._tcp."+full).as(mdns.TypeSRV)] = "0 1 80 " + full + "."
 
 		good(t, h.weave("dns-add", n.member, "-h", "former.weave.local"))
 		good(t, h.weave("dns-remove", n.member, "-h", "former.weave.local"))
@@ -152,7 +152,7 @@ func startSite(t *testing.T, site nameSite, far *farHost, outside *lab.Host) *ru
 		good(t, h.weave("setup-podman"))
 	}
 	prints(t, "printer", h.weave, "status", "dns") // the far host's last name; a first query can only find what the host knows
-	if !s.has(viaCNI) { // whose bridges have no names
+	if !s.has(viaCNI) {                            // whose bridges have no names
 		s.startLocals(t)
 	}
 	for i, r := range s.rows {
