@@ -24,12 +24,13 @@ const lanDomain = "lan.example.net"
 
 // outsideServer is a name server that remembers what it was asked.
 type outsideServer struct {
-	mu    sync.Mutex
-	asked []string
+	handler mdns.Handler
+	mu      sync.Mutex
+	asked   []string
 }
 
-// serveOutside runs a name server at an address of a host, on UDP and TCP. It resolves nas in lanDomain and every name under example.com
-// to addr, and no other names.
+// serveOutside runs a name server at an address of a host, on UDP. It resolves nas in lanDomain and every name under example.com to
+// addr, and no other names.
 func serveOutside(t *testing.T, h *lab.Host, at, addr string) *outsideServer {
 	t.Helper()
 	var udp net.PacketConn
@@ -38,7 +39,7 @@ func serveOutside(t *testing.T, h *lab.Host, at, addr string) *outsideServer {
 		return err
 	}))
 	s := &outsideServer{}
-	handler := mdns.HandlerFunc(func(w mdns.ResponseWriter, q *mdns.Msg) {
+	s.handler = mdns.HandlerFunc(func(w mdns.ResponseWriter, q *mdns.Msg) {
 		name := q.Question[0].Name
 		s.mu.Lock()
 		s.asked = append(s.asked, name)
@@ -53,10 +54,16 @@ func serveOutside(t *testing.T, h *lab.Host, at, addr string) *outsideServer {
 		}
 		_ = w.WriteMsg(r)
 	})
-	go func() { _ = mdns.ActivateAndServe(nil, udp, handler) }()
+	go func() { _ = mdns.ActivateAndServe(nil, udp, s.handler) }()
 	t.Cleanup(func() { udp.Close() })
-	tcp := listens(t, h.NS, at+":53")
-	go func() { _ = mdns.ActivateAndServe(tcp, nil, handler) }()
+	return s
+}
+
+// serveOutsideWithTCP is like serveOutside, on both UDP and TCP.
+func serveOutsideWithTCP(t *testing.T, h *lab.Host, at, addr string) *outsideServer {
+	t.Helper()
+	s, tcp := serveOutside(t, h, at, addr), listens(t, h.NS, at+":53")
+	go func() { _ = mdns.ActivateAndServe(tcp, nil, s.handler) }()
 	return s
 }
 

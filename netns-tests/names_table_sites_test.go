@@ -151,8 +151,9 @@ func startSite(t *testing.T, site nameSite, far *farHost, outside *lab.Host) *ru
 	case h.engine == "podman":
 		good(t, h.weave("setup-podman"))
 	}
-	prints(t, "printer", h.weave, "status", "dns") // the far host's last name; a first query can only find what the host knows
-	if !s.has(viaCNI) {                            // whose bridges have no names
+	// A first query can only find what the host knows. This is the far host's last name.
+	prints(t, "printer", h.weave, "status", "dns")
+	if !s.has(viaCNI) { // whose bridges have no names
 		s.startLocals(t)
 	}
 	for i, r := range s.rows {
@@ -170,7 +171,7 @@ func (s *runningSite) startServers(t *testing.T, outside *lab.Host) {
 	m := s.host.Machine
 	s.ordinary, s.chosen = fmt.Sprint("10.99.0.", 100+m.Host.Index), fmt.Sprint("10.99.0.", 150+m.Host.Index)
 	must(t, outside.AddAddr("eth0", s.ordinary+"/24"), outside.AddAddr("eth0", s.chosen+"/24"))
-	s.outside = []*outsideServer{serveOutside(t, outside, s.ordinary, ordinaryAnswer), serveOutside(t, outside, s.chosen, chosenAnswer)}
+	s.outside = []*outsideServer{serveOutsideWithTCP(t, outside, s.ordinary, ordinaryAnswer), serveOutsideWithTCP(t, outside, s.chosen, chosenAnswer)}
 	for _, addr := range []string{s.ordinary, s.chosen} {
 		l := listens(t, outside.NS, addr+":80")
 		go func() {
@@ -185,7 +186,7 @@ func (s *runningSite) startServers(t *testing.T, outside *lab.Host) {
 		writeOn(t, m, "/etc/resolv.conf", conf(s.ordinary))
 		return
 	}
-	s.outside = append(s.outside, serveOutside(t, m.Host, "127.0.0.53", loopbackAnswer))
+	s.outside = append(s.outside, serveOutsideWithTCP(t, m.Host, "127.0.0.53", loopbackAnswer))
 	writeOn(t, m, "/etc/resolv.conf", conf("127.0.0.53"))
 	writeOn(t, m, "/run/systemd/resolve/resolv.conf", conf(s.ordinary))
 }
