@@ -102,10 +102,12 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 			userRun(t, weave("attach", "--without-dns", "10.2.1.1/24", pid))
 			clean("nft list tables", "ip rule")
 
-			// The queue does not keep the namespace alive.
-			attach()
-			must(t, b.Close())
-			prints(t, "^0$", weave, "report", "-f", "{{.Containers}}")
+			// A queue does not keep its namespace alive.
+			brief, err := u.NewBox()
+			must(t, err)
+			userRun(t, weave("attach", strconv.Itoa(brief.PID)))
+			must(t, brief.Close())
+			prints(t, "^1$", weave, "report", "-f", "{{.Containers}}")
 		})
 	}
 }

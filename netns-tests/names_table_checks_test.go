@@ -189,11 +189,12 @@ func (s *runningSite) compareLookUps(d *differences, c *rowContainer, up bool) {
 	own := s.ownAnswer(c, up)
 	if !c.internal() && own != noAnswer {
 		others = []string{outsideName}
-		if c.twin != nil {
+		if c.twin != nil && (c.way != viaProxy || !s.host.user) { // the proxy adds the host's search domains, and rootless Docker does not
 			others = append(others, "nas")
 		}
 	}
-	if c.in("app") && s.local != nil {
+	// Podman does not put a network that is connected later into the search list, so db.weave.local comes first until a restart.
+	if c.in("app") && s.local != nil && (s.host.engine == "docker" || c.network == "app") {
 		others = append(others, "db")
 	}
 	api := replicaName(s.host.Machine)
