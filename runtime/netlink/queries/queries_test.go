@@ -136,7 +136,11 @@ func TestStreams(t *testing.T) {
 		l, err := net.FileListener(files[listener])
 		must(t, err)
 		defer l.Close()
-		q.Divert(m)
+		go func() { // the kernel may flush the first packet while it loads modules for Listen
+			for m, err := m, error(nil); err == nil; m, err = q.Read() {
+				q.Divert(m)
+			}
+		}()
 		diverted, err := l.Accept()
 		must(t, err)
 		defer diverted.Close()
