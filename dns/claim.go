@@ -16,7 +16,7 @@ type Asker interface {
 }
 
 // Claim returns the name to resolve for a query, and the addresses that may be in the answer. visible is nil if the query is for the asker's
-// other server. Every name in the domain is claimed, and so is a name or an address that the asker may see.
+// other server. Every name in the domain is claimed, and so is a name with its services or an address that the asker may see.
 func (x *Index) Claim(d Domain, name string, qtype uint16, by Asker) (full string, visible func(netip.Addr) bool) {
 	if name == string(d) || d.Holds(name) {
 		return name, by.Sees
@@ -27,13 +27,17 @@ func (x *Index) Claim(d Domain, name string, qtype uint16, by Asker) (full strin
 		}
 		return "", nil
 	}
+	service := ""
+	if parts := strings.SplitN(name, ".", 3); len(parts) == 3 && strings.HasPrefix(name, "_") && strings.HasPrefix(parts[1], "_") {
+		service, name = strings.TrimSuffix(name, parts[2]), parts[2]
+	}
 	for end := len(name); end > 0 && !aboutZones(qtype); end = strings.LastIndexByte(name[:end], '.') {
 		full = name[:end] + "." + string(d)
 		if x.Name([]byte(full)) == nil {
 			continue
 		}
 		if visible = by.Means(name[:end], strings.TrimPrefix(name[end:], ".")); visible != nil && x.Shows(d, full, visible) {
-			return full, visible
+			return service + full, visible
 		}
 	}
 	return "", nil

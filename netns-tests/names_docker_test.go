@@ -20,6 +20,7 @@ func TestNamesOfDockersContainersOnRequest(t *testing.T) {
 		"plain": "",
 		"cut":   "--net none --dns " + m.Host.IP,
 		"deaf":  "--net weave --label weave.dns=false",
+		"mail":  "--net weave --hostname mx.example.org",
 		"a.b":   "--label weave=true --net app --network-alias dotted",
 	} {
 		good(t, m.Docker(words("run -d --name %s %s %s", name, flags, lab.ImageName)...))
@@ -55,6 +56,17 @@ func TestNamesOfDockersContainersOnRequest(t *testing.T) {
 	writeOn(t, m, "/etc/resolv.conf", "nameserver "+m.Host.IP+"\n")
 	finds("plain", with)
 	finds("cut", with)
+
+	// A restart keeps the names that dns-add has accepted, and is not disturbed by those that it has refused.
+	for _, c := range []string{"a.b", "mail"} {
+		good(t, m.Weave("dns-add", c, "-h", "also-"+c+".weave.local"))
+		if r := m.Weave("dns-add", c, "-h", "*.weave.local"); r.RC == 0 {
+			t.Errorf("a wildcard is accepted: %v", r)
+		}
+	}
+	good(t, m.Docker("restart", "-t", "0", "a.b", "mail"))
+	mail := addressIn(t, m, "weave", "mail")
+	finds("plain", map[string]string{"mail": mail, "also-mail": mail, "a.b.weave.local": dotted, "also-a.b.weave.local": dotted})
 
 	good(t, m.Weave("detach", "plain"))
 	finds("plain", without)

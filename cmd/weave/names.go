@@ -21,10 +21,10 @@ import (
 // lookupTimeout is longer than the daemon's timeout for upstream name servers.
 const lookupTimeout = 10 * time.Second
 
-// nameFlags returns the flags of dns-add and dns-remove.
-func nameFlags() []cli.Flag {
+// nameFlags returns the flags of dns-add and dns-remove. without says what they take without a name.
+func nameFlags(without string) []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "h", Usage: "full `name`, such as web.weave.local", DefaultText: "the container's own"},
+		&cli.StringFlag{Name: "h", Usage: "full `name`, such as web.weave.local", DefaultText: without},
 		&cli.StringSliceFlag{Name: "service", Usage: "`port` that SRV queries find, such as http/tcp/80"},
 	}
 }

@@ -208,10 +208,10 @@ func (inv *invocation) accessVerbs() []*cli.Command {
 func (inv *invocation) nameVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
-			Name: "dns-add", ArgsUsage: "[<ip> ...] [<target>]", Usage: "register a name", Flags: nameFlags(), Action: inv.dnsAdd,
+			Name: "dns-add", ArgsUsage: "[<ip> ...] [<target>]", Usage: "register a name", Flags: nameFlags("the container's own"), Action: inv.dnsAdd,
 			Description: "Without <target> the name belongs to addresses outside the network; this needs -h.",
 		},
-		{Name: "dns-remove", ArgsUsage: "[<ip> ...] [<target>]", Usage: "remove names", Flags: nameFlags(), Action: inv.dnsRemove},
+		{Name: "dns-remove", ArgsUsage: "[<ip> ...] [<target>]", Usage: "remove names", Flags: nameFlags("all of the target's"), Action: inv.dnsRemove},
 		{Name: "dns-lookup", ArgsUsage: "<name>", Usage: "print the addresses of a name", Action: inv.dnsLookup},
 		{Name: "dns-args", Usage: "print the options with which 'docker run' uses the names", Action: inv.dnsArgs},
 		{

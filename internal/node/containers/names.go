@@ -58,7 +58,9 @@ func (cs *Containers) register(ctx context.Context, owner string, c *runtime.Con
 // recordsOf returns a record without an address for each qualified name in the domain. The first has the container's host names.
 func (cs *Containers) recordsOf(owner string, c *runtime.Container, names []string) (records []dns.Record) {
 	for _, name := range names {
-		if cs.Cfg.Names.Domain.Holds(dns.Canonical(name)) {
+		if _, err := dns.ParseDomain(name); err != nil { // it must not keep the container from starting
+			cs.Log.Warn("a name of a container is left out", "id", owner, "err", err)
+		} else if cs.Cfg.Names.Domain.Holds(dns.Canonical(name)) {
 			records = append(records, dns.Record{Name: name, OwnerID: owner})
 		}
 	}
@@ -124,12 +126,13 @@ func hostName(target string) []string {
 	return []string{host}
 }
 
-// namesOf returns ownNames, or nothing if containers are not to get names.
+// namesOf returns a container's ownNames, unless containers are not to get names, and those from AddName.
 func (cs *Containers) namesOf(c runtime.Container) []string {
+	r, _ := cs.recordOf(c.ID)
 	if cs.Cfg.Engines.WithoutDNS {
-		return nil
+		return r.Added
 	}
-	return cs.ownNames(c)
+	return append(cs.ownNames(c), r.Added...)
 }
 
 // ownNames returns a container's DNS names. The first is its host name if that is in the domain, or else the name that the proxy would have
@@ -198,12 +201,6 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 			return api.BadRequest(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
 		}
 		addrs = addrsOf(runtime.Remove(addressesOf(list), cs.absentIPv6(p.owner)))
-		if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil { // keep the name for the container's next start
-			if r.add(nil, names); role == dns.Added && !cs.hasName(r.Added, names[0]) {
-				r.Added = append(r.Added, names[0])
-			}
-			cs.saveRecord(p.nameOwner, r)
-		}
 	}
 	var services []dns.Service
 	for _, s := range req.Services {
@@ -220,7 +217,16 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 			records = append(records, r)
 		}
 	}
-	return cs.Names.Add(ctx, records)
+	if err := cs.Names.Add(ctx, records); err != nil {
+		return err
+	}
+	if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil && len(req.Addrs) == 0 { // keep the name for the container's next start
+		if r.add(nil, names); role == dns.Added && !cs.hasName(r.Added, names[0]) {
+			r.Added = append(r.Added, names[0])
+		}
+		cs.saveRecord(p.nameOwner, r)
+	}
+	return nil
 }
 
 // defaultNames returns the names that AddName takes if it is given none: a container's own name, or else the target's host name, or else
