@@ -11,6 +11,7 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
@@ -55,6 +56,18 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 			without := map[string]int{"web.": theirs, "example.com.": theirs}
 			check("at first", with)
 			nameAt(t, b.NS, "192.0.2.53", "web.", "10.2.1.1") // it has no route there
+			if _, err := query(b.NS, "tcp", "127.0.0.54", "web.", mdns.TypeA); !errors.Is(err, unix.ECONNREFUSED) {
+				t.Errorf("a connection to a server that is not there: %v", err)
+			}
+			many := []string{"dns-add"} // too many for UDP
+			for i := range 40 {
+				many = append(many, fmt.Sprint("10.2.1.", 100+i))
+			}
+			userRun(t, weave(append(many, "-h", "many")...))
+			_, _ = query(b.NS, "udp", "127.0.0.54", "many.", mdns.TypeA)
+			if m, err := query(b.NS, "tcp", "127.0.0.54", "many.", mdns.TypeA); err != nil || len(m.Answer) != 40 {
+				t.Errorf("the connection after a truncated answer: %v, %v", m, err)
+			}
 			system(t, b.NS, "nft", "flush", "ruleset")
 			check("after a flush", with)
 

@@ -1,19 +1,21 @@
 package server
 
 import (
+	"bufio"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"io"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/dns"
 )
 
 const (
-	dialTimeout = 15 * time.Second // for a client's own server; resolvers give up earlier
 	// patience bounds the wait of a query whose answer is not known yet. It is less than the time after which resolvers ask again.
 	patience     = 4 * time.Second
 	patiencePoll = 5 * time.Millisecond
@@ -22,7 +24,7 @@ const (
 // Client is a container whose queries weave gets before its own servers do.
 type Client interface {
 	dns.Asker
-	// Addr identifies it for the limits. An open connection counts as a pending query.
+	// Addr identifies it for the limits.
 	Addr() netip.Addr
 	// Suffixes returns the suffixes for which Means may hold.
 	Suffixes() []string
@@ -152,28 +154,42 @@ func MayClaim(msg []byte, suffixes []string) bool {
 	return fate == fateAnswer && q.recursive() && dns.MayClaim(string(q.name), suffixes)
 }
 
-// ServeStream serves a client's connection to a server until ctx ends, and closes it. It calls dial when the first message must pass, and
-// copies every message from there: a zone transfer has many.
-func (s *Server) ServeStream(ctx context.Context, client Client, c net.Conn, server netip.Addr, dial func(context.Context) (net.Conn, error)) {
-	defer c.Close()
-	f := s.Front(client)
-	if !s.waiting.take(f.addr) {
-		s.counters.dropped.Add(1)
-		return
-	}
-	defer s.waiting.give(f.addr)
+// ServeStream serves a client's connection to a server until one side or ctx ends. own is a connection to that server, or nil if there is
+// none. ServeStream closes both. It copies the bytes of a connection that does not begin with a query.
+func (s *Server) ServeStream(ctx context.Context, client Client, c, own net.Conn, server netip.Addr) {
+	var copying sync.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(ctx, func() { _ = c.Close() })
-	var copying sync.WaitGroup
 	defer copying.Wait()
-	var own net.Conn
-	for {
-		msg, err := readFrame(c)
-		if err != nil {
-			if half, ok := own.(interface{ CloseWrite() error }); ok && err == io.EOF {
-				_ = half.CloseWrite()
+	context.AfterFunc(ctx, func() { _ = c.Close() })
+	var framed atomic.Bool
+	if own != nil {
+		context.AfterFunc(ctx, func() { _ = own.Close() })
+		copying.Go(func() {
+			defer cancel()
+			from := bufio.NewReader(own)
+			if _, _ = from.Peek(1); !framed.Load() {
+				_, _ = io.Copy(c, from)
 			}
+			for msg, err := readMessage(from); err == nil && writeFrame(c, msg) == nil; msg, err = readMessage(from) { // whole, between weave's answers
+			}
+		})
+		if half, ok := own.(interface{ CloseWrite() error }); ok {
+			defer func() { _ = half.CloseWrite() }()
+		}
+	}
+	from := bufio.NewReader(c)
+	if own != nil && !beginsWithQuery(from) {
+		_, _ = io.Copy(own, from)
+		return
+	}
+	framed.Store(true)
+	for f := s.Front(client); ; {
+		if own == nil { // otherwise that server ends an idle connection
+			_ = c.SetReadDeadline(time.Now().Add(streamIdle))
+		}
+		msg, err := readMessage(from)
+		if err != nil {
 			return
 		}
 		q := Query{addrOf(c.RemoteAddr()), server, msg}
@@ -181,35 +197,20 @@ func (s *Server) ServeStream(ctx context.Context, client Client, c net.Conn, ser
 		if v == Pending {
 			answer, v = f.finish(ctx, q, maxMessage)
 		}
-		if v != Pass {
-			if answer == nil || writeFrame(c, answer) != nil {
-				return
-			}
-			continue
+		to := c
+		if v == Pass {
+			to, answer = own, msg
 		}
-		if own == nil {
-			limited, stop := context.WithTimeout(ctx, dialTimeout)
-			own, err = dial(limited)
-			if stop(); err != nil {
-				return
-			}
-			context.AfterFunc(ctx, func() { _ = own.Close() })
-			copying.Go(func() {
-				defer cancel()
-				copyFrames(c, own)
-			})
-		}
-		if writeFrame(own, msg) != nil {
+		if to == nil || answer == nil || writeFrame(to, answer) != nil {
+			cancel()
 			return
 		}
 	}
 }
 
-// copyFrames copies messages until one of the connections fails or from is idle.
-func copyFrames(to, from net.Conn) {
-	for {
-		if msg, err := readFrame(from); err != nil || writeFrame(to, msg) != nil {
-			return
-		}
-	}
+// beginsWithQuery reports whether the first bytes of a connection are the length and the header of a message with one question.
+func beginsWithQuery(r *bufio.Reader) bool {
+	_, _ = r.Peek(3) // some clients send the length first
+	b, _ := r.Peek(r.Buffered())
+	return len(b) >= 2+headerLen && binary.BigEndian.Uint16(b[2+4:]) == 1
 }

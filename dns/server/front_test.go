@@ -2,11 +2,13 @@ package server
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	mdns "github.com/miekg/dns"
 )
@@ -74,6 +76,9 @@ func TestFront(t *testing.T) {
 		{plain, "web.", mdns.TypeMX, false, mdns.RcodeSuccess, 0},
 		{plain, "web.", mdns.TypeAAAA, false, mdns.RcodeSuccess, 0},
 		{plain, "web.app.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
+		{plain, "_http._tcp.web.", mdns.TypeSRV, false, mdns.RcodeSuccess, 1},
+		{plain, "_http._tcp.web.app.", mdns.TypeSRV, false, mdns.RcodeSuccess, 1},
+		{plain, "_http._tcp.web.com.", mdns.TypeSRV, false, theirs, 0},
 		{plain, "web.app.", mdns.TypeAAAA, false, mdns.RcodeSuccess, 0},
 		{plain, "web.weave.local.", mdns.TypeA, true, mdns.RcodeSuccess, 1},
 		{plain, "1.0.0.10.in-addr.arpa.", mdns.TypePTR, false, mdns.RcodeSuccess, 1},
@@ -105,9 +110,11 @@ func TestFront(t *testing.T) {
 		}
 		near, far := net.Pipe()
 		var serving sync.WaitGroup
-		serving.Go(func() {
-			s.ServeStream(t.Context(), c.client, far, netip.Addr{}, func(context.Context) (net.Conn, error) { return net.Dial("tcp", own.String()) })
-		})
+		server, err := net.Dial("tcp", own.String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		serving.Go(func() { s.ServeStream(t.Context(), c.client, far, server, netip.Addr{}) })
 		_ = writeFrame(near, q.Message)
 		streamed, _ := readFrame(near)
 		_ = near.Close()
@@ -120,6 +127,26 @@ func TestFront(t *testing.T) {
 	}
 	if s.waiting.total != 0 {
 		t.Errorf("%d queries still count as pending", s.waiting.total)
+	}
+}
+
+// Other protocols on the port of DNS pass, whichever side speaks first.
+func TestFrontCopiesOtherStreams(t *testing.T) {
+	t.Parallel()
+	for _, first := range []int{0, 1} {
+		client, far := net.Pipe()
+		own, server := net.Pipe()
+		go New(Config{Index: names(0), Domain: local}).ServeStream(t.Context(), &container{}, far, own, netip.Addr{})
+		ends := []net.Conn{client, server}
+		for i, text := range []string{"GET / HTTP/1.0\r\n\r\n", "hello", "bye"} {
+			from, to := ends[(first+i)%2], ends[(first+i+1)%2]
+			go func() { _, _ = io.WriteString(from, text) }()
+			got := make([]byte, len(text))
+			_ = to.SetReadDeadline(time.Now().Add(time.Minute))
+			if _, err := io.ReadFull(to, got); string(got) != text {
+				t.Fatalf("got %q, %v; want %q", got, err, text)
+			}
+		}
 	}
 }
 

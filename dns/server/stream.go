@@ -106,6 +106,11 @@ func writeFrame(c net.Conn, msg []byte) error {
 
 func readFrame(c net.Conn) ([]byte, error) {
 	_ = c.SetReadDeadline(time.Now().Add(streamIdle))
+	return readMessage(c)
+}
+
+// readMessage reads a length and a message of that length.
+func readMessage(c io.Reader) ([]byte, error) {
 	var size [2]byte
 	if _, err := io.ReadFull(c, size[:]); err != nil {
 		return nil, err

@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"os"
 	"sync"
-
-	"golang.org/x/sys/unix"
+	"time"
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
@@ -36,8 +34,7 @@ type interception struct {
 	end     context.CancelFunc
 	working sync.WaitGroup // the goroutines that use the queue
 
-	entering sync.Mutex // serialises the calls of space, each of which may start a process
-	listens  bool       // guarded by entering
+	streams
 }
 
 // interceptions are the namespaces whose queries this host gets first.
@@ -69,6 +66,7 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 		queries.Close(files)
 		return nil, err
 	}
+	x.clients = map[netip.AddrPort]*stream{}
 	var ctx context.Context
 	ctx, x.end = context.WithCancel(context.Background())
 	all.mu.Lock()
@@ -117,10 +115,7 @@ func (x *interception) serve(ctx context.Context) {
 			m.Stream && q.Server.Is6() && q.Server.IsLinkLocalUnicast(): // queries.Dial cannot reach it
 			x.queue.Pass(m)
 		case m.Stream:
-			go func() {
-				x.listen(ctx)
-				x.queue.Divert(m)
-			}()
+			x.connect(ctx, m)
 		default:
 			if answer, v := front.Handle(q); v != server.Pending {
 				x.conclude(m, answer, v)
@@ -140,53 +135,13 @@ func (x *interception) conclude(m queries.Query, answer []byte, v server.Verdict
 	case server.Pass:
 		x.queue.Pass(m)
 	case server.Answer:
+		if len(answer) > 2 && answer[2]&0x02 != 0 { // the bit TC
+			x.truncated.Store(new(time.Now()))
+		}
 		x.queue.Answer(m, answer)
 	case server.Pending:
 		x.queue.PutBack(m)
 	}
-}
-
-// listen starts to serve the namespace's connections until ctx ends, unless it has done so before.
-func (x *interception) listen(ctx context.Context) {
-	x.entering.Lock()
-	defer x.entering.Unlock()
-	if x.listens || ctx.Err() != nil {
-		return
-	}
-	x.listens = true // also after a failure, so that the container cannot make the daemon try without end
-	files, err := x.space.Listen(ctx)
-	if err != nil {
-		x.Log.Warn("a container's queries by TCP go to its own servers only", "container", x.client.Addr(), "err", err)
-		return
-	}
-	context.AfterFunc(ctx, func() { queries.Close(files) })
-	for _, f := range files[1:] {
-		if l, err := net.FileListener(f); err == nil {
-			context.AfterFunc(ctx, func() { _ = l.Close() })
-			go x.server.Accept(ctx, l, func(c net.Conn) { x.serveStream(ctx, c.(*net.TCPConn)) })
-		}
-	}
-}
-
-func (x *interception) serveStream(ctx context.Context, c *net.TCPConn) {
-	to, err := queries.Server(c)
-	if err != nil {
-		_ = c.Close()
-		return
-	}
-	x.server.ServeStream(ctx, x.client, c, to, func(ctx context.Context) (net.Conn, error) {
-		kind := runtime.SocketKind{Domain: unix.AF_INET, Type: unix.SOCK_STREAM}
-		if to.Is6() {
-			kind.Domain = unix.AF_INET6
-		}
-		x.entering.Lock()
-		socket, err := x.space.Socket(ctx, kind)
-		x.entering.Unlock()
-		if err != nil {
-			return nil, err
-		}
-		return queries.Dial(ctx, socket, to)
-	})
 }
 
 // newServer returns a server for the clients in a segment.

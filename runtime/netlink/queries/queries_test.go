@@ -102,7 +102,7 @@ func TestDatagrams(t *testing.T) {
 	})
 }
 
-// A connection is diverted to a listener, which reaches the server that the client has meant.
+// A connection is diverted to a listener, and Dial reaches the server itself.
 func TestStreams(t *testing.T) {
 	eachFamily(t, func(t *testing.T, ns *netns.NS, q *Queue, _ []*os.File, server netip.AddrPort) {
 		family, listener := unix.AF_INET, 1
@@ -145,8 +145,8 @@ func TestStreams(t *testing.T) {
 		must(t, err)
 		defer diverted.Close()
 		read(t, diverted, question)
-		if meant, err := Server(diverted.(*net.TCPConn)); meant != server.Addr() || err != nil {
-			t.Fatalf("the server is %v, %v", meant, err)
+		if from := diverted.RemoteAddr().String(); from != m.From.String() {
+			t.Fatalf("the connection is from %s, and its first packet from %s", from, m.From)
 		}
 		past, err := Dial(t.Context(), os.NewFile(uintptr(fd), "socket"), server.Addr())
 		must(t, err)
