@@ -34,6 +34,7 @@ if [ -d /run/systemd/system ]; then
   fi
 fi
 if ! unit_runs; then # else policy-rc.d has forbidden the stop
+  [ ! -d /run/systemd/system ] || systemctl kill --signal=KILL weave.service 2>/dev/null || true # the helpers that the unit leaves
   "$weave" stop 2>/dev/null || true
   [ -z "$launched" ] || removed "$launched"
 fi
