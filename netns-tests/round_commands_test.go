@@ -252,9 +252,7 @@ docker run -d --name first --network mine --network-alias one localhost/bare nc 
 docker run --rm --network mine localhost/bare sh -c 'until nc first 80; do :; done; nc one 80; true'
 docker inspect -f '{{range $k, $v := .NetworkSettings.Networks}}{{$k}} {{end}}' first
 docker rm -f first
-docker network rm mine`, known: []gap{
-		known(byPodman, `answer\nanswer\n`, "answer\n2> nc: bad address 'one'\n", "weave's name server takes the place of Podman's, which knows the aliases"),
-	}},
+docker network rm mine`},
 	{name: "published port", lines: `
 docker run -d --name published -p 8098:80 localhost/bare nc -ll -p 80 -e echo answer
 docker port published 80

@@ -133,11 +133,11 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 		if p.container != nil { // first, because the program starts as soon as the interface exists
 			cs.rewriteHosts(*p.container, *r)
 		}
-		first, route := cs.intercepts(p, *r)
-		err = cs.attach(ctx, ports.Port{Attachment: runtime.Attachment{
+		a := runtime.Attachment{
 			ID: p.owner, Target: p.target, MAC: r.MAC, MTU: r.MTU, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), MulticastRoute: !r.NoMulticastRoute,
-			Intercepted: first, QueryRoute: first && route,
-		}})
+		}
+		cs.askForQueries(&a, p, *r)
+		err = cs.attach(ctx, ports.Port{Attachment: a})
 	}
 	if err != nil {
 		cs.Addresses.GiveBack(ctx, p.owner, fresh)

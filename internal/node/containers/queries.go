@@ -17,13 +17,28 @@ func (cs *Containers) usesNames(c runtime.Container, r record) bool {
 	return !r.WithoutDNS && !cs.Cfg.Engines.WithoutDNS && !runtime.KeepsResolvers(c.Labels) && !cs.uses(c.ID, ports.Swarm)
 }
 
-// intercepts reports whether weave is to get the queries of a location first, and whether it lacks a route to its servers. A namespace that
-// is attached by its name is left alone, because the queue would keep it alive when that name is deleted.
-func (cs *Containers) intercepts(p location, r record) (first, route bool) {
-	if c := p.container; c != nil {
-		return cs.usesNames(*c, r), c.NetworkMode == "none"
+// askForQueries makes an attachment ask for the interception of its queries, if it is to get its answers from weave. A namespace that is
+// attached by its name is left alone, because the queue would keep it alive when that name is deleted.
+func (cs *Containers) askForQueries(a *runtime.Attachment, p location, r record) {
+	var c runtime.Container
+	if p.container != nil {
+		c = *p.container
 	}
-	return p.target.Kind == runtime.ByPID && cs.usesNames(runtime.Container{}, r), true
+	if a.Intercepted = p.target.Kind == runtime.ByPID && cs.usesNames(c, r); a.Intercepted {
+		routes, _ := os.ReadFile("/proc/" + p.target.Text + "/net/route")
+		some, all := ownRoutes(string(routes))
+		a.QueryRoute, a.Alone = !all, !some
+	}
+}
+
+// ownRoutes reports whether a table in the format of /proc/net/route has any route past weave's interfaces, and whether it has a default one.
+func ownRoutes(table string) (some, all bool) {
+	for line := range strings.Lines(table) {
+		if f := strings.Fields(line); len(f) > 7 && f[0] != "Iface" && !strings.HasPrefix(f[0], runtime.Inner) {
+			some, all = true, all || f[7] == "00000000" // the mask
+		}
+	}
+	return some, all
 }
 
 // intercept implements ports.Ports.Intercept.
@@ -100,7 +115,7 @@ func (c asker) Served(from, server netip.Addr) bool {
 		if p.Endpoint.Driver == ports.Plugin {
 			return useless
 		}
-		return p.QueryRoute && (useless || c.servers.has(server))
+		return p.Alone && (useless || c.servers.has(server))
 	})
 }
 

@@ -122,7 +122,9 @@ func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err e
 		now.ID = want.Target.Text
 	}
 	now.MAC, now.MTU = cmp.Or(now.MAC, NewMAC()), cmp.Or(want.MTU, now.MTU)
-	now.Intercepted, now.QueryRoute = now.Intercepted || want.Intercepted, now.QueryRoute || want.QueryRoute
+	if want.Intercepted {
+		now.Intercepted, now.QueryRoute, now.Alone = true, want.QueryRoute, want.Alone
+	}
 	undo := func() {}
 	if !known && now.Intercepted {
 		undo = ps.interceptFirst(now)
