@@ -59,9 +59,11 @@ func createGolden(t *testing.T, file string) {
 			}
 		case "unheard":
 			p.cfg.Unheard = func() bool { return true }
+		case "old":
+			p.traits.old = true
 		case "loopback":
-			p.cfg.ResolvConf, p.traits.old = filepath.Join(t.TempDir(), "resolv.conf"), value == "old"
-			if err := os.WriteFile(p.cfg.ResolvConf, []byte("nameserver 127.0.0.53\n"), 0o600); err != nil {
+			p.cfg.ResolvConf = filepath.Join(t.TempDir(), "resolv.conf")
+			if err := os.WriteFile(p.cfg.ResolvConf, []byte("nameserver "+value+"\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		case "relabel":

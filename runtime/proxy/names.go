@@ -46,15 +46,20 @@ func (cr *creation) names(cfg Config, wanted runtime.Container, img image) error
 // resolve adds the search domains for a container with this name, unless the request has its own.
 func (cfg Config) resolve(host object, name string, engine engineTraits) error {
 	var servers, given []string
-	if err := cmp.Or(host.read("Dns", &servers), host.read("DnsSearch", &given)); err != nil {
+	var mode string
+	if err := cmp.Or(host.read("Dns", &servers), host.read("DnsSearch", &given), host.read("NetworkMode", &mode)); err != nil {
 		return err
 	}
-	if cfg.Unheard != nil && cfg.Unheard() {
-		servers = append(servers, cfg.DNS.String())
-		host.set("Dns", servers)
-	}
 	domains, loopback := readResolvConf(cfg.ResolvConf)
-	if len(given) == 0 && (len(servers) > 0 || !loopback || !engine.old) {
+	// Search domains would cost the container its servers. Docker's embedded server needs none, because it is asked for the bare name first.
+	// In the default modes Docker knows the servers behind systemd-resolved, and weave's must replace any other.
+	costly := engine.old && loopback.IsValid() && len(servers) == 0 && len(given) == 0
+	if cfg.Unheard != nil && cfg.Unheard() || costly && defaultModes[mode] && loopback != netip.AddrFrom4([4]byte{127, 0, 0, 53}) {
+		host.set("Dns", append(servers, cfg.DNS.String()))
+	} else if costly && !defaultModes[mode] {
+		return nil
+	}
+	if len(given) == 0 {
 		host.set("DnsSearch", search(name, cfg.Naming.Domain, domains))
 	}
 	return nil
@@ -74,22 +79,23 @@ func search(host, domain string, hosts []string) (all []string) {
 	return all
 }
 
-// readResolvConf returns the search domains of a resolv.conf(5), and whether it has a loopback server. The last search or domain line wins.
-func readResolvConf(path string) (domains []string, loopback bool) {
+// readResolvConf returns the search domains of a resolv.conf(5), and its loopback server, if any. The last search or domain line wins.
+func readResolvConf(path string) (domains []string, loopback netip.Addr) {
 	raw, err := os.ReadFile(path)
 	if err != nil || len(raw) > maxResolvConf {
-		return nil, false // the host's resolver has none either
+		return nil, loopback // the host's resolver has none either
 	}
 	text, err := textfile.Decode(raw)
 	if err != nil {
-		return nil, false
+		return nil, loopback
 	}
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 1 && (f[0] == "search" || f[0] == "domain") {
 			domains = f[1:]
 		} else if len(f) > 1 && f[0] == "nameserver" {
-			a, _ := netip.ParseAddr(f[1])
-			loopback = loopback || a.IsLoopback()
+			if a, _ := netip.ParseAddr(f[1]); a.IsLoopback() {
+				loopback = a
+			}
 		}
 	}
 	return domains, loopback

@@ -45,7 +45,7 @@ type Config struct {
 	Shim     Shim
 	Naming   runtime.Naming // its Domain is the one that weave serves
 	DNS      netip.Addr     // the name server for containers; if invalid, they get no DNS settings or host names
-	// Unheard reports whether weave cannot get containers' queries first. Only then they are given DNS. Nil means that it can.
+	// Unheard reports whether weave cannot get containers' queries first. They are then given DNS. Nil means that it can.
 	Unheard func() bool
 
 	ResolvConf string // the host's resolv.conf, whose search domains containers inherit; "": none
