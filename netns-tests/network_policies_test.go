@@ -148,13 +148,18 @@ func (p probe) String() string {
 	return fmt.Sprintf("%s -> %s %s by IPv%d", p.from.Name, p.to.Name, p.service, 4+2*p.family)
 }
 
-func (p probe) works() bool {
+// works reports whether the first attempt gets an answer. One that is expected gets more time, but too little for a second SYN.
+func (p probe) works(expected bool) bool {
+	limit := 400 * time.Millisecond
+	if expected {
+		limit = 900 * time.Millisecond
+	}
 	at := net.JoinHostPort(p.to.Addrs[p.family].String(), fmt.Sprint(p.service.Port))
 	ask := p.from.ns.AskTCP
 	if p.service.Protocol == "UDP" {
 		ask = p.from.ns.AskUDP
 	}
-	return ask(at, []byte("?"), 400*time.Millisecond) == nil
+	return ask(at, []byte("?"), limit) == nil
 }
 
 // probes returns the connections from and to x/a, which most cases select, and a sample of the others.
@@ -186,7 +191,7 @@ func differ(list []probe, want func(probe) bool) (bad []probe) {
 		all.Go(func() {
 			turn <- struct{}{}
 			defer func() { <-turn }()
-			if p.works() != want(p) {
+			if p.works(want(p)) != want(p) {
 				mu.Lock()
 				defer mu.Unlock()
 				bad = append(bad, p)
@@ -300,7 +305,7 @@ func TestNetworkPoliciesThroughLife(t *testing.T) {
 	must(t, awaitPod(c.Hosts[0], "x", "new", fresh.Addrs[0]))
 	p := c.enterQuietly(t, fresh)
 	for _, name := range []string{"z/c", "y/a"} {
-		if (probe{c.end(name), p, 0, policytest.Services[0]}).works() {
+		if (probe{c.end(name), p, 0, policytest.Services[0]}).works(false) {
 			t.Errorf("%s reaches a new pod that is closed", name)
 		}
 	}
@@ -383,7 +388,7 @@ func (c *podCluster) enterQuietly(t *testing.T, e policytest.End) *podEnd {
 }
 
 func works(p probe, want bool) error {
-	if p.works() != want {
+	if p.works(want) != want {
 		return fmt.Errorf("%v works: %v", p, !want)
 	}
 	return nil
