@@ -3,6 +3,7 @@ package nft
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"time"
 
@@ -101,11 +102,15 @@ func CommitOwned(ns *netns.NS, content *Batch) (owner *os.File, err error) {
 	return owner, err
 }
 
+// OwnerID returns a random port ID for a netfilter socket that is to own a table or a queue. The kernel never assigns it by itself: it
+// assigns process IDs and negative numbers. It also reuses the ID of a socket that is still closing, and then removes what the new one owns.
+func OwnerID() uint32 { return 1<<30 + rand.Uint32N(1<<30) }
+
 // commitAndKeep is like Commit, but returns the connection's socket.
 func commitAndKeep(ns *netns.NS, b *Batch) (socket *os.File, err error) {
-	c, err := Open(ns)
-	if err != nil {
-		return nil, err
+	c := &Conn{}
+	if c.sock, err = mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: ns.FD(), PID: OwnerID()}); err != nil {
+		return nil, fmt.Errorf("open nf_tables: %w", err)
 	}
 	defer c.Close()
 	if err := c.Commit(b); err != nil {

@@ -175,3 +175,23 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// The kernel removes a queue or an owned table when any socket with its port ID has finished closing. Sockets that weave closes in the
+// background have the IDs that the kernel assigns, so the owners must not.
+func TestOwnersHaveOwnPortIDs(t *testing.T) {
+	eachFamily(t, func(t *testing.T, ns *netns.NS, _ *Queue, files []*os.File, _ netip.AddrPort) {
+		listeners, err := Listen(ns)
+		must(t, err)
+		defer Close(listeners)
+		for _, f := range []*os.File{files[0], files[1], listeners[0]} {
+			var name unix.Sockaddr
+			must(t, control(f, func(fd int) (err error) {
+				name, err = unix.Getsockname(fd)
+				return err
+			}))
+			if id := int32(name.(*unix.SockaddrNetlink).Pid); id < 0 || int(id) == os.Getpid() {
+				t.Errorf("%s has the port ID %d, which the kernel assigns", f.Name(), id)
+			}
+		}
+	})
+}

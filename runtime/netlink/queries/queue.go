@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 // Messages and attributes of include/uapi/linux/netfilter/nfnetlink_queue.h.
@@ -48,6 +50,9 @@ func with(b []byte, kind uint16, words ...uint32) []byte {
 
 // bind makes a netlink socket the reader of the queue.
 func bind(fd int) error {
+	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Pid: nft.OwnerID()}); err != nil {
+		return os.NewSyscallError("bind", err)
+	}
 	const buffer = 1 << 20 // for bursts; a query that does not fit is dropped
 	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, buffer) != nil {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, buffer)
