@@ -74,6 +74,17 @@ func TestNamesOfDockersContainersOnRequest(t *testing.T) {
 	good(t, m.Docker("restart", "-t", "0", "plain"))
 	shown(t, m, "plain")
 	finds("plain", without)
+
+	// The daemon's option lasts as long as that daemon, and a container's choice longer.
+	good(t, m.Weave("stop"))
+	good(t, m.Weave("launch", "--without-dns"))
+	finds("mail", without)
+	good(t, m.Weave("stop"))
+	good(t, m.Weave("launch"))
+	finds("mail", with)
+	finds("a.b", with)
+	finds("deaf", without)
+	finds("plain", without)
 }
 
 // A process in its own network namespace resolves the network's names through the host's resolv.conf, also with rootless weave.

@@ -108,10 +108,10 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {
 			return err
 		}
-		if r, _ := cs.recordOf(c.ID); !cs.usesNames(c, r) {
-			if err := cs.Ports.LeaveQueries(ctx, t); err != nil {
-				return err
-			}
+		if r, _ := cs.recordOf(c.ID); cs.usesNames(c, r) {
+			cs.Ports.TakeQueries(e.ID) // an earlier daemon may have left them alone
+		} else if err := cs.Ports.LeaveQueries(ctx, t); err != nil {
+			return err
 		}
 		c.Aliases = e.Aliases
 		if err := cs.register(ctx, c.ID, &c, cs.namesOf(c), p.Addresses); err != nil {

@@ -146,6 +146,17 @@ func (ps *Ports) Intercepts(t runtime.Target) (bool, error) {
 // Refused reports whether the last attempt to intercept queries has failed, as it does if the kernel lacks a module.
 func (ps *Ports) Refused() bool { return ps.refused.Load() }
 
+// TakeQueries intercepts the queries in the namespace of a leased port.
+func (ps *Ports) TakeQueries(endpoint string) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if was, known := ps.Endpoint(endpoint); known && !was.Intercepted && !was.Unplaced() {
+		now := was
+		now.Intercepted = true
+		ps.replace(was, now)
+	}
+}
+
 // LeaveQueries ends the interception of a namespace's queries, until one of its ports asks for it again.
 func (ps *Ports) LeaveQueries(ctx context.Context, t runtime.Target) (err error) {
 	ps.mu.Lock()
