@@ -95,7 +95,18 @@ func (s *runningSite) weaveAnswers(c *rowContainer) map[question]string {
 	if !c.in("app") || len(api) > 0 {
 		want[forA(name)] = all
 	}
+	if c.internal() && !c.twin.reachesServerByTCP() { // an old Podman's server has no TCP, and weave leaves a refused connection refused
+		maps.DeleteFunc(want, func(q question, _ string) bool { return q.transport == "tcp" })
+	}
 	return want
+}
+
+// reachesServerByTCP reports whether one of the container's name servers accepts a connection.
+func (c *rowContainer) reachesServerByTCP() bool {
+	return slices.ContainsFunc(c.servers(), func(server string) bool {
+		conn, err := c.dial("tcp", server, "53")
+		return err == nil && conn.Close() == nil
+	})
 }
 
 // otherQuestions returns questions that are not weave's to answer for a container.
