@@ -201,18 +201,22 @@ func TestPodmanNetworksChange(t *testing.T) {
 
 	// While weave is stopped, no command hangs and running containers keep working.
 	good(t, one.Weave("stop"))
-	begin := time.Now()
-	bad(t, one.Podman("run", "--rm", "--network", "shop", lab.ImageName, "true"), "weave is not running")
-	bad(t, one.Podman("network", "create", "-d", "weave", "other"), "weave is not running")
+	promptly := func(args ...string) lab.Result {
+		t.Helper()
+		r := one.Podman(args...)
+		if r.Took > soon {
+			t.Errorf("without weave that is slow: %v", r)
+		}
+		return r
+	}
+	bad(t, promptly("run", "--rm", "--network", "shop", lab.ImageName, "true"), "weave is not running")
+	bad(t, promptly("network", "create", "-d", "weave", "other"), "weave is not running")
 	ask("http://10.60.0.7")
-	good(t, one.Podman("network", "disconnect", "shop", "left"))
+	good(t, promptly("network", "disconnect", "shop", "left"))
 	if got := interfaces("left"); strings.Contains(got, "10.60.0.") {
 		t.Errorf("disconnected without weave there is\n%s", got)
 	}
-	good(t, one.Podman("rm", "-f", "-t", "0", "c"))
-	if took := time.Since(begin); took > soon {
-		t.Errorf("without weave that took %v", took)
-	}
+	good(t, promptly("rm", "-f", "-t", "0", "c"))
 	good(t, one.Weave("launch"))
 	ask("http://10.60.0.7")
 	if got := interfaces("left"); strings.Contains(got, "10.60.0.") {
