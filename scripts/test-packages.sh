@@ -300,7 +300,7 @@ test_image_and_plugin() {
   check "containers of the proxy reach each other when the daemons run in the image" image_example
   for h in host1 host2; do shell $h 'docker rm -f web weave 2>&1; weave reset --force' >/dev/null; done
   check "the archive has the package's program" shell host2 "tar -xOf /packages/new/*-linux-$arch.tar.gz weave-$version-linux-$arch/weave | cmp - /usr/bin/weave"
-  check "plugin.sh builds the plugin" env OUT="$tmp/plugin" ARCHES="$arch" PROGRAM="/proc/${init[host2]}/root/usr/bin/weave" scripts/plugin.sh
+  check "plugin.sh builds the plugin" env OUT="$tmp/plugin" ARCHES="$arch" PROGRAM="/proc/$(pid_of host2)/root/usr/bin/weave" scripts/plugin.sh
   check "the plugin has the notices" has_notices cat "$plugin/usr/share/doc/weave/copyright"
 }
 
@@ -414,7 +414,7 @@ busybox_files
 echo "a password" >"$tmp/packages/password"
 chmod -R a+rX "$tmp/packages"
 
-boot_hosts
+boot_hosts 2
 test_readme
 [ "$mode" != readme ] || exit 0
 [ "$mode" != all ] || test_cgo
@@ -422,5 +422,5 @@ test_units
 test_image_and_plugin
 test_tex
 halt_hosts
-boot_hosts
+boot_hosts 2
 test_life_cycle
