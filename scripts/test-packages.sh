@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# test-packages.sh [all|ci|readme]: tests the packages on two hosts with systemd and current engines, in namespaces of this machine.
+# test-packages.sh [all|ci|readme|stories]: tests the packages on hosts with systemd and current engines, in namespaces of this machine.
 #
-#   readme  installs the .deb and types the README's examples, each command once
-#   ci      also tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
-#   all     also builds for both architectures, twice, and types the examples for a build with cgo (the default)
+#   readme   installs the .deb and types the README's examples, each command once
+#   stories  takes three hosts through reboots, an upgrade and faults; see stories.sh
+#   ci       does both, and tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
+#   all      also builds for both architectures, twice, and types the examples for a build with cgo (the default)
 #
 # ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
 # shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
@@ -12,8 +13,8 @@ export GO=${GO:-go}
 cd "$(dirname "$0")/.."
 mode=${1:-all}
 case $mode in
-all | ci | readme) ;;
-*) echo "usage: test-packages.sh [all|ci|readme]" >&2 && exit 1 ;;
+all | ci | readme | stories) ;;
+*) echo "usage: test-packages.sh [all|ci|readme|stories]" >&2 && exit 1 ;;
 esac
 if [ "${JSON:-no}" = yes ]; then
   JSON=text scripts/test-packages.sh "$mode" 2>&1 | CGO_ENABLED=0 "$GO" tool test2json -t -p "$("$GO" list -m)/packaging/installed"
@@ -92,7 +93,7 @@ build() { # builds into $tmp/packages
   else
     FAST=yes ARCHES=$arch OUT=$tmp/packages/new scripts/packages.sh
   fi
-  [ "$mode" = readme ] || FAST=yes ARCHES=$arch VERSION=0.0.9 OUT=$tmp/packages/old scripts/packages.sh
+  [ "$mode" = readme ] || [ "$mode" = stories ] || FAST=yes ARCHES=$arch VERSION=0.0.9 OUT=$tmp/packages/old scripts/packages.sh
 }
 
 build_again() {
@@ -122,7 +123,7 @@ busybox_files() {
   local dir=$tmp/packages/busybox applet
   mkdir -p "$dir"/{bin,etc,www}
   cp "$root/usr/bin/busybox" "$dir/bin"
-  for applet in sh httpd wget sleep; do ln -s busybox "$dir/bin/$applet"; done
+  for applet in sh httpd wget sleep nslookup timeout sed sort xargs grep seq; do ln -s busybox "$dir/bin/$applet"; done
   echo "hello from web" >"$dir/www/index.html"
 }
 
@@ -414,6 +415,10 @@ busybox_files
 echo "a password" >"$tmp/packages/password"
 chmod -R a+rX "$tmp/packages"
 
+# shellcheck source=scripts/stories.sh
+. scripts/stories.sh
+[ "$mode" = readme ] || test_stories
+[ "$mode" != stories ] || exit 0
 boot_hosts 2
 test_readme
 [ "$mode" != readme ] || exit 0

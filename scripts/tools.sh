@@ -12,7 +12,8 @@ declare -A package=(
   [containerd]=containerd [ctr]=containerd [portmap]=containernetworking-plugins [tc]=iproute2 [bridge]=iproute2
   [curl]=curl [jq]=jq [tcpdump]=tcpdump [tshark]=tshark [pytest-3]=python3-pytest [python3]=python3 [debootstrap]=debootstrap [qemu-aarch64-static]=qemu-user-static
   [unshare]=util-linux [setpriv]=util-linux [zsh]=zsh [fish]=fish [groff]=groff-base [rootlesskit]=rootlesskit [pkill]=procps
-  [wg]=wireguard-tools [wg-quick]=wireguard-tools [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck
+  [wg]=wireguard-tools [wg-quick]=wireguard-tools [wireguard-go]=wireguard-go
+  [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck
 )
 missing=()
 PATH=$PATH:/usr/sbin:/sbin:/usr/lib/cni

@@ -1,0 +1,265 @@
+# shellcheck shell=bash disable=SC2016 # the hosts' shells expand what is in single quotes
+# stories.sh: the life of a network of three hosts, once for root with Docker and once for a user with Podman. test-packages.sh sources it.
+#
+# The network runs a Compose project. host1 has the office and the laptop's tunnel, and host2 and host3 have a replica each of web and db:
+#
+#   office ── front ── web ── back ── db
+#   laptop ── weave ──┘
+#
+# Each step is followed by the same checks, in holds.
+: "${tmp:?}" "${arch:?}" "${version:?}" "${install_new:?}" "${import_images:?}"
+previous=$(sed -n 's/^\tpreviousRelease *= "\(.*\)".*$/\1/p' netns-tests/release_test.go)
+
+# story_files writes the project and the policy. Both servers also listen on port 9000, which the policy denies.
+story_files() { # driver
+  mkdir -p "$tmp/packages/shop"
+  cat >"$tmp/packages/shop/compose.yaml" <<END
+x-service: &service {image: busybox, restart: always, stop_signal: SIGKILL}
+services:
+  office: {<<: *service, command: sleep 100000, networks: [front]}
+  web: {<<: *service, command: "sh -c 'httpd -p 9000 -h /www; exec httpd -f -p 80 -h /www'", networks: [front, back, weave], labels: {tier: web}}
+  db: {<<: *service, command: "sh -c 'httpd -p 9000 -h /www; exec httpd -f -p 5432 -h /www'", networks: [back], labels: {tier: db}}
+networks:
+  front: {driver: $1}
+  back: {driver: $1}
+  weave: {external: true}
+END
+  printf '%s\n' "group web label tier=web" "group db label tier=db" "allow * -> web tcp 80" "allow web -> db tcp 5432" "default deny" \
+    >"$tmp/packages/shop/policy"
+  chmod -R a+rX "$tmp/packages/shop"
+}
+
+# previous_package builds the .deb of the previous release, with that release's units and scripts.
+previous_package() {
+  local dir=$tmp/previous script
+  mkdir -p "$dir/completion" "$dir/tree/DEBIAN"
+  git archive "$previous:packaging" | tar -x -C "$dir"
+  cp "$(scripts/release.sh "$previous")" "$dir/weave"
+  touch "$dir"/{weave.1,copyright,completion/weave.{bash,zsh,fish}}
+  DESTDIR=$dir/tree PREFIX=/usr "$dir/install.sh" install
+  for script in postinstall:postinst preremove:prerm postremove:postrm; do
+    sed 's|@bindir@|/usr/bin|g' "$dir/scripts/${script%:*}.sh" | install -m 755 /dev/stdin "$dir/tree/DEBIAN/${script#*:}"
+  done
+  echo /etc/weave/weave.conf >"$dir/tree/DEBIAN/conffiles"
+  printf 'Package: weave\nVersion: 0.1.0~%s\nArchitecture: %s\nMaintainer: weave <packages@weave.example>\nDescription: weave\n' \
+    "$previous" "$arch" >"$dir/tree/DEBIAN/control"
+  chmod -R u=rwX,go=rX "$dir/tree"
+  dpkg-deb -Znone --build "$dir/tree" "$tmp/packages/previous.deb"
+}
+
+each() { # hosts, command…: runs the command for all hosts at once, with the host as its first argument
+  local hosts=$1 command=$2 host pids=() pid code=0
+  shift 2
+  for host in $hosts; do
+    "$command" "$host" "$@" &
+    pids+=($!)
+  done
+  for pid in "${pids[@]}"; do wait "$pid" || code=1; done
+  return $code
+}
+
+# The story's functions use these variables.
+as=      # runs a script as the network's owner: shell or anna
+engine=  # docker or podman
+servers= # the hosts whose replicas must answer
+sick=    # a host of which status may complain
+older=   # the hosts that run the previous release
+port9000=
+
+connect_laptop() { # The laptop is a network namespace on the switch, with wg-quick and busybox.
+  local dir=$tmp/laptop
+  rm -rf "$dir" && cp -a "$tmp/packages/busybox" "$dir" && mkdir "$dir/dev"
+  $as host1 'weave client add laptop' >"$dir/laptop.conf"
+  sed -n 's/^DNS *= *\([^,]*\).*/nameserver \1/p' "$dir/laptop.conf" >"$dir/etc/resolv.conf"
+  sed -i /^DNS/d "$dir/laptop.conf" # wg-quick would pass it to this machine's resolver
+  unshare --mount --propagation private --net --pid --fork --mount-proc --kill-child sleep infinity </dev/null >/dev/null 2>&1 &
+  await pgrep -P $! -x sleep
+  pgrep -P $! -x sleep >"$tmp/laptop.pid"
+  plug "$(pid_of laptop)" 9
+  nsenter -t "$(pid_of laptop)" -m -n -p -- bash -ec 'mount -t tmpfs tmpfs /run; mount --rbind /dev "$1/dev"
+    wg-quick up "$1/laptop.conf" >"$1/log" 2>&1 || { cat "$1/log"; exit 1; }' bash "$dir" </dev/null
+}
+
+# interfaces prints the host, service, network and address of each interface that the host's engine has made for a running container.
+interfaces() { # host
+  $as "$1" "$engine ps -q | xargs -r $engine inspect" | jq -r --arg host "$1" '.[] | .Config.Labels["com.docker.compose.service"] as $service |
+    .NetworkSettings.Networks | to_entries[] | "\($host) \($service) \(.key) \(.value.IPAddress)"' | sort >"$tmp/$1.interfaces"
+}
+
+replicas() { # service, network: prints their addresses on the servers
+  local host
+  for host in $servers; do awk -v service="$1" -v network="$2" '$2 == service && $3 == network { print $4 }' "$tmp/$host.interfaces"; done
+}
+
+# probe is a script for busybox. Its arguments are a name or "-", a port, what port 9000 must be (open or denied), and addresses.
+# The name must have exactly these addresses, and all must answer.
+probe='name=$1 port=$2 want=$3; shift 3
+  if [ $name != - ]; then
+    got=$(nslookup -type=a -timeout=2 $name | sed -n "/^Name/,\$s/^Address: //p" | sort -u | xargs)
+    echo "$name is at: $got; want: $*"
+    [ "$got" = "$(printf "%s\n" "$@" | sort | xargs)" ]
+  fi
+  for to in ${name#-} "$@"; do
+    [ "$(timeout 3 wget -qO- $to:$port)" = "hello from web" ] || { echo "no answer from $to:$port"; exit 1; }
+  done
+  for to; do
+    { timeout 2 wget -qO /dev/null $to:9000 && echo "$to:9000 is open" || echo "$to:9000 is denied"; } 2>/dev/null &
+  done | { ! grep -v $want; }'
+
+# asks runs the probe from one client. Containers of the previous release find no names on current engines, and are asked by address.
+asks() { # office, web or laptop
+  local host=host1 name=web port=80 network=shop_front addresses
+  case $1 in
+  web) host=host2 name=db port=5432 network=shop_back ;;
+  laptop) name=web.weave.local network=weave ;;
+  esac
+  addresses=$(replicas ${name%%.*} $network | xargs)
+  [ "$(wc -w <<<"$addresses")" -eq "$(wc -w <<<"$servers")" ] || { echo "not all of $servers run $name: $addresses" && return 1; }
+  [[ $older != *$host* ]] || name=-
+  if [ "$1" = laptop ]; then
+    nsenter -t "$(pid_of laptop)" -m -n -p -- chroot "$tmp/laptop" /bin/sh -ec "PATH=/bin; $probe" sh $name $port "$port9000" $addresses </dev/null
+  else
+    $as $host "$engine exec shop-$1-1 sh -ec ${probe@Q} sh $name $port $port9000 $addresses"
+  fi
+}
+
+unique_addresses() {
+  { cat "$tmp"/host?.interfaces && sed -n 's/^Address *= *\([^/]*\).*/laptop - weave \1/p' "$tmp/laptop/laptop.conf" 2>/dev/null || true; } |
+    awk '$4 == "" || seen[$4]++ { print "missing or used twice: " $0; bad = 1 } END { exit bad }'
+  $as host1 'weave ipam check'
+}
+
+only_real_problems() {
+  $as host1 'weave status --all-hosts --json' | tee /dev/stderr | jq -e --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
+    map(select(.NickName | contains($sick) | not)) | length >= 2 and (map(.Problems[]) | all(contains($sick) or contains($address)))'
+}
+
+holds_now() {
+  local clients="office web"
+  [ ! -e "$tmp/laptop.pid" ] || clients+=" laptop"
+  each "host1 $servers" interfaces && each "$clients" asks && unique_addresses && only_real_problems
+}
+
+# holds waits until requests by name succeed, denied ones fail, no address is used twice, and status lists only real problems.
+holds() {
+  local host
+  await holds_now && return
+  for host in host1 $servers; do
+    echo "== $host"
+    $as "$host" "$engine ps -a; weave status connections; weave status dns; weave log | grep -v level=DEBUG | tail -n 12 | cut -c -250" || true
+  done
+  return 1
+}
+
+step() { # description, command…: runs the command, and then checks the network
+  local what=$1
+  shift
+  check "$engine: $what" took_step "$@"
+}
+took_step() {
+  "$@"
+  holds
+}
+
+# prepare installs weave and makes the engine start containers at boot, as its user would.
+prepare() { # host
+  booted "$1"
+  shell "$1" "$install_new"
+  if [ $engine = podman ]; then
+    shell "$1" 'systemctl disable --quiet --now docker.socket docker containerd'
+    add_anna "$1"
+    anna "$1" 'systemctl --user enable --quiet --now podman.socket; systemctl --user enable --quiet podman-restart'
+  fi
+  $as "$1" "engine=$engine; $import_images"
+}
+
+invite() { # options of launch
+  local host
+  $as host1 "weave launch $1"
+  for host in host2 host3; do $as $host "$($as host1 'weave invite') $1"; done
+}
+
+compose_up() {
+  local up="$engine compose -f /packages/shop/compose.yaml up -d"
+  $as host1 "$up office"
+  each "host2 host3" "$as" "$up web db"
+}
+
+reboot_all() {
+  local before
+  before=$(cat "$tmp"/host?.interfaces)
+  each "host1 host2 host3" power_off
+  each "host1 host2 host3" boot
+  each "host1 host2 host3" booted
+  holds
+  echo "want: the addresses of before the reboot"
+  diff <(echo "$before") <(cat "$tmp"/host?.interfaces)
+}
+
+downgrade() { # host, options of launch
+  $as "$1" 'weave stop'
+  shell "$1" 'apt-get install -y --allow-downgrades /packages/previous.deb'
+  $as "$1" "weave launch --resume $2"
+}
+
+upgrade() { # host
+  shell "$1" "$install_new"
+  [ $as = shell ] || anna "$1" 'weave stop; weave launch --resume'
+  has_version await $as "$1" 'weave version'
+  says "$kept" $as "$1" 'weave status'
+}
+
+signal_daemon() { # signal: signals all of weave's processes on host3 but those that serve others while the daemon is away
+  on host3 pkill "-$1" -f '^[^ ]*weave launch'
+}
+
+# stall stops host3's daemon for longer than its peers wait for it. Requests to its containers on the kernel path must not notice.
+stall() {
+  signal_daemon STOP
+  [ $as = anna ] || $as host1 "$engine exec shop-office-1 sh -ec 'for n in \$(seq 100); do
+    for to in web $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; sleep 0.25; done'"
+}
+
+story() { # shell or anna
+  local host options
+  as=$1 servers="host2 host3" sick='' older='' port9000=open
+  if [ "$as" = shell ]; then
+    # The kernel path then works also on a kernel without IPsec and WireGuard.
+    engine=docker options="--trusted-subnets 10.99.0.0/24" kept="TrustedSubnets: 10.99.0.0/24"
+    story_files weavemesh
+  else
+    engine=podman options="--runtime=podman --conn-limit 50" kept="Encryption: enabled"
+    story_files weave
+  fi
+  rm -rf "$tmp/laptop" "$tmp"/host?.interfaces
+  boot_hosts 3
+  require "$engine: three hosts install the package" each "host1 host2 host3" prepare
+  require "$engine: host1 invites the others" invite "$options"
+  step "a Compose project runs on all three" compose_up
+  port9000=denied
+  step "a policy is set" $as host2 'weave policy set /packages/shop/policy'
+  step "a laptop connects" connect_laptop
+  step "all hosts reboot" reboot_all
+  older="host1 host2 host3"
+  step "all hosts go back to the previous release" each "$older" downgrade "$options"
+  for host in host3 host1 host2; do
+    older=${older/$host/}
+    step "$host is upgraded" upgrade $host
+  done
+  sick=host3
+  [ "$as" = shell ] || servers=host2 # a user's daemon carries its containers' frames
+  step "host3's daemon stalls" stall
+  sick='' servers="host2 host3"
+  step "it continues" signal_daemon CONT
+  sick=host3 servers=host2
+  step "host3 loses power" cut_power host3
+  sick='' servers="host2 host3"
+  step "host3 returns" eval 'boot host3; booted host3'
+  halt_hosts
+}
+
+test_stories() {
+  scripts/tools.sh jq wg-quick wireguard-go
+  require "the package of the previous release is built" previous_package
+  for owner in ${OWNERS:-shell anna}; do story "$owner"; done
+}
