@@ -68,9 +68,11 @@ port9000=
 
 connect_laptop() { # The laptop is a network namespace on the switch, with wg-quick and busybox.
   local dir=$tmp/laptop
-  rm -rf "$dir" && cp -a "$tmp/packages/busybox" "$dir" && mkdir "$dir/dev"
+  cp -a "$tmp/packages/busybox" "$dir"
+  mkdir "$dir/dev"
   $as host1 'weave client add laptop' >"$dir/laptop.conf"
   sed -n 's/^DNS *= *\([^,]*\).*/nameserver \1/p' "$dir/laptop.conf" >"$dir/etc/resolv.conf"
+  sed -n 's/^Address *= *\([^/]*\).*/laptop - weave \1/p' "$dir/laptop.conf" >"$tmp/laptop.interfaces"
   sed -i /^DNS/d "$dir/laptop.conf" # wg-quick would pass it to this machine's resolver
   unshare --mount --propagation private --net --pid --fork --mount-proc --kill-child sleep infinity </dev/null >/dev/null 2>&1 &
   await pgrep -P $! -x sleep
@@ -117,16 +119,14 @@ asks() { # office, web or laptop
   [ "$(wc -w <<<"$addresses")" -eq "$(wc -w <<<"$servers")" ] || { echo "not all of $servers run $name: $addresses" && return 1; }
   [[ $older != *$host* ]] || name=-
   if [ "$1" = laptop ]; then
-    nsenter -t "$(pid_of laptop)" -m -n -p -- chroot "$tmp/laptop" /bin/sh -ec "PATH=/bin; $probe" sh $name $port "$port9000" $addresses </dev/null
+    nsenter -t "$(pid_of laptop)" -m -n -p -- chroot "$tmp/laptop" /bin/sh -ec "PATH=/bin; set -- $name $port $port9000 $addresses; $probe" </dev/null
   else
     $as $host "$engine exec shop-$1-1 sh -ec ${probe@Q} sh $name $port $port9000 $addresses"
   fi
 }
 
 unique_addresses() {
-  { cat "$tmp"/host?.interfaces && sed -n 's/^Address *= *\([^/]*\).*/laptop - weave \1/p' "$tmp/laptop/laptop.conf" 2>/dev/null || true; } |
-    awk '$4 == "" || seen[$4]++ { print "missing or used twice: " $0; bad = 1 } END { exit bad }'
-  $as host1 'weave ipam check'
+  awk '$4 == "" || seen[$4]++ { print "missing or used twice: " $0; bad = 1 } END { exit bad }' "$tmp"/*.interfaces && $as host1 'weave ipam check'
 }
 
 only_real_problems() {
@@ -165,7 +165,7 @@ took_step() {
 prepare() { # host
   booted "$1"
   shell "$1" "$install_new"
-  if [ $engine = podman ]; then
+  if [ "$engine" = podman ]; then
     shell "$1" 'systemctl disable --quiet --now docker.socket docker containerd'
     add_anna "$1"
     anna "$1" 'systemctl --user enable --quiet --now podman.socket; systemctl --user enable --quiet podman-restart'
@@ -204,9 +204,9 @@ downgrade() { # host, options of launch
 
 upgrade() { # host
   shell "$1" "$install_new"
-  [ $as = shell ] || anna "$1" 'weave stop; weave launch --resume'
-  has_version await $as "$1" 'weave version'
-  says "$kept" $as "$1" 'weave status'
+  [ "$as" = shell ] || anna "$1" 'weave stop; weave launch --resume'
+  has_version await "$as" "$1" 'weave version'
+  says "$kept" "$as" "$1" 'weave status'
 }
 
 signal_daemon() { # signal: signals all of weave's processes on host3 but those that serve others while the daemon is away
@@ -216,7 +216,7 @@ signal_daemon() { # signal: signals all of weave's processes on host3 but those 
 # stall stops host3's daemon for longer than its peers wait for it. Requests to its containers on the kernel path must not notice.
 stall() {
   signal_daemon STOP
-  [ $as = anna ] || $as host1 "$engine exec shop-office-1 sh -ec 'for n in \$(seq 100); do
+  [ "$as" = anna ] || $as host1 "$engine exec shop-office-1 sh -ec 'for n in \$(seq 100); do
     for to in web $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; sleep 0.25; done'"
 }
 
@@ -231,13 +231,13 @@ story() { # shell or anna
     engine=podman options="--runtime=podman --conn-limit 50" kept="Encryption: enabled"
     story_files weave
   fi
-  rm -rf "$tmp/laptop" "$tmp"/host?.interfaces
+  rm -rf "$tmp/laptop" "$tmp"/*.interfaces
   boot_hosts 3
   require "$engine: three hosts install the package" each "host1 host2 host3" prepare
   require "$engine: host1 invites the others" invite "$options"
   step "a Compose project runs on all three" compose_up
   port9000=denied
-  step "a policy is set" $as host2 'weave policy set /packages/shop/policy'
+  step "a policy is set" "$as" host2 'weave policy set /packages/shop/policy'
   step "a laptop connects" connect_laptop
   step "all hosts reboot" reboot_all
   older="host1 host2 host3"
