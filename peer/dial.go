@@ -23,8 +23,13 @@ func (m *Mesh) reviewAttempts() {
 	k := &m.dialler
 	k.dirty = false
 	k.next = time.Time{}
+	var absent []*attempt
 	for _, a := range k.attempts {
+		if !a.present && a.fails >= maxFailures {
+			absent = append(absent, a)
+		}
 		a.wanted, a.explicit, a.portless, a.to, a.sibling, a.second = false, false, false, Name{}, "", false
+		a.present = false
 	}
 	if !m.left {
 		m.wantTargets()
@@ -33,11 +38,21 @@ func (m *Mesh) reviewAttempts() {
 			for addr := range k.known {
 				k.want(addr, m.now)
 			}
+			m.wantLost()
 		}
 	}
+	for _, a := range absent {
+		if a.present { // the outage is over
+			a.backoff, a.next = retryStart, m.now.Add(m.firstDelay(a.to, chosenRing))
+		}
+	}
+	k.openTargets, k.openOthers = 0, 0
 	room := m.freeSlots()
 	for _, addr := range k.sortedAddresses() {
 		a := k.attempts[addr]
+		if a.state == attemptDialling {
+			k.countOpen(a)
+		}
 		if a.state != attemptWaiting {
 			continue
 		}
@@ -49,6 +64,7 @@ func (m *Mesh) reviewAttempts() {
 		if a.never || m.served(addr, a) || m.siblingServes(a) || m.settled(a) {
 			continue
 		}
+		k.countOpen(a)
 		if m.now.Before(a.next) {
 			k.next = earlier(k.next, a.next)
 			continue
@@ -64,6 +80,14 @@ func (m *Mesh) reviewAttempts() {
 		room--
 		a.state = attemptDialling
 		m.fx.Dial = append(m.fx.Dial, Dial{Address: addr})
+	}
+}
+
+func (k *dialler) countOpen(a *attempt) {
+	if a.explicit {
+		k.openTargets++
+	} else {
+		k.openOthers++
 	}
 }
 
@@ -114,7 +138,7 @@ func (k *dialler) want(addr string, first time.Time) *attempt {
 		a = &attempt{backoff: retryStart, next: first}
 		k.attempts[addr] = a
 	}
-	a.wanted = true
+	a.wanted, a.only = true, [32]byte{}
 	return a
 }
 
@@ -140,18 +164,24 @@ func (m *Mesh) wantPeers() {
 	}
 	observed := m.observedAddresses(missing)
 	for _, n := range sortedNames(missing) {
-		delay := time.Duration(m.rng.Int64N(int64(staggerDelay)))
-		if missing[n] == chosenRing && m.cfg.Name.Compare(n) > 0 { // the other end dials too
-			delay += politeDelay
-		}
-		if m.dialler.forgotten[n] {
-			delay += forgottenWait
-		}
+		delay, present := m.firstDelay(n, missing[n]), m.topo.crdt.reaches(n)
 		for i, addr := range m.candidates(n, observed[n]) {
 			a := m.dialler.want(addr.String(), m.now.Add(delay+time.Duration(i)*staggerDelay))
-			a.to, a.surplus = n, false
+			a.to, a.surplus, a.present = n, false, a.present || present
 		}
 	}
+}
+
+// firstDelay returns how long to wait before dialling a peer that is found to be missing.
+func (m *Mesh) firstDelay(n Name, why choice) time.Duration {
+	delay := time.Duration(m.rng.Int64N(int64(staggerDelay)))
+	if why == chosenRing && m.cfg.Name.Compare(n) > 0 { // the other end dials too
+		delay += politeDelay
+	}
+	if m.dialler.forgotten[n] {
+		delay += forgottenWait
+	}
+	return delay
 }
 
 // observedAddresses collects from all records the addresses at which other peers reach the missing ones. The result is cached until the

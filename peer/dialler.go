@@ -16,10 +16,18 @@ import (
 const (
 	// DefaultPort is the default TCP and UDP port of a peer.
 	DefaultPort = 6783
-	retryStart  = 2 * time.Second
-	retryMax    = 6 * time.Minute
-	// retryStopped replaces retryStart for a peer that shut down. Most stops are restarts, and traffic waits for the connection.
-	retryStopped = 50 * time.Millisecond
+	// The mean wait after a failure grows from retryStart to retrySoon, so that a host is back within half a minute after any outage. Where
+	// many addresses fail, it grows to retryEach for each of them, up to retryMax. That bounds the rate of futile dials. After an outage one
+	// dial that succeeds is enough, because the peers that it makes reachable are dialled at once.
+	retryStart = 2 * time.Second
+	retrySoon  = 12 * time.Second
+	retryEach  = 2 * time.Second
+	retryMax   = 6 * time.Minute
+	// A peer that shuts down, or whose connection ends after steadyAge, is probably restarting, and traffic waits for it. For restartingFor
+	// the wait is retryRestarting plus a tenth of the time since, and failures do not count.
+	steadyAge       = 5 * time.Second
+	restartingFor   = 2 * time.Second
+	retryRestarting = 10 * time.Millisecond
 	// knownTries is the number of failures after which an address is dropped from the address book.
 	knownTries = 3
 	maxBook    = 256
@@ -53,11 +61,14 @@ type attempt struct {
 	refused bool          // the last failure was a password mismatch
 	fails   int           // failures since the last connection
 	surplus bool          // the connection was closed as unneeded; not redialled while the peer is reachable
+	ended   time.Time     // when the connection to a restarting peer ended; zero once the address has answered
 	// Each reviewAttempts sets the following fields, which say why the address is dialled.
 	wanted   bool
-	to       Name // the peer expected at this address; zero if unknown
-	explicit bool // the address is a target
-	portless bool // the target was given without a port
+	to       Name     // the peer expected at this address; zero if unknown
+	explicit bool     // the address is a target
+	portless bool     // the target was given without a port
+	present  bool     // the peer at this address is reachable through others
+	only     [32]byte // the key of the lost peer for which alone the address is dialled
 	// If our port is not DefaultPort, a target without a port has two attempts, one at each port. sibling is the address of the other one,
 	// and second marks the one at DefaultPort.
 	sibling string
@@ -75,8 +86,11 @@ type dialler struct {
 	// forgotten peers are dialled only while they are reachable through other peers.
 	forgotten map[Name]bool
 	dropped   map[string]bool // addresses of forgotten targets, until they lead to a peer again
-	dirty     bool
-	next      time.Time // when the next attempt is due
+	lost      []lostPeer      // oldest first
+	// How many targets and other addresses are being dialled or wait for it. Others do not slow the targets down.
+	openTargets, openOthers int
+	dirty                   bool
+	next                    time.Time // when the next attempt is due
 }
 
 func newDialler(cfg Config) dialler {
@@ -189,7 +203,10 @@ func (m *Mesh) dialFailed(in DialFailed) {
 	if in.Refused && !a.refused {
 		m.event(LevelWarn, "our password is refused", Attr{"by", in.Address}, Attr{"reason", in.Reason})
 	}
-	a.refused = in.Refused
+	if a.refused = in.Refused; a.refused {
+		a.ended = time.Time{}
+		m.dialler.dropLost(in.Address)
+	}
 	m.dialler.failed(m, in.Address, a, in.Reason)
 	m.dialler.trySecond(a, m.now)
 	if a.fails == maxFailures && m.overlay.sparse && !a.to.IsZero() {
@@ -210,16 +227,20 @@ func (k *dialler) retry(match func(*attempt) bool) {
 // failed records a failure and schedules the next try.
 func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
 	a.state, a.conn, a.reason = attemptWaiting, 0, reason
-	if a.backoff >= retryStart { // the quick retries for a restarting peer do not count as failures
-		a.fails++
+	k.touch()
+	m.stale = true
+	if since := m.now.Sub(a.ended); since < restartingFor {
+		a.next = m.now.Add(retryRestarting + since/10)
+		return
 	}
-	wait := a.backoff
+	a.fails++
+	wait := min(a.backoff, k.longestWait(a))
 	if a.refused && a.explicit {
 		wait = min(wait, refusedMax)
 	}
 	jitter := 0.5 + m.rng.Float64()
 	a.next = m.now.Add(time.Duration(float64(wait) * jitter))
-	a.backoff = min(a.backoff*3/2, retryMax)
+	a.backoff = wait * 3 / 2
 	if fails, ok := k.known[address]; ok {
 		k.known[address] = fails + 1
 		if fails+1 >= knownTries {
@@ -227,14 +248,22 @@ func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
 			m.save(keyAddresses, joinLines(k.book))
 		}
 	}
-	k.touch()
-	m.stale = true
+}
+
+// longestWait returns the limit of an attempt's mean wait.
+func (k *dialler) longestWait(a *attempt) time.Duration {
+	open := k.openOthers
+	if a.explicit {
+		open = k.openTargets
+	}
+	return min(max(retrySoon, time.Duration(open)*retryEach), retryMax)
 }
 
 // up records that a dial produced a connection.
 func (k *dialler) up(c *conn) {
 	if a := k.attempts[c.dialled]; a != nil && c.dialled != "" {
 		a.state, a.conn, a.fails, a.surplus, a.refused = attemptConnected, c.id, 0, false, false
+		a.ended = time.Time{}
 	}
 	k.touch()
 }
@@ -258,22 +287,23 @@ func (k *dialler) never(c *conn) {
 // down records the end of a connection and schedules the next dial.
 func (k *dialler) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 	k.touch()
+	stopped := reason == wire.ShuttingDown
+	switch {
+	case c.joined && !stopped && !c.usage.surplus:
+		k.noteLost(c, m.now)
+	case !c.heardAt.IsZero(): // the host has answered, and does not want the connection
+		k.dropLost(c.dialled)
+	}
 	a := k.attempts[c.dialled]
 	if a == nil || a.conn != c.id || a.state != attemptConnected {
 		return
 	}
-	if c.joined && reason == wire.ShuttingDown {
-		a.backoff = retryStopped
-		k.failed(m, c.dialled, a, reason)
-		return
+	if c.joined && !c.usage.surplus && (stopped || lasted >= steadyAge) {
+		a.ended = m.now
 	}
 	k.failed(m, c.dialled, a, reason)
-	if a.surplus = c.usage.surplus; a.surplus {
+	if a.surplus = c.usage.surplus; a.surplus || c.joined && stopped || lasted > lastingAge {
 		a.backoff = retryStart
-		return
-	}
-	if lasted > lastingAge {
-		a.next, a.backoff = m.now, retryStart
 	}
 }
 

@@ -42,10 +42,10 @@ func TestBackOff(t *testing.T) {
 		if wait < mean/2 || wait >= mean*3/2 {
 			t.Fatalf("round %d: wait %s for a mean of %s", i, wait, mean)
 		}
-		mean = min(mean*3/2, retryMax)
+		mean = min(mean*3/2, retrySoon)
 		b.run(wait)
 	}
-	if mean != retryMax {
+	if mean != retrySoon {
 		t.Fatalf("mean %s after 25 rounds", mean)
 	}
 	b.step(DialFailed{Address: addr, Reason: "no such host"})
@@ -63,12 +63,13 @@ func TestRetryAfterLoss(t *testing.T) {
 	for _, tc := range []struct {
 		lasted time.Duration
 		atOnce bool
-	}{{30 * time.Second, false}, {61 * time.Second, true}} {
+	}{{time.Second, false}, {steadyAge, true}} {
 		b := newBench(t, testConfig(1))
 		b.step(Connect{Targets: []string{"192.0.2.2"}})
 		b.join(1, newRemote(2), "192.0.2.2:6783")
 		b.run(tc.lasted)
 		b.step(ConnDown{Conn: 1, Reason: "EOF"})
+		b.run(retryRestarting)
 		if again := b.dialled("192.0.2.2:6783") == 2; again != tc.atOnce {
 			t.Errorf("after %s dialled at once: %v", tc.lasted, again)
 		}
@@ -223,7 +224,7 @@ func TestStoppedPeerIsDialledSoon(t *testing.T) {
 	if n := refuse(500 * time.Millisecond); n < 3 {
 		t.Errorf("dialled %d times in half a second", n)
 	}
-	if n := refuse(time.Minute); n > 15 {
+	if n := refuse(time.Minute); n > 25 {
 		t.Errorf("dialled %d times in a minute", n)
 	}
 }

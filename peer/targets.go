@@ -175,5 +175,6 @@ func (m *Mesh) dropFromBook(n Name) {
 
 func (k *dialler) dropFromBook(addr string) {
 	delete(k.known, addr)
+	k.dropLost(addr)
 	k.book = slices.DeleteFunc(k.book, func(s string) bool { return s == addr })
 }

@@ -177,7 +177,7 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 		v.Refused = a.reason
 	}
 	switch {
-	case a.state == attemptConnected && m.conns.joinedConn(a.conn):
+	case a.state == attemptConnected && m.conns.joinedConn(a.conn), a.seeksLost():
 		return v, false
 	case a.state != attemptWaiting && a.reason == "":
 	case a.state != attemptWaiting:

@@ -97,7 +97,7 @@ func TestPartitionAndHeal(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.Heal()
-			took := mustReach(t, w, 10*time.Minute, converged(w))
+			took := mustReach(t, w, 30*time.Second, converged(w))
 			t.Logf("healed in %s", took)
 		})
 	}
