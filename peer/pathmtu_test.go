@@ -54,13 +54,32 @@ func TestPathMTUNoticesABlackHoleAndItsEnd(t *testing.T) {
 	if m.Current() != 1280 {
 		t.Fatalf("%d after the path shrank to 1300", m.Current())
 	}
-	now = rounds(&m, now, 8, 1500, lossless)
-	if m.Current() != 1280 {
-		t.Fatalf("%d: raised before its time", m.Current())
+	for range 100 {
+		if now = rounds(&m, now, 1, 1300, lossless); m.Current() != 1280 || m.search {
+			t.Fatalf("%d (searching: %v) while the path is unchanged", m.Current(), m.search)
+		}
 	}
-	rounds(&m, now.Add(mtuRaise), 5, 1500, lossless)
+	rounds(&m, now, 24, 1500, lossless)
 	if m.Current() != 1500 {
-		t.Errorf("%d long after the path grew", m.Current())
+		t.Errorf("%d, 12 s after the path grew", m.Current())
+	}
+}
+
+// A larger first hop raises the MTU only as far as probes arrive.
+func TestPathMTUFollowsTheFirstHop(t *testing.T) {
+	for _, c := range []struct{ carried, want int }{{1400, 1400}, {1480, 1480}, {9000, 9000}} {
+		var m PathMTU
+		m.Begin(1400)
+		now := rounds(&m, time.Unix(0, 0), 4, 1400, lossless).Add(mtuRaise)
+		if !m.RaiseDue(now) {
+			t.Fatal("no raise is due")
+		}
+		if m.SetCeiling(9000); m.Current() != 1400 {
+			t.Fatalf("%d before any probe", m.Current())
+		}
+		if rounds(&m, now, 1, c.carried, lossless); m.Current() != c.want || !m.Settled() {
+			t.Errorf("path %d: found %d (settled %v), want %d", c.carried, m.Current(), m.Settled(), c.want)
+		}
 	}
 }
 

@@ -507,7 +507,7 @@ func (n *node) watchInterfaces(ctx context.Context, g *errgroup.Group) {
 		g.Go(func() error { return n.loopError("interfaces", n.guard.Run(ctx)) })
 	}
 	if n.cfg.AutoMTU {
-		mtu := links.MTU{Bridge: n.bridge, Resize: n.ports.Resize, Mesh: n.mesh, Sessions: n.sessions, Store: n.store, Log: n.log}
+		mtu := links.MTU{Bridge: n.bridge, Resize: n.ports.Resize, Mesh: n.mesh, Sessions: n.sessions, Expected: n.ipam.HasSpace, Store: n.store, Log: n.log}
 		spawn(ctx, g, "adjust the MTU", mtu.Run)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/ipam"
+	"weave.example/weave/peer"
 )
 
 // Allocate implements api.Holders.
@@ -229,6 +230,11 @@ func (l *Loop) Owner(a netip.Addr) (self, away bool) {
 	})
 	self = i > 0 && v.Segments[i-1].Owner == m.Self.Name
 	return self, i > 0 && !self && !v.Segments[i-1].Reachable
+}
+
+// HasSpace reports whether a peer owns a part of the range. It does not after its reset or removal. A nil Loop reports false.
+func (l *Loop) HasSpace(n peer.Name) bool {
+	return l != nil && slices.ContainsFunc(l.View().Segments, func(s ipam.SegmentView) bool { return s.Owner == n })
 }
 
 // shortageTimeout limits how long Shortage may delay the creation of a container.

@@ -20,9 +20,6 @@ import (
 
 const (
 	mtuInterval = time.Second // between checks of the paths
-	// A smaller MTU is applied after shrinkChecks consecutive checks, a larger one after it has held for growDelay.
-	shrinkChecks = 2
-	growDelay    = 30 * time.Second
 	// guessedOverhead is the encapsulation overhead in bytes that is assumed before any path is measured. It allows for IPv6.
 	guessedOverhead = 102
 )
@@ -34,12 +31,12 @@ type MTU struct {
 	Resize   func(ctx context.Context, mtu int) error // sets the MTU of containers' interfaces
 	Mesh     *mesh.Loop
 	Sessions *paths.SessionLoop
+	Expected func(peer.Name) bool // reports whether an absent peer is expected back
 	Store    *store.Store
 	Log      *slog.Logger
 
 	reported int // the MTU in this peer's record
-	checks   int // consecutive checks that asked for a smaller MTU
-	growing  time.Time
+	choice   mtuChoice
 }
 
 // FirstMTU returns the initial value for --mtu auto: the saved one, or else an estimate from the host's interfaces.
@@ -78,52 +75,17 @@ func (k *MTU) Run(ctx context.Context) error {
 // check announces the MTU of this host's paths and applies the network's minimum.
 func (k *MTU) check(ctx context.Context, now time.Time) {
 	v, current := k.Mesh.View.Load(), k.Bridge.MTU()
-	fit := fitOf(k.Sessions.Reports.Read())
-	if v == nil || fit == 0 {
+	if v == nil {
 		return
 	}
-	fit = min(max(fit, config.MinMTU), config.MaxMTU)
-	if fit != k.reported && k.Mesh.Submit(ctx, peer.MTU{MTU: uint16(fit)}) == nil {
+	k.choice.observe(now, v, k.Sessions.Reports.Read(), k.Expected)
+	fit, next := k.choice.choose(now, current)
+	if fit != 0 && fit != k.reported && k.Mesh.Submit(ctx, peer.MTU{MTU: uint16(fit)}) == nil {
 		k.reported = fit
 	}
-	want := fit
-	for _, p := range v.Peers {
-		if p.Name != v.Self.Name && p.MTU != 0 {
-			want = min(want, max(int(p.MTU), config.MinMTU))
-		}
+	if next != current {
+		k.change(ctx, current, next)
 	}
-	switch {
-	case want >= current:
-		k.checks = 0
-	case k.checks+1 < shrinkChecks:
-		k.checks++
-		return
-	}
-	switch {
-	case want <= current:
-		k.growing = time.Time{}
-	case k.growing.IsZero():
-		k.growing = now
-	}
-	if want < current || want > current && now.Sub(k.growing) >= growDelay {
-		k.growing, k.checks = time.Time{}, 0
-		k.change(ctx, current, want)
-	}
-}
-
-// fitOf returns the largest container packet that all paths carry unfragmented. It returns 0 if there is no path or one is being measured.
-func fitOf(paths paths.PathReports) int {
-	fit := 0
-	for _, r := range paths {
-		switch {
-		case r.Kind == 0 || r.Kind == peer.CandidateStream: // a stream carries any size
-		case r.Fit == 0:
-			return 0
-		case fit == 0 || r.Fit < fit:
-			fit = r.Fit
-		}
-	}
-	return fit
 }
 
 // change sets the MTU of this host's interfaces, in an order that never leaves the bridge with a smaller MTU than a container.

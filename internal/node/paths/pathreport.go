@@ -67,6 +67,7 @@ func (l *SessionLoop) show(now time.Time) {
 		r := p.report(now)
 		r.suite = cipherWith(&p.desired)
 		l.showFast(p, &r)
+		p.showNarrow(&r)
 		if _, ok := peer.CommonSecret(*l.secrets.Load(), p.desired.secrets); !ok {
 			r.why = "no password in common"
 		}
