@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 )
 
 // Config describes a Lab.
@@ -108,22 +107,27 @@ func (l *Lab) bridge() error {
 		}
 	}
 	for _, h := range l.Hosts {
-		if err := Veth(l.Under, h.port(), h.NS, "eth0", l.cfg.MTU); err != nil {
-			return err
-		}
-		if err := Enslave(l.Under, h.port(), "br0"); err != nil {
-			return err
-		}
-		if l.cfg.Plain {
-			if err := PlainNIC(l.Under, h.port()); err != nil {
-				return err
-			}
-		}
-		if err := h.address(); err != nil {
+		if err := l.plug(h); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// plug connects a host to the bridge, and gives it its addresses.
+func (l *Lab) plug(h *Host) error {
+	if err := Veth(l.Under, h.port(), h.NS, "eth0", l.cfg.MTU); err != nil {
+		return err
+	}
+	if err := Enslave(l.Under, h.port(), "br0"); err != nil {
+		return err
+	}
+	if l.cfg.Plain {
+		if err := PlainNIC(l.Under, h.port()); err != nil {
+			return err
+		}
+	}
+	return h.address()
 }
 
 // Close kills the daemons and takes everything down.
@@ -148,13 +152,7 @@ func (l *Lab) Close() error {
 		for _, u := range h.users {
 			u.close()
 		}
-		errs = append(errs, h.NS.Close())
-		kept, _ := filepath.Glob(filepath.Join(h.RunDir, "*.netns")) // namespaces left behind by a killed daemon
-		for _, path := range kept {
-			if err := unix.Unmount(path, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
-				errs = append(errs, fmt.Errorf("unmount %s: %w", path, err))
-			}
-		}
+		errs = append(errs, h.NS.Close(), h.unmountKept())
 	}
 	if l.Under != nil {
 		errs = append(errs, l.Under.Close())

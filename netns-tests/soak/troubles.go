@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -30,6 +31,11 @@ var troubles = []trouble{
 	{"partition for long", 40 * time.Second, halves, func(s *soak, _ *lab.Host) error { return s.lab.Partition() }},
 	{"only a chain of links", 8 * time.Second, chain, func(s *soak, _ *lab.Host) error { return s.lab.Join() }},
 	{"another address", 3 * time.Second, readdress, nothing},
+	{"reboot", 5 * time.Second, func(_ *soak, h *lab.Host) error { return h.PowerOff() }, boot},
+	{"reboot of all", time.Second, everywhere(func(_ *soak, h *lab.Host) error { return h.PowerOff() }), everywhere(boot)},
+	{"daemon stalled", 8 * time.Second, stall, relieve},
+	{"daemon stalled for long", 45 * time.Second, stall, relieve},
+	{"all daemons starved", 45 * time.Second, starve, relieve},
 }
 
 func nothing(*soak, *lab.Host) error { return nil }
@@ -47,13 +53,69 @@ func stop(_ *soak, h *lab.Host) error { return command(h, "stop") }
 // launch relaunches a host with the current address of another host as its target.
 func launch(s *soak, h *lab.Host) error {
 	other := s.lab.Hosts[h.Index%len(s.lab.Hosts)]
-	return command(h, "launch", "--password", "soak", other.IP)
+	return command(h, append(launchArgs(h), other.IP)...)
 }
 
 func command(h *lab.Host, args ...string) error {
 	if r := h.Weave(args...); r.RC != 0 || r.Err != nil {
 		return fmt.Errorf("host%d: %v", h.Index, r)
 	}
+	return nil
+}
+
+// everywhere returns a function that calls f for each host.
+func everywhere(f func(*soak, *lab.Host) error) func(*soak, *lab.Host) error {
+	return func(s *soak, _ *lab.Host) (err error) {
+		for _, h := range s.lab.Hosts {
+			err = errors.Join(err, f(s, h))
+		}
+		return err
+	}
+}
+
+// boot starts a host with nothing but its state.
+func boot(s *soak, h *lab.Host) error {
+	if err := h.PowerOn(); err != nil {
+		return err
+	}
+	if err := command(h, "launch", "--resume"); err != nil {
+		return err
+	}
+	return s.attach(h)
+}
+
+func stall(s *soak, h *lab.Host) (err error) {
+	s.awaitKernelPaths()
+	s.relieve, err = h.Stall()
+	return err
+}
+
+// starve gives all daemons together 1 % of a processor.
+func starve(s *soak, _ *lab.Host) error {
+	s.awaitKernelPaths()
+	var pids []int
+	for _, h := range s.lab.Hosts {
+		pid, err := h.DaemonPID()
+		if err != nil {
+			return err
+		}
+		pids = append(pids, pid)
+	}
+	quota, err := lab.Starve(0.01, pids...)
+	if err != nil {
+		return err
+	}
+	s.relieve = func() {
+		if err := quota.Close(); err != nil {
+			s.fault("after starvation", err)
+		}
+	}
+	return nil
+}
+
+func relieve(s *soak, _ *lab.Host) error {
+	s.relieve()
+	s.relieve = nil
 	return nil
 }
 
