@@ -54,6 +54,7 @@ func underlays() []underlay {
 		{name: "one-user", mtu: 1500, user: true, works: "tcp1,tcp4,reverse", about: "a user's container, from another one or from the host"},
 		{name: "idlepeers", about: "anonymous memory of a daemon with 2, 12 and 32 connected peers, through user space", special: idlePeers, takes: idlePeersTime, show: renderIdlePeers},
 		{name: "idlecpu", about: "processor time of daemons that have nothing to carry", special: idleCPU, takes: idleCPUTime, show: renderIdleCPU, asked: true},
+		{name: "restart", about: "the longest gap in a stream of pings through user space while a daemon restarts", special: restarts, takes: restartTime, show: renderRestarts, asked: true},
 	}
 }
 

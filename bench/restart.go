@@ -1,0 +1,115 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+const (
+	restartTime = 10 * time.Minute
+	// restartCalm is how long replies must be steady before a try ends. It exceeds the time in which a path counts as lost.
+	restartCalm = 2 * time.Second
+	// restartRest is the least time between two restarts of one daemon. Its supervisor delays one that dies sooner.
+	restartRest = 11 * time.Second
+)
+
+// restartCase is a kind of traffic, and the daemon on its way that restarts.
+type restartCase struct {
+	title string
+	line  lab.LineConfig
+	host  int
+}
+
+func restartCases() (all []restartCase) {
+	for _, c := range []restartCase{
+		{"direct", lab.LineConfig{Hosts: 2}, 2},
+		{"relayed, an end restarts", lab.LineConfig{Hosts: 3}, 3},
+		{"relayed, the relay restarts", lab.LineConfig{Hosts: 3}, 2},
+		{"a user's, the sender restarts", lab.LineConfig{Hosts: 2, User: true}, 1},
+		{"a user's, the receiver restarts", lab.LineConfig{Hosts: 2, User: true}, 2},
+	} {
+		all = append(all, c)
+		c.title, c.line.Options = c.title+", password", []string{"--password", "a password for the bench"}
+		all = append(all, c)
+	}
+	return all
+}
+
+// restartWays are the ways in which a daemon restarts.
+var restartWays = []string{"upgrade", "crash"}
+
+// restarts measures the longest gap in a stream of pings while a daemon restarts, in seconds. It covers weave and the builds of -also.
+func restarts(p *plan) (figures, error) {
+	type subject struct {
+		restartCase
+		*lab.Line
+		build string
+		last  time.Time
+	}
+	builds := map[string]string{"weave": ""}
+	maps.Copy(builds, p.also)
+	var subjects []*subject
+	for _, c := range restartCases() {
+		for _, build := range slices.Sorted(maps.Keys(builds)) {
+			c.line.Bin = builds[build]
+			line, err := lab.NewLine(c.line)
+			if err != nil {
+				return nil, fmt.Errorf("%s, %s: %w", c.title, build, err)
+			}
+			defer line.Close()
+			subjects = append(subjects, &subject{c, line, build, time.Now()})
+		}
+	}
+	gaps := map[string][]float64{}
+	for round := range p.rounds {
+		for _, way := range restartWays {
+			for _, s := range subjects {
+				<-time.After(time.Until(s.last.Add(restartRest)))
+				key := restartKey(s.build, way, s.title)
+				gap, err := s.Restart(s.host, way == "crash", restartCalm)
+				if err != nil {
+					return nil, fmt.Errorf("%s: %w", key, err)
+				}
+				s.last, gaps[key] = time.Now(), append(gaps[key], gap.Seconds())
+				fmt.Fprintf(os.Stderr, "restart round %d of %d, %s: %.3f s\n", round+1, p.rounds, key, gap.Seconds())
+			}
+		}
+	}
+	got := figures{}
+	for key, all := range gaps {
+		got[key], got[key+longestSuffix] = median(all), slices.Max(all)
+	}
+	return got, nil
+}
+
+const longestSuffix = "/longest"
+
+func restartKey(build, way, title string) string { return build + "/" + way + "/" + title }
+
+func renderRestarts(f figures) string {
+	builds := map[string]bool{}
+	for key := range f {
+		build, _, _ := strings.Cut(key, "/")
+		builds[build] = true
+	}
+	head, rule, rows := "| traffic |", "|---|", make([]string, len(restartCases()))
+	for _, build := range slices.Sorted(maps.Keys(builds)) {
+		for _, way := range restartWays {
+			head, rule = head+" "+build+", "+way+" |", rule+"--:|"
+			for i, c := range restartCases() {
+				key := restartKey(build, way, c.title)
+				rows[i] += fmt.Sprintf(" %.2f (%.2f) |", f[key], f[key+longestSuffix])
+			}
+		}
+	}
+	for i, c := range restartCases() {
+		rows[i] = "| " + c.title + " |" + rows[i]
+	}
+	return "Seconds: the median, and the longest in parentheses.\n\n" + head + "\n" + rule + "\n" + strings.Join(rows, "\n") + "\n\n"
+}

@@ -1,0 +1,140 @@
+package lab
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// A Line is a lab whose hosts form a line, with a container at each end. Frames go through user space.
+//
+//	container ── host1 ═══ host2 ═══ … ═══ hostN ── container
+type Line struct {
+	*Lab
+	from    *NS
+	daemons []lineDaemon
+}
+
+// LineConfig describes a Line.
+type LineConfig struct {
+	Hosts   int      // 2, or 3 for a relay. Only the ends can dial the relay, as if they were behind NAT
+	User    bool     // the daemons run without root
+	Bin     string   // see Host.Bin
+	Options []string // of launch
+}
+
+// lineDaemon is the daemon of one host of a Line.
+type lineDaemon struct {
+	port   int
+	weave  func(args ...string) Result
+	launch func(args ...string) Result
+	pids   func() []int
+}
+
+const lineEnd = "10.31.0.2" // the address of the last container
+
+// NewLine builds a Line and launches its daemons.
+func NewLine(cfg LineConfig) (*Line, error) {
+	l, err := New(Config{Hosts: cfg.Hosts})
+	if err != nil {
+		return nil, err
+	}
+	line := &Line{Lab: l}
+	if err := line.start(cfg); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return line, nil
+}
+
+func (l *Line) start(cfg LineConfig) error {
+	if cfg.Hosts > 2 {
+		const noDials = "chain o { type filter hook output priority 0; oifname eth0 tcp flags syn drop; }"
+		if err := errors.Join(l.Join([2]int{1, 2}, [2]int{2, 3}), l.Hosts[1].replaceTable("inet", "labline", noDials)); err != nil {
+			return err
+		}
+	}
+	for _, h := range l.Hosts {
+		h.Bin = cfg.Bin
+		d := lineDaemon{port: 6783, weave: h.Weave, pids: h.PIDs}
+		launch := func(args ...string) Result { return h.Weave(append([]string{"launch", "--no-fastdp"}, args...)...) }
+		if cfg.User {
+			u, err := h.NewUser()
+			if err != nil {
+				return err
+			}
+			d, launch = lineDaemon{port: u.port, weave: u.Weave, pids: u.Daemons}, u.Launch
+		}
+		d.launch = func(args ...string) Result { return launch(slices.Concat(cfg.Options, args)...) }
+		l.daemons = append(l.daemons, d)
+	}
+	if err := failure(l.daemons[1].launch()); err != nil {
+		return err
+	}
+	for i, d := range l.daemons {
+		if i == 1 {
+			continue
+		}
+		if err := failure(d.launch(fmt.Sprintf("%s:%d", l.Hosts[1].IP, d.port))); err != nil {
+			return err
+		}
+	}
+	_, err := l.attach(cfg.Hosts-1, lineEnd)
+	if err == nil {
+		l.from, err = l.attach(0, "10.31.0.1")
+	}
+	return err
+}
+
+// attach attaches a new container on the host with index i.
+func (l *Line) attach(i int, addr string) (*NS, error) {
+	h := l.Hosts[i]
+	if len(h.users) > 0 {
+		b, err := h.users[0].NewBox()
+		if err != nil {
+			return nil, err
+		}
+		return b.NS, failure(b.User.Weave("attach", addr+"/24", strconv.Itoa(b.PID)))
+	}
+	c, err := h.NewContainer()
+	if err != nil {
+		return nil, err
+	}
+	return c.NS, failure(h.Weave("attach", addr+"/24", c.Name))
+}
+
+// Restart restarts the daemon of a host, counted from 1, and returns the Gap between the containers. A crash kills the daemon and leaves
+// the rest to its supervisor. Otherwise the daemon is stopped and launched, as for an upgrade.
+func (l *Line) Restart(host int, crash bool, calm time.Duration) (time.Duration, error) {
+	d := l.daemons[host-1]
+	return l.from.Gap(lineEnd, calm, time.Minute, func() error {
+		if crash {
+			return d.kill()
+		}
+		if err := failure(d.weave("stop")); err != nil {
+			return err
+		}
+		return failure(d.launch("--resume"))
+	})
+}
+
+func (d lineDaemon) kill() error {
+	return Eventually(commandLimit, func() error {
+		for _, pid := range d.pids() {
+			if Listening(pid, d.port) {
+				return syscall.Kill(pid, syscall.SIGKILL)
+			}
+		}
+		return fmt.Errorf("no daemon listens on port %d", d.port)
+	})
+}
+
+// failure returns an error if a command has failed.
+func failure(r Result) error {
+	if r.RC != 0 || r.Err != nil {
+		return fmt.Errorf("%v", r)
+	}
+	return nil
+}
