@@ -112,7 +112,7 @@ func (inv *invocation) daemonCommand(opts options, again bool, instance string) 
 
 // run starts the daemon, and restarts it until it exits cleanly or must not be restarted.
 func (s *supervisor) run(ctx context.Context) error {
-	delay := firstDelay
+	var delay time.Duration // traffic waits for the daemon, so only one that dies again soon is delayed
 	for again := false; ; again = true {
 		began := s.now()
 		err := runProcess(ctx, s.command(again))
@@ -126,7 +126,7 @@ func (s *supervisor) run(ctx context.Context) error {
 			return err
 		}
 		if s.now().Sub(began) >= steadyTime {
-			delay = firstDelay
+			delay = 0
 		}
 		s.log.Error("the daemon died and is started again", "err", err, "after", delay)
 		select {
@@ -134,7 +134,7 @@ func (s *supervisor) run(ctx context.Context) error {
 			return nil
 		case <-s.after(delay):
 		}
-		delay = min(2*delay, longDelay)
+		delay = min(max(2*delay, firstDelay), longDelay)
 	}
 }
 

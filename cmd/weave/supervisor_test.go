@@ -75,7 +75,7 @@ func TestSupervisorBacksOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	const ms = time.Millisecond
-	want := []time.Duration{100 * ms, 200 * ms, 400 * ms, 800 * ms, 1600 * ms, 3200 * ms, 6400 * ms, 12800 * ms, 25600 * ms, 30000 * ms, 30000 * ms}
+	want := []time.Duration{0, 100 * ms, 200 * ms, 400 * ms, 800 * ms, 1600 * ms, 3200 * ms, 6400 * ms, 12800 * ms, 25600 * ms, 30000 * ms}
 	if diff := cmp.Diff(want, s.delays); diff != "" {
 		t.Error(diff)
 	}
@@ -91,7 +91,7 @@ func TestSupervisorForgivesSteadyDaemons(t *testing.T) {
 	if err := s.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]time.Duration{firstDelay, 2 * firstDelay, firstDelay}, s.delays); diff != "" {
+	if diff := cmp.Diff([]time.Duration{0, firstDelay, 0}, s.delays); diff != "" {
 		t.Error(diff)
 	}
 }
