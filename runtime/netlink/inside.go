@@ -50,6 +50,9 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 		for _, of := range []string{"ipv4/conf/all", "ipv4/conf/" + a.Name(), "ipv6/conf/" + a.Name()} { // the routes must hold without a daemon
 			_ = h.ns.SetSysctl("net/"+of+"/ignore_routes_with_linkdown", "0")
 		}
+		// So must the neighbours. A request for one that is lost during a restart would be repeated only after a second.
+		_ = h.ns.SetSysctl("net/ipv4/conf/"+a.Name()+"/arp_evict_nocarrier", "0") // since Linux 5.16
+		_ = h.ns.SetSysctl("net/ipv6/conf/"+a.Name()+"/ndisc_evict_nocarrier", "0")
 		for _, g := range gateways {
 			ours := func(p netip.Prefix) bool { return p.Addr().Is4() == g.Is4() }
 			if slices.ContainsFunc(a.Addresses, ours) {
