@@ -16,7 +16,7 @@ const (
 	// replaceAge decides between two connections to the same peer. If the first is younger, both ends dialled at once and the tie-break
 	// decides. If it is older, the other end has lost it and the new connection replaces it.
 	replaceAge = 15 * time.Second
-	// lastingAge is how long a connection must have lasted to be redialled without delay.
+	// lastingAge is how long a connection must have lasted for its back-off to start again.
 	lastingAge = time.Minute
 )
 
@@ -133,6 +133,10 @@ func (m *Mesh) connUp(in ConnUp) {
 		return
 	}
 	m.dialler.up(c)
+	if m.dialler.foundOther(c) {
+		m.closeConn(c, textOtherHost)
+		return
+	}
 	m.stale = true
 	c.helloDelayed = m.conns.hasKey(c.static)
 	if !c.helloDelayed {

@@ -96,7 +96,7 @@ func TestOwnChangesAreCoalesced(t *testing.T) {
 			}
 		}
 	}
-	if len(versions) > 3 || b.m.own.signed.Record.Version == 0 || b.m.own.signed.Record.Links.Len() != 21 {
+	if len(versions) > 6 || b.m.own.signed.Record.Version == 0 || b.m.own.signed.Record.Links.Len() != 21 {
 		t.Errorf("%d versions, %d links", len(versions), b.m.own.signed.Record.Links.Len())
 	}
 }

@@ -35,6 +35,12 @@ func TestLostPeerIsSought(t *testing.T) {
 			b.up(2, r, addr)
 			b.step(Received{Conn: 2, Message: goodbye("no")})
 		}, false},
+		{"another host", "timeout", func(b *bench) {
+			b.step(ConnUp{Conn: 2, Dialled: addr, Remote: r.addr(), Static: newRemote(3).id.X25519Public()})
+			if b.closed(2) != textOtherHost || b.fx.Send[0].Message.GetHello() != nil {
+				b.t.Errorf("closed as %q after sending %v", b.closed(2), b.fx.Send)
+			}
+		}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			b := newBench(t, testConfig(1))

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// recomputeInterval is the minimum time between two computations of reachability, routes and the peers to dial.
+	// recomputeInterval is the time between two computations of reachability, routes and the peers to dial; see debounce.
 	recomputeInterval = 100 * time.Millisecond
 	recomputeMax      = time.Second
 	// rttRecomputeInterval replaces recomputeInterval if only round-trip times changed, as they constantly do on busy hosts. Peers publish
@@ -58,7 +58,8 @@ func (t *membership) dueAt() time.Time { return earlier(t.gcAt, t.changeDue()) }
 // recompute derives reachability, routes and the peer list from the records, and forgets peers that have been unreachable for peerGrace.
 func (m *Mesh) recompute() {
 	t := &m.topo
-	t.changedAt, t.lastAt, t.gcAt = time.Time{}, m.now, t.mismatchAt
+	t.done(m.now, !m.overlay.sparse)
+	t.gcAt = t.mismatchAt
 	roots := append([]Name{m.cfg.Name}, sortedNames(m.conns.byPeer)...)
 	t.crdt.walk(roots)
 	t.peers = make([]*PeerView, 0, RoundCapacity(t.crdt.reached)) // published views share the old list

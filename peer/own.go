@@ -9,8 +9,7 @@ import (
 )
 
 const (
-	// ownInterval is the minimum time between two versions of our record. The first change is published at once, and later ones are
-	// batched.
+	// ownInterval is the time between two versions of our record while it keeps changing; see debounce.
 	ownInterval = 100 * time.Millisecond
 	// Every crowd links add one ownInterval to the delay for new links, up to ownIntervalMax. While a large mesh forms, each peer gains
 	// links constantly and every version goes to every other peer. Lost links get no extra delay.
@@ -70,7 +69,7 @@ func (m *Mesh) ownRTTChanged() {
 
 func (o *ownRecord) dueAt() time.Time {
 	at := o.changeDue()
-	if !at.IsZero() && o.wait > ownIntervalSparse {
+	if !at.IsZero() && o.delay() > ownIntervalSparse {
 		at = later(at, o.changedAt.Add(ownIntervalSparse))
 	}
 	if o.floor >= o.version && o.floor > 0 {
@@ -124,7 +123,7 @@ func (m *Mesh) publishOwn() {
 		m.save(keyVersion, strconv.AppendUint(nil, o.reserved, 10))
 	}
 	r.Version = o.version
-	o.lastAt = m.now
+	o.done(m.now, !m.overlay.sparse)
 	held := m.topo.crdt.get(m.cfg.Name)
 	o.signed = m.cfg.Identity.SignRecord(r)
 	if own := o.signed; m.topo.crdt.put(&own) {

@@ -157,8 +157,12 @@ func (p *Paths) ResetBackoff() {
 	}
 }
 
-// Proven marks a candidate as up because a handshake was answered on it. Its round-trip time may still be unknown.
+// Proven marks a candidate as up because a handshake was answered on it. Its round-trip time may still be unknown. If it is the first, all
+// others are probed at once: earlier heartbeats may have used keys that the peer has lost.
 func (p *Paths) Proven(now time.Time, w Candidate) {
+	if p.best.IsZero() {
+		p.ResetBackoff()
+	}
 	s := p.add(w)
 	s.lastReceived = now
 	if !s.up {
