@@ -88,7 +88,7 @@ func (l *SessionLoop) heartbeat(p *peerState, w peer.Candidate, now time.Time) {
 	if w != p.paths.Best() && w != p.paths.Link() {
 		return
 	}
-	for _, size := range p.paths.MTU(w).Round(now) {
+	for _, size := range l.probeSizes(p, w, now) {
 		l.ask(p, w, size, now)
 	}
 }
@@ -138,6 +138,7 @@ func (l *SessionLoop) answered(ctx context.Context, p *peerState, b datapath.Hea
 		return
 	}
 	mtu.Heard()
+	p.roundTrip = asked.at
 	p.paths.Answered(now, asked.candidate, b.RTT)
 	l.apply(p)
 	if asked.candidate == p.paths.Link() && (now.Sub(p.reported.at) >= reportAgain || !l.linkOf(p).similar(&p.reported.link)) {
@@ -176,10 +177,19 @@ func (l *SessionLoop) roam(p *peerState, from netip.AddrPort, now time.Time) {
 	l.tickNow = true
 }
 
-// apply publishes the candidates that peer.Paths chose to the data plane.
+// apply publishes the candidates that peer.Paths chose to the data plane. A new link also serves the peers that p relays to.
 func (l *SessionLoop) apply(p *peerState) {
+	had := p.Link.Load() != nil
 	l.set(p, &p.Path, p.paths.Best())
 	l.set(p, &p.Link, p.paths.Link())
+	if had || p.Link.Load() == nil {
+		return
+	}
+	for _, q := range l.Book.peers {
+		if q != p && q.Hop.Load() == p.Remote {
+			l.set(q, &q.Path, q.paths.Best())
+		}
+	}
 }
 
 // set stores the path for a candidate in slot, or nil if the candidate is unusable.

@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/netip"
@@ -35,15 +36,18 @@ type peerState struct {
 	busy     bool      // result of engaged at the last tick
 	yield    time.Time // this host starts no handshake before this time
 	forgot   bool      // the peer has restarted and lost its keys
+	rerouted bool      // the mesh has a new route to it through a relay
 	added    time.Time
 	gone     time.Time // when the mesh lost the peer; zero while it has it
 
-	paths    peer.Paths
-	probes   []probe // in the order sent
-	seq      uint32
-	answered time.Time // when probes was last swept
+	paths     peer.Paths
+	probes    []probe // in the order sent
+	seq       uint32
+	answered  time.Time // when probes was last swept
+	roundTrip time.Time // when the latest heartbeat that the peer has answered was sent
 
-	reportKey *[32]byte // cache of Fastdp.key
+	handshakes sentHandshakes
+	reportKey  *[32]byte // cache of Fastdp.key
 
 	frames    uint64            // frames sent and relayed up to the last tick
 	trafficAt time.Time         // when frames last grew
@@ -106,6 +110,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		if p.news = p.desired.uid != n.uid || p.desired.conn != n.conn; p.news {
 			p.reported = linkReport{} // if there is no link now, the next reply triggers a report
 		}
+		p.rerouted = n.via != p.desired.via && !n.via.IsZero() && n.via != n.name
 		p.gone, p.desired = time.Time{}, n
 		p.MTU.Store(uint32(n.mtu))
 		p.Light.Store(n.light)
@@ -113,7 +118,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 	}
 	for key, p := range l.Book.peers {
 		if !seen[key] && p.gone.IsZero() {
-			p.gone, p.desired.conn = now, 0
+			p.gone, p.desired.conn, p.desired.via = now, 0, peer.Name{}
 		}
 		// The messages of a cloned host would be mistaken for the original's.
 		if w.view != nil && (slices.Contains(w.view.Expelled, key) || w.view.CloneOf != "") {
@@ -130,12 +135,15 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		}
 		if l.engaged(p, now) {
 			l.offerCandidates(p, now)
+			if p.rerouted {
+				l.repeatHandshakes(p, now)
+			}
 			if p.forgot {
 				l.step(now, session.Want{Key: p.Key}, netip.AddrPort{})
 			}
 			l.initiate(p, now)
 		}
-		p.forgot = false
+		p.forgot, p.rerouted = false, false
 		l.apply(p)
 		if p.news && p.Link.Load() != nil {
 			l.announce(ctx, p)
@@ -145,16 +153,17 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 	l.tickNow = true
 }
 
-// route applies the mesh's routes and connections.
+// route applies the mesh's routes and connections. A peer without a route keeps its last hop, and a neighbour that never had one is its own.
+// Relayed frames thus flow as soon as the links are back after a restart, before the records of all peers say so.
 func (l *SessionLoop) route(w *desired) {
 	b := &l.Book
 	b.sparse, b.linked, b.reserve = w.sparse, nil, reserveOf(w.view)
 	for _, p := range b.peers {
-		hop := b.names[p.desired.via]
-		if !p.gone.IsZero() || hop != nil && !b.peers[hop.Key].gone.IsZero() {
-			hop = nil
+		hop := cmp.Or(b.names[p.desired.via], p.Hop.Load())
+		if hop == nil && p.desired.conn != 0 {
+			hop = p.Remote
 		}
-		if p.Hop.Load() != hop {
+		if p.Hop.Load() != hop || p.rerouted {
 			p.Hop.Store(hop)
 			p.paths.ResetBackoff()
 		}
@@ -190,6 +199,7 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 func (l *SessionLoop) restarted(p *peerState, n neighbour, now time.Time) {
 	p.yield = time.Time{}
 	p.paths = peer.Paths{}
+	p.Origin.Store(nil) // its next message then shows a path, even if it comes from the same address
 	p.forgot = true
 	l.admit(n, now) // it may prefer another cipher now
 }

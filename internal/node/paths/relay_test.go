@@ -379,7 +379,12 @@ func TestRoutesFollowTheMesh(t *testing.T) {
 		t.Error("the relay is not offered")
 	}
 	sync(c.behind(2, 1))
+	sync()
+	if at(2).Hop.Load() != at(1) {
+		t.Error("a relay that may be restarting is no longer the hop")
+	}
+	l.remove(l.Book.peers[c.sides[1].machine.PublicKey()], l.now())
 	if at(2).Hop.Load() != nil {
-		t.Error("a neighbour that is gone is still a hop")
+		t.Error("a relay that is removed is still a hop")
 	}
 }

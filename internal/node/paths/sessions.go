@@ -272,6 +272,9 @@ func (l *SessionLoop) step(now time.Time, in session.Input, from netip.AddrPort)
 	}
 	for _, s := range eff.Send {
 		l.send(s)
+		if p := l.Book.peers[s.Peer]; p != nil {
+			p.handshakes.keep(s, now)
+		}
 	}
 	for _, key := range eff.Keepalive {
 		if p := l.Book.peers[key]; p != nil {
