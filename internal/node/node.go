@@ -151,9 +151,11 @@ func (n *node) open(ctx context.Context) error {
 		{"open calls between hosts", n.openCalls},
 		{"open the Docker proxy", func() (err error) { n.proxy, err = containers.OpenProxy(n.engines); return err }},
 	} {
+		began := time.Now()
 		if err := step.run(); err != nil {
 			return fmt.Errorf("%s: %w", step.name, err)
 		}
+		n.log.Debug(step.name, "part", "start", "took", time.Since(began))
 	}
 	mesh.Begin(n.store, n.cfg)
 	return nil
