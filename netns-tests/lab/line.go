@@ -51,7 +51,7 @@ func NewLine(cfg LineConfig) (*Line, error) {
 
 func (l *Line) start(cfg LineConfig) error {
 	if cfg.Hosts > 2 {
-		const noDials = "chain o { type filter hook output priority 0; oifname eth0 tcp flags syn drop; }"
+		const noDials = "chain o { type filter hook output priority 0; oifname eth0 tcp flags == syn drop; }"
 		if err := errors.Join(l.Join([2]int{1, 2}, [2]int{2, 3}), l.Hosts[1].replaceTable("inet", "labline", noDials)); err != nil {
 			return err
 		}
