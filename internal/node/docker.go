@@ -6,7 +6,10 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/enginenets"
@@ -99,6 +102,28 @@ func StandIn(ctx context.Context, cfg config.Config) error {
 		awaitNoNetworks(ctx, cfg)
 	}()
 	return plugin.StandIn(ctx, cfg.Log, sockets...)
+}
+
+// Front holds the driver's sockets in front of any daemon; see plugin.Front. Once it has them all it calls while, and ends when that
+// returns. while must return when ctx ends. hasDriver reports whether a daemon listens.
+func Front(ctx context.Context, cfg config.PluginConfig, log *slog.Logger, while func(ctx context.Context, hasDriver func() bool)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	g, ctx := errgroup.WithContext(ctx)
+	var fronts []*plugin.Front
+	for _, path := range cfg.Sockets {
+		f, listening := plugin.NewFront(path, log), make(chan struct{})
+		fronts = append(fronts, f)
+		g.Go(func() error { return f.Run(ctx, sync.OnceFunc(func() { close(listening) })) })
+		select {
+		case <-listening:
+		case <-ctx.Done():
+			return g.Wait()
+		}
+	}
+	while(ctx, func() bool { return !slices.ContainsFunc(fronts, func(f *plugin.Front) bool { return !f.HasDriver() }) })
+	cancel()
+	return g.Wait()
 }
 
 // listenAsDriver opens all of the driver's sockets, or none. A StandIn that holds them exits.

@@ -50,21 +50,61 @@ func Listen(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
 	}
-	if Answers(path) && !yields(path) {
-		return nil, fmt.Errorf("another network driver answers at %s", path)
+	for tries := 1; ; tries++ {
+		if Answers(path) && !yields(path) {
+			return nil, fmt.Errorf("another network driver answers at %s", path)
+		}
+		if err := RemoveStale(path); err != nil {
+			return nil, err
+		}
+		l, err := listen(path)
+		if err == nil {
+			return l, nil
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) || tries == listenTries {
+			return nil, err
+		}
 	}
-	if err := RemoveStale(path); err != nil {
-		return nil, err
-	}
-	l, err := net.Listen("unix", path)
+}
+
+// listenTries allows for a Front that takes the path just before Listen does.
+const listenTries = 3
+
+// A listener is a socket that a Front may move. Close removes only its own file.
+type listener struct {
+	*net.UnixListener
+	path   string
+	file   fs.FileInfo
+	remove sync.Once
+}
+
+func listen(path string) (*listener, error) {
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(path, 0o600); err != nil {
+	file, err := os.Lstat(path)
+	if err := errors.Join(err, os.Chmod(path, 0o600)); err != nil {
 		l.Close()
 		return nil, err
 	}
-	return l, nil
+	l.SetUnlinkOnClose(false)
+	return &listener{UnixListener: l, path: path, file: file}, nil
+}
+
+// inPlace reports whether the socket is at its path.
+func (l *listener) inPlace() bool {
+	there, err := os.Lstat(l.path)
+	return err == nil && os.SameFile(there, l.file)
+}
+
+func (l *listener) Close() error {
+	l.remove.Do(func() { // once, because a later file may have the same inode
+		if l.inPlace() {
+			_ = os.Remove(l.path)
+		}
+	})
+	return l.UnixListener.Close()
 }
 
 // Answers reports whether a process listens at a socket.
@@ -99,7 +139,9 @@ func RemoveStale(path string) error {
 // Run serves the sockets until ctx ends, and removes them. It returns when all calls have finished.
 func (s *Server) Run(ctx context.Context, sockets ...net.Listener) error {
 	defer s.calls.Wait()
-	return run(ctx, &http.Server{Handler: s.routes(), ReadTimeout: Timeout}, s.log, sockets...)
+	srv := &http.Server{Handler: s.routes(), ReadTimeout: Timeout}
+	srv.SetKeepAlivesEnabled(false) // dockerd would keep a connection that bypasses a later Front
+	return run(ctx, srv, s.log, sockets...)
 }
 
 // run serves until ctx ends or a socket fails. It then closes the sockets, which removes them, and all connections.

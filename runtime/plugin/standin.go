@@ -16,7 +16,10 @@ import (
 const yieldPath = "/weave/yield"
 
 // ErrAbsent is the stand-in's answer to requests that need the driver.
-var ErrAbsent = errors.New("weave does not run on this host; start it with 'weave launch'")
+var ErrAbsent = errors.New(TextAbsent + "; start it with 'weave launch --resume'")
+
+// TextAbsent begins ErrAbsent in all releases.
+const TextAbsent = "weave does not run on this host"
 
 // StandIn answers in place of a stopped driver, until ctx ends or the driver returns. It lets dockerd remove containers and networks
 // without waiting, and refuses all other requests. The driver finds out about the removals when it returns.

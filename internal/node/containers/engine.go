@@ -43,6 +43,7 @@ type engine struct {
 	opened   time.Time
 	tried    chan struct{} // closed when the first attempt to connect has ended
 	reached  chan struct{} // closed at the first successful connection
+	connects chan struct{} // has a value after each successful connection
 
 	markTried, markReached func() // close these channels once
 }
@@ -51,6 +52,7 @@ func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg c
 	e := &engine{
 		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, client: client,
 		log: log.With("part", "engine", "engine", kind.Name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
+		connects: make(chan struct{}, 1),
 	}
 	e.markTried = sync.OnceFunc(func() { close(e.tried) })
 	e.markReached = sync.OnceFunc(func() { close(e.reached) })
@@ -165,6 +167,10 @@ func (e *engine) connected(ctx context.Context, es *Engines, version string) err
 		return fmt.Errorf("list containers: %w", err)
 	}
 	e.markReached()
+	select {
+	case e.connects <- struct{}{}:
+	default:
+	}
 	e.state.Store(&engineState{connected: true, version: version})
 	e.markTried()
 	e.quiet = false

@@ -68,7 +68,16 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		if err := cs.writeDockerNote(); err != nil {
 			log.Warn("'weave reset' may not find Docker's networks", "err", err)
 		}
-		g.Go(func() error { cs.startStranded(ctx, engine); return nil })
+		g.Go(func() error {
+			for {
+				select {
+				case <-ctx.Done():
+					return nil
+				case <-l.connects: // Docker may have restarted while this daemon was stalled
+					cs.startStranded(ctx, engine)
+				}
+			}
+		})
 		return nets.Follow(ctx)
 	})
 }
@@ -81,7 +90,7 @@ func (cs *Containers) writeDockerNote() error {
 
 // startStranded starts the containers that Docker failed to restart because weave was not running. Docker does not retry.
 func (cs *Containers) startStranded(ctx context.Context, engine *docker.Engine) {
-	texts := []string{plugin.ErrAbsent.Error()}
+	texts := []string{plugin.TextAbsent}
 	for _, driver := range cs.Cfg.Plugin.Drivers {
 		texts = append(texts, "plugin "+strconv.Quote(driver), driver+".sock")
 	}
