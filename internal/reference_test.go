@@ -18,7 +18,7 @@ func TestReferenceIsComplete(t *testing.T) {
 	}
 	text, _, _ := strings.Cut(string(page), "\n## Commands\n")
 	// These variables are internal: weave passes them to its own processes and to the shim.
-	private := []string{"WEAVE_INSTANCE", "WEAVE_LAUNCH_ROLE", "WEAVE_LAUNCH_CONFIG", "WEAVE_EXEC", "WEAVE_PLUGIN_FD", "WEAVE_SANDBOX"}
+	private := []string{"WEAVE_INSTANCE", "WEAVE_LAUNCH_ROLE", "WEAVE_LAUNCH_CONFIG", "WEAVE_LAUNCH_UNMARKED", "WEAVE_EXEC", "WEAVE_PLUGIN_FD", "WEAVE_SANDBOX"}
 	for _, kind := range []struct {
 		what, dir    string
 		code, listed *regexp.Regexp

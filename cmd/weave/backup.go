@@ -117,5 +117,5 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 	if !met.IsZero() || inv.running(context.Background()) {
 		return nil
 	}
-	return &exitError{codeFailed, "the daemon has ended, and nobody starts it again: 'weave launch --resume' goes on with the restored state"}
+	return &exitError{codeFailed, "the daemon has ended: 'weave log' says why, and 'weave launch --resume' goes on with the restored state"}
 }

@@ -23,29 +23,37 @@ const configFlag = "config"
 // peerFlag is the option that names peers in a configuration file. On the command line they are positional arguments.
 const peerFlag = "peer"
 
-// A setting is one option from a configuration file or the environment.
+// A setting is one option from a configuration file, the environment or the last launch.
 type setting struct {
 	name, value string
 	line        int
 	quoted      bool
-	variable    string // "" if it is from the file
+	variable    string // the variable that it is from, or ""
+	saved, weak bool   // it is from the last launch; see savedOption
 }
 
-// settings records which options launch took from its configuration file and the environment.
+// settings records which options launch took from elsewhere than its command line.
 type settings struct {
-	path string
-	used []setting
+	path     string
+	recalled bool // --resume supplied the path, so the stored peers and passwords replace the file's
+	used     []setting
+
+	inherited bool // a service has the options of the last launch in place of its own file
+	continued bool // it also has that launch's peers and passwords, as after a crash
 }
 
 // has reports whether an option came from the file.
 func (s settings) has(name string) bool {
-	return slices.ContainsFunc(s.used, func(one setting) bool { return one.name == name && one.variable == "" })
+	return slices.ContainsFunc(s.used, func(one setting) bool { return one.name == name && one.variable == "" && !one.saved })
 }
 
 // place says where a setting is from.
 func (s settings) place(one setting) string {
-	if one.variable != "" {
+	switch {
+	case one.variable != "":
 		return "the variable " + one.variable
+	case one.saved:
+		return "the last launch"
 	}
 	return fmt.Sprintf("%s line %d", s.path, one.line)
 }
@@ -101,7 +109,7 @@ func overridden(c *cli.Context) map[string]bool {
 // readConfigFile applies the file that --config names. The command line and the environment take precedence.
 func (inv *invocation) readConfigFile(c *cli.Context) error {
 	path := c.String(configFlag)
-	if !c.IsSet(configFlag) {
+	if !c.IsSet(configFlag) || path == "" && (c.Bool("resume") || inv.file.inherited) {
 		return nil
 	}
 	all, err := loadSettings(path, c.Command.Flags)
@@ -110,6 +118,9 @@ func (inv *invocation) readConfigFile(c *cli.Context) error {
 	}
 	inv.file.path = path
 	skip := overridden(c)
+	for _, row := range launchOptions() {
+		skip[row.name()] = skip[row.name()] || inv.file.recalled && row.choice != ""
+	}
 	for _, one := range all {
 		if skip[one.name] {
 			continue

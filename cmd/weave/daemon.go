@@ -10,9 +10,12 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -46,7 +49,15 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	}
 	instance = cmp.Or(instance, newInstance())
 	out, last := inv.stderr, io.Discard
-	if supervised {
+	switch {
+	case !supervised && inv.dirs.marked() && inv.file.inherited: // 'weave log' works as before the boot
+		file, err := openLog(inv.dirs.logPath(), logLimit, false)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		out = io.MultiWriter(file, out)
+	case supervised:
 		words, err := keepStderr()
 		if err != nil {
 			return err
@@ -63,14 +74,18 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	log := newLogger(out, opts.Level)
 	cfg := opts.Node
 	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
-	left := make(chan struct{}, 1)
-	cfg.LeavesNetworks = func() { left <- struct{}{} }
+	var left atomic.Bool
+	cfg.LeavesNetworks = func() { left.Store(true) }
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
 	if !supervised {
 		manager, watchdog := findServiceManager(log)
-		cfg.Service = manager != nil
+		cfg.Service = manager != nil && !cfg.Restarted
 		defer alongside(ctx, func(ctx context.Context) {
 			if pollUntil(ctx, pollInterval, func() bool { return inv.answers(ctx, instance) }) {
+				if opts.given != nil {
+					inv.saveLaunch(*opts.given, instance, false)
+				}
+				inv.startFront(ctx, opts.Node)
 				if report, ok := inv.daemonReport(ctx); ok {
 					inv.prepareEngines(ctx, opts.Node, report, manager != nil)
 				}
@@ -80,16 +95,29 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 			}
 		})()
 	}
-	if err := inv.dirs.explain(inv.runNode(ctx, cfg)); err != nil {
+	if err := inv.dirs.explain(inv.runWithRestores(ctx, cfg)); err != nil {
 		log.Error("weave failed", "err", err)
 		fmt.Fprintln(last, err)
 		return &failure{err}
 	}
-	if len(left) > 0 {
+	if left.Load() {
 		inv.leaveStandIn(opts, log)
 	}
 	log.Info("weave stopped")
 	return nil
+}
+
+// runWithRestores runs the node, and again with the new state after each `weave restore`.
+func (inv *invocation) runWithRestores(ctx context.Context, cfg config.Config) error {
+	for {
+		err := inv.runNode(ctx, cfg)
+		if !node.IsRestored(err) {
+			return err
+		}
+		cfg.Log.Info(err.Error())
+		cfg.Restarted = cfg.Restarted || !cfg.Resume
+		cfg.Resume, cfg.Peers = true, nil
+	}
 }
 
 // A failure is an error that the daemon has already logged. It unwraps to an exitError without text, so it is not printed twice.

@@ -61,8 +61,15 @@ func (inv *invocation) warnIdle(c *cli.Context, condition string, names ...strin
 	}
 }
 
-// prepareLaunch completes the options of launch and kube from the configuration file, and warns of those that have no effect.
+// prepareLaunch completes the options of launch and kube from the last launch and the configuration file, and warns of those that have no
+// effect.
 func (inv *invocation) prepareLaunch(c *cli.Context) error {
+	kube := c.Command.Name == "kube"
+	if !kube {
+		if err := inv.recallOptions(c); err != nil {
+			return err
+		}
+	}
 	for _, row := range launchOptions() {
 		if value := os.Getenv(row.env); value != "" && value == c.String(row.name()) {
 			inv.file.used = append(inv.file.used, setting{name: row.name(), value: value, variable: row.env})
@@ -71,7 +78,6 @@ func (inv *invocation) prepareLaunch(c *cli.Context) error {
 	if err := inv.readConfigFile(c); err != nil {
 		return err
 	}
-	kube := c.Command.Name == "kube"
 	if os.Getenv(envRole) != "" || kube && c.IsSet("probe") { // the first process has warned
 		return nil
 	}

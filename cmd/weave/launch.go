@@ -54,6 +54,11 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err := inv.dirs.checkRoot(); err != nil {
 		return err
 	}
+	if isService(c) && inv.dirs.marked() { // the service takes the launch over
+		if _, err := inv.ensureStopped(c.Context); err != nil {
+			return err
+		}
+	}
 	if err := inv.refuseSecond(c.Context); err != nil { // before readOptions, which would wait for the running daemon's port
 		return err
 	}
@@ -62,7 +67,15 @@ func (inv *invocation) start(c *cli.Context) error {
 		return inv.file.locate(err)
 	}
 	opts.Node.Doubts = append(opts.Node.Doubts, inv.file.doubts()...)
+	given := inv.givenOptions(c)
 	if c.Bool("foreground") {
+		if isService(c) {
+			inv.awaitAddress(c.Context, opts.Node.Host)
+		}
+		opts.Node.Restarted = inv.file.continued
+		if !inv.file.inherited {
+			opts.given = &given
+		}
 		if err := inv.checkHost(c, opts); err != nil {
 			return err
 		}
@@ -79,12 +92,17 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err = early.checkHost(c, opts); err == nil {
 		err = inv.background(c.Context, opts, instance)
 	}
+	mark := !opts.NoRestart && os.Getenv(envUnmarked) == ""
 	if err == nil {
+		mark = early.saveLaunch(given, instance, mark) && mark
 		_ = inv.client().LaunchWarnings(c.Context) // a failure here does not fail the launch
 	}
 	_, _ = held.WriteTo(inv.stderr)
 	if err != nil {
 		return err
+	}
+	if mark {
+		inv.noteBoot(c.Context)
 	}
 	return inv.conclude(c.Context, opts.Node, instance)
 }
@@ -134,6 +152,7 @@ func (inv *invocation) conclude(ctx context.Context, cfg config.Config, instance
 			return err
 		}
 	}
+	inv.startFront(ctx, cfg)
 	inv.prepareEngines(ctx, cfg, report, false)
 	return nil
 }

@@ -136,7 +136,7 @@ func (inv *invocation) log(ctx context.Context, lines int, follow bool) error {
 		return err
 	}
 	defer func() { file.Close() }()
-	if inv.foreground(ctx) {
+	if inv.foreground(ctx) && !inv.dirs.marked() {
 		inv.warn("this log is of an earlier run: weave runs in the foreground and logs to its standard error")
 	}
 	if lines < 0 && follow {

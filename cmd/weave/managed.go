@@ -66,6 +66,7 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 func launchAsPlugin(ctx context.Context, log *slog.Logger) (started bool, err error) {
 	args := append([]string{"launch", "--plugin=false", "--proxy=false"}, pluginSettings(os.Getenv)...)
 	cmd := exec.CommandContext(ctx, sandbox.Executable(), args...)
+	cmd.Env = append(os.Environ(), envUnmarked+"=1") // dockerd starts the plugin at boot
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	err = cmd.Run()

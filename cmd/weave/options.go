@@ -25,11 +25,16 @@ const (
 	defaultStatus = "127.0.0.1:6782"
 )
 
+// certEnv names the directory of the proxy's certificates.
+const certEnv = "DOCKER_CERT_PATH"
+
 // options holds the checked options of launch.
 type options struct {
 	Node      config.Config // without Log and Instance
 	Level     string        // a key of logLevels
 	NoRestart bool
+
+	given *savedLaunch // what a daemon in the foreground saves once it answers; nil for nothing
 }
 
 // An option is one row of the table.
@@ -40,6 +45,8 @@ type option struct {
 	env     string // an environment variable that supplies the value, and takes precedence over the configuration file
 	choice  string // options with the same choice are alternatives: giving one overrides all of them in the configuration file
 	ignored string // why the option has no effect; scripts still pass it
+	path    bool   // the value names a file, which --resume must find from any directory
+	once    bool   // --resume does not repeat the option, nor any that has a choice
 }
 
 // An optionGroup holds the options under one heading of the help.
@@ -157,7 +164,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 			flag: &cli.IntFlag{Name: "conn-limit", Usage: "maximum `number` of connections; 0 is no limit", Value: config.DefaultConnLimit},
 			read: checked(&cfg.ConnLimit, between(0, math.MaxInt), "0 (no limit) or more"),
 		},
-		{flag: &cli.BoolFlag{Name: "resume", Usage: "connect to the peers of the last run"}, read: into(&cfg.Resume), choice: "peers"},
+		{flag: &cli.BoolFlag{Name: "resume", Usage: "keep the options, peers and passwords of the last run"}, read: into(&cfg.Resume), choice: "peers"},
 		{flag: &cli.StringSliceFlag{Name: peerFlag, Hidden: true}, read: into(&cfg.Peers), choice: "peers"},
 	}, finish: func(c *cli.Context) (err error) {
 		if cfg.PortFound = !c.IsSet("port"); cfg.PortFound {
@@ -277,7 +284,7 @@ func nameOptions(cfg *config.NameConfig) optionGroup {
 		},
 		{
 			flag: &cli.StringFlag{Name: "resolv-conf", Usage: "`file` that names the host's servers", Value: config.DefaultResolv},
-			read: parsed(&cfg.ResolvConf, func(path string) (string, error) { return cmp.Or(path, config.DefaultResolv), nil }),
+			path: true, read: parsed(&cfg.ResolvConf, func(path string) (string, error) { return cmp.Or(path, config.DefaultResolv), nil }),
 		},
 	}}
 }
@@ -296,7 +303,7 @@ func containerOptions(cfg *config.Config) optionGroup {
 	return optionGroup{heading: "Containers", options: append(rows, []option{
 		{flag: &cli.BoolFlag{Name: "allow-spoof", Usage: "let containers send from addresses that are not theirs"}, read: into(&cfg.AllowSpoof)},
 		{flag: &cli.BoolFlag{Name: "allow-capture", Usage: "let other hosts capture the packets of containers here"}, read: into(&cfg.AllowCapture)},
-		{flag: &cli.StringFlag{Name: "network-policies", Usage: "`kubeconfig` of a cluster whose network policies hold for its pods here"}},
+		{flag: &cli.StringFlag{Name: "network-policies", Usage: "`kubeconfig` of a cluster whose network policies hold for its pods here"}, path: true},
 		{flag: &cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"}},
 		{flag: &cli.BoolFlag{Name: "egress", Usage: "without root: give containers a default route through this host"}, read: into(&cfg.Egress)},
 	}...), finish: func(c *cli.Context) (err error) {
@@ -313,14 +320,13 @@ func containerOptions(cfg *config.Config) optionGroup {
 }
 
 func proxyOptions(cfg *config.Config) optionGroup {
-	const certEnv = "DOCKER_CERT_PATH"
 	certs := envOr(certEnv, filepath.Join(os.Getenv("HOME"), ".docker"))
 	proxy, tls, engines := &cfg.Proxy, &cfg.Proxy.Endpoints.TLS, &cfg.Engines
 	return optionGroup{heading: "Docker API proxy", options: []option{
 		{flag: &cli.BoolFlag{Name: "proxy", Usage: "do not run the proxy", Value: true}},
 		{
 			flag: &cli.StringSliceFlag{Name: "H", Usage: "`endpoint` to listen on", DefaultText: "weave.sock in the run directory"},
-			read: into(&proxy.Endpoints.List),
+			read: parsed(&proxy.Endpoints.List, withoutEmpty),
 		},
 		{
 			flag: &cli.StringFlag{Name: "hostname-from-label", Usage: "take host names from this `label`", DefaultText: "the container's name"},
@@ -336,15 +342,15 @@ func proxyOptions(cfg *config.Config) optionGroup {
 		},
 		{
 			flag: &cli.StringFlag{Name: "tlscacert", Usage: "`file` with the CA's certificate", Value: filepath.Join(certs, "ca.pem")},
-			env:  certEnv, read: into(&tls.CA),
+			env:  certEnv, path: true, read: into(&tls.CA),
 		},
 		{
 			flag: &cli.StringFlag{Name: "tlscert", Usage: "`file` with the proxy's certificate", Value: filepath.Join(certs, "cert.pem")},
-			env:  certEnv, read: into(&tls.Cert),
+			env:  certEnv, path: true, read: into(&tls.Cert),
 		},
 		{
 			flag: &cli.StringFlag{Name: "tlskey", Usage: "`file` with its key", Value: filepath.Join(certs, "key.pem")},
-			env:  certEnv, read: into(&tls.Key),
+			env:  certEnv, path: true, read: into(&tls.Key),
 		},
 		{flag: &cli.BoolFlag{Name: "without-dns", Usage: "register no names and do not change DNS settings"}, read: into(&engines.WithoutDNS)},
 		{flag: &cli.BoolFlag{Name: "no-multicast-route", Usage: "give containers no route for multicast"}, read: into(&engines.NoMulticastRoute)},
@@ -395,9 +401,9 @@ func pluginOptions(cfg *config.Config) optionGroup {
 func daemonOptions(o *options) optionGroup {
 	const serviceGone = "the service it was for no longer exists"
 	return optionGroup{heading: "The daemon", options: []option{
-		{flag: &cli.StringFlag{Name: configFlag, Usage: "`file` with options, one a line, for what is not given here"}},
-		{flag: &cli.BoolFlag{Name: "foreground", Usage: "stay in the foreground, and log to standard error"}},
-		{flag: &cli.BoolFlag{Name: "no-restart", Usage: "do not restart a daemon that died"}, read: into(&o.NoRestart)},
+		{flag: &cli.StringFlag{Name: configFlag, Usage: "`file` with options, one a line, for what is not given here"}, once: true},
+		{flag: &cli.BoolFlag{Name: "foreground", Usage: "stay in the foreground, and log to standard error"}, once: true},
+		{flag: &cli.BoolFlag{Name: "no-restart", Usage: "do not restart weave after a crash or a reboot"}, read: into(&o.NoRestart)},
 		{
 			flag: &cli.StringFlag{Name: "log-level", Usage: "least `level` to log: debug, info, warning or error", Value: "info"},
 			read: into(&o.Level, checkLevel),

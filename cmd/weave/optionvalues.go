@@ -158,6 +158,11 @@ func parseAdvertised(texts []string, port int) ([]string, error) {
 	return out, nil
 }
 
+// withoutEmpty returns the texts that are not empty. An empty one lets --resume drop a saved list.
+func withoutEmpty(texts []string) ([]string, error) {
+	return slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return text == "" }), nil
+}
+
 // commaList splits texts at commas and white space.
 func commaList(texts []string) []string {
 	return strings.FieldsFunc(strings.Join(texts, ","), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })

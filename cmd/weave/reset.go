@@ -5,21 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/resident"
-	"weave.example/weave/runtime/sandbox"
 	"weave.example/weave/runtime/shim"
 )
 
@@ -35,7 +29,7 @@ func (inv *invocation) reset(c *cli.Context) error {
 	case !force:
 		return err
 	}
-	if _, err := inv.ensureStopped(ctx); err != nil {
+	if _, err := inv.stopForGood(ctx); err != nil {
 		return err
 	}
 	if !inv.dirs.launched() {
@@ -79,7 +73,8 @@ func (inv *invocation) removeFiles() error {
 	// A current daemon releases the shim during its reset, but an older one does not.
 	released := shim.Release(inv.dirs.state)
 	d, own := inv.dirs, dirs{run: inv.dirs.ownRun()} // own is used by a launch without a login session
-	removed := removeExisting(d.logPath(), d.logPath()+".1", d.portPath(), d.lockPath(), d.stateLockPath(), own.lockPath())
+	removed := removeExisting(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.failedPath(),
+		d.lockPath(), d.stateLockPath(), own.lockPath())
 	_ = os.Remove(own.run) // fails if it holds other files
 	return errors.Join(released, removed)
 }
@@ -131,42 +126,4 @@ func (inv *invocation) dockerNote(path string) (note config.DockerNote, ok bool)
 	note = config.DockerNote{Endpoint: config.DefaultDocker}
 	note.Plugin.AddSockets(config.DefaultPluginMeshSocket, config.DefaultPluginSocket)
 	return note, true
-}
-
-// standInTimeout limits the wait for a stand-in to listen. A launch or reset that overtakes it would race it for the sockets.
-const standInTimeout = 5 * time.Second
-
-// leaveStandIn starts a small process that answers Docker's driver requests after this one has ended. Docker still has containers in
-// weave's networks, and would wait a long time for each answer about them.
-func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
-	all := opts.Node
-	opts.Node = config.Config{Nickname: all.Nickname, Port: all.Port, Plugin: all.Plugin, Engines: config.EngineConfig{Docker: all.Engines.Docker}}
-	cmd := exec.Command(sandbox.Executable())
-	cmd.Args = opts.commandLine()
-	cmd.Env = inv.environment(opts, roleStandIn, "")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
-		log.Warn("Docker will wait for a driver that is gone when it stops containers in networks of weave's", "err", err)
-		return
-	}
-	starting, cancel := context.WithTimeout(context.Background(), standInTimeout)
-	defer cancel()
-	go func() {
-		defer cancel()
-		_ = cmd.Wait() // it fails if a daemon has the sockets
-	}()
-	for _, path := range all.Plugin.Sockets {
-		pollUntil(starting, exitPollInterval, func() bool { return exists(path) })
-	}
-}
-
-// standIn is the process that leaveStandIn starts. It writes no log, which would recreate files that a reset removed. dockerd reports its
-// refusals to the user.
-func (inv *invocation) standIn(opts options) error {
-	ctx, stop := untilSignal(context.Background())
-	defer stop()
-	cfg := opts.Node
-	cfg.Log = slog.New(slog.DiscardHandler)
-	resident.GiveBack()
-	return node.StandIn(ctx, cfg)
 }

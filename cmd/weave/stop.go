@@ -26,12 +26,24 @@ const (
 // stop ends the daemon and its supervisor and returns when both are gone.
 func (inv *invocation) stop(c *cli.Context) error {
 	inv.warnProxied(c.Context)
-	running, err := inv.ensureStopped(c.Context)
+	running, err := inv.stopForGood(c.Context)
 	if err == nil && !running {
 		fmt.Fprintln(inv.stderr, notRunning)
 		inv.printOtherDaemon()
 	}
 	return err
+}
+
+// stopForGood is like ensureStopped, but also keeps systemd from starting the daemon again, now or at boot.
+func (inv *invocation) stopForGood(ctx context.Context) (bool, error) {
+	inv.adoptLaunch()
+	unit := inv.stopUnit(ctx)
+	unmarked := inv.dirs.unmark()
+	running, err := inv.ensureStopped(ctx)
+	if err == nil && unmarked != nil {
+		inv.warn("weave will start again at boot: %v", inv.dirs.explain(unmarked))
+	}
+	return running || unit, err
 }
 
 // printOtherDaemon mentions another user's daemon after a command found nothing to do.

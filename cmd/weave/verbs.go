@@ -28,6 +28,7 @@ func (inv *invocation) verbs() []*cli.Command {
 				Flags: []cli.Flag{allFlag(), &cli.StringFlag{Name: "stage", Usage: "`when` it runs"}},
 			},
 			{Name: "managed-plugin", Hidden: true, Usage: "what Docker runs as a managed plugin", Action: inv.managedPlugin},
+			{Name: "systemd", Hidden: true, Usage: "what the units and the packages' scripts run", Subcommands: inv.systemdVerbs()},
 			{Name: netavarkVerb, Hidden: true, Usage: "what Podman runs for networks", ArgsUsage: "<command> [<namespace>]", Action: inv.netavark},
 		},
 	)

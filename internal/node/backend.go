@@ -161,8 +161,10 @@ func resetHost(names links.Names, paths config.Paths) error {
 	return h.Reset()
 }
 
-// errRestored makes the daemon exit with an error, so that its supervisor restarts it.
 var errRestored = errors.New("weave starts again, with the restored state")
+
+// IsRestored reports whether Run has ended because a backup waits to replace the state. The caller then calls Run again.
+func IsRestored(err error) bool { return errors.Is(err, errRestored) }
 
 // Backup implements api.States.
 func (n *node) Backup(w io.Writer) error { return n.store.Backup(w) }

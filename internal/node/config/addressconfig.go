@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"weave.example/weave/ipam"
@@ -87,6 +88,33 @@ func ParseAddressFlags(f AddressFlags) (AddressConfig, error) {
 		c.V6 = netip.Prefix{}
 	}
 	return c, err
+}
+
+// Flags is the inverse of ParseAddressFlags. It leaves defaults empty.
+func (c AddressConfig) Flags() (f AddressFlags) {
+	if !c.Range.IsValid() {
+		return f
+	}
+	f.Range, f.NoIPv6, f.ReclaimAfter = c.Range.String(), !c.V6.IsValid(), c.ReclaimAfter
+	if c.DefaultSubnet != c.Range {
+		f.DefaultSubnet = c.DefaultSubnet.String()
+	}
+	if c.V6.IsValid() && c.V6 != ipam.DeriveV6(c.Range) {
+		f.RangeV6 = c.V6.String()
+	}
+	switch {
+	case c.Init.Mode == ipam.InitObserver:
+		f.Init = "observer"
+	case c.Init.Mode == ipam.InitSeeds:
+		var names []string
+		for _, name := range c.Init.Seeds {
+			names = append(names, name.String())
+		}
+		f.Init = "seed=" + strings.Join(names, ",")
+	case c.Init.Count > 0:
+		f.Init = fmt.Sprintf("consensus=%d", c.Init.Count)
+	}
+	return f
 }
 
 // minReclaim is the least --reclaim-after, so that a restarting peer is not mistaken for a dead one.

@@ -144,10 +144,15 @@ func name(st *store.Store, given string, id peer.Identity) (n peer.Name, err err
 }
 
 // Targets returns the initial targets: those given to launch, or the saved list with --resume or after a crash of a launch with the same
-// targets.
+// targets. A service keeps the saved list too, unless its configuration names other targets than before.
 func (m Memory) Targets(cfg config.Config) []string {
-	if cfg.Resume || m.Crashed && slices.Equal(m.launched, cfg.Peers) {
+	same := slices.Equal(m.launched, cfg.Peers)
+	switch {
+	case cfg.Resume, m.Crashed && same:
 		return m.Mesh.Targets
+	case cfg.Service && (same || len(cfg.Peers) == 0):
+		others := slices.DeleteFunc(slices.Clone(m.Mesh.Targets), func(t string) bool { return slices.Contains(cfg.Peers, t) })
+		return slices.Concat(cfg.Peers, others)
 	}
 	return cfg.Peers
 }

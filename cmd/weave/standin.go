@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/resident"
+	"weave.example/weave/runtime/sandbox"
+)
+
+// standInTimeout limits the wait for a stand-in to listen. A launch or reset that overtakes it would race it for the sockets.
+const standInTimeout = 5 * time.Second
+
+// leaveStandIn starts a small process that answers Docker's driver requests after this one has ended. Docker still has containers in
+// weave's networks, and would wait a long time for each answer about them.
+func (inv *invocation) leaveStandIn(opts options, log *slog.Logger) {
+	all := opts.Node
+	opts.Node = config.Config{Nickname: all.Nickname, Port: all.Port, Plugin: all.Plugin, Engines: config.EngineConfig{Docker: all.Engines.Docker}}
+	cmd := exec.Command(sandbox.Executable())
+	cmd.Args = opts.commandLine()
+	cmd.Env = inv.environment(opts, roleStandIn, "")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
+		log.Warn("Docker will wait for a driver that is gone when it stops containers in networks of weave's", "err", err)
+		return
+	}
+	starting, cancel := context.WithTimeout(context.Background(), standInTimeout)
+	defer cancel()
+	go func() {
+		defer cancel()
+		_ = cmd.Wait() // it fails if a daemon has the sockets
+	}()
+	for _, path := range all.Plugin.Sockets {
+		pollUntil(starting, exitPollInterval, func() bool { return exists(path) })
+	}
+}
+
+// standIn is the process that leaveStandIn starts. It writes no log, which would recreate files that a reset removed. dockerd reports its
+// refusals to the user.
+func (inv *invocation) standIn(opts options) error {
+	ctx, stop := untilSignal(context.Background())
+	defer stop()
+	cfg := opts.Node
+	cfg.Log = slog.New(slog.DiscardHandler)
+	resident.GiveBack()
+	return node.StandIn(ctx, cfg)
+}
+
+// driverTimeout is how long Docker's start waits for a daemon that is starting too.
+const driverTimeout = 3 * time.Second
+
+// front is the process of dockerUnit. Docker starts when it reports readiness. It ends when a reset has removed the networks from Docker.
+func (inv *invocation) front(c *cli.Context) error {
+	ctx, stop := untilSignal(c.Context)
+	defer stop()
+	log := newLogger(inv.stderr, "info")
+	manager, _ := findServiceManager(log)
+	path := config.Paths{State: inv.dirs.state}.DockerNote()
+	note, _ := inv.dockerNote(path)
+	return node.Front(ctx, note.Plugin, log, func(ctx context.Context, hasDriver func() bool) {
+		limited, cancel := context.WithTimeout(ctx, driverTimeout)
+		defer cancel()
+		if job, _ := systemctl(limited, "show", "--property=Job", "--value", daemonUnit); strings.TrimSpace(job) != "" {
+			pollUntil(limited, pollInterval, hasDriver)
+		}
+		if manager != nil {
+			_, _ = io.WriteString(manager, notifyReady) // an error means that the manager is gone
+		}
+		resident.GiveBack()
+		pollUntil(ctx, noteInterval, func() bool { return !exists(path) })
+	})
+}
+
+// noteInterval is how often front checks whether there has been a reset.
+const noteInterval = 2 * time.Second
