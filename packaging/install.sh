@@ -28,7 +28,7 @@ else
   etc=/etc/weave
 fi
 
-# files lists what is installed: mode, source, destination.
+# files lists what is installed: mode, source, destination. The mode "link" makes a symbolic link.
 files() {
   cat <<END
 755 weave $bindir/weave
@@ -40,9 +40,15 @@ files() {
 644 monitoring/grafana-dashboard.json $prefix/share/weave/grafana-dashboard.json
 644 monitoring/prometheus-alerts.yml $prefix/share/weave/prometheus-alerts.yml
 644 systemd/user/weave.service $units/user/weave.service
+644 systemd/user/weave-boot.service $units/user/weave-boot.service
+link ../weave-boot.service $units/user/default.target.wants/weave-boot.service
 END
   [ -n "$user" ] || cat <<END
 644 systemd/system/weave.service $units/system/weave.service
+644 systemd/system/weave-boot.service $units/system/weave-boot.service
+link ../weave-boot.service $units/system/multi-user.target.wants/weave-boot.service
+644 systemd/system/weave-docker.service $units/system/weave-docker.service
+link ../weave-docker.service $units/system/docker.service.wants/weave-docker.service
 644 apparmor-profile $prefix/share/weave/apparmor-profile
 END
 }
@@ -56,6 +62,10 @@ step() { # name, argument
 install_all() {
   files | while read -r mode from to; do
     mkdir -p "$destdir$(dirname "$to")"
+    if [ "$mode" = link ]; then
+      ln -sfn "$from" "$destdir$to"
+      continue
+    fi
     rm -f "$destdir$to.new"
     case $from in
       systemd/* | apparmor-profile) sed "s|@bindir@|$bindir|g" "$from" >"$destdir$to.new" ;;
@@ -71,7 +81,7 @@ install_all() {
   fi
   step postinstall configure
   if [ -n "$user" ]; then
-    echo "Installed. Next: systemctl --user daemon-reload; the configuration is $etc/weave.conf"
+    echo "Installed. Next: systemctl --user daemon-reload; weave launch"
   elif [ -z "$destdir" ]; then
     echo "Installed. Next: weave launch, or systemctl enable --now weave with the configuration in $etc/weave.conf"
   fi
@@ -86,7 +96,7 @@ remove_all() {
   files | while read -r _ _ to; do
     rm -f "$destdir$to"
   done
-  rmdir "$destdir$prefix/share/doc/weave" "$destdir$prefix/share/weave" 2>/dev/null || true
+  rmdir "$destdir$prefix/share/doc/weave" "$destdir$prefix/share/weave" "$destdir$units/system/docker.service.wants" 2>/dev/null || true
 }
 
 # TeX Live also has a program named weave. It must not be replaced, run or removed.

@@ -65,7 +65,10 @@ func TestInstallAndUninstall(t *testing.T) {
 	run(t, to, install)
 	want := []string{
 		"-rw------- /etc/weave/weave.conf",
+		"-rw-r--r-- /opt/weave/lib/systemd/system/weave-boot.service",
+		"-rw-r--r-- /opt/weave/lib/systemd/system/weave-docker.service",
 		"-rw-r--r-- /opt/weave/lib/systemd/system/weave.service",
+		"-rw-r--r-- /opt/weave/lib/systemd/user/weave-boot.service",
 		"-rw-r--r-- /opt/weave/lib/systemd/user/weave.service",
 		"-rw-r--r-- /opt/weave/share/bash-completion/completions/weave",
 		"-rw-r--r-- /opt/weave/share/doc/weave/copyright",
@@ -76,6 +79,9 @@ func TestInstallAndUninstall(t *testing.T) {
 		"-rw-r--r-- /opt/weave/share/weave/prometheus-alerts.yml",
 		"-rw-r--r-- /opt/weave/share/zsh/site-functions/_weave",
 		"-rwxr-xr-x /opt/weave/bin/weave",
+		"Lrwxrwxrwx /opt/weave/lib/systemd/system/docker.service.wants/weave-docker.service",
+		"Lrwxrwxrwx /opt/weave/lib/systemd/system/multi-user.target.wants/weave-boot.service",
+		"Lrwxrwxrwx /opt/weave/lib/systemd/user/default.target.wants/weave-boot.service",
 	}
 	if got := files(t, root); !slices.Equal(got, want) {
 		t.Errorf("installed:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -86,7 +92,7 @@ func TestInstallAndUninstall(t *testing.T) {
 	}
 	for _, line := range want {
 		_, path, _ := strings.Cut(line, " ")
-		if path = strings.Replace(path, "/opt/weave/", "/usr/", 1); !strings.Contains(string(reference), "\n| `"+path+"`") {
+		if path = strings.Replace(path, "/opt/weave/", "/usr/", 1); line[0] != 'L' && !strings.Contains(string(reference), "\n| `"+path+"`") {
 			t.Errorf("docs/reference.md does not list %s", path)
 		}
 	}
@@ -96,7 +102,10 @@ func TestInstallAndUninstall(t *testing.T) {
 		if err != nil || !strings.Contains(string(text), "\nExecStart=/opt/weave/bin/weave launch --foreground --config ") {
 			t.Errorf("%s unit (%v) does not start what was installed:\n%s", kind, err, text)
 		}
-		verify(t, kind, unit, filepath.Join(root, "opt/weave/bin/weave"))
+		all, _ := filepath.Glob(filepath.Join(filepath.Dir(unit), "*.service"))
+		for _, unit := range all {
+			verify(t, kind, unit, filepath.Join(root, "opt/weave/bin/weave"))
+		}
 	}
 	profile, err := os.ReadFile(filepath.Join(root, "opt/weave/share/weave/apparmor-profile"))
 	if err != nil || !strings.Contains(string(profile), `profile weave "/opt/weave/bin/weave" `) {
@@ -136,7 +145,7 @@ func verify(t *testing.T, kind, unit, program string) {
 		t.Fatal(err)
 	}
 	there := filepath.Join(t.TempDir(), "weave.service")
-	if err := os.WriteFile(there, []byte(strings.Replace(string(text), "/opt/weave/bin/weave", program, 1)), 0o644); err != nil {
+	if err := os.WriteFile(there, []byte(strings.ReplaceAll(string(text), "/opt/weave/bin/weave", program)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	args := []string{"verify", "--man=no", there}

@@ -15,11 +15,13 @@ var fakes = map[string]string{
 	"weave": `case $1 in
   status | report) [ -e "$ROOT/active" -o -e "$ROOT/by-hand" ] && echo name ;;
   stop) if [ -e "$ROOT/active" -o -e "$ROOT/by-hand" ]; then echo weave stop >>"$ROOT/log"; rm -f "$ROOT/active" "$ROOT/by-hand"; fi ;;
+  systemd) [ -e "$ROOT/by-hand" -a -e "$ROOT/var/lib/weave/weave.boot" ] ;;
   *) echo weave "$@" >>"$ROOT/log" ;;
 esac`,
-	"systemctl": `case $1 in
+	"systemctl": `case $* in *docker*) exit 1 ;; esac
+case $1 in
   is-active | is-enabled) [ -e "$ROOT/${1#is-}" ] ;;
-  start | stop | try-restart)
+  start | stop | restart | try-restart)
     echo "${VIA:-systemctl} $1" >>"$ROOT/log"
     case $1 in start) : >"$ROOT/active" ;; stop) rm -f "$ROOT/active" ;; esac ;;
 esac`,
@@ -33,12 +35,15 @@ esac`,
 }
 
 // absolute matches the directories of the host in a script.
-var absolute = regexp.MustCompile(`/(etc|run|var)/`)
+var absolute = regexp.MustCompile(`/(etc|run|usr/sbin|var)/`)
 
 func TestMaintainerScripts(t *testing.T) {
 	const aborted = "preremove remove, postinstall abort-remove"
 	for _, c := range []struct{ name, state, steps, want string }{
 		{"upgrade", "enabled active", "preremove upgrade, postinstall configure", "invoke try-restart"},
+		{"upgrade after a launch", "by-hand var/lib/weave/weave.boot", "postinstall configure", "systemctl restart"},
+		{"upgrade after a launch with --no-restart", "by-hand", "postinstall configure", "invoke try-restart"},
+		{"aborted removal after a launch", "by-hand var/lib/weave/weave.boot", aborted, "invoke stop, weave stop, systemctl start"},
 		{"aborted removal", "enabled active", aborted, "invoke stop, invoke start"},
 		{"aborted removal of a disabled unit", "active", aborted, "invoke stop, systemctl start"},
 		{"aborted removal of an unused unit", "", aborted, "invoke stop"},

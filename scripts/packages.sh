@@ -69,6 +69,7 @@ END
     [ "$file" != etc/weave/weave.conf ] || type="type: config|noreplace, "
     echo "  - {src: $2/$file, dst: /$file, ${type}file_info: {mode: 0$mode, owner: root, group: root}}"
   done
+  (cd "$2" && find . -type l -printf '  - {src: %l, dst: /%P, type: symlink}\n' | sort)
 }
 
 export RUNNABLE=$tmp/weave-$host # prints the manual page and the completions for all architectures
@@ -103,7 +104,7 @@ for arch in "${arches[@]}"; do
   "$tmp/ociimage" -arch "$arch" -version "$version" -notices "$stage/copyright" -level $level -o "$out/$name.oci.tar" "$tmp/weave-$arch"
   {
     echo "weave $version for $arch: files"
-    (cd "$tree" && find . -type f -printf '%M %9s /%P\n' | sort -k 3)
+    (cd "$tree" && find . ! -type d -printf '%M %9s /%P\n' | sort -k 3)
     echo
     echo "weave $version for $arch: modules in the program"
     "$GO" version -m "$tmp/weave-$arch" | awk '$1 == "dep" || $1 == "=>" { print $2, $3, $4 }'

@@ -33,8 +33,13 @@ if [ $action = start ]; then
     exit 0
   fi
   case $removed in
+    *marked*) # the unit continues that launch
+      : >/var/lib/weave/weave.boot
+      removed="$removed unit"
+      [ -d /run/systemd/system ] || echo "weave is stopped now: weave launch --resume" >&2
+      ;;
     *by-hand*)
-      echo "weave was launched by hand and is stopped now: launch it again" >&2
+      echo "weave was launched by hand and is stopped now: weave launch --resume" >&2
       exit 0
       ;;
   esac
@@ -42,7 +47,18 @@ fi
 
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload || true
+
+# deb-systemd-invoke starts only enabled units, so policy-rc.d is asked directly for the others.
+allowed() { [ ! -x /usr/sbin/policy-rc.d ] || /usr/sbin/policy-rc.d "$1" restart; }
+if systemctl is-active --quiet docker.service && allowed weave-docker; then
+  systemctl restart weave-docker.service || true
+fi
 case $action,$removed in
-  start,*unit*) systemctl is-enabled --quiet weave.service || invoke=systemctl ;; # deb-systemd-invoke starts only enabled units
+  start,*unit*) systemctl is-enabled --quiet weave.service || invoke=systemctl ;;
+  try-restart,*) # the unit takes over from a daemon that 'weave launch' started
+    if "$weave" systemd after-upgrade && allowed weave; then
+      invoke=systemctl action=restart
+    fi
+    ;;
 esac
 "$invoke" $action weave.service || echo "weave does not start any more: see journalctl -u weave" >&2

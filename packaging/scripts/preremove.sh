@@ -35,7 +35,9 @@ if [ -d /run/systemd/system ]; then
 fi
 if ! unit_runs; then # else policy-rc.d has forbidden the stop
   [ ! -d /run/systemd/system ] || systemctl kill --signal=KILL weave.service 2>/dev/null || true # the helpers that the unit leaves
+  [ -z "$launched" ] || [ ! -e /var/lib/weave/weave.boot ] || removed marked
   "$weave" stop 2>/dev/null || true
+  [ ! -d /run/systemd/system ] || systemctl stop weave-docker.service 2>/dev/null || true
   [ -z "$launched" ] || removed "$launched"
 fi
 
