@@ -79,6 +79,7 @@ func (inv *invocation) ensureStopped(ctx context.Context) (bool, error) {
 		for _, pid := range pids {
 			if pid > 1 {
 				_ = syscall.Kill(pid, step.signal)
+				_ = syscall.Kill(pid, syscall.SIGCONT) // a stopped process handles no signal
 			}
 		}
 		if inv.waitGone(ctx, step.grace) {
