@@ -58,27 +58,36 @@ func (inv *invocation) standIn(opts options) error {
 // driverTimeout is how long Docker's start waits for a daemon that is starting too.
 const driverTimeout = 3 * time.Second
 
-// front is the process of dockerUnit. Docker starts when it reports readiness. It ends when a reset has removed the networks from Docker.
-func (inv *invocation) front(c *cli.Context) error {
+// front is the process of dockerUnit. It follows the daemon's note of its sockets, and ends when a reset has removed that.
+func (inv *invocation) front(c *cli.Context) (err error) {
 	ctx, stop := untilSignal(c.Context)
 	defer stop()
 	log := newLogger(inv.stderr, "info")
 	manager, _ := findServiceManager(log)
 	path := config.Paths{State: inv.dirs.state}.DockerNote()
-	note, _ := inv.dockerNote(path)
-	return node.Front(ctx, note.Plugin, log, func(ctx context.Context, hasDriver func() bool) {
-		limited, cancel := context.WithTimeout(ctx, driverTimeout)
-		defer cancel()
-		if job, _ := systemctl(limited, "show", "--property=Job", "--value", daemonUnit); strings.TrimSpace(job) != "" {
-			pollUntil(limited, pollInterval, hasDriver)
-		}
-		if manager != nil {
-			_, _ = io.WriteString(manager, notifyReady) // an error means that the manager is gone
-		}
-		resident.GiveBack()
-		pollUntil(ctx, noteInterval, func() bool { return !exists(path) })
-	})
+	for err == nil && ctx.Err() == nil && exists(path) {
+		text := textOf(path)
+		note, _ := inv.dockerNote(path)
+		err = node.Front(ctx, note.Plugin, log, func(ctx context.Context, hasDriver func() bool) {
+			awaitDriver(ctx, hasDriver)
+			if manager != nil { // Docker starts now
+				_, _ = io.WriteString(manager, notifyReady) // an error means that the manager is gone
+			}
+			resident.GiveBack()
+			pollUntil(ctx, noteInterval, func() bool { return textOf(path) != text })
+		})
+	}
+	return err
 }
 
-// noteInterval is how often front checks whether there has been a reset.
+// awaitDriver waits up to driverTimeout for the daemon, if systemd is starting it.
+func awaitDriver(ctx context.Context, hasDriver func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
+	defer cancel()
+	if job, _ := systemctl(ctx, "show", "--property=Job", "--value", daemonUnit); strings.TrimSpace(job) != "" {
+		pollUntil(ctx, pollInterval, hasDriver)
+	}
+}
+
+// noteInterval is how often front reads the note.
 const noteInterval = 2 * time.Second

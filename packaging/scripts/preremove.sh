@@ -37,6 +37,9 @@ if ! unit_runs; then # else policy-rc.d has forbidden the stop
   [ ! -d /run/systemd/system ] || systemctl kill --signal=KILL weave.service 2>/dev/null || true # the helpers that the unit leaves
   [ -z "$launched" ] || [ ! -e /var/lib/weave/weave.boot ] || removed marked
   "$weave" stop 2>/dev/null || true
+  if [ -e /var/lib/weave/docker.json ] && [ -n "$(timeout 5 docker network ls --quiet --filter driver=weavemesh 2>/dev/null)" ]; then
+    echo "Docker will wait minutes at each start for the driver of its weave networks: remove them and their containers" >&2
+  fi
   [ ! -d /run/systemd/system ] || systemctl stop weave-docker.service 2>/dev/null || true
   [ -z "$launched" ] || removed "$launched"
 fi
