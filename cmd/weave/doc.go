@@ -5,7 +5,8 @@
 // completion and the checks of a command line all derive from the rows (help.go, complete.go, arguments.go).
 //
 // `weave launch` starts two more processes from the same binary. The supervisor runs in its own session and restarts the daemon when it
-// dies (supervisor.go). The daemon calls node.Run (daemon.go).
+// dies (supervisor.go). The daemon calls node.Run (daemon.go). A launch saves its options for --resume and for the boot (saved.go), at
+// which systemd runs the daemon without a supervisor (service.go).
 //
 // The daemon's decisions do not belong here. This package calls its API (internal/api) or starts it (internal/node).
 package main

@@ -85,7 +85,7 @@ func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 
 func (inv *invocation) whyNoProxy(err error) string {
 	if errors.Is(err, api.ErrNotRunning) {
-		return inv.absence() + "\nRun this command again when weave runs ('weave launch')."
+		return inv.absence() + "\nRun this command again when weave runs ('weave launch --resume')."
 	}
 	if e, ok := errors.AsType[*api.StatusError](err); ok && !e.NoRoute {
 		return e.Text

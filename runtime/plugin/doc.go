@@ -13,7 +13,8 @@
 //	Leave ─► DeleteEndpoint ─► ReleaseAddress
 //
 // dockerd holds locks during a call. It retries a dead socket for half a minute, and waits for an answer without limit. A socket therefore
-// lives no longer than its Server, and every request is answered within a timeout, if necessary with an error.
+// lives no longer than its Server, and every request is answered within a timeout, if necessary with an error. StandIn answers
+// after the driver has stopped. A Front also covers a driver that has crashed or is stalled.
 //
 // A Server calls its Driver's methods concurrently. It starts goroutines only inside Run.
 package plugin

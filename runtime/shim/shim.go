@@ -52,11 +52,11 @@ func run(args, environ []string, stderr io.Writer, timeout time.Duration) int {
 	case ready:
 	case required:
 		fmt.Fprintf(stderr, "weave: waited %v for weave to attach this container to its network. Is weave running on this host?\n"+
-			"See 'weave status' and its log there; 'weave launch' starts it. %s=10m waits longer.\n", limit, EnvTimeout)
+			"See 'weave status' and its log there; 'weave launch --resume' starts it. %s=10m waits longer.\n", limit, EnvTimeout)
 		return codeFailed
 	default:
 		fmt.Fprintf(stderr, "weave: waited %v for weave to attach this container to its network; %s starts without it.\n"+
-			"'weave launch' on this host attaches it.\n", limit, args[1])
+			"'weave launch --resume' on this host attaches it.\n", limit, args[1])
 	}
 	code, err := execute(args[1:], slices.DeleteFunc(slices.Clone(environ), isExecMark))
 	fmt.Fprintf(stderr, "exec: %q: %v\n", args[1], err) // Docker's wording

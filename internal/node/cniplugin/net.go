@@ -227,7 +227,7 @@ func cniError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, api.ErrNotRunning):
-		return cni.Errorf(cni.CodeLater, "weave is not running on this host: start it with 'weave launch'")
+		return cni.Errorf(cni.CodeLater, "weave is not running on this host: start it with 'weave launch --resume'")
 	case refused && status.Code == http.StatusServiceUnavailable:
 		return cni.Errorf(cni.CodeLater, "%s", status.Text)
 	case refused && status.Code == http.StatusNotFound:
