@@ -9,6 +9,7 @@
 # Each step is followed by the same checks, in holds.
 : "${tmp:?}" "${arch:?}" "${version:?}" "${install_new:?}" "${import_images:?}"
 previous=$(sed -n 's/^\tpreviousRelease *= "\(.*\)".*$/\1/p' netns-tests/release_test.go)
+range=10.40.0.0/16 # not the default, so that a lost option shows
 
 # story_files writes the project and the policy. Both servers also listen on port 9000, which the policy denies.
 story_files() { # driver
@@ -64,7 +65,7 @@ engine=  # docker or podman
 servers= # the hosts whose replicas must answer
 sick=    # a host of which status may complain
 older=   # the hosts that run the previous release
-port9000=
+port9000= # open, or denied by the policy
 
 connect_laptop() { # The laptop is a network namespace on the switch, with wg-quick and busybox.
   local dir=$tmp/laptop
@@ -205,15 +206,15 @@ downgrade() { # host, options of launch
 upgrade() { # host
   shell "$1" "$install_new"
   [ "$as" = shell ] || anna "$1" 'weave stop; weave launch --resume'
-  has_version await "$as" "$1" 'weave version'
-  says "$kept" "$as" "$1" 'weave status'
+  await has_version "$as" "$1" 'weave version'
+  says "Range: $range" "$as" "$1" 'weave status'
 }
 
-signal_daemon() { # signal: signals all of weave's processes on host3 but those that serve others while the daemon is away
+signal_daemon() { # signal: signals the daemon on host3, and its supervisor if it has one
   on host3 pkill "-$1" -f '^[^ ]*weave launch'
 }
 
-# stall stops host3's daemon for longer than its peers wait for it. Requests to its containers on the kernel path must not notice.
+# stall suspends host3's daemon for longer than its peers wait for it. Requests to its containers on the kernel path must not notice.
 stall() {
   signal_daemon STOP
   [ "$as" = anna ] || $as host1 "$engine exec shop-office-1 sh -ec 'for n in \$(seq 100); do
@@ -225,10 +226,10 @@ story() { # shell or anna
   as=$1 servers="host2 host3" sick='' older='' port9000=open
   if [ "$as" = shell ]; then
     # The kernel path then works also on a kernel without IPsec and WireGuard.
-    engine=docker options="--trusted-subnets 10.99.0.0/24" kept="TrustedSubnets: 10.99.0.0/24"
+    engine=docker options="--ipalloc-range $range --trusted-subnets 10.99.0.0/24"
     story_files weavemesh
   else
-    engine=podman options="--runtime=podman --conn-limit 50" kept="Encryption: enabled"
+    engine=podman options="--ipalloc-range $range --runtime=podman"
     story_files weave
   fi
   rm -rf "$tmp/laptop" "$tmp"/*.interfaces
