@@ -2,7 +2,6 @@ package peer
 
 import (
 	"fmt"
-	"io"
 	"net/netip"
 	"slices"
 	"time"
@@ -18,7 +17,11 @@ func (f *FastPaths) update(in FastPeer) {
 		f.peers[in.Name] = p
 	}
 	if p.Incarnation != in.Incarnation || !p.gone.IsZero() {
-		p.missed, p.fails, p.retry, p.failed = -fastGrace, 0, time.Time{}, ""
+		p.missed, p.denials, p.fails, p.retry, p.failed = -fastGrace, 0, 0, time.Time{}, ""
+		p.removed = false
+	}
+	if len(in.Hosts) == 0 {
+		in.Hosts = p.Hosts
 	}
 	p.FastPeer, p.gone = in, time.Time{}
 	if in.Connected && (p.tie == nil || !p.tie.equal(in.Tie)) {
@@ -55,10 +58,11 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 	open := false
 	for _, n := range sortedNames(f.peers) {
 		p := f.peers[n]
-		if away := !p.gone.IsZero() || p.Pending; away && sealed && !p.Trusted && !p.encrypted {
+		if p.away() && sealed && !p.Trusted && !p.encrypted {
 			f.leave(now, p, "encrypted")
 		}
 		f.updateBarred(now, p)
+		f.listen(now, p, passed)
 		f.advance(now, p, passed)
 		open = open || p.state != wire.FastOff
 	}
@@ -66,16 +70,10 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 		return
 	}
 	f.heartbeatAt = now.Add(fastHeartbeat)
-	f.nonces = slices.DeleteFunc(f.nonces, func(s fastSent) bool { return now.Sub(s.at) > fastFresh })
 	if !open {
 		return
 	}
-	var nonce wire.FastNonce
-	if _, err := io.ReadFull(f.rand, nonce[:]); err != nil {
-		panic(fmt.Sprintf("peer: no randomness for heartbeats: %v", err))
-	}
-	f.nonces = append(f.nonces, fastSent{nonce, now})
-	f.eff.Heartbeat = &nonce
+	f.eff.Heartbeat = new(f.nonces.at(now))
 	for _, n := range sortedNames(f.peers) {
 		if p := f.peers[n]; p.state != wire.FastOff {
 			f.report(now, p)
@@ -108,8 +106,32 @@ func (f *FastPaths) updateBarred(now time.Time, p *fastPeer) {
 	p.barred = barred
 }
 
+// away reports whether nothing shows that a peer could be reached through user space.
+func (p *fastPeer) away() bool {
+	return !p.gone.IsZero() || p.Pending || p.Distant && !p.acked.After(p.unlinked) && p.unheard < fastLives
+}
+
 // excluded reports whether a peer is barred and has no connection.
 func (p *fastPeer) excluded() bool { return p.barred != "" && (!p.Connected || !p.gone.IsZero()) }
+
+// welcome reports whether a peer accepted one of this host's passwords when it was last connected.
+func (f *FastPaths) welcome(p *fastPeer) bool {
+	return p.tie != nil && inCommon(f.secrets, p.tie.Secrets)
+}
+
+// listen measures how long a peer's host has given no sign of life, and asks for one. A connection is one, because it ends if the other
+// kernel stops acknowledging.
+func (f *FastPaths) listen(now time.Time, p *fastPeer, passed time.Duration) {
+	if p.Connected && p.gone.IsZero() {
+		p.unheard = 0
+		return
+	}
+	p.unheard += passed
+	if p.state == wire.FastOn && p.unheard >= fastKnock && now.Sub(p.knocked) >= fastKnock && len(p.Hosts) > 0 {
+		p.knocked = now
+		f.eff.Knocks = append(f.eff.Knocks, FastKnock{p.Name, p.at, p.Hosts})
+	}
+}
 
 // stop removes the peers that may use the kernel path only while they are connected.
 func (f *FastPaths) stop(now time.Time) {
@@ -124,15 +146,14 @@ func (f *FastPaths) stop(now time.Time) {
 // advance updates the state of a peer after some time has passed.
 func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 	switch {
-	case !p.gone.IsZero() && (p.state != wire.FastOn || now.Sub(p.gone) > fastAway):
+	case !p.gone.IsZero() && (p.state != wire.FastOn || p.unheard > fastAway || p.removed):
 		f.leave(now, p, "it is not part of the network any more")
 		delete(f.peers, p.Name)
 		return
 	case p.excluded():
 		f.leave(now, p, p.barred)
 		return
-	case !p.gone.IsZero() || p.Pending:
-		p.alive = false
+	case p.away():
 		if p.state == wire.FastProbing {
 			f.leave(now, p, "")
 		}
@@ -171,26 +192,27 @@ func (p *fastPeer) unreached(now time.Time) string {
 	return fmt.Sprintf("no full-size VXLAN packets pass between here and %s", p.at)
 }
 
-// watch leaves a path that is no longer proven. Time without proof counts only while the peer's daemon is running.
+// doubted reports whether the proof of a path has recently become overdue.
+func (p *fastPeer) doubted() bool {
+	return p.state == wire.FastOn && !p.away() && p.missed > fastProven && p.missed < fastDoubt
+}
+
+// broken reports whether our heartbeats are known to get lost while user space works.
+func (p *fastPeer) broken() bool { return p.missed > fastLost && p.denials >= fastDenials }
+
+// watch leaves a path that is broken or no longer fits the peer.
 func (f *FastPaths) watch(now time.Time, p *fastPeer, passed time.Duration) {
-	switch alive := p.Connected || now.Sub(p.Heard) < fastSilence; {
+	switch p.missed += passed; {
 	case p.Encrypt != p.encrypted:
 		f.fail(now, p, "it has to be protected otherwise")
-		return
 	case p.at != p.At && !slices.Contains(p.Froms, p.at):
 		f.fail(now, p, "its address has changed")
-		return
-	case alive && !p.alive:
-		p.alive, p.missed = true, min(p.missed, -fastGrace)
-	case alive:
-		p.missed += passed
-	default:
-		p.alive = false
-	}
-	if p.missed > fastLost {
-		f.fail(now, p, "VXLAN packets stopped passing")
+	case p.broken():
+		f.fail(now, p, textBroken)
 	}
 }
+
+const textBroken = "VXLAN packets stopped passing"
 
 func (f *FastPaths) open(now time.Time, p *fastPeer) {
 	if f.taken(p, p.At) || slices.ContainsFunc(p.Froms, func(a netip.Addr) bool { return f.taken(p, a) }) {
@@ -236,19 +258,22 @@ func (f *FastPaths) leave(now time.Time, p *fastPeer, why string) {
 }
 
 func (f *FastPaths) enter(now time.Time, p *fastPeer) {
-	p.state, p.since, p.missed, p.alive, p.failed = wire.FastOn, now, 0, true, ""
+	p.state, p.since, p.missed, p.denials, p.failed = wire.FastOn, now, 0, 0, ""
 	f.eff.Moves = append(f.eff.Moves, FastMove{Name: p.Name, On: true, At: p.at, Froms: p.froms})
 	f.eff.Changed = true
 	f.report(now, p)
 }
 
 // reported handles a peer's report. A report that echoes one of our fresh nonces is no older than that nonce. It proves the outbound
-// direction, and its statement about the inbound direction is current.
-func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport) {
-	i := slices.IndexFunc(f.nonces, func(s fastSent) bool { return s.nonce == r.Nonce && now.Sub(s.at) <= fastFresh })
-	proven := i >= 0 && r.Proven
-	if i >= 0 && f.nonces[i].at.After(p.acked) {
-		p.acked = f.nonces[i].at
+// direction, and its statement about the inbound direction is current. To keep a path, any nonce will do that is newer than the last.
+func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roundTrip time.Time) {
+	sent := f.nonces.sent(r.Nonce)
+	proven := r.Proven && now.Sub(sent) <= fastFresh
+	switch {
+	case sent.After(p.acked):
+		p.acked, p.missed, p.denials, p.unheard = sent, min(p.missed, now.Sub(sent)), 0, 0
+	case roundTrip.Sub(p.acked) > 2*fastHeartbeat && !p.denied.Equal(f.heartbeatAt):
+		p.denials, p.denied = p.denials+1, f.heartbeatAt
 	}
 	switch {
 	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && !p.excluded() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
@@ -257,8 +282,8 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport) {
 		f.report(now, p)
 	case p.state == wire.FastOn && r.State == wire.FastOff:
 		f.fail(now, p, "the other end has left the path")
-	case p.state == wire.FastOn && proven:
-		p.missed = min(p.missed, now.Sub(p.acked))
+	case p.state == wire.FastOn && p.broken():
+		f.fail(now, p, textBroken)
 	case p.state == wire.FastProbing && proven:
 		if p.proofs++; p.proofs >= fastProofs {
 			f.enter(now, p)
@@ -268,7 +293,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport) {
 
 func (f *FastPaths) report(now time.Time, p *fastPeer) {
 	r := wire.FastReport{State: p.state, Proven: !p.acked.IsZero() && now.Sub(p.acked) < fastProven}
-	if p.state != wire.FastOff && now.Sub(p.received) < fastFresh {
+	if p.state != wire.FastOff { // however old: this daemon may have stalled since it read the heartbeat
 		r.Nonce = p.nonce
 	}
 	f.eff.Reports = append(f.eff.Reports, FastSend{To: p.Name, Report: r})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"net/netip"
 	"slices"
 	"time"
@@ -21,45 +22,47 @@ const (
 	fastLost      = 2250 * time.Millisecond
 	fastProven    = 1250 * time.Millisecond // how long after an acknowledged heartbeat we report that ours arrive
 	fastGrace     = 3 * time.Second         // added to fastLost for a peer that has just returned
-	fastSilence   = time.Second             // a session silent for this long no longer shows that the peer's daemon runs
-	fastAway      = 10 * time.Minute
-	fastUnlinked  = 5 * time.Second // without discovery: how long a peer reachable through others has to reconnect
-	fastRetry     = 2 * time.Second // doubled with each failure, up to fastRetryMax
-	fastRetryMax  = time.Minute
+	fastDoubt     = 6 * time.Second         // how long without proof user space is asked to show that it works
+	fastDenials   = 2                       // reports without news of our heartbeats that show a path to be broken
+	fastKnock     = 2 * time.Second         // between two FastKnocks of a peer
+	fastLives     = 10 * time.Second        // how long a sign of life shows that a peer's host runs
+	fastAway      = 10 * time.Minute        // how long a peer stays on without a sign of life
+	fastUnlinked  = 5 * time.Second         // without discovery: how long a peer reachable through others has to reconnect
+	fastRetry     = 2 * time.Second         // doubled with each failure, up to fastRetryMax
+	fastRetryMax  = 20 * time.Second
 	fastStable    = time.Minute // after this long on the path, the back-off restarts at fastRetry
 )
 
 // FastPaths decides which peers are on the kernel path, where the kernels exchange frames over VXLAN. Each end decides for the frames that
 // it sends. A driver that performs the effects in order never sends a broadcast frame to a peer twice.
 //
-//	        may be used       heartbeats arrive both ways            nothing proven for fastLost, or may not be used,
+//	        may be used       heartbeats arrive both ways            shown to be broken, or may not be used,
 //	off ───────────────► probing ─────────────────────► on      or the other end has left
 //	 ▲  after a back-off   │  fastTrial over             │
 //	 └─────────────────────┴────────────────────────────┘
 //
-// A heartbeat is a full-size frame with a new random nonce, sent over VXLAN to all peers that are probing or on. The receiver reports the
+// A heartbeat is a full-size frame with an unpredictable nonce, sent over VXLAN to all peers that are probing or on. The receiver reports the
 // nonce over the authenticated session; only this proves that the heartbeat arrived. The report also says whether the reporter's own
 // heartbeats arrive, so both ends know the state of both directions.
 //
-// The kernel keeps forwarding when a daemon dies. A peer that is silent on both its session and its control connection therefore stays on,
-// as no other path to it would work. The peers that are on are saved, and the next daemon adopts them. Both rules apply only to peers that
-// the Scope expects back; other peers are on only while they are connected.
+// The kernel keeps forwarding while a daemon is dead, stalled or slow, and user space does not. Silence and delay therefore never end a
+// path. It counts as broken only if user space has made a round trip since the missing heartbeats were sent, and the peer's later reports
+// still have no news of them. Each end judges its own direction. Time counts only while this daemon runs.
+//
+// A peer without a connection stays on while its kernel answers (FastKnock), and for fastAway after that. The peers that are on are saved,
+// and the next daemon adopts them. Both rules apply only to peers that the Scope expects back; other peers are on only while they are
+// connected.
 //
 // FastPaths is pure and not safe for concurrent use.
 type FastPaths struct {
-	rand        io.Reader
 	peers       map[Name]*fastPeer
-	nonces      []fastSent // of the recent heartbeats, oldest first
+	nonces      fastNonces
 	ticked      time.Time
 	heartbeatAt time.Time
 	eff         FastEffects
 	saved       []byte
 	scope       Scope
-}
-
-type fastSent struct {
-	nonce wire.FastNonce
-	at    time.Time
+	secrets     []SecretID
 }
 
 // fastPeer is the state of one peer. While it is probing or on, at is fixed and froms only grows.
@@ -82,11 +85,15 @@ type fastPeer struct {
 	unlinked time.Time   // since when the peer has no connection; zero if it has one or is gone
 
 	// The following fields track the heartbeats to and from the peer.
-	acked    time.Time      // send time of our latest heartbeat that is known to have arrived
-	proofs   int            // received in the current state
-	carried  time.Time      // when one of the peer's heartbeats last carried a report
-	missed   time.Duration  // time without proof while the peer's daemon was running
-	alive    bool           // the peer's daemon is running
+	acked    time.Time     // send time of our latest heartbeat that is known to have arrived
+	proofs   int           // received in the current state
+	carried  time.Time     // when one of the peer's heartbeats last carried a report
+	missed   time.Duration // time without proof
+	denials  int           // reports since acked that deny our heartbeats, at most one for each heartbeat
+	denied   time.Time     // FastPaths.heartbeatAt at the latest of them
+	unheard  time.Duration // time without a sign of life from the peer's host
+	knocked  time.Time
+	removed  bool           // see FastRemoved
 	nonce    wire.FastNonce // of the peer's latest heartbeat
 	received time.Time      // when that heartbeat arrived
 }
@@ -109,8 +116,9 @@ type (
 	}
 	// FastTick advances time. Send it at the interval that Pace returns.
 	FastTick struct {
-		Sealed bool // clear text may go to trusted peers only
-		Scope  Scope
+		Sealed  bool // clear text may go to trusted peers only
+		Scope   Scope
+		Secrets []SecretID // as in FastAdopt
 	}
 	// FastStop is the last input before the daemon stops. Only peers that the next daemon may adopt stay on.
 	FastStop struct{ Scope Scope }
@@ -122,14 +130,17 @@ type (
 		Froms       []netip.Addr // the possible source addresses of its datagrams
 		Why         string       // why the path must not be used; "" if it may
 		Pending     bool         // At and Why are not known yet
+		Distant     bool         // Why is only that the connection has ended, as it also does if the peer's daemon stalls
 		Trusted     bool         // clear text may go to it although there is a password
 		Encrypt     bool         // the path must be encrypted, see FastEncryption
 		Connected   bool         // there is a control connection
 		Tie         ConnOrigin   // of that connection
-		Heard       time.Time    // when the last message of its session arrived
+		Hosts       []netip.Addr // for FastKnock
 	}
 	// FastGone reports that the driver no longer knows a peer.
 	FastGone struct{ Name Name }
+	// FastRemoved reports that a peer has given up its addresses, or was deprived of them. It loses the path when it is gone.
+	FastRemoved struct{ Name Name }
 	// FastHeartbeat is a received heartbeat. The name in it is not authenticated.
 	FastHeartbeat struct{ Heartbeat wire.FastHeartbeat }
 	// FastReported is an authenticated report from a peer.
@@ -137,7 +148,11 @@ type (
 		Name    Name
 		Report  wire.FastReport
 		Carried bool // it arrived inside a heartbeat
+		// RoundTrip is the send time of the latest heartbeat in user space that the peer has answered.
+		RoundTrip time.Time
 	}
+	// FastAnswered reports that a peer's kernel has answered a FastKnock. It is not authenticated.
+	FastAnswered struct{ Name Name }
 )
 
 func (FastAdopt) fastInput()     {}
@@ -147,6 +162,8 @@ func (FastPeer) fastInput()      {}
 func (FastGone) fastInput()      {}
 func (FastHeartbeat) fastInput() {}
 func (FastReported) fastInput()  {}
+func (FastAnswered) fastInput()  {}
+func (FastRemoved) fastInput()   {}
 
 // FastEffects are the actions that the driver performs after a step, in field order.
 type FastEffects struct {
@@ -158,7 +175,15 @@ type FastEffects struct {
 	Moves      []FastMove
 	Lower      []FastEncryption
 	Heartbeat  *wire.FastNonce // to be sent now; nil: none
+	Knocks     []FastKnock
 	Reports    []FastSend
+}
+
+// FastKnock asks a peer's kernel for a sign of life over the kernel path.
+type FastKnock struct {
+	Name  Name
+	At    netip.Addr
+	Hosts []netip.Addr // the IPv4 addresses that the peer may have itself
 }
 
 // FastEncryption describes the encryption of the kernel path to a peer. It is set up before any frame is sent or accepted, and removed
@@ -188,7 +213,7 @@ type FastSend struct {
 
 // NewFastPaths returns a FastPaths without peers. It reads nonces from random, which must not fail.
 func NewFastPaths(random io.Reader) *FastPaths {
-	return &FastPaths{rand: random, peers: map[Name]*fastPeer{}}
+	return &FastPaths{nonces: fastNonces{rand: random}, peers: map[Name]*fastPeer{}}
 }
 
 // Step handles one input and returns the effects.
@@ -198,7 +223,7 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 	case FastAdopt:
 		f.adopt(now, in)
 	case FastTick:
-		f.scope = in.Scope
+		f.scope, f.secrets = in.Scope, in.Secrets
 		f.tick(now, in.Sealed)
 	case FastStop:
 		f.scope = in.Scope
@@ -209,6 +234,10 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 		if p := f.peers[in.Name]; p != nil && p.gone.IsZero() {
 			p.gone = now
 		}
+	case FastRemoved:
+		if p := f.peers[in.Name]; p != nil {
+			p.removed = true
+		}
 	case FastHeartbeat:
 		if p := f.peers[in.Heartbeat.Name]; p != nil && p.state != wire.FastOff {
 			p.nonce, p.received = in.Heartbeat.Nonce, now
@@ -218,7 +247,11 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 			if in.Carried {
 				p.carried = now
 			}
-			f.reported(now, p, in.Report)
+			f.reported(now, p, in.Report, in.RoundTrip)
+		}
+	case FastAnswered:
+		if p := f.peers[in.Name]; p != nil && f.welcome(p) {
+			p.unheard = 0
 		}
 	}
 	if f.eff.Changed {
@@ -236,12 +269,12 @@ func (f *FastPaths) Deadline() time.Time {
 }
 
 // Pace returns the time until the next FastTick is due.
-func (f *FastPaths) Pace(now time.Time) time.Duration {
+func (f *FastPaths) Pace(time.Time) time.Duration {
 	pace := PaceIdle
 	for _, p := range f.peers {
 		switch {
 		case p.state == wire.FastOff:
-		case p.state == wire.FastProbing, p.alive && now.Sub(p.acked) > fastProven:
+		case p.state == wire.FastProbing, p.doubted():
 			return PaceBusy
 		default:
 			pace = PaceWaiting // the heartbeat interval
@@ -266,6 +299,40 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 		return p.state, p.failed
 	}
 	return p.state, "it is being tried"
+}
+
+// Carried holds the peers that are on the kernel path. The value tells whether the peer's host is known to run.
+type Carried map[Name]bool
+
+// All returns the set of the peers. It is never nil.
+func (c Carried) All() map[Name]bool {
+	all := make(map[Name]bool, len(c))
+	for n := range c {
+		all[n] = true
+	}
+	return all
+}
+
+// FastStanding describes a peer that is probing or on.
+type FastStanding struct {
+	Name    Name
+	At      netip.Addr
+	On      bool
+	Acked   time.Time // send time of the latest heartbeat that its daemon has acknowledged
+	Doubted bool      // proof is overdue, and a round trip in user space would help to judge the path
+	Lives   bool      // its host has recently given a sign of life
+	Welcome bool      // it accepted one of this host's passwords when it was last connected
+}
+
+// Open iterates over the peers that are probing or on, in no particular order.
+func (f *FastPaths) Open() iter.Seq[FastStanding] {
+	return func(yield func(FastStanding) bool) {
+		for _, p := range f.peers {
+			if p.state != wire.FastOff && !yield(FastStanding{p.Name, p.at, p.state == wire.FastOn, p.acked, p.doubted(), p.unheard < fastLives, f.welcome(p)}) {
+				return
+			}
+		}
+	}
 }
 
 // Encrypts reports whether a peer that is probing or on needs encryption to the address.
@@ -300,7 +367,7 @@ func (f *FastPaths) list() {
 		}
 		f.eff.Heartbeats = append(f.eff.Heartbeats, p.at)
 		if p.state == wire.FastOn && p.barred == "" {
-			saved = append(saved, fastSaved{Name: p.Name, At: p.at, Froms: p.froms, Tie: p.tie})
+			saved = append(saved, fastSaved{Name: p.Name, At: p.at, Froms: p.froms, Tie: p.tie, Hosts: p.Hosts})
 		}
 	}
 	text, err := json.Marshal(saved)
@@ -317,7 +384,8 @@ type fastSaved struct {
 	Name  Name
 	At    netip.Addr
 	Froms []netip.Addr
-	Tie   *ConnOrigin `json:",omitempty"` // earlier releases saved none
+	Tie   *ConnOrigin  `json:",omitempty"` // earlier releases saved none
+	Hosts []netip.Addr `json:",omitempty"`
 }
 
 // refuses returns why the path to a saved peer must not be adopted, or "" if it may.
@@ -350,7 +418,7 @@ func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 			continue
 		}
 		f.peers[s.Name] = &fastPeer{
-			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
+			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed, Hosts: s.Hosts}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
 			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie,
 		}
 	}
@@ -371,7 +439,7 @@ func (f *FastPaths) Check() error {
 			continue
 		case !p.at.IsValid():
 			return fmt.Errorf("fast paths: %s is in state %d at no address", n, p.state)
-		case p.missed > fastLost && p.state == wire.FastOn:
+		case p.broken() && p.state == wire.FastOn:
 			return fmt.Errorf("fast paths: %s is on, and missed for %v", n, p.missed)
 		}
 		if other, taken := held[p.at]; taken {

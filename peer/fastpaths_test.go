@@ -30,7 +30,11 @@ type fastEnd struct {
 	heartbeats  []netip.Addr
 	flooded     []netip.Addr
 	moves       []FastMove
-	received    time.Time
+	stalled     bool        // the daemon exists, but takes no step
+	queued      []FastInput // arrived during a stall
+	roundTrip   time.Time
+	distant     bool
+	secrets     []SecretID
 }
 
 // fastWorld is two ends with the links for their VXLAN traffic and their session.
@@ -103,14 +107,30 @@ func (w *fastWorld) step(i int, in FastInput) {
 		w.t.Fatalf("in use without its shield: %v %v %v", e.allow, e.heartbeats, e.flooded)
 	}
 	if eff.Heartbeat != nil && w.vxlan[i] && slices.Contains(e.heartbeats, o.addr) && slices.Contains(o.allow, e.addr) && o.up {
-		w.step(1-i, FastHeartbeat{Heartbeat: wire.FastHeartbeat{Name: e.name, Nonce: *eff.Heartbeat}})
+		w.deliver(1-i, FastHeartbeat{Heartbeat: wire.FastHeartbeat{Name: e.name, Nonce: *eff.Heartbeat}})
+	}
+	if len(eff.Knocks) > 0 && w.vxlan[0] && w.vxlan[1] && slices.Contains(o.allow, e.addr) {
+		w.step(i, FastAnswered{Name: o.name})
 	}
 	for _, s := range eff.Reports {
 		if s.To == o.name && w.session && o.up {
-			o.received = w.now
-			w.step(1-i, FastReported{Name: e.name, Report: s.Report})
+			w.deliver(1-i, FastReported{Name: e.name, Report: s.Report})
 		}
 	}
+}
+
+// deliver passes an end what the other has sent, or queues it during a stall.
+func (w *fastWorld) deliver(i int, in FastInput) {
+	e := w.ends[i]
+	if e.stalled {
+		e.queued = append(e.queued, in)
+		return
+	}
+	if r, ok := in.(FastReported); ok {
+		r.RoundTrip = e.roundTrip
+		in = r
+	}
+	w.step(i, in)
 }
 
 // run advances time in ticks of 250 ms, stepping the ends in turn.
@@ -120,19 +140,24 @@ func (w *fastWorld) run(d time.Duration) {
 		for i, e := range w.ends {
 			o := w.ends[1-i]
 			w.now = w.now.Add(half)
-			if !e.up {
+			if !e.up || e.stalled {
 				continue
 			}
-			if w.session && o.up { // heartbeats
-				e.received = w.now
+			if w.session && o.up && !o.stalled {
+				e.roundTrip = w.now
+			}
+			for len(e.queued) > 0 {
+				in := e.queued[0]
+				e.queued = e.queued[1:]
+				w.deliver(i, in)
 			}
 			if !w.gone[i] {
 				w.step(i, FastPeer{
 					Name: o.name, Incarnation: o.incarnation, At: o.addr, Froms: []netip.Addr{o.addr}, Why: e.why, Encrypt: e.encryption,
-					Pending: !o.up, Connected: o.up, Tie: ConnOrigin{Reserved: e.scope.NoDiscovery}, Heard: e.received,
+					Pending: !o.up, Connected: o.up && !e.distant, Distant: e.distant, Tie: ConnOrigin{Reserved: e.scope.NoDiscovery}, Hosts: []netip.Addr{o.addr},
 				})
 			}
-			w.step(i, FastTick{Sealed: e.sealed, Scope: e.scope})
+			w.step(i, FastTick{Sealed: e.sealed, Scope: e.scope, Secrets: e.secrets})
 		}
 	}
 }
@@ -170,7 +195,7 @@ func TestFastPathsUpAndLeft(t *testing.T) {
 			w.run(10 * time.Minute)
 			w.want(false, "blocked for long")
 			w.vxlan = [2]bool{true, true}
-			w.run(fastRetryMax + 10*time.Second)
+			w.run(30 * time.Second)
 			w.want(true, "open again")
 		})
 	}
@@ -221,7 +246,7 @@ func TestFastPathsStrangers(t *testing.T) {
 	}
 	w.run(time.Minute)
 	w.want(true, "started anew")
-	w.ends[1].up = false
+	w.ends[1].up, w.vxlan = false, [2]bool{}
 	w.gone[0] = true
 	w.step(0, FastGone{Name: w.ends[1].name})
 	w.run(fastAway - time.Minute)
@@ -343,12 +368,12 @@ func TestFastPathsLaterAddress(t *testing.T) {
 	w.run(4 * time.Second)
 	w.want(true, "at first")
 	o, more := w.ends[1], netip.MustParseAddr("2001:db8::2")
-	known := FastPeer{Name: o.name, Incarnation: o.incarnation, At: o.addr, Froms: []netip.Addr{more}, Connected: true, Heard: w.now}
+	known := FastPeer{Name: o.name, Incarnation: o.incarnation, At: o.addr, Froms: []netip.Addr{more}, Connected: true}
 	w.step(0, known)
 	if got := w.ends[0].allow; !slices.Contains(got, more) || !slices.Contains(got, o.addr) {
 		t.Errorf("lets in %v", got)
 	}
-	third := FastPeer{Name: Name{9}, Incarnation: 1, At: more, Froms: []netip.Addr{more}, Connected: true, Heard: w.now}
+	third := FastPeer{Name: Name{9}, Incarnation: 1, At: more, Froms: []netip.Addr{more}, Connected: true}
 	w.step(0, third)
 	w.run(time.Second)
 	if s, why := w.ends[0].f.State(third.Name); s != wire.FastOff || why != "another peer is at 2001:db8::2" {

@@ -3,10 +3,12 @@ package node
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/peer"
 	"weave.example/weave/tun"
 )
@@ -95,11 +97,11 @@ func (n *node) meshReport(v *peer.View, nicks map[peer.Name]string) api.Mesh {
 			m.BroadcastRoutes = append(m.BroadcastRoutes, api.BroadcastRoute{Source: p.Name.String(), Via: api.Texts(to)})
 		}
 	}
-	paths := n.sessions.Reports.Read()
+	reports := n.sessions.Reports.Read()
 	linked := map[peer.Name]bool{}
 	for _, c := range v.Connections {
 		out := connReport(c, n.sessions.Sealed())
-		if p, ok := paths[c.Peer]; ok {
+		if p, ok := reports[c.Peer]; ok {
 			linked[c.Peer] = true
 			shown := p.Show(c.Peer, nicks)
 			out.Path = &shown
@@ -107,8 +109,14 @@ func (n *node) meshReport(v *peer.View, nicks map[peer.Name]string) api.Mesh {
 		m.Connections = append(m.Connections, out)
 	}
 	for _, p := range v.Peers {
-		if r, ok := paths[p.Name]; ok && !linked[p.Name] {
+		if r, ok := reports[p.Name]; ok && !linked[p.Name] {
 			m.Paths = append(m.Paths, r.Show(p.Name, nicks))
+		}
+	}
+	carried := n.mesh.Carried()
+	for _, name := range slices.SortedFunc(maps.Keys(carried), peer.Name.Compare) {
+		if carried[name] && v.Peer(name) == nil {
+			m.Paths = append(m.Paths, api.Path{Name: name.String(), Kind: api.PathKernel, Reason: paths.TextSilent})
 		}
 	}
 	return m

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -25,7 +26,7 @@ const (
 	espSettle = 2 * time.Second
 	// espSpent is how long a replaced outbound state is kept. A packet that has already selected the state would be lost without it.
 	espSpent = 2 * time.Second
-	// espAdopt is how long an earlier daemon's states are kept after the first handshake. By then the other end sends with the new keys.
+	// espAdopt is how long the other end's daemon must have run after a handshake. By then it sends with the new keys.
 	espAdopt = 15 * time.Second
 )
 
@@ -92,9 +93,10 @@ func IPsecOf(s IPsec, generations []Generation, now time.Time) IPsec {
 	return s
 }
 
-// Adopting reports whether the states of an earlier daemon or session should stay in the kernel.
-func Adopting(generations []Generation, now time.Time) bool {
-	return len(generations) == 0 || now.Sub(generations[0].Since) < espAdopt
+// Adopting reports whether the states of an earlier daemon or session should stay in the kernel. They stay until both ends have
+// changed to one of the generations. ran is the latest time at which the other end's daemon is known to have run.
+func Adopting(generations []Generation, ran time.Time) bool {
+	return !slices.ContainsFunc(generations, func(g Generation) bool { return g.Confirmed && ran.Sub(g.Since) >= espAdopt })
 }
 
 // ESPFit returns the largest container packet that VXLAN in ESP carries in an IP packet of size bytes.

@@ -313,9 +313,9 @@ func (l *SessionLoop) linkOf(p *peerState) linkState {
 		in.Address, in.Clear = at.Candidate.Addr, p.desired.clear
 		r, _ := p.paths.Report(at.Candidate)
 		in.RTT = r.Least // the minimum is stable on busy hosts, and every reported change causes work on all peers
-		if on, _ := l.Fast.carries(p.Name); on {
-			in.Overlay, in.MTU = OverlayFast, l.Fast.Host.MTU()
-		}
+	}
+	if on, _ := l.Fast.carries(p.Name); on {
+		in.Overlay, in.MTU = OverlayFast, l.Fast.Host.MTU()
 	}
 	return in
 }

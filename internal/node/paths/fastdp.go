@@ -54,6 +54,7 @@ type Fastdp struct {
 	Host   *netlink.Host
 	FastRules
 	Encryption *manager.Manager // nil if there is no kernel path
+	Carried    Carried
 	queue      *fastQueue
 
 	heartbeats []netip.Addr // the addresses that get heartbeats
@@ -66,10 +67,11 @@ type fastMemory struct {
 	learned  map[fastStation]time.Time // when the kernel's entry was last updated; the key has no address
 	moving   map[peer.Name]int         // number of pending moves
 	lowering map[netip.Addr]int        // number of pending jobs that end an address's encryption
+	knocked  time.Time                 // when a peer's kernel was last asked for a sign of life
 }
 
 func newFastMemory() fastMemory {
-	return fastMemory{map[fastStation]time.Time{}, map[peer.Name]int{}, map[netip.Addr]int{}}
+	return fastMemory{learned: map[fastStation]time.Time{}, moving: map[peer.Name]int{}, lowering: map[netip.Addr]int{}}
 }
 
 // FastRules are the operator's settings for the kernel path.
@@ -146,7 +148,10 @@ func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	if len(eff.Raise) > 0 || eff.Changed {
 		f.Encryption.Apply(now)
 	}
-	j := fastJob{save: eff.Save, admit: eff.Changed, then: fastThen{reports: eff.Reports}}
+	j := fastJob{save: eff.Save, admit: eff.Changed, knocks: eff.Knocks, then: fastThen{reports: eff.Reports}}
+	if len(eff.Knocks) > 0 {
+		f.knocked = now
+	}
 	if eff.Heartbeat != nil {
 		j.heartbeat, j.then.reports = f.heartbeat(l, *eff.Heartbeat, eff.Reports)
 	}
@@ -192,6 +197,11 @@ func (f *Fastdp) do(j fastJob) {
 	if j.heartbeat != nil {
 		if err := f.Kernel.Heartbeat(j.heartbeat); err != nil { // if heartbeats keep failing, the peers leave the path
 			f.Log.Debug("heartbeat", "err", err)
+		}
+	}
+	for _, k := range j.knocks {
+		if err := f.Kernel.Knock(k.At, k.Name, k.Hosts); err != nil {
+			f.Log.Debug("cannot ask a peer's kernel for a sign of life", "peer", k.Name, "err", err)
 		}
 	}
 	if j.learn != nil {

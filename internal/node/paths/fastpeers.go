@@ -2,6 +2,7 @@ package paths
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -21,10 +22,14 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 		return
 	}
 	l.fastHear(now)
+	for _, n := range f.Carried.takeRemoved() {
+		f.Core.Step(now, peer.FastRemoved{Name: n})
+	}
 	for _, p := range l.Book.peers {
 		f.perform(l, f.Core.Step(now, l.fastPeer(p)))
 	}
-	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope()}))
+	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope(), Secrets: peer.IDsOf(l.Secrets())}))
+	l.fastHold(now)
 	l.fastEncryption(now)
 	l.fastNews(ctx)
 }
@@ -43,7 +48,7 @@ func (l *SessionLoop) fastNews(ctx context.Context) {
 func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	in := peer.FastPeer{
 		Name: p.Name, Incarnation: p.desired.uid, Trusted: p.desired.clear, Encrypt: l.Sealed() && !p.desired.clear, Connected: p.gone.IsZero() && p.desired.conn != 0,
-		Heard: l.lastHeard(p),
+		Hosts: p.hosts(),
 		Tie:   peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
 	switch {
@@ -54,10 +59,12 @@ func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	case !l.Fast.Auto && p.desired.mtu != 0 && p.desired.mtu < l.Fast.Host.MTU():
 		in.Why = fmt.Sprintf("its containers take packets of %d bytes only", p.desired.mtu)
 	case p.desired.distant:
-		in.Why = "no neighbour, in a network of this size"
+		in.Why, in.Distant = "no neighbour, in a network of this size", true
 	default:
 		l.fastPlace(p, &in)
 	}
+	// Trust is agreed on the control connection. It outlasts the connection, as it does a restart of this daemon.
+	in.Trusted = in.Trusted || !in.Connected && l.Fast.clearAt(l.Fast.Core.At(p.Name), true)
 	return in
 }
 
@@ -198,6 +205,9 @@ func (l *SessionLoop) fastHear(now time.Time) {
 			l.fastReported(l.named(b.Name), report, true, now)
 		}
 	})
+	if now.Sub(l.Fast.knocked) < probeLife {
+		err = errors.Join(err, l.Fast.Kernel.Answers(func(bridge [6]byte) { l.Fast.Core.Step(now, peer.FastAnswered{Name: bridge}) }))
+	}
 	if err != nil {
 		l.Log.Debug("cannot hear heartbeats", "err", err)
 	}
@@ -214,7 +224,7 @@ func (l *SessionLoop) fastReported(p *peerState, plain []byte, carried bool, now
 		l.DP.Counters.Add(datapath.DropShort, 1)
 		return
 	}
-	eff := f.Core.Step(now, peer.FastReported{Name: p.Name, Report: r, Carried: carried})
+	eff := f.Core.Step(now, peer.FastReported{Name: p.Name, Report: r, Carried: carried, RoundTrip: p.roundTrip})
 	f.perform(l, eff)
 	l.tickNow = l.tickNow || eff.Changed
 }

@@ -17,6 +17,7 @@ type fastJob struct {
 	allow, heartbeats []netip.Addr
 	moves             []fastMove
 	heartbeat         []byte // payload to send, or nil
+	knocks            []peer.FastKnock
 	learn             *fastStation
 	then              fastThen
 }
@@ -45,7 +46,7 @@ func (j *fastJob) empty() bool { return j.quick() && j.heartbeat == nil && j.the
 
 // quick reports whether the job has nothing that blocks, as with heartbeats and most reports.
 func (j *fastJob) quick() bool {
-	return j.save == nil && !j.admit && len(j.moves) == 0 && j.learn == nil
+	return j.save == nil && !j.admit && len(j.moves)+len(j.knocks) == 0 && j.learn == nil
 }
 
 func (t *fastThen) empty() bool { return len(t.lower)+len(t.moved)+len(t.reports) == 0 }
@@ -82,7 +83,7 @@ func (q *fastQueue) put(j fastJob) bool {
 		return false
 	}
 	if len(q.jobs) >= staleHeartbeats {
-		j.heartbeat = nil
+		j.heartbeat, j.knocks = nil, nil
 	}
 	q.jobs = append(q.jobs, j)
 	queue.Wake(q.wake)

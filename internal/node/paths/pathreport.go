@@ -20,6 +20,9 @@ const (
 	firstAnswers   = 5 * time.Second // a new peer's silence is not reported for this long
 )
 
+// TextSilent describes a peer that has answered before.
+const TextSilent = "its daemon does not answer"
+
 // PathReports describes the paths to all peers that have a session or are being contacted.
 type PathReports map[peer.Name]pathReport
 
@@ -68,6 +71,9 @@ func (l *SessionLoop) show(now time.Time) {
 		r.suite = cipherWith(&p.desired)
 		l.showFast(p, &r)
 		p.showNarrow(&r)
+		if best, _ := p.paths.Report(p.paths.Best()); !best.Up && !p.roundTrip.IsZero() && now.Sub(l.lastHeard(p)) > firstAnswers {
+			r.why = TextSilent
+		}
 		if _, ok := peer.CommonSecret(*l.secrets.Load(), p.desired.secrets); !ok {
 			r.why = "no password in common"
 		}

@@ -23,6 +23,9 @@ const (
 	// keyGrace is how long the keys of a retired keypair are still accepted. Two simultaneous handshakes retire the previous keypair while
 	// the other end may have neither of the new ones.
 	keyGrace = 10 * time.Second
+	// keyLife is the age from which keys are not passed to the kernel any more, even if a stall has delayed their retirement. The kernel
+	// may have expired them, and would use them again from the first sequence number.
+	keyLife = 4 * time.Minute
 )
 
 // IPsecKernel changes IPsec policies and states. *xfrm.Kernel implements it.
@@ -67,6 +70,7 @@ type encrypted struct {
 	peer  session.PublicKey // zero for an adopted address whose peer is not known yet
 	local netip.Addr
 	left  time.Time // when it left the kernel path; zero while it is on it
+	ran   time.Time // see Hold
 	attempt
 }
 
@@ -253,10 +257,12 @@ func (s *Manager) Forget(r session.Retire, now time.Time) {
 	}
 }
 
-// prune drops the keys that were retired more than keyGrace ago.
+// prune drops the keys that were retired more than keyGrace ago, or are too old.
 func (s *Manager) prune(now time.Time) {
 	for peer, all := range s.keys {
-		spent := func(k sessionKeys) bool { return !k.retired.IsZero() && now.Sub(k.retired) > keyGrace }
+		spent := func(k sessionKeys) bool {
+			return !k.retired.IsZero() && now.Sub(k.retired) > keyGrace || now.Sub(k.Since) > keyLife
+		}
 		if all = slices.DeleteFunc(all, spent); len(all) > 0 { // DeleteFunc also zeroes the deleted keys
 			s.keys[peer] = all
 		} else {
@@ -271,6 +277,18 @@ func (s *Manager) Claim(a netip.Addr, p Peer) {
 		on.peer = p.Key
 	}
 	s.Tunnels.claim(a, p)
+}
+
+// Hold keeps the encryption of an address working while the peer's daemon does not. ran is the latest time at which that daemon is known
+// to have run: IPsec states that its kernel may still use are left to expire. welcome is set if the peer has one of this host's passwords:
+// its tunnel then stays without a session.
+func (s *Manager) Hold(a netip.Addr, ran time.Time, welcome bool, now time.Time) {
+	if on := s.on[a]; on != nil {
+		on.ran = ran
+	}
+	if tunnel := s.Tunnels.on[a]; tunnel != nil && welcome {
+		tunnel.keyed = now
+	}
 }
 
 // Raise sets up IPsec for an address of a peer. p is nil if the peer and its keys are gone.
@@ -353,7 +371,7 @@ func (s *Manager) encrypt(a netip.Addr, on *encrypted, now time.Time) encryption
 		k.Confirmed = k.pair.Confirmed()
 		all = append(all, k.Generation)
 	}
-	w.Adopt = encryption.Adopting(all, now)
+	w.Adopt = encryption.Adopting(all, on.ran)
 	return encryption.IPsecOf(w, all, now)
 }
 

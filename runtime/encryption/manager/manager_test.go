@@ -204,9 +204,20 @@ func TestEncryptionAdopted(t *testing.T) {
 	if w := k.last(); len(w) != 1 || !w[0].Adopt || w[0].Out == nil || len(w[0].In) != 1 {
 		t.Errorf("once it is known whose it is: %+v", w)
 	}
-	s.Apply(now.Add(time.Minute))
+	later := now.Add(time.Minute)
+	s.Hold(encryptionThere, now.Add(time.Second), true, later)
+	s.Apply(later)
+	if w := k.last(); len(w) != 1 || !w[0].Adopt {
+		t.Errorf("while the peer's daemon has stalled since the handshake: %+v", w)
+	}
+	s.Hold(encryptionThere, later, true, later)
+	s.Apply(later)
 	if w := k.last(); len(w) != 1 || w[0].Adopt || w[0].Out == nil {
 		t.Errorf("a minute later: %+v", w)
+	}
+	s.Apply(now.Add(keyLife + time.Second))
+	if w := k.last(); len(w) != 1 || !w[0].Adopt || w[0].Out != nil || len(w[0].In) != 0 {
+		t.Errorf("after a long stall of this daemon: %+v", w)
 	}
 }
 

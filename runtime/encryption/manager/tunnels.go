@@ -15,8 +15,8 @@ import (
 	"weave.example/weave/runtime/encryption"
 )
 
-// tunnelKeyless is how long a peer without a session stays in the WireGuard device, for example after its password was retired. It equals
-// the lifetime of IPsec states without a daemon.
+// tunnelKeyless is how long a peer without a session stays in the WireGuard device after its password was retired. It equals the
+// lifetime of IPsec states without a daemon.
 const tunnelKeyless = 5 * time.Minute
 
 // WireGuardKernel is the kernel's WireGuard device. *wireguard.Device implements it.
@@ -44,7 +44,7 @@ type Tunnels struct {
 type tunnelled struct {
 	peer  session.PublicKey // zero for an adopted entry whose peer is not known yet
 	want  encryption.TunnelPeer
-	keyed time.Time // when it last had a session
+	keyed time.Time // when it last had a session or a password of this host
 	left  bool      // it has left the kernel path
 	attempt
 }

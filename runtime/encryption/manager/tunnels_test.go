@@ -80,12 +80,20 @@ func TestTunnelOfPeer(t *testing.T) {
 		t.Errorf("%v at %v", wa[0].Addr, wa[0].Endpoint)
 	}
 	sa.Learn(a.pair, now)
-	now = now.Add(time.Hour)
+	now = now.Add(keyLife)
+	sa.Apply(now)
+	now = now.Add(tunnelKeyless)
 	sa.Apply(now)
 	if len(ka.calls) != 1 {
-		t.Errorf("told anew although there is a session: %d peers", len(ka.last()))
+		t.Errorf("told anew although there was a session: %d peers", len(ka.last()))
 	}
-	delete(sa.keys, b.m.PublicKey())
+	now = now.Add(time.Hour)
+	sa.Hold(toB, time.Time{}, true, now)
+	sa.Apply(now)
+	if len(ka.calls) != 1 {
+		t.Error("a stalled peer went although it has the password")
+	}
+	sa.Hold(toB, time.Time{}, false, now.Add(tunnelKeyless))
 	sa.Apply(now.Add(tunnelKeyless))
 	if len(ka.calls) != 1 {
 		t.Error("the peer went with its session; a new one may be on its way")

@@ -102,7 +102,7 @@ func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 	}
 	var err error
 	if p.inside, err = p.flooded(TunnelWireGuard); err == nil { // otherwise the device would go down and lose its entries
-		err = p.updateLinkState()
+		err = errors.Join(p.updateLinkState(), p.openAnswers())
 	}
 	if err != nil {
 		p.close()

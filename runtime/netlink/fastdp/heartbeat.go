@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -38,18 +39,22 @@ func (p *Path) Heartbeats(take func(frame []byte)) error {
 	var errs []error
 	for _, t := range p.tunnels {
 		if t != nil {
-			errs = append(errs, t.receive(p.buf, take))
+			errs = append(errs, receive(t.heartbeats, p.buf, take))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // receive reads with raw system calls. They never block, and bypassing the Go scheduler keeps an idle process asleep.
-func (t *tunnel) receive(buf []byte, take func([]byte)) error {
+func receive(socket *os.File, buf []byte, take func([]byte)) error {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return err
+	}
 	for range heartbeatsAtOnce {
 		var n uintptr
 		var errno unix.Errno
-		err := t.raw.Control(func(fd uintptr) {
+		err := raw.Control(func(fd uintptr) {
 			n, _, errno = unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_DONTWAIT, 0, 0)
 		})
 		switch {
@@ -58,7 +63,7 @@ func (t *tunnel) receive(buf []byte, take func([]byte)) error {
 		case errno == unix.EINTR || errno == unix.ENETDOWN: // if the device is down, heartbeats stop and the peers leave the path
 			continue
 		case errno != 0:
-			return fmt.Errorf("heartbeats of %s: %w", t.name, errno)
+			return os.NewSyscallError("recvfrom", errno)
 		}
 		take(buf[:n])
 	}

@@ -30,13 +30,14 @@ type Config struct {
 }
 
 // Path is the open kernel path of the host or of a segment. SetHeartbeat and Heartbeat must be called from one goroutine at a time, and so
-// must Heartbeats.
+// must Heartbeats and Answers.
 type Path struct {
 	d       *Devices
 	cfg     Config
 	main    *Path                // in a segment: the host's path; otherwise nil
 	tunnels [tunnelKinds]*tunnel // nil where the host lacks the IP version or WireGuard
 	buf     []byte               // receives heartbeats
+	answers *os.File             // see Answers; nil in a segment
 
 	// Guarded by the mutex of Devices:
 	shared []netip.Addr // flood list of the segments, see Share
@@ -126,6 +127,7 @@ func (p *Path) close() {
 	for _, t := range p.tunnels {
 		t.close()
 	}
+	_ = p.answers.Close() // nil is allowed
 }
 
 func (t *tunnel) close() {

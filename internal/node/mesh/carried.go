@@ -1,0 +1,26 @@
+package mesh
+
+import (
+	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/peer"
+)
+
+// Carried returns the peers on the kernel path. Their containers may be reachable although the view lacks them. It is safe for concurrent
+// use, and the result must not be modified.
+func (l *Loop) Carried() peer.Carried { return l.carried().Peers() }
+
+// WatchCarried makes wake be called after each change of Carried. It must be called before the loops run.
+func (l *Loop) WatchCarried(wake func()) {
+	c := l.carried()
+	c.Watchers = append(c.Watchers, wake)
+}
+
+// Removed ends the kernel path to a peer whose addresses may be given to others, once it is unreachable. It is safe for concurrent use.
+func (l *Loop) Removed(n peer.Name) { l.carried().Remove(n) }
+
+func (l *Loop) carried() *paths.Carried {
+	if l.Sessions == nil {
+		return new(paths.Carried)
+	}
+	return &l.Sessions.Fast.Carried
+}

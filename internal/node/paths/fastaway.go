@@ -1,0 +1,84 @@
+package paths
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weave.example/weave/peer"
+)
+
+// maxKnocks limits the addresses of a peer that its kernel is asked for.
+const maxKnocks = 4
+
+// Carried tells other loops which peers are on the kernel path. Their containers are reachable even if their daemons are not.
+type Carried struct {
+	Watchers []func() // called after a change; they must not block, and be added before the session loop runs
+	peers    atomic.Pointer[peer.Carried]
+	next     peer.Carried
+
+	mu      sync.Mutex
+	removed []peer.Name // not yet passed to the core
+}
+
+// Remove ends the kernel path to a peer whose addresses may be given to others, once it is unreachable. It is safe for concurrent use.
+func (c *Carried) Remove(n peer.Name) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, on := c.Peers()[n]; on && !slices.Contains(c.removed, n) {
+		c.removed = append(c.removed, n)
+	}
+}
+
+// takeRemoved returns the arguments of Remove since the last call.
+func (c *Carried) takeRemoved() (names []peer.Name) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	names, c.removed = c.removed, nil
+	return names
+}
+
+// Peers returns the peers. It is safe for concurrent use, and the result must not be modified.
+func (c *Carried) Peers() peer.Carried {
+	if p := c.peers.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// fastHold passes what the core knows about the peers' daemons to the encryption manager and to the watchers.
+func (l *SessionLoop) fastHold(now time.Time) {
+	c := &l.Fast.Carried
+	if clear(c.next); c.next == nil {
+		c.next = peer.Carried{}
+	}
+	for s := range l.Fast.Core.Open() {
+		l.Fast.Encryption.Hold(s.At, s.Acked, s.Welcome, now)
+		if s.On {
+			c.next[s.Name] = s.Lives
+		}
+		if p := l.named(s.Name); p != nil && s.Doubted { // user space must show soon whether it works, so it needs fast heartbeats
+			l.tickNow = l.tickNow || now.Sub(p.trafficAt) >= trafficFor
+			p.trafficAt = now
+		}
+	}
+	if !maps.Equal(c.next, c.Peers()) {
+		c.peers.Store(new(maps.Clone(c.next)))
+		for _, wake := range c.Watchers {
+			wake()
+		}
+	}
+}
+
+// hosts returns the IPv4 addresses that a peer may have itself.
+func (p *peerState) hosts() (all []netip.Addr) {
+	for _, c := range p.desired.candidates {
+		if a := c.Addr().Unmap(); a.Is4() && len(all) < maxKnocks && !slices.Contains(all, a) {
+			all = append(all, a)
+		}
+	}
+	return all
+}

@@ -1,0 +1,116 @@
+package peer
+
+import (
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+// onPath returns a world in which both ends have moved once, onto the path.
+func onPath(t rapid.TB) *fastWorld {
+	w := newFastWorld(t)
+	w.run(4 * time.Second)
+	w.want(true, "at first")
+	return w
+}
+
+// unmoved fails the test if an end has left the path since onPath.
+func (w *fastWorld) unmoved() {
+	w.t.Helper()
+	for i, e := range w.ends {
+		if len(e.moves) != 1 {
+			w.t.Fatalf("end %d moved: %+v", i, e.moves[1:])
+		}
+	}
+}
+
+// lose makes the mesh of the first end lose the second.
+func (w *fastWorld) lose() {
+	w.gone[0] = true
+	w.step(0, FastGone{Name: w.ends[1].name})
+}
+
+func (w *fastWorld) standing() (s FastStanding) {
+	for s = range w.ends[0].f.Open() {
+	}
+	return s
+}
+
+// No pattern of stalls ends a working path, at either end or at both. A fault after them is noticed as quickly as ever.
+func TestFastPathsStalls(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := onPath(t)
+		for range rapid.IntRange(1, 40).Draw(t, "phases") {
+			for _, e := range w.ends {
+				e.stalled = rapid.Bool().Draw(t, "stalled")
+			}
+			w.run(time.Duration(rapid.SampledFrom([]int{1, 1, 1, 2, 3, 5, 9, 20, 300}).Draw(t, "ticks")) * 250 * time.Millisecond)
+		}
+		w.ends[0].stalled, w.ends[1].stalled = false, false
+		w.run(2 * time.Second)
+		w.unmoved()
+		w.vxlan[rapid.IntRange(0, 1).Draw(t, "direction")] = false
+		w.run(3 * time.Second)
+		w.want(false, "blocked")
+	})
+}
+
+// A peer that the mesh has lost stays on for as long as its kernel answers, also over a stall of this daemon.
+func TestFastPathsKnock(t *testing.T) {
+	w := onPath(t)
+	w.ends[1].stalled = true
+	w.lose()
+	w.run(3 * fastAway)
+	w.ends[0].stalled = true
+	w.run(2 * fastAway)
+	w.ends[0].stalled = false
+	w.run(250 * time.Millisecond)
+	if s := w.standing(); !s.On || !s.Lives {
+		t.Errorf("while its kernel answers: %+v", s)
+	}
+	w.vxlan = [2]bool{}
+	w.run(fastLives + time.Second)
+	if s := w.standing(); !s.On || s.Lives {
+		t.Errorf("once it does not: %+v", s)
+	}
+	w.vxlan, w.gone[0], w.ends[1].stalled = [2]bool{true, true}, false, false
+	w.run(time.Minute)
+	w.unmoved()
+}
+
+// The answers of its kernel do not keep a peer that must be cut off.
+func TestFastPathsKnockKeepsNoOutcast(t *testing.T) {
+	for what, c := range map[string]struct {
+		do     func(*fastWorld)
+		within time.Duration
+	}{
+		"expelled":         {func(w *fastWorld) { w.ends[0].scope.Excluded = []Name{w.ends[1].name} }, time.Second},
+		"removed":          {func(w *fastWorld) { w.step(0, FastRemoved{Name: w.ends[1].name}) }, time.Second},
+		"another password": {func(w *fastWorld) { w.ends[0].secrets = []SecretID{1} }, fastAway + time.Second},
+	} {
+		t.Run(what, func(t *testing.T) {
+			w := onPath(t)
+			w.ends[1].stalled = true
+			w.lose()
+			w.run(time.Minute)
+			c.do(w)
+			w.run(c.within)
+			if e := w.ends[0]; len(e.flooded)+len(e.allow) != 0 {
+				t.Errorf("floods to %v, lets in %v", e.flooded, e.allow)
+			}
+		})
+	}
+}
+
+// In a large network only neighbours use the path. A neighbour that has lost its connection leaves it only if its daemon runs.
+func TestFastPathsDistant(t *testing.T) {
+	w := onPath(t)
+	w.ends[1].stalled = true
+	w.ends[0].distant, w.ends[0].why = true, "no neighbour"
+	w.run(time.Minute)
+	w.unmoved()
+	w.ends[1].stalled = false
+	w.run(2 * time.Second)
+	w.want(false, "its daemon runs again")
+}
