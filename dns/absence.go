@@ -57,13 +57,16 @@ func (c *Core) meet(peers map[peer.Name]uint64) {
 	})
 }
 
+// outlasts reports whether an absence goes on beyond its time, because the peer's containers are reachable without its daemon.
+func (c *Core) outlasts(n peer.Name, a *absence) bool { return !a.back && c.carried[n] }
+
 // expire drops the entries whose time is up.
 func (c *Core) expire(now time.Time) {
 	for n, a := range c.absences {
 		if !a.back && c.log.Listed(n) {
 			a.back, a.until = true, now.Add(lateListing)
 		}
-		if len(a.kept) == 0 || !now.Before(a.until) {
+		if len(a.kept) == 0 || !now.Before(a.until) && !c.outlasts(n, a) {
 			c.dropAway(n)
 		}
 	}

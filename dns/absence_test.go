@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"weave.example/weave/peer"
 )
 
 // shared returns a world without loss in which alice has the names a and both, and bob has both.
@@ -138,5 +140,22 @@ func TestNameIsNeverMissing(t *testing.T) {
 	}
 	if close(done); <-missed {
 		t.Error("a lookup missed the name")
+	}
+}
+
+// The names of a peer stay while its host answers on the kernel path. Replicas on other hosts are preferred meanwhile.
+func TestNamesStayOnTheKernelPath(t *testing.T) {
+	for what, end := range map[string]Input{"its host dies": Carried{Peers: peer.Carried{alice: false}}, "it is removed": Dismiss{Peer: alice}} {
+		t.Run(what, func(t *testing.T) {
+			w := shared(t)
+			w.step(bob, Carried{Peers: peer.Carried{alice: true}})
+			w.apart[alice] = true
+			w.look()
+			w.pass(10 * Grace)
+			w.answers("a", "10.0.0.1")
+			w.answers("both", "10.0.0.2")
+			w.step(bob, end)
+			w.answers("a")
+		})
 	}
 }

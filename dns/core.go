@@ -44,6 +44,7 @@ type Core struct {
 	tombstones []Owned                // removed entries still in the index, oldest first
 	absences   map[peer.Name]*absence
 	peers      map[peer.Name]uint64 // of the last Reachable
+	carried    peer.Carried
 	dismissed  map[peer.Name]uint64 // reachable peers that will get no grace, with their incarnations
 	shown      *View
 }
@@ -102,7 +103,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Dismiss:
 		fx.Reply = &Reply{}
 		fx.Send = append(fx.Send, peer.SendMessage{Data: gossip.Marshal(gossip.Message[key, *Record]{Gone: in.Peer}, writeEntry)})
-		c.dismiss(in.Peer)
+		fx.Dismissed = in.Peer
+	case Carried:
+		c.carried = in.Peers
 	case Reachable:
 		news.Reachable = in.Peers
 	case Message:
@@ -110,12 +113,13 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		if news.Message, err = gossip.Unmarshal(in.Data, c.readEntry); err != nil {
 			c.log.Counters().Bad++
 		} else {
-			c.dismiss(news.Message.Gone)
+			fx.Dismissed = news.Message.Gone
 		}
 		news.From = in.From
 	default:
 		panic(fmt.Sprintf("dns: unknown input %T", in))
 	}
+	c.dismiss(fx.Dismissed)
 	did := c.log.Step(now, news)
 	for _, ch := range did.Changes {
 		if news.Reachable == nil || !c.keep(now, ch) { // a change of the peers only drops entries
@@ -150,8 +154,10 @@ func (c *Core) Deadline() time.Time {
 	if len(c.tombstones) > 0 {
 		sooner(c.tombstones[0].Died.Add(tombstoneTime))
 	}
-	for _, a := range c.absences {
-		sooner(a.until)
+	for n, a := range c.absences {
+		if !c.outlasts(n, a) {
+			sooner(a.until)
+		}
 	}
 	return at
 }

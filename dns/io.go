@@ -33,6 +33,9 @@ type Dismiss struct{ Peer peer.Name }
 // Reachable lists the other reachable peers with their incarnations. Send it whenever that changes.
 type Reachable struct{ Peers map[peer.Name]uint64 }
 
+// Carried lists the peers on the kernel path. The records of those whose hosts are known to run outlast the Grace.
+type Carried struct{ Peers peer.Carried }
+
 // Message is a message from another peer's Core.
 type Message struct {
 	From peer.Name
@@ -45,14 +48,16 @@ func (Remove) input()    {}
 func (Restored) input()  {}
 func (Dismiss) input()   {}
 func (Reachable) input() {}
+func (Carried) input()   {}
 func (Message) input()   {}
 
 // Effects are the results of a Step, which the driver performs in field order. The Index is already updated. Nothing is saved: after a
 // restart, the driver registers its names again.
 type Effects struct {
-	Publish *View              // nil = unchanged
-	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
-	Reply   *Reply             // to Add, Remove, Restored and Dismiss
+	Publish   *View              // nil = unchanged
+	Send      []peer.SendMessage // for other peers' cores; the driver sets the Channel
+	Reply     *Reply             // to Add, Remove, Restored and Dismiss
+	Dismissed peer.Name          // by a Dismiss here or elsewhere; zero = none
 }
 
 // Reply answers a request. Fault is an error text for the user, and empty on success.

@@ -19,7 +19,8 @@ type Log[K comparable, V any] struct {
 	holding  bool // see Config.Hold
 	now      time.Time
 	digestAt time.Time
-	others   []peer.Name // reachable, sorted
+	others   []peer.Name        // reachable, sorted
+	kept     map[peer.Name]bool // see Input.Kept
 	counters Counters
 	fx       Effects[K, V]
 }
@@ -53,6 +54,9 @@ func New[K comparable, V any](cfg Config[V]) *Log[K, V] {
 func (l *Log[K, V]) Step(now time.Time, in Input[K, V]) Effects[K, V] {
 	l.now = now
 	l.change(in.Own)
+	if in.Kept != nil {
+		l.kept = in.Kept
+	}
 	if in.Reachable != nil {
 		l.reachable(in.Reachable)
 	}
@@ -137,9 +141,9 @@ func (l *Log[K, V]) Deadline() time.Time {
 			at = t
 		}
 	}
-	for _, o := range l.origins {
+	for n, o := range l.origins {
 		sooner(o.next)
-		if !o.lostSince.IsZero() {
+		if l.lingers(n, o) {
 			sooner(o.lostSince.Add(l.cfg.Linger))
 		}
 	}
@@ -184,10 +188,15 @@ func (l *Log[K, V]) reachable(peers map[peer.Name]uint64) {
 	}
 }
 
+// lingers reports whether an origin is unreachable and will be dropped.
+func (l *Log[K, V]) lingers(n peer.Name, o *origin[K, V]) bool {
+	return !o.lostSince.IsZero() && !l.kept[n]
+}
+
 // forget drops the origins that have been unreachable for Config.Linger.
 func (l *Log[K, V]) forget() {
 	for n, o := range l.origins {
-		if !o.lostSince.IsZero() && l.now.Sub(o.lostSince) >= l.cfg.Linger {
+		if l.lingers(n, o) && l.now.Sub(o.lostSince) >= l.cfg.Linger {
 			delete(l.origins, n)
 			o.listed = map[K]bool{}
 			l.dropUnlisted(n, o)

@@ -22,7 +22,7 @@ const (
 
 // Times.
 const (
-	linger     = 2 * time.Minute // how long the containers of an unreachable host still count
+	linger     = 2 * time.Minute // how long the containers of an unreachable host still count at least
 	sweepDelay = 4 * time.Second // average delay after a change
 )
 
@@ -109,6 +109,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 			update.Reachable[n] = p.Incarnation
 		}
 		c.sweepSoon()
+	case Carried:
+		update.Kept = map[peer.Name]bool{}
+		maps.Copy(update.Kept, in.Peers)
 	case Message:
 		var err error
 		if update.Message, err = gossip.Unmarshal(in.Data, readEntry); err != nil {

@@ -380,6 +380,26 @@ func TestRemovedInUse(t *testing.T) {
 	}
 }
 
+// The containers of an unreachable host count for as long as it answers on the kernel path.
+func TestUsedOnKernelPath(t *testing.T) {
+	w := newWorld(t, 2, 1)
+	web := create(t, w, 0, Create{Network: Network{Name: "web"}})
+	w.pass(time.Second)
+	w.step(1, Use{ID: web.ID, Containers: 1})
+	w.pass(time.Second)
+	w.step(0, Carried{Peers: peer.Carried{hostName(1): true}})
+	w.hosts[1].part = 1
+	w.meet()
+	w.pass(2 * linger)
+	if r := w.step(0, Remove{ID: web.ID}); r.Fault == "" {
+		t.Fatal("removed while in use")
+	}
+	w.step(0, Carried{Peers: peer.Carried{hostName(1): false}})
+	if r := w.step(0, Remove{ID: web.ID}); r.Fault != "" {
+		t.Fatal(r.Fault)
+	}
+}
+
 // Networks outlive the host that created them, also for hosts that join later. Removed ones are eventually forgotten.
 func TestHostsComeAndGo(t *testing.T) {
 	w := newWorld(t, 4, 1)

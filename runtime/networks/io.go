@@ -91,6 +91,9 @@ type Use struct {
 // Reachable lists the other peers that can be reached. It must be passed whenever they change.
 type Reachable struct{ Peers map[peer.Name]Peer }
 
+// Carried lists the peers on the kernel path. The containers of those that are known to run still count while they are unreachable.
+type Carried struct{ Peers peer.Carried }
+
 // Peer is a reachable host.
 type Peer struct {
 	Incarnation uint64
@@ -108,6 +111,7 @@ func (Create) input()    {}
 func (Remove) input()    {}
 func (Use) input()       {}
 func (Reachable) input() {}
+func (Carried) input()   {}
 func (Message) input()   {}
 
 // Effects are what the caller does after a Step. It follows the order of the fields, so that state is durable before it is visible.

@@ -26,6 +26,9 @@ type Core struct {
 	doc Document
 	log *gossip.Log[string, Endpoint] // endpoints by ID
 	now time.Time
+
+	clients []Endpoint
+	taken   map[peer.Name]map[place]bool // see reassign
 }
 
 type (
@@ -35,7 +38,7 @@ type (
 
 // New returns a Core without a policy or endpoints.
 func New(cfg Config) *Core {
-	return &Core{cfg: cfg, log: gossip.New[string](gossip.Config[Endpoint]{
+	return &Core{cfg: cfg, taken: map[peer.Name]map[place]bool{}, log: gossip.New[string](gossip.Config[Endpoint]{
 		Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: rand.New(cfg.Rand), HashFactor: hashFactor, Linger: linger,
 		MaxEntries: MaxEndpoints, MaxBytes: 2 * MaxBytes * MaxEndpoints, Equal: same,
 		Size: func(e Endpoint) int { return e.bytes() + 8*(2+len(e.Names)+2*len(e.Labels)+3*len(e.Addrs)) },
@@ -64,6 +67,10 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		news.Own = entries(in.Endpoints)
 	case Reachable:
 		news.Reachable = in.Peers
+	case Carried:
+		news.Kept = in.Peers.All()
+	case Clients:
+		c.clients = in.Endpoints
 	case Message:
 		news.From = in.From
 		news.Message, reply = c.receive(in.Data, &fx)
@@ -75,8 +82,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		if ch.Removed {
 			ch.Value = Endpoint{ID: ch.Key}
 		}
-		fx.Changes = append(fx.Changes, Change{ch.Origin, ch.Value})
+		fx.Changes = append(fx.Changes, Change{ch.Origin, c.without(ch.Origin, ch.Value)})
 	}
+	fx.Changes = append(fx.Changes, c.reassign()...)
 	for _, s := range did.Send {
 		w := c.wire(s.Message)
 		if s.To == news.From {
@@ -94,7 +102,9 @@ func (c *Core) Document() Document { return c.doc }
 func (c *Core) Endpoints(of peer.Name) []Endpoint {
 	var out []Endpoint
 	for _, e := range c.log.Entries(of) {
-		out = append(out, e)
+		if e = c.without(of, e); len(e.Addrs) > 0 {
+			out = append(out, e)
+		}
 	}
 	slices.SortFunc(out, func(a, b Endpoint) int { return cmp.Compare(a.ID, b.ID) })
 	return out

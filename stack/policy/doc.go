@@ -9,7 +9,8 @@
 // that were overruled unseen. Users see a document's Number, which counts commands.
 //
 // Endpoints are entries in their origin's log (package gossip). The document is attached to the log's messages for peers that lack it. The
-// endpoints of an unreachable peer are kept for a while, so that their connections survive a restart of that peer.
+// endpoints of an unreachable peer are kept while it is on the kernel path, and for two minutes in any case. They lose each address
+// that another endpoint gets meanwhile.
 //
 // Core is not safe for concurrent use. Step takes an Input and returns Effects, which must be performed in order. Deadline says when a Tick
 // is due, and Check verifies the invariants.

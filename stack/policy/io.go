@@ -98,6 +98,12 @@ type Changed struct{ Endpoints []Endpoint }
 // Reachable lists the reachable peers with their incarnations. It must be given whenever they change.
 type Reachable struct{ Peers map[peer.Name]uint64 }
 
+// Carried lists the peers on the kernel path. Their endpoints stay even if they are unreachable.
+type Carried struct{ Peers peer.Carried }
+
+// Clients replaces the endpoints that belong to no peer. They are not replicated, but take addresses from unreachable peers like any other.
+type Clients struct{ Endpoints []Endpoint }
+
 // Message is a message from another peer's Core.
 type Message struct {
 	From peer.Name
@@ -110,6 +116,8 @@ func (Recall) input()    {}
 func (Own) input()       {}
 func (Changed) input()   {}
 func (Reachable) input() {}
+func (Carried) input()   {}
+func (Clients) input()   {}
 func (Message) input()   {}
 
 // Effects are the actions that the caller performs after a Step, in the order of the fields.
@@ -126,5 +134,5 @@ type Change struct {
 	Endpoint
 }
 
-// linger is how long the endpoints of an unreachable peer are kept.
+// linger is how long the endpoints of an unreachable peer are kept at least.
 const linger = 2 * time.Minute

@@ -96,6 +96,7 @@ func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channe
 		}
 	})
 	m.Watchers = append(m.Watchers, func(*peer.View) { l.Wake() })
+	m.WatchCarried(l.Wake)
 	l.Wake()
 	return l
 }

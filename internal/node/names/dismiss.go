@@ -20,8 +20,8 @@ type seenPeer struct {
 	left     time.Time // zero while it is reachable
 }
 
-// note records the reachable peers.
-func (s *seenPeers) note(v *peer.View, now time.Time) {
+// note records the reachable peers. It keeps those on the kernel path.
+func (s *seenPeers) note(v *peer.View, carried peer.Carried, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	had := s.peers
@@ -30,7 +30,7 @@ func (s *seenPeers) note(v *peer.View, now time.Time) {
 		if p.left.IsZero() {
 			p.left = now
 		}
-		if now.Sub(p.left) < dns.Grace {
+		if _, on := carried[n]; on || now.Sub(p.left) < dns.Grace {
 			s.peers[n] = p
 		}
 	}

@@ -29,6 +29,7 @@ type Loop struct {
 	Host
 	index    *dns.Index
 	reported map[peer.Name]uint64
+	carried  peer.Carried
 	seen     seenPeers
 	server   *server.Server
 
@@ -84,6 +85,9 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 		if _, ok := in.(dns.Restored); ok {
 			l.start.restored = true
 		}
+		if !fx.Dismissed.IsZero() {
+			host.Mesh.Removed(fx.Dismissed)
+		}
 		l.review(now)
 		return effects{Publish: fx.Publish, Send: fx.Send, Reply: fx.Reply}
 	}
@@ -115,8 +119,11 @@ func (l *Loop) Run(ctx context.Context) error {
 // Known reports whether the catalogue is complete enough to deny a name. That is soon after the start, and for good.
 func (l *Loop) Known() bool { return l.start.known.Load() }
 
-// look returns a Reachable input if the reachable peers have changed.
-func (l *Loop) look() []dns.Input {
+// look returns inputs for changes of the reachable peers and of the kernel path.
+func (l *Loop) look() (all []dns.Input) {
+	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
+		l.carried, all = now, append(all, dns.Carried{Peers: now})
+	}
 	v := l.Mesh.View.Load()
 	now := v.Incarnations()
 	if !l.Known() {
@@ -124,14 +131,14 @@ func (l *Loop) look() []dns.Input {
 	}
 	if maps.Equal(now, l.reported) {
 		l.review(time.Now())
-		return nil
+		return all
 	}
 	l.reported = now
-	l.seen.note(v, time.Now())
+	l.seen.note(v, l.carried, time.Now())
 	if l.Known() {
 		l.savePeers()
 	}
-	return []dns.Input{dns.Reachable{Peers: now}}
+	return append(all, dns.Reachable{Peers: now})
 }
 
 var (

@@ -27,6 +27,7 @@ type Loop struct {
 	mesh     *mesh.Loop
 	log      *slog.Logger
 	reported map[peer.Name]networks.Peer
+	carried  peer.Carried
 	faults   map[string]string // already logged, by network ID
 	undo     []string          // IDs of new networks that could not be saved
 
@@ -95,7 +96,7 @@ func (l *Loop) refuse(r reply, err error) reply {
 	return reply{Reply: networks.Reply{Fault: fmt.Sprint("the network was not created: ", err)}}
 }
 
-// poll returns inputs for what has changed: reachable peers, networks to remove, and numbers of containers.
+// poll returns inputs for what has changed: reachable peers, the kernel path, networks to remove, and numbers of containers.
 func (l *Loop) poll() (out []networks.Input) {
 	now := map[peer.Name]networks.Peer{}
 	for _, p := range l.mesh.View.Load().Peers {
@@ -104,6 +105,9 @@ func (l *Loop) poll() (out []networks.Input) {
 	if !maps.Equal(now, l.reported) {
 		l.reported = now
 		out = append(out, networks.Reachable{Peers: now})
+	}
+	if now := l.mesh.Carried(); !maps.Equal(now, l.carried) {
+		l.carried, out = now, append(out, networks.Carried{Peers: now})
 	}
 	for _, id := range l.undo {
 		out = append(out, networks.Remove{ID: id})

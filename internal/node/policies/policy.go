@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -47,6 +48,7 @@ type Loop struct {
 	known     map[endKey]policy.Endpoint
 	nicknames map[peer.Name]string
 	reported  map[peer.Name]uint64
+	carried   peer.Carried
 	dirty     map[peer.Name]bool // peers whose endpoints are not saved yet
 	due       policyTimes
 	user      policyUser
@@ -279,10 +281,9 @@ func Open(host Host, log *slog.Logger) *Loop {
 		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: policy.Tick{},
 		Message: func(from peer.Name, data []byte) any { return policy.Message{From: from, Data: data} },
 	}, l.Mesh, peer.ChannelPolicy, l.Store)
-	for _, r := range append(l.pollMesh(), policy.Own{Endpoints: l.Ends.Endpoints()}, was) {
+	for _, r := range slices.Concat(l.pollMesh(), []any{policy.Own{Endpoints: l.Ends.Endpoints()}, was}, l.pollClients()) {
 		l.loop.Feed(r)
 	}
-	l.pollClients()
 	l.applyDocument()
 	return l
 }
@@ -314,10 +315,12 @@ func (l *Loop) Touch(owners ...string) {
 // Wake makes the loop read the clients again.
 func (l *Loop) Wake() { l.loop.Wake() }
 
-// poll applies changes of the clients, and returns inputs for changes of the mesh and of this host's endpoints.
+// poll applies changes of the clients, and returns inputs for changes of the mesh, the kernel path and this host's endpoints.
 func (l *Loop) poll() []any {
-	l.pollClients()
-	all := l.pollMesh()
+	all := append(l.pollClients(), l.pollMesh()...)
+	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
+		l.carried, all = now, append(all, policy.Carried{Peers: now})
+	}
 	if owners := l.touched.take(); owners != nil {
 		all = append(all, l.ownChanges(owners))
 	}

@@ -28,16 +28,18 @@ func (c *Client) endpoint() policy.Endpoint {
 	return e
 }
 
-// pollClients applies the changes of the clients and of their sites.
-func (l *Loop) pollClients() {
+// pollClients applies the changes of the clients and of their sites. It returns an input if their addresses have changed.
+func (l *Loop) pollClients() []any {
 	if l.Clients == nil {
-		return
+		return nil
 	}
+	var all policy.Clients
 	var changes []policy.Change
 	gone, sites := l.clients, map[string][]netip.Prefix{}
 	l.clients = map[string]bool{}
 	for _, c := range l.Clients() {
-		if e := c.endpoint(); !slices.Equal(e.Addrs, l.known[endKey{id: c.Name}].Addrs) {
+		e := c.endpoint()
+		if all.Endpoints = append(all.Endpoints, e); !slices.Equal(e.Addrs, l.known[endKey{id: c.Name}].Addrs) {
 			changes = append(changes, policy.Change{Endpoint: e})
 		}
 		if len(c.Routes) > 0 {
@@ -55,4 +57,8 @@ func (l *Loop) pollClients() {
 			l.applyDocument()
 		}
 	}
+	if len(changes) == 0 {
+		return nil
+	}
+	return []any{all}
 }
