@@ -66,6 +66,9 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 		queries.Close(files)
 		return nil, err
 	}
+	if err := x.queue.Watch(); err != nil {
+		l.Log.Debug("a stall of the daemon would block a container's queries", "container", c.Addr(), "err", err)
+	}
 	x.clients = map[netip.AddrPort]*stream{}
 	var ctx context.Context
 	ctx, x.end = context.WithCancel(context.Background())

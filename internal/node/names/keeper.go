@@ -58,7 +58,7 @@ func (l *Loop) Bequeath(program, run string) error {
 	defer keeper.Close()
 	for id, x := range running {
 		x.pause()
-		err = errors.Join(err, bequest{id, append(x.client.Suffixes(), string(l.Cfg.Domain)), x.files}.send(keeper))
+		err = errors.Join(err, x.queue.Unwatch(), bequest{id, append(x.client.Suffixes(), string(l.Cfg.Domain)), x.files}.send(keeper))
 	}
 	return err
 }

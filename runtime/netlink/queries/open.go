@@ -17,6 +17,8 @@ import (
 // TablePrefix begins the names of this package's tables.
 const TablePrefix = "weave-names"
 
+var table = nft.Table{Family: nft.FamilyInet, Name: TablePrefix}
+
 const (
 	port         = 53
 	queueNumber  = 53053
@@ -72,18 +74,27 @@ func Open(ns *netns.NS) (files []*os.File, err error) {
 
 // queueRules adds the table that queues queries, and returns its owner.
 func queueRules(ns *netns.NS, queue nft.Expr) (*os.File, error) {
-	const (
-		questions = 8 + 4 // offset of their number, behind the UDP header
-		tcpFlags  = 13
-	)
-	b := nft.Table{Family: nft.FamilyInet, Name: TablePrefix}.Batch()
+	b := table.Batch()
 	b.AddBaseChain("output", nft.Hook{Num: nft.Output, Priority: nft.PriorityRaw - 10})
 	b.Rule("output", marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.NoTrack()) // or an answer would clash with a translated query
 	b.Rule("output", marked(markOwn), nft.Accept())
 	b.Rule("output", marked(markDiverted), nft.Accept()) // a packet that waits while Listen adds hooks passes this one again
-	b.Rule("output", nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port), nft.Transport(questions, 2, nft.R0), nft.Is(nft.R0, nft.U16(1)...), queue)
-	b.Rule("output", nft.Proto(unix.IPPROTO_TCP), nft.DestPort(port), nft.Transport(tcpFlags, 1, nft.R0), nft.Mask(nft.R0, syn|ack), nft.Is(nft.R0, syn), queue)
+	for _, query := range matchQueries() {
+		b.Rule("output", query, queue)
+	}
 	return nft.CommitOwned(ns, b)
+}
+
+// matchQueries returns a match for each kind of packet that is queued.
+func matchQueries() []nft.Expr {
+	const (
+		questions = 8 + 4 // offset of their number, behind the UDP header
+		tcpFlags  = 13
+	)
+	return []nft.Expr{
+		nft.Seq(nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port), nft.Transport(questions, 2, nft.R0), nft.Is(nft.R0, nft.U16(1)...)),
+		nft.Seq(nft.Proto(unix.IPPROTO_TCP), nft.DestPort(port), nft.Transport(tcpFlags, 1, nft.R0), nft.Mask(nft.R0, syn|ack), nft.Is(nft.R0, syn)),
+	}
 }
 
 // Flags of TCP.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -77,9 +78,13 @@ func bind(fd int) error {
 
 // Queue holds a namespace's queries. Each waits until it is passed, answered, diverted or put back.
 type Queue struct {
+	owner   *os.File // of the table
 	file    *os.File
 	answers []*os.File // raw sockets for IPv4 and IPv6
 	buf     []byte
+
+	watched bool
+	signing atomic.Bool // a sign is about to be sent
 }
 
 // New returns the Queue of the files from Open. It does not close them.
@@ -87,7 +92,7 @@ func New(files []*os.File) (*Queue, error) {
 	if len(files) < 3 {
 		return nil, fmt.Errorf("a queue of queries has three files or more, not %d", len(files))
 	}
-	return &Queue{file: files[1], answers: files[2:], buf: make([]byte, 2*maxQuery)}, files[1].SetReadDeadline(time.Time{})
+	return &Queue{owner: files[0], file: files[1], answers: files[2:], buf: make([]byte, 2*maxQuery)}, files[1].SetReadDeadline(time.Time{})
 }
 
 // Query is a UDP query, or the first packet of a connection.
@@ -106,6 +111,7 @@ func (q *Queue) Read() (Query, error) {
 		if err != nil {
 			return Query{}, err
 		}
+		q.sign()
 		m, packet, ok := parseMessage(q.buf[:n])
 		if !ok { // the error for a verdict on a packet that the kernel has flushed
 			continue

@@ -1,0 +1,80 @@
+package queries
+
+import (
+	"errors"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+const (
+	// patience is how long a query may stay unread before later ones pass the queue. It is shorter than the first retry of common resolvers.
+	patience = 2 * time.Second
+	// signDelay is how long after a Read the kernel learns of it. One packet then stands for many queries.
+	signDelay = 250 * time.Millisecond
+	// passTime ends the passing even without a sign, in case one was lost.
+	passTime = 5 * time.Minute
+)
+
+const watchChain = "watch"
+
+// Watch makes the kernel let queries pass while this process is stalled, as they do without a reader. It needs Linux 5.4, and must be called
+// before Read.
+func (q *Queue) Watch() error {
+	const set = "unread"
+	const waiting, recent = 1, 2 // its keys
+	key := func(k uint32) nft.Expr { return nft.Constant(nft.R0, nft.Native32(k)...) }
+	rules := table.Batch()
+	rules.FlushChain(watchChain)
+	rules.FlushSet(set)
+	rules.Rule(watchChain, marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, 0, 0), nft.Goto("read"))
+	rules.Rule(watchChain, marked(markOwn), nft.Return())
+	rules.Rule(watchChain, marked(markDiverted), nft.Return())
+	for _, query := range matchQueries() {
+		rules.Rule(watchChain, query, key(waiting), nft.InSet(set, nft.R0), key(recent), nft.NotInSet(set, nft.R0), nft.Accept())
+		rules.Rule(watchChain, query, key(waiting), nft.NotInSet(set, nft.R0),
+			key(recent), nft.Change(nft.SetUpdate, set, patience), key(waiting), nft.Change(nft.SetAdd, set, 0))
+	}
+	b := table.Batch()
+	b.AddNewChain(watchChain)
+	b.AddSet(nft.Set{Name: set, KeyType: nft.TypeMark, KeyLen: 4, Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Timeout: passTime})
+	b.AddChain("read")
+	b.Rule("read", key(waiting), nft.Change(nft.SetDelete, set, 0))
+	b.Rule("read", nft.Drop())
+	b.InsertRule("output", 0, "", nft.DestPort(port), nft.Jump(watchChain))
+	b.Append(rules)
+	err := nft.CommitAs(q.owner, b)
+	if errors.Is(err, unix.EEXIST) { // an earlier reader has watched
+		err = nft.CommitAs(q.owner, rules)
+	}
+	q.watched = err == nil
+	return err
+}
+
+// Unwatch undoes Watch, for a next reader that may not know of it.
+func (q *Queue) Unwatch() error {
+	if !q.watched {
+		return nil
+	}
+	b := table.Batch()
+	b.FlushChain(watchChain)
+	return nft.CommitAs(q.owner, b)
+}
+
+// sign tells the kernel soon that the queue is being read.
+func (q *Queue) sign() {
+	if !q.watched || q.signing.Swap(true) {
+		return
+	}
+	time.AfterFunc(signDelay, func() {
+		q.signing.Store(false)
+		lo := netip.AddrFrom4([4]byte{127, 0, 0, 1})
+		from := netip.AddrPortFrom(lo, 0)
+		_ = control(q.answers[0], func(fd int) error { // fails, because the rule drops the packet
+			return unix.Sendto(fd, datagram(from, netip.AddrPortFrom(lo, port), nil), 0, sockaddr(from, 0))
+		})
+	})
+}

@@ -1,0 +1,60 @@
+package queries
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"testing"
+	"time"
+
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+// Queries pass a queue that nobody reads, and are queued again once it is read. The same holds for a second reader of the files.
+func TestWatch(t *testing.T) {
+	t.Parallel()
+	eachFamily(t, func(t *testing.T, ns *netns.NS, first *Queue, files []*os.File, server netip.AddrPort) {
+		q, err := New(files)
+		must(t, err, first.Watch(), first.Unwatch(), q.Watch())
+		var own, client *net.UDPConn
+		must(t, ns.Do(func() (err error) {
+			if own, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(server)); err == nil {
+				client, err = net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(server))
+			}
+			return err
+		}))
+		defer own.Close()
+		defer client.Close()
+		passes := func() bool {
+			_, err := client.Write([]byte(question))
+			must(t, err, own.SetReadDeadline(time.Now().Add(100*time.Millisecond)))
+			_, err = own.Read(make([]byte, 100))
+			return err == nil
+		}
+		await := func(want bool) time.Duration {
+			t.Helper()
+			began := time.Now()
+			for passes() != want {
+				if time.Since(began) > time.Minute {
+					t.Fatalf("queries pass: %v", !want)
+				}
+			}
+			return time.Since(began)
+		}
+		if took := await(true); took < patience*9/10 {
+			t.Errorf("queries pass after %v", took)
+		}
+		go func() {
+			for m, err := q.Read(); err == nil; m, err = q.Read() {
+				q.Answer(m, nil)
+			}
+		}()
+		defer q.Stop()
+		await(false)
+		for began := time.Now(); time.Since(began) < patience*3/2; {
+			if passes() {
+				t.Fatal("a query has passed a queue that is read")
+			}
+		}
+	})
+}
