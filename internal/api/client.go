@@ -24,18 +24,19 @@ const (
 )
 
 // Client calls a daemon's control socket. Most methods return the daemon's response text. They fail with ErrNotRunning if no daemon
-// listens, with a *StatusError if it refuses the request, and with other errors if the transport fails.
+// listens, with ErrStalled if it does not run, with a *StatusError if it refuses the request, and with other errors if the transport fails.
 type Client struct {
 	// Warn, if not nil, is called with each warning that accompanies a response.
 	Warn func(text string)
 
-	http *http.Client
+	http                    *http.Client
+	lookAfter, silenceLimit time.Duration
 }
 
 // NewClient returns a client for the socket at path. Each call opens a new connection.
 func NewClient(path string) *Client {
 	dialer := &net.Dialer{Timeout: connectTimeout}
-	return &Client{http: &http.Client{Transport: &http.Transport{
+	return &Client{lookAfter: lookAfter, silenceLimit: silenceLimit, http: &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "unix", path)
@@ -279,7 +280,7 @@ func (c *Client) open(ctx context.Context, method, path string, header http.Head
 		return nil, fmt.Errorf("api: %w", err)
 	}
 	maps.Copy(req.Header, header)
-	resp, err := c.http.Do(req)
+	resp, err := c.roundTrip(req)
 	switch {
 	case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.ECONNREFUSED):
 		return nil, ErrNotRunning

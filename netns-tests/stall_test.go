@@ -1,0 +1,108 @@
+package netnstests
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	mdns "github.com/miekg/dns"
+
+	"weave.example/weave/dns"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// reaches checks for a while that c1 gets every answer from c2.
+func (p pair) reaches(t *testing.T, span time.Duration, when string) {
+	t.Helper()
+	if err := lab.Steadily(span, func() error { _, err := p.c1.Ping("10.2.1.2", 1000, soon); return err }); err != nil {
+		t.Fatalf("%s: %v", when, err)
+	}
+}
+
+// The kernel path stays while one daemon or both are stalled, and when they continue. Commands say what is wrong, and outside names resolve:
+//
+//	c1 ── host1 ═══ host2 (stalled) ── c2
+func TestStalledDaemon(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, lab.Config{})
+	one, two := p.Hosts[0], p.Hosts[1]
+	onFast(t, one, two)
+	const own, theirs = "127.0.0.53", mdns.RcodeNotAuth
+	web, err := two.NewContainer()
+	must(t, err)
+	run(t, two, "attach", "--name", "web", "10.2.1.3/24", fmt.Sprint(web.PID)) // weave gets the queries of a process's namespace
+	serveCode(t, web.NS, own, theirs)
+	answers := func(name string, rcode int) {
+		t.Helper()
+		eventually(t, settle, func() error {
+			if m, err := query(web.NS, "udp", own, name, mdns.TypeA); err != nil || m.Rcode != rcode {
+				return fmt.Errorf("%s: %v, %v; want the code %d", name, m, err, rcode)
+			}
+			return nil
+		})
+	}
+	answers("web.", 0)
+
+	resumeTwo, err := two.Stall()
+	must(t, err)
+	defer resumeTwo()
+	p.reaches(t, 4*time.Second, "during the stall")
+	answers("example.com.", theirs)
+	refused(t, two, 1, "kill -CONT", "status")
+	eventually(t, settle, func() error {
+		if out := run(t, one, "status", "connections"); !strings.Contains(out, "fastdp") || !strings.Contains(out, "its daemon does not answer") {
+			return fmt.Errorf("host1 shows %s", out)
+		}
+		return nil
+	})
+
+	resumeOne, err := one.Stall()
+	must(t, err)
+	defer resumeOne()
+	resumeTwo()
+	p.reaches(t, 4*time.Second, "during the stall of the other end")
+	resumeOne()
+	p.reaches(t, 4*time.Second, "after the stalls")
+	answers("web.", 0)
+	onFast(t, one, two)
+	for _, h := range p.Hosts {
+		if strings.Contains(h.Log(), "off the kernel path") {
+			t.Errorf("host%d has left the kernel path", h.Index)
+		}
+	}
+
+	resumeTwo, err = two.Stall()
+	must(t, err)
+	defer resumeTwo()
+	run(t, two, "stop")
+}
+
+// The names of a host without a daemon stay while its kernel answers, and go when it dies:
+//
+//	c1 ── host1 ═══ host2 (stopped) ── web
+func TestNamesOfStoppedDaemon(t *testing.T) {
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 2})
+	onFast(t, l.Hosts...)
+	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
+	named(t, l.Hosts[1], "10.2.1.2/24", "--name", "web")
+	resolves(t, c1, "web.weave.local.", "10.2.1.2")
+	server := nameServer(t, l.Hosts[0])
+	known := func() error {
+		if m, err := query(c1.NS, "udp", server, "web.weave.local.", mdns.TypeA); err == nil && !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
+			return fmt.Errorf("web is %v", m)
+		}
+		return nil
+	}
+	run(t, l.Hosts[1], "stop")
+	must(t, lab.Steadily(dns.Grace+2*time.Second, known), l.Hosts[1].Cut(true))
+	eventually(t, settle, func() error {
+		if known() == nil {
+			return errors.New("web is still known")
+		}
+		return nil
+	})
+}
