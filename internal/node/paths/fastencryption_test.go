@@ -32,7 +32,7 @@ func TestEncryptionOutlastsSlowWorker(t *testing.T) {
 	l, now := &SessionLoop{Book: NewPeerBook()}, time.Now()
 	step := func(why string) {
 		now = now.Add(time.Minute)
-		in := peer.FastPeer{Name: peer.Name{2}, At: there, Froms: []netip.Addr{there}, Encrypt: true, Connected: true, Heard: now, Why: why}
+		in := peer.FastPeer{Name: peer.Name{2}, At: there, Froms: []netip.Addr{there}, Encrypt: true, Connected: true, Why: why}
 		f.perform(l, f.Core.Step(now, in))
 		f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: true}))
 	}
