@@ -327,5 +327,5 @@ func whyNoRoute(path string) string {
 		return "weave was launched with --no-dns: names are not served here"
 	}
 	return "the running daemon is older than this program and does not support the request, so nothing was done.\n" +
-		"Restart it, then try again: 'systemctl restart weave', or 'weave stop' and 'weave launch' with the same options."
+		"Restart it, then try again: 'systemctl restart weave', or 'weave stop' and 'weave launch --resume'."
 }

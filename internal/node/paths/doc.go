@@ -25,7 +25,7 @@
 // while the TAP's queue is drained, so that no broadcast arrives twice (Fastdp.move). The changes to the kernel and the disk take
 // milliseconds. A worker therefore makes them, in the order in which the loop decided them (fastQueue), and reports to the other end wait
 // for it. The devices, their lists and their nftables table outlive the daemon. The next daemon adopts them for the peers that it may talk
-// to (peer.Scope).
+// to (peer.Scope). Carried tells other loops which peers are on the path, so that they keep the names and rights of those peers' containers.
 //
 // Where data must be encrypted, package encryption/manager protects an address before it is allowed or sent to, and until shortly after
 // that ends. With WireGuard, the peer has a tunnel address (encryption.TunnelAddr) that peer.FastPaths and the VXLAN lists treat like any

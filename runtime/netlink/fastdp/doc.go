@@ -11,7 +11,7 @@
 // broadcasts to exactly the peers in the flood list.
 //
 // Devices, entries and rules outlive the daemon. Which peers use the path is decided by peer.FastPaths, and how it is encrypted by package
-// encryption.
+// encryption. Heartbeats need a daemon at the other end, and Knock only its kernel.
 //
 // The bridge decides where frames go. Package flowcache lets busy flows skip it.
 package fastdp
