@@ -65,9 +65,35 @@ func TestMTUAuto(t *testing.T) {
 			late := container(t, l.Hosts[0], "10.2.1.3/24")
 			hasMTU(t, soon, 1400-102, late)
 			must(t, l.Hosts[1].SetMTU(1500))
+			if len(args) == 2 { // once is enough: it takes 40 s
+				hasMTU(t, comeBack, 1500-102, p.c1, p.c2, late)
+				passesWhole(t, p, 1500-102)
+			}
 			tcp.asks(t, settle)
 		})
 	}
+}
+
+// A path that drops large packets is reported while it does, and is used in full afterwards.
+func TestMTUAfterBlackHole(t *testing.T) {
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 2, Plain: true}, "--no-fastdp")
+	shows := func(want string, narrow bool) {
+		t.Helper()
+		eventually(t, settle, func() error {
+			out := run(t, l.Hosts[0], "status", "connections")
+			if !strings.Contains(out, want) || strings.Contains(out, "path MTU too small") != narrow {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+	p := joinPair(t, l)
+	pings(t, p.c1, "10.2.1.2", settle) // an idle path has fewer heartbeats
+	must(t, l.Hosts[1].BlackHole(700))
+	shows("packets above 4", true)
+	must(t, l.Hosts[1].BlackHole(0))
+	shows("mtu=1", false)
 }
 
 // --mtu auto uses jumbo frames, and all hosts lower their MTU when a host with a smaller one joins:
