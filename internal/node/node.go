@@ -469,6 +469,7 @@ func (n *node) serve(ctx context.Context, server *api.Server) error {
 		done()
 		n.ports.TakeOver(ctx)
 		n.watchInterfaces(ctx, g)
+		n.containers.LetDockerForwardFirst(ctx, g)
 		n.takeOver(ctx)
 		n.containers.StartNetworks(ctx, g)
 		n.endpoints.CatchUp(ctx)

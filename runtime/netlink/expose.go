@@ -150,9 +150,26 @@ func (h *Host) tuneExposed(want []netip.Prefix) {
 	}
 }
 
+// DeferForwarding keeps Expose from turning on IP forwarding until resume is called. resume returns warnings as Expose does.
+func (h *Host) DeferForwarding() (resume func() []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.deferred = true
+	return func() []string {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.deferred = false
+		want, _ := prefixesOf(h.exposed)
+		return h.enableForwarding(want)
+	}
+}
+
 // enableForwarding turns on IP forwarding for the IP versions of these addresses. It is never turned off again, because other programs may
 // have come to rely on it.
 func (h *Host) enableForwarding(want []netip.Prefix) []string {
+	if h.deferred {
+		return nil
+	}
 	var warnings []string
 	for _, f := range []struct {
 		key   string

@@ -70,6 +70,7 @@ type Host struct {
 	bound    bool         // see EnsureService
 	direct   bool         // attachments have no bridge, see Inside
 	exposed  []runtime.Exposure
+	deferred bool // see DeferForwarding
 	sites    []hostSite
 	underlay func() []netip.Addr // see RouteSites
 	segments map[uint16]*Host
