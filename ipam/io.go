@@ -24,6 +24,8 @@ type Allocate struct {
 	Subnet    netip.Prefix
 	Container bool // the holder is a container, so Died and Gone apply to it
 	Anonymous bool // allocate a new address each time, and use it as the owner ID
+	// Last holds addresses to allocate only if the local space has no other. The caller must not change it afterwards.
+	Last map[netip.Addr]bool
 }
 
 // Claim requests the address in CIDR. An address outside the range is only recorded.

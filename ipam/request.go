@@ -53,10 +53,11 @@ type request struct {
 	anon     bool
 	assume   bool
 	starts   bool
-	from     string // see Claim.From
-	reason   string // what the request waits for
-	conflict bool   // a background claim for a holding that its owner has not granted
-	other    *user  // the remote user of a conflicting address, if known
+	from     string              // see Claim.From
+	last     map[netip.Addr]bool // see Allocate.Last
+	reason   string              // what the request waits for
+	conflict bool                // a background claim for a holding that its owner has not granted
+	other    *user               // the remote user of a conflicting address, if known
 }
 
 func checkOwnerID(ownerID string) Fault {
@@ -85,7 +86,7 @@ func (c *Core) allocate(in Allocate) {
 		c.fail(in.ID, Fault(err.Error()))
 		return
 	}
-	r := &request{id: in.ID, kind: kindAllocate, hold: Holding{OwnerID: in.OwnerID, CIDR: in.Subnet, Container: in.Container}, anon: in.Anonymous}
+	r := &request{id: in.ID, kind: kindAllocate, hold: Holding{OwnerID: in.OwnerID, CIDR: in.Subnet, Container: in.Container}, anon: in.Anonymous, last: in.Last}
 	if len(c.work.pending) == 0 && c.ring != nil && c.tryAllocate(r) { // fast path: the queue is empty
 		return
 	}
@@ -107,7 +108,7 @@ func (c *Core) tryAllocate(r *request) bool {
 	if c.left || c.fenced() || c.paused() {
 		return false
 	}
-	at, found := c.space.lowest(subnet)
+	at, found := c.space.lowest(subnet, r.last)
 	if !found {
 		return false
 	}

@@ -66,15 +66,20 @@ func hosts(subnet netip.Prefix) span {
 	return span{s.first + 1, s.last - 1}
 }
 
-// lowest returns the lowest free owned address in the subnet.
-func (s *space) lowest(subnet netip.Prefix) (uint32, bool) {
+// lowest returns the lowest free owned address in the subnet. It returns one of last only if there is no other.
+func (s *space) lowest(subnet netip.Prefix, last map[netip.Addr]bool) (uint32, bool) {
 	in := hosts(subnet)
 	for _, o := range s.usable(s.own, subnet) {
-		if m, some := o.intersect(in); some {
-			if a, found := s.held.next(m.first, m.last, false); found {
+		m, found := o.intersect(in)
+		for a := m.first; found; a++ {
+			if a, found = s.held.next(a, m.last, false); found && !last[toAddr(a)] {
 				return a, true
 			}
+			found = found && a < m.last
 		}
+	}
+	if len(last) > 0 {
+		return s.lowest(subnet, nil)
 	}
 	return 0, false
 }

@@ -92,7 +92,15 @@ func TestSpareAndLowest(t *testing.T) {
 				free = append(free, a)
 			}
 		}
-		if low, found := s.lowest(subnet); found != (len(free) > 0) || found && low != free[0] {
+		last := map[netip.Addr]bool{}
+		passed := rapid.IntRange(0, min(len(free), 70)).Draw(t, "passed")
+		for _, a := range free[:passed] {
+			last[toAddr(a)] = true
+		}
+		if low, found := s.lowest(subnet, last); found != (len(free) > 0) || found && low != free[passed%len(free)] {
+			t.Fatalf("lowest after %d others: %d, %v", passed, low, found)
+		}
+		if low, found := s.lowest(subnet, nil); found != (len(free) > 0) || found && low != free[0] {
 			t.Fatalf("lowest is %s %t, free are %d", toAddr(low), found, len(free))
 		}
 		b, some := s.spare(subnet)

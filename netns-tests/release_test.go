@@ -310,8 +310,7 @@ func keptBy(h *lab.Host, want ...[2]string) error {
 	return nil
 }
 
-// A state file that an earlier release left at a power failure loads completely after a reboot. Only names for external addresses expire
-// with the boot.
+// A state file that an earlier release left at a power failure loads completely after a reboot.
 func TestStateOfEarlierRelease(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, stateOf)
@@ -322,12 +321,6 @@ func stateOf(t *testing.T, release string) {
 	h := l.Hosts[0]
 	state, err := os.ReadFile("testdata/release/" + release + "/killed.db")
 	must(t, err, os.WriteFile(filepath.Join(h.StateDir, "weave.db"), state, 0o600))
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	must(t, err)
-	names := "gate         10.32.0.3"
-	if bytes.Contains(state, bytes.TrimSpace(boot)) { // virtual machines cloned from one memory snapshot share a boot ID
-		names += "\noutside      192.0.2.7"
-	}
 	listens(t, h.NS, "0.0.0.0:7")
 	run(t, h, "launch", "--resume", "--nickname=one")
 	eventually(t, soon, func() error {
@@ -338,7 +331,7 @@ func stateOf(t *testing.T, release string) {
 			{"policy show", releasePolicy},
 			{"service list", "export tcp 9000 app:90\nimport tcp files:70 10.99.0.2:70"},
 			{"ps", "10.2.1.9/24 10.32.0.3/12 fd78:f1bf:fd9c::a20:3/108"},
-			{"status dns", names},
+			{"status dns", "gate         10.32.0.3\noutside      192.0.2.7"},
 			{"status ipam", "8a:00:00:00:00:01(one)                  786432 IPs\n8a:00:00:00:00:02(two)                  262144 IPs"},
 		}...)
 	})

@@ -45,8 +45,7 @@ func (c wanted) create(t *testing.T, h engineHost, flags ...string) {
 func byAttach(t *testing.T, h engineHost, c wanted) {
 	c.create(t, h)
 	good(t, h.client("start", c.name))
-	// The daemon finds an engine that started after it only at its next attempt to connect.
-	succeeds(t, h.weave, words("attach --mtu 1300 --name %s %s %s %[1]s", c.name, opt("--name=", c.alias)+opt("--mac=", c.mac), c.cidrs())...)
+	good(t, h.weave(words("attach --mtu 1300 --name %s %s %s %[1]s", c.name, opt("--name=", c.alias)+opt("--mac=", c.mac), c.cidrs())...))
 }
 
 func byLabel(t *testing.T, h engineHost, c wanted) {

@@ -39,6 +39,9 @@ type EndpointID struct {
 	Interface string // the interface's name in the container
 }
 
+// OwnerPodman is the Owner in requests of Podman's network driver.
+const OwnerPodman = "netavark"
+
 // EndpointRequest describes the endpoint to create.
 type EndpointRequest struct {
 	EndpointID

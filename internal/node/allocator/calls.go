@@ -32,8 +32,12 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 		return netip.Prefix{}, err
 	}
 	l.Refresh(ctx)
+	var last map[netip.Addr]bool
+	if l.Kept != nil {
+		last = l.Kept()
+	}
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
-		return ipam.Allocate{ID: req, OwnerID: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous}
+		return ipam.Allocate{ID: req, OwnerID: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous, Last: last}
 	})
 	if err != nil {
 		return netip.Prefix{}, err

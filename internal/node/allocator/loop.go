@@ -44,6 +44,7 @@ type Callbacks struct {
 	Readdress func(context.Context, ipam.Holding)     // gives a container another address
 	Reap      func(ctx context.Context) (bool, error) // releases the addresses of vanished namespaces; reports whether there were any
 	Inspect   func(ctx context.Context)               // calls KeepFound with the addresses on this host's interfaces; may be nil
+	Kept      func() map[netip.Addr]bool              // returns the addresses that containers may return to, which are allocated last; may be nil
 }
 
 type (

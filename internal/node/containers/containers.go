@@ -34,6 +34,7 @@ type Containers struct {
 	inspection inspection
 	engines    []*engine
 	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
+	retrying   atomic.Pointer[string]          // the container that startAlone is starting, if it would try again
 
 	recording sync.Mutex        // guards records
 	records   map[string]record // by container ID
@@ -70,9 +71,10 @@ func Open(host Host) (*Containers, error) {
 	}
 	if cs.Addresses != nil {
 		cs.Addresses.Inspect = func(ctx context.Context) { cs.inspect(ctx, false) }
+		cs.Addresses.Kept = cs.kept
 	}
 	if cs.Subnets != nil {
-		cs.Subnets.Refresh = cs.Addresses.Refresh
+		cs.Subnets.Refresh, cs.Subnets.Kept, cs.Subnets.Starting = cs.Addresses.Refresh, cs.kept, cs.hadByStarting
 	}
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)

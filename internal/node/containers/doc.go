@@ -23,6 +23,9 @@
 //
 // A container that starts is attached as its record says, or else as its labels and variables request (runtime.RequestOf).
 //
+// A record outlives its container's stop. Its addresses are then free, but allocated last (kept.go), so nothing leaks if no engine reports
+// the removal. starting.go finds out which container Docker requests an address for, and added.go keeps the names from dns-add.
+//
 // Weave gets an attached container's DNS queries first. That begins before its interface exists, or for a port of Docker's driver as soon
 // as the namespace does. queries.go decides which names and addresses a container means.
 //

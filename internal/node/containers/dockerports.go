@@ -50,6 +50,9 @@ func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint
 	}
 	// dockerd fails if a route already exists, so it gets the routes of a container's first interface only. Ports.Moved adds the others.
 	t, _ := w.Resolve(sandbox)
+	if w.mustStartAlone(ctx, p.Endpoint, t) {
+		return j, errStartsAlone
+	}
 	if w.ownerOf(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
 		j.Routes = w.routes(p.MulticastRoute)
 	}
@@ -103,6 +106,9 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 			return err
 		}
 		cs.identify(c)
+		if p.Endpoint.Driver == ports.Docker && !p.Endpoint.OwnsAddresses { // otherwise Docker chooses them
+			cs.keep(c.ID, p.Endpoint.Addresses)
+		}
 		cs.Ports.Assign(e.ID, c.ID)
 		cs.enter(p, t)
 		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {

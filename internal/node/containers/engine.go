@@ -25,7 +25,8 @@ const (
 	engineSteady   = 10 * time.Second // a connection that lasts this long resets the delay
 	listTimeout    = 30 * time.Second
 	firstTimeout   = 15 * time.Second // from the launch to an engine's first response
-	inspectTimeout = 2 * time.Second  // short, because a user is waiting
+	connectPoll    = 10 * time.Millisecond
+	inspectTimeout = 2 * time.Second // short, because a user is waiting
 )
 
 // engine tracks one container engine. It reconnects forever, because the engine may stop and start at any time.
@@ -43,6 +44,7 @@ type engine struct {
 	opened   time.Time
 	tried    chan struct{} // closed when the first attempt to connect has ended
 	reached  chan struct{} // closed at the first successful connection
+	wake     chan struct{} // ends the wait before the next attempt to connect
 	connects chan struct{} // has a value after each successful connection
 
 	markTried, markReached func() // close these channels once
@@ -52,7 +54,7 @@ func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg c
 	e := &engine{
 		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, client: client,
 		log: log.With("part", "engine", "engine", kind.Name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
-		connects: make(chan struct{}, 1),
+		wake: make(chan struct{}, 1), connects: make(chan struct{}, 1),
 	}
 	e.markTried = sync.OnceFunc(func() { close(e.tried) })
 	e.markReached = sync.OnceFunc(func() { close(e.reached) })
@@ -91,8 +93,11 @@ func (e *engine) run(ctx context.Context, es *Engines) {
 			e.awaitSocket(ctx)
 			wait = engineRetryMin
 		}
-		if !sleep(ctx, wait) {
+		select {
+		case <-ctx.Done():
 			return
+		case <-e.wake:
+		case <-time.After(wait):
 		}
 		wait = min(wait*3/2, maxWait)
 	}
@@ -108,11 +113,32 @@ func (e *engine) absent() bool {
 
 // awaitSocket waits for the socket of an engine that is not installed or not started.
 func (e *engine) awaitSocket(ctx context.Context) {
-	for range ticker.Every(ctx, engineRetryMax) {
-		if !e.absent() {
-			return
+	tick := time.NewTicker(engineRetryMax)
+	defer tick.Stop()
+	for e.absent() && ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-e.wake:
+		case <-tick.C:
 		}
 	}
+}
+
+// connectNow cuts short the wait for an engine whose unix socket listens. It reports whether the engine is connected within limit.
+func (e *engine) connectNow(ctx context.Context, limit time.Duration) bool {
+	was := e.state.Load()
+	if path, isUnix := strings.CutPrefix(e.endpoint, "unix://"); was.connected || !isUnix || !listens(path) {
+		return was.connected
+	}
+	select {
+	case e.wake <- struct{}{}:
+	default:
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for e.state.Load() == was && sleep(ctx, connectPoll) { // every attempt ends with a new state
+	}
+	return e.state.Load().connected
 }
 
 // disconnected records that the engine is unreachable. It logs the first failure and each new reason.

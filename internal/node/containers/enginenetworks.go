@@ -3,13 +3,11 @@ package containers
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -86,22 +84,6 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 func (cs *Containers) writeDockerNote() error {
 	text, _ := json.Marshal(config.DockerNote{Endpoint: cs.Cfg.Engines.Docker, Plugin: cs.Cfg.Plugin}) // cannot fail
 	return shim.Replace(cs.Cfg.Paths.DockerNote(), func(temp string) error { return os.WriteFile(temp, text, 0o600) })
-}
-
-// startStranded starts the containers that Docker failed to restart because weave was not running. Docker does not retry.
-func (cs *Containers) startStranded(ctx context.Context, engine *docker.Engine) {
-	texts := []string{plugin.TextAbsent}
-	for _, driver := range cs.Cfg.Plugin.Drivers {
-		texts = append(texts, "plugin "+strconv.Quote(driver), driver+".sock")
-	}
-	names, err := engine.Stranded(ctx, texts)
-	for _, name := range names {
-		cs.Log.Info("starting a container that Docker could not restart without weave", "container", name)
-		err = errors.Join(err, engine.Start(ctx, name))
-	}
-	if err != nil && ctx.Err() == nil {
-		cs.Log.Warn("containers with a restart policy stay down: start them with 'docker start'", "err", err)
-	}
 }
 
 // keyDockerSeen is set in the state file once Docker has been reached. After a boot Docker looks for its driver before it answers requests,

@@ -250,7 +250,7 @@ func (es *Engines) resync(ctx context.Context, e *engine, running []runtime.Cont
 		es.cs.noteHealth(ctx, c)
 		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.joinWithRetry(ctx, e, c) })
 	}
-	for _, id := range es.cs.containersOf(e.Name) {
+	for _, id := range append(es.cs.containersOf(e.Name), es.cs.stoppedInPlugin(e)...) {
 		if alive[id] {
 			continue
 		}

@@ -65,7 +65,10 @@ func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 	if err := es.cs.assignEndpoints(ctx, c); err != nil {
 		return err
 	}
-	return es.joinContainer(ctx, c, false)
+	if err := es.joinContainer(ctx, c, false); err != nil {
+		return err
+	}
+	return es.cs.registerExtras(ctx, c.ID, nil) // it need not be attached
 }
 
 // joinLater attaches a container once an address is available, if it is still running then. It runs outside Engines.begin, because the
@@ -202,12 +205,12 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	if err := es.joinContainer(ctx, h.Container, req.All); err != nil {
 		return reply, err
 	}
-	r, attached := es.cs.recordOf(h.Container.ID)
+	r, _ := es.cs.recordOf(h.Container.ID)
 	if wanted, _ := hook.Wanted(req); wanted && !es.cs.Cfg.Engines.NoRewriteHosts {
 		reply.Addresses = addrsOf(es.cs.Cfg.Addresses.Dual(r.Places.Addresses()))
 	}
 	t, err := es.cs.resolvePID(h.Container.PID)
-	attached = attached || h.Joins && err == nil && es.cs.ownerOf(t) != ""
+	attached := len(r.Places) > 0 || h.Joins && err == nil && es.cs.ownerOf(t) != ""
 	if at := es.cs.containerDNS(); at.IsValid() && attached && es.cs.usesNames(h.Container, r) {
 		reply.Domain = es.cs.Cfg.Names.Domain.String()
 		if first, _ := es.cs.Ports.Intercepts(t); !first || h.Container.ResolvPath == "" { // the engine gives none without a network
@@ -219,8 +222,8 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 
 // Remembered implements api.Hooks.
 func (es *Engines) Remembered(id string) api.HookMemory {
-	r, ok := es.cs.recordOf(id)
-	return api.HookMemory{Known: ok, Name: r.Name, Labels: r.Labels}
+	r, _ := es.cs.recordOf(id)
+	return api.HookMemory{Known: len(r.Places) > 0 || es.cs.Ports.Has(id), Name: r.Name, Labels: r.Labels}
 }
 
 // HookFailed implements api.Hooks.

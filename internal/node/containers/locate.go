@@ -38,6 +38,9 @@ func (cs *Containers) locate(ctx context.Context, text string) (location, error)
 	if strings.Contains(text, "/") {
 		return cs.locateNamespace(ctx, text)
 	}
+	for _, e := range cs.engines {
+		e.connectNow(ctx, inspectTimeout) // it may have just started
+	}
 	found, by, asked := cs.meanings(ctx, text, 1)
 	return cs.locateAmong(ctx, text, found, by, asked)
 }

@@ -52,7 +52,10 @@ func (cs *Containers) register(ctx context.Context, owner string, c *runtime.Con
 		}
 	}
 	cs.unregisterAbsent(ctx, owner, absent)
-	return cs.Names.Add(ctx, records)
+	if err := cs.Names.Add(ctx, records); err != nil {
+		return err
+	}
+	return cs.registerExtras(ctx, owner, runtime.Remove(list, absent))
 }
 
 // recordsOf returns a record without an address for each qualified name in the domain. The first has the container's host names.
@@ -220,13 +223,7 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	if err := cs.Names.Add(ctx, records); err != nil {
 		return err
 	}
-	if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil && len(req.Addrs) == 0 { // keep the name for the container's next start
-		if r.add(nil, names); role == dns.Added && !cs.hasName(r.Added, names[0]) {
-			r.Added = append(r.Added, names[0])
-		}
-		cs.saveRecord(p.nameOwner, r)
-	}
-	return nil
+	return cs.keepAdded(ctx, p, names, dns.Record{Role: role, Services: services}, req.Addrs)
 }
 
 // defaultNames returns the names that AddName takes if it is given none: a container's own name, or else the target's host name, or else
@@ -258,11 +255,9 @@ func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error
 			return err
 		}
 		owner = p.nameOwner
-		if r, ok := cs.recordOf(owner); ok && p.container != nil && len(req.Addrs) == 0 {
-			removed := func(had string) bool { return name == "" || cs.sameName(had, name) }
-			r.Names, r.Added = slices.DeleteFunc(r.Names, removed), slices.DeleteFunc(r.Added, removed)
-			cs.saveRecord(owner, r)
-		}
+	}
+	if err := cs.forgetAdded(ctx, owner, name, req.Addrs); err != nil {
+		return err
 	}
 	if len(req.Addrs) == 0 {
 		return cs.Names.Unregister(ctx, owner, name, netip.Addr{})

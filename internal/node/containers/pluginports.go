@@ -51,6 +51,9 @@ func (cs *Containers) JoinPort(ctx context.Context, p ports.Port, req api.Endpoi
 		cs.forgetUnowned(p.ID)
 		return err
 	}
+	if req.Owner == api.OwnerPodman && p.Endpoint.OwnsAddresses { // CNI runtimes mostly make a new sandbox for each start
+		cs.keep(p.ID, p.Endpoint.Addresses)
+	}
 	if err := cs.Bridge.AddRoutes(p.Target, req.Interface, routes); err != nil || req.NoNames {
 		return err
 	}

@@ -3,6 +3,7 @@ package containers
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 
@@ -26,11 +27,14 @@ type record struct {
 	MAC              runtime.MAC
 	MTU              int `json:",omitempty"` // 0 means the network's MTU
 	Places           allocator.Places
-	Names            []string  // for DNS
-	Added            []string  `json:",omitempty"` // those of Names that are from dns-add
-	Unnamed          []unnamed `json:",omitempty"` // what could not be registered, because names were off
-	Renamed          bool      `json:",omitempty"` // its host name stems from an earlier name
-	WithoutDNS       bool      `json:",omitempty"` // it keeps its engine's name servers
+	Had              []netip.Prefix `json:",omitempty"` // its last addresses from network drivers
+	Joined           int64          `json:",omitempty"` // when it got the latest of Had, in seconds since 1970
+	Names            []string       // for DNS
+	Added            []string       `json:",omitempty"` // those of Names that are from dns-add
+	Extras           []extra        `json:",omitempty"` // what dns-add gave besides a name for all its addresses
+	Unnamed          []unnamed      `json:",omitempty"` // what could not be registered, because names were off
+	Renamed          bool           `json:",omitempty"` // its host name stems from an earlier name
+	WithoutDNS       bool           `json:",omitempty"` // it keeps its engine's name servers
 	NoMulticastRoute bool
 	RewriteHosts     bool
 	ExtraHosts       []string // NAME:ADDRESS
@@ -75,6 +79,7 @@ func (cs *Containers) recordOf(id string) (record, bool) {
 	defer cs.recording.Unlock()
 	r, ok := cs.records[id]
 	r.Places, r.Names, r.Added, r.Unnamed = slices.Clone(r.Places), slices.Clone(r.Names), slices.Clone(r.Added), slices.Clone(r.Unnamed)
+	r.Had, r.Extras = slices.Clone(r.Had), slices.Clone(r.Extras)
 	return r, ok
 }
 
@@ -130,9 +135,10 @@ func (cs *Containers) identify(c runtime.Container) {
 	cs.saveRecord(c.ID, r)
 }
 
-// forgetUnowned deletes the record of a container without ports if no engine will report its removal.
+// forgetUnowned deletes the record of a container without ports if no engine will report its removal, unless it has addresses to
+// return to.
 func (cs *Containers) forgetUnowned(id string) {
-	if r, _ := cs.recordOf(id); r.Engine == "" && len(r.Places) == 0 && !cs.Ports.Has(id) {
+	if r, _ := cs.recordOf(id); r.Engine == "" && len(r.Places) == 0 && len(r.Had) == 0 && !cs.Ports.Has(id) {
 		cs.deleteRecord(id)
 	}
 }

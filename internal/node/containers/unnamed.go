@@ -3,7 +3,6 @@ package containers
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 
@@ -49,10 +48,7 @@ func (cs *Containers) nameUnnamed(ctx context.Context) {
 	if cs.Names == nil {
 		return
 	}
-	cs.recording.Lock()
-	ids := slices.Collect(maps.Keys(cs.records))
-	cs.recording.Unlock()
-	for _, id := range ids {
+	for _, id := range cs.recordedIDs() {
 		if err := cs.nameContainer(ctx, id); err != nil && ctx.Err() == nil {
 			cs.Log.Warn("a container that was attached with --no-dns has not got its names", "id", id, "err", err)
 		}

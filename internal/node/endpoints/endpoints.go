@@ -35,6 +35,7 @@ type Endpoints struct {
 // Subnets allocates addresses: see enginenets.Subnets.
 type Subnets interface {
 	Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error)
+	TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, had []netip.Prefix) (netip.Prefix, error)
 	Unpin(list ...netip.Prefix)
 	Free(ctx context.Context, list ...netip.Prefix) error
 }
@@ -54,6 +55,8 @@ type Wiring interface {
 	Hold(ctx context.Context, ownerID string) (release func(), err error)
 	// Namespace finds a container's namespace at a path.
 	Namespace(ctx context.Context, path, ownerID string) (runtime.Target, error)
+	// Had returns the addresses that a container had when it last ran.
+	Had(ownerID string) []netip.Prefix
 	// JoinPort creates a port. The port may exist after a failure.
 	JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error
 	// AdoptMAC lets a port use the MAC address that its interface has now.

@@ -28,6 +28,12 @@ type host struct {
 	fails  error
 }
 
+func (h *host) Had(string) []netip.Prefix { return nil }
+
+func (h *host) TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, _ []netip.Prefix) (netip.Prefix, error) {
+	return h.Take(ctx, d, subnet, part, netip.Addr{})
+}
+
 func (h *host) Take(_ context.Context, _ ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error) {
 	if !part.IsValid() {
 		part = subnet

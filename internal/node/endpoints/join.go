@@ -184,7 +184,11 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 		mine := slices.DeleteFunc(slices.Clone(wanted), func(a netip.Addr) bool { return !s.Prefix.Contains(a) })
 		wanted = slices.DeleteFunc(wanted, s.Prefix.Contains)
 		if len(mine) == 0 {
-			mine = []netip.Addr{{}} // any address
+			got, err := e.Subnets.TakeAgain(ctx, ports.Plugin, s.Prefix, part, e.Wiring.Had(ownerIDOf(req.Container)))
+			if err != nil {
+				return userError(err)
+			}
+			reply.Addresses = append(reply.Addresses, got)
 		}
 		for _, want := range mine {
 			got, err := e.Subnets.Take(ctx, ports.Plugin, s.Prefix, part, want)

@@ -12,6 +12,7 @@ import (
 	mathrand "math/rand/v2"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -28,6 +29,8 @@ const (
 	pluginMark = "#plugin-"
 	// takeTimeout limits the wait for an address, so that the error reaches dockerd in time.
 	takeTimeout = 4 * time.Second
+	// againTimeout limits the wait for an earlier address that has passed to another host.
+	againTimeout = time.Second
 )
 
 // Subnets allocates addresses of any subnet, each to one holder across all hosts. All methods may be called concurrently.
@@ -37,7 +40,11 @@ type Subnets struct {
 	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
 	Endpoints func() []ports.Port   // lists the ports that use such addresses
 	Refresh   func(context.Context) // calls KeepFound before an address is taken; may be nil
-	Log       *slog.Logger
+	// Kept returns the addresses that containers may return to, which are chosen last. It may be nil.
+	Kept func() map[netip.Addr]bool
+	// Starting returns the earlier addresses of the container for which dockerd asks in a subnet, if that is certain. It may be nil.
+	Starting func(subnet netip.Prefix) []netip.Prefix
+	Log      *slog.Logger
 
 	picking sync.Mutex // one choice of a ticket at a time
 	freeing sync.Mutex // one release at a time
@@ -92,7 +99,12 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
-	got, err := n.cfg.Subnets.Take(ctx, ports.Docker, p.subnet, p.part, want)
+	var got netip.Prefix
+	if s := n.cfg.Subnets; want.IsValid() || s.Starting == nil {
+		got, err = s.Take(ctx, ports.Docker, p.subnet, p.part, want)
+	} else {
+		got, err = s.TakeAgain(ctx, ports.Docker, p.subnet, p.part, s.Starting(p.subnet))
+	}
 	if err == nil {
 		n.cfg.Subnets.offer(got, time.Now().Add(offerTimeout))
 	}
@@ -133,6 +145,26 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		err = &api.StatusError{Code: http.StatusServiceUnavailable, Text: fmt.Sprintf("%s: %v; %s", what, err, remedy)}
 	}
 	return netip.PrefixFrom(got, p.subnet.Bits()), err
+}
+
+// TakeAgain is like Take for any address, but prefers one that the container had before.
+func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, had []netip.Prefix) (netip.Prefix, error) {
+	for _, p := range had {
+		if p.Masked() != subnet.Masked() || !cmp.Or(part, subnet).Contains(p.Addr()) {
+			continue
+		}
+		limit := takeTimeout
+		if !s.OwnsTicket(p) {
+			limit = againTimeout
+		}
+		limited, cancel := context.WithTimeout(ctx, limit)
+		got, err := s.Take(limited, d, subnet, part, p.Addr())
+		if cancel(); err == nil {
+			return got, nil
+		}
+		s.Log.Info("an address that a container had is no longer free; it gets another", "address", p, "why", err)
+	}
+	return s.Take(ctx, d, subnet, part, netip.Addr{})
 }
 
 // pick6 chooses a random IPv6 address, which makes it unique. If this host has a free ticket for it, pick6 claims the ticket too, so that
@@ -199,8 +231,9 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	return nil
 }
 
-// pick chooses an address whose ticket this host owns. If there is none it asks other hosts, the reachable ones first. It searches upwards
-// from the middle of the subnet and then downwards, because users and Docker's own allocator prefer low addresses.
+// pick chooses an address whose ticket this host owns. If there is none it asks the reachable hosts, then takes a kept address, and
+// last asks the unreachable hosts. It searches upwards from the middle of the subnet and then downwards, because users and Docker's own
+// allocator prefer low addresses.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -212,7 +245,11 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	for _, h := range all {
 		held[h.CIDR.Addr()] = true
 	}
-	var others, unreachable []netip.Addr
+	var kept map[netip.Addr]bool
+	if s.Kept != nil {
+		kept = s.Kept()
+	}
+	var others, last, unreachable []netip.Addr
 	for i := range max(t.count(), 2) - 2 { // without the first and the broadcast address
 		a := t.at(t.count()/2 + 1 + i)
 		if i+2 >= t.count()/2 {
@@ -222,6 +259,8 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 		case !t.part.Contains(a):
 		case away:
 			unreachable = append(unreachable, a)
+		case kept[a]:
+			last = append(last, a)
 		case !self:
 			others = append(others, a)
 		case !held[t.of(a)] && !s.Reserved(a):
@@ -232,7 +271,7 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	}
 	// Each owner has allocated its first addresses, so a random one is more likely to be free.
 	mathrand.Shuffle(len(others)/2, func(i, j int) { others[i], others[j] = others[j], others[i] })
-	for _, a := range append(others, unreachable...) {
+	for _, a := range slices.Concat(others, last, unreachable) {
 		if s.Reserved(a) {
 			continue
 		}

@@ -40,7 +40,7 @@ type registry struct {
 
 // savedName is the stored form of a record.
 type savedName struct {
-	Boot string
+	Boot string // only for releases up to 0.3.0, which drop the names of an earlier boot
 	dns.Record
 }
 
@@ -215,14 +215,14 @@ func (l *Loop) UnregisterNames(ctx context.Context, ownerID string, list []netip
 	}
 }
 
-// Restore registers the saved names again after a restart. It deletes those of an earlier boot or of holders that are no longer alive.
+// Restore registers the saved names again after a restart. It deletes those of holders that are no longer alive.
 func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) error {
 	if l == nil {
 		return nil
 	}
 	var records []dns.Record
 	store.Load(l.Store, namePrefix, func(_ string, r savedName) bool {
-		keep := r.Boot == l.Boot && alive(r.OwnerID)
+		keep := alive(r.OwnerID)
 		if keep {
 			records = append(records, r.Record)
 		}

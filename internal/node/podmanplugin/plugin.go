@@ -27,9 +27,6 @@ const (
 	bootPoll    = 200 * time.Millisecond // between attempts to reach the daemon while the machine boots
 )
 
-// owner identifies this plugin in endpoint requests.
-const owner = "netavark"
-
 // containerOptions are the options in --network NAME:KEY=VALUE that take effect. Podman parses them itself.
 var containerOptions = []string{"alias", "interface_name", "ip", "ip6", "mac"}
 
@@ -135,7 +132,7 @@ func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Netw
 // notRunning replaces api.ErrNotRunning with advice for the user.
 func notRunning(err error) error {
 	if errors.Is(err, api.ErrNotRunning) {
-		return errors.New("weave is not running: start it with 'weave launch'")
+		return errors.New("weave is not running: start it with 'weave launch --resume'")
 	}
 	return err
 }
@@ -155,7 +152,7 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		return nil, err
 	}
 	ask := api.EndpointRequest{
-		EndpointID: endpointOf(req), Owner: owner, Namespace: netns, Network: req.Network.Name, Addresses: req.Addresses, Options: req.Network.Options,
+		EndpointID: endpointOf(req), Owner: api.OwnerPodman, Namespace: netns, Network: req.Network.Name, Addresses: req.Addresses, Options: req.Network.Options,
 		Name: req.Name, Aliases: req.Aliases, Labels: p.Labels(ctx, req.Container), NoNames: req.Network.NoDNS,
 	}
 	if !req.MAC.IsZero() {

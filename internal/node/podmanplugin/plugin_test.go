@@ -26,7 +26,7 @@ func TestAnswers(t *testing.T) {
 		out      string
 	}{
 		{"info", "", 0, `{"api_version":"1.0.0","version":"1.2.3"}`},
-		{"create", network, 1, `{"error":"weave is not running: start it with 'weave launch'"}`},
+		{"create", network, 1, `{"error":"weave is not running: start it with 'weave launch --resume'"}`},
 		{"create", `{"name":"n","id":"i","ipam_options":{"driver":"dhcp"}}`, 1, `{"error":"weave allocates the addresses of its networks: leave out --ipam-driver dhcp"}`},
 		{"create", "", 1, `{"error":"read what Podman says (is this run by Podman?): EOF"}`},
 		{"setup", network, 1, `{"error":"this is run by Podman, with info, create, setup NETNS or teardown NETNS, not \"setup\""}`},

@@ -1,0 +1,111 @@
+package containers
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/netip"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
+)
+
+// dockerd requests an address without naming the container, and its API blocks on that container meanwhile. But since Docker 28 the
+// container's first process exists by then, as runc waiting to run the program. If only one such container can be meant, it gets its earlier
+// address. Otherwise it gets a new one, never that of another container.
+//
+// A dockerd that starts restarts its containers all at once. Join reveals the container, too late to change the address. It then fails, and
+// startStranded starts those containers one by one. No program has run by then, and no client has seen the error.
+
+// restoreTimeout is how long Docker's API must be silent for Docker to count as still starting.
+const restoreTimeout = time.Second
+
+var errStartsAlone = errors.New("weave starts this container in a moment, with its earlier address")
+
+// hadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
+func (cs *Containers) hadByStarting(subnet netip.Prefix) []netip.Prefix {
+	if !cs.anyReturns(subnet) {
+		return nil
+	}
+	var meant [][]netip.Prefix
+	for _, id := range startingContainers("/proc") {
+		had := cs.Had(id)
+		p := inSubnet(had, subnet)
+		if user, used := cs.endpointAt(p); len(had) > 0 && !p.IsValid() || used && user.ID == user.Endpoint.ID {
+			continue // it is in other networks, or has just got its address
+		}
+		meant = append(meant, had)
+	}
+	if len(meant) != 1 {
+		return nil
+	}
+	return meant[0]
+}
+
+// anyReturns reports whether a stopped container of Docker had an address in a subnet.
+func (cs *Containers) anyReturns(subnet netip.Prefix) bool {
+	return slices.ContainsFunc(cs.containersOf(config.EngineDocker), func(id string) bool {
+		return !cs.uses(id, ports.Docker) && inSubnet(cs.Had(id), subnet).IsValid()
+	})
+}
+
+// endpointAt returns the port whose endpoint has an address.
+func (cs *Containers) endpointAt(p netip.Prefix) (ports.Port, bool) {
+	for _, port := range cs.Ports.Endpoints() {
+		if slices.Contains(port.Endpoint.Addresses, p) {
+			return port, true
+		}
+	}
+	return ports.Port{}, false
+}
+
+// mustStartAlone reports whether the container in a namespace has missed an earlier address that is free, and will be started again if this
+// start fails.
+func (cs *Containers) mustStartAlone(ctx context.Context, e ports.Endpoint, t runtime.Target) bool {
+	docker, retrying := cs.engine(config.EngineDocker), cs.retrying.Load()
+	if e.Driver != ports.Docker || e.OwnsAddresses || t.ID.IsZero() || retrying == nil && docker.state.Load().connected {
+		return false
+	}
+	for pid, id := range startingContainers("/proc") {
+		if in, err := cs.resolvePID(pid); err != nil || in.ID != t.ID {
+			continue
+		}
+		missed := slices.ContainsFunc(e.Addresses, func(got netip.Prefix) bool {
+			had := inSubnet(cs.Had(id), got)
+			_, used := cs.endpointAt(had)
+			return had.IsValid() && !used
+		})
+		return missed && (retrying != nil && *retrying == cs.NameOf(id) || !docker.connectNow(ctx, restoreTimeout))
+	}
+	return false
+}
+
+var containerID = regexp.MustCompile(`[0-9a-f]{64}`)
+
+// startingContainers returns the IDs of the containers that runc has created but not started, by the pid of their first process. proc is the
+// mount point of the proc file system.
+func startingContainers(proc string) map[int]string {
+	found := map[int]string{}
+	entries, _ := os.ReadDir(proc) // without it no container is recognized
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
+		read := func(name string) []byte {
+			text, _ := os.ReadFile(proc + "/" + entry.Name() + "/" + name) // the process may have ended
+			return text
+		}
+		if err != nil || string(read("comm")) != "runc:[2:INIT]\n" || bytes.Contains(read("environ"), []byte("_LIBCONTAINER_INITTYPE=setns")) {
+			continue // setns is for `docker exec` and health checks
+		}
+		found[pid] = ""
+		if ids := containerID.FindAll(read("cgroup"), -1); len(ids) > 0 {
+			found[pid] = string(ids[len(ids)-1])
+		}
+	}
+	return found
+}
