@@ -19,9 +19,8 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// Another daemon on this machine may use the default ports. All ports of one daemon lie within portStep of each other.
+// Another daemon on this machine may use the default ports. All ports of one daemon lie within config.PortStep of each other.
 const (
-	portStep  = 10
 	portTries = 100
 	// portTimeout is how long a killed daemon may take to release its port.
 	portTimeout = 3 * time.Second
@@ -42,7 +41,7 @@ func choosePort(ctx context.Context, d dirs, host netip.Addr) int {
 	if d.launched() && pollUntil(limited, pollInterval, func() bool { return portFree(limited, host, first) }) {
 		return first
 	}
-	for port := first; port < first+portStep*portTries && port < 65535; port += portStep {
+	for port := first; port < first+config.PortStep*portTries && port < 65535; port += config.PortStep {
 		if portFree(ctx, host, port) {
 			return port
 		}

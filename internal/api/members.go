@@ -99,12 +99,12 @@ type Secrets interface {
 	// FollowPasswords adds the passwords among the lines of an externally managed file. With only, it retires all others once every
 	// reachable peer accepts one from the list. It returns the peers that do not yet.
 	FollowPasswords(ctx context.Context, list []string, only bool) (waiting []string, err error)
-	// Refusals returns a warning for each target that refuses the passwords. nil means all targets. It waits up to two seconds for their
-	// answers.
-	Refusals(ctx context.Context, targets []string) []string
+	// TargetWarnings returns a warning for each target that refuses the passwords, does not answer, or has no port and leads to another
+	// user's daemon. nil means all targets. It waits up to two seconds for their answers.
+	TargetWarnings(ctx context.Context, targets []string) []string
 	Passwords() []Password
-	// LaunchWarnings returns the warnings for launch: targets that refuse the passwords or are unreachable, targets of an earlier run if
-	// there are none now, passwords that may be mistakes, and a network that strangers can join. It waits like Refusals.
+	// LaunchWarnings returns the warnings for launch: the TargetWarnings, targets of an earlier run if
+	// there are none now, passwords that may be mistakes, and a network that strangers can join. It waits like TargetWarnings.
 	LaunchWarnings(ctx context.Context) []string
 }
 

@@ -142,7 +142,7 @@ func (s *Server) connect(r *http.Request) (out response, err error) {
 		err = s.backends.Peers.Connect(r.Context(), good, replace)
 	}
 	if err == nil && len(good) > 0 && s.backends.Secrets != nil {
-		out.warnings = s.backends.Secrets.Refusals(r.Context(), good)
+		out.warnings = s.backends.Secrets.TargetWarnings(r.Context(), good)
 	}
 	return out, err
 }

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // ParseTarget splits a peer address as users write it: host, host:port, or an IPv6 address with or without brackets. port is the default
@@ -49,7 +50,7 @@ func (t *Transport) dial(ctx context.Context, target string) {
 	}
 	failed := &DialError{}
 	for _, addr := range addrs {
-		tcp, s, err := t.connectAny(ctx, addr)
+		tcp, s, err := t.connectAny(ctx, addr, t.limits.Dial)
 		if err == nil {
 			t.serve(tcp, target, s)
 			return
@@ -92,11 +93,11 @@ func (t *Transport) resolve(ctx context.Context, target string) ([]netip.AddrPor
 
 // connectAny tries our PSKs in order until the other end accepts one. If all fail it returns the first refusal, which is the most
 // informative.
-func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort) (tcp *net.TCPConn, s session, err error) {
+func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort, patience time.Duration) (tcp *net.TCPConn, s session, err error) {
 	ring := t.ring.Load()
 	var refusal error
 	for _, psk := range ring.dialled() {
-		tcp, s, err = t.connect(ctx, addr, preface{password: psk != [32]byte{}}, psk)
+		tcp, s, err = t.connect(ctx, addr, patience, preface{password: psk != [32]byte{}}, psk)
 		if err == nil && !ring.allows(psk, s.static) {
 			_ = tcp.Close()
 			err = ErrPeerHasNoPassword
@@ -114,8 +115,8 @@ func RefusesPassword(err error) bool {
 	return errors.Is(err, ErrPassword) || errors.Is(err, ErrPeerHasPassword) || errors.Is(err, ErrPeerHasNoPassword)
 }
 
-// connect opens a TCP connection and performs the handshake.
-func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, ours preface, psk [32]byte) (*net.TCPConn, session, error) {
+// connect opens a TCP connection within patience, and performs the handshake.
+func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, patience time.Duration, ours preface, psk [32]byte) (*net.TCPConn, session, error) {
 	network := "tcp4"
 	if addr.Addr().Is6() {
 		network = "tcp6"
@@ -124,7 +125,7 @@ func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, ours prefa
 	if from := t.cfg.Source; from.IsValid() && from.Unmap().Is4() == addr.Addr().Is4() {
 		local = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from.Unmap(), 0))
 	}
-	d := net.Dialer{Timeout: t.limits.Dial, LocalAddr: local}
+	d := net.Dialer{Timeout: patience, LocalAddr: local}
 	conn, err := d.DialContext(ctx, network, addr.String())
 	if err != nil {
 		return nil, session{}, err
@@ -141,7 +142,7 @@ func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, ours prefa
 // Try performs a handshake with addr and closes the connection. It returns nil if the other end accepts one of our PSKs. It does not need
 // Run.
 func (t *Transport) Try(ctx context.Context, addr netip.AddrPort) error {
-	tcp, _, err := t.connectAny(ctx, addr)
+	tcp, _, err := t.connectAny(ctx, addr, t.limits.Dial)
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ import (
 // Defaults and bounds of Config; the defaults are Weave Net's.
 const (
 	DefaultPort      = 6783
+	PortStep         = 10   // between the ports that daemons on one machine choose
 	DefaultMTU       = 1376 // bytes
 	DefaultConnLimit = 200
 	MinMTU           = 576   // the datagram size that every IPv4 host must accept (RFC 791)

@@ -5,6 +5,8 @@
 //     network's state aside, and one with a password brings it back (aside.go).
 //   - HostAddresses finds the addresses at which other hosts may reach this one.
 //
+// A target without a port means the daemon of the same user on that host; see owners.go.
+//
 // # How changes spread
 //
 // Each peer publishes one signed, versioned record: name, nickname, key, addresses, and links with round-trip times. After a change, such

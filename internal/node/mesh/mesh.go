@@ -27,6 +27,8 @@ type Loop struct {
 	received map[peer.Channel]func(from peer.Name, data []byte) // the subsystems' handlers; they must not block
 	Watchers []func(*peer.View)                                 // called with each new view; they must not block
 
+	owners owners
+
 	In      chan peer.Input
 	Events  chan control.Event
 	Refused RefusedLog
@@ -37,25 +39,23 @@ type Loop struct {
 func (l *Loop) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	defer l.owners.tasks.Wait()
 	for {
-		var in peer.Input = peer.Tick{}
 		select {
 		case <-ctx.Done():
 			return nil
-		case in = <-l.In:
-		case ev := <-l.Events:
-			if in = l.translate(ev); in == nil {
-				continue
+		case in := <-l.In:
+			if call, asked := in.(awaited); asked {
+				call.done <- l.Step(l.amend(call.Input)).Ruled
+			} else {
+				l.Step(l.amend(in))
 			}
+		case ev := <-l.Events:
+			l.screen(ctx, ev)
+		case then := <-l.owners.ended:
+			then()
 		case <-timer.C:
-		}
-		call, asked := in.(awaited)
-		if asked {
-			in = call.Input
-		}
-		eff := l.Step(in)
-		if asked {
-			call.done <- eff.Ruled
+			l.Step(peer.Tick{})
 		}
 		wait := IdleTick
 		if d := l.Mesh.Deadline(); !d.IsZero() {
@@ -101,6 +101,13 @@ func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, er
 	}
 }
 
+// deliver feeds the mesh a transport event.
+func (l *Loop) deliver(ev control.Event) {
+	if in := l.translate(ev); in != nil {
+		l.Step(in)
+	}
+}
+
 // translate converts a transport event to an input. It returns nil if the mesh need not see the event.
 func (l *Loop) translate(ev control.Event) peer.Input {
 	switch ev := ev.(type) {
@@ -138,6 +145,7 @@ func (l *Loop) Step(in peer.Input) peer.Effects {
 		}
 	}
 	for _, s := range eff.Send {
+		l.owners.introduce(s)
 		l.Transport.Send(uint64(s.Conn), s.Message)
 	}
 	for _, d := range eff.Dial {

@@ -48,6 +48,7 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
 		host: host, look: make(chan struct{}, 1), got: make(chan gift, 16), list: m.Secrets, offer: resumeOffer(m, host.Cfg), note: m.note,
 	}
+	l.owners.open(m, host.Cfg)
 	s.aside.Store(&m.Aside)
 	s.doubts.Store(new(recallDoubts(l.Store)))
 	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {

@@ -18,13 +18,11 @@ const maxUnreached = 5
 
 // LaunchWarnings implements api.Secrets.
 func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
-	refusals := s.Refusals(ctx, nil)
-	v := s.mesh.View.Load()
 	var warnings []string
-	if len(v.Targets) == 0 && s.offer != "" {
+	if len(s.mesh.View.Load().Targets) == 0 && s.offer != "" {
 		warnings = append(warnings, s.offer)
 	}
-	warnings = slices.Concat(warnings, s.startWarnings(), refusals, unreachedIn(v, s.port, s.host.Cfg.Resume))
+	warnings = slices.Concat(warnings, s.startWarnings(), s.TargetWarnings(ctx, nil))
 	if open, _ := s.openness(); open != "" {
 		warnings = append(warnings, open)
 	}
@@ -134,31 +132,30 @@ const (
 	refusedHosts = 256                   // hosts tracked for refusedAgain
 )
 
-// Refusals implements api.Secrets.
-func (s *Secrets) Refusals(ctx context.Context, targets []string) []string {
+// TargetWarnings implements api.Secrets.
+func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, refusalsTime)
 	defer cancel()
 	look := time.NewTicker(refusalsLook)
 	defer look.Stop()
 	for {
-		list, waiting := refusalsIn(s.mesh.View.Load(), targets, s.port)
-		if !waiting {
-			return list
+		v := *s.mesh.View.Load()
+		if targets != nil {
+			v.Targets = s.mesh.current(&v, targets)
+		}
+		if refusals, waiting := refusalsIn(&v, s.port); !waiting || ctx.Err() != nil {
+			return slices.Concat(refusals, unreachedIn(&v, s.port, s.host.Cfg.Resume), s.mesh.ownerWarnings(&v))
 		}
 		select {
 		case <-look.C:
 		case <-ctx.Done():
-			return list
 		}
 	}
 }
 
 // refusalsIn returns a warning for each target that refuses our passwords, and reports whether other targets have yet to answer.
-func refusalsIn(v *peer.View, targets []string, port uint16) (list []string, waiting bool) {
-	if len(targets) == 0 {
-		targets = v.Targets
-	}
-	for _, target := range targets {
+func refusalsIn(v *peer.View, port uint16) (list []string, waiting bool) {
+	for _, target := range v.Targets {
 		attempts := attemptsAt(v, target, port)
 		if at := slices.IndexFunc(attempts, func(c peer.ConnView) bool { return c.Refused != "" && c.State == peer.StateFailed }); at >= 0 {
 			list = append(list, target+" "+refusalText(attempts[at].Refused)+". This host runs, and keeps trying")

@@ -61,7 +61,7 @@ func TestManyUnreached(t *testing.T) {
 func TestRefusalAtTheDefaultPort(t *testing.T) {
 	c := failedAt("192.0.2.1:6783", "password mismatch")
 	c.Refused = "password mismatch"
-	if got, _ := refusalsIn(&peer.View{Connections: []peer.ConnView{c}}, []string{"192.0.2.1"}, 6793); len(got) != 1 {
+	if got, _ := refusalsIn(&peer.View{Connections: []peer.ConnView{c}, Targets: []string{"192.0.2.1"}}, 6793); len(got) != 1 {
 		t.Errorf("got %q, want one refusal", got)
 	}
 }
