@@ -76,6 +76,7 @@ func (inv *invocation) daemonUntil(ctx context.Context, opts options, supervised
 	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
 	var left atomic.Bool
 	cfg.LeavesNetworks = func() { left.Store(true) }
+	defer alongside(ctx, func(ctx context.Context) { inv.keepCommonNetwork(ctx, opts.Node, log) })()
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
 	if !supervised {
 		manager, watchdog := findServiceManager(log)

@@ -19,6 +19,7 @@ import (
 type dirs struct {
 	state string // survives a reboot: identity, targets, attachments, log
 	run   string // lasts until a reboot: sockets, lock
+	home  home   // where other machines may keep their state too; "" for root, and for a directory that the user chose
 
 	own bool // this process is the daemon, which would lose its locks by reading the lock files
 }
@@ -33,21 +34,26 @@ const (
 )
 
 // findDirs returns the directories that the environment names. The defaults are the system's for root, and the XDG directories for other
-// users.
+// users. A user's default state directory is this machine's alone; see home.
 func findDirs() (dirs, error) {
 	state, err := findState(os.Getenv, os.Geteuid())
 	if err != nil {
 		return dirs{}, err
 	}
-	d := dirs{state: state, run: findRun(os.Getenv, os.Geteuid(), state)}
-	if d.state, err = filepath.Abs(d.state); err != nil {
+	if state, err = filepath.Abs(state); err != nil {
 		return dirs{}, err
 	}
-	if d.run, err = filepath.Abs(d.run); err != nil {
+	d, chosen := dirs{state: state, home: homeOf(state)}, os.Getenv("WEAVE_STATE_DIR") != ""
+	if !chosen && os.Geteuid() != 0 {
+		m, _ := thisMachine()
+		d.home = home(state)
+		d.state = d.home.find(m, ranHere)
+	}
+	if d.run, err = filepath.Abs(findRun(os.Getenv, os.Geteuid(), d.state)); err != nil {
 		return dirs{}, err
 	}
 	if os.Getenv("WEAVE_RUN_DIR") == "" {
-		d.run = d.daemonRun(os.Getenv("WEAVE_STATE_DIR") != "")
+		d.run = d.daemonRun(chosen)
 	}
 	return d, nil
 }

@@ -42,6 +42,7 @@ type hookContainer struct {
 
 // ociHook is the hook that an OCI runtime runs before a container's process starts and after it has ended.
 func (inv *invocation) ociHook(c *cli.Context) error {
+	inv.dirs = inv.dirs.onThisMachine()
 	if c.String("stage") == stageLater {
 		return inv.hookLater(c.Context, os.Stdin)
 	}
@@ -106,7 +107,7 @@ func (inv *invocation) hookStart(ctx context.Context, h *hookContainer) (api.Hoo
 	case errors.Is(err, context.DeadlineExceeded):
 		err = fmt.Errorf("the container asks for weave's network, but in %v there was no address for it%s. Start it again when there is one", addressTimeout, why)
 	case errors.Is(err, api.ErrNotRunning):
-		err = errors.New("the container asks for weave's network, but weave is not running: start it with 'weave launch'")
+		err = errors.New("the container asks for weave's network, but weave is not running: start it with 'weave launch --resume'")
 	}
 	return none, err
 }

@@ -142,6 +142,11 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	if inv.dirs, err = findDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err
 	}
+	if v.Name == "launch" || v.Name == "restore" { // these create state
+		if err := inv.claimState(); err != nil {
+			return err
+		}
+	}
 	return app.RunContext(ctx, line)
 }
 

@@ -20,15 +20,15 @@ const (
 
 // prepareEngines sets Podman up if the launch asks for that, and says for each engine how its containers join. The daemon must be running.
 //
-// unit is true under a service manager. Podman's network is then left to the user: the first podman command after a boot initializes
-// Podman's state and a user's namespace, which must not happen under the unit's restrictions.
+// unit is true under a service manager. Podman's network is then created without a podman command: the first one after a boot
+// initializes Podman's state and a user's namespace, which must not happen under the unit's restrictions.
 func (inv *invocation) prepareEngines(ctx context.Context, cfg config.Config, report api.Report, unit bool) {
 	subnet := ""
-	if report.IPAM != nil && !unit {
+	if report.IPAM != nil {
 		subnet = report.IPAM.DefaultSubnet
 	}
 	docker := dockerLine(cfg, report)
-	for _, line := range []string{inv.podmanLine(ctx, cfg.Engines, subnet, docker == ""), docker} {
+	for _, line := range []string{inv.podmanLine(ctx, cfg.Engines, subnet, unit, docker == ""), docker} {
 		if line != "" {
 			inv.say(line)
 		}
@@ -37,7 +37,7 @@ func (inv *invocation) prepareEngines(ctx context.Context, cfg config.Config, re
 
 // podmanLine returns how Podman's containers join, or "". It sets Podman up only if --runtime names it, or if it is set up for this daemon
 // already. Otherwise it changes nothing, and returns a hint if hint is set and a user is watching.
-func (inv *invocation) podmanLine(ctx context.Context, engines config.EngineConfig, subnet string, hint bool) string {
+func (inv *invocation) podmanLine(ctx context.Context, engines config.EngineConfig, subnet string, unit, hint bool) string {
 	if engines.Endpoint(config.EnginePodman) == "" {
 		return ""
 	}
@@ -46,7 +46,7 @@ func (inv *invocation) podmanLine(ctx context.Context, engines config.EngineConf
 	case err != nil && !engines.Auto:
 		inv.warn("Podman is not set up for this weave: %v", err)
 	case !engines.Auto, s.ours && s.hooked && !s.byHand:
-		return inv.preparePodman(ctx, s, subnet)
+		return inv.preparePodman(ctx, s, subnet, unit)
 	case s.ours && s.byHand:
 		return joinByLabel
 	case hint && isTerminal(inv.stderr):

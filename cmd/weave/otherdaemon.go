@@ -18,9 +18,12 @@ import (
 )
 
 // otherDaemonHint returns a hint about a daemon that the user may have meant: root's for an ordinary user, a user's for root. It returns ""
-// if no such daemon runs.
+// if no such daemon runs, and for an ordinary user who has state. The lock file counts as state, because it outlasts a daemon's reset.
 func (inv *invocation) otherDaemonHint() string {
 	own := os.Geteuid()
+	if own != 0 && (inv.dirs.launched() || exists(inv.dirs.stateLockPath())) {
+		return ""
+	}
 	for _, dir := range activeRunDirs() {
 		owner, ok := ownerOf(dir)
 		if !ok || dir == inv.dirs.run || (own == 0) == (owner == 0) {

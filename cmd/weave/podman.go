@@ -50,7 +50,7 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 	hooks := c.String("hooks-dir")
 	if hooks == "" {
 		hooks = defaultHooksDir(base)
-		files = []generatedFile{hooksDirFile(base, hooks, bySetup)}
+		files = []generatedFile{inv.hooksDirFile(base, hooks, bySetup)}
 	} else if hooks, err = filepath.Abs(hooks); err != nil {
 		return err
 	}
@@ -59,18 +59,30 @@ func (inv *invocation) setupPodman(c *cli.Context) error {
 		command.Args = append(command.Args, "--all")
 	}
 	hook := generatedFile{filepath.Join(hooks, hookName), inv.hookText(command), 0o644}
-	if c.Bool("remove") && exists(filepath.Join(base, "netavark", podmanDrivers[0])) {
-		_, _ = removeLaunchNetwork(c.Context) // the files must go even if Podman fails
+	if c.Bool("remove") && inv.keepsSharedSetup() {
+		return nil
 	}
-	for _, f := range slices.Concat([]generatedFile{hook}, files, inv.netavarkFiles(self, base, bySetup)) {
-		if c.Bool("remove") {
-			if err := removeExisting(f.path); err != nil {
-				return err
-			}
-			continue
+	if c.Bool("remove") && exists(driverPath(base)) {
+		// Remove the network last: a running daemon restores it while the driver exists.
+		defer func() { _, _ = removeLaunchNetwork(c.Context) }() // the files are gone even if Podman fails
+	}
+	files = slices.Concat([]generatedFile{hook}, files, inv.netavarkFiles(self, base, bySetup))
+	if !c.Bool("remove") {
+		return inv.reloadingPodman(c.Context, base, false, func() error { return inv.installByHand(files) })
+	}
+	for _, f := range files {
+		if err := removeExisting(f.path); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// installByHand writes the files of setup-podman and prints their paths. The hook comes first.
+func (inv *invocation) installByHand(files []generatedFile) error {
+	for i, f := range files {
 		err := os.MkdirAll(filepath.Dir(f.path), 0o755)
-		if err != nil && f == hook {
+		if err != nil && i == 0 {
 			return fmt.Errorf("%w: --hooks-dir chooses another directory", err)
 		}
 		if err != nil {
@@ -124,12 +136,15 @@ const systemHooks = "/usr/share/containers/oci/hooks.d"
 func defaultHooksDir(base string) string { return filepath.Join(base, "oci", "hooks.d") }
 
 // hooksDirFile returns the configuration that makes Podman run the hooks in dir.
-func hooksDirFile(base, dir, mark string) generatedFile {
-	dirs := []string{dir}
-	if isDir(systemHooks) { // Podman runs no hooks at all if one of the directories is missing
-		dirs = []string{systemHooks, dir}
+func (inv *invocation) hooksDirFile(base, dir, mark string) generatedFile {
+	setting := func(dirs ...string) generatedFile {
+		return podmanSetting(base, "50-weave.conf", mark, "engine", "hooks_dir", dirs)
 	}
-	return podmanSetting(base, "50-weave.conf", mark, "engine", "hooks_dir", dirs)
+	// Podman runs no hooks at all if one of the directories is missing, here or on a machine that shares the file.
+	if alone := setting(dir); !isDir(systemHooks) || textOf(alone.path) == alone.text && len(inv.dirs.others()) > 0 {
+		return alone
+	}
+	return setting(systemHooks, dir)
 }
 
 // podmanSetting returns a containers.conf(5) file below base that sets one key to a list.
@@ -149,9 +164,10 @@ const envRootlessUID = "_CONTAINERS_ROOTLESS_UID"
 func (inv *invocation) hookText(command hookEntry) string {
 	h := hookFile{Version: "1.0.0", Stages: []string{"createRuntime", "poststop"}}
 	h.When.Always = true // hook conditions cannot match labels
+	d := inv.dirs.forAllMachines()
 	h.Hook = hookEntry{Path: command.Path, Args: command.Args, Timeout: hookTimeout, Env: []string{
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-		"WEAVE_RUN_DIR=" + inv.dirs.run, "WEAVE_STATE_DIR=" + inv.dirs.state,
+		"WEAVE_RUN_DIR=" + d.run, "WEAVE_STATE_DIR=" + d.state,
 	}}
 	for _, name := range []string{"HOME", "XDG_RUNTIME_DIR", "CONTAINERS_CONF", "CONTAINERS_STORAGE_CONF"} {
 		if value := os.Getenv(name); value != "" {
@@ -172,16 +188,32 @@ func replaceFile(path, text string, mode fs.FileMode) error {
 	if was, err := os.ReadFile(path); err == nil && string(was) == text {
 		return nil
 	}
+	return placeFile(path, text, mode, os.Rename)
+}
+
+// createFile writes a new file atomically, also on NFS. The error wraps fs.ErrExist if the file exists.
+func createFile(path, text string, mode fs.FileMode) error {
+	return placeFile(path, text, mode, func(from, to string) error {
+		err := os.Link(from, to)
+		if err != nil && !exists(to) { // the file system may have no hard links
+			return os.Rename(from, to)
+		}
+		return err
+	})
+}
+
+// placeFile writes a temporary file, and calls place to give it its path.
+func placeFile(path, text string, mode fs.FileMode, place func(from, to string) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+strings.TrimPrefix(filepath.Base(path), ".")+"-*")
 	if err != nil {
 		return err
 	}
 	defer os.Remove(f.Name())
 	_, err = f.WriteString(text)
-	if err := cmp.Or(err, f.Chmod(mode), f.Close()); err != nil {
+	if err := cmp.Or(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), path)
+	return place(f.Name(), path)
 }
 
 // netavarkVerb is the command that Podman and netavark run for weave's networks, through a script named after the driver.
@@ -189,6 +221,9 @@ const netavarkVerb = "netavark"
 
 // podmanDrivers lists the names of the driver in Podman. Compose files written for Docker use weavemesh.
 var podmanDrivers = []string{"weave", "weavemesh"}
+
+// driverPath returns the path of the driver below Podman's configuration.
+func driverPath(base string) string { return filepath.Join(base, "netavark", podmanDrivers[0]) }
 
 // netavarkDirs lists where Podman looks for drivers by default (containers.conf(5), netavark_plugin_dirs).
 var netavarkDirs = []string{"/usr/local/libexec/netavark", "/usr/libexec/netavark", "/usr/local/lib/netavark", "/usr/lib/netavark"}
@@ -207,6 +242,7 @@ func (inv *invocation) netavark(c *cli.Context) error {
 		}
 		inv.dirs = dirs{state: state, run: findRun(os.Getenv, uid, state)}
 	}
+	inv.dirs = inv.dirs.onThisMachine()
 	p := podmanplugin.Plugin{
 		Client: inv.client(), Version: api.Version, Booting: inv.booting, Rootless: uid != 0, Socket: filepath.Join(inv.dirs.run, api.SocketName),
 		Holder: []string{sandbox.Executable(), netavarkVerb, "hold"}, Labels: labelsWithoutPodman, Stderr: inv.stderr,
@@ -223,9 +259,10 @@ func (inv *invocation) netavarkFiles(self, base, mark string) []generatedFile {
 	if os.Geteuid() == 0 { // other users also read root's files, but have their own daemons
 		text += `[ -n "$` + envRootlessUID + `" ] || `
 	}
-	text += fmt.Sprintf("export WEAVE_RUN_DIR=%s WEAVE_STATE_DIR=%s\n", shellQuote(inv.dirs.run), shellQuote(inv.dirs.state))
+	d := inv.dirs.forAllMachines()
+	text += fmt.Sprintf("export WEAVE_RUN_DIR=%s WEAVE_STATE_DIR=%s\n", shellQuote(d.run), shellQuote(d.state))
 	text += "exec " + shellQuote(self) + " " + netavarkVerb + " \"$@\"\n"
-	dir := filepath.Join(base, "netavark")
+	dir := filepath.Dir(driverPath(base))
 	dirs := append([]string{dir}, netavarkDirs...)
 	files := []generatedFile{podmanSetting(base, "50-weave-networks.conf", mark, "network", "netavark_plugin_dirs", dirs)}
 	for _, driver := range podmanDrivers {

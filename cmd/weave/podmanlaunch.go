@@ -15,6 +15,7 @@ import (
 
 // launch sets Podman up with the files of setup-podman. Each file names the command that made it, and the hook and the drivers name their
 // daemon's state directory. So launch and reset need no record of their own, and setup-podman takes a file over by writing it.
+// Machines that share a home also share the files, which stay until the last of them is reset.
 
 // A podmanSetup describes weave's files in Podman's configuration.
 type podmanSetup struct {
@@ -37,17 +38,17 @@ func (inv *invocation) findPodmanSetup() (s podmanSetup, err error) {
 		return s, err
 	}
 	hooks := defaultHooksDir(s.base)
-	s.hook = []generatedFile{{filepath.Join(hooks, hookName), inv.hookText(guardedHook(self)), 0o644}, hooksDirFile(s.base, hooks, byLaunch)}
+	s.hook = []generatedFile{{filepath.Join(hooks, hookName), inv.hookText(guardedHook(self)), 0o644}, inv.hooksDirFile(s.base, hooks, byLaunch)}
 	s.drivers = inv.netavarkFiles(self, s.base, byLaunch)
 	slices.Reverse(s.drivers)
 	hook, driver := textOf(s.hook[0].path), textOf(s.drivers[0].path)
 	s.exists = hook != "" || driver != ""
 	s.hooked = strings.Contains(hook, byLaunch)
 	s.byHand = hook != "" && !s.hooked || driver != "" && !strings.Contains(driver, byLaunch)
-	if hook != "" {
-		s.ours = strings.Contains(hook, strings.TrimSpace(indentedJSON("WEAVE_STATE_DIR="+inv.dirs.state)))
+	if state := inv.dirs.forAllMachines().state; hook != "" {
+		s.ours = strings.Contains(hook, strings.TrimSpace(indentedJSON("WEAVE_STATE_DIR="+state)))
 	} else { // setup-podman --hooks-dir, or a reset that had to keep the drivers
-		s.ours = strings.Contains(driver, "WEAVE_STATE_DIR="+shellQuote(inv.dirs.state)+"\n")
+		s.ours = strings.Contains(driver, "WEAVE_STATE_DIR="+shellQuote(state)+"\n")
 	}
 	return s, nil
 }
@@ -71,8 +72,8 @@ func textOf(path string) string {
 }
 
 // preparePodman sets Podman up for the running daemon, and returns the line that says how containers join. It returns "" after a warning
-// if they cannot. subnet is that of the network weave, or "" if launch must not create it.
-func (inv *invocation) preparePodman(ctx context.Context, s podmanSetup, subnet string) string {
+// if they cannot. subnet is that of the network weave, or "" if there is none. unit is as for prepareEngines.
+func (inv *invocation) preparePodman(ctx context.Context, s podmanSetup, subnet string, unit bool) string {
 	version, err := installedPodman(ctx)
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
@@ -83,7 +84,7 @@ func (inv *invocation) preparePodman(ctx context.Context, s podmanSetup, subnet 
 	case s.exists && !s.ours:
 		err = fmt.Errorf("its files in %s belong to a weave with another state directory. 'weave setup-podman' takes them over", s.base)
 	case !s.byHand:
-		err = s.install()
+		err = inv.reloadingPodman(ctx, s.base, unit, s.install)
 	}
 	if err != nil {
 		inv.warn("Podman is not set up for this weave: %v", err)
@@ -95,7 +96,12 @@ func (inv *invocation) preparePodman(ctx context.Context, s podmanSetup, subnet 
 	if subnet == "" {
 		return joinByLabel
 	}
-	if err := createCommonNetwork(ctx, subnet); err != nil {
+	if unit {
+		err = writeCommonNetwork(subnet)
+	} else {
+		err = createCommonNetwork(ctx, subnet)
+	}
+	if err != nil {
 		inv.warn("cannot create the network %s in Podman: %v", commonNetwork, err)
 		return joinByLabel
 	}
@@ -129,16 +135,22 @@ var listSetting = regexp.MustCompile(`(?m)^\s*(hooks_dir|netavark_plugin_dirs)\s
 
 // overriddenSetting returns a file of Podman's configuration in dirs that sets one of weave's keys, or "". Podman does not merge lists.
 func overriddenSetting(dirs ...string) (file, key string) {
-	for _, dir := range dirs {
-		more, _ := filepath.Glob(filepath.Join(dir, "containers.conf.d", "*.conf")) // fails only for a malformed pattern
-		for _, file := range append(more, filepath.Join(dir, "containers.conf")) {
-			text := textOf(file)
-			if m := listSetting.FindStringSubmatch(text); m != nil && !strings.Contains(text, byLaunch) && !strings.Contains(text, bySetup) {
-				return file, m[1]
-			}
+	for _, file := range confFiles(dirs...) {
+		text := textOf(file)
+		if m := listSetting.FindStringSubmatch(text); m != nil && !strings.Contains(text, byLaunch) && !strings.Contains(text, bySetup) {
+			return file, m[1]
 		}
 	}
 	return "", ""
+}
+
+// confFiles returns the containers.conf(5) files in dirs, in the order in which Podman reads them.
+func confFiles(dirs ...string) (files []string) {
+	for _, dir := range dirs {
+		more, _ := filepath.Glob(filepath.Join(dir, "containers.conf.d", "*.conf")) // fails only for a malformed pattern
+		files = append(append(files, filepath.Join(dir, "containers.conf")), more...)
+	}
+	return files
 }
 
 // removeLaunchFiles removes those files that launch made, the last one first.
@@ -159,6 +171,12 @@ func (inv *invocation) resetPodman(ctx context.Context) {
 	if err != nil || !s.ours {
 		return
 	}
+	if inv.keepsSharedSetup() {
+		if onDisk(commonNetworkPath()) { // the network is this machine's alone
+			_, _ = removeLaunchNetwork(ctx) // one that stays still has its driver
+		}
+		return
+	}
 	kept, err := removeLaunchNetwork(ctx)
 	files := s.hook
 	switch {
@@ -173,6 +191,15 @@ func (inv *invocation) resetPodman(ctx context.Context) {
 	if err := removeLaunchFiles(files); err != nil {
 		inv.warn("Podman keeps files of weave: %v. 'weave setup-podman --remove' removes them", err)
 	}
+}
+
+// keepsSharedSetup reports whether other machines need Podman's set-up in the home that they share with this one, and tells the user.
+func (inv *invocation) keepsSharedSetup() bool {
+	others := inv.dirs.others()
+	if len(others) > 0 {
+		inv.say(fmt.Sprintf("Podman's set-up stays until all machines that share this home are reset: %s has state in %s", machineName(others[0]), others[0]))
+	}
+	return len(others) > 0
 }
 
 // write creates the file and its directories. Their modes ignore the umask: users' Podman fails if it cannot read root's configuration.

@@ -80,7 +80,19 @@ type podmanNetwork struct {
 func (n podmanNetwork) usesWeave() bool { return slices.Contains(podmanDrivers, n.Driver) }
 
 func (n podmanNetwork) madeByLaunch() bool {
-	return n.Name == commonNetwork && n.Labels[launchLabel] != ""
+	return n.Name == commonNetwork && n.usesWeave() && n.Labels[launchLabel] != ""
+}
+
+// unfit returns why n cannot serve as the network weave with the given subnet, or nil.
+func (n podmanNetwork) unfit(subnet string) error {
+	const remedy = "Remove it with 'podman network rm " + commonNetwork + "', and launch weave again"
+	switch {
+	case !n.usesWeave():
+		return fmt.Errorf("a network of that name has the driver %s. %s", n.Driver, remedy)
+	case len(n.Subnets) == 0 || n.Subnets[0].Subnet != subnet:
+		return fmt.Errorf("a network of that name has another subnet than %s. %s", subnet, remedy)
+	}
+	return nil
 }
 
 func podmanNetworks(ctx context.Context) (all []podmanNetwork, err error) {
@@ -102,17 +114,12 @@ func createCommonNetwork(ctx context.Context, subnet string) error {
 		return err
 	}
 	if i := slices.IndexFunc(all, func(n podmanNetwork) bool { return n.Name == commonNetwork }); i >= 0 {
-		const remedy = "Remove it with 'podman network rm " + commonNetwork + "', and launch weave again"
-		switch n := all[i]; {
-		case !n.usesWeave():
-			return fmt.Errorf("a network of that name has the driver %s. %s", n.Driver, remedy)
-		case len(n.Subnets) > 0 && n.Subnets[0].Subnet == subnet:
-			return nil
-		case !n.madeByLaunch() || removeCommonNetwork(ctx) != nil:
-			return fmt.Errorf("a network of that name has another subnet than %s. %s", subnet, remedy)
+		if err := all[i].unfit(subnet); err == nil || !all[i].madeByLaunch() || removeCommonNetwork(ctx) != nil {
+			return err
 		}
 	}
-	_, err = runPodman(ctx, "network", "create", "--driver", podmanDrivers[0], "--label", launchLabel+"=true", commonNetwork)
+	// --ignore, because a machine that shares Podman's storage may have been quicker.
+	_, err = runPodman(ctx, "network", "create", "--ignore", "--driver", podmanDrivers[0], "--label", launchLabel+"=true", commonNetwork)
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"go.etcd.io/bbolt"
+	"golang.org/x/sys/unix"
 )
 
 // restored is the suffix of a file that replaces the state file at the next Open.
@@ -108,4 +109,28 @@ func Remove(path string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// Peek returns the value of key in the file at path, or nil. It reads a copy, so a daemon may have the file open. It can fail while that
+// daemon writes.
+func Peek(path, key string) ([]byte, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	fd, err := unix.MemfdCreate("weave-state", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("memfd_create", err)
+	}
+	copied := os.NewFile(uintptr(fd), path)
+	defer copied.Close()
+	if _, err := copied.Write(text); err != nil {
+		return nil, err
+	}
+	d, values, err := openDatabase(fmt.Sprint("/proc/self/fd/", fd), lockTimeout, true)
+	if err != nil {
+		return nil, err
+	}
+	defer d.close()
+	return values[key], nil
 }

@@ -79,3 +79,14 @@ func thisMachine() machine {
 	slices.Sort(m.MACs)
 	return m
 }
+
+// LastMachine returns what the state file at path records about the machine of its last run: its MAC addresses, and whether its system ID
+// differs from this machine's. A file of release 0.1.0 records neither.
+func LastMachine(path string) (macs []string, otherSystem bool) {
+	raw, _ := store.Peek(path, keyMachine) // an unreadable file tells nothing
+	var last machine
+	if json.Unmarshal(raw, &last) != nil {
+		return nil, false
+	}
+	return last.MACs, last.System != thisMachine().System
+}
