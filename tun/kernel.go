@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -190,7 +191,7 @@ func (d *Device) configure(cfg Config) error {
 		}
 		d.mtu = cfg.MTU
 	}
-	if cfg.MAC != nil {
+	if cfg.MAC != nil && !slices.Equal(cfg.MAC, link.Attrs().HardwareAddr) { // setting it flushes the neighbours of a persistent device
 		if err := h.LinkSetHardwareAddr(link, cfg.MAC); err != nil {
 			return fmt.Errorf("set mac %v: %w", cfg.MAC, err)
 		}
