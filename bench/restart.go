@@ -22,17 +22,18 @@ const (
 // restartCase is a kind of traffic, and the daemon on its way that restarts.
 type restartCase struct {
 	title string
-	line  lab.LineConfig
+	hosts int
 	host  int
+	line  lab.LineConfig
 }
 
 func restartCases() (all []restartCase) {
 	for _, c := range []restartCase{
-		{"direct", lab.LineConfig{Hosts: 2}, 2},
-		{"relayed, an end restarts", lab.LineConfig{Hosts: 3}, 3},
-		{"relayed, the relay restarts", lab.LineConfig{Hosts: 3}, 2},
-		{"a user's, the sender restarts", lab.LineConfig{Hosts: 2, User: true}, 1},
-		{"a user's, the receiver restarts", lab.LineConfig{Hosts: 2, User: true}, 2},
+		{"direct", 2, 2, lab.LineConfig{}},
+		{"relayed, an end restarts", 3, 3, lab.LineConfig{}},
+		{"relayed, the relay restarts", 3, 2, lab.LineConfig{}},
+		{"a user's, the sender restarts", 2, 1, lab.LineConfig{User: true}},
+		{"a user's, the receiver restarts", 2, 2, lab.LineConfig{User: true}},
 	} {
 		all = append(all, c)
 		c.title, c.line.Options = c.title+", password", []string{"--password", "a password for the bench"}
@@ -58,11 +59,15 @@ func restarts(p *plan) (figures, error) {
 	for _, c := range restartCases() {
 		for _, build := range slices.Sorted(maps.Keys(builds)) {
 			c.line.Bin = builds[build]
-			line, err := lab.NewLine(c.line)
+			l, err := lab.New(lab.Config{Hosts: c.hosts})
+			if err != nil {
+				return nil, err
+			}
+			defer l.Close()
+			line, err := l.Line(c.line)
 			if err != nil {
 				return nil, fmt.Errorf("%s, %s: %w", c.title, build, err)
 			}
-			defer line.Close()
 			subjects = append(subjects, &subject{c, line, build, time.Now()})
 		}
 	}

@@ -20,7 +20,6 @@ type Line struct {
 
 // LineConfig describes a Line.
 type LineConfig struct {
-	Hosts   int      // 2, or 3 for a relay. Only the ends can dial the relay, as if they were behind NAT
 	User    bool     // the daemons run without root
 	Bin     string   // see Host.Bin
 	Options []string // of launch
@@ -36,21 +35,15 @@ type lineDaemon struct {
 
 const lineEnd = "10.31.0.2" // the address of the last container
 
-// NewLine builds a Line and launches its daemons.
-func NewLine(cfg LineConfig) (*Line, error) {
-	l, err := New(Config{Hosts: cfg.Hosts})
-	if err != nil {
-		return nil, err
-	}
+// Line launches the daemons of a Line on a lab of two or three hosts. The second of three is a relay that cannot dial the others, as if
+// they were behind NAT.
+func (l *Lab) Line(cfg LineConfig) (*Line, error) {
 	line := &Line{Lab: l}
-	if err := line.start(cfg); err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	return line, nil
+	return line, line.start(cfg)
 }
 
 func (l *Line) start(cfg LineConfig) error {
-	if cfg.Hosts > 2 {
+	if len(l.Hosts) > 2 {
 		const noDials = "chain o { type filter hook output priority 0; oifname eth0 tcp flags == syn drop; }"
 		if err := errors.Join(l.Join([2]int{1, 2}, [2]int{2, 3}), l.Hosts[1].replaceTable("inet", "labline", noDials)); err != nil {
 			return err
@@ -81,7 +74,7 @@ func (l *Line) start(cfg LineConfig) error {
 			return err
 		}
 	}
-	_, err := l.attach(cfg.Hosts-1, lineEnd)
+	_, err := l.attach(len(l.Hosts)-1, lineEnd)
 	if err == nil {
 		l.from, err = l.attach(0, "10.31.0.1")
 	}

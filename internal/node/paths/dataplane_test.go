@@ -39,6 +39,13 @@ type side struct {
 
 func newSide(t *testing.T, queue datapath.TapQueue) *side {
 	t.Helper()
+	var private [32]byte
+	_, _ = rand.Read(private[:])
+	return newSideWith(t, queue, private, session.Limits{})
+}
+
+func newSideWith(t *testing.T, queue datapath.TapQueue, private [32]byte, limits session.Limits) *side {
+	t.Helper()
 	clock := session.NewClock(time.Now())
 	s := &side{dp: datapath.NewDataplane(stack.NewSwitch(stack.Config{}), clock), tap: queue, reports: make(chan peer.Input, 1024)}
 	s.dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{queue}, Vital: true})
@@ -50,9 +57,7 @@ func newSide(t *testing.T, queue datapath.TapQueue) *side {
 		t.Fatal(err)
 	}
 	s.dp.Sockets, s.addr = []datapath.SocketPair{{group[0]}}, group[0].LocalAddr()
-	var private [32]byte
-	_, _ = rand.Read(private[:])
-	if s.machine, err = session.New(session.Config{Private: private, Rand: rand.Reader, Clock: clock}); err != nil {
+	if s.machine, err = session.New(session.Config{Private: private, Rand: rand.Reader, Clock: clock, Limits: limits}); err != nil {
 		t.Fatal(err)
 	}
 	s.sessions = &SessionLoop{

@@ -1,0 +1,93 @@
+package paths
+
+import (
+	"testing"
+	"time"
+
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/session"
+	"weave.example/weave/tun/tuntest"
+)
+
+// newPatientCrew returns three sides whose session machines never repeat a handshake, so that a lost one fails the test.
+func newPatientCrew(t *testing.T) *crew {
+	c := &crew{t: t, sides: make([]*side, 3), taps: make([]*tuntest.End, 3)}
+	for i := range c.sides {
+		c.renew(i)
+	}
+	return c
+}
+
+// renew replaces side i by one with the same identity that knows nothing and is not running.
+func (c *crew) renew(i int) {
+	user, tap := tuntest.Pipe(4096)
+	c.sides[i], c.taps[i] = newSideWith(c.t, tap, [32]byte{1: byte(i + 1)}, session.Limits{RekeyTimeout: time.Hour}), user
+	c.sides[i].dp.Self = crewName(i)
+}
+
+// start runs side i, which already knows its peers when their first messages arrive.
+func (c *crew) start(i int, peers ...neighbour) {
+	l := c.sides[i].sessions
+	l.Want(desiredFor(peers...))
+	l.sync(c.t.Context(), l.now())
+	c.sides[i].run(c.t)
+}
+
+// awaitLink waits until sides i and k have a link with each other.
+func (c *crew) awaitLink(i, k int) {
+	c.t.Helper()
+	has := func(i, k int) bool {
+		r := c.sides[i].dp.Table.Load().Names[crewName(k)]
+		return r.Link.Load() != nil && r.Keys.Sending() != nil
+	}
+	eventually(c.t, func() bool { return has(i, k) && has(k, i) })
+}
+
+func unrouted(n neighbour) neighbour {
+	n.via = peer.Name{}
+	return n
+}
+
+// A handshake that was lost for lack of a route goes on when the route appears, at whichever end that is.
+func TestHandshakesFollowRoutes(t *testing.T) {
+	c := newPatientCrew(t)
+	c.sides[0].sessions.Returning, c.sides[2].sessions.Returning = true, true // both initiate at once
+	c.start(0, c.linked(1), c.member(2))
+	c.start(1, c.linked(0), c.linked(2))
+	c.start(2, c.linked(1), c.member(0))
+	c.awaitLink(0, 1)
+	c.awaitLink(1, 2)
+	c.sides[0].sessions.Want(desiredFor(c.linked(1), c.behind(2, 1)))
+	eventually(t, func() bool { return len(c.sides[2].dp.Table.Load().Keys) > 1 })
+	c.sides[2].sessions.Want(desiredFor(c.linked(1), c.behind(0, 1)))
+	c.meet()
+}
+
+// A relay that has restarted carries frames before the mesh has any route.
+func TestRestartedRelayNeedsNoRoutes(t *testing.T) {
+	c := newPatientCrew(t)
+	c.start(0, c.linked(1))
+	c.start(1, c.linked(0), c.linked(2))
+	c.start(2, c.linked(1))
+	c.awaitLink(0, 1)
+	c.awaitLink(1, 2)
+	for _, end := range []int{0, 2} {
+		c.sides[end].sessions.Want(desiredFor(c.linked(1), c.behind(2-end, 1)))
+	}
+	c.meet()
+
+	c.renew(1)
+	relay := unrouted(c.linked(1))
+	relay.uid++
+	for _, end := range []int{0, 2} {
+		c.sides[end].sessions.Want(desiredFor(relay))
+	}
+	c.sides[1].sessions.Returning = true
+	c.start(1, unrouted(c.linked(0)), unrouted(c.linked(2)))
+	c.awaitLink(0, 1)
+	c.awaitLink(1, 2)
+	eventually(t, func() bool { // the old relay still runs, and may take the first frames
+		c.meet()
+		return c.sides[1].dp.Table.Load().Names[crewName(2)].Passed.Frames.Load() > 0
+	})
+}

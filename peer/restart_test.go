@@ -1,0 +1,48 @@
+package peer
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestDebounceStartsQuickly(t *testing.T) {
+	const ms = time.Millisecond
+	now := time.Unix(1000, 0)
+	var d debounce
+	waits := func(n int, wait time.Duration, hurry bool) (all []time.Duration) {
+		now = now.Add(2 * quietTime)
+		for range n {
+			d.done(now, hurry)
+			d.touch(now, wait)
+			all, now = append(all, d.changeDue().Sub(now)), d.changeDue()
+		}
+		return all
+	}
+	want := append([]time.Duration{2 * ms, 4 * ms, 8 * ms, 16 * ms, 32 * ms, 64 * ms}, slices.Repeat([]time.Duration{100 * ms}, 94)...)
+	for range 2 {
+		if got := waits(len(want), 100*ms, true); !slices.Equal(got, want) {
+			t.Errorf("waits %v", got)
+		}
+	}
+	if got := waits(1, 100*ms, false); got[0] != 100*ms {
+		t.Errorf("without hurry: %v", got)
+	}
+	if got := waits(1, rttInterval, true); got[0] != rttInterval {
+		t.Errorf("a change that has time: %v", got)
+	}
+}
+
+// The heartbeats that a restarted peer could not open are repeated as soon as it is heard.
+func TestFirstPathProbesTheOthers(t *testing.T) {
+	now, stream := time.Unix(1000, 0), Candidate{Kind: CandidateStream}
+	var p Paths
+	p.Offer([]Candidate{direct(1), stream})
+	for _, w := range p.Tick(now, true) {
+		p.Sent(now, w)
+	}
+	p.Seen(now, stream)
+	if due := p.Tick(now, true); p.Best() != stream || !slices.Contains(due, direct(1)) {
+		t.Errorf("best %v, due %v", p.Best(), due)
+	}
+}
