@@ -131,8 +131,10 @@ unique_addresses() {
 }
 
 only_real_problems() {
-  $as host1 'weave status --all-hosts --json' | tee /dev/stderr | jq -e --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
-    map(select(.NickName | contains($sick) | not)) | length >= 2 and (map(.Problems[]) | all(contains($sick) or contains($address)))'
+  $as host1 'weave status --all-hosts --json' >"$tmp/status"
+  jq -c '.[] | [.NickName, .Problems]' "$tmp/status"
+  jq -e --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
+    map(select(.NickName | contains($sick) | not)) | length >= 2 and (map(.Problems[]) | all(contains($sick) or contains($address)))' "$tmp/status"
 }
 
 holds_now() {
@@ -144,11 +146,12 @@ holds_now() {
 # holds waits until requests by name succeed, denied ones fail, no address is used twice, and status lists only real problems.
 holds() {
   local host
-  await holds_now && return
+  await holds_now >"$tmp/holds" 2>&1 && return
   for host in host1 $servers; do
     echo "== $host"
-    $as "$host" "$engine ps -a; weave status connections; weave status dns; weave log | grep -v level=DEBUG | tail -n 12 | cut -c -250" || true
+    $as "$host" "$engine ps -a; weave status connections; weave log | tail -n 10 | cut -c 17-250" || true
   done
+  cat "$tmp/holds"
   return 1
 }
 
